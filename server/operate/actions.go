@@ -100,7 +100,7 @@ func (k *look) offerReset() {
 	case k.ownsBlock():
 		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the block. Its usage and its other overrides stay.", k.unblockStep
 	case k.Reason == "banned":
-		usage := "Its usage stays, unless it has nothing left: then that is forgotten."
+		usage := "If the limit is used up, the usage is reset too."
 		if k.spec.lifetime() {
 			usage = "Its balance stays."
 		}

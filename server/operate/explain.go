@@ -187,9 +187,9 @@ func (k *look) explainBan(say func(string, ...any)) {
 		return
 	}
 	length := limitMs(words[2])
-	say("Denied %s times within %s, so policy %s banned it for %s.", words[0], period(limitMs(words[1])), k.Policy, period(length))
-	// The minute in which the ban began has the refusals that led to it.
 	before, _ := strconv.ParseInt(words[0], 10, 64)
+	say("Denied %s within %s, so policy %s banned it for %s.", times(before), period(limitMs(words[1])), k.Policy, period(length))
+	// The minute in which the ban began has the refusals that led to it.
 	if more := k.refusedSince(k.TimeMs+k.held.number("banned_ms")-length-minuteMs) - before; more > 0 {
 		say("It has sent at least %s more requests since: the caller ignores the wait it is told.", number(more))
 	}

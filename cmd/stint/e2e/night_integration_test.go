@@ -85,7 +85,7 @@ Denials since 02:59 UTC, the latest first:
 
 What you can do:
   stint unblock api:acme-corp
-      Ends the ban. Its usage stays, unless it has nothing left: then that is forgotten. If the caller goes on like this, it is banned again.
+      Ends the ban. If the limit is used up, the usage is reset too. If the caller goes on like this, it is banned again.
   stint override api:acme-corp x10 --for 12h
       Gives this key alone a burst of 200, then 1,000 a minute, for 12 hours. It keeps its usage, and may go on immediately.
 `, "why", "ACME")

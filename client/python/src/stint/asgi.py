@@ -47,8 +47,8 @@ class Request(_request.Request):
         no_address="Have your proxy replace X-Forwarded-For, and run uvicorn with --forwarded-allow-ips='*'",
         proxy="Have your proxy set X-Forwarded-For, and name all your proxies in uvicorn's --forwarded-allow-ips",
         chosen="Name only your own proxies in uvicorn's --forwarded-allow-ips, or have them replace X-Forwarded-For",
-        cors="Except in Starlette and FastAPI, a handler to which it passes a preflight is not charged if it replies "
-        "without a body. Add CORSMiddleware after RateLimitMiddleware, so that it runs first, or use stint.django",
+        cors="Add CORSMiddleware after RateLimitMiddleware, so that it runs first, or use stint.django. Until then, "
+        "frameworks other than Starlette and FastAPI charge no preflight that a handler answers without a body",
         preflights="Answer preflights before the limiter: add CORSMiddleware after RateLimitMiddleware",
     )
 

@@ -409,7 +409,11 @@ func (p *Printer) writeOverrides(k *operate.Key) {
 }
 
 // Unblocked says how a key is after stint unblock, and which overrides it has kept.
-func (p *Printer) Unblocked(k *operate.Key) {
+func (p *Printer) Unblocked(before, k *operate.Key) {
+	// Otherwise the command would seem to have failed, and running it again resets the usage.
+	if before.Reason == "blocked" && !k.Allowed {
+		p.line("The block is lifted, but the key is still over its limit.")
+	}
 	p.sentence(k)
 	p.writeOverrides(k)
 	switch {

@@ -58,7 +58,7 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return cli.ExitOK, change.show(after, func() { o.Unblocked(after) }, before.LoansWarning()) // the reset forgets the loans
+	return cli.ExitOK, change.show(after, func() { o.Unblocked(before, after) }, before.LoansWarning()) // the reset forgets the loans
 }
 
 // blockCommand is `stint block KEY`.

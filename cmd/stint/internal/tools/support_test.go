@@ -56,6 +56,13 @@ func TestTheDocumentedUsersCanServeACustomer(t *testing.T) {
 	}
 }
 
+func TestUnblockSaysThatItLiftedTheBlockOfASpentKey(t *testing.T) {
+	d := newDesk(t, "POLICY SET quota calendar-window 10 month", "LIMIT quota spent 10", "LIMIT quota fresh 1",
+		"OVERRIDE SET quota spent BLOCK", "OVERRIDE SET quota fresh BLOCK")
+	d.want("unblock quota:spent", "The block is lifted, but the key is still over its limit.", "is denied until", "!forgotten", "exit 0")
+	d.want("unblock quota:fresh", "passes now", "!still over", "exit 0")
+}
+
 func TestCallWarnsOfGrantsThatAnEditEnds(t *testing.T) {
 	d := newDesk(t, "POLICY SET e calendar-window 5 year", "OVERRIDE SET e other BLOCK")
 	d.want("call POLICY SET e calendar-window 5 month", "exit 0", "!warning")
