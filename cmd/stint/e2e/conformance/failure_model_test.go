@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// This file is a model of the failure rule in docs/operate/failures.md. It shares no code with the server or a client.
+// This file is a model of the failure rule in docs/reference/failure-rule.md. It shares no code with the server or a client.
 
 // outcome is what a caller sees of one request.
 type outcome string
