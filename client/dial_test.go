@@ -9,7 +9,6 @@ import (
 	"crypto/x509"
 	"math/big"
 	"net"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,6 +16,8 @@ import (
 	"time"
 
 	"github.com/tidwall/redcon"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // serve answers one connection after the other with yes.
@@ -64,7 +65,7 @@ func TestTLSAndUnixSockets(t *testing.T) {
 		t.Fatal(err)
 	}
 	serve(t, secure)
-	path := filepath.Join(t.TempDir(), "s")
+	path := testnet.SocketPath(t)
 	unix, err := net.Listen("unix", path)
 	if err != nil {
 		t.Fatal(err)

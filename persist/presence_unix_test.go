@@ -11,16 +11,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // TestWhatIsNoFileIsRefusedAtOnce fails when something that is no file, and may
 // block who opens it, is opened.
 func TestWhatIsNoFileIsRefusedAtOnce(t *testing.T) {
-	// The path of a socket must be short.
-	folder, err := os.MkdirTemp("", "stint")
-	must(t, err)
-	t.Cleanup(func() { os.RemoveAll(folder) })
-	pipe, socket := filepath.Join(folder, "pipe"), filepath.Join(folder, "socket")
+	folder := t.TempDir()
+	pipe, socket := filepath.Join(folder, "pipe"), testnet.SocketPath(t)
 	must(t, syscall.Mkfifo(pipe, 0o600))
 	l, err := net.Listen("unix", socket)
 	must(t, err)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/internal/pipe"
@@ -144,7 +144,7 @@ func (c *client) expect(command string, want ...string) {
 }
 
 func TestServesOnSeveralListenersOneKeyspace(t *testing.T) {
-	socket := filepath.Join(t.TempDir(), "s")
+	socket := testnet.SocketPath(t)
 	noon := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC).UnixNano()
 	s := start(t, func(c *Config) {
 		c.Addrs = []string{"127.0.0.1:0", "unix:" + socket, "127.0.0.1:0"}

@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestRevisionRightsAndAudit(t *testing.T) {
@@ -99,7 +101,7 @@ func TestRevisionRightsAndAudit(t *testing.T) {
 }
 
 func TestASidecarHasNoRevisionsToChange(t *testing.T) {
-	s := start(t, Config{Upstream: Upstream{Addrs: []string{"unix:" + filepath.Join(t.TempDir(), "s")}}})
+	s := start(t, Config{Upstream: Upstream{Addrs: []string{"unix:" + testnet.SocketPath(t)}}})
 	if _, err := s.Apply(t.Context(), policiesChange(policiesWith(1))); !errors.Is(err, errors.ErrUnsupported) {
 		t.Error(err)
 	}

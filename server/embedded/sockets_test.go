@@ -1,8 +1,6 @@
 package embedded
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -11,7 +9,7 @@ import (
 
 // The other tests of clusters and sidecars run on a simulated network. This one proves the operating system's.
 func TestAClusterAndItsSidecarsOnRealSockets(t *testing.T) {
-	p, socket := newPKI(t), "unix:"+filepath.Join(shortDir(t), "s")
+	p, socket := newPKI(t), "unix:"+testnet.SocketPath(t)
 	upstreams := []string{testnet.Addr(t), "tls:" + testnet.Addr(t), socket}
 	overTLS := Upstream{TLSCA: p.files.TLSCA, TLSCert: p.files.TLSCert, TLSKey: p.files.TLSKey}
 	var sidecars []*Server
@@ -36,14 +34,4 @@ func TestAClusterAndItsSidecarsOnRealSockets(t *testing.T) {
 			return strings.HasPrefix(pipelined(t, sidecars[i], "ACQUIRE k 5 1h ID "+lease[0]), lease[1])
 		})
 	}
-}
-
-// shortDir is for sockets, whose paths have at most 103 bytes.
-func shortDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("", "stint")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return dir
 }

@@ -5,13 +5,14 @@ import (
 	"io/fs"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 func TestUnixSocketServesAndLeavesNoFile(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "s")
+	path := testnet.SocketPath(t)
 	l, err := Listen(t.Context(), "unix:"+path)
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +48,7 @@ func TestUnixSocketServesAndLeavesNoFile(t *testing.T) {
 }
 
 func TestStaleUnixSocketIsReplaced(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "s")
+	path := testnet.SocketPath(t)
 	dead, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +63,7 @@ func TestStaleUnixSocketIsReplaced(t *testing.T) {
 }
 
 func TestFileThatIsNoSocketIsNotTouched(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "s")
+	path := testnet.SocketPath(t)
 	if err := os.WriteFile(path, []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}

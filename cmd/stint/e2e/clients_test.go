@@ -11,6 +11,8 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // scenario is what every client does: a bucket of 10 with 1/h, so slow that no
@@ -213,7 +215,7 @@ func TestPipelineSplitAtEveryByte(t *testing.T) {
 
 func TestUnixSocket(t *testing.T) {
 	t.Parallel()
-	path := t.TempDir() + "/s.sock"
+	path := testnet.SocketPath(t)
 	s := start(t, "--addr", "127.0.0.1:0", "--addr", "unix:"+path)
 	s.AwaitLog("addr=unix:" + path)
 	a, b := dial(t, "unix", path), s.Dial()

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -89,15 +88,15 @@ func managed(t *testing.T, socket string, args ...string) *Server {
 // reload is not told, or not in its order.
 func TestTheServiceManagerIsToldWhenClientsAreServed(t *testing.T) {
 	t.Parallel()
-	dir, place := t.TempDir(), t.TempDir()
+	dir := t.TempDir()
 	s := start(t, "--dir", dir)
 	spend(s.Dial(), "kept", 10, 7)
 	s.Stop()
 
 	a := newAuthority(t)
-	for _, name := range []string{filepath.Join(place, "notify"), "@stint-test-" + strconv.Itoa(os.Getpid())} {
+	for _, name := range []string{testnet.SocketPath(t), "@stint-test-" + strconv.Itoa(os.Getpid())} {
 		m := newServiceManager(t, name)
-		client := filepath.Join(place, "s")
+		client := testnet.SocketPath(t)
 		s := managed(t, name, append([]string{"--dir", dir, "--addr", "unix:" + client, "--addr", "tls:127.0.0.1:0"}, a.serverFlags()...)...)
 		if got := m.next(); !strings.HasPrefix(got["STATUS"], "loading") {
 			t.Errorf("the first message is %v", got)
@@ -139,10 +138,10 @@ func monotonicNow(t *testing.T) int64 {
 // never reads, and a name that is none.
 func TestAServiceManagerThatIsNotThereStopsNothing(t *testing.T) {
 	t.Parallel()
-	full := filepath.Join(t.TempDir(), "full")
+	full := testnet.SocketPath(t)
 	newServiceManager(t, full)
 	fill(t, full)
-	for _, name := range []string{filepath.Join(t.TempDir(), "gone"), full, "vsock:2:1234"} {
+	for _, name := range []string{testnet.SocketPath(t), full, "vsock:2:1234"} {
 		s := managed(t, name)
 		s.awaitListening()
 		expect(t, s.Dial().Do("PING"), "PONG")

@@ -127,7 +127,7 @@ func TestAClientThatDoesNotReadIsSeen(t *testing.T) {
 // TestClientsOfAUnixSocketAreListed tells them by their flag.
 func TestClientsOfAUnixSocketAreListed(t *testing.T) {
 	t.Parallel()
-	path := t.TempDir() + "/s.sock"
+	path := testnet.SocketPath(t)
 	s := start(t, "--addr", "127.0.0.1:0", "--addr", "unix:"+path)
 	s.AwaitLog("addr=unix:" + path)
 	a := dial(t, "unix", path)

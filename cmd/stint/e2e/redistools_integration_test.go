@@ -6,7 +6,6 @@ import (
 	"context"
 	"net"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -103,7 +102,7 @@ func TestStatusOfARedis(t *testing.T) {
 		t.Log("redis-server is not installed: not tried")
 		return
 	}
-	socket := filepath.Join(t.TempDir(), "r")
+	socket := testnet.SocketPath(t)
 	harness.Launch(t, harness.Command{Program: path, Args: []string{"--port", "0", "--unixsocket", socket, "--save", "", "--dir", t.TempDir()}})
 	testnet.Eventually(t, "Redis listens", func() bool {
 		c, err := net.Dial("unix", socket)

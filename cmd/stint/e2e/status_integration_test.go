@@ -155,7 +155,7 @@ func TestStatusSaysThatFlushesFail(t *testing.T) {
 func TestStatusOverTLSAndSockets(t *testing.T) {
 	t.Parallel()
 	a, clients := newAuthority(t), newAuthority(t)
-	socket := filepath.Join(t.TempDir(), "s")
+	socket := testnet.SocketPath(t)
 	s, addr := startTLS(t, a, "--tls-ca", clients.File, "--addr", "unix:"+socket)
 	cert, key := clients.Issue("status", time.Now().Add(time.Hour), "status")
 	shown := []string{"--cert", cert, "--key", key}

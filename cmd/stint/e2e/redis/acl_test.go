@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/server/introspect"
 )
 
@@ -37,9 +38,10 @@ func TestSameRightsAsRedis(t *testing.T) {
 		}
 	}
 	write("")
-	start(t, "redis-server", "--port", "0", "--unixsocket", dir+"/redis.sock", "--save", "", "--dir", dir, "--aclfile", path)
-	startStint(t, "--addr", "unix:"+dir+"/stint.sock", "--durability", "none", "--aclfile", path, "--log-level", "error")
-	redis, stint := dial(t, dir+"/redis.sock"), dial(t, dir+"/stint.sock")
+	redisSocket, stintSocket := testnet.SocketPath(t), testnet.SocketPath(t)
+	start(t, "redis-server", "--port", "0", "--unixsocket", redisSocket, "--save", "", "--dir", dir, "--aclfile", path)
+	startStint(t, "--addr", "unix:"+stintSocket, "--durability", "none", "--aclfile", path, "--log-level", "error")
+	redis, stint := dial(t, redisSocket), dial(t, stintSocket)
 	old := strings.Contains(redis.do("INFO", "server"), "redis_version:7.0.")
 	both := func(rules string, words ...string) {
 		want, got := redis.do(words...), stint.do(words...)

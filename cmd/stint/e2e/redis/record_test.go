@@ -9,6 +9,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 var record = flag.String("record", "", "file for the replies of Redis to random commands, which server/values is tested with")
@@ -18,9 +20,9 @@ func TestRecord(t *testing.T) {
 	if *record == "" {
 		t.Skip("needs -record")
 	}
-	dir := t.TempDir()
-	start(t, "redis-server", "--port", "0", "--unixsocket", dir+"/redis.sock", "--save", "", "--appendonly", "no", "--dir", dir)
-	c := dial(t, dir+"/redis.sock")
+	dir, socket := t.TempDir(), testnet.SocketPath(t)
+	start(t, "redis-server", "--port", "0", "--unixsocket", socket, "--save", "", "--appendonly", "no", "--dir", dir)
+	c := dial(t, socket)
 	g := &generator{Rand: rand.New(rand.NewPCG(1, 0))}
 	var out strings.Builder
 	for out.Len() < 200_000 {

@@ -40,13 +40,14 @@ func sameAsRedis(t *testing.T, length time.Duration) {
 		first = uint64(time.Now().UnixNano())
 	}
 	dir := t.TempDir()
-	start(t, "redis-server", "--port", "0", "--unixsocket", dir+"/redis.sock", "--save", "", "--appendonly", "no", "--dir", dir)
+	redisSocket, stintSocket := testnet.SocketPath(t), testnet.SocketPath(t)
+	start(t, "redis-server", "--port", "0", "--unixsocket", redisSocket, "--save", "", "--appendonly", "no", "--dir", dir)
 	durability := "none"
 	if *strict {
 		durability = "strict"
 	}
-	startStint(t, "--addr", "unix:"+dir+"/stint.sock", "--durability", durability, "--dir", dir+"/state")
-	redis, stint := dial(t, dir+"/redis.sock"), dial(t, dir+"/stint.sock")
+	startStint(t, "--addr", "unix:"+stintSocket, "--durability", durability, "--dir", dir+"/state")
+	redis, stint := dial(t, redisSocket), dial(t, stintSocket)
 
 	began, commands, differ := time.Now(), 0, 0
 	for s := first; time.Since(began) < length && differ < 20; s++ {

@@ -16,14 +16,15 @@ import (
 // A real Sentinel monitors a stint, so both describe the same master.
 func TestSameAsSentinel(t *testing.T) {
 	dir, master := t.TempDir(), testnet.Addr(t)
-	startStint(t, "--addr", master, "--addr", "unix:"+dir+"/stint.sock", "--durability", "none")
+	redisSocket, stintSocket := testnet.SocketPath(t), testnet.SocketPath(t)
+	startStint(t, "--addr", master, "--addr", "unix:"+stintSocket, "--durability", "none")
 	port := func(addr string) string { return strings.TrimPrefix(addr, "127.0.0.1:") }
-	conf := fmt.Sprintf("bind 127.0.0.1\nport %s\nunixsocket %s/redis.sock\nsentinel monitor mymaster 127.0.0.1 %s 1\n", port(testnet.Addr(t)), dir, port(master))
+	conf := fmt.Sprintf("bind 127.0.0.1\nport %s\nunixsocket %s\nsentinel monitor mymaster 127.0.0.1 %s 1\n", port(testnet.Addr(t)), redisSocket, port(master))
 	if err := os.WriteFile(dir+"/sentinel.conf", []byte(conf), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	start(t, "redis-server", dir+"/sentinel.conf", "--sentinel")
-	redis, stint := dial(t, dir+"/redis.sock"), dial(t, dir+"/stint.sock")
+	redis, stint := dial(t, redisSocket), dial(t, stintSocket)
 
 	calls := []string{"", "nonsense", "masters", "masters x", "myid", "myid x"}
 	for _, sub := range []string{"get-master-addr-by-name", "master", "sentinels", "replicas", "slaves", "ckquorum"} {

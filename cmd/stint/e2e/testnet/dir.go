@@ -13,10 +13,14 @@ func TempDir(t testing.TB) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	removeAtEnd(t, dir)
+	return dir
+}
+
+func removeAtEnd(t testing.TB, dir string) {
 	t.Cleanup(func() {
 		if err := os.RemoveAll(dir); err != nil {
 			t.Error(err)
 		}
 	})
-	return dir
 }

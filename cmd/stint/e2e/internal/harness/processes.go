@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -69,14 +67,10 @@ func (p *processes) start(n *Node) (instance, error) {
 		}
 		env = append(slices.Clip(env), "STINT_TEST_CLOCK_OFFSET="+offset.String())
 	}
-	dir, err := os.MkdirTemp("", "stint-") // the path of t.TempDir can be too long for a socket
-	if err != nil {
-		return nil, err
-	}
-	socket := filepath.Join(dir, "notify")
+	socket := testnet.SocketPath(p.t)
 	manager, err := net.ListenPacket("unixgram", socket)
 	if err != nil {
-		return nil, errors.Join(err, os.Remove(dir))
+		return nil, err
 	}
 	ready, ended := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -94,7 +88,6 @@ func (p *processes) start(n *Node) (instance, error) {
 	p.t.Cleanup(func() {
 		_ = manager.Close()
 		<-ended
-		_ = os.RemoveAll(dir)
 	})
 
 	i := process{Launch(p.t, Command{
