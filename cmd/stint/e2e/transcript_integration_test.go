@@ -19,9 +19,12 @@ import (
 // sockets. Replies of RESP2 are written as redis-cli does, one that is nested
 // beneath the number of its element. curl knows -i and -d.
 const tools = `
+copy_bytes() { # $1 bytes, and no more: the bash of macOS has no read -N, and its head -c reads ahead
+  if (($1)); then dd bs=1 count="$1" 2>/dev/null; fi
+}
 curl() {
   if type -P curl >/dev/null && test -z "${NO_CURL-}"; then command curl -s "$@" | tr -d '\r'; return; fi
-  local show= method=GET sent= url= line length body
+  local show= method=GET sent= url= line length
   while (($#)); do
     case $1 in -i) show=1 ;; -d) method=POST sent=$2; shift ;; *) url=${1#*:} ;; esac
     shift
@@ -33,18 +36,22 @@ curl() {
     if test "$show"; then echo "$line"; fi
     case $line in Content-Length:*) length=${line#*: } ;; '') break ;; esac
   done
-  IFS= read -r -N "$length" body <&5; printf %s "$body"
+  copy_bytes "$length" <&5
   exec 5>&-
 }
 reply() { # $1: what stands before each line but the first
-  local line item n i head
+  local line n i head
   IFS= read -r line <&4; line=${line%$'\r'}
   case $line in
     :*) echo "(integer) ${line:1}" ;;
     +*) echo "${line:1}" ;;
     -*) echo "(error) ${line:1}" ;;
     '$-1') echo "(nil)" ;;
-    \$*) n=${line:1}; IFS= read -r -N "$n" item <&4; IFS= read -r line <&4; echo "\"$item\"" ;;
+    \$*)
+      printf '"'
+      copy_bytes "${line:1}" <&4
+      echo '"'
+      IFS= read -r line <&4 ;;
     \*0) echo "(empty array)" ;;
     \**)
       n=${line:1}
