@@ -54,6 +54,21 @@ func TestTheZeroConfigIsSafe(t *testing.T) {
 	}
 }
 
+// countOpenFiles reads names alone. On macOS os.ReadDir also calls lstat, which fails on a descriptor such as the poller's.
+func countOpenFiles(t *testing.T) int {
+	t.Helper()
+	dir, err := os.Open("/dev/fd")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.Close()
+	names, err := dir.Readdirnames(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return len(names)
+}
+
 func TestAFailedStartLeavesNothingOpen(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -89,13 +104,13 @@ func TestAFailedStartLeavesNothingOpen(t *testing.T) {
 		} {
 			cfg, running := good, goleak.IgnoreCurrent()
 			spoil(&cfg)
-			before, _ := os.ReadDir("/dev/fd")
+			before := countOpenFiles(t)
 			if s, err := Start(t.Context(), cfg); s != nil || !strings.Contains(fmt.Sprint(err), want) {
 				t.Fatalf("%s: %v, want %q", durability, err, want)
 			}
 			goleak.VerifyNone(t, running)
-			if after, _ := os.ReadDir("/dev/fd"); len(after) > len(before) {
-				t.Errorf("%s, %s: %d files stay open", durability, want, len(after)-len(before))
+			if after := countOpenFiles(t); after > before {
+				t.Errorf("%s, %s: %d files stay open", durability, want, after-before)
 			}
 		}
 		s = start(t, good)

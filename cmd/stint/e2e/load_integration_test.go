@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"net"
 	"syscall"
 	"testing"
 	"time"
@@ -27,15 +26,7 @@ func TestTenThousandConnections(t *testing.T) {
 	other := s.Dial()
 	expect(t, other.Do("PING"), "PONG")
 	before := s.resident()
-	conns := make([]net.Conn, n)
-	for i := range conns {
-		c, err := net.DialTimeout("tcp", s.Addr, ioTimeout)
-		if err != nil {
-			t.Fatalf("connection %d: %v", i, err)
-		}
-		defer c.Close()
-		conns[i] = c
-	}
+	conns := s.dialMany(other, n, "")
 	for i, c := range conns {
 		_ = c.SetDeadline(time.Now().Add(ioTimeout))
 		if _, err := c.Write([]byte("PING\r\n")); err != nil {

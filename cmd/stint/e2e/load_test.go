@@ -3,26 +3,40 @@
 package e2e
 
 import (
-	"fmt"
 	"net"
-	"os"
 	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// resident is the resident set of the server in bytes, 0 where the system does
-// not tell.
-func (s *Server) resident() int {
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", s.Pid()))
-	if err != nil {
-		return 0
+// dialMany opens n connections and sends first on each. It waits for the server to accept each batch,
+// because macOS limits a listener's backlog to 128 connections, and drops or resets further ones.
+func (s *Server) dialMany(observer *Conn, n int, first string) []net.Conn {
+	s.t.Helper()
+	const batch = 100
+	countClients := func() int {
+		clients, _ := strconv.Atoi(infoField(observer.Do("INFO", "clients"), "connected_clients"))
+		return clients
 	}
-	pages, _ := strconv.Atoi(strings.Fields(string(data))[1])
-	return pages * os.Getpagesize()
+	before := countClients()
+	conns := make([]net.Conn, 0, n)
+	for len(conns) < n {
+		for range min(batch, n-len(conns)) {
+			c, err := net.DialTimeout("tcp", s.Addr, ioTimeout)
+			if err != nil {
+				s.t.Fatalf("connection %d: %v", len(conns), err)
+			}
+			s.t.Cleanup(func() { c.Close() })
+			if _, err := c.Write([]byte(first)); err != nil {
+				s.t.Fatalf("connection %d: %v", len(conns), err)
+			}
+			conns = append(conns, c)
+		}
+		testnet.Eventually(s.t, "all are connected", func() bool { return countClients() >= before+len(conns) })
+	}
+	return conns
 }
 
 // TestHalfCommandsCostLittle leaves many clients in the middle of a command
@@ -34,20 +48,7 @@ func TestHalfCommandsCostLittle(t *testing.T) {
 	expect(t, other.Do("PING"), "PONG")
 	before := s.resident()
 	const n = 1000
-	for range n {
-		c, err := net.Dial("tcp", s.Addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		if _, err := c.Write([]byte("*2\r\n$4\r\nECHO\r\n$1000000\r\nxxx")); err != nil {
-			t.Fatal(err)
-		}
-	}
-	testnet.Eventually(t, "all are connected", func() bool {
-		clients, _ := strconv.Atoi(infoField(other.Do("INFO", "clients"), "connected_clients"))
-		return clients >= n
-	})
+	s.dialMany(other, n, "*2\r\n$4\r\nECHO\r\n$1000000\r\nxxx")
 	expect(t, other.Do("PING"), "PONG")
 	if each := (s.resident() - before) / n; each > 64<<10 && !harness.Race() {
 		t.Errorf("%d bytes of memory for each half command, want at most 64 KiB", each)
