@@ -1,3 +1,5 @@
+//go:build linux || darwin
+
 package scripts
 
 import (
@@ -9,6 +11,6 @@ import (
 // worked returns how long the thread has used a processor.
 func worked() time.Duration {
 	var t unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // every Linux has it
+	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // Linux and macOS always have this clock
 	return time.Duration(t.Nano())
 }
