@@ -64,6 +64,14 @@ func TestNothingRunsForEver(t *testing.T) {
 	}
 }
 
+// TestModuloIsTheSameOnEveryProcessor fails on arm64 if the compiler fuses the multiplication and the subtraction.
+func TestModuloIsTheSameOnEveryProcessor(t *testing.T) {
+	got, err := run(t, &Machine{MaxMemory: 4 << 20}, "return tostring(#ARGV % 0.1)")
+	if want := "$1\r\n0\r\n"; got != want || err != nil {
+		t.Errorf("1 %% 0.1 is %q, %v, want %q", got, err, want)
+	}
+}
+
 // slow is a host whose commands take a second, and that stops scripts after a minute.
 type slow struct {
 	bounded

@@ -430,7 +430,8 @@ func compute(op syntax.Token, x, y float64) float64 {
 	case '/':
 		return x / y
 	case '%':
-		return x - math.Floor(x/y)*y
+		// The conversion rounds the product. Without it, arm64 fuses both operations, and 1 % 0.1 is negative.
+		return result(x-float64(math.Floor(x/y)*y), x, y)
 	}
 	return result(power(x, y), x, y)
 }
