@@ -1,7 +1,7 @@
 # Everything needs Go and make alone, unless a target says otherwise.
 
-SHELL       := bash
-.SHELLFLAGS := -eu -o pipefail -c
+# macOS has make 3.81, which ignores .SHELLFLAGS, and bash 3.2.
+SHELL := bash -eu -o pipefail
 .DEFAULT_GOAL := help
 
 VERSION     ?= $(shell cmd/stint/package/version.sh)
@@ -68,9 +68,13 @@ test test-integration race: export RAPID_SEED ?= 1
 
 TOOLEXEC := -toolexec "'$(CURDIR)/.ci/toolexec'"
 
+# The simulated nodes sync their files some 40,000 times. Linux keeps those files in /dev/shm. macOS has no such
+# directory, and each sync there flushes the drive's cache (F_FULLFSYNC), so a package can take minutes without hanging.
+TEST_TIMEOUT = $(if $(filter darwin,$(shell go env GOHOSTOS)),1200s,300s)
+
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
 test: ## Run the tests without a build tag; Go alone, about 2 minutes on 2 cores after make build
-	go test -vet=off $(TOOLEXEC) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
+	go test -vet=off $(TOOLEXEC) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
 test-integration: ## Run the tests tagged integration: real processes, cluster scenarios, full sizes; needs redis-server, strace and git
