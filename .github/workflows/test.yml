@@ -23,3 +23,17 @@ jobs:
         with: {fetch-depth: 0, persist-credentials: false} # make compat builds the releases from the history
       - uses: ./.github/actions/setup
       - run: .ci/run
+
+  # What a newcomer runs, with the make and the bash that Apple ships.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.26", check-latest: true, cache: false}
+      - run: make build
+      - run: make test
+      # make lint does not vet for macOS, because a second platform takes minutes with cold caches.
+      - run: go vet -pgo=off ./...
