@@ -46,7 +46,7 @@ func TestReadme(t *testing.T) {
 			t.Fatalf("the README starts the server by %q, want make run", command)
 		}
 		server := startMake(t, env, "run")
-		server.AwaitLog("./bin/stint call LIMIT api alice\n")
+		server.AwaitLog("./bin/stint call THROTTLE alice 20 100/m 1\n")
 		server.AwaitLog("msg=listening")
 		return ""
 	})
