@@ -89,12 +89,12 @@ func (b *testbed) awaitReply(c *harness.Conn, part string, command ...string) {
 	})
 }
 
-// asReader makes the import log in as the read-only user of the guide.
+// asReader makes the import log in as the read-only user of the manual.
 func (m *migration) asReader(servers ...*harness.Conn) {
-	guide, err := os.ReadFile("../../../../docs/guides/migration.md")
-	line := regexp.MustCompile(`(?m)^ACL SETUSER importer .*$`).Find(guide)
+	page, err := os.ReadFile("../../../../docs/reference/import.md")
+	line := regexp.MustCompile(`(?m)^ACL SETUSER importer .*$`).Find(page)
 	if line == nil {
-		m.b.T.Fatalf("the guide has no user: %v", err)
+		m.b.T.Fatalf("docs/reference/import.md has no user: %v", err)
 	}
 	for _, c := range servers {
 		m.send(c, string(line))

@@ -305,11 +305,11 @@ func TestImportWarnsOfEnvoyCountersWithoutRules(t *testing.T) {
 	})
 }
 
-func TestImportConvertsEnvoyCountersAsTheUserOfTheGuide(t *testing.T) {
-	guide, err := os.ReadFile("../../../../docs/guides/migration.md")
-	_, rest, found := strings.Cut(string(guide), "\nuser importer ")
+func TestImportConvertsEnvoyCountersAsTheUserOfTheManual(t *testing.T) {
+	page, err := os.ReadFile("../../../../docs/reference/import.md")
+	_, rest, found := strings.Cut(string(page), "\nuser importer ")
 	if !found {
-		t.Fatalf("the guide has no user: %v", err)
+		t.Fatalf("docs/reference/import.md has no user: %v", err)
 	}
 	rights, _, _ := strings.Cut(rest, "\n")
 	simulate(t, func(t *testing.T, b *testbed) {
