@@ -36,6 +36,17 @@ jobs:
       - run: apt-get install -y -q python3-venv
       - run: .ci/packages pytest-oldest node-test-older
 
+  litellm:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: {image: "golang:1.26-bookworm", options: --init}
+    steps:
+      - uses: actions/checkout@v6
+        with: {fetch-depth: 0, persist-credentials: false}
+      - uses: ./.github/actions/setup
+      - run: apt-get install -y -q python3-venv
+      - run: .ci/litellm
+
   # These two need namespaces and Docker, so they run outside a container.
   packages:
     runs-on: ubuntu-24.04
