@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/stint-dev/stint/engine"
@@ -11,6 +12,7 @@ import (
 
 // Update runs f like a batch, and returns when its changes are committed. With shards, only the leader of the
 // first one does, and f must leave the keys of others alone: see engine.Tx.Confine.
+// f never runs after Update has returned, so it may write to its caller's variables.
 func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 	if g.term.Load() == 0 || !g.state.Shard().First() {
 		return store.ErrNotLeader
@@ -26,14 +28,37 @@ func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 			done <- fmt.Errorf("the outcome is unknown: %s", b.Why)
 		}
 	}}
+	guarded := &revocable{f: f}
+	defer guarded.revoke()
 	// Marked as relayed, so that it is not forwarded.
-	g.enter(&ticket{batch: b, run: f, arrived: time.Now(), relayed: true})
+	g.enter(&ticket{batch: b, run: guarded.run, arrived: time.Now(), relayed: true})
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// revocable is the function of an update, whose ticket stays queued when its caller gives up.
+type revocable struct {
+	mu sync.Mutex
+	f  func(*engine.Tx) // nil once revoked
+}
+
+func (r *revocable) run(tx *engine.Tx) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.f != nil {
+		r.f(tx)
+	}
+}
+
+// revoke waits for a run in progress, and prevents later ones.
+func (r *revocable) revoke() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.f = nil
 }
 
 // notAppliedError returns ErrNotLeader if the leadership has moved while the update waited, so that the caller

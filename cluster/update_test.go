@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -38,6 +39,35 @@ func TestAnUpdateThatWaitsThroughATransferIsNotInDoubt(t *testing.T) {
 		}
 		if err := <-result; !errors.Is(err, store.ErrNotLeader) {
 			t.Errorf("got %v, want ErrNotLeader", err)
+		}
+	})
+}
+
+// The function writes to its caller's variables, so it must not run after the caller has gone on.
+func TestAnAbandonedUpdateNeverRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, 3, 0, nil)
+		defer s.stop()
+		g := s.node(s.leader())
+		takeKeys(t, g, "before", 1)
+
+		resume := make(chan struct{})
+		if err := g.pauseProposer(t.Context(), resume); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		ran := false
+		err := g.Update(ctx, func(*engine.Tx) { ran = true })
+		close(resume)
+		if !errors.Is(err, context.Canceled) {
+			t.Fatalf("got %v, want Canceled", err)
+		}
+		if err := g.Update(t.Context(), func(*engine.Tx) {}); err != nil {
+			t.Fatal(err)
+		}
+		if ran {
+			t.Error("the function has run after Update returned")
 		}
 	})
 }
