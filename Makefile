@@ -66,13 +66,13 @@ test test-integration race: export RAPID_SEED ?= 1
 
 TOOLEXEC := -toolexec "'$(CURDIR)/.ci/toolexec'"
 
-# The simulated nodes sync their files some 40,000 times. Linux keeps those files in /dev/shm. macOS has no such
-# directory, and each sync there flushes the drive's cache (F_FULLFSYNC), so a package can take minutes without hanging.
-TEST_TIMEOUT = $(if $(filter darwin,$(shell go env GOHOSTOS)),1200s,300s)
+# The simulated nodes would sync their files some 40,000 times. That takes minutes where there is no /dev/shm, above all on macOS,
+# where each sync flushes the drive's cache. The flag is not in GOFLAGS, so the servers that tests build still sync, as does make race.
+SKIP_SYNCS := -ldflags '-X github.com/stint-dev/stint/persist.skipSyncs=yes'
 
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
 test: ## Run the tests without a build tag; Go alone, about 2 minutes on 2 cores after make build
-	go test -vet=off $(TOOLEXEC) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./...
+	go test -vet=off $(TOOLEXEC) $(SKIP_SYNCS) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
 test-integration: ## Run the tests tagged integration: real processes, cluster scenarios, full sizes; needs redis-server, strace and git

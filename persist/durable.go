@@ -19,8 +19,28 @@ type durable struct {
 	relaxed    bool // as bbolt does not sync either
 }
 
-// onDisk uses the system's calls.
-var onDisk = durable{sync: (*os.File).Sync, place: place, syncFolder: syncFolder}
+var (
+	// syncedDisk uses the system's calls.
+	syncedDisk = durable{sync: (*os.File).Sync, place: place, syncFolder: syncFolder}
+	// unsyncedDisk is for tests, which cannot cut the power and would spend most of their time in syncs.
+	unsyncedDisk = durable{
+		sync:       func(*os.File) error { return nil },
+		place:      place,
+		syncFolder: func(string) error { return nil },
+		relaxed:    true,
+	}
+	onDisk = chooseDisk()
+)
+
+// skipSyncs is set by the linker, and only in the test binaries of make test. No option or variable turns it on in a server.
+var skipSyncs string
+
+func chooseDisk() durable {
+	if skipSyncs != "" {
+		return unsyncedDisk
+	}
+	return syncedDisk
+}
 
 // makeFolder creates the state folder and the folders above it, if they are missing.
 func makeFolder(dir string, disk *durable) error {

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("rapid.checks", cmp.Or(os.Getenv("RAPID_CHECKS"), "10")); err != nil {
 		panic(err)
 	}
-	onDisk.sync, onDisk.syncFolder, onDisk.relaxed = func(*os.File) error { return nil }, func(string) error { return nil }, true
+	onDisk = unsyncedDisk
 	goleak.VerifyTestMain(m)
 }
 

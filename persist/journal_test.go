@@ -26,7 +26,7 @@ const journalName = FileName + JournalSuffix
 func journaling() Options {
 	o := still()
 	o.Journal, o.check = true, make(chan time.Time)
-	o.disk = &durable{sync: func(*os.File) error { return nil }, place: place, syncFolder: func(string) error { return nil }, relaxed: true}
+	o.disk = new(unsyncedDisk)
 	return o
 }
 

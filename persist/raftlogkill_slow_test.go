@@ -85,7 +85,7 @@ func TestLogSurvivesKills(t *testing.T) {
 // workUntilKilled aims at one phase. It times a run of that phase, and is killed at a random fraction of that
 // time into the next. In a replay it is killed at once, so that the recovery from the last kill is hit.
 func workUntilKilled(t *testing.T, seed uint64, path string) {
-	onDisk = durable{sync: (*os.File).Sync, place: place, syncFolder: syncFolder}
+	onDisk = syncedDisk
 	rng, out := rand.New(rand.NewPCG(seed, 22)), json.NewEncoder(os.Stdout)
 	tell := func(e killEvent) { must(t, out.Encode(e)) }
 	target, phase, since, took := killPhases[rng.IntN(len(killPhases))], "", time.Now(), time.Duration(0)
