@@ -178,6 +178,7 @@ func flood(s *scheduler) bool {
 	if (s.calm && s.once["transfer"]) || !s.first("flood") {
 		return false
 	}
+	s.flooded = true
 	t := s.anyNode()
 	s.then(0, func(s *system) {
 		for _, g := range s.shards {

@@ -69,6 +69,15 @@ func (c *caller) close() {
 	}
 }
 
+// timeoutAt is how long a caller waits for a node. In a flood, a connection waits for its turn at the shard. A sidecar's
+// callers share one connection, so a request waits for two turns: that of the batch before it, and its own.
+func (c *caller) timeoutAt(n *harness.Node) time.Duration {
+	if isSidecar(n) && c.system.plan.flooded {
+		return 2 * timeout
+	}
+	return timeout
+}
+
 // send makes a request and records it.
 func (c *caller) send(r *request) {
 	h := c.system.history

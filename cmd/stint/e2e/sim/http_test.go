@@ -94,7 +94,9 @@ func (c *caller) post(r *request, path, body string, header map[string]string) (
 	for name, value := range header {
 		req.Header.Set(name, value)
 	}
-	resp, err := c.http.Do(req)
+	sender := *c.http
+	sender.Timeout = c.timeoutAt(r.node)
+	resp, err := sender.Do(req)
 	if err != nil {
 		r.effect = harness.OutcomeOf(err)
 		return nil, nil, err
@@ -167,7 +169,7 @@ func sendEnvoy(c *caller, r *request) (err error) {
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), c.timeoutAt(r.node))
 	defer cancel()
 	var descriptors []*common.RateLimitDescriptor
 	for _, k := range r.keys {

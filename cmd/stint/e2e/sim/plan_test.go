@@ -24,6 +24,7 @@ type plan struct {
 	policies []policy
 	schedule []step
 	calm     bool // it has only harmless actions
+	flooded  bool // it overloads a shard
 
 	staleDenials bool // the nodes have that option
 

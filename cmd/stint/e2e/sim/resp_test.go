@@ -21,7 +21,7 @@ func (c *caller) conn(addr string) *harness.Conn {
 }
 
 func (c *caller) do(r *request, command ...string) (any, error) {
-	reply, err := c.conn(r.node.Addr()).Do(timeout, command...)
+	reply, err := c.conn(r.node.Addr()).Do(c.timeoutAt(r.node), command...)
 	r.effect = harness.OutcomeOf(err)
 	_, r.errorReply = errors.AsType[harness.ReplyError](err)
 	return reply, err
