@@ -2,6 +2,7 @@ package revision
 
 import (
 	"maps"
+	"slices"
 	"time"
 )
 
@@ -89,15 +90,18 @@ func (s *State) Record(id string, r Report, now time.Time) bool {
 
 // Pending returns, for each kind whose files have changed, the digest that most of the voters with that option support,
 // or "" if none has the option any more. A voter that has not reported yet counts as one with the option, or the first
-// report of a cluster would be a majority.
-func (s *State) Pending(voters []string) map[Kind]string {
+// report of a cluster would be a majority. The abstaining voters count too, but support nothing.
+func (s *State) Pending(voters []string, abstaining ...string) map[Kind]string {
 	pending := map[Kind]string{}
 	for _, k := range Kinds {
 		have, support := 0, map[string]int{}
 		for _, id := range voters {
 			r := s.Reports[id]
-			if f, has := r.Files[k]; has || r.Seq == 0 {
+			f, has := r.Files[k]
+			if has || r.Seq == 0 {
 				have++
+			}
+			if !slices.Contains(abstaining, id) {
 				support[f.Supports()]++
 			}
 		}

@@ -91,22 +91,20 @@ func (c *Controller) adoptReportedFiles(ctx context.Context, r *nodeReport) (sto
 }
 
 // adopt makes one revision of all kinds that are pending, and saves the state. If it needs documents that are neither this
-// node's nor fetched, it adopts nothing and returns them. A kind whose document could not be fetched stays pending.
+// node's nor fetched, it adopts nothing and returns them.
 func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed) (lacking []wanted) {
 	maps.DeleteFunc(e.Reports, m.left)
 	e.Save(e.set)
-	pending, parsed := e.Pending(m.voters), map[revision.Kind]*rules.Parsed{}
+	pending := e.Pending(m.voters, e.supportersOfUnfetched(fetched, m)...)
+	parsed := map[revision.Kind]*rules.Parsed{}
 	for k, digest := range pending {
 		w := wanted{k, digest}
-		other, tried := fetched[w]
-		switch own := c.loaded(w); {
+		switch own, other := c.loaded(w), fetched[w]; {
 		case digest == "" || digest == e.Current.Documents[k].Digest:
 		case own != nil:
 			parsed[k] = own
 		case other != nil:
 			parsed[k] = other
-		case tried:
-			delete(pending, k)
 		default:
 			lacking = append(lacking, w)
 		}
@@ -142,6 +140,20 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 	}
 	e.State, *e.set = next.State, *next.set
 	return nil
+}
+
+// supportersOfUnfetched returns the voters that have reported a file and then failed to send it. Until the next try, none
+// of their files count. Otherwise a node that stops between two fetches would get half of its edit adopted, such as
+// policies without the rules that name them.
+func (e *edit) supportersOfUnfetched(fetched map[wanted]*rules.Parsed, m members) (ids []string) {
+	for w, document := range fetched {
+		for _, id := range m.voters {
+			if document == nil && e.Reports[id].Files[w.Kind].Supports() == w.Digest {
+				ids = append(ids, id)
+			}
+		}
+	}
+	return ids
 }
 
 // supersede counts the files that have a majority as adopted where an operator's draft replaces their kind. Files that were

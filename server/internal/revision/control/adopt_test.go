@@ -32,35 +32,84 @@ func (f followed) Call(ctx context.Context, to store.ClusterNode, request []byte
 	return New(Options{Files: f.files[to.ServerID]}).Serve(ctx, request), true, nil
 }
 
-func TestNewRulesWaitForThePoliciesThatCameWithThem(t *testing.T) {
+// leader is the controller of a followed cluster.
+type leader struct {
+	single
+	followed
+}
+
+func newLeader(t *testing.T) leader {
 	s := newSingle(t)
 	cluster := followed{alone{ks: s.o.Keyspace}, map[string][]File{}}
 	s.o.Cluster = cluster
-	reports := func(id, want string, texts ...string) {
-		t.Helper()
-		r := revision.Report{Seq: s.State().Reports[id].Seq, Node: id, Files: map[revision.Kind]revision.FileReport{}}
-		cluster.files[id] = nil
-		for k, list := range files(texts...).Files {
-			p, err := rules.Parse(k, list)
-			if err != nil {
-				t.Fatal(err)
-			}
-			r.Files[k] = revision.FileReport{Digest: p.Digest}
-			cluster.files[id] = append(cluster.files[id], File{Kind: k, Loaded: func() (*rules.Parsed, error) { return p, nil }})
+	return leader{s, cluster}
+}
+
+// load gives a node files with these texts, and returns the report that it would send.
+func (l leader) load(id string, texts ...string) *nodeReport {
+	r := revision.Report{Seq: l.State().Reports[id].Seq, Node: id, Files: map[revision.Kind]revision.FileReport{}}
+	l.files[id] = nil
+	for k, list := range files(texts...).Files {
+		p, err := rules.Parse(k, list)
+		if err != nil {
+			l.Fatal(err)
 		}
-		_, err := s.adoptReportedFiles(t.Context(), &nodeReport{id, r})
-		if now := s.State().Current; err != nil || fmt.Sprint(now.Number, now.Changed, now.Author) != want {
-			t.Fatalf("%s has %q: %+v, %v; want %s", id, texts, now, err, want)
-		}
+		r.Files[k] = revision.FileReport{Digest: p.Digest}
+		l.files[id] = append(l.files[id], File{Kind: k, Loaded: func() (*rules.Parsed, error) { return p, nil }})
 	}
-	reports(aloneID, "0 []")
-	reports("a", "0 []", policies("old"))
-	reports("b", "1 [policies]files of a, b", policies("old"))
-	reports("a", "1 [policies]files of a, b", policies("new"), ruleOf("new")) // the only voter with rules
-	reports("b", "2 [policies rules]files of a, b", policies("new"))
+	return &nodeReport{id, r}
+}
+
+// expectAfter hands the leader a report, or none, and compares the revision that is then in force.
+func (l leader) expectAfter(r *nodeReport, want string) {
+	l.Helper()
+	_, err := l.adoptReportedFiles(l.Context(), r)
+	if now := l.State().Current; err != nil || fmt.Sprint(now.Number, now.Changed, now.Author) != want {
+		l.Fatalf("after %+v: %+v, %v; want %s", r, now, err, want)
+	}
+}
+
+func TestNewRulesWaitForThePoliciesThatCameWithThem(t *testing.T) {
+	l := newLeader(t)
+	l.expectAfter(l.load(aloneID), "0 []")
+	l.expectAfter(l.load("a", policies("old")), "0 []")
+	l.expectAfter(l.load("b", policies("old")), "1 [policies]files of a, b")
+	l.expectAfter(l.load("a", policies("new"), ruleOf("new")), "1 [policies]files of a, b") // the only voter with rules
+	l.expectAfter(l.load("b", policies("new")), "2 [policies rules]files of a, b")
 
 	// Without a new policies file, nothing is worth waiting for.
-	reports("a", "3 [rules]files of a", policies("new"), ruleOf("typo"))
+	l.expectAfter(l.load("a", policies("new"), ruleOf("typo")), "3 [rules]files of a")
+}
+
+func TestFilesOfOneEditAreFetchedAllOrNone(t *testing.T) {
+	for name, fetchable := range map[string]string{"policies": policies("old", "new"), "rules": ruleOf("new")} {
+		t.Run("only the "+name+" arrive", func(t *testing.T) {
+			const before = "1 [policies rules]files of a, b"
+			l := newLeader(t)
+			l.expectAfter(l.load(aloneID), "0 []")
+			l.expectAfter(l.load("a", policies("old", "new", "dropped"), ruleOf("dropped")), "0 []")
+			l.expectAfter(l.load("b", policies("old", "new", "dropped"), ruleOf("dropped")), before)
+			l.expectAfter(l.load("a", policies("old", "new"), ruleOf("new")), before)
+			report := l.load("b", policies("old", "new"), ruleOf("new"))
+
+			// Both nodes stop between the leader's two fetches.
+			l.load("a", fetchable)
+			l.load("b", fetchable)
+			l.expectAfter(report, before)
+
+			l.load("a", policies("old", "new"), ruleOf("new"))
+			l.expectAfter(nil, "2 [policies rules]files of a, b")
+		})
+	}
+}
+
+func TestAFileThatCannotBeFetchedDoesNotHoldBackOtherNodes(t *testing.T) {
+	l := newLeader(t)
+	l.expectAfter(l.load(aloneID), "0 []")
+	l.expectAfter(l.load("b", policies("old")), "0 []")
+	report := l.load("a", ruleOf("old"))
+	l.load("a")
+	l.expectAfter(report, "1 [policies]files of b")
 }
 
 // withFiles gives the server files with these texts, and reports them.

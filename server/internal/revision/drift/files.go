@@ -88,7 +88,7 @@ func (c *check) reportFiles(k revision.Kind, invalid, different group) {
 		case NoVote:
 			return the + " does not count", effect + ". Only the files of voters count, with shards those of shard 1: make the files the same, or use stint apply. " + reload
 		case Pending:
-			return the + " is not adopted yet", effect + ", although most voters have it. Rules wait for a new policies file that has their policies, and the leader must be able to fetch and store the file. Finish the rollout, or use stint apply"
+			return the + " is not adopted yet", effect + ", although most voters have it. Rules wait for a new policies file that has their policies, and the leader must be able to fetch and store all changed files. Finish the rollout, or use stint apply"
 		case NoMajority:
 			return the + " has no majority", effect + ". Give most voters the same new file, put the old one back, or use stint apply. " + reload
 		}
