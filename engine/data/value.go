@@ -412,6 +412,9 @@ func (v *Value) Apply(changes []byte) {
 
 // CanApply reports whether Apply can make the changes. Errors wrap ErrDamaged.
 func (v *Value) CanApply(changes []byte) error {
+	if v.Type == String && len(changes) > 0 {
+		return fmt.Errorf("%w: a change of rows in a string", ErrDamaged)
+	}
 	have := v.Len()
 	for len(changes) > 0 {
 		c, rest, ok := splitChange(changes)

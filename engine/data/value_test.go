@@ -269,6 +269,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(uint8(Hash), []byte("\x01a\x01b"), []byte("\x00\x01\x00"))
 	f.Add(uint8(SortedSet), []byte("\x00\x00\x00\x00\x00\x00\x00\x00\x01b"), []byte("\x00\x01\x00"))
 	f.Add(uint8(List), []byte("\x01a"), []byte("\x01\x00\x00\x07\x02\x01b"))
+	f.Add(uint8(String), []byte("a"), []byte("\x00\x01\x00"))
 	f.Fuzz(func(t *testing.T, typ uint8, b, changes []byte) {
 		if Check(Type(typ), b) != nil {
 			return
