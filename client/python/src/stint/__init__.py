@@ -10,7 +10,7 @@ from ._reserve import Lease, Reservation
 from ._result import LimitResult, Override, Period, Result
 from ._unsettled import Unsettled
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 __all__ = [
     "AsyncLimiter",
