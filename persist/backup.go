@@ -103,10 +103,10 @@ func finishBackup(f *os.File, dest string, disk durable) (info BackupInfo, err e
 	if err != nil {
 		return info, err
 	}
-	if err := disk.place(f.Name(), dest); err != nil {
+	if err := disk.publishBackup(f.Name(), dest); err != nil {
 		return info, fmt.Errorf("name the backup: %w", err)
 	}
-	return BackupInfo{Bytes: c.size, Changes: changes, Saved: time.Unix(0, c.hdr.saved), Latest: c.hdr.latest}, disk.syncFolder(filepath.Dir(dest))
+	return BackupInfo{Bytes: c.size, Changes: changes, Saved: time.Unix(0, c.hdr.saved), Latest: c.hdr.latest}, nil
 }
 
 // BackupRunning copies everything in a keyspace as it is at this instant, while decisions go on. The copy is
@@ -152,19 +152,6 @@ func (r *StateReader) blame(err error) error {
 		return bad
 	}
 	return fmt.Errorf("the copy does not read as it was written, though its source does: %w", err)
-}
-
-// place gives a file its name, unless the name is taken. A link does both in one step. Where the file system
-// has no links, place looks first.
-func place(tmp, dest string) error {
-	err := os.Link(tmp, dest)
-	if err == nil || errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	if _, err := os.Lstat(dest); err == nil {
-		return fs.ErrExist
-	}
-	return os.Rename(tmp, dest)
 }
 
 // stateFile returns the state file that a path means: the path itself, or the file in that folder.

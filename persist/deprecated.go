@@ -53,3 +53,20 @@ func ReadState(source string, head func(latest int64) error, changes func(chunk 
 	}
 	return r.Each(changes)
 }
+
+// BackupRewound is Backup, but if the latest decision is after now, unix ns, all times in the copy are moved back so
+// that it is at now. See engine.ShiftChunk.
+//
+// Deprecated: Use [Restore].
+func BackupRewound(source, dest string, now int64) (BackupInfo, error) {
+	info, err := backupUntil(source, dest, onDisk, now)
+	return info, forTool(err)
+}
+
+// MarkRestored notes that the state file in dir is a backup, so that the next start of this version stores a gap.
+//
+// Deprecated: Use [Restore], which no crash leaves with an unmarked file.
+func MarkRestored(dir, version string) error {
+	path := filepath.Join(dir, FileName)
+	return markRestored(path, path, version, &onDisk)
+}

@@ -32,7 +32,8 @@ var (
 	onDisk = chooseDisk()
 )
 
-// skipSyncs is set by the linker, and only in the test binaries of make test. No option or variable turns it on in a server.
+// skipSyncs is set by the linker, and only in the test binaries of make test and the control of .ci/power-cuts.
+// No option or variable turns it on in a server.
 var skipSyncs string
 
 func chooseDisk() durable {
@@ -42,8 +43,18 @@ func chooseDisk() durable {
 	return syncedDisk
 }
 
+// MakeDir is os.MkdirAll with mode 0700, and returns when the new directories survive a power loss.
+func MakeDir(dir string) error { return onDisk.makeDir(dir) }
+
 // makeFolder creates the state folder and the folders above it, if they are missing.
 func makeFolder(dir string, disk *durable) error {
+	if err := disk.makeDir(dir); err != nil {
+		return fmt.Errorf("create the state folder: %w", err)
+	}
+	return nil
+}
+
+func (d *durable) makeDir(dir string) error {
 	var above []string // folders that get a new name in them
 	for at := filepath.Clean(dir); ; at = filepath.Dir(at) {
 		if _, err := os.Lstat(at); !errors.Is(err, fs.ErrNotExist) || at == filepath.Dir(at) {
@@ -52,13 +63,11 @@ func makeFolder(dir string, disk *durable) error {
 		above = append(above, filepath.Dir(at))
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("create the state folder: %w", err)
+		return err
 	}
 	for _, at := range above {
-		// Without this, a crash of the machine may lose the folder. But a folder that can be written to may
-		// be unreadable.
-		if err := disk.syncFolder(at); err != nil && !errors.Is(err, fs.ErrPermission) {
-			return fmt.Errorf("create the state folder: %w", err)
+		if err := d.syncFolder(at); err != nil && !isUnsyncable(err) {
+			return err
 		}
 	}
 	return nil

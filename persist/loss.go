@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -41,7 +40,7 @@ type marker struct {
 	Tx        uint64   `json:"tx"`            // of the state file when the marker was written
 	Created   int64    `json:"created"`       // of that file
 	At        int64    `json:"at"`            // when the server has started or the backup was restored, unix ns
-	Rollback  bool     `json:"rollback"`      // the backup lacks nothing if an older version starts on it: see MarkRestored
+	Rollback  bool     `json:"rollback"`      // the backup lacks nothing if an older version starts on it: see markRestored
 	Loss      gap.Loss `json:"loss,omitzero"` // that the state file has no gap for yet
 }
 
@@ -93,13 +92,11 @@ func (m marker) write(path string, disk *durable) (*os.File, error) {
 		err = f.Sync()
 	}
 	if err == nil {
-		err = os.Rename(f.Name(), path+MarkerSuffix)
+		err = disk.rename(f.Name(), path+MarkerSuffix)
 	}
-	if err != nil {
+	// A marker that has its name is in force, synced or not, so setJournaled needs the file.
+	if err != nil && !errors.Is(err, errNameNotSynced) {
 		return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
-	}
-	if !disk.relaxed {
-		_ = syncFolder(filepath.Dir(path)) // not every system can
 	}
 	return f, nil
 }
@@ -129,12 +126,13 @@ func (r *StateReader) RestoreLoss() gap.Loss {
 	return r.Loss().Join(gap.Loss{Cause: gap.Restore, From: r.hdr.saved})
 }
 
-// MarkRestored notes that the state file in dir is a backup, so that the next start of this version stores a gap.
+// markRestored notes that the state file at path, whose name will be dest, is a backup, so that
+// the next start of this version stores a gap.
 //
 // A rollback lowers the format level by stopping the server, backing it up and restoring that for the older version,
 // which loses nothing. So a backup that version has just made of a stopped server leaves no gap if another starts on it.
-func MarkRestored(dir, version string) error {
-	r, err := openReader(filepath.Join(dir, FileName), true)
+func markRestored(path, dest, version string, disk *durable) error {
+	r, err := openReader(path, true)
 	if err != nil {
 		return err
 	}
@@ -143,7 +141,7 @@ func MarkRestored(dir, version string) error {
 	ofStopped := h.sequence > 0 || h.created != h.saved
 	m := marker{Tx: h.tx, Created: h.created, At: now.UnixNano(), Loss: gap.Loss{Cause: gap.Restore, From: h.saved}}
 	m.Rollback = ofStopped && releaseOf(h.writtenBy) == releaseOf(version) && now.Sub(time.Unix(0, h.saved)) < rollbackTime
-	f, err := m.write(r.path, &onDisk)
+	f, err := m.write(dest, disk)
 	if err != nil {
 		return fmt.Errorf("mark the state as restored: %w", err)
 	}
@@ -228,8 +226,8 @@ func (m *runMarker) end(st *State, flushed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.closeFile()
-	if flushed && os.Remove(st.path+MarkerSuffix) == nil && !st.o.disk.relaxed {
-		_ = syncFolder(st.dir) // at worst, a power loss leaves a gap without need
+	if flushed && os.Remove(st.path+MarkerSuffix) == nil {
+		_ = st.o.disk.syncFolder(st.dir) // at worst, a power loss leaves a gap without need
 	}
 }
 

@@ -28,7 +28,7 @@ func (l *Log) convert(o LogOptions) error {
 	if err := o.before("rename"); err != nil {
 		return err
 	}
-	return os.Rename(tmp, l.path) // resumeLog syncs the directory
+	return Rename(tmp, l.path)
 }
 
 // copyTo writes the copy and verifies it.

@@ -73,6 +73,9 @@ func OpenLog(path string, o LogOptions) (*Log, error) {
 		return l, err
 	}
 	if err := l.convert(o); err != nil {
+		if errors.Is(err, errNameNotSynced) {
+			return nil, fmt.Errorf("convert the log %s to %s: %w", path, o.Store, err)
+		}
 		return nil, fmt.Errorf("convert the log %s to %s; it stays on %s: %w", path, o.Store, l.Store(), err)
 	}
 	if o.Logger != nil {
@@ -96,7 +99,7 @@ func resumeLog(path string, o LogOptions) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A conversion's rename must be durable before either store changes.
+	// A process may have been killed between a rename and its sync. That rename must be durable before the log changes.
 	if err = onDisk.syncFolder(filepath.Dir(path)); err == nil {
 		if l.wal != nil {
 			err = l.change(l.wal.resume)
@@ -143,10 +146,7 @@ func createLog(path string, o LogOptions) error {
 	if err := n.Close(); err != nil {
 		return err
 	}
-	if err := onDisk.place(n.path, path); err != nil {
-		return err
-	}
-	return onDisk.syncFolder(filepath.Dir(path))
+	return onDisk.publish(n.path, path)
 }
 
 // emptyLog creates a log of o.Store under a temporary name. It is complete after Close.

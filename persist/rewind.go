@@ -2,13 +2,6 @@ package persist
 
 import "github.com/stint-dev/stint/engine"
 
-// BackupRewound is Backup, but if the latest decision is after now, unix ns, all times in the copy are moved back so
-// that it is at now. See engine.ShiftChunk.
-func BackupRewound(source, dest string, now int64) (BackupInfo, error) {
-	info, err := backupUntil(source, dest, onDisk, now)
-	return info, forTool(err)
-}
-
 // rewind replaces what the reader reads by a state whose latest decision is at now.
 func (r *StateReader) rewind(now int64) error {
 	ks, err := engine.New(engine.Options{Unwatched: true})

@@ -67,7 +67,7 @@ func OpenSnapshots(dir string, o SnapshotOptions) (*Snapshots, error) {
 	}
 	if o.disk == nil {
 		d := onDisk
-		d.place = os.Rename // names are unique, so it replaces nothing
+		d.place = placeUnique
 		o.disk = &d
 	}
 	if err := makeFolder(dir, o.disk); err != nil {

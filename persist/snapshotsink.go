@@ -135,10 +135,7 @@ func (k *snapshotSink) nameFile() error {
 		return fmt.Errorf("it does not read as it was written: %w", err)
 	}
 	_ = r.Close() // it was only read
-	if err := k.s.o.disk.place(k.tmp, k.path); err != nil {
-		return err
-	}
-	return k.s.o.disk.syncFolder(k.s.dir)
+	return k.s.o.disk.publish(k.tmp, k.path)
 }
 
 // Cancel deletes the unfinished snapshot. After Close it does nothing.

@@ -174,11 +174,9 @@ func (st *State) create(from dump, latest int64) error {
 		return err
 	}
 	defer os.Remove(path)
-	err = st.o.disk.place(path, st.path)
-	if err == nil {
-		if err = st.o.disk.syncFolder(st.dir); err != nil {
-			err = errors.Join(err, os.Remove(st.path))
-		}
+	err = st.o.disk.publish(path, st.path)
+	if errors.Is(err, errNameNotSynced) {
+		err = errors.Join(err, os.Remove(st.path))
 	}
 	if err != nil {
 		n.pin.Close()

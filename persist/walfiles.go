@@ -113,10 +113,7 @@ func (v *walFiles) Create(dir, name string, size uint64) (types.WritableFile, er
 			return nil, err
 		}
 	}
-	if err := os.Rename(filepath.Join(dir, spareName), filepath.Join(dir, name)); err != nil {
-		return nil, err
-	}
-	if err := onDisk.syncFolder(dir); err != nil {
+	if err := Rename(filepath.Join(dir, spareName), filepath.Join(dir, name)); err != nil {
 		return nil, err
 	}
 	return v.OpenWriter(dir, name)

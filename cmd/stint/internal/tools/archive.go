@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"time"
+
+	"github.com/stint-dev/stint/persist"
 )
 
 // archive is the directory of `stint backup --keep`. The names of its backups sort by time.
@@ -41,7 +43,7 @@ func (a archive) list(name *regexp.Regexp) (paths []string, err error) {
 // prepare creates the directory, and deletes what killed runs have left, which may fill the disk. A run that is still
 // writing then fails, and deletes no backup.
 func (a archive) prepare() error {
-	if err := os.MkdirAll(string(a), 0o700); err != nil {
+	if err := persist.MakeDir(string(a)); err != nil {
 		return fmt.Errorf("with --keep, %s must be a directory: %w", a, err)
 	}
 	unfinished, err := a.list(unfinishedName)

@@ -227,17 +227,12 @@ func finishClusterBackup(f *os.File, dest string) (info cluster.BackupInfo, err 
 	if info, err = cluster.CheckBackup(f); err != nil {
 		return info, fmt.Errorf("the backup does not read as it was sent: %w", err)
 	}
-	if err := os.Link(f.Name(), dest); err != nil {
-		if errors.Is(err, fs.ErrExist) {
-			return info, errTaken(dest)
-		}
-		if err := os.Rename(f.Name(), dest); err != nil {
-			return info, fmt.Errorf("name the backup: %w", err)
-		}
+	err = persist.Publish(f.Name(), dest)
+	if errors.Is(err, fs.ErrExist) {
+		return info, errTaken(dest)
 	}
-	if dir, err := os.Open(filepath.Dir(dest)); err == nil {
-		_ = dir.Sync() // before --keep deletes older ones; not every system can
-		_ = dir.Close()
+	if err != nil {
+		return info, fmt.Errorf("name the backup: %w", err)
 	}
 	return info, nil
 }

@@ -218,10 +218,7 @@ func (c *restoreCommand) install(w io.Writer) error {
 		if err := lock.Release(); err != nil {
 			return err
 		}
-		info, err := persist.BackupRewound(c.path, filepath.Join(c.Dir, persist.FileName), latest)
-		if err == nil {
-			err = persist.MarkRestored(c.Dir, introspect.BuildVersion())
-		}
+		info, err := persist.Restore(c.path, c.Dir, introspect.BuildVersion(), latest)
 		if err != nil {
 			return err
 		}
