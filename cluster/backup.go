@@ -167,7 +167,7 @@ func (g *Group) importState(p *proposer) error {
 	}
 	p.logged = g.cfg.Keyspace.Latest()
 	g.skipTo(p.clock, p.logged)
-	if err := os.Rename(path, path+".done"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := g.cfg.Rename(path, path+".done"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return g.badImport(path, err)
 	}
 	if err := g.cfg.Log.Set(keyImport, nil); err != nil {

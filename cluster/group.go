@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -49,6 +50,10 @@ type Config struct {
 	Begin     func(*engine.Tx) // run and committed when this node begins to lead, before its first decision, and when the format level rises; nil: nothing
 	Log       LogStore         // closed by Close
 	Snapshots raft.SnapshotStore
+
+	// Rename renames a file in Dir, and must be as durable as Log, whose next write relies on it: use persist.Rename.
+	// Nil: os.Rename, which is enough for a Log in memory.
+	Rename func(source, dest string) error
 
 	// Rights makes the rights of a forwarded request from its user and store.Rights.String; nil: such requests are refused.
 	Rights func(user, rules string) (store.Rights, error)
@@ -220,6 +225,9 @@ func Open(cfg Config) (g *Group, err error) {
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.Rename == nil {
+		cfg.Rename = os.Rename
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)

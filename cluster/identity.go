@@ -51,10 +51,11 @@ func (g *Group) identify() error {
 	}
 	if incarnation == "" {
 		incarnation = randomID()
-		if err := g.cfg.Log.Set(keyIncarnation, []byte(incarnation)); err != nil {
+		if err := g.cfg.Log.Set(keyNode, []byte(g.cfg.NodeID)); err != nil {
 			return fmt.Errorf("write the identity of the node: %w", err)
 		}
-		if err := g.cfg.Log.Set(keyNode, []byte(g.cfg.NodeID)); err != nil {
+		// Last, so that the start after a crash writes both again.
+		if err := g.cfg.Log.Set(keyIncarnation, []byte(incarnation)); err != nil {
 			return fmt.Errorf("write the identity of the node: %w", err)
 		}
 	}

@@ -33,13 +33,15 @@ type peer struct {
 
 // recoverQuorum runs before Raft starts. It carries out a recovery, if a request or a peers file asks for one.
 func (g *Group) recoverQuorum() error {
-	if err := g.recoverByRequest(); err != nil {
+	if err := g.requestRecoveryByFile(); err != nil {
 		return err
 	}
-	return g.recoverByFile()
+	return g.recoverByRequest()
 }
 
-func (g *Group) recoverByFile() error {
+// requestRecoveryByFile turns a peers file into a request that is past its checks. The file is put aside before the
+// cluster's id changes. Otherwise the start after a crash would derive a second id, which no other survivor has.
+func (g *Group) requestRecoveryByFile() error {
 	path := filepath.Join(g.cfg.Dir, recoverFile)
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -56,19 +58,24 @@ func (g *Group) recoverByFile() error {
 		if p.ID == "" || p.Address == "" {
 			return fmt.Errorf("%w: %s: entry %d lacks id or address", errPeers, path, i+1)
 		}
+		// Raft rejects this too, but only when the request can no longer be withdrawn.
+		if slices.ContainsFunc(peers[:i], func(earlier peer) bool { return earlier.ID == p.ID || earlier.Address == p.Address }) {
+			return fmt.Errorf("%w: %s: entry %d repeats an id or address", errPeers, path, i+1)
+		}
 	}
 	if !slices.ContainsFunc(peers, func(p peer) bool { return p.ID == string(g.id) }) {
 		return fmt.Errorf("%w: %s does not name this node, which is %s", errPeers, path, g.id)
 	}
-	if err := g.cutDown(peers, recoveredID(g.cluster(), data)); err != nil {
-		return fmt.Errorf("recover the cluster with %s: %w", path, err)
+	request := recoveryRequest{Keep: peers, Cluster: recoveredID(g.cluster(), data), Begun: true}
+	if err := request.store(g.cfg.Log); err != nil {
+		return err
 	}
 	used := fmt.Sprintf("%s.used-%s", path, time.Now().UTC().Format("20060102T150405Z"))
-	if err := os.Rename(path, used); err != nil {
+	if err := g.cfg.Rename(path, used); err != nil {
 		return fmt.Errorf("put the peers file aside: %w", err)
 	}
-	g.log.Warn("the cluster was cut down to the nodes of a peers file: what only the others had is lost, and they must not come back with their folders",
-		"nodes", len(peers), "cluster", g.cluster(), "file", used)
+	g.log.Warn("the cluster is cut down to the nodes of a peers file: what only the others had is lost, and they must not come back with their folders",
+		"nodes", len(peers), "cluster", request.Cluster, "file", used)
 	return nil
 }
 

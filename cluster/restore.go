@@ -154,15 +154,11 @@ func (w *restoreWait) install(f *os.File) error {
 		return fmt.Errorf("%w: this node has received another backup; run one stint restore at a time", store.ErrRestoreLater)
 	}
 	if err = w.admit(); err == nil {
-		err = os.Rename(f.Name(), filepath.Join(w.g.cfg.Dir, ImportFile))
+		err = w.g.cfg.Rename(f.Name(), filepath.Join(w.g.cfg.Dir, ImportFile))
 	}
 	if err != nil {
 		w.claimed.Store(false)
 		return err
-	}
-	if dir, err := os.Open(w.g.cfg.Dir); err == nil {
-		_ = dir.Sync() // not every system can
-		_ = dir.Close()
 	}
 	w.g.log.Info("this node has received a backup, and bootstraps the cluster with it")
 	return nil

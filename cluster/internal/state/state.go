@@ -276,7 +276,9 @@ func (s *State) head() head {
 		h.Meta.Settings.Loss = h.Meta.Settings.Loss.Join(s.recoveryLoss())
 	}
 	h.Shard = s.Shard()
-	if h.Shard != nil && s.o.Rename != "" {
+	// A recovery that is redone after a crash counts once, or this survivor would differ from the others.
+	recovers := s.o.Rename != "" && s.o.Rename != s.meta.Settings.ClusterID
+	if h.Shard != nil && recovers {
 		h.Shard = h.Shard.recovered()
 	}
 	return h
