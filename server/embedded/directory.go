@@ -4,11 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
-	"os"
-	"path/filepath"
 	"syscall"
-	"time"
 
 	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/persist"
@@ -38,7 +34,7 @@ func usable(c persist.Contents, dir string, durability Durability) error {
 	case c.State && (c.RaftLog || c.Snapshots):
 		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s of a node with durability strict: decide which to keep, and move the other away", dir, persist.FileName, persist.LogFileName)
 	case c.State && c.Import:
-		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s, the backup of a cluster or an interrupted conversion of %[2]s: move %[3]s away to keep the server's state, or %[2]s to begin with the other", dir, persist.FileName, cluster.ImportFile)
+		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s, a restored backup: move %[3]s away to keep the server's state, or %[2]s to begin with the other", dir, persist.FileName, cluster.ImportFile)
 	case c.Snapshots && !c.RaftLog:
 		return fmt.Errorf("the directory %s holds snapshots of a node with durability strict, but not its log %s: put that back, or move the directory away and restore a backup or join the cluster again", dir, persist.LogFileName)
 	case durability == DurabilityStrict:
@@ -58,63 +54,4 @@ func directoryError(err error) error {
 		return fmt.Errorf("%w: choose another directory with --dir", err)
 	}
 	return err
-}
-
-// bringState makes a single server's state the one that the cluster begins with. The file
-// stays, under another name.
-func bringState(dir string, log *slog.Logger) error {
-	dest := filepath.Join(dir, cluster.ImportFile)
-	file := filepath.Join(dir, persist.FileName)
-	if err := writeImport(file, dest, log); err != nil {
-		return err
-	}
-	// After a power loss, the state file must not be gone while the import has no name yet.
-	if d, err := os.Open(dir); err == nil {
-		_ = d.Sync() // not every system can
-		_ = d.Close()
-	}
-	if err := os.Rename(file, file+".imported"); err != nil {
-		return errors.Join(fmt.Errorf("put the state file aside: %w", err), os.Remove(dest))
-	}
-	_ = os.Rename(file+persist.JournalSuffix, file+".imported"+persist.JournalSuffix) // if a crash has left one; the import has it
-	_ = os.Remove(file + persist.MarkerSuffix)                                        // and its loss
-	log.Info("the state of a single node becomes that of the cluster", "file", file+".imported")
-	return nil
-}
-
-// writeImport makes a state file into a file that a cluster begins with.
-func writeImport(source, dest string, log *slog.Logger) (err error) {
-	tmp := dest + ".new"
-	out, err := os.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return fmt.Errorf("write the state for the cluster: %w", err)
-	}
-	defer func() {
-		if err != nil {
-			_ = out.Close()
-			_ = os.Remove(tmp)
-		}
-	}()
-	state, err := persist.OpenState(source)
-	if err != nil {
-		return err
-	}
-	defer state.Close()
-	if warning := state.Warning(); warning != "" {
-		log.Warn(warning, "file", source+persist.JournalSuffix, "latest", time.Unix(0, state.Latest()).UTC())
-	}
-	err = cluster.WriteConverted(out, state.Latest(), state.Loss(), state.Each)
-	if err == nil {
-		err = out.Sync()
-	}
-	if err == nil {
-		err = out.Close()
-	}
-	if err == nil {
-		err = os.Rename(tmp, dest)
-	}
-	if err != nil {
-		return fmt.Errorf("write the state for the cluster: %w", err)
-	}
-	return nil
 }

@@ -1,0 +1,29 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestRenamesAreDurable finds renames that a power loss could undo while it keeps later writes.
+func TestRenamesAreDurable(t *testing.T) {
+	bareCall := regexp.MustCompile(`\b(os|syscall|unix)\.(Rename|Link)\w*\(`)
+	for _, p := range listPackages(t, "-deps", "./cmd/stint") {
+		if layerOf(p.ImportPath) == "" {
+			continue
+		}
+		for _, name := range p.GoFiles {
+			source, err := os.ReadFile(filepath.Join(p.Dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			file := strings.TrimPrefix(p.ImportPath, module+"/") + "/" + name
+			if call := bareCall.Find(source); call != nil && file != "persist/rename.go" {
+				t.Errorf("%s calls %s), which syncs no directory: use persist.Rename or persist.Publish", file, call)
+			}
+		}
+	}
+}
