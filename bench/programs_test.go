@@ -24,6 +24,9 @@ import (
 
 // startRedis starts a redis-server that knows the scripts.
 func startRedis(t *testing.T) *process {
+	if _, err := exec.LookPath("redis-server"); err != nil {
+		t.Skip("needs redis-server on PATH")
+	}
 	s, err := start(t.Context(), t.TempDir(), peer{server: "redis-server"}.side("", 1))
 	if err != nil {
 		t.Fatal(err)

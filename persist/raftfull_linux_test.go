@@ -15,8 +15,7 @@ func TestAFullDiskIsToldApart(t *testing.T) { eachStore(t, testFullDisk) }
 func testFullDisk(t *testing.T, store string) {
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=3m"); err != nil {
-		t.Logf("a small file system cannot be mounted (%v): not tried", err)
-		return
+		t.Skipf("needs CAP_SYS_ADMIN to mount a small file system: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 0); err != nil {

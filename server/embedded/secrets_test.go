@@ -55,12 +55,14 @@ func TestThePasswordFileIsReadAsFarAsItsPasswordGoes(t *testing.T) {
 			t.Errorf("a file of %d bytes gives a password of %d bytes, %v", len(text), len(got), err)
 		}
 	}
-	if runtime.GOOS == "windows" {
-		return // has no such device
-	}
-	if _, err := (&Config{PasswordFile: "/dev/zero"}).password(); err == nil || !strings.Contains(err.Error(), "longer than") {
-		t.Errorf("/dev/zero gives %v", err)
-	}
+	t.Run("endless device", func(t *testing.T) {
+		if runtime.GOOS == "windows" {
+			t.Skip("needs /dev/zero")
+		}
+		if _, err := (&Config{PasswordFile: "/dev/zero"}).password(); err == nil || !strings.Contains(err.Error(), "longer than") {
+			t.Errorf("/dev/zero gives %v", err)
+		}
+	})
 }
 
 // TestFilesOfTLSAreNamedByTheirOption reads them as the start does.

@@ -16,8 +16,7 @@ func TestAFullDiskIsSurvived(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
-		t.Logf("a small file system cannot be mounted (%v): not tried", err)
-		return
+		t.Skipf("needs CAP_SYS_ADMIN to mount a small file system: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 0); err != nil {
@@ -64,8 +63,7 @@ func TestAFullDiskDoesNotHoldUpAStop(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
-		t.Logf("a small file system cannot be mounted (%v): not tried", err)
-		return
+		t.Skipf("needs CAP_SYS_ADMIN to mount a small file system: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, 0); err != nil {

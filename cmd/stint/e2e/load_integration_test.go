@@ -10,17 +10,16 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
-// TestTenThousandConnections opens as many as the default limit allows, or as
-// the system lets this process open files.
+// TestTenThousandConnections opens as many as the default limit allows.
 func TestTenThousandConnections(t *testing.T) {
-	n := 10000 - 1 // one for the client that must notice nothing
+	const n = 10000 - 1 // one for the client that must notice nothing
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		t.Fatal(err)
 	}
-	if most := int(min(files.Cur, 1<<20)) - 200; most < n {
-		t.Logf("the limit of open files is %d: %d connections instead of %d", files.Cur, most, n)
-		n = most
+	const neededFiles = n + 200
+	if files.Cur < neededFiles {
+		t.Skipf("needs %d open files, but the limit is %d", neededFiles, files.Cur)
 	}
 	s := start(t)
 	other := s.Dial()

@@ -14,9 +14,11 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// TestRedisTools runs redis-cli and redis-benchmark where they are installed.
+// TestRedisTools runs redis-cli and redis-benchmark.
 func TestRedisTools(t *testing.T) {
 	t.Parallel()
+	harness.NeedProgram(t, "redis-cli")
+	harness.NeedProgram(t, "redis-benchmark")
 	s := start(t)
 	host, port, _ := strings.Cut(s.Addr, ":")
 	for _, x := range []struct {
@@ -29,10 +31,6 @@ func TestRedisTools(t *testing.T) {
 		{[]string{"redis-benchmark", "-h", host, "-p", port, "-n", "20000", "-P", "16", "-r", "1000", "-q", "THROTTLE", "k:__rand_int__", "10", "20", "1"}, "requests per second"},
 		{[]string{"redis-benchmark", "-3", "-h", host, "-p", port, "-n", "2000", "-q", "-t", "ping"}, "requests per second"},
 	} {
-		if _, err := exec.LookPath(x.args[0]); err != nil {
-			t.Logf("%s is not installed: not tried", x.args[0])
-			continue
-		}
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 		defer cancel()
 		out, err := exec.CommandContext(ctx, x.args[0], x.args[1:]...).CombinedOutput()
@@ -45,10 +43,7 @@ func TestRedisTools(t *testing.T) {
 // TestOperatorUsesRedisCLI runs the commands as a person types them.
 func TestOperatorUsesRedisCLI(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("redis-cli"); err != nil {
-		t.Log("redis-cli is not installed: not tried")
-		return
-	}
+	harness.NeedProgram(t, "redis-cli")
 	s := start(t, "--slowlog-slower-than", "0")
 	host, port, _ := strings.Cut(s.Addr, ":")
 	for _, x := range []struct{ args, want string }{
@@ -75,20 +70,15 @@ func TestOperatorUsesRedisCLI(t *testing.T) {
 
 func TestRedisCliOverTLS(t *testing.T) {
 	t.Parallel()
-	cli, err := exec.LookPath("redis-cli")
-	if err != nil {
-		t.Log("redis-cli is not installed: not tried")
-		return
-	}
+	harness.NeedProgram(t, "redis-cli")
 	a, clients := newAuthority(t), newAuthority(t)
 	_, addr := startTLS(t, a, "--tls-ca", clients.File)
 	host, port, _ := net.SplitHostPort(addr)
 	cert, key := clients.Issue("cli", time.Now().Add(time.Hour), "cli")
-	out, err := exec.CommandContext(t.Context(), cli, "-h", host, "-p", port, "--tls", "--sni", "stint.test", "--cacert", a.File, "--cert", cert, "--key", key,
+	out, err := exec.CommandContext(t.Context(), "redis-cli", "-h", host, "-p", port, "--tls", "--sni", "stint.test", "--cacert", a.File, "--cert", cert, "--key", key,
 		"THROTTLE", "k", "10", "1/h").CombinedOutput()
 	if err != nil && strings.Contains(string(out), "Unrecognized option") {
-		t.Log("redis-cli is built without TLS: not tried")
-		return
+		t.Skip("needs a redis-cli that is built with TLS")
 	}
 	if err != nil || !strings.HasPrefix(string(out), "1\n10\n9\n0\n") {
 		t.Errorf("redis-cli --tls: %v\n%s", err, out)
@@ -97,13 +87,9 @@ func TestRedisCliOverTLS(t *testing.T) {
 
 // TestStatusOfARedis is not taken for a stint that is well.
 func TestStatusOfARedis(t *testing.T) {
-	path, err := exec.LookPath("redis-server")
-	if err != nil {
-		t.Log("redis-server is not installed: not tried")
-		return
-	}
+	harness.NeedProgram(t, "redis-server")
 	socket := testnet.SocketPath(t)
-	harness.Launch(t, harness.Command{Program: path, Args: []string{"--port", "0", "--unixsocket", socket, "--save", "", "--dir", t.TempDir()}})
+	harness.Launch(t, harness.Command{Program: "redis-server", Args: []string{"--port", "0", "--unixsocket", socket, "--save", "", "--dir", t.TempDir()}})
 	testnet.Eventually(t, "Redis listens", func() bool {
 		c, err := net.Dial("unix", socket)
 		if err == nil {

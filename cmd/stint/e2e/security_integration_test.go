@@ -13,8 +13,8 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// outsideAddr is an address of this machine that is not loopback, "" if there
-// is none: a client that connects to it comes from there.
+// outsideAddr is an address of this machine that is not loopback: a client that
+// connects to it comes from there. It skips the test if there is none.
 func outsideAddr(t *testing.T) string {
 	t.Helper()
 	addrs, err := net.InterfaceAddrs()
@@ -26,16 +26,13 @@ func outsideAddr(t *testing.T) string {
 			return n.IP.String()
 		}
 	}
+	t.Skip("needs an IPv4 address other than loopback")
 	return ""
 }
 
 func TestProtectedModeRefusesOtherMachines(t *testing.T) {
 	t.Parallel()
 	outside := outsideAddr(t)
-	if outside == "" {
-		t.Log("this machine has the loopback interface only: not tried")
-		return
-	}
 	connect := func(s *Server) *Conn {
 		_, port, _ := net.SplitHostPort(s.Addr)
 		return dial(t, "tcp", net.JoinHostPort(outside, port))

@@ -43,8 +43,8 @@ func TestEveryThreadOfAServerWithOneLoopHasTheTimerSlack(t *testing.T) {
 		"argv[0] is another":    {`exec -a false "$@"`, 50_000, 50_000},
 	} {
 		t.Run(name, func(t *testing.T) {
-			slacks, readable := threadsBySlack(t, launchBy(t, slackShell(c.before, c.script), "--event-loops", "1"))
-			if readable && (len(slacks) != 1 || slacks[c.want] == 0) {
+			slacks := threadsBySlack(t, launchBy(t, slackShell(c.before, c.script), "--event-loops", "1"))
+			if len(slacks) != 1 || slacks[c.want] == 0 {
 				t.Errorf("threads by their slack in ns: %v, want only %d", slacks, c.want)
 			}
 		})
@@ -64,8 +64,8 @@ func TestSeveralEventLoopsLowerTheTimerSlack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := launchBy(t, slackShell(c.before, `exec "$@"`), "--event-loops", "2", "--durability", c.durability)
-			slacks, readable := threadsBySlack(t, s)
-			if readable && !slices.Equal(slices.Sorted(maps.Keys(slacks)), c.want) {
+			slacks := threadsBySlack(t, s)
+			if !slices.Equal(slices.Sorted(maps.Keys(slacks)), c.want) {
 				t.Errorf("threads by their slack in ns: %v, want %v", slacks, c.want)
 			}
 		})
@@ -73,7 +73,7 @@ func TestSeveralEventLoopsLowerTheTimerSlack(t *testing.T) {
 }
 
 // threadsBySlack lets a server decide, and counts its threads by their timer slack in ns.
-func threadsBySlack(t *testing.T, s *Server) (slacks map[int]int, readable bool) {
+func threadsBySlack(t *testing.T, s *Server) map[int]int {
 	t.Helper()
 	s.awaitListening()
 	spend(s.Dial(), "key", 10, 7)
@@ -81,17 +81,16 @@ func threadsBySlack(t *testing.T, s *Server) (slacks map[int]int, readable bool)
 	if err != nil || len(threads) < 3 {
 		t.Fatalf("%d threads (%v), want the first, sysmon and more", len(threads), err)
 	}
-	slacks = map[int]int{}
+	slacks := map[int]int{}
 	for _, thread := range threads {
 		text, err := os.ReadFile("/proc/" + thread.Name() + "/timerslack_ns")
 		if os.IsPermission(err) {
-			t.Log("reading the slack of another process takes CAP_SYS_NICE: not tried")
-			return nil, false
+			t.Skip("needs CAP_SYS_NICE to read the timer slack of another process")
 		}
 		slack, _ := strconv.Atoi(strings.TrimSpace(string(text))) // 0 after an error, which no test wants
 		slacks[slack]++
 	}
-	return slacks, true
+	return slacks
 }
 
 // TestTheTimerSlackChangesNothingElse compares a server that executes itself again with one that does not.

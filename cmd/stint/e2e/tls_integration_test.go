@@ -147,10 +147,6 @@ func TestClientCertificates(t *testing.T) {
 func TestACertificateIsAsGoodAsAPasswordForProtectedMode(t *testing.T) {
 	t.Parallel()
 	outside := outsideAddr(t)
-	if outside == "" {
-		t.Log("this machine has the loopback interface only: not tried")
-		return
-	}
 	a, clients := newAuthority(t), newAuthority(t)
 	run := func(args ...string) (*Server, string) {
 		s := start(t, slices.Concat([]string{"--addr", "tls:0.0.0.0:0"}, a.serverFlags(), args)...)

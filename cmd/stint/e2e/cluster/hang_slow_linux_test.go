@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,10 +12,7 @@ import (
 
 // TestAHungFsyncDeposesTheLeader has strace hold up the leader's syncs.
 func TestAHungFsyncDeposesTheLeader(t *testing.T) {
-	if _, err := exec.LookPath("strace"); err != nil {
-		t.Log("strace is not installed: not tried")
-		return
-	}
+	harness.NeedProgram(t, "strace")
 	eachLogStore(t, func(t *testing.T, store string) {
 		c := processes(t).startCluster(3, func(_ int, n *node) { n.Config.Raft.Log = store })
 		old := c.nodes.AwaitLeader()
@@ -30,8 +26,7 @@ func TestAHungFsyncDeposesTheLeader(t *testing.T) {
 			return strings.Contains(old.Log(), "the disk hangs") || forbidden()
 		})
 		if forbidden() {
-			t.Log("strace may not attach: not tried")
-			return
+			t.Skip("needs CAP_SYS_PTRACE to attach strace to the leader")
 		}
 		c.Eventually("the others decide", func() bool { _, err := c.nodes.Without(old)[0].Do("INCR", "n"); return err == nil })
 		strace.Kill()

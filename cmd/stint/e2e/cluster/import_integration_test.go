@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -58,13 +57,10 @@ func TestImportBoundsValuesThatItCannotMeasure(t *testing.T) {
 	})
 }
 
-// withRedis returns a testbed of processes and a running stint, or nil if there is no redis-server on PATH.
+// withRedis returns a testbed of processes and a running stint. It skips the test if there is no redis-server.
 func withRedis(t *testing.T) (*testbed, *node) {
 	t.Parallel()
-	if _, err := exec.LookPath("redis-server"); err != nil {
-		t.Log("redis-server is not installed: not tried")
-		return nil, nil
-	}
+	harness.NeedProgram(t, "redis-server")
 	b := &testbed{Cluster: harness.DirectProcesses(t)}
 	return b, b.started("n", nil)
 }
@@ -104,9 +100,6 @@ func (m *migration) asReader(servers ...*harness.Conn) {
 
 func TestImportFromRedis(t *testing.T) {
 	b, target := withRedis(t)
-	if b == nil {
-		return
-	}
 	master := b.startRedis("--databases", "20")
 	m := b.migration(master.Addr(), target)
 	m.asReader(master)
@@ -148,9 +141,6 @@ func TestImportFromARestrictedRedis(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, target := withRedis(t)
-			if b == nil {
-				return
-			}
 			m := b.migration(b.startRedis(c.args...).Addr(), target)
 			m.writeEveryType()
 			m.send(m.source, c.after)
@@ -162,9 +152,6 @@ func TestImportFromARestrictedRedis(t *testing.T) {
 
 func TestImportFromRedisClusterWhileASlotMoves(t *testing.T) {
 	b, target := withRedis(t)
-	if b == nil {
-		return
-	}
 	var masters []*harness.Conn
 	buses := []string{portOf(b.Addr()), portOf(b.Addr())}
 	for _, bus := range buses {

@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -21,27 +20,23 @@ import (
 // test sees whether it was synced.
 func TestAnAnswerFollowsTheSync(t *testing.T) {
 	eachLogStore(t, func(t *testing.T, store string) {
-		if wrong, ok := untimelyAnswers(t, harness.Binary(t), store); ok && len(wrong) > 0 {
+		if wrong := untimelyAnswers(t, harness.Binary(t), store); len(wrong) > 0 {
 			t.Errorf("%d answers, the first: %s", len(wrong), wrong[0])
 		}
 	})
 }
 
 // untimelyAnswers runs a single strict node under strace and tells which answers
-// were sent without a sync behind what was last written. ok is false if there is
+// were sent without a sync behind what was last written. It skips the test if there is
 // no strace.
-func untimelyAnswers(t *testing.T, program, store string, env ...string) (wrong []string, ok bool) {
+func untimelyAnswers(t *testing.T, program, store string, env ...string) []string {
 	t.Helper()
-	strace, err := exec.LookPath("strace")
-	if err != nil {
-		t.Log("strace is not installed: not tried")
-		return nil, false
-	}
+	harness.NeedProgram(t, "strace")
 	b, trace := processes(t), filepath.Join(t.TempDir(), "trace")
 	n := b.Add("n1")
 	n.Config.Durability, n.Config.Raft.Log = embedded.DurabilityStrict, store
 	// The tracer and the server are one process group, and end together.
-	traced := harness.Launch(t, harness.Command{Program: strace, Env: env, Output: n, Group: true, Args: append([]string{
+	traced := harness.Launch(t, harness.Command{Program: "strace", Env: env, Output: n, Group: true, Args: append([]string{
 		"-f", "-qq", "-s", "32", "-o", trace, "-e", "trace=pwrite64,fdatasync,fsync,write,sendto,writev", program,
 	}, n.Flags()...)})
 	const answers = 50
@@ -63,7 +58,7 @@ func untimelyAnswers(t *testing.T, program, store string, env ...string) (wrong 
 	if seen < answers {
 		t.Fatalf("the trace shows %d answers of %d", seen, answers)
 	}
-	return wrong, true
+	return wrong
 }
 
 // readTrace reads a trace of system calls: each answer to a decision, whose first

@@ -12,7 +12,7 @@ import (
 // looks otherwise.
 func TestAMissingSyncIsFound(t *testing.T) {
 	eachLogStore(t, func(t *testing.T, store string) {
-		if wrong, ok := untimelyAnswers(t, harness.Binary(t, "stintbugs"), store, "STINT_TEST_BUG=nosync"); ok && len(wrong) == 0 {
+		if wrong := untimelyAnswers(t, harness.Binary(t, "stintbugs"), store, "STINT_TEST_BUG=nosync"); len(wrong) == 0 {
 			t.Error("a server that does not sync passes")
 		}
 	})

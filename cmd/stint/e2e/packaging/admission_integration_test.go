@@ -10,9 +10,7 @@ import (
 )
 
 func TestTheChartsSecurityContextsCanBeSet(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	const (
 		hardened   = "runAsNonRoot:true seccompProfile:map[type:RuntimeDefault]"
 		defaultPod = "map[fsGroup:65532 runAsGroup:65532 runAsNonRoot:true runAsUser:65532 seccompProfile:map[type:RuntimeDefault]]"
@@ -59,9 +57,7 @@ func TestTheChartsSecurityContextsCanBeSet(t *testing.T) {
 }
 
 func TestTheChartsJobsTakeWhatAdmissionRulesAskFor(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	objects := render(t, everyJob, `runtimeClassName=gvisor,jobs.podLabels.team=7,jobs.podLabels.app\.kubernetes\.io/name=stint,jobs.podAnnotations.owner=edge`,
 		"jobs.resources.requests.memory=128Mi,jobs.resources.limits.memory=256Mi")
 	all := jobs(objects)

@@ -17,6 +17,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 const chart = root + "/cmd/stint/package/helm"
@@ -127,12 +129,9 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-func hasHelm(t *testing.T) bool {
-	_, err := exec.LookPath("helm")
-	if err != nil {
-		t.Log("there is no helm here: not tried")
-	}
-	return err == nil
+func needHelm(t *testing.T) {
+	t.Helper()
+	harness.NeedProgram(t, "helm")
 }
 
 // template runs helm. Unless the settings name a Secret, it takes most of its time to make keys.
@@ -185,9 +184,7 @@ func statefulSet(t *testing.T, settings ...string) object {
 }
 
 func TestTheChartsProbesAndGracePeriodFollowTheOptions(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	for _, tc := range []struct {
 		settings, scheme string
 		grace            int
@@ -207,9 +204,7 @@ func TestTheChartsProbesAndGracePeriodFollowTheOptions(t *testing.T) {
 }
 
 func TestOnlyFilesThatDoNotReloadRestartThePods(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	const before, after = "policies.a.x=1,rules[0].name=a,envoyRules.a.domain=a", "policies.b.x=1,rules[0].name=b,envoyRules.b.domain=b"
 	for _, tc := range []struct {
 		before, after string
@@ -237,9 +232,7 @@ const reused = "options.max-memory=384MiB,resources.requests.memory=1Gi,rules=nu
 
 // "helm upgrade --reuse-values" gives the templates none of the values that the installed chart has not had.
 func TestTheValuesOfTheFirstChartAreEnough(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	first, now := render(t, reused, "existingSecret=mine"), render(t, "existingSecret=mine,resources.requests.memory=1Gi")
 	if !reflect.DeepEqual(first, now) || now["StatefulSet/stint"].pod().Spec.Containers[0].variable("STINT_HTTP_TOKEN_FILE") != "/etc/secret/http-token" {
 		t.Errorf("with the first values: %+v\nwith today's: %+v", first, now)
@@ -247,9 +240,7 @@ func TestTheValuesOfTheFirstChartAreEnough(t *testing.T) {
 }
 
 func TestMaxMemoryFollowsTheChartsMemoryLimit(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	for _, tc := range []struct{ settings, options, request string }{
 		{"resources.limits.memory=128Mi,resources.requests.memory=null,options.max-memory=", "{}", ""},
 		{reused + ",resources.limits.memory=128Mi", "{}", ""},
@@ -265,9 +256,7 @@ func TestMaxMemoryFollowsTheChartsMemoryLimit(t *testing.T) {
 }
 
 func TestOptionsThatReplaceTheChartsMembersFile(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	for settings, want := range map[string]string{
 		"options.join=a:7390":                    "0.0.0.0:7390||3",
 		"options.bootstrap-expect=0":             "0.0.0.0:7390|stint-0.stint-nodes:7390,stint-1.stint-nodes:7390,stint-2.stint-nodes:7390|",
@@ -283,9 +272,7 @@ func TestOptionsThatReplaceTheChartsMembersFile(t *testing.T) {
 }
 
 func TestTheChartTakesTheTypesThatToolsGiveIt(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	set := statefulSet(t, "--set-string=replicas=5,shards=1", "global.a=1,enabled=true,podLabels.a=1,options.requirepass=12345678901234567,options.fail=null")
 	if pod := set.pod(); set.Spec.Replicas != 5 || pod.options() != "requirepass: 12345678901234567\n" || pod.Metadata.Labels["a"] != "1" {
 		t.Errorf("%d pods with %+v", set.Spec.Replicas, pod.Metadata)
@@ -293,9 +280,7 @@ func TestTheChartTakesTheTypesThatToolsGiveIt(t *testing.T) {
 }
 
 func TestTheChartReadsSwitchesThatComeAsText(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	const switches = "clusterPort=%[1]s,serviceMonitor=%[1]s,httpToken.enabled=%[1]s,tls.mutual=%[1]s"
 	for text, want := range map[string]bool{"false": false, "No": false, "0": false, "true": true, "On": true} {
 		objects := render(t, "existingSecret=mine,tls.existingSecret=tls", "--set-string="+fmt.Sprintf(switches, text))
@@ -311,9 +296,7 @@ func TestTheChartReadsSwitchesThatComeAsText(t *testing.T) {
 }
 
 func TestTheChartRefusesValuesThatCannotWork(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	for setting, want := range map[string]string{
 		"tls.mutual=true":                       "tls.existingSecret",
 		"tls.existingSecret=tls,tls.ports={ui}": `"ui" is not one of`,
@@ -351,9 +334,7 @@ func TestTheChartRefusesValuesThatCannotWork(t *testing.T) {
 }
 
 func TestTheChartTakesAddressesThatKeepItsTLS(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	pod := statefulSet(t, "tls.existingSecret=tls,tls.ports={redis,grpc}",
 		"options.addr={127.0.0.1:6389,tls:0.0.0.0:7000},options.http-addr=0.0.0.0:7001,options.grpc-addr=").Spec.Template.Spec.Containers[0]
 	if got := fmt.Sprint(pod.Ports); !strings.Contains(got, " 7000}") || !strings.Contains(got, " 7001}") || pod.port("grpc") != "" {
@@ -362,9 +343,7 @@ func TestTheChartTakesAddressesThatKeepItsTLS(t *testing.T) {
 }
 
 func TestTheChartKeepsTheTextOfFiles(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	files := map[string]string{
 		"rules":    "# {{ ü }}\nrules:\n- match: {header: {X-V: 1.10, X-B: yes, X-C: 007}}\n  policy: {header: X-Plan, map: {yes: a, on: b}, default: a}\n",
 		"policies": "---\npolicies:\n  007: {token-bucket: {capacity: 20, rate: 100/m}}",
@@ -386,9 +365,7 @@ func TestTheChartKeepsTheTextOfFiles(t *testing.T) {
 }
 
 func TestTheChartHasWhatTheRecipesName(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	objects := render(t, "replicas=1", "options.grpc-addr=0.0.0.0:7002")
 	ports := map[string]servicePort{}
 	for _, p := range objects["Service/stint"].Spec.Ports {

@@ -74,9 +74,7 @@ func everyObject(prefix string) string {
 
 // Volumes are found by name, and a StatefulSet's selector cannot change.
 func TestTheChartKeepsTheNamesAndSelectorsOf04(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	objects := renderRelease(t, "shop", chart, everyObject(""), "--set=existingSecret=")
 	got := regexp.MustCompile(`-[0-9a-f]{8}\b`).ReplaceAllString(strings.Join(slices.Sorted(maps.Keys(objects)), " "), "-HASH")
 	const want = "ConfigMap/shop ConfigMap/shop-check-envoy-rules ConfigMap/shop-check-stint ConfigMap/shop-envoy-rules ConfigMap/shop-shard2 CronJob/shop-backup " +
@@ -98,9 +96,7 @@ func TestTheChartKeepsTheNamesAndSelectorsOf04(t *testing.T) {
 
 // Each alias must render what a release of its name would, whatever the parent defines.
 func TestTheChartIsItselfUnderAParent(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	for _, name := range namedTemplates(t) {
 		if !strings.HasPrefix(name, "stint.") {
 			t.Errorf("a parent chart could replace the named template %q", name)
@@ -127,9 +123,7 @@ func TestTheChartIsItselfUnderAParent(t *testing.T) {
 }
 
 func TestTheChartsNamesFitKubernetes(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	longest := strings.Repeat("n", 45)
 	for _, o := range renderRelease(t, strings.Repeat("r", 53), chart, everyObject(""), "--set=fullnameOverride="+longest) {
 		limit := map[string]int{"StatefulSet": 52, "CronJob": 52, "Job": 63, "Service": 63, "Pod": 63}[o.Kind]
@@ -144,9 +138,7 @@ func TestTheChartsNamesFitKubernetes(t *testing.T) {
 }
 
 func TestTheChartRefusesANameThatWouldLeaveItsVolumes(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	out, err := upgrade(t, installWith(t, "shards=2"), "shards=2,fullnameOverride=limits")
 	wantOutcome(t, "a new override", out, err, `installed as "stint"`, "empty volumes")
 	out, err = upgrade(t, installWith(t, "fullnameOverride=limits"), "replicas=3")
@@ -167,9 +159,7 @@ func TestTheChartRefusesANameThatWouldLeaveItsVolumes(t *testing.T) {
 }
 
 func TestTheChartAsksWhetherAnAliasIsNewOrRenamed(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	renamed, two := parentChart(t, "quotas"), parentChart(t, "edge", "quotas")
 	live := install(t, "shop", parentChart(t, "edge"), "--set=edge.fullnameOverride=a")
 	for settings, refusal := range map[string][]string{
@@ -191,9 +181,7 @@ func TestTheChartAsksWhetherAnAliasIsNewOrRenamed(t *testing.T) {
 }
 
 func TestTheChartUpgradesADependencyOf04OrSaysHow(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	// Chart 0.4.0 made the same objects with and without a parent, unless that defined "labels".
 	parent, live := parentChart(t, "stint"), install(t, "shop", chart, "--set=image=stint,existingSecret=mine")
 	out, err := upgradeRelease(t, live, "shop", parent)

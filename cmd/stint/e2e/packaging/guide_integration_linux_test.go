@@ -23,9 +23,7 @@ func fromGuide(t *testing.T, pattern string) string {
 // TestTheKubernetesGuide runs the pods and Jobs of the guide's values as processes: a first limit, the
 // scheduled backup, and a restore onto empty volumes.
 func TestTheKubernetesGuide(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	file, claim := filepath.Join(t.TempDir(), "stint-values.yaml"), t.TempDir()
 	write(t, file, fromGuide(t, "(?ms)^```yaml\n(.*?)^```$"))
 	values := "--values=" + file

@@ -95,9 +95,7 @@ func job(t *testing.T, pod podTemplate, c containerSpec, moves ...string) (code 
 
 // TestTheChartsCheckRefusesWhatAServerWould runs the hook as before an installation, when there is no Secret.
 func TestTheChartsCheckRefusesWhatAServerWould(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	for settings, want := range map[string]string{
 		"replicas=1": "",
 		"tls.existingSecret=tls,users.existingSecret=users": "",
@@ -135,9 +133,7 @@ func certifies(t *testing.T, secret map[string]string, host string) {
 // TestTheChartStartsAServerThatGrowsToACluster runs one pod of the chart, and then three
 // with the state of the first.
 func TestTheChartStartsAServerThatGrowsToACluster(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	dir := t.TempDir()
 	t.Run("one pod, whose options override the image and the chart", func(t *testing.T) {
 		one := pods(t, dir, "replicas=1", "policies.api.token-bucket.capacity=20", "policies.api.token-bucket.rate=1/h",

@@ -24,9 +24,7 @@ func jobs(objects map[string]object) map[string]podTemplate {
 }
 
 func TestTheChartsJobsAreScheduledLikeServersButAreNone(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	objects := render(t, everyJob, "networkPolicy.enabled=true,networkPolicy.from[0].podSelector.matchLabels.app=shop,service.type=LoadBalancer",
 		"nodeSelector.pool=a,affinity.nodeAffinity.x=1,affinity.podAntiAffinity.x=1,podLabels.team=a")
 	all, rules := jobs(objects), objects["NetworkPolicy/stint"].Spec.Ingress
@@ -65,9 +63,7 @@ func TestTheChartsJobsAreScheduledLikeServersButAreNone(t *testing.T) {
 }
 
 func TestTheChartsJobsHaveThePasswordAndCertificates(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	for settings, want := range map[string]string{
 		"users.existingSecret=users":             "--password-file=/etc/secret/password",
 		"tls.existingSecret=tls":                 "--password-file=/etc/secret/password --sni=stint.default.svc --cacert=/etc/tls/tls.crt",
@@ -86,9 +82,7 @@ func TestTheChartsJobsHaveThePasswordAndCertificates(t *testing.T) {
 
 // Kubernetes refuses a change to the pod of a Job.
 func TestTheChartRenamesAJobThatChanges(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	before, after := render(t, everyJob), render(t, everyJob, "restore.file=monday.backup,replicas=5")
 	var gone []string
 	for name := range before {

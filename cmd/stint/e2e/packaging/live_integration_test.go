@@ -69,9 +69,7 @@ func liveSet(replicas int, annotations, container, revision string) string {
 const raftPort = `"ports":[{"name":"raft"}]`
 
 func TestTheChartRefusesChangesThatWouldLoseKeysOrCrash(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	const durable = "replicas=1,options.durability=interval"
 	for _, tc := range []struct{ name, set, settings, refusal string }{
 		{"stint-shard2", liveSet(3, "", raftPort, "new"), "shards=1", "stint shards remove"},
@@ -90,9 +88,7 @@ func TestTheChartRefusesChangesThatWouldLoseKeysOrCrash(t *testing.T) {
 }
 
 func TestTheChartKeepsFilesWhileOldPodsNeedThem(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	const old = raftPort + `,"args":["--config=/etc/stint/stint.yaml","--rules=/etc/stint/rules.yaml","--envoy-rules=/etc/envoy-rules"]`
 	for set, want := range map[string]string{liveSet(3, "", old, "new"): "abc", liveSet(3, "", raftPort, "old"): "abc", liveSet(3, "", raftPort, "new"): ""} {
 		out, err := upgrade(t, map[string]string{
@@ -115,9 +111,7 @@ func TestTheChartKeepsFilesWhileOldPodsNeedThem(t *testing.T) {
 }
 
 func TestTheChartAdvertisesANameThatTheCertificateHas(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	public, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatal(err)

@@ -21,9 +21,7 @@ func installWith(t *testing.T, settings string) map[string]string {
 }
 
 func TestTheChartNamesEachForgottenFlagAndTheWayToRemoveIt(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	live := installWith(t, limits+","+protections)
 	out, err := upgrade(t, live, limits+","+protections)
 	wantOutcome(t, "the same values", out, err)
@@ -43,9 +41,7 @@ func TestTheChartNamesEachForgottenFlagAndTheWayToRemoveIt(t *testing.T) {
 }
 
 func TestTheChartTellsARemovalFromAnEdit(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	const ownFiles = "options.policies=/own/policies.yaml,options.rules=/own/rules.yaml,options.envoy-rules=/own/envoy"
 	for installed, upgrades := range map[string]map[string][]string{
 		limits: {
@@ -73,9 +69,7 @@ func TestTheChartTellsARemovalFromAnEdit(t *testing.T) {
 }
 
 func TestTheChartGuardsEachEnvoyFile(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	live := installWith(t, "envoyRules.a.domain=api,envoyRules.b.domain=api,envoyRules.blank=# nothing,options.envoy-rules=/etc/envoy-rules")
 	for settings, refusal := range map[string][]string{
 		"envoyRules.a.domain=api":                                        {"confirmRemoval={envoyRules.b}"},
@@ -91,9 +85,7 @@ func TestTheChartGuardsEachEnvoyFile(t *testing.T) {
 }
 
 func TestTheChartCountsOptionsInVariables(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	const variables = "extraEnv[0].name=STINT_RULES,extraEnv[0].value=/own/rules.yaml,extraEnv[1].name=STINT_ENVOY_RULES,extraEnv[1].value=/own/envoy," +
 		"extraEnv[2].name=STINT_REQUIREPASS,extraEnv[2].valueFrom.secretKeyRef.name=own,options.requirepass-file="
 	live := installWith(t, variables)
@@ -107,9 +99,7 @@ func TestTheChartCountsOptionsInVariables(t *testing.T) {
 
 // The ConfigMaps keep removed rules until the next upgrade, which must not need a second confirmation.
 func TestTheChartAsksForAConfirmationOnce(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	out, err := upgrade(t, installWith(t, limits), "confirmRemoval={policies,rules,envoyRules.api,envoyRules.web}")
 	if err != nil || decode(t, out)["ConfigMap/stint"].Data["rules.yaml"] == "" {
 		t.Fatalf("%v, want the old pods' rules in\n%s", err, out)
@@ -119,9 +109,7 @@ func TestTheChartAsksForAConfirmationOnce(t *testing.T) {
 }
 
 func TestTheChartGuardsLimitsWithoutItsStatefulSet(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	live := installWith(t, limits)
 	delete(live, liveSets+"stint")
 	out, err := upgrade(t, live, "replicas=3")

@@ -11,9 +11,7 @@ import (
 )
 
 func TestTheChartHasAStatefulSetForEachShard(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	one, three := render(t, "existingSecret=mine,restore.enabled=true"), render(t, "existingSecret=mine,restore.enabled=true,shards=3")
 	for name, o := range one {
 		if !reflect.DeepEqual(o, three[name]) && !strings.HasPrefix(name, "PodDisruptionBudget") && name != "Job/stint-resize" {
@@ -73,9 +71,7 @@ func selects(o object, labels map[string]string) bool {
 }
 
 func TestTheChartsClusterPortHasTheTLSOfTheRedisPort(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	for settings, want := range map[string]string{
 		"clusterPort=true":                                        "STINT_CLUSTER_ADDR=0.0.0.0:6392",
 		"clusterPort=true,tls.existingSecret=tls":                 "STINT_CLUSTER_ADDR=tls:0.0.0.0:6392",

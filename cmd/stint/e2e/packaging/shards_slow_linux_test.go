@@ -10,9 +10,7 @@ import (
 )
 
 func TestANewShardOfTheChartDecidesNothingUntilItIsAdded(t *testing.T) {
-	if !hasHelm(t) {
-		return
-	}
+	needHelm(t)
 	all := pods(t, t.TempDir(), "shards=2,policies.api.token-bucket.capacity=20,policies.api.token-bucket.rate=1/h")
 	first, second := all[:3], all[3:]
 	for _, c := range second {

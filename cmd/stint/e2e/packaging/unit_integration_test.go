@@ -38,10 +38,7 @@ func unitHere(t *testing.T, dir string) string {
 // TestTheUnitVerifies wants not a word from systemd-analyze verify: with the
 // unit alone, and with the drop-in for the password.
 func TestTheUnitVerifies(t *testing.T) {
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		t.Log("there is no systemd-analyze here: not tried")
-		return
-	}
+	harness.NeedProgram(t, "systemd-analyze")
 	verify := func(unit string) string {
 		out, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", "--man=no", unit).CombinedOutput()
 		if err != nil {
@@ -75,10 +72,7 @@ func TestTheUnitVerifies(t *testing.T) {
 
 // TestTheUnitIsHardened holds the score of systemd-analyze security.
 func TestTheUnitIsHardened(t *testing.T) {
-	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		t.Log("there is no systemd-analyze here: not tried")
-		return
-	}
+	harness.NeedProgram(t, "systemd-analyze")
 	unit := unitHere(t, t.TempDir())
 	out, err := exec.CommandContext(t.Context(), "systemd-analyze", "security", "--offline=true", "--no-pager", unit).CombinedOutput()
 	if err != nil {

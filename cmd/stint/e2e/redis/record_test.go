@@ -18,7 +18,7 @@ var record = flag.String("record", "", "file for the replies of Redis to random 
 // TestRecord writes what Redis replies, a command a line: its words, a tab, and the reply.
 func TestRecord(t *testing.T) {
 	if *record == "" {
-		t.Skip("needs -record")
+		t.Skip("it writes test data and checks nothing, so it runs only with -record")
 	}
 	dir, socket := t.TempDir(), testnet.SocketPath(t)
 	start(t, "redis-server", "--port", "0", "--unixsocket", socket, "--save", "", "--appendonly", "no", "--dir", dir)
