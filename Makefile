@@ -13,6 +13,12 @@ ARGS        ?=
 REF         ?= HEAD
 TARGETS     ?=
 
+# Of make sim besides SEED, as in CONTRIBUTING.md. They are not taken from the environment, where such names are common.
+TEST  :=
+ORDER :=
+BUG   :=
+TRACE :=
+
 # Of make cluster: its directory, its ports without their last digit (SLOTS_PORT is for Redis Cluster clients), and its shards.
 CLUSTER_DIR  ?= stint-cluster
 CLUSTER_PORT ?= 639
@@ -26,7 +32,7 @@ SHARDS       ?=
 KUBE_CONTEXT ?=
 KUBE_BUILDER ?= $(if $(filter kind-%,$(KUBE_CONTEXT)),$(CURDIR)/.ci/kubernetes/kind-image.sh $(KUBE_CONTEXT:kind-%=%))
 
-.PHONY: help build run cluster test test-integration test-slow test-kubernetes overload compat compat-seeded check lint race test-goflags test-compile race-compile integration-compile fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded check lint race test-goflags test-compile race-compile integration-compile fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -59,7 +65,7 @@ TEST_DRIVERS   := stint-dev/stint/bench stint-dev/stint/cmd/stint/e2e
 TEST_GOFLAGS    = $(shell go env GOFLAGS) -pgo=off $(call unoptimized,$(TEST_LIBRARIES))
 
 test test-compile: export GOFLAGS = $(TEST_GOFLAGS) $(call unoptimized,$(TEST_DRIVERS))
-test-integration test-slow test-kubernetes overload compat compat-seeded lint race race-compile integration-compile test-goflags fuzz diff docs: export GOFLAGS = $(TEST_GOFLAGS)
+test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded lint race race-compile integration-compile test-goflags fuzz diff docs: export GOFLAGS = $(TEST_GOFLAGS)
 
 # Property tests try the same inputs in every run, so that none fails by chance. make test-slow tries new ones.
 test test-integration race: export RAPID_SEED ?= 1
@@ -83,9 +89,23 @@ test-integration: ## Run the tests tagged integration: real processes, cluster s
 test-slow: ## Run the tests tagged slow, SEEDS (2000) seeds of the whole-system test, and the properties on new inputs
 	.ci/tier slow -timeout 1800s $(TESTFLAGS)
 	STINT_TEST_RACE=1 go test -vet=off -timeout 900s $(TESTFLAGS) ./cmd/stint/e2e
-	STINT_TEST_SEEDS=$(SEEDS) go test -vet=off -timeout 1800s $(TESTFLAGS) ./cmd/stint/e2e/sim
+	$(MAKE) sim
 	RAPID_CHECKS=200 TMPDIR=$${TMPDIR:-/tmp} go test -vet=off -count 1 -timeout 900s $(TESTFLAGS) \
 	  $$(go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net\/rapid/ { print $$1 }')
+
+# Runs tests of the simulation on a runtime whose choices follow a seed. The first run compiles everything again.
+replay = overlay=$$(mktemp -d); trap 'rm -rf "$$overlay"' EXIT; \
+	go run ./cmd/stint/e2e/internal/overlay "$$(go env GOROOT)" "$$overlay"; \
+	SEED='$(SEED)' SEEDS='$(SEEDS)' TEST='$(TEST)' ORDER='$(ORDER)' BUG='$(BUG)' TRACE='$(TRACE)' ROOT='$(CURDIR)' \
+	go test -vet=off $(TOOLEXEC) $(SKIP_SYNCS) -overlay "$$overlay/overlay.json" -tags replay,stintbugs -count 1 -timeout 0 \
+	  -run '^($(1))$$' $(if $(SEED),-v) $(TESTFLAGS) ./cmd/stint/e2e/sim
+
+sim: ## Replay one seed of the simulation exactly: SEED=1234, and TEST=TestInvoices for that test; without SEED, run SEEDS (2000)
+	@$(call replay,TestSeeds)
+
+sim-check: SEEDS = 20
+sim-check: ## Show that SEEDS (20) seeds give the same trace twice, and that a pinned seed finds each seeded bug
+	@$(call replay,TestSeedsRepeat|TestOrdersDiffer|TestSeededBugsAreFound)
 
 # The tests wait for pods most of the time, so three installations run at once.
 test-kubernetes: ## Install, scale, break and restore the Helm chart under load: KUBE_CONTEXT=kind-stint; needs kubectl, helm and git
@@ -109,8 +129,8 @@ check: lint race ## Check format, go vet, staticcheck, and run the tests with th
 lint: ## Check format, go vet and staticcheck
 	@unformatted=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
 	if [ -n "$$unformatted" ]; then echo "not formatted by gofmt: $$unformatted"; exit 1; fi
-	go vet -tags integration,slow,compat,overload,kubernetes,packages,stintbugs ./... ./.ci/clients/...
-	go run $(STATICCHECK) -tags integration,slow,compat,overload,kubernetes,packages,stintbugs ./... ./.ci/clients/...
+	go vet -tags integration,slow,compat,overload,kubernetes,packages,replay,stintbugs ./... ./.ci/clients/...
+	go run $(STATICCHECK) -tags integration,slow,compat,overload,kubernetes,packages,replay,stintbugs ./... ./.ci/clients/...
 
 # Package boltfile and those below engine are used by one goroutine at a time; the tests of their callers would find
 # their races. Of those below cmd/stint, these four run nodes within the test's process.

@@ -1,8 +1,8 @@
 // Package sim is the seeded whole-system test. Each seed is a random topology, with requests on every front end, under
 // a random schedule of faults, operator actions and edits of the configuration, in virtual time.
 //
-// A failure prints the seed, the schedule, the last requests for the key, and where the nodes' logs are.
-// CONTRIBUTING.md has the commands to run more seeds, or one again.
+// A failure prints the schedule, the last requests for the key, where the nodes' logs are, and the command of make sim
+// that replays it. CONTRIBUTING.md describes that target.
 //
 // # What it checks
 //
@@ -53,10 +53,8 @@
 //
 // # Seeded bugs
 //
-// TestSeededBugsAreFound runs both tests on servers with a deliberate bug, and must find each. It checks the test
-// and not the server, so it is in the slow tier:
-//
-//	go test -tags integration,slow,stintbugs -run TestSeededBugsAreFound ./cmd/stint/e2e/sim
+// TestSeededBugsAreFound runs both tests on servers with a deliberate bug, and a pinned seed must find each. It
+// checks the test and not the server, and is a part of make sim-check.
 //
 // # Adding a feature
 //
@@ -64,6 +62,8 @@
 //   - A way to change the configuration is a function in the list of edits_test.go. Directed scenarios for it are in
 //     adoption_integration_test.go and retired_integration_test.go of cmd/stint/e2e/cluster.
 //   - A front end is an entry in frontends_test.go.
+//   - A fact about the real process or machine that a node sends, such as its CPU time, goes into stintEdits in
+//     cmd/stint/e2e/internal/overlay. Otherwise seeds no longer repeat.
 //   - An option or a kind of node goes into newPlan and deploy.
 //   - A promise goes into judge in invariants_test.go, with a history that breaks it in TestEachInvariantCanFail.
 //   - A promise about failure modes goes into failurerule_test.go, and its requests into mixed_test.go.

@@ -4,8 +4,10 @@ package sim
 
 import "testing"
 
-func TestSystemCoversEveryFeature(t *testing.T) { systemRuns.runSeeds(t, 1, systemRuns.coveringSeeds) }
+func TestSystemCoversEveryFeature(t *testing.T) {
+	systemRuns.runSeeds(t, numberRange{1, systemRuns.coveringSeeds})
+}
 
 func TestInvoicesCoverEveryScenario(t *testing.T) {
-	invoiceRuns.runSeeds(t, 1, invoiceRuns.coveringSeeds)
+	invoiceRuns.runSeeds(t, numberRange{1, invoiceRuns.coveringSeeds})
 }

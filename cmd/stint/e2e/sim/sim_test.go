@@ -5,7 +5,6 @@ package sim
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
@@ -23,7 +22,7 @@ type runKind struct {
 	quickSeeds    uint64 // about a second each
 	raceSeeds     uint64 // in their place with the race detector, which takes ten times as long
 	coveringSeeds uint64 // so many must show every feature and fault between them
-	share         int    // it gets one in so many of STINT_TEST_SEEDS
+	share         uint64 // make sim gives it one in so many of SEEDS
 }
 
 var (
@@ -34,81 +33,81 @@ var (
 func TestSystem(t *testing.T)   { systemRuns.runChosenSeeds(t) }
 func TestInvoices(t *testing.T) { invoiceRuns.runChosenSeeds(t) }
 
-// runChosenSeeds runs the first few seeds, or those of STINT_TEST_SEED, such as 1234 or 1-500. With STINT_TEST_SEEDS it
-// runs its share of that many on all cores.
+// runChosenSeeds runs the first few seeds, or those of STINT_TEST_SEED, with Go's own scheduler.
 func (k runKind) runChosenSeeds(t *testing.T) {
-	first, last := uint64(1), k.quickSeeds
+	last := k.quickSeeds
 	if harness.Race() {
 		last = k.raceSeeds
 	}
-	if text := os.Getenv("STINT_TEST_SEED"); text != "" {
-		from, to, isRange := strings.Cut(text, "-")
-		if !isRange {
-			to = from
-		}
-		var err [2]error
-		first, err[0] = strconv.ParseUint(from, 10, 32)
-		last, err[1] = strconv.ParseUint(to, 10, 32)
-		if err[0] != nil || err[1] != nil || first > last {
-			t.Fatalf("STINT_TEST_SEED is %q: want a seed such as 1234, or a range such as 1-500", text)
-		}
-	} else if text := os.Getenv("STINT_TEST_SEEDS"); text != "" {
-		seeds, err := strconv.Atoi(text)
-		if err != nil || seeds < 1 {
-			t.Fatalf("STINT_TEST_SEEDS is %q: want a number such as 2000", text)
-		}
-		k.spread(t, max(seeds/k.share, 1))
-		return
-	}
-	k.runSeeds(t, first, last)
+	k.runSeeds(t, rangeFromEnv(t, "STINT_TEST_SEED", numberRange{1, last}))
 }
 
-func (k runKind) runSeeds(t *testing.T, first, last uint64) {
+// numberRange includes both ends.
+type numberRange struct{ first, last uint64 }
+
+// rangeFromEnv reads a variable such as 1234 or 1-500.
+func rangeFromEnv(t *testing.T, name string, fallback numberRange) numberRange {
+	text := os.Getenv(name)
+	if text == "" {
+		return fallback
+	}
+	from, to, isRange := strings.Cut(text, "-")
+	if !isRange {
+		to = from
+	}
+	first, errFirst := strconv.ParseUint(from, 10, 32)
+	last, errLast := strconv.ParseUint(to, 10, 32)
+	if errFirst != nil || errLast != nil || first > last {
+		t.Fatalf("%s is %q: want a number such as 1234, or a range such as 1-500", name, text)
+	}
+	return numberRange{first, last}
+}
+
+func (k runKind) runSeeds(t *testing.T, seeds numberRange) {
 	seen := coverage{}
-	for seed := first; seed <= last; seed++ {
+	for seed := seeds.first; seed <= seeds.last; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := k.newPlan(seed)
 			defer func() {
 				if t.Failed() {
-					t.Logf("to repeat: STINT_TEST_SEED=%d go test -count 20 -run '%s$' ./cmd/stint/e2e/sim\n%s", seed, k.test, p)
+					t.Logf("%s\nto find an order of goroutines that replays it: %s ORDER=0-99", p, k.replayCommand(seed))
 				}
 			}()
-			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
-				h := k.run(c, p)
-				seen.add(h)
-				for _, n := range c.Nodes {
-					seen[lostAppend] += n.Disk.Lost()
-					seen[heldLine] += n.HeldLines()
-				}
-				shown := map[invariant]int{}
-				for _, v := range h.check() {
-					shown[v.invariant]++
-					if shown[v.invariant] <= 3 {
-						t.Error(v)
-					}
-				}
-			})
+			harness.Simulate(t, func(_ *testing.T, c *harness.Cluster) { k.runPlan(c, p, seen) })
 		})
 	}
+	k.checkCoverage(t, seen)
+}
+
+func (k runKind) replayCommand(seed uint64) string {
+	if k.test == systemRuns.test {
+		return fmt.Sprintf("make sim SEED=%d", seed)
+	}
+	return fmt.Sprintf("make sim SEED=%d TEST=%s", seed, k.test)
+}
+
+// runPlan fails the test for each invariant that the run breaks, and returns how often it was broken.
+func (k runKind) runPlan(c *harness.Cluster, p *plan, seen coverage) map[invariant]int {
+	h := k.run(c, p)
+	seen.add(h)
+	for _, n := range c.Nodes {
+		seen[lostAppend] += n.Disk.Lost()
+		seen[heldLine] += n.HeldLines()
+	}
+	broken := map[invariant]int{}
+	for _, v := range h.check() {
+		broken[v.invariant]++
+		if broken[v.invariant] <= 3 {
+			c.T.Error(v)
+		}
+	}
+	return broken
+}
+
+func (k runKind) checkCoverage(t *testing.T, seen coverage) {
 	t.Log(seen)
 	if missing := k.missing(seen); seen["seeds"] >= int(k.coveringSeeds) && len(missing) > 0 {
 		t.Errorf("so many seeds prove too little: they have not seen %q", missing)
-	}
-}
-
-// spread runs the seeds in several processes, because each has room for one simulation at a time.
-func (k runKind) spread(t *testing.T, seeds int) {
-	const batch = 50
-	for first := 1; first <= seeds; first += batch {
-		which := fmt.Sprint(first, "-", min(first+batch-1, seeds))
-		t.Run(which, func(t *testing.T) {
-			t.Parallel()
-			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^"+k.test+"$", "-test.timeout", "10m")
-			cmd.Env = append(os.Environ(), "STINT_TEST_SEED="+which)
-			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Errorf("%v\n%s", err, out)
-			}
-		})
 	}
 }
 

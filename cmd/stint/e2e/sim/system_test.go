@@ -151,6 +151,15 @@ func (s *system) write(name, content string) (path string) {
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 		s.T.Fatal(err)
 	}
+	// Nodes notice edits by a file's time and inode, so neither may depend on the machine. An open file's inode is not reused.
+	if err := os.Chtimes(path, time.Time{}, time.Now()); err != nil {
+		s.T.Fatal(err)
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	s.T.Cleanup(func() { _ = file.Close() })
 	return path
 }
 

@@ -67,6 +67,9 @@ func (n *Network) newPair(dialer *Host, endpoint *net.TCPAddr, l *listener) (nea
 func (s *stream) fault() Fault { return s.net.fault(s.direction, s.fromDialer) }
 
 func (s *stream) send(data []byte) {
+	if s.net.tap != nil {
+		s.net.tap(s.direction.from, s.direction.to, data)
+	}
 	s.unread += len(data)
 	s.inFlight = append(s.inFlight, segment{data, time.Now().Add(Latency + s.fault().Delay)})
 	if len(s.inFlight) == 1 {

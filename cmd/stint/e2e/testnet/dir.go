@@ -1,15 +1,16 @@
 package testnet
 
 import (
+	"cmp"
 	"os"
 	"testing"
 )
 
 // TempDir is t.TempDir in memory, where the system has such a file system. In virtual time an fsync proves nothing,
-// but on a disk it takes most of the real time.
+// but on a disk it takes most of the real time. STINT_TEST_DIR names another place.
 func TempDir(t testing.TB) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(memoryDir(), "stint-test-")
+	dir, err := os.MkdirTemp(cmp.Or(os.Getenv("STINT_TEST_DIR"), memoryDir()), "stint-test-")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,6 +44,7 @@ type Network struct {
 	owners     map[int]string     // the host that has listened at a port last: a closed port is as far away as an open one
 	lastPort   int
 	lastSource int // counts down from 65535 for the ports of dialers
+	tap        func(from, to string, data []byte)
 	addressing
 }
 
@@ -74,6 +75,13 @@ func loopback(port int) *net.TCPAddr { return &net.TCPAddr{IP: net.IPv4(127, 0, 
 // SetFault replaces the fault of the traffic from one host to another.
 func (n *Network) SetFault(from, to string, f Fault) {
 	n.change(func() { n.faults[direction{from, to}] = f })
+}
+
+// Tap calls f for each write, and without data for the end of a stream. f must not use the network.
+func (n *Network) Tap(f func(from, to string, data []byte)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.tap = f
 }
 
 // Heal ends all faults.
