@@ -10,6 +10,7 @@ from .promise import SERVER_OPTIONS, SET_POLICY, TAKE_TOKEN, Promise, parse_repl
 INTERVAL = "--durability interval"
 STRICT = "--durability strict"
 BACKUP = "backup backups --keep 1"
+FILL_SEGMENT = "EVAL 'return redis.call([[SET]], KEYS[1], string.rep([[x]], 300000))' 1 filler"  # the log's first has 256 KiB
 FROM_SERVER = "--from 127.0.0.1:6390"
 
 
@@ -94,8 +95,7 @@ def record_interval(recording: Recording) -> None:
 def record_strict(recording: Recording) -> None:
     recording.start_new_server(STRICT)
     for _ in range(3):  # the third snapshot deletes the first
-        for _ in range(5):  # to fill a segment of the log
-            recording.call_server("SET filler $(printf %060000d 0)")
+        recording.call_server(FILL_SEGMENT)
         recording.call_server("RAFT SNAPSHOT")
         recording.take_tokens()
     recording.stop_server()
