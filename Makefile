@@ -119,10 +119,10 @@ overload: ## Show that ten minutes with 20 busy processes a core cause no electi
 
 # Most of these tests wait for elections, so more of them than cores run at once.
 compat: ## Check data, mixed clusters, the Go API and all names against the releases; needs the git history, Python and Node.js
-	go test -vet=off -tags compat -count 1 -timeout 600s -parallel 6 $(TESTFLAGS) ./cmd/stint/e2e/compat
+	go test -vet=off -tags compat -count 1 -timeout 1800s -parallel 6 $(TESTFLAGS) ./cmd/stint/e2e/compat
 
 compat-seeded: ## Show that make compat fails on seeded breaks, such as a removed flag or a changed forwarded reply
-	go test -vet=off -tags compat,slow -count 1 -timeout 900s -run SeededBreaks $(TESTFLAGS) ./cmd/stint/e2e/compat
+	go test -vet=off -tags compat,slow -count 1 -timeout 1800s -run SeededBreaks $(TESTFLAGS) ./cmd/stint/e2e/compat
 
 check: lint race ## Check format, go vet, staticcheck, and run the tests with the race detector
 

@@ -32,8 +32,8 @@ func (n *node) checksUnlessBlocked(key string, blocks bool) {
 	n.expect("LIMIT p "+key+" PEEK", fmt.Sprintf("[1 1000 %d ", remaining))
 }
 
-func TestUnlessBlockedIsLeftOutForAnOlderLeader(t *testing.T) {
-	eachRelease(t, beforePlans, func(t *testing.T, old *build) {
+func TestOlderLeaderGetsNoUnlessBlocked(t *testing.T) {
+	eachReleaseCostly(t, beforePlans, func(t *testing.T, old *build) {
 		d := newCluster(t).start(old)
 		d[0].do(blockedPolicy)
 		d.replace(d[0], current)
@@ -46,8 +46,8 @@ func TestUnlessBlockedIsLeftOutForAnOlderLeader(t *testing.T) {
 	})
 }
 
-func TestUnlessBlockedIsLeftOutForAnOlderShard(t *testing.T) {
-	eachRelease(t, beforePlans, func(t *testing.T, old *build) {
+func TestOlderShardGetsNoUnlessBlocked(t *testing.T) {
+	eachReleaseCostly(t, beforePlans, func(t *testing.T, old *build) {
 		d := deployment{newShard(t, "first", old), newShard(t, "second", old)}
 		d[0].do(blockedPolicy)
 		d[0].mustShards("add", d[1].addr, "--force")

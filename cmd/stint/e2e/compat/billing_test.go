@@ -76,10 +76,10 @@ func TestBillingDayData(t *testing.T) {
 	}
 }
 
-// TestBillingDayUpgrade wants a mixed cluster to refuse billing days aloud, and to apply a policies file that has one
+// TestOlderClusterGainsBillingDays wants a mixed cluster to refuse billing days aloud, and to apply a policies file that has one
 // when the last node is upgraded.
-func TestBillingDayUpgrade(t *testing.T) {
-	eachRelease(t, mixesBelow(billingLevel), func(t *testing.T, old *build) {
+func TestOlderClusterGainsBillingDays(t *testing.T) {
+	eachReleaseCostly(t, mixesBelow(billingLevel), func(t *testing.T, old *build) {
 		file := filepath.Join(t.TempDir(), "policies.yaml")
 		must(t, os.WriteFile(file, []byte("policies:\n  pro: {calendar-window: {limit: 5, period: month}, day: 31}\n"), 0o600))
 		d := newCluster(t).start(old)

@@ -34,6 +34,13 @@ var checkPipelines = []string{
 		`ENFORCE closed refund three @a 3 "" "" "" "" alone three @d 1 "" "" 192.0.2.7 ""; LIMIT three @a PEEK`,
 }
 
+// tierPipelines are checkPipelines for the releases that have tiers.
+var tierPipelines = []string{
+	"CHECK tiered^pro @a 5 WITH MODES; CHECK tiered @a 1; LIMIT tiered^pro @a 4; LIMIT tiered^pro @a",
+	"LIMITALL tiered^pro @a 5 ID x three @b 1 ID x; SETTLE tiered:@a x 2; LIMIT tiered^pro @a PEEK",
+	"CHECK three @a 1 UNLESSBLOCKED 192.0.2.7; LIMIT three @a UNLESSBLOCKED 203.0.113.9; CHECK credits acme 31",
+}
+
 // receiptPolicies has a policy of stateCases for each algorithm that can be settled at a cost.
 var receiptPolicies = []string{"three", "leaky", "smooth", "exact", "fixed", "pro"}
 
@@ -92,7 +99,7 @@ func (tr *traffic) throughSidecars(upstream *node) {
 			return strings.HasSuffix(fmt.Sprint(reply), " ok]") && n.check("/key", tr.newKey()) == http.StatusOK
 		})
 	}
-	tr.compareReplies(tr.sidecars, checkPipelines)
+	tr.compareReplies(tr.sidecars, tr.checks())
 	all := append(deployment{upstream}, tr.sidecars...)
 	tr.shareLimits(all)
 }

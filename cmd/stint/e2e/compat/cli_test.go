@@ -6,8 +6,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 // subcommands returns those that the help lists.
@@ -17,25 +20,52 @@ func (b *build) subcommands(t *testing.T) []string {
 	return matches(`(?m)^  (\w+)`, list)
 }
 
-// accepts reports whether the parser of a subcommand knows a flag. --help keeps it from running.
-func (b *build) accepts(t *testing.T, subcommand, flag string) bool {
-	_, err := b.try(t, subcommand, flag+"=1", "--help")
-	return err == nil || !strings.Contains(err.Error(), "unknown ")
+// accepts reports whether the parser of a subcommand knows all flags. It stops at the first unknown one, so its error
+// must be about one more at the end. --help keeps the subcommand from running.
+func (b *build) accepts(t *testing.T, subcommand string, flags ...string) bool {
+	args := []string{subcommand}
+	for _, flag := range flags {
+		args = append(args, flag+"=1")
+	}
+	_, _, log := harness.Run(t, b.command(append(args, "--last-flag", "--help")...))
+	if strings.Contains(log, "--last-flag") {
+		return true
+	}
+	// An error about a value shows that its flag is known, but says nothing of other flags.
+	return len(flags) == 1 && !strings.Contains(log, "unknown ")
+}
+
+// acceptsAll reports whether a build accepts all of some names.
+type acceptsAll func(b *build, names ...string) bool
+
+// findRejected returns the names that the current build rejects. It bisects, because each try costs a process.
+func findRejected(names []string, accepts acceptsAll) []string {
+	if len(names) == 0 || accepts(current, names...) {
+		return nil
+	}
+	if len(names) == 1 {
+		return names
+	}
+	half := len(names) / 2
+	return slices.Concat(findRejected(names[:half], accepts), findRejected(names[half:], accepts))
 }
 
 // noneRejected fails for each name that a release mentions and accepts, and the current build rejects. The help of
-// the newest release may hide an old alias, so all are read. Each name costs a process, so it is tried once.
-func noneRejected(t *testing.T, what string, mentioned func(old *build) []string, accepts func(b *build, name string) bool) {
+// the newest release may hide an old alias, so all are read.
+func noneRejected(t *testing.T, what string, mentioned func(old *build) []string, accepts acceptsAll) {
 	t.Helper()
-	accepted, some := map[string]bool{}, false
+	var all []string
+	for _, old := range releases {
+		all = append(all, without(mentioned(old), all)...)
+	}
+	rejected := findRejected(all, accepts)
+	if len(rejected) == len(all) {
+		t.Errorf("found no %s", what)
+	}
 	for _, old := range releases {
 		var lost []string
-		for _, name := range without(mentioned(old), nil) {
-			if _, tried := accepted[name]; !tried {
-				accepted[name] = accepts(current, name)
-			}
-			some = some || accepted[name]
-			if !accepted[name] && accepts(old, name) {
+		for _, name := range rejected {
+			if slices.Contains(mentioned(old), name) && accepts(old, name) {
 				lost = append(lost, name)
 			}
 		}
@@ -43,15 +73,12 @@ func noneRejected(t *testing.T, what string, mentioned func(old *build) []string
 			t.Errorf("%s: lost %s: %s", old.name, what, strings.Join(lost, ", "))
 		}
 	}
-	if !some {
-		t.Errorf("found no %s", what)
-	}
 }
 
 // TestCLI tries the subcommands and flags that the help of a release mentions, aliases included.
 func TestCLI(t *testing.T) {
 	t.Parallel()
-	if current.accepts(t, "serve", "--no-such-flag") {
+	if current.accepts(t, "serve", "--no-such-flag") || current.accepts(t, "serve", "--addr", "--no-such-flag", "--dir") {
 		t.Fatal("an unknown flag is not detected")
 	}
 	subcommands, all := map[*build][]string{}, []string(nil)
@@ -67,19 +94,27 @@ func TestCLI(t *testing.T) {
 			}
 			return matches(`(--[a-z][a-z-]+)`, old.helpOf(t, sub)+" --help")
 		}
-		noneRejected(t, "flags of "+sub, mentioned, func(b *build, flag string) bool { return b.accepts(t, sub, flag) })
+		noneRejected(t, "flags of "+sub, mentioned, func(b *build, flags ...string) bool { return b.accepts(t, sub, flags...) })
 	}
 }
 
-// TestConfigKeys puts each server flag of a release into a file, before an unknown key. The error must be
+// TestConfigKeys puts the server flags of a release into a file, before an unknown key. The error must be
 // about that one.
 func TestConfigKeys(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "stint.yaml")
 	mentioned := func(old *build) []string { return matches(`(?m)^  --([a-z-]+)`, old.helpOf(t, "serve")) }
-	noneRejected(t, "config keys", mentioned, func(b *build, key string) bool {
-		must(t, os.WriteFile(path, []byte(key+": 1\nno-such-key: 1\n"), 0o600))
+	accepts := func(b *build, keys ...string) bool {
+		must(t, os.WriteFile(path, []byte(strings.Join(keys, ": 1\n")+": 1\nno-such-key: 1\n"), 0o600))
 		_, err := b.try(t, "--config", path, "--addr", "127.0.0.1:0", "--dir", t.TempDir())
-		return err != nil && strings.Contains(err.Error(), "no-such-key") && !strings.Contains(err.Error(), "line 1")
-	})
+		if err == nil || !strings.Contains(err.Error(), "no-such-key") {
+			return false
+		}
+		lastLine := strconv.Itoa(len(keys) + 1)
+		return len(without(matches(`line (\d+)`, err.Error()), []string{lastLine})) == 0
+	}
+	if accepts(current, "addr", "other-key", "dir") {
+		t.Fatal("an unknown key is not detected")
+	}
+	noneRejected(t, "config keys", mentioned, accepts)
 }

@@ -27,6 +27,11 @@ func (n *node) try(commands string) (reply any, err error) {
 		return nil, err
 	}
 	defer c.Close()
+	return n.tryOn(c, commands)
+}
+
+// tryOn is try on an open connection.
+func (n *node) tryOn(c redis.Conn, commands string) (reply any, err error) {
 	for line := range strings.SplitSeq(commands, "; ") {
 		words := strings.Fields(line)
 		if reply, err = c.Do(words[0], redis.Args{}.AddFlat(words[1:])...); err != nil {

@@ -11,7 +11,7 @@ import (
 // TestClockUpgrade has a cluster whose time is 8 hours ahead. Absolute times are right as soon as an upgraded node
 // leads, although it is the only one.
 func TestClockUpgrade(t *testing.T) {
-	eachRelease(t, rolls, func(t *testing.T, old *build) {
+	eachReleaseCostly(t, rolls, func(t *testing.T, old *build) {
 		d := newCluster(t).start(old)
 		d.lead(d[0])
 		d[0].do(fmt.Sprint("DEBUG CLOCK ", time.Now().Add(8*time.Hour).UnixNano(), "; SET k 1"))

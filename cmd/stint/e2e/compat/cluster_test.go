@@ -13,7 +13,7 @@ import (
 
 // TestUpgrade replaces the nodes of a release's cluster one by one.
 func TestUpgrade(t *testing.T) {
-	eachRelease(t, every, func(t *testing.T, old *build) {
+	eachReleaseCostly(t, every, func(t *testing.T, old *build) {
 		if old.fullStop {
 			testRefused(t, old)
 			return

@@ -11,6 +11,9 @@ import (
 func TestData(t *testing.T) {
 	eachRelease(t, every, func(t *testing.T, old *build) {
 		for mode, create := range modes {
+			if mode == "cluster" && !getsCostlyTests(old) {
+				continue // a strict server has the same files
+			}
 			parallel(t, mode, func(t *testing.T) {
 				d := create(t).start(old)
 				verify := d.fill()

@@ -12,8 +12,8 @@ import (
 )
 
 // A sidecar without rules files is quiet before a cluster that knows no revisions, and follows once that is upgraded.
-func TestASidecarBeginsToFollowAfterAnUpgrade(t *testing.T) {
-	eachRelease(t, func(old *build) bool { return old.level == policy.RevisionsLevel-1 }, func(t *testing.T, old *build) {
+func TestOlderClusterGainsFollowingSidecars(t *testing.T) {
+	eachReleaseCostly(t, func(old *build) bool { return old.level == policy.RevisionsLevel-1 }, func(t *testing.T, old *build) {
 		d := newCluster(t).start(old)
 		entry := d[0]
 		d.lead(d[1])

@@ -5,6 +5,7 @@ package compat
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -12,6 +13,22 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/policy"
 )
+
+// TestGoProgram runs testdata/plans with the release's client and the current one, each against both servers.
+func TestGoProgram(t *testing.T) {
+	eachRelease(t, from(policy.PlansLevel), func(t *testing.T, old *build) {
+		programs := map[*build]string{old: filepath.Join(old.dir, "plans"), current: filepath.Join(t.TempDir(), "plans")}
+		_, err := tool(".", nil, "go", "build", "-buildvcs=false", "-ldflags=-s", "-o", programs[current], "./testdata/plans")
+		must(t, err)
+		for builtWith, program := range programs {
+			for _, server := range []*build{old, current} {
+				n := newNode(t, "single", noRules...).start(server)
+				n.runPlansProgram(builtWith, func() (string, error) { return tool(".", nil, program, n.addr) })
+				n.stop()
+			}
+		}
+	})
+}
 
 // retrying returns a client that gives each check an ID, and fails open at the first outage.
 func (n *node) retrying() *client.Client {
@@ -88,8 +105,8 @@ func beforeReceipts(old *build) bool {
 	return old.level >= loansLevel && old.level < policy.ReceiptsLevel
 }
 
-func TestRetryDuringAnUpgrade(t *testing.T) {
-	eachRelease(t, beforeReceipts, func(t *testing.T, old *build) {
+func TestOlderClusterGainsRetries(t *testing.T) {
+	eachReleaseCostly(t, beforeReceipts, func(t *testing.T, old *build) {
 		d := newCluster(t).start(old)
 		d.replace(d[0], current)
 		for _, leader := range d[:2] {

@@ -51,6 +51,9 @@ func billForAYear(t *testing.T, old *build, d deployment) *billing {
 	b.twin.start(old)
 	d.start(old)
 	year := billedPolicies + "; LIMITALL daily gone 7 monthly gone 7"
+	if b.hasGrants() {
+		year += "; POLICY SET credits calendar-window 0 lifetime"
+	}
 	for range 366 {
 		b.day++
 		year += fmt.Sprint("; DEBUG CLOCK ", b.noon().UnixNano(), "; ", b.requestsOfDay())
@@ -93,7 +96,17 @@ func (b *billing) requestsOfDay() string {
 			command += fmt.Sprintf(" daily %s %d monthly %[1]s %[2]d", key.name, 100*(i+1)+b.day)
 		}
 	}
+	if b.hasGrants() {
+		return grantsOfDay(b.day) + "; LIMIT credits acme 3; " + command
+	}
 	return command
+}
+
+// hasGrants reports whether each day has grants. Partial writes need dozens of them, of different times.
+func (b *billing) hasGrants() bool { return b.twin.build.level >= policy.PlansLevel }
+
+func grantsOfDay(day int) string {
+	return fmt.Sprintf("GRANT credits acme 4 ID a%d; GRANT credits acme 6 ID b%[1]d", day)
 }
 
 // reserve leaves receipts that last until the next day's requests are made.
@@ -126,6 +139,12 @@ func (b *billing) verify(when string) {
 				b.t.Fatalf("%s, %s: %s replies\n%s\nand the release\n%s", when, n, command, got, want)
 			}
 		}
+	}
+	if b.hasGrants() {
+		for age := range 30 { // an ID is remembered for 32 days
+			n.expect(grantsOfDay(b.day-age), "0")
+		}
+		n.expect("LIMIT credits acme PEEK", fmt.Sprintf("[1 %d %d 0 -1 ok]", 10*b.day, 7*b.day))
 	}
 	b.verifyExports(when, "daily --period 2020", "monthly --period 2019-07 --ended", "monthly")
 	if n.build == current && !slices.ContainsFunc(b.d, func(n *node) bool { return n.build != current }) {
@@ -169,7 +188,7 @@ func (b *billing) moveTo(d ...*node) {
 
 // TestHistoriesOfSingleServer opens a year of histories, and goes on recording through flushes, crashes and a compaction.
 func TestHistoriesOfSingleServer(t *testing.T) {
-	eachRelease(t, beforeGaps, func(t *testing.T, old *build) {
+	eachReleaseCostly(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
 		for name, end := range map[string]func(*node){"stopped": (*node).stop, "killed": (*node).kill} {
 			parallel(t, name, func(t *testing.T) {
 				n := newNode(t, "single", "--interval", "1h") // so the journal has all changes after a SAVE
@@ -213,9 +232,9 @@ func (b *billing) compact() {
 	n.do("DEL ballast")
 }
 
-// TestHistoriesRollback wants a release to read all of the histories or to refuse them, and no gap on the way forward.
-func TestHistoriesRollback(t *testing.T) {
-	eachRelease(t, beforeGaps, func(t *testing.T, old *build) {
+// TestOlderHistoriesRollback wants a release to read all of the histories or to refuse them, and no gap on the way forward.
+func TestOlderHistoriesRollback(t *testing.T) {
+	eachReleaseCostly(t, beforeGaps, func(t *testing.T, old *build) {
 		n := newNode(t, "single", "--interval", "1h")
 		b := billForAYear(t, old, deployment{n})
 		n.stop()
@@ -253,7 +272,7 @@ func TestHistoriesRollback(t *testing.T) {
 
 // TestHistoriesOfBackup restores a release's backup a day later. That day is its only gap.
 func TestHistoriesOfBackup(t *testing.T) {
-	eachRelease(t, beforeGaps, func(t *testing.T, old *build) {
+	eachReleaseCostly(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
 		for _, mode := range []string{"single", "strict"} {
 			parallel(t, mode, func(t *testing.T) {
 				b, backup := billForAYear(t, old, modes[mode](t)), filepath.Join(t.TempDir(), "backup")
@@ -265,16 +284,12 @@ func TestHistoriesOfBackup(t *testing.T) {
 				b.moveTo(n)
 				b.d.start(current)
 
-				var gaps []any
-				testnet.Eventually(t, "the restore has left a gap", func() bool { gaps = n.do("GAP LIST").([]any); return len(gaps) > 0 })
-				if len(gaps) != 1 || gapField(gaps[0], "cause") != "restore" {
-					t.Fatalf("the gaps are %v, want that of the restore", gaps)
-				}
+				gapID := n.awaitRestoreGap()
 				b.verifyExports("before the gap is accepted", "daily --period 2019-08 --ended", "monthly --period 2020-05 --ended")
-				if _, err := current.try(t, "usage", "monthly", "--addr", n.addr); !strings.Contains(fmt.Sprint(err), gapField(gaps[0], "id").(string)) {
+				if _, err := current.try(t, "usage", "monthly", "--addr", n.addr); !strings.Contains(fmt.Sprint(err), gapID) {
 					t.Errorf("the export of the month with the gap: %v", err)
 				}
-				current.run(t, "gaps", "accept", gapField(gaps[0], "id").(string), "--addr", n.addr)
+				current.run(t, "gaps", "accept", gapID, "--addr", n.addr)
 				b.verify("after the restore")
 				b.goOn(2)
 				b.d.stop()
@@ -283,6 +298,19 @@ func TestHistoriesOfBackup(t *testing.T) {
 			})
 		}
 	})
+}
+
+// awaitRestoreGap returns the ID of the gap that a restore has left, which must be the only one.
+func (n *node) awaitRestoreGap() string {
+	var gaps []any
+	testnet.Eventually(n.t, "the restore has left a gap", func() bool {
+		gaps = n.do("GAP LIST").([]any)
+		return len(gaps) > 0
+	})
+	if len(gaps) != 1 || gapField(gaps[0], "cause") != "restore" {
+		n.t.Fatalf("the gaps are %v, want that of the restore", gaps)
+	}
+	return gapField(gaps[0], "id").(string)
 }
 
 // TestGapsRollback wants a release to refuse a state with a gap, which its exports would not report. Without a quota
@@ -307,7 +335,7 @@ func TestGapsRollback(t *testing.T) {
 
 // TestHistoriesUpgrade replaces the nodes of a cluster one by one, and one of them back, while requests are settled.
 func TestHistoriesUpgrade(t *testing.T) {
-	eachRelease(t, beforeGaps, func(t *testing.T, old *build) {
+	eachReleaseCostly(t, from(policy.ReceiptsLevel), func(t *testing.T, old *build) {
 		b, d, backup := billForAYear(t, old, newStrict(t)), newCluster(t), filepath.Join(t.TempDir(), "backup")
 		old.run(t, "backup", backup, "--from", b.d[0].addr)
 		b.d.stop()
@@ -315,6 +343,9 @@ func TestHistoriesUpgrade(t *testing.T) {
 		b.moveTo(d...)
 		d.start(old)
 		testnet.Eventually(t, "all nodes vote", func() bool { return d[0].info()["raft_voters"] == "3" })
+		if !beforeGaps(old) {
+			d[0].do("GAP ACCEPT " + d[0].awaitRestoreGap())
+		}
 		b.goOn(2) // these days are in the log, and the year is in a snapshot
 		for _, step := range []struct {
 			n  *node

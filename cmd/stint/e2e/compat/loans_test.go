@@ -231,10 +231,10 @@ func TestLoansFromRelease(t *testing.T) {
 	})
 }
 
-// TestLoansUpgrade wants a mixed cluster to refuse loans aloud and to decide as before, and to lend when the last node is
+// TestOlderClusterGainsLoans wants a mixed cluster to refuse loans aloud and to decide as before, and to lend when the last node is
 // upgraded.
-func TestLoansUpgrade(t *testing.T) {
-	eachRelease(t, mixesBelow(loansLevel), func(t *testing.T, old *build) {
+func TestOlderClusterGainsLoans(t *testing.T) {
+	eachReleaseCostly(t, mixesBelow(loansLevel), func(t *testing.T, old *build) {
 		file := filepath.Join(t.TempDir(), "policies.yaml")
 		must(t, os.WriteFile(file, []byte("policies:\n  filed: {capacity: 1000, rate: 100/s, borrow: 250ms}\n"), 0o600))
 		d := newCluster(t).start(old)

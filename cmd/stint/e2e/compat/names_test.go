@@ -152,6 +152,7 @@ var jsonArguments = map[string][]string{
 	"check":    {"--rules testdata/rules.yaml --envoy-rules testdata/envoy.yaml"},
 	"unblock":  {"three:scraper"},
 	"override": {"", "three:ann 9 9/h --for 1h --note trial", "three:ann --end"},
+	"grant":    {"credits:ann 5 --id order-1"},
 	"usage":    {"pro"},
 	"apply":    {"testdata/policies.yaml --dry-run"},
 	"config":   {"history", "show", "diff", "rollback --dry-run"},

@@ -54,6 +54,9 @@ func (n *node) String() string { return n.name + " (" + n.build.name + ")" }
 // start starts a build on the node's directory and waits until it answers PING.
 func (n *node) start(b *build) *node {
 	n.t.Helper()
+	if slices.Contains(n.flags, "--raft-addr") && !getsCostlyTests(b) {
+		n.t.Fatalf("-short starts no cluster with %s: use eachReleaseCostly", b.name)
+	}
 	args := []string{"--addr", n.addr, "--admin-addr", n.admin, "--pprof-addr", n.pprof}
 	if !slices.Contains(n.flags, "--upstream") { // a sidecar has neither state nor a clock of its own
 		args = append(args, "--dir", n.dir, "--enable-debug-command", "--debug-clock", cmp.Or(n.clock, frozenAt))

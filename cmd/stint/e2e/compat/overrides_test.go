@@ -9,6 +9,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/gomodule/redigo/redis"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
 // storedOverride is an override that the releases from a format level on can store.
@@ -113,34 +117,42 @@ func TestOverridesOfRelease(t *testing.T) {
 	})
 }
 
-// twins are a server of the newest release and a current one, which get the same commands while their clocks stand still.
+// twins are a server of a release and a current one, which get the same commands while their clocks stand still.
 type twins struct {
 	old, next *node
 	sent      []string
+	conns     map[*node]redis.Conn // a connection for each command would take most of the time
 }
 
-func newTwins(t *testing.T, policies string) *twins {
-	w := &twins{old: newNode(t, "old", noRules...).start(newest), next: newNode(t, "next", noRules...).start(current)}
+func newTwins(t *testing.T, old *build, policies string) *twins {
+	w := &twins{old: newNode(t, "old", noRules...).start(old), next: newNode(t, "next", noRules...).start(current)}
+	w.conns = map[*node]redis.Conn{}
+	for _, n := range []*node{w.old, w.next} {
+		c, err := redis.Dial("tcp", n.addr, redis.DialReadTimeout(testnet.Patience))
+		must(t, err)
+		t.Cleanup(func() { _ = c.Close() })
+		w.conns[n] = c
+	}
 	w.compare(policies)
 	return w
 }
 
-// addedFields are those that the maps of OVERRIDE and INSPECT have gained.
+// addedFields are those that the maps of OVERRIDE and INSPECT have gained since 0.4.
 var addedFields = []string{"layers", "granted", "applies", "tier"}
 
-// releasedPart returns a reply without the added fields, and with its maps sorted, because a walk has no fixed order.
-func releasedPart(reply any) string {
+// releasedPart returns a reply without some fields, and with its maps sorted, because a walk has no fixed order.
+func releasedPart(reply any, ignored []string) string {
 	list, isList := reply.([]any)
 	if !isList {
 		return fmt.Sprint(reply)
 	}
 	var parts []string
 	for i := 0; i < len(list); i++ {
-		if name, _ := list[i].(string); i%2 == 0 && slices.Contains(addedFields, name) {
+		if name, _ := list[i].(string); i%2 == 0 && slices.Contains(ignored, name) {
 			i++
 			continue
 		}
-		parts = append(parts, releasedPart(list[i]))
+		parts = append(parts, releasedPart(list[i], ignored))
 	}
 	if len(parts) > 0 && strings.HasPrefix(parts[0], "[key ") {
 		slices.Sort(parts)
@@ -149,31 +161,37 @@ func releasedPart(reply any) string {
 }
 
 // outcome returns the released part of a reply, or the code of an error, whose text may change.
-func (n *node) outcome(command string) string {
-	reply, err := n.try(command)
+func (w *twins) outcome(n *node, command string) string {
+	reply, err := n.tryOn(w.conns[n], command)
 	if code, _, _ := strings.Cut(fmt.Sprint(errors.Unwrap(err)), " "); err != nil {
 		return "error " + code
 	}
-	return releasedPart(reply)
+	if beforePlans(w.old.build) {
+		return releasedPart(reply, addedFields)
+	}
+	return releasedPart(reply, nil)
 }
 
 // compare wants the same outcome from both, and returns it.
 func (w *twins) compare(command string) string {
 	w.old.t.Helper()
-	want, got := w.old.outcome(command), w.next.outcome(command)
+	want, got := w.outcome(w.old, command), w.outcome(w.next, command)
 	if got != want {
 		w.old.t.Fatalf("%s replies\n%s, want\n%s, after\n%s", command, got, want, strings.Join(w.sent, "\n"))
 	}
 	return want
 }
 
-// TestOverridesOfTheManual sends the OVERRIDE commands of the newest release's manual, and compares their replies and effects.
+// TestOverridesOfTheManual sends the OVERRIDE commands of a release's manual, and compares their replies and effects.
 func TestOverridesOfTheManual(t *testing.T) {
-	t.Parallel()
-	const example = "OVERRIDE (SET|GET|DEL|LIST|FIND|SCAN) [a-z0-9*]([-A-Za-z0-9_*:./]| [-A-Za-z0-9*])*"
-	found, err := tool(root, nil, "git", "grep", "-hoE", example, newest.name, "--", "docs")
+	eachRelease(t, from(checkLevel), testOverridesOfTheManual)
+}
+
+func testOverridesOfTheManual(t *testing.T, old *build) {
+	const example = "OVERRIDE (SET|GET|DEL|LIST|FIND|SCAN) [a-z0-9*]([-A-Za-z0-9_*:./]| [-+A-Za-z0-9*])*"
+	found, err := tool(root, nil, "git", "grep", "-hoE", example, old.name, "--", "docs")
 	must(t, err)
-	w := newTwins(t, "POLICY SET api 100 10/s; POLICY SET web 100 10/s; POLICY SET partner-rate leaky-bucket 20 5/s; "+
+	w := newTwins(t, old, "POLICY SET api 100 10/s; POLICY SET web 100 10/s; POLICY SET partner-rate leaky-bucket 20 5/s; "+
 		"POLICY SET quota calendar-window 1000 month HISTORY 2; POLICY SET plan calendar-window 1000 month")
 	for line := range strings.Lines(found) {
 		words := strings.Fields(line)
@@ -197,11 +215,14 @@ func TestOverridesOfTheManual(t *testing.T) {
 	}
 }
 
-// TestReleasedOverrideForms sends random commands in the forms of the newest release. Each has the same effect at once.
+// TestReleasedOverrideForms sends random commands in the forms of 0.4. Each has the same effect at once.
 // TestChangedOverrideReplies has the exceptions, which this test avoids.
 func TestReleasedOverrideForms(t *testing.T) {
-	t.Parallel()
-	w := newTwins(t, overriddenPolicies)
+	eachReleaseCostly(t, from(checkLevel), testReleasedOverrideForms)
+}
+
+func testReleasedOverrideForms(t *testing.T, old *build) {
+	w := newTwins(t, old, overriddenPolicies)
 	limits := map[string][]string{
 		"api": {"5 1/h", "30 2/h"}, "fixed": {"5 1d", "30 1h"}, "exact": {"5 1d", "30 1h"},
 		"plan": {"5 month", "30 month", "20 day", "30 month TZ Asia/Tokyo", "40 month DAY 7", "DAY 20", "DAY 3 TZ Europe/Berlin"},
@@ -253,8 +274,11 @@ func TestReleasedOverrideForms(t *testing.T) {
 // TestChangedOverrideReplies lists the deliberate differences from 0.4 that show without the passing of time, apart
 // from added fields and the texts of errors.
 func TestChangedOverrideReplies(t *testing.T) {
-	t.Parallel()
-	w := newTwins(t, overriddenPolicies)
+	eachRelease(t, beforePlans, testChangedOverrideReplies)
+}
+
+func testChangedOverrideReplies(t *testing.T, old *build) {
+	w := newTwins(t, old, overriddenPolicies)
 	for why, c := range map[string]struct{ commands, was, is string }{
 		"a timed block does not end a standing one, so waiting does not help": {
 			"OVERRIDE SET api a BLOCK; OVERRIDE SET api a BLOCK FOR 1h; LIMIT api a",
@@ -269,7 +293,7 @@ func TestChangedOverrideReplies(t *testing.T) {
 			"[[2020-06-01 1590969600000 1593561600000 7 10 3 0]]", "[[2020-06-01 1590969600000 1593561600000 7 500 493 0]]",
 		},
 	} {
-		if was, is := w.old.outcome(c.commands), w.next.outcome(c.commands); was != c.was || is != c.is {
+		if was, is := w.outcome(w.old, c.commands), w.outcome(w.next, c.commands); was != c.was || is != c.is {
 			t.Errorf("%s: the reply was %s and is %s, want %s and %s", why, was, is, c.was, c.is)
 		}
 	}

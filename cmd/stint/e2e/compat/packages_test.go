@@ -9,10 +9,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/engine/policy"
 )
 
-// A language has a client package, and three scripts in testdata/packages: program, which is written against the oldest
-// release with that package, names, which prints what the package exports, and tier, which checks one.
+// A language has a client package, and four scripts in testdata/packages: program, which is written against the oldest
+// release with that package, plans, which uses what 0.5 has added, names, which prints what the package exports, and tier,
+// which checks one.
 type language struct {
 	source    string   // the package's directory in the repository
 	manifests []string // its files beside src
@@ -40,7 +43,7 @@ var formerDefaults = []string{
 // TestPackages runs each language's program with the release's package and the current one, each against both servers,
 // and allows no exported name to be lost. The release's own pair shows that the program needs nothing newer.
 func TestPackages(t *testing.T) {
-	eachRelease(t, from(packagesLevel), func(t *testing.T, old *build) {
+	eachReleaseCostly(t, from(packagesLevel), func(t *testing.T, old *build) {
 		for name, l := range languages {
 			parallel(t, name, func(t *testing.T) {
 				dependencies := l.installDependencies(t)
@@ -59,6 +62,9 @@ func TestPackages(t *testing.T) {
 						}
 						if server == current {
 							n.checkTierWith(run, "tier"+l.extension)
+						}
+						if old.level >= policy.PlansLevel {
+							n.runPlansProgram(client, func() (string, error) { return run("plans"+l.extension, n.addr) })
 						}
 						n.stop()
 					}
@@ -79,11 +85,25 @@ func (n *node) checkTierWith(run runScript, script string) {
 	n.expect("LIMIT tiered acme PEEK", "[0 3 -6 ") // the same counter
 }
 
+// runPlansProgram runs a program that is written against a client of 0.5. Those of all languages leave the same state.
+func (n *node) runPlansProgram(client *build, run func() (string, error)) {
+	n.do("POLICY SET quota calendar-window 1000 month HISTORY 2 TIER pro 5000; POLICY SET credits calendar-window 0 lifetime; " +
+		"POLICY SET web 1 1/h TIER pro 2 1/h")
+	if _, err := run(); err != nil {
+		n.t.Errorf("plans, with the client of %s and %s: %v", client.name, n, err)
+		return
+	}
+	n.expect("LIMIT quota@pro acme PEEK", "[1 5500 2500 0 1339200000 ok]")
+	n.expect("LIMIT credits acme PEEK", "[1 50 30 0 -1 ok]")
+	n.expect("LIMIT quota@pro reserved PEEK", "[1 5000 4850 0 1339200000 ok]")
+	n.expect("LIMIT web@pro a PEEK", "[0 2 0 3600000 7200000 quota]")
+}
+
 // programPolicies are those that the programs use.
 const programPolicies = "POLICY SET api 3 1/h; POLICY SET tokens calendar-window 1000 month HISTORY 2; " +
 	"POLICY SET paced leaky-bucket 5 100/s; POLICY SET jobs concurrency 1 1h; OVERRIDE SET api scraper BLOCK"
 
-// installDependencies installs the dependencies of the working tree's package into bin/compat, unless an earlier run has.
+// installDependencies installs the dependencies of the working tree's package into the cache, unless an earlier run has.
 // The releases' packages use them too.
 func (l language) installDependencies(t *testing.T) (dir string) {
 	digest := sha256.New()
@@ -92,7 +112,7 @@ func (l language) installDependencies(t *testing.T) (dir string) {
 		must(t, err)
 		digest.Write(text)
 	}
-	cache, err := filepath.Abs(filepath.Join(root, "bin", "compat"))
+	cache, err := cacheDir()
 	must(t, err)
 	dir = filepath.Join(cache, fmt.Sprintf("%s-%.4x", filepath.Base(l.source), digest.Sum(nil)))
 	if _, err := os.Stat(dir); err == nil {

@@ -12,11 +12,11 @@ import (
 
 // The words that random checks are made of. Valid ones are repeated, so that most checks are decided.
 var (
-	somePolicies = strings.Fields("api api api jobs log queue month trial TTL MAXWAIT nobody @rule " +
+	somePolicies = strings.Fields("api api api jobs log queue month trial TTL MAXWAIT nobody @rule api@pro api@nothing month@pro prepaid " +
 		"token-bucket:3:1/m leaky-bucket:3:1/m fixed-window:4:1h sliding-window:2:1m concurrency:1:1m fixed-window:0:1s")
 	someKeys    = strings.Fields(`a a b c d e f vip bad 192.0.2.1 ""`)
 	someCosts   = strings.Fields("1 1 1 1 1 2 0 7 9007199254740991 -1 x")
-	someTerms   = []string{"ID a", "ID b", "id c TTL 5s", "TTL 5s", "MAXWAIT 90s", "maxwait 0"}
+	someTerms   = []string{"ID a", "ID b", "id c TTL 5s", "TTL 5s", "MAXWAIT 90s", "maxwait 0", "UNLESSBLOCKED 198.51.100.7", "WITH MODES"}
 	someOptions = append([]string{"PEEK", "FORCE", "ATMOST", "SHADOW", "FROM 192.0.2.1", "FROM 2001:db8::1"}, someTerms...)
 	strayWords  = strings.Fields(`ID TTL MAXWAIT FROM PEEK force LOG FIXED 1 1s 25h api a "" ` + strings.Repeat("i", 129))
 
@@ -26,10 +26,12 @@ var (
 	}
 )
 
-const policiesOfRandomChecks = "POLICY SET api 9 1/m BAN 5 1m 1m; POLICY SET jobs concurrency 2 1m; POLICY SET log sliding-log 3 1m; " +
-	"POLICY SET queue leaky-bucket 3 1/m; POLICY SET month calendar-window 5 month HISTORY 2; POLICY SET trial 1 1/m SHADOW; POLICY SET TTL 3 1/m"
+const policiesOfRandomChecks = "POLICY SET api 9 1/m BAN 5 1m 1m TIER pro 20 2/m; POLICY SET jobs concurrency 2 1m; POLICY SET log sliding-log 3 1m; " +
+	"POLICY SET queue leaky-bucket 3 1/m; POLICY SET month calendar-window 5 month HISTORY 2 TIER pro 12; POLICY SET trial 1 1/m SHADOW; POLICY SET TTL 3 1/m; " +
+	"POLICY SET prepaid calendar-window 0 lifetime"
 
-const overridesOfRandomChecks = "OVERRIDE SET api bad BLOCK; OVERRIDE SET api vip OPEN; OVERRIDE SET api 2001:db8::/32 20 1/s"
+const overridesOfRandomChecks = "OVERRIDE SET api bad BLOCK; OVERRIDE SET api vip OPEN; OVERRIDE SET api 2001:db8::/32 20 1/s; " +
+	"OVERRIDE SET api 198.51.100.0/24 BLOCK; OVERRIDE SET api b x2 FOR 1h; GRANT month a 3 ID a; GRANT prepaid a 8 ID a"
 
 // randomCheck returns a command that decides on limits. About a third have a mistake.
 func randomCheck(random *rand.Rand) string {
@@ -70,11 +72,8 @@ func randomCheck(random *rand.Rand) string {
 // madeLeaseID matches the random IDs that a server makes.
 var madeLeaseID = regexp.MustCompile(`[A-Z2-7]{26}`)
 
-// withoutNewOptions takes the options that the release lacks out of the usage in a syntax error.
-var withoutNewOptions = strings.NewReplacer(" [UNLESSBLOCKED address]", "", " [WITH MODES]", "")
-
-// TestRandomChecks sends the same seeded commands to this tree and to the newest release, which has a parser of its own
-// for each of them. Every reply must have the same bytes: decisions, headers, problem documents and errors.
+// TestRandomChecks sends the same seeded commands to this tree and to the newest release.
+// Every reply must have the same bytes: decisions, headers, problem documents and errors.
 func TestRandomChecks(t *testing.T) {
 	t.Parallel()
 	flags := []string{"--http-headers", "ratelimit,ratelimit-draft-6,x-ratelimit,retry-after-ms"}
@@ -89,7 +88,7 @@ func TestRandomChecks(t *testing.T) {
 		}
 		pipeline, proto := strings.Join(commands, "; PING; "), 2+round%2
 		want := strings.Split(madeLeaseID.ReplaceAllString(old.pipeline(proto, pipeline), "id"), "+PONG\r\n")
-		got := strings.Split(madeLeaseID.ReplaceAllString(withoutNewOptions.Replace(tree.pipeline(proto, pipeline)), "id"), "+PONG\r\n")
+		got := strings.Split(madeLeaseID.ReplaceAllString(tree.pipeline(proto, pipeline), "id"), "+PONG\r\n")
 		if len(got) != len(commands) || len(want) != len(commands) {
 			t.Fatalf("round %d: %d and %d replies to %d commands", round, len(got), len(want), len(commands))
 		}

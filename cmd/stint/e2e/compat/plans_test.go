@@ -31,10 +31,10 @@ func verifyPlans(d deployment) {
 	}
 }
 
-// TestPlansUpgrade wants a mixed cluster to refuse the new forms with the advice to upgrade, whichever node leads or
+// TestOlderClusterGainsPlans wants a mixed cluster to refuse the new forms with the advice to upgrade, whichever node leads or
 // gets them, and to run the released ones as the release does.
-func TestPlansUpgrade(t *testing.T) {
-	eachRelease(t, beforePlans, func(t *testing.T, old *build) {
+func TestOlderClusterGainsPlans(t *testing.T) {
+	eachReleaseCostly(t, beforePlans, func(t *testing.T, old *build) {
 		d := newCluster(t).start(old)
 		d[0].do("POLICY SET quota calendar-window 1000 month FAIL open; OVERRIDE SET quota fraud BLOCK; OVERRIDE SET quota paid 5000 month")
 		d.replace(d[0], current)
@@ -121,9 +121,9 @@ func TestPlansRollback(t *testing.T) {
 	})
 }
 
-// TestPlansBesideAnOlderShard wants that shard to get neither a policy with tiers or grants nor a slot with layers.
-func TestPlansBesideAnOlderShard(t *testing.T) {
-	eachRelease(t, beforePlans, func(t *testing.T, old *build) {
+// TestOlderShardGetsNoPlans wants that shard to get neither a policy with tiers or grants nor a slot with layers.
+func TestOlderShardGetsNoPlans(t *testing.T) {
+	eachReleaseCostly(t, beforePlans, func(t *testing.T, old *build) {
 		first, second := newShard(t, "first", current), newShard(t, "second", old)
 		first.do("POLICY SET p calendar-window 5 month TIER pro 9")
 		first.refusesShard(second, "too old")

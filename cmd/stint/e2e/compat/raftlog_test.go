@@ -77,9 +77,9 @@ func (n *node) refusesWAL(old *build) {
 	}
 }
 
-// TestRollbackFromWAL follows the documented way back for a converted node of a mixed cluster.
-func TestRollbackFromWAL(t *testing.T) {
-	eachRelease(t, mixesBelow(walLevel), func(t *testing.T, old *build) {
+// TestOlderClusterRollsBackFromWAL follows the documented way back for a converted node of a mixed cluster.
+func TestOlderClusterRollsBackFromWAL(t *testing.T) {
+	eachReleaseCostly(t, mixesBelow(walLevel), func(t *testing.T, old *build) {
 		d := newCluster(t).start(old)
 		d.lead(d[0])
 		n := d[2]

@@ -114,10 +114,10 @@ func TestReceiptsRollback(t *testing.T) {
 	}
 }
 
-// TestReceiptsUpgrade wants a mixed cluster to refuse IDs, SETTLE and HISTORY aloud and to charge nothing for them, even under
+// TestOlderClusterGainsReceipts wants a mixed cluster to refuse IDs, SETTLE and HISTORY aloud and to charge nothing for them, even under
 // FAIL open, and to apply a policies file with HISTORY when the last node is upgraded.
-func TestReceiptsUpgrade(t *testing.T) {
-	eachRelease(t, mixesBelow(policy.ReceiptsLevel), func(t *testing.T, old *build) {
+func TestOlderClusterGainsReceipts(t *testing.T) {
+	eachReleaseCostly(t, mixesBelow(policy.ReceiptsLevel), func(t *testing.T, old *build) {
 		file := filepath.Join(t.TempDir(), "policies.yaml")
 		must(t, os.WriteFile(file, []byte("policies:\n  filed: {calendar-window: {limit: 5, period: month}, history: 2}\n"), 0o600))
 		d := newCluster(t).start(old)
@@ -159,9 +159,9 @@ func TestReceiptsUpgrade(t *testing.T) {
 	})
 }
 
-// TestReceiptsBesideAnOlderShard wants that shard to get neither a slot with receipts nor a policy with HISTORY.
-func TestReceiptsBesideAnOlderShard(t *testing.T) {
-	eachRelease(t, func(old *build) bool { return old.level >= shardsLevel && old.level < policy.ReceiptsLevel }, func(t *testing.T, old *build) {
+// TestOlderShardGetsNoReceipts wants that shard to get neither a slot with receipts nor a policy with HISTORY.
+func TestOlderShardGetsNoReceipts(t *testing.T) {
+	eachReleaseCostly(t, func(old *build) bool { return old.level >= shardsLevel && old.level < policy.ReceiptsLevel }, func(t *testing.T, old *build) {
 		billed, first, second := newShard(t, "billed", old), newShard(t, "first", old), newShard(t, "second", old)
 		for _, n := range []*node{billed, first} {
 			n.stop()

@@ -5,16 +5,17 @@
 //
 // A new release gets a line in releases, with its format level. State that must survive every kind of upgrade goes into
 // stateCases, and a request to a mixed cluster into pipelines, checkPipelines or frontEnds.
+//
+// With -short, only the newest release gets the costly tests: see getsCostlyTests.
 package compat
 
 import (
-	"crypto/sha256"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +32,7 @@ var releases = []*build{
 	{name: "f81e6cd", level: 3},
 	{name: "4ffeba1", level: 8},
 	{name: "b62fc2e", level: 10},
+	{name: "7dd59a9", level: 12},
 }
 
 // newest has every name of the releases before it, because it passed these tests. So names are compared with it alone.
@@ -113,84 +115,15 @@ const (
 	module = "github.com/stint-dev/stint"
 	// root is the repository's directory.
 	root = "../../../.."
-	// borrowerSource is built with the Go client of each release that has loans.
-	borrowerSource = "testdata/borrower/main.go"
 )
 
 func TestMain(m *testing.M) {
-	for _, r := range releases {
-		if err := r.fromHistory(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
+	flag.Parse()
+	if err := errors.Join(deselectOlderTests(), buildReleases()); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
 	}
 	m.Run()
-}
-
-// fromHistory builds a release into bin/compat, unless an earlier run has.
-func (b *build) fromHistory() error {
-	commit, err := tool(root, nil, "git", "rev-parse", "--verify", b.name+"^{commit}")
-	if err != nil {
-		return fmt.Errorf("release %s is not in the git history. make compat needs a full clone; in a shallow one, run git fetch --unshallow\n%w", b.name, err)
-	}
-	borrower, err := os.ReadFile(borrowerSource)
-	if err != nil {
-		return err
-	}
-	name := commit[:12] + "-" + runtime.Version()
-	if b.level >= loansLevel {
-		name += fmt.Sprintf("-%.4x", sha256.Sum256(borrower))
-	}
-	b.dir, err = filepath.Abs(filepath.Join(root, "bin", "compat", name))
-	if err != nil {
-		return err
-	}
-	if _, err := os.Stat(b.dir); err == nil {
-		return nil
-	}
-	source, err := os.MkdirTemp("", "stint-"+b.name)
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(source)
-	if err := extract(b.name, source); err != nil {
-		return err
-	}
-	// The directory gets its name last, so an interrupted build does not count as cached.
-	if err := b.compile(source, b.dir+".tmp", borrower); err != nil {
-		return err
-	}
-	return os.Rename(b.dir+".tmp", b.dir)
-}
-
-// extract writes a commit, or a directory of one such as v0.5.0:client, into dir.
-func extract(tree, dir string) error {
-	archive := filepath.Join(dir, "source.tar")
-	if _, err := tool(root, nil, "git", "archive", "-o", archive, tree); err != nil {
-		return err
-	}
-	_, err := tool(dir, nil, "tar", "-xf", archive)
-	return err
-}
-
-// compile builds the programs of a release, and exports its API if it is the newest.
-func (b *build) compile(source, to string, borrower []byte) error {
-	// Without inlining and debug information, a release's own packages compile in two thirds of the time. Its
-	// dependencies keep their flags, and so come from Go's cache. GOGC saves most of the compiler's garbage collection.
-	env := []string{"GOGC=400", "GOFLAGS=" + os.Getenv("GOFLAGS") + " -pgo=off -buildvcs=false '-gcflags=" + module + "/...=-l -dwarf=false'"}
-	args := []string{"build", "-ldflags=-s -X main.version=" + b.name, "-o", to + "/", "./cmd/stint"}
-	if b.level >= loansLevel {
-		const pkg = "./cmd/stint/internal/borrower" // apidiff ignores internal packages
-		dir := filepath.Join(source, pkg)
-		if err := errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(filepath.Join(dir, "main.go"), borrower, 0o644)); err != nil {
-			return err
-		}
-		args = append(args, pkg)
-	}
-	if _, err := tool(source, env, "go", args...); err != nil || b != newest {
-		return err
-	}
-	return exportAPI(source, filepath.Join(to, "api"), env)
 }
 
 // tool runs a program in dir, with more environment variables, and returns its stdout. The error includes its stderr.

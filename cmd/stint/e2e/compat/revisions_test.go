@@ -15,10 +15,10 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// TestRevisionsUpgrade upgrades shards whose nodes have files of all three kinds. Shard 2 comes last, so shard 1 has the
+// TestOlderShardsGainRevisions upgrades shards whose nodes have files of all three kinds. Shard 2 comes last, so shard 1 has the
 // new format level while an old node still copies its catalog.
-func TestRevisionsUpgrade(t *testing.T) {
-	eachRelease(t, func(old *build) bool { return old.level >= shardsLevel && old.level < policy.RevisionsLevel }, func(t *testing.T, old *build) {
+func TestOlderShardsGainRevisions(t *testing.T) {
+	eachReleaseCostly(t, func(old *build) bool { return old.level >= shardsLevel && old.level < policy.RevisionsLevel }, func(t *testing.T, old *build) {
 		const (
 			outdated = "policies: {filed: {capacity: 1000, rate: 1/d}}\n"
 			edited   = "policies: {filed: {capacity: 10, rate: 1/d}, spare: {capacity: 5, rate: 1/d}}\n"

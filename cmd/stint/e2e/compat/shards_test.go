@@ -74,9 +74,9 @@ func (n *node) ownKeys() (keys int) {
 	return keys
 }
 
-// TestShards upgrades the cluster of a release without shards, grows it to three shards and shrinks it again, all under load.
-func TestShards(t *testing.T) {
-	eachRelease(t, mixesBelow(shardsLevel), func(t *testing.T, old *build) {
+// TestOlderClusterGainsShards upgrades the cluster of a release without shards, grows it to three shards and shrinks it again, all under load.
+func TestOlderClusterGainsShards(t *testing.T) {
+	eachReleaseCostly(t, mixesBelow(shardsLevel), func(t *testing.T, old *build) {
 		d := newCluster(t).start(old)
 		d.lead(d[0])
 		verify, load := d.fill(), newLoad(d[0])
@@ -131,7 +131,7 @@ func TestShards(t *testing.T) {
 // TestShardsUpgrade upgrades the shards of a release node by node, under load. While they are mixed, slots and the
 // catalog cross versions in both directions. Nodes of shard 1 are killed, so each build replays the other's WAL.
 func TestShardsUpgrade(t *testing.T) {
-	eachRelease(t, from(shardsLevel), func(t *testing.T, old *build) {
+	eachReleaseCostly(t, from(shardsLevel), func(t *testing.T, old *build) {
 		d, second := newCluster(t).start(old), newShard(t, "second", old)
 		d.lead(d[0])
 		verify, load, traffic := d.fill(), newLoad(d[0]), recordTraffic(d[0])

@@ -60,6 +60,39 @@ var stateCases = []stateCase{
 	{"REVISION", kept(applyPolicy("first")+"; LIMIT first ann 2; "+applyPolicy("second")+"; REVISION ROLLBACK CONFIRM AUTHOR bob",
 		"REVISION LIST", "REVISION GET", "REVISION GET 3", "REVISION DIFF", "LIMIT first ann PEEK")},
 
+	// Tiers, layers, grants and lifetime quotas were released together. The month ends in 1339200000 ms.
+	{"GRANT", keptExactly("POLICY SET plan calendar-window 1000 month HISTORY 2 TIER pro 100000 TIER team 5000; LIMIT plan@pro acme 60000", replies{
+		"LIMIT plan@pro acme PEEK":  "[1 100000 40000 0 1339200000 ok]",
+		"LIMIT plan@team acme PEEK": "[0 5000 -55000 1339200000 1339200000 quota]",
+		"LIMIT plan acme PEEK":      "[0 1000 -59000 1339200000 1339200000 quota]",
+	})},
+	{"GRANT", keptPolicy("tiered", "token-bucket 3 1/h TIER pro 9 2/h")},
+	{"GRANT", keptExactly("OVERRIDE SET plan layered 3000 month NOTE contract; OVERRIDE SET plan layered x2 FOR 12h NOTE launch; "+
+		"LIMIT plan layered 70; OVERRIDE SET plan layered BLOCK FOR 1h NOTE fraud", replies{
+		"OVERRIDE GET plan layered": "[key layered override BLOCK override_ms 3600000 note fraud layers [[override BLOCK override_ms 3600000 note fraud] " +
+			"[override x2 override_ms 43200000 note launch] [override 3000 month override_ms -1 note contract]]]",
+		"LIMIT plan layered PEEK": "[0 1000 0 3600000 3600000 blocked]",
+		"USAGE plan layered":      "[[2020-06-01 1590969600000 1593561600000 70 6000 5930 0]]",
+	})},
+	{"GRANT", keptExactly("OVERRIDE SET plan raised +500; LIMIT plan@team raised 7", replies{
+		"LIMIT plan@team raised PEEK": "[1 5500 5493 0 1339200000 ok]",
+	})},
+	{"GRANT", keptExactly("GRANT plan topped 500 ID order; GRANT plan topped -200 ID refund; LIMIT plan topped 1100", replies{
+		"LIMIT plan topped PEEK":           "[1 1300 200 0 1339200000 ok]",
+		"GRANT plan topped 500 ID order":   "0",
+		"GRANT plan topped -200 ID refund": "0",
+	})},
+	{"GRANT", keptExactly("POLICY SET credits calendar-window 0 lifetime; GRANT credits acme 50 ID order; LIMIT credits acme 20", replies{
+		"LIMIT credits acme 31 PEEK":     "[0 50 30 -1 -1 quota]",
+		"USAGE credits acme":             "[[lifetime 1592222400000 -1 20 50 30 0]]",
+		"GRANT credits acme 50 ID order": "0",
+	})},
+
+	{"GAP", keptAcceptedGap},
+	{"UNRECORDED", keptExactly("UNRECORDED ADD plan sidecar 1 1592222400000 3 30 1 2 20", replies{
+		"UNRECORDED GET plan": "[2020-06-01 2020-06-30 3 30 1 2 20 0]",
+	})},
+
 	{"INCRBY", kept("INCRBY number 41; EXPIRE number 500", "GET number", "PTTL number")},
 	{"SET", kept("SET string text EX 900; SET long "+repeat(2000, "#,"), "GET string", "PTTL string", "GET long")},
 	{"SETRANGE", kept("SETRANGE longer 40000 x; SETRANGE longer 5 y", "GET longer")},
@@ -74,7 +107,7 @@ var stateCases = []stateCase{
 	{"--envoy-rules", usedUp("Envoy", func(n *node) int { return n.envoy("user", "used") })},
 }
 
-// withoutNewFields removes the fields that replies have gained since the newest release, if they are empty.
+// withoutNewFields removes the fields that replies have gained since 0.4, if they are empty.
 var withoutNewFields = strings.NewReplacer(" warnings []", "")
 
 // kept is a case in which each of reads keeps the reply that the release gave after writes.
@@ -96,6 +129,23 @@ func kept(writes string, reads ...string) func(*node) func(*node) {
 			for i, read := range reads {
 				if got := withoutNewFields.Replace(fmt.Sprint(n.do(read))); got != want[i] {
 					n.t.Errorf("%s: %s = %.300s, want %.300s", n, read, got, want[i])
+				}
+			}
+		}
+	}
+}
+
+// replies has the whole reply of each command.
+type replies map[string]string
+
+// keptExactly is a case whose replies are spelled out, so the release must give them too.
+func keptExactly(writes string, reads replies) func(*node) func(*node) {
+	return func(old *node) func(*node) {
+		old.do(writes)
+		return func(n *node) {
+			for read, want := range reads {
+				if got := fmt.Sprint(n.do(read)); got != want {
+					n.t.Errorf("%s: %s = %s, want %s", n, read, got, want)
 				}
 			}
 		}

@@ -12,12 +12,13 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 const script = "return {redis.call('INCR',KEYS[1]),redis.call('THROTTLE',KEYS[2],5,'1/h'),ARGV[1]}"
 
 // pipelines must get the same bytes through every node of a mixed cluster as from the release's leader.
-// @ stands for a new key prefix.
+// @ stands for a new key prefix, and ^ for the @ before a tier.
 var pipelines = []string{
 	"THROTTLE @a 100 1/d",
 	"THROTTLE @a 2 1/d 2; THROTTLE @a 2 1/d; REFUND @a 1; PTTL @a; DEL @a; EXISTS @a",
@@ -34,6 +35,13 @@ var pipelines = []string{
 	"WATCH @n; MULTI; INCR @n; EXEC; WATCH @n; INCR @n; MULTI; INCR @n; EXEC",
 	"SETRANGE @s 2000 x; WATCH @s; MULTI; APPEND @s y; EXEC; WATCH @s; SETRANGE @s 5 z; MULTI; DEL @s; EXEC; GET @s; DEL @s",
 	fmt.Sprintf("EVAL %[1]q 2 @n @a x; SCRIPT LOAD %[1]q; EVALSHA %[2]x 2 @n @a y; MULTI; EVALSHA %[2]x 2 @n @a z; EXEC", script, sha1.Sum([]byte(script))),
+}
+
+// planPipelines are pipelines for the releases that have layers and grants.
+var planPipelines = []string{
+	"LIMIT credits @a; GRANT credits @a 5 ID x; GRANT credits @a 5 ID x; LIMIT credits @a 3; GRANT credits @a -1 ID y; CHECK credits @a 2; USAGE credits @a",
+	"OVERRIDE SET plan @a BLOCK; OVERRIDE SET plan @a +50 KEEPBLOCK; OVERRIDE SET plan @a x2 FOR 1h KEEPBLOCK; OVERRIDE GET plan @a; LIMIT plan^pro @a; " +
+		"OVERRIDE DEL plan @a BLOCK; LIMIT plan^pro @a; OVERRIDE DEL plan @a TOP; LIMIT plan^team @a",
 }
 
 // frontEnds check a key against a limit of 3 and return an HTTP status.
@@ -81,13 +89,14 @@ func (tr *traffic) newKey() string {
 
 func (tr *traffic) send(n *node, p pipelineIn) string {
 	key := tr.newKey()
-	return strings.ReplaceAll(n.pipeline(p.proto, strings.ReplaceAll(p.commands, "@", key)), key, "@")
+	commands := strings.NewReplacer("@", key, "^", "@").Replace(p.commands)
+	return strings.ReplaceAll(n.pipeline(p.proto, commands), key, "@")
 }
 
 // recordTraffic takes the expected replies from a leader, which forwards nothing.
 func recordTraffic(leader *node) *traffic {
 	tr := &traffic{release: leader.build, want: map[pipelineIn]string{}}
-	for _, commands := range slices.Concat(pipelines, tr.checks()) {
+	for _, commands := range slices.Concat(tr.pipelines(), tr.checks()) {
 		for _, p := range []pipelineIn{{2, commands}, {3, commands}} {
 			tr.want[p] = tr.send(leader, p)
 			if tr.want[p] == "" || strings.Contains(tr.want[p], "-ERR") {
@@ -98,16 +107,27 @@ func recordTraffic(leader *node) *traffic {
 	return tr
 }
 
-// checks returns the checkPipelines if the release can run them.
+// checks returns the pipelines of checks that the release can run.
 func (tr *traffic) checks() []string {
 	if tr.release.level < checkLevel {
 		return nil
 	}
-	return checkPipelines
+	if tr.release.level < policy.PlansLevel {
+		return checkPipelines
+	}
+	return slices.Concat(checkPipelines, tierPipelines)
+}
+
+// pipelines returns the other pipelines that the release can run.
+func (tr *traffic) pipelines() []string {
+	if tr.release.level < policy.PlansLevel {
+		return pipelines
+	}
+	return slices.Concat(pipelines, planPipelines)
 }
 
 func (tr *traffic) run(d deployment) {
-	tr.compareReplies(d, pipelines)
+	tr.compareReplies(d, tr.pipelines())
 	tr.acrossNodes(d)
 }
 

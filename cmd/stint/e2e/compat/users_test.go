@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// TestUsersUpgrade wants a leader that knows no users to decide for a limited one, but to run nothing that it would
+// TestOlderClusterGainsUsers wants a leader that knows no users to decide for a limited one, but to run nothing that it would
 // have to check.
-func TestUsersUpgrade(t *testing.T) {
-	eachRelease(t, mixesBelow(usersLevel), func(t *testing.T, old *build) {
+func TestOlderClusterGainsUsers(t *testing.T) {
+	eachReleaseCostly(t, mixesBelow(usersLevel), func(t *testing.T, old *build) {
 		file := filepath.Join(t.TempDir(), "users.acl")
 		must(t, os.WriteFile(file, []byte("user default on nopass ~* &* +@all\nuser app on >pw ~api:* +@all\n"), 0o600))
 		d := newCluster(t).start(old)
