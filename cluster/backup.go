@@ -162,12 +162,16 @@ func (g *Group) importState(p *proposer) error {
 	if err != nil {
 		return g.badImport(path, err)
 	}
-	if err := g.restore(snapshot, size); err != nil {
+	err = g.restore(snapshot, size)
+	if isSnapshotFailure(err) {
+		return g.badImport(path, err)
+	}
+	if err != nil {
 		return fmt.Errorf("begin with the state of %s: %w", path, err)
 	}
 	p.logged = g.cfg.Keyspace.Latest()
 	g.skipTo(p.clock, p.logged)
-	if err := g.cfg.Rename(path, path+".done"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := renameFile(g.cfg.Log, path, path+".done"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return g.badImport(path, err)
 	}
 	if err := g.cfg.Log.Set(keyImport, nil); err != nil {

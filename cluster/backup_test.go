@@ -5,8 +5,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
@@ -24,6 +27,12 @@ func (l clearedLog) Set(key, val []byte) error {
 		l.cleared()
 	}
 	return l.memLog.Set(key, val)
+}
+
+type fullSnapshots struct{ raft.SnapshotStore }
+
+func (fullSnapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configuration, uint64, raft.Transport) (raft.SnapshotSink, error) {
+	return nil, syscall.ENOSPC
 }
 
 // TestAStateIsTakenInOnce stops a node between the founding of its cluster and the end
@@ -69,6 +78,24 @@ func TestAStateIsTakenInOnce(t *testing.T) {
 		t.Errorf("a state that is cut off: %v", err)
 	}
 	n.stop()
+
+	put(state.Bytes())
+	full := n.Group.cfg
+	full.Snapshots = fullSnapshots{n.snaps}
+	if n.Group, err = Open(full); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-failed; !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
+		t.Errorf("an import on a full disk: %v", err)
+	}
+	n.stop()
+
+	if err := os.Remove(filepath.Join(dir, ImportFile)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Open(full); err == nil || !strings.Contains(err.Error(), "put the file back") {
+		t.Fatalf("a start without the file of an unfinished import: %v", err)
+	}
 
 	put(state.Bytes())
 	n.start()

@@ -49,6 +49,12 @@ func (g *Group) restore(snapshot io.Reader, size int64) error {
 	return errors.Join(err, g.failure())
 }
 
+// isSnapshotFailure reports whether restore could not create, write or close its snapshot, as on a full disk.
+// Raft does not wrap these errors. Its others pass with time, or with the leadership.
+func isSnapshotFailure(err error) bool {
+	return err != nil && strings.HasPrefix(err.Error(), "failed to ")
+}
+
 // guardedState is the state as Raft sees it.
 type guardedState struct {
 	*state.State

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,7 +19,8 @@ import (
 )
 
 // LogStore stores Raft's log, votes and terms on disk. When a method that changes something returns, the
-// change survives a crash of the machine.
+// change survives a crash of the machine. Its writes rely on renames in Config.Dir, so a log on disk should
+// also have the method RenameFile of persist.Log.
 type LogStore interface {
 	raft.LogStore
 	raft.StableStore
@@ -50,10 +50,6 @@ type Config struct {
 	Begin     func(*engine.Tx) // run and committed when this node begins to lead, before its first decision, and when the format level rises; nil: nothing
 	Log       LogStore         // closed by Close
 	Snapshots raft.SnapshotStore
-
-	// Rename renames a file in Dir, and must be as durable as Log, whose next write relies on it: use persist.Rename.
-	// Nil: os.Rename, which is enough for a Log in memory.
-	Rename func(source, dest string) error
 
 	// Rights makes the rights of a forwarded request from its user and store.Rights.String; nil: such requests are refused.
 	Rights func(user, rules string) (store.Rights, error)
@@ -225,9 +221,6 @@ func Open(cfg Config) (g *Group, err error) {
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
-	}
-	if cfg.Rename == nil {
-		cfg.Rename = os.Rename
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)

@@ -65,18 +65,8 @@ func (g *Group) begin() error {
 		}
 	}
 	member := has || g.cluster() != "" // a member without a state was added, and stopped before the leader sent it one
-	begun, err := getString(g.cfg.Log, keyImport)
-	if err != nil {
+	if err := checkImportMark(&g.cfg, member, g.hasImport()); err != nil {
 		return err
-	}
-	switch imports := g.hasImport(); {
-	case imports && member && begun == "":
-		return fmt.Errorf("the folder %s holds two states, a node's own and %s, which only a new cluster can begin with: move %[2]s away to keep the node's own, or restore into another directory", g.cfg.Dir, ImportFile)
-	case !imports && begun != "":
-		// A crash came after the file was put aside. With the mark left, a later file would replace the node's state.
-		if err := g.cfg.Log.Set(keyImport, nil); err != nil {
-			return fmt.Errorf("finish the import of a state: %w", err)
-		}
 	}
 	g.restoreWait.begin(g, member)
 	switch {

@@ -14,7 +14,7 @@ import (
 
 var errPowerCut = errors.New("the power is cut")
 
-// volatileNode is a single voter whose directory keeps only the renames of Config.Rename through a power cut.
+// volatileNode is a single voter whose directory keeps only the renames of its log through a power cut.
 type volatileNode struct {
 	*node
 	dir     string
@@ -25,12 +25,19 @@ func newVolatileNode(t *testing.T) *volatileNode {
 	n := &volatileNode{dir: t.TempDir(), durable: map[string][]byte{}}
 	n.node = newNode(t, SoloNode, func(c *Config) {
 		c.Dir = n.dir
-		c.Rename = func(source, dest string) error {
-			delete(n.durable, source)
-			return os.Rename(source, dest)
-		}
+		c.Log = renamingLog{n.log, n.durable}
 	})
 	return n
+}
+
+type renamingLog struct {
+	*memLog
+	durable map[string][]byte
+}
+
+func (l renamingLog) RenameFile(source, dest string) error {
+	delete(l.durable, source)
+	return os.Rename(source, dest)
 }
 
 func (n *volatileNode) putFile(name string, content []byte) {
@@ -73,7 +80,7 @@ func (n *volatileNode) wantNoStart(cfg Config) error {
 
 // cutLog lets a number of writes to the stable store succeed, and fails the rest.
 type cutLog struct {
-	*memLog
+	renamingLog
 	writes int
 }
 
@@ -123,7 +130,7 @@ func TestAPowerCutInAForcedRecoveryKeepsTheIDOfTheOtherSurvivors(t *testing.T) {
 			want := recoveredID(n.cluster(), peers)
 			n.putFile(recoverFile, peers)
 			cfg := n.cfg
-			cfg.Log = &cutLog{n.log, writes}
+			cfg.Log = &cutLog{renamingLog{n.log, n.durable}, writes}
 			if err := n.wantNoStart(cfg); !errors.Is(err, errPowerCut) {
 				t.Fatal(err)
 			}
@@ -150,7 +157,7 @@ func TestAnInvalidPeersFileLeavesNoRequest(t *testing.T) {
 
 func TestAPowerCutLeavesNoHalfIdentity(t *testing.T) {
 	log := newMemLog()
-	g := &Group{cfg: Config{NodeID: "n1", Log: &cutLog{log, 1}}}
+	g := &Group{cfg: Config{NodeID: "n1", Log: &cutLog{renamingLog{memLog: log}, 1}}}
 	if err := g.identify(); !errors.Is(err, errPowerCut) {
 		t.Fatal(err)
 	}

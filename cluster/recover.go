@@ -71,10 +71,10 @@ func (g *Group) requestRecoveryByFile() error {
 		return err
 	}
 	used := fmt.Sprintf("%s.used-%s", path, time.Now().UTC().Format("20060102T150405Z"))
-	if err := g.cfg.Rename(path, used); err != nil {
+	if err := renameFile(g.cfg.Log, path, used); err != nil {
 		return fmt.Errorf("put the peers file aside: %w", err)
 	}
-	g.log.Warn("the cluster is cut down to the nodes of a peers file: what only the others had is lost, and they must not come back with their folders",
+	g.log.Warn("the cluster is being cut down to the nodes of a peers file: what only the others had is lost, and they must not come back with their folders",
 		"nodes", len(peers), "cluster", request.Cluster, "file", used)
 	return nil
 }

@@ -145,7 +145,7 @@ func (g *Group) recoverByRequest() error {
 		}
 	}
 	if err := g.cutDown(request.Keep, request.Cluster); err != nil {
-		return fmt.Errorf("recover the cluster: %w", err)
+		return fmt.Errorf("recover the cluster, which has begun and goes on at the next start: %w", err)
 	}
 	g.log.Warn("the cluster is recovered from the loss of its quorum: it lacks what only the dropped nodes had. If one returns, stint status on it says how to back it up and rejoin",
 		"nodes", len(request.Keep), "cluster", request.Cluster)

@@ -154,7 +154,7 @@ func (w *restoreWait) install(f *os.File) error {
 		return fmt.Errorf("%w: this node has received another backup; run one stint restore at a time", store.ErrRestoreLater)
 	}
 	if err = w.admit(); err == nil {
-		err = w.g.cfg.Rename(f.Name(), filepath.Join(w.g.cfg.Dir, ImportFile))
+		err = renameFile(w.g.cfg.Log, f.Name(), filepath.Join(w.g.cfg.Dir, ImportFile))
 	}
 	if err != nil {
 		w.claimed.Store(false)

@@ -94,8 +94,11 @@ func (m marker) write(path string, disk *durable) (*os.File, error) {
 	if err == nil {
 		err = disk.rename(f.Name(), path+MarkerSuffix)
 	}
-	// A marker that has its name is in force, synced or not, so setJournaled needs the file.
-	if err != nil && !errors.Is(err, errNameNotSynced) {
+	// A server's marker that has its name is in force, synced or not, so setJournaled needs the file.
+	if errors.Is(err, errNameNotSynced) && (m.Running || isUnsyncable(err)) {
+		return f, nil
+	}
+	if err != nil {
 		return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
 	}
 	return f, nil

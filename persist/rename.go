@@ -19,6 +19,9 @@ var errNameNotSynced = errors.New("the new name may not be on disk")
 // has synced the content. After an error the file may have either name.
 func Rename(source, dest string) error { return onDisk.rename(source, dest) }
 
+// RenameFile is [Rename] for package cluster, which reaches the disk only through its log.
+func (*Log) RenameFile(source, dest string) error { return Rename(source, dest) }
+
 // Publish is Rename for a backup. It fails with fs.ErrExist if dest exists, and accepts a directory that cannot be
 // synced, as on some network file systems. The caller removes tmp, which may remain as a second link.
 func Publish(tmp, dest string) error { return onDisk.publishBackup(tmp, dest) }

@@ -10,7 +10,7 @@ import (
 
 // TestRenamesAreDurable finds renames that a power loss could undo while it keeps later writes.
 func TestRenamesAreDurable(t *testing.T) {
-	bareCall := regexp.MustCompile(`\b(os|syscall|unix)\.(Rename|Link)\w*\(`)
+	bareCall := regexp.MustCompile(`\b(os|syscall|unix)\.(Rename|Link)(at2?)?\b`)
 	for _, p := range listPackages(t, "-deps", "./cmd/stint") {
 		if layerOf(p.ImportPath) == "" {
 			continue
@@ -21,8 +21,8 @@ func TestRenamesAreDurable(t *testing.T) {
 				t.Fatal(err)
 			}
 			file := strings.TrimPrefix(p.ImportPath, module+"/") + "/" + name
-			if call := bareCall.Find(source); call != nil && file != "persist/rename.go" {
-				t.Errorf("%s calls %s), which syncs no directory: use persist.Rename or persist.Publish", file, call)
+			if call := bareCall.Find(source); call != nil && file != "persist/rename.go" && file != "cluster/rename.go" {
+				t.Errorf("%s uses %s, which syncs no directory: use persist.Rename or persist.Publish", file, call)
 			}
 		}
 	}

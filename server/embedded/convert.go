@@ -60,7 +60,7 @@ func finishConversion(file string) {
 }
 
 // recoverConversion undoes or finishes a conversion that a crash has interrupted. It leaves all else to checkDirectory.
-func recoverConversion(dir string) error {
+func recoverConversion(dir string, log *slog.Logger) error {
 	holds, err := persist.ScanDir(dir)
 	if err != nil || !holds.Import || holds.RaftLog || holds.Snapshots {
 		return err
@@ -84,6 +84,7 @@ func recoverConversion(dir string) error {
 	if err := persist.Rename(imported, imported+unfinishedSuffix); err != nil {
 		return fmt.Errorf("undo an interrupted conversion: %w", err)
 	}
+	log.Info("an interrupted conversion to durability strict is undone: its copy of the state file is deleted", "file", imported)
 	return os.Remove(imported + unfinishedSuffix)
 }
 

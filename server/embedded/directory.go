@@ -42,7 +42,7 @@ func usable(c persist.Contents, dir string, durability Durability) error {
 	case c.RaftLog:
 		return fmt.Errorf("the directory %s is that of a node with durability strict: start it with --durability strict (a cluster's node with the --raft-addr and --node-id that it had), or %s", dir, other)
 	case c.Import:
-		return fmt.Errorf("the directory %s holds the restored backup of a cluster, %s, which only a server with durability strict can begin with: start it with --durability strict, or %s", dir, cluster.ImportFile, other)
+		return fmt.Errorf("the directory %s holds %s, a converted state or the restored backup of a cluster, which only a server with durability strict can begin with: start it with --durability strict, or %s", dir, cluster.ImportFile, other)
 	}
 	return nil
 }

@@ -232,7 +232,7 @@ func (s *Server) applyPolicies() error {
 // openFile loads the state file, and returns what it may lack.
 func (s *Server) openFile() (loss gap.Loss, err error) {
 	dir := s.cfg.Dir
-	if err := recoverConversion(dir); err != nil {
+	if err := recoverConversion(dir, s.log); err != nil {
 		return loss, err
 	}
 	if _, err := s.cfg.checkDirectory(); err != nil {
