@@ -15,31 +15,29 @@ import (
 )
 
 // TestDocumentedHTTP runs the requests of docs/reference/http.md whose responses it shows, 10 seconds after one another,
-// as a reader types them, with curl and without it.
+// as a reader types them.
 func TestDocumentedHTTP(t *testing.T) {
 	t.Parallel()
-	for _, without := range []string{"", "NO_CURL=1"} {
-		now := time.Unix(1_893_501_000, 0)
-		s := start(t, "--http-addr", "127.0.0.1:0", "--enable-debug-command", "--debug-clock", fmt.Sprint(now.UnixNano()))
-		addr := strings.TrimPrefix(s.HTTP(), "http://")
-		all, compared := blocks(t, "docs/reference/http.md"), 0
-		for line := range strings.Lines(all[0][2]) {
-			expect(t, s.Dial().Do(strings.Fields(strings.TrimPrefix(line, "stint call "))...), "OK")
-		}
-		for i, b := range all[:len(all)-1] {
-			if answer := all[i+1]; b[1] == "sh" && answer[1] == "text" {
-				now = now.Add(10 * time.Second)
-				expect(t, s.Dial().Do("DEBUG", "CLOCK", fmt.Sprint(now.UnixNano())), "OK")
-				out, err := script(t, strings.ReplaceAll(b[2], "localhost:6380", addr), "0", append(harness.Environ(), without)).CombinedOutput()
-				if err != nil || !shows(answer[2], string(out)) {
-					t.Errorf("%s the document shows\n%s\nbut it is\n%s, %v", without, answer[2], out, err)
-				}
-				compared++
+	now := time.Unix(1_893_501_000, 0)
+	s := start(t, "--http-addr", "127.0.0.1:0", "--enable-debug-command", "--debug-clock", fmt.Sprint(now.UnixNano()))
+	addr := strings.TrimPrefix(s.HTTP(), "http://")
+	all, compared := blocks(t, "docs/reference/http.md"), 0
+	for line := range strings.Lines(all[0][2]) {
+		expect(t, s.Dial().Do(strings.Fields(strings.TrimPrefix(line, "stint call "))...), "OK")
+	}
+	for i, b := range all[:len(all)-1] {
+		if answer := all[i+1]; b[1] == "sh" && answer[1] == "text" {
+			now = now.Add(10 * time.Second)
+			expect(t, s.Dial().Do("DEBUG", "CLOCK", fmt.Sprint(now.UnixNano())), "OK")
+			out, err := script(t, strings.ReplaceAll(b[2], "localhost:6380", addr), "0", harness.Environ()).CombinedOutput()
+			if err != nil || !shows(answer[2], string(out)) {
+				t.Errorf("the document shows\n%s\nbut it is\n%s, %v", answer[2], out, err)
 			}
+			compared++
 		}
-		if compared != 4 {
-			t.Errorf("%d responses were compared, want 4", compared)
-		}
+	}
+	if compared != 4 {
+		t.Errorf("%d responses were compared, want 4", compared)
 	}
 }
 

@@ -12,66 +12,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
-// tools stand in for redis-cli and curl where they are not installed, and make
-// installed ones write what they show on a terminal. They speak over bash's own
-// sockets. Replies of RESP2 are written as redis-cli does, one that is nested
-// beneath the number of its element. curl knows -i and -d.
+// tools make curl and redis-cli write what they show on a terminal.
 const tools = `
-copy_bytes() { # $1 bytes, and no more: the bash of macOS has no read -N, and its head -c reads ahead
-  if (($1)); then dd bs=1 count="$1" 2>/dev/null; fi
-}
-curl() {
-  if type -P curl >/dev/null && test -z "${NO_CURL-}"; then command curl -s "$@" | tr -d '\r'; return; fi
-  local show= method=GET sent= url= line length
-  while (($#)); do
-    case $1 in -i) show=1 ;; -d) method=POST sent=$2; shift ;; *) url=${1#*:} ;; esac
-    shift
-  done
-  exec 5<>/dev/tcp/127.0.0.1/${url%%/*}
-  printf '%s /%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s' "$method" "${url#*/}" "${#sent}" "$sent" >&5
-  while IFS= read -r line <&5; do
-    line=${line%$'\r'}
-    if test "$show"; then echo "$line"; fi
-    case $line in Content-Length:*) length=${line#*: } ;; '') break ;; esac
-  done
-  copy_bytes "$length" <&5
-  exec 5>&-
-}
-reply() { # $1: what stands before each line but the first
-  local line n i head
-  IFS= read -r line <&4; line=${line%$'\r'}
-  case $line in
-    :*) echo "(integer) ${line:1}" ;;
-    +*) echo "${line:1}" ;;
-    -*) echo "(error) ${line:1}" ;;
-    '$-1') echo "(nil)" ;;
-    \$*)
-      printf '"'
-      copy_bytes "${line:1}" <&4
-      echo '"'
-      IFS= read -r line <&4 ;;
-    \*0) echo "(empty array)" ;;
-    \**)
-      n=${line:1}
-      for ((i = 1; i <= n; i++)); do
-        printf -v head "%${#n}d) " $i
-        if ((i > 1)); then printf '%s' "$1"; fi
-        printf '%s' "$head"
-        reply "$1${head//?/ }"
-      done ;;
-    *) echo "unexpected: $line"; return 1 ;;
-  esac
-}
-redis-cli() {
-  if type -P redis-cli >/dev/null && test -z "${NO_REDIS_CLI-}"; then command redis-cli --no-raw "$@"; return; fi
-  shift 2
-  exec 4<>/dev/tcp/127.0.0.1/$PORT
-  printf '%s\r\n' "$*" >&4
-  reply ""
-  exec 4>&-
-}
+curl() { command curl -s "$@" | tr -d '\r'; }
+redis-cli() { command redis-cli --no-raw "$@"; }
 `
 
 var fence = regexp.MustCompile("(?ms)^```(sh|text|go)\n(.*?)^```$")
@@ -91,8 +39,13 @@ func blocks(t *testing.T, path string) [][]string {
 var documentedPort = regexp.MustCompile(`\b6390\b`)
 
 // script is bash running text at the root of the repository, with the port of
-// the documents replaced by the server's.
+// the documents replaced by the server's. It skips the test if text calls a tool that is missing.
 func script(t *testing.T, text, port string, env []string) *exec.Cmd {
+	for _, program := range []string{"curl", "redis-cli"} {
+		if strings.Contains(text, program+" ") {
+			harness.NeedProgram(t, program)
+		}
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, "bash", "-euc", tools+documentedPort.ReplaceAllString(text, port))
