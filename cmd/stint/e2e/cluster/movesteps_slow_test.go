@@ -1,4 +1,4 @@
-//go:build unix && integration && stintbugs
+//go:build unix && slow && stintbugs
 
 package cluster
 
