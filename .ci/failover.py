@@ -34,10 +34,11 @@ class Failure(Exception):
     """A sentence that says what is wrong."""
 
 
-def run(directory: Path, *command: str | Path) -> None:
+def run(directory: Path, *command: str | Path) -> str:
     done = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise Failure(f"{' '.join(map(str, command))} fails:\n{done.stdout}{done.stderr}")
+    return done.stdout
 
 
 def build_python(directory: Path, package: str, source: str) -> Command:

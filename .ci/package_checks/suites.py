@@ -1,11 +1,12 @@
 """Runs each package's linter and type checker on its sources, and its tests on what is installed."""
 
+import json
 import shutil
 from pathlib import Path
 
 from failover import ROOT, STINT, run
 
-from . import versions
+from . import skips, versions
 from .install import NPM_FLAGS, Workspace
 from .scene import PROGRAMS, Scene
 
@@ -49,7 +50,8 @@ def run_pytest(workspace: Workspace, scene: Scene, python: str, redis: str) -> s
     workspace.venv(venv, f"{workspace.wheel}[dev]", f"redis=={redis}.*", python=interpreter)
     directory = tests_alone(workspace.python_sources, "tests", scene)
     shutil.copy(workspace.python_sources / "pyproject.toml", directory)
-    run(directory, "env", f"STINT_BIN={STINT}", venv / "bin/pytest")
+    run(directory, "env", f"STINT_BIN={STINT}", venv / "bin/pytest", "--junit-xml=results.xml")
+    skips.report_pytest(directory / "results.xml")
     return f"redis-py {versions.check_redis_py(venv, redis)} on {description}"
 
 
@@ -79,7 +81,12 @@ def run_node_test(workspace: Workspace, scene: Scene) -> None:
     directory = tests_alone(workspace.node_sources, "test", scene)
     shutil.copy(workspace.node_sources / "package.json", directory)
     run(directory, "npm", "pkg", "set", "name=tests")  # a package imports itself by its own name
+    # Node.js takes no options after the files, so the second reporter goes into the script.
+    script = json.loads((directory / "package.json").read_text())["scripts"]["test"]
+    reporters = "--test-reporter=spec --test-reporter-destination=stdout --test-reporter=tap --test-reporter-destination=results.tap"
+    run(directory, "npm", "pkg", "set", f"scripts.test={script.replace('--test-reporter=spec', reporters)}")
     run(directory, "env", f"STINT_BIN={STINT}", "npm", "test", "--ignore-scripts")
+    skips.report_node_test(directory / "results.tap")
 
 
 def failure_rule(workspace: Workspace, scene: Scene) -> None:
@@ -87,4 +94,5 @@ def failure_rule(workspace: Workspace, scene: Scene) -> None:
     for program in "failures.py", "failures.mjs":
         scene.copy(PROGRAMS / program)
     settings = f"STINT_TEST_PROGRAM={STINT}", f"STINT_TEST_PYTHON={workspace.bin / 'python'}", f"STINT_TEST_APPS={scene.directory}"
-    run(ROOT, "env", *settings, "go", "test", "-vet=off", "-count=1", "-tags=packages", "-run=OfThePackages", "./cmd/stint/e2e/conformance")
+    output = run(ROOT, "env", *settings, "go", "test", "-v", "-vet=off", "-count=1", "-tags=packages", "-run=OfThePackages", "./cmd/stint/e2e/conformance")
+    print(output, end="", flush=True)  # for .ci/count

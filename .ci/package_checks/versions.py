@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from failover import Failure, run
 
+from . import skips
 from .install import Workspace
 
 
@@ -79,6 +80,7 @@ def find_python(version: str, directory: Path) -> tuple[str | Path, str]:
         if python and subprocess.run([python, "-V"], capture_output=True, check=False).returncode == 0:
             return python, f"Python {version}"
     if not shutil.which("micromamba"):
-        return sys.executable, f"Python {platform.python_version()}, NOT on {version}: install python{version} or micromamba"
+        skips.report_skip(f"pytest/python{version}", f"needs python{version} or micromamba on PATH")
+        return sys.executable, f"Python {platform.python_version()}"
     run(directory, "micromamba", "create", "-y", "-q", "-p", directory / "python", "-c", "conda-forge", f"python={version}")
     return directory / "python/bin/python", f"Python {version}"

@@ -16,13 +16,44 @@ jobs:
       matrix:
         target: [test-integration, race, test-slow, compat, compat-seeded, fuzz]
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    container: {image: "golang:1.26-bookworm", options: --init}
+    timeout-minutes: 180
+    container:
+      image: golang:1.26-bookworm
+      # test.yml says which tests need these rights.
+      options: --init --shm-size 1g --cap-add SYS_ADMIN --cap-add SYS_PTRACE --cap-add SYS_NICE --security-opt apparmor=unconfined
     steps:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
       - uses: ./.github/actions/setup
-      - run: make ${{ matrix.target }}
+      - uses: ./.github/actions/run-tests
+        with:
+          command: make ${{ matrix.target }} TESTFLAGS=-v
+
+  sim-check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.26", check-latest: true}
+      - uses: ./.github/actions/run-tests
+        with:
+          command: make sim-check TESTFLAGS=-v
+
+  # The script downloads Debian's kernel itself. QEMU emulates the processor, so the container needs no KVM.
+  power-cuts:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container: {image: "golang:1.26-bookworm", options: --init --shm-size 1g}
+    steps:
+      - uses: actions/checkout@v6
+        with: {persist-credentials: false}
+      - uses: ./.github/actions/setup
+      - run: apt-get install -y -q --no-install-recommends qemu-system-x86 e2fsprogs xfsprogs
+      - uses: ./.github/actions/run-tests
+        with:
+          command: .ci/power-cuts
 
   # .ci/run tests the Python and Node packages on the newest versions that they allow.
   older-dependencies:
@@ -33,8 +64,9 @@ jobs:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
       - uses: ./.github/actions/setup
-      - run: apt-get install -y -q python3-venv
-      - run: .ci/packages pytest-oldest node-test-older
+      - uses: ./.github/actions/run-tests
+        with:
+          command: .ci/packages pytest-oldest node-test-older
 
   litellm:
     runs-on: ubuntu-24.04
@@ -44,8 +76,9 @@ jobs:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
       - uses: ./.github/actions/setup
-      - run: apt-get install -y -q python3-venv
-      - run: .ci/litellm
+      - uses: ./.github/actions/run-tests
+        with:
+          command: .ci/litellm
 
   # These two need namespaces and Docker, so they run outside a container.
   packages:
@@ -57,9 +90,13 @@ jobs:
       - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true}
       - run: go install "github.com/goreleaser/goreleaser/v2@v$(cmd/stint/package/release.sh goreleaser-version)"
-      - run: .ci/dist
+      - uses: ./.github/actions/run-tests
+        with:
+          command: .ci/dist
       - run: sudo apt-get update -q && sudo apt-get install -y -q rpm
-      - run: sudo env "PATH=$PATH" .ci/deb
+      - uses: ./.github/actions/run-tests
+        with:
+          command: sudo env "PATH=$PATH" .ci/deb
 
   kubernetes:
     runs-on: ubuntu-24.04
@@ -70,7 +107,9 @@ jobs:
       - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true}
       - run: kind create cluster --name stint
-      - run: make test-kubernetes KUBE_CONTEXT=kind-stint
+      - uses: ./.github/actions/run-tests
+        with:
+          command: make test-kubernetes KUBE_CONTEXT=kind-stint
 
   govulncheck:
     runs-on: ubuntu-24.04

@@ -11,18 +11,23 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
+    container:
+      image: golang:1.26-bookworm
+      # test.yml says which tests need these rights.
+      options: --init --shm-size 1g --cap-add SYS_ADMIN --cap-add SYS_PTRACE --cap-add SYS_NICE --security-opt apparmor=unconfined
     permissions:
       contents: read
     steps:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false}
+      - uses: ./.github/actions/setup
       - name: The tag is the version in the source
         run: |
           want=v$(cmd/stint/package/version.sh)
           [ "$GITHUB_REF_NAME" = "$want" ] || { echo "the tag is $GITHUB_REF_NAME, but the source says ${want%%+*}"; exit 1; }
-      - uses: actions/setup-go@v6
-        with: {go-version: "1.26", check-latest: true, cache: false}
-      - run: make test compat
+      - uses: ./.github/actions/run-tests
+        with:
+          command: make test compat TESTFLAGS=-v
 
   publish:
     needs: test

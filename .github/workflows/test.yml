@@ -17,7 +17,11 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # .ci/run installs Debian's packages.
-    container: {image: "golang:1.26-bookworm", options: --init --shm-size 1g}
+    container:
+      image: golang:1.26-bookworm
+      # The full-disk tests mount a tmpfs, which takes SYS_ADMIN, and which Docker's AppArmor profile denies even then.
+      # SYS_PTRACE lets strace attach to a server, and SYS_NICE lets a test read a server's timer slack.
+      options: --init --shm-size 1g --cap-add SYS_ADMIN --cap-add SYS_PTRACE --cap-add SYS_NICE --security-opt apparmor=unconfined
     steps:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0, persist-credentials: false} # make compat builds the releases from the history
@@ -34,6 +38,8 @@ jobs:
       - uses: actions/setup-go@v6
         with: {go-version: "1.26", check-latest: true, cache: false}
       - run: make build
-      - run: make test
+      - uses: ./.github/actions/run-tests
+        with:
+          command: make test TESTFLAGS=-v
       # make lint does not vet for macOS, because a second platform takes minutes with cold caches.
       - run: go vet -pgo=off ./...
