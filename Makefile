@@ -32,7 +32,7 @@ SHARDS       ?=
 KUBE_CONTEXT ?=
 KUBE_BUILDER ?= $(if $(filter kind-%,$(KUBE_CONTEXT)),$(CURDIR)/.ci/kubernetes/kind-image.sh $(KUBE_CONTEXT:kind-%=%))
 
-.PHONY: help build run cluster test test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded check lint race test-goflags test-compile race-compile integration-compile fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
+.PHONY: help build run cluster test test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded check lint race test-goflags test-compile fuzz bench bench-clients bench-compare pgo soak diff interop browser gateways docs dist clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -65,7 +65,10 @@ TEST_DRIVERS   := stint-dev/stint/bench stint-dev/stint/cmd/stint/e2e
 TEST_GOFLAGS    = $(shell go env GOFLAGS) -pgo=off $(call unoptimized,$(TEST_LIBRARIES))
 
 test test-compile: export GOFLAGS = $(TEST_GOFLAGS) $(call unoptimized,$(TEST_DRIVERS))
-test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded lint race race-compile integration-compile test-goflags fuzz diff docs: export GOFLAGS = $(TEST_GOFLAGS)
+test-integration test-slow sim sim-check test-kubernetes overload compat compat-seeded race test-goflags fuzz diff docs: export GOFLAGS = $(TEST_GOFLAGS)
+
+# The linters compile our packages once more, with all tags, and need only their types.
+lint: export GOFLAGS = $(TEST_GOFLAGS) $(call unoptimized,stint-dev/stint)
 
 # Property tests try the same inputs in every run, so that none fails by chance. make test-slow tries new ones.
 test test-integration race: export RAPID_SEED ?= 1
@@ -82,12 +85,12 @@ test: ## Run the tests without a build tag; Go alone, about 2 minutes on 2 cores
 	@echo "All tests have passed."
 
 test-integration: ## Run the tests tagged integration: real processes, cluster scenarios, full sizes; needs redis-server, strace and git
-	.ci/tier integration -timeout 1200s $(TESTFLAGS)
+	.ci/tier integration $(TOOLEXEC) -timeout 1200s $(TESTFLAGS)
 
 # After the tier, untagged tests run in other ways: against servers with the race detector, with more
 # seeds, and with new inputs for every property. TMPDIR keeps the files of persist on a real disk.
 test-slow: ## Run the tests tagged slow, SEEDS (2000) seeds of the whole-system test, and the properties on new inputs
-	.ci/tier slow -timeout 1800s $(TESTFLAGS)
+	.ci/tier slow $(TOOLEXEC) -timeout 1800s $(TESTFLAGS)
 	STINT_TEST_RACE=1 go test -vet=off -timeout 900s $(TESTFLAGS) ./cmd/stint/e2e
 	$(MAKE) sim
 	RAPID_CHECKS=200 TMPDIR=$${TMPDIR:-/tmp} go test -vet=off -count 1 -timeout 900s $(TESTFLAGS) \
@@ -138,21 +141,15 @@ RACE_PACKAGES = $$(go list ./... | grep -vE '/stint/(engine|cmd/stint)/|/boltfil
 
 race: ## Run the untagged tests with the race detector, except for files tagged !race
 	STINT_TEST_RACE=1 GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
-	go test -vet=off -race -timeout 600s $(TESTFLAGS) $(RACE_PACKAGES)
+	go test -vet=off $(TOOLEXEC) -race -timeout 600s $(TESTFLAGS) $(RACE_PACKAGES)
 
 # .ci/run gives these flags to its scripts too, which would otherwise compile the large libraries again.
 test-goflags:
 	@echo "$$GOFLAGS"
 
-# .ci/run compiles for make test, make race and make test-integration while other steps wait.
+# .ci/run compiles for make test while it installs programs.
 test-compile:
 	go list $(TOOLEXEC) -test -export ./... >/dev/null
-
-race-compile:
-	go list $(TOOLEXEC) -race -test -export $(RACE_PACKAGES) >/dev/null
-
-integration-compile:
-	COMPILE=only .ci/tier integration $(TOOLEXEC)
 
 # When the time is over in the middle of an execution, Go's fuzzer sometimes
 # calls that a failure of the target. It has found nothing then: no input is

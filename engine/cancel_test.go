@@ -8,6 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
+const billedSpec = "calendar-window 100000000 month HISTORY 2"
+
 func TestACancelStopsALateRequest(t *testing.T) {
 	for _, spec := range append([]string{"concurrency 100 1h", "fixed-window 100 1d SHADOW"}, dailySpecs...) {
 		t.Run(spec, func(t *testing.T) {

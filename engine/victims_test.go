@@ -1,3 +1,5 @@
+//go:build !race
+
 package engine
 
 import (
@@ -10,12 +12,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-const (
-	billedSpec = "calendar-window 100000000 month HISTORY 2"
-
-	// tinyMemory has room for 1,024 receipts, the fewest.
-	tinyMemory = 8 * minReceiptMemory
-)
+// tinyMemory has room for 1,024 receipts, the fewest.
+const tinyMemory = 8 * minReceiptMemory
 
 // addOther sets a second policy.
 func (s *site) addOther(spec string) {
