@@ -15,6 +15,7 @@ SECTOR = 512  # bytes that a disk writes atomically
 PAGE = 4096  # bytes
 SIZE = 320 << 20  # bytes; xfs needs 300 MiB
 ZEROS = bytes(PAGE)
+SUPERBLOCK_PAGE = 0  # never torn: the checksum of ext4 spans two sectors, and a mismatch needs e2fsck before any mount
 
 # Lazy initialization would add flushes that are not stint's.
 MKFS_OPTIONS = {"ext4": ["-b", str(PAGE), "-E", "lazy_itable_init=0,lazy_journal_init=0"], "xfs": []}
@@ -94,5 +95,6 @@ def tear_writes(image: Pages, writes: Pages, chance: random.Random) -> Pages:
     for number, new in writes.items():
         old = image.get(number, ZEROS)
         torn = b"".join(chance.choice((old, new))[at:at + SECTOR] for at in range(0, PAGE, SECTOR))
-        left[number] = chance.choice((old, new, torn))
+        outcomes = (old, new) if number == SUPERBLOCK_PAGE else (old, new, torn)
+        left[number] = chance.choice(outcomes)
     return left

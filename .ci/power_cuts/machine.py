@@ -99,7 +99,7 @@ class Machine:
     def mount_image(self, image: Pages, file_system: str) -> None:
         """The kernel replays the file system's journal, as after a boot. It caches nothing of an unmounted disk."""
         self.disk.load_image(image)
-        self.run_shell(f"mount -t {file_system} /dev/vda /data && cd /data")
+        self.run_shell(f"mount -t {file_system} /dev/vda /data && cd /data || {{ dmesg | tail -n 5; false; }}")
 
     def extract_files(self, image: Pages, file_system: str, directory: Path) -> None:
         self.mount_image(image, file_system)
