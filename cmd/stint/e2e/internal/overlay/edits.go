@@ -26,6 +26,11 @@ func goEdits() []edit {
 		replace("runtime/select.go", "cheaprandn(uint32(norder + 1))", "randn(uint32(norder + 1))"),
 		replace("runtime/time.go", "t.rand = cheaprand()", "t.rand = rand32()"),
 
+		// A select starts its timers in the order of its channels' locks, so that goes by age instead of address.
+		insertAfter("runtime/chan.go", "// list of send waiters\n", "serial uintptr"),
+		insertAfter("runtime/chan.go", "c.dataqsiz = uint(size)\n", "c.serial = channelsMade.Add(1)"),
+		replace("runtime/select.go", "return uintptr(unsafe.Pointer(c))", "return c.serial"),
+
 		// The seed chooses the next goroutine, which runs until it waits, also through a slow system call.
 		insertAfter("runtime/proc.go", "func runqput(pp *p, gp *g, next bool) {", "if replayEnqueue(gp) { return }"),
 		insertAfter("runtime/proc.go", "func globrunqput(gp *g) {", "if replayEnqueue(gp) { return }"),
