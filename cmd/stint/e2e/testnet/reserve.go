@@ -4,6 +4,7 @@ package testnet
 
 import (
 	"net"
+	"syscall"
 	"testing"
 )
 
@@ -23,7 +24,7 @@ func Addr(t testing.TB) string {
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(err)
-	defer l.Close()
+	defer stopListening(l.(*net.TCPListener))
 	client, err := net.Dial("tcp", l.Addr().String())
 	check(err)
 	t.Cleanup(func() { _ = client.Close() })
@@ -36,4 +37,15 @@ func Addr(t testing.TB) string {
 		}
 		_ = holder.Close() // a client of an earlier server on this port
 	}
+}
+
+// stopListening closes a listener so that its port is free at once. Close alone would not do: a process that another
+// test is starting has a copy of the socket between its fork and its exec.
+func stopListening(l *net.TCPListener) {
+	if raw, err := l.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			_ = syscall.Shutdown(int(fd), syscall.SHUT_RD) // macOS cannot shut a listener down
+		})
+	}
+	_ = l.Close()
 }
