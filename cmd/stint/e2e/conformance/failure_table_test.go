@@ -248,7 +248,7 @@ func (f fault) run(t *testing.T, serverFail string, pairs []pair, frontEnds []pa
 		cells := f.cells(routes, pairs, frontEnds)
 		d.chargeKnownKeys(cells)
 		f.begin(d)
-		eachBy(f.concurrency(len(cells)), cells, func(c *pairCell) { c.got = c.send(c) })
+		eachBy(f.concurrency(), cells, func(c *pairCell) { c.got = c.send(c) })
 		f.end(d)
 		for _, c := range cells {
 			if want, _ := c.want(serverFail); !slices.EqualFunc(c.got, want, c.accepts) {
@@ -259,13 +259,18 @@ func (f fault) run(t *testing.T, serverFail string, pairs []pair, frontEnds []pa
 	})
 }
 
+// realTimeWorkers is how many cells run at once against real processes. The cells share a few slots, so shards commit
+// their requests one by one. With hundreds in a pipeline, a busy machine needs more than the second after which a
+// client gives its connection up, and that is another failure than the cell's.
+const realTimeWorkers = 24
+
 // concurrency returns how many cells run at once.
-func (f fault) concurrency(cells int) int {
+func (f fault) concurrency() int {
 	switch {
 	case f.atSidecar != nil:
 		return 1
-	case f.on.process: // the waits of clients take real time
-		return cells
+	case f.on.process:
+		return realTimeWorkers
 	}
 	return workers
 }
