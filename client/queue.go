@@ -18,8 +18,8 @@ const (
 	// tripSize is the most commands that are under way at once.
 	tripSize = 128
 
-	// pipelineSize is the most of them on one connection. A sidecar that can decide nothing of its first read, which holds
-	// about 40 commands, does not run the rest of the pipeline.
+	// pipelineSize is the most of them on one connection. If a sidecar before 0.6 can decide nothing of its first read,
+	// which holds about 40 commands, it does not run the rest of the pipeline.
 	pipelineSize = 32
 
 	// tripTimeout bounds a pipeline. No caller waits for it, so it outlasts the 3.5 s for which a node with the default
@@ -129,7 +129,7 @@ func (q *queue) sendRounds() {
 		// The highest stakes go first, because Close may not leave time for all.
 		slices.SortFunc(round, func(a, b *queued) int { return compareRanks(b, a) })
 		for items := range slices.Chunk(round, tripSize) {
-			// Of long keys, a first read holds fewer than pipelineSize, so those of a lost shard must not always lead.
+			// Of long keys, an older sidecar's first read holds fewer than pipelineSize, so those of a lost shard must not always lead.
 			rand.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
 			items = q.beginTrip(items)
 			advanced := q.sendTrip(node, items)

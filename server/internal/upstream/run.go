@@ -41,6 +41,11 @@ type gap struct {
 	node *node // to which that was sent; nil: it was not
 }
 
+// missesShard reports whether the request has failed on a node that still decides the keys of other shards.
+func (g gap) missesShard() bool {
+	return causeOf(errorOf(g.call.reply(g.last))) == store.CauseSomeKeys
+}
+
 func (s *Store) newWork() *work {
 	w := &work{call: newCall()}
 	w.spend = s.table.Spender(s.o.Keyspace, func(all []command.Spending) bool { return s.take(w, all) })
@@ -52,6 +57,7 @@ func (s *Store) newWork() *work {
 func (s *Store) Run(b *store.Batch) bool {
 	w := s.works.Get().(*work)
 	start, head := len(b.Out), &b.Requests[0]
+	continued := b.Continued
 	enough := maxForwarded
 	if s.unanswered.Load() >= window {
 		enough = crowdedShare
@@ -60,6 +66,7 @@ func (s *Store) Run(b *store.Batch) bool {
 		r := &b.Requests[i]
 		if r.DB != head.DB || r.Proto != head.Proto || len(w.call.commands) > enough || len(b.Out)-start > store.ReplyBytes {
 			b.Requests = b.Requests[:i]
+			continued = true
 			break
 		}
 		s.place(w, b, i, start)
@@ -73,7 +80,7 @@ func (s *Store) Run(b *store.Batch) bool {
 		asked := time.Now()
 		s.failover(w, b, s.exchange(w.call, head.DB, head.Proto))
 		s.clearAddresses(w, b, asked)
-		s.fill(w, b, start)
+		s.fill(w, b, start, continued)
 	}
 	if cap(w.call.commands)+cap(w.call.replies)+cap(w.local) <= maxKept {
 		w.call.reset()
@@ -107,8 +114,8 @@ func (s *Store) place(w *work, b *store.Batch, i, start int) {
 	w.gaps = append(w.gaps, gap{request: i, at: len(b.Out) - start, first: first, last: w.call.count - 1})
 }
 
-// fill puts the upstream's replies among those that were made here.
-func (s *Store) fill(w *work, b *store.Batch, start int) {
+// fill puts the upstream's replies among those that were made here. continued says that more of the pipeline follows.
+func (s *Store) fill(w *work, b *store.Batch, start int, continued bool) {
 	w.local, b.Out = append(w.local[:0], b.Out[start:]...), b.Out[:start]
 	var outcomes [store.Unknown + 1]int
 	done := 0
@@ -139,6 +146,9 @@ func (s *Store) fill(w *work, b *store.Batch, start int) {
 	}
 	b.Out = append(b.Out, w.local[done:]...)
 	s.forwarded.Add(int64(outcomes[store.Decided]))
+	if outcomes[store.NotApplied] == len(b.Requests) && continued && w.gaps[len(w.gaps)-1].missesShard() {
+		return // NotApplied would end the pipeline, also for the keys of other shards
+	}
 	for _, all := range [...]store.Outcome{store.NotApplied, store.Unknown} {
 		if outcomes[all] == len(b.Requests) {
 			b.Outcome, b.Out = all, b.Out[:start]

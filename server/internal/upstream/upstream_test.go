@@ -208,6 +208,36 @@ func TestEachRequestOfAPipelineHasItsOutcome(t *testing.T) {
 	})
 }
 
+// The session runs nothing behind a batch that is NotApplied. In a flood, Run itself cuts a pipeline into small batches.
+func TestALostShardDoesNotEndAPipeline(t *testing.T) {
+	const lostShard = "-CLUSTERDOWN no decision can be made: " + store.SomeKeys + "shard 2 is down"
+	const noLeader = "-CLUSTERDOWN no decision can be made: there is no leader"
+	for name, c := range map[string]struct {
+		reply     string
+		continued bool
+		waiting   int64 // bytes of other clients
+		want      store.Outcome
+	}{
+		"a whole pipeline":     {reply: lostShard, want: store.NotApplied},
+		"more follows":         {reply: lostShard, continued: true, want: store.Decided},
+		"cut by a flood":       {reply: lostShard, waiting: window, want: store.Decided},
+		"all keys are stopped": {reply: noLeader, continued: true, want: store.NotApplied},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, m *mock) {
+				m.replies(func(string, []string) string { return c.reply })
+				m.unanswered.Add(c.waiting)
+				b := m.batch(strings.Repeat("LIMIT p k;", 9) + "LIMIT p k")
+				b.Continued = c.continued
+				m.Run(b)
+				if b.Outcome != c.want {
+					t.Errorf("outcome %d (%s) for %d requests, want %d", b.Outcome, b.Why, len(b.Requests), c.want)
+				}
+			})
+		})
+	}
+}
+
 func TestAPolicyOfALaterReleaseDoesNotHideTheOthers(t *testing.T) {
 	inBubble(t, func(t *testing.T, m *mock) {
 		m.replies(func(string, []string) string {

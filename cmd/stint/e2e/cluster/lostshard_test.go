@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"sync"
 	"testing"
@@ -97,6 +98,59 @@ func TestALostShardAffectsOnlyItsKeys(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestChecksBehindThoseOfALostShardAreAnswered: the Python and Node packages pipeline the checks of all their callers,
+// and may fail open. So the errors of some must not reach the others, wherever the server splits the pipeline.
+func TestChecksBehindThoseOfALostShardAreAnswered(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		f := b.newFronts("error", "closed")
+		s := b.startShards([]int{1, 1}, f.serve)
+		entry := s.shard(1).nodes[0]
+		for _, mode := range []string{"error", "closed"} {
+			entry.Must("POLICY", "SET", mode, "sliding-log", "1", "1h", "FAIL", mode)
+		}
+		s.finish(entry, rebalance)
+		spent := s.tagOn(entry, 1)
+		gone := s.tagOn(entry, 2)
+		sidecar := f.sidecar(entry)
+		entry.Must("LIMIT", "error", spent)
+		s.shard(2).nodes[0].Kill()
+		s.Eventually("the shard is known to be down", func() bool {
+			_, err := entry.Do("INCR", gone+"probe")
+			return harness.OutcomeOf(err) == harness.NotApplied
+		})
+
+		failing := []string{"CHECK", "error", gone + "a", "1", "error", gone + "b", "1", "ID", "x"}
+		heads := map[string][][]string{
+			"one check":                {failing},
+			"more than one read":       slices.Repeat([][]string{failing}, 400),
+			"a cancellation":           {failing, {"SETTLE", "error:" + gone + "a", "x", "0"}},
+			"a command of the session": {failing, {"PING"}},
+		}
+		tail := [][]string{{"CHECK", "error", spent, "1"}, {"CHECK", "closed", gone, "1"}}
+		for _, n := range []*node{entry, sidecar} {
+			for name, head := range heads {
+				w := s.connect(n)
+				replies, _, err := exchange(w, patience, slices.Concat(head, tail)...)
+				w.Close()
+				if len(replies) != len(head)+len(tail) {
+					t.Errorf("%s, behind %s: only %d replies: %v", n.Name, name, len(replies), err)
+					continue
+				}
+				// CLUSTERDOWN would promise that nothing of the pipeline has run.
+				if outcomeOf(replies[0]) != harness.Unknown {
+					t.Errorf("%s, %s: the first reply is %v, want INDETERMINATE", n.Name, name, replies[0])
+				}
+				for i, want := range []int64{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
+					reply := replies[len(head)+i]
+					if fields, _ := reply.([]any); len(fields) == 0 || fields[0] != want {
+						t.Errorf("%s, behind %s: %v got %v, want the status %d", n.Name, name, tail[i], reply, want)
+					}
+				}
+			}
+		}
+	})
 }
 
 // spread returns keys in slots all over the range.

@@ -139,7 +139,7 @@ func TestAReservationThatArrivesAfter45SecondsIsNotBilled(t *testing.T) {
 	})
 }
 
-// A sidecar that can decide nothing of its first read does not run the rest of the pipeline.
+// The costs of a lost shard fill a sidecar's first read, and must not hold up the one behind them.
 func TestCostsLandBehindThoseOfALostShard(t *testing.T) {
 	harness.Simulate(t, func(t *testing.T, cl *harness.Cluster) {
 		const lost = 95 // the cost that can land has the least at stake, so it ends the third pipeline
