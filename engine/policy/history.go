@@ -17,6 +17,15 @@ const ReceiptsLevel = 10
 // period, and only the tails of ledgers and grants are saved.
 const InvoiceLevel = 12
 
+// OverageLevel is the format level from which on grants pay for overage and may be kept, histories have the overage and
+// the settled usage, and any calendar quota may have a limit of 0.
+const OverageLevel = 13
+
+// IsBilled reports whether money may depend on the policy's usage: it has a history or grants, or is a lifetime quota.
+func (p *Policy) IsBilled() bool {
+	return p.Kind == limit.KindCalendar && (p.History > 0 || p.grants || p.IsLifetime())
+}
+
 // maxHistory is the highest History.
 const maxHistory = 1000
 

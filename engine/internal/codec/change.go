@@ -46,7 +46,8 @@ const MaxKey = 4096
 //	10 receipts, reset marks, ledgers and their databases; histories of policies (policy.ReceiptsLevel)
 //	11 tiers, lifetime quotas, layers of overrides, grants and their databases (policy.PlansLevel)
 //	12 gaps, unrecorded usage and their databases; former histories of policies; tails of ledgers and grants (policy.InvoiceLevel)
-const FormatLevel = 12
+//	13 kept grants, the overage of counters, itemized periods of ledgers, a limit of 0 for any period (policy.OverageLevel)
+const FormatLevel = 13
 
 // Errors of reading encoded bytes.
 var (

@@ -28,6 +28,14 @@ type Period struct {
 	Used       int64         // units of all allowed requests, as they were settled
 	Exempt     int64         // those of Used that an exemption kept off the counter
 
+	Granted int64 // the period's grants and kept units, with those that were spent before a reset
+	Overage int64 // those of Used that were neither exempt nor within the allowance
+	Settled int64 // those of Used whose final cost came by a settlement; −1: unknown
+	Carried int64 // the kept units that the key had at Start, and so in the idle periods just before
+
+	// Itemized says that those four were recorded, as they are from format level 13 on. Otherwise they are 0.
+	Itemized bool
+
 	opened int64 // of a past period: the Opened that the head had with it
 }
 
