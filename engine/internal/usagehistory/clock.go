@@ -77,11 +77,26 @@ func (l *Ledger) ResetClock(now int64, move func(int64) int64) (m Misdating, mis
 	l.Rewind(now + Margin)
 	if last := &l.Period; last.Start <= now && now < last.End {
 		for _, p := range all[len(l.past)+1:] {
-			Add(last, p.Used-p.Exempt, false)
-			Add(last, p.Exempt, true)
+			last.mergeUsage(&p)
 		}
 		m, misdated = l.Misdated(now, move)
 	}
 	l.Shift(move)
 	return m, misdated
+}
+
+// mergeUsage adds the sums of another period to those of p.
+func (p *Period) mergeUsage(from *Period) {
+	Add(p, from.Used-from.Exempt, false)
+	Add(p, from.Exempt, true)
+	if !p.Itemized {
+		return
+	}
+	p.Overage += min(from.Overage, p.Used-p.Exempt-p.Overage)
+	if !from.Itemized || from.Settled < 0 {
+		p.Settled = -1
+	}
+	if p.Settled >= 0 {
+		p.Settled += min(from.Settled, p.Used-p.Settled)
+	}
 }

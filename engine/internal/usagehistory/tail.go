@@ -24,7 +24,8 @@ func (l *Ledger) AppendTail(dst []byte, n int) ([]byte, bool) {
 	if omitted < leastOmitted {
 		return dst, false
 	}
-	tail := Ledger{Head: l.Head, past: l.past[omitted:]}
+	tail := Ledger{Head: l.Head}
+	tail.setPast(l.past[omitted:])
 	return tail.Append(fields.Append(dst, l.past[0].Start/second)), true
 }
 
@@ -40,7 +41,7 @@ func (l *Ledger) Splice(from limit.Object, oldest int64) {
 		kept = kept[1:]
 	}
 	if len(kept) < len(l.past) || len(tail.past) > 0 { // most tails are only a head
-		l.past = slices.Concat(kept, tail.past)
+		l.setPast(slices.Concat(kept, tail.past))
 	}
 	l.Head = tail.Head
 }

@@ -2,12 +2,10 @@
 package usagehistory
 
 import (
-	"fmt"
 	"slices"
 	"unsafe"
 
 	"github.com/stint-dev/stint/engine/calendar"
-	"github.com/stint-dev/stint/engine/internal/fields"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -40,6 +38,7 @@ type Period struct {
 }
 
 // Add adds units, which may be negative, to the exempt usage of p or to the rest. Neither falls below 0.
+// Overage and Settled change only if they would exceed the usage that they are part of.
 func Add(p *Period, units int64, exempt bool) {
 	units = min(units, MaxUsed-p.Used)
 	if exempt {
@@ -47,10 +46,18 @@ func Add(p *Period, units int64, exempt bool) {
 		p.Exempt += units
 	}
 	p.Used = max(p.Used+units, p.Exempt)
+	p.Overage = min(p.Overage, p.Used-p.Exempt)
+	p.Settled = min(p.Settled, p.Used)
 }
 
-func (p *Period) valid() bool {
-	return *p == Period{} || (p.Start < p.End && p.Limit >= 1 && p.Limit <= limit.MaxUnits && p.Used <= MaxUsed && p.Exempt <= p.Used)
+// Remaining is what is left of the allowance, plus the grants, less the overage. Below 0 it is a debt.
+func (p *Period) Remaining() int64 {
+	used := p.Used - p.Exempt
+	if !p.Itemized {
+		return p.Limit - used
+	}
+	allowance := max(0, p.Limit-p.Granted)
+	return max(0, allowance-(used-p.Overage)) + p.Granted - p.Overage
 }
 
 // Head is a ledger without its past, and also a change to one: it replaces the fields, and the period with the same
@@ -63,19 +70,17 @@ type Head struct {
 	Period  Period // of a ledger, the last one; zero: none
 }
 
-// AppendChange appends the Data of a limit.Change: the fields as unsigned varints, Start and End in seconds.
-func (h *Head) AppendChange(dst []byte) []byte {
-	return h.Period.append(fields.Append(dst, h.Expires, h.Epoch, h.Opened, h.Keep))
-}
-
-func (p *Period) append(dst []byte) []byte {
-	return fields.Append(dst, p.Start/second, p.End/second, int64(p.Date), int64(p.LastDay), p.Limit, p.Used, p.Exempt)
-}
-
 // Ledger is the limit.Object of limit.KindLedger.
 type Ledger struct {
 	Head
 	past []Period // the oldest first; copies share it, so it is replaced and never changed
+
+	pastItemized bool
+}
+
+func (l *Ledger) setPast(past []Period) {
+	l.past = past
+	l.pastItemized = slices.ContainsFunc(past, func(p Period) bool { return p.Itemized })
 }
 
 func init() { limit.Register(limit.KindLedger, "ledger", func() limit.Object { return new(Ledger) }) }
@@ -152,7 +157,8 @@ func (l *Ledger) Rewind(t int64) {
 	for l.Period.Start > t {
 		l.Period, l.Epoch, l.Opened = Period{}, 0, 0
 		if n := len(l.past); n > 0 {
-			l.Period, l.past = l.past[n-1], l.past[:n-1]
+			l.Period = l.past[n-1]
+			l.setPast(l.past[:n-1])
 			l.Opened, l.Period.opened = l.Period.opened, 0
 		}
 	}
@@ -169,7 +175,8 @@ func (l *Ledger) ChangeTail(c *limit.Change, n int) int {
 	if len(c.Data) == 0 {
 		return n
 	}
-	h := (&reader{fields.Reader{Rest: c.Data}}).head()
+	r := newReader(c.Data)
+	h := r.head()
 	p, last := h.Period, l.Period
 	switch {
 	case p == Period{}:
@@ -177,7 +184,7 @@ func (l *Ledger) ChangeTail(c *limit.Change, n int) int {
 	case last == Period{} || p.Start == last.Start:
 	case p.Start > last.Start:
 		last.End, last.opened = min(last.End, p.Start), l.Opened
-		l.past = append(append(make([]Period, 0, len(l.past)+1), l.past...), last)
+		l.setPast(append(append(make([]Period, 0, len(l.past)+1), l.past...), last))
 		n++
 	default:
 		h.Period = last
@@ -185,50 +192,15 @@ func (l *Ledger) ChangeTail(c *limit.Change, n int) int {
 			p.End, p.opened = l.past[i].End, l.past[i].opened
 			l.past = slices.Clone(l.past)
 			l.past[i] = p
+			l.setPast(l.past)
 			n = max(n, len(l.past)-i)
 		}
 	}
 	if over := len(l.past) - int(h.Keep); over > 0 {
-		l.past = slices.Clone(l.past[over:])
+		l.setPast(slices.Clone(l.past[over:]))
 	}
 	l.Head = h
 	return min(n, len(l.past))
-}
-
-// CanChange is that of limit.Object.
-func (l *Ledger) CanChange(c *limit.Change) error {
-	r := reader{fields.Reader{Rest: c.Data}}
-	r.head()
-	if len(c.Data) > 0 && (r.Bad || len(r.Rest) > 0) {
-		return errDamaged
-	}
-	return nil
-}
-
-// Append appends the head, the number of past periods, and those, each followed by when it was opened.
-func (l *Ledger) Append(dst []byte) []byte {
-	dst = fields.Append(l.AppendChange(dst), int64(len(l.past)))
-	for i := range l.past {
-		dst = fields.Append(l.past[i].append(dst), l.past[i].opened)
-	}
-	return dst
-}
-
-// Decode is that of limit.Object.
-func (l *Ledger) Decode(b []byte) (rest []byte, err error) {
-	r := reader{fields.Reader{Rest: b}}
-	*l = Ledger{Head: r.head()}
-	if n := r.Number(min(l.Keep, int64(len(r.Rest)))); n > 0 {
-		l.past = make([]Period, n)
-		for i := range l.past {
-			l.past[i] = r.period()
-			l.past[i].opened = r.Number(limit.MaxBan)
-		}
-	}
-	if r.Bad {
-		return nil, errDamaged
-	}
-	return r.Rest, nil
 }
 
 // Valid is that of limit.Object.
@@ -264,27 +236,3 @@ func (l *Ledger) GrowBy(*limit.Change) int { return periodBytes }
 
 // CopyTo is that of limit.Object.
 func (l *Ledger) CopyTo(dst limit.Object) { *dst.(*Ledger) = *l }
-
-var errDamaged = fmt.Errorf("%w: a ledger is cut short, or a number is out of range", limit.ErrDamaged)
-
-// reader decodes the parts of a ledger.
-type reader struct{ fields.Reader }
-
-func (r *reader) date() calendar.Date { return calendar.Date(r.Number(int64(calendar.MaxDate))) }
-
-func (r *reader) head() Head {
-	return Head{
-		Expires: r.Number(limit.MaxBan), Epoch: r.Number(limit.MaxBan), Opened: r.Number(limit.MaxBan),
-		Keep: r.Number(MaxKeep), Period: r.period(),
-	}
-}
-
-func (r *reader) period() Period {
-	const last = limit.MaxBan / second
-	p := Period{
-		Start: r.Number(last) * second, End: r.Number(last) * second, Date: r.date(), LastDay: r.date(),
-		Limit: r.Number(limit.MaxUnits), Used: r.Number(MaxUsed), Exempt: r.Number(MaxUsed),
-	}
-	r.Bad = r.Bad || !p.valid()
-	return p
-}
