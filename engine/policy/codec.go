@@ -42,6 +42,10 @@ const format6 = 6
 // the retention of a former history, as unsigned varints.
 const format7 = 7
 
+// format8 takes the place of format7 in policies of OverageLevel. It adds flag 128 (overrides may have the limit 0), and
+// A may be 0 under any calendar period.
+const format8 = 8
+
 const (
 	flagShadow = 1
 	flagFile   = 2
@@ -51,6 +55,7 @@ const (
 	flagMigrated = 16
 	flagDays     = 32
 	flagGrants   = 64
+	flagZeros    = 128
 )
 
 // Append appends the policy, which must pass Check, in a form that Decode
@@ -78,8 +83,13 @@ func (p *Policy) Append(dst []byte) []byte {
 	if p.grants {
 		flags |= flagGrants
 	}
+	if p.zeros {
+		flags |= flagZeros
+	}
 	format := byte(Format)
 	switch level := p.Level(); {
+	case level >= OverageLevel:
+		format = format8
 	case level >= InvoiceLevel:
 		format = format7
 	case level >= PlansLevel:
@@ -139,13 +149,13 @@ func Decode(b []byte) (Policy, error) {
 	if len(b) < 7 {
 		return Policy{}, fmt.Errorf("%w: it is cut short", ErrDamaged)
 	}
-	if b[0] < Format || b[0] > format7 {
-		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format7)
+	if b[0] < Format || b[0] > format8 {
+		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format8)
 	}
 	p := Policy{
 		Kind: limit.Kind(b[1]), Unit: Unit(b[2]), Fail: FailMode(b[3]),
 		Shadow: b[4]&flagShadow != 0, File: b[4]&flagFile != 0, Migrated: b[4]&flagMigrated != 0, Jitter: b[5], Scale: b[6],
-		days: b[4]&flagDays != 0, grants: b[4]&flagGrants != 0,
+		days: b[4]&flagDays != 0, grants: b[4]&flagGrants != 0, zeros: b[4]&flagZeros != 0,
 	}
 	rest := b[7:]
 	numbers := []*int64{&p.Limit.A, &p.Limit.B, &p.Limit.C, &p.Ban.After, &p.Ban.Within, &p.Ban.For, &p.Overrides}

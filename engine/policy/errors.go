@@ -48,6 +48,7 @@ const (
 	wantName      = "1 to 64 characters of A-Z a-z 0-9 _ . -"
 	wantOtherName = "a name other than ID and the algorithms"
 	wantUnits     = "a whole number from 1 to 9007199254740991"
+	wantQuota     = "a whole number from 0 to 9007199254740991"
 	wantLogLimit  = "a whole number from 1 to 1000000 for sliding-log"
 	wantRate      = "N or N/P with P like 30s, m, 1h"
 	wantPeriod    = "a time like 30s, 15m, 1h or 1d (a plain number is seconds), from 1ms to 73 years"

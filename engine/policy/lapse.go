@@ -188,6 +188,23 @@ func (s *Set) dropObsoleteTombstones() {
 // HasTombstones reports whether a policy with a History is gone, and could come back with it.
 func (s *Set) HasTombstones() bool { return s.attachments.countTombstones() > 0 }
 
+// tombstoneLevel is the format level that a program must know to read all tombstones, or 0 without any.
+func (a *Attachments) tombstoneLevel() (level int) {
+	if a == nil {
+		return 0
+	}
+	for name, record := range a.byName {
+		if !strings.HasPrefix(name, tombstonePrefix) {
+			continue
+		}
+		if record[0] >= format8 {
+			return OverageLevel
+		}
+		level = InvoiceLevel
+	}
+	return level
+}
+
 func (a *Attachments) countTombstones() (n int) {
 	if a == nil {
 		return 0

@@ -91,6 +91,8 @@ func (o *Override) parseRule(p *Policy, args [][]byte) (n int, err *Error) {
 		return 0, err
 	case n == 0:
 		return 0, tooFew(0, a.params[0], a.params[1:])
+	case isZeroQuota(p.Kind, o.Limit) && IsRule(p.Name):
+		return 0, invalid(0, a.params[0], word, "BLOCK or "+wantUnitsOrPolicy)
 	case p.IsLifetime() && !o.Suits(p):
 		return 0, &Error{Text: "the policy is a lifetime quota, and another period would renew its balance: give the override the period lifetime", Index: n - 1}
 	case !o.Suits(p):

@@ -59,6 +59,9 @@ func ParseInline(b []byte, p *Policy) *Error {
 	if isLifetime(a.kind, l) {
 		return &Error{Text: "a lifetime quota cannot be written out: make a policy of it with POLICY SET", Index: -1}
 	}
+	if l.A == 0 {
+		return invalid(-1, a.params[0], first, wantUnitsOrPolicy)
+	}
 	*p = Policy{Kind: a.kind, Limit: l, Scale: 100}
 	return nil
 }
@@ -150,7 +153,10 @@ func isWord(b []byte, word string) bool {
 // parse reads the two parameters, the second and third word of a policy.
 func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
 	units, ok := limit.ParseUnits(first)
-	mayBeZero := a.kind == limit.KindCalendar && isWord(second, "lifetime")
+	mayBeZero := a.kind == limit.KindCalendar
+	if !ok && mayBeZero {
+		return limit.Params{}, invalid(1, a.params[0], first, wantQuota)
+	}
 	if !ok || (units == 0 && !mayBeZero) {
 		return limit.Params{}, invalid(1, a.params[0], first, wantUnits)
 	}

@@ -61,6 +61,12 @@ var (
 	asRate = regexp.MustCompile(`(?i)^([0-9][0-9.,]*[a-z ]*?) *(?:(?:/|\bper\b) *(.*)|[rq]p([sm]))$`)
 )
 
+// isCountNoun reports whether text may follow the count of a rate without changing it, as " requests" does.
+func isCountNoun(text []byte) bool {
+	r, ok := limit.ParseRate(slices.Concat([]byte("1"), text, []byte("/s")))
+	return ok && r.Count == 1 && r.Period == 1e9
+}
+
 // parseWords reads all the words, at least one, as a limit. An error's Index is that of parse.
 func (a *algorithm) parseWords(words [][]byte) (limit.Params, *Error) {
 	if len(words) == 2 {
@@ -86,6 +92,9 @@ func (a *algorithm) parseWords(words [][]byte) (limit.Params, *Error) {
 	count, period := m[1], slices.Concat(m[2], bytes.ToLower(m[3]))
 	if r, ok := limit.ParseRate(slices.Concat(count, []byte("/s"))); ok && r.Period == 1e9 { // a whole number, perhaps 10k
 		count = strconv.AppendInt(nil, r.Count, 10)
+	}
+	if noun, isZero := bytes.CutPrefix(count, []byte("0")); isZero && isCountNoun(noun) {
+		count = count[:1]
 	}
 	if _, bare := limit.ParseUnits(period); bare {
 		return limit.Params{}, invalid(2, a.params[1], period, "a unit after the number, like 60s")

@@ -45,6 +45,7 @@ type Policy struct {
 	Overrides int64
 	lengths   prefixLengths // of the networks among them
 	days      bool          // some of them may have a billing day
+	zeros     bool          // some of them may have the limit 0
 	grants    bool          // its keys may have grants, which have that mark too
 
 	recording recording // of its History; a Set gives it
@@ -165,8 +166,10 @@ func (p *Policy) Check() error {
 		return errors.New("only a calendar window of a month has a billing day")
 	case p.Day == 1 || p.Day > calendar.MaxDay:
 		return fmt.Errorf("a billing day must be 2 to 31, or 0 for the 1st, not %d", p.Day)
-	case (p.days || p.grants) && p.Overrides == 0:
-		return errors.New("it has grants or overrides with a billing day, but no mark of overrides")
+	case (p.days || p.zeros || p.grants) && p.Overrides == 0:
+		return errors.New("it has grants or overrides with a billing day or the limit 0, but no mark of overrides")
+	case isZeroQuota(p.Kind, p.Limit) && (p.Name == "" || IsRule(p.Name)):
+		return errors.New("only a policy with a name can have the limit 0")
 	}
 	return cmp.Or(p.checkHorizon(), p.checkHistory(), p.checkLifetime(), p.checkTiers(), p.Ban.check())
 }
@@ -188,7 +191,7 @@ func checkLimit(kind limit.Kind, p limit.Params) error {
 		if p.B != 0 || p.C != periodOf(p.C).usual {
 			return errors.New("a calendar window is a day, week, month, year or lifetime")
 		}
-		if p.A == 0 && p.C == lifetimeLength {
+		if p.A == 0 {
 			return nil
 		}
 		return limit.WindowLimitOf(p).Check(kind)

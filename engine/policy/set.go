@@ -51,7 +51,7 @@ func named(p Policy, slot uint32) Named {
 	n := Named{Policy: p, Slot: slot, Ceiling: p.ceiling()}
 	if p.Overrides > 0 {
 		usual := p
-		usual.Overrides, usual.lengths, usual.days, usual.grants = 0, prefixLengths{}, false, false
+		usual.copyMarks(&Policy{})
 		u := named(usual, slot)
 		n.Usual = &u
 		return n
@@ -160,9 +160,7 @@ func (s *Set) highestLevel() (level int) {
 	if s.attachments != nil || len(s.retired) > 0 {
 		level = RevisionsLevel
 	}
-	if s.attachments.countTombstones() > 0 {
-		level = InvoiceLevel
-	}
+	level = max(level, s.attachments.tombstoneLevel())
 	for name := range s.retired {
 		level = max(level, s.Retired([]byte(name)).Level())
 	}
@@ -206,14 +204,23 @@ func (s *Set) count(rules bool) int {
 
 // replace is put, but that the overrides stay.
 func (s *Set) replace(p Policy) {
-	p.Overrides, p.lengths, p.days, p.grants = 0, prefixLengths{}, false, false
+	p.copyMarks(&Policy{})
 	if old := s.kept(p.Name); old != nil {
-		p.Overrides, p.lengths, p.days, p.Migrated = old.Overrides, old.lengths, old.days, p.Migrated || old.Migrated
-		p.grants = old.grants
+		p.copyMarks(&old.Policy)
+		p.Migrated = p.Migrated || old.Migrated
 	}
 	p.recording = s.recordingOf(&p, cmp.Or(s.takeTombstone(p.Name), s.kept(p.Name)))
 	p.since = s.beginningOf(&p, s.kept(p.Name))
 	s.put(p)
+}
+
+// copyMarks gives p what another policy has recorded about its overrides and grants.
+func (p *Policy) copyMarks(from *Policy) {
+	p.Overrides = from.Overrides
+	p.lengths = from.lengths
+	p.days = from.days
+	p.zeros = from.zeros
+	p.grants = from.grants
 }
 
 // Mark makes the policy with that name one that may have overrides, at now, unix ns, if it is not.

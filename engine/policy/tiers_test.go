@@ -35,6 +35,9 @@ func TestTiersInWords(t *testing.T) {
 		{[]string{month + " TIER pro 1k/month"}, month + " TIER pro 1000"},
 		{[]string{"calendar-window 10 day TIER pro 100 day SHADOW"}, "calendar-window 10 day SHADOW TIER pro 100"},
 		{[]string{"calendar-window 0 lifetime TIER free 0"}, "calendar-window 0 lifetime TIER free"},
+		{[]string{"calendar-window 0 month HISTORY 2 TIER free 0/month TIER pro 5"}, "calendar-window 0 month HISTORY 2 TIER free TIER pro 5"},
+		{[]string{"calendar-window 0/day"}, "calendar-window 0 day"},
+		{[]string{"calendar-window 0 requests per year"}, "calendar-window 0 year"},
 
 		{[]string{month + " TIER pro 100 day"}, "tier 'pro' must have the period of its policy, month"},
 		{[]string{month + " TIER pro 100 10/s"}, "invalid period '10/s'"},
@@ -50,7 +53,7 @@ func TestTiersInWords(t *testing.T) {
 		{[]string{tiered + " TIERS none"}, "TIERS none removes all tiers"},
 		{[]string{month + " TIERS pro 100"}, "TIERS must be followed by none"},
 		{[]string{tooMany}, "a policy has at most 32 tiers"},
-		{[]string{"calendar-window 0 month"}, "invalid limit '0'"},
+		{[]string{"fixed-window 0 1d"}, "invalid limit '0'"},
 		{[]string{"calendar-window 0 lifetime HISTORY 1"}, "a lifetime quota has no past periods"},
 		{[]string{"calendar-window 0 lifetime TZ UTC"}, "a lifetime quota never renews"},
 

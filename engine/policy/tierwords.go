@@ -76,7 +76,7 @@ func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 	units, isNumber := limit.ParseUnits(args[0])
 	if isNumber && endsLimit(1) {
 		if units == 0 && p.Limit.A > 0 {
-			return 0, invalid(0, a.params[0], args[0], wantUnits)
+			return 0, p.refuseZeroTier(args[0])
 		}
 		t.Limit.A = units
 		return 1, nil
@@ -93,11 +93,20 @@ func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 		return 0, &Error{Text: "tier " + Quote([]byte(t.Name)) + " must have the " + a.params[1] + " of its policy, " + Pace(p.Kind, p.Limit) +
 			", because all tiers share a counter: give only its limit", Index: n - 1}
 	case l.A == 0 && p.Limit.A > 0:
-		return 0, invalid(0, a.params[0], args[0], wantUnits)
+		return 0, p.refuseZeroTier(args[0])
 	default:
 		t.Limit.A = l.A
 	}
 	return n, nil
+}
+
+// refuseZeroTier is the error for a tier with the limit 0 under a policy with a higher one.
+func (p *Policy) refuseZeroTier(arg []byte) *Error {
+	want := wantUnits
+	if p.Kind == limit.KindCalendar {
+		want = "at least the limit of the policy: for a tier of 0, give the policy the limit 0"
+	}
+	return invalid(0, AlgorithmOf(p.Kind).Params[0], arg, want)
 }
 
 // isBillingDay reports whether args begin with the option DAY, and not with the period.

@@ -27,6 +27,10 @@ func (f *file) inlineLimit(n *yaml.Node) string {
 		f.fail(n, "a rule's limit cannot be a lifetime quota or have tiers: define a policy, and write \"policy: NAME\"")
 		return ""
 	}
+	if p.Limit.A == 0 {
+		f.fail(n, "a rule's limit cannot be 0, because it has no grants: define a policy, and write \"policy: NAME\"")
+		return ""
+	}
 	canonical := p.Words()
 	if len(canonical) > 3 {
 		f.fail(n, "a rule's limit takes no option such as %s: use the rule's own keys, or a policy", canonical[3])

@@ -84,6 +84,8 @@ var ErrExempt = errors.New("the key is exempt, so it has no limit to raise: end 
 
 var errOverflow = errors.New("the raised limit would be higher than its algorithm allows: use a smaller number, or exempt the key with OPEN")
 
+var errZeroFactor = errors.New("the key's limit is 0, and a factor does not multiply grants: add to it with +N, or use GRANT")
+
 // pushRaise stores a raise as such under a policy with tiers, and else as numbers. p has the limit that the key would
 // have without the stack.
 func (s *Stack) pushRaise(p *policy.Policy, o policy.Override) error {
@@ -208,6 +210,10 @@ func (s *Stack) pushNumbers(p *policy.Policy, raise policy.Override) error {
 		}
 	}
 	e := raisedAt(raise.Until)
+	staysZero := e.Limit.A == 0 && raisedAt(0).Limit.A == 0
+	if staysZero && !p.IsLifetime() { // under a lifetime quota, released commands must not fail
+		return errZeroFactor
+	}
 	layer := policy.Override{Rule: policy.OtherLimit, Limit: e.Limit, Zone: e.Zone, Note: raise.Note, Until: raise.Until}
 	if at > 0 && s.Layers[at-1].Until == raise.Until {
 		s.Layers[at-1] = keepNote(layer, s.Layers[at-1])

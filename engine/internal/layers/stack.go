@@ -75,6 +75,11 @@ func (s *Stack) OnlyRaises() bool { return s.HasRule() && s.deciding(0) < 0 }
 // HasRaise reports whether any layer is a factor or an addition.
 func (s *Stack) HasRaise() bool { return slices.ContainsFunc(s.Layers, isRaise) }
 
+// HasZero reports whether any layer has the limit 0.
+func (s *Stack) HasZero() bool {
+	return slices.ContainsFunc(s.Layers, func(o policy.Override) bool { return o.Rule == policy.OtherLimit && o.Limit.A == 0 })
+}
+
 // Single reports whether Top is all there is, and has the form of override records before policy.PlansLevel.
 func (s *Stack) Single() bool { return len(s.Layers) <= 1 && !s.HasRaise() }
 

@@ -313,7 +313,7 @@ func TestEnvoyAgainstGateway(t *testing.T) {
 func TestEveryFieldIsCompared(t *testing.T) {
 	const stored, derived = "state of the store", "derived from other fields"
 	ignored := map[string]string{
-		"Policy.Overrides": stored, "Policy.lengths": stored, "Policy.days": stored, "Policy.grants": stored, "Policy.Migrated": stored, "Policy.File": stored,
+		"Policy.Overrides": stored, "Policy.lengths": stored, "Policy.days": stored, "Policy.zeros": stored, "Policy.grants": stored, "Policy.Migrated": stored, "Policy.File": stored,
 		"Policy.recording": stored, "Policy.since": stored,
 		"Request.Origin": "a place in a file", "EnvoyLimit.Origin": "a place in a file",
 		"Request.Host": derived, "Request.Path": derived, "Request.Methods": derived, "Request.Header": derived, "Request.costHeader": derived,
