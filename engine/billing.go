@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 
+	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/layers"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -18,6 +19,8 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	if by.BillingDay() == 0 {
 		return
 	}
+	var k quota
+	k.open(tx, p, key)
 	tx.b.find(tx, key, true)
 	v := &tx.v
 	if v.Kind != limit.KindCalendar {
@@ -30,17 +33,19 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	}
 	mark := tx.markForConversion(v.Kind, month.Params(), 0)
 	// Convert sees only the windows, and can take another day in another zone for the next month of the same day.
-	if sameDay := int(cmp.Or(oldDay, p.Day, 1)) == by.BillingDay(); sameDay || tx.now >= old.End {
-		v.W[0] = month.Convert(v.W[0], old, tx.now)
+	newDay := int(cmp.Or(oldDay, p.Day, 1)) != by.BillingDay()
+	var carried grants.Usage
+	if (newDay && tx.now < old.End) || month.Convert(1, old, tx.now) > 0 {
+		carried = k.counterUsage()
 	}
 	v.Limit = month.Params()
-	_ = tx.store(key, v.Kind, v.Limit) // without memory for that, it is left to the next decision
+	_ = k.storeCounter(carried, true)
 	if mark > 0 {
 		tx.putMark(key, mark)
 	}
 	if tx.records(p) {
 		by.Limit.A = old.Limit // with its tier and its grants
 		moved := policy.Inline(by)
-		tx.addUsage(&moved, key, 0, 0, false)
+		tx.addUsage(&moved, key, charge{})
 	}
 }

@@ -50,12 +50,13 @@ func copyObject(to, from limit.Object) limit.Object {
 }
 
 // largeCopy reports whether a copy is left to the garbage collector. Savepoints copy an object again and again, and
-// those copies must not pile up until reset. A copy of a log or a ledger shares its entries, so it is never large.
+// those copies must not pile up until reset. A copy of a log, a ledger or an account shares its entries,
+// so it is never large.
 func largeCopy(k limit.Kind, o limit.Object) bool {
 	if d, ok := o.(*data.Object); ok {
 		return d.CopyBytes() > keptBytes
 	}
-	return k != limit.KindLog && k != limit.KindLedger && o.Bytes() > keptBytes
+	return k != limit.KindLog && k != limit.KindLedger && k != limit.KindGrants && o.Bytes() > keptBytes
 }
 
 // change changes a copy, and lets go of it if it becomes large.

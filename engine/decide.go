@@ -103,6 +103,9 @@ type request struct {
 	limit.Request
 	replace bool // convert state of another kind, instead of returning ErrWrongType
 	bans    bool // a ban refuses it, with the error banned
+
+	quota   *quota // if the limit of a calendar window includes grants
+	overage int64  // what the decision has charged beyond the allowance
 }
 
 // follow makes the request of a bucket obey the bans and the tiers of a policy, which may be nil.
@@ -192,7 +195,9 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 		tx.keepRateForLongDebt(q)
 		mark = tx.markForConversion(q.Kind, q.Limit, q.Ceiling)
 	}
-	if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
+	if q.Kind == limit.KindCalendar && mayMeetOverage(tx, q) {
+		r, err = decideQuota(tx, key, q)
+	} else if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
 		r, err = tx.decideOther(key, q)
 	} else if v.Kind == limit.KindLoans {
 		r, err = tx.decideLent(key, &q.Request)
@@ -273,18 +278,24 @@ func (tx *Tx) Window(kind limit.Kind, key []byte, l limit.WindowLimit, cost int6
 // refilled since are given back twice. For a key without a limiter the answer is allowed 1 and zeros. Leases
 // can only be released. For them the error is ErrWrongType, which is the only error, because Refund needs no
 // memory.
-func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, error) {
-	tx.b.find(tx, key, true)
-	v := &tx.v
-	billed, was := v.Kind == limit.KindCalendar && tx.now < v.Limit.C, v.W[0]
-	r, err := tx.refund(key, units, of)
-	if err == nil && v.Ban > 0 {
+func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (r limit.Result, err error) {
+	var k quota
+	var refunded charge
+	k.openByName(tx, key)
+	if k.findCounter(true) {
+		r, refunded.counted, err = k.refund(units, of, tx.v.Limit)
+	} else {
+		r, err = tx.refund(key, units, of)
+	}
+	if err != nil {
+		return r, err
+	}
+	if tx.v.Ban > 0 {
 		tx.reset(&r)
 	}
-	if err == nil && billed {
-		tx.correctUsage(key, tx.now, v.W[0]-was, false)
-	}
-	return r, err
+	refunded.units = refunded.counted.Used
+	tx.correctUsage(key, tx.now, refunded)
+	return r, nil
 }
 
 func (tx *Tx) refund(key []byte, units int64, of limit.Taken) (limit.Result, error) {

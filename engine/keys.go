@@ -39,7 +39,7 @@ type Info struct {
 	Kind      limit.Kind
 	Limit     limit.Params // of the last decision that consumed
 	Used      int64        // units, rounded up
-	Remaining int64        // units, rounded down; Used and Remaining add up to the limit
+	Remaining int64        // units, rounded down; with Used it adds up to the limit, unless grants follow a downgrade
 	ResetMs   int64        // until the key is as new, rounded up; −1: never
 	Entries   int          // of a sliding log, without expired ones
 	Leases    int          // without expired ones
@@ -76,6 +76,13 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 		i.BanMs = millis(v.Ban - tx.now)
 		i.ResetMs = longer(i.ResetMs, i.BanMs)
 	}
+	if v.Kind == limit.KindCalendar && v.W[1] != 0 {
+		var k quota
+		k.openByName(tx, key)
+		if k.findCounter(false) {
+			i.Remaining += k.excess(k.counterUsage(), &v.Limit)
+		}
+	}
 	return i, true
 }
 
@@ -97,10 +104,15 @@ func (tx *Tx) Holders(key []byte, count int) []limit.Lease {
 	return all
 }
 
-// Delete removes key, which is then as new, and reports whether it held anything. The grants of a lifetime quota go
-// with its usage.
+// Delete removes key, which is then as new, and reports whether it held anything. The grants that a calendar quota has
+// spent go with its usage, and under a lifetime quota all of them.
 func (tx *Tx) Delete(key []byte) bool {
-	hadBalance := tx.clearBalance(key)
+	var k quota
+	k.openByName(tx, key)
+	hadBalance := k.prepareReset()
+	if hadBalance {
+		k.storeHead(nil)
+	}
 	tx.b.find(tx, key, false)
 	tx.b.forgetRefusals(tx)
 	if tx.v.Kind == limit.None {

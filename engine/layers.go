@@ -233,10 +233,8 @@ func (l Layers) replace(old, next *layers.Stack, tier *Policy) error {
 	if next.Day != old.Day || next.Zone != old.Zone {
 		tx.moveMonth(l.p, l.key, old.Day, next)
 	}
-	if cmp.Or(old.Day, l.p.Day, 1) != cmp.Or(next.Day, l.p.Day, 1) {
-		tx.carryGrants(l.p, l.key)
-	}
-	tx.grantedUnits(l.p, l.key, limit.Consume)
+	newDay := cmp.Or(old.Day, l.p.Day, 1) != cmp.Or(next.Day, l.p.Day, 1)
+	moveGrants(tx, l.p, l.key, newDay)
 	if tier != nil {
 		tx.keepTier(l.p, tier.Tier, l.key)
 	}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -271,7 +272,12 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	}
 	tx.resolve(all, limit.Peek)
 	tx.b.lockKeys(tx, all)
-	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	defer func() {
+		tx.b.unlockKeys(tx) // lockKeys may have changed tx.b
+		for i := range all {
+			all[i].endAttempt(err)
+		}
+	}()
 	tx.applyGrants(all, limit.Consume)
 	first, need := -1, int64(0)
 	for i := range all {
@@ -319,7 +325,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		return -1, nil
 	}
 	for i := range all {
-		r, taken := &all[i], int64(0)
+		r, taken := &all[i], grants.Usage{}
 		switch {
 		case r.Reason == ReasonRepeat:
 			tx.tallyReceipts(receiptTally{repeats: 1})
@@ -330,11 +336,12 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		case r.Reason.Refuses():
 			tx.countRefused(r) // in SHADOW
 		case r.Cost > 0:
-			if err = tx.takeAllowed(r); err != nil {
+			taken.Overage, err = tx.takeAllowed(r)
+			if err != nil {
 				// Not reached: it was allowed at this time, and the memory is reserved.
 				return i, err
 			}
-			taken = r.Cost
+			taken.Used = r.Cost
 			tx.finish(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
 		default:
 			if r.leavesReceipt() {
@@ -350,10 +357,10 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	return -1, nil
 }
 
-// takeAllowed takes the cost of a request that peek has allowed.
-func (tx *Tx) takeAllowed(r *Request) (err error) {
+// takeAllowed takes the cost of a request that peek has allowed, and returns how much of it is overage.
+func (tx *Tx) takeAllowed(r *Request) (overage int64, err error) {
 	if p := r.Policy; r.inPlace {
-		return tx.decideBucket(&r.Result, p.Kind, r.Key, limit.BucketLimitOf(p.Limit), r.Cost, limit.Consume, nil)
+		return 0, tx.decideBucket(&r.Result, p.Kind, r.Key, limit.BucketLimitOf(p.Limit), r.Cost, limit.Consume, nil)
 	}
 	tx.b.find(tx, r.Key, true)
 	var q request
@@ -362,7 +369,7 @@ func (tx *Tx) takeAllowed(r *Request) (err error) {
 	if err == nil {
 		r.Reason = q.reason(&r.Result)
 	}
-	return err
+	return q.overage, err
 }
 
 // finishPeek applies the policy's options to an answer that has taken nothing. That of a repeat has them already.

@@ -68,6 +68,8 @@ type state struct {
 	grow    int64 // bytes that Apply will need, roughly
 	above   int64 // by how many bytes that may exceed the memory limit
 
+	changesGrants bool // other than by spending them
+
 	receipts  receiptTally
 	noVictims bool // see evictReceipts
 
@@ -131,11 +133,11 @@ func (o *Overlay) Size() int { return o.size }
 // ChangesPolicies reports whether a policy, an override or a grant was changed since Begin.
 func (o *Overlay) ChangesPolicies() bool {
 	for i := range o.held {
-		if o.held[i].written && hasOwner(o.keys.db(i)) {
+		if o.held[i].written && o.keys.db(i) == codec.Overrides {
 			return true
 		}
 	}
-	return o.edited != nil
+	return o.edited != nil || o.changesGrants
 }
 
 // How much an overlay keeps its memory for: keptHeld keys, and keptFew limits, changes and copies of up to keptBytes.

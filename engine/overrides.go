@@ -159,7 +159,7 @@ func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 		by = *p // a decision under it must still find the override
 	}
 	applyStack(&by, &s)
-	by.Limit.A = withGrants(by.Limit.A, tx.grantsUnder(&by, p, key, limit.Peek))
+	by.Limit.A = withGrants(by.Limit.A, tx.grantsUnder(&by, p, key))
 	unchanged := by.Limit == p.Limit && by.Day == p.Day && by.Zone == p.Zone
 	if unchanged && (under == nil || decides) {
 		return p

@@ -15,7 +15,7 @@ import (
 const (
 	DefaultReceiptTTL = 30 * secondNs // what the server's commands use without a TTL
 	MaxReceiptTTL     = 24 * 60 * minuteNs
-	settledTTL        = 30 * secondNs // from Settle on, so that a retry of that gets the same reply
+	settledTTL        = 30 * secondNs // at least, from Settle on, so that a retry of that gets the same reply
 )
 
 // Errors of a request with an ID, and of Settle. Nothing was changed.
@@ -268,12 +268,15 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 		Cost: min(r.Cost, limit.MaxUnits), Taken: taken, DelayMs: r.WaitMs,
 	}
 	is.Limit = tx.chargedLimit(r, taken)
+	if r.quota != nil && hasOverage(tx) {
+		is.Limit.A = r.quota.head.Supply().Allowance(&is.Limit) // the grants may change before it is settled
+	}
 	if r.Reason == ReasonExempt {
 		is.Flags |= receipt.Exempt | receipt.Waived
 	} else if taken < granted || r.Reason == ReasonShadow {
 		is.Flags |= receipt.Waived
 	}
-	if p.Kind == limit.KindCalendar && !tx.records(p) {
+	if p.Kind == limit.KindCalendar && !tx.isBilled(p) {
 		is.Flags |= receipt.NoHistory
 	}
 	is.Seq = min(max(tx.markIn(codec.Resets, r.Key)+1-is.At, 0), receipt.MaxSeq)

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -28,7 +29,24 @@ type Request struct {
 	inline  bool // see DecideInline
 	inPlace bool // the counter is a bucket that the policy can charge without a conversion
 	receipt receipt.Name
-	stored  *Policy // the Policy before its override was applied, if the key may have grants
+
+	mayHaveGrants bool
+	stored        *Policy // the Policy that resolve has replaced, or nil
+	quota         *quota  // if the key has grants
+}
+
+// endAttempt forgets what resolve and applyGrants have found, which held only while the key was locked. After an error the
+// request gets its own policy back: under the other one, a second attempt would take the grants for an allowance.
+func (r *Request) endAttempt(err error) {
+	if r.stored == nil {
+		return
+	}
+	if err != nil {
+		r.Policy = r.stored
+	}
+	r.mayHaveGrants = false
+	r.stored = nil
+	r.quota = nil
 }
 
 // mayHaveReceipt reports whether the request is looked up among the receipts.
@@ -85,9 +103,12 @@ func (tx *Tx) decideRequest(r *Request, m limit.Mode) error {
 func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	tx.resolve(one, m)
 	tx.b.lockKeys(tx, one)
-	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	r := &one[0]
-	if r.stored != nil {
+	defer func() {
+		tx.b.unlockKeys(tx) // lockKeys may have changed tx.b
+		r.endAttempt(err)
+	}()
+	if r.mayHaveGrants {
 		tx.applyGrants(one, m)
 	}
 	if repeat, err := tx.answerFromReceipt(r, m); repeat || err != nil {
@@ -100,7 +121,7 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	tx.b.find(tx, r.Key, true)
 	if p.Usual != nil {
 		tx.countOverride(p, r.Key, &r.Decision, r.Cost, m)
-		tx.record(r, m, 0)
+		tx.record(r, m, grants.Usage{})
 		return nil
 	}
 	r.inPlace = tx.foundPlainBucketOf(p)
@@ -128,7 +149,7 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	if !r.inline {
 		tx.finish(p, r.Key, &r.Decision, r.Cost, m)
 	}
-	tx.record(r, m, taken)
+	tx.record(r, m, grants.Usage{Used: taken, Overage: q.overage})
 	return nil
 }
 
@@ -141,6 +162,7 @@ func (tx *Tx) foundPlainBucketOf(p *Policy) bool {
 func (tx *Tx) requestOf(q *request, r *Request, cost int64, m limit.Mode) {
 	tx.requestUnder(q, r.Policy, cost, m, r.ID)
 	q.MaxWait, q.replace, q.CostFollows = r.MaxWait, !r.inline, r.leavesReceipt()
+	q.quota = r.quota
 }
 
 // resolve answers the requests that an override decides, gives the others a policy without overrides, and names the
@@ -160,9 +182,8 @@ func (tx *Tx) resolve(all []Request, m limit.Mode) {
 			continue
 		}
 		by, decided := tx.override(&r.Decision, r.Policy, r.Key, r.Cost, m)
-		if !decided && mayHaveGrants(r.Policy) {
-			r.stored = r.Policy
-		}
+		r.stored = r.Policy
+		r.mayHaveGrants = !decided && mayHaveGrants(r.Policy)
 		if decided && tx.records(by) {
 			by = tx.Holding(by, r.Key) // for the key's billing day and limit
 		} else if !decided && by != r.Policy.Usual && len(all) > 1 {
@@ -172,9 +193,9 @@ func (tx *Tx) resolve(all []Request, m limit.Mode) {
 	}
 }
 
-// record finishes a request whose counter was charged taken units. If it is allowed, it leaves its receipt and counts
+// record finishes a request whose counter was charged taken. If it is allowed, it leaves its receipt and counts
 // in the history. Neither can fail, so nothing is charged without them.
-func (tx *Tx) record(r *Request, m limit.Mode, taken int64) {
+func (tx *Tx) record(r *Request, m limit.Mode, taken grants.Usage) {
 	if r.Refused() {
 		return
 	}
@@ -189,10 +210,10 @@ func (tx *Tx) record(r *Request, m limit.Mode, taken int64) {
 		granted = r.Allowed
 	}
 	if r.leavesReceipt() {
-		tx.leaveReceipt(r, granted, taken)
+		tx.leaveReceipt(r, granted, taken.Used)
 	}
 	// Settle only corrects a period that exists, so a receipt begins one even at cost 0.
 	if tx.records(r.Policy) && (granted > 0 || r.leavesReceipt()) {
-		tx.addUsage(r.Policy, r.Key, granted, taken, r.Reason == ReasonExempt)
+		tx.addUsage(r.Policy, r.Key, charge{units: granted, counted: taken, exempt: r.Reason == ReasonExempt})
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -19,8 +20,8 @@ import (
 //
 // A lower cost gives back what has not refilled already, as Refund does for a known request, and nothing if the counter
 // was deleted since, or converted to a limit that frees units sooner. A higher one is charged as with limit.Force. If
-// the request's window has ended, only the history changes. The receipt has all that this takes, so the policy may have
-// been edited or deleted.
+// the request's window has ended, only the history changes, except that a lower cost returns kept units. The receipt has all
+// that this takes, so the policy may have been edited or deleted.
 //
 // Errors: ErrFinalCost, ErrOOM, ErrKey, ErrLevel, ErrTooLarge, ErrWrongType. After an error nothing has changed.
 func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
@@ -98,21 +99,41 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 	if err := tx.canFile(); err == ErrTooLarge {
 		return false, err
 	}
-	switch more, ended := r.Cost-was.Taken, was.WindowEnded(tx.now); {
-	case more > 0 && was.Flags&receipt.Waived == 0 && (!ended || tx.stillInWindow(r.Key, was)):
-		err = tx.withGrant(stepsToAllowOOM, func() error { return tx.chargeMore(r.Key, &was, more) })
-	case more < 0 && !ended && !tx.resetSince(r, &was):
-		err = tx.giveBack(r.Key, &was, -more)
-	}
+	correction, err := tx.settleCounter(r, &was)
 	if err != nil {
 		return false, err
 	}
-	tx.correctUsage(r.Key, was.At, r.Cost-was.Granted(), was.Flags&receipt.Exempt != 0)
+	tx.correctUsage(r.Key, was.At, correction)
 	if r.Caller != nil {
 		tx.dropNetwork(&r.receipt)
 	}
 	tx.close(r, &was)
 	return true, nil
+}
+
+// settleCounter gives the counter the final cost of a request, and returns what its history must get.
+func (tx *Tx) settleCounter(r *Request, was *receipt.Receipt) (c charge, err error) {
+	c = charge{units: r.Cost - was.Granted(), settled: r.Cost, exempt: was.Flags&receipt.Exempt != 0}
+	more, ended := r.Cost-was.Taken, was.WindowEnded(tx.now)
+	switch {
+	case more > 0 && was.Flags&receipt.Waived == 0:
+		if !ended || tx.stillInWindow(r.Key, *was) {
+			err = tx.withGrant(stepsToAllowOOM, func() error { return tx.chargeMore(r.Key, was, more, &c.counted) })
+		}
+		c.late = c.counted.Used == 0
+	case more >= 0 || tx.resetSince(r, was):
+	case was.Kind == limit.KindCalendar:
+		var k quota
+		k.openByName(tx, r.Key)
+		if ended {
+			k.refundEnded(was, -more)
+		} else if k.findCounter(true) { // it has the count of the request's window, even if an edit or the clock has moved that
+			_, c.counted, err = k.refund(-more, limit.Taken{}, was.Limit)
+		}
+	case !ended:
+		err = tx.giveBack(r.Key, was, -more)
+	}
+	return c, err
 }
 
 // settleUnknown stores a cancel, if r is one, for a request that may still arrive. A repeated one lasts anew.
@@ -125,7 +146,7 @@ func (tx *Tx) settleUnknown(r *Request, hasLeases bool) error {
 	if err := tx.canFile(); err != nil {
 		return err
 	}
-	cancel := receipt.Cancel(tx.now, tx.now+settledTTL, p != nil && tx.records(p))
+	cancel := receipt.Cancel(tx.now, tx.now+settledTTL, p != nil && tx.isBilled(p))
 	tx.putReceipt(&r.receipt, &cancel)
 	return nil
 }
@@ -139,9 +160,15 @@ func (tx *Tx) policyOfCounter(key []byte) *Policy {
 	return tx.b.policies().Get(name)
 }
 
-// close stores the receipt as settled at the cost of r.
+// close stores the receipt as settled at the cost of r. One that is billed keeps its TTL, because a network may deliver a
+// copy of the request long after its settlement.
 func (tx *Tx) close(r *Request, is *receipt.Receipt) {
-	is.Cost, is.Flags, is.Until = r.Cost, receipt.Settled|is.Flags&receipt.NoHistory, tx.now+settledTTL
+	if !is.HasHistory() {
+		is.Until = 0
+	}
+	is.Until = max(is.Until, tx.now+settledTTL)
+	is.Cost = r.Cost
+	is.Flags = receipt.Settled | is.Flags&receipt.NoHistory
 	tx.putReceipt(&r.receipt, is)
 	tx.tallyReceipts(receiptTally{settled: 1})
 }
@@ -166,8 +193,8 @@ func (tx *Tx) stillInWindow(key []byte, r receipt.Receipt) bool {
 }
 
 // chargeMore adds units to a request whose window has not ended. The counter keeps the limit that it has by now; one
-// that has expired comes back with that of the receipt.
-func (tx *Tx) chargeMore(key []byte, r *receipt.Receipt, units int64) error {
+// that has expired comes back with that of the receipt. counted is set for a calendar window.
+func (tx *Tx) chargeMore(key []byte, r *receipt.Receipt, units int64, counted *grants.Usage) error {
 	tx.b.find(tx, key, true)
 	v := &tx.v
 	kind, under := v.Kind.Algorithm(), v.Limit
@@ -182,7 +209,19 @@ func (tx *Tx) chargeMore(key []byte, r *receipt.Receipt, units int64) error {
 	if period := r.Limit.C; r.Kind == limit.KindSliding && kind == r.Kind && under.C == period && tx.now/period > r.At/period {
 		return tx.chargePrevious(key, under, r.At-r.At%period, units)
 	}
-	return tx.charge(key, &request{Request: limit.Request{Kind: kind, Limit: under, Admit: under.A, Cost: units, Mode: limit.Force}, replace: true})
+	q := request{Request: limit.Request{Kind: kind, Limit: under, Admit: under.A, Cost: units, Mode: limit.Force}, replace: true}
+	if kind != limit.KindCalendar {
+		return tx.charge(key, &q)
+	}
+	q.quota = &tx.scratch().quota
+	q.quota.openByName(tx, key)
+	if !q.quota.findCounter(true) && hasOverage(tx) {
+		q.Limit.A = q.quota.limitOfReceipt(r)
+		q.quota.findCounter(true)
+	}
+	err := tx.charge(key, &q)
+	*counted = grants.Usage{Used: units, Overage: q.overage}
+	return err
 }
 
 // chargePrevious adds units to the window before the current one, which began at start, of the sliding window that was
@@ -209,8 +248,6 @@ func (tx *Tx) giveBack(key []byte, r *receipt.Receipt, units int64) error {
 	switch {
 	case tx.v.Kind.Algorithm() != r.Kind:
 		return nil
-	case r.Kind == limit.KindCalendar:
-		of.Age = 0 // it has the count of the request's window, even if an edit or the clock has moved its start
 	case r.Kind <= limit.KindLeak && is != r.Limit:
 		// An edit keeps the used share of a bucket, so the units have shrunk with the capacity. That share has not
 		// refilled faster than under the old limit.
@@ -240,7 +277,10 @@ func shrunk(units, to, from int64) int64 {
 func (tx *Tx) charge(key []byte, q *request) (err error) {
 	var r limit.Result
 	store, mark := false, tx.markForConversion(q.Kind, q.Limit, q.Ceiling)
-	if v := &tx.v; v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
+	v := &tx.v
+	if q.Kind == limit.KindCalendar && mayMeetOverage(tx, q) {
+		r, err = decideQuota(tx, key, q)
+	} else if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
 		r, err = tx.decideOther(key, q)
 	} else if v.Kind == limit.KindLoans {
 		r, err = tx.decideLent(key, &q.Request)

@@ -94,7 +94,7 @@ func (s shift) value(db uint8, v *limit.Value) {
 		}
 	case limit.KindCalendar:
 		if v.Limit.C <= s.from {
-			v.W[0] = 0
+			v.W = [3]int64{}
 		}
 		// The next decision aligns it with the calendar again.
 		s.window(&v.Limit)

@@ -24,7 +24,7 @@ func (tx *Tx) LastChecked(p *Policy, key []byte) (by *Policy, known bool) {
 	if s.Effect(p.Kind, p.Limit).Replaced {
 		return own, true // the tier does not matter
 	}
-	granted := tx.grantsUnder(own, p, key, limit.Peek)
+	granted := tx.grantsUnder(own, p, key)
 	s, _ = tx.applying(p, key, false)
 	for in := range p.EachTier {
 		held := *in
@@ -59,7 +59,8 @@ func (tx *Tx) lastLimit(p *Policy, key []byte) (l limit.Params, found bool) {
 		return l, false
 	}
 	period := tx.ledgerOf(key).Period
-	return limit.Params{A: period.Limit}, tx.CalendarNow() < period.End
+	cleared := GrantsOf(tx, p).open(key).head.Cleared
+	return limit.Params{A: max(period.Limit-cleared, 0)}, tx.CalendarNow() < period.End
 }
 
 // lastTier returns p under the tier of the key's last check, or nil if that is unknown. hidden says that an override has
@@ -105,6 +106,8 @@ func (tx *Tx) keepTier(p *Policy, tier string, key []byte) {
 // restateCounter makes a counter remember the limit of p, and leaves its usage. Without memory for that, it is left to
 // the next check.
 func (tx *Tx) restateCounter(p *Policy, key []byte) {
+	var k quota
+	k.openByName(tx, key)
 	tx.b.find(tx, key, true)
 	switch v := &tx.v; {
 	case v.Kind.Algorithm() != p.Kind, sameLimit(p, v.Limit):
@@ -114,7 +117,9 @@ func (tx *Tx) restateCounter(p *Policy, key []byte) {
 		q.CostFollows = true
 		tx.keepRateForLongDebt(&q)
 		_ = tx.charge(key, &q)
-	case p.Limit.A > 0 || isLifetime(v): // no other counter can store a limit of 0
+	case p.Kind == limit.KindCalendar && hasOverage(tx):
+		k.restateCounter(p.Limit.A)
+	case p.Limit.A > 0 || isLifetime(v): // older releases read a limit of 0 in no other counter
 		v.Limit.A = p.Limit.A
 		_ = tx.b.put(tx, key)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -123,21 +124,21 @@ func (tx *Tx) ledgerExpiry(by *policy.Policy, end int64) int64 {
 	return min(end+tx.calendarShift(), limit.MaxBan-life) + life
 }
 
-// advance returns the head of l with the period of now. taken are units that the counter was just charged, which are
+// advance returns the head of l with the period of now. taken is what the counter was just charged, which is
 // left to the caller.
-func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken int64) usagehistory.Head {
+func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grants.Usage) usagehistory.Head {
 	by, own := tx.billed(p)
-	h, missed := l.Head, int64(0)
+	h, missed := l.Head, grants.Usage{}
 	// The counter has what was used before HISTORY was set, or while it was off. One of a longer period cannot say when.
 	if !recordsUnder(l, p) && p.Limit.C <= by.Limit.C {
-		missed = tx.counted(p, key) - taken
+		missed = tx.counted(p, key).Minus(taken)
 	}
 	shift := tx.calendarShift()
 	wall := tx.now - shift
 	w := limit.CalendarLimitOf(by.At(wall))
-	if missed > 0 {
+	if missed.Used > 0 {
 		_, recorded := l.After(w.Start)
-		missed -= recorded
+		missed.Used -= recorded
 	}
 	today, fresh := own.Today(wall), false
 	h.Period, fresh = l.Current(w, wall, today)
@@ -156,7 +157,20 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken int64
 			h.Opened = max(h.Period.Start+shift, tx.now-MaxReceiptTTL) // earlier requests may still be settled
 		}
 	}
-	usagehistory.Add(&h.Period, max(missed, 0), false)
+	if hasOverage(tx) {
+		if own.HasGrants() || h.Period.Granted > 0 {
+			var k quota
+			k.open(tx, own, key)
+			k.itemize(&h.Period, fresh)
+		}
+		if !h.Period.Itemized && !fresh {
+			adoptPeriod(&h.Period, l.Period.Limit)
+		}
+		h.Period.Itemized = true
+	}
+	if missed.Used > 0 {
+		addMissed(&h.Period, missed)
+	}
 	h.Epoch, h.Expires = p.HistoryEpoch(), max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
 	if p.Limit.C > by.Limit.C { // a counter that outlived its ledger would be recorded again
 		h.Expires = max(h.Expires, min(tx.calendarAt(&p.Policy, tx.now).End, limit.MaxBan))
@@ -169,35 +183,37 @@ func recordsUnder(l *usagehistory.Ledger, p *Policy) bool {
 	return l.Period.End != 0 && l.Epoch == p.HistoryEpoch()
 }
 
-// counted returns the count of a calendar quota, as the next decision would see it.
-func (tx *Tx) counted(p *Policy, key []byte) int64 {
-	tx.b.find(tx, key, false)
-	var q request
-	tx.requestUnder(&q, p, 0, limit.Force, nil)
-	r, _ := tx.inFull(key, &q) // zero if the key holds a value of Redis
-	return r.Limit - r.Remaining
+// counted returns the usage on the counter of a calendar quota, as the next decision would see it.
+func (tx *Tx) counted(p *Policy, key []byte) grants.Usage {
+	var k quota
+	k.openByName(tx, key)
+	u, _ := k.usage(p)
+	return u
 }
 
-// addUsage records units that were granted under p, of which the counter was just charged taken.
-func (tx *Tx) addUsage(p *Policy, key []byte, units, taken int64, exempt bool) {
+// addUsage records a request that was allowed under p.
+func (tx *Tx) addUsage(p *Policy, key []byte, c charge) {
 	l := tx.ledgerOf(key)
-	h := tx.advance(p, key, &l, taken)
-	usagehistory.Add(&h.Period, units, exempt)
+	h := tx.advance(p, key, &l, c.counted)
+	c.addTo(&h.Period)
 	if h != l.Head {
 		tx.putLedger(key, &h)
 	}
 }
 
-// correctUsage adds units, which may be negative, to the period in which a request of the time at has counted, if that
-// is recorded.
-func (tx *Tx) correctUsage(key []byte, at, units int64, exempt bool) {
-	if units == 0 {
+// correctUsage adds a charge to the period in which a request of the time at has counted, if that is recorded.
+func (tx *Tx) correctUsage(key []byte, at int64, c charge) {
+	if c.units == 0 && c.settled == 0 {
 		return
 	}
 	l := tx.ledgerOf(key)
-	if period, ok := l.At(at, at-tx.calendarShift()); ok {
-		usagehistory.Add(&period, units, exempt)
-		l.Period = period
+	before, found := l.At(at, at-tx.calendarShift())
+	if !found {
+		return
+	}
+	l.Period = before
+	c.addTo(&l.Period)
+	if l.Period != before {
 		tx.putLedger(key, &l.Head)
 	}
 }
@@ -206,7 +222,8 @@ func (tx *Tx) correctUsage(key []byte, at, units int64, exempt bool) {
 type Usage struct {
 	Current   Period   // for a new key, with nothing used
 	Counted   int64    // what the counter holds; a reset clears that, but leaves the recorded usage
-	Remaining int64    // as a decision would reply it
+	Remaining int64    // of the allowance and the grants; below 0 by the overage that they do not pay
+	Kept      int64    // what is left of the kept units
 	Past      []Period // those in which the key was used and that are still stored, the newest first
 }
 
@@ -216,7 +233,8 @@ func (tx *Tx) CalendarNow() int64 { return tx.now - tx.calendarShift() }
 // Usage sets u to the usage of a key, with the limit and the billing day of LastChecked, and reuses the memory of
 // u.Past. p must be a calendar window. Without History, the counter alone tells the current period.
 func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
-	p, _ = tx.LastChecked(p, key)
+	own := p
+	p, _ = tx.LastChecked(own, key)
 	var l usagehistory.Ledger
 	if tx.records(p) {
 		l = tx.ledgerOf(key)
@@ -226,9 +244,10 @@ func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 	}
 	for second := int64(-1); second != tx.now/secondNs; { // a lookup may advance the time, past the end of a period
 		second = tx.now / secondNs
-		u.Counted, u.Current = tx.counted(p, key), tx.advance(p, key, &l, 0).Period
+		u.Current = tx.advance(p, key, &l, grants.Usage{}).Period
+		GrantsOf(tx, own).open(key).describe(p, u)
 	}
-	u.Remaining, u.Past = p.Admits()-u.Counted, append(u.Past[:0], l.Past()...)
+	u.Past = append(u.Past[:0], l.Past()...)
 	if last := l.Period; last != (Period{}) && last.Start < u.Current.Start {
 		last.End = min(last.End, u.Current.Start)
 		u.Past = append(u.Past, last)
@@ -266,8 +285,8 @@ func (tx *Tx) backfilled(p *Policy, key []byte) (h usagehistory.Head, changed bo
 	}
 	l := tx.ledgerOf(key)
 	h = l.Head
-	if !recordsUnder(&l, p) && tx.counted(p, key) > 0 {
-		h = tx.advance(p, key, &l, 0)
+	if !recordsUnder(&l, p) && tx.counted(p, key).Used > 0 {
+		h = tx.advance(p, key, &l, grants.Usage{})
 	} else if h.Period != (Period{}) {
 		by, _ := tx.billed(p)
 		h.Expires = max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))

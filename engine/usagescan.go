@@ -11,8 +11,8 @@ import (
 // UsageOrder identifies the order of ScanUsage, which differs between keyspaces and so between processes.
 func (tx *Tx) UsageOrder() uint64 { return tx.ks.hash(nil) }
 
-// ScanUsage calls f with the keys of the selected database that begin with prefix and may have a value, a history or
-// an override. A step reads about count records.
+// ScanUsage calls f with the keys of the selected database that begin with prefix and may have a value, a history,
+// grants or an override. A step reads about count records.
 //
 // Begin with cursor 0, and continue with the result until that is 0; in between it grows evenly towards 2^64.
 // f may use tx, and must not keep key.
@@ -22,8 +22,8 @@ func (tx *Tx) ScanUsage(prefix []byte, cursor uint64, count int, f func(key []by
 	return tx.scanUsage([]uint8{tx.db}, prefix, cursor, count, func(_ uint8, key []byte) { f(key) })
 }
 
-// ScanAllUsage is ScanUsage that also shows the keys of other databases that have a value or a history. It calls f with
-// the key's database selected.
+// ScanAllUsage is ScanUsage that also shows the keys of other databases that have a value, a history or grants. It calls f
+// with the key's database selected.
 func ScanAllUsage(tx *Tx, prefix []byte, cursor uint64, count int, f func(db uint8, key []byte)) (next uint64) {
 	dbs := []uint8{tx.db}
 	for db := range uint8(Databases) {
@@ -80,7 +80,7 @@ func (tx *Tx) scanRange(dbs []uint8, cursor uint64, wanted func(key []byte) bool
 		*table.Table
 		db uint8 // that of clients
 	}
-	sources := make([]source, 0, 3)
+	sources := make([]source, 0, 4)
 	add := func(t *table.Table, db uint8) {
 		if t != nil {
 			sources, last = append(sources, source{t, db}), min(last, t.RangeEnd(first))
@@ -89,6 +89,7 @@ func (tx *Tx) scanRange(dbs []uint8, cursor uint64, wanted func(key []byte) bool
 	for _, db := range dbs {
 		add(sh.tables[codec.Ledgers+db], db)
 		add(sh.tables[db], db)
+		add(sh.tables[codec.Grants+db], db)
 	}
 	add(sh.tables[codec.Overrides], dbs[0])
 	for i, from := range sources {

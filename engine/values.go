@@ -35,6 +35,9 @@ type scratch struct {
 	network  []byte   // the key of the network's override that applies
 	lookup   []byte   // that of one which may
 
+	quota  quota   // of a reader, a settlement or a debt
+	quotas []quota // by the index of their request
+
 	found, applied []Override // memory for the layers of one record, and of all that apply to a request
 
 	one  [1]Request   // of Decide and Settle
@@ -60,6 +63,14 @@ func (s *scratch) policyOf(request, n int, p *Policy) *Policy {
 	return &s.policies[request]
 }
 
+// quotaOf is policyOf for the memory of a quota.
+func (s *scratch) quotaOf(request, n int) *quota {
+	if len(s.quotas) < n {
+		s.quotas = make([]quota, n)
+	}
+	return &s.quotas[request]
+}
+
 // keptScratch is how many bytes of a scratch the next transaction reuses.
 const keptScratch = 64 << 10
 
@@ -68,7 +79,7 @@ const keptPolicies = 256
 
 // resetForReuse returns the scratch for the next transaction.
 func (s *scratch) resetForReuse() *scratch {
-	if s == nil || cap(s.value.Changes) > keptScratch || cap(s.change) > keptScratch || len(s.policies) > keptPolicies {
+	if s == nil || cap(s.value.Changes) > keptScratch || cap(s.change) > keptScratch || max(len(s.policies), len(s.quotas)) > keptPolicies {
 		return nil
 	}
 	if s.value.Size() > keptScratch {
@@ -183,10 +194,10 @@ func (tx *Tx) SaveRange(key []byte, offset int, part []byte) error {
 func (tx *Tx) Set(key, text []byte, until int64) error {
 	tx.b.find(tx, key, true)
 	tx.markReset(key)
-	wasBalance := isLifetime(&tx.v)
+	reset := prepareOverwrite(tx, key)
 	err := tx.storeText(key, text, until)
-	if wasBalance && err == nil {
-		tx.clearBalance(key)
+	if reset != nil && err == nil {
+		reset.storeHead(nil)
 	}
 	return err
 }
@@ -329,11 +340,11 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 	if t == 0 {
 		return ErrWrongType
 	}
-	wasBalance := false
+	var reset *quota
 	if tx.ks.accounts.Load() {
 		tx.b.find(tx, to, true)
 		tx.markReset(to)
-		wasBalance = isLifetime(&tx.v)
+		reset = prepareOverwrite(tx, to)
 	}
 	v, _, err := tx.Open(from, t)
 	if err != nil {
@@ -352,8 +363,8 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 		return tx.storeData(to)
 	})
 	if err == nil {
-		if wasBalance {
-			tx.clearBalance(to)
+		if reset != nil {
+			reset.storeHead(nil)
 		}
 		tx.b.find(tx, from, true)
 		tx.b.remove(tx, from)

@@ -8,8 +8,7 @@ import "fmt"
 // The state is one number: the units that were used in the window.
 type CalendarLimit struct{ Limit, Start, End int64 }
 
-// LifetimeEnd is the End of a window that never renews, unix ns. No decision is that late. Only such a window may have
-// a Limit of 0.
+// LifetimeEnd is the End of a window that never renews, unix ns. No decision is that late.
 const LifetimeEnd = MaxBan / calendarStep * calendarStep
 
 // Params is the limit in stored form.
@@ -115,6 +114,7 @@ func (v *Value) refundCalendar(units int64, of Taken, now int64) Result {
 		units = v.W[0]
 	}
 	v.W[0] = max(0, v.W[0]-units)
+	v.W[1] = min(v.W[1], v.W[0]+1)
 	return v.lookCalendar(now)
 }
 
@@ -130,11 +130,11 @@ func (v *Value) lookCalendar(now int64) Result {
 func (v *Value) validCalendar() error {
 	l := CalendarLimitOf(v.Limit)
 	switch {
-	case l.Limit < 0 || l.Limit > MaxUnits, l.Limit == 0 && l.End != LifetimeEnd:
+	case l.Limit < 0 || l.Limit > MaxUnits:
 		return fmt.Errorf("%w: %w", ErrDamaged, ErrLimit)
 	case l.Start < 0 || l.Start > MaxTime || l.End <= l.Start || l.End > MaxBan || l.Start%calendarStep != 0 || l.End%calendarStep != 0:
 		return fmt.Errorf("%w: a calendar window from %d to %d", ErrDamaged, l.Start, l.End)
-	case v.W[0] < 0 || v.W[0] > maxCount || v.W[1] != 0 || v.W[2] != 0:
+	case v.W[0] < 0 || v.W[0] > maxCount || v.W[1] < 0 || v.W[1] > v.W[0]+1 || v.W[2] != 0:
 		return fmt.Errorf("%w: a calendar window has counted %v", ErrDamaged, v.W)
 	}
 	return nil

@@ -16,7 +16,7 @@ import (
 //	sliding       A, C, Start/C, Prev, Cur
 //	log, leases   A, C, what their Object appends
 //	number        0, until when it lives, the number (signed)
-//	calendar      A, B/10^9, (C − B)/10^9, Count
+//	calendar      A, B/10^9, (C − B)/10^9, Count, and after kindOverage W[1]
 //	receipt       A, B, C, W[0] − Ban (signed), the low 53 bits of W[1], its other bits, W[2]
 //	any other     A, B, C, what its Object appends
 const (
@@ -42,8 +42,22 @@ func LevelOf(value []byte) int {
 	if value[0]&valueBanned != 0 {
 		d.int()
 	}
-	v := Value{Kind: Kind(value[1]), Limit: Params{A: d.int()}}
-	return v.Level()
+	k, units := Kind(value[1]), d.int()
+	switch {
+	case k < KindCalendar:
+	case k == kindOverage:
+		return overageLevel
+	case units == 0 && k.mayHaveNoUnits():
+		v, _, _ := DecodeValue(value)
+		return v.Level()
+	default:
+		if o, ok := objectKinds[k&MaxKind].empty.(leveled); ok {
+			d.int() // B
+			d.int() // C
+			return o.LevelOf(d.b)
+		}
+	}
+	return k.Level()
 }
 
 // kind reads what appendKind wrote. Errors wrap ErrDamaged or ErrVersion.
@@ -66,7 +80,7 @@ func (d *decoder) kind() (k Kind, flags byte, err error) {
 	switch {
 	case d.bad:
 		return 0, 0, errShort
-	case !k.known():
+	case !k.known() && k != kindOverage:
 		return 0, 0, fmt.Errorf("a value of kind %d, which is unknown: %w", k, ErrVersion)
 	}
 	return k, flags, nil
@@ -77,9 +91,9 @@ func (d *decoder) kind() (k Kind, flags byte, err error) {
 // of a sliding log.
 func AppendValue(dst []byte, v *Value) []byte {
 	if v.Ban > 0 {
-		dst = appendInt(appendKind(dst, v.Kind, valueBanned), v.Ban)
+		dst = appendInt(appendKind(dst, v.storedKind(), valueBanned), v.Ban)
 	} else {
-		dst = appendKind(dst, v.Kind, 0)
+		dst = appendKind(dst, v.storedKind(), 0)
 	}
 	dst = appendInt(dst, v.Limit.A)
 	switch v.Kind {
@@ -106,6 +120,9 @@ func AppendValue(dst []byte, v *Value) []byte {
 		dst = appendInt(dst, v.Limit.B/calendarStep)
 		dst = appendInt(dst, (v.Limit.C-v.Limit.B)/calendarStep)
 		dst = appendInt(dst, v.W[0])
+		if v.W[1] != 0 {
+			dst = appendInt(dst, v.W[1])
+		}
 	default:
 		if v.Kind > lastNarrowKind {
 			dst = appendInt(dst, v.Limit.B)
@@ -173,11 +190,16 @@ func DecodeValue(b []byte) (v Value, rest []byte, err error) {
 	case KindReceipt:
 		v.Limit.B, v.Limit.C = d.int(), d.int()
 		v.W = [3]int64{v.Ban + d.signed(), d.int() | d.times(1<<53), d.int()}
-	case KindCalendar:
+	case KindCalendar, kindOverage:
+		v.Kind = KindCalendar
 		v.Limit.B = d.times(calendarStep)
 		length := d.times(calendarStep)
 		v.Limit.C = v.Limit.B + min(length, 1<<63-1-v.Limit.B)
 		v.W[0] = d.int()
+		if kind == kindOverage {
+			v.W[1] = d.int()
+			d.bad = d.bad || v.W[1] == 0
+		}
 	default:
 		if kind > lastNarrowKind {
 			v.Limit.B = d.int()

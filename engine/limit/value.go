@@ -24,6 +24,9 @@ const (
 	KindLayers   Kind = 13 // the overrides of a key that has several, or a raise; likewise
 	KindGrants   Kind = 14 // units that were added to a calendar quota; likewise
 
+	// kindOverage stands for KindCalendar in the stored form of a value that has its overage. No Value has this kind.
+	kindOverage Kind = 15
+
 	MaxKind = 127
 )
 
@@ -45,18 +48,44 @@ func (k Kind) Level() int {
 	return 2
 }
 
-// plansLevel is policy.PlansLevel.
-const plansLevel = 11
+// Those of package policy.
+const (
+	plansLevel   = 11
+	overageLevel = 13
+)
+
+// leveled is an Object with stored forms of several format levels.
+type leveled interface {
+	Level() int
+	LevelOf(encoded []byte) int
+}
 
 // Level is the format level that a program needs to read the value. Older ones take a limit of 0 for damage.
 func (v *Value) Level() int {
-	if v.Limit.A == 0 && v.Kind.mayHaveNoUnits() {
+	if v.Kind < KindCalendar {
+		return v.Kind.Level()
+	}
+	noUnits := v.Limit.A == 0 && v.Kind.mayHaveNoUnits()
+	switch {
+	case v.storedKind() == kindOverage, noUnits && v.Limit.C != LifetimeEnd:
+		return overageLevel
+	case noUnits:
 		return plansLevel
+	}
+	if o, ok := v.Object.(leveled); ok {
+		return o.Level()
 	}
 	return v.Kind.Level()
 }
 
-// mayHaveNoUnits reports whether values of the kind can hold the limit of a lifetime quota.
+func (v *Value) storedKind() Kind {
+	if v.Kind == KindCalendar && v.W[1] != 0 {
+		return kindOverage
+	}
+	return v.Kind
+}
+
+// mayHaveNoUnits reports whether values of the kind can hold the limit of a calendar quota.
 func (k Kind) mayHaveNoUnits() bool { return k == KindCalendar || k == KindReceipt }
 
 // Algorithm is the kind of the policies that decide on values of this kind.
@@ -112,7 +141,7 @@ type Params struct{ A, B, C int64 }
 //	bucket, leak:  FullAt, Rem, 0
 //	fixed:         Start, Count, 0
 //	sliding:       Start, Prev, Cur
-//	calendar:      Count, 0, 0
+//	calendar:      Count, 1 + the overage or 0 if the limit implies that, 0
 //	receipt:       see engine/internal/receipt; it lives until Ban
 //	any other:     unused; the state is in Object
 //

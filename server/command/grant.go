@@ -13,8 +13,8 @@ import (
 var grantCommands = []Command{{
 	Name: "grant", Group: "policies", Since: "0.5.0", Arity: -4,
 	Flags: Write | DenyOOM, FirstKey: 2, LastKey: 2, Step: 1,
-	Syntax:  "policy key units ID id",
-	Summary: "Adds units to the calendar quota of a key for its current period, once for each ID",
+	Syntax:  "policy key units ID id [KEEP]",
+	Summary: "Adds units to the calendar quota of a key for its current period, or with KEEP until they are spent; an ID counts once in 32 days",
 	Run:     grant,
 }}
 
@@ -41,11 +41,15 @@ func grant(c *Ctx) {
 		c.W.Error("ERR " + policy.Quote(c.Args[2]) + " is a network, whose addresses count separately: grant the units to one key")
 		return
 	}
-	units, id, ok := c.grantTerms()
+	units, id, keep, ok := c.grantTerms()
 	if !ok {
 		return
 	}
-	added, err := engine.GrantsOf(c.Tx, p).Add(engine.NamedKey(nil, name, c.Args[2]), id, units)
+	add := engine.Grants.Add
+	if keep {
+		add = engine.Grants.AddKept
+	}
+	added, err := add(engine.GrantsOf(c.Tx, p), engine.NamedKey(nil, name, c.Args[2]), id, units)
 	c.names().forget() // the first grant marks the policy
 	c.found(added, err)
 }
@@ -57,7 +61,7 @@ func isWideNetwork(key []byte) bool {
 }
 
 // grantTerms reads the words of GRANT after the key. It replies errors itself.
-func (c *Ctx) grantTerms() (units int64, id []byte, ok bool) {
+func (c *Ctx) grantTerms() (units int64, id []byte, keep, ok bool) {
 	amount, negative := bytes.CutPrefix(c.Args[3], []byte("-"))
 	if !negative {
 		amount = bytes.TrimPrefix(amount, []byte("+"))
@@ -66,15 +70,20 @@ func (c *Ctx) grantTerms() (units int64, id []byte, ok bool) {
 	if negative {
 		units = -units
 	}
-	switch rest := c.Args[4:]; {
+	rest := c.Args[4:]
+	keep = len(rest) == 3 && EqualFold(rest[2], "KEEP")
+	if keep {
+		rest = rest[:2]
+	}
+	switch {
 	case !ok || units == 0:
 		c.W.Error(ErrInvalid("units", c.Args[3], wantNumber(1, limit.MaxUnits)+", or such a number with a minus sign to take grants back"))
 	case len(rest) != 2 || !EqualFold(rest[0], "ID"):
-		c.W.Error("ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once")
+		c.W.Error("ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once; only KEEP may follow")
 	case len(rest[1]) == 0 || len(rest[1]) > engine.MaxGrantID:
 		c.W.Error(ErrInvalid("id", rest[1], "1 to "+strconv.Itoa(engine.MaxGrantID)+" bytes"))
 	default:
-		return units, rest[1], true
+		return units, rest[1], keep, true
 	}
-	return 0, nil, false
+	return 0, nil, false, false
 }

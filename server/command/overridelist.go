@@ -202,9 +202,16 @@ func (c *Ctx) inspectOverride() (fields resp.Map) {
 			fields = append(fields, "day", day)
 		}
 	}
-	granted := engine.GrantsOf(c.Tx, p).Units(key)
+	grants := engine.GrantsOf(c.Tx, p)
+	granted := grants.Units(key)
 	if granted > 0 {
 		fields = append(fields, "granted", granted)
+	}
+	if left, found := grants.Kept(key); found {
+		fields = append(fields, "kept", left)
+	}
+	if overage := grants.Overage(key); overage > 0 {
+		fields = append(fields, "overage", overage)
 	}
 	layered := len(all) > 1 || (len(all) == 1 && all[0].Rule.Raises())
 	inUse := kind != limit.None || fields != nil

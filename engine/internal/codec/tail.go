@@ -28,6 +28,8 @@ type Series interface {
 	// Splice takes the head and the entries of a decoded tail, and keeps its own earlier entries from oldest on. The
 	// result is valid whatever the two held.
 	Splice(tail limit.Object, oldest int64)
+	// LevelOf returns the format level of a stored form.
+	LevelOf(encoded []byte) int
 }
 
 // IsSeries reports whether the objects of a kind are a Series.
@@ -45,6 +47,14 @@ func AppendTail(dst []byte, k limit.Kind, s Series, n int) ([]byte, bool) {
 }
 
 func isTail(b []byte) bool { return len(b) > 0 && b[0] == tailMark }
+
+// levelOfTail returns the format level of the stored form in a tail.
+func levelOfTail(patch []byte) int {
+	r := EffectReader{B: patch[1:]}
+	k := limit.Kind(r.byte())
+	r.uint() // the sort key
+	return new(limit.Value).ObjectOf(k).(Series).LevelOf(r.B)
+}
 
 // decodeTail sets the Value and Oldest of c.
 func decodeTail(patch []byte, c *Change) error {

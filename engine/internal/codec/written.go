@@ -38,7 +38,7 @@ func (w *Written) Saved(dst []byte, db uint8, key, value []byte) []byte {
 	case isGuard(value):
 		w.Level = max(w.Level, PatchLevel)
 	case isTail(value):
-		w.Level = max(w.Level, policy.InvoiceLevel)
+		w.Level = max(w.Level, policy.InvoiceLevel, levelOfTail(value))
 	default:
 		w.Level = max(w.Level, limit.LevelOf(value))
 		return append(AppendHead(dst, OpPut, db, key), value...)

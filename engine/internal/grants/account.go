@@ -1,5 +1,5 @@
 // Package grants is what a keyspace remembers of the units that were added to the calendar quota of a key: their sum
-// for the running period, and the IDs that make each count once.
+// for the running period, those that are kept beyond it, the overage that they pay for, and the IDs that make each count once.
 package grants
 
 import (
@@ -21,32 +21,44 @@ const (
 	Memory = 32 * 24 * 3600 * 1_000_000_000
 )
 
-// Head is an account without its IDs.
-type Head struct {
-	Mark       int64 // the Overrides of the policy that it is for
-	Start, End int64 // of the window in which Units count, unix ns
-	Units      int64 // 0 … limit.MaxUnits
-	Count      int64 // of the grants that have added to Units; 0 if that is
-}
+// spendingLevel is policy.OverageLevel.
+const spendingLevel = 13
+
+// The forms of that level begin with a zero byte, which no Mark is, and one of these.
+const (
+	formSpending = 1
+	formOverage  = 2
+)
+
+func hasForm(b []byte, form byte) bool { return len(b) > 1 && b[0] == 0 && b[1] == form }
+
+// Flags of a stored entry.
+const (
+	flagNegative = 1
+	flagKeep     = 2
+)
 
 // Entry is a grant whose ID is remembered.
 type Entry struct {
 	ID    string
 	Units int64 // as it was asked for; below 0 if it takes some back
 	Until int64 // unix ns
+	Keep  bool
 }
 
 // Account is the limit.Object of limit.KindGrants. It has these forms:
 //
 //	account  the head, the number of entries, and those
-//	change   the head, its time, and perhaps an entry
-//	entry    the ID, 1 if the units are negative, their amount, Until
+//	change   the head, its time, and perhaps an entry; or 0, formOverage and the new Overage
+//	head     if it needs spendingLevel: 0, formSpending and the Spending; then its other fields
+//	entry    the ID, its flags, the amount of its units, Until
 //
 // A change replaces the head, and forgets the entries that have expired or are of another mark.
 type Account struct {
 	Head
 	entries []Entry // the oldest first; copies share it, so it is replaced and never changed
-	idBytes int
+	idBytes int32
+	anyKept bool // among the entries
 }
 
 func init() { limit.Register(limit.KindGrants, "grants", func() limit.Object { return new(Account) }) }
@@ -62,38 +74,97 @@ func (a *Account) Remembered(now int64) []Entry {
 
 // AppendChange appends the Data of a limit.Change at now. added may be nil.
 func (h *Head) AppendChange(dst []byte, now int64, added *Entry) []byte {
-	dst = fields.Append(h.append(dst), now)
+	dst = fields.Append(h.append(dst, added != nil && added.Keep), now)
 	if added != nil {
 		dst = added.append(dst)
 	}
 	return dst
 }
 
-func (h *Head) append(dst []byte) []byte {
+// AppendOverage appends the Data of a limit.Change that sets only the Overage, as each check that spends kept units does.
+func AppendOverage(dst []byte, overage int64) []byte {
+	return fields.Append(append(dst, 0, formOverage), overage)
+}
+
+// readOverage reads what AppendOverage wrote. ok is false for any other change.
+func readOverage(data []byte) (overage int64, ok bool) {
+	if !hasForm(data, formOverage) {
+		return 0, false
+	}
+	r := fields.Reader{Rest: data[2:]}
+	overage = r.Number(maxUsed)
+	return overage, !r.Bad && len(r.Rest) == 0
+}
+
+// append appends the head. anyKept says that a kept entry follows.
+func (h *Head) append(dst []byte, anyKept bool) []byte {
+	if anyKept || h.Spending != (Spending{}) {
+		dst = append(dst, 0, formSpending)
+		dst = fields.Append(dst, max(h.Kept, 0), max(-h.Kept, 0), h.KeptCount, h.Overage, h.Cleared)
+		dst = fields.Append(dst, h.Last.Start, h.Last.End, h.Last.Spent, h.Last.Debt)
+	}
 	return fields.Append(dst, h.Mark, h.Start, h.End, h.Units, h.Count)
 }
 
 func (e *Entry) append(dst []byte) []byte {
-	negative, amount := int64(0), e.Units
-	if amount < 0 {
-		negative, amount = 1, -amount
+	var flags int64
+	if e.Units < 0 {
+		flags |= flagNegative
 	}
-	return fields.Append(fields.AppendText(dst, e.ID), negative, amount, e.Until)
+	if e.Keep {
+		flags |= flagKeep
+	}
+	return fields.Append(fields.AppendText(dst, e.ID), flags, max(e.Units, -e.Units), e.Until)
 }
 
 func readHead(r *fields.Reader) Head {
-	return Head{
+	spending := readSpending(r)
+	h := Head{
 		Mark: r.Number(math.MaxInt64), Start: r.Number(limit.MaxBan), End: r.Number(limit.MaxBan),
-		Units: r.Number(limit.MaxUnits), Count: r.Number(limit.MaxUnits),
+		Units: r.Number(limit.MaxUnits), Count: r.Number(limit.MaxUnits), Spending: spending,
+	}
+	r.Bad = r.Bad || (h.Mark == 0 && h.Start != 0) // a form that is unknown
+	return h
+}
+
+func readSpending(r *fields.Reader) Spending {
+	if !hasForm(r.Rest, formSpending) {
+		return Spending{}
+	}
+	r.Rest = r.Rest[2:]
+	held := r.Number(limit.MaxUnits)
+	owed := r.Number(limit.MaxUnits)
+	return Spending{
+		Kept: held - owed, KeptCount: r.Number(limit.MaxUnits), Overage: r.Number(maxUsed), Cleared: r.Number(limit.MaxUnits),
+		Last: EndedPeriod{Start: r.Number(limit.MaxBan), End: r.Number(limit.MaxBan), Spent: r.Number(limit.MaxUnits), Debt: r.Number(maxUsed)},
 	}
 }
 
 func readEntry(r *fields.Reader) Entry {
-	e := Entry{ID: string(r.Text(MaxID))}
-	sign := 1 - 2*r.Number(1)
-	e.Units, e.Until = sign*r.Number(limit.MaxUnits), r.Number(limit.MaxBan)
+	id := string(r.Text(MaxID))
+	flags := r.Number(flagNegative | flagKeep)
+	e := Entry{ID: id, Units: r.Number(limit.MaxUnits), Until: r.Number(limit.MaxBan), Keep: flags&flagKeep != 0}
+	if flags&flagNegative != 0 {
+		e.Units = -e.Units
+	}
 	r.Bad = r.Bad || e.ID == "" || e.Units == 0
 	return e
+}
+
+// Level is the format level that the stored form needs.
+func (a *Account) Level() int {
+	if a.anyKept || a.Spending != (Spending{}) {
+		return spendingLevel
+	}
+	return limit.KindGrants.Level()
+}
+
+// LevelOf is the Level of what Append wrote.
+func (*Account) LevelOf(encoded []byte) int {
+	if hasForm(encoded, formSpending) {
+		return spendingLevel
+	}
+	return limit.KindGrants.Level()
 }
 
 // changed returns the account after a change, and false if that is empty or damaged.
@@ -113,15 +184,18 @@ func (a *Account) changed(data []byte) (next Account, ok bool) {
 }
 
 func (a *Account) setEntries(all []Entry) {
-	a.entries, a.idBytes = all, 0
+	*a = Account{Head: a.Head, entries: all}
 	for i := range all {
-		a.idBytes += len(all[i].ID)
+		a.idBytes += int32(len(all[i].ID))
+		a.anyKept = a.anyKept || all[i].Keep
 	}
 }
 
 // Change is that of limit.Object.
 func (a *Account) Change(c *limit.Change) (ended int) {
-	if next, ok := a.changed(c.Data); ok {
+	if overage, ok := readOverage(c.Data); ok {
+		a.Overage = overage
+	} else if next, ok := a.changed(c.Data); ok {
 		*a = next
 	}
 	return 0
@@ -131,6 +205,9 @@ var errDamaged = fmt.Errorf("%w: the grants of a key are cut short, or a number 
 
 // CanChange is that of limit.Object.
 func (a *Account) CanChange(c *limit.Change) error {
+	if _, ok := readOverage(c.Data); ok {
+		return nil
+	}
 	if _, ok := a.changed(c.Data); !ok && len(c.Data) > 0 {
 		return errDamaged
 	}
@@ -139,7 +216,7 @@ func (a *Account) CanChange(c *limit.Change) error {
 
 // Append is that of limit.Object.
 func (a *Account) Append(dst []byte) []byte {
-	dst = fields.Append(a.Head.append(dst), int64(len(a.entries)))
+	dst = fields.Append(a.Head.append(dst, a.anyKept), int64(len(a.entries)))
 	for i := range a.entries {
 		dst = a.entries[i].append(dst)
 	}
@@ -172,9 +249,7 @@ func (a *Account) Valid(p limit.Params) error {
 
 // Until is that of limit.Object.
 func (a *Account) Until(limit.Params) (until int64) {
-	if a.Units > 0 {
-		until = a.End
-	}
+	until = a.expiry()
 	if n := len(a.entries); n > 0 {
 		until = max(until, a.entries[n-1].Until)
 	}
@@ -184,7 +259,9 @@ func (a *Account) Until(limit.Params) (until int64) {
 const entryBytes = int(unsafe.Sizeof(Entry{}))
 
 // Bytes is that of limit.Object.
-func (a *Account) Bytes() int { return int(unsafe.Sizeof(*a)) + len(a.entries)*entryBytes + a.idBytes }
+func (a *Account) Bytes() int {
+	return int(unsafe.Sizeof(*a)) + len(a.entries)*entryBytes + int(a.idBytes)
+}
 
 // GrowBy is that of limit.Object.
 func (a *Account) GrowBy(c *limit.Change) int { return entryBytes + len(c.Data) }
@@ -194,9 +271,16 @@ func (a *Account) CopyTo(dst limit.Object) { *dst.(*Account) = *a }
 
 // Shift moves the window and the ends of the entries to another clock.
 func (a *Account) Shift(window func(*limit.Params), at func(int64) int64) {
-	w := limit.Params{B: a.Start, C: a.End}
-	window(&w)
-	a.Start, a.End, a.entries = w.B, w.C, slices.Clone(a.entries)
+	move := func(start, end int64) (int64, int64) {
+		w := limit.Params{B: start, C: end}
+		if end != 0 {
+			window(&w)
+		}
+		return w.B, w.C
+	}
+	a.Start, a.End = move(a.Start, a.End)
+	a.Last.Start, a.Last.End = move(a.Last.Start, a.Last.End)
+	a.entries = slices.Clone(a.entries)
 	for i := range a.entries {
 		a.entries[i].Until = min(at(a.entries[i].Until), limit.MaxBan)
 	}

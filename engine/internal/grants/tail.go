@@ -16,6 +16,9 @@ const leastShared = 32
 // ChangeTail is that of codec.Series.
 func (a *Account) ChangeTail(c *limit.Change, n int) int {
 	a.Change(c)
+	if hasForm(c.Data, formOverage) {
+		return n
+	}
 	return min(n+1, len(a.entries)) // a change adds at most one
 }
 
@@ -30,7 +33,7 @@ func (a *Account) AppendTail(dst []byte, n int) ([]byte, bool) {
 	if omitted <= 0 || !sorted {
 		return dst, false
 	}
-	tail := Account{Head: a.Head, entries: a.entries[omitted:]}
+	tail := Account{Head: a.Head, entries: a.entries[omitted:], anyKept: a.anyKept}
 	return tail.Append(fields.Append(dst, a.entries[0].Until)), true
 }
 

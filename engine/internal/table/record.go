@@ -29,6 +29,10 @@ type shape uint8
 
 const shapeBanned shape = limit.MaxKind + 1
 
+// kindOverage is the kind of a record whose calendar window has a second word, so that all others pay nothing for that.
+// Package limit keeps the number free.
+const kindOverage limit.Kind = 15
+
 // moreWords is how many words of state a kind has, besides the one that all have.
 var moreWords = [limit.MaxKind + 1]uint8{
 	limit.KindBucket:  1,
@@ -36,6 +40,7 @@ var moreWords = [limit.MaxKind + 1]uint8{
 	limit.KindFixed:   1,
 	limit.KindSliding: 2,
 	limit.KindReceipt: 2,
+	kindOverage:       1,
 	limit.KindNumber:  1,
 	limit.KindData:    1, // unused, but a record that becomes a number, or stops being one, need not move
 	limit.KindLoans:   1, // likewise, for a bucket whose last loan ends while the memory is full
@@ -43,10 +48,14 @@ var moreWords = [limit.MaxKind + 1]uint8{
 
 // shapeOf returns the shape of a record with v.
 func shapeOf(v *limit.Value) shape {
-	if v.Ban > 0 {
-		return shape(v.Kind) | shapeBanned
+	s := shape(v.Kind)
+	if v.Kind == limit.KindCalendar && v.W[1] != 0 {
+		s = shape(kindOverage)
 	}
-	return shape(v.Kind)
+	if v.Ban > 0 {
+		s |= shapeBanned
+	}
+	return s
 }
 
 func (s shape) kind() limit.Kind { return limit.Kind(s &^ shapeBanned) }
@@ -103,6 +112,9 @@ func (t *Table) read(rec []byte, v *limit.Value) {
 		v.W = [3]int64{word(rec, 0), word(rec, 1), word(rec, 2)}
 	case 1:
 		v.W = [3]int64{word(rec, 0), word(rec, 1), 0}
+		if v.Kind == kindOverage {
+			v.Kind = limit.KindCalendar
+		}
 	default:
 		v.W = [3]int64{word(rec, 0), 0, 0}
 	}
@@ -110,7 +122,7 @@ func (t *Table) read(rec []byte, v *limit.Value) {
 
 // write puts the words of v into a record of its shape that has no object.
 func write(rec []byte, v *limit.Value) {
-	for i := range 1 + moreWords[v.Kind&limit.MaxKind] {
+	for i := range 1 + moreWords[kindOf(rec)] {
 		setWord(rec, int(i), v.W[i])
 	}
 	writeBan(rec, v)
@@ -119,6 +131,6 @@ func write(rec []byte, v *limit.Value) {
 // writeBan puts the ban into a record with the shape of v.
 func writeBan(rec []byte, v *limit.Value) {
 	if v.Ban > 0 {
-		setWord(rec, 1+int(moreWords[v.Kind&limit.MaxKind]), v.Ban)
+		setWord(rec, 1+int(moreWords[kindOf(rec)]), v.Ban)
 	}
 }

@@ -230,7 +230,7 @@ func (t *Table) PutNumber(ref Ref, n int64) {
 
 // Put stores a value under a key. ref is what Get has returned for the key, without a write in between. An
 // object in v then belongs to the table; use ChangeObject to change it. A record that gets another kind may
-// move. After ErrFull or ErrKey nothing has changed. If the kind stays the same and has no object, Put always
+// move. After ErrFull or ErrKey nothing has changed. If the shape stays the same and has no object, Put always
 // succeeds.
 func (t *Table) Put(hash uint64, key []byte, ref Ref, v *limit.Value) error {
 	if ref == NoRef {

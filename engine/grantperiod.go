@@ -1,0 +1,133 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// This file keeps the grants of a key in its running period, through renewals and edits of the calendar.
+
+// openRunning is open for the key's period of now. Unless m is Peek, it stores a period that has begun or that an edit has
+// moved, or the grants would expire with the old one. It returns the usual length of that period, ns, or 0 without grants.
+func (k *quota) openRunning(tx *Tx, p *Policy, key []byte, m limit.Mode) (length int64) {
+	if !mayHaveGrants(p) {
+		p = nil
+	}
+	k.open(tx, p, key)
+	if !k.isInUse() {
+		return 0
+	}
+	length = k.enterPeriod(p, false)
+	if k.unstored && k.isInUse() && m != limit.Peek {
+		k.storeGrants(nil)
+		k.followCalendar(p)
+	}
+	return length
+}
+
+// isInUse reports whether the account matters to its period.
+func (k *quota) isInUse() bool { return k.head.Total() > 0 || k.head.Cleared > 0 }
+
+// enterPeriod gives the head the key's period of now, and returns the usual length of that, ns. Grants last as long as a
+// count would, also after an edit of the calendar. But they follow no temporary override, or an hour at "10 a day" would end
+// those of the month. newDay says that the key has just got another billing day, which carries everything over.
+func (k *quota) enterPeriod(p *Policy, newDay bool) (length int64) {
+	tx, h := k.tx, &k.head
+	standing := p
+	if s, _ := tx.findStack(p, k.key, false); !s.Empty() {
+		s.Prune(&p.Policy, Forever-1)
+		own := *p
+		applyStack(&own, &s)
+		standing = &own
+	}
+	old := limit.CalendarLimit{Start: h.Start, End: h.End}
+	tx.v = limit.Value{Kind: limit.KindCalendar, Limit: old.Params(), W: [3]int64{h.Total()}}
+	var q request
+	tx.requestUnder(&q, standing, 0, limit.Peek, nil)
+	w := limit.CalendarLimitOf(q.Limit)
+	if w.Start == old.Start && w.End == old.End {
+		return standing.Limit.C
+	}
+	carries := old.End == 0 || q.SameWindow || (newDay && standing.BillingDay() > 0) || w.Convert(1, old, tx.now) > 0
+	if !carries {
+		h.EndPeriod()
+	}
+	h.Mark = p.Overrides
+	h.Start = w.Start
+	h.End = w.End
+	k.unstored = true
+	return standing.Limit.C
+}
+
+// followCalendar moves the count of a key into its period of now, as its next check would after an edit. Its grants have
+// just moved there, and if the count expired before them, they could be spent again.
+func (k *quota) followCalendar(p *Policy) {
+	tx := k.tx
+	s, _ := tx.findStack(p, k.key, false)
+	s.Prune(&p.Policy, Forever-1)
+	by := *p.Usual
+	applyStack(&by, &s)
+	if !k.findCounter(true) {
+		return
+	}
+	by.Limit.A = tx.v.Limit.A
+	if hasOverage(tx) {
+		by.Limit.A = withGrants(k.inCounter.Allowance(&tx.v.Limit), k.head.Total())
+	}
+	q := request{quota: k}
+	tx.requestUnder(&q, &by, 0, limit.Force, nil)
+	if q.Limit.C <= tx.v.Limit.C {
+		return
+	}
+	q.CostFollows = true
+	if tx.charge(k.key, &q) == nil && tx.records(&by) {
+		tx.addUsage(&by, k.key, charge{})
+	}
+}
+
+// moveGrants brings the grants of a key up to date with its overrides. With newDay they go into the month of its new
+// billing day, as moveMonth has done with its count.
+func moveGrants(tx *Tx, p *Policy, key []byte, newDay bool) {
+	var k quota
+	if newDay && mayHaveGrants(p) {
+		k.open(tx, p, key)
+	}
+	if k.isInUse() {
+		k.enterPeriod(p, true)
+		k.storeGrants(nil)
+	}
+	k.openRunning(tx, p, key, limit.Consume)
+}
+
+// openUnder is openRunning, and returns the units that grants add to by, which is p with the key's overrides. See
+// grants.Supply.PausesIn.
+func (k *quota) openUnder(tx *Tx, by, p *Policy, key []byte, m limit.Mode) int64 {
+	if by.Limit.C < k.openRunning(tx, p, key, m) {
+		return 0
+	}
+	return k.head.Total()
+}
+
+// grantsUnder is openUnder for a reader.
+func (tx *Tx) grantsUnder(by, p *Policy, key []byte) int64 {
+	return tx.scratch().quota.openUnder(tx, by, p, key, limit.Peek)
+}
+
+// applyGrants raises the limits of requests that resolve has seen, and opens their quotas. Their keys are locked, so no
+// request gets grants that another has spent.
+func (tx *Tx) applyGrants(all []Request, m limit.Mode) {
+	for i := range all {
+		r := &all[i]
+		if !r.mayHaveGrants {
+			continue
+		}
+		s := tx.scratch()
+		k := s.quotaOf(i, len(all))
+		units := k.openUnder(tx, r.Policy, r.stored, r.Key, m)
+		if k.inCounter.Units == 0 && k.head.Total() == 0 {
+			continue
+		}
+		r.quota = k
+		r.Policy = s.policyOf(i, len(all), r.Policy)
+		r.Policy.Limit.A = withGrants(r.Policy.Limit.A, units)
+	}
+}

@@ -1,0 +1,142 @@
+package grants
+
+import "github.com/stint-dev/stint/engine/limit"
+
+// lateSettlements is for how long after its end the requests of a period can be settled, ns: the longest TTL of a receipt.
+const lateSettlements = 24 * 3600 * 1_000_000_000
+
+// Head is an account without its IDs.
+type Head struct {
+	Mark       int64 // the Overrides of the policy that it is for
+	Start, End int64 // of the running period, unix ns; 0 from the end of one until the next is known
+	Units      int64 // the grants that end with that period: 0 … limit.MaxUnits
+	Count      int64 // of the grants that have added to Units; 0 if that is
+
+	Spending
+}
+
+// Spending is the part of a Head that needs format level 13, unless it is zero.
+type Spending struct {
+	Kept      int64 // units that outlast the period, before its overage is taken off; below 0 after a refund
+	KeptCount int64 // of the grants that have added to Kept since it was last used up
+
+	// Overage is that of the running period while Kept is above 0. The counter has it too, but may have expired or been
+	// converted by the time that it is taken off.
+	Overage int64
+
+	Cleared int64       // what resets in the running period have taken off Units and Kept
+	Last    EndedPeriod // zero unless it has spent kept units
+}
+
+// EndedPeriod is what a late settlement needs to know of a period.
+type EndedPeriod struct {
+	Start, End int64 // unix ns
+	Spent      int64 // kept units
+	Debt       int64 // overage that no grant has paid
+}
+
+// Total is what the grants add to the limit.
+func (h *Head) Total() int64 { return h.Units + max(h.Kept, 0) }
+
+// KeptLeft is what Kept would be if the period ended now.
+func (h *Head) KeptLeft() int64 { return h.Kept - h.keptFor(h.Overage) }
+
+// keptFor returns how much of an overage kept units pay.
+func (h *Head) keptFor(overage int64) int64 { return max(min(overage-h.Units, h.Kept), 0) }
+
+// Add adds a grant. overage is that of the running period.
+func (h *Head) Add(e *Entry, overage int64) {
+	counts := min(max(e.Units, 0), 1)
+	if e.Keep {
+		h.Kept += e.Units
+		h.KeptCount += counts
+	} else {
+		h.Units = max(h.Units+e.Units, 0)
+		h.Count += counts
+	}
+	h.Overage = overage
+	h.clearUnused()
+}
+
+// Reset takes an overage off the period's grants and then off the kept units, because its counter is deleted.
+func (h *Head) Reset(overage int64) {
+	h.Cleared = min(h.Cleared+min(overage, h.Total()), limit.MaxUnits)
+	h.Kept -= h.keptFor(overage)
+	h.Units = max(h.Units-overage, 0)
+	h.Overage = 0
+	h.clearUnused()
+}
+
+// EndPeriod drops the period's grants, and takes the overage that they have not paid off the kept units.
+func (h *Head) EndPeriod() {
+	next := Spending{Kept: h.KeptLeft(), KeptCount: h.KeptCount}
+	if next.Kept < h.Kept {
+		next.Last = EndedPeriod{Start: h.Start, End: h.End, Spent: h.Kept - next.Kept, Debt: max(h.Overage-h.Total(), 0)}
+	}
+	*h = Head{Mark: h.Mark, Spending: next}
+	h.clearUnused()
+}
+
+// RefundLast takes units off the overage of the last ended period, and returns the kept units that have paid for them.
+// overage is that of the running period.
+func (h *Head) RefundLast(units, overage int64) {
+	forgiven := min(units, h.Last.Debt)
+	returned := min(units-forgiven, h.Last.Spent)
+	h.Last.Debt -= forgiven
+	h.Last.Spent -= returned
+	h.Kept = min(h.Kept+returned, limit.MaxUnits)
+	h.KeptCount = max(h.KeptCount, 1)
+	h.Overage = overage
+	h.clearUnused()
+}
+
+// clearUnused zeroes the fields that mean nothing any more, so that the account has the lowest format level.
+func (h *Head) clearUnused() {
+	if h.Units == 0 {
+		h.Count = 0
+	}
+	if h.Kept <= 0 {
+		h.KeptCount = 0
+		h.Overage = 0
+	}
+	if h.Last.Spent == 0 {
+		h.Last = EndedPeriod{}
+	}
+}
+
+// expiry returns from when on the head has no effect, unix ns.
+func (h *Head) expiry() (until int64) {
+	switch {
+	case h.KeptLeft() != 0:
+		return limit.MaxBan
+	case h.Kept > 0:
+		until = h.End + lateSettlements
+	case h.Units > 0, h.Cleared > 0:
+		until = h.End
+	}
+	if h.Last.Spent > 0 {
+		until = max(until, h.Last.End+lateSettlements)
+	}
+	return min(until, limit.MaxBan)
+}
+
+// Supply is the Total of a head, with the length of its period in ns.
+type Supply struct{ Units, Length int64 }
+
+// Supply returns that of h.
+func (h *Head) Supply() Supply { return Supply{Units: h.Total(), Length: h.End - h.Start} }
+
+// PausesIn reports whether a calendar window is of a shorter period, as under a temporary override. It gets no grants,
+// because each such window would give them again. Any period has more than twice the length of a shorter one.
+func (s Supply) PausesIn(window *limit.Params) bool { return window.C-window.B < s.Length/2 }
+
+// In returns the units that the limit of a calendar window includes.
+func (s Supply) In(window *limit.Params) int64 {
+	if s.PausesIn(window) {
+		return 0
+	}
+	return s.Units
+}
+
+// Allowance returns the rest of that limit.
+func (s Supply) Allowance(window *limit.Params) int64 { return max(window.A-s.In(window), 0) }

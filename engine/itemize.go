@@ -1,0 +1,117 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/usagehistory"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// From policy.OverageLevel on, a period of a history also has its grants, its overage and its settled usage. Its overage is
+// all usage that was neither exempt nor covered by the allowance, so it includes what shadow mode has kept off the counter.
+
+// unknownSettled is the Settled of a period that has missed settlements.
+const unknownSettled = -1
+
+// charge is what a request, a settlement or a refund adds to a period. Its numbers may be below 0.
+type charge struct {
+	units   int64
+	counted grants.Usage // what the counter got of them
+	settled int64        // the final cost of a settlement
+	exempt  bool
+
+	// late says that the units have missed the counter of their period, which would have counted them.
+	late bool
+}
+
+// addTo records the charge.
+func (c *charge) addTo(p *Period) {
+	overage := p.Overage
+	switch {
+	case c.exempt:
+	case c.late:
+		allowanceLeft := max(p.Limit-p.Granted-coveredIn(p), 0)
+		overage += max(c.units-allowanceLeft, 0)
+	default:
+		overage += c.units - c.counted.Covered()
+	}
+	settled := p.Settled
+	if settled != unknownSettled {
+		settled += c.settled
+	}
+	usagehistory.Add(p, c.units, c.exempt)
+	if p.Itemized {
+		p.Overage = min(max(overage, 0), p.Used-p.Exempt)
+		p.Settled = min(settled, p.Used)
+	}
+}
+
+// coveredIn returns the usage of a period that the allowance has covered.
+func coveredIn(p *Period) int64 { return p.Used - p.Exempt - p.Overage }
+
+// itemize gives the running period, which has the limit of a check, the grants of the key. Those that were spent before a
+// reset stay in it, as their overage does, or the bill would have them as a debt.
+func (k *quota) itemize(p *Period, fresh bool) {
+	p.Granted = withGrants(k.head.Total(), k.head.Cleared)
+	p.Limit = withGrants(p.Limit, k.head.Cleared)
+	if fresh {
+		p.Carried = max(k.head.Kept, 0)
+	}
+}
+
+// adoptPeriod itemizes a period that an older release has begun, and whose last request had that limit.
+func adoptPeriod(p *Period, lastLimit int64) {
+	allowance := max(lastLimit-p.Granted, 0)
+	p.Overage = max(p.Used-p.Exempt-allowance, 0)
+	p.Settled = unknownSettled
+}
+
+// addMissed records usage that only the counter had. The overage is that of the whole count.
+func addMissed(p *Period, missed grants.Usage) {
+	usagehistory.Add(p, missed.Used, false)
+	if p.Itemized {
+		p.Overage = min(max(p.Overage, missed.Overage), p.Used-p.Exempt)
+		p.Settled = unknownSettled
+	}
+}
+
+// recordGrants adds units to the grants of the key's running period, if its history has that.
+func (k *quota) recordGrants(units int64) {
+	tx := k.tx
+	h := tx.ledgerOf(k.key).Head
+	if units == 0 || !h.Period.Itemized || tx.CalendarNow() >= h.Period.End {
+		return
+	}
+	h.Period.Granted = min(max(h.Period.Granted+units, 0), limit.MaxUnits)
+	h.Period.Limit = min(max(h.Period.Limit+units, 0), limit.MaxUnits)
+	tx.putLedger(k.key, &h)
+}
+
+// describe completes the usage of a key, which has its running period, under the policy of its last check.
+func (k *quota) describe(p *Policy, u *Usage) {
+	counted, allowance := k.usage(p)
+	u.Counted = counted.Used
+	u.Kept = k.head.KeptLeft()
+	u.Remaining = p.Admits() - counted.Used
+	if !u.Current.Itemized {
+		return
+	}
+	u.Remaining += counted.Excess(allowance)
+	if k.tx.records(p) {
+		u.Remaining -= k.shadowedIn(&u.Current, counted, p)
+		return
+	}
+	// The row is that of the counter, which knows neither settlements nor what was used before a reset.
+	u.Current.Limit = p.Limit.A
+	u.Current.Granted = min(k.head.Total(), limit.MaxUnits)
+	u.Current.Settled = unknownSettled
+}
+
+// shadowedIn returns the overage of the running period that shadow mode has kept off the counter, which has the usage u.
+// After a reset the period also has debts that were forgiven, and the result is 0.
+func (k *quota) shadowedIn(period *Period, u grants.Usage, p *Policy) int64 {
+	provesNoReset := coveredIn(period) == u.Covered() && (u.Covered() > 0 || p.Shadow)
+	if !provesNoReset {
+		return 0
+	}
+	return max(period.Overage-k.head.Cleared-u.Overage, 0)
+}

@@ -1,0 +1,171 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// This file charges, refunds and resets a quota.
+
+// mayMeetOverage reports whether a request under a calendar window needs decideQuota. Nearly all are on a key without
+// grants whose limit stays the same, and are allowed only within that.
+func mayMeetOverage(tx *Tx, q *request) bool {
+	v := &tx.v
+	edited := v.Limit.A != q.Limit.A && v.Kind != limit.None
+	forcedOver := q.Mode == limit.Force && (v.W[0]+q.Cost > q.Limit.A || v.Kind != limit.KindCalendar)
+	return (q.quota != nil || v.W[1] != 0 || edited || forcedOver) && hasOverage(tx)
+}
+
+// decideQuota decides on the value that was found, stores the result, and sets q.overage.
+func decideQuota(tx *Tx, key []byte, q *request) (limit.Result, error) {
+	if q.quota != nil {
+		return q.quota.decide(q, q.quota.head.Supply().Allowance(&q.Limit))
+	}
+	// The limit of the request has no grants. That of the counter may, if the policy has just got its first.
+	k := quota{tx: tx, key: key}
+	if tx.ks.granted.Load() && key != nil {
+		k.openByName(tx, key)
+		k.findCounter(false)
+	}
+	return k.decide(q, q.Limit.A)
+}
+
+func (k *quota) decide(q *request, allowance int64) (r limit.Result, err error) {
+	before := k.usageUnder(q, allowance)
+	var after grants.Usage
+	if kind := k.tx.v.Kind; kind == limit.None || kind == limit.KindCalendar {
+		r, after, err = k.decideWindow(q, before, allowance)
+	} else {
+		r, after, err = k.decideConverted(q, before, allowance)
+	}
+	if err != nil {
+		return r, err
+	}
+	q.overage = after.Overage - before.Overage
+	k.storeOverage(after.Overage, &q.Limit)
+	if r.WaitMs > 0 && !k.allowsNextPeriod(q, allowance) {
+		r.WaitMs = -1
+	}
+	return r, nil
+}
+
+func (k *quota) decideWindow(q *request, u grants.Usage, allowance int64) (limit.Result, grants.Usage, error) {
+	tx, v := k.tx, &k.tx.v
+	counted := u.Used
+	if q.Limit.A > allowance {
+		counted -= u.Excess(allowance)
+	}
+	exists, stored, sameWindow := v.Kind != limit.None, v.W[0], q.SameWindow
+	v.W[0] = counted
+	q.SameWindow = true // usageUnder has converted the count
+	r, store, _ := q.Decide(v, &tx.change, tx.now)
+	q.SameWindow = sameWindow
+	if !store {
+		v.W[0] = stored
+		return r, u, nil
+	}
+	u = u.Add(v.W[0]-counted, allowance)
+	return r, u, k.storeCounter(u, exists)
+}
+
+// decideConverted decides on a counter of another algorithm.
+func (k *quota) decideConverted(q *request, u grants.Usage, allowance int64) (limit.Result, grants.Usage, error) {
+	v := &k.tx.v
+	if !q.replace || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
+		return limit.Result{}, u, ErrWrongType
+	}
+	var converted limit.Value
+	if u.Used > 0 {
+		converted.Kind = limit.KindCalendar // without the limit of q, so that a denial stores it too
+	}
+	if q.Mode == limit.Force {
+		converted.Ban = v.Ban // the cost has passed the ban, which goes on
+	}
+	*v = converted
+	return k.decideWindow(q, u, allowance)
+}
+
+// allowsNextPeriod is false if a denied request relies on bought units that will not come back, so that waiting is in vain.
+func (k *quota) allowsNextPeriod(q *request, allowance int64) bool {
+	if allowance > 0 && !k.spendsKept(&q.Limit) {
+		return true
+	}
+	cost := q.Cost
+	if q.Mode == limit.AtMost {
+		cost = min(cost, 1)
+	}
+	return cost <= allowance+max(k.head.KeptLeft(), 0)
+}
+
+// refund gives units back to the calendar window that was found, and returns by how much its usage has changed. They were
+// taken in that window.
+func (k *quota) refund(units int64, of limit.Taken, window limit.Params) (r limit.Result, change grants.Usage, err error) {
+	tx, v := k.tx, &k.tx.v
+	before := k.withKept(k.counterUsage(), &window)
+	v.W[0] = before.Used
+	r, store := v.Refund(units, of, &tx.change, tx.now)
+	after := before.Add(v.W[0]-before.Used, 0)
+	r.Remaining += k.excess(after, &v.Limit)
+	if !store {
+		return r, change, nil
+	}
+	if err := k.storeCounter(after, true); err != nil {
+		return r, change, err
+	}
+	k.storeOverage(after.Overage, &window)
+	return r, after.Minus(before), nil
+}
+
+// limitOfReceipt returns the allowance of a receipt with the grants of now. One from below policy.OverageLevel has the
+// grants of its time too, which must not become an allowance.
+func (k *quota) limitOfReceipt(r *receipt.Receipt) int64 {
+	granted := k.head.Supply().In(&r.Limit)
+	p := k.tx.policyOfCounter(k.key)
+	if granted == 0 || p == nil {
+		return withGrants(r.Limit.A, granted)
+	}
+	return withGrants(min(r.Limit.A, k.tx.highestLimit(p, k.key)), granted)
+}
+
+// refundEnded returns the kept units that a request of the last ended period has spent beyond its final cost.
+func (k *quota) refundEnded(r *receipt.Receipt, units int64) {
+	last := k.head.Last
+	if r.At >= last.End || r.Limit.C <= last.Start {
+		return
+	}
+	before := k.head.Total()
+	k.head.RefundLast(units, k.overage())
+	k.storeGrants(nil)
+	k.recordGrants(k.head.Total() - before)
+}
+
+// prepareReset gives the head what it will have once the counter is deleted, and reports whether that differs. Otherwise
+// the key could spend its grants again. Their IDs stay.
+func (k *quota) prepareReset() bool {
+	before := k.head
+	switch {
+	case k.head.End == limit.LifetimeEnd:
+		k.head.Units = 0
+		k.head.Count = 0
+	case k.head.Total() > 0 && hasOverage(k.tx):
+		k.head.Reset(k.overage())
+	}
+	return k.head != before
+}
+
+// prepareOverwrite is prepareReset before the key that was found gets a value of Redis. It returns nil if the account
+// stays as it is. Afterwards the key is found again.
+func prepareOverwrite(tx *Tx, key []byte) *quota {
+	if tx.v.Kind != limit.KindCalendar {
+		return nil
+	}
+	k := new(quota)
+	k.openByName(tx, key)
+	changes := k.prepareReset()
+	k.findCounter(true)
+	if !changes {
+		return nil
+	}
+	return k
+}

@@ -1,0 +1,226 @@
+package engine
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// The limit of a calendar quota is the allowance, which the tier and the overrides give, plus the grants. A charge uses what
+// is left of the allowance, and the rest is overage, which the grants pay for:
+//
+//	remaining = max(0, allowance − (used − overage)) + grants − overage
+//
+// A counter stores the limit and the count. While the allowance stays the same, the overage follows from those and the
+// grants, so whatever changes one of the three goes through a quota. Below policy.OverageLevel, grants only raise the limit.
+
+// quota is the counter of a calendar quota together with its account. It is valid while the key's stripe stays locked.
+type quota struct {
+	tx  *Tx
+	key []byte
+
+	head      grants.Head   // zero if the key has no account
+	unstored  bool          // the account has another head, because its period has ended or moved
+	inCounter grants.Supply // the grants that the stored limit of the counter includes
+}
+
+// hasOverage reports whether all nodes of the shard know what overage is.
+func hasOverage(tx *Tx) bool { return tx.hasKeyLevel(policy.OverageLevel) }
+
+// open reads the account of a key of p, which may be nil.
+func (k *quota) open(tx *Tx, p *Policy, key []byte) {
+	*k = quota{tx: tx, key: key}
+	if p == nil || !p.HasGrants() {
+		return
+	}
+	a := findAccount(tx, p, key)
+	if a == nil {
+		return
+	}
+	k.head = a.Head
+	if k.head.End != 0 && tx.now >= k.head.End {
+		k.head.EndPeriod()
+		k.unstored = true
+	}
+	k.inCounter = k.head.Supply()
+}
+
+// openByName is open for the policy that the key is named after, even if that is retired.
+func (k *quota) openByName(tx *Tx, key []byte) {
+	var p *Policy
+	if tx.ks.granted.Load() && tx.db < Databases {
+		name, _, _ := bytes.Cut(key, []byte(":"))
+		set := tx.b.policies()
+		p = cmp.Or(set.Get(name), set.Retired(name))
+	}
+	k.open(tx, p, key)
+}
+
+// findAccount returns the account of a key of p, or nil. It is valid until the next write.
+func findAccount(tx *Tx, p *Policy, key []byte) *grants.Account {
+	if !tx.ks.granted.Load() {
+		return nil
+	}
+	tx.findIn(codec.Grants, key)
+	a, ok := tx.v.Object.(*grants.Account)
+	if !ok || a.Mark != p.Overrides {
+		return nil // an orphan, which some nodes may have freed
+	}
+	return a
+}
+
+// findCounter finds the key, and reports whether it has a calendar window that is running. A ban can keep an ended one.
+func (k *quota) findCounter(decide bool) bool {
+	tx := k.tx
+	tx.b.find(tx, k.key, decide)
+	return tx.v.Kind == limit.KindCalendar && tx.now < tx.v.Limit.C
+}
+
+// counterUsage returns the usage of the calendar window that was found.
+func (k *quota) counterUsage() grants.Usage {
+	v := &k.tx.v
+	return grants.UsageOf(v, k.inCounter.Allowance(&v.Limit))
+}
+
+// spendsKept reports whether overage in a calendar window is taken off kept units.
+func (k *quota) spendsKept(window *limit.Params) bool {
+	return k.head.Kept > 0 && !k.head.Supply().PausesIn(window)
+}
+
+// withKept corrects the usage in a window by the account, so that no loss of a counter brings kept units back.
+func (k *quota) withKept(u grants.Usage, window *limit.Params) grants.Usage {
+	if !k.spendsKept(window) {
+		return u
+	}
+	return grants.Usage{Used: max(u.Used, k.head.Overage), Overage: k.head.Overage}
+}
+
+// usageUnder returns the usage of the value that was found, as a request with that allowance sees it.
+func (k *quota) usageUnder(q *request, allowance int64) grants.Usage {
+	var u grants.Usage
+	switch v := &k.tx.v; v.Kind {
+	case limit.None, limit.KindNumber, limit.KindData:
+	case limit.KindCalendar:
+		same := v.Limit == q.Limit || q.SameWindow
+		if same || limit.CalendarLimitOf(q.Limit).Convert(1, limit.CalendarLimitOf(v.Limit), k.tx.now) > 0 {
+			u = k.counterUsage()
+		}
+	default:
+		u = u.Add(v.As(limit.KindCalendar, q.Limit, k.tx.now).W[0], allowance)
+	}
+	return k.withKept(u, &q.Limit)
+}
+
+// usage returns that of the key as its next check under p would see it. The limit of p includes the grants.
+func (k *quota) usage(p *Policy) (u grants.Usage, allowance int64) {
+	k.findCounter(false)
+	var q request
+	k.tx.requestUnder(&q, p, 0, limit.Peek, nil)
+	allowance = k.head.Supply().Allowance(&q.Limit)
+	return k.usageUnder(&q, allowance), allowance
+}
+
+// overage returns that of the running period.
+func (k *quota) overage() int64 {
+	if k.head.Kept > 0 {
+		return k.head.Overage
+	}
+	if !k.findCounter(false) {
+		return 0
+	}
+	if isLifetime(&k.tx.v) != (k.head.End == limit.LifetimeEnd) {
+		return 0 // the counter has outlived another policy with this name
+	}
+	return k.counterUsage().Overage
+}
+
+// excess returns what a check in a window need not count of a usage. Without grants it counts all, so that a downgrade
+// shows how far the key is above its limit.
+func (k *quota) excess(u grants.Usage, window *limit.Params) int64 {
+	supply := k.head.Supply()
+	if supply.In(window) == 0 {
+		return 0
+	}
+	return u.Excess(supply.Allowance(window))
+}
+
+// storeCounter stores the calendar window that was found with a usage, and with the limit that the caller has given it.
+// exists says that the key has a record. That may always grow by the word of the overage, because an error would hand a
+// limit that works to its failure mode.
+func (k *quota) storeCounter(u grants.Usage, exists bool) error {
+	tx, v := k.tx, &k.tx.v
+	k.inCounter = k.head.Supply()
+	u.Store(v, k.inCounter.Allowance(&v.Limit))
+	if !hasOverage(tx) {
+		v.W[1] = 0
+	}
+	usual := tx.grant
+	if exists {
+		tx.grant.moved = anyAmount
+	}
+	err := tx.store(k.key, v.Kind, v.Limit)
+	tx.grant = usual
+	return err
+}
+
+// storeOverage tells the account the overage in a window, if kept units pay for it. tx.v stays, but must be found again
+// before a write.
+func (k *quota) storeOverage(overage int64, window *limit.Params) {
+	if overage == k.head.Overage || !k.spendsKept(window) {
+		return
+	}
+	counter := k.tx.v
+	k.head.Overage = overage
+	if k.unstored {
+		k.storeHead(nil)
+	} else {
+		s := k.tx.scratch()
+		s.change = grants.AppendOverage(s.change[:0], overage)
+		k.changeAccount(s.change)
+	}
+	k.tx.v = counter
+}
+
+// storeHead stores the head, and the ID of a grant unless that is nil.
+func (k *quota) storeHead(added *grants.Entry) {
+	tx := k.tx
+	tx.ks.useGrants()
+	if o, held := tx.b.(*Overlay); held {
+		o.changesGrants = true
+	}
+	s := tx.scratch()
+	s.change = k.head.AppendChange(s.change[:0], tx.now, added)
+	k.changeAccount(s.change)
+	k.unstored = false
+}
+
+// changeAccount cannot fail: see Grants.afford.
+func (k *quota) changeAccount(change []byte) {
+	tx := k.tx
+	tx.findIn(codec.Grants, k.key)
+	tx.db += codec.Grants
+	tx.change = limit.Change{Data: change}
+	_ = tx.changeObject(k.key, limit.KindGrants, limit.Params{})
+	tx.db -= codec.Grants
+}
+
+// storeGrants is storeHead that also puts the new grants into the limit of the counter, whose allowance and usage stay.
+func (k *quota) storeGrants(added *grants.Entry) {
+	k.storeHead(added)
+	if hasOverage(k.tx) && k.findCounter(true) {
+		window := &k.tx.v.Limit
+		k.restateCounter(withGrants(k.inCounter.Allowance(window), k.head.Supply().In(window)))
+	}
+	k.inCounter = k.head.Supply()
+}
+
+// restateCounter gives the calendar window that was found another limit, and leaves its usage.
+func (k *quota) restateCounter(units int64) {
+	u := k.counterUsage()
+	k.tx.v.Limit.A = units
+	_ = k.storeCounter(u, true)
+}
