@@ -24,6 +24,10 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	tx.b.find(tx, key, true)
 	v := &tx.v
 	if v.Kind != limit.KindCalendar {
+		// A grant may have opened the period, and would otherwise be in two rows.
+		if last, running := tx.lastLimit(p, key); running && hasOverage(tx) {
+			moveHistory(tx, by, key, last.A)
+		}
 		return
 	}
 	old, month := limit.CalendarLimitOf(v.Limit), tx.calendarAt(&by, tx.now)
@@ -43,9 +47,14 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	if mark > 0 {
 		tx.putMark(key, mark)
 	}
-	if tx.records(p) {
-		by.Limit.A = old.Limit // with its tier and its grants
-		moved := policy.Inline(by)
+	moveHistory(tx, by, key, old.Limit)
+}
+
+// moveHistory gives the running period of a key the month of by. units is its limit, with its tier and its grants.
+func moveHistory(tx *Tx, by policy.Policy, key []byte, units int64) {
+	by.Limit.A = units
+	moved := policy.Inline(by)
+	if tx.records(&moved) {
 		tx.addUsage(&moved, key, charge{})
 	}
 }

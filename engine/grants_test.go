@@ -408,6 +408,15 @@ func TestAFileHasTheLowestLevelThatItsPlansNeed(t *testing.T) {
 		}},
 		{"two overrides", 11, func(tx *Tx) { overrideAcme(t, tx, "x2"); overrideAcme(t, tx, "BLOCK") }},
 		{"a grant", 11, func(tx *Tx) { mustGrant(t, tx, "order", 1) }},
+		{"a grant that is being spent", 11, func(tx *Tx) { mustGrant(t, tx, "order", 5); spend(t, tx, "", 20, limit.Force) }},
+		{"a debt", 3, func(tx *Tx) { spend(t, tx, "", 20, limit.Force) }},
+		{"a kept grant", 13, func(tx *Tx) { mustKeep(t, tx, "order", 1) }},
+		{"the IDs of kept grants", 13, func(tx *Tx) { mustKeep(t, tx, "order", 1); mustKeep(t, tx, "refund", -1) }},
+		{"a downgrade", 13, func(tx *Tx) {
+			spend(t, tx, "", 8, limit.Consume)
+			define(t, tx, "calendar-window 5 month")
+			spend(t, tx, "", 1, limit.Consume)
+		}},
 		{"a debt that has outlived its policy", 11, func(tx *Tx) {
 			tx.DeletePolicy(proName)
 			define(t, tx, "calendar-window 0 lifetime")

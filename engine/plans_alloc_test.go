@@ -13,6 +13,8 @@ func TestChecksUnderPlansDoNotAllocate(t *testing.T) {
 	at(newKeyspace(t, Options{}), t0, func(tx *Tx) {
 		define(t, tx, "calendar-window 1000000 month HISTORY 2 TIER big 2000000")
 		mustGrant(t, tx, "order", 5)
+		mustKeep(t, tx, "kept", 1_000_000)
+		spend(t, tx, "big", 2_000_000, limit.Consume)
 		tier, other := []byte("big"), []byte("pro:other")
 		all := make([]Request, 2)
 		check := func() {

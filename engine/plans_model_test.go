@@ -27,24 +27,31 @@ type measure struct {
 func (m measure) standing() bool { return m.until == Forever }
 func (m measure) raises() bool   { return m.word == "x" || m.word == "+" }
 
-// customer is the model of one key of a quota with tiers. Its count, its grants and its measures are three things that
-// know nothing of one another.
+// customer is the model of one key of a quota with tiers. Its measures and its tier give the allowance, and that is all
+// that its spending knows of them.
 type customer struct {
 	now      int64
 	lifetime bool
+	free     int64 // the policy's own limit
 
-	used, granted int64
-	ids           map[string]struct{ units, at int64 }
-	measures      []measure // the oldest first
-	lastTier      string    // of the last check, while the counter remembers it
-	tierIsKnown   bool
+	spending
+	ids         map[string]purchase
+	measures    []measure // the oldest first
+	lastTier    string    // of the last check, while the counter remembers it
+	tierIsKnown bool
 }
 
-var planTiers = map[string]int64{"": 10, "free": 10, "pro": 107, "max": 10_009, "misspelt": 10}
+type purchase struct {
+	units, at int64
+	keep      bool
+}
+
+// planTiers are those with a limit of their own.
+var planTiers = map[string]int64{"pro": 107, "max": 10_009}
 
 func (c *customer) spec() string {
 	period := map[bool]string{false: "month HISTORY 2", true: "lifetime"}[c.lifetime]
-	return "calendar-window 10 " + period + " TIER free TIER pro 107 TIER max 10009"
+	return fmt.Sprintf("calendar-window %d %s TIER free TIER pro 107 TIER max 10009", c.free, period)
 }
 
 func (c *customer) period() string {
@@ -52,12 +59,11 @@ func (c *customer) period() string {
 }
 
 func (c *customer) advance(by int64) {
-	month := func() time.Month { return time.Unix(0, c.now).UTC().Month() }
-	was := month()
 	c.now += by
-	if month() != was && !c.lifetime {
-		c.used, c.granted, c.tierIsKnown = 0, 0, false
+	if c.now >= c.running.end && !c.lifetime {
+		c.endMonth()
 	}
+	c.open = slices.DeleteFunc(c.open, func(r reservation) bool { return r.until <= c.now })
 	if c.drop(func(m measure) bool { return m.until <= c.now }) {
 		c.tierIsKnown = false // nothing is written when a raise expires
 	}
@@ -85,8 +91,8 @@ func (c *customer) hasWholeLimit() bool {
 	return slices.ContainsFunc(c.measures, func(m measure) bool { return m.word == "=" })
 }
 
-func (c *customer) limit(tier string) int64 {
-	units := planTiers[tier]
+func (c *customer) allowance(tier string) int64 {
+	units := max(c.free, planTiers[tier])
 	for _, m := range c.measures {
 		switch m.word {
 		case "=":
@@ -97,7 +103,7 @@ func (c *customer) limit(tier string) int64 {
 			units *= m.number
 		}
 	}
-	return units + c.granted
+	return units
 }
 
 // set returns false if the measure is rejected.
@@ -160,31 +166,71 @@ func (c *customer) definePlan() asking {
 	}}
 }
 
-func (c *customer) check(t *rapid.T) asking {
-	tier := rapid.SampledFrom([]string{"", "free", "pro", "pro", "max", "misspelt"}).Draw(t, "tier")
-	cost, together := rapid.Int64Range(1, 60).Draw(t, "cost"), rapid.Bool().Draw(t, "LIMITALL")
-	most, want := c.limit(tier), ""
+// decide returns the reply to a check, and what a receipt of it would have.
+func (c *customer) decide(tier, how string, cost int64) (want string, r reservation, allowed bool) {
+	r = reservation{cost: cost, allowance: c.allowance(tier), until: c.now + MaxReceiptTTL, in: c.running}
+	left := c.remaining(r.allowance)
 	switch {
 	case c.verdict() == "BLOCK":
-		want = "blocked"
+		return "blocked", r, false
 	case c.verdict() == "OPEN":
-		want = "exempt"
-	case c.used+cost > most:
-		want = fmt.Sprint("quota", most, most-c.used)
+		r.exempt = true
+		c.correct(&r, cost)
+		return "exempt", r, true
+	case cost <= left, how == "FORCE":
+		want = "ok"
+		c.charge(cost, r.allowance)
+	case how == "ATMOST" && left > 0:
+		want, r.cost = "ok", left
+		c.charge(left, r.allowance)
+	case how == "SHADOW":
+		want, r.shadowed = "shadow", true
+		c.correct(&r, cost)
+		c.running.anyShadowed = true
 	default:
-		c.used += cost
-		want = fmt.Sprint("ok", most, most-c.used)
+		want = "quota"
 	}
-	if want != "blocked" && want != "exempt" {
-		c.lastTier, c.tierIsKnown = tier, c.used > 0 && !c.hasWholeLimit()
+	c.lastTier, c.tierIsKnown = tier, c.used > 0 && !c.hasWholeLimit()
+	c.lastAllowance, c.allowanceIsKnown = r.allowance, true
+	return fmt.Sprint(want, r.allowance+c.grants(), c.remaining(r.allowance)), r, want != "quota"
+}
+
+func (c *customer) check(t *rapid.T) asking {
+	tier := rapid.SampledFrom([]string{"", "pro", "free", "pro", "max", "misspelt"}).Draw(t, "tier")
+	how := rapid.SampledFrom([]string{"LIMIT", "LIMITALL", "FORCE", "ATMOST", "SHADOW"}).Draw(t, "how")
+	if c.verdict() == "BLOCK" && how != "LIMITALL" {
+		how = "LIMIT"
 	}
-	return asking{what: fmt.Sprint("LIMIT @", tier, " ", cost), reply: want, run: func(tx *Tx) string {
-		all := []Request{{Policy: planIn(tx, tier), Key: planKey, Cost: cost}, {Policy: planIn(tx, "max"), Key: []byte(string(planName) + ":other")}}
+	request := Request{Key: planKey, Cost: rapid.SampledFrom([]int64{30, 7, 60, 1, 0, 130}).Draw(t, "cost")}
+	if request.Cost == 0 || rapid.Bool().Draw(t, "reserve") {
+		c.reservations++
+		request.ID, request.TTL = fmt.Append(nil, "r", c.reservations), MaxReceiptTTL
+	}
+	want, r, allowed := c.decide(tier, how, request.Cost)
+	if allowed && request.ID != nil {
+		r.id = string(request.ID)
+		c.open = append(c.open, r)
+	}
+	return asking{what: fmt.Sprintf("%s @%s %d %s", how, tier, request.Cost, request.ID), reply: want, run: func(tx *Tx) string {
+		all := []Request{request, {Policy: planIn(tx, "max"), Key: []byte(string(planName) + ":other")}}
+		all[0].Policy = planIn(tx, tier)
+		m := limit.Consume
+		switch how {
+		case "FORCE":
+			m = limit.Force
+		case "ATMOST":
+			m = limit.AtMost
+		case "SHADOW":
+			all[0].Policy = all[0].Policy.InShadow()
+		}
 		var err error
-		if together {
+		switch {
+		case how == "LIMITALL":
 			_, err = tx.LimitAll(all)
-		} else {
-			all[0].Decision, err = tx.Limit(all[0].Policy, planKey, cost, limit.Consume, nil)
+		case request.ID != nil:
+			err = tx.Decide(&all[0], m)
+		default:
+			all[0].Decision, err = tx.Limit(all[0].Policy, planKey, request.Cost, m, nil)
 		}
 		switch d := all[0].Decision; {
 		case err != nil:
@@ -214,6 +260,7 @@ func (c *customer) override(t *rapid.T) asking {
 		return c.end(t)
 	}
 	accepted := c.set(m, keepBlock)
+	c.allowanceIsKnown = false
 	c.tierIsKnown = c.tierIsKnown && !c.hasWholeLimit()
 	return asking{what: fmt.Sprint("OVERRIDE SET ", words, " until ", m.until, keepBlock), reply: fmt.Sprint(accepted), run: func(tx *Tx) string {
 		p := tx.Policy(planName)
@@ -228,6 +275,7 @@ func (c *customer) override(t *rapid.T) asking {
 
 func (c *customer) end(t *rapid.T) asking {
 	e := rapid.SampledFrom([]Ending{{OnlyBlocks: true}, {OnlyBlocks: true}, {OnlyTop: true}, {KeepBlock: true}, {}}).Draw(t, "ending")
+	e.KeepDay, c.allowanceIsKnown = c.day != 0, false
 	var found bool
 	switch verdict := c.verdict(); {
 	case e.OnlyTop && (verdict == "BLOCK" || verdict == "OPEN"):
@@ -250,88 +298,143 @@ func (c *customer) end(t *rapid.T) asking {
 }
 
 func (c *customer) grant(t *rapid.T) asking {
-	id := rapid.SampledFrom([]string{"a", "b", "c", "d", "e", "f"}).Draw(t, "id")
-	units := rapid.SampledFrom([]int64{50, 50, 500, -70}).Draw(t, "units")
+	id := fmt.Sprint("order-", rapid.IntRange(0, 20).Draw(t, "id"))
+	units := rapid.SampledFrom([]int64{50, 20, -70, 500}).Draw(t, "units")
+	keep := rapid.Bool().Draw(t, "KEEP")
+	bought := purchase{units: units, at: c.now, keep: keep && !c.lifetime}
 	want := reply(true, nil)
 	switch old, known := c.ids[id]; {
 	case !known || c.now >= old.at+32*dayNs:
-		c.ids[id] = struct{ units, at int64 }{units, c.now}
-		c.granted = max(c.granted+units, 0)
-	case old.units == units:
-		want = reply(false, nil)
-	default:
+		c.ids[id] = bought
+		if bought.keep {
+			c.kept += units
+		} else {
+			c.granted = max(c.granted+units, 0)
+		}
+		c.allowanceIsKnown = c.allowanceIsKnown && c.tierIsKnown
+	case old.units != units:
 		want = reply(false, ErrGrantAmount)
+	case old.keep != bought.keep:
+		want = reply(false, errGrantKeep)
+	default:
+		want = reply(false, nil)
 	}
-	return asking{what: fmt.Sprint("GRANT ", units, " ID ", id), reply: want, run: func(tx *Tx) string {
-		return reply(GrantsOf(tx, tx.Policy(planName)).Add(planKey, []byte(id), units))
+	return asking{what: fmt.Sprint("GRANT ", units, " ID ", id, " KEEP ", keep), reply: want, run: func(tx *Tx) string {
+		return reply(GrantsOf(tx, tx.Policy(planName)).add(planKey, []byte(id), units, keep))
 	}}
 }
 
-// look compares the count and the grants, and the limit of the last check while that is certain.
+// look compares the count and the grants, and the limit and the remainder of the last check while that is certain.
 func (c *customer) look() asking {
-	want, known, tier := fmt.Sprint(c.used, c.granted), c.tierIsKnown, c.lastTier
+	want := fmt.Sprint(c.used, c.overage, c.grants(), c.kept-c.keptSpent())
+	known, shadowed, allowance := c.tierIsKnown, c.running.anyShadowed, c.allowance(c.lastTier)
 	if known {
-		want += fmt.Sprint(" of ", c.limit(tier))
+		want += fmt.Sprint(" of ", allowance)
+	}
+	if known && !shadowed {
+		want += fmt.Sprint(" leaves ", c.formula(allowance))
 	}
 	return asking{what: "USAGE", reply: want, run: func(tx *Tx) string {
 		var u Usage
 		p := tx.Policy(planName)
 		tx.Usage(p, planKey, &u)
-		got := fmt.Sprint(u.Counted, GrantsOf(tx, p).Units(planKey))
+		got := fmt.Sprint(u.Counted, tx.counted(tx.Holding(p, planKey), planKey).Overage, GrantsOf(tx, p).Units(planKey), u.Kept)
 		if known {
-			got += fmt.Sprint(" of ", u.Current.Limit)
+			got += fmt.Sprint(" of ", u.Current.Limit-u.Current.Granted)
+		}
+		if known && !shadowed {
+			got += fmt.Sprint(" leaves ", u.Remaining)
 		}
 		return got
 	}}
 }
 
-func (c *customer) next(t *rapid.T) asking {
-	switch step := rapid.IntRange(0, 40).Draw(t, "step"); {
-	case step < 14:
-		return c.check(t)
-	case step < 25:
-		return c.override(t)
-	case step < 31:
-		return c.end(t)
-	case step < 38:
-		return c.grant(t)
-	case step == 38:
-		c.used, c.tierIsKnown = 0, false
-		if c.lifetime {
-			c.granted = 0
-		}
-		return asking{what: "DEL", run: func(tx *Tx) string { tx.Delete(planKey); return "" }}
-	case step == 39:
-		c.used, c.granted, c.tierIsKnown = 0, 0, false
+// next draws its step evenly, which rapid does not.
+func (c *customer) next(t *rapid.T, rng *rand.Rand) []asking {
+	switch step := rng.IntN(80); {
+	case step < 28:
+		return []asking{c.check(t)}
+	case step < 42:
+		return []asking{c.settle(t)}
+	case step < 51:
+		return []asking{c.override(t)}
+	case step < 60:
+		return []asking{c.end(t)}
+	case step < 71:
+		return []asking{c.grant(t)}
+	case step < 74:
+		return []asking{c.refund(t)}
+	case step < 76:
+		return []asking{c.moveBillingDay(t)}
+	case step < 78:
+		return []asking{c.reset()}
+	case step == 78:
+		c.spending = spending{day: c.day, running: &billedMonth{end: c.running.end}}
+		c.tierIsKnown = false
 		clear(c.ids)
-		return asking{what: "FLUSHDB", run: func(tx *Tx) string { tx.FlushDB(); return "" }}
+		return []asking{{what: "FLUSHDB", run: func(tx *Tx) string { tx.FlushDB(); return "" }}}
 	}
-	c.granted, c.measures, c.tierIsKnown = 0, nil, false
+	return c.replacePlan()
+}
+
+// replacePlan deletes the policy with its grants and overrides, and makes it again. A month's count outlives it.
+func (c *customer) replacePlan() (commands []asking) {
+	if !c.lifetime && (c.day != 0 || c.overage > 0) {
+		commands = append(commands, c.reset())
+	}
+	if c.day != 0 { // the history would go on to that day
+		commands = append(commands, asking{what: "FLUSHDB", run: func(tx *Tx) string { tx.FlushDB(); return "" }})
+	}
+	c.spending = spending{used: c.used, reservations: c.reservations}
+	c.running = &billedMonth{end: c.nextRenewal(), rowIsUnknown: true, anyShadowed: true}
+	c.measures, c.tierIsKnown = nil, false
 	clear(c.ids)
 	if c.lifetime {
 		c.used = 0
 	}
-	return c.definePlan()
+	return append(commands, c.definePlan())
 }
 
-// Tiers, layers and grants are applied in any order. Each ends without a trace on the others or the count: directly,
-// through restarts, on replicas, and in transactions that are undone.
+// pause is the time until the next step. Reservations often span the end of a month.
+func (c *customer) pause(rng *rand.Rand) int64 {
+	const hour = 3600 * second
+	untilLastHour := max(c.running.end-hour-c.now, 0)
+	pauses := []int64{second, hour, hour, hour, 12 * hour, 9 * dayNs, untilLastHour, untilLastHour, 70 * dayNs}
+	if i := rng.IntN(4 * len(pauses)); i < len(pauses) {
+		return pauses[i]
+	}
+	return 0
+}
+
+// Tiers, layers, grants, reservations, refunds, resets and billing days come in any order, and months end between them.
+// Replies and histories follow the formulas: directly, through restarts, on replicas, and in transactions that are undone.
 func TestPlansDoNotDestroyOneAnother(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		c := &customer{now: t0, lifetime: rapid.Bool().Draw(rt, "lifetime"), ids: map[string]struct{ units, at int64 }{}}
+		c := &customer{now: t0, free: rapid.SampledFrom([]int64{10, 0}).Draw(rt, "limit"), ids: map[string]purchase{}}
+		c.running = &billedMonth{end: c.nextRenewal()}
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 1))
-		subjects := map[string]subject{"restarted": newRestarted(t), "replicated": newReplicas(t), "atomic": newAtomicSubject(t)}
+		c.lifetime = rng.IntN(5) == 0
+		steps := 300
+		var subjects map[string]subject
+		if rng.IntN(4) == 0 { // these take far longer
+			steps = 80
+			subjects = map[string]subject{"restarted": newRestarted(t), "replicated": newReplicas(t), "atomic": newAtomicSubject(t)}
+		}
 		direct := newKeyspace(t, Options{Shards: 4})
 		commands := []asking{c.definePlan()}
-		for range rapid.SampledFrom([]int{5, 20, 40}).Draw(rt, "steps") {
-			commands = append(commands, c.next(rt), c.look())
+		for range steps {
+			commands = append(commands, c.next(rt, rng)...)
+			rt.Log(time.Unix(0, c.now).UTC(), commands[len(commands)-1].what)
+			commands = append(commands, c.look(), c.export())
 			at(direct, c.now, func(tx *Tx) {
 				for i := range commands {
 					tx.Select(0)
 					if got := commands[i].run(tx); got != commands[i].reply {
 						rt.Fatalf("%s replies %s, want %s of %+v", commands[i].what, got, commands[i].reply, c)
 					}
-					commands[i].state = stateIn(tx)
+					if subjects != nil {
+						commands[i].state = stateIn(tx)
+					}
 				}
 			})
 			for name, subject := range subjects {
@@ -343,7 +446,7 @@ func TestPlansDoNotDestroyOneAnother(t *testing.T) {
 				}
 			}
 			commands = nil
-			c.advance(rapid.SampledFrom([]int64{0, 0, 0, second, 3600 * second, 12 * 3600 * second, 9 * dayNs}).Draw(rt, "later"))
+			c.advance(c.pause(rng))
 		}
 	})
 }

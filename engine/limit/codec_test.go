@@ -57,11 +57,18 @@ func TestValueFormat(t *testing.T) {
 			"05 03 8094ebdc03 03 e807 01 01 02 ab02 c801"},
 		{Value{Kind: KindCalendar, Limit: Params{100, 1_764_543_600 * second, 1_767_222_000 * second}, W: [3]int64{300}},
 			"10 09 64 f098b3c906 80bda301 ac02"},
+		{Value{Kind: KindCalendar, Limit: Params{100, 1_764_543_600 * second, 1_767_222_000 * second}, W: [3]int64{300, 8}},
+			"10 0f 64 f098b3c906 80bda301 ac02 08"},
+		{Value{Kind: KindCalendar, Limit: Params{0, 1_764_543_600 * second, 1_767_222_000 * second}, W: [3]int64{300}},
+			"10 09 00 f098b3c906 80bda301 ac02"},
 	} {
 		got := AppendValue([]byte{0xee}, &c.v)
 		want := "ee" + strings.ReplaceAll(c.want, " ", "")
 		if hex.EncodeToString(got) != want {
 			t.Errorf("%+v is stored as %x, want %s", c.v, got, want)
+		}
+		if level := LevelOf(got[1:]); level != c.v.Level() {
+			t.Errorf("%s is of level %d, and its value of level %d", want, level, c.v.Level())
 		}
 		b, _ := hex.DecodeString(want)
 		v, rest, err := DecodeValue(append(b[1:], 1, 2))
@@ -108,7 +115,8 @@ func TestDamagedValues(t *testing.T) {
 		"fixed with two counts": window(KindFixed, 1, second, 0, 1, 1),
 		"window with a rate":    {Kind: KindFixed, Limit: Params{1, 1, second}},
 		"window with a log":     {Kind: KindFixed, Limit: Params{1, 0, second}, Object: new(Log)},
-		"calendar limit 0":      {Kind: KindCalendar, Limit: Params{0, 0, second}, W: [3]int64{1}},
+		"calendar limit":        {Kind: KindCalendar, Limit: Params{-1, 0, second}, W: [3]int64{1}},
+		"overage above count":   {Kind: KindCalendar, Limit: Params{1, 0, second}, W: [3]int64{1, 3}},
 		"ends as it begins":     {Kind: KindCalendar, Limit: Params{1, second, second}, W: [3]int64{1}},
 		"begins within seconds": {Kind: KindCalendar, Limit: Params{1, 1, second}, W: [3]int64{1}},
 		"calendar count":        {Kind: KindCalendar, Limit: Params{1, 0, second}, W: [3]int64{-1}},

@@ -11,28 +11,47 @@ var someHead = Head{Mark: 300, Start: 1, End: 20, Units: 5, Count: 1}
 
 func someAccount() *Account {
 	a := new(Account)
-	for _, e := range []Entry{{"old", 1, 3}, {"buy", 7, 30}, {"back", -2, 31}} {
+	for _, e := range []Entry{{"old", 1, 3, false}, {"buy", 7, 30, false}, {"back", -2, 31, false}} {
 		a.Change(&limit.Change{Data: someHead.AppendChange(nil, e.Until/3, &e)})
 	}
 	return a
 }
 
+func keptAccount() *Account {
+	a, h := new(Account), someHead
+	h.Spending = Spending{Kept: 9, KeptCount: 2, Cleared: 3, Last: EndedPeriod{Start: 0, End: 1, Spent: 4, Debt: 6}}
+	a.Change(&limit.Change{Data: h.AppendChange(nil, 0, &Entry{"back", -2, 31, true})})
+	a.Change(&limit.Change{Data: []byte("\x00\x02\x07")})
+	return a
+}
+
 // What is stored must be read by later versions: change these bytes only with the format level.
 func TestStoredForm(t *testing.T) {
-	const stored = "\xac\x02\x01\x14\x05\x01\x02" + "\x03buy\x00\x07\x1e" + "\x04back\x01\x02\x1f"
-	if got := someAccount().Append(nil); string(got) != stored {
-		t.Errorf("%q", got)
-	}
-	for n := range len(stored) + 1 {
-		if _, err := new(Account).Decode([]byte(stored[:n])); (err == nil) != (n == len(stored)) {
-			t.Errorf("%d of %d bytes: %v", n, len(stored), err)
+	const head = "\xac\x02\x01\x14\x05\x01"
+	for _, c := range []struct {
+		account *Account
+		level   int
+		stored  string
+	}{
+		{someAccount(), 11, head + "\x02" + "\x03buy\x00\x07\x1e" + "\x04back\x01\x02\x1f"},
+		{keptAccount(), 13, "\x00\x01" + "\x09\x00\x02\x07\x03" + "\x00\x01\x04\x06" + head + "\x01" + "\x04back\x03\x02\x1f"},
+	} {
+		got := c.account.Append(nil)
+		if string(got) != c.stored || c.account.Level() != c.level || new(Account).LevelOf(got) != c.level {
+			t.Errorf("%q, of level %d", got, c.account.Level())
+		}
+		for n := range len(c.stored) + 1 {
+			if _, err := new(Account).Decode([]byte(c.stored[:n])); (err == nil) != (n == len(c.stored)) {
+				t.Errorf("%d of %d bytes: %v", n, len(c.stored), err)
+			}
 		}
 	}
 }
 
 // Whatever change is accepted leaves an account that can be stored and read again, and leaves its copies alone.
 func FuzzAccount(f *testing.F) {
-	f.Add(someAccount().Append(nil), someHead.AppendChange(nil, 30, &Entry{"new", 1, 40}))
+	f.Add(someAccount().Append(nil), someHead.AppendChange(nil, 30, &Entry{"new", 1, 40, true}))
+	f.Add(keptAccount().Append(nil), AppendOverage(nil, 9))
 	f.Add(someAccount().Append(nil), new(Head).AppendChange(nil, 0, nil))
 	f.Fuzz(func(t *testing.T, stored, change []byte) {
 		var a, before, again Account

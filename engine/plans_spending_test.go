@@ -1,0 +1,254 @@
+//go:build !race
+
+package engine
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// spending is the model of what a customer has bought and used.
+type spending struct {
+	used, overage int64
+	granted, kept int64
+
+	// A higher final cost is charged under the allowance of the last check. Some changes of the overrides restate that, and
+	// the model does not say which.
+	lastAllowance    int64
+	allowanceIsKnown bool
+
+	day           int // the billing day, or 0
+	running, last *billedMonth
+	open          []reservation
+	reservations  int
+}
+
+// billedMonth is a period with its row in the history.
+type billedMonth struct {
+	end             int64
+	keptSpent, debt int64 // at its end
+
+	used, exempt, overage, settled int64
+	granted                        int64 // while it runs, only what resets have taken
+	anyShadowed, moved             bool
+	rowIsUnknown                   bool
+	overageIsUnknown               bool
+}
+
+type reservation struct {
+	id                     string
+	cost, allowance, until int64
+	in                     *billedMonth
+	exempt, shadowed       bool
+	beforeReset, moved     bool
+}
+
+func (s *spending) grants() int64 { return s.granted + max(0, s.kept) }
+
+func (s *spending) allowanceLeft(allowance int64) int64 {
+	return max(0, allowance-(s.used-s.overage))
+}
+
+func (s *spending) formula(allowance int64) int64 {
+	return s.allowanceLeft(allowance) + s.grants() - s.overage
+}
+
+// remaining is that of a check.
+func (s *spending) remaining(allowance int64) int64 {
+	if s.grants() == 0 {
+		return allowance - s.used
+	}
+	return s.formula(allowance)
+}
+
+func (s *spending) keptSpent() int64 { return min(max(0, s.overage-s.granted), max(0, s.kept)) }
+
+func (s *spending) charge(units, allowance int64) {
+	over := max(0, units-s.allowanceLeft(allowance))
+	s.used += units
+	s.overage += over
+	s.running.add(units, over)
+}
+
+// giveBack returns how many of the units the counter had.
+func (s *spending) giveBack(units int64) int64 {
+	units = min(units, s.used)
+	over := min(units, s.overage)
+	s.used -= units
+	s.overage -= over
+	s.running.add(-units, -over)
+	return units
+}
+
+func (m *billedMonth) add(units, overage int64) {
+	m.used = max(m.used+units, m.exempt)
+	m.overage = min(max(m.overage+overage, 0), m.used-m.exempt)
+	m.settled = min(m.settled, m.used)
+}
+
+// nextRenewal is the end of the customer's month of now.
+func (c *customer) nextRenewal() int64 {
+	now := time.Unix(0, c.now).UTC()
+	end := time.Date(now.Year(), now.Month(), max(c.day, 1), 0, 0, 0, 0, time.UTC)
+	if !end.After(now) {
+		end = end.AddDate(0, 1, 0)
+	}
+	return end.UnixNano()
+}
+
+func (c *customer) endMonth() {
+	c.last = c.running
+	c.last.keptSpent = c.keptSpent()
+	c.last.debt = max(0, c.overage-c.grants())
+	c.last.granted += c.grants()
+	c.kept -= c.keptSpent()
+	c.running = &billedMonth{end: c.nextRenewal()}
+	c.used, c.overage, c.granted, c.tierIsKnown = 0, 0, 0, false
+}
+
+func (c *customer) reset() asking {
+	for i := range c.open {
+		c.open[i].beforeReset = c.open[i].beforeReset || c.used > 0
+	}
+	c.running.granted += min(c.overage, c.grants())
+	c.running.anyShadowed = true
+	c.kept -= c.keptSpent()
+	c.granted = max(0, c.granted-c.overage)
+	if c.lifetime {
+		c.granted = 0
+	}
+	c.used, c.overage, c.tierIsKnown = 0, 0, false
+	return asking{what: "DEL", run: func(tx *Tx) string { tx.Delete(planKey); return "" }}
+}
+
+func (c *customer) refund(t *rapid.T) asking {
+	units := rapid.Int64Range(1, 40).Draw(t, "refund")
+	known := c.used > 0 && c.allowanceIsKnown
+	c.giveBack(units)
+	want := "<nil>"
+	if known {
+		want = reply(c.remaining(c.lastAllowance), nil)
+	}
+	c.tierIsKnown = c.tierIsKnown && c.used > 0
+	return asking{what: fmt.Sprint("REFUND ", units), reply: want, run: func(tx *Tx) string {
+		r, err := tx.Refund(planKey, units, limit.Taken{})
+		if known {
+			return reply(r.Remaining, err)
+		}
+		return fmt.Sprint(err)
+	}}
+}
+
+func (c *customer) settle(t *rapid.T) asking {
+	if len(c.open) == 0 {
+		return c.check(t)
+	}
+	i := rapid.IntRange(0, len(c.open)-1).Draw(t, "reservation")
+	r := c.open[i]
+	c.open = slices.Delete(c.open, i, i+1)
+	highest := r.cost
+	if (c.used == 0 && !r.moved) || (c.used > 0 && c.allowanceIsKnown) {
+		highest = 2*r.cost + 20
+	}
+	cost := rapid.Int64Range(0, highest).Draw(t, "final cost")
+	settled := r.in.settled + cost
+	c.correct(&r, cost-r.cost)
+	r.in.settled = min(settled, r.in.used)
+	return asking{what: fmt.Sprint("SETTLE ", r.id, " ", cost), reply: reply(true, nil), run: func(tx *Tx) string {
+		return reply(tx.Settle(planKey, []byte(r.id), cost))
+	}}
+}
+
+// correct changes the cost of a reservation.
+func (c *customer) correct(r *reservation, more int64) {
+	late := r.in != c.running
+	switch {
+	case r.exempt:
+		r.in.exempt += more
+		r.in.add(more, 0)
+	case r.shadowed, more == 0, more < 0 && r.beforeReset:
+		r.in.add(more, more)
+	case more > 0 && late:
+		r.in.add(more, 0)
+		r.in.overageIsUnknown = true // see TestALateSettlementUsesWhatItsPeriodLeftOfTheAllowance
+	case more > 0:
+		if c.used == 0 {
+			c.lastAllowance, c.allowanceIsKnown = r.allowance, true
+			if c.grants() > 0 {
+				c.lastAllowance = min(r.allowance, max(planTiers["max"], c.allowance("max")))
+			}
+		}
+		c.charge(more, c.lastAllowance)
+	case late:
+		r.in.add(more, more)
+		returned := min(max(0, -more-r.in.debt), r.in.keptSpent)
+		r.in.debt = max(0, r.in.debt+more)
+		r.in.keptSpent -= returned
+		c.kept += returned
+	default:
+		refundedBefore := -more - c.giveBack(-more)
+		r.in.add(-refundedBefore, -refundedBefore)
+		c.tierIsKnown = c.tierIsKnown && c.used > 0
+	}
+}
+
+// moveBillingDay carries everything over to the next such day. The model gives up the reservations that may see either end
+// of the month, because those give nothing back.
+func (c *customer) moveBillingDay(t *rapid.T) asking {
+	if c.lifetime {
+		return c.check(t)
+	}
+	c.day = rapid.SampledFrom([]int{8, 15, 27}).Draw(t, "day")
+	words := fmt.Sprint("DAY ", c.day)
+	endsSoon := min(c.running.end, c.nextRenewal()) < c.now+2*dayNs
+	c.running.end = c.nextRenewal()
+	c.running.rowIsUnknown = c.running.rowIsUnknown || c.running.moved // the history may split a month that was cut short
+	c.running.moved = true
+	c.open = slices.DeleteFunc(c.open, func(r reservation) bool { return endsSoon || r.in != c.running })
+	for i := range c.open {
+		c.open[i].moved = true
+	}
+	c.allowanceIsKnown = c.allowanceIsKnown && c.tierIsKnown
+	return asking{what: "OVERRIDE SET " + words, reply: "<nil>", run: func(tx *Tx) string {
+		p := tx.Policy(planName)
+		o, _, wrong := policy.ParseOverride(&p.Policy, bytes.Fields([]byte(words)))
+		if wrong != nil {
+			return wrong.Error()
+		}
+		o.Until = Forever
+		return fmt.Sprint(tx.SetOverride(p, planKey, o))
+	}}
+}
+
+// export compares the rows of the running month and of the last one.
+func (c *customer) export() asking {
+	running := *c.running
+	running.granted += c.grants()
+	months := []billedMonth{running}
+	if c.last != nil && c.last.used > 0 {
+		months = append(months, *c.last)
+	}
+	months = slices.DeleteFunc(months, func(m billedMonth) bool { return m.rowIsUnknown || c.lifetime })
+	return asking{what: "USAGESCAN", run: func(tx *Tx) (wrong string) {
+		var u Usage
+		tx.Usage(tx.Policy(planName), planKey, &u)
+		rows := append(u.Past, u.Current)
+		for _, m := range months {
+			found := slices.ContainsFunc(rows, func(p Period) bool {
+				sameUsage := p.Used == m.used && p.Exempt == m.exempt && p.Settled == m.settled
+				return p.End == m.end && sameUsage && p.Granted == m.granted && (p.Overage == m.overage || m.overageIsUnknown)
+			})
+			if !found && m.end > tx.Now()-30*dayNs {
+				wrong += fmt.Sprintf("%+v without %+v", rows, m)
+			}
+		}
+		return wrong
+	}}
+}
