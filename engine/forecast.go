@@ -67,7 +67,7 @@ func (f *forecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 				t.Get(hash, key, &v)
 				counters := sh.tables[db]
 				hasCounter := counters != nil && counters.Find(hash, key) != table.NoRef
-				if l, ok := v.Object.(*usagehistory.Ledger); ok {
+				if l, ok := v.Object.(*usagehistory.Stored); ok {
 					f.addKey(tallies, key, l, hasCounter)
 				}
 			})
@@ -98,7 +98,7 @@ func (t *tally) growth() int64 {
 }
 
 // addKey adds the bytes that a key has yet to take, if it goes on using the same share of the periods.
-func (f *forecast) addKey(tallies map[*Policy]*tally, key []byte, l *usagehistory.Ledger, hasCounter bool) {
+func (f *forecast) addKey(tallies map[*Policy]*tally, key []byte, packed *usagehistory.Stored, hasCounter bool) {
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	p := f.policies.Get(name)
 	if p == nil || p.History == 0 {
@@ -109,10 +109,10 @@ func (f *forecast) addKey(tallies map[*Policy]*tally, key []byte, l *usagehistor
 		t = new(tally)
 		tallies[p] = t
 	}
-	first, stored := l.Period, int64(len(l.Past()))
-	if stored > 0 {
-		first = l.Past()[0]
-	}
+	var l usagehistory.Ledger
+	packed.Unpack(&l)
+	first := l.First()
+	stored := int64(l.CountPast())
 	if f.isLongAfter(first.Start, first.End) {
 		t.older++
 		t.returned += min(stored, 1)
@@ -124,7 +124,7 @@ func (f *forecast) addKey(tallies map[*Policy]*tally, key []byte, l *usagehistor
 	elapsed := max((active+period/2)/period+idle/period, stored+1)
 	kept := min(int64(p.History)+spareHistory, limit.MaxPeriod/period) * (stored + 1) / elapsed
 	growthTo := func(periods int64) int64 {
-		growth := max(ledgerBytes(key, periods)-ledgerBytes(key, stored), 0)
+		growth := max(periods-stored, 0) * int64(packed.GrowBy(&limit.Change{}))
 		if !hasCounter {
 			growth += int64(recordBytes + len(key))
 		}

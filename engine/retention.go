@@ -36,11 +36,13 @@ func (h Histories) ScanDue(cursor uint64, count int) (keys [][]byte, next uint64
 	defer tx.Select(db)
 	tx.Select(codec.Ledgers + db)
 	visit := func(key []byte, v *limit.Value) {
-		l, ok := v.Object.(*usagehistory.Ledger)
+		packed, ok := v.Object.(*usagehistory.Stored)
 		if !ok || v.Expiry() <= tx.now || !tx.has(key) {
 			return
 		}
-		g, misdated := h.gapOf(db, key, l)
+		var l usagehistory.Ledger
+		packed.Unpack(&l)
+		g, misdated := h.gapOf(db, key, &l)
 		if (misdated && !g.IsAmong(stored)) || h.reviewed(key, l.Head) != l.Head {
 			keys = append(keys, bytes.Clone(key))
 		}
@@ -65,7 +67,7 @@ func (h Histories) Review(key []byte) {
 	tx.b.lockKeys(tx, one)
 	defer func() { one[0] = Request{}; tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	tx.findIn(codec.Ledgers, key)
-	l, found := tx.v.Object.(*usagehistory.Ledger)
+	l, found := tx.v.Object.(*usagehistory.Stored)
 	if !found {
 		return
 	}
@@ -73,7 +75,7 @@ func (h Histories) Review(key []byte) {
 		tx.db += codec.Ledgers
 		tx.b.remove(tx, key)
 		tx.db -= codec.Ledgers
-	} else if next := h.reviewed(key, l.Head); next != l.Head {
+	} else if next := h.reviewed(key, l.Head()); next != l.Head() {
 		tx.putLedger(key, &next)
 	}
 }
@@ -146,6 +148,6 @@ func (h Histories) lapsed(key []byte, head usagehistory.Head) bool {
 
 // goneOnOlderNodes reports whether the cluster has nodes that have freed a ledger at its Expires. All must then treat it
 // as missing, or a change to it would have different results.
-func (tx *Tx) goneOnOlderNodes(l *usagehistory.Ledger) bool {
-	return l.Expires <= tx.now && !tx.hasKeyLevel(policy.InvoiceLevel)
+func (tx *Tx) goneOnOlderNodes(l *usagehistory.Stored) bool {
+	return l.Expires() <= tx.now && !tx.hasKeyLevel(policy.InvoiceLevel)
 }

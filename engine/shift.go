@@ -40,7 +40,7 @@ func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
 		case c.DB == codec.Gaps && c.Value.Kind == limit.KindData:
 			dst = s.appendStoredGap(dst, c)
 		case c.Value.Kind == limit.KindLedger:
-			since := s.ledger(c.Value.Object.(*usagehistory.Ledger))
+			since := s.ledger(c.Value.Object.(*usagehistory.Stored))
 			if since < misdated {
 				misdated, inSlot = since, SlotOf(c.DB, c.Key)
 			}
@@ -145,11 +145,14 @@ func (s shift) value(db uint8, v *limit.Value) {
 }
 
 // ledger moves a history, and returns since when its usage is in the wrong period, unix ns, or Forever.
-func (s shift) ledger(l *usagehistory.Ledger) int64 {
+func (s shift) ledger(stored *usagehistory.Stored) int64 {
+	var l usagehistory.Ledger
+	stored.Unpack(&l)
 	expires := l.Expires
 	m, misdated := l.ResetClock(s.to, func(t int64) int64 { return min(s.at(t), limit.MaxBan) })
 	// Its end may be from before the clock stepped. Histories.Review finds the right one.
 	l.Retain(max(l.Expires, min(expires, s.to+maxGrace)))
+	stored.Pack(&l)
 	if !misdated {
 		return Forever
 	}

@@ -30,15 +30,15 @@ func (tx *Tx) ledgerOf(key []byte) (l usagehistory.Ledger) {
 		return l
 	}
 	if stored := tx.findLedger(key); stored != nil {
-		return *stored
+		stored.Unpack(&l)
 	}
 	return l
 }
 
 // findLedger returns the stored ledger of a key, or nil.
-func (tx *Tx) findLedger(key []byte) *usagehistory.Ledger {
+func (tx *Tx) findLedger(key []byte) *usagehistory.Stored {
 	tx.findIn(codec.Ledgers, key)
-	l, ok := tx.v.Object.(*usagehistory.Ledger)
+	l, ok := tx.v.Object.(*usagehistory.Stored)
 	if !ok || tx.goneOnOlderNodes(l) {
 		return nil
 	}
@@ -74,9 +74,9 @@ func (tx *Tx) ledgerNeed(r *Request) int64 {
 	return ledgerBytes(r.Key, 0)
 }
 
-// ledgerBytes is the memory of a ledger with so many past periods.
+// ledgerBytes is the memory of a ledger with so many past periods, without grants or overage.
 func ledgerBytes(key []byte, past int64) int64 {
-	var l usagehistory.Ledger
+	var l usagehistory.Stored
 	return int64(recordBytes+len(key)+l.Bytes()) + past*int64(l.GrowBy(&limit.Change{}))
 }
 
@@ -223,6 +223,7 @@ type Usage struct {
 	Current   Period   // for a new key, with nothing used
 	Counted   int64    // what the counter holds; a reset clears that, but leaves the recorded usage
 	Remaining int64    // of the allowance and the grants; below 0 by the overage that they do not pay
+	Withheld  int64    // what SCALE has taken off Remaining
 	Kept      int64    // what is left of the kept units
 	Past      []Period // those in which the key was used and that are still stored, the newest first
 }
@@ -247,7 +248,8 @@ func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 		u.Current = tx.advance(p, key, &l, grants.Usage{}).Period
 		GrantsOf(tx, own).open(key).describe(p, u)
 	}
-	u.Past = append(u.Past[:0], l.Past()...)
+	u.Withheld = p.Limit.A - p.Admits()
+	u.Past = l.AppendPast(u.Past[:0])
 	if last := l.Period; last != (Period{}) && last.Start < u.Current.Start {
 		last.End = min(last.End, u.Current.Start)
 		u.Past = append(u.Past, last)

@@ -37,11 +37,11 @@ func (l *Ledger) SkipsBefore(next int64) bool {
 		return l.Period.End != 0
 	}
 	next = l.Period.Start
-	for _, p := range slices.Backward(l.past) {
-		if p.End < next {
+	for _, r := range slices.Backward(l.past.records()) {
+		if r.endsAt() < next {
 			return true
 		}
-		next = p.Start
+		next = r.startsAt()
 	}
 	return false
 }
@@ -57,7 +57,7 @@ type Misdating struct {
 // the right time, and correct converts a time of decisions to that clock; all are unix ns.
 func (l *Ledger) Misdated(now int64, correct func(int64) int64) (m Misdating, found bool) {
 	p, opened := l.Period, l.Opened
-	for i := len(l.past); opened > now; p, opened = l.past[i], l.past[i].opened {
+	for i := l.past.len(); opened > now; p, opened = l.past.periodAt(i), l.past.entryAt(i).opened {
 		if at := correct(opened); p.Used > 0 && at < p.Start-Margin {
 			m, found = Misdating{Since: at, First: p.Start, Last: max(m.Last, p.Start)}, true
 		}
@@ -73,10 +73,10 @@ func (l *Ledger) Misdated(now int64, correct func(int64) int64) (m Misdating, fo
 // one that stays, if that is still running: then it is where it belongs. The results are those of Misdated for the rest.
 func (l *Ledger) ResetClock(now int64, move func(int64) int64) (m Misdating, misdated bool) {
 	m, misdated = l.Misdated(now, move)
-	all := append(slices.Clone(l.past), l.Period)
+	all := append(l.AppendPast(nil), l.Period)
 	l.Rewind(now + Margin)
 	if last := &l.Period; last.Start <= now && now < last.End {
-		for _, p := range all[len(l.past)+1:] {
+		for _, p := range all[l.past.len()+1:] {
 			last.mergeUsage(&p)
 		}
 		m, misdated = l.Misdated(now, move)

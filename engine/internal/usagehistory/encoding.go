@@ -31,13 +31,13 @@ func formatLevel(itemized bool) int {
 	return policy.ReceiptsLevel
 }
 
-func (l *Ledger) isItemized() bool { return l.Period.Itemized || l.pastItemized }
+func (s *Stored) isItemized() bool { return s.last.itemized() || s.past.itemized }
 
 // Level returns the format level that a program needs to read the ledger.
-func (l *Ledger) Level() int { return formatLevel(l.isItemized()) }
+func (s *Stored) Level() int { return formatLevel(s.isItemized()) }
 
 // LevelOf is Level for what Append or AppendChange wrote.
-func (*Ledger) LevelOf(encoded []byte) int { return formatLevel(hasMark(encoded)) }
+func (*Stored) LevelOf(encoded []byte) int { return formatLevel(hasMark(encoded)) }
 
 // AppendChange appends the Data of a limit.Change: the fields as unsigned varints, Start and End in seconds.
 func (h *Head) AppendChange(dst []byte) []byte { return h.append(dst, h.Period.Itemized) }
@@ -71,9 +71,9 @@ func (p *Period) append(dst []byte, marked bool) []byte {
 }
 
 // CanChange is that of limit.Object.
-func (l *Ledger) CanChange(c *limit.Change) error {
+func (s *Stored) CanChange(c *limit.Change) error {
 	r := newReader(c.Data)
-	r.head()
+	r.readHead(new(Head))
 	if len(c.Data) > 0 && (r.Bad || len(r.Rest) > 0) {
 		return errDamaged
 	}
@@ -81,27 +81,35 @@ func (l *Ledger) CanChange(c *limit.Change) error {
 }
 
 // Append appends the head, the number of past periods, and those, each followed by when it was opened.
-func (l *Ledger) Append(dst []byte) []byte {
-	marked := l.isItemized()
-	dst = fields.Append(l.Head.append(dst, marked), int64(len(l.past)))
-	for i := range l.past {
-		dst = fields.Append(l.past[i].append(dst, marked), l.past[i].opened)
+func (s *Stored) Append(dst []byte) []byte { return s.appendFrom(dst, 0) }
+
+// appendFrom is Append without the past periods before the index first.
+func (s *Stored) appendFrom(dst []byte, first int) []byte {
+	marked := s.isItemized()
+	h := s.Head()
+	dst = fields.Append(h.append(dst, marked), int64(s.past.len()-first))
+	var p Period
+	for i := first; i < s.past.len(); i++ {
+		e := s.past.entryAt(i)
+		e.unpack(&p)
+		dst = fields.Append(p.append(dst, marked), e.opened)
 	}
 	return dst
 }
 
 // Decode is that of limit.Object.
-func (l *Ledger) Decode(b []byte) (rest []byte, err error) {
+func (s *Stored) Decode(b []byte) (rest []byte, err error) {
 	r := newReader(b)
-	*l = Ledger{Head: r.head()}
-	if n := r.Number(min(l.Keep, int64(len(r.Rest)))); n > 0 {
-		past := make([]Period, n)
-		for i := range past {
-			past[i] = r.period()
-			past[i].opened = r.Number(limit.MaxBan)
-		}
-		l.setPast(past)
-	}
+	var h Head
+	r.readHead(&h)
+	s.packHead(&h)
+	n := r.Number(min(h.Keep, int64(len(r.Rest))))
+	s.past = makePast(int(n), func(int) (e entry) {
+		var p Period
+		r.readPeriod(&p)
+		e.pack(&p, r.Number(limit.MaxBan))
+		return e
+	})
 	if r.Bad {
 		return nil, errDamaged
 	}
@@ -126,24 +134,29 @@ func newReader(b []byte) reader {
 
 func (r *reader) date() calendar.Date { return calendar.Date(r.Number(int64(calendar.MaxDate))) }
 
-func (r *reader) head() Head {
-	return Head{
-		Expires: r.Number(limit.MaxBan), Epoch: r.Number(limit.MaxBan), Opened: r.Number(limit.MaxBan),
-		Keep: r.Number(MaxKeep), Period: r.period(),
-	}
+// readHead fills h, which must be zero.
+func (r *reader) readHead(h *Head) {
+	h.Expires = r.Number(limit.MaxBan)
+	h.Epoch = r.Number(limit.MaxBan)
+	h.Opened = r.Number(limit.MaxBan)
+	h.Keep = r.Number(MaxKeep)
+	r.readPeriod(&h.Period)
 }
 
-func (r *reader) period() Period {
+// readPeriod fills p, which must be zero.
+func (r *reader) readPeriod(p *Period) {
 	const last = limit.MaxBan / second
-	p := Period{
-		Start: r.Number(last) * second, End: r.Number(last) * second, Date: r.date(), LastDay: r.date(),
-		Limit: r.Number(limit.MaxUnits), Used: r.Number(MaxUsed), Exempt: r.Number(MaxUsed),
-	}
+	p.Start = r.Number(last) * second
+	p.End = r.Number(last) * second
+	p.Date = r.date()
+	p.LastDay = r.date()
+	p.Limit = r.Number(limit.MaxUnits)
+	p.Used = r.Number(MaxUsed)
+	p.Exempt = r.Number(MaxUsed)
 	if r.marked {
-		r.readItems(&p)
+		r.readItems(p)
 	}
 	r.Bad = r.Bad || !p.valid()
-	return p
 }
 
 func (r *reader) readItems(p *Period) {

@@ -1,7 +1,6 @@
 package usagehistory
 
 import (
-	"slices"
 	"sort"
 
 	"github.com/stint-dev/stint/engine/internal/fields"
@@ -19,39 +18,45 @@ const (
 )
 
 // AppendTail is that of codec.Series.
-func (l *Ledger) AppendTail(dst []byte, n int) ([]byte, bool) {
-	omitted := len(l.past) - n
+func (s *Stored) AppendTail(dst []byte, n int) ([]byte, bool) {
+	omitted := s.past.len() - n
 	if omitted < leastOmitted {
 		return dst, false
 	}
-	tail := Ledger{Head: l.Head}
-	tail.setPast(l.past[omitted:])
-	return tail.Append(fields.Append(dst, l.past[0].Start/second)), true
+	return s.appendFrom(fields.Append(dst, s.past.records()[0].startsAt()/second), omitted), true
 }
 
 // Splice is that of codec.Series.
-func (l *Ledger) Splice(from limit.Object, oldest int64) {
-	tail := from.(*Ledger)
-	next := tail.Period.Start
-	if len(tail.past) > 0 {
-		next = tail.past[0].Start
+func (s *Stored) Splice(from limit.Object, oldest int64) {
+	tail := from.(*Stored)
+	next := tail.last.startsAt()
+	added := tail.past.len()
+	if added > 0 {
+		next = tail.past.records()[0].startsAt()
 	}
-	kept := l.past[:sort.Search(len(l.past), func(i int) bool { return l.past[i].End > next })]
-	for len(kept) > 0 && (kept[0].Start/second < oldest || len(kept)+len(tail.past) > int(tail.Keep)) {
-		kept = kept[1:]
+	past := s.past
+	own := past.records()
+	end := sort.Search(len(own), func(i int) bool { return own[i].endsAt() > next })
+	first := sort.Search(end, func(i int) bool { return own[i].startsAt()/second >= oldest })
+	kept := min(end-first, tail.last.tag()-added)
+	if kept < len(own) || added > 0 { // most tails are only a head
+		past = makePast(kept+added, func(i int) entry {
+			if i < kept {
+				return s.past.entryAt(end - kept + i)
+			}
+			return tail.past.entryAt(i - kept)
+		})
 	}
-	if len(kept) < len(l.past) || len(tail.past) > 0 { // most tails are only a head
-		l.setPast(slices.Concat(kept, tail.past))
-	}
-	l.Head = tail.Head
+	*s = *tail
+	s.past = past
 }
 
 // Share is for limit.Value's. Without it, a snapshot or a backup would hold the stored form of each history that is
 // used before its turn, which can fill the memory.
-func (l *Ledger) Share() (limit.Object, bool) {
-	if len(l.past) < leastShared {
+func (s *Stored) Share() (limit.Object, bool) {
+	if s.past.len() < leastShared {
 		return nil, false
 	}
-	copied := *l
+	copied := *s
 	return &copied, true
 }

@@ -3,7 +3,6 @@ package usagehistory
 
 import (
 	"slices"
-	"unsafe"
 
 	"github.com/stint-dev/stint/engine/calendar"
 	"github.com/stint-dev/stint/engine/limit"
@@ -33,8 +32,6 @@ type Period struct {
 
 	// Itemized says that those four were recorded, as they are from format level 13 on. Otherwise they are 0.
 	Itemized bool
-
-	opened int64 // of a past period: the Opened that the head had with it
 }
 
 // Add adds units, which may be negative, to the exempt usage of p or to the rest. Neither falls below 0.
@@ -70,23 +67,31 @@ type Head struct {
 	Period  Period // of a ledger, the last one; zero: none
 }
 
-// Ledger is the limit.Object of limit.KindLedger.
+// Ledger is the history of a key, unpacked from Stored.
 type Ledger struct {
 	Head
-	past []Period // the oldest first; copies share it, so it is replaced and never changed
-
-	pastItemized bool
+	past pastPeriods
 }
 
-func (l *Ledger) setPast(past []Period) {
-	l.past = past
-	l.pastItemized = slices.ContainsFunc(past, func(p Period) bool { return p.Itemized })
+// CountPast returns the number of periods before the last one.
+func (l *Ledger) CountPast() int { return l.past.len() }
+
+// AppendPast appends the periods before the last one, the oldest first.
+func (l *Ledger) AppendPast(dst []Period) []Period {
+	dst = slices.Grow(dst, l.past.len())
+	for i := range l.past.len() {
+		dst = append(dst, l.past.periodAt(i))
+	}
+	return dst
 }
 
-func init() { limit.Register(limit.KindLedger, "ledger", func() limit.Object { return new(Ledger) }) }
-
-// Past returns the periods before the last one, the oldest first. The caller must not change them.
-func (l *Ledger) Past() []Period { return l.past }
+// First returns the oldest period, which may be the last one.
+func (l *Ledger) First() Period {
+	if l.past.len() == 0 {
+		return l.Period
+	}
+	return l.past.periodAt(0)
+}
 
 // At returns the period in which a request has counted, by its time of decisions and its time on the wall clock, unix
 // ns. The second alone would mislead after the clock was set back or the zone has changed.
@@ -95,18 +100,19 @@ func (l *Ledger) At(decided, wall int64) (p Period, ok bool) {
 		return l.Period, wall < l.Period.End
 	}
 	next := l.Period.Start
-	for _, p := range slices.Backward(l.past) {
-		if decided >= p.opened {
+	for i, r := range slices.Backward(l.past.records()) {
+		if decided >= r.opened {
+			p = l.past.periodAt(i)
 			return p, wall < p.End || p.End == next
 		}
-		next = p.Start
+		next = r.startsAt()
 	}
 	return p, false
 }
 
 // After returns how many periods end after t, unix ns of the wall clock, and their usage that was not exempt.
 func (l *Ledger) After(t int64) (periods, units int64) {
-	for i, p := len(l.past), l.Period; p.End > max(t, 0); p = l.past[i] {
+	for i, p := l.past.len(), l.Period; p.End > max(t, 0); p = l.past.periodAt(i) {
 		periods, units = periods+1, units+min(p.Used-p.Exempt, MaxUsed-units)
 		i--
 		if i < 0 {
@@ -145,94 +151,26 @@ func (l *Ledger) Current(w limit.CalendarLimit, t int64, today calendar.Date) (p
 
 // Shift moves the times of decisions, unix ns. The periods are those of the wall clock, and stay.
 func (l *Ledger) Shift(move func(int64) int64) {
-	l.Expires, l.Opened, l.past = move(l.Expires), move(l.Opened), slices.Clone(l.past)
-	for i := range l.past {
-		l.past[i].opened = move(l.past[i].opened)
-	}
+	l.Expires = move(l.Expires)
+	l.Opened = move(l.Opened)
+	l.past = makePast(l.past.len(), func(i int) entry {
+		e := l.past.entryAt(i)
+		e.opened = move(e.opened)
+		return e
+	})
 }
 
 // Rewind forgets the periods that begin after t, unix ns of the wall clock, which a clock that was ahead has made.
 // Otherwise all usage would count in them until they end. What the counter holds is recorded again.
 func (l *Ledger) Rewind(t int64) {
+	n := l.past.len()
 	for l.Period.Start > t {
-		l.Period, l.Epoch, l.Opened = Period{}, 0, 0
-		if n := len(l.past); n > 0 {
-			l.Period = l.past[n-1]
-			l.setPast(l.past[:n-1])
-			l.Opened, l.Period.opened = l.Period.opened, 0
+		l.Head = Head{Expires: l.Expires, Keep: l.Keep}
+		if n > 0 {
+			n--
+			l.Period = l.past.periodAt(n)
+			l.Opened = l.past.entryAt(n).opened
 		}
 	}
+	l.past = makePast(n, l.past.entryAt)
 }
-
-// Change is that of limit.Object.
-func (l *Ledger) Change(c *limit.Change) (ended int) {
-	l.ChangeTail(c, 0)
-	return 0
-}
-
-// ChangeTail is that of codec.Series.
-func (l *Ledger) ChangeTail(c *limit.Change, n int) int {
-	if len(c.Data) == 0 {
-		return n
-	}
-	r := newReader(c.Data)
-	h := r.head()
-	p, last := h.Period, l.Period
-	switch {
-	case p == Period{}:
-		h.Period = last
-	case last == Period{} || p.Start == last.Start:
-	case p.Start > last.Start:
-		last.End, last.opened = min(last.End, p.Start), l.Opened
-		l.setPast(append(append(make([]Period, 0, len(l.past)+1), l.past...), last))
-		n++
-	default:
-		h.Period = last
-		if i := slices.IndexFunc(l.past, func(old Period) bool { return old.Start == p.Start }); i >= 0 {
-			p.End, p.opened = l.past[i].End, l.past[i].opened
-			l.past = slices.Clone(l.past)
-			l.past[i] = p
-			l.setPast(l.past)
-			n = max(n, len(l.past)-i)
-		}
-	}
-	if over := len(l.past) - int(h.Keep); over > 0 {
-		l.setPast(slices.Clone(l.past[over:]))
-	}
-	l.Head = h
-	return min(n, len(l.past))
-}
-
-// Valid is that of limit.Object.
-func (l *Ledger) Valid(p limit.Params) error {
-	next := l.Period.Start
-	for _, old := range slices.Backward(l.past) {
-		if old.End == 0 || old.End > next {
-			return errDamaged
-		}
-		next = old.Start
-	}
-	if p != (limit.Params{}) {
-		return errDamaged
-	}
-	return nil
-}
-
-// Until is that of limit.Object. A ledger with usage lives until it is released.
-func (l *Ledger) Until(limit.Params) int64 {
-	if l.Period.End != 0 && !l.Released() {
-		return limit.MaxBan
-	}
-	return l.Expires
-}
-
-const periodBytes = int(unsafe.Sizeof(Period{}))
-
-// Bytes is that of limit.Object.
-func (l *Ledger) Bytes() int { return int(unsafe.Sizeof(*l)) + len(l.past)*periodBytes }
-
-// GrowBy is that of limit.Object.
-func (l *Ledger) GrowBy(*limit.Change) int { return periodBytes }
-
-// CopyTo is that of limit.Object.
-func (l *Ledger) CopyTo(dst limit.Object) { *dst.(*Ledger) = *l }

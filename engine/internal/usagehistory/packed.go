@@ -1,0 +1,148 @@
+package usagehistory
+
+import (
+	"unsafe"
+
+	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// record is a Period in memory, without its grantSums. Histories can be most of a server's memory, so it is packed.
+type record struct {
+	start, end            int64  // seconds, above the dateBits of Date and LastDay
+	limit                 uint64 // Limit, below a tag
+	used, exempt, settled int64
+	opened                int64
+}
+
+// grantSums are the numbers of a Period that are 0 for most keys.
+type grantSums struct{ granted, overage, carried int64 }
+
+const (
+	dateBits    = 27
+	dateMask    = 1<<dateBits - 1
+	limitBits   = 53 // the other 11 hold a tag up to MaxKeep
+	notItemized = -2 // as record.settled
+
+	// periodBytes is the memory of a past period without grants or overage.
+	periodBytes = int(unsafe.Sizeof(record{}))
+	sumsBytes   = int(unsafe.Sizeof(grantSums{}))
+)
+
+func (r *record) startsAt() int64 { return r.start >> dateBits * second }
+func (r *record) endsAt() int64   { return r.end >> dateBits * second }
+func (r *record) itemized() bool  { return r.end != 0 && r.settled != notItemized }
+func (r *record) tag() int        { return int(r.limit >> limitBits) }
+func (r *record) setTag(tag int)  { r.limit = r.limit&limit.MaxUnits | uint64(tag)<<limitBits }
+
+// entry is a whole Period, packed.
+type entry struct {
+	record
+	grantSums
+}
+
+func (e *entry) pack(p *Period, opened int64) {
+	e.start = p.Start/second<<dateBits | int64(p.Date)
+	e.end = p.End/second<<dateBits | int64(p.LastDay)
+	e.limit = uint64(p.Limit)
+	e.used = p.Used
+	e.exempt = p.Exempt
+	e.settled = notItemized
+	if p.Itemized {
+		e.settled = p.Settled
+	}
+	e.opened = opened
+	e.grantSums = grantSums{p.Granted, p.Overage, p.Carried}
+}
+
+func (e *entry) unpack(p *Period) {
+	p.Start = e.startsAt()
+	p.End = e.endsAt()
+	p.Date = calendar.Date(e.start & dateMask)
+	p.LastDay = calendar.Date(e.end & dateMask)
+	p.Limit = int64(e.limit & limit.MaxUnits)
+	p.Used = e.used
+	p.Exempt = e.exempt
+	p.Granted = e.granted
+	p.Overage = e.overage
+	p.Carried = e.carried
+	p.Itemized = e.itemized()
+	p.Settled = 0
+	if p.Itemized {
+		p.Settled = e.settled
+	}
+}
+
+// pastPeriods is a list of periods, the oldest first. Copies share its memory, so it is replaced and never changed.
+//
+// One allocation holds the records, and then the grantSums that are not zero. A record's tag is the position of its
+// sums, from 1. Two slices in its place would add 32 bytes to every history.
+type pastPeriods struct {
+	memory         unsafe.Pointer
+	count, numSums uint16
+	itemized       bool // any of them is
+}
+
+// makePast returns a list of n entries, at most MaxKeep. It asks for each once, in their order.
+func makePast(n int, entryAt func(i int) entry) pastPeriods {
+	if n == 0 {
+		return pastPeriods{}
+	}
+	records := make([]record, n)
+	l := pastPeriods{memory: unsafe.Pointer(&records[0]), count: uint16(n)}
+	var sums []grantSums
+	for i := range records {
+		e := entryAt(i)
+		e.setTag(0)
+		if e.grantSums != (grantSums{}) {
+			sums = append(sums, e.grantSums)
+			e.setTag(len(sums))
+		}
+		records[i] = e.record
+		l.itemized = l.itemized || e.itemized()
+	}
+	if len(sums) > 0 {
+		l.numSums = uint16(len(sums))
+		l.memory = unsafe.Pointer(&make([]int64, l.bytes()/8)[0])
+		copy(l.records(), records)
+		copy(l.sums(), sums)
+	}
+	return l
+}
+
+func (l *pastPeriods) len() int          { return int(l.count) }
+func (l *pastPeriods) bytes() int        { return l.len()*periodBytes + int(l.numSums)*sumsBytes }
+func (l *pastPeriods) records() []record { return unsafe.Slice((*record)(l.memory), l.count) }
+
+func (l *pastPeriods) sums() []grantSums {
+	if l.numSums == 0 {
+		return nil // a pointer must not pass the end of its allocation
+	}
+	return unsafe.Slice((*grantSums)(unsafe.Add(l.memory, l.len()*periodBytes)), l.numSums)
+}
+
+func (l *pastPeriods) entryAt(i int) entry {
+	e := entry{record: l.records()[i]}
+	if tag := e.tag(); tag > 0 {
+		e.grantSums = l.sums()[tag-1]
+	}
+	return e
+}
+
+func (l *pastPeriods) periodAt(i int) (p Period) {
+	e := l.entryAt(i)
+	e.unpack(&p)
+	return p
+}
+
+// withEntry returns the last keep periods of the list in which e replaces the one at an index, or follows the last.
+func (l *pastPeriods) withEntry(at int, e entry, keep int) pastPeriods {
+	n := max(l.len(), at+1)
+	dropped := max(n-keep, 0)
+	return makePast(n-dropped, func(i int) entry {
+		if dropped+i == at {
+			return e
+		}
+		return l.entryAt(dropped + i)
+	})
+}

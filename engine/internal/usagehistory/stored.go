@@ -1,0 +1,144 @@
+package usagehistory
+
+import (
+	"slices"
+	"unsafe"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Stored is a Ledger as a keyspace holds it, the limit.Object of limit.KindLedger.
+type Stored struct {
+	expires, epoch int64
+	last           entry // its tag is Keep
+	past           pastPeriods
+}
+
+func init() { limit.Register(limit.KindLedger, "ledger", func() limit.Object { return new(Stored) }) }
+
+// Unpack sets l to the ledger. It does not allocate.
+func (s *Stored) Unpack(l *Ledger) {
+	s.unpackHead(&l.Head)
+	l.past = s.past
+}
+
+// Pack replaces the ledger.
+func (s *Stored) Pack(l *Ledger) {
+	s.packHead(&l.Head)
+	s.past = l.past
+}
+
+// Head returns that of the ledger.
+func (s *Stored) Head() (h Head) {
+	s.unpackHead(&h)
+	return h
+}
+
+// Expires is that of Head.
+func (s *Stored) Expires() int64 { return s.expires }
+
+func (s *Stored) unpackHead(h *Head) {
+	h.Expires = s.expires
+	h.Epoch = s.epoch
+	h.Opened = s.last.opened
+	h.Keep = int64(s.last.tag())
+	s.last.unpack(&h.Period)
+}
+
+func (s *Stored) packHead(h *Head) {
+	s.expires = h.Expires
+	s.epoch = h.Epoch
+	s.last.pack(&h.Period, h.Opened)
+	s.last.setTag(int(h.Keep))
+}
+
+// Change is that of limit.Object.
+func (s *Stored) Change(c *limit.Change) (ended int) {
+	s.ChangeTail(c, 0)
+	return 0
+}
+
+// ChangeTail is that of codec.Series.
+func (s *Stored) ChangeTail(c *limit.Change, n int) int {
+	if len(c.Data) == 0 {
+		return n
+	}
+	var h Head
+	r := newReader(c.Data)
+	r.readHead(&h)
+	switch p := &h.Period; {
+	case p.End == 0:
+		s.last.unpack(p)
+	case s.last.end == 0 || p.Start == s.last.startsAt():
+	case p.Start > s.last.startsAt():
+		s.endLastPeriod(p.Start, int(h.Keep))
+		n++
+	default:
+		n = max(n, s.correctPast(*p))
+		s.last.unpack(p)
+	}
+	if over := s.past.len() - int(h.Keep); over > 0 {
+		s.past = makePast(int(h.Keep), func(i int) entry { return s.past.entryAt(over + i) })
+	}
+	s.packHead(&h)
+	return min(n, s.past.len())
+}
+
+// endLastPeriod adds the last period to the past. It ends at the latest when the next begins, unix ns.
+func (s *Stored) endLastPeriod(next int64, keep int) {
+	p := s.Head().Period
+	p.End = min(p.End, next)
+	var e entry
+	e.pack(&p, s.last.opened)
+	s.past = s.past.withEntry(s.past.len(), e, keep)
+}
+
+// correctPast replaces the past period with the Start of p, and returns the length of the tail that begins with it, or 0.
+func (s *Stored) correctPast(p Period) (tail int) {
+	i := slices.IndexFunc(s.past.records(), func(old record) bool { return old.startsAt() == p.Start })
+	if i < 0 {
+		return 0
+	}
+	e := s.past.entryAt(i)
+	p.End = e.endsAt()
+	e.pack(&p, e.opened)
+	s.past = s.past.withEntry(i, e, MaxKeep)
+	return s.past.len() - i
+}
+
+// Valid is that of limit.Object.
+func (s *Stored) Valid(p limit.Params) error {
+	next := s.last.startsAt()
+	for _, old := range slices.Backward(s.past.records()) {
+		if old.end == 0 || old.endsAt() > next {
+			return errDamaged
+		}
+		next = old.startsAt()
+	}
+	if p != (limit.Params{}) {
+		return errDamaged
+	}
+	return nil
+}
+
+// Until is that of limit.Object. A ledger with usage lives until it is released.
+func (s *Stored) Until(limit.Params) int64 {
+	if s.last.end != 0 && s.epoch != released {
+		return limit.MaxBan
+	}
+	return s.expires
+}
+
+// Bytes is that of limit.Object.
+func (s *Stored) Bytes() int { return int(unsafe.Sizeof(*s)) + s.past.bytes() }
+
+// GrowBy is that of limit.Object: the last period may join the past. The correction of a past one takes less.
+func (s *Stored) GrowBy(*limit.Change) int {
+	if s.last.grantSums == (grantSums{}) {
+		return periodBytes
+	}
+	return periodBytes + sumsBytes
+}
+
+// CopyTo is that of limit.Object.
+func (s *Stored) CopyTo(dst limit.Object) { *dst.(*Stored) = *s }
