@@ -43,31 +43,63 @@ func (a *Asker) Settle(limits []Limit, id string) (known []bool, err error) {
 	return known, nil
 }
 
-// Usage calls f with each row of USAGE: the name of a period, and its start_ms, end_ms, used, limit, remaining and
-// exempt. An error is an *Error.
-func (a *Asker) Usage(name, key string, f func(period string, fields [6]int64)) error {
+// Period is a row of USAGE.
+type Period struct {
+	Period                         string
+	StartMs, EndMs                 int64
+	Used, Limit, Remaining, Exempt int64
+
+	// These are nil until every node is upgraded. Settled is also nil if it is unknown.
+	Granted, Overage, Settled, Kept *int64
+}
+
+// Periods returns the rows of USAGE. An error is an *Error.
+func (a *Asker) Periods(name, key string) ([]Period, error) {
 	q := newQuery(a, 0)
 	defer q.free()
 	reply, wrong := q.askCommand([][]byte{q.encoder.Word("USAGE"), q.encoder.Word(name), q.encoder.Word(key)})
 	if wrong != nil {
-		return wrong
+		return nil, wrong
 	}
 	rows, err := reply.Array()
 	if err != nil {
-		return readError(err).withOutcome(false) // it only reads
+		return nil, readError(err).withOutcome(false) // it only reads
 	}
+	var periods []Period
 	for range rows {
-		var fields [6]int64
-		n, _ := reply.Array()
-		period := reply.Text()
-		reply.Integers(fields[:])
-		reply.Skip(n - 7)
-		if n < 7 || reply.Err() != nil {
-			return errDamaged
+		p, ok := readPeriod(&reply)
+		if !ok {
+			return nil, errDamaged
 		}
-		f(string(period), fields)
+		periods = append(periods, p)
 	}
-	return nil
+	return periods, nil
+}
+
+func readPeriod(reply *check.Reader) (p Period, ok bool) {
+	var n [6]int64
+	fields, _ := reply.Array()
+	name := reply.Text()
+	reply.Integers(n[:])
+	p = Period{Period: string(name), StartMs: n[0], EndMs: n[1], Used: n[2], Limit: n[3], Remaining: n[4], Exempt: n[5]}
+	unread := fields - 7
+	for _, field := range []**int64{&p.Granted, &p.Overage, &p.Settled, &p.Kept} {
+		if unread > 0 {
+			*field = reply.NumberOrNull()
+			unread--
+		}
+	}
+	reply.Skip(unread)
+	return p, unread >= 0 && reply.Err() == nil
+}
+
+// Usage calls f with each of Periods: its name, and its start_ms, end_ms, used, limit, remaining and exempt.
+func (a *Asker) Usage(name, key string, f func(period string, fields [6]int64)) error {
+	periods, err := a.Periods(name, key)
+	for _, p := range periods {
+		f(p.Period, [6]int64{p.StartMs, p.EndMs, p.Used, p.Limit, p.Remaining, p.Exempt})
+	}
+	return err
 }
 
 // askCommand sends one command as the first batch of the query, and returns a reader of its reply.

@@ -17,7 +17,7 @@ var usageCommands = []Command{{
 	Flags: ReadOnly | Slow, FirstKey: 2, LastKey: 2, Step: 1,
 	Syntax:  "policy key",
 	Summary: "Shows what a key has used of a calendar quota: the current period, then the past ones that HISTORY keeps",
-	Rows:    "period start_ms end_ms used limit remaining exempt",
+	Rows:    "period start_ms end_ms used limit remaining exempt granted overage settled kept",
 	Run:     usage,
 }, {
 	Name: "usagescan", Group: "policies", Since: "0.4.0", Arity: -3,
@@ -49,11 +49,9 @@ func usage(c *Ctx) {
 		u.Past = u.Past[:len(u.Past)-1]
 	}
 	c.W.Array(1 + len(u.Past))
-	c.W.Array(usageFields)
-	writeUsage(&c.W, usagescan.Current(&u))
-	for _, past := range u.Past {
-		c.W.Array(usageFields)
-		writeUsage(&c.W, usagescan.Past(past))
+	writeUsageRow(&c.W, usagescan.Current(&u), u.Kept)
+	for i := range u.Past {
+		writeUsageRow(&c.W, usagescan.Past(&u, i), 0)
 	}
 }
 
@@ -65,8 +63,53 @@ func (c *Ctx) hasPeriods(p *engine.Policy) bool {
 	return p.Kind == limit.KindCalendar
 }
 
-// usageFields is how many values writeUsage writes.
-const usageFields = 7
+// How many values writeUsage and writeUsageItems write.
+const (
+	usageFields = 7
+	usageItems  = 3
+)
+
+// writeUsageRow writes a row of USAGE.
+func writeUsageRow(w *resp.Writer, r usagescan.Row, kept int64) {
+	if !r.Itemized {
+		w.Array(usageFields)
+		writeUsage(w, r)
+		return
+	}
+	w.Array(usageFields + usageItems + 1)
+	writeUsage(w, r)
+	writeUsageItems(w, r)
+	w.Int(kept)
+}
+
+// writeExportRow writes a row of USAGESCAN.
+func writeExportRow(w *resp.Writer, key []byte, r usagescan.Row) {
+	fields := usageFields + 2
+	if r.Itemized {
+		fields += usageItems
+	}
+	w.Array(fields)
+	w.Bulk(key)
+	writeUsage(w, r)
+	if r.Ended {
+		w.Int(1)
+	} else {
+		w.Int(0)
+	}
+	if r.Itemized {
+		writeUsageItems(w, r)
+	}
+}
+
+func writeUsageItems(w *resp.Writer, r usagescan.Row) {
+	w.Int(r.Granted)
+	w.Int(r.Overage)
+	if r.Settled < 0 {
+		w.Null()
+	} else {
+		w.Int(r.Settled)
+	}
+}
 
 func writeUsage(w *resp.Writer, r usagescan.Row) {
 	period, end := r.Date.String(), r.End/1_000_000
@@ -112,14 +155,7 @@ func usageScan(c *Ctx) {
 			return
 		}
 		n++
-		rows.Array(usageFields + 2)
-		rows.Bulk(key[len(p.Name)+1:])
-		writeUsage(&rows, r)
-		if r.Ended {
-			rows.Int(1)
-		} else {
-			rows.Int(0)
-		}
+		writeExportRow(&rows, key[len(p.Name)+1:], r)
 	})
 	if err != nil {
 		c.W.Error(err.Error())

@@ -43,6 +43,10 @@ type period struct {
 	Limit     int64  `json:"limit"`
 	Remaining int64  `json:"remaining"`
 	Exempt    int64  `json:"exempt"`
+	Granted   *int64 `json:"granted,omitempty"`
+	Overage   *int64 `json:"overage,omitempty"`
+	Settled   *int64 `json:"settled,omitempty"`
+	Kept      *int64 `json:"kept,omitempty"`
 }
 
 // usage answers GET /v1/usage?policy=P&key=K. It is no check, so its errors are not counted as those of checks.
@@ -65,12 +69,13 @@ func (h *Handler) usage(w http.ResponseWriter, r *http.Request) {
 		Key     string   `json:"key"`
 		Periods []period `json:"periods"`
 	}{Policy: query.Get("policy"), Key: query.Get("key")}
-	err = h.Asker.Usage(u.Policy, u.Key, func(name string, f [6]int64) {
-		u.Periods = append(u.Periods, period{name, f[0], f[1], f[2], f[3], f[4], f[5]})
-	})
+	periods, err := h.Asker.Periods(u.Policy, u.Key)
 	if err != nil {
 		fail(w, err)
 		return
+	}
+	for _, p := range periods {
+		u.Periods = append(u.Periods, period(p))
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	respond(w, &u)

@@ -180,7 +180,8 @@ func TestCheckAndSettle(t *testing.T) {
 func TestUsageOverHTTP(t *testing.T) {
 	h := newHandler(t, billingPolicies...)
 	h.ask("GET /limit/budget/a+b&c?cost=7")
-	const want = `{"policy":"budget","key":"a+b\u0026c","periods":[{"period":"2030-01-01","start_ms":1893456000000,"end_ms":1896134400000,"used":7,"limit":1000,"remaining":993,"exempt":0}]}` + "\n"
+	const want = `{"policy":"budget","key":"a+b\u0026c","periods":[{"period":"2030-01-01","start_ms":1893456000000,"end_ms":1896134400000,"used":7,"limit":1000,"remaining":993,"exempt":0,` +
+		`"granted":0,"overage":0,"settled":0,"kept":0}]}` + "\n"
 	if w := h.ask("GET /v1/usage?policy=budget&key=a%2Bb%26c"); w.Body.String() != want || w.Header().Get("Cache-Control") != "no-store" {
 		t.Errorf("%v %s", w.Header(), w.Body)
 	}

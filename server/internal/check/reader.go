@@ -141,6 +141,18 @@ func (r *Reader) Array() (int64, error) {
 // Number reads an integer. An error is an ErrorReply or ErrDamaged.
 func (r *Reader) Number() (int64, error) { return r.expect(':') }
 
+// NumberOrNull reads an integer within an array. It returns nil for a null.
+func (r *Reader) NumberOrNull() *int64 {
+	kind, n, _ := r.next()
+	if kind == ':' {
+		return &n
+	}
+	if kind != '_' {
+		r.fail()
+	}
+	return nil
+}
+
 func (r *Reader) expect(want byte) (int64, error) {
 	switch kind, n, text := r.next(); kind {
 	case want:

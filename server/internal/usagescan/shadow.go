@@ -29,7 +29,7 @@ func shadowUseOf(tx *engine.Tx, p *engine.Policy) shadowUse {
 
 // countShadowed makes the row of a running period count what shadow mode has let pass.
 func (s shadowUse) countShadowed(r Row) Row {
-	recorded := r.Used - r.Exempt
+	recorded := r.Limit - r.Period.Remaining()
 	if s == allShadow || (s == someShadow && recorded > r.Limit) {
 		r.counted = max(r.counted, recorded)
 	}

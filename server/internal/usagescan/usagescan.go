@@ -6,8 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
-	"math/bits"
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/slot"
@@ -38,33 +36,6 @@ type Query struct {
 	Count   int   // about how many records a step reads
 }
 
-// Row is the usage of a key in a period, or its sum over several, with the limit and the remainder of the last.
-type Row struct {
-	engine.Period
-	Remaining int64
-	Ended     bool
-
-	counted int64 // against the limit
-}
-
-// Current returns the row of a key's running period.
-func Current(u *engine.Usage) Row {
-	return Row{Period: u.Current, Remaining: u.Remaining, counted: u.Counted}
-}
-
-// Past returns the row of a period that has ended.
-func Past(p engine.Period) Row {
-	counted := p.Used - p.Exempt
-	return Row{Period: p, Remaining: p.Limit - counted, Ended: true, counted: counted}
-}
-
-// reaches reports whether at least that share of the limit is used.
-func (r *Row) reaches(percent int64) bool {
-	usedHi, usedLo := bits.Mul64(uint64(r.counted), 100)
-	hi, lo := bits.Mul64(uint64(r.Limit), uint64(percent))
-	return usedHi > hi || (usedHi == hi && usedLo >= lo)
-}
-
 // Step shows the next keys of the calendar window p and advances c. It returns how much of the scan is done, in percent.
 // After an error, the rows of all steps are void. show also gets the rows that the export lacks because they are in
 // another database.
@@ -91,6 +62,7 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db ui
 			gaps.addKey(tx, key, &u)
 			misdated = cmp.Or(misdated, gaps.checkClock(tx, key))
 		}
+		q.addIdlePeriods(tx, p, key, &u, c.Began)
 		if r, ok := q.rowOf(&u, shadow, c.Began, tx.CalendarNow()); ok {
 			show(db, key, r)
 		}
@@ -151,17 +123,15 @@ func (c *Cursor) resume(tx *engine.Tx, p *engine.Policy) error {
 // rowOf sums the periods of a key that the query asks for, and reports whether the key is to be shown.
 func (q *Query) rowOf(u *engine.Usage, shadow shadowUse, began, now int64) (sum Row, ok bool) {
 	add := func(r Row) {
-		if r.Used == 0 {
+		if r.isEmpty() {
 			return
 		}
 		ok = ok || r.reaches(q.Over)
-		if sum.Used == 0 {
+		if sum.isEmpty() {
 			sum = r
-			return
+		} else {
+			sum.addEarlier(&r)
 		}
-		sum.Start, sum.Date = r.Start, r.Date
-		sum.Used += min(r.Used, math.MaxInt64-sum.Used)
-		sum.Exempt += min(r.Exempt, math.MaxInt64-sum.Exempt)
 	}
 	if now < u.Current.Start { // the clock was set back, and requests go on counting in that period
 		began = u.Current.Start
@@ -171,7 +141,7 @@ func (q *Query) rowOf(u *engine.Usage, shadow shadowUse, began, now int64) (sum 
 	}
 	for i := range u.Past {
 		if q.wants(&u.Past[i], began) {
-			add(Past(u.Past[i]))
+			add(Past(u, i))
 		}
 	}
 	return sum, ok

@@ -47,3 +47,22 @@ func TestAScanEndsOnlyIfEachSlotWasReadOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestAPeriodOfAnOlderReleaseHasTheOverageAboveItsLimit(t *testing.T) {
+	for _, upgraded := range []bool{false, true} {
+		u := engine.Usage{Current: engine.Period{Itemized: upgraded}, Past: []engine.Period{{Limit: 100, Used: 150, Exempt: 20}}}
+		if r := Past(&u, 0); r.Itemized != upgraded || r.Remaining != -30 || r.Granted != 0 || r.Overage != 30 || r.Settled >= 0 {
+			t.Errorf("upgraded %v: %+v", upgraded, r)
+		}
+	}
+}
+
+func TestOverWithALimitOfZero(t *testing.T) {
+	for p, most := range map[engine.Period]int64{{Used: 5}: 100, {Used: 5, Exempt: 5}: 0, {Granted: 5}: 0} {
+		p.Itemized = true
+		r := Past(&engine.Usage{Current: p, Past: []engine.Period{p}}, 0)
+		if !r.reaches(most) || r.reaches(most+1) {
+			t.Errorf("%+v is not at %d %%", p, most)
+		}
+	}
+}

@@ -37,6 +37,15 @@ func TestOverCountsWhatShadowModeLetPass(t *testing.T) {
 	})
 }
 
+func TestOverCountsNothingThatScaleWithholds(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		const plan = "POLICY SET plan calendar-window 1000 month"
+		s := calendarShell(b)
+		s.script(plan, "LIMIT plan low 790", "LIMIT plan high 800", plan+" SCALE 10")
+		s.wantExport("high:800", "--over", "80%")
+	})
+}
+
 func TestAnExportForExcelHasAByteOrderMark(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		s := calendarShell(b)

@@ -141,7 +141,8 @@ func TestUsageExport(t *testing.T) {
 		s.wantExport("007:80 acme:80 big:90 free:500 late:8", "--period", "2030")
 		s.wantExport("late:8", "--period", "2030-01-20")
 		s.want(0, "has not ended for 1 of them", "usage", "plan", "--period", "2030-01")
-		s.want(0, "key,period,start,end,used,limit,remaining,exempt,ended\n'007,2030-01-01,2029-12-31T23:00:00Z,2030-01-31T23:00:00Z,80,100,20,0,true\n",
+		s.want(0, "key,period,start,end,used,limit,remaining,exempt,ended,granted,overage,settled\n"+
+			"'007,2030-01-01,2029-12-31T23:00:00Z,2030-01-31T23:00:00Z,80,100,20,0,true,0,0,0\n",
 			"usage", "plan", "--period", "2030-01", "--over", "80", "--csv")
 		s.wantNoExport("has not kept all of 2029-12", "2029-12")
 

@@ -23,6 +23,19 @@ type UsageRow struct {
 	Remaining int64  `json:"remaining"`
 	Exempt    int64  `json:"exempt"`
 	Ended     bool   `json:"ended"`
+
+	// These are nil if they are unknown, as all are until every node of the shard is upgraded.
+	Granted *int64 `json:"granted"`
+	Overage *int64 `json:"overage"`
+	Settled *int64 `json:"settled"`
+}
+
+// optionalCell returns a number for the table, or a dash.
+func optionalCell(n *int64) any {
+	if n == nil {
+		return "-"
+	}
+	return *n
 }
 
 // UsageFormat is a form of an export.
@@ -32,18 +45,19 @@ type UsageFormat struct {
 }
 
 // The key comes last in the table, because the longest one is unknown when the first is written.
-const usageColumns = "%-10s %14v %14v %14v %14v  %s\n"
+const usageColumns = "%-10s %12v %12v %12v %12v %12v %12v %12v  %s\n"
 
 // The forms of an export.
 var (
 	UsageTable = UsageFormat{
-		head: fmt.Sprintf(usageColumns, "PERIOD", "USED", "LIMIT", "REMAINING", "EXEMPT", "KEY"),
+		head: fmt.Sprintf(usageColumns, "PERIOD", "USED", "LIMIT", "REMAINING", "EXEMPT", "GRANTED", "OVERAGE", "SETTLED", "KEY"),
 		row: func(dst []byte, r *UsageRow) []byte {
-			return fmt.Appendf(dst, usageColumns, r.Period, r.Used, r.Limit, r.Remaining, r.Exempt, r.Key)
+			return fmt.Appendf(dst, usageColumns, r.Period, r.Used, r.Limit, r.Remaining, r.Exempt,
+				optionalCell(r.Granted), optionalCell(r.Overage), optionalCell(r.Settled), r.Key)
 		},
 	}
 	UsageCSV = UsageFormat{
-		head: "key,period,start,end,used,limit,remaining,exempt,ended\n",
+		head: "key,period,start,end,used,limit,remaining,exempt,ended,granted,overage,settled\n",
 		row: func(dst []byte, r *UsageRow) []byte {
 			dst = append(append(append(dst, textCell(r.Key)...), ','), r.Period...)
 			for _, ms := range [...]int64{r.StartMs, r.EndMs} {
@@ -55,7 +69,14 @@ var (
 			for _, n := range [...]int64{r.Used, r.Limit, r.Remaining, r.Exempt} {
 				dst = strconv.AppendInt(append(dst, ','), n, 10)
 			}
-			return append(strconv.AppendBool(append(dst, ','), r.Ended), '\n')
+			dst = strconv.AppendBool(append(dst, ','), r.Ended)
+			for _, n := range [...]*int64{r.Granted, r.Overage, r.Settled} {
+				dst = append(dst, ',')
+				if n != nil {
+					dst = strconv.AppendInt(dst, *n, 10)
+				}
+			}
+			return append(dst, '\n')
 		},
 	}
 	// An export that fails lacks the tail, so no parser accepts it.

@@ -34,7 +34,7 @@ type usageCommand struct {
 
 // Help stands in --help below the first line.
 func (*usageCommand) Help() string {
-	return "It writes a row for each key with usage, from all shards and in no particular order. A lifetime quota has one period, without an " +
+	return "It writes a row for each key with usage or grants, from all shards and in no particular order. A lifetime quota has one period, without an " +
 		"end. Progress goes to standard error." + `
 
 Exit code 0: the output has each key exactly once, and every gap in its period has been accepted
@@ -203,6 +203,12 @@ func parseUsagePage(r resp.Reply) (page usagePage, err error) {
 		}
 		return n
 	}
+	optional := func(row []resp.Reply, i int) *int64 {
+		if i >= len(row) || row[i].Kind != ':' {
+			return nil
+		}
+		return new(number(row[i]))
+	}
 	if len(r.Items) < 3 || r.Items[2].Kind != '*' {
 		return page, errUsageReply
 	}
@@ -215,6 +221,7 @@ func parseUsagePage(r resp.Reply) (page usagePage, err error) {
 		page.rows[i] = render.UsageRow{
 			Key: f[0].Text, Period: f[1].Text, StartMs: number(f[2]), EndMs: number(f[3]),
 			Used: number(f[4]), Limit: number(f[5]), Remaining: number(f[6]), Exempt: number(f[7]), Ended: number(f[8]) == 1,
+			Granted: optional(f, 9), Overage: optional(f, 10), Settled: optional(f, 11),
 		}
 	}
 	return page, err

@@ -1,0 +1,68 @@
+package usagescan
+
+import (
+	"math"
+	"math/bits"
+
+	"github.com/stint-dev/stint/engine"
+)
+
+// Row is the usage of a key in a period, or its sum over several, with the limit, the grants and the remainder of the last.
+// It is Itemized once every node of the shard is upgraded, even if its periods are older.
+type Row struct {
+	engine.Period
+	Remaining int64
+	Ended     bool
+
+	counted int64 // against the limit
+}
+
+// Current returns the row of a key's running period.
+func Current(u *engine.Usage) Row {
+	r := Row{Period: u.Current, Remaining: u.Remaining, counted: u.Counted}
+	if r.Itemized {
+		r.counted = r.Limit - r.Remaining - u.Withheld // the count would include what a former, higher allowance has covered
+	}
+	return r
+}
+
+// Past returns the row of u.Past[i].
+func Past(u *engine.Usage, i int) Row {
+	r := Row{Period: u.Past[i], Remaining: u.Past[i].Remaining(), Ended: true}
+	r.counted = r.Limit - r.Remaining
+	if !r.Itemized {
+		r.Overage = max(-r.Remaining, 0)
+		r.Settled = -1
+	}
+	r.Itemized = u.Current.Itemized
+	return r
+}
+
+func (r *Row) isEmpty() bool { return r.Used == 0 && r.Granted == 0 }
+
+// addEarlier adds the sums of an earlier period.
+func (r *Row) addEarlier(earlier *Row) {
+	r.Start = earlier.Start
+	r.Date = earlier.Date
+	r.Used = addSaturating(r.Used, earlier.Used)
+	r.Exempt = addSaturating(r.Exempt, earlier.Exempt)
+	r.Overage = addSaturating(r.Overage, earlier.Overage)
+	if r.Settled < 0 || earlier.Settled < 0 {
+		r.Settled = -1
+	} else {
+		r.Settled = addSaturating(r.Settled, earlier.Settled)
+	}
+}
+
+func addSaturating(a, b int64) int64 { return a + min(b, math.MaxInt64-a) }
+
+// reaches reports whether at least that share of the limit is used.
+func (r *Row) reaches(percent int64) bool {
+	if r.Itemized && r.Limit == 0 && r.counted <= 0 {
+		// A downgrade to 0 leaves a key at 100 %, as any other does.
+		return percent == 0 || (percent <= 100 && r.Used > r.Exempt)
+	}
+	usedHi, usedLo := bits.Mul64(uint64(max(r.counted, 0)), 100)
+	hi, lo := bits.Mul64(uint64(r.Limit), uint64(percent))
+	return usedHi > hi || (usedHi == hi && usedLo >= lo)
+}
