@@ -150,10 +150,13 @@ func (l Layers) prepare(s *layers.Stack) (marked *Policy, edited bool, err error
 	tx, p := l.tx, l.p
 	newNetwork := l.network.IsValid() && !p.HasNetworks(l.network)
 	newDay := s.Day != 0 && !p.HasDays()
+	newZero := s.HasZero() && !p.AllowsZeros()
 	switch {
+	case newZero && tx.Level() < policy.OverageLevel:
+		return nil, false, ErrLevel
 	case newNetwork && tx.Level() < policy.RulesLevel, s.Day != 0 && tx.Level() < policy.BillingLevel:
 		return nil, false, ErrLevel
-	case p.Overrides > 0 && !newNetwork && !newDay:
+	case p.Overrides > 0 && !newNetwork && !newDay && !newZero:
 		return p, false, nil
 	}
 	marked, err = tx.markPolicy(p, func(set *policy.Set) (changed bool) {
@@ -162,6 +165,9 @@ func (l Layers) prepare(s *layers.Stack) (marked *Policy, edited bool, err error
 		}
 		if newDay { // so that no file has a day at a format level that an older program would open
 			changed = set.MarkDays(p.Name) || changed
+		}
+		if newZero {
+			changed = set.MarkZeros(p.Name) || changed
 		}
 		return changed
 	})

@@ -254,6 +254,7 @@ func New(cfg Config) (*Server, error) {
 		if g, ok := cfg.Cluster.(interface{ FormatLevel() int }); ok {
 			asker.Older = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.RulesLevel } // 0: not known yet
 			asker.BeforePlans = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.PlansLevel }
+			asker.BeforeOverage = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.OverageLevel }
 		}
 		asker.Refused = func(db uint8, key []byte, mode policy.FailMode, waitMs int64) {
 			tx := cfg.Keyspace.Begin(cfg.Cluster.Now())

@@ -79,6 +79,9 @@ type Asker struct {
 	// BeforePlans, if not nil, reports that the cluster or the upstream is below policy.PlansLevel. It may wait.
 	BeforePlans func() bool
 
+	// BeforeOverage, if not nil, reports that the cluster is below policy.OverageLevel.
+	BeforeOverage func() bool
+
 	// File returns a policy from this node's policies file, for a node that knows no state yet; nil: there is
 	// no file.
 	File func(name []byte) *engine.Policy

@@ -32,6 +32,7 @@ func TestTiersInTheFile(t *testing.T) {
 			"calendar-window 1000 month TIER 1 TIER day 5000 TIER history 3000 TIER no 2000 TIER null TIER tier"},
 		{"calendar-window: {limit: 5, period: day}", "{a: {limit: 6, period: day}, 7: {}}", "calendar-window 5 day TIER 7 TIER a 6"},
 		{"calendar-window: {limit: 0, period: lifetime}", "{free: {limit: 0}, trial: {limit: 50}}", "calendar-window 0 lifetime TIER free TIER trial 50"},
+		{"calendar-window: {limit: 0, period: month}", "{free: {limit: 0}, pro: {limit: 50}}", "calendar-window 0 month TIER free TIER pro 50"},
 		{"concurrency: {limit: 3, ttl: 30s}", "{pro: {limit: 30}}", "concurrency 3 30s TIER pro 30"},
 
 		{quota, "{pro: {capacity: 5000}}", "f:4:19: unknown key 'capacity' in tier 'pro' of a calendar-window: want limit or period"},
@@ -131,6 +132,7 @@ func TestInvalidTiersInRules(t *testing.T) {
 		"policy: {header: A, map: {a: 'q@ pro'}, default: q}": "invalid tier name ' pro'",
 		"limit: calendar-window 5 lifetime":                   "cannot be a lifetime quota or have tiers",
 		"limit: token-bucket 5 1/s TIER pro 10":               "cannot be a lifetime quota or have tiers",
+		"limit: calendar-window 0/month":                      "cannot be 0",
 		"limit: token-bucket 5 1/s@pro":                       "invalid rate",
 	} {
 		if _, err := parseRequests("f", []byte("rules:\n- "+rule)); err == nil || !strings.HasPrefix(err.Error(), "f:2:") || !strings.Contains(err.Error(), want) {

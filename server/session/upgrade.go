@@ -5,17 +5,43 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
 )
 
-// notUpgraded returns the error for a command that needs policy.PlansLevel while the cluster or the upstream is below
-// that, or "". An older leader would call it unknown or invalid, which does not tell the way out.
+// notUpgraded returns the error for a command that needs a higher format level than the cluster or the upstream
+// has, or "". An older leader would call it unknown or invalid, which does not tell the way out.
 func (s *Session) notUpgraded(cmd *command.Command, args [][]byte) string {
+	if before := s.server.Asker.BeforeOverage; before != nil && before() {
+		if form := formOfOverage(cmd.FullName(), args); form != "" {
+			return command.ErrEngine(engine.ErrLevel) + ", because " + form + " needs stint 0.6"
+		}
+	}
 	form, before := formOfPlans(cmd.FullName(), args), s.server.Asker.BeforePlans
 	if form == "" || before == nil || !before() {
 		return ""
 	}
 	return command.ErrEngine(engine.ErrLevel) + ", because " + form + " needs stint 0.5"
+}
+
+// formOfOverage names what releases before 0.6 lack of a command, or returns "".
+func formOfOverage(name string, args [][]byte) string {
+	const zero = "a calendar quota with the limit 0"
+	switch name {
+	case "grant":
+		return findForm("GRANT", args[min(6, len(args)):], "KEEP")
+	case "policy|set":
+		if p, err := policy.Parse(args[2], args[3:]); err == nil && p.Level() >= policy.OverageLevel {
+			return zero
+		}
+	case "override|set":
+		renewing := policy.Policy{Name: string(args[2]), Kind: limit.KindCalendar}
+		if r, err := policy.ParseOverrideRequest(&renewing, args[4:]); err == nil && r.Rule == policy.OtherLimit && r.Limit.A == 0 {
+			return zero
+		}
+	}
+	return ""
 }
 
 // formOfPlans names what releases before 0.5 lack of a command, or returns "".

@@ -42,6 +42,21 @@ func TestNewFormsAskForTheUpgrade(t *testing.T) {
 	}
 }
 
+func TestKeepAndALimitOfZeroAskForTheUpgrade(t *testing.T) {
+	s, _ := upgrading(t)
+	s.server.Asker.BeforePlans = nil
+	s.server.Asker.BeforeOverage = func() bool { return true }
+	for line, refused := range map[string]bool{
+		"GRANT quota k 5 ID x keep": true, "POLICY SET c calendar-window 0/month TIER pro 5": true, "OVERRIDE SET quota k 0 per day FOR 1h": true,
+		"GRANT quota keep 5 ID keep": false, "GRANT quota k 5": false, "POLICY SET c calendar-window 0 lifetime": false,
+		"OVERRIDE SET c k 0 lifetime": false, "OVERRIDE SET c 0 BLOCK": false, "POLICY SET d calendar-window 5 day HISTORY 0": false,
+	} {
+		if got, _ := send(s, line); strings.Contains(got, "upgrade them first") != refused {
+			t.Errorf("%s: %q", line, got)
+		}
+	}
+}
+
 func TestAnOlderLeaderGetsNoTier(t *testing.T) {
 	s, r := upgrading(t)
 	send(s, "LIMIT api@pro a@b", "CHECK api@pro a@b 1 ttl@ k 1", "BORROW api@pro k id 1")

@@ -210,14 +210,15 @@ func (s *Stack) pushNumbers(p *policy.Policy, raise policy.Override) error {
 		}
 	}
 	e := raisedAt(raise.Until)
-	staysZero := e.Limit.A == 0 && raisedAt(0).Limit.A == 0
-	if staysZero && !p.IsLifetime() { // under a lifetime quota, released commands must not fail
-		return errZeroFactor
-	}
+	endsAtZero := e.Limit.A == 0 && !p.IsLifetime() // under a lifetime quota, released commands must not fail
 	layer := policy.Override{Rule: policy.OtherLimit, Limit: e.Limit, Zone: e.Zone, Note: raise.Note, Until: raise.Until}
-	if at > 0 && s.Layers[at-1].Until == raise.Until {
+	switch {
+	case endsAtZero && raisedAt(0).Limit.A == 0:
+		return errZeroFactor
+	case endsAtZero: // only the layers that end sooner have a limit to multiply
+	case at > 0 && s.Layers[at-1].Until == raise.Until:
 		s.Layers[at-1] = keepNote(layer, s.Layers[at-1])
-	} else {
+	default:
 		s.Layers = slices.Insert(s.Layers, at, layer)
 	}
 	s.dropRepeatedLimits()

@@ -118,7 +118,7 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 		return lacking
 	}
 	// Refused is written once: a try that fails as the last one did must be no edit, because each edit starts another.
-	c.awaitsUpgrade.Store(false)
+	c.awaitedLevel.Store(0)
 	if len(pending) == 0 {
 		e.Refused = ""
 		e.Save(e.set)
@@ -129,7 +129,7 @@ func (c *Controller) adopt(e *edit, m members, fetched map[wanted]*rules.Parsed)
 	next.Refused = ""
 	made, err := next.commitFiles(pending, parsed, m, c.now())
 	if err != nil {
-		c.awaitsUpgrade.Store(err == errPlansLevel)
+		c.awaitedLevel.Store(levelNeededAfter(err))
 		e.Refused = "the files are not adopted, and the configuration stays as it was: " + err.Error()
 		e.Save(e.set)
 		return nil

@@ -63,7 +63,7 @@ type Controller struct {
 
 	reviews ruleReviews
 
-	awaitsUpgrade atomic.Bool // the last adoption was refused with errPlansLevel
+	awaitedLevel atomic.Int32 // the format level for want of which the last adoption was refused, or 0
 
 	// What Run has last settled. Files that are pending all the same wait for a change of these.
 	settledSet    *policy.Set

@@ -12,26 +12,44 @@ import (
 
 // This file holds back what only some nodes of a cluster can read. An older node would fail open under such a rule.
 
-var errPlansLevel = errors.New("some nodes of the cluster cannot read tiers and lifetime quotas: upgrade them first")
+var (
+	errPlansLevel   = errors.New("some nodes of the cluster cannot read tiers and lifetime quotas: upgrade them first")
+	errOverageLevel = errors.New("some nodes of the cluster cannot read a calendar quota with the limit 0: upgrade them first")
+)
 
-// checkLevel returns errPlansLevel if nodes at that level cannot read the policies or the rules.
-func checkLevel(level int, policies []policy.Policy, documents []*rules.Parsed) error {
-	if level >= policy.PlansLevel {
-		return nil
+// levelNeededAfter returns the format level that ends an error of checkLevel, or 0 for another error.
+func levelNeededAfter(err error) int32 {
+	switch err {
+	case errPlansLevel:
+		return policy.PlansLevel
+	case errOverageLevel:
+		return policy.OverageLevel
 	}
-	tooNew := func(p policy.Policy) bool { return p.Level() >= policy.PlansLevel }
-	if slices.ContainsFunc(policies, tooNew) || slices.ContainsFunc(documents, (*rules.Parsed).NamesTiers) {
+	return 0
+}
+
+// checkLevel returns an error if nodes at that level cannot read the policies or the rules.
+func checkLevel(level int, policies []policy.Policy, documents []*rules.Parsed) error {
+	needed := 0
+	for i := range policies {
+		needed = max(needed, policies[i].Level())
+	}
+	switch {
+	case level < policy.OverageLevel && needed >= policy.OverageLevel:
+		return errOverageLevel
+	case level < policy.PlansLevel && (needed >= policy.PlansLevel || slices.ContainsFunc(documents, (*rules.Parsed).NamesTiers)):
 		return errPlansLevel
 	}
 	return nil
 }
 
-// upgradeHasEnded reports whether files that were refused with errPlansLevel can be adopted now. Nothing announces that.
+// upgradeHasEnded reports whether files that checkLevel has refused can be adopted now. Nothing announces that.
 func (c *Controller) upgradeHasEnded(ctx context.Context) bool {
-	if !c.awaitsUpgrade.Load() || c.o.Cluster.Level() < policy.PlansLevel {
+	awaited := int(c.awaitedLevel.Load())
+	if awaited == 0 || c.o.Cluster.Level() < awaited {
 		return false
 	}
 	var level int
 	err := c.o.Cluster.Update(ctx, func(tx *engine.Tx) { level = tx.Level() })
-	return err == nil && level >= policy.PlansLevel
+	return err == nil && level >= awaited
 }

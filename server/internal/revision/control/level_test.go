@@ -55,6 +55,26 @@ func TestTiersWaitForTheUpgrade(t *testing.T) {
 	}
 }
 
+func TestALimitOfZeroWaitsForTheUpgrade(t *testing.T) {
+	const prepaid = "policies: {credit: {calendar-window: {limit: 0, period: month}}}"
+	s := newSingle(t)
+	cluster := &mixed{alone{ks: s.o.Keyspace}, policy.OverageLevel - 1}
+	s.o.Cluster = cluster
+	s.makes(files(withTier), 1, "api")
+	s.refuses(files(prepaid), Upgrading, "the limit 0: upgrade them first")
+	for range 2 {
+		s.withFiles(prepaid)
+		if now := s.State(); now.Current.Number != 1 || !strings.Contains(now.Refused, "upgrade them first") {
+			t.Fatalf("revision %d, refused: %q", now.Current.Number, now.Refused)
+		}
+	}
+	cluster.level = policy.OverageLevel
+	s.withFiles(prepaid)
+	if now := s.State(); now.Current.Number != 2 || now.Refused != "" {
+		t.Errorf("after the upgrade: revision %d, refused: %q", now.Current.Number, now.Refused)
+	}
+}
+
 func TestAnUnknownTierIsAWarning(t *testing.T) {
 	s := newSingle(t)
 	if r := s.makes(files(withTier, ruleOf("api@pro")), 1, "api"); len(r.Warnings) != 0 {
