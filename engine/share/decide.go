@@ -12,10 +12,10 @@ func (tx *Tx) Decide(r *engine.Request, m limit.Mode) error {
 		return nil
 	}
 	part := *r
-	whole, key := tx.holding(r.Policy, r.Key)
-	part.Policy, part.Key = tx.policy(whole, key, r.ID), key
+	whole := tx.findWhole(r.Policy, r.Key)
+	part.Policy = tx.policy(whole.policy, whole.key, r.ID)
+	part.Key = whole.key
 	err := tx.Tx.Decide(&part, m)
-	r.Decision = part.Decision
-	r.Result = notNever(r.Result, r.Cost, mostOf(whole))
+	r.Decision = whole.correctWait(part.Decision, r.Cost)
 	return err
 }

@@ -38,6 +38,32 @@ func TestAShareHasNothingOfABalance(t *testing.T) {
 	}
 }
 
+func TestAShareHasNoKeptUnits(t *testing.T) {
+	key := []byte("p:k")
+	for words, part := range map[string]int64{"calendar-window 0 month": 0, "calendar-window 30 month": 10} {
+		state, before := stateWith(t, words)
+		mirrored := before.Policy([]byte("p")) // as on a sidecar, which knows of no grants
+		if _, err := engine.GrantsOf(before, mirrored).AddKept(key, []byte("a"), 900); err != nil {
+			t.Fatal(err)
+		}
+		marked := before.Policy([]byte("p"))
+		before.End()
+		for p, denied := range map[*engine.Policy][]int64{marked: {1, 99}, mirrored: {99}} {
+			tx := New(3, 0, state).Begin(1e18, 0)
+			if d, err := tx.Limit(p, key, 99, limit.AtMost, nil); err != nil || d.Allowed != part || d.Limit != part {
+				t.Errorf("%s: %+v, %v", words, d, err)
+			}
+			for _, cost := range denied {
+				all := []engine.Request{{Policy: p, Key: key, Cost: cost}}
+				if _, err := tx.LimitAll(all); err != nil || all[0].Allowed != 0 || all[0].WaitMs != retryMs {
+					t.Errorf("%s, cost %d: %+v, %v", words, cost, all[0].Decision, err)
+				}
+			}
+			tx.End()
+		}
+	}
+}
+
 func TestALowerTierDoesNotRefillARaisedShare(t *testing.T) {
 	state, before := stateWith(t, "token-bucket 3 3/d TIER pro 30")
 	key, raise := []byte("p:k"), engine.Override{Rule: policy.Times, Limit: limit.Params{A: 10}, Until: engine.Forever}

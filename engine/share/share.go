@@ -1,6 +1,6 @@
 // Package share implements the failure mode local, for a node that has lost its quorum or a client whose server is
 // unreachable. Each of n processes allows 1/n of every limit, so together they allow about the whole.
-// Of a lifetime quota they allow nothing.
+// Of a lifetime quota and of kept grants they allow nothing.
 //
 // Applications should not import it: set the failure mode of the client or the server instead.
 //
@@ -96,18 +96,20 @@ func (tx *Tx) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode, id [
 	if p.Kind == limit.None { // Unknown, perhaps in SHADOW
 		return allowed, nil
 	}
-	p, key = tx.holding(p, key)
-	d, err := tx.Tx.Limit(tx.policy(p, key, id), key, cost, m, id)
-	d.Result = notNever(d.Result, cost, mostOf(p))
-	return d, err
+	whole := tx.findWhole(p, key)
+	d, err := tx.Tx.Limit(tx.policy(whole.policy, whole.key, id), whole.key, cost, m, id)
+	return whole.correctWait(d, cost), err
 }
 
 // LimitAll is engine.Tx.LimitAll with a part of each policy's limit.
 func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 	parts := slices.Clone(all)
+	wholes := make([]wholeLimit, len(all))
 	for i := range parts {
 		r := &parts[i]
-		r.Policy, r.Key = tx.holding(r.Policy, r.Key)
+		wholes[i] = tx.findWhole(r.Policy, r.Key)
+		r.Policy = wholes[i].policy
+		r.Key = wholes[i].key
 		all[i].Policy = r.Policy
 		if r.Policy.Kind == limit.None {
 			r.Policy, r.Cost = &anyLimit, 0 // every limit allows this
@@ -122,27 +124,43 @@ func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 		if r.Policy.Kind == limit.None {
 			r.Decision = allowed
 		}
-		r.Result = notNever(r.Result, r.Cost, mostOf(r.Policy))
+		r.Decision = wholes[i].correctWait(r.Decision, r.Cost)
 	}
 	return refused, err
 }
 
 var anyLimit = engine.NewPolicy(policy.Policy{Kind: limit.KindFixed, Limit: limit.Params{A: 1, C: limit.MinPeriod}, Scale: 100})
 
+// retryMs is the wait of a request that may pass as soon as the outage is over.
+const retryMs = 1000
+
 // notNever turns the wait "never" into a second, if the cost is within the whole limit.
 func notNever(r limit.Result, cost, whole int64) limit.Result {
 	if r.WaitMs < 0 && cost <= whole {
-		r.WaitMs = 1000
+		r.WaitMs = retryMs
 	}
 	return r
 }
 
-// mostOf is the highest cost that may pass after the outage. A lifetime quota may have grants that this process does not know.
-func mostOf(p *engine.Policy) int64 {
-	if p.IsLifetime() {
-		return math.MaxInt64
+// wholeLimit is what a share is a part of.
+type wholeLimit struct {
+	policy  *engine.Policy // without kept units: no share is charged to them, so each outage would give them away again
+	key     []byte
+	hasKept bool
+}
+
+// correctWait shortens the wait of a request that the whole limit may allow.
+func (w *wholeLimit) correctWait(d engine.Decision, cost int64) engine.Decision {
+	p := w.policy
+	most := p.Limit.A
+	if p.Kind == limit.KindCalendar && p.Name != "" && !policy.IsRule(p.Name) {
+		most = math.MaxInt64 // the key may have grants that this process does not know
 	}
-	return p.Limit.A
+	d.Result = notNever(d.Result, cost, most)
+	if w.hasKept && d.Reason == engine.ReasonQuota {
+		d.WaitMs = min(d.WaitMs, retryMs)
+	}
+	return d
 }
 
 // policy is p with a part of its limit, for a decision on key.
@@ -154,14 +172,16 @@ func (tx *Tx) policy(p *engine.Policy, key, id []byte) *engine.Policy {
 	return &part
 }
 
-// holding returns the policy and the counter that an override from before the outage gives to key.
-func (tx *Tx) holding(p *engine.Policy, key []byte) (*engine.Policy, []byte) {
+// findWhole returns the policy and the counter that an override from before the outage gives to key.
+func (tx *Tx) findWhole(p *engine.Policy, key []byte) wholeLimit {
 	if tx.agreed == nil || p.Usual == nil {
-		return p, key
+		return wholeLimit{policy: p, key: key}
 	}
 	defer tx.agreed.End()
 	key = tx.agreed.CounterFor(p, key)
-	return tx.agreed.Holding(p, key), key
+	grants := engine.GrantsOf(tx.agreed, p)
+	kept, _ := grants.Kept(key)
+	return wholeLimit{policy: grants.HoldingWithoutKept(key), key: key, hasKept: kept > 0}
 }
 
 // part is this process's part of p's limit, for a decision on key. id is that of a lease.
@@ -175,7 +195,7 @@ func (tx *Tx) part(key []byte, p policy.Policy, id []byte) limit.Params {
 	} else {
 		p.Limit.A = limit.WindowLimitOf(p.Limit).Share(tx.parts).Limit
 	}
-	if tx.agreed != nil {
+	if tx.agreed != nil && p.Limit.A > 0 {
 		p.Scale, p.Shadow, p.Ban, p.History = 100, false, policy.Ban{}, 0
 		p.Overrides = 0
 		tx.carryOver(key, p, id)
