@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Never is the wait of a request that costs more than the whole limit, or than is left of a lifetime quota.
+// Never is the wait of a request that costs more than the whole limit, or than is left of a prepaid balance.
 const Never time.Duration = -1
 
 // Limit is the decision under one policy.
@@ -33,7 +33,7 @@ type Limit struct {
 	Next  time.Duration // until more than Remaining is available to an allowed caller; 0: at Reset
 	Leaky bool          // a leaky bucket: an allowed request is to be held for Wait
 
-	Lifetime bool // a quota that never renews; its Quota may be 0
+	Lifetime bool // a lifetime quota, or a balance that the next period does not refill; its Quota may be 0
 }
 
 // Decision is the decision on one request, under all its limits.

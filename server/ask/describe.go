@@ -59,6 +59,7 @@ func (d *describer) describePolicy(l *answer.Limit, of *check.Limit) {
 	if p.HasTiers() && of.Handling == check.Together {
 		p = d.lowestTier(p, of)
 	}
+	prepaid := p.Limit.A == 0
 	if p.Usual != nil {
 		d.own = *p
 		d.own.From = of.From()
@@ -71,6 +72,10 @@ func (d *describer) describePolicy(l *answer.Limit, of *check.Limit) {
 		by.Limit = limit.BucketLimitOf(by.Limit).Share(int64(d.asker.Nodes())).Params()
 	}
 	l.Describe(by, d.tx.Wall(d.tx.Now()))
+	if by.Kind == limit.KindCalendar && reason != check.ReasonError {
+		spent := reason == check.ReasonQuota && l.Wait == answer.Never && (prepaid || of.Cost <= l.Quota)
+		l.Lifetime = l.Lifetime || l.Quota == 0 || spent
+	}
 	if reason == check.ReasonOK && (by.Kind == limit.KindSliding || by.Kind == limit.KindLog) {
 		l.Next = d.nextInWindow(l, by, d.storedKey(of))
 	}
