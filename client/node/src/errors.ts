@@ -76,6 +76,10 @@ export function replyError(reply: string): StintError {
     return new InvalidRequest("the server has no CHECK command: it is not stint, or is too old and needs an upgrade");
   }
   if (/^ERR unknown command .grant/i.test(reply)) return new InvalidRequest(`nothing was granted, because ${TOO_OLD}`);
+  // This is how 0.5 rejects KEEP.
+  if (reply.startsWith("ERR GRANT must end with ID")) {
+    return new InvalidRequest("nothing was granted: for keep, upgrade every node and sidecar to stint 0.6 or later");
+  }
   return new InvalidRequest(reply);
 }
 

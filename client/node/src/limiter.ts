@@ -226,8 +226,8 @@ export class Limiter {
   }
 
   /**
-   * Adds units to a calendar quota for the current period, once for each ID. Negative units take grants back. Returns
-   * false if the ID has been counted before, which may have been by an attempt whose reply was lost.
+   * Adds units to a calendar quota for the current period, or with `keep` until they are spent. Negative units take grants
+   * back. Returns false if the ID has been counted before, which may have been by an attempt whose reply was lost.
    */
   async grant(policy: string, key: string, units: number, options: GrantOptions): Promise<boolean> {
     return Number(await this.#sendChange(makeGrant(policy, key, units, options))) === 1;

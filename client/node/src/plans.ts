@@ -4,8 +4,10 @@ import { stripTier } from "./names.js";
 import { Call, type Transport } from "./transport.js";
 
 export interface GrantOptions {
-  /** A grant counts once for each ID, such as that of the order. */
+  /** A grant counts once for each ID, such as that of the order, within 32 days. */
   id: string;
+  /** The units last until they are spent, instead of ending with the period. */
+  keep?: boolean;
 }
 
 export interface OverrideOptions {
@@ -22,11 +24,15 @@ const OPTION = / (for|note|tz|if|keepblock)( |$)| day /i;
 const OLD_SERVER = /^ERR (invalid option 'KEEPBLOCK'|invalid (override|limit|capacity) '[xX+]\d+'|wrong number of arguments)/;
 
 export function makeGrant(policy: string, key: string, units: number, options: GrantOptions): Call {
-  checkOptions(options, ["id"]);
+  checkOptions(options, ["id", "keep"]);
+  const { id, keep = false } = options;
+  if (typeof keep !== "boolean") throw new TypeError(`keep must be true or false, not of type ${typeof keep}`);
   if (!Number.isSafeInteger(units) || units === 0) {
     throw new InvalidRequest(`the units are an integer from 1 to 2^53 - 1 or its negative, not ${typeof units === "number" ? units : `of type ${typeof units}`}`);
   }
-  return new Call("grant", [...checkTarget(policy, key), String(units), "ID", checkName("grant's id", options.id)], Infinity);
+  const args = [...checkTarget(policy, key), String(units), "ID", checkName("grant's id", id)];
+  if (keep) args.push("KEEP");
+  return new Call("grant", args, Infinity);
 }
 
 export function makeOverride(policy: string, key: string, limit: string, options: OverrideOptions): Call {

@@ -40,7 +40,7 @@ export interface Result extends Omit<LimitResult, "policy" | "lease"> {
   readonly limits: readonly LimitResult[];
 }
 
-/** What a key has used of a calendar quota in one period. */
+/** What a key has used of a calendar quota in one period. The optional fields are absent until every node runs stint 0.6. */
 export interface Period {
   /** The local date on which the period began, such as `2026-11-01`, or `lifetime`. */
   readonly period: string;
@@ -51,6 +51,14 @@ export interface Period {
   readonly limit: number;
   readonly remaining: number;
   readonly exempt: number;
+  /** The part of `limit` that comes from grants, including kept ones. */
+  readonly granted?: number;
+  /** The part of `used` that the allowance did not cover. Grants pay for it. */
+  readonly overage?: number;
+  /** The part of `used` whose final cost came by a settlement. Absent without a history, and for a period that began before the upgrade. */
+  readonly settled?: number;
+  /** What is left now of kept grants, which may be below 0. It is 0 in past periods. */
+  readonly kept?: number;
 }
 
 /** One layer of a key's overrides. */
@@ -88,7 +96,7 @@ export function parseThrottle(reply: unknown): Result {
 }
 
 export function parseUsage(reply: unknown): Period[] {
-  return (reply as [string, ...Int[]][]).map(([period, start, end, used, limit, remaining, exempt]) => ({
+  return (reply as [string, ...(Int | null)[]][]).map(([period, start, end, used, limit, remaining, exempt, granted, overage, settled = null, kept]) => ({
     period,
     startMs: Number(start),
     endMs: parseEnd(end!),
@@ -96,6 +104,9 @@ export function parseUsage(reply: unknown): Period[] {
     limit: Number(limit),
     remaining: Number(remaining),
     exempt: Number(exempt),
+    ...(granted !== undefined && { granted: Number(granted), overage: Number(overage), kept: Number(kept) }),
+    // Not null, which would count as 0 in `used - settled`.
+    ...(settled !== null && { settled: Number(settled) }),
   }));
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import * as stint from "stint";
-import { captureLog, fields, newLimiter, startServer } from "./helpers.mjs";
+import { captureLog, fields, FROZEN, newLimiter, startServer } from "./helpers.mjs";
 
 const table = JSON.parse(readFileSync(new URL("../../testdata/cases.json", import.meta.url)));
 const server = await startServer();
@@ -21,14 +21,14 @@ function call(limiter, step) {
   return {
     limit: () => limiter.limit(...limits),
     peek: () => limiter.peek(limits[0], limits[1], { cost: limits[2] }),
-    grant: async () => ({ granted: await limiter.grant(...limits, { id: step.id }) }),
+    grant: async () => ({ granted: await limiter.grant(...limits, { id: step.id, ...step.options }) }),
     override: () => limiter.override(...limits, { durationMs: step.duration_ms, note: step.note }),
     block: () => limiter.block(...limits, { durationMs: step.duration_ms, note: step.note }),
     end_override: () => limiter.endOverride(...limits),
     unblock: () => limiter.unblock(...limits),
     overrides: async () => ({ layers: (await limiter.overrides(...limits)).map(({ limit, endsInMs, note }) => [limit, endsInMs, note]) }),
     throttle: () => limiter.throttle(step.key, step.capacity, step.rate),
-    usage: async () => (await limiter.usage(step.policy, step.key))[0],
+    usage: async () => (await limiter.usage(step.policy, step.key))[step.ago ?? 0],
     wait: () => limiter.wait(limits[0], limits[1], { cost: limits[2], timeoutMs: step.timeout_ms }),
     reserve: () => limiter.reserve(...limits, block),
     lease: () => limiter.lease(limits[0], limits[1], block),
@@ -57,6 +57,7 @@ async function run(limiter, steps) {
 for (const { name, steps } of table.cases) {
   test(name, async (t) => {
     const log = captureLog(t);
+    await server.send("DEBUG", "CLOCK", FROZEN.at(-1));
     await server.send("DEBUG RESET");
     await run(newLimiter(t, server.url), steps);
     assert.deepEqual(log, []);

@@ -184,6 +184,20 @@ test("the errors of release 0.4 ask for an upgrade", async (t) => {
   }
 });
 
+test("before the upgrade to 0.6, keep is an error and a period has the fields of 0.5", async (t) => {
+  const a = await startNode(t);
+  const { limiter } = setUp(t, [a]);
+  for (const reply of [
+    "ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once",
+    "ERR some nodes of the cluster cannot read this kind of value: upgrade them first",
+  ]) {
+    a.reply = () => new Error(reply);
+    await assert.rejects(limiter.grant("q", "k", 1, { id: "a", keep: true }), { name: "InvalidRequest", message: /upgrade/ });
+  }
+  a.reply = () => [["lifetime", 0, -1, 2, 5, 3, 0]];
+  assert.deepEqual(await limiter.usage("q", "k"), [{ period: "lifetime", startMs: 0, endMs: Infinity, used: 2, limit: 5, remaining: 3, exempt: 0 }]);
+});
+
 test("errors that no retry helps against are thrown at once", async (t) => {
   const a = await startNode(t);
   const { limiter } = setUp(t, [a]);

@@ -71,7 +71,13 @@ test("wrong options change nothing", async (t) => {
   }
   await assert.rejects(limiter.grant("quota", "acme", 5), TypeError);
   await assert.rejects(limiter.grant("quota", "acme", 5, {}), InvalidRequest);
+  await assert.rejects(limiter.grant("quota", "acme", 5, { id: "a", keep: "false" }), TypeError);
   assert.deepEqual([await limiter.overrides("quota", "acme"), (await limiter.peek("quota", "acme")).limit], [[], 1000]);
+});
+
+test("without a history, settled is absent", async (t) => {
+  const [period] = await newLimiter(t, server.url).usage("quota", "acme");
+  assert.deepEqual([period.granted, period.overage, period.settled, period.kept], [0, 0, undefined, 0]);
 });
 
 test("a lifetime quota has no end", async (t) => {

@@ -10,6 +10,8 @@ from virtual import VirtualLoop
 
 import stint
 
+NOW = "1893501000000000000"
+
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
@@ -28,7 +30,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
 
 @pytest.fixture(scope="session")
 def process(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    options = "--enable-debug-command", "--debug-clock", "1893501000000000000"
+    options = "--enable-debug-command", "--debug-clock", NOW
     with reserved_port() as port, serve(tmp_path_factory.mktemp("stint"), [f"127.0.0.1:{port}"], *options):
         server = Server(port)
         yield server
@@ -38,6 +40,7 @@ def process(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 @pytest.fixture
 def empty(process: Server) -> Server:
     """A server whose clock stands still."""
+    process.send("DEBUG", "CLOCK", NOW)
     process.send("DEBUG", "RESET")
     return process
 

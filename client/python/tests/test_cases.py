@@ -62,7 +62,7 @@ async def call(step: dict[str, Any], server: Server, limiter: Any) -> Any:
         case "peek":
             return await limiter.peek(*args)
         case "grant":
-            return SimpleNamespace(granted=await limiter.grant(*args, id=step["id"]))
+            return SimpleNamespace(granted=await limiter.grant(*args, id=step["id"], **step.get("options", {})))
         case "override" | "block":
             duration = step["duration_ms"] / 1000 if "duration_ms" in step else None
             return await getattr(limiter, step["call"])(*args, duration=duration, note=step.get("note"))
@@ -72,7 +72,7 @@ async def call(step: dict[str, Any], server: Server, limiter: Any) -> Any:
             layers = await limiter.overrides(*args)
             return SimpleNamespace(layers=[[o.limit, o.ends_in and o.ends_in * 1000, o.note] for o in layers])
         case "usage":
-            return (await limiter.usage(step["policy"], step["key"]))[0]
+            return (await limiter.usage(step["policy"], step["key"]))[step.get("ago", 0)]
     assert step["call"] in ("reserve", "lease")
     async with limiter.reserve(*args) if step["call"] == "reserve" else limiter.lease(*args[:2]) as held:
         await run_steps(step.get("inside", []), server, limiter)

@@ -104,3 +104,32 @@ async def test_the_errors_of_release_0_4_ask_for_an_upgrade(call: Any, reply: st
     error = from_reply(f"ERR {reply}")
     with pytest.raises(stint.StintError, match=r"upgrade every node and sidecar to stint 0\.5"):
         await call(Scripted(grant=error, override=error, check=error))
+
+
+@pytest.mark.virtual
+@pytest.mark.parametrize(
+    "reply",
+    [
+        "ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once",
+        "ERR some nodes of the cluster cannot read this kind of value: upgrade them first",
+    ],
+)
+async def test_keep_asks_for_an_upgrade(reply: str) -> None:
+    with pytest.raises(stint.InvalidRequest, match="upgrade"):
+        await Scripted(grant=from_reply(reply)).grant("q", "k", 1, id="a", keep=True)
+
+
+async def test_a_wrong_keep_grants_nothing(server: Server, limiter_class: Any) -> None:
+    async with limiter_class(server.url) as limiter:
+        with pytest.raises(stint.InvalidRequest, match="keep is 'false'"):
+            await limiter.grant("quota", "acme", 5, id="a", keep="false")
+        assert (await limiter.peek("quota", "acme")).limit == 1000
+
+
+@pytest.mark.virtual
+async def test_a_period_of_release_0_5_lacks_fields_and_stays_equal() -> None:
+    row = [b"lifetime", 0, -1, 2, 5, 3, 0]
+    old, new = await Scripted(usage=[row, [*row, 5, 2, None, 3, b"later"]]).usage("q", "k")
+    assert (old.granted, old.overage, old.settled, old.kept) == (None, None, None, None)
+    assert (new.granted, new.overage, new.settled, new.kept) == (5, 2, None, 3)
+    assert old == new

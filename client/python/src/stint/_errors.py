@@ -67,6 +67,8 @@ def from_reply(text: str) -> StintError:
         return UnknownPolicy(text)
     if text.startswith("ERR unknown command 'GRANT'"):
         return InvalidRequest(f"nothing was granted, because {TOO_OLD}")
+    if text.startswith("ERR GRANT must end with ID"):  # how 0.5 rejects KEEP
+        return InvalidRequest("nothing was granted: for keep, upgrade every node and sidecar to stint 0.6 or later")
     if text.startswith("ERR unknown command"):  # the rest of the reply can quote keys
         return InvalidRequest("the server does not know the command: this package needs stint 0.4.0 or later")
     return InvalidRequest(text)

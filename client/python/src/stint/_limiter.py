@@ -139,12 +139,13 @@ class Limiter:
             raise
         run(lease._end(None))
 
-    def grant(self, policy: str, key: Key, units: int, *, id: str | bytes) -> bool:
-        """Adds units to a calendar quota for the current period, once for each `id`. Negative units take grants back.
+    def grant(self, policy: str, key: Key, units: int, *, id: str | bytes, keep: bool = False) -> bool:
+        """Adds units to a calendar quota for the current period, or with `keep` until they are spent.
 
-        Returns False if the ID has been counted before, which may have been by an attempt whose reply was lost.
+        Negative units take grants back. An `id` counts once within 32 days. Returns False if it has been counted
+        before, which may have been by an attempt whose reply was lost.
         """
-        return run(_plans.grant(self._driver(), policy, key, units, id))
+        return run(_plans.grant(self._driver(), policy, key, units, id, keep))
 
     def override(
         self, policy: str, key: Key, limit: str, duration: float | None = None, note: str | None = None
@@ -290,12 +291,13 @@ class AsyncLimiter:
             raise
         await lease._end(None)
 
-    async def grant(self, policy: str, key: Key, units: int, *, id: str | bytes) -> bool:
-        """Adds units to a calendar quota for the current period, once for each `id`. Negative units take grants back.
+    async def grant(self, policy: str, key: Key, units: int, *, id: str | bytes, keep: bool = False) -> bool:
+        """Adds units to a calendar quota for the current period, or with `keep` until they are spent.
 
-        Returns False if the ID has been counted before, which may have been by an attempt whose reply was lost.
+        Negative units take grants back. An `id` counts once within 32 days. Returns False if it has been counted
+        before, which may have been by an attempt whose reply was lost.
         """
-        return await _plans.grant(self._driver(), policy, key, units, id)
+        return await _plans.grant(self._driver(), policy, key, units, id, keep)
 
     async def override(
         self, policy: str, key: Key, limit: str, duration: float | None = None, note: str | None = None

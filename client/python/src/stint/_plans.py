@@ -25,14 +25,18 @@ OLD_SERVER = re.compile(
 )
 
 
-async def grant(driver: Driver, policy: str, key: Key, units: int, id: str | bytes) -> bool:
+async def grant(driver: Driver, policy: str, key: Key, units: int, id: str | bytes, keep: bool) -> bool:
     try:
         number = int(operator.index(units))
     except TypeError:
         number = 0
     if not 0 < abs(number) <= MAX_COST:
         raise InvalidRequest(f"the units are {units!r}: want an integer from 1 to {MAX_COST}, or its negative")
-    command = (b"GRANT", *_encode_target(policy, key), number, b"ID", encode("id", id))
+    if not isinstance(keep, bool):
+        raise InvalidRequest(f"keep is {keep!r}: want True or False")
+    command: Command = (b"GRANT", *_encode_target(policy, key), number, b"ID", encode("id", id))
+    if keep:
+        command += (b"KEEP",)
     return bool(await _send_change(driver, command, "the grant may have been applied: repeat it with the same id"))
 
 

@@ -1,7 +1,7 @@
 """Replies as values. Durations are in seconds."""
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from typing import Any
 
@@ -70,7 +70,7 @@ class Result:
     @property
     def headers(self) -> dict[str, str]:
         """The header fields of the HTTP response. Lookups ignore case."""
-        fields = [field.decode("latin-1") for field in self._fields]
+        fields = [text.decode("latin-1") for text in self._fields]
         return Headers(zip(map(str.lower, fields[::2]), fields[1::2], strict=True))
 
     @property
@@ -144,6 +144,11 @@ class Period:
     """What a key has used of a calendar quota, from `start` until just before `end`.
 
     `period` is the local date on which it began. For a lifetime quota it is "lifetime", and there is no end.
+
+    `granted` is the part of `limit` that comes from grants. `overage` is the part of `used` that the allowance did not
+    cover, and `settled` the part whose final cost came by a settlement. `kept` is what is left now of kept grants, and
+    0 in past periods. These four are None until every node runs stint 0.6, and == ignores them. `settled` is also None
+    without a history, and for a period that began before that upgrade.
     """
 
     period: str
@@ -153,12 +158,17 @@ class Period:
     limit: int
     remaining: int
     exempt: int
+    # Programs of 0.4 and 0.5 compare a reply with a Period of the seven fields above.
+    granted: int | None = field(default=None, compare=False)
+    overage: int | None = field(default=None, compare=False)
+    settled: int | None = field(default=None, compare=False)
+    kept: int | None = field(default=None, compare=False)
 
 
 def decode_period(row: list[Any]) -> Period:
     start = datetime.fromtimestamp(row[1] / 1000, timezone.utc)
     end = None if row[2] < 0 else datetime.fromtimestamp(row[2] / 1000, timezone.utc)
-    return Period(row[0].decode(), start, end, *row[3:7])
+    return Period(row[0].decode(), start, end, *row[3:11])
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from ._nodes import Command
 from ._result import ALLOWED, FAILURE_MODES, REASON
 from ._session import RESENT_TTL, Call
 
-SETTLED_TTL = 30.0  # for how many seconds the server remembers a SETTLE
+SETTLED_TTL = 30.0  # for how many seconds the server remembers a SETTLE at least
 
 Reason = Literal["expired", "unknown", "queue_full", "closed", "rejected"]
 
