@@ -187,11 +187,11 @@ groups:
           description: "Once all periods of HISTORY are stored, new keys get OOM or their failure mode. Raise --max-memory above stint_memory_forecast_bytes, lower HISTORY, or add a shard."
 
       - alert: StintReceiptsEvicted
-        expr: sum without (state) (rate(stint_receipts_evicted_total[5m])) > 0
+        expr: sum without (state) (rate(stint_receipts_evicted_total{state="open"}[5m])) > 0
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} evicts receipts of request IDs"
+          summary: "{{ $labels.instance }} evicts open receipts of request IDs"
           description: "A retry can count twice, and SETTLE can miss its request. Shorten their TTL, or raise --max-memory, of which receipts get an eighth."
 
       - alert: StintConnectionsNearlyFull

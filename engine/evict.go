@@ -130,6 +130,7 @@ func (tx *Tx) evict(v victim) (freed int64) {
 		tx.tallyReceipts(receiptTally{evictedSettled: 1})
 	case live:
 		tx.tallyReceipts(receiptTally{evictedOpen: 1})
+		tx.ks.receipts.victims.lastOpen.Store(tx.Wall(tx.now))
 	}
 	freed = tx.removeIn(codec.Receipts, name.Key())
 	if v.elsewhere && r.Flags&receipt.Settled == 0 { // Settle has dropped it

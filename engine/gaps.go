@@ -41,7 +41,7 @@ func (g Gaps) All() (all []gap.Gap) {
 func (g Gaps) countOpen() (n int64) {
 	defer g.tx.End()
 	for _, stored := range g.read() {
-		billed := func(p *Policy) bool { return p.History > 0 && (stored.Policy == "" || stored.Policy == p.Name) }
+		billed := func(p *Policy) bool { return g.tx.isBilled(p) && (stored.Policy == "" || stored.Policy == p.Name) }
 		if stored.Accepted == 0 && slices.ContainsFunc(g.tx.Policies(), billed) {
 			n++
 		}

@@ -24,7 +24,7 @@ func (g Gaps) AddLoss(loss gap.Loss) error {
 // NoteReceipts is NoteReceipt for all receipts. It must run before those that have expired since the loss are swept.
 func (g Gaps) NoteReceipts(loss *gap.Loss) {
 	for db := range uint8(Databases) {
-		g.visitStored(codec.Receipts+db, func(v *limit.Value) bool {
+		visitStored(g.tx, codec.Receipts+db, func(v *limit.Value) bool {
 			NoteReceipt(loss, v)
 			return true
 		})
@@ -44,8 +44,8 @@ func NoteReceipt(loss *gap.Loss, v *limit.Value) {
 }
 
 // visitStored calls f with the committed values of a database, expired ones too, until it returns false.
-func (g Gaps) visitStored(db uint8, f func(v *limit.Value) bool) {
-	tx, more := g.tx, true
+func visitStored(tx *Tx, db uint8, f func(v *limit.Value) bool) {
+	more := true
 	tx.End()
 	defer tx.Select(tx.db)
 	tx.Select(db)
@@ -56,13 +56,13 @@ func (g Gaps) visitStored(db uint8, f func(v *limit.Value) bool) {
 	}
 }
 
-// Matter reports whether an export could be affected: there is a calendar quota, or a history that may outlive its policy.
+// Matter reports whether a bill could be affected: there is a calendar quota, or a history or grant that may outlive its policy.
 func (g Gaps) Matter() bool {
 	if g.hasQuota() || g.tx.PolicySet().HasTombstones() {
 		return true
 	}
 	for db := range uint8(Databases) {
-		if g.mayHold(codec.Ledgers + db) {
+		if g.mayHoldAccounts(db) {
 			return true
 		}
 	}
@@ -73,12 +73,12 @@ func (g Gaps) hasQuota() bool {
 	return slices.ContainsFunc(g.tx.Policies(), func(p *Policy) bool { return p.Kind == limit.KindCalendar })
 }
 
-// addFlush stores a gap for each database from first to last whose usage is about to be flushed. A cluster with an older
-// node cannot store them, and must still be able to flush.
+// addFlush stores a gap for each database from first to last whose usage or grants are about to be flushed. A cluster with
+// an older node cannot store them, and must still be able to flush.
 func (g Gaps) addFlush(first, last int) {
 	countersMatter := g.hasQuota() || g.tx.PolicySet().HasTombstones()
 	for db := uint8(first); db <= uint8(last); db++ {
-		if (g.tx.ks.accounts.Load() && g.mayHold(codec.Ledgers+db)) || (countersMatter && g.mayHold(db)) {
+		if (g.tx.ks.accounts.Load() && g.mayHoldAccounts(db)) || (countersMatter && g.mayHold(db)) {
 			_ = g.Add(gap.Gap{Cause: gap.Flush, To: g.tx.Wall(g.tx.now), DB: int(db)})
 		}
 	}
@@ -87,12 +87,17 @@ func (g Gaps) addFlush(first, last int) {
 // flushSample is how many keys are searched for a calendar counter before a flush assumes that there is one.
 const flushSample = 1 << 16
 
-// mayHold reports whether a database, hidden or not, may have a history or the counter of a calendar quota.
+// mayHoldAccounts reports whether a key of a database may have a history or grants.
+func (g Gaps) mayHoldAccounts(db uint8) bool {
+	return g.mayHold(codec.Ledgers+db) || g.mayHold(codec.Grants+db)
+}
+
+// mayHold reports whether a database, hidden or not, may have a history, grants or the counter of a calendar quota.
 func (g Gaps) mayHold(db uint8) (found bool) {
 	seen := 0
 	search := func(v *limit.Value) bool {
 		seen++
-		isUsage := v.Kind == limit.KindCalendar || v.Kind == limit.KindLedger
+		isUsage := v.Kind == limit.KindCalendar || v.Kind == limit.KindLedger || v.Kind == limit.KindGrants
 		found = found || seen > flushSample || (isUsage && v.Expiry() > g.tx.now)
 		return !found
 	}
@@ -103,6 +108,6 @@ func (g Gaps) mayHold(db uint8) (found bool) {
 			}
 		}
 	}
-	g.visitStored(db, search)
+	visitStored(g.tx, db, search)
 	return found
 }

@@ -277,7 +277,7 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 		is.Flags |= receipt.Waived
 	}
 	if p.Kind == limit.KindCalendar && !tx.isBilled(p) {
-		is.Flags |= receipt.NoHistory
+		is.Flags |= receipt.Unbilled
 	}
 	is.Seq = min(max(tx.markIn(codec.Resets, r.Key)+1-is.At, 0), receipt.MaxSeq)
 	if r.Caller != nil {

@@ -163,12 +163,12 @@ func (tx *Tx) policyOfCounter(key []byte) *Policy {
 // close stores the receipt as settled at the cost of r. One that is billed keeps its TTL, because a network may deliver a
 // copy of the request long after its settlement.
 func (tx *Tx) close(r *Request, is *receipt.Receipt) {
-	if !is.HasHistory() {
+	if !is.IsBilled() {
 		is.Until = 0
 	}
 	is.Until = max(is.Until, tx.now+settledTTL)
 	is.Cost = r.Cost
-	is.Flags = receipt.Settled | is.Flags&receipt.NoHistory
+	is.Flags = receipt.Settled | is.Flags&receipt.Unbilled
 	tx.putReceipt(&r.receipt, is)
 	tx.tallyReceipts(receiptTally{settled: 1})
 }

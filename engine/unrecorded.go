@@ -14,7 +14,7 @@ import (
 )
 
 // Each node tallies unrecorded usage in memory, and delivers it to the shard that has the slot of the policy's name. That
-// stores a string for each policy with a history, database and day. So a lost shard's failure modes are counted as well.
+// stores a string for each billed policy, database and day. So a lost shard's failure modes are counted as well.
 
 // minUnrecordedLife is how long counts live at least, ns, so that they also last for a history that is raised later.
 const minUnrecordedLife = 400 * 24 * 60 * minuteNs
@@ -22,13 +22,13 @@ const minUnrecordedLife = 400 * 24 * 60 * minuteNs
 // Unrecorded returns the counts that this process has yet to deliver.
 func (ks *Keyspace) Unrecorded() *unrecorded.Tally { return &ks.unrecorded }
 
-// Unrecorded is the usage that the histories of the selected database lack.
+// Unrecorded is the usage that the histories and balances of the selected database lack.
 type Unrecorded struct{ tx *Tx }
 
 // UnrecordedOf returns that of the transaction.
 func UnrecordedOf(tx *Tx) Unrecorded { return Unrecorded{tx} }
 
-// Tally counts for a policy with a history, once the transaction is final.
+// Tally counts for a billed policy, once the transaction is final.
 func (u Unrecorded) Tally(p *Policy, c unrecorded.Counts) {
 	tx := u.tx
 	tally, bucket := &tx.ks.unrecorded, unrecorded.Bucket{DB: tx.db, Policy: p.Name, At: tx.CalendarNow()}
@@ -49,7 +49,7 @@ func tallyAfter(tx *Tx, b unrecorded.Bucket, c unrecorded.Counts) {
 func (u Unrecorded) TallyLate(key, id []byte, cost int64) {
 	tx := u.tx
 	p := tx.policyOfCounter(key)
-	if cost == 0 || p == nil || !tx.records(p) {
+	if cost == 0 || p == nil || !tx.isBilled(p) {
 		return
 	}
 	if u.advanceMemo(key, id, 1, receipt.Cancel(tx.now, tx.now+settledTTL, false)) {
@@ -73,11 +73,11 @@ func (u Unrecorded) advanceMemo(key, id []byte, seq int64, memo receipt.Receipt)
 }
 
 // Store adds the delivery of a node, which source names, unless it has been added already. The shard must have the slot
-// of the policy's name. A policy without a history needs no counts. The only error is ErrLevel.
+// of the policy's name. Only a billed policy needs counts. The only error is ErrLevel.
 func (u Unrecorded) Store(source []byte, d unrecorded.Delivery) error {
 	tx := u.tx
 	p := tx.Policy([]byte(d.Policy))
-	if p == nil || !tx.records(p) {
+	if p == nil || !tx.isBilled(p) {
 		return nil
 	}
 	if !tx.hasKeyLevel(policy.InvoiceLevel) {

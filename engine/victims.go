@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/receipt"
@@ -17,15 +18,16 @@ type victimClass uint8
 
 const (
 	classExpired  victimClass = iota
-	classSettled              // and cancels without a history: either only stops a delayed attempt
+	classSettled              // and cancels that are not billed: either only stops a delayed attempt
 	classMark                 // its floor withholds refunds from counters, but no retry counts twice and no history changes
-	classUnbilled             // open, without a history
-	classCancel               // with a history: it protects a bill, but only if its request still arrives
-	classBilled               // open, with a history
+	classUnbilled             // open, under a policy that is not billed
+	classCancel               // under a billed policy: it protects a bill, but only if its request still arrives
+	classBilled               // open, under a billed policy
 )
 
 // rank is the order of eviction. Within a class, receipts go by their expiry. Marks go by their age, because the floor of
-// an older one affects fewer requests.
+// an older one affects fewer requests. So do settled receipts: otherwise, old ones with a long TTL would displace each one
+// that was just settled, and whose retries are still under way.
 type rank struct {
 	class victimClass
 	time  int64 // unix ns
@@ -55,13 +57,15 @@ func victimOfMark(db uint8, mark int64) victim {
 func victimOfReceipt(db uint8, r *receipt.Receipt) victim {
 	class := classUnbilled
 	switch {
-	case r.Flags&receipt.Settled != 0 && r.Cost == 0 && r.HasHistory(): // also after its request: a resent one has copies
+	case r.Flags&receipt.Settled != 0 && r.Cost == 0 && r.IsBilled(): // also after its request: a resent one has copies
 		class = classCancel
+	case r.Flags&receipt.Settled != 0 && r.IsBilled(): // its expiry does not tell when it was settled
+		return victim{rank: rank{classSettled, r.At}, at: r.At, db: db}
 	case r.Flags&receipt.Settled != 0:
-		class = classSettled
+		return victim{rank: rank{classSettled, r.Until - settledTTL}, at: r.At, db: db}
 	case hasBug(bugEvictBilled):
 		return victim{rank: rank{class, r.At}, at: r.At, db: db}
-	case r.HasHistory():
+	case r.IsBilled():
 		class = classBilled
 	}
 	return victim{rank: rank{class, r.Until}, at: r.At, db: db, elsewhere: r.Flags&receipt.Elsewhere != 0}
@@ -106,6 +110,8 @@ type victims struct {
 	elsewhere victimClass
 
 	recent recentVictims
+
+	lastOpen atomic.Int64 // when an open receipt was last evicted, unix ns of the wall clock
 }
 
 // next searches only if search is set, and then clears it. No stripe may be locked.

@@ -111,6 +111,47 @@ func TestACancelOutlastsAFloodAlsoAfterItsRequest(t *testing.T) {
 	})
 }
 
+func TestAFloodOfIDsSparesTheReservationsOfAnyBilledPolicy(t *testing.T) {
+	eachBilledSite(t, tinyMemory, func(s *site) {
+		s.addOther("fixed-window 1000000 1d")
+		s.take("k", "job", 9000, ReasonOK, forTenMinutes)
+		s.now += 5 * second
+		s.inBatches(3*1024, s.reserving("other", "flood", 10*minuteNs))
+		s.settle("k", "job", 50, true)
+		s.wantUsed("k", 50)
+		if settled, last := s.ks.ReceiptPressure(); settled != receiptBytes || last != s.now {
+			s.t.Errorf("%d bytes are settled, and the last eviction was at %d", settled, last)
+		}
+	})
+}
+
+func TestSettledReceiptsMayFillTheBound(t *testing.T) {
+	eachSite(t, tinyMemory, func(s *site) {
+		s.setPolicy(billedSpec)
+		s.addOther("fixed-window 1000000 1d")
+		settling := func(name, key string) func(*Tx, []byte) {
+			return func(tx *Tx, id []byte) {
+				s.reserving(name, key, MaxReceiptTTL)(tx, id)
+				_, _ = tx.Settle([]byte(name+":"+key), id, 2)
+			}
+		}
+		s.inBatches(100, s.reserving("other", "open", minuteNs))
+		s.inBatches(5*1024, settling("api", "old"))
+		s.inBatches(100, settling("other", "fresh"))
+		s.inBatches(300, settling("api", "new"))
+		for _, key := range []string{"other:open", "other:fresh", "api:new"} {
+			if known := s.countKnown(key, 100); known != 100 {
+				s.t.Errorf("%s has %d of 100 receipts", key, known)
+			}
+		}
+		n := s.ks.ReceiptStats()
+		settled, last := s.ks.ReceiptPressure()
+		if n.Size > n.MaxSize || settled != (n.Stored-100)*receiptBytes || last != 0 {
+			s.t.Errorf("%d bytes are settled, and an open receipt was evicted at %d: %+v", settled, last, n)
+		}
+	})
+}
+
 func TestBilledReceiptsGoByTheirExpiry(t *testing.T) {
 	eachSite(t, tinyMemory, func(s *site) {
 		s.setPolicy(billedSpec)
@@ -126,11 +167,11 @@ func TestBilledReceiptsGoByTheirExpiry(t *testing.T) {
 
 func TestTheClassesOfVictims(t *testing.T) {
 	order := []victim{
-		victimOfReceipt(0, &receipt.Receipt{Until: 8, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}),
-		victimOfReceipt(0, new(receipt.Cancel(0, 9, false))),
+		victimOfReceipt(0, &receipt.Receipt{At: 8, Until: MaxReceiptTTL, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}),
+		victimOfReceipt(0, new(receipt.Cancel(9, 9+settledTTL, false))),
 		victimOfMark(0, 7),
 		victimOfReceipt(0, &receipt.Receipt{Until: 5, Kind: limit.KindBucket}),
-		victimOfReceipt(0, &receipt.Receipt{Until: 6, Kind: limit.KindCalendar, Flags: receipt.NoHistory}),
+		victimOfReceipt(0, &receipt.Receipt{Until: 6, Kind: limit.KindCalendar, Flags: receipt.Unbilled}),
 		victimOfReceipt(0, new(receipt.Cancel(0, 4, true))),
 		victimOfReceipt(0, &receipt.Receipt{At: 2, Until: 2, Kind: limit.KindCalendar}), // also as 0.4 has stored it
 		victimOfReceipt(0, &receipt.Receipt{At: 1, Until: 3, Kind: limit.KindCalendar}),

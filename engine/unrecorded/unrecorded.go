@@ -90,7 +90,7 @@ type pending struct {
 	seq         int64 // of sent; 0: there is none
 }
 
-// Add counts. known says that the node knows the policy to have a history. Only a new bucket may allocate.
+// Add counts. known says that the node knows the policy. Only a new bucket may allocate.
 func (t *Tally) Add(b Bucket, c Counts, known bool) {
 	b.At -= b.At % bucketLength
 	t.mu.Lock()

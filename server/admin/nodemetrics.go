@@ -62,7 +62,7 @@ func (m metrics) receipts(r *engine.ReceiptStats) {
 		"If the receipt has expired, the estimate stays charged, so raise its TTL."
 	m.counter("settles_total", settles, r.Settled, "result", "settled")
 	m.counter("settles_total", settles, r.Unknown, "result", "unknown")
-	const evicted = "Receipts that were evicted early because their memory was full. Settled receipts are evicted first, and those of policies with a history last."
+	const evicted = "Receipts that were evicted early because their memory was full. Settled receipts are evicted first, and those of billed policies last."
 	m.counter("receipts_evicted_total", evicted, r.EvictedOpen, "state", "open")
 	m.counter("receipts_evicted_total", evicted, r.EvictedSettled, "state", "settled")
 }

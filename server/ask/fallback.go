@@ -113,7 +113,7 @@ func (f *fallback) appendReply(out []byte) ([]byte, check.Verdict) {
 
 // countUnrecorded counts a reply of appendReply that the caller gets, for the report of stint usage.
 func (f *fallback) countUnrecorded(reply []byte, offered bool) {
-	answer := unbilled.Answer{Command: f.command, Request: f.request, Reply: reply, Offered: offered}
+	answer := unbilled.Answer{Command: f.command, Request: f.request, Reply: reply, Offered: offered, KnowsGrants: f.asker.Told == nil}
 	answer.Count(f.asker.State, f.asker.decisionTime())
 }
 

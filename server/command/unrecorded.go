@@ -32,11 +32,14 @@ func getUnrecorded(c *Ctx) {
 		return
 	}
 	p := c.Tx.Policy(c.Args[2])
-	if p == nil || p.History == 0 {
+	if p == nil || !p.IsBilled() {
 		c.W.Null()
 		return
 	}
 	first, last := q.Days(p, c.Tx.CalendarNow())
+	if p.IsLifetime() { // its period has no last day
+		last = min(last, p.Zone.Date(c.Tx.CalendarNow()))
+	}
 	sum, after := engine.UnrecordedOf(c.Tx).Sum(p, first, last)
 	c.W.Array(3 + len(sum.Fields()))
 	c.W.BulkString(first.String())

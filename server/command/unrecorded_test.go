@@ -19,6 +19,15 @@ func TestWhatFullMemoryAllowsIsCounted(t *testing.T) {
 	expectReplies(t, lines, got, []string{"[2023-11-01 2023-11-30 :3 :321 :0 :1 :70 :0]", "[2023-10-01 2023-10-31 :0 :0 :0 :0 :0 :0]", "nil"})
 }
 
+func TestLateSettlementsOfBalancesAreCounted(t *testing.T) {
+	for period, days := range map[string]string{"month": "2023-11-01 2023-11-30", "lifetime": "2023-11-15 2023-11-15"} {
+		r := newRoom(t)
+		r.pipe(t, "POLICY SET plan calendar-window 10 "+period, "GRANT plan k 100 ID order", "SETTLE plan:k late 70")
+		lines := []string{"UNRECORDED GET plan"}
+		expectReplies(t, lines, r.pipe(t, lines...), []string{"[" + days + " :0 :0 :0 :1 :70 :0]"})
+	}
+}
+
 func TestTheDaysOfUnrecordedUsage(t *testing.T) {
 	for _, c := range [][3]string{
 		{"month", "2023-02 ENDED", "2023-02-01 2023-02-28"},

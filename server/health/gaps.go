@@ -3,6 +3,6 @@ package health
 // gaps reports lost usage while somebody still remembers the incident, and not only when the invoices are due.
 func (j *judge) gaps() {
 	if n := j.Number("usage_gaps"); n > 0 {
-		j.warn("usage_gap", "Recorded usage is incomplete", "exports fail for the periods that overlap a gap until you accept it: see stint gaps (not accepted: %d)", n)
+		j.warn("usage_gap", "Recorded usage is incomplete", "balances may be wrong, and exports fail for the periods that overlap a gap until you accept it: see stint gaps (not accepted: %d)", n)
 	}
 }

@@ -19,7 +19,7 @@ const (
 	staleAtLeast = 60 * time.Second // how long changes may be missing on disk; or staleRounds intervals, if that is longer
 	staleRounds  = 10
 
-	// evictionNotice is for how long an evicted receipt is a problem.
+	// evictionNotice is for how long the eviction of an open receipt is a problem.
 	evictionNotice = 5 * time.Minute
 
 	// CertificateNotice is how long before its end a TLS certificate is a problem.
@@ -134,10 +134,15 @@ func (j *judge) forecast(histories string, used, forecast, most int64) {
 	}
 }
 
-// receipts also looks at their memory, because only a leader counts evictions.
+// receipts also looks at their memory, because only a leader counts evictions. Settled ones may fill it and be evicted.
 func (j *judge) receipts() {
 	const effect = "a retry can count twice and SETTLE can miss its request: shorten their TTL, or raise --max-memory, of which they get an eighth"
-	used, most, last := j.Number("used_memory_receipts"), j.Number("maxmemory_receipts"), j.Number("receipts_last_eviction_time")
+	used := j.Number("used_memory_receipts") - j.Number("used_memory_receipts_settled")
+	most := j.Number("maxmemory_receipts")
+	last := j.Number("receipts_last_open_eviction_time")
+	if j.Info["receipts_last_open_eviction_time"] == "" { // a node of 0.5 or before
+		last = j.Number("receipts_last_eviction_time")
+	}
 	switch {
 	case last > 0 && time.UnixMicro(j.Number("server_time_usec")).Sub(time.Unix(last, 0)) <= evictionNotice:
 		j.warn("receipts", "Receipts of request IDs were evicted", "%d open and %d settled ones so far, so "+effect,

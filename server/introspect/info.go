@@ -69,6 +69,13 @@ func (w *infoWriter) keyspace(s *Server) engine.Stats {
 	return *w.stats
 }
 
+func (s *Server) receiptPressure() (settled, lastOpenEviction int64) {
+	if s.Asker.State == nil {
+		return 0, 0
+	}
+	return s.Asker.State.ReceiptPressure()
+}
+
 // line writes name:value. A value cannot break the line. Truth values are 1 and 0.
 func (w *infoWriter) line(name string, value any) {
 	switch value {
@@ -194,6 +201,8 @@ func infoMemory(w *infoWriter, s *Server) {
 	w.line("used_memory_scripts", scriptBytes)
 	w.line("number_of_cached_scripts", scripts)
 	w.line("used_memory_receipts", stats.Receipts.Size)
+	settled, _ := s.receiptPressure()
+	w.line("used_memory_receipts_settled", settled)
 	w.line("maxmemory_receipts", stats.Receipts.MaxSize)
 	w.line("maxmemory", stats.MaxMemory)
 	w.line("maxmemory_human", humanBytes(stats.MaxMemory))
@@ -318,6 +327,8 @@ func infoStats(w *infoWriter, s *Server) {
 	w.line("receipts_evicted_open", receipts.EvictedOpen)
 	w.line("receipts_evicted_settled", receipts.EvictedSettled)
 	w.line("receipts_last_eviction_time", receipts.LastEviction/int64(time.Second))
+	_, lastOpenEviction := s.receiptPressure()
+	w.line("receipts_last_open_eviction_time", lastOpenEviction/int64(time.Second))
 	w.line("usage_histories", w.keyspace(s).Histories)
 	w.line("usage_gaps", w.keyspace(s).OpenGaps)
 	w.line("policies", w.keyspace(s).Policies)

@@ -64,7 +64,7 @@ const (
 	Exempt                      // by an override; also Waived
 	Elsewhere                   // the counter is not the caller's key
 	Cancelled                   // before its request had arrived; also Settled
-	NoHistory                   // of a calendar quota or a cancel: the policy records no usage
+	Unbilled                    // of a calendar quota or a cancel: the policy is not billed
 )
 
 // Receipt is the record of an allowed request.
@@ -87,17 +87,17 @@ type Receipt struct {
 }
 
 // Cancel returns the record of a cancel for an unknown ID. Its limit means nothing, but a receipt must have one.
-func Cancel(at, until int64, hasHistory bool) Receipt {
+func Cancel(at, until int64, billed bool) Receipt {
 	r := Receipt{At: at, Until: until, Kind: limit.KindFixed, Limit: limit.Params{A: 1, C: limit.MinPeriod}, Flags: Settled | Cancelled}
-	if !hasHistory {
-		r.Flags |= NoHistory
+	if !billed {
+		r.Flags |= Unbilled
 	}
 	return r
 }
 
-// HasHistory reports whether a bill may depend on the receipt. Those of calendar quotas that 0.4 has stored all may.
-func (r *Receipt) HasHistory() bool {
-	return r.Flags&NoHistory == 0 && (r.Kind == limit.KindCalendar || r.Flags&Cancelled != 0)
+// IsBilled reports whether a bill may depend on the receipt. Those of calendar quotas that 0.4 has stored all may.
+func (r *Receipt) IsBilled() bool {
+	return r.Flags&Unbilled == 0 && (r.Kind == limit.KindCalendar || r.Flags&Cancelled != 0)
 }
 
 // MaxSeq is the highest Seq.

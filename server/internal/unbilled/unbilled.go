@@ -36,7 +36,7 @@ func CountRows(tx *engine.Tx, c *check.Check, rows []check.Row) {
 	for i := range rows {
 		n, ok := countsOf(c, rows, i)
 		p := tx.Policy(check.PolicyName(c.Limits[i].Policy))
-		if ok && rows[i].Reason.IsFailureMode() && p != nil && p.History > 0 {
+		if ok && rows[i].Reason.IsFailureMode() && p != nil && p.IsBilled() {
 			engine.UnrecordedOf(tx).Tally(p, n)
 		}
 	}
@@ -48,6 +48,14 @@ type Answer struct {
 	Request *store.Request
 	Reply   []byte
 	Offered bool // see unrecorded.Counts
+
+	// KnowsGrants says that the state tells which policies have grants. A sidecar's does not.
+	KnowsGrants bool
+}
+
+// mayBeBilled leaves a doubt to the store, which drops the counts of a policy that is not billed.
+func (a Answer) mayBeBilled(p *engine.Policy) bool {
+	return p.IsBilled() || (!a.KnowsGrants && p.Kind == limit.KindCalendar)
 }
 
 // Count counts the answer. now is the time of decisions, unix ns.
@@ -78,7 +86,7 @@ func (a Answer) Count(state *engine.Keyspace, now int64) {
 		name := check.PolicyName(c.Limits[i].Policy)
 		switch p := tx.Policy(name); {
 		case !ok:
-		case p != nil && p.History > 0:
+		case p != nil && a.mayBeBilled(p):
 			engine.UnrecordedOf(&tx).Tally(p, n)
 		case p == nil && policy.CheckName(name) == nil: // a node that has started in the outage; the store will know
 			state.Unrecorded().Add(unrecorded.Bucket{DB: a.Request.DB, Policy: string(name), At: tx.CalendarNow()}, n, false)
