@@ -34,6 +34,8 @@ type Flusher struct {
 	ks  keyspace
 	job *drain // used by the goroutine only, except what is atomic
 
+	grants grantCounts
+
 	wake chan struct{}   // a flush was requested; holds one
 	stop chan struct{}   // closed by Close
 	done chan struct{}   // the goroutine has ended
@@ -164,10 +166,12 @@ func (f *Flusher) flush(pace func(worked time.Duration)) error {
 	f.info.Saving = true
 	f.mu.Unlock()
 
+	grants := f.grants.noted.Load()
 	err := f.checkpoint(pace)
 	if err != nil {
 		f.failed(err)
 	} else {
+		f.grants.flushed.Store(grants)
 		f.flushed()
 	}
 	f.figures()

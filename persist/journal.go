@@ -144,6 +144,8 @@ func (f *Flusher) startJournal() {
 	}
 	if err == nil {
 		err = f.restartJournal()
+	} else {
+		f.NoteGrant() // the journal may have had one
 	}
 	if err == nil && f.st.loss != (gap.Loss{}) {
 		err = f.checkpoint(nil) // stores its gap

@@ -20,6 +20,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
 	"github.com/stint-dev/stint/server/internal/discovery"
+	"github.com/stint-dev/stint/server/internal/grantflush"
 	"github.com/stint-dev/stint/server/internal/pause"
 	"github.com/stint-dev/stint/server/internal/revision/control"
 	"github.com/stint-dev/stint/server/internal/revision/drift"
@@ -85,6 +86,8 @@ type Server struct {
 	Cluster    Cluster                                          // nil: there is no cluster
 	Sidecar    *upstream.Store                                  // nil: this is no sidecar
 	Router     *router.Router                                   // nil: there is no Raft log
+
+	Grants *grantflush.Barrier // set by Init; nil: there is no state file
 
 	Revisions *control.Controller // of the configuration; nil in a sidecar, and in a server that package embedded does not run
 
@@ -189,6 +192,9 @@ func (s *Server) Init() {
 	}
 	s.Users.Password, s.Users.Replaced = &s.Password, s.killRevoked
 	s.Commands = NewTable(s)
+	if flusher, ok := s.Persist.(grantflush.Flusher); ok {
+		s.Grants = grantflush.New(s.Commands, flusher, s.Failed)
+	}
 	s.Asker.Table, s.Asker.Failed = s.Commands, s.Failed
 	s.Asker.Took = func(d time.Duration) { s.HTTP.add(1, int64(d)) }
 	s.usage = make([]Usage, len(s.Commands.All))

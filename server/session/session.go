@@ -449,12 +449,24 @@ func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byt
 	}
 	s.beginBatch(w, requests, out, start)
 	var outcome store.Outcome
-	if w.checks {
-		outcome = s.server.Asker.AskChecks(w.batch)
+	if w.audits && s.server.Grants.Holds(requests) { // GRANT is audited, so checks do not pay for the search
+		outcome = s.server.Grants.Run(&w.batch.Batch, func() store.Outcome { return s.askStore(w) })
 	} else {
-		outcome = s.server.Asker.Ask(w.batch)
+		outcome = s.askStore(w)
 	}
 	return s.endBatch(w, outcome, audited, len(out))
+}
+
+func (s *Session) askStore(w *work) store.Outcome {
+	if w.checks {
+		return s.server.Asker.AskChecks(w.batch)
+	}
+	return s.server.Asker.Ask(w.batch)
+}
+
+// WaitsForDisk reports whether the next Flush may wait for the state file.
+func (s *Session) WaitsForDisk() bool {
+	return s.work != nil && s.work.audits && s.server.Grants.Holds(s.work.items)
 }
 
 // beginBatch fills w.batch. Its replies are appended to out. now is in Ticks.

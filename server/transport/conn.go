@@ -210,6 +210,12 @@ func (c *conn) finishCollected() (end bool) {
 	return left.fault != nil
 }
 
+// waitsForDisk reports whether the collected commands would block while they hold a turn that others need.
+func (c *conn) waitsForDisk() bool {
+	sess, ok := c.sess.(interface{ WaitsForDisk() bool })
+	return ok && sess.WaitsForDisk()
+}
+
 // batch decides the next commands of the input, when it is this connection's turn. more says that others may follow,
 // and fault that what follows is no command. Without ok, the connection must be closed.
 func (c *conn) batch() (more, ok bool, fault error) {
@@ -226,6 +232,8 @@ func (c *conn) batch() (more, ok bool, fault error) {
 	if c.s.o.FlushWaits {
 		c.s.flushing.Add(1)
 		defer c.s.flushing.Add(-1)
+		c.s.turns.giveBack(&mine)
+	} else if mine.held && c.waitsForDisk() {
 		c.s.turns.giveBack(&mine)
 	}
 	c.r += used

@@ -56,7 +56,8 @@ func (s *Caller) Exec(ctx context.Context, dst []byte, args ...[]byte) (reply []
 	if !s.Enter() {
 		return dst, ErrClosed
 	}
-	if s.local != nil || ctx.Done() == nil {
+	waitsForDisk := s.info.Grants != nil && len(args) > 0 && command.EqualFold(args[0], "GRANT")
+	if (s.local != nil && !waitsForDisk) || ctx.Done() == nil {
 		return s.exec(dst, args), nil
 	}
 	own, done := make([][]byte, len(args)), make(chan []byte, 1)
@@ -115,7 +116,11 @@ func (s *Caller) exec(dst []byte, args [][]byte) (reply []byte) {
 	c.request[0] = store.Request{Args: args, Cmd: cmd.Index(), Proto: resp.RESP2}
 	b.Requests, b.Out, b.Applied = c.request[:], dst, false
 	start := introspect.Ticks()
-	s.info.Asker.Ask(b)
+	if s.info.Grants.Holds(b.Requests) {
+		s.info.Grants.Run(&b.Batch, func() store.Outcome { return s.info.Asker.Ask(b) })
+	} else {
+		s.info.Asker.Ask(b)
+	}
 	s.info.Observe(&host, c.request[:], start, introspect.Ticks())
 	s.info.Replied(&host, &b.Batch, len(dst))
 	reply, b.Out, c.request[0].Args = b.Out, nil, nil
