@@ -47,6 +47,7 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 		if !ok && len(d.Limits) == 0 {
 			return d, failed(err)
 		}
+		h.denyUnpaid(r, d.Limits)
 	}
 	r.combineDescriptors(&d) // only this knows whether the limits in quota mode deny
 	h.auditCosts(r)
