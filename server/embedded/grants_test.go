@@ -35,6 +35,24 @@ func applyPoliciesText(t *testing.T, r *redis.Client, text string, options ...an
 	return replyOf(r.Do(t.Context(), append([]any{"REVISION", "APPLY", "FILE", "policies", "p.yaml", text}, options...)...))
 }
 
+func TestKeptGrantsAndLimitsOfZeroOnAnotherShard(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		first, second := twoShards(t, sim, func(*Config) {})
+		far := keyOn(first, 2, "credit")
+		wantSaid(t, redisOf(t, second),
+			"POLICY SET credit calendar-window 0 month", "OK",
+			"OVERRIDE SET credit "+far+" +3 FOR 1h", "OK",
+			"OVERRIDE SET credit "+far+" x10 FOR 2h", "OK",
+			"LIMIT credit "+far, "[1 30 29",
+			"POLICY SET credit calendar-window 7 month", "OK",
+			"OVERRIDE SET credit "+far+" 0 month", "OK",
+			"LIMIT credit "+far, "[0 0 ",
+			"GRANT credit "+far+" 5 ID a KEEP", "1",
+			"LIMIT credit "+far, "[1 5 4",
+			"POLICY DEL credit", "error ERR policy 'credit' has 1 grant")
+	})
+}
+
 func TestGrantsOfAllShardsAreNotDeletedUnasked(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
 		first, second := twoShards(t, sim, func(*Config) {})
@@ -84,7 +102,7 @@ func TestApplySaysWhenGrantsEnd(t *testing.T) {
 		wantSaid(t, r, "GRANT credit ann 5 ID a", "1")
 		wantIn(t, applyPoliciesText(t, r, "policies: {credit: {capacity: 1, rate: 1/s}}", "DRYRUN"), "so this ends its 1 grant.")
 		daily := strings.Replace(monthlyFile, "month", "day", 1)
-		wantIn(t, applyPoliciesText(t, r, daily, "DRYRUN"), "so this ends its 1 grant with the current day.")
+		wantIn(t, applyPoliciesText(t, r, daily, "DRYRUN"), "so this ends its 1 grant with the current day, except for kept units.")
 		wantIn(t, applyPoliciesText(t, r, daily), "error UNCONFIRMED")
 
 		applyPoliciesText(t, r, "policies: {credit: {capacity: 1, rate: 1/s}}", "CONFIRM")

@@ -27,7 +27,7 @@ func (k *look) actions() {
 	grantable := k.checkGrantable() == nil && k.futile() == nil
 	// Far above its limit, a key is likelier to be checked under the wrong tier than to be owed units.
 	wrongTier := k.findFittingTier() != "" && k.debt > k.Limit/10
-	grantFirst := grantable && !wrongTier && (k.verdict.spent() || (k.spec.lifetime() && k.Allowed))
+	grantFirst := grantable && !wrongTier && (k.verdict.spent() || (k.isPrepaid() && k.Allowed))
 	if grantFirst {
 		k.Actions = append(k.Actions, k.grantActions()...)
 	}
@@ -43,7 +43,7 @@ func (k *look) actions() {
 		who = "this network"
 	}
 	if k.Reason != "exempt" && k.liftable() {
-		if !wrongTier || k.debt < 9*k.renewed {
+		if !wrongTier || k.debt < 9*scaled(k.allowance(), k.scale) {
 			k.offerRaise()
 		}
 		k.offerExemption(who)
@@ -101,15 +101,18 @@ func (k *look) offerReset() {
 		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the block. Its usage and its other overrides stay.", k.unblockStep
 	case k.Reason == "banned":
 		usage := "If the limit is used up, the usage is reset too."
-		if k.spec.lifetime() {
+		if k.keepsBalance() {
 			usage = "Its balance stays."
 		}
 		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usage+" If the caller goes on like this, it is banned again.", k.unblockStep
-	case k.own.lifetime():
+	case k.keepsBalance():
 		return
 	default:
 		if k.Algorithm == "concurrency" {
 			reset.Effect = "Releases all leases, including those of jobs that are still running."
+		}
+		if k.held.number("overage") > 0 {
+			reset.Effect = "Gives this key its allowance back. The granted units that it has spent stay spent."
 		}
 		if k.Allowed || len(k.Counters) > 1 {
 			reset.Command += " --reset"
@@ -133,7 +136,7 @@ func (k *look) offerEnd() {
 }
 
 func (k *look) offerRaise() {
-	if k.spec.lifetime() || (k.blocked && k.inherited()) { // a balance is raised by grants, and a raise lifts no block
+	if k.isPrepaid() || (k.blocked && k.inherited()) { // a balance is raised by grants, and a raise lifts no block
 		return
 	}
 	each, more, also := "this key alone", k.spec.less(k.Granted).raised(10).text(), k.blockStays()
@@ -145,7 +148,7 @@ func (k *look) offerRaise() {
 		more = "the tenfold limit that it has already"
 	case k.TierUnknown, changes > 0 && changes < 12*hourMs:
 		more = "ten times its limit"
-	case also == "" && !k.Allowed && !k.onLoan && k.held.number("used") < 10*k.renewed:
+	case also == "" && !k.Allowed && !k.onLoan && k.held.number("used") < 10*scaled(k.allowance(), k.scale):
 		also = " It keeps its usage, and may go on immediately."
 	}
 	k.Actions = append(k.Actions, Action{

@@ -63,7 +63,7 @@ func (k *look) followLayers(ctx context.Context, s Server, in tier, points []Poi
 			return k.TimeMs + start, q.leftAt(points, start) < k.renewed, nil
 		default:
 			q.spec = next.less(-k.Granted)
-			q.admit, q.renewed = scaled(q.spec.limit(), k.scale), scaled(next.limit(), k.scale)
+			q.admit, q.renewed = scaled(q.spec.limit(), k.scale), scaled(next.limit()+k.carriedOver(), k.scale)
 			forecast, err = q.forecast(ctx, s)
 			if err != nil {
 				return 0, false, err

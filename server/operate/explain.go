@@ -84,7 +84,7 @@ func (k *look) explain() {
 		k.explainQuota(say)
 	case "ok":
 		switch {
-		case k.spec.lifetime():
+		case k.isPrepaid():
 			say("Its balance is %s.", number(k.Remaining))
 		case k.Remaining < k.Limit:
 			are := "are"
@@ -100,7 +100,7 @@ func (k *look) explain() {
 			say("%s: all %s are left.", nothingUsed, number(k.Limit))
 		}
 		last := slices.IndexFunc(k.runs, func(r refusals) bool { return r.reason != "shadow" })
-		if last >= 0 && !k.spec.lifetime() && k.runs[last].reason == "quota" && k.runs[last].wait < 0 && k.runs[last].minute*1000 > k.TimeMs-2*minuteMs {
+		if last >= 0 && !k.hasBalance() && k.runs[last].reason == "quota" && k.runs[last].wait < 0 && k.runs[last].minute*1000 > k.TimeMs-2*minuteMs {
 			say("A request that costs more than the whole limit was denied: it can never pass.")
 		}
 	default: // open, closed, local
@@ -115,9 +115,7 @@ func (k *look) explain() {
 	if n := k.refusedSince(k.TimeMs - 2*minuteMs); n > 1 && k.Reason != "banned" && k.Reason != "blocked" {
 		say("It was denied %s in the last two minutes.", times(n))
 	}
-	if k.Granted > 0 && !k.spec.lifetime() {
-		say("Its limit includes %s granted%s.", number(k.Granted), k.spec.grantPeriod())
-	}
+	k.explainGrants(say)
 	if k.Exception != nil {
 		k.explainOverride(say, whom)
 	}
@@ -212,7 +210,11 @@ func (k *look) explainQuota(say func(string, ...any)) {
 		}
 	}
 	if k.spec.lifetime() {
-		say("Its balance is %s. It never renews: a grant raises it.", number(-k.debt))
+		say("Its balance is %s. It never renews: a grant raises it.", number(-k.owed))
+		return
+	}
+	if k.isPrepaid() {
+		say("Its balance is %s. The next %s brings no new units: a grant does.", number(-k.owed), k.spec.second)
 		return
 	}
 	n := number(k.Limit)

@@ -357,7 +357,7 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 		applies := f.text("applies")
 		if applies != "" && !specOf(kinds[f.text("kind")], f).bucket() { // the counter may not have met its raises and grants yet
 			k.Limit = spec{}.withNumbers(applies).limit()
-			k.Remaining = max(0, k.Limit-f.number("used"))
+			k.Remaining = max(0, k.Limit-chargedUnder(f, k.Limit))
 		}
 		if ms := blockedMs(f); ms > 0 {
 			k.BlockedUntilMs, k.Remaining = now+ms, 0

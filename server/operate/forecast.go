@@ -19,8 +19,10 @@ type question struct {
 	scale int64  // percent; 0: none
 	held  fields // the reply of INSPECT, empty if the key holds nothing
 
-	renewed int64 // admit in the next period, when the grants of this one are gone
+	renewed int64 // admit in the next period, when only kept grants are left
 	askedMs int64 // the server's time after the last reply that the forecast has used
+
+	recounted bool // the usage in held was worked out from a reply of LIMIT
 }
 
 // forecast says how what is left comes back if nobody asks, by the limit alone.
@@ -84,7 +86,7 @@ func (q *question) converting(stored string, decision resp.Reply, tiered bool) [
 		return nil
 	}
 	points := []Point{{Left: max(integer(at(decision, 2)), 0), Label: "now"}}
-	if q.spec.lifetime() {
+	if q.spec.lifetime() || q.admit == 0 {
 		return points
 	}
 	if points[0].Left == 0 {
@@ -130,7 +132,7 @@ func (q *question) reach(points []Point, in, left int64) []Point {
 
 // steps is the forecast of what INSPECT tells all about: leases, and a window that begins anew.
 func (q *question) steps() []Point {
-	free := q.admit - q.held.number("used")
+	free := q.admit - q.charged()
 	points := []Point{{Left: max(free, 0), Label: "now"}}
 	holders := q.held["holders"].Items
 	for i, h := range holders {
@@ -140,7 +142,7 @@ func (q *question) steps() []Point {
 			points = q.reach(points, integer(at(h, 2)), max(free, 0))
 		}
 	}
-	if points[len(points)-1].Left < q.admit && !q.spec.lifetime() {
+	if left := points[len(points)-1].Left; left < q.admit && left != q.renewed && !q.spec.lifetime() {
 		points = q.reach(points, q.held.number("reset_ms"), q.renewed)
 	}
 	return points

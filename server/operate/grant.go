@@ -15,9 +15,18 @@ import (
 // Grant adds units to the calendar quota of the key for its current period, or takes grants back if they are negative.
 // It returns a sentence that says what has happened. repeat is true if the ID was used before, so that nothing changed.
 //
-// The counter is the key as it was given to Look, without a tier. An ID counts once for each counter, so a choice by
-// which counters exist would pay a retry to another one in the next period.
+// The counter is the key as it was given to Look, without a tier. For 32 days an ID counts once for each counter, so a
+// choice by which counters exist would pay a retry to another one in the next period.
 func (k *Key) Grant(ctx context.Context, s Server, units int64, id string) (said string, repeat bool, err error) {
+	return k.sendGrant(ctx, s, units, id, false)
+}
+
+// GrantKept is Grant for units that last until they are spent.
+func (k *Key) GrantKept(ctx context.Context, s Server, units int64, id string) (said string, repeat bool, err error) {
+	return k.sendGrant(ctx, s, units, id, true)
+}
+
+func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, keep bool) (said string, repeat bool, err error) {
 	if err := k.look.checkGrantable(); err != nil {
 		return "", false, err
 	}
@@ -27,18 +36,33 @@ func (k *Key) Grant(ctx context.Context, s Server, units int64, id string) (said
 	if err != nil {
 		return "", false, err
 	}
-	replies, err := run(ctx, s, []string{"GRANT", k.Policy, caller, strconv.FormatInt(units, 10), "ID", id})
+	command := []string{"GRANT", k.Policy, caller, strconv.FormatInt(units, 10), "ID", id}
+	if keep {
+		command = append(command, "KEEP")
+	}
+	replies, err := run(ctx, s, command)
+	if keep && lacksLayers(err, "unknown command", "must end with ID") {
+		return "", false, fmt.Errorf("kept grants need stint 0.6 on all nodes; nothing was changed: %v", err)
+	}
 	if lacksLayers(err, "unknown command") {
 		return "", false, fmt.Errorf("grants need stint 0.5 on all nodes; nothing was changed: %v", err)
 	}
 	if err != nil {
 		return "", false, err
 	}
+	keep = keep && !k.look.spec.lifetime()
+	_, hasKept := states[0]["kept"]
 	switch granted := states[0].number("granted"); {
 	case integer(replies[0]) == 0:
 		return fmt.Sprintf("This is a repeat: %s has had grant %s before, so nothing was changed.", Escape(key), Escape(id)), true, nil
+	case keep && units > 0:
+		said = fmt.Sprintf("Granted %s to %s, kept until spent.", number(units), Escape(key))
+	case keep:
+		said = fmt.Sprintf("Took %s off the kept units of %s.", number(-units), Escape(key))
 	case units > 0:
 		said = fmt.Sprintf("Granted %s to %s%s.", number(units), Escape(key), k.look.spec.grantPeriod())
+	case hasKept: // granted includes them
+		said = fmt.Sprintf("Took back up to %s of what %s was granted%s only. Kept units are taken back with --keep and a new ID.", number(-units), Escape(key), k.look.spec.grantPeriod())
 	case granted == 0:
 		said = fmt.Sprintf("Took nothing back: %s has no grants%s.", Escape(key), k.look.spec.grantPeriod())
 	default:
@@ -90,9 +114,9 @@ func (s spec) grantPeriod() string {
 // Each names its counter.
 func (k *look) grantActions() []Action {
 	if k.key == k.id {
-		return []Action{k.grantAction(k.id, k.debt)}
+		return []Action{k.grantAction(k.id, k.owed)}
 	}
-	counted, own := k.grantAction(k.key, k.debt), k.grantAction(k.id, 0)
+	counted, own := k.grantAction(k.key, k.owed), k.grantAction(k.id, 0)
 	counted.ID, counted.Label = "grant:"+counted.Key, "Grant to "+Escape(k.rest(k.key))+" …"
 	counted.Effect += " It holds for the requests that rules count there."
 	own.Effect += " It holds only for callers that send this key to LIMIT or /limit."
@@ -102,20 +126,32 @@ func (k *look) grantActions() []Action {
 // grantAction proposes a tenth of the limit on top of a debt. The command's ID has the time, so that it counts once
 // if it is pasted twice.
 func (k *look) grantAction(key string, debt int64) Action {
-	base := k.spec.limit() - k.Granted
+	base := k.allowance()
 	units := debt + cmp.Or(base/10, base, 100)
 	id := time.UnixMilli(k.TimeMs).UTC().Format("support-20060102-150405")
 	effect := "Adds " + number(units) + " for this " + k.spec.second + " only."
-	if k.spec.lifetime() {
+	command := fmt.Sprintf("stint grant %s %d --id %s", shell(key), units, id)
+	if k.isPrepaid() {
 		effect = "Adds " + number(units) + " to its balance."
 	}
 	return Action{
-		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once." + k.blockStays(),
-		Command: fmt.Sprintf("stint grant %s %d --id %s", shell(key), units, id),
+		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once within 32 days." + k.blockStays(),
+		Command: command + k.keepFlag(), Keep: k.keepFlag() != "",
 	}
 }
 
-// errBalance is the reply to a request to forget the usage of a lifetime quota, which would end its grants too.
+// keepFlag ends the command of a grant to a balance, if that would otherwise end with the period.
+func (k *look) keepFlag() string {
+	if k.isPrepaid() && !k.spec.lifetime() {
+		return " --keep"
+	}
+	return ""
+}
+
+// errBalance is the reply to a request to forget the usage of a prepaid balance, which would not refill it.
 func (k *look) errBalance() error {
+	if !k.own.lifetime() {
+		return fmt.Errorf("%s has no allowance, and a reset gives no spent grants back; nothing was changed. To raise its balance: stint grant %s UNITS --id ID --keep", k.Key.Key, shell(k.key))
+	}
 	return fmt.Errorf("%s has a lifetime quota, whose usage is never forgotten; nothing was changed. To raise its balance: stint grant %s UNITS --id ID", k.Key.Key, shell(k.key))
 }

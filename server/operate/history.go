@@ -70,7 +70,7 @@ func (k *Key) RememberedMs() int64 {
 
 // Known says whether the key holds anything, has an exception or grants, was refused, or was asked for lately.
 func (k *Key) Known() bool {
-	return k.Type != "" || k.Exception != nil || k.Granted > 0 || len(k.Events) > 0 || k.look.seen
+	return k.Type != "" || k.Exception != nil || k.Granted > 0 || k.Kept != nil || len(k.Events) > 0 || k.look.seen
 }
 
 // LimitText is the limit that holds for the key now, in words. It is empty if there is none.
@@ -79,7 +79,7 @@ func (k *Key) LimitText() string {
 		return ""
 	}
 	if s := k.look.spec; k.Granted > 0 {
-		return s.less(k.Granted).text() + ", plus " + number(k.Granted) + " granted" + s.grantPeriod()
+		return s.less(k.Granted).text() + ", plus " + k.look.grantedText()
 	}
 	return k.look.spec.text()
 }

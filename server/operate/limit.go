@@ -135,6 +135,7 @@ func (s spec) inline() string { return s.algorithm + ":" + s.first + ":" + s.sec
 // window is the usual length of a window, ns. It is 0 for buckets and leases.
 func (s spec) window() int64 {
 	var p policy.Policy
+	s.first = "1" // an inline limit cannot be 0
 	if s.bucket() || s.algorithm == "concurrency" || policy.ParseInline([]byte(s.inline()), &p) != nil {
 		return 0
 	}

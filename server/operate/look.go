@@ -30,6 +30,7 @@ type look struct {
 	policy fields // the reply of POLICY GET, empty if there is no such policy
 	own    spec   // the policy's limit
 	debt   int64  // units that were charged beyond the limit
+	owed   int64  // those of them that a grant would pay first
 	runs   []refusals
 	asked  int  // as many are in runs at most
 	seen   bool // it was asked for lately, though it holds nothing and was not refused
@@ -43,7 +44,7 @@ type refusals struct {
 	minute, count int64 // unix seconds; how many
 	reason        string
 	wait          int64 // ms, told last; below 0: never
-	balance       bool  // the limit is a lifetime quota, so no denial has a wait
+	balance       bool  // see hasBalance
 }
 
 // Look says all there is to say of a key, written as Escape does. Of a key that holds nothing under no policy, and
@@ -114,6 +115,9 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	if err := k.decide(ctx, s, first[3]); err != nil {
 		return nil, err
 	}
+	if events && k.hasBalance() { // only now is that known
+		k.readRefusals(first[described:], lookCount)
+	}
 	if err := k.readPeriods(ctx, s); err != nil {
 		return nil, err
 	}
@@ -148,7 +152,7 @@ func (k *look) readRefusals(replies []resp.Reply, asked int) {
 		}
 		for _, item := range at(r, 1).Items {
 			f := fieldsOf(item)
-			k.runs = append(k.runs, refusals{f.number("minute"), f.number("refused"), f.text("reason"), f.number("wait_ms"), k.own.lifetime()})
+			k.runs = append(k.runs, refusals{f.number("minute"), f.number("refused"), f.text("reason"), f.number("wait_ms"), k.hasBalance()})
 		}
 	}
 	if k.wide() && len(k.runs) == 0 {
@@ -226,7 +230,7 @@ func (k *look) decide(ctx context.Context, s Server, state resp.Reply) (err erro
 		k.readLimit()
 	}
 	k.scale = k.policy.number("scale") % 100
-	k.admit, k.renewed = scaled(k.spec.limit(), k.scale), scaled(k.spec.limit()-k.Granted, k.scale)
+	k.admit, k.renewed = scaled(k.spec.limit(), k.scale), scaled(k.allowance()+k.carriedOver(), k.scale)
 	k.Algorithm, k.Limit = k.spec.algorithm, k.admit
 	k.Rate, k.PeriodMs = k.spec.slowed(k.scale).rate()
 	if k.PeriodMs == 0 {
@@ -235,7 +239,11 @@ func (k *look) decide(ctx context.Context, s Server, state resp.Reply) (err erro
 	if k.Period != "" && len(k.held) > 0 && (k.verdict.reason() == "ok" || k.verdict.spent()) {
 		// An exception may count in other windows than the policy, which INSPECT tells of.
 		used := k.admit - integer(at(decision, 2))
-		k.held["used"], k.held["reset_ms"] = resp.Reply{Kind: ':', Text: strconv.FormatInt(used, 10)}, at(decision, 4)
+		if used != k.charged() {
+			k.held["used"] = resp.Reply{Kind: ':', Text: strconv.FormatInt(used, 10)}
+			k.recounted = true
+		}
+		k.held["reset_ms"] = at(decision, 4)
 	}
 	k.askedMs = k.TimeMs
 	points := k.converting(kinds[k.Type], decision, k.tiers != nil)
@@ -247,11 +255,12 @@ func (k *look) decide(ctx context.Context, s Server, state resp.Reply) (err erro
 	// Waits count from when the server was asked. Counted from after that, their ends are a little late, and a request
 	// then passes.
 	k.TimeMs = k.askedMs
-	allowance := k.held.number("limit")
+	most := k.held.number("limit")
 	if k.Policy != "" && (k.spec.window() > 0 || k.spec.lifetime()) { // a window keeps its count under another limit, which it may not have met yet
-		allowance = k.admit
+		most = k.admit
 	}
-	k.debt = max(0, k.held.number("used")-k.held.number("lent")-allowance)
+	k.debt = max(0, k.charged()-k.held.number("lent")-most)
+	k.owed = k.debt
 	k.Remaining, k.Allowed, k.Reason = points[0].Left, points[0].Left > 0, "ok"
 	if k.Policy != "" {
 		k.Allowed, k.Reason = integer(at(decision, 0)) > 0, k.verdict.reason()
@@ -341,11 +350,11 @@ func (k *look) hold(points []Point, inspected fields) {
 				p.Label = cmp.Or(p.Label, "it passes")
 			}
 		}
-		if i > 0 && i == len(points)-1 && p.Left == k.renewed {
+		if i > 0 && i == len(points)-1 && p.Left == k.renewed && k.allowance() > 0 {
 			p.Label = strings.TrimPrefix(strings.TrimPrefix(p.Label, "it passes")+", full again", ", ")
 		}
 	}
-	if last := points[len(points)-1]; !k.Allowed && !passes && last.InMs > 0 && !k.spec.lifetime() {
+	if last := points[len(points)-1]; !k.Allowed && !passes && last.InMs > 0 && !k.isPrepaid() {
 		k.UntilMs = k.TimeMs + last.InMs // another limit holds then: see findEndOfDenial
 	}
 	k.Forecast = points

@@ -40,6 +40,7 @@ type Key struct {
 	Tier        string `json:"tier,omitempty"`         // that the figures are for; empty: the policy's own limit, or a whole override
 	TierUnknown bool   `json:"tier_unknown,omitempty"` // the counter does not tell the tier of the last check, so Tier is assumed
 	Granted     int64  `json:"granted,omitempty"`      // units in this period, which are in Limit
+	Kept        *int64 `json:"kept,omitempty"`         // what is left of its kept grants, perhaps below 0; nil: it has none in this period
 
 	Lent  int64 `json:"lent,omitempty"`  // tokens on loan (BORROW), which are not in Remaining
 	Loans int64 `json:"loans,omitempty"` // how many borrowers have them. Holders lists up to 100
@@ -124,6 +125,7 @@ type Action struct {
 	Limit   string `json:"limit,omitempty"` // that raise gives, in whose place Key.Raise takes any other
 	Units   int64  `json:"units,omitempty"` // that grant proposes. Only Key.Grant carries it out, because it needs an ID
 	Key     string `json:"key,omitempty"`   // the counter that gets that grant
+	Keep    bool   `json:"keep,omitempty"`  // it proposes Key.GrantKept instead
 
 	do step
 }

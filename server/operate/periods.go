@@ -12,13 +12,22 @@ type BillingPeriod struct {
 	Exempt  int64  `json:"exempt"`
 }
 
-// readPeriods sets Periods. The rest of a look is of use to a user who may not run USAGE.
+// readPeriods sets Periods, and corrects owed. The rest of a look is of use to a user who may not run USAGE.
 func (k *look) readPeriods(ctx context.Context, s Server) error {
-	if k.policy.number("history") == 0 || k.wide() {
+	hasHistory := k.policy.number("history") > 0
+	lacksOverage := k.debt > 0 && k.Granted == 0 && k.checkGrantable() == nil // INSPECT has it only with grants
+	if (!hasHistory && !lacksOverage) || k.wide() {
 		return nil
 	}
 	replies, err := s.Do(ctx, []string{"USAGE", k.name, k.rest(k.key)})
 	for _, reply := range replies {
+		current := at(reply, 0)
+		if overage := at(current, 8); lacksOverage && overage.Kind == ':' {
+			k.owed = max(0, k.debt-usedAboveAllowance(k.charged(), integer(overage), k.allowance()))
+		}
+		if !hasHistory {
+			break
+		}
 		if reply.Kind == '-' {
 			k.warn("Its usage history cannot be shown: %s", Escape(reply.Text))
 		}

@@ -135,6 +135,13 @@ func (k *look) readLimit() {
 	inspected, v := k.override, &k.verdict
 	k.Tier, k.TierUnknown, k.Granted = v.tier.name, v.assumed, inspected.number("granted")
 	k.spec = k.limitIn(v.tier, layersOf(inspected))
+	if kept, has := inspected["kept"]; has {
+		k.Kept = new(integer(kept))
+	}
+	standing := k.limitIn(v.tier, slices.DeleteFunc(layersOf(inspected), isTimed))
+	if paused := k.spec.window() < standing.window(); paused {
+		k.Granted = 0
+	}
 	switch applies := inspected.text("applies"); {
 	case applies != "" && !v.assumed && !k.byAddress:
 		k.spec = k.spec.withNumbers(applies)
@@ -169,7 +176,7 @@ func (k *look) findFittingTier() string {
 	}
 	for _, t := range k.sortTiers() {
 		allowed := scaled(k.limitIn(t, layersOf(k.override)).limit()+k.Granted, k.scale)
-		if allowed >= k.Limit+k.debt {
+		if allowed >= k.Limit+k.debt+k.held.number("used")-k.charged() {
 			return t.name
 		}
 	}

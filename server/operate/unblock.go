@@ -10,7 +10,7 @@ import (
 )
 
 // Unblock ends the blocks and bans of a key, a caller, an address or a network. Unless it has a block, it also resets
-// those of its counters that would still deny, but never a lifetime quota. It is an error if nothing is known of it, or
+// those of its counters that would still deny, but never a prepaid balance. It is an error if nothing is known of it, or
 // if the block of another, such as its network, still applies.
 func Unblock(ctx context.Context, s Server, key string) error {
 	_, err := Lift(ctx, s, key, false)
@@ -86,13 +86,13 @@ func (k *look) lift(ctx context.Context, s Server, reset bool) (found bool, err 
 		}
 	})
 	found = len(keys)+len(blocks) > 0
-	keepsUsage := !reset && (len(blocks) > 0 || k.own.lifetime())
+	keepsUsage := !reset && (len(blocks) > 0 || k.keepsBalance())
 	if err == nil {
 		err = k.unban(ctx, s, banned, !keepsUsage)
 	}
 	switch {
 	case err != nil:
-	case k.own.lifetime() && len(blocks)+len(banned) == 0 && k.verdict.spent():
+	case keepsUsage && len(blocks)+len(banned) == 0 && k.verdict.spent():
 		err = k.errBalance()
 	case keepsUsage:
 	case reset:
@@ -104,6 +104,11 @@ func (k *look) lift(ctx context.Context, s Server, reset bool) (found bool, err 
 		return found, err
 	}
 	return found, k.stillBlocked(ctx, s)
+}
+
+// keepsBalance reports whether a reset would give the target nothing back.
+func (k *look) keepsBalance() bool {
+	return k.own.lifetime() || (k.isPrepaid() && len(k.Counters) <= 1)
 }
 
 // unban ends the bans of counters. An older server, or an ACL written for one, ends a ban only with its key. Usage is
@@ -133,6 +138,9 @@ func (k *look) recreate(ctx context.Context, s Server, key string) error {
 		return err
 	}
 	f := states[0]
+	if paysOverage(f) {
+		return fmt.Errorf("the ban of %s stays, because without UNBAN its grants would pay for its usage twice: give this user +unban", Escape(key))
+	}
 	charge := specOf(kinds[f.text("kind")], f).peek(key, f.number("used"))
 	if charge == nil { // a calendar window has no command but LIMIT
 		charge = k.peek(key, "")

@@ -119,6 +119,7 @@ func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node, 
 		Key, Action string
 		Limit, For  string  // of a raise; without Limit, the one that the action describes
 		Units, ID   string  // of a grant. Units are text, as they were typed
+		Keep        bool    // of a grant
 		Exception   *string // the texts of the layers that whoever presses the button sees, one a line
 	}
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&change); err != nil {
@@ -129,7 +130,7 @@ func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node, 
 		attrs = append(attrs, "limit", change.Limit, "for", change.For)
 	}
 	if change.Action == "grant" {
-		attrs = append(attrs, "units", change.Units, "id", change.ID)
+		attrs = append(attrs, "units", change.Units, "id", change.ID, "keep", change.Keep)
 	}
 	if via := r.Header.Get("X-Forwarded-For"); via != "" {
 		attrs = append(attrs, "forwarded_for", via) // as the proxy says, or whoever wrote it
@@ -140,7 +141,7 @@ func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node, 
 	switch {
 	case err != nil:
 	case change.Action == "grant": // it changes no override, and a retry must get through
-		said, err = grant(ctx, server, k, change.Units, change.ID)
+		said, err = grant(ctx, server, k, change.Units, change.ID, change.Keep)
 	case change.Exception != nil && *change.Exception != joinLayers(k):
 		err = errChanged
 	case change.Action == "raise" && change.Limit+change.For != "":
@@ -177,12 +178,16 @@ func joinLayers(k *operate.Key) string {
 }
 
 // grant carries out the form of a grant, and says what has happened.
-func grant(ctx context.Context, server operate.Node, k *operate.Key, amount, id string) (said string, err error) {
+func grant(ctx context.Context, server operate.Node, k *operate.Key, amount, id string, keep bool) (said string, err error) {
 	units, err := strconv.ParseInt(amount, 10, 64)
 	if err != nil {
 		return "", fmt.Errorf("%.40q is no amount: want a whole number like 5000, or -5000 to take grants back", amount)
 	}
-	said, _, err = k.Grant(ctx, server, units, id)
+	send := k.Grant
+	if keep {
+		send = k.GrantKept
+	}
+	said, _, err = send(ctx, server, units, id)
 	return said, err
 }
 

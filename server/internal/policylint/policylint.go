@@ -122,7 +122,7 @@ func EffectOnGrants(old, next *policy.Policy) string {
 	case next.Kind != limit.KindCalendar:
 		return "stop counting, because only a calendar window has grants"
 	case next.Limit.C < old.Limit.C:
-		return "end with the current " + policy.Pace(next.Kind, next.Limit)
+		return "end with the current " + policy.Pace(next.Kind, next.Limit) + ", unless they are kept"
 	}
 	return ""
 }

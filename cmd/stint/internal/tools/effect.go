@@ -149,6 +149,8 @@ func (e effect) warnOfRaise() string {
 	case !e.raises():
 	case r.For == "" && r.Words[0][0] == '+' && renews:
 		return "The addition has no end, so it holds in every " + after.Period + ". stint grant adds units once."
+	case r.Words[0][0] != '+' && after.Period != "" && after.Limit == after.Granted && after.Limit == e.before.Limit:
+		return "The limit has not changed: a factor does not multiply grants, and without them the key's limit is 0."
 	case r.For != "" && after.Limit == e.before.Limit && !e.raiseIsOnTop() && after.Reason != "exempt":
 		return "The limit has not changed: the key has this factor already, and a temporary factor does not compound."
 	}

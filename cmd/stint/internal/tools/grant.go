@@ -12,10 +12,11 @@ import (
 
 // grantCommand is `stint grant KEY UNITS --id ID`.
 type grantCommand struct {
-	ID string `name:"id" help:"Names this grant, such as by its order. Required: a repeat within 32 days changes nothing." placeholder:"ID"`
+	ID   string `name:"id" help:"Names this grant, such as by its order. Required: a repeat within 32 days changes nothing." placeholder:"ID"`
+	Keep bool   `help:"Keep the units until they are spent, instead of ending them with the period."`
 
 	Name  string `arg:"" name:"key" example:"quota:acme 5000 --id order-7" help:"The whole key, with its calendar-window policy: quota:acme."`
-	Units string `arg:"" signed:"" name:"amount" example:"quota:acme 5000 --id order-7" help:"How many units to add. A negative amount takes back at most the grants of this period."`
+	Units string `arg:"" signed:"" name:"amount" example:"quota:acme 5000 --id order-7" help:"How many units to add. A negative amount takes back at most the grants of this period. With --keep it lowers the kept units, even below 0."`
 
 	Operator
 
@@ -24,8 +25,8 @@ type grantCommand struct {
 
 // Help stands in --help below the first line.
 func (*grantCommand) Help() string {
-	return "It adds to the key's limit until its period ends, on top of any tier or override, and does not change its usage. Under a lifetime " +
-		"quota it adds to the balance. After an error, run it again with the same ID." + `
+	return "It adds to the key's limit until its period ends, or with --keep until the units are spent. They are spent after " +
+		"the allowance that its tier and overrides give. Under a lifetime quota it adds to the balance. After an error, run it again with the same ID." + `
 
 KEY must be the full name of the counter, without a tier. If a gateway rule counts the caller,
 give the key that the rule uses, which stint why shows.
@@ -33,6 +34,7 @@ give the key that the rule uses, which stint why shows.
 Examples:
   stint grant quota:acme 5000 --id order-7
   stint grant quota:acme -5000 --id refund-7
+  stint grant credits:acme 5000 --id order-9 --keep
   stint grant quota:header:X-User=acme 5000 --id order-8
 `
 }
@@ -57,7 +59,11 @@ func (g *grantCommand) run(o *operation) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	said, repeat, err := c.before.Grant(context.Background(), c.server, g.units, g.ID)
+	grant := c.before.Grant
+	if g.Keep {
+		grant = c.before.GrantKept
+	}
+	said, repeat, err := grant(context.Background(), c.server, g.units, g.ID)
 	if err != nil {
 		return 0, err
 	}

@@ -34,7 +34,8 @@ func (*unblockCommand) Help() string {
 	return "It ends the key's blocks and bans, and leaves its other overrides. It fails for an address whose network stays blocked." + `
 
 If the key has used up its limit and is not blocked, the command also resets its usage, and
-prints how much that was. A lifetime quota is never reset: top it up with stint grant.
+prints how much that was. That gives the allowance back, but no spent grants. A lifetime quota is
+never reset, and a limit of 0 only with --reset: top them up with stint grant.
 ` + keyHelp + changeCodes
 }
 

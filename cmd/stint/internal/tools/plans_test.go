@@ -181,12 +181,27 @@ func TestAGrantCountsOnce(t *testing.T) {
 	d.want("grant quota:acmee 5 --id d", "is it the right key?")
 }
 
+func TestKeptUnits(t *testing.T) {
+	d := newDesk(t, "POLICY SET credits calendar-window 0 month", "POLICY SET plans calendar-window 0 month TIER pro 5")
+	d.want("why credits:acme", "denied until somebody changes it", " --keep\n", "!stint unblock", "!x10")
+	d.want("grant credits:acme 5000 --id a --keep", "kept until spent", "Its balance is 5,000.", "!for this month")
+	d.want("grant credits:acme 5000 --id a", "this ID was used", "exit 1")
+	d.want("call LIMIT credits acme 2000")
+	d.want("why credits:acme --json", `"kept": 3000`)
+	d.want("grant credits:acme -500 --id b", "taken back with --keep", "3,000 left of its kept units")
+	d.want("grant credits:acme -500 --id c --keep", "Took 500 off", "2,500 left of its kept units")
+	d.want("override credits:acme x10", "does not multiply grants", "exit 1")
+	d.want("override plans:acme x10 --for 1h", "does not multiply grants", "exit 0")
+	d.want("override credits:acme +10 --for 1h", "exit 0")
+	d.want("override credits:acme 0", "0 a month", "exit 0")
+}
+
 func TestALifetimeQuotaHasNoEnd(t *testing.T) {
 	d := newDesk(t, "POLICY SET credits calendar-window 0 lifetime", "GRANT credits acme 50 ID a", "LIMIT credits acme 20")
 	d.want("why credits:acme", "Its balance is 30.", "plus 50 granted.", "!stint unblock")
 	d.want("unblock credits:acme --reset", "stint grant credits:acme", "exit 1")
 	d.want("usage credits", "\nlifetime ")
-	d.want("usage credits --csv", "\nacme,lifetime,", "Z,,20,50,30,0,false\n")
+	d.want("usage credits --csv", "\nacme,lifetime,", "Z,,20,50,30,0,false,50,20,\n")
 	d.want("usage credits --json", `"period":"lifetime"`, `"end_ms":-1`)
 }
 

@@ -82,7 +82,7 @@ func (p *plan) addGrants(describe func(policy string) string) {
 		case p.after.Retired([]byte(old.Name)) != nil:
 			sentence = "This deletes " + grants + ", unless the policy comes back while the history has this revision."
 		case next != nil && next.Kind == limit.KindCalendar:
-			sentence = "Running grants end with the new period, so this ends " + grants + " with the current " + policy.Pace(next.Kind, next.Limit) + "."
+			sentence = "Running grants end with the new period, so this ends " + grants + " with the current " + policy.Pace(next.Kind, next.Limit) + ", except for kept units."
 		case next != nil:
 			sentence = "Only a calendar window has grants, so this ends " + grants + "."
 		}
@@ -109,7 +109,7 @@ func (c *Controller) logGrants(before, after *policy.Set) {
 		switch {
 		case grants == "":
 		case next != nil && next.Kind == limit.KindCalendar:
-			c.o.Log.Warn("the revision shortens the period of a policy, and its running grants end with the new period", "policy", old.Name, "ends", grants)
+			c.o.Log.Warn("the revision shortens the period of a policy, and its running grants end with the new period, unless they are kept", "policy", old.Name, "ends", grants)
 		default:
 			c.o.Log.Warn("the revision ends the grants of a policy; stint config rollback brings them back", "policy", old.Name, "ends", grants)
 		}
