@@ -80,8 +80,13 @@ func (r *run) countStep(t *table, s subject, shape shape, n int64) step {
 // opening its connections, cancels out.
 func countInstructions(ctx context.Context, on *server, j job) (float64, error) {
 	node := on.nodes[0]
-	if _, err := load.Run(ctx, load.Config{Addr: node.addr, Command: j.command, Conns: j.conns, Pipeline: j.depth, Keys: j.keys}); err != nil {
-		return 0, fmt.Errorf("create the keys: %w", err)
+	for _, command := range []string{j.prepare, j.command} {
+		if command == "" {
+			continue
+		}
+		if _, err := load.Run(ctx, load.Config{Addr: node.addr, Command: command, Conns: j.conns, Pipeline: j.depth, Keys: j.keys}); err != nil {
+			return 0, fmt.Errorf("create the keys: %w", err)
+		}
 	}
 	if err := node.controlCallgrind(ctx, "instrumentation", "on"); err != nil {
 		return 0, err

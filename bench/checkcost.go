@@ -29,7 +29,7 @@ func (r *run) checkCost(p, old program) part {
 	return part
 }
 
-// instructions counts for the single-node rows of the tables results, commands and limiters.
+// instructions counts for the single-node rows of the tables results, commands and limiters, and for quotas.
 func (r *run) instructions(p, old program) part {
 	part := part{table: r.report.table(instructionsTable), rounds: 1}
 	n := r.countedRequests()
@@ -42,7 +42,25 @@ func (r *run) instructions(p, old program) part {
 	for _, q := range libraries {
 		r.addCounts(&part, pipelines(16)[0], q, p, old, "none", n/4) // scripts take many times the instructions
 	}
+	for _, q := range quotas {
+		r.addCounts(&part, pipelines(16)[0], q, p, old, "interval", n)
+	}
+	r.addKeptCounts(&part, p, n)
 	return part
+}
+
+// addKeptCounts adds the counts of checks that spend kept grants, and their ratio to those that spend plain ones.
+func (r *run) addKeptCounts(to *part, p program, n int64) {
+	shape := pipelines(16)[0]
+	p.optional = r.newer != "" // that commit may lack KEEP
+	for i, q := range keptGrants {
+		row := shape.row(q.rowOf(p))
+		if r.wants(to.name, row) {
+			to.steps = append(to.steps, r.countStep(to.table, q.on(p, "interval"), shape, n))
+		}
+		plain := cell{shape.row(plainGrants[i].rowOf(p)), instructionsColumn}
+		to.ratios = append(to.ratios, ratio{at: cell{row, "kept ÷ plain"}, of: cell{row, instructionsColumn}, to: plain})
+	}
 }
 
 // addCounts adds to a part the instruction counts of n requests in both programs, and their ratio.

@@ -5,6 +5,7 @@ import (
 	"embed"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -12,6 +13,7 @@ import (
 type request struct {
 	command string // as in load.Config
 	trailer string // as in load.Config
+	prepare string // sent once for each key before instructions are counted
 	refused bool   // every measured request must be refused; otherwise none may be
 	denial  int    // as in load.Config
 
@@ -99,6 +101,24 @@ var checks = []pair{
 	throttleCheck,
 }
 
+// quotaChecks returns LIMIT and CHECK on a monthly quota.
+func quotaChecks(label, policy, prepare string) []pair {
+	words := " " + policy + " u:# 1"
+	return []pair{
+		{name: "LIMIT " + label, stint: request{command: "LIMIT" + words, prepare: prepare, decisions: 1}},
+		{name: "CHECK " + label, stint: request{command: "CHECK" + words + requestID, prepare: prepare, denial: http.StatusTooManyRequests, decisions: 1}},
+	}
+}
+
+// The warm-up uses the allowance of "prepaid", so that each counted request spends a unit of this grant.
+const topUp = "GRANT prepaid u:# 1000000 ID order"
+
+var (
+	plainGrants = quotaChecks("quota with grants", "prepaid", topUp)
+	keptGrants  = quotaChecks("quota with kept grants", "prepaid", topUp+" KEEP")
+	quotas      = slices.Concat(quotaChecks("quota", "monthly", ""), quotaChecks("quota with history", "metered", ""), plainGrants)
+)
+
 // libraries are what limiter libraries for Redis send: a script for each family of
 // them, and the commands of those that need none.
 var libraries = []pair{
@@ -138,5 +158,7 @@ func setup() [][]any {
 	}
 	return append(list,
 		[]any{"POLICY", "SET", "single", "token-bucket", 1, "1/h"},
+		[]any{"POLICY", "SET", "prepaid", "calendar-window", 1, "month"},
+		[]any{"POLICY", "SET", "metered", "calendar-window", 1000000, "month", "HISTORY", 12},
 		[]any{"POLICY", "SET", "monthly", "calendar-window", 1000000, "month"})
 }
