@@ -23,15 +23,26 @@ type Reader struct {
 	Bad  bool
 }
 
-// Number reads a number from 0 to most.
+// maxNumberBytes hold the 63 bits of a number.
+const maxNumberBytes = 9
+
+// Number reads a number from 0 to most. Each check with a history reads a dozen, and binary.Uvarint is slower.
 func (r *Reader) Number(most int64) int64 {
-	x, n := binary.Uvarint(r.Rest)
-	if n <= 0 || x > uint64(most) {
-		r.Rest, r.Bad = nil, true
-		return 0
+	var x int64
+	weight := int64(1)
+	for i, b := range r.Rest {
+		x += int64(b&0x7f) * weight
+		if b < 0x80 {
+			if i >= maxNumberBytes || x > most {
+				break
+			}
+			r.Rest = r.Rest[i+1:]
+			return x
+		}
+		weight <<= 7
 	}
-	r.Rest = r.Rest[n:]
-	return int64(x)
+	*r = Reader{Bad: true}
+	return 0
 }
 
 // Text reads a text of at most so many bytes. It shares the memory of Rest.
