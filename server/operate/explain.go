@@ -214,7 +214,7 @@ func (k *look) explainQuota(say func(string, ...any)) {
 		return
 	}
 	if k.isPrepaid() {
-		say("Its balance is %s. The next %s brings no new units: a grant does.", number(-k.owed), k.spec.second)
+		say("Its balance is %s. Its allowance is 0, so it can spend only grants.", number(-k.owed))
 		return
 	}
 	n := number(k.Limit)
