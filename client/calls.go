@@ -280,6 +280,12 @@ func together(each []Result, allowed bool, index int, wait time.Duration) Result
 	if !allowed {
 		all := each[index]
 		all.RetryAfter = wait
+		for i := range each {
+			mayShareCounter := i != index && each[i].RetryAfter == Never && each[i].Limit == all.Limit
+			if mayShareCounter { // then the sum of their costs was denied
+				all.costFits = false
+			}
+		}
 		return all
 	}
 	all := Result{Allowed: true, Delay: wait, Reason: "ok"}

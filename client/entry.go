@@ -59,7 +59,7 @@ const (
 	raced                       // it may have been charged before another limit denied or failed
 	optional                    // perhaps a receipt or a lease; nothing is lost if it has none
 	leased                      // perhaps a lease, which is to end; any other charge stays
-	final                       // its final cost, or the queue has that; the server forgets it after 30 s, so it is not sent again
+	final                       // its final cost, or the queue has that; the server may forget it after 30 s, so it is not sent again
 )
 
 // step is a kind of command for an entry.
@@ -199,7 +199,7 @@ func (e *entry) applyClaim(row *Result, err error) {
 	case e.cost > 0:
 		e.state, e.claimErr = charged, err
 	case row.Allowed && e.randomID:
-		// The claim's receipt stays open, so it stops a delayed attempt for the whole TTL. SETTLE would cut that to 30 s.
+		// The claim's receipt stays open, so it stops a delayed attempt for the whole TTL. SETTLE may cut that to 30 s.
 		e.finishWithoutReceipt()
 	default:
 		e.state = optional

@@ -81,7 +81,7 @@ var ErrNoReceipt = errors.New("no receipt")
 // conflicts are how the replies of ErrConflict begin.
 var conflicts = []string{
 	"ERR " + engine.ErrRepeatCost.Error(), "ERR " + engine.ErrSettled.Error(), "ERR " + engine.ErrFinalCost.Error(),
-	"ERR the lease with this id has another cost", "ERR " + engine.ErrGrantAmount.Error(),
+	"ERR the lease with this id has another cost", "ERR this ID was used for a grant",
 }
 
 // tooOld reports whether an error reply is that of ErrUnsupported. The texts of releases cannot change any more.
@@ -92,6 +92,7 @@ func tooOld(text string) bool {
 	}
 	return beginsWith(text, "ERR option ID does not ", "ERR unknown policy 'MAXWAIT'",
 		"ERR unknown command 'GRANT'", "ERR invalid option 'KEEPBLOCK'", "ERR wrong number of arguments for 'override|del'",
+		"ERR GRANT must end with ID", // 0.5 on KEEP
 		"ERR unknown command 'SETTLE'", "ERR unknown command 'USAGE'", "ERR unknown command 'CHECK'", "ERR "+engine.ErrLevel.Error()) ||
 		store.ParseReply(text).Cause == store.CauseUnknownCommand
 }

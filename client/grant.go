@@ -10,12 +10,23 @@ import "context"
 // has the units either way.
 //
 // Grant retries for 10 s, or for Options.Retry if that is longer, or until ctx ends. No failure mode applies. Errors
-// include ErrUnavailable, ErrUnsupported, and ErrConflict if the ID was used for another amount.
+// include ErrUnavailable, ErrUnsupported, and ErrConflict if the ID was used for another amount or by GrantKept.
 func (c *Client) Grant(ctx context.Context, policy, key string, units int64, id string) (added bool, err error) {
+	return c.sendGrant(ctx, "GRANT", withoutTier(policy), key, units, "ID", id)
+}
+
+// GrantKept is Grant for units that last until they are spent. A key spends them after its allowance and the period's
+// own grants. Units below 0 may take the kept units below 0, so a refund that overtakes its payment cancels it.
+//
+// Until every node and sidecar runs stint 0.6, the error is ErrUnsupported, and nothing is granted.
+func (c *Client) GrantKept(ctx context.Context, policy, key string, units int64, id string) (added bool, err error) {
+	return c.sendGrant(ctx, "GRANT", withoutTier(policy), key, units, "ID", id, "KEEP")
+}
+
+func (c *Client) sendGrant(ctx context.Context, args ...any) (added bool, err error) {
 	if err := c.checkSendable(ctx); err != nil {
 		return false, err
 	}
-	args := []any{"GRANT", withoutTier(policy), key, units, "ID", id}
 	// As in Settle, the circuit breaker is left out: a payment is worth waiting for.
 	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome { return c.try(ctx, args) })
 	return c.readFlag(&o)

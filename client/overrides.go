@@ -138,11 +138,11 @@ func (c *Client) readFlag(o *outcome) (bool, error) {
 	return n == 1, nil
 }
 
-// adviseUpgrade passes on the error of a command of release 0.5. An older server calls that a syntax error, so the way
-// out is added.
+// adviseUpgrade passes on the error of a command of release 0.5 or later. An older server calls that a syntax error, so
+// the way out is added.
 func (c *Client) adviseUpgrade(err error) error {
 	if errors.Is(c.counts.rejected(err), ErrUnsupported) {
-		return fmt.Errorf("client: this call needs stint 0.5 on every node, so upgrade the server: %w", err)
+		return fmt.Errorf("client: this call needs a later stint on every node, so upgrade the server: %w", err)
 	}
 	return err
 }

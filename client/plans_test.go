@@ -129,6 +129,21 @@ func TestOlderServerMustBeUpgraded(t *testing.T) {
 	})
 }
 
+func TestKeptGrantNeedsAnUpgrade(t *testing.T) {
+	for _, reply := range []failure{
+		"ERR unknown command 'GRANT', with args beginning with: 'q' ",
+		"ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once",
+		"ERR some nodes of the cluster cannot read this kind of value: upgrade them first",
+	} {
+		bubble(t, Options{}, always(reply), func(t *testing.T, f *fake, c *Client) {
+			if added, err := c.GrantKept(t.Context(), "q@pro", "k", 5, "a"); added || !errors.Is(err, ErrUnsupported) {
+				t.Errorf("after %q: %v, %v", reply, added, err)
+			}
+			wantCommands(t, f, "GRANT q k 5 ID a KEEP")
+		})
+	}
+}
+
 func TestOnlyCheckedTiersAreStripped(t *testing.T) {
 	bubble(t, Options{}, always(allowedByPolicy), func(t *testing.T, f *fake, c *Client) {
 		ctx := t.Context()
@@ -206,8 +221,12 @@ func TestLocalShareOfATier(t *testing.T) {
 }
 
 func TestLocalModeHasNoBalance(t *testing.T) {
-	for _, spec := range []string{"calendar-window 0 lifetime", "calendar-window 100 lifetime"} {
-		answer := describing("spec", spec, "tiers", "TIER pro 1000")
+	for spec, tiers := range map[string]string{
+		"calendar-window 0 lifetime":   "TIER pro 1000",
+		"calendar-window 100 lifetime": "TIER pro 1000",
+		"calendar-window 0 month":      "TIER pro",
+	} {
+		answer := describing("spec", spec, "tiers", tiers)
 		bubble(t, Options{Mode: Local, Instances: 2, Policies: map[string]string{"api": "2 1/h"}}, answer, func(t *testing.T, f *fake, c *Client) {
 			ctx := t.Context()
 			learnThenFail(t, f, c, "credits")
@@ -244,6 +263,23 @@ func TestLifetimeQuotaWithoutServer(t *testing.T) {
 		r, err := Wait(t.Context(), time.Millisecond, func(ctx context.Context) (Result, error) { return c.Limit(ctx, step.word, "k") })
 		if err != step.want || r.Allowed != (err == nil) {
 			t.Errorf("request %d: %+v, %v", i, r, err)
+		}
+	}
+}
+
+func TestTooLargeACostIsNoSpentBalance(t *testing.T) {
+	half := For("quota", "k", Cost(6))
+	for _, instances := range []int64{1, 2} {
+		c, err := New(Options{Mode: Local, Instances: instances, Policies: map[string]string{"quota": "calendar-window 10 month"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		for i, requests := range [][]Request{{For("quota", "k")}, {For("quota", "k", Cost(11))}, {half, half}} {
+			r, _, err := c.LimitAll(t.Context(), requests...)
+			if err != nil || r.isSpent() || (r.RetryAfter == Never) != (i > 0) {
+				t.Errorf("%d instances, request %d: %+v, %v", instances, i, r, err)
+			}
 		}
 	}
 }

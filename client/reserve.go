@@ -14,7 +14,7 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// reservationTTL is the default. It is generous because a receipt is dropped 30 s after Settle anyway.
+// reservationTTL is the default. It is generous because a settled receipt is the first to be evicted.
 const reservationTTL = 10 * time.Minute
 
 // Reservation is a request whose final cost is not known yet. Reserve makes it. Its methods may be called from any
@@ -220,7 +220,7 @@ func (r *Reservation) Cancel() error {
 }
 
 func (r *Reservation) finish(ctx context.Context, costs []int64) error {
-	if r.final != nil { // the server forgets them after 30 s
+	if r.final != nil { // the server may forget them after 30 s
 		if !slices.Equal(costs, r.final) {
 			return fmt.Errorf("client: %w: the reservation is settled at %v, which is final", ErrConflict, r.final)
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // Never is the RetryAfter of a request for which waiting does not help: it costs more than the limit, or than what is
-// left of a lifetime quota, or its key is blocked without an end.
+// left of a balance that does not renew, or its key is blocked without an end.
 const Never time.Duration = -1
 
 // Result is the decision on a check. Its times are whole milliseconds, rounded up, so
@@ -20,7 +20,7 @@ type Result struct {
 	// Granted is how many units were allowed: the cost, or with AtMost as much of it as
 	// there was; 0 if denied.
 	Granted int64
-	// Limit is the limit that was applied, units, with raises and grants. It is 0 if it is not known, and for a lifetime
+	// Limit is the limit that was applied, units, with raises and grants. It is 0 if it is not known, and for a calendar
 	// quota without any units.
 	Limit int64
 	// Remaining is how many whole units are left; below 0 after Force.
@@ -45,6 +45,7 @@ type Result struct {
 
 	onlyBlocks bool // of a Local one: its loan is that for requests with an address
 	byAddress  bool // of a blocked one: the address is blocked, and the key is not
+	costFits   bool // of one that can never pass, although its limit resets: the cost is within Limit
 
 	// For Of: how many units the server took, and when the request was about to be sent.
 	taken  int64
@@ -52,10 +53,11 @@ type Result struct {
 	lender string // of a Local one: the policy of its loan, with the tier
 }
 
-// isSpent reports whether a lifetime quota has denied the request. Other limits have at least one unit, and renew.
+// isSpent reports whether a lifetime quota or a lack of kept units has denied the request. Other limits have at least
+// one unit, and renew in full.
 func (r *Result) isSpent() bool {
 	byQuota := r.Reason == "quota" || r.Reason == "local"
-	return byQuota && r.RetryAfter == Never && (r.Limit == 0 || r.ResetAfter == Never)
+	return byQuota && r.RetryAfter == Never && (r.Limit == 0 || r.ResetAfter == Never || r.costFits)
 }
 
 // errReply: the other side is no stint server, or a much later version.
@@ -151,6 +153,7 @@ func (r *Result) set(d *limit.Result, cost int64, mode limit.Mode) {
 	r.Limit, r.Remaining, r.ResetAfter = d.Limit, d.Remaining, milliseconds(d.ResetMs)
 	if d.Allowed <= 0 {
 		r.Reason, r.RetryAfter = "quota", milliseconds(d.WaitMs)
+		r.costFits = d.WaitMs < 0 && d.ResetMs > 0 && cost <= d.Limit
 		return
 	}
 	r.Allowed, r.Reason, r.Delay, r.Granted = true, "ok", milliseconds(d.WaitMs), cost

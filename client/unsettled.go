@@ -24,7 +24,7 @@ type Unsettled struct {
 	ReservedAt time.Time
 
 	// MaybeApplied says that the bill may be right already. Either an attempt has lost its reply, and the server, which
-	// forgets a settled ID after 30 s, could not confirm the cost. Or this cancels a request that may never have been charged.
+	// may forget a settled ID after 30 s, could not confirm the cost. Or this cancels a request that may never have been charged.
 	MaybeApplied bool
 }
 

@@ -14,9 +14,23 @@ type Period struct {
 	// Used are the units to bill, with those of Exempt, and with estimates that are not settled.
 	Used int64
 	// Limit is the key's quota with its grants, and Remaining what is left of it; below 0 after Force or a higher settled cost.
+	// After a downgrade, Used and Remaining need not add up to Limit.
 	Limit, Remaining int64
 	// Exempt are the units that were used under an exemption.
 	Exempt int64
+
+	// The rest is zero until every node runs stint 0.6.
+
+	// Granted is the part of Limit that comes from grants, including kept ones.
+	Granted int64
+	// Overage is the part of Used that the allowance did not cover. Grants pay for it.
+	Overage int64
+	// Settled is the part of Used whose final cost came by a settlement.
+	Settled int64
+	// SettledKnown is false without a history, and for a period that began before every node ran stint 0.6.
+	SettledKnown bool
+	// Kept is what is left now of the units of GrantKept, and may be below 0. It is 0 in past periods.
+	Kept int64
 }
 
 // Usage returns what a key has used of a calendar-window policy: the current period, and then the past ones that the
@@ -34,7 +48,7 @@ func (c *Client) Usage(ctx context.Context, policy, key string) ([]Period, error
 	}
 	periods := make([]Period, len(rows))
 	for i, row := range rows {
-		_, n, err := integers(row, 1, 6)
+		rest, n, err := integers(row, 1, 6)
 		if err != nil {
 			return nil, err
 		}
@@ -48,6 +62,13 @@ func (c *Client) Usage(ctx context.Context, policy, key string) ([]Period, error
 		}
 		if n[1] >= 0 {
 			periods[i].End = time.UnixMilli(n[1]).UTC()
+		}
+		if len(rest) >= 4 {
+			p := &periods[i]
+			p.Granted, _ = rest[0].(int64)
+			p.Overage, _ = rest[1].(int64)
+			p.Settled, p.SettledKnown = rest[2].(int64)
+			p.Kept, _ = rest[3].(int64)
 		}
 	}
 	return periods, nil

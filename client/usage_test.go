@@ -20,3 +20,23 @@ func TestAGapInTheUsageIsAnErrorInEveryMode(t *testing.T) {
 		})
 	}
 }
+
+func TestUsageRowsOfEachRelease(t *testing.T) {
+	for _, test := range []struct {
+		more []any
+		want Period
+	}{
+		{nil, Period{}},
+		{[]any{5, 2, nil, 3}, Period{Granted: 5, Overage: 2, Kept: 3}},
+		{[]any{0, 0, 0, -3, "later"}, Period{SettledKnown: true, Kept: -3}},
+	} {
+		row := append([]any{"lifetime", 0, -1, 0, 0, 0, 0}, test.more...)
+		test.want.Date = "lifetime"
+		test.want.Start = time.UnixMilli(0).UTC()
+		bubble(t, Options{}, always([]any{row}), func(t *testing.T, _ *fake, c *Client) {
+			if got, err := c.Usage(t.Context(), "p", "k"); err != nil || got[0] != test.want {
+				t.Errorf("%v is read as %+v, %v", row, got, err)
+			}
+		})
+	}
+}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// ErrSpent is the error of Wait for a request that a lifetime quota denies.
-var ErrSpent = errors.New("client: the balance of the lifetime quota is spent, and only a grant adds to it")
+// ErrSpent is the error of Wait for a request that a lifetime quota or a spent prepaid balance denies.
+var ErrSpent = errors.New("client: the balance is spent, and only a grant adds to it")
 
 // Wait repeats a check until it is allowed. In between it waits for Result.RetryAfter, and up to a tenth longer, so
 // that callers do not all come back at once.
@@ -19,7 +19,8 @@ var ErrSpent = errors.New("client: the balance of the lifetime quota is spent, a
 //
 // It returns the denial at once if RetryAfter is Never, or if the next try would come after longest (0: no bound) or
 // after the context's deadline. It returns an error if ask does, or if the context is cancelled. The denial of a
-// lifetime quota comes with ErrSpent.
+// lifetime quota comes with ErrSpent. So does one for lack of kept units, unless the cost exceeds a Limit above 0: the
+// reply is then that of any request that is too large.
 //
 // A denied request takes nothing, so checking again does no harm.
 func Wait(ctx context.Context, longest time.Duration, ask func(context.Context) (Result, error)) (Result, error) {

@@ -41,6 +41,7 @@ func (m *middleware) decision(ctx context.Context, all *client.Result, parts []p
 		if d.Allowed && m.fields&^RetryAfterMs != 0 && p.needsNext(l) {
 			if next, err := m.client.NextUnit(ctx, p.policy, p.id); err == nil { // otherwise Reset is a safe bound
 				l.Next = min(max(next, time.Millisecond), l.Reset)
+				l.Lifetime = next == client.Never // the last kept unit is spent
 			}
 		}
 	}
@@ -54,8 +55,9 @@ func (p *part) describe() answer.Limit {
 		Name: name, Quota: r.Limit, Allowed: r.Allowed, Remaining: r.Remaining,
 		Wait: r.RetryAfter, Reset: r.ResetAfter, Reason: r.Reason, Shadow: r.Reason == "shadow",
 	}
-	// The reply does not name the period, but no other limit can be 0 or never come back.
-	l.Lifetime = r.Limit == 0 || (r.ResetAfter == client.Never && r.Reason != "blocked")
+	// The reply does not name the period, but only a balance can be 0, never come back, or deny for good a cost within it.
+	spent := r.Reason == "quota" && r.RetryAfter == client.Never && p.due <= r.Limit
+	l.Lifetime = spent || r.Limit == 0 || (r.ResetAfter == client.Never && r.Reason != "blocked")
 	if p.inline != nil && p.inline.Limit.A == r.Limit { // otherwise a share or an override decided, at another rate
 		l.Describe(p.inline, time.Now().UnixNano())
 		l.Leaky = false // the middleware waits, so its user has no delay to apply

@@ -29,6 +29,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 var policies = map[string]string{
 	"one": "1 1/h", "ten": "10 1/h", "trial": "1 1/h SHADOW", "log": "sliding-log 1 1h", "running": "concurrency 1 30s",
 	"plans": "sliding-log 1 1h TIER pro 3", "credits": "calendar-window 0 lifetime", "exact": "calendar-window 10 lifetime",
+	"prepaid": "calendar-window 0 month",
 }
 
 // alone is a client without a server.

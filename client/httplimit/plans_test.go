@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stint-dev/stint/client"
 )
@@ -37,6 +38,30 @@ func TestTiers(t *testing.T) {
 			wantStatus(t, send(h, "/", "X-Api-Key", "alice"), http.StatusOK)
 		}
 	})
+}
+
+func TestPrepaidBalance(t *testing.T) {
+	c := newClient(t, client.Options{Addrs: []string{serve(t)}, Timeout: 30 * time.Second})
+	h := New(c, "prepaid", Header("X-Api-Key"))(respond(http.StatusOK))
+	wantSpent := func() {
+		t.Helper()
+		w := send(h, "/", "X-Api-Key", "alice")
+		wantStatus(t, w, http.StatusTooManyRequests)
+		if field(w, "Retry-After") != "" || field(w, "RateLimit") != `"prepaid";r=0` || !strings.Contains(w.Body.String(), "balance") {
+			t.Errorf("the response is %v %s", w.Header(), w.Body)
+		}
+	}
+	wantSpent()
+	if _, err := c.GrantKept(t.Context(), "prepaid", "alice", 2, "order-1"); err != nil {
+		t.Fatal(err)
+	}
+	wantStatus(t, send(h, "/", "X-Api-Key", "alice"), http.StatusOK)
+	last := send(h, "/", "X-Api-Key", "alice")
+	wantStatus(t, last, http.StatusOK)
+	if got := field(last, "RateLimit"); got != `"prepaid";r=0` {
+		t.Errorf("the last unit promises more: %s", got)
+	}
+	wantSpent()
 }
 
 func TestEmptyBalance(t *testing.T) {

@@ -34,6 +34,8 @@ func setSoldPolicies(g harness.Group) {
 		"quota calendar-window 1000 month TIER free TIER pro 100000",
 		"jobs concurrency 1 1m TIER pro 2",
 		"credits calendar-window 0 lifetime",
+		"budget calendar-window 1000 month HISTORY 2 TIER free TIER pro 100000",
+		"prepaid calendar-window 0 month",
 	} {
 		g[0].Must(strings.Fields("POLICY SET " + spec)...)
 	}
@@ -99,7 +101,10 @@ func TestGoClientSellsPlans(t *testing.T) {
 					s.reserveUnderTier(key)
 					s.changePlanUnderBlock(key)
 					s.spendBalance(key)
+					s.spendPrepaidUnits(key)
 				}
+				s.topUpAfterDowngrade()
+				s.spendAllowanceThenKeptUnits()
 				o.Borrow = true
 				newPlanSeller(t, o).borrowUnderTiers()
 			})
@@ -174,15 +179,69 @@ func (s planSeller) changePlanUnderBlock(key string) {
 	s.check("quota@free", key, "ok 350/1050", look)
 }
 
-func (s planSeller) spendBalance(key string) {
-	wantSpent := func() {
-		s.t.Helper()
-		r, err := goclient.Wait(s.ctx, time.Second, func(ctx context.Context) (goclient.Result, error) { return s.Limit(ctx, "credits", key) })
-		if !errors.Is(err, goclient.ErrSpent) || r.Allowed || r.RetryAfter != goclient.Never {
-			s.t.Fatalf("Wait returns %+v, %v", r, err)
-		}
+func (s planSeller) wantSpent(policy, key string) {
+	s.t.Helper()
+	r, err := goclient.Wait(s.ctx, time.Second, func(ctx context.Context) (goclient.Result, error) { return s.Limit(ctx, policy, key) })
+	if !errors.Is(err, goclient.ErrSpent) || r.Allowed || r.RetryAfter != goclient.Never {
+		s.t.Fatalf("Wait returns %+v, %v", r, err)
 	}
-	wantSpent()
+}
+
+func (s planSeller) wantBudget(key, want string) {
+	s.t.Helper()
+	periods, err := s.Usage(s.ctx, "budget@free", key)
+	s.must(err)
+	p := periods[0]
+	got := fmt.Sprintf("used=%d remaining=%d granted=%d overage=%d settled=%d kept=%d", p.Used, p.Remaining, p.Granted, p.Overage, p.Settled, p.Kept)
+	if got != want || !p.SettledKnown {
+		s.t.Fatalf("%s has %+v, want %s", key, p, want)
+	}
+}
+
+func (s planSeller) reserveAndSettle(policy, key string, estimate, cost int64) {
+	s.t.Helper()
+	r, err := s.Reserve(s.ctx, []goclient.Request{goclient.For(policy, key, goclient.Cost(estimate))})
+	s.must(err)
+	s.yes(r.Allowed, nil)
+	s.must(r.Settle(s.ctx, cost))
+}
+
+func (s planSeller) topUpAfterDowngrade() {
+	s.check("budget@pro", "initech", "ok 59000/100000", goclient.Cost(41000))
+	s.check("budget@free", "initech", "quota -40000/1000")
+	s.yes(s.Grant(s.ctx, "budget", "initech", 5000, "order-7"))
+	s.wantBudget("initech", "used=41000 remaining=5000 granted=5000 overage=0 settled=0 kept=0")
+	s.check("budget@free", "initech", "ok 0/6000", goclient.Cost(5000))
+	s.check("budget@free", "initech", "quota 0/6000")
+}
+
+func (s planSeller) spendAllowanceThenKeptUnits() {
+	s.yes(s.GrantKept(s.ctx, "budget", "acme", 5000, "order-1"))
+	if _, err := s.Grant(s.ctx, "budget", "acme", 5000, "order-1"); !errors.Is(err, goclient.ErrConflict) {
+		s.t.Fatalf("a plain grant with the same ID returns %v", err)
+	}
+	s.reserveAndSettle("budget", "acme", 600, 1600)
+	s.wantBudget("acme", "used=1600 remaining=4400 granted=5000 overage=600 settled=1600 kept=4400")
+
+	s.yes(s.GrantKept(s.ctx, "budget", "globex", 500, "order-2"))
+	s.check("budget", "globex", "ok 1000/1500", goclient.Cost(500))
+	s.reserveAndSettle("budget", "globex", 800, 800)
+	s.wantBudget("globex", "used=1300 remaining=200 granted=500 overage=300 settled=800 kept=200")
+}
+
+func (s planSeller) spendPrepaidUnits(key string) {
+	s.wantSpent("prepaid", key)
+	s.yes(s.GrantKept(s.ctx, "prepaid", key, 100, "order-3"))
+	s.reserveAndSettle("prepaid", key, 80, 30)
+	taken := s.check("prepaid", key, "ok 0/100", goclient.Cost(70))
+	s.wantSpent("prepaid", key)
+	_, err := s.Refund(s.ctx, "prepaid:"+key, 70, goclient.Of(taken))
+	s.must(err)
+	s.check("prepaid", key, "ok 69/100")
+}
+
+func (s planSeller) spendBalance(key string) {
+	s.wantSpent("credits", key)
 	s.yes(s.Grant(s.ctx, "credits", key, 100, "order-2"))
 	if added, err := s.Grant(s.ctx, "credits", key, 100, "order-2"); added || err != nil {
 		s.t.Fatalf("a repeat returns %v, %v", added, err)
@@ -190,12 +249,10 @@ func (s planSeller) spendBalance(key string) {
 	if _, err := s.Grant(s.ctx, "credits", key, 101, "order-2"); !errors.Is(err, goclient.ErrConflict) {
 		s.t.Fatalf("another amount returns %v", err)
 	}
-	r, err := s.Reserve(s.ctx, []goclient.Request{goclient.For("credits", key, goclient.Cost(80))})
-	s.must(err)
-	s.must(r.Settle(s.ctx, 30))
+	s.reserveAndSettle("credits", key, 80, 30)
 	taken := s.check("credits", key, "ok 0/100", goclient.Cost(70))
-	wantSpent()
-	_, err = s.Refund(s.ctx, "credits:"+key, 70, goclient.Of(taken))
+	s.wantSpent("credits", key)
+	_, err := s.Refund(s.ctx, "credits:"+key, 70, goclient.Of(taken))
 	s.must(err)
 	periods, err := s.Usage(s.ctx, "credits", key)
 	if err != nil || len(periods) != 1 || periods[0].Date != "lifetime" || !periods[0].End.IsZero() || periods[0].Used != 30 || periods[0].Remaining != 70 {

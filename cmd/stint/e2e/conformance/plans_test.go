@@ -52,7 +52,18 @@ var planTable = []planRow{
 		"OVERRIDE SET quota KEY BLOCK", "quota@pro: denied quota q=3 r=0 w=86400 never", "quota: denied quota q=1 r=0 w=86400 never",
 		"OVERRIDE DEL quota KEY BLOCK", "quota@pro: ok quota q=3 r=2 w=86400",
 	}},
+	{name: "a grant after a downgrade can be spent", steps: []string{
+		"quota@pro: ok quota q=3 r=2 w=86400", "quota@pro: ok quota q=3 r=1 w=86400", "quota@free: denied quota q=1 r=0 w=86400",
+		"GRANT quota KEY 1 ID order", "quota@free: ok quota q=2 r=0 w=86400", "quota@free: denied quota q=2 r=0 w=86400",
+	}},
+	{name: "kept units add to an allowance that renews", steps: []string{
+		"GRANT quota KEY 1 ID order KEEP", "quota: ok quota q=2 r=1 w=86400", "quota: ok quota q=2 r=0 w=86400", "quota: denied quota q=2 r=0 w=86400",
+	}},
 	{name: "a prepaid balance", steps: []string{
+		"prepaid: denied prepaid q=0 r=0 w=86400 never balance", "GRANT prepaid KEY 2 ID order KEEP",
+		"prepaid: ok prepaid q=2 r=1 w=86400", "prepaid: ok prepaid q=2 r=0 w=86400", "prepaid: denied prepaid q=2 r=0 w=86400 never balance",
+	}},
+	{name: "a lifetime quota", steps: []string{
 		"credit: denied credit q=0 r=0 never balance", "GRANT credit KEY 2 ID order",
 		"credit: ok credit q=2 r=1 never", "credit: ok credit q=2 r=0 never", "credit: denied credit q=2 r=0 never balance",
 	}},
@@ -66,6 +77,12 @@ var planTable = []planRow{
 	}},
 	{name: "a tier has the failure mode of its policy", outage: []string{"plain@pro: closed"}},
 	{name: "local gives no balance away", steps: []string{"GRANT credit KEY 9 ID order"}, outage: []string{"credit: closed", "credit@trial: closed"}},
+	{name: "a share of 0 is 0", steps: []string{"GRANT prepaid KEY 9 ID order KEEP"}, outage: []string{"prepaid: denied prepaid q=0 r=0 w=86400"}},
+	{
+		name:   "local shares no kept units",
+		steps:  []string{"GRANT quota KEY 90 ID order KEEP"},
+		outage: []string{"quota@pro: ok quota q=1 r=0 w=86400", "quota@pro: denied quota q=1 r=0 w=86400"},
+	},
 	{
 		name:   "a block that was seen under one tier holds under all",
 		steps:  []string{"OVERRIDE SET quota KEY BLOCK", "quota@pro: denied quota q=3 r=0 w=86400 never"},
@@ -88,9 +105,10 @@ func planFiles() files {
 		"hot: {token-bucket: {capacity: 1000, rate: 1000/s}, tiers: {pro: {capacity: 100000, rate: 100000/s}}}",
 		"plain: {fixed-window: {limit: 1, period: 1d}, fail: closed}",
 		"credit: {calendar-window: {limit: 0, period: lifetime}, fail: local, tiers: {trial: {limit: 30}}}",
+		"prepaid: {calendar-window: {limit: 0, period: day}, fail: local}",
 	}}
 	var descriptors []string
-	for word := range strings.FieldsSeq("quota quota@free quota@pro quota@max quota@gold api@pro plain@pro credit credit@trial") {
+	for word := range strings.FieldsSeq("quota quota@free quota@pro quota@max quota@gold api@pro plain@pro credit credit@trial prepaid") {
 		f.rules = append(f.rules, fmt.Sprintf("{match: {host: %s}, key: 'header:X-User', policy: %s}", labelOf(word), word))
 		descriptors = append(descriptors, fmt.Sprintf("{key: %s, policy: %s}", labelOf(word), word))
 	}
