@@ -283,7 +283,7 @@ func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (r limit.Result, e
 	var refunded charge
 	k.openByName(tx, key)
 	if k.findCounter(true) {
-		r, refunded.counted, err = k.refund(units, of, tx.v.Limit)
+		r, refunded.counted, err = k.refund(units, of)
 	} else {
 		r, err = tx.refund(key, units, of)
 	}

@@ -17,7 +17,7 @@ func (k *quota) openRunning(tx *Tx, p *Policy, key []byte, m limit.Mode) (length
 		return 0
 	}
 	length = k.enterPeriod(p, false)
-	if k.unstored && k.isInUse() && m != limit.Peek {
+	if k.unstored && m != limit.Peek {
 		k.storeGrants(nil)
 		k.followCalendar(p)
 	}
@@ -25,7 +25,7 @@ func (k *quota) openRunning(tx *Tx, p *Policy, key []byte, m limit.Mode) (length
 }
 
 // isInUse reports whether the account matters to its period.
-func (k *quota) isInUse() bool { return k.head.Total() > 0 || k.head.Cleared > 0 }
+func (k *quota) isInUse() bool { return k.head.Total() > 0 || k.head.Last.Spent > 0 }
 
 // enterPeriod gives the head the key's period of now, and returns the usual length of that, ns. Grants last as long as a
 // count would, also after an edit of the calendar. But they follow no temporary override, or an hour at "10 a day" would end
@@ -49,7 +49,7 @@ func (k *quota) enterPeriod(p *Policy, newDay bool) (length int64) {
 	}
 	carries := old.End == 0 || q.SameWindow || (newDay && standing.BillingDay() > 0) || w.Convert(1, old, tx.now) > 0
 	if !carries {
-		h.EndPeriod()
+		h.EndPeriod(tx.now)
 	}
 	h.Mark = p.Overrides
 	h.Start = w.Start

@@ -160,8 +160,8 @@ func (g Grants) restateHistory(by *Policy, key []byte) {
 	if !tx.records(by) {
 		return
 	}
-	units := withGrants(by.Limit.A, g.open(key).head.Cleared)
 	h := tx.ledgerOf(key).Head
+	units := withGrants(by.Limit.A, g.open(key).goneFrom(&h.Period))
 	if tx.CalendarNow() < h.Period.End && h.Period.Limit != units {
 		h.Period.Limit = units
 		tx.putLedger(key, &h)
@@ -182,7 +182,7 @@ func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, er
 	k.open(tx, p, key)
 	k.enterPeriod(p, false)
 	next := k.head
-	next.Add(e, 0)
+	next.Add(e, grants.Running{})
 	more := next.Total() - k.head.Total()
 	switch {
 	case more > 0 && tx.highestLimit(p, key)+next.Total() > limit.MaxUnits:
@@ -197,10 +197,7 @@ func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, er
 		tx.addUsage(last, key, charge{}) // a period with a grant has a row, even without usage
 	}
 	u, _ := k.usage(last)
-	if k.head.Kept > 0 {
-		u.Overage = k.head.Overage // also while the grants are paused
-	}
-	k.head.Add(e, u.Overage)
+	k.head.Add(e, k.running(u.Overage))
 	e.Until = tx.now + grants.Memory
 	k.storeGrants(e)
 	k.recordGrants(more)

@@ -48,11 +48,16 @@ func (c *charge) addTo(p *Period) {
 // coveredIn returns the usage of a period that the allowance has covered.
 func coveredIn(p *Period) int64 { return p.Used - p.Exempt - p.Overage }
 
+// goneFrom returns the grants of the running period that the account no longer has.
+func (k *quota) goneFrom(p *Period) int64 { return max(p.Granted-k.head.Total(), 0) }
+
 // itemize gives the running period, which has the limit of a check, the grants of the key. Those that were spent before a
-// reset stay in it, as their overage does, or the bill would have them as a debt.
+// reset, or in an earlier period of the key's override, stay in it as their overage does. The bill would otherwise have
+// them as a debt.
 func (k *quota) itemize(p *Period, fresh bool) {
-	p.Granted = withGrants(k.head.Total(), k.head.Cleared)
-	p.Limit = withGrants(p.Limit, k.head.Cleared)
+	spentAndGone := min(k.goneFrom(p), p.Overage)
+	p.Granted = withGrants(k.head.Total(), spentAndGone)
+	p.Limit = withGrants(p.Limit, spentAndGone)
 	if fresh {
 		p.Carried = max(k.head.Kept, 0)
 	}
@@ -63,6 +68,7 @@ func adoptPeriod(p *Period, lastLimit int64) {
 	allowance := max(lastLimit-p.Granted, 0)
 	p.Overage = max(p.Used-p.Exempt-allowance, 0)
 	p.Settled = unknownSettled
+	p.Forgiven = p.Overage > 0 // for all that is known
 }
 
 // addMissed records usage that only the counter had. The overage is that of the whole count.
@@ -97,21 +103,28 @@ func (k *quota) describe(p *Policy, u *Usage) {
 	}
 	u.Remaining += counted.Excess(allowance)
 	if k.tx.records(p) {
-		u.Remaining -= k.shadowedIn(&u.Current, counted, p)
+		u.Remaining -= k.shadowedIn(&u.Current, counted)
 		return
 	}
-	// The row is that of the counter, which knows neither settlements nor what was used before a reset.
-	u.Current.Limit = p.Limit.A
 	u.Current.Granted = min(k.head.Total(), limit.MaxUnits)
-	u.Current.Settled = unknownSettled
+	u.Current.Settled = unknownSettled // a counter does not know it
 }
 
 // shadowedIn returns the overage of the running period that shadow mode has kept off the counter, which has the usage u.
-// After a reset the period also has debts that were forgiven, and the result is 0.
-func (k *quota) shadowedIn(period *Period, u grants.Usage, p *Policy) int64 {
-	provesNoReset := coveredIn(period) == u.Covered() && (u.Covered() > 0 || p.Shadow)
-	if !provesNoReset {
+// It is 0 if that cannot be told from a forgiven debt.
+func (k *quota) shadowedIn(p *Period, u grants.Usage) int64 {
+	if p.Forgiven {
 		return 0
 	}
-	return max(period.Overage-k.head.Cleared-u.Overage, 0)
+	return max(p.Overage-k.goneFrom(p)-u.Overage, 0)
+}
+
+// recordReset notes in the running period if a reset has forgiven a debt.
+func (k *quota) recordReset() {
+	tx := k.tx
+	h := tx.ledgerOf(k.key).Head
+	if h.Period.Overage > k.goneFrom(&h.Period) && tx.CalendarNow() < h.Period.End {
+		h.Period.Forgiven = true
+		tx.putLedger(k.key, &h)
+	}
 }

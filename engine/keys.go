@@ -110,10 +110,10 @@ func (tx *Tx) Delete(key []byte) bool {
 	var k quota
 	k.openByName(tx, key)
 	hadBalance := k.prepareReset()
-	if hadBalance {
-		k.storeHead(nil)
+	if k.findCounter(false) || hadBalance {
+		k.finishReset()
+		k.findCounter(false)
 	}
-	tx.b.find(tx, key, false)
 	tx.b.forgetRefusals(tx)
 	if tx.v.Kind == limit.None {
 		return hadBalance

@@ -1,8 +1,8 @@
 package engine
 
 import (
+	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/grants"
-	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -98,10 +98,10 @@ func (k *quota) allowsNextPeriod(q *request, allowance int64) bool {
 	return cost <= allowance+max(k.head.KeptLeft(), 0)
 }
 
-// refund gives units back to the calendar window that was found, and returns by how much its usage has changed. They were
-// taken in that window.
-func (k *quota) refund(units int64, of limit.Taken, window limit.Params) (r limit.Result, change grants.Usage, err error) {
+// refund gives units back to the calendar window that was found, and returns by how much its usage has changed.
+func (k *quota) refund(units int64, of limit.Taken) (r limit.Result, change grants.Usage, err error) {
 	tx, v := k.tx, &k.tx.v
+	window := v.Limit
 	before := k.withKept(k.counterUsage(), &window)
 	v.W[0] = before.Used
 	r, store := v.Refund(units, of, &tx.change, tx.now)
@@ -117,55 +117,48 @@ func (k *quota) refund(units int64, of limit.Taken, window limit.Params) (r limi
 	return r, after.Minus(before), nil
 }
 
-// limitOfReceipt returns the allowance of a receipt with the grants of now. One from below policy.OverageLevel has the
-// grants of its time too, which must not become an allowance.
-func (k *quota) limitOfReceipt(r *receipt.Receipt) int64 {
-	granted := k.head.Supply().In(&r.Limit)
-	p := k.tx.policyOfCounter(k.key)
-	if granted == 0 || p == nil {
-		return withGrants(r.Limit.A, granted)
-	}
-	return withGrants(min(r.Limit.A, k.tx.highestLimit(p, k.key)), granted)
-}
-
-// refundEnded returns the kept units that a request of the last ended period has spent beyond its final cost.
-func (k *quota) refundEnded(r *receipt.Receipt, units int64) {
-	last := k.head.Last
-	if r.At >= last.End || r.Limit.C <= last.Start {
-		return
-	}
-	before := k.head.Total()
-	k.head.RefundLast(units, k.overage())
-	k.storeGrants(nil)
-	k.recordGrants(k.head.Total() - before)
-}
-
 // prepareReset gives the head what it will have once the counter is deleted, and reports whether that differs. Otherwise
 // the key could spend its grants again. Their IDs stay.
-func (k *quota) prepareReset() bool {
+func (k *quota) prepareReset() (changed bool) {
 	before := k.head
 	switch {
 	case k.head.End == limit.LifetimeEnd:
 		k.head.Units = 0
 		k.head.Count = 0
-	case k.head.Total() > 0 && hasOverage(k.tx):
-		k.head.Reset(k.overage())
+	case k.head.Total() == 0 || !hasOverage(k.tx):
+	case k.head.Overage > 0 || k.findCounter(false):
+		k.head.Reset(k.overage(), k.stampAfterReset())
 	}
-	return k.head != before
+	k.unstored = k.head != before
+	return k.unstored
 }
 
-// prepareOverwrite is prepareReset before the key that was found gets a value of Redis. It returns nil if the account
-// stays as it is. Afterwards the key is found again.
+// stampAfterReset is the lowest stamp of the receipts that follow the mark of a reset now: see putMark.
+func (k *quota) stampAfterReset() int64 {
+	tx := k.tx
+	if tx.ks.receipts.until.Load() <= tx.now {
+		return tx.now // it leaves no mark
+	}
+	return max(tx.now, tx.markIn(codec.Resets, k.key)+1) + 1
+}
+
+// finishReset stores what prepareReset has found.
+func (k *quota) finishReset() {
+	if k.unstored {
+		k.storeHead(nil)
+	}
+	k.recordReset()
+}
+
+// prepareOverwrite is prepareReset before the key that was found gets a value of Redis. It returns nil unless that holds a
+// calendar window. Afterwards the key is found again.
 func prepareOverwrite(tx *Tx, key []byte) *quota {
 	if tx.v.Kind != limit.KindCalendar {
 		return nil
 	}
 	k := new(quota)
 	k.openByName(tx, key)
-	changes := k.prepareReset()
+	k.prepareReset()
 	k.findCounter(true)
-	if !changes {
-		return nil
-	}
 	return k
 }

@@ -92,6 +92,109 @@ func TestKeptUnitsPauseUnderAShorterPeriod(t *testing.T) {
 	}
 }
 
+func TestASettlementFindsItsKeptUnits(t *testing.T) {
+	for what, convert := range map[string]func(tx *Tx){
+		"a throttle":          func(tx *Tx) { overrideAcme(t, tx, "10 day FOR 2d") },
+		"another algorithm":   func(tx *Tx) { define(t, tx, "token-bucket 10 1/d") },
+		"another billing day": func(tx *Tx) { overrideAcme(t, tx, "DAY 15") },
+	} {
+		for _, c := range []struct {
+			day          int
+			after, final int64
+		}{{10, 0, 50}, {10, 0, 900}, {10, dayNs - second, 900}, {14, dayNs - second, 50}, {31, dayNs - second, 50}} {
+			ks := newKeyspace(t, Options{})
+			at(ks, dayIn2030(1, c.day), func(tx *Tx) {
+				define(t, tx, "calendar-window 0 month")
+				mustKeep(t, tx, "order", 1000)
+				reserveForAcme(t, tx, 500)
+				convert(tx)
+				spend(t, tx, "", 2000, limit.Consume)
+			})
+			at(ks, dayIn2030(1, c.day)+c.after, func(tx *Tx) {
+				settleForAcme(t, tx, c.final)
+				define(t, tx, "calendar-window 0 month")
+			})
+			if left := keptOfAcme(ks, dayIn2030(6, 1)); left != 1000-c.final {
+				t.Errorf("%s, %+v: %d are kept", what, c, left)
+			}
+		}
+	}
+}
+
+func TestKeptUnitsPayOnlyForTheirOverage(t *testing.T) {
+	type steps = []func(tx *Tx)
+	reserve := func(tx *Tx) { reserveForAcme(t, tx, 200) }
+	for what, c := range map[string]struct {
+		onJanuary31, onFebruary1 steps
+		kept                     int64
+	}{
+		"a raise before the settlement": {steps{reserve, func(tx *Tx) { overrideAcme(t, tx, "+5000"); settleForAcme(t, tx, 900) }}, nil, 100},
+		"a cut before the settlement": {steps{func(tx *Tx) {
+			reserveForAcme(t, tx, 10)
+			define(t, tx, "calendar-window 20 month")
+			settleForAcme(t, tx, 50)
+		}}, nil, 170},
+		"a debt of a denial": {nil, steps{func(tx *Tx) { _ = tx.Owe(tx.Policy(proName), acmeKey, 900) }}, 0},
+		"one in shadow mode": {nil, steps{func(tx *Tx) { _ = tx.Owe(tx.Policy(proName).InShadow(), acmeKey, 900) }}, 200},
+		"a debt before a late settlement": {
+			steps{reserve, func(tx *Tx) { spend(t, tx, "", 100, limit.Consume) }},
+			steps{func(tx *Tx) { spend(t, tx, "", 900, limit.Force); settleForAcme(t, tx, 10) }}, 0,
+		},
+		"a zone in which the next month has begun": {steps{func(tx *Tx) {
+			mustKeep(t, tx, "refund", -200)
+			mustGrant(t, tx, "plain", 50)
+			define(t, tx, "calendar-window 100 month TZ Pacific/Auckland")
+			spend(t, tx, "", 80, limit.Consume)
+			spend(t, tx, "", 1, limit.Consume)
+		}}, steps{func(tx *Tx) { mustKeep(t, tx, "again", 200) }}, 200},
+	} {
+		ks := newKeyspace(t, Options{})
+		at(ks, dayIn2030(1, 1), func(tx *Tx) { define(t, tx, "calendar-window 100 month"); mustKeep(t, tx, "order", 200) })
+		for _, step := range c.onJanuary31 {
+			at(ks, dayIn2030(1, 31), step)
+		}
+		for _, step := range c.onFebruary1 {
+			at(ks, dayIn2030(2, 1)-second, step)
+		}
+		at(ks, dayIn2030(3, 1), func(tx *Tx) { mustKeep(t, tx, "march", 1000) })
+		if left := keptOfAcme(ks, dayIn2030(4, 1)); left != c.kept+1000 {
+			t.Errorf("%s: %d are kept, want %d and the 1000 of March", what, left, c.kept)
+		}
+	}
+}
+
+func TestARowKeepsTheGrantsThatItsDaysHaveSpent(t *testing.T) {
+	ks := newKeyspace(t, Options{})
+	at(ks, dayIn2030(1, 1), func(tx *Tx) {
+		define(t, tx, "calendar-window 300 month HISTORY 1")
+		overrideAcme(t, tx, "10 day")
+		mustKeep(t, tx, "order", 1000)
+	})
+	var u Usage
+	for day := 1; day <= 9; day++ {
+		at(ks, dayIn2030(1, day), func(tx *Tx) { spend(t, tx, "", 110, limit.Consume); tx.Usage(tx.Policy(proName), acmeKey, &u) })
+	}
+	if u.Current.Granted != 1000 || u.Current.Overage != 900 || u.Remaining != 100 {
+		t.Errorf("%+v", u)
+	}
+}
+
+// Under tiers and a whole limit, version 0.5 has left a grant out of the counter until its next check.
+func TestACounterWithoutItsGrantsHasNoOverage(t *testing.T) {
+	o := newKeyspace(t, Options{}).NewOverlay()
+	o.Level = policy.OverageLevel - 1
+	tx := o.Begin(t0)
+	define(t, tx, "calendar-window 10 month TIER big 100")
+	overrideAcme(t, tx, "1000 month")
+	spend(t, tx, "", 900, limit.Consume)
+	mustGrant(t, tx, "order", 5000)
+	o.Level = policy.OverageLevel
+	tx.Delete(acmeKey)
+	if units := GrantsOf(tx, tx.Policy(proName)).Units(acmeKey); units != 5000 {
+		t.Errorf("a reset leaves %d", units)
+	}
+}
+
 func TestADenialSaysIfTheNextPeriodHelps(t *testing.T) {
 	for _, c := range []struct {
 		allowance, cost int64

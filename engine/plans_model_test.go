@@ -5,6 +5,7 @@ package engine
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -122,12 +123,11 @@ func (c *customer) set(m measure, keepBlock bool) bool {
 			return !old.standing() && (old.word == "=" || old.word == "OPEN") && (same || old.until <= m.until)
 		})
 	}
-	blocks := slices.DeleteFunc(slices.Clone(c.measures), func(old measure) bool { return !isBlock(old) })
-	if keepBlock && !isBlock(m) {
+	c.measures = append(c.measures, m)
+	if keepBlock {
+		blocks := slices.DeleteFunc(slices.Clone(c.measures), func(old measure) bool { return !isBlock(old) })
 		c.drop(isBlock)
-		c.measures = append(append(c.measures, m), blocks...)
-	} else {
-		c.measures = append(c.measures, m)
+		c.measures = append(c.measures, blocks...)
 	}
 	return true
 }
@@ -414,6 +414,7 @@ func TestPlansDoNotDestroyOneAnother(t *testing.T) {
 		c.running = &billedMonth{end: c.nextRenewal()}
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 1))
 		c.lifetime = rng.IntN(5) == 0
+		faults := rand.New(rand.NewPCG(rng.Uint64(), 2))
 		steps := 300
 		var subjects map[string]subject
 		if rng.IntN(4) == 0 { // these take far longer
@@ -430,18 +431,19 @@ func TestPlansDoNotDestroyOneAnother(t *testing.T) {
 				for i := range commands {
 					tx.Select(0)
 					if got := commands[i].run(tx); got != commands[i].reply {
-						rt.Fatalf("%s replies %s, want %s of %+v", commands[i].what, got, commands[i].reply, c)
+						rt.Fatalf("%s replies %s, want %s", commands[i].what, got, commands[i].reply)
 					}
 					if subjects != nil {
 						commands[i].state = stateIn(tx)
 					}
 				}
 			})
-			for name, subject := range subjects {
+			for _, name := range slices.Sorted(maps.Keys(subjects)) {
+				subject := subjects[name]
 				if wrong := subject.run(c.now, commands); wrong != "" {
 					rt.Fatalf("%s: %s", name, wrong)
 				}
-				if err := subject.end(t, c.now, rng); err != nil {
+				if err := subject.end(t, c.now, faults); err != nil {
 					rt.Fatalf("%s: %v", name, err)
 				}
 			}

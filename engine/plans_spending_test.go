@@ -35,11 +35,11 @@ type billedMonth struct {
 	end             int64
 	keptSpent, debt int64 // at its end
 
-	used, exempt, overage, settled int64
-	granted                        int64 // while it runs, only what resets have taken
-	anyShadowed, moved             bool
-	rowIsUnknown                   bool
-	overageIsUnknown               bool
+	used, exempt, overage, settled     int64
+	granted, resetTook                 int64 // granted is set at its end
+	anyShadowed, moved                 bool
+	rowIsUnknown                       bool
+	overageIsUnknown, grantedIsUnknown bool
 }
 
 type reservation struct {
@@ -91,6 +91,7 @@ func (m *billedMonth) add(units, overage int64) {
 	m.used = max(m.used+units, m.exempt)
 	m.overage = min(max(m.overage+overage, 0), m.used-m.exempt)
 	m.settled = min(m.settled, m.used)
+	m.grantedIsUnknown = m.grantedIsUnknown || m.overage < m.resetTook // an estimate from before a reset was too high
 }
 
 // nextRenewal is the end of the customer's month of now.
@@ -107,7 +108,7 @@ func (c *customer) endMonth() {
 	c.last = c.running
 	c.last.keptSpent = c.keptSpent()
 	c.last.debt = max(0, c.overage-c.grants())
-	c.last.granted += c.grants()
+	c.last.granted = c.grants() + c.last.resetTook
 	c.kept -= c.keptSpent()
 	c.running = &billedMonth{end: c.nextRenewal()}
 	c.used, c.overage, c.granted, c.tierIsKnown = 0, 0, 0, false
@@ -115,10 +116,10 @@ func (c *customer) endMonth() {
 
 func (c *customer) reset() asking {
 	for i := range c.open {
-		c.open[i].beforeReset = c.open[i].beforeReset || c.used > 0
+		c.open[i].beforeReset = c.open[i].beforeReset || (c.used > 0 && c.open[i].in == c.running)
 	}
-	c.running.granted += min(c.overage, c.grants())
-	c.running.anyShadowed = true
+	c.running.resetTook += min(c.overage, c.grants())
+	c.running.add(0, 0)
 	c.kept -= c.keptSpent()
 	c.granted = max(0, c.granted-c.overage)
 	if c.lifetime {
@@ -185,6 +186,9 @@ func (c *customer) correct(r *reservation, more int64) {
 				c.lastAllowance = min(r.allowance, max(planTiers["max"], c.allowance("max")))
 			}
 		}
+		if own := c.allowance(""); own > c.lastAllowance || c.hasWholeLimit() {
+			c.lastAllowance, c.tierIsKnown = own, false
+		}
 		c.charge(more, c.lastAllowance)
 	case late:
 		r.in.add(more, more)
@@ -200,7 +204,7 @@ func (c *customer) correct(r *reservation, more int64) {
 }
 
 // moveBillingDay carries everything over to the next such day. The model gives up the reservations that may see either end
-// of the month, because those give nothing back.
+// of the month, because those give only kept units back: see TestASettlementFindsItsKeptUnits.
 func (c *customer) moveBillingDay(t *rapid.T) asking {
 	if c.lifetime {
 		return c.check(t)
@@ -230,7 +234,7 @@ func (c *customer) moveBillingDay(t *rapid.T) asking {
 // export compares the rows of the running month and of the last one.
 func (c *customer) export() asking {
 	running := *c.running
-	running.granted += c.grants()
+	running.granted = c.grants() + running.resetTook
 	months := []billedMonth{running}
 	if c.last != nil && c.last.used > 0 {
 		months = append(months, *c.last)
@@ -243,7 +247,7 @@ func (c *customer) export() asking {
 		for _, m := range months {
 			found := slices.ContainsFunc(rows, func(p Period) bool {
 				sameUsage := p.Used == m.used && p.Exempt == m.exempt && p.Settled == m.settled
-				return p.End == m.end && sameUsage && p.Granted == m.granted && (p.Overage == m.overage || m.overageIsUnknown)
+				return p.End == m.end && sameUsage && (p.Granted == m.granted || m.grantedIsUnknown) && (p.Overage == m.overage || m.overageIsUnknown)
 			})
 			if !found && m.end > tx.Now()-30*dayNs {
 				wrong += fmt.Sprintf("%+v without %+v", rows, m)

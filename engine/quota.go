@@ -43,13 +43,14 @@ func (k *quota) open(tx *Tx, p *Policy, key []byte) {
 	}
 	k.head = a.Head
 	if k.head.End != 0 && tx.now >= k.head.End {
-		k.head.EndPeriod()
+		k.head.EndPeriod(k.head.End)
 		k.unstored = true
 	}
 	k.inCounter = k.head.Supply()
 }
 
-// openByName is open for the policy that the key is named after, even if that is retired.
+// openByName is open for the policy that the key is named after, even if that is retired. A head whose period has ended
+// gets the running one, or an overage that is stored with it would never end.
 func (k *quota) openByName(tx *Tx, key []byte) {
 	var p *Policy
 	if tx.ks.granted.Load() && tx.db < Databases {
@@ -58,6 +59,9 @@ func (k *quota) openByName(tx *Tx, key []byte) {
 		p = cmp.Or(set.Get(name), set.Retired(name))
 	}
 	k.open(tx, p, key)
+	if k.head.End == 0 && k.isInUse() && mayHaveGrants(p) {
+		k.enterPeriod(p, false)
+	}
 }
 
 // findAccount returns the account of a key of p, or nil. It is valid until the next write.
@@ -136,6 +140,15 @@ func (k *quota) overage() int64 {
 		return 0 // the counter has outlived another policy with this name
 	}
 	return k.counterUsage().Overage
+}
+
+// running returns what the account must know if it gets kept units. overage is that of the counter.
+func (k *quota) running(overage int64) grants.Running {
+	if k.head.Kept > 0 {
+		return k.head.Running
+	}
+	afterReset := k.tx.markIn(codec.Resets, k.key) + 1
+	return grants.Running{Overage: overage, Since: max(k.head.Start, k.head.Last.End, afterReset)}
 }
 
 // excess returns what a check in a window need not count of a usage. Without grants it counts all, so that a downgrade

@@ -19,14 +19,9 @@ import (
 
 // markReset runs before the value that was found is deleted or overwritten. Afterwards that is found again.
 func (tx *Tx) markReset(key []byte) {
-	until := tx.refundableUntil()
-	if until == 0 {
-		return
+	if until := tx.refundableUntil(); until > 0 {
+		tx.putMark(key, until)
 	}
-	if tx.v.Kind == limit.KindCalendar { // a settlement after the period's end may return kept units
-		until = tx.ks.receipts.until.Load()
-	}
-	tx.putMark(key, until)
 }
 
 // refundableUntil returns until when a receipt may take units off the value that was found, unix ns, or 0.

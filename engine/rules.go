@@ -118,6 +118,9 @@ func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	defer func() { one[0] = Request{}; tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
 	q := request{quota: &tx.scratch().quota}
 	q.quota.openByName(tx, key)
+	if p.Shadow && q.quota.head.Total() > 0 && hasOverage(tx) {
+		return nil // what shadow mode lets pass spends no grants
+	}
 	tx.b.find(tx, key, true)
 	tx.requestUnder(&q, p, cost, limit.Force, nil)
 	if p.Kind == limit.KindLeak {

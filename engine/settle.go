@@ -121,16 +121,12 @@ func (tx *Tx) settleCounter(r *Request, was *receipt.Receipt) (c charge, err err
 			err = tx.withGrant(stepsToAllowOOM, func() error { return tx.chargeMore(r.Key, was, more, &c.counted) })
 		}
 		c.late = c.counted.Used == 0
-	case more >= 0 || tx.resetSince(r, was):
-	case was.Kind == limit.KindCalendar:
-		var k quota
-		k.openByName(tx, r.Key)
-		if ended {
-			k.refundEnded(was, -more)
-		} else if k.findCounter(true) { // it has the count of the request's window, even if an edit or the clock has moved that
-			_, c.counted, err = k.refund(-more, limit.Taken{}, was.Limit)
+		if err == nil && was.Kind == limit.KindCalendar {
+			settlementOf(tx, r, was).chargePaused(more, &c)
 		}
-	case !ended:
+	case more < 0 && was.Kind == limit.KindCalendar:
+		c.counted, err = settlementOf(tx, r, was).giveBack(-more)
+	case more < 0 && !ended && !tx.resetSince(r, was):
 		err = tx.giveBack(r.Key, was, -more)
 	}
 	return c, err
@@ -215,10 +211,10 @@ func (tx *Tx) chargeMore(key []byte, r *receipt.Receipt, units int64, counted *g
 	}
 	q.quota = &tx.scratch().quota
 	q.quota.openByName(tx, key)
-	if !q.quota.findCounter(true) && hasOverage(tx) {
-		q.Limit.A = q.quota.limitOfReceipt(r)
-		q.quota.findCounter(true)
+	if hasOverage(tx) {
+		q.Limit.A = withGrants(q.quota.allowanceToSettle(under), q.quota.head.Supply().In(&under))
 	}
+	q.quota.findCounter(true)
 	err := tx.charge(key, &q)
 	*counted = grants.Usage{Used: units, Overage: q.overage}
 	return err

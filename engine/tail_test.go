@@ -115,18 +115,37 @@ func TestAnOldHistoryFlushesAtMostTwiceTheBytesOfANewOne(t *testing.T) {
 	}
 }
 
-// 0.4 knows no tails, and must reject a file that has one.
-func TestOnlyATailRaisesTheLevelOfAHistory(t *testing.T) {
-	for periods, want := range map[int]int{3: policy.ReceiptsLevel, 4: policy.InvoiceLevel} {
-		for _, beforeItsTurn := range []int{0, 1} {
-			ks, _ := agedKeyspace(t, dailyHistory, periods, historyDay)
-			useHistory(t, ks, 0, 1)
+// 0.4 knows no tails, and 0.5 no itemized periods or kept grants. Each must reject a file that has them.
+func TestTheLevelOfATail(t *testing.T) {
+	ids := 0
+	granting := func(grant func(*testing.T, *Tx, string, int64)) func(*Tx) {
+		return func(tx *Tx) { ids++; grant(t, tx, fmt.Sprint(ids), 1) }
+	}
+	for _, c := range []struct {
+		spec        string
+		write       func(*Tx)
+		tail, whole int
+	}{
+		{"10 day", granting(mustGrant), policy.InvoiceLevel, policy.PlansLevel},
+		{"10 day", granting(mustKeep), policy.OverageLevel, policy.OverageLevel},
+		{"10 day HISTORY 9", func(tx *Tx) { spend(t, tx, "", 1, limit.Consume) }, policy.OverageLevel, policy.OverageLevel},
+	} {
+		for _, writtenBeforeItsTurn := range []bool{false, true} {
+			ks := newKeyspace(t, Options{Track: true})
+			ks.TrackPatches()
+			at(ks, t0, func(tx *Tx) { define(t, tx, "calendar-window "+c.spec) })
+			for day := range int64(6) {
+				drain(ks.Cut(), 1<<20)
+				at(ks, t0+day*dayNs, c.write)
+			}
 			cut, dump := ks.Cut(), ks.Dump()
-			useHistory(t, ks, 0, beforeItsTurn)
+			if writtenBeforeItsTurn {
+				at(ks, 0, c.write)
+			}
 			drain(cut, 1<<20)
 			dump.Append(nil, 1<<20)
-			if cut.Level() != want || dump.Level() != policy.ReceiptsLevel {
-				t.Errorf("%d periods: a cut of level %d, want %d; a dump of level %d", periods, cut.Level(), want, dump.Level())
+			if cut.Level() != c.tail || dump.Level() != c.whole {
+				t.Errorf("%s: a cut of level %d, want %d; a dump of level %d, want %d", c.spec, cut.Level(), c.tail, dump.Level(), c.whole)
 			}
 		}
 	}

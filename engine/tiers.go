@@ -59,8 +59,8 @@ func (tx *Tx) lastLimit(p *Policy, key []byte) (l limit.Params, found bool) {
 		return l, false
 	}
 	period := tx.ledgerOf(key).Period
-	cleared := GrantsOf(tx, p).open(key).head.Cleared
-	return limit.Params{A: max(period.Limit-cleared, 0)}, tx.CalendarNow() < period.End
+	gone := GrantsOf(tx, p).open(key).goneFrom(&period)
+	return limit.Params{A: max(period.Limit-gone, 0)}, tx.CalendarNow() < period.End
 }
 
 // lastTier returns p under the tier of the key's last check, or nil if that is unknown. hidden says that an override has

@@ -158,10 +158,13 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grant
 		}
 	}
 	if hasOverage(tx) {
-		if own.HasGrants() || h.Period.Granted > 0 {
+		switch {
+		case fresh && own.HasGrants(): // an edit may have begun it, and ended the stored grants
+			GrantsOf(tx, own).open(key).itemize(&h.Period, true)
+		case own.HasGrants() || h.Period.Granted > 0:
 			var k quota
 			k.open(tx, own, key)
-			k.itemize(&h.Period, fresh)
+			k.itemize(&h.Period, false)
 		}
 		if !h.Period.Itemized && !fresh {
 			adoptPeriod(&h.Period, l.Period.Limit)

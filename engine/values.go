@@ -193,11 +193,11 @@ func (tx *Tx) SaveRange(key []byte, offset int, part []byte) error {
 // Set stores a string under key until a time, whatever the key held. Errors: ErrOOM, ErrKey.
 func (tx *Tx) Set(key, text []byte, until int64) error {
 	tx.b.find(tx, key, true)
-	tx.markReset(key)
 	reset := prepareOverwrite(tx, key)
+	tx.markReset(key)
 	err := tx.storeText(key, text, until)
 	if reset != nil && err == nil {
-		reset.storeHead(nil)
+		reset.finishReset()
 	}
 	return err
 }
@@ -343,8 +343,8 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 	var reset *quota
 	if tx.ks.accounts.Load() {
 		tx.b.find(tx, to, true)
-		tx.markReset(to)
 		reset = prepareOverwrite(tx, to)
+		tx.markReset(to)
 	}
 	v, _, err := tx.Open(from, t)
 	if err != nil {
@@ -364,7 +364,7 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 	})
 	if err == nil {
 		if reset != nil {
-			reset.storeHead(nil)
+			reset.finishReset()
 		}
 		tx.b.find(tx, from, true)
 		tx.b.remove(tx, from)

@@ -100,8 +100,8 @@ func readOverage(data []byte) (overage int64, ok bool) {
 func (h *Head) append(dst []byte, anyKept bool) []byte {
 	if anyKept || h.Spending != (Spending{}) {
 		dst = append(dst, 0, formSpending)
-		dst = fields.Append(dst, max(h.Kept, 0), max(-h.Kept, 0), h.KeptCount, h.Overage, h.Cleared)
-		dst = fields.Append(dst, h.Last.Start, h.Last.End, h.Last.Spent, h.Last.Debt)
+		dst = fields.Append(dst, max(h.Kept, 0), max(-h.Kept, 0), h.KeptCount, h.Overage, h.Since)
+		dst = fields.Append(dst, h.Last.Since, h.Last.End, h.Last.Spent, h.Last.Debt)
 	}
 	return fields.Append(dst, h.Mark, h.Start, h.End, h.Units, h.Count)
 }
@@ -135,8 +135,8 @@ func readSpending(r *fields.Reader) Spending {
 	held := r.Number(limit.MaxUnits)
 	owed := r.Number(limit.MaxUnits)
 	return Spending{
-		Kept: held - owed, KeptCount: r.Number(limit.MaxUnits), Overage: r.Number(maxUsed), Cleared: r.Number(limit.MaxUnits),
-		Last: EndedPeriod{Start: r.Number(limit.MaxBan), End: r.Number(limit.MaxBan), Spent: r.Number(limit.MaxUnits), Debt: r.Number(maxUsed)},
+		Kept: held - owed, KeptCount: r.Number(limit.MaxUnits), Running: Running{Overage: r.Number(maxUsed), Since: r.Number(limit.MaxBan)},
+		Last: EndedPeriod{Since: r.Number(limit.MaxBan), End: r.Number(limit.MaxBan), Spent: r.Number(limit.MaxUnits), Debt: r.Number(maxUsed)},
 	}
 }
 
@@ -271,17 +271,22 @@ func (a *Account) CopyTo(dst limit.Object) { *dst.(*Account) = *a }
 
 // Shift moves the window and the ends of the entries to another clock.
 func (a *Account) Shift(window func(*limit.Params), at func(int64) int64) {
-	move := func(start, end int64) (int64, int64) {
-		w := limit.Params{B: start, C: end}
-		if end != 0 {
-			window(&w)
-		}
-		return w.B, w.C
+	move := func(t int64) int64 { return min(at(t), limit.MaxBan) }
+	if a.End != 0 {
+		w := limit.Params{B: a.Start, C: a.End}
+		window(&w)
+		a.Start = w.B
+		a.End = w.C
 	}
-	a.Start, a.End = move(a.Start, a.End)
-	a.Last.Start, a.Last.End = move(a.Last.Start, a.Last.End)
+	if a.Kept > 0 {
+		a.Since = move(a.Since)
+	}
+	if a.Last.Spent > 0 {
+		a.Last.Since = move(a.Last.Since)
+		a.Last.End = move(a.Last.End)
+	}
 	a.entries = slices.Clone(a.entries)
 	for i := range a.entries {
-		a.entries[i].Until = min(at(a.entries[i].Until), limit.MaxBan)
+		a.entries[i].Until = move(a.entries[i].Until)
 	}
 }

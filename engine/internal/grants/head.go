@@ -20,20 +20,22 @@ type Spending struct {
 	Kept      int64 // units that outlast the period, before its overage is taken off; below 0 after a refund
 	KeptCount int64 // of the grants that have added to Kept since it was last used up
 
-	// Overage is that of the running period while Kept is above 0. The counter has it too, but may have expired or been
-	// converted by the time that it is taken off.
-	Overage int64
+	// Running is zero unless Kept is above 0. The counter has the overage too, but may have expired or been converted by
+	// the time that it is taken off.
+	Running
 
-	Cleared int64       // what resets in the running period have taken off Units and Kept
-	Last    EndedPeriod // zero unless it has spent kept units
+	Last EndedPeriod // zero unless it has spent kept units
 }
 
 // EndedPeriod is what a late settlement needs to know of a period.
 type EndedPeriod struct {
-	Start, End int64 // unix ns
+	Since, End int64 // unix ns
 	Spent      int64 // kept units
 	Debt       int64 // overage that no grant has paid
 }
+
+// Running is the overage of the running period, and the stamp of a receipt from which on its request counts in that.
+type Running struct{ Overage, Since int64 }
 
 // Total is what the grants add to the limit.
 func (h *Head) Total() int64 { return h.Units + max(h.Kept, 0) }
@@ -44,8 +46,8 @@ func (h *Head) KeptLeft() int64 { return h.Kept - h.keptFor(h.Overage) }
 // keptFor returns how much of an overage kept units pay.
 func (h *Head) keptFor(overage int64) int64 { return max(min(overage-h.Units, h.Kept), 0) }
 
-// Add adds a grant. overage is that of the running period.
-func (h *Head) Add(e *Entry, overage int64) {
+// Add adds a grant.
+func (h *Head) Add(e *Entry, r Running) {
 	counts := min(max(e.Units, 0), 1)
 	if e.Keep {
 		h.Kept += e.Units
@@ -54,51 +56,49 @@ func (h *Head) Add(e *Entry, overage int64) {
 		h.Units = max(h.Units+e.Units, 0)
 		h.Count += counts
 	}
-	h.Overage = overage
-	h.clearUnused()
+	h.track(r)
 }
 
-// Reset takes an overage off the period's grants and then off the kept units, because its counter is deleted.
-func (h *Head) Reset(overage int64) {
-	h.Cleared = min(h.Cleared+min(overage, h.Total()), limit.MaxUnits)
+// Reset takes an overage off the period's grants and then off the kept units, because its counter is deleted. since
+// is above the stamps of all earlier receipts.
+func (h *Head) Reset(overage, since int64) {
 	h.Kept -= h.keptFor(overage)
 	h.Units = max(h.Units-overage, 0)
-	h.Overage = 0
-	h.clearUnused()
+	h.track(Running{Since: since})
 }
 
-// EndPeriod drops the period's grants, and takes the overage that they have not paid off the kept units.
-func (h *Head) EndPeriod() {
+// EndPeriod drops the period's grants, and takes the overage that they have not paid off the kept units. at is
+// when the period has ended, unix ns.
+func (h *Head) EndPeriod(at int64) {
 	next := Spending{Kept: h.KeptLeft(), KeptCount: h.KeptCount}
 	if next.Kept < h.Kept {
-		next.Last = EndedPeriod{Start: h.Start, End: h.End, Spent: h.Kept - next.Kept, Debt: max(h.Overage-h.Total(), 0)}
+		next.Last = EndedPeriod{Since: h.Since, End: at, Spent: h.Kept - next.Kept, Debt: max(h.Overage-h.Total(), 0)}
 	}
 	*h = Head{Mark: h.Mark, Spending: next}
-	h.clearUnused()
+	h.track(Running{Since: at})
 }
 
 // RefundLast takes units off the overage of the last ended period, and returns the kept units that have paid for them.
-// overage is that of the running period.
-func (h *Head) RefundLast(units, overage int64) {
+func (h *Head) RefundLast(units int64, r Running) {
 	forgiven := min(units, h.Last.Debt)
 	returned := min(units-forgiven, h.Last.Spent)
 	h.Last.Debt -= forgiven
 	h.Last.Spent -= returned
 	h.Kept = min(h.Kept+returned, limit.MaxUnits)
 	h.KeptCount = max(h.KeptCount, 1)
-	h.Overage = overage
-	h.clearUnused()
+	h.track(r)
 }
 
-// clearUnused zeroes the fields that mean nothing any more, so that the account has the lowest format level.
-func (h *Head) clearUnused() {
+// track ends each change. It zeroes the fields that mean nothing any more, so that the account has the lowest format level.
+func (h *Head) track(r Running) {
 	if h.Units == 0 {
 		h.Count = 0
 	}
 	if h.Kept <= 0 {
 		h.KeptCount = 0
-		h.Overage = 0
+		r = Running{}
 	}
+	h.Running = r
 	if h.Last.Spent == 0 {
 		h.Last = EndedPeriod{}
 	}
@@ -111,7 +111,7 @@ func (h *Head) expiry() (until int64) {
 		return limit.MaxBan
 	case h.Kept > 0:
 		until = h.End + lateSettlements
-	case h.Units > 0, h.Cleared > 0:
+	case h.Units > 0:
 		until = h.End
 	}
 	if h.Last.Spent > 0 {
@@ -138,5 +138,11 @@ func (s Supply) In(window *limit.Params) int64 {
 	return s.Units
 }
 
-// Allowance returns the rest of that limit.
-func (s Supply) Allowance(window *limit.Params) int64 { return max(window.A-s.In(window), 0) }
+// Allowance returns the rest of that limit. One below the grants cannot include them: version 0.5 has left it so.
+func (s Supply) Allowance(window *limit.Params) int64 {
+	granted := s.In(window)
+	if window.A < granted {
+		return window.A
+	}
+	return window.A - granted
+}

@@ -17,7 +17,8 @@ const (
 	isItemized = 1 << iota
 	hasSettled // Settled + 1 follows
 	hasGrants  // Granted, Overage and Carried follow
-	allFlags   = isItemized | hasSettled | hasGrants
+	isForgiven
+	allFlags = isItemized | hasSettled | hasGrants | isForgiven
 )
 
 func hasMark(b []byte) bool {
@@ -59,6 +60,9 @@ func (p *Period) append(dst []byte, marked bool) []byte {
 	}
 	flags := len(dst)
 	dst = append(dst, isItemized)
+	if p.Forgiven {
+		dst[flags] |= isForgiven
+	}
 	if p.Settled != 0 {
 		dst[flags] |= hasSettled
 		dst = fields.Append(dst, p.Settled+1)
@@ -162,6 +166,7 @@ func (r *reader) readPeriod(p *Period) {
 func (r *reader) readItems(p *Period) {
 	flags := r.Number(allFlags)
 	p.Itemized = flags != 0
+	p.Forgiven = flags&isForgiven != 0
 	if flags&hasSettled != 0 {
 		p.Settled = r.Number(p.Used+1) - 1
 	}

@@ -21,8 +21,9 @@ type grantSums struct{ granted, overage, carried int64 }
 const (
 	dateBits    = 27
 	dateMask    = 1<<dateBits - 1
-	limitBits   = 53 // the other 11 hold a tag up to MaxKeep
-	notItemized = -2 // as record.settled
+	limitBits   = 53             // the other 11 hold a tag up to MaxKeep
+	notItemized = -2             // as record.settled
+	forgivenBit = 1 << limitBits // in grantSums.carried
 
 	// periodBytes is the memory of a past period without grants or overage.
 	periodBytes = int(unsafe.Sizeof(record{}))
@@ -53,6 +54,9 @@ func (e *entry) pack(p *Period, opened int64) {
 	}
 	e.opened = opened
 	e.grantSums = grantSums{p.Granted, p.Overage, p.Carried}
+	if p.Forgiven {
+		e.carried |= forgivenBit
+	}
 }
 
 func (e *entry) unpack(p *Period) {
@@ -65,7 +69,8 @@ func (e *entry) unpack(p *Period) {
 	p.Exempt = e.exempt
 	p.Granted = e.granted
 	p.Overage = e.overage
-	p.Carried = e.carried
+	p.Carried = e.carried &^ forgivenBit
+	p.Forgiven = e.carried&forgivenBit != 0
 	p.Itemized = e.itemized()
 	p.Settled = 0
 	if p.Itemized {

@@ -32,6 +32,8 @@ type Period struct {
 
 	// Itemized says that those four were recorded, as they are from format level 13 on. Otherwise they are 0.
 	Itemized bool
+	// Forgiven says that a reset has cleared a debt from the counter, which Overage still has.
+	Forgiven bool
 }
 
 // Add adds units, which may be negative, to the exempt usage of p or to the rest. Neither falls below 0.

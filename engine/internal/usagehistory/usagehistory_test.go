@@ -85,6 +85,7 @@ func randomPeriod(r *rand.Rand, start int64) Period {
 	p.Exempt = upTo(p.Used)
 	p.Itemized = r.IntN(2) == 0
 	if p.Itemized {
+		p.Forgiven = r.IntN(4) == 0
 		p.Limit = upTo(limit.MaxUnits)
 		p.Granted = upTo(limit.MaxUnits)
 		p.Carried = upTo(limit.MaxUnits)

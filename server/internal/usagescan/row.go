@@ -7,7 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// Row is the usage of a key in a period, or its sum over several, with the limit, the grants and the remainder of the last.
+// Row is the usage of a key in a period, or its sum over several, with the limit and the remainder of the last.
 // It is Itemized once every node of the shard is upgraded, even if its periods are older.
 type Row struct {
 	engine.Period
@@ -40,12 +40,14 @@ func Past(u *engine.Usage, i int) Row {
 
 func (r *Row) isEmpty() bool { return r.Used == 0 && r.Granted == 0 }
 
-// addEarlier adds the sums of an earlier period.
+// addEarlier adds the sums of an earlier period. Of its grants only the spent ones count: the rest have ended, or were kept
+// and are in r already.
 func (r *Row) addEarlier(earlier *Row) {
 	r.Start = earlier.Start
 	r.Date = earlier.Date
 	r.Used = addSaturating(r.Used, earlier.Used)
 	r.Exempt = addSaturating(r.Exempt, earlier.Exempt)
+	r.Granted = addSaturating(r.Granted, min(earlier.Granted, earlier.Overage))
 	r.Overage = addSaturating(r.Overage, earlier.Overage)
 	if r.Settled < 0 || earlier.Settled < 0 {
 		r.Settled = -1

@@ -1,0 +1,104 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// settlement corrects a request under a calendar quota. Its kept units go by the account, so they are right even if a
+// throttle, an edit or a new billing day has converted the counter meanwhile.
+type settlement struct {
+	*quota
+	request *Request
+	was     receipt.Receipt
+}
+
+func settlementOf(tx *Tx, r *Request, was *receipt.Receipt) settlement {
+	k := &tx.scratch().quota
+	k.openByName(tx, r.Key)
+	return settlement{quota: k, request: r, was: *was}
+}
+
+// inAccount reports whether the request counts in the overage that the account has for its running period.
+func (s settlement) inAccount() bool {
+	return s.spendsKept(&s.was.Limit) && s.was.Stamp() >= s.head.Since
+}
+
+// findSpendingCounter is findCounter for one whose overage is that of the account.
+func (s settlement) findSpendingCounter() bool {
+	return s.findCounter(true) && s.spendsKept(&s.tx.v.Limit)
+}
+
+// giveBack lowers the cost by some units, and returns by how much the usage of the counter has changed.
+func (s settlement) giveBack(units int64) (change grants.Usage, err error) {
+	tx, last := s.tx, s.head.Last
+	if s.was.Stamp() >= last.Since && s.was.At < last.End {
+		before := s.head.Total()
+		s.head.RefundLast(units, s.running(s.overage()))
+		s.storeGrants(nil)
+		s.recordGrants(s.head.Total() - before)
+		return change, nil
+	}
+	var fromCounter int64
+	if !s.was.WindowEnded(tx.now) && !tx.resetSince(s.request, &s.was) {
+		fromCounter = units // it has the count of the request's window, even if an edit or the clock has moved that
+	}
+	switch overage := min(units, s.head.Overage); {
+	case !s.inAccount():
+	case s.findSpendingCounter():
+		fromCounter = max(fromCounter, overage)
+	default:
+		s.storeOverage(s.head.Overage-overage, &s.was.Limit)
+	}
+	if fromCounter > 0 && s.findCounter(true) {
+		_, change, err = s.refund(fromCounter, limit.Taken{})
+	}
+	return change, err
+}
+
+// chargePaused takes a higher cost off the kept units if they have paused since the request, so that the counter has not.
+// c is what that was charged, and becomes what the account was.
+func (s settlement) chargePaused(units int64, c *charge) {
+	if !s.inAccount() || s.findSpendingCounter() {
+		return
+	}
+	before := grants.Usage{Used: s.was.Taken}
+	if s.findCounter(true) {
+		before.Used = max(before.Used, s.tx.v.W[0]-c.counted.Used)
+	}
+	before = s.withKept(before, &s.was.Limit)
+	after := before.Add(units, s.was.Limit.A)
+	s.storeOverage(after.Overage, &s.was.Limit)
+	c.counted = after.Minus(before)
+	c.late = false
+}
+
+// allowanceToSettle returns the allowance for a higher final cost in a window, which is that of the counter or else of the
+// receipt. Under a billed policy that is the key's allowance of now. But a settlement names no tier and no address, so
+// where those matter it is at least that of the last check.
+func (k *quota) allowanceToSettle(window limit.Params) int64 {
+	tx := k.tx
+	p, last := tx.policyOfCounter(k.key), window.A
+	switch {
+	case k.findCounter(true):
+		last = k.inCounter.Allowance(&window)
+	case p != nil && k.head.Total() > 0: // a receipt from below policy.OverageLevel includes the grants of its time
+		last = min(last, tx.highestLimit(p, k.key))
+	}
+	if p == nil || !tx.isBilled(p) {
+		return last
+	}
+	stack, _ := tx.findStack(p, k.key, false)
+	now := stack.Effect(p.Kind, p.Limit)
+	length := min(window.C-window.B, limit.MaxPeriod)
+	samePeriod := max(length, now.Limit.C)/2 < min(length, now.Limit.C)
+	addresses, _ := tx.ks.addressOverridesOf(k.key)
+	switch {
+	case !samePeriod:
+		return last
+	case !now.Replaced && (p.HasTiers() || addresses.all.Load() > 0):
+		return max(last, now.Limit.A)
+	}
+	return now.Limit.A
+}
