@@ -29,6 +29,7 @@ type call struct {
 	commands []byte // encoded
 	count    int
 	newWords bool // they may have UNLESSBLOCKED: see adaptCall
+	grants   bool // one is a GRANT: see node.grantLanes
 
 	replies []byte
 	ends    []int // of each reply that has arrived

@@ -27,6 +27,8 @@ type node struct {
 
 	// A connection never changes its database or protocol, because a SELECT in a pipeline may be denied.
 	lanes [engine.Databases][2]lane
+	// grantLanes carry the calls with a GRANT, which may wait for the upstream's disk. Other clients must not wait behind them.
+	grantLanes [engine.Databases][2]lane
 
 	lacksEnforce atomic.Bool          // it is of an older release
 	lacksPlans   atomic.Pointer[bool] // see Store.LacksPlans; nil: it was not asked yet
@@ -60,14 +62,18 @@ func newNode(addr string) *node {
 	for db := range n.lanes {
 		for proto := range n.lanes[db] {
 			n.lanes[db][proto].dialing = make(chan struct{}, 1)
+			n.grantLanes[db][proto].dialing = make(chan struct{}, 1)
 		}
 	}
 	return n
 }
 
 // lane returns a connection to n. An error other than a denial makes the node fail.
-func (s *Store) lane(n *node, db, proto uint8) (*conn, error) {
+func (s *Store) lane(n *node, db, proto uint8, grants bool) (*conn, error) {
 	l := &n.lanes[db][proto-resp.RESP2]
+	if grants {
+		l = &n.grantLanes[db][proto-resp.RESP2]
+	}
 	if c := l.conn.Load(); c != nil && c.failure() == nil {
 		return c, nil
 	}
@@ -165,7 +171,7 @@ func (s *Store) exchange(call *call, db, proto uint8) (n *node) {
 		if n == nil {
 			return nil
 		}
-		c, err := s.lane(n, db, proto)
+		c, err := s.lane(n, db, proto, call.grants)
 		if err == nil && call.newWords {
 			err = s.adaptCall(c, call)
 		}

@@ -111,6 +111,7 @@ func (s *Store) place(w *work, b *store.Batch, i, start int) {
 		s.failed(r.Cmd, b.Out[before:])
 		return
 	}
+	w.call.grants = w.call.grants || s.table.All[r.Cmd].Name == "grant"
 	w.gaps = append(w.gaps, gap{request: i, at: len(b.Out) - start, first: first, last: w.call.count - 1})
 }
 
