@@ -406,11 +406,15 @@ func (c *Client) checkSendable(ctx context.Context) error {
 
 // try is one attempt within Timeout, whatever the breaker says. Its errors are those of do.
 func (c *Client) try(ctx context.Context, args []any) outcome {
+	return c.tryWithin(ctx, c.timeout, args)
+}
+
+func (c *Client) tryWithin(ctx context.Context, timeout time.Duration, args []any) outcome {
 	if c.direct != nil {
-		return c.tryDirect(ctx, c.timeout, args)
+		return c.tryDirect(ctx, timeout, args)
 	}
 	began, at := time.Now(), c.at.Load()
-	limited, cancel := context.WithTimeout(ctx, c.timeout)
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	a := c.send(limited, int(at)%len(c.nodes), args)
 	if len(c.nodes) > 1 && a.repeatable() {

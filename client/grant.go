@@ -1,6 +1,12 @@
 package client
 
-import "context"
+import (
+	"context"
+	"time"
+)
+
+// grantTimeout is the least time for an attempt of a grant, whose reply may wait for the server's disk.
+const grantTimeout = time.Second
 
 // Grant adds units to the calendar quota of a key for its current period, on top of any tier or override. Under a
 // lifetime quota they never expire. Units below 0 take back at most the grants of that period. A tier in policy is ignored.
@@ -27,7 +33,11 @@ func (c *Client) sendGrant(ctx context.Context, args ...any) (added bool, err er
 	if err := c.checkSendable(ctx); err != nil {
 		return false, err
 	}
+	timeout := c.timeout
+	if timeout > 0 {
+		timeout = max(timeout, grantTimeout)
+	}
 	// As in Settle, the circuit breaker is left out: a payment is worth waiting for.
-	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome { return c.try(ctx, args) })
+	o := c.retryUntilDecided(ctx, max(paymentWindow, c.retry), func(ctx context.Context) outcome { return c.tryWithin(ctx, timeout, args) })
 	return c.readFlag(&o)
 }

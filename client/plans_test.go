@@ -93,6 +93,16 @@ func TestGrantHasNoFailureMode(t *testing.T) {
 	}
 }
 
+func TestGrantWaitsForASlowDisk(t *testing.T) {
+	flushing := func([]string) any { time.Sleep(400 * time.Millisecond); return 1 }
+	bubble(t, Options{}, flushing, func(t *testing.T, f *fake, c *Client) {
+		if added, err := c.Grant(t.Context(), "quota", "k", 5, "order-7"); !added || err != nil {
+			t.Errorf("got %v, %v", added, err)
+		}
+		wantCommands(t, f, "GRANT quota k 5 ID order-7")
+	})
+}
+
 // TestOlderServerMustBeUpgraded has the replies of release 0.4.
 func TestOlderServerMustBeUpgraded(t *testing.T) {
 	bubble(t, Options{}, nil, func(t *testing.T, f *fake, c *Client) {
