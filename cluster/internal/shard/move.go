@@ -189,8 +189,11 @@ func (co *Coordinator) move(ctx context.Context, to int, slots []uint16, keys *k
 				// Only here, because a request can leave the slot's first receipt until it is sealed.
 				if need := co.levelOfSlot(keys.of(n), level); need > level {
 					what := "tiers, grants or layers of overrides"
-					if need == policy.ReceiptsLevel {
+					switch need {
+					case policy.ReceiptsLevel:
 						what = "receipts of request IDs"
+					case policy.OverageLevel:
+						what = "kept units, overage or a newer usage history"
 					}
 					return nil, rpc.Errorf("slot %d has %s, and shard %d has not reported format level %d: upgrade all its nodes", n, what, to, need)
 				}
@@ -223,7 +226,8 @@ func (co *Coordinator) handOff(ctx context.Context, to int, slots []uint16, keys
 	var values state.Parts
 	for n := range sealed.All {
 		for _, key := range keys.of(n) {
-			if co.cfg.NoGrantMove && engine.IsAccount(key[0]) && co.cfg.Keyspace.LevelOf(key[0], key[1:]) == policy.PlansLevel {
+			// Without a key, the level is that of the database, and only those of grants have this one.
+			if co.cfg.NoGrantMove && co.cfg.Keyspace.LevelOf(key[0], nil) == policy.PlansLevel {
 				continue
 			}
 			values.Add(func(dst []byte) []byte { return co.cfg.Keyspace.Export(dst, key[0], key[1:]) })

@@ -14,7 +14,7 @@ import (
 // the engine.
 
 // The limits of the policies of customers, by the name in a check.
-var tierLimits = map[string]int64{"quota": 10, "quota@free": 10, "quota@pro": 40, "prepaid": 0}
+var tierLimits = map[string]int64{"quota": 10, "quota@free": 10, "quota@pro": 40, "prepaid": 0, "monthly": 10, "wallet": 0}
 
 type layerKind int
 
@@ -62,11 +62,52 @@ func (l layer) replaces(old layer, keepBlock bool) bool {
 	return isTemporaryLimit && (!old.outlasts(l) || old.units == l.units)
 }
 
+// period is a customer's books of one month.
+type period struct {
+	used    int64
+	overage int64 // the part of used for which no allowance was left
+	settled int64 // the part of used that is a final cost
+	granted int64 // ends with the period
+	kept    int64 // before the overage of this period is taken off
+}
+
+func (p period) grants() int64 { return p.granted + max(p.kept, 0) }
+
+func (p period) allowanceLeft(allowance int64) int64 { return max(allowance-(p.used-p.overage), 0) }
+
+// keptSpent is the overage that kept units pay for. Any beyond them is a debt that ends with the period.
+func (p period) keptSpent() int64 { return max(min(p.overage-p.granted, p.kept), 0) }
+
+func (p period) keptLeft() int64 { return p.kept - p.keptSpent() }
+
+func (p period) remainingUnder(allowance int64) int64 {
+	return p.allowanceLeft(allowance) + p.grants() - p.overage
+}
+
+// addUsage takes units from the allowance first. Those below 0 reduce the overage first.
+func (p *period) addUsage(units, allowance int64) {
+	if units < 0 {
+		p.overage = max(p.overage+units, 0)
+	} else {
+		p.overage += max(units-p.allowanceLeft(allowance), 0)
+	}
+	p.used += units
+}
+
+// estimate is a request that awaits its final cost.
+type estimate struct {
+	id    string
+	units int64
+	month int // how many had ended before it
+}
+
 // account is all that the server knows about a customer.
 type account struct {
-	layers        []layer // the lowest first
-	used, granted int64
-	grantIDs      []string
+	period
+	ended     []period // the oldest first
+	layers    []layer  // the lowest first
+	grantIDs  []string
+	estimates []estimate
 }
 
 func (a *account) remove(which func(layer) bool) (found bool) {
@@ -108,7 +149,7 @@ func (a *account) extendFactor(next layer) (found bool) {
 	return true
 }
 
-func (a *account) limitUnder(tier string) int64 {
+func (a *account) allowanceUnder(tier string) int64 {
 	limit := tierLimits[tier]
 	for _, l := range a.layers {
 		switch l.kind {
@@ -120,7 +161,23 @@ func (a *account) limitUnder(tier string) int64 {
 			limit *= l.units
 		}
 	}
-	return limit + a.granted
+	return limit
+}
+
+// decideCheck returns the reply to a check before anything is charged.
+func (a *account) decideCheck(tier string, cost int64) row {
+	allowance := a.allowanceUnder(tier)
+	w := row{reason: "ok", limit: allowance + a.grants(), remaining: a.remainingUnder(allowance)}
+	if a.grants() == 0 {
+		w.remaining = allowance - a.used
+	}
+	switch {
+	case a.isBlocked():
+		w.reason = "blocked"
+	case cost > w.remaining:
+		w.reason = "quota"
+	}
+	return w
 }
 
 // operation is a command, with KEY for the customer's key, and its effect, which returns the reply.
@@ -130,6 +187,11 @@ type operation struct {
 }
 
 func (o operation) isGrant() bool { return strings.HasPrefix(o.command, "GRANT") }
+
+// isIdempotent reports whether all attempts of the command have one effect together.
+func (o operation) isIdempotent() bool {
+	return o.isGrant() || strings.HasPrefix(o.command, "SETTLE") || o.command == "MIDNIGHT"
+}
 
 func replyOf(found bool) string {
 	if found {
@@ -146,49 +208,118 @@ func describeCheck(w row) string {
 	return fmt.Sprintf("%s, %d of %d left", w.reason, w.remaining, w.limit)
 }
 
+func isAllowed(reply string) bool { return strings.HasPrefix(reply, "ok") }
+
 func spend(tier string, cost int64) operation {
 	return operation{fmt.Sprint("LIMIT ", tier, " KEY ", cost), func(a *account) string {
-		w := row{reason: "ok", limit: a.limitUnder(tier)}
-		switch {
-		case a.isBlocked():
-			w.reason = "blocked"
-		case a.used+cost > w.limit:
-			w.reason = "quota"
-		default:
-			a.used += cost
+		w := a.decideCheck(tier, cost)
+		if w.reason == "ok" {
+			a.addUsage(cost, a.allowanceUnder(tier))
+			w.remaining -= cost
 		}
-		w.remaining = w.limit - a.used
 		return describeCheck(w)
 	}}
 }
 
 // peek is a check of one unit that charges nothing.
 func peek(tier string) operation {
-	return operation{"LIMIT " + tier + " KEY 1 PEEK", func(a *account) string {
-		w := row{reason: "ok", limit: a.limitUnder(tier)}
-		w.remaining = w.limit - a.used
-		switch {
-		case a.isBlocked():
-			w.reason = "blocked"
-		case w.remaining < 1:
-			w.reason = "quota"
+	return operation{"LIMIT " + tier + " KEY 1 PEEK", func(a *account) string { return describeCheck(a.decideCheck(tier, 1)) }}
+}
+
+func reserveUnits(policy string, units int64, id string) operation {
+	check := spend(policy, units)
+	return operation{check.command + " ID " + id + " TTL 1h", func(a *account) string {
+		reply := check.apply(a)
+		if isAllowed(reply) {
+			a.estimates = append(a.estimates, estimate{id, units, len(a.ended)})
 		}
-		return describeCheck(w)
+		return reply
 	}}
 }
 
+// anyReply stands for the replies to SETTLE and DEL, which are judged by their effect.
+const anyReply = "done"
+
+func settleUnits(policy string, cost int64, id string) operation {
+	return operation{fmt.Sprint("SETTLE ", policy, ":KEY ", id, " ", cost), func(a *account) string {
+		i := slices.IndexFunc(a.estimates, func(e estimate) bool { return e.id == id })
+		if i < 0 {
+			return anyReply
+		}
+		e := a.estimates[i]
+		a.estimates = slices.Delete(a.estimates, i, i+1)
+		late := e.month < len(a.ended)
+		p := &a.period
+		if late {
+			p = &a.ended[e.month]
+		}
+		spent := p.keptSpent()
+		p.addUsage(cost-e.units, a.allowanceUnder(policy))
+		p.settled += cost
+		if late && cost < e.units {
+			a.kept += spent - p.keptSpent()
+		}
+		return anyReply
+	}}
+}
+
+// resetCount gives the allowance back, and no bought unit. It is for a monthly quota without a history.
+func resetCount(policy string) operation {
+	return operation{"DEL " + policy + ":KEY", func(a *account) string {
+		a.period = period{granted: max(a.granted-a.overage, 0), kept: a.keptLeft()}
+		return anyReply
+	}}
+}
+
+// endMonth is the midnight after so many earlier ones.
+func endMonth(earlier int) operation {
+	return operation{"MIDNIGHT", func(a *account) string {
+		if len(a.ended) == earlier {
+			a.ended = append(a.ended, a.period)
+			a.period = period{kept: a.keptLeft()}
+		}
+		return ""
+	}}
+}
+
+const usageFormat = "used %d, granted %d, overage %d, kept %d"
+
 func readUsage(policy string) operation {
-	return operation{"USAGE " + policy + " KEY", func(a *account) string { return fmt.Sprint("used ", a.used) }}
+	return operation{"USAGE " + policy + " KEY", func(a *account) string {
+		return fmt.Sprintf(usageFormat, a.used, a.grants(), a.overage, a.keptLeft())
+	}}
+}
+
+// addGrantID reports whether the ID is new.
+func (a *account) addGrantID(id string) bool {
+	i, known := slices.BinarySearch(a.grantIDs, id)
+	if !known {
+		a.grantIDs = slices.Insert(a.grantIDs, i, id)
+	}
+	return !known
 }
 
 func grant(policy string, units int64, id string) operation {
 	return operation{fmt.Sprint("GRANT ", policy, " KEY ", units, " ID ", id), func(a *account) string {
-		if slices.Contains(a.grantIDs, id) {
-			return "0"
+		added := a.addGrantID(id)
+		if added {
+			a.granted = max(a.granted+units, 0)
 		}
-		a.granted, a.grantIDs = max(a.granted+units, 0), append(a.grantIDs, id)
-		slices.Sort(a.grantIDs)
-		return "1"
+		return replyOf(added)
+	}}
+}
+
+func grantKept(policy string, units int64, id string) operation {
+	plain := grant(policy, units, id)
+	return operation{plain.command + " KEEP", func(a *account) string {
+		if policy == "prepaid" { // KEEP changes nothing under a lifetime quota
+			return plain.apply(a)
+		}
+		added := a.addGrantID(id)
+		if added {
+			a.kept += units
+		}
+		return replyOf(added)
 	}}
 }
 
@@ -252,6 +383,8 @@ type candidate struct {
 
 func (c candidate) after(o operation) (next candidate, reply string) {
 	c.layers, c.grantIDs = slices.Clone(c.layers), slices.Clone(c.grantIDs)
+	c.ended = slices.Clone(c.ended)
+	c.estimates = slices.Clone(c.estimates)
 	reply = o.apply(&c.account)
 	return c, reply
 }
@@ -265,10 +398,10 @@ type model struct {
 
 func newModel() *model { return &model{candidates: []candidate{{}}} }
 
-// loseReply records a command whose effect is unknown. The attempts of a grant have one effect together.
+// loseReply records a command whose effect is unknown.
 func (m *model) loseReply(o operation) {
 	known := slices.ContainsFunc(m.unanswered, func(old operation) bool { return old.command == o.command })
-	if !o.isGrant() || !known {
+	if !o.isIdempotent() || !known {
 		m.unanswered = append(m.unanswered, o)
 	}
 }
@@ -310,15 +443,15 @@ func (m *model) observe(o operation, got string) (want []string) {
 		return slices.Sorted(maps.Keys(replies))
 	}
 	m.candidates = kept
-	if o.isGrant() {
+	if o.isIdempotent() {
 		m.forget(o)
 	}
 	return nil
 }
 
-// forget drops the unanswered attempts of a grant that is acknowledged, because they can have no further effect.
-func (m *model) forget(grant operation) {
-	i := slices.IndexFunc(m.unanswered, func(o operation) bool { return o.command == grant.command })
+// forget drops the unanswered attempts of an idempotent command that is acknowledged: they can have no further effect.
+func (m *model) forget(acknowledged operation) {
+	i := slices.IndexFunc(m.unanswered, func(o operation) bool { return o.command == acknowledged.command })
 	if i < 0 {
 		return
 	}
@@ -326,6 +459,15 @@ func (m *model) forget(grant operation) {
 	for j := range m.candidates {
 		spent := &m.candidates[j].spent
 		*spent = *spent>>(i+1)<<i | *spent&(1<<i-1)
+	}
+}
+
+// closeUnanswered records that each unanswered command has taken effect by now, or never will.
+func (m *model) closeUnanswered() {
+	m.candidates = m.reachable()
+	m.unanswered = nil
+	for i := range m.candidates {
+		m.candidates[i].spent = 0
 	}
 }
 
@@ -340,10 +482,19 @@ func TestTheModelOfCustomersCanFail(t *testing.T) {
 		return exchange{setLayer("quota", layer{kind, units, lasts}, false), "OK"}
 	}
 	trial, double, end := set(wholeLimit, 30, longerLayer), set(factor, 2, longLayer), exchange{endTop("quota"), "1"}
+	bought := exchange{grantKept("quota", 5, "b"), "1"}
+	reserved := exchange{reserveUnits("quota", 13, "r"), "ok, 2 of 15 left"}
+	midnight := exchange{endMonth(0), ""}
+	carried := exchange{peek("quota"), "ok, 12 of 12 left"}
 	// All replies but the last are right.
 	for name, exchanges := range map[string][]exchange{
 		"a grant counts twice":       {{order, ""}, {order, ""}, {order, "0"}, {peek("prepaid"), "ok, 10 of 10 left"}},
 		"a grant is lost":            {{order, "1"}, {peek("prepaid"), "quota, 0 of 0 left"}},
+		"kept units end at midnight": {bought, reserved, midnight, {peek("quota"), "ok, 10 of 10 left"}},
+		"midnight refills them":      {bought, reserved, midnight, {peek("quota"), "ok, 15 of 15 left"}},
+		"a reset refills them":       {bought, reserved, {resetCount("quota"), anyReply}, {peek("quota"), "ok, 15 of 15 left"}},
+		"a late cost returns none":   {bought, reserved, midnight, carried, {settleUnits("quota", 1, "r"), anyReply}, carried},
+		"a downgrade spends them":    {{spend("quota@pro", 30), "ok, 10 of 40 left"}, bought, {peek("quota"), "quota, -15 of 15 left"}},
 		"an ID is forgotten":         {{order, "1"}, {order, "1"}},
 		"a balance is overdrawn":     {{order, "1"}, {spend("prepaid", 5), "ok, 0 of 5 left"}, {spend("prepaid", 1), "ok, 0 of 5 left"}},
 		"a raise lifts a block":      {block, {raise, "OK"}, {peek("quota"), "ok, 15 of 15 left"}},

@@ -19,7 +19,8 @@ import (
 const (
 	activeCustomers = 8 // every fourth has a prepaid balance
 
-	// idleCustomers get layers and a grant at the start and only check afterwards, so that every fault meets those.
+	// idleCustomers get layers, a grant and part-spent kept units at the start and only check afterwards, so that every
+	// fault meets those.
 	idleCustomers = 4
 
 	// maxUnanswered ends a customer's part in a run, because the model tries all orders of such commands.
@@ -47,11 +48,15 @@ const (
 	grantsMoved    = "grants moved with their slot"
 	layersMoved    = "layers moved with their slot"
 	layersSurvived = "layers and grants through a crash"
+	keptMoved      = "part-spent kept units moved with their slot"
+	keptSurvived   = "part-spent kept units through a crash"
+	keptReset      = "kept units spent before a reset"
+	boughtBelowUse = "bought units left above a lowered limit"
 )
 
 var customerEvents = []string{
 	tierChanged, blockHeld, blockLifted, layerEnded, layerExpired, blockOutlasted, limitCovered, factorStacked,
-	grantRepeated, balanceSpent, grantsMoved, layersMoved, layersSurvived,
+	grantRepeated, balanceSpent, grantsMoved, layersMoved, layersSurvived, keptMoved, keptSurvived, keptReset, boughtBelowUse,
 }
 
 type customer struct {
@@ -64,6 +69,7 @@ type customer struct {
 	tier        string // of its checks
 	grants      []operation
 	raises      int
+	monthsEnded int
 	log         []string
 	final       bool // service has resumed after the schedule
 	abandoned   bool // the model no longer knows its state
@@ -121,6 +127,7 @@ func (c *customer) live() {
 		i := slices.IndexFunc(p.schedule, func(s step) bool { return s.at > now && s.at < wake })
 		switch {
 		case c.idle && c.grants == nil:
+			c.spendIntoKept()
 			c.setLimit()
 			c.push(layer{addition, 7, longLayer}, false)
 			c.push(layer{kind: blocker}, false)
@@ -155,14 +162,40 @@ func (c *customer) act() {
 	actions := []func(){c.topUp, c.topUp, c.repeatTopUp, c.block, c.unblock, c.unblock}
 	if c.policy == "quota" {
 		actions = append(actions, c.changeTier, c.changeTier, c.block, c.setLimit, c.setLimit, c.raise, c.raise, c.raise, c.endLayers, c.endLayers)
+		actions = append(actions, c.spendMost, c.spendMost, c.resetKey)
 	}
 	pick(c.dice, actions...)()
 }
 
+// placeOrder returns a grant with a new ID.
+func (c *customer) placeOrder(kind func(policy string, units int64, id string) operation, units int64) operation {
+	order := kind(c.policy, units, fmt.Sprint("order", len(c.grants)))
+	c.grants = append(c.grants, order)
+	return order
+}
+
+// spendIntoKept has a new customer spend the allowance, and more kept units than a later top-up pays for.
+func (c *customer) spendIntoKept() {
+	c.insist(c.placeOrder(grantKept, 30))
+	c.send(spend(c.tier, tierLimits[c.tier]+12))
+}
+
+// spendMost reaches the bought units, which small checks seldom do under a raised limit.
+func (c *customer) spendMost() {
+	left := c.candidates[0].decideCheck(c.tier, 1).remaining
+	c.send(spend(c.tier, max(left-c.Int64N(4), 1)))
+	c.send(readUsage(c.policy))
+}
+
+func (c *customer) resetKey() {
+	spent := c.candidates[0].keptSpent()
+	c.send(resetCount(c.policy))
+	c.confirm(keptReset, func(a account) bool { return spent > 0 && a.used == 0 })
+}
+
 // topUp sends a grant until it is acknowledged, as a payment provider does.
 func (c *customer) topUp() {
-	order := grant(c.policy, pick[int64](c.dice, 2, 3, 5, 8, -4), fmt.Sprint("order", len(c.grants)))
-	c.grants = append(c.grants, order)
+	order := c.placeOrder(pick(c.dice, grant, grantKept), pick[int64](c.dice, 2, 3, 5, 8, -4))
 	if c.oneIn(6) {
 		c.sendAndHangUp(order)
 	}
@@ -308,7 +341,11 @@ func (c *customer) send(o operation) (reply string) {
 	}
 	c.awaitTurn()
 	n, begin, words := pick(c.dice, c.caller.nodes...), h.now(), c.wordsOf(o)
+	c.passMidnight()
 	raw, err := c.caller.conn(n.Addr()).Do(timeout, words...)
+	if c.isMidnightDue() { // the command may have been decided in either month
+		c.loseReply(endMonth(c.monthsEnded))
+	}
 	if err == nil {
 		reply, err = describeReply(words[0], raw)
 	}
@@ -329,6 +366,8 @@ func (c *customer) send(o operation) (reply string) {
 			c.abandon(offModel, fmt.Sprintf("%q, want one of %q", reply, want))
 		}
 		c.note(balanceSpent, c.policy == "prepaid" && strings.HasPrefix(reply, "quota") && c.candidates[0].used > 0)
+		a := c.candidates[0]
+		c.note(boughtBelowUse, isAllowed(reply) && a.used > a.decideCheck(c.tier, 1).limit)
 	case rejection.Code() == "ERR":
 		c.abandon(unexpected, err.Error())
 	case harness.OutcomeOf(err) != harness.NotApplied && !reads:
@@ -362,13 +401,16 @@ func describeReply(command string, reply any) (string, error) {
 		if w.failed() {
 			return "", errors.New("a failure mode has answered")
 		}
-		return describeCheck(w), nil
-	case "USAGE":
-		used := any(0)
-		if periods := reply.([]any); len(periods) > 0 {
-			used = periods[0].([]any)[3]
+		if w.reason == "repeat" {
+			return "", errors.New("the node has lost the first reply")
 		}
-		return fmt.Sprint("used ", used), nil
+		return describeCheck(w), nil
+	case "SETTLE", "DEL":
+		return anyReply, nil
+	case "USAGE":
+		const used, granted, overage, kept = 3, 7, 8, 10
+		current := reply.([]any)[0].([]any)
+		return fmt.Sprintf(usageFormat, current[used], current[granted], current[overage], current[kept]), nil
 	}
 	return fmt.Sprint(reply), nil
 }
@@ -391,6 +433,8 @@ func (s *system) checkCustomers() {
 
 		moved := s.plan.sharded() && c.isOnFirstShard() != c.onFirstShard
 		c.note(grantsMoved, moved && c.beforeMove.granted > 0)
+		c.note(keptMoved, moved && c.beforeMove.keptSpent() > 0)
+		c.note(keptSurvived, !s.plan.sharded() && c.beforeCrash.keptSpent() > 0)
 		c.note(layersMoved, moved && len(c.beforeMove.layers) > 1)
 		c.note(layersSurvived, !s.plan.sharded() && c.beforeCrash.granted > 0 && len(c.beforeCrash.layers) > 1)
 	}

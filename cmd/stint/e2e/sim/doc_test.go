@@ -15,6 +15,7 @@
 //   - Tiers, overrides and grants in any order get the replies of a small model. So ending an override leaves the others
 //     and the count, a block holds until it ends, a grant counts once however often it is sent, and a prepaid balance
 //     allows no more than was granted. A command whose reply was lost may take effect once, at any later time.
+//   - Bought units pay only for overage. No crash, slot move, downgrade or reset loses or refills a kept unit.
 //   - Only a failure mode passes a limit or a block, and the node says so in its status and metrics. A Go client's own
 //     mode must show in its Stats.
 //   - Only an outage makes a failure mode decide. Every sixth seed has floods, clock steps, stalled logs and actions but
@@ -50,6 +51,8 @@
 //     touched. Once the gap is accepted it passes, and bills no request twice.
 //   - Exports report what a failure mode has allowed, and the settlements that found no receipt.
 //   - No outage fails work that is done, and full memory turns away no customer who has a history.
+//   - In the seeds without a loss, customers also buy kept units, and reserve and settle across midnight. The same small
+//     model predicts their replies and the columns of their exports, also after idle months and a slot move.
 //
 // # Seeded bugs
 //

@@ -31,12 +31,14 @@ const (
 	differenceNamed     = "a difference that the callback has named"
 	allowedReported     = "an export reports what a failure mode allowed"
 	lateReported        = "an export reports late settlements"
+	estimateShown       = "an export shows an estimate that was not settled"
 )
 
 func missingFromInvoices(c coverage) []string {
 	want := []string{
 		settledInOutage, settledNextMonth, cancelledUnknown, allowedInOutage, deniedByQuota, receiptsEvicted, regularInFullMemory,
 		newcomerWithoutRoom, exactExport, exportBesideGap, differenceNamed, allowedReported, lateReported, "given up: closed", "given up: expired",
+		estimateShown, keptCarried, keptReturned, keptIdle, carriedMoved,
 	}
 	for _, l := range losses {
 		want = append(want, "an export names a gap: "+l.cause)
@@ -305,9 +307,10 @@ func (s *system) exportYear(quota string, gaps []string) (billed map[string]invo
 			s.history.noteBilling(exactExport)
 		}
 		reports += errs
-		for customer, used := range s.parseExport(out) {
+		for customer, r := range s.parseExport(out) {
+			s.checkItems(quota+":"+customer, r)
 			sums := billed[quota+":"+customer]
-			sums[i] = used
+			sums[i] = r.used
 			billed[quota+":"+customer] = sums
 		}
 	}
@@ -357,22 +360,49 @@ func (s *system) checkReports(quota, reports string) {
 	}
 }
 
-func (s *system) parseExport(text string) map[string]int64 {
-	rows, err := csv.NewReader(strings.NewReader(text)).ReadAll()
-	if err != nil || len(rows) == 0 {
+// exportRow has the columns of an export that count units.
+type exportRow struct{ used, limit, remaining, granted, overage, settled int64 }
+
+// parseExport returns the rows by customer.
+func (s *system) parseExport(text string) map[string]exportRow {
+	lines, err := csv.NewReader(strings.NewReader(text)).ReadAll()
+	if err != nil || len(lines) == 0 {
 		s.T.Fatalf("the export is no CSV: %v\n%s", err, text)
 	}
-	used, column := map[string]int64{}, slices.Index(rows[0], "used")
-	for _, row := range rows[1:] {
-		if _, twice := used[row[0]]; twice {
-			s.history.violate(wrongInvoice, "%s has two rows in\n%s", row[0], text)
+	rows := map[string]exportRow{}
+	for _, line := range lines[1:] {
+		if _, twice := rows[line[0]]; twice {
+			s.history.violate(wrongInvoice, "%s has two rows in\n%s", line[0], text)
 		}
-		used[row[0]], err = strconv.ParseInt(row[column], 10, 64)
-		if err != nil {
-			s.T.Fatal(err)
+		read := func(column string) int64 {
+			units, err := strconv.ParseInt(line[slices.Index(lines[0], column)], 10, 64)
+			if err != nil {
+				s.T.Fatalf("%s of %v: %v", column, line, err)
+			}
+			return units
 		}
+		rows[line[0]] = exportRow{read("used"), read("limit"), read("remaining"), read("granted"), read("overage"), read("settled")}
 	}
-	return used
+	return rows
+}
+
+// mayBeUnsettled reports whether a charge may count without a SETTLE. The callback names no cost that equals its estimate.
+func (c *charge) mayBeUnsettled() bool {
+	unnamed := c.cost == c.estimate && c.app.monthEnd.blackout.givesUp() != ""
+	return c.givenUp != "" || unnamed || c.byFailureMode()
+}
+
+// checkItems judges the row of an application's customer, who has no grants, and whose requests all reserve.
+func (s *system) checkItems(key string, r exportRow) {
+	charges := s.accounts.charges[key]
+	mayHaveEstimates := s.plan.losesUsage || slices.ContainsFunc(charges, (*charge).mayBeUnsettled)
+	wrongSettled := r.settled > r.used || (r.settled < r.used && !mayHaveEstimates)
+	switch {
+	case wrongSettled || r.granted != 0 || r.overage != max(r.used-monthlyLimit, 0):
+		s.history.violate(wrongInvoice, "%s has the row %+v%s", key, r, listCharges(charges))
+	case r.settled < r.used:
+		s.history.noteBilling(estimateShown)
+	}
 }
 
 // checkRemainder wants all exports to pass once the gaps are accepted. A loss may leave an estimate in place of a cost,

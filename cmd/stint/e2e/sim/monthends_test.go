@@ -30,8 +30,9 @@ const (
 
 // billingYear is the part of a plan that only a run for invoices has.
 type billingYear struct {
-	zone      *time.Location
-	monthEnds []*monthEnd
+	zone       *time.Location
+	monthEnds  []*monthEnd
+	losesUsage bool
 }
 
 // monthEnd is the plan for one of them. Its times count from the start of its work.
@@ -91,7 +92,8 @@ func newInvoicePlan(seed uint64) *plan {
 	}
 	var lose func(*scheduler)
 	lossAt := -1
-	if seed%2 == 0 {
+	p.losesUsage = seed%2 == 0
+	if p.losesUsage {
 		l := losses[int(seed/2)%len(losses)]
 		p.shards, lose, lossAt = pick(d, l.topologies...), l.schedule, d.IntN(monthEndsEach)
 	}
@@ -159,6 +161,7 @@ func runInvoices(c *harness.Cluster, p *plan) *history {
 	s.resumeAt(time.Now())
 	<-time.After(startTime) // until then, a write to all shards may find one down
 	s.checkExports()
+	s.checkBuyers()
 	return s.history
 }
 
@@ -201,6 +204,9 @@ func (s *system) setUpBilling() {
 		s.shards[0][0].Must(strings.Fields(fmt.Sprintf("POLICY SET %s calendar-window %d month TZ %v HISTORY 12 FAIL %s", name, monthlyLimit, s.plan.zone, s.plan.fail))...)
 	}
 	s.setUpFloods()
+	if !s.plan.losesUsage {
+		s.addBuyers()
+	}
 }
 
 // calendar returns the time on the clocks of the nodes.
@@ -234,6 +240,9 @@ func (s *system) liveThrough(i int, m *monthEnd) {
 	waitUntil := func(at time.Duration) { <-time.After(begin.Add(at).Sub(s.calendar())) }
 	waitUntil(0)
 	apps := s.startApplications(newDice(s.plan.seed, 1<<48+1+uint64(i)), m)
+	for _, c := range s.customers {
+		s.operators.Go(func() { c.buyAround(m) })
+	}
 	for _, step := range m.schedule {
 		waitUntil(step.at)
 		s.CheckAlive()
