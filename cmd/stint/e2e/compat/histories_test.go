@@ -135,7 +135,7 @@ func (b *billing) verify(when string) {
 	for _, key := range billedKeys {
 		for _, name := range []string{"daily", "monthly"} {
 			command := "USAGE " + name + " " + key.name
-			if got, want := fmt.Sprint(n.do(command)), fmt.Sprint(b.twin.do(command)); got != want {
+			if got, want := fmt.Sprint(n.doReleased(command)), fmt.Sprint(b.twin.doReleased(command)); got != want {
 				b.t.Fatalf("%s, %s: %s replies\n%s\nand the release\n%s", when, n, command, got, want)
 			}
 		}
@@ -168,6 +168,9 @@ func (b *billing) verifyExports(when string, exports ...string) {
 	b.t.Helper()
 	rows := func(n *node, export string) []string {
 		out := n.build.run(b.t, append(strings.Fields("usage "+export), "--csv", "--addr", n.addr, "--timeout", "1m")...)
+		if n.build.level >= policy.OverageLevel {
+			out = addedColumns.ReplaceAllString(out, "")
+		}
 		return slices.Sorted(strings.Lines(out))
 	}
 	n := b.d[len(b.d)-1]
@@ -248,25 +251,12 @@ func TestOlderHistoriesRollback(t *testing.T) {
 		n.start(current)
 		b.verify("after the second upgrade")
 
-		t.Log("a flush appends to histories, which the release cannot read")
+		t.Log("a period that the current build has recorded has columns that the release cannot read")
 		b.goOn(2)
-		n.stop()
-		n.refusedBy(old, needsLevel(policy.InvoiceLevel))
-
-		t.Log("a backup has them whole")
-		backup, restored := filepath.Join(t.TempDir(), "backup"), newNode(t, "restored")
+		n.refusesRollback(old, policy.OverageLevel)
 		n.start(current)
-		current.run(t, "backup", backup, "--from", n.addr)
-		n.stop()
-		old.run(t, "restore", backup, "--dir", restored.dir)
-		b.moveTo(restored)
-		restored.start(old)
-		b.verify("after the rollback by a backup")
 		b.goOn(1)
-		restored.stop()
-		restored.start(current)
-		b.goOn(1)
-		b.verify("after the third upgrade")
+		b.verify("after the refused rollback")
 	})
 }
 

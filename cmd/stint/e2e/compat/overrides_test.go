@@ -290,7 +290,7 @@ func testChangedOverrideReplies(t *testing.T, old *build) {
 		},
 		"a forced cost under a block counts against the limit beneath it": {
 			"OVERRIDE SET plan b 500 month; OVERRIDE SET plan b BLOCK; LIMIT plan b 7 FORCE; USAGE plan b",
-			"[[2020-06-01 1590969600000 1593561600000 7 10 3 0]]", "[[2020-06-01 1590969600000 1593561600000 7 500 493 0]]",
+			"[[2020-06-01 1590969600000 1593561600000 7 10 3 0]]", "[[2020-06-01 1590969600000 1593561600000 7 500 493 0 0 0 <nil> 0]]",
 		},
 	} {
 		if was, is := w.outcome(w.old, c.commands), w.outcome(w.next, c.commands); was != c.was || is != c.is {

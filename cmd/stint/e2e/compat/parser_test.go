@@ -12,7 +12,7 @@ import (
 
 // The words that random checks are made of. Valid ones are repeated, so that most checks are decided.
 var (
-	somePolicies = strings.Fields("api api api jobs log queue month trial TTL MAXWAIT nobody @rule api@pro api@nothing month@pro prepaid " +
+	somePolicies = strings.Fields("api api api jobs log queue month trial TTL MAXWAIT nobody @rule api@pro api@nothing month@pro topped prepaid " +
 		"token-bucket:3:1/m leaky-bucket:3:1/m fixed-window:4:1h sliding-window:2:1m concurrency:1:1m fixed-window:0:1s")
 	someKeys    = strings.Fields(`a a b c d e f vip bad 192.0.2.1 ""`)
 	someCosts   = strings.Fields("1 1 1 1 1 2 0 7 9007199254740991 -1 x")
@@ -28,10 +28,11 @@ var (
 
 const policiesOfRandomChecks = "POLICY SET api 9 1/m BAN 5 1m 1m TIER pro 20 2/m; POLICY SET jobs concurrency 2 1m; POLICY SET log sliding-log 3 1m; " +
 	"POLICY SET queue leaky-bucket 3 1/m; POLICY SET month calendar-window 5 month HISTORY 2 TIER pro 12; POLICY SET trial 1 1/m SHADOW; POLICY SET TTL 3 1/m; " +
-	"POLICY SET prepaid calendar-window 0 lifetime"
+	"POLICY SET topped calendar-window 5 month HISTORY 2; POLICY SET prepaid calendar-window 0 lifetime"
 
+// No key has both tiers and grants, because a change of tier then is one of the correctedResults.
 const overridesOfRandomChecks = "OVERRIDE SET api bad BLOCK; OVERRIDE SET api vip OPEN; OVERRIDE SET api 2001:db8::/32 20 1/s; " +
-	"OVERRIDE SET api 198.51.100.0/24 BLOCK; OVERRIDE SET api b x2 FOR 1h; GRANT month a 3 ID a; GRANT prepaid a 8 ID a"
+	"OVERRIDE SET api 198.51.100.0/24 BLOCK; OVERRIDE SET api b x2 FOR 1h; GRANT topped a 3 ID a; GRANT prepaid a 8 ID a"
 
 // randomCheck returns a command that decides on limits. About a third have a mistake.
 func randomCheck(random *rand.Rand) string {

@@ -75,6 +75,20 @@ func TestOlderClusterGainsPlans(t *testing.T) {
 	})
 }
 
+// refusesRollback stops a single server, and wants a release to refuse its directory and its backup for a format level.
+func (n *node) refusesRollback(old *build, level int) {
+	t := n.t
+	t.Helper()
+	backup := filepath.Join(t.TempDir(), "backup")
+	current.run(t, "backup", backup, "--from", n.addr)
+	n.stop()
+	n.refusedBy(old, needsLevel(level))
+	out, err := old.try(t, "restore", backup, "--dir", filepath.Join(t.TempDir(), "data"))
+	if !strings.Contains(fmt.Sprint(err), needsLevel(level)) {
+		t.Errorf("%s restores the backup: %v\n%s", old.name, err, out)
+	}
+}
+
 // TestPlansRollback wants a single server to need level 11 only for the new features, each on its own.
 func TestPlansRollback(t *testing.T) {
 	eachRelease(t, beforePlans, func(t *testing.T, old *build) {
@@ -85,15 +99,9 @@ func TestPlansRollback(t *testing.T) {
 			"grant":    "GRANT p k 5 ID a",
 		} {
 			parallel(t, name, func(t *testing.T) {
-				n, backup := newNode(t, "single", noRules...).start(current), filepath.Join(t.TempDir(), "backup")
+				n := newNode(t, "single", noRules...).start(current)
 				n.do("POLICY SET p calendar-window 1000 month; " + commands)
-				current.run(t, "backup", backup, "--from", n.addr)
-				n.stop()
-				n.refusedBy(old, needsLevel(policy.PlansLevel))
-				out, err := old.try(t, "restore", backup, "--dir", filepath.Join(t.TempDir(), "data"))
-				if !strings.Contains(fmt.Sprint(err), needsLevel(policy.PlansLevel)) {
-					t.Errorf("%s restores the backup: %v\n%s", old.name, err, out)
-				}
+				n.refusesRollback(old, policy.PlansLevel)
 			})
 		}
 		parallel(t, "only in the journal", func(t *testing.T) {

@@ -43,7 +43,7 @@ func TestReceiptsData(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"single", "strict"} {
 		parallel(t, mode, func(t *testing.T) {
-			d, backup, level := modes[mode](t), filepath.Join(t.TempDir(), "backup"), policy.ReceiptsLevel
+			d, backup, level := modes[mode](t), filepath.Join(t.TempDir(), "backup"), policy.OverageLevel // of its history
 			n, inspected := d[0], "receipts: 3 usage histories: 1 db0: 1 keys"
 			n.withoutRules = true
 			if mode == "single" {
@@ -212,8 +212,10 @@ func TestReceiptsOfRelease(t *testing.T) {
 			n.do("POLICY SET p calendar-window 100 day HISTORY 3; LIMIT p k 10; CHECK p k 30 ID open TTL 1d; " + nextDay + "; LIMIT p k 7")
 			n.kill()
 			d.start(reader)
-			n.expect(nextDay+"; USAGE p k", fmt.Sprintf(periods, 40, 60))
-			n.expect("SETTLE p:k open 5; USAGE p k", fmt.Sprintf(periods, 15, 85))
+			n.do(nextDay)
+			n.expectReleased("USAGE p k", fmt.Sprintf(periods, 40, 60))
+			n.do("SETTLE p:k open 5")
+			n.expectReleased("USAGE p k", fmt.Sprintf(periods, 15, 85))
 			d.stop()
 		}
 		for _, mode := range []string{"single", "strict"} {

@@ -120,14 +120,14 @@ func kept(writes string, reads ...string) func(*node) func(*node) {
 		}
 		old.do(writes)
 		for i, read := range reads {
-			want = append(want, withoutNewFields.Replace(fmt.Sprint(old.do(read))))
+			want = append(want, withoutNewFields.Replace(fmt.Sprint(old.doReleased(read))))
 			if want[i] == before[i] {
 				old.t.Fatalf("%s cannot detect a loss: it replies %s without the state too", read, want[i])
 			}
 		}
 		return func(n *node) {
 			for i, read := range reads {
-				if got := withoutNewFields.Replace(fmt.Sprint(n.do(read))); got != want[i] {
+				if got := withoutNewFields.Replace(fmt.Sprint(n.doReleased(read))); got != want[i] {
 					n.t.Errorf("%s: %s = %.300s, want %.300s", n, read, got, want[i])
 				}
 			}
@@ -144,9 +144,7 @@ func keptExactly(writes string, reads replies) func(*node) func(*node) {
 		old.do(writes)
 		return func(n *node) {
 			for read, want := range reads {
-				if got := fmt.Sprint(n.do(read)); got != want {
-					n.t.Errorf("%s: %s = %s, want %s", n, read, got, want)
-				}
+				n.expectReleased(read, want)
 			}
 		}
 	}

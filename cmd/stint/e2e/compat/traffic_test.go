@@ -90,7 +90,7 @@ func (tr *traffic) newKey() string {
 func (tr *traffic) send(n *node, p pipelineIn) string {
 	key := tr.newKey()
 	commands := strings.NewReplacer("@", key, "^", "@").Replace(p.commands)
-	return strings.ReplaceAll(n.pipeline(p.proto, commands), key, "@")
+	return strings.ReplaceAll(withoutAddedUsage(n.pipeline(p.proto, commands)), key, "@")
 }
 
 // recordTraffic takes the expected replies from a leader, which forwards nothing.

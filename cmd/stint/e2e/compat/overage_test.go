@@ -1,0 +1,250 @@
+//go:build compat && unix
+
+package compat
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// beforeOverage selects the releases that have grants, and neither overage nor kept units.
+func beforeOverage(old *build) bool {
+	return old.level >= policy.PlansLevel && old.level < policy.OverageLevel
+}
+
+// Since 0.5, a row of USAGE has gained four fields at its end, and an export three columns.
+const releasedUsageFields = 7
+
+var (
+	longUsageRow = regexp.MustCompile(`\*11(\r\n\$\d+\r\n(?:lifetime|\d{4}-\d\d-\d\d)\r\n(?::-?\d+\r\n){6})(?:\S+\r\n){4}`)
+	addedColumns = regexp.MustCompile(`(?m)(,\w*){3}$`)
+)
+
+// withoutAddedUsage removes those fields from the bytes of replies.
+func withoutAddedUsage(replies string) string { return longUsageRow.ReplaceAllString(replies, "*7$1") }
+
+// doReleased is do without those fields.
+func (n *node) doReleased(command string) any {
+	n.t.Helper()
+	reply := n.do(command)
+	if strings.HasPrefix(command, "USAGE ") {
+		rows := reply.([]any)
+		for i := range rows {
+			rows[i] = rows[i].([]any)[:releasedUsageFields]
+		}
+	}
+	return reply
+}
+
+// expectReleased wants the whole reply of doReleased.
+func (n *node) expectReleased(command, want string) {
+	n.t.Helper()
+	if got := fmt.Sprint(n.doReleased(command)); got != want {
+		n.t.Errorf("%s: %s = %s, want %s", n, command, got, want)
+	}
+}
+
+// The month of frozenAt and its neighbours, as rows of USAGE begin, and a time in each neighbour.
+const (
+	mayRow  = "[2020-05-01 1588291200000 1590969600000 "
+	juneRow = "[2020-06-01 1590969600000 1593561600000 "
+	julyRow = "[2020-07-01 1593561600000 1596240000000 "
+	inMay   = "1590000000000000000"
+	inJuly  = "1594000000000000000"
+)
+
+const sellerPolicies = "POLICY SET quota calendar-window 1000 month TIER pro 100000; POLICY SET credits calendar-window 0 lifetime; " +
+	"POLICY SET billed calendar-window 1000 month HISTORY 3 TIER pro 100000"
+
+// purchases leaves grants that are part-spent, spent and untouched, and two balances.
+const purchases = "GRANT quota part 500 ID order; LIMIT quota part 1200; GRANT quota spent 500 ID order; LIMIT quota spent 1500; " +
+	"GRANT quota pro 500 ID order; LIMIT quota@pro pro 41000; LIMIT quota late 1100 FORCE; GRANT quota late 500 ID order; " +
+	"GRANT credits part 50 ID order; LIMIT credits part 20; GRANT credits spent 50 ID order; LIMIT credits spent 50"
+
+// verifyPurchases wants the replies that every build gives.
+func (n *node) verifyPurchases() {
+	n.expect("LIMIT quota part PEEK", "[1 1500 300 ")
+	n.expect("LIMIT quota spent PEEK", "[0 1500 0 ")
+	n.expect("LIMIT quota@pro pro PEEK", "[1 100500 59500 ")
+	n.expect("LIMIT quota late PEEK", "[1 1500 400 ")
+	n.expect("LIMIT credits part PEEK", "[1 50 30 ")
+	n.expect("LIMIT credits spent PEEK", "[0 50 0 ")
+	n.expect("GRANT quota part 500 ID order", "0")
+}
+
+// expectExport wants a key's row of stint usage to end with the columns granted, overage and settled.
+func (n *node) expectExport(export, key, columns string) {
+	n.t.Helper()
+	out := current.run(n.t, append(strings.Fields("usage "+export), "--csv", "--addr", n.addr)...)
+	if !regexp.MustCompile("(?m)^" + key + ",.*," + columns + "$").MatchString(out) {
+		n.t.Errorf("%s: stint usage %s has no row of %s that ends with %s:\n%s", n, export, key, columns, out)
+	}
+}
+
+// TestPurchasesOfRelease wants a release's grants, balances and histories to keep their remainder, to get their overage,
+// and to go on with kept units.
+func TestPurchasesOfRelease(t *testing.T) {
+	eachRelease(t, beforeOverage, func(t *testing.T, old *build) {
+		for name, c := range map[string]struct {
+			mode string
+			end  func(*node)
+		}{"stopped": {"single", (*node).stop}, "killed": {"single", (*node).kill}, "strict": {"strict", (*node).kill}} {
+			parallel(t, name, func(t *testing.T) {
+				d := modes[c.mode](t)
+				n := d[0]
+				startAt := func(clock string, b *build) {
+					n.clock = clock
+					d.start(b)
+					if c.mode != "single" {
+						d.awaitFormatLevel()
+					}
+				}
+				startAt(inMay, old)
+				n.do(sellerPolicies + "; LIMIT billed acme 900 ID a; SETTLE billed:acme a 1100; DEBUG CLOCK " + frozenAt + "; " + purchases)
+				n.do("GRANT billed acme 500 ID order; LIMIT billed acme 1300 ID open")
+				n.verifyPurchases()
+				c.end(n)
+
+				startAt(frozenAt, current)
+				n.verifyPurchases()
+				n.verifyOverage()
+				n.buyKeptUnits()
+				c.end(n)
+
+				startAt(inJuly, current)
+				n.verifyNextMonth()
+			})
+		}
+	})
+}
+
+func (n *node) verifyOverage() {
+	n.expect("USAGE quota part", juneRow+"1200 1500 300 0 500 200 <nil> 0]")
+	n.expect("USAGE quota spent", juneRow+"1500 1500 0 0 500 500 <nil> 0]")
+	n.expect("USAGE quota pro", juneRow+"41000 100500 59500 0 500 0 <nil> 0]")
+	n.expect("USAGE quota late", juneRow+"1100 1500 400 0 500 100 <nil> 0]")
+	n.expect("USAGE credits part", " 20 50 30 0 50 20 <nil> 0]")
+	n.expect("USAGE billed acme", juneRow+"1300 1500 200 0 500 300 <nil> 0] "+mayRow+"1100 1000 -100 0 0 100 <nil> 0]")
+	n.expectExport("billed", "acme", "500,300,")
+	n.expect("LIMIT quota pro PEEK", "[1 1500 500 ")           // a downgrade spends no grant
+	n.expect("LIMIT quota@pro spent PEEK", "[1 100500 99000 ") // and an upgrade refills none
+}
+
+func (n *node) buyKeptUnits() {
+	n.fails("GRANT quota part 500 ID order KEEP", "this ID was used")
+	n.expect("GRANT quota part 100 ID kept KEEP; LIMIT quota part 330", "[1 1600 70 ")
+	n.expect("GRANT quota spent 100 ID kept KEEP; LIMIT quota spent PEEK", "[1 1600 100 ")
+	n.expect("DEL quota:late; LIMIT quota late PEEK", "[1 1400 1400 ")
+	n.expect("GRANT credits part 100 ID kept KEEP; LIMIT credits part 40", "[1 150 90 ")
+	n.expect("SETTLE billed:acme open 1200; GRANT billed acme 100 ID kept KEEP; LIMIT billed acme 360", "[1 1600 40 ")
+}
+
+func (n *node) verifyNextMonth() {
+	n.expect("LIMIT quota part PEEK", "[1 1070 1070 ")
+	n.expect("LIMIT quota spent PEEK", "[1 1100 1100 ")
+	n.expect("LIMIT quota late PEEK", "[1 1000 1000 ")
+	n.expect("LIMIT credits part PEEK", "[1 150 90 ")
+	n.expect("LIMIT credits spent PEEK", "[0 50 0 ")
+	n.do("LIMIT billed acme 9 ID july; SETTLE billed:acme july 7")
+	n.expect("USAGE billed acme", julyRow+"7 1040 1033 0 40 0 7 40] "+juneRow+"1560 1600 40 0 600 560 <nil> 0] "+mayRow+"1100 1000 -100 ")
+	n.expectExport("billed --period 2020-05 --ended", "acme", "0,100,")
+	n.expectExport("billed --period 2020-06 --ended", "acme", "600,560,")
+	n.expectExport("billed", "acme", "40,0,7")
+}
+
+// correctedResults are the deliberate differences from 0.5. # stands for a new key.
+var correctedResults = map[string]struct{ commands, was, is string }{
+	"downgrade": {
+		"LIMIT quota@pro # 41000; GRANT quota # 5000 ID order; LIMIT quota # 10",
+		"[0 6000 -35000 1339200000 1339200000 quota]", "[1 6000 4990 0 1339200000 ok]",
+	},
+	"reset": {
+		"GRANT quota # 500 ID order; LIMIT quota # 1200; DEL quota:#; LIMIT quota # 10",
+		"[1 1500 1490 0 1339200000 ok]", "[1 1300 1290 0 1339200000 ok]",
+	},
+	"export": {
+		"LIMIT billed@pro # 41000; OVERRIDE SET billed # 2000 month; USAGE billed #",
+		"[" + juneRow + "41000 2000 -39000 0]]", "[" + juneRow + "41000 2000 0 0 0 0 0 0]]",
+	},
+}
+
+// TestClusterGainsKeptUnits wants a mixed cluster to reply as the release does, and to refuse KEEP and a limit of 0,
+// whichever node leads or gets them.
+func TestClusterGainsKeptUnits(t *testing.T) {
+	eachReleaseCostly(t, beforeOverage, func(t *testing.T, old *build) {
+		newForms := []string{"GRANT quota part 100 ID kept KEEP", "POLICY SET wallet calendar-window 0 month", "OVERRIDE SET quota unpaid 0 month"}
+		d := newCluster(t).start(old)
+		d.awaitFormatLevel()
+		d[0].do(sellerPolicies)
+		d.replace(d[0], current)
+		d.replace(d[1], current)
+		d.lead(d[0])
+		d[0].do(purchases + "; LIMIT billed mixed 9 ID a; SETTLE billed:mixed a 7")
+		for _, leader := range []*node{d[0], d[2]} {
+			d.lead(leader)
+			for _, n := range d {
+				for _, command := range newForms {
+					advice := "upgrade"
+					if leader.build == old || n.build == old {
+						advice = "ERR" // a node of the release cannot know of an upgrade
+					}
+					n.fails(command, advice)
+				}
+				for name, c := range correctedResults {
+					n.expect(strings.ReplaceAll(c.commands, "#", name+leader.name+n.name), c.was)
+				}
+				n.verifyPurchases()
+				n.expect("USAGE billed mixed", juneRow+"7 1000 993 0]")
+			}
+		}
+
+		d.replace(d[2], current)
+		d.awaitFormatLevel()
+		d.lead(d[2])
+		d[0].verifyPurchases()
+		for name, c := range correctedResults {
+			d[0].expect(strings.ReplaceAll(c.commands, "#", name), c.is)
+		}
+		d[0].do(strings.Join(newForms, "; ") + "; LIMIT quota part 330; LIMIT billed mixed 9 ID b; SETTLE billed:mixed b 7")
+		d[2].kill()
+		d[:2].awaitConvergence()
+		d[0].expect("USAGE quota part", juneRow+"1530 1600 70 0 600 530 <nil> 70]")
+		d[0].expect("USAGE billed mixed", juneRow+"14 1000 986 0 0 0 <nil> 0]")
+		d[0].expect("LIMIT wallet k", "[0 0 0 -1 ")
+	})
+}
+
+// TestOverageRollback wants a single server to need level 13 only for what a release would misread, each on its own.
+func TestOverageRollback(t *testing.T) {
+	eachRelease(t, beforeOverage, func(t *testing.T, old *build) {
+		for name, commands := range map[string]string{
+			"kept units":    "GRANT quota k 5 ID a KEEP",
+			"limit of 0":    "POLICY SET idle calendar-window 0 month",
+			"override of 0": "OVERRIDE SET quota k 0 month",
+			"downgrade":     correctedResults["downgrade"].commands,
+			"history":       "LIMIT billed k",
+		} {
+			parallel(t, name, func(t *testing.T) {
+				n := newNode(t, "single").start(current)
+				n.do(sellerPolicies + "; " + commands)
+				n.refusesRollback(old, policy.OverageLevel)
+			})
+		}
+		parallel(t, "plain grants", func(t *testing.T) {
+			n := newNode(t, "single").start(current)
+			n.do(sellerPolicies + "; " + purchases)
+			backup := filepath.Join(t.TempDir(), "backup")
+			current.run(t, "backup", backup, "--from", n.addr)
+			n.stop()
+			n.start(old).verifyPurchases()
+			restored := newNode(t, "restored")
+			old.run(t, "restore", backup, "--dir", restored.dir)
+			restored.start(old).verifyPurchases()
+		})
+	})
+}
