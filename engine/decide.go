@@ -278,7 +278,9 @@ func (tx *Tx) Window(kind limit.Kind, key []byte, l limit.WindowLimit, cost int6
 // refilled since are given back twice. For a key without a limiter the answer is allowed 1 and zeros. Leases
 // can only be released. For them the error is ErrWrongType, which is the only error, because Refund needs no
 // memory.
-func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (r limit.Result, err error) {
+func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, error) {
+	var r limit.Result
+	var err error
 	var k quota
 	var refunded charge
 	k.openByName(tx, key)
