@@ -18,7 +18,7 @@ type seededBug struct {
 
 var seededBugs = []seededBug{
 	{"earlydrop", systemRuns, 11, "delay traffic", []invariant{lost, exceeded}},
-	{"earlyreply", systemRuns, 7, "hold back responses", []invariant{lost, exceeded}},
+	{"earlyreply", systemRuns, 14, "hold back responses", []invariant{lost, exceeded}},
 	{"verifyleader", systemRuns, 121, "the callers pause", []invariant{lost}},
 	{"noapplywait", systemRuns, 165, "a sync takes", []invariant{lost, exceeded}},
 	{"nolease", systemRuns, 14, "depose it while it denies", []invariant{lost}},
