@@ -63,10 +63,12 @@ func (k *quota) itemize(p *Period, fresh bool) {
 	}
 }
 
-// adoptPeriod itemizes a period that an older release has begun, and whose last request had that limit.
-func adoptPeriod(p *Period, lastLimit int64) {
+// adoptPeriod itemizes a period that an older release has begun, and whose last request had that limit. It
+// gets at least the overage of its counter, because grants are going to pay for that.
+func adoptPeriod(p *Period, lastLimit int64, counted grants.Usage) {
 	allowance := max(lastLimit-p.Granted, 0)
-	p.Overage = max(p.Used-p.Exempt-allowance, 0)
+	used := p.Used - p.Exempt
+	p.Overage = max(used-allowance, min(counted.Overage, used), 0)
 	p.Settled = unknownSettled
 	p.Forgiven = p.Overage > 0 // for all that is known
 }
@@ -116,7 +118,7 @@ func (k *quota) shadowedIn(p *Period, u grants.Usage) int64 {
 	if p.Forgiven {
 		return 0
 	}
-	return max(p.Overage-k.goneFrom(p)-u.Overage, 0)
+	return max(p.Overage-k.goneFrom(p)-max(u.Overage, k.head.Overage), 0)
 }
 
 // recordReset notes in the running period if a reset has forgiven a debt.

@@ -140,6 +140,16 @@ func TestKeptUnitsPayOnlyForTheirOverage(t *testing.T) {
 			steps{reserve, func(tx *Tx) { spend(t, tx, "", 100, limit.Consume) }},
 			steps{func(tx *Tx) { spend(t, tx, "", 900, limit.Force); settleForAcme(t, tx, 10) }}, 0,
 		},
+		"a cancel of a throttled request": {
+			steps{func(tx *Tx) { spend(t, tx, "", 250, limit.Consume); overrideAcme(t, tx, "500 day FOR 2d") }, reserve},
+			steps{func(tx *Tx) { settleForAcme(t, tx, 0) }}, 50,
+		},
+		"a debt of a throttle": {steps{func(tx *Tx) {
+			mustKeep(t, tx, "refund", -200)
+			overrideAcme(t, tx, "10 day FOR 1h")
+			spend(t, tx, "", 90, limit.Force)
+			mustKeep(t, tx, "again", 200)
+		}}, nil, 200},
 		"a zone in which the next month has begun": {steps{func(tx *Tx) {
 			mustKeep(t, tx, "refund", -200)
 			mustGrant(t, tx, "plain", 50)
@@ -344,6 +354,12 @@ func TestOverageWaitsForItsFormatLevel(t *testing.T) {
 		if h.v.Level() > o.Level {
 			t.Errorf("%+v is of level %d", h.v, h.v.Level())
 		}
+	}
+	o.Level = policy.OverageLevel
+	var u Usage
+	tx.Usage(tx.Policy(proName), acmeKey, &u)
+	if u.Current.Overage != 30 || u.Remaining != -25 || u.Current.Settled != unknownSettled {
+		t.Errorf("after the upgrade: %+v, want the usage above the last allowance as overage", u)
 	}
 }
 

@@ -29,7 +29,9 @@ type quota struct {
 }
 
 // hasOverage reports whether all nodes of the shard know what overage is.
-func hasOverage(tx *Tx) bool { return tx.hasKeyLevel(policy.OverageLevel) }
+func hasOverage(tx *Tx) bool {
+	return FormatLevel-int(tx.levelsBehind) >= policy.OverageLevel && tx.hasKeyLevel(policy.OverageLevel)
+}
 
 // open reads the account of a key of p, which may be nil.
 func (k *quota) open(tx *Tx, p *Policy, key []byte) {
@@ -146,6 +148,9 @@ func (k *quota) overage() int64 {
 func (k *quota) running(overage int64) grants.Running {
 	if k.head.Kept > 0 {
 		return k.head.Running
+	}
+	if k.findCounter(false) && k.head.Supply().PausesIn(&k.tx.v.Limit) {
+		overage = min(overage, k.head.Units) // kept units pay no debt of a throttle
 	}
 	afterReset := k.tx.markIn(codec.Resets, k.key) + 1
 	return grants.Running{Overage: overage, Since: max(k.head.Start, k.head.Last.End, afterReset)}

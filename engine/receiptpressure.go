@@ -24,7 +24,7 @@ func (ks *Keyspace) ReceiptPressure() (settled, lastOpenEviction int64) {
 		visitStored(tx, codec.Receipts+db, func(v *limit.Value) bool {
 			if v.Kind == limit.KindReceipt {
 				seen++
-				if victimOfReceipt(db, new(receipt.Of(v))).class == classSettled {
+				if victimOfReceipt(db, new(receipt.Of(v)), tx.now).class == classSettled {
 					found++
 				}
 			}

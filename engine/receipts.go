@@ -209,7 +209,7 @@ func (tx *Tx) putReceipt(name *receipt.Name, r *receipt.Receipt) {
 	tx.ks.receipts.note(&tx.v)
 	tx.putIn(codec.Receipts, name.Key())
 	if tx.nearBound() {
-		v := victimOfReceipt(tx.db, r)
+		v := victimOfReceipt(tx.db, r, tx.now)
 		v.name = *name
 		tx.ks.receipts.victims.recent.add(v)
 	}

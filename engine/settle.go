@@ -163,6 +163,7 @@ func (tx *Tx) close(r *Request, is *receipt.Receipt) {
 		is.Until = 0
 	}
 	is.Until = max(is.Until, tx.now+settledTTL)
+	is.At = tx.now
 	is.Cost = r.Cost
 	is.Flags = receipt.Settled | is.Flags&receipt.Unbilled
 	tx.putReceipt(&r.receipt, is)

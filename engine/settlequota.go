@@ -33,7 +33,8 @@ func (s settlement) findSpendingCounter() bool {
 // giveBack lowers the cost by some units, and returns by how much the usage of the counter has changed.
 func (s settlement) giveBack(units int64) (change grants.Usage, err error) {
 	tx, last := s.tx, s.head.Last
-	if s.was.Stamp() >= last.Since && s.was.At < last.End {
+	paused := s.head.Supply().PausesIn(&s.was.Limit)
+	if !paused && s.was.Stamp() >= last.Since && s.was.At < last.End {
 		before := s.head.Total()
 		s.head.RefundLast(units, s.running(s.overage()))
 		s.storeGrants(nil)
@@ -53,6 +54,9 @@ func (s settlement) giveBack(units int64) (change grants.Usage, err error) {
 	}
 	if fromCounter > 0 && s.findCounter(true) {
 		_, change, err = s.refund(fromCounter, limit.Taken{})
+	}
+	if paused { // the overage of the period is that of other requests
+		change.Used = -units
 	}
 	return change, err
 }

@@ -22,6 +22,8 @@ type Tx struct {
 	ahead int64 // of the wall clock, ns: see SetAhead
 	db    uint8
 
+	levelsBehind uint8 // of FormatLevel: see BeginRead
+
 	byPolicy bool // the policy counts the decision
 
 	probe     probing         // see Probe
@@ -117,6 +119,13 @@ type policyTable interface {
 func (ks *Keyspace) Begin(now int64) *Tx {
 	tx := new(Tx)
 	ks.BeginInto(tx, now)
+	return tx
+}
+
+// BeginRead is Begin for a read in a shard at that format level, which must reply as the shard's oldest node does.
+func (ks *Keyspace) BeginRead(now int64, level int) *Tx {
+	tx := ks.Begin(now)
+	tx.levelsBehind = uint8(FormatLevel - level)
 	return tx
 }
 

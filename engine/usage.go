@@ -167,7 +167,7 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grant
 			k.itemize(&h.Period, false)
 		}
 		if !h.Period.Itemized && !fresh {
-			adoptPeriod(&h.Period, l.Period.Limit)
+			adoptPeriod(&h.Period, l.Period.Limit, tx.counted(p, key).Minus(taken))
 		}
 		h.Period.Itemized = true
 	}

@@ -21,7 +21,7 @@ const (
 	classSettled              // and cancels that are not billed: either only stops a delayed attempt
 	classMark                 // its floor withholds refunds from counters, but no retry counts twice and no history changes
 	classUnbilled             // open, under a policy that is not billed
-	classCancel               // under a billed policy: it protects a bill, but only if its request still arrives
+	classCancel               // under a billed policy, for 30 s: it protects a bill, but only if its request still arrives
 	classBilled               // open, under a billed policy
 )
 
@@ -54,15 +54,14 @@ func victimOfMark(db uint8, mark int64) victim {
 	return victim{rank: rank{classMark, mark}, at: mark, db: db}
 }
 
-func victimOfReceipt(db uint8, r *receipt.Receipt) victim {
+func victimOfReceipt(db uint8, r *receipt.Receipt, now int64) victim {
 	class := classUnbilled
+	settled := r.Flags&receipt.Settled != 0
 	switch {
-	case r.Flags&receipt.Settled != 0 && r.Cost == 0 && r.IsBilled(): // also after its request: a resent one has copies
-		class = classCancel
-	case r.Flags&receipt.Settled != 0 && r.IsBilled(): // its expiry does not tell when it was settled
+	case settled && r.Cost == 0 && r.IsBilled() && now < r.At+settledTTL: // also after its request: a resent one has copies
+		return victim{rank: rank{classCancel, r.At}, at: r.At, db: db}
+	case settled:
 		return victim{rank: rank{classSettled, r.At}, at: r.At, db: db}
-	case r.Flags&receipt.Settled != 0:
-		return victim{rank: rank{classSettled, r.Until - settledTTL}, at: r.At, db: db}
 	case hasBug(bugEvictBilled):
 		return victim{rank: rank{class, r.At}, at: r.At, db: db}
 	case r.IsBilled():
@@ -79,7 +78,7 @@ func victimOf(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
 		ok = !v.isCurrentMark(now)
 	} else if value.Kind == limit.KindReceipt {
 		r := receipt.Of(value)
-		v, until, ok = victimOfReceipt(owner, &r), r.Until, true
+		v, until, ok = victimOfReceipt(owner, &r, now), r.Until, true
 	}
 	if until <= now {
 		v.rank, v.at = rank{class: classExpired}, 0

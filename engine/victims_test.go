@@ -165,16 +165,38 @@ func TestBilledReceiptsGoByTheirExpiry(t *testing.T) {
 	})
 }
 
+// Old settlements and cancels with a long TTL fill the bound, and the copies of the latest requests are still under way.
+func TestTheLatestSettlementsOutlastOlderOnes(t *testing.T) {
+	for _, final := range []int64{2, 0} {
+		eachSite(t, tinyMemory, func(s *site) {
+			s.setPolicy(billedSpec)
+			settleOthers := func(n int, key string) {
+				s.now += 2 * second
+				s.inBatches(n, func(tx *Tx, id []byte) {
+					s.reserving("api", key, MaxReceiptTTL)(tx, id)
+					_, _ = tx.Settle([]byte("api:"+key), id, final)
+				})
+			}
+			s.take("k", "long", 500, ReasonOK, forTenMinutes)
+			settleOthers(3*1024, "old")
+			s.now += settledTTL
+			s.settle("k", "long", 50, true)
+			settleOthers(10, "new")
+			s.settle("k", "long", 50, true)
+		})
+	}
+}
+
 func TestTheClassesOfVictims(t *testing.T) {
 	order := []victim{
-		victimOfReceipt(0, &receipt.Receipt{At: 8, Until: MaxReceiptTTL, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}),
-		victimOfReceipt(0, new(receipt.Cancel(9, 9+settledTTL, false))),
+		victimOfReceipt(0, &receipt.Receipt{At: 8, Until: MaxReceiptTTL, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}, 9),
+		victimOfReceipt(0, new(receipt.Cancel(9, 9+settledTTL, false)), 9),
 		victimOfMark(0, 7),
-		victimOfReceipt(0, &receipt.Receipt{Until: 5, Kind: limit.KindBucket}),
-		victimOfReceipt(0, &receipt.Receipt{Until: 6, Kind: limit.KindCalendar, Flags: receipt.Unbilled}),
-		victimOfReceipt(0, new(receipt.Cancel(0, 4, true))),
-		victimOfReceipt(0, &receipt.Receipt{At: 2, Until: 2, Kind: limit.KindCalendar}), // also as 0.4 has stored it
-		victimOfReceipt(0, &receipt.Receipt{At: 1, Until: 3, Kind: limit.KindCalendar}),
+		victimOfReceipt(0, &receipt.Receipt{Until: 5, Kind: limit.KindBucket}, 9),
+		victimOfReceipt(0, &receipt.Receipt{Until: 6, Kind: limit.KindCalendar, Flags: receipt.Unbilled}, 9),
+		victimOfReceipt(0, new(receipt.Cancel(0, 4, true)), 9),
+		victimOfReceipt(0, &receipt.Receipt{At: 2, Until: 2, Kind: limit.KindCalendar}, 9), // also as 0.4 has stored it
+		victimOfReceipt(0, &receipt.Receipt{At: 1, Until: 3, Kind: limit.KindCalendar}, 9),
 	}
 	if !slices.IsSortedFunc(order, compareVictims) {
 		t.Errorf("%+v", order)

@@ -141,17 +141,21 @@ func TestAKillDuringACompactionLosesNoHistory(t *testing.T) {
 	}
 }
 
-func TestABackupOfHistoriesHasTheLevelOfWholeValues(t *testing.T) {
-	dir, random := t.TempDir(), rand.New(rand.NewPCG(1, 2))
+func TestABackupOfGrantsHasTheLevelOfWholeValues(t *testing.T) {
+	dir, name := t.TempDir(), []byte("pro")
 	f, ks := begin(t, dir, still())
-	for day := range 10 {
-		useHistories(t, ks, day, random)
+	p, _ := policy.Parse(name, [][]byte{[]byte("calendar-window"), []byte("100"), []byte("day")})
+	for order := range int64(10) {
+		tx := ks.Begin(t0 + order)
+		must(t, tx.SetPolicy(p))
+		must(t, second(engine.GrantsOf(tx, tx.Policy(name)).Add([]byte("pro:acme"), fmt.Append(nil, order), 1)))
+		tx.End()
 		must(t, f.Save())
 	}
 	closed(t, f)
 	backup := filepath.Join(t.TempDir(), "backup")
 	must(t, second(Backup(dir, backup)))
-	for source, level := range map[string]int{filepath.Join(dir, FileName): policy.InvoiceLevel, backup: policy.ReceiptsLevel} {
+	for source, level := range map[string]int{filepath.Join(dir, FileName): policy.InvoiceLevel, backup: policy.PlansLevel} {
 		r, err := openReader(source, true)
 		must(t, err)
 		defer r.Close()

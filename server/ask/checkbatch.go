@@ -178,6 +178,9 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	if !d.Allowed {
 		changed = hideAddressReasons(rows) // hideOwnRepeats changes no denial
 	}
+	if slices.ContainsFunc(rows, func(r check.Row) bool { return r.WaitMs < 0 && r.Reason == check.ReasonQuota }) {
+		parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // the costs tell a spent balance from too large a request
+	}
 	d.Limits = slices.Grow(d.Limits[:0], len(rows))[:len(rows)]
 	c.describer.begin(c.asker, c.requests[i].DB, parsed.Limits)
 	for n := range rows {

@@ -73,7 +73,7 @@ func (d *describer) describePolicy(l *answer.Limit, of *check.Limit) {
 	}
 	l.Describe(by, d.tx.Wall(d.tx.Now()))
 	if by.Kind == limit.KindCalendar && reason != check.ReasonError {
-		spent := reason == check.ReasonQuota && l.Wait == answer.Never && (prepaid || of.Cost <= l.Quota)
+		spent := reason == check.ReasonQuota && l.Wait == answer.Never && (prepaid || d.sumCosts(of) <= l.Quota)
 		l.Lifetime = l.Lifetime || l.Quota == 0 || spent
 	}
 	if reason == check.ReasonOK && (by.Kind == limit.KindSliding || by.Kind == limit.KindLog) {
@@ -108,6 +108,19 @@ func (d *describer) lowestTier(p *engine.Policy, of *check.Limit) *engine.Policy
 		}
 	}
 	return p
+}
+
+// sumCosts returns what the command asks of the limit's counter, which it may name more than once.
+func (d *describer) sumCosts(of *check.Limit) int64 {
+	cost := of.Cost
+	for i := range d.limits {
+		l := &d.limits[i]
+		together := l != of && l.Handling == check.Together && of.Handling == check.Together
+		if together && bytes.Equal(l.Key, of.Key) && check.SamePolicy(l.Policy, of.Policy) {
+			cost += l.Cost
+		}
+	}
+	return cost
 }
 
 func (d *describer) storedKey(of *check.Limit) []byte {

@@ -69,7 +69,7 @@ const (
 
 // Receipt is the record of an allowed request.
 type Receipt struct {
-	At    int64 // when it was allowed, unix ns
+	At    int64 // when it was allowed, or once it is Settled when that was, unix ns
 	Until int64 // when the receipt expires, unix ns
 
 	// The counter's algorithm and limit at that time. They outlast the counter and its policy.

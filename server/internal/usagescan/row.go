@@ -47,7 +47,9 @@ func (r *Row) addEarlier(earlier *Row) {
 	r.Date = earlier.Date
 	r.Used = addSaturating(r.Used, earlier.Used)
 	r.Exempt = addSaturating(r.Exempt, earlier.Exempt)
-	r.Granted = addSaturating(r.Granted, min(earlier.Granted, earlier.Overage))
+	notCarried := max(earlier.Granted-r.Carried, 0)
+	r.Granted = addSaturating(r.Granted, min(notCarried, earlier.Overage))
+	r.Carried = earlier.Carried
 	r.Overage = addSaturating(r.Overage, earlier.Overage)
 	if r.Settled < 0 || earlier.Settled < 0 {
 		r.Settled = -1

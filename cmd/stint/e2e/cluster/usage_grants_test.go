@@ -57,7 +57,7 @@ func TestAnExportHasKeptUnitsInIdleMonths(t *testing.T) {
 			s.wantColumns("", "--period", "2030-03", "--over", "1%")
 		}
 		s.want(0, "\nmid,2030-03-15,2030-03-15T00:00:00Z,2030-04-15T00:00:00Z,", "usage", "plan", "--csv", "--period", "2030-03")
-		s.wantColumns("acme,300,1570,1400,1470,100,0 mid,0,109,109,9,0,0", "--period", "2030", "--partial")
+		s.wantColumns("acme,300,1570,1400,1500,100,0 mid,0,109,109,9,0,0", "--period", "2030", "--partial")
 
 		s.script("2032-05-20") // the histories have lapsed
 		s.wantColumns("acme,0,1500,1500,1400,0,0 mid,0,109,109,9,0,0", "--period", "2032-04", "--ended")

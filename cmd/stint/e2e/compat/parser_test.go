@@ -67,8 +67,11 @@ func randomCheck(random *rand.Rand) string {
 	for random.IntN(6) == 0 {
 		words = slices.Insert(words, 1+random.IntN(len(words)), pick(strayWords))
 	}
-	return strings.Join(words, " ")
+	return shadowForcesGrants.ReplaceAllString(strings.Join(words, " "), "shadow $1")
 }
+
+// shadowForcesGrants matches a corrected result: in 0.5, a forced cost has spent grants in shadow mode.
+var shadowForcesGrants = regexp.MustCompile(`shadow-force ((topped|prepaid) a )`)
 
 // madeLeaseID matches the random IDs that a server makes.
 var madeLeaseID = regexp.MustCompile(`[A-Z2-7]{26}`)

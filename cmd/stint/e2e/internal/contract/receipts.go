@@ -92,14 +92,14 @@ var Receipts = []Scenario{
 // Usage is HISTORY and USAGE. Its replies have dates, so it must be the first scenario of a Place.
 var Usage = Scenario{"a cost belongs to the period that admitted it", []Step{
 	{0, "POLICY SET billed calendar-window 100 day HISTORY 1", "OK"},
-	{0, "USAGE billed k", "[[" + firstDay + " 0 100 100 0]]"},
+	{0, "USAGE billed k", "[[" + firstDay + " 0 100 100 0 0 0 0 0]]"},
 	{23 * time.Hour, "LIMIT billed k 50 ID a TTL 2h", "[1 100 50 0 3600000 ok]"},
 	{0, "OVERRIDE SET billed k OPEN FOR 1m", "OK"},
 	{0, "LIMIT billed k 5", "[1 100 100 0 0 exempt]"},
 	{time.Hour, "LIMIT billed k 7", "[1 100 93 0 86400000 ok]"},
 	{0, "SETTLE billed:k a 30", "1"},
-	{0, "USAGE billed k", "[[" + secondDay + " 7 100 93 0] [" + firstDay + " 35 100 70 5]]"},
-	{24 * time.Hour, "USAGE billed k", "[[" + thirdDay + " 0 100 100 0] [" + secondDay + " 7 100 93 0]]"},
+	{0, "USAGE billed k", "[[" + secondDay + " 7 100 93 0 0 0 0 0] [" + firstDay + " 35 100 70 5 0 0 30 0]]"},
+	{24 * time.Hour, "USAGE billed k", "[[" + thirdDay + " 0 100 100 0 0 0 0 0] [" + secondDay + " 7 100 93 0 0 0 0 0]]"},
 }}
 
 const (
