@@ -106,7 +106,7 @@ func TestPlansRollback(t *testing.T) {
 		}
 		parallel(t, "only in the journal", func(t *testing.T) {
 			n := newNode(t, "single", append([]string{"--interval", "1h"}, noRules...)...).start(current)
-			n.do("POLICY SET p calendar-window 1000 month; SAVE; " + plans)
+			n.do("POLICY SET p calendar-window 1000 month; SAVE; MULTI; " + plans + "; EXEC") // a GRANT outside MULTI flushes
 			n.kill()
 			n.refusedBy(old, needsLevel(current.level)) // a journal always has the newest
 			verifyPlans(deployment{n.start(current)})
