@@ -92,7 +92,7 @@ func randomPeriod(r *rand.Rand, start int64) Period {
 		p.Overage = upTo(p.Used - p.Exempt)
 		p.Settled = upTo(p.Used+1) - 1
 	}
-	Add(&p, upTo(limit.MaxUnits)-upTo(limit.MaxUnits), r.IntN(2) == 0)
+	Add(&p, (1-2*r.Int64N(2))*upTo(limit.MaxUnits), r.IntN(2) == 0)
 	return p
 }
 
