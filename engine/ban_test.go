@@ -244,3 +244,43 @@ func TestABanAfterAChangedLimitHasTheWaitOfTheNewOne(t *testing.T) {
 		})
 	})
 }
+
+// TestShadowChecksHaveTheirOwnStrikes fails when checks in shadow mode bring a ban closer, or put it off.
+func TestShadowChecksHaveTheirOwnStrikes(t *testing.T) {
+	p := ofEachKind(1)[0].Policy
+	p.Ban = policy.Ban{After: 3, Within: 10 * second, For: second}
+	enforced := NewPolicy(p)
+	other := ofEachKind(100)[0]
+	key := []byte("k")
+	limitAll := func(tx *Tx, all ...Request) (Decision, error) {
+		_, err := tx.LimitAll(all)
+		return all[0].Decision, err
+	}
+	for name, deny := range map[string]func(*Tx, *Policy) (Decision, error){
+		"Limit":     func(tx *Tx, p *Policy) (Decision, error) { return tx.Limit(p, key, 2, limit.Consume, nil) },
+		"one limit": func(tx *Tx, p *Policy) (Decision, error) { return limitAll(tx, Request{Policy: p, Key: key, Cost: 2}) },
+		"two limits": func(tx *Tx, p *Policy) (Decision, error) {
+			return limitAll(tx, Request{Policy: p, Key: key, Cost: 2}, Request{Policy: other, Key: []byte("other"), Cost: 1})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for shadowChecks := range 5 {
+				eachBacking(t, func(t *testing.T, run func(int64, func(*Tx))) {
+					expect := func(p *Policy, want policy.Reason) {
+						run(t0, func(tx *Tx) {
+							if d, err := deny(tx, p); err != nil || d.Reason != want {
+								t.Errorf("with %d shadow checks: %+v, %v, want %v", shadowChecks, d, err, want)
+							}
+						})
+					}
+					expect(&enforced, ReasonQuota)
+					for range shadowChecks {
+						expect(enforced.InShadow(), ReasonShadow)
+					}
+					expect(&enforced, ReasonQuota)
+					expect(&enforced, ReasonBanned)
+				})
+			}
+		})
+	}
+}

@@ -19,6 +19,15 @@ func (o *Overlay) reported(tx *Tx, key []byte, allowed, refused int64, why Reaso
 
 func (o *Overlay) policyCounts(p *Policy) *PolicyCounts { return o.counted.Of(p) }
 
+// strikeID identifies the strikes of a key. Checks in shadow mode have their own, so they can count the bans that
+// they would cause without affecting a real one. The high bits, which select the shard, stay the same.
+func strikeID(hash uint64, shadow bool) uint64 {
+	if shadow {
+		return hash ^ 1
+	}
+	return hash
+}
+
 // countRefusal counts n refusals of a key at now, and returns how many there were within period ns. The
 // caller has locked the shard.
 func (sh *shard) countRefusal(hash uint64, db uint8, now, period, n int64) int64 {
@@ -34,8 +43,9 @@ func (sh *shard) forgetRefusals(hash uint64, db uint8) {
 	}
 }
 
-func (o *Overlay) countRefusal(tx *Tx, period, n int64) int64 {
-	s := o.counted.Strike(o.hash, tx.db, period, n)
+func (o *Overlay) countRefusal(tx *Tx, shadow bool, period, n int64) int64 {
+	id := strikeID(o.hash, shadow)
+	s := o.counted.Strike(id, tx.db, period, n)
 	if s.Forgotten || o.flushed[tx.db] {
 		return s.N
 	}
@@ -50,10 +60,18 @@ func (o *Overlay) countRefusal(tx *Tx, period, n int64) int64 {
 	if sh.strikes == nil {
 		return s.N
 	}
-	return sh.strikes[tx.db].Get(o.hash, tx.now, period) + s.N
+	return sh.strikes[tx.db].Get(id, tx.now, period) + s.N
 }
 
-func (o *Overlay) forgetRefusals(tx *Tx) { o.counted.Forget(o.hash, tx.db) }
+func (o *Overlay) forgetRefusals(tx *Tx, shadow bool) {
+	o.counted.Forget(strikeID(o.hash, shadow), tx.db)
+}
+
+// clearStrikes forgets all strikes of the key that was found last.
+func (tx *Tx) clearStrikes() {
+	tx.b.forgetRefusals(tx, false)
+	tx.b.forgetRefusals(tx, true)
+}
 
 func (o *Overlay) noteBan(tx *Tx, p *Policy, key []byte) { o.counted.Ban(tx.db, key, p.Title()) }
 

@@ -114,7 +114,7 @@ func (tx *Tx) Delete(key []byte) bool {
 		k.finishReset()
 		k.findCounter(false)
 	}
-	tx.b.forgetRefusals(tx)
+	tx.clearStrikes()
 	if tx.v.Kind == limit.None {
 		return hadBalance
 	}

@@ -141,19 +141,19 @@ func millis(ns int64) int64 { return ns/1_000_000 + min(ns%1_000_000, 1) }
 // countTowardsBan counts n refusals like d for a policy that bans, and bans the key if there were enough. Without
 // memory for a ban, there is none.
 func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision, n int64) {
-	if tx.b.countRefusal(tx, p.Ban.Within, n) < p.Ban.After {
+	if tx.b.countRefusal(tx, p.Shadow, p.Ban.Within, n) < p.Ban.After {
 		return
 	}
 	if p.Shadow {
 		// Only count the ban: nobody should be banned already when the policy is enforced.
-		tx.b.forgetRefusals(tx)
+		tx.b.forgetRefusals(tx, p.Shadow)
 		tx.countBan(p)
 		return
 	}
 	if tx.Ban(p, key, p.Ban.For) != nil {
 		return
 	}
-	tx.b.forgetRefusals(tx)
+	tx.b.forgetRefusals(tx, p.Shadow)
 	tx.countBan(p)
 	tx.b.noteBan(tx, p, key)
 	v, own := &tx.v, d.WaitMs
@@ -181,7 +181,7 @@ func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 // Unban ends the ban of a key, and reports whether there was one. Its usage stays. The error is ErrOOM.
 func (tx *Tx) Unban(key []byte) (bool, error) {
 	tx.b.find(tx, key, true)
-	tx.b.forgetRefusals(tx)
+	tx.clearStrikes()
 	v := &tx.v
 	if v.Ban == 0 {
 		return false, nil

@@ -129,7 +129,7 @@ func (o *oracle) decide(p *policy.Policy, key string, cost int64, m limit.Mode, 
 
 // refuse counts a refusal, which may lead to a ban.
 func (o *oracle) refuse(p *policy.Policy, key string, cost int64, m limit.Mode, id string, d *Decision) {
-	if d.Reason == ReasonOK || d.Reason == ReasonBanned || p.Ban.After == 0 {
+	if d.Reason == ReasonOK || d.Reason == ReasonBanned || p.Ban.After == 0 || p.Shadow {
 		return
 	}
 	s := o.refusals[key]
@@ -142,9 +142,6 @@ func (o *oracle) refuse(p *policy.Policy, key string, cost int64, m limit.Mode, 
 		return
 	}
 	delete(o.refusals, key)
-	if p.Shadow {
-		return
-	}
 	h := o.find(key)
 	if h == nil || h.kind != p.Kind {
 		h = fresh(p.Kind, p.At(o.now))

@@ -100,9 +100,9 @@ type counters interface {
 	reported(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64)
 	// policyCounts returns the counts of a policy. Add to them before the next call.
 	policyCounts(p *Policy) *PolicyCounts
-	// countRefusal counts n refusals and returns how many there were within period ns.
-	countRefusal(tx *Tx, period, n int64) int64
-	forgetRefusals(tx *Tx)
+	// countRefusal counts n refusals and returns how many there were within period ns. See strikeID for shadow.
+	countRefusal(tx *Tx, shadow bool, period, n int64) int64
+	forgetRefusals(tx *Tx, shadow bool)
 	// noteBan records that a ban has begun.
 	noteBan(tx *Tx, p *Policy, key []byte)
 }
@@ -367,11 +367,13 @@ func (d *direct) reported(tx *Tx, key []byte, allowed, refused int64, why Reason
 
 func (d *direct) policyCounts(p *Policy) *PolicyCounts { return d.sh.countsOf(p.Slot) }
 
-func (d *direct) countRefusal(tx *Tx, period, n int64) int64 {
-	return d.sh.countRefusal(d.hash, tx.db, tx.now, period, n)
+func (d *direct) countRefusal(tx *Tx, shadow bool, period, n int64) int64 {
+	return d.sh.countRefusal(strikeID(d.hash, shadow), tx.db, tx.now, period, n)
 }
 
-func (d *direct) forgetRefusals(tx *Tx) { d.sh.forgetRefusals(d.hash, tx.db) }
+func (d *direct) forgetRefusals(tx *Tx, shadow bool) {
+	d.sh.forgetRefusals(strikeID(d.hash, shadow), tx.db)
+}
 
 func (d *direct) noteBan(tx *Tx, p *Policy, key []byte) {
 	d.ks.bans.Add(tx.db, key, p.Title(), 0, 0)
