@@ -31,7 +31,7 @@ func LockDir(dir string) (*DirLock, error) {
 }
 
 // lockFolder locks a folder, or returns ErrLocked at once. Without create, a folder that has no lock file is
-// not in use, and the returned lock is nil.
+// not in use, and the returned lock is nil. The folder may then also be read-only: a shared lock keeps servers out too.
 //
 // If somebody removes the lock file, a second process can lock a new one. It still cannot use the folder,
 // because bbolt locks the state file and the log.
@@ -50,13 +50,17 @@ func lockFolder(dir string, create bool) (*DirLock, error) {
 		flag |= os.O_CREATE
 	}
 	f, err := os.OpenFile(path, flag, 0o600)
+	writable := err == nil
+	if !create && !writable {
+		f, err = os.Open(path)
+	}
 	if !create && errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open the lock of the state folder: %w", err)
 	}
-	if err := lockFile(f, true); err != nil {
+	if err := lockFile(f, writable); err != nil { // over NFS, an exclusive lock needs a writable file
 		defer f.Close()
 		if !errors.Is(err, ErrLocked) {
 			return nil, fmt.Errorf("lock the state folder %s: %w", dir, err)
@@ -73,7 +77,9 @@ func lockFolder(dir string, create bool) (*DirLock, error) {
 		}
 	}
 	l := &DirLock{file: f}
-	l.sign()
+	if writable {
+		l.sign()
+	}
 	return l, nil
 }
 

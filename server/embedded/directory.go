@@ -47,11 +47,21 @@ func usable(c persist.Contents, dir string, durability Durability) error {
 	return nil
 }
 
-// directoryError adds the way out if the system refuses the data directory.
-func directoryError(err error) error {
+// directoryError adds the way out if the system refuses the data directory. It advises another directory only if this
+// one is known to hold no state, because the server would start empty there.
+func directoryError(err error, dir string) error {
 	refused := errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.EROFS)
-	if file := (*fs.PathError)(nil); refused && errors.As(err, &file) {
-		return fmt.Errorf("%w: choose another directory with --dir", err)
+	if file := (*fs.PathError)(nil); !refused || !errors.As(err, &file) {
+		return err
 	}
-	return err
+	holds, scanErr := persist.ScanDir(dir)
+	switch {
+	case errors.Is(scanErr, fs.ErrPermission):
+		return fmt.Errorf("%w: give this user access to %s", err, dir)
+	case holds == persist.Contents{}:
+		return fmt.Errorf("%w: choose another directory with --dir", err)
+	case holds.State && errors.Is(err, syscall.EROFS):
+		return fmt.Errorf("%w: make the disk writable, or move the state to another with stint backup FILE --dir %s and stint restore", err, dir)
+	}
+	return fmt.Errorf("%w: %s holds this server's state, so make it and its files writable for this user", err, dir)
 }

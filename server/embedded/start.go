@@ -94,7 +94,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.openRevisions()
 	conf := s.serverConfig()
 	if err := s.load(ctx, &conf); err != nil {
-		return directoryError(err)
+		return directoryError(err, s.cfg.Dir)
 	}
 	if s.process.Loaded != nil {
 		s.process.Loaded(s.ks)
