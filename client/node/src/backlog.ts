@@ -6,8 +6,8 @@ import type { Outcome, Settlement, UnsettledReason } from "./settlement.js";
 import type { Transport } from "./transport.js";
 
 /**
- * The most retries that are under way. If a server can decide nothing of what it reads first, it does not run the rest of
- * the pipeline, so the keys of a lost shard must not always lead a long one.
+ * The most retries that are under way. If a sidecar before 0.6 can decide nothing of what it reads first, it does not run
+ * the rest of the pipeline, so the keys of a lost shard must not always lead a long one.
  */
 const BATCH = 32;
 /** A pause follows after this many batches in which no settlement has ended. */

@@ -35,8 +35,8 @@ from ._worker import Worker
 
 BATCH = 128  # retries between two pauses
 
-# Commands in one write. If a server can decide nothing of what it reads first, it does not run the rest of the
-# pipeline, so the keys of a lost shard must not always lead a long one.
+# Commands in one write. If a sidecar before 0.6 can decide nothing of what it reads first, it does not run the rest
+# of the pipeline, so the keys of a lost shard must not always lead a long one.
 PIPELINE = 32
 
 # In seconds:
