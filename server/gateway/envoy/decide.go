@@ -38,13 +38,11 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 		return d, errManyLimits
 	}
 	if len(limits) > 0 {
-		var ok bool
-		d, ok, err = h.Asker.Enforce(limits)
-		h.Asker.Audit(h.Log, limits, &d)
+		d.Limits, err = h.enforceWithBlocks(r)
 		if err != nil {
 			h.Asker.Errors.Request(h.Log, err, "envoy", rls.Client(ctx))
 		}
-		if !ok && len(d.Limits) == 0 {
+		if len(d.Limits) == 0 {
 			return d, failed(err)
 		}
 		h.denyUnpaid(r, d.Limits)
@@ -103,9 +101,8 @@ func (r *request) find(all *rules.Envoy) (err error) {
 			x.limit, err = x.override.limit(x.entries)
 			if err != nil {
 				return err
-			} else if l := all.Find(r.domain, slices.Clone(x.entries)); l != nil {
-				x.inFile = l.Policy
 			}
+			r.findRule(x, all)
 		}
 		if x.limit != nil {
 			r.respell(x, all)
@@ -114,8 +111,12 @@ func (r *request) find(all *rules.Envoy) (err error) {
 		}
 	}
 	for i := range r.descriptors {
-		if x := &r.descriptors[i]; x.limit != nil && slices.Contains(replaced, x.limit.Name) {
+		x := &r.descriptors[i]
+		if x.limit != nil && slices.Contains(replaced, x.limit.Name) {
 			x.limit = nil
+		}
+		if x.plain != nil && slices.Contains(replaced, x.plain.limit.Name) {
+			x.plain = nil
 		}
 	}
 	return nil

@@ -87,7 +87,7 @@ func newService(t testing.TB, text string, policies ...string) *service {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv, err := server.New(server.Config{Keyspace: ks, Addrs: []string{"127.0.0.1:0"}, MaxClients: 1, DebugClock: &s.now, Log: slog.New(slog.DiscardHandler)})
+	srv, err := server.New(server.Config{Keyspace: ks, Rules: &rules.Catalog{Envoy: s.Rules}, Addrs: []string{"127.0.0.1:0"}, MaxClients: 1, DebugClock: &s.now, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,6 +64,7 @@ type descriptor struct {
 	limit   *rules.EnvoyLimit  // nil: none
 	spelled []rules.EnvoyEntry // the entries of its key, if they are not those that were sent
 	inFile  []byte             // the limit that the rules have, which an override replaces
+	plain   *descriptor        // the same without its override, whose blocks still apply; nil: none do
 	cost    int64
 	apart   ask.Apart
 	answer  *answer.Limit // nil: there is nothing to decide
