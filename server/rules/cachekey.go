@@ -27,9 +27,9 @@ const (
 	maxSplitLookups = 20_000
 )
 
-// SplitCacheKey calls visit with each descriptor that has a limit, and that envoyproxy/ratelimit joins into the text
-// domain_key_value_key_value. There can be several, because that service does not escape underscores. It reports whether
-// it has found all. visit must not keep entries.
+// SplitCacheKey calls visit with each descriptor that envoyproxy/ratelimit joins into the text domain_key_value_key_value,
+// if it has a limit or nothing below it; Envoy may send a limit for the latter. There can be several, because that service
+// does not escape underscores. It reports whether it has found all. visit must not keep entries.
 func (e *Envoy) SplitCacheKey(joined string, visit func(domain []byte, entries []EnvoyEntry)) (complete bool) {
 	s := splitter{visit: visit}
 	text := []byte(joined)
@@ -74,7 +74,7 @@ func (s *splitter) splitEntries(list *descriptors, text []byte, before []EnvoyEn
 			case d == nil || !d.isWrittenAs(e):
 			case end < len(text):
 				s.splitEntries(d.below, text[end+1:], append(before, e))
-			case d.limit != nil && !d.limit.Unlimited:
+			case d.limit != nil && !d.limit.Unlimited, d.below == nil:
 				s.splits++
 				s.visit(s.domain, append(before, e))
 			}

@@ -42,7 +42,7 @@ func TestSplitCacheKey(t *testing.T) {
 		"a_api_key_x":        "",
 		"a_plan_gold":        "a,plan=gold",
 		"a_wide_1":           "a,wide=1",
-		"a_free_1":           "",
+		"a_free_1":           "a,free=1",
 		"a_path_/f/*":        "a,path=/f/*",
 		"a_path_/f/1":        "",
 		"a_path_/f/*_user_1": "a,path=/f/*,user=1",

@@ -2,6 +2,7 @@ package envoy
 
 import (
 	"slices"
+	"time"
 
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/rules"
@@ -36,4 +37,15 @@ func Matches(all *rules.Envoy, domain []byte, descriptors [][]rules.EnvoyEntry) 
 		}
 	}
 	return matches, nil
+}
+
+// SentCounter returns the stored key of a descriptor for which Envoy sends a limit with that period.
+func SentCounter(all *rules.Envoy, domain []byte, entries []rules.EnvoyEntry, period time.Duration) ([]byte, error) {
+	const second = 1 // Envoy's number of the unit
+	sent := &override{requests: 1, unit: second, multiplier: uint64(period / time.Second)}
+	r := request{domain: domain, descriptors: []descriptor{{entries: entries, override: sent}}}
+	if err := r.find(all); err != nil {
+		return nil, err
+	}
+	return r.limits(nil)[0].Counter, nil
 }

@@ -33,6 +33,8 @@ descriptors:
 - {key: login, rate_limit: {unit: minute, requests_per_unit: 100}}
 - {key: search, rate_limit: {unit: hour, requests_per_unit: 100}}
 - {key: named, policy: api}
+- {key: tenant_id, rate_limit: {unlimited: true}}
+- {key: team, rate_limit: {unit: day, requests_per_unit: 100}, descriptors: [{key: route}]}
 `
 
 const (
@@ -217,6 +219,43 @@ func TestALimitThatEnvoySendsContinuesFromItsCounter(t *testing.T) {
 	})
 }
 
+func TestALimitThatEnvoySendsNeedsNoRateLimitToBeImported(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		m := b.singleEnvoyMigration()
+		m.hit("my_shop_other_ended", 60, 40)
+		during(2 * time.Minute)
+		m.hit("my_shop_tenant_id_a_b_c_d_e_f", envoyMonth, 400) // unlimited
+		m.hit("my_shop_team_a_route_b", envoyDay, 300)          // listed without a limit, and also the key of a team
+		m.hit("my_shop_plan_gold_plus", 3600, 200)              // only what is below it has a limit
+		m.hit("my_shop_file_/a_b/c", 365*envoyDay, 100)         // a sent limit ignores share_threshold
+		m.hit("my_shop_org_id_7_page_x", envoyDay, 50)          // not listed
+		m.want(0, "5 converted, 0 not converted, 1 of past windows", "import", m.url)
+		m.want(0, " 0 raised", "import", m.url)
+		m.leavesOf500("MONTH", 99, "tenant_id", "a_b_c_d_e_f")
+		m.leavesOf500("DAY", 199, "team", "a", "route", "b")
+		m.leavesOf500("HOUR", 299, "plan", "gold_plus")
+		m.leavesOf500("YEAR", 399, "file", "/a_b/c")
+		m.leavesOf500("DAY", 449, "org_id", "7", "page", "x")
+		m.leaves(99, "file", "/a_b/c")
+	})
+}
+
+func TestImportNamesTheSettingForCalendarMonths(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		now := time.Now().UTC()
+		first := time.Date(now.Year(), now.Month(), 1, 0, 0, 0, 0, time.UTC)
+		m := b.singleEnvoyMigration()
+		m.send(m.source, fmt.Sprint("SET my_shop_api_key_a_", first.AddDate(0, -1, 0).Unix(), " 90 EX 123"))
+		m.want(0, "0 not converted, 1 of past windows", "import", m.url)
+		for _, descriptor := range []string{"api_key_a", "search_a", "named_a", "other_a"} {
+			key := fmt.Sprint("my_shop_", descriptor, "_", first.Unix())
+			m.send(m.source, fmt.Sprint("SET ", key, " 90 EXAT ", first.AddDate(0, 1, 0).Unix()+123))
+			m.want(1, "USE_CALENDAR_MONTH_RATE_LIMIT", "import", m.url, "--match", key)
+		}
+		m.holds("KEYS @*", "[]")
+	})
+}
+
 func TestKeysOfAnotherLimiterDoNotFailTheImport(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		m := b.singleEnvoyMigration()
@@ -268,7 +307,8 @@ func TestAnEnvoyCounterThatIsNotConvertedFailsTheImport(t *testing.T) {
 			unit   int64
 			want   string
 		}{
-			{"my_shop_other_a", envoyMonth, "no descriptor of stint's Envoy rules matches"},
+			{"my_shop_other_a", envoyDay / 2, "no descriptor of stint's Envoy rules matches"},
+			{"my_shop_other_a_b_c_d_e_f", envoyMonth, "no descriptor of stint's Envoy rules matches"},
 			{"prod:my_shop_other_a", envoyMonth, "no descriptor of stint's Envoy rules matches"},
 			{"prod:my_shop_api_key_a", envoyMonth, `it matches with --envoy-key-prefix "prod:"`},
 			{"my_shop_api_key_a", envoyDay / 2, "fit no current window"},

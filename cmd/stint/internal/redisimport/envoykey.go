@@ -3,6 +3,7 @@ package redisimport
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -77,10 +78,16 @@ type window struct {
 	limit, period int64 // the period is in seconds; 0: the descriptor has a policy
 }
 
-// withPeriod returns the counter of a limit that Envoy sends for the same descriptor, with another unit than the rule's.
-// That limit is unknown, but a counter holds only what was used.
-func (w window) withPeriod(period int64) window {
-	return window{w.key + "," + limit.PeriodString(period*int64(time.Second)), w.limit, period}
+// candidates are the counters of all descriptors that have one key.
+type candidates struct {
+	ofRules []window // whatever their unit
+
+	// Those of limits that Envoy may have sent, with each unit that fits the key.
+	sentOverRule    []window
+	sentWithoutRule []window
+
+	found    bool // there is a descriptor
+	complete bool // there are no others
 }
 
 // envoyResolver finds the counters of keys at one instant.
@@ -102,15 +109,21 @@ func (r *envoyResolver) hasPlausibleStart(k *envoyKey) bool {
 
 // resolve returns the counters that continue from a key. Without any, it gives the key its outcome.
 func (r *envoyResolver) resolve(k *envoyKey) []window {
-	all, complete := r.findWindows(k)
+	c := r.findCandidates(k)
+	all := c.ofRules
 	now := r.clock.ms / 1000
-	aligned, otherUnit := r.selectWindows(k, all)
+	aligned, otherUnit := r.selectWindows(k, c)
 	ownWindowEnded := slices.ContainsFunc(aligned, func(w window) bool { return k.start+w.period <= now && r.explainsTTL(k, w.period) })
 	current := slices.DeleteFunc(slices.Clone(aligned), func(w window) bool { return now < k.start || k.start+w.period <= now })
 	hasPolicy := slices.ContainsFunc(all, func(w window) bool { return w.period == 0 })
+	monthEnd, isCalendarMonth := r.findMonthEnd(k)
 
 	switch {
-	case len(current) > 0 && !hasPolicy && complete:
+	case isCalendarMonth && monthEnd <= now:
+		k.outcome = expired
+	case isCalendarMonth && c.found:
+		k.outcome = envoyCalendarMonth
+	case len(current) > 0 && !hasPolicy && c.complete:
 		if otherUnit {
 			k.outcome, k.detail = envoyOtherUnit, joinKeys(current)
 		} else if len(current) > 1 {
@@ -121,7 +134,7 @@ func (r *envoyResolver) resolve(k *envoyKey) []window {
 		k.outcome = expired
 	case r.rules == nil:
 		k.outcome, k.detail = r.noRules, r.failure
-	case !complete:
+	case !c.complete:
 		k.outcome, k.detail = envoyUndecidable, "it can be split in too many ways"
 	case hasPolicy:
 		k.outcome, k.detail = envoyPolicy, joinKeys(all)
@@ -136,55 +149,83 @@ func (r *envoyResolver) resolve(k *envoyKey) []window {
 	return nil
 }
 
-// selectWindows returns the counters in whose window a key can have counted, given those of its rules. If the TTL rules
-// out the units of the rules and fits another, they are the counters of that other unit.
+// selectWindows returns the counters in whose window a key can have counted. If the TTL rules out the units of the rules
+// and fits another, they are those of limits that Envoy sends with that other unit.
 //
 // Only a second and a minute can both fit, since the jitter is longer than either. A TTL that fits no unit is ignored:
 // the jitter may be configured longer.
-func (r *envoyResolver) selectWindows(k *envoyKey, all []window) (selected []window, otherUnit bool) {
-	all = slices.DeleteFunc(slices.Clone(all), func(w window) bool { return w.period == 0 })
-	fits := func(period int64) bool { return k.start%period == 0 && r.explainsTTL(k, period) }
-	if slices.ContainsFunc(all, func(w window) bool { return fits(w.period) }) {
-		return slices.DeleteFunc(all, func(w window) bool { return !fits(w.period) }), false
+func (r *envoyResolver) selectWindows(k *envoyKey, c candidates) (selected []window, otherUnit bool) {
+	aligned := slices.DeleteFunc(slices.Clone(c.ofRules), func(w window) bool { return w.period == 0 || k.start%w.period != 0 })
+	fitting := slices.DeleteFunc(slices.Clone(aligned), func(w window) bool { return !r.explainsTTL(k, w.period) })
+	if len(fitting) > 0 {
+		return append(fitting, c.sentWithoutRule...), false
 	}
-	for _, unit := range rules.EnvoyUnits {
-		period := int64(unit.Length / time.Second)
-		if !fits(period) {
-			continue
-		}
-		for _, w := range all {
-			selected = append(selected, w.withPeriod(period))
-		}
+	if sent := slices.Concat(c.sentOverRule, c.sentWithoutRule); len(sent) > 0 {
+		return sent, true
 	}
-	if len(selected) > 0 {
-		return selected, true
-	}
-	return slices.DeleteFunc(all, func(w window) bool { return k.start%w.period != 0 }), false
+	return aligned, false
 }
 
-// findWindows returns the counters of all descriptors that have the key, whatever their unit.
-func (r *envoyResolver) findWindows(k *envoyKey) (all []window, complete bool) {
+// findCandidates splits a key into descriptors: those that the rules list, or else any of its domain.
+func (r *envoyResolver) findCandidates(k *envoyKey) (c candidates) {
 	joined, hasPrefix := strings.CutPrefix(k.joined(), r.prefix)
 	if r.rules == nil || !hasPrefix {
-		return nil, true
+		return candidates{complete: true}
 	}
-	complete = r.rules.SplitCacheKey(joined, func(domain []byte, entries []rules.EnvoyEntry) {
+	addUnlimited := func(domain []byte, entries []rules.EnvoyEntry) {
+		c.found = true
+		c.sentWithoutRule = r.appendSentWindows(c.sentWithoutRule, k, domain, entries)
+	}
+	c.complete = r.rules.SplitCacheKey(joined, func(domain []byte, entries []rules.EnvoyEntry) {
 		matches, err := envoy.Matches(r.rules, domain, [][]rules.EnvoyEntry{entries})
 		if err != nil || matches[0].Limit.Policy == nil {
+			addUnlimited(domain, entries)
 			return
 		}
+		c.found = true
 		l := matches[0].Limit
 		w := window{key: string(l.Policy) + ":" + string(l.Key)}
 		if policy.IsInline(l.Policy) { // fixed-window:limit:period
 			parts := bytes.Split(l.Policy, []byte(":"))
 			period, _ := limit.ParsePeriod(parts[2])
 			w = window{string(l.Counter), number(string(parts[1])), period / int64(time.Second)}
+			c.sentOverRule = r.appendSentWindows(c.sentOverRule, k, domain, entries)
 		}
-		if !slices.Contains(all, w) {
-			all = append(all, w)
+		if !slices.Contains(c.ofRules, w) {
+			c.ofRules = append(c.ofRules, w)
 		}
 	})
-	return all, complete
+	if !c.found {
+		splitUnlisted(r.rules, joined, addUnlimited)
+	}
+	return c
+}
+
+// appendSentWindows appends a descriptor's counters under sent limits, for each unit that fits the key's start and TTL.
+// Such a limit is unknown, but a counter holds only what was used, so the highest that Envoy can send stands in.
+func (r *envoyResolver) appendSentWindows(all []window, k *envoyKey, domain []byte, entries []rules.EnvoyEntry) []window {
+	for _, unit := range rules.EnvoyUnits {
+		period := int64(unit.Length / time.Second)
+		if k.start%period != 0 || !r.explainsTTL(k, period) {
+			continue
+		}
+		counter, err := envoy.SentCounter(r.rules, domain, entries, unit.Length)
+		w := window{key: string(counter), limit: math.MaxUint32, period: period}
+		if err == nil && !slices.Contains(all, w) {
+			all = append(all, w)
+		}
+	}
+	return all
+}
+
+// findMonthEnd recognizes a counter of USE_CALENDAR_MONTH_RATE_LIMIT, which begins with a month of UTC and expires a jitter
+// after its end. If a window of 30 days begins at the same instant, the key is taken for that.
+func (r *envoyResolver) findMonthEnd(k *envoyKey) (end int64, ok bool) {
+	const day = 24 * 60 * 60
+	start := time.Unix(k.start, 0).UTC()
+	end = start.AddDate(0, 1, 0).Unix()
+	beginsMonth := start.Day() == 1 && k.start%day == 0
+	return end, beginsMonth && k.start%(30*day) != 0 && r.explainsTTL(k, end-k.start)
 }
 
 // lifetime returns the seconds from the start of the key's window to its expiry. It is negative without a TTL.

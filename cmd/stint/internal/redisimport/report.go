@@ -102,6 +102,7 @@ const (
 	envoyNoDomain
 	envoyNoMatch
 	envoyOtherWindow
+	envoyCalendarMonth
 	envoyPolicy
 	envoyUndecidable
 	envoyFailed
@@ -126,8 +127,8 @@ var reasons = map[outcome]Reason{
 	failed:     {Code: "write-error", Error: true, Text: "stint did not accept them"},
 
 	envoyAmbiguous: {Code: EnvoyAmbiguous, Text: "several descriptors have this key. They shared its count, so each of them continues from it"},
-	envoyOtherUnit: {Code: EnvoyOtherUnit, Text: "they count for a limit that Envoy sends with their unit, and not for their rule. " +
-		"If you have edited the rule's unit instead, its quota starts again: load the old service's files and import again"},
+	envoyOtherUnit: {Code: EnvoyOtherUnit, Text: "they count for a limit that Envoy sends with their unit, and not for a rule. " +
+		"If you have left out their rule or edited its unit instead, its quota starts again: load the old service's files and import again"},
 	envoyNoRules: {Code: "envoy-no-rules", Text: "stint has no Envoy rules, or is older than 0.4. If it replaces envoyproxy/ratelimit, and not only its Redis, " +
 		"their quotas start again: load the rules and import again"},
 	envoyUnreadableRules: {Code: "envoy-rules-error", Text: "stint's Envoy rules, if it has any, cannot be read with REVISION GET. " +
@@ -136,6 +137,8 @@ var reasons = map[outcome]Reason{
 		"If they are of envoyproxy/ratelimit, their quotas start again: load their rules and import again"},
 	envoyNoMatch: {Code: "envoy-no-match", Error: true, Text: "no descriptor of stint's Envoy rules matches them: load their rules, " +
 		"give CACHE_KEY_PREFIX as --envoy-key-prefix, or leave them out with --match"},
+	envoyCalendarMonth: {Code: "envoy-calendar-month", Error: true, Text: "the old service counts calendar months (USE_CALENDAR_MONTH_RATE_LIMIT), " +
+		"but stint's unit month has 30 days: give their descriptor a calendar-window policy, and switch when a month begins"},
 	envoyOtherWindow: {Code: "envoy-window", Error: true, Text: "their start and TTL fit no current window of any unit: check the clocks of both services"},
 	envoyPolicy:      {Code: "envoy-policy", Error: true, Text: "their descriptor has a policy in place of rate_limit"},
 	envoyUndecidable: {Code: "envoy-undecidable", Error: true, Text: "they are too ambiguous"},
