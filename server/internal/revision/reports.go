@@ -117,16 +117,17 @@ func (s *State) Pending(voters []string, abstaining ...string) map[Kind]string {
 	return pending
 }
 
-// Adopt records an adoption that Pending has returned, and reports whether the current revision must change for it. An
-// applied document outlasts the option.
+// Adopt records an adoption that Pending has returned, and reports whether the current revision must change for it.
+// Rules and applied policies outlast their option. Adopted policies lose only their document: see Draft.Release.
 func (s *State) Adopt(k Kind, digest string, now time.Time) (changes bool) {
 	inForce := s.Current.Documents[k]
 	if digest == "" {
 		s.Adopted[k] = (Adoption{s.Adopted[k].Digest, true})
-		if inForce.ID == "" || inForce.Source == FromFiles {
+		released := k == Policies && inForce.Source == FromFiles
+		if inForce.ID == "" || released {
 			delete(s.Adopted, k)
 		}
-		return inForce.Source == FromFiles
+		return released
 	}
 	last := s.Adopted[k].Digest
 	s.Adopted[k] = Adoption{Digest: digest}

@@ -57,7 +57,7 @@ type Ref struct {
 // Adoption is the file of a kind that a majority has supported last.
 type Adoption struct {
 	Digest string `json:"digest"`
-	// Ended says that no voter has had the option since, while an applied document stays. The digest is remembered, because a
+	// Ended says that no voter has had the option since, while a document stays in force. The digest is remembered, because a
 	// node that comes back with its old options would otherwise be a majority for the old file.
 	Ended bool `json:"ended,omitempty"`
 }

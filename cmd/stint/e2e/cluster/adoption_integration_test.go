@@ -138,19 +138,15 @@ func TestFilesAreAdoptedByMajority(t *testing.T) {
 		}},
 		{"watched files that are swapped together are one revision", three, true, swapFiles},
 		{"they are on a single node too", nil, true, swapFiles},
-		{"rules end with their option, and policies become ordinary", three, false, func(t *testing.T, d *deployment, g harness.Group) {
+		{"rules outlive their option, and policies become ordinary", three, false, func(t *testing.T, d *deployment, g harness.Group) {
 			d.block(firstMap)
 			for _, n := range g {
 				d.enforce(firstMap, 1)
 				n.Config.PoliciesFile, n.Config.RulesFile = "", ""
 				d.restart(firstMap, n)
 			}
-			during(adoptionTime)
-			for _, n := range g {
-				if got := d.check(n, mallory[0]); got == "429 1000" {
-					t.Errorf("%s still has the rule", n.Name)
-				}
-			}
+			d.enforce(firstMap, 2)
+			d.stillBlocks()
 			g[0].Must("POLICY", "SET", "api", "fixed-window", "7", "1d")
 			if got := fmt.Sprint(g[1].Must("LIMIT", "api", "header:X-User="+mallory[0]), g[2].Must("LIMIT", "api", "k")); !strings.Contains(got, "blocked] [1 7 6 ") {
 				t.Errorf("a blocked key and a new one get %s", got)

@@ -31,7 +31,7 @@ func TestTheChartNamesEachForgottenFlagAndTheWayToRemoveIt(t *testing.T) {
 	wantOutcome(t, "no values", out, err, "all policies (--set-file policies=FILE)", "all rules (--set-file rules=FILE)",
 		"--set-file envoyRules.api=FILE", "--set-file envoyRules.web=FILE", "--set users.existingSecret", "--set tls.existingSecret", "--set tls.mutual",
 		"--set existingSecret", "--set httpToken.existingSecret", "--set options.requirepass-file", "--set networkPolicy.enabled", "--set networkPolicy.from",
-		"--set service.loadBalancerSourceRanges", "--set backup.schedule")
+		"--set service.loadBalancerSourceRanges", "--set backup.schedule", "stint apply --remove rules", "stint apply --remove envoy-rules")
 	advice := regexp.MustCompile(`add --set '(.*)'`).FindSubmatch(out)
 	if advice == nil {
 		t.Fatalf("there is no way out in\n%s", out)

@@ -23,6 +23,7 @@ confirmNew: ""
 # An upgrade fails if it would remove all policies, all rules, a file of envoyRules, a credential, TLS, a network
 # restriction or the backups, because that is what a forgotten flag looks like. To remove one on purpose, list the
 # value that the error names, such as [rules, tls.mutual]. Take it off the list when you set that value again.
+# Without rules, or without any envoyRules, the last ones stay in force until "stint apply --remove".
 confirmRemoval: []
 
 # 1, or a cluster of 3 or 5 pods that survives the loss of 1 or 2. A change restarts no pod,

@@ -189,8 +189,9 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 	for k, digest := range pending {
 		switch p := parsed[k]; {
 		case !e.Adopt(k, digest, now):
-		case p == nil:
-			d.Documents[k], d.Release = nil, d.Release || k == revision.Policies
+		case p == nil: // --policies is gone
+			d.Documents[k] = nil
+			d.Release = true
 		default:
 			d.Documents[k], documents = p.Document, append(documents, p)
 			if k == revision.Policies {
@@ -211,14 +212,11 @@ func (e *edit) commitFiles(pending map[revision.Kind]string, parsed map[revision
 	return &d, nil
 }
 
-// supporters is the author of an adoption. Documents also end because their option is gone, which no file has done.
+// supporters is the author of an adoption. The document of policies also ends with its option, which no file has done.
 func supporters(s *revision.State, m members, pending map[revision.Kind]string) string {
-	var names, gone []string
-	for _, k := range revision.Kinds {
-		if digest, ends := pending[k]; ends && digest == "" && s.Current.Documents[k].Source == revision.FromFiles {
-			gone = append(gone, "--"+string(k))
-		}
-	}
+	next, isPending := pending[revision.Policies]
+	released := isPending && next == "" && s.Current.Documents[revision.Policies].Source == revision.FromFiles
+	var names []string
 	for _, id := range m.voters {
 		for k, digest := range pending {
 			if r := s.Reports[id]; digest != "" && r.Files[k].Supports() == digest {
@@ -230,11 +228,11 @@ func supporters(s *revision.State, m members, pending map[revision.Kind]string) 
 	slices.Sort(names)
 	if len(names) > 0 && len(m.voters) > 1 {
 		authors = append(authors, "files of "+strings.Join(slices.Compact(names), ", "))
-	} else if len(names) > 0 || len(gone) == 0 {
+	} else if len(names) > 0 || !released {
 		authors = append(authors, "files")
 	}
-	if len(gone) > 0 {
-		authors = append(authors, "removal of "+strings.Join(gone, ", "))
+	if released {
+		authors = append(authors, "removal of --policies")
 	}
 	return strings.Join(authors, " and the ")
 }

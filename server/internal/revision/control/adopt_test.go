@@ -180,8 +180,10 @@ func TestTheHistoryNamesAnOptionThatIsGone(t *testing.T) {
 		author string
 	}{
 		{[]string{policies("a"), ruleOf("a"), "domain: shop\ndescriptors: []"}, "files"},
-		{[]string{policies("a", "b"), ruleOf("a")}, "files and the removal of --envoy-rules"},
-		{nil, "removal of --policies, --rules"},
+		{[]string{policies("a", "b"), ruleOf("a")}, "files"},
+		{[]string{ruleOf("b")}, "files and the removal of --policies"},
+		{[]string{policies("a", "b"), ruleOf("b")}, "files"},
+		{nil, "removal of --policies"},
 	} {
 		s.withFiles(c.texts...)
 		if s.State().Current.Author != c.author {

@@ -215,8 +215,8 @@ func (p *plan) parseKept(k revision.Kind, packed string) (*rules.Parsed, error) 
 	return parsed, err
 }
 
-// differs reports whether a document, or nil, needs a revision. Applying the adopted files as they are does, because the
-// document then outlasts their option.
+// differs reports whether a document, or nil, needs a revision. Applying the adopted files as they are does, because that
+// confirms their warnings, and a document of policies then outlasts its option.
 func differs(inForce revision.Ref, next *rules.Parsed, rollback bool) bool {
 	if next == nil {
 		return inForce.ID != ""

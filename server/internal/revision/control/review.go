@@ -28,7 +28,7 @@ type ruleReview struct {
 	Result          // with Changes and Warnings
 }
 
-// reviewRules compares the rules in use with next, which is nil if their option is gone.
+// reviewRules compares the rules in use with next.
 func (c *Controller) reviewRules(k revision.Kind, next *rules.Parsed) Result {
 	c.reviews.mu.Lock()
 	defer c.reviews.mu.Unlock()
@@ -41,10 +41,8 @@ func (c *Controller) reviewRules(k revision.Kind, next *rules.Parsed) Result {
 		return last.Result
 	}
 	var p plan
-	if old != nil && next != nil {
-		p.warnOfCut(old.Document, next.Document)
-	}
 	if old != nil { // new rules alone need no confirmation
+		p.warnOfCut(old.Document, next.Document)
 		var before, after configdiff.Config
 		include(&before, old)
 		include(&after, next)

@@ -35,8 +35,14 @@ result is still valid. These compare the new values with what is installed. Tool
   {{- end }}
 {{- end }}
 {{- if $removed }}
-  {{- fail (printf "this upgrade would remove:%s\nIf you forgot a flag or a values file (-f), repeat it; \"helm get values %s\" shows the installed values. To remove this on purpose, add --set '%sconfirmRemoval={%s}'"
-    (join "" $lines) $root.Release.Name $prefix (concat $confirmed $removed | uniq | join ",")) }}
+  {{- $next := "" }}
+  {{- range $option := list "rules" "envoy-rules" }}
+    {{- if and (get $installed.options $option) (not (get $planned.options $option)) }}
+      {{- $next = printf "%s\nThe %s then stay in force without their files, until \"stint apply --remove %s\"." $next $option $option }}
+    {{- end }}
+  {{- end }}
+  {{- fail (printf "this upgrade would remove:%s\nIf you forgot a flag or a values file (-f), repeat it; \"helm get values %s\" shows the installed values. To remove this on purpose, add --set '%sconfirmRemoval={%s}'%s"
+    (join "" $lines) $root.Release.Name $prefix (concat $confirmed $removed | uniq | join ",") $next) }}
 {{- end }}
 {{- end }}
 
