@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"bytes"
 	"fmt"
 	"regexp"
 
@@ -10,15 +11,27 @@ import (
 // Spellings that are refused for a reason which the general form does not explain.
 var (
 	calendarUnit = regexp.MustCompile(`(?i)(^|[0-9/ ])(mo|mon|months?|monthly|y|yrs?|years?|yearly)$`)
+	endless      = regexp.MustCompile(`(?i)(^|[/ ])(forever|never|lifetime|permanent(ly)?|indefinite(ly)?|infinit[ey]|\.?inf|unlimited|none|once|total)$`)
 	capitalM     = regexp.MustCompile(`(^|[0-9/ ])M$`)
 	separator    = regexp.MustCompile(`[0-9][,_' ][0-9]|(^|[^0-9])[1-9][0-9]{0,2}\.[0-9]{3}($|[^0-9])`)
 )
 
+// What to write instead of a period such as "forever", which depends on what is to last.
+const (
+	endlessQuota    = "; a quota that never renews is a policy like calendar-window 100 lifetime"
+	endlessOverride = "; an override without FOR lasts until it is deleted"
+	endlessTime     = "; it cannot be endless: write a long time, like 3650d"
+)
+
 // WantRate says what to write instead of arg, which limit.ParseRate has refused. It follows "want" in an error.
-func WantRate(arg []byte) string { return wantRate + hint(arg) }
+func WantRate(arg []byte) string { return wantRate + hint(arg) + endlessHint(arg, endlessQuota) }
 
 // WantPeriod is WantRate for limit.ParsePeriod.
-func WantPeriod(arg []byte) string { return wantPeriod + hint(arg) }
+func WantPeriod(arg []byte) string { return wantPeriodOr(arg, endlessTime) }
+
+func wantPeriodOr(arg []byte, ifEndless string) string {
+	return wantPeriod + hint(arg) + endlessHint(arg, ifEndless)
+}
 
 // Warning says why a valid limit may allow less than it states, or is "".
 func (p *Policy) Warning() string {
@@ -39,6 +52,26 @@ func hint(arg []byte) string {
 		return "; M is ambiguous: write m for minutes, or use calendar-window for months"
 	case separator.MatchString(text):
 		return "; a separator can mean thousands or decimals: write numbers like 1500 or 1.5"
+	}
+	return ""
+}
+
+// endlessHint returns the advice if arg is a period that never ends.
+func endlessHint(arg []byte, advice string) string {
+	if len(arg) > maxShown {
+		return ""
+	}
+	text := string(arg) // a copy, as in hint
+	if endless.MatchString(text) {
+		return advice
+	}
+	return ""
+}
+
+// commaHint follows what a whole number allows, which 100,000 would seem to meet.
+func commaHint(arg []byte) string {
+	if bytes.IndexByte(arg, ',') > 0 {
+		return ", without commas"
 	}
 	return ""
 }

@@ -125,7 +125,7 @@ func (r *OverrideRequest) parseOption(p *Policy, option string, at int, value []
 		var ok bool
 		r.Length, ok = limit.ParsePeriod(value)
 		if !ok {
-			return invalid(at, "time after FOR", value, WantPeriod(value))
+			return invalid(at, "time after FOR", value, wantPeriodOr(value, endlessOverride))
 		}
 	case "NOTE":
 		if len(value) > MaxNote {

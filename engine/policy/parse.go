@@ -155,10 +155,10 @@ func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
 	units, ok := limit.ParseUnits(first)
 	mayBeZero := a.kind == limit.KindCalendar
 	if !ok && mayBeZero {
-		return limit.Params{}, invalid(1, a.params[0], first, wantQuota)
+		return limit.Params{}, invalid(1, a.params[0], first, wantQuota+commaHint(first))
 	}
 	if !ok || (units == 0 && !mayBeZero) {
-		return limit.Params{}, invalid(1, a.params[0], first, wantUnits)
+		return limit.Params{}, invalid(1, a.params[0], first, wantUnits+commaHint(first))
 	}
 	if a.kind == limit.KindBucket || a.kind == limit.KindLeak {
 		rate, ok := limit.ParseRate(second)
@@ -181,11 +181,14 @@ func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
 				return limit.Params{A: units, C: p.usual}, nil
 			}
 		}
-		return limit.Params{}, invalid(2, a.params[1], second, wantCalendar)
+		return limit.Params{}, invalid(2, a.params[1], second, wantCalendar+endlessHint(second, endlessQuota))
 	}
 	period, ok := limit.ParsePeriod(second)
-	if !ok {
+	if !ok && a.kind == limit.KindLeases {
 		return limit.Params{}, invalid(2, a.params[1], second, WantPeriod(second))
+	}
+	if !ok {
+		return limit.Params{}, invalid(2, a.params[1], second, wantPeriodOr(second, endlessQuota))
 	}
 	return limit.Params{A: units, C: period}, nil
 }

@@ -86,7 +86,7 @@ func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 	case err != nil:
 		return 0, err
 	case n == 0:
-		return 0, invalid(0, a.params[0], args[0], wantUnits)
+		return 0, invalid(0, a.params[0], args[0], wantUnits+commaHint(args[0]))
 	case isBucket(p.Kind):
 		t.Limit = l
 	case l.C != p.Limit.C:
