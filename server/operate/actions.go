@@ -22,11 +22,11 @@ func (r Rule) raise() (sign byte, n int64) {
 	return parseRaise(strings.TrimSpace(strings.Join(r.Words, " ")))
 }
 
-// actions says what an operator can do about the key. It offers nothing that would have no effect.
+// actions says what an operator can do about the key. It offers nothing that would have no effect, and marks the remedies.
 func (k *look) actions() {
 	grantable := k.checkGrantable() == nil && k.futile() == nil
 	// Far above its limit, a key is likelier to be checked under the wrong tier than to be owed units.
-	wrongTier := k.findFittingTier() != "" && k.debt > k.Limit/10
+	wrongTier := len(k.findFittingTiers()) > 0 && k.debt > k.Limit/10
 	grantFirst := grantable && !wrongTier && (k.verdict.spent() || (k.isPrepaid() && k.Allowed))
 	if grantFirst {
 		k.Actions = append(k.Actions, k.grantActions()...)
@@ -43,11 +43,10 @@ func (k *look) actions() {
 		who = "this network"
 	}
 	if k.Reason != "exempt" && k.liftable() {
-		if !wrongTier || k.debt < 9*scaled(k.allowance(), k.scale) {
-			k.offerRaise()
-		}
+		k.offerRaise()
 		k.offerExemption(who)
 	}
+	k.offerSuspension(who)
 	if grantable && !grantFirst {
 		k.Actions = append(k.Actions, k.grantActions()...)
 	}
@@ -89,6 +88,7 @@ func (k *look) keepBlockFlag() string {
 
 func (k *look) offerReset() {
 	reset := Action{ID: "reset", Label: "Reset", Effect: "Forgets what this key has used.", Command: "stint unblock " + shell(k.id), do: k.resetStep}
+	after := k.unblockedProspect(false)
 	switch {
 	case k.blocked && k.inherited():
 		under := Escape(k.under)
@@ -105,6 +105,12 @@ func (k *look) offerReset() {
 			usage = "Its balance stays."
 		}
 		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usage+" If the caller goes on like this, it is banned again.", k.unblockStep
+		after.reset = !k.keepsBalance() && !k.passesUnder(after, k.verdict.tier)
+		if after.reset && k.isCalendarQuota() {
+			reset.Effect = "Ends the ban, and forgets what this key has used."
+			reset.Command += " --reset"
+			reset.do = k.resetStep
+		}
 	case k.keepsBalance():
 		return
 	default:
@@ -114,11 +120,44 @@ func (k *look) offerReset() {
 		if k.held.number("overage") > 0 {
 			reset.Effect = "Gives this key its allowance back. The granted units that it has spent stay spent."
 		}
-		if k.Allowed || len(k.Counters) > 1 {
-			reset.Command += " --reset"
-		}
+		reset.Command += " --reset"
+		after.reset = true
 	}
-	k.Actions = append(k.Actions, reset)
+	k.Actions = append(k.Actions, k.judgeAction(reset, after))
+	if k.isDeniedBeneathBlock() && !k.keepsBalance() {
+		k.offerUnblockWithReset()
+	}
+}
+
+// isDeniedBeneathBlock reports whether the key has a block of its own, and ending that may not let it pass.
+func (k *look) isDeniedBeneathBlock() bool {
+	p := k.unblockedProspect(false)
+	return !k.Allowed && k.ownsBlock() && len(k.findPassingTiers(p)) < len(p.tiers)
+}
+
+// offerUnblockWithReset is for a key whose limit denies it beneath its block.
+func (k *look) offerUnblockWithReset() {
+	both := k.judgeAction(Action{
+		ID: "unblock-reset", Label: "Unblock and reset", Command: "stint unblock " + shell(k.id) + " --reset", do: k.resetStep,
+		Effect: "Ends the block, and forgets what this key has used. Without --reset, only the block ends, and its usage still counts against its limit.",
+	}, k.unblockedProspect(true))
+	if both.Remedy {
+		k.Actions = append(k.Actions, both)
+	}
+}
+
+// offerSuspension offers an exemption on top of the key's own block, if ending that is not enough.
+func (k *look) offerSuspension(who string) {
+	if !k.isDeniedBeneathBlock() {
+		return
+	}
+	k.Actions = append(k.Actions, Action{
+		ID: "suspend", Label: "Unblock for 1 h", Command: "stint override " + shell(k.id) + " open --for 1h", Remedy: true,
+		Effect: "Lets every request of " + who + " pass for an hour, in spite of its block and its limit. stint unblock would end only its own block.",
+		do: func(ctx context.Context, s Server) error {
+			return k.except(ctx, s, Rule{Words: []string{"OPEN"}, For: "1h"})
+		},
+	})
 }
 
 // offerEnd offers to end the highest layer that is no block.
@@ -128,33 +167,56 @@ func (k *look) offerEnd() {
 	if i < 0 || k.inherited() {
 		return
 	}
-	k.Actions = append(k.Actions, Action{
+	after := k.currentProspect()
+	after.layers = slices.Delete(after.layers, i, i+1)
+	k.Actions = append(k.Actions, k.judgeAction(Action{
 		ID: "end", Label: "End the override", Command: "stint override " + shell(k.id) + " --end" + k.keepBlockFlag(),
 		Effect: "Ends the override (" + exceptionText(k.own, layers[i]) + "). Then " + k.describeUncovered(layers[i+1:]) + "." + k.blockStays(),
 		do:     func(ctx context.Context, s Server) error { return k.end(ctx, s, true) },
-	})
+	}, after))
 }
 
 func (k *look) offerRaise() {
 	if k.isPrepaid() || (k.blocked && k.inherited()) { // a balance is raised by grants, and a raise lifts no block
 		return
 	}
-	each, more, also := "this key alone", k.spec.less(k.Granted).raised(10).text(), k.blockStays()
+	factor, suffices := k.chooseFactor()
+	word := fmt.Sprint("x", factor)
+	each, more, also := "this key alone", k.spec.less(k.Granted).raised(factor).text(), k.blockStays()
 	if k.wide() {
 		each = "each caller in this network"
 	}
 	switch changes := limitChangesIn(k.override); {
-	case k.hasTemporaryFactor(10):
+	case k.hasTemporaryFactor(factor):
 		more = "the tenfold limit that it has already"
 	case k.TierUnknown, changes > 0 && changes < 12*hourMs:
-		more = "ten times its limit"
-	case also == "" && !k.Allowed && !k.onLoan && k.held.number("used") < 10*scaled(k.allowance(), k.scale):
+		more = number(factor) + " times its limit"
+	case also == "" && suffices && !k.onLoan:
 		also = " It keeps its usage, and may go on immediately."
 	}
-	k.Actions = append(k.Actions, Action{
-		ID: "raise", Label: "Raise …", Limit: "x10", Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more, also),
-		Command: "stint override " + shell(k.id) + " x10 --for 12h" + k.keepBlockFlag(), do: k.overrideStep("x10", "12h"),
-	})
+	raise := Action{
+		ID: "raise", Label: "Raise …", Limit: word, Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more, also),
+		Command: "stint override " + shell(k.id) + " " + word + " --for 12h" + k.keepBlockFlag(), do: k.overrideStep(word, "12h"),
+	}
+	if suffices {
+		raise = k.judgeAction(raise, k.raisedProspect(word))
+	}
+	k.Actions = append(k.Actions, raise)
+}
+
+// chooseFactor returns the lowest of the usual factors that lets a denied key pass, or else 10.
+func (k *look) chooseFactor() (factor int64, suffices bool) {
+	// The server rejects a raise that would outlast a limit above an exemption, or above the block of a network.
+	mayBeRejected := isBlock(findDecidingLayer(k.outerLayers)) || slices.ContainsFunc(slices.Concat(layersOf(k.override), k.outerLayers), isExemption)
+	if k.Allowed || mayBeRejected {
+		return 10, false
+	}
+	for _, n := range []int64{10, 100, 1000} {
+		if !k.hasTemporaryFactor(n) && k.passesUnder(k.raisedProspect(fmt.Sprint("x", n)), k.verdict.tier) {
+			return n, true
+		}
+	}
+	return 10, false
 }
 
 // hasTemporaryFactor reports whether the server would only extend that factor. Without tiers it has stored the product.
@@ -188,7 +250,7 @@ func (k *look) offerExemption(who string) {
 		effect += " Afterwards its override applies again: " + exceptionText(k.own, limiting[0]) + "."
 	}
 	k.Actions = append(k.Actions, Action{
-		ID: "exempt", Label: "Exempt for 1 h", Effect: effect,
+		ID: "exempt", Label: "Exempt for 1 h", Effect: effect, Remedy: !k.Allowed && !k.ownsBlock(),
 		Command: "stint override " + shell(k.id) + " open --for 1h" + k.keepBlockFlag(), do: k.overrideStep("OPEN", "1h"),
 	})
 }

@@ -50,7 +50,7 @@ func (k *look) except(ctx context.Context, s Server, r Rule) error {
 	var banned []string
 	spent := map[string]fields{} // read first, because the next request converts them
 	err := k.eachStored(ctx, s, k.key, func(key string, f fields) {
-		if k.tiers == nil && specOf(kinds[f.text("kind")], f).bucket() && f.number("remaining")+f.number("lent") <= 0 {
+		if k.tiers == nil && isEmptyBucket(f) {
 			spent[key] = f
 		}
 		if f.number("banned_ms") > 0 {
@@ -69,6 +69,11 @@ func (k *look) except(ctx context.Context, s Server, r Rule) error {
 		}
 	}
 	return err
+}
+
+// isEmptyBucket reports whether a reply of INSPECT shows a bucket without tokens, even if all loans were returned.
+func isEmptyBucket(f fields) bool {
+	return specOf(kinds[f.text("kind")], f).bucket() && f.number("remaining")+f.number("lent") <= 0
 }
 
 // widen gives a spent bucket the capacity that its override adds. Without tiers it would keep its used fraction, and so
@@ -274,6 +279,9 @@ func (k *look) end(ctx context.Context, s Server, keepBlock bool) error {
 
 // warnOfShorterPeriod says how much usage an override forgets by counting in a shorter window than its policy.
 func (k *look) warnOfShorterPeriod() {
+	if k.own.algorithm == "calendar-window" {
+		return // its count is saved
+	}
 	own, overridden := k.own.window(), k.spec.window()
 	if used := k.held.number("used"); used > 0 && overridden < own {
 		k.warn("The override has a shorter period than its policy, and a key has one count, so its usage of %s is forgotten when that period ends. "+

@@ -201,10 +201,9 @@ func (k *look) explainQuota(say func(string, ...any)) {
 		k.explainLoans(say)
 		return
 	}
-	if fitting := k.findFittingTier(); fitting != "" {
-		say("It was last checked against %s, and has used %s more than that limit of %s.", k.verdict.tier, number(k.debt), number(k.Limit))
-		say("Its usage fits tier %s: if that is its plan, correct the tier that its checks name, and it keeps its count.", fitting)
-		say("Otherwise its plan or limit was lowered, or a cost was charged after its request.")
+	if fitting := k.findFittingTiers(); len(fitting) > 0 {
+		say("It has used %s more than the limit of its last check, %s, but passes under %s.", number(k.debt), number(k.Limit), describeTiers(fitting))
+		say("stint does not know which tier its next check will name.")
 		if !k.spec.lifetime() {
 			return
 		}
@@ -219,7 +218,7 @@ func (k *look) explainQuota(say func(string, ...any)) {
 	}
 	n := number(k.Limit)
 	if k.debt > 0 {
-		say("It has used %s more than its limit of %s because the limit was lowered, or a cost was charged after its request.", number(k.debt), n)
+		say("It has used %s more than its limit of %s.", number(k.debt), n)
 		return
 	}
 	all, are, places := "All "+n, "are", "All "+n+" places are"

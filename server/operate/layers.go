@@ -61,6 +61,8 @@ func isRaise(layer fields) bool {
 
 func isBlock(layer fields) bool { return layer.text("override") == "BLOCK" }
 
+func isExemption(layer fields) bool { return layer.text("override") == "OPEN" }
+
 func isTimed(layer fields) bool { return layer.number("override_ms") > 0 }
 
 func isWholeLimit(layer fields) bool {

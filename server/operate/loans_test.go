@@ -34,7 +34,7 @@ func TestWhyWithLoans(t *testing.T) {
 		{set + lend + "POLICY SET p 1000 100/s SCALE 60 BORROW no", "p:k", 600, 60_010,
 			"600 of its 600 tokens are on loan to one borrower." + how + "Policy p makes no new loans. Policy p admits 60 % of its limit now."},
 		{set + lend + "LIMIT p k 1000 FORCE; LIMIT p k 50 FORCE", "p:k", 600, 6510,
-			"It has used 50 more than its limit of 1,000 because the limit was lowered, or a cost was charged after its request. 600 tokens are on loan to one borrower."},
+			"It has used 50 more than its limit of 1,000. 600 tokens are on loan to one borrower."},
 		{set + lend + "BORROW p k a 0 BACK 600", "p:k", 0, 0, "Nothing is used: all 1,000 are left."},
 		{set + lend + "POLICY SET p fixed-window 5 1m", "p:k", 0, 60_000, "All 5 for a minute are used. Then the count resets."},
 		{set + lend + "POLICY SET p fixed-window 1000 1m", "p:k", 0, 0, "400 of 1,000 are left."},

@@ -24,6 +24,11 @@ type look struct {
 	blocked  bool     // that override is a block, also in shadow mode
 	override fields   // the reply of INSPECT, with the fields of that override
 
+	stored      fields   // the reply of INSPECT as it came
+	outerLayers []fields // of a denied key: the overrides of the networks around under, the smallest first
+
+	confirmReset func() error // see Key.ConfirmQuotaReset
+
 	byAddress bool    // that override is one of the caller's address, of which INSPECT of the counter does not know
 	verdict   verdict // of a request now
 
@@ -34,6 +39,8 @@ type look struct {
 	runs   []refusals
 	asked  int  // as many are in runs at most
 	seen   bool // it was asked for lately, though it holds nothing and was not refused
+
+	grantsPaused bool // by a temporary override with a shorter period
 
 	borrowed bool // one of the counters has loans
 	onLoan   bool // the limit refuses, and would not if all loans were returned
@@ -121,6 +128,9 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	if err := k.readPeriods(ctx, s); err != nil {
 		return nil, err
 	}
+	if err := k.readOuterLayers(ctx, s); err != nil {
+		return nil, err
+	}
 	k.Shadow = k.Reason == "shadow"
 	k.explain()
 	k.actions()
@@ -206,6 +216,7 @@ func (k *look) decide(ctx context.Context, s Server, state resp.Reply) (err erro
 		return Error(state.Text)
 	}
 	k.held = fieldsOf(state)
+	k.stored = fieldsOf(state)
 	if k.Policy != "" {
 		verdicts, nowMs, err := k.peekAll(ctx, s, []string{k.key}, []fields{k.held})
 		if err != nil {

@@ -23,7 +23,7 @@ func TestWhy(t *testing.T) {
 		{"POLICY SET p 20 100/m\nLIMIT p k 20", "p:k", "quota", 600, "All 20 are used. One more passes every 600 ms."},
 		{"POLICY SET p 200000 200000/m\nLIMIT p k 200000", "p:k", "quota", 1, "All 200,000 are used. 200,000 come back a minute."},
 		{"POLICY SET p 20 100/m\nLIMIT p k 20 FORCE\nLIMIT p k 10 FORCE", "p:k", "quota", 6600,
-			"It has used 10 more than its limit of 20 because the limit was lowered, or a cost was charged after its request."},
+			"It has used 10 more than its limit of 20."},
 		{"POLICY SET p leaky-bucket 10 1\nLIMIT p k 10", "p:k", "quota", 1000, "Its queue of 10 is full. One more passes every second."},
 		{"POLICY SET p fixed-window 1000 1d\nLIMIT p k 1000", "p:k", "quota", 41_400_000, "All 1,000 for a day are used. Then the count resets."},
 		{"POLICY SET p calendar-window 1000 month TZ Europe/Berlin\nLIMIT p k 1000", "p:k", "quota", 2_629_800_000, "All 1,000 for this month are used. The next month begins anew."},

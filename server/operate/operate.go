@@ -42,6 +42,8 @@ type Key struct {
 	Granted     int64  `json:"granted,omitempty"`      // units in this period, which are in Limit
 	Kept        *int64 `json:"kept,omitempty"`         // what is left of its kept grants, perhaps below 0; nil: it has none in this period
 
+	EqualTiers []string `json:"equal_tiers,omitempty"` // Tier and the others with its limit, if there are any: the counter does not tell them apart
+
 	Lent  int64 `json:"lent,omitempty"`  // tokens on loan (BORROW), which are not in Remaining
 	Loans int64 `json:"loans,omitempty"` // how many borrowers have them. Holders lists up to 100
 
@@ -117,15 +119,16 @@ type Event struct {
 
 // Action is something that an operator can do about a key. Key.Act does it.
 type Action struct {
-	ID      string `json:"id"` // grant, reset, raise, exempt, block, end, grant:KEY for a rule's counter, or unblock:KEY for an inherited block
+	ID      string `json:"id"` // grant, reset, raise, exempt, block, end, unblock-reset, suspend, rollback (only a Command), grant:KEY for a rule's counter, or unblock:KEY for an inherited block
 	Label   string `json:"label"`
 	Effect  string `json:"effect"`
 	Command string `json:"command"` // that does the same in a shell
 	Danger  bool   `json:"danger,omitempty"`
-	Limit   string `json:"limit,omitempty"` // that raise gives, in whose place Key.Raise takes any other
-	Units   int64  `json:"units,omitempty"` // that grant proposes. Only Key.Grant carries it out, because it needs an ID
-	Key     string `json:"key,omitempty"`   // the counter that gets that grant
-	Keep    bool   `json:"keep,omitempty"`  // it proposes Key.GrantKept instead
+	Remedy  bool   `json:"remedy,omitempty"` // the key is denied, and passes after it
+	Limit   string `json:"limit,omitempty"`  // that raise gives, in whose place Key.Raise takes any other
+	Units   int64  `json:"units,omitempty"`  // that grant proposes. Only Key.Grant carries it out, because it needs an ID
+	Key     string `json:"key,omitempty"`    // the counter that gets that grant
+	Keep    bool   `json:"keep,omitempty"`   // it proposes Key.GrantKept instead
 
 	do step
 }

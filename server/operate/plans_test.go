@@ -204,7 +204,7 @@ func TestActionsSayWhatTheyDoToLayers(t *testing.T) {
 	for _, policy := range []string{tieredQuota, "POLICY SET q calendar-window 1000 month"} {
 		for override, want := range map[string][]string{
 			"600 month FOR 3d":  {"Gives this key alone 6,000 a month", "Afterwards its override applies again: 600 a month"},
-			"600 month FOR 10m": {"ten times its limit", "It replaces the temporary limit (600 a month)"},
+			"600 month FOR 10m": {"10 times its limit", "It replaces the temporary limit (600 a month)"},
 			"x10 FOR 3h":        {"the tenfold limit that it has already"},
 		} {
 			n := newNode(t).doAll(policy + "; LIMIT q k; OVERRIDE SET q k " + override)

@@ -80,7 +80,7 @@ func (k *look) warnOfReach() {
 	case k.legacy, k.whole:
 	case len(k.forms) == 0 && policy.IsRule(k.name):
 		k.warn("The rules have no inline limit under %s, so an override applies only to limits that Envoy sends with a request. For a descriptor with a policy, give the policy's name.", k.Policy)
-	case isAddress && len(k.forms) == 0 && !k.used():
+	case isAddress && len(k.forms) == 0 && !k.used() && k.Exception != nil && !k.blocked: // middleware sends the address for blocks
 		k.warn("No rule uses policy %s, so an override applies only where callers send the address as the key or with FROM.", k.Policy)
 	case isAddress && len(blind) > 0:
 		k.warn("The descriptors %s carry no address. An override applies to them only if Envoy sends remote_address in the same request.", blind)

@@ -208,7 +208,7 @@ func TestOverridesThatMiss(t *testing.T) {
 	n.do("POLICY SET pages 1 1/h SHADOW")
 	for key, want := range map[string]string{
 		"shop:10.0.0.1": "shop,user=* carry no address", "api:header:x-api-key=a": "header:X-Api-Key=*", "login:2001:db8::1": "block @login:2001:db8::/64",
-		"pages:10.0.0.1": "write @pages:10.0.0.1", "pages:10.0.0.2": "No rule uses", "pages:x": "shadow mode", "login:10.0.0.1": "[]", "api:alice": "[]",
+		"pages:10.0.0.1": "write @pages:10.0.0.1", "pages:10.0.0.2": "write @pages:10.0.0.2 pages is in shadow mode", "pages:x": "shadow mode", "login:10.0.0.1": "[]", "api:alice": "[]",
 	} {
 		n.ok(Except(ctx, n, key, block))
 		n.has(n.look(key).Warnings, want)

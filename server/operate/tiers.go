@@ -23,7 +23,12 @@ func tiersOf(described fields) []tier {
 	if invalid != nil || !p.HasTiers() {
 		return nil
 	}
-	all := []tier{{"", own.first, own.second}}
+	return listTiers(&p)
+}
+
+// listTiers returns the policy's own limit, and then its tiers.
+func listTiers(p *policy.Policy) []tier {
+	all := []tier{{"", strconv.FormatInt(p.Limit.A, 10), policy.Pace(p.Kind, p.Limit)}}
 	for _, t := range p.Tiers.All() {
 		l := p.LimitOf(t)
 		all = append(all, tier{t.Name, strconv.FormatInt(l.A, 10), policy.Pace(p.Kind, l)})
@@ -135,11 +140,15 @@ func (k *look) readLimit() {
 	inspected, v := k.override, &k.verdict
 	k.Tier, k.TierUnknown, k.Granted = v.tier.name, v.assumed, inspected.number("granted")
 	k.spec = k.limitIn(v.tier, layersOf(inspected))
+	if equal := k.findEqualTiers(); k.Tier != "" && !v.assumed && len(equal) > 1 {
+		k.EqualTiers = namesOf(equal)
+	}
 	if kept, has := inspected["kept"]; has {
 		k.Kept = new(integer(kept))
 	}
 	standing := k.limitIn(v.tier, slices.DeleteFunc(layersOf(inspected), isTimed))
-	if paused := k.spec.window() < standing.window(); paused {
+	k.grantsPaused = k.spec.window() < standing.window()
+	if k.grantsPaused {
 		k.Granted = 0
 	}
 	switch applies := inspected.text("applies"); {
@@ -169,19 +178,51 @@ func (t *target) sortTiers() []tier {
 	})
 }
 
-// findFittingTier returns the lowest tier that allows the usage of a key which is above its limit, or "".
-func (k *look) findFittingTier() string {
-	if k.debt == 0 || k.TierUnknown || !k.verdict.spent() {
-		return ""
-	}
-	for _, t := range k.sortTiers() {
-		allowed := scaled(k.limitIn(t, layersOf(k.override)).limit()+k.Granted, k.scale)
-		if allowed >= k.Limit+k.debt+k.held.number("used")-k.charged() {
-			return t.name
-		}
-	}
-	return ""
+// findEqualTiers returns the tiers that have the limit of the one which the figures are for.
+func (k *look) findEqualTiers() []tier {
+	last := k.verdict.tier
+	return slices.DeleteFunc(slices.Clone(k.tiers), func(t tier) bool { return t.first != last.first || t.second != last.second })
 }
+
+// findCandidateTiers returns the tiers that the key's checks may name, or one zero tier if its policy has none.
+func (k *look) findCandidateTiers() []tier {
+	if k.tiers == nil {
+		return []tier{{}}
+	}
+	candidates := k.findEqualTiers()
+	hidden := slices.ContainsFunc(slices.Concat(layersOf(k.override), k.outerLayers), isWholeLimit)
+	if k.TierUnknown || hidden {
+		candidates = slices.Clone(k.tiers)
+	}
+	if k.typedTier != "" && hasTier(candidates, k.typedTier) {
+		return slices.DeleteFunc(candidates, func(t tier) bool { return t.name != k.typedTier })
+	}
+	return candidates
+}
+
+// findFittingTiers returns the tiers under which a key that is above its limit would pass.
+func (k *look) findFittingTiers() []tier {
+	if k.debt == 0 || k.TierUnknown || !k.verdict.spent() {
+		return nil
+	}
+	p := k.currentProspect()
+	p.tiers = k.sortTiers()
+	return k.findPassingTiers(p)
+}
+
+func hasTier(all []tier, name string) bool {
+	return slices.ContainsFunc(all, func(t tier) bool { return t.name == name })
+}
+
+func namesOf(all []tier) (names []string) {
+	for _, t := range all {
+		names = append(names, cmp.Or(t.name, "none"))
+	}
+	return names
+}
+
+// describeTiers names alternatives within a sentence: tier pro or team.
+func describeTiers(all []tier) string { return "tier " + strings.Join(namesOf(all), " or ") }
 
 // String names the tier within a sentence.
 func (t tier) String() string {

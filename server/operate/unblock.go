@@ -35,6 +35,12 @@ func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err
 	return k.Forgot, err
 }
 
+// ConfirmQuotaReset makes Lift call confirm before it forgets the usage of a calendar quota. If that returns an error,
+// the usage stays, and Lift returns the error.
+func (k *Key) ConfirmQuotaReset(confirm func() error) { k.look.confirmReset = confirm }
+
+func (k *look) isCalendarQuota() bool { return k.Algorithm == "calendar-window" }
+
 // SayForgotten adds to the explanation of a key that a change has just forgotten so many used units.
 func (k *Key) SayForgotten(units int64) {
 	k.Forgot = units
@@ -174,6 +180,11 @@ func (k *look) forgetSpent(ctx context.Context, s Server, keys []string, states 
 
 // forget deletes counters, and adds what they had used to k.Forgot.
 func (k *look) forget(ctx context.Context, s Server, keys []string) error {
+	if len(keys) > 0 && k.confirmReset != nil && k.isCalendarQuota() {
+		if err := k.confirmReset(); err != nil {
+			return err
+		}
+	}
 	for keys := range slices.Chunk(keys, scanCount) {
 		var commands [][]string
 		for _, key := range keys {

@@ -83,16 +83,25 @@ type shownKey struct {
 	Said     string `json:"said,omitempty"` // what a grant has done
 }
 
-// lookFurther looks for unknown tiers and in other databases. It skips a visitor who lacks the commands for that, because
+// lookFurther looks for unknown tiers, for revisions and in other databases. It skips a visitor who lacks the commands for that, because
 // the page asks every second and would fill the ACL log.
 func (p *Page) lookFurther(ctx context.Context, k *operate.Key, server operate.Node, who visitor) {
 	if !who.Runs(p.node.Commands.Named([]byte("info"))) {
 		return
 	}
 	k.LookForUnknownTiers(ctx, server)
+	if p.mayReadRevisions(who) {
+		k.LookForRevision(ctx, cachingDiffs{Server: server, cache: &p.diffs, now: p.now()})
+	}
 	if who.Runs(p.node.Commands.Named([]byte("select"))) {
 		k.LookInOtherDatabases(ctx, server, server.DB)
 	}
+}
+
+// mayReadRevisions is false too on a server that has no REVISION.
+func (p *Page) mayReadRevisions(who visitor) bool {
+	list := p.node.Commands.Named([]byte("revision|list"))
+	return list != nil && who.Runs(list) && who.Runs(p.node.Commands.Named([]byte("revision|diff")))
 }
 
 // showKey leaves out the actions that cannot be of use to the visitor.

@@ -58,6 +58,7 @@ type Page struct {
 	keys     counted
 
 	status, top shared
+	diffs       diffCache
 	work        turn // searches and lists of policies, which can take all processors from decisions
 }
 

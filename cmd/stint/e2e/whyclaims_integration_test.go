@@ -14,7 +14,7 @@ func TestWhyAfterLoweredLimit(t *testing.T) {
 	n.Do("LIMIT", "api", "k", "3")
 	n.Do("POLICY", "SET", "api", "fixed-window", "2", "1d")
 	n.Do("LIMIT", "api", "k")
-	if text := n.says(1, "api:k is denied", "why", "api:k"); !strings.Contains(text, "the limit was lowered") {
+	if text := n.says(1, "api:k is denied", "why", "api:k"); !strings.Contains(text, "It has used 1 more than its limit of 2.") {
 		t.Error(text)
 	}
 }

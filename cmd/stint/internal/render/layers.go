@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -16,7 +17,7 @@ func (p *Printer) describeLimit(k *operate.Key) string {
 		from = "of policy " + k.Policy
 	}
 	if k.Tier != "" {
-		from += ", tier " + k.Tier
+		from += ", tier " + cmp.Or(strings.Join(k.EqualTiers, " or "), k.Tier)
 	}
 	if k.TierUnknown {
 		from += " (assumed)"

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/operate"
 )
 
@@ -112,20 +113,23 @@ func (p *Printer) Key(k *operate.Key) {
 	}
 	p.holders(k)
 	p.refusals(k)
-	if !k.Known() && k.OtherDatabases == nil {
-		p.line("\nThis key has had no request lately: is it the right one?")
+	_, caller, _ := strings.Cut(k.Key, ":")
+	_, isAddress := policy.ParseNetwork([]byte(caller)) // its requests may be counted under other keys
+	if !k.Known() && k.OtherDatabases == nil && !isAddress {
+		p.line("\nNothing is stored under this key: is it the right one?")
 	}
+	offered := slices.DeleteFunc(slices.Clone(k.Actions), func(a operate.Action) bool {
+		return (!k.Allowed && !a.Remedy) || (!k.Known() && a.ID == "reset")
+	})
 	switch {
-	case len(k.Actions) == 0:
+	case len(offered) == 0:
 	case p.Password:
 		p.line("\nWhat you can do, with the password as before:")
 	default:
 		p.line("\nWhat you can do:")
 	}
-	for _, a := range k.Actions {
-		if useful := k.Known() || a.ID != "reset"; useful && (k.Allowed || !a.Danger) {
-			p.line("  %s\n      %s", p.command(a.Command), a.Effect)
-		}
+	for _, a := range offered {
+		p.line("  %s\n      %s", p.command(a.Command), a.Effect)
 	}
 }
 
@@ -295,7 +299,17 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 	if !all {
 		p.line("  … Give more of the key to see others.")
 	}
-	p.line("\nMore of one: %s", p.command("stint why "+operate.Word(keys[0].Key)))
+	// Asking for the key that is the part itself would only give this list again, so it is written out.
+	itself := slices.IndexFunc(keys, func(k *operate.Key) bool { return k.Key == operate.Escape(operate.Unescape(part)) })
+	example := keys[0]
+	if itself == 0 && len(keys) > 1 {
+		example = keys[1]
+	}
+	p.line("\nMore of one: %s", p.command("stint why "+operate.Word(example.Key)))
+	if itself >= 0 && keys[itself].Type != "" {
+		p.line("")
+		p.Key(keys[itself])
+	}
 }
 
 // Top writes which keys are refused and asked for most, and the exceptions.

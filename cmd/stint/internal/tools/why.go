@@ -35,7 +35,8 @@ type whyCommand struct {
 // Help stands in --help below the first line.
 func (*whyCommand) Help() string {
 	return "It says whether a key is denied now, why and until when. It also shows the key's tier, overrides and grants, the minutes in which " +
-		"it was denied, and the commands that would let it pass. If several keys contain KEY, it lists them, the recently denied first." + `
+		"it was denied, a revision that has lately changed its policy, and the commands that would let it pass. " +
+		"If several keys contain KEY, it lists them, the recently denied first." + `
 
 Exit code 0: the key is allowed now, which includes an unused key and a key in shadow mode. 1:
 the key is denied, or one of several matching keys is. 2: the key is unknown, the server or a
@@ -99,6 +100,7 @@ func (w *whyCommand) run(o *operation) (int, error) {
 	locate(o, keys)
 	if len(keys) == 1 {
 		keys[0].LookForUnknownTiers(context.Background(), o)
+		keys[0].LookForRevision(context.Background(), o)
 		keys[0].LookInOtherDatabases(context.Background(), o, o.db)
 	} else {
 		noteOtherDatabases(o)
@@ -172,7 +174,7 @@ func (w *whyCommand) at(o *operation, keys []*operate.Key) (code int, err error)
 // listed is how many keys are looked at if several match.
 const listed = 20
 
-// find returns the key of that name. If there is none, it returns keys that contain the name, and all says whether these are all.
+// find returns the keys of that name. If there is none, it returns keys that contain the name, and all says whether these are all.
 func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err error) {
 	ctx := context.Background()
 	whole, err := operate.Look(ctx, o, w.Name)
@@ -181,6 +183,8 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 		malformed = err
 	} else if operate.Undecided(err) && !strings.Contains(w.Name, ":") { // and those can be on other shards
 		malformed = err
+	} else if err == nil && whole.Known() && whole.Policy == "" {
+		return w.findNamesakes(o, whole)
 	} else if err != nil || whole.Known() {
 		return []*operate.Key{whole}, true, err
 	}
@@ -231,6 +235,35 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 		text += "; " + note
 	}
 	return nil, false, errors.New(text)
+}
+
+// findNamesakes returns a key without a policy, such as dave, and the other keys of that name, such as day:dave. One step
+// of a search is enough, because that begins with the keys of all policies and with those that were denied.
+func (w *whyCommand) findNamesakes(o *operation, plain *operate.Key) (keys []*operate.Key, all bool, err error) {
+	keys = []*operate.Key{plain}
+	found, err := operate.Search(context.Background(), o, w.Name, "")
+	_, rejected := errors.AsType[operate.Error](err) // a user may be allowed to read only the key itself
+	if rejected || errors.Is(err, operate.ErrPart) || errors.Is(err, operate.ErrAddress) {
+		return keys, true, nil
+	} else if err != nil {
+		return nil, false, err
+	}
+	namesakes := slices.DeleteFunc(found.Keys, func(k operate.FoundKey) bool { return k.Unused || !hasName(k.Key, plain.Key) })
+	slices.SortStableFunc(namesakes, deniedFirst)
+	for _, match := range namesakes[:min(len(namesakes), listed)] {
+		k, err := operate.Look(context.Background(), o, match.Key)
+		if err != nil {
+			return nil, false, err
+		}
+		k.DeniedMs = match.DeniedMs
+		keys = append(keys, k)
+	}
+	return keys, len(namesakes) <= listed, nil
+}
+
+// hasName reports whether a key has a name after a prefix, or as a value that a rule counts by.
+func hasName(key, name string) bool {
+	return strings.HasSuffix(key, ":"+name) || strings.Contains(key+",", "="+name+",")
 }
 
 // otherDatabasesNote says that an answer leaves out the keys of other databases. It is empty if there are none.

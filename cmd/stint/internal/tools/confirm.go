@@ -1,0 +1,32 @@
+package tools
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/stint-dev/stint/server/operate"
+)
+
+// askYes asks a question, and returns declined unless the answer is yes. Then it connects again, because the server may
+// have closed the idle connection meanwhile.
+func (o *operation) askYes(remote *Remote, question string, declined error) error {
+	fmt.Fprint(o.stderr, question, " [y/N] ")
+	line, _ := bufio.NewReader(o.process.Stdin).ReadString('\n')
+	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
+		return declined
+	}
+	q, err := remote.connect()
+	if err == nil {
+		_ = o.nc.Close()
+		*o.asker = *q
+	}
+	return err
+}
+
+// confirmReset asks before unblock resets a calendar quota, because a colleague may just have lifted the block.
+func (c *unblockCommand) confirmReset(o *operation, k *operate.Key) error {
+	question := fmt.Sprintf("%s is not blocked or banned now, but its quota is spent. Forget what it has used this %s?", k.Key, k.Period)
+	return o.askYes(&c.Remote, question, errors.New("the usage is not reset: type yes, or give --reset"))
+}

@@ -1,0 +1,140 @@
+package operate
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/health"
+)
+
+// policyEdit is what a revision has done to a policy.
+type policyEdit struct {
+	revision      int64
+	timeMs        int64
+	before, after string // in the words of POLICY SET
+}
+
+// comparedRevisions is how many revisions are compared at most, because the server parses the files of each.
+const comparedRevisions = 8
+
+// LookForRevision names the revision that has lately changed the policy of a denied key, and offers its rollback first
+// if that lets the key pass. It says nothing to a user who may not read revisions.
+func (k *Key) LookForRevision(ctx context.Context, s Server) {
+	l := k.look
+	denied := !k.Allowed || l.refusedSince(k.TimeMs-2*minuteMs) > 0
+	if !denied || l.blocked || l.policy.text("source") != "file" {
+		return
+	}
+	edits, current := l.readEdits(ctx, s)
+	if len(edits) == 0 {
+		return
+	}
+	named := edits[0]
+	for _, edit := range edits {
+		if rollback := l.proposeRollback(edit, current); rollback.Remedy {
+			k.Actions = slices.Insert(k.Actions, 0, rollback)
+			named = edit
+			break
+		}
+	}
+	k.Why += fmt.Sprintf(" Revision %d changed policy %s %s ago, from %q to %q.", named.revision, k.Policy, Span(k.TimeMs-named.timeMs), named.before, named.after)
+}
+
+// readEdits returns the edits of the key's policy within the last day, the latest first, and the revision in force.
+// Usage above the limit can be as old as its window, so then it looks that far back.
+func (k *look) readEdits(ctx context.Context, s Server) (edits []policyEdit, current int64) {
+	sinceMs := k.TimeMs - 24*hourMs
+	if k.debt > 0 {
+		sinceMs = min(sinceMs, k.TimeMs-k.spec.window()/1_000_000)
+	}
+	// INFO comes first, so that a user without REVISION seldom gets into the ACL log.
+	replies, err := run(ctx, s, []string{"INFO", "revision"})
+	if err != nil {
+		return nil, 0
+	}
+	info := health.Parse(replies[0].Text)
+	if info.Number("revision") < 2 || info.Number("revision_time")*1000 < sinceMs {
+		return nil, 0
+	}
+	replies, err = run(ctx, s, []string{"REVISION", "LIST"})
+	if err != nil {
+		return nil, 0
+	}
+	kept := replies[0].Items
+	for i := len(kept) - 1; i >= max(1, len(kept)-comparedRevisions); i-- {
+		r := fieldsOf(kept[i])
+		n := r.number("number")
+		current = max(current, n)
+		if r.number("time-ms") < sinceMs || !slices.Contains(texts(r["changed"]), "policies") {
+			continue
+		}
+		replies, err = run(ctx, s, []string{"REVISION", "DIFF", strconv.FormatInt(n-1, 10), strconv.FormatInt(n, 10)})
+		if err != nil {
+			break
+		}
+		for _, item := range fieldsOf(replies[0])["changes"].Items {
+			c := fieldsOf(item)
+			if c.text("kind") == "policies" && c.text("name") == k.Policy && c.text("action") == "changed" {
+				edits = append(edits, policyEdit{revision: n, timeMs: r.number("time-ms"), before: c.text("before"), after: c.text("after")})
+			}
+		}
+	}
+	return edits, current
+}
+
+// proposeRollback returns the rollback to the revision before an edit. It may be no remedy.
+func (k *look) proposeRollback(edit policyEdit, current int64) Action {
+	old, invalid := policy.Parse([]byte(k.Policy), bytesOf(strings.Fields(edit.before)))
+	if invalid != nil {
+		return Action{}
+	}
+	undone := fmt.Sprint("revision ", current)
+	if edit.revision < current {
+		undone = fmt.Sprintf("revisions %d to %d", edit.revision, current)
+	}
+	rollback := Action{
+		ID: "rollback", Label: "Roll back", Effect: "Undoes all changes of " + undone + ", for every key.",
+		Command: fmt.Sprintf("stint config rollback %d --if-revision %d", edit.revision-1, current),
+	}
+	if old.Shadow {
+		rollback.Remedy = !k.Allowed
+		return rollback
+	}
+	p := k.restoredProspect(&old)
+	// A key that has used exactly what one of its possible tiers allowed before is explained without the edit.
+	for _, t := range p.tiers {
+		if !k.passesUnder(p, t) && k.stored.number("used") == scaled(k.predictLimit(p, t).limit()+k.Granted, p.scale) {
+			return rollback
+		}
+	}
+	return k.judgeAction(rollback, p)
+}
+
+// restoredProspect is the state of the key under an earlier version of its policy.
+func (k *look) restoredProspect(old *policy.Policy) prospect {
+	p := k.currentProspect()
+	p.own.algorithm = old.Algorithm()
+	p.own.first = strconv.FormatInt(old.Limit.A, 10)
+	p.own.second = policy.Pace(old.Kind, old.Limit)
+	p.scale = int64(old.Scale) % 100
+	p.banned = k.override.number("banned_ms") > 0 && old.Ban.After > 0
+	candidates := p.tiers
+	p.tiers = []tier{{}}
+	if !old.HasTiers() {
+		return p
+	}
+	// A check that names a tier which its policy lacks gets the policy's own limit, now as well as then.
+	then := listTiers(old)
+	p.tiers = slices.DeleteFunc(slices.Clone(then), func(t tier) bool {
+		if t.name == "" && slices.ContainsFunc(candidates, func(c tier) bool { return !hasTier(then, c.name) }) {
+			return false
+		}
+		dropped := !hasTier(k.tiers, t.name)
+		return !hasTier(candidates, t.name) && !(dropped && hasTier(candidates, ""))
+	})
+	return p
+}
