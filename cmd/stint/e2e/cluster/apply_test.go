@@ -214,7 +214,7 @@ func TestBadFilesChangeNothing(t *testing.T) {
 			s.want(1, want, "apply", "--yes", s.file("bad.yaml", text))
 		}
 		s.want(1, "give --yes", "apply", s.file("bad.yaml", apiPolicy(1000)), "--remove", "envoy-rules")
-		s.want(1, "both files of policies", "apply", first, s.file("second.yaml", apiPolicy(5)))
+		s.want(1, "both files of rules", "apply", s.file("rules1.yaml", loginRule), s.file("rules2.yaml", loginRule))
 		s.want(1, "a directory stands for Envoy rules", "apply", s.dir)
 		s.want(1, "cannot be read", "apply", filepath.Join(s.dir, "missing.yaml"))
 		s.want(1, "both given and removed", "apply", first, "--remove", "policies")
@@ -224,6 +224,43 @@ func TestBadFilesChangeNothing(t *testing.T) {
 			t.Errorf("%+v", all)
 		}
 		wantCapacity(t, 1000, s.node)
+	})
+}
+
+func TestApplyJoinsFilesOfPolicies(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := singleShell(b)
+		api := s.file("api.yaml", "# Owned by the API team.\n"+apiPolicy(10))
+		login := s.file("login.yaml", "policies:\n"+loginPolicy+"\n\n  slow:   {capacity: 1, rate: 1.000/h}\n")
+		out := s.want(0, login+":6:31: ", "apply", login, s.file("rules.yaml", loginRule), api)
+		if strings.Count(out, ".yaml:") != 1 {
+			t.Errorf("want one warning:\n%s", out)
+		}
+		wantCapacity(t, 10, s.node)
+		s.node.Must("LIMIT", "login", "k")
+
+		// Neither another order nor the stored text is a change.
+		s.want(0, "", "apply", api, login, api)
+		stored := s.want(0, "# Owned by the API team.", "config", "show", "--kind", "policies")
+		s.want(0, "", "apply", s.file("stored.yaml", stored))
+		s.want(0, "~ api", "config", "diff", login, s.file("next.yaml", apiPolicy(20)))
+
+		for text, want := range map[string]string{
+			apiPolicy(10):                 `bad.yaml:2: the policy "api" is also in ` + api + ":3",
+			"policies:\n  b: 1\n  c: 2\n": "\nstint: " + filepath.Join(s.dir, "bad.yaml:3:"),
+			"policies:\n  b: {x: 1}\n":    "bad.yaml:2:7: unknown key",
+			"policies:\n":                 "bad.yaml:1:1: policies has no value",
+			"policies:\n  b:\n    rate: 1/d\n    capacity: 10": "bad.yaml looks half-written",
+		} {
+			s.want(1, want, "apply", "--yes", s.file("bad.yaml", text), api, login)
+		}
+		if all := s.history(); len(all) != 1 {
+			t.Errorf("%+v", all)
+		}
+
+		s.want(0, "Revision 2", "apply", "--yes", login, s.file("next.yaml", apiPolicy(20)))
+		s.want(0, "Revision 3", "config", "rollback", "--yes")
+		wantCapacity(t, 10, s.node)
 	})
 }
 

@@ -100,3 +100,21 @@ func TestOlderShardsGainRevisions(t *testing.T) {
 		}
 	})
 }
+
+func TestReleasesTakeJoinedPolicies(t *testing.T) {
+	eachRelease(t, from(policy.RevisionsLevel), func(t *testing.T, old *build) {
+		n := newNode(t, "single", noRules...).start(old)
+		args := []string{"apply", "--addr", n.addr}
+		for _, name := range []string{"a", "b"} {
+			path := filepath.Join(t.TempDir(), name+".yaml")
+			must(t, os.WriteFile(path, []byte("policies: {"+name+": {capacity: 1, rate: 1/d}}\n"), 0o644))
+			args = append(args, path)
+		}
+		current.run(t, args...)
+		old.run(t, "apply", "--yes", "--remove", "policies", "--addr", n.addr)
+		old.run(t, "config", "rollback", "--yes", "--addr", n.addr)
+		if n.do("POLICY GET a") == nil || n.do("POLICY GET b") == nil {
+			t.Errorf("%s has the policies %v", n, n.do("POLICY LIST"))
+		}
+	})
+}

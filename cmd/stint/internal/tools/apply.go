@@ -39,7 +39,7 @@ type Changing struct {
 // Help stands in --help below the first line.
 func (*applyCommand) Help() string {
 	return "A configuration has three kinds of documents: policies, rules and Envoy rules. Each kind that you give is replaced, and the others " +
-		"stay as they are. --addr is any node of any shard." + `
+		"stay as they are. Several files of policies are joined, so give all of them each time. --addr is any node of any shard." + `
 
 The command shows the difference to the current revision, and fails if somebody else changes
 that revision meanwhile. It returns when every reachable node enforces the new one.
@@ -48,6 +48,7 @@ Exit code 0: done, or there is nothing to do. 1: not done. 2: the options are wr
 
 Examples:
   stint apply policies.yaml rules.yaml     both take effect in one step
+  stint apply search.yaml billing.yaml     the policies of two teams
   stint apply --dry-run policies.yaml      only show what would change
   stint apply --yes ./ratelimit            a directory of Envoy files, without a confirmation
   stint apply --remove rules               drop the request rules
@@ -72,7 +73,7 @@ func (c *applyCommand) readFiles(stdin io.Reader) error {
 }
 
 func (c *applyCommand) run(o *operation) (int, error) {
-	words, err := c.words()
+	words, err := c.words(o.stderr)
 	if err != nil {
 		return 0, err
 	}
@@ -178,13 +179,17 @@ func (o *operation) revision(words ...string) (resp.Reply, error) {
 	case strings.HasPrefix(string(refused), "ERR unknown command"):
 		return r, replyError("this server is too old for revisions, or is not stint: upgrade all its nodes first")
 	case slices.Contains([]string{"INVALID", "CONFLICT", "UNCONFIRMED", "UPGRADING"}, code):
-		lines := strings.Split(text, "\t")
-		for _, line := range lines[:len(lines)-1] {
-			fmt.Fprintln(o.stderr, "stint:", render.Printable(line))
-		}
-		return r, replyError(lines[len(lines)-1])
+		return r, replyError(writeLeadingErrors(o.stderr, strings.Split(text, "\t")))
 	}
 	return r, err
+}
+
+// writeLeadingErrors writes all lines but the last, which it returns, because the error of a command has one line.
+func writeLeadingErrors(stderr io.Writer, lines []string) (last string) {
+	for _, line := range lines[:len(lines)-1] {
+		fmt.Fprintln(stderr, "stint:", render.Printable(line))
+	}
+	return lines[len(lines)-1]
 }
 
 func (o *operation) outcome(words []string, d *documents) (*render.Outcome, error) {
@@ -193,7 +198,7 @@ func (o *operation) outcome(words []string, d *documents) (*render.Outcome, erro
 	return &render.Outcome{
 		Comparison: render.Comparison{
 			From: integer(f["base"]), To: integer(f["revision"]), Changed: texts(f["changed"]), Changes: differences(f["changes"]),
-			Warnings: append(texts(f["warnings"]), d.warnings...),
+			Warnings: d.allWarnings(texts(f["warnings"])),
 		},
 		Applied: integer(f["revision"]) > 0, Restores: integer(f["restores"]), NeedsConfirmation: integer(f["confirm"]) == 1, Behind: texts(f["behind"]),
 	}, err

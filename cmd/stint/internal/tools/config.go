@@ -164,7 +164,7 @@ func (c *configCommand) diff(o *operation) error {
 }
 
 func (c *configCommand) diffFiles(o *operation) error {
-	words, err := c.words()
+	words, err := c.words(o.stderr)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/cmd/stint/internal/check"
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
+	"github.com/stint-dev/stint/cmd/stint/internal/policyjoin"
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
 	"github.com/stint-dev/stint/server"
 	"github.com/stint-dev/stint/server/embedded"
@@ -34,6 +35,8 @@ type documents struct {
 	files    []render.File
 	warnings []string
 	piped    bool // the standard input is used up
+
+	joined *policyjoin.Joined // nil unless several files of policies were given
 }
 
 // read adds files and directories. The path - is the standard input.
@@ -56,12 +59,43 @@ func (d *documents) read(paths []string, stdin io.Reader, configKeys map[string]
 			return err
 		case !slices.Contains(kinds, kind):
 			return notApplicable(name, data, kind)
-		case earlier >= 0 && kind != envoyKind:
+		case earlier >= 0 && kind == string(embedded.Rules):
 			return fmt.Errorf("%s and %s are both files of %s: a revision has one, so join them", d.files[earlier].Name, name, kind)
 		}
 		d.files = append(d.files, render.File{Kind: kind, Name: name, Text: string(data)})
 	}
 	return nil
+}
+
+// joinPolicies replaces several files of policies with one. A single file is sent as it is.
+func (d *documents) joinPolicies() (err error) {
+	var policies, others []render.File
+	for _, f := range d.files {
+		if f.Kind == string(embedded.Policies) {
+			policies = append(policies, f)
+		} else {
+			others = append(others, f)
+		}
+	}
+	if len(policies) < 2 {
+		return nil
+	}
+	d.joined, err = policyjoin.Join(policies)
+	if err != nil {
+		return err
+	}
+	d.files = append(others, d.joined.File)
+	return nil
+}
+
+// allWarnings returns the server's warnings, with their positions in the files that were given, and then those of read.
+func (d *documents) allWarnings(ofServer []string) []string {
+	if d.joined != nil {
+		for i, w := range ofServer {
+			ofServer[i] = d.joined.Positions.Replace(w)
+		}
+	}
+	return append(ofServer, d.warnings...)
 }
 
 // notApplicable is the error for a file of another kind. check.KindOf takes what is no YAML for a config file.
@@ -117,8 +151,11 @@ const (
 	maxSent = 30 << 20
 )
 
-// words returns the files as options of REVISION APPLY.
-func (d *documents) words() (words []string, err error) {
+// words returns the files as options of REVISION APPLY. Of several errors, it writes all but the last itself.
+func (d *documents) words(stderr io.Writer) (words []string, err error) {
+	if err := d.joinPolicies(); err != nil {
+		return nil, errors.New(writeLeadingErrors(stderr, strings.Split(err.Error(), "\n")))
+	}
 	size := 0
 	for _, f := range d.files {
 		size += len(f.Name) + len(f.Text) + 64

@@ -1,0 +1,162 @@
+// Package policyjoin joins several files of policies into the one that a revision has. The result is an ordinary file, so
+// every release with revisions can store it, show it and roll back to it.
+package policyjoin
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/cmd/stint/internal/check"
+	"github.com/stint-dev/stint/cmd/stint/internal/render"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/rules"
+)
+
+const (
+	maxName       = 200 // bytes of a joined file's name that lists all its parts
+	maxDuplicates = 10  // that an error names
+)
+
+// Joined is one file with the policies of several.
+type Joined struct {
+	render.File
+	// Positions replaces the file:line:column of each warning about the joined file with that in the original.
+	Positions *strings.Replacer
+}
+
+// part is one valid file.
+type part struct {
+	name     string
+	policies *rules.Policies
+	document *yaml.Node
+}
+
+// Join joins at least two files, whose order does not matter. Errors have one line each, and name the original files.
+func Join(files []render.File) (*Joined, error) {
+	files = slices.SortedFunc(slices.Values(files), func(a, b render.File) int { return strings.Compare(a.Name, b.Name) })
+	files = slices.Compact(files) // two globs may name the same file
+	parts := make([]part, len(files))
+	errs := make([]error, len(files))
+	for i, f := range files {
+		parts[i], errs[i] = parsePart(f)
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	if err := checkNames(parts); err != nil {
+		return nil, err
+	}
+	joined, err := joinParts(parts)
+	if err == nil {
+		return joined, nil
+	}
+	// The YAML library can write a comment where it breaks a flow mapping, and comments may make the file too large.
+	for _, p := range parts {
+		visitNodes(p.document, dropComments)
+	}
+	return joinParts(parts)
+}
+
+func parsePart(f render.File) (p part, err error) {
+	text := server.DecodeText([]byte(f.Text))
+	p = part{name: f.Name, document: new(yaml.Node)}
+	p.policies, err = rules.ParsePolicies(f.Name, text)
+	if err != nil {
+		return p, err
+	}
+	// The library takes CRLF after a comment for an empty line.
+	if err := yaml.Unmarshal(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")), p.document); err != nil {
+		return p, fmt.Errorf("%s: %w", f.Name, err)
+	}
+	// The server checks this of a single file, but cannot see where a part has ended.
+	if endsOpen(text, p.document) {
+		return p, fmt.Errorf("%s looks half-written: it does not end with a newline. If it is complete, add one", f.Name)
+	}
+	visitNodes(p.document, spellNull)
+	return p, nil
+}
+
+// endsOpen reports whether the last line could be the beginning of a longer one, as "limit: 10" is of "limit: 1000".
+func endsOpen(text []byte, document *yaml.Node) bool {
+	lastLine := text[bytes.LastIndexAny(text, "\r\n")+1:]
+	n := document
+	for n.Style&yaml.FlowStyle == 0 && len(n.Content) > 0 {
+		n = n.Content[len(n.Content)-1]
+	}
+	closed := n.Style&yaml.FlowStyle != 0 && bytes.HasSuffix(bytes.TrimSpace(lastLine), []byte("}"))
+	return len(lastLine) > 0 && !closed
+}
+
+// checkNames rejects a policy that is in two files, even with equal limits: one team's edit would fail later.
+func checkNames(parts []part) error {
+	var errs []error
+	first := map[string]string{}
+	for _, p := range parts {
+		for i := range p.policies.All {
+			name := p.policies.All[i].Name
+			position := fmt.Sprintf("%s:%d", p.name, p.policies.Lines[name])
+			if first[name] == "" {
+				first[name] = position
+			} else if len(errs) < maxDuplicates {
+				errs = append(errs, fmt.Errorf("%s: the policy %q is also in %s: keep it in one file, or rename one", position, name, first[name]))
+			}
+		}
+	}
+	if len(first) > policy.MaxPolicies {
+		errs = append(errs, fmt.Errorf("the files have %d policies together: want at most %d", len(first), policy.MaxPolicies))
+	}
+	return errors.Join(errs...)
+}
+
+// joinParts writes the joined file, and reads it back to prove that it means what the parts do.
+func joinParts(parts []part) (*Joined, error) {
+	text, err := encodeParts(parts)
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > check.MaxFile {
+		return nil, fmt.Errorf("the files of policies have %d bytes together: want at most 4 MiB", len(text))
+	}
+	var policies []policy.Policy
+	var warnings []rules.Warning
+	for _, p := range parts {
+		policies = append(policies, p.policies.All...)
+		warnings = append(warnings, p.policies.Warnings...)
+	}
+	slices.SortFunc(policies, func(a, b policy.Policy) int { return strings.Compare(a.Name, b.Name) })
+
+	name := joinNames(parts)
+	read, err := rules.ParsePolicies(name, text)
+	isSame := func(a, b policy.Policy) bool { return a.Name == b.Name && slices.Equal(a.Words(), b.Words()) }
+	if err != nil || !slices.EqualFunc(read.All, policies, isSame) || len(read.Warnings) != len(warnings) {
+		return nil, fmt.Errorf("%s cannot be joined without changing a policy: put them into one file", name)
+	}
+	var positions []string
+	for i, w := range read.Warnings {
+		positions = append(positions, formatPosition(w), formatPosition(warnings[i]))
+	}
+	return &Joined{render.File{Kind: "policies", Name: name, Text: string(text)}, strings.NewReplacer(positions...)}, nil
+}
+
+// formatPosition leaves out the text, which a server of another release may word differently.
+func formatPosition(w rules.Warning) string {
+	w.Text = ""
+	return w.String()
+}
+
+func joinNames(parts []part) string {
+	var names []string
+	for _, p := range parts {
+		names = append(names, p.name)
+	}
+	if all := strings.Join(names, " + "); len(all) <= maxName {
+		return all
+	}
+	return fmt.Sprintf("%s + %d more", names[0], len(names)-1)
+}
