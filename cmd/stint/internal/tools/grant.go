@@ -3,10 +3,8 @@ package tools
 import (
 	"context"
 	"fmt"
-	"strconv"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/cli"
-	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/operate"
 )
 
@@ -16,7 +14,7 @@ type grantCommand struct {
 	Keep bool   `help:"Keep the units until they are spent, instead of ending them with the period."`
 
 	Name  string `arg:"" name:"key" example:"quota:acme 5000 --id order-7" help:"The whole key, with its calendar-window policy: quota:acme."`
-	Units string `arg:"" signed:"" name:"amount" example:"quota:acme 5000 --id order-7" help:"How many units to add. A negative amount takes back at most the grants of this period. With --keep it lowers the kept units, even below 0."`
+	Units string `arg:"" signed:"" name:"amount" example:"quota:acme 5000 --id order-7" help:"How many units to add: 5000, 5k, 5,000 or 5_000. A negative amount takes back at most the grants of this period. With --keep it lowers the kept units, even below 0."`
 
 	Operator
 
@@ -40,10 +38,11 @@ Examples:
 }
 
 // Validate checks what a type cannot.
-func (g *grantCommand) Validate() (err error) {
-	g.units, err = strconv.ParseInt(g.Units, 10, 64)
-	if err != nil || g.units == 0 || g.units > limit.MaxUnits || g.units < -limit.MaxUnits {
-		return fmt.Errorf("%.40q is no amount: want a whole number like 5000, or -5000 to take grants back", g.Units)
+func (g *grantCommand) Validate() error {
+	var ok bool
+	g.units, ok = parseSignedAmount(g.Units)
+	if !ok || g.units == 0 {
+		return fmt.Errorf("%.40q is no amount: want %s; -5000 takes grants back", g.Units, wantAmount)
 	}
 	if g.ID == "" {
 		return cli.Invalid("id", "it is required, so that a retry counts once: give the number of the order, like --id order-7")

@@ -22,7 +22,7 @@ A tier in the name, as in quota@pro:acme, is ignored.
 
 // unblockCommand is `stint unblock KEY`.
 type unblockCommand struct {
-	Reset bool `help:"Reset the usage even if the key is blocked, or is within its limit."`
+	Reset bool `help:"Reset the usage even if the key is blocked, or is within its limit, and do not ask first."`
 
 	Name string `arg:"" name:"key" example:"api:acme" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 
@@ -36,6 +36,8 @@ func (*unblockCommand) Help() string {
 If the key has used up its limit and is not blocked, the command also resets its usage, and
 prints how much that was. That gives the allowance back, but no spent grants. A lifetime quota is
 never reset, and a limit of 0 only with --reset: top them up with stint grant.
+
+On a terminal, it asks before it resets a calendar quota, unless you give --reset.
 ` + keyHelp + changeCodes
 }
 
@@ -45,6 +47,9 @@ func (c *unblockCommand) run(o *operation) (int, error) {
 		return 0, err
 	}
 	before := change.before
+	if o.process.Attended && !c.Reset {
+		before.ConfirmQuotaReset(func() error { return c.confirmReset(o, before) })
+	}
 	_, err = before.Lift(context.Background(), change.server, c.Reset)
 	if err != nil && !before.Known() {
 		before.LookInOtherDatabases(context.Background(), change.server, o.db)
@@ -113,7 +118,7 @@ again, including a temporary one that lasts longer. Without an end, an absolute 
 200 1000/m replaces all other overrides.
 
 The raises x10 and +500 apply on top of the key's current limit, and never lower a limit or lift
-a block. To add to a quota once, use stint grant.
+a block. To add to a quota once, use stint grant. Amounts can be written as 5k, 5,000 or 5_000.
 ` + keyHelp + changeCodes + `
 Examples:
   stint override acme 200 1000/m --for 12h --note "launch day"
@@ -124,6 +129,15 @@ Examples:
   stint override acme --end
   stint override
 `
+}
+
+// Validate checks what a type cannot.
+func (c *overrideCommand) Validate() (err error) {
+	c.Limit, err = normalizeAmounts(c.Limit)
+	if err != nil {
+		return err
+	}
+	return c.Remote.Validate()
 }
 
 func (c *overrideCommand) run(o *operation) (int, error) {

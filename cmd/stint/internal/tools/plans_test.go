@@ -25,10 +25,12 @@ type desk struct {
 
 var deskStart = time.Date(2030, 1, 10, 0, 0, 0, 0, time.UTC)
 
-func newDesk(t *testing.T, calls ...string) *desk {
+func newDesk(t *testing.T, calls ...string) *desk { return newDeskAt(t, deskStart, calls...) }
+
+func newDeskAt(t *testing.T, now time.Time, calls ...string) *desk {
 	s, err := embedded.Start(t.Context(), embedded.Config{
 		Addrs: []string{"127.0.0.1:0"}, Durability: embedded.DurabilityNone, Logger: slog.New(slog.DiscardHandler),
-		EnableDebugCommand: true, DebugClock: new(deskStart.UnixNano()),
+		EnableDebugCommand: true, DebugClock: new(now.UnixNano()),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +102,7 @@ func TestRoutineActionsKeepAPaidPlan(t *testing.T) {
 
 			d.want("block quota:acme --note fraud", "exit 0")
 			d.want("override quota:acme x2 --for 1h --note launch", "blocked this key", "--end --keep-block")
-			d.want("why quota:acme", "  blocked: fraud\n", "(in 1 h): launch\n", "plus 5,000 granted", "The block stays", "!come back", "exit 1")
+			d.want("why quota:acme", "  blocked: fraud\n", "(in 1 h): launch\n", "plus 5,000 granted", "!--keep-block", "!come back", "exit 1")
 			d.want("why quota:acme --json", `"layers"`, `"granted": 5000`, `"restore"`)
 			d.want("override", "blocked: fraud", "over ")
 			d.want("override quota:acme --end --keep-block", "blocked this key", "!launch")
@@ -159,7 +161,7 @@ func TestOnlyAServerWithoutLayersGetsARestoreCommand(t *testing.T) {
 func TestWhyShowsAMisspeltTier(t *testing.T) {
 	d := newDesk(t, "POLICY SET quota calendar-window 1000 month TIER ent 900000 TIER pro 100000", "POLICY SET flat calendar-window 1 month", "LIMIT flat k", "LIMIT quota@pro mis 60000")
 	d.want("call LIMIT quota@Pro mis")
-	d.want("why quota:mis", "last checked against the policy's own limit", "fits tier pro", "name the tier 'Pro'", "What you can do:\n  stint override ", "!x10")
+	d.want("why quota:mis", "the limit of its last check, 1,000", "passes under tier pro or ent", "name the tier 'Pro'", "What you can do:\n  stint override ", "! x10 ")
 	d.want("why flat:k", "exit 1", "!tier")
 }
 
@@ -168,7 +170,6 @@ func TestAGrantCountsOnce(t *testing.T) {
 	d.want("why quota:acme", "What you can do:\n  stint grant ", " quota:acme 100 --id support-20300110-000000\n")
 	d.want("grant quota:acme 5000", "--id", "exit 2")
 	d.want("grant quota:acme 0 --id a", "no amount", "exit 2")
-	d.want("grant quota:acme 5k --id a", "no amount", "exit 2")
 	d.want("grant api:acme 5 --id a", "no calendar quota", "exit 1")
 	d.want("grant acme 5000 --id a", "needs the whole key", "exit 1")
 	d.want("grant quota:acme -10 --id z", "Took nothing back")

@@ -1,0 +1,67 @@
+package tools
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// The CLI reads amounts as it prints them. It sends plain digits, which servers of every release understand.
+
+const wantAmount = "a whole number like 5000 or 5k, or with groups of three digits like 5,000 or 5_000"
+
+var (
+	groupedDigits = regexp.MustCompile(`^[1-9][0-9]{0,2}((,[0-9]{3})+|(_[0-9]{3})+)$`)
+	// amountInWord splits a word into the sign of a raise, an amount, and the rest of a rate, such as /m or rps.
+	amountInWord = regexp.MustCompile(`^([xX+]?)([0-9][0-9.,_]*[kKM]?)([/rRqQ].*)?$`)
+)
+
+// parseAmount reads 5000, 5k, 1.5M, 5,000 or 5_000, up to limit.MaxUnits.
+func parseAmount(text string) (int64, bool) {
+	if groupedDigits.MatchString(text) {
+		text = strings.NewReplacer(",", "", "_", "").Replace(text)
+	}
+	if strings.TrimRight(text, "kKM") == text {
+		return limit.ParseUnits([]byte(text))
+	}
+	rate, ok := limit.ParseRate([]byte(text + "/s")) // so that k and M mean what they do in a policy
+	return rate.Count, ok && rate.Period == 1e9
+}
+
+// parseSignedAmount is parseAmount with an optional sign.
+func parseSignedAmount(text string) (int64, bool) {
+	if rest, negative := strings.CutPrefix(text, "-"); negative {
+		n, ok := parseAmount(rest)
+		return -n, ok
+	}
+	return parseAmount(strings.TrimPrefix(text, "+"))
+}
+
+// normalizeAmounts returns the words of an override with their amounts in plain digits. Only the first two can have one.
+func normalizeAmounts(given []string) ([]string, error) {
+	words := strings.Fields(strings.Join(given, " "))
+	if len(words) == 0 {
+		return given, nil // a blank limit is an error, and no request for the list
+	}
+	for i, word := range words[:min(2, len(words))] {
+		m := amountInWord.FindStringSubmatch(word)
+		if m == nil || !strings.ContainsAny(m[2], ",_kKM") {
+			continue
+		}
+		if i == 1 && strings.HasSuffix(word, "M") {
+			continue // it may be meant as a period, which only the server can tell
+		}
+		if _, isRate := limit.ParseRate([]byte(word)); isRate {
+			continue
+		}
+		n, ok := parseAmount(m[2])
+		if !ok {
+			return nil, fmt.Errorf("%.40q is no amount: want %s", m[2], wantAmount)
+		}
+		words[i] = m[1] + strconv.FormatInt(n, 10) + m[3]
+	}
+	return words, nil
+}
