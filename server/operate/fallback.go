@@ -10,29 +10,34 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
 // This file has the fallbacks for a server before 0.5 and for a cluster that is being upgraded. There a key has one
 // override, which the next one replaces.
 
-// lacksLayers reports whether err is that of a cluster that cannot keep layers yet, or has one of the complaints with
-// which an older server rejects the command's new words.
+// lacksLayers reports whether err is that of a cluster that cannot keep layers yet, or begins with one of the complaints
+// with which an older server rejects the command's new words. The rest of an error may quote the caller.
 func lacksLayers(err error, complaints ...string) bool {
 	var reply Error
-	if !errors.As(err, &reply) || !strings.HasPrefix(string(reply), "ERR ") {
+	if !errors.As(err, &reply) {
 		return false
 	}
-	return slices.ContainsFunc(append(complaints, "upgrade"), func(text string) bool { return strings.Contains(string(reply), text) })
+	return slices.ContainsFunc(append(complaints, engine.ErrLevel.Error()), func(text string) bool {
+		return strings.HasPrefix(string(reply), "ERR "+text)
+	})
 }
 
 // complaintsOf returns those that an older server has of r. It returns nil if r has only words that it knows.
 func complaintsOf(r Rule) (complaints []string) {
 	if sign, _ := r.raise(); sign != 0 {
-		complaints = append(complaints, "'"+r.Words[0]+"'", "must be followed by")
+		for _, takenFor := range []string{"override", "limit", "capacity"} {
+			complaints = append(complaints, "invalid "+takenFor+" '"+r.Words[0]+"'", takenFor+" must be followed by")
+		}
 	}
 	if r.KeepBlock {
-		complaints = append(complaints, "'KEEPBLOCK'")
+		complaints = append(complaints, "invalid option 'KEEPBLOCK'")
 	}
 	return complaints
 }

@@ -41,7 +41,7 @@ func (k *Key) sendGrant(ctx context.Context, s Server, units int64, id string, k
 		command = append(command, "KEEP")
 	}
 	replies, err := run(ctx, s, command)
-	if keep && lacksLayers(err, "unknown command", "must end with ID") {
+	if keep && lacksLayers(err, "unknown command", "GRANT must end with ID") {
 		return "", false, fmt.Errorf("kept grants need stint 0.6 on all nodes; nothing was changed: %v", err)
 	}
 	if lacksLayers(err, "unknown command") {
@@ -76,7 +76,7 @@ func (k *look) describeOtherCounters(key string, units int64) string {
 	others := slices.DeleteFunc(distinct(append(k.listed(), k.counters...)), func(other string) bool { return other == key })
 	switch {
 	case len(others) == 0 && !k.Known():
-		return " It has had no request lately: is it the right key?"
+		return " Nothing was stored under it: is it the right key?"
 	case len(others) == 0:
 		return ""
 	}
@@ -114,9 +114,9 @@ func (s spec) grantPeriod() string {
 // Each names its counter.
 func (k *look) grantActions() []Action {
 	if k.key == k.id {
-		return []Action{k.grantAction(k.id, k.owed)}
+		return []Action{k.grantAction(k.id)}
 	}
-	counted, own := k.grantAction(k.key, k.owed), k.grantAction(k.id, 0)
+	counted, own := k.grantAction(k.key), k.grantAction(k.id)
 	counted.ID, counted.Label = "grant:"+counted.Key, "Grant to "+Escape(k.rest(k.key))+" …"
 	counted.Effect += " It holds for the requests that rules count there."
 	own.Effect += " It holds only for callers that send this key to LIMIT or /limit."
@@ -125,9 +125,12 @@ func (k *look) grantActions() []Action {
 
 // grantAction proposes a tenth of the limit on top of a debt. The command's ID has the time, so that it counts once
 // if it is pasted twice.
-func (k *look) grantAction(key string, debt int64) Action {
+func (k *look) grantAction(key string) Action {
 	base := k.allowance()
-	units := debt + cmp.Or(base/10, base, 100)
+	units := cmp.Or(base/10, base, 100)
+	if key == k.key {
+		units = k.addDebts(units)
+	}
 	id := time.UnixMilli(k.TimeMs).UTC().Format("support-20060102-150405")
 	effect := "Adds " + number(units) + " for this " + k.spec.second + " only."
 	command := fmt.Sprintf("stint grant %s %d --id %s", shell(key), units, id)
@@ -136,8 +139,20 @@ func (k *look) grantAction(key string, debt int64) Action {
 	}
 	return Action{
 		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once within 32 days." + k.blockStays(),
-		Command: command + k.keepFlag(), Keep: k.keepFlag() != "",
+		Command: command + k.keepFlag(), Keep: k.keepFlag() != "", Remedy: key == k.key && k.verdict.spent() && !k.grantsPaused,
 	}
+}
+
+// addDebts returns the grant after which the key has so many units left.
+func (k *look) addDebts(units int64) int64 {
+	units += k.owed
+	if k.scale > 0 { // only a part of it is admitted
+		units = ((k.Limit+units)*100+k.scale-1)/k.scale - k.spec.limit()
+	}
+	if k.keepFlag() != "" && k.Kept != nil {
+		units -= min(*k.Kept, 0)
+	}
+	return units
 }
 
 // keepFlag ends the command of a grant to a balance, if that would otherwise end with the period.

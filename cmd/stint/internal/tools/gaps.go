@@ -88,7 +88,7 @@ func (c *gapsCommand) accept(o *operation) error {
 // listGaps returns the gaps of all shards, the oldest first. Those with one ID are accepted together, so they are one.
 func listGaps(o *operation) ([]render.Gap, error) {
 	reply, err := o.one("GAP", "LIST")
-	if err != nil && strings.Contains(err.Error(), "unknown command") {
+	if err != nil && strings.HasPrefix(err.Error(), "ERR unknown command") {
 		return nil, errors.New("a server is older than 0.5, and stores no gaps: upgrade all nodes first")
 	}
 	if err != nil {

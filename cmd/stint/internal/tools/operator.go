@@ -75,10 +75,7 @@ func operatorCommand(name, help string, fields any, o *Operator, failed int, run
 			if err == nil {
 				return code, nil
 			}
-			// The refusal names a command that the operator has not typed.
-			if before, upstream, ok := strings.Cut(err.Error(), " to its upstream "); ok && strings.Contains(before, "this is a sidecar") {
-				err = fmt.Errorf("this is a sidecar, which has no keys: give --addr of its upstream %s", upstream)
-			}
+			err = adviseUpstream(err)
 		}
 		var option cli.OptionError
 		var refused replyError
@@ -122,4 +119,17 @@ func passwordTyped(c *cli.Command) bool {
 		_, had = withoutPassword(words[1])
 	}
 	return had || c.Typed("requirepass") != nil
+}
+
+// adviseUpstream rewords the error of a sidecar, which names a command that the operator has not typed.
+func adviseUpstream(err error) error {
+	reply, _ := errors.AsType[replyError](err)
+	if answer, ok := errors.AsType[operate.Error](err); ok {
+		reply = replyError(answer)
+	}
+	before, upstream, ok := strings.Cut(string(reply), " to its upstream ")
+	if !ok || !strings.HasPrefix(before, "ERR this is a sidecar") {
+		return err
+	}
+	return fmt.Errorf("this is a sidecar, which has no keys: give --addr of its upstream %s", upstream)
 }

@@ -153,7 +153,7 @@ func (c *shardsCommand) raftAddr() (string, error) {
 		text, err = q.do("INFO", "server", "cluster")
 	}
 	if refused := replyError(""); errors.As(err, &refused) {
-		if strings.Contains(string(refused), "speaks TLS") {
+		if strings.HasPrefix(string(refused), "ERR this port speaks TLS") {
 			return "", fmt.Errorf("%s speaks TLS: write tls:%[1]s", c.Target)
 		}
 		return "", fmt.Errorf("%s replies %q: all shards need the same password and users", c.Target, string(refused))
