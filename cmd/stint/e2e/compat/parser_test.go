@@ -26,7 +26,7 @@ var (
 	}
 )
 
-const policiesOfRandomChecks = "POLICY SET api 9 1/m BAN 5 1m 1m TIER pro 20 2/m; POLICY SET jobs concurrency 2 1m; POLICY SET log sliding-log 3 1m; " +
+const policiesOfRandomChecks = "POLICY SET jobs concurrency 2 1m; POLICY SET log sliding-log 3 1m; " +
 	"POLICY SET queue leaky-bucket 3 1/m; POLICY SET month calendar-window 5 month HISTORY 2 TIER pro 12; POLICY SET trial 1 1/m SHADOW; POLICY SET TTL 3 1/m; " +
 	"POLICY SET topped calendar-window 5 month HISTORY 2; POLICY SET prepaid calendar-window 0 lifetime"
 
@@ -73,6 +73,21 @@ func randomCheck(random *rand.Rand) string {
 // shadowForcesGrants matches a corrected result: in 0.5, a forced cost has spent grants in shadow mode.
 var shadowForcesGrants = regexp.MustCompile(`shadow-force ((topped|prepaid) a )`)
 
+// shadowStrikes matches a corrected result: in 0.5, a shadow check has changed the strikes of a ban.
+var shadowStrikes = regexp.MustCompile(`\bapi\b.* SHADOW|shadow api\b`)
+
+// randomRound returns commands that start from an empty state. The policy api gets either a ban or shadow checks.
+func randomRound(random *rand.Rand) []string {
+	ban := []string{"", "BAN 5 1m 1m "}[random.IntN(2)]
+	commands := []string{"FLUSHALL", "POLICY SET api 9 1/m " + ban + "TIER pro 20 2/m", overridesOfRandomChecks}
+	for range 50 {
+		if check := randomCheck(random); ban == "" || !shadowStrikes.MatchString(check) {
+			commands = append(commands, check)
+		}
+	}
+	return commands
+}
+
 // madeLeaseID matches the random IDs that a server makes.
 var madeLeaseID = regexp.MustCompile(`[A-Z2-7]{26}`)
 
@@ -86,10 +101,7 @@ func TestRandomChecks(t *testing.T) {
 	tree.do(policiesOfRandomChecks)
 	random := rand.New(rand.NewPCG(1, 2))
 	for round := range 1000 {
-		commands := []string{"FLUSHALL", overridesOfRandomChecks}
-		for range 50 {
-			commands = append(commands, randomCheck(random))
-		}
+		commands := randomRound(random)
 		pipeline, proto := strings.Join(commands, "; PING; "), 2+round%2
 		want := strings.Split(madeLeaseID.ReplaceAllString(old.pipeline(proto, pipeline), "id"), "+PONG\r\n")
 		got := strings.Split(madeLeaseID.ReplaceAllString(tree.pipeline(proto, pipeline), "id"), "+PONG\r\n")

@@ -199,3 +199,30 @@ func TestShardsUpgrade(t *testing.T) {
 		}
 	})
 }
+
+// TestShardOfReleaseGetsNoKeptUnits wants their slots to stay where they are until that shard is upgraded.
+func TestShardOfReleaseGetsNoKeptUnits(t *testing.T) {
+	eachReleaseCostly(t, beforeOverage, func(t *testing.T, old *build) {
+		const keys = 16
+		first := newShard(t, "first", current)
+		second := newShard(t, "second", old)
+		first.do("POLICY SET p calendar-window 5 month" + repeat(keys, "; GRANT p k# 70 ID a KEEP; LIMIT p k# 8"))
+		verify := func() {
+			for i := range keys {
+				second.expect(fmt.Sprintf("LIMIT p k%d 0", i), "[1 75 67 ")
+			}
+		}
+		first.mustShards("add", second.addr, "--force")
+		first.do("SHARDS REBALANCE")
+		first.awaitLog("has kept units")
+		verify()
+
+		second.stop()
+		second.start(current)
+		first.mustShards("rebalance")
+		verify()
+		if second.ownKeys() == 0 {
+			t.Error("no key has moved to the upgraded shard")
+		}
+	})
+}
