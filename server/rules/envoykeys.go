@@ -17,7 +17,9 @@ func (f *envoyFile) fields(n *yaml.Node, what string) (pairs []pair) {
 	}
 	index := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		p := pair{n.Content[i], n.Content[i+1]}
+		value, skipped := f.rejectSplitNumber(n.Content[i+1:])
+		p := pair{n.Content[i], value}
+		i += skipped
 		merges := p.key.Value == "rate_limit" && p.value.Kind == yaml.MappingNode
 		if merges { // aliases share the node
 			own := *p.value

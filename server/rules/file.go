@@ -251,6 +251,8 @@ func (f *file) pairs(n *yaml.Node, what string) []pair {
 	var pairs []pair
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]
+		value, skipped := f.rejectSplitNumber(n.Content[i+1:])
+		i += skipped
 		switch {
 		case !f.plain(key):
 		case key.Kind != yaml.ScalarNode:
@@ -259,7 +261,7 @@ func (f *file) pairs(n *yaml.Node, what string) []pair {
 			f.fail(key, "%s is given twice, first on line %d", quote(key.Value), lines[key.Value])
 		default:
 			lines[key.Value] = key.Line
-			pairs = append(pairs, pair{key, n.Content[i+1]})
+			pairs = append(pairs, pair{key, value})
 		}
 	}
 	return pairs
