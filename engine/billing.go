@@ -19,8 +19,14 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	if by.BillingDay() == 0 {
 		return
 	}
+	// Convert sees only the windows, and can take another day in another zone for the next month of the same day.
+	newDay := int(cmp.Or(oldDay, p.Day, 1)) != by.BillingDay()
 	var k quota
 	k.open(tx, p, key)
+	if k.isInUse() && savesCounts(tx) { // a saved count must meet the grants of its month
+		k.enterPeriod(p, newDay)
+		k.storeGrants(nil)
+	}
 	tx.b.find(tx, key, true)
 	v := &tx.v
 	if v.Kind != limit.KindCalendar {
@@ -35,19 +41,32 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	if month == old {
 		return
 	}
-	mark := tx.markForConversion(v.Kind, month.Params(), 0)
-	// Convert sees only the windows, and can take another day in another zone for the next month of the same day.
-	newDay := int(cmp.Or(oldDay, p.Day, 1)) != by.BillingDay()
+	window := month.Params()
+	if hasOverage(tx) { // the grants may have paused
+		window.A = withGrants(k.inCounter.Allowance(&v.Limit), k.inCounter.In(&window))
+	}
+	mark := tx.markForConversion(v.Kind, window, 0)
+	leaving := beginConversion(tx, v.Kind, &window)
+	back := k.beginReturn(&window)
 	var carried grants.Usage
 	if (newDay && tx.now < old.End) || month.Convert(1, old, tx.now) > 0 {
 		carried = k.counterUsage()
 	}
-	v.Limit = month.Params()
+	if back.happens() {
+		carried = k.completeUsage(carried, carried.Covered(), &window)
+	}
+	v.Limit = window
 	_ = k.storeCounter(carried, true)
+	if back.happens() {
+		k.finishReturn(back)
+	}
+	if leaving != nil {
+		leaving.saveCount(tx, key, &k)
+	}
 	if mark > 0 {
 		tx.putMark(key, mark)
 	}
-	moveHistory(tx, by, key, old.Limit)
+	moveHistory(tx, by, key, window.A)
 }
 
 // moveHistory gives the running period of a key the month of by. units is its limit, with its tier and its grants.

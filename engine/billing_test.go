@@ -59,7 +59,8 @@ func isBillingDay(date time.Time, day int) bool {
 }
 
 // Whatever happens to the policy and the override, a count ends at the start of the billing day that holds then, and
-// at no other time. The model has no windows: it steps through the days.
+// at no other time. It is back if the key returns to a month that was cut short.
+// The model has no windows: it steps through the days.
 func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		ks := newKeyspace(t, Options{Shards: 1})
@@ -74,6 +75,24 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 			}
 			return planDay
 		}
+		renewal := func() time.Time {
+			next := date.AddDate(0, 0, 1)
+			for !isBillingDay(next, day()) {
+				next = next.AddDate(0, 0, 1)
+			}
+			return next
+		}
+		saved := map[time.Time]int64{} // by the end of their month
+		setDay := func(which *int, to int) {
+			old := renewal()
+			*which = to
+			if renewal().Before(old) {
+				saved[old] = max(saved[old], used)
+			}
+			if used > 0 { // without a counter, it returns with its next request
+				used = max(used, saved[renewal()])
+			}
+		}
 		take := func(tx *Tx, cost int64) {
 			most := plan
 			if ownLimit > 0 && now < until {
@@ -84,11 +103,8 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 					r.Fatalf("while blocked: %+v, %v", d, err)
 				}
 			}
-			used += cost
-			next := date.AddDate(0, 0, 1)
-			for !isBillingDay(next, day()) {
-				next = next.AddDate(0, 0, 1)
-			}
+			next := renewal()
+			used = max(used, saved[next]) + cost
 			d, err := tx.Limit(tx.Policy(proName), acmeKey, cost, limit.Force, nil)
 			if err != nil || d.Limit != most || d.Remaining != most-used || d.ResetMs != millis(next.UnixNano()-now) {
 				r.Fatalf("on %v: %+v, %v; want %d of %d used until %v", date, d, err, used, most, next)
@@ -99,11 +115,12 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 			at(ks, now, func(tx *Tx) {
 				switch rapid.IntRange(0, 8).Draw(r, "step") {
 				case 0:
-					plan, planDay = plan+1, anyDay.Draw(r, "the policy's day")
+					plan++
+					setDay(&planDay, anyDay.Draw(r, "the policy's day"))
 					setPro(r, tx, strconv.FormatInt(plan, 10)+" month DAY "+strconv.Itoa(planDay))
 					take(tx, 1) // keys follow their policy at their next decision
 				case 1:
-					ownDay = anyDay.Draw(r, "day")
+					setDay(&ownDay, anyDay.Draw(r, "day"))
 					overrideAcme(r, tx, "DAY "+strconv.Itoa(ownDay))
 				case 2:
 					ownLimit, blocked, until = 500, false, now+3*24*3600*second
@@ -112,7 +129,8 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 					blocked, blockedUntil = true, now+3*24*3600*second
 					overrideAcme(r, tx, "BLOCK FOR 3d")
 				case 4:
-					ownDay, ownLimit, blocked = 0, 0, false
+					setDay(&ownDay, 0)
+					ownLimit, blocked = 0, false
 					tx.DeleteOverride(tx.Policy(proName), acmeKey)
 				case 5:
 					had := (ownLimit > 0 && now < until) || (blocked && now < blockedUntil)
@@ -274,10 +292,9 @@ func TestTheLimitOfANetworkCountsFromTheKeysDay(t *testing.T) {
 	})
 }
 
-// A key has one count, which is of the period of its last request.
-func TestALimitWithAnotherPeriodReplacesTheCount(t *testing.T) {
+func TestAnOverrideWithAnotherPeriodRenewsNoQuota(t *testing.T) {
 	now := time.Date(2027, 4, 11, 0, 0, 0, 0, time.UTC).UnixNano()
-	for words, want := range map[string]int64{"200 day FOR 1h": 100, "200 month FOR 1h": -1} {
+	for words, want := range map[string]int64{"200 day FOR 1h": 0, "200 month FOR 1h": -1} {
 		ks := newKeyspace(t, Options{})
 		take := func(tx *Tx, cost int64, m limit.Mode) int64 {
 			d, err := tx.Limit(tx.Policy(proName), acmeKey, cost, m, nil)

@@ -95,6 +95,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	}
 	tx.keepRateForLongDebt(&one)
 	mark := tx.markForConversion(limit.KindBucket, one.Limit, one.Ceiling)
+	leaving := beginConversion(tx, limit.KindBucket, &one.Limit)
 	if v.Kind != limit.None && v.Kind.Algorithm() != limit.KindBucket {
 		ban := v.Ban
 		*v = v.As(limit.KindBucket, one.Limit, tx.now)
@@ -135,6 +136,9 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	if known && w.Changed() {
 		if err := tx.storeLoans(key, &w, under); err != nil {
 			return Grant{}, err
+		}
+		if leaving != nil {
+			leaving.saveCount(tx, key, nil)
 		}
 		if mark > 0 {
 			tx.putMark(key, mark)

@@ -191,9 +191,11 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 	}
 	q.ByPolicy = tx.byPolicy
 	store, mark := false, int64(0)
+	var leaving *conversion
 	if v.Kind != limit.None && (v.Kind != q.Kind || v.Limit != q.Limit) && !q.SameWindow {
 		tx.keepRateForLongDebt(q)
 		mark = tx.markForConversion(q.Kind, q.Limit, q.Ceiling)
+		leaving = beginConversion(tx, q.Kind, &q.Limit)
 	}
 	if q.Kind == limit.KindCalendar && mayMeetOverage(tx, q) {
 		r, err = decideQuota(tx, key, q)
@@ -206,6 +208,9 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 	}
 	if err != nil {
 		return limit.Result{}, err
+	}
+	if leaving != nil && q.Mode != limit.Peek {
+		leaving.saveCount(tx, key, q.quota)
 	}
 	if mark > 0 && q.Mode != limit.Peek && (q.Cost > 0 || q.CostFollows || r.Refused()) {
 		tx.putMark(key, mark)

@@ -110,6 +110,7 @@ type Keyspace struct {
 	unrecorded unrecorded.Tally
 	accounts   atomic.Bool // there may be receipts or ledgers; until then no file names their databases
 	granted    atomic.Bool // likewise for grants
+	saved      atomic.Bool // and for saved counts
 
 	addressOverrides [4096]addressCounts // see countAddressOverride
 }
@@ -189,7 +190,7 @@ func (ks *Keyspace) numberOf(hash uint64) int { return int(hash >> ks.shift) }
 
 // newTable makes the table of one database in one shard.
 func (ks *Keyspace) newTable(db uint8) *table.Table {
-	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: isLedgers(int(db))}
+	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: isLedgers(int(db)) || isSaved(int(db))}
 	if db == codec.Overrides {
 		o.Count, o.CountObject = ks.countAddressOverride, ks.countAddressBlock
 	}
@@ -198,6 +199,9 @@ func (ks *Keyspace) newTable(db uint8) *table.Table {
 	}
 	if isGrants(int(db)) {
 		ks.useGrants()
+	}
+	if isSaved(int(db)) {
+		ks.useSavedCounts()
 	}
 	if db >= codec.Receipts && db < codec.Ledgers {
 		ks.receipts.watch(db, &o)
@@ -215,13 +219,17 @@ func isLedgers(db int) bool { return db >= codec.Ledgers && db < codec.Grants }
 
 func isGrants(db int) bool { return db >= codec.Grants && db < codec.Gaps }
 
+func isSaved(db int) bool { return db >= codec.Saved }
+
 // databaseRanges returns the first database of each range that may be in use: that of clients, and the hidden ones
 // that go with it. The others must not even be flushed, because older programs cannot read their numbers.
 func (ks *Keyspace) databaseRanges() []int {
-	all := []int{0, codec.Receipts, codec.Resets, codec.Ledgers, codec.Grants}
+	all := []int{0, codec.Receipts, codec.Resets, codec.Ledgers, codec.Grants, codec.Saved}
 	switch {
-	case ks.granted.Load():
+	case ks.saved.Load():
 		return all
+	case ks.granted.Load():
+		return all[:5]
 	case ks.accounts.Load():
 		return all[:4]
 	}
@@ -318,7 +326,10 @@ func (ks *Keyspace) resetKeys() {
 	if ks.granted.Swap(false) {
 		ks.flush(codec.Grants, codec.Gaps-1)
 	}
-	for db := codec.Gaps; db < codec.Spaces; db++ {
+	if ks.saved.Swap(false) {
+		ks.flush(codec.Saved, codec.Spaces-1)
+	}
+	for db := codec.Gaps; db < codec.Saved; db++ {
 		if ks.hasTable(db) { // older programs cannot read the flush
 			ks.flush(db, db)
 		}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -25,7 +26,9 @@ func (k *quota) openRunning(tx *Tx, p *Policy, key []byte, m limit.Mode) (length
 }
 
 // isInUse reports whether the account matters to its period.
-func (k *quota) isInUse() bool { return k.head.Total() > 0 || k.head.Last.Spent > 0 }
+func (k *quota) isInUse() bool {
+	return k.head.Total() > 0 || k.head.Last.Spent > 0 || k.head.Saved.HasEnded(k.tx.now)
+}
 
 // enterPeriod gives the head the key's period of now, and returns the usual length of that, ns. Grants last as long as a
 // count would, also after an edit of the calendar. But they follow no temporary override, or an hour at "10 a day" would end
@@ -48,18 +51,26 @@ func (k *quota) enterPeriod(p *Policy, newDay bool) (length int64) {
 		return standing.Limit.C
 	}
 	carries := old.End == 0 || q.SameWindow || (newDay && standing.BillingDay() > 0) || w.Convert(1, old, tx.now) > 0
+	next := grants.Window{Start: w.Start, End: w.End}
+	if !q.SameWindow && h.IsLeftFor(next, tx.now) && savesCounts(tx) {
+		h.Save(old.End, k.running(k.overage()), tx.now)
+	}
 	if !carries {
 		h.EndPeriod(tx.now)
+		h.Saved.Ended.At = min(h.Saved.Ended.At, next.Start) // in the new zone, it ended then
 	}
 	h.Mark = p.Overrides
-	h.Start = w.Start
-	h.End = w.End
+	h.Window = next
+	if h.Saved.HasEnded(tx.now) && k.hasReturned() {
+		h.Restore(k.running(0))
+	}
 	k.unstored = true
 	return standing.Limit.C
 }
 
 // followCalendar moves the count of a key into its period of now, as its next check would after an edit. Its grants have
-// just moved there, and if the count expired before them, they could be spent again.
+// just moved there, and if the count expired before them, they could be spent again. If it outlived them, later grants
+// would pay for its overage again.
 func (k *quota) followCalendar(p *Policy) {
 	tx := k.tx
 	s, _ := tx.findStack(p, k.key, false)
@@ -75,7 +86,8 @@ func (k *quota) followCalendar(p *Policy) {
 	}
 	q := request{quota: k}
 	tx.requestUnder(&q, &by, 0, limit.Force, nil)
-	if q.Limit.C <= tx.v.Limit.C {
+	follows := q.Limit.C > tx.v.Limit.C || (q.Limit.C < tx.v.Limit.C && tx.v.Limit.C <= k.head.Saved.Until)
+	if _, saved := k.savedFor(&q.Limit); !follows || (saved && k.head.TracksOverage()) {
 		return
 	}
 	q.CostFollows = true
@@ -87,7 +99,7 @@ func (k *quota) followCalendar(p *Policy) {
 // moveGrants brings the grants of a key up to date with its overrides. With newDay they go into the month of its new
 // billing day, as moveMonth has done with its count.
 func moveGrants(tx *Tx, p *Policy, key []byte, newDay bool) {
-	var k quota
+	k := quota{tx: tx}
 	if newDay && mayHaveGrants(p) {
 		k.open(tx, p, key)
 	}

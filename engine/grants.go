@@ -161,7 +161,7 @@ func (g Grants) restateHistory(by *Policy, key []byte) {
 		return
 	}
 	h := tx.ledgerOf(key).Head
-	units := withGrants(by.Limit.A, g.open(key).goneFrom(&h.Period))
+	units := max(withGrants(by.Limit.A, g.open(key).limitOffset(&h.Period)), 0)
 	if tx.CalendarNow() < h.Period.End && h.Period.Limit != units {
 		h.Period.Limit = units
 		tx.putLedger(key, &h)
@@ -197,7 +197,8 @@ func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, er
 		tx.addUsage(last, key, charge{}) // a period with a grant has a row, even without usage
 	}
 	u, _ := k.usage(last)
-	k.head.Add(e, k.running(u.Overage))
+	running := k.adoptSaved(k.running(u.Overage))
+	k.head.Add(e, running)
 	e.Until = tx.now + grants.Memory
 	k.storeGrants(e)
 	k.recordGrants(more)
@@ -242,7 +243,7 @@ func (tx *Tx) highestLimit(p *Policy, key []byte) int64 {
 // afford returns an error if a grant cannot be stored. Somebody has paid for it, so it may use the reserve,
 // though not the last of it, which is for blocks.
 func (g Grants) afford(key []byte, e *grants.Entry) error {
-	const accountBytes = 270 // with one entry
+	const accountBytes = 334 // with one entry
 	tx := g.tx
 	need, above := int64(recordBytes+accountBytes+len(key)+len(e.ID)), tx.ks.above(stepsOfReserve)
 	if tx.records(g.p) {

@@ -417,6 +417,7 @@ func TestAFileHasTheLowestLevelThatItsPlansNeed(t *testing.T) {
 			define(t, tx, "calendar-window 5 month")
 			spend(t, tx, "", 1, limit.Consume)
 		}},
+		{"a saved count", 14, func(tx *Tx) { spend(t, tx, "", 8, limit.Consume); wrongTurns(t)["a bucket"](tx) }},
 		{"a debt that has outlived its policy", 11, func(tx *Tx) {
 			tx.DeletePolicy(proName)
 			define(t, tx, "calendar-window 0 lifetime")

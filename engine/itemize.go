@@ -48,18 +48,27 @@ func (c *charge) addTo(p *Period) {
 // coveredIn returns the usage of a period that the allowance has covered.
 func coveredIn(p *Period) int64 { return p.Used - p.Exempt - p.Overage }
 
+// periodGrants returns the grants of the account that the running period has, or can spend.
+func (k *quota) periodGrants() int64 { return k.head.Total() - k.head.SpentEarlier() }
+
 // goneFrom returns the grants of the running period that the account no longer has.
-func (k *quota) goneFrom(p *Period) int64 { return max(p.Granted-k.head.Total(), 0) }
+func (k *quota) goneFrom(p *Period) int64 { return max(p.Granted-k.periodGrants(), 0) }
+
+// limitOffset returns by how much the limit of the running period is above that of a check.
+func (k *quota) limitOffset(p *Period) int64 { return k.goneFrom(p) - k.head.SpentEarlier() }
 
 // itemize gives the running period, which has the limit of a check, the grants of the key. Those that were spent before a
 // reset, or in an earlier period of the key's override, stay in it as their overage does. The bill would otherwise have
-// them as a debt.
-func (k *quota) itemize(p *Period, fresh bool) {
+// them as a debt. wholeCount says that the period gets all usage of the counter.
+func (k *quota) itemize(p *Period, fresh, wholeCount bool) {
 	spentAndGone := min(k.goneFrom(p), p.Overage)
-	p.Granted = withGrants(k.head.Total(), spentAndGone)
-	p.Limit = withGrants(p.Limit, spentAndGone)
+	if wholeCount {
+		spentAndGone = max(spentAndGone, k.head.SpentEarlier())
+	}
+	p.Granted = withGrants(k.periodGrants(), spentAndGone)
+	p.Limit = max(withGrants(p.Limit, spentAndGone-k.head.SpentEarlier()), 0)
 	if fresh {
-		p.Carried = max(k.head.Kept, 0)
+		p.Carried = min(max(k.head.Kept, 0), k.periodGrants())
 	}
 }
 
@@ -118,7 +127,7 @@ func (k *quota) shadowedIn(p *Period, u grants.Usage) int64 {
 	if p.Forgiven {
 		return 0
 	}
-	return max(p.Overage-k.goneFrom(p)-max(u.Overage, k.head.Overage), 0)
+	return max(p.Overage-k.limitOffset(p)-max(u.Overage, k.head.Overage), 0)
 }
 
 // recordReset notes in the running period if a reset has forgiven a debt.

@@ -50,7 +50,8 @@ type Info struct {
 
 // Inspect describes what key holds, under the limit it remembers. It returns false if the key holds nothing.
 func (tx *Tx) Inspect(key []byte) (Info, bool) {
-	tx.b.find(tx, key, false)
+	var k quota
+	returned := k.findAsReturned(tx, key)
 	v := &tx.v
 	if v.Kind == limit.None || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 		return Info{}, false
@@ -77,9 +78,10 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 		i.ResetMs = longer(i.ResetMs, i.BanMs)
 	}
 	if v.Kind == limit.KindCalendar && v.W[1] != 0 {
-		var k quota
-		k.openByName(tx, key)
-		if k.findCounter(false) {
+		if !returned {
+			k.openByName(tx, key)
+		}
+		if returned || k.findCounter(false) {
 			i.Remaining += k.excess(k.counterUsage(), &v.Limit)
 		}
 	}
@@ -105,12 +107,14 @@ func (tx *Tx) Holders(key []byte, count int) []limit.Lease {
 }
 
 // Delete removes key, which is then as new, and reports whether it held anything. The grants that a calendar quota has
-// spent go with its usage, and under a lifetime quota all of them.
+// spent go with its usage and its saved counts, and under a lifetime quota all of them.
 func (tx *Tx) Delete(key []byte) bool {
 	var k quota
 	k.openByName(tx, key)
 	hadBalance := k.prepareReset()
-	if k.findCounter(false) || hadBalance {
+	running := k.findCounter(false)
+	hadBalance = hadBalance || len(k.findSaved()) > 0
+	if running || hadBalance {
 		k.finishReset()
 		k.findCounter(false)
 	}

@@ -167,7 +167,9 @@ func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision, n int64) {
 func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	tx.b.find(tx, key, false)
 	v := &tx.v
+	var leaving *conversion
 	if v.Kind.Algorithm() != p.Kind {
+		leaving = beginConversion(tx, p.Kind, &p.Limit)
 		if v.Kind != limit.None {
 			tx.markReset(key)
 			tx.b.startEmpty()
@@ -175,7 +177,11 @@ func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 		*v = limit.Value{Kind: p.Kind, Limit: p.At(tx.now)}
 	}
 	v.Ban = tx.now + length
-	return tx.withReserve(func() error { return tx.b.put(tx, key) })
+	err := tx.withReserve(func() error { return tx.b.put(tx, key) })
+	if err == nil && leaving != nil {
+		leaving.saveCount(tx, key, nil)
+	}
+	return err
 }
 
 // Unban ends the ban of a key, and reports whether there was one. Its usage stays. The error is ErrOOM.

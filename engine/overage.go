@@ -14,7 +14,7 @@ func mayMeetOverage(tx *Tx, q *request) bool {
 	v := &tx.v
 	edited := v.Limit.A != q.Limit.A && v.Kind != limit.None
 	forcedOver := q.Mode == limit.Force && (v.W[0]+q.Cost > q.Limit.A || v.Kind != limit.KindCalendar)
-	return (q.quota != nil || v.W[1] != 0 || edited || forcedOver) && hasOverage(tx)
+	return (q.quota != nil || v.W[1] != 0 || edited || forcedOver || mayReturnTo(tx, &q.Limit)) && hasOverage(tx)
 }
 
 // decideQuota decides on the value that was found, stores the result, and sets q.overage.
@@ -33,8 +33,9 @@ func decideQuota(tx *Tx, key []byte, q *request) (limit.Result, error) {
 
 func (k *quota) decide(q *request, allowance int64) (r limit.Result, err error) {
 	before := k.usageUnder(q, allowance)
+	back := k.beginReturn(&q.Limit)
 	var after grants.Usage
-	if kind := k.tx.v.Kind; kind == limit.None || kind == limit.KindCalendar {
+	if kind := k.tx.v.Kind; kind == limit.KindCalendar || (kind == limit.None && before.Used == 0) {
 		r, after, err = k.decideWindow(q, before, allowance)
 	} else {
 		r, after, err = k.decideConverted(q, before, allowance)
@@ -44,6 +45,9 @@ func (k *quota) decide(q *request, allowance int64) (r limit.Result, err error) 
 	}
 	q.overage = after.Overage - before.Overage
 	k.storeOverage(after.Overage, &q.Limit)
+	if back.happens() && q.Mode != limit.Peek {
+		k.finishReturn(back)
+	}
 	if r.WaitMs > 0 && !k.allowsNextPeriod(q, allowance) {
 		r.WaitMs = -1
 	}
@@ -69,10 +73,10 @@ func (k *quota) decideWindow(q *request, u grants.Usage, allowance int64) (limit
 	return r, u, k.storeCounter(u, exists)
 }
 
-// decideConverted decides on a counter of another algorithm.
+// decideConverted decides on a counter of another algorithm, or on usage that has outlived its counter.
 func (k *quota) decideConverted(q *request, u grants.Usage, allowance int64) (limit.Result, grants.Usage, error) {
 	v := &k.tx.v
-	if !q.replace || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
+	if (!q.replace && v.Kind != limit.None) || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 		return limit.Result{}, u, ErrWrongType
 	}
 	var converted limit.Value
@@ -88,7 +92,8 @@ func (k *quota) decideConverted(q *request, u grants.Usage, allowance int64) (li
 
 // allowsNextPeriod is false if a denied request relies on bought units that will not come back, so that waiting is in vain.
 func (k *quota) allowsNextPeriod(q *request, allowance int64) bool {
-	if allowance > 0 && !k.spendsKept(&q.Limit) {
+	spendsKept := k.head.Kept > 0 && k.tracksOverageIn(&q.Limit)
+	if allowance > 0 && !spendsKept {
 		return true
 	}
 	cost := q.Cost
@@ -102,7 +107,8 @@ func (k *quota) allowsNextPeriod(q *request, allowance int64) bool {
 func (k *quota) refund(units int64, of limit.Taken) (r limit.Result, change grants.Usage, err error) {
 	tx, v := k.tx, &k.tx.v
 	window := v.Limit
-	before := k.withKept(k.counterUsage(), &window)
+	before := k.counterUsage()
+	before = k.completeUsage(before, before.Covered(), &window)
 	v.W[0] = before.Used
 	r, store := v.Refund(units, of, &tx.change, tx.now)
 	after := before.Add(v.W[0]-before.Used, 0)
@@ -125,6 +131,8 @@ func (k *quota) prepareReset() (changed bool) {
 	case k.head.End == limit.LifetimeEnd:
 		k.head.Units = 0
 		k.head.Count = 0
+	case k.head.Saved.HasEnded(k.tx.now):
+		k.head.Reset(k.head.Overage, k.stampAfterReset())
 	case k.head.Total() == 0 || !hasOverage(k.tx):
 	case k.head.Overage > 0 || k.findCounter(false):
 		k.head.Reset(k.overage(), k.stampAfterReset())
@@ -142,10 +150,13 @@ func (k *quota) stampAfterReset() int64 {
 	return max(tx.now, tx.markIn(codec.Resets, k.key)+1) + 1
 }
 
-// finishReset stores what prepareReset has found.
+// finishReset stores what prepareReset has found, and deletes the saved counts.
 func (k *quota) finishReset() {
 	if k.unstored {
 		k.storeHead(nil)
+	}
+	if len(k.findSaved()) > 0 {
+		k.storeSaved(nil)
 	}
 	k.recordReset()
 }

@@ -40,6 +40,12 @@ type customer struct {
 	measures    []measure // the oldest first
 	lastTier    string    // of the last check, while the counter remembers it
 	tierIsKnown bool
+
+	mistake *mistake // nil: the plan is right
+
+	// Until when periods that the key has left may be saved: any, and those that it left before the running month.
+	savedUntil, savedByEarlierMonth int64
+	leftEnds                        []int64 // of the months that it has left for another billing day
 }
 
 type purchase struct {
@@ -351,8 +357,13 @@ func (c *customer) look() asking {
 
 // next draws its step evenly, which rapid does not.
 func (c *customer) next(t *rapid.T, rng *rand.Rand) []asking {
-	switch step := rng.IntN(80); {
-	case step < 28:
+	if c.mistake != nil {
+		return c.nextInMistake(t, rng)
+	}
+	switch step := rng.IntN(84); {
+	case step >= 80 && !c.lifetime:
+		return []asking{c.editWrongly(t)}
+	case step < 28, step >= 80:
 		return []asking{c.check(t)}
 	case step < 42:
 		return []asking{c.settle(t)}
@@ -397,6 +408,9 @@ func (c *customer) replacePlan() (commands []asking) {
 
 // pause is the time until the next step. Reservations often span the end of a month.
 func (c *customer) pause(rng *rand.Rand) int64 {
+	if c.mistake != nil {
+		return c.pauseInMistake(rng)
+	}
 	const hour = 3600 * second
 	untilLastHour := max(c.running.end-hour-c.now, 0)
 	pauses := []int64{second, hour, hour, hour, 12 * hour, 9 * dayNs, untilLastHour, untilLastHour, 70 * dayNs}
@@ -406,7 +420,8 @@ func (c *customer) pause(rng *rand.Rand) int64 {
 	return 0
 }
 
-// Tiers, layers, grants, reservations, refunds, resets and billing days come in any order, and months end between them.
+// Tiers, layers, grants, reservations, refunds, resets, billing days and wrong edits with their rollbacks come in any order,
+// and months end between them.
 // Replies and histories follow the formulas: directly, through restarts, on replicas, and in transactions that are undone.
 func TestPlansDoNotDestroyOneAnother(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
@@ -426,7 +441,9 @@ func TestPlansDoNotDestroyOneAnother(t *testing.T) {
 		for range steps {
 			commands = append(commands, c.next(rt, rng)...)
 			rt.Log(time.Unix(0, c.now).UTC(), commands[len(commands)-1].what)
-			commands = append(commands, c.look(), c.export())
+			if c.mistake == nil {
+				commands = append(commands, c.look(), c.export())
+			}
 			at(direct, c.now, func(tx *Tx) {
 				for i := range commands {
 					tx.Select(0)

@@ -105,6 +105,7 @@ func (c *customer) nextRenewal() int64 {
 }
 
 func (c *customer) endMonth() {
+	c.savedByEarlierMonth = c.savedUntil
 	c.last = c.running
 	c.last.keptSpent = c.keptSpent()
 	c.last.debt = max(0, c.overage-c.grants())
@@ -209,7 +210,14 @@ func (c *customer) moveBillingDay(t *rapid.T) asking {
 	if c.lifetime {
 		return c.check(t)
 	}
+	oldDay := c.day
 	c.day = rapid.SampledFrom([]int{8, 15, 27}).Draw(t, "day")
+	if slices.Contains(c.leftEnds, c.nextRenewal()) || c.now < c.savedByEarlierMonth { // it may return: see TestACountOutlivesAWrongLimit
+		c.day = oldDay
+		return c.check(t)
+	}
+	c.leftEnds = append(c.leftEnds, c.running.end)
+	c.savedUntil = max(c.savedUntil, c.running.end)
 	words := fmt.Sprint("DAY ", c.day)
 	endsSoon := min(c.running.end, c.nextRenewal()) < c.now+2*dayNs
 	c.running.end = c.nextRenewal()

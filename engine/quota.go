@@ -92,17 +92,22 @@ func (k *quota) counterUsage() grants.Usage {
 	return grants.UsageOf(v, k.inCounter.Allowance(&v.Limit))
 }
 
-// spendsKept reports whether overage in a calendar window is taken off kept units.
-func (k *quota) spendsKept(window *limit.Params) bool {
-	return k.head.Kept > 0 && !k.head.Supply().PausesIn(window)
+// tracksOverageIn reports whether the account has the overage of a calendar window.
+func (k *quota) tracksOverageIn(window *limit.Params) bool {
+	return k.head.TracksOverage() && !k.head.Supply().PausesIn(window)
 }
 
-// withKept corrects the usage in a window by the account, so that no loss of a counter brings kept units back.
-func (k *quota) withKept(u grants.Usage, window *limit.Params) grants.Usage {
-	if !k.spendsKept(window) {
-		return u
+// completeUsage corrects the usage in a window by the saved count and by the account, so that no loss of a counter brings
+// units back. covered is what an allowance is known to have covered of u. The key must be the one that was found.
+func (k *quota) completeUsage(u grants.Usage, covered int64, window *limit.Params) grants.Usage {
+	if saved, found := k.savedFor(window); found {
+		covered = max(covered, saved.Covered)
+		u = grants.Usage{Used: max(u.Used, saved.Used), Overage: max(u.Overage, saved.Debt)}
 	}
-	return grants.Usage{Used: max(u.Used, k.head.Overage), Overage: k.head.Overage}
+	if k.tracksOverageIn(window) {
+		u.Overage = k.head.Overage
+	}
+	return u.Covering(covered)
 }
 
 // usageUnder returns the usage of the value that was found, as a request with that allowance sees it.
@@ -115,10 +120,11 @@ func (k *quota) usageUnder(q *request, allowance int64) grants.Usage {
 		if same || limit.CalendarLimitOf(q.Limit).Convert(1, limit.CalendarLimitOf(v.Limit), k.tx.now) > 0 {
 			u = k.counterUsage()
 		}
-	default:
+	default: // it does not say which of its units were overage
 		u = u.Add(v.As(limit.KindCalendar, q.Limit, k.tx.now).W[0], allowance)
+		return k.completeUsage(u, 0, &q.Limit)
 	}
-	return k.withKept(u, &q.Limit)
+	return k.completeUsage(u, u.Covered(), &q.Limit)
 }
 
 // usage returns that of the key as its next check under p would see it. The limit of p includes the grants.
@@ -132,7 +138,7 @@ func (k *quota) usage(p *Policy) (u grants.Usage, allowance int64) {
 
 // overage returns that of the running period.
 func (k *quota) overage() int64 {
-	if k.head.Kept > 0 {
+	if k.head.TracksOverage() {
 		return k.head.Overage
 	}
 	if !k.findCounter(false) {
@@ -144,16 +150,21 @@ func (k *quota) overage() int64 {
 	return k.counterUsage().Overage
 }
 
-// running returns what the account must know if it gets kept units. overage is that of the counter.
+// running returns what the account must know if it begins to track the overage. overage is that of the counter.
 func (k *quota) running(overage int64) grants.Running {
-	if k.head.Kept > 0 {
+	if k.head.TracksOverage() {
 		return k.head.Running
 	}
 	if k.findCounter(false) && k.head.Supply().PausesIn(&k.tx.v.Limit) {
 		overage = min(overage, k.head.Units) // kept units pay no debt of a throttle
 	}
+	return grants.Running{Overage: overage, Since: k.since()}
+}
+
+// since returns the lowest stamp of the receipts whose requests the counter has.
+func (k *quota) since() int64 {
 	afterReset := k.tx.markIn(codec.Resets, k.key) + 1
-	return grants.Running{Overage: overage, Since: max(k.head.Start, k.head.Last.End, afterReset)}
+	return max(k.head.Start, k.head.Last.End, afterReset)
 }
 
 // excess returns what a check in a window need not count of a usage. Without grants it counts all, so that a downgrade
@@ -185,10 +196,10 @@ func (k *quota) storeCounter(u grants.Usage, exists bool) error {
 	return err
 }
 
-// storeOverage tells the account the overage in a window, if kept units pay for it. tx.v stays, but must be found again
+// storeOverage tells the account the overage in a window, if it tracks that. tx.v stays, but must be found again
 // before a write.
 func (k *quota) storeOverage(overage int64, window *limit.Params) {
-	if overage == k.head.Overage || !k.spendsKept(window) {
+	if overage == k.head.Overage || !k.tracksOverageIn(window) {
 		return
 	}
 	counter := k.tx.v

@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A key is known if a history, an override or a grant is stored under its own name. Its counter expires with each
+// A key is known if a history, an override, a grant or a saved count is stored under its own name. Its counter expires with each
 // period, but it is no new key then: it has room for its counter and its history above the memory limit. Those records
 // bound the known keys, and a flood gets none while the memory is full. The override of a network makes only the key of
 // that name known, because its addresses are countless.
@@ -29,8 +29,8 @@ type stripeOverdraft struct{ counters, bytes int64 }
 func (ks *Keyspace) SetMemoryCap(bytes int64) { ks.overdraft.limit.Store(bytes) }
 
 // knownBy returns the databases whose records make a key of db known.
-func knownBy(db uint8) [3]uint8 {
-	return [...]uint8{codec.Ledgers + db, codec.Overrides, codec.Grants + db}
+func knownBy(db uint8) [4]uint8 {
+	return [...]uint8{codec.Ledgers + db, codec.Overrides, codec.Grants + db, codec.Saved + db}
 }
 
 // hasRoom reports whether the key that was found last may store a value of kind k whatever the memory limit.
@@ -38,10 +38,12 @@ func (tx *Tx) hasRoom(key []byte, k limit.Kind) bool {
 	if tx.db >= Databases || k == limit.KindNumber || k == limit.KindData {
 		return false
 	}
-	if most := tx.ks.overdraft.limit.Load(); most > 0 && tx.ks.budget.Used() >= most {
-		return false
-	}
-	return tx.b.isKnown(tx, key) && !hasBug(bugNoRoom)
+	return !tx.ks.isAtMemoryCap() && tx.b.isKnown(tx, key) && !hasBug(bugNoRoom)
+}
+
+func (ks *Keyspace) isAtMemoryCap() bool {
+	most := ks.overdraft.limit.Load()
+	return most > 0 && ks.budget.Used() >= most
 }
 
 func (d *direct) isKnown(tx *Tx, key []byte) bool { return d.sh.isKnown(tx.db, d.hash, key, tx.now) }
@@ -84,7 +86,7 @@ func (sh *shard) noteNewRecord(ks *Keyspace, db uint8, hash uint64, key []byte, 
 	}
 	var known int64
 	for in, t := range &sh.tables {
-		if t != nil && (isLedgers(in) || hasOwner(uint8(in))) {
+		if t != nil && (isLedgers(in) || isSaved(in) || hasOwner(uint8(in))) {
 			known += int64(t.Len())
 		}
 	}

@@ -274,6 +274,7 @@ func shrunk(units, to, from int64) int64 {
 func (tx *Tx) charge(key []byte, q *request) (err error) {
 	var r limit.Result
 	store, mark := false, tx.markForConversion(q.Kind, q.Limit, q.Ceiling)
+	leaving := beginConversion(tx, q.Kind, &q.Limit)
 	v := &tx.v
 	if q.Kind == limit.KindCalendar && mayMeetOverage(tx, q) {
 		r, err = decideQuota(tx, key, q)
@@ -283,6 +284,9 @@ func (tx *Tx) charge(key []byte, q *request) (err error) {
 		r, err = tx.decideLent(key, &q.Request)
 	} else if r, store, err = q.Decide(v, &tx.change, tx.now); err == nil && store {
 		err = tx.store(key, q.Kind, q.Limit)
+	}
+	if err == nil && leaving != nil && !q.SameWindow {
+		leaving.saveCount(tx, key, q.quota)
 	}
 	if err == nil && mark > 0 && !q.SameWindow {
 		tx.putMark(key, mark)

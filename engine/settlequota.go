@@ -22,12 +22,12 @@ func settlementOf(tx *Tx, r *Request, was *receipt.Receipt) settlement {
 
 // inAccount reports whether the request counts in the overage that the account has for its running period.
 func (s settlement) inAccount() bool {
-	return s.spendsKept(&s.was.Limit) && s.was.Stamp() >= s.head.Since
+	return s.tracksOverageIn(&s.was.Limit) && s.was.Stamp() >= s.head.Since
 }
 
 // findSpendingCounter is findCounter for one whose overage is that of the account.
 func (s settlement) findSpendingCounter() bool {
-	return s.findCounter(true) && s.spendsKept(&s.tx.v.Limit)
+	return s.findCounter(true) && s.tracksOverageIn(&s.tx.v.Limit)
 }
 
 // giveBack lowers the cost by some units, and returns by how much the usage of the counter has changed.
@@ -71,7 +71,7 @@ func (s settlement) chargePaused(units int64, c *charge) {
 	if s.findCounter(true) {
 		before.Used = max(before.Used, s.tx.v.W[0]-c.counted.Used)
 	}
-	before = s.withKept(before, &s.was.Limit)
+	before = s.completeUsage(before, 0, &s.was.Limit)
 	after := before.Add(units, s.was.Limit.A)
 	s.storeOverage(after.Overage, &s.was.Limit)
 	c.counted = after.Minus(before)

@@ -13,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/layers"
 	"github.com/stint-dev/stint/engine/internal/loans"
 	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/internal/savedcount"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -134,14 +135,24 @@ func (s shift) value(db uint8, v *limit.Value) {
 		o := v.Object.(*data.Object)
 		until := s.at(o.Until(v.Limit))
 		change := data.AppendLife(nil, until)
-		if db == codec.Overrides && o.Type() == data.String {
+		if (db == codec.Overrides || isSaved(int(db))) && o.Type() == data.String {
 			var record data.Value
 			o.Open(&record)
-			record.SetText(policy.ShiftOverride(record.Text(), s.at))
+			record.SetText(s.record(db, record.Text()))
 			change = data.AppendWhole(nil, &record, until)
 		}
 		o.Change(&limit.Change{Data: change})
 	}
+}
+
+// record moves an override or the saved counts of a key.
+func (s shift) record(db uint8, text []byte) []byte {
+	if db == codec.Overrides {
+		return policy.ShiftOverride(text, s.at)
+	}
+	counts := savedcount.Decode(nil, text, s.from)
+	counts.Shift(s.window)
+	return counts.Append(nil)
 }
 
 // ledger moves a history, and returns since when its usage is in the wrong period, unix ns, or Forever.

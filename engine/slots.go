@@ -48,7 +48,7 @@ func (tx *Tx) has(key []byte) bool {
 // SlotOf returns the hash slot of a key as Walk and Change show it. A receipt is in that of its caller's key, and
 // the keys of gaps and of unrecorded usage begin with theirs too: see slotPrefix.
 func SlotOf(db uint8, key []byte) uint16 {
-	if isReceipts(int(db)) || db >= codec.Gaps {
+	if isReceipts(int(db)) || db == codec.Gaps || db == codec.Unrecorded {
 		return receipt.Slot(key)
 	}
 	return slot.Of(key)
@@ -66,7 +66,7 @@ func (tx *Tx) slotPrefix() (prefix []byte, ok bool) {
 }
 
 // IsAccount reports whether a database of Walk or Change is one of the hidden ones of receipts, reset marks,
-// histories, grants, gaps and unrecorded usage. They need at least policy.ReceiptsLevel, and their records are no keys to a user.
+// histories, grants, saved counts, gaps and unrecorded usage. They need at least policy.ReceiptsLevel, and their records are no keys to a user.
 func IsAccount(db uint8) bool { return db > codec.Overrides }
 
 // LevelOf returns the FormatLevel that another keyspace needs for a key as Walk shows it.

@@ -52,15 +52,17 @@ func sameLimit(p *Policy, stored limit.Params) bool {
 
 // lastLimit returns the limit of the key's counter, or else that of its history in the running period.
 func (tx *Tx) lastLimit(p *Policy, key []byte) (l limit.Params, found bool) {
-	if kind, stored := tx.StoredLimit(key); kind == p.Kind {
-		return stored, true
+	var k quota
+	k.findAsReturned(tx, key)
+	if tx.v.Kind.Algorithm() == p.Kind {
+		return tx.v.Limit, true
 	}
 	if !tx.records(p) {
 		return l, false
 	}
 	period := tx.ledgerOf(key).Period
-	gone := GrantsOf(tx, p).open(key).goneFrom(&period)
-	return limit.Params{A: max(period.Limit-gone, 0)}, tx.CalendarNow() < period.End
+	offset := GrantsOf(tx, p).open(key).limitOffset(&period)
+	return limit.Params{A: max(period.Limit-offset, 0)}, tx.CalendarNow() < period.End
 }
 
 // lastTier returns p under the tier of the key's last check, or nil if that is unknown. hidden says that an override has

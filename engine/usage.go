@@ -160,11 +160,14 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grant
 	if hasOverage(tx) {
 		switch {
 		case fresh && own.HasGrants(): // an edit may have begun it, and ended the stored grants
-			GrantsOf(tx, own).open(key).itemize(&h.Period, true)
+			GrantsOf(tx, own).open(key).itemize(&h.Period, true, missed.Used > 0)
 		case own.HasGrants() || h.Period.Granted > 0:
 			var k quota
 			k.open(tx, own, key)
-			k.itemize(&h.Period, false)
+			if k.head.Saved.HasEnded(tx.now) { // the limit of p has them if the key has returned
+				k.enterPeriod(own, false)
+			}
+			k.itemize(&h.Period, false, missed.Used > 0)
 		}
 		if !h.Period.Itemized && !fresh {
 			adoptPeriod(&h.Period, l.Period.Limit, tx.counted(p, key).Minus(taken))

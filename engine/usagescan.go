@@ -12,7 +12,7 @@ import (
 func (tx *Tx) UsageOrder() uint64 { return tx.ks.hash(nil) }
 
 // ScanUsage calls f with the keys of the selected database that begin with prefix and may have a value, a history,
-// grants or an override. A step reads about count records.
+// grants, a saved count or an override. A step reads about count records.
 //
 // Begin with cursor 0, and continue with the result until that is 0; in between it grows evenly towards 2^64.
 // f may use tx, and must not keep key.
@@ -80,7 +80,7 @@ func (tx *Tx) scanRange(dbs []uint8, cursor uint64, wanted func(key []byte) bool
 		*table.Table
 		db uint8 // that of clients
 	}
-	sources := make([]source, 0, 4)
+	sources := make([]source, 0, 5)
 	add := func(t *table.Table, db uint8) {
 		if t != nil {
 			sources, last = append(sources, source{t, db}), min(last, t.RangeEnd(first))
@@ -90,6 +90,7 @@ func (tx *Tx) scanRange(dbs []uint8, cursor uint64, wanted func(key []byte) bool
 		add(sh.tables[codec.Ledgers+db], db)
 		add(sh.tables[db], db)
 		add(sh.tables[codec.Grants+db], db)
+		add(sh.tables[codec.Saved+db], db)
 	}
 	add(sh.tables[codec.Overrides], dbs[0])
 	for i, from := range sources {

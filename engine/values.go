@@ -6,6 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/internal/savedcount"
 	"github.com/stint-dev/stint/engine/internal/statehash"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/limit"
@@ -37,6 +38,10 @@ type scratch struct {
 
 	quota  quota   // of a reader, a settlement or a debt
 	quotas []quota // by the index of their request
+
+	conversion conversion
+	saved      savedcount.Counts
+	record     []byte // of saved counts
 
 	found, applied []Override // memory for the layers of one record, and of all that apply to a request
 
@@ -341,7 +346,7 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 		return ErrWrongType
 	}
 	var reset *quota
-	if tx.ks.accounts.Load() {
+	if tx.ks.accounts.Load() || tx.ks.saved.Load() {
 		tx.b.find(tx, to, true)
 		reset = prepareOverwrite(tx, to)
 		tx.markReset(to)

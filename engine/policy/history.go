@@ -21,6 +21,9 @@ const InvoiceLevel = 12
 // the settled usage, and any calendar quota may have a limit of 0.
 const OverageLevel = 13
 
+// SavedCountLevel is the format level from which on the count of a calendar quota outlives a conversion.
+const SavedCountLevel = 14
+
 // IsBilled reports whether money may depend on the policy's usage: it has a history or grants, or is a lifetime quota.
 func (p *Policy) IsBilled() bool {
 	return p.Kind == limit.KindCalendar && (p.History > 0 || p.grants || p.IsLifetime())

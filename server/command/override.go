@@ -220,9 +220,10 @@ func (c *Ctx) overrideIs(t *overridden, next *policy.OverrideRequest, expected [
 	return true
 }
 
-// warnOfShorterPeriod logs an override under which a key's count ends before its policy's window does.
+// warnOfShorterPeriod logs an override under which a key's count ends before its policy's window does. A calendar
+// quota saves its count.
 func (c *Ctx) warnOfShorterPeriod(p *engine.Policy, o *engine.Override) {
-	window := p.Kind > limit.KindLeak && p.Kind != limit.KindLeases
+	window := p.Kind == limit.KindFixed || p.Kind == limit.KindSliding || p.Kind == limit.KindLog
 	if log := c.Log; log != nil && window && o.Limit.C < p.Limit.C && !c.Tx.Preparing() {
 		name := string(c.Args[2])
 		c.Tx.After(func() {

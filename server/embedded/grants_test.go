@@ -145,7 +145,7 @@ func TestAFileMakesALifetimeQuotaOnlyAsTheErrorSays(t *testing.T) {
 		runWithFile(t, cfg, prepaidFile, "LIMIT credit ann", "[1 12 11")
 		wantIn(t, log.String(), "the files are not adopted", "policy 'credit' renews")
 		runWithFile(t, cfg, strings.Replace(monthlyFile, "month", "day", 1), "POLICY GRANTS credit", "1")
-		wantIn(t, log.String(), "its running grants end with the new period")
+		wantIn(t, log.String(), "stint config rollback brings them back")
 		runWithFile(t, cfg, "policies: {}", "POLICY GRANTS credit", "1")
 		runWithFile(t, cfg, prepaidFile, "POLICY DEL credit FORCE", "1")
 		wantIn(t, log.String(), "policy 'credit' renewed until")

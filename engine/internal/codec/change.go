@@ -24,7 +24,9 @@ const (
 
 	Gaps       = Grants + Databases // the times of which usage is known to be missing
 	Unrecorded = Gaps + 1           // counts of usage that no history has
-	Spaces     = Unrecorded + 1
+
+	Saved  = Unrecorded + 1 // plus the number of a database: the saved counts of its calendar quotas
+	Spaces = Saved + Databases
 )
 
 // MaxKey is the longest key, in bytes; the shortest has one.
@@ -47,7 +49,8 @@ const MaxKey = 4096
 //	11 tiers, lifetime quotas, layers of overrides, grants and their databases (policy.PlansLevel)
 //	12 gaps, unrecorded usage and their databases; former histories of policies; tails of ledgers and grants (policy.InvoiceLevel)
 //	13 kept grants, the overage of counters, itemized periods of ledgers, a limit of 0 for any period (policy.OverageLevel)
-const FormatLevel = 13
+//	14 saved counts and their databases, the saved part of grants (policy.SavedCountLevel)
+const FormatLevel = 14
 
 // Errors of reading encoded bytes.
 var (

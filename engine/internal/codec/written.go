@@ -15,6 +15,8 @@ type Written struct {
 func (w *Written) Count(db uint8) {
 	w.Keys++
 	switch {
+	case db >= Saved:
+		w.Level = max(w.Level, policy.SavedCountLevel)
 	case db >= Gaps:
 		w.Level = max(w.Level, policy.InvoiceLevel)
 	case db >= Grants:

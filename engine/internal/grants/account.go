@@ -21,13 +21,16 @@ const (
 	Memory = 32 * 24 * 3600 * 1_000_000_000
 )
 
-// spendingLevel is policy.OverageLevel.
-const spendingLevel = 13
+const (
+	spendingLevel = 13 // policy.OverageLevel
+	savedLevel    = 14 // policy.SavedCountLevel
+)
 
-// The forms of that level begin with a zero byte, which no Mark is, and one of these.
+// The forms of those levels begin with a zero byte, which no Mark is, and one of these.
 const (
 	formSpending = 1
 	formOverage  = 2
+	formSaved    = 3
 )
 
 func hasForm(b []byte, form byte) bool { return len(b) > 1 && b[0] == 0 && b[1] == form }
@@ -50,7 +53,7 @@ type Entry struct {
 //
 //	account  the head, the number of entries, and those
 //	change   the head, its time, and perhaps an entry; or 0, formOverage and the new Overage
-//	head     if it needs spendingLevel: 0, formSpending and the Spending; then its other fields
+//	head     if it needs savedLevel: 0, formSaved and the Saved; if it needs spendingLevel: 0, formSpending and the Spending; then its other fields
 //	entry    the ID, its flags, the amount of its units, Until
 //
 // A change replaces the head, and forgets the entries that have expired or are of another mark.
@@ -98,6 +101,10 @@ func readOverage(data []byte) (overage int64, ok bool) {
 
 // append appends the head. anyKept says that a kept entry follows.
 func (h *Head) append(dst []byte, anyKept bool) []byte {
+	if s := &h.Saved; s.Until != 0 {
+		dst = fields.Append(append(dst, 0, formSaved), s.Until, s.Restored)
+		dst = fields.Append(dst, s.Ended.At, s.Ended.Units, s.Ended.Count, s.Ended.KeptSpent, s.Ended.Overage)
+	}
 	if anyKept || h.Spending != (Spending{}) {
 		dst = append(dst, 0, formSpending)
 		dst = fields.Append(dst, max(h.Kept, 0), max(-h.Kept, 0), h.KeptCount, h.Overage, h.Since)
@@ -118,13 +125,28 @@ func (e *Entry) append(dst []byte) []byte {
 }
 
 func readHead(r *fields.Reader) Head {
+	saved := readSaved(r)
 	spending := readSpending(r)
 	h := Head{
-		Mark: r.Number(math.MaxInt64), Start: r.Number(limit.MaxBan), End: r.Number(limit.MaxBan),
-		Units: r.Number(limit.MaxUnits), Count: r.Number(limit.MaxUnits), Spending: spending,
+		Mark: r.Number(math.MaxInt64), Window: Window{Start: r.Number(limit.MaxBan), End: r.Number(limit.MaxBan)},
+		Units: r.Number(limit.MaxUnits), Count: r.Number(limit.MaxUnits), Spending: spending, Saved: saved,
 	}
 	r.Bad = r.Bad || (h.Mark == 0 && h.Start != 0) // a form that is unknown
 	return h
+}
+
+func readSaved(r *fields.Reader) Saved {
+	if !hasForm(r.Rest, formSaved) {
+		return Saved{}
+	}
+	r.Rest = r.Rest[2:]
+	s := Saved{Until: r.Number(limit.MaxBan), Restored: r.Number(limit.MaxUnits)}
+	s.Ended = Ended{
+		At: r.Number(limit.MaxBan), Units: r.Number(limit.MaxUnits), Count: r.Number(limit.MaxUnits),
+		KeptSpent: r.Number(limit.MaxUnits), Overage: r.Number(limit.MaxUnits),
+	}
+	r.Bad = r.Bad || s.Until == 0
+	return s
 }
 
 func readSpending(r *fields.Reader) Spending {
@@ -153,6 +175,9 @@ func readEntry(r *fields.Reader) Entry {
 
 // Level is the format level that the stored form needs.
 func (a *Account) Level() int {
+	if a.Saved.Until != 0 {
+		return savedLevel
+	}
 	if a.anyKept || a.Spending != (Spending{}) {
 		return spendingLevel
 	}
@@ -161,6 +186,9 @@ func (a *Account) Level() int {
 
 // LevelOf is the Level of what Append wrote.
 func (*Account) LevelOf(encoded []byte) int {
+	if hasForm(encoded, formSaved) {
+		return savedLevel
+	}
 	if hasForm(encoded, formSpending) {
 		return spendingLevel
 	}
@@ -272,13 +300,12 @@ func (a *Account) CopyTo(dst limit.Object) { *dst.(*Account) = *a }
 // Shift moves the window and the ends of the entries to another clock.
 func (a *Account) Shift(window func(*limit.Params), at func(int64) int64) {
 	move := func(t int64) int64 { return min(at(t), limit.MaxBan) }
-	if a.End != 0 {
-		w := limit.Params{B: a.Start, C: a.End}
-		window(&w)
-		a.Start = w.B
-		a.End = w.C
+	a.Window.Shift(window)
+	if a.Saved.Until != 0 {
+		a.Saved.Until = max(move(a.Saved.Until), 1)
+		a.Saved.Ended.At = move(a.Saved.Ended.At)
 	}
-	if a.Kept > 0 {
+	if a.TracksOverage() {
 		a.Since = move(a.Since)
 	}
 	if a.Last.Spent > 0 {

@@ -7,12 +7,13 @@ const lateSettlements = 24 * 3600 * 1_000_000_000
 
 // Head is an account without its IDs.
 type Head struct {
-	Mark       int64 // the Overrides of the policy that it is for
-	Start, End int64 // of the running period, unix ns; 0 from the end of one until the next is known
-	Units      int64 // the grants that end with that period: 0 … limit.MaxUnits
-	Count      int64 // of the grants that have added to Units; 0 if that is
+	Mark   int64 // the Overrides of the policy that it is for
+	Window       // the running period; zero from the end of one until the next is known
+	Units  int64 // the grants that end with that period: 0 … limit.MaxUnits
+	Count  int64 // of the grants that have added to Units; 0 if that is
 
 	Spending
+	Saved Saved
 }
 
 // Spending is the part of a Head that needs format level 13, unless it is zero.
@@ -20,7 +21,7 @@ type Spending struct {
 	Kept      int64 // units that outlast the period, before its overage is taken off; below 0 after a refund
 	KeptCount int64 // of the grants that have added to Kept since it was last used up
 
-	// Running is zero unless Kept is above 0. The counter has the overage too, but may have expired or been converted by
+	// Running is zero unless the head TracksOverage. The counter has the overage too, but may have expired or been converted by
 	// the time that it is taken off.
 	Running
 
@@ -40,6 +41,9 @@ type Running struct{ Overage, Since int64 }
 // Total is what the grants add to the limit.
 func (h *Head) Total() int64 { return h.Units + max(h.Kept, 0) }
 
+// TracksOverage reports whether the grants may outlive the counter, so that Running has their overage.
+func (h *Head) TracksOverage() bool { return h.Kept > 0 || (h.Saved.Until != 0 && h.Units > 0) }
+
 // KeptLeft is what Kept would be if the period ended now.
 func (h *Head) KeptLeft() int64 { return h.Kept - h.keptFor(h.Overage) }
 
@@ -53,6 +57,8 @@ func (h *Head) Add(e *Entry, r Running) {
 		h.Kept += e.Units
 		h.KeptCount += counts
 	} else {
+		missing := max(-e.Units-h.Units, 0) // a refund of a grant that has ended early
+		h.Saved.Ended.Units = max(h.Saved.Ended.Units-missing, 0)
 		h.Units = max(h.Units+e.Units, 0)
 		h.Count += counts
 	}
@@ -64,6 +70,7 @@ func (h *Head) Add(e *Entry, r Running) {
 func (h *Head) Reset(overage, since int64) {
 	h.Kept -= h.keptFor(overage)
 	h.Units = max(h.Units-overage, 0)
+	h.Saved.forgetSpent()
 	h.track(Running{Since: since})
 }
 
@@ -74,7 +81,7 @@ func (h *Head) EndPeriod(at int64) {
 	if next.Kept < h.Kept {
 		next.Last = EndedPeriod{Since: h.Since, End: at, Spent: h.Kept - next.Kept, Debt: max(h.Overage-h.Total(), 0)}
 	}
-	*h = Head{Mark: h.Mark, Spending: next}
+	*h = Head{Mark: h.Mark, Spending: next, Saved: h.savedAfter(at)}
 	h.track(Running{Since: at})
 }
 
@@ -96,6 +103,8 @@ func (h *Head) track(r Running) {
 	}
 	if h.Kept <= 0 {
 		h.KeptCount = 0
+	}
+	if !h.TracksOverage() {
 		r = Running{}
 	}
 	h.Running = r
@@ -117,7 +126,7 @@ func (h *Head) expiry() (until int64) {
 	if h.Last.Spent > 0 {
 		until = max(until, h.Last.End+lateSettlements)
 	}
-	return min(until, limit.MaxBan)
+	return min(max(until, h.Saved.Until), limit.MaxBan)
 }
 
 // Supply is the Total of a head, with the length of its period in ns.

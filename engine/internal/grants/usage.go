@@ -28,6 +28,11 @@ func (u Usage) Store(v *limit.Value, allowance int64) {
 // Covered is the usage that an allowance has covered.
 func (u Usage) Covered() int64 { return u.Used - u.Overage }
 
+// Covering returns u with a count that is high enough for so many covered units besides its overage.
+func (u Usage) Covering(covered int64) Usage {
+	return Usage{Used: min(max(u.Used, covered+u.Overage), maxUsed), Overage: u.Overage}
+}
+
 // Excess is the usage that a former, higher allowance has covered beyond this one. Grants do not pay for it.
 func (u Usage) Excess(allowance int64) int64 { return max(u.Covered()-allowance, 0) }
 

@@ -105,12 +105,7 @@ func (c *Controller) logGrants(before, after *policy.Set) {
 	ctx, cancel := context.WithTimeout(context.Background(), countTimeout)
 	defer cancel()
 	for _, old := range losing {
-		grants, next := c.describeGrants(ctx, old.Name), after.Get([]byte(old.Name))
-		switch {
-		case grants == "":
-		case next != nil && next.Kind == limit.KindCalendar:
-			c.o.Log.Warn("the revision shortens the period of a policy, and its running grants end with the new period, unless they are kept", "policy", old.Name, "ends", grants)
-		default:
+		if grants := c.describeGrants(ctx, old.Name); grants != "" {
 			c.o.Log.Warn("the revision ends the grants of a policy; stint config rollback brings them back", "policy", old.Name, "ends", grants)
 		}
 	}

@@ -1,0 +1,55 @@
+package grants
+
+import "github.com/stint-dev/stint/engine/limit"
+
+// clockSlack is how far a window may move and still be the same one, ns. Windows follow the offset of the leader's clock,
+// and time zones differ by at least 15 minutes.
+const clockSlack = 10 * 60 * 1_000_000_000
+
+// Window is a calendar window without its limit, unix ns. The zero value stands for another algorithm.
+type Window struct{ Start, End int64 }
+
+// WindowOf returns that of a limit.
+func WindowOf(k limit.Kind, l *limit.Params) Window {
+	if k != limit.KindCalendar {
+		return Window{}
+	}
+	return Window{Start: l.B, End: l.C}
+}
+
+// isShorter reports whether w is of a shorter period. Any period has more than twice the length of a shorter one.
+func (w Window) isShorter(other Window) bool { return w.End-w.Start < (other.End-other.Start)/2 }
+
+// HasPeriodOf reports whether both are days, weeks, months or years.
+func (w Window) HasPeriodOf(other Window) bool { return !w.isShorter(other) && !other.isShorter(w) }
+
+// Matches reports whether both are the same window, apart from the offset of the clock.
+func (w Window) Matches(other Window) bool {
+	return w.HasPeriodOf(other) && max(w.End-other.End, other.End-w.End) <= clockSlack
+}
+
+// CarriesInto reports whether next is of the same period, and a conversion at now gives it the count of w.
+func (w Window) CarriesInto(next Window, now int64) bool {
+	from := limit.CalendarLimit{Start: w.Start, End: w.End}
+	to := limit.CalendarLimit{Start: next.Start, End: next.End}
+	return w.HasPeriodOf(next) && to.Convert(1, from, now) > 0
+}
+
+// IsLeftFor reports whether a conversion to next at now may lose the count of w before w ends. A longer period counts too,
+// because a second conversion would not know of w.
+func (w Window) IsLeftFor(next Window, now int64) bool {
+	if now >= w.End || w.End == limit.LifetimeEnd {
+		return false
+	}
+	return !w.CarriesInto(next, now) || next.End < w.End-clockSlack
+}
+
+// Shift moves the window to another clock.
+func (w *Window) Shift(move func(*limit.Params)) {
+	if w.End == 0 {
+		return
+	}
+	moved := limit.Params{B: w.Start, C: w.End}
+	move(&moved)
+	*w = WindowOf(limit.KindCalendar, &moved)
+}

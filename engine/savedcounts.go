@@ -1,0 +1,235 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/savedcount"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// A key has one counter, and an edit or an override may convert it to a limit that forgets its count sooner. So a count that
+// leaves a calendar window is also saved until that ends, and a key that returns has used at least as much.
+//
+// The saved counts of a key are a string in a hidden database, under the counter's own key and so in its stripe. If the key
+// has grants, its account has their overage: see grants.Saved.
+
+// savesCounts reports whether all nodes of the shard can read saved counts.
+func savesCounts(tx *Tx) bool {
+	return FormatLevel-int(tx.levelsBehind) >= policy.SavedCountLevel && tx.hasKeyLevel(policy.SavedCountLevel)
+}
+
+// conversion is a counter that is about to leave its calendar window.
+type conversion struct {
+	counter limit.Value
+	next    grants.Window
+}
+
+// beginConversion runs before the value that was found gets another algorithm or limit. It returns nil unless its count must
+// be saved. The result is valid until the next call.
+func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *conversion {
+	v, next := &tx.v, grants.WindowOf(k, to)
+	if v.W[0] == 0 || !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || !savesCounts(tx) {
+		return nil
+	}
+	if d := &tx.direct; d.ahead.held > 0 {
+		d.drop(d.sh) // a lookup would do it later, and so journal the conversion apart from the saved count
+	}
+	c := &tx.scratch().conversion
+	*c = conversion{counter: *v, next: next}
+	return c
+}
+
+// saveCount saves the old count if the conversion was stored, and finds the key again. k is its open quota, or nil.
+func (c *conversion) saveCount(tx *Tx, key []byte, k *quota) {
+	var opened quota
+	if k == nil {
+		k = &opened
+		k.openByName(tx, key)
+	}
+	old := &c.counter
+	running := k.findCounter(true)
+	if running && tx.v.Limit == old.Limit {
+		return
+	}
+	allowance := k.inCounter.Allowance(&old.Limit)
+	u := grants.UsageOf(old, allowance)
+	count := savedcount.Count{
+		In:    grants.WindowOf(old.Kind, &old.Limit),
+		Next:  c.next,
+		Usage: savedcount.Usage{Allowance: allowance, Used: u.Used, Covered: u.Covered()},
+	}
+	switch {
+	case k.head.Total() == 0:
+		count.Debt = u.Overage
+	case !k.head.TracksOverage():
+		if running && !k.inCounter.PausesIn(&tx.v.Limit) {
+			u.Overage = max(u.Overage, k.counterUsage().Overage) // with the request that has converted it
+		}
+		k.head.Save(k.head.End, grants.Running{Overage: u.Overage, Since: k.since()}, tx.now)
+		k.storeHead(nil)
+	}
+	if !tx.ks.isAtMemoryCap() {
+		k.storeSaved(k.findSaved().Add(count))
+	}
+	k.findCounter(true)
+}
+
+// findSaved returns the saved counts of the key, which are valid until the next call. Afterwards the key is found again, and
+// tx.v is as before.
+func (k *quota) findSaved() savedcount.Counts {
+	tx := k.tx
+	if !tx.ks.saved.Load() || k.key == nil || tx.db >= Databases {
+		return nil
+	}
+	s := tx.scratch()
+	s.saved = s.saved[:0]
+	found := tx.v
+	now := tx.now
+	tx.findIn(codec.Saved, k.key)
+	if record, ok := tx.v.Object.(*data.Object); ok && record.Type() == data.String {
+		record.Open(&s.text)
+		s.saved = savedcount.Decode(s.saved, s.text.Text(), now)
+	}
+	tx.b.find(tx, k.key, false)
+	tx.v = found
+	tx.now = now // the caller's window is that of this time, and the stripe has stayed locked
+	return s.saved
+}
+
+// storeSaved replaces the saved counts of the key. The memory limit does not apply, as for the history of a key that has a
+// counter: see ledgerNeed.
+func (k *quota) storeSaved(all savedcount.Counts) {
+	tx := k.tx
+	tx.ks.useSavedCounts()
+	s := tx.scratch()
+	s.record = all.Append(s.record[:0])
+	tx.findIn(codec.Saved, k.key)
+	tx.db += codec.Saved
+	_ = tx.storeText(k.key, s.record, all.Until())
+	tx.db -= codec.Saved
+}
+
+// useSavedCounts must run before a saved count is written.
+func (ks *Keyspace) useSavedCounts() {
+	if !ks.saved.Load() {
+		ks.saved.Store(true)
+	}
+}
+
+// mayReturnTo reports whether a saved count may apply if the value that was found is checked in a calendar window.
+func mayReturnTo(tx *Tx, window *limit.Params) bool {
+	v := &tx.v
+	return tx.ks.saved.Load() && (v.Limit.C != window.C || v.Limit.B != window.B || v.W[0] == 0)
+}
+
+// savedFor returns the count that the key, which was found, returns to in a calendar window.
+func (k *quota) savedFor(window *limit.Params) (u savedcount.Usage, found bool) {
+	if !mayReturnTo(k.tx, window) {
+		return u, false
+	}
+	return k.findSaved().Find(grants.WindowOf(limit.KindCalendar, window), k.tx.now)
+}
+
+// hasReturned reports whether the period of the account gets back the grants that have ended early.
+func (k *quota) hasReturned() bool {
+	_, hasCount := k.findSaved().Find(k.head.Window, k.tx.now)
+	return hasCount || k.head.Saved.Ended.IsDuring(k.head.Window)
+}
+
+// returning is a counter that is about to get a saved count.
+type returning struct {
+	to grants.Window // zero if it gets none
+
+	// absorbs says that only the higher of two unrelated counts stays. A lower final cost of a request that has counted in the
+	// other window would then come off the saved count.
+	absorbs bool
+}
+
+func (r returning) happens() bool { return r.to.End != 0 }
+
+// beginReturn runs before the value that was found is converted to a calendar window.
+func (k *quota) beginReturn(window *limit.Params) returning {
+	tx := k.tx
+	if _, found := k.savedFor(window); !found {
+		return returning{}
+	}
+	r := returning{to: grants.WindowOf(limit.KindCalendar, window)}
+	if tx.v.Kind == limit.KindCalendar && k.counterUsage().Covered() > 0 {
+		r.absorbs = !k.findSaved().ContinueIn(grants.WindowOf(tx.v.Kind, &tx.v.Limit), r.to, tx.now)
+	}
+	return r
+}
+
+// finishReturn drops the saved count if the counter was stored with it, and finds that again.
+func (k *quota) finishReturn(r returning) {
+	tx := k.tx
+	stored := k.findCounter(true) && tx.v.W[0] > 0 && grants.WindowOf(tx.v.Kind, &tx.v.Limit) == r.to
+	if !stored {
+		return
+	}
+	k.storeSaved(k.findSaved().HandOver(r.to, tx.now))
+	if k.unstored {
+		k.storeHead(nil)
+	}
+	k.findCounter(true)
+	if r.absorbs {
+		tx.markReset(k.key)
+	}
+}
+
+// adoptSaved makes the account responsible for the overage of the counts that are or will be saved, because the key gets a
+// grant. It returns r with the debt of the account's period, which the grant pays.
+func (k *quota) adoptSaved(r grants.Running) grants.Running {
+	tx := k.tx
+	k.findCounter(false)
+	unconverted := grants.WindowOf(tx.v.Kind, &tx.v.Limit)
+	if unconverted.IsLeftFor(k.head.Window, tx.now) && savesCounts(tx) {
+		k.head.Save(unconverted.End, r, tx.now)
+	}
+	all := k.findSaved()
+	if len(all) == 0 {
+		return r
+	}
+	saved, _ := all.Find(k.head.Window, tx.now)
+	r.Overage = max(r.Overage, saved.Debt)
+	k.head.Save(all.Until(), r, tx.now)
+	for i := range all {
+		all[i].Debt = 0
+	}
+	k.storeSaved(all)
+	return r
+}
+
+// findAsReturned finds a key for a reader. If its policy is back in the window of a saved count, tx.v is the counter that
+// the next check will store, and k is open for that.
+func (k *quota) findAsReturned(tx *Tx, key []byte) (returned bool) {
+	*k = quota{tx: tx, key: key}
+	k.findCounter(false)
+	if tx.v.Kind == limit.KindNumber || tx.v.Kind == limit.KindData || len(k.findSaved()) == 0 {
+		return false
+	}
+	p := tx.policyOfCounter(key)
+	if p == nil || p.Kind != limit.KindCalendar {
+		return false
+	}
+	by := tx.Holding(p, key)
+	k.open(tx, p, key)
+	if k.isInUse() {
+		k.enterPeriod(p, false)
+	}
+	k.findCounter(false)
+	var q request
+	tx.requestUnder(&q, by, 0, limit.Peek, nil)
+	saved, found := k.savedFor(&q.Limit)
+	if !found {
+		return false
+	}
+	q.Limit.A = withGrants(saved.Allowance, k.head.Supply().In(&q.Limit))
+	u := k.usageUnder(&q, saved.Allowance)
+	tx.v = limit.Value{Kind: limit.KindCalendar, Limit: q.Limit, Ban: tx.v.Ban}
+	u.Store(&tx.v, saved.Allowance)
+	k.inCounter = k.head.Supply()
+	return true
+}
