@@ -59,7 +59,7 @@ func isBillingDay(date time.Time, day int) bool {
 }
 
 // Whatever happens to the policy and the override, a count ends at the start of the billing day that holds then, and
-// at no other time. It is back if the key returns to a month that was cut short.
+// at no other time. It is back if the key returns to a month that it has left.
 // The model has no windows: it steps through the days.
 func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
@@ -86,9 +86,7 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 		setDay := func(which *int, to int) {
 			old := renewal()
 			*which = to
-			if renewal().Before(old) {
-				saved[old] = max(saved[old], used)
-			}
+			saved[old] = max(saved[old], used)
 			if used > 0 { // without a counter, it returns with its next request
 				used = max(used, saved[renewal()])
 			}

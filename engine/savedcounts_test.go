@@ -226,7 +226,7 @@ func TestCountsAreSavedAndReturnWithFullMemory(t *testing.T) {
 
 func TestOnlyAConversionSavesACount(t *testing.T) {
 	ks := newKeyspace(t, Options{})
-	for i, spec := range []string{rightPlan, "calendar-window 5 month", rightPlan, rightPlan + " DAY 5"} {
+	for i, spec := range []string{rightPlan, "calendar-window 5 month", rightPlan, rightPlan + " TZ Europe/London"} {
 		ks.SetAhead(int64(i%2) * 3 * second)
 		at(ks, dayIn2030(1, 10), func(tx *Tx) { define(t, tx, spec); spend(t, tx, "", 10, limit.Consume) })
 	}

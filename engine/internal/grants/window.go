@@ -35,13 +35,10 @@ func (w Window) CarriesInto(next Window, now int64) bool {
 	return w.HasPeriodOf(next) && to.Convert(1, from, now) > 0
 }
 
-// IsLeftFor reports whether a conversion to next at now may lose the count of w before w ends. A longer period counts too,
+// IsLeftFor reports whether a conversion to next at now leaves w before its end. A window that ends later counts too,
 // because a second conversion would not know of w.
 func (w Window) IsLeftFor(next Window, now int64) bool {
-	if now >= w.End || w.End == limit.LifetimeEnd {
-		return false
-	}
-	return !w.CarriesInto(next, now) || next.End < w.End-clockSlack
+	return now < w.End && w.End != limit.LifetimeEnd && !w.Matches(next)
 }
 
 // Shift moves the window to another clock.
