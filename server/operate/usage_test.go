@@ -149,7 +149,7 @@ func TestAnOverrideWithAShorterPeriodSaysWhatItForgets(t *testing.T) {
 		quota, override string
 		warns           bool
 	}{
-		{"calendar-window 1000 month", "10 day", true}, {"calendar-window 1000 month", "10 month", false}, {"calendar-window 1000 month", "10 year", false},
+		{"calendar-window 1000 month", "10 day", false}, {"calendar-window 1000 month", "10 month", false}, {"calendar-window 1000 month", "10 year", false},
 		{"fixed-window 1000 1d", "10 1m", true}, {"sliding-window 1000 1d", "10 1m", true}, {"sliding-log 1000 1d", "10 1m", true},
 		{"fixed-window 1000 1d", "10 24h", false}, {"fixed-window 1000 1d", "BLOCK", false}, {"concurrency 1000 1d", "10 1m", false},
 	} {

@@ -22,7 +22,7 @@ A tier in the name, as in quota@pro:acme, is ignored.
 
 // unblockCommand is `stint unblock KEY`.
 type unblockCommand struct {
-	Reset bool `help:"Reset the usage even if the key is blocked, or is within its limit, and do not ask first."`
+	Reset bool `help:"Reset the usage even if the key is blocked, or is within its limit, and skip the confirmation."`
 
 	Name string `arg:"" name:"key" example:"api:acme" help:"A key, address or network: api:acme, api:198.51.100.0/24, or acme if only one policy knows it."`
 
@@ -37,7 +37,7 @@ If the key has used up its limit and is not blocked, the command also resets its
 prints how much that was. That gives the allowance back, but no spent grants. A lifetime quota is
 never reset, and a limit of 0 only with --reset: top them up with stint grant.
 
-On a terminal, it asks before it resets a calendar quota, unless you give --reset.
+On a terminal, the reset of a calendar quota needs a confirmation, unless you give --reset.
 ` + keyHelp + changeCodes
 }
 
