@@ -214,7 +214,8 @@ func (s *script) keyStep(t *rapid.T, where string) (what string, run func(*Tx) s
 		}
 		return "UNBAN " + key, func(tx *Tx) string { return reply(tx.Unban(k)) }, reply(banned, nil)
 	case 0:
-		found := s.find(where+key) != nil
+		found := s.find(where+key) != nil || len(s.savedOf(where+key)) > 0
+		delete(s.saved, where+key)
 		delete(s.keys, where+key)
 		delete(s.refusals, where+key)
 		return "DEL " + key, func(tx *Tx) string { return fmt.Sprint(tx.Delete(k)) }, fmt.Sprint(found)
@@ -246,6 +247,11 @@ func (s *script) next(t *rapid.T) asking {
 		for key := range s.keys {
 			if key[0] == where[0] {
 				delete(s.keys, key)
+			}
+		}
+		for key := range s.saved {
+			if key[0] == where[0] {
+				delete(s.saved, key)
 			}
 		}
 		for key := range s.refusals {
@@ -293,8 +299,8 @@ func eachKey(f func(db uint8, key string)) {
 // state is what the oracle has of all keys and policies.
 func (s *script) state() (all string) {
 	eachKey(func(db uint8, key string) {
-		if h := s.find(fmt.Sprint(db, " ", key)); h != nil {
-			all += fmt.Sprintf("%d %s %+v\n", db, key, h.inspect(s.now))
+		if i, found := s.inspect(fmt.Sprint(db, " ", key)); found {
+			all += fmt.Sprintf("%d %s %+v\n", db, key, i)
 		}
 	})
 	for _, p := range s.list() {

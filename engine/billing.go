@@ -30,6 +30,7 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	tx.b.find(tx, key, true)
 	v := &tx.v
 	if v.Kind != limit.KindCalendar {
+		storeReturned(tx, key)
 		// A grant may have opened the period, and would otherwise be in two rows.
 		if last, running := tx.lastLimit(p, key); running && hasOverage(tx) {
 			moveHistory(tx, by, key, last.A)
@@ -47,11 +48,11 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	}
 	mark := tx.markForConversion(v.Kind, window, 0)
 	leaving := beginConversion(tx, v.Kind, &window)
-	back := k.beginReturn(&window)
 	var carried grants.Usage
 	if (newDay && tx.now < old.End) || month.Convert(1, old, tx.now) > 0 {
 		carried = k.counterUsage()
 	}
+	back := k.beginReturn(&window, carried)
 	if back.happens() {
 		carried = k.completeUsage(carried, carried.Covered(), &window)
 	}

@@ -82,14 +82,18 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 			}
 			return next
 		}
-		saved := map[time.Time]int64{} // by the end of their month
-		setDay := func(which *int, to int) {
-			old := renewal()
-			*which = to
-			saved[old] = max(saved[old], used)
-			if used > 0 { // without a counter, it returns with its next request
-				used = max(used, saved[renewal()])
+		month := func() [2]time.Time {
+			start := date
+			for !isBillingDay(start, day()) {
+				start = start.AddDate(0, 0, -1)
 			}
+			return [2]time.Time{start, renewal()}
+		}
+		saved := map[[2]time.Time]int64{}
+		setDay := func(which *int, to int) {
+			saved[month()] = used
+			*which = to
+			used = max(used, saved[month()])
 		}
 		take := func(tx *Tx, cost int64) {
 			most := plan
@@ -102,7 +106,7 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 				}
 			}
 			next := renewal()
-			used = max(used, saved[next]) + cost
+			used += cost
 			d, err := tx.Limit(tx.Policy(proName), acmeKey, cost, limit.Force, nil)
 			if err != nil || d.Limit != most || d.Remaining != most-used || d.ResetMs != millis(next.UnixNano()-now) {
 				r.Fatalf("on %v: %+v, %v; want %d of %d used until %v", date, d, err, used, most, next)

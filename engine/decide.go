@@ -288,6 +288,7 @@ func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, err
 	var err error
 	var k quota
 	var refunded charge
+	storeReturned(tx, key)
 	k.openByName(tx, key)
 	if k.findCounter(true) {
 		r, refunded.counted, err = k.refund(units, of)

@@ -64,6 +64,8 @@ func (k *quota) itemize(p *Period, fresh, wholeCount bool) {
 	spentAndGone := min(k.goneFrom(p), p.Overage)
 	if wholeCount {
 		spentAndGone = max(spentAndGone, k.head.SpentEarlier())
+	} else if k.head.Saved.Ended.IsDuring(grants.Window{Start: p.Start + k.tx.calendarShift()}) { // it has spent them itself
+		spentAndGone = max(spentAndGone, min(k.head.SpentEarlier(), p.Overage))
 	}
 	p.Granted = withGrants(k.periodGrants(), spentAndGone)
 	p.Limit = max(withGrants(p.Limit, spentAndGone-k.head.SpentEarlier()), 0)

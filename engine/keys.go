@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/loans"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -46,6 +47,7 @@ type Info struct {
 	BanMs     int64        // until the end of a ban, rounded up; 0: no ban
 	Loans     int          // of a bucket: those with tokens that have not expired
 	Lent      int64        // their tokens, which are a part of Used
+	Saved     int64        // the highest count of a calendar quota that the key has left, unless its own period lasts longer
 }
 
 // Inspect describes what key holds, under the limit it remembers. It returns false if the key holds nothing.
@@ -60,6 +62,9 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 	i := Info{
 		Kind: v.Kind.Algorithm(), Limit: v.Limit,
 		Used: r.Limit - r.Remaining, Remaining: r.Remaining, ResetMs: r.ResetMs,
+	}
+	if !returned {
+		i.Saved = k.findSaved().HighestAfter(grants.WindowOf(v.Kind, &v.Limit).End)
 	}
 	switch v.Kind {
 	case limit.KindLog:

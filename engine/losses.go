@@ -77,8 +77,9 @@ func (g Gaps) hasQuota() bool {
 // an older node cannot store them, and must still be able to flush.
 func (g Gaps) addFlush(first, last int) {
 	countersMatter := g.hasQuota() || g.tx.PolicySet().HasTombstones()
+	hasAccounts := g.tx.ks.accounts.Load() || g.tx.ks.saved.Load()
 	for db := uint8(first); db <= uint8(last); db++ {
-		if (g.tx.ks.accounts.Load() && g.mayHoldAccounts(db)) || (countersMatter && g.mayHold(db)) {
+		if (hasAccounts && g.mayHoldAccounts(db)) || (countersMatter && g.mayHold(db)) {
 			_ = g.Add(gap.Gap{Cause: gap.Flush, To: g.tx.Wall(g.tx.now), DB: int(db)})
 		}
 	}
@@ -87,9 +88,9 @@ func (g Gaps) addFlush(first, last int) {
 // flushSample is how many keys are searched for a calendar counter before a flush assumes that there is one.
 const flushSample = 1 << 16
 
-// mayHoldAccounts reports whether a key of a database may have a history or grants.
+// mayHoldAccounts reports whether a key of a database may have a history, grants or a saved count.
 func (g Gaps) mayHoldAccounts(db uint8) bool {
-	return g.mayHold(codec.Ledgers+db) || g.mayHold(codec.Grants+db)
+	return g.mayHold(codec.Ledgers+db) || g.mayHold(codec.Grants+db) || g.mayHold(codec.Saved+db)
 }
 
 // mayHold reports whether a database, hidden or not, may have a history, grants or the counter of a calendar quota.
@@ -97,7 +98,7 @@ func (g Gaps) mayHold(db uint8) (found bool) {
 	seen := 0
 	search := func(v *limit.Value) bool {
 		seen++
-		isUsage := v.Kind == limit.KindCalendar || v.Kind == limit.KindLedger || v.Kind == limit.KindGrants
+		isUsage := v.Kind == limit.KindCalendar || v.Kind == limit.KindLedger || v.Kind == limit.KindGrants || isSaved(int(db))
 		found = found || seen > flushSample || (isUsage && v.Expiry() > g.tx.now)
 		return !found
 	}

@@ -13,6 +13,7 @@ import (
 type oracle struct {
 	now      int64
 	keys     map[string]*holding
+	saved    map[string][]leftCount
 	refusals map[string]struck // for bans
 	named    map[string]policy.Policy
 	file     PolicyFile
@@ -24,7 +25,7 @@ type oracle struct {
 type struck struct{ period, window, n int64 }
 
 func newOracle() *oracle {
-	return &oracle{keys: map[string]*holding{}, refusals: map[string]struck{}, named: map[string]policy.Policy{}, overrides: map[string][]Override{}}
+	return &oracle{keys: map[string]*holding{}, saved: map[string][]leftCount{}, refusals: map[string]struck{}, named: map[string]policy.Policy{}, overrides: map[string][]Override{}}
 }
 
 // find is what a key holds, nil if it is as new.
@@ -106,6 +107,7 @@ func (o *oracle) decide(p *policy.Policy, key string, cost int64, m limit.Mode, 
 		return *d, nil
 	}
 	h, kept := o.under(p, key, cost, m)
+	kept = o.raiseToSaved(key, h) != nil || kept
 	if old := o.find(key); old != nil && m == limit.Force && cost > 0 {
 		h.ban = old.ban // also of another algorithm; the reset waits for it
 	}
@@ -115,7 +117,7 @@ func (o *oracle) decide(p *policy.Policy, key string, cost int64, m limit.Mode, 
 		return Decision{}, err
 	}
 	if m != limit.Peek && ((passed && cost > 0) || (!passed && kept)) {
-		o.keys[key] = h // a conversion is stored with a refusal too
+		o.store(key, h) // a conversion is stored with a refusal too
 	}
 	d := Decision{Result: r}
 	if !passed {
@@ -145,7 +147,7 @@ func (o *oracle) refuse(p *policy.Policy, key string, cost int64, m limit.Mode, 
 	h := o.find(key)
 	if h == nil || h.kind != p.Kind {
 		h = fresh(p.Kind, p.At(o.now))
-		o.keys[key] = h
+		o.store(key, h)
 	}
 	h.ban = o.now + p.Ban.For
 	*d = *o.ban(p, key, cost, m, id)
@@ -355,6 +357,9 @@ func (o *oracle) extend(key, id string, ttl int64) (bool, error) {
 }
 
 func (o *oracle) refund(key string, units int64, of limit.Taken) (limit.Result, error) {
+	if h := o.returned(key); h != nil {
+		o.store(key, h)
+	}
 	h := o.find(key)
 	switch {
 	case h == nil:

@@ -33,7 +33,7 @@ func decideQuota(tx *Tx, key []byte, q *request) (limit.Result, error) {
 
 func (k *quota) decide(q *request, allowance int64) (r limit.Result, err error) {
 	before := k.usageUnder(q, allowance)
-	back := k.beginReturn(&q.Limit)
+	back := k.beginReturn(&q.Limit, before)
 	var after grants.Usage
 	if kind := k.tx.v.Kind; kind == limit.KindCalendar || (kind == limit.None && before.Used == 0) {
 		r, after, err = k.decideWindow(q, before, allowance)

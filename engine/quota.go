@@ -102,11 +102,13 @@ func (k *quota) tracksOverageIn(window *limit.Params) bool {
 func (k *quota) completeUsage(u grants.Usage, covered int64, window *limit.Params) grants.Usage {
 	if saved, found := k.savedFor(window); found {
 		covered = max(covered, saved.Covered)
-		u = grants.Usage{Used: max(u.Used, saved.Used), Overage: max(u.Overage, saved.Debt)}
+		u.Used = max(u.Used, saved.Used)
+		u.Overage = min(max(u.Overage, saved.Debt), u.Used-saved.Covered)
 	}
-	if k.tracksOverageIn(window) {
-		u.Overage = k.head.Overage
+	if !k.tracksOverageIn(window) {
+		return u
 	}
+	u.Overage = k.head.Overage
 	return u.Covering(covered)
 }
 

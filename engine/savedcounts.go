@@ -118,67 +118,6 @@ func (ks *Keyspace) useSavedCounts() {
 	}
 }
 
-// mayReturnTo reports whether a saved count may apply if the value that was found is checked in a calendar window.
-func mayReturnTo(tx *Tx, window *limit.Params) bool {
-	v := &tx.v
-	return tx.ks.saved.Load() && (v.Limit.C != window.C || v.Limit.B != window.B || v.W[0] == 0)
-}
-
-// savedFor returns the count that the key, which was found, returns to in a calendar window.
-func (k *quota) savedFor(window *limit.Params) (u savedcount.Usage, found bool) {
-	if !mayReturnTo(k.tx, window) {
-		return u, false
-	}
-	return k.findSaved().Find(grants.WindowOf(limit.KindCalendar, window), k.tx.now)
-}
-
-// hasReturned reports whether the period of the account gets back the grants that have ended early.
-func (k *quota) hasReturned() bool {
-	_, hasCount := k.findSaved().Find(k.head.Window, k.tx.now)
-	return hasCount || k.head.Saved.Ended.IsDuring(k.head.Window)
-}
-
-// returning is a counter that is about to get a saved count.
-type returning struct {
-	to grants.Window // zero if it gets none
-
-	// absorbs says that only the higher of two unrelated counts stays. A lower final cost of a request that has counted in the
-	// other window would then come off the saved count.
-	absorbs bool
-}
-
-func (r returning) happens() bool { return r.to.End != 0 }
-
-// beginReturn runs before the value that was found is converted to a calendar window.
-func (k *quota) beginReturn(window *limit.Params) returning {
-	tx := k.tx
-	if _, found := k.savedFor(window); !found {
-		return returning{}
-	}
-	r := returning{to: grants.WindowOf(limit.KindCalendar, window)}
-	if tx.v.Kind == limit.KindCalendar && k.counterUsage().Covered() > 0 {
-		r.absorbs = !k.findSaved().ContinueIn(grants.WindowOf(tx.v.Kind, &tx.v.Limit), r.to, tx.now)
-	}
-	return r
-}
-
-// finishReturn drops the saved count if the counter was stored with it, and finds that again.
-func (k *quota) finishReturn(r returning) {
-	tx := k.tx
-	stored := k.findCounter(true) && tx.v.W[0] > 0 && grants.WindowOf(tx.v.Kind, &tx.v.Limit) == r.to
-	if !stored {
-		return
-	}
-	k.storeSaved(k.findSaved().HandOver(r.to, tx.now))
-	if k.unstored {
-		k.storeHead(nil)
-	}
-	k.findCounter(true)
-	if r.absorbs {
-		tx.markReset(k.key)
-	}
-}
-
 // adoptSaved makes the account responsible for the overage of the counts that are or will be saved, because the key gets a
 // grant. It returns r with the debt of the account's period, which the grant pays.
 func (k *quota) adoptSaved(r grants.Running) grants.Running {
@@ -200,36 +139,4 @@ func (k *quota) adoptSaved(r grants.Running) grants.Running {
 	}
 	k.storeSaved(all)
 	return r
-}
-
-// findAsReturned finds a key for a reader. If its policy is back in the window of a saved count, tx.v is the counter that
-// the next check will store, and k is open for that.
-func (k *quota) findAsReturned(tx *Tx, key []byte) (returned bool) {
-	*k = quota{tx: tx, key: key}
-	k.findCounter(false)
-	if tx.v.Kind == limit.KindNumber || tx.v.Kind == limit.KindData || len(k.findSaved()) == 0 {
-		return false
-	}
-	p := tx.policyOfCounter(key)
-	if p == nil || p.Kind != limit.KindCalendar {
-		return false
-	}
-	by := tx.Holding(p, key)
-	k.open(tx, p, key)
-	if k.isInUse() {
-		k.enterPeriod(p, false)
-	}
-	k.findCounter(false)
-	var q request
-	tx.requestUnder(&q, by, 0, limit.Peek, nil)
-	saved, found := k.savedFor(&q.Limit)
-	if !found {
-		return false
-	}
-	q.Limit.A = withGrants(saved.Allowance, k.head.Supply().In(&q.Limit))
-	u := k.usageUnder(&q, saved.Allowance)
-	tx.v = limit.Value{Kind: limit.KindCalendar, Limit: q.Limit, Ban: tx.v.Ban}
-	u.Store(&tx.v, saved.Allowance)
-	k.inCounter = k.head.Supply()
-	return true
 }

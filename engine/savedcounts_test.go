@@ -166,6 +166,7 @@ func TestRestoredGrantsAreBilledOnce(t *testing.T) {
 			spend(t, tx, "", 50, limit.Consume)
 		})
 		at(ks, dayIn2030(1, 12), func(tx *Tx) {
+			spend(t, tx, "", 1, limit.Consume)
 			define(t, tx, rightPlan+" HISTORY 30")
 			tx.DeleteOverride(tx.Policy(proName), acmeKey)
 			spend(t, tx, "", 257, limit.Force)
@@ -176,11 +177,81 @@ func TestRestoredGrantsAreBilledOnce(t *testing.T) {
 				used += row.Used
 				unpaid += max(row.Overage-row.Granted, 0)
 			}
-			if used != 1507 || unpaid != 7 || u.Remaining != -7 {
-				t.Errorf("%s: %d used and %d unpaid, want 1507 and 7: %+v", what, used, unpaid, u)
+			if used != 1508 || unpaid != 7 || u.Remaining != -7 {
+				t.Errorf("%s: %d used and %d unpaid, want 1508 and 7: %+v", what, used, unpaid, u)
 			}
 		})
 	}
+}
+
+func TestAHistoryDoesNotBillTheEstimatesOfASavedCount(t *testing.T) {
+	for _, backfills := range []bool{false, true} {
+		at(newKeyspace(t, Options{}), dayIn2030(1, 10), func(tx *Tx) {
+			define(t, tx, rightPlan+" HISTORY 3")
+			reserveForAcme(t, tx, 900)
+			wrongTurns(t)["a bucket"](tx)
+			settleForAcme(t, tx, 20)
+			define(t, tx, rightPlan+" HISTORY 3")
+			if backfills {
+				tx.Backfill(tx.Policy(proName), acmeKey)
+			}
+			spend(t, tx, "", 1, limit.Consume)
+			var u Usage
+			tx.Usage(tx.Policy(proName), acmeKey, &u)
+			if u.Current.Used != 21 {
+				t.Errorf("%+v, want 21 used", u)
+			}
+		})
+	}
+}
+
+func TestChangesBeforeTheNextCheckFindTheSavedCount(t *testing.T) {
+	for what, c := range map[string]struct {
+		change func(*Tx)
+		want   int64
+	}{
+		"a refund":      {func(tx *Tx) { _, _ = tx.Refund(acmeKey, 500, limit.Taken{}) }, 900},
+		"a higher cost": {func(tx *Tx) { settleForAcme(t, tx, 700) }, 300},
+		"a billing day": {func(tx *Tx) { overrideAcme(t, tx, "DAY 15") }, 1000},
+		"a flush": {func(tx *Tx) {
+			tx.FlushDB()
+			if len(GapsOf(tx).All()) != 1 {
+				t.Error("a flush leaves no gap")
+			}
+		}, 1000},
+	} {
+		for _, hours := range []int64{2, 20} {
+			ks := newKeyspace(t, Options{})
+			at(ks, dayIn2030(1, 10), func(tx *Tx) {
+				define(t, tx, rightPlan)
+				reserveForAcme(t, tx, 600)
+				wrongTurns(t)["a temporary override"](tx)
+			})
+			at(ks, dayIn2030(1, 10)+hours*3600*second, c.change)
+			at(ks, dayIn2030(1, 20), func(tx *Tx) {
+				if d := spend(t, tx, "", 0, limit.Peek); d.Remaining != c.want {
+					t.Errorf("%s after %d hours leaves %d, want %d", what, hours, d.Remaining, c.want)
+				}
+			})
+		}
+	}
+}
+
+func TestGrantsOfAnEarlierMonthDoNotReturn(t *testing.T) {
+	ks := newKeyspace(t, Options{})
+	at(ks, dayIn2030(1, 10), func(tx *Tx) {
+		define(t, tx, rightPlan)
+		mustGrant(t, tx, "plain", 500)
+		overrideAcme(t, tx, "DAY 15")
+	})
+	at(ks, dayIn2030(1, 20), func(tx *Tx) {
+		spend(t, tx, "", 1, limit.Consume)
+		wrongTurns(t)["a day"](tx)
+		define(t, tx, rightPlan)
+		if d := spend(t, tx, "", 1, limit.Consume); d.Limit != 1000 {
+			t.Errorf("%+v, want no grants", d)
+		}
+	})
 }
 
 func TestAGrantPaysTheDebtOfASavedCount(t *testing.T) {

@@ -28,6 +28,7 @@ func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
 	if len(key) < 1 || len(key) > MaxKey {
 		return false, ErrKey
 	}
+	storeReturned(tx, key)
 	one := tx.scratch().one[:]
 	one[0] = Request{Key: key, ID: id, Cost: cost, receipt: receipt.NameOf(key, id)}
 	known, err = tx.settleReceipt(one)

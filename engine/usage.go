@@ -136,6 +136,9 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grant
 	shift := tx.calendarShift()
 	wall := tx.now - shift
 	w := limit.CalendarLimitOf(by.At(wall))
+	if missed.Used > 0 && l.Period.End > w.Start && holdsOnlySaved(tx, p, key, missed.Used) {
+		missed = grants.Usage{}
+	}
 	if missed.Used > 0 {
 		_, recorded := l.After(w.Start)
 		missed.Used -= recorded

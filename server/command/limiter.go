@@ -249,6 +249,9 @@ func inspect(c *Ctx) {
 	if i.BanMs > 0 {
 		fields++
 	}
+	if i.Saved > 0 {
+		fields++
+	}
 	c.W.Map(fields)
 	c.W.BulkString("kind")
 	c.W.BulkString(i.Kind.String())
@@ -286,6 +289,10 @@ func inspect(c *Ctx) {
 	if i.BanMs > 0 {
 		c.W.BulkString("banned_ms")
 		c.W.Int(i.BanMs)
+	}
+	if i.Saved > 0 {
+		c.W.BulkString("saved")
+		c.W.Int(i.Saved)
 	}
 	for _, x := range exception {
 		c.W.Value(x)

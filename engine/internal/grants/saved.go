@@ -61,7 +61,7 @@ func (e *Ended) IsDuring(w Window) bool { return w.Start+clockSlack < e.At }
 // Restore brings the ended grants back together with the overage that they have paid for, so that it is paid once.
 func (h *Head) Restore(r Running) {
 	e := h.Saved.Ended
-	h.Saved.Ended = Ended{}
+	h.Saved.Ended = Ended{At: e.At}
 	h.Saved.Restored = addUnits(h.Saved.Restored, e.Overage)
 	h.Units = addUnits(h.Units, e.Units)
 	h.Count = addUnits(h.Count, e.Count)

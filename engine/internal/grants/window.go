@@ -25,7 +25,7 @@ func (w Window) HasPeriodOf(other Window) bool { return !w.isShorter(other) && !
 
 // Matches reports whether both are the same window, apart from the offset of the clock.
 func (w Window) Matches(other Window) bool {
-	return w.HasPeriodOf(other) && max(w.End-other.End, other.End-w.End) <= clockSlack
+	return max(w.Start-other.Start, other.Start-w.Start, w.End-other.End, other.End-w.End) <= clockSlack
 }
 
 // CarriesInto reports whether next is of the same period, and a conversion at now gives it the count of w.

@@ -85,6 +85,16 @@ func (all Counts) Until() (until int64) {
 	return until
 }
 
+// HighestAfter returns the highest count of the windows that last at least until a time, unix ns, or 0.
+func (all Counts) HighestAfter(t int64) (used int64) {
+	for _, c := range all {
+		if c.In.End >= t {
+			used = max(used, c.Used)
+		}
+	}
+	return used
+}
+
 // Add adds a count. If there are too many, the one that ends first makes room.
 func (all Counts) Add(c Count) Counts {
 	if len(all) == maxCounts {

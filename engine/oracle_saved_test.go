@@ -1,0 +1,108 @@
+package engine
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// leftCount is the count of a calendar window that a key has left early.
+type leftCount struct {
+	*holding
+	rezoned bool // it went on in the same period of another zone
+}
+
+func sameWindow(a, b *holding) bool {
+	return a.kind == b.kind && a.limit.B == b.limit.B && a.limit.C == b.limit.C
+}
+
+func samePeriod(a, b *holding) bool {
+	x, y := a.limit.C-a.limit.B, b.limit.C-b.limit.B
+	return a.kind == b.kind && max(x, y) < 2*min(x, y)
+}
+
+func (o *oracle) countOf(h *holding) int64 { return h.usage(o.now).Num().Int64() }
+
+func (o *oracle) savedOf(key string) []leftCount {
+	o.saved[key] = slices.DeleteFunc(o.saved[key], func(c leftCount) bool { return c.empty(o.now) })
+	return o.saved[key]
+}
+
+func (o *oracle) returnsTo(c leftCount, h *holding) bool {
+	if c.rezoned || !samePeriod(c.holding, h) {
+		return sameWindow(c.holding, h)
+	}
+	moved := c.clone()
+	moved.convert(h.limit, o.now)
+	return !moved.empty(o.now)
+}
+
+// raiseToSaved gives h at least the counts to which it returns. last is the newest of them, or nil.
+func (o *oracle) raiseToSaved(key string, h *holding) (last *holding) {
+	for _, c := range o.savedOf(key) {
+		if o.returnsTo(c, h) {
+			h.taken = []taking{{o.now, max(o.countOf(h), o.countOf(c.holding))}}
+			last = c.holding
+		}
+	}
+	return last
+}
+
+// store replaces what a key holds.
+func (o *oracle) store(key string, h *holding) {
+	all := o.savedOf(key)
+	for i, c := range all {
+		all[i].rezoned = c.rezoned || o.returnsTo(c, h)
+	}
+	all = slices.DeleteFunc(all, func(c leftCount) bool { return sameWindow(c.holding, h) })
+	if old := o.find(key); old != nil && old.kind == limit.KindCalendar && !sameWindow(old, h) {
+		all = append(all, leftCount{old, samePeriod(old, h)})
+	}
+	o.saved[key] = all
+	o.keys[key] = h
+}
+
+// returned is what a key holds if its policy is back in the window of a saved count, or else nil.
+func (o *oracle) returned(key string) *holding {
+	_, counter, _ := strings.Cut(key, " ")
+	name, _, _ := strings.Cut(counter, ":")
+	p := o.named[name]
+	if p.Kind != limit.KindCalendar {
+		return nil
+	}
+	overrides := o.overridesOf(counter, o.now)
+	if i := slices.IndexFunc(overrides, func(x Override) bool { return !x.Rule.Decides() }); i >= 0 {
+		p.Limit = overrides[i].Limit
+		p.Zone = cmp.Or(overrides[i].Zone, p.Zone)
+	}
+	last := o.raiseToSaved(key, fresh(p.Kind, p.At(o.now)))
+	if last == nil {
+		return nil
+	}
+	p.Limit.A = last.limit.A
+	h, _ := o.under(&p, key, 0, limit.Peek)
+	o.raiseToSaved(key, h)
+	if old := o.find(key); old != nil {
+		h.ban = old.ban
+	}
+	return h
+}
+
+func (o *oracle) inspect(key string) (i Info, found bool) {
+	if h := o.returned(key); h != nil {
+		return h.inspect(o.now), true
+	}
+	h := o.find(key)
+	if h == nil {
+		return i, false
+	}
+	i = h.inspect(o.now)
+	for _, c := range o.savedOf(key) {
+		if h.kind != limit.KindCalendar || c.limit.C >= h.limit.C {
+			i.Saved = max(i.Saved, o.countOf(c.holding))
+		}
+	}
+	return i, true
+}

@@ -1,0 +1,153 @@
+package engine
+
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/savedcount"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// This file gives a key its saved count when it returns to a calendar window.
+
+// mayReturnTo reports whether a saved count may apply if the value that was found is checked in a calendar window.
+func mayReturnTo(tx *Tx, window *limit.Params) bool {
+	v := &tx.v
+	return tx.ks.saved.Load() && (v.Limit.C != window.C || v.Limit.B != window.B || v.W[0] == 0)
+}
+
+// savedFor returns the count that the key, which was found, returns to in a calendar window.
+func (k *quota) savedFor(window *limit.Params) (u savedcount.Usage, found bool) {
+	if !mayReturnTo(k.tx, window) {
+		return u, false
+	}
+	return k.findSaved().Find(grants.WindowOf(limit.KindCalendar, window), k.tx.now)
+}
+
+// hasReturned reports whether the period of the account gets back the grants that have ended early.
+func (k *quota) hasReturned() bool {
+	earlier := slices.DeleteFunc(k.findSaved(), func(c savedcount.Count) bool { return !k.head.Saved.Ended.IsDuring(c.In) })
+	_, hasCount := earlier.Find(k.head.Window, k.tx.now)
+	return hasCount || k.head.Saved.Ended.IsDuring(k.head.Window)
+}
+
+// returning is a counter that is about to get a saved count.
+type returning struct {
+	to grants.Window // zero if it gets none
+
+	// absorbs says that only the higher of two unrelated counts stays. A lower final cost of a request that has counted in the
+	// other window would then come off the saved count.
+	absorbs bool
+
+	onlySaved bool // the counter gets no more than the saved count
+}
+
+func (r returning) happens() bool { return r.to.End != 0 }
+
+// beginReturn runs before the value that was found is converted to a calendar window with that usage.
+func (k *quota) beginReturn(window *limit.Params, u grants.Usage) returning {
+	tx := k.tx
+	saved, found := k.savedFor(window)
+	if !found {
+		return returning{}
+	}
+	r := returning{to: grants.WindowOf(limit.KindCalendar, window), onlySaved: u.Used <= saved.Used}
+	if tx.v.Kind == limit.KindCalendar && k.counterUsage().Covered() > 0 {
+		r.absorbs = !k.findSaved().ContinueIn(grants.WindowOf(tx.v.Kind, &tx.v.Limit), r.to, tx.now)
+	}
+	return r
+}
+
+// finishReturn drops the saved count if the counter was stored with it, and finds that again.
+func (k *quota) finishReturn(r returning) {
+	tx := k.tx
+	stored := k.findCounter(true) && tx.v.W[0] > 0 && grants.WindowOf(tx.v.Kind, &tx.v.Limit) == r.to
+	if !stored {
+		return
+	}
+	k.storeSaved(k.findSaved().HandOver(r.to, tx.now))
+	if k.unstored {
+		k.storeHead(nil)
+	}
+	if r.onlySaved {
+		k.resumeHistory(r.to)
+	}
+	k.findCounter(true)
+	if r.absorbs {
+		tx.markReset(k.key)
+	}
+}
+
+// findAsReturned finds a key for a reader. If its policy is back in the window of a saved count, tx.v is the counter that
+// the next check will store, and k is open for that.
+func (k *quota) findAsReturned(tx *Tx, key []byte) (returned bool) {
+	*k = quota{tx: tx, key: key}
+	k.findCounter(false)
+	if tx.v.Kind == limit.KindNumber || tx.v.Kind == limit.KindData || len(k.findSaved()) == 0 {
+		return false
+	}
+	p := tx.policyOfCounter(key)
+	if p == nil || p.Kind != limit.KindCalendar {
+		return false
+	}
+	by := tx.Holding(p, key)
+	k.open(tx, p, key)
+	if k.isInUse() {
+		k.enterPeriod(p, false)
+	}
+	k.findCounter(false)
+	var q request
+	tx.requestUnder(&q, by, 0, limit.Peek, nil)
+	saved, found := k.savedFor(&q.Limit)
+	if !found {
+		return false
+	}
+	q.Limit.A = withGrants(saved.Allowance, k.head.Supply().In(&q.Limit))
+	u := k.usageUnder(&q, saved.Allowance)
+	tx.v = limit.Value{Kind: limit.KindCalendar, Limit: q.Limit, Ban: tx.v.Ban}
+	u.Store(&tx.v, saved.Allowance)
+	k.inCounter = k.head.Supply()
+	return true
+}
+
+// storeReturned stores what findAsReturned finds, before a change that would otherwise miss the saved count. No keys may be
+// locked together, because overrides of networks are in other stripes.
+func storeReturned(tx *Tx, key []byte) {
+	var reader quota
+	if !tx.ks.saved.Load() || !reader.findAsReturned(tx, key) {
+		return
+	}
+	q := request{replace: true, quota: &tx.scratch().quota}
+	q.Request = limit.Request{Kind: limit.KindCalendar, Limit: tx.v.Limit, Admit: tx.v.Limit.A, Mode: limit.Force, CostFollows: true}
+	if p := tx.policyOfCounter(key); p != nil {
+		q.quota.openRunning(tx, p, key, limit.Consume)
+		q.quota.findCounter(true)
+		_ = tx.charge(key, &q)
+	}
+}
+
+// A history that another algorithm has interrupted begins again with what the counter holds. But it has recorded the saved
+// count already, and with the final costs where that has the estimates. These two keep it from taking that count again.
+
+// holdsOnlySaved reports whether the count of a key under p is a saved one that its counter has yet to get.
+func holdsOnlySaved(tx *Tx, p *Policy, key []byte, count int64) bool {
+	k := quota{tx: tx, key: key}
+	window := tx.calendarAt(&p.Policy, tx.now).Params()
+	k.findCounter(false)
+	saved, found := k.savedFor(&window)
+	return found && count <= saved.Used
+}
+
+// resumeHistory marks the history as complete if it reaches into the window to which the key has returned.
+func (k *quota) resumeHistory(w grants.Window) {
+	tx := k.tx
+	p := tx.policyOfCounter(k.key)
+	if p == nil || !tx.records(p) {
+		return
+	}
+	l := tx.ledgerOf(k.key)
+	if !recordsUnder(&l, p) && l.Period.End > w.Start-tx.calendarShift() {
+		l.Epoch = p.HistoryEpoch()
+		tx.putLedger(k.key, &l.Head)
+	}
+}
