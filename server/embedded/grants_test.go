@@ -100,7 +100,7 @@ func TestApplySaysWhenGrantsEnd(t *testing.T) {
 		r := redisOf(t, start(t, Config{}))
 		applyPoliciesText(t, r, monthlyFile)
 		wantSaid(t, r, "GRANT credit ann 5 ID a", "1")
-		wantIn(t, applyPoliciesText(t, r, "policies: {credit: {capacity: 1, rate: 1/s}}", "DRYRUN"), "so this ends its 1 grant.")
+		wantIn(t, applyPoliciesText(t, r, "policies: {credit: {capacity: 1, rate: 1/s}}", "DRYRUN"), "so this ends its 1 grant, unless it is rolled back.")
 		daily := strings.Replace(monthlyFile, "month", "day", 1)
 		wantIn(t, applyPoliciesText(t, r, daily, "DRYRUN"), "so this ends its 1 grant with the current day, except for kept units.")
 		wantIn(t, applyPoliciesText(t, r, daily), "error UNCONFIRMED")

@@ -106,7 +106,7 @@ func (k *look) offerReset() {
 		}
 		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usage+" If the caller goes on like this, it is banned again.", k.unblockStep
 		after.reset = !k.keepsBalance() && !k.passesUnder(after, k.verdict.tier)
-		if after.reset && k.isCalendarQuota() {
+		if after.reset && k.holdsQuota() {
 			reset.Effect = "Ends the ban, and forgets what this key has used."
 			reset.Command += " --reset"
 			reset.do = k.resetStep
@@ -122,6 +122,9 @@ func (k *look) offerReset() {
 		}
 		reset.Command += " --reset"
 		after.reset = true
+	}
+	if saved := k.stored.number("saved"); after.reset && saved > 0 {
+		reset.Effect += " That also resets the calendar quota that it had before, of which it has used " + number(saved) + "."
 	}
 	k.Actions = append(k.Actions, k.judgeAction(reset, after))
 	if k.isDeniedBeneathBlock() && !k.keepsBalance() {

@@ -137,9 +137,11 @@ func (k *look) grantAction(key string) Action {
 	if k.isPrepaid() {
 		effect = "Adds " + number(units) + " to its balance."
 	}
+	// Grants do not follow the period of a network's override, not even of a standing one.
+	mayPause := k.grantsPaused || (k.from.IsValid() && k.spec.window() < k.own.window())
 	return Action{
 		ID: "grant", Label: "Grant …", Key: Escape(key), Units: units, Effect: effect + " Each ID counts once within 32 days." + k.blockStays(),
-		Command: command + k.keepFlag(), Keep: k.keepFlag() != "", Remedy: key == k.key && k.verdict.spent() && !k.grantsPaused,
+		Command: command + k.keepFlag(), Keep: k.keepFlag() != "", Remedy: key == k.key && k.verdict.spent() && !mayPause,
 	}
 }
 

@@ -94,6 +94,9 @@ func lookAt(ctx context.Context, s Server, key string, events bool) (*Key, error
 	}
 	k.TimeMs = moment(first[0])
 	k.Type = first[1].Text
+	if fieldsOf(first[3]).text("kind") == "calendar" { // only INSPECT shows a saved count to which the key has returned
+		k.Type = "calendar"
+	}
 	if k.Type == "none" {
 		k.Type = ""
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // An action is a remedy if a denied key passes after it. The server has no dry run of a change, so that is worked out
-// here. Where the replies do not tell, as under another period, an action is no remedy.
+// here. Where the replies do not tell, as under a bucket in place of a window, an action is no remedy.
 
 // prospect is the state of a key after an action.
 type prospect struct {
@@ -108,12 +108,22 @@ func (k *look) passesUnder(p prospect, t tier) bool {
 	case p.reset:
 		return next.limit() > 0
 	case next.algorithm != k.spec.algorithm, next.window() != k.spec.window():
-		return false
+		return next.algorithm == "calendar-window" && k.boundUsageOnReturn() < scaled(next.limit(), p.scale)
 	case next.bucket() && t.first == "" && kinds[k.Type] == next.algorithm && !p.widens:
 		return k.passesByFraction(next, p.scale)
 	}
 	limit := next.limit() + k.Granted
 	return chargedUnder(k.stored, limit) < scaled(limit, p.scale)
+}
+
+// boundUsageOnReturn returns the most that the key has used if it returns to a calendar quota. Overage that it has run up
+// meanwhile comes on top of its saved count.
+func (k *look) boundUsageOnReturn() int64 {
+	used, saved := k.stored.number("used"), k.stored.number("saved")
+	if saved == 0 || used == saved {
+		return used
+	}
+	return max(used, saved+max(k.stored.number("overage"), -k.stored.number("remaining"), 0))
 }
 
 // findDecidingLayer returns the first layer that is a block, an exemption or a whole limit, or nil.

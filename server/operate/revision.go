@@ -18,6 +18,11 @@ type policyEdit struct {
 	before, after string // in the words of POLICY SET
 }
 
+func (e policyEdit) changesAlgorithm() bool {
+	algorithm, _, _ := strings.Cut(e.before, " ")
+	return !strings.HasPrefix(e.after, algorithm+" ")
+}
+
 // comparedRevisions is how many revisions are compared at most, because the server parses the files of each.
 const comparedRevisions = 8
 
@@ -39,6 +44,9 @@ func (k *Key) LookForRevision(ctx context.Context, s Server) {
 			k.Actions = slices.Insert(k.Actions, 0, rollback)
 			named = edit
 			break
+		}
+		if edit.changesAlgorithm() {
+			break // what came before says nothing of the limit that the key has now
 		}
 	}
 	k.Why += fmt.Sprintf(" Revision %d changed policy %s %s ago, from %q to %q.", named.revision, k.Policy, Span(k.TimeMs-named.timeMs), named.before, named.after)

@@ -39,7 +39,10 @@ func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err
 // the usage stays, and Lift returns the error.
 func (k *Key) ConfirmQuotaReset(confirm func() error) { k.look.confirmReset = confirm }
 
-func (k *look) isCalendarQuota() bool { return k.Algorithm == "calendar-window" }
+// holdsQuota reports whether a reset would forget the count of a calendar quota, even one that an edit has converted.
+func (k *look) holdsQuota() bool {
+	return k.Algorithm == "calendar-window" || k.stored.number("saved") > 0
+}
 
 // SayForgotten adds to the explanation of a key that a change has just forgotten so many used units.
 func (k *Key) SayForgotten(units int64) {
@@ -147,6 +150,9 @@ func (k *look) recreate(ctx context.Context, s Server, key string) error {
 	if paysOverage(f) {
 		return fmt.Errorf("the ban of %s stays, because without UNBAN its grants would pay for its usage twice: give this user +unban", Escape(key))
 	}
+	if f.number("saved") > 0 {
+		return fmt.Errorf("the ban of %s stays, because without UNBAN its saved count would be reset: give this user +unban", Escape(key))
+	}
 	charge := specOf(kinds[f.text("kind")], f).peek(key, f.number("used"))
 	if charge == nil { // a calendar window has no command but LIMIT
 		charge = k.peek(key, "")
@@ -180,7 +186,7 @@ func (k *look) forgetSpent(ctx context.Context, s Server, keys []string, states 
 
 // forget deletes counters, and adds what they had used to k.Forgot.
 func (k *look) forget(ctx context.Context, s Server, keys []string) error {
-	if len(keys) > 0 && k.confirmReset != nil && k.isCalendarQuota() {
+	if len(keys) > 0 && k.confirmReset != nil && k.holdsQuota() {
 		if err := k.confirmReset(); err != nil {
 			return err
 		}
@@ -195,7 +201,8 @@ func (k *look) forget(ctx context.Context, s Server, keys []string) error {
 			return err
 		}
 		for _, r := range replies[:len(keys)] {
-			k.Forgot += fieldsOf(r).number("used")
+			f := fieldsOf(r)
+			k.Forgot += max(f.number("used"), f.number("saved"))
 		}
 	}
 	return nil

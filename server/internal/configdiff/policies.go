@@ -113,6 +113,8 @@ func (e *effects) limit(old, p *policy.Policy) {
 		e.note("leases that are held stay until they are released or expire")
 	case p.Limit.C < old.Limit.C && p.Kind == limit.KindLog:
 		e.note("usage carries over, except for requests that are older than the new period")
+	case p.Limit.C != old.Limit.C && p.Kind == limit.KindCalendar:
+		e.note("each key's count moves into the current window of the new period")
 	case p.Limit.C != old.Limit.C && p.Kind != limit.KindLog:
 		e.note("each key's count moves into the current window of the new period, and expires with it")
 	default:

@@ -75,6 +75,38 @@ func TestWhyOffersTheRollbackOfARateThatRefillsAtOnce(t *testing.T) {
 	}
 }
 
+func TestAdviceUnderAWrongLimitKnowsTheSavedCount(t *testing.T) {
+	for _, wrong := range []string{"token-bucket: {capacity: 10, rate: 10/h}", "calendar-window: {limit: 10, period: day}"} {
+		d := newDeskAt(t, beforeRevisions)
+		apply := func(limit string) {
+			if _, err := d.connect().ask(applyCommandOf("policies: {q: {" + limit + "}}")...); err != nil {
+				t.Fatal(err)
+			}
+		}
+		apply("token-bucket: {capacity: 10, rate: 10/s}")
+		apply("calendar-window: {limit: 1000, period: month}")
+		d.want("call LIMITALL q some 600 q all 1000", "exit 0")
+		apply(wrong)
+		d.want("call LIMITALL q some 1 q all 1", "exit 3")
+		d.want("why q:some", "Revision 3 changed", "What you can do:\n  stint config ", " rollback 2 ", "of which it has used 600")
+		d.want("why q:all", "Revision 3 changed", "!rollback")
+		if out := d.runAttended("unblock q:some", "no\n"); !strings.Contains(out, "[y/N]") {
+			t.Errorf("unblock does not ask:\n%s", out)
+		}
+		d.want("unblock q:all --reset", "usage of 1,000 was forgotten")
+		d.want("config rollback 2", "exit 0")
+		d.want("why q:some", "400 of 1,000", "exit 0")
+
+		d.want("call LIMIT q some 400", "exit 0")
+		apply(wrong)
+		d.want("call LIMIT q some", "exit 3")
+		d.want(fmt.Sprint("call DEBUG CLOCK ", beforeRevisions.AddDate(0, 0, 2).UnixNano()), "exit 0")
+		d.want("config rollback 2", "exit 0")
+		d.want("why q:some", "is denied until Sat 1 Feb", "!Nothing is stored")
+		d.want("unblock q:some --reset", "usage of 1,000 was forgotten")
+	}
+}
+
 func TestWhyNamesAllTiersOfALimit(t *testing.T) {
 	d := newDesk(t, "POLICY SET quota calendar-window 10 month TIER pro 100 TIER team 100 TIER max 500", "LIMIT quota@team acme 100")
 	d.want("why quota:acme", "Limit of policy quota, tier pro or team: 100 a month.")

@@ -1,7 +1,6 @@
 package tools
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -155,19 +154,8 @@ func (c *Changing) author() string {
 	return strings.ToValidUTF8(name[:min(len(name), maxAuthor)], "")
 }
 
-// confirm asks, and then connects again: the server may have closed the idle connection meanwhile.
 func (o *operation) confirm(remote *Remote) error {
-	fmt.Fprint(o.stderr, "Make this change? [y/N] ")
-	line, _ := bufio.NewReader(o.process.Stdin).ReadString('\n')
-	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
-		return errors.New("nothing is changed: type yes, or give --yes")
-	}
-	q, err := remote.connect()
-	if err == nil {
-		_ = o.nc.Close()
-		*o.asker = *q
-	}
-	return err
+	return o.askYes(remote, "Make this change?", errors.New("nothing is changed: type yes, or give --yes"))
 }
 
 // revision runs a subcommand of REVISION. Of an error with several lines, it writes all but the last itself.

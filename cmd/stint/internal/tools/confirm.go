@@ -27,6 +27,6 @@ func (o *operation) askYes(remote *Remote, question string, declined error) erro
 
 // confirmReset asks before unblock resets a calendar quota, because a colleague may just have lifted the block.
 func (c *unblockCommand) confirmReset(o *operation, k *operate.Key) error {
-	question := k.Key + " is not blocked or banned now, but its quota is spent. Forget all that it has used?"
-	return o.askYes(&c.Remote, question, errors.New("the usage is not reset: type yes, or give --reset"))
+	question := k.Key + " is not blocked or banned now, but it has reached the limit of its last check. Reset its calendar quota?"
+	return o.askYes(&c.Remote, question, errors.New("any ban is lifted, but the usage stays: to reset it, type yes, or give --reset"))
 }

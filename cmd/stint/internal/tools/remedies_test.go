@@ -81,7 +81,7 @@ func (in *incident) add(format string, args ...any) {
 }
 
 func (in *incident) addRevision() {
-	if in.random.IntN(8) == 0 {
+	if in.random.IntN(3) == 0 {
 		in.algorithm = pick(in, algorithmForms...)
 	}
 	a := in.algorithm

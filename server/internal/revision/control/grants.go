@@ -84,7 +84,7 @@ func (p *plan) addGrants(describe func(policy string) string) {
 		case next != nil && next.Kind == limit.KindCalendar:
 			sentence = "Running grants end with the new period, so this ends " + grants + " with the current " + policy.Pace(next.Kind, next.Limit) + ", except for kept units."
 		case next != nil:
-			sentence = "Only a calendar window has grants, so this ends " + grants + "."
+			sentence = "Only a calendar window has grants, so this ends " + grants + ", unless it is rolled back."
 		}
 		at := slices.IndexFunc(p.Changes, func(c configdiff.Change) bool { return c.Kind == string(revision.Policies) && c.Name == old.Name })
 		if at < 0 {
