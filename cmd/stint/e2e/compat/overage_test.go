@@ -167,6 +167,11 @@ var correctedResults = map[string]struct{ commands, was, is string }{
 		"GRANT quota # 500 ID order; LIMIT quota # 1200; DEL quota:#; LIMIT quota # 10",
 		"[1 1500 1490 0 1339200000 ok]", "[1 1300 1290 0 1339200000 ok]",
 	},
+	"edit": {
+		"POLICY SET edited calendar-window 1000 month; LIMIT edited # 900; POLICY SET edited 10 10/s; LIMIT edited #; " +
+			"POLICY SET edited calendar-window 1000 month; LIMIT edited #",
+		"[1 1000 989 0 1339200000 ok]", "[1 1000 99 0 1339200000 ok]",
+	},
 	"export": {
 		"LIMIT billed@pro # 41000; OVERRIDE SET billed # 2000 month; USAGE billed #",
 		"[" + juneRow + "41000 2000 -39000 0]]", "[" + juneRow + "41000 2000 0 0 0 0 0 0]]",
@@ -219,7 +224,7 @@ func TestClusterGainsKeptUnits(t *testing.T) {
 	})
 }
 
-// TestOverageRollback wants a single server to need level 13 only for what a release would misread, each on its own.
+// TestOverageRollback wants a single server to need level 13 or 14 only for what a release would misread, each on its own.
 func TestOverageRollback(t *testing.T) {
 	eachRelease(t, beforeOverage, func(t *testing.T, old *build) {
 		for name, commands := range map[string]string{
@@ -235,6 +240,11 @@ func TestOverageRollback(t *testing.T) {
 				n.refusesRollback(old, policy.OverageLevel)
 			})
 		}
+		parallel(t, "saved count", func(t *testing.T) {
+			n := newNode(t, "single").start(current)
+			n.do(sellerPolicies + "; LIMIT quota k; OVERRIDE SET quota k 10 day; LIMIT quota k")
+			n.refusesRollback(old, policy.SavedCountLevel)
+		})
 		parallel(t, "plain grants", func(t *testing.T) {
 			n := newNode(t, "single").start(current)
 			n.do(sellerPolicies + "; " + purchases)
