@@ -47,7 +47,7 @@ type Info struct {
 	BanMs     int64        // until the end of a ban, rounded up; 0: no ban
 	Loans     int          // of a bucket: those with tokens that have not expired
 	Lent      int64        // their tokens, which are a part of Used
-	Saved     int64        // the highest count of a calendar quota that the key has left, unless its own period lasts longer
+	Saved     int64        // the highest count of a calendar quota that the key has left for a shorter period or another algorithm
 }
 
 // Inspect describes what key holds, under the limit it remembers. It returns false if the key holds nothing.
@@ -64,7 +64,7 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 		Used: r.Limit - r.Remaining, Remaining: r.Remaining, ResetMs: r.ResetMs,
 	}
 	if !returned {
-		i.Saved = k.findSaved().HighestAfter(grants.WindowOf(v.Kind, &v.Limit).End)
+		i.Saved = k.findSaved().HighestBeyond(grants.WindowOf(v.Kind, &v.Limit))
 	}
 	switch v.Kind {
 	case limit.KindLog:

@@ -100,7 +100,7 @@ func (o *oracle) inspect(key string) (i Info, found bool) {
 	}
 	i = h.inspect(o.now)
 	for _, c := range o.savedOf(key) {
-		if h.kind != limit.KindCalendar || c.limit.C >= h.limit.C {
+		if h.kind != limit.KindCalendar || c.limit.C-c.limit.B > 2*(h.limit.C-h.limit.B) {
 			i.Saved = max(i.Saved, o.countOf(c.holding))
 		}
 	}

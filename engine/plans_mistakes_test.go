@@ -18,7 +18,7 @@ import (
 // limits. It notes what they allow, and from that bounds what the customer has afterwards.
 type mistake struct {
 	spec    string
-	allowed int64
+	allowed int64 // with the stillSaved of the customer
 	paid    int64 // allowed without any allowance, and so by grants
 	bought  int64
 
@@ -57,7 +57,7 @@ func observe[T comparable](what string, run func(*Tx) T, learn func(T) (wrong st
 
 func (c *customer) editWrongly(t *rapid.T) asking {
 	if c.mistake == nil {
-		c.mistake = &mistake{unbounded: c.now < c.savedByEarlierMonth || c.hasWholeLimit()}
+		c.mistake = &mistake{allowed: c.stillSaved, unbounded: c.now < c.savedByEarlierMonth || c.hasWholeLimit()}
 		c.open = nil // see TestASettlementDoesNotLowerASavedCount
 	}
 	c.mistake.spec = rapid.SampledFrom(wrongLimits).Draw(t, "wrong limit")

@@ -46,6 +46,7 @@ type customer struct {
 	// Until when periods that the key has left may be saved: any, and those that it left before the running month.
 	savedUntil, savedByEarlierMonth int64
 	leftEnds                        []int64 // of the months that it has left for another billing day
+	stillSaved                      int64   // units that were given back this month, and that a saved count may still have
 }
 
 type purchase struct {

@@ -78,8 +78,12 @@ func (s *spending) charge(units, allowance int64) {
 }
 
 // giveBack returns how many of the units the counter had.
-func (s *spending) giveBack(units int64) int64 {
+func (c *customer) giveBack(units int64) int64 {
+	s := &c.spending
 	units = min(units, s.used)
+	if c.now < c.savedUntil {
+		c.stillSaved += units
+	}
 	over := min(units, s.overage)
 	s.used -= units
 	s.overage -= over
@@ -106,6 +110,7 @@ func (c *customer) nextRenewal() int64 {
 
 func (c *customer) endMonth() {
 	c.savedByEarlierMonth = c.savedUntil
+	c.stillSaved = 0
 	c.last = c.running
 	c.last.keptSpent = c.keptSpent()
 	c.last.debt = max(0, c.overage-c.grants())

@@ -17,11 +17,11 @@ func WindowOf(k limit.Kind, l *limit.Params) Window {
 	return Window{Start: l.B, End: l.C}
 }
 
-// isShorter reports whether w is of a shorter period. Any period has more than twice the length of a shorter one.
-func (w Window) isShorter(other Window) bool { return w.End-w.Start < (other.End-other.Start)/2 }
+// IsShorter reports whether w is of a shorter period. Any period has more than twice the length of a shorter one.
+func (w Window) IsShorter(other Window) bool { return w.End-w.Start < (other.End-other.Start)/2 }
 
 // HasPeriodOf reports whether both are days, weeks, months or years.
-func (w Window) HasPeriodOf(other Window) bool { return !w.isShorter(other) && !other.isShorter(w) }
+func (w Window) HasPeriodOf(other Window) bool { return !w.IsShorter(other) && !other.IsShorter(w) }
 
 // Matches reports whether both are the same window, apart from the offset of the clock.
 func (w Window) Matches(other Window) bool {

@@ -85,10 +85,10 @@ func (all Counts) Until() (until int64) {
 	return until
 }
 
-// HighestAfter returns the highest count of the windows that last at least until a time, unix ns, or 0.
-func (all Counts) HighestAfter(t int64) (used int64) {
+// HighestBeyond returns the highest count of a longer period than that of w, or 0.
+func (all Counts) HighestBeyond(w grants.Window) (used int64) {
 	for _, c := range all {
-		if c.In.End >= t {
+		if w.IsShorter(c.In) {
 			used = max(used, c.Used)
 		}
 	}
