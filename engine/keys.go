@@ -53,7 +53,7 @@ type Info struct {
 // Inspect describes what key holds, under the limit it remembers. It returns false if the key holds nothing.
 func (tx *Tx) Inspect(key []byte) (Info, bool) {
 	var k quota
-	returned := k.findAsReturned(tx, key)
+	returned := k.findToInspect(tx, key)
 	v := &tx.v
 	if v.Kind == limit.None || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 		return Info{}, false

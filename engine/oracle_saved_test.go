@@ -91,10 +91,10 @@ func (o *oracle) returned(key string) *holding {
 }
 
 func (o *oracle) inspect(key string) (i Info, found bool) {
-	if h := o.returned(key); h != nil {
-		return h.inspect(o.now), true
+	h, next := o.find(key), o.returned(key)
+	if next != nil && (h == nil || h.kind != next.kind || o.countOf(h) != o.countOf(next)) {
+		return next.inspect(o.now), true
 	}
-	h := o.find(key)
 	if h == nil {
 		return i, false
 	}

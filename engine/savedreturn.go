@@ -110,6 +110,20 @@ func (k *quota) findAsReturned(tx *Tx, key []byte) (returned bool) {
 	return true
 }
 
+// findToInspect is findAsReturned, but a calendar window that has the whole count keeps the limit that it remembers, as after
+// any other edit.
+func (k *quota) findToInspect(tx *Tx, key []byte) (returned bool) {
+	if !k.findAsReturned(tx, key) {
+		return false
+	}
+	next := tx.v
+	if k.findCounter(false) && tx.v.W[0] == next.W[0] {
+		return false
+	}
+	tx.v = next
+	return true
+}
+
 // storeReturned stores what findAsReturned finds, before a change that would otherwise miss the saved count. No keys may be
 // locked together, because overrides of networks are in other stripes.
 func storeReturned(tx *Tx, key []byte) {

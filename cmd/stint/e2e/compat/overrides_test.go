@@ -138,7 +138,7 @@ func newTwins(t *testing.T, old *build, policies string) *twins {
 }
 
 // addedFields are those that the maps of OVERRIDE and INSPECT have gained since 0.4.
-var addedFields = []string{"layers", "granted", "applies", "tier"}
+var addedFields = []string{"layers", "granted", "applies", "tier", "saved"}
 
 // releasedPart returns a reply without some fields, and with its maps sorted, because a walk has no fixed order.
 func releasedPart(reply any, ignored []string) string {
@@ -169,7 +169,7 @@ func (w *twins) outcome(n *node, command string) string {
 	if beforePlans(w.old.build) {
 		return releasedPart(reply, addedFields)
 	}
-	return releasedPart(reply, nil)
+	return releasedPart(reply, []string{"saved"})
 }
 
 // compare wants the same outcome from both, and returns it.
