@@ -60,6 +60,8 @@ func FuzzPhrase(f *testing.F) {
 	for text := range phrases {
 		f.Add([]byte(text))
 	}
+	f.Add([]byte("calendar-window 0 month"))
+	f.Add([]byte("calendar-window 5 lifetime"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		args := bytes.Split(text, []byte(" "))
 		p, err := Parse([]byte("p"), args)
@@ -70,7 +72,13 @@ func FuzzPhrase(f *testing.F) {
 			return
 		}
 		var again Policy
-		if err := ParseInline([]byte(strings.Join(p.Words()[:3], ":")), &again); err != nil || again.Limit != p.Limit {
+		canonical := []byte(strings.Join(p.Words()[:3], ":"))
+		if p.Limit.A == 0 || p.IsLifetime() { // these need a name
+			again, err = Parse([]byte("p"), bytes.Split(canonical, []byte(":")))
+		} else {
+			err = ParseInline(canonical, &again)
+		}
+		if err != nil || again.Limit != p.Limit {
 			t.Fatalf("%q is written %v, which reads as %v, %v", text, p.Words(), again.Limit, err)
 		}
 	})
