@@ -1,6 +1,7 @@
 """Limiter and AsyncLimiter. They only choose a driver for the calls, which are the same for both."""
 
 import asyncio
+import copy
 import os
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
@@ -11,7 +12,9 @@ from ._asyncio import LoopDriver
 from ._backlog import POLL, Backlog
 from ._calls import Key, Limit, costs_on_failure, entries_of
 from ._driver import Settings, clock, run
+from ._memory import find_memory
 from ._open import OpenReservation, open_reservation
+from ._require import require_policies
 from ._reserve import Lease, Reservation
 from ._result import Override, Period, Result
 from ._threads import ThreadDriver
@@ -67,6 +70,14 @@ class Limiter:
             return driver
         backlog = _find_backlog(self._backlogs, self._settings)
         return self._drivers.setdefault(pid, ThreadDriver(self._settings, backlog))
+
+    def require(self, *policies: str) -> None:
+        """Verifies policies at the application's start, and learns their failure modes for the middleware.
+
+        It charges nothing. It raises UnknownPolicy or AuthError for a mistake, and otherwise Unavailable in an outage.
+        """
+        with copy.copy(self) as temporary:  # leaves no thread or connection in a process that is about to fork
+            run(require_policies(temporary._driver(), find_memory(self), policies))
 
     def limit(self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1) -> Result:
         """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
@@ -219,6 +230,14 @@ class AsyncLimiter:
             backlog = _find_backlog(self._backlogs, self._settings)
             driver = self._drivers[here] = LoopDriver(self._settings, backlog, here[1])
         return driver
+
+    async def require(self, *policies: str) -> None:
+        """Verifies policies at the application's start, and learns their failure modes for the middleware.
+
+        It charges nothing. It raises UnknownPolicy or AuthError for a mistake, and otherwise Unavailable in an outage.
+        """
+        async with copy.copy(self) as temporary:  # leaves nothing in this event loop, which may never run again
+            await require_policies(temporary._driver(), find_memory(self), policies)
 
     async def limit(self, policy: str | Sequence[Limit], key: Key | None = None, cost: int = 1) -> Result:
         """Checks and charges one limit, or a list of (policy, key[, cost]) of which all or none are charged."""
