@@ -1,17 +1,18 @@
 import type { Backlog } from "./backlog.js";
 import { cancelCheck, mayBeCharged } from "./cancel.js";
-import { StintError, Unavailable, UnknownPolicy } from "./errors.js";
+import { AuthError, InvalidRequest, StintError, TOO_OLD, Unavailable, UnknownPolicy } from "./errors.js";
 import { Modes } from "./modes.js";
 import { stripTier } from "./names.js";
 import { Preflights } from "./preflight.js";
 import { Receipts } from "./reservation.js";
-import { type Limit, parseCheck, type Result } from "./result.js";
+import { byFailureMode, type Limit, parseCheck, type Result } from "./result.js";
 import { measureLife, Settlement } from "./settlement.js";
 import type { Call, Transport } from "./transport.js";
 import { Warnings } from "./warnings.js";
 
 /** Bounds the policies that the middleware remembers, because a function of the request can write out any number. */
 const MAX_SEEN = 4096;
+const REQUIRE_KEY = "stint-require";
 
 export type Limits = readonly Required<Limit>[];
 /** Returns a CHECK. It has an ID if it needs one, or if the limiter gives one to every check. */
@@ -79,13 +80,7 @@ export class Admitter {
     }
     if (checksBlocks && call.optionsLeftOut) this.warnings.warnOfOldServer();
     const result = parseCheck(reply);
-    const modes = (reply as unknown[])[5] as (string | null)[] | undefined;
-    limits.forEach(({ policy }, i) => {
-      const [name, row] = [stripTier(policy), result.limits[i]];
-      if (row?.lease !== undefined) this.#leasing.add(name);
-      if (this.#seen.size < MAX_SEEN) this.#seen.add(name);
-      if (row && modes?.[i]) this.#modes.learn(name, modes[i], row.reason);
-    });
+    this.#learnPolicies(limits, result, reply);
     if (!result.allowed) {
       cancelCheck(this.#backlog, call, limits, result);
       return { outcome: result };
@@ -97,6 +92,31 @@ export class Admitter {
     receipts.decided(result, true);
     const release = async () => [...(await receipts.end()), ...(receipts.signal.aborted ? [receipts.signal.reason as Error] : [])];
     return { outcome: result, release, refund };
+  }
+
+  /** Learns a policy from a check of cost 0, which leaves nothing to cancel. */
+  async requirePolicy(policy: string): Promise<void> {
+    const limits = [{ policy, key: REQUIRE_KEY, cost: 0 }];
+    const call = this.#makeCheck(limits, true);
+    call.options = ["WITH", "MODES"];
+    const reply = await this.#transport.send(call).catch((error: StintError) => {
+      throw error instanceof AuthError ? new AuthError(`policy "${policy}" cannot be checked: ${error.message}`, { cause: error }) : error;
+    });
+    if (call.optionsLeftOut) throw new InvalidRequest(`require cannot learn failure modes, because ${TOO_OLD}`);
+    const result = parseCheck(reply);
+    this.#learnPolicies(limits, result, reply);
+    if (byFailureMode(result.reason)) throw new Unavailable(`stint is unavailable: a failure mode has answered for policy "${policy}"`);
+  }
+
+  #learnPolicies(limits: Limits, result: Result, reply: unknown): void {
+    const modes = (reply as unknown[])[5] as (string | null)[] | undefined;
+    limits.forEach(({ policy }, i) => {
+      const name = stripTier(policy);
+      const row = result.limits[i];
+      if (row?.lease !== undefined) this.#leasing.add(name);
+      if (this.#seen.size < MAX_SEEN) this.#seen.add(name);
+      if (row && modes?.[i]) this.#modes.learn(name, modes[i], row.reason);
+    });
   }
 
   /** Leases are left to `release`. */

@@ -5,7 +5,7 @@ import { Admitter } from "./admission.js";
 import { Backlog, type Unsettled } from "./backlog.js";
 import { cancelCheck } from "./cancel.js";
 import { parseEndpoints } from "./endpoint.js";
-import { checkMs, checkName, checkOptions, Denied, InvalidRequest } from "./errors.js";
+import { checkMs, checkName, checkOptions, Denied, InvalidRequest, Unavailable } from "./errors.js";
 import { Log } from "./log.js";
 import { counterName } from "./names.js";
 import { Handle, type OpenReservation } from "./open.js";
@@ -101,6 +101,20 @@ export class Limiter {
     this.#admitter = new Admitter(this.#transport, this.#backlog, (limits, needsId) => this.#check(limits, needsId ? this.#newId() : this.#optionalId()));
     this.#requestIds = requestIds;
     this.#ttlMs = Math.ceil(timeoutMs) + 2000;
+  }
+
+  /**
+   * Checks at the application's start that these policies can be used, and learns their failure modes for the middleware. It
+   * charges nothing. Throws UnknownPolicy or AuthError for a wrong setup, and otherwise Unavailable in an outage.
+   */
+  async require(...policies: string[]): Promise<void> {
+    if (policies.length === 0) throw new InvalidRequest("require wants the name of at least one policy");
+    for (const policy of policies) checkName("policy", policy);
+    const outcomes = await Promise.allSettled(policies.map((policy) => this.#admitter.requirePolicy(policy)));
+    const errors = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason as Error] : []));
+    // An application may start in spite of an outage, which must therefore hide no other error.
+    const worst = errors.find((error) => !(error instanceof Unavailable)) ?? errors[0];
+    if (worst) throw worst;
   }
 
   /** Checks a request against a policy, and charges it if it is allowed. A denial is no error: test `allowed`. */

@@ -1,11 +1,9 @@
 // Failovers and outages against scripted nodes, in virtual time.
 import assert from "node:assert/strict";
-import { EventEmitter } from "node:events";
 import { test } from "node:test";
 import { AuthError, InvalidRequest, Limiter, OutOfMemory, Unavailable } from "stint";
-import { rateLimit } from "stint/express";
 import { captureLog, listen, turn, until } from "./helpers.mjs";
-import { assertOutcome, decision, DOWN, encode, setUp, startNode, TICK_MS, watch } from "./scripted.mjs";
+import { assertOutcome, decision, DOWN, encode, sendRequest, setUp, startNode, TICK_MS, watch } from "./scripted.mjs";
 
 // A call that may yet be applied needs a receipt that lasts.
 for (const [name, reply, ms, ttl] of [
@@ -342,12 +340,9 @@ function cancellations(node) {
   return node.commands.filter(([name]) => name !== "check").map((command) => command.map((word) => (word === id ? "id" : word)).join(" "));
 }
 
-/** Passes a request to middleware with both limits. The result gets the response's `statusCode`, or `ran`. */
+/** Passes a request to middleware with both limits. */
 function request(limiter, options) {
-  const outcome = Object.assign(new EventEmitter(), { setHeader() {}, getHeader() {}, destroy() {}, end: () => outcome.emit("finish") });
-  const limits = BOTH.map(({ policy, key }) => ({ policy, key: () => key }));
-  rateLimit({ limiter, limits, ...options })({ ip: "192.0.2.1", headers: {}, socket: new EventEmitter() }, outcome, () => (outcome.ran = true));
-  return outcome;
+  return sendRequest({ limiter, limits: BOTH.map(({ policy, key }) => ({ policy, key: () => key })), ...options });
 }
 
 for (const [name, reply, want] of [
@@ -422,7 +417,7 @@ for (const reply of [FULL, SHARD_LOST]) {
     a.reply = ([name]) => (name === "check" ? reply : 1);
     const response = request(limiter);
     await pass(1000);
-    assert.deepEqual([response.ran, cancellations(a)], [true, []]);
+    assert.deepEqual([response.statusCode, cancellations(a)], [200, []]);
     response.end();
     await pass(0);
     assert.deepEqual(cancellations(a), ["release ip:x id"]);

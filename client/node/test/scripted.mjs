@@ -1,6 +1,8 @@
 // Scripted nodes, and virtual time.
 import assert from "node:assert/strict";
+import { EventEmitter } from "node:events";
 import { Limiter } from "stint";
+import { rateLimit } from "stint/express";
 import { listen, turn } from "./helpers.mjs";
 
 const OTHER_LISTENERS = process.listeners("exit");
@@ -67,4 +69,11 @@ export function assertOutcome(outcome, want, leastMs, mostMs = leastMs) {
   if (typeof want === "function") assert.equal(outcome.error?.constructor, want, String(outcome.error));
   else assert.equal(outcome.value?.reason, want, String(outcome.error));
   assert.ok(outcome.ms >= leastMs && outcome.ms <= mostMs, `took ${outcome.ms} ms`);
+}
+
+/** Passes a request to middleware. The result gets the `statusCode`, which is 200 if the handler runs. */
+export function sendRequest(options) {
+  const response = Object.assign(new EventEmitter(), { setHeader() {}, getHeader() {}, destroy() {}, end: () => response.emit("finish") });
+  rateLimit(options)({ ip: "192.0.2.1", headers: {}, socket: new EventEmitter() }, response, (error) => (response.statusCode = error ? 500 : 200));
+  return response;
 }

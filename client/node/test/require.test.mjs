@@ -1,0 +1,64 @@
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { AuthError, InvalidRequest, Unavailable } from "stint";
+import { captureLog, newLimiter, startServer } from "./helpers.mjs";
+import { assertOutcome, decision, DOWN, sendRequest, setUp, startNode, watch } from "./scripted.mjs";
+
+const server = await startServer();
+after(() => server.stop());
+await server.send("POLICY SET api calendar-window 20 day");
+await server.send("POLICY SET jobs concurrency 1 1m");
+
+for (const requestIds of [true, false]) {
+  test(`require charges nothing and takes no lease, with requestIds: ${requestIds}`, async (t) => {
+    const limiter = newLimiter(t, server.url, { requestIds });
+    await limiter.require("api", "jobs", "token-bucket:5:5/s");
+    assert.equal(await server.used("api:stint-require"), 0);
+    await limiter.lease("jobs", "stint-require", () => {});
+  });
+}
+
+test("require names an unknown policy, and wants names", async (t) => {
+  const limiter = newLimiter(t, server.url);
+  await assert.rejects(limiter.require("api", "lgoin"), { name: "UnknownPolicy", message: /lgoin/ });
+  await assert.rejects(limiter.require(), InvalidRequest);
+  await assert.rejects(limiter.require(["api"]), InvalidRequest);
+});
+
+test("require learns every mode that it can, and a missing right outranks an outage", async (t) => {
+  const replies = {
+    lost: new Error("INDETERMINATE only some keys are affected"),
+    secret: new Error("NOPERM no"),
+    "login@pro": [429, [], "", -1, [["login", 0, 0, 0, -1, 0, "quota"]], ["closed"]],
+    api: [...decision(), ["open"]],
+  };
+  const node = await startNode(t, ([, policy]) => replies[policy]);
+  const { limiter, pass } = setUp(t, [node], { timeoutMs: 1000 });
+  captureLog(t);
+  const call = watch(limiter.require(...Object.keys(replies)));
+  await pass(1500);
+  assertOutcome(call, AuthError, 1000, 1500);
+  assert.match(call.error.message, /"secret".*NOPERM/);
+  assert.deepEqual(new Set(node.commands.map(([name]) => name)), new Set(["check"]));
+
+  node.reply = () => DOWN;
+  const responses = ["login", "api"].map((policy) => sendRequest({ limiter, policy }));
+  await pass(1100);
+  assert.deepEqual(responses.map(({ statusCode }) => statusCode), [503, 200]);
+});
+
+test("to require, a failure mode's answer is an outage that still shows the mode", async (t) => {
+  const node = await startNode(t, () => [...decision("local"), ["local"]]);
+  const { limiter, pass } = setUp(t, [node], { timeoutMs: 1000 });
+  captureLog(t);
+  await assert.rejects(limiter.require("api"), Unavailable);
+  node.reply = () => DOWN;
+  const response = sendRequest({ limiter, policy: "api" });
+  await pass(1100);
+  assert.equal(response.statusCode, 503);
+});
+
+test("require asks for an upgrade of release 0.4", async (t) => {
+  const node = await startNode(t, (command) => (command.includes("MODES") ? new Error("ERR syntax error: want CHECK policy key cost") : decision()));
+  await assert.rejects(setUp(t, [node]).limiter.require("api"), { name: "InvalidRequest", message: /upgrade every node/ });
+});
