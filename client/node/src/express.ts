@@ -4,6 +4,7 @@ import { addFields } from "./fields.js";
 import { forgetCharges } from "./layers.js";
 import { type Exchange, type Framework, Gate, type MiddlewareOptions } from "./middleware.js";
 import { ALLOW_METHODS, type Evidence, hasPreflightFields, intercept } from "./outcome.js";
+import { makeSlot } from "./slot.js";
 import type { Cures } from "./warnings.js";
 
 export { header } from "./keys.js";
@@ -66,7 +67,7 @@ export function rateLimit(options: RateLimitOptions): PlainHandler & RequestHand
 
 const watched = new WeakSet<Router>();
 /** The main routers of the apps in which a request has met a limiter, outermost first. */
-const visited = new WeakMap<IncomingMessage, Router[]>();
+const visited = makeSlot<IncomingMessage, Router[]>();
 
 /**
  * A request that enters such an app again is a subrequest. Nothing on the request shows that: with the same URL twice,
@@ -94,7 +95,7 @@ function forgetOnReentry(router: Router): void {
 }
 
 /** Several limiters share one observer of a request. */
-const observed = new WeakMap<Request, Evidence>();
+const observed = makeSlot<Request, Evidence>();
 
 /** A route is no proof of a handler, because `app.options("/", cors())` is one too. What counts is who sets the CORS fields. */
 function observeLayers({ request, response }: Exchange<Request>): Evidence {

@@ -2,6 +2,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest, HookHandlerDoneFunc
 import { addFields } from "./fields.js";
 import { type Exchange, type Framework, Gate, type MiddlewareOptions, type Verdict } from "./middleware.js";
 import { type Evidence, hasPreflightFields, intercept } from "./outcome.js";
+import { makeSlot } from "./slot.js";
 import type { Cures } from "./warnings.js";
 
 export { header } from "./keys.js";
@@ -29,7 +30,7 @@ const FASTIFY: Framework<FastifyRequest> = {
 };
 
 /** The requests of OPTIONS that have got as far as their route's handler. */
-const handled = new WeakSet<FastifyRequest>();
+const handled = makeSlot<FastifyRequest, true>();
 
 /** Returns a hook for single routes. The client's address is `request.ip`, which follows the option `trustProxy`. */
 export function rateLimitHook(options: MiddlewareOptions<FastifyRequest>): Hook {
@@ -87,7 +88,7 @@ function observeHooks(exchange: Exchange<FastifyRequest & { corsPreflightEnabled
   let sendsCors: boolean | undefined;
   intercept(reply, "send", () => (sendsCors ??= hasPreflightFields(reply)));
   return {
-    ranHandler: () => handled.has(request) && !hasCorsRoute,
+    ranHandler: () => handled.get(request) === true && !hasCorsRoute,
     isOwnResponse: ({ status, body, ended }) => {
       if (status === 404) return isUnrouted && body.startsWith('{"message":"Route OPTIONS:');
       // With preflightContinue, the route of @fastify/cors responds.
@@ -106,7 +107,7 @@ function isCorsRoute(request: FastifyRequest): boolean {
 
 function watchHandler(handler: RouteHandlerMethod): RouteHandlerMethod {
   return function (request, reply) {
-    if (request.method === "OPTIONS") handled.add(request);
+    if (request.method === "OPTIONS") handled.set(request, true);
     const result: unknown = handler.call(this, request, reply);
     // Fastify leaves the response open if an async handler returns nothing to a caller who has gone, and so its lease would stay.
     if (result instanceof Promise) {

@@ -2,6 +2,7 @@
 import { isUtf8 } from "node:buffer";
 import type { IncomingHttpHeaders } from "node:http";
 import { addressKey, isNetwork, parseAddress } from "./address.js";
+import { makeSlot } from "./slot.js";
 
 /** A request of Node, Express or Fastify. */
 export interface HasHeaders {
@@ -18,7 +19,7 @@ const IN_PREFLIGHTS = /^(host|origin|referer|user-agent|accept(-.*)?|sec-.*)$/;
 const SCHEMES = new Map(["Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPoP", "JWT", "NTLM", "OAuth"].map((scheme) => [scheme.toLowerCase(), scheme]));
 
 /** The address keys that `header` has made for a request, which are no mistake of the application. */
-const headerAddresses = new WeakMap<object, string[]>();
+const headerAddresses = makeSlot<object, string[]>();
 /** The names of the headers by which the functions of `header` count, apart from those that a real preflight has too. */
 const keyHeaders = new WeakMap<object, string>();
 

@@ -4,6 +4,7 @@ import type { Limits } from "./admission.js";
 import type { Item, Reply, Target } from "./fields.js";
 import { stripTier } from "./names.js";
 import type { Limit, Result } from "./result.js";
+import { makeSlot } from "./slot.js";
 
 /** A check that has allowed the request. */
 export interface Layer {
@@ -20,8 +21,7 @@ export interface Layer {
   earlier: Layer | undefined;
 }
 
-/** A property would reach a subrequest that copies it or inherits from it. */
-const layers = new WeakMap<ServerResponse, Layer>();
+const layers = makeSlot<ServerResponse, Layer>();
 
 /** Returns the latest layer of a request. A subrequest has a message or a response of its own. */
 export function findLayer({ incoming, response }: Target): Layer | undefined {

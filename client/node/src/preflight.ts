@@ -5,6 +5,7 @@ import { clock } from "./clock.js";
 import type { Target } from "./fields.js";
 import { type CorsFault, type Evidence, type Outcome, watchOutcome } from "./outcome.js";
 import { isClosed } from "./response.js";
+import { makeSlot } from "./slot.js";
 import { sleep } from "./timers.js";
 
 /** Bounds marks and unchecked preflights together, and so the handlers that a caller with many addresses can run unchecked. */
@@ -33,7 +34,7 @@ export class Preflights {
   readonly #turns = new Set<string>();
   /** For each address, the preflights that wait for a turn, in order of arrival. No queue is empty. */
   readonly #queues = new Map<string, Set<AbortController>>();
-  readonly #running = new WeakMap<IncomingMessage, Preflight>();
+  readonly #running = makeSlot<IncomingMessage, Preflight>();
 
   /** Returns the preflight that an earlier layer has begun. */
   find(incoming: IncomingMessage): Preflight | undefined {

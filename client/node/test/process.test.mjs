@@ -62,3 +62,9 @@ test("import and require give the same classes and functions", async () => {
     for (const [member, value] of Object.entries(required)) assert.equal(imported[member], value, member);
   }
 });
+
+test("a young collection frees a request", async () => {
+  const script = fileURLToPath(new URL("garbage.cjs", import.meta.url));
+  const { stdout } = await promisify(execFile)(process.execPath, ["--expose-gc", "--min-semi-space-size=16", script, server.url]);
+  assert.ok(Number.parseInt(stdout) < 40_000, `${stdout.trim()} of 80,000 bytes survive`);
+});
