@@ -1,0 +1,19 @@
+// The Fastify application of bench/clients.
+import Fastify from "fastify";
+
+const [variant, port, address] = process.argv.slice(2);
+const url = `redis://${address}`;
+const app = Fastify();
+
+if (variant === "stint") {
+  const { Limiter, header } = await import("stint");
+  const { rateLimit } = await import("stint/fastify");
+  await app.register(rateLimit, { limiter: new Limiter(url), policy: "api", key: header("X-Api-Key") });
+} else {
+  const { Redis } = await import("ioredis");
+  const keyGenerator = (request) => request.headers["x-api-key"];
+  await app.register(import("@fastify/rate-limit"), { redis: new Redis(url), max: 10_000, timeWindow: 3_600_000, keyGenerator });
+}
+
+app.get("/", async () => ({ pid: process.pid }));
+await app.listen({ port: Number(port), host: "127.0.0.1" });

@@ -1,0 +1,22 @@
+// Command nethttp is the net/http application of bench/clients, which builds this file with one of the two others.
+package main
+
+import (
+	"encoding/json"
+	"log"
+	"net/http"
+	"os"
+	"strings"
+)
+
+func main() {
+	if len(os.Args) != 3 {
+		log.Fatal("usage: nethttp PORT SERVER[,SERVER...]")
+	}
+	body := map[string]int{"pid": os.Getpid()}
+	index := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(body) // wrk hangs up at the end of a load
+	})
+	log.Fatal(http.ListenAndServe("127.0.0.1:"+os.Args[1], limitRequests(index, strings.Split(os.Args[2], ","))))
+}
