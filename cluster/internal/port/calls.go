@@ -173,6 +173,7 @@ func (l *link) run() {
 		l.again = false
 		l.p.o.Log.Info("another node can be reached again", "addr", l.addr, "node", l.to)
 	}
+	c.resetOnClose()
 	c.silence, c.stall = silence, writeTimeout
 	written := make(chan error, 1)
 	l.p.wg.Go(func() {

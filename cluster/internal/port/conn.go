@@ -32,6 +32,14 @@ func (p *Port) track(socket net.Conn) (*conn, error) {
 	return c, nil
 }
 
+// resetOnClose makes the kernel discard what it has not delivered when the socket is closed or the process dies.
+// Otherwise it would deliver forwarded requests after a partition, when their callers have long given them up.
+func (c *conn) resetOnClose() {
+	if tcp, ok := c.socket.(interface{ SetLinger(seconds int) error }); ok {
+		_ = tcp.SetLinger(0) // it fails only on a broken socket
+	}
+}
+
 func (c *conn) Close() error {
 	c.p.mu.Lock()
 	delete(c.p.conns, c)

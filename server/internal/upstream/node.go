@@ -151,13 +151,26 @@ func (s *Store) open(ctx context.Context, addr string) (nc, socket net.Conn, err
 	bare, secure := strings.CutPrefix(addr, "tls:")
 	if !secure {
 		nc, err = s.o.Dial.TCP(ctx, bare)
-		return nc, nc, err
+		if err != nil {
+			return nil, nil, err
+		}
+		resetOnClose(nc)
+		return nc, nc, nil
 	}
 	secured, err := s.o.Dial.TLS(ctx, bare, s.tls.Load())
 	if err != nil {
 		return nil, nil, err
 	}
+	resetOnClose(secured.NetConn())
 	return secured, secured.NetConn(), nil
+}
+
+// resetOnClose makes the kernel discard what it has not delivered when the socket is closed or the process dies.
+// Otherwise it would deliver those requests after a partition, when their receipts have expired, and they would count again.
+func resetOnClose(socket net.Conn) {
+	if tcp, ok := socket.(interface{ SetLinger(seconds int) error }); ok {
+		_ = tcp.SetLinger(0) // it fails only on a broken socket
+	}
 }
 
 // exchange sends a call to the current node and waits for it. What has not been sent is tried on the next node; what
