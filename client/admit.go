@@ -44,7 +44,7 @@ func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, e
 	} else {
 		all, each, release, err = c.admitRemote(ctx, limits)
 	}
-	all.Allowed = all.Allowed || c.passesDespite(err)
+	all.Allowed = all.Allowed || c.passesDespite(err, limits)
 	for i := 0; c.loans != nil && i < len(each); i++ {
 		if l := &limits[i]; l.Address != "" && !each[i].Local {
 			c.loans.Clear(&borrow.Key{Policy: l.Policy, From: l.Address}, asked, each[i].Reason)
@@ -53,11 +53,14 @@ func (c *Client) admit(ctx context.Context, limits []admit.Limit) (all Result, e
 	return all, each, release, err
 }
 
-// passesDespite reports whether a request runs although its check has ended in an error. In the modes Open and Local
+// passesDespite reports whether a request runs although its check has ended in an error. If its limits fail open,
 // neither a deleted policy nor a server without memory stops requests. An error that a request can cause, such as a wrong
 // cost, always does, or callers could get around the limit that way.
-func (c *Client) passesDespite(err error) bool {
-	return c.mode.failsOpen() && (errors.Is(err, ErrUnknownPolicy) || errors.Is(err, ErrOOM))
+func (c *Client) passesDespite(err error, limits []admit.Limit) bool {
+	if !errors.Is(err, ErrUnknownPolicy) && !errors.Is(err, ErrOOM) {
+		return false
+	}
+	return !slices.ContainsFunc(limits, func(l admit.Limit) bool { return !c.modeFor(l.Policy).failsOpen() })
 }
 
 // requestsOf returns the command for the limits, its requests, and the ID of their leases, or "".
@@ -134,7 +137,7 @@ func (c *Client) admitRemote(ctx context.Context, limits []admit.Limit) (all Res
 	if len(limits) == 1 && each != nil {
 		all = each[0]
 	}
-	if !all.Allowed && !c.passesDespite(err) {
+	if !all.Allowed && !c.passesDespite(err, limits) {
 		c.cancelCheck(&o)
 		return all, each, nil, err
 	}

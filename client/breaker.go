@@ -69,6 +69,9 @@ func (b *breaker) leave(trial bool, v verdict, err error) {
 	case trial:
 		b.trying = false
 		b.next = time.Now().Add(b.pause)
+		if v == failed { // an outage may have become a wrong password
+			b.setCause(err)
+		}
 		if v == fine {
 			b.row, b.why = 0, nil
 			b.changes = append(b.changes, Change{Mode: b.mode, Answered: b.without})
@@ -79,7 +82,7 @@ func (b *breaker) leave(trial bool, v verdict, err error) {
 	case v == failed:
 		b.row++
 		if b.row >= b.most {
-			b.why = fmt.Errorf("%w (not asked, after %d failures in a row)", err, b.row)
+			b.setCause(err)
 			b.next = time.Now().Add(b.pause)
 			b.without = 0
 			b.changes = append(b.changes, Change{Active: true, Mode: b.mode, Err: err})
@@ -90,6 +93,10 @@ func (b *breaker) leave(trial bool, v verdict, err error) {
 	}
 	b.failing.Store(b.row > 0)
 	b.tell()
+}
+
+func (b *breaker) setCause(err error) {
+	b.why = fmt.Errorf("%w (not asked, after %d failures in a row)", err, b.row)
 }
 
 // tell calls onChange for each change, in order. mu is held, except during onChange, so

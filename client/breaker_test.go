@@ -2,7 +2,9 @@ package client
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -161,15 +163,22 @@ func TestOnChangeMayAsk(t *testing.T) {
 // a time.
 func TestEveryCallIsCountedOnce(t *testing.T) {
 	var n atomic.Int64
-	answer := func([]string) any {
-		return []any{yes, []any{0, 10, 0, 5, 5}, silence{}, hangUp{}, failure("OOM x"), failure("CLUSTERDOWN x"), late(20 * time.Millisecond), yes}[n.Add(1)%8]
+	var applied sync.Map
+	answer := func(args []string) any {
+		reply := []any{yes, []any{0, 10, 0, 5, 5}, silence{}, hangUp{}, failure("OOM x"), failure("CLUSTERDOWN x"), late(20 * time.Millisecond), yes}[n.Add(1)%8]
+		if down, _ := reply.(failure); args[0] == "THROTTLE" && down != "CLUSTERDOWN x" {
+			if _, again := applied.LoadOrStore(args[1], nil); again {
+				t.Errorf("%v was applied twice", args)
+			}
+		}
+		return reply
 	}
 	bubble(t, Options{Mode: Local, Failures: 2, Pause: 10 * time.Millisecond}, answer, func(t *testing.T, f *fake, c *Client) {
 		var all sync.WaitGroup
-		for range 20 {
+		for caller := range 20 {
 			all.Go(func() {
-				for range 50 {
-					if _, err := throttle(t, c); err != nil && !errors.Is(err, ErrOOM) {
+				for call := range 50 {
+					if _, err := c.Throttle(t.Context(), fmt.Sprint(caller, "-", call), 10, "100/m"); err != nil && !errors.Is(err, ErrOOM) {
 						t.Error(err)
 					}
 					time.Sleep(time.Millisecond)
@@ -181,7 +190,9 @@ func TestEveryCallIsCountedOnce(t *testing.T) {
 		if s.Allowed+s.Refused+s.Undecided+s.Invalid != 1000 || s.Late+s.Failed+s.Skipped != s.Undecided || s.Skipped == 0 || s.Refused == 0 || s.Invalid == 0 {
 			t.Errorf("counted %+v", s)
 		}
-		if sent := int64(len(f.took())); sent != 1000-s.Skipped {
+		// A command behind one that hangs in its pipeline never arrives, and is Unknown.
+		sent := int64(len(slices.Compact(slices.Sorted(slices.Values(f.took())))))
+		if missing := 1000 - s.Skipped - sent; missing < 0 || missing > s.Unknown {
 			t.Errorf("%d were sent, counted %+v", sent, s)
 		}
 	})

@@ -3,17 +3,20 @@
 //
 //	limits, err := client.New(client.Options{
 //		Addrs: []string{"127.0.0.1:6390"},
-//		Mode:  client.Open, // fail open
+//		Mode:  client.Policy, // in an outage, each limit fails as its policy says
 //	})
 //	if err != nil {
 //		log.Fatal(err)
 //	}
 //	defer limits.Close()
+//	if err := limits.Require(ctx, "api"); err != nil {
+//		log.Fatal(err)
+//	}
 //
-//	result, err := limits.Throttle(ctx, "alice", 20, "100/m")
+//	result, err := limits.Limit(ctx, "api", "alice")
 //	switch {
 //	case err != nil:
-//		return err // the call is wrong, or ctx is over
+//		return err // the call or the password is wrong, the server is overloaded, or ctx is over
 //	case !result.Allowed:
 //		return fmt.Errorf("too many requests: try again in %v", result.RetryAfter)
 //	}
@@ -22,11 +25,10 @@
 //
 // The client is a thin layer over go-redis that adds the handling of failures:
 //
-//   - Each check ends within Options.Timeout, or Options.Retry.
+//   - Each check ends within Options.Timeout, or Options.Retry. Concurrent checks share round trips.
 //   - No command that may have been applied is sent again, because it would be counted twice. With Options.Retry,
 //     each check has an ID by which the server counts it once, and is sent again until it is decided.
-//   - Without a decision, the failure mode in Options.Mode returns an error, allows, denies, or
-//     decides by this process's share of the limit.
+//   - Without a decision, the failure mode in Options.Mode applies.
 //   - After some failures in a row a circuit breaker opens, and the failure mode
 //     applies without a request to the server.
 //   - A final cost or a cancellation that meets an outage is queued, and sent until its receipt expires. Call Close
@@ -42,6 +44,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"net"
 	"sync"
@@ -79,10 +82,11 @@ type Options struct {
 	// Redis takes the place of Addrs, Password, TLS and Dial, for settings that they do not
 	// have. Make it with ContextTimeoutEnabled. Decisions are not repeated, whatever its
 	// MaxRetries, but hooks and proxies must not repeat them either. Close does not close it.
+	// Calls share no round trips on it, so give its pool a connection for each concurrent call.
 	Redis redis.UniversalClient
 
-	// Timeout bounds each call, connecting included. 20 to 50 ms is usual; 0 is 50 ms.
-	// An earlier deadline of the context holds too.
+	// Timeout bounds each call, connecting and waiting inside the client included. 0 is 1 s. An earlier deadline of the
+	// context holds too.
 	Timeout time.Duration
 
 	// Retry, if not 0, gives each check a random ID, and sends it again after a lost connection, a timeout or an
@@ -109,7 +113,7 @@ type Options struct {
 	// With a server that cannot lend, nothing changes.
 	Borrow bool
 
-	// Mode is the failure mode, for when the server makes no decision. The zero Mode is Error.
+	// Mode is the failure mode, for when the server makes no decision. Policy suits most programs. The zero Mode is Error.
 	Mode Mode
 	// Instances is how many processes share the limits, for mode Local: each admits its
 	// part. 0 is 1.
@@ -121,13 +125,16 @@ type Options struct {
 	Policies map[string]string
 
 	// After this many consecutive Failures, the circuit breaker opens for a Pause. Then one call
-	// tries the server again. The defaults are 5 failures and 1 s. In the modes Open and Local, all calls still go to a
-	// server that replies that it has no quorum, because a policy's FAIL may deny them.
+	// tries the server again. The defaults are 5 failures and 1 s. In the modes Policy, Open and Local, all calls still
+	// go to a server that replies that it has no quorum, because a policy's FAIL may deny them.
+	//
+	// A timeout is no failure while the server decides other calls. Nor is a deadline of the context below half of
+	// Timeout, or below 25 ms if Timeout is not set.
 	Failures int
 	Pause    time.Duration
 
 	// OnChange is called when the circuit breaker opens and when it closes, one call at a time
-	// and in order. A caller of the client waits for it, so it should be quick.
+	// and in order. A caller of the client waits for it, so it should be quick. Without it, mode Policy logs with log/slog.
 	OnChange func(Change)
 
 	// MaxUnsettled is how many final costs and cancellations can wait for the end of an outage, one for each limit of a
@@ -142,7 +149,13 @@ type Options struct {
 	OnUnsettled func(Unsettled)
 }
 
-const defaultMaxUnsettled = 10_000
+const (
+	defaultMaxUnsettled = 10_000
+	defaultTimeout      = time.Second
+
+	// defaultMinSilence is far below defaultTimeout, so that callers with short deadlines of their own open the breaker.
+	defaultMinSilence = 25 * time.Millisecond
+)
 
 // Change says that the circuit breaker has opened, so that the failure mode applies to every call, or that it has closed.
 type Change struct {
@@ -162,7 +175,7 @@ func (c Change) String() string {
 
 // Client calls one server, or the nodes of one cluster. Make it with New.
 type Client struct {
-	nodes   []redis.UniversalClient
+	nodes   []*link
 	at      atomic.Uint32 // which node is asked, modulo their number
 	own     *dialer       // nil with Options.Redis
 	direct  *direct       // nil without Options.Direct
@@ -173,6 +186,11 @@ type Client struct {
 	counts  counts
 	local   *local           // nil but in mode Local
 	loans   *borrow.Borrower // nil without Options.Borrow
+
+	minSilence     time.Duration // the shortest wait for a reply that counts as the server's failure
+	learner        *learner      // nil but in the modes Local and Policy
+	closedPolicies sync.Map      // the names, by modeName, that mode Policy denies
+	hiddenLoggedAt atomic.Int64  // see logHiddenError, ns since epoch
 
 	retry         time.Duration
 	noIDsUntil    atomic.Int64 // the server is taken to be too old for IDs until then, ns since epoch
@@ -213,6 +231,7 @@ func New(o Options) (*Client, error) {
 
 // open is New with the means to connect.
 func open(o Options, dial dialFunc) (*Client, error) {
+	minSilence := cmp.Or(o.Timeout/2, defaultMinSilence)
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
@@ -224,6 +243,8 @@ func open(o Options, dial dialFunc) (*Client, error) {
 		closing: make(chan struct{}),
 		closed:  make(chan struct{}),
 
+		epoch:        time.Now().Add(-time.Hour), // so that 0 is long ago
+		minSilence:   minSilence,
 		flushTimeout: o.FlushTimeout,
 		reporter:     reporter{callback: o.OnUnsettled, maxBacklog: defaultMaxUnsettled + min(o.MaxUnsettled, math.MaxInt32/2)},
 	}
@@ -248,17 +269,21 @@ func open(o Options, dial dialFunc) (*Client, error) {
 		}
 		c.local.alone = o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0
 		c.local.whole = c.local.alone && o.Instances <= 1
-		c.worker.Go(func() { c.work(ctx) })
+		c.worker.Go(func() { c.local.sweep(ctx) })
+		c.startLearner(specRefresh, c.learnSpec)
+	}
+	if o.Mode == Policy {
+		c.startLearner(modeRefresh, c.learnMode)
 	}
 	if o.Redis != nil {
-		c.nodes = []redis.UniversalClient{o.Redis}
+		c.addLink(o.Redis)
 	} else {
 		c.own = &dialer{dial: dial, tls: o.TLS, ctx: ctx}
 	}
 	for _, addr := range o.Addrs {
-		c.nodes = append(c.nodes, c.own.client(addr, o.Username, o.Password, len(o.Addrs) > 1))
+		c.addLink(c.own.client(addr, o.Username, o.Password, len(o.Addrs) > 1))
 	}
-	c.failedAt, c.epoch = make([]atomic.Int64, len(c.nodes)), time.Now().Add(-time.Hour) // so that 0 is long ago
+	c.failedAt = make([]atomic.Int64, len(c.nodes))
 	c.oldNodes.rejections = make([]atomic.Pointer[rejection], len(c.nodes))
 	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {
 		c.loans = borrow.New(c.sendLoans)
@@ -285,11 +310,14 @@ func (o *Options) complete() error {
 		return errors.New("client: Retry must not be negative")
 	case o.MaxUnsettled < 0 || o.FlushTimeout < 0:
 		return fmt.Errorf("client: MaxUnsettled is %d and FlushTimeout is %v: want 0 for the default, or more", o.MaxUnsettled, o.FlushTimeout)
-	case o.Mode > Local:
-		return fmt.Errorf("client: Mode is %d: want Error, Open, Closed or Local", o.Mode)
+	case o.Mode > Policy:
+		return fmt.Errorf("client: Mode is %d: want Policy, Error, Open, Closed or Local", o.Mode)
 	}
 	if o.Direct == nil {
-		o.Timeout = cmp.Or(o.Timeout, 50*time.Millisecond)
+		o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
+	}
+	if o.Mode == Policy && o.OnChange == nil {
+		o.OnChange = func(change Change) { slog.Warn(change.String()) }
 	}
 	o.Failures = cmp.Or(o.Failures, 5)
 	o.Pause = cmp.Or(o.Pause, time.Second)
@@ -346,13 +374,13 @@ func (c *Client) disconnect() error {
 		c.direct.closed.Store(true)
 	}
 	c.stop()
-	c.worker.Wait()
+	defer c.worker.Wait() // last, because only a closed connection ends the wait for a reply
 	if c.own == nil {
 		return nil
 	}
 	var errs []error
 	for _, n := range c.nodes {
-		if err := n.Close(); !errors.Is(err, redis.ErrClosed) {
+		if err := n.close(); !errors.Is(err, redis.ErrClosed) {
 			errs = append(errs, err)
 		}
 	}
@@ -362,79 +390,3 @@ func (c *Client) disconnect() error {
 
 // Mode is that of the Options.
 func (c *Client) Mode() Mode { return c.mode }
-
-// once is a command that go-redis does not repeat.
-type once struct{ redis.Cmder }
-
-func (once) NoRetry() bool { return true }
-
-// do runs one command and returns its reply. An error wraps ErrUnavailable if the mode
-// may answer instead. Others are the context's or the server's.
-func (c *Client) do(ctx context.Context, args ...any) (reply any, err error) {
-	trial, err := c.enter(ctx)
-	if err != nil {
-		return nil, err
-	}
-	v := neither // stays so if a hook panics
-	defer func() { c.breaker.leave(trial, v, err) }()
-	o := c.try(ctx, args)
-	v = o.verdict
-	return o.reply, o.err
-}
-
-// enter returns an error if a call is not to be sent. Otherwise the call must leave the breaker.
-func (c *Client) enter(ctx context.Context) (trial bool, err error) {
-	if err := c.checkSendable(ctx); err != nil {
-		return false, err
-	}
-	if trial, err = c.breaker.enter(); err != nil {
-		c.counts.skipped.Add(1)
-	}
-	return trial, err
-}
-
-// checkSendable returns an error if ctx has ended or there is no server.
-func (c *Client) checkSendable(ctx context.Context) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	if len(c.nodes) == 0 && c.direct == nil {
-		return errAlone
-	}
-	return nil
-}
-
-// try is one attempt within Timeout, whatever the breaker says. Its errors are those of do.
-func (c *Client) try(ctx context.Context, args []any) outcome {
-	return c.tryWithin(ctx, c.timeout, args)
-}
-
-func (c *Client) tryWithin(ctx context.Context, timeout time.Duration, args []any) outcome {
-	if c.direct != nil {
-		return c.tryDirect(ctx, timeout, args)
-	}
-	began, at := time.Now(), c.at.Load()
-	limited, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	a := c.send(limited, int(at)%len(c.nodes), args)
-	if len(c.nodes) > 1 && a.repeatable() {
-		a = c.failover(limited, a, args)
-		if c.at.CompareAndSwap(at, uint32(a.node)) {
-			at = uint32(a.node)
-		}
-	}
-	if a.err == nil {
-		return outcome{reply: a.reply, verdict: fine, unknown: a.unknown}
-	}
-	v, err := c.judge(ctx, a.err, time.Since(began))
-	// A node that replies CLUSTERDOWN still counts and denies by failure modes, and the next may be dead. So calls stay
-	// with it, and failover looks for a better one.
-	if v == failed && !repliedWith(err, "CLUSTERDOWN") {
-		// Of all calls that fail on this node now, the first moves on to the next node.
-		c.at.CompareAndSwap(at, at+1)
-	}
-	if err == c.late && c.own != nil {
-		c.own.greet(c.nodes[a.node])
-	}
-	return outcome{err: err, verdict: v, unknown: mayBeApplied(err)}
-}

@@ -71,7 +71,7 @@ func (c *Client) deniedAll(requests []Request) (Result, []Result) {
 		r, ok := c.denied(q)
 		if !ok {
 			r = q.outright(Open)
-			r.Reason = c.mode.String()
+			r.Reason = c.modeFor(q.policy).String()
 		} else if first < 0 {
 			first = i
 		}

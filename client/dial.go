@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,9 @@ import (
 // dialTimeout is how long connecting may take. A call may end earlier, and leave the
 // connection to the next one.
 const dialTimeout = time.Second
+
+// minPoolSize leaves connections for the calls that go alone while both batchers of a link are busy.
+const minPoolSize = 4 * maxTrips
 
 type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
@@ -59,6 +63,8 @@ func (d *dialer) client(addr, username, password string, failover bool) *redis.C
 		DialerRetries:         1,
 		MaxRetries:            -1,
 		ContextTimeoutEnabled: true,
+		PoolSize:              max(minPoolSize, 10*runtime.GOMAXPROCS(0)),
+		PipelinePoolSize:      -1, // one pool, so that a pipeline gets a connection that was greeted
 		// What would be sent first on every new connection, and is of no use here.
 		DisableIdentity:          true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
@@ -86,6 +92,7 @@ func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 		return noConn{wrapped{err}}, nil
 	}
 	d.connections.Add(1)
+	resetOnClose(conn)
 	if d.tls == nil {
 		return conn, nil
 	}
@@ -95,6 +102,17 @@ func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 		return noConn{wrapped{&net.OpError{Op: "dial", Net: network, Err: err}}}, nil
 	}
 	return secured, nil
+}
+
+// resetOnClose has the kernel drop what it has not delivered when the connection is closed. It would otherwise deliver
+// those requests when a partition ends, and they would count although their callers have given up or sent them again.
+func resetOnClose(conn net.Conn) {
+	if secured, ok := conn.(*tls.Conn); ok { // from Options.Dial
+		conn = secured.NetConn()
+	}
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // the connection works without it
+	}
 }
 
 // countConnections returns how many connections have been made, or 0 with Options.Redis.
@@ -146,7 +164,7 @@ func (d *dialer) close() {
 // unsent says whether err is from before anything could be sent.
 func unsent(err error) bool {
 	var network *net.OpError
-	return (errors.As(err, &network) && network.Op == "dial") || errors.Is(err, redis.ErrClosed) ||
+	return (errors.As(err, &network) && network.Op == "dial") || errors.Is(err, redis.ErrClosed) || err == errNotSent ||
 		errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted)
 }
 

@@ -7,10 +7,12 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"math/big"
 	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,6 +84,7 @@ func TestTLSAndUnixSockets(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			test.o.Timeout = 10 * time.Second // a slow machine is no failure
+			test.o.Mode = Policy              // which takes a wrong certificate for no outage
 			c, err := New(test.o)
 			if err != nil {
 				t.Fatal(err)
@@ -168,4 +171,23 @@ func TestCloseEndsConnecting(t *testing.T) {
 			t.Errorf("after Close: %+v, %v", r, err)
 		}
 	})
+}
+
+func TestAbandonedConnectionIsReset(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	d := dialer{dial: dialNet, ctx: t.Context()}
+	ours, _ := d.connect(t.Context(), "tcp", listener.Addr().String())
+	theirs, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer theirs.Close()
+	_ = ours.Close()
+	if _, err := theirs.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the server reads %v", err)
+	}
 }

@@ -171,6 +171,23 @@ func (c *Client) exec(ctx context.Context, timeout time.Duration, x *exchange) (
 	return v, err
 }
 
+// execWords runs a command of the client's own, which Stats and the breaker do not see.
+func (d *direct) execWords(ctx context.Context, words []string) (any, error) {
+	x := exchanges.Get().(*exchange)
+	defer x.free()
+	for _, w := range words {
+		x.word(w)
+	}
+	reply, err := d.server.Exec(ctx, nil, x.args...)
+	switch {
+	case err != nil || len(reply) == 0:
+		return nil, err
+	case reply[0] == '-':
+		return nil, serverError(bytes.TrimSuffix(reply[1:], crlf))
+	}
+	return decode(reply), nil
+}
+
 // serverError is an error reply, and a redis.Error like those over a connection.
 type serverError string
 

@@ -14,7 +14,6 @@ import (
 func Example() {
 	limits, err := client.New(client.Options{
 		Addrs:     []string{"127.0.0.1:1"},
-		Timeout:   time.Second,
 		Mode:      client.Local,
 		Instances: 4,
 	})
@@ -38,7 +37,7 @@ func Example() {
 
 // A job that may wait asks until it is its turn, but not for longer than a minute.
 func ExampleWait() {
-	limits, err := client.New(client.Options{Addrs: []string{"127.0.0.1:1"}, Mode: client.Open})
+	limits, err := client.New(client.Options{Addrs: []string{"127.0.0.1:1"}, Mode: client.Policy})
 	if err != nil {
 		log.Fatal(err)
 	}

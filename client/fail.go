@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -12,52 +13,15 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Mode is a failure mode. It applies when the server makes no decision, because it cannot be reached, replies too late,
-// or says that it cannot decide.
-//
-// In every mode, a key that the server has reported to this client as blocked or banned stays denied while that lasts.
-// So does a blocked address that package httplimit has met, whatever key it sends.
-//
-// If a reply was late or lost, the server may have counted the request although the mode applied: see Stats.Unknown.
-//
-// A mode does not hide errors that the caller has to know: wrong arguments, a key of another kind, an unknown policy, a
-// missing permission, or a server without memory. It does apply when the server rejects the password, which may have
-// changed while the program runs.
-type Mode uint8
-
-const (
-	// Error returns an error that wraps ErrUnavailable.
-	Error Mode = iota
-	// Open allows, with the reason "open".
-	Open
-	// Closed denies, with the reason "closed" and a wait of 1 s.
-	Closed
-	// Local decides in this process, with the reason "local", by each limit divided by
-	// Options.Instances, but at least 1. Limit and Remaining are of that share. SHADOW,
-	// JITTER, BAN and SCALE of a policy hold, but overrides do not. Under a policy that is not known yet, or when
-	// 64 MiB are used up, it acts as Open. It denies under a lifetime quota, with a wait of 1 s, because only the server
-	// knows a balance.
-	Local
-)
-
-// String is the mode's name: error, open, closed or local.
-func (m Mode) String() string {
-	if m > Local {
-		return "unknown"
-	}
-	return policy.FailModes[m].String()
-}
-
-// failsOpen reports whether the mode can allow a request that the server has not decided.
-func (m Mode) failsOpen() bool { return m == Open || m == Local }
-
 // ErrUnavailable: the server made no decision. The error beside it says why. Decisions
-// return it only in mode Error; all other calls return it in every mode.
+// return it only in mode Error, and in mode Policy for an overload; all other calls return it in every mode.
 var ErrUnavailable = errors.New("no decision to be had")
+
+// errOverloaded is the timeout of a call while the server decides others.
+var errOverloaded = fmt.Errorf("%w: no reply in time, but other calls get theirs: the server is overloaded", ErrUnavailable)
 
 // Errors that no mode replaces. Their text is the server's.
 var (
@@ -67,6 +31,7 @@ var (
 	// ErrOOM: the server has no memory for this key. It still decides on those that it has.
 	ErrOOM = errors.New("the server's memory limit is reached")
 	// ErrNoPermission: the server's ACL file denies the user this command or key. Other calls are not affected.
+	// Require, and checks in mode Policy, also return it for a rejected password or certificate.
 	ErrNoPermission = errors.New("the user has no permission")
 	// ErrConflict: the ID belongs to a request, a lease or a grant of another amount, or to one that is settled. Nothing was changed.
 	ErrConflict = errors.New("the ID is in use")
@@ -131,6 +96,35 @@ func repliedWith(err error, codes ...string) bool {
 	return ok && beginsWith(reply.Error(), codes...)
 }
 
+func isReply(err error) bool {
+	_, replied := errors.AsType[redis.Error](err)
+	return replied
+}
+
+// isTimeout includes the wait for a connection of the pool.
+func isTimeout(err error) bool {
+	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {
+		return true
+	}
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, redis.ErrPoolTimeout)
+}
+
+// isAuthFailure reports whether a password or a certificate was rejected, or the server speaks no TLS.
+func isAuthFailure(err error) bool {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	_, plain := errors.AsType[tls.RecordHeaderError](err)
+	return untrusted || plain || isTLSAlert(err) || repliedWith(err, unauthorized...)
+}
+
+// isTLSAlert reports whether the server has ended a handshake, as for a missing client certificate.
+func isTLSAlert(err error) bool {
+	network, ok := errors.AsType[*net.OpError](err)
+	return ok && (network.Op == "remote error" || isTLSAlert(network.Err))
+}
+
+// asNoPermission returns the error for an isAuthFailure, which no longer wraps ErrUnavailable.
+func asNoPermission(err error) error { return &replyError{ErrNoPermission, errors.New(err.Error())} }
+
 // judge says what an error of go-redis means for a call that took so long.
 func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verdict, error) {
 	var reply redis.Error
@@ -140,14 +134,13 @@ func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verd
 	if !unsent(err) {
 		c.counts.unknown.Add(1)
 	}
-	var network net.Error
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		c.counts.canceled.Add(1)
 		return neither, ctx.Err()
-	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &network) && network.Timeout():
+	case isTimeout(err):
 		c.counts.late.Add(1)
-		if took < c.timeout/2 {
+		if took < c.minSilence {
 			// The caller had less time than a server may take.
 			return neither, c.late
 		}
@@ -188,56 +181,4 @@ func (c *Client) judgeReply(text string, err error) (verdict, error) {
 		err = &replyError{ErrUnknownPolicy, err}
 	}
 	return fine, err
-}
-
-// answer is the mode's answer to a question that the server did not decide because of err.
-func (c *Client) answer(q *question, err error) (Result, error) {
-	if !errors.Is(err, ErrUnavailable) {
-		return Result{}, c.counts.rejected(err)
-	}
-	c.counts.undecided.Add(1)
-	if r, ok := c.denied(q); ok {
-		return r, nil
-	}
-	switch c.mode {
-	case Error:
-		return Result{}, err
-	case Local:
-		c.tiers.add(q.policy)
-		return c.local.decide(q)
-	}
-	return q.outright(c.mode), nil
-}
-
-// outright is the answer of the modes Open and Closed.
-func (q *question) outright(m Mode) Result {
-	if m == Closed {
-		return Result{Limit: q.size, RetryAfter: time.Second, Reason: "closed"}
-	}
-	return Result{Allowed: true, Granted: q.cost, Limit: q.size, Reason: "open"}
-}
-
-// answerAll is answer for LimitAll.
-func (c *Client) answerAll(requests []Request, err error) (Result, []Result, error) {
-	if !errors.Is(err, ErrUnavailable) {
-		return Result{}, nil, c.counts.rejected(err)
-	}
-	c.counts.undecided.Add(1)
-	if all, each := c.deniedAll(requests); each != nil {
-		return all, each, nil
-	}
-	switch {
-	case c.mode == Error || len(requests) == 0:
-		return Result{}, nil, err
-	case c.mode == Local:
-		for i := range requests {
-			c.tiers.add(requests[i].q.policy)
-		}
-		return c.local.decideAll(requests)
-	}
-	each := make([]Result, len(requests))
-	for i := range each {
-		each[i] = requests[i].q.outright(c.mode)
-	}
-	return together(each, c.mode == Open, 0, each[0].RetryAfter), each, nil
 }

@@ -181,7 +181,7 @@ func TestOptions(t *testing.T) {
 		"takes the place":       {Addrs: addrs, Redis: redis.NewClient(&redis.Options{ContextTimeoutEnabled: true})},
 		"ContextTimeoutEnabled": {Redis: redis.NewClient(&redis.Options{})},
 		"must not be negative":  {Addrs: addrs, Timeout: -1},
-		"want Error, Open":      {Addrs: addrs, Mode: 4},
+		"want Policy, Error":    {Addrs: addrs, Mode: 5},
 		"invalid rate '5/x'":    {Addrs: addrs, Mode: Local, Policies: map[string]string{"p": "token-bucket 20 5/x"}},
 	} {
 		if c, err := New(o); err == nil || !strings.Contains(err.Error(), want) {

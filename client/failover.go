@@ -23,6 +23,11 @@ type attempt struct {
 	fallback bool
 	// unknown says that another node may have applied the command.
 	unknown bool
+
+	// skipped says that the node has not looked at the command, because an earlier one of its pipeline got CLUSTERDOWN.
+	skipped bool
+	// sharesFailure says that another call has the same error of the same connection, which the breaker counts once.
+	sharesFailure bool
 }
 
 // markFallbacks asks a new connection to tell failure modes from decisions. An older server refuses, and is used
@@ -37,9 +42,7 @@ func markFallbacks(ctx context.Context, conn *redis.Conn) error {
 
 // sendAsIs is send without its fallback.
 func (c *Client) sendAsIs(ctx context.Context, node int, args []any) attempt {
-	cmd := redis.NewCmd(ctx, args...)
-	err := c.nodes[node].Process(ctx, once{cmd})
-	a := attemptOf(cmd.Val(), err)
+	a := c.nodes[node].send(ctx, args)
 	a.node = node
 	return a
 }
@@ -69,8 +72,13 @@ func (a *attempt) repeatable() bool {
 	if reply, ok := errors.AsType[redis.Error](a.err); ok {
 		return isOutage(reply.Error()) && !strings.HasPrefix(reply.Error(), "INDETERMINATE")
 	}
-	return unsent(a.err)
+	return unsent(a.err) && a.err != errNotSent // all nodes share an overload
 }
+
+// isReachable reports whether a node that has failed with this error is better than a dead one. Without a quorum it
+// still counts and denies by failure modes, and a wrong password must not pass for an outage. So calls stay with it, and
+// failover looks for a better one.
+func isReachable(err error) bool { return repliedWith(err, "CLUSTERDOWN") || isAuthFailure(err) }
 
 // decided reports whether the node could decide, if only that the command is wrong.
 func (a *attempt) decided() bool {
@@ -97,7 +105,7 @@ func (c *Client) failover(ctx context.Context, first attempt, args []any) attemp
 		c.failedAt[node].Store(int64(time.Since(c.epoch)))
 		switch {
 		case a.repeatable():
-			replied := repliedWith(a.err, "CLUSTERDOWN") && unsent(best.err)
+			replied := isReachable(a.err) && unsent(best.err)
 			if replied || (a.fallback && !best.fallback) {
 				best = a
 			}
@@ -105,7 +113,6 @@ func (c *Client) failover(ctx context.Context, first attempt, args []any) attemp
 			return a
 		default:
 			c.counts.unknown.Add(1)
-			c.own.greet(c.nodes[node])
 			best.unknown = true
 			return best
 		}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -187,8 +188,15 @@ func write(conn redcon.Conn, reply any) {
 	}
 }
 
-// bubble runs a test with a fake server and a client for it, in its own time.
+// bubble runs a test with a fake server and a client for it, in its own time. Unless the test sets a Timeout, it is
+// 50 ms, which tells it from the breaker's pause.
 func bubble(t *testing.T, o Options, answer func([]string) any, test func(*testing.T, *fake, *Client)) {
+	t.Helper()
+	o.Timeout = cmp.Or(o.Timeout, 50*time.Millisecond)
+	bubbleWithDefaults(t, o, answer, test)
+}
+
+func bubbleWithDefaults(t *testing.T, o Options, answer func([]string) any, test func(*testing.T, *fake, *Client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, answer)

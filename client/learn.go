@@ -4,89 +4,106 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/policy"
 )
 
 const (
-	learnAgain   = time.Minute // after which the server is asked again what a policy says
-	learnTimeout = time.Second // of that question, for which nobody waits
+	// How often a policy in use is read again: its limits in mode Local, and its failure mode in mode Policy.
+	specRefresh = time.Minute
+	modeRefresh = 10 * time.Second
+
+	// learnTimeout bounds such a read, for which nobody waits.
+	learnTimeout = time.Second
 )
 
-// never is when to ask for a policy that is in Options.Policies.
-var never = time.Unix(1<<40, 0)
-
-// learn knows which policies mode Local has to ask the server for.
-type learn struct {
+// learner knows which policies the modes Local and Policy have to read from the server.
+type learner struct {
 	wanted chan string
 
-	mu   sync.Mutex
-	next map[string]time.Time // when to ask for a policy
+	fresh sync.Map // the names, by modeName, that were wanted since the last refresh
+	count atomic.Int32
 }
 
-func newLearn() learn { return learn{wanted: make(chan string, 64), next: make(map[string]time.Time)} }
-
-// used notes that the server has decided under a policy. Now and then it has the server
-// asked what the policy says.
-func (l *local) used(word string) {
-	if l == nil {
+// noteUse has a policy read in the background, unless that has happened since the last refresh. It takes no lock then.
+func (l *learner) noteUse(word string) {
+	if l == nil || word == "" {
 		return
 	}
-	name := withoutTier(word)
-	if name == "" || policy.IsInline([]byte(name)) {
+	_, fresh := l.fresh.Load(modeName(word))
+	if fresh || l.count.Load() >= engine.MaxPolicies {
 		return
 	}
-	l.learn.mu.Lock()
-	defer l.learn.mu.Unlock()
-	now := time.Now()
-	next, known := l.learn.next[name]
-	if now.Before(next) || (!known && len(l.learn.next) >= engine.MaxPolicies) {
+	name := strings.Clone(withoutTier(word)) // a made-up tier may be long
+	if _, raced := l.fresh.LoadOrStore(modeName(name), nil); raced {
 		return
 	}
-	name = strings.Clone(name) // a made-up tier may be long
 	select {
-	case l.learn.wanted <- name:
-		l.learn.next[name] = now.Add(learnAgain)
+	case l.wanted <- name:
+		l.count.Add(1)
 	default: // the next use asks again
+		l.fresh.Delete(modeName(name))
 	}
 }
 
-// work is what a client in mode Local does in the background, until ctx ends.
-func (c *Client) work(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-tick.C:
-			keys := c.local.share.Keys
-			keys.Advance(now.UnixNano())
-			for keys.Sweep(64) {
+// startLearner calls learn for the policies in use, until Close. After an error, what is known of a policy stays.
+func (c *Client) startLearner(refresh time.Duration, learn func(ctx context.Context, send sendFunc, name string) error) {
+	l := &learner{wanted: make(chan string, 64)}
+	c.learner = l
+	c.worker.Go(func() {
+		tick := time.NewTicker(refresh)
+		defer tick.Stop()
+		for {
+			select {
+			case <-c.running.Done():
+				return
+			case <-tick.C:
+				l.fresh.Clear()
+				l.count.Store(0)
+			case name := <-l.wanted:
+				_ = learn(c.running, c.sendUncounted, name)
 			}
-		case name := <-c.local.learn.wanted:
-			_ = c.local.set(name, c.spec(ctx, name)) // after an error the policy stays as it was
 		}
-	}
+	})
 }
 
-// spec returns a policy of the server with its tiers as POLICY SET takes it, or "". It is no call for Stats or the breaker.
-func (c *Client) spec(ctx context.Context, name string) string {
-	ctx, cancel := context.WithTimeout(ctx, learnTimeout)
+// sendFunc sends a command that may be repeated.
+type sendFunc func(ctx context.Context, args ...string) (reply any, err error)
+
+// sendUncounted makes one attempt that is no call for Stats or the breaker.
+func (c *Client) sendUncounted(ctx context.Context, words ...string) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, max(c.timeout, learnTimeout))
 	defer cancel()
-	var reply any
-	if c.direct == nil {
-		reply = c.send(ctx, int(c.at.Load())%len(c.nodes), []any{"POLICY", "GET", name}).reply
-	} else {
-		encoded, _ := c.direct.server.Exec(ctx, nil, []byte("POLICY"), []byte("GET"), []byte(name))
-		reply = decode(encoded)
+	if c.direct != nil {
+		return c.direct.execWords(ctx, words)
+	}
+	a := c.send(ctx, int(c.at.Load())%len(c.nodes), argsOf(words))
+	return a.reply, a.err
+}
+
+func argsOf(words []string) []any {
+	args := make([]any, len(words))
+	for i, word := range words {
+		args[i] = word
+	}
+	return args
+}
+
+// learnSpec reads a policy with its tiers for mode Local, unless it is written out or in Options.Policies.
+func (c *Client) learnSpec(ctx context.Context, send sendFunc, name string) error {
+	if modeName(name) == inlineName || c.local.configured[name] {
+		return nil
+	}
+	reply, err := send(ctx, "POLICY", "GET", name)
+	if err != nil {
+		return err
 	}
 	fields := fieldsOf(reply)
 	spec, _ := fields["spec"].(string)
 	if tiers, ok := fields["tiers"].(string); ok {
 		spec += " " + tiers
 	}
-	return spec
+	return c.local.set(name, spec)
 }

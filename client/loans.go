@@ -36,6 +36,7 @@ func (c *Client) limitByLoan(ctx context.Context, r *Result, policy, key string,
 		return false
 	}
 	r.fromLoan(&q)
+	c.learner.noteUse(policy)
 	c.note(policy, key, limit.Consume, r)
 	return true
 }
@@ -92,6 +93,7 @@ func (c *Client) limitAllByLoans(ctx context.Context, requests []Request) (Resul
 		if first >= 0 {
 			r.taken = 0
 		}
+		c.learner.noteUse(all[i].Policy)
 		c.note(all[i].Policy, all[i].Key.Key, limit.Consume, r)
 		wait = time.Duration(max(uint64(wait), uint64(r.RetryAfter))) // Never, which is −1, is the longest
 	}
@@ -110,14 +112,10 @@ func (c *Client) sendLoans(ctx context.Context, commands [][]string) []any {
 		return replies
 	}
 	at := c.at.Load()
-	pipe := c.nodes[int(at)%len(c.nodes)].Pipeline()
+	pipe := c.nodes[int(at)%len(c.nodes)].redis.Pipeline()
 	sent := make([]*redis.Cmd, len(commands))
 	for i, words := range commands {
-		args := make([]any, len(words))
-		for j, w := range words {
-			args[j] = w
-		}
-		sent[i] = pipe.Do(ctx, args...)
+		sent[i] = pipe.Do(ctx, argsOf(words)...)
 	}
 	_, _ = pipe.Exec(ctx) // each command has its own error
 	for i, cmd := range sent {
@@ -134,19 +132,11 @@ func (c *Client) sendLoans(ctx context.Context, commands [][]string) []any {
 }
 
 func (c *Client) borrowDirect(ctx context.Context, words []string) any {
-	x := exchanges.Get().(*exchange)
-	defer x.free()
-	for _, w := range words {
-		x.word(w)
+	reply, err := c.direct.execWords(ctx, words)
+	if isReply(err) {
+		return refusal(err.Error())
 	}
-	reply, err := c.direct.server.Exec(ctx, nil, x.args...)
-	switch {
-	case err != nil || len(reply) == 0:
-		return nil
-	case reply[0] == '-':
-		return refusal(string(reply[1:]))
-	}
-	return decode(reply)
+	return reply
 }
 
 // refusal returns what an error reply is to a borrower: nothing, if it is that of an outage.

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -29,21 +30,37 @@ var (
 // local decides in this process, by its share of each limit. Commands are decided as
 // the policy that says the same.
 type local struct {
-	share *share.Share // has the policies too
-	learn learn
-	alone bool // there is no server
-	whole bool // nor another instance
+	share      *share.Share    // has the policies too
+	configured map[string]bool // the names of Options.Policies
+	alone      bool            // there is no server
+	whole      bool            // nor another instance
 }
 
 func newLocal(instances int64, policies map[string]string) (*local, error) {
-	l := &local{share: share.New(instances, localMemory, nil), learn: newLearn()}
+	l := &local{share: share.New(instances, localMemory, nil), configured: make(map[string]bool)}
 	for name, spec := range policies {
 		if err := l.set(name, spec); err != nil {
 			return nil, fmt.Errorf("client: policy %q: %w", name, err)
 		}
-		l.learn.next[name] = never
+		l.configured[name] = true
 	}
 	return l, nil
+}
+
+// sweep frees expired counters until ctx ends.
+func (l *local) sweep(ctx context.Context) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-tick.C:
+			l.share.Keys.Advance(now.UnixNano())
+			for l.share.Keys.Sweep(64) {
+			}
+		}
+	}
 }
 
 // set stores a policy, with spec as in POLICY SET.

@@ -21,7 +21,7 @@ func (c *Client) tryPipeline(ctx context.Context, node uint32, commands [][]any)
 		})
 		return outcomes
 	}
-	pipe := c.nodes[node%uint32(len(c.nodes))].Pipeline()
+	pipe := c.nodes[node%uint32(len(c.nodes))].redis.Pipeline()
 	sent := make([]*redis.Cmd, len(commands))
 	for i, args := range commands {
 		sent[i] = pipe.Do(ctx, args...)

@@ -184,8 +184,8 @@ func TestMadeUpTiersAreBounded(t *testing.T) {
 		for range c.tiers.set.Range {
 			words++
 		}
-		if words != 1 || len(c.local.learn.next) != 1 {
-			t.Errorf("%d words and %d policies are kept", words, len(c.local.learn.next))
+		if words != 1 || c.learner.count.Load() != 1 {
+			t.Errorf("%d words and %d policies are kept", words, c.learner.count.Load())
 		}
 	})
 }
@@ -251,7 +251,8 @@ func TestLocalModeHasNoBalance(t *testing.T) {
 
 			// The policy is deleted, and another takes its name.
 			f.set(false, describing("spec", "token-bucket 10 1/h"))
-			time.Sleep(learnAgain)
+			time.Sleep(specRefresh)
+			synctest.Wait() // for the refresh
 			learnThenFail(t, f, c, "credits")
 			if r, err := c.Limit(ctx, "credits", "k"); err != nil || !r.Allowed || r.Limit != 5 {
 				t.Errorf("the new policy: %+v, %v", r, err)

@@ -55,7 +55,7 @@ func (t *tierWords) counterOf(key string) string {
 // notePolicy notes that the server has decided a check under a policy, which may have a tier.
 func (c *Client) notePolicy(word string) {
 	c.tiers.add(word)
-	c.local.used(word)
+	c.learner.noteUse(word)
 }
 
 // namesTier reports whether the reply for an unknown policy quotes a tier too. Only a server without tiers does that.

@@ -2,9 +2,12 @@
 //
 //	limits, err := client.New(client.Options{
 //		Addrs: []string{"127.0.0.1:6390"},
-//		Mode:  client.Open, // while the server is unreachable, requests pass
+//		Mode:  client.Policy, // in an outage, each limit fails as its policy says
 //	})
 //	if err != nil {
+//		log.Fatal(err)
+//	}
+//	if err := limits.Require(ctx, "api"); err != nil {
 //		log.Fatal(err)
 //	}
 //	limited := httplimit.New(limits, "api", httplimit.Header("X-Api-Key"))
@@ -96,6 +99,8 @@
 //
 // While the server is down or too slow, the client's mode says what happens:
 //
+//   - [client.Policy]: status 503 if the policy is known to have FAIL closed or FAIL local, if the server is overloaded,
+//     or if it rejects the password. Otherwise the request passes.
 //   - [client.Open]: the request passes.
 //   - [client.Local]: this process decides by its share of the limit.
 //   - [client.Closed]: the caller gets status 503.
@@ -106,8 +111,8 @@
 // [client.Options.OnChange] is called when this begins, after a few failures in a row, and when it ends. Use it to log an
 // outage, which callers do not notice in the modes Open and Local.
 //
-// If the policy does not exist or the server has no memory left, requests pass in the modes Open and Local and get
-// status 503 in the others, and the log says why. If the user lacks a permission, they get 503 in every mode.
+// If the policy does not exist or the server has no memory left, requests pass if they fail open or local and get
+// status 503 if not, and the log says why. If the user lacks a permission, they get 503 in every mode.
 //
 // While the server replies, its failure modes come first: a limit that can be decided, or whose policy has FAIL closed or
 // FAIL local, still denies. After full memory, a lost shard or a lost reply, the middleware gets that decision with CHECK,

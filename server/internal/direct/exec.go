@@ -116,9 +116,12 @@ func (s *Caller) exec(dst []byte, args [][]byte) (reply []byte) {
 	c.request[0] = store.Request{Args: args, Cmd: cmd.Index(), Proto: resp.RESP2}
 	b.Requests, b.Out, b.Applied = c.request[:], dst, false
 	start := introspect.Ticks()
-	if s.info.Grants.Holds(b.Requests) {
+	switch {
+	case s.info.Grants.Holds(b.Requests):
 		s.info.Grants.Run(&b.Batch, func() store.Outcome { return s.info.Asker.Ask(b) })
-	} else {
+	case cmd.Name == "check": // only the client writes it, so it has the right form
+		s.info.Asker.AskChecks(b)
+	default:
 		s.info.Asker.Ask(b)
 	}
 	s.info.Observe(&host, c.request[:], start, introspect.Ticks())

@@ -1,0 +1,237 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	// eagerTrips is how many round trips start without waiting for other calls. With two, the server decides one batch
+	// while this process handles the replies of the other.
+	eagerTrips = 2
+
+	// maxTrips bounds the round trips of a batcher.
+	maxTrips = 16
+
+	// The bounds of batcher.window.
+	minWindow = eagerTrips * pipelineSize
+	maxWindow = maxTrips * pipelineSize
+
+	// maxDelayStep: see batchDelay.
+	maxDelayStep = 10 * time.Millisecond
+)
+
+// errNotSent is the timeout of a call that was still waiting for a round trip.
+var errNotSent = fmt.Errorf("not sent: %w", context.DeadlineExceeded)
+
+// batcher lets concurrent calls share round trips. While few are under way, a call makes its own, on its own goroutine.
+type batcher struct {
+	link *link
+
+	mu        sync.Mutex
+	trips     int // under way
+	ownTrips  int // those of them that a call makes alone
+	inFlight  int // commands in batches
+	window    int // no batch starts with so many in flight
+	lastStart time.Time
+	waiting   []*batchedCall // oldest first
+	timer     *time.Timer    // starts the next trip after the batch delay
+	closed    bool
+	senders   sync.WaitGroup
+}
+
+// batchedCall is a command that waits for a shared round trip.
+type batchedCall struct {
+	cmd      *redis.Cmd
+	queuedAt time.Time
+	claimed  bool // by a trip, or by a caller who has given up; under batcher.mu
+
+	done   chan struct{} // closed when result is set
+	result attempt
+}
+
+func (call *batchedCall) finish(result attempt) {
+	call.result = result
+	close(call.done)
+}
+
+// send returns by the deadline of ctx, which must have one.
+func (b *batcher) send(ctx context.Context, cmd *redis.Cmd) attempt {
+	now := time.Now()
+	b.mu.Lock()
+	if b.trips == 0 { // any overload is over
+		b.window = maxWindow
+	}
+	// An overloaded server gives connections equal shares. So beside many batches, one call at a time goes alone, and
+	// its quick reply shows that there is no outage.
+	probes := b.ownTrips == 0 && b.inFlight >= minWindow
+	if b.closed || b.trips < eagerTrips || probes {
+		b.ownTrips++
+		b.trips++
+		b.lastStart = now
+		b.mu.Unlock()
+		defer b.endOwnTrip()
+		return b.link.sendAlone(ctx, cmd)
+	}
+	call := &batchedCall{cmd: cmd, queuedAt: now, done: make(chan struct{})}
+	b.waiting = append(b.waiting, call)
+	b.startTrips(now)
+	b.mu.Unlock()
+	return b.awaitResult(ctx, call)
+}
+
+func (b *batcher) awaitResult(ctx context.Context, call *batchedCall) attempt {
+	select {
+	case <-call.done:
+		return call.result
+	case <-ctx.Done():
+	}
+	if b.withdraw(call) {
+		return attempt{err: errNotSent}
+	}
+	// A cancelled caller still needs the reply to what was sent: it may hold a lease.
+	deadline, _ := ctx.Deadline()
+	select {
+	case <-call.done:
+	case <-time.After(time.Until(deadline)):
+	}
+	select {
+	case <-call.done:
+		return call.result
+	default:
+		return attempt{err: context.DeadlineExceeded}
+	}
+}
+
+// withdraw keeps a call from being sent, and reports false if it is too late for that.
+func (b *batcher) withdraw(call *batchedCall) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	wasWaiting := !call.claimed
+	call.claimed = true
+	return wasWaiting
+}
+
+func (b *batcher) endOwnTrip() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.ownTrips--
+	b.endTrip()
+}
+
+// runBatch makes a round trip that has started with load commands in flight, its own included.
+func (b *batcher) runBatch(calls []*batchedCall, load int) {
+	began := time.Now()
+	b.link.sendBatch(calls)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.inFlight -= len(calls)
+	b.fitWindow(load, time.Since(began))
+	b.endTrip()
+}
+
+// fitWindow keeps no more commands in flight than the server decides for this process in a third of the timeout. With a
+// small share of an overloaded server, every batch would otherwise be charged, and then be late. A server that is
+// only slow causes no backlog, and keeps its window.
+func (b *batcher) fitWindow(load int, took time.Duration) {
+	target := b.link.timeout / 3
+	fits := int(min(maxWindow, float64(load)*float64(target)/float64(max(took, 1))))
+	backlog := len(b.waiting) > pipelineSize
+	switch {
+	case took <= target:
+		b.window = max(b.window, fits)
+	case backlog:
+		b.window = max(minWindow, min(b.window, fits))
+	}
+}
+
+// endTrip needs mu.
+func (b *batcher) endTrip() {
+	b.trips--
+	if len(b.waiting) > 0 {
+		b.startTrips(time.Now())
+	}
+}
+
+// startTrips sends the batches that are due. mu is held.
+func (b *batcher) startTrips(now time.Time) {
+	for len(b.waiting) > 0 && b.trips < maxTrips && b.inFlight < b.window {
+		delay := b.batchDelay() - now.Sub(b.lastStart)
+		due := b.trips < eagerTrips || len(b.waiting) >= pipelineSize || delay <= 0
+		if !due {
+			b.setTimer(delay)
+			return
+		}
+		calls := b.takeBatch(now)
+		if len(calls) == 0 {
+			return
+		}
+		b.trips++
+		b.lastStart = now
+		b.inFlight += len(calls)
+		load := b.inFlight
+		b.senders.Go(func() { b.runBatch(calls, load) })
+	}
+}
+
+// batchDelay is for how long slow round trips hold back a batch that is not full. If it waited for their end, a distant
+// server would cost a call two round trips, and two dead connections would stop all calls. It grows with each trip, so
+// that small batches do not use up maxTrips.
+func (b *batcher) batchDelay() time.Duration {
+	step := min(maxDelayStep, b.link.timeout/100)
+	return step * time.Duration(b.trips-eagerTrips+1)
+}
+
+func (b *batcher) setTimer(delay time.Duration) {
+	if b.timer == nil {
+		b.timer = time.AfterFunc(delay, b.endDelay)
+		return
+	}
+	b.timer.Reset(delay)
+}
+
+func (b *batcher) endDelay() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.startTrips(time.Now())
+}
+
+// takeBatch removes the next batch from the queue, and sheds the calls that have waited for half of the timeout. In an
+// overload, each call would otherwise be sent just before its deadline, and be charged without getting its reply.
+func (b *batcher) takeBatch(now time.Time) []*batchedCall {
+	calls := make([]*batchedCall, 0, min(len(b.waiting), pipelineSize))
+	for len(b.waiting) > 0 && len(calls) < pipelineSize {
+		call := b.waiting[0]
+		b.waiting[0] = nil
+		b.waiting = b.waiting[1:]
+		if call.claimed {
+			continue
+		}
+		call.claimed = true
+		if now.Sub(call.queuedAt) > b.link.timeout/2 {
+			call.finish(attempt{err: errNotSent})
+			continue
+		}
+		calls = append(calls, call)
+	}
+	return calls
+}
+
+// close fails the waiting calls, and waits for the trips. Their connections must be closed already.
+func (b *batcher) close() {
+	b.mu.Lock()
+	b.closed = true
+	if b.timer != nil {
+		b.timer.Stop()
+	}
+	for _, call := range b.waiting {
+		call.finish(attempt{err: redis.ErrClosed})
+	}
+	b.waiting = nil
+	b.mu.Unlock()
+	b.senders.Wait()
+}

@@ -1,0 +1,143 @@
+package client
+
+import (
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Mode is a failure mode. It applies when the server makes no decision, because it cannot be reached, replies too late,
+// or says that it cannot decide.
+//
+// In every mode, a key that the server has reported to this client as blocked or banned stays denied while that lasts.
+// So does a blocked address that package httplimit has met, whatever key it sends.
+//
+// If a reply was late or lost, the server may have counted the request although the mode applied: see Stats.Unknown.
+//
+// A mode does not hide errors that the caller has to know: wrong arguments, a key of another kind, an unknown policy, a
+// missing permission, or a server without memory. Open, Closed and Local do apply when the server rejects the password or
+// is overloaded. Open and Local log that with log/slog, once a minute.
+type Mode uint8
+
+const (
+	// Error returns an error that wraps ErrUnavailable.
+	Error Mode = iota
+	// Open allows, with the reason "open".
+	Open
+	// Closed denies, with the reason "closed" and a wait of 1 s.
+	Closed
+	// Local decides in this process, with the reason "local", by each limit divided by
+	// Options.Instances, but at least 1. Limit and Remaining are of that share. SHADOW,
+	// JITTER, BAN and SCALE of a policy hold, but overrides do not. Under a policy that is not known yet, or when
+	// 64 MiB are used up, it acts as Open. It denies under a lifetime quota, with a wait of 1 s, because only the server
+	// knows a balance.
+	Local
+	// Policy fails each limit as its policy's FAIL says, or else the server's --fail. It acts as Closed for closed and
+	// local. It acts as Open for the others, for a policy that this client has never heard of, and for calls without a
+	// policy, such as Throttle. A rejected password and an overloaded server are errors.
+	//
+	// The client learns a failure mode from Require, after a policy's first check, and every 10 s while it is in use. If the
+	// user lacks the rights for Require, the policy counts as closed.
+	Policy
+)
+
+// String is the mode's name: error, open, closed, local or policy.
+func (m Mode) String() string {
+	switch {
+	case m == Policy:
+		return "policy"
+	case m > Policy:
+		return "unknown"
+	}
+	return policy.FailModes[m].String()
+}
+
+// failsOpen reports whether the mode can allow a request that the server has not decided.
+func (m Mode) failsOpen() bool { return m == Open || m == Local || m == Policy }
+
+// answer is the mode's answer to a question that the server did not decide because of err.
+func (c *Client) answer(q *question, err error) (Result, error) {
+	if !errors.Is(err, ErrUnavailable) {
+		return Result{}, c.counts.rejected(err)
+	}
+	c.counts.undecided.Add(1)
+	if r, ok := c.denied(q); ok {
+		return r, nil
+	}
+	if err := c.screenError(err); err != nil {
+		return Result{}, err
+	}
+	if c.mode == Local {
+		c.tiers.add(q.policy)
+		return c.local.decide(q)
+	}
+	return q.outright(c.modeFor(q.policy)), nil
+}
+
+// screenError returns the error for the caller of an undecided check, or nil if the mode answers.
+func (c *Client) screenError(err error) error {
+	rejected := isAuthFailure(err)
+	overloaded := err == errOverloaded
+	switch {
+	case c.mode == Policy && rejected:
+		return asNoPermission(err)
+	case c.mode == Policy && overloaded, c.mode == Error:
+		return err
+	case c.mode.failsOpen() && (rejected || overloaded):
+		c.logHiddenError(err)
+	}
+	return nil
+}
+
+// logHiddenError reports, once a minute, that requests pass although the server is up.
+func (c *Client) logHiddenError(err error) {
+	now := int64(time.Since(c.epoch))
+	last := c.hiddenLoggedAt.Load()
+	if now-last >= int64(time.Minute) && c.hiddenLoggedAt.CompareAndSwap(last, now) {
+		slog.Error("stint: requests pass without the server's decision", "mode", c.mode.String(), "err", err)
+	}
+}
+
+// outright is the answer of the modes Open and Closed.
+func (q *question) outright(m Mode) Result {
+	if m == Closed {
+		return Result{Limit: q.size, RetryAfter: time.Second, Reason: "closed"}
+	}
+	return Result{Allowed: true, Granted: q.cost, Limit: q.size, Reason: "open"}
+}
+
+// answerAll is answer for LimitAll.
+func (c *Client) answerAll(requests []Request, err error) (Result, []Result, error) {
+	if !errors.Is(err, ErrUnavailable) {
+		return Result{}, nil, c.counts.rejected(err)
+	}
+	c.counts.undecided.Add(1)
+	if all, each := c.deniedAll(requests); each != nil {
+		return all, each, nil
+	}
+	if len(requests) == 0 {
+		return Result{}, nil, err
+	}
+	if err := c.screenError(err); err != nil {
+		return Result{}, nil, err
+	}
+	if c.mode == Local {
+		for i := range requests {
+			c.tiers.add(requests[i].q.policy)
+		}
+		return c.local.decideAll(requests)
+	}
+	each := make([]Result, len(requests))
+	for i := range each {
+		q := &requests[i].q
+		each[i] = q.outright(c.modeFor(q.policy))
+	}
+	denied := slices.IndexFunc(each, func(r Result) bool { return !r.Allowed })
+	if denied < 0 {
+		return together(each, true, 0, 0), each, nil
+	}
+	return together(each, false, denied, each[denied].RetryAfter), each, nil
+}

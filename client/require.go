@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Require is for the start of an application. It verifies that the policies exist and that this client may check them,
+// and learns what the modes Policy and Local need for an outage. It charges nothing: it checks the key stint-require at
+// a cost of 0, for which the user needs +check.
+//
+// The error is ErrUnknownPolicy, or ErrNoPermission for a rejected password or certificate and for a missing right. It is
+// ErrUnavailable only if an outage is all that is wrong, so this starts during an outage, but not with a mistake:
+//
+//	err := limits.Require(ctx, "api", "login")
+//	if err != nil && !errors.Is(err, client.ErrUnavailable) {
+//		log.Fatal(err)
+//	}
+//
+// With a server older than 0.5, the error is ErrUnsupported.
+func (c *Client) Require(ctx context.Context, policies ...string) error {
+	if len(policies) == 0 {
+		return errors.New("client: Require needs a policy")
+	}
+	errs := make([]error, len(policies))
+	runAll(len(policies), func(i int) {
+		if err := c.requirePolicy(ctx, policies[i]); err != nil {
+			errs[i] = fmt.Errorf("client: policy %q: %w", policies[i], err)
+		}
+	})
+	isUnavailable := func(err error) bool { return errors.Is(err, ErrUnavailable) }
+	mistakes := errors.Join(slices.DeleteFunc(slices.Clone(errs), isUnavailable)...)
+	if mistakes != nil {
+		return mistakes
+	}
+	return errors.Join(errs...)
+}
+
+func (c *Client) requirePolicy(ctx context.Context, word string) error {
+	if c.local != nil && c.local.alone {
+		_, err := c.local.limit(&question{policy: word})
+		return err
+	}
+	err := c.learnMode(ctx, c.sendRequired, word)
+	if err == nil && c.local != nil {
+		return c.learnSpec(ctx, c.sendRequired, withoutTier(word))
+	}
+	return err
+}
+
+// sendRequired leaves the circuit breaker out, so that each Require sees the server as it is now.
+func (c *Client) sendRequired(ctx context.Context, words ...string) (any, error) {
+	if err := c.checkSendable(ctx); err != nil {
+		return nil, err
+	}
+	timeout := max(c.timeout, learnTimeout) // a Timeout that suits checks may be too short to connect
+	o := c.retryUntilDecided(ctx, c.retry, func(ctx context.Context) outcome { return c.tryWithin(ctx, timeout, argsOf(words)) })
+	switch {
+	case isAuthFailure(o.err):
+		return nil, asNoPermission(o.err)
+	case errors.Is(o.err, ErrOOM): // a flood must not keep an application from starting
+		return nil, fmt.Errorf("%w: %w", ErrUnavailable, o.err)
+	case repliedWith(o.err, "ERR syntax error: want CHECK"): // 0.4 on WITH MODES
+		return nil, fmt.Errorf("%w: Require needs stint 0.5", ErrUnsupported)
+	}
+	return o.reply, o.err
+}
