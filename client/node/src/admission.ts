@@ -1,13 +1,14 @@
 import type { Backlog } from "./backlog.js";
+import type { Call } from "./call.js";
 import { cancelCheck, mayBeCharged } from "./cancel.js";
-import { AuthError, InvalidRequest, StintError, TOO_OLD, Unavailable, UnknownPolicy } from "./errors.js";
+import { AuthError, InvalidRequest, Overloaded, StintError, TOO_OLD, Unavailable, UnknownPolicy } from "./errors.js";
 import { Modes } from "./modes.js";
 import { stripTier } from "./names.js";
 import { Preflights } from "./preflight.js";
 import { Receipts } from "./reservation.js";
 import { byFailureMode, type Limit, parseCheck, type Result } from "./result.js";
 import { measureLife, Settlement } from "./settlement.js";
-import type { Call, Transport } from "./transport.js";
+import type { Transport } from "./transport.js";
 import { Warnings } from "./warnings.js";
 
 /** Bounds the policies that the middleware remembers, because a function of the request can write out any number. */
@@ -128,7 +129,8 @@ export class Admitter {
   /** Other errors never pass, or a caller or a wrong password could turn the limit off. */
   #passes(error: StintError, limits: Limits, { fail }: Terms): boolean {
     if (!(error instanceof Unavailable || error instanceof UnknownPolicy)) return false;
-    return fail === undefined ? !limits.some(({ policy }) => this.#modes.isClosed(stripTier(policy))) : fail === "open";
+    if (fail !== undefined || error instanceof Overloaded) return fail === "open";
+    return !limits.some(({ policy }) => this.#modes.isClosed(stripTier(policy)));
   }
 
   async #admitAfterError(call: Call, limits: Limits, error: StintError, terms: Terms): Promise<Admission> {

@@ -51,6 +51,8 @@ export class Connection {
   /** Collects framed commands, as ioredis's Pipeline does, which would hold each reply back until the last has come. */
   readonly #batch: NonNullable<Parameters<Redis["sendCommand"]>[1]>;
   #socket?: Socket;
+  /** The same socket, or the one under its TLS. A Unix socket has none. */
+  #tcp?: Socket;
   #unsent = "";
   #error?: StintError;
 
@@ -89,10 +91,15 @@ export class Connection {
     this.#unsent = "";
   }
 
-  /** Closes at once. Outstanding commands are rejected in their order, in a later tick. */
-  close(why: Error | string): void {
+  /**
+   * Closes at once. Outstanding commands are rejected in their order, in a later tick. Unless the connection is idle it is
+   * reset, or the kernel would deliver its commands when a partition heals, and they would count again.
+   */
+  close(why: Error | string, isIdle = false): void {
     if (this.#error) return;
     this.#error = this.#explain(typeof why === "string" ? new Error(why) : why);
+    // Node would put the reset off while the socket connects, and fail it once the socket has ended.
+    if (!isIdle && this.writable && this.#tcp?.readyState === "open") this.#tcp.resetAndDestroy();
     this.#socket?.destroy();
     this.#onClose(this.#error);
   }
@@ -101,7 +108,11 @@ export class Connection {
   #dial(onConnect: () => void): Socket {
     const address = this.#endpoint.socket;
     const secure = "tls" in address && address.tls;
-    const socket = secure ? tls.connect({ host: address.host, port: address.port, ...secure }) : net.connect(address);
+    // Invalid options throw here, before there is a socket to leak.
+    const secureContext = secure ? (secure.secureContext ?? tls.createSecureContext(secure)) : undefined;
+    const raw = net.connect({ ...address, ...secure });
+    const socket = secure ? tls.connect({ host: address.host, ...secure, secureContext, socket: raw }) : raw;
+    if ("port" in address) this.#tcp = raw;
     // By the next turn, ioredis has seen the event too and accepts commands.
     socket.once(secure ? "secureConnect" : "connect", () => clock.setImmediate(onConnect));
     socket.on("error", (error: Error) => this.close(error));

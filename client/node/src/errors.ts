@@ -13,6 +13,9 @@ export class Unavailable extends StintError {
   override name = "Unavailable";
 }
 
+/** The server decides other calls, but had no time for this one. It is no outage, or a flood would turn every limit off. */
+export class Overloaded extends Unavailable {}
+
 /** An unexpected exception in this package or in ioredis. It is no outage, so middleware does not fail open. */
 export class InternalError extends StintError {
   override name = "InternalError";

@@ -3,6 +3,7 @@ import type { ConnectionOptions } from "node:tls";
 import { Accounts } from "./account.js";
 import { Admitter } from "./admission.js";
 import { Backlog, type Unsettled } from "./backlog.js";
+import { Call } from "./call.js";
 import { cancelCheck } from "./cancel.js";
 import { parseEndpoints } from "./endpoint.js";
 import { checkMs, checkName, checkOptions, Denied, InvalidRequest, Unavailable } from "./errors.js";
@@ -15,7 +16,7 @@ import { byFailureMode, type Limit, type Override, parseCheck, parseOverrides, p
 import { checkId, decideOnce } from "./reuse.js";
 import { SETTLED_MS } from "./settlement.js";
 import { isAbort, MAX_TIMER_MS, sleep } from "./timers.js";
-import { Call, Transport } from "./transport.js";
+import { Transport } from "./transport.js";
 import { Waiters } from "./waiters.js";
 
 const MAX_LIMITS = 64;
@@ -23,7 +24,7 @@ const MAX_TIMEOUT_MS = 3_600_000;
 const RESERVATION_TTL_MS = 600_000;
 
 export interface LimiterOptions {
-  /** For how long calls wait in an outage. By default 5000. */
+  /** The longest that a call waits for its decision. By default 5000. */
   timeoutMs?: number;
   /** Whether checks carry an ID, with which a retry counts once. By default true. */
   requestIds?: boolean;
@@ -213,7 +214,9 @@ export class Limiter {
   async settle(policy: string, key: string, id: string, cost: number): Promise<boolean> {
     this.#checkOpen();
     const name = counterName(checkName("policy", policy), checkName("key", key));
-    const reply = await this.#transport.send(new Call("settle", [name, checkId(id), String(checkCost(cost))], SETTLED_MS)).catch((error: unknown) => {
+    const call = new Call("settle", [name, checkId(id), String(checkCost(cost))], SETTLED_MS);
+    call.lane = "upkeep";
+    const reply = await this.#transport.send(call).catch((error: unknown) => {
       if (!(error instanceof InvalidRequest && error.message.includes("settled at another cost"))) throw error;
       const what = `the ID ${JSON.stringify(id)} under ${JSON.stringify(policy)} is already settled at another cost than ${cost}`;
       throw new InvalidRequest(`${what}, and that is final: correct the invoice if it is wrong`);

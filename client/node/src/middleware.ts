@@ -33,7 +33,7 @@ export type MiddlewareOptions<Request> = {
   skip?: Of<Request, boolean>;
   /**
    * Whether requests pass or get 503 while stint is unavailable or does not know the policy. By default they get 503 if
-   * one of their policies was last seen with the failure mode `closed` or `local`.
+   * one of their policies was last seen with the failure mode `closed` or `local`, or if stint is overloaded.
    */
   fail?: "open" | "closed";
   /** Gets every error of stint, in addition to the log. */

@@ -1,11 +1,12 @@
 import type { Backlog } from "./backlog.js";
+import { Call } from "./call.js";
 import { clock, type Timer } from "./clock.js";
 import { InvalidRequest, isTransient, LeaseLost, StintError } from "./errors.js";
 import { counterName, stripTier } from "./names.js";
 import { byFailureMode, type Limit, type LimitResult, type Result } from "./result.js";
 import { type Life, measureLife, Settlement } from "./settlement.js";
 import { MAX_TIMER_MS } from "./timers.js";
-import { Call, type Transport } from "./transport.js";
+import type { Transport } from "./transport.js";
 
 /** Final costs: that of the only limit, one for each limit in order, or some by the name of their policy, which needs no tier. */
 export type Costs = number | readonly number[] | Readonly<Record<string, number>>;
@@ -192,6 +193,7 @@ export class Receipts {
     const timerMs = Math.min(ttlMs, MAX_TIMER_MS);
     const renew = async () => {
       const call = new Call("renew", [counterName(entry.policy, entry.key), this.#id, `${ttlMs}ms`], Infinity);
+      call.lane = "upkeep";
       const reply = await this.#transport.send(call).catch((error: StintError) => error);
       if (entry.ended || this.signal.aborted) return;
       if (Number(reply) === 1) this.#hold(entry, ttlMs, call.sentAt);

@@ -134,6 +134,10 @@ export function byFailureMode(reason: string): boolean {
   return reason === "open" || reason === "closed" || reason === "local" || reason === "error";
 }
 
+export function hasFailureModeRow(reply: unknown): boolean {
+  return (reply as CheckReply)[4].some((row) => byFailureMode(row[6]));
+}
+
 /** The server has a handful of header names. A string that has been a property name before is much faster as one. */
 const headerNames = new Map<string, string>();
 

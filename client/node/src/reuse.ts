@@ -1,9 +1,10 @@
 // An ID that the application gives names one attempt. To the server a second one is a retry, which would pass for free.
 import type { Backlog } from "./backlog.js";
+import { Call } from "./call.js";
 import { cancelCheck } from "./cancel.js";
 import { InvalidRequest, isTransient, OutOfMemory } from "./errors.js";
 import { byFailureMode, type Limit, parseCheck, parsePeek, type Result } from "./result.js";
-import { Call, type Transport } from "./transport.js";
+import type { Transport } from "./transport.js";
 
 const MAX_ID = 128;
 

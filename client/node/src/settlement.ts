@@ -1,8 +1,9 @@
+import { Call, RESENT_TTL_MS } from "./call.js";
 import { clock } from "./clock.js";
 import { InvalidRequest, isTransient, StintError, Unavailable } from "./errors.js";
 import { counterName } from "./names.js";
 import { byFailureMode } from "./result.js";
-import { Call, RESENT_TTL_MS, type Transport } from "./transport.js";
+import type { Transport } from "./transport.js";
 
 /** For how long the server remembers a SETTLE, and a receipt without a TTL. */
 export const SETTLED_MS = 30_000;
@@ -128,6 +129,7 @@ export class Settlement {
 
   async #send(transport: Transport, call: Call): Promise<unknown> {
     call.background = true;
+    call.lane = this.kind === "cancel" ? "cancellation" : "upkeep";
     this.call = call;
     const reply = await transport.send(call).catch((error: StintError) => error);
     this.call = undefined;

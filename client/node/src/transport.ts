@@ -1,12 +1,18 @@
+import type { Call } from "./call.js";
 import { clock, type Timer } from "./clock.js";
 import { Connection, isRefusal, isReply } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
-import { AuthError, isOutage, replyError, type StintError, Unavailable } from "./errors.js";
+import { AuthError, isOutage, Overloaded, replyError, type StintError, Unavailable } from "./errors.js";
 import type { Log } from "./log.js";
-import { byFailureMode, parseCheck } from "./result.js";
+import { CallQueue } from "./queue.js";
+import { byFailureMode, hasFailureModeRow } from "./result.js";
 
-/** The most calls in one write. The server decides one batch while this process prepares the next. */
+/** So many calls are written without waiting for the next turn. The server decides one batch while this process prepares the next. */
 const BATCH = 32;
+/** Bounds what a failover resends and an overload cancels. A server 80 ms away still gets 3,200 calls a second. */
+const MAX_IN_FLIGHT = 256;
+/** The part of those that may be cancellations, of which an outage leaves thousands. */
+const CANCELLATION_SHARE = 0.25;
 const MAX_SILENCE_MS = 1000;
 /** After this long without a decision, a caller whose own time is up stops waiting. */
 const STALLED_MS = 300;
@@ -14,46 +20,6 @@ const REFUSED_MS = 1000;
 const MAX_REST_MS = 500;
 /** For how long a connection gets no options of 0.5 after it has rejected them. Behind a proxy, it can outlast an upgrade. */
 const TOO_OLD_MS = 60_000;
-/** The least TTL of an ID that is sent again. A frozen node applies the abandoned attempt whenever it wakes. */
-export const RESENT_TTL_MS = 600_000;
-
-/** A command, and what has become of its attempts. */
-export class Call {
-  /** An attempt got no decision, but may have been applied. */
-  uncertain = false;
-  /** When the last attempt was sent, by the wall clock and by the monotonic clock. */
-  sentAt = 0;
-  sentMonotonic = 0;
-  /** The same of the first attempt that was uncertain. */
-  firstUncertain?: { sentAt: number; sentMonotonic: number };
-  /** It keeps neither the process alive nor the limiter from closing. */
-  background = false;
-  /** The ID of a check that has one. */
-  id?: string;
-  /** The position of the ID's TTL in the arguments, if there is one. */
-  ttlAt = 0;
-  /** After this time on the wall clock it is not sent again, as when a receipt may expire before the attempt arrives. */
-  expires = Infinity;
-  /** The first answer of a server's failure mode. */
-  fallback?: unknown;
-  /** Options of 0.5 that follow the arguments, unless the node is too old for them. */
-  options?: string[];
-  /** The last attempt went without them. */
-  optionsLeftOut = false;
-
-  // The rest belongs to Transport.
-  order = 0;
-  /** Since when it has waited for a retry, and when the next one is due, on the watchdog's clock. */
-  failedAt = Infinity;
-  retryAt = 0;
-  missedShard = false;
-  error?: StintError;
-  resolve!: (reply: unknown) => void;
-  reject!: (error: StintError) => void;
-
-  /** @param repeatMs for how long the server recognizes a repeat: the TTL of the ID, 0 without one, or Infinity if a repeat does no harm. */
-  constructor(readonly name: string, readonly args: string[], readonly repeatMs: number) {}
-}
 
 interface Node {
   endpoint: Endpoint;
@@ -68,7 +34,10 @@ interface Link {
   connection: Connection;
   /** A failed link has replied that its node cannot decide. A retired one has been replaced, and awaits its last replies. */
   state: "dialing" | "up" | "failed" | "retired";
-  inFlight: number;
+  /** In the order of their replies. */
+  inFlight: Call[];
+  /** How many of those are cancellations. */
+  cancellations: number;
   silentMs: number;
   /** Until when options of 0.5 are left out, by the monotonic clock. */
   tooOldUntil?: number;
@@ -96,9 +65,9 @@ export class Transport {
   #active?: Link;
   #nextNode = 0;
 
-  #queue: Call[] = [];
-  /** The queue has calls that were sent before, and may be out of order. */
-  #requeued = false;
+  readonly #queue = new CallQueue();
+  /** How many calls may be in flight. A silent node may only be busy, so this begins anew at a batch, and grows with quick replies. */
+  #window = MAX_IN_FLIGHT;
   /** Calls that wait for their `retryAt`. */
   #parked: Call[] = [];
   #calls = 0;
@@ -113,6 +82,10 @@ export class Transport {
   #used = false;
   /** For how long calls have got no decision. */
   #stalledMs = 0;
+  /** When the last decision came that was no failure mode's, on the watchdog's clock. Silence alone does not erase it. */
+  #decidedAt = -Infinity;
+  /** The sum of the times between decisions, without outages and failovers. */
+  #decidingMs = 0;
   /** The last failure, until the next decision. */
   #outage?: StintError;
   /** Since when a shard is lost, on the watchdog's clock, and when it was last missed, on the wall clock. */
@@ -132,6 +105,8 @@ export class Transport {
       call.resolve = resolve;
       call.reject = reject;
       call.order = ++this.#calls;
+      call.startedAt = this.#now;
+      call.decidingMsAtStart = this.#decidingMs;
       this.#outstanding++;
       const watchdog = this.#startWatchdog();
       if (!call.background) {
@@ -140,7 +115,8 @@ export class Transport {
         this.#used = true;
       }
       if (!this.#active && this.#isDown()) return this.#giveUp(call);
-      if (this.#queue.push(call) === BATCH && this.#active?.state === "up") this.#flush();
+      this.#queue.addCall(call);
+      if (this.#queue.length === BATCH && this.#active?.state === "up") this.#flush();
       else this.#flushSoon();
     });
   }
@@ -160,7 +136,7 @@ export class Transport {
   /** Fails the background calls that wait, ends all links and forgets the outage, unless there are callers. */
   disconnect(): void {
     if (this.#callers > 0) return;
-    for (const call of [...this.#queue.splice(0), ...this.#parked.splice(0)]) {
+    for (const call of [...this.#queue.takeMatching(() => true), ...this.#parked.splice(0)]) {
       this.#outstanding--;
       call.reject(this.failure(call));
     }
@@ -172,17 +148,22 @@ export class Transport {
     for (const resolve of this.#closing?.splice(0) ?? []) resolve();
   }
 
-  /** Reports whether an outstanding call is held up by an outage, as opposed to a burst or a busy process. */
+  /** Reports whether an outstanding call has timed out or is held up by an outage, as opposed to a burst or a busy process. */
   isStalled(call: Call): boolean {
-    return this.#stalledMs >= STALLED_MS || this.#now - call.failedAt >= STALLED_MS;
+    return this.#stalledMs >= STALLED_MS || this.#now - call.failedAt >= STALLED_MS || this.#hasTimedOut(call);
   }
 
   /** Returns why a call has got no decision. */
   failure(call: Call): StintError {
+    if (this.#isCrowdedOut(call)) return this.#makeOverloadError();
     // A wrong password must not pass for an outage, after which middleware would fail open.
     const fatal = this.#active ? undefined : this.#nodes.find(({ error }) => isFatal(error))?.error;
     const why = (call.error ?? this.#outage)?.message ?? `no reply from ${this.#nodes.map((node) => node.endpoint.name).join(", ")}`;
     return fatal ?? new Unavailable(`stint is unavailable: ${why}`);
+  }
+
+  #makeOverloadError(): Overloaded {
+    return new Overloaded(`stint is overloaded: it decides other calls, but too few to decide this one within ${this.#timeoutMs} ms`);
   }
 
   #flushSoon(): void {
@@ -202,11 +183,10 @@ export class Transport {
     // Calls wait for a better node, and behind those that an old connection will hand back.
     if ((link.state === "failed" || this.#links.size > 1) && !this.#isDown()) return;
 
-    const calls = this.#queue;
-    if (this.#requeued) calls.sort((a, b) => a.order - b.order);
-    this.#queue = [];
-    this.#requeued = false;
-    const [now, monotonic] = [clock.readWall(), clock.readMonotonic()];
+    const calls = this.#queue.takeNext(this.#window - link.inFlight.length, Math.floor(this.#window * CANCELLATION_SHARE) - link.cancellations);
+    const now = clock.readWall();
+    const monotonic = clock.readMonotonic();
+    const receive = (reply: unknown) => this.#receive(link, reply);
     for (const call of calls) {
       if (now >= call.expires) {
         this.#giveUp(call);
@@ -214,18 +194,23 @@ export class Transport {
       }
       call.sentAt = now;
       call.sentMonotonic = monotonic;
-      const receive = (reply: unknown) => this.#receive(link, call, reply);
       call.optionsLeftOut = call.options !== undefined && monotonic < (link.tooOldUntil ?? -Infinity);
       const args = call.options && !call.optionsLeftOut ? call.args.concat(call.options) : call.args;
       link.connection.send(call.name, args).then(receive, receive);
-      link.inFlight++;
+      link.inFlight.push(call);
+      if (call.lane === "cancellation") link.cancellations++;
     }
     link.connection.flush();
   }
 
-  #receive(link: Link, call: Call, reply: unknown): void {
-    link.inFlight--;
-    if (link.state !== "retired") link.silentMs = 0;
+  #receive(link: Link, reply: unknown): void {
+    const call = link.inFlight.shift()!;
+    if (call.lane === "cancellation") link.cancellations--;
+    if (this.#queue.length > 0) this.#flushSoon();
+    if (link.state !== "retired") {
+      link.silentMs = 0;
+      if (this.#window < MAX_IN_FLIGHT && clock.readMonotonic() - call.sentMonotonic < this.#silenceMs / 2) this.#window++;
+    }
     if (reply instanceof Error && !isReply(reply)) {
       link.connection.close(reply);
       this.#retry(call, this.#outage ?? new Unavailable(reply.message), true);
@@ -238,14 +223,46 @@ export class Transport {
       call.fallback ??= reply[1];
       this.#undecided(link, call, reply[0]);
     } else {
+      const decided = !isByFailureMode(call, reply);
+      if (decided) this.#noteDecision();
       // A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
-      this.#working(link, this.#outage === undefined || !isByFailureMode(call, reply));
+      this.#working(link, this.#outage === undefined || decided);
       if (call.missedShard) this.#lostShard = undefined;
       this.#finish(call, reply);
     }
-    if (link.state === "retired" && link.inFlight === 0) {
-      link.connection.close("replaced");
+    if (link.state === "retired" && link.inFlight.length === 0) {
+      link.connection.close("replaced", true);
       this.#forget(link);
+    }
+  }
+
+  /** Reports whether a call has timed out although others were decided in the second half of its wait. */
+  #isCrowdedOut(call: Call): boolean {
+    return this.#hasTimedOut(call) && !call.missedShard && this.#now - this.#decidedAt <= this.#timeoutMs / 2;
+  }
+
+  #noteDecision(): void {
+    const uninterrupted = this.#outage === undefined && this.#now - this.#decidedAt <= this.#silenceMs;
+    const gapMs = uninterrupted ? this.#now - this.#decidedAt : 0;
+    this.#decidedAt = this.#now;
+    this.#decidingMs += gapMs;
+    if (gapMs > 0) this.#shedRequests();
+  }
+
+  /**
+   * Fails the requests that have waited for half of their timeout while the server was deciding. Otherwise a lasting
+   * overload would send each just before its deadline, and all would be charged, time out and be cancelled.
+   */
+  #shedRequests(): void {
+    const shed = this.#queue.takeMatching((call) => {
+      const waitedMs = Math.min(this.#decidingMs - call.decidingMsAtStart, this.#now - call.startedAt);
+      return call.lane === "request" && call.sentAt === 0 && waitedMs >= this.#timeoutMs / 2;
+    });
+    let error: Overloaded | undefined; // shared, because a stack trace costs more than a check
+    for (const call of shed) {
+      error ??= this.#makeOverloadError();
+      call.reject(error);
+      this.#countEnd(call);
     }
   }
 
@@ -275,6 +292,7 @@ export class Transport {
       call.retryAt = this.#now + this.#restMs(this.#now - since);
     } else if (link.state === "up") {
       link.state = "failed";
+      this.#decidedAt = -Infinity;
       this.#blame(link.node, error);
       this.#dial();
     }
@@ -282,14 +300,10 @@ export class Transport {
   }
 
   #retry(call: Call, error: StintError, uncertain: boolean): void {
+    if (call.ended) return;
     call.error = error;
     call.failedAt = Math.min(call.failedAt, this.#now);
-    if (uncertain && !call.uncertain) {
-      call.uncertain = true;
-      call.firstUncertain = { sentAt: call.sentAt, sentMonotonic: call.sentMonotonic };
-      call.expires = Math.min(call.expires, call.sentAt + call.repeatMs - Math.min(1000, call.repeatMs / 2));
-      if (call.ttlAt > 0) call.args[call.ttlAt] = `${Math.max(call.repeatMs, RESENT_TTL_MS)}ms`;
-    }
+    if (uncertain) call.markUncertain();
     if ((uncertain && call.repeatMs === 0) || this.#isOverdue(call, this.#isDown())) return this.#giveUp(call);
     this.#startWatchdog(); // a background call can come back after a disconnect
     if (call.retryAt > this.#now) this.#parked.push(call);
@@ -297,13 +311,17 @@ export class Transport {
   }
 
   #requeue(call: Call): void {
-    this.#queue.push(call);
-    this.#requeued = true;
+    if (call.ended) return;
+    this.#queue.addCall(call);
     this.#flushSoon();
   }
 
   #isOverdue(call: Call, down: boolean): boolean {
-    return call.expires === 0 || down || this.#now - call.failedAt >= this.#timeoutMs;
+    return call.expires === 0 || down || this.#hasTimedOut(call) || this.#now - call.failedAt >= this.#timeoutMs;
+  }
+
+  #hasTimedOut(call: Call): boolean {
+    return this.#now - call.startedAt >= this.#timeoutMs;
   }
 
   /** Reports whether calls have stopped waiting for the outage to end. */
@@ -320,12 +338,14 @@ export class Transport {
   }
 
   #finish(call: Call, reply: unknown): void {
+    if (call.ended) return;
     if (reply instanceof Error) call.reject(replyError(reply.message));
     else call.resolve(reply);
     this.#countEnd(call);
   }
 
   #countEnd(call: Call): void {
+    call.ended = true;
     this.#outstanding--;
     if (!call.background) this.#callers--;
     if (!call.background && this.#callers === 0) {
@@ -349,7 +369,7 @@ export class Transport {
       if (node.restsUntil > this.#now || this.#dials().some((link) => link.node === node)) continue;
       this.#nextNode = index + 1;
       const connection = new Connection(node.endpoint, count > 1, () => this.#opened(link), (error) => this.#closed(link, error));
-      const link: Link = { node, connection, state: "dialing", inFlight: 0, silentMs: 0 };
+      const link: Link = { node, connection, state: "dialing", inFlight: [], cancellations: 0, silentMs: 0 };
       this.#links.add(link);
       return;
     }
@@ -371,7 +391,7 @@ export class Transport {
     link.silentMs = 0;
     link.node.error = undefined;
     this.#stopDialing();
-    if (old?.inFlight === 0) this.#discard(old);
+    if (old?.inFlight.length === 0) this.#discard(old);
     else if (old) old.state = "retired";
     this.#flush();
   }
@@ -379,17 +399,18 @@ export class Transport {
   /** Closes a link through no fault of its node. */
   #discard(link: Link): void {
     link.state = "retired";
-    link.connection.close("no longer needed");
+    link.connection.close("no longer needed", link.inFlight.length === 0);
   }
 
   #closed(link: Link, error: StintError): void {
     // Servers and proxies close idle connections, which is no failure.
-    const failed = link.state === "dialing" || (link.state !== "retired" && link.inFlight > 0);
+    const failed = link.state === "dialing" || (link.state !== "retired" && link.inFlight.length > 0);
     if (failed) this.#blame(link.node, error);
     else if (link.state === "up") this.#nextNode = this.#nodes.indexOf(link.node);
+    if (link.state === "dialing") this.#decidedAt = -Infinity;
     if (link === this.#active) this.#active = undefined;
     link.state = "retired";
-    if (link.inFlight === 0) this.#forget(link);
+    if (link.inFlight.length === 0) this.#forget(link);
     if (failed && this.#isAwaited() && this.#active?.state !== "up") this.#dial();
   }
 
@@ -414,26 +435,39 @@ export class Transport {
     const broken = this.#active?.state !== "up";
     this.#used = false;
     // In an outage the watchdog stays, so that there is a connection again before a call needs it.
-    if (!wanted && this.#outstanding === 0 && !this.#outage && this.#dials().length === 0) return this.#stopWatchdog();
+    if (!wanted && this.#outstanding === 0 && !this.#outage && ![...this.#links].some(awaitsReply)) return this.#stopWatchdog();
     this.#now += this.#tickMs;
     if (this.#outstanding > 0 || (broken && this.#outage)) this.#stalledMs += this.#tickMs;
 
     // A socket keeps the process alive while it connects. Without callers, dials leave gaps in which it can end.
     if (broken && (wanted || !this.#dials().some((link) => link.connection.connecting))) this.#dial();
     for (const link of this.#links) {
-      if (link.state !== "dialing" && link.inFlight === 0) continue;
+      if (!awaitsReply(link)) continue;
       link.silentMs += this.#tickMs;
       const limit = link.state === "dialing" ? Math.max(this.#timeoutMs, MAX_SILENCE_MS) : this.#silenceMs;
-      if (link.silentMs > limit) link.connection.close(`no reply for ${limit} ms`);
+      if (link.silentMs <= limit) continue;
+      if (link === this.#active) this.#window = BATCH;
+      link.connection.close(`no reply for ${limit} ms`);
     }
 
     const parked = this.#parked;
-    this.#parked = parked.filter((call) => call.retryAt > this.#now);
-    for (const call of parked) if (call.retryAt <= this.#now) this.#requeue(call);
+    const isDue = (call: Call) => call.retryAt <= this.#now || this.#hasTimedOut(call);
+    this.#parked = parked.filter((call) => !isDue(call));
+    for (const call of parked.filter(isDue)) this.#queue.addCall(call);
+    this.#endOverdueCalls();
     this.#flush();
-    const [waiting, down] = [this.#queue, this.#isDown()];
-    this.#queue = waiting.filter((call) => !this.#isOverdue(call, down));
-    for (const call of waiting) if (this.#isOverdue(call, down)) this.#giveUp(call);
+  }
+
+  #endOverdueCalls(): void {
+    // While there is a connection, each call waits for its one attempt.
+    const unreachable = !this.#active && this.#isDown();
+    for (const call of this.#queue.takeMatching((call) => this.#isOverdue(call, unreachable))) this.#giveUp(call);
+    // A call in flight keeps its place until its reply comes. One in the background would only be sent again.
+    for (const call of [...this.#links].flatMap((link) => link.inFlight)) {
+      if (call.ended || call.background || !this.#hasTimedOut(call)) continue;
+      call.markUncertain();
+      this.#giveUp(call);
+    }
   }
 
   #startWatchdog(): Timer {
@@ -444,6 +478,10 @@ export class Transport {
     clock.clearTimer(this.#watchdog);
     this.#watchdog = undefined;
   }
+}
+
+function awaitsReply(link: Link): boolean {
+  return link.state === "dialing" || link.inFlight.length > 0;
 }
 
 /** Reports whether a node has turned this client away for a reason that waiting does not remove. */
@@ -460,7 +498,7 @@ function rejectsOptions(call: Call, reply: string): boolean {
 function isByFailureMode(call: Call, reply: unknown): boolean {
   if (!Array.isArray(reply)) return false;
   if (call.name === "limit" && call.args.at(-1) === "PEEK") return byFailureMode(reply[5] as string);
-  return call.name === "check" && parseCheck(reply).limits.some((row) => byFailureMode(row.reason));
+  return call.name === "check" && hasFailureModeRow(reply);
 }
 
 /** Reports whether a reply is a failure mode's answer, as the server marks it after HELLO FALLBACK. */

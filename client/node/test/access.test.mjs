@@ -1,13 +1,16 @@
 // Users, TLS and the spellings of an address.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { inspect } from "node:util";
 import { AuthError } from "stint";
-import { FROZEN, newLimiter, startServer } from "./helpers.mjs";
+import { FROZEN, listen, newLimiter, startServer } from "./helpers.mjs";
+import { setUp } from "./scripted.mjs";
 
 const dir = mkdtempSync(join(tmpdir(), "stint-"));
 const [cert, key, acl, socket] = ["cert.pem", "key.pem", "users.acl", "stint.sock"].map((name) => join(dir, name));
@@ -66,3 +69,37 @@ for (const [name, url] of [
     }
   });
 }
+
+for (const [name, port, makeUrl] of [
+  ["TCP", server.ports[0], (address) => `redis://:admin@${address}`],
+  ["TLS", server.ports[1], (address) => `rediss://:admin@${address}?ssl_ca_certs=${cert}&ssl_certfile=${cert}&ssl_keyfile=${key}`],
+]) {
+  for (const givenUp of [true, false]) {
+    test(`a ${name} connection that is ${givenUp ? "given up is reset" : "idle is closed in order"}`, async (t) => {
+      const proxy = await listen(t, (client) => {
+        const upstream = net.connect(port, "127.0.0.1").on("error", () => {});
+        client.on("close", () => upstream.destroy()).pipe(upstream).pipe(client);
+      });
+      const { limiter, pass } = setUp(t, [{ url: makeUrl(proxy.url) }]);
+      await limiter.peek("api", "erin");
+      const [client] = proxy.sockets;
+      const ending = once(client, "end").then(() => "in order", ({ code }) => code);
+      if (givenUp) {
+        client.unpipe().resume();
+        await Promise.all([limiter.peek("api", "erin"), pass(1500)]);
+      }
+      await limiter.close();
+      assert.equal(await ending, givenUp ? "ECONNRESET" : "in order");
+    });
+  }
+}
+
+test("a Unix socket that is given up is closed", async (t) => {
+  const path = join(dir, "silent.sock");
+  const silent = net.createServer((client) => client.once("data", () => client.write("*0\r\n")));
+  await once(silent.listen(path), "listening");
+  t.after(() => silent.close());
+  const { limiter, pass } = setUp(t, [{ url: path }], { requestIds: false });
+  await Promise.all([assert.rejects(limiter.limit("api", "erin"), /no reply for 1000 ms/), pass(1300)]);
+  await limiter.close();
+});

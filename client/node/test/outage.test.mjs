@@ -64,13 +64,13 @@ test("a call is not sent again once its receipt may have expired", async (t) => 
 test("a node that replies slowly to a long pipeline is not given up", async (t) => {
   const a = await startNode(t, () => undefined);
   const { limiter, pass } = setUp(t, [a]);
-  const calls = Array.from({ length: 8 }, () => watch(limiter.limit("api", "x")));
+  const calls = Array.from({ length: 5 }, () => watch(limiter.limit("api", "x")));
   for (let i = 0; i < calls.length; i++) {
     await pass(900);
     for (const socket of a.sockets) socket.write(encode(decision()));
   }
   await pass(0);
-  assertOutcome(calls.at(-1), "ok", 7200);
+  assertOutcome(calls.at(-1), "ok", 4500);
   assert.equal(a.connections, 1);
 });
 

@@ -1,0 +1,158 @@
+// More calls than a node can decide, in virtual time.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Unavailable } from "stint";
+import { captureLog } from "./helpers.mjs";
+import { assertOutcome, decision, DOWN, encode, sendRequest, setUp, startNode, TICK_MS, watch } from "./scripted.mjs";
+
+const IN_FLIGHT = 256;
+
+/** Returns a limiter with a node that replies to `perTick` commands in each tick. It also works off those of closed connections. */
+async function setUpSlowNode(t, perTick, options) {
+  const pending = [];
+  const node = await startNode(t, (command, socket) => void pending.push({ command, socket }));
+  node.perTick = perTick;
+  node.decide = ([name]) => (name === "check" ? decision() : 1);
+  const { limiter, pass } = setUp(t, [node], options);
+  captureLog(t);
+  const run = async (ms, onTick) => {
+    for (; ms > 0; ms -= TICK_MS) {
+      onTick?.();
+      await pass(TICK_MS);
+      for (const { command, socket } of pending.splice(0, node.perTick)) socket.write(encode(node.decide(command)));
+    }
+    await pass(0);
+  };
+  const burst = (count, key = "x") => Array.from({ length: count }, () => watch(limiter.limit("api", key)));
+  return { node, limiter, run, burst };
+}
+
+const isOverloaded = ({ error }) => error instanceof Unavailable && error.name === "Unavailable" && /overloaded/.test(error.message);
+const isOutage = ({ error }) => error instanceof Unavailable && !/overloaded/.test(error.message);
+const countCommands = (node, want) => node.commands.filter(([name]) => name === want).length;
+
+test("while replies trickle in, a call ends at its timeout, is cancelled and is not resent", async (t) => {
+  const { node, run, burst } = await setUpSlowNode(t, 1);
+  const calls = burst(60);
+  await run(9000);
+  assert.ok(calls.slice(0, 49).every(({ value }) => value.allowed));
+  assert.ok(calls.slice(49).every((call) => isOverloaded(call) && call.ms === 5000));
+  assert.deepEqual([node.connections, countCommands(node, "check"), countCommands(node, "settle")], [1, 60, 11]);
+});
+
+test("in an overload, middleware responds with 503 unless it is set to fail open", async (t) => {
+  const { limiter, run, burst } = await setUpSlowNode(t, 1);
+  burst(IN_FLIGHT + 100);
+  const responses = [undefined, "closed", "open"].map((fail) => sendRequest({ limiter, policy: "api", fail }));
+  await run(3000);
+  assert.deepEqual(responses.map(({ statusCode }) => statusCode), [503, 503, 200]);
+});
+
+test("a burst is decided in full by a node that is 100 ms away", async (t) => {
+  const { run, burst } = await setUpSlowNode(t, Infinity);
+  const calls = burst(2000);
+  await run(1000);
+  for (const call of calls) assertOutcome(call, "ok", 0, 800);
+});
+
+test("ten times the capacity wastes none of it, and ends with the flood", async (t) => {
+  const { node, run, burst } = await setUpSlowNode(t, 30);
+  const calls = [];
+  await run(10_000, () => calls.push(...burst(300)));
+  await run(3500);
+  assert.ok(calls.every((call) => call.ms <= 5000 && (call.value || isOverloaded(call))));
+  assert.equal(calls.filter(({ value }) => value).length, node.commands.length);
+  const [later] = burst(1);
+  await run(TICK_MS);
+  assertOutcome(later, "ok", TICK_MS);
+});
+
+test("a silent second in a flood starts no storm", async (t) => {
+  const { node, run, burst } = await setUpSlowNode(t, 20);
+  const flood = () => burst(200);
+  await run(3000, flood);
+  node.perTick = 0;
+  await run(1200, flood);
+  node.perTick = 20;
+  await run(3000, flood);
+  await run(3000);
+  const [later] = burst(1);
+  await run(2000);
+  assertOutcome(later, "ok", 0, 2000);
+});
+
+test("a node that needs more than a second for a full pipeline gets shorter ones, and is overloaded", async (t) => {
+  const { node, run, burst } = await setUpSlowNode(t, 0);
+  const calls = [];
+  let answered = 0;
+  while (calls.length < 10_000) {
+    const count = node.commands.length - answered;
+    node.perTick = 0;
+    await run(count * 5, () => calls.push(...burst(100)));
+    node.perTick = count;
+    await run(TICK_MS, () => calls.push(...burst(100)));
+    answered += count;
+  }
+  assert.deepEqual([calls.some(isOutage), calls.some(isOverloaded), node.connections], [false, true, 2]);
+});
+
+test("when a busy node freezes, its calls see an outage, and only those that were sent are cancelled", async (t) => {
+  const { node, run, burst } = await setUpSlowNode(t, 1);
+  const calls = burst(1000);
+  await run(2000);
+  node.perTick = 0;
+  await run(3000);
+  assert.ok(calls.slice(20).every((call) => isOutage(call) && call.ms === 5000));
+  node.perTick = Infinity;
+  await run(3000);
+  assert.equal(countCommands(node, "settle"), IN_FLIGHT);
+});
+
+test("the wait for a failover sheds no call", async (t) => {
+  const { node, run, burst } = await setUpSlowNode(t, Infinity);
+  const calls = burst(1500);
+  await run(TICK_MS);
+  node.decide = () => DOWN;
+  await run(3000);
+  node.decide = () => decision();
+  await run(1500);
+  for (const call of calls) assertOutcome(call, "ok", 0, 4600);
+});
+
+test("the slow answers of a failure mode are an outage", async (t) => {
+  const { node, run, burst } = await setUpSlowNode(t, 1);
+  node.decide = () => decision("open");
+  const calls = burst(IN_FLIGHT + 100);
+  await run(5000);
+  assert.ok(calls.slice(49).every(isOutage));
+});
+
+test("a lost shard is an outage, although other calls are decided", async (t) => {
+  const { node, run, burst } = await setUpSlowNode(t, Infinity);
+  node.decide = ([, , key]) => (key === "lost" ? new Error("CLUSTERDOWN only some keys are affected") : decision());
+  const lost = burst(1000, "lost");
+  const live = [];
+  await run(5000, () => live.push(...burst(1)));
+  assert.ok(lost.every(isOutage));
+  assert.ok(live.slice(0, -10).every(({ value }) => value));
+});
+
+test("renewals and settlements pass the checks that wait", async (t) => {
+  const { node, limiter, run, burst } = await setUpSlowNode(t, 50);
+  node.decide = ([name, , , , , id]) => (name === "check" ? [200, [], "", 0, [["jobs", 1, 1, 0, 0, 3000, "ok", id]]] : 1);
+  const job = watch(limiter.lease("jobs", "x", () => new Promise((resolve) => setTimeout(resolve, 4000, "done"))));
+  await run(5300, () => burst(200));
+  assert.deepEqual([job.value, countCommands(node, "settle")], ["done", 1]);
+});
+
+test("a check passes the cancellations that wait", async (t) => {
+  const { node, limiter, run, burst } = await setUpSlowNode(t, 50);
+  node.decide = () => new Error("OOM full");
+  const limits = Array.from({ length: 60 }, (_, i) => ({ policy: "api", key: `${i}` }));
+  for (let i = 0; i < 50; i++) watch(limiter.limit(limits));
+  await run(TICK_MS);
+  node.decide = ([name]) => (name === "check" ? decision() : 1);
+  const [call] = burst(1);
+  await run(500);
+  assertOutcome(call, "ok", 0, 500);
+});
