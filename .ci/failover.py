@@ -113,6 +113,7 @@ class Node:
         self.listener.listen()
         self.port, self.direct, self.raft = (s.getsockname()[1] for s in (self.listener, self.reserve(), self.reserve()))
         self.target = self.direct  # of the proxy
+        self.wrapper: Sequence[str] = ()  # a command that runs the node
         self.decision = f":1\r\n:{BURST}\r\n".encode()  # a pattern for the replies that a fault can replace
         self.decided: set[str] = set()
         self.faults: list[Callable[[], object]] = []  # one runs in place of the next decision's reply; then the connection ends
@@ -143,7 +144,7 @@ class Node:
 
     def spawn(self, join: list[int], data: Path, log: IO[str]) -> None:
         self.process = subprocess.Popen(
-            [STINT, "--addr", f"127.0.0.1:{self.direct}", *self.options(), "--requirepass", PASSWORD,
+            [*self.wrapper, STINT, "--addr", f"127.0.0.1:{self.direct}", *self.options(), "--requirepass", PASSWORD,
              "--node-id", self.name, "--dir", data, "--raft-addr", f"127.0.0.1:{self.raft}",
              "--join", ",".join(f"127.0.0.1:{port}" for port in join), "--bootstrap-expect", str(len(join))], stdout=log, stderr=log)
 
