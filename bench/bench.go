@@ -165,6 +165,9 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 		log.Printf("%s is of another commit or machine, so these tables are only printed", pageName)
 		r.out = ""
 	}
+	if r.ref == "" && slices.Equal(r.tables, []string{middlewareTable}) {
+		return r.againstPeer(program{}), nil // bench/clients builds its own server
+	}
 	p, err := build(ctx, r.dir, r.newer)
 	if err != nil {
 		return nil, err
@@ -177,7 +180,9 @@ func (r *run) prepare(ctx context.Context) ([]part, error) {
 }
 
 // wantsPeer tells whether the run needs Redis or Valkey.
-func (r *run) wantsPeer() bool { return r.ref == "" && !r.report.onlyStandalone() }
+func (r *run) wantsPeer() bool {
+	return r.ref == "" && (!r.report.onlyStandalone() || r.report.covers(middlewareTable))
+}
 
 // wantsBaseline tells whether a row is to be compared with the baseline release.
 func (r *run) wantsBaseline() bool {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,6 +77,14 @@ func (r *run) printed(name string, command ...string) part {
 		}
 		return err
 	}, subject{name: name})
+}
+
+const middlewareTable = "middleware"
+
+// planClients is the table that bench/clients prints for an argument.
+func (r *run) planClients(name, argument string, rounds int) part {
+	return r.printed(name, "bench/clients", "--peer", r.peer.server, "--seconds", fmt.Sprint(r.flushCycle().Seconds()),
+		"--rounds", fmt.Sprint(cmp.Or(r.rounds, rounds)), argument)
 }
 
 // output runs a command, for which the peer is the redis-server on PATH.

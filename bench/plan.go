@@ -1,9 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 )
@@ -115,7 +113,8 @@ func (r *run) againstPeer(p program) []part {
 		r.goBenchmark("hot-key", 3, "./cmd/stint/e2e/cluster", "HotKey", map[string]string{"decisions/s": "decisions/s", "%local": "decided locally, %"}),
 		r.printed("borrowers", "go", "test", "-vet=off", "-tags", "slow", "-count", "1", "-v", "-run", "Figures", "./client/borrow"),
 		r.printed("gateways", ".ci/gateways", "--measure"),
-		r.printed("clients", "bench/clients", "--peer", r.peer.server, "--seconds", fmt.Sprint(r.flushCycle().Seconds()), "--rounds", fmt.Sprint(cmp.Or(r.rounds, 7))),
+		r.planClients("clients", "decisions", 7),
+		r.planClients(middlewareTable, "middleware", 15),
 	}
 }
 

@@ -19,9 +19,9 @@ const published, pageName = "docs", "benchmarks.md"
 var (
 	// partNames each have a marked part of the page, as have "setup" and the companions.
 	partNames = []string{"results", "durability", "crash", "neighbours", loopsTable, threadsTable, "cluster", clusterCostTable, ceilingTable, "cloud", "denials", "failover", "commands", "limiters", "zset", "memory", "check",
-		"flood", "shards", "limitall", "move", "receipts", checkCostTable, historyTable, snapshotTable, "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients"}
-	// standaloneNames need no peer, and state their own setup.
-	standaloneNames = []string{checkCostTable, historyTable, snapshotTable, clusterCostTable, ceilingTable}
+		"flood", "shards", "limitall", "move", "receipts", checkCostTable, historyTable, snapshotTable, "import", "receipt-memory", "export", "embedded", "loan", "hot-key", "borrowers", "gateways", "clients", middlewareTable}
+	// standaloneNames state their own setup. Only that of middleware needs a peer.
+	standaloneNames = []string{checkCostTable, historyTable, snapshotTable, clusterCostTable, ceilingTable, middlewareTable}
 	// extraNames are measured on request, when their code has changed.
 	extraNames = []string{"journal", "stale", "users", "idle", "apply"}
 	// commitNames exist only with -ref.
@@ -194,6 +194,7 @@ func (r *run) describe() {
 	r.report.table(ceilingTable).setup = setup + "\n" // it has no baseline
 	if r.wantsPeer() {
 		peer := r.peer.name + " " + r.peer.version
+		r.report.table(middlewareTable).setup = strings.Replace(setup, ", PGO)", ")", 1) + ", " + peer + "\n" // it runs make build
 		tool, _, _ := strings.Cut(said(r.peer.benchmark, "--version"), " (")
 		setup += ", " + peer + ", " + tool
 		if !r.peer.increx {

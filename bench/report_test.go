@@ -182,6 +182,18 @@ func TestAPartRewritesOnlyItself(t *testing.T) {
 	}
 }
 
+func TestMiddlewareAloneNamesItsPeer(t *testing.T) {
+	o, err := parseOptions([]string{"-only", middlewareTable})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &run{options: o, peer: peer{name: "Valkey", version: "9.0.0"}, report: report{only: o.tables}}
+	r.describe()
+	if setup := r.report.table(middlewareTable).setup; !strings.HasSuffix(setup, ", Valkey 9.0.0\n") || strings.Contains(setup, "PGO") {
+		t.Errorf("its setup is %q", setup)
+	}
+}
+
 func TestEveryPublishedTableIsMeasured(t *testing.T) {
 	t.Chdir("..")
 	parts := regexp.MustCompile(`(?s)<!-- make bench: (\S+) -->(.*?)<!-- end`).FindAllStringSubmatch(read(t, pageName), -1)

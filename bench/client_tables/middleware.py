@@ -10,7 +10,16 @@ from failover import Command, Failure
 from package_checks.scene import Scene
 from ports import free_port
 
-from .installs import APPS, EXPRESS, FASTAPI, FASTIFY, FLASK, REDIS_RATE, RELEASE_COMMIT, Installs
+from .installs import (
+    APPS,
+    EXPRESS,
+    FASTAPI,
+    FASTIFY,
+    FLASK,
+    REDIS_RATE,
+    RELEASE_COMMIT,
+    Installs,
+)
 from .load import Application, Sample, measure_load
 from .markdown import format_ratio, format_versions
 from .stores import Store, start_stint

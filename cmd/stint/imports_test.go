@@ -82,6 +82,10 @@ func TestImportsPointOneWay(t *testing.T) {
 			if from == "client" && imported == module+"/server/answer" {
 				continue
 			}
+			// This application is what the benchmark of middleware measures.
+			if p.ImportPath == module+"/bench/apps/nethttp" && layer == "client" {
+				continue
+			}
 			// A sidecar borrows with the code of the Go client, so that both keep the same promises. That package
 			// imports the engine alone.
 			if p.ImportPath == module+"/server/internal/upstream" && imported == module+"/client/borrow" {

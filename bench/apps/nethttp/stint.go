@@ -11,7 +11,7 @@ import (
 
 func limitRequests(next http.Handler, addrs []string) http.Handler {
 	// This file is also built with version 0.5, whose default timeout is shorter.
-	limits, err := client.New(client.Options{Addrs: addrs, Mode: client.Open, Timeout: time.Second})
+	limits, err := client.New(client.Options{Addrs: addrs, Mode: client.Policy, Timeout: time.Second})
 	if err != nil {
 		log.Fatal(err)
 	}
