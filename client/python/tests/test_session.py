@@ -11,7 +11,8 @@ from redis.exceptions import ResponseError
 
 from stint import AuthError, OutOfMemory, Unavailable
 from stint._nodes import Refused, parse_urls
-from stint._session import BATCH_BYTES, LINGER, Call, Link, Session
+from stint._overload import BATCH_BYTES
+from stint._session import LINGER, Call, Link, Session
 
 SOME_KEYS = "CLUSTERDOWN only some keys are affected: shard 2 is down"
 
@@ -182,7 +183,8 @@ def test_slow_replies_are_no_outage() -> None:
     for i in range(20):
         world.run(0.9)
         world.session.replied(world.links[0], i)
-    assert ([call.result(0) for call in calls], world.dials) == (list(range(20)), 1)
+    assert ([call.result(0) for call in calls[:5]], world.dials) == (list(range(5)), 1)
+    assert all("overloaded" in str(call.result(0)) for call in calls[5:])
 
 
 def test_nothing_is_sent_again_once_its_receipt_may_have_expired() -> None:
@@ -323,7 +325,7 @@ def test_under_random_faults_each_call_ends_with_its_own_reply(seed: int) -> Non
         world.nodes[rng.randrange(3)] = rng.choice(states[1:] if seed % 2 else states)
         calls.append((world.call(name, rng.choice([0, 5])), world.now))
         world.run(rng.choice([0, 0.05, 0.5]))
-        assert all(call.done() for call, began in calls if world.now - began > 12)
+        assert all(call.done() for call, began in calls if world.now - began > 5.4)
         assert len(world.links) <= 5
     world.run(12)
     for name, (call, _) in enumerate(calls):

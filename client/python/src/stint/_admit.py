@@ -70,13 +70,15 @@ class UnknownLeases:
         if not self._driver.forked():
             self._driver.backlog.add(self.releases)
 
-    def follow_check(self) -> None:
+    def follow_check(self, check: Call) -> None:
         """Releases behind a check that is still on its way, because the backlog's connection could overtake it."""
         driver = self._driver
         if not driver.forked():
             self.abandon()
             for release in self.releases:
-                driver.send(Call(release.next_command(driver.clock()), len(release.name), SETTLED_TTL))
+                call = Call(release.next_command(driver.clock()), len(release.name), SETTLED_TTL)
+                call.urgent = check.waiter.done()  # otherwise the check may still be in the queue
+                driver.send(call)
 
 
 Hold = Charge | UnknownLeases
@@ -113,8 +115,9 @@ async def admit(
             leases = UnknownLeases(bill)
             return call, error, leases if leases.releases else None
         return call, error, None
-    except BaseException:  # a caller who hangs up still pays
-        UnknownLeases(bill).follow_check()
+    except BaseException as error:  # a caller who hangs up still pays
+        if may_be_charged(call, entries, error):
+            UnknownLeases(bill).follow_check(call)
         raise
     if len(driver.seen) < MAX_SEEN:
         driver.seen.update(policies)

@@ -14,7 +14,7 @@ from redis.exceptions import ResponseError
 from ._backlog import Backlog
 from ._driver import SOCKET_TIMEOUT, Driver, Job, Settings
 from ._errors import StintError, Unavailable
-from ._nodes import Command, check_handshake, start_parser
+from ._nodes import Command, check_handshake, set_reset_on_close, start_parser
 from ._session import Call, Link
 
 
@@ -124,6 +124,7 @@ class LoopDriver(Driver):
             connection = node.connection(redis.asyncio.connection, socket_timeout=None, socket_connect_timeout=None)
             await _connect(connection)
             transport = connection._writer.transport
+            set_reset_on_close(transport.get_extra_info("socket"), True)
             start_parser(connection)
             await _write(connection, node.handshake)
             for command in node.handshake:
@@ -141,6 +142,8 @@ class LoopDriver(Driver):
             session.failed(link, node.failure(error, link.connected))
         finally:
             if connection and transport and not self.forked() and self._loop.is_running():
+                if not link.batch and not transport.is_closing():
+                    set_reset_on_close(transport.get_extra_info("socket"), False)
                 transport.abort()  # closing would first flush writes and end TLS, which a frozen node never lets finish
                 await connection.disconnect(nowait=True)
 
@@ -208,6 +211,6 @@ async def _write(connection: Any, commands: list[Command]) -> None:
 
 async def _read(connection: Any) -> Any:
     try:
-        return await connection.read_response()
+        return await connection.read_response(disconnect_on_error=False)  # that would end TLS in order
     except ResponseError as error:
         return error

@@ -19,6 +19,10 @@ class OutOfMemory(Unavailable):
     """The server has no memory for the key. Such a call is not retried."""
 
 
+class Overloaded(Unavailable):
+    """The server is deciding other calls, but too slowly for this one. It is no outage."""
+
+
 class AuthError(StintError):
     """The password, a permission or a TLS certificate is wrong."""
 

@@ -11,7 +11,7 @@ from typing import Any
 from ._admit import Hold, admit
 from ._calls import Entry, encode, entries_of, units
 from ._driver import Driver, clock
-from ._errors import StintError, Unavailable, UnknownPolicy
+from ._errors import Overloaded, StintError, Unavailable, UnknownPolicy
 from ._keys import RequestKey, make_key
 from ._layers import Field, Record, drop_superseded
 from ._log import ErrorLog
@@ -107,7 +107,9 @@ class Gate:
         """Neither a caller nor a wrong password may turn the limit off."""
         if not isinstance(error, Unavailable | UnknownPolicy):
             return False
-        return not self.memory.fails_closed(entries) if self._fail is None else self._fail == "open"
+        if self._fail is not None:
+            return self._fail == "open"
+        return not isinstance(error, Overloaded) and not self.memory.fails_closed(entries)
 
     async def report(self, error: StintError, request: Request, effect: str) -> None:
         self.log.write(error, effect)

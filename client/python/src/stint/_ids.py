@@ -93,6 +93,7 @@ async def settle(driver: Driver, policy: str, key: Key, id: str, cost: int) -> b
     name, request = counter_name(named, encode("key", key)), encode_id(id)
     call = Call((b"SETTLE", name, request, units("cost", cost)), len(name + request), resend_window(SETTLED_TTL))
     call.doubt = "the cost may have been settled: repeat the call"
+    call.urgent = True
     under = strip_tier(named).decode(errors="replace")
     try:
         if await ask(driver, call):

@@ -30,8 +30,8 @@ def _find_backlog(backlogs: dict[int, Backlog], settings: Settings) -> Backlog:
 class Limiter:
     """A client for threads and greenlets, which share one pipelined connection in each process.
 
-    `urls` names one node or several. `timeout` is for how many seconds calls wait in an outage before they raise
-    Unavailable. Without `request_ids`, a call that may have been applied is not sent again.
+    `urls` names one node or several. A call that is not decided within `timeout` seconds, in an outage or an overload,
+    raises Unavailable. Without `request_ids`, a call that may have been applied is not sent again.
 
     Up to `max_unsettled` settlements and cancellations wait in the background for the end of an outage. Closing and
     exiting wait `flush_timeout` seconds for them. `on_unsettled` gets those that are given up, in a thread of its own.

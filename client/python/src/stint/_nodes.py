@@ -1,10 +1,13 @@
 """URLs, and how a redis-py connection to a node is set up."""
 
 import asyncio
+import contextlib
 import errno
 import os
 import re
+import socket
 import ssl
+import struct
 import traceback
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -83,6 +86,28 @@ def _classes(module: Any, kind: str, ssl_context: type) -> tuple[type, type]:
 def start_parser(connection: Any) -> None:
     """Replaces redis-py's handshake, which takes several round trips and discards the refusal of protected mode."""
     connection._parser.on_connect(connection)
+
+
+def set_reset_on_close(sock: Any, reset: bool) -> None:
+    """After an orderly close, the kernel still delivers unsent requests when a partition heals, and they count again.
+
+    The option is set from the dial on, because redis-py and asyncio close a socket by themselves after an error.
+    """
+    linger = struct.pack("HH" if os.name == "nt" else "ii", reset, 0)
+    if sock is not None and sock.fileno() >= 0:
+        with contextlib.suppress(OSError):  # on macOS, after a reset by the peer
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+
+
+def close_connection(connection: Any, reset: bool) -> None:
+    """Closes a blocking connection. In a child, it closes only the descriptor."""
+    sock = connection._sock
+    if sock is not None and connection.pid == os.getpid():
+        set_reset_on_close(sock, reset)
+        if reset:  # before redis-py's shutdown(), which would send a FIN first
+            with contextlib.suppress(OSError):
+                sock.close()
+    connection.disconnect()
 
 
 def check_handshake(command: Command, reply: object) -> None:

@@ -8,7 +8,7 @@ import redis.connection
 from redis.exceptions import ResponseError
 
 from ._errors import StintError, Unavailable, from_reply
-from ._nodes import Command, Node, check_handshake
+from ._nodes import Command, Node, check_handshake, close_connection, set_reset_on_close
 from ._session import DIAL, REST, SOME_KEYS
 
 
@@ -33,6 +33,7 @@ class Pipeline:
             try:
                 self._connection = node.connection(redis.connection, socket_timeout=DIAL, socket_connect_timeout=DIAL)
                 self._connection.connect()
+                set_reset_on_close(self._connection._sock, True)
                 self._write(node.handshake)
                 for command in node.handshake:
                     check_handshake(command, self._read())
@@ -59,13 +60,13 @@ class Pipeline:
         outcomes = [(reply, type(reply) is Unavailable and str(reply).startswith("INDETERMINATE")) for reply in replies]
         return outcomes + [(self._failure, True)] * (len(commands) - len(replies))
 
-    def close(self) -> None:
+    def close(self, reset: bool = False) -> None:
         connection, self._connection = self._connection, None
         if connection is not None:
-            connection.disconnect()
+            close_connection(connection, reset)
 
     def _leave_node(self, failure: StintError) -> None:
-        self.close()
+        self.close(reset=True)
         self._index = (self._index + 1) % len(self._nodes)
         self._failure, self._rests_until = failure, self._clock() + REST
 
@@ -74,7 +75,7 @@ class Pipeline:
 
     def _read(self) -> Any:
         try:
-            return self._connection.read_response()
+            return self._connection.read_response(disconnect_on_error=False)
         except ResponseError as error:
             return error
 

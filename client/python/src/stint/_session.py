@@ -14,15 +14,13 @@ from typing import Any, Protocol
 
 from redis.exceptions import ResponseError
 
-from ._errors import InternalError, InvalidRequest, StintError, Unavailable, from_reply
+from ._errors import InternalError, InvalidRequest, Overloaded, StintError, Unavailable, from_reply
 from ._log import ErrorLog
 from ._nodes import Command, Node, Refused
+from ._overload import LoadControl
 from ._result import FAILURE_MODES, REASON
 
 SOME_KEYS = "only some keys are affected"
-
-# A batch must fit the socket's buffers. Otherwise both sides could block in a write.
-BATCH_BYTES = 48 * 1024
 
 # In seconds:
 REST = 0.1  # between attempts on a node, or on a lost shard
@@ -46,12 +44,15 @@ class Call:
     """A command on its way. Its waiter gets the reply or a StintError."""
 
     waiter: Waiter
+    began = 0  # the tick from which its timeout counts
+    urgent = False  # it settles or renews what was allowed, so it goes ahead of the queue and is never shed
     id: bytes | None = None  # of a check that has one
     ttl = 0.0  # of its receipts, in seconds
     sent: float | None = None  # the last attempt, by the clock
     unknown = False  # an attempt without a reply may have been applied
     resend_until = math.inf  # by the clock
     failed_at: int | None = None  # the tick of the first failure
+    undecided = False  # a node has replied that it cannot decide this call
     missed_shard = False
     why = "no node has replied"
     doubt = "the request may have been charged"  # what its error says if it is unknown
@@ -107,7 +108,9 @@ class Session:
         self.linger = True
         self._log = ErrorLog(clock)
 
+        self._load = LoadControl(self._patience, self._silence)
         self._queue: deque[Call] = deque()
+        self._urgent = 0  # the place in the queue for the next urgent call
         self._parked: list[Call] = []  # to be retried after a rest
         self._timed: list[Call] = []  # those with a deadline, wherever they are
         self._links: list[Link] = []
@@ -119,6 +122,7 @@ class Session:
         self._ticking = False
         self._ticked = 0.0  # by the clock
         self._now = 0
+        self._oldest = 0  # no outstanding call began before this tick
         self._used = 0  # the tick of the last call
         self._stalled = 0  # ticks for which calls have waited since the last decision
         self._down = False  # the outage has outlasted the timeout
@@ -137,7 +141,12 @@ class Session:
             return
         if call.deadline < math.inf:
             self._timed.append(call)
-        self._queue.append(call)
+        call.began = self._now
+        if call.urgent:
+            self._queue.insert(self._urgent, call)
+            self._urgent += 1
+        else:
+            self._queue.append(call)
         if len(self._queue) == 1:
             self._advance()
 
@@ -159,22 +168,38 @@ class Session:
             return []
         if link.failing and not self._down:
             return []
-        now, room, queue, batch = self._clock(), BATCH_BYTES, self._queue, link.batch
+        commands = self._fill_batch(link) if self._queue else []
+        if not commands and not self.linger:
+            self._close(link)
+        return commands
+
+    def _fill_batch(self, link: Link) -> list[Command]:
+        now = self._clock()
+        queue = self._queue
+        load = self._load
+        room = load.batch_bytes
+        commands: list[Command] = []
         while queue:
             call = queue[0]
-            room -= call.size + 128
-            if room < 0 and batch:
+            size = call.size + 128
+            if size > room and commands:
                 break
             queue.popleft()
             if now >= call.resend_until:
-                self._give_up(call)
+                self._time_out(call, overloaded=load.is_deciding())
+            elif call.began < self._now and _may_shed(call) and load.should_shed(call.began, self._now):
+                self._time_out(call, overloaded=True)
             elif not call.waiter.done():
-                call.sent, call.options_left_out = now, now < link.options_from
-                batch.append(call)
+                room -= size
+                call.sent = now
+                call.options_left_out = now < link.options_from
+                link.batch.append(call)
+                commands.append(call.command if call.options_left_out else call.command + call.options)
+        if self._urgent:
+            self._urgent = max(self._urgent - len(commands), 0) if queue and queue[0].urgent else 0
         link.quiet = 0
-        if not batch and not self.linger:
-            self._close(link)
-        return [call.command if call.options_left_out else call.command + call.options for call in batch]
+        load.sent_at = self._now
+        return commands
 
     def replied(self, link: Link, reply: Any) -> None:
         if link.closed:
@@ -201,11 +226,16 @@ class Session:
             # A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
             if (self._stalled or self._errors) and not (self._replying and _by_failure_mode(call, reply)):
                 self._recover()
+            if self._load.decided_at < self._now and not _by_failure_mode(call, reply):
+                self._load.note_decision(self._now)
             if call.missed_shard:
                 self._shard_lost = None
             if not call.waiter.done():
                 call.waiter.set_result(reply)
-        if not link.batch and (link.returned or link.failing):
+        if link.batch:
+            return
+        self._load.resize_batch(self._now)
+        if link.returned or link.failing:
             self._queue.extendleft(reversed(link.returned))
             link.returned.clear()
             self._advance()
@@ -217,6 +247,9 @@ class Session:
         self._blame(link, error)
         if link.connected:
             self._replying = False
+            self._load.note_lost_connection()
+        if link.batch and link.quiet > self._silence:
+            self._load.resize_batch(self._now)
         if _is_fatal(error) and len(self._nodes) > 1:  # no call fails while another node works
             self._log.write(error, "a node cannot be used")
         if link.proven and not link.failing:  # perhaps it was only closed for being idle
@@ -262,6 +295,7 @@ class Session:
             self.close()
             self._ticking = False
             return False
+        self._expire_calls()
         self._advance(stagger=True)
         return True
 
@@ -299,18 +333,50 @@ class Session:
             self._links.append(Link(index, self._nodes[index]))
             self._transport.dial(self._links[-1])
 
+    def _expire_calls(self) -> None:
+        """Ends the calls whose timeout is over. One that is in flight stays in its batch, which is owed a reply."""
+        cutoff = self._now - self._patience
+        if self._down and self._replying:  # the last attempts are under way; see _begin_outage
+            cutoff -= min(self._ticks(STALLED), self._silence)
+        if self._oldest >= cutoff:
+            return
+        in_flight = [call for link in self._links for call in link.batch]
+        returned = [call for link in self._links for call in link.returned]
+        for call in in_flight:
+            if call.began < cutoff:
+                _mark_unknown(call)
+        overloaded = self._load.is_overloaded(self._now)
+        self._oldest = self._now
+        for call in (*in_flight, *returned, *self._queue, *self._parked):
+            if call.began < cutoff:
+                self._time_out(call, overloaded)
+            elif call.began < self._oldest:
+                self._oldest = call.began
+        if overloaded:  # otherwise they keep the session counting towards an outage, which removes them
+            self._queue = deque(call for call in self._queue if call.began >= cutoff)
+
+    def _time_out(self, call: Call, overloaded: bool) -> None:
+        if not overloaded or call.undecided:
+            self._give_up(call)
+        elif not call.waiter.done():
+            doubt = f" ({call.doubt})" if call.unknown else ""
+            call.waiter.set_result(Overloaded(f"stint is overloaded: calls arrive faster than they are decided{doubt}"))
+
     def _undecided(self, link: Link, call: Call, text: str) -> None:
+        call.undecided = True
         if text.startswith("INDETERMINATE"):
             _mark_unknown(call)
         call.why = f"{link.node.name}: {text}"
         if SOME_KEYS in text:  # the node is fine, and so are the other shards
             link.proven, link.failing = True, False
             self._recover()
+            self._load.note_decision(self._now)
             self._miss_shard(call)
             self._parked += self._retried([call])
             return
         # The link stays until another is connected. In a long outage it brings the answers of failure modes.
         link.failing = self._replying = True
+        self._load.note_outage()
         self._blame(link, Unavailable(call.why))
         if self._down:
             self._parked += self._retried([call])
@@ -339,6 +405,7 @@ class Session:
 
     def _begin_outage(self) -> None:
         self._down = True
+        self._load.note_outage()
         if self._replying and self._active is not None:
             return  # a failure mode may deny any call, so each gets its attempt
         for link in self._links:
@@ -407,6 +474,10 @@ class Session:
 def _is_fatal(error: StintError | None) -> bool:
     """Whether a node has rejected the handshake, or the client itself has failed. Neither may pass for an outage."""
     return error is not None and not isinstance(error, Unavailable)
+
+
+def _may_shed(call: Call) -> bool:
+    return call.sent is None and not call.urgent
 
 
 def _rejects_options(call: Call, error: InvalidRequest) -> bool:

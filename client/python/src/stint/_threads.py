@@ -15,7 +15,7 @@ from redis.exceptions import ResponseError
 from ._backlog import Backlog
 from ._driver import SOCKET_TIMEOUT, Driver, Job, Settings, run
 from ._errors import StintError, Unavailable
-from ._nodes import check_handshake
+from ._nodes import check_handshake, close_connection, set_reset_on_close
 from ._session import Call, Link
 
 POLL = 0.05  # seconds after which a thread that reads notices that its link was given up
@@ -134,6 +134,7 @@ class ThreadDriver(Driver):
                 redis.connection, socket_timeout=SOCKET_TIMEOUT, socket_connect_timeout=SOCKET_TIMEOUT
             )
             connection.connect()
+            set_reset_on_close(connection._sock, True)
             connection.send_packed_command(connection.pack_commands(node.handshake))
             for command in node.handshake:
                 check_handshake(command, self._read(link, connection))
@@ -147,7 +148,7 @@ class ThreadDriver(Driver):
                     session.failed(link, node.failure(error, link.connected))
         finally:
             if connection is not None:
-                connection.disconnect()  # in a child, redis-py closes only the descriptor
+                close_connection(connection, reset=bool(link.batch))
 
     def _exchange(self, link: Link, connection: Any) -> bool:
         """Writes a batch and reads its replies, or waits for calls. Returns whether the link is still open."""

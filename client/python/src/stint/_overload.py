@@ -1,0 +1,54 @@
+"""How a session tells an overload from an outage, and how much it sends in one. All times are in its ticks."""
+
+import math
+
+# A batch must fit the socket's buffers. Otherwise both sides could block in a write.
+BATCH_BYTES = 48 * 1024
+MIN_BATCH_BYTES = BATCH_BYTES // 16
+
+
+class LoadControl:
+    def __init__(self, timeout: int, silence: int) -> None:
+        self._timeout = timeout
+        self._silence = silence  # after which a connection is given up
+        self.batch_bytes = BATCH_BYTES
+        self.sent_at = 0  # of the last batch
+        self.decided_at = -math.inf  # of the last decision
+        self._deciding_since = math.inf  # without a failover
+        self._round_trip = 0  # of the last batch, unless a failover may have held it up
+
+    def note_decision(self, now: int) -> None:
+        self.decided_at = now
+        self._deciding_since = min(self._deciding_since, self.sent_at)
+
+    def note_lost_connection(self) -> None:
+        """The last decision still counts, because an overloaded node can be silent too."""
+        self._deciding_since = math.inf
+
+    def note_outage(self) -> None:
+        self._deciding_since = math.inf
+        self.decided_at = -math.inf
+
+    def resize_batch(self, now: int) -> None:
+        """Takes the end of a batch. One that is too large for a slow node would be resent forever, as in an outage."""
+        round_trip = now - self.sent_at
+        self._round_trip = round_trip if self._deciding_since < self.sent_at else 0
+        if round_trip > self._silence:
+            self.batch_bytes = max(self.batch_bytes // 4, MIN_BATCH_BYTES)
+        elif self.batch_bytes < BATCH_BYTES and round_trip < self._silence / 3:
+            self.batch_bytes = min(self.batch_bytes * 2, BATCH_BYTES)
+
+    def is_deciding(self) -> bool:
+        """Whether the last batch had a decision, and nothing has failed since."""
+        return self._deciding_since <= self.sent_at <= self.decided_at
+
+    def should_shed(self, began: int, now: int) -> bool:
+        """Without shedding, a long queue would send each call just before its timeout, to be charged and cancelled."""
+        waited = now - max(began, self._deciding_since)
+        # A failover may have used up the call's time. The margin allows for a larger batch, and for cancellations.
+        too_late = began + self._timeout - now < min(4 * self._round_trip, self._timeout / 2)
+        return self.is_deciding() and (waited >= self._timeout / 2 or too_late)
+
+    def is_overloaded(self, now: int) -> bool:
+        """Whether a call that times out now had waited for half of its timeout when another was last decided."""
+        return now - self.decided_at <= self._timeout / 2
