@@ -2,6 +2,7 @@
 
 import socketserver
 import sys
+from functools import cache, partial
 from http import HTTPStatus
 from wsgiref import simple_server
 
@@ -19,43 +20,83 @@ def limits_of(headers):
     return [(first, headers["x-first"], 1), (second, headers["x-second"], 1)]
 
 
-def response_to(error):
+def response_to(path, error):
     """The status and headers after a call has raised."""
-    return (error.result.status, error.result.headers) if isinstance(error, stint.Denied) else (503, {})
+    if path == "/require":
+        return 200, {"X-Raised": name_error(error)}
+    if isinstance(error, stint.Denied):
+        return error.result.status, error.result.headers
+    if isinstance(error, stint.Unavailable):
+        return 503, {}
+    raise error
 
 
-def limited(middleware, handler):
-    return middleware(handler, limiter=limiter, limits=lambda request: limits_of(request.headers), fail="open", skip=lambda request: request.path != "/middleware")
+def name_error(error):
+    """Unavailable comes first, because an application starts despite it."""
+    classes = stint.Unavailable, stint.UnknownPolicy, stint.AuthError
+    return next((each.__name__ for each in classes if isinstance(error, each)), repr(error))
 
 
-def wsgi_handler(environ, start_response):
-    limits = limits_of({name[5:].lower().replace("_", "-"): value for name, value in environ.items() if name.startswith("HTTP_")})
+@cache
+def create_routes(instance):
+    """The application of each path, around one limiter."""
+    url = instance.split()[-1]
+    if kind == "WSGI":
+        limiter = stint.Limiter(url)
+        handler = partial(wsgi_handler, limiter)
+        middleware = stint.wsgi.RateLimitMiddleware
+    else:
+        limiter = stint.AsyncLimiter(url)
+        handler = partial(asgi_handler, limiter)
+        middleware = stint.asgi.RateLimitMiddleware
+    limited = partial(middleware, handler, limiter=limiter, limits=lambda request: limits_of(request.headers))
+    return {"/default": limited(), "/open": limited(fail="open"), "/limit": handler, "/reserve": handler, "/require": handler}
+
+
+def wsgi_application(environ, start_response):
+    routes = create_routes(environ.get("HTTP_X_INSTANCE") or server)
+    return routes[environ["PATH_INFO"]](environ, start_response)
+
+
+async def asgi_application(scope, receive, send):
+    routes = create_routes(dict(scope["headers"]).get(b"x-instance", b"").decode() or server)
+    await routes[scope["path"]](scope, receive, send)
+
+
+def wsgi_handler(limiter, environ, start_response):
+    sent = {name[5:].lower().replace("_", "-"): value for name, value in environ.items() if name.startswith("HTTP_")}
     status, headers = 200, {}
     try:
         if environ["PATH_INFO"] == "/limit":
-            result = limiter.limit(limits)
+            result = limiter.limit(limits_of(sent))
             status, headers = result.status, result.headers
         elif environ["PATH_INFO"] == "/reserve":
-            with limiter.reserve(limits):
+            with limiter.reserve(limits_of(sent)):
                 pass
-    except (stint.Denied, stint.Unavailable) as error:
-        status, headers = response_to(error)
+        elif environ["PATH_INFO"] == "/require":
+            limiter.require(*sent["x-policies"].split())
+            headers = {"X-Raised": "nothing"}
+    except stint.StintError as error:
+        status, headers = response_to(environ["PATH_INFO"], error)
     start_response(f"{status} {HTTPStatus(status).phrase}", list(headers.items()))
     return []
 
 
-async def asgi_handler(scope, receive, send):
-    limits = limits_of({name.decode(): value.decode() for name, value in scope["headers"]})
+async def asgi_handler(limiter, scope, receive, send):
+    sent = {name.decode(): value.decode() for name, value in scope["headers"]}
     status, headers = 200, {}
     try:
         if scope["path"] == "/limit":
-            result = await limiter.limit(limits)
+            result = await limiter.limit(limits_of(sent))
             status, headers = result.status, result.headers
         elif scope["path"] == "/reserve":
-            async with limiter.reserve(limits):
+            async with limiter.reserve(limits_of(sent)):
                 pass
-    except (stint.Denied, stint.Unavailable) as error:
-        status, headers = response_to(error)
+        elif scope["path"] == "/require":
+            await limiter.require(*sent["x-policies"].split())
+            headers = {"X-Raised": "nothing"}
+    except stint.StintError as error:
+        status, headers = response_to(scope["path"], error)
     await send({"type": "http.response.start", "status": status, "headers": [(name.encode(), value.encode()) for name, value in headers.items()]})
     await send({"type": "http.response.body"})
 
@@ -65,10 +106,7 @@ class ThreadingServer(socketserver.ThreadingMixIn, simple_server.WSGIServer):
 
 
 if kind == "WSGI":
-    limiter = stint.Limiter(server)
-    simple_server.make_server(host, int(port), limited(stint.wsgi.RateLimitMiddleware, wsgi_handler), ThreadingServer).serve_forever()
+    simple_server.make_server(host, int(port), wsgi_application, ThreadingServer).serve_forever()
 else:
-    limiter = stint.AsyncLimiter(server)
-    application = limited(stint.asgi.RateLimitMiddleware, asgi_handler)
     # The test must never reuse a connection just as this server closes it.
-    uvicorn.run(application, host=host, port=int(port), lifespan="off", log_level="warning", timeout_keep_alive=600)
+    uvicorn.run(asgi_application, host=host, port=int(port), lifespan="off", log_level="warning", timeout_keep_alive=600)

@@ -41,6 +41,7 @@ var topologies = map[string]topology{"single": {size: 1}}
 type files struct {
 	policies, rules []string          // entries in YAML's flow style
 	domains         map[string]string // Envoy's descriptors
+	users           string            // the ACL file, if any
 }
 
 // deployment is a single node or a cluster, with a client of that node or of a follower.
@@ -76,6 +77,9 @@ func (on topology) deploy(t *testing.T, f files, fail string, test func(t *testi
 			cfg.HTTPAddr, cfg.DebugClock, cfg.Fail = c.Addr(), &now, embedded.FailMode(fail)
 			cfg.Raft.StaleDenials = on.stale
 			cfg.PoliciesFile, cfg.RulesFile, cfg.EnvoyRulesPath = d.path("policies.yaml"), d.path("rules.yaml"), d.path("envoy")
+			if f.users != "" {
+				cfg.ACLFile = d.path("users.acl")
+			}
 		}
 		if on.lossy {
 			d.addProxies()
@@ -113,6 +117,7 @@ func (d *deployment) write(f files) {
 	}
 	put("policies.yaml", "policies:\n  version: {capacity: %d, rate: 1/s}\n  %s\n", d.version, strings.Join(f.policies, "\n  "))
 	put("rules.yaml", "rules: [%s]\n", strings.Join(f.rules, ",\n  "))
+	put("users.acl", "%s", f.users)
 	must(d.t, os.MkdirAll(d.path("envoy"), 0o700))
 	for domain, descriptors := range f.domains {
 		put("envoy/"+domain+".yaml", "domain: %s\ndescriptors: [%s]\n", domain, descriptors)

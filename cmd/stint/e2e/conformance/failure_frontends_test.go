@@ -26,11 +26,12 @@ import (
 type pairFrontEnd struct {
 	name string
 	behaviour
-	send      func(*pairCell) []outcome
-	batched   bool                       // several commands reach the store in one batch
-	pairs     []pair                     // if only these are sent
-	keyPrefix func(policy string) string // what a gateway puts before a key
-	prepare   func(*route)               // runs before the failure
+	send        func(*pairCell) []outcome
+	batched     bool                       // several commands reach the store in one batch
+	pairs       []pair                     // if only these are sent
+	keyPrefix   func(policy string) string // what a gateway puts before a key
+	prepare     func(*route)               // runs before the failure
+	prepareCell func(*pairCell)            // runs after prepare
 }
 
 var (
@@ -38,6 +39,7 @@ var (
 	ofCheck    = behaviour{resp: true, tellsUnsure: true}
 	ofV1Check  = behaviour{tellsUnsure: true}
 	ofFailOpen = behaviour{resp: true, cancels: true, failsOpen: true}
+	ofByPolicy = behaviour{resp: true, cancels: true, byPolicy: true}
 )
 
 var pairFrontEnds = []pairFrontEnd{
@@ -52,7 +54,13 @@ var pairFrontEnds = []pairFrontEnd{
 	{name: "Envoy", send: sendEnvoy, keyPrefix: func(policy string) string { return "pairs," + policy + "=" }},
 	{name: "Go middleware", behaviour: behaviour{resp: true, cancels: true, firstWithoutID: true}, send: sendGoMiddleware(stint.Error)},
 	{name: "Go middleware in mode Open", behaviour: behaviour{resp: true, failsOpen: true, cancels: true, firstWithoutID: true}, send: sendGoMiddleware(stint.Open)},
+	{name: "Go middleware in mode Policy", behaviour: ofByPolicy.withoutFirstID(), prepareCell: requireInGo, send: sendToInstance},
 	{name: "Go Reserve", behaviour: behaviour{atomic: true, cancels: true}, send: sendGoReserve, pairs: chargedInVain},
+}
+
+func (b behaviour) withoutFirstID() behaviour {
+	b.firstWithoutID = true
+	return b
 }
 
 func withoutID(int) string      { return "" }
@@ -63,7 +71,8 @@ func (c *pairCell) inTurn(send func(request int, both [2]check) outcome) (all []
 	for request := range requestsPerCell {
 		var o outcome
 		c.route.exchange(func() { o = send(request, c.checks(request)) })
-		if o == failed && c.cancels && !c.isCancelled() {
+		undecided := o == failed || (c.byPolicy && is503(o))
+		if undecided && c.cancels && !c.isCancelled() {
 			o = "error, not cancelled"
 		}
 		all = append(all, o)
@@ -200,7 +209,7 @@ func (c *pairCell) postForOutcome(url string, header http.Header, body []byte) o
 }
 
 // outcomeOfResponse tells a denial in mode closed from an error by the header that names the mode.
-func (c *pairCell) outcomeOfResponse(resp *http.Response) outcome {
+func (b behaviour) outcomeOfResponse(resp *http.Response) outcome {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	var problem struct{ Code string }
@@ -216,7 +225,7 @@ func (c *pairCell) outcomeOfResponse(resp *http.Response) outcome {
 		return unexpected(resp.Status, " ", string(body))
 	case resp.Header.Get("X-RateLimit-Mode") == "closed":
 		return deniedClosed
-	case c.tellsUnsure && problem.Code == "outcome_unknown":
+	case b.tellsUnsure && problem.Code == "outcome_unknown":
 		return failedUnsure
 	}
 	return failed
@@ -261,22 +270,56 @@ func sendGoMiddleware(mode stint.Mode) func(*pairCell) []outcome {
 		if err != nil {
 			return []outcome{unexpected(err)}
 		}
-		keyOf := func(k check) httplimit.Key {
-			return func(r *http.Request) string { return r.Header.Get(keyHeader(k.Policy)) }
-		}
-		policies := c.checks(0)
-		var byMode string // the middleware has no header for it
-		observe := httplimit.Observe(func(_ *http.Request, d *httplimit.Decision, _ error) { byMode = d.Mode() })
-		limited := httplimit.New(limits, policies[0].Policy, keyOf(policies[0]), httplimit.And(policies[1].Policy, keyOf(policies[1])), observe)
-		handler := limited(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-		return c.inTurn(func(_ int, both [2]check) outcome {
-			w := httptest.NewRecorder()
-			handler.ServeHTTP(w, &http.Request{Header: headerOf(both)})
-			resp := w.Result()
-			resp.Header.Set("X-RateLimit-Mode", byMode)
-			return c.outcomeOfResponse(resp)
-		})
+		c.app = goInstance{limits}
+		return sendToInstance(c)
 	}
+}
+
+func requireInGo(c *pairCell) {
+	limits, err := c.newGoClient(stint.Policy)
+	must(c.route.d.t, err)
+	both := c.checks(0)
+	must(c.route.d.t, limits.Require(context.Background(), both[0].Policy, both[1].Policy))
+	c.app = goInstance{limits}
+}
+
+func sendToInstance(c *pairCell) []outcome {
+	return c.inTurn(func(_ int, both [2]check) outcome { return c.app.sendRequest(both) })
+}
+
+// goInstance is an application with httplimit.
+type goInstance struct{ limits *stint.Client }
+
+func (g goInstance) sendRequest(both [2]check) outcome { return g.sendLimits(both[:]...) }
+
+func (g goInstance) sendLimits(limits ...check) outcome {
+	keyOf := func(k check) httplimit.Key { return func(*http.Request) string { return k.Key } }
+	var byMode string // the middleware has no header for it
+	options := []httplimit.Option{httplimit.Observe(func(_ *http.Request, d *httplimit.Decision, _ error) { byMode = d.Mode() })}
+	for _, k := range limits[1:] {
+		options = append(options, httplimit.And(k.Policy, keyOf(k)))
+	}
+	limited := httplimit.New(g.limits, limits[0].Policy, keyOf(limits[0]), options...)
+	w := httptest.NewRecorder()
+	limited(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).ServeHTTP(w, &http.Request{})
+	resp := w.Result()
+	resp.Header.Set("X-RateLimit-Mode", byMode)
+	return behaviour{}.outcomeOfResponse(resp)
+}
+
+func (g goInstance) requirePolicies(names ...string) raised {
+	err := g.limits.Require(context.Background(), names...)
+	switch {
+	case err == nil:
+		return raisesNothing
+	case errors.Is(err, stint.ErrUnavailable): // first, because an application starts despite it
+		return raisesUnavailable
+	case errors.Is(err, stint.ErrUnknownPolicy):
+		return raisesUnknownPolicy
+	case errors.Is(err, stint.ErrNoPermission):
+		return raisesAuthError
+	}
+	return raised(err.Error())
 }
 
 func sendGoReserve(c *pairCell) []outcome {

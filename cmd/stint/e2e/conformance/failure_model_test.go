@@ -36,6 +36,7 @@ type behaviour struct {
 	resp        bool // the errors are those of RESP, and no failure mode allows after a lost reply
 	tellsUnsure bool // an error says whether something may be charged
 	failsOpen   bool // the request runs after an error
+	byPolicy    bool // it knows the policies, and fails open unless one of them is closed or local
 	cancels     bool // a request that does not run is cancelled by its ID
 	// firstWithoutID: the first attempt is a LIMITALL without an ID, so after a lost reply it cannot be cancelled. Only a
 	// caller that fails open then asks whether a failure mode denies.
@@ -58,6 +59,14 @@ type model struct {
 	serverFail string // --fail
 	oneSlot    bool   // the keys have the same hash tag
 	limits     [2]modelLimit
+}
+
+// closesInClient reports whether middleware that knows these policies responds with 503 when it gets no decision.
+func closesInClient(fails pair, serverFail string) bool {
+	return slices.ContainsFunc(fails[:], func(fail string) bool {
+		mode := cmp.Or(fail, serverFail)
+		return mode == "closed" || mode == "local"
+	})
 }
 
 // modeOf returns the failure mode that answers a limit, or "" if its counter does.

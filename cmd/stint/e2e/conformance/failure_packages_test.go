@@ -4,20 +4,29 @@ package conformance
 
 import (
 	"context"
+	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 // application is a program of .ci/clients/packages. It gets its kind, its address and stint's, and serves a path for
-// each way to use its limiter.
+// each way to use its limiter. The header X-Instance selects a further limiter, which stands for another process.
 type application struct {
 	kind, interpreter, program string
 	urls                       sync.Map // by the route that the process uses
+	instances                  atomic.Int64
 }
+
+// byPolicyPairs have each mode beside a limit that gets an error. The middleware with fail="open" runs every pair.
+var byPolicyPairs = []pair{{"open", ""}, {"closed", ""}, {"", "local"}}
 
 // TestFailureRuleOfThePackages runs the failure table on the Python and Node packages, with their defaults.
 func TestFailureRuleOfThePackages(t *testing.T) {
@@ -26,12 +35,15 @@ func TestFailureRuleOfThePackages(t *testing.T) {
 		t.Fatal("the packages must be installed: run .ci/packages failure-rule")
 	}
 	var frontEnds []pairFrontEnd
-	for _, app := range []*application{
+	apps := []*application{
 		{kind: "WSGI", interpreter: python, program: filepath.Join(dir, "failures.py")},
 		{kind: "ASGI", interpreter: python, program: filepath.Join(dir, "failures.py")},
 		{kind: "Express", interpreter: "node", program: filepath.Join(dir, "failures.mjs")},
-	} {
-		frontEnds = append(frontEnds, pairFrontEnd{name: app.kind + " middleware", behaviour: ofFailOpen, send: app.send("/middleware"), prepare: app.start})
+	}
+	for _, app := range apps {
+		frontEnds = append(frontEnds,
+			pairFrontEnd{name: app.kind + " middleware that fails open", behaviour: ofFailOpen, send: app.send("/open"), prepare: app.start},
+			pairFrontEnd{name: app.kind + " middleware", behaviour: ofByPolicy, send: sendToInstance, prepareCell: app.requirePair, pairs: byPolicyPairs})
 		// These raise the error, so their request does not run.
 		for _, call := range []string{"limit", "reserve"} {
 			frontEnds = append(frontEnds, pairFrontEnd{
@@ -40,13 +52,30 @@ func TestFailureRuleOfThePackages(t *testing.T) {
 			})
 		}
 	}
-	for _, f := range faults {
-		f.on.process = true
-		t.Run(f.name, func(t *testing.T) {
-			t.Parallel()
-			f.run(t, "error", everyPair, frontEnds)
-		})
-	}
+	var beside sync.WaitGroup // it mostly waits, so it takes none of the places of -parallel
+	defer beside.Wait()
+	beside.Go(func() { t.Run("require", func(t *testing.T) { runRequireInPackages(t, apps) }) })
+	t.Run("faults", func(t *testing.T) {
+		for _, f := range faults {
+			f.on.process = true
+			t.Run(f.name, func(t *testing.T) {
+				t.Parallel()
+				f.run(t, "error", everyPair, frontEnds)
+			})
+		}
+	})
+}
+
+func runRequireInPackages(t *testing.T, apps []*application) {
+	topology{size: shares, process: true}.deploy(t, requireFiles(), "error", func(_ *testing.T, d *deployment) {
+		r := &route{client: d.client, d: d, node: d.entry}
+		kinds := map[string]func(login) instance{}
+		for _, app := range apps {
+			app.start(r)
+			kinds[app.kind] = func(as login) instance { return app.newInstance(r, as) }
+		}
+		d.runRequireTable(kinds, d.entry.Kill)
+	})
 }
 
 func (a *application) start(r *route) {
@@ -69,4 +98,56 @@ func (a *application) send(path string) func(*pairCell) []outcome {
 			return c.postForOutcome(url.(string)+path, headerOf(both), nil)
 		})
 	}
+}
+
+func (a *application) requirePair(c *pairCell) {
+	c.app = packageInstance{app: a, route: c.route}
+	both := c.checks(0)
+	if got := c.app.requirePolicies(both[0].Policy, both[1].Policy); got != raisesNothing {
+		c.route.d.t.Fatalf("%s: require raises %s", c, got)
+	}
+}
+
+// packageInstance is a limiter of an application, with the default middleware.
+type packageInstance struct {
+	app   *application
+	route *route
+	name  string // a number and stint's URL, or "" for the application's first limiter
+}
+
+func (a *application) newInstance(r *route, as login) instance {
+	name := fmt.Sprintf("%d redis://%s:%s@%s", a.instances.Add(1), as.user, as.password, r.node.Addr())
+	return packageInstance{app: a, route: r, name: name}
+}
+
+func (p packageInstance) post(path string, header http.Header) (*http.Response, error) {
+	url, _ := p.app.urls.Load(p.route)
+	req, err := http.NewRequest(http.MethodPost, url.(string)+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Header = header
+	req.Header.Set("X-Instance", p.name)
+	return p.route.http.Do(req)
+}
+
+func (p packageInstance) sendRequest(both [2]check) outcome {
+	resp, err := p.post("/default", headerOf(both))
+	if err != nil {
+		return unexpected(err)
+	}
+	return ofByPolicy.outcomeOfResponse(resp)
+}
+
+func (p packageInstance) requirePolicies(names ...string) raised {
+	resp, err := p.post("/require", http.Header{"X-Policies": {strings.Join(names, " ")}})
+	if err != nil {
+		return raised(err.Error())
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		body, _ := io.ReadAll(resp.Body)
+		return raised(unexpected(resp.Status, " ", string(body)))
+	}
+	return raised(resp.Header.Get("X-Raised"))
 }

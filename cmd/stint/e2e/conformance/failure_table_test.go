@@ -116,6 +116,7 @@ type pairCell struct {
 	route   *route
 	id      int
 	got     []outcome
+	app     instance // if the front end starts one for each cell
 }
 
 func (c *pairCell) String() string {
@@ -178,6 +179,9 @@ func (c *pairCell) chargedBefore(index int) int {
 // want returns the model's outcomes, and its charges at the end.
 func (c *pairCell) want(serverFail string) (outcomes []outcome, charged [2]int) {
 	m := model{behaviour: c.behaviour, failure: c.failure, serverFail: serverFail, oneSlot: c.tags[0] != "" && c.tags[0] == c.tags[1]}
+	if c.byPolicy {
+		m.failsOpen = !closesInClient(c.fails, serverFail)
+	}
 	for i := range m.limits {
 		m.limits[i] = modelLimit{fail: c.fails[i], affected: c.affected[i], size: limitSizes[i], charged: c.chargedBefore(i)}
 	}
@@ -191,8 +195,14 @@ func (c *pairCell) want(serverFail string) (outcomes []outcome, charged [2]int) 
 // charged once its upstream has answered a part of it, even if that was by a lost shard's failure mode.
 func (c *pairCell) accepts(got, want outcome) bool {
 	cautious := c.batched && c.failure == lostShard && c.route.node != c.route.d.entry
+	if c.byPolicy && want == failed {
+		return is503(got)
+	}
 	return got == want || (cautious && got == failedUnsure && want == failed)
 }
+
+// is503 covers both forms of the middleware's own 503: Go's is a denial in mode closed, and that of the packages an error.
+func is503(o outcome) bool { return o == failed || o == deniedClosed }
 
 // pairFiles has a policy for each limit and mode. A gateway selects two by its host, and Envoy by its descriptors.
 func pairFiles() files {
@@ -246,6 +256,11 @@ func (f fault) run(t *testing.T, serverFail string, pairs []pair, frontEnds []pa
 			}
 		}
 		cells := f.cells(routes, pairs, frontEnds)
+		for _, c := range cells {
+			if c.prepareCell != nil {
+				c.prepareCell(c)
+			}
+		}
 		d.chargeKnownKeys(cells)
 		f.begin(d)
 		eachBy(f.concurrency(), cells, func(c *pairCell) { c.got = c.send(c) })
