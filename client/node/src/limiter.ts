@@ -374,15 +374,21 @@ export class Limiter {
   }
 }
 
-/** @internal */
-export function toLimits(policy: unknown, key?: unknown, cost?: unknown): Limits {
-  if (!Array.isArray(policy)) return [{ policy: checkName("policy", policy), key: checkName("key", key), cost: checkCost(cost === undefined ? 1 : cost) }];
+function toLimits(policy: unknown, key?: unknown, cost?: unknown): Limits {
+  if (!Array.isArray(policy)) return [checkLimit({ policy, key, cost })];
   if (key !== undefined || cost !== undefined) throw new InvalidRequest("with an array of limits, each has its own key and cost");
-  if (policy.length < 1 || policy.length > MAX_LIMITS) throw new InvalidRequest(`want 1 to ${MAX_LIMITS} limits, got ${policy.length}`);
-  return policy.map((limit: Limit) => {
-    checkOptions(limit, ["policy", "key", "cost"]);
-    return { policy: checkName("policy", limit.policy), key: checkName("key", limit.key), cost: checkCost(limit.cost === undefined ? 1 : limit.cost) };
-  });
+  for (const limit of policy) checkOptions(limit, ["policy", "key", "cost"]);
+  return checkLimits(policy as Limit[]);
+}
+
+/** @internal */
+export function checkLimits(limits: readonly Limit[]): Limits {
+  if (limits.length < 1 || limits.length > MAX_LIMITS) throw new InvalidRequest(`want 1 to ${MAX_LIMITS} limits, got ${limits.length}`);
+  return limits.map(checkLimit);
+}
+
+function checkLimit({ policy, key, cost = 1 }: { policy: unknown; key: unknown; cost?: unknown }): Required<Limit> {
+  return { policy: checkName("policy", policy), key: checkName("key", key), cost: checkCost(cost) };
 }
 
 /** Checks the arguments of `open`, and those of `reserve` without its block. Throws if the signal is aborted already. */

@@ -5,7 +5,7 @@ import { checkMs, checkOptions, LeaseLost, MAX_KEY, StintError } from "./errors.
 import type { Item, Target } from "./fields.js";
 import { hasKeyHeader, isHeaderAddress } from "./keys.js";
 import { findLayer, recordLayer, subtractCharges } from "./layers.js";
-import { Limiter, toLimits } from "./limiter.js";
+import { checkLimits, Limiter } from "./limiter.js";
 import { Log } from "./log.js";
 import { counterName, stripTier } from "./names.js";
 import { type Evidence, watchOutcome } from "./outcome.js";
@@ -77,6 +77,8 @@ export interface Framework<Request> {
 type Checked = Partial<Admission> & Pick<Verdict, "outdated">;
 
 const HOLD_MS = 60_000;
+/** In UTF-8, for each unit of UTF-16. */
+const MAX_BYTES_PER_CHAR = 3;
 const HANDLER: Evidence = { ranHandler: () => true, isOwnResponse: () => false, mayBeCorsLayer: () => false };
 const PASS: Verdict = { allowed: true, status: 200, headers: {}, body: "" };
 const UNAVAILABLE: Verdict = {
@@ -218,7 +220,8 @@ export class Gate<Request extends object> {
     for (const limit of this.#limits) {
       const policy = typeof limit.policy === "function" ? await limit.policy(request) : limit.policy;
       const name = stripTier(String(policy)); // the limiter rejects what is no string
-      const own = limit.key ? validKey(name, await limit.key(request)) : "";
+      const found = limit.key?.(request);
+      const own = validKey(name, typeof found === "string" || found === undefined ? found : await found); // an await is costly
       if (own && !warnings.has("address key") && isNetwork(own) && !isHeaderAddress(request, own)) warnings.warnOfAddressKey();
       const key = own || deriveKey(address);
       // A function that returns nothing has a bug, and must not get the default.
@@ -231,7 +234,7 @@ export class Gate<Request extends object> {
     }
     let limits: Limits;
     try {
-      limits = toLimits(given);
+      limits = checkLimits(given);
     } catch (error) {
       if (error instanceof StintError) return { outcome: error };
       throw error;
@@ -265,10 +268,14 @@ export class Gate<Request extends object> {
 /** Returns a key that the server accepts, or "" for none. */
 function validKey(policy: string, value: unknown): string {
   if (value === undefined || value === null) return "";
-  const parts: unknown[] = Array.isArray(value) ? value : [value];
-  for (const part of parts) checkType("key's result", part, "string", "number", "bigint");
-  const key = parts.join(", ");
+  const key = typeof value === "string" ? value : joinParts(Array.isArray(value) ? value : [value]);
+  if ((policy.length + key.length) * MAX_BYTES_PER_CHAR < MAX_KEY) return key;
   return Buffer.byteLength(counterName(policy, key)) > MAX_KEY ? `sha256:${createHash("sha256").update(key).digest("hex")}` : key;
+}
+
+function joinParts(parts: unknown[]): string {
+  for (const part of parts) checkType("key's result", part, "string", "number", "bigint");
+  return parts.join(", ");
 }
 
 function checkType(name: string, value: unknown, ...types: string[]): void {
