@@ -108,11 +108,10 @@ export class Connection {
   #dial(onConnect: () => void): Socket {
     const address = this.#endpoint.socket;
     const secure = "tls" in address && address.tls;
-    // Invalid options throw here, before there is a socket to leak.
-    const secureContext = secure ? (secure.secureContext ?? tls.createSecureContext(secure)) : undefined;
     const raw = net.connect({ ...address, ...secure });
-    const socket = secure ? tls.connect({ host: address.host, ...secure, secureContext, socket: raw }) : raw;
+    this.#socket = raw; // for `close`, if the options of TLS are invalid
     if ("port" in address) this.#tcp = raw;
+    const socket = secure ? tls.connect({ host: address.host, ...secure, socket: raw }) : raw;
     // By the next turn, ioredis has seen the event too and accepts commands.
     socket.once(secure ? "secureConnect" : "connect", () => clock.setImmediate(onConnect));
     socket.on("error", (error: Error) => this.close(error));

@@ -134,8 +134,9 @@ export function byFailureMode(reason: string): boolean {
   return reason === "open" || reason === "closed" || reason === "local" || reason === "error";
 }
 
-export function hasFailureModeRow(reply: unknown): boolean {
-  return (reply as CheckReply)[4].some((row) => byFailureMode(row[6]));
+export function hasFailureModeRow(reply: unknown[]): boolean {
+  const rows = reply[4];
+  return Array.isArray(rows) && rows.some((row: Row | null) => row !== null && byFailureMode(row[6]));
 }
 
 /** The server has a handful of header names. A string that has been a property name before is much faster as one. */
