@@ -16,7 +16,6 @@ import (
 	"github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/client/internal/admit"
 	"github.com/stint-dev/stint/engine/slot"
-	"github.com/stint-dev/stint/engine/store"
 )
 
 // admitMargin is for how much longer than its two attempts the receipts of the middleware's check live. It covers the
@@ -169,7 +168,12 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 		if probe.err == nil && probe.denied() {
 			o.reply, o.rows, o.byCHECK, o.err = probe.reply, probe.rows, true, nil
 		}
-		return o
+		// In a pipeline, a shard that is down gives INDETERMINATE too. The probe tells that from a failover. The request's
+		// other limits must then count, or every burst would pass them.
+		shardIsDown := o.shared && isLostShard(o.err) && isLostShard(probe.err)
+		if !shardIsDown || !spansSlots(o.sent) {
+			return o
+		}
 	}
 	if id == "" {
 		id = rand.Text()
@@ -193,8 +197,7 @@ func (c *Client) needsCheck(o *outcome) bool {
 	if strings.HasPrefix(reply.Error(), "INDETERMINATE") {
 		return c.mode.failsOpen()
 	}
-	lostShard := store.ParseReply(reply.Error()).Cause == store.CauseSomeKeys
-	return errors.Is(o.err, ErrOOM) || (lostShard && spansSlots(o.sent))
+	return errors.Is(o.err, ErrOOM) || (isLostShard(o.err) && spansSlots(o.sent))
 }
 
 // spansSlots reports whether requests may be on several shards. Otherwise LIMITALL has applied the failure modes of all

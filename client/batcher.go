@@ -48,6 +48,7 @@ type batcher struct {
 type batchedCall struct {
 	cmd      *redis.Cmd
 	queuedAt time.Time
+	deadline time.Time
 	claimed  bool // by a trip, or by a caller who has given up; under batcher.mu
 
 	done   chan struct{} // closed when result is set
@@ -77,7 +78,8 @@ func (b *batcher) send(ctx context.Context, cmd *redis.Cmd) attempt {
 		defer b.endOwnTrip()
 		return b.link.sendAlone(ctx, cmd)
 	}
-	call := &batchedCall{cmd: cmd, queuedAt: now, done: make(chan struct{})}
+	deadline, _ := ctx.Deadline()
+	call := &batchedCall{cmd: cmd, queuedAt: now, deadline: deadline, done: make(chan struct{})}
 	b.waiting = append(b.waiting, call)
 	b.startTrips(now)
 	b.mu.Unlock()
@@ -94,10 +96,9 @@ func (b *batcher) awaitResult(ctx context.Context, call *batchedCall) attempt {
 		return attempt{err: errNotSent}
 	}
 	// A cancelled caller still needs the reply to what was sent: it may hold a lease.
-	deadline, _ := ctx.Deadline()
 	select {
 	case <-call.done:
-	case <-time.After(time.Until(deadline)):
+	case <-time.After(time.Until(call.deadline)):
 	}
 	select {
 	case <-call.done:
@@ -203,6 +204,10 @@ func (b *batcher) endDelay() {
 // takeBatch removes the next batch from the queue, and sheds the calls that have waited for half of the timeout. In an
 // overload, each call would otherwise be sent just before its deadline, and be charged without getting its reply.
 func (b *batcher) takeBatch(now time.Time) []*batchedCall {
+	maxWait := b.link.timeout / 2
+	if b.window == minWindow { // the round trips can get no shorter, so they need more of the time
+		maxWait /= 4
+	}
 	calls := make([]*batchedCall, 0, min(len(b.waiting), pipelineSize))
 	for len(b.waiting) > 0 && len(calls) < pipelineSize {
 		call := b.waiting[0]
@@ -212,7 +217,7 @@ func (b *batcher) takeBatch(now time.Time) []*batchedCall {
 			continue
 		}
 		call.claimed = true
-		if now.Sub(call.queuedAt) > b.link.timeout/2 {
+		if now.Sub(call.queuedAt) > maxWait {
 			call.finish(attempt{err: errNotSent})
 			continue
 		}

@@ -189,6 +189,73 @@ func TestCallersDeadlineCountsForTheBreaker(t *testing.T) {
 	}
 }
 
+func TestSilentShardDelaysNoShortCall(t *testing.T) {
+	answer := func(args []string) any {
+		if slices.Contains(args, "0") {
+			return late(500 * time.Millisecond)
+		}
+		return spentBucket
+	}
+	bubble(t, Options{Mode: Open}, answer, func(t *testing.T, f *fake, c *Client) {
+		moveAway(c, f, time.Millisecond)
+		inOrder(8, func(i int) { _, _ = c.Throttle(t.Context(), fmt.Sprint(i%2), 10, "100/m") })
+		if s := c.Stats(); s.Refused != 4 {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
+func TestBatchEndsWithItsCallers(t *testing.T) {
+	bubbleWithDefaults(t, Options{}, always(yes), func(t *testing.T, f *fake, c *Client) {
+		moveAway(c, f, 400*time.Millisecond) // for the greeting too
+		ctx, cancel := context.WithTimeout(t.Context(), 600*time.Millisecond)
+		defer cancel()
+		runAll(10, func(int) { _, _ = c.Throttle(ctx, "k", 10, "100/m") })
+		time.Sleep(time.Minute)
+		if sent := f.took(); len(sent) > 0 {
+			t.Errorf("sent after their deadline: %q", sent)
+		}
+	})
+}
+
+// cutConn breaks within the second decision of a read.
+type cutConn struct{ net.Conn }
+
+func (c cutConn) Read(b []byte) (int, error) {
+	const decision = "*5\r\n:1\r\n:10\r\n:9\r\n:0\r\n:600\r\n"
+	n, err := c.Conn.Read(b)
+	if string(b[:n]) == decision+decision {
+		return n - len(":600\r\n"), c.Close()
+	}
+	return n, err
+}
+
+func TestCutPipelineKeepsItsWholeReplies(t *testing.T) {
+	bubbleWithDefaults(t, Options{}, always(late(time.Millisecond)), func(t *testing.T, f *fake, c *Client) {
+		c.own.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := f.dial(ctx, network, addr)
+			return cutConn{conn}, err
+		}
+		inOrder(eagerTrips+2, func(int) { _, _ = throttle(t, c) })
+		if s := c.Stats(); s.Allowed != eagerTrips+1 || s.Unknown != 1 {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
+func TestRetryTurnsNoOverloadIntoAnOutage(t *testing.T) {
+	bubbleWithDefaults(t, Options{Mode: Policy, Retry: 1100 * time.Millisecond}, always(silence{}), func(t *testing.T, f *fake, c *Client) {
+		time.AfterFunc(900*time.Millisecond, func() {
+			f.set(false, always(yes))
+			_, _ = throttle(t, c)
+			f.set(false, always(silence{}))
+		})
+		if r, err := throttle(t, c); err != errOverloaded {
+			t.Errorf("%+v, %v", r, err)
+		}
+	})
+}
+
 func TestBrokenPipelineIsOneFailure(t *testing.T) {
 	answer := func(args []string) any {
 		if slices.Contains(args, "2") {

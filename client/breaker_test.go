@@ -173,7 +173,7 @@ func TestEveryCallIsCountedOnce(t *testing.T) {
 		}
 		return reply
 	}
-	bubble(t, Options{Mode: Local, Failures: 2, Pause: 10 * time.Millisecond}, answer, func(t *testing.T, f *fake, c *Client) {
+	bubbleWithDefaults(t, Options{Mode: Local, Failures: 2, Pause: 10 * time.Millisecond}, answer, func(t *testing.T, f *fake, c *Client) {
 		var all sync.WaitGroup
 		for caller := range 20 {
 			all.Go(func() {

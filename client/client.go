@@ -76,7 +76,8 @@ type Options struct {
 
 	// Direct is an *embedded.Server to call without a connection, in place of all other ways
 	// to reach a server. With it, a Timeout of 0 leaves the bound to the server's DecisionTimeout.
-	// A single node without strict durability cannot lose a reply, so it needs no Retry.
+	// A single node without strict durability cannot lose a reply, so it needs no Retry. A timeout
+	// always counts as an outage here, never as overload.
 	Direct interface{ Direct() any }
 
 	// Redis takes the place of Addrs, Password, TLS and Dial, for settings that they do not

@@ -20,8 +20,11 @@ import (
 // connection to the next one.
 const dialTimeout = time.Second
 
-// minPoolSize leaves connections for the calls that go alone while both batchers of a link are busy.
-const minPoolSize = 4 * maxTrips
+// batcherConns is how many connections the two batchers of a link can use at a time.
+const batcherConns = 2 * (maxTrips + 1)
+
+// countSpareConns returns how many more the pool has, for calls that go alone. It is go-redis's default for a pool.
+func countSpareConns() int { return 10 * runtime.GOMAXPROCS(0) }
 
 type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
@@ -63,7 +66,7 @@ func (d *dialer) client(addr, username, password string, failover bool) *redis.C
 		DialerRetries:         1,
 		MaxRetries:            -1,
 		ContextTimeoutEnabled: true,
-		PoolSize:              max(minPoolSize, 10*runtime.GOMAXPROCS(0)),
+		PoolSize:              batcherConns + countSpareConns(),
 		PipelinePoolSize:      -1, // one pool, so that a pipeline gets a connection that was greeted
 		// What would be sent first on every new connection, and is of no use here.
 		DisableIdentity:          true,

@@ -101,6 +101,11 @@ func isReply(err error) bool {
 	return replied
 }
 
+func isLostShard(err error) bool {
+	reply, replied := errors.AsType[redis.Error](err)
+	return replied && store.ParseReply(reply.Error()).Cause == store.CauseSomeKeys
+}
+
 // isTimeout includes the wait for a connection of the pool.
 func isTimeout(err error) bool {
 	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {

@@ -24,6 +24,8 @@ type attempt struct {
 	// unknown says that another node may have applied the command.
 	unknown bool
 
+	// shared says that other calls were in its pipeline.
+	shared bool
 	// skipped says that the node has not looked at the command, because an earlier one of its pipeline got CLUSTERDOWN.
 	skipped bool
 	// sharesFailure says that another call has the same error of the same connection, which the breaker counts once.

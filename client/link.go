@@ -2,13 +2,11 @@ package client
 
 import (
 	"context"
-	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/stint-dev/stint/engine/store"
 )
 
 const (
@@ -18,6 +16,10 @@ const (
 
 	// batchingPause is for how long calls go alone after an error that spreads in a pipeline.
 	batchingPause = 2 * time.Second
+
+	// shortDeadline is the server's default --decision-timeout, for which a key of a silent shard holds up its pipeline.
+	// A call that has no more time than that shares a round trip only if it would otherwise wait for a connection.
+	shortDeadline = 500 * time.Millisecond
 )
 
 // link sends commands to one node, alone or in shared pipelines.
@@ -30,12 +32,15 @@ type link struct {
 	checks    batcher
 	followUps batcher // of allowed requests, which a flood of checks must not starve
 
+	spareConns chan struct{} // a semaphore for the calls with a shortDeadline
+
 	decidedAt   atomic.Int64 // when the node last decided a call, ns since epoch
 	pausedUntil atomic.Int64 // see batchingPause, ns since epoch
 }
 
 func (c *Client) addLink(r redis.UniversalClient) {
 	l := &link{redis: r, own: c.own, timeout: c.timeout, epoch: c.epoch}
+	l.spareConns = make(chan struct{}, countSpareConns())
 	l.checks.link = l
 	l.followUps.link = l
 	c.nodes = append(c.nodes, l)
@@ -48,13 +53,24 @@ func (once) NoRetry() bool { return true }
 
 // send makes one attempt. ctx must have a deadline.
 func (l *link) send(ctx context.Context, args []any) attempt {
-	if b := l.chooseBatcher(args); b != nil {
-		a := b.send(ctx, redis.NewCmd(ctx, args...))
-		if !a.skipped {
-			return a
+	cmd := redis.NewCmd(ctx, args...)
+	b := l.chooseBatcher(args)
+	if b == nil {
+		return l.sendAlone(ctx, cmd)
+	}
+	if deadline, _ := ctx.Deadline(); time.Until(deadline) <= shortDeadline {
+		select {
+		case l.spareConns <- struct{}{}:
+			defer func() { <-l.spareConns }()
+			return l.sendAlone(ctx, cmd)
+		default:
 		}
 	}
-	return l.sendAlone(ctx, redis.NewCmd(ctx, args...))
+	a := b.send(ctx, cmd)
+	if a.skipped {
+		return l.sendAlone(ctx, redis.NewCmd(ctx, args...))
+	}
+	return a
 }
 
 // chooseBatcher returns nil for a command that goes alone, such as GRANT, whose wait for the disk would delay others.
@@ -84,9 +100,10 @@ func (l *link) sendAlone(ctx context.Context, cmd *redis.Cmd) attempt {
 	return a
 }
 
-// sendBatch finishes calls with one round trip.
+// sendBatch finishes calls with one round trip, which ends when the last of their callers gives up.
 func (l *link) sendBatch(calls []*batchedCall) {
-	ctx, cancel := context.WithTimeout(context.Background(), l.timeout)
+	last := slices.MaxFunc(calls, func(a, b *batchedCall) int { return a.deadline.Compare(b.deadline) })
+	ctx, cancel := context.WithDeadline(context.Background(), last.deadline)
 	defer cancel()
 	pipe := l.redis.Pipeline()
 	for _, call := range calls {
@@ -96,10 +113,12 @@ func (l *link) sendBatch(calls []*batchedCall) {
 	var down, broken bool
 	for _, call := range calls {
 		reply, err := call.cmd.Result()
-		if reply != nil { // go-redis gives the connection's error to the commands that had their replies, too
+		// go-redis gives the connection's error to the commands that had their replies, too. A cut reply is a nil slice.
+		if fields, _ := reply.([]any); fields != nil {
 			err = nil
 		}
 		a := attemptOf(reply, err)
+		a.shared = len(calls) > 1
 		l.noteAttempt(&a)
 		switch {
 		case repliedWith(a.err, "CLUSTERDOWN"):
@@ -126,14 +145,9 @@ func (l *link) noteAttempt(a *attempt) {
 
 // spreadsInPipeline reports whether an error shows that a command may fare worse in a pipeline than alone. After
 // CLUSTERDOWN, the server applies no failure mode to the rest of a pipeline. Beside a command that ran, a lost shard is
-// INDETERMINATE, so the request's other limits cannot be charged by CHECK. A protocol error closes the connection.
+// INDETERMINATE, although nothing was charged. A protocol error closes the connection.
 func spreadsInPipeline(err error) bool {
-	reply, replied := errors.AsType[redis.Error](err)
-	if !replied {
-		return false
-	}
-	text := reply.Error()
-	return beginsWith(text, "CLUSTERDOWN", "ERR Protocol error") || store.ParseReply(text).Cause == store.CauseSomeKeys
+	return repliedWith(err, "CLUSTERDOWN", "ERR Protocol error") || isLostShard(err)
 }
 
 func (l *link) replaceLateConnection(err error) {

@@ -39,6 +39,7 @@ type outcome struct {
 	err     error // as that of do
 	verdict verdict
 	unknown bool // an attempt that failed may have been applied
+	shared  bool // the last attempt failed in a pipeline with other calls
 
 	// Of a check:
 	sent    []Request // with the IDs that the client has given them
@@ -62,6 +63,12 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 	}
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		last := try(ctx)
+		timedOut := last.err == c.late || last.err == errOverloaded
+		if o.err != nil && timedOut && !time.Now().Before(end) { // the window has cut it short, so the earlier error says more
+			last.err = o.err
+			last.verdict = o.verdict
+		}
+		o.shared = last.shared
 		o.reply, o.err = last.reply, last.err
 		o.verdict = cmp.Or(last.verdict, o.verdict) // the last attempt may have been too short to tell
 		o.unknown = o.unknown || last.unknown

@@ -69,12 +69,16 @@ func (c *Client) tryWithin(ctx context.Context, timeout time.Duration, args []an
 		v = neither
 		err = errOverloaded
 	}
-	if v == failed && !isReachable(err) {
+	if a.err == errNotSent {
+		v = neither
+	}
+	stays := isReachable(err) && a.repeatable()
+	if v == failed && !stays {
 		// Of all calls that fail on this node now, the first moves on to the next node.
 		c.at.CompareAndSwap(at, at+1)
 	}
 	if a.sharesFailure {
 		v = neither
 	}
-	return outcome{err: err, verdict: v, unknown: mayBeApplied(a.err)}
+	return outcome{err: err, verdict: v, unknown: mayBeApplied(a.err), shared: a.shared}
 }
