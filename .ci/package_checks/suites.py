@@ -20,6 +20,8 @@ def mypy(workspace: Workspace, scene: Scene) -> None:
 
 
 def eslint(workspace: Workspace, scene: Scene) -> None:
+    for program in [*(ROOT / "bench").rglob("*.mjs"), ROOT / ".ci/clients/packages/pressure.mjs"]:
+        shutil.copy(program, workspace.node_sources)
     run(workspace.node_sources, "npm", "run", "lint")
 
 
