@@ -209,7 +209,7 @@ export class Transport {
     if (this.#queue.length > 0) this.#flushSoon();
     if (link.state !== "retired") {
       link.silentMs = 0;
-      if (this.#window < MAX_IN_FLIGHT && clock.readMonotonic() - call.sentMonotonic < this.#silenceMs / 2) this.#window++;
+      if (this.#window < MAX_IN_FLIGHT || this.#queue.length > BATCH) this.#fitWindow(clock.readMonotonic() - call.sentMonotonic);
     }
     if (reply instanceof Error && !isReply(reply)) {
       link.connection.close(reply);
@@ -234,6 +234,12 @@ export class Transport {
       link.connection.close("replaced", true);
       this.#forget(link);
     }
+  }
+
+  /** A call that has waited for half of its timeout must get its reply in the other half. */
+  #fitWindow(roundTripMs: number): void {
+    if (roundTripMs < this.#silenceMs / 2) this.#window = Math.min(this.#window + 1, MAX_IN_FLIGHT);
+    else if (roundTripMs > this.#silenceMs) this.#window = Math.max(this.#window - 1, BATCH);
   }
 
   /** Reports whether a call has timed out although others were decided in the second half of its wait. */

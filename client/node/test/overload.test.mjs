@@ -55,17 +55,19 @@ test("a burst is decided in full by a node that is 100 ms away", async (t) => {
   for (const call of calls) assertOutcome(call, "ok", 0, 800);
 });
 
-test("ten times the capacity wastes none of it, and ends with the flood", async (t) => {
-  const { node, run, burst } = await setUpSlowNode(t, 30);
-  const calls = [];
-  await run(10_000, () => calls.push(...burst(300)));
-  await run(3500);
-  assert.ok(calls.every((call) => call.ms <= 5000 && (call.value || isOverloaded(call))));
-  assert.equal(calls.filter(({ value }) => value).length, node.commands.length);
-  const [later] = burst(1);
-  await run(TICK_MS);
-  assertOutcome(later, "ok", TICK_MS);
-});
+for (const perTick of [10, 30]) {
+  test(`ten times a capacity of ${perTick} a tick wastes none of it, and ends with the flood`, async (t) => {
+    const { node, run, burst } = await setUpSlowNode(t, perTick);
+    const calls = [];
+    await run(10_000, () => calls.push(...burst(10 * perTick)));
+    await run(3500);
+    assert.ok(calls.every((call) => call.ms <= 5000 && (call.value || isOverloaded(call))));
+    assert.equal(calls.filter(({ value }) => value).length, node.commands.length);
+    const [later] = burst(1);
+    await run(TICK_MS);
+    assertOutcome(later, "ok", TICK_MS);
+  });
+}
 
 test("a silent second in a flood starts no storm", async (t) => {
   const { node, run, burst } = await setUpSlowNode(t, 20);
