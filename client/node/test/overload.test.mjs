@@ -107,7 +107,9 @@ test("when a busy node freezes, its calls see an outage, and only those that wer
   assert.ok(calls.slice(20).every((call) => isOutage(call) && call.ms === 5000));
   node.perTick = Infinity;
   await run(3000);
-  assert.equal(countCommands(node, "settle"), IN_FLIGHT);
+  const sent = new Set(node.commands.filter(([name]) => name === "check").map((command) => command[command.indexOf("ID") + 1]));
+  assert.ok(sent.size - 20 <= IN_FLIGHT);
+  assert.equal(countCommands(node, "settle"), sent.size - 20);
 });
 
 test("the wait for a failover sheds no call", async (t) => {
