@@ -10,15 +10,14 @@ import (
 )
 
 const (
-	// eagerTrips is how many round trips start without waiting for other calls. With two, the server decides one batch
-	// while this process handles the replies of the other.
+	// eagerTrips is how many calls at a time make round trips of their own.
 	eagerTrips = 2
 
 	// maxTrips bounds the round trips of a batcher.
 	maxTrips = 16
 
 	// The bounds of batcher.window.
-	minWindow = eagerTrips * pipelineSize
+	minWindow = 2 * pipelineSize
 	maxWindow = maxTrips * pipelineSize
 
 	// maxDelayStep: see batchDelay.
@@ -70,7 +69,7 @@ func (b *batcher) send(ctx context.Context, cmd *redis.Cmd) attempt {
 	// An overloaded server gives connections equal shares. So beside many batches, one call at a time goes alone, and
 	// its quick reply shows that there is no outage.
 	probes := b.ownTrips == 0 && b.inFlight >= minWindow
-	if b.closed || b.trips < eagerTrips || probes {
+	if b.closed || b.isQuiet() || probes {
 		b.ownTrips++
 		b.trips++
 		b.lastStart = now
@@ -162,7 +161,7 @@ func (b *batcher) endTrip() {
 func (b *batcher) startTrips(now time.Time) {
 	for len(b.waiting) > 0 && b.trips < maxTrips && b.inFlight < b.window {
 		delay := b.batchDelay() - now.Sub(b.lastStart)
-		due := b.trips < eagerTrips || len(b.waiting) >= pipelineSize || delay <= 0
+		due := b.isQuiet() || len(b.waiting) >= pipelineSize || delay <= 0
 		if !due {
 			b.setTimer(delay)
 			return
@@ -179,12 +178,16 @@ func (b *batcher) startTrips(now time.Time) {
 	}
 }
 
+// isQuiet reports whether a trip starts without waiting for more calls. Beside a batch it does not, because a cluster
+// commits one batch at a time, and a small one costs nearly as much as a full one.
+func (b *batcher) isQuiet() bool { return b.trips < eagerTrips && b.inFlight == 0 }
+
 // batchDelay is for how long slow round trips hold back a batch that is not full. If it waited for their end, a distant
 // server would cost a call two round trips, and two dead connections would stop all calls. It grows with each trip, so
 // that small batches do not use up maxTrips.
 func (b *batcher) batchDelay() time.Duration {
 	step := min(maxDelayStep, b.link.timeout/100)
-	return step * time.Duration(b.trips-eagerTrips+1)
+	return step * time.Duration(max(1, b.trips-1))
 }
 
 func (b *batcher) setTimer(delay time.Duration) {
