@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -126,4 +127,13 @@ func (b *breaker) active() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.why != nil
+}
+
+// logChange is the OnChange of mode Policy. A reply may be that of the server's failure mode, so it promises no decisions.
+func logChange(change Change) {
+	if change.Active {
+		slog.Warn("stint: the circuit breaker has opened, so each limit fails as its policy says", "err", change.Err)
+		return
+	}
+	slog.Info("stint: the circuit breaker has closed, because the server replies again", "undecided", change.Answered)
 }

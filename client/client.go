@@ -44,7 +44,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
 	"net"
 	"sync"
@@ -318,7 +317,7 @@ func (o *Options) complete() error {
 		o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
 	}
 	if o.Mode == Policy && o.OnChange == nil {
-		o.OnChange = func(change Change) { slog.Warn(change.String()) }
+		o.OnChange = logChange
 	}
 	o.Failures = cmp.Or(o.Failures, 5)
 	o.Pause = cmp.Or(o.Pause, time.Second)

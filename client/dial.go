@@ -55,7 +55,7 @@ func (d *dialer) client(addr, username, password string, failover bool) *redis.C
 	if failover {
 		onConnect = markFallbacks
 	}
-	return redis.NewClient(&redis.Options{
+	r := redis.NewClient(&redis.Options{
 		OnConnect:             onConnect,
 		Network:               network,
 		Addr:                  rest,
@@ -72,6 +72,8 @@ func (d *dialer) client(addr, username, password string, failover bool) *redis.C
 		DisableIdentity:          true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
+	r.AddHook(greetingHook{})
+	return r
 }
 
 // connect never fails. After some failures go-redis would stop connecting for calls, and

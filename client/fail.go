@@ -114,11 +114,12 @@ func isTimeout(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, redis.ErrPoolTimeout)
 }
 
-// isAuthFailure reports whether a password or a certificate was rejected, or the server speaks no TLS.
+// isAuthFailure reports whether a password or a certificate was rejected, or only one side speaks TLS.
 func isAuthFailure(err error) bool {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plain := errors.AsType[tls.RecordHeaderError](err)
-	return untrusted || plain || isTLSAlert(err) || repliedWith(err, unauthorized...)
+	_, unwelcome := errors.AsType[turnedAway](err)
+	return untrusted || plain || unwelcome || isTLSAlert(err) || repliedWith(err, unauthorized...)
 }
 
 // isTLSAlert reports whether the server has ended a handshake, as for a missing client certificate.

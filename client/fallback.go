@@ -40,7 +40,7 @@ const (
 	// policy, such as Throttle. A rejected password and an overloaded server are errors.
 	//
 	// The client learns a failure mode from Require, after a policy's first check, and every 10 s while it is in use. If the
-	// user lacks the rights for Require, the policy counts as closed.
+	// user lacks the rights for its CHECK, the policy counts as closed.
 	Policy
 )
 

@@ -19,6 +19,9 @@ const wrongPassword = failure("WRONGPASS invalid username-password pair")
 // withModes allows every check, and replies to a probe by its policy: with an error, or with a mode.
 func withModes(modes map[string]any) func([]string) any {
 	return func(args []string) any {
+		if args[0] == "LIMIT" && args[1] == "check-only" {
+			return failure("NOPERM no")
+		}
 		if args[0] != "CHECK" {
 			return allowedRow
 		}
@@ -64,7 +67,7 @@ func TestRequire(t *testing.T) {
 		"forbidden": failure("NOPERM no"), "password": wrongPassword, "old": failure("ERR syntax error: want CHECK policy key cost")}
 	for policies, want := range map[string]error{
 		"": nil, "down": ErrUnavailable, "full": ErrUnavailable, "down typo": ErrUnknownPolicy,
-		"forbidden": ErrNoPermission, "password": ErrNoPermission, "old": ErrUnsupported,
+		"forbidden": ErrNoPermission, "check-only": ErrNoPermission, "password": ErrNoPermission, "old": ErrUnsupported,
 	} {
 		bubbleWithDefaults(t, Options{Mode: Policy}, withModes(modes), func(t *testing.T, f *fake, c *Client) {
 			err := c.Require(t.Context(), strings.Fields(policies+" login@pro")...)
@@ -124,4 +127,27 @@ func TestWrongPasswordAfterAnOutage(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 	})
+}
+
+func TestBeingTurnedAwayIsNoOutage(t *testing.T) {
+	for _, reply := range []string{"ERR this port speaks TLS, and the client does not", "DENIED protected mode"} {
+		bubbleWithDefaults(t, Options{Mode: Policy}, nil, func(t *testing.T, _ *fake, c *Client) {
+			c.own.dial = func(context.Context, string, string) (net.Conn, error) {
+				ours, theirs := net.Pipe()
+				go func() {
+					defer theirs.Close()
+					_, _ = theirs.Read(make([]byte, 1024))
+					_, _ = theirs.Write([]byte("-" + reply + "\r\n"))
+				}()
+				return slowConn{ours}, nil
+			}
+			errs := make([]error, 10)
+			inOrder(len(errs), func(i int) { _, errs[i] = throttle(t, c) })
+			for _, err := range append(errs, c.Require(t.Context(), "api")) {
+				if !errors.Is(err, ErrNoPermission) || !strings.Contains(err.Error(), reply) {
+					t.Error(err)
+				}
+			}
+		})
+	}
 }

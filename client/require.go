@@ -9,7 +9,7 @@ import (
 
 // Require is for the start of an application. It verifies that the policies exist and that this client may check them,
 // and learns what the modes Policy and Local need for an outage. It charges nothing: it checks the key stint-require at
-// a cost of 0, for which the user needs +check.
+// a cost of 0, for which the user needs +check and +limit.
 //
 // The error is ErrUnknownPolicy, or ErrNoPermission for a rejected password or certificate and for a missing right. It is
 // ErrUnavailable only if an outage is all that is wrong, so this starts during an outage, but not with a mistake:
@@ -43,11 +43,17 @@ func (c *Client) requirePolicy(ctx context.Context, word string) error {
 		_, err := c.local.limit(&question{policy: word})
 		return err
 	}
-	err := c.learnMode(ctx, c.sendRequired, word)
-	if err == nil && c.local != nil {
-		return c.learnSpec(ctx, c.sendRequired, withoutTier(word))
+	if err := c.learnMode(ctx, c.sendRequired, word); err != nil {
+		return err
 	}
-	return err
+	// Checks go by LIMIT, which is a right of its own.
+	if _, err := c.sendRequired(ctx, "LIMIT", word, probeKey, "0"); err != nil {
+		return err
+	}
+	if c.local == nil {
+		return nil
+	}
+	return c.learnSpec(ctx, c.sendRequired, withoutTier(word))
 }
 
 // sendRequired leaves the circuit breaker out, so that each Require sees the server as it is now.

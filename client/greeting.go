@@ -1,0 +1,33 @@
+package client
+
+import (
+	"context"
+	"net"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// turnedAway is the reply of a server that wants TLS or is in protected mode, and then closes the connection.
+type turnedAway string
+
+func (e turnedAway) Error() string { return string(e) }
+
+// greetingHook keeps that reply. go-redis takes any error reply to HELLO for an old Redis and goes on, so the call would
+// see only a closed connection, which looks like an outage.
+type greetingHook struct{}
+
+func (greetingHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		err := next(ctx, cmd)
+		if repliedWith(err, "ERR this port speaks TLS", "DENIED") && cmd.Name() == "hello" {
+			return wrapped{&net.OpError{Op: "dial", Err: turnedAway(err.Error())}}
+		}
+		return err
+	}
+}
+
+func (greetingHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (greetingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
