@@ -94,8 +94,42 @@ def test_an_overload_is_no_outage_and_ends_with_its_cause(rate: int, trickles: b
     assert len(wasted) < 300  # the one full batch that shows how slow the node is
 
 
+@pytest.mark.parametrize("calm_seconds", [0, 3])
+@pytest.mark.parametrize("rate", [20, 30, 60])
+def test_the_start_of_a_flood_is_no_outage(rate: int, calm_seconds: int) -> None:
+    world = SlowWorld(rate)
+    world.offer_load(10, calm_seconds)
+    flood = world.offer_load(600, 10)
+    world.run(5)
+    assert find_outcomes(flood) == {"decided", "overload"}
+    assert world.dials == 1
+
+
+def test_a_distant_node_decides_a_whole_burst_on_a_new_connection() -> None:
+    world = SlowWorld(100_000, latency=0.08)
+    calls = [world.submit() for _ in range(2000)]
+    world.run(5)
+    assert find_outcomes(calls) == {"decided"}
+
+
+@pytest.mark.parametrize(("before", "after"), [(0.4, 0.4), (0.6, 0.6), (0.0, 0.4)])
+def test_batches_to_a_distant_node_grow_again_after_a_silence(before: float, after: float) -> None:
+    world = SlowWorld(100_000, latency=before)
+    world.offer_load(300, 5)
+    world.latency = 2
+    world.offer_load(300, 1)
+    world.latency = after
+    world.offer_load(300, 10)
+    later = world.offer_load(300, 5)
+    world.run(5)
+    assert world.dials == 2
+    assert find_outcomes(later) == {"decided"}
+
+
 def test_a_node_that_looks_frozen_under_a_full_batch_gets_smaller_ones() -> None:
-    world = SlowWorld(60)
+    world = SlowWorld(100_000)
+    world.grow_batches()
+    world.rate = 60
     world.offer_load(600, 10)
     later = world.offer_load(600, 10)
     world.run(5)
@@ -113,7 +147,7 @@ def test_a_call_is_shed_unsent_after_half_of_its_timeout() -> None:
 
 def test_a_call_that_times_out_in_flight_may_have_been_charged() -> None:
     world = SlowWorld(2, trickles=True)
-    last = [world.submit() for _ in range(20)][-1]
+    last = [world.submit() for _ in range(15)][-1]
     world.run(5.1)
     assert name_outcome(last) == "overload"
     assert last.unknown
@@ -188,6 +222,23 @@ async def test_renewals_and_settlements_are_urgent() -> None:
     await limiter.settle("p", "k", "id", 1)
     assert await limiter.names() == [b"CHECK", b"RENEW", b"SETTLE", b"SETTLE"]
     assert all(call.urgent for call in calls)
+
+
+@pytest.mark.virtual
+async def test_blocks_grants_and_overrides_are_urgent() -> None:
+    urgent: list[bool] = []
+
+    def confirm(call: Call) -> int:
+        urgent.append(call.urgent)
+        return 1
+
+    limiter = Scripted(grant=confirm, override=confirm)
+    await limiter.block("p", "k")
+    await limiter.unblock("p", "k")
+    await limiter.grant("p", "k", 1, id="id")
+    await limiter.override("p", "k", "x10")
+    await limiter.end_override("p", "k")
+    assert urgent == [True] * 5
 
 
 @pytest.mark.virtual

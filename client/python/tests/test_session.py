@@ -90,9 +90,15 @@ class World:
         took = self.run(until=future.done)
         return future.result(0), took
 
+    def grow_batches(self) -> None:
+        burst = [self.call() for _ in range(1000)]
+        self.finish(burst[-1])
+        self.batches.clear()
+
 
 def test_calls_that_are_ready_together_share_a_write() -> None:
     world = World("up", "up")
+    world.grow_batches()
     calls = [world.call(i) for i in range(100)]
     world.exchange()
     assert [call.result(0) for call in calls] == list(range(100))
@@ -101,6 +107,7 @@ def test_calls_that_are_ready_together_share_a_write() -> None:
 
 def test_a_batch_is_bounded_but_takes_any_single_call() -> None:
     world = World("up")
+    world.grow_batches()
     for i, size in enumerate([BATCH_BYTES // 3, BATCH_BYTES // 3, BATCH_BYTES * 2, 1]):
         world.call(i, size=size)
     world.exchange()

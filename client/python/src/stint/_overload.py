@@ -11,11 +11,16 @@ class LoadControl:
     def __init__(self, timeout: int, silence: int) -> None:
         self._timeout = timeout
         self._silence = silence  # after which a connection is given up
-        self.batch_bytes = BATCH_BYTES
+        self.batch_bytes = MIN_BATCH_BYTES
+        self.was_full = False  # the last batch left calls in the queue
         self.sent_at = 0  # of the last batch
         self.decided_at = -math.inf  # of the last decision
         self._deciding_since = math.inf  # without a failover
         self._round_trip = 0  # of the last batch, unless a failover may have held it up
+        self._least_round_trip = math.inf  # of this connection's full batches
+
+    def note_new_connection(self) -> None:
+        self._least_round_trip = math.inf
 
     def note_decision(self, now: int) -> None:
         self.decided_at = now
@@ -35,8 +40,16 @@ class LoadControl:
         self._round_trip = round_trip if self._deciding_since < self.sent_at else 0
         if round_trip > self._silence:
             self.batch_bytes = max(self.batch_bytes // 4, MIN_BATCH_BYTES)
-        elif self.batch_bytes < BATCH_BYTES and round_trip < self._silence / 3:
-            self.batch_bytes = min(self.batch_bytes * 2, BATCH_BYTES)
+        elif self.was_full:
+            self._grow_batch(round_trip)
+
+    def _grow_batch(self, round_trip: int) -> None:
+        """A round trip near the least suggests a distant node. In case it is a slow one, the next must still fit."""
+        self._least_round_trip = min(self._least_round_trip, round_trip)
+        if round_trip < self._silence / 3 or round_trip <= self._least_round_trip * 1.25:
+            factor = 0.9 * self._silence / round_trip if round_trip else 2
+            factor = min(max(factor, 1), 2)
+            self.batch_bytes = min(int(self.batch_bytes * factor), BATCH_BYTES)
 
     def is_deciding(self) -> bool:
         """Whether the last batch had a decision, and nothing has failed since."""

@@ -92,6 +92,7 @@ async def _send_change(
 ) -> Any:
     call = Call(command, sum(len(word) for word in command if isinstance(word, bytes)), window)
     call.doubt = doubt
+    call.urgent = True
     try:
         return await ask(driver, call)
     except InvalidRequest as error:

@@ -45,7 +45,7 @@ class Call:
 
     waiter: Waiter
     began = 0  # the tick from which its timeout counts
-    urgent = False  # it settles or renews what was allowed, so it goes ahead of the queue and is never shed
+    urgent = False  # it settles, renews or changes a limit, so it goes ahead of the queue and is never shed
     id: bytes | None = None  # of a check that has one
     ttl = 0.0  # of its receipts, in seconds
     sent: float | None = None  # the last attempt, by the clock
@@ -155,6 +155,7 @@ class Session:
         if link.closed:
             return
         link.connected, self._active = True, link
+        self._load.note_new_connection()
         if isinstance(self._errors.get(link.index), Refused) or _is_fatal(self._errors.get(link.index)):
             del self._errors[link.index]
         for other in self._links[:]:
@@ -199,6 +200,7 @@ class Session:
             self._urgent = max(self._urgent - len(commands), 0) if queue and queue[0].urgent else 0
         link.quiet = 0
         load.sent_at = self._now
+        load.was_full = bool(queue)
         return commands
 
     def replied(self, link: Link, reply: Any) -> None:
