@@ -3,7 +3,7 @@ import type { StintError } from "./errors.js";
 /** The least TTL of an ID that is sent again. A frozen node applies the abandoned attempt whenever it wakes. */
 export const RESENT_TTL_MS = 600_000;
 
-/** Decides who gets a place in flight when those are scarce. Upkeep settles, renews or releases what was allowed earlier. */
+/** Decides who gets a place in flight when those are scarce. Upkeep settles, renews or releases what was allowed earlier, or changes a key's limit. */
 export type Lane = "upkeep" | "cancellation" | "request";
 
 /** A command, and what has become of its attempts. */

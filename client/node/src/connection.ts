@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import net, { type Socket } from "node:net";
 import tls, { type TLSSocket } from "node:tls";
 import { AbstractConnector, Command, Redis, ReplyError } from "ioredis";
@@ -29,17 +30,17 @@ export function isReply(error: Error): boolean {
   return error instanceof ReplyError;
 }
 
-/** Gives ioredis a socket at once. Its own connector waits for process.nextTick, which Jest's fake timers hold back. */
+/** Gives ioredis a socket. Its own connector waits for process.nextTick, which Jest's fake timers hold back. */
 class Connector extends AbstractConnector {
-  readonly #dial: () => Socket;
+  readonly #dial: () => Promise<Socket>;
 
   constructor(options: unknown) {
     super(0);
-    this.#dial = (options as { dial: () => Socket }).dial;
+    this.#dial = (options as { dial: () => Promise<Socket> }).dial;
   }
 
   connect(): Promise<Socket> {
-    return new Promise((resolve) => resolve(this.#dial()));
+    return this.#dial();
   }
 }
 
@@ -104,16 +105,27 @@ export class Connection {
     this.#onClose(this.#error);
   }
 
-  /** Listens to the socket itself, because ioredis emits its changes of status through process.nextTick too. */
-  #dial(onConnect: () => void): Socket {
+  async #dial(onConnect: () => void): Promise<Socket> {
     const address = this.#endpoint.socket;
     const secure = "tls" in address && address.tls;
-    const raw = net.connect({ ...address, ...secure });
-    this.#socket = raw; // for `close`, if the options of TLS are invalid
-    if ("port" in address) this.#tcp = raw;
-    const socket = secure ? tls.connect({ host: address.host, ...secure, socket: raw }) : raw;
-    // By the next turn, ioredis has seen the event too and accepts commands.
-    socket.once(secure ? "secureConnect" : "connect", () => clock.setImmediate(onConnect));
+    let socket = this.#adoptSocket(net.connect({ ...address, ...secure }));
+    if ("port" in address) this.#tcp = socket;
+    if (secure) {
+      // Node replaces the socket's handle for each address that it tries, and crashes if TLS has wrapped the old one.
+      await once(socket, "connect");
+      socket = this.#adoptSocket(tls.connect({ host: address.host, ...secure, socket }));
+      deferConnect(socket);
+    }
+    socket.once(secure ? "secureConnect" : "connect", () => {
+      socket.unref(); // its handle may be new
+      // By the next turn, ioredis has seen the event too and accepts commands.
+      clock.setImmediate(onConnect);
+    });
+    return socket;
+  }
+
+  /** Listens to the socket itself, because ioredis emits its changes of status through process.nextTick too. */
+  #adoptSocket(socket: Socket): Socket {
     socket.on("error", (error: Error) => this.close(error));
     socket.on("close", () => this.close("the connection was closed"));
     this.#socket = socket;
@@ -145,6 +157,15 @@ export class Connection {
     const untrusted = (this.#socket as TLSSocket | undefined)?.authorizationError || /^ERR_(OSSL|SSL_.*(CERTIFICATE|UNKNOWN_CA|WRONG_VERSION|HANDSHAKE_FAILURE|PROTOCOL_VERSION))/.test(error.code ?? "");
     return new (untrusted ? AuthError : Unavailable)(message, { cause: error });
   }
+}
+
+/** Has a TLS socket count as connecting for one more turn. Otherwise ioredis would wait for process.nextTick, and not for the handshake. */
+function deferConnect(socket: Socket): void {
+  Object.assign(socket, { connecting: true });
+  clock.setImmediate(() => {
+    Object.assign(socket, { connecting: false });
+    socket.emit("connect");
+  });
 }
 
 /** Reports whether a connection failed because nothing listens at the address. */

@@ -58,6 +58,7 @@ export function makeOverrideGet(policy: string, key: string): Call {
 
 /** Sends a change. Its error says whether that may have been applied, or needs a newer server. */
 export async function sendChange(transport: Transport, call: Call): Promise<unknown> {
+  call.lane = "upkeep"; // a block must get through the flood that it is to stop
   try {
     return await transport.send(call);
   } catch (error) {

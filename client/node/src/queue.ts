@@ -16,7 +16,7 @@ export class CallQueue {
     if (call.sentAt > 0) this.#unsorted = true;
   }
 
-  /** Upkeep goes first. It cannot starve requests, because only requests that were sent cause more of it. */
+  /** Upkeep goes first. It cannot starve requests, because changes are rare, and the rest comes from requests that were sent. */
   takeNext(most: number, mostCancellations: number): Call[] {
     if (this.#unsorted) Object.values(this.#lanes).forEach(sortByAge);
     this.#unsorted = false;

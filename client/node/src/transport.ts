@@ -4,14 +4,13 @@ import { Connection, isRefusal, isReply } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
 import { AuthError, isOutage, Overloaded, replyError, type StintError, Unavailable } from "./errors.js";
 import type { Log } from "./log.js";
+import { LoadControl } from "./overload.js";
 import { CallQueue } from "./queue.js";
 import { byFailureMode, hasFailureModeRow } from "./result.js";
 
 /** So many calls are written without waiting for the next turn. The server decides one batch while this process prepares the next. */
 const BATCH = 32;
-/** Bounds what a failover resends and an overload cancels. A server 80 ms away still gets 3,200 calls a second. */
-const MAX_IN_FLIGHT = 256;
-/** The part of those that may be cancellations, of which an outage leaves thousands. */
+/** The part of the calls in flight that may be cancellations, of which an outage leaves thousands. */
 const CANCELLATION_SHARE = 0.25;
 const MAX_SILENCE_MS = 1000;
 /** After this long without a decision, a caller whose own time is up stops waiting. */
@@ -66,8 +65,7 @@ export class Transport {
   #nextNode = 0;
 
   readonly #queue = new CallQueue();
-  /** How many calls may be in flight. A silent node may only be busy, so this begins anew at a batch, and grows with quick replies. */
-  #window = MAX_IN_FLIGHT;
+  readonly #load: LoadControl;
   /** Calls that wait for their `retryAt`. */
   #parked: Call[] = [];
   #calls = 0;
@@ -82,10 +80,8 @@ export class Transport {
   #used = false;
   /** For how long calls have got no decision. */
   #stalledMs = 0;
-  /** When the last decision came that was no failure mode's, on the watchdog's clock. Silence alone does not erase it. */
-  #decidedAt = -Infinity;
-  /** The sum of the times between decisions, without outages and failovers. */
-  #decidingMs = 0;
+  /** The node in use has last failed by replying that it cannot decide, and not by silence. */
+  #lacksQuorum = false;
   /** The last failure, until the next decision. */
   #outage?: StintError;
   /** Since when a shard is lost, on the watchdog's clock, and when it was last missed, on the wall clock. */
@@ -98,6 +94,7 @@ export class Transport {
     this.#silenceMs = Math.min(MAX_SILENCE_MS, timeoutMs / 2);
     this.#tickMs = Math.ceil(this.#silenceMs / 10);
     this.#log = log;
+    this.#load = new LoadControl(timeoutMs, this.#silenceMs);
   }
 
   send(call: Call): Promise<unknown> {
@@ -106,7 +103,7 @@ export class Transport {
       call.reject = reject;
       call.order = ++this.#calls;
       call.startedAt = this.#now;
-      call.decidingMsAtStart = this.#decidingMs;
+      call.decidingMsAtStart = this.#load.decidingMs;
       this.#outstanding++;
       const watchdog = this.#startWatchdog();
       if (!call.background) {
@@ -155,7 +152,7 @@ export class Transport {
 
   /** Returns why a call has got no decision. */
   failure(call: Call): StintError {
-    if (this.#isCrowdedOut(call)) return this.#makeOverloadError();
+    if (this.#hasTimedOut(call) && !call.missedShard && this.#load.isOverloaded(this.#now)) return this.#makeOverloadError();
     // A wrong password must not pass for an outage, after which middleware would fail open.
     const fatal = this.#active ? undefined : this.#nodes.find(({ error }) => isFatal(error))?.error;
     const why = (call.error ?? this.#outage)?.message ?? `no reply from ${this.#nodes.map((node) => node.endpoint.name).join(", ")}`;
@@ -183,7 +180,8 @@ export class Transport {
     // Calls wait for a better node, and behind those that an old connection will hand back.
     if ((link.state === "failed" || this.#links.size > 1) && !this.#isDown()) return;
 
-    const calls = this.#queue.takeNext(this.#window - link.inFlight.length, Math.floor(this.#window * CANCELLATION_SHARE) - link.cancellations);
+    const { window } = this.#load;
+    const calls = this.#queue.takeNext(window - link.inFlight.length, Math.floor(window * CANCELLATION_SHARE) - link.cancellations);
     const now = clock.readWall();
     const monotonic = clock.readMonotonic();
     const receive = (reply: unknown) => this.#receive(link, reply);
@@ -209,7 +207,7 @@ export class Transport {
     if (this.#queue.length > 0) this.#flushSoon();
     if (link.state !== "retired") {
       link.silentMs = 0;
-      if (this.#window < MAX_IN_FLIGHT || this.#queue.length > BATCH) this.#fitWindow(clock.readMonotonic() - call.sentMonotonic);
+      if (this.#load.isThrottled || this.#queue.length > BATCH) this.#load.fitWindow(clock.readMonotonic() - call.sentMonotonic);
     }
     if (reply instanceof Error && !isReply(reply)) {
       link.connection.close(reply);
@@ -224,7 +222,7 @@ export class Transport {
       this.#undecided(link, call, reply[0]);
     } else {
       const decided = !isByFailureMode(call, reply);
-      if (decided) this.#noteDecision();
+      if (decided && this.#load.noteDecision(this.#now, this.#outage !== undefined)) this.#shedRequests();
       // A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
       this.#working(link, this.#outage === undefined || decided);
       if (call.missedShard) this.#lostShard = undefined;
@@ -236,34 +234,8 @@ export class Transport {
     }
   }
 
-  /** A call that has waited for half of its timeout must get its reply in the other half. */
-  #fitWindow(roundTripMs: number): void {
-    if (roundTripMs < this.#silenceMs / 2) this.#window = Math.min(this.#window + 1, MAX_IN_FLIGHT);
-    else if (roundTripMs > this.#silenceMs) this.#window = Math.max(this.#window - 1, BATCH);
-  }
-
-  /** Reports whether a call has timed out although others were decided in the second half of its wait. */
-  #isCrowdedOut(call: Call): boolean {
-    return this.#hasTimedOut(call) && !call.missedShard && this.#now - this.#decidedAt <= this.#timeoutMs / 2;
-  }
-
-  #noteDecision(): void {
-    const uninterrupted = this.#outage === undefined && this.#now - this.#decidedAt <= this.#silenceMs;
-    const gapMs = uninterrupted ? this.#now - this.#decidedAt : 0;
-    this.#decidedAt = this.#now;
-    this.#decidingMs += gapMs;
-    if (gapMs > 0) this.#shedRequests();
-  }
-
-  /**
-   * Fails the requests that have waited for half of their timeout while the server was deciding. Otherwise a lasting
-   * overload would send each just before its deadline, and all would be charged, time out and be cancelled.
-   */
   #shedRequests(): void {
-    const shed = this.#queue.takeMatching((call) => {
-      const waitedMs = Math.min(this.#decidingMs - call.decidingMsAtStart, this.#now - call.startedAt);
-      return call.lane === "request" && call.sentAt === 0 && waitedMs >= this.#timeoutMs / 2;
-    });
+    const shed = this.#queue.takeMatching((call) => this.#load.shouldShed(call, this.#now));
     let error: Overloaded | undefined; // shared, because a stack trace costs more than a check
     for (const call of shed) {
       error ??= this.#makeOverloadError();
@@ -298,7 +270,8 @@ export class Transport {
       call.retryAt = this.#now + this.#restMs(this.#now - since);
     } else if (link.state === "up") {
       link.state = "failed";
-      this.#decidedAt = -Infinity;
+      this.#lacksQuorum = true;
+      this.#load.noteOutage();
       this.#blame(link.node, error);
       this.#dial();
     }
@@ -392,6 +365,7 @@ export class Transport {
   #opened(link: Link): void {
     const old = this.#active;
     this.#active = link;
+    this.#load.noteNewConnection();
     this.#nextNode = this.#nodes.indexOf(link.node) + 1;
     link.state = "up";
     link.silentMs = 0;
@@ -413,8 +387,11 @@ export class Transport {
     const failed = link.state === "dialing" || (link.state !== "retired" && link.inFlight.length > 0);
     if (failed) this.#blame(link.node, error);
     else if (link.state === "up") this.#nextNode = this.#nodes.indexOf(link.node);
-    if (link.state === "dialing") this.#decidedAt = -Infinity;
-    if (link === this.#active) this.#active = undefined;
+    if (link.state === "dialing") this.#load.noteOutage();
+    if (link === this.#active) {
+      this.#active = undefined;
+      this.#lacksQuorum = false;
+    }
     link.state = "retired";
     if (link.inFlight.length === 0) this.#forget(link);
     if (failed && this.#isAwaited() && this.#active?.state !== "up") this.#dial();
@@ -452,7 +429,7 @@ export class Transport {
       link.silentMs += this.#tickMs;
       const limit = link.state === "dialing" ? Math.max(this.#timeoutMs, MAX_SILENCE_MS) : this.#silenceMs;
       if (link.silentMs <= limit) continue;
-      if (link === this.#active) this.#window = BATCH;
+      if (link === this.#active) this.#load.noteSilence();
       link.connection.close(`no reply for ${limit} ms`);
     }
 
@@ -467,13 +444,19 @@ export class Transport {
   #endOverdueCalls(): void {
     // While there is a connection, each call waits for its one attempt.
     const unreachable = !this.#active && this.#isDown();
-    for (const call of this.#queue.takeMatching((call) => this.#isOverdue(call, unreachable))) this.#giveUp(call);
+    for (const call of this.#queue.takeMatching((call) => this.#isOverdue(call, unreachable) && !this.#hasGrace(call))) this.#giveUp(call);
     // A call in flight keeps its place until its reply comes. One in the background would only be sent again.
     for (const call of [...this.#links].flatMap((link) => link.inFlight)) {
-      if (call.ended || call.background || !this.#hasTimedOut(call)) continue;
+      if (call.ended || call.background || !this.#hasTimedOut(call) || this.#hasGrace(call)) continue;
       call.markUncertain();
       this.#giveUp(call);
     }
+  }
+
+  /** A failure mode may deny any call, so one that has waited behind the retries of others gets time for its first attempt. */
+  #hasGrace(call: Call): boolean {
+    if (!this.#lacksQuorum || call.error || !this.#isDown()) return false;
+    return this.#now - call.startedAt < this.#timeoutMs + Math.min(STALLED_MS, this.#silenceMs);
   }
 
   #startWatchdog(): Timer {

@@ -15,7 +15,7 @@ import { setUp } from "./scripted.mjs";
 const dir = mkdtempSync(join(tmpdir(), "stint-"));
 const [cert, key, acl, socket] = ["cert.pem", "key.pem", "users.acl", "stint.sock"].map((name) => join(dir, name));
 execFileSync("openssl", ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "1", "-subj", "/CN=stint",
-  "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", cert], { stdio: "pipe" });
+  "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost", "-keyout", key, "-out", cert], { stdio: "pipe" });
 writeFileSync(acl, "user default on >admin ~* &* +@all\nuser app on >s@c,ret ~api:* ~jobs:* +@limiter +@connection\n", { mode: 0o600 });
 
 const server = await startServer(
@@ -103,3 +103,19 @@ test("a Unix socket that is given up is closed", async (t) => {
   await Promise.all([assert.rejects(limiter.limit("api", "erin"), /no reply for 1000 ms/), pass(1300)]);
   await limiter.close();
 });
+
+for (const [name, host, setup, want] of [
+  ["connects", "localhost", "", "true"],
+  ["connects under Jest's fake timers", "localhost", "globalThis.process = Object.create(process, { nextTick: { value() {} } });", "true"],
+  ["checks the certificate's name", "other.localhost", "", "AuthError"],
+]) {
+  test(`TLS to a name whose first address refuses ${name}`, () => {
+    const url = `rediss://:admin@${host}:${server.ports[1]}?ssl_ca_certs=${cert}&ssl_certfile=${cert}&ssl_keyfile=${key}`;
+    const program = `const addresses = [{ address: "127.0.0.2", family: 4 }, { address: "127.0.0.1", family: 4 }];
+      require("node:dns").lookup = (host, options, done) => setImmediate(done, null, addresses);
+      const limiter = new (require("stint").Limiter)(${JSON.stringify(url)});
+      ${setup}
+      limiter.limit("api", "frank").then(({ allowed }) => String(allowed), ({ name }) => name).then(console.log);`;
+    assert.equal(execFileSync(process.execPath, ["--eval", program], { cwd: new URL(".", import.meta.url), encoding: "utf8", timeout: 30_000 }), `${want}\n`);
+  });
+}

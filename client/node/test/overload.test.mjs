@@ -160,3 +160,51 @@ test("a check passes the cancellations that wait", async (t) => {
   await run(500);
   assertOutcome(call, "ok", 0, 500);
 });
+
+test("a distant node gets a full pipeline again after a silence", async (t) => {
+  const { node, run, burst } = await setUpSlowNode(t, 0);
+  burst(1);
+  await run(1300);
+  let sent = 0;
+  for (let trip = 0; trip < 14; trip++) {
+    const before = node.commands.length;
+    burst(IN_FLIGHT);
+    node.perTick = 0;
+    await run(500);
+    node.perTick = Infinity;
+    await run(TICK_MS);
+    sent = node.commands.length - before;
+  }
+  assert.equal(sent, IN_FLIGHT);
+});
+
+test("blocks, grants and overrides pass the checks that wait", async (t) => {
+  const { limiter, run, burst } = await setUpSlowNode(t, 30);
+  burst(3000);
+  const changes = [limiter.block("api", "x"), limiter.grant("api", "x", 1, { id: "a" }), limiter.override("api", "x", "x2"), limiter.unblock("api", "x")].map(watch);
+  await run(4000);
+  assert.ok(changes.every((change) => change.ms <= 1000 && !isOverloaded(change)));
+});
+
+test("after an election in a flood, calls whose replies would come too late are shed", async (t) => {
+  const { node, run, burst } = await setUpSlowNode(t, 30);
+  const { decide } = node;
+  const flood = () => burst(300);
+  await run(3000, flood);
+  Object.assign(node, { decide: () => DOWN, perTick: Infinity });
+  await run(2000, flood);
+  Object.assign(node, { decide, perTick: 30 });
+  await run(5000, flood);
+  await run(5000);
+  // The first pipeline is sent before the node's speed is known.
+  assert.ok(countCommands(node, "limit") <= IN_FLIGHT, `${countCommands(node, "limit")} were cancelled`);
+});
+
+test("without a quorum, a check behind a full pipeline gets its failure mode's answer", async (t) => {
+  const node = await startNode(t, ([, policy]) => (policy === "login" ? decision("closed", 0) : DOWN));
+  const { limiter, pass } = setUp(t, [node]);
+  for (let i = 0; i < 3 * IN_FLIGHT; i++) watch(limiter.limit("api", "x"));
+  const login = watch(limiter.limit("login", "x"));
+  await pass(5300);
+  assertOutcome(login, "closed", 5000, 5300);
+});

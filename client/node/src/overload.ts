@@ -1,0 +1,93 @@
+import type { Call } from "./call.js";
+
+/** Bounds what a failover resends and an overload cancels. A server 80 ms away still gets 3,200 calls a second. */
+const MAX_WINDOW = 256;
+const MIN_WINDOW = 32;
+/** A round trip within this factor of the least is due to distance, not load. */
+const NEAR_LEAST = 1.25;
+/** Per reply. A distant node has too little time to spare for a window that doubles in each round trip. */
+const DISTANT_GROWTH = 0.25;
+
+/** Tells an overload from an outage, and decides how much is sent in one. `now` is on the watchdog's clock. */
+export class LoadControl {
+  readonly #timeoutMs: number;
+  readonly #silenceMs: number;
+
+  #window = MAX_WINDOW;
+  /** The last and the least that were measured on this connection. */
+  #roundTripMs = 0;
+  #leastRoundTripMs = Infinity;
+  /** When the last decision came that was no failure mode's. Silence alone does not erase it. */
+  #decidedAt = -Infinity;
+  /** The sum of the times between decisions, without outages and failovers. */
+  #decidingMs = 0;
+
+  constructor(timeoutMs: number, silenceMs: number) {
+    this.#timeoutMs = timeoutMs;
+    this.#silenceMs = silenceMs;
+  }
+
+  /** How many calls may be in flight. */
+  get window(): number {
+    return Math.floor(this.#window);
+  }
+
+  get isThrottled(): boolean {
+    return this.#window < MAX_WINDOW;
+  }
+
+  get decidingMs(): number {
+    return this.#decidingMs;
+  }
+
+  /** A call that has waited for half of its timeout must get its reply in the other half. */
+  fitWindow(roundTripMs: number): void {
+    this.#roundTripMs = roundTripMs;
+    this.#leastRoundTripMs = Math.min(this.#leastRoundTripMs, roundTripMs);
+    if (roundTripMs < this.#silenceMs / 2) this.#resizeWindow(1);
+    else if (roundTripMs > this.#silenceMs) this.#resizeWindow(-1);
+    else if (roundTripMs <= this.#leastRoundTripMs * NEAR_LEAST) this.#resizeWindow(DISTANT_GROWTH);
+  }
+
+  /** Returns whether `decidingMs` has grown, so that more calls may be due for shedding. */
+  noteDecision(now: number, endsOutage: boolean): boolean {
+    const uninterrupted = !endsOutage && now - this.#decidedAt <= this.#silenceMs;
+    const gapMs = uninterrupted ? now - this.#decidedAt : 0;
+    this.#decidedAt = now;
+    this.#decidingMs += gapMs;
+    return gapMs > 0;
+  }
+
+  noteNewConnection(): void {
+    this.#roundTripMs = 0;
+    this.#leastRoundTripMs = Infinity;
+  }
+
+  /** A silent node may only be busy. */
+  noteSilence(): void {
+    this.#window = MIN_WINDOW;
+  }
+
+  noteOutage(): void {
+    this.#decidedAt = -Infinity;
+  }
+
+  /** Without shedding, a lasting overload would send each request just before its deadline, to be charged and cancelled. */
+  shouldShed(call: Call, now: number): boolean {
+    if (call.lane !== "request" || call.sentAt !== 0) return false;
+    const ageMs = now - call.startedAt;
+    if (ageMs < this.#timeoutMs / 2) return false;
+    // A failover may have used up the call's time. The margin allows for round trips that still grow.
+    const tooLate = this.#timeoutMs - ageMs < 4 * this.#roundTripMs;
+    return tooLate || this.#decidingMs - call.decidingMsAtStart >= this.#timeoutMs / 2;
+  }
+
+  /** Reports whether others were decided in the second half of the wait of a call that times out now. */
+  isOverloaded(now: number): boolean {
+    return now - this.#decidedAt <= this.#timeoutMs / 2;
+  }
+
+  #resizeWindow(change: number): void {
+    this.#window = Math.max(MIN_WINDOW, Math.min(this.#window + change, MAX_WINDOW));
+  }
+}
