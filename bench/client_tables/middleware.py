@@ -17,7 +17,6 @@ from .installs import (
     FASTIFY,
     FLASK,
     REDIS_RATE,
-    RELEASE_COMMIT,
     Installs,
 )
 from .load import Application, Sample, measure_load
@@ -62,7 +61,7 @@ ROWS = {
     "nethttp": Row("net/http", "redis_rate", lambda installs, _: ([installs.nethttp], [installs.nethttp_redis_rate]),
                    [REDIS_RATE], policy=TOKEN_BUCKET),
     "nethttp-cluster": Row("net/http on three nodes", "the client of 0.5", lambda installs, _: ([installs.nethttp], [installs.nethttp_release]),
-                           [f"the Go client of 0.5 ({RELEASE_COMMIT})"], policy=TOKEN_BUCKET, nodes=3),
+                           ["the Go client of 0.5"], policy=TOKEN_BUCKET, nodes=3),
     "fastapi": Row("FastAPI", "slowapi", use_script("fastapi_app.py"), ["Python", *FASTAPI], LEGACY_HEADERS),
     "flask": Row("Flask", "Flask-Limiter", use_script("flask_app.py"), ["Python", *FLASK], LEGACY_HEADERS),
 }
