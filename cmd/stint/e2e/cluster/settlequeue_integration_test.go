@@ -84,7 +84,8 @@ func TestTheGoClientBillsExactlyThroughOutages(t *testing.T) {
 					}
 					apps = append(apps, &billedApp{reserver: newReserver(t, cl, o, nodes...), key: key})
 				}
-				for _, mode := range []goclient.Mode{goclient.Error, goclient.Closed, goclient.Open, goclient.Local} {
+				addApp("short", goclient.Options{Timeout: 50 * time.Millisecond}, g...) // the default can outlast a failover
+				for _, mode := range []goclient.Mode{goclient.Error, goclient.Closed, goclient.Open, goclient.Local, goclient.Policy} {
 					addApp(mode.String(), goclient.Options{Mode: mode}, g...)
 				}
 				addApp("retry", goclient.Options{Retry: time.Second}, g...)
