@@ -95,9 +95,11 @@ func (b *batcher) awaitResult(ctx context.Context, call *batchedCall) attempt {
 		return attempt{err: errNotSent}
 	}
 	// A cancelled caller still needs the reply to what was sent: it may hold a lease.
-	select {
-	case <-call.done:
-	case <-time.After(time.Until(call.deadline)):
+	if left := time.Until(call.deadline); left > 0 {
+		select {
+		case <-call.done:
+		case <-time.After(left):
+		}
 	}
 	select {
 	case <-call.done:

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"strings"
 	"testing"
@@ -36,8 +37,9 @@ func withModes(modes map[string]any) func([]string) any {
 func TestPolicyModeLearnsFromUse(t *testing.T) {
 	modes := map[string]any{"open": "open", "error": "error", "closed": "closed", "local": "local", "edited": "open", "lifted": "closed",
 		"forbidden": failure("NOPERM no"), "token-bucket:1:1/s": "closed"}
-	bubbleWithDefaults(t, Options{Mode: Policy}, withModes(modes), func(t *testing.T, f *fake, c *Client) {
+	bubbleWithDefaults(t, Options{Mode: Policy}, nil, func(t *testing.T, f *fake, c *Client) {
 		for range 2 {
+			f.set(false, withModes(maps.Clone(modes)))
 			for policy := range modes {
 				_, _ = c.Limit(t.Context(), policy, "k")
 				_, _ = c.Limit(t.Context(), policy, "k")
