@@ -36,7 +36,7 @@ type Period struct {
 // Usage returns what a key has used of a calendar-window policy: the current period, and then the past ones that the
 // policy's HISTORY keeps, newest first. It needs a server, and no failure mode applies.
 //
-// The current Limit is that of the tier in policy, or without one that of the key's last check.
+// The current Limit is that of the tier in policy, or without one that of the key's last check in this period.
 func (c *Client) Usage(ctx context.Context, policy, key string) ([]Period, error) {
 	o := c.doIdempotent(ctx, "USAGE", policy, key)
 	if o.err != nil {
