@@ -107,6 +107,9 @@ func (s *system) checkBuyers() {
 		return
 	}
 	if s.plan.sharded() {
+		for _, n := range s.shards[0] { // or it may have no room for the keys of both
+			n.Must("CONFIG", "SET", "maxmemory", fmt.Sprint(2*smallMemory))
+		}
 		s.Eventually("the second shard is removed", func() bool { return done(s.shards[0][0].Do("SHARDS", "REMOVE", "2", "TOKEN", "buyers")) })
 	}
 	for _, c := range s.customers {
