@@ -17,12 +17,12 @@ import (
 type victimClass uint8
 
 const (
-	classExpired  victimClass = iota
-	classSettled              // and cancels that are not billed: either only stops a delayed attempt
-	classMark                 // its floor withholds refunds from counters, but no retry counts twice and no history changes
-	classUnbilled             // open, under a policy that is not billed
-	classCancel               // under a billed policy, for 30 s: it protects a bill, but only if its request still arrives
-	classBilled               // open, under a billed policy
+	classExpired     victimClass = iota
+	classSettled                 // or cancelled: it only stops a delayed attempt
+	classMark                    // its floor withholds refunds from counters, but no retry counts twice and no history changes
+	classUnbilled                // open, under a policy that is not billed
+	classJustSettled             // or cancelled, under a billed policy, for 30 s: it protects a bill, but only if an attempt still arrives
+	classBilled                  // open, under a billed policy
 )
 
 // rank is the order of eviction. Within a class, receipts go by their expiry. Marks go by their age, because the floor of
@@ -58,8 +58,8 @@ func victimOfReceipt(db uint8, r *receipt.Receipt, now int64) victim {
 	class := classUnbilled
 	settled := r.Flags&receipt.Settled != 0
 	switch {
-	case settled && r.Cost == 0 && r.IsBilled() && now < r.At+settledTTL: // also after its request: a resent one has copies
-		return victim{rank: rank{classCancel, r.At}, at: r.At, db: db}
+	case settled && r.IsBilled() && now < r.At+settledTTL: // a frozen node may hold a copy of a request that was resent
+		return victim{rank: rank{classJustSettled, r.At}, at: r.At, db: db}
 	case settled:
 		return victim{rank: rank{classSettled, r.At}, at: r.At, db: db}
 	case hasBug(bugEvictBilled):

@@ -66,6 +66,12 @@ func TestNoFloodEvictsLongBilledReceipts(t *testing.T) {
 		"cancels": func(*site) func(*Tx, []byte) {
 			return func(tx *Tx, id []byte) { _, _ = tx.Settle(apiKey("flood"), id, 0) }
 		},
+		"settlements": func(s *site) func(*Tx, []byte) {
+			return func(tx *Tx, id []byte) {
+				s.reserving("api", "flood", minuteNs)(tx, id)
+				_, _ = tx.Settle(apiKey("flood"), id, 2)
+			}
+		},
 		"resets": func(*site) func(*Tx, []byte) {
 			return func(tx *Tx, id []byte) {
 				key := append([]byte("other:"), id[max(len(id)-2, 0):]...)
@@ -94,21 +100,25 @@ func TestNoFloodEvictsLongBilledReceipts(t *testing.T) {
 	}
 }
 
-// A frozen node may hold a copy of a request that another node has decided, and that the client has then cancelled.
-func TestACancelOutlastsAFloodAlsoAfterItsRequest(t *testing.T) {
-	eachSite(t, tinyMemory, func(s *site) {
-		s.setPolicy(billedSpec)
-		s.addOther("calendar-window 100000000 month")
-		s.take("k", "a", 60, ReasonOK)
-		s.settle("k", "a", 0, true)
-		s.inBatches(1, s.reserving("other", "k", minuteNs))
-		s.do(func(tx *Tx) { _, _ = tx.Settle([]byte("other:k"), []byte("0"), 0) })
-		s.inBatches(2*1024, s.reserving("other", "flood", minuteNs))
-		s.wantError(ErrSettled)(s.decide("k", "a", 60, limit.Consume))
-		if s.countKnown("other:k", 1) != 0 {
-			s.t.Error("a cancel without a history is kept too")
-		}
-	})
+// A frozen node may hold a copy of a request that another node has decided, and that the client has then settled.
+func TestABilledSettlementOutlastsAFlood(t *testing.T) {
+	for _, final := range []int64{0, 20, 60, 90} {
+		eachSite(t, tinyMemory, func(s *site) {
+			s.setPolicy(billedSpec)
+			s.addOther("calendar-window 100000000 month")
+			s.take("k", "a", 60, ReasonOK)
+			s.settle("k", "a", final, true)
+			s.inBatches(1, s.reserving("other", "k", minuteNs))
+			s.do(func(tx *Tx) { _, _ = tx.Settle([]byte("other:k"), []byte("0"), final) })
+			s.now += settledTTL - second
+			s.inBatches(2*1024, s.reserving("other", "flood", minuteNs))
+			s.wantError(ErrSettled)(s.decide("k", "a", 60, limit.Consume))
+			s.wantUsed("k", final)
+			if s.countKnown("other:k", 1) != 0 {
+				s.t.Errorf("a settlement at %d that is not billed is kept too", final)
+			}
+		})
+	}
 }
 
 func TestAFloodOfIDsSparesTheReservationsOfAnyBilledPolicy(t *testing.T) {
@@ -119,7 +129,7 @@ func TestAFloodOfIDsSparesTheReservationsOfAnyBilledPolicy(t *testing.T) {
 		s.inBatches(3*1024, s.reserving("other", "flood", 10*minuteNs))
 		s.settle("k", "job", 50, true)
 		s.wantUsed("k", 50)
-		if settled, last := s.ks.ReceiptPressure(); settled != receiptBytes || last != s.now {
+		if settled, last := s.ks.ReceiptPressure(); settled != 0 || last != s.now {
 			s.t.Errorf("%d bytes are settled, and the last eviction was at %d", settled, last)
 		}
 	})
@@ -135,8 +145,11 @@ func TestSettledReceiptsMayFillTheBound(t *testing.T) {
 				_, _ = tx.Settle([]byte(name+":"+key), id, 2)
 			}
 		}
-		s.inBatches(100, s.reserving("other", "open", minuteNs))
-		s.inBatches(5*1024, settling("api", "old"))
+		s.inBatches(100, s.reserving("other", "open", 10*minuteNs))
+		for round := range 10 { // the settlements of 30 s take half of the bound
+			s.inBatches(512, settling("api", "old"+strconv.Itoa(round)))
+			s.now += settledTTL
+		}
 		s.inBatches(100, settling("other", "fresh"))
 		s.inBatches(300, settling("api", "new"))
 		for _, key := range []string{"other:open", "other:fresh", "api:new"} {
@@ -146,7 +159,7 @@ func TestSettledReceiptsMayFillTheBound(t *testing.T) {
 		}
 		n := s.ks.ReceiptStats()
 		settled, last := s.ks.ReceiptPressure()
-		if n.Size > n.MaxSize || settled != (n.Stored-100)*receiptBytes || last != 0 {
+		if n.Size > n.MaxSize || settled != (n.Stored-100-300)*receiptBytes || last != 0 {
 			s.t.Errorf("%d bytes are settled, and an open receipt was evicted at %d: %+v", settled, last, n)
 		}
 	})
@@ -189,12 +202,13 @@ func TestTheLatestSettlementsOutlastOlderOnes(t *testing.T) {
 
 func TestTheClassesOfVictims(t *testing.T) {
 	order := []victim{
-		victimOfReceipt(0, &receipt.Receipt{At: 8, Until: MaxReceiptTTL, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}, 9),
+		victimOfReceipt(0, &receipt.Receipt{At: 8, Until: MaxReceiptTTL, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}, 8+settledTTL),
 		victimOfReceipt(0, new(receipt.Cancel(9, 9+settledTTL, false)), 9),
 		victimOfMark(0, 7),
 		victimOfReceipt(0, &receipt.Receipt{Until: 5, Kind: limit.KindBucket}, 9),
 		victimOfReceipt(0, &receipt.Receipt{Until: 6, Kind: limit.KindCalendar, Flags: receipt.Unbilled}, 9),
 		victimOfReceipt(0, new(receipt.Cancel(0, 4, true)), 9),
+		victimOfReceipt(0, &receipt.Receipt{At: 8, Until: MaxReceiptTTL, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}, 7+settledTTL),
 		victimOfReceipt(0, &receipt.Receipt{At: 2, Until: 2, Kind: limit.KindCalendar}, 9), // also as 0.4 has stored it
 		victimOfReceipt(0, &receipt.Receipt{At: 1, Until: 3, Kind: limit.KindCalendar}, 9),
 	}
