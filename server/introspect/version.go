@@ -10,10 +10,10 @@ import (
 const modulePath = "github.com/stint-dev/stint"
 
 // release is the version of this source tree. cmd/stint/package/version.sh reads this line.
-const release = "0.6.0"
+const release = "0.7.0"
 
-// BuildVersion is the version of stint in this program, as main module or dependency, such as "0.6.0". A build from a
-// known commit other than the release's tag adds that commit, as in "0.6.0+1a2b3c4", and ".dirty" if files were changed.
+// BuildVersion is the version of stint in this program, as main module or dependency, such as "0.7.0". A build from a
+// known commit other than the release's tag adds that commit, as in "0.7.0+1a2b3c4", and ".dirty" if files were changed.
 func BuildVersion() string {
 	info, _ := debug.ReadBuildInfo()
 	return moduleVersion(info)
