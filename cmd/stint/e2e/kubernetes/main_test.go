@@ -42,8 +42,8 @@ const (
 	root      = "../../../.."
 	chartPath = "cmd/stint/package/helm"
 
-	// oldRelease is the release whose installations must upgrade: 0.5.
-	oldRelease = "7dd59a9"
+	// oldRelease is the release whose installations must upgrade: 0.6.
+	oldRelease = "6cda8a6"
 	oldImage   = "localhost/stint:" + oldRelease
 )
 
