@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -141,18 +140,14 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 	return limits, t, nil
 }
 
-// wantTypes says what the fields of a body take, if that is no plain string.
-var wantTypes = map[string]string{
-	"ttl": `a string like "10m"`, "max_wait": `a string like "500ms"`,
-	"checks": "a list of objects",
-}
-
 func (b *body) decode(text []byte) error {
 	const example = `Want {"checks": [{"policy": "api", "key": "alice", "cost": 1}]}`
 	d := strictDecoder(text)
 	err := d.Decode(b)
-	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && e.Field != "" {
-		return fmt.Errorf("invalid %s: want %s", e.Field, cmp.Or(wantTypes[e.Field], "a string"))
+	if _, mistyped := errors.AsType[*json.UnmarshalTypeError](err); mistyped {
+		if named := checkMemberTypes(text, ""); named != nil {
+			return named
+		}
 	}
 	if err == nil {
 		if _, more := d.Token(); !errors.Is(more, io.EOF) {
