@@ -160,10 +160,14 @@ func (s *search) escapes() bool {
 	return false
 }
 
+// maxClasses is how many different character classes the bit set of dropEquivalentRunes can hold.
+const maxClasses = 64
+
 // alphabet returns a rune for each kind that the automata tell apart.
 func (s *search) alphabet() []rune {
 	all := []rune("/a0-~")
-	for _, inst := range slices.Concat(s.outer.Inst, s.inner.Inst) {
+	insts := slices.Concat(s.outer.Inst, s.inner.Inst)
+	for _, inst := range insts {
 		for _, c := range inst.Rune {
 			all = append(all, unicode.ToLower(c))
 			if len(inst.Rune) > 1 { // the end of a range
@@ -172,7 +176,51 @@ func (s *search) alphabet() []rune {
 		}
 	}
 	slices.Sort(all)
-	return slices.DeleteFunc(slices.Compact(all), func(c rune) bool { return c < ' ' || c > unicode.MaxRune })
+	all = slices.DeleteFunc(slices.Compact(all), func(c rune) bool { return c < ' ' || c > unicode.MaxRune })
+	return dropEquivalentRunes(all, insts)
+}
+
+// dropEquivalentRunes keeps one of the runes that every instruction treats alike. A class such as \pL has hundreds of
+// ranges, and more with each version of Unicode, so a letter for each range would use up maxWork.
+func dropEquivalentRunes(runes []rune, insts []syntax.Inst) []rune {
+	literals := map[rune]bool{'/': true}
+	var classes []syntax.Inst
+	for _, inst := range insts {
+		sameRanges := func(class syntax.Inst) bool { return slices.Equal(class.Rune, inst.Rune) }
+		if len(inst.Rune) == 1 {
+			for c := inst.Rune[0]; !literals[c]; c = unicode.SimpleFold(c) {
+				literals[c] = true
+			}
+		} else if len(inst.Rune) > 1 && !slices.ContainsFunc(classes, sameRanges) {
+			classes = append(classes, inst)
+		}
+		if len(classes) > maxClasses {
+			return runes
+		}
+	}
+	type kind struct {
+		classes uint64 // bit i: the rune is in classes[i]
+		isWord  bool   // for \b
+	}
+	seen := map[kind]bool{}
+	var kept []rune
+	for _, c := range runes {
+		if literals[c] {
+			kept = append(kept, c)
+			continue
+		}
+		k := kind{isWord: syntax.IsWordChar(c)}
+		for i := range classes {
+			if classes[i].MatchRune(c) {
+				k.classes |= 1 << i
+			}
+		}
+		if !seen[k] {
+			seen[k] = true
+			kept = append(kept, c)
+		}
+	}
+	return kept
 }
 
 // fits reports whether a text that has led to the instructions at pcs may end there.

@@ -35,3 +35,39 @@ func TestShortcutAgreesWithSearch(t *testing.T) {
 		t.Error("the shortcut is never taken")
 	}
 }
+
+func regexpPattern(expr string) Pattern { return Pattern{Regexp: regexp.MustCompile(expr)} }
+
+func TestWorkDoesNotGrowWithUnicodeTables(t *testing.T) {
+	work := func(class string) int {
+		s := search{
+			outer: program(regexpPattern(`^/users/[^/]+/orders$`)),
+			inner: program(regexpPattern(`^/users/[^/` + class + `]+/orders$`)),
+			paths: true,
+		}
+		if s.escapes() {
+			t.Errorf("with %s, the inclusion is not found", class)
+		}
+		return s.work
+	}
+	ascii := work(`a-z`)
+	if all := work(`\pL`); all > 2*ascii {
+		t.Errorf("all letters take %d steps, and ASCII letters %d", all, ascii)
+	}
+}
+
+func TestTheAlphabetKeepsRunesThatPatternsTellApart(t *testing.T) {
+	for _, c := range []struct{ narrow, wide string }{
+		{`^[a-z]$`, `^\pL$`},
+		{`^\pL$`, `^[\pL\p{Nl}]$`},
+		{`^éx$`, `^[éê]x$`},
+		{`^\b.$`, `^.$`},
+		{`^\B.$`, `^.$`},
+	} {
+		narrow := []Pattern{regexpPattern(c.narrow)}
+		wide := []Pattern{regexpPattern(c.wide)}
+		if !includes(wide, narrow, false) || includes(narrow, wide, false) {
+			t.Errorf("%s must include %s, and not the reverse", c.wide, c.narrow)
+		}
+	}
+}
