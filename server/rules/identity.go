@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
+	"unicode"
 
 	"go.yaml.in/yaml/v3"
+	"golang.org/x/text/unicode/rangetable"
 
 	"github.com/stint-dev/stint/engine/caller"
 	"github.com/stint-dev/stint/engine/policy"
@@ -35,7 +38,7 @@ func (f *requestsFile) identify(nodes []*yaml.Node) {
 		if r.Prefix != (caller.Prefix{}) {
 			counts = fmt.Appendf(counts, " /%d/%d", r.Prefix.IPv4, r.Prefix.IPv6)
 		}
-		shape := fmt.Sprintf("%.4x", sha256.Sum256(counts))
+		shape := fmt.Sprintf("%.4x", sha256.Sum256(escapeNewerRunes(counts)))
 		name := r.Name
 		if policy.CheckName([]byte(name)) != nil { // the default, an algorithm
 			name = p.Algorithm() + "-" + shape
@@ -83,4 +86,18 @@ func suffixed(name, suffix string) string {
 func inlinePolicy(spec []byte) (p policy.Policy, ok bool) {
 	ok = policy.IsInline(spec) && policy.ParseInline(spec, &p) == nil
 	return p, ok
+}
+
+// escapeNewerRunes makes the output of %q independent of the Go version. %q escapes unassigned runes, and released
+// counters were named with Go 1.26, which has Unicode 15.0.
+func escapeNewerRunes(quoted []byte) (escaped []byte) {
+	assigned := rangetable.Assigned("15.0.0")
+	for _, c := range string(quoted) {
+		text := string(c)
+		if !unicode.Is(assigned, c) {
+			text = strings.Trim(strconv.QuoteRuneToASCII(c), "'")
+		}
+		escaped = append(escaped, text...)
+	}
+	return escaped
 }
