@@ -28,6 +28,20 @@ jobs:
       - uses: ./.github/actions/setup
       - run: .ci/run
 
+  # A newcomer installs the newest stable Go, not the minimum of go.mod.
+  newest-go:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@v6
+        with: {go-version: stable, check-latest: true, cache: false}
+      - run: make build
+      - uses: ./.github/actions/run-tests
+        with:
+          command: make test TESTFLAGS=-v
+
   # What a newcomer runs, with the make and the bash that Apple ships.
   macos:
     runs-on: macos-15
