@@ -20,7 +20,15 @@ type asking struct {
 	what  string
 	run   func(tx *Tx) string
 	reply string
-	state string // of all keys and policies, after it
+	state []fact // of all keys and policies, after it
+}
+
+// fact is one comparable part of a state: an Info, a policy, an override or the policy file.
+// States are compared after each command, and formatting them would take longer than the commands do.
+type fact struct {
+	DB    uint8
+	Key   string
+	Value any
 }
 
 func reply(r any, err error) string { return fmt.Sprintf("%+v %v", r, err) }
@@ -297,47 +305,47 @@ func eachKey(f func(db uint8, key string)) {
 }
 
 // state is what the oracle has of all keys and policies.
-func (s *script) state() (all string) {
+func (s *script) state() (all []fact) {
 	eachKey(func(db uint8, key string) {
 		if i, found := s.inspect(fmt.Sprint(db, " ", key)); found {
-			all += fmt.Sprintf("%d %s %+v\n", db, key, i)
+			all = append(all, fact{DB: db, Key: key, Value: i})
 		}
 	})
 	for _, p := range s.list() {
-		all += fmt.Sprintf("%+v\n", p)
+		all = append(all, fact{Value: p})
 	}
 	for _, name := range policyNames {
 		for _, k := range scriptKeys {
 			if x := s.overrideOf(name + ":" + k); x.Until > s.now {
-				all += fmt.Sprintf("%s:%s %+v\n", name, k, x)
+				all = append(all, fact{Key: name + ":" + k, Value: x})
 			}
 		}
 	}
-	return all + fmt.Sprint(s.file)
+	return append(all, fact{Value: s.file})
 }
 
 // stateIn is what a transaction tells of them.
-func stateIn(tx *Tx) (all string) {
+func stateIn(tx *Tx) (all []fact) {
 	eachKey(func(db uint8, key string) {
 		tx.Select(db)
 		if i, ok := tx.Inspect([]byte(key)); ok {
-			all += fmt.Sprintf("%d %s %+v\n", db, key, i)
+			all = append(all, fact{DB: db, Key: key, Value: i})
 		}
 	})
 	for _, p := range tx.Policies() {
 		own := p.Policy
 		own.Overrides = 0
-		all += fmt.Sprintf("%+v\n", own)
+		all = append(all, fact{Value: own})
 	}
 	for _, p := range tx.Policies() {
 		for _, k := range scriptKeys {
 			if x, ok := tx.Override(p, []byte(p.Name+":"+k)); ok {
-				all += fmt.Sprintf("%s:%s %+v\n", p.Name, k, x)
+				all = append(all, fact{Key: p.Name + ":" + k, Value: x})
 			}
 		}
 	}
 	tx.End()
-	return all + fmt.Sprint(tx.PolicyFile())
+	return append(all, fact{Value: tx.PolicyFile()})
 }
 
 // runAll runs commands, and returns what is not as it should be.
@@ -347,8 +355,8 @@ func runAll(tx *Tx, commands []asking) (wrong string) {
 		if got := c.run(tx); got != c.reply {
 			return fmt.Sprintf("database %d: %s replies\n%s, want\n%s", c.db, c.what, got, c.reply)
 		}
-		if got := stateIn(tx); got != c.state {
-			return fmt.Sprintf("database %d: %s leaves\n%s, want\n%s", c.db, c.what, got, c.state)
+		if got := stateIn(tx); !slices.Equal(got, c.state) {
+			return fmt.Sprintf("database %d: %s leaves\n%+v, want\n%+v", c.db, c.what, got, c.state)
 		}
 	}
 	return ""

@@ -3,6 +3,7 @@
 package engine
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"testing"
@@ -101,3 +102,149 @@ func TestNoMoreLeasesThanAKeyCanHold(t *testing.T) {
 }
 
 func TestEveryKeyspaceDecidesByDefinitionAtFullSize(t *testing.T) { decideByDefinition(t, rapid.Check) }
+
+func TestPlansDoNotDestroyOneAnotherAtFullSize(t *testing.T) { comparePlansWithModel(t, rapid.Check) }
+
+func TestEachUnitIsBilledOnceAtFullSize(t *testing.T) { compareBillsWithModel(t, rapid.Check) }
+
+func TestTheOverlayDecidesAsTheKeyspaceDoesAtFullSize(t *testing.T) {
+	compareOverlayWithKeyspace(t, rapid.Check)
+}
+
+func TestNoFloodEvictsLongBilledReceiptsAtFullSize(t *testing.T) { floodBilledReceipts(t, 10*1024) }
+
+func TestSettlingIsExactAtFullSize(t *testing.T) { settleExactly(t, 30) }
+
+func TestSettlingCreatesNoUnitAtFullSize(t *testing.T) { settleThroughEdits(t, 300) }
+
+func TestAtomicRemembersABoundedNumberOfReads(t *testing.T) {
+	ks := newKeyspace(t, Options{})
+	o := ks.NewOverlay()
+	ks.Atomic(o, t0, func(tx *Tx) bool {
+		for i := range maxSeen + 100 {
+			_ = tx.Set(filler(i), nil, t0) // expired at once, so this only reads
+		}
+		if len(o.held) > maxSeen {
+			t.Errorf("%d keys are held", len(o.held))
+		}
+		_, err := tx.Add([]byte("n"), 1)
+		return err == nil
+	})
+	at(ks, t0, func(tx *Tx) {
+		if n, err := tx.Add([]byte("n"), 0); n != 1 {
+			t.Errorf("the write after them: %d, %v", n, err)
+		}
+	})
+}
+
+// One search sees only some of the stripes, and fewer unbilled receipts than its list has room for.
+func TestUnbilledReceiptsOfOtherStripesGoFirst(t *testing.T) {
+	const room, unbilled = 2 * victimSample, 1000
+	s := &site{t: t, way: "direct", now: midnight, ks: newKeyspace(t, Options{Shards: 16, MaxMemory: 8 * room * receiptBytes})}
+	s.setPolicy(billedSpec)
+	s.addOther("fixed-window 1000000 1d")
+	s.inBatches(unbilled, s.reserving("other", "k", MaxReceiptTTL))
+	s.inBatches(room-100, s.reserving("api", "k", 10*minuteNs))
+	if known := s.countKnown("api:k", room-100); known != room-100 || s.countKnown("other:k", unbilled) > 100 {
+		t.Errorf("%d of %d billed receipts are left: %+v", known, room-100, s.ks.ReceiptStats())
+	}
+}
+
+// TestAnnouncedKeysMakeRoom fails when memory cannot be freed for a key that was
+// announced, because its transaction holds the locks.
+func TestAnnouncedKeysMakeRoom(t *testing.T) {
+	ks, err := New(Options{MaxMemory: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	tx := new(Tx)
+	fill := func(now int64, n int) (refused int) {
+		for i := 0; i < n; i += MaxAhead {
+			ks.BeginInto(tx, now)
+			var keys [][]byte
+			for j := range MaxAhead {
+				keys = append(keys, fmt.Appendf(nil, "%d:%d", now, i+j))
+			}
+			tx.Ahead(keys)
+			for _, key := range keys {
+				if _, err := tx.Throttle(key, aheadLimit, 5, limit.Consume); err != nil {
+					refused++
+				}
+			}
+			tx.End()
+		}
+		return refused
+	}
+	if fill(1e18, 40_000) == 0 {
+		t.Fatal("the memory holds too much for this test")
+	}
+	if n := fill(1e18+10e9, 5_000); n > 0 {
+		t.Errorf("%d of 5000 were refused though all keys before were full again", n)
+	}
+	if !free(ks) {
+		t.Error("a lock is held after the end")
+	}
+}
+
+func TestTheReserveBeginsAboveWhatALowerLimitFinds(t *testing.T) {
+	eachWayToWrite(t, func(t *testing.T, k *fullKeyspace) {
+		k.fill()
+		k.SetMaxMemory(0)
+		large := bytes.Repeat([]byte("x"), 4<<20)
+		k.must("set", func(tx *Tx) error { return tx.Set([]byte("a"), large, Forever) })
+		k.SetMaxMemory(fullAt)
+		k.must("rename of more than the reserve", func(tx *Tx) error { return tx.Rename([]byte("a"), []byte("b")) })
+
+		restarted := newKeyspace(t, Options{MaxMemory: fullAt, Shards: 4})
+		for _, chunk := range dumped(k.Keyspace, 1<<20) {
+			if err := restarted.Load(chunk); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r := &fullKeyspace{restarted, t, k.way, restarted.NewOverlay(), k.now}
+		r.exhaust("after a restart", r.budget.Used()+1<<20, growFiller)
+
+		k.must("growth", func(tx *Tx) error { return growFiller(tx, 0) })
+		k.must("delete", func(tx *Tx) error { tx.Delete([]byte("b")); return nil })
+		k.Sweep(1)
+		k.exhaust("after memory was freed", max(fullAt, k.budget.Used())+1<<20, growFiller)
+	})
+}
+
+// HISTORY gives every counter a ledger, also above the limit. That must not keep an operator from blocking a key.
+func TestHistoriesLeaveTheReserve(t *testing.T) {
+	const keys = 16_000
+	s := newSite(t, "replicated", 0)
+	useAll := func(tx *Tx) (err error) {
+		for i := 0; i < keys && err == nil; i++ {
+			_, err = tx.Limit(s.policy(tx), apiKey(fmt.Sprint(i)), 1, limit.Consume, nil)
+		}
+		return err
+	}
+	s.setPolicy("calendar-window 100 month")
+	s.must(useAll)
+	s.ks.SetMaxMemory(s.ks.UsedMemory())
+	reserve := s.ks.budget.Above(stepsToOverride)
+	s.setPolicy("calendar-window 100 month HISTORY 1")
+	s.must(useAll)
+	over := s.ks.UsedMemory() - s.ks.MaxMemory()
+	if left := s.ks.budget.Above(stepsToOverride) - over; over <= reserve || left != reserve {
+		t.Errorf("%d bytes above the limit, and %d are left of a reserve of %d", over, left, reserve)
+	}
+	s.override("0", "BLOCK")
+	s.wantError(ErrOOM)(s.decide("new", "", 1, limit.Consume))
+}
+
+func TestTheLatestSettlementsOutlastOlderOnesAtFullSize(t *testing.T) {
+	settleAfterOldSettlements(t, 3*1024)
+}
+
+func TestSettledReceiptsMayFillTheBoundAtFullSize(t *testing.T) { fillBoundWithSettlements(t, 10) }
+
+func TestAFloodOfIDsSparesTheReservationsOfAnyBilledPolicyAtFullSize(t *testing.T) {
+	floodBilledReservation(t, 3*1024)
+}
+
+func TestTheLongestPrefixWinsAtFullSize(t *testing.T) { compareNetworksWithModel(t, 1500) }
+
+func TestAChangeOfALargeLogCostsItsChangeAtFullSize(t *testing.T) { growReplicatedLog(t, 50_000) }

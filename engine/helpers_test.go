@@ -2,8 +2,13 @@ package engine
 
 import (
 	"bytes"
+	"flag"
+	"os"
+	"strconv"
 	"strings"
 	"testing"
+
+	"pgregory.net/rapid"
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -175,4 +180,16 @@ func (r replayer) Append(record []byte) {
 	if err := r.to.Replay(record); err != nil {
 		r.t.Error(err)
 	}
+}
+
+// checkSome is rapid.Check with a tenth of the sequences, for a property that the integration tier checks with all of them.
+// RAPID_CHECKS, which make test-slow sets, is not reduced.
+func checkSome(t rapid.TB, property func(*rapid.T)) {
+	if os.Getenv("RAPID_CHECKS") == "" {
+		checks := flag.Lookup("rapid.checks").Value
+		all := checks.(flag.Getter).Get().(int)
+		_ = checks.Set(strconv.Itoa(max(1, all/10)))
+		defer func() { _ = checks.Set(strconv.Itoa(all)) }()
+	}
+	rapid.Check(t, property)
 }

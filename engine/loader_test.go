@@ -56,8 +56,10 @@ func stored(ks *Keyspace) string {
 	return fmt.Sprintf("%+v\n%x", ks.Stats(0), bytes.Join(dumped(ks, 1<<20), nil))
 }
 
-func TestLoadAllLeavesWhatLoadDoes(t *testing.T) {
-	for seed := range uint64(3) {
+func TestLoadAllLeavesWhatLoadDoes(t *testing.T) { compareLoadAllWithLoad(t, 1) }
+
+func compareLoadAllWithLoad(t *testing.T, seeds ...uint64) {
+	for _, seed := range seeds {
 		random := rand.New(rand.NewPCG(seed, 0))
 		latest, intact := randomFile(t, random)
 		ops := map[Op]bool{}

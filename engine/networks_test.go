@@ -14,7 +14,9 @@ import (
 var networkPolicy = policy.Policy{Name: "api", Kind: limit.KindFixed, Limit: limit.Params{A: 1, C: 3600 * second}, Scale: 100}
 
 // Each network gets a limit of its own, so a decision tells which one applied. The model is a linear search.
-func TestTheLongestPrefixWins(t *testing.T) {
+func TestTheLongestPrefixWins(t *testing.T) { compareNetworksWithModel(t, 300) }
+
+func compareNetworksWithModel(t *testing.T, steps int64) {
 	eachBacking(t, func(t *testing.T, run func(int64, func(*Tx))) {
 		r := rand.New(rand.NewPCG(20, 4))
 		address := func() netip.Addr { // few bits are set, so that networks overlap
@@ -26,7 +28,7 @@ func TestTheLongestPrefixWins(t *testing.T) {
 		type entry struct{ limit, until int64 }
 		model := map[netip.Prefix][]entry{} // the newest first
 		run(t0, func(tx *Tx) { _ = tx.SetPolicy(networkPolicy) })
-		for step := range int64(1500) {
+		for step := range steps {
 			now, a := t0+step*second, address()
 			run(now, func(tx *Tx) {
 				n, e := netip.PrefixFrom(a, r.IntN(a.BitLen()+1)).Masked(), entry{step + 2, now + (1+r.Int64N(100))*second}

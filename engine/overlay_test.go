@@ -105,8 +105,10 @@ func randomCommand(t *rapid.T) []string {
 
 // TestTheOverlayDecidesAsTheKeyspaceDoes runs random commands, with random ends of
 // entries, flushes and sweeps, against a keyspace that decides directly.
-func TestTheOverlayDecidesAsTheKeyspaceDoes(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+func TestTheOverlayDecidesAsTheKeyspaceDoes(t *testing.T) { compareOverlayWithKeyspace(t, checkSome) }
+
+func compareOverlayWithKeyspace(t *testing.T, checkProperty func(rapid.TB, func(*rapid.T))) {
+	checkProperty(t, func(rt *rapid.T) {
 		r := newReplicated(t)
 		direct := newKeyspace(t, Options{Shards: 2})
 		now := int64(1_000_000_000_000)

@@ -424,8 +424,10 @@ func (c *customer) pause(rng *rand.Rand) int64 {
 // Tiers, layers, grants, reservations, refunds, resets, billing days and wrong edits with their rollbacks come in any order,
 // and months end between them.
 // Replies and histories follow the formulas: directly, through restarts, on replicas, and in transactions that are undone.
-func TestPlansDoNotDestroyOneAnother(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+func TestPlansDoNotDestroyOneAnother(t *testing.T) { comparePlansWithModel(t, checkSome) }
+
+func comparePlansWithModel(t *testing.T, checkProperty func(rapid.TB, func(*rapid.T))) {
+	checkProperty(t, func(rt *rapid.T) {
 		c := &customer{now: t0, free: rapid.SampledFrom([]int64{10, 0}).Draw(rt, "limit"), ids: map[string]purchase{}}
 		c.running = &billedMonth{end: c.nextRenewal()}
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 1))

@@ -3,7 +3,6 @@
 package engine
 
 import (
-	"bytes"
 	"fmt"
 	"testing"
 
@@ -127,31 +126,6 @@ func TestEachPartOfTheReserveIsBoundedAndLeavesTheNext(t *testing.T) {
 	})
 }
 
-func TestTheReserveBeginsAboveWhatALowerLimitFinds(t *testing.T) {
-	eachWayToWrite(t, func(t *testing.T, k *fullKeyspace) {
-		k.fill()
-		k.SetMaxMemory(0)
-		large := bytes.Repeat([]byte("x"), 4<<20)
-		k.must("set", func(tx *Tx) error { return tx.Set([]byte("a"), large, Forever) })
-		k.SetMaxMemory(fullAt)
-		k.must("rename of more than the reserve", func(tx *Tx) error { return tx.Rename([]byte("a"), []byte("b")) })
-
-		restarted := newKeyspace(t, Options{MaxMemory: fullAt, Shards: 4})
-		for _, chunk := range dumped(k.Keyspace, 1<<20) {
-			if err := restarted.Load(chunk); err != nil {
-				t.Fatal(err)
-			}
-		}
-		r := &fullKeyspace{restarted, t, k.way, restarted.NewOverlay(), k.now}
-		r.exhaust("after a restart", r.budget.Used()+1<<20, growFiller)
-
-		k.must("growth", func(tx *Tx) error { return growFiller(tx, 0) })
-		k.must("delete", func(tx *Tx) error { tx.Delete([]byte("b")); return nil })
-		k.Sweep(1)
-		k.exhaust("after memory was freed", max(fullAt, k.budget.Used())+1<<20, growFiller)
-	})
-}
-
 // Libraries trim a sorted set, which may delete it, and add to it in the same transaction.
 func TestAKeyThatATransactionEmptiesStillExists(t *testing.T) {
 	eachWayToWrite(t, func(t *testing.T, k *fullKeyspace) {
@@ -162,26 +136,6 @@ func TestAKeyThatATransactionEmptiesStillExists(t *testing.T) {
 		})
 		if (err == nil) != (k.way != "direct") {
 			t.Errorf("error %v", err)
-		}
-	})
-}
-
-func TestAtomicRemembersABoundedNumberOfReads(t *testing.T) {
-	ks := newKeyspace(t, Options{})
-	o := ks.NewOverlay()
-	ks.Atomic(o, t0, func(tx *Tx) bool {
-		for i := range maxSeen + 100 {
-			_ = tx.Set(filler(i), nil, t0) // expired at once, so this only reads
-		}
-		if len(o.held) > maxSeen {
-			t.Errorf("%d keys are held", len(o.held))
-		}
-		_, err := tx.Add([]byte("n"), 1)
-		return err == nil
-	})
-	at(ks, t0, func(tx *Tx) {
-		if n, err := tx.Add([]byte("n"), 0); n != 1 {
-			t.Errorf("the write after them: %d, %v", n, err)
 		}
 	})
 }
@@ -203,28 +157,4 @@ func TestCanHoldAgreesWithSet(t *testing.T) {
 			}
 		}
 	})
-}
-
-// HISTORY gives every counter a ledger, also above the limit. That must not keep an operator from blocking a key.
-func TestHistoriesLeaveTheReserve(t *testing.T) {
-	const keys = 16_000
-	s := newSite(t, "replicated", 0)
-	useAll := func(tx *Tx) (err error) {
-		for i := 0; i < keys && err == nil; i++ {
-			_, err = tx.Limit(s.policy(tx), apiKey(fmt.Sprint(i)), 1, limit.Consume, nil)
-		}
-		return err
-	}
-	s.setPolicy("calendar-window 100 month")
-	s.must(useAll)
-	s.ks.SetMaxMemory(s.ks.UsedMemory())
-	reserve := s.ks.budget.Above(stepsToOverride)
-	s.setPolicy("calendar-window 100 month HISTORY 1")
-	s.must(useAll)
-	over := s.ks.UsedMemory() - s.ks.MaxMemory()
-	if left := s.ks.budget.Above(stepsToOverride) - over; over <= reserve || left != reserve {
-		t.Errorf("%d bytes above the limit, and %d are left of a reserve of %d", over, left, reserve)
-	}
-	s.override("0", "BLOCK")
-	s.wantError(ErrOOM)(s.decide("new", "", 1, limit.Consume))
 }

@@ -3,12 +3,8 @@
 package engine
 
 import (
-	"flag"
 	"fmt"
-	"strconv"
 	"testing"
-
-	"pgregory.net/rapid"
 
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -18,73 +14,32 @@ import (
 // TestVectors fails when a reply differs from the oracle's in any digit,
 // whether full buckets are swept or not.
 func TestVectors(t *testing.T) {
+	var vectors []vector
+	readVectors(t, func(v vector) { vectors = append(vectors, v) })
 	for name, sweep := range map[string]bool{"never swept": false, "always swept": true} {
 		t.Run(name, func(t *testing.T) {
-			readVectors(t, func(v vector) {
+			for _, v := range vectors {
 				ks := newKeyspace(t, Options{Shards: 4})
 				for i := range v.Steps {
 					v.step(t, ks, i)
 					for sweep && ks.Sweep(4) {
 					}
 				}
-			})
+			}
 		})
 	}
 }
 
 func TestEveryKeyspaceDecidesByDefinition(t *testing.T) { decideByDefinition(t, checkSome) }
 
-// checkSome is rapid.Check with a fifth of the sequences, for a property that takes seconds with all of them.
-func checkSome(t rapid.TB, property func(*rapid.T)) {
-	checks := flag.Lookup("rapid.checks").Value
-	all := checks.(flag.Getter).Get().(int)
-	_ = checks.Set(strconv.Itoa(max(1, all/5)))
-	defer func() { _ = checks.Set(strconv.Itoa(all)) }()
-	rapid.Check(t, property)
-}
-
-// TestAnnouncedKeysMakeRoom fails when memory cannot be freed for a key that was
-// announced, because its transaction holds the locks.
-func TestAnnouncedKeysMakeRoom(t *testing.T) {
-	ks, err := New(Options{MaxMemory: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	tx := new(Tx)
-	fill := func(now int64, n int) (refused int) {
-		for i := 0; i < n; i += MaxAhead {
-			ks.BeginInto(tx, now)
-			var keys [][]byte
-			for j := range MaxAhead {
-				keys = append(keys, fmt.Appendf(nil, "%d:%d", now, i+j))
-			}
-			tx.Ahead(keys)
-			for _, key := range keys {
-				if _, err := tx.Throttle(key, aheadLimit, 5, limit.Consume); err != nil {
-					refused++
-				}
-			}
-			tx.End()
-		}
-		return refused
-	}
-	if fill(1e18, 40_000) == 0 {
-		t.Fatal("the memory holds too much for this test")
-	}
-	if n := fill(1e18+10e9, 5_000); n > 0 {
-		t.Errorf("%d of 5000 were refused though all keys before were full again", n)
-	}
-	if !free(ks) {
-		t.Error("a lock is held after the end")
-	}
-}
-
 // TestAChangeOfALargeLogCostsItsChange fails when a log is written as a whole.
-func TestAChangeOfALargeLogCostsItsChange(t *testing.T) {
+func TestAChangeOfALargeLogCostsItsChange(t *testing.T) { growReplicatedLog(t, 5000) }
+
+func growReplicatedLog(t *testing.T, entries int64) {
 	r := newReplicated(t)
 	l := limit.WindowLimit{Limit: 1_000_000, Period: 1e12}
 	now := int64(2e12)
-	for i := range int64(50_000) {
+	for i := range entries {
 		tx := r.o.Begin(now + i)
 		if _, err := tx.Window(limit.KindLog, []byte("k"), l, 2, limit.Consume); err != nil {
 			t.Fatal(err)

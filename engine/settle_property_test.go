@@ -117,7 +117,7 @@ func oneOf[T any](rng *rand.Rand, all ...T) T { return all[rng.IntN(len(all))] }
 
 var settledAlgorithms = []string{"token-bucket", "leaky-bucket", "fixed-window", "sliding-window", "sliding-log", "calendar-window"}
 
-func TestSettlingIsExact(t *testing.T) { settleExactly(t, 30) }
+func TestSettlingIsExact(t *testing.T) { settleExactly(t, 3) }
 
 // settleExactly compares requests, repeats and settlements with the definition, through deletions and failovers.
 func settleExactly(t *testing.T, seeds int) {
@@ -209,7 +209,7 @@ func settleOneRun(s *site, algorithm string, rng *rand.Rand) {
 	s.checkCopy()
 }
 
-func TestSettlingCreatesNoUnit(t *testing.T) { settleThroughEdits(t, 300) }
+func TestSettlingCreatesNoUnit(t *testing.T) { settleThroughEdits(t, 30) }
 
 // settleThroughEdits fails when a key that settles its estimates low has less used than one that was charged the final
 // costs from the beginning, whatever happens to the counters and their policy in between.

@@ -129,8 +129,10 @@ func (b *books) want(want string) {
 
 // Each unit is in the period in which it was admitted, once. While the calendar stays, the model finds that period by
 // stepping back through the local days. When it is edited, the period is the one that was current, and keeps its date.
-func TestEachUnitIsBilledOnce(t *testing.T) {
-	rapid.Check(t, func(r *rapid.T) {
+func TestEachUnitIsBilledOnce(t *testing.T) { compareBillsWithModel(t, checkSome) }
+
+func compareBillsWithModel(t *testing.T, checkProperty func(rapid.TB, func(*rapid.T))) {
+	checkProperty(t, func(r *rapid.T) {
 		pick := func(of ...string) string { return rapid.SampledFrom(of).Draw(r, "word") }
 		units := func() int64 { return rapid.Int64Range(0, 60).Draw(r, "units") }
 		anyZone := func() string {

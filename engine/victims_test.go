@@ -58,7 +58,9 @@ func (s *site) countKnown(key string, n int) (known int) {
 }
 
 // The billed receipts take 97 % of the bound, so each search for victims lists some of them.
-func TestNoFloodEvictsLongBilledReceipts(t *testing.T) {
+func TestNoFloodEvictsLongBilledReceipts(t *testing.T) { floodBilledReceipts(t, 512) }
+
+func floodBilledReceipts(t *testing.T, requests int) {
 	const billed = 990
 	for name, flood := range map[string]func(s *site) func(*Tx, []byte){
 		"short and billed":  func(s *site) func(*Tx, []byte) { return s.reserving("api", "flood", minuteNs) },
@@ -88,7 +90,7 @@ func TestNoFloodEvictsLongBilledReceipts(t *testing.T) {
 				s.setPolicy(billedSpec)
 				s.addOther("calendar-window 100000000 month")
 				s.inBatches(billed, s.reserving("api", "k", 10*minuteNs))
-				s.inBatches(10*1024, flood(s))
+				s.inBatches(requests, flood(s))
 				if known := s.countKnown("api:k", billed); known != billed {
 					s.t.Errorf("%d of %d billed receipts are left", known, billed)
 				}
@@ -122,11 +124,15 @@ func TestABilledSettlementOutlastsAFlood(t *testing.T) {
 }
 
 func TestAFloodOfIDsSparesTheReservationsOfAnyBilledPolicy(t *testing.T) {
+	floodBilledReservation(t, 1100)
+}
+
+func floodBilledReservation(t *testing.T, requests int) {
 	eachBilledSite(t, tinyMemory, func(s *site) {
 		s.addOther("fixed-window 1000000 1d")
 		s.take("k", "job", 9000, ReasonOK, forTenMinutes)
 		s.now += 5 * second
-		s.inBatches(3*1024, s.reserving("other", "flood", 10*minuteNs))
+		s.inBatches(requests, s.reserving("other", "flood", 10*minuteNs))
 		s.settle("k", "job", 50, true)
 		s.wantUsed("k", 50)
 		if settled, last := s.ks.ReceiptPressure(); settled != 0 || last != s.now {
@@ -135,7 +141,9 @@ func TestAFloodOfIDsSparesTheReservationsOfAnyBilledPolicy(t *testing.T) {
 	})
 }
 
-func TestSettledReceiptsMayFillTheBound(t *testing.T) {
+func TestSettledReceiptsMayFillTheBound(t *testing.T) { fillBoundWithSettlements(t, 3) }
+
+func fillBoundWithSettlements(t *testing.T, rounds int) {
 	eachSite(t, tinyMemory, func(s *site) {
 		s.setPolicy(billedSpec)
 		s.addOther("fixed-window 1000000 1d")
@@ -146,7 +154,7 @@ func TestSettledReceiptsMayFillTheBound(t *testing.T) {
 			}
 		}
 		s.inBatches(100, s.reserving("other", "open", 10*minuteNs))
-		for round := range 10 { // the settlements of 30 s take half of the bound
+		for round := range rounds { // the settlements of 30 s take half of the bound
 			s.inBatches(512, settling("api", "old"+strconv.Itoa(round)))
 			s.now += settledTTL
 		}
@@ -179,7 +187,9 @@ func TestBilledReceiptsGoByTheirExpiry(t *testing.T) {
 }
 
 // Old settlements and cancels with a long TTL fill the bound, and the copies of the latest requests are still under way.
-func TestTheLatestSettlementsOutlastOlderOnes(t *testing.T) {
+func TestTheLatestSettlementsOutlastOlderOnes(t *testing.T) { settleAfterOldSettlements(t, 1100) }
+
+func settleAfterOldSettlements(t *testing.T, old int) {
 	for _, final := range []int64{2, 0} {
 		eachSite(t, tinyMemory, func(s *site) {
 			s.setPolicy(billedSpec)
@@ -191,7 +201,7 @@ func TestTheLatestSettlementsOutlastOlderOnes(t *testing.T) {
 				})
 			}
 			s.take("k", "long", 500, ReasonOK, forTenMinutes)
-			settleOthers(3*1024, "old")
+			settleOthers(old, "old")
 			s.now += settledTTL
 			s.settle("k", "long", 50, true)
 			settleOthers(10, "new")
@@ -214,19 +224,6 @@ func TestTheClassesOfVictims(t *testing.T) {
 	}
 	if !slices.IsSortedFunc(order, compareVictims) {
 		t.Errorf("%+v", order)
-	}
-}
-
-// One search sees only some of the stripes, and fewer unbilled receipts than its list has room for.
-func TestUnbilledReceiptsOfOtherStripesGoFirst(t *testing.T) {
-	const room, unbilled = 2 * victimSample, 1000
-	s := &site{t: t, way: "direct", now: midnight, ks: newKeyspace(t, Options{Shards: 16, MaxMemory: 8 * room * receiptBytes})}
-	s.setPolicy(billedSpec)
-	s.addOther("fixed-window 1000000 1d")
-	s.inBatches(unbilled, s.reserving("other", "k", MaxReceiptTTL))
-	s.inBatches(room-100, s.reserving("api", "k", 10*minuteNs))
-	if known := s.countKnown("api:k", room-100); known != room-100 || s.countKnown("other:k", unbilled) > 100 {
-		t.Errorf("%d of %d billed receipts are left: %+v", known, room-100, s.ks.ReceiptStats())
 	}
 }
 

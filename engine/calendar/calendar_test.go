@@ -31,8 +31,14 @@ func period(u Unit, date time.Time) int {
 // reached is the latest date that clocks have shown by now: they may have gone back since. It is found by looking at
 // the clock of every minute since two hours ago. Clocks never went back by more since 1970, and changed at full minutes.
 func reached(place *time.Location, now int64) time.Time {
+	lookBack := 2 * time.Hour
+	_, offset := time.Unix(0, now).In(place).Zone()
+	_, earlierOffset := time.Unix(0, now).Add(-lookBack - time.Minute).In(place).Zone()
+	if offset == earlierOffset { // no zone changed its clocks twice within two hours
+		lookBack = 0
+	}
 	latest := time.Time{}
-	for ago := 2 * time.Hour; ago >= 0; ago -= time.Minute {
+	for ago := lookBack; ago >= 0; ago -= time.Minute {
 		t := time.Unix(0, now).Add(-ago)
 		if ago > 0 {
 			t = t.Truncate(time.Minute)

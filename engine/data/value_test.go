@@ -3,14 +3,18 @@ package data
 import (
 	"bytes"
 	"cmp"
+	"flag"
 	"fmt"
 	"math"
+	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/stint-dev/stint/engine/limit"
 	"pgregory.net/rapid"
+
+	"github.com/stint-dev/stint/engine/limit"
 )
 
 // model is a value as a plain list of rows in order.
@@ -76,14 +80,16 @@ func (m *model) check(t rapid.TB, v *Value) {
 
 // TestModel does the same to a value, to a copy that follows its changes, and to a plain
 // list; and a copy that was taken on the way stays as it was.
-func TestModel(t *testing.T) {
+func TestModel(t *testing.T) { compareValueWithModel(t, checkSome) }
+
+func compareValueWithModel(t *testing.T, checkProperty func(rapid.TB, func(*rapid.T))) {
 	texts := rapid.OneOf(
 		rapid.Custom(func(t *rapid.T) string { return fmt.Sprint("member:", rapid.IntRange(0, 400).Draw(t, "i")) }),
 		rapid.Custom(func(t *rapid.T) string { return strings.Repeat("x", rapid.IntRange(0, 300).Draw(t, "n")) }),
 	)
 	scores := rapid.OneOf(rapid.Float64Range(-3, 3), rapid.Custom(func(t *rapid.T) float64 { return float64(rapid.IntRange(0, 5).Draw(t, "s")) }),
 		rapid.SampledFrom([]float64{math.Inf(1), math.Inf(-1), math.MaxFloat64}))
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, func(t *rapid.T) {
 		m := &model{typ: rapid.SampledFrom([]Type{List, Set, SortedSet, Hash}).Draw(t, "type")}
 		var v, follower, earlier Value
 		v.Open(m.typ, nil)
@@ -367,4 +373,16 @@ func TestGrowBy(t *testing.T) {
 			}
 		}
 	})
+}
+
+// checkSome is rapid.Check with a tenth of the sequences, for a property that the integration tier checks with all of them.
+// RAPID_CHECKS, which make test-slow sets, is not reduced.
+func checkSome(t rapid.TB, property func(*rapid.T)) {
+	if os.Getenv("RAPID_CHECKS") == "" {
+		checks := flag.Lookup("rapid.checks").Value
+		all := checks.(flag.Getter).Get().(int)
+		_ = checks.Set(strconv.Itoa(max(1, all/10)))
+		defer func() { _ = checks.Set(strconv.Itoa(all)) }()
+	}
+	rapid.Check(t, property)
 }

@@ -8,12 +8,14 @@ import (
 )
 
 // A view decides as a copy does, and leaves the viewed leases and earlier views alone.
-func TestLeasesView(t *testing.T) {
+func TestLeasesView(t *testing.T) { compareViewsWithCopies(t, 6) }
+
+func compareViewsWithCopies(t *testing.T, rounds int) {
 	random, now, g := rand.New(rand.NewPCG(1, 2)), int64(1), new(Leases)
 	for i := range 2000 {
 		g.Apply(LeaseChange{Now: now, ID: fmt.Append(nil, i), Cost: 1, Expiry: 2 + random.Int64N(4000)})
 	}
-	for range 60 {
+	for range rounds {
 		view, copied, before := new(Leases), new(Leases), g.Append(nil)
 		g.View(view)
 		g.CopyTo(copied)

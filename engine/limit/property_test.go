@@ -1,7 +1,10 @@
 package limit
 
 import (
+	"flag"
 	"math/big"
+	"os"
+	"strconv"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -133,11 +136,12 @@ func (s *script) next(t *rapid.T) (request, int64) {
 
 // TestDecisionsEqualRationals fails when any number of any reply, or what is
 // forgotten, differs from arithmetic in exact rationals.
-func TestDecisionsEqualRationals(t *testing.T) {
+func TestDecisionsEqualRationals(t *testing.T) { compareWithRationals(t, checkSome) }
+
+func compareWithRationals(t *testing.T, checkProperty func(rapid.TB, func(*rapid.T))) {
 	for _, kind := range []Kind{KindBucket, KindLeak, KindFixed, KindSliding, KindLog} {
 		t.Run(kind.String(), func(t *testing.T) {
-			t.Parallel()
-			rapid.Check(t, func(t *rapid.T) {
+			checkProperty(t, func(t *rapid.T) {
 				script := drawScript(t, kind)
 				s := newSpace()
 				s.latest = script.now
@@ -316,4 +320,16 @@ func TestWindowsAdmitAtMostTheLimit(t *testing.T) {
 			})
 		})
 	}
+}
+
+// checkSome is rapid.Check with a tenth of the sequences, for a property that the integration tier checks with all of them.
+// RAPID_CHECKS, which make test-slow sets, is not reduced.
+func checkSome(t rapid.TB, property func(*rapid.T)) {
+	if os.Getenv("RAPID_CHECKS") == "" {
+		checks := flag.Lookup("rapid.checks").Value
+		all := checks.(flag.Getter).Get().(int)
+		_ = checks.Set(strconv.Itoa(max(1, all/10)))
+		defer func() { _ = checks.Set(strconv.Itoa(all)) }()
+	}
+	rapid.Check(t, property)
 }

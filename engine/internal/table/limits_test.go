@@ -10,8 +10,9 @@ import (
 
 // One record that stays must not hold the memory of the limits of all that
 // were there with it.
-func TestLimitsComeBackBesideOneThatStays(t *testing.T) {
-	const n = 40_000
+func TestLimitsComeBackBesideOneThatStays(t *testing.T) { releaseAllLimitsButOne(t, 5000) }
+
+func releaseAllLimitsButOne(t *testing.T, n int) {
 	for _, stays := range []int{0, n / 2, n - 1} {
 		acct := &account{budget: NewBudget(0)}
 		l := &limits{acct: acct, hash: goodHash}
@@ -31,7 +32,7 @@ func TestLimitsComeBackBesideOneThatStays(t *testing.T) {
 		numbers[stays], _ = l.intern(limit.Params{A: int64(stays + 1)})
 		fill()
 		full, made := acct.bytes, len(l.chunks)
-		if full > 46*n {
+		if full > 46*int64(n) {
 			t.Errorf("%d bytes for %d limits", full, n)
 		}
 		for round := range 3 {

@@ -344,11 +344,13 @@ func TestDrainShowsTheOldLimit(t *testing.T) {
 }
 
 // Each step of growth is refused once, and then granted.
-func TestRefusedGrowthChangesNothing(t *testing.T) {
+func TestRefusedGrowthChangesNothing(t *testing.T) { growAtBudget(t, 1500) }
+
+func growAtBudget(t *testing.T, records int) {
 	b := NewBudget(0)
 	tab := New(Options{Budget: b, Hash: goodHash})
 	refused := 0
-	for i := range 6000 {
+	for i := range records {
 		key := fmt.Appendf(nil, "key-%d", i)
 		v := bucketAt(second)
 		v.Limit.A = int64(i%500 + 1)
@@ -369,7 +371,7 @@ func TestRefusedGrowthChangesNothing(t *testing.T) {
 	}
 	mustCheck(t, tab)
 	var v limit.Value
-	for i := range 6000 {
+	for i := range records {
 		key := fmt.Appendf(nil, "key-%d", i)
 		tab.Get(tab.hash(key), key, &v)
 		if v.Limit.A != int64(i%500+1) {
