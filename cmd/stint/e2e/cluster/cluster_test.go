@@ -70,25 +70,6 @@ func (c *cluster) ready() {
 
 func raftInfo(n *node) harness.Info { return n.Info("RAFT", "INFO") }
 
-// membersOf returns the rows of RAFT SERVER LIST by node name. It is empty if the node cannot tell.
-func membersOf(n *node) map[string]map[string]any {
-	all := map[string]map[string]any{}
-	for _, row := range rowsOf(n, "RAFT", "SERVER", "LIST") {
-		all[fmt.Sprint(row["node"])] = row
-	}
-	return all
-}
-
-// rowsOf returns the reply of a command that lists maps, or nil.
-func rowsOf(n *node, command ...string) (rows []map[string]any) {
-	reply, _ := n.Do(command...)
-	list, _ := reply.([]any)
-	for _, row := range list {
-		rows = append(rows, harness.Fields(row))
-	}
-	return rows
-}
-
 // must sends a command to whichever node leads, again until it succeeds.
 func (c *cluster) must(args ...string) {
 	c.T.Helper()
@@ -115,12 +96,6 @@ func (c *cluster) reply(n *node, args ...string) any {
 		c.T.Fatalf("node %s, %q: %v", n.Name, args, err)
 	}
 	return v
-}
-
-// remaining returns what is left of the limit that a THROTTLE takes from. It changes nothing.
-func remaining(n *node, take []string) int64 {
-	left, _ := at(2)(n.Must(append(slices.Clip(take), "1", "PEEK")...))
-	return left
 }
 
 // clock stops the clock of all nodes at a unix time in ns, also across restarts; 0 lets it run. All nodes must run.

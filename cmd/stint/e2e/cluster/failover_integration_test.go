@@ -85,3 +85,24 @@ func TestFiveNodesWithTLSFailOverWithoutATimeout(t *testing.T) {
 		}
 	})
 }
+
+func TestOneCutOffFollowerDeposesNobody(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		c := b.startCluster(3, func(_ int, n *node) { n.Config.Raft.ElectionTimeout = 2 * time.Second })
+		leader := c.nodes.AwaitLeader()
+		follower, term := c.nodes.Without(leader)[0], raftInfo(leader)["term"]
+		for _, ways := range [][]struct{ from, to string }{
+			{{leader.Name, follower.Name}}, {{follower.Name, leader.Name}}, {{leader.Name, follower.Name}, {follower.Name, leader.Name}},
+		} {
+			for _, w := range ways {
+				c.SetFault(w.from, w.to, testnet.Fault{Drop: true})
+			}
+			c.Eventually("the follower gives up on the leader", func() bool { return raftInfo(follower)["state"] == "candidate" })
+			c.heal()
+			c.awaitHealthy(follower)
+			if now := raftInfo(follower)["term"]; now != term {
+				t.Fatalf("losing %v has raised the term from %s to %s", ways, term, now)
+			}
+		}
+	})
+}

@@ -76,12 +76,5 @@ func between(r *rand.Rand, least, most time.Duration) time.Duration {
 	return least + time.Duration(r.Int64N(int64(most-least)))
 }
 
-// until repeats what is done until the time is over.
-func until(d time.Duration, do func()) {
-	for end := time.Now().Add(d); time.Now().Before(end); {
-		do()
-	}
-}
-
 // during is how long a fault lasts.
 func during(d time.Duration) { <-time.After(d) }

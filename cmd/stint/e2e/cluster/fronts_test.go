@@ -164,11 +164,3 @@ func checkAsEnvoy(conn *grpc.ClientConn, all []charge) verdict {
 	}
 	return denied
 }
-
-// used is how much of a limit its shard has counted.
-func (f front) used(n *node, c charge) int64 {
-	reply := n.Must("LIMIT", c.policy, f.key(c), "0", "PEEK")
-	limit, _ := at(1)(reply)
-	remaining, _ := at(2)(reply)
-	return limit - remaining
-}

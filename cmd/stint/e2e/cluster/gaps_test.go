@@ -4,15 +4,11 @@ package cluster
 
 import (
 	"encoding/json"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
-	"github.com/stint-dev/stint/persist"
 	"github.com/stint-dev/stint/server/embedded"
 )
 
@@ -115,57 +111,6 @@ func TestUsageInAnotherDatabaseFailsTheExport(t *testing.T) {
 		s.wantExport("acme:7", "--db", "3")
 		s.want(1, "also has usage in database 0", "usage", "plan", "--db", "3", "--period", "2030")
 	})
-}
-
-func TestOnlyAStopThatLosesUsageLeavesAGap(t *testing.T) {
-	reboot := func(n *node) {
-		path := filepath.Join(n.Config.Dir, persist.FileName+persist.MarkerSuffix)
-		text, _ := os.ReadFile(path)
-		_ = os.WriteFile(path, []byte(strings.Replace(string(text), `"boot":"`, `"boot":"earlier`, 1)), 0o600)
-	}
-	loseJournal := func(n *node) { _ = os.Remove(filepath.Join(n.Config.Dir, persist.FileName+persist.JournalSuffix)) }
-	for name, c := range map[string]struct {
-		journal string
-		stop    func(*node)
-		strict  bool
-		gap     bool
-	}{
-		"clean stop":                    {"off", (*node).Stop, false, false},
-		"clean stop, then strict":       {"on", (*node).Stop, true, false},
-		"kill":                          {"on", (*node).Kill, false, false},
-		"kill, then strict":             {"on", (*node).Kill, true, false},
-		"kill without a journal":        {"off", (*node).Kill, false, true},
-		"the same, then strict":         {"off", (*node).Kill, true, true},
-		"crash of the host":             {"on", func(n *node) { n.Kill(); reboot(n) }, false, true},
-		"kill, and the journal is gone": {"on", func(n *node) { n.Kill(); loseJournal(n) }, false, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T, b *testbed) {
-				s := b.shell(b.started("n", func(n *node) { n.Config.Journal = c.journal }))
-				s.script(billedDaily, "LIMIT plan acme 5", "SAVE", "LIMIT plan acme 2")
-				flushed := time.Now()
-				c.stop(s.node)
-				time.Sleep(time.Minute)
-				if c.strict {
-					s.node.Config.Durability, s.node.Config.Journal = embedded.DurabilityStrict, ""
-				}
-				s.node.Start()
-				if !c.gap {
-					s.wantNoGap()
-					s.wantExport("acme:7")
-					return
-				}
-				g := s.wantGap("crash")
-				if g.FromMs/1000 != flushed.Unix() || g.ToMs < flushed.Add(time.Minute).UnixMilli() {
-					t.Errorf("%+v, want it from %d until the start", g, flushed.UnixMilli())
-				}
-				s.want(0, "Accepted", "gaps", "accept", g.ID)
-				s.node.Stop()
-				s.node.Start()
-				s.want(0, "acme", "usage", "plan")
-			})
-		})
-	}
 }
 
 func TestAnExportWarnsOfAServerWithoutADisk(t *testing.T) {

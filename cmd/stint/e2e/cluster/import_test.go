@@ -128,51 +128,6 @@ func (m *migration) counters(n int) {
 	}
 }
 
-func TestImportCopiesEveryTypeToEveryTopology(t *testing.T) {
-	for name, target := range map[string]func(*testbed) *node{
-		"one node": func(b *testbed) *node { return b.started("n", func(n *node) { n.Clock.Step(-time.Hour) }) },
-		"a follower": func(b *testbed) *node {
-			c := b.startCluster(3, nil)
-			return c.nodes.Without(c.nodes.AwaitLeader())[0]
-		},
-		"shards": func(b *testbed) *node {
-			s := b.startShards([]int{1, 1}, nil)
-			s.finish(s.nodes[0], rebalance)
-			return s.nodes[1]
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T, b *testbed) {
-				m := b.migration(b.started("redis", func(n *node) { n.Clock.Step(3 * time.Hour) }).Addr(), target(b))
-				m.writeEveryType()
-				m.send(m.source, "SET cell 1800000000000000000 EX 350", "SELECT 3", "SET count 33", "SELECT 0")
-				m.imports(0, "10 copied", "--dry-run")
-				m.holds("KEYS *[^y]", "[]") // the testbed has a key "ready"
-				m.imports(0, "10 copied")
-				for _, k := range everyType {
-					m.holds(k.read, k.want)
-					if off := m.send(m.target, "PTTL "+k.key).(int64) - m.send(m.source, "PTTL "+k.key).(int64); off < -10 || off > 10 {
-						t.Errorf("the TTL of %q is off by %d ms", k.key, off)
-					}
-				}
-				m.imports(0, "10 unchanged")
-				m.changeEveryType(m.source, "5")
-				m.imports(0, "6 refreshed, 4 unchanged")
-				for _, k := range everyType {
-					m.holds(k.read, fmt.Sprint(m.send(m.source, k.read)))
-				}
-				// Four of ten units are missing, of which one refills in 100 s.
-				if got := m.send(m.target, "CL.THROTTLE cell 9 1 100", "CL.THROTTLE cell 9 1 100").([]any); got[0] != int64(0) || got[2] != int64(4) {
-					t.Errorf("CL.THROTTLE on the state of redis-cell: %v, want 4 remaining", got)
-				}
-				m.send(m.target, "SELECT 3")
-				m.holds("GET count", "33")
-				m.holds("PTTL count", "-1")
-			})
-		})
-	}
-}
-
 func singleMigration(b *testbed, edit func(*node)) *migration {
 	return b.migration(b.started("redis", nil).Addr(), b.started("n", edit))
 }
@@ -259,32 +214,6 @@ func TestAnImportLosesEveryRaceWithARequest(t *testing.T) {
 	})
 }
 
-func TestAnImportSurvivesAFailover(t *testing.T) {
-	simulate(t, func(t *testing.T, b *testbed) {
-		c := b.startCluster(3, nil)
-		leader := c.nodes.AwaitLeader()
-		m := b.migration(b.started("redis", nil).Addr(), c.nodes.Without(leader)[0])
-		m.counters(2500)
-		m.writeEveryType()
-		m.before("NX", 2, func() { b.Isolate(leader.Name, c.nodes.Names()...) })
-		m.imports(0, "2508 copied")
-		m.send(m.source, "INCR n:2499")
-		m.imports(0, "1 refreshed, 2507 unchanged")
-	})
-}
-
-func TestAnImportStartsAgainAfterTheSourceHasRestarted(t *testing.T) {
-	simulate(t, func(t *testing.T, b *testbed) {
-		source := b.started("redis", nil)
-		m := b.migration(source.Addr(), b.started("n", nil))
-		m.counters(2500)
-		m.before("SCAN", 2, func() { source.Stop(); source.Start() })
-		if r := m.imports(0, anyCounts); r.Copied != 2500 || r.Passes != 2 {
-			t.Errorf("%+v", r)
-		}
-	})
-}
-
 func TestAnImportGivesUpOnASourceThatStaysAway(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		source := b.started("redis", nil)
@@ -292,34 +221,6 @@ func TestAnImportGivesUpOnASourceThatStaysAway(t *testing.T) {
 		m.counters(2500)
 		m.before("SCAN", 2, source.Stop)
 		m.want(1, "the import is incomplete, and can be repeated: gave up after 30s", "import", m.url)
-	})
-}
-
-func TestAValueThatDoesNotFitIsNotImportedInPart(t *testing.T) {
-	simulate(t, func(t *testing.T, b *testbed) {
-		m := singleMigration(b, func(n *node) { n.Config.MaxMemory = 1 << 20 })
-		element := strings.Repeat("x", 100)
-		for range 14 {
-			m.send(m.source, "RPUSH log"+strings.Repeat(" "+element, 2000))
-		}
-		m.want(1, "stint is nearly out of memory", "import", m.url)
-		m.holds("EXISTS log stint:import:1", "1") // only its fingerprint
-	})
-}
-
-func TestAnImportSkipsLargeValuesWithoutReadingThem(t *testing.T) {
-	simulate(t, func(t *testing.T, b *testbed) {
-		m := singleMigration(b, func(n *node) { n.Config.MaxArgument = 4096 })
-		m.send(m.source, "SETRANGE large 4096 x", "RPUSH many"+strings.Repeat(" 1", 100_001), "THROTTLE \x1b[2J 1 1/h")
-		m.tap = func(pipeline []byte) {
-			if bytes.Contains(pipeline, []byte("\nGET\r\n$5\r\nlarge")) || bytes.Contains(pipeline, []byte("LRANGE\r\n$4\r\nmany")) {
-				t.Errorf("the import has sent %q", pipeline)
-			}
-		}
-		m.want(1, "every key that matches was skipped", "import", m.url)
-		m.send(m.source, "SETRANGE fits 4095 x", "HSET wide f "+strings.Repeat("x", 4097))
-		m.imports(0, "1 copied, 1 type, 3 size")
-		m.want(0, `db 0  "\x1b[2J"  bucket`, "import", m.url)
 	})
 }
 

@@ -43,3 +43,58 @@ func TestADroppedHistoryThroughAFailoverOnShards(t *testing.T) {
 		s.wantExport(strings.Join(want, " "), "--period", time.Now().UTC().Format(time.DateOnly))
 	})
 }
+
+func planFile(s *shell, options string) string {
+	return s.file("policies.yaml", "policies:\n  plan: {calendar-window: {limit: 100, period: day}, "+options+"}\n")
+}
+
+// sleepDays waits until noon of a later day, in virtual time.
+func sleepDays(days int) {
+	const day = 24 * time.Hour
+	time.Sleep(time.Until(time.Now().Truncate(day).Add(time.Duration(days)*day + day/2)))
+}
+
+func TestAFileThatDropsAHistoryIsReportedAndCanBeUndone(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := b.shell(b.Add("n"))
+		s.node.Config.PoliciesFile = planFile(s, "history: 30")
+		s.node.Start()
+		restartAfter := func(days int) {
+			s.node.Stop()
+			sleepDays(days)
+			s.node.Start()
+			time.Sleep(2 * time.Second) // of virtual time: until its first flush, the status takes the downtime for a slow disk
+		}
+		day := func(ago int) string { return time.Now().UTC().AddDate(0, 0, -ago).Format(time.DateOnly) }
+		s.script("OVERRIDE SET plan free OPEN", "LIMIT plan a 1")
+		planFile(s, "jitter: 1")
+		restartAfter(1)
+		s.want(1, "usage of plan (revision 2) can no longer be exported", "status")
+		s.want(0, "warning of revision 2: policies: plan is changed. Usage is no longer recorded", "config", "history")
+		s.want(0, "# warning: policies: plan is changed", "config", "show")
+		if !strings.Contains(s.node.Log(), "Usage is no longer recorded") {
+			t.Error("the log does not warn")
+		}
+
+		s.script("LIMIT plan a 2", "DEL plan:a", "LIMIT plan free 500")
+		restartAfter(0)
+		s.want(0, "former usage history continues", "config", "rollback", "--yes")
+		s.want(0, "", "status")
+		s.wantExport("a:1", "--period", day(1))
+		s.wantExport("a:2 free:500", "--period", day(0))
+
+		planFile(s, "jitter: 2")
+		s.node.Reload()
+		b.Eventually("it is adopted", func() bool { return len(s.history()) == 4 })
+		restartAfter(3)
+		s.want(0, "usage of plan (revision 4) can no longer be exported", "status") // a note by now
+		planFile(s, "history: 30")
+		restartAfter(1)
+		s.wantExport("a:2 free:500", "--period", day(4))
+		s.wantNoExport("had no HISTORY", day(2))
+		gap := s.node.Must("GAP", "LIST").([]any)[0].([]any)[1].(string)
+		s.want(0, "", "gaps", "accept", gap)
+		s.wantExport("", "--period", day(2))
+		s.want(0, "", "status")
+	})
+}

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
 // No name is refreshed during the rollout, so the last node finds those of all others stale.
@@ -68,4 +70,36 @@ func TestALeaderWithAStaleNameIsReplacedAtOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Only the nodes that have stayed can tell a node without a directory where the leader is.
+func TestAnEmptyNodeFindsALeaderWithAStaleName(t *testing.T) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		c, p := b.startPods(3)
+		moved, empty := c.nodes[0], c.nodes[1]
+		for _, n := range (harness.Group{moved, empty}) {
+			n.Stop()
+			staleNames["no such host"](p, n, nil)
+			p.move(n)
+			if n == empty {
+				n.Wipe()
+			}
+			n.Start()
+			c.ready()
+			if n == moved {
+				c.awaitCatchUp(n)
+				c.leadBy(n)
+			}
+		}
+	})
+}
+
+// leadBy moves the leadership to a node.
+func (c *cluster) leadBy(n *node) {
+	c.T.Helper()
+	if leader := c.nodes.AwaitLeader(); leader != n {
+		leader.Must("RAFT", "TRANSFER", n.Name)
+	}
+	c.Eventually(n.Name+" leads", func() bool { return c.nodes.Leader() == n })
+	c.ready()
 }

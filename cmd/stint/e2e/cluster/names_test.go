@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
@@ -81,28 +80,6 @@ func (c *cluster) awaitCatchUp(n *node) {
 	}
 }
 
-// Only the nodes that have stayed can tell a node without a directory where the leader is.
-func TestAnEmptyNodeFindsALeaderWithAStaleName(t *testing.T) {
-	simulate(t, func(t *testing.T, b *testbed) {
-		c, p := b.startPods(3)
-		moved, empty := c.nodes[0], c.nodes[1]
-		for _, n := range (harness.Group{moved, empty}) {
-			n.Stop()
-			staleNames["no such host"](p, n, nil)
-			p.move(n)
-			if n == empty {
-				n.Wipe()
-			}
-			n.Start()
-			c.ready()
-			if n == moved {
-				c.awaitCatchUp(n)
-				c.leadBy(n)
-			}
-		}
-	})
-}
-
 func TestTheLeaderTellsAFollowerWhereAnotherIs(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		c, p := b.startPods(3)
@@ -122,16 +99,6 @@ func TestTheLeaderTellsAFollowerWhereAnotherIs(t *testing.T) {
 			t.Errorf("%s is in term %s, and has not heard of the new leader's, %s", moved.Name, got, want)
 		}
 	})
-}
-
-// leadBy moves the leadership to a node.
-func (c *cluster) leadBy(n *node) {
-	c.T.Helper()
-	if leader := c.nodes.AwaitLeader(); leader != n {
-		leader.Must("RAFT", "TRANSFER", n.Name)
-	}
-	c.Eventually(n.Name+" leads", func() bool { return c.nodes.Leader() == n })
-	c.ready()
 }
 
 func TestABootstrapOutlastsANameThatLeadsToAnotherNode(t *testing.T) {

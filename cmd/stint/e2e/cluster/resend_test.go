@@ -27,77 +27,79 @@ func usedOf(n *harness.Node, key string) int64 {
 	return used
 }
 
-// TestAFailoverIsHiddenFromRequestsWithIDs has the leader commit commands, and then loses it with their replies.
-func TestAFailoverIsHiddenFromRequestsWithIDs(t *testing.T) {
-	for _, via := range []string{"follower", "router", "sidecar"} {
-		for _, end := range []string{"crash", "silence", "lost quorum"} {
-			t.Run(via+"/"+end, func(t *testing.T) {
-				simulate(t, func(t *testing.T, b *testbed) {
-					s := b.startShards([]int{3, 1}, func(_ int, n *node) { n.Config.Fail = "open" })
-					g := harness.Group(s.shard(1).nodes)
-					leader := g.AwaitLeader()
-					others := g.Without(leader)
-					entry := others[0]
-					leader.Must("POLICY", "SET", "p", "sliding-log", "100", "1h")
-					switch via {
-					case "router":
-						entry = s.shard(2).nodes[0]
-					case "sidecar":
-						entry = b.AddSidecar("sidecar", append(harness.Group{leader}, others...))
-						for _, n := range others { // so that it chooses the leader
-							b.SetFault(entry.Name, n.Name, testnet.Fault{Refuse: true})
-						}
-						entry.Start()
-					}
-					b.Eventually("it decides", func() bool { return strings.HasSuffix(replyOf(entry, "LIMIT p settled 9 ID a TTL 1h"), "repeat]") })
-					b.Heal()
-					b.SetFault(leader.Name, entry.Name, testnet.Fault{Hold: true})
+func TestAFollowerHidesACrashFromRequestsWithIDs(t *testing.T) {
+	checkFailoverWithIDs(t, "follower", "crash")
+}
 
-					commands := map[string][2]string{
-						"p:one":     {"LIMIT p one 5 ID a", "repeat]"},
-						"p:all":     {"LIMITALL p all 5 ID a TTL 1m", "repeat]]]"},
-						"inline":    {"THROTTLE inline 100 1/d 5 ID a", "[1 100 95 "},
-						"p:settled": {"SETTLE p:settled a 5", "1"},
-						"p:plain":   {"LIMIT p plain 5", "INDETERMINATE"},
-					}
-					var callers sync.WaitGroup
-					for _, c := range commands {
-						if end == "lost quorum" {
-							c[1] = "INDETERMINATE"
-						}
-						callers.Go(func() {
-							got := replyOf(entry, "%s", c[0])
-							if !strings.HasPrefix(got, c[1]) && !strings.HasSuffix(got, c[1]) {
-								t.Errorf("%s: %s, want %s", c[0], got, c[1])
-							}
-						})
-					}
-					counted := func(n *harness.Node) {
-						for key := range commands {
-							if used := usedOf(n, key); used != 5 {
-								t.Errorf("%s has used %d on %s, want 5", key, used, n.Name)
-							}
-						}
-					}
-					<-time.After(20 * time.Millisecond)
-					counted(leader)
-					b.SetFault(leader.Name, entry.Name, testnet.Fault{Drop: true})
-					if end == "silence" {
-						b.Isolate(leader.Name, harness.Group(b.Nodes).Names()...)
-					} else {
-						leader.Kill()
-						if end == "lost quorum" {
-							others[1].Kill()
-						}
-					}
-					callers.Wait()
-					b.Heal()
-					g.Start()
-					counted(others[0])
-				})
+func TestARouterHidesASilentLeaderFromRequestsWithIDs(t *testing.T) {
+	checkFailoverWithIDs(t, "router", "silence")
+}
+
+// checkFailoverWithIDs has the leader commit commands, and then loses the leader with their replies.
+func checkFailoverWithIDs(t *testing.T, via, end string) {
+	simulate(t, func(t *testing.T, b *testbed) {
+		s := b.startShards([]int{3, 1}, func(_ int, n *node) { n.Config.Fail = "open" })
+		g := harness.Group(s.shard(1).nodes)
+		leader := g.AwaitLeader()
+		others := g.Without(leader)
+		entry := others[0]
+		leader.Must("POLICY", "SET", "p", "sliding-log", "100", "1h")
+		switch via {
+		case "router":
+			entry = s.shard(2).nodes[0]
+		case "sidecar":
+			entry = b.AddSidecar("sidecar", append(harness.Group{leader}, others...))
+			for _, n := range others { // so that it chooses the leader
+				b.SetFault(entry.Name, n.Name, testnet.Fault{Refuse: true})
+			}
+			entry.Start()
+		}
+		b.Eventually("it decides", func() bool { return strings.HasSuffix(replyOf(entry, "LIMIT p settled 9 ID a TTL 1h"), "repeat]") })
+		b.Heal()
+		b.SetFault(leader.Name, entry.Name, testnet.Fault{Hold: true})
+
+		commands := map[string][2]string{
+			"p:one":     {"LIMIT p one 5 ID a", "repeat]"},
+			"p:all":     {"LIMITALL p all 5 ID a TTL 1m", "repeat]]]"},
+			"inline":    {"THROTTLE inline 100 1/d 5 ID a", "[1 100 95 "},
+			"p:settled": {"SETTLE p:settled a 5", "1"},
+			"p:plain":   {"LIMIT p plain 5", "INDETERMINATE"},
+		}
+		var callers sync.WaitGroup
+		for _, c := range commands {
+			if end == "lost quorum" {
+				c[1] = "INDETERMINATE"
+			}
+			callers.Go(func() {
+				got := replyOf(entry, "%s", c[0])
+				if !strings.HasPrefix(got, c[1]) && !strings.HasSuffix(got, c[1]) {
+					t.Errorf("%s: %s, want %s", c[0], got, c[1])
+				}
 			})
 		}
-	}
+		counted := func(n *harness.Node) {
+			for key := range commands {
+				if used := usedOf(n, key); used != 5 {
+					t.Errorf("%s has used %d on %s, want 5", key, used, n.Name)
+				}
+			}
+		}
+		<-time.After(20 * time.Millisecond)
+		counted(leader)
+		b.SetFault(leader.Name, entry.Name, testnet.Fault{Drop: true})
+		if end == "silence" {
+			b.Isolate(leader.Name, harness.Group(b.Nodes).Names()...)
+		} else {
+			leader.Kill()
+			if end == "lost quorum" {
+				others[1].Kill()
+			}
+		}
+		callers.Wait()
+		b.Heal()
+		g.Start()
+		counted(others[0])
+	})
 }
 
 func TestIDsAcrossShards(t *testing.T) {

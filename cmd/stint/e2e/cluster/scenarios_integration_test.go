@@ -140,3 +140,10 @@ func everyHistory(t *testing.T, size int, chosen func(scenario) bool) {
 func scenarioNamed(name string) scenario {
 	return scenarios[slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })]
 }
+
+// until repeats what is done until the time is over.
+func until(d time.Duration, do func()) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		do()
+	}
+}

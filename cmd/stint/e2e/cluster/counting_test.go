@@ -6,11 +6,9 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync/atomic"
-	"testing"
 	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
-	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/server/health"
 )
 
@@ -40,25 +38,4 @@ func (c *cluster) count(nodes harness.Group, r *rand.Rand, pause time.Duration, 
 		}
 	})
 	return func() int64 { stopClients(); return sum.Load() }
-}
-
-func TestOneCutOffFollowerDeposesNobody(t *testing.T) {
-	simulate(t, func(t *testing.T, b *testbed) {
-		c := b.startCluster(3, func(_ int, n *node) { n.Config.Raft.ElectionTimeout = 2 * time.Second })
-		leader := c.nodes.AwaitLeader()
-		follower, term := c.nodes.Without(leader)[0], raftInfo(leader)["term"]
-		for _, ways := range [][]struct{ from, to string }{
-			{{leader.Name, follower.Name}}, {{follower.Name, leader.Name}}, {{leader.Name, follower.Name}, {follower.Name, leader.Name}},
-		} {
-			for _, w := range ways {
-				c.SetFault(w.from, w.to, testnet.Fault{Drop: true})
-			}
-			c.Eventually("the follower gives up on the leader", func() bool { return raftInfo(follower)["state"] == "candidate" })
-			c.heal()
-			c.awaitHealthy(follower)
-			if now := raftInfo(follower)["term"]; now != term {
-				t.Fatalf("losing %v has raised the term from %s to %s", ways, term, now)
-			}
-		}
-	})
 }
