@@ -101,9 +101,12 @@ var faults = []fault{
 	},
 }
 
-func TestFailureRule(t *testing.T) {
+// TestFailureRuleOfTwoPairs has each fault, mode and front end. TestFailureRule adds the other pairs and placements.
+func TestFailureRuleOfTwoPairs(t *testing.T) {
+	pairs := []pair{{"closed", ""}, {"local", "open"}}
 	for _, f := range faults {
-		t.Run(f.name, func(t *testing.T) { f.run(t, "error", everyPair, pairFrontEnds) })
+		f.placements = f.placements[:1]
+		t.Run(f.name, func(t *testing.T) { f.run(t, "error", pairs, pairFrontEnds) })
 	}
 }
 

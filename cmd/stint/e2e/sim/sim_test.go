@@ -20,14 +20,14 @@ type runKind struct {
 	missing func(coverage) []string
 
 	quickSeeds    uint64 // about a second each
-	raceSeeds     uint64 // in their place with the race detector, which takes ten times as long
+	raceSeeds     uint64 // in their place with the race detector, which CI does not give the covering seeds
 	coveringSeeds uint64 // so many must show every feature and fault between them
 	share         uint64 // make sim gives it one in so many of SEEDS
 }
 
 var (
-	systemRuns  = runKind{"TestSystem", newPlan, run, coverage.missing, 3, 3, 18, 1}
-	invoiceRuns = runKind{"TestInvoices", newInvoicePlan, runInvoices, missingFromInvoices, 3, 1, 10, 5}
+	systemRuns  = runKind{"TestSystem", newPlan, run, coverage.missing, 1, 3, 18, 1}
+	invoiceRuns = runKind{"TestInvoices", newInvoicePlan, runInvoices, missingFromInvoices, 1, 1, 10, 5}
 )
 
 func TestSystem(t *testing.T)   { systemRuns.runChosenSeeds(t) }

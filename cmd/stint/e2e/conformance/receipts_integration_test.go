@@ -1,0 +1,7 @@
+//go:build integration && unix && !race
+
+package conformance
+
+import "testing"
+
+func TestReceiptsInClusters(t *testing.T) { runReceipts(t, "follower", "shards") }
