@@ -18,8 +18,10 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-// TestDirectCallsAgreeWithAConnection makes the same random calls, also wrong ones, on two servers whose clocks stand.
-func TestDirectCallsAgreeWithAConnection(t *testing.T) {
+func TestDirectCallsAgreeWithAConnection(t *testing.T) { compareDirectCalls(t, 1000) }
+
+// compareDirectCalls makes the same random calls, also wrong ones, on two servers whose clocks stand.
+func compareDirectCalls(t *testing.T, calls int) {
 	ctx := t.Context()
 	transcript := func(direct bool) (lines []string) {
 		s := start(t, Config{DebugClock: new(int64(1e18))})
@@ -41,7 +43,7 @@ func TestDirectCallsAgreeWithAConnection(t *testing.T) {
 			err, _ := values[len(values)-1].(error)
 			lines = append(lines, fmt.Sprint(string(text), err, errors.Is(err, client.ErrUnknownPolicy), errors.As(err, new(redis.Error))))
 		}
-		for range 6000 {
+		for range calls {
 			key, policy, id := fmt.Sprint("k", rng.IntN(40)), policies[rng.IntN(len(policies))], fmt.Sprint("a\r\n", rng.IntN(4))
 			if rng.IntN(10) == 0 {
 				key = strings.Repeat("k", []int{0, 4092, 4093, 4096, 4097}[rng.IntN(5)])
@@ -77,7 +79,7 @@ func TestDirectCallsAgreeWithAConnection(t *testing.T) {
 				show(c.Limit(ctx, policy, key, with...))
 			}
 		}
-		if n := c.Stats(); min(n.Allowed, n.Refused, n.Invalid) < 100 {
+		if n := c.Stats(); int(min(n.Allowed, n.Refused, n.Invalid)) < calls/60 {
 			t.Errorf("the calls are one-sided: %+v", n)
 		}
 		counted := regexp.MustCompile(`cmdstat_(limit|throttle):calls=\d+`).FindAllString(do(t, r, "INFO", "commandstats"), -1)

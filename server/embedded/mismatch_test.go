@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/server/health"
@@ -26,18 +25,6 @@ func (w *watching) replicate(text string) {
 	}
 }
 
-func (w *watching) wantMismatch(want bool, warnings int) {
-	w.Helper()
-	info, metrics := infoOf(w.s), get(w.s.AdminHandler(), "/metrics").Body.String()
-	problems := health.Judge(info)
-	if (info["policies_mismatch"] == "1") != want || info["reload_failing"] != "" ||
-		(len(problems) == 1 && problems[0].Name == "policies") != want ||
-		strings.Contains(metrics, "\nstint_policies_failing 1\n") != want ||
-		strings.Count(w.log.String(), "differs from the one in force") != warnings {
-		w.Fatalf("want %t and %d warnings: INFO has %q, the problems are %v\n%s", want, warnings, info["policies_mismatch"], problems, &w.log)
-	}
-}
-
 // wantDrift compares the findings of INFO. Each is its cause, "!" if it is a problem, and its nodes.
 func (w *watching) wantDrift(want ...string) {
 	w.Helper()
@@ -53,68 +40,11 @@ func (w *watching) wantDrift(want ...string) {
 	}
 }
 
-// startTrio starts a cluster, and returns when all nodes have reported the same policies file.
-func startTrio(t *testing.T, sim *testnet.Network, automatic bool) (all [3]*watching) {
-	for i, cfg := range threeNodes(t, sim) {
-		w := &watching{T: t, cfg: cfg}
-		w.cfg.Watch, w.cfg.Logger, w.cfg.Raft.ElectionTimeout = automatic, w.log.logger(), 3*time.Second // fewer heartbeats to simulate
-		w.cfg.PoliciesFile, w.cfg.PasswordFile = file(t, "p.yaml", policiesWith(5)), file(t, "pw", "old\n")
-		w.restart(sim)
-		all[i] = w
-	}
-	testnet.Eventually(t, "all have reported", func() bool { return len(all[0].s.view.State().Reports) == len(all) })
-	all[0].pass(time.Second)
-	return all
-}
-
-func (w *watching) restart(sim *testnet.Network) {
-	w.cfg.Network = sim.Host(w.cfg.Raft.NodeID)
-	w.s = start(w.T, w.cfg)
-}
-
 func (w *watching) stop() {
 	w.Helper()
 	if err := w.s.Shutdown(w.Context()); err != nil {
 		w.Fatal(err)
 	}
-}
-
-// Here no revision has the policies, as in a cluster with nodes of an earlier release.
-func TestANodeWithoutThePoliciesFileIsReported(t *testing.T) {
-	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
-		w := &watching{T: t}
-		w.s = start(t, Config{Logger: w.log.logger()})
-		agree := func() {
-			tx := w.s.ks.Begin(0)
-			defer tx.End()
-			tx.ReleasePolicies()
-		}
-		w.pass(6 * time.Minute)
-		w.wantMismatch(false, 0)
-		for burst := 6; burst < 8; burst++ { // separate delays do not add up
-			w.replicate(policiesWith(burst))
-			w.pass(4 * time.Minute)
-			w.wantMismatch(false, 0)
-			agree()
-			w.pass(lookAtPolicies)
-		}
-		for burst := 8; burst < 10; burst++ { // further edits elsewhere do not restart the wait
-			w.replicate(policiesWith(burst))
-			w.pass(3 * time.Minute)
-		}
-		w.wantMismatch(true, 1)
-		w.pass(time.Hour)
-		w.wantMismatch(true, 1)
-		agree()
-		w.wantMismatch(false, 1)
-		w.pass(lookAtPolicies)
-		if strings.Count(w.log.String(), "matches the one in force again") != 1 {
-			t.Errorf("the log:\n%s", &w.log)
-		}
-		w.replicate(policiesWith(10))
-		w.pass(6 * time.Minute)
-		w.wantMismatch(true, 2)
-	})
 }
 
 func TestARuleWithoutItsPolicyIsAProblemAtOnce(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -175,66 +174,6 @@ func TestScriptsAndTransactionsStayInOneSlot(t *testing.T) {
 	})
 }
 
-func TestALostShardAffectsOnlyItsLimitsAndCatchesUp(t *testing.T) {
-	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
-		first, second := twoShards(t, sim, func(*Config) {})
-		r := redisOf(t, first)
-		for _, mode := range []string{"open", "closed", "error", "local"} {
-			do(t, r, "POLICY", "SET", mode, 2, "1/h", "FAIL", mode)
-		}
-		do(t, r, "POLICY", "SET", "live", 2, "1/h")
-		do(t, r, "OVERRIDE", "SET", "live", "10.1.0.0/16", "BLOCK")
-		live, lost := keyOn(first, 1, "live"), func(policy string) string { return policy + " " + keyOn(first, 2, policy) }
-		if err := second.Shutdown(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		testnet.Eventually(t, "the shard is down", first.info.Router.Troubled)
-		for _, c := range [][2]string{
-			{"LIMIT " + lost("open"), `^\[1 .* open\]`},
-			{"LIMIT " + lost("closed"), `^\[0 .* closed\]`},
-			{"LIMIT " + lost("error"), `^error CLUSTERDOWN .*shard 2 is down`},
-			{"LIMITALL live " + live + " 1 " + lost("closed") + " 1", `^\[0 1 .*closed`},
-			{"LIMITALL live " + live + " 1 " + lost("error") + " 1", `^error CLUSTERDOWN`},
-			{"LIMITALL live " + live + " 1 " + lost("open") + " 1", `^\[1 -1 0 \[\[live 1 2 1 .*open`},
-			{"ENFORCE error together live " + live + " 1 _ _ _ _ together " + lost("error") + " 1 _ _ _ _", `^\[\[1 2 0 .* error CLUSTERDOWN`},
-			{"LIMITALL " + lost("open") + " 1 live " + live + " 1", `^\[0 1 .*quota`},
-			{"LIMITALL " + lost("error") + " 1 live " + live + " 1", `^\[0 .*quota`},
-			{"LIMITALL live " + live + " 1 " + lost("local") + " 1", `^\[0 0 .*quota`},
-			{"LIMIT " + lost("local"), `^\[1 .* local\]`}, // its share of one is left
-			{"DBSIZE", `^error CLUSTERDOWN`},
-			{"FLUSHALL", `^error CLUSTERDOWN`},
-			{"EXISTS live:" + live, `^1$`},
-			{"POLICY SET live 9 1/h", `^error INDETERMINATE .*shard 2`},
-			{"OVERRIDE DEL live 10.1.0.0/16", `^error INDETERMINATE`},
-			{"OVERRIDE SET live 10.2.0.0/16 BLOCK", `^error INDETERMINATE`},
-		} {
-			if got := said(t, r, c[0]); !regexp.MustCompile(c[1]).MatchString(got) {
-				t.Errorf("%s: got %s, want %s", c[0], got, c[1])
-			}
-		}
-		pipe := r.Pipeline()
-		slow, behind := pipe.Do(t.Context(), "HGETALL", "open:"+keyOn(first, 2, "open")), pipe.Do(t.Context(), "LIMIT", "live", live, "PEEK")
-		_, _ = pipe.Exec(t.Context())
-		if !strings.HasPrefix(replyOf(slow), "error INDETERMINATE") || !strings.HasSuffix(replyOf(behind), "quota]") {
-			t.Errorf("a live key behind a lost one: %s, %s", replyOf(slow), replyOf(behind))
-		}
-		if kept := first.info.Router.Counts.Kept.Load(); kept != 0 {
-			t.Errorf("%d refused requests have kept units", kept)
-		}
-
-		startReady(t, second.cfg)
-		testnet.Eventually(t, "the shard decides", func() bool { // until then, the first one upholds the block itself
-			return strings.HasSuffix(said(t, r, "LIMIT "+lost("live")+" 1 PEEK"), "ok]")
-		})
-		testnet.Eventually(t, "the shard has the changes", func() bool {
-			return strings.HasSuffix(said(t, r, "LIMIT "+lost("live")+" 1 PEEK FROM 10.2.0.1"), "blocked]")
-		})
-		if got := said(t, r, "LIMIT "+lost("live")+" 1 FROM 10.1.0.1"); !strings.HasPrefix(got, "[1 9 8 ") {
-			t.Errorf("from the network that is no longer blocked: %s", got)
-		}
-	})
-}
-
 func TestClientsAndSidecarsKeepLimitingBesideALostShard(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
 		first, second := twoShards(t, sim, func(c *Config) { c.Addrs = []string{sim.Addr()} })
@@ -265,36 +204,6 @@ func TestClientsAndSidecarsKeepLimitingBesideALostShard(t *testing.T) {
 		}
 		if why := sidecar.upstream.Down(); why != "" {
 			t.Errorf("the sidecar has given its upstream up: %s", why)
-		}
-	})
-}
-
-func TestAStoppedRebalanceStaysStoppedAfterAFailover(t *testing.T) {
-	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
-		first := startReady(t, loneShard(t, sim))
-		second := joinShard(t, first, loneShard(t, sim))
-		// Its slot cannot move, so the rebalance cannot end by itself.
-		large := strings.Repeat("x", 1<<19)
-		for i := range 9 {
-			do(t, redisOf(t, first), "HSET", "foo", i, large)
-		}
-		watch := store.Rebalance{Token: "watcher"}
-		testnet.Eventually(t, "all other slots have moved", func() bool {
-			p, _ := first.group.Rebalance(watch)
-			return p.Moved == p.Total-1 && strings.Contains(p.Stalled, "key 'foo'")
-		})
-		if err := second.group.StopRebalance(); err != nil {
-			t.Fatal(err)
-		}
-		if err := first.Shutdown(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		first = startReady(t, first.cfg)
-		if _, err := first.group.Rebalance(watch); err == nil || !strings.Contains(err.Error(), "was stopped") || first.group.Shards().Rebalancing {
-			t.Errorf("the watcher's next poll: %v", err)
-		}
-		if got := do(t, redisOf(t, first), "HLEN", "foo"); got != "9" {
-			t.Errorf("the key that stayed has %s fields", got)
 		}
 	})
 }

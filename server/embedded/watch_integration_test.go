@@ -3,6 +3,9 @@
 package embedded
 
 import (
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,6 +42,65 @@ func TestWatchOutlastsALostQuorum(t *testing.T) {
 		begun := time.Now()
 		if err := w.s.Shutdown(t.Context()); err != nil || time.Since(begun) > time.Second {
 			t.Errorf("the stop took %v: %v", time.Since(begun), err)
+		}
+	})
+}
+
+func TestWatchKeepsTheStateOfABadFile(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
+		w := startWatching(t, true)
+		for option, path := range map[string]string{
+			"policies": w.cfg.PoliciesFile, "rules": w.cfg.RulesFile, "envoy-rules": filepath.Join(w.cfg.EnvoyRulesPath, "a.yaml"),
+			"requirepass-file": w.cfg.PasswordFile, "http-token-file": w.cfg.HTTPTokenFile,
+		} {
+			good, _ := os.ReadFile(path)
+			kept := func() {
+				t.Helper()
+				w.wantFailing(option)
+				if got := w.check("old"); !strings.HasPrefix(got, `"api";q=5;`) || w.check("") != "" || !w.hasPassword("old") || len(w.s.envoyRules.Origins()) != 1 {
+					t.Fatalf("%s: the state has changed, the policy is %q\n%s", option, got, &w.log)
+				}
+			}
+			bad := []string{"", " \n", "# generated: do not edit\n", string(good[:len(good)-2])}
+			if option == "envoy-rules" {
+				bad = append(bad, "domain: other\n# descriptors:\n")
+			}
+			for _, text := range bad {
+				w.edit(path, text)
+				kept()
+			}
+			os.Remove(path)
+			w.pass(time.Minute)
+			kept()
+			w.edit(path, string(good))
+			w.wantFailing()
+		}
+		if log := w.log.String(); strings.Contains(log, "SIGHUP") || strings.Count(log, "level=ERROR") != 5*5+1 {
+			t.Errorf("want one error for each bad file:\n%s", log)
+		}
+	})
+}
+
+func TestALaterLeaderClearsAFailedReload(t *testing.T) {
+	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
+		all := startTrio(t, sim, false)
+		w := all[0]
+		all[1].stop()
+		all[2].stop()
+		for _, n := range all {
+			n.edit(n.cfg.PoliciesFile, policiesWith(7))
+		}
+		if err := w.s.Reload(t.Context()); err == nil {
+			t.Error("a reload succeeds without a quorum")
+		}
+		w.wantDrift("unreported", "no_majority n0")
+		all[1].restart(sim)
+		all[2].restart(sim)
+		w.pass(20 * time.Second)
+		w.wantFailing()
+		w.wantDrift()
+		if infoOf(w.s)["revision"] != "2" {
+			t.Errorf("the file is not adopted:\n%s", &w.log)
 		}
 	})
 }
