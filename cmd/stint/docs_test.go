@@ -233,8 +233,9 @@ func prose(t *testing.T, path string) string {
 func anchors(text string) []string {
 	var names []string
 	seen := map[string]int{}
+	punctuation := regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 	for _, m := range regexp.MustCompile(`(?m)^#+ +(.*)$`).FindAllStringSubmatch(text, -1) {
-		name := regexp.MustCompile(`[^\p{L}\p{N}_ -]`).ReplaceAllString(strings.ToLower(m[1]), "")
+		name := punctuation.ReplaceAllString(strings.ToLower(m[1]), "")
 		name = strings.ReplaceAll(name, " ", "-")
 		seen[name]++
 		if seen[name] > 1 {

@@ -39,7 +39,13 @@ func sources(t *testing.T, name string) (files []string) {
 func TestPagesThatTheCodeNamesExist(t *testing.T) {
 	named := regexp.MustCompile(`\bdocs/([\w/-]+\.md)(?:#([\w-]+))?`)
 	for _, file := range sources(t, `\.(go|ya?ml|json|py|ts|js|sh|conf|cfg|lua|txt|tpl|service|toml)$|(^|/)[\w-]+$`) {
-		for _, m := range named.FindAllStringSubmatch(readRoot(t, file), -1) {
+		var matches [][]string
+		for line := range strings.Lines(readRoot(t, file)) {
+			if strings.Contains(line, "docs/") { // the pattern alone needs a second for all sources
+				matches = append(matches, named.FindAllStringSubmatch(line, -1)...)
+			}
+		}
+		for _, m := range matches {
 			page := filepath.Join(root, "docs", m[1])
 			if _, err := os.Stat(page); err != nil {
 				t.Errorf("%s names %s, which is not there", file, m[0])

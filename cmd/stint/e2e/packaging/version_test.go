@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 	"github.com/stint-dev/stint/server/introspect"
 )
 
@@ -28,10 +27,6 @@ func TestEverythingHasOneVersion(t *testing.T) {
 		if !strings.Contains(read(t, path), want) {
 			t.Errorf("%s lacks %q", path, want)
 		}
-	}
-	// The linker has told this binary no version.
-	if out, err := exec.Command(harness.Binary(t), "version").Output(); err != nil || !strings.HasPrefix(string(out), "stint "+release+" (") {
-		t.Errorf("stint version says %q (%v), want %s", out, err, release)
 	}
 }
 

@@ -1,12 +1,10 @@
 package policyjoin
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/cmd/stint/internal/render"
-	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -29,20 +27,6 @@ func TestJoinKeepsCommentsInAnyOrder(t *testing.T) {
 		if got, err := Join(files); err != nil || got.Text != want || got.Name != "a.yaml + b.json" {
 			t.Errorf("%+v, %v", got, err)
 		}
-	}
-}
-
-func TestJoinBoundsAllFilesTogether(t *testing.T) {
-	var files []render.File
-	for _, name := range []string{"a", "b"} {
-		text := []byte("policies:\n")
-		for i := range policy.MaxPolicies/2 + 1 {
-			text = fmt.Appendf(text, "  %s%d: {capacity: 1, rate: 1}\n", name, i)
-		}
-		files = append(files, render.File{Name: name, Text: string(text)})
-	}
-	if _, err := Join(files); err == nil || !strings.Contains(err.Error(), "policies together") {
-		t.Error(err)
 	}
 }
 

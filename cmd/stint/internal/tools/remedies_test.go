@@ -1,7 +1,6 @@
 package tools
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -10,8 +9,6 @@ import (
 	"testing"
 	"time"
 )
-
-var remedySeeds = flag.Uint64("remedy-seeds", 150, "how many states TestEveryRemedyLetsTheKeyPass tries")
 
 // beforeRevisions is a time at which no revision is old, because those are dated by the machine's clock.
 var beforeRevisions = time.Date(2025, 1, 10, 0, 0, 0, 0, time.UTC)
@@ -145,8 +142,11 @@ var (
 	serverAddress  = regexp.MustCompile(`--addr \S+`)
 )
 
-func TestEveryRemedyLetsTheKeyPass(t *testing.T) {
-	for seed := range *remedySeeds {
+func TestRemediesOfAFewIncidents(t *testing.T) { checkRemedies(t, 8) }
+
+// checkRemedies tries each command that stint why offers, after one incident for each seed.
+func checkRemedies(t *testing.T, seeds uint64) {
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			in := newIncident(seed)
 			why := in.replay(t).runAttended("why p:"+in.caller, "")

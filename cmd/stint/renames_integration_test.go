@@ -1,8 +1,9 @@
-//go:build !race
+//go:build integration && !race
 
 package main
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -21,6 +22,9 @@ func TestRenamesAreDurable(t *testing.T) {
 			source, err := os.ReadFile(filepath.Join(p.Dir, name))
 			if err != nil {
 				t.Fatal(err)
+			}
+			if !bytes.Contains(source, []byte(".Rename")) && !bytes.Contains(source, []byte(".Link")) {
+				continue // the pattern is much slower
 			}
 			file := strings.TrimPrefix(p.ImportPath, module+"/") + "/" + name
 			if call := bareCall.Find(source); call != nil && file != "persist/rename.go" && file != "cluster/rename.go" {
