@@ -97,20 +97,3 @@ func TestATrialKeyDoesNotHideTheFirstCustomers(t *testing.T) {
 		t.Errorf("%d bytes, want at least %d", got, least)
 	}
 }
-
-func TestTheForecastSamplesManyKeys(t *testing.T) {
-	const keys = 3 * historySample
-	s := &site{t: t, way: "direct", ks: newKeyspace(t, Options{}), now: month(1).UnixNano()}
-	s.setPolicy("calendar-window 100 month HISTORY 12")
-	s.useAll("customer", keys)
-	want := keys * (ledgerBytes(nil, 12+spareHistory) - ledgerBytes(nil, 0))
-	if got := s.ks.Stats(-1).HistoryGrowth; got != want {
-		t.Errorf("%d bytes, want %d", got, want)
-	}
-	first := s.ks.forecast.Load()
-	s.useAll("late", 1)
-	s.ks.Stats(-1)
-	if s.ks.forecast.Load() != first {
-		t.Error("it has sampled again")
-	}
-}

@@ -383,8 +383,10 @@ func TestAViewLetsOthersIn(t *testing.T) {
 
 // TestAFrozenViewIsOfOneInstant changes keys in every way while views are walked,
 // to their ends or not.
-func TestAFrozenViewIsOfOneInstant(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+func TestAFrozenViewIsOfOneInstant(t *testing.T) { changeKeysUnderViews(t, checkSome) }
+
+func changeKeysUnderViews(t *testing.T, checkProperty func(rapid.TB, func(*rapid.T))) {
+	checkProperty(t, func(rt *rapid.T) {
 		track := rapid.Bool().Draw(rt, "track")
 		ks := newKeyspace(t, Options{Shards: 2, Track: track})
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 1))

@@ -5,7 +5,9 @@ package engine
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -248,3 +250,195 @@ func TestAFloodOfIDsSparesTheReservationsOfAnyBilledPolicyAtFullSize(t *testing.
 func TestTheLongestPrefixWinsAtFullSize(t *testing.T) { compareNetworksWithModel(t, 1500) }
 
 func TestAChangeOfALargeLogCostsItsChangeAtFullSize(t *testing.T) { growReplicatedLog(t, 50_000) }
+
+func TestCustomersStayLimitedAndBilledWhileTheirHistoriesOutgrowTheMemory(t *testing.T) {
+	const customers, months = 1000, 5
+	eachSite(t, 0, func(s *site) {
+		s.setPolicy("calendar-window 100 month HISTORY 12")
+		s.goTo(month(1))
+		s.useAll("customer", customers)
+		s.ks.SetMaxMemory(s.ks.UsedMemory() * 100 / 84)
+		for m := 2; m <= months; m++ {
+			s.goTo(month(m))
+			if s.useAll(fmt.Sprint("flood", m), customers) == 0 {
+				s.t.Fatal("the memory is not full")
+			}
+			if n := s.useAll("customer", customers); n > 0 {
+				s.t.Fatalf("month %d: %d customers found no memory", m, n)
+			}
+		}
+		s.must(func(tx *Tx) error {
+			var u Usage
+			for i := range customers {
+				tx.Usage(s.policy(tx), apiKey(fmt.Sprint("customer", i)), &u)
+				if u.Counted != 1 || u.Current.Used != 1 || len(u.Past) != months-1 {
+					return fmt.Errorf("customer %d: %+v", i, u)
+				}
+			}
+			return nil
+		})
+	})
+}
+
+// Between the steps, tables grow and shrink, counters move in memory, and keys get their ledgers.
+func TestScanUsageShowsEachKeyOnce(t *testing.T) {
+	const keys = 4000
+	for _, stripes := range []int{1, 4} {
+		random := rand.New(rand.NewPCG(1, 2))
+		tx := newKeyspace(t, Options{Shards: stripes}).Begin(1_900_000_000 * second)
+		key := func(i int) []byte { return fmt.Append(nil, "pro:", i) }
+		use := func(key []byte) {
+			if _, err := tx.Limit(tx.Policy(proName), key, 1, limit.Force, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		setPro(t, tx, "100 month")
+		for i := range keys {
+			use(key(i))
+		}
+		setPro(t, tx, "100 month HISTORY 1")
+		seen := map[string]int{}
+		for cursor, step := uint64(0), 0; step == 0 || cursor != 0; step++ {
+			cursor = tx.ScanUsage([]byte("pro:"), cursor, 1, func(key []byte) { seen[string(key)]++ })
+			for range 200 {
+				k := key(random.IntN(2 * keys))
+				tx.Delete(k)
+				use(k)
+			}
+			for i := 0; step < 6 && i < 4*keys; i++ {
+				if other := fmt.Append(nil, "other:", i); !tx.Delete(other) {
+					_ = tx.Set(other, []byte("1"), Forever)
+				}
+			}
+		}
+		for i := range 2 * keys {
+			if n := seen[string(key(i))]; n > 1 || (n == 0 && i < keys) {
+				t.Fatalf("%d stripes: key %d was shown %d times", stripes, i, n)
+			}
+			delete(seen, string(key(i)))
+		}
+		tx.End()
+		if len(seen) > 0 {
+			t.Errorf("%d keys without the prefix were shown", len(seen))
+		}
+	}
+}
+
+// TestFullKeysMakeRoomWhereverTheyAre fails when OOM is the answer although
+// another database, or another shard, holds nothing but full buckets.
+func TestFullKeysMakeRoomWhereverTheyAre(t *testing.T) {
+	for _, shards := range []int{1, 64} {
+		ks := newKeyspace(t, Options{MaxMemory: 4 << 20, Shards: shards})
+		n := fillUp(t, ks, t0, bucket(10, 1, second))
+		for i := range 200 {
+			tx := ks.Begin(t0 + 3600*second)
+			tx.Select(uint8(1 + i%3))
+			var err error
+			key := []byte(fmt.Sprint("n", i))
+			switch i % 3 {
+			case 0:
+				_, err = tx.Throttle(key, still(10), 1, limit.Consume)
+			case 1:
+				_, err = tx.Leak(key, still(10), 1, limit.Consume)
+			case 2:
+				_, err = tx.Window(limit.KindLog, key, limit.WindowLimit{Limit: 5, Period: limit.MaxPeriod}, 1, limit.Consume)
+			}
+			tx.End()
+			if err != nil {
+				t.Fatalf("%d shards: key %d: %v, with %d full buckets elsewhere", shards, i, err, n)
+			}
+		}
+		if used := ks.Stats(t0).Memory; used > 4<<20 {
+			t.Errorf("%d shards: %d bytes in use", shards, used)
+		}
+	}
+}
+
+func TestTheForecastSamplesManyKeys(t *testing.T) {
+	const keys = 3 * historySample
+	s := &site{t: t, way: "direct", ks: newKeyspace(t, Options{}), now: month(1).UnixNano()}
+	s.setPolicy("calendar-window 100 month HISTORY 12")
+	s.useAll("customer", keys)
+	want := keys * (ledgerBytes(nil, 12+spareHistory) - ledgerBytes(nil, 0))
+	if got := s.ks.Stats(-1).HistoryGrowth; got != want {
+		t.Errorf("%d bytes, want %d", got, want)
+	}
+	first := s.ks.forecast.Load()
+	s.useAll("late", 1)
+	s.ks.Stats(-1)
+	if s.ks.forecast.Load() != first {
+		t.Error("it has sampled again")
+	}
+}
+
+// TestTheOverlayRefusesWhatDoesNotFit fails when entries, of one new key each or of
+// many, take more memory than there is, or when what is there already can no
+// longer be decided on.
+func TestTheOverlayRefusesWhatDoesNotFit(t *testing.T) {
+	for _, each := range []int{1, 40_000} {
+		t.Run(fmt.Sprint(each, " keys an entry"), func(t *testing.T) {
+			const most = 1 << 20
+			ks := newKeyspace(t, Options{MaxMemory: most, Shards: 1})
+			o := ks.NewOverlay()
+			l := limit.BucketLimit{Capacity: 5, Rate: rate(t, "1/h")}
+			now, refused := int64(1e18), 0
+			tx := o.Begin(now)
+			for i := range 40_000 {
+				if _, err := tx.Throttle(fmt.Appendf(nil, "key %d", i), l, 1, limit.Consume); errors.Is(err, ErrOOM) {
+					refused++
+				} else if err != nil {
+					t.Fatal(err)
+				}
+				if (i+1)%each == 0 {
+					if err := ks.Apply(now, o.Append(nil)); err != nil {
+						t.Fatal(err)
+					}
+					tx = o.Begin(now)
+				}
+			}
+			if used := ks.Stats(now).Memory; refused == 0 || refused > 38_000 || used > most+64<<10 {
+				t.Fatalf("%d refused, %d bytes used", refused, used)
+			}
+			// What one entry needs is estimated, a little too high: fill what is left.
+			for err, i := error(nil), 0; err == nil; i++ {
+				if _, err = o.Begin(now).Throttle(fmt.Appendf(nil, "more %d", i), l, 1, limit.Consume); err == nil {
+					err = ks.Apply(now, o.Append(nil))
+				}
+			}
+			tx = o.Begin(now)
+			// At the limit: what is there, what is refused, and looks.
+			for used := int64(2); used <= 5; used++ {
+				if r, err := tx.Throttle([]byte("key 0"), l, 1, limit.Consume); err != nil || r.Remaining != 5-used {
+					t.Errorf("a bucket that is there: %+v, %v", r, err)
+				}
+			}
+			if r, err := tx.Throttle([]byte("key 0"), l, 1, limit.Consume); err != nil || r.Allowed != 0 {
+				t.Errorf("a refusal: %+v, %v", r, err)
+			}
+			if r, err := tx.Throttle([]byte("new"), l, 1, limit.Peek); err != nil || r.Allowed != 1 {
+				t.Errorf("a look: %+v, %v", r, err)
+			}
+			writes := o.Writes()
+			if _, err := tx.Window(limit.KindLog, []byte("new"), limit.WindowLimit{Limit: 5, Period: 1e9}, 1, limit.Consume); !errors.Is(err, ErrOOM) || o.Writes() != writes {
+				// A log takes more than a bucket's record.
+				t.Errorf("a new log: %v, %d writes", err, o.Writes()-writes)
+			}
+			// Nothing is full at the latest time seen, though it is by now; once that
+			// has come, what is full makes room.
+			later := now + int64(6*3600e9)
+			if _, err := o.Begin(later).Window(limit.KindLog, []byte("new"), limit.WindowLimit{Limit: 5, Period: 1e9}, 1, limit.Consume); !errors.Is(err, ErrOOM) {
+				t.Errorf("keys were swept that are full at a time that may never count: %v", err)
+			}
+			ks.Advance(later)
+			if _, err := o.Begin(later).Window(limit.KindLog, []byte("new"), limit.WindowLimit{Limit: 5, Period: 1e9}, 1, limit.Consume); err != nil {
+				t.Errorf("full keys make no room: %v", err)
+			}
+		})
+	}
+}
+
+func TestAFrozenViewIsOfOneInstantAtFullSize(t *testing.T) { changeKeysUnderViews(t, rapid.Check) }
+
+func TestInPlaceAndInFullDecideTheSameAtFullSize(t *testing.T) {
+	compareInPlaceWithSlowPath(t, rapid.Check)
+}

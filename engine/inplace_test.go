@@ -14,14 +14,16 @@ type inFull struct{ *direct }
 
 // Decisions in place and in full are two pieces of code for one thing: the same
 // calls, the same answers, the same state, counts and changes.
-func TestInPlaceAndInFullDecideTheSame(t *testing.T) {
+func TestInPlaceAndInFullDecideTheSame(t *testing.T) { compareInPlaceWithSlowPath(t, checkSome) }
+
+func compareInPlaceWithSlowPath(t *testing.T, checkProperty func(rapid.TB, func(*rapid.T))) {
 	limits := []limit.BucketLimit{
 		{Capacity: 3, Rate: limit.Rate{Count: 1, Period: 1_000_000_000}},
 		{Capacity: 10, Rate: limit.Rate{Count: 7, Period: 3_000_000_000}},
 		{Capacity: limit.MaxUnits, Rate: limit.Rate{Count: limit.MaxUnits, Period: 1}},
 		{Capacity: 1, Rate: limit.Rate{Count: 1, Period: limit.MaxFill}},
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, func(t *rapid.T) {
 		track := rapid.Bool().Draw(t, "track")
 		var spaces [2]*Keyspace
 		var txs [2]Tx

@@ -40,35 +40,6 @@ func (s *site) goTo(t time.Time) {
 
 func month(n int) time.Time { return time.Date(2040, time.Month(n), 2, 0, 0, 0, 0, time.UTC) }
 
-func TestCustomersStayLimitedAndBilledWhileTheirHistoriesOutgrowTheMemory(t *testing.T) {
-	const customers, months = 1000, 5
-	eachSite(t, 0, func(s *site) {
-		s.setPolicy("calendar-window 100 month HISTORY 12")
-		s.goTo(month(1))
-		s.useAll("customer", customers)
-		s.ks.SetMaxMemory(s.ks.UsedMemory() * 100 / 84)
-		for m := 2; m <= months; m++ {
-			s.goTo(month(m))
-			if s.useAll(fmt.Sprint("flood", m), customers) == 0 {
-				s.t.Fatal("the memory is not full")
-			}
-			if n := s.useAll("customer", customers); n > 0 {
-				s.t.Fatalf("month %d: %d customers found no memory", m, n)
-			}
-		}
-		s.must(func(tx *Tx) error {
-			var u Usage
-			for i := range customers {
-				tx.Usage(s.policy(tx), apiKey(fmt.Sprint("customer", i)), &u)
-				if u.Counted != 1 || u.Current.Used != 1 || len(u.Past) != months-1 {
-					return fmt.Errorf("customer %d: %+v", i, u)
-				}
-			}
-			return nil
-		})
-	})
-}
-
 func TestAKeyWithAnOverrideHasRoomUnderEachAlgorithm(t *testing.T) {
 	for _, spec := range []string{
 		"token-bucket 5 1/h", "leaky-bucket 5 1/h", "fixed-window 5 1h", "sliding-window 5 1h", "sliding-log 5 1h",

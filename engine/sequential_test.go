@@ -3,7 +3,6 @@
 package engine
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/stint-dev/stint/engine/limit"
@@ -50,35 +49,5 @@ func growReplicatedLog(t *testing.T, entries int64) {
 	}
 	if a, b := hashOfState(t, r.leader), hashOfState(t, r.replica); a != b {
 		t.Errorf("hashes %x and %x", a, b)
-	}
-}
-
-// TestFullKeysMakeRoomWhereverTheyAre fails when OOM is the answer although
-// another database, or another shard, holds nothing but full buckets.
-func TestFullKeysMakeRoomWhereverTheyAre(t *testing.T) {
-	for _, shards := range []int{1, 64} {
-		ks := newKeyspace(t, Options{MaxMemory: 4 << 20, Shards: shards})
-		n := fillUp(t, ks, t0, bucket(10, 1, second))
-		for i := range 200 {
-			tx := ks.Begin(t0 + 3600*second)
-			tx.Select(uint8(1 + i%3))
-			var err error
-			key := []byte(fmt.Sprint("n", i))
-			switch i % 3 {
-			case 0:
-				_, err = tx.Throttle(key, still(10), 1, limit.Consume)
-			case 1:
-				_, err = tx.Leak(key, still(10), 1, limit.Consume)
-			case 2:
-				_, err = tx.Window(limit.KindLog, key, limit.WindowLimit{Limit: 5, Period: limit.MaxPeriod}, 1, limit.Consume)
-			}
-			tx.End()
-			if err != nil {
-				t.Fatalf("%d shards: key %d: %v, with %d full buckets elsewhere", shards, i, err, n)
-			}
-		}
-		if used := ks.Stats(t0).Memory; used > 4<<20 {
-			t.Errorf("%d shards: %d bytes in use", shards, used)
-		}
 	}
 }

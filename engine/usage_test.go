@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -426,49 +425,5 @@ func TestRecordingUsageDoesNotAllocate(t *testing.T) {
 	p := tx.Policy(proName)
 	if n := testing.AllocsPerRun(100, func() { _, _ = tx.Limit(p, acmeKey, 1, limit.Consume, nil) }); n > 0 {
 		t.Errorf("%v allocations", n)
-	}
-}
-
-// Between the steps, tables grow and shrink, counters move in memory, and keys get their ledgers.
-func TestScanUsageShowsEachKeyOnce(t *testing.T) {
-	const keys = 4000
-	for _, stripes := range []int{1, 4} {
-		random := rand.New(rand.NewPCG(1, 2))
-		tx := newKeyspace(t, Options{Shards: stripes}).Begin(1_900_000_000 * second)
-		key := func(i int) []byte { return fmt.Append(nil, "pro:", i) }
-		use := func(key []byte) {
-			if _, err := tx.Limit(tx.Policy(proName), key, 1, limit.Force, nil); err != nil {
-				t.Fatal(err)
-			}
-		}
-		setPro(t, tx, "100 month")
-		for i := range keys {
-			use(key(i))
-		}
-		setPro(t, tx, "100 month HISTORY 1")
-		seen := map[string]int{}
-		for cursor, step := uint64(0), 0; step == 0 || cursor != 0; step++ {
-			cursor = tx.ScanUsage([]byte("pro:"), cursor, 1, func(key []byte) { seen[string(key)]++ })
-			for range 200 {
-				k := key(random.IntN(2 * keys))
-				tx.Delete(k)
-				use(k)
-			}
-			for i := 0; step < 6 && i < 4*keys; i++ {
-				if other := fmt.Append(nil, "other:", i); !tx.Delete(other) {
-					_ = tx.Set(other, []byte("1"), Forever)
-				}
-			}
-		}
-		for i := range 2 * keys {
-			if n := seen[string(key(i))]; n > 1 || (n == 0 && i < keys) {
-				t.Fatalf("%d stripes: key %d was shown %d times", stripes, i, n)
-			}
-			delete(seen, string(key(i)))
-		}
-		tx.End()
-		if len(seen) > 0 {
-			t.Errorf("%d keys without the prefix were shown", len(seen))
-		}
 	}
 }

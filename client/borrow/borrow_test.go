@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"runtime"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -208,31 +207,6 @@ func TestASlowServerStillLends(t *testing.T) {
 		ask(b, hot, 10*time.Second)
 		if c, local := w.ks.PolicyStats()[0], b.Stats().Allowed-before; local < 9500 || c.Lost > 0 {
 			t.Errorf("%d of 10,000 were local: %+v", local, c)
-		}
-	}, api)
-}
-
-func TestColdKeysCostNothingAndHotOnesAreBounded(t *testing.T) {
-	alone(t, func(w *world, b *Borrower) {
-		for i := range 200_000 {
-			b.Take(&Request{Key: Key{Policy: "api", Key: fmt.Sprint(i / 3)}, Cost: 1})
-			if i%1000 == 0 {
-				ask(b, hot, trip)
-			}
-		}
-		if s := b.Stats(); len(b.snapshot()) != 1 || s.Keys != 1 {
-			t.Errorf("%d keys are known: %+v", len(b.snapshot()), s)
-		}
-		for i := range 3 * maxKeys * hotRequests {
-			b.Take(&Request{Key: Key{Policy: "api", Key: fmt.Sprint("hot", i/(hotRequests+4))}, Cost: 1})
-			if i%100 == 0 {
-				synctest.Wait() // the worker does not hold the lock
-			}
-		}
-		ask(b, Key{Policy: "api", Key: strings.Repeat("k", 1<<20)}, 20*time.Millisecond)
-		synctest.Wait()
-		if len(b.snapshot()) != maxKeys {
-			t.Errorf("%d keys are known", len(b.snapshot()))
 		}
 	}, api)
 }

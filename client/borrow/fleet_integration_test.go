@@ -42,3 +42,9 @@ func TestNoFaultOfTheNetworkExceedsTheLimit(t *testing.T) {
 		t.Errorf("only %d decisions were local", local)
 	}
 }
+
+func TestAHundredBorrowersAboveTheLimit(t *testing.T) {
+	if f := simulate(t, 100, "", steady(200, 3*time.Second)...); f.Used < 98 {
+		t.Error("want at least 98 % of the rate used")
+	}
+}

@@ -49,9 +49,3 @@ func TestAHundredBorrowersBelowTheLimit(t *testing.T) {
 		t.Error("want at least 98 % local, at most 6 commands per 100, and under 0.1 % wrong denials")
 	}
 }
-
-func TestAHundredBorrowersAboveTheLimit(t *testing.T) {
-	if f := simulate(t, 100, "", steady(200, 3*time.Second)...); f.Used < 98 {
-		t.Error("want at least 98 % of the rate used")
-	}
-}

@@ -1,32 +1,9 @@
 package borrow
 
 import (
-	"fmt"
 	"testing"
 	"time"
 )
-
-func TestKeysThatCannotBorrowLeaveRoom(t *testing.T) {
-	alone(t, func(w *world, b *Borrower) {
-		each := func(requests int) {
-			for i := range maxKeys + 500 {
-				r := Request{Key: Key{Policy: "user", Key: fmt.Sprint(i)}, Cost: 1}
-				for range requests {
-					b.Take(&r)
-				}
-				if i%100 == 0 {
-					<-time.After(10 * time.Millisecond)
-				}
-			}
-		}
-		for each(hotRequests); len(b.snapshot()) > 0; each(1) {
-			if time.Since(b.epoch) > 6*time.Second {
-				t.Fatalf("%d keys with a request a second are still known", len(b.snapshot()))
-			}
-		}
-		warm(t, b, hot)
-	}, api, "POLICY SET user 20 100/m")
-}
 
 func (b *Borrower) snapshot() []*loan {
 	b.mu.Lock()

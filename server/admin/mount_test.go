@@ -15,6 +15,7 @@ import (
 func TestHandlerOnAnotherServer(t *testing.T) {
 	for _, prefix := range []string{"", "/ops/stint", "/ops/stint/"} {
 		t.Run(prefix, func(t *testing.T) {
+			t.Parallel() // net/http waits half a second before it closes a connection with an unread body
 			ks, err := engine.New(engine.Options{Shards: 4})
 			if err != nil {
 				t.Fatal(err)

@@ -159,7 +159,9 @@ func TestResetForgetsTheTimeToo(t *testing.T) {
 // TestAnAtomicBatchIsOneForEveryone takes from two keys together, with an error and more
 // replies between them than a batch may have. It fails when one is left out, when the commands are
 // not all at one time, or when somebody sees that only one was taken from.
-func TestAnAtomicBatchIsOneForEveryone(t *testing.T) {
+func TestAnAtomicBatchIsOneForEveryone(t *testing.T) { interleaveAtomicBatches(t, 2) }
+
+func interleaveAtomicBatches(t *testing.T, rounds int) {
 	_, s := newStore(t)
 	atomically := func(requests ...store.Request) []string {
 		b := store.Batch{Requests: requests, Out: []byte("before\r\n"), Atomic: true}
@@ -177,7 +179,7 @@ func TestAnAtomicBatchIsOneForEveryone(t *testing.T) {
 	var clients sync.WaitGroup
 	for range 3 {
 		clients.Go(func() {
-			for range 20 {
+			for range rounds {
 				got := atomically(take...)
 				if !strings.HasPrefix(got[6], "-WRONGTYPE") || fmt.Sprint(got[:6]) != fmt.Sprint(got[len(got)-7:len(got)-1]) {
 					t.Errorf("%q … %q", got[:7], got[len(got)-7:])
@@ -185,7 +187,7 @@ func TestAnAtomicBatchIsOneForEveryone(t *testing.T) {
 			}
 		})
 		clients.Go(func() {
-			for range 200 {
+			for range 10 * rounds {
 				if got := atomically(look...); fmt.Sprint(got[:6]) != fmt.Sprint(got[6:12]) {
 					t.Errorf("%q", got)
 				}

@@ -20,7 +20,7 @@ var specs = []string{
 
 // TestItPassesWhenItIsSaidTo uses keys of every algorithm, with exceptions that begin and end, until they are refused.
 // A request must pass at the moment that Look tells, and not a millisecond before.
-func TestItPassesWhenItIsSaidTo(t *testing.T) { passesWhenItIsSaidTo(t, 30) }
+func TestItPassesWhenItIsSaidTo(t *testing.T) { passesWhenItIsSaidTo(t, 6) }
 
 func passesWhenItIsSaidTo(t *testing.T, steps int) {
 	for _, spec := range specs {

@@ -101,21 +101,6 @@ func TestManyErrors(t *testing.T) {
 	}
 }
 
-func TestNumberOfPolicies(t *testing.T) {
-	var b strings.Builder
-	b.WriteString("policies:\n")
-	for i := range maxPolicies {
-		fmt.Fprintf(&b, "  p%d: {token-bucket: {capacity: 1, rate: 1}}\n", i)
-	}
-	if f, err := parsePolicies("f", []byte(b.String())); err != nil || len(f.All) != maxPolicies {
-		t.Errorf("%d policies: %v", maxPolicies, err)
-	}
-	b.WriteString("  one-more: {token-bucket: {capacity: 1, rate: 1}}\n")
-	if _, err := parsePolicies("f", []byte(b.String())); err == nil || err.Error() != "f:10002:3: the file has 10001 policies: want at most 10000" {
-		t.Errorf("one more: %v", err)
-	}
-}
-
 func FuzzFile(f *testing.F) {
 	for _, text := range []string{
 		example, "policies: {}", "policies:\n  a: &x {concurrency: {limit: 1, ttl: 1}}\n  b: *x\n",

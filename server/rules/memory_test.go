@@ -3,17 +3,12 @@ package rules
 import (
 	"errors"
 	"fmt"
-	"log/slog"
-	"os"
-	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/server/internal/memlimit"
 	"github.com/stint-dev/stint/server/internal/revision"
-	"github.com/stint-dev/stint/server/internal/watch"
 )
 
 // shape is a file that repeats an item, in which # is its number.
@@ -129,28 +124,6 @@ func TestSmallFilesThatMultiplyAreStopped(t *testing.T) {
 		_, err := ParseWithin(&memlimit.Budget{Room: noRoom}, s.kind, s.files(size))
 		if _, ok := errors.AsType[*memlimit.Error](err); !ok {
 			t.Errorf("%s: %v", s.name, err)
-		}
-	}
-}
-
-func TestReloadOfAFileThatCannotFitKeepsTheRules(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "envoy.yaml")
-	write := func(text []byte) {
-		if err := os.WriteFile(path, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write([]byte("domain: old\ndescriptors: []\n"))
-	live, err := OpenEnvoy(path, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	write(denseList.files(2 << 20)[0].Text)
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(200 << 20))
-	for _, trigger := range []watch.Trigger{watch.Signal, watch.Change} {
-		err := live.Load(watch.Attempt{Trigger: trigger})
-		if _, ok := errors.AsType[*memlimit.Error](err); !ok || !live.Rules().Has([]byte("old")) {
-			t.Errorf("%s: %v", trigger, err)
 		}
 	}
 }

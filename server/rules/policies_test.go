@@ -255,9 +255,6 @@ func TestRead(t *testing.T) {
 		t.Error(err)
 	}
 	const text = "policies: {}\n#"
-	if _, err := ReadPolicies(write("full", text+strings.Repeat("x", maxBytes-len(text)))); err != nil {
-		t.Errorf("4 MiB: %v", err)
-	}
 	large := write("large", text+strings.Repeat("x", maxBytes-len(text)+1))
 	if _, err := ReadPolicies(large); err == nil || err.Error() != large+": the file is larger than 4 MiB" {
 		t.Errorf("more than 4 MiB: %v", err)

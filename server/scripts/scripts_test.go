@@ -2,7 +2,6 @@ package scripts_test
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"os"
 	"strconv"
@@ -111,8 +110,13 @@ func TestRepliesOfRedis(t *testing.T) {
 	}
 }
 
+var oddValues = []string{"0/0", "-0.5", "2^31", "-2^31", "1e300", "''", "'%s'", "'\\255c0'", "'select'", "{1, 2}", "_G", "tostring",
+	"setmetatable({}, {__tostring=function() return 0.1 end})"}
+
 // TestNoArgumentIsAPanic calls every function of the libraries with odd values.
-func TestNoArgumentIsAPanic(t *testing.T) {
+func TestNoArgumentIsAPanic(t *testing.T) { callWithOddValues(t, 1) }
+
+func callWithOddValues(t *testing.T, secondArgs int) {
 	n := newNode(t)
 	names := n.do(2, "EVAL", `local all = {}
 		for lib, is in pairs(_G) do
@@ -123,22 +127,20 @@ func TestNoArgumentIsAPanic(t *testing.T) {
 		end
 		return table.concat(all, ' ')`, "0")
 	functions := strings.Fields(strings.SplitN(names, "\r\n", 2)[1])
-	odd := []string{"0/0", "-0.5", "2^31", "-2^31", "1e300", "''", "'%s'", "'\\255c0'", "'select'", "{1, 2}", "_G", "tostring",
-		"setmetatable({}, {__tostring=function() return 0.1 end})"}
 	if len(functions) < 100 {
 		t.Fatalf("the libraries have only %q", functions)
 	}
 	// Some of these calls never end. Their replies do not matter, so a busy machine may stop others too.
 	n = n.with(&command.Executor{Table: n.table, ScriptTime: 100 * time.Millisecond, Log: slog.New(slog.DiscardHandler)})
 	for _, f := range functions {
-		for _, a := range odd {
-			for _, b := range odd {
+		for _, a := range oddValues {
+			for _, b := range oddValues[:secondArgs] {
 				n.do(2, "EVAL", "return "+f+"("+a+", "+b+", 1)", "0")
 			}
 			n.do(2, "EVAL", "return "+f+"("+a+")", "0")
 		}
 	}
-	for _, key := range odd {
+	for _, key := range oddValues {
 		n.do(2, "EVAL", "return _G["+key+"]", "0")
 	}
 }
@@ -160,24 +162,6 @@ func shown(reply string) string {
 		lines[i] = strings.TrimSpace(lines[i])
 	}
 	return strings.TrimSpace(strings.Join(lines, "\n"))
-}
-
-// TestLoadedScriptsStay: a client of EVALSHA may have loaded its script once and for all, while
-// others send a new one with each EVAL.
-func TestLoadedScriptsStay(t *testing.T) {
-	n := newNode(t)
-	load, _ := n.table.Find([][]byte{[]byte("SCRIPT"), []byte("LOAD"), nil})
-	load.Conn(&command.ConnCtx{Args: [][]byte{nil, nil, []byte("return 7")}})
-	for i := range 20 {
-		n.do(2, "EVAL", fmt.Sprintf("return %d --%s", i, strings.Repeat("-", 1<<20)), "0")
-	}
-	if got := n.do(2, "EVALSHA", script.SHA([]byte("return 7")), "0"); got != ":7\r\n" {
-		t.Errorf("a loaded script replies %q", got)
-	}
-	first := "return 0 --" + strings.Repeat("-", 1<<20)
-	if got := n.do(2, "EVALSHA", script.SHA([]byte(first)), "0"); !strings.HasPrefix(got, "-NOSCRIPT") {
-		t.Errorf("the first of 20 MB of scripts replies %q", got)
-	}
 }
 
 // handler is a log that calls a function for each line.

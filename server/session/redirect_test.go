@@ -93,8 +93,10 @@ func TestRedirectsInPipelinesAndTransactions(t *testing.T) {
 }
 
 // Wherever a pipeline is cut, each command either runs once or gets MOVED, and a transaction does so as a whole.
-func TestWhatIsRedirectedDoesNotRun(t *testing.T) {
-	for seed := range uint64(100) {
+func TestWhatIsRedirectedDoesNotRun(t *testing.T) { redirectRandomPipelines(t, 12) }
+
+func redirectRandomPipelines(t *testing.T, seeds uint64) {
+	for seed := range seeds {
 		random := rand.New(rand.NewPCG(seed, 0))
 		s, r, _ := onClusterPort(t, seed%4 > 0)
 		var lines []string

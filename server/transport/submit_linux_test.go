@@ -234,10 +234,17 @@ func TestAPipelineThatFillsASlotIsCut(t *testing.T) {
 func TestALoopLeavesAFloodOfPipelinesToGoroutines(t *testing.T) {
 	h := newHeldStore(t)
 	word := strings.Repeat("x", bufSmall/2)
-	var waiting []*heldBatch
-	for len(waiting)*len("ECHO "+word+"\r\n") <= submittedBytes {
+	var flood []*client
+	for len(flood)*len("ECHO "+word+"\r\n") <= submittedBytes {
 		c, _ := h.connect()
+		flood = append(flood, c)
+	}
+	// The clients send together, because the loop pauses for a commit after each round of reads.
+	for _, c := range flood {
 		c.send("ECHO " + word + "\r\n")
+	}
+	var waiting []*heldBatch
+	for range flood {
 		waiting = append(waiting, h.next())
 	}
 	deep, deepServed := h.connect()

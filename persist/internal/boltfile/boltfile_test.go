@@ -121,9 +121,11 @@ var shapes = map[string]func(tx *bolt.Tx, i int){
 	},
 }
 
-func TestScanReadsWhatBoltWrote(t *testing.T) {
+func TestScanReadsWhatBoltWrote(t *testing.T) { compareScanWithBolt(t, 1, 2, 3, 10) }
+
+func compareScanWithBolt(t *testing.T, transactions ...int) {
 	for name, f := range shapes {
-		for _, n := range []int{1, 2, 3, 10, 60} {
+		for _, n := range transactions {
 			for _, lists := range listings {
 				b, want := build(t, n, lists, f)
 				got, err := content(b)

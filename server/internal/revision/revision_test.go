@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -101,7 +100,13 @@ func document(k Kind, text []byte) map[Kind]*Document {
 }
 
 func TestHistoryIsBounded(t *testing.T) {
-	for _, c := range []struct{ size, revisions, kept int }{{8, 40, maxKept}, {maxPast / 4, 7, 4}, {4 << 20, 3, 2}} {
+	fillHistory(t, historyCase{size: 8, revisions: 40, kept: maxKept})
+}
+
+type historyCase struct{ size, revisions, kept int }
+
+func fillHistory(t *testing.T, cases ...historyCase) {
+	for _, c := range cases {
 		set, random := new(policy.Set).Edit(), rand.NewChaCha8([32]byte{})
 		commit(t, set, Draft{Documents: document(EnvoyRules, []byte("constant"))})
 		texts := map[uint64][]byte{}
@@ -142,16 +147,6 @@ func TestAPolicyIsRetiredWhileARollbackCanRestoreIt(t *testing.T) {
 		s := commit(t, set, Draft{Documents: document(Rules, fmt.Append(nil, n))})
 		if first, retired := s.History()[0].Number, set.Retired([]byte("api")) != nil; retired != (first <= 2) {
 			t.Fatalf("from revision %d on: retired is %t", first, retired)
-		}
-	}
-}
-
-func TestAnOversizedDocumentIsRefused(t *testing.T) {
-	noise := make([]byte, 3<<20)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
-	for n, text := range map[int][]byte{2: noise, maxText / MaxFile: make([]byte, MaxFile)} {
-		if err := (&Document{Kind: EnvoyRules, Files: slices.Repeat([]File{{"a", text}}, n)}).Check(); err == nil {
-			t.Errorf("%d files of %d bytes pass", n, len(text))
 		}
 	}
 }

@@ -1,0 +1,7 @@
+//go:build integration
+
+package local_test
+
+import "testing"
+
+func TestAnAtomicBatchIsOneForEveryoneAtFullSize(t *testing.T) { interleaveAtomicBatches(t, 20) }

@@ -1,0 +1,7 @@
+//go:build integration && !race
+
+package local_test
+
+import "testing"
+
+func TestVectorsAtFullSize(t *testing.T) { runVectors(t, 1) }
