@@ -82,13 +82,13 @@ func Run(t testing.TB, c Command) (code int, stdout, stderr string) {
 	return code, out.String(), p.Log()
 }
 
-// Environ is the test's environment without settings of the server, and without the service
+// Environ is the test's environment without settings of the server, the GOGC of make test, and the service
 // manager that may have started the tests. A server with the race detector in it
 // exits at the first race, and does not sleep for a second when it exits.
 func Environ() []string {
 	var env []string
 	for _, kv := range os.Environ() {
-		if !strings.HasPrefix(kv, "STINT_") && !strings.HasPrefix(kv, "NOTIFY_SOCKET=") {
+		if !strings.HasPrefix(kv, "STINT_") && !strings.HasPrefix(kv, "NOTIFY_SOCKET=") && !strings.HasPrefix(kv, "GOGC=") {
 			env = append(env, kv)
 		}
 	}
