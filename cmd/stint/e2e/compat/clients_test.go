@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -78,10 +79,13 @@ func (n *node) pipeline(proto int, commands string) string {
 	return strings.TrimSuffix(replies, "+OK\r\n")
 }
 
-// has reports whether the running build has a command or a --flag. All have "".
+// has reports whether the running build has a command, a --flag of the server or a "subcommand --flag". All have "".
 func (n *node) has(name string) bool {
 	if strings.HasPrefix(name, "--") {
 		return n.build.hasFlag(n.t, name)
+	}
+	if subcommand, flag, ok := strings.Cut(name, " "); ok {
+		return slices.Contains(n.build.subcommands(n.t), subcommand) && slices.Contains(strings.Fields(n.build.helpOf(n.t, subcommand)), flag)
 	}
 	return name == "" || n.do("COMMAND INFO " + name).([]any)[0] != nil
 }

@@ -5,6 +5,7 @@ package compat
 import (
 	"fmt"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -54,12 +55,12 @@ func testRolling(t *testing.T, old *build) {
 	d.replace(d[0], current)
 	verify(d)
 	d.awaitFormatLevel()
-	under(d...)
+	under(d[0], d[1])
 
 	if old.readsCurrent() {
-		d.replace(d[0], old)
-		under(d[0])
+		d.replace(d[2], old) // a rollback after the upgrade has ended
 	}
+	under(d[2])
 }
 
 // testFailover kills the leader with each mix of survivors. f81e6cd abstains from polls, so there Raft's timers
@@ -87,6 +88,7 @@ func testFailover(t *testing.T, old *build) {
 }
 
 // testJoining adds empty nodes to a release. Its state comes from a backup, so they need its snapshot.
+// Each build sends a snapshot of its own to the other.
 func testJoining(t *testing.T, old *build) {
 	source, backup := newStrict(t).start(old), filepath.Join(t.TempDir(), "backup")
 	verify := source.fill()
@@ -95,15 +97,32 @@ func testJoining(t *testing.T, old *build) {
 	old.run(t, "restore", backup, "--dir", d[0].dir)
 	d[0].start(old)
 	d[1:].start(current)
+	releaseIndex := d[1].awaitInstalledSnapshot()
 	d.lead(d[1])
 	verify(d)
 
 	// The other direction: a node that has lost its directory comes back with the release.
-	testnet.Eventually(t, "all nodes vote", func() bool { return d[1].info()["raft_voters"] == "3" })
-	d[2].dir = filepath.Join(t.TempDir(), "data")
-	d.replace(d[2], old)
+	d[1].do("RAFT SNAPSHOT")
+	testnet.Eventually(t, "the release installs the snapshot of the current build", func() bool {
+		d.lead(d[1])
+		testnet.Eventually(t, "all nodes vote", func() bool { return d[1].info()["raft_voters"] == "3" })
+		d[2].dir = filepath.Join(t.TempDir(), "data")
+		d.replace(d[2], old)
+		return d[2].awaitInstalledSnapshot() > releaseIndex // after an election on a busy machine, d[0] is the sender
+	})
 	d.lead(d[2])
 	verify(d)
+}
+
+// awaitInstalledSnapshot waits until a node that has started empty has a leader's snapshot, and returns its last index.
+func (n *node) awaitInstalledSnapshot() (index int) {
+	n.t.Helper()
+	testnet.Eventually(n.t, n.String()+" installs a snapshot", func() bool {
+		fields := n.info()
+		index, _ = strconv.Atoi(fields["raft_snapshot_index"])
+		return index > 0 && fields["raft_snapshots_taken"] == "0"
+	})
+	return index
 }
 
 // testRefused mixes in nodes that must refuse the release. The minority gives errors, never a wrong reply,

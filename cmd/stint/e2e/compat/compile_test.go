@@ -17,7 +17,7 @@ import (
 var goPrograms = []struct {
 	name  string
 	level int
-}{{"borrower", loansLevel}, {"plans", policy.PlansLevel}}
+}{{"borrower", loansLevel}, {"plans", policy.PlansLevel}, {"prepaid", policy.OverageLevel}}
 
 // releaseFlags leave out inlining and debug information, so a release's own packages compile in two thirds of the time.
 // Its dependencies keep their flags, and so share Go's cache with the working tree, which -trimpath would prevent.

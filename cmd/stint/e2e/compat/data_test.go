@@ -11,7 +11,7 @@ import (
 func TestData(t *testing.T) {
 	eachRelease(t, every, func(t *testing.T, old *build) {
 		for mode, create := range modes {
-			if mode == "cluster" && !getsCostlyTests(old) {
+			if mode == "cluster" && testing.Short() && old != newest {
 				continue // a strict server has the same files
 			}
 			parallel(t, mode, func(t *testing.T) {

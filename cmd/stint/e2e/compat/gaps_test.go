@@ -80,7 +80,11 @@ func TestGracePeriodOfRelease(t *testing.T) {
 		n.do(setHistory + "3; LIMIT p k 2; " + setHistory + "0")
 		n.stop()
 		n.start(current).do("LIMIT p k 3; DEBUG CLOCK 1592265600000000000; LIMIT p k 1; " + setHistory + "3") // the next midnight
-		n.expect("USAGE p k", "[[2020-06-16 1592265600000 1592352000000 1 9 8 0 0 0 0 0] [2020-06-15 1592179200000 1592265600000 5 9 4 0 0 0 <nil> 0]]")
+		settled := "<nil>"
+		if hasOverage(old) {
+			settled = "0"
+		}
+		n.expect("USAGE p k", "[[2020-06-16 1592265600000 1592352000000 1 9 8 0 0 0 0 0] [2020-06-15 1592179200000 1592265600000 5 9 4 0 0 0 "+settled+" 0]]")
 		n.expect("GAP LIST", "[]")
 	})
 }

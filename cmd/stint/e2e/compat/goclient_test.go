@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,16 +15,22 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// TestGoProgram runs testdata/plans with the release's client and the current one, each against both servers.
-func TestGoProgram(t *testing.T) {
+// TestGoPrograms runs testdata/plans and testdata/prepaid with the release's client and the current one, each against both servers.
+func TestGoPrograms(t *testing.T) {
+	currentDir := t.TempDir()
+	buildCurrent := sync.OnceValue(func() error {
+		_, err := tool(".", nil, "go", "build", "-buildvcs=false", "-ldflags=-s", "-o", currentDir, "./testdata/plans", "./testdata/prepaid")
+		return err
+	})
 	eachRelease(t, from(policy.PlansLevel), func(t *testing.T, old *build) {
-		programs := map[*build]string{old: filepath.Join(old.dir, "plans"), current: filepath.Join(t.TempDir(), "plans")}
-		_, err := tool(".", nil, "go", "build", "-buildvcs=false", "-ldflags=-s", "-o", programs[current], "./testdata/plans")
-		must(t, err)
-		for builtWith, program := range programs {
+		must(t, buildCurrent())
+		for builtWith, dir := range map[*build]string{old: old.dir, current: currentDir} {
 			for _, server := range []*build{old, current} {
 				n := newNode(t, "single", noRules...).start(server)
-				n.runPlansProgram(builtWith, func() (string, error) { return tool(".", nil, program, n.addr) })
+				n.runPlansProgram(builtWith, func() (string, error) { return tool(".", nil, filepath.Join(dir, "plans"), n.addr) })
+				if hasOverage(old) {
+					n.runPrepaidProgram(builtWith, func() (string, error) { return tool(".", nil, filepath.Join(dir, "prepaid"), n.addr) })
+				}
 				n.stop()
 			}
 		}

@@ -64,7 +64,11 @@ func billForAYear(t *testing.T, old *build, d deployment) *billing {
 	b.reserve()
 	b.twin.expect("USAGE daily acme", "[2019-06-16 1560643200000 1560729600000 101 100000 ") // the oldest that is asked for
 	b.twin.expect("USAGE monthly day20", "[2019-06-20 ")
-	b.twin.expect("USAGE monthly exempt", " 3800 1000000 1000000 3800]")
+	rowEnd := "]"
+	if hasOverage(old) {
+		rowEnd = " 0 0 0 0]"
+	}
+	b.twin.expect("USAGE monthly exempt", " 3800 1000000 1000000 3800"+rowEnd)
 	return b
 }
 
@@ -132,10 +136,14 @@ func (b *billing) goOn(days int) {
 func (b *billing) verify(when string) {
 	b.t.Helper()
 	n := b.d[len(b.d)-1]
+	readUsage := (*node).doReleased
+	if hasOverage(b.twin.build) {
+		readUsage = (*node).do
+	}
 	for _, key := range billedKeys {
 		for _, name := range []string{"daily", "monthly"} {
 			command := "USAGE " + name + " " + key.name
-			if got, want := fmt.Sprint(n.doReleased(command)), fmt.Sprint(b.twin.doReleased(command)); got != want {
+			if got, want := fmt.Sprint(readUsage(n, command)), fmt.Sprint(readUsage(b.twin, command)); got != want {
 				b.t.Fatalf("%s, %s: %s replies\n%s\nand the release\n%s", when, n, command, got, want)
 			}
 		}
@@ -168,7 +176,7 @@ func (b *billing) verifyExports(when string, exports ...string) {
 	b.t.Helper()
 	rows := func(n *node, export string) []string {
 		out := n.build.run(b.t, append(strings.Fields("usage "+export), "--csv", "--addr", n.addr, "--timeout", "1m")...)
-		if n.build.level >= policy.OverageLevel {
+		if hasOverage(n.build) && !hasOverage(b.twin.build) {
 			out = addedColumns.ReplaceAllString(out, "")
 		}
 		return slices.Sorted(strings.Lines(out))

@@ -17,6 +17,9 @@ func beforeOverage(old *build) bool {
 	return old.level >= policy.PlansLevel && old.level < policy.OverageLevel
 }
 
+// hasOverage selects the releases that have overage, kept grants and saved counts.
+func hasOverage(b *build) bool { return b.level >= policy.OverageLevel }
+
 // Since 0.5, a row of USAGE has gained four fields at its end, and an export three columns.
 const releasedUsageFields = 7
 
@@ -155,6 +158,56 @@ func (n *node) verifyNextMonth() {
 	n.expectExport("billed --period 2020-05 --ended", "acme", "0,100,")
 	n.expectExport("billed --period 2020-06 --ended", "acme", "600,560,")
 	n.expectExport("billed", "acme", "40,0,7")
+}
+
+// keptOverage is a stateCase with kept grants, overage and saved counts.
+func keptOverage(old *node) func(*node) {
+	old.do("POLICY SET sold calendar-window 1000 month HISTORY 2 TIER pro 100000; POLICY SET wallet calendar-window 0 month HISTORY 2")
+	old.do("GRANT sold part 500 ID plain; GRANT sold part 200 ID kept KEEP; LIMIT sold part 1550")
+	old.do("GRANT sold refunded -40 ID refund KEEP; OVERRIDE SET sold unpaid 0 month")
+	old.do("LIMIT sold@pro downgraded 41000; GRANT sold downgraded 500 ID plain; LIMIT sold downgraded 10")
+	old.do("GRANT wallet acme 100 ID kept KEEP; LIMIT wallet acme 80 ID a; SETTLE wallet:acme a 30; LIMIT wallet acme 5 ID open")
+	// Both keys get a saved count, and the override of the second is undone.
+	for _, key := range []string{"daily", "undone"} {
+		old.do(strings.ReplaceAll("GRANT sold # 50 ID plain; LIMIT sold # 900; OVERRIDE SET sold # 10 day; LIMIT sold #", "#", key))
+	}
+	old.do("OVERRIDE DEL sold undone")
+	return func(n *node) {
+		n.expect("USAGE sold part", juneRow+"1550 1700 150 0 700 550 0 150]")
+		n.expect("GRANT sold part 200 ID kept KEEP", "0")
+		n.expect("USAGE sold refunded", juneRow+"0 1000 1000 0 0 0 0 -40]")
+		n.expect("LIMIT sold unpaid PEEK", "[0 0 0 -1 ")
+		n.expect("LIMIT sold downgraded PEEK", "[1 1500 490 ")
+		n.expect("USAGE wallet acme", juneRow+"35 100 65 0 100 35 30 65]")
+		n.expect("INSPECT sold:daily", "saved 900")
+		n.expect("LIMIT sold undone PEEK", "[1 1050 149 ")
+	}
+}
+
+// TestKeptUnitsOfRelease has one build leave the state of keptOverage, and crash. The other build must restore the
+// saved count, settle against the kept units, and carry the rest of those into the next month.
+func TestKeptUnitsOfRelease(t *testing.T) {
+	eachRelease(t, hasOverage, func(t *testing.T, old *build) {
+		crash := func(writer, reader *build) {
+			n := newNode(t, "single").start(writer)
+			verify := keptOverage(n)
+			n.kill()
+			verify(n.start(reader))
+			n.expect("OVERRIDE DEL sold daily; LIMIT sold daily 20", "[1 1050 129 ")
+			n.do("SETTLE wallet:acme open 15; DEBUG CLOCK " + inJuly)
+			n.expect("LIMIT sold part 1100", "[1 1150 50 ")
+			n.expect("GRANT sold refunded 100 ID payment KEEP; LIMIT sold refunded PEEK", "[1 1060 1060 ")
+			n.expect("LIMIT sold downgraded PEEK", "[1 1000 1000 ")
+			n.expect("LIMIT wallet acme PEEK", "[1 55 55 ")
+			n.expectExport("sold --period 2020-06 --ended", "downgraded", "500,10,0")
+			n.expectExport("wallet --period 2020-06 --ended", "acme", "100,45,45")
+			n.stop()
+		}
+		crash(old, current)
+		if old.readsCurrent() {
+			crash(current, old)
+		}
+	})
 }
 
 // correctedResults are the deliberate differences from 0.5. # stands for a new key.

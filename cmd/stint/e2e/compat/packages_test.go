@@ -13,9 +13,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// A language has a client package, and four scripts in testdata/packages: program, which is written against the oldest
-// release with that package, plans, which uses what 0.5 has added, names, which prints what the package exports, and tier,
-// which checks one.
+// A language has a client package, and five scripts in testdata/packages: program, which is written against the oldest
+// release with that package, plans and prepaid, which use what 0.5 and 0.6 have added, names, which prints what the package
+// exports, and tier, which checks one.
 type language struct {
 	source    string   // the package's directory in the repository
 	manifests []string // its files beside src
@@ -66,6 +66,9 @@ func TestPackages(t *testing.T) {
 						if old.level >= policy.PlansLevel {
 							n.runPlansProgram(client, func() (string, error) { return run("plans"+l.extension, n.addr) })
 						}
+						if hasOverage(old) {
+							n.runPrepaidProgram(client, func() (string, error) { return run("prepaid"+l.extension, n.addr) })
+						}
 						n.stop()
 					}
 				}
@@ -97,6 +100,18 @@ func (n *node) runPlansProgram(client *build, run func() (string, error)) {
 	n.expect("LIMIT credits acme PEEK", "[1 50 30 0 -1 ok]")
 	n.expect("LIMIT quota@pro reserved PEEK", "[1 5000 4850 0 1339200000 ok]")
 	n.expect("LIMIT web@pro a PEEK", "[0 2 0 3600000 7200000 quota]")
+}
+
+// runPrepaidProgram runs a program that is written against a client of 0.6. Those of all languages leave the same state.
+func (n *node) runPrepaidProgram(client *build, run func() (string, error)) {
+	n.do("POLICY SET seats calendar-window 1000 month FAIL open; POLICY SET wallet calendar-window 0 month HISTORY 2 FAIL closed")
+	if _, err := run(); err != nil {
+		n.t.Errorf("prepaid, with the client of %s and %s: %v", client.name, n, err)
+		return
+	}
+	n.expect("USAGE seats acme", juneRow+"1550 1700 150 0 700 550 <nil> 150]")
+	n.expect("USAGE wallet acme", juneRow+"35 100 65 0 100 35 30 65]")
+	n.expect("USAGE seats anniversary", "[2020-06-10 1591740000000 1594332000000 0 3000 3000 ")
 }
 
 // programPolicies are those that the programs use.

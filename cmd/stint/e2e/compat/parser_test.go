@@ -30,9 +30,9 @@ const policiesOfRandomChecks = "POLICY SET jobs concurrency 2 1m; POLICY SET log
 	"POLICY SET queue leaky-bucket 3 1/m; POLICY SET month calendar-window 5 month HISTORY 2 TIER pro 12; POLICY SET trial 1 1/m SHADOW; POLICY SET TTL 3 1/m; " +
 	"POLICY SET topped calendar-window 5 month HISTORY 2; POLICY SET prepaid calendar-window 0 lifetime"
 
-// No key has both tiers and grants, because a change of tier then is one of the correctedResults.
 const overridesOfRandomChecks = "OVERRIDE SET api bad BLOCK; OVERRIDE SET api vip OPEN; OVERRIDE SET api 2001:db8::/32 20 1/s; " +
-	"OVERRIDE SET api 198.51.100.0/24 BLOCK; OVERRIDE SET api b x2 FOR 1h; GRANT topped a 3 ID a; GRANT prepaid a 8 ID a"
+	"OVERRIDE SET api 198.51.100.0/24 BLOCK; OVERRIDE SET api b x2 FOR 1h; GRANT topped a 3 ID a; GRANT prepaid a 8 ID a; " +
+	"GRANT month a 2 ID a; GRANT month a 4 ID b KEEP; OVERRIDE SET topped b 0 month; GRANT topped b 3 ID a KEEP"
 
 // randomCheck returns a command that decides on limits. About a third have a mistake.
 func randomCheck(random *rand.Rand) string {
@@ -67,23 +67,15 @@ func randomCheck(random *rand.Rand) string {
 	for random.IntN(6) == 0 {
 		words = slices.Insert(words, 1+random.IntN(len(words)), pick(strayWords))
 	}
-	return shadowForcesGrants.ReplaceAllString(strings.Join(words, " "), "shadow $1")
+	return strings.Join(words, " ")
 }
 
-// shadowForcesGrants matches a corrected result: in 0.5, a forced cost has spent grants in shadow mode.
-var shadowForcesGrants = regexp.MustCompile(`shadow-force ((topped|prepaid) a )`)
-
-// shadowStrikes matches a corrected result: in 0.5, a shadow check has changed the strikes of a ban.
-var shadowStrikes = regexp.MustCompile(`\bapi\b.* SHADOW|shadow api\b`)
-
-// randomRound returns commands that start from an empty state. The policy api gets either a ban or shadow checks.
+// randomRound returns commands that start from an empty state. In half of the rounds, the policy api has a ban.
 func randomRound(random *rand.Rand) []string {
 	ban := []string{"", "BAN 5 1m 1m "}[random.IntN(2)]
 	commands := []string{"FLUSHALL", "POLICY SET api 9 1/m " + ban + "TIER pro 20 2/m", overridesOfRandomChecks}
 	for range 50 {
-		if check := randomCheck(random); ban == "" || !shadowStrikes.MatchString(check) {
-			commands = append(commands, check)
-		}
+		commands = append(commands, randomCheck(random))
 	}
 	return commands
 }

@@ -6,7 +6,7 @@
 // A new release gets a line in releases, with its format level. State that must survive every kind of upgrade goes into
 // stateCases, and a request to a mixed cluster into pipelines, checkPipelines or frontEnds.
 //
-// With -short, only the newest release gets the costly tests: see getsCostlyTests.
+// With -short, a costly test runs with one release at most: see eachReleaseCostly.
 package compat
 
 import (
@@ -33,6 +33,7 @@ var releases = []*build{
 	{name: "4ffeba1", level: 8},
 	{name: "b62fc2e", level: 10},
 	{name: "7dd59a9", level: 12},
+	{name: "6cda8a6", level: 14},
 }
 
 // newest has every name of the releases before it, because it passed these tests. So names are compared with it alone.
@@ -40,6 +41,9 @@ var newest = releases[len(releases)-1]
 
 // current is the working tree.
 var current = &build{name: "current", level: engine.FormatLevel}
+
+// newestOfLowerLevel is the newest release from which an upgrade raises the format level.
+var newestOfLowerLevel = releases[len(releasesThat(below(current.level)))-1]
 
 // Format levels from which on a build has a feature.
 const (
@@ -85,7 +89,7 @@ func (b *build) readsCurrent() bool { return b.level == current.level }
 // has used only the release's features. A Raft group and a journal have the newest level, and a state file the one
 // that its data needs.
 func (b *build) rollsBack(mode string) bool {
-	return b.readsCurrent() || (b == newest && mode == "single")
+	return b.readsCurrent() || (b == newestOfLowerLevel && mode == "single")
 }
 
 func releasesThat(selects func(*build) bool) []*build {

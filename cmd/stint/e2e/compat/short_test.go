@@ -8,19 +8,26 @@ import (
 	"testing"
 )
 
-// getsCostlyTests is the rule of -short. A test is costly if it starts a cluster or a shard with a release, which
-// node.start enforces, or takes seconds of CPU time for each release.
-func getsCostlyTests(b *build) bool { return !testing.Short() || b == newest || b == current }
+// getsCostlyTests reports whether any costly test may run with a build. A test is costly if it starts a cluster or a
+// shard with a release, which node.start enforces, or takes seconds of CPU time for each release.
+func getsCostlyTests(b *build) bool {
+	return !testing.Short() || b == current || b == newest || b == newestOfLowerLevel
+}
 
-// olderPrefix begins the name of each costly test that does not apply to the newest release.
+// olderPrefix begins the name of each costly test that -short leaves out.
 const olderPrefix = "TestOlder"
 
-// eachReleaseCostly is eachRelease for a costly test.
+// eachReleaseCostly is eachRelease for a costly test. With -short, the test runs only with the newest release, or else
+// with newestOfLowerLevel. So -short has clusters of mixed format levels even if the newest release has the current level.
 func eachReleaseCostly(t *testing.T, selects func(*build) bool, f func(t *testing.T, old *build)) {
-	if selects(newest) == strings.HasPrefix(t.Name(), olderPrefix) {
-		t.Fatalf("rename this test: it must begin with %s if and only if it does not select %s", olderPrefix, newest.name)
+	shortRelease := newest
+	if !selects(newest) {
+		shortRelease = newestOfLowerLevel
 	}
-	eachRelease(t, func(old *build) bool { return selects(old) && getsCostlyTests(old) }, f)
+	if selects(shortRelease) == strings.HasPrefix(t.Name(), olderPrefix) {
+		t.Fatalf("rename this test: it must begin with %s if and only if it selects neither %s nor %s", olderPrefix, newest.name, newestOfLowerLevel.name)
+	}
+	eachRelease(t, func(old *build) bool { return selects(old) && (!testing.Short() || old == shortRelease) }, f)
 }
 
 // deselectOlderTests leaves out the tests for which -short has no release, so that none passes without running.

@@ -12,7 +12,7 @@ import (
 // A stateCase is state that a release writes. It is verified on every node after each kind of upgrade: from a
 // data directory, from a backup, and at each step of a rolling upgrade.
 type stateCase struct {
-	needs string // a command or --flag; releases without it do not get the case
+	needs string // as in node.has; releases without it do not get the case
 
 	// write runs once on the release. verify runs many times, so it must consume nothing.
 	write func(old *node) (verify func(*node))
@@ -87,6 +87,9 @@ var stateCases = []stateCase{
 		"USAGE credits acme":             "[[lifetime 1592222400000 -1 20 50 30 0]]",
 		"GRANT credits acme 50 ID order": "0",
 	})},
+
+	// Kept grants, overage and saved counts were released together.
+	{"grant --keep", keptOverage},
 
 	{"GAP", keptAcceptedGap},
 	{"UNRECORDED", keptExactly("UNRECORDED ADD plan sidecar 1 1592222400000 3 30 1 2 20", replies{

@@ -44,6 +44,12 @@ var planPipelines = []string{
 		"OVERRIDE DEL plan @a BLOCK; LIMIT plan^pro @a; OVERRIDE DEL plan @a TOP; LIMIT plan^team @a",
 }
 
+// overagePipelines are pipelines for the releases that have kept grants, overage and saved counts.
+var overagePipelines = []string{
+	"LIMIT wallet @a; GRANT wallet @a 9 ID x KEEP; LIMIT wallet @a 8 ID y; SETTLE wallet:@a y 3; USAGE wallet @a",
+	"LIMIT sold^pro @a 4000; GRANT sold @a 50 ID x; LIMIT sold @a 10; OVERRIDE SET sold @a 10 day; LIMIT sold @a; OVERRIDE DEL sold @a; LIMIT sold @a; USAGE sold @a",
+}
+
 // frontEnds check a key against a limit of 3 and return an HTTP status.
 var frontEnds = map[string]func(n *node, key string) int{
 	"/check, inline limit": func(n *node, key string) int { return n.check("/key", key) },
@@ -90,7 +96,11 @@ func (tr *traffic) newKey() string {
 func (tr *traffic) send(n *node, p pipelineIn) string {
 	key := tr.newKey()
 	commands := strings.NewReplacer("@", key, "^", "@").Replace(p.commands)
-	return strings.ReplaceAll(withoutAddedUsage(n.pipeline(p.proto, commands)), key, "@")
+	replies := n.pipeline(p.proto, commands)
+	if !hasOverage(tr.release) {
+		replies = withoutAddedUsage(replies)
+	}
+	return strings.ReplaceAll(replies, key, "@")
 }
 
 // recordTraffic takes the expected replies from a leader, which forwards nothing.
@@ -123,7 +133,10 @@ func (tr *traffic) pipelines() []string {
 	if tr.release.level < policy.PlansLevel {
 		return pipelines
 	}
-	return slices.Concat(pipelines, planPipelines)
+	if !hasOverage(tr.release) {
+		return slices.Concat(pipelines, planPipelines)
+	}
+	return slices.Concat(pipelines, planPipelines, overagePipelines)
 }
 
 func (tr *traffic) run(d deployment) {
