@@ -26,7 +26,8 @@ func TestAnEmptyVersionIsThatOfTheModule(t *testing.T) {
 		{Main: *stint("v" + release), Settings: vcs("false")}:           release,
 		{Main: *stint("v" + release + "+dirty"), Settings: vcs("true")}: release + "+fedcba9.dirty",
 		{Main: *stint("(devel)"), Settings: vcs("false")}:               release + "+fedcba9",
-		{Main: *stint(pseudo)}:                                          release + "+1a2b3c4",
+
+		{Main: *stint(pseudo)}: release + "+1a2b3c4",
 
 		// An application's commit is not stint's.
 		{Main: host, Settings: vcs("true"), Deps: []*debug.Module{stint("v" + release)}}: release,

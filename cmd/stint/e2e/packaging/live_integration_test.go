@@ -119,7 +119,8 @@ func TestTheChartAdvertisesANameThatTheCertificateHas(t *testing.T) {
 	for names, want := range map[string]string{
 		"*.stint-nodes *.stint-nodes.default.svc.cluster.local": "tls:$(POD).stint-nodes:6390",
 		"*.stint-nodes *.stint-nodes.default.svc":               "tls:$(POD).stint-nodes.default.svc:6390",
-		"stint.default.svc":                                     "tls:$(POD).stint-nodes.default.svc:6390",
+
+		"stint.default.svc": "tls:$(POD).stint-nodes.default.svc:6390",
 	} {
 		leaf := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: strings.Fields(names)}
 		der, err := x509.CreateCertificate(rand.Reader, leaf, leaf, public, key)
