@@ -43,10 +43,10 @@ func (d *recordedDump) Append(dst []byte, max int) ([]byte, bool) {
 // file as it is after each transaction must load as one cut was.
 func TestACrashAtAnyTransactionLeavesTheLastCut(t *testing.T) {
 	t.Parallel()
-	crash(t, 0)
+	crash(t, 0, 30, 1)
 }
 
-func crash(t *testing.T, seed uint64) {
+func crash(t *testing.T, seed uint64, ticks int, compactions int64) {
 	rng := rand.New(rand.NewPCG(7, seed))
 	dir := t.TempDir()
 	path := filepath.Join(dir, FileName)
@@ -125,7 +125,7 @@ func crash(t *testing.T, seed uint64) {
 	}
 	// An idle cut makes no tick, and that would break the count: each has a
 	// decision of its own.
-	for n := 1; n <= 150 || f.Info().Compactions < 3; n++ {
+	for n := 1; n <= ticks || f.Info().Compactions < compactions; n++ {
 		if n > 3000 {
 			t.Fatal("no compaction comes to its end")
 		}

@@ -16,7 +16,9 @@ import (
 // nothing, and take minutes.
 
 // TestADamagedSnapshotIsNeverAccepted flips bytes and cuts the file short.
-func TestADamagedSnapshotIsNeverAccepted(t *testing.T) {
+func TestADamagedSnapshotIsNeverAccepted(t *testing.T) { corruptSnapshot(t, 40) }
+
+func corruptSnapshot(t *testing.T, rounds int) {
 	t.Parallel()
 	var log bytes.Buffer
 	s := newSnapshots(t, t.TempDir(), SnapshotOptions{Logger: slog.New(slog.NewTextHandler(&log, nil))})
@@ -30,7 +32,7 @@ func TestADamagedSnapshotIsNeverAccepted(t *testing.T) {
 	want := randomBytes(7, 3*snapshotChunk+100)
 	rng := rand.New(rand.NewPCG(1, 2))
 	accepted, unlisted := 0, 0
-	for i := range 400 {
+	for i := range rounds {
 		b := bytes.Clone(whole)
 		switch i % 4 {
 		case 0:
@@ -58,8 +60,8 @@ func TestADamagedSnapshotIsNeverAccepted(t *testing.T) {
 			t.Fatalf("round %d: %d are listed", i, len(list))
 		}
 	}
-	if accepted > 200 || unlisted < 50 {
-		t.Errorf("%d of 400 were accepted and %d not listed: the rounds damage too little", accepted, unlisted)
+	if accepted > rounds/2 || unlisted < rounds/8 {
+		t.Errorf("%d of %d were accepted and %d not listed: the rounds damage too little", accepted, rounds, unlisted)
 	}
 	if n := strings.Count(log.String(), "\n"); n != 1 {
 		t.Errorf("a damaged snapshot is logged %d times:\n%s", n, log.String())

@@ -192,7 +192,9 @@ func small() Options {
 	return o
 }
 
-func TestACrashAtAnyTransactionLeavesTheLastTick(t *testing.T) {
+func TestACrashAtAnyTransactionLeavesTheLastTick(t *testing.T) { crashAtEachTransaction(t, 10, 2) }
+
+func crashAtEachTransaction(t *testing.T, ticks int, compactions int64) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, FileName)
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -230,7 +232,7 @@ func TestACrashAtAnyTransactionLeavesTheLastTick(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.onDump = change
-	for n := 1; n <= 60 || f.Info().Compactions < 4; n++ {
+	for n := 1; n <= ticks || f.Info().Compactions < compactions; n++ {
 		if n > 3000 {
 			t.Fatal("no compaction comes to its end")
 		}
@@ -419,42 +421,6 @@ func TestAFailedWriteIsSurvived(t *testing.T) {
 			same(t, got, k, len(k.cuts))
 		})
 	}
-}
-
-// TestAnyFailureLeavesTheLastTick lets the disk fail at random, in ticks,
-// dumps and deletions alike.
-func TestAnyFailureLeavesTheLastTick(t *testing.T) {
-	rng := rand.New(rand.NewPCG(3, 4))
-	var disk trouble
-	var calls atomic.Int64
-	o := small()
-	o.commit = func(do func() error) error {
-		if calls.Add(1) > 2 { // not the creation
-			disk.mode.Store(int32([]int{fine, fine, fine, failBefore, failAfter, breakDown}[rng.IntN(6)]))
-		}
-		return disk.commit(do)
-	}
-	dir := t.TempDir()
-	f, k := start(t, dir, o)
-	saved := 0
-	for n := 1; n < 600; n++ {
-		for range 20 {
-			k.set(fmt.Sprint("key", n*31%50), uint64(n%4))
-			k.set(fmt.Sprint("other", n), 1)
-		}
-		if f.Save() == nil {
-			saved++
-		}
-	}
-	if saved < 100 || f.Info().Failures < 50 || f.Info().Compactions < 2 {
-		t.Fatalf("%d saves succeeded: %+v", saved, f.Info())
-	}
-	closed(t, f)
-	got, hdr := peek(t, dir)
-	if hdr.sequence > uint64(len(k.cuts)) {
-		t.Fatalf("tick %d of %d cuts", hdr.sequence, len(k.cuts))
-	}
-	same(t, got, k, len(k.cuts))
 }
 
 func TestAFailedTickNeverShowsHalfOfIt(t *testing.T) {

@@ -190,3 +190,9 @@ func TestADiskThatFailsLeavesNoSnapshot(t *testing.T) {
 		t.Errorf("only %d steps were there to fail", failed)
 	}
 }
+
+func TestADamagedSnapshotIsNeverAcceptedAtFullSize(t *testing.T) { corruptSnapshot(t, 400) }
+
+func TestADamagedFileIsNotTouchedAtFullSize(t *testing.T) { openCorruptFiles(t, 509) }
+
+func TestLogSurvivesTornWritesAtFullSize(t *testing.T) { tearLogWrites(t, 6) }

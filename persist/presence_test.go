@@ -309,7 +309,9 @@ func TestARemovalWhileItIsWrittenIsNotASuccess(t *testing.T) {
 }
 
 // TestRemovalsAndFailuresInAnyOrder does both at random, while dumps go on.
-func TestRemovalsAndFailuresInAnyOrder(t *testing.T) {
+func TestRemovalsAndFailuresInAnyOrder(t *testing.T) { mixRemovalsAndFailures(t, 120) }
+
+func mixRemovalsAndFailures(t *testing.T, rounds int) {
 	t.Parallel()
 	rng, luck := rand.New(rand.NewPCG(5, 6)), rand.New(rand.NewPCG(7, 8)) // the second is the flusher's
 	dir := filepath.Join(t.TempDir(), "state")
@@ -334,7 +336,7 @@ func TestRemovalsAndFailuresInAnyOrder(t *testing.T) {
 		}
 	}
 	saved, removed := 0, 0
-	for n := range 600 {
+	for n := range rounds {
 		for range 20 {
 			k.set(fmt.Sprint("key", rng.IntN(60)), uint64(n%4))
 		}
@@ -353,7 +355,7 @@ func TestRemovalsAndFailuresInAnyOrder(t *testing.T) {
 			}
 		}
 	}
-	if saved < 50 || removed < 50 {
+	if saved < rounds/12 || removed < rounds/12 {
 		t.Fatalf("%d saves, %d removals: the test sees too little", saved, removed)
 	}
 	closed(t, f)

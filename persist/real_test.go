@@ -229,7 +229,9 @@ func refused(err error, path string) bool {
 		strings.Contains(err.Error(), path) && !strings.Contains(err.Error(), "\n")
 }
 
-func TestADamagedFileIsNotTouched(t *testing.T) {
+func TestADamagedFileIsNotTouched(t *testing.T) { openCorruptFiles(t, 5*509) }
+
+func openCorruptFiles(t *testing.T, stride int) {
 	t.Parallel()
 	dir, _ := sample(t)
 	path := filepath.Join(dir, FileName)
@@ -237,7 +239,7 @@ func TestADamagedFileIsNotTouched(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for at := 0; at < len(whole); at += 509 {
+	for at := 0; at < len(whole); at += stride {
 		b := bytes.Clone(whole)
 		b[at] ^= 0x55
 		if err := os.WriteFile(path, b, 0o600); err != nil {

@@ -85,7 +85,9 @@ func (m logImage) refused(t *testing.T, want logModel) bool {
 }
 
 // A power loss keeps any subset of the sectors that were written since the last sync.
-func TestLogSurvivesTornWrites(t *testing.T) {
+func TestLogSurvivesTornWrites(t *testing.T) { tearLogWrites(t, 1) }
+
+func tearLogWrites(t *testing.T, tearsPerWrite int) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		const sector = 512
@@ -107,7 +109,7 @@ func TestLogSurvivesTornWrites(t *testing.T) {
 				if filepath.Base(name) == spareName || before[name] == nil || bytes.Equal(before[name], after) || (name == LogFileName) != (store == LogBolt) {
 					continue
 				}
-				for range 6 {
+				for range tearsPerWrite {
 					torn, at := make([]byte, len(after)), 0
 					copy(torn, before[name])
 					if store == LogBolt {

@@ -8,4 +8,4 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestAgainstModelAtFullSize(t *testing.T) { againstModel(t, rapid.Check) }
+func TestAgainstModelAtFullSize(t *testing.T) { againstModel(t, rapid.Check, true) }

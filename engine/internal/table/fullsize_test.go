@@ -4,7 +4,7 @@ package table
 
 import "testing"
 
-func TestAgainstModelWithMoreSequences(t *testing.T) { againstModel(t, checkOneIn(5)) }
+func TestAgainstModelWithLargeTables(t *testing.T) { againstModel(t, checkSome, true) }
 
 func TestRefusedGrowthChangesNothingAtFullSize(t *testing.T) { growAtBudget(t, 6000) }
 

@@ -373,20 +373,18 @@ func (m *model) load(t *rapid.T) {
 	}
 }
 
-func TestAgainstModel(t *testing.T) { againstModel(t, checkOneIn(20)) }
+func TestAgainstModel(t *testing.T) { againstModel(t, checkSome, false) }
 
-// checkOneIn returns a rapid.Check with one in n of the sequences, for a property that takes seconds with all of them.
-func checkOneIn(n int) func(rapid.TB, func(*rapid.T)) {
-	return func(t rapid.TB, property func(*rapid.T)) {
-		checks := flag.Lookup("rapid.checks").Value
-		all := checks.(flag.Getter).Get().(int)
-		_ = checks.Set(strconv.Itoa(max(1, all/n)))
-		defer func() { _ = checks.Set(strconv.Itoa(all)) }()
-		rapid.Check(t, property)
-	}
+// checkSome is rapid.Check with a fifth of the sequences, for a property that takes seconds with all of them.
+func checkSome(t rapid.TB, property func(*rapid.T)) {
+	checks := flag.Lookup("rapid.checks").Value
+	all := checks.(flag.Getter).Get().(int)
+	_ = checks.Set(strconv.Itoa(max(1, all/5)))
+	defer func() { _ = checks.Set(strconv.Itoa(all)) }()
+	rapid.Check(t, property)
 }
 
-func againstModel(t *testing.T, check func(rapid.TB, func(*rapid.T))) {
+func againstModel(t *testing.T, check func(rapid.TB, func(*rapid.T)), largeTables bool) {
 	for name, hash := range hashes {
 		t.Run(name, func(t *testing.T) {
 			check(t, func(t *rapid.T) {
@@ -442,7 +440,7 @@ func againstModel(t *testing.T, check func(rapid.TB, func(*rapid.T))) {
 						}
 					},
 				}
-				if rapid.IntRange(0, 3).Draw(t, "large") == 0 {
+				if largeTables && rapid.IntRange(0, 3).Draw(t, "large") == 0 {
 					actions["put many"] = m.putMany
 					actions["many at bound"] = atBound(m.putMany)
 					actions["remove many"] = m.removeMany
