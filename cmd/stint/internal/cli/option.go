@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -68,10 +67,20 @@ func optionsOf(fields reflect.Value, prefix string) (options, args []*Option) {
 
 // byGroup returns the options with those of a group next to its first.
 func byGroup(options []*Option) []*Option {
-	first := func(o *Option) int {
-		return slices.IndexFunc(options, func(x *Option) bool { return x.Tag.Get("group") == o.Tag.Get("group") })
+	var names []string
+	groups := map[string][]*Option{}
+	for _, o := range options {
+		name := o.Tag.Get("group")
+		if groups[name] == nil {
+			names = append(names, name)
+		}
+		groups[name] = append(groups[name], o)
 	}
-	return slices.SortedStableFunc(slices.Values(options), func(a, b *Option) int { return first(a) - first(b) })
+	var sorted []*Option
+	for _, name := range names {
+		sorted = append(sorted, groups[name]...)
+	}
+	return sorted
 }
 
 // hyphened turns MaxClients into max-clients.
