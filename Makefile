@@ -96,8 +96,18 @@ test-slow: ## Run the tests tagged slow, SEEDS (2000) seeds of the whole-system 
 	RAPID_CHECKS=200 TMPDIR=$${TMPDIR:-/tmp} go test -vet=off -count 1 -timeout 900s $(TESTFLAGS) \
 	  $$(go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net\/rapid/ { print $$1 }')
 
+# The edits of the runtime fit one minor version of Go. With any other installed, Go downloads this release.
+REPLAY_GO := go1.26.8
+
 # Runs tests of the simulation on a runtime whose choices follow a seed. The first run compiles everything again.
+# Go rejects an overlay for paths in the module cache, so a downloaded toolchain is reached through a symbolic link.
 replay = overlay=$$(mktemp -d); trap 'rm -rf "$$overlay"' EXIT; \
+	if [[ $$(go env GOVERSION) != $(basename $(REPLAY_GO)).* ]]; then unset GOROOT; export GOTOOLCHAIN=$(REPLAY_GO); fi; \
+	goroot=$$(go env GOROOT); \
+	if [[ $$goroot == "$$(go env GOMODCACHE)"/* ]]; then \
+	  ln -s "$$goroot" "$$overlay/go"; \
+	  export GOROOT="$$overlay/go" PATH="$$overlay/go/bin:$$PATH" GOTOOLCHAIN=local; \
+	fi; \
 	go run ./cmd/stint/e2e/internal/overlay "$$(go env GOROOT)" "$$overlay"; \
 	SEED='$(SEED)' SEEDS='$(SEEDS)' TEST='$(TEST)' ORDER='$(ORDER)' BUG='$(BUG)' TRACE='$(TRACE)' ROOT='$(CURDIR)' \
 	go test -vet=off $(TOOLEXEC) $(SKIP_SYNCS) -overlay "$$overlay/overlay.json" -tags replay,stintbugs -count 1 -timeout 0 \

@@ -33,7 +33,7 @@ func generate(goroot, dir string) error {
 	library := filepath.Join(goroot, "src")
 	files, err := applyEdits(library, goEdits())
 	if err != nil {
-		return fmt.Errorf("%w\nAdapt %s to %s, or use the Go version of go.mod", err, editsFile, runtime.Version())
+		return fmt.Errorf("%w\nAdapt %s to %s, or set GOTOOLCHAIN to the Makefile's REPLAY_GO", err, editsFile, runtime.Version())
 	}
 	for name, text := range goAdditions {
 		files[filepath.Join(library, name)] = text
