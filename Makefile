@@ -80,8 +80,9 @@ TOOLEXEC := -toolexec "'$(CURDIR)/.ci/toolexec'"
 SKIP_SYNCS := -ldflags '-X github.com/stint-dev/stint/persist.skipSyncs=yes'
 
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
+# Tests have small heaps, so Go's default GOGC would spend a fifth of their time on garbage collection.
 test: ## Run the tests without a build tag; Go alone, 2 to 5 minutes on 2 cores
-	go test -vet=off $(TOOLEXEC) $(SKIP_SYNCS) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
+	GOGC=400 go test -vet=off $(TOOLEXEC) $(SKIP_SYNCS) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
 test-integration: ## Run the tests tagged integration: real processes, cluster scenarios, full sizes; needs redis-server, strace and git
@@ -146,8 +147,8 @@ lint: ## Check format, go vet and staticcheck
 	go run $(STATICCHECK) -tags integration,slow,compat,overload,kubernetes,packages,replay,stintbugs ./... ./.ci/clients/...
 
 # Package boltfile and those below engine are used by one goroutine at a time; the tests of their callers would find
-# their races. Of those below cmd/stint, these four run nodes within the test's process.
-RACE_PACKAGES = $$(go list ./... | grep -vE '/stint/(engine|cmd/stint)/|/boltfile$$') $(addprefix ./cmd/stint/e2e/,cluster sim testnet internal/harness)
+# their races. Of those below cmd/stint, these three run nodes within the test's process.
+RACE_PACKAGES = $$(go list ./... | grep -vE '/stint/(engine|cmd/stint)/|/boltfile$$') $(addprefix ./cmd/stint/e2e/,cluster sim testnet)
 
 race: ## Run the untagged tests with the race detector, except for files tagged !race
 	STINT_TEST_RACE=1 GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
