@@ -13,8 +13,12 @@ import (
 // exitAfter is how long a write to the log may hang before the node fails.
 const exitAfter = 20 * time.Second
 
-// keyTerm is where Raft stores the current term.
-const keyTerm = "CurrentTerm"
+// The keys under which Raft stores the current term and its last vote.
+const (
+	keyTerm          = "CurrentTerm"
+	keyVoteTerm      = "LastVoteTerm"
+	keyVoteCandidate = "LastVoteCand"
+)
 
 // watchedLog watches the disk under Raft's log. A write that hangs does not cause an election, because the
 // leader's heartbeats go on, although it can decide nothing. So after hangAfter this node sends nothing to
@@ -26,6 +30,8 @@ type watchedLog struct {
 	slowest atomic.Int64             // write, ns
 	idle    atomic.Pointer[watchdog] // reused, so that an append allocates no timers
 	term    atomic.Uint64            // the newest term, from when its write begins; Raft reveals it only afterwards
+
+	voteTerm uint64 // of the vote that Raft's main loop is storing; see Set
 }
 
 // watchdog times one write.
@@ -105,13 +111,24 @@ func (w *watchedLog) StoreLogs(ls []*raft.Log) error {
 	return w.write("write the log", func() error { return w.LogStore.StoreLogs(ls) })
 }
 
+// Set writes a vote's term after its candidate. Raft writes the term first, so a crash would leave a vote in the new
+// term for the previous candidate, and Raft repeats a vote without comparing the logs. A crash in this order leaves a
+// vote in a past term, which no longer counts.
 func (w *watchedLog) Set(key, val []byte) error {
-	return w.write("write a vote", func() error { return w.LogStore.Set(key, val) })
+	err := w.write("write a vote", func() error { return w.LogStore.Set(key, val) })
+	if err != nil || string(key) != keyVoteCandidate {
+		return err
+	}
+	return w.write("write a vote", func() error { return w.LogStore.SetUint64([]byte(keyVoteTerm), w.voteTerm) })
 }
 
 // SetUint64 hides its error; see failstop.go. A vote also needs Set, which then fails.
 func (w *watchedLog) SetUint64(key []byte, val uint64) error {
-	if string(key) == keyTerm {
+	switch string(key) {
+	case keyVoteTerm:
+		w.voteTerm = val
+		return nil
+	case keyTerm:
 		w.term.Store(val)
 	}
 	_ = w.write("write the term", func() error { return w.LogStore.SetUint64(key, val) })
