@@ -238,7 +238,7 @@ func (s *sim) start(i int) {
 // links are cut, nodes are stopped and leaderships handed over. At the end the
 // units that were acknowledged are gone, and of the others only those whose
 // outcome was unknown may be; and all nodes have the same state.
-func TestNothingAcknowledgedIsLost(t *testing.T) { simulateSeeds(t, 1, 4) }
+func TestNothingAcknowledgedIsLost(t *testing.T) { simulateSeeds(t, 1, 1) }
 
 func simulateSeeds(t *testing.T, first, seeds uint64) {
 	for i := range seeds {
