@@ -19,6 +19,7 @@ const (
 	bugNoReceipts     seeded = "noreceipts"     // receipts are not replicated: a new leader has none
 	bugNoGrantMove    seeded = "nograntmove"    // grants do not move with their slot
 	bugNoLease        seeded = "nolease"        // the lease for stale denials never ends
+	bugNoCommitBound  seeded = "nocommitbound"  // a follower commits entries that the request has not verified
 
 	// The four waits of deferredLog.
 	bugNoApplyWait  seeded = "noapplywait"  // a leader applies an entry that is not on its disk yet

@@ -24,35 +24,13 @@ const (
 
 // forkGuard compares the leader's entries with those that this node holds for committed.
 type forkGuard struct {
-	g        *Group
-	requests chan raft.RPC // for Raft
+	g *Group
 
 	conflict atomic.Uint64 // the index from which Raft is about to truncate committed entries; 0: none
-	suspect  uint64        // the term of a leader whose entries contradict the snapshot; only pass uses it
+	suspect  uint64        // the term of a leader whose entries contradict the snapshot; only inspect uses it
 }
 
-// pass is the goroutine that hands requests to Raft after inspecting them.
-func (f *forkGuard) pass(in <-chan raft.RPC) {
-	for {
-		select {
-		case <-f.g.halted:
-			return
-		case rpc := <-in:
-			switch req := rpc.Command.(type) {
-			case *raft.AppendEntriesRequest:
-				f.inspect(req)
-			case *raft.InstallSnapshotRequest:
-				f.conflict.Store(0) // it replaces the state, and the log is then deleted for that reason
-			}
-			select {
-			case <-f.g.halted:
-				return
-			case f.requests <- rpc:
-			}
-		}
-	}
-}
-
+// inspect is called by the inbox, before Raft gets the request.
 func (f *forkGuard) inspect(req *raft.AppendEntriesRequest) {
 	g := f.g
 	// The index is read before the term: every leader of that term or a later one must have these entries.
@@ -61,9 +39,7 @@ func (f *forkGuard) inspect(req *raft.AppendEntriesRequest) {
 		return
 	}
 	snapshot := f.snapshot()
-	// Below a snapshot that a leader has sent, the log may still have entries that were never committed.
 	var own raft.Log
-	stale := g.cfg.Log.GetLog(snapshot.Index, &own) != nil || own.Term != snapshot.Term
 	for _, e := range req.Entries {
 		if e.Index > committed {
 			break
@@ -71,7 +47,7 @@ func (f *forkGuard) inspect(req *raft.AppendEntriesRequest) {
 		if e.Index <= snapshot.Index && e.Term > snapshot.Term {
 			f.suspect = req.Term
 		}
-		if (e.Index <= snapshot.Index && stale) || g.cfg.Log.GetLog(e.Index, &own) != nil {
+		if g.cfg.Log.GetLog(e.Index, &own) != nil {
 			continue
 		}
 		if own.Term != e.Term {

@@ -72,7 +72,7 @@
 //	membership.watch    finds out whether this node was removed
 //	supersession.watch  finds out whether the cluster was recovered without this node
 //	reconciler.run      brings the members in line with --members
-//	forkGuard.pass      compares incoming entries with committed ones
+//	inbox.run           checks and corrects the requests of peers, and passes them to Raft
 //	deferredLog.flush   writes and syncs the leader's entries
 //	takeSnapshots       takes snapshots
 //
@@ -88,6 +88,7 @@
 // # Locks
 //
 //	lock           protects                                  may be held while locking
+//	writing        one snapshot taken or installed           freeze
 //	freeze         one snapshot or hash at a time            state
 //	state          the state, while entries or batches run   state.Applied, the engine's stripes, peers.mu
 //	state.Applied  the state, against stale denials          the engine's stripes, peers.mu

@@ -71,6 +71,9 @@ func (s guardedState) Apply(e *raft.Log) any {
 
 func (s guardedState) Restore(r io.ReadCloser) error {
 	err := s.State.Restore(r) // an error has failed the node
+	if err == nil {
+		err = discardReplacedEntries(s.g.deferred, s.g.snapshot.newestMeta())
+	}
 	if s.g.importing.Load() {
 		return nil
 	}

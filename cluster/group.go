@@ -172,6 +172,7 @@ type Group struct {
 	acks        *acks
 	failover    failover
 	progress    progress
+	inbox       inbox
 	forks       forkGuard
 	membership  membership
 	reconciler  reconciler
@@ -254,7 +255,9 @@ func Open(cfg Config) (g *Group, err error) {
 	if err := g.identify(); err != nil {
 		return nil, err
 	}
-	g.forks.g, g.forks.requests = g, make(chan raft.RPC)
+	g.inbox = inbox{g: g, requests: make(chan raft.RPC)}
+	g.forks.g = g
+	g.snapshot.writing = make(chan struct{}, 1)
 	g.state = state.New(g.stateOptions())
 	g.shards = newCoordinator(g)
 	g.denials = newStaleDenials(g)
@@ -335,7 +338,7 @@ func (g *Group) start() error {
 	g.leads.Go(func() { g.watchLeader(news, notify) })
 	g.wg.Go(g.deferred.flush)
 	g.wg.Go(g.takeSnapshots)
-	g.wg.Go(func() { g.forks.pass(g.cfg.transport.Consumer()) })
+	g.wg.Go(func() { g.inbox.run(g.cfg.transport.Consumer()) })
 	g.wg.Go(g.watchWall)
 	if g.calls != nil {
 		g.wg.Go(g.keepInTouch)

@@ -16,6 +16,10 @@ func (g *Group) replay() error {
 	if err != nil {
 		return err
 	}
+	// The node may have crashed while it installed the snapshot.
+	if err := discardReplacedEntries(g.cfg.Log, g.snapshot.newestMeta()); err != nil {
+		return err
+	}
 	to, err := g.provenCommitted(from)
 	for index := from + 1; index <= to && err == nil; index++ {
 		var e raft.Log

@@ -20,18 +20,27 @@ const (
 
 // snapshotState is what is known of snapshots.
 type snapshotState struct {
-	index   atomic.Uint64 // of the newest
-	size    atomic.Int64  // its bytes
-	kept    atomic.Int64  // bytes of the log that this node's last snapshot has left
-	at      atomic.Int64  // when it was taken, unix ns
-	taken   atomic.Uint64 // since the start
-	failing atomic.Uint64 // failures since the last that succeeded
+	// writing holds a value while a snapshot is taken or installed. Raft regards whichever ends last as the newest.
+	writing chan struct{}
+
+	newest  atomic.Pointer[raft.SnapshotMeta] // nil: there is none
+	kept    atomic.Int64                      // bytes of the log that this node's last snapshot has left
+	at      atomic.Int64                      // when it was taken, unix ns
+	taken   atomic.Uint64                     // since the start
+	failing atomic.Uint64                     // failures since the last that succeeded
+}
+
+// newestMeta describes the newest snapshot without reading the disk. The result is zero if there is none.
+func (s *snapshotState) newestMeta() raft.SnapshotMeta {
+	if meta := s.newest.Load(); meta != nil {
+		return *meta
+	}
+	return raft.SnapshotMeta{}
 }
 
 // takeSnapshots is the goroutine that takes a snapshot when the log is half as long as the last snapshot. So
 // snapshots write at most a few times as much as the log itself.
 func (g *Group) takeSnapshots() {
-	g.noteNewest()
 	ticker := time.NewTicker(snapshotCheck)
 	defer ticker.Stop()
 	var pause time.Time // after a failure: until then
@@ -55,13 +64,19 @@ func (g *Group) takeSnapshots() {
 // snapshotFrom is the length of the log at which the next snapshot is taken. With large entries, the log that a
 // snapshot leaves can be long enough by itself.
 func (g *Group) snapshotFrom() int64 {
-	return max(g.cfg.SnapshotBytes, g.snapshot.size.Load()/2) + max(min(trailingBytes, g.cfg.SnapshotBytes/4), g.snapshot.kept.Load())
+	return max(g.cfg.SnapshotBytes, g.snapshot.newestMeta().Size/2) + max(min(trailingBytes, g.cfg.SnapshotBytes/4), g.snapshot.kept.Load())
 }
 
 // Snapshot takes a snapshot now and shortens the log.
 func (g *Group) Snapshot() error {
 	if !g.isReady() {
 		return errNotReady
+	}
+	select {
+	case g.snapshot.writing <- struct{}{}:
+		defer func() { <-g.snapshot.writing }()
+	case <-g.halted:
+		return fmt.Errorf("take a snapshot: %w", raft.ErrRaftShutdown)
 	}
 	g.freeze.Lock()
 	defer g.freeze.Unlock()
@@ -88,7 +103,8 @@ func (g *Group) Snapshot() error {
 	g.snapshot.taken.Add(1)
 	g.snapshot.kept.Store(g.cfg.Log.Bytes())
 	g.noteNewest()
-	g.log.Info("a snapshot was taken", "index", g.snapshot.index.Load(), "bytes", g.snapshot.size.Load(), "took", time.Since(begun).Round(time.Millisecond))
+	newest := g.snapshot.newestMeta()
+	g.log.Info("a snapshot was taken", "index", newest.Index, "bytes", newest.Size, "took", time.Since(begun).Round(time.Millisecond))
 	return nil
 }
 
@@ -98,10 +114,9 @@ func (g *Group) noteNewest() {
 	if err != nil || len(list) == 0 {
 		return
 	}
-	if g.snapshot.index.Swap(list[0].Index) != list[0].Index {
+	if before := g.snapshot.newest.Swap(list[0]); before == nil || before.Index != list[0].Index {
 		g.snapshot.at.Store(time.Now().UnixNano())
 	}
-	g.snapshot.size.Store(list[0].Size)
 }
 
 // stateHash is the newest hash of the state, with the index it holds for.

@@ -56,10 +56,11 @@ func (g *Group) Status() store.ClusterStatus {
 func (g *Group) status() store.ClusterStatus {
 	v := g.state.View()
 	config := v.Config
+	snapshot := g.snapshot.newestMeta()
 	s := store.ClusterStatus{
 		NodeID: g.cfg.NodeID, ServerID: string(g.id), ClusterID: g.cluster(), State: "joining",
 		Voters: len(voters(config)), LogBytes: g.cfg.Log.Bytes(), FormatLevel: v.Settings.Level, LatestTime: g.cfg.Keyspace.Latest(),
-		SnapshotIndex: g.snapshot.index.Load(), SnapshotBytes: g.snapshot.size.Load(),
+		SnapshotIndex: snapshot.Index, SnapshotBytes: snapshot.Size,
 		SnapshotsTaken: g.snapshot.taken.Load(), SnapshotsFailing: g.snapshot.failing.Load(),
 		StaleDenialsEnabled: g.denials != nil, LogStore: g.logStoreName(), ClockRefused: time.Duration(g.skew.Load()), ClusterCounts: g.count.read(),
 		CertificateExpiry: g.certificateExpiry(), QuorumStopped: g.absence.quorumStopped(),

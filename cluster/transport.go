@@ -27,7 +27,8 @@ type inner interface {
 //   - While this node's disk hangs, nothing is sent: heartbeats would keep the others from
 //     electing a leader that can decide. Nor is anything sent after a failure, or while a leader resigns.
 //   - The commit index that followers get leaves out what this node has not synced: see deferredLog.
-//   - Requests reach Raft through the forkGuard.
+//   - Requests reach Raft through the inbox.
+//   - A deposed leader replicates nothing: see checkMayReplicate.
 //   - A peer that has restarted is reached at once: see redial and awaitPeer.
 type transport struct {
 	inner
@@ -39,7 +40,20 @@ func (t *transport) silent() bool {
 	return t.muted.Load() > 0 || t.g.progress.resigned.Load() || t.g.failure() != nil
 }
 
-func (t *transport) Consumer() <-chan raft.RPC { return t.g.forks.requests }
+func (t *transport) Consumer() <-chan raft.RPC { return t.g.inbox.requests }
+
+// checkMayReplicate returns an error if a request of the leader of this term must not be sent. Raft's replication
+// goroutines outlive a leadership, and read the log while the next leader overwrites it, so a request could mix two
+// logs. The new term is stored before the log changes, so a request that was built before this check is consistent.
+func (t *transport) checkMayReplicate(term uint64) error {
+	if t.silent() {
+		return errMuted
+	}
+	if term < t.g.disk.term.Load() {
+		return raft.ErrNotLeader
+	}
+	return nil
+}
 
 // note records a response to AppendEntries.
 func (t *transport) note(id raft.ServerID, sent time.Time, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
@@ -96,8 +110,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 }
 
 func (t *transport) append(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.silent() {
-		return errMuted
+	if err := t.checkMayReplicate(args.Term); err != nil {
+		return err
 	}
 	sent := time.Now()
 	err := redial(func() error {
@@ -144,8 +158,8 @@ type pipeline struct {
 }
 
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if p.t.silent() {
-		return nil, errMuted
+	if err := p.t.checkMayReplicate(args.Term); err != nil {
+		return nil, err
 	}
 	if lagAfter(args) > farBehind || fitting(args.Entries) < len(args.Entries) {
 		return nil, errFarBehind
@@ -188,8 +202,8 @@ func (p *pipeline) pass() {
 }
 
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if t.silent() {
-		return errMuted
+	if err := t.checkMayReplicate(args.Term); err != nil {
+		return err
 	}
 	t.g.progress.installing.Add(1)
 	err := t.inner.InstallSnapshot(id, target, args, resp, data)

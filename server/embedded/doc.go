@@ -37,7 +37,7 @@
 //     /debug/requests and /debug/events there, unless the program is built with -tags grpcnotrace. Do not serve that
 //     mux in public.
 //   - time/tzdata is linked in, so that calendar quotas work without the system's time zones.
-//   - Raft reports to the global sink of go-metrics, if the application sets one.
+//   - Raft reports to the global sink of github.com/hashicorp/go-metrics, if the application sets one.
 //   - The go_* and process_* metrics, the heap and RSS in INFO, and the bound on MULTI queues cover the whole process.
 //
 // No gRPC codec, compressor or Envoy message is registered, so the application can use any version of go-control-plane.

@@ -1,0 +1,94 @@
+package cluster
+
+import (
+	"errors"
+	"io"
+
+	"github.com/hashicorp/raft"
+)
+
+// inbox passes the requests of peers to Raft, one at a time. Where a handler of hashicorp/raft deviates from the Raft
+// paper, the inbox corrects the request. docs/internals/invariants.md lists the deviations.
+type inbox struct {
+	g        *Group
+	requests chan raft.RPC // for Raft's main loop
+}
+
+var errNodeFailed = errors.New("the node has failed and is stopping")
+
+// run is the inbox's goroutine, which ends after Raft.
+func (in *inbox) run(fromPeers <-chan raft.RPC) {
+	for {
+		select {
+		case <-in.g.halted:
+			return
+		case rpc := <-fromPeers:
+			in.handleRequest(rpc)
+		}
+	}
+}
+
+func (in *inbox) handleRequest(rpc raft.RPC) {
+	switch req := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		if in.g.failure() != nil {
+			// Raft would report a mismatch, and the leader would back up past the start of this node's log.
+			rpc.Respond(new(raft.AppendEntriesResponse), errNodeFailed)
+			return
+		}
+		in.g.forks.inspect(req)
+		rpc.Command = in.correctAppend(req)
+	case *raft.InstallSnapshotRequest:
+		in.receiveSnapshot(rpc, req)
+		return
+	}
+	in.sendToRaft(rpc)
+}
+
+// correctAppend returns the request that Raft is to see. A corrected request is a copy, because a transport in memory
+// shares the original with the sender.
+func (in *inbox) correctAppend(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	verified := req.PrevLogEntry + uint64(len(req.Entries))
+	followsSnapshot := in.followsSnapshot(req)
+	if req.LeaderCommitIndex <= verified && !followsSnapshot {
+		return req
+	}
+	corrected := *req
+	if in.g.bug != bugNoCommitBound {
+		// Raft would commit up to this node's last entry, which may be an uncommitted entry of an earlier leader.
+		corrected.LeaderCommitIndex = min(req.LeaderCommitIndex, verified)
+	}
+	if followsSnapshot {
+		// Raft would look for the previous entry in the log, and reject the request forever. Index 0 skips that check.
+		corrected.PrevLogEntry = 0
+		corrected.PrevLogTerm = 0
+	}
+	return &corrected
+}
+
+// followsSnapshot reports whether the previous entry of a request is the last entry of this node's snapshot.
+func (in *inbox) followsSnapshot(req *raft.AppendEntriesRequest) bool {
+	snapshot := in.g.snapshot.newestMeta()
+	if snapshot.Index == 0 || snapshot.Index != req.PrevLogEntry || snapshot.Term != req.PrevLogTerm {
+		return false
+	}
+	return in.g.raft.AppliedIndex() >= snapshot.Index // a snapshot is stored before it is restored
+}
+
+func (in *inbox) sendToRaft(rpc raft.RPC) {
+	select {
+	case in.requests <- rpc:
+	case <-in.g.halted:
+	}
+}
+
+func (in *inbox) callRaft(request any, data io.Reader) raft.RPCResponse {
+	responses := make(chan raft.RPCResponse, 1)
+	in.sendToRaft(raft.RPC{Command: request, Reader: data, RespChan: responses})
+	select {
+	case response := <-responses:
+		return response
+	case <-in.g.halted:
+		return raft.RPCResponse{Error: raft.ErrRaftShutdown}
+	}
+}
