@@ -34,6 +34,7 @@ var seededBugs = []seededBug{
 	{"evictbilled", invoiceRuns, 1, "a wave", []invariant{wrongInvoice}},
 	{"noroom", invoiceRuns, 1, "a wave", []invariant{crowdedOut}},
 	{"nogap", invoiceRuns, 2, "lose usage", []invariant{wrongInvoice}},
+	{"nocommitbound", electionRuns, 1, string(atFirstEntry), []invariant{uncommitted}},
 }
 
 // TestSeededBugsAreFound shows that the invariants find what they are there for. Each seed passes without its bug.
@@ -61,7 +62,11 @@ func (b seededBug) isFound(t *testing.T, seed, order uint64) bool {
 // suggestSeed searches for a seed to pin. Most changes to the server change the order of goroutines, so it prefers one
 // that finds the bug in several orders.
 func (b seededBug) suggestSeed(t *testing.T) {
-	const maxSeed, maxTries, enoughOrders = 10_000, 100, 6
+	const maxSeed, enoughOrders = 10_000, 6
+	maxTries := 100
+	if b.kind.test == electionRuns.test {
+		maxTries = 1000 // these runs are short, and their races narrow
+	}
 	var best, bestOrders uint64
 	for seed, tries := uint64(1), 0; seed <= maxSeed && tries < maxTries && bestOrders < enoughOrders; seed++ {
 		if !b.kind.newPlan(seed).hasStep(b.step) {

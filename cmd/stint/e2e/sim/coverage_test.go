@@ -20,6 +20,9 @@ func (c coverage) add(h *history) {
 	for _, what := range h.billingEvents {
 		c[what]++
 	}
+	for _, m := range h.aimedAt {
+		c[string(m)]++
+	}
 	for _, r := range h.revisions {
 		c["revision by "+r.Source]++
 	}

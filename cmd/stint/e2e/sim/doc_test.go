@@ -54,9 +54,20 @@
 //   - In the seeds without a loss, customers also buy kept units, and reserve and settle across midnight. The same small
 //     model predicts their replies and the columns of their exports, also after idle months and a slot move.
 //
+// # Elections
+//
+// TestElections is a third kind of run: one Raft group on its real port, with disks in memory and a single counter in
+// place of a server. Each sync takes a time of its own, up to a little more than the election timeout. Faults and
+// repairs come during or just after a chosen sync, such as a vote, a leader's first entry or a snapshot's installation.
+//
+//   - No node applies an uncommitted entry, even if a snapshot or a crash removes the entry later.
+//   - Each reply, also to a read, includes every write that was acknowledged before the request.
+//   - No node stops by itself.
+//   - Within 20 seconds of the last repair, every node has applied a new write.
+//
 // # Seeded bugs
 //
-// TestSeededBugsAreFound runs both tests on servers with a deliberate bug, and a pinned seed must find each. It
+// TestSeededBugsAreFound runs these tests on servers with a deliberate bug, and a pinned seed must find each. It
 // checks the test and not the server, and is a part of make sim-check.
 //
 // # Adding a feature
@@ -64,6 +75,7 @@
 //   - A fault or an operator action is a function in the list of actions_test.go.
 //   - A way to change the configuration is a function in the list of edits_test.go. Directed scenarios for it are in
 //     adoption_integration_test.go and retired_integration_test.go of cmd/stint/e2e/cluster.
+//   - A fault that only concerns Raft is an entry of raftActions in electionplan_test.go.
 //   - A front end is an entry in frontends_test.go.
 //   - A fact about the real process or machine that a node sends, such as its CPU time, goes into stintEdits in
 //     cmd/stint/e2e/internal/overlay. Otherwise seeds no longer repeat.

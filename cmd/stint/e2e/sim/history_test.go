@@ -89,7 +89,8 @@ type history struct {
 	configHistory
 	books
 
-	staleDenials int64 // by the nodes' count
+	staleDenials int64    // by the nodes' count
+	aimedAt      []moment // at which TestElections has acted
 }
 
 // permit is a limit that an operator has begun to set.

@@ -40,6 +40,9 @@ const (
 	late       invariant = "files that most voters have loaded are not in force in time"
 	keptDown   invariant = "an invalid file keeps a node down that has a stored revision"
 
+	uncommitted invariant = "a node applies an entry that is not committed"
+	stopped     invariant = "a node with a sound disk stops"
+
 	wrongInvoice invariant = "an export that passes differs from what the applications have done"
 	falseGap     invariant = "an export fails, or a gap is stored, although nothing was lost"
 	crowdedOut   invariant = "a customer with a history gets no room"

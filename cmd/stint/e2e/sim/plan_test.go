@@ -32,7 +32,8 @@ type plan struct {
 	edited    bool // it changes the configuration
 	piecemeal bool // it changes or breaks some of a node's files without the others
 
-	billingYear // of a run for invoices, which has none of the above but its topology
+	billingYear  // of a run for invoices, which has none of the above but its topology
+	electionPlan // of a run for elections, likewise
 }
 
 type topology struct {
@@ -165,12 +166,18 @@ func (p *plan) hasStep(beginning string) bool {
 	for _, m := range p.monthEnds {
 		steps = append(steps, m.schedule...)
 	}
+	for _, s := range p.raftSteps {
+		steps = append(steps, step{what: s.what})
+	}
 	return slices.ContainsFunc(steps, func(s step) bool { return strings.HasPrefix(s.what, beginning) })
 }
 
 func (p *plan) stepsClocks() bool { return p.hasStep("step the clock") }
 
 func (p *plan) String() string {
+	if len(p.raftSteps) > 0 {
+		return p.describeElections()
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d: nodes of each shard %v, skew %v, Raft log %s, sync %v, TLS %t, rebalanced %t, --fail %s, --watch %t, calm %t\n", p.seed, p.shards, p.skew, p.raftLog, p.syncTime, p.tls, p.rebalance, p.fail, p.watch, p.calm)
 	fmt.Fprintf(&b, "sidecars {mode follows} %v, Go clients {mode borrow} %v\npolicies %v\n", p.sidecars, p.goClients, p.policies)

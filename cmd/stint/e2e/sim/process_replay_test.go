@@ -49,7 +49,7 @@ const (
 	replayTimeout = 5 * time.Minute
 )
 
-var runKinds = map[string]runKind{systemRuns.test: systemRuns, invoiceRuns.test: invoiceRuns}
+var runKinds = map[string]runKind{systemRuns.test: systemRuns, invoiceRuns.test: invoiceRuns, electionRuns.test: electionRuns}
 
 // String returns the command that runs the replay.
 func (r replay) String() string {

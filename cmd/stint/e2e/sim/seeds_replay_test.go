@@ -95,11 +95,11 @@ func runParallel(t *testing.T, replays []replay, test func(*testing.T, replay)) 
 func chosenKinds(t *testing.T) []runKind {
 	name := os.Getenv("TEST")
 	if name == "" && os.Getenv("SEED") == "" {
-		return []runKind{systemRuns, invoiceRuns}
+		return []runKind{systemRuns, invoiceRuns, electionRuns}
 	}
 	k, known := runKinds[cmp.Or(name, systemRuns.test)]
 	if !known {
-		t.Fatalf("TEST is %q: want %s or %s", name, systemRuns.test, invoiceRuns.test)
+		t.Fatalf("TEST is %q: want %s, %s or %s", name, systemRuns.test, invoiceRuns.test, electionRuns.test)
 	}
 	return []runKind{k}
 }

@@ -11,3 +11,7 @@ func TestSystemCoversEveryFeature(t *testing.T) {
 func TestInvoicesCoverEveryScenario(t *testing.T) {
 	invoiceRuns.runSeeds(t, numberRange{1, invoiceRuns.coveringSeeds})
 }
+
+func TestElectionsCoverEveryMoment(t *testing.T) {
+	electionRuns.runSeeds(t, numberRange{1, electionRuns.coveringSeeds})
+}

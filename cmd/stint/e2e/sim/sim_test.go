@@ -26,12 +26,14 @@ type runKind struct {
 }
 
 var (
-	systemRuns  = runKind{"TestSystem", newPlan, run, coverage.missing, 1, 3, 18, 1}
-	invoiceRuns = runKind{"TestInvoices", newInvoicePlan, runInvoices, missingFromInvoices, 1, 1, 10, 5}
+	systemRuns   = runKind{"TestSystem", newPlan, run, coverage.missing, 1, 3, 18, 1}
+	invoiceRuns  = runKind{"TestInvoices", newInvoicePlan, runInvoices, missingFromInvoices, 1, 1, 10, 5}
+	electionRuns = runKind{"TestElections", newElectionPlan, runElections, missingFromElections, 5, 5, 100, 1}
 )
 
-func TestSystem(t *testing.T)   { systemRuns.runChosenSeeds(t) }
-func TestInvoices(t *testing.T) { invoiceRuns.runChosenSeeds(t) }
+func TestSystem(t *testing.T)    { systemRuns.runChosenSeeds(t) }
+func TestInvoices(t *testing.T)  { invoiceRuns.runChosenSeeds(t) }
+func TestElections(t *testing.T) { electionRuns.runChosenSeeds(t) }
 
 // runChosenSeeds runs the first few seeds, or those of STINT_TEST_SEED, with Go's own scheduler.
 func (k runKind) runChosenSeeds(t *testing.T) {
