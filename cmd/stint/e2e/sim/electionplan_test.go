@@ -158,7 +158,7 @@ func (p *electionPlan) addAfterLeader(places int, action raftAction) {
 
 func (g *raftGroup) sendWrite(n *raftNode) {
 	if p := n.process.Load(); p != nil {
-		g.background.Go(func() { g.counter.send(p.Group, true) })
+		g.background.Go(func() { g.counter.send(p, true) })
 	}
 }
 

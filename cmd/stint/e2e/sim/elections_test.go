@@ -47,7 +47,7 @@ func (g *raftGroup) startClients() (stop func()) {
 				case <-time.After(d.between(time.Millisecond, g.plan.writePause)):
 				}
 				if p := n.process.Load(); p != nil {
-					g.counter.send(p.Group, !d.oneIn(4))
+					g.counter.send(p, !d.oneIn(4))
 				}
 			}
 		})
@@ -67,7 +67,7 @@ func (g *raftGroup) awaitAgreement() {
 	}
 	agreed := testnet.Await(20*time.Second, func() bool {
 		if leader := g.findLeader(); leader != nil && written == 0 {
-			written, _ = g.counter.send(leader.process.Load().Group, true)
+			written, _ = g.counter.send(leader.process.Load(), true)
 		}
 		return written != 0 && !slices.ContainsFunc(g.nodes, isBehind)
 	})

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/stint-dev/stint/cluster"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/store"
@@ -58,7 +57,7 @@ func readCounter(tx *engine.Tx) int64 {
 }
 
 // send runs a write or a read on a node. A reply must include all that was acknowledged before the request.
-func (c *sharedCounter) send(g *cluster.Group, write bool) (value int64, decided bool) {
+func (c *sharedCounter) send(p *raftProcess, write bool) (value int64, decided bool) {
 	var amount int64
 	c.mu.Lock()
 	if write {
@@ -73,10 +72,10 @@ func (c *sharedCounter) send(g *cluster.Group, write bool) (value int64, decided
 		Requests: []store.Request{{Proto: 2, Args: [][]byte{strconv.AppendInt(nil, amount, 10)}}},
 		Done:     func(*store.Batch) { close(done) },
 	}
-	if !g.Run(batch) {
+	if !p.Run(batch) {
 		<-done
 	}
-	if batch.Outcome != store.Decided {
+	if batch.Outcome != store.Decided || p.crashed.Load() {
 		return 0, false
 	}
 	value = parseNumber(batch.Out)

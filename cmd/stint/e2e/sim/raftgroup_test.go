@@ -43,6 +43,7 @@ type raftProcess struct {
 	host     *testnet.Host
 	keyspace *engine.Keyspace
 	disk     *raftDisk
+	crashed  atomic.Bool // later replies reach no client
 }
 
 // trap waits for a moment on any node, and sets the time of that sync.
@@ -109,6 +110,7 @@ func (g *raftGroup) crashNode(n *raftNode) {
 	}
 	g.counter.checkApplied(n.name, p.keyspace)
 	n.process.Store(nil)
+	p.crashed.Store(true)
 	p.host.Crash()
 	n.disk = p.disk.afterCrash()
 	g.background.Go(func() { _ = p.Close(context.Background()) })
