@@ -59,8 +59,8 @@ func (f *forkGuard) inspect(req *raft.AppendEntriesRequest) {
 			return
 		}
 	}
-	// A leader that finds no common entry sends its snapshot, which cures this node. One that is back at the first
-	// entry has none, and would try forever.
+	// A leader that finds no common entry sends its snapshot, which cures or condemns this node. A leader that is back
+	// at the first entry has no snapshot, and would try forever.
 	if f.suspect == req.Term && req.PrevLogEntry == 0 {
 		f.condemn(snapshot.Index)
 	}

@@ -49,6 +49,8 @@ func (in *inbox) installSnapshot(req *raft.InstallSnapshotRequest, data io.Reade
 	select {
 	case g.snapshot.writing <- struct{}{}:
 		defer func() { <-g.snapshot.writing }()
+	case <-time.After(snapshotReadTimeout): // votes wait behind this request
+		return raft.RPCResponse{Error: errors.New("the node is writing its own snapshot")}
 	case <-g.halted:
 		return raft.RPCResponse{Error: raft.ErrRaftShutdown}
 	}
@@ -66,7 +68,10 @@ func (in *inbox) installSnapshot(req *raft.InstallSnapshotRequest, data io.Reade
 	}
 	matched := probe.Response.(*raft.AppendEntriesResponse)
 	own := g.snapshot.newestMeta()
-	outdated := own.Index > req.LastLogIndex && own.Term >= req.LastLogTerm
+	outdated := own.Index > req.LastLogIndex
+	if outdated && own.Term < req.LastLogTerm { // terms never fall along one log
+		g.forks.condemn(req.LastLogIndex)
+	}
 	if matched.Success || outdated {
 		response := &raft.InstallSnapshotResponse{RPCHeader: matched.RPCHeader, Term: matched.Term, Success: matched.Success}
 		return raft.RPCResponse{Response: response}

@@ -171,6 +171,35 @@ func TestALateSnapshotRollsNothingBack(t *testing.T) {
 	})
 }
 
+func TestASnapshotOfAnotherHistoryStopsTheNode(t *testing.T) {
+	withScriptedPeers(t, func(_ int, c *Config) { c.Fatal = func(error) {} }, func(t *testing.T, p scriptedPeers) {
+		p.mustInstall(position{Term: 2, Index: 10})
+		if p.install(p.snapshotAt(position{Term: 3, Index: 5})) {
+			t.Error("the snapshot is accepted")
+		}
+		p.awaitFailure(t, 0, "empty data directory")
+	})
+}
+
+func TestALeaderReplacesASnapshotThatIsTooOld(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		leader := s.node(s.leader())
+		i := s.after(s.leader())
+		time.Sleep(time.Second)
+		if err := errors.Join(s.node(i).Snapshot(), s.nodes[i].log.DeleteRange(1, 2)); err != nil {
+			t.Fatal(err)
+		}
+		req, data := scriptedPeers{s, t}.snapshotAt(position{Term: leader.raft.CurrentTerm(), Index: 2})
+		var resp raft.InstallSnapshotResponse
+		if err := leader.trans.InstallSnapshot(s.node(i).id, s.addr(i), req, &resp, data); err != nil || resp.Success {
+			t.Fatalf("the old snapshot is accepted: %t, %v", resp.Success, err)
+		}
+		soon(t, time.Second, "the leader has a snapshot as new as the follower's", func() bool {
+			return leader.Status().SnapshotIndex >= s.node(i).Status().SnapshotIndex
+		})
+	})
+}
+
 // delayedSnapshots takes a second to begin the snapshot at one index.
 type delayedSnapshots struct {
 	raft.SnapshotStore

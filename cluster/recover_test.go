@@ -113,12 +113,9 @@ func TestInterruptedRecoveryIsFinished(t *testing.T) {
 	})
 }
 
-// DeleteRange spares InmemStore the range 0 to 0 of an empty log, on which its last index underflows.
+// DeleteRange spares InmemStore a range from 0, which Raft gives an empty log. The last index would underflow.
 func (m *memLog) DeleteRange(from, to uint64) error {
-	if to == 0 {
-		return nil
-	}
-	return m.InmemStore.DeleteRange(from, to)
+	return m.InmemStore.DeleteRange(max(from, 1), to)
 }
 
 func without(nodes []*node, n *node) []*node {

@@ -24,6 +24,7 @@ type snapshotState struct {
 	writing chan struct{}
 
 	newest  atomic.Pointer[raft.SnapshotMeta] // nil: there is none
+	wanted  atomic.Bool                       // a follower needs a newer snapshot, however short the log is
 	kept    atomic.Int64                      // bytes of the log that this node's last snapshot has left
 	at      atomic.Int64                      // when it was taken, unix ns
 	taken   atomic.Uint64                     // since the start
@@ -49,7 +50,8 @@ func (g *Group) takeSnapshots() {
 		case <-g.ctx.Done():
 			return
 		case now := <-ticker.C:
-			if g.cfg.Log.Bytes() < g.snapshotFrom() || now.Before(pause) {
+			due := g.snapshot.wanted.Swap(false) || g.cfg.Log.Bytes() >= g.snapshotFrom()
+			if !due || now.Before(pause) {
 				continue
 			}
 			if err := g.Snapshot(); err != nil && g.ctx.Err() == nil {

@@ -208,6 +208,9 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	t.g.progress.installing.Add(1)
 	err := t.inner.InstallSnapshot(id, target, args, resp, data)
 	t.g.progress.installing.Add(-1)
+	if err == nil && !resp.Success && resp.Term == args.Term {
+		t.g.snapshot.wanted.Store(true) // the follower has a newer snapshot, and Raft would repeat this one
+	}
 	if err != nil {
 		if file, ok := data.(io.Closer); ok {
 			_ = file.Close() // or its disk space would be held for the whole outage
