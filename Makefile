@@ -114,7 +114,7 @@ replay = overlay=$$(mktemp -d); trap 'rm -rf "$$overlay"' EXIT; \
 	go test -vet=off $(TOOLEXEC) $(SKIP_SYNCS) -overlay "$$overlay/overlay.json" -tags replay,stintbugs -count 1 -timeout 0 \
 	  -run '^($(1))$$' $(if $(SEED),-v) $(TESTFLAGS) ./cmd/stint/e2e/sim
 
-sim: ## Replay one seed of the simulation exactly: SEED=1234, and TEST=TestInvoices for that test; without SEED, run SEEDS (2000)
+sim: ## Replay one seed of the simulation exactly: SEED=1234, and TEST=TestInvoices or TestElections for those tests; without SEED, run SEEDS (2000)
 	@$(call replay,TestSeeds)
 
 sim-check: SEEDS = 20
