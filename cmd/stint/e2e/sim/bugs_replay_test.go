@@ -34,7 +34,7 @@ var seededBugs = []seededBug{
 	{"evictbilled", invoiceRuns, 1, "a wave", []invariant{wrongInvoice}},
 	{"noroom", invoiceRuns, 1, "a wave", []invariant{crowdedOut}},
 	{"nogap", invoiceRuns, 2, "lose usage", []invariant{wrongInvoice}},
-	{"nocommitbound", electionRuns, 1, string(atFirstEntry), []invariant{uncommitted}},
+	{"nocommitbound", electionRuns, 71, string(atFirstEntry), []invariant{uncommitted}},
 }
 
 // TestSeededBugsAreFound shows that the invariants find what they are there for. Each seed passes without its bug.
