@@ -1,9 +1,9 @@
-//go:build unix
+//go:build (integration || packages) && unix && !race
 
 // Package conformance checks that all front ends enforce a limit alike: on a single node and through a follower.
 // Start with table_test.go, for two limits under a failure with failure_table_test.go, and for tiers and grants with
 // plans_test.go. The nodes are simulated.
-// The tag integration adds the full tables, a cluster, shards, and the real binary.
+// The tag integration adds a cluster, shards, and the real binary.
 package conformance
 
 import (

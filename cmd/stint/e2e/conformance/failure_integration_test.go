@@ -9,12 +9,6 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
 
-func TestFailureRule(t *testing.T) {
-	for _, f := range faults {
-		t.Run(f.name, func(t *testing.T) { f.run(t, "error", everyPair, pairFrontEnds) })
-	}
-}
-
 // TestFailureRuleUnderFail has the pairs in which --fail shows: it is the mode of a policy without FAIL, and of no other.
 func TestFailureRuleUnderFail(t *testing.T) {
 	for serverFail, shown := range map[string][]string{"open": {"", "error"}, "closed": {""}, "local": {""}} {

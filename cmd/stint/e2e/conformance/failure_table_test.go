@@ -1,4 +1,4 @@
-//go:build unix
+//go:build (integration || packages) && unix && !race
 
 package conformance
 
@@ -101,12 +101,9 @@ var faults = []fault{
 	},
 }
 
-// TestFailureRuleOfTwoPairs has each fault, mode and front end. TestFailureRule adds the other pairs and placements.
-func TestFailureRuleOfTwoPairs(t *testing.T) {
-	pairs := []pair{{"closed", ""}, {"local", "open"}}
+func TestFailureRule(t *testing.T) {
 	for _, f := range faults {
-		f.placements = f.placements[:1]
-		t.Run(f.name, func(t *testing.T) { f.run(t, "error", pairs, pairFrontEnds) })
+		t.Run(f.name, func(t *testing.T) { f.run(t, "error", everyPair, pairFrontEnds) })
 	}
 }
 

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build (integration || packages) && unix && !race
 
 package conformance
 
@@ -13,11 +13,9 @@ import (
 	"github.com/stint-dev/stint/cmd/stint/e2e/internal/harness"
 )
 
-func TestReceipts(t *testing.T) { runReceipts(t, "single", "strict", "sidecar") }
-
-// runReceipts runs the contract of IDs, SETTLE and USAGE on each store.
-func runReceipts(t *testing.T, stores ...string) {
-	for _, store := range stores {
+// TestReceipts runs the contract of IDs, SETTLE and USAGE on every store.
+func TestReceipts(t *testing.T) {
+	for _, store := range []string{"single", "strict", "follower", "shards", "sidecar"} {
 		t.Run(store, func(t *testing.T) {
 			harness.Simulate(t, func(t *testing.T, c *harness.Cluster) {
 				p := placeOn(store, c)

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build (integration || packages) && unix && !race
 
 package conformance
 
@@ -35,12 +35,12 @@ func onTopologies(t *testing.T, test func(t *testing.T, on topology)) {
 	}
 }
 
-// TestFirstRows runs the first row of each section that a single node can show. TestConformance runs all rows.
-func TestFirstRows(t *testing.T) {
+func TestConformance(t *testing.T) { onTopologies(t, runTable) }
+
+func runTable(t *testing.T, on topology) {
 	for _, s := range table {
-		if !s.has(loseQuorum) {
-			s.rows = s.rows[:1]
-			t.Run(s.name, func(t *testing.T) { s.run(t, topology{size: 1}) })
+		if on.replicated() || !s.has(loseQuorum) {
+			t.Run(s.name, func(t *testing.T) { s.run(t, on) })
 		}
 	}
 }

@@ -1,4 +1,4 @@
-//go:build integration && unix && !race
+//go:build (integration || packages) && unix && !race
 
 package conformance
 

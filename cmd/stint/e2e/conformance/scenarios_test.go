@@ -1,4 +1,4 @@
-//go:build integration && unix && !race
+//go:build (integration || packages) && unix && !race
 
 package conformance
 
@@ -149,6 +149,12 @@ func hitsAfterTheResponse(t *testing.T, d *deployment) {
 	}
 }
 
+func (d *deployment) run(command ...any) {
+	if _, err := d.do(command...); err != nil {
+		d.t.Errorf("%v: %v", command, err)
+	}
+}
+
 // expectOfGateways checks requests that match the rules of several policies, such as "open.two".
 func expectOfGateways(t *testing.T, d *deployment, name, policies, user, want string) {
 	expect(t, name+", check", overHTTP, want, func() string { return d.gatewayCheck(policies, user, "") })
@@ -241,10 +247,4 @@ func mixedModesWithoutQuorum(t *testing.T, d *deployment) {
 	expectOfGateways(t, d, "no quorum, error and closed", "error.closed", "c", "closed")
 	expectOfGateways(t, d, "no quorum, error and local", "error.two", "d", "down local-refused")
 	expectOfGateways(t, d, "no quorum, missing policy and local", "missing.two", "e", "down local-refused")
-}
-
-func (d *deployment) run(command ...any) {
-	if _, err := d.do(command...); err != nil {
-		d.t.Errorf("%v: %v", command, err)
-	}
 }
