@@ -81,7 +81,7 @@ SKIP_SYNCS := -ldflags '-X github.com/stint-dev/stint/persist.skipSyncs=yes'
 
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
 # Tests have small heaps, so Go's default GOGC would spend a fifth of their time on garbage collection.
-test: ## Run the tests without a build tag; Go alone, 2 to 5 minutes on 2 cores
+test: ## Run the tests without a build tag; Go alone, about 3 minutes on 2 cores after make build
 	GOGC=400 go test -vet=off $(TOOLEXEC) $(SKIP_SYNCS) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
