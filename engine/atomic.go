@@ -266,7 +266,9 @@ func (o *Overlay) apply() {
 		}
 		if err == nil {
 			hash := o.keys.hash(i)
-			err = o.ks.shardOf(hash).apply(o.ks, hash, o.tx.now, e)
+			sh := o.ks.shardOf(hash)
+			sh.latestUnique = max(sh.latestUnique, o.tx.shared.lastUnique)
+			err = sh.apply(o.ks, hash, o.tx.now, e)
 		}
 		if err != nil {
 			panic(err) // it was encoded just now, so it is not damaged

@@ -85,6 +85,8 @@ type Keyspace struct {
 	_      cacheLinePad
 	latest atomic.Int64 // latest time of any decision, unix ns
 	_      cacheLinePad
+	unique uniqueTimes
+	_      cacheLinePad
 
 	ahead     atomic.Int64                       // see SetAhead, ns
 	forgotten atomic.Int64                       // units that FORCE requested beyond the limit of a key
@@ -137,6 +139,8 @@ type shard struct {
 
 	refusals  deniallog.Memory
 	overdraft stripeOverdraft
+
+	latestUnique int64 // the latest UniqueNow of any Atomic that has written here, in the time of decisions
 
 	_ cacheLinePad // separates the locks of neighbours in the cache
 }
@@ -254,10 +258,13 @@ func (ks *Keyspace) Latest() int64 { return ks.latest.Load() }
 
 // Advance sets the latest time, unless it is already later, for example after loading a state. Later
 // decisions do not happen before it.
-func (ks *Keyspace) Advance(latest int64) {
+func (ks *Keyspace) Advance(latest int64) { storeMax(&ks.latest, latest) }
+
+// storeMax raises v to at least n.
+func storeMax(v *atomic.Int64, n int64) {
 	for {
-		seen := ks.latest.Load()
-		if latest <= seen || ks.latest.CompareAndSwap(seen, latest) {
+		seen := v.Load()
+		if n <= seen || v.CompareAndSwap(seen, n) {
 			return
 		}
 	}
@@ -336,11 +343,13 @@ func (ks *Keyspace) resetKeys() {
 	}
 	ks.receipts.until.Store(0)
 	ks.latest.Store(0)
+	ks.unique.reset()
 	ks.forgotten.Store(0)
 	ks.disagreed.Store(0)
 	for i := range ks.shards {
 		sh := &ks.shards[i]
 		sh.latest, sh.allowed, sh.refused, sh.expired, sh.ended, sh.gone = 0, 0, 0, 0, 0, PolicyCounts{}
+		sh.latestUnique = 0
 		sh.watch.Reset()
 		clear(sh.counts)
 	}

@@ -243,8 +243,8 @@ func (o *Overlay) find(tx *Tx, key []byte, decide bool) {
 func (o *Overlay) read(tx *Tx, key []byte) {
 	tx.v = limit.Value{}
 	if sh := o.lock(o.ks.numberOf(o.hash)); sh != nil {
-		if o.access == watched && sh.latest > tx.now {
-			o.again = true // it may be from a later time than this transaction
+		if o.access == watched && sh.hasWritesAfter(tx) {
+			o.again = true
 		}
 		if t := sh.tables[tx.db]; t != nil {
 			t.Get(o.hash, key, &tx.v)

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 )
@@ -18,7 +16,6 @@ func TestScriptsInACluster(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, sim *testnet.Network) {
 		var nodes []*Server
 		for _, cfg := range threeNodes(t, sim) {
-			cfg.Now = ticking()
 			nodes = append(nodes, start(t, cfg))
 		}
 		leader := scriptLeader(t, nodes...)
@@ -42,16 +39,9 @@ func TestScriptsInACluster(t *testing.T) {
 	})
 }
 
-// ticking returns a clock that gains a microsecond with each reading. TIME is unique across entries only if scripts
-// take time, and in virtual time they take none.
-func ticking() func() time.Time {
-	var readings atomic.Int64
-	return func() time.Time { return time.Now().Add(time.Duration(readings.Add(1)) * time.Microsecond) }
-}
-
 // testSharedEntries compares replies with those of a node without Raft, and counts entries.
 func testSharedEntries(t *testing.T, leader, via *Server) {
-	model := start(t, Config{Now: ticking()})
+	model := start(t, Config{})
 	compare := func(commands string) {
 		t.Helper()
 		wantReplies(t, via, commands, pipelined(t, model, commands))
@@ -88,7 +78,7 @@ func testSharedEntries(t *testing.T, leader, via *Server) {
 
 func TestScriptsOnAStrictNode(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
-		cfg := Config{Dir: testnet.TempDir(t), Durability: DurabilityStrict, Now: ticking()}
+		cfg := Config{Dir: testnet.TempDir(t), Durability: DurabilityStrict}
 		s := scriptLeader(t, start(t, cfg))
 		testSharedEntries(t, s, s)
 

@@ -84,6 +84,7 @@ func (s *Server) debugClock(c *command.ConnCtx) {
 	}
 	if command.EqualFold(c.Args[2], "REAL") {
 		s.Debug.RunClock()
+		s.setDebugClock(false)
 		c.W.OK()
 		return
 	}
@@ -92,6 +93,15 @@ func (s *Server) debugClock(c *command.ConnCtx) {
 		c.W.Error(command.ErrInvalid("time", c.Args[2], "unix nanoseconds from 0 to "+strconv.FormatInt(limit.MaxTime, 10)+", or REAL"))
 		return
 	}
+	s.setDebugClock(true)
 	s.Debug.FreezeClock(int64(ns))
 	c.W.OK()
+}
+
+// setDebugClock tells the keyspace whether the clock is stopped. The flag is set first and cleared last, so that a stopped
+// time in the future does not enter the keyspace's sequence of unique times.
+func (s *Server) setDebugClock(stopped bool) {
+	if s.Asker.State != nil {
+		s.Asker.State.SetDebugClock(stopped)
+	}
 }
