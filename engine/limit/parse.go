@@ -19,14 +19,26 @@ const (
 // Count is 1 to MaxUnits, Period 1 to 2^63−1.
 type Rate struct{ Count, Period int64 }
 
-// ParseRate reads a rate: `N`, units per second, or `N/P`, units per period,
-// like 100/m, 100/minute, 100/60s or 7/250ms. N may have up to nine decimals; each makes
-// the period ten times longer, so 0.1 is 1 per 10 s and nothing is rounded.
-// It also reads "100 per minute", 10r/s, 50rps, 1k/s, 2M/d, and as P whatever
-// ParsePeriod reads with a unit.
-// It does not allocate. It is false for anything else, and for a pair out of
-// bounds.
+// ParseRate reads a rate: `N`, units per second, or `N/P`, units per period, like 100/m or 7/250ms. What
+// ParseExactRate accepts has the same value here.
+//
+// N may also be any other positive decimal number, as programs print one: 1.6666666666666667 or 1.5e-05. Its first 18
+// significant digits are read as the simplest fraction within one part in 10^12, so the first example is 5 per 3 s. If
+// that pair is out of bounds, the result is the nearest one that fits, unless that is off by more than a thousandth.
+//
+// It does not allocate.
 func ParseRate(b []byte) (Rate, bool) {
+	if r, ok := ParseExactRate(b); ok {
+		return r, true
+	}
+	return parseComputedRate(b)
+}
+
+// ParseExactRate reads a rate `N` or `N/P` and never rounds. N may have up to nine decimals; each makes the period ten
+// times longer, so 0.1 is 1 per 10 s. It also reads "100 per minute", 10r/s, 50rps, 1k/s, 2M/d, and as P whatever
+// ParsePeriod reads with a unit.
+// It does not allocate. It is false for anything else, and for a pair out of bounds.
+func ParseExactRate(b []byte) (Rate, bool) {
 	count, n := digits(b, MaxUnits)
 	if n <= 0 {
 		return Rate{}, false
@@ -52,21 +64,23 @@ func ParseRate(b []byte) (Rate, bool) {
 		}
 		b = b[f:]
 	}
-	period := uint64(second)
-	if len(b) > 0 {
-		if b[0] != '/' {
-			return spelledRate(text)
-		}
-		var ok bool
-		if period, ok = span(b[1:], 0); !ok {
-			return spelledRate(text)
-		}
+	period, ok := canonicalRatePeriod(b)
+	if !ok {
+		return spelledRate(text)
 	}
 	hi, period := bits.Mul64(period, scale)
 	if count == 0 || hi != 0 || period > 1<<63-1 {
 		return Rate{}, false
 	}
 	return Rate{int64(count), int64(period)}, true
+}
+
+// canonicalRatePeriod reads what follows the count of a canonical rate: nothing, or `/P`.
+func canonicalRatePeriod(b []byte) (uint64, bool) {
+	if len(b) > 0 && b[0] == '/' {
+		return span(b[1:], 0)
+	}
+	return second, len(b) == 0
 }
 
 // ParsePeriod reads a period or time to live: `60` is seconds, otherwise with

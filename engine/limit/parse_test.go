@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestParseRate(t *testing.T) {
+func TestParseExactRate(t *testing.T) {
 	const most = "9007199254740991" // 2^53−1
 	for _, c := range []struct {
 		in   string
@@ -55,9 +55,9 @@ func TestParseRate(t *testing.T) {
 		{"NaN", Rate{}}, {"inf", Rate{}}, {"1e3", Rate{}}, {"0x10", Rate{}}, {"1_000", Rate{}},
 		{"5/x", Rate{}}, {"1\x00", Rate{}}, {"１", Rate{}},
 	} {
-		got, ok := ParseRate([]byte(c.in))
+		got, ok := ParseExactRate([]byte(c.in))
 		if got != c.want || ok != (c.want != Rate{}) {
-			t.Errorf("ParseRate(%q) = %v, %v, want %v", c.in, got, ok, c.want)
+			t.Errorf("ParseExactRate(%q) = %v, %v, want %v", c.in, got, ok, c.want)
 		}
 	}
 }
@@ -147,8 +147,8 @@ func checkParseRate(t *testing.T, b []byte) {
 	} else {
 		want, ok = spelledRateOracle(string(b))
 	}
-	if got, gotOK := ParseRate(b); got != want || gotOK != ok {
-		t.Fatalf("ParseRate(%q) = %v, %v, want %v, %v", b, got, gotOK, want, ok)
+	if got, gotOK := ParseExactRate(b); got != want || gotOK != ok {
+		t.Fatalf("ParseExactRate(%q) = %v, %v, want %v, %v", b, got, gotOK, want, ok)
 	}
 }
 

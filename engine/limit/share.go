@@ -11,6 +11,8 @@ func (l BucketLimit) Share(n int64) BucketLimit {
 	s := BucketLimit{Capacity: max(1, l.Capacity/n), Rate: l.Rate}
 	if l.Rate.Period <= (1<<63-1)/n {
 		s.Rate.Period *= n
+	} else { // a computed rate can have a period of centuries
+		s.Rate.Count = max(1, l.Rate.Count/n)
 	}
 	if s.Check() != nil {
 		// It would take too long to fill: slower is not to be had.

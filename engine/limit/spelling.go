@@ -61,15 +61,7 @@ func spelledRate(b []byte) (Rate, bool) {
 	if !ok || len(b) > maxSpelling {
 		return Rate{}, false
 	}
-	zeros := 0
-	if len(rest) > 0 {
-		switch rest[0] {
-		case 'k', 'K':
-			zeros, rest = 3, rest[1:]
-		case 'M': // not m, which is also milli and minute
-			zeros, rest = 6, rest[1:]
-		}
-	}
+	zeros, rest := cutMultiplier(rest)
 	for ; zeros > 0 && count <= MaxUnits; zeros-- {
 		if scale > 1 {
 			scale /= 10 // 1.5k/s is the pair 1500/s
@@ -83,6 +75,19 @@ func spelledRate(b []byte) (Rate, bool) {
 		return Rate{}, false
 	}
 	return Rate{int64(count), int64(period)}, true
+}
+
+// cutMultiplier reads the k or M that b may begin with, as a number of zeros.
+func cutMultiplier(b []byte) (zeros int, rest []byte) {
+	if len(b) > 0 {
+		switch b[0] {
+		case 'k', 'K':
+			return 3, b[1:]
+		case 'M': // not m, which is also milli and minute
+			return 6, b[1:]
+		}
+	}
+	return 0, b
 }
 
 // ratePeriod reads what follows the count of a rate.
@@ -143,7 +148,7 @@ var timeUnits = []struct {
 }
 
 // cutDecimal reads the number n/scale that b begins with: n is at most MaxUnits, and there are up to nine decimals. It
-// is false for one like 1.000, whose point separates thousands in many countries.
+// is false for a number that looksGrouped.
 func cutDecimal(b []byte) (n, scale uint64, rest []byte, ok bool) {
 	n, whole := digits(b, MaxUnits)
 	if whole <= 0 {
@@ -159,8 +164,13 @@ func cutDecimal(b []byte) (n, scale uint64, rest []byte, ok bool) {
 			return 0, 0, nil, false
 		}
 	}
-	grouped := scale == 1000 && whole <= 3 && b[0] != '0'
-	return n, scale, rest, scale > 1 && !grouped
+	return n, scale, rest, scale > 1 && !looksGrouped(b[:len(b)-len(rest)])
+}
+
+// looksGrouped reports whether a valid number is like 1.000, whose point separates thousands in many countries.
+func looksGrouped(number []byte) bool {
+	point := len(number) - len(".000")
+	return point >= 1 && point <= 3 && number[point] == '.' && number[0] != '0' && !bytes.ContainsAny(number, "eE")
 }
 
 // cutWord cuts b after its leading ASCII letters.

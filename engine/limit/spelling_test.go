@@ -17,10 +17,10 @@ func TestSpellings(t *testing.T) {
 		"100 minute": "", "100 per": "", "100 per 60": "", "1/1.5ms": "", "9007199254741k/s": "",
 	} {
 		b := []byte(text)
-		if got, ok := ParseRate(b); ok != (want != "") || (ok && got.String() != want) {
+		if got, ok := ParseExactRate(b); ok != (want != "") || (ok && got.String() != want) {
 			t.Errorf("rate %q is %v, %v; want %q", text, got, ok, want)
 		}
-		if n := testing.AllocsPerRun(10, func() { ParseRate(b) }); n > 0 {
+		if n := testing.AllocsPerRun(10, func() { ParseExactRate(b) }); n > 0 {
 			t.Errorf("rate %q allocates", text)
 		}
 	}
@@ -56,11 +56,11 @@ func TestSpellingsKeepTheirMeaning(t *testing.T) {
 		checkParsePeriod(t, []byte(period))
 		text := []byte(number() + pick("||||k|M|m") + pick("/|/|/|r/| per | requests / ") + period)
 		checkParseRate(t, text)
-		rate, ok := ParseRate(text)
+		rate, ok := ParseExactRate(text)
 		if !ok {
 			continue
 		}
-		if again, _ := ParseRate([]byte(rate.String())); again != rate || !rateGrammar.MatchString(rate.String()) {
+		if again, _ := ParseExactRate([]byte(rate.String())); again != rate || !rateGrammar.MatchString(rate.String()) {
 			t.Fatalf("%q has no canonical form: %v", text, rate)
 		}
 		if rateGrammar.Match(text) {

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -17,6 +18,10 @@ const MaxAttachment = 8 << 20
 
 // PastPrefix begins the names of attachments that only the first shard keeps.
 const PastPrefix = "past/"
+
+// LevelPrefix begins the names of attachments that hold a format level, in decimal. The Set then needs that level,
+// because older programs cannot read the text of another attachment.
+const LevelPrefix = "level/"
 
 // Attachments are named data that are stored and replicated with a Set, and change in one step with its policies. The
 // server keeps the revisions of its configuration in them. They never change, so the pointer identifies them; nil is
@@ -43,6 +48,20 @@ func (a *Attachments) All() iter.Seq2[string, string] {
 			}
 		}
 	}
+}
+
+// statedLevel returns the highest level under LevelPrefix, or 0.
+func (a *Attachments) statedLevel() (highest int) {
+	if a == nil {
+		return 0
+	}
+	for name, data := range a.byName {
+		if strings.HasPrefix(name, LevelPrefix) {
+			level, _ := strconv.Atoi(data) // other data states no level
+			highest = max(highest, level)
+		}
+	}
+	return highest
 }
 
 // Attachments returns those of the set.

@@ -63,7 +63,7 @@ var (
 
 // isCountNoun reports whether text may follow the count of a rate without changing it, as " requests" does.
 func isCountNoun(text []byte) bool {
-	r, ok := limit.ParseRate(slices.Concat([]byte("1"), text, []byte("/s")))
+	r, ok := limit.ParseExactRate(slices.Concat([]byte("1"), text, []byte("/s")))
 	return ok && r.Count == 1 && r.Period == 1e9
 }
 
@@ -90,7 +90,7 @@ func (a *algorithm) parseWords(words [][]byte) (limit.Params, *Error) {
 		return a.parse(words[0], text[min(len(words[0])+1, len(text)):])
 	}
 	count, period := m[1], slices.Concat(m[2], bytes.ToLower(m[3]))
-	if r, ok := limit.ParseRate(slices.Concat(count, []byte("/s"))); ok && r.Period == 1e9 { // a whole number, perhaps 10k
+	if r, ok := limit.ParseExactRate(slices.Concat(count, []byte("/s"))); ok && r.Period == 1e9 { // a whole number, perhaps 10k
 		count = strconv.AppendInt(nil, r.Count, 10)
 	}
 	if noun, isZero := bytes.CutPrefix(count, []byte("0")); isZero && isCountNoun(noun) {

@@ -160,7 +160,7 @@ func (s *Set) highestLevel() (level int) {
 	if s.attachments != nil || len(s.retired) > 0 {
 		level = RevisionsLevel
 	}
-	level = max(level, s.attachments.tombstoneLevel())
+	level = max(level, s.attachments.tombstoneLevel(), s.attachments.statedLevel())
 	for name := range s.retired {
 		level = max(level, s.Retired([]byte(name)).Level())
 	}

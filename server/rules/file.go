@@ -79,6 +79,7 @@ type file struct {
 
 	texts  []revision.File // all that were parsed
 	digest [sha256.Size]byte
+	level  int // for revision.Document
 
 	budget   *memlimit.Budget // nil: any size is parsed
 	tree     int64            // bytes that are charged for the nodes of the current text

@@ -8,9 +8,11 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/policylint"
+	"github.com/stint-dev/stint/server/internal/revision"
 )
 
 // inlineLimit reads the limit of a rule, written as in POLICY SET, and returns it as an inline policy. After an error
@@ -40,13 +42,33 @@ func (f *file) inlineLimit(n *yaml.Node) string {
 		f.warnRate(n, string(word))
 	}
 	f.warnLimit(n, &p)
-	if verbatim.MatchString(written) {
+	if hasComputedRate(&p, words) {
+		f.level = revision.SyntaxLevel
+	} else if verbatim.MatchString(written) {
 		return written
 	}
 	return strings.Join(canonical, ":")
 }
 
-// verbatim matches the valid limits that every release reads. They are not rewritten, because stored keys contain
+// hasComputedRate reports whether p, parsed from words, has a rate that releases before revision.SyntaxLevel reject.
+func hasComputedRate(p *policy.Policy, words [][]byte) bool {
+	if p.Kind != limit.KindBucket && p.Kind != limit.KindLeak {
+		return false
+	}
+	if bytes.EqualFold(words[0], []byte(p.Algorithm())) {
+		words = words[1:]
+	}
+	afterCapacity := words[1:]
+	for last := range afterCapacity { // the rate may be several words, and options may follow
+		rate, exact := limit.ParseExactRate(bytes.Join(afterCapacity[:last+1], []byte(" ")))
+		if exact && rate == limit.BucketLimitOf(p.Limit).Rate {
+			return false
+		}
+	}
+	return true
+}
+
+// verbatim matches the exact limits that every release reads. They are not rewritten, because stored keys contain
 // their text. All others are, so that an older leader can read them.
 var verbatim = regexp.MustCompile(`^(?:(?i:calendar-window:[0-9]+:(?:day|week|month|year))|` +
 	`(?i:[a-z]+-bucket):[0-9]+:[0-9.]+(?:/` + verbatimPeriod + `)?|` +

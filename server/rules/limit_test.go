@@ -3,6 +3,8 @@ package rules
 import (
 	"fmt"
 	"testing"
+
+	"github.com/stint-dev/stint/server/internal/revision"
 )
 
 func TestLimitSpellings(t *testing.T) {
@@ -34,6 +36,30 @@ func TestLimitSpellings(t *testing.T) {
 	}
 	if _, err := parseRequests("f", []byte("rules:\n- limit: 20 100/m SHADOW")); err == nil {
 		t.Error("an option is dropped")
+	}
+}
+
+func TestOnlyComputedRatesNeedTheSyntaxLevel(t *testing.T) {
+	for _, c := range []struct {
+		text, sent string
+		level      int
+	}{
+		{"token-bucket 20 1.6666666666666667", "token-bucket:20:5/3s", revision.SyntaxLevel},
+		{"Leaky-Bucket:20:33.333333333333336/m", "leaky-bucket:20:100/3m", revision.SyntaxLevel},
+		{"20 2e1", "token-bucket:20:20/s", revision.SyntaxLevel},
+		{"20 .5", "token-bucket:20:1/2s", revision.SyntaxLevel},
+		{"20 0.001953125 per day", "token-bucket:20:1/512d", revision.SyntaxLevel},
+		{"Token-Bucket 20 1.666666667", "Token-Bucket:20:1.666666667", 0},
+		{"20 2.5 per minute SCALE 100", "token-bucket:20:25/10m", 0},
+		{"fixed-window 5/m", "fixed-window:5:1m", 0},
+	} {
+		text := "rules:\n- limit: " + c.text + "\n- limit: sliding-log 1 1h"
+		p, err := Parse(revision.Rules, []revision.File{{Name: "f", Text: []byte(text)}})
+		if err != nil {
+			t.Errorf("%s: %v", c.text, err)
+		} else if p.Requests[0].Policy != c.sent || p.Level != c.level {
+			t.Errorf("%+v: got %s at level %d", c, p.Requests[0].Policy, p.Level)
+		}
 	}
 }
 

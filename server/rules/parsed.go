@@ -85,7 +85,7 @@ func parsedEnvoy(e *Envoy, f *file, err error) (*Parsed, error) {
 }
 
 func (f *file) stored(kind revision.Kind) *revision.Document {
-	return &revision.Document{Kind: kind, Files: f.texts, Digest: hex.EncodeToString(f.digest[:])}
+	return &revision.Document{Kind: kind, Files: f.texts, Digest: hex.EncodeToString(f.digest[:]), Level: f.level}
 }
 
 // Warnings returns those about the document.

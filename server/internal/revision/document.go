@@ -52,10 +52,16 @@ type Document struct {
 	Files []File
 	// Digest is the same for documents that differ only in comments, layout and the names of their files.
 	Digest string
+	// Level is the format level that a node needs to parse the rules, if that is SyntaxLevel or more, and otherwise 0.
+	// Policies have none, because nodes get them parsed.
+	Level int
 
 	pack   sync.Once
 	packed string
 }
+
+// SyntaxLevel is the format level from which rules may have a computed rate.
+const SyntaxLevel = 15
 
 // Bounds of a document. A single file of MaxFile bytes is always within the others.
 const (

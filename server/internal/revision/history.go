@@ -97,6 +97,7 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 		}
 		next.Changed = append(next.Changed, k)
 		delete(next.Documents, k)
+		storeLevel(set, k, doc)
 		if doc != nil {
 			id := doc.id()
 			next.Documents[k], packed[id] = Ref{doc.Digest, id, d.Source}, doc.Packed()
@@ -107,6 +108,16 @@ func (s *State) Commit(set *policy.Set, d *Draft) error {
 	s.Current = next
 	s.Save(set)
 	return nil
+}
+
+// storeLevel records the format level of the document in force, which may be nil. An older release then rejects the
+// data, instead of serving without its rules.
+func storeLevel(set *policy.Set, k Kind, doc *Document) {
+	level := ""
+	if doc != nil && doc.Level > 0 {
+		level = strconv.Itoa(doc.Level)
+	}
+	set.Attach(policy.LevelPrefix+string(k), level)
 }
 
 func (d *Draft) setPolicies(set *policy.Set, number uint64) error {

@@ -231,9 +231,9 @@ var correctedResults = map[string]struct{ commands, was, is string }{
 	},
 }
 
-// TestClusterGainsKeptUnits wants a mixed cluster to reply as the release does, and to refuse KEEP and a limit of 0,
+// TestOlderClusterGainsKeptUnits wants a mixed cluster to reply as the release does, and to refuse KEEP and a limit of 0,
 // whichever node leads or gets them.
-func TestClusterGainsKeptUnits(t *testing.T) {
+func TestOlderClusterGainsKeptUnits(t *testing.T) {
 	eachReleaseCostly(t, beforeOverage, func(t *testing.T, old *build) {
 		newForms := []string{"GRANT quota part 100 ID kept KEEP", "POLICY SET wallet calendar-window 0 month", "OVERRIDE SET quota unpaid 0 month"}
 		d := newCluster(t).start(old)

@@ -52,6 +52,8 @@ const (
 	usersLevel   = 6
 	loansLevel   = policy.LoansLevel
 	shardsLevel  = 8
+
+	computedRatesLevel = 15
 	// Overrides are no format level, but were released together with this one.
 	overridesLevel = 3
 	// The WAL and the journal are no format levels, but were released together with this one.

@@ -200,8 +200,8 @@ func TestShardsUpgrade(t *testing.T) {
 	})
 }
 
-// TestShardOfReleaseGetsNoKeptUnits wants their slots to stay where they are until that shard is upgraded.
-func TestShardOfReleaseGetsNoKeptUnits(t *testing.T) {
+// TestOlderShardGetsNoKeptUnits wants their slots to stay where they are until that shard is upgraded.
+func TestOlderShardGetsNoKeptUnits(t *testing.T) {
 	eachReleaseCostly(t, beforeOverage, func(t *testing.T, old *build) {
 		const keys = 16
 		first := newShard(t, "first", current)

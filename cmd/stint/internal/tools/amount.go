@@ -27,7 +27,7 @@ func parseAmount(text string) (int64, bool) {
 	if strings.TrimRight(text, "kKM") == text {
 		return limit.ParseUnits([]byte(text))
 	}
-	rate, ok := limit.ParseRate([]byte(text + "/s")) // so that k and M mean what they do in a policy
+	rate, ok := limit.ParseExactRate([]byte(text + "/s")) // so that k and M mean what they do in a policy
 	return rate.Count, ok && rate.Period == 1e9
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/rules"
 )
 
@@ -15,6 +16,7 @@ import (
 var (
 	errPlansLevel   = errors.New("some nodes of the cluster cannot read tiers and lifetime quotas: upgrade them first")
 	errOverageLevel = errors.New("some nodes of the cluster cannot read a calendar quota with the limit 0: upgrade them first")
+	errSyntaxLevel  = errors.New("some nodes of the cluster cannot read a rule's rate with an exponent or that many digits: upgrade them first, or write it like 100/m")
 )
 
 // levelNeededAfter returns the format level that ends an error of checkLevel, or 0 for another error.
@@ -24,6 +26,8 @@ func levelNeededAfter(err error) int32 {
 		return policy.PlansLevel
 	case errOverageLevel:
 		return policy.OverageLevel
+	case errSyntaxLevel:
+		return revision.SyntaxLevel
 	}
 	return 0
 }
@@ -35,6 +39,8 @@ func checkLevel(level int, policies []policy.Policy, documents []*rules.Parsed) 
 		needed = max(needed, policies[i].Level())
 	}
 	switch {
+	case slices.ContainsFunc(documents, func(d *rules.Parsed) bool { return d.Level > level }):
+		return errSyntaxLevel
 	case level < policy.OverageLevel && needed >= policy.OverageLevel:
 		return errOverageLevel
 	case level < policy.PlansLevel && (needed >= policy.PlansLevel || slices.ContainsFunc(documents, (*rules.Parsed).NamesTiers)):

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
 )
 
 // mixed is the leader of a cluster whose oldest node has a level.
@@ -72,6 +73,41 @@ func TestALimitOfZeroWaitsForTheUpgrade(t *testing.T) {
 	s.withFiles(prepaid)
 	if now := s.State(); now.Current.Number != 2 || now.Refused != "" {
 		t.Errorf("after the upgrade: revision %d, refused: %q", now.Current.Number, now.Refused)
+	}
+}
+
+func TestARuleWithAComputedRateWaitsForTheUpgrade(t *testing.T) {
+	const computed = "rules: [{limit: 100 1.6666666666666667}]"
+	s := newSingle(t)
+	cluster := &mixed{alone{ks: s.o.Keyspace}, revision.SyntaxLevel - 1}
+	s.o.Cluster = cluster
+	s.makes(files("policies: {api: {capacity: 100, rate: 1.6666666666666667}}"), 1, "api")
+	s.refuses(files(computed), Upgrading, "upgrade them first, or write it like 100/m")
+	for range 2 {
+		s.withFiles(computed)
+		if now := s.State(); now.Current.Number != 1 || !strings.Contains(now.Refused, "upgrade them first") {
+			t.Fatalf("revision %d, refused: %q", now.Current.Number, now.Refused)
+		}
+	}
+	cluster.level = revision.SyntaxLevel
+	s.withFiles(computed)
+	if now := s.State(); now.Current.Number != 2 || now.Refused != "" {
+		t.Fatalf("after the upgrade: revision %d, refused: %q", now.Current.Number, now.Refused)
+	}
+
+	for i, step := range []struct {
+		change Change
+		level  int
+	}{
+		{files(policies("api")), revision.SyntaxLevel},
+		{files(ruleOf("api")), policy.RevisionsLevel},
+		{Change{Rollback: true, Confirmed: true}, revision.SyntaxLevel},
+		{Change{Remove: []revision.Kind{revision.Rules}, Confirmed: true}, policy.RevisionsLevel},
+	} {
+		s.makes(step.change, uint64(3+i), "api")
+		if got := s.o.Keyspace.PolicyLevel(); got != step.level {
+			t.Errorf("revision %d is stored at level %d, want %d", 3+i, got, step.level)
+		}
 	}
 }
 

@@ -1,0 +1,99 @@
+//go:build compat && unix
+
+package compat
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+const (
+	computedPolicy = "policies: {api: {capacity: 1, rate: 1.6666666666666667}}\n"
+	computedRule   = "rules: [{name: all, key: path, limit: token-bucket 1 1.6666666666666667}]\n"
+	exactRule      = "rules: [{name: all, key: path, limit: token-bucket 1 100/m}]\n"
+)
+
+// beforeComputedRates selects the releases that store rules, and cannot read a computed rate.
+func beforeComputedRates(old *build) bool {
+	return old.level >= policy.RevisionsLevel && old.level < computedRatesLevel
+}
+
+func (n *node) applyText(text string) error {
+	path := filepath.Join(n.t.TempDir(), "limits.yaml")
+	must(n.t, os.WriteFile(path, []byte(text), 0o644))
+	_, err := current.try(n.t, "apply", path, "--yes", "--addr", n.addr)
+	return err
+}
+
+func (n *node) awaitDenial() {
+	testnet.Eventually(n.t, n.String()+" denies", func() bool { return n.check("/a", "k") == http.StatusTooManyRequests })
+}
+
+// Counters and policies are replicated as numbers, so only the text of a rule waits for the last node.
+func TestClusterGainsComputedRates(t *testing.T) {
+	eachReleaseCostly(t, beforeComputedRates, func(t *testing.T, old *build) {
+		d := newCluster(t)
+		for _, n := range d {
+			n.withoutRules = true
+		}
+		d.start(old).awaitConvergence()
+		d.replace(d[0], current)
+		d.lead(d[0])
+		must(t, d[0].applyText(computedPolicy))
+		must(t, d[0].applyText(exactRule))
+		d[0].expect("THROTTLE k 1.0 1.6666666666666667", "[1 1 0 0 600]")
+		d[1].expect("LIMIT api k", "[1 1 0 0 600 ")
+		err := d[0].applyText(computedRule)
+		if !strings.Contains(fmt.Sprint(err), "upgrade them first") {
+			t.Errorf("a rule with a computed rate beside %s: %v", d[1], err)
+		}
+
+		d.lead(d[1])
+		d[1].expect("THROTTLE k 1 100/m", "[0 1 0 600 600]")
+		d[1].expect("LIMIT api k", "[0 1 0 600 600 ")
+		d[1].awaitDenial()
+
+		d.replace(d[2], current)
+		d.replace(d[1], current)
+		d.awaitFormatLevel()
+		must(t, d[0].applyText(computedRule))
+		d.awaitConvergence()
+		for _, n := range d {
+			if status := n.check("/a", "k"); status != http.StatusTooManyRequests {
+				t.Errorf("%s responds with %d for a spent key", n, status)
+			}
+		}
+	})
+}
+
+// A release must reject the data, and not start without its rules.
+func TestComputedRatesRollback(t *testing.T) {
+	eachRelease(t, beforeComputedRates, func(t *testing.T, old *build) {
+		n := newNode(t, "single")
+		n.withoutRules = true
+		must(t, n.start(current).applyText(computedPolicy))
+		n.do("LIMIT api k")
+		n.stop()
+		n.start(old).expect("LIMIT api k", "[0 1 0 600 600 ")
+		n.stop()
+
+		must(t, n.start(current).applyText(computedRule))
+		n.refusesRollback(old, computedRatesLevel)
+
+		n.start(current).awaitDenial()
+		must(t, n.applyText(exactRule))
+		backup := filepath.Join(t.TempDir(), "backup")
+		current.run(t, "backup", backup, "--from", n.addr)
+		restored := newNode(t, "restored")
+		restored.withoutRules = true
+		old.run(t, "restore", backup, "--dir", restored.dir)
+		restored.start(old).awaitDenial()
+	})
+}

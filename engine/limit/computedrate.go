@@ -1,0 +1,172 @@
+package limit
+
+import (
+	"math"
+	"sort"
+)
+
+// This file reads a rate that a program has computed in floating point, and recovers the fraction that the program
+// has divided: 1.6666666666666667 is 5/3. Nothing here allocates.
+
+const (
+	// tolerance is the relative error that counts as rounding: one part in 10^12. Lua, with 14 digits, rounds less than
+	// that, and the quotients of up to 100,000 units and 30 days of seconds lie further apart.
+	tolerance = 1e12
+	// boundedTolerance is the relative error allowed where no fraction within tolerance fits a Rate.
+	boundedTolerance = 1000
+	// maxDigits is how many significant digits are read. A float64 needs 17.
+	maxDigits = 18
+)
+
+var powersOfTen = [maxDigits + 1]int64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18}
+
+// parseComputedRate reads a rate whose count is any positive decimal number.
+func parseComputedRate(text []byte) (Rate, bool) {
+	count, rest, ok := cutScientific(text)
+	if !ok {
+		return Rate{}, false
+	}
+	period, ok := canonicalRatePeriod(rest)
+	if !ok {
+		if len(rest) >= maxSpelling || looksGrouped(text[:len(text)-len(rest)]) {
+			return Rate{}, false
+		}
+		zeros, words := cutMultiplier(rest)
+		count.exponent += int64(zeros)
+		period, ok = ratePeriod(skipSpaces(words))
+		if !ok {
+			return Rate{}, false
+		}
+	}
+	num, den, ok := count.approximate(math.MaxInt64 / int64(period))
+	if !ok {
+		return Rate{}, false
+	}
+	return Rate{Count: num, Period: den * int64(period)}, true
+}
+
+// decimal is the number mantissa·10^exponent. The mantissa has at most maxDigits digits.
+type decimal struct{ mantissa, exponent int64 }
+
+// cutScientific reads the positive number that b begins with, such as 1.5, .5 or 1.5E-05.
+func cutScientific(b []byte) (d decimal, rest []byte, ok bool) {
+	mantissa, kept, n := appendDigits(0, b)
+	d = decimal{mantissa, int64(n - kept)}
+	rest = b[n:]
+	if len(rest) > 1 && rest[0] == '.' && isDigit(rest[1]) {
+		d.mantissa, kept, n = appendDigits(mantissa, rest[1:])
+		d.exponent -= int64(kept)
+		rest = rest[1+n:]
+	}
+	if len(rest) < 2 || rest[0]|0x20 != 'e' {
+		return d, rest, d.mantissa > 0
+	}
+	sign := int64(1)
+	switch rest[1] {
+	case '-':
+		sign = -1
+		rest = rest[2:]
+	case '+':
+		rest = rest[2:]
+	default:
+		rest = rest[1:]
+	}
+	exponent, _, n := appendDigits(0, rest) // an exponent that loses digits is still far out of bounds
+	d.exponent += sign * exponent
+	return d, rest[n:], d.mantissa > 0 && n > 0
+}
+
+// appendDigits continues the number v with the n digits that b begins with. Only the first kept of them fit maxDigits.
+func appendDigits(v int64, b []byte) (result int64, kept, n int) {
+	for kept < len(b) && isDigit(b[kept]) && v < 1e17 {
+		v = v*10 + int64(b[kept]-'0')
+		kept++
+	}
+	n = kept
+	for n < len(b) && isDigit(b[n]) {
+		n++
+	}
+	return v, kept, n
+}
+
+// approximate returns the fraction with the smallest denominator within tolerance of d. If that fraction exceeds
+// MaxUnits or maxDen, the result is the nearest one that does not, provided that it is within boundedTolerance.
+func (d decimal) approximate(maxDen int64) (num, den int64, ok bool) {
+	for d.exponent > 0 && d.mantissa < 1e17 {
+		d.mantissa *= 10
+		d.exponent--
+	}
+	decimals := -d.exponent
+	if decimals < 0 || decimals > 2*maxDigits { // at least 10^18, or below 10^−18
+		return 0, 0, false
+	}
+	p := d.mantissa
+	q := powersOfTen[min(decimals, maxDigits)]
+	if p/q >= tolerance/2 { // several whole numbers may be within tolerance, and the nearest always is
+		num = min((p+q/2)/q, MaxUnits)
+		return num, 1, p-num*q <= p/boundedTolerance
+	}
+	infinity := fraction{num: 1, den: 0, residual: mul(q, powersOfTen[max(decimals-maxDigits, 0)])}
+	floor := fraction{num: p / q, den: 1, residual: wide{lo: uint64(p % q)}}
+	f, ok := simplestFraction(p, infinity, floor, maxDen)
+	return f.num, f.den, ok
+}
+
+// fraction approximates a number p/q. The residual is |num·q − den·p|, so the relative error is residual/(den·p).
+type fraction struct {
+	num, den int64
+	residual wide
+}
+
+// within reports whether the relative error is at most one in parts.
+func (f fraction) within(p, parts int64) bool {
+	allowed, _ := mul(f.den, p).div(parts)
+	return !f.residual.more(allowed)
+}
+
+// advance returns the n-th semiconvergent after the convergents f and next.
+func (f fraction) advance(next fraction, n int64) fraction {
+	return fraction{f.num + n*next.num, f.den + n*next.den, f.residual.minus(mul(n, int64(next.residual.lo)))}
+}
+
+// simplestFraction expands p/q as a continued fraction from two successive convergents. The simplest fraction of any
+// interval around a number is a convergent or a semiconvergent, and these come in the order of their denominators. The
+// residuals are the remainders of Euclid's algorithm, so only the first can exceed p.
+func simplestFraction(p int64, previous, current fraction, maxDen int64) (fraction, bool) {
+	if current.within(p, tolerance) {
+		return current, true
+	}
+	for {
+		term, _ := previous.residual.quo(int64(current.residual.lo))
+		n := min(term, (maxDen-previous.den)/current.den)
+		next := previous.advance(current, n)
+		if next.within(p, tolerance) {
+			isWithin := func(i int) bool { return previous.advance(current, int64(i)).within(p, tolerance) }
+			if isWithin(int(n - 1)) { // never for a rounded quotient, which is a convergent
+				next = previous.advance(current, int64(sort.Search(int(n), isWithin)))
+			}
+			return next, true
+		}
+		if n < term {
+			return nearerFraction(p, current, next)
+		}
+		previous = current
+		current = next
+	}
+}
+
+// nearerFraction chooses between the neighbours of p/q among the fractions that fit. A tie goes to the convergent.
+func nearerFraction(p int64, convergent, semiconvergent fraction) (fraction, bool) {
+	if !semiconvergent.within(p, boundedTolerance) {
+		return convergent, convergent.within(p, boundedTolerance)
+	}
+	if convergent.num == 0 { // only then can a residual exceed 64 bits
+		return semiconvergent, true
+	}
+	convergentError := mul(int64(convergent.residual.lo), semiconvergent.den)
+	semiconvergentError := mul(int64(semiconvergent.residual.lo), convergent.den)
+	if convergentError.more(semiconvergentError) {
+		return semiconvergent, true
+	}
+	return convergent, true
+}
