@@ -6,6 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // This file reads the arguments of commands on limits, and replies what is wrong with them.
@@ -26,6 +27,15 @@ func (c *Ctx) refused() bool {
 	return wrong
 }
 
+// units is number for the capacity, limit or cost of a check, which may end in ".0".
+func (c *Ctx) units(what string, arg []byte, least, most int64) int64 {
+	n, ok := input.Units(arg)
+	if !ok || n < least || n > most {
+		c.refuse(what, arg, wantNumber(least, most))
+	}
+	return n
+}
+
 // number reads a whole number. Ask refused before using it.
 func (c *Ctx) number(what string, arg []byte, least, most int64) int64 {
 	n, ok := limit.ParseUnits(arg)
@@ -41,7 +51,7 @@ func wantNumber(least, most int64) string {
 
 // period reads a time, ns. Ask refused before using it.
 func (c *Ctx) period(what string, arg []byte) int64 {
-	ns, ok := limit.ParsePeriod(arg)
+	ns, ok := input.Period(arg)
 	if !ok {
 		c.refuse(what, arg, policy.WantPeriod(arg))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -207,7 +208,7 @@ func runThrottle(c *Ctx) {
 	}
 	cost, mode := int64(1), limit.Consume
 	if len(c.Args) == 5 {
-		cost, ok = limit.ParseUnits(c.Args[4]) // usually a cost, so the options need not be searched
+		cost, ok = input.Units(c.Args[4]) // usually a cost, so the options need not be searched
 	}
 	if !ok || len(c.Args) > 5 {
 		var o check.Options
@@ -248,7 +249,7 @@ func (c *Ctx) bucketLimit(capacity, rate []byte) (l limit.BucketLimit, ok bool) 
 	if c.bucket.Capacity > 0 && string(capacity) == string(c.capacity) && string(rate) == string(c.rate) {
 		return c.bucket, true
 	}
-	l.Capacity, ok = limit.ParseUnits(capacity)
+	l.Capacity, ok = input.Units(capacity)
 	if !ok || l.Capacity == 0 {
 		c.W.Error(ErrInvalid("capacity", capacity, wantNumber(1, limit.MaxUnits)))
 		return l, false

@@ -37,7 +37,7 @@ func acquire(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	l := limit.LeaseLimit{Limit: c.number("limit", c.Args[2], 1, limit.MaxUnits), TTL: c.period("ttl", c.Args[3])}
+	l := limit.LeaseLimit{Limit: c.units("limit", c.Args[2], 1, limit.MaxUnits), TTL: c.period("ttl", c.Args[3])}
 	if c.refused() {
 		return
 	}
@@ -51,7 +51,7 @@ func acquire(c *Ctx) {
 	switch len(args) {
 	case 0:
 	case 1:
-		cost = c.number("cost", args[0], 0, limit.MaxUnits)
+		cost = c.units("cost", args[0], 0, limit.MaxUnits)
 		if c.refused() {
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -83,7 +84,7 @@ func window(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	l := limit.WindowLimit{Limit: c.number("limit", c.Args[2], 1, limit.MaxUnits), Period: c.period("period", c.Args[3])}
+	l := limit.WindowLimit{Limit: c.units("limit", c.Args[2], 1, limit.MaxUnits), Period: c.period("period", c.Args[3])}
 	if c.refused() {
 		return
 	}
@@ -108,7 +109,7 @@ func refund(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	units := c.number("units", c.Args[2], 0, limit.MaxUnits)
+	units := c.units("units", c.Args[2], 0, limit.MaxUnits)
 	if c.refused() {
 		return
 	}
@@ -147,7 +148,7 @@ func (c *Ctx) taken(units int64) (of limit.Taken, ok bool) {
 	}
 	of = limit.Taken{Age: c.period("age", args[1]), Units: units}
 	if len(args) == 4 {
-		of.Units = c.number("taken", args[3], 0, limit.MaxUnits)
+		of.Units = c.units("taken", args[3], 0, limit.MaxUnits)
 	}
 	return of, !c.refused()
 }
@@ -163,15 +164,15 @@ func clThrottle(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	burst := c.number("max_burst", c.Args[2], 0, limit.MaxUnits-1) // redis-cell adds one unit to it
-	count := c.number("count", c.Args[3], 1, limit.MaxUnits)
-	seconds, ok := limit.ParseUnits(c.Args[4])
+	burst := c.units("max_burst", c.Args[2], 0, limit.MaxUnits-1) // redis-cell adds one unit to it
+	count := c.units("count", c.Args[3], 1, limit.MaxUnits)
+	seconds, ok := input.Units(c.Args[4])
 	if !ok || seconds == 0 || seconds > maxSeconds {
 		c.refuse("period", c.Args[4], "whole seconds from 1 to 9223372036")
 	}
 	quantity := int64(1)
 	if len(c.Args) == 6 {
-		quantity = c.number("quantity", c.Args[5], 0, limit.MaxUnits)
+		quantity = c.units("quantity", c.Args[5], 0, limit.MaxUnits)
 	}
 	if c.refused() {
 		return

@@ -48,7 +48,7 @@ func (s *settlement) read(c *Ctx) bool {
 			at++
 		}
 		s.first[i] = uint8(at)
-		s.costs[at] += c.number("cost", word, 0, limit.MaxUnits-s.costs[at])
+		s.costs[at] += c.units("cost", word, 0, limit.MaxUnits-s.costs[at])
 		if c.refused() {
 			return false
 		}

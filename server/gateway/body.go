@@ -178,7 +178,7 @@ func (b *body) terms() (t ask.Terms, err error) {
 	}
 	if b.TTL != nil {
 		t.TTL = *b.TTL
-		switch ns, ok := limit.ParsePeriod([]byte(t.TTL)); {
+		switch ns, ok := input.Period([]byte(t.TTL)); {
 		case !ok:
 			return invalid("ttl", t.TTL, policy.WantPeriod([]byte(t.TTL)))
 		case ns > engine.MaxReceiptTTL:

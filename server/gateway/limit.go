@@ -6,9 +6,9 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 const forPrograms = "This is for programs, not for web pages: ask localhost or an IP address, or start the server with --http-token-file."
@@ -38,7 +38,7 @@ func (h *Handler) limit(w http.ResponseWriter, r *http.Request, path string) {
 		value, ok := []byte(values[0]), true
 		switch parameter {
 		case "cost":
-			l.Cost, ok = limit.ParseUnits(value)
+			l.Cost, ok = input.Units(value)
 			if !ok {
 				h.malformed(w, r, "The cost is "+policy.Quote(value)+": want a whole number.")
 				return

@@ -231,7 +231,7 @@ func (o *Options) parseCostAndFlags(words [][]byte, known Option) *SyntaxError {
 	for i, word := range words {
 		opt := parseOption(word)
 		if opt == 0 && i == 0 {
-			if cost, ok := limit.ParseUnits(word); ok {
+			if cost, ok := input.Units(word); ok {
 				o.Cost = cost
 				continue
 			}
@@ -257,7 +257,7 @@ func (o *Options) parseCostAndFlags(words [][]byte, known Option) *SyntaxError {
 
 // parseTTL reads how long a receipt lives.
 func (p *Period) parseTTL(word []byte) *SyntaxError {
-	nanos, ok := limit.ParsePeriod(word)
+	nanos, ok := input.Period(word)
 	*p = Period{word, nanos}
 	switch {
 	case !ok:

@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/input"
 )
 
 // wholeCheck is SyntaxError.Limit for an option of all limits.
@@ -55,7 +56,7 @@ func (c *Check) addLimit(policyWord, key []byte) *Limit {
 // addLimitWithCost appends the limit in the first three words.
 func (c *Check) addLimitWithCost(words [][]byte) *Limit {
 	l := c.addLimit(words[0], words[1])
-	cost, ok := limit.ParseUnits(words[2])
+	cost, ok := input.Units(words[2])
 	l.Cost, l.costWord = cost, notNil(words[2])
 	if !ok {
 		c.reject(len(c.Limits)-1, errInvalid("cost", words[2], wantCost+" after each policy and key"))
@@ -70,7 +71,7 @@ func (c *Check) parseLimit(words [][]byte) {
 		l.Cost = 1
 		return
 	}
-	if cost, ok := limit.ParseUnits(words[2]); ok && len(words) == 3 { // the usual form needs no search for options
+	if cost, ok := input.Units(words[2]); ok && len(words) == 3 { // the usual form needs no search for options
 		l.Cost = cost
 		return
 	}

@@ -1,0 +1,21 @@
+package input
+
+import "github.com/stint-dev/stint/engine/limit"
+
+// This file reads the numbers of a check. Python prints 10 / 2 as 5.0, so digits may be followed by exactly ".0".
+// More zeros are an error, because 10.000 is ten thousand in many countries.
+
+// Units reads a capacity, limit or cost without allocating.
+func Units(word []byte) (int64, bool) { return limit.ParseUnits(trimPointZero(word)) }
+
+// Period reads a period, ns, without allocating.
+func Period(word []byte) (int64, bool) { return limit.ParsePeriod(trimPointZero(word)) }
+
+// trimPointZero removes ".0" after a digit. The only periods that end in a digit are plain numbers.
+func trimPointZero(word []byte) []byte {
+	n := len(word) - 2
+	if n > 0 && string(word[n:]) == ".0" && word[n-1]-'0' <= 9 {
+		return word[:n]
+	}
+	return word
+}
