@@ -2,6 +2,7 @@ package limit
 
 import (
 	"math"
+	"math/bits"
 	"sort"
 )
 
@@ -107,6 +108,9 @@ func (d decimal) approximate(maxDen int64) (num, den int64, ok bool) {
 		return num, 1, p-num*q <= p/boundedTolerance
 	}
 	infinity := fraction{num: 1, den: 0, residual: mul(q, powersOfTen[max(decimals-maxDigits, 0)])}
+	if infinity.residual.more(mul(p, 1e18)) { // below 10^−18, where a term would overflow
+		return 0, 0, false
+	}
 	floor := fraction{num: p / q, den: 1, residual: wide{lo: uint64(p % q)}}
 	f, ok := simplestFraction(p, infinity, floor, maxDen)
 	return f.num, f.den, ok
@@ -137,22 +141,31 @@ func simplestFraction(p int64, previous, current fraction, maxDen int64) (fracti
 		return current, true
 	}
 	for {
-		term, _ := previous.residual.quo(int64(current.residual.lo))
-		n := min(term, (maxDen-previous.den)/current.den)
-		next := previous.advance(current, n)
-		if next.within(p, tolerance) {
-			isWithin := func(i int) bool { return previous.advance(current, int64(i)).within(p, tolerance) }
-			if isWithin(int(n - 1)) { // never for a rounded quotient, which is a convergent
-				next = previous.advance(current, int64(sort.Search(int(n), isWithin)))
-			}
-			return next, true
+		quotient, remainder := bits.Div64(previous.residual.hi, previous.residual.lo, current.residual.lo)
+		term := int64(quotient)
+		steps := min(term, (maxDen-previous.den)/current.den)
+		den := previous.den + steps*current.den
+		if steps < term || !mul(int64(remainder), tolerance).more(mul(den, p)) {
+			return chooseSemiconvergent(p, previous, current, steps)
 		}
-		if n < term {
-			return nearerFraction(p, current, next)
-		}
+		next := fraction{previous.num + term*current.num, den, wide{lo: remainder}}
 		previous = current
 		current = next
 	}
+}
+
+// chooseSemiconvergent returns the first semiconvergent within tolerance, after at most so many steps. If there is none,
+// the last step is the last that fits.
+func chooseSemiconvergent(p int64, previous, current fraction, steps int64) (fraction, bool) {
+	last := previous.advance(current, steps)
+	if !last.within(p, tolerance) {
+		return nearerFraction(p, current, last)
+	}
+	isWithin := func(n int) bool { return previous.advance(current, int64(n)).within(p, tolerance) }
+	if !isWithin(int(steps - 1)) { // a rounded quotient is a convergent, and needs no search
+		return last, true
+	}
+	return previous.advance(current, int64(sort.Search(int(steps), isWithin))), true
 }
 
 // nearerFraction chooses between the neighbours of p/q among the fractions that fit. A tie goes to the convergent.
