@@ -62,22 +62,28 @@ func (r *run) instructions(p, old program) part {
 	for _, q := range quotas {
 		r.addCounts(&part, pipelines(16)[0], q, p, old, "interval", n)
 	}
-	r.addKeptCounts(&part, p, n)
+	for i, q := range keptGrants {
+		r.addVariantCount(&part, pipelines(16)[0], q, plainGrants[i], p, "interval")
+	}
+	for _, shape := range pipelines(1, 16) {
+		exact := throttleAt("100/m")
+		r.addCounts(&part, shape, exact, p, old, "none", n)
+		for _, rate := range computedRates {
+			r.addVariantCount(&part, shape, throttleAt(rate), exact, p, "none")
+		}
+	}
 	return part
 }
 
-// addKeptCounts adds the counts of checks that spend kept grants, and their ratio to those that spend plain ones.
-func (r *run) addKeptCounts(to *part, p program, n int64) {
-	shape := pipelines(16)[0]
-	p.optional = r.newer != "" // that commit may lack KEEP
-	for i, q := range keptGrants {
-		row := shape.row(q.rowOf(p))
-		if r.wants(to.name, row) {
-			to.steps = append(to.steps, r.countStep(to.table, q.on(p, "interval"), shape, n))
-		}
-		plain := cell{shape.row(plainGrants[i].rowOf(p)), instructionsColumn}
-		to.ratios = append(to.ratios, ratio{at: cell{row, "kept ÷ plain"}, of: cell{row, instructionsColumn}, to: plain})
+// addVariantCount adds the count of a request that older commits may reject, and its ratio to the plain request.
+func (r *run) addVariantCount(to *part, shape shape, variant, plain pair, p program, durability string) {
+	p.optional = r.newer != ""
+	row := shape.row(variant.rowOf(p))
+	if r.wants(to.name, row) {
+		to.steps = append(to.steps, r.countStep(to.table, variant.on(p, durability), shape, r.countedRequests()))
 	}
+	base := cell{shape.row(plain.rowOf(p)), instructionsColumn}
+	to.ratios = append(to.ratios, ratio{at: cell{row, "÷ plain"}, of: cell{row, instructionsColumn}, to: base})
 }
 
 // addCounts adds to a part the instruction counts of n requests in both programs, and their ratio.

@@ -87,6 +87,14 @@ var commands = []pair{
 	{name: "CL.THROTTLE", stint: request{command: "CL.THROTTLE c:# 1000000 1 3600", refused: true}},
 }
 
+// throttleAt returns THROTTLE with a rate, and a cost that keeps its keys from expiring.
+func throttleAt(rate string) pair {
+	return pair{name: "THROTTLE " + rate, stint: request{command: "THROTTLE k:# 1000000 " + rate + " 100"}}
+}
+
+// computedRates are 100 / 60 and 1000 / 86400, as Python prints them, and the square root of 2, which is no quotient.
+var computedRates = []string{"1.6666666666666667", "0.011574074074074073", "1.4142135623730951"}
+
 // requestID is what the Python and Node.js packages add to a check, with a timeout of one second.
 // The ID has 22 bytes, as theirs have.
 const requestID = " ID request-id% TTL 3000ms"
