@@ -104,8 +104,8 @@ class Limiter(_Background):
         """Returns what `limit` would decide now, and charges nothing. The result has no headers."""
         return run(checks.peek(self._driver(), policy, key, cost))
 
-    def throttle(self, key: Key, capacity: int, rate: str, cost: int = 1) -> Result:
-        """Checks a token bucket that needs no policy, with a rate like "100/m". The result has no headers."""
+    def throttle(self, key: Key, capacity: int, rate: str | float, cost: int = 1) -> Result:
+        """Checks a token bucket without a policy, at a rate like "100/m" or 100 / 60. The result has no headers."""
         return run(checks.throttle(self._driver(), key, capacity, rate, cost))
 
     def usage(self, policy: str, key: Key) -> list[Period]:
@@ -262,8 +262,8 @@ class AsyncLimiter(_Background):
         """Returns what `limit` would decide now, and charges nothing. The result has no headers."""
         return await checks.peek(self._driver(), policy, key, cost)
 
-    async def throttle(self, key: Key, capacity: int, rate: str, cost: int = 1) -> Result:
-        """Checks a token bucket that needs no policy, with a rate like "100/m". The result has no headers."""
+    async def throttle(self, key: Key, capacity: int, rate: str | float, cost: int = 1) -> Result:
+        """Checks a token bucket without a policy, at a rate like "100/m" or 100 / 60. The result has no headers."""
         return await checks.throttle(self._driver(), key, capacity, rate, cost)
 
     async def usage(self, policy: str, key: Key) -> list[Period]:

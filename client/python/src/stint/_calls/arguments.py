@@ -35,7 +35,7 @@ def units(what: str, value: Any) -> int:
     try:
         number = int(operator.index(value))
     except TypeError:
-        number = -1
+        number = int(value) if isinstance(value, float) and value.is_integer() else -1
     if not 0 <= number <= MAX_COST:
         raise InvalidRequest(f"the {what} is {value!r}: want an integer from 0 to {MAX_COST}")
     return number

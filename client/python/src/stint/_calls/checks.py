@@ -73,9 +73,10 @@ async def peek(driver: Driver, policy: str, key: Key, cost: int) -> Result:
     return Result([200 if row[ALLOWED] else denial, [], b"", row[WAIT_MS], [row]])
 
 
-async def throttle(driver: Driver, key: Key, capacity: int, rate: str, cost: int) -> Result:
+async def throttle(driver: Driver, key: Key, capacity: int, rate: str | float, cost: int) -> Result:
     options, window, ttl, id = receipt(driver)
-    name, refill = encode("key", key), encode("rate", rate)
+    name = encode("key", key)
+    refill = encode("rate", str(rate) if isinstance(rate, int | float) else rate)
     cost = units("cost", cost)
     call = Call((b"THROTTLE", name, units("capacity", capacity), refill, cost, *options), len(name + refill), window)
     call.id, call.ttl = id, ttl
