@@ -37,7 +37,8 @@ func TestReadme(t *testing.T) {
 		command, first := strings.CutPrefix(text, getIt)
 		if !first {
 			out, err := script(t, text, port, append(harness.Environ(), env...)).CombinedOutput()
-			if err != nil {
+			unmeasured := strings.HasPrefix(text, "redis-benchmark ") && !strings.Contains(string(out), "requests per second")
+			if err != nil || unmeasured {
 				t.Errorf("%s: %v\n%s", text, err, out)
 			}
 			return string(out)
@@ -50,8 +51,8 @@ func TestReadme(t *testing.T) {
 		server.AwaitLog("msg=listening")
 		return ""
 	})
-	if ran != 3 || compared != 2 {
-		t.Errorf("%d blocks were run and %d compared, want 3 and 2", ran, compared)
+	if ran != 4 || compared != 2 {
+		t.Errorf("%d blocks were run and %d compared, want 4 and 2", ran, compared)
 	}
 
 	program := filepath.Join(t.TempDir(), "api")

@@ -41,7 +41,7 @@ var documentedPort = regexp.MustCompile(`\b6390\b`)
 // script is bash running text at the root of the repository, with the port of
 // the documents replaced by the server's. It skips the test if text calls a tool that is missing.
 func script(t *testing.T, text, port string, env []string) *exec.Cmd {
-	for _, program := range []string{"curl", "redis-cli"} {
+	for _, program := range []string{"curl", "redis-cli", "redis-benchmark"} {
 		if strings.Contains(text, program+" ") {
 			harness.NeedProgram(t, program)
 		}
