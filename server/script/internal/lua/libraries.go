@@ -84,6 +84,10 @@ func SetUp(more ...Library) {
 		l.members[lib.Name] = members
 		global(lib.Name, t)
 	}
+	// Valkey's name for the same table. The compiler finds its fast paths through members.
+	global("server", l.globals["redis"])
+	l.members["server"] = l.members["redis"]
+
 	l.next = l.globals["next"]
 	l.call, l.pcall = l.members["redis"]["call"], l.members["redis"]["pcall"]
 
