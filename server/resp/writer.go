@@ -218,7 +218,8 @@ func appendHeader(dst []byte, kind byte, n int) []byte {
 	return append(format.AppendInt(append(dst, kind), int64(n)), '\r', '\n')
 }
 
-// appendDouble appends f as RESP3 spells it: inf, -inf and nan are words.
+// appendDouble appends f as RESP3 spells it: inf, -inf and nan are words. As in Redis 8, a whole number up to
+// ±2⁶² has all its digits, so that a client can parse a score of nanoseconds as an integer.
 func appendDouble(dst []byte, f float64) []byte {
 	switch {
 	case math.IsNaN(f):
@@ -227,6 +228,8 @@ func appendDouble(dst []byte, f float64) []byte {
 		return append(dst, "inf"...)
 	case math.IsInf(f, -1):
 		return append(dst, "-inf"...)
+	case f != 0 && f == math.Trunc(f) && math.Abs(f) <= 1<<62: // -0 keeps its sign below
+		return strconv.AppendInt(dst, int64(f), 10)
 	}
 	form := byte('f')
 	if size := math.Abs(f); size != 0 && (size < 1e-6 || size >= 1e17) {

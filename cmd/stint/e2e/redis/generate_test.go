@@ -4,6 +4,7 @@ package redis
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"regexp"
 	"slices"
@@ -133,6 +134,7 @@ spop E 100000
 srandmember E 0
 zadd Z {R V}
 zadd Z {I V}
+zadd Z {G V}
 zadd Z P {R V}
 zadd Z P P {R V}
 zadd Z INCR R V
@@ -199,6 +201,8 @@ func (g *generator) word(letter byte) string {
 		return g.pick("0", "1", "2", "-1", "100", "-17", "9223372036854775807", "-9223372036854775808", "9223372036854775808", "+1", "01", "1.5", "x", "")
 	case 'R':
 		return g.pick("0", "1", "-1", "2", "0.5", "1.5", "2.25", "100", "-3.75", "1e3", "inf", "-inf", "nan", "x", "", "3", "4", "1700000000123")
+	case 'G': // timestamps as scores, and the bounds of those that print in full
+		return g.pick("1798796571.123456", "1798796571123456", "1798796571123456789", "4611686018427387904", "-4611686018427387904")
 	case 'X':
 		return g.pick("0", "1", "2", "3", "-1", "-2", "-3", "5", "100", "-100")
 	case 'N':
@@ -320,18 +324,33 @@ func listed(words []string, want, got string) bool {
 	if strings.Contains(want, "ELBAT") || strings.Contains(want, "elbat") {
 		return true // an address backwards
 	}
-	// Scores have the fewest digits that read back, as since Redis 7.2; before it had 17.
 	a, b := strings.Split(want, "\r\n"), strings.Split(got, "\r\n")
 	if len(a) != len(b) {
 		return false
 	}
 	for i := range a {
-		x, err := strconv.ParseFloat(strings.TrimPrefix(a[i], ","), 64)
-		y, err2 := strconv.ParseFloat(strings.TrimPrefix(b[i], ","), 64)
 		length := i+1 < len(a) && strings.HasPrefix(a[i], "$") && strings.HasPrefix(b[i], "$")
-		if a[i] != b[i] && !length && (err != nil || err2 != nil || x != y) {
+		if a[i] != b[i] && !length && !sameScore(strings.TrimPrefix(a[i], ","), strings.TrimPrefix(b[i], ",")) {
 			return false
 		}
 	}
 	return true
+}
+
+// sameScore reports whether two different texts are accepted spellings of one score. Versions of Redis differ in the
+// digits of a fraction, and in when they use an exponent. A whole score up to ±2⁶² must be printed in full, even
+// if Redis is older than 7.2 and uses an exponent.
+func sameScore(want, got string) bool {
+	x, wantErr := strconv.ParseFloat(want, 64)
+	y, gotErr := strconv.ParseFloat(got, 64)
+	if wantErr != nil || gotErr != nil || x != y {
+		return false
+	}
+	if want == "-0" || got == "-0" {
+		return true // Redis's Lua has one constant for 0 and -0 in a function, with the sign of the first
+	}
+	if x == math.Trunc(x) && math.Abs(x) <= 1<<62 {
+		return strings.Contains(want, "e") && got == strconv.FormatInt(int64(x), 10)
+	}
+	return strings.ContainsAny(got, ".e") // not two counters that round to one float64
 }

@@ -15,7 +15,8 @@ import (
 
 var record = flag.String("record", "", "file for the replies of Redis to random commands, which server/values is tested with")
 
-// TestRecord writes what Redis replies, a command a line: its words, a tab, and the reply.
+// TestRecord writes what Redis replies, a command a line: its words, a tab, and the reply. Use Redis 7.2 or later,
+// because earlier versions print scores with other digits.
 func TestRecord(t *testing.T) {
 	if *record == "" {
 		t.Skip("it writes test data and checks nothing, so it runs only with -record")

@@ -154,10 +154,10 @@ func AppendFloat(dst []byte, f float64, form byte, digits int) []byte {
 	return strconv.AppendFloat(dst, f, form, digits, 64)
 }
 
-// AppendArgument appends a number as an argument of redis.call: whole numbers in
+// AppendArgument appends a number as an argument of redis.call: whole numbers up to ±2⁶² in
 // full, others with the fewest digits that read back as the same number.
 func AppendArgument(dst []byte, f float64) []byte {
-	if i := int64(f); float64(i) == f && math.Abs(f) < 1<<62 {
+	if i := int64(f); float64(i) == f && math.Abs(f) <= 1<<62 {
 		return strconv.AppendInt(dst, i, 10)
 	}
 	if size := math.Abs(f); size >= 1e-6 && size < 1e17 {
