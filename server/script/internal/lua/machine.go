@@ -50,6 +50,8 @@ type Machine struct {
 	proto  uint8      // version of RESP that redis.call reads
 	random *rand.Rand // after math.randomseed
 
+	addressBase uint64 // see addressOf; 0: not drawn yet in this run
+
 	settings any  // see Settings
 	instance *any // the settings for the next library function; nil: the global ones
 

@@ -3,6 +3,7 @@ package lua
 import (
 	"fmt"
 	"math"
+	"math/rand/v2"
 
 	"github.com/stint-dev/stint/server/script/internal/syntax"
 )
@@ -364,8 +365,17 @@ func (m *Machine) ToText(v Value) Value {
 	case KindPointer:
 		m.writeString("userdata: (nil)")
 	default:
-		// It has no address: its number stands for it.
-		m.writeString(fmt.Sprintf("%s: 0x%012x", v.TypeName(), 0x7f0000000000+v.Bits*16))
+		m.writeString(fmt.Sprintf("%s: 0x%012x", v.TypeName(), m.addressOf(v)))
 	}
 	return m.Finish(begin)
+}
+
+// addressOf returns the address that tostring shows for a table or function: 12 hex digits, aligned to 16 bytes.
+// Each run draws a new base, because in Redis tostring({}) differs between runs, so a script can use the text as
+// the member of a sliding log, or as a seed.
+func (m *Machine) addressOf(v Value) uint64 {
+	if m.addressBase == 0 {
+		m.addressBase = 1<<46 + rand.Uint64N(1<<42)*16
+	}
+	return m.addressBase + v.Bits*16
 }

@@ -54,6 +54,7 @@ func (m *Machine) reset(s *Script, host Host) {
 	m.frame, m.Up, m.dots, m.locals, m.chunk = nil, nil, nil, m.chunks[0], 0
 	m.depth, m.nested, m.At, m.proto, m.random = 0, 0, nil, resp.RESP2, nil
 	m.settings, m.instance = nil, nil
+	m.addressBase = 0
 }
 
 // taken is how many bytes the run has taken.
