@@ -171,6 +171,7 @@ func New(cfg Config) (*Server, error) {
 	s.base.Store(&transport.Stats{})
 	s.clock = local.NewClockFrom(cfg.Now, cfg.Keyspace.Latest())
 	if cfg.DebugClock != nil {
+		cfg.Keyspace.SetDebugClock(true)
 		s.clock.Freeze(*cfg.DebugClock)
 	}
 	if cfg.Cluster == nil {

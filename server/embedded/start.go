@@ -91,7 +91,6 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.ks.SetDebugClock(s.cfg.DebugClock != nil)
 	s.openRevisions()
 	conf := s.serverConfig()
 	if err := s.load(ctx, &conf); err != nil {
