@@ -321,9 +321,6 @@ func listed(words []string, want, got string) bool {
 	if meant := operands.ReplaceAllString(want, "$1$3"); meant == operands.ReplaceAllString(got, "$1$3") {
 		return true
 	}
-	if strings.Contains(want, "ELBAT") || strings.Contains(want, "elbat") {
-		return true // an address backwards
-	}
 	a, b := strings.Split(want, "\r\n"), strings.Split(got, "\r\n")
 	if len(a) != len(b) {
 		return false

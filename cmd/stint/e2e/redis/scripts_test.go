@@ -19,7 +19,7 @@ type scripter struct {
 func (g *scripter) pick(list ...string) string { return list[g.IntN(len(list))] }
 
 func (g *scripter) number() string {
-	return g.pick("0", "1", "2", "3", "-1", "7", "10", "0.5", "2.5", "-0.1", "1e3", "1e15", "1e-7", "255", "256", "4294967296", "2147483648",
+	return g.pick("zero", "1", "2", "3", "-1", "7", "10", "0.5", "2.5", "-0.1", "1e3", "1e15", "1e-7", "255", "256", "4294967296", "2147483648",
 		"9007199254740993", "0x10", "1e308", "123456789.123", "-7.75", "100", "1/3", "3.0")
 }
 
@@ -80,7 +80,7 @@ func (g *scripter) expr() string {
 	case 14:
 		return fmt.Sprintf("string.format(%s,%s,%s)", g.pick(`'%d %s'`, `'%5.2f|%-8s|'`, `'%x %q'`, `'%g %s'`, `'%05d%%%s'`, `'%+.3e %10s'`, `'%i %.2s'`, `'%c%s'`, `'%#x %s'`, `'%.14g %s'`, `'% d %s'`, `'%o %s'`, `'%u %s'`, `'%G %5s'`), g.number(), g.str())
 	case 15:
-		return fmt.Sprintf("tostring(%s)", g.expr())
+		return fmt.Sprintf("text(%s)", g.expr())
 	case 16:
 		return fmt.Sprintf("tonumber(%s%s)", g.expr(), g.pick("", "", ",16", ",2", ",36", ",10"))
 	case 17:
@@ -166,9 +166,14 @@ func luaString(s string) string {
 	return out + "'"
 }
 
+// prelude keeps two accidents of Redis out of expressions. text shows no address, which a script could slice or reverse.
+// zero is a variable, because Redis's Lua has one constant for 0 and -0 in a function, with the sign of the first.
+const prelude = "local out = {} local zero = #out " +
+	"local function text(v) if type(v) == 'table' then return 'table' end return tostring(v) end"
+
 func (g *scripter) script() string {
 	g.vars, g.depth = nil, 0
-	lines := []string{"local out = {}"}
+	lines := []string{prelude}
 	for range 1 + g.IntN(6) {
 		if g.IntN(2) == 0 {
 			lines = append(lines, g.call())
