@@ -99,6 +99,10 @@ func (q *request) appendKey(rule *rules.Request, parts []rules.Part, s *spelling
 			q.keys = rulekey.AppendPart(q.keys, "ip", q.spellClient(rule.Prefix, s), last)
 			continue
 		}
+		if p.From == rulekey.All {
+			q.keys = append(q.keys, rulekey.All...)
+			continue
+		}
 		value, ok := q.part(rule, p)
 		if !ok {
 			q.keys = q.keys[:begin]

@@ -305,3 +305,24 @@ func BenchmarkCheckBusy(b *testing.B) {
 		h.ServeHTTP(nobody{http.Header{}}, r)
 	}
 }
+
+func TestTheKeyAllCountsEveryCallerTogether(t *testing.T) {
+	for _, key := range []string{"key: all", "key: header:X-Key, no-key: all"} {
+		h := withRules(t, newHandler(t), "rules: [{name: route, match: {path: /a/*}, limit: fixed-window 2 1h, "+key+"}]")
+		for i, want := range []int{200, 200, 429} {
+			r := checkOf(fmt.Sprint("/a/", i))
+			r.RemoteAddr = fmt.Sprintf("192.0.2.%d:80", i+1)
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, r)
+			if w.Code != want {
+				t.Errorf("%s: caller %d gets %d, want %d", key, i, w.Code, want)
+			}
+		}
+		if got := h.outcome("/a/b"); got != "@route:all" {
+			t.Errorf("%s: the stored key is %s", key, got)
+		}
+	}
+	if got := withRules(t, newHandler(t), "rules: [{key: all, policy: api}]").outcome("/"); got != "api:all" {
+		t.Errorf("the stored key is %s, which LIMIT api all does not share", got)
+	}
+}

@@ -144,6 +144,10 @@ func (c *Catalog) Keys(name, caller []byte) (keys []string) {
 		for _, parts := range r.keyForms() {
 			switch p := parts[0]; {
 			case len(parts) > 1:
+			case p.From == rulekey.All: // no caller owns the shared key, or a block of that caller would deny everybody
+				if string(caller) == rulekey.All {
+					add(caller)
+				}
 			case p.From == "path" && !bytes.HasPrefix(caller, []byte("/")):
 			case p.From == "method" && !bytes.Equal(caller, bytes.ToUpper(caller)):
 			case p.From == "ip":
@@ -188,10 +192,7 @@ func (c *Catalog) Forms(name []byte) (forms []string) {
 			for _, parts := range r.keyForms() {
 				var words []string
 				for _, p := range parts {
-					words = append(words, p.String()+"=*")
-					if p.isAddress() {
-						words[len(words)-1] += rulekey.FormatPrefix(r.Prefix)
-					}
+					words = append(words, r.formOf(p))
 				}
 				forms = append(forms, strings.Join(words, " "))
 			}
@@ -206,6 +207,17 @@ func (c *Catalog) Forms(name []byte) (forms []string) {
 	})
 	slices.Sort(forms)
 	return slices.Compact(forms)
+}
+
+// formOf returns one part of a form.
+func (r *Request) formOf(p Part) string {
+	switch {
+	case p.From == rulekey.All:
+		return rulekey.All
+	case p.isAddress():
+		return p.String() + "=*" + rulekey.FormatPrefix(r.Prefix)
+	}
+	return p.String() + "=*"
 }
 
 // eachDescriptor calls f with the path to each descriptor that is counted under a name.
@@ -228,11 +240,19 @@ func (r *Request) countsUnder(name string) bool {
 
 // keyForms returns the parts of each kind of key that the rule counts by.
 func (r *Request) keyForms() [][]Part {
-	if r.Pass || r.Refuse || !slices.ContainsFunc(r.Key, func(p Part) bool { return p.Name != "" }) {
+	if r.Pass || r.Refuse || !r.mayLackKey() {
 		return [][]Part{r.Key}
 	}
 	return [][]Part{r.Key, r.NoKey}
 }
+
+// mayLackKey reports whether a request can lack a part of the rule's key.
+func (r *Request) mayLackKey() bool {
+	return slices.ContainsFunc(r.Key, func(p Part) bool { return p.Name != "" })
+}
+
+// countsEachValue reports whether each value that matches d has a counter of its own.
+func (d *descriptor) countsEachValue() bool { return d.value == "" || (d.parts != nil && !d.shared) }
 
 // entriesFor returns the descriptor along a path in which the caller is the value of exactly one entry and the
 // file has the others, or nil.
@@ -240,7 +260,7 @@ func entriesFor(path []*descriptor, caller []byte, isAddress bool) (entries []En
 	uses := 0
 	for _, d := range path {
 		value := []byte(d.keyValue())
-		switch open := d.value == "" || (d.parts != nil && !d.shared); {
+		switch open := d.countsEachValue(); {
 		case open && (isAddress != rulekey.NamesAddress(d.key) || (d.parts != nil && !matches(d.parts, caller))):
 			return nil
 		case open, d.keyValue() == string(caller):

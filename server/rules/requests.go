@@ -13,6 +13,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/httpmatch"
 	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/memlimit"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
 // maxRules is the largest number of rules in a file.
@@ -73,7 +75,7 @@ func (r *Request) CostsIn(header http.Header) []string { return header[r.costHea
 
 // Part is a part of a key.
 type Part struct {
-	From string // ip, host, method, path, header, cookie, query or param
+	From string // all, ip, host, method, path, header, cookie, query or param
 	Name string // of the header field, cookie or parameter
 }
 
@@ -118,7 +120,7 @@ const (
 	ifNone    = "which would end all limits over HTTP: write \"rules: []\" if that is meant"
 	wantRule  = "name, match, except, key, no-key, prefix, policy, limit, cost, fail or shadow"
 	wantMatch = "host, method, path, header or ip"
-	wantPart  = "ip, host, method, path, header:NAME, cookie:NAME, query:NAME or param:NAME"
+	wantPart  = "ip, host, method, path, header:NAME, cookie:NAME, query:NAME, param:NAME or all"
 )
 
 // requestsFile collects the rules of a file.
@@ -290,7 +292,7 @@ func (f *requestsFile) noKey(r *Request, p pair) {
 			return
 		}
 	}
-	const want = "pass, refuse, ip, host, method or path"
+	const want = "pass, refuse, ip, host, method, path or all"
 	r.NoKey = f.parts(p.key, f.values(p), want)
 	if i := slices.IndexFunc(r.NoKey, func(p Part) bool { return p.Name != "" }); i >= 0 {
 		f.fail(p.value, "a request may lack %s too: want %s", quote(r.NoKey[i].String()), want)
@@ -302,7 +304,7 @@ func (f *requestsFile) parts(key *yaml.Node, values []*yaml.Node, want string) (
 	for _, v := range values {
 		from, name, named := strings.Cut(v.Value, ":")
 		switch from {
-		case "ip", "host", "method", "path":
+		case "ip", "host", "method", "path", rulekey.All:
 			named = !named
 		case "header", "cookie":
 			named = named && isToken(name)
@@ -313,6 +315,12 @@ func (f *requestsFile) parts(key *yaml.Node, values []*yaml.Node, want string) (
 		}
 		if !named {
 			f.fail(v, "unknown %s %s: want %s", key.Value, quote(v.Value), want)
+		}
+		if from == rulekey.All {
+			f.level = revision.SyntaxLevel
+			if len(values) > 1 {
+				f.fail(v, "all counts every request together, so it cannot be combined with other parts: remove it, or write \"%s: all\"", key.Value)
+			}
 		}
 		f.checkName(v, Part{from, name})
 		if from == "header" {

@@ -60,7 +60,7 @@ type Document struct {
 	packed string
 }
 
-// SyntaxLevel is the format level from which rules may have a computed rate.
+// SyntaxLevel is the format level from which rules may have a computed rate or the key all.
 const SyntaxLevel = 15
 
 // Bounds of a document. A single file of MaxFile bytes is always within the others.

@@ -17,6 +17,9 @@ const maxPart = 64
 
 const hashed = "(sha256)"
 
+// All is the whole key of a rule that counts all its requests together. It has no value and no other parts.
+const All = "all"
+
 // AppendPart appends a part of an HTTP request, such as ip or header:X-Api-Key, with its value. Requests that
 // differ in a part have different keys, because all parts but the last have their length.
 func AppendPart(key []byte, part, value string, last bool) []byte {
@@ -76,6 +79,9 @@ func Value(part, value string) string {
 
 // CutPart cuts off what AppendPart has written for this part. ok is false if the key begins otherwise.
 func CutPart(key []byte, part string, last bool) (rest []byte, ok bool) {
+	if part == All {
+		return nil, string(key) == All
+	}
 	head, rest, found := bytes.Cut(key, []byte("="))
 	length, named := strings.CutPrefix(string(head), part)
 	if !found || !named {

@@ -17,10 +17,11 @@ import (
 const (
 	computedPolicy = "policies: {api: {capacity: 1, rate: 1.6666666666666667}}\n"
 	computedRule   = "rules: [{name: all, key: path, limit: token-bucket 1 1.6666666666666667}]\n"
+	routeRule      = "rules: [{name: all, key: all, limit: token-bucket 1 100/m}]\n"
 	exactRule      = "rules: [{name: all, key: path, limit: token-bucket 1 100/m}]\n"
 )
 
-// beforeComputedRates selects the releases that store rules, and cannot read a computed rate.
+// beforeComputedRates selects the releases that store rules, and cannot read a computed rate or the key all.
 func beforeComputedRates(old *build) bool {
 	return old.level >= policy.RevisionsLevel && old.level < computedRatesLevel
 }
@@ -50,9 +51,11 @@ func TestClusterGainsComputedRates(t *testing.T) {
 		must(t, d[0].applyText(exactRule))
 		d[0].expect("THROTTLE k 1.0 1.6666666666666667", "[1 1 0 0 600]")
 		d[1].expect("LIMIT api k", "[1 1 0 0 600 ")
-		err := d[0].applyText(computedRule)
-		if !strings.Contains(fmt.Sprint(err), "upgrade them first") {
-			t.Errorf("a rule with a computed rate beside %s: %v", d[1], err)
+		for _, rule := range []string{computedRule, routeRule} {
+			err := d[0].applyText(rule)
+			if !strings.Contains(fmt.Sprint(err), "upgrade them first") {
+				t.Errorf("%s beside %s: %v", rule, d[1], err)
+			}
 		}
 
 		d.lead(d[1])
@@ -70,6 +73,14 @@ func TestClusterGainsComputedRates(t *testing.T) {
 				t.Errorf("%s responds with %d for a spent key", n, status)
 			}
 		}
+
+		must(t, d[0].applyText(routeRule))
+		d.awaitConvergence()
+		for i, want := range []int{http.StatusOK, http.StatusTooManyRequests, http.StatusTooManyRequests} {
+			if status := d[i].check(fmt.Sprint("/", i), fmt.Sprint(i)); status != want {
+				t.Errorf("%s responds with %d under the key all, want %d", d[i], status, want)
+			}
+		}
 	})
 }
 
@@ -84,8 +95,10 @@ func TestComputedRatesRollback(t *testing.T) {
 		n.start(old).expect("LIMIT api k", "[0 1 0 600 600 ")
 		n.stop()
 
-		must(t, n.start(current).applyText(computedRule))
-		n.refusesRollback(old, computedRatesLevel)
+		for _, rule := range []string{routeRule, computedRule} {
+			must(t, n.start(current).applyText(rule))
+			n.refusesRollback(old, computedRatesLevel)
+		}
 
 		n.start(current).awaitDenial()
 		must(t, n.applyText(exactRule))

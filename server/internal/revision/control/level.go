@@ -16,7 +16,7 @@ import (
 var (
 	errPlansLevel   = errors.New("some nodes of the cluster cannot read tiers and lifetime quotas: upgrade them first")
 	errOverageLevel = errors.New("some nodes of the cluster cannot read a calendar quota with the limit 0: upgrade them first")
-	errSyntaxLevel  = errors.New("some nodes of the cluster cannot read a rule's rate with an exponent or that many digits: upgrade them first, or write it like 100/m")
+	errSyntaxLevel  = errors.New("some nodes of the cluster cannot read a rule with the key all, or with a rate that has an exponent or many digits: upgrade them first")
 )
 
 // levelNeededAfter returns the format level that ends an error of checkLevel, or 0 for another error.

@@ -82,7 +82,7 @@ func TestARuleWithAComputedRateWaitsForTheUpgrade(t *testing.T) {
 	cluster := &mixed{alone{ks: s.o.Keyspace}, revision.SyntaxLevel - 1}
 	s.o.Cluster = cluster
 	s.makes(files("policies: {api: {capacity: 100, rate: 1.6666666666666667}}"), 1, "api")
-	s.refuses(files(computed), Upgrading, "upgrade them first, or write it like 100/m")
+	s.refuses(files(computed), Upgrading, "upgrade them first")
 	for range 2 {
 		s.withFiles(computed)
 		if now := s.State(); now.Current.Number != 1 || !strings.Contains(now.Refused, "upgrade them first") {
