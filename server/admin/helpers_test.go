@@ -17,6 +17,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/revision/drift"
+	"github.com/stint-dev/stint/server/internal/rulestats"
 	"github.com/stint-dev/stint/server/introspect"
 	"github.com/stint-dev/stint/server/page"
 	"github.com/stint-dev/stint/server/transport"
@@ -85,7 +86,12 @@ func full() *introspect.Server {
 			findings := []drift.Finding{{Cause: drift.Invalid, Problem: true}, {Cause: drift.Invalid, Problem: true}, {Cause: drift.Differs}, {Cause: drift.NoPolicy, Problem: true}}
 			return &drift.Status{Revision: revision.Revision{Number: 701}, RulesWithoutPolicy: 702, Findings: findings}
 		},
-		PolicyFile:  func() (time.Time, bool) { return time.Unix(1600000000, 0), true },
+		PolicyFile: func() (time.Time, bool) { return time.Unix(1600000000, 0), true },
+		DescribeRules: func() []rulestats.Rule {
+			login := &rulestats.Counters{Labels: rulestats.Labels{Name: "login", Match: "/login"}}
+			login.Decisions[rulestats.Denied].Store(12)
+			return []rulestats.Rule{{Counters: login, Kind: "rules"}}
+		},
 		RuleMatches: map[string]func(func(string, string, int64)){"rules": func(each func(string, string, int64)) { each("login", "/login", 17) }},
 		RuleFiles:   map[string]func() (time.Time, bool){"rules": func() (time.Time, bool) { return time.Unix(1650000000, 0), true }},
 		ClockAhead:  func() time.Duration { return 1500 * time.Millisecond },

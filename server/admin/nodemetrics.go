@@ -12,6 +12,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/ask"
 	"github.com/stint-dev/stint/server/internal/acl"
+	"github.com/stint-dev/stint/server/internal/rulestats"
 	"github.com/stint-dev/stint/server/introspect"
 )
 
@@ -104,6 +105,9 @@ func (m metrics) policies(s *introspect.Server) {
 				"A count survives a reload while rule and match stay the same. Envoy limits after the first 1,000 share the rule (other).", n, "option", option, "rule", name, "match", match)
 		})
 	}
+	if s.DescribeRules != nil {
+		m.ruleDecisions(s.DescribeRules())
+	}
 	m.failed(modeCounts(s), s.Asker.State)
 	for cause, n := range s.Asker.Errors.All() {
 		m.counter("check_errors_total", "Checks that got an error, which a caller that fails open has not limited. "+
@@ -112,6 +116,17 @@ func (m metrics) policies(s *introspect.Server) {
 	m.counter("unknown_tiers_total", "Decisions of this node for checks that named a tier which the policy lacks. They got the policy's own limit. The log names the policy and the tier.", s.Asker.UnknownTiers.Count())
 	for cause, n := range s.Asker.Wiring.All() {
 		m.counter("gateway_errors_total", "Requests that show a misconfigured gateway, by cause. The log names the fix.", n, "cause", cause)
+	}
+}
+
+func (m metrics) ruleDecisions(rules []rulestats.Rule) {
+	const help = "Decisions of each rule on the checks that this node has received, with the labels of stint_rule_matches_total. " +
+		"The result is allowed (even if another rule denies), denied (also by a block, a missing key or the failure mode closed), " +
+		"shadow (allowed only by shadow or quota mode) or undecided (the failure mode open or error)."
+	for _, rule := range rules {
+		for result := range rulestats.NumResults {
+			m.counter("rule_decisions_total", help, rule.Decisions[result].Load(), "option", string(rule.Kind), "rule", rule.Name, "match", rule.Match, "result", result.String())
+		}
 	}
 }
 

@@ -1,10 +1,12 @@
 package gateway
 
 import (
+	"cmp"
 	"net/http"
 	"sync"
 
 	"github.com/stint-dev/stint/server/ask"
+	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
 // checking is the memory of one check.
@@ -12,7 +14,7 @@ type checking struct {
 	request
 	matches []Match
 	limits  []ask.Limit
-	names   []string // of limits
+	owners  []*Match // of limits
 }
 
 var checkings = sync.Pool{New: func() any { return new(checking) }}
@@ -22,7 +24,10 @@ func (c *checking) reset() {
 	c.Reset()
 	c.body = nil
 	clear(c.matches)
-	c.keys, c.matches, c.limits, c.names = c.keys[:0], c.matches[:0], c.limits[:0], c.names[:0]
+	c.keys = c.keys[:0]
+	c.matches = c.matches[:0]
+	c.limits = c.limits[:0]
+	c.owners = c.owners[:0]
 }
 
 // serveGatewayCheck answers whether the request that a gateway asks about is within all limits whose rules it matches.
@@ -53,8 +58,13 @@ func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, belo
 	}
 	d, ok, cause := h.Asker.Enforce(c.limits)
 	h.Asker.Audit(h.Log, c.limits, &d)
-	for i := range d.Limits {
-		d.Limits[i].Name = c.names[i]
+	for i, m := range c.owners {
+		result := rulestats.Undecided
+		if i < len(d.Limits) { // a check that has failed may have none
+			d.Limits[i].Name = m.Name
+			result = rulestats.ResultOf(&d.Limits[i])
+		}
+		m.Rule.Origin.CountDecision(result)
 	}
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
 	h.writeDecision(w, &d, forbid && ok && d.Mode() != "closed") // an outage is nobody's fault, so it stays 503
@@ -79,10 +89,15 @@ func (h *Handler) collect(c *checking, r *http.Request, below string) (refusing 
 		if !m.Excluded {
 			m.Rule.Origin.Count()
 		}
-		if m.Limit.Policy != nil {
-			c.limits, c.names = append(c.limits, m.Limit), append(c.names, m.Name)
-		} else if refusing == nil && m.Refuses() {
-			refusing = m
+		switch {
+		case m.Limit.Policy != nil:
+			c.limits = append(c.limits, m.Limit)
+			c.owners = append(c.owners, m)
+		case m.Refuses():
+			m.Rule.Origin.CountDecision(rulestats.Denied)
+			refusing = cmp.Or(refusing, m)
+		case m.lacksRequiredKey():
+			m.Rule.Origin.CountDecision(rulestats.Shadow)
 		}
 	}
 	return refusing

@@ -27,9 +27,9 @@ type Match struct {
 }
 
 // Refuses reports whether the rule refuses the request for lack of its key. No limit is checked then.
-func (m *Match) Refuses() bool {
-	return m.Missing != nil && (m.Rule.Refuse || m.Ambiguous) && !m.Rule.Shadow
-}
+func (m *Match) Refuses() bool { return m.lacksRequiredKey() && !m.Rule.Shadow }
+
+func (m *Match) lacksRequiredKey() bool { return m.Missing != nil && (m.Rule.Refuse || m.Ambiguous) }
 
 // Matches returns the rules that match a request to /check, in the order of the file. Nothing is charged, so it
 // needs only Rules, Proxies and Forwarded.

@@ -26,6 +26,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision/drift"
 	"github.com/stint-dev/stint/server/internal/revision/respapi"
 	"github.com/stint-dev/stint/server/internal/router"
+	"github.com/stint-dev/stint/server/internal/rulestats"
 	"github.com/stint-dev/stint/server/internal/upstream"
 	"github.com/stint-dev/stint/server/pubsub"
 	"github.com/stint-dev/stint/server/scripts"
@@ -105,6 +106,9 @@ type Server struct {
 
 	// RuleMatches lists how often each rule has matched, by the same options as RuleFiles.
 	RuleMatches map[string]func(each func(name, match string, n int64))
+
+	// DescribeRules lists the rules in force with their counters; nil: there are none.
+	DescribeRules func() []rulestats.Rule
 
 	// Backup copies the whole state as it is at one instant; nil: there are no backups.
 	Backup func() (io.ReadCloser, error)

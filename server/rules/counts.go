@@ -2,54 +2,63 @@ package rules
 
 import (
 	"strconv"
-	"sync/atomic"
+
+	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
-// maxSeries is the number of rules that have their own counter. The rest share one.
+// maxSeries is the number of rules that have their own counters. The rest share one set.
 const maxSeries = maxRules
 
-// labels identify a counter. They contain neither the line nor the limit, so that it survives edits.
-type labels struct{ name, match string }
-
-type counters map[labels]*atomic.Int64
+type counters map[rulestats.Labels]*rulestats.Counters
 
 // Count counts a request that matches the rule. o may be nil.
 func (o *Origin) Count() {
 	if o == nil {
 		return
 	}
-	if n := o.matches.Load(); n != nil {
-		n.Add(1)
+	if c := o.counters.Load(); c != nil {
+		c.Matches.Add(1)
 	}
 }
 
-// carry gives each rule its counter from before the reload, or a new one.
+// CountDecision counts a decision of the rule. o may be nil.
+func (o *Origin) CountDecision(result rulestats.Result) {
+	if o == nil {
+		return
+	}
+	if c := o.counters.Load(); c != nil {
+		c.Decisions[result].Add(1)
+	}
+}
+
+// carry gives each rule its counters from before the reload, or new ones.
 func (old counters) carry(all []*Origin) counters {
-	now, seen := counters{}, map[labels]int{}
+	now := counters{}
+	seen := map[rulestats.Labels]int{}
 	for i, o := range all {
-		l := labels{o.Name, o.Match}
+		l := rulestats.Labels{Name: o.Name, Match: o.Match}
 		if i >= maxSeries {
-			l = labels{name: "(other)"}
+			l = rulestats.Labels{Name: "(other)"}
 		} else {
 			seen[l]++
 			if seen[l] > 1 {
-				l.name += "#" + strconv.Itoa(seen[l])
+				l.Name += "#" + strconv.Itoa(seen[l])
 			}
 		}
 		if now[l] == nil {
 			now[l] = old[l]
 			if now[l] == nil {
-				now[l] = new(atomic.Int64)
+				now[l] = &rulestats.Counters{Labels: l}
 			}
 		}
-		o.matches.Store(now[l])
+		o.counters.Store(now[l])
 	}
 	return now
 }
 
 // Matches calls each with the number of requests that each rule in use has matched on this node.
 func (l *Live[T]) Matches(each func(name, match string, n int64)) {
-	for labels, n := range l.rulesInUse().counters {
-		each(labels.name, labels.match, n.Load())
+	for _, c := range l.rulesInUse().counters {
+		each(c.Name, c.Match, c.Matches.Load())
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
 // tree writes files, given as names and contents in turn, and returns their directory.
@@ -151,6 +153,12 @@ func TestManyRulesHaveBoundedCountersAndLog(t *testing.T) {
 	}
 	for _, o := range l.Origins() {
 		o.Count()
+		o.CountDecision(rulestats.Denied)
+	}
+	described := (&Catalog{Envoy: l}).Describe()
+	last := described[len(described)-1]
+	if len(described) != maxSeries+1 || last.Name != "(other)" || last.Decisions[rulestats.Denied].Load() != 2 {
+		t.Errorf("%d rules are described, and the last is %s", len(described), last.Name)
 	}
 	series := map[int64]int{}
 	l.Matches(func(_, match string, n int64) {

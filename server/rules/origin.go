@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
 // Origin identifies a rule for --rules or a limit for --envoy-rules in warnings, metrics and stint check.
@@ -18,9 +20,9 @@ type Origin struct {
 	Match string // what it matches, like "POST /login" or "shop,plan=gold,user"
 
 	column   int
-	policies []string                     // those that it names, without their tiers
-	tiers    []string                     // those that it names, like quota@pro
-	matches  atomic.Pointer[atomic.Int64] // nil: the file is not Live
+	policies []string                           // those that it names, without their tiers
+	tiers    []string                           // those that it names, like quota@pro
+	counters atomic.Pointer[rulestats.Counters] // nil: the file is not Live
 }
 
 // Policies returns the names of the policies that the rule refers to.

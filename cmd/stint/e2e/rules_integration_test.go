@@ -75,4 +75,12 @@ stint_rule_matches_total{match="shop,user",option="envoy-rules",rule="user"} 1`
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
+	for _, series := range []string{
+		`{match="/users/{id}",option="rules",result="allowed",rule="users"} 2`,
+		`{match="shop,user",option="envoy-rules",result="allowed",rule="user"} 1`,
+	} {
+		if !strings.Contains(metrics, "stint_rule_decisions_total"+series+"\n") {
+			t.Errorf("after the reload, the metrics lack %s", series)
+		}
+	}
 }

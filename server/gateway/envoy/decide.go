@@ -43,11 +43,13 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 			h.Asker.Errors.Request(h.Log, err, "envoy", rls.Client(ctx))
 		}
 		if len(d.Limits) == 0 {
+			r.countDecisions(false)
 			return d, failed(err)
 		}
 		h.denyUnpaid(r, d.Limits)
 	}
 	r.combineDescriptors(&d) // only this knows whether the limits in quota mode deny
+	r.countDecisions(d.Allowed)
 	h.auditCosts(r)
 	for i := range d.Limits {
 		if check.VerdictOf(!d.Allowed, check.Reason(d.Limits[i].Reason)) == check.Fail {

@@ -1,0 +1,25 @@
+package envoy
+
+import "github.com/stint-dev/stint/server/internal/rulestats"
+
+// countDecisions counts the result of each descriptor for its rule. allowed is the decision on the whole request.
+func (r *request) countDecisions(allowed bool) {
+	for i := range r.descriptors {
+		x := &r.descriptors[i]
+		if x.limit != nil && !x.refund {
+			x.limit.Origin.CountDecision(x.result(allowed))
+		}
+	}
+}
+
+func (x *descriptor) result(requestAllowed bool) rulestats.Result {
+	switch {
+	case x.limit.Unlimited:
+		return rulestats.Allowed
+	case x.answer == nil:
+		return rulestats.Undecided
+	case requestAllowed && !x.answer.Allowed: // in quota mode, while another quota has room
+		return rulestats.Shadow
+	}
+	return rulestats.ResultOf(x.answer)
+}

@@ -1,0 +1,48 @@
+// Package rulestats counts what each rule decides on this node, and describes the rules for metrics and the admin UI.
+package rulestats
+
+import (
+	"sync/atomic"
+
+	"github.com/stint-dev/stint/server/answer"
+	"github.com/stint-dev/stint/server/internal/check"
+)
+
+// Result is one rule's decision on a request. Another rule may deny a request that this rule allows.
+type Result uint8
+
+// The results.
+const (
+	Allowed   Result = iota
+	Denied           // for any reason, including the failure mode closed
+	Shadow           // the rule would have denied the request, but is not enforced
+	Undecided        // the failure mode open or error has replied
+	NumResults
+)
+
+// String returns the value of the metric's label.
+func (r Result) String() string { return [...]string{"allowed", "denied", "shadow", "undecided"}[r] }
+
+// ResultOf classifies the reply for one limit.
+func ResultOf(l *answer.Limit) Result {
+	switch check.Reason(l.Reason) {
+	case check.ReasonOpen, check.ReasonError:
+		return Undecided
+	case check.ReasonShadow:
+		return Shadow
+	}
+	if l.Allowed {
+		return Allowed
+	}
+	return Denied
+}
+
+// Labels identify a rule's counters. They contain neither the line nor the limit, so that the counters survive edits.
+type Labels struct{ Name, Match string }
+
+// Counters are the counts of one rule.
+type Counters struct {
+	Labels
+	Matches   atomic.Int64
+	Decisions [NumResults]atomic.Int64
+}

@@ -1,0 +1,138 @@
+package rules
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/rulekey"
+	"github.com/stint-dev/stint/server/internal/rulestats"
+)
+
+// Describe lists the rules in force with their counters: the HTTP rules in order, and then Envoy's limits by domain and
+// in order. One element stands for all of Envoy's limits after the first 1,000.
+func (c *Catalog) Describe() []rulestats.Rule {
+	s := c.current()
+	var requests, limits []rulestats.Rule
+	for i := range s.requests {
+		requests = append(requests, s.requests[i].describe())
+	}
+	for _, domain := range slices.Sorted(maps.Keys(s.envoy.domains)) {
+		limits = s.envoy.domains[domain].appendDescriptions(limits, limitPath{domain: []byte(domain)})
+	}
+	return append(requests, limits...)
+}
+
+func (r *Request) describe() rulestats.Rule {
+	rule := rulestats.Rule{
+		Counters:      r.Origin.counters.Load(),
+		Kind:          revision.Rules,
+		HasExclusions: len(r.Selector.Except) > 0,
+		Key:           joinParts(r.Key),
+		NoKey:         r.describeNoKey(),
+		Fail:          r.Fail,
+		Shadow:        r.Shadow,
+	}
+	specs := r.policies()
+	slices.Sort(specs)
+	for _, spec := range slices.Compact(specs) {
+		prefix := cmp.Or(r.Counter, withoutTier(spec)) + ":"
+		rule.Limits = append(rule.Limits, describeLimit(spec, prefix))
+	}
+	return rule
+}
+
+func (r *Request) describeNoKey() string {
+	switch {
+	case !r.mayLackKey():
+		return ""
+	case r.Pass:
+		return "pass"
+	case r.Refuse:
+		return "refuse"
+	}
+	return joinParts(r.NoKey)
+}
+
+func joinParts(parts []Part) string {
+	texts := make([]string, len(parts))
+	for i, p := range parts {
+		texts[i] = p.String()
+	}
+	return strings.Join(texts, ", ")
+}
+
+func describeLimit(spec, keyPrefix string) rulestats.Limit {
+	text := "policy " + spec
+	if policy.IsInline([]byte(spec)) {
+		text = strings.ReplaceAll(spec, ":", " ")
+	}
+	return rulestats.Limit{Text: text, Spec: spec, KeyPrefix: keyPrefix}
+}
+
+// appendDescriptions appends the limits in the order of their origins, up to the first that has the shared counters.
+func (list *descriptors) appendDescriptions(to []rulestats.Rule, above limitPath) []rulestats.Rule {
+	if list == nil {
+		return to
+	}
+	for _, d := range list.all {
+		at := limitPath{above.domain, append(above.path, d)}
+		switch {
+		case len(to) > maxSeries:
+			return to
+		case d.limit == nil:
+		case len(to) == maxSeries:
+			to = append(to, rulestats.Rule{Counters: d.origin.counters.Load(), Kind: revision.EnvoyRules})
+		default:
+			to = append(to, at.describe(d.limit))
+		}
+		to = d.below.appendDescriptions(to, at)
+	}
+	return to
+}
+
+func (p limitPath) describe(l *EnvoyLimit) rulestats.Rule {
+	var keys []string
+	for _, d := range p.path {
+		if d.countsEachValue() {
+			keys = append(keys, d.key)
+		}
+	}
+	limit := describeLimit(string(l.Policy), p.keyPrefix(l))
+	if l.Unlimited {
+		limit = rulestats.Limit{Text: "unlimited"}
+	} else if l.Blocked {
+		limit.Text = "fixed-window 0 " + string(rulekey.Period(l.Policy))
+	}
+	return rulestats.Rule{
+		Counters:  l.Origin.counters.Load(),
+		Kind:      revision.EnvoyRules,
+		Key:       cmp.Or(shorten(strings.Join(keys, ", ")), rulekey.All),
+		Limits:    []rulestats.Limit{limit},
+		Shadow:    l.Shadow,
+		QuotaMode: l.Quota,
+	}
+}
+
+// keyPrefix returns a limit's stored keys up to the first value that requests choose.
+func (p limitPath) keyPrefix(l *EnvoyLimit) string {
+	var entries []EnvoyEntry
+	for _, d := range p.path {
+		if d.wildKey {
+			break
+		}
+		if d.countsEachValue() {
+			entries = append(entries, EnvoyEntry{Key: []byte(d.key)})
+			break
+		}
+		entries = append(entries, EnvoyEntry{[]byte(d.key), []byte(d.keyValue())})
+	}
+	name := withoutTier(string(l.Policy))
+	if policy.IsInline(l.Policy) {
+		name = string(rulekey.AppendDomain(nil, p.domain))
+	}
+	return shorten(name + ":" + string(rulekey.Descriptor(p.domain, entries)))
+}
