@@ -1,5 +1,5 @@
-// Package page serves the admin UI: its static assets and the JSON API behind them. The server's status and policies
-// need no authentication. Reading or changing a key needs the password, or a browser on this machine if there is
+// Package page serves the admin UI: its static assets and the JSON API behind them. The server's status, policies and
+// rules need no authentication. Reading or changing a key needs the password, or a browser on this machine if there is
 // none.
 //
 // Applications should not import it: use AdminHandler of package embedded.
@@ -59,7 +59,7 @@ type Page struct {
 
 	status, top shared
 	diffs       diffCache
-	work        turn // searches and lists of policies, which can take all processors from decisions
+	work        turn // searches and lists of policies or rules, which can take all processors from decisions
 }
 
 // turn has requests do something one after the other. Its capacity is 1.
@@ -140,6 +140,11 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		var body []byte
 		if p.work.take(r, func() { body, _ = json.Marshal(p.policies(r.URL.Query())) }) {
 			write(w, http.StatusOK, body)
+		}
+	case "/api/rules":
+		var list *ruleList
+		if p.work.take(r, func() { list = p.listRules(r.URL.Query()) }) {
+			answer(w, list)
 		}
 	case "/api/revision":
 		if who, ok := p.access.allow(w, r, p.Mounted); ok {
