@@ -1,8 +1,8 @@
 // Package topk finds heavy hitters in constant memory: the keys with most decisions and most denials. Each lock
 // stripe (shard) of a keyspace has a Watch, which is told of every decision and samples them.
 //
-// The *count* of a key is the number of its decisions (or refusals). Each counts half as much after every
-// full minute of the unix epoch. Top shows an estimate of it and a bound for the error:
+// The *count* of a key is the number of its decisions (or refusals). It decays every second, with a half-life
+// of one minute. Top shows an estimate of the count and a bound for the error:
 //
 //   - While a shard is quiet, every decision is looked at, and estimate − bound ≤ count ≤ estimate always
 //     holds. The bound is 0 for a key that others have never displaced.
@@ -44,6 +44,18 @@ const (
 	one      = int64(1) << fraction
 )
 
+// Stored counts are halved only at each full minute. Within a minute, new decisions weigh more every second
+// instead (forward decay), and Top divides by the current weight. So a decision updates only its own key.
+const secondsPerHalfLife = HalfLife / int64(time.Second)
+
+// units has the weight of a decision in each second of a minute, from one to almost twice that.
+var units = func() (units [secondsPerHalfLife]int64) {
+	for i := range units {
+		units[i] = int64(math.Round(math.Exp2(fraction + float64(i)/float64(len(units)))))
+	}
+	return units
+}()
+
 // Watch counts the decisions of one shard. The zero value is ready, as one of
 // 64 shards or more.
 type Watch struct {
@@ -54,7 +66,8 @@ type Watch struct {
 
 // tally is what a Watch has after its first decision.
 type tally struct {
-	minute  int64 // of the epoch, to which counts are halved
+	second  int64 // of the epoch, to which counts have decayed
+	unit    int64 // the weight of a decision in that second
 	since   int64 // when the span began, ns
 	seen    int32 // decisions looked at in the span
 	skipped int32 // decisions skipped between the last one and the next
@@ -105,17 +118,17 @@ func (w *Watch) Observe(now int64, db uint8, hash uint64, key []byte, denied boo
 			w.left = math.MaxInt32
 			return
 		}
-		t = &tally{weight: 1, random: hash}
+		t = &tally{unit: one, weight: 1, random: hash}
 		w.tally = t
 	}
-	t.halve(now)
+	t.decay(now)
 	// The skipped decisions counted 0 instead of 1, and this one counts weight.
-	t.blur += (int64(t.skipped) + t.weight - 1) * one
+	t.blur += (int64(t.skipped) + t.weight - 1) * t.unit
 
 	keys := max(int(w.keys), minKeys)
-	t.busy.add(keys, db, hash, key, t.weight*one)
+	t.busy.add(keys, db, hash, key, t.weight*t.unit)
 	if denied {
-		t.denied.add(keys, db, hash, key, t.weight*one)
+		t.denied.add(keys, db, hash, key, t.weight*t.unit)
 	}
 
 	if uint64(now-t.since) >= span { // also if time has run backwards
@@ -136,13 +149,13 @@ func (w *Watch) Add(now int64, db uint8, hash uint64, key []byte, n, denied int6
 		return
 	}
 	if w.tally == nil {
-		w.tally = &tally{weight: 1, random: hash}
+		w.tally = &tally{unit: one, weight: 1, random: hash}
 	}
 	t, keys := w.tally, max(int(w.keys), minKeys)
-	t.halve(now)
-	t.busy.add(keys, db, hash, key, n*one)
+	t.decay(now)
+	t.busy.add(keys, db, hash, key, n*t.unit)
 	if denied > 0 {
-		t.denied.add(keys, db, hash, key, denied*one)
+		t.denied.add(keys, db, hash, key, denied*t.unit)
 	}
 }
 
@@ -153,20 +166,21 @@ func (w *Watch) Top(now int64, denied bool, f func(db uint8, key []byte, estimat
 	if t == nil {
 		return
 	}
-	t.halve(now)
+	t.decay(now)
 	s := &t.busy
 	if denied {
 		s = &t.denied
 	}
-	blur := t.blur + int64(t.skipped)*one
+	blur := t.normalize(t.blur) + int64(t.skipped)*one
 	for i, c := range s.counts {
-		estimate := round(c.n)
+		n := t.normalize(c.n)
+		estimate := round(n)
 		if estimate == 0 {
 			continue
 		}
 		e := &s.entries[i]
-		off := min(blur, chance(c.n))
-		low, high := round(max(0, e.sure-off)), round(c.n+off)
+		off := min(blur, chance(n))
+		low, high := round(max(0, t.normalize(e.sure)-off)), round(n+off)
 		f(e.db, e.key, estimate, max(estimate-low, high-estimate))
 	}
 }
@@ -182,14 +196,23 @@ func (w *Watch) Bytes() int {
 	return int(unsafe.Sizeof(*w.tally)) + w.tally.busy.bytes() + w.tally.denied.bytes()
 }
 
-// halve reduces all counts to the minute of now.
-func (t *tally) halve(now int64) {
-	minute := now / HalfLife
-	if minute <= t.minute {
+// normalize converts a stored count to units of 1/one. It divides first to avoid an overflow.
+func (t *tally) normalize(n int64) int64 { return n/t.unit*one + n%t.unit*one/t.unit }
+
+// decay ages all counts to the second of now. It is small enough to be inlined.
+func (t *tally) decay(now int64) {
+	if second := now / int64(time.Second); second > t.second {
+		t.advanceTo(second)
+	}
+}
+
+func (t *tally) advanceTo(second int64) {
+	times := uint64(second/secondsPerHalfLife - t.second/secondsPerHalfLife)
+	t.second = second
+	t.unit = units[second%secondsPerHalfLife]
+	if times == 0 {
 		return
 	}
-	times := uint64(minute - t.minute)
-	t.minute = minute
 	t.blur >>= times
 	t.busy.halve(times)
 	t.denied.halve(times)

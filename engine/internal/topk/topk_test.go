@@ -35,7 +35,7 @@ func top(t interface{ Fatalf(string, ...any) }, w *Watch, now int64, denied bool
 	return all
 }
 
-// exact has the decisions of each key by minute: nothing is halved before it is
+// exact has the weighted decisions of each key by minute: nothing is halved before it is
 // asked for.
 type exact map[string]map[int64]int64
 
@@ -43,15 +43,31 @@ func (e exact) add(name string, now int64) {
 	if e[name] == nil {
 		e[name] = map[int64]int64{}
 	}
-	e[name][now/HalfLife]++
+	e[name][now/HalfLife] += unitAt(now)
 }
+
+func unitAt(now int64) int64 { return units[now%HalfLife/(1000*ms)] }
 
 // count is that of a key in units of 1/one, exact for 16 minutes.
 func (e exact) count(name string, now int64) (n int64) {
 	for minute, d := range e[name] {
 		n += d * one >> (now/HalfLife - minute)
 	}
-	return n
+	return n / one * one / unitAt(now)
+}
+
+func TestCountsDecayEverySecond(t *testing.T) {
+	for begin := start; begin < start+HalfLife; begin += 1000 * ms {
+		var w Watch
+		w.Add(begin, 0, 1, []byte("a"), 10_000, 10_000)
+		for age := range int64(300) {
+			want := 10_000 * math.Exp2(-float64(age)/60)
+			got := top(t, &w, begin+age*1000*ms, true)["0/a"]
+			if math.Abs(float64(got.estimate)-want) > 1 || got.bound != 0 {
+				t.Fatalf("after %d s: %+v, want %.0f", age, got, want)
+			}
+		}
+	}
 }
 
 func TestQuietShardIsCountedWithinTheBounds(t *testing.T) {
