@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -43,16 +44,20 @@ const (
 // Top shows the keys that are refused and asked for most, and the exceptions that operators have made. If
 // some shards are down, it shows what the others know.
 func Top(ctx context.Context, s Server) (*TopKeys, error) {
-	top, err := topOf(ctx, s)
+	window, err := readRateWindow(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	top, err := topOf(ctx, s, window)
 	if left := survivorsAfter(ctx, s, err); left != nil {
-		if top, err = topOf(ctx, left); err == nil {
+		if top, err = topOf(ctx, left, window); err == nil {
 			top.Missing, top.Exceptions = append(top.Missing, left.missing...), nil
 		}
 	}
 	return top, err
 }
 
-func topOf(ctx context.Context, s Server) (*TopKeys, error) {
+func topOf(ctx context.Context, s Server, window rateWindow) (*TopKeys, error) {
 	replies, err := run(ctx, s, []string{"TIME"}, []string{"TOP", "DENIED", strconv.Itoa(deniedCount)}, []string{"TOP", "BUSY", strconv.Itoa(topCount)})
 	if err != nil {
 		return nil, err
@@ -63,13 +68,13 @@ func topOf(ctx context.Context, s Server) (*TopKeys, error) {
 	}
 	now := moment(replies[0])
 	top := &TopKeys{TimeMs: now}
-	top.Denied, top.Missing = ratesOf(replies[1])
+	top.Denied, top.Missing = ratesOf(replies[1], window)
 	top.Cut = len(top.Denied) == deniedCount
 	top.Denied, err = splitDenied(ctx, s, top.Denied, now, top.Missing != nil)
 	if err != nil {
 		return nil, err
 	}
-	top.Busy, top.Missing = ratesOf(replies[2])
+	top.Busy, top.Missing = ratesOf(replies[2], window)
 	if err := completeKeys(ctx, s, top.Busy); err != nil {
 		return nil, err
 	}
@@ -83,14 +88,14 @@ func topOf(ctx context.Context, s Server) (*TopKeys, error) {
 }
 
 // ratesOf reads a reply of TOP. missing are the nodes that have not answered.
-func ratesOf(r resp.Reply) (rates []Rate, missing []string) {
+func ratesOf(r resp.Reply, window rateWindow) (rates []Rate, missing []string) {
 	rates = []Rate{}
 	for _, row := range r.Items {
 		name := Escape(at(row, 0).Text)
 		if integer(at(row, 1)) == 0 {
 			missing = append(missing, name)
 		} else {
-			rates = append(rates, Rate{Key: name, PerMinute: aMinute(at(row, 1)), ErrorPerMinute: aMinute(at(row, 2))})
+			rates = append(rates, Rate{Key: name, PerMinute: window.perMinute(at(row, 1)), ErrorPerMinute: window.perMinute(at(row, 2))})
 		}
 	}
 	return rates, missing
@@ -188,12 +193,6 @@ func exceptionsOf(r resp.Reply, nowMs int64) []Exception {
 	return all
 }
 
-// aMinute turns what TOP estimates into a rate. There each decision counts half as much after a minute, so a steady
-// rate is the estimate times the natural logarithm of 2.
-func aMinute(estimate resp.Reply) int64 {
-	return int64(math.Round(float64(integer(estimate)) * math.Ln2))
-}
-
 // inspect shows several keys. The fields of a key that holds nothing are empty, and those of a value of Redis are nil.
 func inspect(ctx context.Context, s Server, keys []string) ([]fields, error) {
 	if len(keys) == 0 {
@@ -271,6 +270,8 @@ var ErrPart = errors.New("give a part of a key, up to 512 bytes")
 // Search finds keys that contain part, in upper or lower case. It looks first where a key is found at once: the key
 // itself, the same under each policy, and the keys in TOP. Then it walks over all keys for a fifth of a second. from
 // is where the last call ended, empty to begin. If some shards are down, it searches the others.
+//
+// Keys that were denied come first, then those that shadow mode would have denied, each with the latest first.
 func Search(ctx context.Context, s Server, part, from string) (*Found, error) {
 	found, err := search(ctx, s, part, from)
 	if left := survivorsAfter(ctx, s, err); left != nil {
@@ -296,6 +297,7 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 	found.Searched, _ = strconv.ParseInt(searched, 10, 64)
 	var names []string
 	deniedMs := map[string]int64{}
+	shadowRank := map[string]int{} // above 0, and highest for the first key of REFUSALS FIND
 	if from == "" {
 		if names, err = likely(ctx, s, part); err != nil {
 			return nil, err
@@ -306,12 +308,16 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 		}
 		found.SinceMs = integer(at(r[0], 0)) * 1000
 		var shadowed []string
-		for _, item := range at(r[0], 1).Items {
+		rows := at(r[0], 1).Items
+		for i, item := range rows {
 			f := fieldsOf(item)
 			names = append(names, f.text("key"))
 			if f.text("reason") != "shadow" {
 				deniedMs[f.text("key")] = f.number("minute") * 1000
-			} else if len(at(r[0], 2).Items) == 0 { // else each question would wait for a missing node
+				continue
+			}
+			shadowRank[f.text("key")] = len(rows) - i
+			if len(at(r[0], 2).Items) == 0 { // else each question would wait for a missing node
 				shadowed = append(shadowed, f.text("key"))
 			}
 		}
@@ -346,7 +352,9 @@ func search(ctx context.Context, s Server, part, from string) (*Found, error) {
 			break
 		}
 	}
-	slices.Sort(names)
+	slices.SortFunc(names, func(a, b string) int {
+		return cmp.Or(cmp.Compare(deniedMs[b], deniedMs[a]), cmp.Compare(shadowRank[b], shadowRank[a]), strings.Compare(a, b))
+	})
 	names = slices.Compact(names)
 	states, err := inspect(ctx, s, names)
 	if err != nil {

@@ -285,7 +285,10 @@ func (p *Printer) Keys(keys []*operate.Key, part string, all bool) {
 		if k.Allowed && k.DeniedMs > 0 {
 			text += "; last denied " + p.Moment(k.DeniedMs, k.TimeMs)
 		}
-		if !k.Allowed && len(k.Events) > 0 && k.Events[0].Reason == "shadow" {
+		shadowed := len(k.Events) > 0 && k.Events[0].Reason == "shadow"
+		if k.Allowed && shadowed {
+			text += "; would have been denied " + p.Moment(k.Events[0].TimeMs, k.TimeMs)
+		} else if shadowed {
 			text += "; its last request above the limit passed in shadow mode"
 		}
 		texts = append(texts, text)

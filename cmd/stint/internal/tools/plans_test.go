@@ -55,7 +55,7 @@ func (c countedConn) Write(b []byte) (int, error) {
 }
 
 // want runs a command once, and checks its output, which ends with its exit code. A text after ! must not be there.
-func (d *desk) want(line string, texts ...string) {
+func (d *desk) want(line string, texts ...string) (output string) {
 	d.t.Helper()
 	d.trips = 0
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -72,6 +72,7 @@ func (d *desk) want(line string, texts ...string) {
 			d.t.Errorf("stint %s: %q is %v, in\n%s", line, text, map[bool]string{true: "there", false: "missing"}[absent], got)
 		}
 	}
+	return got
 }
 
 func (d *desk) setClock(days int) {

@@ -36,7 +36,7 @@ type whyCommand struct {
 func (*whyCommand) Help() string {
 	return "It also shows the key's tier, overrides and grants, the minutes in which " +
 		"it was denied, a revision that has lately changed its policy, and the commands that would let it pass. " +
-		"If several keys contain KEY, it lists them, the recently denied first." + `
+		"If several keys contain KEY, it lists them, the recently denied first, and then those that shadow mode would have denied." + `
 
 Exit code 0: the key is allowed now, which includes an unused key and a key in shadow mode. 1:
 the key is denied, or one of several matching keys is. 2: the key is unknown, the server or a
@@ -198,13 +198,18 @@ func (w *whyCommand) find(o *operation) (keys []*operate.Key, all bool, err erro
 	if len(matches) == 1 || w.At != "" {
 		look = operate.Look
 	}
+	shadowLeft := true // keys with shadow denials may follow
 	for _, match := range matches[:min(len(matches), listed)] {
 		k, err := look(ctx, o, match.Key)
-		if err == nil && ((!k.Known() && k.Policy == "") || (!k.Allowed && match.DeniedMs == 0)) {
+		mayBeShadowed := shadowLeft && len(matches) > 1 && !match.Refused && match.DeniedMs == 0
+		if err == nil && (mayBeShadowed || (!k.Known() && k.Policy == "") || (!k.Allowed && match.DeniedMs == 0)) {
 			k, err = operate.Look(ctx, o, match.Key) // was it refused, let pass in shadow mode, or asked for?
 		}
 		if err != nil {
 			return nil, false, err
+		}
+		if mayBeShadowed { // each further look would wait for a missing node
+			shadowLeft = len(k.Events) > 0 && len(k.Missing) == 0
 		}
 		if k.Known() || k.Policy != "" { // else it was deleted a moment ago
 			k.DeniedMs = match.DeniedMs
@@ -303,7 +308,7 @@ func (w *whyCommand) search(o *operation) (matches []operate.FoundKey, found *op
 }
 
 // deniedFirst orders the keys that are denied now before the others, and then by their last denial, because only some
-// are shown.
+// are shown. A stable sort keeps shadow denials next, where operate.Search has put them.
 func deniedFirst(a, b operate.FoundKey) int {
 	switch {
 	case a.Refused == b.Refused:
