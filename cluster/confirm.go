@@ -96,7 +96,8 @@ func (a *acks) noteLeading() {
 }
 
 // silence returns how long ago a node last answered this leader. It is negative while that is unknown: after
-// an election, each node has the time patience for its first answer.
+// an election, each node has the time patience for its first answer. For a node that has not replied since the
+// election, the result is a lower bound: the node may have replied to another leader until then.
 func (a *acks) silence(id raft.ServerID, patience time.Duration) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -104,7 +105,7 @@ func (a *acks) silence(id raft.ServerID, patience time.Duration) time.Duration {
 	if seen.Before(a.led) && time.Since(a.led) < patience {
 		return -1
 	}
-	if seen.IsZero() {
+	if seen.Before(a.led) {
 		seen = a.led
 	}
 	return time.Since(seen)

@@ -84,6 +84,20 @@ func TestEveryNodeKnowsWhoIsAlive(t *testing.T) {
 	})
 }
 
+func TestSilenceExcludesTheTermsOfOtherLeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAcks()
+		a.noteLeading()
+		a.noteNew("peer")
+		time.Sleep(time.Hour) // the peer leads, and then dies
+		a.noteLeading()
+		time.Sleep(48 * time.Second)
+		if got := a.silence("peer", time.Second); got != 48*time.Second {
+			t.Errorf("the peer is silent for %v, want 48s", got)
+		}
+	})
+}
+
 // TestAReplacedNodeIsMissedUntilItVotes looks at every moment at what the others say
 // of a node that loses its folder and starts again at once. Whoever replaces one node
 // after the other goes by that.

@@ -64,7 +64,7 @@ type node struct {
 	Role          string `json:"role"` // leader, voter, non-voter, joining; of this node also candidate
 	Alive         bool   `json:"alive"`
 	BehindEntries uint64 `json:"behind_entries"`
-	HeardMs       int64  `json:"heard_ms"` // how long ago
+	HeardMs       int64  `json:"heard_ms"` // at least how long ago; -1: unknown, and so is Alive
 }
 
 // figure is a number of a chart, with six digits at most.
@@ -169,7 +169,10 @@ func (s *status) cluster(c *store.ClusterStatus) {
 	s.Node = c.NodeID
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
-		one := node{Name: n.NodeID, Addr: n.Addr, Role: n.Role(), Alive: n.Alive, BehindEntries: n.Behind, HeardMs: max(0, n.Contact.Milliseconds())}
+		one := node{Name: n.NodeID, Addr: n.Addr, Role: n.Role(), Alive: n.Alive, BehindEntries: n.Behind, HeardMs: n.Contact.Milliseconds()}
+		if n.Contact < 0 { // only a leader tracks the nodes
+			one.HeardMs = -1
+		}
 		if n.ServerID == c.ServerID {
 			one.Alive, one.HeardMs = true, 0
 			if c.State == "candidate" {
