@@ -119,7 +119,7 @@ func TestCheckAsAHook(t *testing.T) {
 	const (
 		both    = "--allow-warnings --allow-missing-secrets"
 		served  = "HTTP_ADDR=127.0.0.1:6380 POLICIES=policies RULES=rules ENVOY_RULES=envoy "
-		secrets = "REQUIREPASS_FILE=none ACLFILE=none HTTP_ADDR=0.0.0.0:6380 HTTP_TOKEN_FILE=none ADDR=tls:0.0.0.0:6390 TLS_CERT=none TLS_KEY=none " +
+		secrets = "REQUIREPASS_FILE=none ACLFILE=none HTTP_ADDR=0.0.0.0:6380 HTTP_TOKEN_FILE=none HTTP_PREVIOUS_TOKEN_FILE=none ADDR=tls:0.0.0.0:6390 TLS_CERT=none TLS_KEY=none " +
 			"NODE_ID=n1 RAFT_ADDR=0.0.0.0:7390 RAFT_ADVERTISE=n1:7390 RAFT_TLS_CERT=none RAFT_TLS_KEY=none RAFT_TLS_CA=none "
 	)
 	for _, c := range []struct {
@@ -145,6 +145,7 @@ func TestCheckAsAHook(t *testing.T) {
 		{"--allow-warnings", "{}", secrets, 1, "the password cannot be read"},
 		{both, "interval: 2h", secrets, 1, "--interval"},
 		{both, "{}", "POLICIES=junk " + secrets, 1, "error: junk"},
+		{both, "{}", "HTTP_PREVIOUS_TOKEN_FILE=blank " + secrets, 1, "--http-previous-token-file"},
 		{both, "{}", "HTTP_TOKEN_FILE=blank " + secrets, 1, "--http-token-file"},
 		{both, "{}", "ACLFILE=junk " + secrets, 1, "--aclfile"},
 		{both, "{}", "ACLFILE=default-user " + secrets, 1, "--aclfile"},

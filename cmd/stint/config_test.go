@@ -193,6 +193,7 @@ func TestAWrongOptionIsNamedWithItsSource(t *testing.T) {
 		{name: "HTTP for all", args: "--http-addr 0.0.0.0:6380", want: "give --http-token-file too, or a loopback address"},
 		{name: "HTTP without a port", args: "--http-addr localhost", want: "--http-addr: \"localhost\" is not an address"},
 		{name: "no such header fields", args: "--http-headers x-limit", want: "--http-headers: unknown header fields \"x-limit\""},
+		{name: "only a previous token", args: "--http-addr :0 --http-previous-token-file x", want: "--http-previous-token-file: it adds a second token during a rotation: give --http-token-file too"},
 		{name: "no token", args: "--http-addr :0 --http-token-file /not/there --requirepass-file=", want: "--http-token-file: the token cannot be read"},
 		{name: "rules without HTTP", args: "--rules x", want: "--rules: it is for HTTP, which is not served: give --http-addr too"},
 		{name: "rules with gRPC alone", args: "--rules x --grpc-addr 127.0.0.1:0", want: "--rules: it is for HTTP"},

@@ -130,7 +130,7 @@ func (p *runner) serve(c *serveOptions, restart <-chan struct{}) (code int, err 
 	if !reloaded() {
 		log.Warn("a file that SIGHUP asked to read again gives neither data nor an error; the server ends without it",
 			"tls_cert", c.TLSCert, "tls_key", c.TLSKey, "tls_ca", c.TLSCA, "requirepass_file", c.PasswordFile, "policies", c.PoliciesFile,
-			"http_token_file", c.HTTPTokenFile, "rules", c.RulesFile, "envoy_rules", c.EnvoyRulesPath)
+			"http_token_file", c.HTTPTokenFile, "http_previous_token_file", c.HTTPPreviousTokenFile, "rules", c.RulesFile, "envoy_rules", c.EnvoyRulesPath)
 	}
 	if err != nil {
 		return cli.ExitFailure, err

@@ -46,14 +46,15 @@ type Config struct {
 	Watch        bool   `name:"watch" help:"Reload policies, rules, users, secrets and certificates within 3 s of a change to their files, without SIGHUP." group:"Policies"`
 
 	// HTTP. All but HTTPAddr and GRPCAddr also apply to Server.Handler.
-	HTTPAddr        string   `name:"http-addr" help:"Serve rate limit checks over HTTP at this host:port or tls:host:port. Addresses other than loopback need --http-token-file, mutual TLS or --protected-mode no. At most 4096 connections. Default: off." placeholder:"ADDR" group:"HTTP"`
-	GRPCAddr        string   `name:"grpc-addr" help:"Serve Envoy's rate limit service, gRPC health checks and reflection at this host:port or tls:host:port. It takes less CPU than --http-addr, and is protected in the same way. Default: off." placeholder:"ADDR" group:"HTTP"`
-	HTTPTokenFile   string   `name:"http-token-file" help:"File whose first line HTTP requests must send in the header X-Stint-Token. SIGHUP reloads it." placeholder:"FILE" group:"HTTP"`
-	HTTPHeaders     []string `name:"http-headers" default:"ratelimit" help:"Rate limit response headers, also those of CHECK: ratelimit (the IETF draft), ratelimit-draft-6 (also named ratelimit-draft-7), x-ratelimit, x-ratelimit-epoch, retry-after-ms; or none." placeholder:"NAME,…" group:"HTTP"`
-	EnvoyRulesPath  string   `name:"envoy-rules" help:"Serve Envoy's rate limit service at --grpc-addr and --http-addr, from this YAML file of envoyproxy/ratelimit or a directory of them. SIGHUP reloads them; after an error the old limits stay in use." placeholder:"FILE|DIR" group:"HTTP"`
-	RulesFile       string   `name:"rules" help:"YAML file that maps the requests of gateways to limits. SIGHUP reloads it; after an error the old rules stay in use. A cluster adopts it once most voters have it." placeholder:"FILE" group:"HTTP"`
-	TrustedProxies  []string `name:"trusted-proxies" help:"Addresses or networks of proxies in front of the gateway, whose X-Forwarded-For or Forwarded entries are trusted." placeholder:"ADDR,…" group:"HTTP"`
-	ForwardedHeader string   `name:"forwarded-header" default:"x-forwarded" help:"Where the gateway passes its caller's address and host: x-forwarded (X-Forwarded-For and X-Forwarded-Host) or forwarded (RFC 7239). The other is ignored, because callers can forge it." placeholder:"x-forwarded|forwarded" group:"HTTP"`
+	HTTPAddr              string   `name:"http-addr" help:"Serve rate limit checks over HTTP at this host:port or tls:host:port. Addresses other than loopback need --http-token-file, mutual TLS or --protected-mode no. At most 4096 connections. Default: off." placeholder:"ADDR" group:"HTTP"`
+	GRPCAddr              string   `name:"grpc-addr" help:"Serve Envoy's rate limit service, gRPC health checks and reflection at this host:port or tls:host:port. It takes less CPU than --http-addr, and is protected in the same way. Default: off." placeholder:"ADDR" group:"HTTP"`
+	HTTPTokenFile         string   `name:"http-token-file" help:"File whose first line HTTP requests must send in the header X-Stint-Token. SIGHUP reloads it." placeholder:"FILE" group:"HTTP"`
+	HTTPPreviousTokenFile string   `name:"http-previous-token-file" help:"File with a second token that is accepted too, to rotate --http-token-file without a gap. Both files reload together." placeholder:"FILE" group:"HTTP"`
+	HTTPHeaders           []string `name:"http-headers" default:"ratelimit" help:"Rate limit response headers, also those of CHECK: ratelimit (the IETF draft), ratelimit-draft-6 (also named ratelimit-draft-7), x-ratelimit, x-ratelimit-epoch, retry-after-ms; or none." placeholder:"NAME,…" group:"HTTP"`
+	EnvoyRulesPath        string   `name:"envoy-rules" help:"Serve Envoy's rate limit service at --grpc-addr and --http-addr, from this YAML file of envoyproxy/ratelimit or a directory of them. SIGHUP reloads them; after an error the old limits stay in use." placeholder:"FILE|DIR" group:"HTTP"`
+	RulesFile             string   `name:"rules" help:"YAML file that maps the requests of gateways to limits. SIGHUP reloads it; after an error the old rules stay in use. A cluster adopts it once most voters have it." placeholder:"FILE" group:"HTTP"`
+	TrustedProxies        []string `name:"trusted-proxies" help:"Addresses or networks of proxies in front of the gateway, whose X-Forwarded-For or Forwarded entries are trusted." placeholder:"ADDR,…" group:"HTTP"`
+	ForwardedHeader       string   `name:"forwarded-header" default:"x-forwarded" help:"Where the gateway passes its caller's address and host: x-forwarded (X-Forwarded-For and X-Forwarded-Host) or forwarded (RFC 7239). The other is ignored, because callers can forge it." placeholder:"x-forwarded|forwarded" group:"HTTP"`
 
 	// Replication. Raft needs Dir.
 	Raft            Raft

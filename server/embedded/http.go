@@ -21,6 +21,9 @@ func (c *Config) checkHTTP() error {
 	if _, err := gateway.ParseProxies(c.TrustedProxies); err != nil {
 		return &optionError{"trusted-proxies", err.Error()}
 	}
+	if c.HTTPPreviousTokenFile != "" && c.HTTPTokenFile == "" {
+		return bad("http-previous-token-file", "it adds a second token during a rotation: give --http-token-file too")
+	}
 	for _, p := range c.checkPorts() {
 		if c.open(p.addr) && c.HTTPTokenFile == "" && !c.Unprotected {
 			return bad(p.flag, "%q can be reached by other machines, and whoever asks can use up the limits of others: give --http-token-file too, or a loopback address like 127.0.0.1:6380, or a tls: address and --tls-ca, or --protected-mode no to let everybody in", p.addr)
@@ -35,10 +38,11 @@ func (s *Server) serveHTTP(ctx context.Context) (err error) {
 	h := &gateway.Handler{Asker: &s.info.Asker, Rules: s.rules, Log: s.log, NotServing: s.notServing, Forwarded: s.cfg.ForwardedHeader == "forwarded"}
 	h.Fields = h.Asker.Fields
 	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies) // checkHTTP has read them
-	h.Token.Set([]byte(s.secrets.httpToken))
+	s.secrets.tokens.applyTo(h)
 	e := &envoy.Handler{Asker: h.Asker, Fields: h.Fields, Rules: s.envoyRules, Log: s.log}
 	s.checks, h.Envoy = h, e
 	s.info.RuleMatches = map[string]func(func(name, match string, n int64)){"rules": s.rules.Matches, "envoy-rules": s.envoyRules.Matches}
+	s.info.DescribeRules = s.catalog.Describe
 	service := rls.Service{Call: e.Call, HasRules: e.HasRules, Wiring: &h.Asker.Wiring, Log: s.log}
 	if s.cfg.HTTPAddr != "" {
 		s.http, err = gateway.ServeTLS(ctx, s.cfg.HTTPAddr, s.secrets.certs, h, s.log)

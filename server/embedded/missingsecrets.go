@@ -26,7 +26,7 @@ func (c *Config) skipMissingSecrets() error {
 	if skip(&c.PasswordFile) {
 		c.Password = "unknown" // what an ACL file may say depends on whether there is one
 	}
-	skip(&c.ACLFile, &c.HTTPTokenFile, &c.Upstream.PasswordFile)
+	skip(&c.ACLFile, &c.HTTPTokenFile, &c.HTTPPreviousTokenFile, &c.Upstream.PasswordFile)
 	for _, set := range []struct {
 		prefix        string // of the options
 		cert, key, ca *string

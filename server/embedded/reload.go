@@ -35,7 +35,7 @@ func (s *Server) sources() []watch.Source {
 		{Option: "tls-cert", Path: c.TLSCert, Paths: together(c.TLSCert, c.TLSKey, c.TLSCA), Load: s.reloadCertificates},
 		{Option: "requirepass-file", Path: c.PasswordFile, Load: s.reloadPassword},
 		{Option: "aclfile", Path: c.ACLFile, Load: s.reloadUsers},
-		{Option: "http-token-file", Path: c.HTTPTokenFile, Load: s.reloadToken},
+		{Option: "http-token-file", Path: c.HTTPTokenFile, Paths: together(c.HTTPTokenFile, c.HTTPPreviousTokenFile), Load: s.reloadTokens},
 		{Option: "upstream-password-file", Path: c.Upstream.PasswordFile, Load: s.reloadUpstreamPassword},
 		{Option: "upstream-tls-ca", Path: c.Upstream.TLSCA, Load: s.reloadUpstreamTLS},
 		{Option: "upstream-tls-cert", Path: c.Upstream.TLSCert, Paths: together(c.Upstream.TLSCert, c.Upstream.TLSKey), Load: s.reloadUpstreamTLS},

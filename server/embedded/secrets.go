@@ -17,11 +17,11 @@ import (
 
 // secrets are the passwords and the certificates, from the files that options name.
 type secrets struct {
-	password  string // "": none
-	users     *acl.Users
-	httpToken string                  // "": none
-	certs     *transport.Certificates // nil: no TLS
-	raft      *raftTLS                // nil: no TLS
+	password string // "": none
+	users    *acl.Users
+	tokens   httpTokens
+	certs    *transport.Certificates // nil: no TLS
+	raft     *raftTLS                // nil: no TLS
 
 	upstreamPassword string      // "": none
 	upstreamTLS      *tls.Config // for its addresses with tls:
@@ -36,7 +36,7 @@ func (c *Config) secrets(log *slog.Logger) (with secrets, err error) {
 	if err != nil {
 		return with, err
 	}
-	with.httpToken, err = c.httpToken()
+	with.tokens, err = c.httpTokens()
 	if err != nil {
 		return with, err
 	}
@@ -59,7 +59,7 @@ func (c *Config) secrets(log *slog.Logger) (with secrets, err error) {
 // warn logs what will make clients fail.
 func (s *secrets) warn(log *slog.Logger) {
 	warnInvisible("the password", s.password, log)
-	warnInvisible("the HTTP token", s.httpToken, log)
+	s.tokens.warnInvisible(log)
 	warnInvisible("the upstream's password", s.upstreamPassword, log)
 	s.warnCertificates(time.Now(), log)
 }
@@ -83,23 +83,6 @@ func (c *Config) password() (string, error) {
 		return "", bad("requirepass-file", "%v", err)
 	}
 	return password, nil
-}
-
-// httpToken returns the token that HTTP requests must have, "" for none. Spaces around it are dropped, as HTTP drops
-// them from a header.
-func (c *Config) httpToken() (string, error) {
-	if c.HTTPTokenFile == "" {
-		return "", nil
-	}
-	token, _, err := server.ReadSecret(c.HTTPTokenFile, "token")
-	if err != nil {
-		return "", bad("http-token-file", "%v", err)
-	}
-	token = strings.Trim(token, " \t\r")
-	if token == "" {
-		return "", bad("http-token-file", "the first line of %s is blank: it must hold the token", c.HTTPTokenFile)
-	}
-	return token, nil
 }
 
 func (s *Server) reloadCertificates(_ context.Context, a watch.Attempt) error {
@@ -139,22 +122,6 @@ func (s *Server) reloadPassword(_ context.Context, a watch.Attempt) error {
 	warnInvisible("the password", password, s.log)
 	warnReadable("the password file", s.cfg.PasswordFile, s.log)
 	s.log.Info(a.Say("the password is another one now; clients that have given the former stay"), "file", s.cfg.PasswordFile)
-	return nil
-}
-
-func (s *Server) reloadToken(_ context.Context, a watch.Attempt) error {
-	token, err := s.cfg.httpToken()
-	if err == nil {
-		err = placeholder(a, "http-token-file", s.cfg.HTTPTokenFile, token)
-	}
-	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the HTTP token is not taken over, the one from before stays in use", s.log, s.cfg.reword(err))
-		return err
-	}
-	warnInvisible("the HTTP token", token, s.log)
-	warnReadable("the HTTP token", s.cfg.HTTPTokenFile, s.log)
-	s.checks.Token.Set([]byte(token))
-	s.log.Info(a.Say("the HTTP token is read again"), "file", s.cfg.HTTPTokenFile)
 	return nil
 }
 

@@ -101,11 +101,11 @@ func TestCertificatesNearTheirEndAreWarnedOf(t *testing.T) {
 
 func TestTokenFile(t *testing.T) {
 	for _, text := range []string{" secret \t\r\nmore", "\xff\xfe \x00s\x00e\x00c\x00r\x00e\x00t\x00\n\x00"} {
-		if got, err := (&Config{HTTPTokenFile: file(t, "t", text)}).httpToken(); got != "secret" || err != nil {
+		if got, err := (&Config{HTTPTokenFile: file(t, "t", text)}).httpTokens(); got.current != "secret" || err != nil {
 			t.Errorf("%q gives the token %q, %v", text, got, err)
 		}
 	}
-	if _, err := (&Config{HTTPTokenFile: file(t, "t", " \n")}).httpToken(); err == nil {
+	if _, err := (&Config{HTTPTokenFile: file(t, "t", " \n")}).httpTokens(); err == nil {
 		t.Error("a blank token turns authentication off")
 	}
 }

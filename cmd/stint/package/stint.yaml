@@ -114,6 +114,7 @@ dir: /var/lib/stint
 #http-addr: 127.0.0.1:6380
 #grpc-addr: 127.0.0.1:6382
 #http-token-file: /etc/stint/http-token
+#http-previous-token-file: /etc/stint/http-previous-token
 #http-headers: ratelimit
 #rules: /etc/stint/rules.yaml
 #trusted-proxies: [10.0.0.0/8]

@@ -1,0 +1,74 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"strings"
+
+	"github.com/stint-dev/stint/server"
+	"github.com/stint-dev/stint/server/gateway"
+	"github.com/stint-dev/stint/server/internal/credential"
+	"github.com/stint-dev/stint/server/internal/watch"
+)
+
+// httpTokens are the tokens that HTTP and gRPC accept. A token is "" if its option is not set.
+type httpTokens struct{ current, previous string }
+
+// httpTokens reads the current token first. A rotation writes the previous token first, so a concurrent read finds the
+// old token in at least one of the files.
+func (c *Config) httpTokens() (tokens httpTokens, err error) {
+	tokens.current, err = readToken("http-token-file", c.HTTPTokenFile)
+	if err != nil {
+		return tokens, err
+	}
+	tokens.previous, err = readToken("http-previous-token-file", c.HTTPPreviousTokenFile)
+	return tokens, err
+}
+
+// readToken drops the spaces around a token, as HTTP drops them from a header.
+func readToken(flag, path string) (string, error) {
+	if path == "" {
+		return "", nil
+	}
+	token, _, err := server.ReadSecret(path, "token")
+	if err != nil {
+		return "", bad(flag, "%v", err)
+	}
+	token = strings.Trim(token, " \t\r")
+	if token == "" {
+		return "", bad(flag, "the first line of %s is blank: it must hold the token", path)
+	}
+	return token, nil
+}
+
+// applyTo replaces the tokens of the handler, which the gRPC port shares.
+func (t httpTokens) applyTo(h *gateway.Handler) {
+	(*credential.Set)(&h.Token).Replace([]byte(t.current), []byte(t.previous))
+}
+
+func (t httpTokens) warnInvisible(log *slog.Logger) {
+	warnInvisible("the HTTP token", t.current, log)
+	warnInvisible("the previous HTTP token", t.previous, log)
+}
+
+// reloadTokens loads both files or neither, so that a token which moves from one file to the other stays valid.
+func (s *Server) reloadTokens(_ context.Context, a watch.Attempt) error {
+	tokens, err := s.cfg.httpTokens()
+	if err == nil {
+		err = placeholder(a, "http-token-file", s.cfg.HTTPTokenFile, tokens.current)
+	}
+	if err == nil && tokens.previous != "" {
+		err = placeholder(a, "http-previous-token-file", s.cfg.HTTPPreviousTokenFile, tokens.previous)
+	}
+	if err = cmp.Or(a.Confirm(), err); err != nil {
+		a.Failed("the HTTP token is not taken over, the one from before stays in use", s.log, s.cfg.reword(err))
+		return err
+	}
+	tokens.warnInvisible(s.log)
+	warnReadable("the HTTP token", s.cfg.HTTPTokenFile, s.log)
+	warnReadable("the previous HTTP token", s.cfg.HTTPPreviousTokenFile, s.log)
+	tokens.applyTo(s.checks)
+	s.log.Info(a.Say("the HTTP token is read again"), "file", s.cfg.HTTPTokenFile)
+	return nil
+}
