@@ -56,6 +56,18 @@ func TestPagesThatTheCodeNamesExist(t *testing.T) {
 	}
 }
 
+// Base64 has / and +, which break a password in a URL.
+func TestGeneratedSecretsAreSafeInAURL(t *testing.T) {
+	for _, file := range sources(t, `\.(md|ya?ml|sh)$|^cmd/stint/package/`) {
+		text := readRoot(t, file)
+		for _, generator := range []string{"rand -base64", "urandom | base64", "randAscii", "randBytes"} {
+			if file != "CHANGELOG.md" && strings.Contains(text, generator) {
+				t.Errorf("%s generates a secret with %q: use openssl rand -hex, or randAlphaNum", file, generator)
+			}
+		}
+	}
+}
+
 func TestTheIndexOfTheManualHasEveryPage(t *testing.T) {
 	index := readRoot(t, "docs/README.md")
 	for _, page := range sources(t, `^docs/.*\.md$`) {

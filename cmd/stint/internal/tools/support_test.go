@@ -6,12 +6,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/stint-dev/stint/server/embedded"
 )
 
-func TestTheDocumentedUsersCanServeACustomer(t *testing.T) {
+// newDeskWithUsers starts a server with the ACL file that the manual prints.
+func newDeskWithUsers(t *testing.T) *desk {
 	page, err := os.ReadFile("../../../../docs/reference/users.md")
 	if err != nil {
 		t.Fatal(err)
@@ -28,7 +30,48 @@ func TestTheDocumentedUsersCanServeACustomer(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Shutdown(context.Background()) })
-	d := &desk{t: t, addr: s.Addrs().Redis[0].String()}
+	return &desk{t: t, addr: s.Addrs().Redis[0].String()}
+}
+
+// wantAs is want for a user of the manual.
+func (d *desk) wantAs(user, line string, texts ...string) {
+	d.t.Helper()
+	command, args, _ := strings.Cut(line, " ")
+	d.want(command+" --user "+user+" --requirepass "+user+"-secret "+args, texts...)
+}
+
+func TestTheDocumentedUsersHaveThePermissionsOfTheirJobs(t *testing.T) {
+	d := newDeskWithUsers(t)
+	for _, x := range []struct{ user, allowed, forbidden string }{
+		{"admin", "call POLICY SET quota calendar-window 10 month HISTORY 3;call POLICY SET api 9 1/s;call LIMIT quota acme", ""},
+		{"app", "call LIMIT api k;call REFUND api:k 1;call INFO server", "LIMIT quota acme;OVERRIDE SET api k OPEN;DEL api:k"},
+		{"edge", "call LIMIT api k;call LIMITALL api k 1", "REFUND api:k 1;LIMIT quota acme"},
+		{
+			"billing",
+			"grant quota:acme 5 --id 1;grant quota:new 5 --id 2 --keep;grant quota:acme -5 --id 3;grant quota:192.0.2.1 5 --id 4;" +
+				"usage quota;usage quota --csv --period 2030-01;usage quota --json --over 1",
+			"LIMIT quota acme;REFUND quota:acme 1;DEL quota:acme;OVERRIDE SET quota acme OPEN;INSPECT api:k;GRANT api k 1 ID 5;POLICY DEL quota",
+		},
+		{
+			"support",
+			"why quota:acme;grant quota:acme 5 --id 6;override quota:acme x2 --for 1h;block quota:acme;unblock quota:acme --reset",
+			"INSPECT api:k;POLICY DEL quota",
+		},
+		{"viewer", "why quota:acme;why acme;why quota:;top;status", "LIMIT api k;GRANT quota acme 1 ID 7;DEL api:k"},
+	} {
+		d.wantAs("admin", "call ACL LOG RESET", "exit 0")
+		for line := range strings.SplitSeq(x.allowed, ";") {
+			d.wantAs(x.user, line, "exit 0", "!NOPERM")
+		}
+		d.wantAs("admin", "call ACL LOG", "exit 0", "!"+x.user) // a rejection that the CLI hides still counts in the metrics
+		for line := range strings.FieldsFuncSeq(x.forbidden, func(r rune) bool { return r == ';' }) {
+			d.wantAs(x.user, "call "+line, "NOPERM")
+		}
+	}
+}
+
+func TestTheDocumentedUsersCanServeACustomer(t *testing.T) {
+	d := newDeskWithUsers(t)
 	for _, x := range []struct{ user, command, args, says string }{
 		{"admin", "call", "POLICY SET quota calendar-window 10 month BAN 1 1m 1h TIER pro 100", "exit 0"},
 		{"admin", "call", "POLICY SET api 1 1/s", "exit 0"},
@@ -49,7 +92,7 @@ func TestTheDocumentedUsersCanServeACustomer(t *testing.T) {
 		{"support", "unblock", "quota:bob --reset", "exit 0"},
 		{"admin", "call", "LIMIT quota bob 10", "exit 0"},
 	} {
-		d.want(x.command+" --user "+x.user+" --requirepass "+x.user+"-secret "+x.args, x.says, "!NOPERM")
+		d.wantAs(x.user, x.command+" "+x.args, x.says, "!NOPERM")
 	}
 	for _, line := range []string{"OVERRIDE SET api k OPEN", "POLICY SET quota calendar-window 99 month"} {
 		d.want("call --user support --requirepass support-secret "+line, "NOPERM")
