@@ -9,12 +9,12 @@
 config:
   envoyGateway:
     rateLimit:
-      timeout: 200ms
+      timeout: 1s # twice stint's --decision-timeout
       failClosed: false # Fails open. To fail closed: true
       backend:
         type: Redis
         redis:
-          url: stint.default.svc.cluster.local:6390
+          url: stint.default.svc.cluster.local:6390 # the chart's Service balances over the ready nodes
     provider:
       kubernetes:
         rateLimitDeployment:

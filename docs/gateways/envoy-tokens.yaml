@@ -10,7 +10,7 @@ static_resources:
       endpoints:
       - lb_endpoints:
         - endpoint: {address: {socket_address: {address: 127.0.0.1, port_value: 8000}}}
-  - name: stint # for several nodes, add the health checks of envoy.yaml
+  - name: stint # for several nodes, copy this cluster and the grpc_service from envoy.yaml
     connect_timeout: 0.2s
     type: STRICT_DNS
     load_assignment:
@@ -43,7 +43,7 @@ static_resources:
             typed_config:
               "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
               domain: ai
-              timeout: 0.2s
+              timeout: 1s # twice stint's --decision-timeout
               failure_mode_deny: true # Serves nothing unbilled while stint is unreachable.
               rate_limit_service:
                 transport_api_version: V3

@@ -3,7 +3,7 @@
 #   helm install stint cmd/stint/package/helm --set image=IMAGE --set-file envoyRules.api=docs/gateways/envoy-limits.yaml
 #
 # Istio speaks HTTP/2 to port 6382 because the chart's Service names it grpc. For Envoy to see that //login is /login, set
-# meshConfig.pathNormalization.normalization to MERGE_SLASHES.
+# meshConfig.pathNormalization.normalization to MERGE_SLASHES. The Service balances the checks over the ready nodes.
 apiVersion: networking.istio.io/v1alpha3
 kind: EnvoyFilter
 metadata:
@@ -17,7 +17,7 @@ spec:
       istio: ingressgateway
   configPatches:
   - applyTo: HTTP_FILTER
-    match:
+    match: &router
       context: GATEWAY
       listener:
         filterChain:
@@ -28,13 +28,15 @@ spec:
     patch:
       operation: INSERT_BEFORE
       value:
-        name: envoy.filters.http.ratelimit
+        name: ratelimit_closed # Logins fail closed: this filter checks the descriptors of stage 1.
         typed_config:
           "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
           domain: api
-          timeout: 0.2s
-          failure_mode_deny: false # Fails open. To fail closed: true
-          rate_limit_service:
+          stage: 1
+          timeout: 1s # twice stint's --decision-timeout
+          failure_mode_deny: true
+          status_on_error: {code: ServiceUnavailable}
+          rate_limit_service: &stint
             transport_api_version: V3
             grpc_service:
               envoy_grpc:
@@ -42,6 +44,18 @@ spec:
                 authority: stint.default.svc.cluster.local
               initial_metadata:
               - {key: x-stint-token, value: SECRET} # http-token of the chart's Secret
+  - applyTo: HTTP_FILTER
+    match: *router
+    patch:
+      operation: INSERT_BEFORE
+      value:
+        name: envoy.filters.http.ratelimit
+        typed_config:
+          "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
+          domain: api
+          timeout: 1s
+          failure_mode_deny: false # Other requests fail open. To fail closed: true
+          rate_limit_service: *stint
   - applyTo: VIRTUAL_HOST
     match:
       context: GATEWAY
@@ -53,7 +67,8 @@ spec:
           - remote_address: {}
         - actions:
           - request_headers: {header_name: x-api-key, descriptor_key: api_key}
-        - actions:
+        - stage: 1
+          actions:
           - header_value_match:
               descriptor_value: login
               headers:

@@ -15,6 +15,6 @@ services:
       policy: redis
       fault_tolerant: true # Fails open. To fail closed: false
       redis:
-        host: 127.0.0.1
+        host: 127.0.0.1 # for a cluster, a TCP load balancer in front of the nodes
         port: 6390
-        timeout: 200
+        timeout: 1000 # ms, twice stint's --decision-timeout

@@ -1,11 +1,16 @@
 -- http-request lua.stint checks a request with stint, and sends the response if it is denied.
 core.register_action("stint", {"http-req"}, function(txn)
   local headers = {}
+  local count = 0
   for name, values in pairs(txn.http:req_get_headers()) do
     headers[name] = {}
     for i = 0, #values do -- HAProxy counts from 0
       table.insert(headers[name], values[i])
+      count = count + 1
     end
+  end
+  if count > 90 then -- the check adds headers, and more than tune.http.maxhdr (101) crash HAProxy's HTTP client
+    return
   end
   local no_body = txn:get_var("txn.no_body") and {"0"} -- see haproxy.cfg
   headers["x-forwarded-content-length"] = no_body or headers["transfer-encoding"] or headers["content-length"] -- a number, or "chunked"
@@ -18,8 +23,10 @@ core.register_action("stint", {"http-req"}, function(txn)
   headers["x-forwarded-method"] = {txn.f:method()}
   headers["x-forwarded-uri"] = {txn.f:pathq()}
 
-  local response = core.httpclient():get({url = "http://stint/check", dst = "abns@stint", headers = headers})
+  local url = "http://stint/check?" .. txn.f:uuid() -- haproxy.cfg detects a resend by this ID
+  local response = core.httpclient():get({url = url, dst = "abns@stint", headers = headers})
   if response.status < 300 then
+    txn:set_var("txn.allowed", true)
     for _, name in ipairs({"ratelimit", "ratelimit-policy"}) do
       if response.headers[name] then
         txn:set_var("txn." .. name:gsub("-", "_"), response.headers[name][0])

@@ -30,7 +30,7 @@ http:
           X-Forwarded-Content-Length: ""
     stint-check:
       forwardAuth:
-        address: http://127.0.0.1:6380/check
+        address: http://127.0.0.1:6380/check # for a cluster, a TCP load balancer in front of the nodes
         trustForwardHeader: true # only from trustedIPs: the entry point drops the X-Forwarded-For of others
         # If a rule has "cost: header:Content-Length", add these lines. Traefik tells the length only by sending the body,
         # which it holds in memory. It rejects a body of more than maxBodySize bytes. Also see X-Forwarded-Content-Length above.
