@@ -124,10 +124,10 @@ def test(stack, folder, report):
     def block(first, indent):
         return documented(rf"```yaml\n({first}:\n.*?)```", indent).replace("/etc/stint-client", str(client))
 
-    token = documented(r"\| Envoy \| `(.*?)`").replace("SECRET", TOKEN)
+    token = documented(r"\| Envoy \| `(initial_metadata.*?)`", 18).replace("SECRET", TOKEN)
     envoy = Caller("Envoy over mutual TLS", start_gateway(stack, "Envoy", [
         ("(?=    health_checks:)", block("transport_socket", 4)),
-        (r"(?<=\{cluster_name: stint\})", f", {token}")], ports, folder), 100, 1)
+        (r"(?<=\{cluster_name: stint\})", f"\n{token}")], ports, folder), 100, 1)
     traefik = Caller("Traefik over mutual TLS", start_gateway(stack, "Traefik", [
         ("address: http:", "address: https:"), ("(?=        trustForwardHeader)", block("tls", 8)),
         ("SECRET", TOKEN)], ports, folder), 20, 2)

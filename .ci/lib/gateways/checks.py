@@ -24,10 +24,10 @@ class Report:
     def __call__(self, name, function, *arguments):
         try:
             function(*arguments)
-            print(f"--- PASS: {name}")
+            print(f"--- PASS: {name}\n", end="")  # one write, because two threads report
         except (Failure, OSError, http.client.HTTPException, subprocess.SubprocessError) as error:
             self.failures += 1
-            print(f"--- FAIL: {name}: {error}")
+            print(f"--- FAIL: {name}: {error}\n", end="")
 
 
 class Caller:

@@ -14,6 +14,7 @@ from .checks import (
 )
 from .recipes import ENVOY_ON_HTTP, GATEWAYS, documented, start_gateway
 from .servers import CLOCK, FILES, Failure, start_api, start_stint
+from .spellings import check_closed_logins, find_limited_logins
 
 
 def check_guide(port):
@@ -22,6 +23,13 @@ def check_guide(port):
     printed = subprocess.run(["bash", "-ec", loop], check=True, capture_output=True, text=True).stdout
     if printed != documented(r"```text\n(.*?)```"):
         raise Failure(f"the loop prints\n{printed}")
+
+
+def check_large_headers(caller):
+    """Headers that fit into a request but not into its check neither skip the check nor crash HAProxy."""
+    for headers in {"Host": "a" * 9000}, {f"X-{i}": "a" for i in range(96)}:
+        if (status := caller.ask("/login", "POST", headers).status) != 431:
+            raise Failure(f"a spent login with {len(headers)} headers gets {status}, want 431")
 
 
 def test(stack, folder, report):
@@ -47,11 +55,13 @@ def test(stack, folder, report):
 
     check_limits(report, api, callers)
     report("the guide's example ends in a 429", check_guide, next(caller.port for caller in callers if caller.name == "Caddy"))
+    report("HAProxy rejects headers that it cannot check", check_large_headers, next(caller for caller in callers if caller.name == "HAProxy"))
     report("no file causes a warning", check_causes, folder / "log", [])
     http1 = start_gateway(stack, "Envoy", [*ENVOY_ON_HTTP, ("http2_protocol_options", "http_protocol_options")], ports, folder)
     Caller("Envoy", http1, 0, 100).ask()
     report("Envoy without HTTP/2 causes a warning", check_causes, folder / "log", ["envoy_http1"])
 
+    logins = {caller: find_limited_logins(caller) for caller in callers if caller.name in GATEWAYS and not caller.closed}
     stint.send_signal(signal.SIGSTOP)
     report("stint is slow", check_no_answer, with_timeout)
     stint.send_signal(signal.SIGCONT)
@@ -59,3 +69,5 @@ def test(stack, folder, report):
         report(f"{caller.name} goes on", lambda caller=caller: check_refusal(caller.ask(headers=caller.key)))
     stint.kill()
     report("stint is gone", check_no_answer, callers)
+    for caller, limited in logins.items():
+        report(f"{caller.name} then closes logins in every spelling, and keeps the product open", check_closed_logins, caller, limited)

@@ -21,7 +21,7 @@ class Gateway(NamedTuple):
 
 GATEWAYS = {
     "nginx": Gateway("nginx.conf", ("listen 8080", "listen 127.0.0.1:8080"),
-                     ("return 204; #", "return 503; #"), 20,
+                     ("default 0; #", "default 1; #"), 20,
                      "nginx -e stderr -p . -c main.conf"),
     "Caddy": Gateway("Caddyfile", (r":8080 \{", "{\n\tadmin off\n}\n:8080 {\n\tbind 127.0.0.1"),
                      (r"\thandle_errors .*?\n\t\}", ""), 20,
@@ -55,19 +55,23 @@ def documented(pattern, indent=0):
     return textwrap.indent(found[1], " " * indent)
 
 
-def start_gateway(stack, name, changes, ports, folder, recipe=None):
+def start_gateway(stack, name, changes, ports, folder, recipe=None, long_timeouts=True):
     """Starts a gateway with its file or another recipe, in which it makes the changes, and returns its port.
 
     ports maps the usual ports of stint and the API to those of this run. Envoy serves its admin port at ports["9901"].
+    If ports has a second node, the lines for a cluster are uncommented.
     """
     gateway = GATEWAYS[name]
     port = free_port()
     text = (FILES / (recipe or gateway.file)).read_text()
     ports = ports | {"8080": port, "@stint": f"@stint{port}"}
+    if "6480" in ports:
+        text = text.replace("#cluster ", "")
     for old, new in filter(None, [gateway.listen, *changes]):
         text = replace(text, old, new)
-    # On a busy machine 200 ms may pass without a fault.
-    files = {gateway.file: re.sub(r"\b(200ms|0\.2s)\b", "3s", text)}
+    if long_timeouts:  # on a busy machine, a second may pass without a fault
+        text = re.sub(r"\b(200ms|0\.2s|1s)\b", "3s", text)
+    files = {gateway.file: text}
     if name == "HAProxy":
         files["stint.lua"] = (FILES / "stint.lua").read_text()
     if name == "nginx":
@@ -83,7 +87,8 @@ def start_gateway(stack, name, changes, ports, folder, recipe=None):
             "providers": {"file": {"filename": gateway.file}}})
     home = folder / f"{name}-{port}"
     home.mkdir()
-    usual = r"\b(6380|6382|8000|8080|9901)\b|@stint\b"
+    nodes = "345" if "6480" in ports else "3"
+    usual = rf"\b(6[{nodes}]8[02]|8000|8080|9901)\b|@stint\b"
     for file, text in files.items():
         (home / file).write_text(re.sub(usual, lambda found: str(ports[found[0]]), text))
     start(stack, gateway.command.split(), port, home)

@@ -54,6 +54,7 @@ def start_api(stack):
     Each response has the headers of its dictionary "response_headers".
     """
     api = stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), API))
+    api.socket.listen(128)  # the default backlog of 5 would delay a burst by a second
     api.requests, api.bodies, api.response_headers = [], [], {}
     threading.Thread(target=api.serve_forever).start()
     stack.callback(api.shutdown)
