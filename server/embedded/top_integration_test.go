@@ -18,7 +18,6 @@ func TestTopShowsASteadyRateOnACluster(t *testing.T) {
 		waitReady(t, nodes[follower])
 		sendSteadily(t, nodes[follower], 4*time.Minute, time.Minute, "k")
 
-		// The short uptime of a follower must not inflate the leader's counts.
 		if err := nodes[follower].Shutdown(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -44,20 +44,16 @@ const (
 // Top shows the keys that are refused and asked for most, and the exceptions that operators have made. If
 // some shards are down, it shows what the others know.
 func Top(ctx context.Context, s Server) (*TopKeys, error) {
-	window, err := readRateWindow(ctx, s)
-	if err != nil {
-		return nil, err
-	}
-	top, err := topOf(ctx, s, window)
+	top, err := topOf(ctx, s)
 	if left := survivorsAfter(ctx, s, err); left != nil {
-		if top, err = topOf(ctx, left, window); err == nil {
+		if top, err = topOf(ctx, left); err == nil {
 			top.Missing, top.Exceptions = append(top.Missing, left.missing...), nil
 		}
 	}
 	return top, err
 }
 
-func topOf(ctx context.Context, s Server, window rateWindow) (*TopKeys, error) {
+func topOf(ctx context.Context, s Server) (*TopKeys, error) {
 	replies, err := run(ctx, s, []string{"TIME"}, []string{"TOP", "DENIED", strconv.Itoa(deniedCount)}, []string{"TOP", "BUSY", strconv.Itoa(topCount)})
 	if err != nil {
 		return nil, err
@@ -68,13 +64,13 @@ func topOf(ctx context.Context, s Server, window rateWindow) (*TopKeys, error) {
 	}
 	now := moment(replies[0])
 	top := &TopKeys{TimeMs: now}
-	top.Denied, top.Missing = ratesOf(replies[1], window)
+	top.Denied, top.Missing = ratesOf(replies[1])
 	top.Cut = len(top.Denied) == deniedCount
 	top.Denied, err = splitDenied(ctx, s, top.Denied, now, top.Missing != nil)
 	if err != nil {
 		return nil, err
 	}
-	top.Busy, top.Missing = ratesOf(replies[2], window)
+	top.Busy, top.Missing = ratesOf(replies[2])
 	if err := completeKeys(ctx, s, top.Busy); err != nil {
 		return nil, err
 	}
@@ -88,14 +84,14 @@ func topOf(ctx context.Context, s Server, window rateWindow) (*TopKeys, error) {
 }
 
 // ratesOf reads a reply of TOP. missing are the nodes that have not answered.
-func ratesOf(r resp.Reply, window rateWindow) (rates []Rate, missing []string) {
+func ratesOf(r resp.Reply) (rates []Rate, missing []string) {
 	rates = []Rate{}
 	for _, row := range r.Items {
 		name := Escape(at(row, 0).Text)
 		if integer(at(row, 1)) == 0 {
 			missing = append(missing, name)
 		} else {
-			rates = append(rates, Rate{Key: name, PerMinute: window.perMinute(at(row, 1)), ErrorPerMinute: window.perMinute(at(row, 2))})
+			rates = append(rates, Rate{Key: name, PerMinute: perMinute(at(row, 1)), ErrorPerMinute: perMinute(at(row, 2))})
 		}
 	}
 	return rates, missing
@@ -191,6 +187,12 @@ func exceptionsOf(r resp.Reply, nowMs int64) []Exception {
 		all = append(all, x)
 	}
 	return all
+}
+
+// perMinute converts an estimate of TOP to a rate. Estimates decay with a half-life of one minute, so a steady rate is
+// the estimate times the natural logarithm of 2.
+func perMinute(estimate resp.Reply) int64 {
+	return int64(math.Round(float64(integer(estimate)) * math.Ln2))
 }
 
 // inspect shows several keys. The fields of a key that holds nothing are empty, and those of a value of Redis are nil.
