@@ -91,7 +91,7 @@ func (s *Server) Handler() http.Handler { return s.whileRunning(s.checks) }
 // AdminHandler returns the routes of Config.AdminAddr for the program's own HTTP server: the admin UI, /metrics,
 // /healthz and /readyz. Mount it at the root or with http.StripPrefix. After a stop it responds with status 503.
 //
-// Whoever reaches it can read metrics and policies. Keys need the password; without one they are hidden, unless
+// Whoever reaches it can read metrics, policies and rules. Keys need the password; without one they are hidden, unless
 // Config.Unprotected is set.
 func (s *Server) AdminHandler() http.Handler {
 	s.mounting.Lock()
