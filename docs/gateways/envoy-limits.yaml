@@ -6,7 +6,7 @@ descriptors:
   rate_limit: {unit: minute, requests_per_unit: 100}
 - key: remote_address # also limits callers that invent API keys
   rate_limit: {unit: minute, requests_per_unit: 1000}
-- key: header_match # if stint runs with --fail open, replace rate_limit with a policy that has fail: closed
+- key: header_match # if stint runs with --fail open or local, replace rate_limit with a policy that has fail: closed
   value: login
   descriptors:
   - key: remote_address

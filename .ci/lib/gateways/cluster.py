@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from .checks import Caller, Report
 from .nodes import Node, await_leader, write_limits
-from .recipes import start_gateway
+from .recipes import documented, start_gateway
 from .servers import DEADLINE, Failure, eventually, start_api
 
 GATEWAY_NAMES = ["nginx", "Caddy", "HAProxy", "Envoy"]
@@ -151,7 +151,7 @@ def test(name: str, stack: contextlib.ExitStack, folder: pathlib.Path, report: R
     ports = {"8000": start_api(stack).server_port}
     options = write_limits(folder)
     if name == "Caddy":
-        options += ["--fail", "open"]
+        options += documented(r"For Caddy, add `(.*?)`").split()
     nodes = await_leader([Node(stack, folder, digit, ports, options) for digit in "345"])
     caller = Caller(name, start_gateway(stack, name, [], ports, folder, long_timeouts=False), 0, 1)
     for key in "login", "guarded", "spent":
