@@ -14,7 +14,8 @@ config:
       backend:
         type: Redis
         redis:
-          url: stint.default.svc.cluster.local:6390 # the chart's Service balances over the ready nodes
+          # The chart's Service balances over the ready nodes.
+          url: stint.default.svc.cluster.local:6390
     provider:
       kubernetes:
         rateLimitDeployment:

@@ -67,7 +67,7 @@ func TestTheServerTakesTheExample(t *testing.T) {
 	}{
 		"as it is": {text, nil},
 		"with all it has": {uncommented, []string{"--addr", "tls:127.0.0.1:0", "--policies", policies, "--requirepass-file", password, "--tls-cert", tls, "--tls-key", tls, "--tls-ca", tls, "--pprof-addr", "127.0.0.1:0", "--admin-addr", "127.0.0.1:0",
-			"--http-addr", "127.0.0.1:0", "--http-token-file", password, "--rules", rules, "--envoy-rules", root + "/docs/gateways/envoy-limits.yaml",
+			"--http-addr", "127.0.0.1:0", "--http-token-file", password, "--http-previous-token-file", password, "--rules", rules, "--envoy-rules", root + "/docs/gateways/envoy-limits.yaml",
 			"--grpc-addr", "127.0.0.1:0", "--cluster-addr", "127.0.0.1:0", "--aclfile", users,
 			"--durability", "strict", "--raft-addr", "127.0.0.1:0", "--raft-tls-cert", tls, "--raft-tls-key", tls, "--raft-tls-ca", tls}},
 		"with a slip":      {text + "\nmax-cleints: 1\n", nil},
