@@ -152,7 +152,7 @@ RACE_PACKAGES = $$(go list ./... | grep -vE '/stint/(engine|cmd/stint)/|/boltfil
 
 race: ## Run the untagged tests with the race detector, except for files tagged !race
 	STINT_TEST_RACE=1 GORACE="suppressions='$(CURDIR)/cluster/testdata/race-suppressions.txt'" \
-	go test -vet=off $(TOOLEXEC) -race -timeout 600s $(TESTFLAGS) $(RACE_PACKAGES)
+	GOGC=400 go test -vet=off $(TOOLEXEC) -race -timeout 600s $(TESTFLAGS) $(RACE_PACKAGES)
 
 # .ci/run gives these flags to its scripts too, which would otherwise compile the large libraries again.
 test-goflags:

@@ -104,3 +104,22 @@ func TestALaterLeaderClearsAFailedReload(t *testing.T) {
 		}
 	})
 }
+
+// startTrio starts a cluster, and returns when all nodes have reported the same policies file.
+func startTrio(t *testing.T, sim *testnet.Network, automatic bool) (all [3]*watching) {
+	for i, cfg := range threeNodes(t, sim) {
+		w := &watching{T: t, cfg: cfg}
+		w.cfg.Watch, w.cfg.Logger, w.cfg.Raft.ElectionTimeout = automatic, w.log.logger(), 3*time.Second // fewer heartbeats to simulate
+		w.cfg.PoliciesFile, w.cfg.PasswordFile = file(t, "p.yaml", policiesWith(5)), file(t, "pw", "old\n")
+		w.restart(sim)
+		all[i] = w
+	}
+	testnet.Eventually(t, "all have reported", func() bool { return len(all[0].s.view.State().Reports) == len(all) })
+	all[0].pass(time.Second)
+	return all
+}
+
+func (w *watching) restart(sim *testnet.Network) {
+	w.cfg.Network = sim.Host(w.cfg.Raft.NodeID)
+	w.s = start(w.T, w.cfg)
+}

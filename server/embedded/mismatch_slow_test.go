@@ -1,4 +1,4 @@
-//go:build integration
+//go:build slow
 
 package embedded
 
@@ -57,25 +57,6 @@ func (w *watching) wantMismatch(want bool, warnings int) {
 		strings.Count(w.log.String(), "differs from the one in force") != warnings {
 		w.Fatalf("want %t and %d warnings: INFO has %q, the problems are %v\n%s", want, warnings, info["policies_mismatch"], problems, &w.log)
 	}
-}
-
-// startTrio starts a cluster, and returns when all nodes have reported the same policies file.
-func startTrio(t *testing.T, sim *testnet.Network, automatic bool) (all [3]*watching) {
-	for i, cfg := range threeNodes(t, sim) {
-		w := &watching{T: t, cfg: cfg}
-		w.cfg.Watch, w.cfg.Logger, w.cfg.Raft.ElectionTimeout = automatic, w.log.logger(), 3*time.Second // fewer heartbeats to simulate
-		w.cfg.PoliciesFile, w.cfg.PasswordFile = file(t, "p.yaml", policiesWith(5)), file(t, "pw", "old\n")
-		w.restart(sim)
-		all[i] = w
-	}
-	testnet.Eventually(t, "all have reported", func() bool { return len(all[0].s.view.State().Reports) == len(all) })
-	all[0].pass(time.Second)
-	return all
-}
-
-func (w *watching) restart(sim *testnet.Network) {
-	w.cfg.Network = sim.Host(w.cfg.Raft.NodeID)
-	w.s = start(w.T, w.cfg)
 }
 
 // Here no revision has the policies, as in a cluster with nodes of an earlier release.
