@@ -61,7 +61,7 @@ func TestServerIsLeftAlone(t *testing.T) {
 		ask("ok", 0, 1)
 		ask("ok", 0, 1)
 
-		want := []Change{{Active: true, Mode: Open, Err: c.late}, {Mode: Open, Answered: 18}} // the call that began it included
+		want := []Change{{Active: true, Mode: Open, Err: lateError{c.timeout}}, {Mode: Open, Answered: 18}} // the call that began it included
 		if !reflect.DeepEqual(changes, want) {
 			t.Errorf("told %+v", changes)
 		}

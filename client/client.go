@@ -61,6 +61,7 @@ type Options struct {
 	// Addrs are where the server listens: host:port, or unix:/path. Of a cluster
 	// name all nodes: a call that one cannot decide goes to the next, and a
 	// node's failure mode applies only if no node decides within Timeout.
+	// With several addresses, each node gets 1 s to connect, however long Timeout is.
 	//
 	// Without an address, in mode Local, there is no server: this process decides everything
 	// by Policies. It forgets all counts when it ends.
@@ -83,6 +84,7 @@ type Options struct {
 	// have. Make it with ContextTimeoutEnabled. Decisions are not repeated, whatever its
 	// MaxRetries, but hooks and proxies must not repeat them either. Close does not close it.
 	// Calls share no round trips on it, so give its pool a connection for each concurrent call.
+	// Its own timeouts hold too, so raise them for a Timeout above go-redis's default of 5 s.
 	Redis redis.UniversalClient
 
 	// Timeout bounds each call, connecting and waiting inside the client included. 0 is 1 s. An earlier deadline of the
@@ -180,7 +182,6 @@ type Client struct {
 	own     *dialer       // nil with Options.Redis
 	direct  *direct       // nil without Options.Direct
 	timeout time.Duration
-	late    error // for a call that took longer
 	mode    Mode
 	breaker breaker
 	counts  counts
@@ -237,7 +238,6 @@ func open(o Options, dial dialFunc) (*Client, error) {
 	}
 	c := &Client{
 		timeout: o.Timeout,
-		late:    fmt.Errorf("%w: no reply within %v", ErrUnavailable, o.Timeout),
 		mode:    o.Mode,
 		retry:   o.Retry,
 		closing: make(chan struct{}),
@@ -256,7 +256,6 @@ func open(o Options, dial dialFunc) (*Client, error) {
 			return nil, errors.New("client: Direct must be an *embedded.Server")
 		}
 		c.direct = &direct{server: server, epoch: time.Now()}
-		c.late = fmt.Errorf("%w: no reply in time", ErrUnavailable)
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	c.running, c.stop = ctx, stop
@@ -281,7 +280,7 @@ func open(o Options, dial dialFunc) (*Client, error) {
 		c.own = &dialer{dial: dial, tls: o.TLS, ctx: ctx}
 	}
 	for _, addr := range o.Addrs {
-		c.addLink(c.own.client(addr, o.Username, o.Password, len(o.Addrs) > 1))
+		c.addLink(c.own.client(addr, &o))
 	}
 	c.failedAt = make([]atomic.Int64, len(c.nodes))
 	c.oldNodes.rejections = make([]atomic.Pointer[rejection], len(c.nodes))

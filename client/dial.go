@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"math"
 	"net"
 	"runtime"
 	"strings"
@@ -16,9 +17,9 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// dialTimeout is how long connecting may take. A call may end earlier, and leave the
+// minDialTimeout is the least time for connecting, the TLS handshake included. A call may end earlier, and leave the
 // connection to the next one.
-const dialTimeout = time.Second
+const minDialTimeout = time.Second
 
 // batcherConns is how many connections the two batchers of a link can use at a time.
 const batcherConns = 2 * (maxTrips + 1)
@@ -45,22 +46,24 @@ type dialer struct {
 	pending sync.WaitGroup
 }
 
-// client makes the go-redis client for one address. With failover, there are others to try.
-func (d *dialer) client(addr, username, password string, failover bool) *redis.Client {
+// client makes the go-redis client for one of o.Addrs. Each command on it needs a context with a deadline.
+func (d *dialer) client(addr string, o *Options) *redis.Client {
 	network, rest := "tcp", addr
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, rest = "unix", path
 	}
 	var onConnect func(context.Context, *redis.Conn) error
-	if failover {
+	dialTimeout := max(o.Timeout, minDialTimeout) // go-redis dials without the call's context
+	if len(o.Addrs) > 1 {
 		onConnect = markFallbacks
+		dialTimeout = minDialTimeout // a dead host must leave the call time for the other nodes
 	}
 	r := redis.NewClient(&redis.Options{
 		OnConnect:             onConnect,
 		Network:               network,
 		Addr:                  rest,
-		Username:              username,
-		Password:              password,
+		Username:              o.Username,
+		Password:              o.Password,
 		Dialer:                d.connect,
 		DialTimeout:           dialTimeout,
 		DialerRetries:         1,
@@ -68,6 +71,10 @@ func (d *dialer) client(addr, username, password string, failover bool) *redis.C
 		ContextTimeoutEnabled: true,
 		PoolSize:              batcherConns + countSpareConns(),
 		PipelinePoolSize:      -1, // one pool, so that a pipeline gets a connection that was greeted
+		// Only the context's deadline ends these waits. The defaults of 5 to 6 s would cut a longer Timeout short.
+		ReadTimeout:  -1,
+		WriteTimeout: -1,
+		PoolTimeout:  math.MaxInt64, // -1 would not wait at all
 		// What would be sent first on every new connection, and is of no use here.
 		DisableIdentity:          true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
@@ -138,7 +145,7 @@ func (d *dialer) greet(r redis.UniversalClient) {
 		return
 	}
 	d.pending.Go(func() {
-		ctx, cancel := context.WithTimeout(d.ctx, dialTimeout)
+		ctx, cancel := context.WithTimeout(d.ctx, minDialTimeout)
 		defer cancel()
 		_ = r.Ping(ctx).Err() // the next call sees how it went
 	})

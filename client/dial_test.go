@@ -107,7 +107,7 @@ func TestLateConnectionServesTheNextCall(t *testing.T) {
 		}
 		for i, refuses := range []bool{true, false, false} {
 			f.set(refuses, always(yes))
-			if r, err := throttle(t, c); r.Allowed != (i == 2) || (i < 2 && err != c.late) {
+			if r, err := throttle(t, c); r.Allowed != (i == 2) || (i < 2 && !isLate(err)) {
 				t.Errorf("call %d: %+v, %v", i, r, err)
 			}
 			time.Sleep(time.Second)

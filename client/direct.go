@@ -135,7 +135,7 @@ func (c *Client) tryDirect(ctx context.Context, timeout time.Duration, args []an
 	}
 	v, err := c.exec(ctx, timeout, x)
 	if err != nil {
-		interrupted := err == c.late || errors.Is(err, context.Canceled)
+		interrupted := isLate(err) || errors.Is(err, context.Canceled)
 		return outcome{err: err, verdict: v, unknown: interrupted || kindOf(err) == kindIndeterminate}
 	}
 	return outcome{reply: decode(x.reply), verdict: fine}
@@ -160,7 +160,7 @@ func (c *Client) exec(ctx context.Context, timeout time.Duration, x *exchange) (
 	case err == nil:
 	case errors.Is(err, limited.Err()):
 		// Without a Timeout the deadline is the caller's, which says nothing about the server.
-		v, err = c.judge(ctx, err, time.Since(x.q.asked))
+		v, err = c.judge(ctx, err, min(time.Since(x.q.asked), timeout))
 		if timeout == 0 {
 			v = neither
 		}

@@ -18,6 +18,25 @@ var ErrUnavailable = errors.New("no decision to be had")
 // errOverloaded is the timeout of a call while the server decides others.
 var errOverloaded = fmt.Errorf("%w: no reply in time, but other calls get theirs: the server is overloaded", ErrUnavailable)
 
+// lateError is any other timeout. It names the time that the attempt has waited, because the caller's deadline or a
+// timeout of Options.Redis can end an attempt before Options.Timeout.
+type lateError struct{ waited time.Duration }
+
+func (e lateError) Error() string {
+	if e.waited < time.Millisecond {
+		return fmt.Sprintf("%v: no reply in time", ErrUnavailable)
+	}
+	return fmt.Sprintf("%v: no reply within %v", ErrUnavailable, e.waited.Truncate(time.Millisecond))
+}
+
+func (lateError) Unwrap() error { return ErrUnavailable }
+
+// isLate does not unwrap err, because an open breaker wraps the timeout of an earlier call.
+func isLate(err error) bool {
+	_, ok := err.(lateError)
+	return ok
+}
+
 // Errors that no mode replaces. Their text is the server's.
 var (
 	// ErrUnknownPolicy: the server has no policy of that name. It may be misspelled or
@@ -94,9 +113,9 @@ func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verd
 		c.counts.late.Add(1)
 		if took < c.minSilence {
 			// The caller had less time than a server may take.
-			return neither, c.late
+			return neither, lateError{took}
 		}
-		return failed, c.late
+		return failed, lateError{took}
 	}
 	c.counts.failed.Add(1)
 	return failed, fmt.Errorf("%w: %w", ErrUnavailable, err)

@@ -62,7 +62,7 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 	}
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		last := try(ctx)
-		timedOut := last.err == c.late || last.err == errOverloaded
+		timedOut := isLate(last.err) || last.err == errOverloaded
 		if o.err != nil && timedOut && !time.Now().Before(end) { // the window has cut it short, so the earlier error says more
 			last.err = o.err
 			last.verdict = o.verdict
@@ -110,7 +110,7 @@ func (c *Client) transient(err error) bool {
 	if kind := kindOf(err); kind != kindNone {
 		return kind != kindUnauthorized
 	}
-	return c.direct == nil || err == c.late || err == errFailureMode // otherwise the embedded server has stopped
+	return c.direct == nil || isLate(err) || err == errFailureMode // otherwise the embedded server has stopped
 }
 
 // guarded is repeat behind the breaker. All attempts are one call for that, or it would open early in each failover.

@@ -64,8 +64,8 @@ func (c *Client) tryWithin(ctx context.Context, timeout time.Duration, args []an
 		return outcome{reply: a.reply, verdict: fine, unknown: a.unknown}
 	}
 	took := time.Since(began)
-	v, err := c.judge(ctx, a.err, took)
-	if err == c.late && c.nodes[a.node].decidedDuring(took) {
+	v, err := c.judge(ctx, a.err, min(took, timeout))
+	if isLate(err) && c.nodes[a.node].decidedDuring(took) {
 		v = neither
 		err = errOverloaded
 	}
