@@ -291,7 +291,7 @@ func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, err
 	storeReturned(tx, key)
 	k.openByName(tx, key)
 	if k.findCounter(true) {
-		r, refunded.counted, err = k.refund(units, of)
+		r, refunded.counted, err = k.refund(units, 0, of)
 	} else {
 		r, err = tx.refund(key, units, of)
 	}

@@ -104,14 +104,15 @@ func (k *quota) allowsNextPeriod(q *request, allowance int64) bool {
 }
 
 // refund gives units back to the calendar window that was found, and returns by how much its usage has changed.
-func (k *quota) refund(units int64, of limit.Taken) (r limit.Result, change grants.Usage, err error) {
+// The units come off the overage first, apart from those that an allowance has covered.
+func (k *quota) refund(units, covered int64, of limit.Taken) (r limit.Result, change grants.Usage, err error) {
 	tx, v := k.tx, &k.tx.v
 	window := v.Limit
-	before := k.counterUsage()
-	before = k.completeUsage(before, before.Covered(), &window)
+	before := k.completeCounterUsage()
 	v.W[0] = before.Used
 	r, store := v.Refund(units, of, &tx.change, tx.now)
-	after := before.Add(v.W[0]-before.Used, 0)
+	after := before.Minus(grants.Usage{Used: covered})
+	after = after.Add(v.W[0]-after.Used, 0)
 	r.Remaining += k.excess(after, &v.Limit)
 	if !store {
 		return r, change, nil

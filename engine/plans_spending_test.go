@@ -78,13 +78,13 @@ func (s *spending) charge(units, allowance int64) {
 }
 
 // giveBack returns how many of the units the counter had.
-func (c *customer) giveBack(units int64) int64 {
+func (c *customer) giveBack(units, covered int64) int64 {
 	s := &c.spending
 	units = min(units, s.used)
 	if c.now < c.savedUntil {
 		c.stillSaved += units
 	}
-	over := min(units, s.overage)
+	over := min(units-covered, s.overage)
 	s.used -= units
 	s.overage -= over
 	s.running.add(-units, -over)
@@ -138,7 +138,7 @@ func (c *customer) reset() asking {
 func (c *customer) refund(t *rapid.T) asking {
 	units := rapid.Int64Range(1, 40).Draw(t, "refund")
 	known := c.used > 0 && c.allowanceIsKnown
-	c.giveBack(units)
+	c.giveBack(units, 0)
 	want := "<nil>"
 	if known {
 		want = reply(c.remaining(c.lastAllowance), nil)
@@ -164,7 +164,12 @@ func (c *customer) settle(t *rapid.T) asking {
 	if (c.used == 0 && !r.moved) || (c.used > 0 && c.allowanceIsKnown) {
 		highest = 2*r.cost + 20
 	}
-	cost := rapid.Int64Range(0, highest).Draw(t, "final cost")
+	var lowest int64
+	inCounter := r.in == c.running && !r.beforeReset
+	if (inCounter && c.overage > 0 && !c.allowanceIsKnown) || (!inCounter && (r.in.rowIsUnknown || r.in.overageIsUnknown || r.in.moved)) {
+		lowest = r.cost // the model does not know how much allowance is left
+	}
+	cost := rapid.Int64Range(lowest, highest).Draw(t, "final cost")
 	settled := r.in.settled + cost
 	c.correct(&r, cost-r.cost)
 	r.in.settled = min(settled, r.in.used)
@@ -180,8 +185,10 @@ func (c *customer) correct(r *reservation, more int64) {
 	case r.exempt:
 		r.in.exempt += more
 		r.in.add(more, 0)
-	case r.shadowed, more == 0, more < 0 && r.beforeReset:
+	case r.shadowed, more == 0:
 		r.in.add(more, more)
+	case more < 0 && r.beforeReset:
+		r.in.add(more, more+r.coveredInRow(-more))
 	case more > 0 && late:
 		r.in.add(more, 0)
 		r.in.overageIsUnknown = true // see TestALateSettlementUsesWhatItsPeriodLeftOfTheAllowance
@@ -197,16 +204,32 @@ func (c *customer) correct(r *reservation, more int64) {
 		}
 		c.charge(more, c.lastAllowance)
 	case late:
-		r.in.add(more, more)
-		returned := min(max(0, -more-r.in.debt), r.in.keptSpent)
-		r.in.debt = max(0, r.in.debt+more)
+		overage := -more - r.coveredInRow(-more)
+		r.in.add(more, -overage)
+		returned := min(max(0, overage-r.in.debt), r.in.keptSpent)
+		r.in.debt = max(0, r.in.debt-overage)
 		r.in.keptSpent -= returned
 		c.kept += returned
 	default:
-		refundedBefore := -more - c.giveBack(-more)
+		covered := c.used - c.overage
+		if c.allowanceLeft(r.allowance) == 0 {
+			covered = 0
+		} else if c.allowanceLeft(c.lastAllowance) == 0 {
+			covered -= c.lastAllowance
+		}
+		refundedBefore := -more - c.giveBack(-more, min(covered, -more))
 		r.in.add(-refundedBefore, -refundedBefore)
 		c.tierIsKnown = c.tierIsKnown && c.used > 0
 	}
+}
+
+// coveredInRow returns how many units of a lower cost leave the overage of the request's row alone.
+func (r *reservation) coveredInRow(units int64) int64 {
+	covered := r.in.used - r.in.exempt - r.in.overage
+	if covered >= r.allowance {
+		return 0
+	}
+	return min(units, covered)
 }
 
 // moveBillingDay carries everything over to the next such day. The model gives up the reservations that may see either end

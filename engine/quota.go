@@ -112,6 +112,13 @@ func (k *quota) completeUsage(u grants.Usage, covered int64, window *limit.Param
 	return u.Covering(covered)
 }
 
+// completeCounterUsage is completeUsage for the calendar window that was found.
+func (k *quota) completeCounterUsage() grants.Usage {
+	window := k.tx.v.Limit
+	u := k.counterUsage()
+	return k.completeUsage(u, u.Covered(), &window)
+}
+
 // usageUnder returns the usage of the value that was found, as a request with that allowance sees it.
 func (k *quota) usageUnder(q *request, allowance int64) grants.Usage {
 	var u grants.Usage

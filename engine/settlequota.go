@@ -30,22 +30,26 @@ func (s settlement) findSpendingCounter() bool {
 	return s.findCounter(true) && s.tracksOverageIn(&s.tx.v.Limit)
 }
 
-// giveBack lowers the cost by some units, and returns by how much the usage of the counter has changed.
+// giveBack lowers the cost by some units, and returns by how much the counted usage of the request's period has changed.
 func (s settlement) giveBack(units int64) (change grants.Usage, err error) {
 	tx, last := s.tx, s.head.Last
 	paused := s.head.Supply().PausesIn(&s.was.Limit)
-	if !paused && s.was.Stamp() >= last.Since && s.was.At < last.End {
+	inLastPeriod := !paused && s.was.Stamp() >= last.Since && s.was.At < last.End
+	// The counter has the count of the request's window, even if an edit or the clock has moved that window.
+	inCounter := !inLastPeriod && !s.was.WindowEnded(tx.now) && !tx.resetSince(s.request, &s.was)
+	covered := s.coveredPart(units, inCounter)
+	overage := min(units-covered, s.head.Overage)
+	var fromCounter, coveredInCounter int64
+	if inCounter {
+		fromCounter = units
+		coveredInCounter = covered
+	}
+	switch {
+	case inLastPeriod:
 		before := s.head.Total()
-		s.head.RefundLast(units, s.running(s.overage()))
+		s.head.RefundLast(units-covered, s.running(s.overage()))
 		s.storeGrants(nil)
 		s.recordGrants(s.head.Total() - before)
-		return change, nil
-	}
-	var fromCounter int64
-	if !s.was.WindowEnded(tx.now) && !tx.resetSince(s.request, &s.was) {
-		fromCounter = units // it has the count of the request's window, even if an edit or the clock has moved that
-	}
-	switch overage := min(units, s.head.Overage); {
 	case !s.inAccount():
 	case s.findSpendingCounter():
 		fromCounter = max(fromCounter, overage)
@@ -53,12 +57,31 @@ func (s settlement) giveBack(units int64) (change grants.Usage, err error) {
 		s.storeOverage(s.head.Overage-overage, &s.was.Limit)
 	}
 	if fromCounter > 0 && s.findCounter(true) {
-		_, change, err = s.refund(fromCounter, limit.Taken{})
+		_, change, err = s.refund(fromCounter, coveredInCounter, limit.Taken{})
 	}
+	change.Used -= covered - coveredInCounter
 	if paused { // the overage of the period is that of other requests
 		change.Used = -units
 	}
 	return change, err
+}
+
+// coveredPart is grants.Usage.CoveredPart for the request. If the counter has lost the request, only the history knows the usage.
+func (s settlement) coveredPart(units int64, inCounter bool) int64 {
+	tx, allowance := s.tx, s.was.Limit.A
+	if inCounter {
+		if !s.findCounter(true) {
+			return 0
+		}
+		return s.completeCounterUsage().CoveredPart(units, allowance, s.inCounter.Allowance(&tx.v.Limit))
+	}
+	history := tx.ledgerOf(s.key)
+	row, found := history.At(s.was.At, s.was.At-tx.calendarShift())
+	hasWholeWindow := found && row.Itemized && row.Start <= s.was.Limit.B
+	if !hasWholeWindow {
+		return 0
+	}
+	return grants.Usage{Used: coveredIn(&row)}.CoveredPart(units, allowance, allowance)
 }
 
 // chargePaused takes a higher cost off the kept units if they have paused since the request, so that the counter has not.

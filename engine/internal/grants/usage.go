@@ -47,6 +47,22 @@ func (u Usage) Add(units, allowance int64) Usage {
 	return Usage{Used: u.Used + units, Overage: u.Overage + max(units-left, 0)}
 }
 
+// CoveredPart returns how many units of a lower final cost come off the covered usage, before the overage. then is the
+// allowance of the request, and now the allowance of the key's last check.
+//
+// While the request's allowance is not used up, the request has caused no overage, so the overage belongs to other requests.
+// After a downgrade, freeing allowance reduces the overage, as under a plain charge.
+func (u Usage) CoveredPart(units, then, now int64) int64 {
+	switch covered := u.Covered(); {
+	case covered >= then:
+		return 0
+	case covered >= now:
+		return min(units, covered-now)
+	default:
+		return min(units, covered)
+	}
+}
+
 // Minus returns by how much u differs from an earlier usage.
 func (u Usage) Minus(earlier Usage) Usage {
 	return Usage{Used: u.Used - earlier.Used, Overage: u.Overage - earlier.Overage}
