@@ -335,6 +335,11 @@ func stateIn(tx *Tx) (all []fact) {
 	for _, p := range tx.Policies() {
 		own := p.Policy
 		own.Overrides = 0
+		if edited, _ := p.LastCalendarEdit(); edited > 0 && !p.IsBilled() { // the oracle has the policy as it was set
+			unedited := new(policy.Set).Edit()
+			_ = unedited.Put(own)
+			own = unedited.Get([]byte(p.Name)).Policy
+		}
 		all = append(all, fact{Value: own})
 	}
 	for _, p := range tx.Policies() {

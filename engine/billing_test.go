@@ -208,8 +208,8 @@ func TestBillingDaysNeedTheirLevel(t *testing.T) {
 		level  int
 	}{
 		{"an override without a day", func(tx *Tx) { overrideAcme(t, tx, "5 month") }, limit.KindCalendar.Level()},
-		{"a policy with a day", func(tx *Tx) { setPro(t, tx, "100 month DAY 2") }, policy.BillingLevel},
-		{"the policy without it", func(tx *Tx) { setPro(t, tx, "100 month") }, limit.KindCalendar.Level()},
+		{"a policy with a day", func(tx *Tx) { tx.DeletePolicy(proName); setPro(t, tx, "100 month DAY 2") }, policy.BillingLevel},
+		{"a policy without it", func(tx *Tx) { tx.DeletePolicy(proName); setPro(t, tx, "100 month") }, limit.KindCalendar.Level()},
 		{"an override with a day", func(tx *Tx) { overrideAcme(t, tx, "DAY 2") }, policy.BillingLevel},
 		{"an edit of its policy", func(tx *Tx) { setPro(t, tx, "200 month") }, policy.BillingLevel},
 	} {

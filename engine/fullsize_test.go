@@ -105,6 +105,12 @@ func TestNoMoreLeasesThanAKeyCanHold(t *testing.T) {
 
 func TestEveryKeyspaceDecidesByDefinitionAtFullSize(t *testing.T) { decideByDefinition(t, rapid.Check) }
 
+func TestAReservationEndsWhereAPlainChargeWouldAtFullSize(t *testing.T) {
+	compareReservations(t, rapid.Check)
+}
+
+func TestAnUndoReachesAnIdleKeyAtFullSize(t *testing.T) { compareUndos(t, rapid.Check) }
+
 func TestPlansDoNotDestroyOneAnotherAtFullSize(t *testing.T) { comparePlansWithModel(t, rapid.Check) }
 
 func TestEachUnitIsBilledOnceAtFullSize(t *testing.T) { compareBillsWithModel(t, rapid.Check) }

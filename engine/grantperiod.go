@@ -30,6 +30,15 @@ func (k *quota) isInUse() bool {
 	return k.head.Total() > 0 || k.head.Last.Spent > 0 || k.head.Saved.HasEnded(k.tx.now)
 }
 
+// standingPolicy returns p with the overrides of a key that do not expire.
+func standingPolicy(tx *Tx, p *Policy, key []byte) Policy {
+	s, _ := tx.findStack(p, key, false)
+	s.Prune(&p.Policy, Forever-1)
+	standing := *p
+	applyStack(&standing, &s)
+	return standing
+}
+
 // enterPeriod gives the head the key's period of now, and returns the usual length of that, ns. Grants last as long as a
 // count would, also after an edit of the calendar. But they follow no temporary override, or an hour at "10 a day" would end
 // those of the month. newDay says that the key has just got another billing day, which carries everything over.
@@ -52,16 +61,18 @@ func (k *quota) enterPeriod(p *Policy, newDay bool) (length int64) {
 	}
 	carries := old.End == 0 || q.SameWindow || (newDay && standing.BillingDay() > 0) || w.Convert(1, old, tx.now) > 0
 	next := grants.Window{Start: w.Start, End: w.End}
+	restores := !q.SameWindow && h.Saved.HasEnded(tx.now) && k.getsEndedGrants(p, next)
 	if !q.SameWindow && h.IsLeftFor(next, tx.now) && savesCounts(tx) {
 		h.Save(old.End, k.running(k.overage()), tx.now)
 	}
 	if !carries {
 		h.EndPeriod(tx.now)
 		h.Saved.Ended.At = min(h.Saved.Ended.At, next.Start) // in the new zone, it ended then
+		restores = h.Saved.HasEnded(tx.now) && k.getsEndedGrants(p, next)
 	}
 	h.Mark = p.Overrides
 	h.Window = next
-	if h.Saved.HasEnded(tx.now) && k.hasReturned() {
+	if restores {
 		h.Restore(k.running(0))
 	}
 	k.unstored = true
@@ -87,11 +98,13 @@ func (k *quota) followCalendar(p *Policy) {
 	q := request{quota: k}
 	tx.requestUnder(&q, &by, 0, limit.Force, nil)
 	follows := q.Limit.C > tx.v.Limit.C || (q.Limit.C < tx.v.Limit.C && tx.v.Limit.C <= k.head.Saved.Until)
-	if _, saved := k.savedFor(&q.Limit); !follows || (saved && k.head.TracksOverage()) {
+	_, saved := k.savedFor(&q.Limit)
+	if !follows || (saved && k.head.TracksOverage()) {
 		return
 	}
 	q.CostFollows = true
-	if tx.charge(k.key, &q) == nil && tx.records(&by) {
+	movesHistory := tx.records(&by) && k.missedUndo(&q.Limit) == 0 // see undoInHistory
+	if tx.charge(k.key, &q) == nil && movesHistory {
 		tx.addUsage(&by, k.key, charge{})
 	}
 }

@@ -417,7 +417,9 @@ func TestAFileHasTheLowestLevelThatItsPlansNeed(t *testing.T) {
 			define(t, tx, "calendar-window 5 month")
 			spend(t, tx, "", 1, limit.Consume)
 		}},
-		{"a saved count", 14, func(tx *Tx) { spend(t, tx, "", 8, limit.Consume); wrongTurns(t)["a bucket"](tx) }},
+		{"a saved count", 14, func(tx *Tx) { spend(t, tx, "", 8, limit.Consume); wrongTurns(t)["a temporary override"](tx) }},
+		{"an edit of the calendar", 15, func(tx *Tx) { define(t, tx, "calendar-window 10 year") }},
+		{"the end of a longer override", 15, func(tx *Tx) { overrideAcme(t, tx, "500 year FOR 1h") }},
 		{"a debt that has outlived its policy", 11, func(tx *Tx) {
 			tx.DeletePolicy(proName)
 			define(t, tx, "calendar-window 0 lifetime")

@@ -108,7 +108,11 @@ func TestAHistoryComesBack(t *testing.T) {
 				b.override("OPEN")
 				b.use(50)
 			}
-			if level := b.direct.PolicyLevel(); level != policy.InvoiceLevel && !strings.Contains(c.mistake, "TZ") {
+			levelInMistake, levelAfter := policy.InvoiceLevel, policy.ReceiptsLevel
+			if c.mistake == "bucket" || strings.Contains(c.mistake, "day") || strings.Contains(c.mistake, "TZ") {
+				levelInMistake, levelAfter = policy.UndoLevel, policy.UndoLevel
+			}
+			if level := b.direct.PolicyLevel(); level != levelInMistake {
 				t.Errorf("the mistake has level %d", level)
 			}
 			b.at(c.back)
@@ -119,7 +123,7 @@ func TestAHistoryComesBack(t *testing.T) {
 			if got := b.invoices(); got != c.want {
 				t.Errorf("the invoices are %s, want %s", got, c.want)
 			}
-			if level := b.direct.PolicyLevel(); level >= policy.InvoiceLevel {
+			if level := b.direct.PolicyLevel(); level != levelAfter {
 				t.Errorf("the policies still have level %d", level)
 			}
 		})

@@ -58,6 +58,7 @@ func (l Layers) Push(o Override, keepBlock bool) error {
 	if err != nil {
 		return err
 	}
+	applyUndo(tx, l.p, l.key, false)
 	tier := tx.tierToKeep(l.p, l.key)
 	old, next, err := l.pushed(base, o, keepBlock)
 	if err != nil {
@@ -205,6 +206,7 @@ type Ending struct {
 
 // End ends overrides, and reports whether there were any. The error is ErrOOM, for what is left.
 func (l Layers) End(e Ending) (found bool, err error) {
+	applyUndo(l.tx, l.p, l.key, false)
 	tier := l.tx.tierToKeep(l.p, l.key)
 	old := l.tx.readStack(l.p, l.key, true)
 	next := old.Clone()
@@ -236,11 +238,16 @@ func (l Layers) replace(old, next *layers.Stack, tier *Policy) error {
 	if err := l.store(next); err != nil {
 		return err
 	}
+	tx.scratch().changesOverrides = true
+	defer func() { tx.scratch().changesOverrides = false }()
 	if next.Day != old.Day || next.Zone != old.Zone {
 		tx.moveMonth(l.p, l.key, old.Day, next)
 	}
 	newDay := cmp.Or(old.Day, l.p.Day, 1) != cmp.Or(next.Day, l.p.Day, 1)
 	moveGrants(tx, l.p, l.key, newDay)
+	if !InCatalog(codec.Overrides, l.key) {
+		endCalendarOverrides(tx, l.p, l.key, old, next)
+	}
 	if tier != nil {
 		tx.keepTier(l.p, tier.Tier, l.key)
 	}

@@ -108,7 +108,7 @@ func (o *oracle) decide(p *policy.Policy, key string, cost int64, m limit.Mode, 
 	}
 	h, kept := o.under(p, key, cost, m)
 	kept = o.raiseToSaved(key, h) != nil || kept
-	if old := o.find(key); old != nil && m == limit.Force && cost > 0 {
+	if old := o.find(key); old != nil && m == limit.Force && (cost > 0 || p.Kind == limit.KindCalendar) {
 		h.ban = old.ban // also of another algorithm; the reset waits for it
 	}
 	whole := h.clone()

@@ -12,7 +12,7 @@ import (
 // grants whose limit stays the same, and are allowed only within that.
 func mayMeetOverage(tx *Tx, q *request) bool {
 	v := &tx.v
-	edited := v.Limit.A != q.Limit.A && v.Kind != limit.None
+	edited := v.Limit != q.Limit && v.Kind != limit.None
 	forcedOver := q.Mode == limit.Force && (v.W[0]+q.Cost > q.Limit.A || v.Kind != limit.KindCalendar)
 	return (q.quota != nil || v.W[1] != 0 || edited || forcedOver || mayReturnTo(tx, &q.Limit)) && hasOverage(tx)
 }
@@ -80,7 +80,7 @@ func (k *quota) decideConverted(q *request, u grants.Usage, allowance int64) (li
 		return limit.Result{}, u, ErrWrongType
 	}
 	var converted limit.Value
-	if u.Used > 0 {
+	if u.Used > 0 || k.missedRenewal(&q.Limit) {
 		converted.Kind = limit.KindCalendar // without the limit of q, so that a denial stores it too
 	}
 	if q.Mode == limit.Force {

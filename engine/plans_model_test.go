@@ -421,6 +421,14 @@ func (c *customer) pause(rng *rand.Rand) int64 {
 	return 0
 }
 
+func drawCustomer(rt *rapid.T) (*customer, *rand.Rand) {
+	c := &customer{now: t0, free: rapid.SampledFrom([]int64{10, 0}).Draw(rt, "limit"), ids: map[string]purchase{}}
+	c.running = &billedMonth{end: c.nextRenewal()}
+	rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 1))
+	c.lifetime = rng.IntN(5) == 0
+	return c, rng
+}
+
 // Tiers, layers, grants, reservations, refunds, resets, billing days and wrong edits with their rollbacks come in any order,
 // and months end between them.
 // Replies and histories follow the formulas: directly, through restarts, on replicas, and in transactions that are undone.
@@ -428,10 +436,7 @@ func TestPlansDoNotDestroyOneAnother(t *testing.T) { comparePlansWithModel(t, ch
 
 func comparePlansWithModel(t *testing.T, checkProperty func(rapid.TB, func(*rapid.T))) {
 	checkProperty(t, func(rt *rapid.T) {
-		c := &customer{now: t0, free: rapid.SampledFrom([]int64{10, 0}).Draw(rt, "limit"), ids: map[string]purchase{}}
-		c.running = &billedMonth{end: c.nextRenewal()}
-		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 1))
-		c.lifetime = rng.IntN(5) == 0
+		c, rng := drawCustomer(rt)
 		faults := rand.New(rand.NewPCG(rng.Uint64(), 2))
 		steps := 300
 		var subjects map[string]subject

@@ -24,6 +24,7 @@ type quota struct {
 	key []byte
 
 	head      grants.Head   // zero if the key has no account
+	stored    grants.Window // the period of the stored head
 	unstored  bool          // the account has another head, because its period has ended or moved
 	inCounter grants.Supply // the grants that the stored limit of the counter includes
 }
@@ -44,11 +45,19 @@ func (k *quota) open(tx *Tx, p *Policy, key []byte) {
 		return
 	}
 	k.head = a.Head
+	k.stored = a.Window
+	k.inCounter = a.Supply()
+	expired := a.End != 0 && tx.now >= a.End
+	if at, period := k.undoMissedByGrants(p); at > 0 && tx.now >= period.End {
+		k.replayUndo(at, period)
+	}
 	if k.head.End != 0 && tx.now >= k.head.End {
 		k.head.EndPeriod(k.head.End)
 		k.unstored = true
 	}
-	k.inCounter = k.head.Supply()
+	if expired { // and so has the counter that included the stored grants
+		k.inCounter = k.head.Supply()
+	}
 }
 
 // openByName is open for the policy that the key is named after, even if that is retired. A head whose period has ended
@@ -122,10 +131,14 @@ func (k *quota) completeCounterUsage() grants.Usage {
 // usageUnder returns the usage of the value that was found, as a request with that allowance sees it.
 func (k *quota) usageUnder(q *request, allowance int64) grants.Usage {
 	var u grants.Usage
-	switch v := &k.tx.v; v.Kind {
+	v := &k.tx.v
+	same := v.Limit == q.Limit || q.SameWindow
+	if !same && k.missedRenewal(&q.Limit) {
+		return k.completeUsage(u, 0, &q.Limit)
+	}
+	switch v.Kind {
 	case limit.None, limit.KindNumber, limit.KindData:
 	case limit.KindCalendar:
-		same := v.Limit == q.Limit || q.SameWindow
 		if same || limit.CalendarLimitOf(q.Limit).Convert(1, limit.CalendarLimitOf(v.Limit), k.tx.now) > 0 {
 			u = k.counterUsage()
 		}

@@ -79,35 +79,59 @@ func (c *conversion) saveCount(tx *Tx, key []byte, k *quota) {
 // findSaved returns the saved counts of the key, which are valid until the next call. Afterwards the key is found again, and
 // tx.v is as before.
 func (k *quota) findSaved() savedcount.Counts {
+	all, _ := k.findSavedRecord()
+	return all
+}
+
+// findOverrideEnd is findSaved for the end of the key's temporary override.
+func (k *quota) findOverrideEnd() savedcount.OverrideEnd {
+	_, end := k.findSavedRecord()
+	return end
+}
+
+func (k *quota) findSavedRecord() (savedcount.Counts, savedcount.OverrideEnd) {
 	tx := k.tx
 	if !tx.ks.saved.Load() || k.key == nil || tx.db >= Databases {
-		return nil
+		return nil, savedcount.OverrideEnd{}
 	}
 	s := tx.scratch()
-	s.saved = s.saved[:0]
 	found := tx.v
 	now := tx.now
-	tx.findIn(codec.Saved, k.key)
-	if record, ok := tx.v.Object.(*data.Object); ok && record.Type() == data.String {
-		record.Open(&s.text)
-		s.saved = savedcount.Decode(s.saved, s.text.Text(), now)
-	}
+	end, counts := savedcount.CutOverrideEnd(k.findSavedText(), now)
+	s.saved = savedcount.Decode(s.saved[:0], counts, now)
 	tx.b.find(tx, k.key, false)
 	tx.v = found
 	tx.now = now // the caller's window is that of this time, and the stripe has stayed locked
-	return s.saved
+	return s.saved, end
+}
+
+// findSavedText returns the stored record of the key's saved counts, or nil.
+func (k *quota) findSavedText() []byte {
+	k.tx.findIn(codec.Saved, k.key)
+	record, ok := k.tx.v.Object.(*data.Object)
+	if !ok || record.Type() != data.String {
+		return nil
+	}
+	text := &k.tx.scratch().text
+	record.Open(text)
+	return text.Text()
 }
 
 // storeSaved replaces the saved counts of the key. The memory limit does not apply, as for the history of a key that has a
 // counter: see ledgerNeed.
 func (k *quota) storeSaved(all savedcount.Counts) {
+	end, _ := savedcount.CutOverrideEnd(k.findSavedText(), k.tx.now)
+	k.storeSavedRecord(all, end)
+}
+
+func (k *quota) storeSavedRecord(all savedcount.Counts, end savedcount.OverrideEnd) {
 	tx := k.tx
 	tx.ks.useSavedCounts()
 	s := tx.scratch()
-	s.record = all.Append(s.record[:0])
+	s.record = all.Append(end.Append(s.record[:0]))
 	tx.findIn(codec.Saved, k.key)
 	tx.db += codec.Saved
-	_ = tx.storeText(k.key, s.record, all.Until())
+	_ = tx.storeText(k.key, s.record, max(all.Until(), end.Until))
 	tx.db -= codec.Saved
 }
 

@@ -21,14 +21,32 @@ func (k *quota) savedFor(window *limit.Params) (u savedcount.Usage, found bool) 
 	if !mayReturnTo(k.tx, window) {
 		return u, false
 	}
-	return k.findSaved().Find(grants.WindowOf(limit.KindCalendar, window), k.tx.now)
+	w := grants.WindowOf(limit.KindCalendar, window)
+	return k.findSavedFor(w).Find(w, k.tx.now)
 }
 
-// hasReturned reports whether the period of the account gets back the grants that have ended early.
-func (k *quota) hasReturned() bool {
-	earlier := slices.DeleteFunc(k.findSaved(), func(c savedcount.Count) bool { return !k.head.Saved.Ended.IsDuring(c.In) })
-	_, hasCount := earlier.Find(k.head.Window, k.tx.now)
-	return hasCount || k.head.Saved.Ended.IsDuring(k.head.Window)
+// getsEndedGrants reports whether the account, which moves to another period of p, gets back the grants that have ended early.
+//
+// Grants that have lasted to the end of a month return only to a period that the key has left, and not to any new billing day.
+// If that period can only be a year, another change of the month forgets them, or undoing this change would return them too.
+func (k *quota) getsEndedGrants(p *Policy, next grants.Window) bool {
+	tx, saved := k.tx, &k.head.Saved
+	earlier := slices.DeleteFunc(k.findSavedFor(next), func(c savedcount.Count) bool { return !saved.Ended.IsDuring(c.In) })
+	_, hasCount := earlier.Find(next, tx.now)
+	overlaps := saved.Ended.IsDuring(next)
+	if hasCount || !k.stored.IsMonth() || k.stored.IsShorter(next) {
+		return hasCount || overlaps
+	}
+	rolledBack := policyUndoneAt(tx, p)+tx.calendarShift() >= saved.Ended.At
+	if overlaps && (rolledBack || saved.EndsWith(next)) {
+		return true
+	}
+	changesMonth := overlaps || tx.now < k.stored.End || next.IsShorter(k.stored)
+	hasSavedMonth := slices.ContainsFunc(earlier, func(c savedcount.Count) bool { return c.In.IsMonth() })
+	if changesMonth && saved.OutlastsAnyMonth() && !hasSavedMonth {
+		saved.Ended = grants.Ended{}
+	}
+	return false
 }
 
 // returning is a counter that is about to get a saved count.
@@ -79,15 +97,12 @@ func (k *quota) finishReturn(r returning) {
 }
 
 // findAsReturned finds a key for a reader. If its policy is back in the window of a saved count, tx.v is the counter that
-// the next check will store, and k is open for that.
+// the next check will store, and k is open for that. If the count has missed a renewal, tx.v is empty.
 func (k *quota) findAsReturned(tx *Tx, key []byte) (returned bool) {
 	*k = quota{tx: tx, key: key}
 	k.findCounter(false)
-	if tx.v.Kind == limit.KindNumber || tx.v.Kind == limit.KindData || len(k.findSaved()) == 0 {
-		return false
-	}
 	p := tx.policyOfCounter(key)
-	if p == nil || p.Kind != limit.KindCalendar {
+	if tx.v.Kind == limit.KindNumber || tx.v.Kind == limit.KindData || !k.mayBeBehind(p) {
 		return false
 	}
 	by := tx.Holding(p, key)
@@ -100,6 +115,9 @@ func (k *quota) findAsReturned(tx *Tx, key []byte) (returned bool) {
 	tx.requestUnder(&q, by, 0, limit.Peek, nil)
 	saved, found := k.savedFor(&q.Limit)
 	if !found {
+		if !q.SameWindow && tx.v.Ban == 0 && k.missedRenewal(&q.Limit) {
+			tx.v = limit.Value{}
+		}
 		return false
 	}
 	q.Limit.A = withGrants(saved.Allowance, k.head.Supply().In(&q.Limit))
@@ -127,6 +145,7 @@ func (k *quota) findToInspect(tx *Tx, key []byte) (returned bool) {
 // storeReturned stores what findAsReturned finds, before a change that would otherwise miss the saved count. No keys may be
 // locked together, because overrides of networks are in other stripes.
 func storeReturned(tx *Tx, key []byte) {
+	applyUndo(tx, tx.policyOfCounter(key), key, false)
 	var reader quota
 	if !tx.ks.saved.Load() || !reader.findAsReturned(tx, key) {
 		return
@@ -161,7 +180,8 @@ func (k *quota) resumeHistory(w grants.Window) {
 	}
 	l := tx.ledgerOf(k.key)
 	if !recordsUnder(&l, p) && l.Period.End > w.Start-tx.calendarShift() {
-		l.Epoch = p.HistoryEpoch()
+		undoInHistory(tx, new(standingPolicy(tx, p, k.key)), &l)
+		l.Epoch = historyStamp(p)
 		tx.putLedger(k.key, &l.Head)
 	}
 }

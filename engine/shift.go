@@ -150,9 +150,13 @@ func (s shift) record(db uint8, text []byte) []byte {
 	if db == codec.Overrides {
 		return policy.ShiftOverride(text, s.at)
 	}
+	end, text := savedcount.CutOverrideEnd(text, s.from)
+	if end.Until != 0 {
+		end = savedcount.OverrideEnd{At: min(s.at(end.At), limit.MaxBan), Until: min(s.at(end.Until), limit.MaxBan)}
+	}
 	counts := savedcount.Decode(nil, text, s.from)
 	counts.Shift(s.window)
-	return counts.Append(nil)
+	return counts.Append(end.Append(nil))
 }
 
 // ledger moves a history, and returns since when its usage is in the wrong period, unix ns, or Forever.

@@ -81,7 +81,7 @@ func (ks *Keyspace) LevelOf(db uint8, key []byte) int {
 	if t := sh.tables[db]; t != nil {
 		t.Get(hash, key, &v)
 	}
-	return max(w.Level, v.Level())
+	return max(w.Level, codec.LevelIn(db, &v))
 }
 
 // walkOwned scans the selected database if it may have keys of other slots, and reports whether it has.

@@ -60,7 +60,10 @@ func (tx *Tx) lastLimit(p *Policy, key []byte) (l limit.Params, found bool) {
 	if !tx.records(p) {
 		return l, false
 	}
-	period := tx.ledgerOf(key).Period
+	by := tx.Holding(p, key)
+	history := tx.ledgerOf(key)
+	undoInHistory(tx, by, &history)
+	period := history.Period
 	offset := GrantsOf(tx, p).open(key).limitOffset(&period)
 	return limit.Params{A: max(period.Limit-offset, 0)}, tx.CalendarNow() < period.End
 }

@@ -180,7 +180,8 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grant
 	if missed.Used > 0 {
 		addMissed(&h.Period, missed)
 	}
-	h.Epoch, h.Expires = p.HistoryEpoch(), max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
+	h.Epoch = historyStamp(p)
+	h.Expires = max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
 	if p.Limit.C > by.Limit.C { // a counter that outlived its ledger would be recorded again
 		h.Expires = max(h.Expires, min(tx.calendarAt(&p.Policy, tx.now).End, limit.MaxBan))
 	}
@@ -189,7 +190,7 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grant
 
 // recordsUnder reports whether l has seen every request since p got its History.
 func recordsUnder(l *usagehistory.Ledger, p *Policy) bool {
-	return l.Period.End != 0 && l.Epoch == p.HistoryEpoch()
+	return l.Period.End != 0 && p.HistoryEpoch() <= l.Epoch && l.Epoch <= historyStamp(p)
 }
 
 // counted returns the usage on the counter of a calendar quota, as the next decision would see it.
@@ -203,6 +204,9 @@ func (tx *Tx) counted(p *Policy, key []byte) grants.Usage {
 // addUsage records a request that was allowed under p.
 func (tx *Tx) addUsage(p *Policy, key []byte, c charge) {
 	l := tx.ledgerOf(key)
+	if undoInHistory(tx, p, &l) {
+		tx.putLedger(key, &l.Head)
+	}
 	h := tx.advance(p, key, &l, c.counted)
 	c.addTo(&h.Period)
 	if h != l.Head {
@@ -248,6 +252,7 @@ func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 	var l usagehistory.Ledger
 	if tx.records(p) {
 		l = tx.ledgerOf(key)
+		undoInHistory(tx, p, &l)
 	}
 	if l.Period != (Period{}) && HistoriesOf(tx).lapsed(key, l.Head) {
 		l = usagehistory.Ledger{}
@@ -266,20 +271,26 @@ func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 	slices.Reverse(u.Past)
 }
 
-// NeedsBackfill reports whether Backfill would change the history of a key.
+// NeedsBackfill reports whether Backfill would change a key.
 func (tx *Tx) NeedsBackfill(p *Policy, key []byte) bool {
-	p, _ = tx.LastChecked(p, key)
-	_, changed := tx.backfilled(p, key)
-	return changed
+	by, _ := tx.LastChecked(p, key)
+	_, changed := tx.backfilled(by, key)
+	if changed || policyUndoneAt(tx, p) == 0 {
+		return changed
+	}
+	pending := findPendingUndo(tx, p, by, key)
+	return pending.history || pending.certain
 }
 
 // Backfill brings the history of an idle key up to date with an edit of p, as its next request would: it records what
-// the counter holds from before HISTORY was set, and keeps the periods for longer if that was raised. The server does
-// this for all keys after an edit. The memory limit does not apply: see ledgerNeed.
+// the counter holds from before HISTORY was set, and keeps the periods for longer if that was raised. After a rollback
+// of the calendar, it also moves the key back to its period. The server does this for all keys after an edit.
+// The memory limit does not apply: see ledgerNeed.
 func (tx *Tx) Backfill(p *Policy, key []byte) {
 	if !tx.has(key) {
 		return
 	}
+	applyUndo(tx, p, key, true)
 	p, _ = tx.LastChecked(p, key)
 	one := tx.scratch().one[:]
 	one[0] = Request{Key: key}

@@ -17,7 +17,7 @@ const (
 	backfillTimeout = 10 * time.Second // of one update
 )
 
-// backfill brings the histories of idle keys up to date after HISTORY was set or raised: see engine.Tx.Backfill.
+// backfill brings idle keys up to date after HISTORY was set or raised, or a calendar was rolled back: see engine.Tx.Backfill.
 //
 // Every node walks over its own copy of the keys, at its start too. A follower cannot pass a key that the leader has yet
 // to update, so whichever node leads next finishes the work, and no progress has to be stored.
@@ -39,6 +39,7 @@ type backfill struct {
 type historyOf struct {
 	name          string
 	epoch, period int64
+	edited        int64
 	history       uint16
 }
 
@@ -86,10 +87,11 @@ func (b *backfill) plan(shards *store.ShardMap) {
 	b.edited, b.known = b.state.PoliciesChanged(), map[historyOf]bool{}
 	tx := b.state.Begin(0)
 	for _, p := range tx.Policies() {
-		if !p.Records(tx.CalendarNow()) {
+		if !mayNeedBackfill(tx, p) {
 			continue
 		}
-		h := historyOf{p.Name, p.HistoryEpoch(), p.Limit.C, p.History}
+		edited, _ := p.LastCalendarEdit()
+		h := historyOf{p.Name, p.HistoryEpoch(), p.Limit.C, edited, p.History}
 		b.known[h] = true
 		if !old[h] {
 			b.left = engine.Databases + int(min(b.cursor, 1))
@@ -104,7 +106,7 @@ func (b *backfill) run(ctx context.Context) error {
 		tx := b.state.Begin(0)
 		tx.Select(b.db)
 		next := tx.ScanUsage(nil, b.cursor, backfillStep, func(key []byte) {
-			if p := policyWithHistory(tx, key); p != nil && tx.NeedsBackfill(p, key) {
+			if p := policyToBackfill(tx, key); p != nil && tx.NeedsBackfill(p, key) {
 				keys = append(keys, bytes.Clone(key))
 			}
 		})
@@ -124,7 +126,7 @@ func (b *backfill) run(ctx context.Context) error {
 }
 
 func backfillKey(tx *engine.Tx, key []byte) {
-	if p := policyWithHistory(tx, key); p != nil {
+	if p := policyToBackfill(tx, key); p != nil {
 		tx.Backfill(p, key)
 	}
 }
@@ -149,11 +151,16 @@ func updateDatabase(ctx context.Context, to store.Store, db uint8, change func(t
 	})
 }
 
-// policyWithHistory returns the policy of a stored key if that records usage, or nil.
-func policyWithHistory(tx *engine.Tx, key []byte) *engine.Policy {
+// policyToBackfill returns the policy of a stored key if its keys may need a backfill, or nil.
+func policyToBackfill(tx *engine.Tx, key []byte) *engine.Policy {
 	name, _, named := bytes.Cut(key, []byte(":"))
-	if p := tx.Policy(name); named && p != nil && p.Records(tx.CalendarNow()) {
+	if p := tx.Policy(name); named && p != nil && mayNeedBackfill(tx, p) {
 		return p
 	}
 	return nil
+}
+
+func mayNeedBackfill(tx *engine.Tx, p *engine.Policy) bool {
+	_, isUndo := p.LastCalendarEdit()
+	return isUndo || p.Records(tx.CalendarNow())
 }

@@ -46,6 +46,10 @@ const format7 = 7
 // A may be 0 under any calendar period.
 const format8 = 8
 
+// format9 takes the place of format8 in policies of UndoLevel. After the former history it adds the time and the flags of
+// the last calendar edit, as unsigned varints.
+const format9 = 9
+
 const (
 	flagShadow = 1
 	flagFile   = 2
@@ -88,6 +92,8 @@ func (p *Policy) Append(dst []byte) []byte {
 	}
 	format := byte(Format)
 	switch level := p.Level(); {
+	case level >= UndoLevel:
+		format = format9
 	case level >= OverageLevel:
 		format = format8
 	case level >= InvoiceLevel:
@@ -137,6 +143,10 @@ func (p *Policy) Append(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, uint64(p.recording.lapse.until))
 		dst = binary.AppendUvarint(dst, uint64(p.recording.lapse.retention))
 	}
+	if format >= format9 {
+		dst = binary.AppendUvarint(dst, uint64(p.calendarEdit.at))
+		dst = binary.AppendUvarint(dst, uint64(p.calendarEdit.flags))
+	}
 	if p.Zone != nil {
 		dst = appendZone(dst, p.Zone)
 	}
@@ -149,8 +159,8 @@ func Decode(b []byte) (Policy, error) {
 	if len(b) < 7 {
 		return Policy{}, fmt.Errorf("%w: it is cut short", ErrDamaged)
 	}
-	if b[0] < Format || b[0] > format8 {
-		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format8)
+	if b[0] < Format || b[0] > format9 {
+		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format9)
 	}
 	p := Policy{
 		Kind: limit.Kind(b[1]), Unit: Unit(b[2]), Fail: FailMode(b[3]),
@@ -218,6 +228,13 @@ func Decode(b []byte) (Policy, error) {
 		p.recording.lapse.retention, rest = number(rest)
 		if rest == nil {
 			return Policy{}, fmt.Errorf("%w: it ends within its former history", ErrDamaged)
+		}
+	}
+	if b[0] >= format9 {
+		p.calendarEdit.at, rest = number(rest)
+		p.calendarEdit.flags, rest = number(rest)
+		if rest == nil {
+			return Policy{}, fmt.Errorf("%w: it ends within its last calendar edit", ErrDamaged)
 		}
 	}
 	if b[4]&flagZone != 0 {

@@ -98,7 +98,7 @@ func (s *Set) SetNow(now int64) { s.now = now }
 // recordingOf returns the recording of p when it replaces old, which may be nil.
 func (s *Set) recordingOf(p *Policy, old *Named) recording {
 	switch epoch := max(s.now, s.mark+1); {
-	case s.keepsLapses && old != nil && (old.History > 0 || !old.recording.lapse.isObsolete(s.now)):
+	case s.writeLevel >= InvoiceLevel && old != nil && (old.History > 0 || !old.recording.lapse.isObsolete(s.now)):
 		return s.continueRecording(p, &old.Policy)
 	case p.History == 0:
 		return recording{}
@@ -169,6 +169,8 @@ func (p *Policy) checkHistory() error {
 		return errors.New("its history begins at no possible time")
 	case p.recording.lapse.until > limit.MaxBan, p.recording.lapse.retention > limit.MaxBan:
 		return errors.New("its former history ends at no possible time")
+	case p.calendarEdit.at >= limit.MaxBan:
+		return errors.New("the time of its last calendar edit is out of range")
 	case p.History > maxHistory:
 		return fmt.Errorf("a history has at most %d periods, not %d", maxHistory, p.History)
 	}

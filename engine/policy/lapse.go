@@ -79,7 +79,7 @@ func (p *Policy) RetentionAt(now int64) int64 {
 
 // SetLevel gives the format level that the edits that follow may write. Below InvoiceLevel they have no grace period,
 // and a History that comes back begins anew.
-func (s *Set) SetLevel(level int) { s.keepsLapses = level >= InvoiceLevel }
+func (s *Set) SetLevel(level int) { s.writeLevel = level }
 
 // continueRecording is recordingOf for an old policy that has a History or a lapse.
 func (s *Set) continueRecording(p, old *Policy) recording {
@@ -197,10 +197,14 @@ func (a *Attachments) tombstoneLevel() (level int) {
 		if !strings.HasPrefix(name, tombstonePrefix) {
 			continue
 		}
-		if record[0] >= format8 {
-			return OverageLevel
+		switch {
+		case record[0] >= format9:
+			return UndoLevel
+		case record[0] == format8:
+			level = OverageLevel
+		default:
+			level = max(level, InvoiceLevel)
 		}
-		level = InvoiceLevel
 	}
 	return level
 }

@@ -51,6 +51,8 @@ type Policy struct {
 	recording recording // of its History; a Set gives it
 	since     int64     // when a lifetime quota began, unix seconds; a Set gives it
 
+	calendarEdit calendarEdit // a Set gives it
+
 	// Migrated, in the record of a rule, says that none of its counters is left under a former key.
 	Migrated bool
 }

@@ -30,6 +30,9 @@ func (s *Set) Rules() (all []*Named) {
 
 // Level is the format level that a program must know to read the policy.
 func (p *Policy) Level() int {
+	if p.calendarEdit.at != 0 {
+		return UndoLevel
+	}
 	if p.zeros || isZeroQuota(p.Kind, p.Limit) {
 		return OverageLevel
 	}

@@ -79,7 +79,7 @@ type Set struct {
 	byName map[string]*Named
 	rules  int // how many of them are records of rules
 	file   File
-	mark   int64 // the highest Overrides or HistoryEpoch that a policy has had
+	mark   int64 // the highest Overrides, HistoryEpoch or LastCalendarEdit that a policy has had
 	ended  int64 // the latest beginning of a lifetime quota that was deleted, unix seconds
 
 	retired     map[string]retiree // no name is in both maps
@@ -97,9 +97,9 @@ type Set struct {
 	tierBytes int   // of the policies that edits counts
 	now       int64 // see SetNow
 
-	keepsLapses bool       // see SetLevel
-	lost        []lostTime // see TakeGaps
-	pruned      bool       // see dropObsoleteTombstones
+	writeLevel int        // see SetLevel
+	lost       []lostTime // see TakeGaps
+	pruned     bool       // see dropObsoleteTombstones
 
 	ownRetired bool // retired is not shared with another Set
 }
@@ -113,7 +113,8 @@ type File struct {
 // Edit is a copy, to be changed.
 func (s *Set) Edit() *Set {
 	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, mark: s.mark, ended: s.ended, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments, now: s.now}
-	c.keepsLapses, c.lost = s.keepsLapses, slices.Clone(s.lost)
+	c.writeLevel = s.writeLevel
+	c.lost = slices.Clone(s.lost)
 	if c.byName == nil {
 		c.byName = make(map[string]*Named)
 	}
@@ -209,7 +210,9 @@ func (s *Set) replace(p Policy) {
 		p.copyMarks(&old.Policy)
 		p.Migrated = p.Migrated || old.Migrated
 	}
-	p.recording = s.recordingOf(&p, cmp.Or(s.takeTombstone(p.Name), s.kept(p.Name)))
+	former := cmp.Or(s.takeTombstone(p.Name), s.kept(p.Name))
+	p.recording = s.recordingOf(&p, former)
+	p.calendarEdit = s.calendarEditOf(&p, former)
 	p.since = s.beginningOf(&p, s.kept(p.Name))
 	s.put(p)
 }
@@ -287,9 +290,9 @@ func (s *Set) put(p Policy) {
 	if s.byName[p.Name] == nil && IsRule(p.Name) {
 		s.rules++
 	}
-	s.mark = max(s.mark, p.Overrides, p.recording.epoch)
+	s.mark = max(s.mark, p.Overrides, p.recording.epoch, p.calendarEdit.at)
 	s.tierBytes += len(p.Tiers.packed)
-	if p.HasLapsed() {
+	if p.HasLapsed() || p.calendarEdit.at != 0 {
 		s.edits++ // its record may exceed editBytes
 	}
 	n := named(p, slot)

@@ -194,7 +194,7 @@ func (co *Coordinator) move(ctx context.Context, to int, slots []uint16, keys *k
 						what = "receipts of request IDs"
 					case policy.OverageLevel:
 						what = "kept units, overage or a newer usage history"
-					case policy.SavedCountLevel:
+					case policy.SavedCountLevel, policy.UndoLevel:
 						what = "the saved count of an edited quota"
 					}
 					return nil, rpc.Errorf("slot %d has %s, and shard %d has not reported format level %d: upgrade all its nodes", n, what, to, need)

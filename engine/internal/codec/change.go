@@ -50,7 +50,8 @@ const MaxKey = 4096
 //	12 gaps, unrecorded usage and their databases; former histories of policies; tails of ledgers and grants (policy.InvoiceLevel)
 //	13 kept grants, the overage of counters, itemized periods of ledgers, a limit of 0 for any period (policy.OverageLevel)
 //	14 saved counts and their databases, the saved part of grants (policy.SavedCountLevel)
-//	15 attachments that state a level (policy.LevelPrefix), for rules with computed rates or the key all
+//	15 attachments that state a level (policy.LevelPrefix), for rules with computed rates or the key all;
+//	   calendar edits of policies, the end of an override among saved counts (policy.UndoLevel)
 const FormatLevel = 15
 
 // Errors of reading encoded bytes.

@@ -1,6 +1,8 @@
 package codec
 
 import (
+	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/engine/internal/savedcount"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -26,10 +28,29 @@ func (w *Written) Count(db uint8) {
 	}
 }
 
+// LevelIn is the Level of a value in a database. Saved counts are strings, whose level depends on their text.
+func LevelIn(db uint8, v *limit.Value) int {
+	if db >= Saved && hasOverrideEnd(v) {
+		return policy.UndoLevel
+	}
+	return v.Level()
+}
+
+func hasOverrideEnd(v *limit.Value) bool {
+	record, ok := v.Object.(*data.Object)
+	if !ok || record.Type() != data.String {
+		return false
+	}
+	var text data.Value
+	record.Open(&text)
+	end, _ := savedcount.CutOverrideEnd(text.Text(), 0)
+	return end.Until != 0
+}
+
 // Put appends the value of a key.
 func (w *Written) Put(dst []byte, db uint8, key []byte, v *limit.Value) []byte {
 	w.Count(db)
-	w.Level = max(w.Level, v.Level())
+	w.Level = max(w.Level, LevelIn(db, v))
 	return AppendPut(dst, db, key, v)
 }
 
@@ -43,6 +64,10 @@ func (w *Written) Saved(dst []byte, db uint8, key, value []byte) []byte {
 		w.Level = max(w.Level, policy.InvoiceLevel, levelOfTail(value))
 	default:
 		w.Level = max(w.Level, limit.LevelOf(value))
+		if db >= Saved {
+			v, _, _ := limit.DecodeValue(value)
+			w.Level = max(w.Level, LevelIn(db, &v))
+		}
 		return append(AppendHead(dst, OpPut, db, key), value...)
 	}
 	return append(appendNumbers(AppendHead(dst, OpPatch, db, key), int64(len(value))), value...)

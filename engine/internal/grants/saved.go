@@ -28,6 +28,12 @@ type Ended struct {
 // HasEnded reports whether there are grants that Restore may still bring back.
 func (s *Saved) HasEnded(now int64) bool { return now < s.Until && s.Ended.Units+s.Ended.KeptSpent > 0 }
 
+// EndsWith reports whether w ends with the latest period that the key has left.
+func (s *Saved) EndsWith(w Window) bool { return w.Matches(Window{Start: w.Start, End: s.Until}) }
+
+// OutlastsAnyMonth reports whether that period went on for a whole month after the grants had ended.
+func (s *Saved) OutlastsAnyMonth() bool { return s.Until-s.Ended.At >= longestMonth }
+
 // Save says that the key leaves a period with that end. From now on the account has the overage, which is r so far.
 func (h *Head) Save(end int64, r Running, now int64) {
 	if now >= h.Saved.Until {

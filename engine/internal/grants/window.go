@@ -23,6 +23,12 @@ func (w Window) IsShorter(other Window) bool { return w.End-w.Start < (other.End
 // HasPeriodOf reports whether both are days, weeks, months or years.
 func (w Window) HasPeriodOf(other Window) bool { return !w.IsShorter(other) && !other.IsShorter(w) }
 
+// longestMonth is the length of a month of 31 days without a change of daylight saving time, ns.
+const longestMonth = 31 * 24 * 3600 * 1_000_000_000
+
+// IsMonth reports whether w is a month, from any billing day.
+func (w Window) IsMonth() bool { return w.HasPeriodOf(Window{End: longestMonth}) }
+
 // Matches reports whether both are the same window, apart from the offset of the clock.
 func (w Window) Matches(other Window) bool {
 	return max(w.Start-other.Start, other.Start-w.Start, w.End-other.End, other.End-w.End) <= clockSlack

@@ -24,6 +24,19 @@ func TestStoredForm(t *testing.T) {
 	}
 }
 
+const storedWithEnd = "\x02\x07\x09" + stored
+
+func TestStoredFormWithTheEndOfAnOverride(t *testing.T) {
+	end, counts := CutOverrideEnd([]byte(storedWithEnd), 8)
+	again := Decode(nil, counts, 8).Append(end.Append(nil))
+	if end != (OverrideEnd{At: 7, Until: 9}) || string(again) != storedWithEnd {
+		t.Errorf("%+v, %q", end, again)
+	}
+	if end, counts := CutOverrideEnd([]byte(storedWithEnd), 9); end != (OverrideEnd{}) || string(counts) != stored {
+		t.Errorf("after its window: %+v, %q", end, counts)
+	}
+}
+
 func TestTheCountThatEndsFirstMakesRoom(t *testing.T) {
 	var all Counts
 	for end := int64(100); end > 0; end-- {
@@ -36,7 +49,12 @@ func TestTheCountThatEndsFirstMakesRoom(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(stored))
+	f.Add([]byte(storedWithEnd))
 	f.Fuzz(func(t *testing.T, record []byte) {
+		end, record := CutOverrideEnd(record, 0)
+		if again, _ := CutOverrideEnd(end.Append(nil), 0); again != end {
+			t.Fatalf("%+v is read as %+v", end, again)
+		}
 		all := Decode(nil, record, 0)
 		if again := Decode(nil, all.Append(nil), 0); !slices.Equal(again, all) || len(all) > maxCounts {
 			t.Fatalf("%+v is read as %+v", all, again)

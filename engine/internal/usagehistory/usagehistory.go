@@ -63,7 +63,7 @@ func (p *Period) Remaining() int64 {
 // Start, or else adds a later one. So a change is absolute, and its size does not depend on the length of the history.
 type Head struct {
 	Expires int64  // when its retention ends, unix ns: see Release
-	Epoch   int64  // the HistoryEpoch of the policy under which it has last recorded
+	Epoch   int64  // the HistoryEpoch of the policy under which it has last recorded, or a later LastCalendarEdit
 	Opened  int64  // the time of decisions from which on requests count in the last period, unix ns
 	Keep    int64  // how many periods before the last one are kept
 	Period  Period // of a ledger, the last one; zero: none

@@ -1,0 +1,224 @@
+package engine
+
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/savedcount"
+	"github.com/stint-dev/stint/engine/internal/usagehistory"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// A key follows a new calendar at its next check, so a wrong edit leaves idle keys alone. An undo cannot wait for that check:
+// a key that stays in the wrong year would miss its renewal and its invoice. So the count, the grants and the history of a key
+// end with the period in which the change was undone. An undo is a rollback of the policy, or the end of an override.
+//
+// Readers and checks derive this from the time of the undo. applyUndo stores the result, before a later change replaces that time.
+
+// policyUndoneAt returns when an edit has brought back the calendar of p, unix ns of the wall clock, or 0. p may be nil.
+func policyUndoneAt(tx *Tx, p *Policy) int64 {
+	if p == nil {
+		return 0
+	}
+	at, isUndo := p.LastCalendarEdit()
+	if !isUndo || tx.scratch().changesOverrides {
+		return 0
+	}
+	return at
+}
+
+// missedUndo returns the time of an undo that the counter, which was found, has not followed into a calendar window. The
+// time is unix ns of the wall clock, or 0 if there is no such undo.
+func (k *quota) missedUndo(window *limit.Params) int64 {
+	tx := k.tx
+	stored := grants.WindowOf(tx.v.Kind, &tx.v.Limit)
+	current := grants.WindowOf(limit.KindCalendar, window)
+	isCounter := tx.v.Kind != limit.None && tx.v.Kind != limit.KindNumber && tx.v.Kind != limit.KindData
+	if !isCounter || stored.Matches(current) || tx.scratch().changesOverrides {
+		return 0
+	}
+	p := tx.policyOfCounter(k.key)
+	if p == nil {
+		return 0
+	}
+	at, isUndo := p.LastCalendarEdit()
+	isUndo = isUndo && current.HasPeriodOf(grants.Window{End: p.Limit.C}) // otherwise an override decides
+	if ended := k.findOverrideEnd().At - tx.calendarShift(); ended > 0 && ended >= at {
+		at = ended
+		isUndo = ended <= tx.CalendarNow()
+	}
+	if !isUndo || stored.Start > at {
+		return 0
+	}
+	return at
+}
+
+// missedRenewal reports whether the count of the counter, which was found, has ended before a calendar window because of an undo.
+func (k *quota) missedRenewal(window *limit.Params) bool {
+	at := k.missedUndo(window)
+	return at > 0 && at+k.tx.calendarShift() < window.B
+}
+
+// findSavedFor is findSaved without the counts from before an undo, if the window w has begun since. A wrong billing day
+// would otherwise carry its count into the next month.
+func (k *quota) findSavedFor(w grants.Window) savedcount.Counts {
+	all := k.findSaved()
+	if len(all) == 0 {
+		return all
+	}
+	at := policyUndoneAt(k.tx, k.tx.policyOfCounter(k.key))
+	if at == 0 || w.Start <= at+k.tx.calendarShift() {
+		return all
+	}
+	return slices.DeleteFunc(all, func(c savedcount.Count) bool { return max(c.In.Start, c.Next.Start) <= at })
+}
+
+// undoMissedByGrants returns the time of an undo of p that the stored account has not followed, unix ns, or 0. period is the
+// key's period at that time. Overrides do not matter, because grants follow a standing one at once, and no temporary one.
+func (k *quota) undoMissedByGrants(p *Policy) (at int64, period grants.Window) {
+	tx := k.tx
+	at = policyUndoneAt(tx, p)
+	if at == 0 || k.head.End == 0 || k.head.Start > at {
+		return 0, period
+	}
+	at += tx.calendarShift()
+	standing := standingPolicy(tx, p, k.key)
+	period = windowAt(tx, &standing, at)
+	if standing.Limit.C != p.Limit.C || k.head.Matches(period) {
+		return 0, period
+	}
+	return at, period
+}
+
+// replayUndo moves the head into a period that is over, as a check at the time of the undo would have.
+func (k *quota) replayUndo(at int64, period grants.Window) {
+	h := &k.head
+	if at >= h.End {
+		h.EndPeriod(h.End)
+	} else if k.tx.now < h.End { // the undo may be undone in turn
+		h.Save(h.End, k.running(k.overage()), at)
+	}
+	if h.Saved.HasEnded(at) && h.Saved.Ended.IsDuring(period) {
+		h.Restore(h.Running)
+	}
+	h.Window = period
+	k.stored = period
+}
+
+// windowAt returns the window of a calendar quota at a time of decisions, unix ns.
+func windowAt(tx *Tx, p *Policy, at int64) grants.Window {
+	w := tx.calendarAt(&p.Policy, at)
+	return grants.Window{Start: w.Start, End: w.End}
+}
+
+// historyStamp is the Epoch of a ledger that is written under p now. The stamp tells whether a ledger has seen an undo.
+func historyStamp(p *Policy) int64 {
+	edited, _ := p.LastCalendarEdit()
+	return max(p.HistoryEpoch(), edited)
+}
+
+// undoInHistory gives the last period of l the end that a request would have given it just after an undo, and reports whether
+// l has changed. p has the key's overrides.
+func undoInHistory(tx *Tx, p *Policy, l *usagehistory.Ledger) bool {
+	at, isUndo := p.LastCalendarEdit()
+	if !isUndo || l.Epoch == 0 || l.Epoch >= at || l.Period.End <= at {
+		return false
+	}
+	by, own := tx.billed(p)
+	today := own.Today(at)
+	moved, fresh := l.Current(limit.CalendarLimitOf(by.At(at)), at, today)
+	if !fresh && moved.End != l.Period.End {
+		l.Period.End = moved.End
+		l.Period.LastDay = max(own.Zone.Date(moved.End-1), today)
+		l.Expires = max(l.Expires, tx.ledgerExpiry(&by, moved.End))
+	}
+	if recordsUnder(l, p) {
+		l.Epoch = historyStamp(p)
+	} else {
+		l.Epoch = 0 // the ledger has missed requests, and must keep saying so
+	}
+	return true
+}
+
+// mayBeBehind reports whether the key can be behind an undo of p, which may be nil. tx.v stays.
+func (k *quota) mayBeBehind(p *Policy) bool {
+	if p == nil || p.Kind != limit.KindCalendar {
+		return false
+	}
+	saved, end := k.findSavedRecord()
+	return len(saved) > 0 || end.At > 0 || policyUndoneAt(k.tx, p) > 0
+}
+
+// pendingUndo says which records of a key are behind an undo.
+type pendingUndo struct {
+	history bool
+	quota   bool // the grants, or a counter that would outlast the period of the undo
+
+	// certain says that the quota is known to have been under the wrong calendar, or that its period is over.
+	certain bool
+}
+
+// findPendingUndo looks at a key of p. by is the key's LastChecked.
+func findPendingUndo(tx *Tx, p, by *Policy, key []byte) (pending pendingUndo) {
+	if tx.records(by) {
+		l := tx.ledgerOf(key)
+		pending.history = undoInHistory(tx, by, &l)
+	}
+	k := quota{tx: tx, key: key}
+	if a := findAccount(tx, p, key); a != nil {
+		stored := a.Head
+		k.head = stored
+		at, period := k.undoMissedByGrants(p)
+		// An account whose kept units were all spent expires with its period, and could not return them afterwards.
+		mayReturnKept := stored.Saved.HasEnded(tx.now) && stored.Kept+stored.Saved.Ended.KeptSpent > 0
+		k.open(tx, p, key)
+		pending.quota = at > 0 && k.isInUse()
+		pending.certain = pending.quota && stored.Saved.Until != 0 && (stored.End > period.End || mayReturnKept)
+	}
+	k.findCounter(false)
+	var q request
+	tx.requestUnder(&q, by, 0, limit.Peek, nil)
+	if q.SameWindow || k.missedUndo(&q.Limit) == 0 {
+		return pending
+	}
+	counter := tx.v
+	counter.Ban = 0
+	renewed := k.missedRenewal(&q.Limit)
+	if counter.Expiry() > q.Limit.C || (renewed && counter.Expiry() > tx.now) {
+		_, returns := k.savedFor(&q.Limit)
+		pending.quota = true
+		pending.certain = pending.certain || returns || renewed
+	}
+	return pending
+}
+
+// applyUndo stores what an undo means for a key of p, which may be nil. No keys may be locked together, because overrides of
+// networks are in other stripes.
+//
+// The server's walk over all keys sets onlyCertain. A second rollback brings the mistake back, and must not convert every key.
+func applyUndo(tx *Tx, p *Policy, key []byte, onlyCertain bool) {
+	k := quota{tx: tx, key: key}
+	if tx.preparing || !tx.has(key) || !k.mayBeBehind(p) {
+		return
+	}
+	by, _ := tx.LastChecked(p, key)
+	pending := findPendingUndo(tx, p, by, key)
+	if pending.history {
+		l := tx.ledgerOf(key)
+		undoInHistory(tx, by, &l)
+		tx.putLedger(key, &l.Head)
+	}
+	if pending.certain || (pending.quota && !onlyCertain) {
+		convertQuota(tx, p, by, key)
+	}
+}
+
+// convertQuota moves the counter and the grants of a key of p into the current period, as a denied check under by would.
+func convertQuota(tx *Tx, p, by *Policy, key []byte) {
+	q := request{quota: &tx.scratch().quota}
+	q.quota.openRunning(tx, p, key, limit.Consume)
+	q.quota.findCounter(true)
+	tx.requestUnder(&q, by, 0, limit.Force, nil)
+	q.CostFollows = true
+	_ = tx.charge(key, &q) // without memory, the next check converts the counter
+}

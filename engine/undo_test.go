@@ -1,0 +1,172 @@
+package engine
+
+import (
+	"testing"
+
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Random histories are in TestAnUndoReachesAnIdleKey. These tests have the exact numbers, and the counts that must stay.
+
+func (b *books) remaining() int64 { return b.decide(0, limit.Peek).Remaining }
+
+func (b *books) endOverrides() { b.do(func(tx *Tx, p *Policy) { tx.DeleteOverride(p, acmeKey) }) }
+
+func (b *books) restart(t *testing.T) {
+	b.direct = restore(t, b.now.UnixNano(), dumped(b.direct, 1000))
+}
+
+func TestAnIdleKeyRenewsAfterAnUndo(t *testing.T) {
+	for _, history := range []string{" HISTORY 12", ""} {
+		edit := func(wrong string) func(*books) {
+			return func(b *books) { b.set(wrong + history); b.use(1); b.set("100 month" + history) }
+		}
+		for what, turn := range map[string]func(*books){
+			"a year":              edit("100 year"),
+			"a billing day":       edit("100 month DAY 5"),
+			"an expired override": func(b *books) { b.override("50000 year FOR 1d"); b.use(1) },
+			"a deleted override":  func(b *books) { b.override("50000 year"); b.use(1); b.endOverrides() },
+			"a block after the override": func(b *books) {
+				b.override("50000 year FOR 1d")
+				b.use(1)
+				b.at("2030-01-20")
+				b.override("BLOCK FOR 1h")
+			},
+			"another mistake in February": func(b *books) {
+				edit("100 year")(b)
+				b.backfill()
+				b.at("2030-02-01")
+				b.set("100 week" + history)
+				b.set("100 month" + history)
+			},
+		} {
+			b := newBooks(t, "2030-01-10", "100 month"+history)
+			b.use(99)
+			turn(b)
+			b.restart(t)
+			b.at("2030-02-01 00:01")
+			b.do(func(tx *Tx, _ *Policy) {
+				if info, found := tx.Inspect(acmeKey); found {
+					t.Errorf("%s%s: INSPECT has %+v", what, history, info)
+				}
+			})
+			if left := b.remaining(); left != 100 {
+				t.Errorf("%s%s: February has %d left", what, history, left)
+			}
+			b.use(3)
+			if got := b.invoices(); history != "" && got != "100 3" {
+				t.Errorf("%s: the invoices are %s", what, got)
+			}
+		}
+	}
+}
+
+// A count ends early only if its calendar was undone in an earlier period.
+func TestAnUndoResetsNoLaterCount(t *testing.T) {
+	for what, turn := range map[string]func(*books){
+		"an edit to days":            func(b *books) { b.use(70); b.set("100 day") },
+		"a billing day":              func(b *books) { b.use(70); b.override("DAY 15") },
+		"a throttle":                 func(b *books) { b.use(70); b.override("100 day FOR 9d") },
+		"a standing day":             func(b *books) { b.use(70); b.override("100 day") },
+		"an override that runs on":   func(b *books) { b.override("100 year FOR 90d"); b.use(70); b.at("2030-03-10") },
+		"an override until March":    func(b *books) { b.override("100 year FOR 45d"); b.use(70); b.at("2030-03-10") },
+		"an override until December": func(b *books) { b.override("100 year FOR 320d"); b.use(70); b.at("2030-12-10") },
+		"an override ended in March": func(b *books) { b.override("100 year"); b.use(70); b.at("2030-03-10"); b.endOverrides() },
+		"an extended override": func(b *books) {
+			b.override("100 year FOR 1d")
+			b.use(70)
+			b.override("100 year FOR 45d")
+			b.at("2030-03-10")
+		},
+		"a rollback in February": func(b *books) { b.set("100 year"); b.use(70); b.at("2030-02-10"); b.set("100 month") },
+	} {
+		b := newBooks(t, "2030-01-10", "100 month")
+		b.set("100 week")
+		b.set("100 month")
+		b.at("2030-01-20")
+		turn(b)
+		b.now = b.now.AddDate(0, 0, 2)
+		if left := b.remaining(); left != 30 {
+			t.Errorf("%s leaves %d, want 30", what, left)
+		}
+	}
+}
+
+func TestAnUndoEndsNoLaterGrant(t *testing.T) {
+	b := newBooks(t, "2030-01-10", "100 month")
+	b.override("100 year")
+	b.do(func(tx *Tx, _ *Policy) { mustGrant(t, tx, "order", 50) })
+	b.use(120)
+	b.set("100 week")
+	b.set("100 month")
+	b.at("2030-03-10")
+	b.endOverrides()
+	if left := b.remaining(); left != 30 {
+		t.Errorf("%d are left, want 30", left)
+	}
+}
+
+func TestASecondRollbackLeavesIdleCountersAlone(t *testing.T) {
+	b := newBooks(t, "2030-01-10", "100 month")
+	b.use(70)
+	for _, spec := range []string{"100 day", "100 month", "100 day", "100 month"} {
+		b.set(spec)
+		b.backfill()
+		b.now = b.now.AddDate(0, 0, 2)
+	}
+	if left := b.remaining(); left != 30 || b.direct.saved.Load() {
+		t.Errorf("%d are left, want 30 without a saved count", left)
+	}
+}
+
+func TestAnExpiredGrantStaysExpired(t *testing.T) {
+	for what, change := range map[string]func(*books){
+		"the key's billing day":    func(b *books) { b.override("DAY 15") },
+		"the policy's billing day": func(b *books) { b.set("1000 month DAY 15") },
+		"a billing day and its end": func(b *books) {
+			b.override("DAY 15")
+			b.at("2030-02-20")
+			b.endOverrides()
+		},
+		"a wrong period and its rollback": func(b *books) {
+			b.set("1000 day")
+			b.use(0)
+			b.at("2030-02-12")
+			b.set("1000 month")
+		},
+	} {
+		for _, used := range []int64{9000, 0} {
+			b := newBooks(t, "2030-01-10", "1000 month")
+			b.override("50000 year")
+			b.do(func(tx *Tx, _ *Policy) { mustKeep(t, tx, "credits", 10_000) })
+			b.endOverrides()
+			b.do(func(tx *Tx, _ *Policy) { mustGrant(t, tx, "top-up", 5000) })
+			b.at("2030-02-10")
+			if used > 0 {
+				b.use(used)
+			}
+			change(b)
+			if left := b.use(0).Remaining; left != 11_000-used {
+				t.Errorf("%s after %d used leaves %d, want %d", what, used, left, 11_000-used)
+			}
+		}
+	}
+}
+
+func TestAGrantReturnsToThePeriodThatItLeft(t *testing.T) {
+	for _, c := range []struct{ right, wrong, back string }{
+		{"1000 year", "1000 month", "2030-04-10"},
+		{"1000 month", "1000 month DAY 15", "2030-01-20"},
+	} {
+		b := newBooks(t, "2030-01-10", c.right)
+		b.do(func(tx *Tx, _ *Policy) { mustGrant(t, tx, "top-up", 5000) })
+		b.set(c.wrong)
+		b.use(0)
+		b.at(c.back)
+		b.use(0)
+		b.set(c.right)
+		if left := b.remaining(); left != 6000 {
+			t.Errorf("%+v leaves %d", c, left)
+		}
+	}
+}
