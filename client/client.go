@@ -3,7 +3,8 @@
 //
 //	limits, err := client.New(client.Options{
 //		Addrs: []string{"127.0.0.1:6390"},
-//		Mode:  client.Policy, // in an outage, each limit fails as its policy says
+//		Mode:  client.Policy,   // in an outage, each limit fails as its policy says
+//		Retry: 5 * time.Second, // limits hold through a failover or a restart
 //	})
 //	if err != nil {
 //		log.Fatal(err)
@@ -95,7 +96,7 @@ type Options struct {
 	// outage until so much time has passed since the call began: 5 s outlast a failover. The server counts it once.
 	// Timeout then bounds each attempt, and Mode applies after the last. Retries also end at the deadline of the
 	// context, and after half of the receipt's TTL, so by default after 15 s. Refund and a raise by Override are
-	// never sent again.
+	// never sent again. Without Retry, Mode applies to the checks that meet a failover, so a spent key can pass.
 	//
 	// If a check that may have been applied ends in an error or a denial, the client cancels it in the background.
 	// After an attempt whose reply is lost, the next ones ask for a TTL of at least 10 minutes, because a frozen node

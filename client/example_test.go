@@ -13,6 +13,7 @@ import (
 // the limit, here one of four.
 func Example() {
 	limits, err := client.New(client.Options{
+		// No Retry, because each check would wait for the server first. Most programs set Retry: 5 * time.Second.
 		Addrs:     []string{"127.0.0.1:1"},
 		Mode:      client.Local,
 		Instances: 4,
@@ -37,7 +38,9 @@ func Example() {
 
 // A job that may wait asks until it is its turn, but not for longer than a minute.
 func ExampleWait() {
-	limits, err := client.New(client.Options{Addrs: []string{"127.0.0.1:1"}, Mode: client.Policy})
+	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // with a server: Addrs and Retry
+		"imports": "10 1/s",
+	}})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -47,12 +50,12 @@ func ExampleWait() {
 		return limits.Limit(ctx, "imports", "customer-7", client.Cost(3))
 	})
 	fmt.Println(answer.Allowed, answer.Reason, err)
-	// Output: true open <nil>
+	// Output: true local <nil>
 }
 
-// At most three reports are made at a time, in all processes together.
+// At most three reports are made at a time. With a server, that holds for all processes together.
 func ExampleClient_Hold() {
-	limits, err := client.New(client.Options{Addrs: []string{"127.0.0.1:1"}, Mode: client.Local})
+	limits, err := client.New(client.Options{Mode: client.Local}) // with a server: Addrs and Retry
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -75,7 +78,7 @@ func ExampleClient_Hold() {
 
 // An answer of a language model costs as many tokens as it has. An estimate is reserved first, and settled afterwards.
 func ExampleClient_Reserve() {
-	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // or Addrs of a server
+	limits, err := client.New(client.Options{Mode: client.Local, Policies: map[string]string{ // with a server: Addrs and Retry
 		"tokens":  "10000 1/h",
 		"streams": "concurrency 4 10m",
 	}})

@@ -2,7 +2,8 @@
 //
 //	limits, err := client.New(client.Options{
 //		Addrs: []string{"127.0.0.1:6390"},
-//		Mode:  client.Policy, // in an outage, each limit fails as its policy says
+//		Mode:  client.Policy,   // in an outage, each limit fails as its policy says
+//		Retry: 5 * time.Second, // limits hold through a failover or a restart
 //	})
 //	if err != nil {
 //		log.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/client/httplimit"
 )
 
-// The examples need no server. With one, Addrs is its address and Mode says what happens when it is down.
+// The examples need no server. With one, set Addrs, Mode and Retry as the package comment does.
 func newClient() *client.Client {
 	limits, err := client.New(client.Options{
 		Mode: client.Local,

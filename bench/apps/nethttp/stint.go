@@ -1,15 +1,23 @@
 package main
 
 import (
+	"cmp"
 	"log"
 	"net/http"
+	"os"
+	"time"
 
 	"github.com/stint-dev/stint/client"
 	"github.com/stint-dev/stint/client/httplimit"
 )
 
+// limitRequests takes Options.Retry from the environment variable RETRY.
 func limitRequests(next http.Handler, addr string) http.Handler {
-	limits, err := client.New(client.Options{Addrs: []string{addr}, Mode: client.Policy})
+	retry, err := time.ParseDuration(cmp.Or(os.Getenv("RETRY"), "5s"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	limits, err := client.New(client.Options{Addrs: []string{addr}, Mode: client.Policy, Retry: retry})
 	if err != nil {
 		log.Fatal(err)
 	}
