@@ -1,10 +1,11 @@
-// What the README's recipes leave to the reader. The model sends 98 tokens, and then stalls.
+// What the README's recipes leave to the reader. The model sends 98 tokens, and then stalls until the file `resume` exists.
+import { existsSync } from "node:fs";
 import { appendFile } from "node:fs/promises";
 import { setTimeout } from "node:timers/promises";
 
 async function* create(_, { signal }) {
   yield { choices: [{ delta: { content: "x".repeat(98) } }] };
-  await setTimeout(600_000, undefined, { signal });
+  while (!existsSync("resume")) await setTimeout(20, undefined, { signal });
 }
 
 export const MODEL = "model";

@@ -1,4 +1,4 @@
-"""What the README's recipes leave to the reader. The model sends 98 tokens, and then stalls."""
+"""What the README's recipes leave to the reader. The model sends 98 tokens, and then stalls until the file `resume` exists."""
 
 import asyncio
 import json
@@ -12,10 +12,13 @@ TEXT = "x" * 98
 count_tokens = len
 
 
+def is_stalled() -> bool:
+    return not Path("resume").exists()
+
+
 def generate() -> Iterator[str]:
-    """Goes on, at no cost, once the file `resume` exists."""
     yield TEXT
-    while not Path("resume").exists():
+    while is_stalled():
         time.sleep(0.02)
     yield ""
 
@@ -29,7 +32,8 @@ class Completion:
 
     async def __aiter__(self) -> AsyncIterator[SimpleNamespace]:
         yield SimpleNamespace(usage=None, choices=[SimpleNamespace(delta=SimpleNamespace(content=TEXT))])
-        await asyncio.Event().wait()
+        while is_stalled():
+            await asyncio.sleep(0.02)
 
 
 async def create_completion(**_: object) -> Completion:

@@ -1,7 +1,8 @@
-"""Stops each host in mid-stream as a deploy does: a signal, and SIGKILL after the grace period.
+"""Stops each host as a deploy does: a signal, and SIGKILL after the grace period.
 
-The programs are the READMEs' recipes. The command lines and the grace periods come from the reference. Each case runs twice:
-with stint healthy the bill must be exact, and with stint down the callback must get the record that corrects it.
+The programs are the READMEs' recipes. The command lines and the grace periods come from the reference. Each host is stopped in mid-stream,
+and with a queued cost and no open request. Both run twice: if stint is reachable in time, the bill must be exact, and with stint down the callback
+must get the record that corrects the bill.
 """
 
 import contextlib
@@ -19,6 +20,7 @@ from typing import NamedTuple
 from lib.ports import free_port
 from lib.script import DEADLINE, ROOT, STINT, Failure, attempts, run
 
+from .bottleneck import Bottleneck
 from .install import Workspace
 from .readme import JAVASCRIPT, PYTHON, code
 from .scene import PROGRAMS, Scene
@@ -28,6 +30,8 @@ CELERY = "celery==5.7.0", "packaging==26.4"  # kombu's Redis transport imports t
 PROMPT = "hi"
 ESTIMATE = 5000
 COST = 100  # the prompt, and what stop_model sends
+QUEUED = "settlements wait in memory"  # both clients log this
+RECOVERY = 0.5  # seconds from the signal to the end of an outage: after an exit without a flush, but early in a flush
 
 PYTHON_IMPORTS = "import signal, sys, stint\nfrom stop_model import *\n"
 FASTAPI_IMPORTS = "from fastapi import Response, WebSocket\nfrom fastapi.responses import StreamingResponse\n"
@@ -37,6 +41,24 @@ FLASK_ROUTE = f"""
 @app.post("/complete")
 def complete():
     return app.response_class({METER})
+"""
+DJANGO_APP = f"""
+from django.conf import settings
+from django.core.asgi import get_asgi_application
+from django.http import StreamingHttpResponse
+from django.urls import path
+
+async def generate_async():
+    async for _ in Completion():
+        yield TEXT
+
+async def complete(request):
+    r = await limiter.open("tokens", "acme", {ESTIMATE})
+    return StreamingHttpResponse(r.meter(generate_async(), count_tokens, base={len(PROMPT)}))
+
+urlpatterns = [path("complete", complete)]
+settings.configure(ROOT_URLCONF=__name__, MIDDLEWARE=["stint.django.RateLimitMiddleware"], STINT=dict(limiter=limiter, policy="api"))
+application = get_asgi_application()
 """
 CELERY_APP = f"""
 import celery.signals
@@ -70,6 +92,17 @@ class Case(NamedTuple):
     route: str | None = "/complete"  # None for Celery, which sends itself a task
     resumes: bool = False  # whether the stream ends after the signal
     platform: str = "Docker"  # whose grace period applies while stint is healthy
+    queued: bool = False  # whether the stream ends in an outage before the signal
+
+
+class Gate(Bottleneck):
+    """A proxy whose outage ends at once, whereas a restart of stint could outlast a flush."""
+
+    closed = False
+
+    def await_turn(self) -> None:
+        if self.closed:
+            raise ConnectionAbortedError
 
 
 class Deploy:
@@ -83,6 +116,7 @@ class Deploy:
         self.stint_port = self.server.stint()
         self.server.call(self.stint_port, "POLICY", "SET", "api", "20", "100/m")
         self.server.call(self.stint_port, "POLICY", "SET", "tokens", "calendar-window", "1000000", "lifetime")
+        self.gate = Gate(self.stint_port, capacity=0, scene=self.server) if case.queued else None
         self.port = free_port()
         self.host = self.start_host(programs)
         self.scene.callback(self.kill_host)
@@ -90,6 +124,12 @@ class Deploy:
             self.begin_stream(case.route)
         else:
             self.await_file("streaming")
+        if self.gate:
+            if workers := re.search(r"uvicorn .*--workers (\d+)", case.command):
+                # A worker that starts in the outage fails its `require`, and uvicorn then stops the others.
+                self.await_log("Application startup complete", int(workers[1]))
+            self.gate.closed = True
+            self.queue_cost()
 
     def start_host(self, programs: Path) -> subprocess.Popen[bytes]:
         scene = self.scene
@@ -106,7 +146,8 @@ class Deploy:
                                 start_new_session=True)
 
     def replace_ports(self, text: str) -> str:
-        return re.sub(r"\b(6390|8000)\b", lambda port: str(self.stint_port if port[0] == "6390" else self.port), text)
+        stint_port = self.gate.port if self.gate else self.stint_port
+        return re.sub(r"\b(6390|8000)\b", lambda port: str(stint_port if port[0] == "6390" else self.port), text)
 
     def begin_stream(self, route: str) -> None:
         caller = self.scene.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE)))
@@ -116,10 +157,26 @@ class Deploy:
                 caller.connect()
                 break
         caller.request("POST", f"{route}?prompt={PROMPT}", json.dumps({"prompt": PROMPT}), {"Content-Type": "application/json"})
-        response = self.scene.enter_context(caller.getresponse())
+        self.caller = caller
+        self.response = self.scene.enter_context(caller.getresponse())
         sent = COST - len(PROMPT)
-        if response.read(sent) != b"x" * sent:
-            raise Failure(self.describe_fault(f"the response with status {response.status} is not the stream"))
+        if self.response.read(sent) != b"x" * sent:
+            raise Failure(self.describe_fault(f"the response with status {self.response.status} is not the stream"))
+
+    def queue_cost(self) -> None:
+        (self.scene.directory / "resume").touch()
+        if self.case.route:
+            self.response.read()
+            self.caller.close()
+        else:
+            self.await_file("followed")
+        self.await_log(QUEUED)
+
+    def await_log(self, text: str, count: int = 1) -> None:
+        for _ in attempts(f"{self.case.command} to log {text!r}"):
+            self.require_host()
+            if (self.scene.directory / "log").read_text().count(text) >= count:
+                return
 
     def await_file(self, name: str) -> None:
         for _ in attempts(f"{self.case.command} to write {name}"):
@@ -138,12 +195,19 @@ class Deploy:
             self.host.send_signal(self.case.signal)
         if self.case.resumes:
             (self.scene.directory / "resume").touch()
-        if self.case.signal:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                self.host.wait(read_grace("Docker" if self.outage else self.case.platform))
+        if self.gate:
+            self.await_exit(RECOVERY)
+            self.gate.closed = self.outage
+            self.await_exit(read_grace("Docker") - RECOVERY)
+        elif self.case.signal:
+            self.await_exit(read_grace("Docker" if self.outage else self.case.platform))
         else:
             self.await_file("followed")
         self.kill_host()
+
+    def await_exit(self, seconds: float) -> None:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.host.wait(seconds)
 
     def kill_host(self) -> None:
         with contextlib.suppress(ProcessLookupError):
@@ -165,17 +229,23 @@ class Deploy:
     def describe_fault(self, fault: str) -> str:
         signal = self.case.signal.name if self.case.signal else "no signal"
         log = (self.scene.directory / "log").read_text()[-1500:]
-        return f"{self.case.command}, {signal}, stint {'down' if self.outage else 'healthy'}: {fault}\n{log}"
+        state = "a queued cost" if self.case.queued else "in mid-stream"
+        return f"{self.case.command}, {signal}, {state}, stint {'down' if self.outage else 'healthy'}: {fault}\n{log}"
 
 
 def run_cases(scene: Scene, programs: Path, cases: list[Case]) -> str:
+    queued = [case._replace(queued=True) for case in cases if case.signal]
+    return f"{stop_hosts(scene, programs, cases)} stops in mid-stream, {stop_hosts(scene, programs, queued)} with a queued cost"
+
+
+def stop_hosts(scene: Scene, programs: Path, cases: list[Case]) -> int:
     """All hosts are up before the first one stops, so that no start takes processor time from a grace period."""
     deploys = [Deploy(scene, programs, case, outage) for case in cases for outage in (False, True)]
     with ThreadPoolExecutor(len(deploys)) as pool:
         list(pool.map(Deploy.stop_host, deploys))
     if faults := [fault for deploy in deploys if (fault := deploy.find_fault())]:
         raise Failure("\n".join(faults))
-    return f"{len(deploys)} stops"
+    return len(deploys)
 
 
 def search_reference(pattern: str) -> str:
@@ -193,9 +263,19 @@ def read_grace(platform: str) -> float:
     return float(search_reference(rf"([\d.]+)(?: seconds)? in {platform}"))
 
 
+def read_python_limiter(workspace: Workspace, limiter_class: str) -> str:
+    return code(workspace.python_sources, PYTHON, "Settling through an outage")[0].replace(".Limiter(", f".{limiter_class}(")
+
+
+def read_django_app(workspace: Workspace) -> str:
+    section = code(workspace.python_sources, PYTHON, "Django")[1].partition("Reservations under uvicorn")[2]
+    wrapper = section.partition("```python")[2].partition("```")[0]
+    return PYTHON_IMPORTS + read_python_limiter(workspace, "AsyncLimiter") + DJANGO_APP + wrapper
+
+
 def read_python_app(workspace: Workspace, framework: str, limiter_class: str) -> str:
     """The README's application, with the limiter that has a callback."""
-    limiter = code(workspace.python_sources, PYTHON, "Settling through an outage")[0].replace(".Limiter(", f".{limiter_class}(")
+    limiter = read_python_limiter(workspace, limiter_class)
     return PYTHON_IMPORTS + re.sub(r"(?m)^limiter = .*", limiter, code(workspace.python_sources, PYTHON, framework)[0])
 
 
@@ -209,6 +289,7 @@ def check_uvicorn(workspace: Workspace, scene: Scene) -> str:
         Case(command, {"main.py": app}, SIGINT),
         Case(f"{command} --workers 2", {"main.py": app}, SIGTERM),
         Case(command.replace("main:", "no_middleware:"), {"no_middleware.py": re.sub(r"app\.add_middleware.*", "", app)}, SIGTERM),
+        Case(command.replace("main:app", "asgi:application"), {"asgi.py": read_django_app(workspace)}, SIGTERM),
     ])
 
 
@@ -226,7 +307,7 @@ def check_wsgi(workspace: Workspace, scene: Scene) -> str:
 
 def check_celery(workspace: Workspace, scene: Scene) -> str:
     workspace.venv(scene.directory / "venv", str(workspace.wheel), *CELERY)
-    app = PYTHON_IMPORTS + code(workspace.python_sources, PYTHON, "Settling through an outage")[0] + CELERY_APP
+    app = PYTHON_IMPORTS + read_python_limiter(workspace, "Limiter") + CELERY_APP
     plain = Case("celery -A main worker", {"main.py": app}, SIGTERM, route=None)
     return run_cases(scene, scene.directory / "venv/bin", [
         plain._replace(command=read_code("REMAP_SIGTERM"), files={"main.py": app + read_code("app.conf.")}),
