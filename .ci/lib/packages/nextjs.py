@@ -3,17 +3,13 @@
 import contextlib
 import csv
 import json
+import os
 import re
+import shlex
 import signal
 import socket
 import subprocess
-from http.client import (
-    HTTPConnection,
-    HTTPResponse,
-    IncompleteRead,
-    RemoteDisconnected,
-    parse_headers,
-)
+from http.client import HTTPConnection, HTTPResponse, IncompleteRead, parse_headers
 
 from lib.ports import free_port
 from lib.script import DEADLINE, STINT, Failure, attempts, run
@@ -22,16 +18,27 @@ from .install import NPM_FLAGS, Workspace
 from .pages import read_blocks
 from .runtimes import ESBUILD
 from .scene import PROGRAMS, Scene
+from .stop import QUEUED, RECOVERY, read_grace
+
+PAGE = "docs/guides/nextjs.md"
 
 # The newest that run on Node.js 20.
 AI_SDK = "ai@6.0.347", "@ai-sdk/openai@3.0.141", "zod@4.6.7"
 NEXT = "next@16.5.3", "react@19.3.1", "react-dom@19.3.1", "typescript@5.9.3", "@types/node@20.19.43", "@types/react@19.3.4"
 HONO = "hono@4.13.28", "@hono/node-server@2.1.13", ESBUILD
 
+STREAM_HEAD = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n"
 TOKEN = b"word"  # the page counts four characters as one
 PROMPT_TOKENS = 7
 CHUNK_TOKENS = 10
 PROVIDER_TOKENS = 123
+
+# A route that does not load the limiter.
+OTHER_ROUTE = """export async function POST() {
+  const reply = await fetch(process.env.OPENAI_BASE_URL!, { method: "POST", body: "other" });
+  return new Response(null, { status: reply.status });
+}
+"""
 
 
 def expect(what: str, got: object, want: object) -> None:
@@ -50,25 +57,38 @@ class Application:
         self.provider.settimeout(DEADLINE)
         self.env = "env", "NEXT_TELEMETRY_DISABLED=1", "OPENAI_API_KEY=none", f"OPENAI_BASE_URL=http://127.0.0.1:{self.provider.getsockname()[1]}"
         self.billed = 0
-        for block in read_blocks("docs/guides/nextjs.md"):
+        for block in read_blocks(PAGE):
             if block.file:
-                file = scene.directory / block.file
-                file.parent.mkdir(parents=True, exist_ok=True)
-                file.write_text(block.code.replace(":6390", f":{self.stint_port}"))
+                self.write_file(block.file, block.code.replace(":6390", f":{self.stint_port}"))
 
-    def start_stint(self) -> subprocess.Popen[bytes]:
-        process = self.scene.serve(self.stint_port, STINT, "--addr", f"127.0.0.1:{self.stint_port}", "--dir", "data", "--event-loops", "2",
-                                   "--log-level", "warn", "--debug-clock", "1893501000000000000")
+    def write_file(self, name: str, text: str) -> None:
+        file = self.scene.directory / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+
+    def start_host(self, command: list[str]) -> subprocess.Popen[bytes]:
+        path = f"PATH={self.scene.directory}/node_modules/.bin:{os.environ['PATH']}"
+        return self.scene.serve(self.port, *self.env, path, "HOSTNAME=127.0.0.1", f"PORT={self.port}", *command)
+
+    def start_stint(self) -> None:
+        self.stint = self.scene.serve(self.stint_port, STINT, "--addr", f"127.0.0.1:{self.stint_port}", "--dir", "data", "--event-loops", "2",
+                                      "--log-level", "warn", "--debug-clock", "1893501000000000000")
         self.run_stint("apply", "policies.yaml")
-        return process
+
+    def stop_stint(self) -> None:
+        self.stint.terminate()
+        self.stint.wait(DEADLINE)
+
+    def count_in_log(self, pattern: str) -> int:
+        return len(re.findall(pattern, (self.scene.directory / "log").read_text()))
 
     def run_stint(self, *words: str) -> str:
         return run(self.scene.directory, STINT, *words, "--addr", f"127.0.0.1:{self.stint_port}")
 
-    def post(self, tokens: int = PROMPT_TOKENS) -> HTTPConnection:
+    def post(self, tokens: int = PROMPT_TOKENS, route: str = "complete", key: str = "key-1") -> HTTPConnection:
         caller = HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE)
         self.scene.callback(caller.close)
-        caller.request("POST", "/api/complete", TOKEN * tokens, {"Authorization": "Bearer key-1"})
+        caller.request("POST", f"/api/{route}", TOKEN * tokens, {"Authorization": f"Bearer {key}"})
         return caller
 
     def expect_bill(self, what: str, tokens: int) -> None:
@@ -83,8 +103,8 @@ class Application:
 class Completion:
     """Both ends of a request that has reached the provider."""
 
-    def __init__(self, app: Application) -> None:
-        self.caller = app.post()
+    def __init__(self, app: Application, route: str = "complete") -> None:
+        self.caller = app.post(route=route)
         self.provider = app.scene.enter_context(app.provider.accept()[0])
         self.provider.settimeout(DEADLINE)
         with self.provider.makefile("rb") as request:
@@ -97,12 +117,16 @@ class Completion:
     def stream_chunks(self, count: int) -> HTTPResponse:
         """Returns once the caller has read them."""
         chunk = TOKEN * CHUNK_TOKENS
-        self.provider.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n")
+        self.provider.sendall(STREAM_HEAD)
         for _ in range(count):
             self.send_event(choices=[{"index": 0, "delta": {"content": chunk.decode()}}])
         response = self.caller.getresponse()
         expect("the stream", (response.status, response.read(count * len(chunk))), (200, count * chunk))
         return response
+
+    def fail(self) -> None:
+        self.send_event(error={"message": "the model has failed", "type": "invalid_request_error"})  # the SDK would retry a server error
+        self.provider.close()
 
     def finish(self) -> None:
         usage = {"prompt_tokens": 1, "completion_tokens": PROVIDER_TOKENS - 1, "total_tokens": PROVIDER_TOKENS}
@@ -129,20 +153,33 @@ def check_hang_up(app: Application, chunks: int) -> None:
     app.expect_bill(f"a hang-up at {chunks} chunks", PROMPT_TOKENS + chunks * CHUNK_TOKENS)
 
 
-def check_provider_error(app: Application, chunks: int) -> None:
+def check_empty_answer(app: Application) -> None:
     completion = Completion(app)
-    response = None
-    if chunks:
-        response = completion.stream_chunks(chunks)
-        completion.send_event(error={"message": "the model has failed"})
-    else:
-        completion.provider.sendall(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")  # the SDK would retry a 500
-    completion.provider.close()
-    with contextlib.suppress(IncompleteRead, RemoteDisconnected):
-        response = response or completion.caller.getresponse()
+    completion.provider.sendall(STREAM_HEAD)
+    completion.finish()
+    response = completion.caller.getresponse()
+    expect("an empty answer", (response.status, response.read()), (200, b""))
+    app.expect_bill("an empty answer", PROVIDER_TOKENS)
+
+
+def check_early_errors(app: Application) -> None:
+    rejection = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n"  # the SDK would retry a 500
+    for head in rejection, STREAM_HEAD:
+        completion = Completion(app)
+        completion.provider.sendall(head)
+        completion.fail()
+        expect("the status if the model fails at once", completion.caller.getresponse().status, 502)
+        app.expect_bill("an error before the first chunk", PROMPT_TOKENS)
+
+
+def check_late_error(app: Application) -> None:
+    completion = Completion(app)
+    response = completion.stream_chunks(2)
+    completion.fail()
+    with contextlib.suppress(IncompleteRead):
         rest = response.read()
-        expect(f"the status of a failed stream that ends properly, with {rest!r}", response.status, 500)
-    app.expect_bill(f"a provider's error at {chunks} chunks", PROMPT_TOKENS + chunks * CHUNK_TOKENS)
+        raise Failure(f"a failed stream ends properly, with {rest!r}")
+    app.expect_bill("an error in mid-stream", PROMPT_TOKENS + 2 * CHUNK_TOKENS)
 
 
 def check_denials(app: Application) -> None:
@@ -154,38 +191,101 @@ def check_denials(app: Application) -> None:
     app.expect_bill("denials", 0)
 
 
-def check_stop(app: Application, process: subprocess.Popen[bytes], stop: signal.Signals) -> None:
+def check_stop_in_stream(app: Application, host: subprocess.Popen[bytes], stop: signal.Signals) -> None:
+    """One stream completes after the signal, and the other never does."""
     Completion(app).stream_chunks(3)
-    process.send_signal(stop)
-    process.wait(DEADLINE)
-    app.expect_bill(stop.name, PROMPT_TOKENS + 3 * CHUNK_TOKENS)
+    completion = Completion(app)
+    response = completion.stream_chunks(1)
+    host.send_signal(stop)
+    for _ in attempts("a 503 from the stopping host"):
+        if app.post(key="unknown").getresponse().status == 503:
+            break
+    host.send_signal(stop)  # under npm, Ctrl-C can arrive twice
+    completion.finish()
+    expect("the end of a stream after the signal", response.read(), b"")
+    expect("the exit code", host.wait(read_grace("Docker")), 0)
+    app.expect_bill(stop.name, PROMPT_TOKENS + 3 * CHUNK_TOKENS + PROVIDER_TOKENS)
 
 
-def check_route(app: Application, *command: str) -> None:
-    stint = app.start_stint()
-    process = app.scene.serve(app.port, *app.env, *command)
+def queue_cost(app: Application) -> None:
+    """Leaves stint down, and no request open."""
+    warnings = app.count_in_log(QUEUED)
+    completion = Completion(app)
+    response = completion.stream_chunks(1)
+    app.stop_stint()
+    completion.finish()
+    expect("the end of a stream in an outage", response.read(), b"")
+    completion.caller.close()
+    for _ in attempts("the host to queue the cost"):
+        if app.count_in_log(QUEUED) > warnings:
+            break
+
+
+def check_stop_with_queue(app: Application, host: subprocess.Popen[bytes]) -> None:
+    queue_cost(app)
+    host.terminate()
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        host.wait(RECOVERY)
+    app.start_stint()
+    host.wait(read_grace("Docker"))
+    app.expect_bill("a stop with a queued cost", PROVIDER_TOKENS)
+
+
+def check_stop_in_outage(app: Application, host: subprocess.Popen[bytes]) -> None:
+    queue_cost(app)
+    expect("an outage", app.post().getresponse().status, 503)
+    host.terminate()
+    expect("the exit code", host.wait(read_grace("Docker")), 0)
+    expect("the callback's records", app.count_in_log(rf"unsettled {{[^}}]*cost: {PROVIDER_TOKENS},"), 1)
+
+
+def check_stop_in_other_route(app: Application, host: subprocess.Popen[bytes]) -> None:
+    """The signal handler must be in place before any request has needed the limiter."""
+    other = Completion(app, "other")
+    host.terminate()
+    other.provider.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
+    expect("another route after the signal", other.caller.getresponse().status, 204)
+    expect("the exit code", host.wait(read_grace("Docker")), 0)
+
+
+def check_route(app: Application, *commands: list[str]) -> None:
+    app.start_stint()
+    host = app.start_host(commands[0])
     check_completion(app)
+    check_empty_answer(app)
     for chunks in 0, 2:
         check_hang_up(app, chunks)
-        check_provider_error(app, chunks)
+    check_early_errors(app)
+    check_late_error(app)
     check_denials(app)
-    for stop in signal.SIGTERM, signal.SIGINT:
-        check_stop(app, process, stop)
-        process = app.scene.serve(app.port, *app.env, *command)
-    stint.terminate()
-    stint.wait(DEADLINE)
-    expect("an outage", app.post().getresponse().status, 503)
-    process.kill()
+    check_stop_in_stream(app, host, signal.SIGINT)
+    for command in commands:
+        check_stop_in_stream(app, app.start_host(command), signal.SIGTERM)
+        check_stop_with_queue(app, app.start_host(command))
+    check_stop_in_outage(app, app.start_host(commands[0]))
+
+
+def read_command(words: str) -> list[str]:
+    for block in read_blocks(PAGE):
+        for line in block.code.splitlines():
+            if block.language == "sh" and words in line:
+                return shlex.split(line, comments=True)
+    raise Failure(f"{PAGE} has no command with {words}")
 
 
 def check_next(workspace: Workspace, scene: Scene) -> None:
     run(scene.directory, "npm", "install", "--prefix", ".", *NPM_FLAGS, workspace.archive, *AI_SDK, *NEXT)
     app = Application(scene)
-    scene.copy(PROGRAMS / "proxy.ts")
+    app.write_file("proxy.ts", (PROGRAMS / "proxy.ts").read_text() + 'export const config = { matcher: "/api/complete" };')
+    app.write_file("app/api/other/route.ts", OTHER_ROUTE)
+    app.write_file("next.config.mjs", 'export default { output: "standalone", outputFileTracingRoot: process.cwd() };')  # next start runs this build too
     # The build adds the other options, with the DOM's types, and runs tsc. stint is not running yet.
-    (scene.directory / "tsconfig.json").write_text(json.dumps({"compilerOptions": {"strict": True}}))
+    app.write_file("tsconfig.json", json.dumps({"compilerOptions": {"strict": True}}))
     run(scene.directory, *app.env, "node_modules/.bin/next", "build")
-    check_route(app, "node_modules/.bin/next", "start", "--hostname", "127.0.0.1", "--port", str(app.port))
+    commands = [*read_command("next start"), "--hostname", "127.0.0.1"], read_command("server.js")
+    check_route(app, *commands)
+    for command in commands:
+        check_stop_in_other_route(app, app.start_host(command))
 
 
 def check_hono(workspace: Workspace, scene: Scene) -> None:
@@ -196,4 +296,4 @@ def check_hono(workspace: Workspace, scene: Scene) -> None:
     expect("the lines with after", deleted, 2)
     route.write_text(code)
     run(scene.directory, "node_modules/.bin/esbuild", scene.copy(PROGRAMS / "hono.ts"), "--bundle", "--packages=external", "--format=esm", "--outfile=main.mjs")
-    check_route(app, "node", "main.mjs", str(app.port))
+    check_route(app, ["node", "main.mjs", str(app.port)])
