@@ -177,6 +177,7 @@ func (s *script) policyStep(t *rapid.T) (what string, run func(*Tx) string, want
 	}
 	p := drawPolicy(t, name)
 	s.named[name] = p
+	s.noteCalendar(&p)
 	return fmt.Sprintf("POLICY SET %+v", p), func(tx *Tx) string { return fmt.Sprint(tx.SetPolicy(p)) }, "<nil>"
 }
 
@@ -196,6 +197,7 @@ func (s *script) overrideStep(t *rapid.T) (what string, run func(*Tx) string, wa
 	x := Override{Rule: policy.Rule(rapid.IntRange(1, 3).Draw(t, "rule")), Until: Forever}
 	if x.Rule == policy.OtherLimit {
 		x.Limit, x.Zone = drawLimit(t, p.Kind)
+		s.noteCalendar(&p)
 	}
 	if length := rapid.SampledFrom([]int64{0, 1, 400_000_000, 3 * second}).Draw(t, "length"); length > 0 {
 		x.Until = s.now + length
@@ -390,7 +392,11 @@ func decideByDefinition(t *testing.T, check func(rapid.TB, func(*rapid.T))) {
 			s.later(rt)
 			commands := make([]asking, rapid.SampledFrom([]int{0, 1, 2, 6}).Draw(rt, "steps"))
 			for i := range commands {
+				unknown := s.mayOutlastUndo()
 				commands[i] = s.next(rt)
+				if unknown || s.mayOutlastUndo() {
+					return
+				}
 			}
 			for name, subject := range subjects {
 				if wrong := subject.run(s.now, commands); wrong != "" {

@@ -238,8 +238,8 @@ func (l Layers) replace(old, next *layers.Stack, tier *Policy) error {
 	if err := l.store(next); err != nil {
 		return err
 	}
-	tx.scratch().changesOverrides = true
-	defer func() { tx.scratch().changesOverrides = false }()
+	tx.scratch().changesCalendar = changesCalendar(tx, l.p, old, next)
+	defer func() { tx.scratch().changesCalendar = false }()
 	if next.Day != old.Day || next.Zone != old.Zone {
 		tx.moveMonth(l.p, l.key, old.Day, next)
 	}

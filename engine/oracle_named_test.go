@@ -19,13 +19,14 @@ type oracle struct {
 	file     PolicyFile
 
 	overrides map[string][]Override // by policy and key, the newest first
+	calendars map[string]int        // by policy: see noteCalendar
 }
 
 // struck are the refusals of a key in the window of a policy that bans.
 type struck struct{ period, window, n int64 }
 
 func newOracle() *oracle {
-	return &oracle{keys: map[string]*holding{}, saved: map[string][]leftCount{}, refusals: map[string]struck{}, named: map[string]policy.Policy{}, overrides: map[string][]Override{}}
+	return &oracle{keys: map[string]*holding{}, saved: map[string][]leftCount{}, refusals: map[string]struck{}, named: map[string]policy.Policy{}, overrides: map[string][]Override{}, calendars: map[string]int{}}
 }
 
 // find is what a key holds, nil if it is as new.
@@ -383,6 +384,7 @@ func (o *oracle) applyPolicies(set []policy.Policy, from PolicyFile) bool {
 	for _, p := range set {
 		p.File = true
 		o.named[p.Name] = p
+		o.noteCalendar(&p)
 	}
 	o.file = from
 	return true

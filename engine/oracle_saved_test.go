@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 // leftCount is the count of a calendar window that a key has left early.
@@ -64,18 +65,48 @@ func (o *oracle) store(key string, h *holding) {
 	o.keys[key] = h
 }
 
-// returned is what a key holds if its policy is back in the window of a saved count, or else nil.
-func (o *oracle) returned(key string) *holding {
+// policyOfKey is the policy that a key is named after, with the limit of its override.
+func (o *oracle) policyOfKey(key string) policy.Policy {
 	_, counter, _ := strings.Cut(key, " ")
 	name, _, _ := strings.Cut(counter, ":")
 	p := o.named[name]
-	if p.Kind != limit.KindCalendar {
-		return nil
-	}
 	overrides := o.overridesOf(counter, o.now)
 	if i := slices.IndexFunc(overrides, func(x Override) bool { return !x.Rule.Decides() }); i >= 0 {
 		p.Limit = overrides[i].Limit
 		p.Zone = cmp.Or(overrides[i].Zone, p.Zone)
+	}
+	return p
+}
+
+// mayOutlastUndo reports whether a count of a former limit reaches beyond one period of a calendar that may have come back.
+// The oracle does not know when such a count ends: see TestAnUndoReachesAnIdleKey.
+func (o *oracle) mayOutlastUndo() bool {
+	for key, h := range o.keys {
+		p := o.policyOfKey(key)
+		if p.Kind != limit.KindCalendar || o.calendars[p.Name] < 2 || h.empty(o.now) {
+			continue
+		}
+		current := fresh(p.Kind, p.At(o.now))
+		beganEarlier := o.now-current.limit.B < 60*second || (h.kind == p.Kind && h.limit.B < current.limit.B)
+		if !sameWindow(h, current) && (beganEarlier || !h.empty(current.limit.C)) {
+			return true
+		}
+	}
+	return false
+}
+
+// noteCalendar counts a limit that a policy or one of its keys gets.
+func (o *oracle) noteCalendar(p *policy.Policy) {
+	if p.Kind == limit.KindCalendar {
+		o.calendars[p.Name]++
+	}
+}
+
+// returned is what a key holds if its policy is back in the window of a saved count, or else nil.
+func (o *oracle) returned(key string) *holding {
+	p := o.policyOfKey(key)
+	if p.Kind != limit.KindCalendar {
+		return nil
 	}
 	last := o.raiseToSaved(key, fresh(p.Kind, p.At(o.now)))
 	if last == nil {

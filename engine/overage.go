@@ -80,7 +80,7 @@ func (k *quota) decideConverted(q *request, u grants.Usage, allowance int64) (li
 		return limit.Result{}, u, ErrWrongType
 	}
 	var converted limit.Value
-	if u.Used > 0 || k.missedRenewal(&q.Limit) {
+	if u.Used > 0 {
 		converted.Kind = limit.KindCalendar // without the limit of q, so that a denial stores it too
 	}
 	if q.Mode == limit.Force {

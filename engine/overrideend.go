@@ -17,8 +17,8 @@ func endCalendarOverrides(tx *Tx, p *Policy, key []byte, old, next *layers.Stack
 		return
 	}
 	k := quota{tx: tx, key: key}
-	left, outlasts := leftWindow(tx, p, old, next, tx.now)
-	endsOverride := outlasts && old.Effect(p.Kind, p.Limit).Replaced
+	left := windowUnder(tx, p, old, tx.now, tx.now)
+	endsOverride := old.Effect(p.Kind, p.Limit).Replaced && left.Outlasts(windowUnder(tx, p, next, tx.now, tx.now))
 	if endsOverride && k.findCounter(false) && grants.WindowOf(tx.v.Kind, &tx.v.Limit).Matches(left) {
 		by, _ := tx.LastChecked(p, key)
 		convertQuota(tx, p, by, key)
@@ -28,33 +28,34 @@ func endCalendarOverrides(tx *Tx, p *Policy, key []byte, old, next *layers.Stack
 	}
 }
 
+// changesCalendar reports whether a change of the overrides gives the counter or the grants of a key another window.
+func changesCalendar(tx *Tx, p *Policy, old, next *layers.Stack) bool {
+	differs := func(beyond int64) bool {
+		return windowUnder(tx, p, old, beyond, tx.now) != windowUnder(tx, p, next, beyond, tx.now)
+	}
+	return p.Kind == limit.KindCalendar && (differs(tx.now) || differs(Forever-1))
+}
+
 // lastOverrideEnd returns the latest expiry of a layer whose window would outlast the window beneath, or the zero value.
 func lastOverrideEnd(tx *Tx, p *Policy, s *layers.Stack) (end savedcount.OverrideEnd) {
 	for _, layer := range s.Layers {
-		at := layer.Until
-		if layer.Rule != policy.OtherLimit || at > limit.MaxTime {
+		if layer.Rule != policy.OtherLimit || layer.Until > limit.MaxTime {
 			continue
 		}
-		before := s.Clone()
-		before.Prune(&p.Policy, at-1)
-		after := s.Clone()
-		after.Prune(&p.Policy, at)
-		if left, outlasts := leftWindow(tx, p, &before, &after, at-1); outlasts {
-			end = savedcount.OverrideEnd{At: max(end.At, at-1), Until: max(end.Until, left.End)}
+		last := layer.Until - 1
+		left := windowUnder(tx, p, s, last, last)
+		if left.Outlasts(windowUnder(tx, p, s, layer.Until, last)) {
+			end = savedcount.OverrideEnd{At: max(end.At, last), Until: max(end.Until, left.End)}
 		}
 	}
 	return end
 }
 
-// leftWindow returns the window of a key under one stack at a time, unix ns. outlasts says that the next stack has another
-// window, which ends no later.
-func leftWindow(tx *Tx, p *Policy, old, next *layers.Stack, at int64) (left grants.Window, outlasts bool) {
-	windowUnder := func(s *layers.Stack) grants.Window {
-		by := *p
-		applyStack(&by, s)
-		return windowAt(tx, &by, at)
-	}
-	left = windowUnder(old)
-	entered := windowUnder(next)
-	return left, left != entered && left.End >= entered.End
+// windowUnder returns a key's window at one time, under the layers that last beyond another. Both are unix ns.
+func windowUnder(tx *Tx, p *Policy, s *layers.Stack, beyond, at int64) grants.Window {
+	lasting := s.Clone()
+	lasting.Prune(&p.Policy, beyond)
+	by := *p
+	applyStack(&by, &lasting)
+	return windowAt(tx, &by, at)
 }

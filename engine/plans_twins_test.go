@@ -227,7 +227,11 @@ func (w *twins) compareRenewals() {
 			w.t.Fatalf("the month has not ended: %+v", u)
 		}
 	})
-	w.both([]asking{checkPlan("", 0), w.grant(w.t), w.refund(w.t), w.reset(), overridePlan("x2", Forever)}[w.rng.IntN(5)])
+	refund := asking{what: "REFUND 20", run: func(tx *Tx) string {
+		_, err := tx.Refund(planKey, 20, limit.Taken{}) // the reply has the limit of the last check
+		return fmt.Sprint(err)
+	}}
+	w.both([]asking{checkPlan("", 0), w.grant(w.t), refund, w.reset(), overridePlan("x2", Forever)}[w.rng.IntN(5)])
 	w.both(checkPlan("pro", 120), checkPlan("pro", 7), bill)
 	w.now += 31 * dayNs
 	w.both(bill)

@@ -115,7 +115,8 @@ func (k *quota) findAsReturned(tx *Tx, key []byte) (returned bool) {
 	tx.requestUnder(&q, by, 0, limit.Peek, nil)
 	saved, found := k.savedFor(&q.Limit)
 	if !found {
-		if !q.SameWindow && tx.v.Ban == 0 && k.missedRenewal(&q.Limit) {
+		onlyCount := tx.v.Kind == limit.KindCalendar && tx.v.Ban == 0
+		if onlyCount && !q.SameWindow && k.missedRenewal(&q.Limit) {
 			tx.v = limit.Value{}
 		}
 		return false

@@ -21,7 +21,7 @@ func policyUndoneAt(tx *Tx, p *Policy) int64 {
 		return 0
 	}
 	at, isUndo := p.LastCalendarEdit()
-	if !isUndo || tx.scratch().changesOverrides {
+	if !isUndo || tx.scratch().changesCalendar {
 		return 0
 	}
 	return at
@@ -34,7 +34,7 @@ func (k *quota) missedUndo(window *limit.Params) int64 {
 	stored := grants.WindowOf(tx.v.Kind, &tx.v.Limit)
 	current := grants.WindowOf(limit.KindCalendar, window)
 	isCounter := tx.v.Kind != limit.None && tx.v.Kind != limit.KindNumber && tx.v.Kind != limit.KindData
-	if !isCounter || stored.Matches(current) || tx.scratch().changesOverrides {
+	if !isCounter || stored.Matches(current) || tx.scratch().changesCalendar {
 		return 0
 	}
 	p := tx.policyOfCounter(k.key)
@@ -175,16 +175,15 @@ func findPendingUndo(tx *Tx, p, by *Policy, key []byte) (pending pendingUndo) {
 		pending.quota = at > 0 && k.isInUse()
 		pending.certain = pending.quota && stored.Saved.Until != 0 && (stored.End > period.End || mayReturnKept)
 	}
-	k.findCounter(false)
+	if !k.findCounter(false) {
+		return pending // a counter of another algorithm may belong to THROTTLE, so only a check of the policy converts it
+	}
 	var q request
 	tx.requestUnder(&q, by, 0, limit.Peek, nil)
 	if q.SameWindow || k.missedUndo(&q.Limit) == 0 {
 		return pending
 	}
-	counter := tx.v
-	counter.Ban = 0
-	renewed := k.missedRenewal(&q.Limit)
-	if counter.Expiry() > q.Limit.C || (renewed && counter.Expiry() > tx.now) {
+	if renewed := k.missedRenewal(&q.Limit); renewed || tx.v.Limit.C > q.Limit.C {
 		_, returns := k.savedFor(&q.Limit)
 		pending.quota = true
 		pending.certain = pending.certain || returns || renewed
@@ -217,7 +216,9 @@ func applyUndo(tx *Tx, p *Policy, key []byte, onlyCertain bool) {
 func convertQuota(tx *Tx, p, by *Policy, key []byte) {
 	q := request{quota: &tx.scratch().quota}
 	q.quota.openRunning(tx, p, key, limit.Consume)
-	q.quota.findCounter(true)
+	if !q.quota.findCounter(true) {
+		return
+	}
 	tx.requestUnder(&q, by, 0, limit.Force, nil)
 	q.CostFollows = true
 	_ = tx.charge(key, &q) // without memory, the next check converts the counter

@@ -119,6 +119,20 @@ func TestASecondRollbackLeavesIdleCountersAlone(t *testing.T) {
 	}
 }
 
+func TestAnUndoLeavesABucketWithThePolicysNameAlone(t *testing.T) {
+	b := newBooks(t, "2030-01-10", "100 month")
+	b.set("100 year")
+	b.set("100 month")
+	b.at("2030-02-10")
+	b.do(func(tx *Tx, p *Policy) {
+		_, _ = tx.Throttle(acmeKey, limit.BucketLimitOf(limit.Params{A: 10, B: 1, C: dayNs}), 7, limit.Consume)
+		tx.Backfill(p, acmeKey)
+		if info, _ := tx.Inspect(acmeKey); info.Kind != limit.KindBucket || info.Used != 7 {
+			t.Errorf("%+v", info)
+		}
+	})
+}
+
 func TestAnExpiredGrantStaysExpired(t *testing.T) {
 	for what, change := range map[string]func(*books){
 		"the key's billing day":    func(b *books) { b.override("DAY 15") },

@@ -43,8 +43,8 @@ type scratch struct {
 	saved      savedcount.Counts
 	record     []byte // of saved counts
 
-	// changesOverrides says that a key is moving to the calendar of its new overrides, so no earlier undo explains its window.
-	changesOverrides bool
+	// changesCalendar says that a key is moving to the calendar of its new overrides, so no earlier undo explains its window.
+	changesCalendar bool
 
 	found, applied []Override // memory for the layers of one record, and of all that apply to a request
 

@@ -29,6 +29,9 @@ const longestMonth = 31 * 24 * 3600 * 1_000_000_000
 // IsMonth reports whether w is a month, from any billing day.
 func (w Window) IsMonth() bool { return w.HasPeriodOf(Window{End: longestMonth}) }
 
+// Outlasts reports whether w is another window, and ends no sooner.
+func (w Window) Outlasts(other Window) bool { return w != other && w.End >= other.End }
+
 // Matches reports whether both are the same window, apart from the offset of the clock.
 func (w Window) Matches(other Window) bool {
 	return max(w.Start-other.Start, other.Start-w.Start, w.End-other.End, other.End-w.End) <= clockSlack
