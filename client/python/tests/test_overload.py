@@ -22,8 +22,8 @@ class SlowWorld(World):
     Unless it `trickles`, it replies when it has decided a whole batch.
     """
 
-    def __init__(self, rate: float, latency: float = 0.0, trickles: bool = False) -> None:
-        super().__init__("up")
+    def __init__(self, rate: float, latency: float = 0.0, trickles: bool = False, has_timeout: bool = True) -> None:
+        super().__init__("up", has_timeout=has_timeout)
         self.rate = rate
         self.latency = latency
         self.trickles = trickles
@@ -47,7 +47,7 @@ class SlowWorld(World):
         self.session.replied(link, self.special.get(link.batch[0].command[0], "decided"))
         return True
 
-    def submit(self, name: int | bytes = 0, urgent: bool = False) -> Call:
+    def submit(self, name: int | bytes = 0, urgent: bool = False, has_timeout: bool = False) -> Call:
         began = self.now
 
         def measure(_: object) -> None:
@@ -55,6 +55,7 @@ class SlowWorld(World):
 
         call = Call((name,), 48, 5.0)
         call.urgent = urgent
+        call.has_timeout = has_timeout
         future = Future[Any]()
         future.add_done_callback(measure)
         call.waiter = future

@@ -26,6 +26,19 @@ async def test_a_grant_whose_reply_is_lost_counts_once(proxy: Proxy, limiter_cla
         assert (await limiter.peek("quota", "acme")).limit == 6000
 
 
+async def test_a_grant_holds_up_no_check_and_ends_with_the_limiter(proxy: Proxy, limiter_class: Any) -> None:
+    proxy.word = b"GRANT"
+    proxy.faults = ["swallow"] * 100  # the replies to its retries too
+    async with limiter_class(proxy.url) as limiter:
+        await limiter.limit("quota", "acme")
+        assert proxy.connections == 1
+        grant = asyncio.ensure_future(limiter.grant("quota", "acme", 5000, id="order-7"))
+        await asyncio.to_thread(proxy.faulted.wait)
+        assert (await limiter.limit("quota", "acme")).limit == 6000
+    with pytest.raises(stint.Unavailable, match="closed"):
+        await grant
+
+
 @pytest.mark.parametrize(("limit", "want"), [("+500", 1500), ("x10", 10000)])
 async def test_a_raise_whose_reply_is_lost_is_not_resent(
     limit: str, want: int, server: Server, proxy: Proxy, limiter_class: Any

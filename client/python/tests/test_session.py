@@ -23,7 +23,7 @@ SOME_KEYS = "CLUSTERDOWN only some keys are affected: shard 2 is down"
 class World:
     """Nodes that are "up", "refusing", "frozen", "mute" after the handshake, "closing", "locked", or reply an error."""
 
-    def __init__(self, *nodes: str, timeout: float = 5.0) -> None:
+    def __init__(self, *nodes: str, timeout: float = 5.0, has_timeout: bool = True) -> None:
         self.nodes = list(nodes)
         self.now = 0.0
         self.ticking = False
@@ -32,7 +32,8 @@ class World:
         self.batches: list[list[Any]] = []
         self.received: list[tuple[int, Any]] = []
         self.special: dict[Any, Any] = {}  # the replies to some commands, on a node that is up
-        self.session = Session(parse_urls([f"node{i}" for i in range(len(nodes))]), timeout, self, lambda: self.now)
+        urls = [f"node{i}" for i in range(len(nodes))]
+        self.session = Session(parse_urls(urls), timeout, self, lambda: self.now, has_timeout)
 
     def dial(self, link: Link) -> None:
         self.links.append(link)

@@ -82,6 +82,7 @@ class Scripted(stint.AsyncLimiter):
         backlog._pipeline = SimpleNamespace(connect=lambda: None, exchange=exchange, close=lambda: None)
         backlog._reporter.wake = lambda: False  # so the callback is called at once
         self.driver = Driver(self._settings, backlog)
+        self.driver.grants = Driver(self._settings, backlog)
         self.driver.clock = backlog.clock = loop.time
 
     def _driver(self) -> LoopDriver:

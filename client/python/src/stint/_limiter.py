@@ -16,7 +16,7 @@ from ._calls.modes import find_modes
 from ._calls.require import require_policies
 from ._clock import clock
 from ._connection.runtime import run
-from ._connection.settings import Settings
+from ._connection.settings import DEFAULT_TIMEOUT, Settings
 from ._reservations import reuse
 from ._reservations.keeper import Keeper
 from ._reservations.open import OpenReservation, open_reservation
@@ -50,10 +50,12 @@ class _Background:
 
 
 class Limiter(_Background):
-    """A client for threads and greenlets, which share one pipelined connection in each process.
+    """A client for threads and greenlets, which share one pipelined connection in each process, and one for grants.
 
     `urls` names one node or several. A call that is not decided within `timeout` seconds, in an outage or an overload,
-    raises Unavailable. Without `request_ids`, a call that may have been applied is not sent again.
+    raises Unavailable. If no `timeout` is given, a direct call waits its turn for as long as the server is deciding, so
+    give one if request handlers call the limiter. Without `request_ids`, a call that may have been applied is not
+    sent again.
 
     Up to `max_unsettled` settlements and cancellations wait in the background for the end of an outage. Closing and
     exiting wait `flush_timeout` seconds for them. `on_unsettled` gets those that are given up, in a thread of its own.
@@ -62,7 +64,7 @@ class Limiter(_Background):
     def __init__(
         self,
         urls: str | Iterable[str],
-        timeout: float = 5.0,
+        timeout: float = DEFAULT_TIMEOUT,
         request_ids: bool = True,
         *,
         on_unsettled: Callable[[Unsettled], object] | None = None,
@@ -211,12 +213,12 @@ class Limiter(_Background):
 
 
 class AsyncLimiter(_Background):
-    """Limiter for asyncio. It can be made outside an event loop, and has one connection in each loop that uses it."""
+    """Limiter for asyncio. It can be made outside an event loop, and has connections in each loop that uses it."""
 
     def __init__(
         self,
         urls: str | Iterable[str],
-        timeout: float = 5.0,
+        timeout: float = DEFAULT_TIMEOUT,
         request_ids: bool = True,
         *,
         on_unsettled: Callable[[Unsettled], object] | None = None,

@@ -18,7 +18,7 @@ def may_be_applied(call: Call, outcome: Result | BaseException) -> bool:
         return True
     if isinstance(outcome, Result):  # the node may have lost its leader's reply
         return outcome.status == 503 and json.loads(outcome._body or b"{}").get("code") == "outcome_unknown"
-    # A thread that is interrupted leaves its call in the queue.
+    # A thread that is interrupted may leave its call in the queue.
     return not isinstance(outcome, StintError) and (call.sent is not None or not call.waiter.done())
 
 

@@ -6,9 +6,10 @@ from typing import Any
 from .._clock import period
 from .._connection.call import Call
 from .._connection.endpoint import Command
+from .._connection.runtime import Runtime
 from .._connection.session import STALLED
 from .._connection.settings import RECEIPT_MARGIN
-from .._errors import Denied, InvalidRequest, Unavailable
+from .._errors import Denied, InvalidRequest, Overloaded, Unavailable
 from .._result import ALLOWED, REASON, WAIT_MS, Period, Result, decode_period
 from .arguments import Entry, Key, encode, units
 from .cancel import cancel_check
@@ -42,9 +43,9 @@ def resend_window(ttl: float) -> float:
     return max(ttl - RECEIPT_MARGIN, ttl / 2)
 
 
-async def ask(driver: Driver, call: Call) -> Any:
-    driver.send(call)
-    return await driver.reply(call)
+async def ask(runtime: Runtime, call: Call) -> Any:
+    runtime.send(call)
+    return await runtime.reply(call)
 
 
 async def await_decision(driver: Driver, call: Call, entries: list[Entry]) -> Result:
@@ -116,8 +117,7 @@ async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
             if await turn.wait(None if deadline == math.inf else max(deadline - driver.clock(), STALLED)):
                 break
             with driver.lock:
-                if line.call is not None and not line.call.waiter.done() and driver.session.is_stalled(line.call):
-                    raise Unavailable(f"stint is unavailable: {line.call.why}")
+                _raise_if_held_up(driver, line.call)
         if line.denial is not None and turn not in line.deadlines:
             raise Denied(line.denial)
         result = await _check_until_allowed(driver, entry, line, deadline)
@@ -136,6 +136,16 @@ async def wait(driver: Driver, entry: Entry, timeout: float | None) -> Result:
     return result
 
 
+def _raise_if_held_up(driver: Driver, call: Call | None) -> None:
+    """Ends the wait of a caller whose time is up, given the check of the first caller in its line."""
+    if call is None or call.waiter.done():
+        return
+    if driver.session.is_stalled(call):
+        raise Unavailable(f"stint is unavailable: {call.why}")
+    if driver.session.is_late(call):
+        raise Overloaded("stint is overloaded: calls arrive faster than they are decided")
+
+
 async def _check_until_allowed(driver: Driver, entry: Entry, line: Line, deadline: float) -> Result:
     while True:
         left = max(deadline - driver.clock(), 0.0)
@@ -144,6 +154,7 @@ async def _check_until_allowed(driver: Driver, entry: Entry, line: Line, deadlin
             options = (b"MAXWAIT", period(left), *options)
         call = check_call([entry], options, window, ttl, id)
         call.deadline = deadline
+        call.has_timeout = deadline < math.inf
         driver.send(call)
         line.call = call
         result = await await_decision(driver, call, [entry])

@@ -14,6 +14,9 @@ from .waiters import Line
 
 
 class Driver(Runtime):
+    # The reply to a grant waits for the server's disk, and so does every later command on its connection.
+    grants: Runtime
+
     def __init__(self, settings: Settings, backlog: Backlog) -> None:
         super().__init__(settings)
         self.backlog = backlog
@@ -31,6 +34,30 @@ class Driver(Runtime):
 class ThreadDriver(Driver, ThreadRuntime):
     """That of a Limiter in one process."""
 
+    grants: ThreadRuntime
+
+    def __init__(self, settings: Settings, backlog: Backlog) -> None:
+        super().__init__(settings, backlog)
+        self.grants = ThreadRuntime(settings)
+
+    def close(self) -> None:
+        try:
+            super().close()
+        finally:
+            self.grants.close()
+
 
 class LoopDriver(Driver, LoopRuntime):
     """That of an AsyncLimiter in the running event loop."""
+
+    grants: LoopRuntime
+
+    def __init__(self, settings: Settings, backlog: Backlog) -> None:
+        super().__init__(settings, backlog)
+        self.grants = LoopRuntime(settings)
+
+    async def close(self) -> None:
+        try:
+            await super().close()
+        finally:
+            await self.grants.close()

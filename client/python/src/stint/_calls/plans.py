@@ -9,6 +9,7 @@ from .._clock import period
 from .._connection.call import Call
 from .._connection.endpoint import Command
 from .._connection.replies import NOT_CHANGED, kind_of
+from .._connection.runtime import Runtime
 from .._errors import InvalidRequest
 from .._names import strip_tier
 from .._result import Override, decode_overrides
@@ -36,7 +37,8 @@ async def grant(driver: Driver, policy: str, key: Key, units: int, id: str | byt
     command: Command = (b"GRANT", *_encode_target(policy, key), number, b"ID", encode("id", id))
     if keep:
         command += (b"KEEP",)
-    return bool(await _send_change(driver, command, "the grant may have been applied: repeat it with the same id"))
+    doubt = "the grant may have been applied: repeat it with the same id"
+    return bool(await _send_change(driver.grants, command, doubt))
 
 
 async def override(driver: Driver, policy: str, key: Key, limit: str, duration: float | None, note: str | None) -> None:
@@ -89,13 +91,13 @@ async def _set_override(
 
 
 async def _send_change(
-    driver: Driver, command: Command, doubt: str = "the change may have been applied", window: float = math.inf
+    runtime: Runtime, command: Command, doubt: str = "the change may have been applied", window: float = math.inf
 ) -> Any:
     call = Call(command, sum(len(word) for word in command if isinstance(word, bytes)), window)
     call.doubt = doubt
     call.urgent = True
     try:
-        return await ask(driver, call)
+        return await ask(runtime, call)
     except InvalidRequest as error:
         if kind_of(error) == "old_raise":
             raise InvalidRequest(NOT_CHANGED) from None

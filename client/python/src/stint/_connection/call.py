@@ -20,7 +20,8 @@ class Call:
     """A command on its way. Its waiter gets the reply or a StintError."""
 
     waiter: Waiter
-    began = 0  # the tick from which its timeout counts
+    began = 0  # the tick at which it was submitted
+    has_timeout = False  # its time counts from `began`; otherwise it waits for as long as the server is deciding
     urgent = False  # it settles, renews or changes a limit, so it goes ahead of the queue and is never shed
     id: bytes | None = None  # of a check that has one
     ttl = 0.0  # of its receipts, in seconds
@@ -44,7 +45,7 @@ class Call:
 
 
 def may_shed(call: Call) -> bool:
-    return call.sent is None and not call.urgent
+    return call.has_timeout and call.sent is None and not call.urgent
 
 
 def is_by_failure_mode(call: Call, reply: Any) -> bool:

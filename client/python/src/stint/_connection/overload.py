@@ -2,9 +2,15 @@
 
 import math
 
+from .call import Call
+
 # A batch must fit the socket's buffers. Otherwise both sides could block in a write.
 BATCH_BYTES = 48 * 1024
 MIN_BATCH_BYTES = BATCH_BYTES // 16
+
+# A node without a quorum still denies blocked keys and rejects bad arguments, which must not keep a queue waiting. So
+# progress resumes only when a retry is decided, or this many calls in a row.
+RECOVERY_DECISIONS = 32
 
 
 class LoadControl:
@@ -15,6 +21,8 @@ class LoadControl:
         self.was_full = False  # the last batch left calls in the queue
         self.sent_at = 0  # of the last batch
         self.decided_at = -math.inf  # of the last decision
+        self.progress_at = 0  # of the last decision that shows a working server
+        self.decisions_to_recover = 0
         self._deciding_since = math.inf  # without a failover
         self._round_trip = 0  # of the last batch, unless a failover may have held it up
         self._least_round_trip = math.inf  # of this connection's full batches
@@ -22,9 +30,20 @@ class LoadControl:
     def note_new_connection(self) -> None:
         self._least_round_trip = math.inf
 
-    def note_decision(self, now: int) -> None:
+    def note_decision(self, now: int, call: Call) -> None:
         self.decided_at = now
         self._deciding_since = min(self._deciding_since, self.sent_at)
+        self.decisions_to_recover = 0 if call.undecided else max(self.decisions_to_recover - 1, 0)
+        if not self.decisions_to_recover:
+            self.progress_at = now
+
+    def note_no_quorum(self) -> None:
+        self.note_outage()
+        self.decisions_to_recover = RECOVERY_DECISIONS
+
+    def find_start(self, call: Call) -> int:
+        """Returns the tick from which a call's time counts."""
+        return call.began if call.has_timeout else max(call.began, self.progress_at)
 
     def note_lost_connection(self) -> None:
         """The last decision still counts, because an overloaded node can be silent too."""

@@ -37,7 +37,7 @@ class Runtime(ABC):
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.clock = clock
-        self.session = Session(settings.nodes, settings.timeout, self, lambda: self.clock())
+        self.session = Session(settings.nodes, settings.timeout, self, lambda: self.clock(), settings.has_timeout)
         self.pid = os.getpid()
         self.renewals: set[Event] = set()  # setting one stops the renewal of a lease
 

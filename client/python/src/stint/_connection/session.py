@@ -21,7 +21,10 @@ from .call import Call, is_by_failure_mode, mark_unknown, may_shed
 from .endpoint import Command, Node
 from .link import Link, Transport
 from .overload import LoadControl
+from .queue import CallQueue
 from .replies import affects_some_keys, decode_error, decode_fallback, kind_of
+
+FRAMING = 128  # bytes that a command may have beyond its call's size
 
 # In seconds:
 REST = 0.1  # between attempts on a node, or on a lost shard
@@ -34,7 +37,10 @@ WITHOUT_OPTIONS = 60.0  # after a node has rejected a check's options; what is b
 
 
 class Session:
-    def __init__(self, nodes: list[Node], timeout: float, transport: Transport, clock: Callable[[], float]) -> None:
+    def __init__(
+        self, nodes: list[Node], timeout: float, transport: Transport, clock: Callable[[], float], has_timeout: bool
+    ) -> None:
+        self._has_timeout = has_timeout  # the program has set the timeout, so every call has it
         self._nodes, self._timeout, self._transport, self._clock = nodes, timeout, transport, clock
         silence = min(1.0, timeout / 2)
         # Enough ticks for the turns of a busy event loop that a dial takes.
@@ -44,10 +50,9 @@ class Session:
         self._log = ErrorLog(clock)
 
         self._load = LoadControl(self._patience, self._silence)
-        self._queue: deque[Call] = deque()
-        self._urgent = 0  # the place in the queue for the next urgent call
+        self._queue = CallQueue()
         self._parked: list[Call] = []  # to be retried after a rest
-        self._timed: list[Call] = []  # those with a deadline, wherever they are
+        self._with_deadline: deque[Call] = deque()  # wherever they are
         self._links: list[Link] = []
         self._active: Link | None = None
         self._errors: dict[int, StintError] = {}  # of each node since the last decision
@@ -57,7 +62,8 @@ class Session:
         self._ticking = False
         self._ticked = 0.0  # by the clock
         self._now = 0
-        self._oldest = 0  # no outstanding call began before this tick
+        self._oldest = 0  # no outstanding call's time counts from before this tick
+        self._failed_at = -math.inf  # the tick at which an attempt last failed
         self._used = 0  # the tick of the last call
         self._stalled = 0  # ticks for which calls have waited since the last decision
         self._down = False  # the outage has outlasted the timeout
@@ -75,14 +81,12 @@ class Session:
             self._give_up(call)
             return
         if call.deadline < math.inf:
-            self._timed.append(call)
+            self._with_deadline.append(call)
         call.began = self._now
-        if call.urgent:
-            self._queue.insert(self._urgent, call)
-            self._urgent += 1
-        else:
-            self._queue.append(call)
-        if len(self._queue) == 1:
+        if self._has_timeout:
+            call.has_timeout = True
+        was_empty = self._queue.add_call(call)
+        if was_empty:
             self._advance()
 
     def connected(self, link: Link) -> None:
@@ -115,24 +119,17 @@ class Session:
         load = self._load
         room = load.batch_bytes
         commands: list[Command] = []
-        while queue:
-            call = queue[0]
-            size = call.size + 128
-            if size > room and commands:
-                break
-            queue.popleft()
+        while call := queue.take_next(room - FRAMING if commands else math.inf):
             if now >= call.resend_until:
                 self._time_out(call, overloaded=load.is_deciding())
             elif call.began < self._now and may_shed(call) and load.should_shed(call.began, self._now):
                 self._time_out(call, overloaded=True)
             elif not call.waiter.done():
-                room -= size
+                room -= call.size + FRAMING
                 call.sent = now
                 call.options_left_out = now < link.options_from
                 link.batch.append(call)
                 commands.append(call.command if call.options_left_out else call.command + call.options)
-        if self._urgent:
-            self._urgent = max(self._urgent - len(commands), 0) if queue and queue[0].urgent else 0
         link.quiet = 0
         load.sent_at = self._now
         load.was_full = bool(queue)
@@ -164,8 +161,9 @@ class Session:
             # A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
             if (self._stalled or self._errors) and not (self._replying and is_by_failure_mode(call, reply)):
                 self._recover()
-            if self._load.decided_at < self._now and not is_by_failure_mode(call, reply):
-                self._load.note_decision(self._now)
+            is_news = self._load.decided_at < self._now or self._load.decisions_to_recover
+            if is_news and not is_by_failure_mode(call, reply):
+                self._load.note_decision(self._now, call)
             if call.missed_shard:
                 self._shard_lost = None
             if not call.waiter.done():
@@ -174,7 +172,7 @@ class Session:
             return
         self._load.resize_batch(self._now)
         if link.returned or link.failing:
-            self._queue.extendleft(reversed(link.returned))
+            self._queue.timed.extendleft(reversed(link.returned))
             link.returned.clear()
             self._advance()
 
@@ -192,24 +190,19 @@ class Session:
             self._log.write(error, "a node cannot be used")
         if link.proven and not link.failing:  # perhaps it was only closed for being idle
             self._rests[link.index] = 0
-        self._queue.extendleft(reversed(self._retried(self._close(link))))
+        self._queue.timed.extendleft(reversed(self._retried(self._close(link))))
         fatal = sum(map(_is_fatal, self._errors.values()))
         if fatal and fatal + self._refusals() == len(self._nodes):
             self._fail_waiting()
         if self._down and self._active is None:
-            self._queue = deque(self._retried(list(self._queue)))
+            self._fail_queue()
         self._advance()
 
     def tick(self) -> bool:
         """Advances the time by one interval, and returns whether to go on ticking."""
         self._now += 1
         self._ticked = self._clock()
-        self._timed = [call for call in self._timed if not call.waiter.done()]
-        for call in self._timed:
-            if self._ticked >= call.deadline and self.is_stalled(call):
-                if any(call in link.batch for link in self._links):
-                    mark_unknown(call)
-                self._give_up(call)
+        self._enforce_deadlines()
         for link in self._links[:]:
             if link.error is not None:
                 self.failed(link, link.error)
@@ -218,7 +211,7 @@ class Session:
                 if link.quiet > (self._silence if link.connected else self._ticks(DIAL)):
                     self.failed(link, Unavailable(f"{link.node.name}: no reply"))
         if self._parked and self._now % self._ticks(REST) == 0:
-            self._queue.extend(self._retried(self._parked))
+            self._queue.timed.extend(self._retried(self._parked))
             self._parked = []
 
         if self._queue or any(link.batch for link in self._links):
@@ -228,7 +221,7 @@ class Session:
             if not self._down and self._stalled > min(self._patience, self._ticks(REFUSED) if refused else math.inf):
                 self._begin_outage()
             elif self._down and self._active is None:
-                self._queue = deque(self._retried(list(self._queue)))
+                self._fail_queue()
         elif not self._parked and self._now - self._used > (self._ticks(LINGER) if self.linger else 0):
             self.close()
             self._ticking = False
@@ -242,19 +235,23 @@ class Session:
         failing = 0 if call.failed_at is None else self._now - call.failed_at
         return max(self._stalled, failing) >= self._ticks(STALLED)
 
+    def is_late(self, call: Call) -> bool:
+        """Whether an outstanding call would have ended by now if it had a timeout."""
+        return not call.has_timeout and self._now - call.began > self._patience
+
     def close(self) -> None:
         """Fails all calls and closes all links."""
         self._recover()
         self._shard_lost = None
         for link in self._links[:]:
-            self._queue.extend(self._close(link))
+            self._queue.timed.extend(self._close(link))
         self._fail_waiting(Unavailable("the limiter was closed"))
 
     def _advance(self, stagger: bool = False) -> None:
         """Gets the queue sent, and looks for a better node if need be."""
         active = self._active
         if active is not None:
-            if self._queue and not active.batch:
+            if not active.batch and self._queue:
                 self._transport.wake(active)
             if not active.failing:
                 return
@@ -271,6 +268,21 @@ class Session:
             self._links.append(Link(index, self._nodes[index]))
             self._transport.dial(self._links[-1])
 
+    def _enforce_deadlines(self) -> None:
+        """Ends the stalled calls whose callers' own time is up. A long queue is searched only if one can be stalled."""
+        calls = self._with_deadline
+        while calls and calls[0].waiter.done():
+            calls.popleft()
+        if self._stalled < self._ticks(STALLED) and self._now - self._failed_at > self._patience:
+            return
+        in_flight = {call for link in self._links for call in link.batch}
+        self._with_deadline = deque(call for call in calls if not call.waiter.done())
+        for call in self._with_deadline:
+            if self._ticked >= call.deadline and self.is_stalled(call):
+                if call in in_flight:
+                    mark_unknown(call)
+                self._give_up(call)
+
     def _expire_calls(self) -> None:
         """Ends the calls whose timeout is over. One that is in flight stays in its batch, which is owed a reply."""
         cutoff = self._now - self._patience
@@ -280,21 +292,25 @@ class Session:
             return
         in_flight = [call for link in self._links for call in link.batch]
         returned = [call for link in self._links for call in link.returned]
+        load = self._load
         for call in in_flight:
-            if call.began < cutoff:
+            if load.find_start(call) < cutoff:
                 mark_unknown(call)
-        overloaded = self._load.is_overloaded(self._now)
-        self._oldest = self._now
-        for call in (*in_flight, *returned, *self._queue, *self._parked):
-            if call.began < cutoff:
+        overloaded = load.is_overloaded(self._now)
+        progressing = load.progress_at >= cutoff  # so no call without a timeout is due
+        queued = self._queue.timed if progressing else self._queue
+        self._oldest = load.progress_at if progressing else self._now
+        for call in (*in_flight, *returned, *queued, *self._parked):
+            start = load.find_start(call)
+            if start < cutoff:
                 self._time_out(call, overloaded)
-            elif call.began < self._oldest:
-                self._oldest = call.began
+            elif start < self._oldest:
+                self._oldest = start
         if overloaded:  # otherwise they keep the session counting towards an outage, which removes them
-            self._queue = deque(call for call in self._queue if call.began >= cutoff)
+            self._queue.timed = deque(call for call in self._queue.timed if not call.waiter.done())
 
     def _time_out(self, call: Call, overloaded: bool) -> None:
-        if not overloaded or call.undecided:
+        if not overloaded or call.undecided or not call.has_timeout:
             self._give_up(call)
         elif not call.waiter.done():
             doubt = f" ({call.doubt})" if call.unknown else ""
@@ -308,13 +324,13 @@ class Session:
         if affects_some_keys(error):  # the node is fine, and so are the other shards
             link.proven, link.failing = True, False
             self._recover()
-            self._load.note_decision(self._now)
+            self._load.note_decision(self._now, call)
             self._miss_shard(call)
             self._parked += self._retried([call])
             return
         # The link stays until another is connected. In a long outage it brings the answers of failure modes.
         link.failing = self._replying = True
-        self._load.note_outage()
+        self._load.note_no_quorum()
         self._blame(link, Unavailable(call.why))
         if self._down:
             self._parked += self._retried([call])
@@ -350,7 +366,7 @@ class Session:
             for call in link.batch:
                 mark_unknown(call)
                 self._give_up(call)
-        self._queue = deque(self._retried(list(self._queue)))
+        self._fail_queue()
 
     def _recover(self) -> None:
         self._stalled, self._down, self._replying = 0, False, False
@@ -367,14 +383,18 @@ class Session:
         return again
 
     def _may_retry(self, call: Call) -> bool:
+        self._failed_at = self._now
         if call.failed_at is None:
             call.failed_at = self._now
         return not self._down and self._now - call.failed_at <= self._patience and self._clock() < call.resend_until
 
+    def _fail_queue(self) -> None:
+        for call in self._queue.take_all():
+            self._give_up(call)
+
     def _fail_waiting(self, error: StintError | None = None) -> None:
-        for call in (*self._queue, *self._parked):
+        for call in (*self._queue.take_all(), *self._parked):
             self._give_up(call, error)
-        self._queue.clear()
         self._parked.clear()
 
     def _give_up(self, call: Call, error: StintError | None = None) -> None:

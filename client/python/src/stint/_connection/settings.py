@@ -11,7 +11,16 @@ from .endpoint import parse_urls
 RECEIPT_MARGIN = 2.0
 
 
+class _Default(float):
+    """Tells a default from the same number as an argument."""
+
+
+DEFAULT_TIMEOUT: float = _Default(5.0)
+
+
 class Settings:
+    has_timeout = True  # for a limiter that an earlier release has pickled
+
     def __init__(
         self,
         urls: str | Iterable[str],
@@ -31,6 +40,7 @@ class Settings:
             raise TypeError("on_unsettled must be a plain function: it runs in a thread, perhaps after the event loop")
         self.on_unsettled, self.max_unsettled, self.flush_timeout = on_unsettled, max_unsettled, flush_timeout
         self.nodes = parse_urls(urls)
-        self.timeout = timeout
+        self.timeout = float(timeout)
+        self.has_timeout = not isinstance(timeout, _Default)
         self.request_ids = request_ids
         self.receipt_ttl = period(timeout + RECEIPT_MARGIN)

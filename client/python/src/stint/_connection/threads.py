@@ -70,10 +70,22 @@ class ThreadRuntime(Runtime):
     async def reply(self, call: Call) -> Any:
         waiter = call.waiter
         assert isinstance(waiter, _Waiter)
-        waiter.ready.acquire()
+        try:
+            waiter.ready.acquire()
+        except BaseException:
+            self._withdraw_check(call)
+            raise
         if isinstance(waiter.result, StintError):
             raise waiter.result
         return waiter.result
+
+    def _withdraw_check(self, call: Call) -> None:
+        """Without a timeout, an interrupted check could leave the queue after its cancellation's receipt expired."""
+        if call.has_timeout or call.urgent or self.forked():
+            return
+        with self.lock:
+            if call.sent is None and not call.waiter.done():
+                call.waiter.set_result(Unavailable("the call was interrupted"))
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)

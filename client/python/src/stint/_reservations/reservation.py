@@ -148,6 +148,7 @@ class Bill:
     def _send_renewal(self, item: Item) -> Call:
         call = Call(self.renewal_of(item), len(item.name), resend_window(SETTLED_TTL))
         call.urgent = True
+        call.has_timeout = True
         self.driver.send(call)
         return call
 
@@ -221,6 +222,7 @@ class Bill:
                 call = Call(settlement.next_command(now), len(settlement.name), resend_window(SETTLED_TTL))
                 call.deadline = deadline
                 call.urgent = True
+                call.has_timeout = self.call.has_timeout
                 driver.send(call)
                 calls.append(call)
             settlements = [

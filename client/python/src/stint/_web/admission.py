@@ -81,6 +81,7 @@ class UnknownLeases:
             for release in self.releases:
                 call = Call((b"RELEASE", release.name, release.id), len(release.name), SETTLED_TTL)
                 call.urgent = check.waiter.done()  # otherwise the check may still be in the queue
+                call.has_timeout = True
                 driver.send(call)
 
 
@@ -98,6 +99,7 @@ async def admit(
     if not driver.settings.request_ids and not refundable and driver.leasing.isdisjoint(policies):
         call = check_call(entries, *receipt(driver))
         call.options = options
+        call.has_timeout = True
         driver.send(call)
         try:
             return call, await await_decision(driver, call, entries), None
@@ -108,6 +110,7 @@ async def admit(
     bill = Bill(driver, entries, driver.settings.timeout + (REFUNDABLE_TTL if refundable else RECEIPT_MARGIN))
     call = bill.call
     call.options = options
+    call.has_timeout = True
     try:
         driver.send(call)
         result = Result(await driver.reply(call))
