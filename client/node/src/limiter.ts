@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import type { ConnectionOptions } from "node:tls";
 import { Backlog, type Unsettled } from "./calls/backlog.js";
-import { cancelCheck } from "./calls/cancel.js";
+import { cancelCheck, withdrawOnAbort } from "./calls/cancel.js";
 import { type GrantOptions, makeBlock, makeGrant, makeOverride, makeOverrideDel, makeOverrideGet, type OverrideOptions, sendChange } from "./calls/plans.js";
 import { type MakeCheck, Policies } from "./calls/policies.js";
 import { SETTLED_MS } from "./calls/settlement.js";
@@ -9,7 +9,7 @@ import { Waiters } from "./calls/waiters.js";
 import { Call } from "./connection/call.js";
 import { parseEndpoints } from "./connection/endpoint.js";
 import { kindOf } from "./connection/replies.js";
-import { Transport } from "./connection/transport.js";
+import { DEFAULT_TIMEOUT_MS, Transport } from "./connection/transport.js";
 import { checkMs, checkName, checkOptions, Denied, InvalidRequest, Unavailable } from "./errors.js";
 import { Log } from "./log.js";
 import { counterName } from "./names.js";
@@ -25,7 +25,10 @@ const MAX_TIMEOUT_MS = 3_600_000;
 const RESERVATION_TTL_MS = 600_000;
 
 export interface LimiterOptions {
-  /** The longest that a call waits for its decision. By default 5000. */
+  /**
+   * The longest that a call waits for its decision. Set it if request handlers call the limiter. Without it, a direct call
+   * waits its turn for as long as the server is deciding, and 5000 applies to middleware and in an outage.
+   */
   timeoutMs?: number;
   /** Whether checks carry an ID, with which a retry counts once. By default true. */
   requestIds?: boolean;
@@ -75,6 +78,8 @@ type Block<T> = (reservation: Reservation) => T | PromiseLike<T>;
 /** A client of stint. Make one for the process and share it. It connects at the first call. */
 export class Limiter {
   readonly #transport: Transport;
+  /** The reply to a grant waits for the server's disk, and so does every later command on its connection. */
+  readonly #grants: Transport;
   readonly #requestIds: boolean;
   readonly #ttlMs: number;
   readonly #log = new Log();
@@ -90,13 +95,15 @@ export class Limiter {
   /** @param urls the URL of a server, or those of a cluster's nodes as an array or with commas between them. */
   constructor(urls: string | readonly string[], options: LimiterOptions = {}) {
     checkOptions(options, ["timeoutMs", "requestIds", "tls", "onUnsettled", "maxUnsettled", "flushTimeoutMs"]);
-    const { timeoutMs = 5000, requestIds = true, tls, onUnsettled, maxUnsettled = 10_000, flushTimeoutMs = 10_000 } = options;
+    const { timeoutMs = DEFAULT_TIMEOUT_MS, requestIds = true, tls, onUnsettled, maxUnsettled = 10_000, flushTimeoutMs = 10_000 } = options;
     checkMs("timeoutMs", timeoutMs, 1, MAX_TIMEOUT_MS);
     if (typeof requestIds !== "boolean") throw new TypeError("requestIds must be true or false");
     checkMs("flushTimeoutMs", flushTimeoutMs, 1, MAX_TIMEOUT_MS);
     if (!Number.isSafeInteger(maxUnsettled) || maxUnsettled < 1) throw new TypeError(`maxUnsettled must be an integer from 1 on, not ${String(maxUnsettled)}`);
     if (onUnsettled !== undefined && typeof onUnsettled !== "function") throw new TypeError("onUnsettled must be a function");
-    this.#transport = new Transport(parseEndpoints(urls, tls), timeoutMs, this.#log);
+    const endpoints = parseEndpoints(urls, tls);
+    this.#transport = new Transport(endpoints, options.timeoutMs, this.#log);
+    this.#grants = new Transport(endpoints, options.timeoutMs, this.#log);
     this.#waiters = new Waiters(this.#transport);
     this.#backlog = new Backlog(this.#transport, this.#log, { onUnsettled, maxUnsettled, flushTimeoutMs });
     this.#accounts = new Accounts(this.#backlog, this.#log);
@@ -180,7 +187,7 @@ export class Limiter {
   async reserve<T>(first: string | readonly Limit[], ...rest: unknown[]): Promise<T> {
     const block = checkBlock(rest.pop() as Block<T>);
     const { limits, onFailure, ttlMs, signal, id } = parseReservation(first, rest);
-    const { result, bill } = await this.#acquire(limits, ttlMs, id);
+    const { result, bill } = await this.#acquire(limits, ttlMs, id, signal);
     if (!result.allowed) throw new Denied(result);
     const reservation: Reservation = { id: bill.id, result, signal: bill.signal, settle: (costs) => bill.record(costs) };
     return this.#run(result, bill, signal, () => block(reservation), onFailure);
@@ -195,7 +202,7 @@ export class Limiter {
   async open(first: string | readonly Limit[], ...rest: unknown[]): Promise<OpenReservation> {
     if (typeof rest.at(-1) === "function") throw new TypeError("open runs no function: use reserve for a block");
     const { limits, onFailure, ttlMs, signal, id } = parseReservation(first, rest);
-    const { result, bill } = await this.#acquire(limits, ttlMs, id, false);
+    const { result, bill } = await this.#acquire(limits, ttlMs, id, signal, false);
     if (!result.allowed) throw new Denied(result);
     try {
       await sleep(result.delayMs, signal);
@@ -247,7 +254,15 @@ export class Limiter {
    * back. Returns false if the ID has been counted before, which may have been by an attempt whose reply was lost.
    */
   async grant(policy: string, key: string, units: number, options: GrantOptions): Promise<boolean> {
-    return Number(await this.#sendChange(makeGrant(policy, key, units, options))) === 1;
+    const call = makeGrant(policy, key, units, options);
+    this.#checkOpen();
+    try {
+      return Number(await sendChange(this.#grants, call)) === 1;
+    } catch (error) {
+      // In an outage, the dials of two transports could overlap without end, and keep the process alive.
+      this.#grants.disconnect();
+      throw error;
+    }
   }
 
   /** Gives a key a limit like "100000 month", a raise like "x10" or "+500", "open", or a billing day like "day 15". A block stays. */
@@ -284,7 +299,7 @@ export class Limiter {
     this.#closed = true;
     this.#accounts.settleStreams("the limiter was closed");
     await this.#backlog.flush();
-    await this.#transport.close();
+    await Promise.all([this.#transport.close(), this.#grants.close()]);
   }
 
   /** @internal What middleware needs. */
@@ -305,12 +320,13 @@ export class Limiter {
   }
 
   /** Sends a check with an ID, and keeps track of its receipts and leases if it is allowed. */
-  async #acquire(limits: Limits, ttlMs: number, givenId?: string, keepsAlive = true): Promise<{ result: Result; bill: Bill }> {
+  async #acquire(limits: Limits, ttlMs: number, givenId?: string, signal?: AbortSignal, keepsAlive = true): Promise<{ result: Result; bill: Bill }> {
     const id = givenId ?? this.#newId();
     const call = this.#check(limits, id, ttlMs);
     const bill = new Bill(this.#transport, this.#backlog, id, call, limits);
     bill.keepsAlive = keepsAlive;
-    const result = await (givenId === undefined ? this.#decide(call, limits) : decideOnce(this.#transport, this.#backlog, call, limits));
+    const decision = givenId === undefined ? this.#decide(call, limits) : decideOnce(this.#transport, this.#backlog, call, limits);
+    const result = await withdrawOnAbort(decision, call, signal);
     if (result.allowed) bill.decided(result);
     return { result, bill };
   }

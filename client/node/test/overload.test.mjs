@@ -1,38 +1,14 @@
 // More calls than a node can decide, in virtual time.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Unavailable } from "stint";
-import { captureLog } from "./helpers.mjs";
-import { assertOutcome, decision, DOWN, encode, sendRequest, setUp, startNode, TICK_MS, watch } from "./scripted.mjs";
+import { assertOutcome, countCommands, decision, DOWN, isOutage, isOverloaded, sendRequest, setUp, setUpSlowNode, startNode, TICK_MS, watch } from "./scripted.mjs";
 
 const IN_FLIGHT = 256;
-
-/** Returns a limiter with a node that replies to `perTick` commands in each tick. It also works off those of closed connections. */
-async function setUpSlowNode(t, perTick, options) {
-  const pending = [];
-  const node = await startNode(t, (command, socket) => void pending.push({ command, socket }));
-  node.perTick = perTick;
-  node.decide = ([name]) => (name === "check" ? decision() : 1);
-  const { limiter, pass } = setUp(t, [node], options);
-  captureLog(t);
-  const run = async (ms, onTick) => {
-    for (; ms > 0; ms -= TICK_MS) {
-      onTick?.();
-      await pass(TICK_MS);
-      for (const { command, socket } of pending.splice(0, node.perTick)) socket.write(encode(node.decide(command)));
-    }
-    await pass(0);
-  };
-  const burst = (count, key = "x") => Array.from({ length: count }, () => watch(limiter.limit("api", key)));
-  return { node, limiter, run, burst };
-}
-
-const isOverloaded = ({ error }) => error instanceof Unavailable && error.name === "Unavailable" && /overloaded/.test(error.message);
-const isOutage = ({ error }) => error instanceof Unavailable && !/overloaded/.test(error.message);
-const countCommands = (node, want) => node.commands.filter(([name]) => name === want).length;
+/** It equals the default, but only a timeout that is set applies to direct calls. */
+const TIMEOUT = { timeoutMs: 5000 };
 
 test("while replies trickle in, a call ends at its timeout, is cancelled and is not resent", async (t) => {
-  const { node, run, burst } = await setUpSlowNode(t, 1);
+  const { node, run, burst } = await setUpSlowNode(t, 1, TIMEOUT);
   const calls = burst(60);
   await run(9000);
   assert.ok(calls.slice(0, 49).every(({ value }) => value.allowed));
@@ -41,7 +17,7 @@ test("while replies trickle in, a call ends at its timeout, is cancelled and is 
 });
 
 test("in an overload, middleware responds with 503 unless it is set to fail open", async (t) => {
-  const { limiter, run, burst } = await setUpSlowNode(t, 1);
+  const { limiter, run, burst } = await setUpSlowNode(t, 1, TIMEOUT);
   burst(IN_FLIGHT + 100);
   const responses = [undefined, "closed", "open"].map((fail) => sendRequest({ limiter, policy: "api", fail }));
   await run(3000);
@@ -49,7 +25,7 @@ test("in an overload, middleware responds with 503 unless it is set to fail open
 });
 
 test("a burst is decided in full by a node that is 100 ms away", async (t) => {
-  const { run, burst } = await setUpSlowNode(t, Infinity);
+  const { run, burst } = await setUpSlowNode(t, Infinity, TIMEOUT);
   const calls = burst(2000);
   await run(1000);
   for (const call of calls) assertOutcome(call, "ok", 0, 800);
@@ -57,7 +33,7 @@ test("a burst is decided in full by a node that is 100 ms away", async (t) => {
 
 for (const perTick of [10, 30]) {
   test(`ten times a capacity of ${perTick} a tick wastes none of it, and ends with the flood`, async (t) => {
-    const { node, run, burst } = await setUpSlowNode(t, perTick);
+    const { node, run, burst } = await setUpSlowNode(t, perTick, TIMEOUT);
     const calls = [];
     await run(10_000, () => calls.push(...burst(10 * perTick)));
     await run(3500);
@@ -70,7 +46,7 @@ for (const perTick of [10, 30]) {
 }
 
 test("a silent second in a flood starts no storm", async (t) => {
-  const { node, run, burst } = await setUpSlowNode(t, 20);
+  const { node, run, burst } = await setUpSlowNode(t, 20, TIMEOUT);
   const flood = () => burst(200);
   await run(3000, flood);
   node.perTick = 0;
@@ -84,7 +60,7 @@ test("a silent second in a flood starts no storm", async (t) => {
 });
 
 test("a node that needs more than a second for a full pipeline gets shorter ones, and is overloaded", async (t) => {
-  const { node, run, burst } = await setUpSlowNode(t, 0);
+  const { node, run, burst } = await setUpSlowNode(t, 0, TIMEOUT);
   const calls = [];
   let answered = 0;
   while (calls.length < 10_000) {
@@ -99,7 +75,7 @@ test("a node that needs more than a second for a full pipeline gets shorter ones
 });
 
 test("when a busy node freezes, its calls see an outage, and only those that were sent are cancelled", async (t) => {
-  const { node, run, burst } = await setUpSlowNode(t, 1);
+  const { node, run, burst } = await setUpSlowNode(t, 1, TIMEOUT);
   const calls = burst(1000);
   await run(2000);
   node.perTick = 0;
@@ -113,7 +89,7 @@ test("when a busy node freezes, its calls see an outage, and only those that wer
 });
 
 test("the wait for a failover sheds no call", async (t) => {
-  const { node, run, burst } = await setUpSlowNode(t, Infinity);
+  const { node, run, burst } = await setUpSlowNode(t, Infinity, TIMEOUT);
   const calls = burst(1500);
   await run(TICK_MS);
   node.decide = () => DOWN;
@@ -124,7 +100,7 @@ test("the wait for a failover sheds no call", async (t) => {
 });
 
 test("the slow answers of a failure mode are an outage", async (t) => {
-  const { node, run, burst } = await setUpSlowNode(t, 1);
+  const { node, run, burst } = await setUpSlowNode(t, 1, TIMEOUT);
   node.decide = () => decision("open");
   const calls = burst(IN_FLIGHT + 100);
   await run(5000);
@@ -132,7 +108,7 @@ test("the slow answers of a failure mode are an outage", async (t) => {
 });
 
 test("a lost shard is an outage, although other calls are decided", async (t) => {
-  const { node, run, burst } = await setUpSlowNode(t, Infinity);
+  const { node, run, burst } = await setUpSlowNode(t, Infinity, TIMEOUT);
   node.decide = ([, , key]) => (key === "lost" ? new Error("CLUSTERDOWN only some keys are affected") : decision());
   const lost = burst(1000, "lost");
   const live = [];
@@ -142,7 +118,7 @@ test("a lost shard is an outage, although other calls are decided", async (t) =>
 });
 
 test("renewals and settlements pass the checks that wait", async (t) => {
-  const { node, limiter, run, burst } = await setUpSlowNode(t, 50);
+  const { node, limiter, run, burst } = await setUpSlowNode(t, 50, TIMEOUT);
   node.decide = ([name, , , , , id]) => (name === "check" ? [200, [], "", 0, [["jobs", 1, 1, 0, 0, 3000, "ok", id]]] : 1);
   const job = watch(limiter.lease("jobs", "x", () => new Promise((resolve) => setTimeout(resolve, 4000, "done"))));
   await run(5300, () => burst(200));
@@ -150,7 +126,7 @@ test("renewals and settlements pass the checks that wait", async (t) => {
 });
 
 test("a check passes the cancellations that wait", async (t) => {
-  const { node, limiter, run, burst } = await setUpSlowNode(t, 50);
+  const { node, limiter, run, burst } = await setUpSlowNode(t, 50, TIMEOUT);
   node.decide = () => new Error("OOM full");
   const limits = Array.from({ length: 60 }, (_, i) => ({ policy: "api", key: `${i}` }));
   for (let i = 0; i < 50; i++) watch(limiter.limit(limits));
@@ -162,7 +138,7 @@ test("a check passes the cancellations that wait", async (t) => {
 });
 
 test("a distant node gets a full pipeline again after a silence", async (t) => {
-  const { node, run, burst } = await setUpSlowNode(t, 0);
+  const { node, run, burst } = await setUpSlowNode(t, 0, TIMEOUT);
   burst(1);
   await run(1300);
   let sent = 0;
@@ -179,7 +155,7 @@ test("a distant node gets a full pipeline again after a silence", async (t) => {
 });
 
 test("blocks, grants and overrides pass the checks that wait", async (t) => {
-  const { limiter, run, burst } = await setUpSlowNode(t, 30);
+  const { limiter, run, burst } = await setUpSlowNode(t, 30, TIMEOUT);
   burst(3000);
   const changes = [limiter.block("api", "x"), limiter.grant("api", "x", 1, { id: "a" }), limiter.override("api", "x", "x2"), limiter.unblock("api", "x")].map(watch);
   await run(4000);
@@ -187,7 +163,7 @@ test("blocks, grants and overrides pass the checks that wait", async (t) => {
 });
 
 test("after an election in a flood, calls whose replies would come too late are shed", async (t) => {
-  const { node, run, burst } = await setUpSlowNode(t, 30);
+  const { node, run, burst } = await setUpSlowNode(t, 30, TIMEOUT);
   const { decide } = node;
   const flood = () => burst(300);
   await run(3000, flood);

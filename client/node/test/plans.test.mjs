@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { after, beforeEach, test } from "node:test";
 import { InvalidRequest } from "stint";
 import { newLimiter, startProxy, startServer, until } from "./helpers.mjs";
+import { assertOutcome, decision, setUp, startNode, watch } from "./scripted.mjs";
 
 const server = await startServer();
 after(() => server.stop());
@@ -114,4 +115,19 @@ test("a lifetime quota has no end", async (t) => {
   assert.equal((await limiter.limit("credit", "acme", 5)).resetMs, Infinity);
   assert.equal((await limiter.usage("credit", "acme"))[0].endMs, Infinity);
   await assert.rejects(limiter.wait("credit", "acme"), /waiting does not help/);
+});
+
+test("a grant holds up no check, follows a failover, and its connection ends with the limiter", async (t) => {
+  const syncing = await startNode(t, ([name]) => (name === "grant" ? undefined : decision()));
+  const other = await startNode(t, () => 1);
+  const { limiter, pass } = setUp(t, [syncing, other]);
+  watch(limiter.limit("api", "acme"));
+  await pass(0);
+  assert.equal(syncing.connections, 1);
+  const grant = watch(limiter.grant("quota", "acme", 5000, { id: "order-7" }));
+  const check = watch(limiter.limit("api", "acme"));
+  const closed = watch(limiter.close());
+  await pass(1500);
+  assertOutcome(check, "ok", 0);
+  assert.deepEqual([grant.value, closed.ms, syncing.sockets.size, other.sockets.size], [true, grant.ms, 0, 0]);
 });

@@ -1,9 +1,9 @@
 // Scripted nodes, and virtual time.
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
-import { Limiter } from "stint";
+import { Limiter, Unavailable } from "stint";
 import { rateLimit } from "stint/express";
-import { listen, turn } from "./helpers.mjs";
+import { captureLog, listen, turn } from "./helpers.mjs";
 
 const OTHER_LISTENERS = process.listeners("exit");
 
@@ -57,6 +57,30 @@ export function setUp(t, nodes, options) {
   });
   return { limiter, pass };
 }
+
+/** Returns a limiter with a node that replies to `perTick` commands in each tick. It also works off those of closed connections. */
+export async function setUpSlowNode(t, perTick, options) {
+  const pending = [];
+  const node = await startNode(t, (command, socket) => void pending.push({ command, socket }));
+  node.perTick = perTick;
+  node.decide = ([name]) => (name === "check" ? decision() : 1);
+  const { limiter, pass } = setUp(t, [node], options);
+  captureLog(t);
+  const run = async (ms, onTick) => {
+    for (; ms > 0; ms -= TICK_MS) {
+      onTick?.();
+      await pass(TICK_MS);
+      for (const { command, socket } of pending.splice(0, node.perTick)) socket.write(encode(node.decide(command)));
+    }
+    await pass(0);
+  };
+  const burst = (count, key = "x") => Array.from({ length: count }, () => watch(limiter.limit("api", key)));
+  return { node, limiter, run, burst };
+}
+
+export const isOverloaded = ({ error }) => error instanceof Unavailable && error.name === "Unavailable" && /overloaded/.test(error.message);
+export const isOutage = ({ error }) => error instanceof Unavailable && !/overloaded/.test(error.message);
+export const countCommands = (node, want) => node.commands.filter(([name]) => name === want).length;
 
 /** Returns an object that gets the promise's `value` or `error`, and the virtual time that it took. */
 export function watch(promise) {

@@ -1,6 +1,7 @@
 import type { Call } from "../connection/call.js";
 import { OutOfMemory } from "../errors.js";
 import { byFailureMode, type Limit, type LimitResult, type Result } from "../result.js";
+import { onAbort } from "../timers.js";
 import type { Backlog } from "./backlog.js";
 import { measureLife, Settlement, type State } from "./settlement.js";
 
@@ -38,6 +39,19 @@ export function cancelCheck(backlog: Backlog, call: Call, limits: readonly Requi
     byCounter.set(first.name, settlement);
   });
   for (const settlement of byCounter.values()) backlog.add(settlement);
+}
+
+/** Settles as the decision does, unless the signal is aborted before a check without a timeout is sent. That check is then dropped. */
+export function withdrawOnAbort(decision: Promise<Result>, call: Call, signal: AbortSignal | undefined): Promise<Result> {
+  if (!signal) return decision;
+  return new Promise((resolve, reject) => {
+    const withdraw = () => {
+      if (call.hasTimeout || call.sentAt > 0) return;
+      call.expires = 0;
+      reject(signal.reason as Error);
+    };
+    decision.finally(onAbort(signal, withdraw)).then(resolve, reject);
+  });
 }
 
 function chooseState(result: Result, row: LimitResult): State | undefined {

@@ -68,6 +68,7 @@ export class Settlement {
   /** It is known to be a lease or a place in a leaky bucket, which are not billed. */
   lease: boolean;
   lane: Lane = "upkeep";
+  hasTimeout = true;
 
   /** The last error. */
   error?: StintError;
@@ -120,6 +121,7 @@ export class Settlement {
       const call = this.nextCommand();
       call.background = true;
       call.lane = this.lane;
+      call.hasTimeout = this.hasTimeout;
       this.call = call;
       const reply = await transport.send(call).catch((error: StintError) => error);
       this.call = undefined;

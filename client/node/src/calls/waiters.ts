@@ -27,6 +27,10 @@ interface Queue {
   waiters: Set<Waiter>;
   /** The denial that the head is waiting out, and when it checks again. */
   denial?: { result: Result; until: number };
+  /** A waiter with a timeout has joined. Other queues need no timer, of which a batch job would have one for each key. */
+  hasDeadlines?: boolean;
+  /** Starts to enforce the deadlines. It is set while the head's check is outstanding. */
+  startPoll?: () => void;
 }
 
 /** The callers of `wait`, in one FIFO queue per limit and key. Only the head of a queue sends checks. */
@@ -45,6 +49,10 @@ export class Waiters {
     const queue = this.#queues.get(name) ?? { waiters: new Set() };
     if (queue.denial && queue.denial.until > deadline) throw new Denied(queue.denial.result);
     this.#queues.set(name, queue);
+    if (deadline < Infinity) {
+      queue.hasDeadlines = true;
+      queue.startPoll?.();
+    }
 
     let waiter!: Waiter;
     const turn = new Promise<void>((start, fail) => queue.waiters.add((waiter = { deadline, start, fail })));
@@ -78,27 +86,31 @@ export class Waiters {
    */
   async #send(checks: Checks, head: Waiter, queue: Queue, signal?: AbortSignal): Promise<Result> {
     const call = checks.make(Math.max(0, head.deadline - clock.readWall()));
+    call.hasTimeout = head.deadline < Infinity;
     const sent = this.#transport.send(call);
     let result: Result | undefined;
     let poll: Timer | undefined;
     const reply = new Promise((resolve, reject) => {
       sent.then(resolve, reject);
-      poll = clock.setInterval(() => {
-        if (!this.#transport.isStalled(call)) return;
+      const enforceDeadlines = () => {
+        if (!this.#transport.isStalled(call) && !this.#transport.isLate(call)) return;
         const now = clock.readWall();
         for (const waiter of queue.waiters) {
           if (waiter.deadline > now) continue;
-          if (waiter !== head) waiter.fail(this.#transport.failure(call));
+          if (waiter !== head) waiter.fail(this.#transport.failure(call, true));
           else if (call.fallback === undefined) reject(this.#transport.failure(call));
           else resolve(call.fallback);
         }
-      }, POLL_MS);
+      };
+      queue.startPoll = () => (poll ??= clock.setInterval(enforceDeadlines, POLL_MS));
+      if (queue.hasDeadlines) queue.startPoll();
     });
     try {
       result = parseCheck(await abortable(reply, signal));
       return result;
     } finally {
       clock.clearTimer(poll);
+      queue.startPoll = undefined;
       call.expires = 0; // a waiter that has left must not be charged when the outage ends
       // An attempt that is on its way may still be allowed.
       const cancel = (outcome: Result | Error) => checks.cancel(call, outcome);

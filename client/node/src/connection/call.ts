@@ -18,6 +18,8 @@ export class Call {
   /** It keeps neither the process alive nor the limiter from closing. */
   background = false;
   lane: Lane = "request";
+  /** Its time counts from its start. Otherwise it waits for as long as the server is deciding. */
+  hasTimeout = false;
   /** The ID of a check that has one. */
   id?: string;
   /** The position of the ID's TTL in the arguments, if there is one. */

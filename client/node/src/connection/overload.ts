@@ -7,6 +7,11 @@ const MIN_WINDOW = 32;
 const NEAR_LEAST = 1.25;
 /** Per reply. A distant node has too little time to spare for a window that doubles in each round trip. */
 const DISTANT_GROWTH = 0.25;
+/**
+ * A node without a quorum still denies blocked keys and rejects bad arguments, which must not keep a queue waiting. So
+ * progress resumes only when a retry is decided, or this many calls in a row.
+ */
+const RECOVERY_DECISIONS = 32;
 
 /** Tells an overload from an outage, and decides how much is sent in one. `now` is on the watchdog's clock. */
 export class LoadControl {
@@ -21,6 +26,9 @@ export class LoadControl {
   #decidedAt = -Infinity;
   /** The sum of the times between decisions, without outages and failovers. */
   #decidingMs = 0;
+  /** When the last decision came that shows a working server. */
+  #progressAt = -Infinity;
+  #decisionsToRecover = 0;
 
   constructor(timeoutMs: number, silenceMs: number) {
     this.#timeoutMs = timeoutMs;
@@ -56,6 +64,25 @@ export class LoadControl {
     this.#decidedAt = now;
     this.#decidingMs += gapMs;
     return gapMs > 0;
+  }
+
+  /** Takes a decision, or the reply that only the call's own shard is down. */
+  noteProgress(now: number, call: Call): void {
+    this.#decisionsToRecover = call.error ? 0 : Math.max(this.#decisionsToRecover - 1, 0);
+    if (this.#decisionsToRecover === 0) this.#progressAt = now;
+  }
+
+  noteNoQuorum(): void {
+    this.#decisionsToRecover = RECOVERY_DECISIONS;
+  }
+
+  isProgressing(now: number): boolean {
+    return now - this.#progressAt < this.#silenceMs;
+  }
+
+  /** Returns from when a call's time counts. */
+  findStart(call: Call): number {
+    return call.hasTimeout ? call.startedAt : Math.max(call.startedAt, this.#progressAt);
   }
 
   noteNewConnection(): void {

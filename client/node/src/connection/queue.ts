@@ -1,45 +1,116 @@
 import type { Call, Lane } from "./call.js";
 
-/** The calls that wait for a place in flight. Each lane has its oldest call first. */
-export class CallQueue {
-  readonly #lanes: Record<Lane, Call[]> = { upkeep: [], cancellation: [], request: [] };
-  /** Calls have come back for another attempt. */
-  #unsorted = false;
+/** Requests with a timeout that are sent for each call without one, while both kinds wait. Neither starves the other. */
+const TIMED_WEIGHT = 3;
+
+type Matcher = (call: Call) => boolean;
+
+/** A queue of two stacks, because `shift` and `splice` copy a long array. */
+class Fifo {
+  #oldestLast: Call[] = [];
+  #newestLast: Call[] = [];
 
   get length(): number {
-    const { upkeep, cancellation, request } = this.#lanes;
-    return upkeep.length + cancellation.length + request.length;
+    return this.#oldestLast.length + this.#newestLast.length;
   }
 
   addCall(call: Call): void {
-    this.#lanes[call.lane].push(call);
+    this.#newestLast.push(call);
+  }
+
+  takeNext(): Call | undefined {
+    if (this.#oldestLast.length === 0 && this.#newestLast.length > 0) {
+      const empty = this.#oldestLast;
+      this.#oldestLast = this.#newestLast.reverse();
+      this.#newestLast = empty;
+    }
+    return this.#oldestLast.pop();
+  }
+
+  takeMatching(matches: Matcher): Call[] {
+    return removeMatching(this.#oldestLast, matches).reverse().concat(removeMatching(this.#newestLast, matches));
+  }
+}
+
+/**
+ * The calls that wait for a place in flight. Each lane has its oldest call first. Calls without a timeout wait apart for
+ * their first attempt, so that a batch job does not delay the middleware.
+ */
+export class CallQueue {
+  /** These lanes also have all retries, which must arrive while their receipts live. */
+  readonly #timed: Record<Lane, Call[]> = { upkeep: [], cancellation: [], request: [] };
+  readonly #untimedUpkeep = new Fifo();
+  readonly #untimed = new Fifo();
+  /** By requests with a timeout, since a call without one was last taken. */
+  #overtakes = 0;
+  /** Calls have come back for another attempt. */
+  #unsorted = false;
+  #length = 0;
+
+  get length(): number {
+    return this.#length;
+  }
+
+  addCall(call: Call): void {
+    this.#length++;
+    if (call.hasTimeout || call.sentAt > 0) this.#timed[call.lane].push(call);
+    else if (call.lane === "upkeep") this.#untimedUpkeep.addCall(call);
+    else this.#untimed.addCall(call);
     if (call.sentAt > 0) this.#unsorted = true;
   }
 
   /** Upkeep goes first. It cannot starve requests, because changes are rare, and the rest comes from requests that were sent. */
-  takeNext(most: number, mostCancellations: number): Call[] {
-    if (this.#unsorted) Object.values(this.#lanes).forEach(sortByAge);
+  takeNext(max: number, maxCancellations: number): Call[] {
+    if (this.#unsorted) Object.values(this.#timed).forEach(sortByAge);
     this.#unsorted = false;
-    const { upkeep, cancellation, request } = this.#lanes;
-    if (request.length === this.length) return request.splice(0, most);
-    const calls = upkeep.splice(0, most);
-    calls.push(...cancellation.splice(0, Math.min(mostCancellations, most - calls.length)));
-    calls.push(...request.splice(0, most - calls.length));
-    return sortByAge(calls);
+    const { upkeep, cancellation, request } = this.#timed;
+    const inOneLane = request.length === this.#length || this.#untimed.length === this.#length;
+    const calls = upkeep.length > 0 ? upkeep.splice(0, max) : [];
+    if (cancellation.length > 0) calls.push(...cancellation.splice(0, Math.min(maxCancellations, max - calls.length)));
+    this.#fillBatch(calls, max);
+    this.#length -= calls.length;
+    return inOneLane ? calls : sortByAge(calls);
   }
 
-  takeMatching(matches: (call: Call) => boolean): Call[] {
-    const taken: Call[] = [];
-    for (const lane of Object.values(this.#lanes)) {
-      let kept = 0;
-      for (const call of lane) {
-        if (matches(call)) taken.push(call);
-        else lane[kept++] = call;
-      }
-      lane.length = kept;
+  #fillBatch(calls: Call[], max: number): void {
+    const { request } = this.#timed;
+    let taken = 0;
+    while (calls.length < max) {
+      const timed = request[taken];
+      const yields = !timed || (timed.sentAt === 0 && this.#overtakes >= TIMED_WEIGHT);
+      const untimed = yields ? (this.#untimedUpkeep.takeNext() ?? this.#untimed.takeNext()) : undefined;
+      const call = untimed ?? timed;
+      if (!call) break;
+      calls.push(call);
+      this.#overtakes = yields ? 0 : this.#overtakes + 1;
+      if (!untimed) taken++;
     }
+    if (taken > 0) request.splice(0, taken);
+  }
+
+  /** Leaves out the calls without a timeout that were never sent, whose number has no bound. */
+  takeMatchingTimed(matches: Matcher): Call[] {
+    const taken = Object.values(this.#timed).flatMap((lane) => removeMatching(lane, matches));
+    this.#length -= taken.length;
     return taken;
   }
+
+  takeMatching(matches: Matcher): Call[] {
+    const untimed = this.#untimedUpkeep.takeMatching(matches).concat(this.#untimed.takeMatching(matches));
+    this.#length -= untimed.length;
+    return this.takeMatchingTimed(matches).concat(untimed);
+  }
+}
+
+function removeMatching(calls: Call[], matches: Matcher): Call[] {
+  const removed: Call[] = [];
+  let kept = 0;
+  for (const call of calls) {
+    if (matches(call)) removed.push(call);
+    else calls[kept++] = call;
+  }
+  calls.length = kept;
+  return removed;
 }
 
 function sortByAge(calls: Call[]): Call[] {

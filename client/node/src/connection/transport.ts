@@ -9,6 +9,7 @@ import { LoadControl } from "./overload.js";
 import { CallQueue } from "./queue.js";
 import { decodeFallback, decodeReply, type ErrorReply, isOutage, makeError } from "./replies.js";
 
+export const DEFAULT_TIMEOUT_MS = 5000;
 /** So many calls are written without waiting for the next turn. The server decides one batch while this process prepares the next. */
 const BATCH = 32;
 /** The part of the calls in flight that may be cancellations, of which an outage leaves thousands. */
@@ -57,6 +58,8 @@ export class Transport {
 
   readonly #nodes: Node[];
   readonly #timeoutMs: number;
+  /** The program has set the timeout, so every call has it. */
+  readonly #hasTimeout: boolean;
   readonly #silenceMs: number;
   readonly #tickMs: number;
   readonly #log: Log;
@@ -89,7 +92,9 @@ export class Transport {
   #lostShard?: { since: number; seenAt: number };
   #closing?: (() => void)[];
 
-  constructor(endpoints: Endpoint[], timeoutMs: number, log: Log) {
+  constructor(endpoints: Endpoint[], givenTimeoutMs: number | undefined, log: Log) {
+    const timeoutMs = givenTimeoutMs ?? DEFAULT_TIMEOUT_MS;
+    this.#hasTimeout = givenTimeoutMs !== undefined;
     this.#nodes = endpoints.map((endpoint) => ({ endpoint, restsUntil: 0 }));
     this.#timeoutMs = timeoutMs;
     this.#silenceMs = Math.min(MAX_SILENCE_MS, timeoutMs / 2);
@@ -103,6 +108,7 @@ export class Transport {
       call.resolve = resolve;
       call.reject = reject;
       call.order = ++this.#calls;
+      call.hasTimeout ||= this.#hasTimeout;
       call.startedAt = this.#now;
       call.decidingMsAtStart = this.#load.decidingMs;
       this.#outstanding++;
@@ -151,9 +157,14 @@ export class Transport {
     return this.#stalledMs >= STALLED_MS || this.#now - call.failedAt >= STALLED_MS || this.#hasTimedOut(call);
   }
 
-  /** Returns why a call has got no decision. */
-  failure(call: Call): StintError {
-    if (this.#hasTimedOut(call) && !call.missedShard && this.#load.isOverloaded(this.#now)) return this.#makeOverloadError();
+  /** Reports whether an outstanding call would have ended by now if it had a timeout. */
+  isLate(call: Call): boolean {
+    return this.#now - call.startedAt >= this.#timeoutMs;
+  }
+
+  /** Returns why a call has got no decision. `hasTimeout` is that of the caller who gets the error. */
+  failure(call: Call, hasTimeout = call.hasTimeout): StintError {
+    if (hasTimeout && this.isLate(call) && !call.missedShard && this.#load.isOverloaded(this.#now)) return this.#makeOverloadError();
     // A wrong password must not pass for an outage, after which middleware would fail open.
     const fatal = this.#active ? undefined : this.#nodes.find(({ error }) => isFatal(error))?.error;
     const why = (call.error ?? this.#outage)?.message ?? `no reply from ${this.#nodes.map((node) => node.endpoint.name).join(", ")}`;
@@ -189,6 +200,7 @@ export class Transport {
     for (const call of calls) {
       if (now >= call.expires) {
         this.#giveUp(call);
+        this.#flushSoon(); // no reply will free its place
         continue;
       }
       call.sentAt = now;
@@ -225,6 +237,7 @@ export class Transport {
       this.#undecided(link, call, fallback.outage);
     } else {
       const decided = !isByFailureMode(call, reply);
+      if (decided) this.#load.noteProgress(this.#now, call);
       if (decided && this.#load.noteDecision(this.#now, this.#outage !== undefined)) this.#shedRequests();
       // A failure mode's reply does not end an outage, or each undecided call after it would wait anew.
       this.#working(link, this.#outage === undefined || decided);
@@ -238,7 +251,7 @@ export class Transport {
   }
 
   #shedRequests(): void {
-    const shed = this.#queue.takeMatching((call) => this.#load.shouldShed(call, this.#now));
+    const shed = this.#queue.takeMatchingTimed((call) => this.#load.shouldShed(call, this.#now));
     let error: Overloaded | undefined; // shared, because a stack trace costs more than a check
     for (const call of shed) {
       error ??= this.#makeOverloadError();
@@ -263,7 +276,9 @@ export class Transport {
   #undecided(link: Link, call: Call, reply: ErrorReply): void {
     const error = new Unavailable(`${link.node.endpoint.name}: ${reply.message}`);
     const uncertain = reply.kind === "indeterminate";
+    if (!reply.someKeys) this.#load.noteNoQuorum();
     if (reply.someKeys) {
+      this.#load.noteProgress(this.#now, call);
       this.#working(link);
       const seenAt = clock.readWall();
       const since = this.#lostShard && seenAt - this.#lostShard.seenAt < this.#timeoutMs ? this.#lostShard.since : this.#now;
@@ -303,7 +318,7 @@ export class Transport {
   }
 
   #hasTimedOut(call: Call): boolean {
-    return this.#now - call.startedAt >= this.#timeoutMs;
+    return this.#now - this.#load.findStart(call) >= this.#timeoutMs;
   }
 
   /** Reports whether calls have stopped waiting for the outage to end. */
@@ -438,7 +453,7 @@ export class Transport {
     }
 
     const parked = this.#parked;
-    const isDue = (call: Call) => call.retryAt <= this.#now || this.#hasTimedOut(call);
+    const isDue = (call: Call) => call.retryAt <= this.#now || this.#hasTimedOut(call) || (!call.hasTimeout && this.#isOverdue(call, false));
     this.#parked = parked.filter((call) => !isDue(call));
     for (const call of parked.filter(isDue)) this.#queue.addCall(call);
     this.#endOverdueCalls();
@@ -448,7 +463,9 @@ export class Transport {
   #endOverdueCalls(): void {
     // While there is a connection, each call waits for its one attempt.
     const unreachable = !this.#active && this.#isDown();
-    for (const call of this.#queue.takeMatching((call) => this.#isOverdue(call, unreachable) && !this.#hasGrace(call))) this.#giveUp(call);
+    const isOver = (call: Call) => this.#isOverdue(call, unreachable) && !this.#hasGrace(call);
+    const progressing = !unreachable && this.#load.isProgressing(this.#now); // so no call without a timeout is due
+    for (const call of progressing ? this.#queue.takeMatchingTimed(isOver) : this.#queue.takeMatching(isOver)) this.#giveUp(call);
     // A call in flight keeps its place until its reply comes. One in the background would only be sent again.
     for (const call of [...this.#links].flatMap((link) => link.inFlight)) {
       if (call.ended || call.background || !this.#hasTimedOut(call) || this.#hasGrace(call)) continue;
@@ -460,7 +477,7 @@ export class Transport {
   /** A failure mode may deny any call, so one that has waited behind the retries of others gets time for its first attempt. */
   #hasGrace(call: Call): boolean {
     if (!this.#lacksQuorum || call.error || !this.#isDown()) return false;
-    return this.#now - call.startedAt < this.#timeoutMs + Math.min(STALLED_MS, this.#silenceMs);
+    return this.#now - this.#load.findStart(call) < this.#timeoutMs + Math.min(STALLED_MS, this.#silenceMs);
   }
 
   #startWatchdog(): Timer {

@@ -195,6 +195,7 @@ export class Bill {
     const renew = async () => {
       const call = new Call("renew", [counterName(entry.policy, entry.key), this.#id, `${ttlMs}ms`], Infinity);
       call.lane = "upkeep";
+      call.hasTimeout = true;
       const reply = await this.#transport.send(call).catch((error: StintError) => error);
       if (entry.ended || this.signal.aborted) return;
       if (Number(reply) === 1) this.#hold(entry, ttlMs, call.sentAt);
@@ -238,6 +239,7 @@ export class Bill {
     const { policy, key, state, concurrency, endsAt } = entry;
     const settlement = new Settlement(state, policy, key, this.#id, { ...life, latestEnd: endsAt ?? life.latestEnd });
     settlement.lease = concurrency;
+    settlement.hasTimeout = this.#call.hasTimeout;
     settlement.estimate = sumCosts(entry, this.estimates);
     // A lease is settled at the cost that it was taken with, in case its policy has got another algorithm.
     if (concurrency) settlement.cost = settlement.estimate;

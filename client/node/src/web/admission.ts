@@ -69,6 +69,7 @@ export class Admitter {
       if (error instanceof StintError) return { outcome: error };
       throw error;
     }
+    call.hasTimeout = true;
     const { address, fail } = terms;
     const checksBlocks = address !== undefined && limits.some(({ key }) => key !== address);
     if (checksBlocks) call.options = ["UNLESSBLOCKED", address];
