@@ -6,7 +6,8 @@ import { Limiter, Unavailable } from "stint";
 import { rateLimit } from "stint/fastify";
 
 const [, port, ...addresses] = process.argv.slice(2);
-const limiter = new Limiter(addresses.map((address) => `redis://:${process.env.PASSWORD}@${address}`));
+const timeoutMs = process.env.LIMITER_TIMEOUT && 1000 * process.env.LIMITER_TIMEOUT;
+const limiter = new Limiter(addresses.map((address) => `redis://:${process.env.PASSWORD}@${address}`), { timeoutMs });
 const app = Fastify();
 await app.register(rateLimit, { limiter, policy: "api", key: (request) => request.params.key });
 app.get("/:key", async () => "");
@@ -15,7 +16,8 @@ await app.listen({ port: Number(port), host: "127.0.0.1" });
 async function chargeKey(method, key) {
   try {
     if (method === "limit") return (await limiter.limit("api", key)).allowed;
-    await limiter.reserve("api", key, 2, (reservation) => reservation.settle(1));
+    if (method === "grant") await limiter.grant("quota", key, 1, { id: String(performance.now()) });
+    else await limiter.reserve("api", key, 2, (reservation) => reservation.settle(1));
     return true;
   } catch (error) {
     if (error instanceof Unavailable) return false;

@@ -18,6 +18,7 @@ import stint.wsgi
 import uvicorn
 
 THREADS = 2000  # of Limiter. A call that finds them all busy is not made.
+OPTIONS: dict[str, Any] = {"timeout": float(os.environ["LIMITER_TIMEOUT"])} if "LIMITER_TIMEOUT" in os.environ else {}
 
 Outcome = tuple[bool, float]  # whether a call was allowed, and its seconds
 Call = Callable[[str, str], Awaitable[Outcome | None]]
@@ -29,6 +30,8 @@ def charge_key(limiter: stint.Limiter, method: str, key: str) -> Outcome:
     try:
         if method == "limit":
             allowed = limiter.limit("api", key).allowed
+        elif method == "grant":
+            limiter.grant("quota", key, 1, id=str(started))
         else:
             with limiter.reserve("api", key, 2) as reservation:
                 reservation.settle(1)
@@ -43,6 +46,8 @@ async def charge_key_async(limiter: stint.AsyncLimiter, method: str, key: str) -
     try:
         if method == "limit":
             allowed = (await limiter.limit("api", key)).allowed
+        elif method == "grant":
+            await limiter.grant("quota", key, 1, id=str(started))
         else:
             async with limiter.reserve("api", key, 2) as reservation:
                 reservation.settle(1)
@@ -86,7 +91,7 @@ async def serve_wsgi(port: int, urls: list[str]) -> None:
         async with free_threads:
             return await asyncio.wrap_future(pool.submit(charge_key, limiter, method, key))
 
-    limiter = stint.Limiter(urls)
+    limiter = stint.Limiter(urls, **OPTIONS)
     pool = ThreadPoolExecutor(THREADS)
     free_threads = asyncio.Semaphore(THREADS)
     application = stint.wsgi.RateLimitMiddleware(handle_request, limiter=limiter, policy="api", key=lambda request: request.path[1:])
@@ -100,7 +105,7 @@ async def serve_asgi(port: int, urls: list[str]) -> None:
         await send({"type": "http.response.start", "status": 200, "headers": []})
         await send({"type": "http.response.body"})
 
-    limiter = stint.AsyncLimiter(urls)
+    limiter = stint.AsyncLimiter(urls, **OPTIONS)
     application = stint.asgi.RateLimitMiddleware(handle_request, limiter=limiter, policy="api", key=lambda request: request.path[1:])
     server = uvicorn.Server(uvicorn.Config(application, host="127.0.0.1", port=port, lifespan="off", log_level="warning"))
     serving = asyncio.create_task(server.serve())

@@ -11,11 +11,12 @@ from lib.script import Failure
 
 from .bottleneck import Bottleneck
 from .install import Workspace
-from .pressure_app import DEFAULT_TIMEOUTS, LONGEST_REQUEST, SET_POLICY, SPEND_KEY, App
+from .pressure_app import DEFAULT_TIMEOUTS, LONGEST_REQUEST, PACKAGES, SET_POLICY, SPEND_KEY, App
 from .scene import Scene
 
 CAPACITY = 300  # commands a second
 RATE = 10 * CAPACITY
+JOB = 2000  # calls, which take longer than the default timeout
 PROBE_RATE = 10  # requests a second, for each of two keys
 
 # In seconds.
@@ -59,13 +60,29 @@ def find_recovery(probes: list[Probe]) -> float:
     return min((probe.ended for probe in probes if probe.started > last_failed), default=math.inf)
 
 
+def check_job(app: App) -> str:
+    """Without a timeout, all calls of a batch job are decided, and so are the middleware's requests meanwhile."""
+    app.await_listener()
+    app.offer_calls("limit", "job", JOB, 100 * RATE)
+    probes = []
+    with ThreadPoolExecutor(1) as pool:
+        job = pool.submit(app.read_tally)
+        while not job.done():
+            probes.append(probe_key(app, "spent"))
+    statuses = {probe.status for probe in probes}
+    if job.result().allowed != JOB or statuses != {"429"}:
+        raise Failure(f"a job without a timeout has {job.result()} and a spent key {statuses}, want all calls allowed and only 429")
+    return f"a job of {job.result().longest:.1f} s delays a request by up to {max(probe.ended - probe.started for probe in probes):.1f} s"
+
+
 def check(kind: str, workspace: Workspace, scene: Scene) -> str:
     password = scene.directory / "password"
     password.write_text(PASSWORD)
     server = scene.stint("--requirepass-file", str(password))
     for words in SET_POLICY, SPEND_KEY:
         scene.call(server, "--password-file", str(password), *words)
-    app = App(kind, [f"127.0.0.1:{Bottleneck(server, CAPACITY, scene).port}"], workspace, scene)
+    addresses = [f"127.0.0.1:{Bottleneck(server, CAPACITY, scene).port}"]
+    app = App(kind, addresses, workspace, scene, ("env", f"LIMITER_TIMEOUT={DEFAULT_TIMEOUTS[kind]}"))
     app.await_listener()
 
     probes, flood_ended = probe_through_flood(app)
@@ -82,4 +99,6 @@ def check(kind: str, workspace: Workspace, scene: Scene) -> str:
     }
     if found := [fault for fault, present in faults.items() if present]:
         raise Failure(f"{'; '.join(found)} ({figures})")
+    if kind in PACKAGES:
+        figures += f"; {check_job(App(kind, addresses, workspace, scene))}"
     return figures

@@ -15,6 +15,7 @@ QUOTA = 1_000_000
 SET_POLICY = "POLICY", "SET", "api", "sliding-log", str(QUOTA), "1d"
 SPEND_KEY = "LIMIT", "api", "spent", str(QUOTA)
 DEFAULT_TIMEOUTS = {"Go-Policy": 1, "Go-Open": 1, "Limiter": 5, "AsyncLimiter": 5, "Node": 5}  # seconds
+PACKAGES = "Limiter", "AsyncLimiter", "Node"
 LONGEST_REQUEST = 15  # seconds
 
 
@@ -39,6 +40,8 @@ class App:
     Its middleware checks GET /KEY under the policy api. For a line "METHOD KEY CALLS RATE" it starts calls at that rate,
     whether or not earlier ones have ended. It prints "offered" when all have started, and its Tally when all have ended.
     The method is limit, or reserve, which reserves 2 units and settles 1.
+
+    The PACKAGES also have the method grant, for the policy quota, and take a timeout in seconds from LIMITER_TIMEOUT.
     """
 
     def __init__(self, kind: str, addresses: Sequence[str], workspace: Workspace, scene: Scene, wrapper: Sequence[str] = ()) -> None:

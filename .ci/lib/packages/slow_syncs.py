@@ -1,22 +1,29 @@
-"""Sends concurrent requests for a spent key through each middleware, to three nodes whose syncs strace delays."""
+"""Sends concurrent requests for a spent key through each middleware, to servers whose syncs strace delays."""
 
 import collections
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from lib.failover import Node
-from lib.script import Failure, attempts
+from lib.failover import PASSWORD, Node
+from lib.ports import free_port
+from lib.script import STINT, Failure, attempts
 
 from .install import Workspace
-from .pressure_app import DEFAULT_TIMEOUTS, SET_POLICY, SPEND_KEY, App
+from .overload import PROBE_RATE, probe_key
+from .pressure_app import DEFAULT_TIMEOUTS, PACKAGES, SET_POLICY, SPEND_KEY, App
 from .scene import Scene
 
 CONNECTIONS = 256
 ROUNDS = 4  # only later requests would meet a circuit breaker that the first have opened
 SYNC_MS = 40
-# With -D the node stays our child, and strace ends with it.
-DELAY_SYNCS = "strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", f"inject=fsync,fdatasync:delay_exit={SYNC_MS}ms"
+GRANT_SYNC_MS = 4000
+GRANTS = 3  # one a second
+
+
+def delay_syncs(ms: int) -> tuple[str, ...]:
+    """Returns a wrapper for a server's command. With -D the server stays our child, and strace ends with it."""
+    return "strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", f"inject=fsync,fdatasync:delay_exit={ms}ms"
 
 
 def keep_syncing(node: Node, done: threading.Event) -> float:
@@ -47,11 +54,52 @@ def send_burst(app: App, node: Node) -> collections.Counter[str]:
     return statuses
 
 
+def probe_during_grants(kind: str, app: App) -> float:
+    """Returns the seconds of the slowest request for a spent key."""
+    def send_grants() -> float:
+        app.offer_calls("grant", kind, GRANTS, 1)
+        return app.read_tally().longest
+
+    app.await_listener()
+    probes = []
+    with ThreadPoolExecutor(1) as pool:
+        longest_grant = pool.submit(send_grants)
+        while not longest_grant.done():
+            probes.append(probe_key(app, "spent"))
+            time.sleep(1 / PROBE_RATE)
+    if longest_grant.result() < GRANT_SYNC_MS / 1000:
+        raise Failure(f"the grants of {kind} took at most {longest_grant.result():.3f} s, so none has waited for a sync")
+    statuses = collections.Counter(probe.status for probe in probes)
+    slowest = max(probe.ended - probe.started for probe in probes)
+    if set(statuses) != {"429"} or slowest > GRANT_SYNC_MS / 2000:
+        raise Failure(f"during the grants of {kind}, a spent key gets {dict(statuses)} in up to {slowest:.1f} s, want only 429 at once")
+    return slowest
+
+
+def check_grants(workspace: Workspace, scene: Scene) -> str:
+    """On a single server with the default durability, only grants wait for a sync."""
+    port = free_port()
+    password = scene.directory / "password"
+    password.write_text(PASSWORD)
+    server = scene.serve(port, *delay_syncs(GRANT_SYNC_MS), STINT, "--addr", f"127.0.0.1:{port}", "--dir", "single", "--requirepass-file", password)
+    scene.callback(server.kill)  # an orderly stop would wait for more syncs
+    for words in SET_POLICY, SPEND_KEY, ("POLICY", "SET", "quota", "calendar-window", "1000", "month"):
+        scene.call(port, "--password-file", str(password), "--timeout", "60s", *words)
+    apps = [App(kind, [f"127.0.0.1:{port}"], workspace, scene) for kind in PACKAGES]
+    with ThreadPoolExecutor(len(apps)) as pool:
+        slowest = max(pool.map(probe_during_grants, PACKAGES, apps))
+    return f"during grants, a denial takes up to {slowest:.2f} s"
+
+
 def check(workspace: Workspace, scene: Scene) -> str:
+    return f"{check_cluster(workspace, scene)}; {check_grants(workspace, scene)}"
+
+
+def check_cluster(workspace: Workspace, scene: Scene) -> str:
     nodes = [Node(f"n{i}", scene) for i in (1, 2, 3)]
     apps = {kind: App(kind, [f"127.0.0.1:{node.direct}" for node in nodes], workspace, scene) for kind in DEFAULT_TIMEOUTS}
     for node in nodes:
-        node.wrapper = DELAY_SYNCS
+        node.wrapper = delay_syncs(SYNC_MS)
         node.start(nodes, scene.directory, scene.log)
     for words in SET_POLICY, SPEND_KEY:
         for node in nodes:

@@ -13,9 +13,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// A language has a client package, and five scripts in testdata/packages: program, which is written against the oldest
+// A language has a client package, and six scripts in testdata/packages: program, which is written against the oldest
 // release with that package, plans and prepaid, which use what 0.5 and 0.6 have added, names, which prints what the package
-// exports, and tier, which checks one.
+// exports, tier, which checks one, and job, a batch job.
 type language struct {
 	source    string   // the package's directory in the repository
 	manifests []string // its files beside src
