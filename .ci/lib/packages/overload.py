@@ -11,7 +11,14 @@ from lib.script import Failure
 
 from .bottleneck import Bottleneck
 from .install import Workspace
-from .pressure_app import DEFAULT_TIMEOUTS, LONGEST_REQUEST, PACKAGES, SET_POLICY, SPEND_KEY, App
+from .pressure_app import (
+    DEFAULT_TIMEOUTS,
+    LONGEST_REQUEST,
+    PACKAGES,
+    SET_POLICY,
+    SPEND_KEY,
+    App,
+)
 from .scene import Scene
 
 CAPACITY = 300  # commands a second
