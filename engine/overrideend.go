@@ -18,10 +18,10 @@ func endCalendarOverrides(tx *Tx, p *Policy, key []byte, old, next *layers.Stack
 	}
 	k := quota{tx: tx, key: key}
 	left := windowUnder(tx, p, old, tx.now, tx.now)
-	endsOverride := old.Effect(p.Kind, p.Limit).Replaced && left.Outlasts(windowUnder(tx, p, next, tx.now, tx.now))
-	if endsOverride && k.findCounter(false) && grants.WindowOf(tx.v.Kind, &tx.v.Limit).Matches(left) {
-		by, _ := tx.LastChecked(p, key)
-		convertQuota(tx, p, by, key)
+	endsOverride := old.Effect(p.Kind, p.Limit).Replaced && next.Effect(p.Kind, p.Limit).Limit.C == p.Limit.C
+	outlasts := left.Outlasts(windowUnder(tx, p, next, tx.now, tx.now))
+	if endsOverride && outlasts && k.findCounter(false) && grants.WindowOf(tx.v.Kind, &tx.v.Limit).Matches(left) {
+		convertQuota(tx, p, key)
 	}
 	if end := lastOverrideEnd(tx, p, next); end != k.findOverrideEnd() {
 		k.storeSavedRecord(k.findSaved(), end)

@@ -57,12 +57,13 @@ func usageOfPlan(tx *Tx) (u Usage) {
 }
 
 // bill is the balance and all rows, apart from how much of them was settled. An export fails for the rows in a gap, which
-// another algorithm leaves.
+// another algorithm leaves, and for those beyond the history.
 var bill = asking{what: "USAGE", run: func(tx *Tx) string {
 	u := usageOfPlan(tx)
 	u.Current.Settled = 0
 	u.Past = slices.DeleteFunc(u.Past, func(p Period) bool {
-		return slices.ContainsFunc(GapsOf(tx).All(), func(g gap.Gap) bool { return g.Cause == gap.History && g.Overlaps(p.Start, p.End) })
+		tooOld := p.End <= tx.Policy(planName).HistoryStart(tx.Now())
+		return tooOld || slices.ContainsFunc(GapsOf(tx).All(), func(g gap.Gap) bool { return g.Cause == gap.History && g.Overlaps(p.Start, p.End) })
 	})
 	for i := range u.Past {
 		u.Past[i].Settled = 0

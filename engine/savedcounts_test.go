@@ -328,6 +328,26 @@ func TestSavedCountsWaitForTheirFormatLevel(t *testing.T) {
 	}
 }
 
+func TestTheEndOfAnOverrideMovesToAnotherClock(t *testing.T) {
+	from, to := dayIn2030(3, 10), dayIn2030(1, 10)
+	ks := newKeyspace(t, Options{Track: true})
+	at(ks, from, func(tx *Tx) {
+		define(t, tx, rightPlan)
+		overrideAcme(t, tx, "5000 year FOR 1d")
+		spend(t, tx, "", 1200, limit.Consume)
+	})
+	chunk, _ := ks.Dump().Append(nil, 1<<20)
+	chunk, err := ShiftChunk(nil, chunk, from, to)
+	if err != nil {
+		t.Fatal(err)
+	}
+	at(restore(t, to, [][]byte{chunk}), dayIn2030(2, 1), func(tx *Tx) {
+		if d := spend(t, tx, "", 1, limit.Consume); d.Remaining != 999 {
+			t.Errorf("%+v, want 999 left", d)
+		}
+	})
+}
+
 func TestASavedCountMovesToAnotherClock(t *testing.T) {
 	from, to := dayIn2030(3, 12), dayIn2030(1, 12)
 	ks := newKeyspace(t, Options{Track: true})

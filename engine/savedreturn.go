@@ -147,8 +147,8 @@ func (k *quota) findToInspect(tx *Tx, key []byte) (returned bool) {
 // locked together, because overrides of networks are in other stripes.
 func storeReturned(tx *Tx, key []byte) {
 	applyUndo(tx, tx.policyOfCounter(key), key, false)
-	var reader quota
-	if !tx.ks.saved.Load() || !reader.findAsReturned(tx, key) {
+	reader := quota{tx: tx, key: key}
+	if len(reader.findSaved()) == 0 || !reader.findAsReturned(tx, key) {
 		return
 	}
 	q := request{replace: true, quota: &tx.scratch().quota}

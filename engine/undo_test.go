@@ -133,6 +133,25 @@ func TestAnUndoLeavesABucketWithThePolicysNameAlone(t *testing.T) {
 	})
 }
 
+func TestChecksAndSettlementsAfterAnUndoDoNotAllocate(t *testing.T) {
+	at(newKeyspace(t, Options{}), dayIn2030(1, 10), func(tx *Tx) {
+		for _, period := range []string{"month", "year", "month"} {
+			setPro(t, tx, "100000 "+period+" HISTORY 2 TIER pro 200000")
+		}
+		mustKeep(t, tx, "order", 5)
+		overrideAcme(t, tx, "x2")
+		reserveForAcme(t, tx, 5)
+		p, id := tx.Policy(proName), []byte("job")
+		n := testing.AllocsPerRun(20, func() {
+			_, _ = tx.Limit(p, acmeKey, 1, limit.Consume, nil)
+			_, _ = tx.Settle(acmeKey, id, 3)
+		})
+		if n != 0 {
+			t.Errorf("%v allocations", n)
+		}
+	})
+}
+
 func TestAnExpiredGrantStaysExpired(t *testing.T) {
 	for what, change := range map[string]func(*books){
 		"the key's billing day":    func(b *books) { b.override("DAY 15") },

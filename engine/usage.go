@@ -278,7 +278,7 @@ func (tx *Tx) NeedsBackfill(p *Policy, key []byte) bool {
 	if changed || policyUndoneAt(tx, p) == 0 {
 		return changed
 	}
-	pending := findPendingUndo(tx, p, by, key)
+	pending := findPendingUndo(tx, p, key)
 	return pending.history || pending.certain
 }
 

@@ -312,3 +312,28 @@ func TestWhyListsRecentlyDeniedKeysFirst(t *testing.T) {
 		}
 	})
 }
+
+func TestARollbackReachesAnIdleCustomer(t *testing.T) {
+	for _, mistake := range []string{"period: year}", "period: month}, day: 5"} {
+		simulate(t, func(t *testing.T, b *testbed) {
+			s := calendarShell(b)
+			apply := func(calendar string) {
+				s.want(0, "", "apply", "--yes", s.file("policies.yaml", "policies:\n  plan: {calendar-window: {limit: 100, "+calendar+", history: 2}\n"))
+			}
+			apply("period: month}")
+			s.script("LIMIT plan acme 99")
+			apply(mistake)
+			s.script("LIMIT plan acme", "LIMIT plan new 7")
+			time.Sleep(time.Minute)
+			s.want(0, "", "config", "rollback", "--yes")
+			time.Sleep(time.Minute) // the backfill stores the rollback, so that the next edit cannot reopen January
+			s.script("2030-02-01")
+			s.wantExport("acme:100 new:7", "--period", "2030-01", "--ended")
+
+			apply("period: month}, day: 20")
+			s.script("LIMIT plan acme 60", "2030-03-01")
+			s.wantExport("acme:100 new:7", "--period", "2030-01", "--ended")
+			s.wantExport("acme:60", "--period", "2030-02", "--ended")
+		})
+	}
+}

@@ -37,7 +37,8 @@ func (n *node) awaitDenial() {
 	testnet.Eventually(n.t, n.String()+" denies", func() bool { return n.check("/a", "k") == http.StatusTooManyRequests })
 }
 
-// Counters and policies are replicated as numbers, so only the text of a rule waits for the last node.
+// Counters and policies are replicated as numbers, so only the text of a rule waits for the last node. Until then, the
+// leader also stores no undo, which has the same level.
 func TestClusterGainsComputedRates(t *testing.T) {
 	eachReleaseCostly(t, beforeComputedRates, func(t *testing.T, old *build) {
 		d := newCluster(t)
@@ -57,8 +58,10 @@ func TestClusterGainsComputedRates(t *testing.T) {
 				t.Errorf("%s beside %s: %v", rule, d[1], err)
 			}
 		}
+		d[0].do("POLICY SET plan calendar-window 9 month; " + undoneEdit + "; " + longerOverride)
 
 		d.lead(d[1])
+		d[1].expect("LIMIT plan k", "[1 50 47 ")
 		d[1].expect("THROTTLE k 1 100/m", "[0 1 0 600 600]")
 		d[1].expect("LIMIT api k", "[0 1 0 600 600 ")
 		d[1].awaitDenial()
