@@ -182,13 +182,14 @@ func (s *script) policyStep(t *rapid.T) (what string, run func(*Tx) string, want
 }
 
 // overrideStep makes or ends an exception for a key.
-func (s *script) overrideStep(t *rapid.T) (what string, run func(*Tx) string, want string) {
+func (s *script) overrideStep(t *rapid.T, where string) (what string, run func(*Tx) string, want string) {
 	name := rapid.SampledFrom(policyNames).Draw(t, "policy")
 	key := name + ":" + rapid.SampledFrom(scriptKeys).Draw(t, "key")
 	p, known := s.named[name]
 	if !known {
 		return "no override", func(*Tx) string { return "" }, ""
 	}
+	s.noteUndoStored(where + key)
 	if rapid.IntRange(0, 4).Draw(t, "delete") == 0 {
 		found := slices.ContainsFunc(s.overrides[key], func(x Override) bool { return x.Until > s.now })
 		delete(s.overrides, key)
@@ -276,7 +277,7 @@ func (s *script) next(t *rapid.T) asking {
 	case n < 31:
 		c.what, c.run, c.reply = s.policyStep(t)
 	case n < 34:
-		c.what, c.run, c.reply = s.overrideStep(t)
+		c.what, c.run, c.reply = s.overrideStep(t, where)
 	default:
 		c.what, c.run, c.reply = s.keyStep(t, where)
 	}
@@ -394,7 +395,7 @@ func decideByDefinition(t *testing.T, check func(rapid.TB, func(*rapid.T))) {
 			for i := range commands {
 				unknown := s.mayOutlastUndo()
 				commands[i] = s.next(rt)
-				if unknown || s.mayOutlastUndo() {
+				if unknown || s.undoStored || s.mayOutlastUndo() {
 					return
 				}
 			}

@@ -131,7 +131,7 @@ func canKeep(tx *Tx) bool {
 // addMarked adds a valid grant under a policy that is marked for it.
 func (g Grants) addMarked(key []byte, e *grants.Entry) (added bool, err error) {
 	tx, p := g.tx, g.p
-	applyUndo(tx, p, key, false)
+	applyUndo(tx, p, key)
 	tier, hidden := tx.lastTier(p, key)
 	last, _ := tx.LastChecked(p, key)
 	before := g.Units(key)

@@ -58,7 +58,7 @@ func (l Layers) Push(o Override, keepBlock bool) error {
 	if err != nil {
 		return err
 	}
-	applyUndo(tx, l.p, l.key, false)
+	applyUndo(tx, l.p, l.key)
 	tier := tx.tierToKeep(l.p, l.key)
 	old, next, err := l.pushed(base, o, keepBlock)
 	if err != nil {
@@ -206,7 +206,7 @@ type Ending struct {
 
 // End ends overrides, and reports whether there were any. The error is ErrOOM, for what is left.
 func (l Layers) End(e Ending) (found bool, err error) {
-	applyUndo(l.tx, l.p, l.key, false)
+	applyUndo(l.tx, l.p, l.key)
 	tier := l.tx.tierToKeep(l.p, l.key)
 	old := l.tx.readStack(l.p, l.key, true)
 	next := old.Clone()

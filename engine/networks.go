@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/stint-dev/stint/engine/caller"
@@ -85,6 +86,20 @@ func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 		}
 	}
 	return slices.Concat(key[:name], []byte("("), under[name:], []byte(")"), key[name:])
+}
+
+// mayHaveNetworkLimit reports whether CounterFor can return a key of p for a network's limit with another period.
+func mayHaveNetworkLimit(p *Policy, key []byte) bool {
+	if p.Overrides == 0 {
+		return false
+	}
+	name := bytes.IndexByte(key, ':') + 1
+	for word := range bytes.FieldsFuncSeq(key[name:], func(r rune) bool { return strings.ContainsRune("=, ()", r) }) {
+		if _, ok := policy.ParseNetwork(word); ok {
+			return true
+		}
+	}
+	return false
 }
 
 // networkIn returns what CounterFor has inserted into key to make counter, or nil if counter is no result of that.

@@ -18,8 +18,9 @@ type oracle struct {
 	named    map[string]policy.Policy
 	file     PolicyFile
 
-	overrides map[string][]Override // by policy and key, the newest first
-	calendars map[string]int        // by policy: see noteCalendar
+	overrides  map[string][]Override // by policy and key, the newest first
+	calendars  map[string]int        // by policy: see noteCalendar
+	undoStored bool                  // see noteUndoStored
 }
 
 // struck are the refusals of a key in the window of a policy that bans.
@@ -361,6 +362,7 @@ func (o *oracle) refund(key string, units int64, of limit.Taken) (limit.Result, 
 	if h := o.returned(key); h != nil {
 		o.store(key, h)
 	}
+	o.noteUndoStored(key)
 	h := o.find(key)
 	switch {
 	case h == nil:

@@ -95,6 +95,16 @@ func (o *oracle) mayOutlastUndo() bool {
 	return false
 }
 
+// noteUndoStored is for a command that stores any undo for its key, which the oracle does not know either.
+func (o *oracle) noteUndoStored(key string) {
+	p, h := o.policyOfKey(key), o.find(key)
+	if p.Kind != limit.KindCalendar || o.calendars[p.Name] < 2 {
+		return
+	}
+	inOtherWindow := h != nil && h.kind == p.Kind && !sameWindow(h, fresh(p.Kind, p.At(o.now)))
+	o.undoStored = o.undoStored || inOtherWindow || o.returned(key) != nil
+}
+
 // noteCalendar counts a limit that a policy or one of its keys gets.
 func (o *oracle) noteCalendar(p *policy.Policy) {
 	if p.Kind == limit.KindCalendar {

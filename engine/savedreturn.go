@@ -146,7 +146,7 @@ func (k *quota) findToInspect(tx *Tx, key []byte) (returned bool) {
 // storeReturned stores what findAsReturned finds, before a change that would otherwise miss the saved count. No keys may be
 // locked together, because overrides of networks are in other stripes.
 func storeReturned(tx *Tx, key []byte) {
-	applyUndo(tx, tx.policyOfCounter(key), key, false)
+	applyUndo(tx, tx.policyOfCounter(key), key)
 	reader := quota{tx: tx, key: key}
 	if len(reader.findSaved()) == 0 || !reader.findAsReturned(tx, key) {
 		return

@@ -42,7 +42,8 @@ func (k *quota) missedUndo(window *limit.Params) int64 {
 		return 0
 	}
 	at, isUndo := p.LastCalendarEdit()
-	isUndo = isUndo && current.HasPeriodOf(grants.Window{End: p.Limit.C}) // otherwise an override decides
+	// An override may explain either window, and the end of a network's override is not stored.
+	isUndo = isUndo && current.HasPeriodOf(grants.Window{End: p.Limit.C}) && !mayHaveNetworkLimit(p, k.key)
 	if ended := k.findOverrideEnd().At - tx.calendarShift(); ended > 0 && ended >= at {
 		at = ended
 		isUndo = ended <= tx.CalendarNow()

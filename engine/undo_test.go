@@ -1,9 +1,11 @@
 package engine
 
 import (
+	"net/netip"
 	"testing"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
 )
 
 // Random histories are in TestAnUndoReachesAnIdleKey. These tests have the exact numbers, and the counts that must stay.
@@ -106,17 +108,67 @@ func TestAnUndoEndsNoLaterGrant(t *testing.T) {
 	}
 }
 
-func TestASecondRollbackLeavesIdleCountersAlone(t *testing.T) {
+func TestARepeatedMistakeLeavesIdleKeysAlone(t *testing.T) {
+	for _, wrong := range []string{"100 day", "100 year", "100 month DAY 5"} {
+		b := newBooks(t, "2030-01-10", billedMonthly)
+		b.use(70)
+		for _, spec := range []string{wrong, "100 month", wrong} {
+			b.set(spec + " HISTORY 400")
+			b.backfill()
+		}
+		b.at("2030-01-12")
+		if left := b.remaining(); left != 30 || b.direct.saved.Load() {
+			t.Errorf("%s leaves %d, want 30 without a saved count", wrong, left)
+		}
+		b.at("2030-02-01")
+		b.set(billedMonthly)
+		b.want("2030-02-01:0 2030-01-01:70")
+	}
+}
+
+func TestAnIdleKeyDoesNotRenewOnAnUndoneBillingDay(t *testing.T) {
+	b := newBooks(t, "2030-01-10", "100 month")
+	b.set("100 month DAY 15")
+	b.do(func(tx *Tx, _ *Policy) { mustGrant(t, tx, "order", 50) })
+	b.use(120)
+	b.set("100 month")
+	b.backfill()
+	b.at("2030-01-16")
+	if left := b.remaining(); left != 30 {
+		t.Errorf("%d are left, want 30", left)
+	}
+}
+
+func TestABillingDayAfterAnUndoKeepsTheSavedCount(t *testing.T) {
 	b := newBooks(t, "2030-01-10", "100 month")
 	b.use(70)
-	for _, spec := range []string{"100 day", "100 month", "100 day", "100 month"} {
-		b.set(spec)
-		b.backfill()
-		b.now = b.now.AddDate(0, 0, 2)
+	b.set("100 month DAY 15")
+	b.use(0)
+	b.at("2030-01-16")
+	b.set("100 month")
+	b.override("DAY 10")
+	if left := b.remaining(); left != 30 {
+		t.Errorf("%d are left, want 30", left)
 	}
-	if left := b.remaining(); left != 30 || b.direct.saved.Load() {
-		t.Errorf("%d are left, want 30 without a saved count", left)
-	}
+}
+
+func TestAnUndoResetsNoCountOfANetworksOverride(t *testing.T) {
+	b := newBooks(t, "2030-01-10", "100 month")
+	b.set("100 year")
+	b.set("100 month")
+	address := []byte("pro:10.0.0.1")
+	b.at("2030-03-05")
+	b.do(func(tx *Tx, p *Policy) {
+		year := Override{Rule: policy.OtherLimit, Limit: parsePro(t, "500 year").Limit, Until: tx.Now() + dayNs}
+		b.check(tx.SetNetworkOverride(p, netip.MustParsePrefix("10.0.0.0/8"), year))
+		_, _ = tx.Limit(tx.Policy(proName), address, 70, limit.Consume, nil)
+	})
+	b.at("2030-03-20")
+	b.do(func(tx *Tx, p *Policy) {
+		if d, _ := tx.Limit(p, address, 0, limit.Peek, nil); d.Remaining != 30 {
+			t.Errorf("%+v, want 30 left", d)
+		}
+	})
 }
 
 func TestAnUndoLeavesABucketWithThePolicysNameAlone(t *testing.T) {

@@ -7,10 +7,7 @@ import "github.com/stint-dev/stint/engine/limit"
 // pendingUndo says which records of a key are behind an undo.
 type pendingUndo struct {
 	history bool
-	quota   bool // the grants, or a counter that would outlast the period of the undo
-
-	// certain says that the quota is known to have been under the wrong calendar, or that its period is over.
-	certain bool
+	quota   bool // the counter or the grants
 }
 
 // findPendingUndo looks at a key of p. Each settlement does so after an undo, so nothing is allocated.
@@ -24,36 +21,30 @@ func findPendingUndo(tx *Tx, p *Policy, key []byte) (pending pendingUndo) {
 	}
 	k := quota{tx: tx, key: key}
 	if a := findAccount(tx, p, key); a != nil {
-		stored := a.Head
-		k.head = stored
-		at, period := k.undoMissedByGrants(p)
-		// An account whose kept units were all spent expires with its period, and could not return them afterwards.
-		mayReturnKept := stored.Saved.HasEnded(tx.now) && stored.Kept+stored.Saved.Ended.KeptSpent > 0
+		k.head = a.Head
+		at, _ := k.undoMissedByGrants(p)
 		k.open(tx, p, key)
 		pending.quota = at > 0 && k.isInUse()
-		pending.certain = pending.quota && stored.Saved.Until != 0 && (stored.End > period.End || mayReturnKept)
 	}
-	if !k.findCounter(false) {
-		return pending // a counter of another algorithm may belong to THROTTLE, so only a check of the policy converts it
+	if !k.findConvertible() {
+		return pending
 	}
 	var q request
 	tx.requestUnder(&q, by, 0, limit.Peek, nil)
-	if q.SameWindow || k.missedUndo(&q.Limit) == 0 {
-		return pending
-	}
-	if renewed := k.missedRenewal(&q.Limit); renewed || tx.v.Limit.C > q.Limit.C {
-		_, returns := k.savedFor(&q.Limit)
-		pending.quota = true
-		pending.certain = pending.certain || returns || renewed
-	}
+	_, hasSaved := k.savedFor(&q.Limit)
+	returns := hasSaved && policyUndoneAt(tx, p) > 0
+	lags := !q.SameWindow && k.missedUndo(&q.Limit) > 0
+	pending.quota = pending.quota || returns || lags
 	return pending
 }
 
+// findConvertible finds the key, and reports whether it is empty or has a running calendar window. A counter of another
+// algorithm may belong to THROTTLE, so only a check of the policy converts that.
+func (k *quota) findConvertible() bool { return k.findCounter(false) || k.tx.v.Kind == limit.None }
+
 // applyUndo stores what an undo means for a key of p, which may be nil. No keys may be locked together, because overrides of
 // networks are in other stripes.
-//
-// The server's walk over all keys sets onlyCertain. A second rollback brings the mistake back, and must not convert every key.
-func applyUndo(tx *Tx, p *Policy, key []byte, onlyCertain bool) {
+func applyUndo(tx *Tx, p *Policy, key []byte) {
 	k := quota{tx: tx, key: key}
 	if tx.preparing || !tx.has(key) || !k.mayBeBehind(p) {
 		return
@@ -65,7 +56,7 @@ func applyUndo(tx *Tx, p *Policy, key []byte, onlyCertain bool) {
 		undoInHistory(tx, by, &l)
 		tx.putLedger(key, &l.Head)
 	}
-	if pending.certain || (pending.quota && !onlyCertain) {
+	if pending.quota {
 		convertQuota(tx, p, key)
 	}
 }
@@ -75,7 +66,7 @@ func convertQuota(tx *Tx, p *Policy, key []byte) {
 	by, _ := tx.LastChecked(p, key)
 	q := request{quota: &tx.scratch().quota}
 	q.quota.openRunning(tx, p, key, limit.Consume)
-	if !q.quota.findCounter(true) {
+	if !q.quota.findConvertible() {
 		return
 	}
 	tx.requestUnder(&q, by, 0, limit.Force, nil)

@@ -279,7 +279,7 @@ func (tx *Tx) NeedsBackfill(p *Policy, key []byte) bool {
 		return changed
 	}
 	pending := findPendingUndo(tx, p, key)
-	return pending.history || pending.certain
+	return pending.history || pending.quota
 }
 
 // Backfill brings the history of an idle key up to date with an edit of p, as its next request would: it records what
@@ -290,7 +290,7 @@ func (tx *Tx) Backfill(p *Policy, key []byte) {
 	if !tx.has(key) {
 		return
 	}
-	applyUndo(tx, p, key, true)
+	applyUndo(tx, p, key)
 	p, _ = tx.LastChecked(p, key)
 	one := tx.scratch().one[:]
 	one[0] = Request{Key: key}

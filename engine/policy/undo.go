@@ -1,6 +1,9 @@
 package policy
 
-import "github.com/stint-dev/stint/engine/calendar"
+import (
+	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/limit"
+)
 
 // UndoLevel is the format level (see engine.FormatLevel) from which on a policy remembers the edits of its calendar, and
 // a key remembers the end of an override with another calendar.
@@ -13,11 +16,11 @@ const undoTime = 32 * dayNs
 type calendarEdit struct {
 	at int64 // unix ns of the wall clock
 
-	// flags has the calendarBit of each calendar that this series of edits has left, and flagUndo.
+	// flags has the calendarBit of each calendar that this series of edits can return to, and flagUndo.
 	flags int64
 }
 
-// flagUndo says that the edit has brought back a calendar that the series had left.
+// flagUndo says that the edit has brought back such a calendar.
 const flagUndo = 1
 
 // calendarBit identifies the period and the billing day of p, or is 0 for another algorithm. The bits are stored.
@@ -45,16 +48,26 @@ func (s *Set) calendarEditOf(p *Policy, old *Named) calendarEdit {
 	if s.now-last.at <= undoTime {
 		flags = last.flags &^ flagUndo
 	}
-	if flags&p.calendarBit() != 0 {
+	isUndo := flags&p.calendarBit() != 0
+	if isUndo {
 		flags |= flagUndo
+	}
+	// Repeating an undone mistake is no undo. But an undo that moves idle keys to a later invoice must be reversible.
+	if !isUndo || (old.hasPeriods() && old.invoiceMonth(s.now) < p.invoiceMonth(s.now)) {
+		flags |= old.calendarBit()
 	}
 	// Histories are stamped with these times, so edits within one instant must differ.
 	at := max(s.now, last.at+1, p.recording.epoch+1)
-	return calendarEdit{at: at, flags: flags | old.calendarBit()}
+	return calendarEdit{at: at, flags: flags}
+}
+
+// invoiceMonth returns the month in which the period of now ends, as the number 202611. now is unix ns of the wall clock.
+func (p *Policy) invoiceMonth(now int64) calendar.Date {
+	return p.Zone.Date(limit.CalendarLimitOf(p.At(now)).End-1) / 100
 }
 
 // LastCalendarEdit returns when the policy last got another calendar, unix ns of the wall clock, or 0. isUndo says that this
-// edit has brought back a calendar that recent edits had replaced.
+// edit has brought back a calendar that recent edits had replaced, and is no repeat of a mistake.
 func (p *Policy) LastCalendarEdit() (at int64, isUndo bool) {
 	return p.calendarEdit.at, p.calendarEdit.flags&flagUndo != 0
 }

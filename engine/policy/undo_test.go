@@ -33,10 +33,18 @@ func TestOnlyAReturnToARecentCalendarIsAnUndo(t *testing.T) {
 		{2, "calendar-window 5 month DAY 31", false},
 		{34, "calendar-window 9 month", true},
 		{35, "calendar-window 7 month SHADOW", true},
+		{35, "calendar-window 7 month DAY 5", false},
+		{35, "calendar-window 7 month", true},
+		{35, "calendar-window 7 month DAY 5", false},
+		{35, "calendar-window 7 month", true},
 		{36, "calendar-window 7 day", false},
 		{69, "calendar-window 7 month", false},
 		{69, "calendar-window 7 month TZ Asia/Tokyo", false},
 		{69, "calendar-window 7 month HISTORY 1", true},
+		{69, "calendar-window 7 year HISTORY 1", false},
+		{120, "calendar-window 7 month HISTORY 1", false},
+		{120, "calendar-window 7 year HISTORY 1", true},
+		{120, "calendar-window 7 month HISTORY 1", true},
 	} {
 		p := editAt(t, s, step.day, step.spec)
 		if _, isUndo := p.LastCalendarEdit(); isUndo != step.isUndo {
