@@ -14,11 +14,11 @@ const MaxAhead = 8
 type ahead struct {
 	keys   [MaxAhead][]byte
 	hashes [MaxAhead]uint64
-	of     [MaxAhead]*shard // the shard of each key; all are locked
-	n      int              // number of keys
-	next   int              // the first one that is not used yet
+	of     [MaxAhead]*stripe // the stripe of each key; all are locked
+	n      int               // number of keys
+	next   int               // the first one that is not used yet
 
-	locked [MaxAhead]*shard
+	locked [MaxAhead]*stripe
 	held   int // number of locks; above 0 while n is
 
 	sink uint64 // the sum of what was read, so that the compiler keeps the reads
@@ -28,7 +28,7 @@ type ahead struct {
 // key; some may be left out. It returns how many keys it has accepted, at least one and at most MaxAhead.
 //
 // A decision on a key that is in no cache mostly waits for memory, three times in a row. If several keys are
-// known, these waits can overlap: Ahead locks their shards, fetches the first line of each, and then the
+// known, these waits can overlap: Ahead locks their stripes, fetches the first line of each, and then the
 // second. The decisions then find everything in the cache.
 //
 // The locks are held until all these keys were used, or until End. They are taken in any order, so only the
@@ -44,34 +44,34 @@ func (tx *Tx) Ahead(keys [][]byte) int {
 	var probes [MaxAhead]table.Probe
 	for i, key := range keys {
 		hash := d.ks.hash(key)
-		sh := d.ks.shardOf(hash)
-		if !a.has(sh) {
+		st := d.ks.stripeOf(hash)
+		if !a.has(st) {
 			if i == 0 {
-				sh.mu.Lock()
-			} else if !sh.mu.TryLock() {
+				st.mu.Lock()
+			} else if !st.mu.TryLock() {
 				break
 			}
-			a.locked[a.held] = sh
+			a.locked[a.held] = st
 			a.held++
 		}
-		a.keys[i], a.hashes[i], a.of[i] = key, hash, sh
-		probes[i] = table.Probe{Table: sh.tables[tx.db], Hash: hash}
+		a.keys[i], a.hashes[i], a.of[i] = key, hash, st
+		probes[i] = table.Probe{Table: st.tables[tx.db], Hash: hash}
 		a.n = i + 1
 	}
 	a.sink += table.Prefetch(probes[:a.n])
 	return a.n
 }
 
-func (a *ahead) has(sh *shard) bool {
+func (a *ahead) has(st *stripe) bool {
 	for _, l := range a.locked[:a.held] {
-		if l == sh {
+		if l == st {
 			return true
 		}
 	}
 	return false
 }
 
-// announced looks for a key among the announced ones, of which there are some, and sets d.sh (locked) and d.hash. If it is not there,
+// announced looks for a key among the announced ones, of which there are some, and sets d.st (locked) and d.hash. If it is not there,
 // their locks are released, except that of the last key: a command may be between its read and its write.
 func (d *direct) announced(key []byte) bool {
 	a := &d.ahead
@@ -80,24 +80,24 @@ func (d *direct) announced(key []byte) bool {
 		a.next++
 		// The same bytes at the same address: it is the slice of the caller.
 		if k := a.keys[i]; len(k) == len(key) && unsafe.SliceData(k) == unsafe.SliceData(key) {
-			d.hash, d.sh = a.hashes[i], a.of[i]
+			d.hash, d.st = a.hashes[i], a.of[i]
 			return true
 		}
 	}
-	d.drop(d.sh)
+	d.drop(d.st)
 	return false
 }
 
 // drop releases all locks but that of keep, which may be nil.
-func (d *direct) drop(keep *shard) {
+func (d *direct) drop(keep *stripe) {
 	d.journal()
 	a := &d.ahead
-	for _, sh := range a.locked[:a.held] {
-		if sh != keep {
-			sh.mu.Unlock()
+	for _, st := range a.locked[:a.held] {
+		if st != keep {
+			st.mu.Unlock()
 		}
 	}
 	clear(a.keys[:a.n]) // they belong to the caller
 	a.n, a.next, a.held = 0, 0, 0
-	d.sh = keep
+	d.st = keep
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// free reports whether no shard of ks is locked.
+// free reports whether no stripe of ks is locked.
 func free(ks *Keyspace) bool {
-	for i := range ks.shards {
-		if !ks.shards[i].mu.TryLock() {
+	for i := range ks.stripes {
+		if !ks.stripes[i].mu.TryLock() {
 			return false
 		}
-		ks.shards[i].mu.Unlock()
+		ks.stripes[i].mu.Unlock()
 	}
 	return true
 }
@@ -25,12 +25,12 @@ var aheadLimit = limit.BucketLimit{Capacity: 5, Rate: limit.Rate{Count: 1, Perio
 
 // TestAnnouncedKeysAreDecidedAsOthers fails when announcing keys changes a
 // decision: whichever are announced, left out, asked for in another order, the
-// same or new ones, and in whatever shards they are.
+// same or new ones, and in whatever stripes they are.
 func TestAnnouncedKeysAreDecidedAsOthers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		shards := rapid.SampledFrom([]int{1, 2, 64}).Draw(t, "shards")
-		a, _ := New(Options{Shards: shards, Track: rapid.Bool().Draw(t, "track")})
-		b, _ := New(Options{Shards: shards})
+		stripes := rapid.SampledFrom([]int{1, 2, 64}).Draw(t, "stripes")
+		a, _ := New(Options{Shards: stripes, Track: rapid.Bool().Draw(t, "track")})
+		b, _ := New(Options{Shards: stripes})
 		now := int64(1e18)
 		ta, tb := a.Begin(now), b.Begin(now)
 		for range rapid.IntRange(1, 30).Draw(t, "groups") {
@@ -132,7 +132,7 @@ func TestAheadEndsWhereALockIsTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	keys := [][]byte{[]byte("a"), []byte("b"), []byte("c")}
-	for ks.shardOf(ks.hash(keys[0])) == ks.shardOf(ks.hash(keys[1])) { // the hash has a random seed
+	for ks.stripeOf(ks.hash(keys[0])) == ks.stripeOf(ks.hash(keys[1])) { // the hash has a random seed
 		keys[1] = append(keys[1], 'b')
 	}
 	other := ks.Begin(1)
@@ -178,7 +178,7 @@ func TestAnAnnouncedKeyStaysLockedForItsSecondUse(t *testing.T) {
 	tx.Ahead(keys)
 	tx.Exists(keys[0])
 	tx.direct.announced(keys[0])
-	if ks.shardOf(ks.hash(keys[0])).mu.TryLock() {
+	if ks.stripeOf(ks.hash(keys[0])).mu.TryLock() {
 		t.Fatal("others can write between the two")
 	}
 	tx.End()

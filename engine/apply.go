@@ -55,26 +55,26 @@ func (ks *Keyspace) applyEffects(now int64, effects []byte) error {
 			continue
 		}
 		hash := ks.hash(e.Key)
-		sh := ks.shardOf(hash)
-		sh.mu.Lock()
-		err = sh.apply(ks, hash, now, &e)
-		sh.mu.Unlock()
+		st := ks.stripeOf(hash)
+		st.mu.Lock()
+		err = st.apply(ks, hash, now, &e)
+		st.mu.Unlock()
 		if err != nil {
 			return err
 		}
 	}
 }
 
-// apply writes one key. The caller has locked the shard.
-func (sh *shard) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect) error {
-	sh.latest = max(sh.latest, now)
-	t := sh.tables[e.Db]
+// apply writes one key. The caller has locked the stripe.
+func (st *stripe) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect) error {
+	st.latest = max(st.latest, now)
+	t := st.tables[e.Db]
 	if t == nil {
 		if e.Op == codec.EffectDelete {
 			return nil
 		}
 		t = ks.newTable(e.Db)
-		sh.tables[e.Db] = t
+		st.tables[e.Db] = t
 	}
 	t.Force(true)
 	defer t.Force(false)
@@ -86,7 +86,7 @@ func (sh *shard) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect)
 		ref, *v = table.NoRef, limit.Value{}
 	}
 	if ref == table.NoRef && e.Op != codec.EffectDelete {
-		sh.noteNewRecord(ks, e.Db, hash, e.Key, now)
+		st.noteNewRecord(ks, e.Db, hash, e.Key, now)
 	}
 	switch e.Op {
 	case codec.EffectDelete:

@@ -61,7 +61,7 @@ type access uint8
 const (
 	alone   access = iota // nobody: only Apply changes it
 	watched               // everybody, so commit compares what was read
-	locked                // nobody, in the shards that are locked
+	locked                // nobody, in the stripes that are locked
 )
 
 // isolation is the part of an overlay that Atomic uses.
@@ -99,7 +99,7 @@ func (o *Overlay) leave() {
 	o.access = alone
 }
 
-// need records that the transaction uses a shard. It returns false if this run needs its lock and does not
+// need records that the transaction uses a stripe. It returns false if this run needs its lock and does not
 // have it.
 func (o *Overlay) need(n int) bool {
 	if o.access == alone {
@@ -113,31 +113,31 @@ func (o *Overlay) need(n int) bool {
 	return true
 }
 
-// needAll is need for all shards.
+// needAll is need for all stripes.
 func (o *Overlay) needAll() {
-	for n := range o.ks.shards {
+	for n := range o.ks.stripes {
 		o.need(n)
 	}
 }
 
-func (o *Overlay) lock(n int) *shard {
+func (o *Overlay) lock(n int) *stripe {
 	if !o.need(n) {
 		return nil
 	}
-	sh := &o.ks.shards[n]
+	st := &o.ks.stripes[n]
 	if o.access != locked {
-		sh.mu.Lock()
+		st.mu.Lock()
 	}
-	return sh
+	return st
 }
 
-func (o *Overlay) unlock(sh *shard) {
+func (o *Overlay) unlock(st *stripe) {
 	if o.access != locked {
-		sh.mu.Unlock()
+		st.mu.Unlock()
 	}
 }
 
-// keepLock keeps the shard of the transaction's first key locked, if that key holds an Object. Objects are
+// keepLock keeps the stripe of the transaction's first key locked, if that key holds an Object. Objects are
 // not copied, so nobody may change it until the end. Most transactions use one key, and then need no second
 // run.
 func (o *Overlay) keepLock(tx *Tx) {
@@ -185,7 +185,7 @@ func (o *Overlay) commit(keep bool) bool {
 		return true
 	}
 	ks := o.ks
-	if len(o.mine) == len(ks.shards) && slices.ContainsFunc(ks.databaseRanges(), o.missedInFlush) {
+	if len(o.mine) == len(ks.stripes) && slices.ContainsFunc(ks.databaseRanges(), o.missedInFlush) {
 		return false // the first receipt or grant came after the flush, and must go too
 	}
 	if !ks.budget.Fits(o.grow, o.above) {
@@ -193,7 +193,7 @@ func (o *Overlay) commit(keep bool) bool {
 	}
 	if o.edited != nil {
 		if !ks.editing.TryLock() {
-			return false // whoever holds this lock may be waiting for our shards
+			return false // whoever holds this lock may be waiting for our stripes
 		}
 		defer ks.editing.Unlock()
 		if ks.policies.Load() != o.base {
@@ -218,7 +218,7 @@ func (o *Overlay) unchanged() bool {
 	for i := range o.seen {
 		s := &o.seen[i]
 		tx.v = limit.Value{}
-		if t := o.ks.shardOf(s.hash).tables[s.db]; t != nil {
+		if t := o.ks.stripeOf(s.hash).tables[s.db]; t != nil {
 			if t.Get(s.hash, s.key, &tx.v) == table.NoRef && t.LastDelete() > tx.now {
 				return false // it may have existed at the time of the transaction
 			}
@@ -231,7 +231,7 @@ func (o *Overlay) unchanged() bool {
 	return true
 }
 
-// apply writes the changes. All their shards are locked.
+// apply writes the changes. All their stripes are locked.
 func (o *Overlay) apply() {
 	if o.flushed != ([codec.Spaces]bool{}) { // far cheaper than the loop
 		for db, f := range o.flushed {
@@ -266,9 +266,9 @@ func (o *Overlay) apply() {
 		}
 		if err == nil {
 			hash := o.keys.hash(i)
-			sh := o.ks.shardOf(hash)
-			sh.latestUnique = max(sh.latestUnique, o.tx.shared.lastUnique)
-			err = sh.apply(o.ks, hash, o.tx.now, e)
+			st := o.ks.stripeOf(hash)
+			st.latestUnique = max(st.latestUnique, o.tx.shared.lastUnique)
+			err = st.apply(o.ks, hash, o.tx.now, e)
 		}
 		if err != nil {
 			panic(err) // it was encoded just now, so it is not damaged

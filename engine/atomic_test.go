@@ -111,8 +111,8 @@ func meddle(ks *Keyspace, key string, runs *int, f func(tx *Tx)) func(*Tx) bool 
 		var done sync.WaitGroup
 		done.Go(func() {
 			// While f runs with locks this cannot have them.
-			if sh := ks.shardOf(ks.hash([]byte(key))); sh.mu.TryLock() {
-				sh.mu.Unlock()
+			if st := ks.stripeOf(ks.hash([]byte(key))); st.mu.TryLock() {
+				st.mu.Unlock()
 				other := ks.Begin(t0)
 				_, _ = other.Throttle([]byte(key), still(1000), 1, limit.Consume)
 				other.End()
@@ -272,8 +272,8 @@ func TestAPanicInAtomicLeavesNoLock(t *testing.T) {
 			panic("a fault on purpose")
 		})
 	}()
-	if !ks.shards[0].mu.TryLock() || runs != 1 {
-		t.Errorf("%d runs, and the shard is locked", runs)
+	if !ks.stripes[0].mu.TryLock() || runs != 1 {
+		t.Errorf("%d runs, and the stripe is locked", runs)
 	}
 }
 

@@ -20,7 +20,7 @@ func (o *Overlay) reported(tx *Tx, key []byte, allowed, refused int64, why Reaso
 func (o *Overlay) policyCounts(p *Policy) *PolicyCounts { return o.counted.Of(p) }
 
 // strikeID identifies the strikes of a key. Checks in shadow mode have their own, so they can count the bans that
-// they would cause without affecting a real one. The high bits, which select the shard, stay the same.
+// they would cause without affecting a real one. The high bits, which select the stripe, stay the same.
 func strikeID(hash uint64, shadow bool) uint64 {
 	if shadow {
 		return hash ^ 1
@@ -29,17 +29,17 @@ func strikeID(hash uint64, shadow bool) uint64 {
 }
 
 // countRefusal counts n refusals of a key at now, and returns how many there were within period ns. The
-// caller has locked the shard.
-func (sh *shard) countRefusal(hash uint64, db uint8, now, period, n int64) int64 {
-	if sh.strikes == nil {
-		sh.strikes = new([codec.Spaces]strikes.Counts)
+// caller has locked the stripe.
+func (st *stripe) countRefusal(hash uint64, db uint8, now, period, n int64) int64 {
+	if st.strikes == nil {
+		st.strikes = new([codec.Spaces]strikes.Counts)
 	}
-	return sh.strikes[db].Add(hash, now, period, n)
+	return st.strikes[db].Add(hash, now, period, n)
 }
 
-func (sh *shard) forgetRefusals(hash uint64, db uint8) {
-	if sh.strikes != nil {
-		sh.strikes[db].Forget(hash)
+func (st *stripe) forgetRefusals(hash uint64, db uint8) {
+	if st.strikes != nil {
+		st.strikes[db].Forget(hash)
 	}
 }
 
@@ -52,15 +52,15 @@ func (o *Overlay) countRefusal(tx *Tx, shadow bool, period, n int64) int64 {
 	if o.access == watched {
 		o.again = true // others may count refusals of the key until the commit
 	}
-	sh := o.lock(o.ks.numberOf(o.hash))
-	if sh == nil {
+	st := o.lock(o.ks.stripeIndexOf(o.hash))
+	if st == nil {
 		return s.N
 	}
-	defer o.unlock(sh)
-	if sh.strikes == nil {
+	defer o.unlock(st)
+	if st.strikes == nil {
 		return s.N
 	}
-	return sh.strikes[tx.db].Get(id, tx.now, period) + s.N
+	return st.strikes[tx.db].Get(id, tx.now, period) + s.N
 }
 
 func (o *Overlay) forgetRefusals(tx *Tx, shadow bool) {
@@ -81,19 +81,19 @@ func (o *Overlay) AddCounts() {
 	t := &o.counted
 	for i := range t.Decisions {
 		d := &t.Decisions[i]
-		sh := o.lock(o.ks.numberOf(d.Hash))
-		sh.count(o.tx.now, d.DB, d.Hash, t.KeyOf(d), d.Allowed, d.ByPolicy)
+		st := o.lock(o.ks.stripeIndexOf(d.Hash))
+		st.count(o.tx.now, d.DB, d.Hash, t.KeyOf(d), d.Allowed, d.ByPolicy)
 		if d.Refused != ReasonOK {
-			sh.refusals.Add(txstats.ID(d.Hash, d.DB), d.DB, t.KeyOf(d), o.tx.now, d.Refused, d.WaitMs)
+			st.refusals.Add(txstats.ID(d.Hash, d.DB), d.DB, t.KeyOf(d), o.tx.now, d.Refused, d.WaitMs)
 		}
-		o.unlock(sh)
+		o.unlock(st)
 	}
-	var anyKey uint64 // its shard gets the counts of policies, which are added up over all shards
+	var anyKey uint64 // its stripe gets the counts of policies, which are added up over all stripes
 	for i := range t.Reports {
 		r := &t.Reports[i]
-		sh := o.lock(o.ks.numberOf(r.Hash))
-		sh.report(o.tx.now, t.KeyOfReport(r), r)
-		o.unlock(sh)
+		st := o.lock(o.ks.stripeIndexOf(r.Hash))
+		st.report(o.tx.now, t.KeyOfReport(r), r)
+		o.unlock(st)
 		anyKey = r.Hash
 	}
 	if len(t.Decisions) > 0 {
@@ -101,26 +101,26 @@ func (o *Overlay) AddCounts() {
 	}
 	if len(t.Policies) > 0 {
 		committed := o.ks.policies.Load()
-		sh := o.lock(o.ks.numberOf(anyKey))
+		st := o.lock(o.ks.stripeIndexOf(anyKey))
 		for i := range t.Policies {
 			n := &t.Policies[i]
 			if n.Name == "" {
-				sh.countsOf(n.Slot).Add(&n.Counts)
+				st.countsOf(n.Slot).Add(&n.Counts)
 			} else if p := committed.Get([]byte(n.Name)); p != nil {
-				sh.countsOf(p.Slot).Add(&n.Counts)
+				st.countsOf(p.Slot).Add(&n.Counts)
 			}
 		}
-		o.unlock(sh)
+		o.unlock(st)
 	}
 	for _, s := range t.Strikes {
-		sh := o.lock(o.ks.numberOf(s.Hash))
+		st := o.lock(o.ks.stripeIndexOf(s.Hash))
 		if s.Forgotten {
-			sh.forgetRefusals(s.Hash, s.DB)
+			st.forgetRefusals(s.Hash, s.DB)
 		}
 		if s.N > 0 {
-			sh.countRefusal(s.Hash, s.DB, o.tx.now, s.Period, s.N)
+			st.countRefusal(s.Hash, s.DB, o.tx.now, s.Period, s.N)
 		}
-		o.unlock(sh)
+		o.unlock(st)
 	}
 	for i := range t.Bans {
 		b := &t.Bans[i]
@@ -132,24 +132,24 @@ func (o *Overlay) AddCounts() {
 }
 
 // count counts a decision. If something else counts it too, such as its policy, it counts here only for the
-// busiest keys. The caller has locked the shard.
-func (sh *shard) count(now int64, db uint8, hash uint64, key []byte, allowed, elsewhere bool) {
+// busiest keys. The caller has locked the stripe.
+func (st *stripe) count(now int64, db uint8, hash uint64, key []byte, allowed, elsewhere bool) {
 	switch {
 	case elsewhere:
 	case allowed:
-		sh.allowed++
+		st.allowed++
 	default:
-		sh.refused++
+		st.refused++
 	}
-	if sh.watch.Tick() {
-		sh.watch.Observe(now, db, hash, key, !allowed)
+	if st.watch.Tick() {
+		st.watch.Observe(now, db, hash, key, !allowed)
 	}
 }
 
-// report counts the decisions of a borrower. The caller has locked the shard.
-func (sh *shard) report(now int64, key []byte, r *txstats.Report) {
-	sh.watch.Add(now, r.DB, r.Hash, key, r.Allowed+r.Refused, r.Refused)
-	sh.refusals.AddMany(txstats.ID(r.Hash, r.DB), r.DB, key, now, r.Why, r.WaitMs, r.Refused)
+// report counts the decisions of a borrower. The caller has locked the stripe.
+func (st *stripe) report(now int64, key []byte, r *txstats.Report) {
+	st.watch.Add(now, r.DB, r.Hash, key, r.Allowed+r.Refused, r.Refused)
+	st.refusals.AddMany(txstats.ID(r.Hash, r.DB), r.DB, key, now, r.Why, r.WaitMs, r.Refused)
 }
 
 // CountUndecided counts a limit that a failure mode has answered after an error such as ErrOOM. Refusals knows

@@ -7,17 +7,17 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// drainStep is how many records are encoded while a shard is locked: some 20 µs, which a client cannot
+// drainStep is how many records are encoded while a stripe is locked: some 20 µs, which a client cannot
 // distinguish from the network.
 const drainStep = 128
 
-// dumpStep is how many slots a Dump reads while a shard is locked. It is small because each may be a sliding
+// dumpStep is how many slots a Dump reads while a stripe is locked. It is small because each may be a sliding
 // log of 30 MB, which is encoded before the size of the chunk is checked.
 const dumpStep = 4
 
-// shardTable is one table of a Cut or Dump, with the shard that locks it.
-type shardTable struct {
-	sh *shard
+// stripeTable is one table of a Cut or Dump, with the stripe that locks it.
+type stripeTable struct {
+	st *stripe
 	t  *table.Table
 	db uint8
 }
@@ -38,7 +38,7 @@ type Cut struct {
 	latest   int64
 	flushed  [codec.Spaces]bool
 	policies *policy.Set // nil: unchanged
-	tables   []shardTable
+	tables   []stripeTable
 	at       int // tables before this are drained
 	begun    bool
 	done     bool
@@ -54,8 +54,8 @@ func (ks *Keyspace) TrackPatches() {
 	ks.lockAll()
 	defer ks.unlockAll()
 	ks.patching = true
-	for i := range ks.shards {
-		for _, t := range ks.shards[i].tables {
+	for i := range ks.stripes {
+		for _, t := range ks.stripes[i].tables {
 			if t != nil {
 				t.TrackPatches()
 			}
@@ -63,7 +63,7 @@ func (ks *Keyspace) TrackPatches() {
 	}
 }
 
-// Cut begins a drain. It locks all shards for some microseconds. The keyspace must have Options.Track, and
+// Cut begins a drain. It locks all stripes for some microseconds. The keyspace must have Options.Track, and
 // the last cut must be completely drained. Otherwise Cut panics.
 func (ks *Keyspace) Cut() *Cut {
 	if !ks.track {
@@ -72,7 +72,7 @@ func (ks *Keyspace) Cut() *Cut {
 	if !ks.cutting.CompareAndSwap(false, true) {
 		panic("engine: Cut before the last one was drained")
 	}
-	c := &Cut{ks: ks, tables: make([]shardTable, 0, len(ks.shards))}
+	c := &Cut{ks: ks, tables: make([]stripeTable, 0, len(ks.stripes))}
 	ks.lockAll()
 	defer ks.unlockAll()
 	if ks.journal != nil {
@@ -84,12 +84,12 @@ func (ks *Keyspace) Cut() *Cut {
 	if p := ks.policies.Load(); p != ks.drained {
 		c.policies, ks.drained = p, p
 	}
-	for i := range ks.shards {
-		sh := &ks.shards[i]
-		for db, t := range sh.tables {
+	for i := range ks.stripes {
+		st := &ks.stripes[i]
+		for db, t := range st.tables {
 			if t != nil && t.Dirty() > 0 {
 				t.Cut()
-				c.tables = append(c.tables, shardTable{sh, t, uint8(db)})
+				c.tables = append(c.tables, stripeTable{st, t, uint8(db)})
 			}
 		}
 	}
@@ -146,11 +146,11 @@ func (c *Cut) step(dst []byte, max int) []byte {
 		dst = codec.AppendHead(dst, OpDelete, p.db, key)
 		c.n.Count(p.db)
 	}
-	p.sh.mu.Lock()
+	p.st.mu.Lock()
 	// One by one, because a sliding log can have 30 MB.
 	for range drainStep {
 		if !p.t.DrainSome(1, put, saved, del) {
-			c.tables[c.at] = shardTable{} // a flushed table can now be collected
+			c.tables[c.at] = stripeTable{} // a flushed table can now be collected
 			c.at++
 			break
 		}
@@ -158,7 +158,7 @@ func (c *Cut) step(dst []byte, max int) []byte {
 			break
 		}
 	}
-	p.sh.mu.Unlock()
+	p.st.mu.Unlock()
 	for i := range large {
 		dst = c.n.Put(dst, p.db, large[i].Key, &large[i].Value)
 	}
@@ -169,11 +169,11 @@ func (c *Cut) step(dst []byte, max int) []byte {
 // different instants. To get the state of one instant, add all cuts from one that began after Dump was called
 // to one that began after the dump had ended. The result is the state at the last cut.
 type Dump struct {
-	ks    *Keyspace
-	begun bool
-	shard int
-	db    int
-	at    uint64
+	ks     *Keyspace
+	begun  bool
+	stripe int
+	db     int
+	at     uint64
 	written
 }
 
@@ -194,18 +194,18 @@ func (d *Dump) Append(dst []byte, max int) (out []byte, more bool) {
 			dst = d.n.Put(dst, uint8(d.db), key, v)
 		}
 	}
-	for d.shard < len(d.ks.shards) {
+	for d.stripe < len(d.ks.stripes) {
 		if len(dst) >= max {
 			return dst, true
 		}
 		done := true
-		sh := &d.ks.shards[d.shard]
-		sh.mu.Lock()
-		if t := sh.tables[d.db]; t != nil {
+		st := &d.ks.stripes[d.stripe]
+		st.mu.Lock()
+		if t := st.tables[d.db]; t != nil {
 			t.SetNow(latest)
 			d.at, done = t.Dump(d.at, dumpStep, put)
 		}
-		sh.mu.Unlock()
+		st.mu.Unlock()
 		for i := range large {
 			dst = d.n.Put(dst, uint8(d.db), large[i].Key, &large[i].Value)
 		}
@@ -215,7 +215,7 @@ func (d *Dump) Append(dst []byte, max int) (out []byte, more bool) {
 			d.db++
 			if d.db == codec.Spaces {
 				d.db = 0
-				d.shard++
+				d.stripe++
 			}
 		}
 	}

@@ -20,7 +20,7 @@
 //
 // # Locking
 //
-// The keys are spread over 64 stripes, which the code calls shards, with a mutex each. Critical sections are short, and
+// The keys are spread over 64 stripes (Options.Shards), with a mutex each. Critical sections are short, and
 // an uncontended lock costs less than the cache miss on the key. With several processors, a waiter spins for about
 // 100 µs before it sleeps. Policies need no lock: they are immutable, and a change swaps the whole set, together with the
 // retired policies and the revisions that are attached to it.

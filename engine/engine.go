@@ -38,18 +38,18 @@ var (
 // ErrOptions is the error of New.
 var ErrOptions = errors.New("engine: invalid options")
 
-// DefaultShards is the default number of shards. With this many, a few dozen processors rarely wait for each
+// DefaultShards is the default number of stripes. With this many, a few dozen processors rarely wait for each
 // other, and an almost empty keyspace is still small.
 const DefaultShards = 64
 
-// maxShards is small enough that a cursor of SCAN (shard, page, slot) has 63 bits, and that shards and tables
+// maxStripes is small enough that a cursor of SCAN (stripe, page, slot) has 63 bits, and that stripes and tables
 // use different bits of a hash.
-const maxShards = 1024
+const maxStripes = 1024
 
 // Options of a Keyspace. The zero value is right for a program that keeps limits in its own memory.
 type Options struct {
-	// Shards is the number of locks among which the keys are distributed: a power of two up to 1,024. 0 means
-	// DefaultShards.
+	// Shards is the number of lock stripes among which the keys are distributed: a power of two up to 1,024. 0 means
+	// DefaultShards. Stripes are unrelated to the shards of a cluster.
 	Shards int
 	// MaxMemory limits the memory of all tables, in bytes. When it is used up, full buckets are removed, and
 	// new keys that still need more get ErrOOM. A bucket that is not full is never removed. Existing keys that
@@ -67,19 +67,19 @@ type Options struct {
 // Keyspace holds the state of every key. Make one with New.
 type Keyspace struct {
 	seed      maphash.Seed
-	shift     uint // hash>>shift is the shard
-	shards    []shard
+	shift     uint // hash>>shift is the stripe
+	stripes   []stripe
 	budget    *table.Budget
 	track     bool
-	patching  bool                          // see TrackPatches; written under all shard locks
+	patching  bool                          // see TrackPatches; written under all stripe locks
 	changed   atomic.Pointer[chan struct{}] // see PoliciesChanged
 	unwatched bool                          // Options.Unwatched
 
-	journal Journal // nil: none; written under editing and all shard locks
+	journal Journal // nil: none; written under editing and all stripe locks
 
 	policies atomic.Pointer[policy.Set] // never nil; a change replaces the whole set
 	editing  sync.Mutex                 // held while the policies are replaced
-	drained  *policy.Set                // the policies at the last cut; under all shard locks
+	drained  *policy.Set                // the policies at the last cut; under all stripe locks
 
 	// Each batch writes latest, and each decision reads its neighbours.
 	_      cacheLinePad
@@ -106,7 +106,7 @@ type Keyspace struct {
 
 	viewing atomic.Bool        // a Frozen is open
 	cutting atomic.Bool        // a Cut is not finished
-	flushed [codec.Spaces]bool // flushed since the last cut; under all shard locks
+	flushed [codec.Spaces]bool // flushed since the last cut; under all stripe locks
 
 	receipts   receipts
 	unrecorded unrecorded.Tally
@@ -120,8 +120,8 @@ type Keyspace struct {
 // cacheLinePad keeps a word that all processors write out of the cache lines that they only read.
 type cacheLinePad [56]byte
 
-// shard is a part of the keys with its lock. Several locks are taken in the order of the slice.
-type shard struct {
+// stripe is a part of the keys with its lock. Several locks are taken in the order of the slice.
+type stripe struct {
 	mu spin.Mutex
 
 	// How many decisions allowed and refused, without those under policies. See limit.Counts. They are counted
@@ -151,8 +151,8 @@ func New(o Options) (*Keyspace, error) {
 	if n == 0 {
 		n = DefaultShards
 	}
-	if n < 1 || n > maxShards || n&(n-1) != 0 {
-		return nil, fmt.Errorf("%w: Shards is %d: want a power of two from 1 to %d", ErrOptions, o.Shards, maxShards)
+	if n < 1 || n > maxStripes || n&(n-1) != 0 {
+		return nil, fmt.Errorf("%w: Shards is %d: want a power of two from 1 to %d", ErrOptions, o.Shards, maxStripes)
 	}
 	if o.MaxMemory < 0 {
 		return nil, fmt.Errorf("%w: MaxMemory is %d: want bytes, or 0 for no bound", ErrOptions, o.MaxMemory)
@@ -160,7 +160,7 @@ func New(o Options) (*Keyspace, error) {
 	ks := &Keyspace{
 		seed:      maphash.MakeSeed(),
 		shift:     uint(64 - bits.Len(uint(n-1))),
-		shards:    make([]shard, n),
+		stripes:   make([]stripe, n),
 		budget:    table.NewBudget(o.MaxMemory),
 		track:     o.Track,
 		unwatched: o.Unwatched,
@@ -173,12 +173,12 @@ func New(o Options) (*Keyspace, error) {
 	ks.receipts.budget = table.NewBudget(0)
 	ks.policies.Store(ks.drained)
 	ks.changed.Store(new(make(chan struct{})))
-	for i := range ks.shards {
-		sh := &ks.shards[i]
+	for i := range ks.stripes {
+		st := &ks.stripes[i]
 		if o.Unwatched {
-			sh.watch = topk.Off()
+			st.watch = topk.Off()
 		} else {
-			sh.watch, sh.refusals = topk.New(n), deniallog.New(n)
+			st.watch, st.refusals = topk.New(n), deniallog.New(n)
 		}
 	}
 	return ks, nil
@@ -186,13 +186,13 @@ func New(o Options) (*Keyspace, error) {
 
 func (ks *Keyspace) hash(key []byte) uint64 { return maphash.Bytes(ks.seed, key) }
 
-// shardOf returns the shard for a hash, by its top bits. With one shard, the shift is 64, which gives 0 in
+// stripeOf returns the stripe for a hash, by its top bits. With one stripe, the shift is 64, which gives 0 in
 // Go.
-func (ks *Keyspace) shardOf(hash uint64) *shard { return &ks.shards[hash>>ks.shift] }
+func (ks *Keyspace) stripeOf(hash uint64) *stripe { return &ks.stripes[hash>>ks.shift] }
 
-func (ks *Keyspace) numberOf(hash uint64) int { return int(hash >> ks.shift) }
+func (ks *Keyspace) stripeIndexOf(hash uint64) int { return int(hash >> ks.shift) }
 
-// newTable makes the table of one database in one shard.
+// newTable makes the table of one database in one stripe.
 func (ks *Keyspace) newTable(db uint8) *table.Table {
 	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: isLedgers(int(db)) || isSaved(int(db))}
 	if db == codec.Overrides {
@@ -240,16 +240,16 @@ func (ks *Keyspace) databaseRanges() []int {
 	return all[:1]
 }
 
-// lockAll locks all shards, in order.
+// lockAll locks all stripes, in order.
 func (ks *Keyspace) lockAll() {
-	for i := range ks.shards {
-		ks.shards[i].mu.Lock()
+	for i := range ks.stripes {
+		ks.stripes[i].mu.Lock()
 	}
 }
 
 func (ks *Keyspace) unlockAll() {
-	for i := range ks.shards {
-		ks.shards[i].mu.Unlock()
+	for i := range ks.stripes {
+		ks.stripes[i].mu.Unlock()
 	}
 }
 
@@ -273,19 +273,19 @@ func storeMax(v *atomic.Int64, n int64) {
 // flush empties the databases from first to last. The caller holds all locks.
 func (ks *Keyspace) flush(first, last int) {
 	for db := first; db <= last; db++ {
-		for i := range ks.shards {
-			sh := &ks.shards[i]
-			if t := sh.tables[db]; t != nil {
+		for i := range ks.stripes {
+			st := &ks.stripes[i]
+			if t := st.tables[db]; t != nil {
 				// A cut in progress still reads the table. Close only returns its memory to the budget.
 				t.Close()
 				if db <= codec.Overrides {
-					sh.expired += t.Swept()
+					st.expired += t.Swept()
 				}
-				sh.ended += t.Ended()
-				sh.tables[db] = nil
+				st.ended += t.Ended()
+				st.tables[db] = nil
 			}
-			if sh.strikes != nil {
-				sh.strikes[db].Reset()
+			if st.strikes != nil {
+				st.strikes[db].Reset()
 			}
 		}
 		ks.flushed[db] = true
@@ -316,8 +316,8 @@ func (ks *Keyspace) Reset() {
 
 // hasTable reports whether a database was written since its last flush. The caller holds all locks.
 func (ks *Keyspace) hasTable(db int) bool {
-	for i := range ks.shards {
-		if ks.shards[i].tables[db] != nil {
+	for i := range ks.stripes {
+		if ks.stripes[i].tables[db] != nil {
 			return true
 		}
 	}
@@ -346,12 +346,12 @@ func (ks *Keyspace) resetKeys() {
 	ks.unique.reset()
 	ks.forgotten.Store(0)
 	ks.disagreed.Store(0)
-	for i := range ks.shards {
-		sh := &ks.shards[i]
-		sh.latest, sh.allowed, sh.refused, sh.expired, sh.ended, sh.gone = 0, 0, 0, 0, 0, PolicyCounts{}
-		sh.latestUnique = 0
-		sh.watch.Reset()
-		clear(sh.counts)
+	for i := range ks.stripes {
+		st := &ks.stripes[i]
+		st.latest, st.allowed, st.refused, st.expired, st.ended, st.gone = 0, 0, 0, 0, 0, PolicyCounts{}
+		st.latestUnique = 0
+		st.watch.Reset()
+		clear(st.counts)
 	}
 }
 
@@ -365,31 +365,31 @@ func (ks *Keyspace) UsedMemory() int64 { return ks.budget.Used() }
 func (ks *Keyspace) SetMaxMemory(bytes int64) { ks.budget.SetMax(bytes) }
 
 // Sweep frees the memory of buckets that are full again, and of the overrides of deleted policies. It works in small
-// steps; each locks one shard for one page of a table. It reports whether it found some, so that the caller continues sooner. No command can
+// steps; each locks one stripe for one page of a table. It reports whether it found some, so that the caller continues sooner. No command can
 // see whether a full bucket was swept.
 func (ks *Keyspace) Sweep(steps int) (more bool) {
 	ks.budget.Settle()
 	for range steps {
-		i := int(ks.sweepAt.Add(1)) & (len(ks.shards) - 1)
-		sh := &ks.shards[i]
-		sh.mu.Lock()
+		i := int(ks.sweepAt.Add(1)) & (len(ks.stripes) - 1)
+		st := &ks.stripes[i]
+		st.mu.Lock()
 		// Read under the lock: Reset and Replace move the latest time back, and by an older reading the keys
 		// written since then would look expired.
 		now := ks.Latest()
-		for _, t := range &sh.tables {
+		for _, t := range &st.tables {
 			if t != nil && t.SweepPage(now) > 0 {
 				more = true
 			}
 		}
-		sh.clearOverdraft(ks)
-		sh.mu.Unlock()
+		st.clearOverdraft(ks)
+		st.mu.Unlock()
 	}
 	ks.review.step(ks)
 	return ks.reap(steps) || more
 }
 
 // reclaim frees the memory of full keys in all tables after ErrOOM, and reports whether there were any. Then
-// the decision can be tried again. If there are none, it costs a lock and a comparison for each shard.
+// the decision can be tried again. If there are none, it costs a lock and a comparison for each stripe.
 func (tx *Tx) reclaim() bool {
 	if _, locked := tx.b.(*lockedKeys); locked {
 		return false // it would unlock them; whoever has locked them reclaims afterwards
@@ -399,31 +399,31 @@ func (tx *Tx) reclaim() bool {
 	before := budget.Used()
 	for more := true; more; {
 		more = false
-		tx.eachShard(func(sh *shard) { more = sh.reclaim(now) || more })
+		tx.eachStripe(func(st *stripe) { more = st.reclaim(now) || more })
 	}
 	return budget.Used() < before
 }
 
-// reclaimLocked is one round of Tx.reclaim that keeps the transaction's locks. It skips busy shards, because waiting
+// reclaimLocked is one round of Tx.reclaim that keeps the transaction's locks. It skips busy stripes, because waiting
 // could deadlock.
 func (d *direct) reclaimLocked(now int64) (more bool) {
 	now = min(now, d.ks.Latest())
-	for i := range d.ks.shards {
-		switch sh := &d.ks.shards[i]; {
-		case sh == d.sh || d.ahead.has(sh):
-			more = sh.reclaim(now) || more
-		case sh.mu.TryLock():
-			more = sh.reclaim(now) || more
-			sh.mu.Unlock()
+	for i := range d.ks.stripes {
+		switch st := &d.ks.stripes[i]; {
+		case st == d.st || d.ahead.has(st):
+			more = st.reclaim(now) || more
+		case st.mu.TryLock():
+			more = st.reclaim(now) || more
+			st.mu.Unlock()
 		}
 	}
 	return more
 }
 
 // reclaim frees a page or a few of each table, and reports whether it found any. The caller has locked the
-// shard.
-func (sh *shard) reclaim(now int64) (more bool) {
-	for _, t := range &sh.tables {
+// stripe.
+func (st *stripe) reclaim(now int64) (more bool) {
+	for _, t := range &st.tables {
 		if t == nil {
 			continue
 		}
@@ -439,24 +439,24 @@ func (sh *shard) reclaim(now int64) (more bool) {
 // Changed is the number of changes for the next Cut, roughly the changed and deleted keys and the flushed
 // databases. It is 0 only if there are none.
 func (ks *Keyspace) Changed() (n int64) {
-	for i := range ks.shards {
-		sh := &ks.shards[i]
-		sh.mu.Lock()
+	for i := range ks.stripes {
+		st := &ks.stripes[i]
+		st.mu.Lock()
 		if i == 0 {
 			n = ks.flushes()
 		}
-		for _, t := range sh.tables {
+		for _, t := range st.tables {
 			if t != nil {
 				n += int64(t.Dirty())
 			}
 		}
-		sh.mu.Unlock()
+		st.mu.Unlock()
 	}
 	return n
 }
 
 // flushes is the number of databases that were flushed since the last cut, plus one if the policies have
-// changed. The caller has locked a shard.
+// changed. The caller has locked a stripe.
 func (ks *Keyspace) flushes() (n int64) {
 	if !ks.track {
 		return 0
@@ -500,7 +500,7 @@ type Stats struct {
 }
 
 // Stats counts at time now, unix ns, and does not change the latest time. If now is below 0, it leaves out
-// everything about keys, because counting them reads all of them. It locks one shard after another, so the
+// everything about keys, because counting them reads all of them. It locks one stripe after another, so the
 // sum is not exact while others decide.
 func (ks *Keyspace) Stats(now int64) Stats {
 	s := Stats{
@@ -515,23 +515,23 @@ func (ks *Keyspace) Stats(now int64) Stats {
 	}
 	keys := now >= 0
 	now = max(now, ks.Latest())
-	for i := range ks.shards {
-		sh := &ks.shards[i]
-		sh.mu.Lock()
+	for i := range ks.stripes {
+		st := &ks.stripes[i]
+		st.mu.Lock()
 		if i == 0 {
 			s.Changed = ks.flushes()
 		}
-		s.Unnamed[0] += sh.allowed
-		s.Unnamed[1] += sh.refused
-		byPolicy := sh.gone
-		for i := range sh.counts {
-			byPolicy.Add(&sh.counts[i])
+		s.Unnamed[0] += st.allowed
+		s.Unnamed[1] += st.refused
+		byPolicy := st.gone
+		for i := range st.counts {
+			byPolicy.Add(&st.counts[i])
 		}
 		s.Allowed += byPolicy.Allowed + byPolicy.Shadowed
 		s.Refused += byPolicy.Refused + byPolicy.Reduced + byPolicy.Banned
-		s.Expired += sh.expired
-		s.Ended += sh.ended
-		for db, t := range sh.tables {
+		s.Expired += st.expired
+		s.Ended += st.ended
+		for db, t := range st.tables {
 			if t != nil && keys && db > codec.Overrides {
 				s.Changed += int64(t.Dirty())
 				if isLedgers(db) {
@@ -551,7 +551,7 @@ func (ks *Keyspace) Stats(now int64) Stats {
 				s.Ended += t.Ended()
 			}
 		}
-		sh.mu.Unlock()
+		st.mu.Unlock()
 	}
 	if keys {
 		s.OpenGaps = GapsOf(ks.Begin(0)).countOpen()

@@ -32,11 +32,11 @@ func TestOptionsOutOfRangeAreRefused(t *testing.T) {
 		tx := ks.Begin(t0)
 		for i := range 100 {
 			if r, err := tx.Throttle([]byte(fmt.Sprint(i)), still(1), 1, limit.Consume); err != nil || r.Allowed != 1 {
-				t.Errorf("%d shards: %+v, %v", n, r, err)
+				t.Errorf("%d stripes: %+v, %v", n, r, err)
 			}
 		}
 		if got := tx.Count(); got != 100 {
-			t.Errorf("%d shards hold %d keys, want 100", n, got)
+			t.Errorf("%d stripes hold %d keys, want 100", n, got)
 		}
 	}
 }

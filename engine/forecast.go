@@ -53,10 +53,10 @@ func (f *forecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 	var all, seen, sum int64
 	tallies := map[*Policy]*tally{}
 	var v limit.Value
-	for i := range ks.shards {
-		sh := &ks.shards[i]
-		sh.mu.Lock()
-		t := sh.tables[codec.Ledgers+db]
+	for i := range ks.stripes {
+		st := &ks.stripes[i]
+		st.mu.Lock()
+		t := st.tables[codec.Ledgers+db]
 		if t != nil {
 			all += int64(t.Len())
 		}
@@ -65,14 +65,14 @@ func (f *forecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 				seen++
 				hash := ks.hash(key)
 				t.Get(hash, key, &v)
-				counters := sh.tables[db]
+				counters := st.tables[db]
 				hasCounter := counters != nil && counters.Find(hash, key) != table.NoRef
 				if l, ok := v.Object.(*usagehistory.Stored); ok {
 					f.addKey(tallies, key, l, hasCounter)
 				}
 			})
 		}
-		sh.mu.Unlock()
+		st.mu.Unlock()
 	}
 	for _, t := range tallies {
 		sum += t.growth()

@@ -14,7 +14,7 @@ import (
 // ErrFrozen: another view is open.
 var ErrFrozen = errors.New("engine: the keyspace is frozen already")
 
-// While a shard is locked, a view reads frozenStep slots, or fewer once frozenBytes are encoded. That takes
+// While a stripe is locked, a view reads frozenStep slots, or fewer once frozenBytes are encoded. That takes
 // some 5 µs. Only a large value, such as a sliding log, takes longer.
 const (
 	frozenStep  = 128
@@ -29,30 +29,30 @@ type Frozen struct {
 	latest   int64
 	policies *policy.Set // nil after they were shown
 	owners   *policy.Set // the same, to the end
-	tables   []shardTable
+	tables   []stripeTable
 	at       int // tables before this are done
 	closed   bool
 	written
 }
 
-// Freeze opens a view. It locks all shards for some microseconds. Only one view can be open; otherwise the
+// Freeze opens a view. It locks all stripes for some microseconds. Only one view can be open; otherwise the
 // error is ErrFrozen. If an Apply is running, the view may contain a part of it, so the caller must prevent
 // that if it matters.
 func (ks *Keyspace) Freeze() (*Frozen, error) {
 	if !ks.viewing.CompareAndSwap(false, true) {
 		return nil, ErrFrozen
 	}
-	f := &Frozen{ks: ks, tables: make([]shardTable, 0, len(ks.shards))}
+	f := &Frozen{ks: ks, tables: make([]stripeTable, 0, len(ks.stripes))}
 	ks.lockAll()
 	defer ks.unlockAll()
 	f.latest, f.policies = ks.Latest(), ks.policies.Load()
 	f.owners = f.policies
-	for i := range ks.shards {
-		sh := &ks.shards[i]
-		for db, t := range sh.tables {
+	for i := range ks.stripes {
+		st := &ks.stripes[i]
+		for db, t := range st.tables {
 			if t != nil && t.Len() > 0 {
 				t.Freeze(f.latest)
-				f.tables = append(f.tables, shardTable{sh, t, uint8(db)})
+				f.tables = append(f.tables, stripeTable{st, t, uint8(db)})
 			}
 		}
 	}
@@ -100,18 +100,18 @@ func (f *Frozen) walk(max int, size func() int, put func(db uint8, key []byte, v
 			}
 			saved(p.db, key, value)
 		}
-		p.sh.mu.Lock()
+		p.st.mu.Lock()
 		end := min(max, size()+frozenBytes)
 		more := true
 		for i := 0; i < frozenStep && more && size() < end && large == nil; i++ {
 			more = p.t.FrozenSome(1, showPut, showSaved)
 		}
-		p.sh.mu.Unlock()
+		p.st.mu.Unlock()
 		for i := range large {
 			put(p.db, large[i].Key, &large[i].Value)
 		}
 		if !more {
-			f.tables[f.at] = shardTable{} // a flushed table can now be collected
+			f.tables[f.at] = stripeTable{} // a flushed table can now be collected
 			f.at++
 		}
 	}
@@ -120,7 +120,7 @@ func (f *Frozen) walk(max int, size func() int, put func(db uint8, key []byte, v
 }
 
 // Close ends the view. If it was not read to the end, Close walks through the rest without showing it, and
-// locks a shard for some microseconds at a time. It may be called again.
+// locks a stripe for some microseconds at a time. It may be called again.
 func (f *Frozen) Close() {
 	if f.closed {
 		return
@@ -130,11 +130,11 @@ func (f *Frozen) Close() {
 	for ; f.at < len(f.tables); f.at++ {
 		p := &f.tables[f.at]
 		for more := true; more; {
-			p.sh.mu.Lock()
+			p.st.mu.Lock()
 			more = p.t.FrozenSome(frozenStep, nil, nil)
-			p.sh.mu.Unlock()
+			p.st.mu.Unlock()
 		}
-		f.tables[f.at] = shardTable{}
+		f.tables[f.at] = stripeTable{}
 	}
 	f.ks.viewing.Store(false)
 }

@@ -11,10 +11,11 @@ import (
 	"strings"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/stint-dev/stint/engine/internal/statehash"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
-	"pgregory.net/rapid"
 )
 
 // freeze opens a view or ends the test.
@@ -71,12 +72,12 @@ func everyKind(t testing.TB, ks *Keyspace, now, cost int64) {
 // compare their hashes, so the number may only change with the form of stored values.
 func TestTheHashIsTheSameEverywhere(t *testing.T) {
 	const want = 0x664a56e946b717f2
-	for _, shards := range []int{1, 64} {
-		ks := newKeyspace(t, Options{Shards: shards})
+	for _, stripes := range []int{1, 64} {
+		ks := newKeyspace(t, Options{Shards: stripes})
 		everyKind(t, ks, t0, 3)
 		everyKind(t, ks, t0+second, 2)
 		if got := freeze(t, ks).Hash(); got != want {
-			t.Errorf("%d shards: the hash is %#x, want %#x", shards, got, uint64(want))
+			t.Errorf("%d stripes: the hash is %#x, want %#x", stripes, got, uint64(want))
 		}
 	}
 	if got := freeze(t, newKeyspace(t, Options{})).Hash(); got != 0 {
@@ -172,7 +173,7 @@ func TestNoTwoSimilarKeysHashAlike(t *testing.T) {
 }
 
 // TestTheHashIsOfTheStateAndNotOfItsHistory fails when the hash depends on order,
-// sweeps, shards, or on what came and went.
+// sweeps, stripes, or on what came and went.
 func TestTheHashIsOfTheStateAndNotOfItsHistory(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		ks := newKeyspace(t, Options{Shards: 4, Track: true})
@@ -268,13 +269,13 @@ func TestOneViewAtATime(t *testing.T) {
 	freeze(t, ks).Close() // the walk has closed the one before
 }
 
-// TestFreezeHoldsEveryShardAtOnce fails when a decision can fall between two shards
+// TestFreezeHoldsEveryShardAtOnce fails when a decision can fall between two stripes
 // of a view, or between its keys and its time.
 func TestFreezeHoldsEveryShardAtOnce(t *testing.T) {
 	ks := newKeyspace(t, Options{Shards: 4})
 	everyKind(t, ks, t0, 3)
-	// Whoever decides at the last shard has the view wait, with all others held.
-	last := &ks.shards[3]
+	// Whoever decides at the last stripe has the view wait, with all others held.
+	last := &ks.stripes[3]
 	last.mu.Lock()
 	latest := make(chan int64, 1)
 	go func() {
@@ -284,11 +285,11 @@ func TestFreezeHoldsEveryShardAtOnce(t *testing.T) {
 		}
 		latest <- f.Latest()
 	}()
-	for i := range ks.shards[:3] {
-		for sh := &ks.shards[i]; sh.mu.TryLock(); runtime.Gosched() {
-			sh.mu.Unlock()
+	for i := range ks.stripes[:3] {
+		for st := &ks.stripes[i]; st.mu.TryLock(); runtime.Gosched() {
+			st.mu.Unlock()
 			if len(latest) > 0 {
-				t.Fatal("the view is there, while a shard was not locked")
+				t.Fatal("the view is there, while a stripe was not locked")
 			}
 		}
 	}
@@ -365,8 +366,8 @@ func TestAViewLetsOthersIn(t *testing.T) {
 			heldKeys++
 		}
 		freeze(t, ks).walk(1<<40, func() int {
-			if sh := &ks.shards[0]; sh.mu.TryLock() {
-				sh.mu.Unlock()
+			if st := &ks.stripes[0]; st.mu.TryLock() {
+				st.mu.Unlock()
 				heldBytes, heldKeys = 0, 0
 				holds++
 			}

@@ -331,10 +331,10 @@ func TestScanUsageShowsEachKeyOnce(t *testing.T) {
 }
 
 // TestFullKeysMakeRoomWhereverTheyAre fails when OOM is the answer although
-// another database, or another shard, holds nothing but full buckets.
+// another database, or another stripe, holds nothing but full buckets.
 func TestFullKeysMakeRoomWhereverTheyAre(t *testing.T) {
-	for _, shards := range []int{1, 64} {
-		ks := newKeyspace(t, Options{MaxMemory: 4 << 20, Shards: shards})
+	for _, stripes := range []int{1, 64} {
+		ks := newKeyspace(t, Options{MaxMemory: 4 << 20, Shards: stripes})
 		n := fillUp(t, ks, t0, bucket(10, 1, second))
 		for i := range 200 {
 			tx := ks.Begin(t0 + 3600*second)
@@ -351,11 +351,11 @@ func TestFullKeysMakeRoomWhereverTheyAre(t *testing.T) {
 			}
 			tx.End()
 			if err != nil {
-				t.Fatalf("%d shards: key %d: %v, with %d full buckets elsewhere", shards, i, err, n)
+				t.Fatalf("%d stripes: key %d: %v, with %d full buckets elsewhere", stripes, i, err, n)
 			}
 		}
 		if used := ks.Stats(t0).Memory; used > 4<<20 {
-			t.Errorf("%d shards: %d bytes in use", shards, used)
+			t.Errorf("%d stripes: %d bytes in use", stripes, used)
 		}
 	}
 }

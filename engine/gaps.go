@@ -129,7 +129,7 @@ func (g Gaps) put(key []byte, is gap.Gap) {
 	defer tx.Select(tx.db)
 	tx.Select(codec.Gaps)
 	tx.b.find(tx, key, true)
-	_ = tx.storeText(key, is.Append(nil), Forever) // see allowance
+	_ = tx.storeText(key, is.Append(nil), Forever) // see headroom
 }
 
 func (g Gaps) remove(key []byte) {

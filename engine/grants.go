@@ -246,7 +246,7 @@ func (tx *Tx) highestLimit(p *Policy, key []byte) int64 {
 func (g Grants) afford(key []byte, e *grants.Entry) error {
 	const accountBytes = 334 // with one entry
 	tx := g.tx
-	need, above := int64(recordBytes+accountBytes+len(key)+len(e.ID)), tx.ks.above(stepsOfReserve)
+	need, above := int64(recordBytes+accountBytes+len(key)+len(e.ID)), tx.ks.headroomOf(stepsOfReserve)
 	if tx.records(g.p) {
 		need += ledgerBytes(key, 0)
 	}

@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/stint-dev/stint/engine/limit"
 	"pgregory.net/rapid"
+
+	"github.com/stint-dev/stint/engine/limit"
 )
 
 // inFull is the direct backing under another type, so that no decision is made
@@ -35,7 +36,7 @@ func compareInPlaceWithSlowPath(t *testing.T, checkProperty func(rapid.TB, func(
 			spaces[i] = ks
 			ks.BeginInto(&txs[i], 0)
 		}
-		spaces[1].seed = spaces[0].seed // the same keys in the same shards
+		spaces[1].seed = spaces[0].seed // the same keys in the same stripes
 		now := int64(1_700_000_000_000_000_000)
 		for range rapid.IntRange(1, 60).Draw(t, "calls") {
 			now += rapid.SampledFrom([]int64{-1000, 0, 1, 999_999, 400_000_000, 5_000_000_000}).Draw(t, "later")

@@ -8,7 +8,7 @@ import (
 )
 
 // Journal receives the changes of a keyspace as they happen. The state of a Cut, plus Replay of any prefix of the
-// records after it, is consistent. Both methods are called under shard locks: they must be quick and must not use the
+// records after it, is consistent. Both methods are called under stripe locks: they must be quick and must not use the
 // keyspace.
 type Journal interface {
 	// Append takes the changes of a transaction before any other can see them. It is called concurrently, and must
@@ -29,7 +29,7 @@ func (ks *Keyspace) SetJournal(j Journal) {
 }
 
 // emit ends a record and appends it to the journal. It returns the memory for the next one. The caller has locked
-// the shards of all its keys, so the records of a key are in order.
+// the stripes of all its keys, so the records of a key are in order.
 func (ks *Keyspace) emit(entries []byte) []byte {
 	record := codec.EndRecord(entries, ks.Latest())
 	ks.journal.Append(record)
@@ -71,7 +71,7 @@ func (d *direct) onlyBans(tx *Tx) bool {
 		return false
 	}
 	var stored limit.Value
-	d.sh.tables[tx.db].Read(d.ref, &stored)
+	d.st.tables[tx.db].Read(d.ref, &stored)
 	return stored.Object == tx.v.Object && stored.Limit == tx.v.Limit
 }
 
@@ -90,7 +90,7 @@ func (ks *Keyspace) journalFlush(first, last int) {
 }
 
 // policyEntry encodes a change of the policies, or returns nil without a journal. It takes long with many policies,
-// so it runs before the shards are locked.
+// so it runs before the stripes are locked.
 func (ks *Keyspace) policyEntry(old, next *policy.Set) []byte {
 	if ks.journal == nil {
 		return nil

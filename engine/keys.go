@@ -183,15 +183,15 @@ func (tx *Tx) flush(first, last int) {
 	}
 }
 
-// Count returns the number of keys in the selected database that are not full. It counts one shard after
+// Count returns the number of keys in the selected database that are not full. It counts one stripe after
 // another, so the sum is not exact while others write.
 func (tx *Tx) Count() int64 {
 	n := int64(0)
 	if tx.walkOwned(func([]byte, string) { n++ }) {
 		return n
 	}
-	tx.eachShard(func(sh *shard) {
-		if t := sh.tables[tx.db]; t != nil {
+	tx.eachStripe(func(st *stripe) {
+		if t := st.tables[tx.db]; t != nil {
 			n += int64(t.CountLive(tx.now))
 		}
 	})
@@ -210,12 +210,12 @@ func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
 	}) {
 		return key
 	}
-	tx.eachShard(func(sh *shard) {
-		t := sh.tables[tx.db]
+	tx.eachStripe(func(st *stripe) {
+		t := st.tables[tx.db]
 		if t == nil {
 			return
 		}
-		// Reservoir sampling, a shard at a time.
+		// Reservoir sampling, a stripe at a time.
 		if live := t.CountLive(tx.now); live > 0 {
 			total += live
 			if n := intN(total); n < live {
@@ -226,7 +226,7 @@ func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
 	return key
 }
 
-// A cursor of Scan has the shard above these bits, and the position in its table below.
+// A cursor of Scan has the stripe above these bits, and the position in its table below.
 const cursorBits = 40
 
 // scanStep is how many slots of a table are read while it is locked. scanPlaces is how many a step of Scan
@@ -252,28 +252,28 @@ func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)
 	// Limits the slots that are read, so that a walk past empty ones also ends.
 	places := max(scanPlaces, 4*left)
 	i, at := cursor>>cursorBits, cursor&(1<<cursorBits-1)
-	for ; i < uint64(len(tx.ks.shards)); i, at = i+1, 0 {
+	for ; i < uint64(len(tx.ks.stripes)); i, at = i+1, 0 {
 		for done := false; !done; {
 			if left <= 0 || places <= 0 {
 				return i<<cursorBits | at
 			}
 			steps := min(left, scanStep)
 			places -= steps
-			at, done = tx.scanShard(int(i), at, steps, visit)
+			at, done = tx.scanStripe(int(i), at, steps, visit)
 		}
 	}
 	return 0
 }
 
-// scanShard reads a few slots of one shard's table.
-func (tx *Tx) scanShard(i int, at uint64, steps int, visit func([]byte, *limit.Value)) (next uint64, done bool) {
+// scanStripe reads a few slots of one stripe's table.
+func (tx *Tx) scanStripe(i int, at uint64, steps int, visit func([]byte, *limit.Value)) (next uint64, done bool) {
 	tx.shared.walks++
-	sh := tx.b.lock(i)
-	if sh == nil {
+	st := tx.b.lock(i)
+	if st == nil {
 		return 0, true
 	}
-	defer tx.b.unlock(sh)
-	if t := sh.tables[tx.db]; t != nil {
+	defer tx.b.unlock(st)
+	if t := st.tables[tx.db]; t != nil {
 		return t.Scan(at, steps, visit)
 	}
 	return 0, true

@@ -44,7 +44,7 @@ func (d *direct) beginLocking(tx *Tx) *lockedKeys {
 	return l
 }
 
-func (l *lockedKeys) add(key []byte) { l.stripes.add(l.ks.numberOf(l.ks.hash(key))) }
+func (l *lockedKeys) add(key []byte) { l.stripes.add(l.ks.stripeIndexOf(l.ks.hash(key))) }
 
 // lockAll locks the stripes in ascending order, like everybody who needs several.
 func (l *lockedKeys) lockAll(tx *Tx) {
@@ -70,11 +70,11 @@ func (l *lockedKeys) find(tx *Tx, key []byte, decide bool) {
 func (l *lockedKeys) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	d := l.direct
 	d.hash = d.ks.hash(key)
-	d.sh = d.ks.shardOf(d.hash)
+	d.st = d.ks.stripeOf(d.hash)
 	if decide {
-		d.sh.latest = tx.now // or an Atomic of an earlier time could mark a reset before this decision
+		d.st.latest = tx.now // or an Atomic of an earlier time could mark a reset before this decision
 	}
-	t := d.sh.tables[tx.db]
+	t := d.st.tables[tx.db]
 	d.ref = table.NoRef
 	if t != nil {
 		d.ref = t.Find(d.hash, key)
@@ -88,7 +88,7 @@ func (l *lockedKeys) release() {
 	}
 	l.ks.unlockStripes(l.stripes)
 	l.stripes = l.stripes[:0]
-	l.sh, l.reserved = nil, false
+	l.st, l.reserved = nil, false
 }
 
 func (d *direct) memoryFor(tx *Tx, r *Request, of int) int64 {
@@ -99,7 +99,7 @@ func (d *direct) memoryFor(tx *Tx, r *Request, of int) int64 {
 	if d.ref == table.NoRef || tx.v.Kind == limit.None {
 		// When the memory is used up, new keys can only replace expired ones. There must be one for each
 		// request, because all may be in this table.
-		if t := d.sh.tables[tx.db]; t == nil || !tx.mayUseFreeSlot() || !t.HasRoom(r.Policy.Kind, len(r.Key), of) {
+		if t := d.st.tables[tx.db]; t == nil || !tx.mayUseFreeSlot() || !t.HasRoom(r.Policy.Kind, len(r.Key), of) {
 			need += int64(recordBytes + len(r.Key))
 		}
 	}
@@ -123,7 +123,7 @@ func (tx *Tx) objectNeed(r *Request) int64 {
 func (d *direct) reserve(need int64) error {
 	b, forNew := d.ks.budget, d.forNew
 	d.forNew = 0
-	if !b.Fits(forNew, 0) || !b.Fits(need, d.ks.above(stepsToGrow)) {
+	if !b.Fits(forNew, 0) || !b.Fits(need, d.ks.headroomOf(stepsToGrow)) {
 		return ErrOOM
 	}
 	d.reserved = true

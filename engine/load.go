@@ -53,13 +53,13 @@ func (ks *Keyspace) loadChange(c *Change, latest int64) error {
 		return nil
 	}
 	hash := ks.hash(c.Key)
-	sh := ks.shardOf(hash)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
+	st := ks.stripeOf(hash)
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	if c.Steps == nil {
-		return sh.loadValue(ks, hash, c.Op, c.DB, c.Key, &c.Value, c.Oldest, latest)
+		return st.loadValue(ks, hash, c.Op, c.DB, c.Key, &c.Value, c.Oldest, latest)
 	}
-	if t := sh.tables[c.DB]; t != nil {
+	if t := st.tables[c.DB]; t != nil {
 		return t.LoadPatch(hash, c.Key, c.Steps)
 	}
 	return nil
@@ -94,13 +94,13 @@ func mayBePatched(v *limit.Value) bool {
 	return large || codec.IsSeries(v.Kind)
 }
 
-// loadValue applies a put, a delete, or a tail with its Change.Oldest. The caller has locked the shard.
-func (sh *shard) loadValue(ks *Keyspace, hash uint64, op Op, db uint8, key []byte, v *limit.Value, oldest, latest int64) error {
-	t := sh.tables[db]
+// loadValue applies a put, a delete, or a tail with its Change.Oldest. The caller has locked the stripe.
+func (st *stripe) loadValue(ks *Keyspace, hash uint64, op Op, db uint8, key []byte, v *limit.Value, oldest, latest int64) error {
+	t := st.tables[db]
 	if op == OpPut && (v.Expiry() > latest || mayBePatched(v)) {
 		if t == nil {
 			t = ks.newTable(db)
-			sh.tables[db] = t
+			st.tables[db] = t
 		}
 		ks.receipts.note(v)
 		return t.Load(hash, key, v)

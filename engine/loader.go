@@ -72,7 +72,7 @@ type queuedChange struct {
 }
 
 func (ks *Keyspace) newLoader(spawn func(func()), helpers, perRound int) *loader {
-	n := len(ks.shards)
+	n := len(ks.stripes)
 	return &loader{
 		ks: ks, latest: ks.Latest(), spawn: spawn, helpers: helpers, perRound: perRound,
 		decoded: &round{byStripe: make([][]uint16, n)}, applying: &round{byStripe: make([][]uint16, n)}, errs: make([]error, n),
@@ -105,13 +105,13 @@ func (l *loader) add(c *Change) error {
 		return l.ks.loadChange(c, l.latest)
 	}
 	hash := l.ks.hash(c.Key)
-	r, stripe := l.decoded, l.ks.numberOf(hash)
+	r, stripeIndex := l.decoded, l.ks.stripeIndexOf(hash)
 	if c.Steps != nil {
 		l.finishRound()
-		l.apply(r, stripe)
+		l.apply(r, stripeIndex)
 		return l.ks.loadChange(c, l.latest)
 	}
-	r.byStripe[stripe] = append(r.byStripe[stripe], uint16(len(r.changes)))
+	r.byStripe[stripeIndex] = append(r.byStripe[stripeIndex], uint16(len(r.changes)))
 	r.changes = append(r.changes, queuedChange{c.Value, c.Oldest, hash, uint32(len(r.keys)), uint16(len(c.Key)), c.Op, c.DB})
 	r.keys = append(r.keys, c.Key...)
 	if len(r.changes) == l.perRound {
@@ -156,37 +156,37 @@ func (l *loader) drain() {
 }
 
 func (l *loader) applyUnclaimed() {
-	for n := int32(len(l.ks.shards)); l.claimed.Load() < n; {
-		if stripe := l.claimed.Add(1) - 1; stripe < n {
-			l.apply(l.applying, int(stripe))
+	for n := int32(len(l.ks.stripes)); l.claimed.Load() < n; {
+		if stripeIndex := l.claimed.Add(1) - 1; stripeIndex < n {
+			l.apply(l.applying, int(stripeIndex))
 		}
 	}
 }
 
 // apply applies what a round has left for a stripe.
-func (l *loader) apply(r *round, stripe int) {
-	sh, changes, keys := &l.ks.shards[stripe], r.changes, r.keys
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
+func (l *loader) apply(r *round, stripeIndex int) {
+	st, changes, keys := &l.ks.stripes[stripeIndex], r.changes, r.keys
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	var probes [loadAhead]table.Probe
 	var sink uint64
-	for group := range slices.Chunk(r.byStripe[stripe], loadAhead) {
+	for group := range slices.Chunk(r.byStripe[stripeIndex], loadAhead) {
 		for i, at := range group {
 			q := &changes[at]
-			probes[i] = table.Probe{Table: sh.tables[q.db], Hash: q.hash}
+			probes[i] = table.Probe{Table: st.tables[q.db], Hash: q.hash}
 			sink += uint64(q.value.Kind) + uint64(keys[q.keyAt]) // another processor has written them
 		}
 		sink += table.Prefetch(probes[:len(group)])
 		for _, at := range group {
 			q := &changes[at]
-			if err := sh.loadValue(l.ks, q.hash, q.op, q.db, keys[q.keyAt:][:q.keyLen], &q.value, q.oldest, l.latest); err != nil {
-				l.errs[stripe] = cmp.Or(l.errs[stripe], err)
+			if err := st.loadValue(l.ks, q.hash, q.op, q.db, keys[q.keyAt:][:q.keyLen], &q.value, q.oldest, l.latest); err != nil {
+				l.errs[stripeIndex] = cmp.Or(l.errs[stripeIndex], err)
 			}
 			if q.value.Object != nil {
 				q.value.Object = nil // a later change may free it
 			}
 		}
 	}
-	r.byStripe[stripe] = r.byStripe[stripe][:0]
+	r.byStripe[stripeIndex] = r.byStripe[stripeIndex][:0]
 	l.sink.Store(sink)
 }

@@ -49,9 +49,9 @@ func visitStored(tx *Tx, db uint8, f func(v *limit.Value) bool) {
 	tx.End()
 	defer tx.Select(tx.db)
 	tx.Select(db)
-	for stripe := range tx.ks.shards {
+	for stripeIndex := range tx.ks.stripes {
 		for cursor, done := uint64(0), false; more && !done; {
-			cursor, done = tx.scanShard(stripe, cursor, scanStep, func(_ []byte, v *limit.Value) { more = more && f(v) })
+			cursor, done = tx.scanStripe(stripeIndex, cursor, scanStep, func(_ []byte, v *limit.Value) { more = more && f(v) })
 		}
 	}
 }

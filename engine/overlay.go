@@ -242,15 +242,15 @@ func (o *Overlay) find(tx *Tx, key []byte, decide bool) {
 // read reads the committed value.
 func (o *Overlay) read(tx *Tx, key []byte) {
 	tx.v = limit.Value{}
-	if sh := o.lock(o.ks.numberOf(o.hash)); sh != nil {
-		if o.access == watched && sh.hasWritesAfter(tx) {
+	if st := o.lock(o.ks.stripeIndexOf(o.hash)); st != nil {
+		if o.access == watched && st.hasWritesAfter(tx) {
 			o.again = true
 		}
-		if t := sh.tables[tx.db]; t != nil {
+		if t := st.tables[tx.db]; t != nil {
 			t.Get(o.hash, key, &tx.v)
 			o.keepLock(tx)
 		}
-		o.unlock(sh)
+		o.unlock(st)
 	}
 	if o.access == watched {
 		o.remember(tx, key)
@@ -335,7 +335,7 @@ func (o *Overlay) afford(tx *Tx, key []byte, k limit.Kind, object, effect int) e
 	if o.reserved {
 		return nil
 	}
-	err := o.take(int64(object)+o.recordNeed(tx, key), tx.allowance(o.exists))
+	err := o.take(int64(object)+o.recordNeed(tx, key), tx.headroom(o.exists))
 	if err != nil && tx.hasRoom(key, k) {
 		return nil
 	}
@@ -370,10 +370,10 @@ func (o *Overlay) memoryFor(tx *Tx, r *Request, _ int) int64 {
 func (o *Overlay) reserve(need int64) error {
 	b, forNew := o.ks.budget, o.forNew
 	o.forNew = 0
-	if forNew > 0 && !b.Fits(o.grow+forNew, o.tx.allowance(false)) {
+	if forNew > 0 && !b.Fits(o.grow+forNew, o.tx.headroom(false)) {
 		return ErrOOM
 	}
-	if err := o.take(need, o.ks.above(stepsToGrow)); err != nil {
+	if err := o.take(need, o.ks.headroomOf(stepsToGrow)); err != nil {
 		return err
 	}
 	o.reserved = true
@@ -385,9 +385,9 @@ func (o *Overlay) recordNeed(tx *Tx, key []byte) int64 {
 	if o.found || (o.at >= 0 && o.held[o.at].written) {
 		return 0
 	}
-	if sh := o.lock(o.ks.numberOf(o.hash)); sh != nil {
-		defer o.unlock(sh)
-		if t := sh.tables[tx.db]; t != nil && t.Find(o.hash, key) != table.NoRef {
+	if st := o.lock(o.ks.stripeIndexOf(o.hash)); st != nil {
+		defer o.unlock(st)
+		if t := st.tables[tx.db]; t != nil && t.Find(o.hash, key) != table.NoRef {
 			return 0
 		}
 	}

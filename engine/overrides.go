@@ -13,7 +13,7 @@ import (
 )
 
 // The overrides of a key are one record under its name, in a database that clients cannot select. So they expire, are
-// saved and are replicated like any other key. The same name also means the same shard, so a decision that looks for
+// saved and are replicated like any other key. The same name also means the same stripe, so a decision that looks for
 // them has already locked it. A single override is a Redis string, which older releases can read; several, or a raise,
 // are a layers.Record.
 //
@@ -56,7 +56,7 @@ func (tx *Tx) Overrides(prefix []byte) (keys [][]byte) {
 }
 
 // OverridesFunc is Overrides for the keys that match, which must not keep its argument or use tx. Only those
-// keys are allocated and sorted. Outside a transaction, no shard is locked while match runs.
+// keys are allocated and sorted. Outside a transaction, no stripe is locked while match runs.
 func (tx *Tx) OverridesFunc(match func(key []byte) bool) (keys [][]byte) {
 	return tx.keysIn(codec.Overrides, match)
 }

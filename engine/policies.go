@@ -46,16 +46,16 @@ func (ks *Keyspace) setPolicies(next *policy.Set) {
 	ks.dropOverrides(old, next)
 }
 
-// replacePolicies is setPolicies for a caller that has locked all shards.
+// replacePolicies is setPolicies for a caller that has locked all stripes.
 func (ks *Keyspace) replacePolicies(next *policy.Set) {
 	fresh := next.Finish()
-	for i := range ks.shards {
-		sh := &ks.shards[i]
+	for i := range ks.stripes {
+		st := &ks.stripes[i]
 		for _, slot := range fresh {
-			if int(slot) < len(sh.counts) {
+			if int(slot) < len(st.counts) {
 				// The total must not change.
-				sh.gone.Add(&sh.counts[slot])
-				sh.counts[slot] = PolicyCounts{}
+				st.gone.Add(&st.counts[slot])
+				st.counts[slot] = PolicyCounts{}
 			}
 		}
 	}
@@ -161,7 +161,7 @@ func (tx *Tx) ReleasePolicies() (released bool) {
 
 // editPolicies lets change edit a copy of the policies, and replaces them with it if change returns true.
 func (tx *Tx) editPolicies(change func(s *policy.Set) bool) {
-	tx.End() // the locks of the shards protect the counts
+	tx.End() // the locks of the stripes protect the counts
 	tx.b.editPolicies(func(s *policy.Set) bool {
 		s.SetNow(tx.CalendarNow())
 		s.SetLevel(tx.Level())
@@ -176,12 +176,12 @@ func (tx *Tx) editPolicies(change func(s *policy.Set) bool) {
 // PolicyCounts counts the decisions of a policy. See limit.Counts.
 type PolicyCounts = policy.Counts
 
-// countsOf returns the counts of a slot. The caller has locked the shard.
-func (sh *shard) countsOf(slot uint32) *PolicyCounts {
-	if int(slot) >= len(sh.counts) {
-		sh.counts = append(sh.counts, make([]PolicyCounts, int(slot)+1-len(sh.counts))...)
+// countsOf returns the counts of a slot. The caller has locked the stripe.
+func (st *stripe) countsOf(slot uint32) *PolicyCounts {
+	if int(slot) >= len(st.counts) {
+		st.counts = append(st.counts, make([]PolicyCounts, int(slot)+1-len(st.counts))...)
 	}
-	return &sh.counts[slot]
+	return &st.counts[slot]
 }
 
 // PolicyStats are the counts of one policy.
@@ -191,18 +191,18 @@ type PolicyStats struct {
 }
 
 // PolicyStats returns the counts of all policies, sorted by name, and of the algorithms that were used
-// without one. They are those of this process since its start. It reads one shard after another.
+// without one. They are those of this process since its start. It reads one stripe after another.
 func (ks *Keyspace) PolicyStats() []PolicyStats { return ks.Begin(0).PolicyStats() }
 
 // PolicyStats returns those of the keyspace, for the policies that the transaction sees.
 func (tx *Tx) PolicyStats() []PolicyStats {
 	var sums []PolicyCounts
-	tx.eachShard(func(sh *shard) {
-		if n := len(sh.counts) - len(sums); n > 0 {
+	tx.eachStripe(func(st *stripe) {
+		if n := len(st.counts) - len(sums); n > 0 {
 			sums = append(sums, make([]PolicyCounts, n)...)
 		}
-		for slot := range sh.counts {
-			sums[slot].Add(&sh.counts[slot])
+		for slot := range st.counts {
+			sums[slot].Add(&st.counts[slot])
 		}
 	})
 	of := func(slot uint32) (c PolicyCounts) {

@@ -209,12 +209,12 @@ func (k *quota) storeCounter(u grants.Usage, exists bool) error {
 	if !hasOverage(tx) {
 		v.W[1] = 0
 	}
-	usual := tx.grant
+	usual := tx.extra
 	if exists {
-		tx.grant.moved = anyAmount
+		tx.extra.moved = unlimitedHeadroom
 	}
 	err := tx.store(k.key, v.Kind, v.Limit)
-	tx.grant = usual
+	tx.extra = usual
 	return err
 }
 

@@ -49,9 +49,9 @@ func (ks *Keyspace) reap(steps int) (more bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for r.walking && steps > 0 {
-		sh, done := &ks.shards[r.stripe], true
-		sh.mu.Lock()
-		if t := sh.tables[r.db]; t != nil {
+		st, done := &ks.stripes[r.stripe], true
+		st.mu.Lock()
+		if t := st.tables[r.db]; t != nil {
 			set, scratch := ks.policies.Load(), new(data.Value)
 			var orphans [][]byte
 			r.cursor, done = t.Scan(r.cursor, reapSlots, func(key []byte, v *limit.Value) {
@@ -66,9 +66,9 @@ func (ks *Keyspace) reap(steps int) (more bool) {
 			}
 			steps--
 		}
-		sh.mu.Unlock()
+		st.mu.Unlock()
 		if done {
-			r.nextTable(len(ks.shards))
+			r.nextTable(len(ks.stripes))
 		}
 	}
 	return r.walking

@@ -45,13 +45,13 @@ func (ks *Keyspace) Replay(record []byte) error {
 // replayKey repeats a write of the direct backing. Expiry plays no part: the entry says if the old value counts.
 func (ks *Keyspace) replayKey(e *codec.Entry) error {
 	hash := ks.hash(e.Key)
-	sh := ks.shardOf(hash)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	if sh.tables[e.DB] == nil {
-		sh.tables[e.DB] = ks.newTable(e.DB)
+	st := ks.stripeOf(hash)
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.tables[e.DB] == nil {
+		st.tables[e.DB] = ks.newTable(e.DB)
 	}
-	t := sh.tables[e.DB]
+	t := st.tables[e.DB]
 	t.Force(true)
 	defer t.Force(false)
 	var old limit.Value

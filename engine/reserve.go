@@ -15,34 +15,34 @@ const (
 	stepsToOverride = 4
 )
 
-// anyAmount is an allowance that no write exceeds, bytes.
-const anyAmount = 1 << 60
+// unlimitedHeadroom is more than any write needs, bytes.
+const unlimitedHeadroom = 1 << 60
 
-// grant lets writes exceed the memory limit even for a new key.
-type grant struct {
+// extraHeadroom lets writes exceed the memory limit even for a new key.
+type extraHeadroom struct {
 	steps int64
 	moved int64 // bytes that count twice until the original of a copy is freed
 }
 
 // withReserve runs write, which may exceed the memory limit by a bounded reserve: for bans. Grants share it.
 // When the reserve is used up, writes get ErrOOM.
-func (tx *Tx) withReserve(write func() error) error { return tx.withGrant(stepsOfReserve, write) }
+func (tx *Tx) withReserve(write func() error) error { return tx.withHeadroom(stepsOfReserve, write) }
 
-func (tx *Tx) withGrant(steps int64, write func() error) error {
-	defer func(was grant) { tx.grant = was }(tx.grant)
-	tx.grant = grant{steps: steps}
+func (tx *Tx) withHeadroom(steps int64, write func() error) error {
+	defer func(was extraHeadroom) { tx.extra = was }(tx.extra)
+	tx.extra = extraHeadroom{steps: steps}
 	if tx.v.Object != nil {
-		tx.grant.moved = int64(tx.v.Object.Bytes())
+		tx.extra.moved = int64(tx.v.Object.Bytes())
 	}
 	return write()
 }
 
-// allowance is how many bytes a write may take above the memory limit. exists is about its key.
-func (tx *Tx) allowance(exists bool) int64 {
-	steps := tx.grant.steps
+// headroom is how many bytes a write may take above the memory limit. exists is about its key.
+func (tx *Tx) headroom(exists bool) int64 {
+	steps := tx.extra.steps
 	switch {
 	case tx.db >= codec.Gaps:
-		return anyAmount // their number is bounded
+		return unlimitedHeadroom // their number is bounded
 	case tx.db == codec.Overrides:
 		steps = stepsToOverride
 	case exists:
@@ -50,14 +50,14 @@ func (tx *Tx) allowance(exists bool) int64 {
 	case steps == 0:
 		return 0
 	}
-	return tx.ks.above(steps) + tx.grant.moved
+	return tx.ks.headroomOf(steps) + tx.extra.moved
 }
 
 // AllowOOM runs f, in which new keys may exceed the memory limit by half as much as existing ones. It is for
 // transactions of Atomic and of an Overlay.
 func (tx *Tx) AllowOOM(f func()) {
-	defer func(was grant) { tx.grant = was }(tx.grant)
-	tx.grant = grant{steps: stepsToAllowOOM}
+	defer func(was extraHeadroom) { tx.extra = was }(tx.extra)
+	tx.extra = extraHeadroom{steps: stepsToAllowOOM}
 	f()
 }
 
@@ -81,7 +81,7 @@ func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
 		if held {
 			need, exists = need+o.grow, o.exists
 		}
-		if !tx.ks.budget.Fits(need, tx.allowance(exists)) {
+		if !tx.ks.budget.Fits(need, tx.headroom(exists)) {
 			return ErrOOM
 		}
 		return nil

@@ -47,12 +47,12 @@ func (h Histories) ScanDue(cursor uint64, count int) (keys [][]byte, next uint64
 			keys = append(keys, bytes.Clone(key))
 		}
 	}
-	stripe := cursor >> cursorBits
-	at, done := tx.scanShard(int(stripe), cursor&(1<<cursorBits-1), count, visit)
+	stripeIndex := cursor >> cursorBits
+	at, done := tx.scanStripe(int(stripeIndex), cursor&(1<<cursorBits-1), count, visit)
 	if done {
-		stripe, at = (stripe+1)%uint64(len(tx.ks.shards)), 0
+		stripeIndex, at = (stripeIndex+1)%uint64(len(tx.ks.stripes)), 0
 	}
-	return keys, stripe<<cursorBits | at
+	return keys, stripeIndex<<cursorBits | at
 }
 
 // Review releases the history of a key if its retention is over, and takes a release back if it is not. Whoever decides

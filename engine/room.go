@@ -46,7 +46,7 @@ func (ks *Keyspace) isAtMemoryCap() bool {
 	return most > 0 && ks.budget.Used() >= most
 }
 
-func (d *direct) isKnown(tx *Tx, key []byte) bool { return d.sh.isKnown(tx.db, d.hash, key, tx.now) }
+func (d *direct) isKnown(tx *Tx, key []byte) bool { return d.st.isKnown(tx.db, d.hash, key, tx.now) }
 
 func (o *Overlay) isKnown(tx *Tx, key []byte) bool {
 	for _, db := range knownBy(tx.db) {
@@ -54,62 +54,62 @@ func (o *Overlay) isKnown(tx *Tx, key []byte) bool {
 			return true
 		}
 	}
-	sh := o.lock(o.ks.numberOf(o.hash))
-	if sh == nil {
+	st := o.lock(o.ks.stripeIndexOf(o.hash))
+	if st == nil {
 		return false // the transaction runs again
 	}
-	defer o.unlock(sh)
-	return sh.isKnown(tx.db, o.hash, key, tx.now)
+	defer o.unlock(st)
+	return st.isKnown(tx.db, o.hash, key, tx.now)
 }
 
 // isKnown looks at the committed records. The stripe is locked.
-func (sh *shard) isKnown(db uint8, hash uint64, key []byte, now int64) bool {
+func (st *stripe) isKnown(db uint8, hash uint64, key []byte, now int64) bool {
 	var v limit.Value
 	for _, in := range knownBy(db) {
-		if t := sh.tables[in]; t != nil && t.Get(hash, key, &v) != table.NoRef && v.Expiry() > now {
+		if t := st.tables[in]; t != nil && t.Get(hash, key, &v) != table.NoRef && v.Expiry() > now {
 			return true
 		}
 	}
 	return false
 }
 
-// above is table.Budget.Above on top of the overdraft, so that returning customers use up no step of the reserve.
-func (ks *Keyspace) above(steps int64) int64 {
+// headroomOf is table.Budget.Above on top of the overdraft, so that returning customers use up no step of the reserve.
+func (ks *Keyspace) headroomOf(steps int64) int64 {
 	return ks.budget.Above(steps) + ks.overdraft.bytes.Load()
 }
 
 // noteNewRecord adds a record to the overdraft if its key is known and the memory is full. Followers count too, since
 // they may become leader. Counters that expire are not subtracted, so the count stops at one for each known key.
-func (sh *shard) noteNewRecord(ks *Keyspace, db uint8, hash uint64, key []byte, now int64) {
-	if db >= Databases || ks.budget.Fits(1, 0) || !sh.isKnown(db, hash, key, now) {
+func (st *stripe) noteNewRecord(ks *Keyspace, db uint8, hash uint64, key []byte, now int64) {
+	if db >= Databases || ks.budget.Fits(1, 0) || !st.isKnown(db, hash, key, now) {
 		return
 	}
 	var known int64
-	for in, t := range &sh.tables {
+	for in, t := range &st.tables {
 		if t != nil && (isLedgers(in) || isSaved(in) || hasOwner(uint8(in))) {
 			known += int64(t.Len())
 		}
 	}
-	if sh.overdraft.counters < known {
+	if st.overdraft.counters < known {
 		bytes := int64(recordBytes + len(key))
-		sh.overdraft.counters++
-		sh.overdraft.bytes += bytes
+		st.overdraft.counters++
+		st.overdraft.bytes += bytes
 		ks.overdraft.bytes.Add(bytes)
 	}
 }
 
 // clearOverdraft forgets the stripe's overdraft once the keys are within the limit again.
-func (sh *shard) clearOverdraft(ks *Keyspace) {
-	if sh.overdraft.bytes > 0 && ks.budget.Fits(1, 0) {
-		ks.overdraft.bytes.Add(-sh.overdraft.bytes)
-		sh.overdraft = stripeOverdraft{}
+func (st *stripe) clearOverdraft(ks *Keyspace) {
+	if st.overdraft.bytes > 0 && ks.budget.Fits(1, 0) {
+		ks.overdraft.bytes.Add(-st.overdraft.bytes)
+		st.overdraft = stripeOverdraft{}
 	}
 }
 
 // mayUseFreeSlot reports whether a new key that is not known may take a free slot of a page. Not during an overdraft:
 // a flood would fill each page that was allocated for a known key, and so every one of them would cost a whole page.
 func (tx *Tx) mayUseFreeSlot() bool {
-	return tx.db >= Databases || tx.ks.overdraft.bytes.Load() == 0 || tx.ks.budget.Fits(1, tx.allowance(false))
+	return tx.db >= Databases || tx.ks.overdraft.bytes.Load() == 0 || tx.ks.budget.Fits(1, tx.headroom(false))
 }
 
 // reserveBesidesKnown is the reservation of limitAll after ErrOOM, without the keys that have room anyway. needy is

@@ -34,7 +34,7 @@ func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *conversion {
 		return nil
 	}
 	if d := &tx.direct; d.ahead.held > 0 {
-		d.drop(d.sh) // a lookup would do it later, and so journal the conversion apart from the saved count
+		d.drop(d.st) // a lookup would do it later, and so journal the conversion apart from the saved count
 	}
 	c := &tx.scratch().conversion
 	*c = conversion{counter: *v, next: next}

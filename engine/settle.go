@@ -119,7 +119,7 @@ func (tx *Tx) settleCounter(r *Request, was *receipt.Receipt) (c charge, err err
 	switch {
 	case more > 0 && was.Flags&receipt.Waived == 0:
 		if !ended || tx.stillInWindow(r.Key, *was) {
-			err = tx.withGrant(stepsToAllowOOM, func() error { return tx.chargeMore(r.Key, was, more, &c.counted) })
+			err = tx.withHeadroom(stepsToAllowOOM, func() error { return tx.chargeMore(r.Key, was, more, &c.counted) })
 		}
 		c.late = c.counted.Used == 0
 		if err == nil && was.Kind == limit.KindCalendar {

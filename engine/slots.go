@@ -74,11 +74,11 @@ func (ks *Keyspace) LevelOf(db uint8, key []byte) int {
 	var w codec.Written
 	w.Count(db)
 	hash := ks.hash(key)
-	sh := ks.shardOf(hash)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
+	st := ks.stripeOf(hash)
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	var v limit.Value
-	if t := sh.tables[db]; t != nil {
+	if t := st.tables[db]; t != nil {
 		t.Get(hash, key, &v)
 	}
 	return max(w.Level, codec.LevelIn(db, &v))
@@ -143,11 +143,11 @@ func (o *Overlay) EditsPolicies() bool { return o.edited != nil }
 // Export appends the change that gives a key its whole committed value elsewhere, or deletes it if it has none.
 func (ks *Keyspace) Export(dst []byte, db uint8, key []byte) []byte {
 	hash := ks.hash(key)
-	sh := ks.shardOf(hash)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
+	st := ks.stripeOf(hash)
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	var v limit.Value
-	if t := sh.tables[db]; t != nil {
+	if t := st.tables[db]; t != nil {
 		t.Get(hash, key, &v)
 	}
 	if v.Expiry() <= ks.Latest() {
@@ -203,11 +203,11 @@ func (ks *Keyspace) Install(now int64, chunk []byte) error {
 
 func (ks *Keyspace) install(now int64, c *Change) error {
 	hash := ks.hash(c.Key)
-	sh := ks.shardOf(hash)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	if err := sh.apply(ks, hash, now, &codec.RawEffect{Op: codec.EffectDelete, Db: c.DB, Key: c.Key}); err != nil || c.Op == OpDelete || c.Value.Expiry() <= now {
+	st := ks.stripeOf(hash)
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if err := st.apply(ks, hash, now, &codec.RawEffect{Op: codec.EffectDelete, Db: c.DB, Key: c.Key}); err != nil || c.Op == OpDelete || c.Value.Expiry() <= now {
 		return err
 	}
-	return sh.apply(ks, hash, now, &codec.RawEffect{Op: codec.EffectPut, Db: c.DB, Key: c.Key, V: c.Value})
+	return st.apply(ks, hash, now, &codec.RawEffect{Op: codec.EffectPut, Db: c.DB, Key: c.Key, V: c.Value})
 }

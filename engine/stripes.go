@@ -2,7 +2,7 @@ package engine
 
 import "slices"
 
-// stripeSet has numbers of lock stripes, which are indexes into Keyspace.shards. It is sorted and without duplicates:
+// stripeSet has numbers of lock stripes, which are indexes into Keyspace.stripes. It is sorted and without duplicates:
 // everybody locks stripes in ascending order, so there is no deadlock.
 type stripeSet []uint16
 
@@ -21,12 +21,12 @@ func (s *stripeSet) add(n int) {
 
 func (ks *Keyspace) lockStripes(s stripeSet) {
 	for _, n := range s {
-		ks.shards[n].mu.Lock()
+		ks.stripes[n].mu.Lock()
 	}
 }
 
 func (ks *Keyspace) unlockStripes(s stripeSet) {
 	for _, n := range s {
-		ks.shards[n].mu.Unlock()
+		ks.stripes[n].mu.Unlock()
 	}
 }

@@ -25,14 +25,14 @@ func (s *plainSubject) end(_ testing.TB, now int64, rng *rand.Rand) error {
 // succeed gives next what a process knows of its own and no file holds: the refusals that
 // may lead to a ban. For that their keys must have the same hashes.
 func succeed(old, next *Keyspace) {
-	for i := range old.shards {
-		next.shards[i].strikes, old.shards[i].strikes = old.shards[i].strikes, nil
+	for i := range old.stripes {
+		next.stripes[i].strikes, old.stripes[i].strikes = old.stripes[i].strikes, nil
 	}
 }
 
-// twin is an empty keyspace with the hashes and shards of another.
+// twin is an empty keyspace with the hashes and stripes of another.
 func twin(t testing.TB, ks *Keyspace) *Keyspace {
-	next := newKeyspace(t, Options{Shards: len(ks.shards), Track: ks.track})
+	next := newKeyspace(t, Options{Shards: len(ks.stripes), Track: ks.track})
 	next.seed = ks.seed
 	return next
 }

@@ -11,9 +11,9 @@ import (
 
 func TestSweepKeepsKeysWrittenAfterAConcurrentReset(t *testing.T) {
 	ks := newKeyspace(t, Options{Shards: 2})
-	first, last := &ks.shards[1], &ks.shards[0] // in the order of the sweep
+	first, last := &ks.stripes[1], &ks.stripes[0] // in the order of the sweep
 	var key []byte
-	for i := 0; key == nil || ks.shardOf(ks.hash(key)) != last; i++ {
+	for i := 0; key == nil || ks.stripeOf(ks.hash(key)) != last; i++ {
 		key = fmt.Append(nil, i)
 	}
 	ks.Advance(t0 + 3600*second)

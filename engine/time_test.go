@@ -192,8 +192,8 @@ func TestARefundToFullForgetsTheKey(t *testing.T) {
 			}
 		})
 		held := 0
-		for i := range ks.shards {
-			if tab := ks.shards[i].tables[0]; tab != nil {
+		for i := range ks.stripes {
+			if tab := ks.stripes[i].tables[0]; tab != nil {
 				held += tab.Len()
 			}
 		}
@@ -217,10 +217,10 @@ func TestARefundToFullForgetsTheKey(t *testing.T) {
 func TestTwoOpenTransactionsShareTheLatestTime(t *testing.T) {
 	for _, sweep := range []bool{false, true} {
 		ks := newKeyspace(t, Options{Shards: 2})
-		var other []byte // in the other shard
+		var other []byte // in the other stripe
 		for i := 0; ; i++ {
 			other = []byte(fmt.Sprint("o", i))
-			if ks.shardOf(ks.hash(other)) != ks.shardOf(ks.hash([]byte("k"))) {
+			if ks.stripeOf(ks.hash(other)) != ks.stripeOf(ks.hash([]byte("k"))) {
 				break
 			}
 		}

@@ -23,8 +23,8 @@ type Heavy struct {
 // saved.
 func (tx *Tx) Top(denied bool, count int) []Heavy {
 	var all []Heavy
-	tx.eachShard(func(sh *shard) {
-		sh.watch.Top(tx.now, denied, func(db uint8, key []byte, estimate, bound int64) {
+	tx.eachStripe(func(st *stripe) {
+		st.watch.Top(tx.now, denied, func(db uint8, key []byte, estimate, bound int64) {
 			if db == tx.db && estimate > 0 {
 				all = append(all, Heavy{slices.Clone(key), estimate, bound})
 			}
@@ -48,9 +48,9 @@ func (tx *Tx) Refusals(key []byte, count int) (all []Refusals, since int64) {
 	hash := tx.ks.hash(key)
 	tx.End()
 	since = tx.ks.begun.Load()
-	if sh := tx.b.lock(tx.ks.numberOf(hash)); sh != nil {
-		all, since = sh.refusals.Of(txstats.ID(hash, tx.db), count), max(since, sh.refusals.Since())
-		tx.b.unlock(sh)
+	if st := tx.b.lock(tx.ks.stripeIndexOf(hash)); st != nil {
+		all, since = st.refusals.Of(txstats.ID(hash, tx.db), count), max(since, st.refusals.Since())
+		tx.b.unlock(st)
 	}
 	for i := range all {
 		all[i].Minute = tx.wallMinute(all[i].Minute)
@@ -62,10 +62,10 @@ func (tx *Tx) Refusals(key []byte, count int) (all []Refusals, since int64) {
 func (tx *Tx) AddRefusal(key []byte, why Reason, waitMs int64) {
 	hash := tx.ks.hash(key)
 	tx.End()
-	if sh := tx.b.lock(tx.ks.numberOf(hash)); sh != nil {
-		sh.count(tx.now, tx.db, hash, key, false, true)
-		sh.refusals.Add(txstats.ID(hash, tx.db), tx.db, key, tx.now, why, waitMs)
-		tx.b.unlock(sh)
+	if st := tx.b.lock(tx.ks.stripeIndexOf(hash)); st != nil {
+		st.count(tx.now, tx.db, hash, key, false, true)
+		st.refusals.Add(txstats.ID(hash, tx.db), tx.db, key, tx.now, why, waitMs)
+		tx.b.unlock(st)
 	}
 }
 
@@ -82,13 +82,13 @@ func (tx *Tx) FindRefused(part []byte, count int) (all []Refused, since int64) {
 	since = tx.ks.begun.Load()
 	tx.End()
 	var m deniallog.Memory
-	for i := range tx.ks.shards {
-		sh := tx.b.lock(i)
-		if sh == nil {
+	for i := range tx.ks.stripes {
+		st := tx.b.lock(i)
+		if st == nil {
 			return nil, tx.Wall(since)
 		}
-		m.Copy(&sh.refusals)
-		tx.b.unlock(sh)
+		m.Copy(&st.refusals)
+		tx.b.unlock(st)
 		left := count
 		since = max(since, m.Find(tx.db, part, func(key []byte, r Refusals) bool {
 			r.Minute = tx.wallMinute(r.Minute)
@@ -111,10 +111,10 @@ func SortRefused(all []Refused) {
 // BeginRefusals forgets all refusals. From then on, Refusals returns now, unix ns, as since.
 func (ks *Keyspace) BeginRefusals(now int64) {
 	ks.begun.Store(now)
-	for i := range ks.shards {
-		sh := &ks.shards[i]
-		sh.mu.Lock()
-		sh.refusals.Reset()
-		sh.mu.Unlock()
+	for i := range ks.stripes {
+		st := &ks.stripes[i]
+		st.mu.Lock()
+		st.refusals.Reset()
+		st.mu.Unlock()
 	}
 }

@@ -12,8 +12,8 @@ import (
 // Tx is a transaction: reads, writes and decisions at one time, on keys of the selected database. Begin makes
 // one, and BeginInto reuses one without allocating. One goroutine uses it, and End releases its locks.
 //
-// A Tx reads and writes through a backing. The direct backing locks the shard of the current key and writes
-// at once, which is enough for commands on single keys. For several keys it locks all their shards. The other
+// A Tx reads and writes through a backing. The direct backing locks the stripe of the current key and writes
+// at once, which is enough for commands on single keys. For several keys it locks all their stripes. The other
 // backing is an Overlay, which keeps changes until others have agreed on them.
 type Tx struct {
 	b     backing
@@ -38,7 +38,7 @@ type Tx struct {
 	direct direct
 	locked lockedKeys
 	redis  *scratch // nil until it is needed
-	grant  grant
+	extra  extraHeadroom
 	shared shared
 
 	unevicted int64 // bytes: see evictLater
@@ -74,10 +74,10 @@ type values interface {
 type locks interface {
 	// release releases all locks.
 	release()
-	// lock locks a shard to read all of it, until unlock. No other may be locked. It returns nil if the
+	// lock locks a stripe to read all of it, until unlock. No other may be locked. It returns nil if the
 	// transaction will run again.
-	lock(n int) *shard
-	unlock(sh *shard)
+	lock(n int) *stripe
+	unlock(st *stripe)
 	// lockKeys locks the keys of all requests and stops the time of the transaction, until unlockKeys.
 	lockKeys(tx *Tx, all []Request)
 	unlockKeys(tx *Tx)
@@ -162,23 +162,23 @@ func (tx *Tx) End() {
 	}
 }
 
-// eachShard calls f with all shards, one after the other.
-func (tx *Tx) eachShard(f func(*shard)) {
+// eachStripe calls f with all stripes, one after the other.
+func (tx *Tx) eachStripe(f func(*stripe)) {
 	tx.shared.walks++
 	tx.End()
-	for i := range tx.ks.shards {
-		if sh := tx.b.lock(i); sh != nil {
-			f(sh)
-			tx.b.unlock(sh)
+	for i := range tx.ks.stripes {
+		if st := tx.b.lock(i); st != nil {
+			f(st)
+			tx.b.unlock(st)
 		}
 	}
 }
 
-// direct is the backing for commands on single keys on a single node. It writes at once. It locks the shard
+// direct is the backing for commands on single keys on a single node. It writes at once. It locks the stripe
 // of the last key, or those of the announced keys.
 type direct struct {
 	ks    *Keyspace
-	sh    *shard // locked; nil: none
+	st    *stripe // locked; nil: none
 	hash  uint64
 	ref   table.Ref
 	ahead ahead
@@ -190,35 +190,35 @@ type direct struct {
 	forNew   int64 // bytes for new keys: see reserve
 }
 
-// locate locks the shard of the key, updates the time of the transaction, and finds the record of the key. It
-// returns the table. If the shard has none for the database, that is nil, and d.ref is table.NoRef.
+// locate locks the stripe of the key, updates the time of the transaction, and finds the record of the key. It
+// returns the table. If the stripe has none for the database, that is nil, and d.ref is table.NoRef.
 func (d *direct) locate(tx *Tx, key []byte, decide bool) *table.Table {
-	ks, held, last := d.ks, d.sh, d.hash
+	ks, held, last := d.ks, d.st, d.hash
 	if d.ahead.held == 0 || !d.announced(key) {
 		d.hash = ks.hash(key)
-		if sh := ks.shardOf(d.hash); d.sh != sh {
-			if d.sh != nil {
+		if st := ks.stripeOf(d.hash); d.st != st {
+			if d.st != nil {
 				d.release()
 			}
-			sh.mu.Lock()
-			d.sh = sh
+			st.mu.Lock()
+			d.st = st
 		}
 	}
-	sh := d.sh
-	// The latest time may have advanced since the transaction began. It must be read while the shard is
+	st := d.st
+	// The latest time may have advanced since the transaction began. It must be read while the stripe is
 	// locked, because Sweep removes what is full by then.
 	if latest := ks.latest.Load(); latest > tx.now {
 		// A command may look up a Redis value several times, and it must not expire in between.
-		if again := held == sh && last == d.hash; !again || (tx.v.Kind != limit.KindNumber && tx.v.Kind != limit.KindData) {
+		if again := held == st && last == d.hash; !again || (tx.v.Kind != limit.KindNumber && tx.v.Kind != limit.KindData) {
 			tx.now = latest
 		}
 	} else if decide && latest < tx.now {
 		ks.Advance(tx.now)
 	}
 	if decide {
-		sh.latest, d.pending.decided = tx.now, tx.now
+		st.latest, d.pending.decided = tx.now, tx.now
 	}
-	t := sh.tables[tx.db]
+	t := st.tables[tx.db]
 	d.ref = table.NoRef
 	if t != nil {
 		d.ref = t.Find(d.hash, key)
@@ -262,25 +262,25 @@ func (d *direct) write(tx *Tx, key []byte, k limit.Kind, f func(*table.Table) er
 		err = d.writeTable(tx, true, f)
 	}
 	if err == nil && isNew {
-		d.sh.noteNewRecord(d.ks, tx.db, d.hash, key, tx.now)
+		d.st.noteNewRecord(d.ks, tx.db, d.hash, key, tx.now)
 	}
 	return err
 }
 
-// writeTable runs f on the table of the transaction's database in the locked shard, and makes the table if
+// writeTable runs f on the table of the transaction's database in the locked stripe, and makes the table if
 // necessary. With force, the memory limit does not apply.
 func (d *direct) writeTable(tx *Tx, force bool, f func(*table.Table) error) error {
-	t := d.sh.tables[tx.db]
+	t := d.st.tables[tx.db]
 	if t != nil {
 		t.SetNow(tx.now) // the table may remove what is full by now
-		t.Allow(tx.allowance(d.exists))
+		t.SetHeadroom(tx.headroom(d.exists))
 		t.Force(force)
 		err := f(t)
 		t.Force(false)
 		return refusal(err)
 	}
 	t = d.ks.newTable(tx.db)
-	t.Allow(tx.allowance(false))
+	t.SetHeadroom(tx.headroom(false))
 	t.Force(force)
 	err := f(t)
 	t.Force(false)
@@ -288,7 +288,7 @@ func (d *direct) writeTable(tx *Tx, force bool, f func(*table.Table) error) erro
 		t.Close() // the new table is empty, so it goes again
 		return refusal(err)
 	}
-	d.sh.tables[tx.db] = t
+	d.st.tables[tx.db] = t
 	return nil
 }
 
@@ -306,12 +306,12 @@ func (d *direct) put(tx *Tx, key []byte) error {
 }
 
 func (d *direct) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params, c *limit.Change) error {
-	if tx.v.Kind == limit.None && d.ref != table.NoRef && d.sh.tables[tx.db].Kind(d.ref) == k {
+	if tx.v.Kind == limit.None && d.ref != table.NoRef && d.st.tables[tx.db].Kind(d.ref) == k {
 		// The stored value has expired, so the change is to an empty one.
 		d.remove(tx, key)
 	}
 	op := codec.EntryPatch
-	if c.Whole || d.ref == table.NoRef || d.sh.tables[tx.db].Kind(d.ref) != k {
+	if c.Whole || d.ref == table.NoRef || d.st.tables[tx.db].Kind(d.ref) != k {
 		op = codec.EntryCreate
 	}
 	err := d.write(tx, key, k, func(t *table.Table) error { return t.ChangeObject(d.hash, key, d.ref, k, p, c) })
@@ -336,7 +336,7 @@ func refusal(err error) error {
 
 func (d *direct) remove(tx *Tx, key []byte) {
 	if d.ref != table.NoRef {
-		t := d.sh.tables[tx.db]
+		t := d.st.tables[tx.db]
 		t.SetNow(tx.now) // so that expired leases are recognized
 		t.Delete(d.hash, d.ref, true)
 		d.ref = table.NoRef
@@ -346,33 +346,33 @@ func (d *direct) remove(tx *Tx, key []byte) {
 	}
 }
 
-func (d *direct) lock(n int) *shard {
-	d.ks.shards[n].mu.Lock()
-	return &d.ks.shards[n]
+func (d *direct) lock(n int) *stripe {
+	d.ks.stripes[n].mu.Lock()
+	return &d.ks.stripes[n]
 }
 
-func (d *direct) unlock(sh *shard) { sh.mu.Unlock() }
+func (d *direct) unlock(st *stripe) { st.mu.Unlock() }
 
 func (d *direct) count(tx *Tx, key []byte, allowed bool) {
-	d.sh.count(tx.now, tx.db, d.hash, key, allowed, tx.byPolicy)
+	d.st.count(tx.now, tx.db, d.hash, key, allowed, tx.byPolicy)
 }
 
 func (d *direct) refused(tx *Tx, key []byte, why Reason, waitMs int64) {
-	d.sh.refusals.Add(txstats.ID(d.hash, tx.db), tx.db, key, tx.now, why, waitMs)
+	d.st.refusals.Add(txstats.ID(d.hash, tx.db), tx.db, key, tx.now, why, waitMs)
 }
 
 func (d *direct) reported(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64) {
-	d.sh.report(tx.now, key, &txstats.Report{Hash: d.hash, DB: tx.db, Allowed: allowed, Refused: refused, Why: why, WaitMs: waitMs})
+	d.st.report(tx.now, key, &txstats.Report{Hash: d.hash, DB: tx.db, Allowed: allowed, Refused: refused, Why: why, WaitMs: waitMs})
 }
 
-func (d *direct) policyCounts(p *Policy) *PolicyCounts { return d.sh.countsOf(p.Slot) }
+func (d *direct) policyCounts(p *Policy) *PolicyCounts { return d.st.countsOf(p.Slot) }
 
 func (d *direct) countRefusal(tx *Tx, shadow bool, period, n int64) int64 {
-	return d.sh.countRefusal(strikeID(d.hash, shadow), tx.db, tx.now, period, n)
+	return d.st.countRefusal(strikeID(d.hash, shadow), tx.db, tx.now, period, n)
 }
 
 func (d *direct) forgetRefusals(tx *Tx, shadow bool) {
-	d.sh.forgetRefusals(strikeID(d.hash, shadow), tx.db)
+	d.st.forgetRefusals(strikeID(d.hash, shadow), tx.db)
 }
 
 func (d *direct) noteBan(tx *Tx, p *Policy, key []byte) {
@@ -386,9 +386,9 @@ func (d *direct) editPolicies(change func(s *policy.Set) bool) { d.ks.editPolici
 func (d *direct) release() {
 	if d.ahead.held > 0 {
 		d.drop(nil)
-	} else if d.sh != nil {
+	} else if d.st != nil {
 		d.journal()
-		d.sh.mu.Unlock()
-		d.sh = nil
+		d.st.mu.Unlock()
+		d.st = nil
 	}
 }

@@ -62,7 +62,7 @@ func (u *uniqueTimes) reset() {
 
 // hasWritesAfter reports whether the stripe may hold a value from a later time than tx has seen, by Now or by UniqueNow.
 // Reading that value would make time run backwards for its key. The caller has locked the stripe.
-func (sh *shard) hasWritesAfter(tx *Tx) bool {
+func (st *stripe) hasWritesAfter(tx *Tx) bool {
 	first := tx.shared.firstUnique
-	return sh.latest > tx.now || (first != 0 && sh.latestUnique > first)
+	return st.latest > tx.now || (first != 0 && st.latestUnique > first)
 }

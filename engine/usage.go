@@ -88,9 +88,9 @@ func (tx *Tx) affordLedger(r *Request, m limit.Mode) error {
 	}
 	var fits bool
 	if o, held := tx.b.(*Overlay); held {
-		fits = o.take(need, tx.allowance(false)) == nil
+		fits = o.take(need, tx.headroom(false)) == nil
 	} else {
-		fits = tx.ks.budget.Fits(need, tx.allowance(false))
+		fits = tx.ks.budget.Fits(need, tx.headroom(false))
 	}
 	if !fits && !tx.hasRoom(r.Key, limit.KindLedger) {
 		return ErrOOM

@@ -69,11 +69,11 @@ func (tx *Tx) scanUsage(dbs []uint8, prefix []byte, cursor uint64, count int, f 
 func (tx *Tx) scanRange(dbs []uint8, cursor uint64, wanted func(key []byte) bool, show func(db uint8, key []byte)) (next uint64) {
 	tx.End()
 	tx.shared.walks++
-	sh := tx.b.lock(tx.ks.numberOf(cursor))
-	if sh == nil {
+	st := tx.b.lock(tx.ks.stripeIndexOf(cursor))
+	if st == nil {
 		return 0
 	}
-	defer tx.b.unlock(sh)
+	defer tx.b.unlock(st)
 	unused := tx.ks.shift - 32
 	first, last := uint32(cursor>>unused), uint32(math.MaxUint32)
 	type source struct {
@@ -87,12 +87,12 @@ func (tx *Tx) scanRange(dbs []uint8, cursor uint64, wanted func(key []byte) bool
 		}
 	}
 	for _, db := range dbs {
-		add(sh.tables[codec.Ledgers+db], db)
-		add(sh.tables[db], db)
-		add(sh.tables[codec.Grants+db], db)
-		add(sh.tables[codec.Saved+db], db)
+		add(st.tables[codec.Ledgers+db], db)
+		add(st.tables[db], db)
+		add(st.tables[codec.Grants+db], db)
+		add(st.tables[codec.Saved+db], db)
 	}
-	add(sh.tables[codec.Overrides], dbs[0])
+	add(st.tables[codec.Overrides], dbs[0])
 	for i, from := range sources {
 		from.KeysIn(first, last, func(key []byte) {
 			if !wanted(key) {

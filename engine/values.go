@@ -262,7 +262,7 @@ func (tx *Tx) storing(key []byte, put func() error) error {
 	}
 	for d, more := &tx.direct, true; more && err == ErrOOM; err = put() {
 		more = d.reclaimLocked(tx.now)
-		t := d.sh.tables[tx.db]
+		t := d.st.tables[tx.db]
 		if t != nil {
 			d.ref = t.Find(d.hash, key)
 		}
@@ -359,7 +359,7 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 		return err
 	}
 	until := tx.v.Expiry()
-	err = tx.withGrant(stepsToGrow, func() error {
+	err = tx.withHeadroom(stepsToGrow, func() error {
 		if tx.v.Kind == limit.KindNumber {
 			n := tx.v.W[1]
 			tx.b.find(tx, to, true)

@@ -154,7 +154,7 @@ func (s *victims) needSearch(now int64) bool {
 func (s *victims) search(tx *Tx) {
 	ks := tx.ks
 	records := int(ks.receipts.records(codec.Receipts) + ks.receipts.records(codec.Resets))
-	want := max(min(records, victimSample), records/len(ks.shards))/victimShare + 1
+	want := max(min(records, victimSample), records/len(ks.stripes))/victimShare + 1
 	worst := rank{classBilled, math.MaxInt64}
 	keepBest := func() {
 		slices.SortFunc(s.list, compareVictims)
@@ -180,24 +180,24 @@ func (s *victims) search(tx *Tx) {
 	}
 	s.list, s.found = s.list[:0], tx.now
 	stripes := 0
-	for ; stripes < len(ks.shards) && seen < victimSample; stripes++ {
-		s.stripe = (s.stripe + 1) % len(ks.shards)
-		sh := &ks.shards[s.stripe]
-		sh.mu.Lock()
+	for ; stripes < len(ks.stripes) && seen < victimSample; stripes++ {
+		s.stripe = (s.stripe + 1) % len(ks.stripes)
+		st := &ks.stripes[s.stripe]
+		st.mu.Lock()
 		for db = codec.Receipts; db < codec.Ledgers; db++ {
-			for cursor, done := uint64(0), false; !done && sh.tables[db] != nil; sh.mu.Lock() {
-				cursor, done = sh.tables[db].Scan(cursor, scanStep, visit)
-				sh.mu.Unlock()
+			for cursor, done := uint64(0), false; !done && st.tables[db] != nil; st.mu.Lock() {
+				cursor, done = st.tables[db].Scan(cursor, scanStep, visit)
+				st.mu.Unlock()
 				if len(s.list) >= 2*want {
 					keepBest()
 				}
 			}
 		}
-		sh.mu.Unlock()
+		st.mu.Unlock()
 	}
 	keepBest()
 	s.elsewhere = classBilled
-	if stripes < len(ks.shards) && len(s.list) > 0 {
+	if stripes < len(ks.stripes) && len(s.list) > 0 {
 		s.elsewhere = s.list[0].class
 	}
 	slices.Reverse(s.list)

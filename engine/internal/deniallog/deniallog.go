@@ -4,8 +4,8 @@
 // takes one place and displaces nobody. The memory is limited: when it is full, a new run replaces the
 // oldest. Since says from when on nothing is missing.
 //
-// Each shard of a keyspace has a Memory. It is not safe for concurrent use: the caller holds the lock of the
-// shard. Nothing here reads a clock. Times are unix ns.
+// Each stripe of a keyspace has a Memory. It is not safe for concurrent use: the caller holds the lock of the
+// stripe. Nothing here reads a clock. Times are unix ns.
 package deniallog
 
 import (
@@ -16,8 +16,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// All shards of a keyspace together keep total runs, which take 17 MiB with their index, and 16 MiB of keys.
-// One shard keeps at most maxRuns, so that a position fits into 16 bits.
+// All stripes of a keyspace together keep total runs, which take 17 MiB with their index, and 16 MiB of keys.
+// One stripe keeps at most maxRuns, so that a position fits into 16 bits.
 const (
 	total   = 1 << 19
 	maxRuns = 1 << 16
@@ -35,7 +35,7 @@ type Run struct {
 	WaitMs  int64         // the wait in the reply of the last refusal
 }
 
-// Memory remembers the refusals of one shard. The zero value remembers nothing; use New.
+// Memory remembers the refusals of one stripe. The zero value remembers nothing; use New.
 type Memory struct {
 	most int   // runs, a power of two; 0: none
 	now  int64 // the latest time of a refusal
@@ -65,13 +65,13 @@ type run struct {
 	db      uint8
 }
 
-// New makes the Memory of one of several shards, a power of two. It takes no space before the first refusal.
-func New(shards int) Memory {
-	return Memory{most: min(total/shards, maxRuns), names: names{most: totalNames / shards}}
+// New makes the Memory of one of several stripes, a power of two. It takes no space before the first refusal.
+func New(stripes int) Memory {
+	return Memory{most: min(total/stripes, maxRuns), names: names{most: totalNames / stripes}}
 }
 
 // Add remembers that a key of a database was refused at now. id is a hash of both that clients cannot guess,
-// and whose low bits differ within a shard. If time runs backwards, the latest time counts.
+// and whose low bits differ within a stripe. If time runs backwards, the latest time counts.
 func (m *Memory) Add(id uint64, db uint8, key []byte, now int64, why policy.Reason, waitMs int64) {
 	m.AddMany(id, db, key, now, why, waitMs, 1)
 }

@@ -11,7 +11,7 @@ type names struct {
 }
 
 const (
-	totalNames = 16 << 20 // bytes, of all shards together
+	totalNames = 16 << 20 // bytes, of all stripes together
 	minNames   = 256
 	lengthSize = 2    // bytes
 	maxName    = 4096 // bytes of a key that are kept; no stored key is longer

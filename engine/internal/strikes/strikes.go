@@ -1,8 +1,8 @@
 // Package strikes counts how often keys were refused within a fixed window, for policies that ban a key after
 // so many refusals. Windows begin at multiples of their period since the unix epoch.
 //
-// Each shard of a keyspace has one Counts. It is not safe for concurrent use: the caller holds the lock of
-// the shard. Nothing here reads a clock. Times and periods are in ns, 0 … 2^62−1 and 1 … 2^61. Time must not
+// Each stripe of a keyspace has one Counts. It is not safe for concurrent use: the caller holds the lock of
+// the stripe. Nothing here reads a clock. Times and periods are in ns, 0 … 2^62−1 and 1 … 2^61. Time must not
 // run backwards, because a finished window may be forgotten.
 //
 // No call gets slower with the number of keys, except one that resizes the table. It moves at most 5,120
@@ -11,10 +11,10 @@ package strikes
 
 import "unsafe"
 
-// MaxKeys is how many keys of a shard may be within a window for all counts to be exact. With more, new keys
+// MaxKeys is how many keys of a stripe may be within a window for all counts to be exact. With more, new keys
 // displace keys with few refusals, so a key that is refused often still reaches its ban.
 //
-// They take at most 216 KiB, and 13.5 MiB in 64 shards.
+// They take at most 216 KiB, and 13.5 MiB in 64 stripes.
 const MaxKeys = 4096
 
 // An Add checks steps entries and forgets those whose window is over. So after maxHeld/steps calls each was
@@ -43,7 +43,7 @@ type entry struct {
 }
 
 // Add counts n more refusals of a key, 1 or more, and returns how many there are in the window of now. The id
-// is a hash of the key that clients cannot know. Its low bits differ within a shard. With another period than
+// is a hash of the key that clients cannot know. Its low bits differ within a stripe. With another period than
 // before, a key starts again.
 func (c *Counts) Add(id uint64, now, period, n int64) int64 {
 	fewest := c.sweep(now)

@@ -200,19 +200,19 @@ func TestAFloodDoesNotHideWhoIsRefusedOften(t *testing.T) {
 
 func TestMemoryIsBoundedAndGivenBack(t *testing.T) {
 	var before, after runtime.MemStats
-	shards := make([]Counts, 64)
+	stripes := make([]Counts, 64)
 	runtime.GC()
 	runtime.ReadMemStats(&before)
-	for s := range shards {
+	for s := range stripes {
 		for i := range uint64(2 * maxHeld) {
-			shards[s].Add(i, start, second, 1)
+			stripes[s].Add(i, start, second, 1)
 		}
 	}
 	runtime.GC()
 	runtime.ReadMemStats(&after)
 	said := 0
-	for s := range shards {
-		said += shards[s].Bytes()
+	for s := range stripes {
+		said += stripes[s].Bytes()
 	}
 	if used := int(after.HeapAlloc) - int(before.HeapAlloc); used > said+said/20 || used < said-said/20 {
 		t.Errorf("%d bytes in use, Bytes says %d", used, said)
@@ -221,7 +221,7 @@ func TestMemoryIsBoundedAndGivenBack(t *testing.T) {
 		t.Errorf("%d bytes, want at most %d", said, most)
 	}
 
-	c := &shards[0]
+	c := &stripes[0]
 	for range 2 * maxHeld / steps {
 		c.Add(1, start+second, second, 1)
 	}
@@ -232,8 +232,8 @@ func TestMemoryIsBoundedAndGivenBack(t *testing.T) {
 	if c.Len() != 0 || c.Bytes() != 0 {
 		t.Errorf("nothing counted: %d keys, %d bytes", c.Len(), c.Bytes())
 	}
-	shards[1].Reset()
-	if c := &shards[1]; c.Len() != 0 || c.Bytes() != 0 || c.Get(1, start, second) != 0 {
+	stripes[1].Reset()
+	if c := &stripes[1]; c.Len() != 0 || c.Bytes() != 0 || c.Get(1, start, second) != 0 {
 		t.Errorf("after Reset: %d keys, %d bytes", c.Len(), c.Bytes())
 	}
 }

@@ -36,14 +36,14 @@ func (b *Budget) shiftBase(n int64) {
 	}
 }
 
-// Settle takes back what Rebase has granted, as far as memory was freed since.
+// Settle takes back the headroom that Rebase has added, as far as memory was freed since.
 func (b *Budget) Settle() {
 	if base, used := b.base.Load(), b.used.Load(); used < base {
 		b.base.CompareAndSwap(base, used)
 	}
 }
 
-// minStep is enough for a new table and its first pages in each of 64 shards, bytes.
+// minStep is enough for a new table and its first pages in each of 64 stripes, bytes.
 const minStep = 512 << 10
 
 // Above returns by how many bytes so many steps exceed the limit. A step is a sixteenth of it.

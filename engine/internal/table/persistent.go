@@ -7,7 +7,7 @@ import (
 )
 
 // Persistent returns how many Redis values have no TTL. Writes maintain the count, because a scan for INFO
-// would hold the shard's lock against decisions.
+// would hold the stripe's lock against decisions.
 func (t *Table) Persistent() int { return t.persistent }
 
 // countPersistent is called with -1 before a record's expiry changes or it is freed, and with +1 after it is

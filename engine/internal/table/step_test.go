@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// No call does work that grows with the table: filling one, as large as a shard
+// No call does work that grows with the table: filling one, as large as a stripe
 // of a keyspace of ten million keys is, and emptying it by sweeping. What is
 // bounded is counted; the longest times are only shown.
 func TestNoCallIsLong(t *testing.T) {

@@ -1,4 +1,4 @@
-// Package table is a hash table of limits: one database of one shard of a keyspace. It is made for many small
+// Package table is a hash table of limits: one database of one stripe of a keyspace. It is made for many small
 // records:
 //
 //   - Records are in slabs: pages of up to 16 KiB with slots of one size, and no pointers. So the garbage
@@ -122,8 +122,8 @@ func (t *Table) SetNow(now int64) { t.now = now }
 // Somebody else has decided to use it.
 func (t *Table) Force(on bool) { t.acct.force = on }
 
-// Allow lets the following calls exceed the budget by so many bytes.
-func (t *Table) Allow(above int64) { t.acct.above = above }
+// SetHeadroom lets the following calls exceed the budget by so many bytes.
+func (t *Table) SetHeadroom(above int64) { t.acct.above = above }
 
 // Find returns where the record of a key is, or NoRef. The Ref is valid until the next write.
 func (t *Table) Find(hash uint64, key []byte) Ref {

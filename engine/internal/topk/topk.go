@@ -1,19 +1,19 @@
 // Package topk finds heavy hitters in constant memory: the keys with most decisions and most denials. Each lock
-// stripe (shard) of a keyspace has a Watch, which is told of every decision and samples them.
+// stripe of a keyspace has a Watch, which is told of every decision and samples them.
 //
 // The *count* of a key is the number of its decisions (or refusals). It decays every second, with a half-life
 // of one minute. Top shows an estimate of the count and a bound for the error:
 //
-//   - While a shard is quiet, every decision is looked at, and estimate − bound ≤ count ≤ estimate always
+//   - While a stripe is quiet, every decision is looked at, and estimate − bound ≤ count ≤ estimate always
 //     holds. The bound is 0 for a key that others have never displaced.
 //   - From 32 decisions in 100 ms on, one in 32 is looked at, at random, and counts 32. Then |estimate −
 //     count| ≤ bound, where the bound includes chance: four standard deviations, which one of some ten
-//     thousand keys exceeds. This part fades like the counts when the shard is quiet again.
+//     thousand keys exceeds. This part fades like the counts when the stripe is quiet again.
 //
 // A Watch that keeps k keys shows every key whose count is above 1/k of the total. With sampling, it may miss
 // a key that is only just above that.
 //
-// A Watch is not safe for concurrent use: the caller holds the lock of its shard. Nothing here reads a clock.
+// A Watch is not safe for concurrent use: the caller holds the lock of its stripe. Nothing here reads a clock.
 // Times are unix ns.
 package topk
 
@@ -56,8 +56,8 @@ var units = func() (units [secondsPerHalfLife]int64) {
 	return units
 }()
 
-// Watch counts the decisions of one shard. The zero value is ready, as one of
-// 64 shards or more.
+// Watch counts the decisions of one stripe. The zero value is ready, as one of
+// 64 stripes or more.
 type Watch struct {
 	left  int32 // decisions to skip before the next one to look at
 	keys  int32 // how many a sketch keeps; 0: minKeys; none: the Watch is off
@@ -78,19 +78,19 @@ type tally struct {
 	denied  sketch
 }
 
-// All shards of a keyspace together keep some totalKeys, if that is between minKeys and maxKeys for each.
+// All stripes of a keyspace together keep some totalKeys, if that is between minKeys and maxKeys for each.
 const (
 	totalKeys = 1024
 	minKeys   = 16
 	maxKeys   = 64
 )
 
-// New makes the Watch of one of so many shards, 1 or more.
+// New makes the Watch of one of so many stripes, 1 or more.
 //
-// It takes 16 bytes until it is used. With 64 shards, all of them together take 190 KB for keys of up to 32
+// It takes 16 bytes until it is used. With 64 stripes, all of them together take 190 KB for keys of up to 32
 // bytes, and at most 650 KB.
-func New(shards int) Watch {
-	return Watch{keys: int32(min(max(totalKeys/shards, minKeys), maxKeys))}
+func New(stripes int) Watch {
+	return Watch{keys: int32(min(max(totalKeys/stripes, minKeys), maxKeys))}
 }
 
 // none is the number of keys of a Watch that is off.

@@ -81,7 +81,7 @@ func TestQuietShardIsCountedWithinTheBounds(t *testing.T) {
 			for range rapid.IntRange(1, 20).Draw(t, "times") {
 				now += 4 * ms
 				if !w.Tick() {
-					t.Fatalf("a decision of a quiet shard was passed over")
+					t.Fatalf("a decision of a quiet stripe was passed over")
 				}
 				// Both databases have keys of the same hash.
 				w.Observe(now, db, uint64(key), fmt.Append(nil, key), denied)
@@ -266,7 +266,7 @@ func TestABurstIsForgottenAndCountsAreExactAgain(t *testing.T) {
 	for i := range 100 {
 		now += 4 * ms
 		if i > 0 && !w.Tick() {
-			t.Fatalf("decision %d of a quiet shard was passed over", i)
+			t.Fatalf("decision %d of a quiet stripe was passed over", i)
 		}
 		w.Observe(now, 0, 5, []byte("a"), true)
 	}
@@ -296,7 +296,7 @@ func TestTimeMayRunBackwards(t *testing.T) {
 	}
 	for i := range 10 * int64(exactly) {
 		if !w.Tick() {
-			t.Fatalf("decision %d of a quiet shard was passed over: its spans have to begin anew", i)
+			t.Fatalf("decision %d of a quiet stripe was passed over: its spans have to begin anew", i)
 		}
 		w.Observe(start-HalfLife+i*4*ms, 0, 1, []byte("a"), false)
 	}
@@ -327,8 +327,8 @@ func TestMemory(t *testing.T) {
 	if size := unsafe.Sizeof(Watch{}); size > 16 {
 		t.Errorf("a Watch that is not used takes %d bytes", size)
 	}
-	for _, c := range []struct{ shards, keys, most int }{{1, 64, 42 << 10}, {32, 32, 21 << 10}, {64, 16, 650_000 / 64}, {1024, 16, 650_000 / 64}} {
-		w := New(c.shards)
+	for _, c := range []struct{ stripes, keys, most int }{{1, 64, 42 << 10}, {32, 32, 21 << 10}, {64, 16, 650_000 / 64}, {1024, 16, 650_000 / 64}} {
+		w := New(c.stripes)
 		if w.Bytes() != 0 {
 			t.Errorf("%d bytes before the first decision", w.Bytes())
 		}
@@ -336,13 +336,13 @@ func TestMemory(t *testing.T) {
 			w.Observe(start, 0, i, bytes.Repeat([]byte{1}, int(i)+1), true)
 		}
 		if n := len(w.tally.busy.counts); n != c.keys {
-			t.Errorf("%d shards: %d keys, want %d", c.shards, n, c.keys)
+			t.Errorf("%d stripes: %d keys, want %d", c.stripes, n, c.keys)
 		}
 		if w.Bytes() > c.most {
-			t.Errorf("%d shards: %d bytes each, want at most %d", c.shards, w.Bytes(), c.most)
+			t.Errorf("%d stripes: %d bytes each, want at most %d", c.stripes, w.Bytes(), c.most)
 		}
 		w.Reset()
-		if w != New(c.shards) || len(top(t, &w, start, false)) != 0 {
+		if w != New(c.stripes) || len(top(t, &w, start, false)) != 0 {
 			t.Error("something is left after Reset")
 		}
 	}
@@ -369,7 +369,7 @@ func TestWatchingDoesNotAllocate(t *testing.T) {
 func BenchmarkWatch(b *testing.B) {
 	for _, load := range []struct {
 		name string
-		step int64 // ns between two decisions of the shard
+		step int64 // ns between two decisions of the stripe
 	}{{"quiet", 4 * ms}, {"busy", 10_000}} {
 		for _, keys := range []uint64{4, 1 << 30} {
 			b.Run(fmt.Sprintf("%s/keys=%d", load.name, keys), func(b *testing.B) {
