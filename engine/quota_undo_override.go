@@ -9,7 +9,7 @@ import (
 )
 
 // This file ends an override whose period would outlast the key's own, such as a year under a monthly quota. That is an undo:
-// see undo.go. Nothing is written when a temporary override expires, so its end is stored in advance, beside the saved counts.
+// see quota_undo.go. Nothing is written when a temporary override expires, so its end is stored in advance, beside the saved counts.
 
 // endCalendarOverrides runs after the overrides of a key of p have changed.
 func endCalendarOverrides(tx *Tx, p *Policy, key []byte, old, next *layers.Stack) {

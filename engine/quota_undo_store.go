@@ -2,7 +2,7 @@ package engine
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// This file stores what undo.go derives.
+// This file stores what quota_undo.go derives.
 
 // pendingUndo says which records of a key are behind an undo.
 type pendingUndo struct {
