@@ -1,6 +1,8 @@
 package engine
 
-import "github.com/stint-dev/stint/engine/limit"
+import (
+	"github.com/stint-dev/stint/engine/limit"
+)
 
 // Acquire decides on a concurrency limit: cost units of l.Limit, held by the lease with that id until it is
 // released or l.TTL has passed. If the lease already exists, Acquire renews it, even if the limit is lower by
@@ -60,4 +62,22 @@ func (tx *Tx) lease(key []byte, decide func(*limit.Leases) (limit.LeaseChange, b
 	}
 	tx.change.Lease = c
 	return true, tx.changeObject(key, v.Kind, v.Limit)
+}
+
+// Lease returns the lease with that id under key, or false if it does not exist or has expired.
+func (tx *Tx) Lease(key, id []byte) (limit.Lease, bool) {
+	tx.b.find(tx, key, false)
+	return tx.v.Leases().Find(id, tx.now)
+}
+
+// Holders returns the current leases under key, at most count. The first to expire comes first.
+func (tx *Tx) Holders(key []byte, count int) []limit.Lease {
+	tx.b.find(tx, key, false)
+	g := tx.v.Leases()
+	live, _ := g.Live(tx.now)
+	all := make([]limit.Lease, min(live, count))
+	for i := range all {
+		all[i] = g.At(g.Len() - live + i)
+	}
+	return all
 }

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/grants"
@@ -16,13 +15,6 @@ import (
 
 // Period is the usage of a key in one calendar window.
 type Period = usagehistory.Period
-
-// useAccounts must run before a receipt or a ledger is written.
-func (ks *Keyspace) useAccounts() {
-	if !ks.accounts.Load() {
-		ks.accounts.Store(true)
-	}
-}
 
 // ledgerOf returns the ledger of a key, or an empty one.
 func (tx *Tx) ledgerOf(key []byte) (l usagehistory.Ledger) {
@@ -58,44 +50,6 @@ func (tx *Tx) putLedger(key []byte, h *usagehistory.Head) {
 	tx.change = limit.Change{Data: s.change}
 	_ = tx.changeObject(key, limit.KindLedger, limit.Params{})
 	tx.db -= codec.Ledgers
-}
-
-// ledgerNeed is the memory that must be free before a request may begin a ledger. A key that has a counter gets its
-// ledger in any case, because an error would hand a limit that works to its failure mode. So the ledgers above the
-// memory limit are bounded by the counters below it, and by the overrides and grants: see hasRoom.
-func (tx *Tx) ledgerNeed(r *Request) int64 {
-	if !tx.records(r.Policy) || tx.ks.budget.Max() == 0 || (r.Cost == 0 && !r.leavesReceipt()) || (r.Reason.Refuses() && !r.Policy.Shadow) {
-		return 0
-	}
-	tx.b.find(tx, r.Key, true)
-	if tx.v.Kind != limit.None || tx.ledgerOf(r.Key).Period != (Period{}) {
-		return 0
-	}
-	return ledgerBytes(r.Key, 0)
-}
-
-// ledgerBytes is the memory of a ledger with so many past periods, without grants or overage.
-func ledgerBytes(key []byte, past int64) int64 {
-	var l usagehistory.Stored
-	return int64(recordBytes+len(key)+l.Bytes()) + past*int64(l.GrowBy(&limit.Change{}))
-}
-
-// affordLedger returns ErrOOM if there is no memory to record the request.
-func (tx *Tx) affordLedger(r *Request, m limit.Mode) error {
-	need := tx.ledgerNeed(r)
-	if need == 0 || m == limit.Peek {
-		return nil
-	}
-	var fits bool
-	if o, held := tx.b.(*Overlay); held {
-		fits = o.take(need, tx.headroom(false)) == nil
-	} else {
-		fits = tx.ks.budget.Fits(need, tx.headroom(false))
-	}
-	if !fits && !tx.hasRoom(r.Key, limit.KindLedger) {
-		return ErrOOM
-	}
-	return nil
 }
 
 // billed returns the calendar in which usage under p is recorded. An override's billing day and zone hold, but not its
@@ -229,89 +183,4 @@ func (tx *Tx) correctUsage(key []byte, at int64, c charge) {
 	if l.Period != before {
 		tx.putLedger(key, &l.Head)
 	}
-}
-
-// Usage is the usage of a key under a calendar quota.
-type Usage struct {
-	Current   Period   // for a new key, with nothing used
-	Counted   int64    // what the counter holds; a reset clears that, but leaves the recorded usage
-	Remaining int64    // of the allowance and the grants; below 0 by the overage that they do not pay
-	Withheld  int64    // what SCALE has taken off Remaining
-	Kept      int64    // what is left of the kept units
-	Past      []Period // those in which the key was used and that are still stored, the newest first
-}
-
-// CalendarNow is the time that calendar windows and periods go by, unix ns of the wall clock.
-func (tx *Tx) CalendarNow() int64 { return tx.now - tx.calendarShift() }
-
-// Usage sets u to the usage of a key, with the limit and the billing day of LastChecked, and reuses the memory of
-// u.Past. p must be a calendar window. Without History, the counter alone tells the current period.
-func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
-	own := p
-	p, _ = tx.LastChecked(own, key)
-	var l usagehistory.Ledger
-	if tx.records(p) {
-		l = tx.ledgerOf(key)
-		undoInHistory(tx, p, &l)
-	}
-	if l.Period != (Period{}) && HistoriesOf(tx).lapsed(key, l.Head) {
-		l = usagehistory.Ledger{}
-	}
-	for second := int64(-1); second != tx.now/secondNs; { // a lookup may advance the time, past the end of a period
-		second = tx.now / secondNs
-		u.Current = tx.advance(p, key, &l, grants.Usage{}).Period
-		GrantsOf(tx, own).open(key).describe(p, u)
-	}
-	u.Withheld = p.Limit.A - p.Admits()
-	u.Past = l.AppendPast(u.Past[:0])
-	if last := l.Period; last != (Period{}) && last.Start < u.Current.Start {
-		last.End = min(last.End, u.Current.Start)
-		u.Past = append(u.Past, last)
-	}
-	slices.Reverse(u.Past)
-}
-
-// NeedsBackfill reports whether Backfill would change a key.
-func (tx *Tx) NeedsBackfill(p *Policy, key []byte) bool {
-	by, _ := tx.LastChecked(p, key)
-	_, changed := tx.backfilled(by, key)
-	if changed || policyUndoneAt(tx, p) == 0 {
-		return changed
-	}
-	pending := findPendingUndo(tx, p, key)
-	return pending.history || pending.quota
-}
-
-// Backfill brings the history of an idle key up to date with an edit of p, as its next request would: it records what
-// the counter holds from before HISTORY was set, and keeps the periods for longer if that was raised. After a rollback
-// of the calendar, it also moves the key back to its period. The server does this for all keys after an edit.
-// The memory limit does not apply: see ledgerNeed.
-func (tx *Tx) Backfill(p *Policy, key []byte) {
-	if !tx.has(key) {
-		return
-	}
-	applyUndo(tx, p, key)
-	p, _ = tx.LastChecked(p, key)
-	one := tx.scratch().one[:]
-	one[0] = Request{Key: key}
-	tx.b.lockKeys(tx, one)
-	defer func() { one[0] = Request{}; tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
-	if h, changed := tx.backfilled(p, key); changed {
-		tx.putLedger(key, &h)
-	}
-}
-
-func (tx *Tx) backfilled(p *Policy, key []byte) (h usagehistory.Head, changed bool) {
-	if !tx.records(p) {
-		return h, false
-	}
-	l := tx.ledgerOf(key)
-	h = l.Head
-	if !recordsUnder(&l, p) && tx.counted(p, key).Used > 0 {
-		h = tx.advance(p, key, &l, grants.Usage{})
-	} else if h.Period != (Period{}) {
-		by, _ := tx.billed(p)
-		h.Expires = max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
-	}
-	return h, h != l.Head
 }

@@ -43,19 +43,6 @@ func NoteReceipt(loss *gap.Loss, v *limit.Value) {
 	}
 }
 
-// visitStored calls f with the committed values of a database, expired ones too, until it returns false.
-func visitStored(tx *Tx, db uint8, f func(v *limit.Value) bool) {
-	more := true
-	tx.End()
-	defer tx.Select(tx.db)
-	tx.Select(db)
-	for stripeIndex := range tx.ks.stripes {
-		for cursor, done := uint64(0), false; more && !done; {
-			cursor, done = tx.scanStripe(stripeIndex, cursor, scanStep, func(_ []byte, v *limit.Value) { more = more && f(v) })
-		}
-	}
-}
-
 // Matter reports whether a bill could be affected: there is a calendar quota, or a history or grant that may outlive its policy.
 func (g Gaps) Matter() bool {
 	if g.hasQuota() || g.tx.PolicySet().HasTombstones() {

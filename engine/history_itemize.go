@@ -105,33 +105,6 @@ func (k *quota) recordGrants(units int64) {
 	tx.putLedger(k.key, &h)
 }
 
-// describe completes the usage of a key, which has its running period, under the policy of its last check.
-func (k *quota) describe(p *Policy, u *Usage) {
-	counted, allowance := k.usage(p)
-	u.Counted = counted.Used
-	u.Kept = k.head.KeptLeft()
-	u.Remaining = p.Admits() - counted.Used
-	if !u.Current.Itemized {
-		return
-	}
-	u.Remaining += counted.Excess(allowance)
-	if k.tx.records(p) {
-		u.Remaining -= k.shadowedIn(&u.Current, counted)
-		return
-	}
-	u.Current.Granted = min(k.head.Total(), limit.MaxUnits)
-	u.Current.Settled = unknownSettled // a counter does not know it
-}
-
-// shadowedIn returns the overage of the running period that shadow mode has kept off the counter, which has the usage u.
-// It is 0 if that cannot be told from a forgiven debt.
-func (k *quota) shadowedIn(p *Period, u grants.Usage) int64 {
-	if p.Forgiven {
-		return 0
-	}
-	return max(p.Overage-k.limitOffset(p)-max(u.Overage, k.head.Overage), 0)
-}
-
 // recordReset notes in the running period if a reset has forgiven a debt.
 func (k *quota) recordReset() {
 	tx := k.tx

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/usagehistory"
+	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -57,4 +59,42 @@ func (tx *Tx) ledgerBytesFor(db uint8, policies map[string]bool) (sum int64) {
 		return 0 // without counting all keys
 	}
 	return sum * tx.Count() / seen
+}
+
+// ledgerNeed is the memory that must be free before a request may begin a ledger. A key that has a counter gets its
+// ledger in any case, because an error would hand a limit that works to its failure mode. So the ledgers above the
+// memory limit are bounded by the counters below it, and by the overrides and grants: see hasRoom.
+func (tx *Tx) ledgerNeed(r *Request) int64 {
+	if !tx.records(r.Policy) || tx.ks.budget.Max() == 0 || (r.Cost == 0 && !r.leavesReceipt()) || (r.Reason.Refuses() && !r.Policy.Shadow) {
+		return 0
+	}
+	tx.b.find(tx, r.Key, true)
+	if tx.v.Kind != limit.None || tx.ledgerOf(r.Key).Period != (Period{}) {
+		return 0
+	}
+	return ledgerBytes(r.Key, 0)
+}
+
+// ledgerBytes is the memory of a ledger with so many past periods, without grants or overage.
+func ledgerBytes(key []byte, past int64) int64 {
+	var l usagehistory.Stored
+	return int64(recordBytes+len(key)+l.Bytes()) + past*int64(l.GrowBy(&limit.Change{}))
+}
+
+// affordLedger returns ErrOOM if there is no memory to record the request.
+func (tx *Tx) affordLedger(r *Request, m limit.Mode) error {
+	need := tx.ledgerNeed(r)
+	if need == 0 || m == limit.Peek {
+		return nil
+	}
+	var fits bool
+	if o, held := tx.b.(*Overlay); held {
+		fits = o.take(need, tx.headroom(false)) == nil
+	} else {
+		fits = tx.ks.budget.Fits(need, tx.headroom(false))
+	}
+	if !fits && !tx.hasRoom(r.Key, limit.KindLedger) {
+		return ErrOOM
+	}
+	return nil
 }

@@ -1,9 +1,6 @@
 package engine
 
 import (
-	"bytes"
-	"slices"
-
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/loans"
 	"github.com/stint-dev/stint/engine/limit"
@@ -93,188 +90,17 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 	return i, true
 }
 
-// Lease returns the lease with that id under key, or false if it does not exist or has expired.
-func (tx *Tx) Lease(key, id []byte) (limit.Lease, bool) {
+// Exists reports whether key holds anything.
+func (tx *Tx) Exists(key []byte) bool { return tx.Kind(key) != limit.None }
+
+// Memory returns roughly how many bytes key and its value need, or 0 if it holds nothing.
+func (tx *Tx) Memory(key []byte) int {
 	tx.b.find(tx, key, false)
-	return tx.v.Leases().Find(id, tx.now)
-}
-
-// Holders returns the current leases under key, at most count. The first to expire comes first.
-func (tx *Tx) Holders(key []byte, count int) []limit.Lease {
-	tx.b.find(tx, key, false)
-	g := tx.v.Leases()
-	live, _ := g.Live(tx.now)
-	all := make([]limit.Lease, min(live, count))
-	for i := range all {
-		all[i] = g.At(g.Len() - live + i)
+	switch {
+	case tx.v.Kind == limit.None:
+		return 0
+	case tx.v.Object != nil:
+		return recordBytes + len(key) + tx.v.Object.Bytes()
 	}
-	return all
-}
-
-// Delete removes key, which is then as new, and reports whether it held anything. The grants that a calendar quota has
-// spent go with its usage and its saved counts, and under a lifetime quota all of them.
-func (tx *Tx) Delete(key []byte) bool {
-	var k quota
-	k.openByName(tx, key)
-	hadBalance := k.prepareReset()
-	running := k.findCounter(false)
-	hadBalance = hadBalance || len(k.findSaved()) > 0
-	if running || hadBalance {
-		k.finishReset()
-		k.findCounter(false)
-	}
-	tx.clearStrikes()
-	if tx.v.Kind == limit.None {
-		return hadBalance
-	}
-	tx.markReset(key)
-	tx.b.remove(tx, key)
-	return true
-}
-
-// DeleteAll removes keys in one step, so that no Cut or Journal has only some of the deletions. It returns how many
-// held anything.
-func (tx *Tx) DeleteAll(keys [][]byte) (n int64) {
-	if d, ok := tx.b.(*direct); ok && len(keys) > 1 {
-		d.release()
-		if len(keys) > scanStep {
-			// The same key a million times must not block its neighbours.
-			keys = slices.CompactFunc(slices.SortedFunc(slices.Values(keys), bytes.Compare), bytes.Equal)
-		}
-		l := d.beginLocking(tx)
-		for _, key := range keys {
-			l.add(key)
-		}
-		l.lockAll(tx)
-		defer l.unlockKeys(tx)
-	}
-	for _, key := range keys {
-		if tx.Delete(key) {
-			n++
-		}
-	}
-	return n
-}
-
-// FlushDB removes all keys of the selected database. If they hold usage of calendar quotas, it stores a gap.
-func (tx *Tx) FlushDB() { tx.flush(int(tx.db), int(tx.db)) }
-
-// FlushAll removes all keys of all databases.
-func (tx *Tx) FlushAll() { tx.flush(0, Databases-1) }
-
-// flush replaces the tables of the databases from first to last, with their receipts, ledgers and grants, at one instant.
-func (tx *Tx) flush(first, last int) {
-	GapsOf(tx).addFlush(first, last) // first, so that no crash leaves the flush without them
-	o, held := tx.b.(*Overlay)
-	if !held {
-		tx.End()
-		tx.ks.lockAll()
-		defer tx.ks.unlockAll()
-	}
-	for _, base := range tx.ks.databaseRanges() {
-		if held {
-			o.flush(base+first, base+last)
-		} else {
-			tx.ks.flush(base+first, base+last)
-		}
-	}
-	if !held {
-		tx.ks.journalFlush(first, last)
-	}
-}
-
-// Count returns the number of keys in the selected database that are not full. It counts one stripe after
-// another, so the sum is not exact while others write.
-func (tx *Tx) Count() int64 {
-	n := int64(0)
-	if tx.walkOwned(func([]byte, string) { n++ }) {
-		return n
-	}
-	tx.eachStripe(func(st *stripe) {
-		if t := st.tables[tx.db]; t != nil {
-			n += int64(t.CountLive(tx.now))
-		}
-	})
-	return n
-}
-
-// RandomKey returns one of the keys that Count counts, each as likely as the others, or nil if there is none.
-// intN returns a random number from 0 to n-1.
-func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
-	total := 0
-	if tx.walkOwned(func(k []byte, _ string) {
-		total++
-		if intN(total) == 0 {
-			key = append(key[:0], k...)
-		}
-	}) {
-		return key
-	}
-	tx.eachStripe(func(st *stripe) {
-		t := st.tables[tx.db]
-		if t == nil {
-			return
-		}
-		// Reservoir sampling, a stripe at a time.
-		if live := t.CountLive(tx.now); live > 0 {
-			total += live
-			if n := intN(total); n < live {
-				key = append(key[:0], t.NthLive(tx.now, n)...)
-			}
-		}
-	})
-	return key
-}
-
-// A cursor of Scan has the stripe above these bits, and the position in its table below.
-const cursorBits = 40
-
-// scanStep is how many slots of a table are read while it is locked. scanPlaces is how many a step of Scan
-// reads to find a few keys, which takes a fraction of a millisecond.
-const (
-	scanStep   = 256
-	scanPlaces = 16384
-)
-
-// Scan reads the selected database in steps. Begin with cursor 0, and continue with the result until that is
-// 0. A step calls f with about count keys that are not full, or fewer if they are far apart. f must not keep
-// key or use tx. Scan shows every key that exists the whole time at least once. It may miss keys that come or
-// go meanwhile. A cursor that did not come from Scan starts anywhere, or ends.
-func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)) (next uint64) {
-	tx.End()
-	left := max(count, 1)
-	visit := func(key []byte, v *limit.Value) {
-		if v.Expiry() > tx.now && tx.has(key) {
-			f(key, typeName(v))
-			left--
-		}
-	}
-	// Limits the slots that are read, so that a walk past empty ones also ends.
-	places := max(scanPlaces, 4*left)
-	i, at := cursor>>cursorBits, cursor&(1<<cursorBits-1)
-	for ; i < uint64(len(tx.ks.stripes)); i, at = i+1, 0 {
-		for done := false; !done; {
-			if left <= 0 || places <= 0 {
-				return i<<cursorBits | at
-			}
-			steps := min(left, scanStep)
-			places -= steps
-			at, done = tx.scanStripe(int(i), at, steps, visit)
-		}
-	}
-	return 0
-}
-
-// scanStripe reads a few slots of one stripe's table.
-func (tx *Tx) scanStripe(i int, at uint64, steps int, visit func([]byte, *limit.Value)) (next uint64, done bool) {
-	tx.shared.walks++
-	st := tx.b.lock(i)
-	if st == nil {
-		return 0, true
-	}
-	defer tx.b.unlock(st)
-	if t := st.tables[tx.db]; t != nil {
-		return t.Scan(at, steps, visit)
-	}
-	return 0, true
+	return recordBytes + len(key)
 }

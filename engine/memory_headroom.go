@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
 )
 
@@ -59,40 +58,4 @@ func (tx *Tx) AllowOOM(f func()) {
 	defer func(was extraHeadroom) { tx.extra = was }(tx.extra)
 	tx.extra = extraHeadroom{steps: stepsToAllowOOM}
 	f()
-}
-
-// CanHold returns ErrOOM if there is no memory for key to hold a value of size bytes, so that a command can
-// refuse before it builds the value. For a string, which is replicated whole, the error may be ErrTooLarge.
-// Storing the value can still fail.
-func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
-	o, held := tx.b.(*Overlay)
-	if held && t == data.String && o.MaxSize > 0 && size > o.MaxSize {
-		return ErrTooLarge
-	}
-	tx.b.find(tx, key, true)
-	return tx.storing(key, func() error {
-		need, exists := int64(size), tx.direct.exists
-		if tx.v.Object != nil {
-			need -= int64(tx.v.Object.Bytes())
-		}
-		if need <= 0 {
-			return nil
-		}
-		if held {
-			need, exists = need+o.grow, o.exists
-		}
-		if !tx.ks.budget.Fits(need, tx.headroom(exists)) {
-			return ErrOOM
-		}
-		return nil
-	})
-}
-
-// Retain counts bytes that the caller keeps for a function of After, and returns the sum for the transaction.
-func (tx *Tx) Retain(bytes int) (sum int) {
-	if o, held := tx.b.(*Overlay); held {
-		o.retained += bytes
-		return o.retained
-	}
-	return bytes
 }

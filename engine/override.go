@@ -23,23 +23,6 @@ import (
 // Override is an exception for one key of a policy.
 type Override = policy.Override
 
-// SetOverride is Layers.Push for an override that may cover a block.
-func (tx *Tx) SetOverride(p *Policy, key []byte, o Override) error {
-	return LayersOf(tx, p, key).Push(o, false)
-}
-
-// DeleteOverride ends all overrides of a key of p, with its billing day, and reports whether there were any.
-func (tx *Tx) DeleteOverride(p *Policy, key []byte) bool {
-	found, _ := LayersOf(tx, p, key).End(Ending{}) // nothing is left to store
-	return found
-}
-
-// EndOverride ends the limits, exemptions and blocks of a key of p, and reports whether there were any. A billing day
-// stays. Errors are those of SetOverride.
-func (tx *Tx) EndOverride(p *Policy, key []byte) (bool, error) {
-	return LayersOf(tx, p, key).End(Ending{KeepDay: true})
-}
-
 // Override returns the override of a key of p that covers its others, and whether there is one.
 func (tx *Tx) Override(p *Policy, key []byte) (Override, bool) {
 	s := tx.readStack(p, key, false)
@@ -59,33 +42,6 @@ func (tx *Tx) Overrides(prefix []byte) (keys [][]byte) {
 // keys are allocated and sorted. Outside a transaction, no stripe is locked while match runs.
 func (tx *Tx) OverridesFunc(match func(key []byte) bool) (keys [][]byte) {
 	return tx.keysIn(codec.Overrides, match)
-}
-
-// keysIn is OverridesFunc for any database.
-func (tx *Tx) keysIn(db uint8, match func(key []byte) bool) (keys [][]byte) {
-	defer tx.Select(tx.db)
-	tx.Select(db)
-	var seen []byte // the keys of one step, end to end
-	var ends []int
-	for cursor := uint64(0); ; {
-		seen, ends = seen[:0], ends[:0]
-		cursor = tx.Scan(cursor, scanStep, func(key []byte, _ string) {
-			seen = append(seen, key...)
-			ends = append(ends, len(seen))
-		})
-		start := 0
-		for _, end := range ends {
-			if key := seen[start:end]; match(key) {
-				keys = append(keys, bytes.Clone(key))
-			}
-			start = end
-		}
-		if cursor == 0 {
-			break
-		}
-	}
-	slices.SortFunc(keys, bytes.Compare)
-	return slices.CompactFunc(keys, bytes.Equal)
 }
 
 // ScanOverrides is Scan for the keys that have an override.

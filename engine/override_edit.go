@@ -122,27 +122,12 @@ func (l Layers) pushed(base *policy.Policy, o Override, keepBlock bool) (old, ne
 	return old, next, err
 }
 
-// errUnheardShard is not ErrLevel, because after that an override replaces all others.
-var errUnheardShard = errors.New("not every shard has answered since this leader started, so it may be too old for this: try again when all are up")
-
 // checkLevel returns an error unless every node that gets the key can read layers. Those of networks go to all shards.
 func (l Layers) checkLevel() error {
 	if InCatalog(codec.Overrides, l.key) {
 		return l.tx.checkPlansLevel()
 	}
 	return l.tx.canRead(limit.KindLayers)
-}
-
-// checkPlansLevel returns an error unless all nodes of all shards are known to have policy.PlansLevel.
-func (tx *Tx) checkPlansLevel() error {
-	o, held := tx.b.(*Overlay)
-	switch {
-	case !held || o.Level >= policy.PlansLevel:
-		return nil
-	case o.LevelUnsure && o.KeyLevel >= policy.PlansLevel:
-		return errUnheardShard
-	}
-	return ErrLevel
 }
 
 // prepare makes the changes to the policy that a stack needs. They come first, so that a crash in between leaves no
@@ -173,27 +158,6 @@ func (l Layers) prepare(s *layers.Stack) (marked *Policy, edited bool, err error
 		return changed
 	})
 	return marked, true, err
-}
-
-// markPolicy makes p one that may have overrides and grants, and lets more edit it further. It returns p with its mark,
-// or nil if it was deleted meanwhile. The error is ErrCatalog.
-func (tx *Tx) markPolicy(p *Policy, more func(*policy.Set) bool) (*Policy, error) {
-	if !tx.hasCatalog() {
-		return nil, ErrCatalog
-	}
-	var stored *Policy
-	tx.editPolicies(func(s *policy.Set) bool {
-		was := s.Get([]byte(p.Name))
-		mark := s.Mark(p.Name, tx.now)
-		changed := mark > 0 && more(s)
-		stored = s.Get([]byte(p.Name))
-		return changed || stored != was
-	})
-	if stored == nil || !policy.IsRule(p.Name) {
-		return stored, nil
-	}
-	marked := policy.ForRule(p.Policy, stored) // the limit of a rule may depend on the key
-	return &marked, nil
 }
 
 // Ending says which overrides End ends. The zero value is all, with the billing day.
@@ -282,4 +246,21 @@ func (l Layers) store(s *layers.Stack) error {
 		tx.change = limit.Change{Data: encoded, Whole: true}
 		return tx.changeObject(l.key, limit.KindLayers, limit.Params{})
 	})
+}
+
+// SetOverride is Layers.Push for an override that may cover a block.
+func (tx *Tx) SetOverride(p *Policy, key []byte, o Override) error {
+	return LayersOf(tx, p, key).Push(o, false)
+}
+
+// DeleteOverride ends all overrides of a key of p, with its billing day, and reports whether there were any.
+func (tx *Tx) DeleteOverride(p *Policy, key []byte) bool {
+	found, _ := LayersOf(tx, p, key).End(Ending{}) // nothing is left to store
+	return found
+}
+
+// EndOverride ends the limits, exemptions and blocks of a key of p, and reports whether there were any. A billing day
+// stays. Errors are those of SetOverride.
+func (tx *Tx) EndOverride(p *Policy, key []byte) (bool, error) {
+	return LayersOf(tx, p, key).End(Ending{KeepDay: true})
 }

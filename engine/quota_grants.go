@@ -228,11 +228,6 @@ func (g Grants) checkID(key []byte, e *grants.Entry) (repeat bool, err error) {
 	return true, nil
 }
 
-// isLifetime reports whether v is a counter that never expires.
-func isLifetime(v *limit.Value) bool {
-	return v.Kind == limit.KindCalendar && v.Limit.C == limit.LifetimeEnd && v.W[0] > 0
-}
-
 // highestLimit is the limit of a key under the highest tier, without grants.
 func (tx *Tx) highestLimit(p *Policy, key []byte) int64 {
 	s, _ := tx.findStack(p, key, false)
@@ -280,14 +275,6 @@ func (g Grants) Count() (n int64) {
 		}
 	}
 	return n
-}
-
-// useGrants must run before a grant is written.
-func (ks *Keyspace) useGrants() {
-	ks.useAccounts()
-	if !ks.granted.Load() {
-		ks.granted.Store(true)
-	}
 }
 
 // mayHaveGrants reports whether a decision under p must look for any.

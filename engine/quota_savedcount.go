@@ -135,13 +135,6 @@ func (k *quota) storeSavedRecord(all savedcount.Counts, end savedcount.OverrideE
 	tx.db -= codec.Saved
 }
 
-// useSavedCounts must run before a saved count is written.
-func (ks *Keyspace) useSavedCounts() {
-	if !ks.saved.Load() {
-		ks.saved.Store(true)
-	}
-}
-
 // adoptSaved makes the account responsible for the overage of the counts that are or will be saved, because the key gets a
 // grant. It returns r with the debt of the account's period, which the grant pays.
 func (k *quota) adoptSaved(r grants.Running) grants.Running {

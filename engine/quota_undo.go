@@ -106,12 +106,6 @@ func (k *quota) replayUndo(at int64, period grants.Window) {
 	k.stored = period
 }
 
-// windowAt returns the window of a calendar quota at a time of decisions, unix ns.
-func windowAt(tx *Tx, p *Policy, at int64) grants.Window {
-	w := tx.calendarAt(&p.Policy, at)
-	return grants.Window{Start: w.Start, End: w.End}
-}
-
 // historyStamp is the Epoch of a ledger that is written under p now. The stamp tells whether a ledger has seen an undo.
 func historyStamp(p *Policy) int64 {
 	edited, _ := p.LastCalendarEdit()

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"bytes"
 	"errors"
 	"math/bits"
 
@@ -148,15 +147,6 @@ func (tx *Tx) settleUnknown(r *Request, hasLeases bool) error {
 	return nil
 }
 
-// policyOfCounter returns the policy that a stored key is named after, or nil.
-func (tx *Tx) policyOfCounter(key []byte) *Policy {
-	name, _, named := bytes.Cut(key, []byte(":"))
-	if !named {
-		return nil
-	}
-	return tx.b.policies().Get(name)
-}
-
 // close stores the receipt as settled at the cost of r. One that is billed keeps its TTL, because a network may deliver a
 // copy of the request long after its settlement.
 func (tx *Tx) close(r *Request, is *receipt.Receipt) {
@@ -269,31 +259,4 @@ func shrunk(units, to, from int64) int64 {
 	hi, lo := bits.Mul64(uint64(units), uint64(to))
 	quo, _ := bits.Div64(hi, lo, uint64(from))
 	return int64(quo)
-}
-
-// charge changes the counter that was found as q says. It is no decision, so nothing counts it.
-func (tx *Tx) charge(key []byte, q *request) (err error) {
-	var r limit.Result
-	store, mark := false, tx.markForConversion(q.Kind, q.Limit, q.Ceiling)
-	leaving := beginConversion(tx, q.Kind, &q.Limit)
-	v := &tx.v
-	if q.Kind == limit.KindCalendar && mayMeetOverage(tx, q) {
-		r, err = decideQuota(tx, key, q)
-	} else if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
-		r, err = tx.decideOther(key, q)
-	} else if v.Kind == limit.KindLoans {
-		r, err = tx.decideLent(key, &q.Request)
-	} else if r, store, err = q.Decide(v, &tx.change, tx.now); err == nil && store {
-		err = tx.store(key, q.Kind, q.Limit)
-	}
-	if err == nil && leaving != nil && !q.SameWindow {
-		leaving.saveCount(tx, key, q.quota)
-	}
-	if err == nil && mark > 0 && !q.SameWindow {
-		tx.putMark(key, mark)
-	}
-	if err == nil && r.Forgotten != 0 {
-		tx.ks.forgotten.Add(r.Forgotten)
-	}
-	return err
 }

@@ -5,9 +5,6 @@ import (
 	"math"
 
 	"github.com/stint-dev/stint/engine/data"
-	"github.com/stint-dev/stint/engine/internal/receipt"
-	"github.com/stint-dev/stint/engine/internal/savedcount"
-	"github.com/stint-dev/stint/engine/internal/statehash"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -23,90 +20,6 @@ var (
 	ErrNotInteger = errors.New("the value is no whole number")
 	ErrOverflow   = errors.New("the sum is too large")
 )
-
-// scratch is the memory that a transaction uses for Redis's values.
-type scratch struct {
-	value  data.Value // the last result of Open
-	text   data.Value // a string to store
-	digits []byte
-	change []byte
-
-	policy   Policy   // a policy changed by an override
-	policies []Policy // those that overrides or grants have changed, by the index of their request
-	network  []byte   // the key of the network's override that applies
-	lookup   []byte   // that of one which may
-
-	quota  quota   // of a reader, a settlement or a debt
-	quotas []quota // by the index of their request
-
-	conversion conversion
-	saved      savedcount.Counts
-	record     []byte // of saved counts
-
-	// changesCalendar says that a key is moving to the calendar of its new overrides, so no earlier undo explains its window.
-	changesCalendar bool
-
-	found, applied []Override // memory for the layers of one record, and of all that apply to a request
-
-	one  [1]Request   // of Decide and Settle
-	name receipt.Name // of a receipt to evict
-}
-
-func (tx *Tx) scratch() *scratch {
-	if tx.redis == nil {
-		tx.redis = new(scratch)
-		tx.redis.value.Record = true
-	}
-	o, held := tx.b.(*Overlay)
-	tx.redis.value.Runs = !held || o.Level >= data.RunsLevel
-	return tx.redis
-}
-
-// policyOf returns a copy of p for one of n requests. It is valid until the next call that decides on other requests.
-func (s *scratch) policyOf(request, n int, p *Policy) *Policy {
-	if len(s.policies) < n {
-		s.policies = make([]Policy, n)
-	}
-	s.policies[request] = *p
-	return &s.policies[request]
-}
-
-// quotaOf is policyOf for the memory of a quota.
-func (s *scratch) quotaOf(request, n int) *quota {
-	if len(s.quotas) < n {
-		s.quotas = make([]quota, n)
-	}
-	return &s.quotas[request]
-}
-
-// keptScratch is how many bytes of a scratch the next transaction reuses.
-const keptScratch = 64 << 10
-
-// keptPolicies take about as much.
-const keptPolicies = 256
-
-// resetForReuse returns the scratch for the next transaction.
-func (s *scratch) resetForReuse() *scratch {
-	if s == nil || cap(s.value.Changes) > keptScratch || cap(s.change) > keptScratch || max(len(s.policies), len(s.quotas)) > keptPolicies {
-		return nil
-	}
-	if s.value.Size() > keptScratch {
-		s.value.Open(data.List, nil) // it must not keep a deleted value in memory
-	}
-	return s
-}
-
-// maxScratch is the largest change, in bytes, whose memory a Tx keeps. It may be reused for ever.
-const maxScratch = 2 << 20
-
-func (tx *Tx) trimScratch() {
-	if cap(tx.redis.change) > maxScratch {
-		tx.redis = nil
-	}
-}
-
-// Exists reports whether key holds anything.
-func (tx *Tx) Exists(key []byte) bool { return tx.Kind(key) != limit.None }
 
 // Open returns the value of type t under key. If there is none, the value is empty and found is false. It
 // belongs to the transaction and is valid until its next call. Change it, then call Save. Errors:
@@ -246,31 +159,6 @@ func (tx *Tx) storeData(key []byte) error {
 	})
 }
 
-// storing runs put. If that lacked memory and expired keys could be removed, it runs put again. What put stores was
-// computed from the value that was found, so neither that nor the time may change in between.
-func (tx *Tx) storing(key []byte, put func() error) error {
-	err := put()
-	if err != ErrOOM {
-		return err
-	}
-	if o, ok := tx.b.(*Overlay); ok {
-		if !tx.reclaim() {
-			return err
-		}
-		o.find(tx, key, true)
-		return put()
-	}
-	for d, more := &tx.direct, true; more && err == ErrOOM; err = put() {
-		more = d.reclaimLocked(tx.now)
-		t := d.st.tables[tx.db]
-		if t != nil {
-			d.ref = t.Find(d.hash, key)
-		}
-		d.read(tx, t)
-	}
-	return err
-}
-
 // Add adds to the number under key, or to 0, and returns the sum. The key keeps its time to live. Errors:
 // ErrWrongType, ErrNotInteger, ErrOverflow, ErrOOM, ErrKey.
 func (tx *Tx) Add(key []byte, by int64) (sum int64, err error) {
@@ -378,37 +266,4 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 		tx.b.remove(tx, from)
 	}
 	return err
-}
-
-// digestLevel is the FormatLevel from which the mark of a large value is its digest. Below it, an older leader may
-// have to compare the mark after a failover.
-const digestLevel = 5
-
-// Mark returns a hash of what key holds, for WATCH, or 0 if it holds nothing. It is the same on every node.
-func (tx *Tx) Mark(key []byte) uint64 {
-	tx.b.find(tx, key, false)
-	if tx.v.Kind == limit.None {
-		return 0
-	}
-	if tx.Level() >= digestLevel {
-		if digest, large := tx.v.Digest(); large {
-			return digest
-		}
-	}
-	s := tx.scratch()
-	defer tx.trimScratch()
-	s.change = limit.AppendValue(s.change[:0], &tx.v)
-	return statehash.Of(tx.db, nil, s.change)
-}
-
-// Memory returns roughly how many bytes key and its value need, or 0 if it holds nothing.
-func (tx *Tx) Memory(key []byte) int {
-	tx.b.find(tx, key, false)
-	switch {
-	case tx.v.Kind == limit.None:
-		return 0
-	case tx.v.Object != nil:
-		return recordBytes + len(key) + tx.v.Object.Bytes()
-	}
-	return recordBytes + len(key)
 }

@@ -11,10 +11,6 @@ import (
 // distinguish from the network.
 const drainStep = 128
 
-// dumpStep is how many slots a Dump reads while a stripe is locked. It is small because each may be a sliding
-// log of 30 MB, which is encoded before the size of the chunk is checked.
-const dumpStep = 4
-
 // stripeTable is one table of a Cut or Dump, with the stripe that locks it.
 type stripeTable struct {
 	st *stripe
@@ -165,59 +161,38 @@ func (c *Cut) step(dst []byte, max int) []byte {
 	return dst
 }
 
-// Dump reads all keys, for a new file. It shows each key as it is when its turn comes, so the keys are from
-// different instants. To get the state of one instant, add all cuts from one that began after Dump was called
-// to one that began after the dump had ended. The result is the state at the last cut.
-type Dump struct {
-	ks     *Keyspace
-	begun  bool
-	stripe int
-	db     int
-	at     uint64
-	written
-}
-
-// Dump begins to read all keys. There may be several at once, beside decisions and cuts.
-func (ks *Keyspace) Dump() *Dump { return &Dump{ks: ks} }
-
-// Append appends encoded keys to dst until it is max bytes long. Large values may exceed that. It returns
-// false at the end.
-func (d *Dump) Append(dst []byte, max int) (out []byte, more bool) {
-	latest := d.ks.Latest()
-	if !d.begun {
-		d.begun = true
-		dst = d.n.Policies(dst, d.ks.policies.Load())
-	}
-	var large codec.Large
-	put := func(key []byte, v *limit.Value) {
-		if v.Expiry() > latest && !large.Take(key, v) {
-			dst = d.n.Put(dst, uint8(d.db), key, v)
-		}
-	}
-	for d.stripe < len(d.ks.stripes) {
-		if len(dst) >= max {
-			return dst, true
-		}
-		done := true
-		st := &d.ks.stripes[d.stripe]
+// Changed is the number of changes for the next Cut, roughly the changed and deleted keys and the flushed
+// databases. It is 0 only if there are none.
+func (ks *Keyspace) Changed() (n int64) {
+	for i := range ks.stripes {
+		st := &ks.stripes[i]
 		st.mu.Lock()
-		if t := st.tables[d.db]; t != nil {
-			t.SetNow(latest)
-			d.at, done = t.Dump(d.at, dumpStep, put)
+		if i == 0 {
+			n = ks.flushes()
 		}
-		st.mu.Unlock()
-		for i := range large {
-			dst = d.n.Put(dst, uint8(d.db), large[i].Key, &large[i].Value)
-		}
-		large = nil
-		if done {
-			d.at = 0
-			d.db++
-			if d.db == codec.Spaces {
-				d.db = 0
-				d.stripe++
+		for _, t := range st.tables {
+			if t != nil {
+				n += int64(t.Dirty())
 			}
 		}
+		st.mu.Unlock()
 	}
-	return dst, false
+	return n
+}
+
+// flushes is the number of databases that were flushed since the last cut, plus one if the policies have
+// changed. The caller has locked a stripe.
+func (ks *Keyspace) flushes() (n int64) {
+	if !ks.track {
+		return 0
+	}
+	for _, f := range ks.flushed {
+		if f {
+			n++
+		}
+	}
+	if ks.policies.Load() != ks.drained {
+		n++
+	}
+	return n
 }

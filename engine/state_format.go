@@ -1,6 +1,8 @@
 package engine
 
-import "github.com/stint-dev/stint/engine/internal/codec"
+import (
+	"github.com/stint-dev/stint/engine/internal/codec"
+)
 
 // What Cut, Dump and Overlay write, and Load and Apply read: see package codec.
 
@@ -48,4 +50,9 @@ func VisitChunk(chunk []byte, f func(*Change) error) error { return codec.VisitC
 // order, until f returns an error. f must not keep the Effect or its Key.
 func VisitEffects(now int64, effects []byte, f func(*Effect) error) error {
 	return codec.VisitEffects(now, effects, f)
+}
+
+// FilterChunk appends the changes of a chunk that keep wants to dst, byte for byte. Errors are those of VisitChunk.
+func FilterChunk(dst, chunk []byte, keep func(*Change) bool) ([]byte, error) {
+	return codec.FilterChunk(dst, chunk, keep)
 }

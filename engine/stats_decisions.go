@@ -1,8 +1,6 @@
 package engine
 
 import (
-	"github.com/stint-dev/stint/engine/internal/codec"
-	"github.com/stint-dev/stint/engine/internal/strikes"
 	"github.com/stint-dev/stint/engine/internal/txstats"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -18,60 +16,6 @@ func (o *Overlay) reported(tx *Tx, key []byte, allowed, refused int64, why Reaso
 }
 
 func (o *Overlay) policyCounts(p *Policy) *PolicyCounts { return o.counted.Of(p) }
-
-// strikeID identifies the strikes of a key. Checks in shadow mode have their own, so they can count the bans that
-// they would cause without affecting a real one. The high bits, which select the stripe, stay the same.
-func strikeID(hash uint64, shadow bool) uint64 {
-	if shadow {
-		return hash ^ 1
-	}
-	return hash
-}
-
-// countRefusal counts n refusals of a key at now, and returns how many there were within period ns. The
-// caller has locked the stripe.
-func (st *stripe) countRefusal(hash uint64, db uint8, now, period, n int64) int64 {
-	if st.strikes == nil {
-		st.strikes = new([codec.Spaces]strikes.Counts)
-	}
-	return st.strikes[db].Add(hash, now, period, n)
-}
-
-func (st *stripe) forgetRefusals(hash uint64, db uint8) {
-	if st.strikes != nil {
-		st.strikes[db].Forget(hash)
-	}
-}
-
-func (o *Overlay) countRefusal(tx *Tx, shadow bool, period, n int64) int64 {
-	id := strikeID(o.hash, shadow)
-	s := o.counted.Strike(id, tx.db, period, n)
-	if s.Forgotten || o.flushed[tx.db] {
-		return s.N
-	}
-	if o.access == watched {
-		o.again = true // others may count refusals of the key until the commit
-	}
-	st := o.lock(o.ks.stripeIndexOf(o.hash))
-	if st == nil {
-		return s.N
-	}
-	defer o.unlock(st)
-	if st.strikes == nil {
-		return s.N
-	}
-	return st.strikes[tx.db].Get(id, tx.now, period) + s.N
-}
-
-func (o *Overlay) forgetRefusals(tx *Tx, shadow bool) {
-	o.counted.Forget(strikeID(o.hash, shadow), tx.db)
-}
-
-// clearStrikes forgets all strikes of the key that was found last.
-func (tx *Tx) clearStrikes() {
-	tx.b.forgetRefusals(tx, false)
-	tx.b.forgetRefusals(tx, true)
-}
 
 func (o *Overlay) noteBan(tx *Tx, p *Policy, key []byte) { o.counted.Ban(tx.db, key, p.Title()) }
 

@@ -82,22 +82,3 @@ func (o *Overlay) keep(at int) {
 		h.v.Object = o.copies.copy(h.v.Kind, h.v.Object)
 	}
 }
-
-// After runs f when the transaction's changes are final, without any lock. It is for things that must not
-// happen twice, or for nothing. f must not use the transaction.
-func (tx *Tx) After(f func()) {
-	if o, held := tx.b.(*Overlay); held {
-		o.after = append(o.after, f)
-		return
-	}
-	f()
-}
-
-// RunAfter runs the functions of After since Begin. Whoever applies the overlay's effects calls it when they
-// are final.
-func (o *Overlay) RunAfter() {
-	for _, f := range o.after {
-		f()
-	}
-	o.after = nil
-}

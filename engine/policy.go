@@ -1,10 +1,10 @@
 package engine
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 
-	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -108,28 +108,6 @@ func checkEdits(s *policy.Set, all ...policy.Policy) error {
 	return nil
 }
 
-// Level is the highest FormatLevel that the transaction may write: see Overlay.Level.
-func (tx *Tx) Level() int {
-	if o, ok := tx.b.(*Overlay); ok {
-		return o.Level
-	}
-	return FormatLevel
-}
-
-// canRead returns ErrLevel if some nodes of the cluster cannot read values of this kind.
-func (tx *Tx) canRead(k limit.Kind) error {
-	if !tx.hasKeyLevel(k.Level()) {
-		return ErrLevel
-	}
-	return nil
-}
-
-// hasKeyLevel reports whether all nodes of this shard can read keys of that format level.
-func (tx *Tx) hasKeyLevel(level int) bool {
-	o, held := tx.b.(*Overlay)
-	return !held || level <= max(o.Level, o.KeyLevel)
-}
-
 // DeletePolicy deletes a policy and reports whether there was one. Its keys stay until they expire.
 func (tx *Tx) DeletePolicy(name []byte) (found bool) {
 	tx.editPolicies(func(s *policy.Set) bool { found = s.Delete(string(name)); return found })
@@ -173,53 +151,32 @@ func (tx *Tx) editPolicies(change func(s *policy.Set) bool) {
 	})
 }
 
-// PolicyCounts counts the decisions of a policy. See limit.Counts.
-type PolicyCounts = policy.Counts
-
-// countsOf returns the counts of a slot. The caller has locked the stripe.
-func (st *stripe) countsOf(slot uint32) *PolicyCounts {
-	if int(slot) >= len(st.counts) {
-		st.counts = append(st.counts, make([]PolicyCounts, int(slot)+1-len(st.counts))...)
+// policyOfCounter returns the policy that a stored key is named after, or nil.
+func (tx *Tx) policyOfCounter(key []byte) *Policy {
+	name, _, named := bytes.Cut(key, []byte(":"))
+	if !named {
+		return nil
 	}
-	return &st.counts[slot]
+	return tx.b.policies().Get(name)
 }
 
-// PolicyStats are the counts of one policy.
-type PolicyStats struct {
-	Name string // for policies without a name: their algorithm
-	PolicyCounts
-}
-
-// PolicyStats returns the counts of all policies, sorted by name, and of the algorithms that were used
-// without one. They are those of this process since its start. It reads one stripe after another.
-func (ks *Keyspace) PolicyStats() []PolicyStats { return ks.Begin(0).PolicyStats() }
-
-// PolicyStats returns those of the keyspace, for the policies that the transaction sees.
-func (tx *Tx) PolicyStats() []PolicyStats {
-	var sums []PolicyCounts
-	tx.eachStripe(func(st *stripe) {
-		if n := len(st.counts) - len(sums); n > 0 {
-			sums = append(sums, make([]PolicyCounts, n)...)
-		}
-		for slot := range st.counts {
-			sums[slot].Add(&st.counts[slot])
-		}
+// markPolicy makes p one that may have overrides and grants, and lets more edit it further. It returns p with its mark,
+// or nil if it was deleted meanwhile. The error is ErrCatalog.
+func (tx *Tx) markPolicy(p *Policy, more func(*policy.Set) bool) (*Policy, error) {
+	if !tx.hasCatalog() {
+		return nil, ErrCatalog
+	}
+	var stored *Policy
+	tx.editPolicies(func(s *policy.Set) bool {
+		was := s.Get([]byte(p.Name))
+		mark := s.Mark(p.Name, tx.now)
+		changed := mark > 0 && more(s)
+		stored = s.Get([]byte(p.Name))
+		return changed || stored != was
 	})
-	of := func(slot uint32) (c PolicyCounts) {
-		if int(slot) < len(sums) {
-			c = sums[slot]
-		}
-		return c
+	if stored == nil || !policy.IsRule(p.Name) {
+		return stored, nil
 	}
-	var out []PolicyStats
-	for _, p := range tx.Policies() {
-		out = append(out, PolicyStats{p.Name, of(p.Slot)})
-	}
-	for k := limit.KindBucket; k <= limit.KindCalendar; k++ {
-		if c := of(uint32(k)); c != (PolicyCounts{}) {
-			out = append(out, PolicyStats{(&policy.Policy{Kind: k}).Algorithm(), c})
-		}
-	}
-	slices.SortFunc(out, func(a, b PolicyStats) int { return cmp.Compare(a.Name, b.Name) })
-	return out
+	marked := policy.ForRule(p.Policy, stored) // the limit of a rule may depend on the key
+	return &marked, nil
 }

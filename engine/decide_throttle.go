@@ -1,0 +1,110 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/table"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Throttle decides on a token bucket: cost units of the bucket under key, which holds l.Capacity units and
+// refills at l.Rate. The limit must have passed Check, and cost must be within 0 … limit.MaxUnits.
+//
+// A bucket remembers the limit of its last decision. If that changes, the used share stays the same. The new
+// limit is stored even if the request is refused. If callers keep alternating, the limit with the longer window
+// stays and applies to all of them, here and in Leak and Window.
+//
+// Errors: ErrWrongType, ErrOOM, ErrKey. After an error nothing has changed.
+func (tx *Tx) Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r limit.Result, err error) {
+	err = tx.decideBucket(&r, limit.KindBucket, key, l, cost, m, nil)
+	return r, err
+}
+
+// Leak decides on a leaky bucket as a queue. The arithmetic is that of Throttle, but WaitMs of an allowed
+// request says how long to delay it. Modes: Consume and Peek.
+func (tx *Tx) Leak(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r limit.Result, err error) {
+	err = tx.decideBucket(&r, limit.KindLeak, key, l, cost, m, nil)
+	return r, err
+}
+
+// decideBucket decides on a token or leaky bucket. Nearly always the bucket already exists under this limit, and is
+// changed in place: two words are read and written, without a Value. All others go through inFull. under is the
+// policy whose bans and tiers count, or nil.
+func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit.BucketLimit, cost int64, m limit.Mode, under *Policy) (err error) {
+	var t *table.Table
+	d, ok := tx.b.(*direct)
+	if ok {
+		t = d.locate(tx, key, true)
+	} else if locked, ok := tx.b.(*lockedKeys); ok {
+		d, t = locked.direct, locked.locate(tx, key, true)
+	} else {
+		q := request{Request: limit.Request{Kind: kind, Limit: l.Params(), Admit: l.Capacity, Cost: cost, Mode: m}}
+		q.follow(under)
+		*r, err = tx.decide(key, &q)
+		return err
+	}
+	p := l.Params()
+	var was limit.Bucket
+	if d.ref != table.NoRef {
+		was, ok = t.Bucket(d.ref, kind, &p)
+	}
+	if d.ref == table.NoRef || !ok {
+		if under != nil && under.Bans(m) && d.ref != table.NoRef {
+			// Handled here because such a key may get many requests.
+			if b, until := t.BannedBucket(d.ref, kind, &p); until > tx.now {
+				if m == limit.AtMost {
+					cost = min(cost, 1)
+				}
+				*r = bannedUntil(until, max(until, b.Expiry()), l.Capacity, tx.now)
+				r.WaitMs = longer(r.WaitMs, l.WaitMs(b, cost, tx.now))
+				return banned{}
+			}
+		}
+		d.read(tx, t)
+		q := request{Request: limit.Request{Kind: kind, Limit: p, Admit: l.Capacity, Cost: cost, Mode: m}}
+		q.follow(under)
+		*r, err = tx.decideFound(key, &q)
+		return err
+	}
+	if d.ks.disputes.Holding(tx.now) {
+		tx.noteSent(key, p, m)
+	}
+	if was.Expiry() <= tx.now {
+		was = limit.Bucket{} // it is full, as if it did not exist
+	}
+	var b limit.Bucket
+	if kind == limit.KindLeak {
+		b = l.DecideLeakInto(r, was, cost, m, tx.now)
+	} else {
+		b = l.DecideInto(r, was, cost, m, tx.now)
+	}
+	if cost == 0 || m == limit.Peek {
+		if !limit.Counts(cost, m, r.Refused()) {
+			return nil
+		}
+	} else if b != was {
+		// The cost was above 0, so the bucket is not full.
+		t.PutBucket(d.ref, b)
+		if d.ks.journal != nil {
+			tx.v = limit.Value{Kind: kind, Limit: p, W: [3]int64{b.FullAt, b.Rem}}
+			d.journalPut(tx, key)
+		}
+	}
+	d.count(tx, key, r.Allowed > 0)
+	if r.Allowed <= 0 && !tx.byPolicy {
+		d.refused(tx, key, ReasonQuota, r.WaitMs)
+	}
+	if r.Forgotten != 0 {
+		tx.ks.forgotten.Add(r.Forgotten)
+	}
+	return nil
+}
+
+// Window decides on a window of the given kind (KindFixed, KindSliding or KindLog): cost units of l.Limit in
+// each l.Period. The limit must have passed Check, and cost must be within 0 … limit.MaxUnits.
+//
+// Errors: ErrWrongType, ErrOOM, ErrKey, ErrKind. After an error nothing has changed.
+func (tx *Tx) Window(kind limit.Kind, key []byte, l limit.WindowLimit, cost int64, m limit.Mode) (limit.Result, error) {
+	if kind != limit.KindFixed && kind != limit.KindSliding && kind != limit.KindLog {
+		return limit.Result{}, ErrKind
+	}
+	return tx.decide(key, &request{Request: limit.Request{Kind: kind, Limit: l.Params(), Admit: l.Limit, Cost: cost, Mode: m}})
+}

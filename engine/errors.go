@@ -1,0 +1,24 @@
+package engine
+
+import (
+	"errors"
+)
+
+// Errors of a decision.
+var (
+	// ErrKey: the key is empty or longer than MaxKey.
+	ErrKey = errors.New("a key has 1 to 4096 bytes")
+	// ErrKind: the kind passed to Window is not a window.
+	ErrKind = errors.New("the kind is none of a window")
+	// ErrLevel: see Overlay.Level.
+	ErrLevel = errors.New("some nodes of the cluster cannot read this kind of value: upgrade them first")
+	// ErrTooLarge: see Overlay.MaxSize.
+	ErrTooLarge = errors.New("this would change more at a time than a cluster can agree on: want at most 4 MiB")
+	// ErrWrongType: the key holds state of another algorithm.
+	ErrWrongType = errors.New("the key holds a limiter of another kind")
+	// ErrOOM: the decision needs more memory than Options.MaxMemory leaves. Nothing was changed.
+	ErrOOM = errors.New("the memory limit is reached")
+)
+
+// ErrOptions is the error of New.
+var ErrOptions = errors.New("engine: invalid options")

@@ -1,0 +1,51 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/usagehistory"
+)
+
+// NeedsBackfill reports whether Backfill would change a key.
+func (tx *Tx) NeedsBackfill(p *Policy, key []byte) bool {
+	by, _ := tx.LastChecked(p, key)
+	_, changed := tx.backfilled(by, key)
+	if changed || policyUndoneAt(tx, p) == 0 {
+		return changed
+	}
+	pending := findPendingUndo(tx, p, key)
+	return pending.history || pending.quota
+}
+
+// Backfill brings the history of an idle key up to date with an edit of p, as its next request would: it records what
+// the counter holds from before HISTORY was set, and keeps the periods for longer if that was raised. After a rollback
+// of the calendar, it also moves the key back to its period. The server does this for all keys after an edit.
+// The memory limit does not apply: see ledgerNeed.
+func (tx *Tx) Backfill(p *Policy, key []byte) {
+	if !tx.has(key) {
+		return
+	}
+	applyUndo(tx, p, key)
+	p, _ = tx.LastChecked(p, key)
+	one := tx.scratch().one[:]
+	one[0] = Request{Key: key}
+	tx.b.lockKeys(tx, one)
+	defer func() { one[0] = Request{}; tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	if h, changed := tx.backfilled(p, key); changed {
+		tx.putLedger(key, &h)
+	}
+}
+
+func (tx *Tx) backfilled(p *Policy, key []byte) (h usagehistory.Head, changed bool) {
+	if !tx.records(p) {
+		return h, false
+	}
+	l := tx.ledgerOf(key)
+	h = l.Head
+	if !recordsUnder(&l, p) && tx.counted(p, key).Used > 0 {
+		h = tx.advance(p, key, &l, grants.Usage{})
+	} else if h.Period != (Period{}) {
+		by, _ := tx.billed(p)
+		h.Expires = max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
+	}
+	return h, h != l.Head
+}

@@ -1,0 +1,27 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/statehash"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// digestLevel is the FormatLevel from which the mark of a large value is its digest. Below it, an older leader may
+// have to compare the mark after a failover.
+const digestLevel = 5
+
+// Mark returns a hash of what key holds, for WATCH, or 0 if it holds nothing. It is the same on every node.
+func (tx *Tx) Mark(key []byte) uint64 {
+	tx.b.find(tx, key, false)
+	if tx.v.Kind == limit.None {
+		return 0
+	}
+	if tx.Level() >= digestLevel {
+		if digest, large := tx.v.Digest(); large {
+			return digest
+		}
+	}
+	s := tx.scratch()
+	defer tx.trimScratch()
+	s.change = limit.AppendValue(s.change[:0], &tx.v)
+	return statehash.Of(tx.db, nil, s.change)
+}

@@ -1,0 +1,67 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// dumpStep is how many slots a Dump reads while a stripe is locked. It is small because each may be a sliding
+// log of 30 MB, which is encoded before the size of the chunk is checked.
+const dumpStep = 4
+
+// Dump reads all keys, for a new file. It shows each key as it is when its turn comes, so the keys are from
+// different instants. To get the state of one instant, add all cuts from one that began after Dump was called
+// to one that began after the dump had ended. The result is the state at the last cut.
+type Dump struct {
+	ks     *Keyspace
+	begun  bool
+	stripe int
+	db     int
+	at     uint64
+	written
+}
+
+// Dump begins to read all keys. There may be several at once, beside decisions and cuts.
+func (ks *Keyspace) Dump() *Dump { return &Dump{ks: ks} }
+
+// Append appends encoded keys to dst until it is max bytes long. Large values may exceed that. It returns
+// false at the end.
+func (d *Dump) Append(dst []byte, max int) (out []byte, more bool) {
+	latest := d.ks.Latest()
+	if !d.begun {
+		d.begun = true
+		dst = d.n.Policies(dst, d.ks.policies.Load())
+	}
+	var large codec.Large
+	put := func(key []byte, v *limit.Value) {
+		if v.Expiry() > latest && !large.Take(key, v) {
+			dst = d.n.Put(dst, uint8(d.db), key, v)
+		}
+	}
+	for d.stripe < len(d.ks.stripes) {
+		if len(dst) >= max {
+			return dst, true
+		}
+		done := true
+		st := &d.ks.stripes[d.stripe]
+		st.mu.Lock()
+		if t := st.tables[d.db]; t != nil {
+			t.SetNow(latest)
+			d.at, done = t.Dump(d.at, dumpStep, put)
+		}
+		st.mu.Unlock()
+		for i := range large {
+			dst = d.n.Put(dst, uint8(d.db), large[i].Key, &large[i].Value)
+		}
+		large = nil
+		if done {
+			d.at = 0
+			d.db++
+			if d.db == codec.Spaces {
+				d.db = 0
+				d.stripe++
+			}
+		}
+	}
+	return dst, false
+}

@@ -1,0 +1,60 @@
+package engine
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// PolicyCounts counts the decisions of a policy. See limit.Counts.
+type PolicyCounts = policy.Counts
+
+// countsOf returns the counts of a slot. The caller has locked the stripe.
+func (st *stripe) countsOf(slot uint32) *PolicyCounts {
+	if int(slot) >= len(st.counts) {
+		st.counts = append(st.counts, make([]PolicyCounts, int(slot)+1-len(st.counts))...)
+	}
+	return &st.counts[slot]
+}
+
+// PolicyStats are the counts of one policy.
+type PolicyStats struct {
+	Name string // for policies without a name: their algorithm
+	PolicyCounts
+}
+
+// PolicyStats returns the counts of all policies, sorted by name, and of the algorithms that were used
+// without one. They are those of this process since its start. It reads one stripe after another.
+func (ks *Keyspace) PolicyStats() []PolicyStats { return ks.Begin(0).PolicyStats() }
+
+// PolicyStats returns those of the keyspace, for the policies that the transaction sees.
+func (tx *Tx) PolicyStats() []PolicyStats {
+	var sums []PolicyCounts
+	tx.eachStripe(func(st *stripe) {
+		if n := len(st.counts) - len(sums); n > 0 {
+			sums = append(sums, make([]PolicyCounts, n)...)
+		}
+		for slot := range st.counts {
+			sums[slot].Add(&st.counts[slot])
+		}
+	})
+	of := func(slot uint32) (c PolicyCounts) {
+		if int(slot) < len(sums) {
+			c = sums[slot]
+		}
+		return c
+	}
+	var out []PolicyStats
+	for _, p := range tx.Policies() {
+		out = append(out, PolicyStats{p.Name, of(p.Slot)})
+	}
+	for k := limit.KindBucket; k <= limit.KindCalendar; k++ {
+		if c := of(uint32(k)); c != (PolicyCounts{}) {
+			out = append(out, PolicyStats{(&policy.Policy{Kind: k}).Algorithm(), c})
+		}
+	}
+	slices.SortFunc(out, func(a, b PolicyStats) int { return cmp.Compare(a.Name, b.Name) })
+	return out
+}

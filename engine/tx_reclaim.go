@@ -1,0 +1,74 @@
+package engine
+
+// reclaim frees the memory of full keys in all tables after ErrOOM, and reports whether there were any. Then
+// the decision can be tried again. If there are none, it costs a lock and a comparison for each stripe.
+func (tx *Tx) reclaim() bool {
+	if _, locked := tx.b.(*lockedKeys); locked {
+		return false // it would unlock them; whoever has locked them reclaims afterwards
+	}
+	// Not past its own time: the write set may have changes to an object that has expired since.
+	budget, now := tx.ks.budget, min(tx.now, tx.ks.Latest())
+	before := budget.Used()
+	for more := true; more; {
+		more = false
+		tx.eachStripe(func(st *stripe) { more = st.reclaim(now) || more })
+	}
+	return budget.Used() < before
+}
+
+// reclaimLocked is one round of Tx.reclaim that keeps the transaction's locks. It skips busy stripes, because waiting
+// could deadlock.
+func (d *direct) reclaimLocked(now int64) (more bool) {
+	now = min(now, d.ks.Latest())
+	for i := range d.ks.stripes {
+		switch st := &d.ks.stripes[i]; {
+		case st == d.st || d.ahead.has(st):
+			more = st.reclaim(now) || more
+		case st.mu.TryLock():
+			more = st.reclaim(now) || more
+			st.mu.Unlock()
+		}
+	}
+	return more
+}
+
+// reclaim frees a page or a few of each table, and reports whether it found any. The caller has locked the
+// stripe.
+func (st *stripe) reclaim(now int64) (more bool) {
+	for _, t := range &st.tables {
+		if t == nil {
+			continue
+		}
+		if t.SweepPage(now) > 0 {
+			more = true
+		} else {
+			t.DropSpares()
+		}
+	}
+	return more
+}
+
+// storing runs put. If that lacked memory and expired keys could be removed, it runs put again. What put stores was
+// computed from the value that was found, so neither that nor the time may change in between.
+func (tx *Tx) storing(key []byte, put func() error) error {
+	err := put()
+	if err != ErrOOM {
+		return err
+	}
+	if o, ok := tx.b.(*Overlay); ok {
+		if !tx.reclaim() {
+			return err
+		}
+		o.find(tx, key, true)
+		return put()
+	}
+	for d, more := &tx.direct, true; more && err == ErrOOM; err = put() {
+		more = d.reclaimLocked(tx.now)
+		t := d.st.tables[tx.db]
+		if t != nil {
+			d.ref = t.Find(d.hash, key)
+		}
+		d.read(tx, t)
+	}
+	return err
+}
