@@ -10,10 +10,8 @@ import (
 // fits. p must not limit concurrency. Errors are those of Limit.
 func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	p = tx.Holding(p, key)
-	one := tx.scratch().one[:]
-	one[0] = Request{Key: key}
-	tx.b.lockKeys(tx, one)
-	defer func() { one[0] = Request{}; tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	tx.lockRecordsOf(key)
+	defer tx.unlockTogether()
 	q := request{quota: &tx.scratch().quota}
 	q.quota.openByName(tx, key)
 	if p.Shadow && q.quota.head.Total() > 0 && hasOverage(tx) {

@@ -58,7 +58,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	tx.resolve(all, limit.Peek)
 	tx.b.lockKeys(tx, all)
 	defer func() {
-		tx.b.unlockKeys(tx) // lockKeys may have changed tx.b
+		tx.unlockTogether()
 		for i := range all {
 			all[i].endAttempt(err)
 		}

@@ -105,7 +105,7 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	tx.b.lockKeys(tx, one)
 	r := &one[0]
 	defer func() {
-		tx.b.unlockKeys(tx) // lockKeys may have changed tx.b
+		tx.unlockTogether()
 		r.endAttempt(err)
 	}()
 	if r.mayHaveGrants {

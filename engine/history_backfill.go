@@ -26,10 +26,8 @@ func (tx *Tx) Backfill(p *Policy, key []byte) {
 	}
 	applyUndo(tx, p, key)
 	p, _ = tx.LastChecked(p, key)
-	one := tx.scratch().one[:]
-	one[0] = Request{Key: key}
-	tx.b.lockKeys(tx, one)
-	defer func() { one[0] = Request{}; tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	tx.lockRecordsOf(key)
+	defer tx.unlockTogether()
 	if h, changed := tx.backfilled(p, key); changed {
 		tx.putLedger(key, &h)
 	}

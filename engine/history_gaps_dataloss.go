@@ -89,13 +89,7 @@ func (g Gaps) mayHold(db uint8) (found bool) {
 		found = found || seen > flushSample || (isUsage && v.Expiry() > g.tx.now)
 		return !found
 	}
-	if o, held := g.tx.b.(*Overlay); held {
-		for i := range o.held {
-			if o.keys.db(i) == db {
-				search(&o.held[i].v)
-			}
-		}
-	}
+	g.tx.visitPending(db, search)
 	visitStored(g.tx, db, search)
 	return found
 }

@@ -87,12 +87,7 @@ func (tx *Tx) affordLedger(r *Request, m limit.Mode) error {
 	if need == 0 || m == limit.Peek {
 		return nil
 	}
-	var fits bool
-	if o, held := tx.b.(*Overlay); held {
-		fits = o.take(need, tx.headroom(false)) == nil
-	} else {
-		fits = tx.ks.budget.Fits(need, tx.headroom(false))
-	}
+	fits := tx.claimMemory(need, tx.headroom(false)) == nil
 	if !fits && !tx.hasRoom(r.Key, limit.KindLedger) {
 		return ErrOOM
 	}

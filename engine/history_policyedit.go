@@ -28,7 +28,7 @@ func (tx *Tx) isBilled(p *Policy) bool {
 // checkLapses returns an error if change needs policy.InvoiceLevel for a grace period, and only shards that have not been
 // heard from may lack that. Without a grace period, the edit would end a history for good.
 func (tx *Tx) checkLapses(s *policy.Set, change func(*policy.Set)) error {
-	if !tx.awaitsInvoiceLevel() {
+	if !tx.awaitsLevel(policy.InvoiceLevel) {
 		return nil
 	}
 	trial := s.Edit()
@@ -38,11 +38,6 @@ func (tx *Tx) checkLapses(s *policy.Set, change func(*policy.Set)) error {
 		return errUnheardShard
 	}
 	return nil
-}
-
-func (tx *Tx) awaitsInvoiceLevel() bool {
-	o, held := tx.b.(*Overlay)
-	return held && o.LevelUnsure && o.Level < policy.InvoiceLevel && o.KeyLevel >= policy.InvoiceLevel
 }
 
 // maxGapsOfEdit is how many policies get a gap of their own in one edit. More share one.

@@ -62,10 +62,8 @@ func (h Histories) Review(key []byte) {
 	if !tx.has(key) {
 		return
 	}
-	one := tx.scratch().one[:]
-	one[0] = Request{Key: key}
-	tx.b.lockKeys(tx, one)
-	defer func() { one[0] = Request{}; tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	tx.lockRecordsOf(key)
+	defer tx.unlockTogether()
 	tx.findIn(codec.Ledgers, key)
 	l, found := tx.v.Object.(*usagehistory.Stored)
 	if !found {

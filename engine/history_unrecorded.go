@@ -32,14 +32,14 @@ func UnrecordedOf(tx *Tx) Unrecorded { return Unrecorded{tx} }
 func (u Unrecorded) Tally(p *Policy, c unrecorded.Counts) {
 	tx := u.tx
 	tally, bucket := &tx.ks.unrecorded, unrecorded.Bucket{DB: tx.db, Policy: p.Name, At: tx.CalendarNow()}
-	if _, held := tx.b.(*Overlay); held {
-		tallyAfter(tx, bucket, c)
-	} else {
+	if tx.writesAtOnce() {
 		tally.Add(bucket, c, true)
+	} else {
+		tallyAfter(tx, bucket, c)
 	}
 }
 
-// tallyAfter is a function of its own, so that only an overlay pays for the closure.
+// tallyAfter is a function of its own, so that a transaction that writes at once allocates no closure.
 func tallyAfter(tx *Tx, b unrecorded.Bucket, c unrecorded.Counts) {
 	tally := &tx.ks.unrecorded
 	tx.After(func() { tally.Add(b, c, true) })

@@ -1,9 +1,6 @@
 package engine
 
 import (
-	"bytes"
-	"slices"
-
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
@@ -33,18 +30,9 @@ func (tx *Tx) Delete(key []byte) bool {
 // DeleteAll removes keys in one step, so that no Cut or Journal has only some of the deletions. It returns how many
 // held anything.
 func (tx *Tx) DeleteAll(keys [][]byte) (n int64) {
-	if d, ok := tx.b.(*direct); ok && len(keys) > 1 {
-		d.release()
-		if len(keys) > scanStep {
-			// The same key a million times must not block its neighbours.
-			keys = slices.CompactFunc(slices.SortedFunc(slices.Values(keys), bytes.Compare), bytes.Equal)
-		}
-		l := d.beginLocking(tx)
-		for _, key := range keys {
-			l.add(key)
-		}
-		l.lockAll(tx)
-		defer l.unlockKeys(tx)
+	if len(keys) > 1 && tx.locksKeyByKey() {
+		keys = tx.lockTogether(keys)
+		defer tx.unlockTogether()
 	}
 	for _, key := range keys {
 		if tx.Delete(key) {
@@ -63,22 +51,7 @@ func (tx *Tx) FlushAll() { tx.flush(0, Databases-1) }
 // flush replaces the tables of the databases from first to last, with their receipts, ledgers and grants, at one instant.
 func (tx *Tx) flush(first, last int) {
 	GapsOf(tx).addFlush(first, last) // first, so that no crash leaves the flush without them
-	o, held := tx.b.(*Overlay)
-	if !held {
-		tx.End()
-		tx.ks.lockAll()
-		defer tx.ks.unlockAll()
-	}
-	for _, base := range tx.ks.databaseRanges() {
-		if held {
-			o.flush(base+first, base+last)
-		} else {
-			tx.ks.flush(base+first, base+last)
-		}
-	}
-	if !held {
-		tx.ks.journalFlush(first, last)
-	}
+	tx.b.flushDatabases(tx, first, last)
 }
 
 // flush empties the databases from first to last. The caller holds all locks.

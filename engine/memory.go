@@ -17,23 +17,19 @@ func (ks *Keyspace) SetMaxMemory(bytes int64) { ks.budget.SetMax(bytes) }
 // refuse before it builds the value. For a string, which is replicated whole, the error may be ErrTooLarge.
 // Storing the value can still fail.
 func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
-	o, held := tx.b.(*Overlay)
-	if held && t == data.String && o.MaxSize > 0 && size > o.MaxSize {
+	if t == data.String && tx.exceedsMaxWriteSet(size) {
 		return ErrTooLarge
 	}
 	tx.b.find(tx, key, true)
 	return tx.storing(key, func() error {
-		need, exists := int64(size), tx.direct.exists
+		need := int64(size)
 		if tx.v.Object != nil {
 			need -= int64(tx.v.Object.Bytes())
 		}
 		if need <= 0 {
 			return nil
 		}
-		if held {
-			need, exists = need+o.grow, o.exists
-		}
-		if !tx.ks.budget.Fits(need, tx.headroom(exists)) {
+		if !tx.fitsMemory(need, tx.headroom(tx.foundExistingKey())) {
 			return ErrOOM
 		}
 		return nil

@@ -71,9 +71,7 @@ func (tx *Tx) findStack(p *Policy, key []byte, decide bool) (s layers.Stack, not
 	tx.db = codec.Overrides
 	tx.b.find(tx, key, decide)
 	tx.db = db
-	if a := &tx.direct.ahead; a.held > 0 {
-		a.next-- // the key was announced for the decision
-	}
+	tx.reusePrefetchedKey() // for the decision
 	if tx.v.Object == nil {
 		return s, nil
 	}

@@ -27,7 +27,7 @@ func (tx *Tx) EditPolicies(change func(s *policy.Set) error) (err error) {
 	}
 	tx.editPolicies(func(s *policy.Set) bool {
 		c := s.Edit() // s may have earlier edits of an overlay, which an error must not spoil
-		if tx.awaitsInvoiceLevel() {
+		if tx.awaitsLevel(policy.InvoiceLevel) {
 			c.SetLevel(policy.InvoiceLevel) // so an edit that needs it fails below: see checkLapses
 		}
 		if err = change(c); err != nil || !c.Edited() {

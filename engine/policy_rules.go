@@ -51,7 +51,7 @@ func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 		keys = append(keys, Request{Key: key})
 	}
 	tx.b.lockKeys(tx, keys)
-	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	defer tx.unlockTogether()
 	tx.b.find(tx, from, true)
 	v := tx.v
 	if v.Kind == limit.KindLoans { // its borrowers know only the old key

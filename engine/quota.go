@@ -30,9 +30,7 @@ type quota struct {
 }
 
 // hasOverage reports whether all nodes of the shard know what overage is.
-func hasOverage(tx *Tx) bool {
-	return FormatLevel-int(tx.levelsBehind) >= policy.OverageLevel && tx.hasKeyLevel(policy.OverageLevel)
-}
+func hasOverage(tx *Tx) bool { return tx.actsAtLevel(policy.OverageLevel) }
 
 // open reads the account of a key of p, which may be nil.
 func (k *quota) open(tx *Tx, p *Policy, key []byte) {
@@ -240,9 +238,7 @@ func (k *quota) storeOverage(overage int64, window *limit.Params) {
 func (k *quota) storeHead(added *grants.Entry) {
 	tx := k.tx
 	tx.ks.useGrants()
-	if o, held := tx.b.(*Overlay); held {
-		o.changesGrants = true
-	}
+	tx.noteGrantsChanged()
 	s := tx.scratch()
 	s.change = k.head.AppendChange(s.change[:0], tx.now, added)
 	k.changeAccount(s.change)

@@ -124,8 +124,7 @@ func (g Grants) add(key, id []byte, units int64, keep bool) (added bool, err err
 // canKeep reports whether no node is known to be too old for kept units. They stay on the key's shard, so another one that
 // is down does not hold up a payment.
 func canKeep(tx *Tx) bool {
-	o, held := tx.b.(*Overlay)
-	return !held || o.Level >= policy.OverageLevel || (o.LevelUnsure && hasOverage(tx))
+	return tx.Level() >= policy.OverageLevel || tx.awaitsLevel(policy.OverageLevel)
 }
 
 // addMarked adds a valid grant under a policy that is marked for it.
@@ -172,10 +171,8 @@ func (g Grants) restateHistory(by *Policy, key []byte) {
 // store changes the account, the counter and the history in one step. last is the key's LastChecked.
 func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, err error) {
 	tx, p := g.tx, g.p
-	one := tx.scratch().one[:]
-	one[0] = Request{Key: key}
-	tx.b.lockKeys(tx, one)
-	defer func() { one[0] = Request{}; tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	tx.lockRecordsOf(key)
+	defer tx.unlockTogether()
 	if repeat, err := g.checkID(key, e); repeat || err != nil {
 		return false, err
 	}
@@ -241,20 +238,14 @@ func (tx *Tx) highestLimit(p *Policy, key []byte) int64 {
 func (g Grants) afford(key []byte, e *grants.Entry) error {
 	const accountBytes = 334 // with one entry
 	tx := g.tx
-	need, above := int64(recordBytes+accountBytes+len(key)+len(e.ID)), tx.ks.headroomOf(stepsOfReserve)
+	need := int64(recordBytes + accountBytes + len(key) + len(e.ID))
 	if tx.records(g.p) {
 		need += ledgerBytes(key, 0)
 	}
-	o, held := tx.b.(*Overlay)
-	switch {
-	case held && o.MaxSize > 0 && o.size+int(need) > o.MaxSize:
+	if tx.overflowsWriteSet(int(need)) {
 		return ErrTooLarge
-	case held:
-		return o.take(need, above)
-	case !tx.ks.budget.Fits(need, above):
-		return ErrOOM
 	}
-	return nil
+	return tx.claimMemory(need, tx.ks.headroomOf(stepsOfReserve))
 }
 
 // Count returns how many grants add to the limits of the policy's keys now, in all databases. It walks over the grants

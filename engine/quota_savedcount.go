@@ -16,9 +16,7 @@ import (
 // has grants, its account has their overage: see grants.Saved.
 
 // savesCounts reports whether all nodes of the shard can read saved counts.
-func savesCounts(tx *Tx) bool {
-	return FormatLevel-int(tx.levelsBehind) >= policy.SavedCountLevel && tx.hasKeyLevel(policy.SavedCountLevel)
-}
+func savesCounts(tx *Tx) bool { return tx.actsAtLevel(policy.SavedCountLevel) }
 
 // conversion is a counter that is about to leave its calendar window.
 type conversion struct {
@@ -33,9 +31,7 @@ func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *conversion {
 	if v.W[0] == 0 || !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || !savesCounts(tx) {
 		return nil
 	}
-	if d := &tx.direct; d.ahead.held > 0 {
-		d.drop(d.st) // a lookup would do it later, and so journal the conversion apart from the saved count
-	}
+	tx.endPrefetch() // a lookup would do it later, and so journal the conversion apart from the saved count
 	c := &tx.scratch().conversion
 	*c = conversion{counter: *v, next: next}
 	return c

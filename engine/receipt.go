@@ -38,13 +38,10 @@ func (tx *Tx) removeIn(first uint8, key []byte) int64 {
 
 // canFile returns an error if the transaction cannot store a receipt. It is called before anything is charged.
 func (tx *Tx) canFile() error {
-	o, held := tx.b.(*Overlay)
 	switch {
-	case !held:
-		return nil
-	case o.MaxSize > 0 && o.size > o.MaxSize:
+	case tx.overflowsWriteSet(0):
 		return ErrTooLarge
-	case o.access != alone && o.receipts.added > tx.ks.maxReceiptMemory() && tx.ks.MaxMemory() > 0:
+	case tx.inAtomic() && tx.pendingReceiptBytes() > tx.ks.maxReceiptMemory() && tx.ks.MaxMemory() > 0:
 		return errReceipts
 	}
 	return tx.canRead(limit.KindReceipt)
@@ -61,8 +58,8 @@ func (tx *Tx) findReceipt(name *receipt.Name) (r receipt.Receipt, ok bool) {
 
 func (tx *Tx) putReceipt(name *receipt.Name, r *receipt.Receipt) {
 	tx.findIn(codec.Receipts, name.Key())
-	if o, held := tx.b.(*Overlay); held && tx.v.Kind == limit.None {
-		o.receipts.added += receiptBytes
+	if tx.v.Kind == limit.None {
+		tx.addPendingReceiptBytes(receiptBytes)
 	}
 	tx.ks.useAccounts()
 	r.Store(&tx.v)

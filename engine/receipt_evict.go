@@ -55,19 +55,17 @@ func (tx *Tx) farOverBound() bool { return tx.receiptsExceed(17) }
 
 // receiptsExceed compares the receipts with so many sixteenths of their bound.
 func (tx *Tx) receiptsExceed(sixteenths int64) bool {
-	n, most := tx.ks.receipts.weight.Load(), tx.ks.maxReceiptMemory()
-	if o, held := tx.b.(*Overlay); held {
-		n += o.receipts.added
-	}
+	n := tx.ks.receipts.weight.Load() + tx.pendingReceiptBytes()
+	most := tx.ks.maxReceiptMemory()
 	return most > 0 && n > most+(sixteenths-16)*(most/16)
 }
 
 // evictLater is evictReceipts for a transaction that must keep its locks until End.
 func (tx *Tx) evictLater(added int64) {
-	if _, held := tx.b.(*Overlay); held {
-		tx.evictReceipts(added)
-	} else {
+	if tx.writesAtOnce() {
 		tx.unevicted += added
+	} else {
+		tx.evictReceipts(added)
 	}
 }
 
@@ -82,21 +80,18 @@ func (tx *Tx) evictReceipts(added int64) {
 	if !tx.overBound() {
 		return
 	}
-	o, held := tx.b.(*Overlay)
-	if held && o.access != alone { // Atomic must not lock other stripes, or run this twice
+	if tx.inAtomic() { // Atomic must not lock other stripes, or run this twice
 		ks, now := tx.ks, tx.now
 		tx.After(func() { ks.Begin(now).evictReceipts(added) })
 		return
 	}
 	defer tx.Select(tx.db)
 	// Each search must follow some progress, or one that finds only stale victims would repeat for ever.
-	for search := true; left > 0 && tx.overBound() && !(held && o.noVictims); {
+	for search := true; left > 0 && tx.overBound() && !tx.isOutOfVictims(); {
 		tx.b.release()
 		v, ok := tx.ks.receipts.victims.next(tx, &search)
 		if !ok {
-			if held {
-				o.noVictims = true // all others are not committed yet
-			}
+			tx.noteOutOfVictims()
 			break
 		}
 		tx.Select(v.db)

@@ -163,12 +163,11 @@ func (s *victims) search(tx *Tx) {
 			s.list, worst = s.list[:want], s.list[want-1].rank
 		}
 	}
-	o, held := tx.b.(*Overlay)
 	seen, db := 0, uint8(0)
 	visit := func(key []byte, value *limit.Value) {
 		v, ok := victimOf(db, value, tx.now)
 		seen++
-		if !ok || v.compare(worst) >= 0 || !tx.mayEvict(db, key) || (held && o.keys.find(ks.hash(key), db, key) >= 0) {
+		if !ok || v.compare(worst) >= 0 || !tx.mayEvict(db, key) || tx.isPending(db, key) {
 			return
 		}
 		if db >= codec.Resets {

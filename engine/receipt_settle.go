@@ -68,7 +68,7 @@ func (tx *Tx) counterName(key []byte, name *receipt.Name) []byte {
 
 func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 	tx.b.lockKeys(tx, one)
-	defer func() { tx.b.unlockKeys(tx) }() // lockKeys may have changed tx.b
+	defer tx.unlockTogether()
 	r := &one[0]
 	tx.b.find(tx, r.Key, true)
 	hasLeases := tx.v.Kind == limit.KindLeases

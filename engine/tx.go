@@ -12,11 +12,12 @@ import (
 // at once, which is enough for commands on single keys. For several keys it locks all their stripes. The other
 // backing is an Overlay, which keeps changes until others have agreed on them.
 type Tx struct {
-	b     backing
-	ks    *Keyspace
-	now   int64
-	ahead int64 // of the wall clock, ns: see SetAhead
-	db    uint8
+	b       backing
+	overlay *Overlay // b, if that is an Overlay; else nil. Only the files tx*.go may use this field
+	ks      *Keyspace
+	now     int64
+	ahead   int64 // of the wall clock, ns: see SetAhead
+	db      uint8
 
 	levelsBehind uint8 // of FormatLevel: see BeginRead
 
@@ -61,6 +62,7 @@ func (ks *Keyspace) BeginInto(tx *Tx, now int64) {
 	tx.direct.ks = ks
 	tx.direct.pending.decided, tx.direct.pending.emitted = 0, 0
 	tx.b = &tx.direct
+	tx.overlay = nil
 	tx.db = 0
 	tx.now, tx.ahead = min(max(now, ks.latest.Load()), limit.MaxTime), ks.ahead.Load()
 }
@@ -72,7 +74,7 @@ func (tx *Tx) Now() int64 { return tx.now }
 // CatchUp advances Now as the next key would, so that a TTL counts from its command and not from the start of a
 // pipeline. On an Overlay it does nothing.
 func (tx *Tx) CatchUp() {
-	if _, ok := tx.b.(*direct); ok {
+	if tx.locksKeyByKey() {
 		tx.now = max(tx.now, tx.ks.latest.Load())
 	}
 }
@@ -83,7 +85,7 @@ func (tx *Tx) Select(db uint8) { tx.db = db }
 // End releases the locks. The Tx can still be used, and then locks again.
 func (tx *Tx) End() {
 	tx.b.release()
-	if tx.unevicted > 0 && tx.b == backing(&tx.direct) {
+	if tx.unevicted > 0 && tx.locksKeyByKey() {
 		tx.evictReceipts(0)
 	}
 }

@@ -48,9 +48,11 @@ func (ks *Keyspace) Atomic(o *Overlay, now int64, f func(*Tx) bool) (kept bool) 
 // Exclusive reports whether others wait for this transaction, because it has locked its keys, or because all
 // wait for its batch. Long work should check it from time to time, and end soon if it is true.
 func (tx *Tx) Exclusive() bool {
-	o, ok := tx.b.(*Overlay)
-	return !ok || o.access != watched
+	return tx.overlay == nil || tx.overlay.access != watched
 }
+
+// inAtomic reports whether Atomic runs the transaction, and so may run it again.
+func (tx *Tx) inAtomic() bool { return tx.overlay != nil && tx.overlay.access != alone }
 
 // optimisticTries is how often f runs without locks before Atomic locks its keys.
 const optimisticTries = 4

@@ -29,6 +29,9 @@ type values interface {
 	startEmpty()
 	// remove deletes the key.
 	remove(tx *Tx, key []byte)
+
+	// flushDatabases empties the databases from first to last, and their hidden databases, at one instant.
+	flushDatabases(tx *Tx, first, last int)
 }
 
 // locks keep others away from keys, and make sure that the memory is enough for all of them.

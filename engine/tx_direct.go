@@ -170,6 +170,16 @@ func (d *direct) remove(tx *Tx, key []byte) {
 	}
 }
 
+func (d *direct) flushDatabases(tx *Tx, first, last int) {
+	tx.End()
+	d.ks.lockAll()
+	defer d.ks.unlockAll()
+	for _, base := range d.ks.databaseRanges() {
+		d.ks.flush(base+first, base+last)
+	}
+	d.ks.journalFlush(first, last)
+}
+
 func (d *direct) lock(n int) *stripe {
 	d.ks.stripes[n].mu.Lock()
 	return &d.ks.stripes[n]

@@ -7,9 +7,11 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
+// During a rolling upgrade, a transaction may write only what the oldest node can read. A single node has FormatLevel.
+
 // Level is the highest FormatLevel that the transaction may write: see Overlay.Level.
 func (tx *Tx) Level() int {
-	if o, ok := tx.b.(*Overlay); ok {
+	if o := tx.overlay; o != nil {
 		return o.Level
 	}
 	return FormatLevel
@@ -25,8 +27,19 @@ func (tx *Tx) canRead(k limit.Kind) error {
 
 // hasKeyLevel reports whether all nodes of this shard can read keys of that format level.
 func (tx *Tx) hasKeyLevel(level int) bool {
-	o, held := tx.b.(*Overlay)
-	return !held || level <= max(o.Level, o.KeyLevel)
+	o := tx.overlay
+	return o == nil || level <= max(o.Level, o.KeyLevel)
+}
+
+// actsAtLevel is hasKeyLevel for a feature that also changes the replies of reads: see BeginRead.
+func (tx *Tx) actsAtLevel(level int) bool {
+	return FormatLevel-int(tx.levelsBehind) >= level && tx.hasKeyLevel(level)
+}
+
+// awaitsLevel reports whether Level is below a format level only because some shards have not been heard from.
+func (tx *Tx) awaitsLevel(level int) bool {
+	o := tx.overlay
+	return o != nil && o.LevelUnsure && o.Level < level && o.KeyLevel >= level
 }
 
 // errUnheardShard is not ErrLevel, because after that an override replaces all others.
@@ -34,11 +47,10 @@ var errUnheardShard = errors.New("not every shard has answered since this leader
 
 // checkPlansLevel returns an error unless all nodes of all shards are known to have policy.PlansLevel.
 func (tx *Tx) checkPlansLevel() error {
-	o, held := tx.b.(*Overlay)
 	switch {
-	case !held || o.Level >= policy.PlansLevel:
+	case tx.Level() >= policy.PlansLevel:
 		return nil
-	case o.LevelUnsure && o.KeyLevel >= policy.PlansLevel:
+	case tx.awaitsLevel(policy.PlansLevel):
 		return errUnheardShard
 	}
 	return ErrLevel

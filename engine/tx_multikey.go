@@ -1,6 +1,9 @@
 package engine
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/limit"
@@ -12,6 +15,37 @@ type lockedKeys struct {
 	*direct
 	stripes stripeSet
 }
+
+// locksKeyByKey reports whether the transaction may release one key's lock when it finds the next key.
+func (tx *Tx) locksKeyByKey() bool {
+	_, isDirect := tx.b.(*direct)
+	return isDirect
+}
+
+// lockTogether locks keys until unlockTogether, in a transaction that locksKeyByKey. It returns the keys, and drops the
+// duplicates of a long list: the same key a million times must not block its neighbours.
+func (tx *Tx) lockTogether(keys [][]byte) [][]byte {
+	l := tx.direct.beginLocking(tx)
+	if len(keys) > scanStep {
+		keys = slices.CompactFunc(slices.SortedFunc(slices.Values(keys), bytes.Compare), bytes.Equal)
+	}
+	for _, key := range keys {
+		l.add(key)
+	}
+	l.lockAll(tx)
+	return keys
+}
+
+// lockRecordsOf locks a key's counter and its hidden records, and stops the transaction's time, until unlockTogether.
+func (tx *Tx) lockRecordsOf(key []byte) {
+	one := tx.scratch().one[:]
+	one[0] = Request{Key: key}
+	tx.b.lockKeys(tx, one)
+	one[0] = Request{}
+}
+
+// unlockTogether ends lockKeys, lockTogether or lockRecordsOf.
+func (tx *Tx) unlockTogether() { tx.b.unlockKeys(tx) }
 
 func (d *direct) lockKeys(tx *Tx, all []Request) {
 	l := d.beginLocking(tx)

@@ -114,7 +114,7 @@ func (ks *Keyspace) NewOverlay() *Overlay {
 // Apply does. Scan and Count of the transaction show only the committed state.
 func (o *Overlay) Begin(now int64) *Tx {
 	o.empty()
-	o.tx = Tx{b: o, ks: o.ks, now: min(max(now, o.ks.Latest(), 0), limit.MaxTime), ahead: o.ks.ahead.Load(), redis: o.tx.redis.resetForReuse()}
+	o.tx = Tx{b: o, overlay: o, ks: o.ks, now: min(max(now, o.ks.Latest(), 0), limit.MaxTime), ahead: o.ks.ahead.Load(), redis: o.tx.redis.resetForReuse()}
 	return &o.tx
 }
 
@@ -426,6 +426,12 @@ func (o *Overlay) editPolicies(change func(s *policy.Set) bool) {
 }
 
 func (o *Overlay) release() {}
+
+func (o *Overlay) flushDatabases(_ *Tx, first, last int) {
+	for _, base := range o.ks.databaseRanges() {
+		o.flush(base+first, base+last)
+	}
+}
 
 // flush empties databases. Earlier writes no longer count.
 func (o *Overlay) flush(first, last int) {

@@ -34,7 +34,7 @@ type ahead struct {
 // The locks are held until all these keys were used, or until End. They are taken in any order, so only the
 // first one may wait. A key whose lock is taken ends the group.
 func (tx *Tx) Ahead(keys [][]byte) int {
-	if tx.b != backing(&tx.direct) {
+	if !tx.locksKeyByKey() {
 		return len(keys) // it does not help other backings
 	}
 	d := &tx.direct
@@ -86,6 +86,20 @@ func (d *direct) announced(key []byte) bool {
 	}
 	d.drop(d.st)
 	return false
+}
+
+// reusePrefetchedKey lets the next lookup use the same key of Ahead as the last lookup.
+func (tx *Tx) reusePrefetchedKey() {
+	if a := &tx.direct.ahead; a.held > 0 {
+		a.next--
+	}
+}
+
+// endPrefetch releases the locks of Ahead, except the lock of the key that was found last.
+func (tx *Tx) endPrefetch() {
+	if d := &tx.direct; d.ahead.held > 0 {
+		d.drop(d.st)
+	}
 }
 
 // drop releases all locks but that of keep, which may be nil.

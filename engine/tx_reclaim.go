@@ -55,7 +55,7 @@ func (tx *Tx) storing(key []byte, put func() error) error {
 	if err != ErrOOM {
 		return err
 	}
-	if o, ok := tx.b.(*Overlay); ok {
+	if o := tx.overlay; o != nil {
 		if !tx.reclaim() {
 			return err
 		}

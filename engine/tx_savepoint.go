@@ -6,8 +6,8 @@ import "github.com/stint-dev/stint/engine/policy"
 // transaction; earlier writes stay. Only transactions of Atomic and of an Overlay have savepoints. f may use
 // more of them.
 func (tx *Tx) Savepoint(f func() bool) (kept bool) {
-	o, ok := tx.b.(*Overlay)
-	if !ok {
+	o := tx.overlay
+	if o == nil {
 		panic("engine: a Savepoint outside of an Overlay")
 	}
 	was, db, outer := o.state, tx.db, o.save
@@ -46,7 +46,7 @@ func (tx *Tx) Savepoint(f func() bool) (kept bool) {
 
 // ForgetReads is for the f of a Savepoint that will return false and whose result does not depend on what it
 // has read. Atomic then does not run it again if that has changed.
-func (tx *Tx) ForgetReads() { tx.b.(*Overlay).save.forget = true }
+func (tx *Tx) ForgetReads() { tx.overlay.save.forget = true }
 
 // savepoint is what a Savepoint needs to undo f.
 type savepoint struct {

@@ -39,8 +39,7 @@ func (tx *Tx) scratch() *scratch {
 		tx.redis = new(scratch)
 		tx.redis.value.Record = true
 	}
-	o, held := tx.b.(*Overlay)
-	tx.redis.value.Runs = !held || o.Level >= data.RunsLevel
+	tx.redis.value.Runs = tx.Level() >= data.RunsLevel
 	return tx.redis
 }
 
