@@ -44,12 +44,9 @@ func (tx *Tx) putLedger(key []byte, h *usagehistory.Head) {
 		tx.v = limit.Value{}
 		tx.b.startEmpty()
 	}
-	tx.db += codec.Ledgers
 	s := tx.scratch()
 	s.change = h.AppendChange(s.change[:0])
-	tx.change = limit.Change{Data: s.change}
-	_ = tx.changeObject(key, limit.KindLedger, limit.Params{})
-	tx.db -= codec.Ledgers
+	tx.changeIn(codec.Ledgers, key, limit.KindLedger, s.change)
 }
 
 // billed returns the calendar in which usage under p is recorded. An override's billing day and zone hold, but not its

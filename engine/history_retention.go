@@ -34,7 +34,7 @@ func (h Histories) ScanDue(cursor uint64, count int) (keys [][]byte, next uint64
 	stored := h.clockGaps()
 	tx.End()
 	defer tx.Select(db)
-	tx.Select(codec.Ledgers + db)
+	tx.selectHidden(codec.Ledgers)
 	visit := func(key []byte, v *limit.Value) {
 		packed, ok := v.Object.(*usagehistory.Stored)
 		if !ok || v.Expiry() <= tx.now || !tx.has(key) {
@@ -70,9 +70,7 @@ func (h Histories) Review(key []byte) {
 		return
 	}
 	if tx.goneOnOlderNodes(l) {
-		tx.db += codec.Ledgers
-		tx.b.remove(tx, key)
-		tx.db -= codec.Ledgers
+		tx.removeIn(codec.Ledgers, key)
 	} else if next := h.reviewed(key, l.Head()); next != l.Head() {
 		tx.putLedger(key, &next)
 	}

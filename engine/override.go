@@ -68,9 +68,9 @@ func (tx *Tx) findStack(p *Policy, key []byte, decide bool) (s layers.Stack, not
 		return s, nil
 	}
 	db := tx.db
-	tx.db = codec.Overrides
+	tx.Select(codec.Overrides)
 	tx.b.find(tx, key, decide)
-	tx.db = db
+	tx.Select(db)
 	tx.reusePrefetchedKey() // for the decision
 	if tx.v.Object == nil {
 		return s, nil

@@ -249,10 +249,7 @@ func (k *quota) storeHead(added *grants.Entry) {
 func (k *quota) changeAccount(change []byte) {
 	tx := k.tx
 	tx.findIn(codec.Grants, k.key)
-	tx.db += codec.Grants
-	tx.change = limit.Change{Data: change}
-	_ = tx.changeObject(k.key, limit.KindGrants, limit.Params{})
-	tx.db -= codec.Grants
+	tx.changeIn(codec.Grants, k.key, limit.KindGrants, change)
 }
 
 // storeGrants is storeHead that also puts the new grants into the limit of the counter, whose allowance and usage stay.

@@ -126,9 +126,9 @@ func (k *quota) storeSavedRecord(all savedcount.Counts, end savedcount.OverrideE
 	s := tx.scratch()
 	s.record = all.Append(end.Append(s.record[:0]))
 	tx.findIn(codec.Saved, k.key)
-	tx.db += codec.Saved
+	db := tx.selectHidden(codec.Saved)
 	_ = tx.storeText(k.key, s.record, max(all.Until(), end.Until))
-	tx.db -= codec.Saved
+	tx.Select(db)
 }
 
 // adoptSaved makes the account responsible for the overage of the counts that are or will be saved, because the key gets a

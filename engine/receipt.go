@@ -26,11 +26,9 @@ var (
 // errReceipts ends a script that would evict its own receipts. It is not ErrOOM, which a failure mode may turn into a pass.
 var errReceipts = errors.New("one script or transaction leaves more receipts than an eighth of the memory limit holds: split it")
 
-// removeIn removes the record that findIn has just looked for, and returns its weight.
-func (tx *Tx) removeIn(first uint8, key []byte) int64 {
-	tx.db += first
-	tx.b.remove(tx, key)
-	tx.db -= first
+// removeWeighed is removeIn for a record that counts against the bound of receipts, and returns its weight.
+func (tx *Tx) removeWeighed(first uint8, key []byte) int64 {
+	tx.removeIn(first, key)
 	weight := recordWeight(first, key)
 	tx.tallyReceipts(receiptTally{added: -weight})
 	return weight
@@ -139,9 +137,9 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 	is.Seq = min(max(tx.markIn(codec.Resets, r.Key)+1-is.At, 0), receipt.MaxSeq)
 	if r.Caller != nil {
 		is.Flags |= receipt.Elsewhere
-		tx.db += codec.Receipts
+		db := tx.selectHidden(codec.Receipts)
 		_ = tx.Set(r.receipt.Network(), networkIn(r.Key, r.Caller), is.Until)
-		tx.db -= codec.Receipts
+		tx.Select(db)
 		tx.tallyReceipts(receiptTally{added: networkBytes})
 	}
 	tx.putReceipt(&r.receipt, &is)
@@ -172,7 +170,7 @@ func (tx *Tx) dropReceipt(key, id []byte) bool {
 	if !ok || r.Flags&receipt.Settled != 0 {
 		return false
 	}
-	tx.removeIn(codec.Receipts, name.Key())
+	tx.removeWeighed(codec.Receipts, name.Key())
 	if r.Flags&receipt.Elsewhere != 0 {
 		tx.dropNetwork(name)
 	}
@@ -182,5 +180,5 @@ func (tx *Tx) dropReceipt(key, id []byte) bool {
 // dropNetwork removes the string of a receipt that is Elsewhere, and returns its weight.
 func (tx *Tx) dropNetwork(name *receipt.Name) int64 {
 	tx.findIn(codec.Receipts, name.Network())
-	return tx.removeIn(codec.Receipts, name.Network())
+	return tx.removeWeighed(codec.Receipts, name.Network())
 }

@@ -127,7 +127,7 @@ func (tx *Tx) evict(v victim) (freed int64) {
 		tx.tallyReceipts(receiptTally{evictedOpen: 1})
 		tx.ks.receipts.victims.lastOpen.Store(tx.Wall(tx.now))
 	}
-	freed = tx.removeIn(codec.Receipts, name.Key())
+	freed = tx.removeWeighed(codec.Receipts, name.Key())
 	if v.elsewhere && r.Flags&receipt.Settled == 0 { // Settle has dropped it
 		freed += tx.dropNetwork(name)
 	}

@@ -112,5 +112,5 @@ func (tx *Tx) evictMark(v victim) int64 {
 			return 0
 		}
 	}
-	return tx.removeIn(codec.Resets, v.key)
+	return tx.removeWeighed(codec.Resets, v.key)
 }

@@ -57,9 +57,9 @@ var errElsewhere = errors.New("the receipt is of another counter")
 
 // counterName returns the key of the counter of a receipt that is Elsewhere, or nil if that has just been evicted.
 func (tx *Tx) counterName(key []byte, name *receipt.Name) []byte {
-	tx.db += codec.Receipts
+	db := tx.selectHidden(codec.Receipts)
 	v, found, err := tx.Open(name.Network(), data.String)
-	tx.db -= codec.Receipts
+	tx.Select(db)
 	if !found || err != nil {
 		return nil
 	}
