@@ -19,6 +19,7 @@ type Tx struct {
 	ahead   int64 // of the wall clock, ns: see SetAhead
 	db      uint8
 
+	foundDB      uint8 // the database of the key that was found last: see checkCursor
 	levelsBehind uint8 // of FormatLevel: see BeginRead
 
 	byPolicy bool // the policy counts the decision

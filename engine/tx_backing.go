@@ -13,7 +13,7 @@ type backing interface {
 	policyTable
 }
 
-// values are the values of keys. Each write is to the last key that was found.
+// values are the values of keys. Each write is to the last key that was found: see checkCursor.
 type values interface {
 	// find reads the value under key, at the time of the transaction, into tx.v. If there is none or it is
 	// full, that is no value. decide means that this is a decision, and may first advance the time to the

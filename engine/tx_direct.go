@@ -52,6 +52,7 @@ func (d *direct) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	if decide {
 		st.latest, d.pending.decided = tx.now, tx.now
 	}
+	tx.foundDB = tx.db
 	t := st.tables[tx.db]
 	d.ref = table.NoRef
 	if t != nil {
@@ -77,6 +78,7 @@ func (d *direct) read(tx *Tx, t *table.Table) {
 
 // write runs f, which stores a value of kind k under the key that was found.
 func (d *direct) write(tx *Tx, key []byte, k limit.Kind, f func(*table.Table) error) error {
+	tx.assertCursorAt(key, d.hash)
 	force := d.reserved || tx.db > codec.Overrides // receipts and ledgers have bounds of their own
 	isNew, err := d.ref == table.NoRef, ErrOOM
 	if force || !isNew || tx.mayUseFreeSlot() {
@@ -159,6 +161,7 @@ func refusal(err error) error {
 }
 
 func (d *direct) remove(tx *Tx, key []byte) {
+	tx.assertCursorAt(key, d.hash)
 	if d.ref != table.NoRef {
 		t := d.st.tables[tx.db]
 		t.SetNow(tx.now) // so that expired leases are recognized

@@ -108,6 +108,7 @@ func (l *lockedKeys) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	if decide {
 		d.st.latest = tx.now // or an Atomic of an earlier time could mark a reset before this decision
 	}
+	tx.foundDB = tx.db
 	t := d.st.tables[tx.db]
 	d.ref = table.NoRef
 	if t != nil {

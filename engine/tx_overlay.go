@@ -199,6 +199,7 @@ func (o *Overlay) Append(dst []byte) []byte {
 
 // hold returns the held key of the last find, and adds it if necessary.
 func (o *Overlay) hold(tx *Tx, key []byte) *held {
+	tx.assertCursorAt(key, o.hash)
 	o.writes++
 	if o.at < 0 {
 		o.add(tx, key)
@@ -225,6 +226,7 @@ func (o *Overlay) find(tx *Tx, key []byte, decide bool) {
 	if decide && o.access != alone {
 		o.ks.Advance(tx.now)
 	}
+	tx.foundDB = tx.db
 	o.hash = o.ks.hash(key)
 	o.at = o.keys.find(o.hash, tx.db, key)
 	if o.at >= 0 {
