@@ -4,6 +4,7 @@ import (
 	"hash/maphash"
 
 	"github.com/stint-dev/stint/engine/internal/limitconflict"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -44,7 +45,8 @@ func (tx *Tx) outranked(key []byte, q *request) bool {
 // to both or to neither.
 func (tx *Tx) decideOutranked(key []byte, q *request) (limit.Result, error) {
 	id, longer, own := tx.disputeKey(key), *q, q.Request
-	longer.Limit, longer.Admit = tx.v.Limit, tx.v.Limit.A
+	longer.Limit = tx.v.Limit
+	longer.Admit = view.Units(tx.v.Limit)
 	if q.Mode != limit.Force {
 		own.Mode = limit.Peek
 		if q.Mode == limit.AtMost {

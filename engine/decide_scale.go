@@ -1,6 +1,9 @@
 package engine
 
-import "github.com/stint-dev/stint/engine/limit"
+import (
+	"github.com/stint-dev/stint/engine/internal/view"
+	"github.com/stint-dev/stint/engine/limit"
+)
 
 // bucketUnder returns the limit that the bucket which was found is to remember under p.
 //
@@ -15,9 +18,10 @@ func (tx *Tx) bucketUnder(p *Policy, cost int64, m limit.Mode) limit.Params {
 	if m == limit.AtMost {
 		cost = min(cost, 1)
 	}
-	if m != limit.Force && v.Kind.Algorithm() == p.Kind && v.Limit.A == p.Limit.A && limit.BucketLimitOf(v.Limit).FillNs() < scaled.FillNs() {
-		if used := p.Limit.A - v.Look(tx.now).Remaining; used+cost > p.Admits() {
-			if limit.BucketLimitOf(v.Limit).FillNs() < p.Window(tx.now) { // the policy's own rate was lowered too
+	stored := limit.BucketLimitOf(v.Limit)
+	if m != limit.Force && v.Kind.Algorithm() == p.Kind && stored.Capacity == view.Units(p.Limit) && stored.FillNs() < scaled.FillNs() {
+		if used := stored.Capacity - v.Look(tx.now).Remaining; used+cost > p.Admits() {
+			if stored.FillNs() < p.Window(tx.now) { // the policy's own rate was lowered too
 				return p.Limit
 			}
 			return v.Limit

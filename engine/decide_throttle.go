@@ -2,6 +2,7 @@ package engine
 
 import (
 	"github.com/stint-dev/stint/engine/internal/table"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -84,7 +85,7 @@ func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit
 		// The cost was above 0, so the bucket is not full.
 		t.PutBucket(d.ref, b)
 		if d.ks.journal != nil {
-			tx.v = limit.Value{Kind: kind, Limit: p, W: [3]int64{b.FullAt, b.Rem}}
+			tx.v = view.NewBucket(kind, p, b)
 			d.journalPut(tx, key)
 		}
 	}

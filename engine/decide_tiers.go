@@ -3,6 +3,7 @@ package engine
 import (
 	"bytes"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -29,13 +30,13 @@ func (tx *Tx) LastChecked(p *Policy, key []byte) (by *Policy, known bool) {
 	for in := range p.EachTier {
 		held := *in
 		applyStack(&held, &s)
-		held.Limit.A = withGrants(held.Limit.A, granted)
+		addGrants(&held.Limit, granted)
 		if sameLimit(&held, last) {
 			return tx.Holding(in, key), true
 		}
 	}
 	remembered := *own
-	remembered.Limit.A = last.A
+	view.SetUnits(&remembered.Limit, view.Units(last))
 	if p.Ceiling > 0 {
 		remembered.Limit = last
 	}
@@ -47,7 +48,7 @@ func sameLimit(p *Policy, stored limit.Params) bool {
 	if p.Kind <= limit.KindLeak {
 		return p.Limit == stored || limit.BucketLimitOf(p.Limit).Slowed(int64(p.Scale)).Params() == stored
 	}
-	return p.Limit.A == stored.A
+	return view.Units(p.Limit) == view.Units(stored)
 }
 
 // lastLimit returns the limit of the key's counter, or else that of its history in the running period.
@@ -65,7 +66,8 @@ func (tx *Tx) lastLimit(p *Policy, key []byte) (l limit.Params, found bool) {
 	undoInHistory(tx, by, &history)
 	period := history.Period
 	offset := GrantsOf(tx, p).open(key).limitOffset(&period)
-	return limit.Params{A: max(period.Limit-offset, 0)}, tx.CalendarNow() < period.End
+	view.SetUnits(&l, max(period.Limit-offset, 0))
+	return l, tx.CalendarNow() < period.End
 }
 
 // lastTier returns p under the tier of the key's last check, or nil if that is unknown. hidden says that an override has
@@ -123,9 +125,9 @@ func (tx *Tx) restateCounter(p *Policy, key []byte) {
 		tx.keepRateForLongDebt(&q)
 		_ = tx.charge(key, &q)
 	case p.Kind == limit.KindCalendar && hasOverage(tx):
-		k.restateCounter(p.Limit.A)
-	case p.Limit.A > 0 || isLifetime(v): // older releases read a limit of 0 in no other counter
-		v.Limit.A = p.Limit.A
+		k.restateCounter(view.Units(p.Limit))
+	case view.Units(p.Limit) > 0 || isLifetime(v): // older releases read a limit of 0 in no other counter
+		view.SetUnits(&v.Limit, view.Units(p.Limit))
 		_ = tx.b.put(tx, key)
 	}
 }
@@ -142,7 +144,7 @@ func (tx *Tx) keepRateForLongDebt(q *request) {
 	debt := limit.BucketLimitOf(q.Limit)
 	debt.Capacity = min(is.Limit-is.Remaining, q.Ceiling)
 	if debt.Check() == limit.ErrFill {
-		q.Limit.B, q.Limit.C = v.Limit.B, v.Limit.C
+		view.SetRate(&q.Limit, view.Rate(v.Limit))
 	}
 }
 

@@ -18,6 +18,30 @@
 //     pass the difference to SetAhead, which calendar windows follow.
 //   - With Options.Track, call Cut regularly, or the list of changed keys only grows.
 //
+// # Files
+//
+// A file's prefix names its subject, and the file without a second word has the subject's central type or path.
+//
+//	keyspace_  the stripes, databases, clock and hash slots; inspecting, scanning, deleting and expiring keys
+//	memory_    the memory limit, and the writes that may exceed it
+//	tx_        the transaction core: Tx, its two backings, locks, savepoints and format levels
+//	decide_    decisions: THROTTLE, policies, LimitAll, bans, leases, refunds, borrowing and tiers
+//	policy_    storing and editing policies, rules and revisions
+//	override_  the limits, exemptions and blocks of single keys and networks
+//	receipt_   request IDs: repeats, settlement and eviction
+//	quota_     calendar quotas: overage, grants, billing days, saved counts and undos
+//	history_   the usage that invoices are made from, and its gaps
+//	state_     encoding and restoring state: checkpoints, snapshots, the journal and replicated write sets
+//	redis_     Redis's own values, WATCH and TIME
+//	stats_     statistics, top keys, recent denials and events for the log
+//	model_     tests only: the reference models that the engine is compared with
+//
+// Three rules keep features apart from the core, and tests enforce them:
+//
+//   - A write goes to the record that was found last. After any other lookup, find the key again: see tx_cursor.go.
+//   - Features do not test for an Overlay. The files tx_pending.go and tx_formatlevel.go answer their questions.
+//   - The numbers of a stored limit or value are read through package view, and not by their position.
+//
 // # Locking
 //
 // The keys are spread over 64 stripes (Options.Shards), with a mutex each. Critical sections are short, and
@@ -75,6 +99,7 @@
 //	65–80  grants, likewise
 //	81     gaps in the recorded usage
 //	82     counts of unrecorded usage
+//	83–98  saved counts, under the name of their counter
 //
 // Each of the 16 databases has one of each range, and FLUSHDB empties those with it. Receipts and marks share an eighth
 // of MaxMemory, and victims are picked from a sample of 32,768 records. Floors are outside that bound, and take under 1

@@ -6,6 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -61,7 +62,7 @@ func (tx *Tx) billed(p *Policy) (by policy.Policy, own *Policy) {
 	if own == nil || own.Kind != limit.KindCalendar {
 		return by, p
 	}
-	by.Limit.C = own.Limit.C
+	view.SetPeriod(&by.Limit, view.Period(own.Limit))
 	return by, own
 }
 
@@ -81,7 +82,7 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grant
 	by, own := tx.billed(p)
 	h, missed := l.Head, grants.Usage{}
 	// The counter has what was used before HISTORY was set, or while it was off. One of a longer period cannot say when.
-	if !recordsUnder(l, p) && p.Limit.C <= by.Limit.C {
+	if !recordsUnder(l, p) && view.Period(p.Limit) <= view.Period(by.Limit) {
 		missed = tx.counted(p, key).Minus(taken)
 	}
 	shift := tx.calendarShift()
@@ -133,7 +134,7 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grant
 	}
 	h.Epoch = historyStamp(p)
 	h.Expires = max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
-	if p.Limit.C > by.Limit.C { // a counter that outlived its ledger would be recorded again
+	if view.Period(p.Limit) > view.Period(by.Limit) { // a counter that outlived its ledger would be recorded again
 		h.Expires = max(h.Expires, min(tx.calendarAt(&p.Policy, tx.now).End, limit.MaxBan))
 	}
 	return h

@@ -6,6 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/table"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -120,7 +121,9 @@ func (f *forecast) addKey(tallies map[*Policy]*tally, key []byte, packed *usageh
 	if f.isLongAfter(first.Start, l.Period.End) {
 		return // it has left
 	}
-	period, active, idle := p.Limit.C, l.Period.End-first.Start, max(f.at-l.Period.End, 0)
+	period := view.Period(p.Limit)
+	active := l.Period.End - first.Start
+	idle := max(f.at-l.Period.End, 0)
 	elapsed := max((active+period/2)/period+idle/period, stored+1)
 	kept := min(int64(p.History)+spareHistory, limit.MaxPeriod/period) * (stored + 1) / elapsed
 	growthTo := func(periods int64) int64 {

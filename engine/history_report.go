@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -36,7 +37,7 @@ func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 		u.Current = tx.advance(p, key, &l, grants.Usage{}).Period
 		GrantsOf(tx, own).open(key).describe(p, u)
 	}
-	u.Withheld = p.Limit.A - p.Admits()
+	u.Withheld = view.Units(p.Limit) - p.Admits()
 	u.Past = l.AppendPast(u.Past[:0])
 	if last := l.Period; last != (Period{}) && last.Start < u.Current.Start {
 		last.End = min(last.End, u.Current.Start)

@@ -3,6 +3,7 @@ package engine
 import (
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/loans"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -79,7 +80,7 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 		i.BanMs = millis(v.Ban - tx.now)
 		i.ResetMs = longer(i.ResetMs, i.BanMs)
 	}
-	if v.Kind == limit.KindCalendar && v.W[1] != 0 {
+	if v.Kind == limit.KindCalendar && view.Quota(v).StoresOverage() {
 		if !returned {
 			k.openByName(tx, key)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/layers"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -113,7 +114,7 @@ func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 		by = *p // a decision under it must still find the override
 	}
 	applyStack(&by, &s)
-	by.Limit.A = withGrants(by.Limit.A, tx.grantsUnder(&by, p, key))
+	addGrants(&by.Limit, tx.grantsUnder(&by, p, key))
 	unchanged := by.Limit == p.Limit && by.Day == p.Day && by.Zone == p.Zone
 	if unchanged && (under == nil || decides) {
 		return p
@@ -125,9 +126,9 @@ func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 func applyStack(p *Policy, s *layers.Stack) (exempt bool) {
 	e := s.Effect(p.Kind, p.Limit)
 	if p.Ceiling > 0 {
-		const anyRate = limit.MaxUnits // only the capacity matters, and a slow rate would bound that
-		highest := s.Effect(p.Kind, limit.Params{A: p.Ceiling, B: anyRate, C: 1})
-		p.Ceiling = max(p.Ceiling, highest.Limit.A)
+		anyRate := limit.Rate{Count: limit.MaxUnits, Period: 1} // only the capacity matters, and a slow rate would bound that
+		highest := s.Effect(p.Kind, limit.BucketLimit{Capacity: p.Ceiling, Rate: anyRate}.Params())
+		p.Ceiling = max(p.Ceiling, view.Units(highest.Limit))
 	}
 	p.Limit, p.Zone, p.Day = e.Limit, cmp.Or(e.Zone, p.Zone), cmp.Or(s.Day, p.Day)
 	return e.Exempt

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/engine/internal/loans"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -94,7 +95,7 @@ func (tx *Tx) putCopy(key []byte, v *limit.Value) error {
 	}
 	for i := range v.Log().Len() {
 		at, cost := v.Log().At(i)
-		if at+v.Limit.C <= tx.now {
+		if at+view.Period(v.Limit) <= tx.now {
 			continue
 		}
 		tx.change = limit.Change{Log: limit.LogChange{At: at, Cost: cost}}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -90,7 +91,7 @@ func findAccount(tx *Tx, p *Policy, key []byte) *grants.Account {
 func (k *quota) findCounter(decide bool) bool {
 	tx := k.tx
 	tx.b.find(tx, k.key, decide)
-	return tx.v.Kind == limit.KindCalendar && tx.now < tx.v.Limit.C
+	return tx.v.Kind == limit.KindCalendar && tx.now < view.End(tx.v.Limit)
 }
 
 // counterUsage returns the usage of the calendar window that was found.
@@ -141,7 +142,8 @@ func (k *quota) usageUnder(q *request, allowance int64) grants.Usage {
 			u = k.counterUsage()
 		}
 	default: // it does not say which of its units were overage
-		u = u.Add(v.As(limit.KindCalendar, q.Limit, k.tx.now).W[0], allowance)
+		converted := v.As(limit.KindCalendar, q.Limit, k.tx.now)
+		u = u.Add(view.Quota(&converted).Used(), allowance)
 		return k.completeUsage(u, 0, &q.Limit)
 	}
 	return k.completeUsage(u, u.Covered(), &q.Limit)
@@ -205,7 +207,7 @@ func (k *quota) storeCounter(u grants.Usage, exists bool) error {
 	k.inCounter = k.head.Supply()
 	u.Store(v, k.inCounter.Allowance(&v.Limit))
 	if !hasOverage(tx) {
-		v.W[1] = 0
+		view.Quota(v).DropOverage()
 	}
 	usual := tx.extra
 	if exists {
@@ -265,6 +267,6 @@ func (k *quota) storeGrants(added *grants.Entry) {
 // restateCounter gives the calendar window that was found another limit, and leaves its usage.
 func (k *quota) restateCounter(units int64) {
 	u := k.counterUsage()
-	k.tx.v.Limit.A = units
+	view.SetUnits(&k.tx.v.Limit, units)
 	_ = k.storeCounter(u, true)
 }

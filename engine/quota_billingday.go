@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/layers"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -33,7 +34,7 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 		storeReturned(tx, key)
 		// A grant may have opened the period, and would otherwise be in two rows.
 		if last, running := tx.lastLimit(p, key); running && hasOverage(tx) {
-			moveHistory(tx, by, key, last.A)
+			moveHistory(tx, by, key, view.Units(last))
 		}
 		return
 	}
@@ -44,7 +45,7 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	}
 	window := month.Params()
 	if hasOverage(tx) { // the grants may have paused
-		window.A = withGrants(k.inCounter.Allowance(&v.Limit), k.inCounter.In(&window))
+		view.SetUnits(&window, withGrants(k.inCounter.Allowance(&v.Limit), k.inCounter.In(&window)))
 	}
 	mark := tx.markForConversion(v.Kind, window, 0)
 	leaving := beginConversion(tx, v.Kind, &window)
@@ -67,12 +68,12 @@ func (tx *Tx) moveMonth(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	if mark > 0 {
 		tx.putMark(key, mark)
 	}
-	moveHistory(tx, by, key, window.A)
+	moveHistory(tx, by, key, view.Units(window))
 }
 
 // moveHistory gives the running period of a key the month of by. units is its limit, with its tier and its grants.
 func moveHistory(tx *Tx, by policy.Policy, key []byte, units int64) {
-	by.Limit.A = units
+	view.SetUnits(&by.Limit, units)
 	moved := policy.Inline(by)
 	if tx.records(&moved) {
 		tx.addUsage(&moved, key, charge{})

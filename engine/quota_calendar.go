@@ -2,6 +2,7 @@ package engine
 
 import (
 	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -36,7 +37,7 @@ func (tx *Tx) calendarUnder(p *policy.Policy) (l limit.CalendarLimit, same bool)
 	// Days have 23 to 25 hours and months 28 to 31 days. A greater difference is an edit of the period.
 	samePeriod := max(l.End-l.Start, length)-min(l.End-l.Start, length) <= length/8
 	switch {
-	case tx.v.Kind != limit.KindCalendar || tx.v.W[0] == 0 || tx.now >= old.End || old.End == l.End || !samePeriod:
+	case tx.v.Kind != limit.KindCalendar || view.Quota(&tx.v).Used() == 0 || tx.now >= old.End || old.End == l.End || !samePeriod:
 		return l, false
 	case old.Start > tx.now: // it was moved before, and computing it again would evict the zone's cached window
 		old.Limit = l.Limit
@@ -63,5 +64,5 @@ func windowAt(tx *Tx, p *Policy, at int64) grants.Window {
 
 // isLifetime reports whether v is a counter that never expires.
 func isLifetime(v *limit.Value) bool {
-	return v.Kind == limit.KindCalendar && v.Limit.C == limit.LifetimeEnd && v.W[0] > 0
+	return v.Kind == limit.KindCalendar && view.End(v.Limit) == limit.LifetimeEnd && view.Quota(v).Used() > 0
 }

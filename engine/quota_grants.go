@@ -8,6 +8,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -75,7 +76,7 @@ func (g Grants) HoldingWithoutKept(key []byte) *Policy {
 		return by
 	}
 	without := *by
-	without.Limit.A = max(by.Limit.A-k.head.Kept, 0)
+	view.SetUnits(&without.Limit, max(view.Units(by.Limit)-k.head.Kept, 0))
 	return &without
 }
 
@@ -145,7 +146,7 @@ func (g Grants) addMarked(key []byte, e *grants.Entry) (added bool, err error) {
 	if tier != nil {
 		by = *tx.Holding(tier, key)
 	} else {
-		by.Limit.A = withGrants(max(last.Limit.A-before, p.Limit.A), g.Units(key))
+		view.SetUnits(&by.Limit, withGrants(max(view.Units(last.Limit)-before, view.Units(p.Limit)), g.Units(key)))
 	}
 	if !hidden {
 		tx.restateCounter(&by, key)
@@ -161,7 +162,7 @@ func (g Grants) restateHistory(by *Policy, key []byte) {
 		return
 	}
 	h := tx.ledgerOf(key).Head
-	units := max(withGrants(by.Limit.A, g.open(key).limitOffset(&h.Period)), 0)
+	units := max(withGrants(view.Units(by.Limit), g.open(key).limitOffset(&h.Period)), 0)
 	if tx.CalendarNow() < h.Period.End && h.Period.Limit != units {
 		h.Period.Limit = units
 		tx.putLedger(key, &h)
@@ -229,8 +230,8 @@ func (g Grants) checkID(key []byte, e *grants.Entry) (repeat bool, err error) {
 func (tx *Tx) highestLimit(p *Policy, key []byte) int64 {
 	s, _ := tx.findStack(p, key, false)
 	highest := p.Limit
-	highest.A = p.HighestLimit()
-	return max(highest.A, s.Effect(p.Kind, highest).Limit.A)
+	view.SetUnits(&highest, p.HighestLimit())
+	return max(view.Units(highest), view.Units(s.Effect(p.Kind, highest).Limit))
 }
 
 // afford returns an error if a grant cannot be stored. Somebody has paid for it, so it may use the reserve,
@@ -272,3 +273,6 @@ func (g Grants) Count() (n int64) {
 func mayHaveGrants(p *Policy) bool { return p.HasGrants() && p.Kind == limit.KindCalendar }
 
 func withGrants(units, granted int64) int64 { return min(units+granted, limit.MaxUnits) }
+
+// addGrants raises a limit by granted units.
+func addGrants(l *limit.Params, granted int64) { view.SetUnits(l, withGrants(view.Units(*l), granted)) }

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -52,12 +53,12 @@ func (k *quota) enterPeriod(p *Policy, newDay bool) (length int64) {
 		standing = &own
 	}
 	old := limit.CalendarLimit{Start: h.Start, End: h.End}
-	tx.v = limit.Value{Kind: limit.KindCalendar, Limit: old.Params(), W: [3]int64{h.Total()}}
+	tx.v = view.NewQuota(old.Params(), h.Total())
 	var q request
 	tx.requestUnder(&q, standing, 0, limit.Peek, nil)
 	w := limit.CalendarLimitOf(q.Limit)
 	if w.Start == old.Start && w.End == old.End {
-		return standing.Limit.C
+		return view.Period(standing.Limit)
 	}
 	carries := old.End == 0 || q.SameWindow || (newDay && standing.BillingDay() > 0) || w.Convert(1, old, tx.now) > 0
 	next := grants.Window{Start: w.Start, End: w.End}
@@ -76,7 +77,7 @@ func (k *quota) enterPeriod(p *Policy, newDay bool) (length int64) {
 		h.Restore(k.running(0))
 	}
 	k.unstored = true
-	return standing.Limit.C
+	return view.Period(standing.Limit)
 }
 
 // followCalendar moves the count of a key into its period of now, as its next check would after an edit. Its grants have
@@ -91,13 +92,15 @@ func (k *quota) followCalendar(p *Policy) {
 	if !k.findCounter(true) {
 		return
 	}
-	by.Limit.A = tx.v.Limit.A
+	view.SetUnits(&by.Limit, view.Units(tx.v.Limit))
 	if hasOverage(tx) {
-		by.Limit.A = withGrants(k.inCounter.Allowance(&tx.v.Limit), k.head.Total())
+		view.SetUnits(&by.Limit, withGrants(k.inCounter.Allowance(&tx.v.Limit), k.head.Total()))
 	}
 	q := request{quota: k}
 	tx.requestUnder(&q, &by, 0, limit.Force, nil)
-	follows := q.Limit.C > tx.v.Limit.C || (q.Limit.C < tx.v.Limit.C && tx.v.Limit.C <= k.head.Saved.Until)
+	oldEnd := view.End(tx.v.Limit)
+	newEnd := view.End(q.Limit)
+	follows := newEnd > oldEnd || (newEnd < oldEnd && oldEnd <= k.head.Saved.Until)
 	_, saved := k.savedFor(&q.Limit)
 	if !follows || (saved && k.head.TracksOverage()) {
 		return
@@ -126,7 +129,7 @@ func moveGrants(tx *Tx, p *Policy, key []byte, newDay bool) {
 // openUnder is openRunning, and returns the units that grants add to by, which is p with the key's overrides. See
 // grants.Supply.PausesIn.
 func (k *quota) openUnder(tx *Tx, by, p *Policy, key []byte, m limit.Mode) int64 {
-	if by.Limit.C < k.openRunning(tx, p, key, m) {
+	if view.Period(by.Limit) < k.openRunning(tx, p, key, m) {
 		return 0
 	}
 	return k.head.Total()
@@ -153,6 +156,6 @@ func (tx *Tx) applyGrants(all []Request, m limit.Mode) {
 		}
 		r.quota = k
 		r.Policy = s.policyOf(i, len(all), r.Policy)
-		r.Policy.Limit.A = withGrants(r.Policy.Limit.A, units)
+		addGrants(&r.Policy.Limit, units)
 	}
 }

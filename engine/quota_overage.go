@@ -2,6 +2,7 @@ package engine
 
 import (
 	"github.com/stint-dev/stint/engine/internal/grants"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -11,9 +12,10 @@ import (
 // grants whose limit stays the same, and are allowed only within that.
 func mayMeetOverage(tx *Tx, q *request) bool {
 	v := &tx.v
+	counter := view.Quota(v)
 	edited := v.Limit != q.Limit && v.Kind != limit.None
-	forcedOver := q.Mode == limit.Force && (v.W[0]+q.Cost > q.Limit.A || v.Kind != limit.KindCalendar)
-	return (q.quota != nil || v.W[1] != 0 || edited || forcedOver || mayReturnTo(tx, &q.Limit)) && hasOverage(tx)
+	forcedOver := q.Mode == limit.Force && (counter.Used()+q.Cost > view.Units(q.Limit) || v.Kind != limit.KindCalendar)
+	return (q.quota != nil || counter.StoresOverage() || edited || forcedOver || mayReturnTo(tx, &q.Limit)) && hasOverage(tx)
 }
 
 // decideQuota decides on the value that was found, stores the result, and sets q.overage.
@@ -27,7 +29,7 @@ func decideQuota(tx *Tx, key []byte, q *request) (limit.Result, error) {
 		k.openByName(tx, key)
 		k.findCounter(false)
 	}
-	return k.decide(q, q.Limit.A)
+	return k.decide(q, view.Units(q.Limit))
 }
 
 func (k *quota) decide(q *request, allowance int64) (r limit.Result, err error) {
@@ -56,19 +58,22 @@ func (k *quota) decide(q *request, allowance int64) (r limit.Result, err error) 
 func (k *quota) decideWindow(q *request, u grants.Usage, allowance int64) (limit.Result, grants.Usage, error) {
 	tx, v := k.tx, &k.tx.v
 	counted := u.Used
-	if q.Limit.A > allowance {
+	if view.Units(q.Limit) > allowance {
 		counted -= u.Excess(allowance)
 	}
-	exists, stored, sameWindow := v.Kind != limit.None, v.W[0], q.SameWindow
-	v.W[0] = counted
+	counter := view.Quota(v)
+	exists := v.Kind != limit.None
+	stored := counter.Used()
+	sameWindow := q.SameWindow
+	counter.SetUsed(counted)
 	q.SameWindow = true // usageUnder has converted the count
 	r, store, _ := q.Decide(v, &tx.change, tx.now)
 	q.SameWindow = sameWindow
 	if !store {
-		v.W[0] = stored
+		counter.SetUsed(stored)
 		return r, u, nil
 	}
-	u = u.Add(v.W[0]-counted, allowance)
+	u = u.Add(counter.Used()-counted, allowance)
 	return r, u, k.storeCounter(u, exists)
 }
 
@@ -106,12 +111,13 @@ func (k *quota) allowsNextPeriod(q *request, allowance int64) bool {
 // The units come off the overage first, apart from those that an allowance has covered.
 func (k *quota) refund(units, covered int64, of limit.Taken) (r limit.Result, change grants.Usage, err error) {
 	tx, v := k.tx, &k.tx.v
+	counter := view.Quota(v)
 	window := v.Limit
 	before := k.completeCounterUsage()
-	v.W[0] = before.Used
+	counter.SetUsed(before.Used)
 	r, store := v.Refund(units, of, &tx.change, tx.now)
 	after := before.Minus(grants.Usage{Used: covered})
-	after = after.Add(v.W[0]-after.Used, 0)
+	after = after.Add(counter.Used()-after.Used, 0)
 	r.Remaining += k.excess(after, &v.Limit)
 	if !store {
 		return r, change, nil

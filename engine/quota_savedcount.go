@@ -5,6 +5,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/savedcount"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -28,7 +29,7 @@ type conversion struct {
 // be saved. The result is valid until the next call.
 func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *conversion {
 	v, next := &tx.v, grants.WindowOf(k, to)
-	if v.W[0] == 0 || !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || !savesCounts(tx) {
+	if view.Quota(v).Used() == 0 || !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || !savesCounts(tx) {
 		return nil
 	}
 	tx.endPrefetch() // a lookup would do it later, and so journal the conversion apart from the saved count

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/savedcount"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -13,7 +14,7 @@ import (
 // mayReturnTo reports whether a saved count may apply if the value that was found is checked in a calendar window.
 func mayReturnTo(tx *Tx, window *limit.Params) bool {
 	v := &tx.v
-	return tx.ks.saved.Load() && (v.Limit.C != window.C || v.Limit.B != window.B || v.W[0] == 0)
+	return tx.ks.saved.Load() && (view.End(v.Limit) != view.End(*window) || view.Start(v.Limit) != view.Start(*window) || view.Quota(v).Used() == 0)
 }
 
 // savedFor returns the count that the key, which was found, returns to in a calendar window.
@@ -79,7 +80,7 @@ func (k *quota) beginReturn(window *limit.Params, u grants.Usage) returning {
 // finishReturn drops the saved count if the counter was stored with it, and finds that again.
 func (k *quota) finishReturn(r returning) {
 	tx := k.tx
-	stored := k.findCounter(true) && tx.v.W[0] > 0 && grants.WindowOf(tx.v.Kind, &tx.v.Limit) == r.to
+	stored := k.findCounter(true) && view.Quota(&tx.v).Used() > 0 && grants.WindowOf(tx.v.Kind, &tx.v.Limit) == r.to
 	if !stored {
 		return
 	}
@@ -121,7 +122,7 @@ func (k *quota) findAsReturned(tx *Tx, key []byte) (returned bool) {
 		}
 		return false
 	}
-	q.Limit.A = withGrants(saved.Allowance, k.head.Supply().In(&q.Limit))
+	view.SetUnits(&q.Limit, withGrants(saved.Allowance, k.head.Supply().In(&q.Limit)))
 	u := k.usageUnder(&q, saved.Allowance)
 	tx.v = limit.Value{Kind: limit.KindCalendar, Limit: q.Limit, Ban: tx.v.Ban}
 	u.Store(&tx.v, saved.Allowance)
@@ -136,7 +137,7 @@ func (k *quota) findToInspect(tx *Tx, key []byte) (returned bool) {
 		return false
 	}
 	next := tx.v
-	if k.findCounter(false) && tx.v.W[0] == next.W[0] {
+	if k.findCounter(false) && view.Quota(&tx.v).Used() == view.Quota(&next).Used() {
 		return false
 	}
 	tx.v = next
@@ -152,7 +153,7 @@ func storeReturned(tx *Tx, key []byte) {
 		return
 	}
 	q := request{replace: true, quota: &tx.scratch().quota}
-	q.Request = limit.Request{Kind: limit.KindCalendar, Limit: tx.v.Limit, Admit: tx.v.Limit.A, Mode: limit.Force, CostFollows: true}
+	q.Request = limit.Request{Kind: limit.KindCalendar, Limit: tx.v.Limit, Admit: view.Units(tx.v.Limit), Mode: limit.Force, CostFollows: true}
 	if p := tx.policyOfCounter(key); p != nil {
 		q.quota.openRunning(tx, p, key, limit.Consume)
 		q.quota.findCounter(true)

@@ -3,6 +3,7 @@ package engine
 import (
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -68,7 +69,8 @@ func (s settlement) giveBack(units int64) (change grants.Usage, err error) {
 
 // coveredPart is grants.Usage.CoveredPart for the request. If the counter has lost the request, only the history knows the usage.
 func (s settlement) coveredPart(units int64, inCounter bool) int64 {
-	tx, allowance := s.tx, s.was.Limit.A
+	tx := s.tx
+	allowance := view.Units(s.was.Limit)
 	if inCounter {
 		if !s.findCounter(true) {
 			return 0
@@ -77,7 +79,7 @@ func (s settlement) coveredPart(units int64, inCounter bool) int64 {
 	}
 	history := tx.ledgerOf(s.key)
 	row, found := history.At(s.was.At, s.was.At-tx.calendarShift())
-	hasWholeWindow := found && row.Itemized && row.Start <= s.was.Limit.B
+	hasWholeWindow := found && row.Itemized && row.Start <= view.Start(s.was.Limit)
 	if !hasWholeWindow {
 		return 0
 	}
@@ -92,10 +94,10 @@ func (s settlement) chargePaused(units int64, c *charge) {
 	}
 	before := grants.Usage{Used: s.was.Taken}
 	if s.findCounter(true) {
-		before.Used = max(before.Used, s.tx.v.W[0]-c.counted.Used)
+		before.Used = max(before.Used, view.Quota(&s.tx.v).Used()-c.counted.Used)
 	}
 	before = s.completeUsage(before, 0, &s.was.Limit)
-	after := before.Add(units, s.was.Limit.A)
+	after := before.Add(units, view.Units(s.was.Limit))
 	s.storeOverage(after.Overage, &s.was.Limit)
 	c.counted = after.Minus(before)
 	c.late = false
@@ -106,7 +108,8 @@ func (s settlement) chargePaused(units int64, c *charge) {
 // where those matter it is at least that of the last check.
 func (k *quota) allowanceToSettle(window limit.Params) int64 {
 	tx := k.tx
-	p, last := tx.policyOfCounter(k.key), window.A
+	p := tx.policyOfCounter(k.key)
+	last := view.Units(window)
 	switch {
 	case k.findCounter(true):
 		last = k.inCounter.Allowance(&window)
@@ -118,14 +121,15 @@ func (k *quota) allowanceToSettle(window limit.Params) int64 {
 	}
 	stack, _ := tx.findStack(p, k.key, false)
 	now := stack.Effect(p.Kind, p.Limit)
-	length := min(window.C-window.B, limit.MaxPeriod)
-	samePeriod := max(length, now.Limit.C)/2 < min(length, now.Limit.C)
+	length := min(view.Length(window), limit.MaxPeriod)
+	period := view.Period(now.Limit)
+	samePeriod := max(length, period)/2 < min(length, period)
 	addresses, _ := tx.ks.addressOverridesOf(k.key)
 	switch {
 	case !samePeriod:
 		return last
 	case !now.Replaced && (p.HasTiers() || addresses.all.Load() > 0):
-		return max(last, now.Limit.A)
+		return max(last, view.Units(now.Limit))
 	}
-	return now.Limit.A
+	return view.Units(now.Limit)
 }

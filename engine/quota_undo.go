@@ -6,6 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/savedcount"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -43,7 +44,7 @@ func (k *quota) missedUndo(window *limit.Params) int64 {
 	}
 	at, isUndo := p.LastCalendarEdit()
 	// An override may explain either window, and the end of a network's override is not stored.
-	isUndo = isUndo && current.HasPeriodOf(grants.Window{End: p.Limit.C}) && !mayHaveNetworkLimit(p, k.key)
+	isUndo = isUndo && current.HasPeriodOf(grants.Window{End: view.Period(p.Limit)}) && !mayHaveNetworkLimit(p, k.key)
 	if ended := k.findOverrideEnd().At - tx.calendarShift(); ended > 0 && ended >= at {
 		at = ended
 		isUndo = ended <= tx.CalendarNow()
@@ -57,7 +58,7 @@ func (k *quota) missedUndo(window *limit.Params) int64 {
 // missedRenewal reports whether the count of the counter, which was found, has ended before a calendar window because of an undo.
 func (k *quota) missedRenewal(window *limit.Params) bool {
 	at := k.missedUndo(window)
-	return at > 0 && at+k.tx.calendarShift() < window.B
+	return at > 0 && at+k.tx.calendarShift() < view.Start(*window)
 }
 
 // findSavedFor is findSaved without the counts from before an undo, if the window w has begun since. A wrong billing day
@@ -85,7 +86,7 @@ func (k *quota) undoMissedByGrants(p *Policy) (at int64, period grants.Window) {
 	at += tx.calendarShift()
 	standing := standingPolicy(tx, p, k.key)
 	period = windowAt(tx, &standing, at)
-	if standing.Limit.C != p.Limit.C || k.head.Matches(period) {
+	if view.Period(standing.Limit) != view.Period(p.Limit) || k.head.Matches(period) {
 		return 0, period
 	}
 	return at, period

@@ -4,6 +4,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/layers"
 	"github.com/stint-dev/stint/engine/internal/savedcount"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -18,7 +19,7 @@ func endCalendarOverrides(tx *Tx, p *Policy, key []byte, old, next *layers.Stack
 	}
 	k := quota{tx: tx, key: key}
 	left := windowUnder(tx, p, old, tx.now, tx.now)
-	endsOverride := old.Effect(p.Kind, p.Limit).Replaced && next.Effect(p.Kind, p.Limit).Limit.C == p.Limit.C
+	endsOverride := old.Effect(p.Kind, p.Limit).Replaced && view.Period(next.Effect(p.Kind, p.Limit).Limit) == view.Period(p.Limit)
 	outlasts := left.Outlasts(windowUnder(tx, p, next, tx.now, tx.now))
 	if endsOverride && outlasts && k.findCounter(false) && grants.WindowOf(tx.v.Kind, &tx.v.Limit).Matches(left) {
 		convertQuota(tx, p, key)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -124,7 +125,7 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 	}
 	is.Limit = tx.chargedLimit(r, taken)
 	if r.quota != nil && hasOverage(tx) {
-		is.Limit.A = r.quota.head.Supply().Allowance(&is.Limit) // the grants may change before it is settled
+		view.SetUnits(&is.Limit, r.quota.head.Supply().Allowance(&is.Limit)) // the grants may change before it is settled
 	}
 	if r.Reason == ReasonExempt {
 		is.Flags |= receipt.Exempt | receipt.Waived

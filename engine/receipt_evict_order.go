@@ -10,6 +10,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -72,9 +73,11 @@ func victimOfReceipt(db uint8, r *receipt.Receipt, now int64) victim {
 
 // victimOf ranks a record of a database of receipts or resets, and reports whether it can be a victim.
 func victimOf(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
-	owner, until := (db-codec.Receipts)%Databases, value.W[0]
+	owner := (db - codec.Receipts) % Databases
+	mark := view.MarkOf(value)
+	until := mark.Until
 	if db >= codec.Resets {
-		v = victimOfMark(owner, value.W[1])
+		v = victimOfMark(owner, mark.At)
 		ok = !v.isCurrentMark(now)
 	} else if value.Kind == limit.KindReceipt {
 		r := receipt.Of(value)

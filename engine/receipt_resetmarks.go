@@ -6,6 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/limitconflict"
 	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -46,13 +47,13 @@ func (tx *Tx) markForConversion(k limit.Kind, to limit.Params, ceiling int64) (u
 	from, keeps := tx.v.Limit, false
 	switch k {
 	case limit.KindFixed, limit.KindSliding: // even a longer window may end sooner
-		keeps = to.C == from.C
+		keeps = view.Period(to) == view.Period(from)
 	case limit.KindCalendar:
-		keeps = to.C >= min(until, from.C) && limit.CalendarLimitOf(to).Convert(1, limit.CalendarLimitOf(from), tx.now) == 1
+		keeps = view.End(to) >= min(until, view.End(from)) && limit.CalendarLimitOf(to).Convert(1, limit.CalendarLimitOf(from), tx.now) == 1
 	default:
 		keeps = limitconflict.Window(k, to) >= limitconflict.Window(k, from)
 		if ceiling > 0 { // the bucket keeps its tokens, and not their share
-			keeps = from.A <= ceiling && !limit.BucketLimitOf(to).Faster(limit.BucketLimitOf(from))
+			keeps = view.Units(from) <= ceiling && !limit.BucketLimitOf(to).Faster(limit.BucketLimitOf(from))
 		}
 	}
 	if keeps {
@@ -82,12 +83,13 @@ func (tx *Tx) putMark(key []byte, until int64) {
 // markIn returns a mark or a floor, about its time in unix ns, or 0.
 func (tx *Tx) markIn(first uint8, key []byte) int64 {
 	tx.findIn(first, key)
-	return tx.v.W[1]
+	return view.MarkOf(&tx.v).At
 }
 
 // raiseMark raises the mark or floor that markIn has just looked for.
 func (tx *Tx) raiseMark(first uint8, key []byte, mark, until int64) {
-	tx.v = limit.Value{Kind: limit.KindNumber, W: [3]int64{max(tx.v.W[0], until, mark+1, tx.now+1), max(tx.v.W[1], mark)}}
+	old := view.MarkOf(&tx.v)
+	tx.v = view.Mark{At: max(old.At, mark), Until: max(old.Until, until, mark+1, tx.now+1)}.Value()
 	tx.putIn(first, key)
 }
 
@@ -104,7 +106,8 @@ func (tx *Tx) evictMark(v victim) int64 {
 		return 0
 	}
 	if mark > 0 {
-		until, floor := tx.v.W[0], &tx.scratch().name
+		until := view.MarkOf(&tx.v).Until
+		floor := &tx.scratch().name
 		*floor = receipt.NameOf(v.key, nil)
 		tx.markIn(codec.Receipts, floor.Floor())
 		tx.raiseMark(codec.Receipts, floor.Floor(), mark, until)

@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 	"github.com/stint-dev/stint/engine/internal/grants"
 	"github.com/stint-dev/stint/engine/internal/receipt"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -173,7 +174,8 @@ func (tx *Tx) stillInWindow(key []byte, r receipt.Receipt) bool {
 	case limit.KindCalendar:
 		w := limit.CalendarLimitOf(r.Limit)
 		if oldKind == limit.KindCalendar { // a billing day carries the count into a month that begins after the request
-			return tx.now < w.End && w.Start < old.C && w.Convert(1, limit.CalendarLimitOf(old), old.C-1) == 1
+			was := limit.CalendarLimitOf(old)
+			return tx.now < w.End && w.Start < was.End && w.Convert(1, was, was.End-1) == 1
 		}
 		return tx.now < w.End && w.Start <= r.At
 	}
@@ -191,20 +193,22 @@ func (tx *Tx) chargeMore(key []byte, r *receipt.Receipt, units int64, counted *g
 		return ErrWrongType
 	case kind == limit.KindLeases:
 		return nil // the policy limits concurrency by now, so no usage carries over
-	case kind == limit.None, kind == limit.KindCalendar && tx.now >= under.C: // a ban can keep an ended window
+	case kind == limit.None, kind == limit.KindCalendar && tx.now >= view.End(under): // a ban can keep an ended window
 		kind, under = r.Kind, r.Limit
 	}
-	if period := r.Limit.C; r.Kind == limit.KindSliding && kind == r.Kind && under.C == period && tx.now/period > r.At/period {
+	period := view.Period(r.Limit)
+	sameSlidingWindow := r.Kind == limit.KindSliding && kind == r.Kind && view.Period(under) == period
+	if sameSlidingWindow && tx.now/period > r.At/period {
 		return tx.chargePrevious(key, under, r.At-r.At%period, units)
 	}
-	q := request{Request: limit.Request{Kind: kind, Limit: under, Admit: under.A, Cost: units, Mode: limit.Force}, replace: true}
+	q := request{Request: limit.Request{Kind: kind, Limit: under, Admit: view.Units(under), Cost: units, Mode: limit.Force}, replace: true}
 	if kind != limit.KindCalendar {
 		return tx.charge(key, &q)
 	}
 	q.quota = &tx.scratch().quota
 	q.quota.openByName(tx, key)
 	if hasOverage(tx) {
-		q.Limit.A = withGrants(q.quota.allowanceToSettle(under), q.quota.head.Supply().In(&under))
+		view.SetUnits(&q.Limit, withGrants(q.quota.allowanceToSettle(under), q.quota.head.Supply().In(&under)))
 	}
 	q.quota.findCounter(true)
 	err := tx.charge(key, &q)
@@ -223,7 +227,7 @@ func (tx *Tx) chargePrevious(key []byte, under limit.Params, start, units int64)
 	} else if s.Start < start {
 		s = limit.Sliding{Start: start}
 	}
-	*count = max(*count, min(*count+units, under.A+limit.MaxUnits))
+	*count = max(*count, min(*count+units, view.Units(under)+limit.MaxUnits))
 	v.Kind, v.Limit = limit.KindSliding, under
 	v.SetSliding(s)
 	return tx.store(key, v.Kind, under)
@@ -244,7 +248,7 @@ func (tx *Tx) giveBack(key []byte, r *receipt.Receipt, units int64) error {
 		left := max(old.Capacity-old.Look(alone, tx.now).Remaining-min(of.Age, 1), 0)
 		units, of.Age = min(units, left), 0
 		if !tx.countsUnderTiers(key) {
-			units = shrunk(units, is.A, old.Capacity)
+			units = shrunk(units, view.Units(is), old.Capacity)
 		}
 	}
 	_, err := tx.refund(key, units, of)

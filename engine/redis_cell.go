@@ -1,6 +1,9 @@
 package engine
 
-import "github.com/stint-dev/stint/engine/limit"
+import (
+	"github.com/stint-dev/stint/engine/internal/view"
+	"github.com/stint-dev/stint/engine/limit"
+)
 
 // firstCellTime is the lowest number that is taken for a time of redis-cell: September 2001, in unix ns.
 const firstCellTime = 1_000_000_000 * secondNs
@@ -12,12 +15,12 @@ const firstCellTime = 1_000_000_000 * secondNs
 // Errors: ErrWrongType if the key holds anything else, ErrOOM. After an error nothing has changed.
 func (tx *Tx) AdoptCell(key []byte, l limit.BucketLimit) error {
 	tx.b.find(tx, key, true)
-	if tx.v.Kind != limit.KindNumber || tx.v.W[1] < firstCellTime || tx.v.Expiry() == Forever {
+	if tx.v.Kind != limit.KindNumber || view.NumberOf(&tx.v).Int < firstCellTime || tx.v.Expiry() == Forever {
 		return ErrWrongType
 	}
 	fullAt := tx.now + min(tx.v.Expiry()-tx.now, l.FillNs())
 	return tx.storing(key, func() error {
-		tx.v = limit.Value{Kind: limit.KindBucket, Limit: l.Params(), W: [3]int64{fullAt}}
+		tx.v = view.NewBucket(limit.KindBucket, l.Params(), limit.Bucket{FullAt: fullAt})
 		return tx.b.put(tx, key)
 	})
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/engine/internal/table"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -34,7 +35,7 @@ func (tx *Tx) Open(key []byte, t data.Type) (v *data.Value, found bool, err erro
 		return v, false, nil
 	case limit.KindNumber:
 		if t == data.String {
-			s.digits = data.AppendInt(s.digits[:0], tx.v.W[1])
+			s.digits = data.AppendInt(s.digits[:0], view.NumberOf(&tx.v).Int)
 			v.Open(t, s.digits)
 			return v, true, nil
 		}
@@ -141,7 +142,7 @@ func (tx *Tx) storeText(key, text []byte, until int64) error {
 
 func (tx *Tx) storeNumber(key []byte, n, until int64) error {
 	return tx.storing(key, func() error {
-		tx.v = limit.Value{Kind: limit.KindNumber, W: [3]int64{until, n}}
+		tx.v = view.Number{Int: n, Until: until}.Value()
 		return tx.b.put(tx, key)
 	})
 }
@@ -171,7 +172,7 @@ func (tx *Tx) Add(key []byte, by int64) (sum int64, err error) {
 				}
 				t.PutNumber(d.ref, sum)
 				if d.ks.journal != nil {
-					tx.v = limit.Value{Kind: limit.KindNumber, W: [3]int64{until, sum}}
+					tx.v = view.Number{Int: sum, Until: until}.Value()
 					d.journalPut(tx, key)
 				}
 				return sum, nil
@@ -185,7 +186,9 @@ func (tx *Tx) Add(key []byte, by int64) (sum int64, err error) {
 	switch tx.v.Kind {
 	case limit.None:
 	case limit.KindNumber:
-		until, sum = tx.v.W[0], tx.v.W[1]
+		stored := view.NumberOf(&tx.v)
+		until = stored.Until
+		sum = stored.Int
 	case limit.KindData:
 		if tx.v.Object.(*data.Object).Type() == data.String {
 			return 0, ErrNotInteger
@@ -222,7 +225,7 @@ func (tx *Tx) Expire(key []byte, until int64) error {
 		return nil
 	}
 	if tx.v.Kind == limit.KindNumber {
-		return tx.storeNumber(key, tx.v.W[1], until)
+		return tx.storeNumber(key, view.NumberOf(&tx.v).Int, until)
 	}
 	s := tx.scratch()
 	s.change = data.AppendLife(s.change[:0], until)
@@ -249,7 +252,7 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 	until := tx.v.Expiry()
 	err = tx.withHeadroom(stepsToGrow, func() error {
 		if tx.v.Kind == limit.KindNumber {
-			n := tx.v.W[1]
+			n := view.NumberOf(&tx.v).Int
 			tx.b.find(tx, to, true)
 			return tx.storeNumber(to, n, until)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/internal/savedcount"
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -84,26 +85,30 @@ func (s shift) value(db uint8, v *limit.Value) {
 		v.SetBucket(s.bucket(v.Bucket()))
 	case limit.KindFixed, limit.KindSliding:
 		r := v.Look(s.from)
-		used, start := min(r.Limit-r.Remaining, 2*limit.MaxUnits), s.to-s.to%v.Limit.C
+		used := min(r.Limit-r.Remaining, 2*limit.MaxUnits)
+		start := s.to - s.to%view.Period(v.Limit)
 		switch {
 		case used == 0:
-			v.W = [3]int64{}
+			view.ClearUsage(v)
 		case v.Kind == limit.KindFixed:
 			v.SetFixed(limit.Fixed{Start: start, Count: used})
 		default:
 			v.SetSliding(limit.Sliding{Start: start, Cur: used})
 		}
 	case limit.KindCalendar:
-		if v.Limit.C <= s.from {
-			v.W = [3]int64{}
+		if view.End(v.Limit) <= s.from {
+			view.ClearUsage(v)
 		}
 		// The next decision aligns it with the calendar again.
 		s.window(&v.Limit)
 	case limit.KindNumber:
-		v.W[0] = s.at(v.W[0])
 		if db > codec.Overrides {
-			// A reset mark. Requests move with their windows, so it must cover all of them for all their lives.
-			v.W[0], v.W[1] = s.to+MaxReceiptTTL, max(s.at(v.W[1]), s.to)
+			// Requests move with their windows, so a reset mark must cover all requests for all their lives.
+			*v = view.Mark{At: max(s.at(view.MarkOf(v).At), s.to), Until: s.to + MaxReceiptTTL}.Value()
+		} else {
+			n := view.NumberOf(v)
+			n.Until = s.at(n.Until)
+			*v = n.Value()
 		}
 	case limit.KindLayers:
 		v.Object.(*layers.Record).Shift(s.at)
@@ -116,7 +121,7 @@ func (s shift) value(db uint8, v *limit.Value) {
 	case limit.KindLog:
 		old, moved := v.Log(), new(limit.Log)
 		for i := range old.Len() {
-			if at, cost := old.At(i); at+v.Limit.C > s.from {
+			if at, cost := old.At(i); at+view.Period(v.Limit) > s.from {
 				moved.Apply(limit.LogChange{At: s.at(at), Cost: cost})
 			}
 		}
@@ -209,16 +214,19 @@ func appendPutGap(dst, key []byte, g gap.Gap) []byte {
 
 // window moves the bounds of a calendar window.
 func (s shift) window(l *limit.Params) {
-	if l.C == limit.LifetimeEnd {
+	w := limit.CalendarLimitOf(*l)
+	if w.End == limit.LifetimeEnd {
 		return
 	}
-	l.B, l.C = s.at(l.B)/secondNs*secondNs, (max(s.at(l.C), 1)+secondNs-1)/secondNs*secondNs
+	w.Start = s.at(w.Start) / secondNs * secondNs
+	w.End = (max(s.at(w.End), 1) + secondNs - 1) / secondNs * secondNs
+	*l = w.Params()
 }
 
 // receipt keeps a request in the current window if and only if it was there.
 func (s shift) receipt(r *receipt.Receipt) {
 	at := min(s.at(r.At), limit.MaxTime)
-	switch period := r.Limit.C; {
+	switch period := view.Period(r.Limit); {
 	case r.Kind == limit.KindCalendar:
 		s.window(&r.Limit)
 	case r.Kind != limit.KindFixed && r.Kind != limit.KindSliding:

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -19,7 +20,7 @@ const BillingLevel = 6
 
 // monthly reports whether a limit is a calendar window of a month.
 func monthly(kind limit.Kind, l limit.Params) bool {
-	return kind == limit.KindCalendar && periodOf(l.C).unit == calendar.Month
+	return kind == limit.KindCalendar && periodOf(view.Period(l)).unit == calendar.Month
 }
 
 // BillingDay is the day on which the policy's months begin, 1 to 31, or 0 if it does not count by calendar months.
@@ -114,12 +115,11 @@ const overrideFormat2 = 2
 
 func (o *Override) appendWithDay(dst []byte, mark int64) []byte {
 	dst = append(dst, overrideFormat2, byte(o.Rule))
-	numbers := []int64{mark, int64(o.Day), o.Until, o.Limit.A, o.Limit.B, o.Limit.C}
-	if o.Rule != OtherLimit {
-		numbers = numbers[:3]
-	}
-	for _, x := range numbers {
+	for _, x := range [...]int64{mark, int64(o.Day), o.Until} {
 		dst = binary.AppendUvarint(dst, uint64(x))
+	}
+	if o.Rule == OtherLimit {
+		dst = appendLimit(dst, o.Limit)
 	}
 	if o.Zone == nil {
 		dst = append(dst, 0)
@@ -140,7 +140,7 @@ func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
 	switch o.Rule {
 	case Open, Block, SameLimit:
 	case OtherLimit:
-		b = o.decodeLimit(b)
+		b = decodeLimit(b, &o.Limit)
 		if checkLimit(limit.KindCalendar, o.Limit) != nil {
 			return nil, false
 		}

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -36,16 +37,16 @@ func (p *Policy) At(now int64) limit.Params {
 	if p.Kind != limit.KindCalendar {
 		return p.Limit
 	}
-	if p.Limit.C == lifetimeLength {
-		return limit.CalendarLimit{Limit: p.Limit.A, Start: p.since * 1e9, End: limit.LifetimeEnd}.Params()
+	if view.Period(p.Limit) == lifetimeLength {
+		return limit.CalendarLimit{Limit: view.Units(p.Limit), Start: p.since * 1e9, End: limit.LifetimeEnd}.Params()
 	}
 	var s calendar.Span
-	if unit := periodOf(p.Limit.C).unit; unit == calendar.Month && p.Day > 1 {
+	if unit := periodOf(view.Period(p.Limit)).unit; unit == calendar.Month && p.Day > 1 {
 		s = p.Zone.MonthFrom(int(p.Day), now)
 	} else {
 		s = p.Zone.At(unit, now)
 	}
-	return limit.CalendarLimit{Limit: p.Limit.A, Start: s.Start, End: s.End}.Params()
+	return limit.CalendarLimit{Limit: view.Units(p.Limit), Start: s.Start, End: s.End}.Params()
 }
 
 // parseZone reads the argument of TZ.

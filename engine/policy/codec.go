@@ -253,3 +253,19 @@ func Decode(b []byte) (Policy, error) {
 	}
 	return p, nil
 }
+
+// appendLimit encodes the limit of a tier or an override.
+func appendLimit(dst []byte, l limit.Params) []byte {
+	for _, x := range [...]int64{l.A, l.B, l.C} {
+		dst = binary.AppendUvarint(dst, uint64(x))
+	}
+	return dst
+}
+
+// decodeLimit is the inverse of appendLimit. It returns the bytes after the limit, or nil if b is corrupt.
+func decodeLimit(b []byte, l *limit.Params) []byte {
+	l.A, b = number(b)
+	l.B, b = number(b)
+	l.C, b = number(b)
+	return b
+}

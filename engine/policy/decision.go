@@ -3,6 +3,7 @@ package policy
 import (
 	"math/rand/v2"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -59,10 +60,11 @@ func (p *Policy) Title() string {
 
 // Admits is the limit that is admitted against: Scale percent of it, but at least 1 of a limit above 0.
 func (p *Policy) Admits() int64 {
+	units := view.Units(p.Limit)
 	if p.Scale == 100 {
-		return p.Limit.A
+		return units
 	}
-	return max(min(p.Limit.A, 1), p.Limit.A/100*int64(p.Scale)+p.Limit.A%100*int64(p.Scale)/100)
+	return max(min(units, 1), units/100*int64(p.Scale)+units%100*int64(p.Scale)/100)
 }
 
 // Bans says whether a ban stands in the way of a request under the policy.

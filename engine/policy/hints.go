@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -35,10 +36,10 @@ func wantPeriodOr(arg []byte, ifEndless string) string {
 
 // Warning says why a valid limit may allow less than it states, or is "".
 func (p *Policy) Warning() string {
-	if p.Kind != limit.KindLeases || p.Limit.A <= limit.MaxLeases {
+	if p.Kind != limit.KindLeases || view.Units(p.Limit) <= limit.MaxLeases {
 		return ""
 	}
-	return fmt.Sprintf("a key holds at most %d leases, so requests of cost 1 are denied before the limit of %d: lower it, or spread the leases over several keys", limit.MaxLeases, p.Limit.A)
+	return fmt.Sprintf("a key holds at most %d leases, so requests of cost 1 are denied before the limit of %d: lower it, or spread the leases over several keys", limit.MaxLeases, view.Units(p.Limit))
 }
 
 func hint(arg []byte) string {

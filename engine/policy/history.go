@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -121,7 +122,7 @@ func (s *Set) recordingOf(p *Policy, old *Named) recording {
 // recordingAfterEdit returns the recording of p, with today's date if next has another calendar.
 func (p *Policy) recordingAfterEdit(next *Policy, now int64) recording {
 	r := p.recording
-	edited := p.Limit.C != next.Limit.C || p.Day != next.Day || p.Zone != next.Zone
+	edited := view.Period(p.Limit) != view.Period(next.Limit) || p.Day != next.Day || p.Zone != next.Zone
 	if edited && p.hasPeriods() {
 		r.edited = p.Today(now)
 	}
@@ -153,7 +154,8 @@ func (p *Policy) Today(now int64) calendar.Date { return max(p.Zone.Date(now), p
 // HistoryStart returns the beginning of the oldest period that a calendar window keeps at now, both unix ns of the wall
 // clock. Without History that is the current one.
 func (p *Policy) HistoryStart(now int64) int64 {
-	w, mean := limit.CalendarLimitOf(p.At(now)), periodOf(p.Limit.C).mean
+	w := limit.CalendarLimitOf(p.At(now))
+	mean := periodOf(view.Period(p.Limit)).mean
 	middle := w.Start + (w.End-w.Start)/2
 	if int64(p.History) > middle/mean {
 		return 0

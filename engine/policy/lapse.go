@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -65,7 +66,8 @@ func (p *Policy) Retention() int64 {
 	if p.History == 0 {
 		return 0
 	}
-	longest := p.Limit.C + p.Limit.C/30 // a month of 31 days, or a leap year
+	usual := view.Period(p.Limit)
+	longest := usual + usual/30 // a month of 31 days, or a leap year
 	return min(int64(p.History)+1, limit.MaxPeriod/longest)*longest + 2*dayNs
 }
 

@@ -3,6 +3,7 @@ package policy
 import (
 	"errors"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -15,7 +16,7 @@ const lifetimeLength = limit.MaxPeriod / 1_000_000_000 * 1_000_000_000
 const errLifetimeHistory = "a lifetime quota has no past periods, so it cannot have a HISTORY"
 
 func isLifetime(kind limit.Kind, l limit.Params) bool {
-	return kind == limit.KindCalendar && l.C == lifetimeLength
+	return kind == limit.KindCalendar && view.Period(l) == lifetimeLength
 }
 
 // IsLifetime reports whether the policy is a calendar window that never renews.

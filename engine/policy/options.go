@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -70,7 +71,7 @@ func findOption(word []byte) int {
 // defaults, and the tiers, always written alike. For a policy that Check accepts, Parse gives
 // it back, but for File.
 func (p *Policy) Words() []string {
-	words := []string{p.Algorithm(), strconv.FormatInt(p.Limit.A, 10), Pace(p.Kind, p.Limit)}
+	words := []string{p.Algorithm(), strconv.FormatInt(view.Units(p.Limit), 10), Pace(p.Kind, p.Limit)}
 	for i := range options {
 		if w := options[i].words(p); w != nil {
 			words = append(append(words, strings.ToUpper(options[i].word)), w...)
@@ -86,9 +87,9 @@ func Pace(k limit.Kind, p limit.Params) string {
 	case limit.KindBucket, limit.KindLeak:
 		return limit.BucketLimitOf(p).Rate.String()
 	case limit.KindCalendar:
-		return periodOf(p.C - p.B).word
+		return periodOf(view.Length(p)).word
 	}
-	return limit.PeriodString(p.C)
+	return limit.PeriodString(view.Period(p))
 }
 
 func parseUnit(p *Policy, args [][]byte) *Error {

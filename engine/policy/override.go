@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -73,9 +74,7 @@ func (o *Override) Append(dst []byte, mark int64) []byte {
 	}
 	dst = binary.AppendUvarint(append(dst, overrideFormat, byte(rule)), uint64(mark))
 	if o.Rule == OtherLimit {
-		for _, x := range [...]int64{o.Limit.A, o.Limit.B, o.Limit.C} {
-			dst = binary.AppendUvarint(dst, uint64(x))
-		}
+		dst = appendLimit(dst, o.Limit)
 	}
 	if o.Zone != nil {
 		dst = appendZone(dst, o.Zone)
@@ -102,7 +101,7 @@ func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 	case Open, Block:
 		return b, true
 	case OtherLimit, otherZone:
-		b = o.decodeLimit(b)
+		b = decodeLimit(b, &o.Limit)
 		if o.Rule == otherZone {
 			o.Rule = OtherLimit
 			o.Zone, b = storedZone(b)
@@ -110,14 +109,6 @@ func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 		return b, b != nil && o.Suits(p)
 	}
 	return nil, false
-}
-
-// decodeLimit reads the limit and returns the bytes after it, or nil.
-func (o *Override) decodeLimit(b []byte) []byte {
-	o.Limit.A, b = number(b)
-	o.Limit.B, b = number(b)
-	o.Limit.C, b = number(b)
-	return b
 }
 
 // Owns reports whether b, which Override.Append wrote, has the mark of the policy.
@@ -160,9 +151,9 @@ func (o *Override) Words(p *Policy) []string {
 	case Block:
 		return []string{"BLOCK"}
 	case Times:
-		return []string{"x" + strconv.FormatInt(o.Limit.A, 10)}
+		return []string{"x" + strconv.FormatInt(view.Raise(o.Limit), 10)}
 	case Plus:
-		return []string{"+" + strconv.FormatInt(o.Limit.A, 10)}
+		return []string{"+" + strconv.FormatInt(view.Raise(o.Limit), 10)}
 	case SameLimit:
 		words := []string{"DAY", strconv.Itoa(int(o.Day))}
 		if o.Zone != nil {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -111,7 +112,7 @@ func (o *Override) parseRaise(word []byte) *Error {
 	if !ok || n == 0 {
 		return invalid(0, "raise", word, "x or + and "+wantUnits)
 	}
-	o.Limit.A = n
+	view.SetRaise(&o.Limit, n)
 	return nil
 }
 

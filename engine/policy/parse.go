@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -59,7 +60,7 @@ func ParseInline(b []byte, p *Policy) *Error {
 	if isLifetime(a.kind, l) {
 		return &Error{Text: "a lifetime quota cannot be written out: make a policy of it with POLICY SET", Index: -1}
 	}
-	if l.A == 0 {
+	if view.Units(l) == 0 {
 		return invalid(-1, a.params[0], first, wantUnitsOrPolicy)
 	}
 	*p = Policy{Kind: a.kind, Limit: l, Scale: 100}
@@ -178,7 +179,7 @@ func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
 	if a.kind == limit.KindCalendar {
 		for _, p := range calendarPeriods {
 			if isWord(second, p.word) {
-				return limit.Params{A: units, C: p.usual}, nil
+				return limit.WindowLimit{Limit: units, Period: p.usual}.Params(), nil
 			}
 		}
 		return limit.Params{}, invalid(2, a.params[1], second, wantCalendar+endlessHint(second, endlessQuota))
@@ -190,7 +191,7 @@ func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
 	if !ok {
 		return limit.Params{}, invalid(2, a.params[1], second, wantPeriodOr(second, endlessQuota))
 	}
-	return limit.Params{A: units, C: period}, nil
+	return limit.WindowLimit{Limit: units, Period: period}.Params(), nil
 }
 
 // tooFew is the error for a word that lacks some of what has to follow it.

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -177,23 +178,23 @@ func (p *Policy) Check() error {
 }
 
 func checkLimit(kind limit.Kind, p limit.Params) error {
-	if p.C%limit.MinPeriod != 0 {
-		return fmt.Errorf("a period must be whole milliseconds, not %d ns", p.C)
+	if view.Period(p)%limit.MinPeriod != 0 {
+		return fmt.Errorf("a period must be whole milliseconds, not %d ns", view.Period(p))
 	}
 	switch kind {
 	case limit.KindBucket, limit.KindLeak:
 		return limit.BucketLimitOf(p).Check()
 	case limit.KindFixed, limit.KindSliding, limit.KindLog, limit.KindLeases:
-		if p.B != 0 {
+		if view.Rate(p).Count != 0 {
 			return fmt.Errorf("%s has no rate", (&Policy{Kind: kind}).Algorithm())
 		}
 		// A lease's time to live has the bounds of a period.
 		return limit.WindowLimitOf(p).Check(kind)
 	case limit.KindCalendar:
-		if p.B != 0 || p.C != periodOf(p.C).usual {
+		if view.Rate(p).Count != 0 || view.Period(p) != periodOf(view.Period(p)).usual {
 			return errors.New("a calendar window is a day, week, month, year or lifetime")
 		}
-		if p.A == 0 {
+		if view.Units(p) == 0 {
 			return nil
 		}
 		return limit.WindowLimitOf(p).Check(kind)
@@ -223,7 +224,7 @@ func (p *Policy) Window(now int64) int64 {
 	case limit.KindBucket, limit.KindLeak:
 		return limit.BucketLimitOf(p.Limit).FillNs()
 	case limit.KindFixed, limit.KindSliding, limit.KindLog:
-		return p.Limit.C
+		return view.Period(p.Limit)
 	case limit.KindCalendar:
 		if p.IsLifetime() {
 			return 0

@@ -3,11 +3,11 @@ package policy
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -40,9 +40,7 @@ func packTiers(all []Tier) Tiers {
 	var b []byte
 	for _, t := range all {
 		b = append(append(b, byte(len(t.Name))), t.Name...)
-		for _, x := range [...]int64{t.Limit.A, t.Limit.B, t.Limit.C} {
-			b = binary.AppendUvarint(b, uint64(x))
-		}
+		b = appendLimit(b, t.Limit)
 	}
 	return Tiers{string(b)}
 }
@@ -52,9 +50,7 @@ func (t Tiers) All() (all []Tier) {
 	for b := []byte(t.packed); len(b) > 0 && int(b[0]) < len(b); {
 		end := 1 + int(b[0])
 		tier := Tier{Name: string(b[1:end])}
-		tier.Limit.A, b = number(b[end:])
-		tier.Limit.B, b = number(b)
-		tier.Limit.C, b = number(b)
+		b = decodeLimit(b[end:], &tier.Limit)
 		all = append(all, tier)
 	}
 	return all
@@ -65,7 +61,12 @@ func (p *Policy) HasTiers() bool { return p.Tiers.packed != "" }
 
 // LimitOf returns the whole limit of one of the policy's tiers.
 func (p *Policy) LimitOf(t Tier) limit.Params {
-	return limit.Params{A: cmp.Or(t.Limit.A, p.Limit.A), B: cmp.Or(t.Limit.B, p.Limit.B), C: cmp.Or(t.Limit.C, p.Limit.C)}
+	l := limit.BucketLimitOf(t.Limit) // a bucket has every number that any policy has
+	base := limit.BucketLimitOf(p.Limit)
+	l.Capacity = cmp.Or(l.Capacity, base.Capacity)
+	l.Rate.Count = cmp.Or(l.Rate.Count, base.Rate.Count)
+	l.Rate.Period = cmp.Or(l.Rate.Period, base.Rate.Period)
+	return l.Params()
 }
 
 // CutTier splits the word with which a check names a policy, such as quota@pro. found is false for a word without a
@@ -135,9 +136,9 @@ func (p *Policy) ceiling() int64 {
 
 // HighestLimit is the highest capacity or limit of the policy and its tiers.
 func (p *Policy) HighestLimit() int64 {
-	most := p.Limit.A
+	most := view.Units(p.Limit)
 	for _, t := range p.Tiers.All() {
-		most = max(most, t.Limit.A)
+		most = max(most, view.Units(t.Limit))
 	}
 	return most
 }
@@ -173,16 +174,17 @@ func validTierName(name []byte) bool {
 // misspelt tier never gets more than the one that was meant.
 func (p *Policy) checkTier(t Tier) error {
 	name, l := "tier "+Quote([]byte(t.Name)), p.LimitOf(t)
-	hasRate := t.Limit.B != 0 || t.Limit.C != 0
-	if hasRate && (!isBucket(p.Kind) || t.Limit.A == 0 || t.Limit.B == 0 || t.Limit.C == 0) {
+	rate := view.Rate(t.Limit)
+	hasRate := rate != limit.Rate{}
+	if hasRate && (!isBucket(p.Kind) || view.Units(t.Limit) == 0 || rate.Count == 0 || rate.Period == 0) {
 		return fmt.Errorf("%s has other numbers than a %s", name, p.Algorithm())
 	}
 	if err := checkLimit(p.Kind, l); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	const advice = ": give the policy the lowest limit, because an unknown tier gets that"
-	if l.A < p.Limit.A {
-		return fmt.Errorf("%s has a lower %s than its policy, %d against %d"+advice, name, AlgorithmOf(p.Kind).Params[0], l.A, p.Limit.A)
+	if view.Units(l) < view.Units(p.Limit) {
+		return fmt.Errorf("%s has a lower %s than its policy, %d against %d"+advice, name, AlgorithmOf(p.Kind).Params[0], view.Units(l), view.Units(p.Limit))
 	}
 	if isBucket(p.Kind) && limit.BucketLimitOf(p.Limit).Faster(limit.BucketLimitOf(l)) {
 		return fmt.Errorf("%s has a lower rate than its policy, %s against %s"+advice, name, Pace(p.Kind, l), Pace(p.Kind, p.Limit))

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -11,10 +12,10 @@ import (
 func (p *Policy) TierWords() (words []string) {
 	for _, t := range p.Tiers.All() {
 		words = append(words, "TIER", t.Name)
-		if t.Limit.A != 0 {
-			words = append(words, strconv.FormatInt(t.Limit.A, 10))
+		if view.Units(t.Limit) != 0 {
+			words = append(words, strconv.FormatInt(view.Units(t.Limit), 10))
 		}
-		if t.Limit.B != 0 {
+		if view.Rate(t.Limit).Count != 0 {
 			words = append(words, Pace(p.Kind, t.Limit))
 		}
 	}
@@ -75,10 +76,10 @@ func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 	}
 	units, isNumber := limit.ParseUnits(args[0])
 	if isNumber && endsLimit(1) {
-		if units == 0 && p.Limit.A > 0 {
+		if units == 0 && view.Units(p.Limit) > 0 {
 			return 0, p.refuseZeroTier(args[0])
 		}
-		t.Limit.A = units
+		view.SetUnits(&t.Limit, units)
 		return 1, nil
 	}
 	l, n, err := a.parsePhrase(args)
@@ -89,13 +90,13 @@ func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 		return 0, invalid(0, a.params[0], args[0], wantUnits+commaHint(args[0]))
 	case isBucket(p.Kind):
 		t.Limit = l
-	case l.C != p.Limit.C:
+	case view.Period(l) != view.Period(p.Limit):
 		return 0, &Error{Text: "tier " + Quote([]byte(t.Name)) + " must have the " + a.params[1] + " of its policy, " + Pace(p.Kind, p.Limit) +
 			", because all tiers share a counter: give only its limit", Index: n - 1}
-	case l.A == 0 && p.Limit.A > 0:
+	case view.Units(l) == 0 && view.Units(p.Limit) > 0:
 		return 0, p.refuseZeroTier(args[0])
 	default:
-		t.Limit.A = l.A
+		view.SetUnits(&t.Limit, view.Units(l))
 	}
 	return n, nil
 }
@@ -122,7 +123,7 @@ func isBillingDay(args [][]byte) bool {
 func (p *Policy) inheritTiers(old *Policy) *Error {
 	const advice = "repeat them with TIER, or remove them with TIERS none"
 	hasPeriod := !isBucket(p.Kind) && p.Kind != limit.KindLeases
-	if old.Kind != p.Kind || (hasPeriod && old.Limit.C != p.Limit.C) {
+	if old.Kind != p.Kind || (hasPeriod && view.Period(old.Limit) != view.Period(p.Limit)) {
 		return &Error{Text: "the policy has tiers, whose numbers are for its former algorithm or period: " + advice, Index: -1}
 	}
 	for _, t := range old.Tiers.All() {

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -31,7 +32,7 @@ func (p *Policy) calendarBit() int64 {
 	case p.BillingDay() != 0:
 		return 1 << p.BillingDay()
 	}
-	return 1 << (calendar.MaxDay + 1 + int(periodOf(p.Limit.C).unit))
+	return 1 << (calendar.MaxDay + 1 + int(periodOf(view.Period(p.Limit)).unit))
 }
 
 // calendarEditOf returns the calendarEdit of p when p replaces old, which may be nil. p has its recording already.

@@ -1,6 +1,9 @@
 package policy
 
-import "github.com/stint-dev/stint/engine/limit"
+import (
+	"github.com/stint-dev/stint/engine/internal/view"
+	"github.com/stint-dev/stint/engine/limit"
+)
 
 // A calendar quota with the limit 0 allows only what was granted. Inline limits and rules have no grants, so they cannot
 // have that limit.
@@ -9,7 +12,7 @@ const wantUnitsOrPolicy = wantUnits + ", because only a named policy has grants,
 
 // isZeroQuota reports whether a limit is 0 and renews, which needs OverageLevel.
 func isZeroQuota(kind limit.Kind, l limit.Params) bool {
-	return kind == limit.KindCalendar && l.A == 0 && !isLifetime(kind, l)
+	return kind == limit.KindCalendar && view.Units(l) == 0 && !isLifetime(kind, l)
 }
 
 // MarkZeros records that a policy, which Mark has marked, may have overrides with the limit 0. That raises its Level,

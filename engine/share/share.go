@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -129,7 +130,7 @@ func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 	return refused, err
 }
 
-var anyLimit = engine.NewPolicy(policy.Policy{Kind: limit.KindFixed, Limit: limit.Params{A: 1, C: limit.MinPeriod}, Scale: 100})
+var anyLimit = engine.NewPolicy(policy.Policy{Kind: limit.KindFixed, Limit: limit.WindowLimit{Limit: 1, Period: limit.MinPeriod}.Params(), Scale: 100})
 
 // retryMs is the wait of a request that may pass as soon as the outage is over.
 const retryMs = 1000
@@ -152,7 +153,7 @@ type wholeLimit struct {
 // correctWait shortens the wait of a request that the whole limit may allow.
 func (w *wholeLimit) correctWait(d engine.Decision, cost int64) engine.Decision {
 	p := w.policy
-	most := p.Limit.A
+	most := view.Units(p.Limit)
 	if p.Kind == limit.KindCalendar && p.Name != "" && !policy.IsRule(p.Name) {
 		most = math.MaxInt64 // the key may have grants that this process does not know
 	}
@@ -187,15 +188,15 @@ func (tx *Tx) findWhole(p *engine.Policy, key []byte) wholeLimit {
 // part is this process's part of p's limit, for a decision on key. id is that of a lease.
 func (tx *Tx) part(key []byte, p policy.Policy, id []byte) limit.Params {
 	if p.IsLifetime() { // what a share allows is never charged to the balance, so each outage would give that away again
-		p.Limit.A = 0
+		view.SetUnits(&p.Limit, 0)
 		return p.Limit
 	}
 	if p.Kind == limit.KindBucket || p.Kind == limit.KindLeak {
 		p.Limit = limit.BucketLimitOf(p.Limit).Share(tx.parts).Params()
 	} else {
-		p.Limit.A = limit.WindowLimitOf(p.Limit).Share(tx.parts).Limit
+		view.SetUnits(&p.Limit, limit.WindowLimitOf(p.Limit).Share(tx.parts).Limit)
 	}
-	if tx.agreed != nil && p.Limit.A > 0 {
+	if tx.agreed != nil && view.Units(p.Limit) > 0 {
 		p.Scale, p.Shadow, p.Ban, p.History = 100, false, policy.Ban{}, 0
 		p.Overrides = 0
 		tx.carryOver(key, p, id)
@@ -218,7 +219,7 @@ func (tx *Tx) carryOver(key []byte, part policy.Policy, id []byte) {
 		l, held := tx.agreed.Lease(key, id)
 		tx.agreed.End()
 		if held {
-			_, _ = tx.Tx.Acquire(key, limit.LeaseLimit{Limit: limit.MaxUnits, TTL: part.Limit.C}, l.Cost, limit.Consume, id)
+			_, _ = tx.Tx.Acquire(key, limit.LeaseLimit{Limit: limit.MaxUnits, TTL: view.Period(part.Limit)}, l.Cost, limit.Consume, id)
 		}
 	}
 }
@@ -236,7 +237,7 @@ func (tx *Tx) before(key []byte) (i engine.Info) {
 func (tx *Tx) charge(key []byte, part policy.Policy, units int64) {
 	p := engine.NewPolicy(part)
 	if p.Kind == limit.KindLeak || p.Kind == limit.KindLeases {
-		_, _ = tx.Tx.Limit(&p, key, min(units, p.Limit.A), limit.Consume, []byte(rand.Text()))
+		_, _ = tx.Tx.Limit(&p, key, min(units, view.Units(p.Limit)), limit.Consume, []byte(rand.Text()))
 	} else {
 		_, _ = tx.Tx.Limit(&p, key, units, limit.Force, nil)
 	}

@@ -1,6 +1,9 @@
 package grants
 
-import "github.com/stint-dev/stint/engine/limit"
+import (
+	"github.com/stint-dev/stint/engine/internal/view"
+	"github.com/stint-dev/stint/engine/limit"
+)
 
 // lateSettlements is for how long after its end the requests of a period can be settled, ns: the longest TTL of a receipt.
 const lateSettlements = 24 * 3600 * 1_000_000_000
@@ -137,7 +140,7 @@ func (h *Head) Supply() Supply { return Supply{Units: h.Total(), Length: h.End -
 
 // PausesIn reports whether a calendar window is of a shorter period, as under a temporary override. It gets no grants,
 // because each such window would give them again. Any period has more than twice the length of a shorter one.
-func (s Supply) PausesIn(window *limit.Params) bool { return window.C-window.B < s.Length/2 }
+func (s Supply) PausesIn(window *limit.Params) bool { return view.Length(*window) < s.Length/2 }
 
 // In returns the units that the limit of a calendar window includes.
 func (s Supply) In(window *limit.Params) int64 {
@@ -150,8 +153,9 @@ func (s Supply) In(window *limit.Params) int64 {
 // Allowance returns the rest of that limit. One below the grants cannot include them: version 0.5 has left it so.
 func (s Supply) Allowance(window *limit.Params) int64 {
 	granted := s.In(window)
-	if window.A < granted {
-		return window.A
+	units := view.Units(*window)
+	if units < granted {
+		return units
 	}
-	return window.A - granted
+	return units - granted
 }

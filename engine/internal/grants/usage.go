@@ -1,6 +1,9 @@
 package grants
 
-import "github.com/stint-dev/stint/engine/limit"
+import (
+	"github.com/stint-dev/stint/engine/internal/view"
+	"github.com/stint-dev/stint/engine/limit"
+)
 
 // maxUsed is the highest count of a calendar window.
 const maxUsed = 2 * limit.MaxUnits
@@ -10,18 +13,21 @@ type Usage struct{ Used, Overage int64 }
 
 // UsageOf returns that of a calendar window whose stored limit has that allowance.
 func UsageOf(v *limit.Value, allowance int64) Usage {
-	if v.W[1] > 0 {
-		return Usage{Used: v.W[0], Overage: v.W[1] - 1}
+	counter := view.Quota(v)
+	if counter.StoresOverage() {
+		return Usage{Used: counter.Used(), Overage: counter.Overage()}
 	}
-	return Usage{Used: v.W[0], Overage: max(v.W[0]-allowance, 0)}
+	return Usage{Used: counter.Used(), Overage: max(counter.Used()-allowance, 0)}
 }
 
 // Store is the inverse of UsageOf. The overage takes a word only after a change of the allowance, so other counters keep
 // their size and their format level.
 func (u Usage) Store(v *limit.Value, allowance int64) {
-	v.W = [3]int64{u.Used}
+	view.ClearUsage(v)
+	counter := view.Quota(v)
+	counter.SetUsed(u.Used)
 	if u.Overage != max(u.Used-allowance, 0) {
-		v.W[1] = u.Overage + 1
+		counter.SetOverage(u.Overage)
 	}
 }
 

@@ -1,6 +1,9 @@
 package grants
 
-import "github.com/stint-dev/stint/engine/limit"
+import (
+	"github.com/stint-dev/stint/engine/internal/view"
+	"github.com/stint-dev/stint/engine/limit"
+)
 
 // clockSlack is how far a window may move and still be the same one, ns. Windows follow the offset of the leader's clock,
 // and time zones differ by at least 15 minutes.
@@ -14,7 +17,7 @@ func WindowOf(k limit.Kind, l *limit.Params) Window {
 	if k != limit.KindCalendar {
 		return Window{}
 	}
-	return Window{Start: l.B, End: l.C}
+	return Window{Start: view.Start(*l), End: view.End(*l)}
 }
 
 // IsShorter reports whether w is of a shorter period. Any period has more than twice the length of a shorter one.
@@ -55,7 +58,7 @@ func (w *Window) Shift(move func(*limit.Params)) {
 	if w.End == 0 {
 		return
 	}
-	moved := limit.Params{B: w.Start, C: w.End}
+	moved := limit.CalendarLimit{Start: w.Start, End: w.End}.Params()
 	move(&moved)
 	*w = WindowOf(limit.KindCalendar, &moved)
 }

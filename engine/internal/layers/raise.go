@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -41,15 +42,17 @@ func isBucket(k limit.Kind) bool { return k == limit.KindBucket || k == limit.Ki
 
 // raise applies a factor to the capacity and the rate, or an addition to the capacity alone.
 func (e *Effect) raise(kind limit.Kind, by *policy.Override) {
-	l := &e.Limit
-	units := l.A + by.Limit.A
+	amount := view.Raise(by.Limit)
+	units := view.Units(e.Limit) + amount
 	if by.Rule == policy.Times {
-		units = product(l.A, by.Limit.A)
+		units = product(view.Units(e.Limit), amount)
 	}
 	if by.Rule == policy.Times && isBucket(kind) {
-		l.B = e.clip(product(l.B, by.Limit.A), limit.MaxUnits)
+		rate := view.Rate(e.Limit)
+		rate.Count = e.clip(product(rate.Count, amount), limit.MaxUnits)
+		view.SetRate(&e.Limit, rate)
 	}
-	l.A = e.clip(units, highestLimit(kind, *l))
+	view.SetUnits(&e.Limit, e.clip(units, highestLimit(kind, e.Limit)))
 }
 
 func (e *Effect) clip(n, most int64) int64 {
@@ -66,16 +69,17 @@ func product(a, b int64) int64 {
 	return int64(lo)
 }
 
-// highestLimit is the highest A that the algorithm allows with the rate of l.
+// highestLimit is the highest capacity or limit that the algorithm allows with the rate of l.
 func highestLimit(kind limit.Kind, l limit.Params) int64 {
 	if kind == limit.KindLog {
 		return limit.MaxLogLimit
 	}
-	hi, lo := bits.Mul64(limit.MaxFill, uint64(l.B))
-	if !isBucket(kind) || hi >= uint64(l.C) {
+	rate := view.Rate(l)
+	hi, lo := bits.Mul64(limit.MaxFill, uint64(rate.Count))
+	if !isBucket(kind) || hi >= uint64(rate.Period) {
 		return limit.MaxUnits
 	}
-	fills, _ := bits.Div64(hi, lo, uint64(l.C))
+	fills, _ := bits.Div64(hi, lo, uint64(rate.Period))
 	return int64(min(fills, limit.MaxUnits))
 }
 
@@ -124,7 +128,7 @@ func (s *Stack) pushAddition(o policy.Override) {
 		s.Layers = append(s.Layers, o)
 		return
 	}
-	o.Limit.A += s.Layers[at].Limit.A
+	view.SetRaise(&o.Limit, view.Raise(o.Limit)+view.Raise(s.Layers[at].Limit))
 	s.Layers[at] = keepNote(o, s.Layers[at])
 }
 
@@ -210,10 +214,10 @@ func (s *Stack) pushNumbers(p *policy.Policy, raise policy.Override) error {
 		}
 	}
 	e := raisedAt(raise.Until)
-	endsAtZero := e.Limit.A == 0 && !p.IsLifetime() // under a lifetime quota, released commands must not fail
+	endsAtZero := view.Units(e.Limit) == 0 && !p.IsLifetime() // under a lifetime quota, released commands must not fail
 	layer := policy.Override{Rule: policy.OtherLimit, Limit: e.Limit, Zone: e.Zone, Note: raise.Note, Until: raise.Until}
 	switch {
-	case endsAtZero && raisedAt(0).Limit.A == 0:
+	case endsAtZero && view.Units(raisedAt(0).Limit) == 0:
 		return errZeroFactor
 	case endsAtZero: // only the layers that end sooner have a limit to multiply
 	case at > 0 && s.Layers[at-1].Until == raise.Until:

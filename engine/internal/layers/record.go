@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/calendar"
 	"github.com/stint-dev/stint/engine/internal/fields"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -55,7 +56,7 @@ func (r *Record) Decode(b []byte) (rest []byte, err error) {
 		o.Rule, o.Until = policy.Rule(in.Number(int64(policy.Plus))), in.Number(forever)
 		o.Limit = limit.Params{A: in.Number(limit.MaxUnits), B: in.Number(limit.MaxUnits), C: in.Number(forever)}
 		o.Zone, o.Note = readZone(&in), string(in.Text(policy.MaxNote))
-		known := o.Rule == policy.OtherLimit || o.Rule.Decides() || (o.Rule.Raises() && o.Limit.A > 0)
+		known := o.Rule == policy.OtherLimit || o.Rule.Decides() || (o.Rule.Raises() && view.Raise(o.Limit) > 0)
 		if !known {
 			return nil, errDamaged
 		}

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -77,7 +78,7 @@ func (s *Stack) HasRaise() bool { return slices.ContainsFunc(s.Layers, isRaise) 
 
 // HasZero reports whether any layer has the limit 0.
 func (s *Stack) HasZero() bool {
-	return slices.ContainsFunc(s.Layers, func(o policy.Override) bool { return o.Rule == policy.OtherLimit && o.Limit.A == 0 })
+	return slices.ContainsFunc(s.Layers, func(o policy.Override) bool { return o.Rule == policy.OtherLimit && view.Units(o.Limit) == 0 })
 }
 
 // Single reports whether Top is all there is, and has the form of override records before policy.PlansLevel.

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -56,7 +57,7 @@ func Window(k limit.Kind, p limit.Params) int64 {
 	if k <= limit.KindLeak {
 		return limit.BucketLimitOf(p).FillNs()
 	}
-	return p.C
+	return view.Period(p)
 }
 
 // Holding reports whether any limit may hold.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unsafe"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -101,7 +102,7 @@ func find(loans []Loan, id []byte) int {
 
 // Until is that of limit.Object.
 func (b *Bucket) Until(p limit.Params) int64 {
-	return asNew(limit.BucketLimitOf(p), b.used, b.loans, b.held(p.A))
+	return asNew(limit.BucketLimitOf(p), b.used, b.loans, b.held(view.Units(p)))
 }
 
 // held is that of all loans. It walks them only after a change of the limit.
@@ -135,7 +136,7 @@ func asNew(l limit.BucketLimit, used limit.Bucket, loans []Loan, lent int64) int
 // Look is that of limit.Value.
 func (b *Bucket) Look(p limit.Params, now int64) limit.Result {
 	v := Open(&limit.Value{Kind: limit.KindLoans, Limit: p, Object: b}, p, now)
-	return v.Look(p.A)
+	return v.Look(view.Units(p))
 }
 
 const loanBytes = int(unsafe.Sizeof(Loan{}))

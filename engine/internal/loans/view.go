@@ -3,6 +3,7 @@ package loans
 import (
 	"errors"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -34,9 +35,9 @@ func OpenUnder(v *limit.Value, p limit.Params, ceiling, now int64) View {
 		n := b.expired(now)
 		w.used, w.live, w.dirty = b.used, b.loans[n:], n > 0
 		if n == 0 {
-			w.lent = b.held(p.A)
+			w.lent = b.held(view.Units(p))
 		} else {
-			w.lent = held(w.live, p.A)
+			w.lent = held(w.live, view.Units(p))
 		}
 		for i := range n {
 			l := &b.loans[i]

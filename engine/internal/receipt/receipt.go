@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 
+	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/slot"
 )
@@ -88,7 +89,8 @@ type Receipt struct {
 
 // Cancel returns the record of a cancel for an unknown ID. Its limit means nothing, but a receipt must have one.
 func Cancel(at, until int64, billed bool) Receipt {
-	r := Receipt{At: at, Until: until, Kind: limit.KindFixed, Limit: limit.Params{A: 1, C: limit.MinPeriod}, Flags: Settled | Cancelled}
+	anyLimit := limit.WindowLimit{Limit: 1, Period: limit.MinPeriod}
+	r := Receipt{At: at, Until: until, Kind: limit.KindFixed, Limit: anyLimit.Params(), Flags: Settled | Cancelled}
 	if !billed {
 		r.Flags |= Unbilled
 	}
@@ -116,7 +118,7 @@ func (r *Receipt) Granted() int64 {
 
 // WindowEnded reports whether the units of the request have left their window at now. A bucket has none.
 func (r *Receipt) WindowEnded(now int64) bool {
-	period := r.Limit.C
+	period := view.Period(r.Limit)
 	switch r.Kind {
 	case limit.KindFixed:
 		return now/period > r.At/period
@@ -125,7 +127,7 @@ func (r *Receipt) WindowEnded(now int64) bool {
 	case limit.KindLog:
 		return now-r.At >= period
 	case limit.KindCalendar:
-		return now >= r.Limit.C
+		return now >= view.End(r.Limit)
 	}
 	return false
 }
