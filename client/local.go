@@ -257,7 +257,7 @@ func (l *local) result(q *question, d *engine.Request, err error) Result {
 		return q.outright(Open)
 	}
 	r := q.result(d.Allowed, d.Limit, d.Remaining, d.WaitMs, d.ResetMs)
-	tooLarge := d.Reason == engine.ReasonQuota && q.mode != limit.AtMost && d.Cost > d.Policy.Limit.A
+	tooLarge := d.Reason == engine.ReasonQuota && q.mode != limit.AtMost && d.Cost > limit.WindowLimitOf(d.Policy.Limit).Limit
 	if l.alone && d.Policy.Kind == limit.KindCalendar && tooLarge { // a share waits for the grants that a server may know
 		r.RetryAfter = Never
 	}

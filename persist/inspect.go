@@ -210,7 +210,8 @@ func (t *loanTotals) add(i engine.Info, _ bool) {
 // describeKey writes a key's limit as the commands read it, and its state.
 func describeKey(i engine.Info) string {
 	pace := policy.AlgorithmOf(i.Kind).Params[1]
-	text := fmt.Sprintf("%s limit=%d %s=%s used=%d remaining=%d reset_ms=%d", i.Kind, i.Limit.A, pace, policy.Pace(i.Kind, i.Limit), i.Used, i.Remaining, i.ResetMs)
+	text := fmt.Sprintf("%s limit=%d %s=%s used=%d remaining=%d reset_ms=%d",
+		i.Kind, limit.WindowLimitOf(i.Limit).Limit, pace, policy.Pace(i.Kind, i.Limit), i.Used, i.Remaining, i.ResetMs)
 	switch i.Kind {
 	case limit.KindLog:
 		text += fmt.Sprintf(" entries=%d", i.Entries)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 const (
@@ -91,7 +92,7 @@ func (b *backfill) plan(shards *store.ShardMap) {
 			continue
 		}
 		edited, _ := p.LastCalendarEdit()
-		h := historyOf{p.Name, p.HistoryEpoch(), p.Limit.C, edited, p.History}
+		h := historyOf{p.Name, p.HistoryEpoch(), limitview.Period(p.Limit), edited, p.History}
 		b.known[h] = true
 		if !old[h] {
 			b.left = engine.Databases + int(min(b.cursor, 1))

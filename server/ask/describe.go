@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 // describer turns rows into what HTTP callers are told, by adding what this node knows of their policies. It has the
@@ -59,7 +60,7 @@ func (d *describer) describePolicy(l *answer.Limit, of *check.Limit) {
 	if p.HasTiers() && of.Handling == check.Together {
 		p = d.lowestTier(p, of)
 	}
-	prepaid := p.Limit.A == 0
+	prepaid := limitview.Units(p.Limit) == 0
 	if p.Usual != nil {
 		d.own = *p
 		d.own.From = of.From()

@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/unbilled"
 )
 
@@ -207,7 +208,7 @@ func (f *fallback) peekShares(all []engine.Request, indexes []int) (at int, err 
 		if err != nil && !f.denied {
 			return i, err
 		} else if err != nil { // a denial outranks this error too
-			peek.Decision = engine.Decision{Result: policy.FailOpen.Result(r.Policy.Limit.A, r.Cost, limit.Peek)}
+			peek.Decision = engine.Decision{Result: policy.FailOpen.Result(limitview.Units(r.Policy.Limit), r.Cost, limit.Peek)}
 		}
 		r.Decision = peek.Decision
 		f.recordDenial(r.Key, &r.Result, policy.FailLocal, limit.Peek)
@@ -253,9 +254,9 @@ func (f *fallback) decideByMode(p *engine.Policy, key []byte, cost int64, m limi
 			return d, err
 		}
 	case p.Shadow:
-		d.Result = policy.FailOpen.Result(p.Limit.A, cost, m)
+		d.Result = policy.FailOpen.Result(limitview.Units(p.Limit), cost, m)
 	default:
-		d.Result = mode.Result(p.Limit.A, cost, m)
+		d.Result = mode.Result(limitview.Units(p.Limit), cost, m)
 	}
 	f.recordDenial(key, &d.Result, mode, m)
 	return d, nil

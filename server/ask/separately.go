@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 // singleCheck is a check of one counter, which one LIMIT decides.
@@ -123,7 +124,7 @@ func (q *query) answerUndecided(all []*singleCheck, m limit.Mode) (cause *Error)
 		}
 		s.decision = r.Limits[0]
 		if r.Allowed {
-			s.recordGrant(policy.FailOpen.Result(q.asker.policies().resolvePolicy(l.Policy).Limit.A, l.Cost, m).Allowed)
+			s.recordGrant(policy.FailOpen.Result(limitview.Units(q.asker.policies().resolvePolicy(l.Policy).Limit), l.Cost, m).Allowed)
 		}
 	}
 	if cause == nil {

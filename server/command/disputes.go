@@ -90,7 +90,8 @@ func (c *Ctx) underDispute(p *engine.Policy, counter []byte) *engine.Policy {
 // windowOf is policy.Policy.Window for the limit that a counter remembers.
 func windowOf(kind limit.Kind, stored limit.Params) int64 {
 	if kind == limit.KindCalendar {
-		return stored.C - stored.B
+		window := limit.CalendarLimitOf(stored)
+		return window.End - window.Start
 	}
 	return (&policy.Policy{Kind: kind, Limit: stored}).Window(0)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -257,7 +258,7 @@ func inspect(c *Ctx) {
 	c.W.BulkString("kind")
 	c.W.BulkString(i.Kind.String())
 	c.W.BulkString("limit")
-	c.W.Int(i.Limit.A)
+	c.W.Int(limitview.Units(i.Limit))
 	c.W.BulkString(policy.AlgorithmOf(i.Kind).Params[1])
 	c.W.BulkString(policy.Pace(i.Kind, i.Limit))
 	c.W.BulkString("used")

@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 // overrideCommands manage overrides for single keys of a policy.
@@ -224,7 +225,7 @@ func (c *Ctx) overrideIs(t *overridden, next *policy.OverrideRequest, expected [
 // quota saves its count.
 func (c *Ctx) warnOfShorterPeriod(p *engine.Policy, o *engine.Override) {
 	window := p.Kind == limit.KindFixed || p.Kind == limit.KindSliding || p.Kind == limit.KindLog
-	if log := c.Log; log != nil && window && o.Limit.C < p.Limit.C && !c.Tx.Preparing() {
+	if log := c.Log; log != nil && window && limitview.Period(o.Limit) < limitview.Period(p.Limit) && !c.Tx.Preparing() {
 		name := string(c.Args[2])
 		c.Tx.After(func() {
 			log.Warn("an override has a shorter period than its policy, so the key's usage is forgotten when that period ends: use the policy's period to keep it", "policy", name)

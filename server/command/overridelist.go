@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -225,7 +226,7 @@ func (c *Ctx) inspectOverride() (fields resp.Map) {
 // exemption. tier is empty if that is the policy's own or does not matter, and missing if it is unknown.
 func (c *Ctx) describeLastChecked(p *engine.Policy, key []byte) resp.Map {
 	by, known := c.Tx.LastChecked(p, key)
-	fields := resp.Map{"applies", strconv.FormatInt(by.Limit.A, 10) + " " + policy.Pace(by.Kind, by.Limit)}
+	fields := resp.Map{"applies", strconv.FormatInt(limitview.Units(by.Limit), 10) + " " + policy.Pace(by.Kind, by.Limit)}
 	if p.HasTiers() && known {
 		fields = append(fields, "tier", by.Tier)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/policylint"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/resp"
@@ -186,7 +187,7 @@ func describePolicy(p *engine.Policy) resp.Map {
 	if p.Shadow {
 		shadow = "yes"
 	}
-	all := resp.Map{"name", p.Name, "algorithm", a.Word, a.Params[0], p.Limit.A, a.Params[1], policy.Pace(p.Kind, p.Limit)}
+	all := resp.Map{"name", p.Name, "algorithm", a.Word, a.Params[0], limitview.Units(p.Limit), a.Params[1], policy.Pace(p.Kind, p.Limit)}
 	if p.Kind == limit.KindCalendar {
 		all = append(all, "tz", p.Zone.String())
 	}

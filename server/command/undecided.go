@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 // The store can be available and still unable to decide one limit, usually for lack of memory for a new key.
@@ -34,7 +35,7 @@ func explicitMode(p *engine.Policy, err error) policy.FailMode {
 func (c *Ctx) answerBy(mode policy.FailMode, p *engine.Policy, key []byte, cost int64, m limit.Mode) engine.Decision {
 	most := int64(0)
 	if p != nil {
-		most = p.Limit.A
+		most = limitview.Units(p.Limit)
 	}
 	d := engine.Decision{Result: mode.Result(most, cost, m)}
 	if c.Tx != nil {
@@ -103,7 +104,7 @@ func (c *Ctx) peekAll(all []engine.Request) {
 		var err error
 		r.Decision, err = c.by.Limit(r.Policy, r.Key, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID)
 		if err != nil {
-			r.Decision = engine.Decision{Result: policy.FailOpen.Result(r.Policy.Limit.A, r.Cost, limit.Peek)}
+			r.Decision = engine.Decision{Result: policy.FailOpen.Result(limitview.Units(r.Policy.Limit), r.Cost, limit.Peek)}
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/policylint"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
@@ -51,7 +52,7 @@ func (c *Ctx) warnOfLostGrants(old *policy.Named, next *policy.Policy) {
 
 // warnOfInlineWindow logs a very long window that a check spells out.
 func (c *Ctx) warnOfInlineWindow(kind limit.Kind, l limit.Params) {
-	if !policylint.IsLongWindow(kind, l.C) || c.Log == nil || c.executor == nil {
+	if !policylint.IsLongWindow(kind, limitview.Period(l)) || c.Log == nil || c.executor == nil {
 		return
 	}
 	now, due := c.Tx.Now(), c.executor.nextInlineWarning.Load()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -139,7 +140,7 @@ func (s spec) window() int64 {
 	if s.bucket() || s.algorithm == "concurrency" || policy.ParseInline([]byte(s.inline()), &p) != nil {
 		return 0
 	}
-	return p.Limit.C
+	return limitview.Period(p.Limit)
 }
 
 // slowed is the limit at the rate that SCALE leaves a bucket. 0 is no scale.

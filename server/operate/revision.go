@@ -9,6 +9,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 // policyEdit is what a revision has done to a policy.
@@ -126,7 +127,7 @@ func (k *look) proposeRollback(edit policyEdit, current int64) Action {
 func (k *look) restoredProspect(old *policy.Policy) prospect {
 	p := k.currentProspect()
 	p.own.algorithm = old.Algorithm()
-	p.own.first = strconv.FormatInt(old.Limit.A, 10)
+	p.own.first = strconv.FormatInt(limitview.Units(old.Limit), 10)
 	p.own.second = policy.Pace(old.Kind, old.Limit)
 	p.scale = int64(old.Scale) % 100
 	p.banned = k.override.number("banned_ms") > 0 && old.Ban.After > 0

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -28,10 +29,10 @@ func tiersOf(described fields) []tier {
 
 // listTiers returns the policy's own limit, and then its tiers.
 func listTiers(p *policy.Policy) []tier {
-	all := []tier{{"", strconv.FormatInt(p.Limit.A, 10), policy.Pace(p.Kind, p.Limit)}}
+	all := []tier{{"", strconv.FormatInt(limitview.Units(p.Limit), 10), policy.Pace(p.Kind, p.Limit)}}
 	for _, t := range p.Tiers.All() {
 		l := p.LimitOf(t)
-		all = append(all, tier{t.Name, strconv.FormatInt(l.A, 10), policy.Pace(p.Kind, l)})
+		all = append(all, tier{t.Name, strconv.FormatInt(limitview.Units(l), 10), policy.Pace(p.Kind, l)})
 	}
 	return all
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/policylint"
 )
 
@@ -114,18 +115,19 @@ func (p *Page) policies(query url.Values) *policyList {
 // shown describes a policy. p.mu is locked.
 func (p *Page) shown(of *engine.Policy) shownPolicy {
 	s := shownPolicy{
-		Name: of.Name, Algorithm: of.Algorithm(), Spec: strings.Join(of.Words(), " "), Limit: of.Limit.A, PeriodMs: of.Limit.C / int64(time.Millisecond),
+		Name: of.Name, Algorithm: of.Algorithm(), Spec: strings.Join(of.Words(), " "),
+		Limit: limitview.Units(of.Limit), PeriodMs: limitview.Period(of.Limit) / int64(time.Millisecond),
 		Unit: of.Unit.String(), Shadow: of.Shadow, Source: "POLICY SET", Allowed: make([]int64, minutes), Refused: make([]int64, minutes),
 		Shadowed: make([]int64, minutes), Warning: policylint.Warning(&of.Policy, p.now().UnixNano()),
 	}
 	if of.Kind == limit.KindBucket || of.Kind == limit.KindLeak {
-		s.Rate = of.Limit.B
+		s.Rate = limit.BucketLimitOf(of.Limit).Rate.Count
 	}
 	for _, t := range of.Tiers.All() {
 		l := of.LimitOf(t)
-		tier := shownTier{Name: t.Name, Limit: l.A, PeriodMs: l.C / int64(time.Millisecond)}
+		tier := shownTier{Name: t.Name, Limit: limitview.Units(l), PeriodMs: limitview.Period(l) / int64(time.Millisecond)}
 		if s.Rate > 0 {
-			tier.Rate = l.B
+			tier.Rate = limit.BucketLimitOf(l).Rate.Count
 		}
 		s.Tiers = append(s.Tiers, tier)
 	}

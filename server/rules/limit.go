@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/policylint"
 	"github.com/stint-dev/stint/server/internal/revision"
 )
@@ -29,7 +30,7 @@ func (f *file) inlineLimit(n *yaml.Node) string {
 		f.fail(n, "a rule's limit cannot be a lifetime quota or have tiers: define a policy, and write \"policy: NAME\"")
 		return ""
 	}
-	if p.Limit.A == 0 {
+	if limitview.Units(p.Limit) == 0 {
 		f.fail(n, "a rule's limit cannot be 0, because it has no grants: define a policy, and write \"policy: NAME\"")
 		return ""
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/rulekey"
 )
 
@@ -162,7 +163,7 @@ func (m *migration) requestTargets(p *policy.Policy, spec, key []byte, exact boo
 		rest, ok := r.cutScope(key)
 		if own, _ := inlinePolicy([]byte(r.Policy)); !ok || own.Kind != p.Kind {
 			continue
-		} else if counter := engine.NamedKey(nil, []byte(r.Counter), rest); own.Limit.C == p.Limit.C {
+		} else if counter := engine.NamedKey(nil, []byte(r.Counter), rest); limitview.Period(own.Limit) == limitview.Period(p.Limit) {
 			to = append(to, counter)
 		} else {
 			otherPeriod = append(otherPeriod, counter)

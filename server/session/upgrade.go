@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 // notUpgraded returns the error for a command that needs a higher format level than the cluster or the upstream
@@ -37,7 +38,7 @@ func formOfOverage(name string, args [][]byte) string {
 		}
 	case "override|set":
 		renewing := policy.Policy{Name: string(args[2]), Kind: limit.KindCalendar}
-		if r, err := policy.ParseOverrideRequest(&renewing, args[4:]); err == nil && r.Rule == policy.OtherLimit && r.Limit.A == 0 {
+		if r, err := policy.ParseOverrideRequest(&renewing, args[4:]); err == nil && r.Rule == policy.OtherLimit && limitview.Units(r.Limit) == 0 {
 			return zero
 		}
 	}

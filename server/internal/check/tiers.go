@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 // PolicyName returns the word with which a check names a policy, without its tier.
@@ -40,8 +41,8 @@ func FindPolicy(word []byte, find func(name []byte) *engine.Policy) *engine.Poli
 
 // IsLower reports whether a has the lower limit of two that share a counter. Of equal buckets, that is the slower one.
 func IsLower(a, b *policy.Policy) bool {
-	if a.Limit.A != b.Limit.A || a.Kind != b.Kind || a.Kind > limit.KindLeak {
-		return a.Limit.A < b.Limit.A
+	if limitview.Units(a.Limit) != limitview.Units(b.Limit) || a.Kind != b.Kind || a.Kind > limit.KindLeak {
+		return limitview.Units(a.Limit) < limitview.Units(b.Limit)
 	}
 	return limit.BucketLimitOf(b.Limit).Faster(limit.BucketLimitOf(a.Limit))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 func (l *changeList) comparePolicies(before, after []policy.Policy) {
@@ -88,6 +89,8 @@ func inline(spec []byte) (p policy.Policy, ok bool) {
 // Convert functions there.
 func (e *effects) limit(old, p *policy.Policy) {
 	const overrides = "blocks and exemptions stay, but an override's limit applies only if its numbers are valid for the new algorithm"
+	oldPeriod := limitview.Period(old.Limit)
+	period := limitview.Period(p.Limit)
 	switch {
 	case old.Kind != p.Kind && (old.Kind == limit.KindLeases || p.Kind == limit.KindLeases):
 		e.confirm("counters start from zero, because nothing carries over from or to concurrency")
@@ -100,9 +103,9 @@ func (e *effects) limit(old, p *policy.Policy) {
 	case old.Kind != p.Kind:
 		e.note("each key keeps its count, up to the new limit")
 		e.note(overrides)
-	case old.Zone.String() != p.Zone.String() && old.Limit.C == p.Limit.C:
+	case old.Zone.String() != p.Zone.String() && oldPeriod == period:
 		e.confirm("counters start from zero if the next " + policy.Pace(p.Kind, p.Limit) + " has already begun in the new time zone, and otherwise carry over")
-	case old.Day != p.Day && old.Limit.C == p.Limit.C:
+	case old.Day != p.Day && oldPeriod == period:
 		e.note("each key keeps its whole count until the new billing day, unless it is idle until its old month ends")
 	case lowestTerms(old) == lowestTerms(p) && tiersMeaning(old) == tiersMeaning(p):
 	case isBucket(p.Kind) && p.HasTiers():
@@ -111,11 +114,11 @@ func (e *effects) limit(old, p *policy.Policy) {
 		e.note("each key keeps the fraction of its burst that it has used")
 	case p.Kind == limit.KindLeases:
 		e.note("leases that are held stay until they are released or expire")
-	case p.Limit.C < old.Limit.C && p.Kind == limit.KindLog:
+	case period < oldPeriod && p.Kind == limit.KindLog:
 		e.note("usage carries over, except for requests that are older than the new period")
-	case p.Limit.C != old.Limit.C && p.Kind == limit.KindCalendar:
+	case period != oldPeriod && p.Kind == limit.KindCalendar:
 		e.note("each key's count moves into the current window of the new period")
-	case p.Limit.C != old.Limit.C && p.Kind != limit.KindLog:
+	case period != oldPeriod && p.Kind != limit.KindLog:
 		e.note("each key's count moves into the current window of the new period, and expires with it")
 	default:
 		e.note("each key keeps its count")
@@ -147,7 +150,7 @@ func (e *effects) history(old, p *policy.Policy) {
 	case old.History == 0:
 	case p.History == 0:
 		e.confirm("usage is no longer recorded after a grace period, and past periods cannot be exported without HISTORY")
-	case old.Limit.C != p.Limit.C || p.History < old.History:
+	case limitview.Period(old.Limit) != limitview.Period(p.Limit) || p.History < old.History:
 		kept := policy.Pace(p.Kind, p.Limit)
 		if p.History > 1 {
 			kept = strconv.Itoa(int(p.History)) + " " + kept + "s"

@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/input"
+	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
 // longestUsualWindow is the longest month, ns. A longer window is usually meant to run from a key's first request.
@@ -24,7 +25,7 @@ func IsLongWindow(kind limit.Kind, period int64) bool {
 
 // Warning says why a limit may not do what its numbers suggest, or returns "". now is Unix time, ns.
 func Warning(p *policy.Policy, now int64) string {
-	period := p.Limit.C
+	period := limitview.Period(p.Limit)
 	if !IsLongWindow(p.Kind, period) {
 		return p.Warning()
 	}
@@ -33,9 +34,9 @@ func Warning(p *policy.Policy, now int64) string {
 		refill = "the usage of every key begins to come back"
 	}
 	length := limit.PeriodString(period)
-	perKey := fmt.Sprintf("sliding-log %d %s", p.Limit.A, length)
-	if p.Limit.A > limit.MaxLogLimit {
-		perKey = fmt.Sprintf("token-bucket %d %[1]d/%s", p.Limit.A, length)
+	perKey := fmt.Sprintf("sliding-log %d %s", limitview.Units(p.Limit), length)
+	if limitview.Units(p.Limit) > limit.MaxLogLimit {
+		perKey = fmt.Sprintf("token-bucket %d %[1]d/%s", limitview.Units(p.Limit), length)
 	}
 	end := time.Unix(0, now-now%period+period).UTC()
 	return fmt.Sprintf("a %s of %s is aligned to 1970, not to a key's first request, so %s on %s UTC: "+
@@ -121,7 +122,7 @@ func EffectOnGrants(old, next *policy.Policy) string {
 		return ""
 	case next.Kind != limit.KindCalendar:
 		return "stop counting, because only a calendar window has grants"
-	case next.Limit.C < old.Limit.C:
+	case limitview.Period(next.Limit) < limitview.Period(old.Limit):
 		return "end with the current " + policy.Pace(next.Kind, next.Limit) + ", unless they are kept"
 	}
 	return ""
