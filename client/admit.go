@@ -12,6 +12,7 @@ import (
 
 	"github.com/stint-dev/stint/client/borrow"
 	"github.com/stint-dev/stint/client/internal/admit"
+	"github.com/stint-dev/stint/client/internal/reply"
 	"github.com/stint-dev/stint/engine/slot"
 )
 
@@ -167,7 +168,7 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 		}
 		// In a pipeline, a shard that is down gives INDETERMINATE too. The probe tells that from a failover. The request's
 		// other limits must then count, or every burst would pass them.
-		shardIsDown := o.shared && isLostShard(o.err) && isLostShard(probe.err)
+		shardIsDown := o.shared && reply.IsLostShard(o.err) && reply.IsLostShard(probe.err)
 		if !shardIsDown || !spansSlots(o.sent) {
 			return o
 		}
@@ -187,13 +188,13 @@ func (c *Client) sendAdmission(ctx context.Context, command string, requests []R
 
 // needsCheck reports whether CHECK may deny or count a request for which LIMIT or LIMITALL has got an error reply.
 func (c *Client) needsCheck(o *outcome) bool {
-	if !isReply(o.err) || o.verdict == neither { // an open breaker repeats an earlier error
+	if !reply.IsError(o.err) || o.verdict == neither { // an open breaker repeats an earlier error
 		return false
 	}
-	if kindOf(o.err) == kindIndeterminate {
+	if reply.KindOf(o.err) == reply.Indeterminate {
 		return c.mode.failsOpen()
 	}
-	return errors.Is(o.err, ErrOOM) || (isLostShard(o.err) && spansSlots(o.sent))
+	return errors.Is(o.err, ErrOOM) || (reply.IsLostShard(o.err) && spansSlots(o.sent))
 }
 
 // spansSlots reports whether requests may be on several shards. Otherwise LIMITALL has applied the failure modes of all

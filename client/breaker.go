@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // breaker keeps callers from waiting for a server that does not answer. After most
@@ -64,8 +66,8 @@ func (b *breaker) leave(trial bool, v verdict, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if v == failed {
-		kind := kindOf(err)
-		b.replies = kind == kindClusterDown || kind == kindIndeterminate
+		kind := reply.KindOf(err)
+		b.replies = kind == reply.ClusterDown || kind == reply.Indeterminate
 	}
 	switch {
 	case trial:

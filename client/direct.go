@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/stint-dev/stint/client/internal/reply"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
@@ -136,7 +137,7 @@ func (c *Client) tryDirect(ctx context.Context, timeout time.Duration, args []an
 	v, err := c.exec(ctx, timeout, x)
 	if err != nil {
 		interrupted := isLate(err) || errors.Is(err, context.Canceled)
-		return outcome{err: err, verdict: v, unknown: interrupted || kindOf(err) == kindIndeterminate}
+		return outcome{err: err, verdict: v, unknown: interrupted || reply.KindOf(err) == reply.Indeterminate}
 	}
 	return outcome{reply: decode(x.reply), verdict: fine}
 }
@@ -178,14 +179,14 @@ func (d *direct) execWords(ctx context.Context, words []string) (any, error) {
 	for _, w := range words {
 		x.word(w)
 	}
-	reply, err := d.server.Exec(ctx, nil, x.args...)
+	encoded, err := d.server.Exec(ctx, nil, x.args...)
 	switch {
-	case err != nil || len(reply) == 0:
+	case err != nil || len(encoded) == 0:
 		return nil, err
-	case reply[0] == '-':
-		return nil, serverError(bytes.TrimSuffix(reply[1:], crlf))
+	case encoded[0] == '-':
+		return nil, serverError(bytes.TrimSuffix(encoded[1:], crlf))
 	}
-	return decode(reply), nil
+	return decode(encoded), nil
 }
 
 // serverError is an error reply, and a redis.Error like those over a connection.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // ErrUnavailable: the server made no decision. The error beside it says why. Decisions
@@ -85,7 +87,7 @@ func isAuthFailure(err error) bool {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plain := errors.AsType[tls.RecordHeaderError](err)
 	_, unwelcome := errors.AsType[turnedAway](err)
-	return untrusted || plain || unwelcome || isTLSAlert(err) || kindOf(err) == kindUnauthorized
+	return untrusted || plain || unwelcome || isTLSAlert(err) || reply.KindOf(err) == reply.Unauthorized
 }
 
 // isTLSAlert reports whether the server has ended a handshake, as for a missing client certificate.
@@ -99,7 +101,7 @@ func asNoPermission(err error) error { return &replyError{ErrNoPermission, error
 
 // judge says what an error of go-redis means for a call that took so long.
 func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verdict, error) {
-	if isReply(err) {
+	if reply.IsError(err) {
 		return c.judgeReply(err)
 	}
 	if !unsent(err) {
@@ -123,29 +125,29 @@ func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verd
 
 // judgeReply is judge for an error that the server replied.
 func (c *Client) judgeReply(err error) (verdict, error) {
-	kind := kindOf(err)
-	if kind == kindTooOld || isOldLeader(err) { // no outage, or an upgrade would open the breaker
+	kind := reply.KindOf(err)
+	if kind == reply.TooOld || reply.IsOldLeader(err) { // no outage, or an upgrade would open the breaker
 		return fine, &replyError{ErrUnsupported, err}
 	}
-	if kind.isOutage() {
+	if kind.IsOutage() {
 		c.counts.failed.Add(1)
-		if kind == kindIndeterminate {
+		if kind == reply.Indeterminate {
 			c.counts.unknown.Add(1)
 		}
-		if isLostShard(err) { // an open breaker would stop the limits of the other shards
+		if reply.IsLostShard(err) { // an open breaker would stop the limits of the other shards
 			return fine, fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
 		return failed, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	switch kind {
-	case kindIDUsed, kindIDSettled, kindCostFinal, kindLeaseCost:
+	case reply.IDUsed, reply.IDSettled, reply.CostFinal, reply.LeaseCost:
 		return fine, &replyError{ErrConflict, err}
-	case kindOutOfMemory:
+	case reply.OutOfMemory:
 		err = &replyError{ErrOOM, err}
-	case kindNoPermission:
+	case reply.NoPermission:
 		err = &replyError{ErrNoPermission, err}
-	case kindUnknownPolicy:
-		if namesTier(err) { // not ErrUnsupported, after which checks would go without IDs
+	case reply.UnknownPolicy:
+		if reply.NamesTier(err) { // not ErrUnsupported, after which checks would go without IDs
 			err = fmt.Errorf("client: tiers need stint 0.5 on every node, so upgrade the server: %w", err)
 		}
 		err = &replyError{ErrUnknownPolicy, err}

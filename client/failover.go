@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // retryNode is how long a node that has not decided a call is left out of failovers. So an outage of all nodes costs
@@ -49,12 +51,12 @@ func (c *Client) sendAsIs(ctx context.Context, node int, args []any) attempt {
 }
 
 // attemptOf reads what go-redis has returned for a command.
-func attemptOf(reply any, err error) attempt {
-	a := attempt{reply: reply, err: err}
+func attemptOf(value any, err error) attempt {
+	a := attempt{reply: value, err: err}
 	if errors.Is(a.err, redis.Nil) { // a null reply
 		a.err = nil
 	}
-	if pair, _ := a.reply.([]any); len(pair) == 2 && isFallbackMark(pair[0]) {
+	if pair, _ := a.reply.([]any); len(pair) == 2 && reply.IsFallbackMark(pair[0]) {
 		a.reply = pair[1]
 		a.fallback = true
 	}
@@ -69,8 +71,8 @@ func (a *attempt) repeatable() bool {
 	if a.err == nil {
 		return a.fallback
 	}
-	if kind := kindOf(a.err); kind != kindNone {
-		return kind.isOutage() && kind != kindIndeterminate
+	if kind := reply.KindOf(a.err); kind != reply.None {
+		return kind.IsOutage() && kind != reply.Indeterminate
 	}
 	return unsent(a.err) && a.err != errNotSent // all nodes share an overload
 }
@@ -78,12 +80,12 @@ func (a *attempt) repeatable() bool {
 // isReachable reports whether a node that has failed with this error is better than a dead one. Without a quorum it
 // still counts and denies by failure modes, and a wrong password must not pass for an outage. So calls stay with it, and
 // failover looks for a better one.
-func isReachable(err error) bool { return kindOf(err) == kindClusterDown || isAuthFailure(err) }
+func isReachable(err error) bool { return reply.KindOf(err) == reply.ClusterDown || isAuthFailure(err) }
 
 // decided reports whether the node could decide, if only that the command is wrong.
 func (a *attempt) decided() bool {
-	if kind := kindOf(a.err); kind != kindNone {
-		return !kind.isOutage()
+	if kind := reply.KindOf(a.err); kind != reply.None {
+		return !kind.IsOutage()
 	}
 	return a.err == nil && !a.fallback
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/tidwall/redcon"
 	"go.uber.org/goleak"
+
+	"github.com/stint-dev/stint/engine"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -58,6 +60,9 @@ func always(reply any) func([]string) any { return func([]string) any { return r
 
 // yes is a reply of a token bucket.
 var yes = []any{1, 10, 9, 0, 600}
+
+// conflicts are replies of ErrConflict, for scripted servers.
+var conflicts = []string{"ERR " + engine.ErrRepeatCost.Error(), "ERR " + engine.ErrSettled.Error(), "ERR " + engine.ErrFinalCost.Error()}
 
 func (f *fake) Accept() (net.Conn, error) {
 	select {

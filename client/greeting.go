@@ -5,6 +5,8 @@ import (
 	"net"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // turnedAway is the reply of a server that wants TLS or is in protected mode, and then closes the connection.
@@ -19,7 +21,7 @@ type greetingHook struct{}
 func (greetingHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		err := next(ctx, cmd)
-		isTurnedAway := err != nil && (kindOf(err) == kindNeedsTLS || isProtectedMode(err))
+		isTurnedAway := err != nil && (reply.KindOf(err) == reply.NeedsTLS || reply.IsProtectedMode(err))
 		if isTurnedAway && cmd.Name() == "hello" {
 			return wrapped{&net.OpError{Op: "dial", Err: turnedAway(err.Error())}}
 		}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 const (
@@ -112,19 +114,19 @@ func (l *link) sendBatch(calls []*batchedCall) {
 	_, failure := pipe.Exec(ctx)
 	var down, broken bool
 	for _, call := range calls {
-		reply, err := call.cmd.Result()
+		value, err := call.cmd.Result()
 		// go-redis gives the connection's error to the commands that had their replies, too. A cut reply is a nil slice.
-		if fields, _ := reply.([]any); fields != nil {
+		if fields, _ := value.([]any); fields != nil {
 			err = nil
 		}
-		a := attemptOf(reply, err)
+		a := attemptOf(value, err)
 		a.shared = len(calls) > 1
 		l.noteAttempt(&a)
 		switch {
-		case kindOf(a.err) == kindClusterDown:
+		case reply.KindOf(a.err) == reply.ClusterDown:
 			a.skipped = down
 			down = true
-		case a.err != nil && !isReply(a.err):
+		case a.err != nil && !reply.IsError(a.err):
 			a.sharesFailure = broken
 			broken = true
 		}
@@ -147,8 +149,8 @@ func (l *link) noteAttempt(a *attempt) {
 // CLUSTERDOWN, the server applies no failure mode to the rest of a pipeline. Beside a command that ran, a lost shard is
 // INDETERMINATE, although nothing was charged. A protocol error closes the connection.
 func spreadsInPipeline(err error) bool {
-	kind := kindOf(err)
-	return kind == kindClusterDown || kind == kindProtocol || (kind == kindIndeterminate && isLostShard(err))
+	kind := reply.KindOf(err)
+	return kind == reply.ClusterDown || kind == reply.Protocol || (kind == reply.Indeterminate && reply.IsLostShard(err))
 }
 
 func (l *link) replaceLateConnection(err error) {

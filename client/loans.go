@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/client/borrow"
+	"github.com/stint-dev/stint/client/internal/reply"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -119,7 +120,7 @@ func (c *Client) sendLoans(ctx context.Context, commands [][]string) []any {
 	_, _ = pipe.Exec(ctx) // each command has its own error
 	for i, cmd := range sent {
 		replies[i] = cmd.Val()
-		if isReply(cmd.Err()) {
+		if reply.IsError(cmd.Err()) {
 			replies[i] = refusal(cmd.Err())
 		}
 	}
@@ -130,16 +131,16 @@ func (c *Client) sendLoans(ctx context.Context, commands [][]string) []any {
 }
 
 func (c *Client) borrowDirect(ctx context.Context, words []string) any {
-	reply, err := c.direct.execWords(ctx, words)
-	if isReply(err) {
+	value, err := c.direct.execWords(ctx, words)
+	if reply.IsError(err) {
 		return refusal(err)
 	}
-	return reply
+	return value
 }
 
 // refusal returns what an error reply is to a borrower: nothing, if it is that of an outage.
 func refusal(err error) any {
-	if kindOf(err).isOutage() {
+	if reply.KindOf(err).IsOutage() {
 		return nil
 	}
 	return borrow.Refusal(err.Error())

@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"fmt"
 	"strings"
+
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // probeKey is the key of the check that reads a policy's failure mode. That check costs 0, so the key is never stored.
@@ -38,14 +40,14 @@ func (c *Client) modeFor(word string) Mode {
 // learnMode reads the failure mode of a policy. POLICY GET would not show the server's --fail, nor the right to check.
 func (c *Client) learnMode(ctx context.Context, send sendFunc, word string) error {
 	// A concurrency policy needs the ID.
-	reply, err := send(ctx, "CHECK", word, probeKey, "0", "ID", rand.Text(), "TTL", "1s", "WITH", "MODES")
-	if kindOf(err) == kindNoPermission { // or a missing right would turn FAIL closed off unnoticed
+	value, err := send(ctx, "CHECK", word, probeKey, "0", "ID", rand.Text(), "TTL", "1s", "WITH", "MODES")
+	if reply.KindOf(err) == reply.NoPermission { // or a missing right would turn FAIL closed off unnoticed
 		c.closedPolicies.Store(modeName(word), nil)
 	}
 	if err != nil {
 		return err
 	}
-	mode, reason, err := decodeProbe(word, reply)
+	mode, reason, err := decodeProbe(word, value)
 	if err != nil {
 		return err
 	}
@@ -62,8 +64,8 @@ func (c *Client) learnMode(ctx context.Context, send sendFunc, word string) erro
 }
 
 // decodeProbe reads the reply of CHECK WITH MODES for one limit. The mode is "" if the node does not know the policy yet.
-func decodeProbe(word string, reply any) (mode, reason string, err error) {
-	fields, _ := reply.([]any)
+func decodeProbe(word string, value any) (mode, reason string, err error) {
+	fields, _ := value.([]any)
 	if len(fields) < 6 {
 		return "", "", errReply
 	}

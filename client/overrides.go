@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // Override is one of the overrides of a key.
@@ -63,7 +65,7 @@ func (c *Client) sendRaise(ctx context.Context, raise string, args []any) error 
 	if o.unknown {
 		return fmt.Errorf("client: the raise %s may have been applied, so call Overrides before you repeat it: %w", raise, o.err)
 	}
-	if kindOf(o.err) == kindOldRaise {
+	if reply.KindOf(o.err) == reply.OldRaise {
 		o.err = &replyError{ErrUnsupported, o.err}
 	}
 	return c.adviseUpgrade(o.err)

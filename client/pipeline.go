@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // tryPipeline is try for idempotent commands in the background. They go to one node, modulo the number of nodes, and
@@ -33,7 +35,7 @@ func (c *Client) tryPipeline(ctx context.Context, node uint32, commands [][]any)
 			a.err = failure
 		}
 		o := outcome{reply: a.reply, unknown: mayBeApplied(a.err)}
-		if isReply(a.err) {
+		if reply.IsError(a.err) {
 			_, o.err = c.judgeReply(a.err)
 		} else if a.err != nil {
 			o.err = fmt.Errorf("%w: %w", ErrUnavailable, a.err)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // Require is for the start of an application. It verifies that the policies exist and that this client may check them,
@@ -68,7 +70,7 @@ func (c *Client) sendRequired(ctx context.Context, words ...string) (any, error)
 		return nil, asNoPermission(o.err)
 	case errors.Is(o.err, ErrOOM): // a flood must not keep an application from starting
 		return nil, fmt.Errorf("%w: %w", ErrUnavailable, o.err)
-	case kindOf(o.err) == kindOldCheck:
+	case reply.KindOf(o.err) == reply.OldCheck:
 		return nil, fmt.Errorf("%w: Require needs stint 0.5", ErrUnsupported)
 	}
 	return o.reply, o.err

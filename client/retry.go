@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/stint-dev/stint/client/internal/reply"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -96,8 +97,8 @@ func withJitter(backoff time.Duration) time.Duration { return backoff/2 + mathra
 
 // mayBeApplied reports whether the server may have run a command that ended with an error of try.
 func mayBeApplied(err error) bool {
-	if kind := kindOf(err); kind != kindNone {
-		return kind == kindIndeterminate
+	if kind := reply.KindOf(err); kind != reply.None {
+		return kind == reply.Indeterminate
 	}
 	return err != nil && !unsent(err)
 }
@@ -107,8 +108,8 @@ func (c *Client) transient(err error) bool {
 	if !errors.Is(err, ErrUnavailable) || errors.Is(err, redis.ErrClosed) {
 		return false
 	}
-	if kind := kindOf(err); kind != kindNone {
-		return kind != kindUnauthorized
+	if kind := reply.KindOf(err); kind != reply.None {
+		return kind != reply.Unauthorized
 	}
 	return c.direct == nil || isLate(err) || err == errFailureMode // otherwise the embedded server has stopped
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stint-dev/stint/client/internal/reply"
 	"github.com/stint-dev/stint/engine"
 )
 
@@ -201,16 +202,16 @@ func (s *settlement) applyOutcome(o outcome) (advanced bool) {
 }
 
 func (s *settlement) applyClaim(row *Result, err error) {
-	switch kind := kindOf(err); {
+	switch kind := reply.KindOf(err); {
 	case row.Allowed:
 		s.applyAllowedClaim()
-	case kind == kindIDUsed && s.randomID && !s.atMost:
+	case kind == reply.IDUsed && s.randomID && !s.atMost:
 		s.setState(stateCharged, s.estimate)
 	case errors.Is(err, ErrConflict): // the reply does not tell the receipt's amount
 		s.setState(stateCharged, unknownCharge)
-	case kind == kindCannotForce && s.state == stateUncharged && s.randomID:
+	case kind == reply.CannotForce && s.state == stateUncharged && s.randomID:
 		s.state = stateAbsent
-	case kind == kindCannotForce: // a lease or a place in a queue is of no use afterwards
+	case kind == reply.CannotForce: // a lease or a place in a queue is of no use afterwards
 		s.state = stateMaybeCharged
 		s.lease = true
 	case s.cost > 0:
@@ -257,7 +258,7 @@ func (s *settlement) applySettle(o *outcome) {
 	case errors.Is(o.err, ErrConflict): // it is settled at another cost
 		s.reason = UnsettledRejected
 		s.charged = unknownCharge
-	case s.state == stateMaybeCharged && kindOf(o.err) == kindInvalid: // such a key cannot have been charged
+	case s.state == stateMaybeCharged && reply.KindOf(o.err) == reply.Invalid: // such a key cannot have been charged
 		s.state = stateAbsent
 	case o.err != nil:
 		s.reason = UnsettledRejected

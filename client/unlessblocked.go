@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/client/internal/reply"
 	callers "github.com/stint-dev/stint/engine/caller"
 )
 
@@ -86,17 +87,17 @@ func (c *Client) send(ctx context.Context, node int, args []any) attempt {
 	known := &c.oldNodes.rejections[node]
 	if c.isOldNode(node) {
 		a := c.sendAsIs(ctx, node, without)
-		if a.err != nil && !isReply(a.err) {
+		if a.err != nil && !reply.IsError(a.err) {
 			known.Store(nil) // the only sign of a new connection with Options.Redis
 		}
 		return a
 	}
 	a := c.sendAsIs(ctx, node, args)
-	if !mayRejectAddress(a.err) {
+	if !reply.MayRejectAddress(a.err) {
 		return a
 	}
 	a = c.sendAsIs(ctx, node, without)
-	if mayRejectAddress(a.err) { // the option was not the cause
+	if reply.MayRejectAddress(a.err) { // the option was not the cause
 		return a
 	}
 	known.Store(&rejection{time.Now().Add(probeUnlessBlocked), c.own.countConnections()})

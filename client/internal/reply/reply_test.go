@@ -1,4 +1,4 @@
-package client
+package reply
 
 import (
 	"encoding/json"
@@ -9,21 +9,26 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stint-dev/stint/engine"
+	"go.uber.org/goleak"
 )
 
-// conflicts are replies of ErrConflict, for scripted servers.
-var conflicts = []string{"ERR " + engine.ErrRepeatCost.Error(), "ERR " + engine.ErrSettled.Error(), "ERR " + engine.ErrFinalCost.Error()}
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// serverError is a redis.Error.
+type serverError string
+
+func (e serverError) Error() string { return string(e) }
+func (serverError) RedisError()     {}
 
 type sharedError struct {
 	Name, Reply, Starts string
-	Kind                errorKind
+	Kind                Kind
 	SomeKeys            bool `json:"some_keys"`
 	Clients, Send       []string
 }
 
 func readSharedErrors(t *testing.T) []sharedError {
-	text, err := os.ReadFile("testdata/errors.json")
+	text, err := os.ReadFile("../../testdata/errors.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,13 +42,13 @@ func readSharedErrors(t *testing.T) []sharedError {
 func TestKindsOfTheSharedErrors(t *testing.T) {
 	for _, e := range readSharedErrors(t) {
 		err := fmt.Errorf("wrapped: %w", serverError(e.Reply))
-		if kindOf(err) != e.Kind || isLostShard(err) != e.SomeKeys {
-			t.Errorf("%s: kind %q and some keys %v, want %q and %v", e.Name, kindOf(err), isLostShard(err), e.Kind, e.SomeKeys)
+		if KindOf(err) != e.Kind || IsLostShard(err) != e.SomeKeys {
+			t.Errorf("%s: kind %q and some keys %v, want %q and %v", e.Name, KindOf(err), IsLostShard(err), e.Kind, e.SomeKeys)
 		}
-		if strings.Contains(strings.Join(e.Send, " "), "UNLESSBLOCKED") && !mayRejectAddress(err) {
+		if strings.Contains(strings.Join(e.Send, " "), "UNLESSBLOCKED") && !MayRejectAddress(err) {
 			t.Errorf("%s: the check would not be repeated without UNLESSBLOCKED", e.Name)
 		}
-		if kind := kindOf(errors.New(e.Reply)); kind != kindNone {
+		if kind := KindOf(errors.New(e.Reply)); kind != None {
 			t.Errorf("%s: an error that is no reply has the kind %q", e.Name, kind)
 		}
 	}
@@ -54,7 +59,7 @@ func TestEachMatchedPrefixIsPinned(t *testing.T) {
 	for _, entry := range kindsByPrefix {
 		for _, prefix := range entry.prefixes {
 			if !slices.ContainsFunc(shared, func(e sharedError) bool { return strings.HasPrefix(e.Starts, prefix) }) {
-				t.Errorf("the server may reword %q: add it to testdata/errors.json", prefix)
+				t.Errorf("the server may reword %q: add it to client/testdata/errors.json", prefix)
 			}
 		}
 	}

@@ -1,0 +1,172 @@
+// Package reply classifies the server's error replies, so that the client branches on a Kind and never on text.
+//
+// No other code of the client matches the text of an error reply. Each sentence that this package matches belongs in
+// client/testdata/errors.json, which the Python and Node packages share and a test of the server pins.
+package reply
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// Kind says what an error reply means. The values are those of client/testdata/errors.json.
+type Kind string
+
+// The kinds of error replies.
+const (
+	None Kind = "" // no error, or one that is not a reply
+
+	ClusterDown   Kind = "cluster_down"  // the command was not applied
+	Indeterminate Kind = "indeterminate" // the command may have been applied
+	Unavailable   Kind = "unavailable"   // the node is loading, read-only or at its connection limit
+	Unauthorized  Kind = "unauthorized"
+
+	IDUsed    Kind = "id_used"    // by a request or a grant of another amount
+	IDSettled Kind = "id_settled" // in reply to a check
+	CostFinal Kind = "cost_final" // in reply to SETTLE with another cost
+	LeaseCost Kind = "lease_cost"
+
+	TooOld   Kind = "too_old"
+	OldCheck Kind = "old_check" // CHECK of 0.4 has neither UNLESSBLOCKED nor WITH MODES
+	OldRaise Kind = "old_raise" // 0.4 takes a raise for a malformed limit, which in any other command it is
+
+	CannotForce   Kind = "cannot_force"
+	NeedsTLS      Kind = "needs_tls"
+	NoPermission  Kind = "no_permission"
+	OutOfMemory   Kind = "out_of_memory"
+	Protocol      Kind = "protocol"
+	UnknownPolicy Kind = "unknown_policy"
+	Invalid       Kind = "invalid" // any other reply
+)
+
+// IsOutage reports whether the call did not cause the error: the server decides nothing for this client now.
+func (k Kind) IsOutage() bool {
+	return k == ClusterDown || k == Indeterminate || k == Unavailable || k == Unauthorized
+}
+
+// kindsByPrefix is searched in order, because some prefixes begin with later ones.
+var kindsByPrefix = []struct {
+	kind     Kind
+	prefixes []string
+}{
+	{ClusterDown, []string{"CLUSTERDOWN"}},
+	{Indeterminate, []string{"INDETERMINATE"}},
+	{Unavailable, []string{"ERR max number of clients", "LOADING", "TRYAGAIN", "READONLY", "MASTERDOWN"}},
+	{Unauthorized, []string{"NOAUTH", "WRONGPASS", "DENIED"}},
+	{OutOfMemory, []string{"OOM "}},
+	{NoPermission, []string{"NOPERM "}},
+	{IDUsed, []string{"ERR this ID was used"}},
+	{CostFinal, []string{"ERR the request with this ID is settled at another cost"}},
+	{IDSettled, []string{"ERR the request with this ID is settled"}},
+	{LeaseCost, []string{"ERR the lease with this id has another cost"}},
+	{CannotForce, []string{"ERR option FORCE does not "}},
+	{NeedsTLS, []string{"ERR this port speaks TLS"}},
+	{Protocol, []string{"ERR Protocol error"}},
+	{TooOld, []string{
+		"ERR some nodes of the cluster cannot read this kind of value",
+		// 0.5
+		"ERR GRANT must end with ID",
+		// 0.4
+		"ERR unknown command 'GRANT'", "ERR invalid option 'KEEPBLOCK'", "ERR wrong number of arguments for 'override|del'",
+		// 0.3
+		"ERR unknown command 'SETTLE'", "ERR unknown command 'USAGE'", "ERR unknown command 'CHECK'",
+		"ERR option ID does not ", "ERR unknown policy 'MAXWAIT'",
+	}},
+	{UnknownPolicy, []string{"ERR unknown policy "}},
+}
+
+var raiseAsLimit = regexp.MustCompile(`^ERR invalid (override|limit|capacity) '[xX+]\d`)
+
+// KindOf returns the kind of the error reply that err is or wraps.
+func KindOf(err error) Kind {
+	reply, replied := errors.AsType[redis.Error](err)
+	if !replied {
+		return None
+	}
+	text := reply.Error()
+	for _, entry := range kindsByPrefix {
+		if beginsWith(text, entry.prefixes...) {
+			return entry.kind
+		}
+	}
+	switch {
+	case lacksReceipts(text), IsOldLeader(err):
+		return TooOld
+	case beginsWith(text, "ERR syntax error: want CHECK") && !strings.Contains(text, "UNLESSBLOCKED"):
+		return OldCheck
+	case raiseAsLimit.MatchString(text):
+		return OldRaise
+	}
+	return Invalid
+}
+
+// lacksReceipts tells a server before 0.4 from a misplaced option, by the valid options that the reply lists.
+func lacksReceipts(text string) bool {
+	if !beginsWith(text, "ERR invalid option 'ID'", "ERR invalid option 'TTL'", "ERR invalid option 'MAXWAIT'", "ERR wrong number of arguments for 'limitall'") {
+		return false
+	}
+	_, valid, _ := strings.Cut(text, ": ")
+	return !strings.Contains(valid, "TTL") && valid != "want ID" // ACQUIRE has only ID in any release
+}
+
+// IsError reports whether err is or wraps an error reply, as opposed to a failure of the connection.
+func IsError(err error) bool {
+	_, replied := errors.AsType[redis.Error](err)
+	return replied
+}
+
+// IsLostShard reports whether the reply of an outage says that other shards still decide.
+func IsLostShard(err error) bool {
+	return store.ParseReply(replyText(err)).Cause == store.CauseSomeKeys
+}
+
+// IsOldLeader reports whether the leader lacks the command. A node may reply that as an outage.
+func IsOldLeader(err error) bool {
+	return store.ParseReply(replyText(err)).Cause == store.CauseUnknownCommand
+}
+
+// IsProtectedMode reports whether an Unauthorized reply is due to protected mode, and not to a rejected password.
+func IsProtectedMode(err error) bool { return beginsWith(replyText(err), "DENIED") }
+
+// NamesTier reports whether the reply for an unknown policy quotes a tier too. Only a server without tiers does that.
+func NamesTier(err error) bool {
+	_, rest, _ := strings.Cut(replyText(err), "'")
+	word, _, _ := strings.Cut(rest, "'")
+	name, _, _ := policy.CutTier([]byte(word))
+	return len(name) != len(word)
+}
+
+// MayRejectAddress reports whether an error is what a release before 0.5 replies to UNLESSBLOCKED. Their LIMITALL takes
+// the option, and a TTL before it, for one more limit. That is no kind, because only a second attempt can tell.
+func MayRejectAddress(err error) bool {
+	if err == nil {
+		return false
+	}
+	return KindOf(err) == OldCheck || beginsWith(replyText(err), "ERR invalid option 'UNLESSBLOCKED'",
+		"ERR wrong number of arguments for 'limit", "ERR unknown policy 'TTL'", "ERR invalid cost 'UNLESSBLOCKED'")
+}
+
+// IsFallbackMark reports whether the first of a reply's two elements says that a failure mode gave the second.
+func IsFallbackMark(element any) bool {
+	text, _ := element.(string)
+	return strings.HasPrefix(text, "CLUSTERDOWN ")
+}
+
+// replyText returns the error reply that err is or wraps, or "".
+func replyText(err error) string {
+	if reply, replied := errors.AsType[redis.Error](err); replied {
+		return reply.Error()
+	}
+	return ""
+}
+
+func beginsWith(text string, prefixes ...string) bool {
+	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(text, p) })
+}
