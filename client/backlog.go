@@ -12,15 +12,13 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/conn"
 )
 
 const (
 	// tripSize is the most commands that are under way at once.
 	tripSize = 128
-
-	// pipelineSize is the most of them on one connection. If a sidecar before 0.6 can decide nothing of its first read,
-	// which holds about 40 commands, it does not run the rest of the pipeline.
-	pipelineSize = 32
 
 	// tripTimeout bounds a pipeline. No caller waits for it, so it outlasts the 3.5 s for which a node with the default
 	// settings resends to a silent shard. Only then does the node reply for the keys of the other shards.
@@ -129,7 +127,7 @@ func (q *backlog) sendRounds() {
 		// The highest stakes go first, because Close may not leave time for all.
 		slices.SortFunc(round, func(a, b *queued) int { return compareRanks(b, a) })
 		for items := range slices.Chunk(round, tripSize) {
-			// Of long keys, an older sidecar's first read holds fewer than pipelineSize, so those of a lost shard must not always lead.
+			// Of long keys, an older sidecar's first read holds fewer than conn.PipelineSize, so those of a lost shard must not always lead.
 			rand.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
 			items = q.beginTrip(items)
 			advanced := q.sendTrip(node, items)
@@ -187,7 +185,7 @@ func (q *backlog) sendTrip(node uint32, items []*queued) (advanced int) {
 	}
 	ctx, cancel := context.WithTimeout(c.running, max(c.timeout, tripTimeout))
 	defer cancel()
-	pipelines := slices.Collect(slices.Chunk(commands, pipelineSize))
+	pipelines := slices.Collect(slices.Chunk(commands, conn.PipelineSize))
 	outcomes := make([][]outcome, len(pipelines))
 	// At once, or each would wait for a silent shard in turn.
 	runAll(len(pipelines), func(i int) { outcomes[i] = c.tryPipeline(ctx, node, pipelines[i]) })

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stint-dev/stint/client/internal/conn"
 )
 
 // What the queue bills on real nodes is tested in cmd/stint/e2e/cluster.
@@ -318,7 +320,7 @@ func TestALostShardHoldsUpNeitherOtherKeysNorGoroutines(t *testing.T) {
 			c.abandon(bill{identity: identity{id: "a", expiry: lifetime{later, later}}, settlements: []settlement{{name: key, state: stateMaybeCharged}}})
 		}
 		time.Sleep(time.Second)
-		if more := runtime.NumGoroutine() - before; !slices.Contains(f.took(), "SETTLE up a 0") || c.Stats().Queued != 3*tripSize || more > 4*tripSize/pipelineSize {
+		if more := runtime.NumGoroutine() - before; !slices.Contains(f.took(), "SETTLE up a 0") || c.Stats().Queued != 3*tripSize || more > 4*tripSize/conn.PipelineSize {
 			t.Errorf("%d more goroutines, %+v", more, c.Stats())
 		}
 	})

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/conn"
 )
 
 var spentBucket = []any{0, 10, 0, 600, 6000}
@@ -34,11 +36,11 @@ func (c distantConn) Write(b []byte) (int, error) {
 }
 
 // moveAway gives the server a round-trip time, and returns the count of round trips.
-func moveAway(c *Client, f *fake, delay time.Duration) *atomic.Int64 {
+func moveAway(f *fake, delay time.Duration) *atomic.Int64 {
 	trips := new(atomic.Int64)
-	c.own.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := f.dial(ctx, network, addr)
-		return distantConn{conn, delay, trips}, err
+	f.network = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		pipe, err := f.dial(ctx, network, addr)
+		return distantConn{pipe, delay, trips}, err
 	}
 	return trips
 }
@@ -67,7 +69,7 @@ func inOrder(n int, call func(i int)) {
 func TestBurstPassesNoSpentKey(t *testing.T) {
 	for _, callers := range []int{256, 2560} {
 		bubbleWithDefaults(t, Options{Mode: Open}, always(spentBucket), func(t *testing.T, f *fake, c *Client) {
-			trips := moveAway(c, f, 80*time.Millisecond)
+			trips := moveAway(f, 80*time.Millisecond)
 			runAll(callers, func(int) { _, _ = throttle(t, c) })
 			if s := c.Stats(); s.Refused != int64(callers) || trips.Load() > int64(callers)/16 {
 				t.Errorf("%d calls took %d round trips: %+v", callers, trips.Load(), s)
@@ -79,7 +81,7 @@ func TestBurstPassesNoSpentKey(t *testing.T) {
 func TestSlowServerKeepsUp(t *testing.T) {
 	for _, ms := range []time.Duration{20, 100, 200, 300, 400} {
 		bubbleWithDefaults(t, Options{Mode: Open}, always(spentBucket), func(t *testing.T, f *fake, c *Client) {
-			moveAway(c, f, ms*time.Millisecond)
+			moveAway(f, ms*time.Millisecond)
 			runAll(256, func(caller int) {
 				time.Sleep(time.Duration(caller) * time.Millisecond)
 				for range 10 {
@@ -96,12 +98,12 @@ func TestSlowServerKeepsUp(t *testing.T) {
 func TestSharingCostsNoSecondRoundTrip(t *testing.T) {
 	const roundTrip = 80 * time.Millisecond
 	bubbleWithDefaults(t, Options{}, always(yes), func(t *testing.T, f *fake, c *Client) {
-		moveAway(c, f, roundTrip)
+		moveAway(f, roundTrip)
 		inOrder(10, func(int) { _, _ = throttle(t, c) }) // connects
 		inOrder(10, func(i int) {
 			began, want := time.Now(), roundTrip
-			if i >= eagerTrips {
-				want += maxDelayStep
+			if i >= conn.EagerTrips {
+				want += conn.MaxDelayStep
 			}
 			if _, err := throttle(t, c); err != nil || time.Since(began) != want {
 				t.Errorf("call %d took %v, want %v: %v", i, time.Since(began), want, err)
@@ -143,7 +145,7 @@ func TestOverloadIsNoOutage(t *testing.T) {
 
 func TestFrozenServerIsNoOverload(t *testing.T) {
 	bubbleWithDefaults(t, Options{Mode: Policy}, always(yes), func(t *testing.T, f *fake, c *Client) {
-		moveAway(c, f, 5*time.Millisecond)
+		moveAway(f, 5*time.Millisecond)
 		time.AfterFunc(22*time.Millisecond, func() { f.set(false, always(silence{})) })
 		runAll(1000, func(int) {
 			for range 5 {
@@ -197,7 +199,7 @@ func TestSilentShardDelaysNoShortCall(t *testing.T) {
 		return spentBucket
 	}
 	bubble(t, Options{Mode: Open}, answer, func(t *testing.T, f *fake, c *Client) {
-		moveAway(c, f, time.Millisecond)
+		moveAway(f, time.Millisecond)
 		inOrder(8, func(i int) { _, _ = c.Throttle(t.Context(), fmt.Sprint(i%2), 10, "100/m") })
 		if s := c.Stats(); s.Refused != 4 {
 			t.Errorf("%+v", s)
@@ -207,7 +209,7 @@ func TestSilentShardDelaysNoShortCall(t *testing.T) {
 
 func TestBatchEndsWithItsCallers(t *testing.T) {
 	bubbleWithDefaults(t, Options{}, always(yes), func(t *testing.T, f *fake, c *Client) {
-		moveAway(c, f, 400*time.Millisecond) // for the greeting too
+		moveAway(f, 400*time.Millisecond) // for the greeting too
 		ctx, cancel := context.WithTimeout(t.Context(), 600*time.Millisecond)
 		defer cancel()
 		runAll(10, func(int) { _, _ = c.Throttle(ctx, "k", 10, "100/m") })
@@ -232,12 +234,12 @@ func (c cutConn) Read(b []byte) (int, error) {
 
 func TestCutPipelineKeepsItsWholeReplies(t *testing.T) {
 	bubbleWithDefaults(t, Options{}, always(late(time.Millisecond)), func(t *testing.T, f *fake, c *Client) {
-		c.own.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := f.dial(ctx, network, addr)
-			return cutConn{conn}, err
+		f.network = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			pipe, err := f.dial(ctx, network, addr)
+			return cutConn{pipe}, err
 		}
-		inOrder(eagerTrips+2, func(int) { _, _ = throttle(t, c) })
-		if s := c.Stats(); s.Allowed != eagerTrips+1 || s.Unknown != 1 {
+		inOrder(conn.EagerTrips+2, func(int) { _, _ = throttle(t, c) })
+		if s := c.Stats(); s.Allowed != conn.EagerTrips+1 || s.Unknown != 1 {
 			t.Errorf("%+v", s)
 		}
 	})
@@ -264,7 +266,7 @@ func TestBrokenPipelineIsOneFailure(t *testing.T) {
 		return yes
 	}
 	bubbleWithDefaults(t, Options{}, answer, func(t *testing.T, f *fake, c *Client) {
-		moveAway(c, f, time.Millisecond)
+		moveAway(f, time.Millisecond)
 		inOrder(12, func(i int) { _, _ = c.Throttle(t.Context(), fmt.Sprint(i), 10, "100/m") })
 		if s := c.Stats(); s.Active || s.Unknown != 10 {
 			t.Errorf("%+v", s)
@@ -273,7 +275,7 @@ func TestBrokenPipelineIsOneFailure(t *testing.T) {
 }
 
 func TestCancelledCallIsUnsentOrAnswered(t *testing.T) {
-	for after, want := range map[time.Duration]int64{time.Millisecond: eagerTrips, 20 * time.Millisecond: 5} {
+	for after, want := range map[time.Duration]int64{time.Millisecond: conn.EagerTrips, 20 * time.Millisecond: 5} {
 		bubbleWithDefaults(t, Options{}, always(late(50*time.Millisecond)), func(t *testing.T, f *fake, c *Client) {
 			ctx, cancel := context.WithCancel(t.Context())
 			time.AfterFunc(after, cancel)
@@ -296,7 +298,7 @@ func TestClusterDownHidesNoOtherFailureMode(t *testing.T) {
 		return noQuorum
 	}
 	bubbleWithDefaults(t, Options{Mode: Open}, answer, func(t *testing.T, f *fake, c *Client) {
-		trips := moveAway(c, f, 20*time.Millisecond)
+		trips := moveAway(f, 20*time.Millisecond)
 		policies := []string{"api", "api", "api", "login"}
 		inOrder(len(policies), func(i int) {
 			if r, err := c.Limit(t.Context(), policies[i], "k"); err != nil || r.Allowed != (policies[i] == "api") {

@@ -54,6 +54,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/stint-dev/stint/client/borrow"
+	"github.com/stint-dev/stint/client/internal/conn"
 	"github.com/stint-dev/stint/engine/share"
 )
 
@@ -178,9 +179,9 @@ func (c Change) String() string {
 
 // Client calls one server, or the nodes of one cluster. Make it with New.
 type Client struct {
-	nodes   []*link
+	nodes   []*conn.Link
 	at      atomic.Uint32 // which node is asked, modulo their number
-	own     *dialer       // nil with Options.Redis
+	dialer  *conn.Dialer  // nil with Options.Redis
 	direct  *direct       // nil without Options.Direct
 	timeout time.Duration
 	mode    Mode
@@ -223,7 +224,7 @@ type Client struct {
 // New makes a client. It does not connect yet. Errors are about the options.
 func New(o Options) (*Client, error) {
 	if o.Dial == nil {
-		return open(o, dialNet)
+		return open(o, new(net.Dialer).DialContext)
 	}
 	if len(o.Addrs) == 0 {
 		o.Addrs = []string{"localhost:6390"}
@@ -232,7 +233,7 @@ func New(o Options) (*Client, error) {
 }
 
 // open is New with the means to connect.
-func open(o Options, dial dialFunc) (*Client, error) {
+func open(o Options, dial conn.DialFunc) (*Client, error) {
 	minSilence := cmp.Or(o.Timeout/2, defaultMinSilence)
 	if err := o.complete(); err != nil {
 		return nil, err
@@ -275,20 +276,32 @@ func open(o Options, dial dialFunc) (*Client, error) {
 	if o.Mode == Policy {
 		c.startLearner(modeRefresh, c.learnMode)
 	}
-	if o.Redis != nil {
-		c.addLink(o.Redis)
-	} else {
-		c.own = &dialer{dial: dial, tls: o.TLS, ctx: ctx}
-	}
-	for _, addr := range o.Addrs {
-		c.addLink(c.own.client(addr, &o))
-	}
+	c.addNodes(&o, dial)
 	c.failedAt = make([]atomic.Int64, len(c.nodes))
 	c.oldNodes.rejections = make([]atomic.Pointer[rejection], len(c.nodes))
 	if o.Borrow && (len(c.nodes) > 0 || c.direct != nil) {
 		c.loans = borrow.New(c.sendLoans)
 	}
 	return c, nil
+}
+
+// addNodes makes a link for Options.Redis, or one for each of Options.Addrs.
+func (c *Client) addNodes(o *Options, dial conn.DialFunc) {
+	if o.Redis != nil {
+		c.nodes = append(c.nodes, conn.WrapRedis(o.Redis))
+		return
+	}
+	c.dialer = conn.NewDialer(c.running, conn.Config{
+		Dial:     dial,
+		TLS:      o.TLS,
+		Username: o.Username,
+		Password: o.Password,
+		Timeout:  o.Timeout,
+		Failover: len(o.Addrs) > 1,
+	})
+	for _, addr := range o.Addrs {
+		c.nodes = append(c.nodes, c.dialer.NewLink(addr))
+	}
 }
 
 // complete sets defaults, and returns an error for options that cannot be.
@@ -375,16 +388,16 @@ func (c *Client) disconnect() error {
 	}
 	c.stop()
 	defer c.worker.Wait() // last, because only a closed connection ends the wait for a reply
-	if c.own == nil {
+	if c.dialer == nil {
 		return nil
 	}
 	var errs []error
 	for _, n := range c.nodes {
-		if err := n.close(); !errors.Is(err, redis.ErrClosed) {
+		if err := n.Close(); !errors.Is(err, redis.ErrClosed) {
 			errs = append(errs, err)
 		}
 	}
-	c.own.close()
+	c.dialer.Close()
 	return errors.Join(errs...)
 }
 

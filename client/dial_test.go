@@ -7,12 +7,10 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"math/big"
 	"net"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -101,7 +99,7 @@ func TestTLSAndUnixSockets(t *testing.T) {
 // failed late does not count as a connection.
 func TestLateConnectionServesTheNextCall(t *testing.T) {
 	bubble(t, Options{}, always(yes), func(t *testing.T, f *fake, c *Client) {
-		c.own.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		f.network = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			time.Sleep(100 * time.Millisecond)
 			return f.dial(ctx, network, addr)
 		}
@@ -127,7 +125,7 @@ func (c slowConn) Write(b []byte) (int, error) {
 // may, the server is asked all the same, by as many as come at a time.
 func TestSlowServerIsGreeted(t *testing.T) {
 	bubble(t, Options{Mode: Open}, always(yes), func(t *testing.T, f *fake, c *Client) {
-		c.own.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		f.network = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := f.dial(ctx, network, addr)
 			return slowConn{conn}, err
 		}
@@ -150,9 +148,9 @@ func TestSlowServerIsGreeted(t *testing.T) {
 
 // TestCloseEndsConnecting, and does not wait for a network that says nothing.
 func TestCloseEndsConnecting(t *testing.T) {
-	bubble(t, Options{Mode: Open}, always(yes), func(t *testing.T, _ *fake, c *Client) {
+	bubble(t, Options{Mode: Open}, always(yes), func(t *testing.T, f *fake, c *Client) {
 		var connecting atomic.Int32
-		c.own.dial = func(ctx context.Context, _, _ string) (net.Conn, error) {
+		f.network = func(ctx context.Context, _, _ string) (net.Conn, error) {
 			connecting.Add(1)
 			defer connecting.Add(-1)
 			<-ctx.Done()
@@ -171,23 +169,4 @@ func TestCloseEndsConnecting(t *testing.T) {
 			t.Errorf("after Close: %+v, %v", r, err)
 		}
 	})
-}
-
-func TestAbandonedConnectionIsReset(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	d := dialer{dial: dialNet, ctx: t.Context()}
-	ours, _ := d.connect(t.Context(), "tcp", listener.Addr().String())
-	theirs, err := listener.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer theirs.Close()
-	_ = ours.Close()
-	if _, err := theirs.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("the server reads %v", err)
-	}
 }

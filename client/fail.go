@@ -2,14 +2,11 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
+	"github.com/stint-dev/stint/client/internal/conn"
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
@@ -74,29 +71,7 @@ const (
 	failed
 )
 
-// isTimeout includes the wait for a connection of the pool.
-func isTimeout(err error) bool {
-	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {
-		return true
-	}
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, redis.ErrPoolTimeout)
-}
-
-// isAuthFailure reports whether a password or a certificate was rejected, or only one side speaks TLS.
-func isAuthFailure(err error) bool {
-	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	_, plain := errors.AsType[tls.RecordHeaderError](err)
-	_, unwelcome := errors.AsType[turnedAway](err)
-	return untrusted || plain || unwelcome || isTLSAlert(err) || reply.KindOf(err) == reply.Unauthorized
-}
-
-// isTLSAlert reports whether the server has ended a handshake, as for a missing client certificate.
-func isTLSAlert(err error) bool {
-	network, ok := errors.AsType[*net.OpError](err)
-	return ok && (network.Op == "remote error" || isTLSAlert(network.Err))
-}
-
-// asNoPermission returns the error for an isAuthFailure, which no longer wraps ErrUnavailable.
+// asNoPermission returns the error for an authentication failure, which no longer wraps ErrUnavailable.
 func asNoPermission(err error) error { return &replyError{ErrNoPermission, errors.New(err.Error())} }
 
 // judge says what an error of go-redis means for a call that took so long.
@@ -104,14 +79,14 @@ func (c *Client) judge(ctx context.Context, err error, took time.Duration) (verd
 	if reply.IsError(err) {
 		return c.judgeReply(err)
 	}
-	if !unsent(err) {
+	if !conn.IsUnsent(err) {
 		c.counts.unknown.Add(1)
 	}
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		c.counts.canceled.Add(1)
 		return neither, ctx.Err()
-	case isTimeout(err):
+	case conn.IsTimeout(err):
 		c.counts.late.Add(1)
 		if took < c.minSilence {
 			// The caller had less time than a server may take.

@@ -26,6 +26,9 @@ type fake struct {
 	conns chan net.Conn
 	over  chan struct{}
 
+	// network, if not nil, makes the connections of a bubble's client in place of dial. Set it before the first call.
+	network func(ctx context.Context, network, addr string) (net.Conn, error)
+
 	mu      sync.Mutex
 	sent    []string // commands that arrived, without those of connecting
 	answer  func(args []string) any
@@ -92,6 +95,13 @@ func (f *fake) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+func (f *fake) dialNetwork(ctx context.Context, network, addr string) (net.Conn, error) {
+	if f.network != nil {
+		return f.network(ctx, network, addr)
+	}
+	return f.dial(ctx, network, addr)
 }
 
 // bufferedConn takes replies without waiting for a reader, as a socket does: a client writes a whole pipeline first.
@@ -208,7 +218,7 @@ func bubbleWithDefaults(t *testing.T, o Options, answer func([]string) any, test
 		if o.Addrs == nil {
 			o.Addrs = []string{"server:1"}
 		}
-		c, err := open(o, f.dial)
+		c, err := open(o, f.dialNetwork)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stint-dev/stint/client/internal/conn"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
@@ -79,7 +80,7 @@ func (c *Client) answer(q *question, err error) (Result, error) {
 
 // screenError returns the error for the caller of an undecided check, or nil if the mode answers.
 func (c *Client) screenError(err error) error {
-	rejected := isAuthFailure(err)
+	rejected := conn.IsAuthFailure(err)
 	overloaded := err == errOverloaded
 	switch {
 	case c.mode == Policy && rejected:

@@ -80,7 +80,7 @@ func (c *Client) sendUncounted(ctx context.Context, words ...string) (any, error
 		return c.direct.execWords(ctx, words)
 	}
 	a := c.send(ctx, int(c.at.Load())%len(c.nodes), argsOf(words))
-	return a.reply, a.err
+	return a.Reply, a.Err
 }
 
 func argsOf(words []string) []any {

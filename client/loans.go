@@ -112,7 +112,7 @@ func (c *Client) sendLoans(ctx context.Context, commands [][]string) []any {
 		return replies
 	}
 	at := c.at.Load()
-	pipe := c.nodes[int(at)%len(c.nodes)].redis.Pipeline()
+	pipe := c.nodes[int(at)%len(c.nodes)].Pipeline()
 	sent := make([]*redis.Cmd, len(commands))
 	for i, words := range commands {
 		sent[i] = pipe.Do(ctx, argsOf(words)...)

@@ -109,7 +109,7 @@ func TestWrongPasswordIsLogged(t *testing.T) {
 func TestWrongPasswordAfterAnOutage(t *testing.T) {
 	o := Options{Mode: Policy, Addrs: []string{"dead:1", "server:1"}}
 	bubbleWithDefaults(t, o, nil, func(t *testing.T, f *fake, c *Client) {
-		c.own.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		f.network = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if addr == "dead:1" {
 				return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 			}
@@ -133,8 +133,8 @@ func TestWrongPasswordAfterAnOutage(t *testing.T) {
 
 func TestBeingTurnedAwayIsNoOutage(t *testing.T) {
 	for _, reply := range []string{"ERR this port speaks TLS, and the client does not", "DENIED protected mode"} {
-		bubbleWithDefaults(t, Options{Mode: Policy}, nil, func(t *testing.T, _ *fake, c *Client) {
-			c.own.dial = func(context.Context, string, string) (net.Conn, error) {
+		bubbleWithDefaults(t, Options{Mode: Policy}, nil, func(t *testing.T, f *fake, c *Client) {
+			f.network = func(context.Context, string, string) (net.Conn, error) {
 				ours, theirs := net.Pipe()
 				go func() {
 					defer theirs.Close()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/stint-dev/stint/client/internal/conn"
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
@@ -23,22 +24,22 @@ func (c *Client) tryPipeline(ctx context.Context, node uint32, commands [][]any)
 		})
 		return outcomes
 	}
-	pipe := c.nodes[node%uint32(len(c.nodes))].redis.Pipeline()
+	pipe := c.nodes[node%uint32(len(c.nodes))].Pipeline()
 	sent := make([]*redis.Cmd, len(commands))
 	for i, args := range commands {
 		sent[i] = pipe.Do(ctx, args...)
 	}
 	_, failure := pipe.Exec(ctx)
 	for i, cmd := range sent {
-		a := attemptOf(cmd.Val(), cmd.Err())
-		if a.reply == nil && a.err == nil { // a hook has ended the pipeline
-			a.err = failure
+		a := conn.AttemptOf(cmd.Val(), cmd.Err())
+		if a.Reply == nil && a.Err == nil { // a hook has ended the pipeline
+			a.Err = failure
 		}
-		o := outcome{reply: a.reply, unknown: mayBeApplied(a.err)}
-		if reply.IsError(a.err) {
-			_, o.err = c.judgeReply(a.err)
-		} else if a.err != nil {
-			o.err = fmt.Errorf("%w: %w", ErrUnavailable, a.err)
+		o := outcome{reply: a.Reply, unknown: conn.MayBeApplied(a.Err)}
+		if reply.IsError(a.Err) {
+			_, o.err = c.judgeReply(a.Err)
+		} else if a.Err != nil {
+			o.err = fmt.Errorf("%w: %w", ErrUnavailable, a.Err)
 		}
 		outcomes[i] = o
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/stint-dev/stint/client/internal/conn"
 	"github.com/stint-dev/stint/client/internal/reply"
 )
 
@@ -66,7 +67,7 @@ func (c *Client) sendRequired(ctx context.Context, words ...string) (any, error)
 	timeout := max(c.timeout, learnTimeout) // a Timeout that suits checks may be too short to connect
 	o := c.retryUntilDecided(ctx, c.retry, func(ctx context.Context) outcome { return c.tryWithin(ctx, timeout, argsOf(words)) })
 	switch {
-	case isAuthFailure(o.err):
+	case conn.IsAuthFailure(o.err):
 		return nil, asNoPermission(o.err)
 	case errors.Is(o.err, ErrOOM): // a flood must not keep an application from starting
 		return nil, fmt.Errorf("%w: %w", ErrUnavailable, o.err)

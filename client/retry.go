@@ -95,14 +95,6 @@ func (c *Client) retryUntilDecided(ctx context.Context, window time.Duration, tr
 
 func withJitter(backoff time.Duration) time.Duration { return backoff/2 + mathrand.N(backoff/2) }
 
-// mayBeApplied reports whether the server may have run a command that ended with an error of try.
-func mayBeApplied(err error) bool {
-	if kind := reply.KindOf(err); kind != reply.None {
-		return kind == reply.Indeterminate
-	}
-	return err != nil && !unsent(err)
-}
-
 // transient reports whether another attempt may get the decision that one has not.
 func (c *Client) transient(err error) bool {
 	if !errors.Is(err, ErrUnavailable) || errors.Is(err, redis.ErrClosed) {

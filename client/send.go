@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"time"
+
+	"github.com/stint-dev/stint/client/internal/conn"
 )
 
 // do runs one command and returns its reply. An error wraps ErrUnavailable if the mode
@@ -54,31 +56,31 @@ func (c *Client) tryWithin(ctx context.Context, timeout time.Duration, args []an
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	a := c.send(limited, int(at)%len(c.nodes), args)
-	if len(c.nodes) > 1 && a.repeatable() {
+	if len(c.nodes) > 1 && a.Repeatable() {
 		a = c.failover(limited, a, args)
 		if c.at.CompareAndSwap(at, uint32(a.node)) {
 			at = uint32(a.node)
 		}
 	}
-	if a.err == nil {
-		return outcome{reply: a.reply, verdict: fine, unknown: a.unknown}
+	if a.Err == nil {
+		return outcome{reply: a.Reply, verdict: fine, unknown: a.unknown}
 	}
 	took := time.Since(began)
-	v, err := c.judge(ctx, a.err, min(took, timeout))
-	if isLate(err) && c.nodes[a.node].decidedDuring(took) {
+	v, err := c.judge(ctx, a.Err, min(took, timeout))
+	if isLate(err) && c.nodes[a.node].DecidedDuring(took) {
 		v = neither
 		err = errOverloaded
 	}
-	if a.err == errNotSent {
+	if a.Err == conn.ErrNotSent {
 		v = neither
 	}
-	stays := isReachable(err) && a.repeatable()
+	stays := isReachable(err) && a.Repeatable()
 	if v == failed && !stays {
 		// Of all calls that fail on this node now, the first moves on to the next node.
 		c.at.CompareAndSwap(at, at+1)
 	}
-	if a.sharesFailure {
+	if a.SharesFailure {
 		v = neither
 	}
-	return outcome{err: err, verdict: v, unknown: mayBeApplied(a.err), shared: a.shared}
+	return outcome{err: err, verdict: v, unknown: conn.MayBeApplied(a.Err), shared: a.Shared}
 }

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/conn"
 )
 
 // wantTimeout checks that a call gives up after the given time, and that its error names that time.
@@ -40,14 +42,14 @@ func dialDeadHost(ctx context.Context, network, _ string) (net.Conn, error) {
 
 // dialDeafPeer returns a connection on which writes block.
 func dialDeafPeer(context.Context, string, string) (net.Conn, error) {
-	conn, _ := net.Pipe()
-	return conn, nil
+	pipe, _ := net.Pipe()
+	return pipe, nil
 }
 
 // dialMutePeer returns a connection on which writes succeed and reads block.
 func dialMutePeer(context.Context, string, string) (net.Conn, error) {
-	conn, _ := net.Pipe()
-	return discardingConn{conn}, nil
+	pipe, _ := net.Pipe()
+	return discardingConn{pipe}, nil
 }
 
 type discardingConn struct{ net.Conn }
@@ -55,15 +57,15 @@ type discardingConn struct{ net.Conn }
 func (discardingConn) Write(b []byte) (int, error) { return len(b), nil }
 
 func TestEachStageWaitsForTimeout(t *testing.T) {
-	stages := map[string]func(*dialer){
-		"dial":  func(d *dialer) { d.dial = dialDeadHost },
-		"write": func(d *dialer) { d.dial = dialDeafPeer },
-		"HELLO": func(d *dialer) { d.dial = dialMutePeer },
-		"reply": func(*dialer) {},
-		"TLS": func(d *dialer) {
-			d.dial = dialMutePeer
-			d.tls = new(tls.Config)
-		},
+	stages := map[string]struct {
+		dial conn.DialFunc
+		tls  *tls.Config
+	}{
+		"dial":  {dial: dialDeadHost},
+		"write": {dial: dialDeafPeer},
+		"HELLO": {dial: dialMutePeer},
+		"reply": {},
+		"TLS":   {dial: dialMutePeer, tls: new(tls.Config)},
 	}
 	grant := func(ctx context.Context, c *Client) error {
 		_, err := c.Grant(ctx, "quota", "k", 1, "order")
@@ -83,8 +85,9 @@ func TestEachStageWaitsForTimeout(t *testing.T) {
 	for stage, stall := range stages {
 		for name, test := range calls {
 			t.Run(stage+"/"+name, func(t *testing.T) {
-				bubbleWithDefaults(t, test.options, always(silence{}), func(t *testing.T, _ *fake, c *Client) {
-					stall(c.own)
+				test.options.TLS = stall.tls
+				bubbleWithDefaults(t, test.options, always(silence{}), func(t *testing.T, f *fake, c *Client) {
+					f.network = stall.dial
 					wantTimeout(t, test.after, func() error { return test.call(t.Context(), c) })
 				})
 			})
@@ -104,8 +107,8 @@ func TestSlowRepliesArriveWithinALongTimeout(t *testing.T) {
 		key   string
 		calls int
 	}{
-		"in a pipeline":      {"k", eagerTrips + 2},
-		"behind a full pool": {strings.Repeat("k", maxBatchedArgument+1), batcherConns + countSpareConns() + 1},
+		"in a pipeline":      {"k", conn.EagerTrips + 2},
+		"behind a full pool": {strings.Repeat("k", conn.MaxBatchedArgument+1), conn.PoolSize() + 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, Options{Timeout: 2 * time.Minute}, always(late(40*time.Second)), func(t *testing.T, _ *fake, c *Client) {
@@ -133,8 +136,8 @@ func TestAnEarlierTimeoutNamesItsOwnTime(t *testing.T) {
 		})
 	})
 	t.Run("a second for each dead host", func(t *testing.T) {
-		bubble(t, Options{Timeout: long, Addrs: []string{"a:1", "b:1"}}, always(yes), func(t *testing.T, _ *fake, c *Client) {
-			c.own.dial = dialDeadHost
+		bubble(t, Options{Timeout: long, Addrs: []string{"a:1", "b:1"}}, always(yes), func(t *testing.T, f *fake, c *Client) {
+			f.network = dialDeadHost
 			wantTimeout(t, 2*time.Second, func() error { return checkOnce(t.Context(), c) })
 		})
 	})

@@ -74,7 +74,7 @@ type rejection struct {
 // isOldNode reports whether UNLESSBLOCKED is to be left out for a node.
 func (c *Client) isOldNode(node int) bool {
 	r := c.oldNodes.rejections[node].Load()
-	return r != nil && r.connections == c.own.countConnections() && time.Now().Before(r.until)
+	return r != nil && r.connections == c.dialer.CountConnections() && time.Now().Before(r.until)
 }
 
 // send sends a command to one node. If that is too old for UNLESSBLOCKED, it gets the check again without the option,
@@ -87,20 +87,20 @@ func (c *Client) send(ctx context.Context, node int, args []any) attempt {
 	known := &c.oldNodes.rejections[node]
 	if c.isOldNode(node) {
 		a := c.sendAsIs(ctx, node, without)
-		if a.err != nil && !reply.IsError(a.err) {
+		if a.Err != nil && !reply.IsError(a.Err) {
 			known.Store(nil) // the only sign of a new connection with Options.Redis
 		}
 		return a
 	}
 	a := c.sendAsIs(ctx, node, args)
-	if !reply.MayRejectAddress(a.err) {
+	if !reply.MayRejectAddress(a.Err) {
 		return a
 	}
 	a = c.sendAsIs(ctx, node, without)
-	if reply.MayRejectAddress(a.err) { // the option was not the cause
+	if reply.MayRejectAddress(a.Err) { // the option was not the cause
 		return a
 	}
-	known.Store(&rejection{time.Now().Add(probeUnlessBlocked), c.own.countConnections()})
+	known.Store(&rejection{time.Now().Add(probeUnlessBlocked), c.dialer.CountConnections()})
 	warned := c.oldNodes.warned.Swap(true)
 	if !warned {
 		slog.WarnContext(ctx, "stint: blocks of addresses need 0.5, so a blocked address passes with a key of its own: upgrade the server and its sidecars")

@@ -1,7 +1,8 @@
-package client
+package conn
 
 import (
 	"context"
+	"errors"
 	"net"
 
 	"github.com/redis/go-redis/v9"
@@ -33,4 +34,14 @@ func (greetingHook) DialHook(next redis.DialHook) redis.DialHook { return next }
 
 func (greetingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return next
+}
+
+// markFallbacks asks a new connection to tell failure modes from decisions. An older server refuses, and is used
+// without.
+func markFallbacks(ctx context.Context, conn *redis.Conn) error {
+	err := conn.Process(ctx, redis.NewCmd(ctx, "HELLO", 3, "FALLBACK"))
+	if _, refused := errors.AsType[redis.Error](err); refused {
+		return nil
+	}
+	return err
 }

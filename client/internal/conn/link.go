@@ -1,4 +1,4 @@
-package client
+package conn
 
 import (
 	"context"
@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// maxBatchedArgument is the longest argument in a shared pipeline, bytes. One above the server's --max-argument closes
+	// MaxBatchedArgument is the longest argument in a shared pipeline, bytes. One above the server's --max-argument closes
 	// the connection, and that is at least this.
-	maxBatchedArgument = 4096
+	MaxBatchedArgument = 4096
 
 	// batchingPause is for how long calls go alone after an error that spreads in a pipeline.
 	batchingPause = 2 * time.Second
@@ -24,11 +24,11 @@ const (
 	shortDeadline = 500 * time.Millisecond
 )
 
-// link sends commands to one node, alone or in shared pipelines.
-type link struct {
+// Link sends commands to one node, alone or in shared pipelines.
+type Link struct {
 	redis   redis.UniversalClient
-	own     *dialer // nil with Options.Redis, whose hooks expect each command with its own context
-	timeout time.Duration
+	dialer  *Dialer       // nil after WrapRedis: the application's hooks expect each command with its own context
+	timeout time.Duration // Config.Timeout, for the batchers
 	epoch   time.Time
 
 	checks    batcher
@@ -40,21 +40,32 @@ type link struct {
 	pausedUntil atomic.Int64 // see batchingPause, ns since epoch
 }
 
-func (c *Client) addLink(r redis.UniversalClient) {
-	l := &link{redis: r, own: c.own, timeout: c.timeout, epoch: c.epoch}
-	l.spareConns = make(chan struct{}, countSpareConns())
+// WrapRedis returns a Link over the application's own go-redis client. Calls share no pipelines on such a Link.
+func WrapRedis(r redis.UniversalClient) *Link { return newLink(r, nil, 0) }
+
+func newLink(r redis.UniversalClient, dialer *Dialer, timeout time.Duration) *Link {
+	l := &Link{
+		redis:      r,
+		dialer:     dialer,
+		timeout:    timeout,
+		epoch:      time.Now().Add(-time.Hour), // so that 0 is long ago
+		spareConns: make(chan struct{}, countSpareConns()),
+	}
 	l.checks.link = l
 	l.followUps.link = l
-	c.nodes = append(c.nodes, l)
+	return l
 }
+
+// Pipeline returns a pipeline that bypasses the batchers, for commands in the background.
+func (l *Link) Pipeline() redis.Pipeliner { return l.redis.Pipeline() }
 
 // once is a command that go-redis does not repeat.
 type once struct{ redis.Cmder }
 
 func (once) NoRetry() bool { return true }
 
-// send makes one attempt. ctx must have a deadline.
-func (l *link) send(ctx context.Context, args []any) attempt {
+// Send makes one attempt. ctx must have a deadline.
+func (l *Link) Send(ctx context.Context, args []any) Attempt {
 	cmd := redis.NewCmd(ctx, args...)
 	b := l.chooseBatcher(args)
 	if b == nil {
@@ -76,12 +87,12 @@ func (l *link) send(ctx context.Context, args []any) attempt {
 }
 
 // chooseBatcher returns nil for a command that goes alone, such as GRANT, whose wait for the disk would delay others.
-func (l *link) chooseBatcher(args []any) *batcher {
-	if l.own == nil || int64(time.Since(l.epoch)) < l.pausedUntil.Load() {
+func (l *Link) chooseBatcher(args []any) *batcher {
+	if l.dialer == nil || int64(time.Since(l.epoch)) < l.pausedUntil.Load() {
 		return nil
 	}
 	for _, arg := range args {
-		if text, _ := arg.(string); len(text) > maxBatchedArgument {
+		if text, _ := arg.(string); len(text) > MaxBatchedArgument {
 			return nil
 		}
 	}
@@ -94,16 +105,16 @@ func (l *link) chooseBatcher(args []any) *batcher {
 	return nil
 }
 
-func (l *link) sendAlone(ctx context.Context, cmd *redis.Cmd) attempt {
+func (l *Link) sendAlone(ctx context.Context, cmd *redis.Cmd) Attempt {
 	err := l.redis.Process(ctx, once{cmd})
-	a := attemptOf(cmd.Val(), err)
+	a := AttemptOf(cmd.Val(), err)
 	l.noteAttempt(&a)
 	l.replaceLateConnection(err)
 	return a
 }
 
 // sendBatch finishes calls with one round trip, which ends when the last of their callers gives up.
-func (l *link) sendBatch(calls []*batchedCall) {
+func (l *Link) sendBatch(calls []*batchedCall) {
 	last := slices.MaxFunc(calls, func(a, b *batchedCall) int { return a.deadline.Compare(b.deadline) })
 	ctx, cancel := context.WithDeadline(context.Background(), last.deadline)
 	defer cancel()
@@ -119,15 +130,15 @@ func (l *link) sendBatch(calls []*batchedCall) {
 		if fields, _ := value.([]any); fields != nil {
 			err = nil
 		}
-		a := attemptOf(value, err)
-		a.shared = len(calls) > 1
+		a := AttemptOf(value, err)
+		a.Shared = len(calls) > 1
 		l.noteAttempt(&a)
 		switch {
-		case reply.KindOf(a.err) == reply.ClusterDown:
+		case reply.KindOf(a.Err) == reply.ClusterDown:
 			a.skipped = down
 			down = true
-		case a.err != nil && !reply.IsError(a.err):
-			a.sharesFailure = broken
+		case a.Err != nil && !reply.IsError(a.Err):
+			a.SharesFailure = broken
 			broken = true
 		}
 		call.finish(a)
@@ -135,12 +146,12 @@ func (l *link) sendBatch(calls []*batchedCall) {
 	l.replaceLateConnection(failure)
 }
 
-func (l *link) noteAttempt(a *attempt) {
+func (l *Link) noteAttempt(a *Attempt) {
 	now := time.Since(l.epoch)
-	if a.decided() {
+	if a.Decided() {
 		l.decidedAt.Store(int64(now))
 	}
-	if spreadsInPipeline(a.err) {
+	if spreadsInPipeline(a.Err) {
 		l.pausedUntil.Store(int64(now + batchingPause))
 	}
 }
@@ -153,20 +164,21 @@ func spreadsInPipeline(err error) bool {
 	return kind == reply.ClusterDown || kind == reply.Protocol || (kind == reply.Indeterminate && reply.IsLostShard(err))
 }
 
-func (l *link) replaceLateConnection(err error) {
-	if l.own != nil && isTimeout(err) {
-		l.own.greet(l.redis)
+func (l *Link) replaceLateConnection(err error) {
+	if l.dialer != nil && IsTimeout(err) {
+		l.dialer.greet(l.redis)
 	}
 }
 
-// decidedDuring reports whether the node has decided other calls during a wait that ends now. The first tenth is left
+// DecidedDuring reports whether the node has decided other calls during a wait that ends now. The first tenth is left
 // out, because the calls that are under way when a node freezes have seen its last replies.
-func (l *link) decidedDuring(wait time.Duration) bool {
+func (l *Link) DecidedDuring(wait time.Duration) bool {
 	silence := time.Since(l.epoch) - time.Duration(l.decidedAt.Load())
 	return silence < wait-wait/10
 }
 
-func (l *link) close() error {
+// Close closes the go-redis client, fails the queued calls, and waits for the shared pipelines.
+func (l *Link) Close() error {
 	err := l.redis.Close()
 	l.checks.close()
 	l.followUps.close()

@@ -1,9 +1,8 @@
-package client
+package conn
 
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"math"
 	"net"
 	"runtime"
@@ -27,17 +26,28 @@ const batcherConns = 2 * (maxTrips + 1)
 // countSpareConns returns how many more the pool has, for calls that go alone. It is go-redis's default for a pool.
 func countSpareConns() int { return 10 * runtime.GOMAXPROCS(0) }
 
-type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
+// PoolSize returns the maximum number of connections to one node.
+func PoolSize() int { return batcherConns + countSpareConns() }
 
-func dialNet(ctx context.Context, network, addr string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, network, addr)
+// DialFunc opens a connection, as net.Dialer.DialContext does.
+type DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// Config holds the settings that all nodes have in common.
+type Config struct {
+	Dial     DialFunc
+	TLS      *tls.Config // nil: no TLS
+	Username string
+	Password string
+	Timeout  time.Duration // of a call
+
+	// Failover says that there are several nodes. Dials then end sooner, and nodes are asked to mark an Attempt.Fallback.
+	Failover bool
 }
 
-// dialer connects for go-redis. It can end what is under way.
-type dialer struct {
-	dial dialFunc
-	tls  *tls.Config
-	ctx  context.Context // ends with the client
+// Dialer connects for go-redis. Unlike go-redis, it can cancel the dials that are under way, and wait for them.
+type Dialer struct {
+	config Config
+	ctx    context.Context // ends with the client
 
 	connections atomic.Uint64 // that have been made
 
@@ -46,15 +56,20 @@ type dialer struct {
 	pending sync.WaitGroup
 }
 
-// client makes the go-redis client for one of o.Addrs. Each command on it needs a context with a deadline.
-func (d *dialer) client(addr string, o *Options) *redis.Client {
+// NewDialer returns a Dialer whose dials end with ctx.
+func NewDialer(ctx context.Context, config Config) *Dialer {
+	return &Dialer{config: config, ctx: ctx}
+}
+
+// NewLink returns a Link to host:port or unix:/path, without connecting yet. Each command needs a context with a deadline.
+func (d *Dialer) NewLink(addr string) *Link {
 	network, rest := "tcp", addr
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		network, rest = "unix", path
 	}
 	var onConnect func(context.Context, *redis.Conn) error
-	dialTimeout := max(o.Timeout, minDialTimeout) // go-redis dials without the call's context
-	if len(o.Addrs) > 1 {
+	dialTimeout := max(d.config.Timeout, minDialTimeout) // go-redis dials without the call's context
+	if d.config.Failover {
 		onConnect = markFallbacks
 		dialTimeout = minDialTimeout // a dead host must leave the call time for the other nodes
 	}
@@ -62,14 +77,14 @@ func (d *dialer) client(addr string, o *Options) *redis.Client {
 		OnConnect:             onConnect,
 		Network:               network,
 		Addr:                  rest,
-		Username:              o.Username,
-		Password:              o.Password,
+		Username:              d.config.Username,
+		Password:              d.config.Password,
 		Dialer:                d.connect,
 		DialTimeout:           dialTimeout,
 		DialerRetries:         1,
 		MaxRetries:            -1,
 		ContextTimeoutEnabled: true,
-		PoolSize:              batcherConns + countSpareConns(),
+		PoolSize:              PoolSize(),
 		PipelinePoolSize:      -1, // one pool, so that a pipeline gets a connection that was greeted
 		// Only the context's deadline ends these waits. The defaults of 5 to 6 s would cut a longer Timeout short.
 		ReadTimeout:  -1,
@@ -80,13 +95,13 @@ func (d *dialer) client(addr string, o *Options) *redis.Client {
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
 	r.AddHook(greetingHook{})
-	return r
+	return newLink(r, d, d.config.Timeout)
 }
 
 // connect never fails. After some failures go-redis would stop connecting for calls, and
 // try by itself once a second, on a goroutine that Close does not end. So it gets a noConn
 // instead, on which everything fails, and discards that when it checks idle connections.
-func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, error) {
+func (d *Dialer) connect(ctx context.Context, network, addr string) (net.Conn, error) {
 	d.mu.Lock()
 	if d.closed {
 		d.mu.Unlock()
@@ -99,13 +114,13 @@ func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(d.ctx, cancel)()
-	conn, err := d.dial(ctx, network, addr)
+	conn, err := d.config.Dial(ctx, network, addr)
 	if err != nil {
 		return noConn{wrapped{err}}, nil
 	}
 	d.connections.Add(1)
 	resetOnClose(conn)
-	if d.tls == nil {
+	if d.config.TLS == nil {
 		return conn, nil
 	}
 	secured, err := d.secure(ctx, conn, addr)
@@ -119,7 +134,7 @@ func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 // resetOnClose has the kernel drop what it has not delivered when the connection is closed. It would otherwise deliver
 // those requests when a partition ends, and they would count although their callers have given up or sent them again.
 func resetOnClose(conn net.Conn) {
-	if secured, ok := conn.(*tls.Conn); ok { // from Options.Dial
+	if secured, ok := conn.(*tls.Conn); ok { // from Config.Dial
 		conn = secured.NetConn()
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
@@ -127,8 +142,8 @@ func resetOnClose(conn net.Conn) {
 	}
 }
 
-// countConnections returns how many connections have been made, or 0 with Options.Redis.
-func (d *dialer) countConnections() uint64 {
+// CountConnections returns how many connections have been made, or 0 for a nil Dialer.
+func (d *Dialer) CountConnections() uint64 {
 	if d == nil {
 		return 0
 	}
@@ -138,7 +153,7 @@ func (d *dialer) countConnections() uint64 {
 // greet makes a connection to r ready, in place of one that a late call has cost. Otherwise
 // go-redis would greet the server within the time of the next call and drop the connection
 // when that is over, so that a slow server would never be asked anything.
-func (d *dialer) greet(r redis.UniversalClient) {
+func (d *Dialer) greet(r redis.UniversalClient) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
@@ -153,8 +168,8 @@ func (d *dialer) greet(r redis.UniversalClient) {
 
 // secure speaks TLS on conn. It expects the name in the configuration, or else the
 // address's.
-func (d *dialer) secure(ctx context.Context, conn net.Conn, addr string) (net.Conn, error) {
-	config := d.tls
+func (d *Dialer) secure(ctx context.Context, conn net.Conn, addr string) (net.Conn, error) {
+	config := d.config.TLS
 	if config.ServerName == "" {
 		if host, _, err := net.SplitHostPort(addr); err == nil {
 			config = config.Clone()
@@ -165,19 +180,12 @@ func (d *dialer) secure(ctx context.Context, conn net.Conn, addr string) (net.Co
 	return secured, secured.HandshakeContext(ctx)
 }
 
-// close waits until nothing connects or greets any more. The context must have ended.
-func (d *dialer) close() {
+// Close waits until nothing connects or greets any more. The context of NewDialer must have ended.
+func (d *Dialer) Close() {
 	d.mu.Lock()
 	d.closed = true
 	d.mu.Unlock()
 	d.pending.Wait()
-}
-
-// unsent says whether err is from before anything could be sent.
-func unsent(err error) bool {
-	var network *net.OpError
-	return (errors.As(err, &network) && network.Op == "dial") || errors.Is(err, redis.ErrClosed) || err == errNotSent ||
-		errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted)
 }
 
 // wrapped is a wrapper for an error, because go-redis takes one off.

@@ -1,8 +1,7 @@
-package client
+package conn
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
@@ -10,26 +9,27 @@ import (
 )
 
 const (
-	// eagerTrips is how many calls at a time make round trips of their own.
-	eagerTrips = 2
+	// PipelineSize is the maximum number of commands in one pipeline. If a sidecar before 0.6 can decide nothing of its
+	// first read, which holds about 40 commands, it does not run the rest of the pipeline.
+	PipelineSize = 32
+
+	// EagerTrips is how many calls at a time make round trips of their own.
+	EagerTrips = 2
 
 	// maxTrips bounds the round trips of a batcher.
 	maxTrips = 16
 
 	// The bounds of batcher.window.
-	minWindow = 2 * pipelineSize
-	maxWindow = maxTrips * pipelineSize
+	minWindow = 2 * PipelineSize
+	maxWindow = maxTrips * PipelineSize
 
-	// maxDelayStep: see batchDelay.
-	maxDelayStep = 10 * time.Millisecond
+	// MaxDelayStep bounds the delay that each round trip under way adds to a batch that is not full: see batchDelay.
+	MaxDelayStep = 10 * time.Millisecond
 )
-
-// errNotSent is the timeout of a call that was still waiting for a round trip.
-var errNotSent = fmt.Errorf("not sent: %w", context.DeadlineExceeded)
 
 // batcher lets concurrent calls share round trips. While few are under way, a call makes its own, on its own goroutine.
 type batcher struct {
-	link *link
+	link *Link
 
 	mu        sync.Mutex
 	trips     int // under way
@@ -51,16 +51,16 @@ type batchedCall struct {
 	claimed  bool // by a trip, or by a caller who has given up; under batcher.mu
 
 	done   chan struct{} // closed when result is set
-	result attempt
+	result Attempt
 }
 
-func (call *batchedCall) finish(result attempt) {
+func (call *batchedCall) finish(result Attempt) {
 	call.result = result
 	close(call.done)
 }
 
 // send returns by the deadline of ctx, which must have one.
-func (b *batcher) send(ctx context.Context, cmd *redis.Cmd) attempt {
+func (b *batcher) send(ctx context.Context, cmd *redis.Cmd) Attempt {
 	now := time.Now()
 	b.mu.Lock()
 	if b.trips == 0 { // any overload is over
@@ -85,14 +85,14 @@ func (b *batcher) send(ctx context.Context, cmd *redis.Cmd) attempt {
 	return b.awaitResult(ctx, call)
 }
 
-func (b *batcher) awaitResult(ctx context.Context, call *batchedCall) attempt {
+func (b *batcher) awaitResult(ctx context.Context, call *batchedCall) Attempt {
 	select {
 	case <-call.done:
 		return call.result
 	case <-ctx.Done():
 	}
 	if b.withdraw(call) {
-		return attempt{err: errNotSent}
+		return Attempt{Err: ErrNotSent}
 	}
 	// A cancelled caller still needs the reply to what was sent: it may hold a lease.
 	if left := time.Until(call.deadline); left > 0 {
@@ -105,7 +105,7 @@ func (b *batcher) awaitResult(ctx context.Context, call *batchedCall) attempt {
 	case <-call.done:
 		return call.result
 	default:
-		return attempt{err: context.DeadlineExceeded}
+		return Attempt{Err: context.DeadlineExceeded}
 	}
 }
 
@@ -142,7 +142,7 @@ func (b *batcher) runBatch(calls []*batchedCall, load int) {
 func (b *batcher) fitWindow(load int, took time.Duration) {
 	target := b.link.timeout / 3
 	fits := int(min(maxWindow, float64(load)*float64(target)/float64(max(took, 1))))
-	backlog := len(b.waiting) > pipelineSize
+	backlog := len(b.waiting) > PipelineSize
 	switch {
 	case took <= target:
 		b.window = max(b.window, fits)
@@ -163,7 +163,7 @@ func (b *batcher) endTrip() {
 func (b *batcher) startTrips(now time.Time) {
 	for len(b.waiting) > 0 && b.trips < maxTrips && b.inFlight < b.window {
 		delay := b.batchDelay() - now.Sub(b.lastStart)
-		due := b.isQuiet() || len(b.waiting) >= pipelineSize || delay <= 0
+		due := b.isQuiet() || len(b.waiting) >= PipelineSize || delay <= 0
 		if !due {
 			b.setTimer(delay)
 			return
@@ -182,13 +182,13 @@ func (b *batcher) startTrips(now time.Time) {
 
 // isQuiet reports whether a trip starts without waiting for more calls. Beside a batch it does not, because a cluster
 // commits one batch at a time, and a small one costs nearly as much as a full one.
-func (b *batcher) isQuiet() bool { return b.trips < eagerTrips && b.inFlight == 0 }
+func (b *batcher) isQuiet() bool { return b.trips < EagerTrips && b.inFlight == 0 }
 
 // batchDelay is for how long slow round trips hold back a batch that is not full. If it waited for their end, a distant
 // server would cost a call two round trips, and two dead connections would stop all calls. It grows with each trip, so
 // that small batches do not use up maxTrips.
 func (b *batcher) batchDelay() time.Duration {
-	step := min(maxDelayStep, b.link.timeout/100)
+	step := min(MaxDelayStep, b.link.timeout/100)
 	return step * time.Duration(max(1, b.trips-1))
 }
 
@@ -213,8 +213,8 @@ func (b *batcher) takeBatch(now time.Time) []*batchedCall {
 	if b.window == minWindow { // the round trips can get no shorter, so they need more of the time
 		maxWait /= 4
 	}
-	calls := make([]*batchedCall, 0, min(len(b.waiting), pipelineSize))
-	for len(b.waiting) > 0 && len(calls) < pipelineSize {
+	calls := make([]*batchedCall, 0, min(len(b.waiting), PipelineSize))
+	for len(b.waiting) > 0 && len(calls) < PipelineSize {
 		call := b.waiting[0]
 		b.waiting[0] = nil
 		b.waiting = b.waiting[1:]
@@ -223,7 +223,7 @@ func (b *batcher) takeBatch(now time.Time) []*batchedCall {
 		}
 		call.claimed = true
 		if now.Sub(call.queuedAt) > maxWait {
-			call.finish(attempt{err: errNotSent})
+			call.finish(Attempt{Err: ErrNotSent})
 			continue
 		}
 		calls = append(calls, call)
@@ -239,7 +239,7 @@ func (b *batcher) close() {
 		b.timer.Stop()
 	}
 	for _, call := range b.waiting {
-		call.finish(attempt{err: redis.ErrClosed})
+		call.finish(Attempt{Err: redis.ErrClosed})
 	}
 	b.waiting = nil
 	b.mu.Unlock()

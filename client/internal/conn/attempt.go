@@ -1,0 +1,60 @@
+package conn
+
+import (
+	"errors"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/reply"
+)
+
+// Attempt is the result of sending a command to one node once.
+type Attempt struct {
+	Reply any
+	Err   error // of go-redis
+
+	// Fallback says that Reply comes from the node's failure mode, and that this node has applied nothing.
+	Fallback bool
+
+	// Shared says that other calls were in the command's pipeline.
+	Shared bool
+	// skipped says that the node has not looked at the command, because an earlier one of its pipeline got CLUSTERDOWN.
+	skipped bool
+	// SharesFailure says that another call has the same error of the same connection, which the breaker counts once.
+	SharesFailure bool
+}
+
+// AttemptOf reads what go-redis has returned for a command.
+func AttemptOf(value any, err error) Attempt {
+	a := Attempt{Reply: value, Err: err}
+	if errors.Is(a.Err, redis.Nil) { // a null reply
+		a.Err = nil
+	}
+	if pair, _ := a.Reply.([]any); len(pair) == 2 && reply.IsFallbackMark(pair[0]) {
+		a.Reply = pair[1]
+		a.Fallback = true
+	}
+	if err, ok := a.Reply.(redis.Error); ok { // the arguments are wrong, on any node
+		return Attempt{Err: err}
+	}
+	return a
+}
+
+// Repeatable reports whether the command has certainly not been applied, for a reason that another node may not have.
+func (a *Attempt) Repeatable() bool {
+	if a.Err == nil {
+		return a.Fallback
+	}
+	if kind := reply.KindOf(a.Err); kind != reply.None {
+		return kind.IsOutage() && kind != reply.Indeterminate
+	}
+	return IsUnsent(a.Err) && a.Err != ErrNotSent // all nodes share an overload
+}
+
+// Decided reports whether the node could decide, if only that the command is wrong.
+func (a *Attempt) Decided() bool {
+	if kind := reply.KindOf(a.Err); kind != reply.None {
+		return !kind.IsOutage()
+	}
+	return a.Err == nil && !a.Fallback
+}

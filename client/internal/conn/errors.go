@@ -1,0 +1,53 @@
+package conn
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/stint-dev/stint/client/internal/reply"
+)
+
+// ErrNotSent is the timeout of a call that was still waiting for a round trip.
+var ErrNotSent = fmt.Errorf("not sent: %w", context.DeadlineExceeded)
+
+// IsUnsent reports whether err is from before anything could be sent.
+func IsUnsent(err error) bool {
+	var network *net.OpError
+	return (errors.As(err, &network) && network.Op == "dial") || errors.Is(err, redis.ErrClosed) || err == ErrNotSent ||
+		errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted)
+}
+
+// MayBeApplied reports whether the server may have run a command that ended with err, which is an Attempt.Err.
+func MayBeApplied(err error) bool {
+	if kind := reply.KindOf(err); kind != reply.None {
+		return kind == reply.Indeterminate
+	}
+	return err != nil && !IsUnsent(err)
+}
+
+// IsTimeout reports whether err is a timeout, including one of the wait for a connection of the pool.
+func IsTimeout(err error) bool {
+	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {
+		return true
+	}
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, redis.ErrPoolTimeout)
+}
+
+// IsAuthFailure reports whether a password or a certificate was rejected, or only one side speaks TLS.
+func IsAuthFailure(err error) bool {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	_, plain := errors.AsType[tls.RecordHeaderError](err)
+	_, unwelcome := errors.AsType[turnedAway](err)
+	return untrusted || plain || unwelcome || isTLSAlert(err) || reply.KindOf(err) == reply.Unauthorized
+}
+
+// isTLSAlert reports whether the server has ended a handshake, as for a missing client certificate.
+func isTLSAlert(err error) bool {
+	network, ok := errors.AsType[*net.OpError](err)
+	return ok && (network.Op == "remote error" || isTLSAlert(network.Err))
+}
