@@ -13,18 +13,6 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// onlyCost returns the cost of a call, and whether no other option has an effect.
-func onlyCost(options []Option) (cost int64, ok bool) {
-	if len(options) == 0 {
-		return 1, true
-	}
-	x := exchanges.Get().(*exchange)
-	defer x.free()
-	x.q.options, x.q.terms = x.q.options[:0], terms{}
-	x.q.apply(options)
-	return x.q.cost, x.q.plain()
-}
-
 // limitByLoan is Limit from a loan. After false nothing has happened.
 func (c *Client) limitByLoan(ctx context.Context, r *Result, policy, key string, options []Option) (ok bool) {
 	var q borrow.Request

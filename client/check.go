@@ -96,58 +96,6 @@ func (c *Client) Refund(ctx context.Context, key string, units int64, options ..
 	return (&question{}).read(reply, 0)
 }
 
-// Acquire requests a lease, of which up to limit units are held at a time. It runs out
-// after ttl, in whole milliseconds, unless Renew or Hold renews it: so a program that
-// crashes frees its place. Options: Cost, ID.
-//
-// If the reply is lost, the place may be taken until the lease runs out.
-func (c *Client) Acquire(ctx context.Context, key string, limit int64, ttl time.Duration, options ...Option) (Result, error) {
-	q := question{algorithm: "concurrency", size: limit, per: ttl, timed: true, key: key}
-	return c.ask(ctx, "ACQUIRE", &q, options)
-}
-
-// Renew has a lease run out ttl from now. It returns false if the lease has run out
-// already. An empty lease, which a failure mode grants, never runs out.
-//
-// Under a policy the key is policy:key, without a tier. The client removes a tier under which it has checked itself, as
-// in jobs@pro:acme. It leaves any other key as it is, because q@example.com:login is a legal key of Acquire.
-func (c *Client) Renew(ctx context.Context, key, lease string, ttl time.Duration) (bool, error) {
-	key = c.tiers.counterOf(key)
-	if lease == "" || c.local.renew(key, lease, ttl) {
-		return true, nil
-	}
-	return c.yes(ctx, "RENEW", key, lease, period(ttl))
-}
-
-// Release ends a lease. It returns false if the lease has run out already. The key is
-// that of Renew. For an empty lease it returns true.
-//
-// If Options.Retry got the lease after a lost attempt, Release ends it with SETTLE, so that the lost attempt cannot
-// arrive late and take it again. It falls back to RELEASE if the server is too old or the user lacks +settle.
-func (c *Client) Release(ctx context.Context, key, lease string) (bool, error) {
-	key = c.tiers.counterOf(key)
-	if lease == "" || c.local.release(key, lease) {
-		return true, nil
-	}
-	return c.release(ctx, key, lease)
-}
-
-// yes sends a command that replies 1 or 0.
-func (c *Client) yes(ctx context.Context, args ...any) (bool, error) {
-	if c.local != nil && c.local.alone {
-		return false, nil // it would be here
-	}
-	o := c.doIdempotent(ctx, args...)
-	if o.err != nil {
-		return false, o.err
-	}
-	n, ok := o.reply.(int64)
-	if !ok {
-		return false, errReply
-	}
-	return n == 1 || (o.unknown && args[0] == "RELEASE"), nil // by the attempt whose reply was lost
-}
-
 // Limit decides under a policy: one that the server knows by name, or one written out
 // like token-bucket:20:100/m. Options: Cost, Peek, ID, TTL, MaxWait, and Force and AtMost where the
 // policy's algorithm has them. With Options.Borrow, a hot key with no option but Cost and TTL is decided in this process.

@@ -42,9 +42,7 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
-	"fmt"
 	"math"
 	"net"
 	"sync"
@@ -57,125 +55,6 @@ import (
 	"github.com/stint-dev/stint/client/internal/conn"
 	"github.com/stint-dev/stint/engine/share"
 )
-
-// Options of a Client. Addrs, Dial, Redis or Direct must be set, or Mode be Local; everything else has a default.
-type Options struct {
-	// Addrs are where the server listens: host:port, or unix:/path. Of a cluster
-	// name all nodes: a call that one cannot decide goes to the next, and a
-	// node's failure mode applies only if no node decides within Timeout.
-	// With several addresses, each node gets 1 s to connect, however long Timeout is.
-	//
-	// Without an address, in mode Local, there is no server: this process decides everything
-	// by Policies. It forgets all counts when it ends.
-	Addrs    []string
-	Username string // of the server's ACL file; "": default
-	Password string
-	TLS      *tls.Config // nil: no TLS
-
-	// Dial, if not nil, makes the connections. Without Addrs it gets localhost:6390, which the
-	// Dial of an embedded.Server ignores.
-	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-
-	// Direct is an *embedded.Server to call without a connection, in place of all other ways
-	// to reach a server. With it, a Timeout of 0 leaves the bound to the server's DecisionTimeout.
-	// A single node without strict durability cannot lose a reply, so it needs no Retry. A timeout
-	// always counts as an outage here, never as overload.
-	Direct interface{ Direct() any }
-
-	// Redis takes the place of Addrs, Password, TLS and Dial, for settings that they do not
-	// have. Make it with ContextTimeoutEnabled. Decisions are not repeated, whatever its
-	// MaxRetries, but hooks and proxies must not repeat them either. Close does not close it.
-	// Calls share no round trips on it, so give its pool a connection for each concurrent call.
-	// Its own timeouts hold too, so raise them for a Timeout above go-redis's default of 5 s.
-	Redis redis.UniversalClient
-
-	// Timeout bounds each call, connecting and waiting inside the client included. 0 is 1 s. An earlier deadline of the
-	// context holds too.
-	Timeout time.Duration
-
-	// Retry, if not 0, gives each check a random ID, and sends it again after a lost connection, a timeout or an
-	// outage until so much time has passed since the call began: 5 s outlast a failover. The server counts it once.
-	// Timeout then bounds each attempt, and Mode applies after the last. Retries also end at the deadline of the
-	// context, and after half of the receipt's TTL, so by default after 15 s. Refund and a raise by Override are
-	// never sent again. Without Retry, Mode applies to the checks that meet a failover, so a spent key can pass.
-	//
-	// If a check that may have been applied ends in an error or a denial, the client cancels it in the background.
-	// After an attempt whose reply is lost, the next ones ask for a TTL of at least 10 minutes, because a frozen node
-	// applies the lost one whenever it wakes. The TTL of your own ID stays as it is.
-	//
-	// The server keeps a receipt for each such check that it allows. Checks that are decided from loans need none. With a
-	// server that is too old for IDs, checks are sent once and without: see Stats.WithoutID.
-	//
-	// The ID also names a lease, so a retry takes no second place. Renew, Release, Usage, Peek and the calls for
-	// overrides are retried too. The circuit breaker counts calls, not attempts, so checks wait at the start of a long
-	// outage and fail fast after that. A decision by the server's own failure mode is not retried.
-	Retry time.Duration
-
-	// Borrow lets Limit and LimitAll decide hot keys of token buckets in this process, from tokens that the server
-	// lends, and never above the limit. The price: near the limit, a request can be denied while another process
-	// holds tokens, and overrides and policy changes take up to a second. Call Close, which returns what is left.
-	// With a server that cannot lend, nothing changes.
-	Borrow bool
-
-	// Mode is the failure mode, for when the server makes no decision. Policy suits most programs. The zero Mode is Error.
-	Mode Mode
-	// Instances is how many processes share the limits, for mode Local: each admits its
-	// part. 0 is 1.
-	Instances int64
-	// Policies are limits by name for mode Local, as in POLICY SET:
-	// {"api": "20 100/m TIER pro 200 1000/m"}. Others are learned from the server
-	// when they are first used. For the option TZ on a machine without time zones, import
-	// time/tzdata.
-	Policies map[string]string
-
-	// After this many consecutive Failures, the circuit breaker opens for a Pause. Then one call
-	// tries the server again. The defaults are 5 failures and 1 s. In the modes Policy, Open and Local, all calls still
-	// go to a server that replies that it has no quorum, because a policy's FAIL may deny them.
-	//
-	// A timeout is no failure while the server decides other calls. Nor is a deadline of the context below half of
-	// Timeout, or below 25 ms if Timeout is not set.
-	Failures int
-	Pause    time.Duration
-
-	// OnChange is called when the circuit breaker opens and when it closes, one call at a time
-	// and in order. A caller of the client waits for it, so it should be quick. Without it, mode Policy logs with log/slog.
-	OnChange func(Change)
-
-	// MaxUnsettled is how many final costs and cancellations can wait for the end of an outage, one for each limit of a
-	// request. 0 is 10,000. A full queue gives up the one that changes the bill by the fewest units.
-	MaxUnsettled int
-	// FlushTimeout bounds Close, which keeps sending them. 0 is 10 s. Its last tenth is kept for OnUnsettled.
-	FlushTimeout time.Duration
-	// OnUnsettled is called for each of them that the client gives up, even if a caller gets the error too. It runs on
-	// another goroutine, one call at a time. Each is also logged by log/slog, which is the only record of those that a slow
-	// callback lets pile up beyond 10,000 plus MaxUnsettled. It is not called if the bill is right all the same: for a
-	// final cost that equals what was charged, or for a lease, which is only logged.
-	OnUnsettled func(Unsettled)
-}
-
-const (
-	defaultMaxUnsettled = 10_000
-	defaultTimeout      = time.Second
-
-	// defaultMinSilence is far below defaultTimeout, so that callers with short deadlines of their own open the breaker.
-	defaultMinSilence = 25 * time.Millisecond
-)
-
-// Change says that the circuit breaker has opened, so that the failure mode applies to every call, or that it has closed.
-type Change struct {
-	Active   bool
-	Mode     Mode
-	Err      error // Active: the last failure, which wraps ErrUnavailable
-	Answered int64 // ended: calls without a decision since it began
-}
-
-// String says it in a sentence, for a log.
-func (c Change) String() string {
-	if c.Active {
-		return fmt.Sprintf("stint does not decide, so that mode %v answers: %v", c.Mode, c.Err)
-	}
-	return fmt.Sprintf("stint decides again; %d calls had no decision", c.Answered)
-}
 
 // Client calls one server, or the nodes of one cluster. Make it with New.
 type Client struct {
@@ -302,54 +181,6 @@ func (c *Client) addNodes(o *Options, dial conn.DialFunc) {
 	for _, addr := range o.Addrs {
 		c.nodes = append(c.nodes, c.dialer.NewLink(addr))
 	}
-}
-
-// complete sets defaults, and returns an error for options that cannot be.
-func (o *Options) complete() error {
-	switch {
-	case o.Username != "" && o.Password == "": // go-redis would not log in, and be the default user
-		return errors.New("client: Username needs a Password; for a user with nopass, any will do")
-	case o.Direct != nil && (o.Redis != nil || len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
-		return errors.New("client: Direct takes the place of Addrs, Password, TLS, Dial and Redis")
-	case o.Redis == nil && o.Direct == nil && len(o.Addrs) == 0 && o.Mode != Local:
-		return errors.New("client: Addrs, Dial, Redis or Direct must say where the server is, or Mode be Local")
-	case o.Redis != nil && (len(o.Addrs) > 0 || o.Password != "" || o.TLS != nil):
-		return errors.New("client: Redis takes the place of Addrs, Password, TLS and Dial")
-	case !endsInTime(o.Redis):
-		return errors.New("client: Redis must be made with ContextTimeoutEnabled, or calls would outlast Timeout")
-	case o.Timeout < 0 || o.Pause < 0 || o.Failures < 0 || o.Instances < 0:
-		return errors.New("client: Timeout, Failures, Pause and Instances must not be negative")
-	case o.Retry < 0:
-		return errors.New("client: Retry must not be negative")
-	case o.MaxUnsettled < 0 || o.FlushTimeout < 0:
-		return fmt.Errorf("client: MaxUnsettled is %d and FlushTimeout is %v: want 0 for the default, or more", o.MaxUnsettled, o.FlushTimeout)
-	case o.Mode > Policy:
-		return fmt.Errorf("client: Mode is %d: want Policy, Error, Open, Closed or Local", o.Mode)
-	}
-	if o.Direct == nil {
-		o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
-	}
-	if o.Mode == Policy && o.OnChange == nil {
-		o.OnChange = logChange
-	}
-	o.Failures = cmp.Or(o.Failures, 5)
-	o.Pause = cmp.Or(o.Pause, time.Second)
-	o.MaxUnsettled = cmp.Or(o.MaxUnsettled, defaultMaxUnsettled)
-	o.FlushTimeout = cmp.Or(o.FlushTimeout, 10*time.Second)
-	return nil
-}
-
-// endsInTime says whether a client heeds deadlines. Unknown clients are trusted.
-func endsInTime(r redis.UniversalClient) bool {
-	switch r := r.(type) {
-	case *redis.Client:
-		return r.Options().ContextTimeoutEnabled
-	case *redis.ClusterClient:
-		return r.Options().ContextTimeoutEnabled
-	case *redis.Ring:
-		return r.Options().ContextTimeoutEnabled
-	}
-	return true
 }
 
 // Close returns borrowed tokens, flushes the queue of final costs, and ends all connections and all work in the background.

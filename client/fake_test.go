@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -235,3 +236,15 @@ func bubbleWithDefaults(t *testing.T, o Options, answer func([]string) any, test
 func throttle(t *testing.T, c *Client) (Result, error) {
 	return c.Throttle(t.Context(), "k", 10, "100/m")
 }
+
+func wantCommands(t *testing.T, f *fake, want ...string) {
+	t.Helper()
+	if got := f.took(); !slices.Equal(got, want) {
+		t.Errorf("sent %q, want %q", got, want)
+	}
+}
+
+// errorOf drops the first result of a call.
+func errorOf[T any](_ T, err error) error { return err }
+
+var allowedByPolicy = []any{1, 10, 9, 0, 600, "ok"}

@@ -72,25 +72,6 @@ func (c *Client) startLearner(refresh time.Duration, learn func(ctx context.Cont
 // sendFunc sends a command that may be repeated.
 type sendFunc func(ctx context.Context, args ...string) (reply any, err error)
 
-// sendUncounted makes one attempt that is no call for Stats or the breaker.
-func (c *Client) sendUncounted(ctx context.Context, words ...string) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, max(c.timeout, learnTimeout))
-	defer cancel()
-	if c.direct != nil {
-		return c.direct.execWords(ctx, words)
-	}
-	a := c.send(ctx, int(c.at.Load())%len(c.nodes), argsOf(words))
-	return a.Reply, a.Err
-}
-
-func argsOf(words []string) []any {
-	args := make([]any, len(words))
-	for i, word := range words {
-		args[i] = word
-	}
-	return args
-}
-
 // learnSpec reads a policy with its tiers for mode Local, unless it is written out or in Options.Policies.
 func (c *Client) learnSpec(ctx context.Context, send sendFunc, name string) error {
 	if modeName(name) == inlineName || c.local.configured[name] {

@@ -2,9 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 	_ "time/tzdata"
 )
@@ -274,4 +276,171 @@ func TestLocalStateIsSwept(t *testing.T) {
 			t.Errorf("%d of 1000 keys were swept", s.Expired)
 		}
 	})
+}
+
+// TestWithoutServer has a client without an address decide, renew, release and refund by itself.
+func TestWithoutServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := New(Options{Mode: Local, Policies: map[string]string{"api": "10 1/s", "jobs": "concurrency 1 3s"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		ctx := t.Context()
+		first, err := c.Limit(ctx, "api", "k", Cost(10))
+		if err != nil || !first.Allowed || first.Remaining != 0 {
+			t.Fatalf("%+v, %v", first, err)
+		}
+		if r, err := c.Limit(ctx, "api", "k"); err != nil || r.Allowed || r.RetryAfter != time.Second {
+			t.Errorf("refused: %+v, %v", r, err)
+		}
+		time.Sleep(4 * time.Second)
+		if r, err := c.Limit(ctx, "api", "k", Cost(4)); err != nil || !r.Allowed {
+			t.Errorf("4 are back: %+v, %v", r, err)
+		}
+		// They were among the 10, and so is a part of the next, because times are rounded up.
+		if r, err := c.Refund(ctx, "api:k", 10, Of(first)); err != nil || r.Remaining != 5 {
+			t.Errorf("refunded: %+v, %v", r, err)
+		}
+
+		all, each, err := c.LimitAll(ctx, For("api", "k", Cost(5)), For("jobs", "k", ID("a")))
+		if err != nil || !all.Allowed || each[1].Lease != "a" {
+			t.Fatalf("together: %+v, %+v, %v", all, each, err)
+		}
+		all, each, err = c.LimitAll(ctx, For("api", "k", Cost(0)), For("jobs", "k", ID("b")))
+		if err != nil || all.Allowed || each[1].Lease != "" {
+			t.Errorf("the job is running: %+v, %+v, %v", all, each, err)
+		}
+		if r, err := c.Refund(ctx, "api:k", 5, Of(each[0])); err != nil || r.Remaining != 0 {
+			t.Errorf("refunded what was not taken: %+v, %v", r, err)
+		}
+		for _, want := range []bool{true, false} {
+			if ok, err := c.Release(ctx, "jobs:k", "a"); ok != want || err != nil {
+				t.Errorf("released: %v, %v, want %v", ok, err, want)
+			}
+		}
+		if _, err := c.Limit(ctx, "nobody", "k"); !errors.Is(err, ErrUnknownPolicy) || errors.Is(err, ErrUnavailable) {
+			t.Errorf("an unknown policy: %v", err)
+		}
+		if _, err := c.Refund(ctx, "api:k", -1); err == nil {
+			t.Error("a negative refund is accepted")
+		}
+	})
+}
+
+// TestLocalBillingDay: the clock of a bubble begins on 1 January.
+func TestLocalBillingDay(t *testing.T) {
+	locally(t, Options{Policies: map[string]string{"pro": "calendar-window 5 month DAY 15"}}, func(t *testing.T, _ *fake, c *Client) {
+		if r, err := c.Limit(t.Context(), "pro", "k", Cost(5)); err != nil || !r.Allowed {
+			t.Fatalf("got %+v, %v", r, err)
+		}
+		if r, err := c.Limit(t.Context(), "pro", "k"); err != nil || r.Reason != "local" || r.RetryAfter != 14*24*time.Hour {
+			t.Errorf("got %+v, %v", r, err)
+		}
+	})
+}
+
+// describing answers POLICY GET with fields, and allows all checks.
+func describing(fields ...any) func([]string) any {
+	return func(args []string) any {
+		if args[0] == "POLICY" {
+			return fields
+		}
+		return allowedByPolicy
+	}
+}
+
+// learnThenFail has the client learn a policy by a check, and ends the server.
+func learnThenFail(t *testing.T, f *fake, c *Client, policy string) {
+	t.Helper()
+	if r, err := c.Limit(t.Context(), policy, "k"); err != nil || r.Reason != "ok" {
+		t.Fatalf("got %+v, %v", r, err)
+	}
+	synctest.Wait()
+	f.set(true, always(hangUp{}))
+}
+
+func TestLocalShareOfATier(t *testing.T) {
+	answer := describing("capacity", 10, "tiers", "TIER free TIER pro 100 10/h", "spec", "token-bucket 10 1/h")
+	bubble(t, Options{Mode: Local, Instances: 2}, answer, func(t *testing.T, f *fake, c *Client) {
+		learnThenFail(t, f, c, "api@free")
+		for word, want := range map[string]int64{"api": 5, "api@free": 5, "api@pro": 50, "api@Pro": 5, "api@": 5, "api@a:b": 5} {
+			if r, err := c.Limit(t.Context(), word, word); err != nil || r.Reason != "local" || r.Limit != want {
+				t.Errorf("%s: %+v, %v", word, r, err)
+			}
+		}
+		var allowed int64
+		for i := range 200 {
+			r, _ := c.Limit(t.Context(), []string{"api@free", "api@pro"}[i%2], "both")
+			allowed += r.Granted
+		}
+		if allowed != 50 {
+			t.Errorf("alternating tiers allow %d, want the larger share", allowed)
+		}
+	})
+}
+
+func TestLocalModeHasNoBalance(t *testing.T) {
+	for spec, tiers := range map[string]string{
+		"calendar-window 0 lifetime":   "TIER pro 1000",
+		"calendar-window 100 lifetime": "TIER pro 1000",
+		"calendar-window 0 month":      "TIER pro",
+	} {
+		answer := describing("spec", spec, "tiers", tiers)
+		bubble(t, Options{Mode: Local, Instances: 2, Policies: map[string]string{"api": "2 1/h"}}, answer, func(t *testing.T, f *fake, c *Client) {
+			ctx := t.Context()
+			learnThenFail(t, f, c, "credits")
+			for _, word := range []string{"credits", "credits@pro"} {
+				if r, err := c.Limit(ctx, word, "k"); err != nil || r.Allowed || r.Reason != "local" || r.RetryAfter != time.Second {
+					t.Errorf("%s: %+v, %v", word, r, err)
+				}
+			}
+			if all, _, err := c.LimitAll(ctx, For("api", "k"), For("credits", "k")); err != nil || all.Allowed || all.RetryAfter != time.Second {
+				t.Errorf("together: %+v, %v", all, err)
+			}
+
+			// The policy is deleted, and another takes its name.
+			f.set(false, describing("spec", "token-bucket 10 1/h"))
+			time.Sleep(specRefresh)
+			synctest.Wait() // for the refresh
+			learnThenFail(t, f, c, "credits")
+			if r, err := c.Limit(ctx, "credits", "k"); err != nil || !r.Allowed || r.Limit != 5 {
+				t.Errorf("the new policy: %+v, %v", r, err)
+			}
+		})
+	}
+}
+
+func TestLifetimeQuotaWithoutServer(t *testing.T) {
+	c, err := New(Options{Mode: Local, Policies: map[string]string{"trial": "calendar-window 0 lifetime TIER pro 2"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for i, step := range []struct {
+		word string
+		want error
+	}{{"trial", ErrSpent}, {"trial@pro", nil}, {"trial@pro", nil}, {"trial@pro", ErrSpent}} {
+		r, err := Wait(t.Context(), time.Millisecond, func(ctx context.Context) (Result, error) { return c.Limit(ctx, step.word, "k") })
+		if err != step.want || r.Allowed != (err == nil) {
+			t.Errorf("request %d: %+v, %v", i, r, err)
+		}
+	}
+}
+
+func TestTooLargeACostIsNoSpentBalance(t *testing.T) {
+	half := For("quota", "k", Cost(6))
+	for _, instances := range []int64{1, 2} {
+		c, err := New(Options{Mode: Local, Instances: instances, Policies: map[string]string{"quota": "calendar-window 10 month"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		for i, requests := range [][]Request{{For("quota", "k")}, {For("quota", "k", Cost(11))}, {half, half}} {
+			r, _, err := c.LimitAll(t.Context(), requests...)
+			if err != nil || r.isSpent() || (r.RetryAfter == Never) != (i > 0) {
+				t.Errorf("%d instances, request %d: %+v, %v", instances, i, r, err)
+			}
+		}
+	}
 }

@@ -2,9 +2,14 @@ package client
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/stint-dev/stint/client/internal/conn"
+	"github.com/stint-dev/stint/client/internal/reply"
 )
 
 // do runs one command and returns its reply. An error wraps ErrUnavailable if the mode
@@ -83,4 +88,58 @@ func (c *Client) tryWithin(ctx context.Context, timeout time.Duration, args []an
 		v = neither
 	}
 	return outcome{err: err, verdict: v, unknown: conn.MayBeApplied(a.Err), shared: a.Shared}
+}
+
+// tryPipeline is try for idempotent commands in the background. They go to one node, modulo the number of nodes, and
+// only ctx bounds them.
+func (c *Client) tryPipeline(ctx context.Context, node uint32, commands [][]any) []outcome {
+	outcomes := make([]outcome, len(commands))
+	if c.direct != nil { // concurrent calls share a commit, as those of a pipeline do
+		runAll(len(commands), func(i int) {
+			outcomes[i] = c.tryDirect(ctx, 0, commands[i])
+			if errors.Is(outcomes[i].err, context.Canceled) { // by Close
+				outcomes[i].err = errClosed
+			}
+		})
+		return outcomes
+	}
+	pipe := c.nodes[node%uint32(len(c.nodes))].Pipeline()
+	sent := make([]*redis.Cmd, len(commands))
+	for i, args := range commands {
+		sent[i] = pipe.Do(ctx, args...)
+	}
+	_, failure := pipe.Exec(ctx)
+	for i, cmd := range sent {
+		a := conn.AttemptOf(cmd.Val(), cmd.Err())
+		if a.Reply == nil && a.Err == nil { // a hook has ended the pipeline
+			a.Err = failure
+		}
+		o := outcome{reply: a.Reply, unknown: conn.MayBeApplied(a.Err)}
+		if reply.IsError(a.Err) {
+			_, o.err = c.judgeReply(a.Err)
+		} else if a.Err != nil {
+			o.err = fmt.Errorf("%w: %w", ErrUnavailable, a.Err)
+		}
+		outcomes[i] = o
+	}
+	return outcomes
+}
+
+// sendUncounted makes one attempt that is no call for Stats or the breaker.
+func (c *Client) sendUncounted(ctx context.Context, words ...string) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, max(c.timeout, learnTimeout))
+	defer cancel()
+	if c.direct != nil {
+		return c.direct.execWords(ctx, words)
+	}
+	a := c.send(ctx, int(c.at.Load())%len(c.nodes), argsOf(words))
+	return a.Reply, a.Err
+}
+
+func argsOf(words []string) []any {
+	args := make([]any, len(words))
+	for i, word := range words {
+		args[i] = word
+	}
+	return args
 }

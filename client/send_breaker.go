@@ -140,3 +140,19 @@ func logChange(change Change) {
 	}
 	slog.Info("stint: the circuit breaker has closed, because the server replies again", "undecided", change.Answered)
 }
+
+// Change says that the circuit breaker has opened, so that the failure mode applies to every call, or that it has closed.
+type Change struct {
+	Active   bool
+	Mode     Mode
+	Err      error // Active: the last failure, which wraps ErrUnavailable
+	Answered int64 // ended: calls without a decision since it began
+}
+
+// String says it in a sentence, for a log.
+func (c Change) String() string {
+	if c.Active {
+		return fmt.Sprintf("stint does not decide, so that mode %v answers: %v", c.Mode, c.Err)
+	}
+	return fmt.Sprintf("stint decides again; %d calls had no decision", c.Answered)
+}
