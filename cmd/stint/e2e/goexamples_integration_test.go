@@ -69,7 +69,7 @@ func TestGoExamplesThatDialSetRetry(t *testing.T) {
 	dialing := 0
 	for _, pattern := range []string{
 		"README.md", "docs/*.md", "docs/*/*.md", "bench/apps/*/*.go",
-		"client/client.go", "client/example_test.go", "*/*/doc.go", "*/*/example_test.go",
+		"client/doc.go", "client/example_test.go", "*/*/doc.go", "*/*/example_test.go",
 	} {
 		paths, err := filepath.Glob("../../../" + pattern)
 		if err != nil || len(paths) == 0 {

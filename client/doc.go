@@ -1,0 +1,57 @@
+// Package client is the Go client of stint: it checks requests against the rate limits of a server, a cluster or an
+// embedded server. Applications may import it.
+//
+//	limits, err := client.New(client.Options{
+//		Addrs: []string{"127.0.0.1:6390"},
+//		Mode:  client.Policy,   // in an outage, each limit fails as its policy says
+//		Retry: 5 * time.Second, // limits hold through a failover or a restart
+//	})
+//	if err != nil {
+//		log.Fatal(err)
+//	}
+//	defer limits.Close()
+//	if err := limits.Require(ctx, "api"); err != nil {
+//		log.Fatal(err)
+//	}
+//
+//	result, err := limits.Limit(ctx, "api", "alice")
+//	switch {
+//	case err != nil:
+//		return err // the call or the password is wrong, the server is overloaded, or ctx is over
+//	case !result.Allowed:
+//		return fmt.Errorf("too many requests: try again in %v", result.RetryAfter)
+//	}
+//
+// Package httplimit is HTTP middleware on top of it.
+//
+// The client is a thin layer over go-redis that adds the handling of failures:
+//
+//   - Each check ends within Options.Timeout, or Options.Retry. Concurrent checks share round trips.
+//   - No command that may have been applied is sent again, because it would be counted twice. With Options.Retry,
+//     each check has an ID by which the server counts it once, and is sent again until it is decided.
+//   - Without a decision, the failure mode in Options.Mode applies.
+//   - After some failures in a row a circuit breaker opens, and the failure mode
+//     applies without a request to the server.
+//   - A final cost or a cancellation that meets an outage is queued, and sent until its receipt expires. Call Close
+//     before the process exits, which flushes that queue.
+//
+// A Client may be used from any number of goroutines. Make one for the whole
+// process.
+//
+// # Source files
+//
+//	client.go, options.go  New, Close and Options
+//	check*.go              Throttle, Limit and the other checks: their options, commands and results
+//	lease*.go              Acquire, Renew, Release and Hold
+//	send*.go               a command's way to a node: timeouts, retries, failover and the circuit breaker
+//	errors.go              the exported errors, and what each failure counts as
+//	fallback*.go           the failure modes, and the policies and blocks that they remember
+//	settlement*.go         final costs and cancellations: the state machine, Settle, and the queue for outages
+//	borrow.go              Options.Borrow, on top of package borrow
+//	direct*.go             Options.Direct: an embedded server without a connection
+//	middleware_*.go        the unexported calls for package httplimit
+//	internal/conn          dialling, and pipelines that concurrent calls share
+//	internal/reply         the kinds of error replies
+//
+// Each other file is named after its call, such as reserve.go and grant.go.
+package client
