@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/client/internal/conn"
 	"github.com/stint-dev/stint/client/internal/reply"
 	callers "github.com/stint-dev/stint/engine/caller"
 )
@@ -79,7 +80,7 @@ func (c *Client) isOldNode(node int) bool {
 
 // send sends a command to one node. If that is too old for UNLESSBLOCKED, it gets the check again without the option,
 // within the same ctx. So retries, failovers, the breaker and Stats never see the rejection.
-func (c *Client) send(ctx context.Context, node int, args []any) attempt {
+func (c *Client) send(ctx context.Context, node int, args []any) conn.Attempt {
 	without, hasAddress := cutAddress(args)
 	if !hasAddress {
 		return c.sendAsIs(ctx, node, args)

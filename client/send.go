@@ -63,16 +63,16 @@ func (c *Client) tryWithin(ctx context.Context, timeout time.Duration, args []an
 	a := c.send(limited, int(at)%len(c.nodes), args)
 	if len(c.nodes) > 1 && a.Repeatable() {
 		a = c.failover(limited, a, args)
-		if c.at.CompareAndSwap(at, uint32(a.node)) {
-			at = uint32(a.node)
+		if c.at.CompareAndSwap(at, uint32(a.Node)) {
+			at = uint32(a.Node)
 		}
 	}
 	if a.Err == nil {
-		return outcome{reply: a.Reply, verdict: fine, unknown: a.unknown}
+		return outcome{reply: a.Reply, verdict: fine, unknown: a.Unknown}
 	}
 	took := time.Since(began)
 	v, err := c.judge(ctx, a.Err, min(took, timeout))
-	if isLate(err) && c.nodes[a.node].DecidedDuring(took) {
+	if isLate(err) && c.nodes[a.Node].DecidedDuring(took) {
 		v = neither
 		err = errOverloaded
 	}

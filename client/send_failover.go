@@ -12,16 +12,11 @@ import (
 // few calls a round of them, and a new leader is found soon.
 const retryNode = 100 * time.Millisecond
 
-// attempt is a conn.Attempt, with what a failover adds.
-type attempt struct {
-	conn.Attempt
-	node    int  // index in Client.nodes
-	unknown bool // another node may have applied the command
-}
-
 // sendAsIs is send without its fallback.
-func (c *Client) sendAsIs(ctx context.Context, node int, args []any) attempt {
-	return attempt{Attempt: c.nodes[node].Send(ctx, args), node: node}
+func (c *Client) sendAsIs(ctx context.Context, node int, args []any) conn.Attempt {
+	a := c.nodes[node].Send(ctx, args)
+	a.Node = node
+	return a
 }
 
 // isReachable reports whether a node that has failed with this error is better than a dead one. Without a quorum it
@@ -33,9 +28,9 @@ func isReachable(err error) bool {
 
 // failover repeats a command on the other nodes until one decides or may have. Without a decision it returns the
 // first answer of a node's failure mode, which knows more than this client's, or else that of a node that can be reached.
-func (c *Client) failover(ctx context.Context, first attempt, args []any) attempt {
+func (c *Client) failover(ctx context.Context, first conn.Attempt, args []any) conn.Attempt {
 	began, best := time.Since(c.epoch), first
-	c.failedAt[first.node].Store(int64(began))
+	c.failedAt[first.Node].Store(int64(began))
 	for ctx.Err() == nil {
 		node := c.rested(began)
 		if node < 0 {
@@ -56,7 +51,7 @@ func (c *Client) failover(ctx context.Context, first attempt, args []any) attemp
 			return a
 		default:
 			c.counts.unknown.Add(1)
-			best.unknown = true
+			best.Unknown = true
 			return best
 		}
 	}

@@ -10,11 +10,14 @@ import (
 
 // Attempt is the result of sending a command to one node once.
 type Attempt struct {
+	Node  int // the node's index, which the caller of Send sets
 	Reply any
 	Err   error // of go-redis
 
 	// Fallback says that Reply comes from the node's failure mode, and that this node has applied nothing.
 	Fallback bool
+	// Unknown says that another node may have applied the command. The caller sets it in a failover.
+	Unknown bool
 
 	// Shared says that other calls were in the command's pipeline.
 	Shared bool
