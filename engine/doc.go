@@ -38,7 +38,7 @@
 //
 // Three rules keep features apart from the core, and tests enforce them:
 //
-//   - A write goes to the record that was found last. After any other lookup, find the key again: see tx_cursor.go.
+//   - A write goes to the record that was found last. After any other lookup, find the key again: see tx_cursorcheck.go.
 //   - Features do not test for an Overlay. The files tx_pending.go and tx_formatlevel.go answer their questions.
 //   - The numbers of a stored limit or value are read through package view, and not by their position.
 //

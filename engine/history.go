@@ -182,3 +182,20 @@ func (tx *Tx) correctUsage(key []byte, at int64, c charge) {
 		tx.putLedger(key, &l.Head)
 	}
 }
+
+// records reports whether usage under p goes into the ledgers.
+func (tx *Tx) records(p *Policy) bool {
+	return p.History > 0 || (p.HasLapsed() && p.Records(tx.CalendarNow()))
+}
+
+// isBilled is IsBilled for the policy of a request, which may be one without its mark, or have a History in its grace period.
+func (tx *Tx) isBilled(p *Policy) bool {
+	if p.Kind != limit.KindCalendar {
+		return false
+	}
+	if p.IsBilled() || tx.records(p) {
+		return true
+	}
+	own := tx.b.policies().Get([]byte(p.Name))
+	return own != nil && own.IsBilled()
+}

@@ -2,28 +2,10 @@ package engine
 
 import (
 	"github.com/stint-dev/stint/engine/gap"
-	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 )
 
 // This file is the keyspace's part in edits that drop, shorten or restore a History: see policy.Policy.Records.
-
-// records reports whether usage under p goes into the ledgers.
-func (tx *Tx) records(p *Policy) bool {
-	return p.History > 0 || (p.HasLapsed() && p.Records(tx.CalendarNow()))
-}
-
-// isBilled is IsBilled for the policy of a request, which may be one without its mark, or have a History in its grace period.
-func (tx *Tx) isBilled(p *Policy) bool {
-	if p.Kind != limit.KindCalendar {
-		return false
-	}
-	if p.IsBilled() || tx.records(p) {
-		return true
-	}
-	own := tx.b.policies().Get([]byte(p.Name))
-	return own != nil && own.IsBilled()
-}
 
 // checkLapses returns an error if change needs policy.InvoiceLevel for a grace period, and only shards that have not been
 // heard from may lack that. Without a grace period, the edit would end a history for good.

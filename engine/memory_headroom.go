@@ -59,3 +59,8 @@ func (tx *Tx) AllowOOM(f func()) {
 	tx.extra = extraHeadroom{steps: stepsToAllowOOM}
 	f()
 }
+
+// headroomOf is table.Budget.Above on top of the overdraft, so that returning customers use up no step of the reserve.
+func (ks *Keyspace) headroomOf(steps int64) int64 {
+	return ks.budget.Above(steps) + ks.overdraft.bytes.Load()
+}

@@ -73,11 +73,6 @@ func (st *stripe) isKnown(db uint8, hash uint64, key []byte, now int64) bool {
 	return false
 }
 
-// headroomOf is table.Budget.Above on top of the overdraft, so that returning customers use up no step of the reserve.
-func (ks *Keyspace) headroomOf(steps int64) int64 {
-	return ks.budget.Above(steps) + ks.overdraft.bytes.Load()
-}
-
 // noteNewRecord adds a record to the overdraft if its key is known and the memory is full. Followers count too, since
 // they may become leader. Counters that expire are not subtracted, so the count stops at one for each known key.
 func (st *stripe) noteNewRecord(ks *Keyspace, db uint8, hash uint64, key []byte, now int64) {

@@ -180,3 +180,6 @@ func (tx *Tx) markPolicy(p *Policy, more func(*policy.Set) bool) (*Policy, error
 	marked := policy.ForRule(p.Policy, stored) // the limit of a rule may depend on the key
 	return &marked, nil
 }
+
+// PolicySet returns the policies that the transaction sees, for reading only.
+func (tx *Tx) PolicySet() *policy.Set { return tx.b.policies() }

@@ -13,9 +13,6 @@ func (ks *Keyspace) PolicyLevel() int { return ks.policies.Load().Level() }
 // PoliciesChanged returns a channel that is closed at the next change of the policies or their attachments.
 func (ks *Keyspace) PoliciesChanged() <-chan struct{} { return *ks.changed.Load() }
 
-// PolicySet returns the policies that the transaction sees, for reading only.
-func (tx *Tx) PolicySet() *policy.Set { return tx.b.policies() }
-
 // EditPolicies lets change edit a copy of the policies, and replaces them with it in one step unless change fails or
 // edits nothing. Its own errors are ErrLevel, below policy.RevisionsLevel or that of a new policy, and ErrCatalog.
 func (tx *Tx) EditPolicies(change func(s *policy.Set) error) (err error) {

@@ -276,3 +276,37 @@ func withGrants(units, granted int64) int64 { return min(units+granted, limit.Ma
 
 // addGrants raises a limit by granted units.
 func addGrants(l *limit.Params, granted int64) { view.SetUnits(l, withGrants(view.Units(*l), granted)) }
+
+// openUnder is openRunning, and returns the units that grants add to by, which is p with the key's overrides. See
+// grants.Supply.PausesIn.
+func (k *quota) openUnder(tx *Tx, by, p *Policy, key []byte, m limit.Mode) int64 {
+	if view.Period(by.Limit) < k.openRunning(tx, p, key, m) {
+		return 0
+	}
+	return k.head.Total()
+}
+
+// grantsUnder is openUnder for a reader.
+func (tx *Tx) grantsUnder(by, p *Policy, key []byte) int64 {
+	return tx.scratch().quota.openUnder(tx, by, p, key, limit.Peek)
+}
+
+// applyGrants raises the limits of requests that resolve has seen, and opens their quotas. Their keys are locked, so no
+// request gets grants that another has spent.
+func (tx *Tx) applyGrants(all []Request, m limit.Mode) {
+	for i := range all {
+		r := &all[i]
+		if !r.mayHaveGrants {
+			continue
+		}
+		s := tx.scratch()
+		k := s.quotaOf(i, len(all))
+		units := k.openUnder(tx, r.Policy, r.stored, r.Key, m)
+		if k.inCounter.Units == 0 && k.head.Total() == 0 {
+			continue
+		}
+		r.quota = k
+		r.Policy = s.policyOf(i, len(all), r.Policy)
+		addGrants(&r.Policy.Limit, units)
+	}
+}

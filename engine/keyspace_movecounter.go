@@ -1,0 +1,76 @@
+package engine
+
+import (
+	"slices"
+
+	"github.com/stint-dev/stint/engine/internal/loans"
+	"github.com/stint-dev/stint/engine/internal/view"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// MoveCounter moves a bucket, window or log to each of the keys to that holds nothing, in one step. If none
+// takes it, or one is on another shard, it stays. The memory limit does not apply, because the old key is freed. MoveCounter returns how
+// many keys and log entries it has written.
+func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
+	if !tx.has(from) || !tx.Exists(from) || slices.ContainsFunc(to, func(key []byte) bool { return !tx.has(key) }) {
+		return 0, nil
+	}
+	keys := []Request{{Key: from}}
+	for _, key := range to {
+		keys = append(keys, Request{Key: key})
+	}
+	tx.b.lockKeys(tx, keys)
+	defer tx.unlockTogether()
+	tx.b.find(tx, from, true)
+	v := tx.v
+	if v.Kind == limit.KindLoans { // its borrowers know only the old key
+		w := loans.Open(&v, v.Limit, tx.now)
+		v.Kind, v.Object = limit.KindBucket, nil
+		v.SetBucket(w.WriteOff())
+		if v.Expiry() <= tx.now {
+			return 0, nil
+		}
+	}
+	if v.Kind == limit.None || (v.Kind > limit.KindLog && v.Kind != limit.KindCalendar) {
+		return 0, nil
+	}
+	if err := tx.b.reserve(0); err != nil {
+		return 0, err
+	}
+	for _, key := range to {
+		tx.b.find(tx, key, true)
+		if tx.v.Kind != limit.None {
+			continue
+		}
+		if err := tx.putCopy(key, &v); err != nil {
+			return written, err
+		}
+		written += 1 + v.Log().Len()
+	}
+	if written > 0 {
+		tx.b.find(tx, from, true)
+		tx.markReset(from)
+		tx.b.remove(tx, from)
+	}
+	return written, nil
+}
+
+// putCopy stores a counter under the key that was found last, which holds nothing.
+func (tx *Tx) putCopy(key []byte, v *limit.Value) error {
+	if v.Kind != limit.KindLog {
+		tx.v = *v
+		return tx.b.put(tx, key)
+	}
+	for i := range v.Log().Len() {
+		at, cost := v.Log().At(i)
+		if at+view.Period(v.Limit) <= tx.now {
+			continue
+		}
+		tx.change = limit.Change{Log: limit.LogChange{At: at, Cost: cost}}
+		if err := tx.changeObject(key, v.Kind, v.Limit); err != nil {
+			return err
+		}
+		tx.b.find(tx, key, true)
+	}
+	return nil
+}
