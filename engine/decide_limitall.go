@@ -56,7 +56,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		}
 	}
 	tx.resolve(all, limit.Peek)
-	tx.b.lockKeys(tx, all)
+	tx.lockRequests(all)
 	defer func() {
 		tx.unlockTogether()
 		for i := range all {

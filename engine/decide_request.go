@@ -102,7 +102,7 @@ func (tx *Tx) decideRequest(r *Request, m limit.Mode) error {
 // decideOne changes the counter, the receipt and the ledger under their locks, so nobody sees only some of them.
 func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	tx.resolve(one, m)
-	tx.b.lockKeys(tx, one)
+	tx.lockRequests(one)
 	r := &one[0]
 	defer func() {
 		tx.unlockTogether()

@@ -20,7 +20,7 @@
 //
 // # Files
 //
-// A file's prefix names its subject, and the file without a second word has the subject's central type or path.
+// A file's prefix names its subject. A file that has only that word has the subject's central type or path.
 //
 //	keyspace_  the stripes, databases, clock and hash slots; inspecting, scanning, deleting and expiring keys
 //	memory_    the memory limit, and the writes that may exceed it
@@ -39,7 +39,8 @@
 // Three rules keep features apart from the core, and tests enforce them:
 //
 //   - A write goes to the record that was found last. After any other lookup, find the key again: see tx_cursorcheck.go.
-//   - Features do not test for an Overlay. The files tx_pending.go and tx_formatlevel.go answer their questions.
+//   - Features do not test for an Overlay. The files tx_pending.go and tx_formatlevel.go answer their questions. For speed,
+//     decideBucket and Tx.Add alone bypass the backing, and change a single node's records in place.
 //   - The numbers of a stored limit or value are read through package view, and not by their position.
 //
 // # Locking

@@ -19,7 +19,7 @@ func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 	for _, key := range to {
 		keys = append(keys, Request{Key: key})
 	}
-	tx.b.lockKeys(tx, keys)
+	tx.lockRequests(keys)
 	defer tx.unlockTogether()
 	tx.b.find(tx, from, true)
 	v := tx.v

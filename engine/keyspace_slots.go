@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// This file is for a keyspace that has only some of the hash slots of a cluster, and exchanges them with others.
+// This file is for a keyspace that has only some of the hash slots of a cluster.
 
 // ErrCatalog: the policies would have to change, which only the shard with the catalog does. Nothing was changed.
 var ErrCatalog = errors.New("the first shard has not prepared this policy for such an override or grant: send the first one outside of scripts and transactions")

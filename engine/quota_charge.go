@@ -12,7 +12,7 @@ import (
 // grants whose limit stays the same, and are allowed only within that.
 func mayMeetOverage(tx *Tx, q *request) bool {
 	v := &tx.v
-	counter := view.Quota(v)
+	counter := view.Quota(v) // meaningless for another algorithm, but then the limit is edited
 	edited := v.Limit != q.Limit && v.Kind != limit.None
 	forcedOver := q.Mode == limit.Force && (counter.Used()+q.Cost > view.Units(q.Limit) || v.Kind != limit.KindCalendar)
 	return (q.quota != nil || counter.StoresOverage() || edited || forcedOver || mayReturnTo(tx, &q.Limit)) && hasOverage(tx)

@@ -29,7 +29,7 @@ type conversion struct {
 // be saved. The result is valid until the next call.
 func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *conversion {
 	v, next := &tx.v, grants.WindowOf(k, to)
-	if view.Quota(v).Used() == 0 || !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || !savesCounts(tx) {
+	if !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || view.Quota(v).Used() == 0 || !savesCounts(tx) {
 		return nil
 	}
 	tx.endPrefetch() // a lookup would do it later, and so journal the conversion apart from the saved count

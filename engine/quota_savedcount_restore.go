@@ -12,6 +12,7 @@ import (
 // This file gives a key its saved count when it returns to a calendar window.
 
 // mayReturnTo reports whether a saved count may apply if the value that was found is checked in a calendar window.
+// The limit of another algorithm reads as a different window.
 func mayReturnTo(tx *Tx, window *limit.Params) bool {
 	v := &tx.v
 	return tx.ks.saved.Load() && (view.End(v.Limit) != view.End(*window) || view.Start(v.Limit) != view.Start(*window) || view.Quota(v).Used() == 0)

@@ -74,9 +74,10 @@ func victimOfReceipt(db uint8, r *receipt.Receipt, now int64) victim {
 // victimOf ranks a record of a database of receipts or resets, and reports whether it can be a victim.
 func victimOf(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
 	owner := (db - codec.Receipts) % Databases
-	mark := view.MarkOf(value)
-	until := mark.Until
+	var until int64
 	if db >= codec.Resets {
+		mark := view.MarkOf(value)
+		until = mark.Until
 		v = victimOfMark(owner, mark.At)
 		ok = !v.isCurrentMark(now)
 	} else if value.Kind == limit.KindReceipt {

@@ -68,7 +68,7 @@ func (tx *Tx) counterName(key []byte, name *receipt.Name) []byte {
 }
 
 func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
-	tx.b.lockKeys(tx, one)
+	tx.lockRequests(one)
 	defer tx.unlockTogether()
 	r := &one[0]
 	tx.b.find(tx, r.Key, true)
@@ -196,10 +196,11 @@ func (tx *Tx) chargeMore(key []byte, r *receipt.Receipt, units int64, counted *g
 	case kind == limit.None, kind == limit.KindCalendar && tx.now >= view.End(under): // a ban can keep an ended window
 		kind, under = r.Kind, r.Limit
 	}
-	period := view.Period(r.Limit)
-	sameSlidingWindow := r.Kind == limit.KindSliding && kind == r.Kind && view.Period(under) == period
-	if sameSlidingWindow && tx.now/period > r.At/period {
-		return tx.chargePrevious(key, under, r.At-r.At%period, units)
+	if r.Kind == limit.KindSliding && kind == r.Kind {
+		period := view.Period(r.Limit)
+		if view.Period(under) == period && tx.now/period > r.At/period {
+			return tx.chargePrevious(key, under, r.At-r.At%period, units)
+		}
 	}
 	q := request{Request: limit.Request{Kind: kind, Limit: under, Admit: view.Units(under), Cost: units, Mode: limit.Force}, replace: true}
 	if kind != limit.KindCalendar {

@@ -226,14 +226,17 @@ func (s shift) window(l *limit.Params) {
 // receipt keeps a request in the current window if and only if it was there.
 func (s shift) receipt(r *receipt.Receipt) {
 	at := min(s.at(r.At), limit.MaxTime)
-	switch period := view.Period(r.Limit); {
-	case r.Kind == limit.KindCalendar:
+	switch r.Kind {
+	case limit.KindCalendar:
 		s.window(&r.Limit)
-	case r.Kind != limit.KindFixed && r.Kind != limit.KindSliding:
-	case r.At/period == s.from/period:
-		at = max(at, s.to-s.to%period)
-	default:
-		at = max(min(at, s.to-s.to%period-1), 0)
+	case limit.KindFixed, limit.KindSliding:
+		period := view.Period(r.Limit)
+		start := s.to - s.to%period
+		if r.At/period == s.from/period {
+			at = max(at, start)
+		} else {
+			at = max(min(at, start-1), 0)
+		}
 	}
 	r.At, r.Seq = at, 0
 }

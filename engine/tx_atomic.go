@@ -190,7 +190,7 @@ func (o *Overlay) commit(keep bool) bool {
 	if len(o.mine) == len(ks.stripes) && slices.ContainsFunc(ks.databaseRanges(), o.missedInFlush) {
 		return false // the first receipt or grant came after the flush, and must go too
 	}
-	if !ks.budget.Fits(o.grow, o.above) {
+	if !ks.budget.Fits(o.grow, o.headroom) {
 		return false // others have taken the memory
 	}
 	if o.edited != nil {

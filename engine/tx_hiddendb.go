@@ -25,7 +25,7 @@ func (tx *Tx) putIn(first uint8, key []byte) {
 	tx.Select(db)
 }
 
-// changeIn applies an encoded change to the object that findIn has just looked for. The caller has checked the memory.
+// changeIn applies an encoded change to the object that findIn has just looked for. The memory limit does not apply.
 func (tx *Tx) changeIn(first uint8, key []byte, k limit.Kind, change []byte) {
 	db := tx.selectHidden(first)
 	tx.change = limit.Change{Data: change}

@@ -9,7 +9,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// lockedKeys is the direct backing while LimitAll decides. The stripes of all keys are locked, and the time of
+// lockedKeys is the direct backing for a step on several records, as in LimitAll and Settle.
+// The stripes of all keys are locked, and the time of
 // the transaction does not change.
 type lockedKeys struct {
 	*direct
@@ -36,15 +37,18 @@ func (tx *Tx) lockTogether(keys [][]byte) [][]byte {
 	return keys
 }
 
-// lockRecordsOf locks a key's counter and its hidden records, and stops the transaction's time, until unlockTogether.
+// lockRecordsOf locks a key's counter, history and grants, and stops the transaction's time, until unlockTogether.
 func (tx *Tx) lockRecordsOf(key []byte) {
 	one := tx.scratch().one[:]
 	one[0] = Request{Key: key}
-	tx.b.lockKeys(tx, one)
+	tx.lockRequests(one)
 	one[0] = Request{}
 }
 
-// unlockTogether ends lockKeys, lockTogether or lockRecordsOf.
+// lockRequests locks the counters and the receipts of requests, and stops the transaction's time, until unlockTogether.
+func (tx *Tx) lockRequests(all []Request) { tx.b.lockKeys(tx, all) }
+
+// unlockTogether ends lockRequests, lockTogether or lockRecordsOf.
 func (tx *Tx) unlockTogether() { tx.b.unlockKeys(tx) }
 
 func (d *direct) lockKeys(tx *Tx, all []Request) {

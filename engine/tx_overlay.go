@@ -62,11 +62,11 @@ type state struct {
 	edited  *policy.Set // nil: unchanged
 	counted txstats.Tally
 
-	writes  uint64
-	written int   // keys
-	size    int   // the most bytes that Append can write
-	grow    int64 // bytes that Apply will need, roughly
-	above   int64 // by how many bytes that may exceed the memory limit
+	writes   uint64
+	written  int   // keys
+	size     int   // the most bytes that Append can write
+	grow     int64 // bytes that Apply will need, roughly
+	headroom int64 // by how many bytes that may exceed the memory limit
 
 	changesGrants bool // other than by spending them
 
@@ -344,16 +344,16 @@ func (o *Overlay) afford(tx *Tx, key []byte, k limit.Kind, object, effect int) e
 	return err
 }
 
-// take counts memory that Apply will need, up to above bytes beyond the limit.
-func (o *Overlay) take(need, above int64) error {
+// take counts memory that Apply will need, up to headroom bytes beyond the limit.
+func (o *Overlay) take(need, headroom int64) error {
 	if need == 0 {
 		return nil
 	}
-	if !o.ks.budget.Fits(o.grow+need, above) {
+	if !o.ks.budget.Fits(o.grow+need, headroom) {
 		return ErrOOM
 	}
 	o.grow += need
-	o.above = max(o.above, above)
+	o.headroom = max(o.headroom, headroom)
 	return nil
 }
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/client"
-	enginelimit "github.com/stint-dev/stint/engine/limit"
 	algorithm "github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/answer"
@@ -59,7 +58,7 @@ func (p *part) describe() answer.Limit {
 	// The reply does not name the period, but only a balance can be 0, never come back, or deny for good a cost within it.
 	spent := r.Reason == "quota" && r.RetryAfter == client.Never && p.due <= r.Limit
 	l.Lifetime = spent || r.Limit == 0 || (r.ResetAfter == client.Never && r.Reason != "blocked")
-	if p.inline != nil && enginelimit.WindowLimitOf(p.inline.Limit).Limit == r.Limit { // otherwise a share or an override decided, at another rate
+	if p.inline != nil && algorithm.WindowLimitOf(p.inline.Limit).Limit == r.Limit { // otherwise a share or an override decided, at another rate
 		l.Describe(p.inline, time.Now().UnixNano())
 		l.Leaky = false // the middleware waits, so its user has no delay to apply
 	}

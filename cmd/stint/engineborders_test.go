@@ -18,7 +18,7 @@ func TestTheEnginesInternalsStayInTheirFiles(t *testing.T) {
 		owners  *regexp.Regexp
 		instead string
 	}{
-		{"engine", re(`\.[ABCW]\b`), codecs, "package view"},
+		{"engine", re(`\.[ABCW]\b|Params\{[ABC]:| W: `), codecs, "package view"},
 		{"server", re(`Limit\.[ABC]\b`), codecs, "package limitview"},
 		{"engine", re(`\.\(\*Overlay\)|\.overlay\b`), re(`^engine/tx[_.]`), "a method in tx_pending.go or tx_formatlevel.go"},
 		{"engine", re(`tx\.db [-+]=`), re(`^engine/tx_hiddendb.go`), "selectHidden"},

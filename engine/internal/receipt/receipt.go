@@ -118,6 +118,9 @@ func (r *Receipt) Granted() int64 {
 
 // WindowEnded reports whether the units of the request have left their window at now. A bucket has none.
 func (r *Receipt) WindowEnded(now int64) bool {
+	if r.Kind == limit.KindCalendar {
+		return now >= view.End(r.Limit)
+	}
 	period := view.Period(r.Limit)
 	switch r.Kind {
 	case limit.KindFixed:
@@ -126,8 +129,6 @@ func (r *Receipt) WindowEnded(now int64) bool {
 		return now/period > r.At/period+1
 	case limit.KindLog:
 		return now-r.At >= period
-	case limit.KindCalendar:
-		return now >= view.End(r.Limit)
 	}
 	return false
 }

@@ -52,10 +52,10 @@ func (b *Budget) Above(steps int64) int64 {
 	return max(0, b.base.Load()-most) + steps*max(most/16, minStep)
 }
 
-// Fits reports whether n more bytes would exceed the limit by at most above. 0 bytes always fit.
-func (b *Budget) Fits(n, above int64) bool {
+// Fits reports whether n more bytes would exceed the limit by at most headroom. 0 bytes always fit.
+func (b *Budget) Fits(n, headroom int64) bool {
 	most := b.max.Load()
-	return n == 0 || most == 0 || n-above <= most-b.used.Load()
+	return n == 0 || most == 0 || n-headroom <= most-b.used.Load()
 }
 
 // Max is the limit in bytes, or 0.
@@ -68,14 +68,14 @@ func (b *Budget) Used() int64 { return b.used.Load() }
 // succeeds.
 func (b *Budget) Reserve(n int64) bool { return b.reserve(n, 0) }
 
-func (b *Budget) reserve(n, above int64) bool {
+func (b *Budget) reserve(n, headroom int64) bool {
 	if n == 0 {
 		return true
 	}
 	// Check before adding, so that a large request that fails does not get in the way of a smaller one.
 	for {
 		used, max := b.used.Load(), b.max.Load()
-		if max > 0 && n-above > max-used {
+		if max > 0 && n-headroom > max-used {
 			return false
 		}
 		if b.used.CompareAndSwap(used, used+n) {
@@ -93,13 +93,13 @@ func (b *Budget) Release(n int64) { b.used.Add(-n) }
 // account is the share of one table in a budget, so that a table can be closed as a whole. One goroutine at a
 // time uses it, like its table.
 type account struct {
-	budget *Budget
-	bytes  int64
-	short  int64 // how many bytes the budget lacked at its last refusal
-	above  int64 // how many bytes above the limit it may take
-	force  bool  // the limit does not apply
-	spares bool  // Options.SparesReserve
-	closed bool  // everything was returned, and nothing counts any more
+	budget   *Budget
+	bytes    int64
+	short    int64 // how many bytes the budget lacked at its last refusal
+	headroom int64 // how many bytes above the limit it may take
+	force    bool  // the limit does not apply
+	spares   bool  // Options.SparesReserve
+	closed   bool  // everything was returned, and nothing counts any more
 }
 
 // take reserves n bytes if the budget has them.
@@ -108,9 +108,9 @@ func (a *account) take(n int) bool {
 		a.must(n)
 		return true
 	}
-	if !a.budget.reserve(int64(n), a.above) {
+	if !a.budget.reserve(int64(n), a.headroom) {
 		// Others may have returned something since.
-		a.short = max(1, int64(n)-a.above-(a.budget.Max()-a.budget.Used()))
+		a.short = max(1, int64(n)-a.headroom-(a.budget.Max()-a.budget.Used()))
 		return false
 	}
 	a.bytes += int64(n)

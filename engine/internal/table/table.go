@@ -123,7 +123,7 @@ func (t *Table) SetNow(now int64) { t.now = now }
 func (t *Table) Force(on bool) { t.acct.force = on }
 
 // SetHeadroom lets the following calls exceed the budget by so many bytes.
-func (t *Table) SetHeadroom(above int64) { t.acct.above = above }
+func (t *Table) SetHeadroom(headroom int64) { t.acct.headroom = headroom }
 
 // Find returns where the record of a key is, or NoRef. The Ref is valid until the next write.
 func (t *Table) Find(hash uint64, key []byte) Ref {
