@@ -37,11 +37,11 @@
 //
 // # Flushes
 //
-// flush.go has the loop and drain.go the steps. A flush writes its chunks in transactions of 2 MiB, which bounds its
+// A flush writes its chunks in transactions of 2 MiB, which bounds its
 // memory, and the last transaction writes the header. After a failed write, the changes are kept and retried before the
 // next checkpoint. Checks never wait for the state file, and go on if the disk fails.
 //
-// Before each transaction, presence.go checks that the path still names the open file, so that flushes cannot go to an
+// Before each transaction, state_replaced.go checks that the path still names the open file, so that flushes cannot go to an
 // unlinked one. A missing file is rewritten in full. A foreign file is left alone, and flushes fail until it is moved
 // away.
 //
