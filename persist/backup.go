@@ -1,7 +1,6 @@
 package persist
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -154,32 +153,28 @@ func (r *StateReader) blame(err error) error {
 	return fmt.Errorf("the copy does not read as it was written, though its source does: %w", err)
 }
 
-// stateFile returns the state file that a path means: the path itself, or the file in that folder.
-func stateFile(path string) (string, error) {
-	info, err := os.Stat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return "", cmp.Or(forTool(refuseOrphanJournal(path)), error(worded{"there is no file or folder " + path, fs.ErrNotExist}))
-	case err != nil:
-		return "", fmt.Errorf("look for the state: %w", err)
-	case !info.IsDir():
-		return path, nil
+// backupMerged is Backup after merge. The copy names no journal.
+func (r *StateReader) backupMerged(dest string, disk durable) (BackupInfo, error) {
+	o := Options{Version: r.hdr.writtenBy, created: r.hdr.created, now: r.backupTime, disk: &durable{relaxed: true}}.defaults()
+	path := backupName(filepath.Dir(dest))
+	st, err := writeFile(path, o, r.merged.Dump(), r.merged.Latest(), nil)
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("write the backup: %w", err)
 	}
-	file := filepath.Join(path, FileName)
-	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
-		if err := refuseOrphanJournal(file); err != nil {
-			return "", forTool(err)
-		}
-		return "", worded{fmt.Sprintf("the folder %s holds no %s: no server has kept its state there", path, FileName), fs.ErrNotExist}
+	defer os.Remove(path)
+	st.pin.Close()
+	f, err := os.OpenFile(path, os.O_RDWR, 0) // Windows cannot sync a read-only handle
+	if err != nil {
+		return BackupInfo{}, fmt.Errorf("write the backup: %w", err)
 	}
-	return file, nil
+	defer f.Close()
+	info, err := finishBackup(f, dest, disk)
+	info.Source, info.Warning = r.path, r.warning
+	return info, err
 }
 
-// worded is an error whose sentence is complete.
-type worded struct {
-	sentence string
-	err      error
+// backupTime is the time up to which a copy of a merged state is complete. A backup keeps it as that of its last flush.
+func (r *StateReader) backupTime() time.Time {
+	until := max(r.hdr.saved, r.merged.Latest())
+	return time.Unix(0, min(until, time.Now().UnixNano()))
 }
-
-func (e worded) Error() string { return e.sentence }
-func (e worded) Unwrap() error { return e.err }

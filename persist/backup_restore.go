@@ -1,6 +1,10 @@
 package persist
 
-import "path/filepath"
+import (
+	"path/filepath"
+
+	"github.com/stint-dev/stint/engine"
+)
 
 // Restore installs the backup of a single server as the state file of dir, whose next start stores a gap. version is that
 // of the program. If the latest decision is after now, unix ns, all times are moved back so that it is at now: see
@@ -20,4 +24,22 @@ func restoreBackup(source, dir, version string, now int64, disk durable) (Backup
 		return disk.place(tmp, dest)
 	}
 	return backupUntil(source, filepath.Join(dir, FileName), marking, now)
+}
+
+// rewind replaces what the reader reads by a state whose latest decision is at now.
+func (r *StateReader) rewind(now int64) error {
+	ks, err := engine.New(engine.Options{Unwatched: true})
+	if err != nil {
+		return err
+	}
+	ks.Advance(now)
+	var shifted []byte
+	err = r.Each(func(chunk []byte) (err error) {
+		if shifted, err = engine.ShiftChunk(shifted[:0], chunk, r.Latest(), now); err != nil {
+			return err
+		}
+		return ks.Load(shifted)
+	})
+	r.merged = ks
+	return err
 }

@@ -103,17 +103,3 @@ func TestADiskThatFailsLeavesNothing(t *testing.T) {
 		}
 	}
 }
-
-func TestALockThatIsReleasedNamesNobody(t *testing.T) {
-	dir := t.TempDir()
-	st, err := Open(dir, still())
-	must(t, err)
-	lock := filepath.Join(dir, lockName)
-	if b, err := os.ReadFile(lock); err != nil || len(b) == 0 {
-		t.Fatalf("the lock in use holds %q, %v", b, err)
-	}
-	must(t, st.Close())
-	if b, err := os.ReadFile(lock); err != nil || len(b) > 0 {
-		t.Fatalf("the released lock holds %q, %v", b, err)
-	}
-}

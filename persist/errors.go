@@ -132,3 +132,13 @@ func reason(err error) string {
 	}
 	return err.Error()
 }
+
+// worded is an error whose sentence is complete.
+type worded struct {
+	sentence string
+	err      error
+}
+
+func (e worded) Error() string { return e.sentence }
+
+func (e worded) Unwrap() error { return e.err }

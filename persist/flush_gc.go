@@ -55,3 +55,16 @@ func (g *garbage) giveBack() bool {
 	}
 	return true
 }
+
+// freeMemory returns memory to the system after large writes. It is called between flushes.
+func (d *drain) freeMemory() {
+	if d.work.n+d.dumpWork.n > 0 || d.dumping() {
+		return // there is more to write
+	}
+	if d.garbage.all >= leastGarbage {
+		d.work, d.dumpWork = batch{}, batch{}
+	}
+	if d.garbage.giveBack() {
+		d.st.unmapRead()
+	}
+}

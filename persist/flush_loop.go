@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync"
 	"time"
 
@@ -134,15 +133,6 @@ func (f *Flusher) run() {
 	}
 }
 
-// catchUpDump writes as much of a new base as the last flush requires. If flushes take their whole interval, they would
-// otherwise leave it no time, and the file would grow without bound. Only the next flush waits for this: the keyspace
-// merges the changes of a key meanwhile.
-func (f *Flusher) catchUpDump() {
-	for f.job.dumpBehind() && !f.writeFails && !f.stopping() {
-		f.dumpStep()
-	}
-}
-
 // stopping reports whether Close was called.
 func (f *Flusher) stopping() bool {
 	select {
@@ -180,79 +170,6 @@ func (f *Flusher) flush(pace func(worked time.Duration)) error {
 	}
 	f.job.freeMemory()
 	return err
-}
-
-// dumpStep writes a part of a new base.
-func (f *Flusher) dumpStep() {
-	if err := f.job.dumpStep(); err != nil {
-		f.dumpFails = true
-		f.failed(fmt.Errorf("write a new base: %w", err))
-	} else if f.dumpFails {
-		f.dumpFails = false
-		f.recovered()
-	}
-	f.figures()
-}
-
-// failed records a failure, and logs it unless one was logged just before.
-func (f *Flusher) failed(err error) {
-	now := f.st.o.now()
-	if f.failing.IsZero() {
-		f.failing = now
-	}
-	f.writeFails = true
-	f.mu.Lock()
-	f.info.Failures++
-	f.info.Failing++
-	f.info.LastError, f.err = err.Error(), err
-	n := f.info.Failing
-	f.mu.Unlock()
-	if now.Sub(f.logged) >= logEvery {
-		f.logged, f.reported = now, true
-		f.st.o.Logger.Error("the state could not be written: decisions go on, and a crash now loses them",
-			"error", err, "file", f.st.path, "failures", n, "since", f.failing)
-	}
-}
-
-// flushed records a successful flush.
-func (f *Flusher) flushed() {
-	f.mu.Lock()
-	if !f.job.idle {
-		f.info.Flushes++
-	}
-	f.info.LastSave, f.err = f.st.o.now(), nil
-	f.mu.Unlock()
-	f.writeFails = false
-	f.dumpFails = f.dumpFails && f.job.dumping()
-	if !f.dumpFails {
-		f.recovered()
-	}
-}
-
-// recovered records that flushes and dumps succeed again.
-func (f *Flusher) recovered() {
-	f.mu.Lock()
-	n := f.info.Failing
-	f.info.Failing = 0
-	f.mu.Unlock()
-	if f.reported {
-		f.st.o.Logger.Info("the state is written again", "file", f.st.path, "failures", n, "after", f.st.o.now().Sub(f.failing))
-	}
-	f.reported, f.failing = false, time.Time{}
-}
-
-// figures copies the goroutine's figures to where Info can read them.
-func (f *Flusher) figures() {
-	var size int64
-	if info, err := os.Stat(f.st.path); err == nil {
-		size = info.Size()
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	d, hdr, i := f.job, f.st.hdr, &f.info
-	i.Saving, i.Compacting, i.Compactions = false, d.dump != nil, d.compactions
-	i.LastDuration, i.LastKeys, i.LastBytes = d.took, d.keys, d.bytes
-	i.BaseBytes, i.DeltaBytes, i.FileBytes = int64(hdr.base.bytes), int64(hdr.deltaBytes()), size
 }
 
 // last is the flush of a clean stop. It is repeated until it succeeds or the time of Close is over.
@@ -314,18 +231,6 @@ func (f *Flusher) ask(waiters ...chan error) error {
 	default: // a requested flush has not started yet: it will do
 	}
 	return nil
-}
-
-// Info describes the state of saving.
-func (f *Flusher) Info() store.SaveStatus {
-	f.mu.Lock()
-	i := f.info
-	f.mu.Unlock() // before the engine takes locks of its own
-	f.job.journal.describe(&i)
-	// In this order, because a cut counts its changes before the keyspace forgets them.
-	i.Changed = f.ks.Changed()
-	i.Changed += f.job.taken.Load()
-	return i
 }
 
 // Close flushes for the last time, closes the file and unlocks the folder. Decisions after the last cut are

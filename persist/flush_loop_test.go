@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/persist/internal/boltfile"
 )
 
@@ -493,5 +494,17 @@ func TestCloseRetriesTheLastFlush(t *testing.T) {
 	got, _ := peek(t, dir)
 	if got.vals["a"] != 1 {
 		t.Fatal("the last flush was not repeated")
+	}
+}
+
+func TestStartRefusesAKeyspaceWithoutTrack(t *testing.T) {
+	st, err := Open(t.TempDir(), Options{})
+	must(t, err)
+	defer st.Close()
+	ks, err := engine.New(engine.Options{Shards: 4})
+	must(t, err)
+	must(t, second(st.Load(ks))) // reading alone needs no tracking
+	if _, err := st.Start(); err == nil || !strings.Contains(err.Error(), "Track") {
+		t.Fatal(err)
 	}
 }

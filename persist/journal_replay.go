@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/stint-dev/stint/engine"
@@ -82,57 +81,4 @@ func (st *State) replay(r *StateReader, ks *engine.Keyspace) error {
 		}
 	}
 	return nil
-}
-
-// merge loads the file and its journal into r.merged, if it names one or holds patches. Unlike whole values,
-// neither can be passed on.
-func (r *StateReader) merge() error {
-	if r.hdr.journal.Stream == 0 && !r.hasPatches() {
-		return nil
-	}
-	ks, err := engine.New(engine.Options{Unwatched: true})
-	if err != nil {
-		return err
-	}
-	if err := r.load(engineKeyspace{ks}); err != nil {
-		return refuse(r.path, err)
-	}
-	r.merged = ks
-	done, err := r.replay(ks)
-	if r.hdr.journal.Stream != 0 {
-		done.report(ks, func(message string, _ ...any) { r.warning = message })
-	}
-	return err
-}
-
-// eachMerged is Each after merge.
-func (r *StateReader) eachMerged(use func(changes []byte) error) (err error) {
-	var chunk []byte
-	for all, more := r.merged.Dump(), true; more && err == nil; {
-		chunk, more = all.Append(chunk[:0], chunkBytes)
-		if len(chunk) > 0 {
-			err = use(chunk)
-		}
-	}
-	return err
-}
-
-// backupMerged is Backup after merge. The copy names no journal.
-func (r *StateReader) backupMerged(dest string, disk durable) (BackupInfo, error) {
-	o := Options{Version: r.hdr.writtenBy, created: r.hdr.created, now: r.backupTime, disk: &durable{relaxed: true}}.defaults()
-	path := backupName(filepath.Dir(dest))
-	st, err := writeFile(path, o, r.merged.Dump(), r.merged.Latest(), nil)
-	if err != nil {
-		return BackupInfo{}, fmt.Errorf("write the backup: %w", err)
-	}
-	defer os.Remove(path)
-	st.pin.Close()
-	f, err := os.OpenFile(path, os.O_RDWR, 0) // Windows cannot sync a read-only handle
-	if err != nil {
-		return BackupInfo{}, fmt.Errorf("write the backup: %w", err)
-	}
-	defer f.Close()
-	info, err := finishBackup(f, dest, disk)
-	info.Source, info.Warning = r.path, r.warning
-	return info, err
 }

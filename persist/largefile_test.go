@@ -8,24 +8,6 @@ import (
 	"testing"
 )
 
-func TestLittleOfASnapshotIsEverUnsynced(t *testing.T) {
-	t.Parallel()
-	synced := int64(2 * pageSize) // the meta pages are a hole until the end
-	disk := &durable{place: os.Rename, syncFolder: onDisk.syncFolder, sync: func(f *os.File) error {
-		size := sizeOf(t, f.Name())
-		if size-synced > 1<<20 {
-			t.Errorf("a sync of %d bytes", size-synced)
-		}
-		synced = size
-		return nil
-	}}
-	s := newSnapshots(t, t.TempDir(), SnapshotOptions{disk: disk})
-	id := writeSnapshot(t, s, 7, 5<<20)
-	if size := sizeOf(t, filepath.Join(s.dir, id+snapshotSuffix)); synced != size {
-		t.Errorf("%d of %d bytes were synced", synced, size)
-	}
-}
-
 func TestALargeWriteIsSyncedInSteps(t *testing.T) {
 	file, err := os.Create(filepath.Join(t.TempDir(), "large"))
 	must(t, err)

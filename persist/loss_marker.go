@@ -157,12 +157,6 @@ func releaseOf(version string) string {
 	return release
 }
 
-// backupTime is the time up to which a copy of a merged state is complete. A backup keeps it as that of its last flush.
-func (r *StateReader) backupTime() time.Time {
-	until := max(r.hdr.saved, r.merged.Latest())
-	return time.Unix(0, min(until, time.Now().UnixNano()))
-}
-
 // runMarker keeps the marker of a running server.
 type runMarker struct {
 	mu      sync.Mutex // the journal stops on any goroutine

@@ -1,18 +1,13 @@
 package persist
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"log/slog"
 	"os"
-	"runtime/debug"
 	"slices"
 	"sort"
-	"strings"
 	"sync"
-	"syscall"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -315,172 +310,10 @@ func (l *Log) forget(from, to uint64) {
 	}
 }
 
-// Set stores a value under a key.
-func (l *Log) Set(key, value []byte) error {
-	sum := crc32.Update(checksum(key), castagnoli, value)
-	sealed := order.AppendUint32(slices.Clone(value), sum)
-	if err := l.change(func() error { return l.store.Set(key, sealed) }); err != nil {
-		return fmt.Errorf("write %q to the log %s: %w", key, l.path, err)
-	}
-	return nil
-}
-
-// Get returns the value under a key. If there is none, the text of the error is "not found", which raft
-// expects.
-func (l *Log) Get(key []byte) ([]byte, error) {
-	value, err := l.value(key)
-	if err == nil || errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return value, err
-	}
-	return nil, fmt.Errorf("read %q of the log %s: %w", key, l.path, err)
-}
-
-// value reads a value and checks it.
-func (l *Log) value(key []byte) (b []byte, err error) {
-	err = l.look(func() (err error) {
-		b, err = l.store.Get(key)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	n := len(b) - 4
-	if n < 0 || crc32.Update(checksum(key), castagnoli, b[:n]) != order.Uint32(b[n:]) {
-		return nil, damaged("its checksum is wrong")
-	}
-	return b[:n], nil
-}
-
-// SetUint64 stores a number under a key.
-func (l *Log) SetUint64(key []byte, value uint64) error {
-	return l.Set(key, binary.BigEndian.AppendUint64(nil, value))
-}
-
-// GetUint64 returns the number under a key. Errors are those of Get.
-func (l *Log) GetUint64(key []byte) (uint64, error) {
-	b, err := l.Get(key)
-	if err != nil {
-		return 0, err
-	}
-	if len(b) != 8 {
-		return 0, fmt.Errorf("read %q of the log %s: it is no number", key, l.path)
-	}
-	return binary.BigEndian.Uint64(b), nil
-}
-
 // Close closes the files. No method may be called after it.
 func (l *Log) Close() (err error) {
 	if l.wal != nil {
 		err = l.wal.close(l.failure() == nil)
 	}
 	return errors.Join(err, l.closeStore())
-}
-
-func (l *Log) failure() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.failed
-}
-
-func (l *Log) closeStore() (err error) {
-	if l.failure() != nil {
-		abandon(l.store.Close, l.file)
-		return nil // the failed write has already returned the error
-	}
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer trap(&err)
-	return l.store.Close()
-}
-
-// look calls f, which uses bbolt. If the disk fails under bbolt's memory map, this returns an error and the
-// process goes on. Nothing is read after that, because bbolt may hold a lock forever.
-func (l *Log) look(f func() error) (err error) {
-	l.mu.Lock()
-	broken := l.broken
-	l.mu.Unlock()
-	if broken != nil {
-		return broken
-	}
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		p := recover()
-		if commit, ok := p.(failedCommit); ok {
-			err = commit.err
-		} else if p != nil {
-			err = fmt.Errorf("bbolt broke down: %v", p)
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			l.broken = err
-			if l.failed == nil {
-				l.failed = err
-			}
-		}
-	}()
-	return f()
-}
-
-// change calls f, which writes, unless an earlier write has failed. After a failure, the system may have
-// dropped the data, and the next sync would still succeed.
-func (l *Log) change(f func() error) error {
-	err := l.failure()
-	if err != nil {
-		return err
-	}
-	if err = fullDisk(l.commit(func() error { return l.look(f) })); err != nil {
-		l.mu.Lock()
-		if l.failed == nil {
-			l.failed = err
-		}
-		l.mu.Unlock()
-	}
-	return err
-}
-
-// fullDisk makes the error of a full disk wrap syscall.ENOSPC, because bbolt sometimes keeps only the text.
-func fullDisk(err error) error {
-	if err == nil || errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
-		return err
-	}
-	return noSpace{err}
-}
-
-type noSpace struct{ error }
-
-func (e noSpace) Unwrap() []error { return []error{e.error, syscall.ENOSPC} }
-
-// The checksum of an entry is the last four bytes of its Extensions, which Raft leaves to us. It does not
-// cover AppendedAt: nothing depends on that time, and reading it back changes it slightly.
-
-// entrySum returns the checksum of an entry that has none yet.
-func entrySum(e *raft.Log) uint32 {
-	var b [25]byte
-	order.PutUint64(b[:], e.Index)
-	order.PutUint64(b[8:], e.Term)
-	b[16] = byte(e.Type)
-	order.PutUint64(b[17:], uint64(len(e.Data)))
-	sum := crc32.Update(checksum(b[:]), castagnoli, e.Data)
-	return crc32.Update(sum, castagnoli, e.Extensions)
-}
-
-// seal adds the checksum.
-func seal(e *raft.Log) *raft.Log {
-	e.Extensions = order.AppendUint32(slices.Clone(e.Extensions), entrySum(e))
-	return e
-}
-
-// unseal checks an entry that was read and removes the checksum.
-func unseal(index uint64, e *raft.Log) error {
-	n := len(e.Extensions) - 4
-	if n < 0 {
-		return damaged("it has no checksum")
-	}
-	sum := order.Uint32(e.Extensions[n:])
-	e.Extensions = e.Extensions[:n]
-	if n == 0 {
-		e.Extensions = nil
-	}
-	if e.Index != index || entrySum(e) != sum {
-		return damaged("its checksum is wrong")
-	}
-	return nil
 }

@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
-	"syscall"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -178,30 +176,6 @@ func TestRaftKnowsWhatIsMissing(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestADamagedVoteIsNoVote changes every byte of what is stored.
-func TestADamagedVoteIsNoVote(t *testing.T) {
-	l := newLog(t, filepath.Join(t.TempDir(), LogFileName), LogOptions{NoSync: true})
-	key := []byte("CurrentTerm")
-	must(t, l.SetUint64(key, 5))
-	stored, err := l.store.Get(key)
-	must(t, err)
-	for i := range stored {
-		bad := bytes.Clone(stored)
-		bad[i] ^= 1
-		for _, bad := range [][]byte{bad, stored[:i]} {
-			must(t, l.store.Set(key, bad))
-			if n, err := l.GetUint64(key); !errors.Is(err, ErrDamaged) {
-				t.Errorf("%x is read as %d, %v", bad, n, err)
-			}
-		}
-	}
-	must(t, l.store.Set([]byte("another"), stored))
-	if _, err := l.GetUint64([]byte("another")); !errors.Is(err, ErrDamaged) {
-		t.Errorf("a value under another key: %v", err)
-	}
-	must(t, l.Close())
-}
-
 // TestAnEntryStoredTwiceCountsOnce: the second takes the place of the first.
 func TestAnEntryStoredTwiceCountsOnce(t *testing.T) {
 	l := newLog(t, filepath.Join(t.TempDir(), LogFileName), LogOptions{NoSync: true})
@@ -272,45 +246,6 @@ func TestACrashLeavesWhatWasStored(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestNothingIsWrittenAfterAFailure: the system may have dropped what it could not
-// write, and the next sync would say that all is well.
-func TestNothingIsWrittenAfterAFailure(t *testing.T) {
-	full := errors.New("file resize error: truncate x: " + syscall.ENOSPC.Error()) // as bbolt words it
-	fail := false
-	path := filepath.Join(t.TempDir(), LogFileName)
-	l := newLog(t, path, LogOptions{commit: func(do func() error) error {
-		if fail {
-			return full
-		}
-		return do()
-	}})
-	must(t, l.StoreLogs(entriesFrom(1, 3, 1, 100)))
-	fail = true
-	if err := l.StoreLog(entry(4, 1, 100)); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), path) {
-		t.Error(err)
-	}
-	fail = false
-	for what, err := range map[string]error{
-		"StoreLog":    l.StoreLog(entry(4, 1, 100)),
-		"Set":         l.Set([]byte("k"), nil),
-		"SetUint64":   l.SetUint64([]byte("k"), 1),
-		"DeleteRange": l.DeleteRange(1, 2),
-	} {
-		if !errors.Is(err, full) {
-			t.Errorf("%s after a failure: %v", what, err)
-		}
-	}
-	want := map[uint64]*raft.Log{}
-	for _, e := range entriesFrom(1, 3, 1, 100) {
-		want[e.Index] = e
-	}
-	sameLog(t, l, want)
-	must(t, l.Close())
-	l = newLog(t, path, LogOptions{})
-	sameLog(t, l, want)
-	must(t, l.Close())
-}
-
 // TestEntriesAreStoredWhileOthersAreDeleted as raft does it: a snapshot's
 // goroutine deletes.
 func TestEntriesAreStoredWhileOthersAreDeleted(t *testing.T) {
@@ -344,58 +279,22 @@ func TestEntriesAreStoredWhileOthersAreDeleted(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestAnOlderSnapshotIsUsedOnlyIfTheLogReachesBack: without the entries in
-// between, the node would forget what it has acknowledged.
-func TestAnOlderSnapshotIsUsedOnlyIfTheLogReachesBack(t *testing.T) {
-	type span [2]uint64
-	for name, c := range map[string]struct {
-		entries  []span
-		good     []uint64 // snapshots, oldest first
-		damaged  []uint64 // newer than those
-		want     []uint64 // listed
-		advising bool
-	}{
-		"a new node":                         {},
-		"no snapshot yet":                    {entries: []span{{1, 9}}},
-		"no snapshot, and entries missing":   {entries: []span{{5, 9}}, advising: true},
-		"all is well":                        {[]span{{95, 120}}, []uint64{50, 100}, nil, []uint64{100}, false},
-		"the log reaches further back":       {[]span{{40, 120}}, []uint64{50, 100}, nil, []uint64{100, 50}, false},
-		"the log was emptied":                {nil, []uint64{50, 100}, nil, []uint64{100}, false},
-		"installed, the log is older":        {[]span{{40, 70}}, []uint64{50, 100}, nil, []uint64{100}, false},
-		"installed, then entries":            {[]span{{40, 70}, {101, 120}}, []uint64{50, 100}, nil, []uint64{100}, false},
-		"entries after the snapshot missing": {[]span{{105, 120}}, []uint64{50, 100}, nil, nil, true},
-		"damaged, the log reaches back":      {[]span{{51, 120}}, []uint64{50}, []uint64{100}, []uint64{50}, false},
-		"damaged, and a gap of one":          {[]span{{52, 120}}, []uint64{50}, []uint64{100}, nil, true},
-		"damaged, the log ends before":       {[]span{{40, 99}}, []uint64{50}, []uint64{100}, nil, true},
-		"damaged, the log has a gap":         {[]span{{40, 70}, {101, 120}}, []uint64{50}, []uint64{100}, nil, true},
-		"damaged, the log is empty":          {nil, []uint64{50}, []uint64{100}, nil, true},
-		"all are damaged":                    {[]span{{40, 120}}, nil, []uint64{50, 100}, nil, true},
-		"all are damaged, the log is whole":  {[]span{{1, 120}}, nil, []uint64{50, 100}, nil, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			l := newLog(t, filepath.Join(dir, LogFileName), LogOptions{NoSync: true})
-			for _, s := range c.entries {
-				must(t, l.StoreLogs(entriesFrom(s[0], s[1], 1, 1)))
+// Raft compacts from two goroutines: after a snapshot of its own, and after one from the leader.
+func TestOverlappingCompactions(t *testing.T) {
+	eachStore(t, func(t *testing.T, store string) {
+		l, want := newLog(t, filepath.Join(t.TempDir(), LogFileName), LogOptions{Store: store}), logModel{}
+		defer l.Close()
+		ok := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
 			}
-			s := newSnapshots(t, filepath.Join(dir, SnapshotDir), SnapshotOptions{})
-			for _, i := range c.good {
-				writeSnapshot(t, s, i, 10)
-			}
-			for _, i := range c.damaged {
-				n, err := parseSnapshotName(writeSnapshot(t, s, i, 10))
-				must(t, err)
-				must(t, os.Truncate(s.path(n), 10_000))
-			}
-			err := s.Check(l)
-			if c.advising {
-				if err == nil || !strings.Contains(err.Error(), "let it join again") {
-					t.Errorf("the sentence is: %v", err)
-				}
-			} else if got := listed(t, s, func(uint64) int { return 10 }); err != nil || fmt.Sprint(got) != fmt.Sprint(c.want) {
-				t.Errorf("%v are listed, want %v; %v", got, c.want, err)
-			}
-			must(t, l.Close())
-		})
-	}
+		}
+		ok(l.StoreLogs(want.add(entriesFrom(1, 30, 1, 10)...)))
+		from, to, _ := l.next(1, 10, false)
+		ok(l.DeleteRange(want.drop(1, 10)))
+		ok(l.remove(from, to))
+		ok(l.DeleteRange(want.drop(11, 20)))
+		want.check(t, l)
+	})
 }

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -269,33 +268,4 @@ func (l *Log) verify(o LogOptions) error {
 		}
 	}
 	return nil
-}
-
-// boltLogger logs a failed write at once. After one, bbolt searches for free pages in the whole file, in its
-// own goroutine. A broken disk would end the process there. A Log writes nothing after a failure and needs
-// no free pages, so the logger, which is bbolt's only hook before that search, leaves the commit by a panic.
-// raft-boltdb then rolls back in memory, and Log.look returns the error. If the commit was that of
-// raftboltdb.New, the file is closed but stays mapped.
-type boltLogger struct {
-	bolt.Logger // everything else
-	log         *slog.Logger
-	path        string
-}
-
-// failedCommit is the value of that panic.
-type failedCommit struct{ err error }
-
-func (l boltLogger) Error(v ...any) {
-	l.log.Error("the log of Raft could not be written", "error", fmt.Sprint(v...), "file", l.path)
-}
-
-func (l boltLogger) Errorf(format string, v ...any) {
-	l.Error(fmt.Errorf(format, v...))
-	for _, step := range []string{"spilling data", "growing db size", "writing data", "writeMeta"} {
-		if strings.HasPrefix(format, step) && len(v) > 0 {
-			if err, ok := v[len(v)-1].(error); ok {
-				panic(failedCommit{err})
-			}
-		}
-	}
 }

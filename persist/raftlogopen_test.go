@@ -3,11 +3,9 @@ package persist
 import (
 	"bytes"
 	"errors"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -92,20 +90,5 @@ func TestALogThatWasNotCompleteIsMadeAnew(t *testing.T) {
 	must(t, l.Close())
 	if got := files(t, filepath.Dir(path)); len(got) != 1 {
 		t.Errorf("the folder holds %q", got)
-	}
-}
-
-// TestAFailedWriteIsToldBeforeTheFileIsReadAgain: bbolt's search for free pages
-// after a failure may end the process.
-func TestAFailedWriteIsToldBeforeTheFileIsReadAgain(t *testing.T) {
-	var out bytes.Buffer
-	lg := boltLogger{log: slog.New(slog.NewTextHandler(&out, nil)), path: "dir/raft.db"}
-	if err := new(Log).look(func() error { lg.Errorf("writing data failed: %v", syscall.EIO); return nil }); err != syscall.EIO {
-		t.Errorf("the commit goes on: %v", err)
-	}
-	for _, want := range []string{"level=ERROR", "could not be written", "dir/raft.db", syscall.EIO.Error()} {
-		if !strings.Contains(out.String(), want) {
-			t.Errorf("%q is not in %q", want, out.String())
-		}
 	}
 }

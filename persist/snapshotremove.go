@@ -56,3 +56,26 @@ func (c *readerCounts) has(path string) bool {
 	defer c.mu.Unlock()
 	return c.byPath[path] > 0
 }
+
+// reap removes all snapshots that are older than the newest usable ones, but not stored, which was just completed.
+// If a leader has sent it, Raft opens it next, and the follower may have newer ones from an earlier leader.
+func (s *Snapshots) reap(stored snapshotName) {
+	names, err := s.names()
+	if err != nil {
+		s.o.Logger.Warn("old snapshots could not be removed", "error", err)
+		return
+	}
+	s.reaps.Add(1)
+	kept := 0
+	for _, n := range names {
+		if kept < s.o.Retain {
+			if s.head(n) != nil {
+				kept++
+			}
+		} else if n == stored {
+			continue
+		} else if err := s.remove(s.path(n)); err != nil {
+			s.o.Logger.Warn("an old snapshot could not be removed", "error", err)
+		}
+	}
+}

@@ -318,3 +318,19 @@ func TestFilesOfThisFormatLoad(t *testing.T) {
 		t.Fatalf("loaded\n%s\nwant\n%s", got, want)
 	}
 }
+
+func TestAStateBeyondTheMemoryLimitLoads(t *testing.T) {
+	dir, want := sample(t)
+	st, err := Open(dir, still())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer st.Close()
+	ks, err := engine.New(engine.Options{Track: true, MaxMemory: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := st.Load(ks); err != nil || content(ks) != want {
+		t.Fatalf("with a memory limit below what was saved: %v", err)
+	}
+}

@@ -1,6 +1,8 @@
 package persist
 
-import "github.com/stint-dev/stint/engine"
+import (
+	"github.com/stint-dev/stint/engine"
+)
 
 // hasPatches reports whether the file is intact and holds patches. They must not leave this package: only a keyspace
 // that is not being swept can replay them, and older releases cannot read them.
@@ -12,4 +14,37 @@ func (r *StateReader) hasPatches() (found bool) {
 		})
 	})
 	return found && err == nil
+}
+
+// merge loads the file and its journal into r.merged, if it names one or holds patches. Unlike whole values,
+// neither can be passed on.
+func (r *StateReader) merge() error {
+	if r.hdr.journal.Stream == 0 && !r.hasPatches() {
+		return nil
+	}
+	ks, err := engine.New(engine.Options{Unwatched: true})
+	if err != nil {
+		return err
+	}
+	if err := r.load(engineKeyspace{ks}); err != nil {
+		return refuse(r.path, err)
+	}
+	r.merged = ks
+	done, err := r.replay(ks)
+	if r.hdr.journal.Stream != 0 {
+		done.report(ks, func(message string, _ ...any) { r.warning = message })
+	}
+	return err
+}
+
+// eachMerged is Each after merge.
+func (r *StateReader) eachMerged(use func(changes []byte) error) (err error) {
+	var chunk []byte
+	for all, more := r.merged.Dump(), true; more && err == nil; {
+		chunk, more = all.Append(chunk[:0], chunkBytes)
+		if len(chunk) > 0 {
+			err = use(chunk)
+		}
+	}
+	return err
 }

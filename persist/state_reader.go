@@ -1,9 +1,12 @@
 package persist
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 
@@ -242,4 +245,25 @@ func (r *StateReader) Each(use func(changes []byte) error) error {
 		return theirs
 	}
 	return refuse(r.path, err)
+}
+
+// stateFile returns the state file that a path means: the path itself, or the file in that folder.
+func stateFile(path string) (string, error) {
+	info, err := os.Stat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return "", cmp.Or(forTool(refuseOrphanJournal(path)), error(worded{"there is no file or folder " + path, fs.ErrNotExist}))
+	case err != nil:
+		return "", fmt.Errorf("look for the state: %w", err)
+	case !info.IsDir():
+		return path, nil
+	}
+	file := filepath.Join(path, FileName)
+	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
+		if err := refuseOrphanJournal(file); err != nil {
+			return "", forTool(err)
+		}
+		return "", worded{fmt.Sprintf("the folder %s holds no %s: no server has kept its state there", path, FileName), fs.ErrNotExist}
+	}
+	return file, nil
 }

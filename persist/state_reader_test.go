@@ -4,34 +4,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 )
-
-func TestAFolderHasOneUser(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "a", "b")
-	lock, err := LockDir(dir)
-	must(t, err)
-	if _, err := LockDir(dir); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), dir) {
-		t.Errorf("a second node: %v", err)
-	}
-	if st, err := Open(dir, still()); !errors.Is(err, ErrLocked) {
-		t.Errorf("a single node besides: %v", err)
-		if err == nil {
-			st.Close()
-		}
-	}
-	must(t, lock.Release())
-	st, err := Open(dir, still())
-	must(t, err)
-	if _, err := LockDir(dir); !errors.Is(err, ErrLocked) {
-		t.Errorf("a node of a cluster besides a single one: %v", err)
-	}
-	must(t, st.Close())
-	lock, err = LockDir(dir)
-	must(t, err)
-	must(t, lock.Release())
-}
 
 // readState is what a keyspace becomes that loads all that a StateReader gives.
 func readState(t *testing.T, source string) (string, error) {

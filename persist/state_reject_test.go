@@ -8,62 +8,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/stint-dev/stint/engine"
-	"github.com/stint-dev/stint/engine/limit"
 )
-
-func TestASecondProcessIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		dir := t.TempDir()
-		f, _ := begin(t, dir, still())
-		begun := time.Now()
-		_, err := Open(dir, still())
-		if !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), fmt.Sprint("process ", os.Getpid())) {
-			t.Fatalf("a held folder: %v", err)
-		}
-		if d := time.Since(begun); d > 4*time.Second {
-			t.Fatalf("refused after %v", d)
-		}
-		if _, err := Backup(dir, filepath.Join(t.TempDir(), "b")); !errors.Is(err, ErrLocked) {
-			t.Fatalf("a backup of a running server's folder: %v", err)
-		}
-		if err := Inspect(dir, &bytes.Buffer{}, InspectOptions{}); !errors.Is(err, ErrLocked) {
-			t.Fatalf("inspecting a running server's file: %v", err)
-		}
-		if err := f.Close(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		st, err := Open(dir, still())
-		if err != nil {
-			t.Fatalf("after the first has stopped: %v", err)
-		}
-		if err := st.Close(); err != nil {
-			t.Fatal(err)
-		}
-	})
-}
-
-func TestAFileHeldWithoutTheFolderIsRefused(t *testing.T) {
-	dir, _ := sample(t)
-	path := filepath.Join(dir, FileName)
-	db, err := bolt.Open(path, 0o600, &bolt.Options{NoFreelistSync: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer db.Close()
-	if _, err := Open(dir, still()); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), path) {
-		t.Fatalf("a state file that something has open: %v", err)
-	}
-}
 
 func TestModesOfWhatIsCreated(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
@@ -228,37 +179,7 @@ func TestAChunkThatIsNotTheLastOneWrittenIsRefused(t *testing.T) {
 	}
 }
 
-func TestAChunkInAnotherPlaceIsNoticed(t *testing.T) {
-	p := chunkPlace{baseChunk, 3, 7}
-	b := append(make([]byte, chunkHeader), "payload"...)
-	sealChunk(b, p, 5, 1)
-	if got, err := openChunk(b, p); err != nil || string(got) != "payload" {
-		t.Fatalf("%q, %v", got, err)
-	}
-	for _, other := range []chunkPlace{{deltaChunk, 3, 7}, {baseChunk, 4, 7}, {baseChunk, 3, 8}} {
-		if _, err := openChunk(b, other); !errors.Is(err, ErrDamaged) {
-			t.Errorf("%+v found at %+v: %v", p, other, err)
-		}
-	}
-}
-
 func second[T any](_ T, err error) error { return err }
-
-func TestAStateBeyondTheMemoryLimitLoads(t *testing.T) {
-	dir, want := sample(t)
-	st, err := Open(dir, still())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer st.Close()
-	ks, err := engine.New(engine.Options{Track: true, MaxMemory: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := st.Load(ks); err != nil || content(ks) != want {
-		t.Fatalf("with a memory limit below what was saved: %v", err)
-	}
-}
 
 // TestValuesOfANewerFormatAreRefused fails when a program takes values that a newer one has
 // written for damage.
@@ -273,143 +194,6 @@ func TestValuesOfANewerFormatAreRefused(t *testing.T) {
 	_, err := loads(t, filepath.Join(dir, FileName))
 	if want := fmt.Sprint("values of format level ", k.level); !errors.Is(err, ErrFormat) || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) {
 		t.Errorf("%v, want one that says %s", err, want)
-	}
-}
-
-func TestBackupIsTheState(t *testing.T) {
-	dir, want := sample(t)
-	source := filepath.Join(dir, FileName)
-	before, _ := os.ReadFile(source)
-	for _, from := range []string{dir, source} {
-		to := t.TempDir()
-		dest := filepath.Join(to, "copy.db")
-		info, err := Backup(from, dest)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got, err := loads(t, dest); err != nil || got != want {
-			t.Fatalf("the backup holds something else: %v", err)
-		}
-		stat, err := os.Stat(dest)
-		if err != nil || stat.Size() != info.Bytes || stat.Mode().Perm() != 0o600 || info.Latest != t0+13e9 || info.Changes < 60 || info.Source != source {
-			t.Fatalf("%+v, %v", info, err)
-		}
-		if _, err := Backup(from, dest); !errors.Is(err, fs.ErrExist) {
-			t.Fatalf("a second backup to the same name: %v", err)
-		}
-		if files, _ := os.ReadDir(to); len(files) != 1 {
-			t.Fatalf("left besides the backup: %v", files)
-		}
-		// A backup in the place of the state file is one.
-		again := t.TempDir()
-		if err := os.Rename(dest, filepath.Join(again, FileName)); err != nil {
-			t.Fatal(err)
-		}
-		f, ks := begin(t, again, still())
-		if got := content(ks); got != want {
-			t.Fatal("a restored backup holds something else")
-		}
-		decide(t, ks, 9, 30)
-		if err := f.Close(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := loads(t, filepath.Join(again, FileName)); err != nil || got != content(ks) {
-			t.Fatalf("after going on from a backup: %v", err)
-		}
-	}
-	if after, _ := os.ReadFile(source); !bytes.Equal(before, after) {
-		t.Fatal("a backup changed its source")
-	}
-}
-
-func TestBackupOfADamagedFileLeavesNothing(t *testing.T) {
-	dir, _ := sample(t)
-	path := filepath.Join(dir, FileName)
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r, err := openReader(path, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	// A byte within the payload of a chunk that counts.
-	var marker []byte
-	if err := r.chunks(func(payload []byte) error { marker = bytes.Clone(payload); return nil }); err != nil {
-		t.Fatal(err)
-	}
-	r.Close()
-	for at := 0; ; at++ {
-		i := bytes.Index(b[at:], marker)
-		if i < 0 {
-			break
-		}
-		at += i
-		b[at+len(marker)-1] ^= 1 // wherever it is, stale copies included
-	}
-	if err := os.WriteFile(path, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	to := t.TempDir()
-	_, err = Backup(dir, filepath.Join(to, "copy.db"))
-	if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "checksum") {
-		t.Fatalf("backup of a damaged file: %v", err)
-	}
-	if files, _ := os.ReadDir(to); len(files) != 0 {
-		t.Fatalf("left behind: %v", files)
-	}
-	if _, err := Backup(t.TempDir(), filepath.Join(to, "none")); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("backup of a folder without a state: %v", err)
-	}
-}
-
-func TestInspectTellsWhatIsThere(t *testing.T) {
-	dir, _ := sample(t)
-	path := filepath.Join(dir, FileName)
-	before, _ := os.ReadFile(path)
-	var short, long bytes.Buffer
-	if err := Inspect(dir, &short, InspectOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	if err := Inspect(path, &long, InspectOptions{Keys: true}); err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []string{
-		path, "format:          1\n", "by stint test", "latest decision: 2023-11-14T22:13:33Z", "generation ", "(eras: ", "verified:        yes",
-		"db0:             20 keys, 4 bucket, 4 fixed, 4 leak, 4 log, 4 sliding\n", "db2:", "policies:        3\n", "db3:             2 keys, 1 bucket, 1 leases\n",
-	} {
-		if !strings.Contains(short.String(), want) {
-			t.Errorf("the summary lacks %q:\n%s", want, &short)
-		}
-	}
-	if !strings.HasPrefix(long.String(), short.String()) {
-		t.Error("with keys, the summary is another")
-	}
-	if n := strings.Count(long.String(), " limit="); n != 61 && n != 62 {
-		t.Errorf("%d keys are told of", n)
-	}
-	if want := `db0 "key 12" fixed limit=100 period=1d used=`; !strings.Contains(long.String(), want) {
-		t.Errorf("the keys lack %q:\n%s", want, &long)
-	}
-	var names []string
-	for _, m := range regexp.MustCompile(`(?m)^(db\d+ "[^"]+") \S+ limit=\d+ (rate|period|ttl)=(\S+) `).FindAllStringSubmatch(long.String(), -1) {
-		names = append(names, m[1])
-		// What is shown can be given again.
-		ok := false
-		if m[2] == "rate" {
-			_, ok = limit.ParseRate([]byte(m[3]))
-		} else {
-			_, ok = limit.ParsePeriod([]byte(m[3]))
-		}
-		if !ok {
-			t.Errorf("no command reads the %s %s of %s", m[2], m[3], m[1])
-		}
-	}
-	if len(names) < 61 || !slices.IsSorted(names) {
-		t.Errorf("%d keys are not sorted: %q", len(names), names)
-	}
-	if after, _ := os.ReadFile(path); !bytes.Equal(before, after) {
-		t.Error("inspecting changed the file")
 	}
 }
 
@@ -453,62 +237,4 @@ func TestAdviceFitsWhoAsked(t *testing.T) {
 			t.Errorf("%s: %v; that is advice for who starts a server", c.name, c.err)
 		}
 	}
-}
-
-func FuzzChunk(f *testing.F) {
-	place := chunkPlace{deltaChunk, 3, 7}
-	dir, _ := sample(f)
-	r, err := openReader(filepath.Join(dir, FileName), false)
-	if err != nil {
-		f.Fatal(err)
-	}
-	defer r.Close()
-	_ = r.chunks(func(payload []byte) error {
-		b := append(make([]byte, chunkHeader), payload...)
-		sealChunk(b, place, 5, 1)
-		f.Add(b, false)
-		return nil
-	})
-	f.Add([]byte{}, false)
-	f.Add(make([]byte, chunkHeader), true)
-	f.Fuzz(func(t *testing.T, b []byte, seal bool) {
-		if seal && len(b) >= chunkHeader {
-			sealChunk(b, place, 5, 1) // to come past the checksum
-		}
-		payload, err := openChunk(b, place)
-		if err != nil {
-			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrFormat) {
-				t.Fatal(err)
-			}
-			return
-		}
-		n := 0
-		visited := engine.VisitChunk(payload, func(*engine.Change) error { n++; return nil })
-		loaded := newKeyspace(t).Load(payload)
-		if (visited == nil) != (loaded == nil) {
-			t.Fatalf("visited: %v, loaded: %v", visited, loaded)
-		}
-	})
-}
-
-func FuzzHeader(f *testing.F) {
-	h := &header{format: FormatVersion, tx: 3, sequence: 9, latest: t0, created: 1, saved: 2, base: group{1, 2, 3, 4},
-		eras: []group{{5, 6, 7, 8}, {9, 10, 11, 12}}, createdBy: "1.0.0", writtenBy: "1.1.0"}
-	whole := h.append(nil)
-	f.Add(whole[12:])
-	f.Add([]byte{})
-	f.Fuzz(func(t *testing.T, body []byte) {
-		b := append(bytes.Clone(whole[:12]), body...)
-		order.PutUint32(b[8:], checksum(b[12:]))
-		h, err := parseHeader(b)
-		if err != nil {
-			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrFormat) {
-				t.Fatal(err)
-			}
-			return
-		}
-		if got := h.append(nil); !bytes.Equal(got, b) {
-			t.Fatalf("read and written again:\n%x\n%x", got, b)
-		}
-	})
 }

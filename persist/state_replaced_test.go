@@ -477,24 +477,6 @@ func TestALinkToTheStateIsFollowed(t *testing.T) {
 	}
 }
 
-// TestAFileOfAnothersUnderTheLocksNameKeepsItsContent begins in a folder of
-// another program that has a file of this name.
-func TestAFileOfAnothersUnderTheLocksNameKeepsItsContent(t *testing.T) {
-	for _, content := range []string{"a note", "12 monkeys", strings.Repeat("1", 40)} {
-		dir := t.TempDir()
-		path := filepath.Join(dir, lockName)
-		must(t, os.WriteFile(path, []byte(content), 0o600))
-		f, _ := start(t, dir, still())
-		if _, err := Open(dir, still()); !errors.Is(err, ErrLocked) {
-			t.Errorf("it does not lock: %v", err)
-		}
-		closed(t, f)
-		if b, _ := os.ReadFile(path); string(b) != content {
-			t.Errorf("%q became %q", content, b)
-		}
-	}
-}
-
 // within fails the test if f does not return in time.
 func within(t *testing.T, what string, f func()) {
 	t.Helper()

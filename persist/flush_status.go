@@ -1,0 +1,81 @@
+package persist
+
+import (
+	"os"
+	"time"
+
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// failed records a failure, and logs it unless one was logged just before.
+func (f *Flusher) failed(err error) {
+	now := f.st.o.now()
+	if f.failing.IsZero() {
+		f.failing = now
+	}
+	f.writeFails = true
+	f.mu.Lock()
+	f.info.Failures++
+	f.info.Failing++
+	f.info.LastError, f.err = err.Error(), err
+	n := f.info.Failing
+	f.mu.Unlock()
+	if now.Sub(f.logged) >= logEvery {
+		f.logged, f.reported = now, true
+		f.st.o.Logger.Error("the state could not be written: decisions go on, and a crash now loses them",
+			"error", err, "file", f.st.path, "failures", n, "since", f.failing)
+	}
+}
+
+// flushed records a successful flush.
+func (f *Flusher) flushed() {
+	f.mu.Lock()
+	if !f.job.idle {
+		f.info.Flushes++
+	}
+	f.info.LastSave, f.err = f.st.o.now(), nil
+	f.mu.Unlock()
+	f.writeFails = false
+	f.dumpFails = f.dumpFails && f.job.dumping()
+	if !f.dumpFails {
+		f.recovered()
+	}
+}
+
+// recovered records that flushes and dumps succeed again.
+func (f *Flusher) recovered() {
+	f.mu.Lock()
+	n := f.info.Failing
+	f.info.Failing = 0
+	f.mu.Unlock()
+	if f.reported {
+		f.st.o.Logger.Info("the state is written again", "file", f.st.path, "failures", n, "after", f.st.o.now().Sub(f.failing))
+	}
+	f.reported, f.failing = false, time.Time{}
+}
+
+// figures copies the goroutine's figures to where Info can read them.
+func (f *Flusher) figures() {
+	var size int64
+	if info, err := os.Stat(f.st.path); err == nil {
+		size = info.Size()
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	d, hdr, i := f.job, f.st.hdr, &f.info
+	i.Saving, i.Compacting, i.Compactions = false, d.dump != nil, d.compactions
+	i.LastDuration, i.LastKeys, i.LastBytes = d.took, d.keys, d.bytes
+	i.BaseBytes, i.DeltaBytes, i.FileBytes = int64(hdr.base.bytes), int64(hdr.deltaBytes()), size
+}
+
+// Info describes the state of saving.
+func (f *Flusher) Info() store.SaveStatus {
+	f.mu.Lock()
+	i := f.info
+	f.mu.Unlock() // before the engine takes locks of its own
+	f.job.journal.describe(&i)
+	// In this order, because a cut counts its changes before the keyspace forgets them.
+	i.Changed = f.ks.Changed()
+	i.Changed += f.job.taken.Load()
+	return i
+}

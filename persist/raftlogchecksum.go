@@ -1,0 +1,45 @@
+package persist
+
+import (
+	"hash/crc32"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// The checksum of an entry is the last four bytes of its Extensions, which Raft leaves to us. It does not
+// cover AppendedAt: nothing depends on that time, and reading it back changes it slightly.
+
+// entrySum returns the checksum of an entry that has none yet.
+func entrySum(e *raft.Log) uint32 {
+	var b [25]byte
+	order.PutUint64(b[:], e.Index)
+	order.PutUint64(b[8:], e.Term)
+	b[16] = byte(e.Type)
+	order.PutUint64(b[17:], uint64(len(e.Data)))
+	sum := crc32.Update(checksum(b[:]), castagnoli, e.Data)
+	return crc32.Update(sum, castagnoli, e.Extensions)
+}
+
+// seal adds the checksum.
+func seal(e *raft.Log) *raft.Log {
+	e.Extensions = order.AppendUint32(slices.Clone(e.Extensions), entrySum(e))
+	return e
+}
+
+// unseal checks an entry that was read and removes the checksum.
+func unseal(index uint64, e *raft.Log) error {
+	n := len(e.Extensions) - 4
+	if n < 0 {
+		return damaged("it has no checksum")
+	}
+	sum := order.Uint32(e.Extensions[n:])
+	e.Extensions = e.Extensions[:n]
+	if n == 0 {
+		e.Extensions = nil
+	}
+	if e.Index != index || entrySum(e) != sum {
+		return damaged("its checksum is wrong")
+	}
+	return nil
+}

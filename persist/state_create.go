@@ -1,0 +1,88 @@
+package persist
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+)
+
+// create writes a new state file with everything that from dumps, which may be nil, and the latest time of
+// any decision (unix ns). The file gets its name when it is complete and on disk, and replaces nothing. After
+// an error, the State is unchanged.
+func (st *State) create(from dump, latest int64) error {
+	path := st.path + newSuffix
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("remove an incomplete state file: %w", err)
+	}
+	n, err := writeFile(path, st.o, from, latest, nil)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(path)
+	err = st.o.disk.publish(path, st.path)
+	if errors.Is(err, errNameNotSynced) {
+		err = errors.Join(err, os.Remove(st.path))
+	}
+	if err != nil {
+		n.pin.Close()
+		return err
+	}
+	st.abandon()
+	if st.pin != nil {
+		st.pin.Close()
+	}
+	st.pin, st.hdr, st.known, st.tried, st.created = n.pin, n.hdr, n.known, nil, true
+	return nil
+}
+
+// writeFile is create for any path where no file exists. It returns a State that only reads the file. After
+// an error there is no file.
+func writeFile(path string, o Options, from dump, latest int64, pace func(worked time.Duration)) (*State, error) {
+	now := o.now().UnixNano()
+	n := &State{path: path, o: o, hdr: &header{
+		format: FormatVersion, latest: latest, created: cmp.Or(o.created, now), saved: now, eras: []group{{id: 1}},
+		createdBy: o.Version, writtenBy: o.Version,
+	}}
+	if err := n.open(path, os.O_CREATE|os.O_EXCL); err != nil {
+		return nil, err
+	}
+	err := errors.Join(n.fill(from, pace), n.shut())
+	if err == nil {
+		n.pin, err = os.Open(path)
+	}
+	if err != nil {
+		return nil, errors.Join(err, os.Remove(path))
+	}
+	return n, nil
+}
+
+// fill writes what from dumps as the base of a new file. The header comes last, so the file contains
+// everything or nothing.
+func (st *State) fill(from dump, pace func(worked time.Duration)) error {
+	if from == nil {
+		return st.write(st.hdr, change{})
+	}
+	base := group{id: 1}
+	var work batch
+	litter := garbage{force: st.o.ForceGC}
+	for more := true; more; work.reset() {
+		place := chunkPlace{baseChunk, base.id, base.chunks}
+		more = work.fill(from, place, 0, &st.o, pace)
+		before := base.bytes
+		for _, c := range work.chunks() {
+			base.add(c)
+		}
+		if !more {
+			st.hdr.base = base
+		}
+		if err := st.write(st.hdr, change{place: place, chunks: work.chunks()}); err != nil {
+			return err
+		}
+		litter.add(int64(base.bytes - before))
+	}
+	litter.giveBack()
+	return nil
+}

@@ -1,0 +1,134 @@
+package persist
+
+import (
+	"errors"
+	"os"
+
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/stint-dev/stint/persist/internal/boltfile"
+)
+
+// reopen opens the file for writing, after checking that it is complete and still the one that was loaded or
+// written last.
+func (st *State) reopen() error {
+	r, err := openReader(st.path, false)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	if err := st.recognize(r); err != nil {
+		return err
+	}
+	return st.open(st.path, 0)
+}
+
+// open opens the file at path for writing. After an error nothing is open or locked.
+func (st *State) open(path string, flags int) error {
+	// NoFreelistSync is only for opening. Without it, bbolt would add a transaction of its own, without our
+	// header, to a file that has no list of free pages.
+	err := st.database.open(path, flags, bolt.Options{NoFreelistSync: true}, func(f *os.File) error {
+		if st.pin != nil && !sameFile(f, st.pin) {
+			return replaced(st.path)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	// Every transaction must write the list of free pages. Otherwise each failed write makes bbolt look for
+	// them in all pages, in its own goroutine, where a damaged page ends the process.
+	st.db.NoFreelistSync = false
+	st.db.NoSync, st.db.NoGrowSync = st.o.disk.relaxed, st.o.disk.relaxed
+	return nil
+}
+
+// change is what a transaction does in addition to writing the header.
+type change struct {
+	place  chunkPlace // of the first chunk
+	chunks [][]byte   // sealed
+	drop   bool       // delete everything that the header does not refer to
+}
+
+// write runs one transaction, which makes next the header. After an error the change may or may not be on
+// disk, and it is safe to repeat it.
+func (st *State) write(next *header, c change) error {
+	err := st.o.commit(func() error { return st.transact(next, c) })
+	if err != nil {
+		st.abandon() // bbolt forgets what it knows of the file
+	}
+	return err
+}
+
+func (st *State) transact(next *header, c change) error {
+	if st.pin != nil {
+		if err := st.check(); err != nil {
+			return err
+		}
+	}
+	err := st.update(func(tx *bolt.Tx) error {
+		if st.o.during != nil {
+			st.o.during()
+		}
+		if c.drop {
+			if err := drop(tx, next); err != nil {
+				return err
+			}
+		}
+		if len(c.chunks) > 0 {
+			b, err := tx.CreateBucketIfNotExists([]byte(c.place.bucket()))
+			if err != nil {
+				return err
+			}
+			b.FillPercent = 1 // keys are only added at the end
+			for i, chunk := range c.chunks {
+				if err := b.Put(chunkKey(c.place.index+uint64(i)), chunk); err != nil {
+					return err
+				}
+			}
+		}
+		b, err := tx.CreateBucketIfNotExists([]byte(headerBucket))
+		if err != nil {
+			return err
+		}
+		next.tx = uint64(tx.ID())
+		st.tried = next.append(nil)
+		if err := b.Put([]byte(headerKey), st.tried); err != nil {
+			return err
+		}
+		return st.listed()
+	})
+	if err == nil {
+		st.known, st.tried, st.tx = st.tried, nil, next.tx
+	}
+	return err
+}
+
+// listed checks the first page of the list of free pages, because a commit trusts it. If it was overwritten,
+// bbolt may try to free four thousand million pages and use up all memory.
+func (st *State) listed() error {
+	info, err := st.file.Stat()
+	if err != nil {
+		return err
+	}
+	_, err = boltfile.Open(st.file, info.Size())
+	return err
+}
+
+// drop deletes the buckets that the header does not refer to. The work depends on the number of chunks, not
+// on their size, so one transaction is short enough. Chunks that an unfinished flush left in the newest era
+// stay, because the next flush overwrites them.
+func drop(tx *bolt.Tx, h *header) error {
+	var names []string
+	runs := h.runs()
+	err := tx.ForEach(func(name []byte, _ *bolt.Bucket) error {
+		if string(name) != headerBucket && runs[string(name)] == nil {
+			names = append(names, string(name))
+		}
+		return nil
+	})
+	for _, name := range names {
+		err = errors.Join(err, tx.DeleteBucket([]byte(name)))
+	}
+	return err
+}
