@@ -77,7 +77,7 @@ TOOLEXEC := -toolexec "'$(CURDIR)/.ci/toolexec'"
 
 # The simulated nodes would sync their files some 40,000 times. That takes minutes where there is no /dev/shm, above all on macOS,
 # where each sync flushes the drive's cache. The flag is not in GOFLAGS, so the servers that tests build still sync, as does make race.
-SKIP_SYNCS := -ldflags '-X github.com/stint-dev/stint/persist.skipSyncs=yes'
+SKIP_SYNCS := -ldflags '-X github.com/stint-dev/stint/persist/internal/durable.skipSyncs=yes'
 
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
 # Tests have small heaps, so Go's default GOGC would spend a fifth of their time on garbage collection.

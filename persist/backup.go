@@ -12,6 +12,9 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/durable"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
 // BackupInfo says what a backup holds.
@@ -30,16 +33,16 @@ type BackupInfo struct {
 //
 // Errors wrap ErrLocked, ErrForeign, ErrDamaged, ErrFormat or fs.ErrExist, or come from the system.
 func Backup(source, dest string) (BackupInfo, error) {
-	info, err := backup(source, dest, onDisk)
-	return info, forTool(err)
+	info, err := backup(source, dest, durable.Default)
+	return info, fileerr.ForTool(err)
 }
 
-func backup(source, dest string, disk durable) (BackupInfo, error) {
+func backup(source, dest string, disk durable.Disk) (BackupInfo, error) {
 	return backupUntil(source, dest, disk, limit.MaxTime)
 }
 
 // backupUntil rewinds a state that is later than now, unix ns.
-func backupUntil(source, dest string, disk durable, now int64) (info BackupInfo, err error) {
+func backupUntil(source, dest string, disk durable.Disk, now int64) (info BackupInfo, err error) {
 	path, err := stateFile(source)
 	if err != nil {
 		return info, err
@@ -69,7 +72,7 @@ func backupUntil(source, dest string, disk durable, now int64) (info BackupInfo,
 		return r.backupMerged(dest, disk)
 	}
 
-	out, err := os.CreateTemp(filepath.Dir(dest), filepath.Base(dest)+".*"+newSuffix) // of mode 0600
+	out, err := os.CreateTemp(filepath.Dir(dest), filepath.Base(dest)+".*"+datadir.TempSuffix) // of mode 0600
 	if err != nil {
 		return info, fmt.Errorf("create the backup: %w", err)
 	}
@@ -87,10 +90,12 @@ func backupUntil(source, dest string, disk durable, now int64) (info BackupInfo,
 
 // FinishBackup turns f, which contains a copy of a state file, into a backup at dest. It checks the copy as a
 // restart would, and names it when it is on disk.
-func FinishBackup(f *os.File, dest string) (BackupInfo, error) { return finishBackup(f, dest, onDisk) }
+func FinishBackup(f *os.File, dest string) (BackupInfo, error) {
+	return finishBackup(f, dest, durable.Default)
+}
 
-func finishBackup(f *os.File, dest string, disk durable) (info BackupInfo, err error) {
-	if err := disk.sync(f); err != nil {
+func finishBackup(f *os.File, dest string, disk durable.Disk) (info BackupInfo, err error) {
+	if err := disk.Sync(f); err != nil {
 		return info, fmt.Errorf("write the backup: %w", err)
 	}
 	c, err := openReader(f.Name(), false)
@@ -102,7 +107,7 @@ func finishBackup(f *os.File, dest string, disk durable) (info BackupInfo, err e
 	if err != nil {
 		return info, err
 	}
-	if err := disk.publishBackup(f.Name(), dest); err != nil {
+	if err := disk.PublishBackup(f.Name(), dest); err != nil {
 		return info, fmt.Errorf("name the backup: %w", err)
 	}
 	return BackupInfo{Bytes: c.size, Changes: changes, Saved: time.Unix(0, c.hdr.saved), Latest: c.hdr.latest}, nil
@@ -121,9 +126,9 @@ func BackupRunningWith(ks *engine.Keyspace, dir string, o Options) (io.ReadClose
 		return nil, fmt.Errorf("another backup is being written, try again when it is done: %w", err)
 	}
 	defer view.Close()
-	o = Options{Version: o.Version, ForceGC: o.ForceGC, now: o.BackupClock, disk: &durable{relaxed: true}}.defaults()
+	o = Options{Version: o.Version, ForceGC: o.ForceGC, now: o.BackupClock, disk: &durable.Disk{NoSync: true}}.defaults()
 	path := backupName(dir)
-	st, err := writeFile(path, o, view, view.Latest(), pause)
+	st, err := writeFile(path, o, view, view.Latest(), durable.Pause)
 	if err != nil {
 		return nil, fmt.Errorf("write the backup: %w", err)
 	}
@@ -133,7 +138,7 @@ func BackupRunningWith(ks *engine.Keyspace, dir string, o Options) (io.ReadClose
 
 // backupName is a path for an incomplete backup in dir.
 func backupName(dir string) string {
-	return filepath.Join(dir, fmt.Sprintf("backup-%016x%s", rand.Uint64(), newSuffix))
+	return filepath.Join(dir, fmt.Sprintf("backup-%016x%s", rand.Uint64(), datadir.TempSuffix))
 }
 
 // temporary is a file that is removed when it is closed.
@@ -154,8 +159,8 @@ func (r *StateReader) blame(err error) error {
 }
 
 // backupMerged is Backup after merge. The copy names no journal.
-func (r *StateReader) backupMerged(dest string, disk durable) (BackupInfo, error) {
-	o := Options{Version: r.hdr.writtenBy, created: r.hdr.created, now: r.backupTime, disk: &durable{relaxed: true}}.defaults()
+func (r *StateReader) backupMerged(dest string, disk durable.Disk) (BackupInfo, error) {
+	o := Options{Version: r.hdr.writtenBy, created: r.hdr.created, now: r.backupTime, disk: &durable.Disk{NoSync: true}}.defaults()
 	path := backupName(filepath.Dir(dest))
 	st, err := writeFile(path, o, r.merged.Dump(), r.merged.Latest(), nil)
 	if err != nil {

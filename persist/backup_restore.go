@@ -4,24 +4,26 @@ import (
 	"path/filepath"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist/internal/durable"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
 // Restore installs the backup of a single server as the state file of dir, whose next start stores a gap. version is that
 // of the program. If the latest decision is after now, unix ns, all times are moved back so that it is at now: see
 // engine.ShiftChunk. The errors are those of [Backup].
 func Restore(source, dir, version string, now int64) (BackupInfo, error) {
-	info, err := restoreBackup(source, dir, version, now, onDisk)
-	return info, forTool(err)
+	info, err := restoreBackup(source, dir, version, now, durable.Default)
+	return info, fileerr.ForTool(err)
 }
 
-func restoreBackup(source, dir, version string, now int64, disk durable) (BackupInfo, error) {
+func restoreBackup(source, dir, version string, now int64, disk durable.Disk) (BackupInfo, error) {
 	// The marker comes first, because without it the backup of a stopped server passes for a state that lacks nothing.
 	marking := disk
-	marking.place = func(tmp, dest string) error {
+	marking.Place = func(tmp, dest string) error {
 		if err := markRestored(tmp, dest, version, &disk); err != nil {
 			return err
 		}
-		return disk.place(tmp, dest)
+		return disk.Place(tmp, dest)
 	}
 	return backupUntil(source, filepath.Join(dir, FileName), marking, now)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
 // The backup is of a stopped server, so only the marker tells it from a state that lacks nothing.
@@ -18,8 +19,8 @@ func TestAnInterruptedRestoreHasItsGapOrCanBeRepeated(t *testing.T) {
 
 	dir := t.TempDir()
 	var images []string
-	disk := onDisk
-	disk.syncFolder = func(string) error {
+	disk := durable.Default
+	disk.SyncDir = func(string) error {
 		images = append(images, killedCopy(t, dir))
 		return nil
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/persist/internal/durable"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
 // Info is the former name of [store.SaveStatus].
@@ -59,8 +61,8 @@ func ReadState(source string, head func(latest int64) error, changes func(chunk 
 //
 // Deprecated: Use [Restore].
 func BackupRewound(source, dest string, now int64) (BackupInfo, error) {
-	info, err := backupUntil(source, dest, onDisk, now)
-	return info, forTool(err)
+	info, err := backupUntil(source, dest, durable.Default, now)
+	return info, fileerr.ForTool(err)
 }
 
 // MarkRestored notes that the state file in dir is a backup, so that the next start of this version stores a gap.
@@ -68,5 +70,5 @@ func BackupRewound(source, dest string, now int64) (BackupInfo, error) {
 // Deprecated: Use [Restore], which no crash leaves with an unmarked file.
 func MarkRestored(dir, version string) error {
 	path := filepath.Join(dir, FileName)
-	return markRestored(path, path, version, &onDisk)
+	return markRestored(path, path, version, &durable.Default)
 }

@@ -9,6 +9,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/durable"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
 // lockName is the lock file in a state folder. The file stays when the process ends. The lock itself belongs
@@ -24,7 +28,7 @@ type DirLock struct {
 // LockDir locks the folder of a cluster's node until Release or the end of the process, and creates it if it
 // is missing. If another process uses the folder, the error wraps ErrLocked.
 func LockDir(dir string) (*DirLock, error) {
-	if err := makeFolder(dir, &onDisk); err != nil {
+	if err := datadir.Create(dir, &durable.Default); err != nil {
 		return nil, err
 	}
 	return lockFolder(dir, true)
@@ -38,11 +42,11 @@ func LockDir(dir string) (*DirLock, error) {
 func lockFolder(dir string, create bool) (*DirLock, error) {
 	path := filepath.Join(dir, lockName)
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, &fileError{
-			fact:   fmt.Sprintf("%s is not a lock file of stint: it is no regular file; it was not touched", path),
-			advice: "choose another folder with --dir, or move it away",
-			tool:   "name the " + FileName + " of a server's folder, the folder, or a backup",
-			kind:   ErrForeign, cause: fs.ErrInvalid,
+		return nil, &fileerr.Error{
+			Fact:       fmt.Sprintf("%s is not a lock file of stint: it is no regular file; it was not touched", path),
+			Advice:     "choose another folder with --dir, or move it away",
+			ToolAdvice: fileerr.NameStateFile,
+			Sentinel:   ErrForeign, Cause: fs.ErrInvalid,
 		}
 	}
 	flag := os.O_RDWR
@@ -69,11 +73,11 @@ func lockFolder(dir string, create bool) (*DirLock, error) {
 		if pid := readPid(f); pid > 0 {
 			user = fmt.Sprintf("process %d", pid)
 		}
-		return nil, &fileError{
-			fact:   fmt.Sprintf("the state folder %s is in use by %s", dir, user),
-			advice: "stop that one, or choose another folder with --dir",
-			tool:   "the state of a running server is changing; stop it first",
-			kind:   ErrLocked, cause: err,
+		return nil, &fileerr.Error{
+			Fact:       fmt.Sprintf("the state folder %s is in use by %s", dir, user),
+			Advice:     "stop that one, or choose another folder with --dir",
+			ToolAdvice: "the state of a running server is changing; stop it first",
+			Sentinel:   ErrLocked, Cause: err,
 		}
 	}
 	l := &DirLock{file: f}

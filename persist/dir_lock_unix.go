@@ -28,19 +28,3 @@ func lockFile(f *os.File, exclusive bool) error {
 		}
 	}
 }
-
-// letGo unlocks and closes a file. If the file is still mapped into memory, closing it would not unlock it.
-func letGo(f *os.File) {
-	_ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN)
-	f.Close()
-}
-
-// syncFolder makes names created or renamed in a folder durable.
-func syncFolder(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	err = d.Sync()
-	return errors.Join(err, d.Close())
-}

@@ -24,9 +24,3 @@ func lockFile(f *os.File, exclusive bool) error {
 	}
 	return err
 }
-
-// letGo unlocks and closes a file. A closed handle has no lock.
-func letGo(f *os.File) { f.Close() }
-
-// syncFolder does nothing: the journal of the file system makes names durable.
-func syncFolder(string) error { return nil }

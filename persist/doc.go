@@ -28,6 +28,21 @@
 // A node of a cluster uses Log and Snapshots, which are for Raft, and LockDir for their folder. They do not
 // know what they contain.
 //
+// # Files
+//
+//   - state*.go: the state file: opening, creating, its format, loading, reading, transactions, merging it with its journal
+//     for a tool, and noticing that it was replaced
+//   - flush_*.go: the Flusher: its loop, checkpoints, compaction, status, saving grants, and garbage collection
+//   - journal_*.go: starting and stopping the journal, and replaying it after a crash
+//   - loss_*.go: the marker that tells whether a crash or a restore has lost usage
+//   - backup*.go, inspect.go: backing up, restoring and describing a state file
+//   - dir_*.go: the contents and the lock of a data directory
+//   - raft_*.go, durable.go, errors.go: the public names for internal/raftlog, snapshot, durable and fileerr
+//
+// Under internal, the stores are journal, raftlog and snapshot. Below them are durable (syncs and renames), datadir (file
+// names), fileerr (why a file is rejected), codec (checksums), boltdb (opening bbolt) and boltfile (bbolt's file format).
+// disktest has the helpers that their tests share.
+//
 // # Why bbolt
 //
 // bbolt offers atomic transactions in one file, a stable format and well-known behaviour in a crash. It has no
@@ -37,9 +52,9 @@
 //
 // # Flushes
 //
-// A flush writes its chunks in transactions of 2 MiB, which bounds its
-// memory, and the last transaction writes the header. After a failed write, the changes are kept and retried before the
-// next checkpoint. Checks never wait for the state file, and go on if the disk fails.
+// A flush writes its chunks in transactions of 2 MiB, which bounds its memory, and the last transaction writes the
+// header. After a failed write, the changes are kept and retried before the next checkpoint. Checks never wait for the
+// state file, and go on if the disk fails.
 //
 // Before each transaction, state_replaced.go checks that the path still names the open file, so that flushes cannot go to an
 // unlinked one. A missing file is rewritten in full. A foreign file is left alone, and flushes fail until it is moved
@@ -59,26 +74,6 @@
 // The journal stops if the disk is full or fails, if it reaches its limit, or if its file is deleted or truncated.
 // Decisions go on. A flush is then tried every second, and its success starts a new journal. If flushes fail for lack
 // of space too, the stopped journal is emptied to make room.
-//
-// # The Raft log
-//
-// raft.db is raft-boltdb's file, with these changes:
-//
-//   - Each entry has a checksum, and all are verified at startup, because a node that forgot its vote could vote twice.
-//   - An empty or truncated log is rejected. A new log is renamed into place only when it is complete, so such a file
-//     has lost data.
-//   - With entries in bbolt, at most 256 entries or 1 MiB are deleted at a time, because a deletion blocks appends.
-//   - With entries in bbolt, the freelist is not synced, because after a snapshot it takes longer to write than an
-//     entry. bbolt then scans the file for free pages right after it was verified, and a read error at that moment
-//     crashes the process. The state file does sync its freelist.
-//
-// An append to the WAL is one pwrite and one fdatasync. Segments are zero-filled in the background, so the sync writes
-// no metadata. They grow from 256 KiB to 4 MiB and are deleted whole, so the first, the last and the next segment add
-// up to 12 MiB to the log. Rotation and truncation are one update of the manifest, and entries are never overwritten.
-//
-// OpenLog drops an incomplete last append as a torn write. It rejects a WAL in these cases:
-//
-//   - A segment is missing, empty, truncated, zeroed or of another log.
 //   - There are segments without raft.db, or a written segment is newer than the manifest.
 //   - A bad entry is one that the manifest counts. After a clean shutdown, that is every entry.
 //   - A bad entry is followed by the header of a later append.
@@ -87,11 +82,4 @@
 //
 // A conversion between the two stores writes and verifies a copy, and then renames the copy's raft.db over the old one.
 // The next start deletes the remains of the other log.
-//
-// # Snapshots
-//
-// A snapshot shares the disk and the processors with commits. So it is synced after each MiB, its writer pauses between
-// chunks, and an old one is freed in steps after it has lost its name; see largefile.go. A pause lasts at most 2 ms
-// for a chunk, so a snapshot ends in time for the log to be cut. The file is a bbolt database, but bbolt
-// does not write it, because that would leave as much garbage as the snapshot is large.
 package persist

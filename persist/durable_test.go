@@ -7,28 +7,32 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/disktest"
+	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
 // recording is a disk that notes what is done, with names below root.
-func recording(root string, placed func(tmp string) error) (*durable, func(what, path string), *[]string) {
+func recording(root string, placed func(tmp string) error) (*durable.Disk, func(what, path string), *[]string) {
 	var steps []string
 	note := func(what, path string) {
 		name, err := filepath.Rel(root, path)
 		if err != nil {
 			name = path
 		}
-		if strings.HasSuffix(name, newSuffix) {
+		if strings.HasSuffix(name, datadir.TempSuffix) {
 			name = "unfinished" // it has a random part
 		}
 		steps = append(steps, what+" "+name)
 	}
-	return &durable{
-		sync: func(f *os.File) error { note("sync", f.Name()); return onDisk.sync(f) },
-		place: func(tmp, dest string) error {
+	return &durable.Disk{
+		Sync: func(f *os.File) error { note("sync", f.Name()); return durable.Default.Sync(f) },
+		Place: func(tmp, dest string) error {
 			note("place", dest)
-			return errors.Join(placed(tmp), onDisk.place(tmp, dest))
+			return errors.Join(placed(tmp), durable.Default.Place(tmp, dest))
 		},
-		syncFolder: func(dir string) error { note("folder", dir); return onDisk.syncFolder(dir) },
+		SyncDir: func(dir string) error { note("folder", dir); return durable.Default.SyncDir(dir) },
 	}, note, &steps
 }
 
@@ -71,17 +75,17 @@ func TestABackupIsOnDiskBeforeItsName(t *testing.T) {
 // TestADiskThatFailsLeavesNothing fails each step in turn.
 func TestADiskThatFailsLeavesNothing(t *testing.T) {
 	dir, _ := sample(t)
-	fails := map[string]func(d *durable){
-		"sync":   func(d *durable) { d.sync = func(*os.File) error { return errDisk } },
-		"place":  func(d *durable) { d.place = func(string, string) error { return errDisk } },
-		"folder": func(d *durable) { d.syncFolder = func(string) error { return errDisk } },
+	fails := map[string]func(d *durable.Disk){
+		"sync":   func(d *durable.Disk) { d.Sync = func(*os.File) error { return disktest.ErrDisk } },
+		"place":  func(d *durable.Disk) { d.Place = func(string, string) error { return disktest.ErrDisk } },
+		"folder": func(d *durable.Disk) { d.SyncDir = func(string) error { return disktest.ErrDisk } },
 	}
 	for name, fail := range fails {
-		disk := onDisk
+		disk := durable.Default
 		fail(&disk)
 		root := t.TempDir()
 		dest := filepath.Join(root, "copy.db")
-		if _, err := backup(dir, dest, disk); !errors.Is(err, errDisk) {
+		if _, err := backup(dir, dest, disk); !errors.Is(err, disktest.ErrDisk) {
 			t.Errorf("%s: backup: %v", name, err)
 		}
 		if left, _ := os.ReadDir(root); name != "folder" && len(left) > 0 {
@@ -92,7 +96,7 @@ func TestADiskThatFailsLeavesNothing(t *testing.T) {
 		}
 		o := still()
 		o.disk = &disk
-		if st, err := Open(root, o); !errors.Is(err, errDisk) {
+		if st, err := Open(root, o); !errors.Is(err, disktest.ErrDisk) {
 			t.Errorf("%s: a new state: %v", name, err)
 			if err == nil {
 				st.Close()

@@ -1,9 +1,7 @@
 package persist
 
 import (
-	"cmp"
 	"encoding/binary"
-	"flag"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,20 +9,7 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"go.uber.org/goleak"
 )
-
-// TestMain has nothing synced: no test takes the power away, and most of the time of
-// them all would be syncs. Those about the order of syncs note them.
-func TestMain(m *testing.M) {
-	// Each sequence of a property writes files, so there are fewer than rapid's 100.
-	if err := flag.Set("rapid.checks", cmp.Or(os.Getenv("RAPID_CHECKS"), "10")); err != nil {
-		panic(err)
-	}
-	onDisk = unsyncedDisk
-	goleak.VerifyTestMain(m)
-}
 
 // fake is a keyspace of numbers under names. It keeps what every cut saw, so
 // that a test can say what a file must hold: cut n is tick n of the file.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/stint-dev/stint/persist/internal/datadir"
 )
 
 const (
@@ -146,7 +148,7 @@ func (d *drain) flush(pace func(worked time.Duration)) (err error) {
 // until that succeeds, because the old file may come back.
 func (d *drain) renew() (keys int, err error) {
 	all := d.ks.Dump()
-	if err = makeFolder(d.st.dir, d.st.o.disk); err == nil {
+	if err = datadir.Create(d.st.dir, d.st.o.disk); err == nil {
 		err = d.st.create(all, d.ks.Latest())
 	}
 	if err != nil {

@@ -2,6 +2,8 @@ package persist
 
 import (
 	"fmt"
+
+	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
 const (
@@ -50,7 +52,7 @@ func (d *drain) compact() error {
 func (d *drain) dumpStep() error {
 	place := chunkPlace{baseChunk, d.base.id, d.base.chunks}
 	if d.dumpWork.n == 0 {
-		d.dumpMore = d.dumpWork.fill(d.dump, place, d.st.hdr.sequence, &d.st.o, pause)
+		d.dumpMore = d.dumpWork.fill(d.dump, place, d.st.hdr.sequence, &d.st.o, durable.Pause)
 	}
 	base := d.base
 	for _, c := range d.dumpWork.chunks() {

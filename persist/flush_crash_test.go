@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/persist/internal/disktest"
 )
 
 // recorder is an engine that notes what every cut must hold, and is written to
@@ -101,14 +102,14 @@ func crash(t *testing.T, seed uint64, ticks int, compactions int64) {
 			mu.Unlock()
 		}
 		if trouble == failBefore {
-			return errDisk
+			return disktest.ErrDisk
 		}
 		err := do()
 		if b, e := os.ReadFile(path); e == nil {
 			images = append(images, b)
 		}
 		if err == nil && trouble == failAfter {
-			return errDisk
+			return disktest.ErrDisk
 		}
 		return err
 	}

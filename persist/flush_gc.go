@@ -65,6 +65,6 @@ func (d *drain) freeMemory() {
 		d.work, d.dumpWork = batch{}, batch{}
 	}
 	if d.garbage.giveBack() {
-		d.st.unmapRead()
+		d.st.db.ReleasePages()
 	}
 }

@@ -3,6 +3,8 @@ package persist
 import (
 	"errors"
 	"testing"
+
+	"github.com/stint-dev/stint/persist/internal/disktest"
 )
 
 func TestSaveGrantsFlushesOnlyWhileOneIsUnflushed(t *testing.T) {
@@ -24,8 +26,8 @@ func TestSaveGrantsFlushesOnlyWhileOneIsUnflushed(t *testing.T) {
 	}
 	saveOn(failBefore, nil)
 	f.NoteGrant()
-	saveOn(failBefore, errDisk)
-	saveOn(failAfter, errDisk)
+	saveOn(failBefore, disktest.ErrDisk)
+	saveOn(failAfter, disktest.ErrDisk)
 	saveOn(fine, nil)
 	saveOn(failBefore, nil)
 	f.NoteGrant()
@@ -71,8 +73,8 @@ func TestAReplayedJournalMayHaveUnflushedGrants(t *testing.T) {
 	disk.mode.Store(failBefore)
 	f, _ := begin(t, killedCopy(t, dir), o)
 	defer closed(t, f)
-	if err := f.SaveGrants(); !errors.Is(err, errDisk) {
-		t.Errorf("got %v, want %v", err, errDisk)
+	if err := f.SaveGrants(); !errors.Is(err, disktest.ErrDisk) {
+		t.Errorf("got %v, want %v", err, disktest.ErrDisk)
 	}
 	disk.mode.Store(fine)
 	must(t, f.SaveGrants())

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
 const (
@@ -21,9 +22,6 @@ const (
 	lastWrite = time.Second
 	// mostRest limits the pause after a part of a dump, so that a slow disk is not made slower.
 	mostRest = 20 * time.Millisecond
-	// mostPause limits the pause after a chunk. A chunk takes a fraction of a millisecond, unless another
-	// process has the processor.
-	mostPause = 2 * time.Millisecond
 )
 
 // Flusher writes changes to the state file, each interval and on request. One goroutine does all of it, from
@@ -66,7 +64,7 @@ func (st *State) Start() (*Flusher, error) {
 	st.marker.begin(st, st.loss)
 	// It is better to notice a read-only or full disk now than with the first decisions.
 	if err := st.write(st.hdr, change{drop: true}); err != nil {
-		return nil, fmt.Errorf("write to the state file: %w", refuse(st.path, err))
+		return nil, fmt.Errorf("write to the state file: %w", rejectState(st.path, err))
 	}
 	if ks, ok := st.ks.(engineKeyspace); ok {
 		ks.TrackPatches()
@@ -115,7 +113,7 @@ func (f *Flusher) run() {
 		select {
 		case <-f.stop: // the next round ends the loop
 		case <-tick:
-			_ = f.flush(pause)
+			_ = f.flush(durable.Pause)
 		case <-f.wake:
 			_ = f.flush(nil)
 		case <-f.job.journal.due:
@@ -123,7 +121,7 @@ func (f *Flusher) run() {
 		case <-check:
 			// The journal is of no use without the state file, and grows until a flush succeeds.
 			if f.checkJournal() || f.writeFails || f.st.check() != nil {
-				_ = f.flush(pause)
+				_ = f.flush(durable.Pause)
 			}
 		case <-dump:
 			begin := time.Now()
@@ -142,10 +140,6 @@ func (f *Flusher) stopping() bool {
 		return false
 	}
 }
-
-// pause sleeps for as long as the work took, at most mostPause. So decisions that need the same processor
-// wait for a fraction of a millisecond instead of a whole time slice.
-func pause(worked time.Duration) { time.Sleep(min(worked, mostPause)) }
 
 // flush writes all changes so far and answers everybody who waits for it. pace, if not nil, is called after
 // each chunk.

@@ -16,7 +16,9 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist/internal/boltdb"
 	"github.com/stint-dev/stint/persist/internal/boltfile"
+	"github.com/stint-dev/stint/persist/internal/disktest"
 )
 
 func closed(t *testing.T, f *Flusher) {
@@ -349,15 +351,13 @@ const (
 	breakDown
 )
 
-var errDisk = errors.New("no space left on device")
-
 func (d *trouble) commit(do func() error) (err error) {
-	defer trap(&err)
+	defer boltdb.RecoverPanic(&err)
 	switch d.mode.Load() {
 	case failBefore:
-		return errDisk
+		return disktest.ErrDisk
 	case failAfter:
-		return errors.Join(do(), errDisk)
+		return errors.Join(do(), disktest.ErrDisk)
 	case breakDown:
 		panic("breakdown")
 	}
@@ -432,7 +432,7 @@ func TestAFailedTickNeverShowsHalfOfIt(t *testing.T) {
 	o.commit = func(do func() error) error {
 		calls++
 		if calls == 5 { // creation, start, tick, tick of several transactions
-			return errDisk
+			return disktest.ErrDisk
 		}
 		return do()
 	}
@@ -483,7 +483,7 @@ func TestCloseRetriesTheLastFlush(t *testing.T) {
 	o := still()
 	o.commit = func(do func() error) error {
 		if n := calls.Add(1); n > 2 && n < 6 {
-			return errDisk
+			return disktest.ErrDisk
 		}
 		return do()
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
 // largeLists are lists and their model. A list shows a change that is replayed twice.
@@ -88,9 +89,9 @@ func TestPatchesSurviveRetriesAndCompaction(t *testing.T) {
 	var m largeLists
 	var fault atomic.Int32
 	dir, random, compactions := t.TempDir(), rand.New(rand.NewPCG(1, 2)), int64(0)
-	o := Options{Interval: time.Hour, compact: 1, batch: 1, chunk: 1, disk: &durable{}}
-	*o.disk = onDisk
-	o.disk.relaxed = true
+	o := Options{Interval: time.Hour, compact: 1, batch: 1, chunk: 1, disk: &durable.Disk{}}
+	*o.disk = durable.Default
+	o.disk.NoSync = true
 	o.commit = func(write func() error) error {
 		switch fault.Swap(0) {
 		case 1:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/persist/internal/disktest"
 )
 
 // asking is a keyspace that needs the Flusher's lock to count.
@@ -59,7 +60,7 @@ func TestABaseThatFailsIsFailing(t *testing.T) {
 	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	o.commit = func(do func() error) error {
 		if f := flusher.Load(); f != nil && fail.Load() && !f.Info().Saving {
-			return errDisk
+			return disktest.ErrDisk
 		}
 		return do()
 	}

@@ -2,10 +2,7 @@
 
 package persist
 
-import (
-	"testing"
-)
+import "testing"
 
-// These tests take about a second each. They make one call at a time, so the race detector could only slow them down.
-
+// It takes about a second and makes one call at a time, so the race detector could only slow it down.
 func TestADamagedFileIsNotTouchedAtFullSize(t *testing.T) { openCorruptFiles(t, 509) }

@@ -13,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
 // InspectOptions says what Inspect writes besides the summary.
@@ -33,7 +34,7 @@ type InspectOptions struct {
 //
 // Errors wrap ErrLocked, ErrForeign, ErrDamaged or ErrFormat, or come from the system.
 func Inspect(path string, w io.Writer, o InspectOptions) error {
-	return forTool(inspect(path, w, o))
+	return fileerr.ForTool(inspect(path, w, o))
 }
 
 func inspect(path string, w io.Writer, o InspectOptions) error {
@@ -79,7 +80,7 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 	}
 	if err := r.load(engineKeyspace{ks}); err != nil {
 		line("verified", "no: it would not load")
-		return refuse(r.path, err)
+		return rejectState(r.path, err)
 	}
 	line("format level", "%d", max(r.level, 1))
 	switch done, err := r.replay(ks); {

@@ -11,11 +11,12 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/store"
+	"github.com/stint-dev/stint/persist/internal/datadir"
 	"github.com/stint-dev/stint/persist/internal/journal"
 )
 
-// JournalSuffix makes the name of a state file that of its journal. After a crash the two belong together.
-const JournalSuffix = ".journal"
+// JournalSuffix, ".journal", makes the name of a state file that of its journal. After a crash the two belong together.
+const JournalSuffix = datadir.JournalSuffix
 
 const (
 	// journalDue is how many bytes of records cause a flush before the interval is over. They replay in about a second.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/persist/internal/durable"
 	"github.com/stint-dev/stint/persist/internal/journal"
 )
 
@@ -26,7 +27,7 @@ const journalName = FileName + JournalSuffix
 func journaling() Options {
 	o := still()
 	o.Journal, o.check = true, make(chan time.Time)
-	o.disk = new(unsyncedDisk)
+	o.disk = new(durable.Unsynced)
 	return o
 }
 

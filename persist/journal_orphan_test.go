@@ -10,6 +10,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/disktest"
 )
 
 // orphanedJournal returns the directory of a killed server without its state file, and where that file is now.
@@ -27,7 +30,7 @@ func orphanedJournal(t *testing.T) (dir, away, state string) {
 
 func TestAJournalWithoutItsStateFileIsRejected(t *testing.T) {
 	dir, away, state := orphanedJournal(t)
-	path, before := filepath.Join(dir, FileName), files(t, dir)
+	path, before := filepath.Join(dir, FileName), disktest.ListDir(t, dir)
 	for name, err := range map[string]error{
 		"a start":          second(Open(dir, journaling())),
 		"without journal":  second(Open(dir, still())),
@@ -40,7 +43,7 @@ func TestAJournalWithoutItsStateFileIsRejected(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if after := files(t, dir); !slices.Equal(after, before) {
+	if after := disktest.ListDir(t, dir); !slices.Equal(after, before) {
 		t.Errorf("the directory had %v, and has %v", before, after)
 	}
 
@@ -71,12 +74,12 @@ func TestNoCrashLeavesAJournalThatIsRejected(t *testing.T) {
 	})
 	t.Run("in the conversion to a cluster's state", func(t *testing.T) {
 		dir, _, _ := orphanedJournal(t) // the state file is renamed before its journal
-		must(t, os.WriteFile(filepath.Join(dir, importFile), nil, 0o600))
+		must(t, os.WriteFile(filepath.Join(dir, datadir.ImportFile), nil, 0o600))
 		for range 2 { // the second time, the import is done
 			log, err := OpenLog(filepath.Join(dir, LogFileName), LogOptions{})
 			must(t, err)
 			must(t, log.Close())
-			must(t, os.RemoveAll(filepath.Join(dir, importFile)))
+			must(t, os.RemoveAll(filepath.Join(dir, datadir.ImportFile)))
 		}
 	})
 }

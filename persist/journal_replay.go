@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
 	"github.com/stint-dev/stint/persist/internal/journal"
 )
 
-var journalKind = fileKind{
-	name:    "journal",
-	newer:   "use the version of stint that wrote it",
-	damaged: "move it away to begin with the last flush",
+var journalKind = fileerr.Kind{
+	Name:      "journal",
+	IfNewer:   "use the version of stint that wrote it",
+	IfDamaged: "move it away to begin with the last flush",
 }
 
 // replayed says what became of a journal.
@@ -41,12 +42,12 @@ func (r *StateReader) replay(ks *engine.Keyspace) (done replayed, err error) {
 	}
 	defer func() { r.journalMissing = done.missing }()
 	path := r.path + JournalSuffix
-	f, err := openRegular(path)
+	f, err := fileerr.OpenRegular(path)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrForeign) {
 		return replayed{missing: true}, nil
 	}
 	if err != nil {
-		return done, journalKind.refuse(path, err)
+		return done, journalKind.Reject(path, err)
 	}
 	defer f.Close()
 	info, err := f.Stat()
@@ -62,9 +63,9 @@ func (r *StateReader) replay(ks *engine.Keyspace) (done replayed, err error) {
 		err = fmt.Errorf("%w: %w", ErrFormat, err)
 	case errors.Is(err, engine.ErrDamaged), errors.Is(err, engine.ErrVersion):
 		// Its checksum is right, so no crash has caused this.
-		err = damaged("record %d: %w", done.records, err)
+		err = fileerr.Damaged("record %d: %w", done.records, err)
 	}
-	return done, journalKind.refuse(path, err)
+	return done, journalKind.Reject(path, err)
 }
 
 // replay is StateReader.replay for a server that starts.

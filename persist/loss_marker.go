@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/engine/gap"
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/durable"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
 // The state file alone cannot tell whether usage was lost after its last flush. So a marker lies beside it from a start
@@ -46,7 +49,7 @@ type marker struct {
 
 // readMarker returns the marker of a state file, or the zero one. An unreadable one has no journal to vouch for.
 func readMarker(path string, hdr *header) (m marker) {
-	f, err := openRegular(path + MarkerSuffix)
+	f, err := fileerr.OpenRegular(path + MarkerSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m
 	}
@@ -80,22 +83,22 @@ func (m marker) lossBeforeOtherVersion() (loss gap.Loss) {
 }
 
 // write replaces the marker of the state file at path, and returns it open.
-func (m marker) write(path string, disk *durable) (*os.File, error) {
+func (m marker) write(path string, disk *durable.Disk) (*os.File, error) {
 	m.Version = markerVersion
 	text, _ := json.Marshal(m) // it has only numbers and texts
-	f, err := os.OpenFile(path+MarkerSuffix+newSuffix, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(path+MarkerSuffix+datadir.TempSuffix, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	_, err = f.Write(append(text, '\n'))
-	if err == nil && !disk.relaxed {
+	if err == nil && !disk.NoSync {
 		err = f.Sync()
 	}
 	if err == nil {
-		err = disk.rename(f.Name(), path+MarkerSuffix)
+		err = disk.Rename(f.Name(), path+MarkerSuffix)
 	}
 	// A server's marker that has its name is in force, synced or not, so setJournaled needs the file.
-	if errors.Is(err, errNameNotSynced) && (m.Running || isUnsyncable(err)) {
+	if errors.Is(err, durable.ErrNameNotSynced) && (m.Running || durable.IsUnsyncable(err)) {
 		return f, nil
 	}
 	if err != nil {
@@ -134,7 +137,7 @@ func (r *StateReader) RestoreLoss() gap.Loss {
 //
 // A rollback lowers the format level by stopping the server, backing it up and restoring that for the older version,
 // which loses nothing. So a backup that version has just made of a stopped server leaves no gap if another starts on it.
-func markRestored(path, dest, version string, disk *durable) error {
+func markRestored(path, dest, version string, disk *durable.Disk) error {
 	r, err := openReader(path, true)
 	if err != nil {
 		return err
@@ -224,7 +227,7 @@ func (m *runMarker) end(st *State, flushed bool) {
 	defer m.mu.Unlock()
 	m.closeFile()
 	if flushed && os.Remove(st.path+MarkerSuffix) == nil {
-		_ = st.o.disk.syncFolder(st.dir) // at worst, a power loss leaves a gap without need
+		_ = st.o.disk.SyncDir(st.dir) // at worst, a power loss leaves a gap without need
 	}
 }
 

@@ -8,19 +8,17 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"time"
 
-	bolt "go.etcd.io/bbolt"
-
 	"github.com/stint-dev/stint/engine/gap"
+	"github.com/stint-dev/stint/persist/internal/boltdb"
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/durable"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// FileName is the name of the state file within its folder.
-const FileName = "state.db"
-
-// newSuffix marks an incomplete file. Those found at the start were left by a crash and are removed.
-const newSuffix = ".new"
+// FileName, "state.db", is the name of the state file within its directory.
+const FileName = datadir.StateFile
 
 // Options of a State.
 type Options struct {
@@ -48,7 +46,7 @@ type Options struct {
 	batch   int                      // instead of batchBytes
 	chunk   int                      // instead of chunkBytes
 	commit  func(func() error) error // around every transaction
-	disk    *durable                 // instead of onDisk
+	disk    *durable.Disk            // instead of durable.Default
 	during  func()                   // within every transaction, before it does anything
 
 	check      <-chan time.Time // instead of a ticker of journalCheck
@@ -77,7 +75,7 @@ func (o Options) defaults() Options {
 	}
 	o.journalDue, o.journalMax = cmp.Or(o.journalDue, journalDue), cmp.Or(o.journalMax, journalMax)
 	if o.disk == nil {
-		o.disk = &onDisk
+		o.disk = &durable.Default
 	}
 	if o.commit == nil {
 		o.commit = func(f func() error) error { return f() }
@@ -98,7 +96,7 @@ type State struct {
 	loss    gap.Loss // that Load has found
 	marker  runMarker
 
-	database // opened by the first write
+	db boltdb.DB // opened by the first write
 
 	// The file at the path must still be the one that was opened or created, with the last transaction in it.
 	// See check.
@@ -115,10 +113,10 @@ type State struct {
 // Errors wrap ErrLocked, ErrForeign, ErrDamaged or ErrFormat, or come from the system.
 func Open(dir string, o Options) (_ *State, err error) {
 	st := &State{dir: dir, path: filepath.Join(dir, FileName), o: o.defaults()}
-	if err := refuseRaftState(dir); err != nil {
+	if err := datadir.RejectRaftState(dir); err != nil {
 		return nil, err
 	}
-	if err := makeFolder(dir, st.o.disk); err != nil {
+	if err := datadir.Create(dir, st.o.disk); err != nil {
 		return nil, err
 	}
 	st.lock, err = lockFolder(dir, true)
@@ -131,7 +129,7 @@ func Open(dir string, o Options) (_ *State, err error) {
 		}
 	}()
 	if _, err := os.Lstat(st.path); errors.Is(err, fs.ErrNotExist) {
-		if err := refuseOrphanJournal(st.path); err != nil {
+		if err := datadir.RejectOrphanJournal(st.path); err != nil {
 			return nil, err
 		}
 		if err := st.create(nil, 0); err != nil {
@@ -146,9 +144,9 @@ func Open(dir string, o Options) (_ *State, err error) {
 	}
 	defer r.Close()
 	if st.pin == nil {
-		st.pin, err = openRegular(st.path)
+		st.pin, err = fileerr.OpenRegular(st.path)
 		if err != nil {
-			return nil, refuse(st.path, err)
+			return nil, rejectState(st.path, err)
 		}
 		st.known = r.hdr.append(nil)
 	}
@@ -160,25 +158,10 @@ func Open(dir string, o Options) (_ *State, err error) {
 	return st, nil
 }
 
-// unmapRead removes the pages that bbolt has read from the resident set. bbolt deletes a base by reading all
-// its pages, and those of ten million buckets are some 360 MB.
-func (st *State) unmapRead() {
-	if st.db == nil {
-		return
-	}
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	var err error // a failure only makes a figure larger
-	defer trap(&err)
-	err = st.db.View(func(tx *bolt.Tx) error {
-		// The database stays mapped during a transaction. The file may be longer than the map.
-		return unmap(st.db, tx.Size())
-	})
-}
-
 // Close unlocks the folder and writes nothing. It is for a State that was not started; after Start, close the
 // Flusher.
 func (st *State) Close() error {
-	err := st.shut()
+	err := st.db.Close()
 	if st.pin != nil {
 		st.pin.Close()
 		st.pin = nil

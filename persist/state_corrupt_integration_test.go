@@ -9,6 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/stint-dev/stint/persist/internal/boltdb"
+	"github.com/stint-dev/stint/persist/internal/disktest"
 )
 
 // TestADamagedFileIsRefusedOrRight flips bytes all over a state file, most of them
@@ -43,7 +46,7 @@ func damageFile(t *testing.T, headEvery, every int) {
 	try := func(what string, at int) {
 		got, err := loads(t, damagedPath)
 		switch {
-		case err != nil && refused(err, damagedPath):
+		case err != nil && disktest.IsRejection(err, damagedPath):
 			wrong++
 		case err != nil:
 			t.Fatalf("%s at %d: not a refusal: %v", what, at, err)
@@ -54,7 +57,7 @@ func damageFile(t *testing.T, headEvery, every int) {
 		}
 	}
 	for at := range b {
-		if (at%pageSize < 48 && at%headEvery == 0) || at%every == 0 {
+		if (at%boltdb.PageSize < 48 && at%headEvery == 0) || at%every == 0 {
 			put(at, []byte{b[at] ^ byte(1<<(at%8))})
 			try("a bit flipped", at)
 			if at%3 == 0 {
@@ -65,16 +68,16 @@ func damageFile(t *testing.T, headEvery, every int) {
 		}
 	}
 	// Pages that are lost, or come from elsewhere in the file.
-	n := len(b) / pageSize
+	n := len(b) / boltdb.PageSize
 	for i := range n {
-		at := i * pageSize
-		put(at, make([]byte, pageSize))
+		at := i * boltdb.PageSize
+		put(at, make([]byte, boltdb.PageSize))
 		try("a page of zeros", at)
 		for _, j := range []int{0, 1, (i + 1) % n, (i + 7) % n} {
-			put(at, b[j*pageSize:(j+1)*pageSize])
+			put(at, b[j*boltdb.PageSize:(j+1)*boltdb.PageSize])
 			try("a page from elsewhere", at)
 		}
-		put(at, b[at:at+pageSize])
+		put(at, b[at:at+boltdb.PageSize])
 	}
 	try("nothing", 0)
 	for size := len(b) - 1; size > 0; size -= 1 + size/60 {
@@ -104,7 +107,7 @@ func TestReadStateRefusesDamage(t *testing.T) {
 			t.Fatalf("round %d: another state is given", i)
 		} else if err != nil {
 			bad++
-			if (!errors.Is(err, ErrDamaged) && !errors.Is(err, ErrForeign)) || !refused(err, path) {
+			if (!errors.Is(err, ErrDamaged) && !errors.Is(err, ErrForeign)) || !disktest.IsRejection(err, path) {
 				t.Fatalf("round %d: %v", i, err)
 			}
 		}

@@ -7,13 +7,16 @@ import (
 	"io/fs"
 	"os"
 	"time"
+
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
 // create writes a new state file with everything that from dumps, which may be nil, and the latest time of
 // any decision (unix ns). The file gets its name when it is complete and on disk, and replaces nothing. After
 // an error, the State is unchanged.
 func (st *State) create(from dump, latest int64) error {
-	path := st.path + newSuffix
+	path := st.path + datadir.TempSuffix
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove an incomplete state file: %w", err)
 	}
@@ -22,15 +25,15 @@ func (st *State) create(from dump, latest int64) error {
 		return err
 	}
 	defer os.Remove(path)
-	err = st.o.disk.publish(path, st.path)
-	if errors.Is(err, errNameNotSynced) {
+	err = st.o.disk.Publish(path, st.path)
+	if errors.Is(err, durable.ErrNameNotSynced) {
 		err = errors.Join(err, os.Remove(st.path))
 	}
 	if err != nil {
 		n.pin.Close()
 		return err
 	}
-	st.abandon()
+	st.db.Abandon()
 	if st.pin != nil {
 		st.pin.Close()
 	}
@@ -49,7 +52,7 @@ func writeFile(path string, o Options, from dump, latest int64, pace func(worked
 	if err := n.open(path, os.O_CREATE|os.O_EXCL); err != nil {
 		return nil, err
 	}
-	err := errors.Join(n.fill(from, pace), n.shut())
+	err := errors.Join(n.fill(from, pace), n.db.Close())
 	if err == nil {
 		n.pin, err = os.Open(path)
 	}

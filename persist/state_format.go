@@ -1,12 +1,12 @@
 package persist
 
 import (
-	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"slices"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist/internal/codec"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
 	"github.com/stint-dev/stint/persist/internal/journal"
 )
 
@@ -34,10 +34,6 @@ const (
 	deltaPrefix  = "delta-"
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-var order = binary.LittleEndian
-
 // group is a run of chunks: a base or a delta era.
 type group struct {
 	id     uint64 // generation or era; 0: none
@@ -50,20 +46,20 @@ type group struct {
 func (g *group) add(chunk []byte) {
 	g.chunks++
 	g.bytes += uint64(len(chunk))
-	g.sum = crc32.Update(g.sum, castagnoli, chunk[:4])
+	g.sum = codec.UpdateChecksum(g.sum, chunk[:4])
 }
 
 func (g group) append(dst []byte) []byte {
-	dst = order.AppendUint64(dst, g.id)
-	dst = order.AppendUint64(dst, g.chunks)
-	dst = order.AppendUint64(dst, g.bytes)
-	return order.AppendUint32(dst, g.sum)
+	dst = codec.Order.AppendUint64(dst, g.id)
+	dst = codec.Order.AppendUint64(dst, g.chunks)
+	dst = codec.Order.AppendUint64(dst, g.bytes)
+	return codec.Order.AppendUint32(dst, g.sum)
 }
 
 const groupSize = 28
 
 func parseGroup(b []byte) group {
-	return group{order.Uint64(b), order.Uint64(b[8:]), order.Uint64(b[16:]), order.Uint32(b[24:])}
+	return group{codec.Order.Uint64(b), codec.Order.Uint64(b[8:]), codec.Order.Uint64(b[16:]), codec.Order.Uint32(b[24:])}
 }
 
 // header is the commit record: the state is exactly what it refers to.
@@ -89,80 +85,66 @@ var headerMagic = [8]byte{'s', 't', 'i', 'n', 't', 'D', 'B', 0}
 func (h *header) append(dst []byte) []byte {
 	start := len(dst)
 	dst = append(dst, headerMagic[:]...)
-	dst = order.AppendUint32(dst, 0)
+	dst = codec.Order.AppendUint32(dst, 0)
 	format := h.format
 	if h.journal.Stream != 0 {
 		format += journaled
 	}
-	dst = order.AppendUint32(dst, format)
-	dst = appendText(dst, h.writtenBy)
-	dst = appendText(dst, h.createdBy)
-	dst = order.AppendUint64(dst, h.tx)
-	dst = order.AppendUint64(dst, h.sequence)
+	dst = codec.Order.AppendUint32(dst, format)
+	dst = codec.AppendText(dst, h.writtenBy)
+	dst = codec.AppendText(dst, h.createdBy)
+	dst = codec.Order.AppendUint64(dst, h.tx)
+	dst = codec.Order.AppendUint64(dst, h.sequence)
 	for _, t := range []int64{h.latest, h.created, h.saved} {
-		dst = order.AppendUint64(dst, uint64(t))
+		dst = codec.Order.AppendUint64(dst, uint64(t))
 	}
 	dst = h.base.append(dst)
-	dst = order.AppendUint32(dst, uint32(len(h.eras)))
+	dst = codec.Order.AppendUint32(dst, uint32(len(h.eras)))
 	for _, e := range h.eras {
 		dst = e.append(dst)
 	}
 	if h.journal.Stream != 0 {
-		dst = order.AppendUint64(order.AppendUint64(dst, h.journal.Stream), h.journal.Offset)
+		dst = codec.Order.AppendUint64(codec.Order.AppendUint64(dst, h.journal.Stream), h.journal.Offset)
 	}
-	order.PutUint32(dst[start+8:], checksum(dst[start+12:]))
+	codec.Order.PutUint32(dst[start+8:], codec.Checksum(dst[start+12:]))
 	return dst
-}
-
-// appendText writes up to 255 bytes of s.
-func appendText(dst []byte, s string) []byte {
-	s = s[:min(len(s), 255)]
-	return append(append(dst, byte(len(s))), s...)
-}
-
-func parseText(b []byte) (s string, rest []byte, ok bool) {
-	if len(b) == 0 || len(b)-1 < int(b[0]) {
-		return "", nil, false
-	}
-	n := 1 + int(b[0])
-	return string(b[1:n]), b[n:], true
 }
 
 func parseHeader(b []byte) (*header, error) {
 	if len(b) < 16 || [8]byte(b[:8]) != headerMagic {
-		return nil, damaged("its header is not one")
+		return nil, fileerr.Damaged("its header is not one")
 	}
-	if checksum(b[12:]) != order.Uint32(b[8:]) {
-		return nil, damaged("the checksum of its header is wrong")
+	if codec.Checksum(b[12:]) != codec.Order.Uint32(b[8:]) {
+		return nil, fileerr.Damaged("the checksum of its header is wrong")
 	}
-	h := &header{format: order.Uint32(b[12:])}
-	writer, b, ok := parseText(b[16:])
+	h := &header{format: codec.Order.Uint32(b[12:])}
+	writer, b, ok := codec.ParseText(b[16:])
 	if !ok {
-		return nil, damaged("its header is cut short")
+		return nil, fileerr.Damaged("its header is cut short")
 	}
 	h.writtenBy = writer
 	if h.format > journaled && h.format <= journaled+FormatVersion {
 		n := len(b) - 16
-		if n < 0 || order.Uint64(b[n:]) == 0 {
-			return nil, damaged("its header names no journal")
+		if n < 0 || codec.Order.Uint64(b[n:]) == 0 {
+			return nil, fileerr.Damaged("its header names no journal")
 		}
 		h.format -= journaled
-		h.journal, b = journal.Position{Stream: order.Uint64(b[n:]), Offset: order.Uint64(b[n+8:])}, b[:n]
+		h.journal, b = journal.Position{Stream: codec.Order.Uint64(b[n:]), Offset: codec.Order.Uint64(b[n+8:])}, b[:n]
 	}
 	if h.format == 0 || h.format > FormatVersion {
 		return nil, fmt.Errorf("%w: %w", ErrFormat, fmt.Errorf("is of format %d, written by stint %q, and this program reads up to format %d", h.format, writer, FormatVersion))
 	}
-	h.createdBy, b, ok = parseText(b)
+	h.createdBy, b, ok = codec.ParseText(b)
 	if !ok || len(b) < 40+groupSize+4 {
-		return nil, damaged("its header is cut short")
+		return nil, fileerr.Damaged("its header is cut short")
 	}
-	h.tx, h.sequence = order.Uint64(b), order.Uint64(b[8:])
-	h.latest, h.created, h.saved = int64(order.Uint64(b[16:])), int64(order.Uint64(b[24:])), int64(order.Uint64(b[32:]))
+	h.tx, h.sequence = codec.Order.Uint64(b), codec.Order.Uint64(b[8:])
+	h.latest, h.created, h.saved = int64(codec.Order.Uint64(b[16:])), int64(codec.Order.Uint64(b[24:])), int64(codec.Order.Uint64(b[32:]))
 	h.base = parseGroup(b[40:])
-	n := uint64(order.Uint32(b[40+groupSize:]))
+	n := uint64(codec.Order.Uint32(b[40+groupSize:]))
 	b = b[44+groupSize:]
 	if n == 0 || uint64(len(b)) != n*groupSize {
-		return nil, damaged("its header has the wrong length")
+		return nil, fileerr.Damaged("its header has the wrong length")
 	}
 	for ; len(b) > 0; b = b[groupSize:] {
 		h.eras = append(h.eras, parseGroup(b))
@@ -233,26 +215,26 @@ type chunkPlace struct {
 // sealChunk fills in the header of b, which has chunkHeader arbitrary bytes and then the payload, of that
 // level.
 func sealChunk(b []byte, p chunkPlace, sequence uint64, level int) {
-	order.PutUint32(b[4:], uint32(len(b)-chunkHeader))
+	codec.Order.PutUint32(b[4:], uint32(len(b)-chunkHeader))
 	b[8], b[9] = byte(p.kind), 0
-	order.PutUint16(b[10:], uint16(level))
-	order.PutUint32(b[12:], 0)
-	order.PutUint64(b[16:], p.group)
-	order.PutUint64(b[24:], p.index)
-	order.PutUint64(b[32:], sequence)
-	order.PutUint32(b, checksum(b[4:]))
+	codec.Order.PutUint16(b[10:], uint16(level))
+	codec.Order.PutUint32(b[12:], 0)
+	codec.Order.PutUint64(b[16:], p.group)
+	codec.Order.PutUint64(b[24:], p.index)
+	codec.Order.PutUint64(b[32:], sequence)
+	codec.Order.PutUint32(b, codec.Checksum(b[4:]))
 }
 
 // openChunk checks a chunk that was found at p and returns its payload, which shares the memory of b.
 func openChunk(b []byte, p chunkPlace) ([]byte, error) {
-	if len(b) < chunkHeader || uint64(order.Uint32(b[4:])) != uint64(len(b)-chunkHeader) {
-		return nil, damaged("chunk %d of %s has the wrong length", p.index, p)
+	if len(b) < chunkHeader || uint64(codec.Order.Uint32(b[4:])) != uint64(len(b)-chunkHeader) {
+		return nil, fileerr.Damaged("chunk %d of %s has the wrong length", p.index, p)
 	}
-	if checksum(b[4:]) != order.Uint32(b) {
-		return nil, damaged("the checksum of chunk %d of %s is wrong", p.index, p)
+	if codec.Checksum(b[4:]) != codec.Order.Uint32(b) {
+		return nil, fileerr.Damaged("the checksum of chunk %d of %s is wrong", p.index, p)
 	}
-	if got := (chunkPlace{chunkKind(b[8]), order.Uint64(b[16:]), order.Uint64(b[24:])}); got != p {
-		return nil, damaged("chunk %d of %s was found where chunk %d of %s belongs", got.index, got, p.index, p)
+	if got := (chunkPlace{chunkKind(b[8]), codec.Order.Uint64(b[16:]), codec.Order.Uint64(b[24:])}); got != p {
+		return nil, fileerr.Damaged("chunk %d of %s was found where chunk %d of %s belongs", got.index, got, p.index, p)
 	}
 	if v := chunkLevel(b); v == 0 || v > engine.FormatLevel {
 		return nil, fmt.Errorf("%w: %w", ErrFormat, fmt.Errorf("holds values of format level %d, and this program reads up to level %d", v, engine.FormatLevel))
@@ -261,7 +243,7 @@ func openChunk(b []byte, p chunkPlace) ([]byte, error) {
 }
 
 // chunkLevel is the engine.FormatLevel that a chunk needs.
-func chunkLevel(b []byte) int { return int(order.Uint16(b[10:])) }
+func chunkLevel(b []byte) int { return int(codec.Order.Uint16(b[10:])) }
 
 // bucket is the name of the bucket that holds the chunk.
 func (p chunkPlace) bucket() string {
@@ -278,17 +260,3 @@ func (p chunkPlace) String() string {
 	}
 	return fmt.Sprintf("era %d", p.group)
 }
-
-func chunkKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
-
-// chunkKeySize is the length of a chunkKey in bytes.
-const chunkKeySize = 8
-
-func parseChunkKey(b []byte) (uint64, error) {
-	if len(b) != chunkKeySize {
-		return 0, fmt.Errorf("a key of %d bytes", len(b))
-	}
-	return binary.BigEndian.Uint64(b), nil
-}
-
-func checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist/internal/codec"
 )
 
 func TestAChunkInAnotherPlaceIsNoticed(t *testing.T) {
@@ -67,7 +68,7 @@ func FuzzHeader(f *testing.F) {
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, body []byte) {
 		b := append(bytes.Clone(whole[:12]), body...)
-		order.PutUint32(b[8:], checksum(b[12:]))
+		codec.Order.PutUint32(b[8:], codec.Checksum(b[12:]))
 		h, err := parseHeader(b)
 		if err != nil {
 			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrFormat) {

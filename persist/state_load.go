@@ -73,7 +73,7 @@ func (st *State) load(ks keyspace) (LoadInfo, error) {
 		return LoadInfo{}, err
 	}
 	if err := r.load(ks); err != nil {
-		return LoadInfo{}, refuse(st.path, err)
+		return LoadInfo{}, rejectState(st.path, err)
 	}
 	if ks, ok := ks.(engineKeyspace); ok {
 		if err := st.replay(r, ks.Keyspace); err != nil {

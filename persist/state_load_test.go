@@ -15,6 +15,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/persist/internal/disktest"
 )
 
 var update = flag.Bool("update", false, "write the files of this format in testdata anew")
@@ -217,16 +218,10 @@ func loads(t testing.TB, path string) (string, error) {
 	}
 	defer r.Close()
 	ks := newKeyspace(t)
-	if err := refuse(path, r.load(engineKeyspace{ks})); err != nil {
+	if err := rejectState(path, r.load(engineKeyspace{ks})); err != nil {
 		return "", err
 	}
 	return content(ks), nil
-}
-
-// refused says whether an error is a refusal in a sentence.
-func refused(err error, path string) bool {
-	return (errors.Is(err, ErrDamaged) || errors.Is(err, ErrForeign) || errors.Is(err, ErrFormat)) &&
-		strings.Contains(err.Error(), path) && !strings.Contains(err.Error(), "\n")
 }
 
 func TestADamagedFileIsNotTouched(t *testing.T) { openCorruptFiles(t, 5*509) }
@@ -270,7 +265,7 @@ func openCorruptFiles(t *testing.T, stride int) {
 				t.Fatal(err)
 			}
 		}
-		if !refused(err, path) {
+		if !disktest.IsRejection(err, path) {
 			t.Fatalf("byte %d: %v", at, err)
 		}
 		if after, _ := os.ReadFile(path); !bytes.Equal(after, b) {

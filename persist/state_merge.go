@@ -1,8 +1,6 @@
 package persist
 
-import (
-	"github.com/stint-dev/stint/engine"
-)
+import "github.com/stint-dev/stint/engine"
 
 // hasPatches reports whether the file is intact and holds patches. They must not leave this package: only a keyspace
 // that is not being swept can replay them, and older releases cannot read them.
@@ -27,7 +25,7 @@ func (r *StateReader) merge() error {
 		return err
 	}
 	if err := r.load(engineKeyspace{ks}); err != nil {
-		return refuse(r.path, err)
+		return rejectState(r.path, err)
 	}
 	r.merged = ks
 	done, err := r.replay(ks)

@@ -11,7 +11,12 @@ import (
 	"sync"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist/internal/boltdb"
 	"github.com/stint-dev/stint/persist/internal/boltfile"
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
+	"github.com/stint-dev/stint/persist/internal/raftlog"
+	"github.com/stint-dev/stint/persist/internal/snapshot"
 )
 
 // StateReader reads a state file and never writes. It does not map the file into memory. So a damaged or
@@ -54,9 +59,9 @@ func OpenState(source string) (*StateReader, error) {
 // openReader opens a state file, checks its structure (not the chunks yet) and reads its header. If shared,
 // the error is ErrLocked when another process has it open for writing.
 func openReader(path string, shared bool) (r *StateReader, err error) {
-	f, err := openRegular(path)
+	f, err := fileerr.OpenRegular(path)
 	if errors.Is(err, ErrForeign) {
-		return nil, refuse(path, err)
+		return nil, rejectState(path, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open the state file: %w", err)
@@ -64,16 +69,16 @@ func openReader(path string, shared bool) (r *StateReader, err error) {
 	defer func() {
 		if err != nil {
 			f.Close()
-			err = refuse(path, err)
+			err = rejectState(path, err)
 		}
 	}()
 	if shared {
 		if err := lockFile(f, false); err != nil {
 			if errors.Is(err, ErrLocked) {
-				return nil, &fileError{
-					fact:   fmt.Sprintf("the state file %s is in use by a running stint", path),
-					advice: "stop it first",
-					kind:   ErrLocked, cause: err,
+				return nil, &fileerr.Error{
+					Fact:     fmt.Sprintf("the state file %s is in use by a running stint", path),
+					Advice:   "stop it first",
+					Sentinel: ErrLocked, Cause: err,
 				}
 			}
 			return nil, err
@@ -86,7 +91,7 @@ func openReader(path string, shared bool) (r *StateReader, err error) {
 	r = &StateReader{path: path, file: f, size: info.Size()}
 	if r.size == 0 {
 		// A state file gets its name when it is complete, so stint never leaves an empty one.
-		return nil, foreign("it is empty")
+		return nil, fileerr.Foreign("it is empty")
 	}
 	r.bolt, err = boltfile.Open(f, r.size)
 	if err != nil {
@@ -128,22 +133,22 @@ func (r *StateReader) readHeader() error {
 	}
 	if !found {
 		switch stray {
-		case logBucket, confBucket:
-			return foreign("it is the log of a node with durability strict")
-		case snapshotBucket:
-			return foreign("it is a snapshot of a node with durability strict")
+		case raftlog.EntryBucket, raftlog.StableBucket:
+			return fileerr.Foreign("it is the log of a node with durability strict")
+		case snapshot.Bucket:
+			return fileerr.Foreign("it is a snapshot of a node with durability strict")
 		}
-		return foreign("it is a bbolt database of another program")
+		return fileerr.Foreign("it is a bbolt database of another program")
 	}
 	if others {
-		return damaged("it holds a bucket %q, which no stint wrote", stray)
+		return fileerr.Damaged("it holds a bucket %q, which no stint wrote", stray)
 	}
 	r.hdr, err = parseHeader(raw)
 	if err != nil {
 		return err
 	}
 	if r.hdr.tx != r.bolt.Transaction() {
-		return damaged("its header is of transaction %d, and the last was %d", r.hdr.tx, r.bolt.Transaction())
+		return fileerr.Damaged("its header is of transaction %d, and the last was %d", r.hdr.tx, r.bolt.Transaction())
 	}
 	return nil
 }
@@ -159,15 +164,15 @@ func (r *StateReader) chunks(visit func(changes []byte) error) error {
 		if g == nil {
 			return nil // the header, or left by an interrupted flush
 		}
-		index, err := parseChunkKey(key)
+		index, err := boltdb.ParseKey(key)
 		if err != nil {
-			return damaged("%s: %w", g.place, err)
+			return fileerr.Damaged("%s: %w", g.place, err)
 		}
 		if index >= g.want.chunks {
 			return nil // left by an interrupted flush
 		}
 		if index != g.seen.chunks {
-			return damaged("%s: chunk %d is missing", g.place, g.seen.chunks)
+			return fileerr.Damaged("%s: chunk %d is missing", g.place, g.seen.chunks)
 		}
 		if buf, err = r.bolt.Read(v, buf); err != nil {
 			return err
@@ -182,7 +187,7 @@ func (r *StateReader) chunks(visit func(changes []byte) error) error {
 		err = visit(changes)
 		switch {
 		case errors.Is(err, engine.ErrDamaged):
-			return damaged("chunk %d of %s: %w", index, g.place, err)
+			return fileerr.Damaged("chunk %d of %s: %w", index, g.place, err)
 		case errors.Is(err, engine.ErrVersion):
 			return fmt.Errorf("%w: %w", ErrFormat, fmt.Errorf("holds %w", err))
 		}
@@ -194,9 +199,9 @@ func (r *StateReader) chunks(visit func(changes []byte) error) error {
 	for _, g := range runs {
 		switch {
 		case g.seen.chunks < g.want.chunks:
-			return damaged("%s has %d chunks of %d", g.place, g.seen.chunks, g.want.chunks)
+			return fileerr.Damaged("%s has %d chunks of %d", g.place, g.seen.chunks, g.want.chunks)
 		case g.seen.sum != g.want.sum || g.seen.bytes != g.want.bytes:
-			return damaged("the chunks of %s are not those that were written last", g.place)
+			return fileerr.Damaged("the chunks of %s are not those that were written last", g.place)
 		}
 	}
 	return nil
@@ -215,7 +220,7 @@ func (r *StateReader) verify() (changes int64, err error) {
 	err = r.chunks(func(chunk []byte) error {
 		return engine.VisitChunk(chunk, func(*engine.Change) error { changes++; return nil })
 	})
-	return changes, refuse(r.path, err)
+	return changes, rejectState(r.path, err)
 }
 
 // Latest is the latest time of any decision in the file, unix ns.
@@ -244,7 +249,7 @@ func (r *StateReader) Each(use func(changes []byte) error) error {
 	if theirs != nil {
 		return theirs
 	}
-	return refuse(r.path, err)
+	return rejectState(r.path, err)
 }
 
 // stateFile returns the state file that a path means: the path itself, or the file in that folder.
@@ -252,7 +257,7 @@ func stateFile(path string) (string, error) {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return "", cmp.Or(forTool(refuseOrphanJournal(path)), error(worded{"there is no file or folder " + path, fs.ErrNotExist}))
+		return "", cmp.Or(fileerr.ForTool(datadir.RejectOrphanJournal(path)), error(worded{"there is no file or folder " + path, fs.ErrNotExist}))
 	case err != nil:
 		return "", fmt.Errorf("look for the state: %w", err)
 	case !info.IsDir():
@@ -260,8 +265,8 @@ func stateFile(path string) (string, error) {
 	}
 	file := filepath.Join(path, FileName)
 	if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
-		if err := refuseOrphanJournal(file); err != nil {
-			return "", forTool(err)
+		if err := datadir.RejectOrphanJournal(file); err != nil {
+			return "", fileerr.ForTool(err)
 		}
 		return "", worded{fmt.Sprintf("the folder %s holds no %s: no server has kept its state there", path, FileName), fs.ErrNotExist}
 	}

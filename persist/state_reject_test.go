@@ -14,6 +14,9 @@ import (
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/persist/internal/boltdb"
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/disktest"
 )
 
 func TestModesOfWhatIsCreated(t *testing.T) {
@@ -39,7 +42,7 @@ func TestModesOfWhatIsCreated(t *testing.T) {
 
 func TestAnIncompleteNewFileIsReplaced(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, FileName+newSuffix), []byte("half"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, FileName+datadir.TempSuffix), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	st, err := Open(dir, still())
@@ -50,17 +53,6 @@ func TestAnIncompleteNewFileIsReplaced(t *testing.T) {
 	info, err := st.Load(newKeyspace(t))
 	if err != nil || !info.Created {
 		t.Fatalf("%+v, %v", info, err)
-	}
-}
-
-func boltFile(t *testing.T, path string, f func(tx *bolt.Tx) error) {
-	t.Helper()
-	db, err := bolt.Open(path, 0o600, &bolt.Options{NoFreelistSync: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(db.Update(f), db.Close()); err != nil {
-		t.Fatal(err)
 	}
 }
 
@@ -90,7 +82,7 @@ func TestOtherFilesAreRefusedAndNotTouched(t *testing.T) {
 		"zeros":  {func(t *testing.T, path string) { os.WriteFile(path, make([]byte, 65536), 0o600) }, ErrForeign, "something else"},
 		"folder": {func(t *testing.T, path string) { os.Mkdir(path, 0o700) }, ErrForeign, "no regular file"},
 		"another program's database": {func(t *testing.T, path string) {
-			boltFile(t, path, func(tx *bolt.Tx) error {
+			disktest.UpdateBolt(t, path, func(tx *bolt.Tx) error {
 				b, err := tx.CreateBucket([]byte("users"))
 				if err != nil {
 					return err
@@ -99,24 +91,24 @@ func TestOtherFilesAreRefusedAndNotTouched(t *testing.T) {
 			})
 		}, ErrForeign, "another program"},
 		"a newer format": {func(t *testing.T, path string) {
-			boltFile(t, path, putHeader(func(h *header) { h.format = FormatVersion + 1 }))
+			disktest.UpdateBolt(t, path, putHeader(func(h *header) { h.format = FormatVersion + 1 }))
 		}, ErrFormat, `format 2, written by stint "9.9.9"`},
 		"format 0": {func(t *testing.T, path string) {
-			boltFile(t, path, putHeader(func(h *header) { h.format = 0 }))
+			disktest.UpdateBolt(t, path, putHeader(func(h *header) { h.format = 0 }))
 		}, ErrFormat, "format 0"},
 		"a write by another program": {func(t *testing.T, path string) {
-			boltFile(t, path, putHeader(func(h *header) {}))
-			boltFile(t, path, func(tx *bolt.Tx) error { return nil })
+			disktest.UpdateBolt(t, path, putHeader(func(h *header) {}))
+			disktest.UpdateBolt(t, path, func(tx *bolt.Tx) error { return nil })
 		}, ErrDamaged, "transaction"},
 		"a bucket of no stint": {func(t *testing.T, path string) {
-			boltFile(t, path, func(tx *bolt.Tx) error {
+			disktest.UpdateBolt(t, path, func(tx *bolt.Tx) error {
 				b, _ := tx.CreateBucket([]byte("other"))
 				_ = b.Put([]byte("k"), nil)
 				return putHeader(func(h *header) {})(tx)
 			})
 		}, ErrDamaged, `"other"`},
 		"a missing base": {func(t *testing.T, path string) {
-			boltFile(t, path, putHeader(func(h *header) { h.base = group{id: 1, chunks: 1} }))
+			disktest.UpdateBolt(t, path, putHeader(func(h *header) { h.base = group{id: 1, chunks: 1} }))
 		}, ErrDamaged, "base 1 has 0 chunks of 1"},
 	}
 	for name, c := range cases {
@@ -162,17 +154,17 @@ func TestOtherFilesAreRefusedAndNotTouched(t *testing.T) {
 func TestAChunkThatIsNotTheLastOneWrittenIsRefused(t *testing.T) {
 	dir, _ := sample(t)
 	path := filepath.Join(dir, FileName)
-	boltFile(t, path, func(tx *bolt.Tx) error {
+	disktest.UpdateBolt(t, path, func(tx *bolt.Tx) error {
 		b := tx.Bucket([]byte(headerBucket))
 		h, err := parseHeader(b.Get([]byte(headerKey)))
 		if err != nil {
 			return err
 		}
 		place := chunkPlace{deltaChunk, h.era().id, 0}
-		old := bytes.Clone(tx.Bucket([]byte(place.bucket())).Get(chunkKey(0)))
+		old := bytes.Clone(tx.Bucket([]byte(place.bucket())).Get(boltdb.Key(0)))
 		sealChunk(old, place, 1<<40, 1)
 		h.tx = uint64(tx.ID())
-		return errors.Join(tx.Bucket([]byte(place.bucket())).Put(chunkKey(0), old), b.Put([]byte(headerKey), h.append(nil)))
+		return errors.Join(tx.Bucket([]byte(place.bucket())).Put(boltdb.Key(0), old), b.Put([]byte(headerKey), h.append(nil)))
 	})
 	if _, err := loads(t, path); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "written last") {
 		t.Fatalf("a chunk of another time: %v", err)

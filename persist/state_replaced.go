@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/stint-dev/stint/persist/internal/boltfile"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
 // A process can go on writing to a file that was removed or replaced, and a restart would find none of it. So
@@ -21,10 +22,10 @@ var ErrReplaced = errors.New("replaced by another file")
 var errRemoved = errors.New("the state file was removed while in use")
 
 func replaced(path string) error {
-	return &fileError{
-		fact:   fmt.Sprintf("what is at %s is not the state file that this server has written: it was replaced or changed while in use, and is left as it is", path),
-		advice: "move it away, and the server writes all that it has in memory to a new file",
-		kind:   ErrReplaced, cause: fs.ErrExist,
+	return &fileerr.Error{
+		Fact:     fmt.Sprintf("what is at %s is not the state file that this server has written: it was replaced or changed while in use, and is left as it is", path),
+		Advice:   "move it away, and the server writes all that it has in memory to a new file",
+		Sentinel: ErrReplaced, Cause: fs.ErrExist,
 	}
 }
 
@@ -47,7 +48,7 @@ func (st *State) check() error {
 	if !os.SameFile(there, ours) {
 		return replaced(st.path)
 	}
-	if st.db == nil {
+	if st.db.Bolt == nil {
 		return st.reopen()
 	}
 	// Somebody may have copied a backup over the content of the file.

@@ -14,15 +14,10 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-)
 
-// must fails the test on the error of a step that is not what it is about.
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/disktest"
+)
 
 // holds fails unless the file holds what the last cut saw, once nothing more is
 // being written to it.
@@ -50,7 +45,7 @@ func TestARemovedStateIsWrittenAnew(t *testing.T) {
 	removals := map[string]func(dir string) error{
 		"file": func(dir string) error {
 			path := filepath.Join(dir, FileName)
-			return errors.Join(os.Remove(path), os.WriteFile(path+newSuffix, []byte("half"), 0o600))
+			return errors.Join(os.Remove(path), os.WriteFile(path+datadir.TempSuffix, []byte("half"), 0o600))
 		},
 		"moved":  func(dir string) error { return os.Rename(filepath.Join(dir, FileName), filepath.Join(dir, "away")) },
 		"folder": os.RemoveAll,
@@ -107,7 +102,7 @@ func TestARemovedStateIsWrittenAnew(t *testing.T) {
 						t.Errorf("%s: %v, %v, want mode %o", path, info.Mode(), err, want)
 					}
 				}
-				if _, err := os.Stat(filepath.Join(dir, FileName+newSuffix)); err == nil {
+				if _, err := os.Stat(filepath.Join(dir, FileName+datadir.TempSuffix)); err == nil {
 					t.Error("the unfinished name is left")
 				}
 				// And it goes on: changes, removals and another removal.
@@ -267,10 +262,10 @@ func TestAWriteThatFailedAndIsThereIsRecognized(t *testing.T) {
 	before := st.known
 	must(t, st.write(st.hdr, change{}))
 	after := st.known
-	st.abandon()
+	st.db.Abandon()
 	st.known, st.tried = before, after
 	must(t, st.write(st.hdr, change{}))
-	st.abandon()
+	st.db.Abandon()
 	st.known, st.tried = before, after
 	if err := st.write(st.hdr, change{}); !errors.Is(err, ErrReplaced) {
 		t.Fatalf("a file with a transaction of nobody's was written to: %v", err)
@@ -414,8 +409,8 @@ func TestAFolderTakenByAnotherIsLeftToIt(t *testing.T) {
 	if err := f.Save(); !errors.Is(err, ErrReplaced) {
 		t.Fatalf("saved to the folder of another process: %v", err)
 	}
-	if after, _ := os.ReadFile(filepath.Join(dir, FileName)); !bytes.Equal(before, after) || len(files(t, dir)) != 3 { // with the lock and the marker
-		t.Fatalf("another's folder was written to: %v", files(t, dir))
+	if after, _ := os.ReadFile(filepath.Join(dir, FileName)); !bytes.Equal(before, after) || len(disktest.ListDir(t, dir)) != 3 { // with the lock and the marker
+		t.Fatalf("another's folder was written to: %v", disktest.ListDir(t, dir))
 	}
 	closed(t, other)
 	must(t, os.RemoveAll(dir))

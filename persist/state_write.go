@@ -6,6 +6,7 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/stint-dev/stint/persist/internal/boltdb"
 	"github.com/stint-dev/stint/persist/internal/boltfile"
 )
 
@@ -27,7 +28,7 @@ func (st *State) reopen() error {
 func (st *State) open(path string, flags int) error {
 	// NoFreelistSync is only for opening. Without it, bbolt would add a transaction of its own, without our
 	// header, to a file that has no list of free pages.
-	err := st.database.open(path, flags, bolt.Options{NoFreelistSync: true}, func(f *os.File) error {
+	err := st.db.Open(path, flags, bolt.Options{NoFreelistSync: true}, func(f *os.File) error {
 		if st.pin != nil && !sameFile(f, st.pin) {
 			return replaced(st.path)
 		}
@@ -38,8 +39,9 @@ func (st *State) open(path string, flags int) error {
 	}
 	// Every transaction must write the list of free pages. Otherwise each failed write makes bbolt look for
 	// them in all pages, in its own goroutine, where a damaged page ends the process.
-	st.db.NoFreelistSync = false
-	st.db.NoSync, st.db.NoGrowSync = st.o.disk.relaxed, st.o.disk.relaxed
+	st.db.Bolt.NoFreelistSync = false
+	st.db.Bolt.NoSync = st.o.disk.NoSync
+	st.db.Bolt.NoGrowSync = st.o.disk.NoSync
 	return nil
 }
 
@@ -55,7 +57,7 @@ type change struct {
 func (st *State) write(next *header, c change) error {
 	err := st.o.commit(func() error { return st.transact(next, c) })
 	if err != nil {
-		st.abandon() // bbolt forgets what it knows of the file
+		st.db.Abandon() // bbolt forgets what it knows of the file
 	}
 	return err
 }
@@ -66,7 +68,7 @@ func (st *State) transact(next *header, c change) error {
 			return err
 		}
 	}
-	err := st.update(func(tx *bolt.Tx) error {
+	err := st.db.Update(func(tx *bolt.Tx) error {
 		if st.o.during != nil {
 			st.o.during()
 		}
@@ -82,7 +84,7 @@ func (st *State) transact(next *header, c change) error {
 			}
 			b.FillPercent = 1 // keys are only added at the end
 			for i, chunk := range c.chunks {
-				if err := b.Put(chunkKey(c.place.index+uint64(i)), chunk); err != nil {
+				if err := b.Put(boltdb.Key(c.place.index+uint64(i)), chunk); err != nil {
 					return err
 				}
 			}
@@ -107,11 +109,11 @@ func (st *State) transact(next *header, c change) error {
 // listed checks the first page of the list of free pages, because a commit trusts it. If it was overwritten,
 // bbolt may try to free four thousand million pages and use up all memory.
 func (st *State) listed() error {
-	info, err := st.file.Stat()
+	info, err := st.db.File.Stat()
 	if err != nil {
 		return err
 	}
-	_, err = boltfile.Open(st.file, info.Size())
+	_, err = boltfile.Open(st.db.File, info.Size())
 	return err
 }
 

@@ -10,12 +10,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/persist/internal/boltdb"
 	"github.com/stint-dev/stint/persist/internal/boltfile"
+	"github.com/stint-dev/stint/persist/internal/disktest"
 )
 
 // A fault is what happens to a file under a running Flusher.
@@ -39,10 +40,10 @@ func overwrite(f *os.File) error {
 	if err != nil {
 		return err
 	}
-	return scribble(f, 2*pageSize, info.Size())
+	return scribble(f, 2*boltdb.PageSize, info.Size())
 }
 
-func cutShort(f *os.File) error { return f.Truncate(3 * pageSize) }
+func cutShort(f *os.File) error { return f.Truncate(3 * boltdb.PageSize) }
 
 // overwriteData overwrites all pages but bbolt's own, so that a rollback gets
 // as far as it can.
@@ -51,7 +52,7 @@ func overwriteData(f *os.File) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(scribble(f, 2*pageSize, from), scribble(f, to, size))
+	return errors.Join(scribble(f, 2*boltdb.PageSize, from), scribble(f, to, size))
 }
 
 func overwriteList(f *os.File) error {
@@ -76,7 +77,7 @@ func list(f *os.File) (from, to, size int64, err error) {
 		return 0, 0, 0, errors.New("the file has no list of free pages")
 	}
 	from = b.FreeList()
-	return from, from + pageSize, info.Size(), nil
+	return from, from + boltdb.PageSize, info.Size(), nil
 }
 
 // scribble writes random bytes over a part of a file, in place.
@@ -91,7 +92,7 @@ func scribble(f *os.File, from, to int64) error {
 // which bbolt has a map in memory: a Save is an error then, and the process goes
 // on. Each fault has a process of its own, which it may end.
 func TestTheProcessSurvivesADamagedMap(t *testing.T) {
-	if name := os.Getenv(childEnv); name != "" {
+	if name := os.Getenv(disktest.ChildEnv); name != "" {
 		survive(t, faults[name])
 		return
 	}
@@ -101,45 +102,20 @@ func TestTheProcessSurvivesADamagedMap(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^"+strings.SplitN(t.Name(), "/", 2)[0]+"$", "-test.v")
-			cmd.Env = append(os.Environ(), childEnv+"="+name, "TMPDIR="+t.TempDir()) // it ends without tidying up
+			cmd.Env = append(os.Environ(), disktest.ChildEnv+"="+name, "TMPDIR="+t.TempDir()) // it ends without tidying up
 			out, err := cmd.CombinedOutput()
-			if err != nil || !strings.Contains(string(out), survived) {
+			if err != nil || !strings.Contains(string(out), disktest.Survived) {
 				t.Fatalf("the process did not survive: %v\n%s", err, out[:min(len(out), 4000)])
 			}
 		})
 	}
 }
 
-// copyOf copies a file, which may be locked.
-func copyOf(t *testing.T, path string) string {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	must(t, err)
-	other := filepath.Join(t.TempDir(), FileName)
-	must(t, os.WriteFile(other, b, 0o600))
-	return other
-}
-
-// bounded ends the process if it takes much memory, before the system does: one
-// number in a ruined page may ask for all there is.
-func bounded() {
-	for range time.Tick(5 * time.Millisecond) {
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		if m.Sys > 1<<30 {
-			fmt.Println("too much memory is taken:", m.Sys)
-			os.Exit(1)
-		}
-	}
-}
-
-const survived = "the process is alive"
-
 func survive(t *testing.T, what fault) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, FileName)
 	var whole []byte // before the fault
-	go bounded()
+	go disktest.LimitMemory()
 	armed := false
 	ruin := func() {
 		if !armed {
@@ -184,10 +160,10 @@ func survive(t *testing.T, what fault) {
 	// kept a lock.
 	must(t, os.WriteFile(path, whole, 0o600))
 	must(t, f.Save())
-	if got, err := loads(t, copyOf(t, path)); err != nil || got != content(ks) {
+	if got, err := loads(t, disktest.CopyFile(t, path)); err != nil || got != content(ks) {
 		t.Fatalf("after the file came back, it is not what was saved: %v", err)
 	}
 	// Goroutines of bbolt's Close may wait for what broke down: no Close here.
-	fmt.Println(survived)
+	fmt.Println(disktest.Survived)
 	os.Exit(0)
 }

@@ -25,7 +25,7 @@ func TestAPanicOfBoltLeavesNothingLocked(t *testing.T) {
 	if err := st.open(path, 0); err == nil || !strings.Contains(err.Error(), "broke down") {
 		t.Fatalf("opened a file that breaks bbolt: %v", err)
 	}
-	if st.db != nil || st.file != nil {
+	if st.db.Bolt != nil || st.db.File != nil {
 		t.Error("it counts as open")
 	}
 	must(t, lockFile(f, true))

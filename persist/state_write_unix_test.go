@@ -10,9 +10,6 @@ import (
 	"testing"
 )
 
-// childEnv names the fault that this process, a child of a test, is to survive.
-const childEnv = "STINT_PERSIST_TEST_FAULT"
-
 // TestAFileWithoutAFreeListGetsOne begins with a file of before there was one.
 func TestAFileWithoutAFreeListGetsOne(t *testing.T) {
 	dir := t.TempDir()

@@ -1,0 +1,155 @@
+package boltdb
+
+import (
+	"fmt"
+	"os"
+	"runtime/debug"
+	"time"
+
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/stint-dev/stint/persist/internal/boltfile"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
+)
+
+// PageSize is the page size of new files in bytes, the same on every machine. bbolt would use the system's, which is
+// 16 or 64 KiB on some.
+const PageSize = 4096
+
+// LockTimeout limits the wait for bbolt's own lock on a file, which a program that does not lock the folder
+// may hold.
+const LockTimeout = time.Second
+
+// DB is a bbolt database that is open for writing. bbolt maps its file into memory, and panics or
+// faults when the disk fails or the file is damaged. Here these become errors.
+type DB struct {
+	Bolt *bolt.DB // nil: not open
+	File *os.File // under Bolt
+}
+
+// Open opens a database. accept, if not nil, may reject the file before bbolt reads it. After an error
+// nothing is open or locked.
+func (d *DB) Open(path string, flags int, o bolt.Options, accept func(*os.File) error) (err error) {
+	defer func() {
+		if err != nil {
+			if d.File != nil {
+				UnlockAndClose(d.File) // already closed, unless bbolt panicked
+			}
+			*d = DB{}
+		}
+	}()
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer RecoverPanic(&err) // runs before the one above
+	o.Timeout = LockTimeout
+	o.PageSize = PageSize
+	o.FreelistType = bolt.FreelistMapType
+	o.NoStatistics = true
+	o.OpenFile = func(name string, flag int, perm os.FileMode) (*os.File, error) {
+		// bbolt would create the file if it has disappeared.
+		f, err := os.OpenFile(name, flag&^os.O_CREATE|flags, perm)
+		if err != nil {
+			return nil, err
+		}
+		d.File = f
+		if accept != nil {
+			if err := accept(f); err != nil {
+				return nil, err
+			}
+		}
+		return f, nil
+	}
+	d.Bolt, err = bolt.Open(path, 0o600, &o)
+	return err
+}
+
+// Update runs one transaction.
+func (d *DB) Update(f func(*bolt.Tx) error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer RecoverPanic(&err)
+	return d.Bolt.Update(f)
+}
+
+// Close closes the database, if it is open.
+func (d *DB) Close() (err error) {
+	if d.Bolt == nil {
+		return nil
+	}
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer RecoverPanic(&err)
+	db := d.Bolt
+	d.Bolt = nil
+	return db.Close()
+}
+
+// Abandon closes the database after a failure.
+func (d *DB) Abandon() {
+	db := d.Bolt
+	file := d.File
+	*d = DB{}
+	if db != nil {
+		Abandon(db.Close, file)
+	}
+}
+
+// Abandon closes a database that may have panicked, and always closes its file, which unlocks it. After a
+// panic in a transaction, bbolt's Close waits forever, so it runs in its own goroutine.
+func Abandon(closeDB func() error, file *os.File) {
+	closed := make(chan struct{})
+	go func() {
+		defer close(closed)
+		var err error
+		defer RecoverPanic(&err)
+		debug.SetPanicOnFault(true)
+		_ = closeDB()
+	}()
+	t := time.NewTimer(LockTimeout)
+	defer t.Stop()
+	select {
+	case <-closed:
+	case <-t.C:
+		UnlockAndClose(file)
+	}
+}
+
+// RecoverPanic turns a panic of bbolt into an error. It must be deferred directly.
+func RecoverPanic(err *error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("bbolt broke down: %v", p)
+	}
+}
+
+// OpenUnmapped opens a bbolt database that is only read, without mapping it.
+func OpenUnmapped(path string) (*os.File, *boltfile.File, error) {
+	f, err := fileerr.OpenRegular(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	info, err := f.Stat()
+	if err == nil && info.Size() == 0 {
+		err = fileerr.Damaged("it is empty")
+	}
+	var b *boltfile.File
+	if err == nil {
+		b, err = boltfile.Open(f, info.Size())
+	}
+	if err != nil {
+		f.Close()
+		return nil, nil, err
+	}
+	return f, b, nil
+}
+
+// ReleasePages removes the pages that bbolt has read from the resident set. bbolt deletes a base by reading all
+// its pages, and those of ten million buckets are some 360 MB.
+func (d *DB) ReleasePages() {
+	if d.Bolt == nil {
+		return
+	}
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	var err error // a failure only makes a figure larger
+	defer RecoverPanic(&err)
+	err = d.Bolt.View(func(tx *bolt.Tx) error {
+		// The database stays mapped during a transaction. The file may be longer than the map.
+		return unmap(d.Bolt, tx.Size())
+	})
+}

@@ -1,0 +1,38 @@
+package datadir
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"strings"
+)
+
+// The names in a data directory that tell which kind of state it holds.
+const (
+	StateFile     = "state.db" // of a single server
+	JournalSuffix = ".journal" // follows the name of the state file
+	LogFile       = "raft.db"
+	WALSuffix     = ".wal" // of the WAL's directory, and of each segment in it
+	SnapshotDir   = "snapshots"
+	ImportFile    = "import.stint" // cluster.ImportFile, which persist may not import
+)
+
+// TempSuffix marks an incomplete file. Such files found at startup were left by a crash and are removed.
+const TempSuffix = ".new"
+
+// WALDir is the directory with the segments of the log at path.
+func WALDir(path string) string { return strings.TrimSuffix(path, ".db") + WALSuffix }
+
+// ListSegments lists the segment files in dir, which may be missing.
+func ListSegments(dir string) (names []string, err error) {
+	list, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range list {
+		if strings.HasSuffix(e.Name(), WALSuffix) {
+			names = append(names, e.Name())
+		}
+	}
+	return names, err
+}

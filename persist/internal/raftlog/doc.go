@@ -1,0 +1,29 @@
+// Package raftlog stores Raft's entries and votes. Votes are in the bbolt file raft.db, and entries are there too or in a
+// write-ahead log (WAL). persist.Log is its public wrapper.
+//
+//   - log.go: appending, reading and deleting entries, in either store
+//   - log_*.go: opening, votes (the stable store), checksums in raft.db, failed writes, and conversion between the stores
+//   - wal.go, wal_*.go: the WAL, with its format, segment files, cache, and recovery on opening
+//
+// # raft.db
+//
+// raft.db is raft-boltdb's file, with these changes:
+//
+//   - Each entry has a checksum, and all are verified at startup, because a node that forgot its vote could vote twice.
+//   - An empty or truncated log is rejected. A new log is renamed into place only when it is complete, so such a file
+//     has lost data.
+//   - With entries in bbolt, at most 256 entries or 1 MiB are deleted at a time, because a deletion blocks appends.
+//   - With entries in bbolt, the freelist is not synced, because after a snapshot it takes longer to write than an
+//     entry. bbolt then scans the file for free pages right after it was verified, and a read error at that moment
+//     crashes the process. The state file does sync its freelist.
+//
+// # The WAL
+//
+// An append to the WAL is one pwrite and one fdatasync. Segments are zero-filled in the background, so the sync writes
+// no metadata. They grow from 256 KiB to 4 MiB and are deleted whole, so the first, the last and the next segment add
+// up to 12 MiB to the log. Rotation and truncation are one update of the manifest, and entries are never overwritten.
+//
+// Open drops an incomplete last append as a torn write. It rejects a WAL in these cases:
+//
+//   - A segment is missing, empty, truncated, zeroed or of another log.
+package raftlog

@@ -1,0 +1,130 @@
+package raftlog
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/durable"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
+)
+
+// convertBytes is how much a conversion copies per append, roughly.
+const convertBytes = 1 << 20
+
+// convert copies the log to the other store and closes it. The copy has a raft.db of its own, whose rename is
+// the commit point: before it the old log is whole, and after it the new one.
+func (l *Log) convert(o Options) error {
+	tmp := l.path + datadir.TempSuffix
+	defer os.Remove(tmp)
+	err := l.copyTo(tmp, o)
+	if err != nil && l.wal == nil {
+		_ = l.dropSegments(o) // frees a full disk; else the next start does
+	}
+	if err := errors.Join(err, l.Close()); err != nil {
+		return err
+	}
+	if err := o.before("rename"); err != nil {
+		return err
+	}
+	return durable.Default.Rename(tmp, l.path)
+}
+
+// copyTo writes the copy and verifies it.
+func (l *Log) copyTo(path string, o Options) error {
+	n, err := emptyLog(path, l.walDir, o)
+	if err != nil {
+		return err
+	}
+	onBolt := l
+	if n.wal == nil {
+		onBolt = n
+	}
+	if err = onBolt.Set(convertingKey, []byte{1}); err == nil {
+		err = l.copyValues(n)
+	}
+	if err == nil {
+		err = l.copyEntries(n)
+	}
+	if err := errors.Join(err, n.Close()); err != nil {
+		return err
+	}
+	if n, err = loadLog(path, l.walDir, o); err != nil {
+		return err
+	}
+	if len(n.entries) != len(l.entries) {
+		err = fileerr.Damaged("the copy has %d entries of %d", len(n.entries), len(l.entries))
+	}
+	return errors.Join(err, n.Close())
+}
+
+func (l *Log) copyValues(to *Log) error {
+	for _, key := range l.keys {
+		if slices.ContainsFunc([][]byte{logFormatKey, manifestKey, convertingKey}, func(k []byte) bool { return bytes.Equal(k, key) }) {
+			continue
+		}
+		value, err := l.Get(key)
+		if err == nil {
+			err = to.Set(key, value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Log) copyEntries(to *Log) error {
+	var batch []*raft.Log
+	size := 0
+	for i, have := range l.entries {
+		e := new(raft.Log)
+		if err := l.GetLog(have.index, e); err != nil {
+			return err
+		}
+		batch, size = append(batch, e), size+int(have.size)
+		if size >= convertBytes || i+1 == len(l.entries) || l.entries[i+1].index != have.index+1 {
+			if err := to.StoreLogs(batch); err != nil {
+				return err
+			}
+			batch, size = batch[:0], 0
+		}
+	}
+	return nil
+}
+
+// converting reports whether segments beside this bolt log are a conversion's. Any others may be the real log.
+func (l *Log) converting() bool {
+	b, _ := l.value(convertingKey) // verified already; may be missing
+	return len(b) > 0
+}
+
+// dropSegments deletes the segments that a finished or interrupted conversion has left beside a bolt log.
+func (l *Log) dropSegments(o Options) error {
+	if !l.converting() {
+		return nil
+	}
+	names, err := datadir.ListSegments(l.walDir)
+	if err != nil {
+		return err
+	}
+	files := walFiles{o: o}
+	for _, name := range append(names, spareName) {
+		if err := files.Delete(l.walDir, name); err != nil {
+			return err
+		}
+	}
+	if err := durable.Default.SyncDir(l.walDir); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	_ = os.Remove(l.walDir) // stays if it is a mount point or holds other files
+	if err := durable.Default.SyncDir(filepath.Dir(l.walDir)); err != nil {
+		return err
+	}
+	return l.Set(convertingKey, nil)
+}

@@ -1,0 +1,282 @@
+package raftlog
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/stint-dev/stint/persist/internal/boltdb"
+	"github.com/stint-dev/stint/persist/internal/boltfile"
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/durable"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
+)
+
+// The versions of the file, stored under logFormatKey. A program that knows no WAL refuses walFormat, in
+// which it would see an empty log.
+const (
+	boltFormat = 1
+	walFormat  = 2
+	logFormat  = walFormat // the newest that this program reads
+)
+
+var (
+	logFormatKey  = []byte("stint/format")
+	manifestKey   = []byte("stint/wal")
+	convertingKey = []byte("stint/converting")
+)
+
+// The buckets that raft-boltdb makes.
+const (
+	EntryBucket  = "logs"
+	StableBucket = "conf"
+)
+
+// logKind words the errors of raft.db and the segments.
+var logKind = fileerr.Kind{
+	Name: "log", Expected: "the log of a stint",
+	IfNewer:   "use the version of stint that wrote it",
+	IfDamaged: fileerr.ReplaceNode,
+}
+
+// Open opens the log at path and creates it if it is missing. An existing log is read and checked
+// completely, which is as much as was written since the last snapshots. The caller has locked the folder of
+// the node. No log is created beside a state file.
+//
+// Errors are sentences that wrap fileerr.ErrLocked, fileerr.ErrForeign, fileerr.ErrDamaged or fileerr.ErrFormat, or come from the system.
+func Open(path string, o Options) (*Log, error) {
+	if o.Store != "" && o.Store != Bolt && o.Store != WAL {
+		return nil, fmt.Errorf("%q is no log store: want %s or %s", o.Store, Bolt, WAL)
+	}
+	if o.commit == nil {
+		o.commit = func(f func() error) error { return f() }
+	}
+	if err := os.Remove(path + datadir.TempSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("remove an incomplete log: %w", err)
+	}
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		if err := datadir.RejectStateFile(filepath.Dir(path)); err != nil {
+			return nil, err
+		}
+		if err := rejectSegments(datadir.WALDir(path), "it is missing"); err != nil {
+			return nil, logKind.Reject(path, err)
+		}
+		if err := createLog(path, o); err != nil {
+			return nil, fmt.Errorf("create the log %s: %w", path, err)
+		}
+	} else if err != nil {
+		return nil, fmt.Errorf("look at the log: %w", err)
+	}
+	l, err := resumeLog(path, o)
+	if err != nil || o.Store == "" || o.Store == l.Store() {
+		return l, err
+	}
+	if err := l.convert(o); err != nil {
+		if errors.Is(err, durable.ErrNameNotSynced) {
+			return nil, fmt.Errorf("convert the log %s to %s: %w", path, o.Store, err)
+		}
+		return nil, fmt.Errorf("convert the log %s to %s; it stays on %s: %w", path, o.Store, l.Store(), err)
+	}
+	if o.Logger != nil {
+		o.Logger.Info("the Raft log was converted", "from", l.Store(), "to", o.Store, "entries", len(l.entries))
+	}
+	return resumeLog(path, o)
+}
+
+// rejectSegments returns an error if dir has segments, which would be ignored.
+func rejectSegments(dir, why string) error {
+	names, err := datadir.ListSegments(dir)
+	if len(names) > 0 {
+		return fileerr.Damaged("%s, although %s holds entries", why, dir)
+	}
+	return err
+}
+
+// resumeLog opens an existing log and cleans up after a crash.
+func resumeLog(path string, o Options) (*Log, error) {
+	l, err := loadLog(path, datadir.WALDir(path), o)
+	if err != nil {
+		return nil, err
+	}
+	// A process may have been killed between a rename and its sync. That rename must be durable before the log changes.
+	if err = durable.Default.SyncDir(filepath.Dir(path)); err == nil {
+		if l.wal != nil {
+			err = l.change(l.wal.resume)
+		} else {
+			err = l.dropSegments(o)
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("open the log %s: %w", path, err), l.Close())
+	}
+	return l, nil
+}
+
+// loadLog checks an existing log and opens it.
+func loadLog(path, walDir string, o Options) (_ *Log, err error) {
+	l := &Log{path: path, walDir: walDir, commit: o.commit}
+	l.keys, err = l.examine()
+	if err == nil {
+		err = l.open(true, 0, o)
+	}
+	if err == nil {
+		err = cmp.Or(l.verify(o), l.closeStore())
+	}
+	if err == nil { // opening it for writing changes it, so that comes last
+		err = l.open(false, 0, o)
+	}
+	if err != nil {
+		if l.wal != nil {
+			_ = l.wal.close(false)
+		}
+		return nil, logKind.Reject(path, err)
+	}
+	return l, nil
+}
+
+// createLog creates an empty log. It gets its name when it is complete and on disk. So an empty or missing
+// log has lost its content, and with it the votes of the node.
+func createLog(path string, o Options) error {
+	defer os.Remove(path + datadir.TempSuffix)
+	n, err := emptyLog(path+datadir.TempSuffix, datadir.WALDir(path), o)
+	if err != nil {
+		return err
+	}
+	if err := n.Close(); err != nil {
+		return err
+	}
+	return durable.Default.Publish(n.path, path)
+}
+
+// emptyLog creates a log of o.Store under a temporary name. It is complete after Close.
+func emptyLog(path, walDir string, o Options) (*Log, error) {
+	l, format := &Log{path: path, walDir: walDir, commit: o.commit}, uint64(boltFormat)
+	if o.Store == WAL {
+		l.wal, format = newWAL(walDir, o, l.saveManifest), walFormat
+	}
+	if err := l.open(false, os.O_CREATE|os.O_EXCL, o); err != nil {
+		return nil, err
+	}
+	if err := l.SetUint64(logFormatKey, format); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
+}
+
+func (l *Log) saveManifest(b []byte) error { return l.Set(manifestKey, b) }
+
+func (l *Log) open(readOnly bool, flags int, o Options) error {
+	lg := &boltLogger{Logger: &bolt.DefaultLogger{Logger: log.New(io.Discard, "", 0)}, log: o.Logger, path: l.path}
+	if lg.log == nil {
+		lg.log = slog.New(slog.DiscardHandler)
+	}
+	err := l.look(func() (err error) {
+		l.store, err = raftboltdb.New(raftboltdb.Options{
+			Path: l.path,
+			BoltOptions: &bolt.Options{
+				Timeout: boltdb.LockTimeout, PageSize: boltdb.PageSize, FreelistType: bolt.FreelistMapType, NoStatistics: true,
+				// We do not write the list of free pages with each entry, because after a snapshot most of
+				// the file is free, and the list is larger than an entry. bbolt finds the free pages when it
+				// opens the file, and after a failed write; see boltLogger. Beside a WAL the list is tiny.
+				NoFreelistSync: l.wal == nil,
+				NoGrowSync:     durable.Default.NoSync,
+				ReadOnly:       readOnly,
+				Logger:         lg,
+				OpenFile: func(name string, flag int, perm os.FileMode) (*os.File, error) {
+					// bbolt would create the file if it has disappeared.
+					f, err := os.OpenFile(name, flag&^os.O_CREATE|flags, perm)
+					l.file = f
+					return f, err
+				},
+			},
+			NoSync:                  o.NoSync || durable.Default.NoSync,
+			MsgpackUseNewTimeFormat: true,
+		})
+		return err
+	})
+	if err != nil && l.file != nil {
+		boltdb.UnlockAndClose(l.file) // already closed, unless bbolt panicked
+	}
+	return err
+}
+
+// examine checks the structure of the file, records its entries, and returns the keys of the StableStore. It
+// only reads, and does not map the file.
+func (l *Log) examine() (keys [][]byte, err error) {
+	f, b, err := boltdb.OpenUnmapped(l.path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	err = b.Scan(func(bucket, key []byte, v boltfile.Value) error {
+		switch string(bucket) {
+		case EntryBucket:
+			index, err := boltdb.ParseKey(key)
+			if err != nil {
+				return fileerr.Damaged("an entry has a key of %d bytes", len(key))
+			}
+			l.entries = append(l.entries, logEntry{index, uint32(v.Size)})
+			l.bytes += int64(v.Size)
+		case StableBucket:
+			keys = append(keys, append([]byte(nil), key...))
+		default:
+			return fileerr.Foreign("it holds a bucket %q", bucket)
+		}
+		return nil
+	})
+	return keys, err
+}
+
+// verify reads and checks everything in the files.
+func (l *Log) verify(o Options) error {
+	b, err := l.value(logFormatKey)
+	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
+		return fileerr.Foreign("it is the log of another program")
+	}
+	if err != nil {
+		return err
+	}
+	if len(b) != 8 {
+		return fileerr.Damaged("its format is no number")
+	}
+	format := binary.BigEndian.Uint64(b)
+	if format == 0 || format > logFormat {
+		return fmt.Errorf("%w: %w", fileerr.ErrFormat, fmt.Errorf("is of format %d, and this program reads up to format %d", format, logFormat))
+	}
+	for _, key := range l.keys {
+		if _, err := l.value(key); err != nil {
+			return fileerr.Damaged("the value %q: %s", key, fileerr.Reason(err))
+		}
+	}
+	if format == walFormat {
+		manifest, err := l.value(manifestKey)
+		if err != nil || len(l.entries) > 0 {
+			return fileerr.Damaged("it has entries of its own, or no list of segments")
+		}
+		l.wal = newWAL(l.walDir, o, l.saveManifest)
+		return l.wal.load(manifest, l.noteEntry)
+	}
+	if !l.converting() {
+		if err := rejectSegments(l.walDir, "it names no segments"); err != nil {
+			return err
+		}
+	}
+	var e raft.Log
+	for _, have := range l.entries {
+		if err := l.entry(have.index, &e); err != nil {
+			return fileerr.Damaged("entry %d: %s", have.index, fileerr.Reason(err))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,247 @@
+package raftlog
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sort"
+	"sync"
+
+	"github.com/hashicorp/raft"
+	"github.com/hashicorp/raft-wal/segment"
+	"github.com/hashicorp/raft-wal/types"
+)
+
+// Each segment is twice as large as the one before, so a quiet node stays small.
+const (
+	minSegment = 256 << 10
+	maxSegment = 4 << 20
+)
+
+// wal stores Raft entries in the segment files of hashicorp/raft-wal, with one write and one sync per append.
+// The manifest in raft.db says which entries of which files are the log.
+//
+// This type stands in for the root package of raft-wal v0.4.0, which:
+//
+//   - imports coreos/pkg/capnslog, and so redirects the standard log of every program that embeds stint;
+//   - cannot read the rest of a segment after a suffix truncation and a restart;
+//   - accepts no append after a crash between filling a segment and rotating it;
+//   - recreates a missing last segment as an empty one;
+//   - allows no gaps, so Raft must empty the log when it installs a snapshot, even of acknowledged entries after that
+//     snapshot. Here a gap starts a new segment.
+//
+// After a failed write, memory may be ahead of the disk, so nothing more is written.
+type wal struct {
+	id    uint64 // random; marks the records of this log
+	files *walFiles
+	filer *segment.Filer
+	save  func(manifest []byte) error
+
+	writing sync.Mutex // taken before mu; guards what follows
+	failed  error
+	tail    types.SegmentWriter // of the last segment; nil: the next append starts a segment
+	nextID  uint64
+	saved   []byte // the manifest on disk
+	batch   []types.LogEntry
+
+	mu       sync.RWMutex // changing what follows takes both locks; never held during a write
+	segments []walSegment
+	recent   recordCache
+}
+
+type walSegment struct {
+	segmentMeta
+	reader types.SegmentReader
+}
+
+func (w *wal) last() *walSegment { return &w.segments[len(w.segments)-1] }
+
+// get reads an entry and checks it. Its data may be shared with other readers.
+func (w *wal) get(index uint64, e *raft.Log) error {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	i := sort.Search(len(w.segments), func(i int) bool { return w.segments[i].Last >= index })
+	if i == len(w.segments) || index < w.segments[i].First {
+		return raft.ErrLogNotFound
+	}
+	record := w.recent.get(index)
+	if record == nil {
+		buf, err := w.segments[i].reader.GetLog(index)
+		if err != nil {
+			return segmentError(err)
+		}
+		record = bytes.Clone(buf.Bs)
+		_ = buf.Close() // returns it to a pool
+	}
+	return decodeRecord(record, w.id, index, e)
+}
+
+// append stores consecutive entries after the last one. A gap before them, as after a snapshot from the
+// leader, starts a new segment.
+func (w *wal) append(es []*raft.Log) error {
+	w.writing.Lock()
+	defer w.writing.Unlock()
+	if w.failed == nil && len(es) > 0 {
+		w.failed = w.write(es)
+		clear(w.batch)
+	}
+	return w.failed
+}
+
+func (w *wal) write(es []*raft.Log) error {
+	first := es[0].Index
+	if len(w.segments) > 0 && first <= w.last().Last {
+		return fmt.Errorf("entry %d does not come after entry %d", first, w.last().Last)
+	}
+	w.batch = w.batch[:0]
+	for _, e := range es {
+		if recordHeader+len(e.Data)+len(e.Extensions) > segment.MaxEntrySize {
+			return segment.ErrTooBig // raft-wal would write it, and refuse to read it
+		}
+		w.batch = append(w.batch, types.LogEntry{Index: e.Index, Data: encodeRecord(w.id, first, e)})
+	}
+	if w.tail == nil || first != w.last().Last+1 {
+		if err := w.rotate(first, w.files.nextSegmentSize(0)); err != nil {
+			return err
+		}
+	}
+	if err := w.tail.Append(w.batch); err != nil {
+		return err
+	}
+	w.mu.Lock()
+	w.last().Last = w.tail.LastIndex()
+	w.recent.add(w.batch)
+	w.mu.Unlock()
+	if sealed, indexStart, err := w.tail.Sealed(); err != nil || !sealed {
+		return err
+	} else if err := w.seal(indexStart); err != nil {
+		return err
+	}
+	// This append has extended the file. The manifest must count it before it is acknowledged, or a truncated
+	// file would pass for a torn write.
+	return w.rotate(w.last().Last+1, w.files.nextSegmentSize(w.last().Size))
+}
+
+// seal reopens the full tail for reading, which frees the writer's buffers.
+func (w *wal) seal(indexStart uint64) (err error) {
+	s := *w.last()
+	s.IndexStart = indexStart
+	s.reader, err = w.openSegment(s.segmentMeta)
+	if err != nil {
+		return err
+	}
+	w.mu.Lock()
+	*w.last() = s
+	w.mu.Unlock()
+	return w.tail.Close()
+}
+
+// rotate starts a segment. Its file is durable before the manifest names it, so a missing file is always damage.
+func (w *wal) rotate(base, size uint64) error {
+	meta := segmentMeta{ID: w.nextID, Base: base, First: base, Last: base - 1, Size: size}
+	tail, err := w.filer.Create(meta.info())
+	if err != nil {
+		return err
+	}
+	w.nextID++
+	w.mu.Lock()
+	w.tail = nil
+	empty := w.takeEmpty()
+	w.tail, w.segments = tail, append(w.segments, walSegment{meta, tail})
+	w.mu.Unlock()
+	return w.discard(empty, w.commit())
+}
+
+// deleteRange deletes a prefix or a suffix, atomically.
+func (w *wal) deleteRange(lo, hi uint64) error {
+	var empty []walSegment
+	err := func() error {
+		w.writing.Lock()
+		defer w.writing.Unlock()
+		if w.failed == nil {
+			empty, w.failed = w.trim(lo, hi)
+		}
+		if w.failed == nil {
+			w.failed = w.commit()
+		}
+		return w.failed
+	}()
+	return w.discard(empty, err) // appends do not wait for this
+}
+
+// trim deletes entries in memory and returns the segments that this has emptied.
+func (w *wal) trim(lo, hi uint64) ([]walSegment, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i := range w.segments {
+		switch s := &w.segments[i]; {
+		case hi < s.First || lo > s.Last:
+		case lo <= s.First:
+			s.First = min(hi, s.Last) + 1
+		case hi >= s.Last:
+			s.Last = lo - 1
+		default:
+			return nil, errors.New("they are in the middle of a segment")
+		}
+	}
+	if w.tail != nil && hi >= w.last().Last {
+		w.tail = nil // nothing in a segment is ever overwritten
+	}
+	return w.takeEmpty(), nil
+}
+
+// takeEmpty removes the segments without entries, except the tail, from the list.
+func (w *wal) takeEmpty() (empty []walSegment) {
+	w.segments = slices.DeleteFunc(w.segments, func(s walSegment) bool {
+		if s.First <= s.Last || s.reader == w.tail {
+			return false
+		}
+		empty = append(empty, s)
+		return true
+	})
+	return empty
+}
+
+// discard closes segments, and deletes their files unless the commit that dropped them has failed.
+func (w *wal) discard(segments []walSegment, err error) error {
+	for _, s := range segments {
+		_ = s.reader.Close() // all was synced
+		if err == nil {
+			err = w.filer.Delete(s.Base, s.ID)
+		}
+	}
+	return err
+}
+
+// commit saves the manifest if it has changed.
+func (w *wal) commit() error {
+	b := w.manifest()
+	if bytes.Equal(b, w.saved) {
+		return nil
+	}
+	if err := w.files.o.before("manifest"); err != nil {
+		return err
+	}
+	w.saved = b
+	return w.save(b)
+}
+
+// close closes the files. If clean, it first records the last index, so that damage to the last append is not
+// taken for a torn write.
+func (w *wal) close(clean bool) (err error) {
+	w.writing.Lock()
+	defer w.writing.Unlock()
+	w.files.dropSpare()
+	if clean && w.failed == nil {
+		err = w.commit()
+	}
+	w.failed = os.ErrClosed
+	for _, s := range w.segments {
+		if s.reader != nil {
+			_ = s.reader.Close() // all was synced
+		}
+	}
+	return err
+}

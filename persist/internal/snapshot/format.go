@@ -1,0 +1,167 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/persist/internal/codec"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
+)
+
+// A snapshot file is a bbolt database with one bucket, "snapshot":
+//
+//	index (8 bytes, big endian)    a chunk, from index 0 on
+//	"meta"                         the fileHead: the last key in the order
+//
+// Keys are added in order and never change, so boltfile.Builder can write the pages one after another. Chunks may have
+// any size. The head is written last, and without it the file does not count.
+const (
+	Bucket     = "snapshot"
+	headKey    = "meta"
+	fileSuffix = ".snap"
+
+	// formatVersion is the version that this program writes, and the newest
+	// that it reads.
+	formatVersion = 1
+)
+
+// fileHead is what a file says about its snapshot.
+type fileHead struct {
+	name    fileName
+	version uint32 // raft.SnapshotVersion
+	conf    raft.Configuration
+	confAt  uint64 // index of the entry with the configuration
+
+	chunks uint64
+	size   int64  // bytes of all chunks: what Open reads
+	sum    uint32 // CRC-32C over all of them
+}
+
+var headMagic = [8]byte{'s', 't', 'i', 'n', 't', 'S', 'N', 0}
+
+// Every format keeps the first 16 bytes: magic, CRC-32C of everything after it, format version.
+func (h *fileHead) append(dst []byte) []byte {
+	start := len(dst)
+	dst = append(dst, headMagic[:]...)
+	dst = codec.Order.AppendUint32(dst, 0)
+	dst = codec.Order.AppendUint32(dst, formatVersion)
+	for _, v := range []uint64{h.name.index, h.name.term, h.name.random, uint64(h.version), h.confAt, h.chunks, uint64(h.size), uint64(h.sum), uint64(len(h.conf.Servers))} {
+		dst = codec.Order.AppendUint64(dst, v)
+	}
+	for _, s := range h.conf.Servers {
+		dst = append(dst, byte(s.Suffrage))
+		dst = codec.AppendText(dst, string(s.ID))
+		dst = codec.AppendText(dst, string(s.Address))
+	}
+	codec.Order.PutUint32(dst[start+8:], codec.Checksum(dst[start+12:]))
+	return dst
+}
+
+// fits returns an error if append would cut off a part of the configuration.
+func (h *fileHead) fits() error {
+	for _, s := range h.conf.Servers {
+		if len(s.ID) > 255 || len(s.Address) > 255 {
+			return fmt.Errorf("the ID or the address of node %.40q has more than 255 bytes", s.ID)
+		}
+	}
+	return nil
+}
+
+func parseHead(b []byte) (*fileHead, error) {
+	const fixed = 16 + 9*8
+	if len(b) < 16 || [8]byte(b[:8]) != headMagic {
+		return nil, fileerr.Damaged("its head is missing or no head")
+	}
+	if codec.Checksum(b[12:]) != codec.Order.Uint32(b[8:]) {
+		return nil, fileerr.Damaged("the checksum of its head is wrong")
+	}
+	if v := codec.Order.Uint32(b[12:]); v == 0 || v > formatVersion {
+		return nil, fmt.Errorf("%w: %w", fileerr.ErrFormat, fmt.Errorf("is of format %d, and this program reads up to format %d", v, formatVersion))
+	}
+	if len(b) < fixed {
+		return nil, fileerr.Damaged("its head is cut short")
+	}
+	v := func(i int) uint64 { return codec.Order.Uint64(b[16+8*i:]) }
+	if v(3) > math.MaxUint32 || v(6) > math.MaxInt64 || v(7) > math.MaxUint32 {
+		return nil, fileerr.Damaged("a number in its head is too large")
+	}
+	h := &fileHead{
+		name:    fileName{index: v(0), term: v(1), random: v(2)},
+		version: uint32(v(3)), confAt: v(4), chunks: v(5), size: int64(v(6)), sum: uint32(v(7)),
+	}
+	n := v(8)
+	for b = b[fixed:]; n > 0; n-- {
+		if len(b) == 0 {
+			return nil, fileerr.Damaged("its head is cut short")
+		}
+		suffrage := raft.ServerSuffrage(b[0])
+		id, rest, ok := codec.ParseText(b[1:])
+		if !ok {
+			return nil, fileerr.Damaged("its head is cut short")
+		}
+		addr, rest, ok := codec.ParseText(rest)
+		if !ok {
+			return nil, fileerr.Damaged("its head is cut short")
+		}
+		h.conf.Servers = append(h.conf.Servers, raft.Server{Suffrage: suffrage, ID: raft.ServerID(id), Address: raft.ServerAddress(addr)})
+		b = rest
+	}
+	if len(b) > 0 {
+		return nil, fileerr.Damaged("its head has the wrong length")
+	}
+	return h, nil
+}
+
+func (h *fileHead) meta() *raft.SnapshotMeta {
+	return &raft.SnapshotMeta{
+		Version: raft.SnapshotVersion(h.version), ID: h.name.String(),
+		Index: h.name.index, Term: h.name.term,
+		Configuration: h.conf.Clone(), ConfigurationIndex: h.confAt, Size: h.size,
+	}
+}
+
+// fileName distinguishes a snapshot from all others. As text it is the name of the file and the ID that
+// raft uses. The texts sort like the indexes.
+type fileName struct{ index, term, random uint64 }
+
+func (n fileName) String() string {
+	return fmt.Sprintf("%016x-%016x-%016x", n.index, n.term, n.random)
+}
+
+var errName = errors.New("not the ID of a snapshot")
+
+func parseName(s string) (n fileName, err error) {
+	if _, err := fmt.Sscanf(s, "%16x-%16x-%16x", &n.index, &n.term, &n.random); err != nil || n.String() != s {
+		return n, errName
+	}
+	return n, nil
+}
+
+// A chunk begins with chunkHeader bytes: CRC-32C of everything after it, payload length (4 bytes
+// each), the random number of the snapshot, index (8 each). So a chunk in the wrong place or file is noticed.
+const chunkHeader = 24
+
+// sealChunk fills in the header of b, which has chunkHeader arbitrary bytes and then the
+// payload.
+func sealChunk(b []byte, random, index uint64) {
+	codec.Order.PutUint32(b[4:], uint32(len(b)-chunkHeader))
+	codec.Order.PutUint64(b[8:], random)
+	codec.Order.PutUint64(b[16:], index)
+	codec.Order.PutUint32(b, codec.Checksum(b[4:]))
+}
+
+// openChunk checks a chunk and returns its payload, which shares the memory of b.
+func openChunk(b []byte, random, index uint64) ([]byte, error) {
+	switch {
+	case len(b) < chunkHeader || uint64(codec.Order.Uint32(b[4:])) != uint64(len(b)-chunkHeader):
+		return nil, fileerr.Damaged("chunk %d has the wrong length", index)
+	case codec.Checksum(b[4:]) != codec.Order.Uint32(b):
+		return nil, fileerr.Damaged("the checksum of chunk %d is wrong", index)
+	case codec.Order.Uint64(b[8:]) != random || codec.Order.Uint64(b[16:]) != index:
+		return nil, fileerr.Damaged("chunk %d of another snapshot was found where chunk %d belongs", codec.Order.Uint64(b[16:]), index)
+	}
+	return b[chunkHeader:], nil
+}

@@ -1,0 +1,131 @@
+package snapshot
+
+import (
+	"io"
+	"os"
+
+	"github.com/stint-dev/stint/persist/internal/boltdb"
+	"github.com/stint-dev/stint/persist/internal/boltfile"
+	"github.com/stint-dev/stint/persist/internal/codec"
+	"github.com/stint-dev/stint/persist/internal/fileerr"
+)
+
+// snapshotKind words the errors of a snapshot.
+var snapshotKind = fileerr.Kind{
+	Name:      "snapshot",
+	IfNewer:   "use the version of stint that wrote it",
+	IfDamaged: "move it away; if the node then does not start, " + fileerr.ReplaceNode,
+}
+
+// fileReader reads a snapshot without mapping it. One goroutine uses it.
+type fileReader struct {
+	path   string
+	file   *os.File
+	bolt   *boltfile.File
+	head   *fileHead
+	values []boltfile.Value // of the chunks
+
+	release func() // called by Close; may be nil
+
+	next int    // chunk to be read
+	buf  []byte // the current chunk
+	rest []byte // the part of it that Read has not returned yet
+	sum  uint32 // over everything read so far
+	err  error  // of a chunk that could not be read
+}
+
+// openFile opens a snapshot file. It checks its structure, its head, and that no chunk is missing. Read
+// checks the chunks.
+func openFile(path string, name fileName) (_ *fileReader, err error) {
+	r := &fileReader{path: path}
+	defer func() {
+		if err != nil {
+			r.file.Close()
+			err = snapshotKind.Reject(path, err)
+		}
+	}()
+	r.file, r.bolt, err = boltdb.OpenUnmapped(path)
+	if err != nil {
+		return nil, err
+	}
+	var meta boltfile.Value
+	size := int64(0)
+	err = r.bolt.Scan(func(bucket, key []byte, v boltfile.Value) error {
+		if string(bucket) != Bucket {
+			return fileerr.Damaged("it holds a bucket %q, which no stint wrote", bucket)
+		}
+		if string(key) == headKey {
+			meta = v
+			return nil
+		}
+		if i, err := boltdb.ParseKey(key); err != nil || i != uint64(len(r.values)) {
+			return fileerr.Damaged("chunk %d is missing", len(r.values))
+		}
+		r.values = append(r.values, v)
+		size += int64(v.Size) - chunkHeader
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	b, err := r.bolt.Read(meta, nil)
+	if err != nil {
+		return nil, err
+	}
+	r.head, err = parseHead(b)
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case r.head.name != name:
+		return nil, fileerr.Damaged("it is snapshot %s under another name", r.head.name)
+	case r.head.chunks != uint64(len(r.values)) || r.head.size != size:
+		return nil, fileerr.Damaged("it has %d of %d chunks and %d of %d bytes", len(r.values), r.head.chunks, size, r.head.size)
+	}
+	return r, nil
+}
+
+// Read returns what was written to the snapshot. It checks each chunk before returning it, and the checksum
+// of the whole before the last one.
+func (r *fileReader) Read(b []byte) (int, error) {
+	for len(r.rest) == 0 {
+		if r.err != nil {
+			return 0, r.err
+		}
+		if r.next == len(r.values) {
+			return 0, io.EOF
+		}
+		if err := r.chunk(); err != nil {
+			r.err = snapshotKind.Reject(r.path, err)
+		}
+	}
+	n := copy(b, r.rest)
+	r.rest = r.rest[n:]
+	return n, nil
+}
+
+func (r *fileReader) chunk() (err error) {
+	r.buf, err = r.bolt.Read(r.values[r.next], r.buf)
+	if err != nil {
+		return err
+	}
+	payload, err := openChunk(r.buf, r.head.name.random, uint64(r.next))
+	if err != nil {
+		return err
+	}
+	r.next++
+	r.sum = codec.UpdateChecksum(r.sum, payload)
+	if r.next == len(r.values) && r.sum != r.head.sum {
+		return fileerr.Damaged("the chunks are not those that were written")
+	}
+	r.rest = payload
+	return nil
+}
+
+// Close closes the file.
+func (r *fileReader) Close() error {
+	if r.release != nil {
+		defer r.release()
+	}
+	return r.file.Close()
+}

@@ -1,0 +1,166 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/stint-dev/stint/persist/internal/boltdb"
+	"github.com/stint-dev/stint/persist/internal/boltfile"
+	"github.com/stint-dev/stint/persist/internal/codec"
+	"github.com/stint-dev/stint/persist/internal/datadir"
+	"github.com/stint-dev/stint/persist/internal/durable"
+)
+
+// chunkBytes is the size of a full chunk in the file, a multiple of the page size.
+const chunkBytes = 256 << 10
+
+// chunkPayload is how many bytes a chunk has, except the last. With its header and its key, it fills whole pages.
+const chunkPayload = chunkBytes - boltfile.LeafOverhead - boltdb.KeySize - chunkHeader
+
+// errCancelled is the result of a cancelled snapshot.
+var errCancelled = errors.New("cancelled")
+
+// fileSink is a snapshot that is being written, by Raft on this node or as it arrives from the leader. One goroutine
+// calls its methods.
+//
+// Commits go on meanwhile, and must not wait for it. So it syncs in small steps, pauses between chunks, and makes no
+// garbage that a collection would have to remove.
+type fileSink struct {
+	s         *Store
+	path, tmp string
+	head      fileHead
+	file      *os.File
+	builder   *boltfile.Builder
+	chunk     []byte    // room for the header, and the payload so far
+	resumed   time.Time // when the last pause ended
+
+	ended  bool  // by Close, Cancel or a failed Write
+	result error // of Close
+}
+
+func newFileSink(s *Store, head fileHead) (*fileSink, error) {
+	if err := head.fits(); err != nil {
+		return nil, err
+	}
+	path := s.path(head.name)
+	file, err := os.OpenFile(path+datadir.TempSuffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	return &fileSink{
+		s: s, path: path, tmp: file.Name(), head: head, file: file,
+		builder: boltfile.NewBuilder(s.o.disk.NewSyncingWriter(file)),
+		chunk:   make([]byte, chunkHeader, chunkHeader+chunkPayload),
+		resumed: time.Now(),
+	}, nil
+}
+
+// ID is the ID of the snapshot.
+func (k *fileSink) ID() string { return k.head.name.String() }
+
+// Write adds to the snapshot. After an error, nothing of the snapshot is left.
+func (k *fileSink) Write(b []byte) (n int, err error) {
+	if k.ended {
+		return 0, errors.Join(fmt.Errorf("write to the snapshot %s: %w", k.path, fs.ErrClosed), k.result)
+	}
+	for n < len(b) {
+		copied := copy(k.chunk[len(k.chunk):cap(k.chunk)], b[n:])
+		k.chunk = k.chunk[:len(k.chunk)+copied]
+		n += copied
+		if len(k.chunk) < cap(k.chunk) {
+			break
+		}
+		// The caller has spent this time to produce the chunk. The wait for the disk does not count, so that a slow
+		// disk is not made slower.
+		durable.Pause(time.Since(k.resumed))
+		if err := k.writeChunk(); err != nil {
+			return n, k.abort(err)
+		}
+		k.resumed = time.Now()
+	}
+	return n, nil
+}
+
+func (k *fileSink) writeChunk() error {
+	chunk, index := k.chunk, k.head.chunks
+	k.chunk = chunk[:chunkHeader]
+	payload := chunk[chunkHeader:]
+	k.head.sum = codec.UpdateChecksum(k.head.sum, payload)
+	k.head.size += int64(len(payload))
+	k.head.chunks++
+	sealChunk(chunk, k.head.name.random, index)
+	return k.s.o.write(func() error { return k.builder.Add(boltdb.Key(index), chunk) })
+}
+
+// Close completes the snapshot. If it returns nil, the snapshot survives a crash of the machine, and older
+// ones may be deleted. Otherwise nothing of it is left. Later calls return the same.
+func (k *fileSink) Close() error {
+	if k.ended {
+		return k.result
+	}
+	if err := k.finishFile(); err != nil {
+		return k.abort(err)
+	}
+	if err := k.nameFile(); err != nil {
+		return k.abort(err)
+	}
+	k.ended = true
+	k.s.reap(k.head.name)
+	return nil
+}
+
+// finishFile writes the last chunk and the head, and syncs and closes the file.
+func (k *fileSink) finishFile() error {
+	if len(k.chunk) > chunkHeader {
+		if err := k.writeChunk(); err != nil {
+			return err
+		}
+	}
+	err := k.s.o.write(func() error {
+		if err := k.builder.Add([]byte(headKey), k.head.append(nil)); err != nil {
+			return err
+		}
+		return k.builder.Finish(Bucket)
+	})
+	if err != nil {
+		return err
+	}
+	if err := k.s.o.disk.Sync(k.file); err != nil {
+		return err
+	}
+	return k.file.Close()
+}
+
+// nameFile gives the file its name, if its structure is whole: Raft deletes the log that the snapshot replaces.
+func (k *fileSink) nameFile() error {
+	r, err := openFile(k.tmp, k.head.name)
+	if err != nil {
+		return fmt.Errorf("it does not read as it was written: %w", err)
+	}
+	_ = r.Close() // it was only read
+	return k.s.o.disk.Publish(k.tmp, k.path)
+}
+
+// Cancel deletes the unfinished snapshot. After Close it does nothing.
+func (k *fileSink) Cancel() error {
+	if !k.ended {
+		_ = k.abort(errCancelled) // for Close
+	}
+	return nil
+}
+
+// abort deletes the snapshot, and returns the error that Close returns from now on.
+func (k *fileSink) abort(cause error) error {
+	_ = k.file.Close() // it may be closed already
+	for _, path := range []string{k.tmp, k.path} {
+		if err := k.s.remove(path); err != nil {
+			cause = errors.Join(cause, err)
+		}
+	}
+	k.ended = true
+	k.result = fmt.Errorf("write the snapshot %s: %w", k.path, cause)
+	return k.result
+}

@@ -1,8 +1,0 @@
-//go:build !linux
-
-package persist
-
-import "os"
-
-// isOpenElsewhere is unknown on this system.
-func isOpenElsewhere(*os.File) bool { return false }
