@@ -101,3 +101,24 @@ func TestALostEntryIsDamage(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The failed write has reported the fault, so Close only has to release the file.
+func TestCloseAfterAFailedWriteUnlocksWithoutAnError(t *testing.T) {
+	eachStore(t, func(t *testing.T, store string) {
+		l := newLog(t, filepath.Join(t.TempDir(), datadir.LogFile), Options{Store: store})
+		must(t, l.file.Close()) // bbolt's writes and its Close now fail
+		if err := l.SetUint64([]byte("CurrentTerm"), 1); err == nil {
+			t.Fatal("a write to a closed file succeeded")
+		}
+		must(t, l.Close())
+		must(t, newLog(t, l.path, Options{}).Close())
+	})
+}
+
+func TestCloseReportsAFaultThatNoWriteHasReported(t *testing.T) {
+	l := newLog(t, filepath.Join(t.TempDir(), datadir.LogFile), Options{})
+	must(t, l.file.Close())
+	if err := l.Close(); err == nil {
+		t.Error("Close hid bbolt's error")
+	}
+}
