@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
 const (
@@ -15,7 +17,7 @@ const (
 	refusedFor    = 10 * time.Second
 	unresolvedFor = 35 * time.Second
 
-	verdictHolds = 2 * probeTimeout // a node without a leader probes the others more often
+	verdictHolds = 2 * peer.ProbeTimeout // a node without a leader probes the others more often
 )
 
 // absence finds out whether there is no quorum because other nodes do not run, as opposed to this node being unable to
@@ -28,7 +30,7 @@ type absence struct {
 
 // note takes in a round of probes of a node without a leader. There can be no quorum if at least fatal of the nodes at
 // addrs are stopped.
-func (a *absence) note(found []nodeInfo, failed map[string]error, addrs []string, fatal int) {
+func (a *absence) note(found []peer.Info, failed map[string]error, addrs []string, fatal int) {
 	now, since, stopped := time.Now(), map[string]time.Time{}, 0
 	for _, addr := range addrs {
 		wait := refusedFor
@@ -46,7 +48,7 @@ func (a *absence) note(found []nodeInfo, failed map[string]error, addrs []string
 		}
 	}
 	a.since = since
-	if stopped > 0 && stopped >= fatal && !slices.ContainsFunc(found, func(n nodeInfo) bool { return n.Leader != "" }) {
+	if stopped > 0 && stopped >= fatal && !slices.ContainsFunc(found, func(n peer.Info) bool { return n.Leader != "" }) {
 		a.decided.Store(&now)
 	} else {
 		a.decided.Store(nil)

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
@@ -80,7 +82,7 @@ func (g *Group) admin(c command) error {
 	case r.peer == "":
 		return &adminError{Text: g.whyNoLeader(), NoLead: true}
 	}
-	err := g.askLeader(ctx, r.addr, string(r.peer), callAdmin, c)
+	err := g.askLeader(ctx, r.addr, string(r.peer), rpc.KindAdmin, c)
 	switch {
 	case err == nil, errors.As(err, new(*adminError)):
 		return err
@@ -140,7 +142,7 @@ func (g *Group) execute(ctx context.Context, c command) error {
 // majority. Without it, nothing could be decided any more, not even to undo the change.
 func (g *Group) canSpare(s raft.Server, config raft.Configuration) error {
 	alive, others := 0, 0
-	for _, id := range voters(config) {
+	for _, id := range peer.Voters(config) {
 		if id == s.ID {
 			continue
 		}
@@ -149,7 +151,7 @@ func (g *Group) canSpare(s raft.Server, config raft.Configuration) error {
 			alive++
 		}
 	}
-	switch node := nodeOf(string(s.ID)); {
+	switch node := identity.NodeName(string(s.ID)); {
 	case s.Suffrage != raft.Voter || 2*alive > others:
 		return nil
 	case others == 0:

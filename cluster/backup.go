@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine/gap"
 )
@@ -99,7 +100,7 @@ func (g *Group) catchUp() error {
 	if r.peer == "" {
 		return &adminError{Text: g.whyNoLeader(), NoLead: true}
 	}
-	b, err := g.calls.Call(ctx, r.addr, string(r.peer), callIndex, nil)
+	b, err := g.calls.Call(ctx, r.addr, string(r.peer), rpc.KindIndex, nil)
 	if err != nil || len(b) != 8 {
 		return &adminError{Text: "the leader does not say how far the log goes", NoLead: true}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -53,9 +54,9 @@ func TestANodeThatIsNotReadyAnswersCalls(t *testing.T) {
 	})
 	n.start()
 	defer n.stop()
-	for kind := range callCounts + 2 { // an unknown one too
+	for kind := range rpc.KindCounts + 2 { // an unknown one too
 		payload := []byte("{}")
-		if kind == callForward {
+		if kind == rpc.KindForward {
 			payload = appendBatch(nil, batchOf("take k 1"), 0)
 		}
 		answered := make(chan struct{})

@@ -15,31 +15,11 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Kinds of calls between nodes. They are part of the protocol of the Raft port.
-const (
-	callForward = uint8(1)  // a batch for the leader
-	callProbe   = uint8(2)  // who are you
-	callJoin    = uint8(3)  // a new node asks the leader to add it
-	callReport  = uint8(4)  // a member says how it is, and asks the leader how the others are
-	callClock   = uint8(5)  // what do your clocks say
-	callAdmin   = uint8(6)  // an operator's command, for the leader
-	callIndex   = uint8(7)  // index of the last entry that was answered, for the leader
-	callMessage = uint8(8)  // a message for the clients of every node
-	callCounts  = uint8(9)  // what have you counted
-	callPoll    = uint8(10) // do you miss the leader; since version 3
-	callShard   = uint8(11) // between shards, and about them; since version 4
+const soloAddr = "local" // stands for the address of a node without a Raft port
 
-	callMaxMemory = uint8(12) // set your memory limit; since version 5
-	callPeer      = uint8(13) // for Peers.Serve; since version 6
-)
-
-const (
-	soloAddr = "local" // stands for the address of a node without a Raft port
-
-	// mostForwarded limits a forwarded batch, and the replies to one, in bytes: about as much as a client may
-	// ask for.
-	mostForwarded = 64 << 20
-)
+// mostForwarded limits a forwarded batch, and the replies to one, in bytes: about as much as a client may
+// ask for.
+const mostForwarded = 64 << 20
 
 // openPort opens the Raft port. It accepts only calls until the node is a member.
 func (g *Group) openPort() {
@@ -50,7 +30,7 @@ func (g *Group) openPort() {
 			g.siblings = g.calls
 		}
 		g.failover.probe = func(ctx context.Context, addr, id string) ([]byte, error) {
-			return g.calls.Call(ctx, addr, id, callProbe, nil)
+			return g.calls.Call(ctx, addr, id, rpc.KindProbe, nil)
 		}
 		return
 	case g.cfg.Port == nil:
@@ -65,7 +45,7 @@ func (g *Group) openPort() {
 		Self:      func() port.Identity { return port.Identity{Cluster: g.cluster(), ID: string(g.id)} },
 		Serve:     g.serveCall,
 		Lost:      g.suspect,
-		Version1:  port.Version1{Probe: callProbe, Check: checkVersion1, Locate: g.locate, Ambiguous: callForward},
+		Version1:  port.Version1{Probe: rpc.KindProbe, Check: checkVersion1, Locate: g.locate, Ambiguous: rpc.KindForward},
 		MaxFrame:  mostForwarded,
 		Log:       g.log,
 
@@ -111,35 +91,18 @@ func (g *Group) Tell(message []byte) {
 	}
 	for _, s := range g.config().Servers {
 		if s.ID != g.id {
-			g.calls.Go(g.addressOf(s), string(s.ID), callMessage, message, func([]byte, error) {})
+			g.calls.Go(g.addressOf(s), string(s.ID), rpc.KindMessage, message, func([]byte, error) {})
 		}
 	}
 	g.eachSiblingNode(func(_ int, n *store.ClusterNode) {
-		g.siblings.Go(n.Addr, n.ServerID, callMessage, message, func([]byte, error) {})
+		g.siblings.Go(n.Addr, n.ServerID, rpc.KindMessage, message, func([]byte, error) {})
 	})
 }
 
 // ask calls another node and reads its answer. An empty answer leaves answer unchanged. to is the ID of the
 // node, or empty for any node at addr. If question is nil, there is no payload.
 func (g *Group) ask(ctx context.Context, addr, to string, kind uint8, question, answer any) error {
-	return askBy(ctx, g.calls, addr, to, kind, question, answer)
-}
-
-func askBy(ctx context.Context, calls Calls, addr, to string, kind uint8, question, answer any) (err error) {
-	var b []byte
-	if question != nil {
-		if b, err = json.Marshal(question); err != nil {
-			return err
-		}
-	}
-	b, err = calls.Call(ctx, addr, to, kind, b)
-	if err != nil || len(b) == 0 {
-		return err
-	}
-	if err := json.Unmarshal(b, answer); err != nil {
-		return fmt.Errorf("the answer from %s cannot be read: %w", addr, err)
-	}
-	return nil
+	return rpc.CallJSON(ctx, g.calls, addr, to, kind, question, answer)
 }
 
 // askLeader asks a leader to do something. If it refuses, the error is an *adminError.
@@ -173,25 +136,25 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 		}
 	}
 	switch kind {
-	case callForward:
+	case rpc.KindForward:
 		g.runForwarded(payload, reply)
-	case callProbe:
+	case rpc.KindProbe:
 		answer(g.describe())
-	case callPoll:
+	case rpc.KindPoll:
 		answer(g.answerPoll(payload))
-	case callClock:
+	case rpc.KindClock:
 		later(func(context.Context) { answer(g.reading()) }) // it waits for the apply lock
-	case callJoin:
+	case rpc.KindJoin:
 		later(func(ctx context.Context) {
 			answerError(rpc.Decode(payload, func(r joinRequest) error { return g.addNode(ctx, r) }))
 		})
-	case callReport:
+	case rpc.KindReport:
 		later(func(ctx context.Context) { answer(g.takeReport(ctx, payload)) })
-	case callAdmin:
+	case rpc.KindAdmin:
 		later(func(ctx context.Context) {
 			answerError(rpc.Decode(payload, func(c command) error { return g.execute(ctx, c) }))
 		})
-	case callIndex:
+	case rpc.KindIndex:
 		later(func(context.Context) {
 			i, err := g.answeredIndex()
 			if err != nil {
@@ -200,7 +163,7 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 			}
 			reply(binary.BigEndian.AppendUint64(nil, i))
 		})
-	case callCounts:
+	case rpc.KindCounts:
 		later(func(context.Context) {
 			var q store.Query
 			if err := json.Unmarshal(payload, &q); err != nil {
@@ -210,17 +173,17 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 			c := g.ownCounts(&q)
 			answer(countsReply{&c})
 		})
-	case callShard:
+	case rpc.KindShard:
 		if g.cfg.Slots == nil || g.cfg.CrossSlot == nil { // not siblings, which is set after the port has opened
 			answer(shard.Response{Error: &adminError{Text: "this node cannot be a shard"}})
 			break
 		}
 		later(func(ctx context.Context) { answer(g.shards.Serve(ctx, payload)) })
-	case callMaxMemory:
+	case rpc.KindMaxMemory:
 		answerError(rpc.Decode(payload, g.takeMaxMemory))
-	case callPeer:
+	case rpc.KindPeer:
 		later(func(ctx context.Context) { reply(g.cfg.Peers.serve(ctx, payload)) })
-	case callMessage:
+	case rpc.KindMessage:
 		if g.cfg.Heard != nil {
 			g.cfg.Heard(payload)
 		}

@@ -53,8 +53,8 @@ func (t *transport) appendInParts(id raft.ServerID, target raft.ServerAddress, a
 func (t *transport) awaitPeer(id raft.ServerID, heartbeat *raft.AppendEntriesRequest) {
 	g := t.g
 	for g.ctx.Err() == nil && g.isReady() && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == heartbeat.Term {
-		peer, err := g.member(string(id))
-		if err != nil || t.append(id, peer.Address, heartbeat, new(raft.AppendEntriesResponse)) == nil {
+		follower, err := g.member(string(id))
+		if err != nil || t.append(id, follower.Address, heartbeat, new(raft.AppendEntriesResponse)) == nil {
 			return
 		}
 		select {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -127,7 +129,7 @@ func startTime(own reading, others []reading) (now int64, ahead time.Duration) {
 func (g *Group) leaderClock(ctx context.Context, term uint64) (*leaderClock, error) {
 	c := &leaderClock{frozen: &g.frozen, wall: g.cfg.Now}
 	config := g.config()
-	need := len(voters(config))/2 + 1
+	need := len(peer.Voters(config))/2 + 1
 	var samples []sample
 	for len(samples)+1 < need {
 		if ctx.Err() != nil || g.raft.CurrentTerm() != term || g.raft.State() != raft.Leader {
@@ -178,7 +180,7 @@ func (g *Group) askClocks(ctx context.Context, config raft.Configuration, enough
 			continue
 		}
 		asked++
-		g.calls.Go(g.addressOf(s), string(s.ID), callClock, nil, func(b []byte, err error) {
+		g.calls.Go(g.addressOf(s), string(s.ID), rpc.KindClock, nil, func(b []byte, err error) {
 			var r *reading
 			if err != nil || json.Unmarshal(b, &r) != nil || r == nil {
 				answers <- nil

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
 // acks remembers when each node last answered this leader, and when the request was sent.
@@ -155,7 +157,7 @@ func (g *Group) confirm(ctx context.Context, term uint64, since time.Time) bool 
 		if g.bug == bugVerifyLeader {
 			return g.raft.VerifyLeader().Error() == nil
 		}
-		ok, news := g.acks.majority(voters(g.config()), g.id, term, since)
+		ok, news := g.acks.majority(peer.Voters(g.config()), g.id, term, since)
 		if ok {
 			return g.raft.CurrentTerm() == term
 		}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -20,7 +22,7 @@ const (
 	countsPause  = 5 * time.Second
 )
 
-// countsReply is the answer to callCounts. Nodes that do not know this call send an adminError, which has
+// countsReply is the answer to rpc.KindCounts. Nodes that do not know this call send an adminError, which has
 // no Counts.
 type countsReply struct{ Counts *store.NodeCounts }
 
@@ -88,13 +90,13 @@ func (g *Group) ownCounts(q *store.Query) store.NodeCounts {
 // countsOf asks another node.
 func (g *Group) countsOf(ctx context.Context, calls Calls, id, addr string, q *store.Query) store.NodeCounts {
 	missing := func(why string) store.NodeCounts {
-		return store.NodeCounts{Node: nodeOf(id), Err: errors.New(why)}
+		return store.NodeCounts{Node: identity.NodeName(id), Err: errors.New(why)}
 	}
 	if at, ok := g.unanswered.Load(raft.ServerID(id)); ok && time.Since(at.(time.Time)) < countsPause {
 		return missing(whySilent)
 	}
 	var reply countsReply
-	err := askBy(ctx, calls, addr, id, callCounts, q, &reply)
+	err := rpc.CallJSON(ctx, calls, addr, id, rpc.KindCounts, q, &reply)
 	switch {
 	case err == nil && reply.Counts != nil:
 		return *reply.Counts

@@ -8,18 +8,20 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// faultyCalls changes what happens to callCounts on its way to node n1.
+// faultyCalls changes what happens to rpc.KindCounts on its way to node n1.
 type faultyCalls struct {
 	Calls
 	older, hangs *atomic.Bool // n1 runs a version that does not know the call; it never answers
 }
 
 func (c faultyCalls) Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error) {
-	if kind == callCounts && nodeOf(to) == "n1" {
+	if kind == rpc.KindCounts && identity.NodeName(to) == "n1" {
 		if c.hangs.Load() {
 			<-ctx.Done()
 			return nil, port.ErrLost

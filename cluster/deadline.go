@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -41,8 +43,8 @@ func (d *decider) probe() {
 	if d.calls == nil || !d.probing.CompareAndSwap(false, true) {
 		return
 	}
-	d.calls.Go(d.addr, d.id, callProbe, nil, func(reply []byte, err error) {
-		var n nodeInfo
+	d.calls.Go(d.addr, d.id, rpc.KindProbe, nil, func(reply []byte, err error) {
+		var n peer.Info
 		if err == nil && json.Unmarshal(reply, &n) == nil && n.Leader == d.id {
 			d.noteProgress()
 		}

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
 const (
@@ -115,8 +118,8 @@ func (r *reconciler) claim(ctx context.Context) {
 	case g.stopping.Load():
 	case g.membership.removed.Load():
 		found, _ := g.probe(g.knownAddrs())
-		found = slices.DeleteFunc(found, func(n nodeInfo) bool { return n.Cluster != g.cluster() || n.ID == string(g.id) })
-		if leader, addr := leaderAmong(found); leader != "" {
+		found = slices.DeleteFunc(found, func(n peer.Info) bool { return n.Cluster != g.cluster() || n.ID == string(g.id) })
+		if leader, addr := peer.FindLeader(found); leader != "" {
 			if err := g.askToJoin(ctx, addr, leader); err != nil {
 				g.noteTrouble("the leader has not taken it in again: " + err.Error())
 			}
@@ -140,19 +143,19 @@ func (r *reconciler) shrink(ctx context.Context, list []string, config raft.Conf
 		return "these listed nodes have not joined: " + strings.Join(absent, ", ")
 	}
 	agreeing := r.agreeing(list, config)
-	all := voters(config)
+	all := peer.Voters(config)
 	if n := len(slices.DeleteFunc(slices.Clone(all), func(id raft.ServerID) bool { return !agreeing[id] })); 2*n <= len(all) {
 		return fmt.Sprintf("only %d of the %d voters have the leader's list", n, len(all))
 	}
 	joining := slices.IndexFunc(config.Servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter && !slices.Contains(surplus, s) })
 	for _, s := range surplus {
-		node := nodeOf(string(s.ID))
+		node := identity.NodeName(string(s.ID))
 		var err error
 		switch {
 		case !agreeing[s.ID] && !g.silent(s.ID): // it may have the newer list, and clients
 			err = refuse("%s runs, and has another list", node)
 		case s.Suffrage == raft.Voter && joining >= 0:
-			err = refuse("%s has no vote yet", nodeOf(string(config.Servers[joining].ID)))
+			err = refuse("%s has no vote yet", identity.NodeName(string(config.Servers[joining].ID)))
 		case s.ID == g.id:
 			err = r.handOver(ctx, config, surplus)
 		default:
@@ -206,8 +209,8 @@ func (r *reconciler) noteDrift(config raft.Configuration, absent []string, surpl
 		differences = append(differences, addr+" is listed, but no member")
 	}
 	for _, s := range config.Servers {
-		if node := nodeOf(string(s.ID)); slices.Contains(surplus, s) {
-			differences = append(differences, fmt.Sprintf("%s at %s is a member, but not listed", node, hostOf(string(s.Address))))
+		if node := identity.NodeName(string(s.ID)); slices.Contains(surplus, s) {
+			differences = append(differences, fmt.Sprintf("%s at %s is a member, but not listed", node, peer.TrimID(string(s.Address))))
 		} else if s.Suffrage != raft.Voter {
 			differences = append(differences, node+" is listed, but has no vote")
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
@@ -134,7 +135,7 @@ func (d *staleDenials) leased(term uint64, now time.Time) bool {
 	if l := d.lease.Load(); l != nil && l.term == term && (l.holds(now, length) || g.bug == bugNoLease) {
 		return true
 	}
-	l := lease{term, g.acks.majoritySince(voters(g.config()), g.id, term, now)}
+	l := lease{term, g.acks.majoritySince(peer.Voters(g.config()), g.id, term, now)}
 	if !l.holds(now, length) {
 		return false
 	}

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/identity"
 )
 
 // Raft assumes that no node forgets what it has acknowledged. A node that is restored from an image of its disk does,
@@ -90,13 +92,13 @@ func (f *forkGuard) truncate(from uint64, do func() error) error {
 // condemn fails a node whose disk is wrong, and keeps it from starting with that disk.
 func (f *forkGuard) condemn(index uint64) {
 	why := fmt.Sprintf("%s (entry %d): %s", causeDiverged, index, cureByWipe)
-	_ = f.g.disk.Set(keyDiverged, mark(why)) // an error has failed the node
+	_ = f.g.disk.Set(identity.KeyDiverged, identity.EncodeMark(why)) // an error has failed the node
 	f.g.fatal(errors.New(why))
 }
 
 // check returns an error if the node was condemned in an earlier run.
 func (f *forkGuard) check() error {
-	why, err := getMark(f.g.cfg.Log, keyDiverged)
+	why, err := identity.ReadMark(f.g.cfg.Log, identity.KeyDiverged)
 	if why != "" {
 		return fmt.Errorf("the state in %s cannot be used: %s", f.g.cfg.Dir, why)
 	}

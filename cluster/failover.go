@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
@@ -19,7 +20,7 @@ import (
 
 // failover is what a node knows about the loss of its leader.
 type failover struct {
-	probe     func(ctx context.Context, addr, id string) ([]byte, error) // callProbe on a new connection
+	probe     func(ctx context.Context, addr, id string) ([]byte, error) // rpc.KindProbe on a new connection
 	suspected chan struct{}                                              // the leader should be probed
 	changed   chan struct{}                                              // Raft has news, or another voter misses the leader
 	stalled   atomic.Uint64                                              // the term whose leader has stopped responding
@@ -81,7 +82,7 @@ func (g *Group) probeLeader() {
 	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.ElectionTimeout/4)
 	defer cancel()
 	reply, err := g.failover.probe(ctx, leader.addr, string(leader.peer))
-	var n nodeInfo
+	var n peer.Info
 	if errors.Is(err, port.ErrDown) || (err == nil && json.Unmarshal(reply, &n) == nil && n.Leader == "") {
 		g.failover.mu.Lock()
 		g.failover.down = begun

@@ -3,9 +3,9 @@ package cluster
 import (
 	"encoding/binary"
 	"errors"
-	"strings"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -37,7 +37,7 @@ func (g *Group) send(t *ticket, to remote, leader route) {
 	t.waitFor(d)
 	t.effects = true // we cannot know yet
 	t.state.Store(pending)
-	to.calls.Go(to.addr, to.id, callForward, payload, func(reply []byte, err error) {
+	to.calls.Go(to.addr, to.id, rpc.KindForward, payload, func(reply []byte, err error) {
 		if err != nil && shard != 0 {
 			g.shards.Suspect(shard)
 		} else if err == nil && len(reply) > 0 && store.Outcome(reply[0]) == store.Decided {
@@ -142,10 +142,4 @@ func (g *Group) runForwarded(payload []byte, reply func([]byte)) {
 	t := g.newTicket(b)
 	t.relayed, t.revision = true, revision
 	g.enter(t)
-}
-
-// hostOf is the address without the ID that Raft's transport carries with it.
-func hostOf(addr string) string {
-	host, _, _ := strings.Cut(addr, "#")
-	return host
 }

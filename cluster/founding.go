@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"fmt"
+
+	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
 // CheckFounders returns nil if a node with a state could bootstrap a cluster with the nodes of p.Join: all of them
@@ -11,7 +13,7 @@ func CheckFounders(ctx context.Context, p PortConfig) error {
 	calls := openCaller(p.ClientTLS, p.Dial)
 	defer calls.Close()
 	for _, addr := range p.Join {
-		switch n, err := probeBy(ctx, calls, addr, ""); {
+		switch n, err := peer.Probe(ctx, calls, addr, ""); {
 		case err != nil:
 			return fmt.Errorf("%s does not answer yet: %w", addr, err)
 		case n.Cluster != "" || n.Import:

@@ -20,6 +20,13 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
+// Keys of a node's identity in the stable store, for tests that prepare or copy a disk.
+var (
+	keyNode        = []byte("stint/node")
+	keyIncarnation = []byte("stint/incarnation")
+	keyCluster     = []byte("stint/cluster")
+)
+
 // memLog is a log in memory.
 type memLog struct {
 	*raft.InmemStore

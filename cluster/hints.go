@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
@@ -38,7 +39,7 @@ type storedHints []port.Hint
 
 // load passes the hints of the last run to the port. Without them, the node only has to wait for DNS.
 func (s *storedHints) load(g *Group) {
-	text, err := getMark(g.disk, keyHints)
+	text, err := identity.ReadMark(g.disk, keyHints)
 	if text != "" {
 		err = json.Unmarshal([]byte(text), s)
 	}
@@ -56,6 +57,6 @@ func (s *storedHints) save(g *Group) {
 		return
 	}
 	text, _ := json.Marshal(hints)
-	_ = g.disk.Set(keyHints, mark(string(text))) // an error has failed the node
+	_ = g.disk.Set(keyHints, identity.EncodeMark(string(text))) // an error has failed the node
 	*s = hints
 }

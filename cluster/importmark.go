@@ -4,12 +4,17 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/identity"
 )
+
+// keyImport is "begun" in the stable store from the bootstrap until the state of ImportFile is applied.
+var keyImport = []byte("stint/import")
 
 // checkImportMark compares the ImportFile with the mark keyImport, which stands from a cluster's bootstrap to the end of
 // its import. It returns an error if the start would replace the node's state, or begin without the imported one.
 func checkImportMark(cfg *Config, member, hasFile bool) error {
-	mark, err := getString(cfg.Log, keyImport)
+	mark, err := identity.ReadString(cfg.Log, keyImport)
 	if err != nil {
 		return err
 	}

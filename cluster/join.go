@@ -13,6 +13,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
 // PortConfig is what a node needs to meet others.
@@ -46,7 +50,6 @@ type PortConfig struct {
 }
 
 const (
-	probeTimeout = 2 * time.Second
 	joinEvery    = 250 * time.Millisecond // a node without a cluster looks for one this often
 	joinLogEvery = 10 * time.Second       // and logs this often why it has none
 )
@@ -101,7 +104,7 @@ func (g *Group) bootstrap(servers []raft.Server) error {
 	if err != nil {
 		return fmt.Errorf("found a cluster: %w", err)
 	}
-	return g.setCluster(randomID()) // last: resumeFounding relies on it
+	return g.setCluster(identity.RandomID()) // last: resumeFounding relies on it
 }
 
 // resumeFounding continues a bootstrap that a crash has interrupted. It returns false if the members were not
@@ -112,7 +115,7 @@ func (g *Group) resumeFounding() (founded bool, err error) {
 		return false, fmt.Errorf("read the log of Raft: %w", err)
 	}
 	if last > 0 {
-		return true, g.setCluster(randomID())
+		return true, g.setCluster(identity.RandomID())
 	}
 	// BootstrapCluster writes the term first, and refuses a folder that has one.
 	if err := g.cfg.Log.SetUint64([]byte(keyTerm), 0); err != nil {
@@ -156,9 +159,9 @@ func (g *Group) tryToJoin() (joined bool, why string, err error) {
 	found, missing := g.probe(join)
 	g.absence.note(found, missing, join, len(missing)) // one that is merely unreachable may serve, or be a single server
 	g.restoreWait.observe(found)
-	members := slices.DeleteFunc(slices.Clone(found), func(n nodeInfo) bool { return !n.Member })
+	members := slices.DeleteFunc(slices.Clone(found), func(n peer.Info) bool { return !n.Member })
 	for _, n := range members {
-		if n.lists(string(g.id)) && !g.hasImport() { // as the leader, it would replace the cluster's state with its own
+		if n.HasMember(string(g.id)) && !g.hasImport() { // as the leader, it would replace the cluster's state with its own
 			return true, "", g.setCluster(n.Cluster)
 		}
 	}
@@ -172,7 +175,7 @@ func (g *Group) tryToJoin() (joined bool, why string, err error) {
 		}
 		return false, "", errors.New(why)
 	case len(members) > 0:
-		leader, addr := leaderAmong(members)
+		leader, addr := peer.FindLeader(members)
 		if leader == "" {
 			return false, "the cluster has no leader now", nil
 		}
@@ -200,12 +203,12 @@ type joinRequest struct {
 }
 
 func (g *Group) askToJoin(ctx context.Context, addr, leader string) error {
-	return g.askLeader(ctx, addr, leader, callJoin, joinRequest{string(g.id), g.cfg.NodeID, g.addr(), formatLevel(), "strict"})
+	return g.askLeader(ctx, addr, leader, rpc.KindJoin, joinRequest{string(g.id), g.cfg.NodeID, g.addr(), formatLevel(), "strict"})
 }
 
 // foundCluster starts a cluster with the nodes that were found, if that is this node's task: it is the first
 // of --join, or has a state for the cluster.
-func (g *Group) foundCluster(found []nodeInfo) (founded bool, why string, err error) {
+func (g *Group) foundCluster(found []peer.Info) (founded bool, why string, err error) {
 	own := g.describe()
 	if len(own.Join) != own.Expect {
 		return false, fmt.Sprintf("--join lists %d addresses, and --bootstrap-expect is %d", len(own.Join), own.Expect), nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -36,7 +37,7 @@ func OpenLookout(node string, p PortConfig, log *slog.Logger) *Lookout {
 	l.port = port.Open(port.Options{
 		Listener: p.Listener, ServerTLS: p.ServerTLS, ClientTLS: p.ClientTLS, GetClientTLS: p.GetClientTLS, Dial: p.Dial,
 		Self: func() port.Identity { return self }, Single: true, Misdirected: l.rivals.noteCaller,
-		Version1: port.Version1{Probe: callProbe, Check: checkVersion1}, MaxFrame: mostForwarded, Log: slog.New(slog.DiscardHandler),
+		Version1: port.Version1{Probe: rpc.KindProbe, Check: checkVersion1}, MaxFrame: mostForwarded, Log: slog.New(slog.DiscardHandler),
 	})
 	own := func() side {
 		// Without a cluster, so that other single servers are rivals too.

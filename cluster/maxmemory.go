@@ -3,6 +3,9 @@ package cluster
 import (
 	"context"
 	"sync"
+
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
 // ShareMaxMemory sets the memory limit of the other members, in bytes. Only the leader's limit refuses keys, and any
@@ -18,12 +21,12 @@ func (g *Group) ShareMaxMemory(bytes int64) error {
 	tell := func(addr, id string) error {
 		ctx, cancel := context.WithTimeout(g.ctx, countsWithin)
 		defer cancel()
-		return g.askLeader(ctx, addr, id, callMaxMemory, bytes)
+		return g.askLeader(ctx, addr, id, rpc.KindMaxMemory, bytes)
 	}
 	leader := g.leader()
 	if leader.peer != "" {
 		if err := tell(leader.addr, string(leader.peer)); err != nil {
-			return refuse("the leader, %s, enforces this limit and has not confirmed it: send the command there; RAFT LEADER has its address: %v", nodeOf(string(leader.peer)), err)
+			return refuse("the leader, %s, enforces this limit and has not confirmed it: send the command there; RAFT LEADER has its address: %v", identity.NodeName(string(leader.peer)), err)
 		}
 	}
 	var told sync.WaitGroup
@@ -33,7 +36,7 @@ func (g *Group) ShareMaxMemory(bytes int64) error {
 		}
 		told.Go(func() {
 			if err := tell(g.addressOf(s), string(s.ID)); err != nil {
-				g.log.Warn("a node has not confirmed the new maxmemory: set it there, or its own applies when it leads", "node", nodeOf(string(s.ID)), "error", err)
+				g.log.Warn("a node has not confirmed the new maxmemory: set it there, or its own applies when it leads", "node", identity.NodeName(string(s.ID)), "error", err)
 			}
 		})
 	}
@@ -41,7 +44,7 @@ func (g *Group) ShareMaxMemory(bytes int64) error {
 	return nil
 }
 
-// takeMaxMemory serves callMaxMemory.
+// takeMaxMemory serves rpc.KindMaxMemory.
 func (g *Group) takeMaxMemory(bytes int64) error {
 	if bytes < 0 {
 		return refuse("%d is no memory limit", bytes)

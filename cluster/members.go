@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -28,22 +30,12 @@ func (g *Group) config() raft.Configuration { return g.raft.GetConfiguration().C
 func (g *Group) member(id string) (raft.Server, error) {
 	var names []string
 	for _, s := range g.config().Servers {
-		if string(s.ID) == id || nodeOf(string(s.ID)) == id {
+		if string(s.ID) == id || identity.NodeName(string(s.ID)) == id {
 			return s, nil
 		}
-		names = append(names, nodeOf(string(s.ID)))
+		names = append(names, identity.NodeName(string(s.ID)))
 	}
 	return raft.Server{}, refuse("the cluster has no node %q: its nodes are %s", id, strings.Join(names, ", "))
-}
-
-// voters lists who votes in a configuration.
-func voters(c raft.Configuration) (ids []raft.ServerID) {
-	for _, s := range c.Servers {
-		if s.Suffrage == raft.Voter {
-			ids = append(ids, s.ID)
-		}
-	}
-	return ids
 }
 
 // change changes the members, unless the configuration is no longer config. A decision on an old one could
@@ -72,7 +64,7 @@ func (g *Group) change(config raft.Configuration, to raft.ConfigurationChangeCom
 func (g *Group) hold(ctx context.Context, id raft.ServerID, on bool) error {
 	m, ok := g.state.View().Members[string(id)]
 	if !ok {
-		m = state.Member{ID: string(id), Node: nodeOf(string(id)), MaxLevel: 1}
+		m = state.Member{ID: string(id), Node: identity.NodeName(string(id)), MaxLevel: 1}
 	}
 	if m.Hold == on {
 		return nil
@@ -124,9 +116,9 @@ func (g *Group) promote(config raft.Configuration, v state.View, keptUp map[raft
 				continue
 			}
 			if err := g.change(config, raft.AddVoter, s.ID, s.Address); err != nil {
-				g.log.Warn("a node that has caught up could not be made a voter; it is tried again", "node", nodeOf(string(s.ID)), "error", err)
+				g.log.Warn("a node that has caught up could not be made a voter; it is tried again", "node", identity.NodeName(string(s.ID)), "error", err)
 			} else {
-				g.log.Info("a node has caught up and votes from now on", "node", nodeOf(string(s.ID)))
+				g.log.Info("a node has caught up and votes from now on", "node", identity.NodeName(string(s.ID)))
 			}
 			return false
 		}
@@ -149,7 +141,7 @@ func (g *Group) isLeaving(s raft.Server) bool {
 func (g *Group) forgetMembers(ctx context.Context, config raft.Configuration, v state.View) bool {
 	present := map[string]bool{} // IDs and names
 	for _, s := range config.Servers {
-		present[string(s.ID)], present[nodeOf(string(s.ID))] = true, true
+		present[string(s.ID)], present[identity.NodeName(string(s.ID))] = true, true
 	}
 	for id, m := range v.Members {
 		if !present[id] && id != string(g.id) && (!m.Replaced || present[m.Node]) && g.propose(ctx, state.ForgetMember, id) != nil {
@@ -197,10 +189,10 @@ func (g *Group) addNode(ctx context.Context, r joinRequest) error {
 		switch {
 		case string(s.ID) == r.ID:
 			return g.relocate(ctx, s, r.Addr)
-		case nodeOf(string(s.ID)) == r.Node:
+		case identity.NodeName(string(s.ID)) == r.Node:
 			old = &s
 		case string(s.Address) == r.Addr:
-			return refuse("the address %s belongs to node %s", r.Addr, nodeOf(string(s.ID)))
+			return refuse("the address %s belongs to node %s", r.Addr, identity.NodeName(string(s.ID)))
 		}
 	}
 	if old != nil {
@@ -223,7 +215,7 @@ func (g *Group) addNode(ctx context.Context, r joinRequest) error {
 // removeWiped removes a node that comes back with an empty folder. The new node does not know how the old one
 // has voted, so the old one must leave first, and its vote with it.
 func (g *Group) removeWiped(ctx context.Context, s raft.Server, m state.Member) error {
-	node, config := nodeOf(string(s.ID)), g.config()
+	node, config := identity.NodeName(string(s.ID)), g.config()
 	if !g.silent(s.ID) {
 		return refuse("there is a node %s already, at %s, and it is alive: give the new one another --node-id", node, s.Address)
 	}
@@ -244,7 +236,7 @@ func (g *Group) relocate(ctx context.Context, s raft.Server, addr string) error 
 		g.moved.Delete(s.ID)
 		return nil
 	}
-	node := nodeOf(string(s.ID))
+	node := identity.NodeName(string(s.ID))
 	if s.ID != g.id {
 		if _, err := g.probeNode(ctx, addr, s.ID); err != nil {
 			return refuse("the leader does not reach node %s at %s: is --raft-advertise right, and the port open? %v", node, addr, err)
@@ -260,7 +252,7 @@ func (g *Group) relocate(ctx context.Context, s raft.Server, addr string) error 
 			continue
 		}
 		if g.addressOf(other) == addr && !g.silent(other.ID) {
-			return refuse("the address %s belongs to node %s", addr, nodeOf(string(other.ID)))
+			return refuse("the address %s belongs to node %s", addr, identity.NodeName(string(other.ID)))
 		}
 		if err := g.setAddress(other.ID, "unknown#"+string(other.ID)); err != nil { // until it reports its address
 			return err
@@ -270,7 +262,7 @@ func (g *Group) relocate(ctx context.Context, s raft.Server, addr string) error 
 		return err
 	}
 	g.moved.Delete(s.ID)
-	g.log.Info("a node has another address", "node", node, "addr", addr, "before", hostOf(string(s.Address)))
+	g.log.Info("a node has another address", "node", node, "addr", addr, "before", peer.TrimID(string(s.Address)))
 	return nil
 }
 
@@ -288,7 +280,7 @@ func (g *Group) addressOf(s raft.Server) string {
 	if addr, ok := g.moved.Load(s.ID); ok {
 		return addr.(string)
 	}
-	return hostOf(string(s.Address))
+	return peer.TrimID(string(s.Address))
 }
 
 // self is what this node tells the others about itself.

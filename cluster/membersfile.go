@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
 // maxDeclared bounds a members file: each address is probed, and a Raft group is slow long before that.
@@ -25,7 +25,7 @@ func ParseMembers(text []byte) (addrs []string, err error) {
 			part, _, _ = bytes.Cut(part, []byte("#"))
 			for addr := range strings.FieldsFuncSeq(string(part), separates) {
 				switch {
-				case !isRaftAddr(addr):
+				case !peer.IsRaftAddr(addr):
 					return nil, fmt.Errorf("line %d: %.80q is not an address: want the host:port of a node's --raft-advertise, like 10.0.0.1:7390", number, addr)
 				case slices.Contains(addrs, addr):
 					return nil, fmt.Errorf("line %d: %s is listed twice", number, addr)
@@ -41,16 +41,4 @@ func ParseMembers(text []byte) (addrs []string, err error) {
 	}
 	slices.Sort(addrs)
 	return addrs, nil
-}
-
-func isRaftAddr(addr string) bool {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil || host == "" || len(host) > 253 {
-		return false
-	}
-	n, err := strconv.ParseUint(port, 10, 16)
-	foreign := func(c rune) bool {
-		return c > unicode.MaxASCII || (!unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune(".-_:%", c))
-	}
-	return err == nil && n > 0 && port == strconv.FormatUint(n, 10) && !strings.ContainsFunc(host, foreign)
 }

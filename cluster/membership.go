@@ -8,7 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -44,7 +45,7 @@ type membership struct {
 }
 
 func (m *membership) load(log raft.StableStore) error {
-	removed, err := getMark(log, keyRemoved)
+	removed, err := identity.ReadMark(log, identity.KeyRemoved)
 	m.removed.Store(removed != "")
 	return err
 }
@@ -68,9 +69,9 @@ func (m *membership) watch(g *Group) {
 			m.removed.Store(removed)
 			var value []byte
 			if removed {
-				value = mark("removed")
+				value = identity.EncodeMark("removed")
 			}
-			_ = g.disk.Set(keyRemoved, value) // an error has failed the node
+			_ = g.disk.Set(identity.KeyRemoved, value) // an error has failed the node
 			g.signalChange()
 		}
 	}
@@ -86,7 +87,7 @@ func (m *membership) verdict(g *Group, r route) (removed, known bool) {
 	if r.addr != "" {
 		addrs = append(addrs, r.addr)
 	}
-	foreign := func(n nodeInfo) bool { return n.Cluster != g.cluster() || n.ID == string(g.id) }
+	foreign := func(n peer.Info) bool { return n.Cluster != g.cluster() || n.ID == string(g.id) }
 	found, failed := g.probe(addrs)
 	found = slices.DeleteFunc(found, foreign)
 	var expected []string // no rollout brings back a voter that is not listed
@@ -96,20 +97,15 @@ func (m *membership) verdict(g *Group, r route) (removed, known bool) {
 			expected = append(expected, string(s.Address))
 		}
 	}
-	g.absence.note(found, failed, expected, (len(voters(config))+1)/2)
-	if _, addr := leaderAmong(found); addr != "" && !slices.Contains(addrs, addr) {
+	g.absence.note(found, failed, expected, (len(peer.Voters(config))+1)/2)
+	if _, addr := peer.FindLeader(found); addr != "" && !slices.Contains(addrs, addr) {
 		found, _ = g.probe([]string{addr})
 	}
-	listsThis := func(n nodeInfo) bool { return n.lists(string(g.id)) }
-	leaders := slices.DeleteFunc(found, func(n nodeInfo) bool { return foreign(n) || n.Leader != n.ID || !n.lists(n.ID) })
+	listsThis := func(n peer.Info) bool { return n.HasMember(string(g.id)) }
+	leaders := slices.DeleteFunc(found, func(n peer.Info) bool { return foreign(n) || n.Leader != n.ID || !n.HasMember(n.ID) })
 	if len(leaders) > 0 {
 		return !slices.ContainsFunc(leaders, listsThis), true
 	}
 	_, wasMember := g.state.View().Members[string(g.id)]
 	return true, wasMember && !listsThis(g.describe())
-}
-
-// lists reports whether the node's newest configuration has the member with this ID.
-func (n nodeInfo) lists(id string) bool {
-	return slices.ContainsFunc(n.Servers, func(s state.Server) bool { return s.ID == id })
 }

@@ -46,19 +46,3 @@ func TestAFollowerThatLagsExcludesNoNewMember(t *testing.T) {
 		}
 	})
 }
-
-func TestMarksHaveAVersion(t *testing.T) {
-	if got := string(mark("why")); got != "\x01why" {
-		t.Errorf("a mark is stored as %q", got)
-	}
-	for value, want := range map[string]struct {
-		text    string
-		refused bool
-	}{"": {}, "\x01why": {text: "why"}, "\x02why": {refused: true}} {
-		log := newMemLog()
-		_ = log.Set(keyRemoved, []byte(value))
-		if text, err := getMark(log, keyRemoved); text != want.text || (err != nil) != want.refused {
-			t.Errorf("%q: %q, %v", value, text, err)
-		}
-	}
-}

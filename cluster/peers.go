@@ -7,7 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -77,7 +79,7 @@ func (p *Peers) Shards() (all []store.Shard, self string) {
 	for _, s := range g.config().Servers {
 		id := string(s.ID)
 		own.Nodes = append(own.Nodes, store.ClusterNode{
-			NodeID: nodeOf(id), ServerID: id, Addr: g.addressOf(s), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader,
+			NodeID: identity.NodeName(id), ServerID: id, Addr: g.addressOf(s), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader,
 		})
 	}
 	return append(all, own), string(g.id)
@@ -93,7 +95,7 @@ func (p *Peers) Call(ctx context.Context, to store.ClusterNode, request []byte) 
 	if calls == nil {
 		return nil, false, errors.New("this node has no Raft port")
 	}
-	reply, err = calls.Call(ctx, to.Addr, to.ServerID, callPeer, request)
+	reply, err = calls.Call(ctx, to.Addr, to.ServerID, rpc.KindPeer, request)
 	return reply, !errors.Is(err, port.ErrNotSent), err
 }
 

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
 // A voter that misses the leader polls the others. If a quorum misses it too, the one with the newest log sends
@@ -137,7 +140,7 @@ func (g *Group) standIfAgreed() {
 // candidates that have not heard of each other would split the vote.
 func (g *Group) poll(own ballot) (won bool) {
 	config := g.config()
-	all := voters(config)
+	all := peer.Voters(config)
 	if !slices.Contains(all, g.id) {
 		return false
 	}
@@ -148,7 +151,7 @@ func (g *Group) poll(own ballot) (won bool) {
 			continue
 		}
 		asked++
-		g.calls.Go(g.addressOf(s), string(s.ID), callPoll, request, func(reply []byte, err error) {
+		g.calls.Go(g.addressOf(s), string(s.ID), rpc.KindPoll, request, func(reply []byte, err error) {
 			var b ballot
 			if err != nil || json.Unmarshal(reply, &b) != nil {
 				b = ballot{}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -149,7 +150,7 @@ func TestAnInvalidPeersFileLeavesNoRequest(t *testing.T) {
 		n.takeAndCut(1)
 		n.putFile(recoverFile, fmt.Appendf(nil, `[{"id": %q, "address": "a:1"}, {"id": "other", "address": "a:1"}]`, n.id))
 		err := n.wantNoStart(n.cfg)
-		if request, _ := getMark(n.log, keyRecovery); !errors.Is(err, errPeers) || request != "" {
+		if request, _ := identity.ReadMark(n.log, keyRecovery); !errors.Is(err, errPeers) || request != "" {
 			t.Errorf("the start says %v, and leaves the request %q", err, request)
 		}
 	})

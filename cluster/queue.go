@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -258,7 +259,7 @@ func (g *Group) updateRoute() {
 	g.mu.Lock()
 	r := route{self: g.term.Load() != 0}
 	if addr, id := g.raft.LeaderWithID(); !r.self && id != g.id {
-		r.peer, r.addr = id, hostOf(string(addr))
+		r.peer, r.addr = id, peer.TrimID(string(addr))
 	}
 	if g.route == r {
 		g.mu.Unlock()

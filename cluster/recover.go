@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 )
@@ -25,8 +26,8 @@ const recoverFile = "RECOVER-LOST-QUORUM.json"
 
 var errPeers = errors.New("the peers file cannot be used")
 
-// peer is a node that a recovery keeps.
-type peer struct {
+// survivor is a node that a recovery keeps.
+type survivor struct {
 	ID      string `json:"id"`      // of Raft: RAFT SERVER LIST and the log show it
 	Address string `json:"address"` // of its Raft port
 }
@@ -50,7 +51,7 @@ func (g *Group) requestRecoveryByFile() error {
 	if err != nil {
 		return fmt.Errorf("read the peers file: %w", err)
 	}
-	var peers []peer
+	var peers []survivor
 	if err := json.Unmarshal(data, &peers); err != nil {
 		return fmt.Errorf("%w: %s is not a JSON list of {\"id\": …, \"address\": …}: %w", errPeers, path, err)
 	}
@@ -59,11 +60,11 @@ func (g *Group) requestRecoveryByFile() error {
 			return fmt.Errorf("%w: %s: entry %d lacks id or address", errPeers, path, i+1)
 		}
 		// Raft rejects this too, but only when the request can no longer be withdrawn.
-		if slices.ContainsFunc(peers[:i], func(earlier peer) bool { return earlier.ID == p.ID || earlier.Address == p.Address }) {
+		if slices.ContainsFunc(peers[:i], func(earlier survivor) bool { return earlier.ID == p.ID || earlier.Address == p.Address }) {
 			return fmt.Errorf("%w: %s: entry %d repeats an id or address", errPeers, path, i+1)
 		}
 	}
-	if !slices.ContainsFunc(peers, func(p peer) bool { return p.ID == string(g.id) }) {
+	if !slices.ContainsFunc(peers, func(p survivor) bool { return p.ID == string(g.id) }) {
 		return fmt.Errorf("%w: %s does not name this node, which is %s", errPeers, path, g.id)
 	}
 	request := recoveryRequest{Keep: peers, Cluster: recoveredID(g.cluster(), data), Begun: true}
@@ -86,7 +87,7 @@ func recoveredID(cluster string, survivors []byte) string {
 }
 
 // cutDown makes peers the whole cluster. It gets a new id, so that lost nodes are refused if they come back.
-func (g *Group) cutDown(peers []peer, id string) error {
+func (g *Group) cutDown(peers []survivor, id string) error {
 	var config raft.Configuration
 	for _, p := range peers {
 		config.Servers = append(config.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.Address)})
@@ -110,5 +111,5 @@ func (g *Group) cutDown(peers []peer, id string) error {
 	if err := g.setCluster(id); err != nil {
 		return err
 	}
-	return errors.Join(g.cfg.Log.Set(keyDiverged, nil), g.cfg.Log.Set(keyRemoved, nil))
+	return errors.Join(g.cfg.Log.Set(identity.KeyDiverged, nil), g.cfg.Log.Set(identity.KeyRemoved, nil))
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -30,7 +31,7 @@ func TestOneNodeGoesOnWithoutTheLostMajority(t *testing.T) {
 			}
 		}
 		// A node that has diverged may have the only good copy.
-		_ = left.log.Set(keyDiverged, []byte("\x01it has diverged"))
+		_ = left.log.Set(identity.KeyDiverged, []byte("\x01it has diverged"))
 		dir, conf := t.TempDir(), left.conf
 		left.conf = func(c *Config) { conf(c); c.Dir = dir }
 		peers := fmt.Sprintf(`[{"id": %q, "address": %q}]`, left.id, left.addr)
@@ -77,11 +78,11 @@ func TestRequestRecoversADivergedNode(t *testing.T) {
 		if err := request(); err == nil || !strings.Contains(err.Error(), "2 of 3 voters") {
 			t.Fatalf("a node that can start: %v", err)
 		}
-		_ = left.log.Set(keyRemoved, mark("removed"))
+		_ = left.log.Set(identity.KeyRemoved, identity.EncodeMark("removed"))
 		if err := request(); err == nil || !strings.Contains(err.Error(), "no member of the cluster: run stint recover on n") {
 			t.Fatalf("a removed node: %v", err)
 		}
-		_, _ = left.log.Set(keyRemoved, nil), left.log.Set(keyDiverged, mark("it has diverged"))
+		_, _ = left.log.Set(identity.KeyRemoved, nil), left.log.Set(identity.KeyDiverged, identity.EncodeMark("it has diverged"))
 		if err := request(); err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +103,7 @@ func TestInterruptedRecoveryIsFinished(t *testing.T) {
 		for _, n := range nodes {
 			n.stop()
 		}
-		request := recoveryRequest{Keep: []peer{{string(left.id), left.addr}}, Cluster: "recovered", Begun: true}
+		request := recoveryRequest{Keep: []survivor{{string(left.id), left.addr}}, Cluster: "recovered", Begun: true}
 		if err := errors.Join(request.store(left.log), left.cutDown(request.Keep, request.Cluster), left.setCluster(old)); err != nil {
 			t.Fatal(err)
 		}

@@ -14,7 +14,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
 const (
@@ -25,7 +28,7 @@ const (
 var errNoOthers = refuse("this server is no node of a cluster, so it has no quorum to lose")
 
 func errHasLeader(id string) error {
-	return refuse("the cluster has a leader, %s, so it needs no recovery: replace a lost node by starting it with an empty data directory", nodeOf(id))
+	return refuse("the cluster has a leader, %s, so it needs no recovery: replace a lost node by starting it with an empty data directory", identity.NodeName(id))
 }
 
 // recovery decides whether a node may cut its cluster down. It needs no running Raft.
@@ -52,7 +55,7 @@ func (p position) compare(o position) int {
 
 // responder is another node that answers.
 type responder struct {
-	nodeInfo
+	peer.Info
 	log position // zero while it starts
 }
 
@@ -87,7 +90,7 @@ func (r *recovery) plan(ctx context.Context, keep []string) (*recoveryRequest, [
 		if request.keeps(string(s.ID)) {
 			verb = "keep"
 		}
-		lines = append(lines, fmt.Sprintf("%s %s at %s: %s", verb, nodeOf(string(s.ID)), hostOf(string(s.Address)), r.describe(string(s.ID), request, others)))
+		lines = append(lines, fmt.Sprintf("%s %s at %s: %s", verb, identity.NodeName(string(s.ID)), peer.TrimID(string(s.Address)), r.describe(string(s.ID), request, others)))
 	}
 	slices.Sort(lines)
 	return request, lines, nil
@@ -101,11 +104,11 @@ func (r *recovery) survey(ctx context.Context) (others []responder, unclear erro
 	addrs := slices.Clone(r.addrs)
 	for _, s := range r.config.Servers {
 		if string(s.ID) != r.id {
-			addrs = append(addrs, hostOf(string(s.Address)))
+			addrs = append(addrs, peer.TrimID(string(s.Address)))
 		}
 	}
-	addrs = sortedSet(addrs)
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	addrs = peer.SortedSet(addrs)
+	ctx, cancel := context.WithTimeout(ctx, peer.ProbeTimeout)
 	defer cancel()
 	all, errs := make([]responder, len(addrs)), make([]error, len(addrs))
 	var wg sync.WaitGroup
@@ -129,8 +132,8 @@ func (r *recovery) survey(ctx context.Context) (others []responder, unclear erro
 func (r *recovery) probe(ctx context.Context, addr string) (n responder, err error) {
 	for attempt := 1; ; attempt++ {
 		var b ballot // an empty ballot commits nobody, and the response has the end of the log
-		if err = askBy(ctx, r.calls, addr, "", callProbe, nil, &n.nodeInfo); err == nil {
-			err = askBy(ctx, r.calls, addr, "", callPoll, ballot{}, &b)
+		if err = rpc.CallJSON(ctx, r.calls, addr, "", rpc.KindProbe, nil, &n.Info); err == nil {
+			err = rpc.CallJSON(ctx, r.calls, addr, "", rpc.KindPoll, ballot{}, &b)
 		}
 		n.log = (position{b.LastTerm, b.LastIndex})
 		if err == nil || attempt == surveyAttempts {
@@ -159,7 +162,7 @@ func (r *recovery) suffrage(id string) (member, voter bool) {
 
 // checkMember refuses a node that is empty or was removed, and names the member with the longest log.
 func (r *recovery) checkMember(others []responder) error {
-	removed, err := getMark(r.log, keyRemoved)
+	removed, err := identity.ReadMark(r.log, identity.KeyRemoved)
 	if member, _ := r.suffrage(r.id); err != nil || (member && removed == "") {
 		return err
 	}
@@ -167,7 +170,7 @@ func (r *recovery) checkMember(others []responder) error {
 	if len(r.config.Servers) == 0 {
 		why = "this node has no data"
 	}
-	members := slices.DeleteFunc(slices.Clone(others), func(n responder) bool { return !n.lists(n.ID) })
+	members := slices.DeleteFunc(slices.Clone(others), func(n responder) bool { return !n.HasMember(n.ID) })
 	if len(members) == 0 {
 		return refuse("%s, and no member responds: run stint recover on one that has its data, or restore a backup", why)
 	}
@@ -181,13 +184,13 @@ func (r *recovery) checkMember(others []responder) error {
 // checkQuorumLost refuses while the cluster has a leader or can elect one. This node counts, even if it is stopped,
 // unless it has diverged and so cannot start.
 func (r *recovery) checkQuorumLost(others []responder) error {
-	diverged, err := getMark(r.log, keyDiverged)
+	diverged, err := identity.ReadMark(r.log, identity.KeyDiverged)
 	if err != nil {
 		return err
 	}
 	var present []string
 	if _, voter := r.suffrage(r.id); voter && diverged == "" {
-		present = append(present, nodeOf(r.id))
+		present = append(present, identity.NodeName(r.id))
 	}
 	for _, n := range others {
 		if n.Cluster != r.cluster {
@@ -200,28 +203,28 @@ func (r *recovery) checkQuorumLost(others []responder) error {
 			present = append(present, n.Node)
 		}
 	}
-	if all := len(voters(r.config)); 2*len(present) > all {
+	if all := len(peer.Voters(r.config)); 2*len(present) > all {
 		return refuse("a quorum has its data, %d of %d voters (%s), so the cluster needs no recovery: they elect a leader when they run and reach each other",
-			len(present), all, strings.Join(sortedSet(present), ", "))
+			len(present), all, strings.Join(peer.SortedSet(present), ", "))
 	}
 	return nil
 }
 
 // keeping returns the request that keeps the named members; without names, this node.
 func (r *recovery) keeping(keep []string) (*recoveryRequest, error) {
-	self := nodeOf(r.id)
+	self := identity.NodeName(r.id)
 	if len(keep) == 0 {
 		keep = []string{self}
 	}
 	request := &recoveryRequest{At: r.now().UTC()}
 	var ids []string
-	for _, name := range sortedSet(keep) {
-		i := slices.IndexFunc(r.config.Servers, func(s raft.Server) bool { return nodeOf(string(s.ID)) == name })
+	for _, name := range peer.SortedSet(keep) {
+		i := slices.IndexFunc(r.config.Servers, func(s raft.Server) bool { return identity.NodeName(string(s.ID)) == name })
 		if i < 0 {
 			return nil, refuse("the cluster has no node %.80q: name the survivors by their --node-id", name)
 		}
 		s := r.config.Servers[i]
-		request.Keep, ids = append(request.Keep, peer{string(s.ID), string(s.Address)}), append(ids, string(s.ID))
+		request.Keep, ids = append(request.Keep, survivor{string(s.ID), string(s.Address)}), append(ids, string(s.ID))
 	}
 	if !request.keeps(r.id) {
 		return nil, refuse("this node, %s, is not among those to keep: name it too, or run the command on those", self)
@@ -233,7 +236,7 @@ func (r *recovery) keeping(keep []string) (*recoveryRequest, error) {
 }
 
 func (q *recoveryRequest) keeps(id string) bool {
-	return slices.ContainsFunc(q.Keep, func(p peer) bool { return p.ID == id })
+	return slices.ContainsFunc(q.Keep, func(p survivor) bool { return p.ID == id })
 }
 
 // checkSurvivors refuses to start a second cluster, to keep a node that has lost its data, and to drop one that answers
@@ -242,15 +245,15 @@ func (r *recovery) checkSurvivors(request *recoveryRequest, others []responder, 
 	var dropped []responder
 	var survivors []string
 	for _, p := range request.Keep {
-		survivors = append(survivors, nodeOf(p.ID))
+		survivors = append(survivors, identity.NodeName(p.ID))
 	}
 	for _, n := range others {
 		member, _ := r.suffrage(n.ID)
-		namesake := slices.ContainsFunc(r.config.Servers, func(s raft.Server) bool { return nodeOf(string(s.ID)) == n.Node })
+		namesake := slices.ContainsFunc(r.config.Servers, func(s raft.Server) bool { return identity.NodeName(string(s.ID)) == n.Node })
 		switch {
 		case namesake && n.Cluster != "" && n.Cluster != r.cluster && n.Cluster != request.Cluster:
 			return refuse("%s is in another cluster, as after a recovery with other survivors: if this node was dropped, stint status on it says how to back it up and rejoin; otherwise name the same survivors, or stop %[1]s", n.Node)
-		case !member && slices.ContainsFunc(request.Keep, func(p peer) bool { return nodeOf(p.ID) == n.Node }):
+		case !member && slices.ContainsFunc(request.Keep, func(p survivor) bool { return identity.NodeName(p.ID) == n.Node }):
 			return refuse("%s has lost its data, so it cannot be kept: leave it out, and it joins afterwards", n.Node)
 		case member && !request.keeps(n.ID):
 			dropped = append(dropped, n)
@@ -262,12 +265,12 @@ func (r *recovery) checkSurvivors(request *recoveryRequest, others []responder, 
 	for _, n := range dropped {
 		survivors = append(survivors, n.Node)
 	}
-	all := strings.Join(sortedSet(survivors), " ")
+	all := strings.Join(peer.SortedSet(survivors), " ")
 	switch best := slices.MaxFunc(dropped, func(a, b responder) int { return a.log.compare(b.log) }); {
 	case best.log.compare(request.Log) > 0:
 		return refuse("%s at %s responds, and has a longer log than this node: run stint recover there, or keep it too by running stint recover %s on each of these nodes", best.Node, best.Addr, all)
 	case !named:
-		return refuse("%s at %s responds, and has its data too: keep it by running stint recover %s on each of these nodes, or drop it with stint recover %s", best.Node, best.Addr, all, nodeOf(r.id))
+		return refuse("%s at %s responds, and has its data too: keep it by running stint recover %s on each of these nodes, or drop it with stint recover %s", best.Node, best.Addr, all, identity.NodeName(r.id))
 	}
 	return nil
 }
@@ -282,7 +285,7 @@ func (r *recovery) describe(id string, request *recoveryRequest, others []respon
 		return "it has recovered already"
 	case i >= 0:
 		return fmt.Sprintf("it responds, and its log ends with entry %d", others[i].log.Index)
-	case slices.ContainsFunc(others, func(n responder) bool { return n.Node == nodeOf(id) }):
+	case slices.ContainsFunc(others, func(n responder) bool { return n.Node == identity.NodeName(id) }):
 		return "it has lost its data"
 	}
 	return "it does not respond"

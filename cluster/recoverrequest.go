@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
@@ -30,17 +32,17 @@ var keyRecovery = []byte("stint/recovery") // a mark with the JSON of a recovery
 var errRestartToRecover = errors.New("a quorum recovery is requested, which the next start carries out: start this node again within 15 minutes")
 
 type recoveryRequest struct {
-	Keep    []peer    `json:"keep"`
-	Cluster string    `json:"cluster"` // its id afterwards
-	Log     position  `json:"log"`
-	At      time.Time `json:"at"`
-	Begun   bool      `json:"begun"` // the log may be rewritten already, so there is no way back
+	Keep    []survivor `json:"keep"`
+	Cluster string     `json:"cluster"` // its id afterwards
+	Log     position   `json:"log"`
+	At      time.Time  `json:"at"`
+	Begun   bool       `json:"begun"` // the log may be rewritten already, so there is no way back
 }
 
 func (r *recoveryRequest) store(log raft.StableStore) error {
 	text, err := json.Marshal(r)
 	if err == nil {
-		err = log.Set(keyRecovery, mark(string(text)))
+		err = log.Set(keyRecovery, identity.EncodeMark(string(text)))
 	}
 	if err != nil {
 		return fmt.Errorf("write the request for a recovery: %w", err)
@@ -78,24 +80,21 @@ func RecoverStopped(ctx context.Context, cfg Config, keep []string, confirmed bo
 	if cfg.Log == nil || cfg.Snapshots == nil || cfg.Port == nil {
 		return nil, fmt.Errorf("%w: Log, Snapshots and Port are required", ErrConfig)
 	}
-	node, err1 := getString(cfg.Log, keyNode)
-	incarnation, err2 := getString(cfg.Log, keyIncarnation)
-	cluster, err3 := getString(cfg.Log, keyCluster)
-	config, err4 := storedConfiguration(cfg.Log, cfg.Snapshots)
-	if err := errors.Join(err1, err2, err3, err4); err != nil {
+	self, identityErr := identity.Load(cfg.Log)
+	config, configErr := storedConfiguration(cfg.Log, cfg.Snapshots)
+	if err := errors.Join(identityErr, configErr); err != nil {
 		return nil, err
 	}
-	if node == SoloNode {
+	if self.Name == SoloNode {
 		return nil, errNoOthers
 	}
-	id := serverID(node, incarnation)
 	p := port.Open(port.Options{
 		Listener: make(noListener), Dial: cfg.Port.Dial, ClientTLS: cfg.Port.ClientTLS, MaxFrame: mostForwarded,
-		Self: func() port.Identity { return port.Identity{Cluster: cluster, ID: id} }, Log: slog.New(slog.DiscardHandler),
+		Self: func() port.Identity { return port.Identity{Cluster: self.Cluster, ID: self.ServerID()} }, Log: slog.New(slog.DiscardHandler),
 	})
 	defer p.Close()
 	r := recovery{
-		id: id, cluster: cluster, config: config, addrs: cfg.Port.Join,
+		id: self.ServerID(), cluster: self.Cluster, config: config, addrs: cfg.Port.Join,
 		calls: port.Foreign{Port: p}, log: cfg.Log, snapshots: cfg.Snapshots, now: cfg.Now,
 	}
 	if r.now == nil {
@@ -119,14 +118,14 @@ func (g *Group) recovery() *recovery {
 	}
 	if g.cfg.Port != nil {
 		join, _ := g.cfg.Port.seeds()
-		r.addrs = sortedSet(join)
+		r.addrs = peer.SortedSet(join)
 	}
 	return r
 }
 
 // recoverByRequest carries out a request, or discards it.
 func (g *Group) recoverByRequest() error {
-	text, err := getMark(g.cfg.Log, keyRecovery)
+	text, err := identity.ReadMark(g.cfg.Log, keyRecovery)
 	if text == "" {
 		return err
 	}
@@ -163,7 +162,7 @@ func (r *recovery) recheck(ctx context.Context, request *recoveryRequest) (err e
 	}
 	var keep []string
 	for _, p := range request.Keep {
-		keep = append(keep, nodeOf(p.ID))
+		keep = append(keep, identity.NodeName(p.ID))
 	}
 	now, _, err := r.plan(ctx, keep)
 	if err == nil && (now.Log.compare(request.Log) > 0 || now.Cluster != request.Cluster) {

@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
@@ -94,7 +96,7 @@ func (g *Group) report(r route) {
 	if err != nil {
 		return
 	}
-	g.calls.Go(r.addr, string(r.peer), callReport, b, func(reply []byte, err error) {
+	g.calls.Go(r.addr, string(r.peer), rpc.KindReport, b, func(reply []byte, err error) {
 		var a reportReply
 		if err != nil || json.Unmarshal(reply, &a) != nil {
 			// Nothing is known until it answers again, or another leader does.
@@ -148,18 +150,18 @@ func (g *Group) updateMember(ctx context.Context, m state.Member) error {
 // node, it is told the new address.
 func (g *Group) findOthers() {
 	all, missing := g.probe(g.knownAddrs())
-	found := slices.DeleteFunc(slices.Clone(all), func(n nodeInfo) bool {
+	found := slices.DeleteFunc(slices.Clone(all), func(n peer.Info) bool {
 		return !n.Member || n.Cluster != g.cluster() || n.ID == string(g.id)
 	})
 	for _, n := range found {
 		s, _ := g.member(n.ID)
-		if slices.ContainsFunc(found, func(o nodeInfo) bool { return o.ID == n.ID && o.at == string(s.Address) }) {
+		if slices.ContainsFunc(found, func(o peer.Info) bool { return o.ID == n.ID && o.ProbedAddr == string(s.Address) }) {
 			g.moved.Delete(s.ID) // anything else with its ID is a copy
 		} else {
-			g.moved.Store(raft.ServerID(n.ID), n.at)
+			g.moved.Store(raft.ServerID(n.ID), n.ProbedAddr)
 		}
 	}
-	leader, addr := leaderAmong(found)
+	leader, addr := peer.FindLeader(found)
 	if leader == "" || leader == string(g.id) {
 		g.noteTrouble(cmp.Or(versionConflict(missing), g.noMajority(all, missing)))
 		return
@@ -167,11 +169,11 @@ func (g *Group) findOthers() {
 	ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
 	defer cancel()
 	var a reportReply
-	if err := g.ask(ctx, addr, leader, callReport, g.self(), &a); err != nil || g.Serving() {
+	if err := g.ask(ctx, addr, leader, rpc.KindReport, g.self(), &a); err != nil || g.Serving() {
 		return
 	}
 	if a.Refused == nil {
-		g.noteTrouble(fmt.Sprintf("the leader, %s, has not reached this node at %s yet: if that lasts, is the address right (--raft-advertise), and can %s connect to it?", nodeOf(leader), g.addr(), nodeOf(leader)))
+		g.noteTrouble(fmt.Sprintf("the leader, %s, has not reached this node at %s yet: if that lasts, is the address right (--raft-advertise), and can %s connect to it?", identity.NodeName(leader), g.addr(), identity.NodeName(leader)))
 	} else if why := a.trouble(); why != "" {
 		g.noteTrouble(why)
 	}
@@ -191,17 +193,17 @@ func (g *Group) knownAddrs() []string {
 
 // noMajority names the missing voters if the others are too few to elect a leader. all are the nodes that
 // have answered; unanswered says why the others have not.
-func (g *Group) noMajority(all []nodeInfo, unanswered map[string]error) string {
+func (g *Group) noMajority(all []peer.Info, unanswered map[string]error) string {
 	config := g.config()
 	var missing []string
 	for _, s := range config.Servers {
-		if s.Suffrage != raft.Voter || s.ID == g.id || slices.ContainsFunc(all, func(n nodeInfo) bool { return n.ID == string(s.ID) }) {
+		if s.Suffrage != raft.Voter || s.ID == g.id || slices.ContainsFunc(all, func(n peer.Info) bool { return n.ID == string(s.ID) }) {
 			continue
 		}
-		node, why := nodeOf(string(s.ID)), "does not answer"
+		node, why := identity.NodeName(string(s.ID)), "does not answer"
 		refused := new(port.RefusedError)
 		switch {
-		case slices.ContainsFunc(all, func(n nodeInfo) bool { return n.Node == node && !n.Member }):
+		case slices.ContainsFunc(all, func(n peer.Info) bool { return n.Node == node && !n.Member }):
 			why = "has lost its folder"
 		case errors.As(unanswered[g.addressOf(s)], &refused) && refused.Code == port.WrongCluster:
 			why = "is part of another cluster"
@@ -210,7 +212,7 @@ func (g *Group) noMajority(all []nodeInfo, unanswered map[string]error) string {
 		}
 		missing = append(missing, fmt.Sprintf("%s at %s %s", node, g.addressOf(s), why))
 	}
-	if n := len(voters(config)); n > 0 && 2*len(missing) >= n {
+	if n := len(peer.Voters(config)); n > 0 && 2*len(missing) >= n {
 		return fmt.Sprintf("no leader can be elected, because %d of %d voters are missing: %s", len(missing), n, strings.Join(missing, ", "))
 	}
 	return ""

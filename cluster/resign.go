@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
 // Raft keeps a leader as long as its heartbeats are answered, even if it can commit nothing: its barrier may be refused
@@ -62,7 +64,7 @@ func (p *progress) watch(ctx context.Context, g *Group) {
 		}
 		committed, steps, rounds = commit, step, round
 		p.stuck.Store(now.Sub(decided) >= g.patience())
-		if now.Sub(moved) >= electionsWaited*g.cfg.ElectionTimeout && len(voters(g.config())) > 1 {
+		if now.Sub(moved) >= electionsWaited*g.cfg.ElectionTimeout && len(peer.Voters(g.config())) > 1 {
 			g.log.Error("this leader makes no progress and resigns, so that the others elect another", "for", now.Sub(moved).Round(time.Millisecond))
 			p.resigned.Store(true)
 			select {

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -76,7 +78,7 @@ var (
 // round looks at the cluster and makes the changes. Each is safe to repeat.
 func (r resizer) round(ctx context.Context) error {
 	found, failed := r.probe(ctx, slices.Concat(r.Members, r.Join))
-	members := slices.DeleteFunc(slices.Clone(found), func(n nodeInfo) bool { return !n.Member })
+	members := slices.DeleteFunc(slices.Clone(found), func(n peer.Info) bool { return !n.Member })
 	if len(members) == 0 {
 		// The port of a single server accepts connections and closes them. Beside one, a node that is down has no vote.
 		first := failed[r.Members[0]]
@@ -93,16 +95,16 @@ func (r resizer) round(ctx context.Context) error {
 		return nil
 	}
 	// A node that has left may remember old members, so those that stay count first.
-	if staying := slices.DeleteFunc(slices.Clone(members), func(n nodeInfo) bool { return !r.stays(n.Addr) }); len(staying) > 0 {
+	if staying := slices.DeleteFunc(slices.Clone(members), func(n peer.Info) bool { return !r.stays(n.Addr) }); len(staying) > 0 {
 		members = staying
 	}
 	leaves := func(s state.Server) bool { return s.Voter && !r.stays(s.Addr) }
-	omitsVoter := slices.ContainsFunc(members, func(n nodeInfo) bool { return slices.ContainsFunc(n.Servers, leaves) })
-	if i := slices.IndexFunc(members, func(n nodeInfo) bool { return n.Cluster != members[0].Cluster }); i >= 0 && omitsVoter {
-		return fmt.Errorf("%w: %s and %s are in different clusters. Correct the list, or see stint status there", errDoubtfulList, members[0].at, members[i].at)
+	omitsVoter := slices.ContainsFunc(members, func(n peer.Info) bool { return slices.ContainsFunc(n.Servers, leaves) })
+	if i := slices.IndexFunc(members, func(n peer.Info) bool { return n.Cluster != members[0].Cluster }); i >= 0 && omitsVoter {
+		return fmt.Errorf("%w: %s and %s are in different clusters. Correct the list, or see stint status there", errDoubtfulList, members[0].ProbedAddr, members[i].ProbedAddr)
 	}
-	id, addr := leaderAmong(members)
-	leader, err := probeBy(ctx, r.calls, addr, id)
+	id, addr := peer.FindLeader(members)
+	leader, err := peer.Probe(ctx, r.calls, addr, id)
 	if err != nil || leader.Leader != leader.ID {
 		if omitsVoter {
 			return errors.New("voters are to leave, and the cluster has no leader: repair it before you shrink it")
@@ -116,7 +118,7 @@ func (r resizer) round(ctx context.Context) error {
 	var fit []state.Server // voters that stay and follow this leader
 	staying := 0
 	for _, s := range leader.Servers {
-		i := slices.IndexFunc(members, func(n nodeInfo) bool { return n.ID == s.ID && n.Leader == leader.ID })
+		i := slices.IndexFunc(members, func(n peer.Info) bool { return n.ID == s.ID && n.Leader == leader.ID })
 		if !r.stays(s.Addr) || (!s.Voter && (i < 0 || !members[i].Demoted)) {
 			continue
 		}
@@ -153,12 +155,12 @@ func (r resizer) round(ctx context.Context) error {
 
 // checkList returns an error if the list omits a member and has an address of no known node, which is what a misspelling
 // looks like. Either alone is an ordinary change of size, and so is a replacement that runs already.
-func (r resizer) checkList(ctx context.Context, leader nodeInfo, found []nodeInfo) error {
+func (r resizer) checkList(ctx context.Context, leader peer.Info, found []peer.Info) error {
 	var unknown []string
 	for _, addr := range r.Members {
-		i := slices.IndexFunc(found, func(n nodeInfo) bool { return n.at == addr })
+		i := slices.IndexFunc(found, func(n peer.Info) bool { return n.ProbedAddr == addr })
 		switch {
-		case slices.Contains(addrsOf(leader.Servers), addr):
+		case slices.Contains(peer.Addrs(leader.Servers), addr):
 		case i < 0:
 			unknown = append(unknown, addr+" is no member, and no node responds there")
 		case found[i].Addr != addr:
@@ -185,18 +187,18 @@ func (r resizer) checkList(ctx context.Context, leader nodeInfo, found []nodeInf
 }
 
 func (r resizer) responds(ctx context.Context, s state.Server) bool {
-	_, err := probeBy(ctx, r.calls, s.Addr, s.ID)
+	_, err := peer.Probe(ctx, r.calls, s.Addr, s.ID)
 	return err == nil
 }
 
 func (r resizer) stays(addr string) bool { return slices.Contains(r.Members, addr) }
 
 // order sends the leader a command about a member.
-func (r resizer) order(ctx context.Context, leader nodeInfo, do string, s state.Server, done string) error {
+func (r resizer) order(ctx context.Context, leader peer.Info, do string, s state.Server, done string) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	request, _ := json.Marshal(command{Do: do, ID: s.ID}) // strings cannot fail
-	reply, err := r.calls.Call(ctx, leader.at, leader.ID, callAdmin, request)
+	reply, err := r.calls.Call(ctx, leader.ProbedAddr, leader.ID, rpc.KindAdmin, request)
 	if err == nil && len(reply) > 0 {
 		refusal := new(adminError)
 		err = cmp.Or(json.Unmarshal(reply, refusal), error(refusal))
@@ -208,6 +210,6 @@ func (r resizer) order(ctx context.Context, leader nodeInfo, do string, s state.
 	return nil
 }
 
-func (r resizer) probe(ctx context.Context, addrs []string) ([]nodeInfo, map[string]error) {
-	return probeAll(addrs, func(addr string) (nodeInfo, error) { return probeBy(ctx, r.calls, addr, "") })
+func (r resizer) probe(ctx context.Context, addrs []string) ([]peer.Info, map[string]error) {
+	return peer.ProbeAll(addrs, func(addr string) (peer.Info, error) { return peer.Probe(ctx, r.calls, addr, "") })
 }

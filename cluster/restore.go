@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -47,11 +48,11 @@ func (w *restoreWait) end() { w.waiting.Store(false) }
 
 // observe takes note of one round of the join loop. A cluster that has its state and no leader is in an outage, in
 // which a replacement node follows its failure mode like any other.
-func (w *restoreWait) observe(found []nodeInfo) {
-	imports := slices.ContainsFunc(found, func(n nodeInfo) bool { return n.Import })
-	exists := slices.ContainsFunc(found, func(n nodeInfo) bool { return n.Member })
+func (w *restoreWait) observe(found []peer.Info) {
+	imports := slices.ContainsFunc(found, func(n peer.Info) bool { return n.Import })
+	exists := slices.ContainsFunc(found, func(n peer.Info) bool { return n.Member })
 	w.arrived.Store(imports || exists)
-	if leader, _ := leaderAmong(found); exists && !imports && leader == "" {
+	if leader, _ := peer.FindLeader(found); exists && !imports && leader == "" {
 		w.end()
 	}
 }
@@ -75,8 +76,8 @@ func (w *restoreWait) why() string {
 }
 
 // awaitsRestore reports whether one of the nodes forbids an empty cluster.
-func awaitsRestore(nodes []nodeInfo) bool {
-	return slices.ContainsFunc(nodes, func(n nodeInfo) bool { return n.AwaitsRestore })
+func awaitsRestore(nodes []peer.Info) bool {
+	return slices.ContainsFunc(nodes, func(n peer.Info) bool { return n.AwaitsRestore })
 }
 
 // BeginRestore receives a backup for a node with PortConfig.AwaitRestore. The caller writes an ImportFile to upload,
@@ -107,7 +108,7 @@ func (f uploadFile) Close() error {
 // others, so of two concurrent restores at most one is installed.
 func (w *restoreWait) admit() error {
 	own := w.g.describe()
-	found, missing := []nodeInfo{own}, map[string]error(nil)
+	found, missing := []peer.Info{own}, map[string]error(nil)
 	if own.Cluster == "" && !own.Import {
 		found, missing = w.g.probe(own.Join)
 	}
@@ -119,7 +120,7 @@ func (w *restoreWait) admit() error {
 			return fmt.Errorf("%w: node %s has a state for the new cluster already", store.ErrNotAwaited, n.Node)
 		}
 	}
-	rival := slices.IndexFunc(found, func(n nodeInfo) bool { return n.Restoring && n.ID != own.ID })
+	rival := slices.IndexFunc(found, func(n peer.Info) bool { return n.Restoring && n.ID != own.ID })
 	switch {
 	case !own.AwaitsRestore:
 		return errors.New("this node was started without --await-restore")

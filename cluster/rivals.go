@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
@@ -32,14 +33,14 @@ type rivalWatch struct {
 	mu      sync.Mutex
 	callers []string // the addresses of those that were rejected since the last round
 
-	rivals []nodeInfo // of the last round; only run uses it
+	rivals []peer.Info // of the last round; only run uses it
 }
 
 // noteCaller is port.Options.Misdirected.
 func (w *rivalWatch) noteCaller(addr string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if isRaftAddr(addr) && len(w.callers) < maxCallers && !slices.Contains(w.callers, addr) {
+	if peer.IsRaftAddr(addr) && len(w.callers) < maxCallers && !slices.Contains(w.callers, addr) {
 		w.callers = append(w.callers, addr)
 	}
 }
@@ -89,32 +90,32 @@ func (w *rivalWatch) survey(ctx context.Context, p *port.Port, own func() side) 
 	s := own()
 	addrs := slices.Concat(w.takeCallers(), s.expected())
 	for _, n := range w.rivals { // its calls back off
-		addrs = append(addrs, n.at)
+		addrs = append(addrs, n.ProbedAddr)
 	}
 	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return !s.hasState() || addr == s.addr || slices.Contains(s.alive, addr) })
-	found, missing := probeAll(addrs, func(addr string) (nodeInfo, error) { return probeAnyCluster(ctx, p, addr) })
+	found, missing := peer.ProbeAll(addrs, func(addr string) (peer.Info, error) { return probeAnyCluster(ctx, p, addr) })
 	if w.current().outvoted { // a partition or an outage of the other side does not make this one right
-		found = append(found, slices.DeleteFunc(w.rivals, func(n nodeInfo) bool { return missing[n.at] == nil })...)
-		slices.SortFunc(found, func(a, b nodeInfo) int { return cmp.Compare(a.at, b.at) })
+		found = append(found, slices.DeleteFunc(w.rivals, func(n peer.Info) bool { return missing[n.ProbedAddr] == nil })...)
+		slices.SortFunc(found, func(a, b peer.Info) int { return cmp.Compare(a.ProbedAddr, b.ProbedAddr) })
 	}
 	s = own() // this node may have founded or joined a cluster meanwhile
 	s.outvoted = w.current().outvoted
-	w.rivals = slices.DeleteFunc(found, func(n nodeInfo) bool { return !s.isRival(n) })
+	w.rivals = slices.DeleteFunc(found, func(n peer.Info) bool { return !s.isRival(n) })
 	return s.judgeRivals(w.rivals)
 }
 
 // probeAnyCluster asks the node at an address who it is. It first names this node's cluster, because a single server
 // identifies itself only to such a caller.
-func probeAnyCluster(ctx context.Context, p *port.Port, addr string) (n nodeInfo, err error) {
-	first, cancel := context.WithTimeout(ctx, probeTimeout)
+func probeAnyCluster(ctx context.Context, p *port.Port, addr string) (n peer.Info, err error) {
+	first, cancel := context.WithTimeout(ctx, peer.ProbeTimeout)
 	defer cancel()
 	reply, err := p.Probe(first, addr, "")
 	refused, ok := errors.AsType[*port.RefusedError](err)
 	switch {
 	case ok && refused.Code == port.SingleServer:
-		return nodeInfo{Addr: addr, Cluster: singleServerCluster}, nil
+		return peer.Info{Addr: addr, Cluster: singleServerCluster}, nil
 	case ok && refused.Code == port.WrongCluster:
-		return probeBy(ctx, port.Foreign{Port: p}, addr, "")
+		return peer.Probe(ctx, port.Foreign{Port: p}, addr, "")
 	case err != nil:
 		return n, err
 	}
@@ -145,7 +146,7 @@ func sideOf(g *Group) side {
 	}
 	s.byJoin = s.listed == nil
 	if s.byJoin { // it may name only some nodes
-		s.listed = sortedSet(slices.Concat(g.cfg.Port.Join, s.memberAddrs(), []string{s.addr}))
+		s.listed = peer.SortedSet(slices.Concat(g.cfg.Port.Join, s.memberAddrs(), []string{s.addr}))
 	}
 	return s
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -31,24 +32,17 @@ type rivalVerdict struct {
 // hasState is false for an empty node, which joins any cluster.
 func (s side) hasState() bool { return s.waiting || len(s.members) > 0 }
 
-func (s side) memberAddrs() []string { return addrsOf(s.members) }
-
-func addrsOf(servers []state.Server) (addrs []string) {
-	for _, server := range servers {
-		addrs = append(addrs, server.Addr)
-	}
-	return addrs
-}
+func (s side) memberAddrs() []string { return peer.Addrs(s.members) }
 
 // isRival reports whether a node has another state, and one of the two sides expects the other as a member.
-func (s side) isRival(n nodeInfo) bool {
-	if !s.hasState() || n.Addr != n.at { // a stale name has led to an unrelated node
+func (s side) isRival(n peer.Info) bool {
+	if !s.hasState() || n.Addr != n.ProbedAddr { // a stale name has led to an unrelated node
 		return false
 	}
 	foreign := n.Cluster != "" && n.Cluster != s.cluster
 	imports := n.Cluster == "" && n.Import && !s.waiting
-	expectsThis := slices.Contains(n.Declared, s.addr) || slices.Contains(addrsOf(n.Servers), s.addr)
-	return (foreign || imports) && (slices.Contains(s.expected(), n.at) || expectsThis)
+	expectsThis := slices.Contains(n.Declared, s.addr) || slices.Contains(peer.Addrs(n.Servers), s.addr)
+	return (foreign || imports) && (slices.Contains(s.expected(), n.ProbedAddr) || expectsThis)
 }
 
 // expected returns the addresses at which no other cluster may be. That of a former member may have been reused.
@@ -61,8 +55,8 @@ func (s side) expected() []string {
 
 // sharesHistory reports whether a rival knows a member of this side by its ID. Only a recovery gives an ID another
 // cluster. The survivors are then a minority by design, and the dropped nodes exclude themselves: see supersession.
-func (s side) sharesHistory(n nodeInfo) bool {
-	return slices.ContainsFunc(s.members, func(m state.Server) bool { return n.lists(m.ID) })
+func (s side) sharesHistory(n peer.Info) bool {
+	return slices.ContainsFunc(s.members, func(m state.Server) bool { return n.HasMember(m.ID) })
 }
 
 // isMajority reports whether addrs has most of the listed addresses.
@@ -78,24 +72,24 @@ func (s side) isMajority(addrs []string) bool {
 
 // isOutvotedBy reports whether a rival's cluster works, and has most of the listed addresses. A stale directory lists a
 // majority too, but gets no leader. An election on the other side does not reverse the verdict.
-func (s side) isOutvotedBy(n nodeInfo) bool {
+func (s side) isOutvotedBy(n peer.Info) bool {
 	works := n.Leader != "" || s.outvoted
-	others := slices.DeleteFunc(addrsOf(n.Servers), func(addr string) bool { return addr == s.addr })
+	others := slices.DeleteFunc(peer.Addrs(n.Servers), func(addr string) bool { return addr == s.addr })
 	return works && s.isMajority(others) && !s.sharesHistory(n)
 }
 
 // judgeRivals decides whether this side goes on. It does while it has a majority of the listed addresses. It also does
 // if no other side has one, as when a single server grows and one new node has a stale directory: otherwise nobody would
 // decide. Only a rival at a listed address can outvote it. The text advises emptying only the side without the majority.
-func (s side) judgeRivals(rivals []nodeInfo) rivalVerdict {
+func (s side) judgeRivals(rivals []peer.Info) rivalVerdict {
 	if len(rivals) == 0 {
 		return rivalVerdict{}
 	}
 	held := slices.DeleteFunc(s.memberAddrs(), func(addr string) bool {
-		return slices.ContainsFunc(rivals, func(n nodeInfo) bool { return n.at == addr })
+		return slices.ContainsFunc(rivals, func(n peer.Info) bool { return n.ProbedAddr == addr })
 	})
 	hasMajority := s.isMajority(held)
-	listed := slices.DeleteFunc(slices.Clone(rivals), func(n nodeInfo) bool { return !slices.Contains(s.listed, n.at) })
+	listed := slices.DeleteFunc(slices.Clone(rivals), func(n peer.Info) bool { return !slices.Contains(s.listed, n.ProbedAddr) })
 	if !slices.Contains(s.listed, s.addr) { // such a list may be another cluster's, deployed here by mistake
 		listed = nil
 	}
@@ -120,25 +114,25 @@ func (s side) judgeRivals(rivals []nodeInfo) rivalVerdict {
 }
 
 // describeRivals has a clause for each rival.
-func describeRivals(rivals []nodeInfo) string {
+func describeRivals(rivals []peer.Info) string {
 	var clauses []string
 	for _, n := range rivals {
 		switch n.Cluster {
 		case singleServerCluster:
-			clauses = append(clauses, fmt.Sprintf("the node at %s runs as a single server", n.at))
+			clauses = append(clauses, fmt.Sprintf("the node at %s runs as a single server", n.ProbedAddr))
 		case "":
-			clauses = append(clauses, fmt.Sprintf("node %.64s at %s has a state of its own", n.Node, n.at))
+			clauses = append(clauses, fmt.Sprintf("node %.64s at %s has a state of its own", n.Node, n.ProbedAddr))
 		default:
-			clauses = append(clauses, fmt.Sprintf("node %.64s at %s is in another cluster, %.64s", n.Node, n.at, n.Cluster))
+			clauses = append(clauses, fmt.Sprintf("node %.64s at %s is in another cluster, %.64s", n.Node, n.ProbedAddr, n.Cluster))
 		}
 	}
 	return strings.Join(clauses, "; ")
 }
 
-func joinAddrs(nodes []nodeInfo) string {
+func joinAddrs(nodes []peer.Info) string {
 	var names []string
 	for _, n := range nodes {
-		names = append(names, "the node at "+n.at)
+		names = append(names, "the node at "+n.ProbedAddr)
 	}
 	return strings.Join(names, " and ")
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -19,8 +20,8 @@ func TestWhichSideGoesOn(t *testing.T) {
 	own := func(members, listed string) side {
 		return side{addr: "a", cluster: "own", members: servers("own", members), listed: strings.Fields(listed), led: true}
 	}
-	other := func(addr, members string) nodeInfo {
-		return nodeInfo{Node: addr, Addr: addr, at: addr, Cluster: "other", Leader: addr + ".other", Servers: servers("other", members)}
+	other := func(addr, members string) peer.Info {
+		return peer.Info{Node: addr, Addr: addr, ProbedAddr: addr, Cluster: "other", Leader: addr + ".other", Servers: servers("other", members)}
 	}
 	dropped, renamed := other("b", ""), other("b", "a b c")
 	dropped.Servers, renamed.Addr = servers("own", "a b c"), "x"
@@ -31,7 +32,7 @@ func TestWhichSideGoesOn(t *testing.T) {
 	const emptyThis, emptyThat = "stop this node", "stop the node at b"
 	for name, c := range map[string]struct {
 		side     side
-		found    nodeInfo
+		found    peer.Info
 		want     string // a part of the text; empty: there is none
 		outvoted bool
 	}{
@@ -52,10 +53,10 @@ func TestWhichSideGoesOn(t *testing.T) {
 		"an unlisted caller that lists us": {own("a", "a b c"), other("x", "a b c x"), "disagree about the members", false},
 		"an unrelated caller":              {own("a", "a b c"), other("x", "x y z"), "", false},
 		"a stale name":                     {own("a", "a b c"), renamed, "", false},
-		"an empty node":                    {own("a", "a b c"), nodeInfo{Addr: "b", at: "b"}, "", false},
+		"an empty node":                    {own("a", "a b c"), peer.Info{Addr: "b", ProbedAddr: "b"}, "", false},
 		"this node is empty":               {own("", "a b c"), other("b", "a b c"), "", false},
 	} {
-		v := c.side.judgeRivals(slices.DeleteFunc([]nodeInfo{c.found}, func(n nodeInfo) bool { return !c.side.isRival(n) }))
+		v := c.side.judgeRivals(slices.DeleteFunc([]peer.Info{c.found}, func(n peer.Info) bool { return !c.side.isRival(n) }))
 		advisesEmptying := c.want == emptyThis || c.want == emptyThat
 		if v.outvoted != c.outvoted || !strings.Contains(v.text, c.want) || (v.text == "") != (c.want == "") || strings.Contains(v.text, "directory") != advisesEmptying {
 			t.Errorf("%s: %+v", name, v)

@@ -18,7 +18,7 @@ type shardHost struct{ g *Group }
 func newCoordinator(g *Group) *shard.Coordinator {
 	return shard.New(g.ctx, shardHost{g}, shard.Config{
 		Self: state.Server{ID: string(g.id), Addr: g.addr()}, State: g.state, Keyspace: g.cfg.Keyspace, Logger: g.log,
-		CallKind: callShard, CrossSlot: g.cfg.CrossSlot, Users: g.cfg.Peers.users,
+		CrossSlot: g.cfg.CrossSlot, Users: g.cfg.Peers.users,
 		ElectionTimeout: g.cfg.ElectionTimeout, DecisionTimeout: g.cfg.DecisionTimeout, DownAfter: electionsWaited * g.cfg.ElectionTimeout,
 		EntryBytes: entryBytes, MaxEntryBytes: maxEntryBytes,
 		NoSeal: g.bug == bugNoSeal, NoClockWait: g.bug == bugNoClockWait, NoGrantMove: g.bug == bugNoGrantMove,

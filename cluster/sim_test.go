@@ -105,7 +105,7 @@ func newSplitSim(t testing.TB, n, extra, split int, conf func(i int, c *Config))
 		if i >= n-extra {
 			suffrage = raft.Nonvoter
 		}
-		servers = append(servers, raft.Server{Suffrage: suffrage, ID: raft.ServerID(serverID(nd.name, id)), Address: s.addr(i)})
+		servers = append(servers, raft.Server{Suffrage: suffrage, ID: raft.ServerID(nd.name + "." + id), Address: s.addr(i)})
 	}
 	for i, nd := range s.nodes {
 		c := raft.DefaultConfig()

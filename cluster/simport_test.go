@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
 // simPort is the Raft port of node i, from one start to the next stop. As with the real one, closing Raft's
@@ -110,7 +111,7 @@ func TestAStoppedNodeGetsNoCalls(t *testing.T) {
 		for range 8 {
 			callers.Go(func() {
 				for range 1000 {
-					if _, err := from.calls.Call(t.Context(), string(s.addr(follower)), string(to.id), callIndex, nil); errors.Is(err, port.ErrNotSent) {
+					if _, err := from.calls.Call(t.Context(), string(s.addr(follower)), string(to.id), rpc.KindIndex, nil); errors.Is(err, port.ErrNotSent) {
 						return
 					}
 				}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -59,7 +61,7 @@ func (g *Group) status() store.ClusterStatus {
 	snapshot := g.snapshot.newestMeta()
 	s := store.ClusterStatus{
 		NodeID: g.cfg.NodeID, ServerID: string(g.id), ClusterID: g.cluster(), State: "joining",
-		Voters: len(voters(config)), LogBytes: g.cfg.Log.Bytes(), FormatLevel: v.Settings.Level, LatestTime: g.cfg.Keyspace.Latest(),
+		Voters: len(peer.Voters(config)), LogBytes: g.cfg.Log.Bytes(), FormatLevel: v.Settings.Level, LatestTime: g.cfg.Keyspace.Latest(),
 		SnapshotIndex: snapshot.Index, SnapshotBytes: snapshot.Size,
 		SnapshotsTaken: g.snapshot.taken.Load(), SnapshotsFailing: g.snapshot.failing.Load(),
 		StaleDenialsEnabled: g.denials != nil, LogStore: g.logStoreName(), ClockRefused: time.Duration(g.skew.Load()), ClusterCounts: g.count.read(),
@@ -110,7 +112,7 @@ func (g *Group) status() store.ClusterStatus {
 	s.Term, s.LastIndex, s.CommitIndex, s.AppliedIndex = g.raft.CurrentTerm(), g.raft.LastIndex(), g.raft.CommitIndex(), g.state.Index()
 	s.LogSlowest = time.Duration(g.disk.slowest.Load())
 	if latest := g.config(); len(latest.Servers) > 0 {
-		config, s.LikelyVoters = latest, len(voters(latest))
+		config, s.LikelyVoters = latest, len(peer.Voters(latest))
 	}
 	s.Nodes = g.nodes(v.Members, config, s.State == "leader")
 	for i := range s.Nodes {
@@ -136,7 +138,7 @@ func (g *Group) nodes(members map[string]state.Member, config raft.Configuration
 	add := func(c raft.Server) {
 		member := members[string(c.ID)]
 		v := store.ClusterNode{
-			NodeID: nodeOf(string(c.ID)), ServerID: string(c.ID), Addr: g.addressOf(c), Clients: slices.Clone(member.Clients),
+			NodeID: identity.NodeName(string(c.ID)), ServerID: string(c.ID), Addr: g.addressOf(c), Clients: slices.Clone(member.Clients),
 			Voter: c.Suffrage == raft.Voter, Held: member.Hold, Leader: c.ID == leader, Contact: -1,
 			FormatLevel: member.MaxLevel, Version: member.Version, CertificateExpiry: member.CertificateExpiry,
 			ClusterAddr: member.ClusterAddr,

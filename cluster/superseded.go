@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
@@ -33,8 +34,8 @@ func (s *supersession) watch(g *Group, calls port.Foreign) {
 				ids[n.Addr], addrs = n.ServerID, append(addrs, n.Addr)
 			}
 		}
-		found, _ := probeAll(addrs, func(addr string) (nodeInfo, error) { return probeBy(g.ctx, calls, addr, ids[addr]) })
-		recovered := func(n nodeInfo) bool { return n.Member && n.Cluster != g.cluster() && !n.lists(string(g.id)) }
+		found, _ := peer.ProbeAll(addrs, func(addr string) (peer.Info, error) { return peer.Probe(g.ctx, calls, addr, ids[addr]) })
+		recovered := func(n peer.Info) bool { return n.Member && n.Cluster != g.cluster() && !n.HasMember(string(g.id)) }
 		if i := slices.IndexFunc(found, recovered); i >= 0 {
 			why := whyDropped(found[i].Node, g.cfg.NodeID, g.cfg.Clients)
 			s.why.Store(&why)

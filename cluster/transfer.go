@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
 // HandOver passes the leadership to another voter, if this node leads and there is one, so that the others
@@ -14,7 +17,7 @@ import (
 func (g *Group) HandOver(ctx context.Context) {
 	g.stopping.Store(true)
 	// A node that wins an election while Raft stops keeps the state Leader, and would never answer the request.
-	if ctx.Err() != nil || g.ctx.Err() != nil || g.failure() != nil || !g.isReady() || g.raft.State() != raft.Leader || len(voters(g.config())) < 2 {
+	if ctx.Err() != nil || g.ctx.Err() != nil || g.failure() != nil || !g.isReady() || g.raft.State() != raft.Leader || len(peer.Voters(g.config())) < 2 {
 		return
 	}
 	if err := g.transfer(ctx, ""); err != nil {
@@ -85,7 +88,7 @@ func (g *Group) awaitSuccessor(ctx context.Context, node string, fits func(ack) 
 			return to, err
 		}
 		if !time.Now().Before(end) {
-			return to, refuse("the leadership was not handed over: %s is catching up; try again when stint status says healthy", nodeOf(string(to.ID)))
+			return to, refuse("the leadership was not handed over: %s is catching up; try again when stint status says healthy", identity.NodeName(string(to.ID)))
 		}
 		select {
 		case <-ctx.Done():

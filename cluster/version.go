@@ -7,13 +7,14 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// checkVersion1 judges a peer that speaks version 1 of the node protocol, by its reply to callProbe. The reply
-// to callForward got its count of requests shortly before format level 2, so the level tells the releases apart.
+// checkVersion1 judges a peer that speaks version 1 of the node protocol, by its reply to rpc.KindProbe. The reply
+// to rpc.KindForward got its count of requests shortly before format level 2, so the level tells the releases apart.
 func checkVersion1(reply []byte) error {
-	var n nodeInfo
+	var n peer.Info
 	if err := json.Unmarshal(reply, &n); err != nil {
 		return fmt.Errorf("read the reply to a probe: %w", err)
 	}

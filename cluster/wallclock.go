@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
 const (
@@ -78,7 +80,7 @@ func (g *Group) measureWall(config raft.Configuration, samples []sample, c *lead
 	if c != nil {
 		expected = c.at(now, g.cfg.Keyspace.Latest())
 	}
-	all := voters(config)
+	all := peer.Voters(config)
 	if slices.Contains(all, g.id) {
 		samples = append(samples, sample{reading{Wall: now.UnixNano()}, now, now})
 	}

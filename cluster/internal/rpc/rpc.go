@@ -1,5 +1,5 @@
-// Package rpc defines the errors, the request encoding and the timeout of control-plane calls between nodes, which
-// membership changes and the shard coordinator share. Package port transports the calls.
+// Package rpc defines the kinds of calls between nodes (calls.go), and the errors, the JSON encoding and the timeout of
+// control-plane calls. Package port transports the calls.
 package rpc
 
 import (

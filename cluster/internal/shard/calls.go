@@ -134,7 +134,7 @@ func (co *Coordinator) callNode(ctx context.Context, node state.Server, c reques
 	var r Response
 	if node.Addr == "" {
 		r = co.Serve(ctx, payload)
-	} else if reply, err := co.host.Peers().Call(ctx, node.Addr, node.ID, co.cfg.CallKind, payload); err != nil {
+	} else if reply, err := co.host.Peers().Call(ctx, node.Addr, node.ID, rpc.KindShard, payload); err != nil {
 		sent := !errors.Is(err, port.ErrNotSent)
 		return &rpc.Error{Text: fmt.Sprintf("%s does not answer: %v", node.Addr, err), NoLead: !sent, Unclear: sent}
 	} else if err := json.Unmarshal(reply, &r); err != nil {

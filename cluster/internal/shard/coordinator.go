@@ -65,7 +65,6 @@ type Config struct {
 	State     *state.State
 	Keyspace  *engine.Keyspace
 	Logger    *slog.Logger
-	CallKind  uint8           // of the calls that other nodes pass to Serve
 	CrossSlot func() string   // describes a recent script or transaction on several slots, or returns ""
 	Users     func() []string // see cluster.Peers.Users; it returns nil if they are not known
 

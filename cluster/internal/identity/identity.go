@@ -1,0 +1,113 @@
+// Package identity keeps what a node knows about itself in Raft's stable store: its name, its ID and its cluster
+// (identity.go), and marks such as "removed" and "diverged" (mark.go).
+package identity
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/state"
+)
+
+// SoloNode is the name of a node that has no cluster.
+const SoloNode = "solo"
+
+// Keys in the stable store.
+var (
+	keyNode        = []byte("stint/node")
+	keyIncarnation = []byte("stint/incarnation")
+	keyCluster     = []byte("stint/cluster")
+)
+
+// Node is the identity in a data directory.
+type Node struct {
+	Name    string
+	Cluster string // the cluster's ID; empty until the node has bootstrapped or joined one
+
+	incarnation string
+}
+
+// ServerID returns the node's ID in Raft. The random part is created with the data directory. A node that has lost its
+// directory is therefore a new node, which its earlier votes do not bind.
+func (n Node) ServerID() string { return n.Name + "." + n.incarnation }
+
+// NodeName returns the name in a Raft ID.
+func NodeName(serverID string) string { return state.Server{ID: serverID}.Name() }
+
+// Load reads an identity. The result is zero for a new directory.
+func Load(s raft.StableStore) (Node, error) {
+	name, nameErr := ReadString(s, keyNode)
+	incarnation, incarnationErr := ReadString(s, keyIncarnation)
+	cluster, clusterErr := ReadString(s, keyCluster)
+	return Node{Name: name, Cluster: cluster, incarnation: incarnation}, errors.Join(nameErr, incarnationErr, clusterErr)
+}
+
+// LoadOrCreate reads the identity of the named node, or stores one in a new directory. It rejects the directory of
+// another node. dir is only for error messages.
+func LoadOrCreate(s raft.StableStore, dir, name string) (Node, error) {
+	if err := checkOwner(s, dir, name); err != nil {
+		return Node{}, err
+	}
+	incarnation, err := ReadString(s, keyIncarnation)
+	if err != nil {
+		return Node{}, err
+	}
+	if incarnation == "" {
+		incarnation = RandomID()
+		if err := s.Set(keyNode, []byte(name)); err != nil {
+			return Node{}, fmt.Errorf("write the identity of the node: %w", err)
+		}
+		// Last, so that the start after a crash writes both again.
+		if err := s.Set(keyIncarnation, []byte(incarnation)); err != nil {
+			return Node{}, fmt.Errorf("write the identity of the node: %w", err)
+		}
+	}
+	cluster, err := ReadString(s, keyCluster)
+	return Node{Name: name, Cluster: cluster, incarnation: incarnation}, err
+}
+
+// checkOwner returns an error if the directory belongs to a node with another name.
+func checkOwner(s raft.StableStore, dir, name string) error {
+	owner, err := ReadString(s, keyNode)
+	if err != nil {
+		return err
+	}
+	switch {
+	case owner == "" || owner == name:
+		return nil
+	case owner == SoloNode:
+		return fmt.Errorf("the folder %s is that of a server without a cluster: to begin one with its state, start the server as before, copy the state with stint backup FILE --from ADDR, and stint restore FILE into an empty folder for node %q", dir, name)
+	case name == SoloNode:
+		return fmt.Errorf("the folder %s is that of node %q of a cluster: start it with the --node-id, --raft-addr and --join that it had", dir, owner)
+	default:
+		return fmt.Errorf("the folder %s belongs to node %q, and this node is %q: give it its own folder, or its name", dir, owner, name)
+	}
+}
+
+// StoreCluster records the ID of the node's cluster.
+func StoreCluster(s raft.StableStore, id string) error {
+	if err := s.Set(keyCluster, []byte(id)); err != nil {
+		return fmt.Errorf("write the identity of the cluster: %w", err)
+	}
+	return nil
+}
+
+// RandomID returns 16 random hexadecimal digits.
+func RandomID() string {
+	b := make([]byte, 8)
+	_, _ = rand.Read(b) // it does not fail: see crypto/rand
+	return hex.EncodeToString(b)
+}
+
+// ReadString reads a key of the stable store; "" if it is not there.
+func ReadString(s raft.StableStore, key []byte) (string, error) {
+	b, err := s.Get(key)
+	if err != nil && err.Error() != "not found" { // as Raft itself tells it
+		return "", fmt.Errorf("read the identity of the node: %w", err)
+	}
+	return string(b), nil
+}

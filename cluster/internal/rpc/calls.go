@@ -1,0 +1,51 @@
+package rpc
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+)
+
+// Kinds of calls between nodes. The numbers are part of the node protocol.
+const (
+	KindForward   = uint8(1)  // a batch for the leader
+	KindProbe     = uint8(2)  // requests a node's peer.Info
+	KindJoin      = uint8(3)  // a new node asks the leader to add it
+	KindReport    = uint8(4)  // a member sends its record, and the leader replies with the health of all members
+	KindClock     = uint8(5)  // requests a reading of a node's clocks
+	KindAdmin     = uint8(6)  // an operator's command, for the leader
+	KindIndex     = uint8(7)  // requests the index of the last entry that the leader has acknowledged
+	KindMessage   = uint8(8)  // a message for the clients of every node
+	KindCounts    = uint8(9)  // requests a node's statistics
+	KindPoll      = uint8(10) // exchanges a failover.Ballot; since version 3
+	KindShard     = uint8(11) // between shards, and about them; since version 4
+	KindMaxMemory = uint8(12) // sets a node's memory limit; since version 5
+	KindPeer      = uint8(13) // for cluster.Peers.Serve; since version 6
+)
+
+// Caller sends calls to other nodes. In both methods, to is the Raft ID of the node, or empty for any node at addr.
+type Caller interface {
+	// Go copies payload, does not block, and calls done once.
+	Go(addr, to string, kind uint8, payload []byte, done func(reply []byte, err error))
+	// Call waits for the reply.
+	Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error)
+}
+
+// CallJSON sends request and decodes the node's reply into reply. A nil request has no payload, and an empty reply
+// leaves reply unchanged.
+func CallJSON(ctx context.Context, calls Caller, addr, to string, kind uint8, request, reply any) (err error) {
+	var b []byte
+	if request != nil {
+		if b, err = json.Marshal(request); err != nil {
+			return err
+		}
+	}
+	b, err = calls.Call(ctx, addr, to, kind, b)
+	if err != nil || len(b) == 0 {
+		return err
+	}
+	if err := json.Unmarshal(b, reply); err != nil {
+		return fmt.Errorf("the answer from %s cannot be read: %w", addr, err)
+	}
+	return nil
+}
