@@ -29,7 +29,7 @@ func (g *Group) openPort() {
 		if g.cfg.Slots != nil {
 			g.siblings = g.calls
 		}
-		g.failover.probe = func(ctx context.Context, addr, id string) ([]byte, error) {
+		g.dialProbe = func(ctx context.Context, addr, id string) ([]byte, error) {
 			return g.calls.Call(ctx, addr, id, rpc.KindProbe, nil)
 		}
 		return
@@ -44,7 +44,7 @@ func (g *Group) openPort() {
 		ClientTLS: g.cfg.Port.ClientTLS,
 		Self:      func() port.Identity { return port.Identity{Cluster: g.cluster(), ID: string(g.id)} },
 		Serve:     g.serveCall,
-		Lost:      g.suspect,
+		Lost:      g.failover.Suspect,
 		Version1:  port.Version1{Probe: rpc.KindProbe, Check: checkVersion1, Locate: g.locate, Ambiguous: rpc.KindForward},
 		MaxFrame:  mostForwarded,
 		Log:       g.log,
@@ -60,7 +60,10 @@ func (g *Group) openPort() {
 		MaxPool:               maxPool,
 		Timeout:               max(2*g.cfg.ElectionTimeout, 2*time.Second),
 	})
-	g.calls, g.acceptRaft, g.drainCalls, g.failover.probe = p, p.AcceptRaft, p.Drain, p.Probe
+	g.calls = p
+	g.acceptRaft = p.AcceptRaft
+	g.drainCalls = p.Drain
+	g.dialProbe = p.Probe
 	if g.cfg.Slots != nil && g.cfg.CrossSlot != nil {
 		g.siblings = port.Foreign{Port: p}
 	}
@@ -141,7 +144,7 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 	case rpc.KindProbe:
 		answer(g.describe())
 	case rpc.KindPoll:
-		answer(g.answerPoll(payload))
+		answer(g.failover.ServePoll(payload))
 	case rpc.KindClock:
 		later(func(context.Context) { answer(g.reading()) }) // it waits for the apply lock
 	case rpc.KindJoin:

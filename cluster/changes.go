@@ -8,3 +8,11 @@ func (g *Group) signalChange() {
 	signal(g.changes)
 	g.shards.Changed()
 }
+
+// signal wakes the reader of a channel with room for one value.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -68,7 +68,7 @@
 //
 //	watchLeader         tracks the leader, and starts and stops leading
 //	keepInTouch         reports to the leader, or looks for peers
-//	detectFailure       probes the leader and polls the voters (failover.go, poll.go)
+//	failover.Run        probes the leader and polls the voters
 //	membership.watch    finds out whether this node was removed
 //	supersession.watch  finds out whether the cluster was recovered without this node
 //	reconciler.run      brings the members in line with --members

@@ -22,7 +22,7 @@ func TestAMinorityNeverDeposesTheLeader(t *testing.T) {
 		"crashed":             func(s *sim, _, f int) { s.crash(f) },
 		"all connections reset": func(s *sim, l, _ int) {
 			for _, n := range s.nodes {
-				n.suspect(string(s.nodes[l].id))
+				n.failover.Suspect(string(s.nodes[l].id))
 			}
 		},
 	} {

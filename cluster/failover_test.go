@@ -9,8 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -46,7 +44,7 @@ func (s *sim) isolate(i int) {
 func (s *sim) refuse(from, to int) {
 	s.refused.Store([2]int{from, to}, true)
 	if g := s.node(from); g != nil {
-		g.suspect(string(s.nodes[to].id))
+		g.failover.Suspect(string(s.nodes[to].id))
 	}
 }
 
@@ -130,34 +128,6 @@ func TestATransferOnSlowDisksIsOneElection(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-func TestWhoWinsAPoll(t *testing.T) {
-	voter := func(id raft.ServerID, edit func(*ballot)) ballot {
-		b := ballot{ID: id, Term: 5, LastTerm: 5, LastIndex: 10, Misses: true, Eligible: true}
-		edit(&b)
-		return b
-	}
-	for name, c := range map[string]struct {
-		late, wins bool
-		other      func(*ballot)
-	}{
-		"a tie, with the lower ID":      {false, true, func(*ballot) {}},
-		"a tie, with the higher ID":     {false, false, func(b *ballot) { b.ID = "a" }},
-		"the lower ID cannot stand":     {false, true, func(b *ballot) { b.ID, b.Eligible = "a", false }},
-		"the other hears the leader":    {false, false, func(b *ballot) { b.Misses = false }},
-		"an older release":              {false, false, func(b *ballot) { *b = ballot{} }},
-		"a longer log":                  {false, false, func(b *ballot) { b.LastIndex, b.Eligible = 11, false }},
-		"a longer log of an older term": {false, true, func(b *ballot) { b.LastTerm, b.LastIndex = 4, 99 }},
-		"a newer term":                  {false, false, func(b *ballot) { b.Term++ }},
-		"during a transfer":             {true, false, func(b *ballot) { b.Eligible = false }},
-		"its candidate can win":         {true, false, func(b *ballot) { b.Standing = true }},
-		"its candidate lacks an entry":  {true, true, func(b *ballot) { b.Standing, b.LastIndex = true, 9 }},
-	} {
-		if got := voter("b", func(b *ballot) { b.late = c.late }).wins([]ballot{voter("c", c.other)}, 2); got != c.wins {
-			t.Errorf("%s: wins is %v", name, got)
-		}
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 // forwardToLeader sends a batch to the leader. It is sent again only if it was certainly not applied.
 func (g *Group) forwardToLeader(t *ticket, leader route) {
-	if g.leaderStalls() && t.state.Load() == queued {
+	if g.failover.LeaderStalled() && t.state.Load() == queued {
 		g.retry(t, leader)
 		return
 	}
@@ -86,7 +86,7 @@ func (g *Group) notApplied(t *ticket, leader route, why store.Reason) {
 	switch c := why.Cause; {
 	case c == store.CauseNotLeader, c == store.CauseDeposed, c == store.CauseStopping, c == store.CauseFailed:
 		if t.shard == 0 {
-			g.suspect(string(leader.peer))
+			g.failover.Suspect(string(leader.peer))
 		}
 		if t.undo() {
 			g.retry(t, leader)

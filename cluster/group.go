@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/failover"
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/cluster/internal/state"
@@ -124,6 +125,8 @@ type Group struct {
 	raft       *raft.Raft
 	ready      chan struct{} // closed when raft is there
 
+	dialProbe func(ctx context.Context, addr, id string) ([]byte, error) // sends rpc.KindProbe on a new connection
+
 	clusterID     atomic.Pointer[string] // empty: none yet
 	foundingLevel int                    // format level that all founders of a new cluster know; 0: another node founded it
 
@@ -170,7 +173,7 @@ type Group struct {
 
 	// The other nodes.
 	acks        *acks
-	failover    failover
+	failover    *failover.Detector
 	progress    progress
 	inbox       inbox
 	forks       forkGuard
@@ -234,8 +237,7 @@ func Open(cfg Config) (g *Group, err error) {
 		ready: make(chan struct{}), halted: make(chan struct{}), proposals: make(chan proposal),
 		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1), changes: make(chan struct{}, 1),
 		stopped: make(chan struct{}), restoring: make(chan struct{}, 1), changing: make(chan struct{}, 1), pauses: make(chan (<-chan struct{})),
-		failover: failover{suspected: make(chan struct{}, 1), changed: make(chan struct{}, 1)},
-		steps:    make(chan shardStep),
+		steps: make(chan shardStep),
 	}
 	if cfg.Peers != nil {
 		cfg.Peers.g = g
@@ -255,6 +257,7 @@ func Open(cfg Config) (g *Group, err error) {
 	if err := g.identify(); err != nil {
 		return nil, err
 	}
+	g.failover = newFailureDetector(g)
 	g.inbox = inbox{g: g, requests: make(chan raft.RPC)}
 	g.forks.g = g
 	g.snapshot.writing = make(chan struct{}, 1)
@@ -342,7 +345,7 @@ func (g *Group) start() error {
 	g.wg.Go(g.watchWall)
 	if g.calls != nil {
 		g.wg.Go(g.keepInTouch)
-		g.wg.Go(g.detectFailure)
+		g.wg.Go(func() { g.failover.Run(g.ctx) })
 		g.wg.Go(func() { g.membership.watch(g) })
 		if p, ok := g.calls.(*port.Port); ok {
 			g.wg.Go(func() { g.superseded.watch(g, port.Foreign{Port: p}) })

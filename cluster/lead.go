@@ -22,7 +22,7 @@ func (g *Group) watchLeader(news <-chan raft.Observation, notify <-chan bool) {
 			return
 		case <-news:
 			g.updateRoute()
-			signal(g.failover.changed)
+			g.failover.NoteChange()
 		case leads := <-notify:
 			stop()
 			if !leads {

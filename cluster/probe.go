@@ -53,7 +53,7 @@ func (g *Group) probe(addrs []string) (found []peer.Info, missing map[string]err
 func (g *Group) probeAfresh(addr string) (n peer.Info, err error) {
 	ctx, cancel := context.WithTimeout(g.ctx, peer.ProbeTimeout)
 	defer cancel()
-	reply, err := g.failover.probe(ctx, addr, "")
+	reply, err := g.dialProbe(ctx, addr, "")
 	if err == nil {
 		err = json.Unmarshal(reply, &n)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/failover"
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
@@ -131,9 +132,9 @@ func (r *recovery) survey(ctx context.Context) (others []responder, unclear erro
 // connections when it begins to take part in Raft, and a link that has failed is not dialed again at once.
 func (r *recovery) probe(ctx context.Context, addr string) (n responder, err error) {
 	for attempt := 1; ; attempt++ {
-		var b ballot // an empty ballot commits nobody, and the response has the end of the log
+		var b failover.Ballot // an empty ballot commits nobody, and the response has the end of the log
 		if err = rpc.CallJSON(ctx, r.calls, addr, "", rpc.KindProbe, nil, &n.Info); err == nil {
-			err = rpc.CallJSON(ctx, r.calls, addr, "", rpc.KindPoll, ballot{}, &b)
+			err = rpc.CallJSON(ctx, r.calls, addr, "", rpc.KindPoll, failover.Ballot{}, &b)
 		}
 		n.log = (position{b.LastTerm, b.LastIndex})
 		if err == nil || attempt == surveyAttempts {

@@ -1,0 +1,53 @@
+package failover
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+)
+
+// Host is the node that a Detector runs on. Its methods are safe for concurrent use.
+type Host interface {
+	// CanVote reports whether Raft has started, and the node is not stopping, muted or failed.
+	CanVote() bool
+	// Raft is called only after CanVote has returned true, or Run has begun.
+	Raft() Raft
+	// NewestTerm returns the current term from the moment its write to disk begins. Raft reveals a term only afterwards.
+	NewestTerm() uint64
+	// StartElection makes this node a candidate, without a pre-vote.
+	StartElection() error
+
+	// Leader returns the node that batches are forwarded to. id is empty on the leader, and without one.
+	Leader() (id, addr string)
+	// LastReportReply returns when that leader last replied to this node's periodic report.
+	LastReportReply() (at time.Time, ok bool)
+
+	// AddressOf returns the current address of a member, which may be newer than the configuration.
+	AddressOf(raft.Server) string
+	// Calls returns the pooled connections to other nodes.
+	Calls() rpc.Caller
+	// Probe sends rpc.KindProbe on a new connection. The error wraps port.ErrDown if the node is not running.
+	Probe(ctx context.Context, addr, id string) ([]byte, error)
+}
+
+// Raft is the part of *raft.Raft that a Detector reads.
+type Raft interface {
+	State() raft.RaftState
+	CurrentTerm() uint64
+	LeaderWithID() (raft.ServerAddress, raft.ServerID)
+	LastContact() time.Time
+	GetConfiguration() raft.ConfigurationFuture
+	Stats() map[string]string
+}
+
+// Config has the settings of a Detector. All fields are required.
+type Config struct {
+	ID              raft.ServerID // of this node
+	ElectionTimeout time.Duration
+	ReportInterval  time.Duration // between two reports of this node to its leader
+	Logger          *slog.Logger
+}

@@ -1,0 +1,144 @@
+package failover
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+)
+
+// A voter that misses the leader polls the others. If a quorum misses it too, the one with the newest log sends
+// itself TimeoutNow, as a leader would in a transfer. That skips Raft's pre-vote, so the poll takes its place: a
+// minority never deposes a leader. A node stands once for each lost leader.
+
+// silenceLimit is longer than the leader's lease of half a timeout. A leader that a quorum has not heard for so long
+// steps down by itself, so the limit causes no additional elections. It is shorter than Raft's own, because a node
+// that Raft has made a candidate cannot be hurried.
+func (d *Detector) silenceLimit() time.Duration { return d.cfg.ElectionTimeout * 3 / 4 }
+
+// ownBallot returns this node's ballot, without the position of its log. d.mu must be held.
+func (d *Detector) ownBallot() Ballot {
+	if !d.host.CanVote() {
+		return Ballot{}
+	}
+	// Raft forgets the leader before it stores a candidate's term. With the old term, that would look like a lost leader.
+	term := d.host.NewestTerm()
+	r := d.host.Raft()
+	_, leader := r.LeaderWithID()
+	if leader != "" {
+		d.led = term
+	}
+	role := r.State()
+	heard := r.LastContact()
+	return Ballot{
+		ID: d.cfg.ID, Term: max(term, d.stood), Standing: d.stood >= term, late: term > d.led,
+		Misses:   role != raft.Leader && (leader == "" || d.down.After(heard) || time.Since(heard) >= d.silenceLimit()),
+		Eligible: role == raft.Follower && d.led > 0 && term <= d.led+1 && d.stood <= d.led,
+	}
+}
+
+// withLogPosition adds the position of the log, which Raft reveals only among its statistics.
+func (d *Detector) withLogPosition(b Ballot) Ballot {
+	stats := d.host.Raft().Stats()
+	for _, of := range []string{"last_snapshot", "last_log"} {
+		if index, _ := strconv.ParseUint(stats[of+"_index"], 10, 64); index >= b.LastIndex {
+			b.LastIndex = index
+			b.LastTerm, _ = strconv.ParseUint(stats[of+"_term"], 10, 64)
+		}
+	}
+	return b
+}
+
+// ServePoll replies to the poll of another node, with this node's ballot.
+func (d *Detector) ServePoll(request []byte) Ballot {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	own := d.ownBallot()
+	var other Ballot
+	if own.ID == "" || json.Unmarshal(request, &other) != nil {
+		return Ballot{}
+	}
+	own = d.withLogPosition(own)
+	if other.outranks(own) {
+		d.yielded = true
+	} else {
+		signal(d.changed)
+	}
+	return own
+}
+
+// standIfAgreed starts an election if this node misses the leader and wins a poll.
+func (d *Detector) standIfAgreed(ctx context.Context) {
+	d.mu.Lock()
+	own := d.ownBallot()
+	d.yielded = false
+	d.mu.Unlock()
+	if !own.Misses || !own.Eligible || !d.pollVoters(ctx, d.withLogPosition(own)) {
+		return
+	}
+	d.mu.Lock()
+	stands := !d.yielded && d.ownBallot() == own
+	if stands {
+		d.stood = own.Term + 1
+	}
+	d.mu.Unlock()
+	if !stands {
+		return
+	}
+	d.cfg.Logger.Warn("a quorum has lost the leader: starting an election", "term", own.Term+1)
+	if err := d.host.StartElection(); err != nil && ctx.Err() == nil {
+		d.cfg.Logger.Warn("the election waits for the timeout", "error", err)
+	}
+}
+
+// pollVoters asks the other voters. Even with a quorum it waits a moment for the rest, because two
+// candidates that have not heard of each other would split the vote.
+func (d *Detector) pollVoters(ctx context.Context, own Ballot) (won bool) {
+	config := d.host.Raft().GetConfiguration().Configuration()
+	all := peer.Voters(config)
+	if !slices.Contains(all, d.cfg.ID) {
+		return false
+	}
+	request, _ := json.Marshal(own)
+	responses := make(chan Ballot, len(all))
+	asked := 0
+	for _, s := range config.Servers {
+		if s.ID == d.cfg.ID || s.Suffrage != raft.Voter {
+			continue
+		}
+		asked++
+		d.host.Calls().Go(d.host.AddressOf(s), string(s.ID), rpc.KindPoll, request, func(reply []byte, err error) {
+			var b Ballot
+			if err != nil || json.Unmarshal(reply, &b) != nil {
+				b = Ballot{}
+			}
+			responses <- b
+		})
+	}
+	var others []Ballot
+	timeout := time.NewTimer(d.cfg.ElectionTimeout / 4)
+	defer timeout.Stop()
+	for answered := 1; len(others) < asked; {
+		select {
+		case b := <-responses:
+			others = append(others, b)
+			if b.ID != "" {
+				answered++
+			}
+			if answered > len(all)/2 {
+				timeout.Reset(d.cfg.ElectionTimeout / 40)
+			}
+		case <-timeout.C:
+			asked = 0
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return own.wins(others, len(all)/2+1)
+}
