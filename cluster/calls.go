@@ -49,7 +49,7 @@ func (g *Group) openPort() {
 		MaxFrame:  mostForwarded,
 		Log:       g.log,
 
-		Misdirected:  g.rivals.noteCaller,
+		Misdirected:  g.splitBrain.NoteCaller,
 		GetClientTLS: g.cfg.Port.GetClientTLS,
 		Dial:         g.cfg.Port.Dial,
 	})

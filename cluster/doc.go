@@ -82,7 +82,7 @@
 //	tendMembers         promotes non-voters and removes departed nodes
 //	progress.watch      resigns if nothing is committed
 //
-// join runs until the node is a member, and rivalWatch.run looks for a second limiter from the start. Slow reads and slow
+// join runs until the node is a member, and splitBrain.Run looks for a second limiter from the start. Slow reads and slow
 // responses to peers get a goroutine each. Raft, the transport and the shard coordinator have their own.
 //
 // # Locks

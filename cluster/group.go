@@ -14,6 +14,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/failover"
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/shard"
+	"github.com/stint-dev/stint/cluster/internal/splitbrain"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
@@ -181,7 +182,7 @@ type Group struct {
 	reconciler  reconciler
 	absence     absence
 	superseded  supersession
-	rivals      rivalWatch
+	splitBrain  splitbrain.Detector
 	stopping    atomic.Bool // see HandOver
 	restoreWait restoreWait
 	caughtUp    atomic.Bool                // see noteProgress
@@ -270,7 +271,7 @@ func Open(cfg Config) (g *Group, err error) {
 		return nil, errors.Join(err, g.cfg.transport.Close())
 	}
 	if p, ok := g.calls.(*port.Port); ok {
-		g.wg.Go(func() { g.rivals.run(g.ctx, p, func() side { return sideOf(g) }, cfg.ElectionTimeout, g.log) })
+		g.wg.Go(func() { g.splitBrain.Run(g.ctx, p, splitBrainHost{g}, cfg.ElectionTimeout, g.log) })
 	}
 	context.AfterFunc(g.healthy, g.afterFailure)
 	return g, nil

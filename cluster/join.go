@@ -170,7 +170,7 @@ func (g *Group) tryToJoin() (joined bool, why string, err error) {
 		return false, "its own address " + g.addr() + " is not in its members file", nil
 	case len(members) > 0 && g.hasImport():
 		why = fmt.Sprintf("this node brings a state along, but there is a cluster already at %s: to join it without that state, move this node's data directory away", members[0].Addr)
-		if g.cfg.Port.declared() != nil { // the file may change; until then rivalWatch excludes the node
+		if g.cfg.Port.declared() != nil { // the file may change; until then the split-brain detector excludes the node
 			return false, why, nil
 		}
 		return false, "", errors.New(why)

@@ -22,8 +22,8 @@ func (g *Group) Excluded() (kind store.Exclusion, why string) {
 	if why := g.superseded.why.Load(); why != nil {
 		return store.ExcludedRemoved, *why
 	}
-	if v := g.rivals.current(); v.outvoted {
-		return store.ExcludedOutvoted, v.text
+	if v := g.splitBrain.Verdict(); v.Outvoted {
+		return store.ExcludedOutvoted, v.Text
 	}
 	if why := g.restoreWait.why(); why != "" {
 		return store.ExcludedRestore, why

@@ -66,7 +66,7 @@ func (g *Group) status() store.ClusterStatus {
 		SnapshotsTaken: g.snapshot.taken.Load(), SnapshotsFailing: g.snapshot.failing.Load(),
 		StaleDenialsEnabled: g.denials != nil, LogStore: g.logStoreName(), ClockRefused: time.Duration(g.skew.Load()), ClusterCounts: g.count.read(),
 		CertificateExpiry: g.certificateExpiry(), QuorumStopped: g.absence.quorumStopped(),
-		MembersDeclared: len(g.cfg.Port.declared()), MembersDrift: g.reconciler.lastingDrift(), SecondLimiter: g.rivals.current().text,
+		MembersDeclared: len(g.cfg.Port.declared()), MembersDrift: g.reconciler.lastingDrift(), SecondLimiter: g.splitBrain.Verdict().Text,
 	}
 	if p := g.cfg.Port; p != nil {
 		join, _ := p.seeds()

@@ -1,4 +1,4 @@
-package cluster
+package splitbrain
 
 import (
 	"fmt"
@@ -9,107 +9,107 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// side is one node's cluster, or a single server, as that node knows it.
-type side struct {
-	addr    string         // of this node
-	listed  []string       // the addresses at which its cluster is to be
-	cluster string         // empty: it has none
-	members []state.Server // a single server is its own member
-	alive   []string       // the addresses of the members that respond
-	waiting bool           // it has no cluster yet, but a state for a new one
+// Side is one node's cluster, or a single server, as that node knows it.
+type Side struct {
+	Addr    string         // of this node
+	Listed  []string       // the addresses at which its cluster is to be
+	Cluster string         // empty: it has none
+	Members []state.Server // a single server is its own member
+	Alive   []string       // the addresses of the members that respond
+	Waiting bool           // it has no cluster yet, but a state for a new one
 
-	byJoin   bool // listed includes --join, which may still name former members
-	led      bool // its cluster has a leader, or it is a single server
-	outvoted bool // by the last verdict
+	ByJoin    bool // Listed includes --join, which may still name former members
+	HasLeader bool // its cluster has a leader, or it is a single server
+	outvoted  bool // by the last verdict; the Detector sets it
 }
 
-// rivalVerdict is what a node makes of its rivals. The zero value means that it has none.
-type rivalVerdict struct {
-	text     string // for operators
-	outvoted bool   // this node must decide nothing
+// Verdict is what a node makes of its rivals. The zero value means that it has none.
+type Verdict struct {
+	Text     string // for operators
+	Outvoted bool   // this node must decide nothing
 }
 
 // hasState is false for an empty node, which joins any cluster.
-func (s side) hasState() bool { return s.waiting || len(s.members) > 0 }
+func (s Side) hasState() bool { return s.Waiting || len(s.Members) > 0 }
 
-func (s side) memberAddrs() []string { return peer.Addrs(s.members) }
+func (s Side) memberAddrs() []string { return peer.Addrs(s.Members) }
 
 // isRival reports whether a node has another state, and one of the two sides expects the other as a member.
-func (s side) isRival(n peer.Info) bool {
+func (s Side) isRival(n peer.Info) bool {
 	if !s.hasState() || n.Addr != n.ProbedAddr { // a stale name has led to an unrelated node
 		return false
 	}
-	foreign := n.Cluster != "" && n.Cluster != s.cluster
-	imports := n.Cluster == "" && n.Import && !s.waiting
-	expectsThis := slices.Contains(n.Declared, s.addr) || slices.Contains(peer.Addrs(n.Servers), s.addr)
+	foreign := n.Cluster != "" && n.Cluster != s.Cluster
+	imports := n.Cluster == "" && n.Import && !s.Waiting
+	expectsThis := slices.Contains(n.Declared, s.Addr) || slices.Contains(peer.Addrs(n.Servers), s.Addr)
 	return (foreign || imports) && (slices.Contains(s.expected(), n.ProbedAddr) || expectsThis)
 }
 
 // expected returns the addresses at which no other cluster may be. That of a former member may have been reused.
-func (s side) expected() []string {
-	if s.byJoin && !s.waiting {
+func (s Side) expected() []string {
+	if s.ByJoin && !s.Waiting {
 		return s.memberAddrs()
 	}
-	return slices.Concat(s.listed, s.memberAddrs())
+	return slices.Concat(s.Listed, s.memberAddrs())
 }
 
 // sharesHistory reports whether a rival knows a member of this side by its ID. Only a recovery gives an ID another
-// cluster. The survivors are then a minority by design, and the dropped nodes exclude themselves: see supersession.
-func (s side) sharesHistory(n peer.Info) bool {
-	return slices.ContainsFunc(s.members, func(m state.Server) bool { return n.HasMember(m.ID) })
+// cluster. The survivors are then a minority by design, and the dropped nodes exclude themselves.
+func (s Side) sharesHistory(n peer.Info) bool {
+	return slices.ContainsFunc(s.Members, func(m state.Server) bool { return n.HasMember(m.ID) })
 }
 
 // isMajority reports whether addrs has most of the listed addresses.
-func (s side) isMajority(addrs []string) bool {
+func (s Side) isMajority(addrs []string) bool {
 	count := 0
-	for _, addr := range s.listed {
+	for _, addr := range s.Listed {
 		if slices.Contains(addrs, addr) {
 			count++
 		}
 	}
-	return 2*count > len(s.listed)
+	return 2*count > len(s.Listed)
 }
 
 // isOutvotedBy reports whether a rival's cluster works, and has most of the listed addresses. A stale directory lists a
 // majority too, but gets no leader. An election on the other side does not reverse the verdict.
-func (s side) isOutvotedBy(n peer.Info) bool {
+func (s Side) isOutvotedBy(n peer.Info) bool {
 	works := n.Leader != "" || s.outvoted
-	others := slices.DeleteFunc(peer.Addrs(n.Servers), func(addr string) bool { return addr == s.addr })
+	others := slices.DeleteFunc(peer.Addrs(n.Servers), func(addr string) bool { return addr == s.Addr })
 	return works && s.isMajority(others) && !s.sharesHistory(n)
 }
 
 // judgeRivals decides whether this side goes on. It does while it has a majority of the listed addresses. It also does
 // if no other side has one, as when a single server grows and one new node has a stale directory: otherwise nobody would
 // decide. Only a rival at a listed address can outvote it. The text advises emptying only the side without the majority.
-func (s side) judgeRivals(rivals []peer.Info) rivalVerdict {
+func (s Side) judgeRivals(rivals []peer.Info) Verdict {
 	if len(rivals) == 0 {
-		return rivalVerdict{}
+		return Verdict{}
 	}
 	held := slices.DeleteFunc(s.memberAddrs(), func(addr string) bool {
 		return slices.ContainsFunc(rivals, func(n peer.Info) bool { return n.ProbedAddr == addr })
 	})
 	hasMajority := s.isMajority(held)
-	listed := slices.DeleteFunc(slices.Clone(rivals), func(n peer.Info) bool { return !slices.Contains(s.listed, n.ProbedAddr) })
-	if !slices.Contains(s.listed, s.addr) { // such a list may be another cluster's, deployed here by mistake
+	listed := slices.DeleteFunc(slices.Clone(rivals), func(n peer.Info) bool { return !slices.Contains(s.Listed, n.ProbedAddr) })
+	if !slices.Contains(s.Listed, s.Addr) { // such a list may be another cluster's, deployed here by mistake
 		listed = nil
 	}
 
 	who := describeRivals(rivals)
 	switch {
 	case !hasMajority && slices.ContainsFunc(listed, s.isOutvotedBy):
-		return rivalVerdict{outvoted: true, text: who + ". This node lacks a majority of the listed nodes, so it decides nothing. " +
+		return Verdict{Outvoted: true, Text: who + ". This node lacks a majority of the listed nodes, so it decides nothing. " +
 			"If the list is wrong, correct it. To join that cluster, stop this node, move its data directory away and start it again; its usage is not carried over"}
 	case slices.ContainsFunc(rivals, s.sharesHistory):
-		return rivalVerdict{text: who + ". A quorum recovery has separated the two sides: run stint recover on each node that was to be kept. " +
+		return Verdict{Text: who + ". A quorum recovery has separated the two sides: run stint recover on each node that was to be kept. " +
 			"stint status on a dropped node says how to back it up"}
-	case hasMajority && s.led && len(listed) > 0:
-		return rivalVerdict{text: who + ". This node's cluster has a majority of the listed nodes, and goes on. If the list is right, " +
+	case hasMajority && s.HasLeader && len(listed) > 0:
+		return Verdict{Text: who + ". This node's cluster has a majority of the listed nodes, and goes on. If the list is right, " +
 			"stop " + joinAddrs(listed) + ", move the data directory there away, and start it with this node's list"}
 	case len(listed) == 0:
-		return rivalVerdict{text: who + ". The two sides disagree about the members, and each grants the full limit: " +
+		return Verdict{Text: who + ". The two sides disagree about the members, and each grants the full limit: " +
 			"compare their lists, correct the wrong one, and run stint status again"}
 	}
-	return rivalVerdict{text: who + ". No side has a majority of the listed nodes running, and each that decides grants the full limit: " +
+	return Verdict{Text: who + ". No side has a majority of the listed nodes running, and each that decides grants the full limit: " +
 		"correct the list, or back up all sides and decide whose data to keep"}
 }
 
@@ -118,7 +118,7 @@ func describeRivals(rivals []peer.Info) string {
 	var clauses []string
 	for _, n := range rivals {
 		switch n.Cluster {
-		case singleServerCluster:
+		case SingleServerCluster:
 			clauses = append(clauses, fmt.Sprintf("the node at %s runs as a single server", n.ProbedAddr))
 		case "":
 			clauses = append(clauses, fmt.Sprintf("node %.64s at %s has a state of its own", n.Node, n.ProbedAddr))

@@ -1,4 +1,4 @@
-package cluster
+package splitbrain
 
 import (
 	"slices"
@@ -17,8 +17,8 @@ func TestWhichSideGoesOn(t *testing.T) {
 		}
 		return list
 	}
-	own := func(members, listed string) side {
-		return side{addr: "a", cluster: "own", members: servers("own", members), listed: strings.Fields(listed), led: true}
+	own := func(members, listed string) Side {
+		return Side{Addr: "a", Cluster: "own", Members: servers("own", members), Listed: strings.Fields(listed), HasLeader: true}
 	}
 	other := func(addr, members string) peer.Info {
 		return peer.Info{Node: addr, Addr: addr, ProbedAddr: addr, Cluster: "other", Leader: addr + ".other", Servers: servers("other", members)}
@@ -28,10 +28,10 @@ func TestWhichSideGoesOn(t *testing.T) {
 	leaderless := other("b", "a b c")
 	leaderless.Leader = ""
 	stale, outvoted, joined := own("a b c", "a b c"), own("a", "a b c"), own("a", "a b c")
-	stale.led, outvoted.outvoted, joined.byJoin = false, true, true
+	stale.HasLeader, outvoted.outvoted, joined.ByJoin = false, true, true
 	const emptyThis, emptyThat = "stop this node", "stop the node at b"
 	for name, c := range map[string]struct {
-		side     side
+		side     Side
 		found    peer.Info
 		want     string // a part of the text; empty: there is none
 		outvoted bool
@@ -40,8 +40,8 @@ func TestWhichSideGoesOn(t *testing.T) {
 		"a stray that lists only itself":   {own("a", "a"), other("b", "a b c"), "disagree about the members", false},
 		"a stray with the whole list":      {own("a", "a b c"), other("b", "a b c"), emptyThis, true},
 		"the last node of an old cluster":  {own("a b", "a b"), other("b", "a b"), "No side has a majority", false},
-		"a state that waits for founders":  {side{addr: "a", waiting: true, listed: []string{"a", "b", "c"}}, other("b", "b"), "No side has a majority", false},
-		"a state that comes too late":      {side{addr: "a", waiting: true, listed: []string{"a", "b", "c"}}, other("b", "a b c"), emptyThis, true},
+		"a state that waits for founders":  {Side{Addr: "a", Waiting: true, Listed: []string{"a", "b", "c"}}, other("b", "b"), "No side has a majority", false},
+		"a state that comes too late":      {Side{Addr: "a", Waiting: true, Listed: []string{"a", "b", "c"}}, other("b", "a b c"), emptyThis, true},
 		"growth beside a former member":    {own("a", "a b c"), leaderless, "No side has a majority", false},
 		"that former member":               {stale, other("b", "b"), "No side has a majority", false},
 		"an election on the other side":    {outvoted, leaderless, emptyThis, true},
@@ -58,7 +58,7 @@ func TestWhichSideGoesOn(t *testing.T) {
 	} {
 		v := c.side.judgeRivals(slices.DeleteFunc([]peer.Info{c.found}, func(n peer.Info) bool { return !c.side.isRival(n) }))
 		advisesEmptying := c.want == emptyThis || c.want == emptyThat
-		if v.outvoted != c.outvoted || !strings.Contains(v.text, c.want) || (v.text == "") != (c.want == "") || strings.Contains(v.text, "directory") != advisesEmptying {
+		if v.Outvoted != c.outvoted || !strings.Contains(v.Text, c.want) || (v.Text == "") != (c.want == "") || strings.Contains(v.Text, "directory") != advisesEmptying {
 			t.Errorf("%s: %+v", name, v)
 		}
 	}
