@@ -105,6 +105,9 @@ func (p scriptedPeers) wantApplied(index uint64) {
 	}
 }
 
+// position identifies an entry of the log.
+type position struct{ Term, Index uint64 }
+
 var firstEntry = position{Term: 1, Index: 1}
 
 func TestAFollowerCommitsOnlyWhatTheRequestHasVerified(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/recovery"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -128,7 +129,7 @@ func TestAPowerCutInAForcedRecoveryKeepsTheIDOfTheOtherSurvivors(t *testing.T) {
 			n := newVolatileNode(t)
 			n.takeAndCut(1)
 			peers := fmt.Appendf(nil, `[{"id": %q, "address": %q}]`, n.id, soloAddr)
-			want := recoveredID(n.cluster(), peers)
+			want := recovery.NextClusterID(n.cluster(), peers)
 			n.putFile(recoverFile, peers)
 			cfg := n.cfg
 			cfg.Log = &cutLog{renamingLog{n.log, n.durable}, writes}
@@ -150,7 +151,7 @@ func TestAnInvalidPeersFileLeavesNoRequest(t *testing.T) {
 		n.takeAndCut(1)
 		n.putFile(recoverFile, fmt.Appendf(nil, `[{"id": %q, "address": "a:1"}, {"id": "other", "address": "a:1"}]`, n.id))
 		err := n.wantNoStart(n.cfg)
-		if request, _ := identity.ReadMark(n.log, keyRecovery); !errors.Is(err, errPeers) || request != "" {
+		if request, _ := identity.ReadMark(n.log, []byte("stint/recovery")); !errors.Is(err, recovery.ErrPeersFile) || request != "" {
 			t.Errorf("the start says %v, and leaves the request %q", err, request)
 		}
 	})

@@ -1,36 +1,25 @@
 package cluster
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/recovery"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 )
 
-// recoverFile is the name of the peers file, which forces a recovery without the checks of a recoveryRequest. An operator
+// recoverFile is the name of the peers file, which forces a recovery without the checks of stint recover. An operator
 // puts it into the folder of each remaining node: a JSON list of {"id": …, "address": …} with the nodes that are the
 // cluster from now on. The name is a warning: what only the lost nodes had is gone.
 const recoverFile = "RECOVER-LOST-QUORUM.json"
-
-var errPeers = errors.New("the peers file cannot be used")
-
-// survivor is a node that a recovery keeps.
-type survivor struct {
-	ID      string `json:"id"`      // of Raft: RAFT SERVER LIST and the log show it
-	Address string `json:"address"` // of its Raft port
-}
 
 // recoverQuorum runs before Raft starts. It carries out a recovery, if a request or a peers file asks for one.
 func (g *Group) recoverQuorum() error {
@@ -51,24 +40,11 @@ func (g *Group) requestRecoveryByFile() error {
 	if err != nil {
 		return fmt.Errorf("read the peers file: %w", err)
 	}
-	var peers []survivor
-	if err := json.Unmarshal(data, &peers); err != nil {
-		return fmt.Errorf("%w: %s is not a JSON list of {\"id\": …, \"address\": …}: %w", errPeers, path, err)
+	request, err := recovery.ParsePeersFile(path, data, string(g.id), g.cluster())
+	if err != nil {
+		return err
 	}
-	for i, p := range peers {
-		if p.ID == "" || p.Address == "" {
-			return fmt.Errorf("%w: %s: entry %d lacks id or address", errPeers, path, i+1)
-		}
-		// Raft rejects this too, but only when the request can no longer be withdrawn.
-		if slices.ContainsFunc(peers[:i], func(earlier survivor) bool { return earlier.ID == p.ID || earlier.Address == p.Address }) {
-			return fmt.Errorf("%w: %s: entry %d repeats an id or address", errPeers, path, i+1)
-		}
-	}
-	if !slices.ContainsFunc(peers, func(p survivor) bool { return p.ID == string(g.id) }) {
-		return fmt.Errorf("%w: %s does not name this node, which is %s", errPeers, path, g.id)
-	}
-	request := recoveryRequest{Keep: peers, Cluster: recoveredID(g.cluster(), data), Begun: true}
-	if err := request.store(g.cfg.Log); err != nil {
+	if err := request.Store(g.cfg.Log); err != nil {
 		return err
 	}
 	used := fmt.Sprintf("%s.used-%s", path, time.Now().UTC().Format("20060102T150405Z"))
@@ -76,18 +52,12 @@ func (g *Group) requestRecoveryByFile() error {
 		return fmt.Errorf("put the peers file aside: %w", err)
 	}
 	g.log.Warn("the cluster is being cut down to the nodes of a peers file: what only the others had is lost, and they must not come back with their folders",
-		"nodes", len(peers), "cluster", request.Cluster, "file", used)
+		"nodes", len(request.Keep), "cluster", request.Cluster, "file", used)
 	return nil
 }
 
-// recoveredID is the id of a cluster after a recovery. It is a hash, so that all survivors arrive at the same one.
-func recoveredID(cluster string, survivors []byte) string {
-	sum := sha256.Sum256(append([]byte(cluster+"\n"), survivors...))
-	return hex.EncodeToString(sum[:8])
-}
-
 // cutDown makes peers the whole cluster. It gets a new id, so that lost nodes are refused if they come back.
-func (g *Group) cutDown(peers []survivor, id string) error {
+func (g *Group) cutDown(peers []recovery.Survivor, id string) error {
 	var config raft.Configuration
 	for _, p := range peers {
 		config.Servers = append(config.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.Address)})

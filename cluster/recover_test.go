@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/recovery"
 	"github.com/stint-dev/stint/cmd/stint/e2e/testnet"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -103,8 +104,8 @@ func TestInterruptedRecoveryIsFinished(t *testing.T) {
 		for _, n := range nodes {
 			n.stop()
 		}
-		request := recoveryRequest{Keep: []survivor{{string(left.id), left.addr}}, Cluster: "recovered", Begun: true}
-		if err := errors.Join(request.store(left.log), left.cutDown(request.Keep, request.Cluster), left.setCluster(old)); err != nil {
+		request := recovery.Request{Keep: []recovery.Survivor{{ID: string(left.id), Address: left.addr}}, Cluster: "recovered", Begun: true}
+		if err := errors.Join(request.Store(left.log), left.cutDown(request.Keep, request.Cluster), left.setCluster(old)); err != nil {
 			t.Fatal(err)
 		}
 		left.start()

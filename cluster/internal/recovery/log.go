@@ -1,0 +1,58 @@
+package recovery
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+)
+
+// position is the end of a log.
+type position struct {
+	Term  uint64 `json:"term"`
+	Index uint64 `json:"index"`
+}
+
+// compare orders logs as Raft does for a vote.
+func (p position) compare(o position) int {
+	return cmp.Or(cmp.Compare(p.Term, o.Term), cmp.Compare(p.Index, o.Index))
+}
+
+// newestSnapshot is zero if there is none.
+func newestSnapshot(snapshots raft.SnapshotStore) (raft.SnapshotMeta, error) {
+	list, err := snapshots.List()
+	if err != nil || len(list) == 0 {
+		return raft.SnapshotMeta{}, err
+	}
+	return *list[0], nil
+}
+
+// storedPosition returns the end of the log on disk.
+func storedPosition(log raft.LogStore, snapshots raft.SnapshotStore) (position, error) {
+	snapshot, err1 := newestSnapshot(snapshots)
+	last, err2 := log.LastIndex()
+	if err := errors.Join(err1, err2); err != nil || last <= snapshot.Index {
+		return position{snapshot.Term, snapshot.Index}, err
+	}
+	var e raft.Log
+	err := log.GetLog(last, &e)
+	return position{e.Term, e.Index}, err
+}
+
+// StoredConfiguration returns the members with which Raft would start.
+func StoredConfiguration(log raft.LogStore, snapshots raft.SnapshotStore) (raft.Configuration, error) {
+	snapshot, err1 := newestSnapshot(snapshots)
+	last, err2 := log.LastIndex()
+	err := errors.Join(err1, err2)
+	for i := last; i > snapshot.Index && err == nil; i-- {
+		var e raft.Log
+		if err = log.GetLog(i, &e); err == nil && e.Type == raft.LogConfiguration {
+			return raft.DecodeConfiguration(e.Data), nil
+		}
+	}
+	if err != nil {
+		return raft.Configuration{}, fmt.Errorf("read the members from the log of Raft: %w", err)
+	}
+	return snapshot.Configuration, nil
+}

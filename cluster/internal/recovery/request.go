@@ -1,0 +1,69 @@
+package recovery
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/identity"
+)
+
+var keyRecovery = []byte("stint/recovery") // a mark with the JSON of a Request
+
+// Request is a recovery that the next start carries out. Its JSON is stored on disk.
+type Request struct {
+	Keep    []Survivor `json:"keep"`
+	Cluster string     `json:"cluster"` // the cluster's ID afterwards
+	Log     position   `json:"log"`
+	At      time.Time  `json:"at"`
+	Begun   bool       `json:"begun"` // the log may be rewritten already, so there is no way back
+}
+
+// Survivor is a node that a recovery keeps.
+type Survivor struct {
+	ID      string `json:"id"`      // of Raft: RAFT SERVER LIST and the log show it
+	Address string `json:"address"` // of its Raft port
+}
+
+// NextClusterID is the id of a cluster after a recovery. It is a hash, so that all survivors arrive at the same one.
+func NextClusterID(cluster string, survivors []byte) string {
+	sum := sha256.Sum256(append([]byte(cluster+"\n"), survivors...))
+	return hex.EncodeToString(sum[:8])
+}
+
+func (r *Request) keeps(id string) bool {
+	return slices.ContainsFunc(r.Keep, func(kept Survivor) bool { return kept.ID == id })
+}
+
+// Store writes the request, in place of any earlier request.
+func (r *Request) Store(log raft.StableStore) error {
+	text, err := json.Marshal(r)
+	if err == nil {
+		err = log.Set(keyRecovery, identity.EncodeMark(string(text)))
+	}
+	if err != nil {
+		return fmt.Errorf("write the request for a recovery: %w", err)
+	}
+	return nil
+}
+
+// LoadRequest returns the stored request, or nil if there is none.
+func LoadRequest(log raft.StableStore) (*Request, error) {
+	text, err := identity.ReadMark(log, keyRecovery)
+	if text == "" {
+		return nil, err
+	}
+	request := new(Request)
+	if err := json.Unmarshal([]byte(text), request); err != nil {
+		return nil, fmt.Errorf("read the request for a recovery: %w", err)
+	}
+	return request, nil
+}
+
+// DeleteRequest deletes the stored request.
+func DeleteRequest(log raft.StableStore) error { return log.Set(keyRecovery, nil) }
