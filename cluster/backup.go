@@ -171,7 +171,7 @@ func (g *Group) importState(p *proposer) error {
 		return fmt.Errorf("begin with the state of %s: %w", path, err)
 	}
 	p.logged = g.cfg.Keyspace.Latest()
-	g.skipTo(p.clock, p.logged)
+	g.clock.skipTo(p.clock, p.logged)
 	if err := renameFile(g.cfg.Log, path, path+".done"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return g.badImport(path, err)
 	}

@@ -69,6 +69,9 @@ func (g *Group) openPort() {
 	}
 }
 
+// peerCalls returns nil if this node has no Raft port.
+func (g *Group) peerCalls() Calls { return g.calls }
+
 // addresses tells Raft's transport the address of a node, with the ID that the node there must have.
 type addresses struct{ g *Group }
 
@@ -146,7 +149,7 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 	case rpc.KindPoll:
 		answer(g.failover.ServePoll(payload))
 	case rpc.KindClock:
-		later(func(context.Context) { answer(g.reading()) }) // it waits for the apply lock
+		later(func(context.Context) { answer(g.clock.readLocal()) }) // it waits for the apply lock
 	case rpc.KindJoin:
 		later(func(ctx context.Context) {
 			answerError(rpc.Decode(payload, func(r joinRequest) error { return g.addNode(ctx, r) }))

@@ -12,9 +12,6 @@ const clusterAddrLevel = 8
 // that port accepts connections.
 func (g *Group) SetClusterAddr(addr string) { g.clusterAddr.Store(&addr) }
 
-// Leads reports whether this node decides for its group. Unlike Status, it takes no lock.
-func (g *Group) Leads() bool { return g.term.Load() != 0 }
-
 func (g *Group) ownClusterAddr() string {
 	if addr := g.clusterAddr.Load(); addr != nil {
 		return *addr

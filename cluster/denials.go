@@ -155,7 +155,7 @@ func (d *staleDenials) run(p *denialProbe, b *store.Batch, revision uint64) (out
 	defer g.state.Applied.RUnlock()
 	defer func() { _ = recover() }() // the proposer meets the same panic, and reports it
 	logged := g.cfg.Keyspace.Latest()
-	now := g.clock.Load().now(logged)
+	now := g.clock.leader.Load().now(logged)
 	if now > logged+timeLag {
 		return nil, false // the proposer logs the time first, so that the next leader does not go back further
 	}

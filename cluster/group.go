@@ -166,11 +166,7 @@ type Group struct {
 	warnedOfOlderLeader atomic.Bool
 	slowRead            chan struct{} // holds a value while a slow read runs
 
-	// Time.
-	clock  atomic.Pointer[leaderClock] // of the last leadership
-	frozen atomic.Int64                // the test clock: running, or unix ns
-	skew   atomic.Int64                // ns by which the wall clock was ahead when the cluster ignored it
-	wall   wallClock
+	clock clusterClock
 
 	// The other nodes.
 	acks        *acks
@@ -246,10 +242,6 @@ func Open(cfg Config) (g *Group, err error) {
 	if g.bug == noBug {
 		g.bug = seededBug()
 	}
-	g.frozen.Store(runs)
-	if cfg.Frozen != nil {
-		g.frozen.Store(*cfg.Frozen)
-	}
 	g.healthy, g.fatal = context.WithCancelCause(context.Background())
 	g.ctx, g.cancel = context.WithCancel(g.healthy)
 	if err := g.checkImport(); err != nil {
@@ -263,6 +255,7 @@ func Open(cfg Config) (g *Group, err error) {
 	g.forks.g = g
 	g.snapshot.writing = make(chan struct{}, 1)
 	g.state = state.New(g.stateOptions())
+	g.initClock()
 	g.shards = newCoordinator(g)
 	g.denials = newStaleDenials(g)
 	g.deadlines = deadlines{after: cfg.DecisionTimeout, end: g.overdue}
@@ -282,6 +275,17 @@ func (g *Group) stateOptions() state.Options {
 		Keyspace: g.cfg.Keyspace, Level: formatLevel(), Now: g.cfg.Now, Fatal: g.fatal, Changed: g.stateChanged,
 		Fenced: func() { g.count.add(&g.count.Fenced, 1) }, NoFence: g.bug == bugNoFence, Scripts: g.cfg.Scripts,
 		Diverged: g.forks.condemn,
+	}
+}
+
+// initClock needs the node's identity and state.
+func (g *Group) initClock() {
+	g.clock = clusterClock{
+		host: g, id: g.id, local: g.cfg.Now, state: g.state, keyspace: g.cfg.Keyspace, timeout: g.cfg.ElectionTimeout, log: g.log,
+	}
+	g.clock.unfreeze()
+	if g.cfg.Frozen != nil {
+		g.clock.frozen.Store(*g.cfg.Frozen)
 	}
 }
 
@@ -343,7 +347,7 @@ func (g *Group) start() error {
 	g.wg.Go(g.deferred.flush)
 	g.wg.Go(g.takeSnapshots)
 	g.wg.Go(func() { g.inbox.run(g.cfg.transport.Consumer()) })
-	g.wg.Go(g.watchWall)
+	g.wg.Go(func() { g.clock.watchWall(g.ctx) })
 	if g.calls != nil {
 		g.wg.Go(g.keepInTouch)
 		g.wg.Go(func() { g.failover.Run(g.ctx) })

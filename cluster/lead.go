@@ -11,6 +11,14 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
+// Leads reports whether this node decides for its group. Unlike Status, it takes no lock.
+func (g *Group) Leads() bool { return g.term.Load() != 0 }
+
+// isElected reports whether Raft has made this node its leader. The node may not decide yet.
+func (g *Group) isElected() bool { return g.raft.State() == raft.Leader }
+
+func (g *Group) isElectedIn(term uint64) bool { return g.raft.CurrentTerm() == term && g.isElected() }
+
 // watchLeader is the goroutine that learns from Raft who leads, and starts and ends leading. Raft waits until
 // we have read notify, so leading runs in a goroutine of its own, which first waits for the end of the
 // previous leadership.
@@ -70,14 +78,13 @@ func (g *Group) leadOnce(ctx context.Context) error {
 	if err := g.await(g.raft.Barrier(enqueueTimeout)); err != nil {
 		return err
 	}
-	if g.raft.CurrentTerm() != term || g.raft.State() != raft.Leader {
+	if !g.isElectedIn(term) {
 		return errDeposed
 	}
-	clock, err := g.leaderClock(ctx, term)
+	clock, err := g.clock.startLeading(ctx, term)
 	if err != nil {
 		return err
 	}
-	g.clock.Store(clock)
 	if g.bug == bugNoReceipts {
 		dropReceipts(g.cfg.Keyspace)
 	}

@@ -488,7 +488,7 @@ func (g *Group) read(t *ticket) {
 	shard := g.state.Shard()
 	if ok {
 		// Keys that are full by now are gone, even if nothing was written since.
-		tx := g.cfg.Keyspace.BeginRead(g.clock.Load().now(g.cfg.Keyspace.Latest()), g.state.Level())
+		tx := g.cfg.Keyspace.BeginRead(g.clock.leader.Load().now(g.cfg.Keyspace.Latest()), g.state.Level())
 		tx.Confine(shard.Ownership())
 		ok = g.runOne(tx, t, begun, nil)
 		tx.End()

@@ -218,7 +218,7 @@ func TestALeaderBeginsAtATimeThatTheMajorityKnows(t *testing.T) {
 func TestTimeGoesOnWhileTheWallClockJumps(t *testing.T) {
 	base := time.Now()
 	c := leaderClock{frozen: new(atomic.Int64), wall: func() time.Time { return base }, anchor: 1e18, start: base}
-	c.frozen.Store(runs)
+	c.frozen.Store(notFrozen)
 	base = base.Add(3 * time.Second)
 	if got := c.now(0); got != 1e18+3e9 {
 		t.Errorf("after 3 s it is %d", got)

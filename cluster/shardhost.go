@@ -84,7 +84,7 @@ func (h shardHost) Closing() bool {
 func (h shardHost) OpenSnapshot() (io.ReadCloser, int64, error) { return h.g.openSnapshot() }
 
 func (h shardHost) Term() uint64                { return h.g.term.Load() }
-func (h shardHost) LeaderNow() int64            { return h.g.clock.Load().now(h.g.cfg.Keyspace.Latest()) }
+func (h shardHost) LeaderNow() int64            { return h.g.clock.leader.Load().now(h.g.cfg.Keyspace.Latest()) }
 func (h shardHost) Now() int64                  { return h.g.Now() }
 func (h shardHost) Ready() bool                 { return h.g.isReady() }
 func (h shardHost) Status() store.ClusterStatus { return h.g.Status() }

@@ -64,7 +64,7 @@ func (g *Group) status() store.ClusterStatus {
 		Voters: len(peer.Voters(config)), LogBytes: g.cfg.Log.Bytes(), FormatLevel: v.Settings.Level, LatestTime: g.cfg.Keyspace.Latest(),
 		SnapshotIndex: snapshot.Index, SnapshotBytes: snapshot.Size,
 		SnapshotsTaken: g.snapshot.taken.Load(), SnapshotsFailing: g.snapshot.failing.Load(),
-		StaleDenialsEnabled: g.denials != nil, LogStore: g.logStoreName(), ClockRefused: time.Duration(g.skew.Load()), ClusterCounts: g.count.read(),
+		StaleDenialsEnabled: g.denials != nil, LogStore: g.logStoreName(), ClockRefused: time.Duration(g.clock.skew.Load()), ClusterCounts: g.count.read(),
 		CertificateExpiry: g.certificateExpiry(), QuorumStopped: g.absence.quorumStopped(),
 		MembersDeclared: len(g.cfg.Port.declared()), MembersDrift: g.reconciler.lastingDrift(), SecondLimiter: g.splitBrain.Verdict().Text,
 	}
