@@ -23,7 +23,7 @@ func (g *Group) Close(ctx context.Context) error {
 		return g.stopErr
 	case <-ctx.Done():
 	}
-	if !g.isReady() || g.trans.muted.Load() == 0 {
+	if !g.isReady() || !g.disk.hangs() {
 		select {
 		case <-g.stopped:
 			return g.stopErr
@@ -92,7 +92,7 @@ func (g *Group) drain(ctx context.Context) {
 	case <-ctx.Done():
 	}
 	for hangs := true; hangs; {
-		hangs = g.trans.muted.Load() > 0
+		hangs = g.disk.hangs()
 		select {
 		case <-done:
 			return

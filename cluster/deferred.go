@@ -19,8 +19,12 @@ import (
 //  4. A deposed leader acknowledges nothing to its successor: see SetUint64.
 type deferredLog struct {
 	*watchedLog
+	forks   *forkGuard
 	enabled bool
-	writes  chan *deferredWrite           // to flush
+	leads   func() bool // Raft runs, and this node is its leader
+	bug     seeded
+
+	writes  chan *deferredWrite           // to flush; capacity 1
 	pending atomic.Pointer[deferredWrite] // nil: the whole log is durable; a write that has failed stays
 }
 
@@ -31,14 +35,9 @@ type deferredWrite struct {
 
 func (w *deferredWrite) first() uint64 { return w.entries[0].Index }
 
-// newDeferredLog defers only writes to a WAL, and none on a node without peers, which has nothing to do meanwhile.
-func newDeferredLog(disk *watchedLog) *deferredLog {
-	g := disk.g
-	return &deferredLog{watchedLog: disk, enabled: g.calls != nil && g.logStoreName() == "wal", writes: make(chan *deferredWrite, 1)}
-}
-
-// flush is the goroutine that does the deferred writes, under the disk's watchdog. It ends after Raft, and after the last write.
-func (d *deferredLog) flush() {
+// flush is the goroutine that does the deferred writes, under the disk's watchdog. It ends after the last write,
+// once halted says that Raft has stopped.
+func (d *deferredLog) flush(halted <-chan struct{}) {
 	for {
 		select {
 		case w := <-d.writes:
@@ -46,7 +45,7 @@ func (d *deferredLog) flush() {
 				d.pending.CompareAndSwap(w, nil)
 			}
 			close(w.done)
-		case <-d.g.halted:
+		case <-halted:
 			if len(d.writes) == 0 {
 				return
 			}
@@ -58,7 +57,7 @@ func (d *deferredLog) StoreLog(e *raft.Log) error { return d.StoreLogs([]*raft.L
 
 // StoreLogs is called only by Raft's main loop, which also changes its state.
 func (d *deferredLog) StoreLogs(entries []*raft.Log) error {
-	if d.g.bug != bugNoAppendWait {
+	if d.bug != bugNoAppendWait {
 		d.await()
 	}
 	if !d.mayDefer(entries) {
@@ -72,13 +71,12 @@ func (d *deferredLog) StoreLogs(entries []*raft.Log) error {
 
 // mayDefer is true only of a leader's commands. Raft acts on other entries by itself, such as a change of the members.
 func (d *deferredLog) mayDefer(entries []*raft.Log) bool {
-	g := d.g
-	return d.enabled && len(entries) > 0 && g.isReady() && g.raft.State() == raft.Leader && g.failure() == nil &&
+	return d.enabled && len(entries) > 0 && d.leads() && d.failure() == nil &&
 		!slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand })
 }
 
 func (d *deferredLog) GetLog(index uint64, e *raft.Log) error {
-	if w := d.pending.Load(); w != nil && index >= w.first() && index-w.first() < uint64(len(w.entries)) && d.g.failure() == nil {
+	if w := d.pending.Load(); w != nil && index >= w.first() && index-w.first() < uint64(len(w.entries)) && d.failure() == nil {
 		*e = *w.entries[index-w.first()]
 		return nil
 	}
@@ -87,13 +85,13 @@ func (d *deferredLog) GetLog(index uint64, e *raft.Log) error {
 
 func (d *deferredLog) DeleteRange(lo, hi uint64) error {
 	d.await()
-	return d.watchedLog.DeleteRange(lo, hi)
+	return d.forks.deleteRange(lo, hi)
 }
 
 // SetUint64 stores the term. Another leader has a later one, which Raft stores before it responds to that leader. It
 // would then acknowledge entries that it already holds without storing them again.
 func (d *deferredLog) SetUint64(key []byte, val uint64) error {
-	if d.g.bug != bugNoTermWait {
+	if d.bug != bugNoTermWait {
 		d.await()
 	}
 	return d.watchedLog.SetUint64(key, val)
@@ -108,14 +106,14 @@ func (d *deferredLog) await() {
 
 // awaitDurable waits until the entry at index is durable, or the node has failed.
 func (d *deferredLog) awaitDurable(index uint64) {
-	if w := d.pending.Load(); w != nil && index >= w.first() && d.g.bug != bugNoApplyWait {
+	if w := d.pending.Load(); w != nil && index >= w.first() && d.bug != bugNoApplyWait {
 		<-w.done
 	}
 }
 
 // limitCommit lowers the commit index of a request for a follower to what is durable here.
 func (d *deferredLog) limitCommit(req *raft.AppendEntriesRequest) {
-	if w := d.pending.Load(); w != nil && d.g.bug != bugNoCommitWait {
+	if w := d.pending.Load(); w != nil && d.bug != bugNoCommitWait {
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, w.first()-1)
 	}
 }

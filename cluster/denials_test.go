@@ -171,11 +171,11 @@ func TestNoStaleDenialsWhileTheDiskHangs(t *testing.T) {
 		if !s.denies() {
 			t.Error("it does not deny alone when its disk is back")
 		}
-		s.g.trans.muted.Add(1) // as for a write that no request waits for
+		s.g.disk.hungWrites.Add(1) // as for a write that no request waits for
 		if s.denies() {
 			t.Error("it denies alone although its watchdog has muted it")
 		}
-		s.g.trans.muted.Add(-1)
+		s.g.disk.hungWrites.Add(-1)
 	})
 }
 

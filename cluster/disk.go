@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -26,10 +27,15 @@ const (
 // once, because nobody knows what is on disk.
 type watchedLog struct {
 	LogStore
-	g       *Group
-	slowest atomic.Int64             // write, ns
-	idle    atomic.Pointer[watchdog] // reused, so that an append allocates no timers
-	term    atomic.Uint64            // the newest term, from when its write begins; Raft reveals it only afterwards
+	failStop
+	dir       string // for messages
+	hangAfter time.Duration
+	logger    *slog.Logger
+
+	hungWrites atomic.Int32             // writes in progress that have taken longer than hangAfter
+	slowest    atomic.Int64             // write, ns
+	idle       atomic.Pointer[watchdog] // reused, so that an append allocates no timers
+	term       atomic.Uint64            // the newest term, from when its write begins; Raft reveals it only afterwards
 
 	voteTerm uint64 // of the vote that Raft's main loop is storing; see Set
 }
@@ -40,30 +46,29 @@ type watchdog struct {
 	muted        chan struct{}
 }
 
-func (w *watchedLog) hangAfter() time.Duration {
-	return max(w.g.cfg.ElectionTimeout, 200*time.Millisecond)
-}
+// hangs reports whether a write hangs now. The transport then sends nothing.
+func (w *watchedLog) hangs() bool { return w.hungWrites.Load() > 0 }
 
 func (w *watchedLog) arm() *watchdog {
 	if d := w.idle.Swap(nil); d != nil {
-		d.hangs.Reset(w.hangAfter())
+		d.hangs.Reset(w.hangAfter)
 		d.exits.Reset(exitAfter)
 		return d
 	}
 	d := &watchdog{muted: make(chan struct{})}
-	d.hangs = time.AfterFunc(w.hangAfter(), func() {
-		w.g.trans.muted.Add(1)
-		w.g.log.Error("the disk hangs: nothing is sent to the other nodes, so that they elect another leader", "dir", w.g.cfg.Dir, "for", w.hangAfter())
+	d.hangs = time.AfterFunc(w.hangAfter, func() {
+		w.hungWrites.Add(1)
+		w.logger.Error("the disk hangs: nothing is sent to the other nodes, so that they elect another leader", "dir", w.dir, "for", w.hangAfter)
 		close(d.muted)
 	})
 	d.exits = time.AfterFunc(exitAfter, func() {
-		w.g.fatal(fmt.Errorf("a write to the log in %s has not ended for %v: the disk hangs; the node ends so that nothing waits for it", w.g.cfg.Dir, exitAfter))
+		w.fatal(fmt.Errorf("a write to the log in %s has not ended for %v: the disk hangs; the node ends so that nothing waits for it", w.dir, exitAfter))
 	})
 	return d
 }
 
 func (w *watchedLog) write(what string, f func() error) error {
-	if err := w.g.failure(); err != nil {
+	if err := w.failure(); err != nil {
 		return err
 	}
 	begun, d := time.Now(), w.arm()
@@ -73,8 +78,8 @@ func (w *watchedLog) write(what string, f func() error) error {
 		w.idle.Store(d)
 	} else {
 		<-d.muted
-		if w.g.trans.muted.Add(-1) == 0 {
-			w.g.log.Warn("the disk answers again", "dir", w.g.cfg.Dir)
+		if w.hungWrites.Add(-1) == 0 {
+			w.logger.Warn("the disk answers again", "dir", w.dir)
 		}
 	}
 	if took := int64(time.Since(begun)); took > w.slowest.Load() {
@@ -85,9 +90,9 @@ func (w *watchedLog) write(what string, f func() error) error {
 	}
 	why := fmt.Errorf("%s: %w", what, err)
 	if errors.Is(err, syscall.ENOSPC) {
-		why = fmt.Errorf("the disk of %s is full: make room and start the node again: nothing that was answered is lost: %w", w.g.cfg.Dir, why)
+		why = fmt.Errorf("the disk of %s is full: make room and start the node again: nothing that was answered is lost: %w", w.dir, why)
 	}
-	w.g.fatal(why)
+	w.fatal(why)
 	return err
 }
 
@@ -95,14 +100,6 @@ func (w *watchedLog) write(what string, f func() error) error {
 func (w *watchedLog) IsMonotonic() bool {
 	m, ok := w.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
-}
-
-// logStoreName returns the name of the log's store, or "" if it has none.
-func (g *Group) logStoreName() string {
-	if named, ok := g.cfg.Log.(interface{ Store() string }); ok {
-		return named.Store()
-	}
-	return ""
 }
 
 func (w *watchedLog) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
@@ -137,7 +134,7 @@ func (w *watchedLog) SetUint64(key []byte, val uint64) error {
 
 // Get keeps a failed node from repeating a vote that may not be on disk.
 func (w *watchedLog) Get(key []byte) ([]byte, error) {
-	if err := w.g.failure(); err != nil {
+	if err := w.failure(); err != nil {
 		return nil, err
 	}
 	return w.LogStore.Get(key)
@@ -145,19 +142,17 @@ func (w *watchedLog) Get(key []byte) ([]byte, error) {
 
 // GetLog hides its error behind an entry that matches no term and does nothing; see failstop.go.
 func (w *watchedLog) GetLog(index uint64, e *raft.Log) error {
-	if w.g.failure() == nil {
+	if w.failure() == nil {
 		err := w.LogStore.GetLog(index, e)
 		if err == nil || errors.Is(err, raft.ErrLogNotFound) {
 			return err
 		}
-		w.g.fatal(fmt.Errorf("read the log: %w", err))
+		w.fatal(fmt.Errorf("read the log: %w", err))
 	}
 	*e = raft.Log{Index: index, Type: raft.LogNoop}
 	return nil
 }
 
 func (w *watchedLog) DeleteRange(lo, hi uint64) error {
-	return w.g.forks.truncate(lo, func() error {
-		return w.write("shorten the log", func() error { return w.LogStore.DeleteRange(lo, hi) })
-	})
+	return w.write("shorten the log", func() error { return w.LogStore.DeleteRange(lo, hi) })
 }

@@ -26,18 +26,17 @@ const (
 
 // forkGuard compares the leader's entries with those that this node holds for committed.
 type forkGuard struct {
-	g *Group
+	disk      *watchedLog
+	snapshots raft.SnapshotStore
 
 	conflict atomic.Uint64 // the index from which Raft is about to truncate committed entries; 0: none
 	suspect  uint64        // the term of a leader whose entries contradict the snapshot; only inspect uses it
 }
 
-// inspect is called by the inbox, before Raft gets the request.
-func (f *forkGuard) inspect(req *raft.AppendEntriesRequest) {
-	g := f.g
-	// The index is read before the term: every leader of that term or a later one must have these entries.
-	committed := max(g.state.Index(), g.raft.CommitIndex())
-	if len(req.Entries) == 0 || req.Entries[0].Index > committed || req.Term < g.raft.CurrentTerm() || g.failure() != nil {
+// inspect is called by the inbox, before Raft gets the request. The node's commit index must have been read before its
+// term: every leader of that term or a later one must have the committed entries.
+func (f *forkGuard) inspect(req *raft.AppendEntriesRequest, committed, term uint64) {
+	if len(req.Entries) == 0 || req.Entries[0].Index > committed || req.Term < term || f.disk.failure() != nil {
 		return
 	}
 	snapshot := f.snapshot()
@@ -49,7 +48,7 @@ func (f *forkGuard) inspect(req *raft.AppendEntriesRequest) {
 		if e.Index <= snapshot.Index && e.Term > snapshot.Term {
 			f.suspect = req.Term
 		}
-		if g.cfg.Log.GetLog(e.Index, &own) != nil {
+		if f.disk.LogStore.GetLog(e.Index, &own) != nil {
 			continue
 		}
 		if own.Term != e.Term {
@@ -70,37 +69,37 @@ func (f *forkGuard) inspect(req *raft.AppendEntriesRequest) {
 
 // snapshot describes the newest snapshot. It is zero without one.
 func (f *forkGuard) snapshot() raft.SnapshotMeta {
-	if list, err := f.g.cfg.Snapshots.List(); err == nil && len(list) > 0 {
+	if list, err := f.snapshots.List(); err == nil && len(list) > 0 {
 		return *list[0]
 	}
 	return raft.SnapshotMeta{}
 }
 
-// truncate deletes the log from an index on by calling do, and fails the node if those entries were committed.
-func (f *forkGuard) truncate(from uint64, do func() error) error {
+// deleteRange deletes entries from the log, and fails the node if those entries were committed.
+func (f *forkGuard) deleteRange(from, to uint64) error {
 	if from == 0 || from != f.conflict.Load() {
-		return do()
+		return f.disk.DeleteRange(from, to)
 	}
 	if from <= f.snapshot().Index {
 		f.condemn(from)
 	}
-	err := do() // which a failed node refuses
-	f.g.fatal(fmt.Errorf("%s (entry %d): %s", causeDiverged, from, cureByRestart))
+	err := f.disk.DeleteRange(from, to) // which a failed node refuses
+	f.disk.fatal(fmt.Errorf("%s (entry %d): %s", causeDiverged, from, cureByRestart))
 	return err
 }
 
 // condemn fails a node whose disk is wrong, and keeps it from starting with that disk.
 func (f *forkGuard) condemn(index uint64) {
 	why := fmt.Sprintf("%s (entry %d): %s", causeDiverged, index, cureByWipe)
-	_ = f.g.disk.Set(identity.KeyDiverged, identity.EncodeMark(why)) // an error has failed the node
-	f.g.fatal(errors.New(why))
+	_ = f.disk.Set(identity.KeyDiverged, identity.EncodeMark(why)) // an error has failed the node
+	f.disk.fatal(errors.New(why))
 }
 
 // check returns an error if the node was condemned in an earlier run.
 func (f *forkGuard) check() error {
-	why, err := identity.ReadMark(f.g.cfg.Log, identity.KeyDiverged)
+	why, err := identity.ReadMark(f.disk.LogStore, identity.KeyDiverged)
 	if why != "" {
-		return fmt.Errorf("the state in %s cannot be used: %s", f.g.cfg.Dir, why)
+		return fmt.Errorf("the state in %s cannot be used: %s", f.disk.dir, why)
 	}
 	return err
 }

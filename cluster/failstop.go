@@ -18,12 +18,18 @@ import (
 // fatal returns, the node writes nothing to its log, grants no vote, sends no entry, applies none, begins no
 // snapshot and decides nothing. To the others it has crashed.
 
+// failStop records that a node has failed. All copies share one state.
+type failStop struct {
+	healthy context.Context // ends when the node fails
+	fatal   func(error)     // fails the node and never blocks; the first error counts
+}
+
 // failure is why the node has failed, or nil.
-func (g *Group) failure() error {
-	if g.healthy.Err() == nil { // takes no lock
+func (f *failStop) failure() error {
+	if f.healthy.Err() == nil { // takes no lock
 		return nil
 	}
-	return context.Cause(g.healthy)
+	return context.Cause(f.healthy)
 }
 
 // afterFailure stops a failed node and reports it. It has a goroutine of its own, because Fatal may block.

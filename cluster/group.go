@@ -143,10 +143,9 @@ type Group struct {
 	stopErr error          // set before that
 
 	// See failstop.go.
-	healthy   context.Context // ends when the node fails
-	fatal     func(error)     // fails the node and never blocks; the first error counts
-	restoring chan struct{}   // holds a value while Raft restores an import
-	importing atomic.Bool     // Raft restores an import
+	failStop
+	restoring chan struct{} // holds a value while Raft restores an import
+	importing atomic.Bool   // Raft restores an import
 
 	// Where batches are decided, and which ones wait.
 	term       atomic.Uint64 // the term in which this node decides; 0: it does not
@@ -252,7 +251,10 @@ func Open(cfg Config) (g *Group, err error) {
 	}
 	g.failover = newFailureDetector(g)
 	g.inbox = inbox{g: g, requests: make(chan raft.RPC)}
-	g.forks.g = g
+	g.disk = &watchedLog{
+		LogStore: cfg.Log, failStop: g.failStop, dir: cfg.Dir, hangAfter: max(cfg.ElectionTimeout, 200*time.Millisecond), logger: g.log,
+	}
+	g.forks = forkGuard{disk: g.disk, snapshots: cfg.Snapshots}
 	g.snapshot.writing = make(chan struct{}, 1)
 	g.state = state.New(g.stateOptions())
 	g.initClock()
@@ -312,8 +314,7 @@ func (g *Group) start() error {
 	if g.acceptRaft != nil {
 		g.acceptRaft()
 	}
-	g.disk = &watchedLog{LogStore: g.cfg.Log, g: g}
-	g.deferred = newDeferredLog(g.disk)
+	g.deferred = g.newDeferredLog()
 	g.trans = &transport{inner: g.cfg.transport, g: g}
 	notify := make(chan bool, 16)
 	conf := g.raftConfig(notify)
@@ -344,7 +345,7 @@ func (g *Group) start() error {
 	}))
 	g.electSolo()
 	g.leads.Go(func() { g.watchLeader(news, notify) })
-	g.wg.Go(g.deferred.flush)
+	g.wg.Go(func() { g.deferred.flush(g.halted) })
 	g.wg.Go(g.takeSnapshots)
 	g.wg.Go(func() { g.inbox.run(g.cfg.transport.Consumer()) })
 	g.wg.Go(func() { g.clock.watchWall(g.ctx) })
@@ -366,6 +367,26 @@ func (g *Group) start() error {
 	}
 	g.updateRoute()
 	return nil
+}
+
+// newDeferredLog defers only writes to a WAL, and none on a node without peers, which has nothing to do meanwhile.
+func (g *Group) newDeferredLog() *deferredLog {
+	return &deferredLog{
+		watchedLog: g.disk,
+		forks:      &g.forks,
+		enabled:    g.calls != nil && g.logStoreName() == "wal",
+		leads:      func() bool { return g.isReady() && g.isElected() },
+		bug:        g.bug,
+		writes:     make(chan *deferredWrite, 1),
+	}
+}
+
+// logStoreName returns the name of the log's store, or "" if it has none.
+func (g *Group) logStoreName() string {
+	if named, ok := g.cfg.Log.(interface{ Store() string }); ok {
+		return named.Store()
+	}
+	return ""
 }
 
 // raftConfig is Raft's configuration. Raft takes no snapshots by itself, because it would count entries, and

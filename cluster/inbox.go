@@ -36,7 +36,8 @@ func (in *inbox) handleRequest(rpc raft.RPC) {
 			rpc.Respond(new(raft.AppendEntriesResponse), errNodeFailed)
 			return
 		}
-		in.g.forks.inspect(req)
+		committed := max(in.g.state.Index(), in.g.raft.CommitIndex())
+		in.g.forks.inspect(req, committed, in.g.raft.CurrentTerm())
 		rpc.Command = in.correctAppend(req)
 	case *raft.InstallSnapshotRequest:
 		in.receiveSnapshot(rpc, req)

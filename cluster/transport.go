@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -32,12 +31,11 @@ type inner interface {
 //   - A peer that has restarted is reached at once: see redial and awaitPeer.
 type transport struct {
 	inner
-	g     *Group
-	muted atomic.Int32 // writes that hang
+	g *Group
 }
 
 func (t *transport) silent() bool {
-	return t.muted.Load() > 0 || t.g.progress.resigned.Load() || t.g.failure() != nil
+	return t.g.disk.hangs() || t.g.progress.resigned.Load() || t.g.failure() != nil
 }
 
 func (t *transport) Consumer() <-chan raft.RPC { return t.g.inbox.requests }
