@@ -1,37 +1,28 @@
 package cluster
 
-import "github.com/stint-dev/stint/engine"
+import (
+	"slices"
 
-// seeded is a deliberate fault, which the tests must find. Only tests of this package, and programs built
-// with the tag stintbugs, have one.
-type seeded string
-
-const (
-	noBug             seeded = ""
-	bugNoFence        seeded = "nofence"        // entries count in any term
-	bugVerifyLeader   seeded = "verifyleader"   // leadership is confirmed by Raft's VerifyLeader alone
-	bugEarlyDrop      seeded = "earlydrop"      // the overlay is dropped before its entry is applied
-	bugEarlyReply     seeded = "earlyreply"     // replies go out before the entry is committed
-	bugNoSync         seeded = "nosync"         // the log is not synced
-	bugNoSeal         seeded = "noseal"         // the source keeps deciding on slots that it copies
-	bugNoClockWait    seeded = "noclockwait"    // the target decides on slots before its clock has reached the source's
-	bugNoRevisionWait seeded = "norevisionwait" // a shard decides without a policy that the sender's revision has
-	bugNoReceipts     seeded = "noreceipts"     // receipts are not replicated: a new leader has none
-	bugNoGrantMove    seeded = "nograntmove"    // grants do not move with their slot
-	bugNoLease        seeded = "nolease"        // the lease for stale denials never ends
-	bugNoCommitBound  seeded = "nocommitbound"  // a follower commits entries that the request has not verified
-
-	// The four waits of deferredLog.
-	bugNoApplyWait  seeded = "noapplywait"  // a leader applies an entry that is not on its disk yet
-	bugNoCommitWait seeded = "nocommitwait" // it tells followers that such an entry is committed
-	bugNoAppendWait seeded = "noappendwait" // its next append overtakes that entry
-	bugNoTermWait   seeded = "notermwait"   // it acknowledges that entry to its successor
+	"github.com/stint-dev/stint/cluster/internal/seeded"
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/store"
 )
 
-// SeededNoSync reports whether the log is deliberately not synced.
-func SeededNoSync() bool { return seededBug() == bugNoSync }
+// bugSwitch lets this package's tests turn on seeded bugs without the tag stintbugs: bugs_test.go overrides Has.
+type bugSwitch struct{ seeded.Switch }
 
-// dropReceipts is bugNoReceipts, for database 0.
+// newBugSwitch turns on the bug of a test's Config, or else the bug that the environment names.
+func newBugSwitch(bug seeded.Bug) bugSwitch {
+	if bug == seeded.None {
+		return bugSwitch{seeded.FromEnv()}
+	}
+	return bugSwitch{seeded.Switch{Selected: bug}}
+}
+
+// SeededNoSync reports whether the log is deliberately not synced.
+func SeededNoSync() bool { return seeded.FromEnv().Has(seeded.NoSync) }
+
+// dropReceipts is seeded.NoReceipts, for database 0.
 func dropReceipts(ks *engine.Keyspace) {
 	const receipts = engine.Databases + 1 // the hidden database after that of the overrides
 	var deletes []byte
@@ -41,4 +32,31 @@ func dropReceipts(ks *engine.Keyspace) {
 		}
 	})
 	_ = ks.Install(ks.Latest(), deletes) // if it fails, the test finds no bug and says so
+}
+
+// breaksCommits reports whether commitWithBug must commit the effects of a round.
+func (s bugSwitch) breaksCommits() bool { return s.Has(seeded.EarlyReply) || s.Has(seeded.EarlyDrop) }
+
+// commitWithBug is commitEntry with seeded.EarlyReply or seeded.EarlyDrop.
+func (p *proposer) commitWithBug(data []byte, now int64) error {
+	tickets := slices.Clone(p.ran)
+	reply := func() {
+		for _, t := range tickets {
+			p.g.completeTicket(t, pending, store.Decided, noReason)
+		}
+	}
+	if p.g.bugs.Has(seeded.EarlyReply) {
+		reply()
+		return p.commitEntry(data, now)
+	}
+	// The next round begins at once, and does not see the effects of this round.
+	future := p.g.raft.Apply(data, enqueueTimeout)
+	p.ran = p.ran[:0]
+	p.n++
+	go func() {
+		if future.Error() == nil {
+			reply()
+		}
+	}()
+	return nil
 }

@@ -4,8 +4,6 @@ package cluster
 
 import "github.com/stint-dev/stint/engine"
 
-func seededBug() seeded { return noBug }
-
 // formatLevel is the newest level of entries and snapshots that this program reads and writes.
 func formatLevel() int { return engine.FormatLevel }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 )
 
 // acks remembers when each node last answered this leader, and when the request was sent.
@@ -154,7 +155,7 @@ func (g *Group) confirm(ctx context.Context, term uint64, since time.Time) bool 
 		if g.failure() != nil {
 			return false
 		}
-		if g.bug == bugVerifyLeader {
+		if g.bugs.Has(seeded.VerifyLeader) {
 			return g.raft.VerifyLeader().Error() == nil
 		}
 		ok, news := g.acks.majority(peer.Voters(g.config()), g.id, term, since)

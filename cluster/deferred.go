@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 )
 
 // deferredLog lets a leader write and sync an entry while it replicates it, so that a commit takes one sync and not two
@@ -22,7 +24,7 @@ type deferredLog struct {
 	forks   *forkGuard
 	enabled bool
 	leads   func() bool // Raft runs, and this node is its leader
-	bug     seeded
+	bugs    bugSwitch
 
 	writes  chan *deferredWrite           // to flush; capacity 1
 	pending atomic.Pointer[deferredWrite] // nil: the whole log is durable; a write that has failed stays
@@ -57,7 +59,7 @@ func (d *deferredLog) StoreLog(e *raft.Log) error { return d.StoreLogs([]*raft.L
 
 // StoreLogs is called only by Raft's main loop, which also changes its state.
 func (d *deferredLog) StoreLogs(entries []*raft.Log) error {
-	if d.bug != bugNoAppendWait {
+	if !d.bugs.Has(seeded.NoAppendWait) {
 		d.await()
 	}
 	if !d.mayDefer(entries) {
@@ -91,7 +93,7 @@ func (d *deferredLog) DeleteRange(lo, hi uint64) error {
 // SetUint64 stores the term. Another leader has a later one, which Raft stores before it responds to that leader. It
 // would then acknowledge entries that it already holds without storing them again.
 func (d *deferredLog) SetUint64(key []byte, val uint64) error {
-	if d.bug != bugNoTermWait {
+	if !d.bugs.Has(seeded.NoTermWait) {
 		d.await()
 	}
 	return d.watchedLog.SetUint64(key, val)
@@ -106,14 +108,14 @@ func (d *deferredLog) await() {
 
 // awaitDurable waits until the entry at index is durable, or the node has failed.
 func (d *deferredLog) awaitDurable(index uint64) {
-	if w := d.pending.Load(); w != nil && index >= w.first() && d.bug != bugNoApplyWait {
+	if w := d.pending.Load(); w != nil && index >= w.first() && !d.bugs.Has(seeded.NoApplyWait) {
 		<-w.done
 	}
 }
 
 // limitCommit lowers the commit index of a request for a follower to what is durable here.
 func (d *deferredLog) limitCommit(req *raft.AppendEntriesRequest) {
-	if w := d.pending.Load(); w != nil && d.bug != bugNoCommitWait {
+	if w := d.pending.Load(); w != nil && !d.bugs.Has(seeded.NoCommitWait) {
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, w.first()-1)
 	}
 }

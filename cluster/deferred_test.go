@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/engine/store"
 )
 
@@ -36,7 +37,7 @@ type syncingSim struct {
 	lead, first, other int // the leader and its two followers
 }
 
-func inSyncingSim(t *testing.T, logStore string, bug seeded, f func(s *syncingSim)) {
+func inSyncingSim(t *testing.T, logStore string, bug seeded.Bug, f func(s *syncingSim)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &syncingSim{t: t}
 		s.sim = newSim(t, 3, 0, func(i int, c *Config) {
@@ -97,14 +98,14 @@ func (s *syncingSim) loseTheEntry() (outcome store.Outcome, left string) {
 
 // Each scenario returns the damage that it sees. There must be none, unless its wait is left out.
 func TestNothingReliesOnAnEntryThatTheLeaderHasNotSynced(t *testing.T) {
-	for bug, scenario := range map[seeded]func(s *syncingSim) string{
-		bugNoApplyWait: func(s *syncingSim) string {
+	for bug, scenario := range map[seeded.Bug]func(s *syncingSim) string{
+		seeded.NoApplyWait: func(s *syncingSim) string {
 			if outcome, left := s.loseTheEntry(); outcome == store.Decided && left != "999999;" {
 				return "an acknowledged unit is lost"
 			}
 			return ""
 		},
-		bugNoCommitWait: func(s *syncingSim) string {
+		seeded.NoCommitWait: func(s *syncingSim) string {
 			s.loseTheEntry()
 			s.connect(s.first)
 			time.Sleep(20 * time.Second)
@@ -113,7 +114,7 @@ func TestNothingReliesOnAnEntryThatTheLeaderHasNotSynced(t *testing.T) {
 			}
 			return ""
 		},
-		bugNoAppendWait: func(s *syncingSim) string {
+		seeded.NoAppendWait: func(s *syncingSim) string {
 			index, _ := s.takeUnsynced()
 			s.node(s.lead).raft.Barrier(0) // as for a backup
 			time.Sleep(longSync / 2)
@@ -122,7 +123,7 @@ func TestNothingReliesOnAnEntryThatTheLeaderHasNotSynced(t *testing.T) {
 			}
 			return ""
 		},
-		bugNoTermWait: func(s *syncingSim) string {
+		seeded.NoTermWait: func(s *syncingSim) string {
 			index, _ := s.takeUnsynced()
 			old, next := s.node(s.lead), s.node(s.first)
 			s.disks[s.first].sync.Store(int64(longSync / 4)) // so that its first request has no entry
@@ -138,9 +139,9 @@ func TestNothingReliesOnAnEntryThatTheLeaderHasNotSynced(t *testing.T) {
 		},
 	} {
 		t.Run(string(bug), func(t *testing.T) {
-			for _, with := range []seeded{noBug, bug} {
+			for _, with := range []seeded.Bug{seeded.None, bug} {
 				inSyncingSim(t, "wal", with, func(s *syncingSim) {
-					if damage := scenario(s); (damage == "") != (with == noBug) {
+					if damage := scenario(s); (damage == "") != (with == seeded.None) {
 						t.Errorf("with the bug %q, the damage is %q", with, damage)
 					}
 				})
@@ -167,7 +168,7 @@ func TestHowManySyncsInARowACommitTakes(t *testing.T) {
 		commit         func(*Group) error
 		syncs          time.Duration
 	}{{"wal", "a command", command, 1}, {"wal", "a barrier", barrier, 2}, {"wal", "the members", members, 2}, {"bolt", "a command", command, 2}} {
-		inSyncingSim(t, c.logStore, noBug, func(s *syncingSim) {
+		inSyncingSim(t, c.logStore, seeded.None, func(s *syncingSim) {
 			for _, d := range s.disks {
 				d.sync.Store(int64(sync))
 			}
@@ -180,7 +181,7 @@ func TestHowManySyncsInARowACommitTakes(t *testing.T) {
 }
 
 func TestTheWatchdogCoversADeferredWrite(t *testing.T) {
-	inSyncingSim(t, "wal", noBug, func(s *syncingSim) {
+	inSyncingSim(t, "wal", seeded.None, func(s *syncingSim) {
 		g := s.node(s.lead)
 		s.disks[s.lead].sync.Store(int64(exitAfter + 10*time.Second))
 		if _, o := do(g, "take k 1"); o != store.Unknown {
@@ -198,7 +199,7 @@ func TestTheWatchdogCoversADeferredWrite(t *testing.T) {
 }
 
 func TestCloseWaitsForADeferredWrite(t *testing.T) {
-	inSyncingSim(t, "wal", noBug, func(s *syncingSim) {
+	inSyncingSim(t, "wal", seeded.None, func(s *syncingSim) {
 		index, _ := s.takeUnsynced()
 		s.isolate(s.lead)
 		s.halt(s.lead)
@@ -209,7 +210,7 @@ func TestCloseWaitsForADeferredWrite(t *testing.T) {
 }
 
 func TestAnEntryWhoseWriteHasFailedIsNotServed(t *testing.T) {
-	inSyncingSim(t, "wal", noBug, func(s *syncingSim) {
+	inSyncingSim(t, "wal", seeded.None, func(s *syncingSim) {
 		g := s.node(s.lead)
 		index, _ := s.takeUnsynced()
 		g.fatal(syscall.EIO)

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
@@ -132,7 +133,7 @@ func (d *staleDenials) leads(term uint64) bool {
 // during a pause of the process renews nothing.
 func (d *staleDenials) leased(term uint64, now time.Time) bool {
 	g, length := d.g, d.g.cfg.ElectionTimeout/4
-	if l := d.lease.Load(); l != nil && l.term == term && (l.holds(now, length) || g.bug == bugNoLease) {
+	if l := d.lease.Load(); l != nil && l.term == term && (l.holds(now, length) || g.bugs.Has(seeded.NoLease)) {
 		return true
 	}
 	l := lease{term, g.acks.majoritySince(peer.Voters(g.config()), g.id, term, now)}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -75,7 +76,7 @@ func TestADeposedLeaderDeniesOnlyWithinItsLease(t *testing.T) {
 			t.Errorf("it denies for %v after its successor's change, want a moment of at most %v", stale, denialBound)
 		}
 	})
-	inDenialSim(t, func(c *Config) { c.bug = bugNoLease }, func(t *testing.T, s *denialSim) {
+	inDenialSim(t, func(c *Config) { c.bug = seeded.NoLease }, func(t *testing.T, s *denialSim) {
 		if stale := s.staleness(); stale <= denialBound {
 			t.Errorf("the seeded bug is not found: it denies for only %v", stale)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/failover"
 	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/cluster/internal/splitbrain"
 	"github.com/stint-dev/stint/cluster/internal/state"
@@ -104,7 +105,7 @@ type Config struct {
 	// For tests.
 	transport inner
 	calls     Calls
-	bug       seeded
+	bug       seeded.Bug
 }
 
 // Group is one node's part of a replicated keyspace. Its methods may be called
@@ -113,7 +114,7 @@ type Group struct {
 	cfg   Config
 	log   *slog.Logger
 	id    raft.ServerID
-	bug   seeded
+	bugs  bugSwitch
 	count counts
 
 	state      *state.State // its lock is the apply lock
@@ -229,7 +230,7 @@ func Open(cfg Config) (g *Group, err error) {
 		cfg.Lookup = func([][]byte) (int32, bool) { return 0, false }
 	}
 	g = &Group{
-		cfg: cfg, log: cfg.Logger, bug: cfg.bug, acks: newAcks(), leaderless: time.Now(),
+		cfg: cfg, log: cfg.Logger, bugs: newBugSwitch(cfg.bug), acks: newAcks(), leaderless: time.Now(),
 		ready: make(chan struct{}), halted: make(chan struct{}), proposals: make(chan proposal),
 		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1), changes: make(chan struct{}, 1),
 		stopped: make(chan struct{}), restoring: make(chan struct{}, 1), changing: make(chan struct{}, 1), pauses: make(chan (<-chan struct{})),
@@ -237,9 +238,6 @@ func Open(cfg Config) (g *Group, err error) {
 	}
 	if cfg.Peers != nil {
 		cfg.Peers.g = g
-	}
-	if g.bug == noBug {
-		g.bug = seededBug()
 	}
 	g.healthy, g.fatal = context.WithCancelCause(context.Background())
 	g.ctx, g.cancel = context.WithCancel(g.healthy)
@@ -275,7 +273,7 @@ func Open(cfg Config) (g *Group, err error) {
 func (g *Group) stateOptions() state.Options {
 	return state.Options{
 		Keyspace: g.cfg.Keyspace, Level: formatLevel(), Now: g.cfg.Now, Fatal: g.fatal, Changed: g.stateChanged,
-		Fenced: func() { g.count.add(&g.count.Fenced, 1) }, NoFence: g.bug == bugNoFence, Scripts: g.cfg.Scripts,
+		Fenced: func() { g.count.add(&g.count.Fenced, 1) }, Bugs: g.bugs.Switch, Scripts: g.cfg.Scripts,
 		Diverged: g.forks.condemn,
 	}
 }
@@ -376,7 +374,7 @@ func (g *Group) newDeferredLog() *deferredLog {
 		forks:      &g.forks,
 		enabled:    g.calls != nil && g.logStoreName() == "wal",
 		leads:      func() bool { return g.isReady() && g.isElected() },
-		bug:        g.bug,
+		bugs:       g.bugs,
 		writes:     make(chan *deferredWrite, 1),
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"io"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 )
 
 // inbox passes the requests of peers to Raft, one at a time. Where a handler of hashicorp/raft deviates from the Raft
@@ -55,7 +57,7 @@ func (in *inbox) correctAppend(req *raft.AppendEntriesRequest) *raft.AppendEntri
 		return req
 	}
 	corrected := *req
-	if in.g.bug != bugNoCommitBound {
+	if !in.g.bugs.Has(seeded.NoCommitBound) {
 		// Raft would commit up to this node's last entry, which may be an uncommitted entry of an earlier leader.
 		corrected.LeaderCommitIndex = min(req.LeaderCommitIndex, verified)
 	}

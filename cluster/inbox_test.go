@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 )
@@ -111,12 +112,12 @@ type position struct{ Term, Index uint64 }
 var firstEntry = position{Term: 1, Index: 1}
 
 func TestAFollowerCommitsOnlyWhatTheRequestHasVerified(t *testing.T) {
-	for bug, applied := range map[seeded]uint64{noBug: 9, bugNoCommitBound: 10} {
+	for bug, applied := range map[seeded.Bug]uint64{seeded.None: 9, seeded.NoCommitBound: 10} {
 		withScriptedPeers(t, func(_ int, c *Config) { c.bug = bug }, func(t *testing.T, p scriptedPeers) {
 			p.mustAppend(2, firstEntry, 9, 8) // entry 10 is never committed
 			p.mustAppend(3, position{Term: 2, Index: 9}, 0, 12)
 			p.wantApplied(applied)
-			if bug == noBug {
+			if bug == seeded.None {
 				p.mustAppend(3, position{Term: 2, Index: 9}, 3, 12)
 				p.wantApplied(12)
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -85,7 +86,7 @@ func (g *Group) leadOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if g.bug == bugNoReceipts {
+	if g.bugs.Has(seeded.NoReceipts) {
 		dropReceipts(g.cfg.Keyspace)
 	}
 	last := g.state.View().Last

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
@@ -39,11 +40,11 @@ func (g *Group) cutAtForeignSlot(s *state.Shard, t *ticket, slots *[]uint16) (wh
 			why = whyUnverified
 		case catalog && !s.First():
 			why = whyNoCatalog
-		case max(t.revision, g.cfg.Peers.matchedUnder(&b.Requests[i])) > revision && g.cfg.Peers.lacksPolicy(&b.Requests[i]) && g.bug != bugNoRevisionWait:
+		case max(t.revision, g.cfg.Peers.matchedUnder(&b.Requests[i])) > revision && g.cfg.Peers.lacksPolicy(&b.Requests[i]) && !g.bugs.Has(seeded.NoRevisionWait):
 			why = whyBehind
 		}
 		for _, n := range *slots {
-			if is := s.Slots[n].Hold; why == noReason && is != state.Owned && (is != state.Sealed || g.bug != bugNoSeal) {
+			if is := s.Slots[n].Hold; why == noReason && is != state.Owned && (is != state.Sealed || !g.bugs.Has(seeded.NoSeal)) {
 				why = moved(&s.Slots, n)
 			}
 		}

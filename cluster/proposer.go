@@ -130,6 +130,8 @@ func (p *proposer) runRound(ctx context.Context, tasks []*ticket) (rest []*ticke
 	}()
 	g.count.add(&g.count.Batches, len(p.ran))
 	switch {
+	case data != nil && g.bugs.breaksCommits():
+		err = p.commitWithBug(data, now)
 	case data != nil:
 		ran := time.Now()
 		err = p.commitEntry(data, now)
@@ -363,15 +365,6 @@ func isNotApplied(err error) bool {
 // nobody knows whether it was applied or will be.
 func (p *proposer) commitEntry(data []byte, now int64) error {
 	g := p.g
-	if g.bug == bugEarlyReply {
-		for _, t := range p.ran {
-			g.completeTicket(t, pending, store.Decided, noReason)
-		}
-	}
-	if g.bug == bugEarlyDrop {
-		p.dropEarly(g.raft.Apply(data, enqueueTimeout))
-		return nil
-	}
 	// Go runs first the goroutine that was made runnable last. If that were await's, Raft would queue behind the
 	// connections that the last round has answered.
 	var f raft.ApplyFuture
@@ -405,20 +398,6 @@ func (g *Group) awaitCall(wait func() error) error {
 	case <-g.halted:
 		return raft.ErrRaftShutdown
 	}
-}
-
-// dropEarly is a deliberate fault: the next batch does not see the effects of this one.
-func (p *proposer) dropEarly(f raft.ApplyFuture) {
-	set := append([]*ticket(nil), p.ran...)
-	p.ran = p.ran[:0]
-	p.n++
-	go func() {
-		if f.Error() == nil {
-			for _, t := range set {
-				p.g.completeTicket(t, pending, store.Decided, noReason)
-			}
-		}
-	}()
 }
 
 // enqueueTimeout limits the wait for Raft to accept an entry.

@@ -10,12 +10,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/engine/store"
 )
 
 // confirmsAlone says whether a leader that reaches no other voter, but a node
 // without a vote, takes itself for confirmed.
-func confirmsAlone(t *testing.T, bug seeded) (alone bool) {
+func confirmsAlone(t *testing.T, bug seeded.Bug) (alone bool) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSim(t, 4, 1, func(_ int, c *Config) { c.bug = bug })
 		defer s.stop()
@@ -39,10 +40,10 @@ func confirmsAlone(t *testing.T, bug seeded) (alone bool) {
 }
 
 func TestALeaderIsConfirmedByVotersOnly(t *testing.T) {
-	if confirmsAlone(t, noBug) {
+	if confirmsAlone(t, seeded.None) {
 		t.Error("a leader that no voter can hear is confirmed")
 	}
-	if !confirmsAlone(t, bugVerifyLeader) {
+	if !confirmsAlone(t, seeded.VerifyLeader) {
 		t.Error("the fault verifyleader is not noticed")
 	}
 }
@@ -97,7 +98,7 @@ func (l *slowLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e
 
 // heldBack runs two batches that both want the last unit while the log is slow. It
 // says whether a reply came before the log was written, and how many were allowed.
-func heldBack(t *testing.T, bug seeded) (early bool, allowed int) {
+func heldBack(t *testing.T, bug seeded.Bug) (early bool, allowed int) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &slowLog{memLog: newMemLog()}
 		n := newNode(t, "solo", func(c *Config) { c.Log, c.bug, c.DecisionTimeout = l, bug, time.Hour })
@@ -134,13 +135,13 @@ func heldBack(t *testing.T, bug seeded) (early bool, allowed int) {
 }
 
 func TestRepliesWaitForTheLogAndForWhatTheySaw(t *testing.T) {
-	if early, allowed := heldBack(t, noBug); early || allowed != 1 {
+	if early, allowed := heldBack(t, seeded.None); early || allowed != 1 {
 		t.Errorf("a reply came before its entry was written: %v; %d of two got the last unit", early, allowed)
 	}
-	if early, _ := heldBack(t, bugEarlyReply); !early {
+	if early, _ := heldBack(t, seeded.EarlyReply); !early {
 		t.Error("the fault earlyreply is not noticed")
 	}
-	if _, allowed := heldBack(t, bugEarlyDrop); allowed != 2 {
+	if _, allowed := heldBack(t, seeded.EarlyDrop); allowed != 2 {
 		t.Error("the fault earlydrop is not noticed")
 	}
 }

@@ -20,8 +20,7 @@ func newCoordinator(g *Group) *shard.Coordinator {
 		Self: state.Server{ID: string(g.id), Addr: g.addr()}, State: g.state, Keyspace: g.cfg.Keyspace, Logger: g.log,
 		CrossSlot: g.cfg.CrossSlot, Users: g.cfg.Peers.users,
 		ElectionTimeout: g.cfg.ElectionTimeout, DecisionTimeout: g.cfg.DecisionTimeout, DownAfter: electionsWaited * g.cfg.ElectionTimeout,
-		EntryBytes: entryBytes, MaxEntryBytes: maxEntryBytes,
-		NoSeal: g.bug == bugNoSeal, NoClockWait: g.bug == bugNoClockWait, NoGrantMove: g.bug == bugNoGrantMove,
+		EntryBytes: entryBytes, MaxEntryBytes: maxEntryBytes, Bugs: g.bugs.Switch,
 	})
 }
 

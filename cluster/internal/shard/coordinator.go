@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/gap"
@@ -75,10 +76,7 @@ type Config struct {
 	EntryBytes    int // the usual size of a full log entry
 	MaxEntryBytes int // the largest value that can move
 
-	// Seeded bugs, which the tests must find.
-	NoSeal      bool // the source keeps the route of sealed slots
-	NoClockWait bool // the target owns slots before its clock has reached the source's
-	NoGrantMove bool // the source does not copy grants
+	Bugs seeded.Switch
 }
 
 // retryDelay is the time between two attempts while an election or a move is awaited.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
@@ -229,7 +230,7 @@ func (co *Coordinator) handOff(ctx context.Context, to int, slots []uint16, keys
 	for n := range sealed.All {
 		for _, key := range keys.of(n) {
 			// Without a key, the level is that of the database, and only those of grants have this one.
-			if co.cfg.NoGrantMove && co.cfg.Keyspace.LevelOf(key[0], nil) == policy.PlansLevel {
+			if co.cfg.Bugs.Has(seeded.NoGrantMove) && co.cfg.Keyspace.LevelOf(key[0], nil) == policy.PlansLevel {
 				continue
 			}
 			values.Add(func(dst []byte) []byte { return co.cfg.Keyspace.Export(dst, key[0], key[1:]) })

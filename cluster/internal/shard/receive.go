@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -84,7 +85,7 @@ func (co *Coordinator) serveCopy(ctx context.Context, q copyRequest) (reached st
 		return nil, err
 	}
 	// A clock that is behind the source's would grant a window twice.
-	for !co.cfg.NoClockWait && co.host.LeaderNow() < q.Time {
+	for !co.cfg.Bugs.Has(seeded.NoClockWait) && co.host.LeaderNow() < q.Time {
 		if behind := time.Duration(q.Time - co.host.LeaderNow()); behind > co.cfg.ElectionTimeout || !sleep(ctx, behind) {
 			return nil, rpc.Errorf("its clock is %v behind, and a key's time must not go back", behind.Round(time.Millisecond))
 		}
@@ -95,7 +96,7 @@ func (co *Coordinator) serveCopy(ctx context.Context, q copyRequest) (reached st
 		if q.Own {
 			hold = state.Owned
 		}
-		later := next.Time < q.Time && !co.cfg.NoClockWait // the clock is another leadership's
+		later := next.Time < q.Time && !co.cfg.Bugs.Has(seeded.NoClockWait) // the clock is another leadership's
 		for n, want := range q.Slots.All {
 			switch is := s.Slots[n]; {
 			case is.Epoch > want.Epoch, is.Epoch == want.Epoch && is.Hold != state.Incoming:

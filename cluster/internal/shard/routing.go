@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
@@ -70,7 +71,7 @@ func (p *peers) publish(reported bool) {
 			if !is.Settled() {
 				m.Unsettled.Add(uint16(n))
 			}
-			if p.co.cfg.NoSeal && s.Slots[n].Hold == state.Sealed {
+			if p.co.cfg.Bugs.Has(seeded.NoSeal) && s.Slots[n].Hold == state.Sealed {
 				m.Owner[n] = uint16(s.ID)
 			}
 		}

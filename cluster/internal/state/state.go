@@ -17,12 +17,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/gap"
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Options of a State. All but Diverged, Scripts, Rename, Survivors and NoFence are required.
+// Options of a State. All but Diverged, Scripts, Rename, Survivors and Bugs are required.
 type Options struct {
 	Keyspace *engine.Keyspace // empty
 	Level    int              // newest format level that can be read
@@ -37,7 +38,7 @@ type Options struct {
 	Scripts   store.ScriptCache // is told of loaded scripts
 	Rename    string            // the cluster's id in snapshots from now on; empty: as it is
 	Survivors []Server          // with Rename, the cluster's nodes in those snapshots
-	NoFence   bool              // every entry counts: a deliberate fault, for tests
+	Bugs      seeded.Switch
 }
 
 // State is Raft's state machine. Its lock is the apply lock: Raft holds it while it applies an entry. Whoever
@@ -145,7 +146,7 @@ func (s *State) Apply(log *raft.Log) any {
 	}
 	s.Lock()
 	s.index.Store(log.Index)
-	if !s.fence.admits(&e, log.Term) && !s.o.NoFence {
+	if !s.fence.admits(&e, log.Term) && !(bugSwitch{s.o.Bugs}).Has(seeded.NoFence) {
 		diverged := s.lacksPredecessor(&e)
 		s.fenced = Fence{e.term, e.n}
 		s.Unlock()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 )
@@ -19,8 +20,12 @@ func newState(t testing.TB, noFence bool) *State {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var bugs seeded.Switch
+	if noFence {
+		bugs.Selected = seeded.NoFence
+	}
 	return New(Options{
-		Keyspace: ks, Level: engine.FormatLevel, Now: time.Now, NoFence: noFence,
+		Keyspace: ks, Level: engine.FormatLevel, Now: time.Now, Bugs: bugs,
 		Fatal: func(err error) { t.Error(err) }, Changed: func() {}, Fenced: func() {},
 	})
 }

@@ -1,0 +1,36 @@
+// Package seeded lists the cluster's seeded bugs: deliberate faults, which the tests must find. Only a program built
+// with the tag stintbugs can have one, which STINT_TEST_BUG selects (bugs_on.go). Without the tag, Switch.Has is constantly
+// false, and the compiler drops the faulty branches (bugs_off.go).
+//
+// A package whose untagged tests need bugs embeds Switch in a type of its own, and overrides Has in a test file. The
+// override exists only in that package's test binary.
+package seeded
+
+// Switch turns on at most one bug. The zero value turns on none.
+type Switch struct{ Selected Bug }
+
+// Bug is the name of a seeded bug.
+type Bug string
+
+// The seeded bugs.
+const (
+	None           Bug = ""
+	NoFence        Bug = "nofence"        // entries count in any term
+	VerifyLeader   Bug = "verifyleader"   // leadership is confirmed by Raft's VerifyLeader alone
+	EarlyDrop      Bug = "earlydrop"      // the overlay is dropped before its entry is applied
+	EarlyReply     Bug = "earlyreply"     // replies go out before the entry is committed
+	NoSync         Bug = "nosync"         // the log is not synced
+	NoSeal         Bug = "noseal"         // the source keeps deciding on slots that it copies
+	NoClockWait    Bug = "noclockwait"    // the target decides on slots before its clock has reached the source's
+	NoRevisionWait Bug = "norevisionwait" // a shard decides without a policy that the sender's revision has
+	NoReceipts     Bug = "noreceipts"     // receipts are not replicated: a new leader has none
+	NoGrantMove    Bug = "nograntmove"    // grants do not move with their slot
+	NoLease        Bug = "nolease"        // the lease for stale denials never ends
+	NoCommitBound  Bug = "nocommitbound"  // a follower commits entries that the request has not verified
+
+	// The four waits of package cluster's deferredLog.
+	NoApplyWait  Bug = "noapplywait"  // a leader applies an entry that is not on its disk yet
+	NoCommitWait Bug = "nocommitwait" // it tells followers that such an entry is committed
+	NoAppendWait Bug = "noappendwait" // its next append overtakes that entry
+	NoTermWait   Bug = "notermwait"   // it acknowledges that entry to its successor
+)
