@@ -15,17 +15,17 @@
 //
 // # The write path
 //
-// Group.Run (queue.go) takes a batch, and a follower forwards it (forward.go). The leader's proposer (proposer.go) runs
+// Group.Run (write_queue.go) takes a batch, and a follower forwards it (forward.go). The leader's proposer (write_proposer.go) runs
 // all queued batches on an overlay of the committed state, and proposes the write set as one entry.
 //
-//   - The leader syncs an entry while it replicates it, so a commit takes one sync and one round trip (deferred.go).
+//   - The leader syncs an entry while it replicates it, so a commit takes one sync and one round trip (log_deferredsync.go).
 //     Changes of the members, barriers and all entries of a bbolt log are synced before they are sent.
 //   - For denials the leader only confirms its leadership, and appends at most one entry a second to advance the time.
 //     It does not use Raft's VerifyLeader, which also counts responses to requests from before the batch arrived.
-//   - A run ends after 10 ms, and the rest goes into the next entry in a fair order (fair.go), so that one client
+//   - A run ends after 10 ms, and the rest goes into the next entry in a fair order (write_fairness.go), so that one client
 //     cannot starve the others. Entries grow only while their commits are quick. Slow reads such as SCAN run
 //     concurrently.
-//   - A batch times out only if its leader makes no progress (deadline.go).
+//   - A batch times out only if its leader makes no progress (write_deadline.go).
 //
 // A batch that is not decided has a store.Reason: a cause that programs branch on, and a text for people. Only the text
 // travels between nodes, and other releases match it. So package store alone formats and parses it.
@@ -33,20 +33,20 @@
 // # The life of a node
 //
 // A new node probes the nodes of --join (join.go). If all are new, one of them bootstraps the cluster. Otherwise the
-// leader adds the node as a non-voter, and promotes it when it has kept up for 5 seconds (members.go). A server ID has
+// leader adds the node as a non-voter, and promotes it when it has kept up for 5 seconds (member_changes.go). A server ID has
 // a random part that is created with the data directory, and the handshake names the cluster, the sender and the
-// receiver. Each node reports to the leader four times a second (report.go).
+// receiver. Each node reports to the leader four times a second (member_report.go).
 //
 // A follower has caught up if it had every committed entry within the last two election timeouts, and since it was last
 // unreachable. It gets up to 256 entries or 4 MiB for each round trip. A node so distant that the quorum commits more
 // in that time stays behind and is never ready; at 80 ms, that is 3,200 entries a second.
 //
-// At a restart, the node applies its log up to the last proposal but one (replay.go). A leader has one entry in flight,
+// At a restart, the node applies its log up to the last proposal but one (log_replay.go). A leader has one entry in flight,
 // so each proposal proves that its predecessor is committed. An empty entry follows each election and each change of a
 // policy or an override, so that such a change does not stay the last.
 //
 // A leader that stops pauses its proposer between two entries, and transfers the leadership to a voter that has them
-// all (transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have all their replies.
+// all (leader_transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have all their replies.
 // They send the batches that it did not accept to the new leader.
 //
 // A snapshot starts between two entries, when the log has grown by half the size of the last snapshot and by at least

@@ -27,7 +27,7 @@ func TestRenamesAreDurable(t *testing.T) {
 				continue // the pattern is much slower
 			}
 			file := strings.TrimPrefix(p.ImportPath, module+"/") + "/" + name
-			if call := bareCall.Find(source); call != nil && file != "persist/internal/durable/rename.go" && file != "cluster/rename.go" {
+			if call := bareCall.Find(source); call != nil && file != "persist/internal/durable/rename.go" && file != "cluster/node_renamefile.go" {
 				t.Errorf("%s uses %s, which syncs no directory: use persist.Rename or persist.Publish", file, call)
 			}
 		}

@@ -18,7 +18,7 @@ func TestOneVocabulary(t *testing.T) {
 	for _, pattern := range []string{
 		"cmd/stint/help.go", "cmd/stint/internal/*/*.go",
 		"server/operate/*.go", "server/health/*.go", "server/page/*.go", "server/page/assets/*.js", "server/page/assets/*.html",
-		"server/internal/configdiff/*.go", "server/internal/revision/drift/*.go", "cluster/internal/recovery/*.go", "cluster/resize.go",
+		"server/internal/configdiff/*.go", "server/internal/revision/drift/*.go", "cluster/internal/recovery/*.go", "cluster/member_resize.go",
 	} {
 		files, _ := filepath.Glob(filepath.Join(root, pattern))
 		found := 0

@@ -119,7 +119,7 @@ func (w *watchedLog) Set(key, val []byte) error {
 	return w.write("write a vote", func() error { return w.LogStore.SetUint64([]byte(keyVoteTerm), w.voteTerm) })
 }
 
-// SetUint64 hides its error; see failstop.go. A vote also needs Set, which then fails.
+// SetUint64 hides its error; see node_failstop.go. A vote also needs Set, which then fails.
 func (w *watchedLog) SetUint64(key []byte, val uint64) error {
 	switch string(key) {
 	case keyVoteTerm:
@@ -140,7 +140,7 @@ func (w *watchedLog) Get(key []byte) ([]byte, error) {
 	return w.LogStore.Get(key)
 }
 
-// GetLog hides its error behind an entry that matches no term and does nothing; see failstop.go.
+// GetLog hides its error behind an entry that matches no term and does nothing; see node_failstop.go.
 func (w *watchedLog) GetLog(index uint64, e *raft.Log) error {
 	if w.failure() == nil {
 		err := w.LogStore.GetLog(index, e)

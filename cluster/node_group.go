@@ -143,7 +143,7 @@ type Group struct {
 	stopped chan struct{}  // closed when all have ended and the log is closed
 	stopErr error          // set before that
 
-	// See failstop.go.
+	// See node_failstop.go.
 	failStop
 	restoring chan struct{} // holds a value while Raft restores an import
 	importing atomic.Bool   // Raft restores an import

@@ -35,16 +35,16 @@ type ticket struct {
 
 	revision uint64 // of the configuration, on the node of another shard that has sent it
 
-	// See newwords.go. IDs of the node that it was last sent to with the mark, and of one that has refused that.
+	// See forward_olderleader.go. IDs of the node that it was last sent to with the mark, and of one that has refused that.
 	markedFor, olderNode string
 
 	state atomic.Int32
 
-	// See deadline.go.
+	// See write_deadline.go.
 	decider atomic.Pointer[decider]   // nil: none yet
 	excused atomic.Pointer[time.Time] // the last progress of earlier deciders
 
-	// See fair.go. Unlike the batch, the proposer may read them before it has claimed the ticket.
+	// See write_fairness.go. Unlike the batch, the proposer may read them before it has claimed the ticket.
 	size   int    // requests
 	script uint64 // hash of its first script; 0: it has none
 	// Only the proposer uses these.
