@@ -6,19 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
-	"github.com/stint-dev/stint/engine/gap"
 )
-
-// ImportFile is the name of a state that a new cluster begins with. It is in the folder of the node that
-// founds the cluster. It is a backup, or what WriteImport has made of the state of a single node.
-const ImportFile = "import.stint"
 
 // Backup returns the current state as a stream, which CheckBackup can check and a new cluster can begin with.
 // It contains everything that any node had answered before the call. It takes a snapshot; the reader must be
@@ -114,115 +106,4 @@ func (g *Group) catchUp() error {
 		}
 	}
 	return nil
-}
-
-// hasImport reports whether this node has a state for the new cluster.
-func (g *Group) hasImport() bool {
-	if g.cfg.Dir == "" {
-		return false
-	}
-	_, err := os.Stat(filepath.Join(g.cfg.Dir, ImportFile))
-	return err == nil
-}
-
-// checkImport refuses the state of shards that this node cannot begin with, before it writes its identity. Other
-// faults are left to importState.
-func (g *Group) checkImport() error {
-	if !g.hasImport() {
-		return nil
-	}
-	path := filepath.Join(g.cfg.Dir, ImportFile)
-	in, err := os.Open(path)
-	if err != nil {
-		return nil
-	}
-	defer in.Close()
-	switch shard, err := state.ImportedShard(in); {
-	case errors.Is(err, state.ErrUnrestored):
-		return fmt.Errorf("%s: %w", path, err)
-	case shard != 0 && g.cfg.Port == nil:
-		return fmt.Errorf("%s is shard %d, and shards reach each other through their Raft ports: start this node with --raft-addr, or restore without --shard", path, shard)
-	}
-	return nil
-}
-
-// importState makes the cluster begin with the state of the import file, if there is one: Raft replaces the
-// state of all nodes. The file is renamed when that is done.
-func (g *Group) importState(p *proposer) error {
-	if !g.hasImport() {
-		return nil
-	}
-	path := filepath.Join(g.cfg.Dir, ImportFile)
-	begun := time.Now()
-	in, err := os.Open(path)
-	if err != nil {
-		return g.badImport(path, err)
-	}
-	defer in.Close()
-	snapshot, size, err := g.state.Adopt(in)
-	if err != nil {
-		return g.badImport(path, err)
-	}
-	err = g.restore(snapshot, size)
-	if isSnapshotFailure(err) {
-		return g.badImport(path, err)
-	}
-	if err != nil {
-		return fmt.Errorf("begin with the state of %s: %w", path, err)
-	}
-	p.logged = g.cfg.Keyspace.Latest()
-	g.clock.skipTo(p.clock, p.logged)
-	if err := renameFile(g.cfg.Log, path, path+".done"); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return g.badImport(path, err)
-	}
-	if err := g.cfg.Log.Set(keyImport, nil); err != nil {
-		return g.badImport(path, err)
-	}
-	g.log.Info("the cluster begins with the state of a file", "file", path, "bytes", size, "took", time.Since(begun).Round(time.Millisecond))
-	return nil
-}
-
-// badImport ends the node, because the cluster must not begin without the state that it was meant to have.
-func (g *Group) badImport(path string, err error) error {
-	err = fmt.Errorf("the state %s cannot be used: %w", path, err)
-	g.fatal(err)
-	return err
-}
-
-// BackupMagic is what a backup begins with.
-const BackupMagic = state.StreamMagic
-
-// BackupInfo says what a backup contains.
-type BackupInfo = state.BackupInfo
-
-// SetInfo says what the backup of a set of shards contains.
-type SetInfo = state.SetInfo
-
-// CheckBackup reads a backup to its end and checks every byte. Of shards it checks that each slot has one owner.
-func CheckBackup(r io.Reader) (BackupInfo, error) { return state.CheckBackup(r) }
-
-// WriteImport writes a state that a new cluster can begin with. changes must call write with its chunks, as
-// package engine encodes them. If a key changes several times, the last change counts. latest is the latest
-// time of any decision in them, unix ns.
-func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) error) error) error {
-	return state.WriteImport(w, latest, changes)
-}
-
-// WriteConverted is WriteImport for a state of which loss says all that it lacks. A cluster takes any other for a backup
-// that was made at its latest time.
-func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
-	return state.WriteConverted(w, latest, loss, changes)
-}
-
-// WriteRestored turns the backup of a set of shards into an ImportFile: that of the shard with this ID, or with 0
-// that of one cluster with the keys of all. Restored shards form a new set, and know no address of each other
-// until [Group.AddShard] connects them.
-func WriteRestored(w io.Writer, backup io.ReadSeeker, shard int) error {
-	return state.WriteRestored(w, backup, shard)
-}
-
-// WriteRewound turns a backup, with or without shards, into an ImportFile whose time is not ahead of now, unix ns. The
-// keys keep their usage and their remaining times: see engine.ShiftChunk. shard is that of WriteRestored.
-func WriteRewound(w io.Writer, backup io.ReadSeeker, shard int, now int64) error {
-	return state.WriteRewound(w, backup, shard, now)
 }

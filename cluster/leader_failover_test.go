@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -135,22 +134,6 @@ func isReady(g *Group) bool {
 	s := g.Status()
 	ok, _ := s.Ready()
 	return ok
-}
-
-func TestATransferNeverWaitsForAnUnreachableNode(t *testing.T) {
-	inSim(t, func(t *testing.T, s *sim) {
-		leader := s.leader()
-		dead := min((leader+1)%3, (leader+2)%3) // Raft's own choice in an idle cluster
-		time.Sleep(time.Second)
-		s.halt(dead)
-		time.Sleep(time.Second)
-		if err := s.node(leader).Transfer(s.nodes[dead].name); err == nil || !strings.Contains(err.Error(), "unreachable") {
-			t.Errorf("a transfer to the dead node: %v", err)
-		}
-		if err := s.node(leader).Transfer(""); err != nil {
-			t.Error(err)
-		}
-	})
 }
 
 // On real sockets, where pooled connections go stale and a closed port loses replies.

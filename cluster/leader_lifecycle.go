@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"reflect"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -135,4 +136,23 @@ func (g *Group) stateChanged() {
 	if g.isReady() {
 		g.updateRoute()
 	}
+}
+
+// prepare adds to the log what a new leader finds missing there: the settings of a new cluster, the state
+// that it begins with, and what this node says about itself.
+func (p *proposer) prepare() error {
+	g := p.g
+	v := g.state.View()
+	if v.Settings.ClusterID == "" {
+		if err := p.propose(state.SetSettings, state.Settings{ClusterID: g.cluster(), Level: max(g.foundingLevel, 1)}); err != nil {
+			return err
+		}
+	}
+	if err := g.importState(p); err != nil {
+		return err
+	}
+	if self := g.self(); !reflect.DeepEqual(v.Members[string(g.id)], self) {
+		return p.propose(state.SetMember, self)
+	}
+	return nil
 }

@@ -2,7 +2,8 @@ package cluster
 
 import (
 	"os"
-	"sync/atomic"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,49 +13,60 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// heartbeatsOnly loses every request with entries while on is set, as a path that drops large packets does.
-type heartbeatsOnly struct {
-	distant
-	on *atomic.Bool
+func TestATransferNeverWaitsForAnUnreachableNode(t *testing.T) {
+	inSim(t, func(t *testing.T, s *sim) {
+		leader := s.leader()
+		dead := min((leader+1)%3, (leader+2)%3) // Raft's own choice in an idle cluster
+		time.Sleep(time.Second)
+		s.halt(dead)
+		time.Sleep(time.Second)
+		if err := s.node(leader).Transfer(s.nodes[dead].name); err == nil || !strings.Contains(err.Error(), "unreachable") {
+			t.Errorf("a transfer to the dead node: %v", err)
+		}
+		if err := s.node(leader).Transfer(""); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
-func (h heartbeatsOnly) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if h.on.Load() && len(args.Entries) > 0 {
+// blackHole lets replication to some nodes time out, as Raft's network transport does.
+type blackHole struct {
+	inner
+	ids *sync.Map
+}
+
+func (b blackHole) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if _, gone := b.ids.Load(id); gone {
 		time.Sleep(2 * time.Second)
 		return os.ErrDeadlineExceeded
 	}
-	return h.inner.AppendEntries(id, target, args, resp)
+	return b.inner.AppendEntries(id, target, args, resp)
 }
 
-func TestALeaderThatCommitsNothingResigns(t *testing.T) {
-	for _, when := range []string{"at its barrier", "later"} {
-		t.Run(when, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				var lossy [3]atomic.Bool
-				s := newSim(t, 3, 0, func(i int, c *Config) { c.transport = heartbeatsOnly{distant{inner: c.transport}, &lossy[i]} })
-				defer s.stop()
-				stuck := s.leader()
-				soon(t, 5*time.Second, "all are ready", func() bool { return isReady(s.node(0)) && isReady(s.node(1)) && isReady(s.node(2)) })
-				if first := s.node(stuck); when == "later" {
-					lossy[stuck].Store(true)
-					do(first, "take other 1")
-				} else {
-					stuck = s.after(stuck)
-					lossy[stuck].Store(true)
-					if err := first.Transfer(s.nodes[stuck].name); err != nil {
-						t.Fatal(err)
-					}
-				}
-				defer lossy[stuck].Store(false)
-				time.Sleep(3 * time.Second)
-				for i := range 3 {
-					if status := s.node(i).Status(); status.Serving || status.Leader == nil || status.Leader.NodeID != s.nodes[stuck].name {
-						t.Errorf("node %d: serving %v, leader %+v", i, status.Serving, status.Leader)
-					}
-				}
-				soon(t, 5*time.Second, "another leader decides", func() bool { _, o := do(s.node(s.after(stuck)), "take k 1"); return o == store.Decided })
-				soon(t, 5*time.Second, "all are ready again", func() bool { return isReady(s.node(0)) && isReady(s.node(1)) && isReady(s.node(2)) })
-			})
-		})
-	}
+func (blackHole) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
+func TestRepeatedTransfersToAFrozenNodeDoNotHaltTheCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var gone sync.Map
+		s := newSim(t, 3, 0, func(_ int, c *Config) { c.transport = blackHole{c.transport, &gone} })
+		defer s.stop()
+		defer gone.Clear()
+		leader := s.leader()
+		time.Sleep(time.Second)
+		g, frozen := s.node(leader), s.nodes[s.after(leader)]
+		gone.Store(frozen.id, true)
+		do(g, "take k 1")
+		for range 2 {
+			time.Sleep(10 * time.Millisecond)
+			if g.Transfer(frozen.name) == nil {
+				t.Fatal("the transfer has succeeded")
+			}
+		}
+		time.Sleep(10 * time.Second)
+		if got, o := do(g, "take k 1"); o != store.Decided {
+			t.Error(got)
+		}
+	})
 }

@@ -2,15 +2,12 @@ package cluster
 
 import (
 	"context"
-	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
-	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -22,21 +19,6 @@ const (
 	promoteAfter  = 5 * time.Second
 	tendEvery     = 200 * time.Millisecond
 )
-
-// config is the newest list of nodes that this one has, committed or not.
-func (g *Group) config() raft.Configuration { return g.raft.GetConfiguration().Configuration() }
-
-// member finds a member by its name, or by its whole ID in Raft.
-func (g *Group) member(id string) (raft.Server, error) {
-	var names []string
-	for _, s := range g.config().Servers {
-		if string(s.ID) == id || identity.NodeName(string(s.ID)) == id {
-			return s, nil
-		}
-		names = append(names, identity.NodeName(string(s.ID)))
-	}
-	return raft.Server{}, refuse("the cluster has no node %q: its nodes are %s", id, strings.Join(names, ", "))
-}
 
 // change changes the members, unless the configuration is no longer config. A decision on an old one could
 // bring back a node that was just removed.
@@ -151,26 +133,6 @@ func (g *Group) forgetMembers(ctx context.Context, config raft.Configuration, v 
 	return true
 }
 
-// raiseLevel raises the format level that the cluster writes when every member knows a higher one, also those
-// without a vote.
-func (g *Group) raiseLevel(ctx context.Context, config raft.Configuration, v state.View) {
-	level := formatLevel()
-	for _, s := range config.Servers {
-		level = min(level, v.Members[string(s.ID)].MaxLevel)
-	}
-	if level <= v.Settings.Level {
-		return
-	}
-	v.Settings.Level = level
-	if g.propose(ctx, state.SetSettings, v.Settings) != nil {
-		return
-	}
-	g.log.Info("all nodes know a newer format, which is written from now on: an older version of stint can no longer join", "level", level)
-	if g.cfg.Begin != nil {
-		_ = g.Update(ctx, g.cfg.Begin) // if this fails, the next leader does it
-	}
-}
-
 // addNode adds a node without a vote.
 func (g *Group) addNode(ctx context.Context, r joinRequest) error {
 	if g.term.Load() == 0 {
@@ -226,95 +188,4 @@ func (g *Group) removeWiped(ctx context.Context, s raft.Server, m state.Member) 
 	}
 	g.log.Warn("a node has come back with an empty folder: its old incarnation is removed, and it copies the state anew", "node", node)
 	return g.change(config, raft.RemoveServer, s.ID, "")
-}
-
-// relocate records a member's new address. The member must answer there with its ID, which only its own
-// folder has. If it also answers at its old address, its folder was copied, and two nodes with one ID would
-// vote twice.
-func (g *Group) relocate(ctx context.Context, s raft.Server, addr string) error {
-	if string(s.Address) == addr {
-		g.moved.Delete(s.ID)
-		return nil
-	}
-	node := identity.NodeName(string(s.ID))
-	if s.ID != g.id {
-		if _, err := g.probeNode(ctx, addr, s.ID); err != nil {
-			return refuse("the leader does not reach node %s at %s: is --raft-advertise right, and the port open? %v", node, addr, err)
-		}
-		n, err := g.probeNode(ctx, g.addressOf(s), s.ID)
-		if (err == nil && n.Addr != addr) || (err != nil && !g.silent(s.ID)) {
-			return refuse("node %s was alive at %s a moment ago: it cannot move to %s while it is; if its folder was copied, only one of the two may run", node, g.addressOf(s), addr)
-		}
-	}
-	// Raft allows each address only once, and nodes may have exchanged theirs.
-	for _, other := range g.config().Servers {
-		if other.ID == s.ID || string(other.Address) != addr {
-			continue
-		}
-		if g.addressOf(other) == addr && !g.silent(other.ID) {
-			return refuse("the address %s belongs to node %s", addr, identity.NodeName(string(other.ID)))
-		}
-		if err := g.setAddress(other.ID, "unknown#"+string(other.ID)); err != nil { // until it reports its address
-			return err
-		}
-	}
-	if err := g.setAddress(s.ID, addr); err != nil {
-		return err
-	}
-	g.moved.Delete(s.ID)
-	g.log.Info("a node has another address", "node", node, "addr", addr, "before", peer.TrimID(string(s.Address)))
-	return nil
-}
-
-// setAddress changes the address of a member. If the node was removed meanwhile, it stays removed.
-func (g *Group) setAddress(id raft.ServerID, addr string) error {
-	config := g.config()
-	if _, err := g.member(string(id)); err != nil {
-		return err
-	}
-	return g.change(config, raft.AddNonvoter, id, raft.ServerAddress(addr))
-}
-
-// addressOf is the address of a member's Raft port.
-func (g *Group) addressOf(s raft.Server) string {
-	if addr, ok := g.moved.Load(s.ID); ok {
-		return addr.(string)
-	}
-	return peer.TrimID(string(s.Address))
-}
-
-// self is what this node tells the others about itself.
-func (g *Group) self() state.Member {
-	return state.Member{
-		ID: string(g.id), Node: g.cfg.NodeID, Addr: g.addr(), Clients: g.cfg.Clients,
-		MaxLevel: formatLevel(), Version: g.cfg.Version, Hold: g.state.View().Members[string(g.id)].Hold,
-		CertificateExpiry: g.sharedExpiry(), ClusterAddr: g.sharedClusterAddr(),
-	}
-}
-
-// addr is the address of this node's Raft port, for others.
-func (g *Group) addr() string {
-	if g.cfg.Port == nil {
-		return soloAddr
-	}
-	return g.cfg.Port.Advertise
-}
-
-// prepare adds to the log what a new leader finds missing there: the settings of a new cluster, the state
-// that it begins with, and what this node says about itself.
-func (p *proposer) prepare() error {
-	g := p.g
-	v := g.state.View()
-	if v.Settings.ClusterID == "" {
-		if err := p.propose(state.SetSettings, state.Settings{ClusterID: g.cluster(), Level: max(g.foundingLevel, 1)}); err != nil {
-			return err
-		}
-	}
-	if err := g.importState(p); err != nil {
-		return err
-	}
-	if self := g.self(); !reflect.DeepEqual(v.Members[string(g.id)], self) {
-		return p.propose(state.SetMember, self)
-	}
-	return nil
 }

@@ -42,3 +42,25 @@ func ParseMembers(text []byte) (addrs []string, err error) {
 	slices.Sort(addrs)
 	return addrs, nil
 }
+
+// declared returns the sorted addresses of this node's members file, or nil if it has none.
+func (p *PortConfig) declared() []string {
+	if p == nil || p.Members == nil {
+		return nil
+	}
+	return p.Members()
+}
+
+// seeds returns the addresses at which a cluster may be, and how many nodes bootstrap a new one.
+func (p *PortConfig) seeds() (join []string, expect int) {
+	if list := p.declared(); list != nil {
+		return list, len(list)
+	}
+	return p.Join, p.Expect
+}
+
+// omits reports whether this node has a members file without addr.
+func (p *PortConfig) omits(addr string) bool {
+	list := p.declared()
+	return list != nil && !slices.Contains(list, addr)
+}

@@ -1,6 +1,19 @@
 package cluster
 
-import "context"
+import (
+	"context"
+
+	"github.com/stint-dev/stint/cluster/internal/state"
+)
+
+// self is what this node tells the others about itself.
+func (g *Group) self() state.Member {
+	return state.Member{
+		ID: string(g.id), Node: g.cfg.NodeID, Addr: g.addr(), Clients: g.cfg.Clients,
+		MaxLevel: formatLevel(), Version: g.cfg.Version, Hold: g.state.View().Members[string(g.id)].Hold,
+		CertificateExpiry: g.sharedExpiry(), ClusterAddr: g.sharedClusterAddr(),
+	}
+}
 
 // The address of a node's Redis Cluster port is part of the replicated membership, so that every node can send
 // Cluster clients to the others.
@@ -30,6 +43,35 @@ func (g *Group) sharedClusterAddr() string {
 // shareClusterAddr records the leader's address. Followers send theirs with each report.
 func (g *Group) shareClusterAddr(ctx context.Context) {
 	if g.sharedClusterAddr() != g.state.View().Members[string(g.id)].ClusterAddr {
+		_ = g.updateMember(ctx, g.self())
+	}
+}
+
+// Certificate expiry is part of the replicated membership, so every node can name an expired certificate, even when
+// that has cut its owner off or left the cluster without a leader.
+
+// expiryLevel is the format level from which members have a CertificateExpiry.
+const expiryLevel = 5
+
+// certificateExpiry is that of this node in Unix seconds, or 0.
+func (g *Group) certificateExpiry() int64 {
+	if p := g.cfg.Port; p != nil && p.CertificateExpiry != nil {
+		return p.CertificateExpiry().Unix()
+	}
+	return 0
+}
+
+// sharedExpiry is 0 while older nodes may be members: they would drop the field, and their state would differ.
+func (g *Group) sharedExpiry() int64 {
+	if g.state.View().Settings.Level < expiryLevel {
+		return 0
+	}
+	return g.certificateExpiry()
+}
+
+// shareExpiry records the leader's reload. Followers send theirs with each report.
+func (g *Group) shareExpiry(ctx context.Context) {
+	if g.sharedExpiry() != g.state.View().Members[string(g.id)].CertificateExpiry {
 		_ = g.updateMember(ctx, g.self())
 	}
 }

@@ -23,28 +23,6 @@ const (
 	claimAfter = 30 * time.Second
 )
 
-// declared returns the sorted addresses of this node's members file, or nil if it has none.
-func (p *PortConfig) declared() []string {
-	if p == nil || p.Members == nil {
-		return nil
-	}
-	return p.Members()
-}
-
-// seeds returns the addresses at which a cluster may be, and how many nodes bootstrap a new one.
-func (p *PortConfig) seeds() (join []string, expect int) {
-	if list := p.declared(); list != nil {
-		return list, len(list)
-	}
-	return p.Join, p.Expect
-}
-
-// omits reports whether this node has a members file without addr.
-func (p *PortConfig) omits(addr string) bool {
-	list := p.declared()
-	return list != nil && !slices.Contains(list, addr)
-}
-
 // reconciler brings the members in line with the declared list. The leader removes those that the list omits. Nobody
 // adds a node: one that is listed asks for its place itself, so a list cannot give a vote to a node that does not run.
 type reconciler struct {

@@ -10,29 +10,7 @@ import (
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
 	"github.com/stint-dev/stint/cluster/internal/peer"
-	"github.com/stint-dev/stint/engine/store"
 )
-
-// Excluded says why this node must serve no clients, although it runs. why is empty for a member, also for one that has
-// no quorum. It takes no lock.
-func (g *Group) Excluded() (kind store.Exclusion, why string) {
-	if g.membership.removed.Load() {
-		return store.ExcludedRemoved, whyRemoved(g.cfg.NodeID, g.addr())
-	}
-	if why := g.superseded.why.Load(); why != nil {
-		return store.ExcludedRemoved, *why
-	}
-	if v := g.splitBrain.Verdict(); v.Outvoted {
-		return store.ExcludedOutvoted, v.Text
-	}
-	if why := g.restoreWait.why(); why != "" {
-		return store.ExcludedRestore, why
-	}
-	if why := g.shards.Wiped(); why != "" {
-		return store.ExcludedWiped, why
-	}
-	return "", ""
-}
 
 func whyRemoved(node, addr string) string {
 	return fmt.Sprintf("this node was removed from the cluster: RAFT SERVER ADD %s %s, sent to a member, takes it in again", node, addr)

@@ -2,11 +2,9 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -40,25 +38,6 @@ func (g *Group) afterFailure() {
 		return
 	}
 	g.log.Error(whyFailed.String(), "error", g.failure())
-}
-
-// restore replaces the state of the cluster. Raft panics if it is shut down meanwhile.
-func (g *Group) restore(snapshot io.Reader, size int64) error {
-	g.restoring <- struct{}{}
-	defer func() { <-g.restoring }()
-	if err := g.ctx.Err(); err != nil {
-		return err
-	}
-	g.importing.Store(true)
-	defer g.importing.Store(false)
-	err := g.raft.Restore(&raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Size: size}, snapshot, time.Minute)
-	return errors.Join(err, g.failure())
-}
-
-// isSnapshotFailure reports whether restore could not create, write or close its snapshot, as on a full disk.
-// Raft does not wrap these errors. Its others pass with time, or with the leadership.
-func isSnapshotFailure(err error) bool {
-	return err != nil && strings.HasPrefix(err.Error(), "failed to ")
 }
 
 // guardedState is the state as Raft sees it.

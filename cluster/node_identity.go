@@ -31,3 +31,11 @@ func (g *Group) setCluster(id string) error {
 
 // cluster is the id of the cluster this node belongs to, empty if none yet.
 func (g *Group) cluster() string { return *g.clusterID.Load() }
+
+// addr is the address of this node's Raft port, for others.
+func (g *Group) addr() string {
+	if g.cfg.Port == nil {
+		return soloAddr
+	}
+	return g.cfg.Port.Advertise
+}

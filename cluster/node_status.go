@@ -174,3 +174,12 @@ func (g *Group) nodes(members map[string]state.Member, config raft.Configuration
 	}
 	return all
 }
+
+// Changes receives a value after the leader or the members in Status may have changed. Signals coalesce, and there
+// is one channel, so only one goroutine may read it: a server.Server does, for its Sentinel events.
+func (g *Group) Changes() <-chan struct{} { return g.changes }
+
+func (g *Group) signalChange() {
+	signal(g.changes)
+	g.shards.Changed()
+}

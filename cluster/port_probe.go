@@ -2,15 +2,11 @@ package cluster
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
-	"log/slog"
-	"net"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
-	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
@@ -68,13 +64,4 @@ func (g *Group) probeNode(ctx context.Context, addr string, id raft.ServerID) (n
 	err = g.ask(ctx, addr, string(id), rpc.KindProbe, nil, &n)
 	g.learnHints(n.Hints)
 	return n, err
-}
-
-// openCaller opens a port for a program that is no node, and only makes calls.
-func openCaller(config *tls.Config, dial func(ctx context.Context, network, addr string) (net.Conn, error)) *port.Port {
-	return port.Open(port.Options{
-		Listener: make(noListener), ClientTLS: config, Dial: dial, MaxFrame: mostForwarded, Log: slog.New(slog.DiscardHandler),
-		Self:     func() port.Identity { return port.Identity{ID: "operator"} },
-		Version1: port.Version1{Probe: rpc.KindProbe, Check: checkVersion1},
-	})
 }

@@ -56,6 +56,30 @@ func (g *Group) requestRecoveryByFile() error {
 	return nil
 }
 
+// recoverByRequest carries out a request, or discards it.
+func (g *Group) recoverByRequest() error {
+	request, err := recovery.LoadRequest(g.cfg.Log)
+	if request == nil {
+		return err
+	}
+	if !request.Begun {
+		if err := g.recoveryPlanner().Recheck(g.ctx, request); err != nil {
+			g.log.Warn("a request for a quorum recovery is discarded: run stint recover again if it is still needed", "why", err)
+			return recovery.DeleteRequest(g.cfg.Log)
+		}
+		request.Begun = true
+		if err := request.Store(g.cfg.Log); err != nil {
+			return err
+		}
+	}
+	if err := g.cutDown(request.Keep, request.Cluster); err != nil {
+		return fmt.Errorf("recover the cluster, which has begun and goes on at the next start: %w", err)
+	}
+	g.log.Warn("the cluster is recovered from the loss of its quorum: it lacks what only the dropped nodes had. If one returns, stint status on it says how to back it up and rejoin",
+		"nodes", len(request.Keep), "cluster", request.Cluster)
+	return recovery.DeleteRequest(g.cfg.Log)
+}
+
 // cutDown makes peers the whole cluster. It gets a new id, so that lost nodes are refused if they come back.
 func (g *Group) cutDown(peers []recovery.Survivor, id string) error {
 	var config raft.Configuration

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"time"
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
@@ -72,13 +71,6 @@ func RecoverStopped(ctx context.Context, cfg Config, keep []string, confirmed bo
 	return planner.Plan(ctx, keep, confirmed)
 }
 
-// noListener is the listener of a port that only calls.
-type noListener chan struct{}
-
-func (l noListener) Accept() (net.Conn, error) { <-l; return nil, net.ErrClosed }
-func (l noListener) Close() error              { close(l); return nil }
-func (l noListener) Addr() net.Addr            { return new(net.TCPAddr) }
-
 // recoveryPlanner returns a planner for this node, without Members.
 func (g *Group) recoveryPlanner() *recovery.Planner {
 	planner := &recovery.Planner{ID: string(g.id), Cluster: g.cluster(), Calls: g.calls, Log: g.cfg.Log, Snapshots: g.cfg.Snapshots, Now: g.cfg.Now}
@@ -90,28 +82,4 @@ func (g *Group) recoveryPlanner() *recovery.Planner {
 		planner.Addrs = peer.SortedSet(join)
 	}
 	return planner
-}
-
-// recoverByRequest carries out a request, or discards it.
-func (g *Group) recoverByRequest() error {
-	request, err := recovery.LoadRequest(g.cfg.Log)
-	if request == nil {
-		return err
-	}
-	if !request.Begun {
-		if err := g.recoveryPlanner().Recheck(g.ctx, request); err != nil {
-			g.log.Warn("a request for a quorum recovery is discarded: run stint recover again if it is still needed", "why", err)
-			return recovery.DeleteRequest(g.cfg.Log)
-		}
-		request.Begun = true
-		if err := request.Store(g.cfg.Log); err != nil {
-			return err
-		}
-	}
-	if err := g.cutDown(request.Keep, request.Cluster); err != nil {
-		return fmt.Errorf("recover the cluster, which has begun and goes on at the next start: %w", err)
-	}
-	g.log.Warn("the cluster is recovered from the loss of its quorum: it lacks what only the dropped nodes had. If one returns, stint status on it says how to back it up and rejoin",
-		"nodes", len(request.Keep), "cluster", request.Cluster)
-	return recovery.DeleteRequest(g.cfg.Log)
 }

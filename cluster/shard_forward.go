@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"cmp"
-	"fmt"
 	"time"
 
 	"github.com/stint-dev/stint/engine/store"
@@ -52,17 +50,3 @@ func (g *Group) retryShard(t *ticket) {
 		}
 	})
 }
-
-// whyOverdue says why a ticket is still queued when its time is over.
-func (g *Group) whyOverdue(t *ticket) store.Reason {
-	switch {
-	case t.shard != 0:
-		return store.CauseOther.Reason(cmp.Or(g.shards.PeerLeader(t.shard).Why, fmt.Sprintf("the leader of shard %d cannot be reached", t.shard)))
-	case !g.Serving():
-		return store.CauseOther.Reason(g.whyNoLeader())
-	}
-	return whyTime
-}
-
-// DecisionTimeout is how long a command may wait.
-func (g *Group) DecisionTimeout() time.Duration { return g.cfg.DecisionTimeout }

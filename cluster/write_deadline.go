@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -157,4 +159,15 @@ func (g *Group) overdue(t *ticket) {
 	case pending:
 		g.giveUp(t, whyCommit)
 	}
+}
+
+// whyOverdue says why a ticket is still queued when its time is over.
+func (g *Group) whyOverdue(t *ticket) store.Reason {
+	switch {
+	case t.shard != 0:
+		return store.CauseOther.Reason(cmp.Or(g.shards.PeerLeader(t.shard).Why, fmt.Sprintf("the leader of shard %d cannot be reached", t.shard)))
+	case !g.Serving():
+		return store.CauseOther.Reason(g.whyNoLeader())
+	}
+	return whyTime
 }

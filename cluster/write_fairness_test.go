@@ -129,42 +129,6 @@ func TestNobodyWaitsForManyScripts(t *testing.T) {
 	})
 }
 
-// sleeper takes a second for each command.
-type sleeper struct{}
-
-func (sleeper) Execute(_ *engine.Tx, requests []store.Request, out []byte) ([]byte, int) {
-	time.Sleep(time.Second)
-	return out, len(requests)
-}
-
-// TestSlowReadsRunOneAfterTheOther fails when many of them run at once and take all
-// processors.
-func TestSlowReadsRunOneAfterTheOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := newNode(t, SoloNode, func(c *Config) {
-			c.Executor, c.SlowRead = sleeper{}, func(int32) bool { return true }
-			c.DecisionTimeout = time.Minute
-		})
-		n.start()
-		defer func() { n.stop(); time.Sleep(time.Minute) }()
-		time.Sleep(5 * time.Second)
-		const reads = 5
-		began := time.Now()
-		var clients sync.WaitGroup
-		for range reads {
-			clients.Go(func() {
-				if why, o := do(n.Group, "peek k"); o != store.Decided {
-					t.Errorf("outcome %v, %s", o, why)
-				}
-			})
-		}
-		clients.Wait()
-		if took := time.Since(began); took < reads*time.Second {
-			t.Errorf("%d reads of a second each took %v", reads, took)
-		}
-	})
-}
-
 // TestEntriesAreOfASizeThatNodesCanWrite has a pipeline of large values fill several entries, and
 // one that is too large for any refused: it would be sent to the other nodes for ever.
 func TestEntriesAreOfASizeThatNodesCanWrite(t *testing.T) {

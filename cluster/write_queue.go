@@ -190,11 +190,6 @@ func (g *Group) newTicket(b *store.Batch) *ticket {
 	return t
 }
 
-// isSlow reports whether a batch is a read that may take long. Such a command is a batch of its own.
-func (g *Group) isSlow(b *store.Batch) bool {
-	return !b.Atomic && len(b.Requests) == 1 && b.Requests[0].Cmd != scriptCmd && g.cfg.SlowRead != nil && g.cfg.SlowRead(b.Requests[0].Cmd)
-}
-
 // enter decides a ticket here, sends it to the leader, or keeps it until there is a leader.
 func (g *Group) enter(t *ticket) {
 	if g.enqueue(t) {

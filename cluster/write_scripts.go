@@ -16,10 +16,6 @@ const (
 	scriptCmd  = -1 // its Request.Cmd
 )
 
-// FormatLevel is the format level of the cluster as far as this node has applied the log; 0: not known yet. It
-// takes no lock.
-func (g *Group) FormatLevel() int { return g.state.Level() }
-
 // Script runs op on the leader and waits for the outcome. Below store.ScriptsLevel nothing is done, and the outcome
 // is Decided with an empty result. The texts of a store.ScriptLoad are sent at once, so they share commits.
 func (g *Group) Script(op store.ScriptOp, args ...[]byte) (result []byte, o store.Outcome, why string) {

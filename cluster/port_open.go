@@ -1,0 +1,102 @@
+package cluster
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+)
+
+const soloAddr = "local" // stands for the address of a node without a Raft port
+
+// mostForwarded limits a forwarded batch, and the replies to one, in bytes: about as much as a client may
+// ask for.
+const mostForwarded = 64 << 20
+
+// openPort opens the Raft port. It accepts only calls until the node is a member.
+func (g *Group) openPort() {
+	switch {
+	case g.cfg.transport != nil:
+		g.calls = g.cfg.calls
+		if g.cfg.Slots != nil {
+			g.siblings = g.calls
+		}
+		g.dialProbe = func(ctx context.Context, addr, id string) ([]byte, error) {
+			return g.calls.Call(ctx, addr, id, rpc.KindProbe, nil)
+		}
+		return
+	case g.cfg.Port == nil:
+		_, g.cfg.transport = raft.NewInmemTransport(soloAddr)
+		return
+	}
+	p := port.Open(port.Options{
+		Listener:  g.cfg.Port.Listener,
+		Advertise: g.cfg.Port.Advertise,
+		ServerTLS: g.cfg.Port.ServerTLS,
+		ClientTLS: g.cfg.Port.ClientTLS,
+		Self:      func() port.Identity { return port.Identity{Cluster: g.cluster(), ID: string(g.id)} },
+		Serve:     g.serveCall,
+		Lost:      g.failover.Suspect,
+		Version1:  port.Version1{Probe: rpc.KindProbe, Check: checkVersion1, Locate: g.locate, Ambiguous: rpc.KindForward},
+		MaxFrame:  mostForwarded,
+		Log:       g.log,
+
+		Misdirected:  g.splitBrain.NoteCaller,
+		GetClientTLS: g.cfg.Port.GetClientTLS,
+		Dial:         g.cfg.Port.Dial,
+	})
+	g.cfg.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		ServerAddressProvider: addresses{g},
+		Logger:                newRaftLogger(g.log),
+		Stream:                p,
+		MaxPool:               maxPool,
+		Timeout:               max(2*g.cfg.ElectionTimeout, 2*time.Second),
+	})
+	g.calls = p
+	g.acceptRaft = p.AcceptRaft
+	g.drainCalls = p.Drain
+	g.dialProbe = p.Probe
+	if g.cfg.Slots != nil && g.cfg.CrossSlot != nil {
+		g.siblings = port.Foreign{Port: p}
+	}
+}
+
+// addresses tells Raft's transport the address of a node, with the ID that the node there must have.
+type addresses struct{ g *Group }
+
+func (a addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+	if id == a.g.id {
+		return raft.ServerAddress(a.g.addr() + "#" + string(id)), nil
+	}
+	if a.g.isReady() {
+		for _, s := range a.g.config().Servers {
+			if s.ID == id {
+				return raft.ServerAddress(a.g.addressOf(s) + "#" + string(id)), nil
+			}
+		}
+	}
+	return "", fmt.Errorf("the cluster has no node %s", id)
+}
+
+// openCaller opens a port for a program that is no node, and only makes calls.
+func openCaller(config *tls.Config, dial func(ctx context.Context, network, addr string) (net.Conn, error)) *port.Port {
+	return port.Open(port.Options{
+		Listener: make(noListener), ClientTLS: config, Dial: dial, MaxFrame: mostForwarded, Log: slog.New(slog.DiscardHandler),
+		Self:     func() port.Identity { return port.Identity{ID: "operator"} },
+		Version1: port.Version1{Probe: rpc.KindProbe, Check: checkVersion1},
+	})
+}
+
+// noListener is the listener of a port that only calls.
+type noListener chan struct{}
+
+func (l noListener) Accept() (net.Conn, error) { <-l; return nil, net.ErrClosed }
+func (l noListener) Close() error              { close(l); return nil }
+func (l noListener) Addr() net.Addr            { return new(net.TCPAddr) }

@@ -1,0 +1,124 @@
+package cluster
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/port"
+)
+
+// start takes part in Raft.
+func (g *Group) start() error {
+	if g.acceptRaft != nil {
+		g.acceptRaft()
+	}
+	g.deferred = g.newDeferredLog()
+	g.trans = &transport{inner: g.cfg.transport, g: g}
+	notify := make(chan bool, 16)
+	conf := g.raftConfig(notify)
+	if g.calls != nil { // a single voter commits its log at once
+		if err := g.replay(); err != nil {
+			return fmt.Errorf("start Raft: %w", err)
+		}
+		conf.NoSnapshotRestoreOnStart = true
+	}
+	r, err := raft.NewRaft(conf, guardedState{g.state, g}, g.deferred, g.deferred, guardedSnapshots{g.cfg.Snapshots, g}, g.trans)
+	if failure := g.failure(); failure != nil {
+		if err == nil {
+			_ = r.Shutdown().Error() // always nil
+		}
+		err = failure
+	}
+	if err != nil {
+		return fmt.Errorf("start Raft: %w", err)
+	}
+	g.raft = r
+	news := make(chan raft.Observation, 16)
+	r.RegisterObserver(raft.NewObserver(news, false, func(o *raft.Observation) bool {
+		switch o.Data.(type) {
+		case raft.LeaderObservation, raft.RaftState:
+			return true
+		}
+		return false
+	}))
+	g.electSolo()
+	g.leads.Go(func() { g.watchLeader(news, notify) })
+	g.wg.Go(func() { g.deferred.flush(g.halted) })
+	g.wg.Go(g.takeSnapshots)
+	g.wg.Go(func() { g.inbox.run(g.cfg.transport.Consumer()) })
+	g.wg.Go(func() { g.clock.watchWall(g.ctx) })
+	if g.calls != nil {
+		g.wg.Go(g.keepInTouch)
+		g.wg.Go(func() { g.failover.Run(g.ctx) })
+		g.wg.Go(func() { g.membership.watch(g) })
+		if p, ok := g.calls.(*port.Port); ok {
+			g.wg.Go(func() { g.superseded.watch(g, port.Foreign{Port: p}) })
+		}
+		if g.cfg.Port != nil && g.cfg.Port.Members != nil {
+			g.reconciler.g = g
+			g.wg.Go(g.reconciler.run)
+		}
+	}
+	close(g.ready)
+	if g.siblings != nil {
+		g.shards.Start() // before the first batch
+	}
+	g.updateRoute()
+	return nil
+}
+
+// newDeferredLog defers only writes to a WAL, and none on a node without peers, which has nothing to do meanwhile.
+func (g *Group) newDeferredLog() *deferredLog {
+	return &deferredLog{
+		watchedLog: g.disk,
+		forks:      &g.forks,
+		enabled:    g.calls != nil && g.logStoreName() == "wal",
+		leads:      func() bool { return g.isReady() && g.isElected() },
+		bugs:       g.bugs,
+		writes:     make(chan *deferredWrite, 1),
+	}
+}
+
+// logStoreName returns the name of the log's store, or "" if it has none.
+func (g *Group) logStoreName() string {
+	if named, ok := g.cfg.Log.(interface{ Store() string }); ok {
+		return named.Store()
+	}
+	return ""
+}
+
+// raftConfig is Raft's configuration. Raft takes no snapshots by itself, because it would count entries, and
+// takeSnapshots counts bytes.
+func (g *Group) raftConfig(notify chan<- bool) *raft.Config {
+	c := raft.DefaultConfig()
+	c.LocalID = g.id
+	c.HeartbeatTimeout = g.cfg.ElectionTimeout
+	c.ElectionTimeout = g.cfg.ElectionTimeout
+	c.LeaderLeaseTimeout = g.cfg.ElectionTimeout / 2
+	c.CommitTimeout = min(50*time.Millisecond, g.cfg.ElectionTimeout/10)
+	c.MaxAppendEntries = maxAppendEntries
+	c.SnapshotInterval = 365 * 24 * time.Hour
+	c.SnapshotThreshold = 1 << 62
+	c.TrailingLogs = trailingLeast
+	c.ShutdownOnRemove = false // the node can be added again
+	c.NotifyCh = notify
+	c.Logger = newRaftLogger(g.log)
+	c.NoLegacyTelemetry = true
+	return c
+}
+
+// electSolo makes a node without others elect itself at once. Changing the time-out makes Raft look at its
+// clock.
+func (g *Group) electSolo() {
+	c := g.config()
+	if len(c.Servers) != 1 || c.Servers[0].ID != g.id {
+		return
+	}
+	rc := g.raft.ReloadableConfig()
+	rc.HeartbeatTimeout -= time.Millisecond
+	if err := g.raft.ReloadConfig(rc); err != nil {
+		g.log.Debug("the election of a single node is not hurried", "error", err)
+	}
+}
