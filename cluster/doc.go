@@ -13,13 +13,49 @@
 //
 // The package knows no commands and talks to no clients: the store.Executor that it gets runs the commands.
 //
+// # Files
+//
+//	node_        Config, Open and Close; identity, status and statistics; whether the node serves; fail-stop
+//	write_       the write path: the queue, the proposer, fairness and deadlines
+//	read_        requests without a log entry: confirming the leadership, slow reads and stale denials
+//	forward      sending batches to the leader
+//	leader_      beginning to lead, the followers' acknowledgements, failover, resignation and transfer
+//	clock        the time of decisions, and the wall clock of the majority
+//	raft_        running hashicorp/raft: its outgoing and incoming requests, snapshots and logger
+//	log_         guards around the Raft log, and its replay at a start
+//	port_        the Raft port, and the calls on it that are not Raft's
+//	join         how a new node finds a cluster, or bootstraps one
+//	member_      adding, promoting and removing members; their reports; the --members file and its reconciler
+//	splitbrain_  a node and a single server as the split-brain detector sees them
+//	backup       taking a backup, and beginning a cluster with one
+//	recover_     recovery from the loss of a quorum, and the gap that it leaves in usage
+//	shard_       this group's part in sharding
+//	bugs         seeded bugs and other hooks for tests
+//
+// # Internal packages
+//
+// None of them knows Group. A package that needs the running node declares an interface named Host.
+//
+//	state       the replicated state machine, and the formats of entries and snapshots
+//	port        connections between nodes
+//	rpc         the kinds of calls, and their errors
+//	peer        probes: which node is at an address
+//	identity    a node's ID and marks in the stable store
+//	failover    the failure detector, which starts an election when the leader is lost
+//	splitbrain  finds a second cluster or server at this cluster's addresses
+//	recovery    the safety checks and the stored request of a quorum recovery
+//	shard       the shard coordinator
+//	seeded      the list of seeded bugs, and their switch
+//
 // # The write path
 //
-// Group.Run (write_queue.go) takes a batch, and a follower forwards it (forward.go). The leader's proposer (write_proposer.go) runs
-// all queued batches on an overlay of the committed state, and proposes the write set as one entry.
+// Group.Run (write_queue.go) takes a batch, and a follower forwards it (forward.go). The leader's proposer
+// (write_proposer.go) runs all queued batches on an overlay of the committed state, and proposes the write set as one
+// entry.
 //
-//   - The leader syncs an entry while it replicates it, so a commit takes one sync and one round trip (log_deferredsync.go).
-//     Changes of the members, barriers and all entries of a bbolt log are synced before they are sent.
+//   - The leader syncs an entry while it replicates it, so a commit takes one sync and one round trip
+//     (log_deferredsync.go). Changes of the members, barriers and all entries of a bbolt log are synced before they are
+//     sent.
 //   - For denials the leader only confirms its leadership, and appends at most one entry a second to advance the time.
 //     It does not use Raft's VerifyLeader, which also counts responses to requests from before the batch arrived.
 //   - A run ends after 10 ms, and the rest goes into the next entry in a fair order (write_fairness.go), so that one client
@@ -33,8 +69,8 @@
 // # The life of a node
 //
 // A new node probes the nodes of --join (join.go). If all are new, one of them bootstraps the cluster. Otherwise the
-// leader adds the node as a non-voter, and promotes it when it has kept up for 5 seconds (member_changes.go). A server ID has
-// a random part that is created with the data directory, and the handshake names the cluster, the sender and the
+// leader adds the node as a non-voter, and promotes it when it has kept up for 5 seconds (member_changes.go). A server
+// ID has a random part that is created with the data directory, and the handshake names the cluster, the sender and the
 // receiver. Each node reports to the leader four times a second (member_report.go).
 //
 // A follower has caught up if it had every committed entry within the last two election timeouts, and since it was last
@@ -46,8 +82,8 @@
 // policy or an override, so that such a change does not stay the last.
 //
 // A leader that stops pauses its proposer between two entries, and transfers the leadership to a voter that has them
-// all (leader_transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have all their replies.
-// They send the batches that it did not accept to the new leader.
+// all (leader_transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have all their
+// replies. They send the batches that it did not accept to the new leader.
 //
 // A snapshot starts between two entries, when the log has grown by half the size of the last snapshot and by at least
 // Config.SnapshotBytes.
@@ -68,8 +104,9 @@
 //
 //	watchLeader         tracks the leader, and starts and stops leading
 //	keepInTouch         reports to the leader, or looks for peers
+//	clock.watchWall     compares the voters' wall clocks
 //	failover.Run        probes the leader and polls the voters
-//	membership.watch    finds out whether this node was removed
+//	removalWatch.watch  finds out whether this node was removed
 //	supersession.watch  finds out whether the cluster was recovered without this node
 //	reconciler.run      brings the members in line with --members
 //	inbox.run           checks and corrects the requests of peers, and passes them to Raft

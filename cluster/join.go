@@ -54,7 +54,7 @@ func (g *Group) begin() error {
 			return err
 		}
 	}
-	if err := cmp.Or(g.forks.check(), g.membership.load(g.cfg.Log)); err != nil { // after a recovery, which ends both
+	if err := cmp.Or(g.forks.check(), g.removal.load(g.cfg.Log)); err != nil { // after a recovery, which ends both
 		return err
 	}
 	return g.start()

@@ -94,7 +94,7 @@ func (r *reconciler) claim(ctx context.Context) {
 	g := r.g
 	switch {
 	case g.stopping.Load():
-	case g.membership.removed.Load():
+	case g.removal.removed.Load():
 		found, _ := g.probe(g.knownAddrs())
 		found = slices.DeleteFunc(found, func(n peer.Info) bool { return n.Cluster != g.cluster() || n.ID == string(g.id) })
 		if leader, addr := peer.FindLeader(found); leader != "" {

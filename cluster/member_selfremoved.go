@@ -16,20 +16,20 @@ func whyRemoved(node, addr string) string {
 	return fmt.Sprintf("this node was removed from the cluster: RAFT SERVER ADD %s %s, sent to a member, takes it in again", node, addr)
 }
 
-// membership finds out whether this node was removed. Its own log cannot tell: Raft stops sending entries to a removed
+// removalWatch finds out whether this node was removed. Its own log cannot tell: Raft stops sending entries to a removed
 // node, which may be down at the time, and a new node replays configurations from before it was added.
-type membership struct {
+type removalWatch struct {
 	removed atomic.Bool // as on disk, so that it holds after a restart without contact
 }
 
-func (m *membership) load(log raft.StableStore) error {
+func (m *removalWatch) load(log raft.StableStore) error {
 	removed, err := identity.ReadMark(log, identity.KeyRemoved)
 	m.removed.Store(removed != "")
 	return err
 }
 
 // watch is the goroutine that asks the other nodes whenever there is a doubt.
-func (m *membership) watch(g *Group) {
+func (m *removalWatch) watch(g *Group) {
 	ticker := time.NewTicker(reportEvery)
 	defer ticker.Stop()
 	for {
@@ -57,7 +57,7 @@ func (m *membership) watch(g *Group) {
 
 // verdict takes the word of a leader, or else that of this node's own log. A follower only says where its leader is,
 // because it may lag behind the entry that added this node.
-func (m *membership) verdict(g *Group, r route) (removed, known bool) {
+func (m *removalWatch) verdict(g *Group, r route) (removed, known bool) {
 	if r.self {
 		return false, true
 	}

@@ -84,7 +84,7 @@ type Group struct {
 	progress    progress
 	inbox       inbox
 	forks       forkGuard
-	membership  membership
+	removal     removalWatch
 	reconciler  reconciler
 	absence     absence
 	superseded  supersession

@@ -13,7 +13,7 @@ func (g *Group) Serving() bool {
 // Excluded says why this node must serve no clients, although it runs. why is empty for a member, also for one that has
 // no quorum. It takes no lock.
 func (g *Group) Excluded() (kind store.Exclusion, why string) {
-	if g.membership.removed.Load() {
+	if g.removal.removed.Load() {
 		return store.ExcludedRemoved, whyRemoved(g.cfg.NodeID, g.addr())
 	}
 	if why := g.superseded.why.Load(); why != nil {

@@ -52,7 +52,7 @@ func (g *Group) start() error {
 	if g.calls != nil {
 		g.wg.Go(g.keepInTouch)
 		g.wg.Go(func() { g.failover.Run(g.ctx) })
-		g.wg.Go(func() { g.membership.watch(g) })
+		g.wg.Go(func() { g.removal.watch(g) })
 		if p, ok := g.calls.(*port.Port); ok {
 			g.wg.Go(func() { g.superseded.watch(g, port.Foreign{Port: p}) })
 		}

@@ -27,7 +27,7 @@ func (g *Group) Recover(keep []string, confirmed bool) (plan []string, err error
 	}
 	planner := g.recoveryPlanner()
 	if g.isReady() {
-		if _, leader := g.raft.LeaderWithID(); leader != "" && !g.membership.removed.Load() {
+		if _, leader := g.raft.LeaderWithID(); leader != "" && !g.removal.removed.Load() {
 			return nil, recovery.HasLeaderError(string(leader))
 		}
 		planner.Members = g.config()
