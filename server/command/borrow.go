@@ -4,6 +4,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // BORROW has no Policies, because no failure mode may make up tokens.
@@ -13,6 +14,7 @@ var borrowCommands = []Command{{
 	Syntax:  "policy key id want [USED n] [BACK n] [ALLOWED n] [REFUSED n] [BANNED n] [TTL period] [FROM address] [COUNTER name] [UNLESSBLOCKED *]",
 	Summary: "Lends tokens of a token bucket, for a client that decides a hot key itself",
 	Reply:   "total limit free wait_ms reset_ms reason horizon_ms address_blocks",
+	Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.BorrowedKey, Route: traits.ByBorrow},
 	Run:     borrow,
 }}
 

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -45,22 +46,28 @@ var transactionCommands = []Command{
 	{
 		Name: "multi", Group: "transactions", Since: "0.2.0", Arity: 1, Flags: Fast,
 		Summary: "Begins a transaction: commands are queued until EXEC", Conn: func(c *ConnCtx) { c.W.OK() },
+		Traits: traits.Set{Sidecar: true},
 	},
 	{
 		Name: "discard", Group: "transactions", Since: "0.2.0", Arity: 1, Flags: Fast,
 		Summary: "Ends a transaction and runs none of its commands", Conn: func(c *ConnCtx) { c.W.OK() },
+		Traits: traits.Set{Sidecar: true},
 	},
 	{
 		Name: "unwatch", Group: "transactions", Since: "0.2.0", Arity: 1, Flags: Fast,
 		Summary: "Forgets the keys of WATCH", Conn: func(c *ConnCtx) { c.W.OK() },
+		Traits: traits.Set{Sidecar: true},
 	},
 	{
 		Name: "watch", Group: "transactions", Since: "0.2.0", Arity: -2, Flags: ReadOnly | Fast, FirstKey: 1, LastKey: -1, Step: 1,
 		Syntax: "key [key ...]", Summary: "Makes the next EXEC run nothing if one of these keys has changed by then", Run: watch,
+		Traits: traits.Set{Access: traits.Metadata, Categories: "-@read -@write"},
 	},
 	{
 		Name: "exec", Group: "transactions", Since: "0.2.0", Arity: 1, Flags: Write | Atomic | Slow,
 		Summary: "Runs the queued commands as one: at one time, with nobody in between", Run: exec, GivesUp: true,
+		// The ACL checks each queued command instead.
+		Traits: traits.Set{Scope: traits.NoKeys, Route: traits.ByQueue, Categories: "-@read -@write", Sidecar: true},
 	},
 }
 

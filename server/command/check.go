@@ -1,6 +1,9 @@
 package command
 
-import "github.com/stint-dev/stint/server/internal/check"
+import (
+	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/traits"
+)
 
 // MaxLimits is how many limits LIMITALL can check at once.
 const MaxLimits = check.MaxLimits
@@ -17,6 +20,7 @@ var namedCommands = []Command{
 		Summary:  "Checks a request against a policy",
 		Reply:    decisionReply + " reason lease",
 		Policies: policiesOf(check.CmdLimit),
+		Traits:   traits.Set{Access: traits.ReadWrite, Scope: traits.PolicyKey, Route: traits.ByPolicyKey},
 		Run:      runLimit,
 	},
 	{
@@ -26,7 +30,8 @@ var namedCommands = []Command{
 		Syntax:  "policy key cost [ID id] [policy key cost [ID id] ...] [MAXWAIT period] [TTL period] [UNLESSBLOCKED address]",
 		Summary: "Checks up to 64 limits atomically; if one denies, none is charged",
 		Reply:   "allowed refused_by wait_ms limits", Rows: limitRows,
-		Run: runLimitAll,
+		Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.PolicyKeys, Route: traits.ByLimits},
+		Run:    runLimitAll,
 	},
 }
 
@@ -39,7 +44,9 @@ var checkCommands = []Command{{
 	Syntax:  "policy key cost [policy key cost ...] [ID id [TTL period]] [MAXWAIT period] [UNLESSBLOCKED address] [WITH MODES]",
 	Summary: "Checks up to 64 limits atomically, and replies the HTTP status, headers and problem document for the caller",
 	Reply:   "status headers body wait_ms limits modes", Rows: limitRows,
-	Run: func(c *Ctx) { c.W.Error("ERR CHECK is not allowed in a script: use LIMITALL") },
+	// The store sees a LIMITALL, so CHECK needs no route.
+	Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.PolicyKeys},
+	Run:    func(c *Ctx) { c.W.Error("ERR CHECK is not allowed in a script: use LIMITALL") },
 }}
 
 // ENFORCE is how /check and Envoy's service reach the store, and so the leader of a cluster. Unlike LIMITALL it
@@ -52,7 +59,12 @@ var enforceCommands = []Command{{
 	Summary:  "Decides a gateway's request. Nodes send it to their leader and sidecars to their upstream; applications use LIMITALL",
 	Rows:     decisionReply + " reason error",
 	Policies: policiesOf(check.CmdEnforce),
-	Run:      runEnforce,
+	// ENFORCE is for administrators, because it refunds, and chooses counters and failure modes.
+	Traits: traits.Set{
+		Access: traits.ReadWrite, Scope: traits.EveryKey, Route: traits.ByLimits,
+		Categories: "-@limiter +@admin +@dangerous", Audit: traits.Audited,
+	},
+	Run: runEnforce,
 }}
 
 // keysOf returns the field Keys of a command.

@@ -23,6 +23,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -52,6 +53,10 @@ type Command struct {
 	// args has all words and suits the arity. nil: the three positions above are exact.
 	Keys func(args [][]byte) [][]byte
 
+	// Traits says which permissions the command needs on which keys, on which shards it runs, whether it is audited,
+	// and whether a sidecar serves it. A row from another module leaves it zero, and is routed by its key positions.
+	Traits traits.Set
+
 	// Secret reports whether word i of args, above 0, may be a password, which SLOWLOG must not show; nil:
 	// none is. A typing error in the words before must not reveal one.
 	Secret func(args [][]byte, i int) bool
@@ -67,11 +72,10 @@ type Command struct {
 	Conn func(*ConnCtx) // a connection command
 	Sub  []Command      // a container: the second word selects one of these
 
-	full   string   // "client|setname"; for other commands the name
-	index  int32    // position in the table's list
-	outer  *Command // the container of a subcommand
-	keying keying
-	check  check.Command
+	full  string   // "client|setname"; for other commands the name
+	index int32    // position in the table's list
+	outer *Command // the container of a subcommand
+	check check.Command
 }
 
 // FullName is the name in errors and replies of COMMAND: client|setname.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/gap"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -16,12 +17,18 @@ var gapCommands = []Command{{
 	Sub: []Command{{
 		Name: "list", Arity: 2, Flags: ReadOnly | Slow,
 		Summary: "Lists the gaps in the recorded usage, with their causes",
+		Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToEveryShard},
 		Run:     gapList,
 	}, {
 		Name: "accept", Arity: -3, Flags: Write,
 		Syntax:  "id [NOTE text]",
 		Summary: "Accepts a gap, so that exports of its time pass",
-		Run:     gapAccept,
+		// Accepting a gap decides on the invoices of all keys.
+		Traits: traits.Set{
+			Access: traits.Write, Scope: traits.EveryKey, Route: traits.ToEveryShard,
+			Categories: traits.Admin, Audit: traits.Audited,
+		},
+		Run: gapAccept,
 	}},
 }}
 

@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // GRANT has no Policies, because no failure mode may answer for a payment.
@@ -15,7 +16,11 @@ var grantCommands = []Command{{
 	Flags: Write | DenyOOM, FirstKey: 2, LastKey: 2, Step: 1,
 	Syntax:  "policy key units ID id [KEEP]",
 	Summary: "Adds units to the calendar quota of a key for its current period, or with KEEP until they are spent; an ID counts once in 32 days",
-	Run:     grant,
+	Traits: traits.Set{
+		Access: traits.Write, Scope: traits.PolicyKey, Route: traits.ByPolicyKey,
+		Categories: traits.Admin, Audit: traits.Audited, Sidecar: true,
+	},
+	Run: grant,
 }}
 
 func grant(c *Ctx) {

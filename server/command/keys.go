@@ -3,6 +3,7 @@ package command
 import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 var keyCommands = []Command{
@@ -11,6 +12,7 @@ var keyCommands = []Command{
 		Flags: Write, FirstKey: 1, LastKey: -1, Step: 1,
 		Syntax:  "key [key ...]",
 		Summary: "Deletes keys, which resets their limits, and replies how many existed",
+		Traits:  traits.Set{Access: traits.Write, Audit: traits.Audited},
 		Run:     deleteKeys,
 	},
 	{
@@ -18,6 +20,7 @@ var keyCommands = []Command{
 		Flags: Write | Fast, FirstKey: 1, LastKey: -1, Step: 1,
 		Syntax:  "key [key ...]",
 		Summary: "Does what DEL does",
+		Traits:  traits.Set{Access: traits.Write, Audit: traits.Audited},
 		Run:     deleteKeys,
 	},
 	{
@@ -25,6 +28,7 @@ var keyCommands = []Command{
 		Flags: Write | Fast, FirstKey: 1, LastKey: 1, Step: 1,
 		Syntax:  "key",
 		Summary: "Ends the ban of a key and keeps its usage",
+		Traits:  traits.Set{Access: traits.Write, Audit: traits.Audited},
 		Run:     unban,
 	},
 	{
@@ -32,6 +36,7 @@ var keyCommands = []Command{
 		Flags: ReadOnly | Fast, FirstKey: 1, LastKey: -1, Step: 1,
 		Syntax:  "key [key ...]",
 		Summary: "Counts how many of the keys exist",
+		Traits:  traits.Set{Access: traits.Metadata},
 		Run:     countKeys((*engine.Tx).Exists),
 	},
 	{
@@ -39,6 +44,7 @@ var keyCommands = []Command{
 		Flags: ReadOnly | Fast, FirstKey: 1, LastKey: -1, Step: 1,
 		Syntax:  "key [key ...]",
 		Summary: "Does what EXISTS does",
+		Traits:  traits.Set{Access: traits.Metadata},
 		Run:     countKeys((*engine.Tx).Exists),
 	},
 	{
@@ -46,6 +52,7 @@ var keyCommands = []Command{
 		Flags: ReadOnly | Fast, FirstKey: 1, LastKey: 1, Step: 1,
 		Syntax:  "key",
 		Summary: "Shows what a key holds: bucket, leak, fixed, sliding, log, leases, calendar, string, hash, list, set, zset or none",
+		Traits:  traits.Set{Access: traits.Metadata},
 		Run:     typeOf,
 	},
 	{
@@ -53,6 +60,7 @@ var keyCommands = []Command{
 		Flags: ReadOnly | Fast, FirstKey: 1, LastKey: 1, Step: 1,
 		Syntax:  "key",
 		Summary: "Shows in how many seconds a key expires: -2 if it does not exist, -1 if it never expires",
+		Traits:  traits.Set{Access: traits.Read},
 		Run:     func(c *Ctx) { timeToLive(c, 1_000_000_000) },
 	},
 	{
@@ -60,12 +68,14 @@ var keyCommands = []Command{
 		Flags: ReadOnly | Fast, FirstKey: 1, LastKey: 1, Step: 1,
 		Syntax:  "key",
 		Summary: "Shows in how many milliseconds a key expires: -2 if it does not exist, -1 if it never expires",
+		Traits:  traits.Set{Access: traits.Read},
 		Run:     func(c *Ctx) { timeToLive(c, 1_000_000) },
 	},
 	{
 		Name: "dbsize", Group: "keys", Since: "0.1.0", Arity: 1,
 		Flags:   ReadOnly | Slow,
 		Summary: "Counts the keys of the selected database",
+		Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToEveryShard, Categories: "-@slow +@fast"},
 		Run:     func(c *Ctx) { c.W.Int(c.Tx.Count()) },
 	},
 	{
@@ -73,14 +83,23 @@ var keyCommands = []Command{
 		Flags:   Write | Slow,
 		Syntax:  "[ASYNC | SYNC]",
 		Summary: "Deletes all keys of the selected database",
-		Run:     func(c *Ctx) { flush(c, c.Tx.FlushDB) },
+		// Redis lets a user with some keys flush all. Here that would reset the limits of others.
+		Traits: traits.Set{
+			Access: traits.Write, Scope: traits.EveryKey, Route: traits.ToEveryShard,
+			Categories: "+@dangerous", Audit: traits.Audited,
+		},
+		Run: func(c *Ctx) { flush(c, c.Tx.FlushDB) },
 	},
 	{
 		Name: "flushall", Group: "keys", Since: "0.1.0", Arity: -1,
 		Flags:   Write | Slow,
 		Syntax:  "[ASYNC | SYNC]",
 		Summary: "Deletes all keys of all databases, but no policies",
-		Run:     func(c *Ctx) { flush(c, c.Tx.FlushAll) },
+		Traits: traits.Set{
+			Access: traits.Write, Scope: traits.EveryKey, Route: traits.ToEveryShard,
+			Categories: "+@dangerous", Audit: traits.Audited,
+		},
+		Run: func(c *Ctx) { flush(c, c.Tx.FlushAll) },
 	},
 }
 

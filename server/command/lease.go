@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // leaseCommands limit how much is held at a time.
@@ -16,12 +17,14 @@ var leaseCommands = []Command{
 		Summary:  "Takes a lease under a concurrency limit, or renews the lease that has this ID",
 		Reply:    decisionReply + " lease",
 		Policies: noPolicies, Run: acquire,
+		Traits: traits.Set{Access: traits.ReadWrite},
 	},
 	{
 		Name: "renew", Group: "limits", Since: "0.1.0", Arity: 4,
 		Flags: Write | Fast, FirstKey: 1, LastKey: 1, Step: 1,
 		Syntax:  "key id ttl",
 		Summary: "Extends a lease until ttl from now",
+		Traits:  traits.Set{Access: traits.ReadWrite},
 		Run:     renew,
 	},
 	{
@@ -29,6 +32,7 @@ var leaseCommands = []Command{
 		Flags: Write | Fast, FirstKey: 1, LastKey: 1, Step: 1,
 		Syntax:  "key id",
 		Summary: "Ends a lease",
+		Traits:  traits.Set{Access: traits.ReadWrite},
 		Run:     release,
 	},
 }

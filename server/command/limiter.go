@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/input"
 	"github.com/stint-dev/stint/server/internal/limitview"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -19,6 +20,7 @@ var limiterCommands = []Command{
 		Summary:  "Checks a request against a token bucket",
 		Reply:    decisionReply,
 		Policies: noPolicies, Run: runThrottle,
+		Traits: traits.Set{Access: traits.ReadWrite},
 	},
 	{
 		Name: "leak", Group: "limits", Since: "0.1.0", Arity: -4,
@@ -27,6 +29,7 @@ var limiterCommands = []Command{
 		Summary:  "Schedules a request in a leaky bucket, and returns its delay",
 		Reply:    decisionReply,
 		Policies: noPolicies, Run: leak,
+		Traits: traits.Set{Access: traits.ReadWrite},
 	},
 	{
 		Name: "window", Group: "limits", Since: "0.1.0", Arity: -4,
@@ -35,6 +38,7 @@ var limiterCommands = []Command{
 		Summary:  "Checks a request against a sliding window (the default), a fixed window or a sliding log",
 		Reply:    decisionReply,
 		Policies: noPolicies, Run: window,
+		Traits: traits.Set{Access: traits.ReadWrite},
 	},
 	{
 		Name: "refund", Group: "limits", Since: "0.1.0", Arity: -3,
@@ -42,6 +46,7 @@ var limiterCommands = []Command{
 		Syntax:  "key units [AGE period [OF taken]]",
 		Summary: "Gives back units that were taken and not used",
 		Reply:   decisionReply,
+		Traits:  traits.Set{Access: traits.ReadWrite},
 		Run:     refund,
 	},
 	{
@@ -51,6 +56,7 @@ var limiterCommands = []Command{
 		Summary:  "Does what THROTTLE does, with the arguments and the reply of redis-cell",
 		Reply:    "limited limit remaining retry_after_s reset_after_s",
 		Policies: noPolicies, Run: clThrottle,
+		Traits: traits.Set{Access: traits.ReadWrite},
 	},
 	{
 		Name: "inspect", Group: "limits", Since: "0.1.0", Arity: 2,
@@ -58,6 +64,7 @@ var limiterCommands = []Command{
 		Syntax:  "key",
 		Summary: "Shows the limit of a key, and how much of it is used",
 		Rows:    "lease cost expires_ms",
+		Traits:  traits.Set{Access: traits.Read},
 		Run:     inspect,
 	},
 }

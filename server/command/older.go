@@ -6,18 +6,19 @@ import (
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // HasNewWords reports whether a request may have words that a leader before 0.5 would reject, and that can be left out.
 func (t *Table) HasNewWords(r *store.Request) bool {
 	cmd := t.All[r.Cmd]
-	mayHave := cmd.check != check.NoCommand || cmd.keying == byBorrow || cmd.keying == byQueue
+	mayHave := cmd.check != check.NoCommand || cmd.Traits.Route == traits.ByBorrow || cmd.Traits.Route == traits.ByQueue
 	return mayHave && slices.ContainsFunc(r.Args, check.IsUnlessBlocked[[]byte])
 }
 
 // WithoutNewWords returns the words of a request for such a leader.
 func (t *Table) WithoutNewWords(r *store.Request) [][]byte {
-	if t.All[r.Cmd].keying != byQueue {
+	if t.All[r.Cmd].Traits.Route != traits.ByQueue {
 		return check.WithoutUnlessBlocked(r.Args)
 	}
 	var words [][]byte

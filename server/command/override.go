@@ -9,6 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/limitview"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // overrideCommands manage overrides for single keys of a policy.
@@ -22,30 +23,41 @@ var overrideCommands = []Command{
 				Name: "set", Arity: -5, Flags: Write | DenyOOM,
 				Syntax:  "policy key <limit | xN | +N | OPEN | BLOCK | DAY day> [FOR period] [NOTE text] [TZ zone] [DAY day] [KEEPBLOCK] [IF override]",
 				Summary: "Gives a key, an address or a network another limit, raises its limit, exempts it or blocks it. It also sets the billing day of a key",
-				Run:     overrideSet,
+				Traits: traits.Set{
+					Access: traits.Write, Scope: traits.OverrideKey, Route: traits.ByOverride,
+					Categories: traits.Admin, Audit: traits.Audited,
+				},
+				Run: overrideSet,
 			},
 			{
 				Name: "get", Arity: 4, Flags: ReadOnly,
 				Syntax:  "policy key",
 				Summary: "Shows the overrides of a key",
+				Traits:  traits.Set{Access: traits.Read, Scope: traits.OverrideKey, Route: traits.ByOverride},
 				Run:     overrideGet,
 			},
 			{
 				Name: "del", Arity: -4, Flags: Write,
 				Syntax:  "policy key [BLOCK | TOP] [KEEPDAY] [KEEPBLOCK]",
 				Summary: "Deletes all overrides of a key, only its blocks, or only the one that applies",
-				Run:     overrideDel,
+				Traits: traits.Set{
+					Access: traits.Write, Scope: traits.OverrideKey, Route: traits.ByOverride,
+					Categories: traits.Admin, Audit: traits.Audited,
+				},
+				Run: overrideDel,
 			},
 			{
 				Name: "list", Arity: -3, Flags: ReadOnly | Slow,
 				Syntax:  "policy [MATCH pattern]",
 				Summary: "Shows the overrides of a policy",
+				Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
 				Run:     overrideList,
 			},
 			{
 				Name: "find", Arity: -3, Flags: ReadOnly | Slow,
 				Syntax:  "pattern [COUNT count]",
 				Summary: "Shows the overrides of all policies for keys such as api:alice that match",
+				Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
 				Run:     overrideFind,
 			},
 			{
@@ -53,6 +65,7 @@ var overrideCommands = []Command{
 				Syntax:  "cursor [MATCH pattern] [COUNT count]",
 				Summary: "Shows the overrides of all policies in steps, as SCAN does keys; use it if there are many",
 				Reply:   "cursor overrides",
+				Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
 				Run:     overrideScan,
 			},
 		},

@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 	"github.com/stint-dev/stint/server/internal/policylint"
 	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -25,30 +26,42 @@ var policyCommands = []Command{
 				Name: "set", Arity: -5, Flags: Write,
 				Syntax:  "name " + policy.Syntax(),
 				Summary: "Creates or changes a policy",
-				Run:     policySet,
+				Traits: traits.Set{
+					Access: traits.Write, Scope: traits.WholePolicy, Route: traits.ToCatalog,
+					Categories: traits.Admin, Audit: traits.Audited,
+				},
+				Run: policySet,
 			},
 			{
 				Name: "get", Arity: 3, Flags: ReadOnly,
 				Syntax:  "name",
 				Summary: "Shows a policy",
-				Run:     policyGet,
+				// An application reads its policy for the failure mode local.
+				Traits: traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard, Categories: "+@limiter", Sidecar: true},
+				Run:    policyGet,
 			},
 			{
 				Name: "list", Arity: -2, Flags: ReadOnly | Slow,
 				Syntax:  "[SINCE token [POLICIES] [FIRST]]",
 				Summary: "Shows all policies; with SINCE, tells a sidecar of a new revision and its rules",
+				Traits:  traits.Set{Access: traits.Read, Scope: traits.EveryKeyIfSince, Route: traits.BySince},
 				Run:     policyList,
 			},
 			{
 				Name: "del", Arity: -3, Flags: Write,
 				Syntax:  "name [FORCE]",
 				Summary: "Deletes a policy; with FORCE, also one that has grants",
-				Run:     policyDel,
+				Traits: traits.Set{
+					Access: traits.Write, Scope: traits.WholePolicy, Route: traits.ToCatalog,
+					Categories: traits.Admin, Audit: traits.Audited,
+				},
+				Run: policyDel,
 			},
 			{
 				Name: "grants", Since: "0.5.0", Arity: 3, Flags: ReadOnly | Slow,
 				Syntax:  "name",
 				Summary: "Counts the grants that deleting a policy would delete",
+				Traits:  traits.Set{Access: traits.Read, Scope: traits.WholePolicy, Route: traits.ToEveryShard},
 				Run:     policyGrants,
 			},
 		},

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // Rules tells commands about the rules files of the node that runs them, which in a cluster is the leader.
@@ -29,24 +30,28 @@ var rulesCommands = []Command{{
 		{
 			Name: "list", Arity: 2, Flags: ReadOnly | Slow,
 			Summary: "Lists the names of inline limits, such as @login, which LIMIT and OVERRIDE take like a policy",
+			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
 			Run:     func(c *Ctx) { c.replyOfRules(Rules.Names) },
 		},
 		{
 			Name: "get", Arity: 4, Flags: ReadOnly,
 			Syntax:  "name key",
 			Summary: "Shows the inline limit of a key, as POLICY GET shows a policy",
+			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
 			Run:     rulesGet,
 		},
 		{
 			Name: "keys", Arity: 4, Flags: ReadOnly | Slow,
 			Syntax:  "policy caller",
 			Summary: "Lists the keys under which the rules count an address, or the value of a header, cookie or parameter",
+			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
 			Run:     func(c *Ctx) { c.replyOfRules(func(r Rules) []string { return r.Keys(c.Args[2], c.Args[3]) }) },
 		},
 		{
 			Name: "forms", Arity: 3, Flags: ReadOnly | Slow,
 			Syntax:  "policy",
 			Summary: "Lists what the rules count by under a policy or an inline limit, such as ip=*",
+			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
 			Run:     func(c *Ctx) { c.replyOfRules(func(r Rules) []string { return r.Forms(c.Args[2]) }) },
 		},
 	},

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -17,6 +18,7 @@ var scanCommands = []Command{
 		Syntax:  "cursor [MATCH pattern] [COUNT count] [TYPE type]",
 		Summary: "Lists the keys of the selected database in steps",
 		Reply:   "cursor keys",
+		Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
 		Run:     scan,
 	},
 	{
@@ -24,12 +26,14 @@ var scanCommands = []Command{
 		Flags:   ReadOnly | Slow,
 		Syntax:  "pattern",
 		Summary: "Lists all keys that match in one reply; use SCAN if there are many",
+		Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard, Categories: "+@dangerous"},
 		Run:     allKeys,
 	},
 	{
 		Name: "randomkey", Group: "keys", Since: "0.2.0", Arity: 1,
 		Flags:   ReadOnly | Slow,
 		Summary: "Replies one of the keys",
+		Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
 		Run:     randomKey,
 	},
 }

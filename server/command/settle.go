@@ -6,6 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // A request with an ID leaves a receipt: a repeat is charged nothing, and SETTLE sets the final cost.
@@ -14,6 +15,7 @@ var receiptCommands = []Command{{
 	Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: -settleWords, Step: settleWords,
 	Syntax:  "key id cost [key id cost ...]",
 	Summary: "Replaces the estimated cost of a request that has an ID with its final cost",
+	Traits:  traits.Set{Access: traits.ReadWrite, Route: traits.BySettle},
 	Run:     runSettle,
 }}
 

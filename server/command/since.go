@@ -6,6 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/internal/check"
 	"github.com/stint-dev/stint/server/internal/revision"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // This file has the words with which a sidecar follows the revision of its upstream. POLICY LIST SINCE is no command of
@@ -13,7 +14,7 @@ import (
 
 // AsksSince reports whether the words of a command are POLICY LIST SINCE and a token.
 func AsksSince(c *Command, args [][]byte) bool {
-	return c.keying == bySince && len(args) > 3 && EqualFold(args[2], "SINCE")
+	return c.Traits.Route == traits.BySince && len(args) > 3 && EqualFold(args[2], "SINCE")
 }
 
 // sinceOptions reads the words after the token.

@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // This file says where a command runs when there are shards. The router and the shard that decides use the same
@@ -24,57 +25,32 @@ const (
 	EveryShard              // it is about all keys
 )
 
-// keying says where a command names its stored keys.
-type keying uint8
-
-const (
-	byPosition keying = iota // FirstKey and the like, or Keys
-	byPolicy
-	byLimits
-	byBorrow
-	bySettle
-	byOverride
-	byPolicyName
-	byQueue
-	bySince
-	ofCatalog
-	ofKeyspace
-)
-
-var keyings = map[string]keying{
-	"limit": byPolicy, "usage": byPolicy, "grant": byPolicy, "limitall": byLimits, "enforce": byLimits, "borrow": byBorrow, "settle": bySettle, "exec": byQueue,
-	"override|set": byOverride, "override|get": byOverride, "override|del": byOverride,
-	"unrecorded|get": byPolicyName, "unrecorded|add": byPolicyName,
-	"policy|set": ofCatalog, "policy|del": ofCatalog, "policy|list": bySince,
-	"dbsize": ofKeyspace, "keys": ofKeyspace, "scan": ofKeyspace, "randomkey": ofKeyspace, "flushdb": ofKeyspace, "flushall": ofKeyspace,
-	"override|list": ofKeyspace, "override|find": ofKeyspace, "override|scan": ofKeyspace, "usagescan": ofKeyspace,
-	"policy|grants": ofKeyspace, "gap|list": ofKeyspace, "gap|accept": ofKeyspace,
-}
-
 // Slots appends the hash slots of the keys that a store command works on, as they are stored. args suit its arity. A
 // transaction is InCatalog or on EveryShard if one of its commands is. state has the policies.
 func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) ([]uint16, Place) {
 	had := len(dst)
-	switch c.keying {
-	case ofCatalog:
+	switch c.Traits.Route {
+	case traits.ToAnyShard:
+		return dst, AnyShard
+	case traits.ToCatalog:
 		return dst, InCatalog
-	case bySince:
+	case traits.BySince:
 		if AsksSince(c, args) {
 			if _, first, _ := sinceOptions(args); first {
 				return dst, InCatalog
 			}
 		}
-	case ofKeyspace:
+	case traits.ToEveryShard:
 		return dst, EveryShard
-	case byQueue:
+	case traits.ByQueue:
 		return t.queueSlots(args[1:], state, dst)
-	case byPolicy:
+	case traits.ByPolicyKey:
 		dst = append(dst, slot.OfNamed(args[1], args[2]))
-	case byPolicyName:
+	case traits.ByPolicyName:
 		dst = append(dst, slot.Of(args[2]))
-	case byLimits:
+	case traits.ByLimits:
 		dst = appendLimitSlots(dst, c.check, args)
-	case byBorrow:
+	case traits.ByBorrow:
 		n := slot.OfNamed(args[1], args[2])
 		for i := 5; i+1 < len(args); i += 2 {
 			if EqualFold(args[i], "COUNTER") {
@@ -82,13 +58,13 @@ func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) (
 			}
 		}
 		dst = append(dst, n)
-	case byOverride:
+	case traits.ByOverride:
 		if network := policy.SharedNetwork(args[3]).IsValid(); network && c.Flags&Write != 0 {
 			return dst, InCatalog
 		} else if !network {
 			dst = append(dst, slot.OfNamed(overriddenName(args[2], state), args[3]))
 		}
-	case bySettle:
+	case traits.BySettle:
 		if len(args) > 1+settleWords && !new(settlement).read(&Ctx{cmd: c, Args: args}) {
 			break // it must not be split, or some shards would settle their parts
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // Table finds commands by name. It never changes.
@@ -48,12 +49,14 @@ func (t *Table) add(c, outer *Command) {
 	if outer != nil {
 		c.full = outer.Name + "|" + c.Name
 		c.Group, c.Since = outer.Group, cmp.Or(c.Since, outer.Since)
+		c.Traits.FamilyCategories = outer.Traits.FamilyCategories
+		c.Traits.Sidecar = c.Traits.Sidecar || outer.Traits.Sidecar
 	}
 	if t.byName[c.full] != nil || len(c.full) > maxName {
 		panic("command: the name is taken or too long: " + c.full)
 	}
 	t.All = append(t.All, c)
-	c.keying, c.check = keyings[c.full], check.CommandNamed(c.full)
+	c.check = check.CommandNamed(c.full)
 	t.byName[c.full] = c
 }
 
@@ -98,6 +101,7 @@ func helpOf(outer *Command) Command {
 	return Command{
 		Name: "help", Summary: "Lists the subcommands",
 		Arity: 2, Flags: Fast,
+		Traits: traits.Set{Categories: outer.Traits.HelpCategories},
 		Conn: func(c *ConnCtx) {
 			c.W.Array(1 + 2*len(subs))
 			c.W.Simple(strings.ToUpper(outer.Name) + " <subcommand> [<arg> ...]. Subcommands are:")

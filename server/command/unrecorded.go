@@ -5,6 +5,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/unrecorded"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/internal/unbilled"
 )
 
@@ -17,11 +18,13 @@ var unrecordedCommands = []Command{{
 		Syntax:  "policy [PERIOD date [ENDED]]",
 		Summary: "Shows how many requests a failure mode has allowed in a period, and how many settlements came too late",
 		Reply:   "first_day last_day allowed allowed_units offered late late_units late_next_day",
+		Traits:  traits.Set{Access: traits.Read, Scope: traits.WholePolicy, Route: traits.ByPolicyName},
 		Run:     getUnrecorded,
 	}, {
 		Name: "add", Arity: 11, Flags: Write | Fast,
 		Syntax:  "policy source sequence time_ms allowed allowed_units offered late late_units",
 		Summary: "Stores the counts of a node or a sidecar, once",
+		Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.WholePolicy, Route: traits.ByPolicyName},
 		Run:     addUnrecorded,
 	}},
 }}

@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/internal/usagescan"
 	"github.com/stint-dev/stint/server/resp"
 )
@@ -18,6 +19,7 @@ var usageCommands = []Command{{
 	Syntax:  "policy key",
 	Summary: "Shows what a key has used of a calendar quota: the current period, then the past ones that HISTORY keeps",
 	Rows:    "period start_ms end_ms used limit remaining exempt granted overage settled kept",
+	Traits:  traits.Set{Access: traits.Read, Scope: traits.PolicyKey, Route: traits.ByPolicyKey},
 	Run:     usage,
 }, {
 	Name: "usagescan", Group: "policies", Since: "0.4.0", Arity: -3,
@@ -25,6 +27,7 @@ var usageCommands = []Command{{
 	Syntax:  "policy cursor [PERIOD date [ENDED]] [OVER percent] [PARTIAL] [READABLE] [ONLYDB] [COUNT count]",
 	Summary: "Shows the usage of all keys of a calendar quota in steps, each key once",
 	Reply:   "cursor percent rows",
+	Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
 	Run:     usageScan,
 }}
 

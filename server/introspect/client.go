@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // clientCommands is CLIENT: what a connection says about itself, and who is connected.
@@ -16,6 +17,7 @@ func (s *Server) clientCommands() []command.Command {
 		Syntax:  "subcommand [argument ...]",
 		Summary: "Shows and changes connections",
 		Arity:   -2,
+		Traits:  traits.Set{Categories: "-@connection", FamilyCategories: traits.SlowInRedis},
 		Sub: []command.Command{
 			{
 				Name: "id", Summary: "Replies the number of the connection", Arity: 2, Flags: command.Fast,
@@ -30,11 +32,13 @@ func (s *Server) clientCommands() []command.Command {
 			{
 				Name: "list", Syntax: "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB> | ID client-id [client-id ...]]",
 				Summary: "Replies a line about each connection, the oldest first", Arity: -2, Flags: command.Admin, Conn: s.clientList,
+				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name: "kill", Syntax: "<ip:port | filter value [filter value ...]>",
 				Summary: "Closes the connection with an address, or those that match all filters: ID, ADDR, LADDR, TYPE, USER, MAXAGE, SKIPME",
 				Arity:   -3, Flags: command.Admin, Conn: s.clientKill,
+				Traits: traits.Set{Audit: traits.Audited},
 			},
 			{
 				Name: "setname", Syntax: "name",
@@ -57,7 +61,8 @@ func (s *Server) clientCommands() []command.Command {
 			{
 				Name: "no-evict", Syntax: "<ON | OFF>",
 				Summary: "Accepted for compatibility: no client is ever evicted", Arity: 3, Flags: command.Fast,
-				Conn: func(c *command.ConnCtx) { onOff(c, &c.Conn.NoEvict) },
+				Traits: traits.Set{Categories: traits.Admin},
+				Conn:   func(c *command.ConnCtx) { onOff(c, &c.Conn.NoEvict) },
 			},
 			{
 				Name: "no-touch", Syntax: "<ON | OFF>",

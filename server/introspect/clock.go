@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/limit"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // Wall is the unix time that clients are told, ns: the wall clock, in a cluster that of a majority, or the test clock.
@@ -28,6 +29,7 @@ func (s *Server) clockCommands() []command.Command {
 			Summary: "Shows the server's time",
 			Reply:   "seconds microseconds",
 			Arity:   1, Flags: command.Fast,
+			Traits: traits.Set{Sidecar: true},
 			Conn: func(c *command.ConnCtx) {
 				ns := s.Wall()
 				c.W.Array(2)
@@ -40,16 +42,19 @@ func (s *Server) clockCommands() []command.Command {
 			Syntax:  "subcommand [argument ...]",
 			Summary: "Changes the server's clock, for tests; needs --enable-debug-command",
 			Arity:   -2,
+			Traits:  traits.Set{Categories: traits.Admin},
 			Sub: []command.Command{
 				{
 					Name: "clock", Syntax: "<ns | REAL>",
 					Summary: "Stops the clock at a time in Unix nanoseconds, or lets it run again; for tests, with --enable-debug-command",
 					Arity:   3, Flags: command.Admin, Conn: s.debugClock,
+					Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 				},
 				{
 					Name:    "stamp",
 					Summary: "Shows the time of the current decisions, in Unix nanoseconds",
 					Arity:   2, Flags: command.Admin | command.Fast | command.ReadOnly,
+					Traits: traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard, Audit: traits.NotAudited},
 					Run: func(c *command.Ctx) {
 						if !c.Debug {
 							c.W.Error(command.ErrNoDebug)
@@ -62,6 +67,7 @@ func (s *Server) clockCommands() []command.Command {
 					Name:    "reset",
 					Summary: "Deletes everything, policies too; for tests, with --enable-debug-command",
 					Arity:   2, Flags: command.Admin,
+					Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 					Conn: func(c *command.ConnCtx) {
 						if s.Debug == nil {
 							c.W.Error(command.ErrNoDebug)

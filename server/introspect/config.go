@@ -5,6 +5,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -40,10 +41,12 @@ func (s *Server) configCommands() []command.Command {
 		Syntax:  "subcommand [argument ...]",
 		Summary: "Shows and changes settings",
 		Arity:   -2,
+		Traits:  traits.Set{FamilyCategories: traits.SlowInRedis, Sidecar: true},
 		Sub: []command.Command{
 			{
 				Name: "get", Syntax: "pattern [pattern ...]",
 				Summary: "Shows the settings that match", Arity: -3, Flags: command.Admin, Conn: s.configGet,
+				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name: "set", Syntax: "parameter value [parameter value ...]",
@@ -56,9 +59,11 @@ func (s *Server) configCommands() []command.Command {
 					p := s.findParam(args[i-i%2])
 					return p == nil || (p.Secret && i%2 == 1)
 				},
+				Traits: traits.Set{Audit: traits.Audited},
 			},
 			{
 				Name: "resetstat", Summary: "Sets the counters of INFO to 0", Arity: 2, Flags: command.Admin, Conn: s.resetStat,
+				Traits: traits.Set{Audit: traits.Audited},
 			},
 		},
 	}}

@@ -12,6 +12,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -27,12 +28,14 @@ func (s *Server) countCommands() []command.Command {
 			Syntax:  "<DENIED | BUSY> [count]",
 			Summary: "Shows the most denied or the hottest keys of the last minutes",
 			Rows:    "key estimate bound",
+			Traits:  traits.Set{Scope: traits.NoKeys},
 			Conn:    s.top,
 		},
 		{
 			Name: "stats", Group: "policies", Since: "0.1.0", Arity: -1, Flags: command.ReadOnly | command.Slow,
 			Syntax:  "[policy]",
 			Summary: "Shows how many requests each policy has allowed and denied since the server started",
+			Traits:  traits.Set{Scope: traits.NoKeys},
 			Conn:    s.stats,
 		},
 		{
@@ -40,6 +43,7 @@ func (s *Server) countCommands() []command.Command {
 			Syntax:  "<key [COUNT count] | FIND part>",
 			Summary: "Shows a key's denials by minute, or finds recently denied keys that contain part",
 			Reply:   "since minutes missing",
+			Traits:  traits.Set{Access: traits.Read, Scope: traits.KeyUnlessFind},
 			Conn:    s.refusals,
 		},
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -16,6 +17,7 @@ func (s *Server) describeCommands() []command.Command {
 		Syntax:  "[subcommand [argument ...]]",
 		Summary: "Describes the commands",
 		Arity:   -1,
+		Traits:  traits.Set{FamilyCategories: "+@connection -@fast +@slow", Sidecar: true},
 		Conn:    func(c *command.ConnCtx) { c.W.Value(describeAll(s.Commands.Top, c.Conn.Cluster)) },
 		Sub: []command.Command{
 			{

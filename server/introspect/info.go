@@ -17,6 +17,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/transport"
 )
 
@@ -26,6 +27,7 @@ func (s *Server) infoCommands() []command.Command {
 		Syntax:  "[section ...]",
 		Summary: "Shows what the server is doing",
 		Arity:   -1, Conn: func(c *command.ConnCtx) { c.W.Verbatim("txt", s.info(c.Args[1:], c.Conn.Cluster)) },
+		Traits: traits.Set{Categories: "+@dangerous", Sidecar: true},
 	}}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -17,12 +18,14 @@ func (s *Server) latencyCommands() []command.Command {
 		Syntax:  "subcommand [argument ...]",
 		Summary: "Shows events that took longer than latency-monitor-threshold",
 		Arity:   -2,
+		Traits:  traits.Set{FamilyCategories: traits.SlowInRedis, Sidecar: true},
 		Sub: []command.Command{
 			{
 				Name:    "latest",
 				Summary: "Shows what took long: when last, and the latest and the longest time in milliseconds",
 				Rows:    "event time latest_ms longest_ms",
 				Arity:   2, Flags: command.Admin,
+				Traits: traits.Set{Audit: traits.NotAudited},
 				Conn: func(c *command.ConnCtx) {
 					rows := []any{}
 					for _, e := range s.Latency.list() {
@@ -34,22 +37,27 @@ func (s *Server) latencyCommands() []command.Command {
 			{
 				Name: "history", Syntax: "event", Summary: "Shows the latest 160 samples of an event, at most one a second",
 				Rows: "time ms", Arity: 3, Flags: command.Admin, Conn: s.latencyHistory,
+				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name: "graph", Syntax: "event", Summary: "Draws the history of an event", Arity: 3, Flags: command.Admin, Conn: s.latencyGraph,
+				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name: "doctor", Summary: "Explains the events and what to do about them", Arity: 2, Flags: command.Admin,
-				Conn: func(c *command.ConnCtx) { c.W.Verbatim("txt", s.doctor()) },
+				Traits: traits.Set{Audit: traits.NotAudited},
+				Conn:   func(c *command.ConnCtx) { c.W.Verbatim("txt", s.doctor()) },
 			},
 			{
 				Name: "histogram", Syntax: "[command-name ...]",
 				Summary: "Counts the calls of commands that took at most 1, 2, 4 ... microseconds",
 				Arity:   -2, Flags: command.Admin, Conn: s.latencyHistogram,
+				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name: "reset", Syntax: "[event ...]", Summary: "Forgets these events, or all", Arity: -2, Flags: command.Admin,
-				Conn: func(c *command.ConnCtx) { c.W.Int(int64(s.Latency.reset(c.Args[2:]))) },
+				Traits: traits.Set{Audit: traits.Audited},
+				Conn:   func(c *command.ConnCtx) { c.W.Int(int64(s.Latency.reset(c.Args[2:]))) },
 			},
 		},
 	}}

@@ -11,6 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -41,44 +42,64 @@ func (s *Server) raftCommands() []command.Command {
 				Name:    "leader",
 				Summary: "Shows the leader, or nil if there is none",
 				Arity:   2, Flags: command.Fast, Conn: s.raft(s.raftLeader),
+				// Applications use it to find the leader.
+				Traits: traits.Set{Categories: "+@connection"},
 			},
 			{
 				Name:    "info",
 				Summary: "Shows the state of this node",
 				Arity:   2, Flags: command.Admin | command.Slow, Conn: s.raft(s.raftInfo),
+				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name:    "server",
 				Syntax:  "<LIST | ADD | REMOVE | PROMOTE | DEMOTE> [node] [raft-addr]",
 				Summary: "Lists the nodes, or changes them",
 				Arity:   -3, Flags: command.Admin | command.Slow, Conn: s.raft(s.raftServer),
+				Traits: traits.Set{Audit: traits.Audited, AuditIf: func(args [][]byte) bool { return !command.EqualFold(args[2], "LIST") }},
 			},
 			{
 				Name: "transfer", Syntax: "[node]",
 				Summary: "Makes another node the leader",
 				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.raft(s.raftTransfer),
+				Traits: traits.Set{Audit: traits.Audited},
 			},
 			{
 				Name:    "snapshot",
 				Summary: "Writes a snapshot on this node, and shortens its log",
 				Arity:   2, Flags: command.Admin | command.Slow,
-				Conn: s.raft(func(c *command.ConnCtx) { done(c, s.Cluster.Snapshot()) }),
+				Traits: traits.Set{Audit: traits.Audited},
+				Conn:   s.raft(func(c *command.ConnCtx) { done(c, s.Cluster.Snapshot()) }),
 			},
 			{
 				Name: "backup", Syntax: "[READ | END]",
 				Summary: "Sends a backup in parts, as stint backup needs it",
 				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.raftBackup,
+				// A backup changes nothing, but is audited because it copies everything.
+				Traits: traits.Set{
+					Access: traits.Read, Scope: traits.EveryKey,
+					Audit: traits.Audited, AuditIf: func(args [][]byte) bool { return len(args) == 2 },
+				},
 			},
 			{
 				Name: "restore", Since: "0.4.0", Syntax: "[WRITE part [part ...] | COMMIT]",
 				Summary: "Receives a backup in parts on a node with --await-restore, as stint restore sends it",
 				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.raftRestore,
 				Secret: func(_ [][]byte, i int) bool { return i > 2 },
+				Traits: traits.Set{
+					Access: traits.Read, Scope: traits.EveryKey,
+					Audit: traits.Audited, AuditIf: func(args [][]byte) bool { return len(args) == 3 && command.EqualFold(args[2], "COMMIT") },
+				},
 			},
 			{
 				Name: "recover", Since: "0.4.0", Syntax: "<PLAN | CONFIRM> [node ...]",
 				Summary: "Cuts a cluster that has lost its quorum down to the survivors, as stint recover needs it",
 				Arity:   -3, Flags: command.Admin | command.Slow, Conn: s.raft(s.raftRecover),
+				// A recovery can give up any key.
+				Traits: traits.Set{
+					Access: traits.Read, Scope: traits.EveryKey,
+					Audit: traits.Audited, AuditIf: func(args [][]byte) bool { return command.EqualFold(args[2], "CONFIRM") },
+				},
 			},
 		},
 	}}

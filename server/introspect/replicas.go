@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // replicaCommands are about replicas and slots, which the ordinary port does not have. On the Cluster port,
@@ -34,13 +35,15 @@ func replicaCommands() []command.Command {
 			Name: "role", Group: "server", Since: "0.1.0",
 			Summary: "Replies master: there are no replicas",
 			Arity:   1, Flags: command.Fast,
-			Conn: func(c *command.ConnCtx) { c.W.Value([]any{"master", 0, []any{}}) },
+			Traits: traits.Set{Categories: traits.Admin},
+			Conn:   func(c *command.ConnCtx) { c.W.Value([]any{"master", 0, []any{}}) },
 		},
 		{
 			Name: "wait", Group: "server", Since: "0.1.0",
 			Syntax:  "numreplicas timeout",
 			Summary: "Replies 0 immediately: there are no replicas",
 			Arity:   3,
+			Traits:  traits.Set{Categories: "+@connection +@blocking"},
 			Conn: func(c *command.ConnCtx) {
 				for _, arg := range c.Args[1:] {
 					if _, ok := command.ParseNumber(arg, math.MaxInt64); !ok {
@@ -57,7 +60,8 @@ func replicaCommands() []command.Command {
 			Syntax:  "subcommand [argument ...]",
 			Summary: "Describes the shards to Redis Cluster clients on the port of --cluster-addr, and replies an error on others",
 			Arity:   -2, Flags: command.Fast,
-			Conn: refuse,
+			Traits: traits.Set{FamilyCategories: traits.SlowInRedis, Sidecar: true},
+			Conn:   refuse,
 			Sub: []command.Command{
 				refused("info", "", "Counts slots, nodes and masters", 2),
 				refused("slots", "", "Lists the ranges of slots with their nodes, the master first", 2),

@@ -1,6 +1,9 @@
 package introspect
 
-import "github.com/stint-dev/stint/server/command"
+import (
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
+)
 
 // saveCommands write the state file.
 func (s *Server) saveCommands() []command.Command {
@@ -9,6 +12,7 @@ func (s *Server) saveCommands() []command.Command {
 			Name: "save", Group: "server", Since: "0.1.0",
 			Summary: "Writes the state file, and replies when it is complete",
 			Arity:   1, Flags: command.Admin | command.Slow,
+			Traits: traits.Set{Audit: traits.Audited},
 			Conn: func(c *command.ConnCtx) {
 				if s.save(c, Persister.Save) {
 					c.W.OK()
@@ -20,6 +24,7 @@ func (s *Server) saveCommands() []command.Command {
 			Syntax:  "[SCHEDULE]",
 			Summary: "Starts to write the state file, and replies without waiting for it",
 			Arity:   -1, Flags: command.Admin,
+			Traits: traits.Set{Audit: traits.Audited},
 			Conn: func(c *command.ConnCtx) {
 				if len(c.Args) > 2 || (len(c.Args) == 2 && !command.EqualFold(c.Args[1], "SCHEDULE")) {
 					c.W.Error(command.ErrSyntax)
@@ -34,7 +39,8 @@ func (s *Server) saveCommands() []command.Command {
 			Name: "lastsave", Group: "server", Since: "0.1.0",
 			Summary: "Shows when the state file was last complete, in Unix seconds",
 			Arity:   1, Flags: command.Fast,
-			Conn: func(c *command.ConnCtx) { c.W.Int(s.lastSave()) },
+			Traits: traits.Set{Categories: traits.Admin},
+			Conn:   func(c *command.ConnCtx) { c.W.Int(s.lastSave()) },
 		},
 	}
 }

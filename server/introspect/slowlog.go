@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // slowlogCommands is SLOWLOG: the latest slow commands.
@@ -17,19 +18,23 @@ func (s *Server) slowlogCommands() []command.Command {
 		Syntax:  "subcommand [argument ...]",
 		Summary: "Shows commands that took longer than slowlog-log-slower-than",
 		Arity:   -2,
+		Traits:  traits.Set{FamilyCategories: traits.SlowInRedis, Sidecar: true},
 		Sub: []command.Command{
 			{
 				Name: "get", Syntax: "[count]",
 				Summary: "Shows the latest 10 slow commands, or as many as you say, or all with -1",
 				Rows:    "number time microseconds words client name",
 				Arity:   -2, Flags: command.Admin, Conn: s.slowlogGet,
+				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name: "len", Summary: "Counts the slow commands", Arity: 2, Flags: command.Admin | command.Fast,
-				Conn: func(c *command.ConnCtx) { c.W.Int(int64(s.Slowlog.len())) },
+				Traits: traits.Set{Audit: traits.NotAudited},
+				Conn:   func(c *command.ConnCtx) { c.W.Int(int64(s.Slowlog.len())) },
 			},
 			{
 				Name: "reset", Summary: "Forgets the slow commands", Arity: 2, Flags: command.Admin | command.Fast,
+				Traits: traits.Set{Audit: traits.Audited},
 				Conn: func(c *command.ConnCtx) {
 					s.Slowlog.reset()
 					c.W.OK()

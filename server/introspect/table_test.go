@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/acl"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // commands is the table of all commands.
@@ -38,6 +40,43 @@ func TestEveryCommandIsDescribed(t *testing.T) {
 		}
 		if (c.FirstKey == 0) != (c.Step == 0) || (c.FirstKey == 0) != (c.LastKey == 0) {
 			t.Errorf("%s: keys at %d, %d, %d", c.FullName(), c.FirstKey, c.LastKey, c.Step)
+		}
+	}
+}
+
+// An omitted trait could skip a key check, run a command on the wrong shard, or lose an audit line.
+func TestEveryCommandDeclaresItsTraits(t *testing.T) {
+	for _, c := range commands.All {
+		require := func(needed, declared bool, trait, reason string) {
+			if needed && !declared {
+				t.Errorf("%s: its row needs Traits.%s, because %s", c.FullName(), trait, reason)
+			}
+		}
+		scope := c.Traits.Scope
+		hasScope := scope != traits.KeyArguments
+		hasRoute := c.Traits.Route != traits.ByPosition
+		scopeHasKeys := hasScope && scope != traits.NoKeys && scope != traits.FoundKeys && scope < traits.OneChannel
+		usesKeyspace := c.Flags&(command.Write|command.ReadOnly) != 0
+		takesPolicy := strings.HasPrefix(c.Syntax, "policy ")
+		routed := c.Store() && c.Name != "check" // the store sees a CHECK as a LIMITALL
+		changesPolicies := c.Group == "policies" && c.Flags&command.Write != 0
+		isAdmin := slices.Contains(acl.Categories(c), "@admin")
+
+		require(hasKeys(c) || scopeHasKeys, c.Traits.Access != 0, "Access", "it has keys")
+		require(usesKeyspace && !hasKeys(c), hasScope, "Scope", "it uses the keyspace without key positions")
+		require(takesPolicy, hasScope, "Scope", "its keys are stored under a policy")
+		require(c.Group == "messages" && c.Sub == nil && c.FullName() == c.Name, hasScope, "Scope", "it may name channels")
+		require(routed && !hasKeys(c), hasRoute, "Route", "it runs on the store without key positions")
+		require(routed && takesPolicy, hasRoute, "Route", "its keys are stored under a policy")
+		require(changesPolicies, isAdmin, "Categories with @admin", "+@write must not allow a change of limits")
+		require(c.Flags&command.Admin != 0 || changesPolicies, c.Traits.Audit != 0, "Audit", "it is administrative")
+		require(c.Traits.AuditIf != nil, c.Traits.Audit == traits.Audited, "Audit", "it has AuditIf")
+
+		if access := c.Traits.Access; access != 0 && usesKeyspace {
+			onlyReads := access == traits.Read || access == traits.Metadata
+			if onlyReads != (c.Flags&command.ReadOnly != 0) {
+				t.Errorf("%s: Traits.Access contradicts the flags %v", c.FullName(), c.Flags.Names())
+			}
 		}
 	}
 }

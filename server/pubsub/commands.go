@@ -5,34 +5,38 @@ import (
 	"slices"
 
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // Commands are the commands on messages.
 func (h *Hub) Commands() []command.Command {
-	change := func(name, syntax, summary string, add, patterns bool) command.Command {
+	change := func(name, syntax, summary string, add, patterns bool, scope traits.Scope) command.Command {
 		arity := -1
 		if add {
 			arity = -2
 		}
 		return command.Command{
 			Name: name, Group: "messages", Since: "0.2.0", Arity: arity, Syntax: syntax, Summary: summary,
+			Traits: traits.Set{Scope: scope},
 			Conn: func(c *command.ConnCtx) {
 				h.of(c.Conn).change(&c.W, name, c.Args[1:], add, patterns)
 			},
 		}
 	}
 	return []command.Command{
-		change("subscribe", "channel [channel ...]", "Subscribes to channels: the connection gets their messages", true, false),
-		change("unsubscribe", "[channel [channel ...]]", "Ends subscriptions to channels, to all if none is named", false, false),
-		change("psubscribe", "pattern [pattern ...]", "Subscribes to all channels whose names match a pattern", true, true),
-		change("punsubscribe", "[pattern [pattern ...]]", "Ends subscriptions to patterns, to all if none is named", false, true),
+		change("subscribe", "channel [channel ...]", "Subscribes to channels: the connection gets their messages", true, false, traits.AllChannels),
+		change("unsubscribe", "[channel [channel ...]]", "Ends subscriptions to channels, to all if none is named", false, false, traits.NoKeys),
+		change("psubscribe", "pattern [pattern ...]", "Subscribes to all channels whose names match a pattern", true, true, traits.ChannelPatterns),
+		change("punsubscribe", "[pattern [pattern ...]]", "Ends subscriptions to patterns, to all if none is named", false, true, traits.NoKeys),
 		{
 			Name: "publish", Group: "messages", Since: "0.2.0", Arity: 3, Flags: command.Fast, Syntax: "channel message",
 			Summary: "Sends a message to all subscribers, and replies how many of them are connected to this server",
+			Traits:  traits.Set{Scope: traits.OneChannel},
 			Conn:    func(c *command.ConnCtx) { c.W.Int(int64(h.Publish(c.Args[1], c.Args[2]))) },
 		},
 		{
 			Name: "pubsub", Group: "messages", Since: "0.2.0", Arity: -2, Summary: "Shows subscriptions",
+			Traits: traits.Set{Categories: "-@pubsub", FamilyCategories: traits.SlowInRedis, HelpCategories: "-@pubsub"},
 			Sub: []command.Command{
 				{Name: "channels", Arity: -2, Syntax: "[pattern]", Summary: "Lists the channels with subscribers", Conn: h.list},
 				{Name: "numsub", Arity: -2, Syntax: "[channel [channel ...]]", Summary: "Counts the subscribers of channels", Conn: h.count},

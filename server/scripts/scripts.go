@@ -24,6 +24,7 @@ import (
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
 	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/pubsub"
 	"github.com/stint-dev/stint/server/resp"
 	"github.com/stint-dev/stint/server/script"
@@ -111,24 +112,32 @@ func (l *Library) forgetEvals() {
 // Commands returns the commands on scripts.
 func (l *Library) Commands() []command.Command {
 	const flags = command.Write | command.Atomic
-	row := func(name, syntax, summary string, run func(*command.Ctx), flags command.Flags) command.Command {
+	row := func(name, syntax, summary string, run func(*command.Ctx), flags command.Flags, access traits.Access) command.Command {
 		return command.Command{
 			Name: name, Group: "scripts", Since: "0.2.0", Arity: -3, Flags: flags, Keys: declaredKeys,
 			Syntax: syntax + " numkeys [key [key ...]] [arg [arg ...]]", Summary: summary, Run: run, GivesUp: true,
+			Traits: traits.Set{Access: access, Categories: "-@read -@write"},
 		}
 	}
 	return []command.Command{
-		row("eval", "script", "Runs a script in Lua", func(c *command.Ctx) { l.eval(c, false) }, flags),
-		row("evalsha", "sha1", "Runs a script that the server knows", func(c *command.Ctx) { l.evalSHA(c, false) }, flags),
-		row("eval_ro", "script", "Runs a script in Lua that only reads", func(c *command.Ctx) { l.eval(c, true) }, command.ReadOnly|command.Atomic),
-		row("evalsha_ro", "sha1", "Runs a script that the server knows and that only reads", func(c *command.Ctx) { l.evalSHA(c, true) }, command.ReadOnly|command.Atomic),
+		row("eval", "script", "Runs a script in Lua", func(c *command.Ctx) { l.eval(c, false) }, flags, traits.ReadWrite),
+		row("evalsha", "sha1", "Runs a script that the server knows", func(c *command.Ctx) { l.evalSHA(c, false) }, flags, traits.ReadWrite),
+		row("eval_ro", "script", "Runs a script in Lua that only reads", func(c *command.Ctx) { l.eval(c, true) }, command.ReadOnly|command.Atomic, traits.Read),
+		row("evalsha_ro", "sha1", "Runs a script that the server knows and that only reads", func(c *command.Ctx) { l.evalSHA(c, true) }, command.ReadOnly|command.Atomic, traits.Read),
 		{
 			Name: "script", Group: "scripts", Since: "0.2.0", Summary: "Loads, finds, forgets and stops scripts", Arity: -2,
+			Traits: traits.Set{Categories: "-@scripting", FamilyCategories: traits.SlowInRedis},
 			Sub: []command.Command{
 				{Name: "load", Arity: 3, Syntax: "script", Summary: "Compiles a script and replies its SHA-1", Conn: l.load},
 				{Name: "exists", Arity: -3, Flags: command.Fast, Syntax: "sha1 [sha1 ...]", Summary: "Tells which scripts the server knows", Conn: l.exists},
-				{Name: "flush", Arity: -2, Syntax: "[ASYNC | SYNC]", Summary: "Forgets all scripts", Conn: l.flush},
-				{Name: "kill", Arity: 2, Flags: command.Fast, Summary: "Stops the scripts that are running, and undoes what they have done", Conn: l.kill},
+				{
+					Name: "flush", Arity: -2, Syntax: "[ASYNC | SYNC]", Summary: "Forgets all scripts", Conn: l.flush,
+					Traits: traits.Set{Audit: traits.Audited},
+				},
+				{
+					Name: "kill", Arity: 2, Flags: command.Fast, Summary: "Stops the scripts that are running, and undoes what they have done", Conn: l.kill,
+					Traits: traits.Set{Audit: traits.Audited},
+				},
 			},
 		},
 	}

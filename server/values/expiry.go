@@ -9,15 +9,15 @@ import (
 )
 
 var keyRows = []row{
-	{"expire", -3, free, "key seconds [NX | XX | GT | LT]", "Sets how long a key lives", func(c *command.Ctx) { expire(c, seconds, false) }, first},
-	{"pexpire", -3, free, "key milliseconds [NX | XX | GT | LT]", "Sets how long a key lives", func(c *command.Ctx) { expire(c, milliseconds, false) }, first},
-	{"expireat", -3, free, "key unix-time-seconds [NX | XX | GT | LT]", "Sets until when a key lives", func(c *command.Ctx) { expire(c, seconds, true) }, first},
-	{"pexpireat", -3, free, "key unix-time-milliseconds [NX | XX | GT | LT]", "Sets until when a key lives", func(c *command.Ctx) { expire(c, milliseconds, true) }, first},
-	{"expiretime", 2, read, "key", "Tells until when a key lives, in seconds of unix time", func(c *command.Ctx) { expireTime(c, seconds) }, first},
-	{"pexpiretime", 2, read, "key", "Tells until when a key lives, in milliseconds of unix time", func(c *command.Ctx) { expireTime(c, milliseconds) }, first},
-	{"persist", 2, free, "key", "Has a key live until it is removed", persist, first},
-	{"rename", 3, write, "key newkey", "Gives a value another key, whatever that held", func(c *command.Ctx) { rename(c, false) }, firstTwo},
-	{"renamenx", 3, write, "key newkey", "Gives a value another key if that holds nothing", func(c *command.Ctx) { rename(c, true) }, firstTwo},
+	{"expire", "0.2.0", -3, free, "key seconds [NX | XX | GT | LT]", "Sets how long a key lives", func(c *command.Ctx) { expire(c, seconds, false) }, first, writesValue},
+	{"pexpire", "0.2.0", -3, free, "key milliseconds [NX | XX | GT | LT]", "Sets how long a key lives", func(c *command.Ctx) { expire(c, milliseconds, false) }, first, writesValue},
+	{"expireat", "0.2.0", -3, free, "key unix-time-seconds [NX | XX | GT | LT]", "Sets until when a key lives", func(c *command.Ctx) { expire(c, seconds, true) }, first, writesValue},
+	{"pexpireat", "0.2.0", -3, free, "key unix-time-milliseconds [NX | XX | GT | LT]", "Sets until when a key lives", func(c *command.Ctx) { expire(c, milliseconds, true) }, first, writesValue},
+	{"expiretime", "0.2.0", 2, read, "key", "Tells until when a key lives, in seconds of unix time", func(c *command.Ctx) { expireTime(c, seconds) }, first, readsValue},
+	{"pexpiretime", "0.2.0", 2, read, "key", "Tells until when a key lives, in milliseconds of unix time", func(c *command.Ctx) { expireTime(c, milliseconds) }, first, readsValue},
+	{"persist", "0.2.0", 2, free, "key", "Has a key live until it is removed", persist, first, writesValue},
+	{"rename", "0.2.0", 3, write, "key newkey", "Gives a value another key, whatever that held", func(c *command.Ctx) { rename(c, false) }, firstTwo, slowInRedis(movesValue)},
+	{"renamenx", "0.2.0", 3, write, "key newkey", "Gives a value another key if that holds nothing", func(c *command.Ctx) { rename(c, true) }, firstTwo, movesValue},
 }
 
 // unit is a unit of time in ns.

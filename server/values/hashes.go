@@ -10,22 +10,22 @@ import (
 )
 
 var hashRows = []row{
-	{"hset", -4, write, "key field value [field value ...]", "Sets fields of a hash and replies how many are new", hset, first},
-	{"hmset", -4, write, "key field value [field value ...]", "Sets fields of a hash", hset, first},
-	{"hsetnx", 4, write, "key field value", "Sets a field of a hash if it is not there", hsetnx, first},
-	{"hget", 3, read, "key field", "Replies a field of a hash", hget, first},
-	{"hmget", -3, read, "key field [field ...]", "Replies fields of a hash", hmget, first},
-	{"hgetall", 2, command.ReadOnly | slow, "key", "Replies all fields of a hash with their values", func(c *command.Ctx) { hall(c, true, true) }, first},
-	{"hkeys", 2, command.ReadOnly | slow, "key", "Replies the names of all fields of a hash", func(c *command.Ctx) { hall(c, true, false) }, first},
-	{"hvals", 2, command.ReadOnly | slow, "key", "Replies the values of all fields of a hash", func(c *command.Ctx) { hall(c, false, true) }, first},
-	{"hdel", -3, free, "key field [field ...]", "Removes fields of a hash and replies how many were there", removeTexts(data.Hash), first},
-	{"hlen", 2, read, "key", "Counts the fields of a hash", length(data.Hash), first},
-	{"hexists", 3, read, "key field", "Tells whether a hash has a field", has(data.Hash), first},
-	{"hstrlen", 3, read, "key field", "Replies the length of a field's value", hstrlen, first},
-	{"hincrby", 4, write, "key field increment", "Adds to a number in a field and replies it", hincrby, first},
-	{"hincrbyfloat", 4, write, "key field increment", "Adds to a number in a field that may have a fraction and replies it", hincrbyfloat, first},
-	{"hrandfield", -2, command.ReadOnly | slow, "key [count [WITHVALUES]]", "Replies fields of a hash at random", func(c *command.Ctx) { random(c, data.Hash, "WITHVALUES") }, first},
-	{"hscan", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all fields of a hash with their values, in one step", func(c *command.Ctx) { scan(c, data.Hash) }, first},
+	{"hset", "0.2.0", -4, write, "key field value [field value ...]", "Sets fields of a hash and replies how many are new", hset, first, writesValue},
+	{"hmset", "0.2.0", -4, write, "key field value [field value ...]", "Sets fields of a hash", hset, first, writesValue},
+	{"hsetnx", "0.2.0", 4, write, "key field value", "Sets a field of a hash if it is not there", hsetnx, first, writesValue},
+	{"hget", "0.2.0", 3, read, "key field", "Replies a field of a hash", hget, first, readsValue},
+	{"hmget", "0.2.0", -3, read, "key field [field ...]", "Replies fields of a hash", hmget, first, readsValue},
+	{"hgetall", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies all fields of a hash with their values", func(c *command.Ctx) { hall(c, true, true) }, first, readsValue},
+	{"hkeys", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies the names of all fields of a hash", func(c *command.Ctx) { hall(c, true, false) }, first, readsValue},
+	{"hvals", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies the values of all fields of a hash", func(c *command.Ctx) { hall(c, false, true) }, first, readsValue},
+	{"hdel", "0.2.0", -3, free, "key field [field ...]", "Removes fields of a hash and replies how many were there", removeTexts(data.Hash), first, writesValue},
+	{"hlen", "0.2.0", 2, read, "key", "Counts the fields of a hash", length(data.Hash), first, readsMetadata},
+	{"hexists", "0.2.0", 3, read, "key field", "Tells whether a hash has a field", has(data.Hash), first, readsMetadata},
+	{"hstrlen", "0.2.0", 3, read, "key field", "Replies the length of a field's value", hstrlen, first, readsMetadata},
+	{"hincrby", "0.2.0", 4, write, "key field increment", "Adds to a number in a field and replies it", hincrby, first, readsAndWrites},
+	{"hincrbyfloat", "0.2.0", 4, write, "key field increment", "Adds to a number in a field that may have a fraction and replies it", hincrbyfloat, first, readsAndWrites},
+	{"hrandfield", "0.2.0", -2, command.ReadOnly | slow, "key [count [WITHVALUES]]", "Replies fields of a hash at random", func(c *command.Ctx) { random(c, data.Hash, "WITHVALUES") }, first, readsValue},
+	{"hscan", "0.2.0", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all fields of a hash with their values, in one step", func(c *command.Ctx) { scan(c, data.Hash) }, first, readsValue},
 }
 
 func hset(c *command.Ctx) {

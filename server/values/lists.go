@@ -10,22 +10,22 @@ import (
 )
 
 var listRows = []row{
-	{"lpush", -3, write, "key element [element ...]", "Puts elements before a list, one after the other, and replies its length", push(true, false), first},
-	{"rpush", -3, write, "key element [element ...]", "Puts elements behind a list and replies its length", push(false, false), first},
-	{"lpushx", -3, write, "key element [element ...]", "Does what LPUSH does if the list is there", push(true, true), first},
-	{"rpushx", -3, write, "key element [element ...]", "Does what RPUSH does if the list is there", push(false, true), first},
-	{"lpop", -2, free, "key [count]", "Removes the first elements of a list and replies them", pop(true), first},
-	{"rpop", -2, free, "key [count]", "Removes the last elements of a list and replies them", pop(false), first},
-	{"llen", 2, read, "key", "Counts the elements of a list", length(data.List), first},
-	{"lindex", 3, read, "key index", "Replies an element of a list", lindex, first},
-	{"lrange", 4, command.ReadOnly | slow, "key start stop", "Replies a part of a list", lrange, first},
-	{"ltrim", 4, free, "key start stop", "Removes all but a part of a list", ltrim, first},
-	{"lset", 4, write, "key index element", "Changes an element of a list", lset, first},
-	{"lrem", 4, command.Write | slow, "key count element", "Removes equal elements of a list and replies how many", lrem, first},
-	{"linsert", 5, command.Write | command.DenyOOM | slow, "key BEFORE|AFTER pivot element", "Puts an element next to another one and replies the length of the list", linsert, first},
-	{"lpos", -3, command.ReadOnly | slow, "key element [RANK rank] [COUNT num-matches] [MAXLEN len]", "Finds an element of a list", lpos, first},
-	{"lmove", 5, write, "key newkey LEFT|RIGHT LEFT|RIGHT", "Moves an element from one list to another", lmove, firstTwo},
-	{"rpoplpush", 3, write, "key newkey", "Moves the last element of a list before another", rpoplpush, firstTwo},
+	{"lpush", "0.2.0", -3, write, "key element [element ...]", "Puts elements before a list, one after the other, and replies its length", push(true, false), first, writesValue},
+	{"rpush", "0.2.0", -3, write, "key element [element ...]", "Puts elements behind a list and replies its length", push(false, false), first, writesValue},
+	{"lpushx", "0.2.0", -3, write, "key element [element ...]", "Does what LPUSH does if the list is there", push(true, true), first, writesValue},
+	{"rpushx", "0.2.0", -3, write, "key element [element ...]", "Does what RPUSH does if the list is there", push(false, true), first, writesValue},
+	{"lpop", "0.2.0", -2, free, "key [count]", "Removes the first elements of a list and replies them", pop(true), first, readsAndWrites},
+	{"rpop", "0.2.0", -2, free, "key [count]", "Removes the last elements of a list and replies them", pop(false), first, readsAndWrites},
+	{"llen", "0.2.0", 2, read, "key", "Counts the elements of a list", length(data.List), first, readsMetadata},
+	{"lindex", "0.2.0", 3, read, "key index", "Replies an element of a list", lindex, first, slowInRedis(readsValue)},
+	{"lrange", "0.2.0", 4, command.ReadOnly | slow, "key start stop", "Replies a part of a list", lrange, first, readsValue},
+	{"ltrim", "0.2.0", 4, free, "key start stop", "Removes all but a part of a list", ltrim, first, slowInRedis(writesValue)},
+	{"lset", "0.2.0", 4, write, "key index element", "Changes an element of a list", lset, first, slowInRedis(writesValue)},
+	{"lrem", "0.2.0", 4, command.Write | slow, "key count element", "Removes equal elements of a list and replies how many", lrem, first, writesValue},
+	{"linsert", "0.2.0", 5, command.Write | command.DenyOOM | slow, "key BEFORE|AFTER pivot element", "Puts an element next to another one and replies the length of the list", linsert, first, writesValue},
+	{"lpos", "0.2.0", -3, command.ReadOnly | slow, "key element [RANK rank] [COUNT num-matches] [MAXLEN len]", "Finds an element of a list", lpos, first, readsValue},
+	{"lmove", "0.2.0", 5, write, "key newkey LEFT|RIGHT LEFT|RIGHT", "Moves an element from one list to another", lmove, firstTwo, slowInRedis(movesValue)},
+	{"rpoplpush", "0.2.0", 3, write, "key newkey", "Moves the last element of a list before another", rpoplpush, firstTwo, slowInRedis(movesValue)},
 }
 
 func push(left, only bool) func(*command.Ctx) {

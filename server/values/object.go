@@ -3,22 +3,27 @@ package values
 import (
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // objectCommands describe values for tools.
 var objectCommands = []command.Command{
 	{
 		Name: "object", Group: "keys", Since: "0.2.0", Summary: "Tells how a value is held", Arity: -2,
+		Traits: traits.Set{Categories: "-@keyspace", FamilyCategories: traits.SlowInRedis},
 		Sub: []command.Command{{
 			Name: "encoding", Arity: 3, Flags: read, FirstKey: 2, LastKey: 2, Step: 1, Syntax: "key",
 			Summary: "Replies what Redis would call the form of a value in memory", Run: encoding,
+			Traits: traits.Set{Access: traits.Metadata},
 		}},
 	},
 	{
 		Name: "memory", Group: "keys", Since: "0.2.0", Summary: "Tells what memory a key takes", Arity: -2,
+		Traits: traits.Set{FamilyCategories: "-@keyspace -@fast +@slow"},
 		Sub: []command.Command{{
 			Name: "usage", Arity: -3, Flags: read, FirstKey: 2, LastKey: 2, Step: 1, Syntax: "key [SAMPLES count]",
 			Summary: "Replies about how many bytes a key and its value take", Run: usage,
+			Traits: traits.Set{Access: traits.Metadata},
 		}},
 	},
 }

@@ -6,15 +6,15 @@ import (
 )
 
 var setRows = []row{
-	{"sadd", -3, write, "key member [member ...]", "Adds members to a set and replies how many are new", sadd, first},
-	{"srem", -3, free, "key member [member ...]", "Removes members of a set and replies how many were there", removeTexts(data.Set), first},
-	{"scard", 2, read, "key", "Counts the members of a set", length(data.Set), first},
-	{"sismember", 3, read, "key member", "Tells whether a set has a member", has(data.Set), first},
-	{"smismember", -3, read, "key member [member ...]", "Tells of each member whether a set has it", smismember, first},
-	{"smembers", 2, command.ReadOnly | slow, "key", "Replies all members of a set", smembers, first},
-	{"spop", -2, free, "key [count]", "Removes members of a set at random and replies them", spop, first},
-	{"srandmember", -2, command.ReadOnly | slow, "key [count]", "Replies members of a set at random", func(c *command.Ctx) { random(c, data.Set, "") }, first},
-	{"sscan", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all members of a set, in one step", func(c *command.Ctx) { scan(c, data.Set) }, first},
+	{"sadd", "0.2.0", -3, write, "key member [member ...]", "Adds members to a set and replies how many are new", sadd, first, writesValue},
+	{"srem", "0.2.0", -3, free, "key member [member ...]", "Removes members of a set and replies how many were there", removeTexts(data.Set), first, writesValue},
+	{"scard", "0.2.0", 2, read, "key", "Counts the members of a set", length(data.Set), first, readsMetadata},
+	{"sismember", "0.2.0", 3, read, "key member", "Tells whether a set has a member", has(data.Set), first, readsMetadata},
+	{"smismember", "0.2.0", -3, read, "key member [member ...]", "Tells of each member whether a set has it", smismember, first, readsValue},
+	{"smembers", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies all members of a set", smembers, first, readsValue},
+	{"spop", "0.2.0", -2, free, "key [count]", "Removes members of a set at random and replies them", spop, first, readsAndWrites},
+	{"srandmember", "0.2.0", -2, command.ReadOnly | slow, "key [count]", "Replies members of a set at random", func(c *command.Ctx) { random(c, data.Set, "") }, first, readsValue},
+	{"sscan", "0.2.0", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all members of a set, in one step", func(c *command.Ctx) { scan(c, data.Set) }, first, readsValue},
 }
 
 func sadd(c *command.Ctx) {

@@ -15,6 +15,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/data"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // Commands returns the families of this package.
@@ -30,12 +31,14 @@ func Commands() [][]command.Command {
 // otherwise.
 type row struct {
 	name    string
+	since   string // the first release that has the command
 	arity   int
 	flags   command.Flags
 	syntax  string
 	summary string
 	run     func(*command.Ctx)
 	keys    keys
+	traits  traits.Set
 }
 
 // keys says which arguments are keys.
@@ -57,10 +60,25 @@ const (
 	slow  = command.Slow
 )
 
+// Traits of nearly all rows. traits.Access explains them.
+var (
+	readsValue     = traits.Set{Access: traits.Read}
+	readsMetadata  = traits.Set{Access: traits.Metadata}
+	writesValue    = traits.Set{Access: traits.Write}
+	readsAndWrites = traits.Set{Access: traits.ReadWrite}
+	movesValue     = traits.Set{Access: traits.Move}
+)
+
+// slowInRedis puts a command that has the flag Fast into the ACL category @slow, where Redis has it.
+func slowInRedis(t traits.Set) traits.Set {
+	t.Categories = traits.SlowInRedis
+	return t
+}
+
 func family(group string, rows []row) (list []command.Command) {
 	for _, r := range rows {
 		c := command.Command{
-			Name: r.name, Group: group, Since: "0.2.0", Arity: r.arity, Flags: r.flags,
+			Name: r.name, Group: group, Since: r.since, Arity: r.arity, Flags: r.flags, Traits: r.traits,
 			Syntax: r.syntax, Summary: r.summary, Run: r.run, FirstKey: 1, LastKey: 1, Step: 1,
 		}
 		switch r.keys {

@@ -35,9 +35,10 @@ func usersOf(t testing.TB, text string) *acl.Users {
 
 func words(line string) [][]byte { return bytes.Fields([]byte(line)) }
 
+// The package has special cases for these commands, which a rename would turn off.
 func TestTablesNameCommandsThatExist(t *testing.T) {
-	for _, name := range acl.NamedCommands() {
-		if table.Named([]byte(strings.TrimSuffix(name, "|*"))) == nil {
+	for _, name := range []string{"inspect", "usagescan", "unrecorded|get", "client|setinfo"} {
+		if table.Named([]byte(name)) == nil {
 			t.Errorf("there is no command %s", name)
 		}
 	}

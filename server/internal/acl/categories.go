@@ -18,35 +18,6 @@ var groupCategories = map[string]string{
 	"scripts": "@scripting", "transactions": "@transaction", "messages": "@pubsub",
 }
 
-// exceptions lists where categories do not follow from the group and the flags. A name with |* stands for a container
-// and its subcommands. For its commands, Redis decides: one ACL file must grant the same on both.
-var exceptions = []struct{ change, names string }{
-	{"+@dangerous", "flushdb flushall keys info"},
-	{"+@admin +@dangerous", "client|no-evict lastsave role debug"},
-	{"+@connection", "command|* wait"},
-	{"+@blocking", "wait"},
-	{"-@read -@write", "watch exec eval evalsha eval_ro evalsha_ro"},
-	{"-@keyspace", "object memory|*"},
-	{"-@scripting", "script"},
-	{"-@pubsub", "pubsub pubsub|help"},
-	{"-@connection", "client"},
-	{"-@slow +@fast", "dbsize"},
-	{"-@fast +@slow", `set setex psetex mset msetnx getrange substr setrange rename lindex ltrim lset lmove rpoplpush
-		zremrangebyrank zremrangebyscore zremrangebylex object|* memory|* script|* pubsub|* client|* command|* config|*
-		slowlog|* latency|* cluster|* acl|*`},
-
-	// An application finds the leader, and learns its policy for the failure mode local.
-	{"+@connection", "sentinel|* raft|leader"},
-	{"+@limiter", "policy|get"},
-	// ENFORCE refunds, and chooses counters and failure modes.
-	{"-@limiter +@admin +@dangerous", "enforce"},
-	{"+@admin +@dangerous", "policy|set policy|del override|set override|del grant gap|accept"},
-}
-
-// deniedWithWrite are commands that -@write denies, although +@write does not allow them. A read-only administrator
-// must not change limits, and an application that may write must not replace the configuration.
-var deniedWithWrite = setOf(`revision|apply revision|rollback`)
-
 // Categories returns the categories of a command, each with its @.
 func Categories(c *command.Command) (all []string) {
 	add := func(when bool, names ...string) {
@@ -60,25 +31,9 @@ func Categories(c *command.Command) (all []string) {
 	add(c.Flags&command.Admin != 0, "@admin", "@dangerous")
 	add(c.Flags&command.Fast != 0, "@fast")
 	add(c.Flags&command.Fast == 0, "@slow")
-	for _, change := range slices.Concat(changes[family(c)], changes[c.FullName()]) {
+	for change := range strings.FieldsSeq(c.Traits.FamilyCategories + " " + c.Traits.Categories) {
 		all = slices.DeleteFunc(all, func(name string) bool { return name == change[1:] })
 		add(change[0] == '+', change[1:])
 	}
 	return all
 }
-
-func family(c *command.Command) string {
-	outer, _, _ := strings.Cut(c.FullName(), "|")
-	return outer + "|*"
-}
-
-// changes is exceptions by name.
-var changes = func() map[string][]string {
-	byName := map[string][]string{}
-	for _, e := range exceptions {
-		for name := range strings.FieldsSeq(e.names) {
-			byName[name] = append(byName[name], strings.Fields(e.change)...)
-		}
-	}
-	return byName
-}()

@@ -7,6 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // Reason is what a user lacks.
@@ -61,16 +62,16 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	e := &u.of.catalog[cmd.Index()]
 	// With PEEK a decision changes nothing, and shows no more than INSPECT. The admin UI explains keys that way.
 	if e.peeks && peeks(cmd, args) && (u.allowed[cmd.Index()] || u.allowed[u.of.inspect]) {
-		return u.checkKeys(cmd, e.target, args, read, read)
+		return u.checkKeys(cmd, e.scope, args, read, read)
 	}
 	withExport := e.name == "unrecorded|get" && u.allowed[u.of.usageScan] // it is a part of stint usage
 	if !u.allowed[cmd.Index()] && !withExport && cmd.Flags&command.NoAuth == 0 {
 		return u.deny(NoCommand, []byte(e.name))
 	}
-	if e.target >= oneChannel {
-		return u.checkChannels(e.target, args[1:])
+	if e.scope >= traits.OneChannel {
+		return u.checkChannels(e.scope, args[1:])
 	}
-	return u.checkKeys(cmd, e.target, args, e.first, e.rest)
+	return u.checkKeys(cmd, e.scope, args, e.first, e.rest)
 }
 
 // peeks reports whether the words have the option PEEK. One that is the value of another option does not count.
@@ -80,41 +81,41 @@ func peeks(cmd *command.Command, args [][]byte) bool {
 	return o.Given&check.OptPeek != 0
 }
 
-func (u *User) checkKeys(cmd *command.Command, t target, args [][]byte, first, rest access) *Denial {
+func (u *User) checkKeys(cmd *command.Command, scope traits.Scope, args [][]byte, first, rest access) *Denial {
 	if u.allKeys {
 		return nil
 	}
-	switch t {
-	case policyKey:
+	switch scope {
+	case traits.PolicyKey:
 		return u.checkNamed(args[1], args[2], first)
-	case borrowedKey:
+	case traits.BorrowedKey:
 		for i := 5; i+1 < len(args); i += 2 {
 			if command.EqualFold(args[i], "COUNTER") && !u.may(args[i+1], first) {
 				return u.deny(NoKey, args[i+1])
 			}
 		}
 		return u.checkNamed(args[1], args[2], first)
-	case policyKeys:
+	case traits.PolicyKeys:
 		return u.checkLimits(check.CommandNamed(cmd.Name), args, first)
-	case overrideKey:
+	case traits.OverrideKey:
 		if _, network := policy.ParseNetwork(args[3]); network && first&write != 0 { // it applies to many keys
 			return u.checkAll(engine.NamedKey(nil, args[2], nil), first)
 		}
 		return u.checkNamed(args[2], args[3], first)
-	case wholePolicy:
+	case traits.WholePolicy:
 		return u.checkAll(engine.NamedKey(nil, args[2], nil), first)
-	case everyKey:
+	case traits.EveryKey:
 		return u.checkAll(nil, first)
-	case everyKeySince:
+	case traits.EveryKeyIfSince:
 		if command.AsksSince(cmd, args) {
 			return u.checkAll(nil, first)
 		}
-	case refusalsKey:
+	case traits.KeyUnlessFind:
 		if len(args) == 3 && command.EqualFold(args[1], "FIND") {
 			return nil
 		}
 		return u.checkKey(args[1], first)
-	case setKey:
+	case traits.KeyWithGet:
 		if slices.ContainsFunc(args[3:], func(word []byte) bool { return command.EqualFold(word, "GET") }) {
 			first |= read
 		}
@@ -177,15 +178,15 @@ func (u *User) checkAll(prefix []byte, need access) *Denial {
 }
 
 // checkChannels accepts a pattern only if the user has the very same one, as in Redis.
-func (u *User) checkChannels(t target, names [][]byte) *Denial {
+func (u *User) checkChannels(scope traits.Scope, names [][]byte) *Denial {
 	if u.allChannels {
 		return nil
 	}
-	if t == oneChannel {
+	if scope == traits.OneChannel {
 		names = names[:1]
 	}
 	for _, name := range names {
-		if (t == channelGlobs && !slices.Contains(u.channels, string(name))) || (t != channelGlobs && !u.mayUse(name)) {
+		if (scope == traits.ChannelPatterns && !slices.Contains(u.channels, string(name))) || (scope != traits.ChannelPatterns && !u.mayUse(name)) {
 			return u.deny(NoChannel, name)
 		}
 	}

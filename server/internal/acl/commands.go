@@ -9,6 +9,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -18,6 +19,7 @@ func (us *Users) Commands() []command.Command {
 		Name: "acl", Group: "server", Since: "0.3.0", Arity: -2,
 		Syntax:  "subcommand [argument ...]",
 		Summary: "Shows and reloads the users of --aclfile",
+		Traits:  traits.Set{FamilyCategories: traits.SlowInRedis, Sidecar: true},
 		Conn:    unknownSubcommand,
 		Secret:  func(_ [][]byte, i int) bool { return i > 1 }, // of SETUSER
 		Sub: []command.Command{
@@ -27,21 +29,30 @@ func (us *Users) Commands() []command.Command {
 			},
 			{
 				Name: "list", Summary: "Shows all users as lines of an ACL file, with hashes for passwords", Arity: 2, Flags: command.Admin,
-				Conn: func(c *command.ConnCtx) { us.list(c, (*User).line) },
+				Traits: traits.Set{Audit: traits.NotAudited},
+				Conn:   func(c *command.ConnCtx) { us.list(c, (*User).line) },
 			},
 			{
 				Name: "users", Summary: "Lists the names of all users", Arity: 2, Flags: command.Admin,
-				Conn: func(c *command.ConnCtx) { us.list(c, func(u *User) string { return u.Name }) },
+				Traits: traits.Set{Audit: traits.NotAudited},
+				Conn:   func(c *command.ConnCtx) { us.list(c, func(u *User) string { return u.Name }) },
 			},
-			{Name: "getuser", Syntax: "username", Summary: "Shows the rules of a user", Arity: 3, Flags: command.Admin, Conn: us.getUser},
+			{
+				Name: "getuser", Syntax: "username", Summary: "Shows the rules of a user", Arity: 3, Flags: command.Admin, Conn: us.getUser,
+				Traits: traits.Set{Audit: traits.NotAudited},
+			},
 			{Name: "cat", Syntax: "[category]", Summary: "Lists the categories, or the commands of one", Arity: -2, Conn: us.cat},
 			{
 				Name: "log", Syntax: "[count | RESET]", Summary: "Shows this node's latest denials and failed logins, or forgets them",
 				Arity: -2, Flags: command.Admin, Conn: us.log,
+				Traits: traits.Set{
+					Audit: traits.Audited, AuditIf: func(args [][]byte) bool { return len(args) == 3 && command.EqualFold(args[2], "RESET") },
+				},
 			},
 			{
 				Name: "load", Summary: "Reloads this node's ACL file; after an error the old users stay",
 				Arity: 2, Flags: command.Admin | command.Slow, Conn: us.load,
+				Traits: traits.Set{Audit: traits.Audited},
 			},
 		},
 	}}

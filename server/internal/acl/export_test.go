@@ -10,18 +10,4 @@ func (u *User) Line() string { return u.line() }
 
 func (s *Set) All() map[string]*User { return s.users }
 
-// NamedCommands are those that the tables of this package name.
-func NamedCommands() (names []string) {
-	for _, set := range []map[string]bool{metadataOnly, readsAndWrites, moves, findKeys} {
-		for name := range set {
-			names = append(names, name)
-		}
-	}
-	for name := range targets {
-		names = append(names, name)
-	}
-	for name := range changes {
-		names = append(names, name)
-	}
-	return names
-}
+var CategoryNames = categoryNames

@@ -217,7 +217,7 @@ func (u *User) applyCommands(rule string) error {
 			return errors.New(shown + "there is no such category: ACL CAT lists them")
 		}
 		covers = func(e *entry) bool {
-			return slices.Contains(e.categories, name) || (!allow && name == "@write" && deniedWithWrite[e.name])
+			return slices.Contains(e.categories, name) || (!allow && name == "@write" && e.deniedWithWrite)
 		}
 	case u.of.table.Named([]byte(name)) != nil:
 	case isSub && u.of.table.Named([]byte(outer)) != nil && u.of.table.Named([]byte(outer)).Sub == nil:

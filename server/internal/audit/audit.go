@@ -14,6 +14,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/logqueue"
+	"github.com/stint-dev/stint/server/internal/traits"
 )
 
 // Line describes one change.
@@ -66,31 +67,8 @@ func (l Line) record() slog.Record {
 	return r
 }
 
-// changes lists the commands that are administrative changes. The function, if any, tells from the words whether
-// this call is one.
-var changes = map[string]func(args [][]byte) bool{
-	"policy|set": nil, "policy|del": nil, "override|set": nil, "override|del": nil, "grant": nil, "gap|accept": nil,
-	"flushdb": nil, "flushall": nil, "del": nil, "unlink": nil, "unban": nil, "enforce": nil,
-	"config|set": nil, "config|resetstat": nil, "slowlog|reset": nil, "latency|reset": nil,
-	"client|kill": nil, "script|flush": nil, "script|kill": nil, "debug|clock": nil, "debug|reset": nil,
-	"save": nil, "bgsave": nil, "raft|transfer": nil, "raft|snapshot": nil, "acl|load": nil,
-	"shards|add": nil, "shards|rebalance": nil, "shards|remove": nil, "shards|stop": nil,
-	"raft|server":  func(args [][]byte) bool { return !command.EqualFold(args[2], "LIST") },
-	"raft|backup":  func(args [][]byte) bool { return len(args) == 2 }, // no change, but it copies everything
-	"raft|recover": func(args [][]byte) bool { return command.EqualFold(args[2], "CONFIRM") },
-	"raft|restore": func(args [][]byte) bool { return len(args) == 3 && command.EqualFold(args[2], "COMMIT") },
-	"acl|log":      func(args [][]byte) bool { return len(args) == 3 && command.EqualFold(args[2], "RESET") },
-}
-
-// May reports whether a command can be an administrative change. Most are ruled out without a lookup.
-func May(cmd *command.Command) bool {
-	switch cmd.Group {
-	case "strings", "hashes", "lists", "sets", "sorted sets":
-		return false
-	}
-	_, listed := changes[cmd.FullName()]
-	return listed
-}
+// May reports whether a command can be an administrative change.
+func May(cmd *command.Command) bool { return cmd.Traits.Audit == traits.Audited }
 
 // Log is the audit log of a server, for callers outside a transaction. The zero value logs nothing.
 type Log struct {
@@ -138,7 +116,7 @@ func (l *Log) Write(line Line, reply []byte) {
 // own keys all the time, so of DEL only the keys under a policy or a rule count. tx knows the policies.
 func Action(cmd *command.Command, args [][]byte, tx *engine.Tx) string {
 	name := cmd.FullName()
-	if when := changes[name]; when != nil && !when(args) {
+	if when := cmd.Traits.AuditIf; when != nil && !when(args) {
 		return ""
 	}
 	if name != "del" && name != "unlink" {

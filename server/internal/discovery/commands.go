@@ -8,6 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/check"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -35,6 +36,8 @@ func (s *Sentinel) Commands() []command.Command {
 	return []command.Command{{
 		Name: "sentinel", Group: "cluster", Since: "0.3.0", Arity: -2,
 		Syntax: "subcommand [argument ...]", Summary: "Lets Redis Sentinel clients find the leader",
+		// Applications use SENTINEL to find the leader.
+		Traits: traits.Set{FamilyCategories: "+@connection"},
 		Conn:   unsupported,
 		Secret: func(_ [][]byte, i int) bool { return i > 1 }, // SET and CONFIG SET carry passwords
 		Sub: []command.Command{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -44,22 +45,28 @@ func (n Node) Commands() []command.Command {
 			{
 				Name: "list", Arity: 2, Flags: flags, Conn: n.list,
 				Summary: "Lists the shards with their slots, keys, memory and nodes",
+				Traits:  traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name: "add", Syntax: "raft-addr [FORCE]", Arity: -3, Flags: flags, Conn: n.change(n.add),
 				Summary: "Adds an empty cluster as a shard without slots, and replies its ID",
+				// This subcommand and the next three send keys to other machines, or give them up.
+				Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 			},
 			{
 				Name: "rebalance", Syntax: "[TOKEN token]", Arity: -2, Flags: flags, Conn: n.change(n.rebalance),
 				Summary: "Begins to spread the slots evenly, and replies the progress. Repeat it with the same token until done is 1",
+				Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 			},
 			{
 				Name: "remove", Syntax: "id [LOST] [TOKEN token]", Arity: -3, Flags: flags, Conn: n.change(n.remove),
 				Summary: "Moves all slots off a shard and removes it. LOST gives up the keys of a shard that does not respond",
+				Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 			},
 			{
 				Name: "stop", Arity: 2, Flags: flags, Conn: n.change(n.stop),
 				Summary: "Ends a rebalance or a removal. Slots that have moved stay where they are",
+				Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 			},
 		},
 	}}

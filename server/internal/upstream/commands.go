@@ -12,13 +12,10 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// alsoServed are the commands and containers that a sidecar serves beside those of limits and connections. The
-// others would show its empty keyspace as if that were the truth, so a new command is refused until it is listed.
-var alsoServed = []string{"policy|get", "grant", "multi", "exec", "discard", "unwatch", "info", "command", "config", "slowlog", "latency", "acl", "time", "cluster"}
-
+// serves reports whether a sidecar serves a command. Most would show its empty keyspace as if that were the truth, so
+// a command outside these groups is rejected unless its row allows it.
 func serves(c *command.Command) bool {
-	outer, _, _ := strings.Cut(c.FullName(), "|")
-	return c.Group == "limits" || c.Group == "connection" || slices.Contains(alsoServed, c.FullName()) || slices.Contains(alsoServed, outer)
+	return c.Group == "limits" || c.Group == "connection" || c.Traits.Sidecar
 }
 
 // Refusal returns the error for a command that a sidecar does not run, or "". inMulti says that it would be queued.

@@ -13,6 +13,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/configdiff"
 	"github.com/stint-dev/stint/server/internal/revision"
 	"github.com/stint-dev/stint/server/internal/revision/control"
+	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/resp"
 )
 
@@ -37,22 +38,29 @@ func Commands(controller func() *control.Controller) []command.Command {
 				Name: "apply", Syntax: options + " [REMOVE kind] [FILE kind name text [MORE text]]", Arity: -2, Flags: flags, Conn: serve(change),
 				Summary: "Makes a revision in which files replace the documents of their kinds: policies, rules or envoy-rules",
 				Secret:  func(_ [][]byte, i int) bool { return i > 1 }, // rules have the values of headers
+				// APPLY and ROLLBACK can drop any policy and reset its counters. Package control writes their audit lines.
+				Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, DeniedWithWrite: true, Audit: traits.NotAudited},
 			},
 			{
 				Name: "rollback", Syntax: "[revision] " + options, Arity: -2, Flags: flags, Conn: serve(change),
 				Summary: "Makes a revision with the documents of an earlier one, by default of the one before the current",
+				Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, DeniedWithWrite: true, Audit: traits.NotAudited},
 			},
 			{
 				Name: "list", Arity: 2, Flags: flags, Conn: serve(list),
 				Summary: "Lists the revisions that are kept, oldest first",
+				// LIST, GET and DIFF show rules, which have the header values that they match. Those are callers' keys.
+				Traits: traits.Set{Access: traits.Read, Scope: traits.EveryKey, Audit: traits.NotAudited},
 			},
 			{
 				Name: "get", Syntax: "[revision]", Arity: -2, Flags: flags, Conn: serve(get),
 				Summary: "Shows a revision with its files, by default the current one",
+				Traits:  traits.Set{Access: traits.Read, Scope: traits.EveryKey, Audit: traits.NotAudited},
 			},
 			{
 				Name: "diff", Syntax: "[from [to]]", Arity: -2, Flags: flags, Conn: serve(diff),
 				Summary: "Shows what changes from a revision to another or to the current one; without a number, the last change",
+				Traits:  traits.Set{Access: traits.Read, Scope: traits.EveryKey, Audit: traits.NotAudited},
 			},
 		},
 	}}

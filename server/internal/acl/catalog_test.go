@@ -1,0 +1,50 @@
+package acl_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/acl"
+	"github.com/stint-dev/stint/server/internal/traits"
+)
+
+func TestARowDecidesWhichPatternsAllowItsKeys(t *testing.T) {
+	for access, want := range map[traits.Access][]string{
+		0:                {"~?"}, // a row that omits its access fails closed
+		traits.ReadWrite: {"~?"},
+		traits.Move:      {"~?", "~a %W~b"},
+		traits.Write:     {"~?", "~a %W~b", "%W~*"},
+		traits.Read:      {"~?", "%R~*"},
+		traits.Metadata:  {"~?", "~a %W~b", "%W~*", "%R~*"},
+	} {
+		row := command.Command{Name: "new", Arity: 3, FirstKey: 1, LastKey: 2, Step: 1, Traits: traits.Set{Access: access}}
+		extended := command.NewTable(append(command.StoreCommands(), []command.Command{row})...)
+		args := words("NEW a b")
+		var allowed []string
+		for _, patterns := range []string{"~?", "~a %W~b", "%W~*", "%R~*", "~a", "~b"} {
+			set, err := acl.New(extended, nil).Parse("user u +@all " + patterns)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if set.Find("u").Check(extended.Called(args), args) == nil {
+				allowed = append(allowed, patterns)
+			}
+		}
+		if !slices.Equal(allowed, want) {
+			t.Errorf("access %d is allowed by %q, want %q", access, allowed, want)
+		}
+	}
+}
+
+func TestRowsNameCategoriesThatExist(t *testing.T) {
+	for _, c := range table.All {
+		for change := range strings.FieldsSeq(c.Traits.FamilyCategories + " " + c.Traits.Categories) {
+			sign, name, _ := strings.Cut(change, "@")
+			if (sign != "+" && sign != "-") || !slices.Contains(acl.CategoryNames, name) {
+				t.Errorf("%s: %q, want +@category or -@category", c.FullName(), change)
+			}
+		}
+	}
+}
