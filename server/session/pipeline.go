@@ -10,18 +10,18 @@ import (
 // clients send a whole pipeline again when its first reply is CLUSTERDOWN, so nothing of it may have been
 // applied in that case.
 type pipeline struct {
-	applied bool   // a part of it may have been applied
-	cut     bool   // more of it may follow the current batch
-	down    string // the error for everything that is left of it, which is not run
+	applied   bool   // a part of it may have been applied
+	continued bool   // more of it may follow the current batch
+	down      string // the error for everything that is left of it, which is not run
 }
 
-// errCut ends a connection whose pipeline was answered with CLUSTERDOWN before all of it was read, because
+// errPipelineAborted ends a connection whose pipeline was answered with CLUSTERDOWN before all of it was read, because
 // the rest must not run.
-var errCut = errors.New("no decision could be made, and the rest of the pipeline must not be run")
+var errPipelineAborted = errors.New("no decision could be made, and the rest of the pipeline must not be run")
 
 // begin is called before the first command of what has arrived together. That is a new pipeline, unless it
 // continues the last batch.
-func (p *pipeline) begin() { *p = pipeline{applied: p.applied && p.cut} }
+func (p *pipeline) begin() { *p = pipeline{applied: p.applied && p.continued} }
 
 // ranConn applies the rule of pipelines to a command that is not the store's. A command about the cluster may
 // have failed because there is no leader, or may have changed something.

@@ -92,13 +92,13 @@ func (e *overError) Error() string {
 // OverOutput distinguishes this error from others.
 func (e *overError) OverOutput() bool { return true }
 
-// lateError means that a command would take long and was not run. It counts the commands before it.
-type lateError int
+// wouldBlockError means that a command would take long and was not run. It counts the commands before it.
+type wouldBlockError int
 
-func (lateError) Error() string { return "a command would take long" }
+func (wouldBlockError) Error() string { return "a command would take long" }
 
 // Late distinguishes this error from others.
-func (e lateError) Late() (ran int) { return int(e) }
+func (e wouldBlockError) Late() (ran int) { return int(e) }
 
 // New makes the session of a new connection.
 func New(server *introspect.Server, info Info) *Session {
@@ -128,11 +128,12 @@ type work struct {
 	lines []string        // the errors of the refused commands, in order
 	next  int             // items before this one are decided
 	line  int             // lines before this one are in the replies
-	brief bool            // commands that would take long must give up
-	late  bool            // the command at next has given up
-	stale bool            // and that is for errStale
 	batch *ask.Batch
 	ctx   command.ConnCtx
+
+	nonBlocking    bool // an event loop runs the pipeline, so a command that would take long must give up
+	wouldBlock     bool // the command at next has given up
+	receiptExpired bool // the command at next must not run: see errReceiptExpired
 
 	began     int64  // when batch was passed to the store, in Ticks
 	submitted bool   // that was done by Submit, and the batch is not finished
@@ -171,7 +172,7 @@ func (w *work) free() {
 	clear(w.items)
 	clear(w.lines)
 	w.items, w.lines = w.items[:0], w.lines[:0]
-	w.next, w.line, w.fetched, w.late, w.stale = 0, 0, 0, false, false
+	w.next, w.line, w.fetched, w.wouldBlock, w.receiptExpired = 0, 0, 0, false, false
 	w.checkedFor, w.audits, w.checks, w.stays = nil, false, false, 0
 	w.load, w.loadsEnd = nil, 0
 	w.batch.Requests, w.batch.Out = nil, nil
@@ -243,7 +244,7 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 			s.port.Begin()
 		}
 	}
-	s.work.brief = !wait
+	s.work.nonBlocking = !wait
 	item := store.Request{Args: args, Cmd: refused}
 	if cmd != nil {
 		item.Cmd = cmd.Index()
@@ -282,17 +283,17 @@ func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end erro
 	// Taken off first, because after a panic in a command the memory is in an unknown state and must not be
 	// reused.
 	s.work = nil
-	s.pipe.cut = cut
+	s.pipe.continued = cut
 	out, end = s.run(w, out)
-	if end == nil && !w.late && w.next < len(w.items) {
+	if end == nil && !w.wouldBlock && w.next < len(w.items) {
 		s.work = w
 		return out, true, nil
 	}
-	if w.stale {
-		end = errStale
-	} else if w.late {
-		end = lateError(w.next)
-		s.pipe.cut = true
+	if w.receiptExpired {
+		end = errReceiptExpired
+	} else if w.wouldBlock {
+		end = wouldBlockError(w.next)
+		s.pipe.continued = true
 		w.free()
 		return out, false, end
 	}
@@ -354,14 +355,14 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 			}
 		case s.command(item.Cmd).Store():
 			s.prefetch(w)
-			n = s.batch(items, w.brief)
+			n = s.batch(items, w.nonBlocking)
 			out, n = s.runBatch(w, items[:n], out)
 		case s.server.Cluster != nil && s.is(item, "script|load"):
 			out = s.runLoads(w, items[:1], out)
 		default:
 			out = s.runConn(w, s.command(item.Cmd), item.Args, out)
 		}
-		if w.late {
+		if w.wouldBlock {
 			return out[:before], nil
 		}
 		w.next += n
@@ -377,8 +378,8 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 			return out, errQuit
 		}
 		if s.pipe.down != "" && w.next == len(w.items) {
-			if s.pipe.cut {
-				return out, errCut
+			if s.pipe.continued {
+				return out, errPipelineAborted
 			}
 			if s.server.Asker.Exclusion() != "" {
 				return out, errExcluded
@@ -414,7 +415,7 @@ func (s *Session) notInSidecar(item *store.Request) string {
 // batch prepares the store commands at the beginning of items and returns how many form one batch. The first
 // item is a store command. A slow command is a batch of its own, because its reply may be large and is
 // checked separately.
-func (s *Session) batch(items []store.Request, brief bool) int {
+func (s *Session) batch(items []store.Request, nonBlocking bool) int {
 	for n := range items {
 		if items[n].Cmd == refused {
 			return n
@@ -424,7 +425,7 @@ func (s *Session) batch(items []store.Request, brief bool) int {
 		if !cmd.Store() || (slow && n > 0) || cmd.Group == "transactions" {
 			return n
 		}
-		items[n].DB, items[n].Proto, items[n].Brief = s.conn.DB, s.conn.Proto, brief && cmd.GivesUp
+		items[n].DB, items[n].Proto, items[n].Brief = s.conn.DB, s.conn.Proto, nonBlocking && cmd.GivesUp
 		items[n].Caller = s.callerFor(cmd)
 		if cmd.Group == "scripts" && s.server.Cluster != nil {
 			s.server.Scripts.WithText(&items[n])
@@ -443,8 +444,8 @@ func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byt
 		audited = s.auditLines(requests)
 	}
 	start := introspect.Ticks()
-	if s.stale(requests, start) {
-		w.late, w.stale = true, true
+	if s.receiptMayHaveExpired(requests, start) {
+		w.wouldBlock, w.receiptExpired = true, true
 		return out, 0
 	}
 	s.beginBatch(w, requests, out, start)
@@ -474,7 +475,7 @@ func (s *Session) beginBatch(w *work, requests []store.Request, out []byte, now 
 	b := w.batch
 	b.Requests, b.Out, b.Applied, b.OwnShard = requests, out, s.pipe.applied, s.port != nil
 	b.Fallback = s.conn.Fallback
-	b.Unrelated, b.Continued = s.conn.Name == upstream.ClientName, s.pipe.cut || w.next+len(requests) < len(w.items)
+	b.Unrelated, b.Continued = s.conn.Name == upstream.ClientName, s.pipe.continued || w.next+len(requests) < len(w.items)
 	b.Atomic = len(requests) == 1 && s.command(requests[0].Cmd).Flags&command.Atomic != 0
 	w.began = now
 	s.client.Begin(requests[len(requests)-1].Cmd, now)
@@ -486,8 +487,8 @@ func (s *Session) endBatch(w *work, outcome store.Outcome, audited []audit.Line,
 	if outcome == store.NotApplied {
 		s.pipe.down = command.ErrDown(b.Why)
 	}
-	w.late = len(b.Requests) == 0
-	if w.late {
+	w.wouldBlock = len(b.Requests) == 0
+	if w.wouldBlock {
 		return b.Out, 0
 	}
 	s.pipe.applied = b.Applied

@@ -10,13 +10,13 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// errStale ends a connection without running the rest of its pipeline. A client that still waits sends its checks again,
-// which their IDs allow. No reply would be safe: CLUSTERDOWN lets a failure mode answer for a cluster that is well.
-var errStale = errors.New("the process was paused for longer than a check's receipt lives")
+// errReceiptExpired ends a connection without running the rest of its pipeline. A client that still waits sends its checks
+// again, which their IDs allow. No reply would be safe: CLUSTERDOWN lets a failure mode answer for a healthy cluster.
+var errReceiptExpired = errors.New("the process was paused for longer than a check's receipt lives")
 
-// stale reports whether a check with an ID may have waited in the socket while its client had it decided by another
-// node, and until that receipt expired. It would then count twice. now is in Ticks.
-func (s *Session) stale(requests []store.Request, now int64) bool {
+// receiptMayHaveExpired reports whether a check with an ID may have waited in the socket while its client had it
+// decided by another node, and until that receipt expired. It would then count twice. now is in Ticks.
+func (s *Session) receiptMayHaveExpired(requests []store.Request, now int64) bool {
 	age := s.server.Pauses.Age(s.accepted, now)
 	return age > 0 && slices.ContainsFunc(requests, func(r store.Request) bool {
 		cmd := s.command(r.Cmd)

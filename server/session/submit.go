@@ -26,11 +26,11 @@ func (s *Session) Submit(cut bool, answered func()) bool {
 		return false
 	}
 	start := introspect.Ticks()
-	if s.stale(w.items, start) {
+	if s.receiptMayHaveExpired(w.items, start) {
 		return false
 	}
 	s.work = nil // as in Flush, in case of a panic
-	s.pipe.cut = cut
+	s.pipe.continued = cut
 	s.batch(w.items, false)
 	s.beginBatch(w, w.items, w.replies[:0], start)
 	s.server.Asker.Submit(w.batch, w.checks, answered)

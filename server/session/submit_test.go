@@ -23,17 +23,17 @@ func queueFor(s *Session) {
 }
 
 // submit is send as an event loop does it.
-func submit(s *Session, cut bool, lines ...string) (reply string, end, submitted, concluded bool) {
+func submit(s *Session, continued bool, lines ...string) (reply string, end, submitted, concluded bool) {
 	for _, line := range lines {
 		s.Command(words(line), true)
 	}
 	answered := make(chan struct{})
-	submitted = s.Submit(cut, func() { close(answered) })
+	submitted = s.Submit(continued, func() { close(answered) })
 	if submitted {
 		<-answered
 		concluded = s.Concluded()
 	}
-	out, _, why := s.Flush([]byte("before"), cut)
+	out, _, why := s.Flush([]byte("before"), continued)
 	return string(out), why != nil, submitted, concluded
 }
 
@@ -58,12 +58,12 @@ func compareSubmittedReplies(t *testing.T, seeds, minSubmits int) {
 		queues, queuesStore, _ := fated(t, mode, fates...)
 		queueFor(queues)
 		for range 8 {
-			lines, cut := make([]string, 1+random.IntN(3)), random.IntN(4) == 0
+			lines, continued := make([]string, 1+random.IntN(3)), random.IntN(4) == 0
 			for i := range lines {
 				lines[i] = commands[random.IntN(len(commands))]
 			}
-			want, wantEnd, _, _ := submit(waits, cut, lines...)
-			got, end, submitted, _ := submit(queues, cut, lines...)
+			want, wantEnd, _, _ := submit(waits, continued, lines...)
+			got, end, submitted, _ := submit(queues, continued, lines...)
 			got, want = unixTime.ReplaceAllString(got, "T"), unixTime.ReplaceAllString(want, "T")
 			if got != want || end != wantEnd || queuesStore.ran != waitsStore.ran {
 				t.Fatalf("seed %d, %q: got %q (end %v, %d run), want %q (end %v, %d run)", seed, lines, got, end, queuesStore.ran, want, wantEnd, waitsStore.ran)

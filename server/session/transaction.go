@@ -56,8 +56,8 @@ type watched struct {
 	key, mark []byte
 }
 
-// brief reports whether EXEC takes no longer than a few commands.
-func (t *transaction) brief(s *Session) bool {
+// isImmediate reports whether EXEC takes no longer than a few commands.
+func (t *transaction) isImmediate(s *Session) bool {
 	return len(t.queue) <= 32 && !slices.ContainsFunc(t.queue, func(r store.Request) bool { return !immediate(s.command(r.Cmd)) })
 }
 
@@ -166,8 +166,8 @@ func (s *Session) watch(w *work, item *store.Request, out []byte) []byte {
 
 // exec runs the queue: first the commands on the connection, then those on keys, which the store runs as one.
 func (s *Session) exec(w *work, item *store.Request, out []byte) []byte {
-	w.late = w.brief && !s.tx.brief(s)
-	if w.late {
+	w.wouldBlock = w.nonBlocking && !s.tx.isImmediate(s)
+	if w.wouldBlock {
 		return out
 	}
 	t, db, before := s.tx, s.conn.DB, len(out)

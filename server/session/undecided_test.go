@@ -88,11 +88,11 @@ func TestWhatIsNotDecidedIsAnsweredSoThatItCanBeRetried(t *testing.T) {
 // TestAPipelineThatWasCutIsNotRunOn closes the connection: what follows belongs to
 // what was answered with CLUSTERDOWN.
 func TestAPipelineThatWasCutIsNotRunOn(t *testing.T) {
-	part := func(s *Session, cut bool, lines ...string) (string, bool) {
+	part := func(s *Session, continued bool, lines ...string) (string, bool) {
 		for _, line := range lines {
 			s.Command(words(line), true)
 		}
-		out, _, end := s.Flush(nil, cut)
+		out, _, end := s.Flush(nil, continued)
 		return string(out), end != nil
 	}
 	s, _, _ := fated(t, policy.FailError, store.NotApplied)

@@ -57,9 +57,9 @@ type conn struct {
 
 // collected describes commands that the session has got.
 type collected struct {
-	count int
-	cut   bool  // see Session.Flush
-	fault error // what follows them is no command
+	count     int
+	continued bool  // more of the pipeline may follow: the argument cut of Session.Flush
+	fault     error // what follows them is no command
 }
 
 // serve is the goroutine of the connection. It starts a new one, or takes it over from an event loop.
@@ -200,7 +200,7 @@ func (c *conn) finishCollected() (end bool) {
 	c.collected = collected{}
 	c.s.flushing.Add(1)
 	defer c.s.flushing.Add(-1)
-	if left.count > 0 && !c.decide(left.cut) {
+	if left.count > 0 && !c.decide(left.continued) {
 		return true
 	}
 	if left.fault != nil {
@@ -238,16 +238,16 @@ func (c *conn) batch() (more, ok bool, fault error) {
 	}
 	c.r += used
 	// If the buffer is full, there may be more. And a client never sends a part of a command alone.
-	cut := c.r < c.w || c.w == len(c.buf)
+	continued := c.r < c.w || c.w == len(c.buf)
 	c.commands.Add(uint64(count))
-	return next == others, count == 0 || c.decide(cut), fault
+	return next == others, count == 0 || c.decide(continued), fault
 }
 
 // decide flushes the commands that the session has got, and writes the replies whenever there are enough.
 // It returns false if the connection must be closed.
-func (c *conn) decide(cut bool) bool {
+func (c *conn) decide(continued bool) bool {
 	for {
-		out, more, end := c.sess.Flush(c.out, cut)
+		out, more, end := c.sess.Flush(c.out, continued)
 		c.out = out
 		if end != nil {
 			c.ended(end)

@@ -189,10 +189,10 @@ func (l *loop) serveInput(c *conn, in []byte) {
 				var end error
 				c.out, more, end = c.sess.Flush(c.out, n != nothing || len(in) > 0)
 				if end != nil {
-					var late interface{ Late() int }
-					if errors.As(end, &late) {
-						c.commands.Add(uint64(late.Late() - count))
-						l.release(c, c.inputFrom(batch, late.Late()), l.takeBack(c, start), false)
+					var wouldBlock interface{ Late() int }
+					if errors.As(end, &wouldBlock) {
+						c.commands.Add(uint64(wouldBlock.Late() - count))
+						l.release(c, c.inputFrom(batch, wouldBlock.Late()), l.takeBack(c, start), false)
 						return
 					}
 					c.ended(end)

@@ -137,8 +137,8 @@ func (l *loop) submitBatch(s *slot) {
 		l.batches.recycle(s)
 		return
 	}
-	c.collected = collected{count: count, cut: used < len(s.in), fault: fault}
-	submitted := next == nothing && c.sess.(Submitter).Submit(c.collected.cut, s.answered)
+	c.collected = collected{count: count, continued: used < len(s.in), fault: fault}
+	submitted := next == nothing && c.sess.(Submitter).Submit(c.collected.continued, s.answered)
 	if !submitted {
 		l.release(c, nil, nil, false)
 	}
@@ -167,7 +167,7 @@ func (l *loop) finishBatch(s *slot) {
 		return
 	}
 	// The session stops at resp.FlushBytes only between batches, so the replies to other connections do no harm.
-	out, _, end := c.sess.Flush(l.out, c.collected.cut)
+	out, _, end := c.sess.Flush(l.out, c.collected.continued)
 	c.collected = collected{}
 	l.detachSlot(c)
 	l.batches.recycle(s)
