@@ -95,8 +95,16 @@ func (s *Session) recheck(rights *acl.User, q *store.Request) []byte {
 
 // callerFor returns the caller if the command needs it while it runs, or else nil.
 func (s *Session) callerFor(cmd *command.Command) *store.Caller {
+	if s.access.rights == nil && cmd.Group != "scripts" {
+		return nil
+	}
+	return s.callerForSlowPath(cmd)
+}
+
+// callerForSlowPath is callerFor for a script or a restricted user. It is separate so that callerFor is inlined.
+func (s *Session) callerForSlowPath(cmd *command.Command) *store.Caller {
 	a := &s.access
-	if cmd.Group != "scripts" && (a.rights == nil || !a.rights.NeededBy(cmd)) {
+	if cmd.Group != "scripts" && !a.rights.NeededBy(cmd) {
 		return nil
 	}
 	if a.caller == nil {

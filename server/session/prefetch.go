@@ -4,9 +4,10 @@ import "github.com/stint-dev/stint/engine"
 
 // prefetch loads the first keys of the next scripts into the processor's cache. On a single node each script is
 // a batch of its own, so the store cannot overlap their cache misses as it does for plain commands.
+// The item at w.next is a script.
 func (s *Session) prefetch(w *work) {
 	ks, cmd := s.server.Asker.State, w.items[w.next].Cmd
-	if w.next < w.fetched || s.command(cmd).Group != "scripts" || s.server.Cluster != nil || ks == nil {
+	if w.next < w.fetched || s.server.Cluster != nil || ks == nil {
 		return
 	}
 	var keys [engine.MaxAhead][]byte

@@ -7,6 +7,9 @@
 // become one store.Batch. Commands about the connection run between the batches. Replies keep the order of
 // the commands.
 //
+// A command such as THROTTLE is queued by Command. Flush then calls run, which loops over runNext. That asks admit
+// whether the command may run, and passes it to the store with runBatch.
+//
 // A batch ends after store.ReplyBytes of replies, which bounds what a small request can make the server buffer. Slow
 // commands and those with large replies run alone.
 package session
@@ -164,6 +167,9 @@ const maxKept = 2048
 
 var works = sync.Pool{New: func() any { return &work{batch: ask.NewBatch()} }}
 
+// interrupted reports whether the pipeline stops before the command at next.
+func (w *work) interrupted() bool { return w.wouldBlock || w.receiptExpired }
+
 // free returns the memory to the pool, without anything that belongs to a client.
 func (w *work) free() {
 	if cap(w.items) > maxKept {
@@ -172,7 +178,9 @@ func (w *work) free() {
 	clear(w.items)
 	clear(w.lines)
 	w.items, w.lines = w.items[:0], w.lines[:0]
-	w.next, w.line, w.fetched, w.wouldBlock, w.receiptExpired = 0, 0, 0, false, false
+	w.next, w.line, w.fetched = 0, 0, 0
+	w.wouldBlock = false
+	w.receiptExpired = false
 	w.checkedFor, w.audits, w.checks, w.stays = nil, false, false, 0
 	w.load, w.loadsEnd = nil, 0
 	w.batch.Requests, w.batch.Out = nil, nil
@@ -285,7 +293,7 @@ func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end erro
 	s.work = nil
 	s.pipe.continued = cut
 	out, end = s.run(w, out)
-	if end == nil && !w.wouldBlock && w.next < len(w.items) {
+	if end == nil && !w.interrupted() && w.next < len(w.items) {
 		s.work = w
 		return out, true, nil
 	}
@@ -312,84 +320,141 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 	first := w.next
 	defer func() { s.server.AddCommands(w.next - first) }()
 	for w.next < len(w.items) {
-		item, before, n := &w.items[w.next], len(out), 1
-		items, denial := s.permitted(w)
-		moved := ""
-		if s.port != nil && denial == nil {
-			items, moved = s.redirect(w, items)
+		before := len(out)
+		var n int
+		var err error
+		out, n, err = s.runNext(w, out)
+		if err != nil {
+			return out, err
 		}
-		switch {
-		case w.submitted:
-			out, n = s.awaitSubmitted(w, out)
-		case s.pipe.down != "" && !s.is(item, "quit"):
-			// Some clients send a pipeline again after such a first reply, so nothing of it may run.
-			out = appendError(out, s.pipe.down)
-			if item.Cmd == refused {
-				w.line++
-			}
-		case item.Cmd == refused:
-			out = s.refuse(item, w.lines[w.line], out)
-			w.line++
-		case !s.conn.Authenticated && s.command(item.Cmd).Flags&command.NoAuth == 0:
-			out = appendError(out, command.ErrNoAuth)
-			s.refused(item, command.ErrNoAuth)
-		case denial != nil:
-			out = s.deny(item, denial, out)
-		case s.server.Sidecar != nil && s.notInSidecar(item) != "":
-			out = s.refuse(item, s.notInSidecar(item), out)
-		case s.conn.Inbox != nil && s.conn.Proto == resp.RESP2 && s.conn.Inbox.Count() > 0 && !whileListening(s.command(item.Cmd)):
-			out = appendError(out, "ERR Can't execute '"+s.command(item.Cmd).FullName()+"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
-		case moved != "":
-			out = s.replyMoved(item, moved, out)
-		case s.server.Cluster != nil && s.planShared(w, items):
-			var err error
-			if out, err = s.runShared(w, out); err != nil {
-				return out, err
-			}
-			before, n = len(out), 0 // it has checked the replies and counted the commands
-		case s.tx != nil && s.tx.open, s.command(item.Cmd).Group == "transactions":
-			var done bool
-			out, done = s.transact(w, item, out)
-			if !done {
-				out = s.runConn(w, s.command(item.Cmd), item.Args, out)
-			}
-		case s.command(item.Cmd).Store():
-			s.prefetch(w)
-			n = s.batch(items, w.nonBlocking)
-			out, n = s.runBatch(w, items[:n], out)
-		case s.server.Cluster != nil && s.is(item, "script|load"):
-			out = s.runLoads(w, items[:1], out)
-		default:
-			out = s.runConn(w, s.command(item.Cmd), item.Args, out)
-		}
-		if w.wouldBlock {
+		if w.interrupted() {
 			return out[:before], nil
 		}
 		w.next += n
-		// A batch ends at ReplyBytes, so only its last reply can be larger.
-		if size := len(out) - before; s.maxOutput > 0 && ((n == 1 && size > s.maxOutput) || size > s.maxOutput+store.ReplyBytes) {
-			item, name := &w.items[w.next-1], "a command that was refused"
-			if item.Cmd != refused {
-				name = s.command(item.Cmd).FullName()
-			}
-			return out[:before], &overError{name, size, s.maxOutput}
+		if size := len(out) - before; s.exceedsMaxOutput(size, n) {
+			return out[:before], s.newOverError(&w.items[w.next-1], size)
 		}
 		if s.conn.Closing {
 			return out, errQuit
 		}
 		if s.pipe.down != "" && w.next == len(w.items) {
-			if s.pipe.continued {
-				return out, errPipelineAborted
-			}
-			if s.server.Asker.Exclusion() != "" {
-				return out, errExcluded
-			}
+			return out, s.closeReasonInOutage()
 		}
 		if len(out) >= resp.FlushBytes {
 			break
 		}
 	}
 	return out, nil
+}
+
+// runNext runs the command at w.next, with those that share its batch. The caller advances w.next by n.
+func (s *Session) runNext(w *work, out []byte) (replies []byte, n int, err error) {
+	if w.submitted {
+		out, n = s.awaitSubmitted(w, out)
+		return out, n, nil
+	}
+	items, out := s.admit(w, out)
+	if len(items) == 0 {
+		return out, 1, nil
+	}
+	if s.server.Cluster != nil && s.planShared(w, items) {
+		out, err = s.runShared(w, out)
+		return out, 0, err // runShared advances w.next, and checks the size of each reply
+	}
+	cmd := s.command(items[0].Cmd)
+	transactional := (s.tx != nil && s.tx.open) || cmd.Group == "transactions"
+	if transactional || !cmd.Store() {
+		return s.runUnbatched(w, transactional, out), 1, nil
+	}
+	if cmd.Group == "scripts" {
+		s.prefetch(w)
+	}
+	n = s.batch(items, w.nonBlocking)
+	out, n = s.runBatch(w, items[:n], out)
+	return out, n, nil
+}
+
+// admit returns the items from w.next on that the user may run on this node. If the first item is rejected, admit
+// returns none and appends the error to out. The order of the cases decides which error a client gets.
+func (s *Session) admit(w *work, out []byte) (items []store.Request, replies []byte) {
+	items = w.items[w.next:]
+	item := &items[0]
+	var denial *acl.Denial
+	if s.access.rights != nil {
+		items, denial = s.permitted(w)
+	}
+	moved := ""
+	if s.port != nil && denial == nil {
+		items, moved = s.redirect(w, items)
+	}
+	switch {
+	case s.pipe.down != "" && !s.is(item, "quit"):
+		// Some clients send a pipeline again after such a first reply, so nothing of it may run.
+		out = appendError(out, s.pipe.down)
+		if item.Cmd == refused {
+			w.line++
+		}
+	case item.Cmd == refused:
+		out = s.refuse(item, w.lines[w.line], out)
+		w.line++
+	case !s.conn.Authenticated && s.command(item.Cmd).Flags&command.NoAuth == 0:
+		out = appendError(out, command.ErrNoAuth)
+		s.refused(item, command.ErrNoAuth)
+	case denial != nil:
+		out = s.deny(item, denial, out)
+	case s.server.Sidecar != nil && s.notInSidecar(item) != "":
+		out = s.refuse(item, s.notInSidecar(item), out)
+	case s.conn.Inbox != nil && s.conn.Proto == resp.RESP2 && s.conn.Inbox.Count() > 0 && !whileListening(s.command(item.Cmd)):
+		out = appendError(out, "ERR Can't execute '"+s.command(item.Cmd).FullName()+"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
+	case moved != "":
+		out = s.replyMoved(item, moved, out)
+	default:
+		return items, out
+	}
+	return nil, out
+}
+
+// runUnbatched runs the command at w.next, which is a part of a transaction or a connection command.
+func (s *Session) runUnbatched(w *work, transactional bool, out []byte) []byte {
+	item := &w.items[w.next]
+	switch {
+	case transactional:
+		if replies, done := s.transact(w, item, out); done {
+			return replies
+		}
+	case s.server.Cluster != nil && s.is(item, "script|load"):
+		return s.runLoads(w, w.items[w.next:w.next+1], out)
+	}
+	return s.runConn(w, s.command(item.Cmd), item.Args, out)
+}
+
+// exceedsMaxOutput reports whether the last of n replies, which have size bytes in all, is too large to be sent.
+// A batch ends at store.ReplyBytes, so only its last reply can be larger.
+func (s *Session) exceedsMaxOutput(size, n int) bool {
+	if s.maxOutput <= 0 || size <= s.maxOutput || n == 0 {
+		return false
+	}
+	return n == 1 || size > s.maxOutput+store.ReplyBytes
+}
+
+// newOverError returns the error for a reply to item that has size bytes.
+func (s *Session) newOverError(item *store.Request, size int) error {
+	name := "a command that was refused"
+	if item.Cmd != refused {
+		name = s.command(item.Cmd).FullName()
+	}
+	return &overError{name, size, s.maxOutput}
+}
+
+// closeReasonInOutage returns why the connection must close after its pipeline has got CLUSTERDOWN, or nil.
+func (s *Session) closeReasonInOutage() error {
+	switch {
+	case s.pipe.continued:
+		return errPipelineAborted
+	case s.server.Asker.Exclusion() != "":
+		return errExcluded
+	}
+	return nil
 }
 
 // refuse replies an error to a command that is not run, which breaks a transaction.
@@ -445,7 +510,7 @@ func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byt
 	}
 	start := introspect.Ticks()
 	if s.receiptMayHaveExpired(requests, start) {
-		w.wouldBlock, w.receiptExpired = true, true
+		w.receiptExpired = true
 		return out, 0
 	}
 	s.beginBatch(w, requests, out, start)
