@@ -50,6 +50,8 @@ func TestErrorsNameTheLineAndNoSecret(t *testing.T) {
 		"# only a comment\n":                "1: there are no users",
 		"user a on\n\nuser a off":           `3: user "a" is already defined on line 1`,
 		"user a\r\n>s3cret":                 `2: want "user"`,
+		"usr a on >s3cret":                  `1: want "user"`,
+		"user":                              `1: want "user"`,
 		"user >s3cret on":                   "1: want a name",
 		"user a on s3cret":                  "1: word 4: unknown rule",
 		"user a >my -S3cret!":               "1: word 4: stint has no such command",
@@ -123,6 +125,11 @@ func TestCheck(t *testing.T) {
 			"LIMIT api@pro a": "", "CHECK api@pro a 1 api@ b 1": "", "BORROW api@pro a id 1": "", "LIMIT quota@pro a": "key quota:a",
 			"LIMIT quota@:api a": "key quota:a", "GRANT api a 5 ID x": "command grant",
 		},
+		"~api:* ~own:* %R~seen:* +borrow": {
+			"BORROW api a id 1 COUNTER own:a": "", "BORROW api a id 1 COUNTER other:a": "key other:a", "BORROW api a id 1 COUNTER seen:a": "key seen:a",
+			"BORROW api a id 1 USED 1": "", "BORROW api a id 1 USED 1 counter other:a": "key other:a", "BORROW api a id 1 COUNTER": "",
+			"BORROW api a id 1 COUNTER own:a COUNTER other:a": "key other:a", "BORROW other a id 1 COUNTER own:a": "key other:a",
+		},
 		"~* +@all -@dangerous": {"GRANT quota a 5 ID x": "command grant"},
 		"~* +@write -@admin":   {"GRANT quota a 5 ID x": "command grant"},
 		"~quota:* %R~api:* +@connection -@admin +grant +usage": {
@@ -158,6 +165,19 @@ func TestCheck(t *testing.T) {
 			if got != want {
 				t.Errorf("%s: %s: %q, want %q", rules, call, got, want)
 			}
+		}
+	}
+}
+
+func TestADenialNamesACommandButNoKeyOrChannel(t *testing.T) {
+	for reason, want := range map[acl.Reason]string{
+		acl.NoCommand: "User app has no permissions to run the 'get' command",
+		acl.NoKey:     "No permissions to access a key",
+		acl.NoChannel: "No permissions to access a channel",
+	} {
+		denial := acl.Denial{Reason: reason, Object: "get", User: "app"}
+		if got := denial.Text(); got != want {
+			t.Errorf("%q, want %q", got, want)
 		}
 	}
 }
@@ -198,6 +218,14 @@ func TestLogin(t *testing.T) {
 	us.Password.(*introspect.Password).Set([]byte("root"))
 	if login(us, "default", "root", "") != nil || login(us, "default", "one", "") == nil || login(us, "", "root", "") == nil {
 		t.Error("requirepass does not govern the default user")
+	}
+}
+
+func TestTheServerIsOpenOnlyIfTheDefaultUserIsOnWithoutAPassword(t *testing.T) {
+	for rules, want := range map[string]bool{"on nopass": true, "off nopass": false, "on >secret": false, "on": false} {
+		if got := usersOf(t, "user default "+rules).Open(); got != want {
+			t.Errorf("%s: open is %v, want %v", rules, got, want)
+		}
 	}
 }
 

@@ -48,3 +48,19 @@ func TestRowsNameCategoriesThatExist(t *testing.T) {
 		}
 	}
 }
+
+func TestCategoriesFollowFromTheRow(t *testing.T) {
+	for name, want := range map[string]string{
+		"throttle":    "@limiter @write @fast",
+		"keys":        "@keyspace @read @slow @dangerous",
+		"set":         "@string @write @slow",
+		"save":        "@admin @dangerous @slow",
+		"client":      "@slow",
+		"client|id":   "@connection @slow",
+		"pubsub|help": "@slow",
+	} {
+		if got := strings.Join(acl.Categories(table.Named([]byte(name))), " "); got != want {
+			t.Errorf("%s is in %s, want %s", name, got, want)
+		}
+	}
+}
