@@ -7,7 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// A cluster's Nodes waits for the log entry that is being applied, and that waits for shards.
+// A cluster's Nodes waits for the log entry that is being applied, and that waits for stripes.
 func TestNoShardIsLockedWhileNodesAreCounted(t *testing.T) {
 	n := newNode(t, policy.FailLocal, "POLICY SET api 30 30/m", "OVERRIDE SET api bob OPEN")
 	n.Nodes = func() int {

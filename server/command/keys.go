@@ -113,7 +113,7 @@ func (c *Ctx) Keys(args [][]byte) bool {
 	return true
 }
 
-// breatheEvery is how many keys a command handles under one lock, if they are in one shard. The same key a
+// breatheEvery is how many keys a command handles under one lock, if they are in one stripe. The same key a
 // million times must not block its neighbours.
 const breatheEvery = 128
 

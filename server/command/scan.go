@@ -150,7 +150,7 @@ func randomSeen(c *Ctx) (chosen []byte) {
 	return chosen
 }
 
-// scanFound collects the keys of one step after another. During a step the lock of a shard is held and others
+// scanFound collects the keys of one step after another. During a step the lock of a stripe is held and others
 // wait. So keys are only copied then, and compared after it.
 type scanFound struct {
 	pattern []byte // nil: every key matches

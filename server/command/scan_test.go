@@ -14,7 +14,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// scanner runs store commands on a keyspace of one shard, so that all keys are
+// scanner runs store commands on a keyspace of one stripe, so that all keys are
 // under one lock.
 type scanner struct {
 	t    *testing.T
@@ -121,7 +121,7 @@ func TestScanFindsEveryKeyOnceWhateverThePattern(t *testing.T) {
 // worst is a pattern that a comparison with a key of many a costs the most.
 var worst = "*" + strings.Repeat("a", 2000) + "b"
 
-// Whoever waits for a shard must not wait for comparisons of a pattern that
+// Whoever waits for a stripe must not wait for comparisons of a pattern that
 // somebody else chose. While a step holds the lock keys are only copied.
 func TestScanComparesWithoutTheLock(t *testing.T) {
 	s := newScanner(t)

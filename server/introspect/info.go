@@ -62,7 +62,7 @@ type infoWriter struct {
 	clusterPort bool
 }
 
-// keyspace counts the keyspace once for all sections, because that reads every shard.
+// keyspace counts the keyspace once for all sections, because that reads every stripe.
 func (w *infoWriter) keyspace(s *Server) engine.Stats {
 	if w.stats == nil {
 		stats := s.Keyspace()

@@ -43,7 +43,7 @@ func (s *Store) Run(b *store.Batch) bool {
 	s.ks.BeginInto(tx, s.clock.Now())
 	done := false
 	defer func() {
-		// A command that panics ends only its connection: the lock of its shard is released, and the
+		// A command that panics ends only its connection: the lock of its stripe is released, and the
 		// transaction is not reused.
 		tx.End()
 		if done {

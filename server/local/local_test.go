@@ -111,7 +111,7 @@ func (p *panicker) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 }
 
 // TestAPanicLeavesNoLock fails when a fault in one connection's command stops everybody whose
-// keys are in the same shard, or when an Atomic batch with such a command has done anything.
+// keys are in the same stripe, or when an Atomic batch with such a command has done anything.
 func TestAPanicLeavesNoLock(t *testing.T) {
 	ks, err := engine.New(engine.Options{Shards: 1})
 	if err != nil {
