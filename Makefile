@@ -77,12 +77,17 @@ TOOLEXEC := -toolexec "'$(CURDIR)/.ci/toolexec'"
 
 # The simulated nodes would sync their files some 40,000 times. That takes minutes where there is no /dev/shm, above all on macOS,
 # where each sync flushes the drive's cache. The flag is not in GOFLAGS, so the servers that tests build still sync, as does make race.
-SKIP_SYNCS := -ldflags '-X github.com/stint-dev/stint/persist/internal/durable.skipSyncs=yes'
+SKIP_SYNCS := -X github.com/stint-dev/stint/persist/internal/durable.skipSyncs=yes
+
+# The engine panics if a write does not go to the record that was found last.
+CHECK_CURSOR := -X github.com/stint-dev/stint/engine.checkCursor=yes
+
+TEST_LDFLAGS := -ldflags '$(SKIP_SYNCS) $(CHECK_CURSOR)'
 
 # make lint runs vet. One package more than there are cores uses the time in which another waits.
 # Tests have small heaps, so Go's default GOGC would spend a fifth of their time on garbage collection.
 test: ## Run the tests without a build tag; Go alone, about 3 minutes on 2 cores after make build
-	GOGC=400 go test -vet=off $(TOOLEXEC) $(SKIP_SYNCS) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
+	GOGC=400 go test -vet=off $(TOOLEXEC) $(TEST_LDFLAGS) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 300s $(TESTFLAGS) ./...
 	@echo "All tests have passed."
 
 test-integration: ## Run the tests tagged integration: real processes, cluster scenarios, full sizes; needs redis-server, strace and git
@@ -111,7 +116,7 @@ replay = overlay=$$(mktemp -d); trap 'rm -rf "$$overlay"' EXIT; \
 	fi; \
 	go run ./cmd/stint/e2e/internal/overlay "$$(go env GOROOT)" "$$overlay"; \
 	SEED='$(SEED)' SEEDS='$(SEEDS)' TEST='$(TEST)' ORDER='$(ORDER)' BUG='$(BUG)' TRACE='$(TRACE)' ROOT='$(CURDIR)' \
-	go test -vet=off $(TOOLEXEC) $(SKIP_SYNCS) -overlay "$$overlay/overlay.json" -tags replay,stintbugs -count 1 -timeout 0 \
+	go test -vet=off $(TOOLEXEC) $(TEST_LDFLAGS) -overlay "$$overlay/overlay.json" -tags replay,stintbugs -count 1 -timeout 0 \
 	  -run '^($(1))$$' $(if $(SEED),-v) $(TESTFLAGS) ./cmd/stint/e2e/sim
 
 sim: ## Replay one seed of the simulation exactly: SEED=1234, and TEST=TestInvoices or TestElections for those tests; without SEED, run SEEDS (2000)

@@ -6,7 +6,7 @@ import "fmt"
 // lookup between the read and the write, such as of the key's grants, would send the write to the wrong record.
 
 // checkCursor, unless empty, makes such a write panic, at the cost of a second hash of the key. The tests of this package set
-// it, and the Makefile passes it to the linker for all other tests and the simulation.
+// it, and make test and make sim have the linker set it for other packages, including the simulation.
 var checkCursor string
 
 // assertCursorAt precedes each write. foundHash is the hash of the key that the backing has found last.

@@ -3,6 +3,8 @@ package engine
 import (
 	"flag"
 	"fmt"
+	"os"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -15,6 +17,15 @@ func TestMain(m *testing.M) {
 		checkCursor = "yes"
 	}
 	m.Run()
+}
+
+// The linker silently ignores -X for a symbol that does not exist.
+func TestTheMakefileNamesCheckCursor(t *testing.T) {
+	want := "-X " + reflect.TypeFor[Tx]().PkgPath() + ".checkCursor=yes"
+	text, err := os.ReadFile("../Makefile")
+	if !strings.Contains(string(text), want) {
+		t.Errorf("the Makefile lacks %q; error: %v", want, err)
+	}
 }
 
 func TestAWriteAfterAnotherLookupPanics(t *testing.T) {
