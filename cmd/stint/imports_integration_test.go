@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"os/exec"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -107,6 +109,61 @@ func TestImportsPointOneWay(t *testing.T) {
 				t.Errorf("%s imports %s: %s may import %s only", p.ImportPath, imported, from, strings.Join(to, ", "))
 			}
 		}
+	}
+}
+
+// borders lists the packages of this module that an internal package may import. A name without a slash is a sibling.
+// None may import its parent, so each can be read without Group, State, Client or Tx.
+var borders = map[string]string{
+	"engine/internal/view":      "engine/limit",
+	"server/internal/limitview": "engine/limit",
+
+	"persist/internal/boltfile": "",
+	"persist/internal/codec":    "",
+	"persist/internal/durable":  "",
+	"persist/internal/journal":  "",
+	"persist/internal/fileerr":  "boltfile",
+	"persist/internal/boltdb":   "boltfile fileerr",
+	"persist/internal/datadir":  "durable fileerr",
+	"persist/internal/disktest": "codec durable fileerr",
+	"persist/internal/raftlog":  "boltdb boltfile codec datadir durable fileerr",
+	"persist/internal/snapshot": "boltdb boltfile codec datadir durable fileerr",
+
+	"cluster/internal/port":       "",
+	"cluster/internal/seeded":     "",
+	"cluster/internal/rpc":        "engine/store",
+	"cluster/internal/identity":   "state",
+	"cluster/internal/peer":       "port rpc state",
+	"cluster/internal/failover":   "peer port rpc",
+	"cluster/internal/splitbrain": "peer port state",
+	"cluster/internal/recovery":   "failover identity peer port rpc",
+
+	"client/internal/reply": "engine/policy engine/store",
+	"client/internal/conn":  "reply",
+}
+
+func TestInternalPackagesKeepTheirBorders(t *testing.T) {
+	unseen := maps.Clone(borders)
+	for _, p := range listPackages(t, "./...") {
+		name := strings.TrimPrefix(p.ImportPath, module+"/")
+		if slices.Contains(p.Imports, module+"/persist/internal/disktest") {
+			t.Errorf("%s imports disktest outside of its tests", name)
+		}
+		border, hasBorder := borders[name]
+		if !hasBorder {
+			continue
+		}
+		delete(unseen, name)
+		for _, imported := range p.Imports {
+			ours, isOurs := strings.CutPrefix(imported, module+"/")
+			short := strings.TrimPrefix(ours, path.Dir(name)+"/")
+			if isOurs && !slices.Contains(strings.Fields(border), short) {
+				t.Errorf("%s imports %s, but may import only [%s]", name, ours, border)
+			}
+		}
+	}
+	for name := range unseen {
+		t.Errorf("%s has a border, but does not exist", name)
 	}
 }
 
