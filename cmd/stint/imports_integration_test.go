@@ -117,6 +117,7 @@ func TestImportsPointOneWay(t *testing.T) {
 var borders = map[string]string{
 	"engine/internal/view":      "engine/limit",
 	"server/internal/limitview": "engine/limit",
+	"server/internal/traits":    "",
 
 	"persist/internal/boltfile": "",
 	"persist/internal/codec":    "",

@@ -24,6 +24,28 @@ func TestJourneysLeadThroughTheCode(t *testing.T) {
 	}
 }
 
+func TestThePackageMapMatchesTheTree(t *testing.T) {
+	page := readRoot(t, "docs/internals/architecture.md")
+	for _, layer := range []string{"engine", "server", "cluster", "persist", "client"} {
+		_, section, _ := strings.Cut(page, "\n### "+layer+"\n")
+		section, _, _ = strings.Cut(section, "\n#")
+		packages, err := os.ReadDir(filepath.Join(root, layer, "internal"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, p := range packages {
+			if p.IsDir() && !strings.Contains(section, "`"+p.Name()+"`") {
+				t.Errorf("the package map omits %s/internal/%s", layer, p.Name())
+			}
+		}
+		for _, prefix := range regexp.MustCompile("`([a-z]+\\*)`").FindAllStringSubmatch(section, -1) {
+			if files, _ := fs.Glob(os.DirFS(root), layer+"/"+prefix[1]+".go"); len(files) == 0 {
+				t.Errorf("the package map has %s/%s, which matches no file", layer, prefix[1])
+			}
+		}
+	}
+}
+
 // TestGoFilesInTheDocumentsExist fails when a document names a Go file, with its folder or
 // without, that is no longer there.
 func TestGoFilesInTheDocumentsExist(t *testing.T) {
