@@ -9,6 +9,7 @@ import (
 )
 
 // bugSwitch lets this package's tests turn on seeded bugs without the tag stintbugs: bugs_test.go overrides Has.
+// The override does not reach packages state and shard, so their bugs need the tag here.
 type bugSwitch struct{ seeded.Switch }
 
 // newBugSwitch turns on the bug of a test's Config, or else the bug that the environment names.

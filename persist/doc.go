@@ -74,12 +74,4 @@
 // The journal stops if the disk is full or fails, if it reaches its limit, or if its file is deleted or truncated.
 // Decisions go on. A flush is then tried every second, and its success starts a new journal. If flushes fail for lack
 // of space too, the stopped journal is emptied to make room.
-//   - There are segments without raft.db, or a written segment is newer than the manifest.
-//   - A bad entry is one that the manifest counts. After a clean shutdown, that is every entry.
-//   - A bad entry is followed by the header of a later append.
-//
-// Telling corruption within the last append from a torn write would take a second sync for each append.
-//
-// A conversion between the two stores writes and verifies a copy, and then renames the copy's raft.db over the old one.
-// The next start deletes the remains of the other log.
 package persist

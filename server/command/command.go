@@ -54,7 +54,7 @@ type Command struct {
 	Keys func(args [][]byte) [][]byte
 
 	// Traits says which permissions the command needs on which keys, on which shards it runs, whether it is audited,
-	// and whether a sidecar serves it. A row from another module leaves it zero, and is routed by its key positions.
+	// and whether a sidecar serves it. A row from another module leaves it zero: its key positions route it, and need %RW.
 	Traits traits.Set
 
 	// Secret reports whether word i of args, above 0, may be a password, which SLOWLOG must not show; nil:

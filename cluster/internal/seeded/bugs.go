@@ -1,4 +1,4 @@
-// Package seeded lists the cluster's seeded bugs: deliberate faults, which the tests must find. Only a program built
+// Package seeded lists the cluster's seeded bugs: deliberate faults, which the tests must find. Only a server built
 // with the tag stintbugs can have one, which STINT_TEST_BUG selects (bugs_on.go). Without the tag, Switch.Has is constantly
 // false, and the compiler drops the faulty branches (bugs_off.go).
 //

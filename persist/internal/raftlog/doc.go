@@ -26,4 +26,12 @@
 // Open drops an incomplete last append as a torn write. It rejects a WAL in these cases:
 //
 //   - A segment is missing, empty, truncated, zeroed or of another log.
+//   - There are segments without raft.db, or a written segment is newer than the manifest.
+//   - A bad entry is one that the manifest counts. After a clean shutdown, that is every entry.
+//   - A bad entry is followed by the header of a later append.
+//
+// Telling corruption within the last append from a torn write would take a second sync for each append.
+//
+// A conversion between the two stores writes and verifies a copy, and then renames the copy's raft.db over the old one.
+// The next start deletes the remains of the other log.
 package raftlog

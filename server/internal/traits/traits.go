@@ -1,5 +1,5 @@
 // Package traits has the part of a command's row that the ACL, the shard router, the audit log and a sidecar read.
-// They keep no lists of command names that a new command would have to join.
+// A new command needs no line in those packages, unless its route is ToEveryShard.
 //
 // TestEveryCommandDeclaresItsTraits in package introspect fails for a row that omits a trait which it needs.
 package traits
@@ -53,8 +53,8 @@ type Scope uint8
 // The scopes. Those of channels come last.
 const (
 	KeyArguments    Scope = iota // the key positions of the row, if any
-	NoKeys                       // none: the permission for the command is enough
-	FoundKeys                    // none beforehand: the handler filters the keys that it finds by Ctx.Caller
+	NoKeys                       // the row has no keys: the permission for the command is enough
+	FoundKeys                    // likewise, and the handler filters the keys that it finds by Ctx.Caller
 	KeyWithGet                   // KeyArguments, and the option GET also needs %R
 	PolicyKey                    // policy key
 	PolicyKeys                   // those of LIMITALL
