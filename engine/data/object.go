@@ -11,7 +11,7 @@ import (
 )
 
 // Object is a Value as a table keeps it under a key, with its time to live. One of few rows
-// is its bytes alone; one of many lies in pages. For long strings, see text.go.
+// is its bytes alone; one of many lies in pages. For long strings, see long_string.go.
 type Object struct {
 	until int64 // unix ns; Forever
 	typ   Type  // 0: it is new

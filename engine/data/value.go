@@ -4,7 +4,7 @@
 // Applications should not import it: use package engine.
 //
 // A small value is one slice of bytes, which a table stores in its record. A large one is stored in pages: see
-// tree.go. A Value can record its changes. Replicas apply them to an equal value, so they need not run the command.
+// btree.go. A Value can record its changes. Replicas apply them to an equal value, so they need not run the command.
 package data
 
 import (

@@ -20,7 +20,7 @@ func TestSeededBreaks(t *testing.T) {
 		// Nodes of one build still understand each other, so no other test notices.
 		{"forwarded reply header", "cluster/forward.go", "const replyHead = 5", "const replyHead = 6", "Upgrade/f81e6cd/rolling", "n3 (current): EXISTS settled: redigo: unexpected response"},
 		{"handshake", "cluster/port_version.go", "n.Level >= 2", "n.Level >= 1", "Upgrade/2191c07", "want CLUSTERDOWN"},
-		{"stored value", "engine/limit/codec.go", "valueBanned = 0x08", "valueBanned = 0x20", "Data/2191c07/single", "single (current) has exited"},
+		{"stored value", "engine/limit/value_codec.go", "valueBanned = 0x08", "valueBanned = 0x20", "Data/2191c07/single", "single (current) has exited"},
 		{"metric", "server/admin/clustermetrics.go", `"raft_format_level"`, `"raft_level"`, "Names/cluster", "lost metrics of n1: stint_raft_format_level"},
 		{"route", "server/gateway/handler.go", `"/check403"`, `"/forbid"`, "Names/single", "lost routes of single: http /check403"},
 	} {
