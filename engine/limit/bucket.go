@@ -1,6 +1,9 @@
 package limit
 
-import "math/bits"
+import (
+	"fmt"
+	"math/bits"
+)
 
 // BucketLimit is the limit of a token or leaky bucket: it holds Capacity units
 // and Rate of them flow per time.
@@ -330,3 +333,113 @@ func (l BucketLimit) Faster(other BucketLimit) bool {
 
 // FillNs is how long an empty bucket takes to be full, ns: ⌈Capacity·Period/Count⌉.
 func (l BucketLimit) FillNs() int64 { return mul(l.Capacity, l.Rate.Period).ceil(l.Rate.Count) }
+
+// Share is what one of n nodes may admit by itself while they cannot agree: the
+// n-th part of the capacity, rounded down but at least 1, at the n-th part of the
+// rate. All n together admit at most max(Capacity, n), and the rate. l must have
+// passed Check; so does its share.
+func (l BucketLimit) Share(n int64) BucketLimit {
+	if n <= 1 {
+		return l
+	}
+	s := BucketLimit{Capacity: max(1, l.Capacity/n), Rate: l.Rate}
+	if l.Rate.Period <= (1<<63-1)/n {
+		s.Rate.Period *= n
+	} else { // a computed rate can have a period of centuries
+		s.Rate.Count = max(1, l.Rate.Count/n)
+	}
+	if s.Check() != nil {
+		// It would take too long to fill: slower is not to be had.
+		s.Rate = l.Rate
+	}
+	return s
+}
+
+// Slowed is l at a percentage of its rate, 1 to 100. It is exact unless that is out of the bounds of Check, which l
+// must have passed.
+func (l BucketLimit) Slowed(percent int64) BucketLimit {
+	count, parts := l.Rate.Count*percent, int64(100)
+	for _, factor := range [...]int64{2, 2, 5, 5} {
+		if count%factor == 0 {
+			count, parts = count/factor, parts/factor
+		}
+	}
+	s := l
+	if count <= MaxUnits && l.Rate.Period <= (1<<63-1)/parts {
+		s.Rate = Rate{Count: count, Period: l.Rate.Period * parts}
+	} else {
+		s.Rate.Count = max(1, count/parts)
+	}
+	if s.Check() != nil { // it would take too long to fill
+		s.Rate = Rate{Count: mul(l.Capacity, l.Rate.Period).ceil(MaxFill), Period: l.Rate.Period}
+	}
+	return s
+}
+
+func (q *Request) bucket(v *Value, now int64) (Result, bool) {
+	l := BucketLimitOf(q.Limit)
+	was, forgotten := v.Bucket(), int64(0)
+	b := was
+	if q.converts(v) {
+		b, forgotten = l.Carry(b, BucketLimitOf(v.Limit), q.Ceiling, now)
+	}
+	against := l
+	if q.Mode != Force {
+		against.Capacity = q.Admit
+	}
+	before := b
+	var r Result
+	var late int64 // by how much the delay would exceed MaxWait, ns
+	if q.Kind == KindLeak {
+		b, r = against.DecideLeak(b, q.Cost, q.Mode, now)
+		if q.MaxWait != 0 && q.Mode != Force {
+			late = resetNs(before, now) - max(q.MaxWait, 0)
+		}
+		if late > 0 {
+			wait := against.WaitMs(before, q.Cost, now)
+			b, r = before, against.Look(before, now)
+			r.Allowed, r.WaitMs = 0, max(wait, millis(late))
+			if wait < 0 {
+				r.WaitMs = wait
+			}
+		}
+	} else {
+		b, r = against.Decide(b, q.Cost, q.Mode, now)
+	}
+	if q.Admit != l.Capacity {
+		if q.Mode == Force {
+			r = q.scaled(r)
+		} else if r.Refused() && late <= 0 {
+			_, full := l.Decide(before, q.Cost, q.Mode, now)
+			q.Reduced = !full.Refused() // of cost 0, AtMost grants 0 units
+		}
+	}
+	if q.looks(&r) {
+		return r, false
+	}
+	r.Forgotten += forgotten
+	if b == was && !q.converts(v) {
+		return r, false
+	}
+	v.Kind, v.Limit = q.Kind, q.Limit
+	v.SetBucket(b)
+	return r, true
+}
+
+func (v *Value) validBucket() error {
+	l, b := BucketLimitOf(v.Limit), v.Bucket()
+	if err := l.Check(); err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	switch {
+	case b.FullAt < 0:
+		return fmt.Errorf("%w: a bucket is full at %d, before time began", ErrDamaged, b.FullAt)
+	case b.Rem < 0 || b.Rem >= l.Rate.Count:
+		return fmt.Errorf("%w: a bucket's remainder is %d under a rate count of %d", ErrDamaged, b.Rem, l.Rate.Count)
+	case b.FullAt-MaxTime > MaxFill-1 && b.Rem > 0:
+		return fmt.Errorf("%w: a bucket is full later than any can be", ErrDamaged)
+	case v.W[2] != 0:
+		return fmt.Errorf("%w: a bucket with more than a bucket's numbers", ErrDamaged)
+	}
+	return nil
+}

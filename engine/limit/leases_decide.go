@@ -1,6 +1,8 @@
 package limit
 
-import "errors"
+import (
+	"errors"
+)
 
 // ErrTTL is what is wrong with a time that leases cannot live for.
 var ErrTTL = errors.New("ttl must be 1 ms to 2^61 ns (about 73 years)")
@@ -154,4 +156,23 @@ func (l LeaseLimit) state(g *Leases, units, now int64) Result {
 		res.ResetMs = millis(g.Expiry() - now)
 	}
 	return res
+}
+
+func (q *Request) leases(v *Value, c *Change, now int64) (Result, bool, error) {
+	l := LeaseLimitOf(q.Limit)
+	against := l
+	against.Limit = q.Admit
+	change, r, err := against.Acquire(v.Leases(), q.ID, q.Cost, q.Mode, now)
+	if err != nil {
+		return r, false, err
+	}
+	if q.Admit != l.Limit && r.Refused() {
+		_, full, err := l.Acquire(v.Leases(), q.ID, q.Cost, Peek, now)
+		q.Reduced = err == nil && full.Allowed > 0
+	}
+	if q.looks(&r) || (r.Allowed == 0 && !q.converts(v)) {
+		return r, false, nil
+	}
+	c.Lease = change
+	return r, true, nil
 }

@@ -10,6 +10,9 @@
 //
 // Units: times and periods are nanoseconds (unix time for instants), costs and
 // capacities are whole units of whatever is limited.
+//
+// Files: bucket*, window*, slidinglog* and leases* each hold an algorithm, with its refunds and validation. value* and
+// request.go hold what all algorithms share. parse* and format.go read and write rates and periods.
 package limit
 
 // Bounds of the parameters. Functions of this package are exact for every

@@ -229,3 +229,11 @@ func (g *Log) search(lo int, found func(*LogEntry) bool) int {
 	}
 	return lo
 }
+
+// Between is the sum of the costs of the entries from i up to but not including j.
+func (g *Log) Between(i, j int) int64 {
+	if i >= j {
+		return 0
+	}
+	return int64(g.entry(j-1).Sum - g.before(i))
+}

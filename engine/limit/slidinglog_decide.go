@@ -152,3 +152,42 @@ func (l WindowLimit) ExpiryLog(g *Log) int64 {
 	}
 	return g.entry(g.n-1).At + l.Period
 }
+
+func (q *Request) log(v *Value, c *Change, now int64) (Result, bool, error) {
+	l := WindowLimitOf(q.Limit)
+	var conversion LogChange
+	if q.converts(v) {
+		conversion = l.ConvertLog(v.Log(), WindowLimitOf(v.Limit), now)
+	}
+	against := l
+	if q.Mode != Force {
+		against.Limit = q.Admit
+	}
+	change, r, err := against.DecideLogFrom(v.Log(), conversion.Drop, q.Cost, q.Mode, now)
+	if err != nil {
+		return r, false, err
+	}
+	if q.Mode == Force {
+		r = q.scaled(r)
+	} else if q.Admit != l.Limit && r.Refused() {
+		_, full, _ := l.DecideLogFrom(v.Log(), conversion.Drop, q.Cost, Peek, now)
+		q.Reduced = full.Allowed > 0
+	}
+	if q.looks(&r) {
+		return r, false, nil
+	}
+	if change == (LogChange{}) {
+		change = conversion
+	}
+	c.Log = change
+	return r, change != (LogChange{}) || q.converts(v), nil
+}
+
+// Bounds of a refund to a sliding log when the request is known.
+const (
+	// The log has the time of the decision, which is up to this much later than the request was
+	// sent, ns.
+	maxDelay = 1_000_000_000
+	// All entries after the request's are written again, so there may be this many of them.
+	maxLogMoved = 10_000
+)

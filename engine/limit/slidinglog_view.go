@@ -90,11 +90,3 @@ func (g *Log) Changed() (drop, pop, kept int) {
 	drop = g.head - g.of.head
 	return drop, g.of.n - drop - kept, kept
 }
-
-// Between is the sum of the costs of the entries from i up to but not including j.
-func (g *Log) Between(i, j int) int64 {
-	if i >= j {
-		return 0
-	}
-	return int64(g.entry(j-1).Sum - g.before(i))
-}

@@ -1,57 +1,7 @@
 package limit
 
-import "fmt"
-
-// Kind says what a value is: which algorithm decides on it. The numbers, up to
-// MaxKind, are stored in files: never renumber.
-type Kind uint8
-
-const (
-	None        Kind = 0 // no value: as new
-	KindBucket  Kind = 1 // token bucket (THROTTLE, CL.THROTTLE)
-	KindLeak    Kind = 2 // leaky bucket (LEAK)
-	KindFixed   Kind = 3 // fixed window
-	KindSliding Kind = 4 // sliding window of two counters
-	KindLog     Kind = 5 // sliding log
-	KindLeases  Kind = 6 // leases of a concurrency limit (ACQUIRE)
-	KindNumber  Kind = 7 // whole number, which INCR counts: a string of Redis
-	KindData    Kind = 8 // any other value of Redis, see engine/data
-
-	KindCalendar Kind = 9  // calendar window
-	KindLoans    Kind = 10 // token bucket that has lent tokens (BORROW)
-	KindReceipt  Kind = 11 // what a request with an ID has taken; only in hidden databases of package engine
-	KindLedger   Kind = 12 // usage of past periods; likewise
-	KindLayers   Kind = 13 // the overrides of a key that has several, or a raise; likewise
-	KindGrants   Kind = 14 // units that were added to a calendar quota; likewise
-
-	// kindOverage stands for KindCalendar in the stored form of a value that has its overage. No Value has this kind.
-	kindOverage Kind = 15
-
-	MaxKind = 127
-)
-
-// Level is the format level from which on there are values of the kind (see
-// engine.FormatLevel). Programs that know only a lower one cannot read them.
-func (k Kind) Level() int {
-	switch {
-	case k <= lastNarrowKind:
-		return 1
-	case k == KindCalendar:
-		return 3
-	case k == KindLoans:
-		return 7
-	case k == KindReceipt, k == KindLedger:
-		return 10
-	case k == KindLayers, k == KindGrants:
-		return plansLevel
-	}
-	return 2
-}
-
-// Those of package policy.
-const (
-	plansLevel   = 11
-	overageLevel = 13
+import (
+	"fmt"
 )
 
 // leveled is an Object with stored forms of several format levels.
@@ -83,48 +33,6 @@ func (v *Value) storedKind() Kind {
 		return kindOverage
 	}
 	return v.Kind
-}
-
-// mayHaveNoUnits reports whether values of the kind can hold the limit of a calendar quota.
-func (k Kind) mayHaveNoUnits() bool { return k == KindCalendar || k == KindReceipt }
-
-// Algorithm is the kind of the policies that decide on values of this kind.
-func (k Kind) Algorithm() Kind {
-	if k == KindLoans {
-		return KindBucket
-	}
-	return k
-}
-
-// known says whether this program has the kind.
-func (k Kind) known() bool {
-	return k > None && (k <= KindSliding || k == KindNumber || k == KindCalendar || k == KindReceipt || (k <= MaxKind && k.HasObject()))
-}
-
-// String is the kind's name as the command TYPE replies it.
-func (k Kind) String() string {
-	switch k {
-	case None:
-		return "none"
-	case KindBucket:
-		return "bucket"
-	case KindLeak:
-		return "leak"
-	case KindFixed:
-		return "fixed"
-	case KindSliding:
-		return "sliding"
-	case KindNumber:
-		return "string"
-	case KindCalendar:
-		return "calendar"
-	case KindReceipt:
-		return "receipt"
-	}
-	if k <= MaxKind && k.HasObject() {
-		return objectKinds[k].name
-	}
-	return "unknown"
 }
 
 // Params is a limit in stored form, whatever the kind.
@@ -264,42 +172,39 @@ func (v *Value) Valid() error {
 	return v.validWindow()
 }
 
-func (v *Value) validBucket() error {
-	l, b := BucketLimitOf(v.Limit), v.Bucket()
-	if err := l.Check(); err != nil {
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
-	}
-	switch {
-	case b.FullAt < 0:
-		return fmt.Errorf("%w: a bucket is full at %d, before time began", ErrDamaged, b.FullAt)
-	case b.Rem < 0 || b.Rem >= l.Rate.Count:
-		return fmt.Errorf("%w: a bucket's remainder is %d under a rate count of %d", ErrDamaged, b.Rem, l.Rate.Count)
-	case b.FullAt-MaxTime > MaxFill-1 && b.Rem > 0:
-		return fmt.Errorf("%w: a bucket is full later than any can be", ErrDamaged)
-	case v.W[2] != 0:
-		return fmt.Errorf("%w: a bucket with more than a bucket's numbers", ErrDamaged)
-	}
-	return nil
+// Taken describes the request that took the units of a refund. Units refill, or leave their window,
+// by themselves; a late refund that does not know the request, with the zero Taken, gives them back a
+// second time. One that knows it never lets a limiter admit more than if the request had taken fewer
+// units to begin with.
+type Taken struct {
+	Age   int64 // how long ago the request was sent, ns: 1 … MaxPeriod; 0: the request is not known
+	Units int64 // how many units it took
 }
 
-// maxCount is the largest count a window can have: lowering a limit does not
-// lower what FORCE counted under the largest.
-const maxCount = 2 * MaxUnits
-
-func (v *Value) validWindow() error {
-	l := WindowLimitOf(v.Limit)
-	if err := l.Check(v.Kind); err != nil {
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
+// Refund gives units back to any limiter but leases, under its own limit. With store v has
+// changed: as Request.Decide has it.
+func (v *Value) Refund(units int64, of Taken, c *Change, now int64) (r Result, store bool) {
+	l, was := WindowLimitOf(v.Limit), v.W
+	switch v.Kind {
+	case KindBucket, KindLeak:
+		var b Bucket
+		b, r = BucketLimitOf(v.Limit).Refund(v.Bucket(), units, of, now)
+		v.SetBucket(b)
+	case KindFixed:
+		var w Fixed
+		w, r = l.RefundFixed(v.Fixed(), units, of, now)
+		v.SetFixed(w)
+	case KindSliding:
+		var s Sliding
+		s, r = l.RefundSliding(v.Sliding(), units, of, now)
+		v.SetSliding(s)
+	case KindLog:
+		var change LogChange
+		change, r = l.RefundLog(v.Log(), units, of, now)
+		c.Log = change
+		return r, units > 0 && change != (LogChange{})
+	case KindCalendar:
+		r = v.refundCalendar(units, of, now)
 	}
-	switch {
-	case v.Limit.B != 0:
-		return fmt.Errorf("%w: a window with a rate", ErrDamaged)
-	case v.W[0] < 0 || v.W[0] > MaxTime || v.W[0]%l.Period != 0:
-		return fmt.Errorf("%w: a window begins at %d, where none of its period of %d ns does", ErrDamaged, v.W[0], l.Period)
-	case v.W[1] < 0 || v.W[1] > maxCount || v.W[2] < 0 || v.W[2] > maxCount:
-		return fmt.Errorf("%w: a window has counted %d and %d", ErrDamaged, v.W[1], v.W[2])
-	case v.Kind == KindFixed && v.W[2] != 0:
-		return fmt.Errorf("%w: a fixed window with two counts", ErrDamaged)
-	}
-	return nil
+	return r, units > 0 && v.W != was
 }

@@ -1,5 +1,9 @@
 package limit
 
+import (
+	"fmt"
+)
+
 // WindowLimit is the limit of a window: Limit units per Period (ns).
 //
 // Fixed and sliding windows begin at multiples of the period since the unix
@@ -35,4 +39,82 @@ func (l WindowLimit) bound() int64 { return l.Limit + MaxUnits }
 func (l WindowLimit) force(count, cost int64) (sum, lost int64) {
 	sum = max(count, min(count+cost, l.bound()))
 	return sum, count + cost - sum
+}
+
+// Share is what one of n nodes may admit by itself: see BucketLimit.Share.
+func (l WindowLimit) Share(n int64) WindowLimit {
+	if n > 1 {
+		l.Limit = max(min(l.Limit, 1), l.Limit/n)
+	}
+	return l
+}
+
+func (q *Request) window(v *Value, now int64) (r Result, store bool) {
+	l, old := WindowLimitOf(q.Limit), WindowLimitOf(v.Limit)
+	against := l
+	if q.Mode != Force {
+		against.Limit = q.Admit
+	}
+	forgotten, is := int64(0), *v
+	var full Result
+	if q.Kind == KindFixed {
+		w := v.Fixed()
+		if q.converts(v) {
+			w = l.ConvertFixed(w, old, now)
+		}
+		before := w
+		w, r = against.DecideFixed(w, q.Cost, q.Mode, now)
+		is.SetFixed(w)
+		if q.Admit != l.Limit && r.Refused() {
+			_, full = l.DecideFixed(before, q.Cost, Peek, now)
+		}
+	} else {
+		s := v.Sliding()
+		if q.converts(v) {
+			s, forgotten = l.ConvertSliding(s, old, now)
+		}
+		before := s
+		s, r = against.DecideSliding(s, q.Cost, q.Mode, now)
+		is.SetSliding(s)
+		if q.Admit != l.Limit && r.Refused() {
+			_, full = l.DecideSliding(before, q.Cost, Peek, now)
+		}
+	}
+	q.Reduced = full.Allowed > 0
+	if q.Mode == Force {
+		r = q.scaled(r)
+	}
+	if q.looks(&r) {
+		return r, false
+	}
+	r.Forgotten += forgotten
+	// A refused sliding window may have rolled on: that is not stored either.
+	if !q.converts(v) && (is.W == v.W || r.Allowed == 0) {
+		return r, false
+	}
+	*v = is
+	v.Kind, v.Limit = q.Kind, q.Limit
+	return r, true
+}
+
+// maxCount is the largest count a window can have: lowering a limit does not
+// lower what FORCE counted under the largest.
+const maxCount = 2 * MaxUnits
+
+func (v *Value) validWindow() error {
+	l := WindowLimitOf(v.Limit)
+	if err := l.Check(v.Kind); err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	switch {
+	case v.Limit.B != 0:
+		return fmt.Errorf("%w: a window with a rate", ErrDamaged)
+	case v.W[0] < 0 || v.W[0] > MaxTime || v.W[0]%l.Period != 0:
+		return fmt.Errorf("%w: a window begins at %d, where none of its period of %d ns does", ErrDamaged, v.W[0], l.Period)
+	case v.W[1] < 0 || v.W[1] > maxCount || v.W[2] < 0 || v.W[2] > maxCount:
+		return fmt.Errorf("%w: a window has counted %d and %d", ErrDamaged, v.W[1], v.W[2])
+	case v.Kind == KindFixed && v.W[2] != 0:
+		return fmt.Errorf("%w: a fixed window with two counts", ErrDamaged)
+	}
+	return nil
 }

@@ -2,7 +2,6 @@ package policy
 
 import (
 	"cmp"
-	"encoding/binary"
 	"math"
 	"strconv"
 
@@ -104,71 +103,4 @@ func (o *Override) CheckZone(old Override, p *Policy) *Error {
 			": add TZ to say which holds for the billing day and that limit"}
 	}
 	return nil
-}
-
-// overrideFormat2 takes the place of overrideFormat in overrides with a billing day. Their keys never expire, so the
-// record has the end of the rule:
-//
-//	format, rule, mark, day, Until (uvarints), with a limit A, B, C (uvarints), the length of the
-//	zone's name and that, or 0 for the policy's, note to the end
-const overrideFormat2 = 2
-
-func (o *Override) appendWithDay(dst []byte, mark int64) []byte {
-	dst = append(dst, overrideFormat2, byte(o.Rule))
-	for _, x := range [...]int64{mark, int64(o.Day), o.Until} {
-		dst = binary.AppendUvarint(dst, uint64(x))
-	}
-	if o.Rule == OtherLimit {
-		dst = appendLimit(dst, o.Limit)
-	}
-	if o.Zone == nil {
-		dst = append(dst, 0)
-	} else {
-		dst = appendZone(dst, o.Zone)
-	}
-	return append(dst, o.Note...)
-}
-
-// decodeWithDay reads what follows the mark. Under another algorithm the day has no effect, but an exemption or a block has.
-func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
-	day, b := number(b)
-	if day < 1 || day > calendar.MaxDay {
-		return nil, false
-	}
-	o.Day = uint8(day)
-	o.Until, b = number(b)
-	switch o.Rule {
-	case Open, Block, SameLimit:
-	case OtherLimit:
-		b = decodeLimit(b, &o.Limit)
-		if checkLimit(limit.KindCalendar, o.Limit) != nil {
-			return nil, false
-		}
-		if p.Kind != limit.KindCalendar || !o.Suits(p) {
-			o.Rule, o.Limit = SameLimit, limit.Params{}
-		}
-	default:
-		return nil, false
-	}
-	if len(b) > 0 && b[0] == 0 {
-		return b[1:], true
-	}
-	o.Zone, b = storedZone(b)
-	return b, b != nil
-}
-
-// ShiftOverride returns what Override.Append has written, with the end that it holds moved by at. Only the record of
-// an override with a billing day holds one.
-func ShiftOverride(record []byte, at func(int64) int64) []byte {
-	if len(record) < 2 || record[0] != overrideFormat2 {
-		return record
-	}
-	_, b := number(record[2:]) // the mark
-	_, b = number(b)           // the day
-	until, rest := number(b)
-	if rest == nil {
-		return record
-	}
-	head := record[: len(record)-len(b) : len(record)-len(b)]
-	return append(binary.AppendUvarint(head, uint64(at(until))), rest...)
 }

@@ -269,3 +269,12 @@ func decodeLimit(b []byte, l *limit.Params) []byte {
 	l.C, b = number(b)
 	return b
 }
+
+// number reads a number and returns the bytes after it, or nil if b does not begin with one.
+func number(b []byte) (int64, []byte) {
+	x, n := binary.Uvarint(b)
+	if n <= 0 || x > 1<<63-1 {
+		return 0, nil
+	}
+	return int64(x), b[n:]
+}

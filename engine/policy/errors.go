@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"strconv"
+	"strings"
 )
 
 // ErrDamaged is what the errors of Decode wrap.
@@ -85,4 +86,11 @@ func Quote(arg []byte) string {
 		b = append(b, esc...)
 	}
 	return string(b) + "'"
+}
+
+// tooFew is the error for a word that lacks some of what has to follow it.
+func tooFew(index int, word string, params []string) *Error {
+	last := len(params) - 1
+	list := strings.TrimPrefix(strings.Join(params[:last], ", ")+" and "+params[last], " and ")
+	return &Error{Text: word + " must be followed by " + list, Index: index}
 }

@@ -10,21 +10,6 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// ReceiptsLevel is the format level (see engine.FormatLevel) from which on there are receipts, ledgers, and policies
-// with a History.
-const ReceiptsLevel = 10
-
-// InvoiceLevel is the format level from which on gaps and unrecorded usage are stored, a dropped history has a grace
-// period, and only the tails of ledgers and grants are saved.
-const InvoiceLevel = 12
-
-// OverageLevel is the format level from which on grants pay for overage and may be kept, histories have the overage and
-// the settled usage, and any calendar quota may have a limit of 0.
-const OverageLevel = 13
-
-// SavedCountLevel is the format level from which on the count of a calendar quota outlives a conversion.
-const SavedCountLevel = 14
-
 // IsBilled reports whether money may depend on the policy's usage: it has a history or grants, or is a lifetime quota.
 func (p *Policy) IsBilled() bool {
 	return p.Kind == limit.KindCalendar && (p.History > 0 || p.grants || p.IsLifetime())
@@ -177,4 +162,16 @@ func (p *Policy) checkHistory() error {
 		return fmt.Errorf("a history has at most %d periods, not %d", maxHistory, p.History)
 	}
 	return nil
+}
+
+// Retention is how long History stores a period after its end, ns, or 0 without one. It is a period and two days more than
+// History asks for, because the policy's calendar says what can be exported, and a key's billing day and zone may be
+// ahead of that.
+func (p *Policy) Retention() int64 {
+	if p.History == 0 {
+		return 0
+	}
+	usual := view.Period(p.Limit)
+	longest := usual + usual/30 // a month of 31 days, or a leap year
+	return min(int64(p.History)+1, limit.MaxPeriod/longest)*longest + 2*dayNs
 }

@@ -1,10 +1,7 @@
 package policy
 
 import (
-	"strings"
-
 	"github.com/stint-dev/stint/engine/calendar"
-	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
 
@@ -57,18 +54,6 @@ func (p *Policy) HasLapsed() bool { return p.recording.lapse.retention > 0 }
 // History was dropped.
 func (p *Policy) Records(now int64) bool {
 	return p.History > 0 || (now < p.recording.lapse.until && p.hasPeriods())
-}
-
-// Retention is how long History stores a period after its end, ns, or 0 without one. It is a period and two days more than
-// History asks for, because the policy's calendar says what can be exported, and a key's billing day and zone may be
-// ahead of that.
-func (p *Policy) Retention() int64 {
-	if p.History == 0 {
-		return 0
-	}
-	usual := view.Period(p.Limit)
-	longest := usual + usual/30 // a month of 31 days, or a leap year
-	return min(int64(p.History)+1, limit.MaxPeriod/longest)*longest + 2*dayNs
 }
 
 // RetentionAt is Retention, or in a grace period that of the former History. now is unix ns of the wall clock.
@@ -130,95 +115,4 @@ func (s *Set) TakeGaps(f func(policy string, from, to int64)) {
 		f(lost.policy, lost.from, lost.to)
 	}
 	s.lost = nil
-}
-
-// Histories outlive their policy, so one that is deleted or retired leaves a tombstone for the next of its name: an
-// attachment with the record that it would have if only its History had been dropped.
-const (
-	tombstonePrefix = "tombstone/"
-	maxTombstones   = 1000 // each edit of the attachments copies their index
-)
-
-// leaveTombstone returns the record in the tombstone, or that of old if it leaves none.
-func (s *Set) leaveTombstone(old *Named) Policy {
-	last := old.Policy
-	last.History = 0
-	last.recording = s.recordingOf(&last, old)
-	if !last.HasLapsed() {
-		return old.Policy
-	}
-	s.dropObsoleteTombstones()
-	if s.attachments.countTombstones() >= maxTombstones {
-		return old.Policy
-	}
-	s.Attach(tombstonePrefix+last.Name, string(last.Append(nil)))
-	return last
-}
-
-// takeTombstone removes the tombstone of a name, and returns its record or nil.
-func (s *Set) takeTombstone(name string) *Named {
-	s.dropObsoleteTombstones()
-	record := s.attachments.Get(tombstonePrefix + name)
-	if record == "" {
-		return nil
-	}
-	s.Attach(tombstonePrefix+name, "")
-	last, err := Decode([]byte(record))
-	if err != nil {
-		return nil // the History begins anew
-	}
-	return &Named{Policy: last}
-}
-
-// dropObsoleteTombstones looks once in each edit. That of a retired policy stays, or its History would seem unbroken.
-func (s *Set) dropObsoleteTombstones() {
-	if s.pruned || s.attachments == nil {
-		return
-	}
-	s.pruned = true
-	for name, record := range s.attachments.byName {
-		if !strings.HasPrefix(name, tombstonePrefix) {
-			continue
-		}
-		last, err := Decode([]byte(record))
-		if err != nil || (last.recording.lapse.isObsolete(s.now) && s.kept(last.Name) == nil) {
-			s.Attach(name, "")
-		}
-	}
-}
-
-// HasTombstones reports whether a policy with a History is gone, and could come back with it.
-func (s *Set) HasTombstones() bool { return s.attachments.countTombstones() > 0 }
-
-// tombstoneLevel is the format level that a program must know to read all tombstones, or 0 without any.
-func (a *Attachments) tombstoneLevel() (level int) {
-	if a == nil {
-		return 0
-	}
-	for name, record := range a.byName {
-		if !strings.HasPrefix(name, tombstonePrefix) {
-			continue
-		}
-		switch {
-		case record[0] >= format9:
-			return UndoLevel
-		case record[0] == format8:
-			level = OverageLevel
-		default:
-			level = max(level, InvoiceLevel)
-		}
-	}
-	return level
-}
-
-func (a *Attachments) countTombstones() (n int) {
-	if a == nil {
-		return 0
-	}
-	for name := range a.byName {
-		if strings.HasPrefix(name, tombstonePrefix) {
-			n++
-		}
-	}
-	return n
 }

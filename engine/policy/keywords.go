@@ -150,3 +150,11 @@ func oneOf(all []Keyword, spell func(string) string) string {
 	last := len(words) - 1
 	return strings.Join(words[:last], ", ") + " or " + words[last]
 }
+
+// unless is words, which are never nil, or nil for a default.
+func unless(isDefault bool, words ...string) []string {
+	if isDefault {
+		return nil
+	}
+	return append([]string{}, words...)
+}

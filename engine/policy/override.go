@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"encoding/binary"
 	"strconv"
 
 	"github.com/stint-dev/stint/engine/calendar"
@@ -53,81 +52,6 @@ func (o *Override) Suits(p *Policy) bool {
 
 // MaxNote is the longest note of an override, bytes.
 const MaxNote = 256
-
-// overrideFormat is the first byte of what Append writes. No number begins like it.
-const overrideFormat = 1
-
-// Append appends the override, but for its end, in a form that Decode reads:
-//
-//	format, rule, mark (uvarint), with a limit A, B, C (uvarints), with otherZone the
-//	length of the zone's name and that, note to the end
-//
-// mark is the Overrides of the policy that it is for. With a billing day, the form is overrideFormat2. A raise has
-// no such form.
-func (o *Override) Append(dst []byte, mark int64) []byte {
-	if o.Day != 0 {
-		return o.appendWithDay(dst, mark)
-	}
-	rule := o.Rule
-	if o.Zone != nil {
-		rule = otherZone
-	}
-	dst = binary.AppendUvarint(append(dst, overrideFormat, byte(rule)), uint64(mark))
-	if o.Rule == OtherLimit {
-		dst = appendLimit(dst, o.Limit)
-	}
-	if o.Zone != nil {
-		dst = appendZone(dst, o.Zone)
-	}
-	return append(dst, o.Note...)
-}
-
-// Decode reads what Append wrote for a key of p, but for the note, which it returns. It is
-// false for an override that does not count: p was deleted since, or its limit is none of p's algorithm.
-func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
-	if len(b) < 2 || (b[0] != overrideFormat && b[0] != overrideFormat2) {
-		return nil, false
-	}
-	format := b[0]
-	*o = Override{Rule: Rule(b[1])}
-	mark, b := number(b[2:])
-	if mark != p.Overrides || b == nil {
-		return nil, false
-	}
-	if format == overrideFormat2 {
-		return o.decodeWithDay(b, p)
-	}
-	switch o.Rule {
-	case Open, Block:
-		return b, true
-	case OtherLimit, otherZone:
-		b = decodeLimit(b, &o.Limit)
-		if o.Rule == otherZone {
-			o.Rule = OtherLimit
-			o.Zone, b = storedZone(b)
-		}
-		return b, b != nil && o.Suits(p)
-	}
-	return nil, false
-}
-
-// Owns reports whether b, which Override.Append wrote, has the mark of the policy.
-func (p *Policy) Owns(b []byte) bool {
-	if len(b) < 2 {
-		return false
-	}
-	mark, rest := number(b[2:])
-	return rest != nil && mark == p.Overrides
-}
-
-// number reads a number and returns the bytes after it, or nil if b does not begin with one.
-func number(b []byte) (int64, []byte) {
-	x, n := binary.Uvarint(b)
-	if n <= 0 || x > 1<<63-1 {
-		return 0, nil
-	}
-	return int64(x), b[n:]
-}
 
 // Apply gives p the limit, the time zone and the billing day of the override, as far as it has them.
 func (o *Override) Apply(p *Policy) {

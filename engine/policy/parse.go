@@ -8,29 +8,6 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// CheckName says whether a policy can have the name: 1 to MaxName of
-// [A-Za-z0-9_.-], and in no case of its letters an algorithm's word or ID,
-// which LIMITALL could not tell from its option. It does not allocate for a
-// good one.
-func CheckName(name []byte) *Error {
-	if len(name) < 1 || len(name) > MaxName {
-		return invalid(-1, "policy name", name, wantName)
-	}
-	for _, c := range name {
-		if !nameByte(c) {
-			return invalid(-1, "policy name", name, wantName)
-		}
-	}
-	if isWord(name, "id") || findAlgorithm(name) != nil {
-		return invalid(-1, "policy name", name, wantOtherName)
-	}
-	return nil
-}
-
-func nameByte(c byte) bool {
-	return c-'0' <= 9 || c|0x20-'a' < 26 || c == '_' || c == '.' || c == '-'
-}
-
 // IsInline says whether an argument is to be read by ParseInline and not a
 // name: names have no colon.
 func IsInline(b []byte) bool { return bytes.IndexByte(b, ':') >= 0 }
@@ -149,54 +126,4 @@ func isWord(b []byte, word string) bool {
 		}
 	}
 	return true
-}
-
-// parse reads the two parameters, the second and third word of a policy.
-func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
-	units, ok := limit.ParseUnits(first)
-	mayBeZero := a.kind == limit.KindCalendar
-	if !ok && mayBeZero {
-		return limit.Params{}, invalid(1, a.params[0], first, wantQuota+commaHint(first))
-	}
-	if !ok || (units == 0 && !mayBeZero) {
-		return limit.Params{}, invalid(1, a.params[0], first, wantUnits+commaHint(first))
-	}
-	if a.kind == limit.KindBucket || a.kind == limit.KindLeak {
-		rate, ok := limit.ParseRate(second)
-		if !ok {
-			return limit.Params{}, invalid(2, a.params[1], second, WantRate(second))
-		}
-		l := limit.BucketLimit{Capacity: units, Rate: rate}
-		if l.Check() != nil {
-			return limit.Params{}, &Error{Text: "capacity " + Quote(first) + " at rate " + Quote(second) +
-				" takes more than 146 years to fill: want a lower capacity or a higher rate", Index: 2}
-		}
-		return l.Params(), nil
-	}
-	if a.kind == limit.KindLog && units > limit.MaxLogLimit {
-		return limit.Params{}, invalid(1, a.params[0], first, wantLogLimit)
-	}
-	if a.kind == limit.KindCalendar {
-		for _, p := range calendarPeriods {
-			if isWord(second, p.word) {
-				return limit.WindowLimit{Limit: units, Period: p.usual}.Params(), nil
-			}
-		}
-		return limit.Params{}, invalid(2, a.params[1], second, wantCalendar+endlessHint(second, endlessQuota))
-	}
-	period, ok := limit.ParsePeriod(second)
-	if !ok && a.kind == limit.KindLeases {
-		return limit.Params{}, invalid(2, a.params[1], second, WantPeriod(second))
-	}
-	if !ok {
-		return limit.Params{}, invalid(2, a.params[1], second, wantPeriodOr(second, endlessQuota))
-	}
-	return limit.WindowLimit{Limit: units, Period: period}.Params(), nil
-}
-
-// tooFew is the error for a word that lacks some of what has to follow it.
-func tooFew(index int, word string, params []string) *Error {
-	last := len(params) - 1
-	list := strings.TrimPrefix(strings.Join(params[:last], ", ")+" and "+params[last], " and ")
-	return &Error{Text: word + " must be followed by " + list, Index: index}
 }

@@ -101,3 +101,46 @@ func (a *algorithm) parseWords(words [][]byte) (limit.Params, *Error) {
 	}
 	return a.parse(count, period)
 }
+
+// parse reads the two parameters, the second and third word of a policy.
+func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
+	units, ok := limit.ParseUnits(first)
+	mayBeZero := a.kind == limit.KindCalendar
+	if !ok && mayBeZero {
+		return limit.Params{}, invalid(1, a.params[0], first, wantQuota+commaHint(first))
+	}
+	if !ok || (units == 0 && !mayBeZero) {
+		return limit.Params{}, invalid(1, a.params[0], first, wantUnits+commaHint(first))
+	}
+	if a.kind == limit.KindBucket || a.kind == limit.KindLeak {
+		rate, ok := limit.ParseRate(second)
+		if !ok {
+			return limit.Params{}, invalid(2, a.params[1], second, WantRate(second))
+		}
+		l := limit.BucketLimit{Capacity: units, Rate: rate}
+		if l.Check() != nil {
+			return limit.Params{}, &Error{Text: "capacity " + Quote(first) + " at rate " + Quote(second) +
+				" takes more than 146 years to fill: want a lower capacity or a higher rate", Index: 2}
+		}
+		return l.Params(), nil
+	}
+	if a.kind == limit.KindLog && units > limit.MaxLogLimit {
+		return limit.Params{}, invalid(1, a.params[0], first, wantLogLimit)
+	}
+	if a.kind == limit.KindCalendar {
+		for _, p := range calendarPeriods {
+			if isWord(second, p.word) {
+				return limit.WindowLimit{Limit: units, Period: p.usual}.Params(), nil
+			}
+		}
+		return limit.Params{}, invalid(2, a.params[1], second, wantCalendar+endlessHint(second, endlessQuota))
+	}
+	period, ok := limit.ParsePeriod(second)
+	if !ok && a.kind == limit.KindLeases {
+		return limit.Params{}, invalid(2, a.params[1], second, WantPeriod(second))
+	}
+	if !ok {
+		return limit.Params{}, invalid(2, a.params[1], second, wantPeriodOr(second, endlessQuota))
+	}
+	return limit.WindowLimit{Limit: units, Period: period}.Params(), nil
+}

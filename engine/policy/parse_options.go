@@ -1,20 +1,10 @@
 package policy
 
 import (
-	"strconv"
 	"strings"
 
-	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
 )
-
-// unless is words, which are never nil, or nil for a default.
-func unless(isDefault bool, words ...string) []string {
-	if isDefault {
-		return nil
-	}
-	return append([]string{}, words...)
-}
 
 // givenOptions tells which of the options that an edit keeps were among the words.
 type givenOptions struct{ history, tiers bool }
@@ -64,32 +54,6 @@ func findOption(word []byte) int {
 		}
 	}
 	return -1
-}
-
-// Words are the arguments of POLICY SET after the name that make this policy:
-// the algorithm, its parameters, the options that differ from the
-// defaults, and the tiers, always written alike. For a policy that Check accepts, Parse gives
-// it back, but for File.
-func (p *Policy) Words() []string {
-	words := []string{p.Algorithm(), strconv.FormatInt(view.Units(p.Limit), 10), Pace(p.Kind, p.Limit)}
-	for i := range options {
-		if w := options[i].words(p); w != nil {
-			words = append(append(words, strings.ToUpper(options[i].word)), w...)
-		}
-	}
-	return append(words, p.TierWords()...)
-}
-
-// Pace is the second parameter of an algorithm as POLICY SET has it: a rate, a period or a time to live. p is the limit
-// of a policy, or of a key.
-func Pace(k limit.Kind, p limit.Params) string {
-	switch k {
-	case limit.KindBucket, limit.KindLeak:
-		return limit.BucketLimitOf(p).Rate.String()
-	case limit.KindCalendar:
-		return periodOf(view.Length(p)).word
-	}
-	return limit.PeriodString(view.Period(p))
 }
 
 func parseUnit(p *Policy, args [][]byte) *Error {

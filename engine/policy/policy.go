@@ -6,12 +6,13 @@
 //
 // A Policy is a plain value, and the functions here share no state, so any
 // goroutine may call anything.
+//
+// Files: parse*, validate.go and codec.go read, check and encode one policy. set* hold the policies of a keyspace.
+// A feature with files of its own, such as override*, tiers* or history*, is parsed and validated there.
 package policy
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/stint-dev/stint/engine/calendar"
@@ -81,50 +82,6 @@ var unitWords = [...]string{"requests", "content-bytes", "concurrent-requests"}
 // String is the word of POLICY SET.
 func (u Unit) String() string { return wordOf(unitWords[:], int(u)) }
 
-// FailMode says how a request is answered when no decision can be made.
-type FailMode uint8
-
-// The numbers are stored in files: never renumber.
-const (
-	FailDefault FailMode = 0 // of a policy: as the server's --fail says
-	FailError   FailMode = 1 // with an error
-	FailOpen    FailMode = 2 // allowed
-	FailClosed  FailMode = 3 // refused, with a wait of a second
-	FailLocal   FailMode = 4 // by this process's share of the limit, in its own memory
-)
-
-// FailModes are the modes that can be chosen.
-var FailModes = [...]FailMode{FailError, FailOpen, FailClosed, FailLocal}
-
-var failWords = [...]string{"default", "error", "open", "closed", "local"}
-
-// String is the word of POLICY SET, and "default" for FailDefault, which is
-// said by leaving the option out.
-func (m FailMode) String() string { return wordOf(failWords[:], int(m)) }
-
-// Result is the answer of mode open or closed to a request under a limit of most units, 0 if that is unknown.
-func (m FailMode) Result(most, cost int64, how limit.Mode) limit.Result {
-	switch {
-	case m == FailClosed:
-		return limit.Result{Limit: most, WaitMs: 1000}
-	case how != limit.AtMost:
-		return limit.Result{Limit: most, Allowed: 1}
-	case most > 0:
-		cost = min(cost, most)
-	}
-	return limit.Result{Limit: most, Allowed: cost}
-}
-
-// ParseFailMode reads the word of a mode that can be chosen, in any case.
-func ParseFailMode(word []byte) (m FailMode, ok bool) {
-	for _, m := range FailModes {
-		if isWord(word, m.String()) {
-			return m, true
-		}
-	}
-	return FailDefault, false
-}
-
 func wordOf(words []string, i int) string {
 	if i < len(words) {
 		return words[i]
@@ -135,87 +92,6 @@ func wordOf(words []string, i int) string {
 // Algorithm is the word of the policy's algorithm, "unknown" if its kind has
 // none.
 func (p *Policy) Algorithm() string { return AlgorithmOf(p.Kind).Word }
-
-// Check says whether everything is in bounds, for a policy that a program made
-// or that was stored. It accepts what the parsers here can return and nothing
-// else: so all times are whole milliseconds, as commands can give no others.
-func (p *Policy) Check() error {
-	if p.Name != "" {
-		if err := CheckName([]byte(strings.TrimPrefix(p.Name, "@"))); err != nil {
-			return err
-		}
-	}
-	if err := checkLimit(p.Kind, p.Limit); err != nil {
-		return err
-	}
-	switch {
-	case int(p.Unit) >= len(unitWords):
-		return fmt.Errorf("unknown unit %d", p.Unit)
-	case int(p.Fail) >= len(failWords):
-		return fmt.Errorf("unknown failure mode %d", p.Fail)
-	case p.Jitter > 100:
-		return fmt.Errorf("jitter must be 0 to 100 percent, not %d", p.Jitter)
-	case p.Scale < 1 || p.Scale > 100:
-		return fmt.Errorf("scale must be 1 to 100 percent, not %d", p.Scale)
-	case p.Overrides < 0:
-		return fmt.Errorf("the mark of overrides must not be below 0, as %d is", p.Overrides)
-	case p.lengths != prefixLengths{} && p.Overrides == 0, p.lengths[2]>>32 != 0:
-		return errors.New("the prefix lengths of overrides are none that it can have")
-	case p.Migrated && !IsRule(p.Name):
-		return errors.New("only a rule has counters to migrate")
-	case p.Zone != nil && p.Kind != limit.KindCalendar:
-		return fmt.Errorf("%s has no time zone", p.Algorithm())
-	case p.Day != 0 && !monthly(p.Kind, p.Limit):
-		return errors.New("only a calendar window of a month has a billing day")
-	case p.Day == 1 || p.Day > calendar.MaxDay:
-		return fmt.Errorf("a billing day must be 2 to 31, or 0 for the 1st, not %d", p.Day)
-	case (p.days || p.zeros || p.grants) && p.Overrides == 0:
-		return errors.New("it has grants or overrides with a billing day or the limit 0, but no mark of overrides")
-	case isZeroQuota(p.Kind, p.Limit) && (p.Name == "" || IsRule(p.Name)):
-		return errors.New("only a policy with a name can have the limit 0")
-	}
-	return cmp.Or(p.checkHorizon(), p.checkHistory(), p.checkLifetime(), p.checkTiers(), p.Ban.check())
-}
-
-func checkLimit(kind limit.Kind, p limit.Params) error {
-	if view.Period(p)%limit.MinPeriod != 0 {
-		return fmt.Errorf("a period must be whole milliseconds, not %d ns", view.Period(p))
-	}
-	switch kind {
-	case limit.KindBucket, limit.KindLeak:
-		return limit.BucketLimitOf(p).Check()
-	case limit.KindFixed, limit.KindSliding, limit.KindLog, limit.KindLeases:
-		if view.Rate(p).Count != 0 {
-			return fmt.Errorf("%s has no rate", (&Policy{Kind: kind}).Algorithm())
-		}
-		// A lease's time to live has the bounds of a period.
-		return limit.WindowLimitOf(p).Check(kind)
-	case limit.KindCalendar:
-		if view.Rate(p).Count != 0 || view.Period(p) != periodOf(view.Period(p)).usual {
-			return errors.New("a calendar window is a day, week, month, year or lifetime")
-		}
-		if view.Units(p) == 0 {
-			return nil
-		}
-		return limit.WindowLimitOf(p).Check(kind)
-	}
-	return fmt.Errorf("no algorithm has kind %d", kind)
-}
-
-func (b Ban) check() error {
-	if b == (Ban{}) {
-		return nil
-	}
-	if b.After < 1 || b.After > limit.MaxUnits {
-		return errors.New("a ban must come after 1 to 9007199254740991 refusals")
-	}
-	for _, ns := range [...]int64{b.Within, b.For} {
-		if ns < limit.MinPeriod || ns > limit.MaxPeriod || ns%limit.MinPeriod != 0 {
-			return fmt.Errorf("a ban's times must be whole milliseconds from 1 ms to 2^61 ns, not %d ns", ns)
-		}
-	}
-	return nil
-}
 
 // Window is the time in which the whole limit can be used once, ns: a period, that of a calendar window at now
 // (unix ns), or how long a bucket takes to fill. Leases and lifetime quotas have none, which is 0.
@@ -233,4 +109,30 @@ func (p *Policy) Window(now int64) int64 {
 		return l.End - l.Start
 	}
 	return 0
+}
+
+// Words are the arguments of POLICY SET after the name that make this policy:
+// the algorithm, its parameters, the options that differ from the
+// defaults, and the tiers, always written alike. For a policy that Check accepts, Parse gives
+// it back, but for File.
+func (p *Policy) Words() []string {
+	words := []string{p.Algorithm(), strconv.FormatInt(view.Units(p.Limit), 10), Pace(p.Kind, p.Limit)}
+	for i := range options {
+		if w := options[i].words(p); w != nil {
+			words = append(append(words, strings.ToUpper(options[i].word)), w...)
+		}
+	}
+	return append(words, p.TierWords()...)
+}
+
+// Pace is the second parameter of an algorithm as POLICY SET has it: a rate, a period or a time to live. p is the limit
+// of a policy, or of a key.
+func Pace(k limit.Kind, p limit.Params) string {
+	switch k {
+	case limit.KindBucket, limit.KindLeak:
+		return limit.BucketLimitOf(p).Rate.String()
+	case limit.KindCalendar:
+		return periodOf(view.Length(p)).word
+	}
+	return limit.PeriodString(view.Period(p))
 }

@@ -28,35 +28,6 @@ func (s *Set) Rules() (all []*Named) {
 	return all
 }
 
-// Level is the format level that a program must know to read the policy.
-func (p *Policy) Level() int {
-	if p.calendarEdit.at != 0 {
-		return UndoLevel
-	}
-	if p.zeros || isZeroQuota(p.Kind, p.Limit) {
-		return OverageLevel
-	}
-	if p.HasLapsed() {
-		return InvoiceLevel
-	}
-	if p.HasTiers() || p.IsLifetime() || p.grants {
-		return PlansLevel
-	}
-	if p.History > 0 {
-		return ReceiptsLevel
-	}
-	if p.Horizon != 0 {
-		return LoansLevel
-	}
-	if p.Day != 0 || p.days {
-		return BillingLevel
-	}
-	if IsRule(p.Name) || p.lengths != (prefixLengths{}) {
-		return RulesLevel
-	}
-	return p.Kind.Level()
-}
-
 // ForRule is Inline with the overrides of a rule. record is nil if the rule has none.
 func ForRule(p Policy, record *Named) Named {
 	if record != nil {

@@ -2,9 +2,7 @@ package policy
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -104,12 +102,6 @@ type Set struct {
 	ownRetired bool // retired is not shared with another Set
 }
 
-// File says which file the policies come from that have File set.
-type File struct {
-	Hash string // of its meaning; empty: none was applied
-	Read int64  // when the node that applied it had read it, unix ns by its own clock
-}
-
 // Edit is a copy, to be changed.
 func (s *Set) Edit() *Set {
 	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, mark: s.mark, ended: s.ended, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments, now: s.now}
@@ -148,31 +140,6 @@ func (s *Set) Get(name []byte) *Named { return s.byName[string(name)] }
 
 // Len is how many policies there are.
 func (s *Set) Len() int { return s.count(false) }
-
-// Level is the format level (see engine.FormatLevel) that a program must know to read the policies.
-func (s *Set) Level() int {
-	if s.level != nil {
-		return s.level()
-	}
-	return s.highestLevel()
-}
-
-func (s *Set) highestLevel() (level int) {
-	if s.attachments != nil || len(s.retired) > 0 {
-		level = RevisionsLevel
-	}
-	level = max(level, s.attachments.tombstoneLevel(), s.attachments.statedLevel())
-	for name := range s.retired {
-		level = max(level, s.Retired([]byte(name)).Level())
-	}
-	for _, p := range s.byName {
-		level = max(level, p.Level())
-	}
-	return level
-}
-
-// File says which file was applied last.
-func (s *Set) File() File { return s.file }
 
 // List is all policies by name.
 func (s *Set) List() []*Named {
@@ -347,151 +314,4 @@ func (s *Set) remove(name string) bool {
 		s.rules--
 	}
 	return true
-}
-
-// Apply makes all, each with a name of its own, the policies that come from a file, in place
-// of those of an earlier file and of others with the same names. It does nothing, and reports
-// so, if a file with the same meaning was applied last, or one that was read later: of several
-// nodes with different files the newest counts. The error is ErrPolicies.
-func (s *Set) Apply(all []Policy, from File) (applied bool, err error) {
-	if s.file.Hash == from.Hash || s.file.Read > from.Read {
-		return false, nil
-	}
-	err = s.replaceFile(all, from, func(p *Named) { s.Delete(p.Name) })
-	return err == nil, err
-}
-
-// replaceFile calls drop with the policies of the earlier file that all lacks.
-func (s *Set) replaceFile(all []Policy, from File, drop func(*Named)) error {
-	names := make(map[string]bool, len(all))
-	for _, p := range all {
-		names[p.Name] = true
-	}
-	left := len(all)
-	for name, p := range s.byName {
-		if !p.File && !names[name] && !IsRule(name) {
-			left++
-		}
-	}
-	if left > MaxPolicies {
-		return ErrPolicies
-	}
-	for name, p := range s.byName {
-		if p.File && !names[name] {
-			drop(p)
-		}
-	}
-	for _, p := range all {
-		p.File = true
-		s.replace(p)
-	}
-	s.file = from
-	s.edits++
-	return nil
-}
-
-// Release makes policies that came from a file ones like all others, for when there is no
-// file any more. It reports whether there was one.
-func (s *Set) Release() (released bool) {
-	released = s.file != (File{})
-	for _, p := range s.byName {
-		if p.File {
-			q := p.Policy
-			q.File = false
-			s.put(q)
-		}
-	}
-	s.file = File{}
-	s.edits++
-	return released
-}
-
-// What a change of a Set does, for those who store or send it. The numbers are stored in
-// files: never renumber.
-const (
-	Clear      = 4 // there are no policies, and none are from a file
-	PutPolicy  = 5 // the body is a policy, as Append writes it
-	DropPolicy = 6 // the body is the name of a policy that there is not
-	SetFile    = 7 // the body says which file policies come from
-
-	// From RevisionsLevel on.
-	RetirePolicy  = 9  // the body is the revision that has dropped a policy, as an unsigned varint, and that policy
-	SetAttachment = 10 // the body is a name, NUL and the data; no data deletes it
-)
-
-// Differences gives f the changes that make the set old into s.
-func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
-	var put []string // only the names that differ are sorted, because most edits change one
-	kept := 0
-	for name, q := range s.byName {
-		o := old.byName[name]
-		if o != nil {
-			kept++
-		}
-		if o != q && (o == nil || o.Policy != q.Policy) {
-			put = append(put, name)
-		}
-	}
-	if kept < len(old.byName) {
-		dropped := slices.DeleteFunc(slices.Collect(maps.Keys(old.byName)), func(name string) bool { return s.kept(name) != nil })
-		slices.Sort(dropped)
-		for _, name := range dropped {
-			f(DropPolicy, []byte(name))
-		}
-	}
-	slices.Sort(put)
-	for _, name := range put {
-		f(PutPolicy, s.byName[name].Append(nil))
-	}
-	if s.file != old.file {
-		f(SetFile, append(binary.AppendUvarint(nil, uint64(s.file.Read)), s.file.Hash...))
-	}
-	s.retiredDifferences(old, f)
-	s.attachments.differences(old.attachments, f)
-}
-
-// All gives f the changes that make an empty set into s.
-func (s *Set) All(f func(op uint8, body []byte)) { s.Differences(new(Set), f) }
-
-// Change makes one of the changes that Differences gives, or Clear. Errors wrap ErrDamaged.
-func (s *Set) Change(op uint8, body []byte) error {
-	switch op {
-	case Clear:
-		clear(s.byName)
-		s.rules = 0
-		s.file, s.retired, s.ownRetired, s.attachments = File{}, nil, false, nil
-	case PutPolicy:
-		p, err := decodeNamed(body)
-		if err != nil {
-			return err
-		}
-		s.put(p)
-	case RetirePolicy:
-		return s.changeRetired(body)
-	case SetAttachment:
-		return s.changeAttachment(body)
-	case DropPolicy:
-		if len(body) > MaxName {
-			return fmt.Errorf("%w: the name of a policy has %d bytes", ErrDamaged, len(body))
-		}
-		s.remove(string(body))
-		s.forget(string(body))
-	case SetFile:
-		read, n := binary.Uvarint(body)
-		if n <= 0 || read > 1<<63-1 {
-			return fmt.Errorf("%w: the time of a policies file", ErrDamaged)
-		}
-		s.file = File{Hash: string(body[n:]), Read: int64(read)}
-	default:
-		return fmt.Errorf("%w: operation %d is none of a policy", ErrDamaged, op)
-	}
-	return nil
-}
-
-func decodeNamed(b []byte) (Policy, error) {
-	p, err := Decode(b)
-	if err == nil && p.Name == "" {
-		err = fmt.Errorf("%w: a policy without a name", ErrDamaged)
-	}
-	return p, err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/stint-dev/stint/engine/internal/view"
 	"github.com/stint-dev/stint/engine/limit"
@@ -190,4 +191,18 @@ func (p *Policy) checkTier(t Tier) error {
 		return fmt.Errorf("%s has a lower rate than its policy, %s against %s"+advice, name, Pace(p.Kind, l), Pace(p.Kind, p.Limit))
 	}
 	return nil
+}
+
+// TierWords are those of Words that define the tiers, such as TIER free TIER pro 100 10/s.
+func (p *Policy) TierWords() (words []string) {
+	for _, t := range p.Tiers.All() {
+		words = append(words, "TIER", t.Name)
+		if view.Units(t.Limit) != 0 {
+			words = append(words, strconv.FormatInt(view.Units(t.Limit), 10))
+		}
+		if view.Rate(t.Limit).Count != 0 {
+			words = append(words, Pace(p.Kind, t.Limit))
+		}
+	}
+	return words
 }

@@ -8,20 +8,6 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// TierWords are those of Words that define the tiers, such as TIER free TIER pro 100 10/s.
-func (p *Policy) TierWords() (words []string) {
-	for _, t := range p.Tiers.All() {
-		words = append(words, "TIER", t.Name)
-		if view.Units(t.Limit) != 0 {
-			words = append(words, strconv.FormatInt(view.Units(t.Limit), 10))
-		}
-		if view.Rate(t.Limit).Count != 0 {
-			words = append(words, Pace(p.Kind, t.Limit))
-		}
-	}
-	return words
-}
-
 func isTierWord(word []byte) bool { return isWord(word, "tier") || isWord(word, "tiers") }
 
 // tierParser collects the tiers among the options of POLICY SET.

@@ -1,0 +1,95 @@
+package limit
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+)
+
+// Valid is that of Object.
+func (g *Leases) Valid(p Params) error {
+	if err := LeaseLimitOf(p).Check(); err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	if p.B != 0 {
+		return fmt.Errorf("%w: leases with a rate", ErrDamaged)
+	}
+	return g.valid()
+}
+
+// valid says whether the leases are ones that decisions can have made. Their costs,
+// also of those that have run out, are together at most MaxUnits: each was admitted
+// below a limit, after those that had run out were dropped. So no sum, and no
+// difference to a limit, leaves an int64. The errors wrap ErrDamaged.
+func (g *Leases) valid() error {
+	n := g.Len()
+	if n > MaxLeases {
+		return fmt.Errorf("%w: %d leases", ErrDamaged, n)
+	}
+	sum, expiry, id := int64(0), int64(0), []byte(nil)
+	for i := range n {
+		c := g.at(i)
+		switch {
+		case len(c.id()) < 1 || len(c.id()) > MaxLeaseID:
+			return fmt.Errorf("%w: lease %d has an id of %d bytes", ErrDamaged, i, len(c.id()))
+		case c.expiry() < 1 || c.expiry() > maxLeaseExpiry:
+			return fmt.Errorf("%w: lease %d runs out at %d, which none can", ErrDamaged, i, c.expiry())
+		case i > 0 && !leaseBefore(expiry, id, c.expiry(), c.id()):
+			return fmt.Errorf("%w: lease %d is out of order", ErrDamaged, i)
+		case c.cost() < 1 || c.cost() > MaxUnits-sum:
+			return fmt.Errorf("%w: lease %d brings their sum past what it can be", ErrDamaged, i)
+		}
+		sum += c.cost()
+		expiry, id = c.expiry(), c.id()
+	}
+	return g.validIDs()
+}
+
+// CanChange is that of Object.
+func (g *Leases) CanChange(c *Change) error { return g.Check(c.Lease) }
+
+// Check says whether the change is one that a decision on these leases can have made,
+// so that Apply may have it: for changes that were read from somewhere. The errors
+// wrap ErrDamaged.
+func (g *Leases) Check(c LeaseChange) error {
+	first, units := g.live(c.Now)
+	n := g.Len() - first
+	if s := g.findLive(c.ID, c.Now); s >= 0 {
+		n--
+		units -= g.cell(s).cost()
+	}
+	switch {
+	case c.Now < 0 || c.Now > MaxTime:
+		return fmt.Errorf("%w: leases change at %d, when nothing can", ErrDamaged, c.Now)
+	case len(c.ID) > MaxLeaseID:
+		return fmt.Errorf("%w: a lease with an id of %d bytes", ErrDamaged, len(c.ID))
+	case c.Cost == 0 && c.Expiry == 0:
+		return nil
+	case len(c.ID) == 0:
+		return fmt.Errorf("%w: a lease without an id", ErrDamaged)
+	case c.Cost < 1 || c.Cost > MaxUnits-units:
+		return fmt.Errorf("%w: a lease brings the sum past what it can be", ErrDamaged)
+	case c.Expiry <= c.Now || c.Expiry > maxLeaseExpiry:
+		return fmt.Errorf("%w: a lease of %d runs out at %d", ErrDamaged, c.Now, c.Expiry)
+	case n >= MaxLeases:
+		return fmt.Errorf("%w: more than %d leases", ErrDamaged, MaxLeases)
+	}
+	return nil
+}
+
+// validIDs says whether each id is there once, by sorting them.
+func (g *Leases) validIDs() error {
+	var few [32]int32 // enough for most keys without allocating
+	slots := few[:0]
+	for i := range g.Len() {
+		slots = append(slots, int32(g.slot(i)))
+	}
+	id := func(s int32) []byte { return g.cell(int(s)).id() }
+	slices.SortFunc(slots, func(a, b int32) int { return bytes.Compare(id(a), id(b)) })
+	for i := 1; i < len(slots); i++ {
+		if bytes.Equal(id(slots[i-1]), id(slots[i])) {
+			return fmt.Errorf("%w: two leases have one id", ErrDamaged)
+		}
+	}
+	return nil
+}

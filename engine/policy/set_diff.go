@@ -1,0 +1,98 @@
+package policy
+
+import (
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// What a change of a Set does, for those who store or send it. The numbers are stored in
+// files: never renumber.
+const (
+	Clear      = 4 // there are no policies, and none are from a file
+	PutPolicy  = 5 // the body is a policy, as Append writes it
+	DropPolicy = 6 // the body is the name of a policy that there is not
+	SetFile    = 7 // the body says which file policies come from
+
+	// From RevisionsLevel on.
+	RetirePolicy  = 9  // the body is the revision that has dropped a policy, as an unsigned varint, and that policy
+	SetAttachment = 10 // the body is a name, NUL and the data; no data deletes it
+)
+
+// Differences gives f the changes that make the set old into s.
+func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
+	var put []string // only the names that differ are sorted, because most edits change one
+	kept := 0
+	for name, q := range s.byName {
+		o := old.byName[name]
+		if o != nil {
+			kept++
+		}
+		if o != q && (o == nil || o.Policy != q.Policy) {
+			put = append(put, name)
+		}
+	}
+	if kept < len(old.byName) {
+		dropped := slices.DeleteFunc(slices.Collect(maps.Keys(old.byName)), func(name string) bool { return s.kept(name) != nil })
+		slices.Sort(dropped)
+		for _, name := range dropped {
+			f(DropPolicy, []byte(name))
+		}
+	}
+	slices.Sort(put)
+	for _, name := range put {
+		f(PutPolicy, s.byName[name].Append(nil))
+	}
+	if s.file != old.file {
+		f(SetFile, append(binary.AppendUvarint(nil, uint64(s.file.Read)), s.file.Hash...))
+	}
+	s.retiredDifferences(old, f)
+	s.attachments.differences(old.attachments, f)
+}
+
+// All gives f the changes that make an empty set into s.
+func (s *Set) All(f func(op uint8, body []byte)) { s.Differences(new(Set), f) }
+
+// Change makes one of the changes that Differences gives, or Clear. Errors wrap ErrDamaged.
+func (s *Set) Change(op uint8, body []byte) error {
+	switch op {
+	case Clear:
+		clear(s.byName)
+		s.rules = 0
+		s.file, s.retired, s.ownRetired, s.attachments = File{}, nil, false, nil
+	case PutPolicy:
+		p, err := decodeNamed(body)
+		if err != nil {
+			return err
+		}
+		s.put(p)
+	case RetirePolicy:
+		return s.changeRetired(body)
+	case SetAttachment:
+		return s.changeAttachment(body)
+	case DropPolicy:
+		if len(body) > MaxName {
+			return fmt.Errorf("%w: the name of a policy has %d bytes", ErrDamaged, len(body))
+		}
+		s.remove(string(body))
+		s.forget(string(body))
+	case SetFile:
+		read, n := binary.Uvarint(body)
+		if n <= 0 || read > 1<<63-1 {
+			return fmt.Errorf("%w: the time of a policies file", ErrDamaged)
+		}
+		s.file = File{Hash: string(body[n:]), Read: int64(read)}
+	default:
+		return fmt.Errorf("%w: operation %d is none of a policy", ErrDamaged, op)
+	}
+	return nil
+}
+
+func decodeNamed(b []byte) (Policy, error) {
+	p, err := Decode(b)
+	if err == nil && p.Name == "" {
+		err = fmt.Errorf("%w: a policy without a name", ErrDamaged)
+	}
+	return p, err
+}

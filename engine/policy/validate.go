@@ -1,0 +1,116 @@
+package policy
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// Check says whether everything is in bounds, for a policy that a program made
+// or that was stored. It accepts what the parsers here can return and nothing
+// else: so all times are whole milliseconds, as commands can give no others.
+func (p *Policy) Check() error {
+	if p.Name != "" {
+		if err := CheckName([]byte(strings.TrimPrefix(p.Name, "@"))); err != nil {
+			return err
+		}
+	}
+	if err := checkLimit(p.Kind, p.Limit); err != nil {
+		return err
+	}
+	switch {
+	case int(p.Unit) >= len(unitWords):
+		return fmt.Errorf("unknown unit %d", p.Unit)
+	case int(p.Fail) >= len(failWords):
+		return fmt.Errorf("unknown failure mode %d", p.Fail)
+	case p.Jitter > 100:
+		return fmt.Errorf("jitter must be 0 to 100 percent, not %d", p.Jitter)
+	case p.Scale < 1 || p.Scale > 100:
+		return fmt.Errorf("scale must be 1 to 100 percent, not %d", p.Scale)
+	case p.Overrides < 0:
+		return fmt.Errorf("the mark of overrides must not be below 0, as %d is", p.Overrides)
+	case p.lengths != prefixLengths{} && p.Overrides == 0, p.lengths[2]>>32 != 0:
+		return errors.New("the prefix lengths of overrides are none that it can have")
+	case p.Migrated && !IsRule(p.Name):
+		return errors.New("only a rule has counters to migrate")
+	case p.Zone != nil && p.Kind != limit.KindCalendar:
+		return fmt.Errorf("%s has no time zone", p.Algorithm())
+	case p.Day != 0 && !monthly(p.Kind, p.Limit):
+		return errors.New("only a calendar window of a month has a billing day")
+	case p.Day == 1 || p.Day > calendar.MaxDay:
+		return fmt.Errorf("a billing day must be 2 to 31, or 0 for the 1st, not %d", p.Day)
+	case (p.days || p.zeros || p.grants) && p.Overrides == 0:
+		return errors.New("it has grants or overrides with a billing day or the limit 0, but no mark of overrides")
+	case isZeroQuota(p.Kind, p.Limit) && (p.Name == "" || IsRule(p.Name)):
+		return errors.New("only a policy with a name can have the limit 0")
+	}
+	return cmp.Or(p.checkHorizon(), p.checkHistory(), p.checkLifetime(), p.checkTiers(), p.Ban.check())
+}
+
+func checkLimit(kind limit.Kind, p limit.Params) error {
+	if view.Period(p)%limit.MinPeriod != 0 {
+		return fmt.Errorf("a period must be whole milliseconds, not %d ns", view.Period(p))
+	}
+	switch kind {
+	case limit.KindBucket, limit.KindLeak:
+		return limit.BucketLimitOf(p).Check()
+	case limit.KindFixed, limit.KindSliding, limit.KindLog, limit.KindLeases:
+		if view.Rate(p).Count != 0 {
+			return fmt.Errorf("%s has no rate", (&Policy{Kind: kind}).Algorithm())
+		}
+		// A lease's time to live has the bounds of a period.
+		return limit.WindowLimitOf(p).Check(kind)
+	case limit.KindCalendar:
+		if view.Rate(p).Count != 0 || view.Period(p) != periodOf(view.Period(p)).usual {
+			return errors.New("a calendar window is a day, week, month, year or lifetime")
+		}
+		if view.Units(p) == 0 {
+			return nil
+		}
+		return limit.WindowLimitOf(p).Check(kind)
+	}
+	return fmt.Errorf("no algorithm has kind %d", kind)
+}
+
+func (b Ban) check() error {
+	if b == (Ban{}) {
+		return nil
+	}
+	if b.After < 1 || b.After > limit.MaxUnits {
+		return errors.New("a ban must come after 1 to 9007199254740991 refusals")
+	}
+	for _, ns := range [...]int64{b.Within, b.For} {
+		if ns < limit.MinPeriod || ns > limit.MaxPeriod || ns%limit.MinPeriod != 0 {
+			return fmt.Errorf("a ban's times must be whole milliseconds from 1 ms to 2^61 ns, not %d ns", ns)
+		}
+	}
+	return nil
+}
+
+// CheckName says whether a policy can have the name: 1 to MaxName of
+// [A-Za-z0-9_.-], and in no case of its letters an algorithm's word or ID,
+// which LIMITALL could not tell from its option. It does not allocate for a
+// good one.
+func CheckName(name []byte) *Error {
+	if len(name) < 1 || len(name) > MaxName {
+		return invalid(-1, "policy name", name, wantName)
+	}
+	for _, c := range name {
+		if !nameByte(c) {
+			return invalid(-1, "policy name", name, wantName)
+		}
+	}
+	if isWord(name, "id") || findAlgorithm(name) != nil {
+		return invalid(-1, "policy name", name, wantOtherName)
+	}
+	return nil
+}
+
+func nameByte(c byte) bool {
+	return c-'0' <= 9 || c|0x20-'a' < 26 || c == '_' || c == '.' || c == '-'
+}
