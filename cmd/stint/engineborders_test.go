@@ -11,7 +11,7 @@ import (
 // The compiler cannot keep these details within their files, because they are exported or in one package.
 func TestTheEnginesInternalsStayInTheirFiles(t *testing.T) {
 	re := regexp.MustCompile
-	codecs := re(`^engine/(limit/|internal/(view|codec|table|receipt)/|internal/layers/record.go|policy/codec.go)`)
+	codecs := re(`^engine/(limit/|internal/(view|codec|table|receipt)/|internal/layers/stored.go|policy/codec.go)`)
 	rules := []struct {
 		within  string
 		use     *regexp.Regexp

@@ -25,7 +25,7 @@ const (
 	flagListed    = 1 << 0 // for parity 0; parity 1 is the next bit
 	flagPersisted = 1 << 2
 	flagRound     = 1 << 3 // of a slot in the current list; see prune
-	flagFrozen    = 1 << 4 // see freeze.go
+	flagFrozen    = 1 << 4 // see snapshot.go
 )
 
 // The current list is pruned when it is longer than twice the number of records plus pruneSlack. Each freed
