@@ -30,14 +30,15 @@
 //
 // # Files
 //
-//   - state*.go: the state file: opening, creating, its format, loading, reading, transactions, merging it with its journal
+//   - state_*.go: the state file: opening, creating, its format, loading, reading, transactions, merging it with its journal
 //     for a tool, and noticing that it was replaced
 //   - flush_*.go: the Flusher: its loop, checkpoints, compaction, status, saving grants, and garbage collection
 //   - journal_*.go: starting and stopping the journal, and replaying it after a crash
 //   - loss_*.go: the marker that tells whether a crash or a restore has lost usage
 //   - backup*.go, inspect.go: backing up, restoring and describing a state file
-//   - dir_*.go: the contents and the lock of a data directory
-//   - raft_*.go, durable.go, errors.go: the public names for internal/raftlog, snapshot, durable and fileerr
+//   - dir_lock*.go: the lock of a data directory
+//   - options.go, keyspace.go: the options of a State, and the interface to the engine
+//   - wrappers.go, errors.go: the public names for internal/raftlog, snapshot, durable, datadir and fileerr
 //
 // Under internal, the stores are journal, raftlog and snapshot. Below them are durable (syncs and renames), datadir (file
 // names), fileerr (why a file is rejected), codec (checksums), boltdb (opening bbolt) and boltfile (bbolt's file format).

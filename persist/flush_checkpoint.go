@@ -2,11 +2,8 @@ package persist
 
 import (
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
-
-	"github.com/stint-dev/stint/persist/internal/datadir"
 )
 
 const (
@@ -144,27 +141,6 @@ func (d *drain) flush(pace func(worked time.Duration)) (err error) {
 	return d.st.check() // only what a restart would find is saved
 }
 
-// renew writes everything in memory to a new file, because the old one was removed. Nothing else changes
-// until that succeeds, because the old file may come back.
-func (d *drain) renew() (keys int, err error) {
-	all := d.ks.Dump()
-	if err = datadir.Create(d.st.dir, d.st.o.disk); err == nil {
-		err = d.st.create(all, d.ks.Latest())
-	}
-	if err != nil {
-		return 0, fmt.Errorf("%w, and a new one cannot be made: %w", errRemoved, err)
-	}
-	d.st.o.Logger.Error("the state file was removed while in use: all that is in memory was written to a new one", "file", d.st.path)
-	// The new file already has the rest of the last cut, or newer values.
-	for d.work.reset(); d.cut != nil && d.more; d.work.reset() {
-		d.more = d.work.fill(d.cut, d.next(), 0, &d.st.o, nil)
-	}
-	d.cut, d.dump, d.drop = nil, nil, false
-	d.dumpWork.reset()
-	d.wrote, d.idle = d.st.hdr.base.bytes, false
-	return all.Keys(), nil
-}
-
 // next is the place of the next chunk of a cut.
 func (d *drain) next() chunkPlace { return chunkPlace{deltaChunk, d.era.id, d.era.chunks} }
 
@@ -209,6 +185,29 @@ func (d *drain) writeCut(pace func(worked time.Duration)) error {
 		d.compactions++
 		d.st.o.Logger.Info("the state file was compacted", "file", d.st.path,
 			"base", hdr.base.bytes, "deltas", hdr.deltaBytes(), "before", before.base.bytes+before.deltaBytes())
+	}
+	return nil
+}
+
+// checkpoint writes all changes so far, and then frees, restarts or removes the journal. The error is that of the
+// state file.
+func (f *Flusher) checkpoint(pace func(worked time.Duration)) error {
+	j, named := f.job.journal, f.st.hdr.journal.Stream != 0
+	f.checkJournal()
+	err := f.job.flush(pace)
+	j.orphan = errors.Is(err, errRemoved) || errors.Is(err, ErrReplaced)
+	if err != nil {
+		f.checkJournal()
+		j.yield(err)
+		return err
+	}
+	f.st.marker.flushed(f.st)
+	switch at := f.st.hdr.journal; {
+	case at.Stream != 0:
+		j.writer.Load().Release(at)
+		f.checkJournal()
+	case j.wanted || named || j.writer.Load() != nil:
+		return f.restartJournal()
 	}
 	return nil
 }

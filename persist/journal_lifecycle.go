@@ -114,29 +114,6 @@ func (j *journaler) yield(flushErr error) {
 	}
 }
 
-// checkpoint writes all changes so far, and then frees, restarts or removes the journal. The error is that of the
-// state file.
-func (f *Flusher) checkpoint(pace func(worked time.Duration)) error {
-	j, named := f.job.journal, f.st.hdr.journal.Stream != 0
-	f.checkJournal()
-	err := f.job.flush(pace)
-	j.orphan = errors.Is(err, errRemoved) || errors.Is(err, ErrReplaced)
-	if err != nil {
-		f.checkJournal()
-		j.yield(err)
-		return err
-	}
-	f.st.marker.flushed(f.st)
-	switch at := f.st.hdr.journal; {
-	case at.Stream != 0:
-		j.writer.Load().Release(at)
-		f.checkJournal()
-	case j.wanted || named || j.writer.Load() != nil:
-		return f.restartJournal()
-	}
-	return nil
-}
-
 // startJournal checkpoints what Load has replayed and starts the journal. If that fails, later flushes repeat it.
 func (f *Flusher) startJournal() {
 	var err error

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/stint-dev/stint/persist/internal/boltfile"
+	"github.com/stint-dev/stint/persist/internal/datadir"
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
@@ -73,4 +74,25 @@ func sameFile(a, b *os.File) bool {
 	x, errX := a.Stat()
 	y, errY := b.Stat()
 	return errX == nil && errY == nil && os.SameFile(x, y)
+}
+
+// renew writes everything in memory to a new file, because the old one was removed. Nothing else changes
+// until that succeeds, because the old file may come back.
+func (d *drain) renew() (keys int, err error) {
+	all := d.ks.Dump()
+	if err = datadir.Create(d.st.dir, d.st.o.disk); err == nil {
+		err = d.st.create(all, d.ks.Latest())
+	}
+	if err != nil {
+		return 0, fmt.Errorf("%w, and a new one cannot be made: %w", errRemoved, err)
+	}
+	d.st.o.Logger.Error("the state file was removed while in use: all that is in memory was written to a new one", "file", d.st.path)
+	// The new file already has the rest of the last cut, or newer values.
+	for d.work.reset(); d.cut != nil && d.more; d.work.reset() {
+		d.more = d.work.fill(d.cut, d.next(), 0, &d.st.o, nil)
+	}
+	d.cut, d.dump, d.drop = nil, nil, false
+	d.dumpWork.reset()
+	d.wrote, d.idle = d.st.hdr.base.bytes, false
+	return all.Keys(), nil
 }

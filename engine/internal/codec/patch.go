@@ -73,3 +73,69 @@ func ApplyPatch(patch []byte, v *limit.Value, change func(limit.Params, *limit.C
 	}
 	return nil
 }
+
+// Series is an object that consists of a head and a sorted list, which grows and changes near its end and expires at
+// its front: a ledger, or an account of grants. A checkpoint holds only its tail, which is the other form of a patch:
+//
+//	tailMark, the kind, the sort key of the oldest entry, and the stored form of an object with only the last entries
+//
+// Unlike steps, a tail is absolute. It needs no guard and no memory between checkpoints, and its size does not depend
+// on the number of changes.
+//
+// Replay may begin with a dump that is newer than some tails. The first of those removes the entries that came after
+// it, and the tails in which they first appeared bring them back. If the dump shows a later object under the same key,
+// the result means nothing until the whole value of that object replaces it.
+type Series interface {
+	limit.Object
+
+	// ChangeTail is Change. If at most the last n entries differed from some earlier state, it returns how many do now.
+	ChangeTail(c *limit.Change, n int) int
+	// AppendTail appends the sort key of the oldest entry, and the stored form with at least the last n entries. It
+	// reports false if that would save too little.
+	AppendTail(dst []byte, n int) ([]byte, bool)
+	// Splice takes the head and the entries of a decoded tail, and keeps its own earlier entries from oldest on. The
+	// result is valid whatever the two held.
+	Splice(tail limit.Object, oldest int64)
+	// LevelOf returns the format level of a stored form.
+	LevelOf(encoded []byte) int
+}
+
+// IsSeries reports whether the objects of a kind are a Series.
+func IsSeries(k limit.Kind) bool { return k == limit.KindLedger || k == limit.KindGrants }
+
+// tailMark begins neither a guard nor an encoded value, where it would be a ban without a kind.
+const tailMark = 0x08
+
+var errTail = fmt.Errorf("%w: the tail of a history or of grants is truncated, or a number is out of range", ErrDamaged)
+
+// AppendTail appends the patch of a series of kind k whose last n entries have changed. It reports false if the whole
+// value should be written instead.
+func AppendTail(dst []byte, k limit.Kind, s Series, n int) ([]byte, bool) {
+	return s.AppendTail(append(dst, tailMark, byte(k)), n)
+}
+
+func isTail(b []byte) bool { return len(b) > 0 && b[0] == tailMark }
+
+// levelOfTail returns the format level of the stored form in a tail.
+func levelOfTail(patch []byte) int {
+	r := EffectReader{B: patch[1:]}
+	k := limit.Kind(r.byte())
+	r.uint() // the sort key
+	return new(limit.Value).ObjectOf(k).(Series).LevelOf(r.B)
+}
+
+// decodeTail sets the Value and Oldest of c.
+func decodeTail(patch []byte, c *Change) error {
+	r := EffectReader{B: patch[1:]}
+	k, oldest := limit.Kind(r.byte()), r.upTo(limit.MaxBan)
+	if r.bad || !IsSeries(k) || !k.HasObject() {
+		return errTail
+	}
+	tail := k.NewObject()
+	rest, err := tail.Decode(r.B)
+	if err != nil || len(rest) > 0 || tail.Valid(limit.Params{}) != nil {
+		return errTail
+	}
+	c.Value, c.Oldest = limit.Value{Kind: k, Object: tail}, oldest
+	return nil
+}

@@ -33,3 +33,56 @@ func (t *Table) countValue(rec []byte, delta int) {
 		t.persistent += delta
 	}
 }
+
+// CountLive returns how many records expire after now (unix ns). It reads only the pages that may have
+// expired records, and makes their minimum exact, so that the next count need not read them.
+func (t *Table) CountLive(now int64) (live int) {
+	for i := range t.slab.pages {
+		p := &t.slab.pages[i]
+		if p.least > now {
+			live += int(p.used)
+			continue
+		}
+		least := int64(math.MaxInt64)
+		for at := 0; at < int(p.carved)*p.size(); at += p.size() {
+			if rec := p.data[at:]; kindOf(rec) != limit.None {
+				t.read(rec, &t.value)
+				expiry := t.value.Expiry()
+				least = min(least, expiry)
+				if expiry > now {
+					live++
+				}
+			}
+		}
+		p.least = least // never less than before, so that of the slab stays a lower bound
+	}
+	t.value = limit.Value{}
+	return live
+}
+
+// NthLive returns the key of record n, from 0, among those that CountLive counts, or nil if there are fewer. It
+// is valid until the next write.
+func (t *Table) NthLive(now int64, n int) []byte {
+	var v limit.Value
+	for i := range t.slab.pages {
+		p := &t.slab.pages[i]
+		if p.least > now && n >= int(p.used) {
+			n -= int(p.used)
+			continue
+		}
+		for at := 0; at < int(p.carved)*p.size(); at += p.size() {
+			rec := p.data[at:]
+			if kindOf(rec) == limit.None {
+				continue
+			}
+			t.read(rec, &v)
+			if v.Expiry() > now {
+				n--
+				if n < 0 {
+					return keyOf(rec)
+				}
+			}
+		}
+	}
+	return nil
+}

@@ -13,7 +13,7 @@ import (
 //	3  uint8   flags
 //	4  uint32  number of its limit in the table's limits
 //	8  state   1 to 3 words of 8 bytes, by kind; where it is an object, the
-//	           number of that, as a uint32 (for the other half see tail.go)
+//	           number of that, as a uint32 (for the other half see offTail)
 //	…  ban     one word, with shapeBanned only: until when, unix ns
 //	…  key
 const (

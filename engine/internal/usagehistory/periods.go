@@ -150,29 +150,3 @@ func (l *Ledger) Current(w limit.CalendarLimit, t int64, today calendar.Date) (p
 	p.End = w.End
 	return p, false
 }
-
-// Shift moves the times of decisions, unix ns. The periods are those of the wall clock, and stay.
-func (l *Ledger) Shift(move func(int64) int64) {
-	l.Expires = move(l.Expires)
-	l.Opened = move(l.Opened)
-	l.past = makePast(l.past.len(), func(i int) entry {
-		e := l.past.entryAt(i)
-		e.opened = move(e.opened)
-		return e
-	})
-}
-
-// Rewind forgets the periods that begin after t, unix ns of the wall clock, which a clock that was ahead has made.
-// Otherwise all usage would count in them until they end. What the counter holds is recorded again.
-func (l *Ledger) Rewind(t int64) {
-	n := l.past.len()
-	for l.Period.Start > t {
-		l.Head = Head{Expires: l.Expires, Keep: l.Keep}
-		if n > 0 {
-			n--
-			l.Period = l.past.periodAt(n)
-			l.Opened = l.past.entryAt(n).opened
-		}
-	}
-	l.past = makePast(n, l.past.entryAt)
-}

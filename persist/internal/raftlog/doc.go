@@ -2,7 +2,7 @@
 // write-ahead log (WAL). persist.Log is its public wrapper.
 //
 //   - log.go: appending, reading and deleting entries, in either store
-//   - log_*.go: opening, votes (the stable store), checksums in raft.db, failed writes, and conversion between the stores
+//   - log_*.go: opening, verifying, votes (the stable store), checksums in raft.db, failed writes, and conversion between the stores
 //   - wal.go, wal_*.go: the WAL, with its format, segment files, cache, and recovery on opening
 //
 // # raft.db

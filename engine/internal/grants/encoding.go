@@ -1,0 +1,176 @@
+package grants
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/stint-dev/stint/engine/internal/fields"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+const (
+	spendingLevel = 13 // policy.OverageLevel
+	savedLevel    = 14 // policy.SavedCountLevel
+)
+
+// The forms of those levels begin with a zero byte, which no Mark is, and one of these.
+const (
+	formSpending = 1
+	formOverage  = 2
+	formSaved    = 3
+)
+
+func hasForm(b []byte, form byte) bool { return len(b) > 1 && b[0] == 0 && b[1] == form }
+
+// Flags of a stored entry.
+const (
+	flagNegative = 1
+	flagKeep     = 2
+)
+
+// AppendChange appends the Data of a limit.Change at now. added may be nil.
+func (h *Head) AppendChange(dst []byte, now int64, added *Entry) []byte {
+	dst = fields.Append(h.append(dst, added != nil && added.Keep), now)
+	if added != nil {
+		dst = added.append(dst)
+	}
+	return dst
+}
+
+// AppendOverage appends the Data of a limit.Change that sets only the Overage, as each check that spends kept units does.
+func AppendOverage(dst []byte, overage int64) []byte {
+	return fields.Append(append(dst, 0, formOverage), overage)
+}
+
+// readOverage reads what AppendOverage wrote. ok is false for any other change.
+func readOverage(data []byte) (overage int64, ok bool) {
+	if !hasForm(data, formOverage) {
+		return 0, false
+	}
+	r := fields.Reader{Rest: data[2:]}
+	overage = r.Number(maxUsed)
+	return overage, !r.Bad && len(r.Rest) == 0
+}
+
+// append appends the head. anyKept says that a kept entry follows.
+func (h *Head) append(dst []byte, anyKept bool) []byte {
+	if s := &h.Saved; s.Until != 0 {
+		dst = fields.Append(append(dst, 0, formSaved), s.Until, s.Restored)
+		dst = fields.Append(dst, s.Ended.At, s.Ended.Units, s.Ended.Count, s.Ended.KeptSpent, s.Ended.Overage)
+	}
+	if anyKept || h.Spending != (Spending{}) {
+		dst = append(dst, 0, formSpending)
+		dst = fields.Append(dst, max(h.Kept, 0), max(-h.Kept, 0), h.KeptCount, h.Overage, h.Since)
+		dst = fields.Append(dst, h.Last.Since, h.Last.End, h.Last.Spent, h.Last.Debt)
+	}
+	return fields.Append(dst, h.Mark, h.Start, h.End, h.Units, h.Count)
+}
+
+func (e *Entry) append(dst []byte) []byte {
+	var flags int64
+	if e.Units < 0 {
+		flags |= flagNegative
+	}
+	if e.Keep {
+		flags |= flagKeep
+	}
+	return fields.Append(fields.AppendText(dst, e.ID), flags, max(e.Units, -e.Units), e.Until)
+}
+
+func readHead(r *fields.Reader) Head {
+	saved := readSaved(r)
+	spending := readSpending(r)
+	h := Head{
+		Mark: r.Number(math.MaxInt64), Window: Window{Start: r.Number(limit.MaxBan), End: r.Number(limit.MaxBan)},
+		Units: r.Number(limit.MaxUnits), Count: r.Number(limit.MaxUnits), Spending: spending, Saved: saved,
+	}
+	r.Bad = r.Bad || (h.Mark == 0 && h.Start != 0) // a form that is unknown
+	return h
+}
+
+func readSaved(r *fields.Reader) Saved {
+	if !hasForm(r.Rest, formSaved) {
+		return Saved{}
+	}
+	r.Rest = r.Rest[2:]
+	s := Saved{Until: r.Number(limit.MaxBan), Restored: r.Number(limit.MaxUnits)}
+	s.Ended = Ended{
+		At: r.Number(limit.MaxBan), Units: r.Number(limit.MaxUnits), Count: r.Number(limit.MaxUnits),
+		KeptSpent: r.Number(limit.MaxUnits), Overage: r.Number(limit.MaxUnits),
+	}
+	r.Bad = r.Bad || s.Until == 0
+	return s
+}
+
+func readSpending(r *fields.Reader) Spending {
+	if !hasForm(r.Rest, formSpending) {
+		return Spending{}
+	}
+	r.Rest = r.Rest[2:]
+	held := r.Number(limit.MaxUnits)
+	owed := r.Number(limit.MaxUnits)
+	return Spending{
+		Kept: held - owed, KeptCount: r.Number(limit.MaxUnits), Running: Running{Overage: r.Number(maxUsed), Since: r.Number(limit.MaxBan)},
+		Last: EndedPeriod{Since: r.Number(limit.MaxBan), End: r.Number(limit.MaxBan), Spent: r.Number(limit.MaxUnits), Debt: r.Number(maxUsed)},
+	}
+}
+
+func readEntry(r *fields.Reader) Entry {
+	id := string(r.Text(MaxID))
+	flags := r.Number(flagNegative | flagKeep)
+	e := Entry{ID: id, Units: r.Number(limit.MaxUnits), Until: r.Number(limit.MaxBan), Keep: flags&flagKeep != 0}
+	if flags&flagNegative != 0 {
+		e.Units = -e.Units
+	}
+	r.Bad = r.Bad || e.ID == "" || e.Units == 0
+	return e
+}
+
+// Level is the format level that the stored form needs.
+func (a *Account) Level() int {
+	if a.Saved.Until != 0 {
+		return savedLevel
+	}
+	if a.anyKept || a.Spending != (Spending{}) {
+		return spendingLevel
+	}
+	return limit.KindGrants.Level()
+}
+
+// LevelOf is the Level of what Append wrote.
+func (*Account) LevelOf(encoded []byte) int {
+	if hasForm(encoded, formSaved) {
+		return savedLevel
+	}
+	if hasForm(encoded, formSpending) {
+		return spendingLevel
+	}
+	return limit.KindGrants.Level()
+}
+
+var errDamaged = fmt.Errorf("%w: the grants of a key are cut short, or a number is out of range", limit.ErrDamaged)
+
+// Append is that of limit.Object.
+func (a *Account) Append(dst []byte) []byte {
+	dst = fields.Append(a.Head.append(dst, a.anyKept), int64(len(a.entries)))
+	for i := range a.entries {
+		dst = a.entries[i].append(dst)
+	}
+	return dst
+}
+
+// Decode is that of limit.Object.
+func (a *Account) Decode(b []byte) (rest []byte, err error) {
+	const shortestEntry = 5
+	r := fields.Reader{Rest: b}
+	*a = Account{Head: readHead(&r)}
+	all := make([]Entry, r.Number(min(MaxIDs, int64(len(r.Rest)/shortestEntry))))
+	for i := range all {
+		all[i] = readEntry(&r)
+	}
+	if r.Bad {
+		return nil, errDamaged
+	}
+	a.setEntries(all)
+	return r.Rest, nil
+}
