@@ -71,7 +71,7 @@
 // A new node probes the nodes of --join (join.go). If all are new, one of them bootstraps the cluster. Otherwise the
 // leader adds the node as a non-voter, and promotes it when it has kept up for 5 seconds (member_changes.go). A server
 // ID has a random part that is created with the data directory, and the handshake names the cluster, the sender and the
-// receiver. Each node reports to the leader four times a second (member_report.go).
+// receiver. Each node reports to the leader four times a second (member_healthreport.go).
 //
 // A follower has caught up if it had every committed entry within the last two election timeouts, and since it was last
 // unreachable. It gets up to 256 entries or 4 MiB for each round trip. A node so distant that the quorum commits more

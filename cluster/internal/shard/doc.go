@@ -16,8 +16,8 @@
 //
 // # Moving a slot
 //
-// The source's leader moves slots (move.go), and the target's receives them (receive.go). The keyspace has no index by
-// slot, so the source walks its keys once for 1,024 slots, and tracks writes to them from then on (keyindex.go).
+// The source's leader moves slots (move_source.go), and the target's receives them (move_target.go). The keyspace has no index by
+// slot, so the source walks its keys once for 1,024 slots, and tracks writes to them from then on (move_keyindex.go).
 //
 //  1. Seal: the source checks the target's health, memory, clock and catalog. Then it raises the epoch and records the
 //     target.
@@ -31,7 +31,7 @@
 //
 // # Backups
 //
-// The node that receives RAFT BACKUP coordinates (backup.go), and stores nothing itself.
+// The node that receives RAFT BACKUP coordinates (backup_collect.go), and stores nothing itself.
 //
 //  1. Each shard's leader finishes the slots that are moving, and pauses moves for a lease of two election timeouts,
 //     which the coordinator renews.
@@ -40,7 +40,7 @@
 //  3. The coordinator verifies that the snapshots are those of exactly the shards that shard 1 lists, and that each
 //     slot has one owner and is not moving. If not, the backup starts over, up to three attempts in all.
 //  4. The snapshots are streamed in parts of 256 KiB while moves go on. A leader keeps its snapshot open until the
-//     backup ends, or the coordinator has been silent for a minute (export.go).
+//     backup ends, or the coordinator has been silent for a minute (backup_export.go).
 //
 // A restore takes each key and its override from the owner of its slot. Policies, overrides of networks and loaded
 // scripts come from shard 1, and the latest time is the newest of all shards.

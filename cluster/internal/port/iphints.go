@@ -12,7 +12,7 @@ import (
 )
 
 // A node that restarts may get a new IP, while caches resolve its name to the old one, or to nothing. So the port
-// remembers the IP from which a node called, as a fallback for its name (fallback.go).
+// remembers the IP from which a node called, as a fallback for its name (dial.go).
 //
 // Behind NAT or a mesh, that IP leads nowhere. So a hint is used only after a handshake at its IP has succeeded in the
 // background, and a useless one never delays a dial. That handshake also tells the other node this one's IP.

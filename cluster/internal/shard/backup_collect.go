@@ -15,7 +15,7 @@ import (
 
 // The node that takes a backup pauses all moves, has each shard's leader take a snapshot, and then fetches the
 // snapshots part by part as the backup is read. The pause is only a lease, which a new leader does not know of. What
-// makes a backup right is the check that its snapshots have one owner for each slot. export.go has the leaders' side.
+// makes a backup right is the check that its snapshots have one owner for each slot. backup_export.go has the leaders' side.
 
 // backupAttempts is how often snapshots are taken before a backup fails because they do not fit together.
 const backupAttempts = 3

@@ -18,7 +18,7 @@ import (
 
 // The leader of a shard gives away the slots that the plan wants elsewhere, a few at a time: seal, copy, own, drop.
 // Each step is committed, and all but the first can be repeated, so the next leader goes on from the copy. A seal is
-// never undone, because the target may be deciding already. receive.go has the target's side.
+// never undone, because the target may be deciding already. move_target.go has the target's side.
 
 const (
 	// moveBytes of values are paused together.
