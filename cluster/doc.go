@@ -19,11 +19,11 @@
 //	write_       the write path: the queue, the proposer, fairness and deadlines
 //	read_        requests without a log entry: confirming the leadership, slow reads and stale denials
 //	forward      sending batches to the leader
-//	leader_      beginning to lead, the followers' acknowledgements, failover, resignation and transfer
+//	leader_      finding the leader, beginning to lead, the followers' acknowledgements, failover, resignation and transfer
 //	clock        the time of decisions, and the wall clock of the majority
 //	raft_        running hashicorp/raft: its outgoing and incoming requests, snapshots and logger
 //	log_         guards around the Raft log, and its replay at a start
-//	port_        the Raft port, and the calls on it that are not Raft's
+//	port_        setting up the Raft port and its transport, and the calls on it that are not Raft's
 //	join         how a new node finds a cluster, or bootstraps one
 //	member_      adding, promoting and removing members; their reports; the --members file and its reconciler
 //	splitbrain_  a node and a single server as the split-brain detector sees them

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +8,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
@@ -20,45 +17,6 @@ const (
 	joinEvery    = 250 * time.Millisecond // a node without a cluster looks for one this often
 	joinLogEvery = 10 * time.Second       // and logs this often why it has none
 )
-
-// begin takes part in Raft if this node is a member. Otherwise it starts a cluster of its own if it has no
-// Raft port, and looks for other nodes if it has one.
-func (g *Group) begin() error {
-	g.openPort()
-	has, err := raft.HasExistingState(g.cfg.Log, g.cfg.Log, g.cfg.Snapshots)
-	if err != nil {
-		return fmt.Errorf("look for the state of Raft in %s: %w", g.cfg.Dir, err)
-	}
-	if has && g.cluster() == "" {
-		if has, err = g.resumeFounding(); err != nil {
-			return err
-		}
-	}
-	member := has || g.cluster() != "" // a member without a state was added, and stopped before the leader sent it one
-	if err := checkImportMark(&g.cfg, member, g.hasImport()); err != nil {
-		return err
-	}
-	g.restoreWait.begin(g, member)
-	switch {
-	case has:
-		if err := g.recoverQuorum(); err != nil {
-			return err
-		}
-	case member:
-	case g.calls != nil:
-		g.joining.Go(g.join)
-		return nil
-	default:
-		g.foundingLevel = formatLevel()
-		if err := g.bootstrap([]raft.Server{{Suffrage: raft.Voter, ID: g.id, Address: soloAddr}}); err != nil {
-			return err
-		}
-	}
-	if err := cmp.Or(g.forks.check(), g.removal.load(g.cfg.Log)); err != nil { // after a recovery, which ends both
-		return err
-	}
-	return g.start()
-}
 
 // join is the goroutine of a node with an empty folder. The node takes part in Raft when it has founded a
 // cluster, or a cluster has added it.

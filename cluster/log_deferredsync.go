@@ -30,6 +30,26 @@ type deferredLog struct {
 	pending atomic.Pointer[deferredWrite] // nil: the whole log is durable; a write that has failed stays
 }
 
+// newDeferredLog defers only writes to a WAL, and none on a node without peers, which has nothing to do meanwhile.
+func (g *Group) newDeferredLog() *deferredLog {
+	return &deferredLog{
+		watchedLog: g.disk,
+		forks:      &g.forks,
+		enabled:    g.calls != nil && g.logStoreName() == "wal",
+		leads:      func() bool { return g.isReady() && g.isElected() },
+		bugs:       g.bugs,
+		writes:     make(chan *deferredWrite, 1),
+	}
+}
+
+// logStoreName returns the name of the log's store, or "" if it has none.
+func (g *Group) logStoreName() string {
+	if named, ok := g.cfg.Log.(interface{ Store() string }); ok {
+		return named.Store()
+	}
+	return ""
+}
+
 type deferredWrite struct {
 	entries []*raft.Log   // consecutive
 	done    chan struct{} // closed when they are durable, or the node has failed

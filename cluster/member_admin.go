@@ -6,8 +6,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/stint-dev/stint/cluster/internal/identity"
-	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/port"
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/state"
@@ -136,29 +134,6 @@ func (g *Group) execute(ctx context.Context, c command) error {
 		return g.change(config, raft.DemoteVoter, s.ID, "")
 	}
 	return refuse("the leader does not know how to %q: do all nodes run the same version?", c.Do)
-}
-
-// canSpare returns an error if a member must keep its vote, because the other voters that are alive are not a
-// majority. Without it, nothing could be decided any more, not even to undo the change.
-func (g *Group) canSpare(s raft.Server, config raft.Configuration) error {
-	alive, others := 0, 0
-	for _, id := range peer.Voters(config) {
-		if id == s.ID {
-			continue
-		}
-		others++
-		if id == g.id || (!g.silent(id) && !g.acks.of(id).lost) {
-			alive++
-		}
-	}
-	switch node := identity.NodeName(string(s.ID)); {
-	case s.Suffrage != raft.Voter || 2*alive > others:
-		return nil
-	case others == 0:
-		return refuse("%s is the only voter: without it nothing can be decided", node)
-	default:
-		return refuse("without %s there is no majority: %d of the %d other voters are alive; start the dead ones or remove them first", node, alive, others)
-	}
 }
 
 // addByName adds the node that answers at an address, if it has that name.

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
@@ -40,6 +41,29 @@ func (g *Group) change(config raft.Configuration, to raft.ConfigurationChangeCom
 		f = g.raft.RemoveServer(id, 0, adminTimeout)
 	}
 	return outcome(g.await(f))
+}
+
+// canSpare returns an error if a member must keep its vote, because the other voters that are alive are not a
+// majority. Without it, nothing could be decided any more, not even to undo the change.
+func (g *Group) canSpare(s raft.Server, config raft.Configuration) error {
+	alive, others := 0, 0
+	for _, id := range peer.Voters(config) {
+		if id == s.ID {
+			continue
+		}
+		others++
+		if id == g.id || (!g.silent(id) && !g.acks.of(id).lost) {
+			alive++
+		}
+	}
+	switch node := identity.NodeName(string(s.ID)); {
+	case s.Suffrage != raft.Voter || 2*alive > others:
+		return nil
+	case others == 0:
+		return refuse("%s is the only voter: without it nothing can be decided", node)
+	default:
+		return refuse("without %s there is no majority: %d of the %d other voters are alive; start the dead ones or remove them first", node, alive, others)
+	}
 }
 
 // hold records whether a member stays without a vote.

@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine/store"
 )
 
 // FormatLevel is the format level of the cluster as far as this node has applied the log; 0: not known yet. It
@@ -30,4 +31,19 @@ func (g *Group) raiseLevel(ctx context.Context, config raft.Configuration, v sta
 	if g.cfg.Begin != nil {
 		_ = g.Update(ctx, g.cfg.Begin) // if this fails, the next leader does it
 	}
+}
+
+// writeLevel is the format level of the policies that a round may write. The catalog is copied to all shards, so the first
+// one waits for the others. They all read what it has already, whether or not this leader has heard from them. unsure
+// says that it has not, so the level may be higher.
+func (g *Group) writeLevel(s *state.Shard) (level int, unsure bool) {
+	level = g.state.Level()
+	if s == nil || !s.First() {
+		return level, false
+	}
+	others := g.shards.LowestLevel()
+	if others >= level {
+		return level, false
+	}
+	return min(level, max(others, store.ShardsLevel, g.cfg.Keyspace.PolicyLevel())), others == 0
 }

@@ -165,3 +165,23 @@ func (g *Group) contacts() map[string]contact {
 	}
 	return all
 }
+
+// catchingUp is the leader's verdict on a follower: it has not had all committed entries recently, or not since it
+// was last unreachable.
+func (g *Group) catchingUp(a ack) bool { return time.Since(a.caughtUp) >= g.patience() }
+
+// catchingUp is the verdict of the leader, or an estimate if that is too old to give one.
+func (c contact) catchingUp() bool {
+	if c.CatchingUp != nil {
+		return *c.CatchingUp
+	}
+	return c.Behind > farBehind
+}
+
+// noteProgress takes in what the leader says about this node. It holds through an election, or all followers would
+// leave their load balancer at once. Raft's commit index is 0 until replication, as opposed to heartbeats, resumes.
+func (g *Group) noteProgress(members map[string]contact) {
+	if own, ok := members[string(g.id)]; ok && own.Silence >= 0 {
+		g.caughtUp.Store(!own.catchingUp() && g.raft.CommitIndex() > 0)
+	}
+}

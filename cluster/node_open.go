@@ -1,113 +1,18 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/stint-dev/stint/cluster/internal/failover"
 	"github.com/stint-dev/stint/cluster/internal/port"
-	"github.com/stint-dev/stint/cluster/internal/shard"
-	"github.com/stint-dev/stint/cluster/internal/splitbrain"
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
-
-// Group is one node's part of a replicated keyspace. Its methods may be called
-// from any goroutine. The package comment lists its goroutines and the order of its locks.
-type Group struct {
-	cfg   Config
-	log   *slog.Logger
-	id    raft.ServerID
-	bugs  bugSwitch
-	count counts
-
-	state      *state.State // its lock is the apply lock
-	disk       *watchedLog
-	deferred   *deferredLog // disk, as Raft sees it
-	trans      *transport
-	calls      Calls                 // nil: this node has no Raft port
-	acceptRaft func()                // makes the port accept connections for Raft; nil: there is no port
-	drainCalls func(context.Context) // see port.Drain; nil: there is no port
-	raft       *raft.Raft
-	ready      chan struct{} // closed when raft is there
-
-	dialProbe func(ctx context.Context, addr, id string) ([]byte, error) // sends rpc.KindProbe on a new connection
-
-	clusterID     atomic.Pointer[string] // empty: none yet
-	foundingLevel int                    // format level that all founders of a new cluster know; 0: another node founded it
-
-	// Goroutines, in the order in which Close waits for them.
-	ctx     context.Context // ends with Close or a failure
-	cancel  context.CancelFunc
-	joining sync.WaitGroup // the goroutine that looks for a cluster
-	leads   sync.WaitGroup // watchLeader, the goroutine that leads, and its successors that wait
-	halted  chan struct{}  // closed when Raft has stopped
-	wg      sync.WaitGroup // goroutines that run as long as Raft does
-	readers sync.WaitGroup // slow reads, answers to other nodes, and the leader's work on the members
-	stopped chan struct{}  // closed when all have ended and the log is closed
-	stopErr error          // set before that
-
-	// See node_failstop.go.
-	failStop
-	restoring chan struct{} // holds a value while Raft restores an import
-	importing atomic.Bool   // Raft restores an import
-
-	// Where batches are decided, and which ones wait.
-	term       atomic.Uint64 // the term in which this node decides; 0: it does not
-	mu         sync.Mutex    // for the next five
-	closing    bool
-	route      route
-	leaderless time.Time // since when no leader is known; unused while there is one
-	waiting    []*ticket
-	retrying   bool                   // a timer will call dispatch
-	work       chan struct{}          // something waits for the proposer
-	proposals  chan proposal          // the same, for entries that do not come from a batch
-	pauses     chan (<-chan struct{}) // see pauseProposer
-	changes    chan struct{}          // see Changes
-	deadlines  deadlines
-	denials    *staleDenials // nil: the option is off
-
-	warnedOfOlderLeader atomic.Bool
-	slowRead            chan struct{} // holds a value while a slow read runs
-
-	clock clusterClock
-
-	// The other nodes.
-	acks        *acks
-	failover    *failover.Detector
-	progress    progress
-	inbox       inbox
-	forks       forkGuard
-	removal     removalWatch
-	reconciler  reconciler
-	absence     absence
-	superseded  supersession
-	splitBrain  splitbrain.Detector
-	stopping    atomic.Bool // see HandOver
-	restoreWait restoreWait
-	caughtUp    atomic.Bool                // see noteProgress
-	changing    chan struct{}              // a lock, held while the leader waits for a change of the membership
-	news        atomic.Pointer[leaderNews] // nil: none yet
-	moved       sync.Map                   // raft.ServerID to string: addresses that findOthers has found, and that may be newer than the configuration
-	unanswered  sync.Map                   // raft.ServerID to time.Time: when AskNodes last waited for a node in vain
-	trouble     atomic.Pointer[string]     // what is wrong between this node and its cluster; nil: nothing known
-	clusterAddr atomic.Pointer[string]     // see SetClusterAddr
-
-	// The other shards.
-	siblings Calls // to their nodes; nil: this cluster can be no shard
-	shards   *shard.Coordinator
-	steps    chan shardStep // from the coordinator to the proposer
-
-	freeze   sync.Mutex // held while the keyspace is frozen; the apply lock is taken under it
-	snapshot snapshotState
-	hash     stateHash
-}
 
 // Open starts a node with the content of its log and snapshots. If they are empty, it founds a cluster or
 // looks for one. It returns before there is a leader. After an error the caller closes Log and the Listener.
@@ -196,20 +101,41 @@ func (g *Group) initClock() {
 	}
 }
 
-// isReady reports whether this node takes part in Raft.
-func (g *Group) isReady() bool {
-	select {
-	case <-g.ready:
-		return true
-	default:
-		return false
+// begin takes part in Raft if this node is a member. Otherwise it starts a cluster of its own if it has no
+// Raft port, and looks for other nodes if it has one.
+func (g *Group) begin() error {
+	g.openPort()
+	has, err := raft.HasExistingState(g.cfg.Log, g.cfg.Log, g.cfg.Snapshots)
+	if err != nil {
+		return fmt.Errorf("look for the state of Raft in %s: %w", g.cfg.Dir, err)
 	}
-}
-
-// signal wakes the reader of a channel with room for one value.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+	if has && g.cluster() == "" {
+		if has, err = g.resumeFounding(); err != nil {
+			return err
+		}
 	}
+	member := has || g.cluster() != "" // a member without a state was added, and stopped before the leader sent it one
+	if err := checkImportMark(&g.cfg, member, g.hasImport()); err != nil {
+		return err
+	}
+	g.restoreWait.begin(g, member)
+	switch {
+	case has:
+		if err := g.recoverQuorum(); err != nil {
+			return err
+		}
+	case member:
+	case g.calls != nil:
+		g.joining.Go(g.join)
+		return nil
+	default:
+		g.foundingLevel = formatLevel()
+		if err := g.bootstrap([]raft.Server{{Suffrage: raft.Voter, ID: g.id, Address: soloAddr}}); err != nil {
+			return err
+		}
+	}
+	if err := cmp.Or(g.forks.check(), g.removal.load(g.cfg.Log)); err != nil { // after a recovery, which ends both
+		return err
+	}
+	return g.start()
 }

@@ -10,40 +10,6 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// peerCalls returns nil if this node has no Raft port.
-func (g *Group) peerCalls() Calls { return g.calls }
-
-// Tell sends a message to all other nodes of all shards, which pass it to their Config.Heard. A node that cannot be reached
-// now never gets it.
-func (g *Group) Tell(message []byte) {
-	if g.calls == nil || !g.isReady() {
-		return
-	}
-	for _, s := range g.config().Servers {
-		if s.ID != g.id {
-			g.calls.Go(g.addressOf(s), string(s.ID), rpc.KindMessage, message, func([]byte, error) {})
-		}
-	}
-	g.eachSiblingNode(func(_ int, n *store.ClusterNode) {
-		g.siblings.Go(n.Addr, n.ServerID, rpc.KindMessage, message, func([]byte, error) {})
-	})
-}
-
-// ask calls another node and reads its answer. An empty answer leaves answer unchanged. to is the ID of the
-// node, or empty for any node at addr. If question is nil, there is no payload.
-func (g *Group) ask(ctx context.Context, addr, to string, kind uint8, question, answer any) error {
-	return rpc.CallJSON(ctx, g.calls, addr, to, kind, question, answer)
-}
-
-// askLeader asks a leader to do something. If it refuses, the error is an *adminError.
-func (g *Group) askLeader(ctx context.Context, addr, id string, kind uint8, question any) error {
-	var refusal *adminError
-	if err := g.ask(ctx, addr, id, kind, question, &refusal); err != nil || refusal == nil {
-		return err
-	}
-	return refusal
-}
-
 // serveCall answers another node. It must not wait.
 func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 	answer := func(v any) {

@@ -69,26 +69,6 @@ func (g *Group) start() error {
 	return nil
 }
 
-// newDeferredLog defers only writes to a WAL, and none on a node without peers, which has nothing to do meanwhile.
-func (g *Group) newDeferredLog() *deferredLog {
-	return &deferredLog{
-		watchedLog: g.disk,
-		forks:      &g.forks,
-		enabled:    g.calls != nil && g.logStoreName() == "wal",
-		leads:      func() bool { return g.isReady() && g.isElected() },
-		bugs:       g.bugs,
-		writes:     make(chan *deferredWrite, 1),
-	}
-}
-
-// logStoreName returns the name of the log's store, or "" if it has none.
-func (g *Group) logStoreName() string {
-	if named, ok := g.cfg.Log.(interface{ Store() string }); ok {
-		return named.Store()
-	}
-	return ""
-}
-
 // raftConfig is Raft's configuration. Raft takes no snapshots by itself, because it would count entries, and
 // takeSnapshots counts bytes.
 func (g *Group) raftConfig(notify chan<- bool) *raft.Config {

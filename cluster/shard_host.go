@@ -37,25 +37,6 @@ func (h shardHost) TrackWrites(ctx context.Context, f func(db uint8, key []byte)
 	})
 }
 
-// step passes an edit to the proposer, and waits for its outcome.
-func (h shardHost) step(ctx context.Context, edit func(p *proposer, now int64) (*state.ShardEdit, error)) error {
-	if h.Term() == 0 {
-		return errNoLeader
-	}
-	step := shardStep{ctx, edit, make(chan error, 1)}
-	select {
-	case h.g.steps <- step:
-	case <-ctx.Done():
-		return errNoLeader
-	}
-	select {
-	case err := <-step.done:
-		return err
-	case <-ctx.Done():
-		return &adminError{Text: "the change was not committed in time", Unclear: true}
-	}
-}
-
 func (h shardHost) ConfirmLead(ctx context.Context) error {
 	if term := h.Term(); term == 0 || !h.g.confirm(ctx, term, time.Now()) {
 		return errNoLeader

@@ -1,18 +1,14 @@
 package cluster
 
 import (
-	"context"
-	"errors"
-
 	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/shard"
 	"github.com/stint-dev/stint/cluster/internal/state"
-	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/slot"
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// This file is the proposer's part of sharding. It runs a request only if the committed state gives this shard the
+// This file is the ownership fence. The proposer runs a request only if the committed state gives this shard the
 // request's slots. Ownership changes in entries of its own, between two rounds, so no decision straddles a change.
 
 var (
@@ -81,79 +77,4 @@ func moved(t *state.Table, n uint16) store.Reason {
 		last++
 	}
 	return store.SlotRecord{First: first, Last: last, Epoch: t[n].Epoch, Shard: t[n].Owner, State: uint8(t[n].Hold)}.Reason()
-}
-
-// writeLevel is the format level of the policies that a round may write. The catalog is copied to all shards, so the first
-// one waits for the others. They all read what it has already, whether or not this leader has heard from them. unsure
-// says that it has not, so the level may be higher.
-func (g *Group) writeLevel(s *state.Shard) (level int, unsure bool) {
-	level = g.state.Level()
-	if s == nil || !s.First() {
-		return level, false
-	}
-	others := g.shards.LowestLevel()
-	if others >= level {
-		return level, false
-	}
-	return min(level, max(others, store.ShardsLevel, g.cfg.Keyspace.PolicyLevel())), others == 0
-}
-
-// catalogChange returns what this round changes in the catalog, or nil.
-func (p *proposer) catalogChange() *state.CatalogChange {
-	var keys [][]byte
-	p.overlay.EachWritten(func(db uint8, key []byte) {
-		if engine.InCatalog(db, key) {
-			keys = append(keys, append([]byte{db}, key...))
-		}
-	})
-	if keys == nil && !p.overlay.EditsPolicies() && p.scripts.Writes == 0 {
-		return nil
-	}
-	return &state.CatalogChange{Policies: p.overlay.EditsPolicies(), Scripts: p.scripts.Writes > 0, Keys: keys}
-}
-
-// shardEntry makes an entry of an edit and p.scripts. Effects may follow.
-func (p *proposer) shardEntry(e *state.ShardEdit, now int64) []byte {
-	return p.scripts.Append(e.Append(p.entry(state.WithShard, now, nil)))
-}
-
-// shardStep is work of the shard coordinator that runs on the proposer, between two rounds. edit returns the change to
-// commit, or nil; the entry gets the time now.
-type shardStep struct {
-	ctx  context.Context
-	edit func(p *proposer, now int64) (*state.ShardEdit, error)
-	done chan error
-}
-
-// runStep answers a step. An error ends the leadership.
-func (p *proposer) runStep(step shardStep) error {
-	g := p.g
-	if step.ctx.Err() != nil {
-		step.done <- errNotDone
-		return nil
-	}
-	now := p.clock.now(g.cfg.Keyspace.Latest())
-	p.scripts = g.state.EditScripts()
-	e, err := step.edit(p, now)
-	if e == nil || err != nil {
-		step.done <- err
-		return nil
-	}
-	commit := func(data []byte) error {
-		err := p.commitEntry(data, now)
-		if err == nil { // steps go before requests, whose time must not run out behind a series of them
-			g.deadlines.self.noteProgress()
-		}
-		return err
-	}
-	if err = commit(p.shardEntry(e, now)); err == nil || errors.Is(err, errNotApplied) {
-		step.done <- outcome(err)
-	} else {
-		step.done <- &adminError{Text: "the leadership was lost before the change was committed", Unclear: true}
-	}
-	if err == nil && (e.Set != "" || e.Catalog != nil) {
-		// A node that restarts alone knows an entry to be committed only by the next one: see replay.
-		err = commit(p.entry(state.Effects, now, nil))
-	}
-	return err
 }

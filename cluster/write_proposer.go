@@ -108,14 +108,6 @@ func (p *proposer) serve(ctx context.Context) error {
 	}
 }
 
-// serveStep runs a step of the shard coordinator, which may be the verification that a loss has waited for.
-func (p *proposer) serveStep(ctx context.Context, step shardStep) error {
-	if err := p.runStep(step); err != nil {
-		return err
-	}
-	return p.recordLoss(ctx)
-}
-
 // runRound runs tickets in order, commits their effects or confirms the leadership, and answers them. It returns
 // those that it did not reach, and those that were certainly not applied, for the next round.
 func (p *proposer) runRound(ctx context.Context, tasks []*ticket) (rest []*ticket, err error) {

@@ -5,9 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/stint-dev/stint/cluster/internal/peer"
 	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 )
@@ -140,13 +137,6 @@ func (g *Group) giveUp(t *ticket, why store.Reason) bool {
 	return true
 }
 
-// route says where batches are decided.
-type route struct {
-	self bool          // here
-	peer raft.ServerID // by this node; empty if no leader is known
-	addr string        // of its Raft port
-}
-
 const (
 	// electionsWaited is how many election time-outs commands wait for a leader. An election takes about two.
 	electionsWaited = 5
@@ -234,44 +224,6 @@ func (g *Group) enqueue(t *ticket) (waits bool) {
 }
 
 func (g *Group) wakeProposer() { signal(g.work) }
-
-// mayLead reports whether this node decides, or is elected and about to.
-func (g *Group) mayLead(r route) bool {
-	return r.self || (r.peer == "" && g.isReady() && g.raft.State() == raft.Leader)
-}
-
-// leader returns where batches are decided now.
-func (g *Group) leader() route {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.route
-}
-
-// updateRoute finds out where batches are decided now, and sends waiting ones to a new leader.
-func (g *Group) updateRoute() {
-	defer g.dispatch()
-	defer g.signalChange() // even if the route stays: the members may have changed
-	g.mu.Lock()
-	r := route{self: g.term.Load() != 0}
-	if addr, id := g.raft.LeaderWithID(); !r.self && id != g.id {
-		r.peer, r.addr = id, peer.TrimID(string(addr))
-	}
-	if g.route == r {
-		g.mu.Unlock()
-		return
-	}
-	g.route = r
-	g.trouble.Store(nil)
-	if r == (route{}) {
-		g.leaderless = time.Now()
-	} else {
-		g.restoreWait.end()
-	}
-	if r.peer != "" {
-		g.moved.Clear() // the new leader's configuration counts
-	}
-	g.mu.Unlock()
-}
 
 // dispatch passes waiting tickets to the leader, if there is one. Those of other nodes go back to them unless it is
 // this node.

@@ -4,8 +4,79 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
 	"time"
 )
+
+// connect opens a connection to a compatible node, by the deadline of ctx.
+func (p *Port) connect(ctx context.Context, addr string, h hello) (*conn, error) {
+	c, version, err := p.negotiate(ctx, addr, h)
+	if err != nil || h.foreign {
+		return c, err
+	}
+	if err := p.verify(ctx, version, addr, h.To); err != nil {
+		_ = c.Close()
+		if refused := new(RefusedError); errors.As(err, &refused) {
+			p.logRarely(slog.LevelWarn, "incompatible "+addr, "another node runs an incompatible release", "addr", addr, "why", refused.Text)
+		}
+		return nil, err
+	}
+	return c, nil
+}
+
+// negotiate dials a node and does the handshake, by the deadline of ctx.
+func (p *Port) negotiate(ctx context.Context, addr string, h hello) (c *conn, version uint8, err error) {
+	var d dialed
+	if hasName(addr) {
+		d = p.dialName(ctx, addr, h)
+	} else {
+		d = p.dial(ctx, addr, addr, h)
+	}
+	if refused := new(RefusedError); errors.As(d.err, &refused) {
+		p.logRarely(slog.LevelWarn, "refused by "+addr+refused.Text, "another node refuses this one on its Raft port",
+			"addr", addr, "meant", h.To, "why", refused.Text)
+	}
+	return d.conn, d.version, d.err
+}
+
+// dialed is the outcome of one attempt to reach a node.
+type dialed struct {
+	conn    *conn
+	version uint8
+	ip      netip.Addr // to which the attempt went, if that is known
+	err     error
+}
+
+// dial connects to endpoint, and greets the node that advertises addr. It ends with ctx.
+func (p *Port) dial(ctx context.Context, endpoint, addr string, h hello) (d dialed) {
+	socket, err := p.o.Dial(ctx, "tcp", endpoint)
+	if err != nil {
+		if op, ok := errors.AsType[*net.OpError](err); ok {
+			d.ip = ipOf(op.Addr)
+		}
+		d.err = fmt.Errorf("connect to %s: %w", endpoint, err)
+		return d
+	}
+	d.ip = ipOf(socket.RemoteAddr())
+	c, err := p.track(socket)
+	if err != nil {
+		d.err = err
+		return d
+	}
+	stop := context.AfterFunc(ctx, func() { _ = socket.SetDeadline(time.Now()) })
+	d.version, d.err = p.greet(ctx, c, addr, h)
+	if !stop() && d.err == nil {
+		d.err = fmt.Errorf("handshake with %s: %w", addr, ctx.Err())
+	}
+	if d.err != nil {
+		_ = c.Close()
+		return d
+	}
+	d.conn = c
+	return d
+}
 
 const (
 	headStart   = 50 * time.Millisecond  // of a name, before the IP of its hint is dialed too

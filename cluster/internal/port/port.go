@@ -13,8 +13,6 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -104,16 +102,6 @@ func Open(o Options) *Port {
 	return p
 }
 
-// AcceptRaft accepts connections for Raft from now on. Before, this node was no member and had to promise
-// nothing. Self must now return its final answer. Existing connections used the old one, so they are closed.
-func (p *Port) AcceptRaft() {
-	p.mu.Lock()
-	p.raft = true
-	clear(p.links)
-	p.mu.Unlock()
-	p.closeConns()
-}
-
 // Close closes the listener and all connections. When it returns, every call has ended, Serve is not running,
 // and no goroutine is left. Later replies are dropped.
 func (p *Port) Close() error {
@@ -137,136 +125,6 @@ func (p *Port) closeConns() {
 		_ = c.Close()
 	}
 }
-
-// accept is the goroutine that accepts connections. After an error it tries again, because a process may run
-// out of file descriptors for a while.
-func (p *Port) accept() {
-	for p.ctx.Err() == nil {
-		socket, err := p.o.Listener.Accept()
-		if err == nil {
-			p.admit(socket)
-			continue
-		}
-		if p.ctx.Err() == nil {
-			p.logRarely(slog.LevelWarn, "accept", "accepting a connection on the Raft port failed, trying again", "error", err)
-		}
-		select {
-		case <-time.After(acceptPause):
-		case <-p.ctx.Done():
-		}
-	}
-}
-
-// admit starts the handshake of a new connection. If too many others have not finished theirs, it closes the
-// oldest of them. A node finishes its handshake quickly, so nobody can lock it out by holding connections
-// open.
-func (p *Port) admit(socket net.Conn) {
-	c, err := p.track(socket)
-	if err != nil {
-		return
-	}
-	p.mu.Lock()
-	if p.draining {
-		p.mu.Unlock()
-		_ = c.Close()
-		return
-	}
-	var oldest *conn
-	if len(p.unidentified) >= maxUnidentified {
-		oldest = p.unidentified[0]
-		p.unidentified = slices.Delete(p.unidentified, 0, 1)
-	}
-	p.unidentified = append(p.unidentified, c)
-	p.mu.Unlock()
-	if oldest != nil {
-		_ = oldest.Close()
-	}
-	p.wg.Go(func() {
-		h, err := p.welcome(c)
-		p.mu.Lock()
-		p.unidentified = slices.DeleteFunc(p.unidentified, func(s *conn) bool { return s == c })
-		p.mu.Unlock()
-		switch {
-		case err != nil:
-			p.logRefusal(c, h, err)
-			_ = c.Close()
-		case h.Raft:
-			select {
-			case p.streams <- c:
-			case <-p.ctx.Done():
-				_ = c.Close()
-			}
-		default:
-			p.serve(h, c)
-		}
-	})
-}
-
-// Accept waits for a connection for Raft. After Close it returns net.ErrClosed.
-func (p *Port) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.streams:
-		return c, nil
-	case <-p.ctx.Done():
-		return nil, net.ErrClosed
-	}
-}
-
-// Dial opens a connection for Raft. The address has the form host:port#ID, where ID is the
-// node that must answer there.
-func (p *Port) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	addr, id, _ := strings.Cut(string(address), "#")
-	ctx, cancel := context.WithTimeout(p.ctx, timeout)
-	defer cancel()
-	if id == p.o.Self().ID {
-		return p.dialSelf(ctx)
-	}
-	c, err := p.connect(ctx, addr, hello{Raft: true, To: id})
-	if err != nil {
-		return nil, dialError{err} // not c, which would be a net.Conn that is not nil
-	}
-	return c, nil
-}
-
-type dialError struct{ error }
-
-func (e dialError) Unwrap() error { return e.error }
-
-// IsStale reports whether a connection from Dial has failed because the peer had closed it.
-func IsStale(err error) bool {
-	if err == nil || errors.As(err, new(dialError)) {
-		return false
-	}
-	// Raft's codec wraps errors in the style that preceded Unwrap.
-	if wrapped, ok := err.(interface{ Cause() error }); ok {
-		err = wrapped.Cause()
-	}
-	return isDown(err)
-}
-
-// dialSelf stays within the process, because behind NAT a node may not reach the address that it advertises.
-func (p *Port) dialSelf(ctx context.Context) (net.Conn, error) {
-	near, far := net.Pipe()
-	c, err := p.track(far)
-	if err != nil {
-		return nil, err
-	}
-	select {
-	case p.streams <- c:
-		return near, nil
-	case <-ctx.Done():
-		_ = c.Close()
-		return nil, ctx.Err()
-	}
-}
-
-// Addr is the address at which other nodes reach this one.
-func (p *Port) Addr() net.Addr { return address(p.o.Advertise) }
-
-type address string
-
-func (address) Network() string  { return "tcp" }
-func (a address) String() string { return string(a) }
 
 // logRarely logs something that may happen many times a second. Lines with the same key are about the same
 // thing.

@@ -201,3 +201,28 @@ func TestClosingThePortEndsAccept(t *testing.T) {
 		t.Error("a closed port dials nobody")
 	}
 }
+
+func TestAPooledConnectionToAStoppedPeerIsStale(t *testing.T) {
+	start := func(id string) *raft.NetworkTransport {
+		p, _ := openUnclosed(t, Options{Self: self("c", id)})
+		p.AcceptRaft()
+		trans := raft.NewNetworkTransportWithLogger(p, 1, time.Minute, hclog.NewNullLogger())
+		t.Cleanup(func() { _ = trans.Close() })
+		return trans
+	}
+	a, b := start("a"), start("b")
+	vote := func() error {
+		return b.RequestVote("a", a.LocalAddr()+"#a", new(raft.RequestVoteRequest), new(raft.RequestVoteResponse))
+	}
+	go func() {
+		rpc := <-a.Consumer()
+		rpc.Respond(new(raft.RequestVoteResponse), nil)
+	}()
+	if err := vote(); err != nil {
+		t.Fatal(err)
+	}
+	_ = a.Close()
+	if pooled, dialed := vote(), vote(); !IsStale(pooled) || dialed == nil || IsStale(dialed) {
+		t.Errorf("from the pool: %v; from a new connection: %v", pooled, dialed)
+	}
+}

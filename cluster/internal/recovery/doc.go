@@ -5,9 +5,10 @@
 // the node's next start. That start uses the request up in any case. It discards a request that is old, or whose checks
 // no longer hold, so that a forgotten request cannot split a cluster that has got its quorum back.
 //
-//	plan.go       the safety checks, and the plan that the operator reads
-//	survey.go     which other nodes respond, and where their logs end
-//	log.go        the end of this node's log, and the members in it
-//	request.go    the request on disk
-//	peersfile.go  the peers file, which forces a request without the checks
+//	plan.go          the plan that the operator reads, and its recheck at the next start
+//	safetychecks.go  when a recovery is rejected
+//	survey.go        which other nodes respond, and where their logs end
+//	log.go           the end of this node's log, and the members in it
+//	request.go       the request on disk
+//	peersfile.go     the peers file, which forces a request without the checks
 package recovery

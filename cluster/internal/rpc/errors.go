@@ -1,18 +1,11 @@
-// Package rpc defines the kinds of calls between nodes (calls.go), and the errors, the JSON encoding and the timeout of
-// control-plane calls. Package port transports the calls.
 package rpc
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/stint-dev/stint/engine/store"
 )
-
-// Timeout bounds a call, on the caller and on the node that serves it.
-const Timeout = 10 * time.Second
 
 // Error is an error for an operator, as a sentence, and says whether a retry is safe. Its JSON is part of the node protocol.
 type Error struct {
@@ -45,13 +38,4 @@ func ErrorOf(err error) *Error {
 		return e
 	}
 	return &Error{Text: err.Error()}
-}
-
-// Decode decodes a JSON request and passes it to f.
-func Decode[T any](payload []byte, f func(T) error) error {
-	var v T
-	if err := json.Unmarshal(payload, &v); err != nil {
-		return Errorf("the request cannot be read: %v", err)
-	}
-	return f(v)
 }

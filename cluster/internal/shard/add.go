@@ -30,38 +30,6 @@ func (co *Coordinator) Add(raftAddr string, force bool) (id int, err error) {
 	return id, err
 }
 
-// callFirst passes an operator's command to the leader of the first shard.
-func (co *Coordinator) callFirst(op string, req, resp any) error {
-	switch level := co.state.Level(); {
-	case co.host.Peers() == nil:
-		return rpc.Errorf("shards reach each other through their Raft ports, and this node has none: start it with --raft-addr")
-	case !co.host.Ready():
-		return rpc.ErrNotReady
-	case level > 0 && level < store.ShardsLevel:
-		return rpc.Errorf("this cluster writes format level %d, and shards need %d: upgrade all its nodes first; RAFT SERVER LIST shows their versions", level, store.ShardsLevel)
-	}
-	ctx, cancel := context.WithTimeout(co.ctx, rpc.Timeout)
-	defer cancel()
-	return co.callLeader(ctx, store.FirstShard, op, req, resp)
-}
-
-// lockAdmin serializes changes of the list of shards and of the plan. It succeeds only on the first shard's leader.
-func (co *Coordinator) lockAdmin(ctx context.Context) (release func(), err error) {
-	select {
-	case co.adminLock <- struct{}{}:
-	case <-ctx.Done():
-		return nil, rpc.Errorf("%s", store.CauseShardsBusy.Reason(""))
-	}
-	if err = co.host.ConfirmLead(ctx); err == nil && !co.state.Shard().First() {
-		err = rpc.ErrNoLeader // the caller has not heard yet that this is not the first shard
-	}
-	if err != nil {
-		<-co.adminLock
-		return nil, err
-	}
-	return func() { <-co.adminLock }, nil
-}
-
 func (co *Coordinator) serveAdd(ctx context.Context, q addRequest) (id int, err error) {
 	release, err := co.lockAdmin(ctx)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stint-dev/stint/cluster/internal/rpc"
 	"github.com/stint-dev/stint/cluster/internal/seeded"
 	"github.com/stint-dev/stint/cluster/internal/state"
 	"github.com/stint-dev/stint/engine"
@@ -148,6 +149,23 @@ func (co *Coordinator) spawn(f func()) (started bool) {
 		co.wg.Go(f)
 	}
 	return started
+}
+
+// lockAdmin serializes changes of the list of shards and of the plan. It succeeds only on the first shard's leader.
+func (co *Coordinator) lockAdmin(ctx context.Context) (release func(), err error) {
+	select {
+	case co.adminLock <- struct{}{}:
+	case <-ctx.Done():
+		return nil, rpc.Errorf("%s", store.CauseShardsBusy.Reason(""))
+	}
+	if err = co.host.ConfirmLead(ctx); err == nil && !co.state.Shard().First() {
+		err = rpc.ErrNoLeader // the caller has not heard yet that this is not the first shard
+	}
+	if err != nil {
+		<-co.adminLock
+		return nil, err
+	}
+	return func() { <-co.adminLock }, nil
 }
 
 // sleep waits for d, and reports whether ctx still runs.

@@ -9,64 +9,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// This file is the target's side of a move, and the preflight check before one.
-
-// maxSkew is how far the clocks of two shards may differ. A target that is behind pauses moved keys by that much, and
-// one that is ahead refills them early by that much.
-const maxSkew = 100 * time.Millisecond
-
-// preflight is what a leader reports before it gets slots.
-type preflight struct {
-	Time      int64 `json:"time"` // of its decisions
-	Memory    int64 `json:"memory"`
-	MaxMemory int64 `json:"max_memory"`
-}
-
-// serveCheck responds only if this node leads and has that version of the catalog.
-func (co *Coordinator) serveCheck(ctx context.Context, version uint64) (preflight, error) {
-	if version > 0 {
-		if err := co.pullCatalog(ctx, version); err != nil {
-			return preflight{}, err
-		}
-		if s := co.state.Shard(); s.Unverified {
-			return preflight{}, rpc.Errorf("%s", WhyUnverified)
-		} else if m := s.Catalog.Member(s.ID); m == nil || m.Leaving {
-			return preflight{}, rpc.Errorf("it is being removed")
-		}
-	}
-	err := co.host.ConfirmLead(ctx)
-	return preflight{co.host.LeaderNow(), co.cfg.Keyspace.UsedMemory(), co.cfg.Keyspace.MaxMemory()}, err
-}
-
-// checkPreflight calls fetch, and returns an error unless the target has room for so many bytes and its clock agrees.
-func (co *Coordinator) checkPreflight(need int64, fetch func(*preflight) error) error {
-	var f preflight
-	before := co.host.LeaderNow()
-	if err := fetch(&f); err != nil {
-		return err
-	}
-	const advice = "synchronise the clocks, then do what stint status says on the leader whose clock was wrong"
-	switch behind, ahead := time.Duration(before-f.Time), time.Duration(f.Time-co.host.LeaderNow()); {
-	case behind > maxSkew:
-		return rpc.Errorf("its clock is %v behind, and %v is the most: %s", behind.Round(time.Millisecond), maxSkew, advice)
-	case ahead > maxSkew:
-		return rpc.Errorf("its clock is %v ahead, and %v is the most: %s", ahead.Round(time.Millisecond), maxSkew, advice)
-	case f.MaxMemory > 0 && f.Memory+need > f.MaxMemory:
-		return rpc.Errorf("it is too small: it uses %d bytes, would get about %d more, and has a --max-memory of %d", f.Memory, need, f.MaxMemory)
-	}
-	return nil
-}
-
-// checkTarget is checkPreflight for a shard.
-func (co *Coordinator) checkTarget(ctx context.Context, id int, need int64) error {
-	ctx, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
-	defer cancel()
-	err := co.checkPreflight(need, func(f *preflight) error { return co.callLeader(ctx, id, opCheck, co.state.Shard().Catalog.Version, f) })
-	if err != nil {
-		return rpc.Errorf("shard %d cannot take slots: %v", id, err)
-	}
-	return nil
-}
+// This file is the target's side of a move.
 
 // copyRequest is a Copy, an Own or both. It may arrive late, or twice.
 type copyRequest struct {

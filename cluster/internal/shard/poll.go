@@ -3,7 +3,6 @@ package shard
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -56,21 +55,6 @@ type peers struct {
 	has    map[int]int  // how many slots each shard has in merged
 
 	highestCaller atomic.Int64 // of the IDs of unlisted shards that have polled this node
-}
-
-// Map returns the routing map, or nil if no shard was ever added. It takes a lock only just after this shard's state has
-// changed. The map is never behind that state: a target that did not yet know its new slots would redirect clients to
-// the source, which redirects them back until they give up.
-func (co *Coordinator) Map() *store.ShardMap {
-	p := &co.peers
-	if basis := p.basis.Load(); basis != nil && basis != co.state.Shard() {
-		p.mu.Lock()
-		if p.basis.Load() != co.state.Shard() {
-			p.publish(false)
-		}
-		p.mu.Unlock()
-	}
-	return p.current.Load()
 }
 
 // PeerLeader returns the leader of another shard, as of the last poll.
@@ -316,30 +300,4 @@ func (p *peers) pollAll(ctx context.Context, members []state.ShardMember, keys b
 		return err
 	})
 	return reports, err
-}
-
-// downError is the error for another shard without a known leader. Its text names the shard already.
-type downError struct {
-	error
-	shard int
-}
-
-func (e downError) Unwrap() error { return e.error }
-
-// eachShard calls f for all members at once, and returns the first error with the shard's name.
-func eachShard(members []state.ShardMember, f func(i, id int) error) error {
-	errs := make([]error, len(members))
-	var all sync.WaitGroup
-	for i, m := range members {
-		all.Go(func() {
-			if err := f(i, m.ID); err != nil {
-				if down, ok := errors.AsType[downError](err); !ok || down.shard != m.ID {
-					err = fmt.Errorf("shard %d: %w", m.ID, err)
-				}
-				errs[i] = rpc.Errorf("%v", err) // without the flags of err, because this node has responded and may have acted
-			}
-		})
-	}
-	all.Wait()
-	return cmp.Or(errs...)
 }

@@ -11,6 +11,21 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
+// Map returns the routing map, or nil if no shard was ever added. It takes a lock only just after this shard's state has
+// changed. The map is never behind that state: a target that did not yet know its new slots would redirect clients to
+// the source, which redirects them back until they give up.
+func (co *Coordinator) Map() *store.ShardMap {
+	p := &co.peers
+	if basis := p.basis.Load(); basis != nil && basis != co.state.Shard() {
+		p.mu.Lock()
+		if p.basis.Load() != co.state.Shard() {
+			p.publish(false)
+		}
+		p.mu.Unlock()
+	}
+	return p.current.Load()
+}
+
 // progress orders the records of one epoch.
 var progress = [...]int{state.Incoming: 0, state.Sealed: 1, state.Owned: 2, state.Absent: 3}
 

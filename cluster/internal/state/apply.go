@@ -1,6 +1,123 @@
 package state
 
-import "github.com/hashicorp/raft"
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/seeded"
+)
+
+// Fenced is what Apply returns for an ignored entry.
+type Fenced struct{}
+
+// Apply applies one entry of the log.
+func (s *State) Apply(log *raft.Log) any {
+	if s.hasAhead(log.Index) {
+		return nil
+	}
+	e, err := parseEntry(log.Data)
+	if err != nil {
+		s.o.Fatal(fmt.Errorf("entry %d: %w", log.Index, err))
+		return Fenced{}
+	}
+	s.Lock()
+	s.index.Store(log.Index)
+	if !s.fence.admits(&e, log.Term) && !(bugSwitch{s.o.Bugs}).Has(seeded.NoFence) {
+		diverged := s.lacksPredecessor(&e)
+		s.fenced = Fence{e.term, e.n}
+		s.Unlock()
+		s.o.Fenced()
+		if diverged && e.term == log.Term && s.o.Diverged != nil {
+			s.o.Diverged(log.Index)
+		}
+		return Fenced{}
+	}
+	s.fence = Fence{e.term, e.n}
+	err = s.apply(&e)
+	s.Unlock()
+	if err != nil {
+		s.o.Fatal(fmt.Errorf("entry %d: %w", log.Index, err))
+	}
+	if e.kind != Effects && e.kind != WithScripts && e.kind != ResetAll {
+		s.o.Changed()
+	}
+	return nil
+}
+
+// lacksPredecessor reports whether this node has ignored or missed the entry before e in its term. A leader proposes an
+// entry only after it has applied that one.
+func (s *State) lacksPredecessor(e *entry) bool {
+	if e.term == s.fence.Term && e.n <= s.fence.N {
+		return s.fenced == Fence{e.term, e.n - 1}
+	}
+	return e.n > 1
+}
+
+func (s *State) apply(e *entry) error {
+	s.Applied.Lock()
+	defer s.Applied.Unlock()
+	defer s.setClock()
+	switch e.kind {
+	case Effects:
+		return s.o.Keyspace.Apply(e.time, e.payload)
+	case WithScripts:
+		effects, err := s.applyScripts(e.payload)
+		if err != nil {
+			return err
+		}
+		return s.o.Keyspace.Apply(e.time, effects)
+	case WithShard:
+		return s.applyShard(e.time, e.payload)
+	case ResetAll:
+		s.o.Keyspace.Reset()
+		s.o.Keyspace.BeginRefusals(0)
+		return nil
+	case SetMember:
+		var m Member
+		if err := json.Unmarshal(e.payload, &m); err != nil {
+			return fmt.Errorf("%w: a member: %w", errEntry, err)
+		}
+		s.meta.Members[m.ID] = m
+	case ForgetMember:
+		delete(s.meta.Members, string(e.payload))
+	case SetSettings:
+		var to Settings
+		if err := json.Unmarshal(e.payload, &to); err != nil {
+			return fmt.Errorf("%w: the settings: %w", errEntry, err)
+		}
+		if err := s.canRead(to.Level); err != nil {
+			return err
+		}
+		s.meta.Settings = to
+		s.level.Store(int64(to.Level))
+	default:
+		return fmt.Errorf("%w: kind %d is unknown: a newer version of stint is needed", errEntry, e.kind)
+	}
+	s.o.Keyspace.Advance(e.time)
+	return nil
+}
+
+func (s *State) canRead(level int) error {
+	if level > s.o.Level {
+		return fmt.Errorf("the cluster writes at format level %d, and this program reads up to level %d: a newer version of stint is needed", level, s.o.Level)
+	}
+	return nil
+}
+
+// StoreConfiguration receives each committed change of Raft's configuration. Without this method, Raft could
+// not take a snapshot after a change that no write follows.
+func (s *State) StoreConfiguration(index uint64, c raft.Configuration) {
+	if s.hasAhead(index) {
+		return
+	}
+	s.Lock()
+	s.config = c.Clone()
+	s.Unlock()
+	s.index.Store(index)
+	s.o.Changed()
+}
 
 // IsProposal reports whether an entry was proposed in the term in which the log has it. A leader proposes only after
 // a barrier or its last proposal was applied, so a proposal proves that the one before it in the log is committed.

@@ -1,6 +1,12 @@
 package state
 
-import "github.com/stint-dev/stint/engine/gap"
+import (
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/engine/gap"
+)
 
 // Settings are what all members of a cluster have to agree on.
 type Settings struct {
@@ -31,4 +37,27 @@ type Member struct {
 
 	// ClusterAddr is where it serves Redis Cluster clients; empty: nowhere. From format level 8.
 	ClusterAddr string `json:"cluster_addr,omitempty"`
+}
+
+// Server is one node of Raft's configuration.
+type Server struct {
+	ID    string `json:"id"`
+	Addr  string `json:"addr"`
+	Voter bool   `json:"voter"`
+}
+
+// Name returns the name that the operator gave the node: its ID without the random part.
+func (s Server) Name() string {
+	if i := strings.LastIndexByte(s.ID, '.'); i > 0 {
+		return s.ID[:i]
+	}
+	return s.ID
+}
+
+// Servers lists the nodes of Raft's configuration.
+func Servers(c raft.Configuration) (list []Server) {
+	for _, s := range c.Servers {
+		list = append(list, Server{string(s.ID), string(s.Address), s.Suffrage == raft.Voter})
+	}
+	return list
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -71,29 +70,6 @@ func (h *head) importLoss() gap.Loss {
 type meta struct {
 	Settings Settings          `json:"settings"`
 	Members  map[string]Member `json:"members"` // by ID
-}
-
-// Server is one node of Raft's configuration.
-type Server struct {
-	ID    string `json:"id"`
-	Addr  string `json:"addr"`
-	Voter bool   `json:"voter"`
-}
-
-// Name returns the name that the operator gave the node: its ID without the random part.
-func (s Server) Name() string {
-	if i := strings.LastIndexByte(s.ID, '.'); i > 0 {
-		return s.ID[:i]
-	}
-	return s.ID
-}
-
-// Servers lists the nodes of Raft's configuration.
-func Servers(c raft.Configuration) (list []Server) {
-	for _, s := range c.Servers {
-		list = append(list, Server{string(s.ID), string(s.Address), s.Suffrage == raft.Voter})
-	}
-	return list
 }
 
 func (h head) configuration() (c raft.Configuration) {

@@ -1,9 +1,12 @@
+// Package rpc defines the kinds of calls between nodes, and the JSON encoding, the timeout and the errors (errors.go) of
+// control-plane calls. Package port transports the calls.
 package rpc
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 )
 
 // Kinds of calls between nodes. The numbers are part of the node protocol.
@@ -22,6 +25,9 @@ const (
 	KindMaxMemory = uint8(12) // sets a node's memory limit; since version 5
 	KindPeer      = uint8(13) // for cluster.Peers.Serve; since version 6
 )
+
+// Timeout bounds a call, on the caller and on the node that serves it.
+const Timeout = 10 * time.Second
 
 // Caller sends calls to other nodes. In both methods, to is the Raft ID of the node, or empty for any node at addr.
 type Caller interface {
@@ -48,4 +54,13 @@ func CallJSON(ctx context.Context, calls Caller, addr, to string, kind uint8, re
 		return fmt.Errorf("the answer from %s cannot be read: %w", addr, err)
 	}
 	return nil
+}
+
+// Decode decodes a JSON request and passes it to f.
+func Decode[T any](payload []byte, f func(T) error) error {
+	var v T
+	if err := json.Unmarshal(payload, &v); err != nil {
+		return Errorf("the request cannot be read: %v", err)
+	}
+	return f(v)
 }

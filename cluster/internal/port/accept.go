@@ -1,0 +1,72 @@
+package port
+
+import (
+	"log/slog"
+	"net"
+	"slices"
+	"time"
+)
+
+// accept is the goroutine that accepts connections. After an error it tries again, because a process may run
+// out of file descriptors for a while.
+func (p *Port) accept() {
+	for p.ctx.Err() == nil {
+		socket, err := p.o.Listener.Accept()
+		if err == nil {
+			p.admit(socket)
+			continue
+		}
+		if p.ctx.Err() == nil {
+			p.logRarely(slog.LevelWarn, "accept", "accepting a connection on the Raft port failed, trying again", "error", err)
+		}
+		select {
+		case <-time.After(acceptPause):
+		case <-p.ctx.Done():
+		}
+	}
+}
+
+// admit starts the handshake of a new connection. If too many others have not finished theirs, it closes the
+// oldest of them. A node finishes its handshake quickly, so nobody can lock it out by holding connections
+// open.
+func (p *Port) admit(socket net.Conn) {
+	c, err := p.track(socket)
+	if err != nil {
+		return
+	}
+	p.mu.Lock()
+	if p.draining {
+		p.mu.Unlock()
+		_ = c.Close()
+		return
+	}
+	var oldest *conn
+	if len(p.unidentified) >= maxUnidentified {
+		oldest = p.unidentified[0]
+		p.unidentified = slices.Delete(p.unidentified, 0, 1)
+	}
+	p.unidentified = append(p.unidentified, c)
+	p.mu.Unlock()
+	if oldest != nil {
+		_ = oldest.Close()
+	}
+	p.wg.Go(func() {
+		h, err := p.welcome(c)
+		p.mu.Lock()
+		p.unidentified = slices.DeleteFunc(p.unidentified, func(s *conn) bool { return s == c })
+		p.mu.Unlock()
+		switch {
+		case err != nil:
+			p.logRefusal(c, h, err)
+			_ = c.Close()
+		case h.Raft:
+			select {
+			case p.streams <- c:
+			case <-p.ctx.Done():
+				_ = c.Close()
+			}
+		default:
+			p.serve(h, c)
+		}
+	})
+}

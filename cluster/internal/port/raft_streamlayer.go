@@ -1,0 +1,88 @@
+package port
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// AcceptRaft accepts connections for Raft from now on. Before, this node was no member and had to promise
+// nothing. Self must now return its final answer. Existing connections used the old one, so they are closed.
+func (p *Port) AcceptRaft() {
+	p.mu.Lock()
+	p.raft = true
+	clear(p.links)
+	p.mu.Unlock()
+	p.closeConns()
+}
+
+// Accept waits for a connection for Raft. After Close it returns net.ErrClosed.
+func (p *Port) Accept() (net.Conn, error) {
+	select {
+	case c := <-p.streams:
+		return c, nil
+	case <-p.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// Dial opens a connection for Raft. The address has the form host:port#ID, where ID is the
+// node that must answer there.
+func (p *Port) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	addr, id, _ := strings.Cut(string(address), "#")
+	ctx, cancel := context.WithTimeout(p.ctx, timeout)
+	defer cancel()
+	if id == p.o.Self().ID {
+		return p.dialSelf(ctx)
+	}
+	c, err := p.connect(ctx, addr, hello{Raft: true, To: id})
+	if err != nil {
+		return nil, dialError{err} // not c, which would be a net.Conn that is not nil
+	}
+	return c, nil
+}
+
+type dialError struct{ error }
+
+func (e dialError) Unwrap() error { return e.error }
+
+// IsStale reports whether a connection from Dial has failed because the peer had closed it.
+func IsStale(err error) bool {
+	if err == nil || errors.As(err, new(dialError)) {
+		return false
+	}
+	// Raft's codec wraps errors in the style that preceded Unwrap.
+	if wrapped, ok := err.(interface{ Cause() error }); ok {
+		err = wrapped.Cause()
+	}
+	return isDown(err)
+}
+
+// dialSelf stays within the process, because behind NAT a node may not reach the address that it advertises.
+func (p *Port) dialSelf(ctx context.Context) (net.Conn, error) {
+	near, far := net.Pipe()
+	c, err := p.track(far)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case p.streams <- c:
+		return near, nil
+	case <-ctx.Done():
+		_ = c.Close()
+		return nil, ctx.Err()
+	}
+}
+
+// Addr is the address at which other nodes reach this one.
+func (p *Port) Addr() net.Addr { return address(p.o.Advertise) }
+
+type address string
+
+func (address) Network() string { return "tcp" }
+
+func (a address) String() string { return string(a) }

@@ -1,0 +1,104 @@
+package recovery
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/cluster/internal/identity"
+	"github.com/stint-dev/stint/cluster/internal/peer"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+)
+
+// checkMember refuses a node that is empty or was removed, and names the member with the longest log.
+func (p *Planner) checkMember(others []responder) error {
+	removed, err := identity.ReadMark(p.Log, identity.KeyRemoved)
+	if member, _ := p.suffrage(p.ID); err != nil || (member && removed == "") {
+		return err
+	}
+	why := "this node is no member of the cluster"
+	if len(p.Members.Servers) == 0 {
+		why = "this node has no data"
+	}
+	members := slices.DeleteFunc(slices.Clone(others), func(n responder) bool { return !n.HasMember(n.ID) })
+	if len(members) == 0 {
+		return rpc.Errorf("%s, and no member responds: run stint recover on one that has its data, or restore a backup", why)
+	}
+	if i := slices.IndexFunc(members, func(n responder) bool { return n.Leader != "" }); i >= 0 {
+		return HasLeaderError(members[i].Leader)
+	}
+	best := slices.MaxFunc(members, func(a, b responder) int { return a.log.compare(b.log) })
+	return rpc.Errorf("%s: run stint recover on %s at %s, which has the data", why, best.Node, best.Addr)
+}
+
+// checkQuorumLost refuses while the cluster has a leader or can elect one. This node counts, even if it is stopped,
+// unless it has diverged and so cannot start.
+func (p *Planner) checkQuorumLost(others []responder) error {
+	diverged, err := identity.ReadMark(p.Log, identity.KeyDiverged)
+	if err != nil {
+		return err
+	}
+	var present []string
+	if _, voter := p.suffrage(p.ID); voter && diverged == "" {
+		present = append(present, identity.NodeName(p.ID))
+	}
+	for _, n := range others {
+		if n.Cluster != p.Cluster {
+			continue
+		}
+		if n.Leader != "" {
+			return HasLeaderError(n.Leader)
+		}
+		if _, voter := p.suffrage(n.ID); voter {
+			present = append(present, n.Node)
+		}
+	}
+	if all := len(peer.Voters(p.Members)); 2*len(present) > all {
+		return rpc.Errorf("a quorum has its data, %d of %d voters (%s), so the cluster needs no recovery: they elect a leader when they run and reach each other",
+			len(present), all, strings.Join(peer.SortedSet(present), ", "))
+	}
+	return nil
+}
+
+// checkSurvivors refuses to start a second cluster, to keep a node that has lost its data, and to drop one that answers
+// with its data, unless the operator has named the survivors and its log is no longer than this node's.
+func (p *Planner) checkSurvivors(request *Request, others []responder, named bool) error {
+	var dropped []responder
+	var survivors []string
+	for _, kept := range request.Keep {
+		survivors = append(survivors, identity.NodeName(kept.ID))
+	}
+	for _, n := range others {
+		member, _ := p.suffrage(n.ID)
+		namesake := slices.ContainsFunc(p.Members.Servers, func(s raft.Server) bool { return identity.NodeName(string(s.ID)) == n.Node })
+		switch {
+		case namesake && n.Cluster != "" && n.Cluster != p.Cluster && n.Cluster != request.Cluster:
+			return rpc.Errorf("%s is in another cluster, as after a recovery with other survivors: if this node was dropped, stint status on it says how to back it up and rejoin; otherwise name the same survivors, or stop %[1]s", n.Node)
+		case !member && slices.ContainsFunc(request.Keep, func(kept Survivor) bool { return identity.NodeName(kept.ID) == n.Node }):
+			return rpc.Errorf("%s has lost its data, so it cannot be kept: leave it out, and it joins afterwards", n.Node)
+		case member && !request.keeps(n.ID):
+			dropped = append(dropped, n)
+		}
+	}
+	if len(dropped) == 0 {
+		return nil
+	}
+	for _, n := range dropped {
+		survivors = append(survivors, n.Node)
+	}
+	all := strings.Join(peer.SortedSet(survivors), " ")
+	switch best := slices.MaxFunc(dropped, func(a, b responder) int { return a.log.compare(b.log) }); {
+	case best.log.compare(request.Log) > 0:
+		return rpc.Errorf("%s at %s responds, and has a longer log than this node: run stint recover there, or keep it too by running stint recover %s on each of these nodes", best.Node, best.Addr, all)
+	case !named:
+		return rpc.Errorf("%s at %s responds, and has its data too: keep it by running stint recover %s on each of these nodes, or drop it with stint recover %s", best.Node, best.Addr, all, identity.NodeName(p.ID))
+	}
+	return nil
+}
+
+// suffrage reports whether a node is in the configuration, and whether it votes.
+func (p *Planner) suffrage(id string) (member, voter bool) {
+	i := slices.IndexFunc(p.Members.Servers, func(s raft.Server) bool { return string(s.ID) == id })
+	return i >= 0, i >= 0 && p.Members.Servers[i].Suffrage == raft.Voter
+}

@@ -1,0 +1,81 @@
+package shard
+
+import (
+	"context"
+
+	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+// repairSlots repairs this shard's slots if other shards know of moves that it does not. That happens only after a
+// quorum recovery, or to a shard that comes back after it was removed as lost. It reports whether the shard is verified and
+// needed no repair.
+func (co *Coordinator) repairSlots(ctx context.Context) (clean bool) {
+	s := co.state.Shard()
+	if s.Unverified {
+		// With an old catalog, the list of shards may be incomplete.
+		if _, err := co.peers.pollAll(ctx, s.Catalog.Members, false); err != nil || co.peers.reportOf(store.FirstShard).Version > s.Catalog.Version {
+			return false
+		}
+	}
+	polled := s.Catalog.Version
+	all := co.peers.table()
+	if e := repairs(s, all); e.Slots == nil && !e.Verified {
+		return !s.Unverified
+	}
+	var e state.ShardEdit
+	err := co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
+		// A newer catalog may list shards that were not polled, so it voids the verification.
+		e = repairs(s, all)
+		if (e.Slots == nil && !e.Verified) || (s.Unverified && s.Catalog.Version != polled) {
+			e = state.ShardEdit{}
+			return nil, nil
+		}
+		return &e, nil
+	})
+	if err == nil && e.Slots != nil {
+		co.log.Error("this shard had forgotten moves of slots: it gives up those that others have, and those that nobody has start with what is left of their keys",
+			"first", e.Slots[0].First, "last", e.Slots[len(e.Slots)-1].Last)
+	}
+	return false
+}
+
+// repairs compares a shard's slots with the newest records of all shards, which must have been read before s.
+func repairs(s *state.Shard, all *state.Table) (e state.ShardEdit) {
+	e.Verified = s.Unverified
+	// Only a shard that is being verified has heard from all others.
+	verifying := s.Unverified && s.Catalog.Member(s.ID) != nil
+	removed := func(id uint16) bool {
+		return verifying && int(id) <= s.Catalog.LastID && s.Catalog.Member(int(id)) == nil
+	}
+	for n, is := range s.Slots {
+		best := all[n]
+		mine := int(best.Owner) == s.ID
+		switch {
+		case removed(best.Owner) && (best.Settled() || best == is), verifying && best == is && is.Hold == state.Incoming:
+			// The only other shard that knew of the last move has been removed. All live shards have reported, and none
+			// has a newer record, so none decides on the slot and it can be claimed. The epoch skips one that the
+			// removed shard may have sealed, and the ID breaks a tie between two shards that were recovered.
+			e.Slots.Add(uint16(n), state.Slot{Epoch: best.Epoch + 2 + uint32(s.ID), Owner: uint16(s.ID), Hold: state.Owned})
+		case is.Hold == state.Sealed && !removed(is.Owner):
+			// Nothing is decided on a sealed slot, and the move loop finishes it.
+		case best.Epoch < is.Epoch, best.Epoch == is.Epoch && is.Hold != state.Incoming:
+			// This shard has its part of the newest move, so it has forgotten nothing.
+		case mine && best.Hold == state.Absent:
+			// The source has dropped the slot, which it does only after this shard has confirmed that it owns it.
+			best.Hold = state.Owned
+			e.Slots.Add(uint16(n), best)
+		case is.Hold == state.Absent, mine && is.Hold == state.Incoming:
+			// This shard does not decide on the slot. If it is the target, the source still has the keys and repeats the copy.
+		case !mine && (best.Settled() || (best.Hold == state.Incoming && is.Hold == state.Owned && best.Epoch == is.Epoch+1)):
+			// This shard has forgotten a seal: another one owns the slot, or is receiving it from here. Sealing again
+			// stops the decisions here. The move loop does the rest, and a target that decides already ignores the copy.
+			best.Hold = state.Sealed
+			e.Slots.Add(uint16(n), best)
+		default:
+			// The slot is in a move between other shards, or on its way back. Its owner is known when that has ended.
+			e.Verified = false
+		}
+	}
+	return e
+}

@@ -1,0 +1,121 @@
+package shard
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/stint-dev/stint/cluster/internal/port"
+	"github.com/stint-dev/stint/cluster/internal/rpc"
+	"github.com/stint-dev/stint/cluster/internal/state"
+	"github.com/stint-dev/stint/engine/store"
+)
+
+var errOldRelease = errors.New("it runs a release without shards")
+
+// callNode makes a call to one node of any cluster. One without an address is this node.
+func (co *Coordinator) callNode(ctx context.Context, node state.Server, c request, req, resp any) (err error) {
+	c.Body, err = json.Marshal(req)
+	if err != nil {
+		return err
+	}
+	payload, err := json.Marshal(c)
+	if err != nil {
+		return err
+	}
+	var r Response
+	if node.Addr == "" {
+		r = co.Serve(ctx, payload)
+	} else if reply, err := co.host.Peers().Call(ctx, node.Addr, node.ID, rpc.KindShard, payload); err != nil {
+		sent := !errors.Is(err, port.ErrNotSent)
+		return &rpc.Error{Text: fmt.Sprintf("%s does not answer: %v", node.Addr, err), NoLead: !sent, Unclear: sent}
+	} else if err := json.Unmarshal(reply, &r); err != nil {
+		return fmt.Errorf("the answer from %s cannot be read: %w", node.Addr, err)
+	}
+	switch {
+	case r.Error != nil:
+		return r.Error
+	case r.Body == nil:
+		return errOldRelease
+	case resp == nil:
+		return nil
+	}
+	return json.Unmarshal(r.Body, resp)
+}
+
+// callLeader makes a call to the leader of a shard, or without shards to that of this cluster. It waits for an election,
+// but not for a shard that has been down for longer. resp may be nil.
+func (co *Coordinator) callLeader(ctx context.Context, id int, op string, req, resp any) error {
+	for {
+		c := request{Op: op}
+		if s := co.state.Shard(); s != nil {
+			c.Set, c.To = s.Set, id
+		}
+		to := co.leaderOf(id)
+		var err error = &rpc.Error{Text: to.Why, NoLead: true}
+		if to.Why == "" {
+			// Only NoLead proves that the call has not run, so nothing else is retried.
+			if err = co.callNode(ctx, to.Node, c, req, resp); err == nil || !rpc.ErrorOf(err).NoLead {
+				return err
+			}
+		} else if to.named {
+			err = downError{err, id}
+		}
+		co.peers.suspect(id)
+		if to.Down || !sleep(ctx, retryDelay) {
+			return err
+		}
+	}
+}
+
+// leaderOf returns the leader of any shard, or without shards that of this cluster.
+func (co *Coordinator) leaderOf(id int) Leader {
+	if s := co.state.Shard(); s != nil && s.ID != id {
+		return co.peers.leaderOf(id)
+	}
+	return co.host.Leader()
+}
+
+// callFirst passes an operator's command to the leader of the first shard.
+func (co *Coordinator) callFirst(op string, req, resp any) error {
+	switch level := co.state.Level(); {
+	case co.host.Peers() == nil:
+		return rpc.Errorf("shards reach each other through their Raft ports, and this node has none: start it with --raft-addr")
+	case !co.host.Ready():
+		return rpc.ErrNotReady
+	case level > 0 && level < store.ShardsLevel:
+		return rpc.Errorf("this cluster writes format level %d, and shards need %d: upgrade all its nodes first; RAFT SERVER LIST shows their versions", level, store.ShardsLevel)
+	}
+	ctx, cancel := context.WithTimeout(co.ctx, rpc.Timeout)
+	defer cancel()
+	return co.callLeader(ctx, store.FirstShard, op, req, resp)
+}
+
+// downError is the error for another shard without a known leader. Its text names the shard already.
+type downError struct {
+	error
+	shard int
+}
+
+func (e downError) Unwrap() error { return e.error }
+
+// eachShard calls f for all members at once, and returns the first error with the shard's name.
+func eachShard(members []state.ShardMember, f func(i, id int) error) error {
+	errs := make([]error, len(members))
+	var all sync.WaitGroup
+	for i, m := range members {
+		all.Go(func() {
+			if err := f(i, m.ID); err != nil {
+				if down, ok := errors.AsType[downError](err); !ok || down.shard != m.ID {
+					err = fmt.Errorf("shard %d: %w", m.ID, err)
+				}
+				errs[i] = rpc.Errorf("%v", err) // without the flags of err, because this node has responded and may have acted
+			}
+		})
+	}
+	all.Wait()
+	return cmp.Or(errs...)
+}

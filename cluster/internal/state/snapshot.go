@@ -1,0 +1,152 @@
+package state
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"sync"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/engine/gap"
+)
+
+// Freeze opens a view of the keyspace between two entries, and returns the index of the first one.
+func (s *State) Freeze() (frozen *engine.Frozen, index uint64, err error) {
+	s.Lock()
+	defer s.Unlock()
+	frozen, err = s.o.Keyspace.Freeze()
+	return frozen, s.Index(), err
+}
+
+// Snapshot freezes the state. Raft calls it between two entries, so the snapshot matches the index that Raft
+// stores with it.
+func (s *State) Snapshot() (raft.FSMSnapshot, error) {
+	s.Lock()
+	defer s.Unlock()
+	if s.Ahead() {
+		return nil, raft.ErrNothingNewToSnapshot
+	}
+	frozen, err := s.o.Keyspace.Freeze()
+	if err != nil {
+		return nil, fmt.Errorf("freeze the state: %w", err)
+	}
+	return &snapshot{s.head(), frozen}, nil
+}
+
+// head returns the head for a stream of the current state. The caller holds the lock.
+func (s *State) head() head {
+	h := head{
+		Latest: s.o.Keyspace.Latest(), Index: s.Index(), Fence: s.fence, Servers: Servers(s.config),
+		Meta:     meta{s.meta.Settings, maps.Clone(s.meta.Members)},
+		Encoding: min(max(s.Level(), 1), engine.FormatLevel),
+		Scripts:  s.scripts.list(), ScriptFlushes: s.scriptFlushes,
+	}
+	if s.o.Rename != "" {
+		h.Meta.Settings.ClusterID, h.Servers = s.o.Rename, s.o.Survivors
+		h.Meta.Settings.Loss = h.Meta.Settings.Loss.Join(s.recoveryLoss())
+	}
+	h.Shard = s.Shard()
+	// A recovery that is redone after a crash counts once, or this survivor would differ from the others.
+	recovers := s.o.Rename != "" && s.o.Rename != s.meta.Settings.ClusterID
+	if h.Shard != nil && recovers {
+		h.Shard = h.Shard.recovered()
+	}
+	return h
+}
+
+// recoveryLoss is what a recovery costs. It depends only on the log, so survivors with the same one agree on it.
+func (s *State) recoveryLoss() gap.Loss {
+	loss := gap.Loss{Cause: gap.Recovery, From: s.o.Keyspace.Latest()}
+	tx := s.o.Keyspace.Begin(0)
+	defer tx.End()
+	engine.GapsOf(tx).NoteReceipts(&loss)
+	return loss
+}
+
+// snapshot is a snapshot that is being taken.
+type snapshot struct {
+	head   head
+	frozen *engine.Frozen
+}
+
+func (s *snapshot) write(w io.Writer) error {
+	return writeStream(w, s.head, func(write func([]byte) error) (int, error) {
+		var buf []byte
+		for more := true; more; {
+			buf, more = s.frozen.Append(buf[:0], streamChunk)
+			if err := write(buf); err != nil {
+				return 0, err
+			}
+			if cap(buf) > 4*streamChunk {
+				buf = nil // a large sliding log has made it grow
+			}
+		}
+		return s.frozen.Keys(), nil
+	})
+}
+
+// Persist writes the snapshot.
+func (s *snapshot) Persist(sink raft.SnapshotSink) error {
+	err := s.write(sink)
+	if err == nil {
+		err = sink.Close()
+	} else {
+		err = errors.Join(err, sink.Cancel())
+	}
+	if err != nil {
+		return fmt.Errorf("write a snapshot: %w", err)
+	}
+	return nil
+}
+
+// Release ends the view of the keyspace.
+func (s *snapshot) Release() { s.frozen.Close() }
+
+// Restore replaces the state with that of a snapshot. If there is an error, only a part of it is there, so
+// the node must end.
+func (s *State) Restore(r io.ReadCloser) error {
+	s.Lock()
+	err := s.restore(r)
+	s.Unlock()
+	if err != nil {
+		err = fmt.Errorf("restore a snapshot: %w", err)
+		s.o.Fatal(err)
+		return err
+	}
+	s.o.Changed()
+	return nil
+}
+
+func (s *State) restore(r io.Reader) error {
+	s.Applied.Lock()
+	defer s.Applied.Unlock()
+	from, err := openStream(r)
+	if err != nil {
+		return err
+	}
+	h := from.head
+	if err := s.canRead(h.Meta.Settings.Level); err != nil {
+		return err
+	}
+	s.ahead.Store(0)
+	s.fenced = Fence{}
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
+	if err := s.o.Keyspace.Replace(h.Latest, helpers.Go, from.each); err != nil {
+		return err
+	}
+	s.fence, s.meta, s.config = h.Fence, h.Meta, h.configuration()
+	if s.meta.Members == nil {
+		s.meta.Members = map[string]Member{}
+	}
+	s.restoreScripts(&h)
+	s.recent = recentChanges{}
+	s.setShard(h.Shard)
+	s.level.Store(int64(h.Meta.Settings.Level))
+	s.index.Store(h.Index)
+	s.setClock()
+	return nil
+}
