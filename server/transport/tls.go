@@ -19,7 +19,7 @@ const (
 func IsTLS(addr string) bool { return strings.HasPrefix(addr, tlsPrefix) }
 
 // ListenTLS opens the listener tls:host:port. A connection gets the certificate that certs has when it is
-// accepted. Its own goroutine does the handshake (handshake.go).
+// accepted. Its own goroutine does the handshake (tls_handshake.go).
 func ListenTLS(ctx context.Context, addr string, certs *Certificates) (net.Listener, error) {
 	if certs == nil {
 		return nil, errors.New("open the listener " + addr + ": there is no certificate")

@@ -9,7 +9,7 @@
 //
 // server.go accepts connections. conn.go serves each on a goroutine, on every system and for every
 // net.Listener. On Linux, loop_linux.go serves plain connections on a few event loops, as long as they need
-// not wait; submit_linux.go does that where they wait for commits. turns.go keeps a
+// not wait; submit_linux.go does that where they wait for commits. fairness.go keeps a
 // flood from delaying other clients.
 //
 // The package holds no lock while it calls a Session or blocks.
