@@ -106,26 +106,3 @@ func (st *stripe) clearOverdraft(ks *Keyspace) {
 func (tx *Tx) mayUseFreeSlot() bool {
 	return tx.db >= Databases || tx.ks.overdraft.bytes.Load() == 0 || tx.ks.budget.Fits(1, tx.headroom(false))
 }
-
-// reserveBesidesKnown is the reservation of limitAll after ErrOOM, without the keys that have room anyway. needy is
-// the request to blame for another ErrOOM.
-func (tx *Tx) reserveBesidesKnown(all []Request) (needy int, err error) {
-	needy = -1
-	var need int64
-	for i := range all {
-		r := &all[i]
-		if r.Reason != ReasonOK || r.Cost == 0 {
-			continue
-		}
-		tx.b.find(tx, r.Key, true)
-		if tx.hasRoom(r.Key, r.Policy.Kind) {
-			continue
-		}
-		bytes := tx.b.memoryFor(tx, r, len(all))
-		need += bytes
-		if bytes > 0 && (needy < 0 || tx.v.Kind == limit.None) {
-			needy = i
-		}
-	}
-	return max(needy, 0), tx.b.reserve(need)
-}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stint-dev/stint/engine/internal/receipt"
 	"github.com/stint-dev/stint/engine/internal/table"
-	"github.com/stint-dev/stint/engine/limit"
 )
 
 // lockedKeys is the direct backing for a step on several records, as in LimitAll and Settle.
@@ -128,43 +127,4 @@ func (l *lockedKeys) release() {
 	l.ks.unlockStripes(l.stripes)
 	l.stripes = l.stripes[:0]
 	l.st, l.reserved = nil, false
-}
-
-func (d *direct) memoryFor(tx *Tx, r *Request, of int) int64 {
-	if d.ks.budget.Max() == 0 {
-		return 0
-	}
-	need := tx.objectNeed(r)
-	if d.ref == table.NoRef || tx.v.Kind == limit.None {
-		// When the memory is used up, new keys can only replace expired ones. There must be one for each
-		// request, because all may be in this table.
-		if t := d.st.tables[tx.db]; t == nil || !tx.mayUseFreeSlot() || !t.HasRoom(r.Policy.Kind, len(r.Key), of) {
-			need += int64(recordBytes + len(r.Key))
-		}
-	}
-	if !d.exists {
-		d.forNew += need
-	}
-	return need
-}
-
-// objectNeed is how much more memory the object of the found value may need.
-func (tx *Tx) objectNeed(r *Request) int64 {
-	k := r.Policy.Kind
-	if !k.HasObject() {
-		return 0
-	}
-	tx.change.Log = limit.LogChange{At: tx.now, Cost: r.Cost}
-	tx.change.Lease = limit.LeaseChange{Now: tx.now, ID: r.ID, Cost: r.Cost}
-	return int64(tx.v.GrowBy(k, &tx.change))
-}
-
-func (d *direct) reserve(need int64) error {
-	b, forNew := d.ks.budget, d.forNew
-	d.forNew = 0
-	if !b.Fits(forNew, 0) || !b.Fits(need, d.ks.headroomOf(stepsToGrow)) {
-		return ErrOOM
-	}
-	d.reserved = true
-	return nil
 }

@@ -361,27 +361,6 @@ func (o *Overlay) lockKeys(*Tx, []Request) { o.forNew = 0 }
 
 func (o *Overlay) unlockKeys(*Tx) { o.reserved = false }
 
-func (o *Overlay) memoryFor(tx *Tx, r *Request, _ int) int64 {
-	need := tx.objectNeed(r) + o.recordNeed(tx, r.Key)
-	if !o.exists {
-		o.forNew += need
-	}
-	return need
-}
-
-func (o *Overlay) reserve(need int64) error {
-	b, forNew := o.ks.budget, o.forNew
-	o.forNew = 0
-	if forNew > 0 && !b.Fits(o.grow+forNew, o.tx.headroom(false)) {
-		return ErrOOM
-	}
-	if err := o.take(need, o.ks.headroomOf(stepsToGrow)); err != nil {
-		return err
-	}
-	o.reserved = true
-	return nil
-}
-
 // recordNeed is the memory that the last key that was found will need. If it has a record, that is 0.
 func (o *Overlay) recordNeed(tx *Tx, key []byte) int64 {
 	if o.found || (o.at >= 0 && o.held[o.at].written) {

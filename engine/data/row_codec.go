@@ -194,3 +194,39 @@ func (s shape) check(b []byte) (n int, err error) {
 	}
 	return n, nil
 }
+
+// Check reports whether b is a valid value of type t. Errors wrap ErrDamaged.
+func Check(t Type, b []byte) error {
+	if t == String {
+		return nil
+	}
+	if t < String || t > Hash {
+		return fmt.Errorf("%w: type %d", ErrDamaged, t)
+	}
+	n, err := shapes[t].check(b)
+	if err == nil && n == 0 {
+		err = errors.New("no rows")
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return nil
+}
+
+// Append appends the value in the form that Open reads. Equal values have equal bytes.
+func (v *Value) Append(dst []byte) []byte {
+	if v.Type == String {
+		return append(dst, v.text...)
+	}
+	v.limitPending()
+	if len(v.pending.changes) == 0 {
+		v.rows.pages(func(b []byte) { dst = append(dst, b...) })
+		return dst
+	}
+	for rank, end := 0, v.Len(); rank < end; {
+		b, n := v.readRows(rank, end-rank)
+		dst = append(dst, b...)
+		rank += n
+	}
+	return dst
+}

@@ -3,7 +3,7 @@
 // breaker belong to package client, whose send_ tests also cover this package.
 //
 //	link.go      Link, the way to one node; which commands share a pipeline
-//	batcher.go   when a pipeline starts, and load shedding
+//	batcher.go   starting and sending a shared pipeline, and load shedding
 //	attempt.go   Attempt, the result of sending a command once
 //	dial.go      Dialer: TCP, Unix sockets, TLS and the options of the pool
 //	hello.go     HELLO on a new connection

@@ -2,7 +2,6 @@ package conn
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -111,39 +110,6 @@ func (l *Link) sendAlone(ctx context.Context, cmd *redis.Cmd) Attempt {
 	l.noteAttempt(&a)
 	l.replaceLateConnection(err)
 	return a
-}
-
-// sendBatch finishes calls with one round trip, which ends when the last of their callers gives up.
-func (l *Link) sendBatch(calls []*batchedCall) {
-	last := slices.MaxFunc(calls, func(a, b *batchedCall) int { return a.deadline.Compare(b.deadline) })
-	ctx, cancel := context.WithDeadline(context.Background(), last.deadline)
-	defer cancel()
-	pipe := l.redis.Pipeline()
-	for _, call := range calls {
-		_ = pipe.Process(ctx, once{call.cmd}) // it only queues
-	}
-	_, failure := pipe.Exec(ctx)
-	var down, broken bool
-	for _, call := range calls {
-		value, err := call.cmd.Result()
-		// go-redis gives the connection's error to the commands that had their replies, too. A cut reply is a nil slice.
-		if fields, _ := value.([]any); fields != nil {
-			err = nil
-		}
-		a := AttemptOf(value, err)
-		a.Shared = len(calls) > 1
-		l.noteAttempt(&a)
-		switch {
-		case reply.KindOf(a.Err) == reply.ClusterDown:
-			a.skipped = down
-			down = true
-		case a.Err != nil && !reply.IsError(a.Err):
-			a.SharesFailure = broken
-			broken = true
-		}
-		call.finish(a)
-	}
-	l.replaceLateConnection(failure)
 }
 
 func (l *Link) noteAttempt(a *Attempt) {

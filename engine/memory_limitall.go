@@ -1,0 +1,91 @@
+package engine
+
+import (
+	"github.com/stint-dev/stint/engine/internal/table"
+	"github.com/stint-dev/stint/engine/limit"
+)
+
+// LimitAll never rolls back, so it reserves the memory of all its requests before it charges any.
+
+func (d *direct) memoryFor(tx *Tx, r *Request, of int) int64 {
+	if d.ks.budget.Max() == 0 {
+		return 0
+	}
+	need := tx.objectNeed(r)
+	if d.ref == table.NoRef || tx.v.Kind == limit.None {
+		// When the memory is used up, new keys can only replace expired ones. There must be one for each
+		// request, because all may be in this table.
+		if t := d.st.tables[tx.db]; t == nil || !tx.mayUseFreeSlot() || !t.HasRoom(r.Policy.Kind, len(r.Key), of) {
+			need += int64(recordBytes + len(r.Key))
+		}
+	}
+	if !d.exists {
+		d.forNew += need
+	}
+	return need
+}
+
+// objectNeed is how much more memory the object of the found value may need.
+func (tx *Tx) objectNeed(r *Request) int64 {
+	k := r.Policy.Kind
+	if !k.HasObject() {
+		return 0
+	}
+	tx.change.Log = limit.LogChange{At: tx.now, Cost: r.Cost}
+	tx.change.Lease = limit.LeaseChange{Now: tx.now, ID: r.ID, Cost: r.Cost}
+	return int64(tx.v.GrowBy(k, &tx.change))
+}
+
+func (d *direct) reserve(need int64) error {
+	b, forNew := d.ks.budget, d.forNew
+	d.forNew = 0
+	if !b.Fits(forNew, 0) || !b.Fits(need, d.ks.headroomOf(stepsToGrow)) {
+		return ErrOOM
+	}
+	d.reserved = true
+	return nil
+}
+
+func (o *Overlay) memoryFor(tx *Tx, r *Request, _ int) int64 {
+	need := tx.objectNeed(r) + o.recordNeed(tx, r.Key)
+	if !o.exists {
+		o.forNew += need
+	}
+	return need
+}
+
+func (o *Overlay) reserve(need int64) error {
+	b, forNew := o.ks.budget, o.forNew
+	o.forNew = 0
+	if forNew > 0 && !b.Fits(o.grow+forNew, o.tx.headroom(false)) {
+		return ErrOOM
+	}
+	if err := o.take(need, o.ks.headroomOf(stepsToGrow)); err != nil {
+		return err
+	}
+	o.reserved = true
+	return nil
+}
+
+// reserveBesidesKnown is the reservation of limitAll after ErrOOM, without the keys that have room anyway. needy is
+// the request to blame for another ErrOOM.
+func (tx *Tx) reserveBesidesKnown(all []Request) (needy int, err error) {
+	needy = -1
+	var need int64
+	for i := range all {
+		r := &all[i]
+		if r.Reason != ReasonOK || r.Cost == 0 {
+			continue
+		}
+		tx.b.find(tx, r.Key, true)
+		if tx.hasRoom(r.Key, r.Policy.Kind) {
+			continue
+		}
+		bytes := tx.b.memoryFor(tx, r, len(all))
+		need += bytes
+		if bytes > 0 && (needy < 0 || tx.v.Kind == limit.None) {
+			needy = i
+		}
+	}
+	return max(needy, 0), tx.b.reserve(need)
+}
