@@ -1,0 +1,82 @@
+package layers
+
+import (
+	"cmp"
+	"math/bits"
+
+	"github.com/stint-dev/stint/engine/calendar"
+	"github.com/stint-dev/stint/engine/internal/view"
+	"github.com/stint-dev/stint/engine/limit"
+	"github.com/stint-dev/stint/engine/policy"
+)
+
+// Effect is what a stack gives a key, apart from its blocks.
+type Effect struct {
+	Limit    limit.Params
+	Zone     *calendar.Zone // nil: the policy's
+	Exempt   bool
+	Replaced bool // the limit does not depend on the tier
+	Clipped  bool // a raise has stopped at the highest limit of the algorithm
+}
+
+// Effect applies the layers to the limit of a tier, from the lowest up.
+func (s *Stack) Effect(kind limit.Kind, tier limit.Params) Effect {
+	e := Effect{Limit: tier}
+	for i := range s.Layers {
+		switch o := &s.Layers[i]; {
+		case o.Rule == policy.Open:
+			e.Exempt = true
+		case o.Rule == policy.OtherLimit:
+			e = Effect{Limit: o.Limit, Zone: o.Zone, Replaced: true}
+		case o.Rule.Raises():
+			e.raise(kind, o)
+		}
+	}
+	e.Zone = cmp.Or(s.Zone, e.Zone)
+	return e
+}
+
+func isBucket(k limit.Kind) bool { return k == limit.KindBucket || k == limit.KindLeak }
+
+// raise applies a factor to the capacity and the rate, or an addition to the capacity alone.
+func (e *Effect) raise(kind limit.Kind, by *policy.Override) {
+	amount := view.Raise(by.Limit)
+	units := view.Units(e.Limit) + amount
+	if by.Rule == policy.Times {
+		units = product(view.Units(e.Limit), amount)
+	}
+	if by.Rule == policy.Times && isBucket(kind) {
+		rate := view.Rate(e.Limit)
+		rate.Count = e.clip(product(rate.Count, amount), limit.MaxUnits)
+		view.SetRate(&e.Limit, rate)
+	}
+	view.SetUnits(&e.Limit, e.clip(units, highestLimit(kind, e.Limit)))
+}
+
+func (e *Effect) clip(n, most int64) int64 {
+	e.Clipped = e.Clipped || n > most
+	return min(n, most)
+}
+
+// product is a·b, or more than limit.MaxUnits if that is.
+func product(a, b int64) int64 {
+	hi, lo := bits.Mul64(uint64(a), uint64(b))
+	if hi != 0 || lo > limit.MaxUnits {
+		return limit.MaxUnits + 1
+	}
+	return int64(lo)
+}
+
+// highestLimit is the highest capacity or limit that the algorithm allows with the rate of l.
+func highestLimit(kind limit.Kind, l limit.Params) int64 {
+	if kind == limit.KindLog {
+		return limit.MaxLogLimit
+	}
+	rate := view.Rate(l)
+	hi, lo := bits.Mul64(limit.MaxFill, uint64(rate.Count))
+	if !isBucket(kind) || hi >= uint64(rate.Period) {
+		return limit.MaxUnits
+	}
+	fills, _ := bits.Div64(hi, lo, uint64(rate.Period))
+	return int64(min(fills, limit.MaxUnits))
+}
