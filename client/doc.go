@@ -47,7 +47,7 @@
 //	errors.go              the exported errors, and what each failure counts as
 //	fallback*.go           the failure modes, and the policies and blocks that they remember
 //	settlement*.go         final costs and cancellations: the state machine, Settle, and the queue for outages
-//	borrow.go              Options.Borrow, on top of package borrow
+//	borrow_wiring.go       Options.Borrow, on top of package borrow
 //	direct*.go             Options.Direct: an embedded server without a connection
 //	middleware_*.go        the unexported calls for package httplimit
 //	internal/conn          dialling, and pipelines that concurrent calls share

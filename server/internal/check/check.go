@@ -8,7 +8,7 @@
 //	tiers.go                the words that name a policy under a tier, and the record of unknown tiers
 //	failure.go              the rule for limits that were not decided
 //	response.go             a decision becomes HTTP headers and JSON
-//	wiring.go               counters and warnings for misconfigured gateways
+//	misconfig.go            counters and warnings for misconfigured gateways
 //
 // A new option gets a field here, a case in the parser and a line in the encoder. Nodes of different releases exchange
 // these words and rows, so both formats only ever grow.

@@ -3,7 +3,7 @@
 //
 // Applications should not import it: name the files in embedded.Config, and validate them with `stint check`.
 //
-// file.go reads any such file, within the memory that memory.go accounts for.
+// yaml.go reads any such file, within the memory that memory.go accounts for.
 // policies.go reads that of --policies, and source.go applies it while no revision has policies; follow.go
 // takes the rules from the revision in force. Values are what the file says, not what YAML makes of it:
 // quotes do not matter, and 1e3 is not a number.
