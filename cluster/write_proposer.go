@@ -37,21 +37,6 @@ type proposer struct {
 	track func(db uint8, key []byte) // is told of written keys; nil: no slots are about to move
 }
 
-// Limits of what is run at a time.
-const (
-	entryBytes = 1 << 20 // of effects, roughly; the rest goes into the next entry
-	leastRoom  = 128 << 10
-	// The nodes must be able to write an entry within the time for a decision. Otherwise they would repeat it
-	// forever.
-	maxEntryBytes = 4 << 20
-	timeLag       = int64(time.Second) // how far the log may be behind the time of an answer
-
-	// Nobody gets an answer while commands run. So after runTime, the rest of the batch and the batches
-	// behind it wait for the next entry. The clock is read once for every runStep commands.
-	runTime = 10 * time.Millisecond
-	runStep = 16
-)
-
 // errDeposed ends a leadership before Raft reports its end.
 var errDeposed = errors.New("the leadership is over")
 
@@ -252,21 +237,6 @@ func (p *proposer) runOnOverlay(tasks []*ticket) (data []byte, now int64, rest [
 // writes counts the changes of this round.
 func (p *proposer) writes() uint64 { return p.overlay.Writes() + uint64(p.scripts.Writes) }
 
-// full reports whether this round has enough for an entry. Published messages count, because their bound is
-// on the whole overlay too.
-func (p *proposer) full(tx *engine.Tx) bool {
-	return p.overlay.Size()+p.scripts.Size()+tx.Retain(0) >= max(p.room, leastRoom)
-}
-
-// resize lets entries grow only while their commits are quick, like TCP's slow start. Over a slow link or disk, the large
-// entries of a flood would otherwise take longer than the time for a decision.
-func (p *proposer) resize(committed int, took time.Duration) {
-	p.room = committed / 2
-	if took < p.g.cfg.DecisionTimeout/4 {
-		p.room = min(2*committed, entryBytes)
-	}
-}
-
 // entry appends the head of the next entry.
 func (p *proposer) entry(kind state.Kind, now int64, dst []byte) []byte {
 	return state.AppendEntry(dst, kind, p.term, p.n+1, now)
@@ -323,25 +293,6 @@ func (p *proposer) runBehind(tx *engine.Tx, request []store.Request, out []byte)
 		return out, 0
 	}
 	return reply, ran
-}
-
-// nextStep returns the first runStep requests, or fewer if they would fill an entry. A script or transaction is a
-// step of its own, because its words do not tell how long it runs or how much it writes.
-func nextStep(requests []store.Request) []store.Request {
-	requests = requests[:min(runStep, len(requests))]
-	size := 0
-	for i := range requests {
-		if requests[i].Atomic {
-			return requests[:max(i, 1)]
-		}
-		for _, word := range requests[i].Args {
-			size += len(word)
-		}
-		if size >= entryBytes {
-			return requests[:i+1]
-		}
-	}
-	return requests
 }
 
 // errNotApplied means that an entry was certainly not applied and never will be.

@@ -161,29 +161,6 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 // maxReported bounds the requests that one report adds to the statistics, so that absurd totals cannot overflow them.
 const maxReported = 1 << 24
 
-// countLoan counts what a borrower has decided since its last report. It finds the key again.
-func (tx *Tx) countLoan(p *Policy, key []byte, g *Grant, more LoanTotals) {
-	c := PolicyCounts{
-		Allowed: min(more.Allowed, maxReported), Refused: min(more.Refused, maxReported), Banned: min(more.Banned, maxReported),
-		Units: more.Used, Borrows: 1, Lent: g.Allowed, Spent: more.Used, Returned: more.Back,
-	}
-	c.Local = c.Allowed + c.Refused + c.Banned
-	why := max(g.Reason, ReasonQuota)
-	if why == ReasonReduced {
-		c.Refused, c.Reduced = 0, c.Refused
-	} else if c.Banned > 0 {
-		why = max(why, ReasonBanned)
-	}
-	if g.Lost {
-		c.Lost = 1
-	}
-	tx.b.find(tx, key, true)
-	tx.b.reported(tx, key, c.Allowed, c.Local-c.Allowed, why, g.WaitMs)
-	if !tx.ks.unwatched {
-		tx.b.policyCounts(p).Add(&c)
-	}
-}
-
 // decideLent is limit.Request.Decide, and the write, for the bucket with loans that was found.
 func (tx *Tx) decideLent(key []byte, q *limit.Request) (limit.Result, error) {
 	w := loans.OpenUnder(&tx.v, q.Limit, q.Ceiling, tx.now)

@@ -2,6 +2,9 @@ package engine
 
 import (
 	"github.com/stint-dev/stint/engine/data"
+	"github.com/stint-dev/stint/engine/internal/codec"
+	"github.com/stint-dev/stint/engine/internal/table"
+	"github.com/stint-dev/stint/engine/limit"
 )
 
 // MaxMemory is the memory limit in bytes, or 0.
@@ -34,4 +37,57 @@ func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
 		}
 		return nil
 	})
+}
+
+// write runs f, which stores a value of kind k under the key that was found.
+func (d *direct) write(tx *Tx, key []byte, k limit.Kind, f func(*table.Table) error) error {
+	tx.assertCursorAt(key, d.hash)
+	force := d.reserved || tx.db > codec.Overrides // receipts and ledgers have bounds of their own
+	isNew, err := d.ref == table.NoRef, ErrOOM
+	if force || !isNew || tx.mayUseFreeSlot() {
+		err = d.writeTable(tx, force, f)
+	}
+	if err == ErrOOM && tx.hasRoom(key, k) {
+		err = d.writeTable(tx, true, f)
+	}
+	if err == nil && isNew {
+		d.st.noteNewRecord(d.ks, tx.db, d.hash, key, tx.now)
+	}
+	return err
+}
+
+// writeTable runs f on the table of the transaction's database in the locked stripe, and makes the table if
+// necessary. With force, the memory limit does not apply.
+func (d *direct) writeTable(tx *Tx, force bool, f func(*table.Table) error) error {
+	t := d.st.tables[tx.db]
+	if t != nil {
+		t.SetNow(tx.now) // the table may remove what is full by now
+		t.SetHeadroom(tx.headroom(d.exists))
+		t.Force(force)
+		err := f(t)
+		t.Force(false)
+		return refusal(err)
+	}
+	t = d.ks.newTable(tx.db)
+	t.SetHeadroom(tx.headroom(false))
+	t.Force(force)
+	err := f(t)
+	t.Force(false)
+	if err != nil {
+		t.Close() // the new table is empty, so it goes again
+		return refusal(err)
+	}
+	d.st.tables[tx.db] = t
+	return nil
+}
+
+// refusal translates an error of a table.
+func refusal(err error) error {
+	switch err {
+	case nil:
+		return nil
+	case table.ErrKey:
+		return ErrKey
+	}
+	return ErrOOM
 }

@@ -58,3 +58,26 @@ func (tx *Tx) PolicyStats() []PolicyStats {
 	slices.SortFunc(out, func(a, b PolicyStats) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
+
+// countLoan counts what a borrower has decided since its last report. It finds the key again.
+func (tx *Tx) countLoan(p *Policy, key []byte, g *Grant, more LoanTotals) {
+	c := PolicyCounts{
+		Allowed: min(more.Allowed, maxReported), Refused: min(more.Refused, maxReported), Banned: min(more.Banned, maxReported),
+		Units: more.Used, Borrows: 1, Lent: g.Allowed, Spent: more.Used, Returned: more.Back,
+	}
+	c.Local = c.Allowed + c.Refused + c.Banned
+	why := max(g.Reason, ReasonQuota)
+	if why == ReasonReduced {
+		c.Refused, c.Reduced = 0, c.Refused
+	} else if c.Banned > 0 {
+		why = max(why, ReasonBanned)
+	}
+	if g.Lost {
+		c.Lost = 1
+	}
+	tx.b.find(tx, key, true)
+	tx.b.reported(tx, key, c.Allowed, c.Local-c.Allowed, why, g.WaitMs)
+	if !tx.ks.unwatched {
+		tx.b.policyCounts(p).Add(&c)
+	}
+}

@@ -76,48 +76,6 @@ func (d *direct) read(tx *Tx, t *table.Table) {
 	d.exists = tx.v.Kind != limit.None
 }
 
-// write runs f, which stores a value of kind k under the key that was found.
-func (d *direct) write(tx *Tx, key []byte, k limit.Kind, f func(*table.Table) error) error {
-	tx.assertCursorAt(key, d.hash)
-	force := d.reserved || tx.db > codec.Overrides // receipts and ledgers have bounds of their own
-	isNew, err := d.ref == table.NoRef, ErrOOM
-	if force || !isNew || tx.mayUseFreeSlot() {
-		err = d.writeTable(tx, force, f)
-	}
-	if err == ErrOOM && tx.hasRoom(key, k) {
-		err = d.writeTable(tx, true, f)
-	}
-	if err == nil && isNew {
-		d.st.noteNewRecord(d.ks, tx.db, d.hash, key, tx.now)
-	}
-	return err
-}
-
-// writeTable runs f on the table of the transaction's database in the locked stripe, and makes the table if
-// necessary. With force, the memory limit does not apply.
-func (d *direct) writeTable(tx *Tx, force bool, f func(*table.Table) error) error {
-	t := d.st.tables[tx.db]
-	if t != nil {
-		t.SetNow(tx.now) // the table may remove what is full by now
-		t.SetHeadroom(tx.headroom(d.exists))
-		t.Force(force)
-		err := f(t)
-		t.Force(false)
-		return refusal(err)
-	}
-	t = d.ks.newTable(tx.db)
-	t.SetHeadroom(tx.headroom(false))
-	t.Force(force)
-	err := f(t)
-	t.Force(false)
-	if err != nil {
-		t.Close() // the new table is empty, so it goes again
-		return refusal(err)
-	}
-	d.st.tables[tx.db] = t
-	return nil
-}
-
 func (d *direct) put(tx *Tx, key []byte) error {
 	ban := d.onlyBans(tx)
 	err := d.write(tx, key, tx.v.Kind, func(t *table.Table) error { return t.Put(d.hash, key, d.ref, &tx.v) })
@@ -148,17 +106,6 @@ func (d *direct) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params, 
 }
 
 func (d *direct) startEmpty() {}
-
-// refusal translates an error of a table.
-func refusal(err error) error {
-	switch err {
-	case nil:
-		return nil
-	case table.ErrKey:
-		return ErrKey
-	}
-	return ErrOOM
-}
 
 func (d *direct) remove(tx *Tx, key []byte) {
 	tx.assertCursorAt(key, d.hash)

@@ -58,16 +58,6 @@ func named(p Policy, slot uint32) Named {
 	return n
 }
 
-// InShadow returns the policy as if it had the option SHADOW.
-func (p *Named) InShadow() *Named {
-	s := *p
-	s.Shadow, s.Plain = true, false
-	if p.Usual != nil {
-		s.Usual = p.Usual.InShadow()
-	}
-	return &s
-}
-
 // firstSlot is the first slot of a policy with a name: below are those of Inline.
 const firstSlot = uint32(limit.KindCalendar) + 1
 

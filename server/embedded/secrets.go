@@ -64,15 +64,6 @@ func (s *secrets) warn(log *slog.Logger) {
 	s.warnCertificates(time.Now(), log)
 }
 
-func (s *secrets) warnCertificates(now time.Time, log *slog.Logger) {
-	if s.certs != nil {
-		warnCertificate(s.certs.Info(), now, log)
-	}
-	if s.raft != nil {
-		s.raft.warn(now, log)
-	}
-}
-
 // password returns the password that clients must give, "" for none.
 func (c *Config) password() (string, error) {
 	if c.PasswordFile == "" {
@@ -83,24 +74,6 @@ func (c *Config) password() (string, error) {
 		return "", bad("requirepass-file", "%v", err)
 	}
 	return password, nil
-}
-
-func (s *Server) reloadCertificates(_ context.Context, a watch.Attempt) error {
-	certs := s.secrets.certs
-	err := a.Confirm() // Reload reads and swaps in one step
-	if err == nil {
-		err = certificateError(certs.Reload())
-	}
-	if err != nil {
-		a.Failed("the TLS files are not taken over, the ones from before stay in use", s.log, s.cfg.reword(err))
-	} else {
-		describeCertificate(a.Say("the TLS files are read again; new connections use them"), certs.Info(), s.log)
-	}
-	if err == nil || !a.Retry {
-		warnCertificate(certs.Info(), time.Now(), s.log)
-		warnReadable("the TLS key", s.cfg.TLSKey, s.log)
-	}
-	return err
 }
 
 func (s *Server) reloadPassword(_ context.Context, a watch.Attempt) error {

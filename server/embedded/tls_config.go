@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"net"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stint-dev/stint/server/health"
+	"github.com/stint-dev/stint/server/internal/watch"
 	"github.com/stint-dev/stint/server/transport"
 )
 
@@ -91,3 +93,30 @@ func warnCertificate(i transport.CertificateInfo, now time.Time, log *slog.Logge
 }
 
 func day(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+func (s *secrets) warnCertificates(now time.Time, log *slog.Logger) {
+	if s.certs != nil {
+		warnCertificate(s.certs.Info(), now, log)
+	}
+	if s.raft != nil {
+		s.raft.warn(now, log)
+	}
+}
+
+func (s *Server) reloadCertificates(_ context.Context, a watch.Attempt) error {
+	certs := s.secrets.certs
+	err := a.Confirm() // Reload reads and swaps in one step
+	if err == nil {
+		err = certificateError(certs.Reload())
+	}
+	if err != nil {
+		a.Failed("the TLS files are not taken over, the ones from before stay in use", s.log, s.cfg.reword(err))
+	} else {
+		describeCertificate(a.Say("the TLS files are read again; new connections use them"), certs.Info(), s.log)
+	}
+	if err == nil || !a.Retry {
+		warnCertificate(certs.Info(), time.Now(), s.log)
+		warnReadable("the TLS key", s.cfg.TLSKey, s.log)
+	}
+	return err
+}

@@ -6,27 +6,19 @@ package scripts
 
 import (
 	"bytes"
-	"cmp"
-	"context"
-	"fmt"
 	"hash/maphash"
-	"log/slog"
 	"maps"
 	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/stint-dev/stint/engine"
 	"github.com/stint-dev/stint/engine/store"
 	"github.com/stint-dev/stint/server/command"
 	"github.com/stint-dev/stint/server/internal/acl"
-	"github.com/stint-dev/stint/server/internal/audit"
 	"github.com/stint-dev/stint/server/internal/traits"
 	"github.com/stint-dev/stint/server/pubsub"
-	"github.com/stint-dev/stint/server/resp"
 	"github.com/stint-dev/stint/server/script"
 )
 
@@ -301,183 +293,6 @@ func (l *Library) resolve(name []byte) int32 {
 		return cmd.Index()
 	}
 	return -1
-}
-
-// runner is the host of one run.
-type runner struct {
-	*Library
-	machine script.Machine
-	ctx     *command.Ctx
-	rights  *acl.User // nil: the caller may do everything
-	db      uint8
-	reads   bool
-	number  uint64
-	now     int64         // the reply of TIME, unix ns; 0: not asked for yet
-	started bool          // Continue was called
-	begun   time.Time     // when; not set if the script is Brief
-	before  time.Duration // how long the thread had worked by then
-	bound   bool          // to its thread, because before is a time of that thread
-	hasTurn bool          // see takeTurn
-	why     string        // why it was stopped
-}
-
-func (r *runner) Resolve(name []byte) int32 { return r.resolve(name) }
-
-const errReadOnly = "ERR Write commands are not allowed from read-only scripts."
-
-// messageBytes is the memory of an empty message that waits for the end of the transaction.
-const messageBytes = 128
-
-func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte {
-	c := r.Table.All[cmd]
-	if c.Sub != nil {
-		if sub := r.Table.Called(args); sub != nil {
-			c = sub
-		}
-	}
-	w := resp.Writer{B: out, Proto: proto}
-	if r.rights != nil && c.Takes(len(args)) {
-		if line := r.denied(c, args); line != "" {
-			w.Error(line)
-			return w.B
-		}
-	}
-	switch name := c.FullName(); {
-	case !c.Takes(len(args)), name == "ping" && len(args) > 2:
-		w.Error("ERR Wrong number of args calling Redis command from script")
-	case name == "time": // the same throughout the script
-		if r.now == 0 {
-			r.now = r.ctx.Tx.UniqueNow()
-		}
-		w.Array(2)
-		w.BulkInt(r.now / 1e9)
-		w.BulkInt(r.now % 1e9 / 1e3)
-	case name == "ping" && len(args) == 1:
-		w.Simple("PONG")
-	case name == "ping":
-		w.Bulk(args[1])
-	case name == "publish" && r.reads:
-		w.Error(errReadOnly)
-	case name == "publish":
-		r.hold(len(args[1])+len(args[2]), "it published more than 64 MiB")
-		channel, message := bytes.Clone(args[1]), bytes.Clone(args[2])
-		hub := r.Messages
-		r.ctx.Tx.After(func() { hub.Publish(channel, message) })
-		w.Int(int64(r.Messages.Receivers(channel)))
-	case name == "select":
-		db, ok := command.ParseNumber(args[1], engine.Databases-1)
-		if !ok {
-			w.Error("ERR DB index is out of range")
-			break
-		}
-		r.db = uint8(db)
-		w.OK()
-	case !c.Store(), c.Group == "scripts", c.Group == "transactions":
-		w.Error("ERR This Redis command is not allowed from script")
-	case r.reads && c.Flags&command.Write != 0:
-		w.Error(errReadOnly)
-	case r.ctx.Brief && c.Flags&command.Slow != 0:
-		r.ctx.GaveUp = true
-		script.Stop()
-	case r.cannotAudit(c, args):
-		w.Error(errAuditStalled)
-	default:
-		w.Max = script.DefaultMemory // a longer reply ends the script
-		w.B = r.ctx.Call(c, args, r.db, w)
-		if audit.May(c) {
-			r.audit(c, args, w.B[len(out):])
-		}
-	}
-	return w.B
-}
-
-// hold counts the bytes of something that waits for the end of the transaction, and stops the script at the bound.
-func (r *runner) hold(bytes int, why string) {
-	if r.ctx.Tx.Retain(bytes+messageBytes) > script.DefaultMemory {
-		r.why = why
-		script.Stop()
-	}
-}
-
-// briefSteps is how many steps a script may take in an event loop before it gives up: some 100 µs.
-const briefSteps = 5_000
-
-// steps is how many steps a script takes before it reads the clock again: less than a ms.
-const steps = 50_000
-
-// exclusiveTime is how long a script may work while others wait for it. In a cluster they always do. On a
-// single node they do if it uses hashes, lists, sets or sorted sets, or keys that others change all the time.
-// Time in which it waits for a processor does not count, so a busy machine stops no short script.
-//
-// It is half the default decision timeout: commands behind an endless script are still decided, and a moving
-// window can take a million units in one call on a slow machine.
-const exclusiveTime = 250 * time.Millisecond
-
-func (r *runner) Continue() int {
-	if !r.started {
-		// Most scripts end within these steps, and need no system call for their CPU time.
-		r.started = true
-		if !r.ctx.Brief {
-			r.begun = time.Now()
-		}
-		return briefSteps
-	}
-	r.ctx.GaveUp = r.ctx.Brief
-	if r.ctx.GaveUp {
-		return 0
-	}
-	now := time.Now()
-	if !r.bound {
-		// The first steps count by the wall clock, but never so much that a busy machine stops the script.
-		runtime.LockOSThread()
-		r.bound, r.before = true, worked()-min(now.Sub(r.begun), exclusiveTime/5)
-	}
-	most := cmp.Or(r.ctx.ScriptTime, 5*time.Second)
-	switch {
-	case now.Sub(r.begun) > most:
-		r.why = fmt.Sprintf("it ran for more than %v", most)
-	case r.ctx.Tx.Exclusive() && worked()-r.before > exclusiveTime:
-		r.why = fmt.Sprintf("it worked for more than %v while others waited", exclusiveTime)
-	case r.number <= r.killed.Load():
-		r.why = "SCRIPT KILL came"
-	default:
-		r.takeTurn()
-		return steps
-	}
-	return 0
-}
-
-// takeTurn waits until there is a processor for a script that takes long, because half of them are reserved
-// for other work. If others wait for the script, it does not wait itself.
-func (r *runner) takeTurn() {
-	r.endTurn()
-	if !r.ctx.Tx.Exclusive() {
-		r.turns <- struct{}{}
-		r.hasTurn = true
-		runtime.Gosched()
-	}
-}
-
-// end is called when the script has ended.
-func (r *runner) end() {
-	r.endTurn()
-	if r.bound {
-		runtime.UnlockOSThread()
-		r.bound = false
-	}
-}
-
-func (r *runner) endTurn() {
-	if r.hasTurn {
-		<-r.turns
-		r.hasTurn = false
-	}
-}
-
-func (r *runner) Log(level int, text []byte) {
-	if log := r.ctx.Log; log != nil {
-		log.Log(context.Background(), [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}[level], "a script says: "+string(text))
-	}
 }
 
 func (l *Library) load(c *command.ConnCtx) {

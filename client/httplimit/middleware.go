@@ -1,0 +1,81 @@
+package httplimit
+
+import (
+	"net/http"
+
+	"github.com/stint-dev/stint/client"
+	"github.com/stint-dev/stint/client/internal/admit"
+	"github.com/stint-dev/stint/engine/policy"
+	"github.com/stint-dev/stint/server/answer"
+)
+
+type limit struct {
+	owner   *middleware
+	policy  string // as it is checked, perhaps with a tier
+	base    string // without the tier, as in the names of counters
+	key     speller
+	running bool           // it needs the id of a lease
+	inline  *policy.Policy // nil for a named policy
+}
+
+type middleware struct {
+	client  *client.Client
+	shared  *shared
+	limits  []limit
+	inputs  inputs // of all keys
+	former  formerKeys
+	cost    func(*http.Request) int64
+	skip    func(*http.Request) bool
+	refund  func(status int) bool
+	fields  answer.Fields
+	refuse  func(http.ResponseWriter, *http.Request, *Decision)
+	observe func(*http.Request, *Decision, error)
+}
+
+// shared is what all middleware of one client has in common.
+type shared struct {
+	warnings warnings
+	marks    *marks
+}
+
+func sharedBy(c *client.Client) *shared {
+	place := admit.Shared(c)
+	if place.Load() == nil {
+		place.CompareAndSwap(nil, &shared{marks: newMarks()})
+	}
+	return place.Load().(*shared)
+}
+
+func (m *middleware) addLimit(policy string, key Key, running bool) {
+	k, base := key.unwrap(), withoutTier(policy)
+	m.limits = append(m.limits, limit{owner: m, policy: policy, base: base, key: k.speller, running: running, inline: parseInline(base)})
+	m.inputs = m.inputs.plus(k.inputs)
+}
+
+// New makes a middleware that lets a request pass if the policy allows it, and otherwise says when to
+// come back. The policy is one that the server knows by name, or one written out like
+// token-bucket:20:100/m. Requests with equal keys share the limit.
+//
+// A name may have a tier, as in api@pro. Make a middleware for each tier and choose one by the caller's plan: they share
+// the counters, and their responses name the policy without the tier.
+//
+// Under a policy of concurrency a request counts for as long as its handler runs. Choose a short time to live,
+// such as 10 s: the middleware renews the place of a long request, and denied callers are told to come back
+// after that time.
+func New(limits *client.Client, policy string, key Key, options ...Option) func(http.Handler) http.Handler {
+	m := &middleware{client: limits, shared: sharedBy(limits), fields: RateLimit, refuse: refuse, observe: new(errorLog).observe}
+	m.former.client = limits
+	m.addLimit(policy, key, false)
+	for _, o := range options {
+		o(m)
+	}
+	return func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.serve(w, r, next) })
+	}
+}
+
+func refuse(w http.ResponseWriter, _ *http.Request, d *Decision) {
+	status := d.Status()
+	w.WriteHeader(status)
+	_, _ = w.Write(d.Problem(status)) // the caller may have gone
+}

@@ -1,0 +1,117 @@
+package scripts
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/stint-dev/stint/engine"
+	"github.com/stint-dev/stint/server/command"
+	"github.com/stint-dev/stint/server/internal/acl"
+	"github.com/stint-dev/stint/server/internal/audit"
+	"github.com/stint-dev/stint/server/resp"
+	"github.com/stint-dev/stint/server/script"
+)
+
+// runner is the host of one run.
+type runner struct {
+	*Library
+	machine script.Machine
+	ctx     *command.Ctx
+	rights  *acl.User // nil: the caller may do everything
+	db      uint8
+	reads   bool
+	number  uint64
+	now     int64         // the reply of TIME, unix ns; 0: not asked for yet
+	started bool          // Continue was called
+	begun   time.Time     // when; not set if the script is Brief
+	before  time.Duration // how long the thread had worked by then
+	bound   bool          // to its thread, because before is a time of that thread
+	hasTurn bool          // see takeTurn
+	why     string        // why it was stopped
+}
+
+func (r *runner) Resolve(name []byte) int32 { return r.resolve(name) }
+
+const errReadOnly = "ERR Write commands are not allowed from read-only scripts."
+
+// messageBytes is the memory of an empty message that waits for the end of the transaction.
+const messageBytes = 128
+
+func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte {
+	c := r.Table.All[cmd]
+	if c.Sub != nil {
+		if sub := r.Table.Called(args); sub != nil {
+			c = sub
+		}
+	}
+	w := resp.Writer{B: out, Proto: proto}
+	if r.rights != nil && c.Takes(len(args)) {
+		if line := r.denied(c, args); line != "" {
+			w.Error(line)
+			return w.B
+		}
+	}
+	switch name := c.FullName(); {
+	case !c.Takes(len(args)), name == "ping" && len(args) > 2:
+		w.Error("ERR Wrong number of args calling Redis command from script")
+	case name == "time": // the same throughout the script
+		if r.now == 0 {
+			r.now = r.ctx.Tx.UniqueNow()
+		}
+		w.Array(2)
+		w.BulkInt(r.now / 1e9)
+		w.BulkInt(r.now % 1e9 / 1e3)
+	case name == "ping" && len(args) == 1:
+		w.Simple("PONG")
+	case name == "ping":
+		w.Bulk(args[1])
+	case name == "publish" && r.reads:
+		w.Error(errReadOnly)
+	case name == "publish":
+		r.hold(len(args[1])+len(args[2]), "it published more than 64 MiB")
+		channel, message := bytes.Clone(args[1]), bytes.Clone(args[2])
+		hub := r.Messages
+		r.ctx.Tx.After(func() { hub.Publish(channel, message) })
+		w.Int(int64(r.Messages.Receivers(channel)))
+	case name == "select":
+		db, ok := command.ParseNumber(args[1], engine.Databases-1)
+		if !ok {
+			w.Error("ERR DB index is out of range")
+			break
+		}
+		r.db = uint8(db)
+		w.OK()
+	case !c.Store(), c.Group == "scripts", c.Group == "transactions":
+		w.Error("ERR This Redis command is not allowed from script")
+	case r.reads && c.Flags&command.Write != 0:
+		w.Error(errReadOnly)
+	case r.ctx.Brief && c.Flags&command.Slow != 0:
+		r.ctx.GaveUp = true
+		script.Stop()
+	case r.cannotAudit(c, args):
+		w.Error(errAuditStalled)
+	default:
+		w.Max = script.DefaultMemory // a longer reply ends the script
+		w.B = r.ctx.Call(c, args, r.db, w)
+		if audit.May(c) {
+			r.audit(c, args, w.B[len(out):])
+		}
+	}
+	return w.B
+}
+
+// hold counts the bytes of something that waits for the end of the transaction, and stops the script at the bound.
+func (r *runner) hold(bytes int, why string) {
+	if r.ctx.Tx.Retain(bytes+messageBytes) > script.DefaultMemory {
+		r.why = why
+		script.Stop()
+	}
+}
+
+func (r *runner) Log(level int, text []byte) {
+	if log := r.ctx.Log; log != nil {
+		log.Log(context.Background(), [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}[level], "a script says: "+string(text))
+	}
+}
