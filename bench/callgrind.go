@@ -49,6 +49,8 @@ func findValgrind() error {
 // nothing expires, and the tracker of hot keys samples requests, as it does at full speed. Clusters cannot be counted,
 // because their heartbeats and batches depend on timing.
 func (s subject) underCallgrind() subject {
+	// Valgrind can starve the goroutine that detects pauses, and a pause as long as a check's TTL closes its connection.
+	s.command = strings.Replace(s.command, receiptTTL, " TTL 30000ms", 1)
 	native := s.args
 	flags := []string{"--debug-clock", stoppedClock}
 	if s.persists {

@@ -97,7 +97,9 @@ var computedRates = []string{"1.6666666666666667", "0.011574074074074073", "1.41
 
 // requestID is what the Python and Node.js packages add to a check, with a timeout of one second.
 // The ID has 22 bytes, as theirs have.
-const requestID = " ID request-id% TTL 3000ms"
+const requestID = " ID request-id%" + receiptTTL
+
+const receiptTTL = " TTL 3000ms"
 
 var (
 	packagesCheck = pair{name: "CHECK", stint: request{command: "CHECK p1 u:# 1" + requestID, denial: http.StatusTooManyRequests, decisions: 1}}
