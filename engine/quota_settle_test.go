@@ -55,3 +55,32 @@ func TestALowerCostFromBeforeAnUpgradeReturnsItsCredits(t *testing.T) {
 		t.Errorf("%d are kept, want 9900", left)
 	}
 }
+
+// Under another algorithm, the first settlement stores an account without a running period. Ending that period again would
+// forget the credits that January has spent.
+func TestLateSettlementsReturnCreditsUnderAnotherAlgorithm(t *testing.T) {
+	ks := newKeyspace(t, Options{})
+	jobs := []string{"first", "second"}
+	at(ks, dayIn2030(1, 31), func(tx *Tx) {
+		define(t, tx, rightPlan)
+		mustKeep(t, tx, "order", 10_000)
+		for _, id := range jobs {
+			r := Request{Policy: tx.Policy(proName), Key: acmeKey, Cost: 3000, ID: []byte(id), TTL: MaxReceiptTTL}
+			if err := tx.Decide(&r, limit.Consume); err != nil || r.Refused() {
+				t.Fatalf("%+v, %v", r.Decision, err)
+			}
+		}
+		define(t, tx, "fixed-window 1000 1h")
+	})
+	at(ks, dayIn2030(1, 31)+dayNs-second, func(tx *Tx) {
+		for _, id := range jobs {
+			if known, err := tx.Settle(acmeKey, []byte(id), 1000); !known || err != nil {
+				t.Fatalf("%s: known %v, error %v", id, known, err)
+			}
+		}
+		define(t, tx, rightPlan)
+	})
+	if left := keptOfAcme(ks, dayIn2030(2, 2)); left != 9000 {
+		t.Errorf("%d are kept, want 9000: the jobs have cost 1000 beyond the allowance", left)
+	}
+}
