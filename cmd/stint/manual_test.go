@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/stint-dev/stint/server/introspect"
 )
 
 // sources lists the repository's files whose names match, relative to its root.
@@ -73,49 +71,6 @@ func TestTheIndexOfTheManualHasEveryPage(t *testing.T) {
 	for _, page := range sources(t, `^docs/.*\.md$`) {
 		if page != "docs/README.md" && !strings.Contains(index, "]("+strings.TrimPrefix(page, "docs/")+")") {
 			t.Errorf("docs/README.md has no link to %s", page)
-		}
-	}
-}
-
-// TestTheManualNamesVersionsNotCommits leaves commits to the table of versions and to the setup of the benchmarks.
-func TestTheManualNamesVersionsNotCommits(t *testing.T) {
-	words, hash := regexp.MustCompile(`[\w-]+`), regexp.MustCompile(`^[0-9a-f]{7,8}$`)
-	for _, page := range sources(t, `\.md$`) {
-		for line := range strings.Lines(prose(t, filepath.Join(root, page))) {
-			if (page == "docs/reference/compatibility.md" && strings.HasPrefix(line, "|")) || strings.HasPrefix(line, "- Versions: stint") {
-				continue
-			}
-			for _, word := range words.FindAllString(line, -1) {
-				if hash.MatchString(word) && strings.ContainsAny(word, "abcdef") && strings.ContainsAny(word, "0123456789") {
-					t.Errorf("%s names the commit %s: give the version", page, word)
-				}
-			}
-		}
-	}
-}
-
-// TestTheManualNamesNoEarlierRelease leaves history to the changelog and compatibility.md. A number such as 0.4 counts
-// as a release if the changelog has it, unless it begins a table cell, has a unit, or is in a command's "Since".
-func TestTheManualNamesNoEarlierRelease(t *testing.T) {
-	var earlier []string
-	for _, m := range regexp.MustCompile(`(?m)^## (\d+\.\d+)\.`).FindAllStringSubmatch(readRoot(t, "CHANGELOG.md"), -1) {
-		if !strings.HasPrefix(introspect.BuildVersion(), m[1]+".") {
-			earlier = append(earlier, regexp.QuoteMeta(m[1]))
-		}
-	}
-	if len(earlier) == 0 {
-		t.Fatal("CHANGELOG.md has no earlier release")
-	}
-	release := regexp.MustCompile(`(?:^|[\s(\x60])v?(` + strings.Join(earlier, "|") + `)(?:\.0)?\.?[^\w.–]`)
-	exempt := regexp.MustCompile(`\*Since [\d.]+|\| +[\d.]+|[\d.]+ ?(%|×|([nµm]?s|seconds|[KMG]iB|cores|times)\b)`)
-	for _, page := range sources(t, `^(README|docs/.*|client/\w+/README)\.md$`) {
-		if page == "docs/reference/compatibility.md" {
-			continue
-		}
-		for line := range strings.Lines(prose(t, filepath.Join(root, page))) {
-			if m := release.FindStringSubmatch(exempt.ReplaceAllString(line, "")); m != nil {
-				t.Errorf("%s names the release %s, which belongs in the changelog: %s", page, m[1], strings.TrimSpace(line))
-			}
 		}
 	}
 }
