@@ -47,14 +47,24 @@ func TestHTTPDocumentIsCurrent(t *testing.T) {
 	})
 }
 
-// TestGatewaysDocumentIsCurrent holds the list of misconfigurations to the causes that the server counts.
+// TestGatewaysDocumentIsCurrent compares the table of misconfigurations with the causes that the server counts.
 func TestGatewaysDocumentIsCurrent(t *testing.T) {
-	var counts check.WiringErrors
-	var causes []string
-	for _, label := range slices.Sorted(maps.Keys(maps.Collect(counts.All()))) {
-		causes = append(causes, code(label))
+	page, err := os.ReadFile("../../docs/reference/gateways.md")
+	if err != nil {
+		t.Fatal(err)
 	}
-	checkDocument(t, "docs/reference/gateways.md", map[string]string{"causes": strings.Join(causes, ", ") + "\n"})
+	_, section, _ := strings.Cut(string(page), "## Causes of misconfiguration")
+	var documented []string
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| \\S").FindAllStringSubmatch(section, -1) {
+		documented = append(documented, strings.Split(row[1], "`, `")...)
+	}
+	slices.Sort(documented)
+
+	var counts check.WiringErrors
+	counted := slices.Sorted(maps.Keys(maps.Collect(counts.All())))
+	if !slices.Equal(documented, counted) {
+		t.Errorf("the manual explains\n%v\nbut the server counts\n%v", documented, counted)
+	}
 }
 
 // endpoints returns a row for each path.

@@ -19,7 +19,8 @@ import (
 func TestDocumentedHTTP(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1_893_501_000, 0)
-	s := start(t, "--http-addr", "127.0.0.1:0", "--enable-debug-command", "--debug-clock", fmt.Sprint(now.UnixNano()))
+	rules := saveFirstYAML(t, "docs/reference/rules.md", "rules.yaml")
+	s := start(t, "--http-addr", "127.0.0.1:0", "--rules", rules, "--enable-debug-command", "--debug-clock", fmt.Sprint(now.UnixNano()))
 	addr := strings.TrimPrefix(s.HTTP(), "http://")
 	all, compared := blocks(t, "docs/reference/http.md"), 0
 	for line := range strings.Lines(all[0][2]) {
@@ -36,8 +37,8 @@ func TestDocumentedHTTP(t *testing.T) {
 			compared++
 		}
 	}
-	if compared != 4 {
-		t.Errorf("%d responses were compared, want 4", compared)
+	if compared != 5 {
+		t.Errorf("%d responses were compared, want 5", compared)
 	}
 }
 
