@@ -18,26 +18,26 @@ const (
 	backfillTimeout = 10 * time.Second // of one update
 )
 
-// backfill brings idle keys up to date after HISTORY was set or raised, or a calendar was rolled back: see engine.Tx.Backfill.
+// backfillJob brings idle keys up to date after HISTORY was set or raised, or a calendar was rolled back: see engine.Tx.Backfill.
 //
 // Every node walks over its own copy of the keys, at its start too. A follower cannot pass a key that the leader has yet
 // to update, so whichever node leads next finishes the work, and no progress has to be stored.
-type backfill struct {
+type backfillJob struct {
 	state *engine.Keyspace
-	to    store.Store
+	store store.Store
 
 	edited <-chan struct{} // closed when the policies may differ from known
-	known  map[historyOf]bool
+	known  map[historySettings]bool
 	owners *store.SlotOwners
 
 	// The walk goes round, so that a series of edits cannot keep it from the last keys.
-	db     uint8
-	cursor uint64
-	left   int // how many ends of databases it has yet to pass
+	db            uint8
+	cursor        uint64
+	databasesLeft int // how many ends of databases it has yet to pass
 }
 
-// historyOf is what the histories of a policy's keys depend on.
-type historyOf struct {
+// historySettings is what the histories of a policy's keys depend on.
+type historySettings struct {
 	name          string
 	epoch, period int64
 	edited        int64
@@ -48,10 +48,10 @@ type historyOf struct {
 func (s *Server) backfillHistories() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.running.Go(func() { <-s.stop; cancel() })
-	b := backfill{state: s.cfg.Keyspace, to: s.info.Asker.Store}
-	review := historyReview{state: b.state, to: b.to}
+	b := backfillJob{state: s.cfg.Keyspace, store: s.info.Asker.Store}
+	review := historyReview{state: b.state, store: b.store}
 	for warned := false; ; {
-		b.plan(s.info.Shards())
+		b.scheduleScan(s.info.Shards())
 		select { // meanwhile, requests that have read the former policy finish
 		case <-ctx.Done():
 			return
@@ -69,8 +69,8 @@ func (s *Server) backfillHistories() {
 	}
 }
 
-// plan begins a round if a history is new. shards may be nil.
-func (b *backfill) plan(shards *store.ShardMap) {
+// scheduleScan begins a round if a history is new. shards may be nil.
+func (b *backfillJob) scheduleScan(shards *store.ShardMap) {
 	if shards != nil && !shards.Rebalancing && shards.SlotOwners != b.owners {
 		if b.owners == nil || *b.owners != *shards.SlotOwners {
 			b.known = nil // keys may have left their shard before its walk reached them
@@ -85,24 +85,24 @@ func (b *backfill) plan(shards *store.ShardMap) {
 		}
 	}
 	old := b.known
-	b.edited, b.known = b.state.PoliciesChanged(), map[historyOf]bool{}
+	b.edited, b.known = b.state.PoliciesChanged(), map[historySettings]bool{}
 	tx := b.state.Begin(0)
 	for _, p := range tx.Policies() {
 		if !mayNeedBackfill(tx, p) {
 			continue
 		}
 		edited, _ := p.LastCalendarEdit()
-		h := historyOf{p.Name, p.HistoryEpoch(), limitview.Period(p.Limit), edited, p.History}
+		h := historySettings{p.Name, p.HistoryEpoch(), limitview.Period(p.Limit), edited, p.History}
 		b.known[h] = true
 		if !old[h] {
-			b.left = engine.Databases + int(min(b.cursor, 1))
+			b.databasesLeft = engine.Databases + int(min(b.cursor, 1))
 		}
 	}
 }
 
 // run continues the round up to its end or an error.
-func (b *backfill) run(ctx context.Context) error {
-	for b.left > 0 && ctx.Err() == nil {
+func (b *backfillJob) run(ctx context.Context) error {
+	for b.databasesLeft > 0 && ctx.Err() == nil {
 		var keys [][]byte
 		tx := b.state.Begin(0)
 		tx.Select(b.db)
@@ -112,15 +112,15 @@ func (b *backfill) run(ctx context.Context) error {
 			}
 		})
 		tx.End()
-		for some := range slices.Chunk(keys, backfillStep) {
-			err := updateKeys(ctx, b.to, b.db, some, backfillKey)
+		for chunk := range slices.Chunk(keys, backfillStep) {
+			err := updateKeys(ctx, b.store, b.db, chunk, backfillKey)
 			if err != nil {
 				return err
 			}
 		}
 		b.cursor = next
 		if next == 0 {
-			b.db, b.left = (b.db+1)%engine.Databases, b.left-1
+			b.db, b.databasesLeft = (b.db+1)%engine.Databases, b.databasesLeft-1
 		}
 	}
 	return nil
@@ -133,8 +133,8 @@ func backfillKey(tx *engine.Tx, key []byte) {
 }
 
 // updateKeys runs change for some keys of a database, in one update.
-func updateKeys(ctx context.Context, to store.Store, db uint8, keys [][]byte, change func(tx *engine.Tx, key []byte)) error {
-	return updateDatabase(ctx, to, db, func(tx *engine.Tx) {
+func updateKeys(ctx context.Context, st store.Store, db uint8, keys [][]byte, change func(tx *engine.Tx, key []byte)) error {
+	return updateDatabase(ctx, st, db, func(tx *engine.Tx) {
 		for _, key := range keys {
 			change(tx, key)
 		}
@@ -142,10 +142,10 @@ func updateKeys(ctx context.Context, to store.Store, db uint8, keys [][]byte, ch
 }
 
 // updateDatabase runs change with a database selected, in one update.
-func updateDatabase(ctx context.Context, to store.Store, db uint8, change func(tx *engine.Tx)) error {
+func updateDatabase(ctx context.Context, st store.Store, db uint8, change func(tx *engine.Tx)) error {
 	ctx, cancel := context.WithTimeout(ctx, backfillTimeout)
 	defer cancel()
-	return to.Update(ctx, func(tx *engine.Tx) {
+	return st.Update(ctx, func(tx *engine.Tx) {
 		tx.Select(db)
 		defer tx.Select(0)
 		change(tx)

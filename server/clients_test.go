@@ -217,7 +217,7 @@ func TestASlowFlushAndTheRateAreNoted(t *testing.T) {
 		_, c := startOnPipe(t, func(c *Config) { c.LatencyThreshold, c.Persist = time.Hour, slowDisk{} })
 		for range sampleEvery + 2 { // two samples make a rate
 			c.expect("PING", "+PONG")
-			time.Sleep(upkeepEvery)
+			time.Sleep(maintenanceEvery)
 		}
 		stats := c.text("INFO stats")
 		if strings.Contains(stats, "instantaneous_ops_per_sec:0\r\n") || !strings.Contains(stats, "latency_events:1\r\n") {

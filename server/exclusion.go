@@ -13,28 +13,28 @@ const (
 	exclusionGrace = time.Second
 )
 
-// excluder is a Cluster that can tell that its node is no part of the deployment, as cluster.Group does.
-type excluder interface {
+// exclusionReporter is a Cluster that can tell that its node is no part of the deployment, as cluster.Group does.
+type exclusionReporter interface {
 	Excluded() (store.Exclusion, string)
 }
 
-// excluded implements ask.Asker.Excluded.
-func (s *Server) excluded() func() string {
-	group, _ := s.cfg.Cluster.(excluder)
-	return func() (why string) {
+// exclusionReasonFunc implements ask.Asker.Excluded.
+func (s *Server) exclusionReasonFunc() func() string {
+	group, _ := s.cfg.Cluster.(exclusionReporter)
+	return func() (reason string) {
 		if group != nil {
-			_, why = group.Excluded()
+			_, reason = group.Excluded()
 		}
-		if why == "" && s.info.Awaited() {
+		if reason == "" && s.info.Awaited() {
 			return probe.Awaited
 		}
-		return why
+		return reason
 	}
 }
 
 // watchExclusion is the goroutine that logs when the node is excluded, and closes the connections that it has then.
 // Later ones stay until a command is refused, because operators need them.
-func (s *Server) watchExclusion(group excluder) {
+func (s *Server) watchExclusion(group exclusionReporter) {
 	wait := func(d time.Duration) bool {
 		select {
 		case <-s.stop:
@@ -44,17 +44,17 @@ func (s *Server) watchExclusion(group excluder) {
 		}
 	}
 	for was := store.Exclusion(""); wait(exclusionEvery); {
-		kind, why := group.Excluded()
+		kind, reason := group.Excluded()
 		switch {
 		case kind == was:
 		case kind == store.ExcludedRestore: // it has served no client, and one connection may be bringing the backup
-			s.cfg.Log.Warn("this node serves no clients yet", "why", why)
+			s.cfg.Log.Warn("this node serves no clients yet", "why", reason)
 		case kind == "" && was == store.ExcludedRestore:
 			s.cfg.Log.Info("this node no longer waits for a backup")
 		case kind == "":
 			s.cfg.Log.Info("this node serves clients again")
 		default:
-			s.cfg.Log.Error("this node serves no clients, and closes their connections", "why", why)
+			s.cfg.Log.Error("this node serves no clients, and closes their connections", "why", reason)
 			clients := s.info.ClientIDs()
 			if !wait(exclusionGrace) {
 				return

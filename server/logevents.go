@@ -9,12 +9,12 @@ const (
 	warningsEvery = time.Minute
 )
 
-// logNotes is the goroutine that logs the engine's notes. It does nothing else, so a slow log delays nothing
+// logEngineEvents is the goroutine that logs the engine's notes. It does nothing else, so a slow log delays nothing
 // else.
-func (s *Server) logNotes() {
+func (s *Server) logEngineEvents() {
 	ticker := time.NewTicker(bansEvery)
 	defer ticker.Stop()
-	var tooCostly, disputed, evicted, unknownTier, earlyTier, tierInKey time.Time // when they were last logged
+	var tooCostly, limitConflict, evicted, unknownTier, earlyTier, tierInKey time.Time // when they were last logged
 	var evictions int64
 	for stopped := false; !stopped; {
 		select {
@@ -23,16 +23,16 @@ func (s *Server) logNotes() {
 		case <-ticker.C:
 		}
 		s.logBans()
-		if time.Since(tooCostly) >= warningsEvery && s.logTooCostly() {
+		if time.Since(tooCostly) >= warningsEvery && s.logCostOverCapacity() {
 			tooCostly = time.Now()
 		}
-		if time.Since(disputed) >= warningsEvery && s.logDisputed() {
-			disputed = time.Now()
+		if time.Since(limitConflict) >= warningsEvery && s.logLimitConflicts() {
+			limitConflict = time.Now()
 		}
 		if time.Since(unknownTier) >= warningsEvery && s.logUnknownTier(unknownTier) {
 			unknownTier = time.Now()
 		}
-		if time.Since(earlyTier) >= warningsEvery && s.logEarlyTier(earlyTier) {
+		if time.Since(earlyTier) >= warningsEvery && s.logTierBeforeUpgrade(earlyTier) {
 			earlyTier = time.Now()
 		}
 		if time.Since(tierInKey) >= warningsEvery && s.logTierInKey(tierInKey) {
@@ -55,7 +55,7 @@ func (s *Server) logBans() {
 	}
 }
 
-func (s *Server) logTooCostly() bool {
+func (s *Server) logCostOverCapacity() bool {
 	calls, more := s.cfg.Keyspace.TooCostly().Take()
 	for _, c := range calls {
 		s.cfg.Log.Warn("THROTTLE was asked for more than the capacity, which can never pass. It takes key capacity rate cost: "+
@@ -76,8 +76,8 @@ func (s *Server) logUnknownTier(warned time.Time) bool {
 	return true
 }
 
-// logEarlyTier reports whether a check has named a tier during an upgrade since the last warning.
-func (s *Server) logEarlyTier(warned time.Time) bool {
+// logTierBeforeUpgrade reports whether a check has named a tier during an upgrade since the last warning.
+func (s *Server) logTierBeforeUpgrade(warned time.Time) bool {
 	t := s.info.Asker.UnknownTiers.Early.Recent()
 	if t == nil || !t.At.After(warned) {
 		return false
@@ -99,7 +99,7 @@ func (s *Server) logTierInKey(warned time.Time) bool {
 	return true
 }
 
-func (s *Server) logDisputed() bool {
+func (s *Server) logLimitConflicts() bool {
 	calls, more := s.cfg.Keyspace.Disputed().Take()
 	for _, c := range calls {
 		s.cfg.Log.Warn("callers keep sending different limits for one key, which has one counter: give each limit its own key, or use a policy",

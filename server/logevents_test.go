@@ -37,7 +37,7 @@ func TestNotesOfDecisionsAreLogged(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.running.Go(s.logNotes)
+		s.running.Go(s.logEngineEvents)
 		do := func(line string) {
 			args := bytes.Fields([]byte(line))
 			cmd, refusal := s.info.Commands.Find(args)

@@ -18,7 +18,7 @@ type memoryWatch struct {
 	warned time.Time
 }
 
-func (w *memoryWatch) observe(log *slog.Logger, now time.Time, used, limit int64) {
+func (w *memoryWatch) logIfFullOrRecovered(log *slog.Logger, now time.Time, used, limit int64) {
 	switch {
 	case !w.full && limit > 0 && used > limit-min(fullMargin, limit/20) && now.Sub(w.warned) >= memoryLogEvery:
 		w.full, w.warned = true, now

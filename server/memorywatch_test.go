@@ -25,7 +25,7 @@ func TestFullMemoryIsLoggedAtMostOnceAMinute(t *testing.T) {
 		{63, limit, 0, "has room"},
 	} {
 		var log strings.Builder
-		w.observe(slog.New(slog.NewTextHandler(&log, nil)), time.Unix(c.second, 0), c.used, c.limit)
+		w.logIfFullOrRecovered(slog.New(slog.NewTextHandler(&log, nil)), time.Unix(c.second, 0), c.used, c.limit)
 		if got := log.String(); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("second %d: logged %q, want %q", c.second, got, c.want)
 		}

@@ -16,30 +16,30 @@ const reviewEvery = time.Hour
 // yet to review.
 type historyReview struct {
 	state *engine.Keyspace
-	to    store.Store
+	store store.Store
 
-	hour    int64 // in which the last round began, since 1970
-	ahead   int64 // the least offset to the wall clock since then, ns
-	walking bool
-	db      uint8
-	cursor  uint64
+	hour        int64 // in which the last round began, since 1970
+	clockOffset int64 // the least offset to the wall clock since then, ns
+	scanning    bool
+	db          uint8
+	cursor      uint64
 }
 
 // run begins a round if one is due, and continues it up to its end or an error.
 func (r *historyReview) run(ctx context.Context) error {
-	hour, ahead := r.state.Begin(0).CalendarNow()/int64(reviewEvery), r.state.Ahead()
-	setBack := ahead-r.ahead >= int64(time.Second)
-	if (hour != r.hour || setBack) && !r.walking {
-		r.hour, r.ahead, r.walking = hour, ahead, true
+	hour, clockOffset := r.state.Begin(0).CalendarNow()/int64(reviewEvery), r.state.Ahead()
+	setBack := clockOffset-r.clockOffset >= int64(time.Second)
+	if (hour != r.hour || setBack) && !r.scanning {
+		r.hour, r.clockOffset, r.scanning = hour, clockOffset, true
 	}
-	r.ahead = min(r.ahead, ahead)
-	for r.walking && ctx.Err() == nil {
+	r.clockOffset = min(r.clockOffset, clockOffset)
+	for r.scanning && ctx.Err() == nil {
 		tx := r.state.Begin(0)
 		tx.Select(r.db)
 		keys, next := engine.HistoriesOf(tx).ScanDue(r.cursor, backfillStep)
 		tx.End()
 		if len(keys) > 0 {
-			err := updateDatabase(ctx, r.to, r.db, func(tx *engine.Tx) {
+			err := updateDatabase(ctx, r.store, r.db, func(tx *engine.Tx) {
 				histories := engine.HistoriesOf(tx)
 				histories.StoreMisdated(keys)
 				for _, key := range keys {
@@ -53,7 +53,7 @@ func (r *historyReview) run(ctx context.Context) error {
 		r.cursor = next
 		if next == 0 {
 			r.db = (r.db + 1) % engine.Databases
-			r.walking = r.db != 0
+			r.scanning = r.db != 0
 		}
 	}
 	return nil

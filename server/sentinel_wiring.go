@@ -22,8 +22,8 @@ func (s *Server) configureSentinel() error {
 	return nil
 }
 
-// announceLeaders publishes Sentinel's events until Shutdown, if the Cluster signals changes as cluster.Group does.
-func (s *Server) announceLeaders() {
+// publishLeaderChanges publishes Sentinel's events until Shutdown, if the Cluster signals changes as cluster.Group does.
+func (s *Server) publishLeaderChanges() {
 	if c, ok := s.cfg.Cluster.(interface{ Changes() <-chan struct{} }); ok {
 		s.info.Sentinel.Watch(c.Changes(), s.stop, s.info.Messages.Notify)
 	}

@@ -134,15 +134,15 @@ type Server struct {
 	clock     *local.Clock
 	transport *transport.Server
 
-	idleTimeout atomic.Int64 // ns
-	base        atomic.Pointer[transport.Stats]
+	idleTimeout  atomic.Int64 // ns
+	statsAtReset atomic.Pointer[transport.Stats]
 
 	clusterPort clusterPort
 
 	listeners []net.Listener
 	tlsPort   int // of the first TLS listener, or 0; set by Listen
 	stop      chan struct{}
-	running   sync.WaitGroup // the goroutines upkeep, logNotes, backfillHistories, the courier, announceLeaders, watchExclusion and syncRules
+	running   sync.WaitGroup // the goroutines upkeep, logEngineEvents, backfillHistories, the courier, publishLeaderChanges, watchExclusion and syncRules
 
 	mu      sync.Mutex
 	stopped bool // Shutdown was called; stop is closed
@@ -168,7 +168,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, stop: make(chan struct{})}
 	s.idleTimeout.Store(int64(cfg.IdleTimeout))
-	s.base.Store(&transport.Stats{})
+	s.statsAtReset.Store(&transport.Stats{})
 	s.clock = local.NewClockFrom(cfg.Now, cfg.Keyspace.Latest())
 	if cfg.DebugClock != nil {
 		cfg.Keyspace.SetDebugClock(true)
@@ -191,10 +191,10 @@ func New(cfg Config) (*Server, error) {
 			return []store.NodeCounts{q.Answer(cfg.Keyspace, s.clock.Now())}
 		},
 		Traffic:      s.transportStats,
-		ResetTraffic: func() { t := s.transport.Stats(); s.base.Store(&t) },
+		ResetTraffic: func() { t := s.transport.Stats(); s.statsAtReset.Store(&t) },
 		ConnTraffic:  func(id uint64) (transport.Traffic, bool) { return s.transport.Traffic(id) },
 		Kill:         func(id uint64) bool { return s.transport.Kill(id) },
-		Killed:       s.killed,
+		Killed:       s.logClientKill,
 		Persist:      cfg.Persist,
 		Backup:       cfg.Backup,
 	}
@@ -225,11 +225,11 @@ func New(cfg Config) (*Server, error) {
 	asker := &s.info.Asker
 	asker.UnknownTiers = cmp.Or(cfg.UnknownTiers, new(check.UnknownTiers))
 	asker.Errors.UnknownPolicies = cmp.Or(cfg.UnknownPolicies, new(check.UnknownPolicies))
-	decides := local.New(cfg.Keyspace, s.clock, &command.Executor{
+	localStore := local.New(cfg.Keyspace, s.clock, &command.Executor{
 		Table: s.info.Commands, Rules: cfg.Rules, Failed: s.info.Failed, Debug: cfg.Debug, Log: cfg.Log, MaxOutput: cfg.MaxOutput, UnknownTiers: asker.UnknownTiers,
 	})
 	asker.Fields = answer.RateLimit
-	asker.Store, asker.State, asker.Mode = decides, cfg.Keyspace, cmp.Or(cfg.Fail, policy.FailError)
+	asker.Store, asker.State, asker.Mode = localStore, cfg.Keyspace, cmp.Or(cfg.Fail, policy.FailError)
 	var startCommit func() bool
 	if cfg.Cluster != nil {
 		s.info.Cluster = cfg.Cluster
@@ -248,7 +248,7 @@ func New(cfg Config) (*Server, error) {
 			status := cfg.Cluster.Status()
 			return max(status.Voters, status.LikelyVoters) + others()
 		}
-		asker.Now, asker.Rules, asker.Excluded = cfg.Cluster.Now, cfg.Rules, s.excluded()
+		asker.Now, asker.Rules, asker.Excluded = cfg.Cluster.Now, cfg.Rules, s.exclusionReasonFunc()
 		asker.Serving = func() bool {
 			return cfg.Cluster.Status().Serving && !s.info.Awaited() && (asker.Troubled == nil || !asker.Troubled())
 		}
@@ -261,11 +261,11 @@ func New(cfg Config) (*Server, error) {
 			tx := cfg.Keyspace.Begin(cfg.Cluster.Now())
 			defer tx.End()
 			tx.Select(db)
-			why := policy.ReasonClosed
+			reason := policy.ReasonClosed
 			if mode == policy.FailLocal {
-				why = policy.ReasonLocal
+				reason = policy.ReasonLocal
 			}
-			tx.AddRefusal(key, why, waitMs)
+			tx.AddRefusal(key, reason, waitMs)
 		}
 	}
 	if cfg.Upstream != nil {
@@ -277,7 +277,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	if cfg.Cluster != nil || cfg.Upstream != nil {
 		asker.Clock = func() int64 { return time.Now().UnixNano() }
-		asker.Changed = s.outage
+		asker.Changed = s.logOutage
 		asker.Differs = func(policy string, mode policy.FailMode) {
 			cfg.Log.Error("decisions under a policy are answered by its own failure mode", "policy", policy, "answered_by", mode.String())
 		}
@@ -287,7 +287,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.info.Password.Set([]byte(cfg.Password))
 	if cfg.Debug {
-		s.info.Debug = decides
+		s.info.Debug = localStore
 		if cfg.Cluster != nil {
 			s.info.Debug = cfg.Cluster
 		}
@@ -295,7 +295,7 @@ func New(cfg Config) (*Server, error) {
 	if err := s.configureSentinel(); err != nil {
 		return nil, err
 	}
-	s.settings()
+	s.initConfigParams()
 	if cfg.Rules != nil && cfg.Cluster == nil {
 		s.syncRulesOnce(context.Background()) // before the first request
 	}
@@ -307,7 +307,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.transport = transport.New(transport.Options{
 		NewSession:  s.newSession,
-		Admit:       s.admit,
+		Admit:       s.checkProtectedMode,
 		Limits:      limits,
 		MaxClients:  cfg.MaxClients,
 		Loops:       cfg.EventLoops,
@@ -320,14 +320,14 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// outage logs when failure modes begin to answer and when they end, because nobody notices otherwise that
+// logOutage logs when failure modes begin to answer and when they end, because nobody notices otherwise that
 // there is no limit.
-func (s *Server) outage(active bool, why string, answered int64) {
+func (s *Server) logOutage(active bool, reason string, answered int64) {
 	if mode := s.info.Asker.Mode; active {
 		if s.info.Asker.Exclusion() != "" {
 			mode = policy.FailError
 		}
-		s.cfg.Log.Error("no decision can be made", "why", why, "answered_by", mode.String())
+		s.cfg.Log.Error("no decision can be made", "why", reason, "answered_by", mode.String())
 		return
 	}
 	s.cfg.Log.Info("decisions are made again", "answered_meanwhile", answered, "answered_by", s.info.Asker.Mode.String())
@@ -345,14 +345,14 @@ func (s *Server) ReloadPolicies() {
 
 func (s *Server) newSession(c transport.ConnInfo) transport.Session {
 	return session.New(s.info, session.Info{
-		ID: c.ID, Addr: addrString(c.Remote, c.Local), LocalAddr: c.Local.String(), Unix: c.Unix,
+		ID: c.ID, Addr: clientAddrString(c.Remote, c.Local), LocalAddr: c.Local.String(), Unix: c.Unix,
 		MaxOutput: s.cfg.MaxOutput, Cluster: s.clusterPort.topologyFor(c),
 	})
 }
 
-// addrString returns the client's address. A client of a unix socket has none, so it is the path of the
+// clientAddrString returns the client's address. A client of a unix socket has none, so it is the path of the
 // socket, as in Redis.
-func addrString(remote, local net.Addr) string {
+func clientAddrString(remote, local net.Addr) string {
 	if _, ok := local.(*net.UnixAddr); ok {
 		return local.String() + ":0"
 	}
@@ -364,9 +364,9 @@ const errProtected = "DENIED stint is in protected mode: it has no password and 
 	"To be reachable from elsewhere, start it with --requirepass-file FILE (or --requirepass), with --aclfile, with a tls: address and --tls-ca, " +
 	"or, where everyone who can reach it may use it, with --protected-mode no."
 
-// admit is protected mode: without a password it refuses clients of other machines, unless clients need a
+// checkProtectedMode is protected mode: without a password it refuses clients of other machines, unless clients need a
 // certificate.
-func (s *Server) admit(nc net.Conn) string {
+func (s *Server) checkProtectedMode(nc net.Conn) string {
 	if s.info.Unprotected.Load() || !s.info.Users.Open() || transport.Verifies(nc) {
 		return ""
 	}
@@ -383,7 +383,7 @@ func (s *Server) admit(nc net.Conn) string {
 
 // transportStats returns the counts of the transport since the last CONFIG RESETSTAT.
 func (s *Server) transportStats() transport.Stats {
-	t, base := s.transport.Stats(), s.base.Load()
+	t, base := s.transport.Stats(), s.statsAtReset.Load()
 	t.Accepted -= base.Accepted
 	t.Rejected -= base.Rejected
 	t.AcceptErrors -= base.AcceptErrors
@@ -400,8 +400,8 @@ func (s *Server) transportStats() transport.Stats {
 	return t
 }
 
-// killed logs a CLIENT KILL, because only its caller sees the reply.
-func (s *Server) killed(n int64, which, by string) {
+// logClientKill logs a CLIENT KILL, because only its caller sees the reply.
+func (s *Server) logClientKill(n int64, which, by string) {
 	s.cfg.Log.Info("connections are closed by CLIENT KILL", "count", n, "which", which, "by", by)
 }
 
@@ -463,7 +463,7 @@ func (s *Server) allListeners() []net.Listener {
 // Serve serves until Shutdown, and then returns nil. If a listener fails for good, it returns earlier with an
 // error, and Shutdown must still be called.
 func (s *Server) Serve() error {
-	if !s.begin() {
+	if !s.startBackgroundJobs() {
 		return nil
 	}
 	all := s.allListeners()
@@ -498,17 +498,17 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// begin starts the goroutines beside the listeners, unless Shutdown was called before.
-func (s *Server) begin() bool {
+// startBackgroundJobs starts the goroutines beside the listeners, unless Shutdown was called before.
+func (s *Server) startBackgroundJobs() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.stopped {
-		s.running.Go(s.upkeep)
-		s.running.Go(s.logNotes)
+		s.running.Go(s.runMaintenance)
+		s.running.Go(s.logEngineEvents)
 		s.running.Go(s.backfillHistories)
-		s.running.Go(func() { s.newCourier().Run(s.stop) })
-		s.running.Go(s.announceLeaders)
-		if group, ok := s.cfg.Cluster.(excluder); ok {
+		s.running.Go(func() { s.newUnrecordedUsageSender().Run(s.stop) })
+		s.running.Go(s.publishLeaderChanges)
+		if group, ok := s.cfg.Cluster.(exclusionReporter); ok {
 			s.running.Go(func() { s.watchExclusion(group) })
 		}
 		if s.cfg.Rules != nil {

@@ -222,24 +222,24 @@ func TestProtectedMode(t *testing.T) {
 	tcp := func(ip string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(ip), Port: 1} }
 	stranger, here := tcp("192.0.2.7"), []net.Addr{tcp("127.0.0.1"), tcp("127.9.9.9"), tcp("::1"), &net.UnixAddr{}}
 	for _, a := range here {
-		if line := s.admit(remote{addr: a}); line != "" {
+		if line := s.checkProtectedMode(remote{addr: a}); line != "" {
 			t.Errorf("%v is turned away: %s", a, line)
 		}
 	}
 	for _, a := range []net.Addr{stranger, tcp("2001:db8::1"), tcp("10.0.0.1"), tcp("::ffff:192.0.2.7")} {
-		line := s.admit(remote{addr: a})
+		line := s.checkProtectedMode(remote{addr: a})
 		if !strings.HasPrefix(line, "DENIED ") || !strings.Contains(line, "--requirepass-file") || !strings.Contains(line, "--protected-mode no") {
 			t.Errorf("%v: %q", a, line)
 		}
 	}
 	c := dial(t, s.Addrs()[0])
 	c.expect("CONFIG SET protected-mode no", "+OK")
-	if line := s.admit(remote{addr: stranger}); line != "" {
+	if line := s.checkProtectedMode(remote{addr: stranger}); line != "" {
 		t.Errorf("with protected mode off: %s", line)
 	}
 	c.expect("CONFIG SET protected-mode yes", "+OK")
 	c.expect("CONFIG SET requirepass secret", "+OK")
-	if line := s.admit(remote{addr: stranger}); line != "" {
+	if line := s.checkProtectedMode(remote{addr: stranger}); line != "" {
 		t.Errorf("with a password: %s", line)
 	}
 	dial(t, s.Addrs()[0]).expect("PING", "-NOAUTH Authentication required.")
@@ -391,7 +391,7 @@ func TestUpkeepForgetsFullBuckets(t *testing.T) {
 		full := ks.Stats(0).Memory
 		for range 10 {
 			c.do(6, "THROTTLE last 10 1/s 1 FORCE")
-			time.Sleep(upkeepEvery)
+			time.Sleep(maintenanceEvery)
 		}
 		if held := ks.Stats(0).Memory; held > full/4 {
 			t.Errorf("%d bytes are held, %d were when all was there", held, full)

@@ -41,31 +41,31 @@ type Setting struct {
 func Settings() []Setting {
 	var all []Setting
 	// The functions of the parameters are not called, because there is no server.
-	for _, p := range (*Server)(nil).params() {
+	for _, p := range (*Server)(nil).configParams() {
 		all = append(all, Setting{p.Name, p.Flag, p.Set != nil})
 	}
 	return all
 }
 
-// settings fills the table for CONFIG GET and CONFIG SET.
-func (s *Server) settings() {
-	s.info.Config = s.params()
+// initConfigParams fills the table for CONFIG GET and CONFIG SET.
+func (s *Server) initConfigParams() {
+	s.info.Config = s.configParams()
 	slices.SortFunc(s.info.Config, func(a, b introspect.Param) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// params are the settings, with Redis's names if it has them, and otherwise those of the flags. This is the
+// configParams are the settings, with Redis's names if it has them, and otherwise those of the flags. This is the
 // only list of them.
-func (s *Server) params() []introspect.Param {
+func (s *Server) configParams() []introspect.Param {
 	// fixed is a setting that CONFIG SET cannot change.
 	fixed := func(name, flag string, get func() string) introspect.Param {
 		return introspect.Param{Name: name, Flag: flag, Get: get}
 	}
 	// always is a setting that tools expect of a Redis.
-	always := func(name, value string) introspect.Param {
+	constant := func(name, value string) introspect.Param {
 		return fixed(name, "", func() string { return value })
 	}
 	// number is a whole number within bounds that commands read.
-	number := func(name, flag string, least, most int64, value func(*introspect.Server) *atomic.Int64) introspect.Param {
+	number := func(name, flag string, minValue, maxValue int64, value func(*introspect.Server) *atomic.Int64) introspect.Param {
 		return introspect.Param{
 			Name: name, Flag: flag,
 			Get: func() string { return strconv.FormatInt(value(s.info).Load(), 10) },
@@ -74,15 +74,15 @@ func (s *Server) params() []introspect.Param {
 				switch {
 				case err != nil || strings.HasPrefix(v, "+"):
 					return nil, errors.New("argument couldn't be parsed into an integer")
-				case n < least || n > most:
-					return nil, fmt.Errorf("argument must be between %d and %d inclusive", least, most)
+				case n < minValue || n > maxValue:
+					return nil, fmt.Errorf("argument must be between %d and %d inclusive", minValue, maxValue)
 				}
 				return func() { value(s.info).Store(n) }, nil
 			},
 		}
 	}
 	// timed lets a number that counts units of time, as in Redis, also be a duration, as in its flag.
-	timed := func(unit time.Duration, p introspect.Param) introspect.Param {
+	acceptDuration := func(unit time.Duration, p introspect.Param) introspect.Param {
 		set := p.Set
 		p.Set = func(v string) (func(), error) {
 			if d, err := ParseDuration(v); err == nil && strings.ContainsFunc(v, unicode.IsLetter) {
@@ -202,17 +202,17 @@ func (s *Server) params() []introspect.Param {
 			Get: s.logLevel,
 			Set: s.setLogLevel,
 		},
-		timed(time.Microsecond, number("slowlog-log-slower-than", "slowlog-slower-than", -1, math.MaxInt64, func(i *introspect.Server) *atomic.Int64 { return &i.Slowlog.From })),
+		acceptDuration(time.Microsecond, number("slowlog-log-slower-than", "slowlog-slower-than", -1, math.MaxInt64, func(i *introspect.Server) *atomic.Int64 { return &i.Slowlog.From })),
 		number("slowlog-max-len", "slowlog-max-len", 0, introspect.MaxSlowLog, func(i *introspect.Server) *atomic.Int64 { return &i.Slowlog.MaxLen }),
-		timed(time.Millisecond, number("latency-monitor-threshold", "latency-threshold", 0, math.MaxInt64, func(i *introspect.Server) *atomic.Int64 { return &i.Latency.From })),
+		acceptDuration(time.Millisecond, number("latency-monitor-threshold", "latency-threshold", 0, math.MaxInt64, func(i *introspect.Server) *atomic.Int64 { return &i.Latency.From })),
 		fixed("enable-debug-command", "enable-debug-command", func() string { return yesNo(s.cfg.Debug) }),
 		fixed("dbfilename", "", func() string { return s.cfg.File }),
-		always("databases", strconv.Itoa(engine.Databases)),
-		always("save", ""),
-		always("appendonly", "no"),
-		always("maxmemory-policy", "noeviction"),
-		always("tcp-keepalive", "60"),
-		always("cluster-enabled", "no"),
+		constant("databases", strconv.Itoa(engine.Databases)),
+		constant("save", ""),
+		constant("appendonly", "no"),
+		constant("maxmemory-policy", "noeviction"),
+		constant("tcp-keepalive", "60"),
+		constant("cluster-enabled", "no"),
 	}
 }
 

@@ -39,13 +39,13 @@ const maxDecimals = 6
 func ParseSize(text string) (int64, error) { return parseSize(text, nil) }
 
 // parseSize is ParseSize with units that are looked up before those of the options.
-func parseSize(text string, more []unit) (int64, error) {
+func parseSize(text string, preferredUnits []unit) (int64, error) {
 	written := strings.TrimSpace(text)
-	wrong := fmt.Errorf("%q is not a size: want bytes (1048576) or a number with a unit (512MiB, 1.5GiB, 1GB)", written)
+	errInvalid := fmt.Errorf("%q is not a size: want bytes (1048576) or a number with a unit (512MiB, 1.5GiB, 1GB)", written)
 	number := strings.TrimRight(written, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ ")
 	name := strings.ToLower(strings.TrimSpace(written[len(number):]))
 	factor := int64(0)
-	for _, units := range [][]unit{more, sizeUnits} {
+	for _, units := range [][]unit{preferredUnits, sizeUnits} {
 		for _, u := range units {
 			if factor == 0 && u.name == name {
 				factor = u.bytes
@@ -55,7 +55,7 @@ func parseSize(text string, more []unit) (int64, error) {
 	whole, decimals, point := strings.Cut(number, ".")
 	n, err := strconv.ParseUint(whole, 10, 63)
 	if err != nil || factor == 0 || int64(n) > math.MaxInt64/factor {
-		return 0, wrong
+		return 0, errInvalid
 	}
 	size := int64(n) * factor
 	if !point {
@@ -63,7 +63,7 @@ func parseSize(text string, more []unit) (int64, error) {
 	}
 	part, err := strconv.ParseUint(decimals, 10, 63)
 	if err != nil || len(decimals) > maxDecimals || factor == 1 {
-		return 0, wrong
+		return 0, errInvalid
 	}
 	scale := int64(1)
 	for range decimals {
@@ -71,7 +71,7 @@ func parseSize(text string, more []unit) (int64, error) {
 	}
 	rest := int64(part) * factor / scale // less than factor
 	if size > math.MaxInt64-rest {
-		return 0, wrong
+		return 0, errInvalid
 	}
 	return size + rest, nil
 }

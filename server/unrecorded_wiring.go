@@ -2,8 +2,8 @@ package server
 
 import "github.com/stint-dev/stint/server/internal/unbilled"
 
-// newCourier returns what stores this node's counts of unrecorded usage.
-func (s *Server) newCourier() *unbilled.Courier {
+// newUnrecordedUsageSender returns what stores this node's counts of unrecorded usage.
+func (s *Server) newUnrecordedUsageSender() *unbilled.Courier {
 	asker := &s.info.Asker
 	return &unbilled.Courier{
 		Tally: s.cfg.Keyspace.Unrecorded(), Store: asker.Store, Source: s.info.RunID, Log: s.cfg.Log,
@@ -17,4 +17,4 @@ func (s *Server) newCourier() *unbilled.Courier {
 
 // FlushUnrecorded stores the last counts of unrecorded usage, or logs them. Call it after Shutdown, once no other front end
 // answers requests, and before the last save.
-func (s *Server) FlushUnrecorded() { s.newCourier().Finish() }
+func (s *Server) FlushUnrecorded() { s.newUnrecordedUsageSender().Finish() }

@@ -25,14 +25,14 @@ func TestAClockThatWasSetBackIsReportedOnce(t *testing.T) {
 	}
 	warned := false
 	for range 3 {
-		warned = s.watchClock(warned)
+		warned = s.logClockOffset(warned)
 	}
 	if got := strings.Count(log.String(), "the wall clock was set back"); !warned || got != 1 {
 		t.Errorf("reported %d times:\n%s", got, &log)
 	}
 	s.clock.Freeze(1)
 	for range 3 {
-		warned = s.watchClock(warned)
+		warned = s.logClockOffset(warned)
 	}
 	if got := strings.Count(log.String(), "has caught up"); warned || got != 1 {
 		t.Errorf("its end is reported %d times:\n%s", got, &log)

@@ -63,7 +63,7 @@ func (d *Decision) Status() int {
 	if d.Allowed {
 		return http.StatusOK
 	}
-	return d.denial().status
+	return d.denialKind().status
 }
 
 // Mode is the failure mode that answered: open, closed or local. It is empty if there was a decision.

@@ -92,7 +92,7 @@ func TestRefusalOfSeveralLimits(t *testing.T) {
 	} {
 		for range limits {
 			d := Decision{Wait: time.Hour, Limits: limits}
-			if got := d.denial().title; got != title {
+			if got := d.denialKind().title; got != title {
 				t.Errorf("%v: %s, want %s", limits, got, title)
 			}
 			limits = append(limits[1:len(limits):len(limits)], limits[0])

@@ -51,8 +51,8 @@ func ParseFields(names []string) (f Fields, err error) {
 	return f, nil
 }
 
-// most is how many limits a caller hears of. nginx accepts 4 kB of header fields, with the problem document.
-const most = 8
+// maxShownLimits is how many limits a caller hears of. nginx accepts 4 kB of header fields, with the problem document.
+const maxShownLimits = 8
 
 // Set sets the header fields for a caller. If the request is denied, they also say when to try again, and
 // that the answer must not be cached. Problem returns its body.
@@ -84,12 +84,12 @@ func (f Fields) Each(d *Decision, now time.Time, set func(name, value string)) {
 // EachField is f.Each with values that are valid only during the call of set.
 func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name string, value []byte)) {
 	if !d.Allowed {
-		set("Cache-Control", r.text("no-store"))
-		set("Content-Type", r.text("application/problem+json"))
+		set("Cache-Control", r.textValue("no-store"))
+		set("Content-Type", r.textValue("application/problem+json"))
 		if d.Wait != Never {
-			set("Retry-After", r.number(Seconds(d.Wait)))
+			set("Retry-After", r.intValue(Seconds(d.Wait)))
 			if f&RetryAfterMs != 0 {
-				set("Retry-After-Ms", r.number(ceil(d.Wait, time.Millisecond)))
+				set("Retry-After-Ms", r.intValue(ceilToUnits(d.Wait, time.Millisecond)))
 			}
 		}
 	}
@@ -100,31 +100,31 @@ func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name
 	if f&RateLimit != 0 {
 		r.value = r.value[:0]
 		for _, l := range limits {
-			r.value = append(appendMember(r.value, r.name(l)), r.policyParameters(d, l.index)...)
+			r.value = append(appendListMember(r.value, r.name(l)), r.policyParameters(d, l.index)...)
 		}
 		set("RateLimit-Policy", r.value)
 		r.value = r.value[:0]
 		for _, l := range limits {
-			r.value = d.Limits[l.index].appendState(appendMember(r.value, r.name(l)))
+			r.value = d.Limits[l.index].appendRemainingAndReset(appendListMember(r.value, r.name(l)))
 		}
 		set("RateLimit", r.value)
 	}
 	first := &d.Limits[limits[0].index]
 	setThree := func(quota, remaining, reset string, resetValue int64) {
-		set(quota, r.number(first.Quota))
-		set(remaining, r.number(max(0, first.Remaining)))
+		set(quota, r.intValue(first.Quota))
+		set(remaining, r.intValue(max(0, first.Remaining)))
 		if first.Reset != Never && !first.neverRenews() { // as for a caller who is blocked forever
-			set(reset, r.number(resetValue))
+			set(reset, r.intValue(resetValue))
 		}
 	}
 	if f&RateLimitDraft6 != 0 {
-		setThree("RateLimit-Limit", "RateLimit-Remaining", "RateLimit-Reset", first.seconds())
+		setThree("RateLimit-Limit", "RateLimit-Remaining", "RateLimit-Reset", first.resetSeconds())
 	}
 	if f&XRateLimit != 0 {
-		setThree("X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset", first.seconds())
+		setThree("X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset", first.resetSeconds())
 	}
 	if f&XRateLimitEpoch != 0 {
-		setThree("X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset", now.Add(time.Second-1).Unix()+first.seconds())
+		setThree("X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset", now.Add(time.Second-1).Unix()+first.resetSeconds())
 	}
 }
 
@@ -141,19 +141,19 @@ type policyKey struct {
 func (r *Renderer) policyParameters(d *Decision, i int) []byte {
 	l, last := &d.Limits[i], &r.lastPolicies[i%len(r.lastPolicies)]
 	if key := (policyKey{l.Quota, l.Window, l.Rate, l.Unit}); key != last.key || last.parameters == nil {
-		last.key, last.parameters = key, l.appendPolicy(last.parameters[:0])
+		last.key, last.parameters = key, l.appendPolicyParams(last.parameters[:0])
 	}
 	return last.parameters
 }
 
-// text returns s as the value of a field.
-func (r *Renderer) text(s string) []byte {
+// textValue returns s as the value of a field.
+func (r *Renderer) textValue(s string) []byte {
 	r.value = append(r.value[:0], s...)
 	return r.value
 }
 
-// number returns n as the value of a field.
-func (r *Renderer) number(n int64) []byte {
+// intValue returns n as the value of a field.
+func (r *Renderer) intValue(n int64) []byte {
 	r.value = format.AppendInt(r.value[:0], min(n, maxInteger))
 	return r.value
 }
@@ -161,8 +161,8 @@ func (r *Renderer) number(n int64) []byte {
 // maxInteger is the largest integer of a structured field (RFC 9651).
 const maxInteger = 999_999_999_999_999
 
-// appendPolicy appends ;q=20;w=12 to the name of the limit.
-func (l *Limit) appendPolicy(b []byte) []byte {
+// appendPolicyParams appends ;q=20;w=12 to the name of the limit.
+func (l *Limit) appendPolicyParams(b []byte) []byte {
 	quota, window := l.Advertised()
 	b = appendParameter(b, 'q', quota)
 	switch l.Unit {
@@ -175,17 +175,17 @@ func (l *Limit) appendPolicy(b []byte) []byte {
 	return b
 }
 
-// appendState appends ;r=19;t=1 to the name of the limit.
-func (l *Limit) appendState(b []byte) []byte {
+// appendRemainingAndReset appends ;r=19;t=1 to the name of the limit.
+func (l *Limit) appendRemainingAndReset(b []byte) []byte {
 	b = appendParameter(b, 'r', max(0, l.Remaining))
 	if (l.Allowed || l.Wait != Never) && !l.neverRenews() {
-		b = appendParameter(b, 't', l.seconds())
+		b = appendParameter(b, 't', l.resetSeconds())
 	}
 	return b
 }
 
-// appendMember begins a member of a list with a printable name.
-func appendMember(b, name []byte) []byte {
+// appendListMember begins a member of a list with a printable name.
+func appendListMember(b, name []byte) []byte {
 	if len(b) > 0 {
 		b = append(b, ", "...)
 	}
@@ -199,9 +199,9 @@ func appendParameter(b []byte, name byte, value int64) []byte {
 // neverRenews reports whether a lifetime quota has no time to tell, as it has during a ban or a block that ends.
 func (l *Limit) neverRenews() bool { return l.Lifetime && (l.Allowed || l.Wait == Never) }
 
-// seconds returns for how long no more than Remaining can be used. For a refused request, that is until it
+// resetSeconds returns for how long no more than Remaining can be used. For a refused request, that is until it
 // can pass.
-func (l *Limit) seconds() int64 {
+func (l *Limit) resetSeconds() int64 {
 	switch {
 	case l.neverRenews():
 		return maxInteger
@@ -216,6 +216,6 @@ func (l *Limit) seconds() int64 {
 }
 
 // Seconds returns d in whole seconds, rounded up, and at least 1.
-func Seconds(d time.Duration) int64 { return ceil(d, time.Second) }
+func Seconds(d time.Duration) int64 { return ceilToUnits(d, time.Second) }
 
-func ceil(d, unit time.Duration) int64 { return max(1, int64(d/unit)+min(1, int64(d%unit))) }
+func ceilToUnits(d, unit time.Duration) int64 { return max(1, int64(d/unit)+min(1, int64(d%unit))) }

@@ -24,12 +24,12 @@ var (
 	down    = denial{"temporary-reduced-capacity", "Service unavailable", http.StatusServiceUnavailable, "The service cannot check your limit at the moment."}
 )
 
-// denial returns why the request is denied: the reason of the limit with the longest wait.
-func (d *Decision) denial() *denial {
+// denialKind returns why the request is denied: the reason of the limit with the longest wait.
+func (d *Decision) denialKind() *denial {
 	var longest *Limit
 	for i := range d.Limits {
 		l := &d.Limits[i]
-		if !l.Allowed && !l.Shadow && (longest == nil || l.urgency() < longest.urgency()) {
+		if !l.Allowed && !l.Shadow && (longest == nil || l.urgencySortKey() < longest.urgencySortKey()) {
 			longest = l
 		}
 	}
@@ -60,15 +60,15 @@ func (d *Decision) Problem(status int) []byte {
 
 // AppendProblem appends d.Problem, a problem document of RFC 9457.
 func (r *Renderer) AppendProblem(dst []byte, d *Decision, status int) []byte {
-	why := d.denial()
-	dst = append(append(dst, `{"type":"https://iana.org/assignments/http-problem-types#`...), why.kind...)
-	dst = append(append(dst, `","title":"`...), why.title...)
+	problem := d.denialKind()
+	dst = append(append(dst, `{"type":"https://iana.org/assignments/http-problem-types#`...), problem.kind...)
+	dst = append(append(dst, `","title":"`...), problem.title...)
 	dst = format.AppendInt(append(dst, `","status":`...), int64(status))
-	dst = append(append(dst, `,"detail":"`...), why.detail...)
+	dst = append(append(dst, `,"detail":"`...), problem.detail...)
 	dst = append(appendRetryAdvice(append(dst, ' '), d.Wait), '"')
 	violated := 0
-	for _, l := range r.nameLimits(d) {
-		if d.Limits[l.index].Allowed || violated == most {
+	for _, l := range r.assignUniqueNames(d) {
+		if d.Limits[l.index].Allowed || violated == maxShownLimits {
 			continue
 		}
 		if violated == 0 {

@@ -22,27 +22,27 @@ func (l *Limit) Describe(p *policy.Policy, now int64) {
 		if p.Scale > 0 && p.Scale < 100 {
 			l.Rate = limit.BucketLimitOf(p.Limit).Slowed(int64(p.Scale)).Rate
 		}
-		l.Next = l.nextInBucket(p.Jitter > 0)
+		l.Next = l.timeToNextToken(p.Jitter > 0)
 	default:
 		l.Rate = limit.Rate{Count: l.Quota, Period: int64(l.Window)}
 	}
 }
 
-// nextInBucket returns the time until a bucket has one more unit to spend: Reset, less the refill time of the
+// timeToNextToken returns the time until a bucket has one more unit to spend: Reset, less the refill time of the
 // units after that one.
-func (l *Limit) nextInBucket(jitter bool) time.Duration {
+func (l *Limit) timeToNextToken(jitter bool) time.Duration {
 	missing := l.Quota - max(0, l.Remaining)
 	if !l.Allowed || missing <= 0 {
 		return 0
 	}
-	next := l.Reset - l.refill(missing-1)
+	next := l.Reset - l.refillTime(missing-1)
 	if jitter { // it is a share of the whole Reset, which can be many times the wait for one unit
-		next = min(next, l.refill(1-min(0, l.Remaining)))
+		next = min(next, l.refillTime(1-min(0, l.Remaining)))
 	}
 	return max(next, time.Millisecond)
 }
 
-func (l *Limit) refill(units int64) time.Duration {
+func (l *Limit) refillTime(units int64) time.Duration {
 	return time.Duration(mulDiv(units, l.Rate.Period, l.Rate.Count))
 }
 

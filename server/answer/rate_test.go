@@ -40,7 +40,7 @@ func TestBucketsAgreeWithTheEngine(t *testing.T) {
 func TestNamesAreDistinct(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := Decision{Allowed: true}
-		for _, name := range rapid.SliceOfN(rapid.SampledFrom([]string{"a", "A", "a-2", "a-3", "a-2-2", "_", `"`, "\n", ""}), 1, most).Draw(t, "names") {
+		for _, name := range rapid.SliceOfN(rapid.SampledFrom([]string{"a", "A", "a-2", "a-3", "a-2-2", "_", `"`, "\n", ""}), 1, maxShownLimits).Draw(t, "names") {
 			d.Limits = append(d.Limits, Limit{Name: name, Quota: 1, Allowed: true})
 		}
 		h, seen := http.Header{}, map[string]bool{}

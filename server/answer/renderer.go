@@ -32,9 +32,9 @@ type shownLimit struct {
 
 func (r *Renderer) name(l shownLimit) []byte { return r.names[l.begin:l.end] }
 
-// nameLimits returns the limits that callers may hear of, in the order of the request, under their names in
+// assignUniqueNames returns the limits that callers may hear of, in the order of the request, under their names in
 // headers. Clients pair RateLimit with RateLimit-Policy by name, so a repeated name gets a number: api, api-2.
-func (r *Renderer) nameLimits(d *Decision) []shownLimit {
+func (r *Renderer) assignUniqueNames(d *Decision) []shownLimit {
 	r.shown, r.names = r.shown[:0], r.names[:0]
 	for i := range d.Limits {
 		if l := &d.Limits[i]; !l.Shadow {
@@ -45,10 +45,10 @@ func (r *Renderer) nameLimits(d *Decision) []shownLimit {
 	}
 	for i := len(r.shown) - 1; i > 0; i-- { // backwards, so that the earlier ones still have their own names
 		l := &r.shown[i]
-		for n := r.countNamed(r.shown[:i], r.name(*l)) + 1; n > 1; n++ {
+		for n := r.countWithName(r.shown[:i], r.name(*l)) + 1; n > 1; n++ {
 			begin := len(r.names)
 			r.names = strconv.AppendInt(append(append(r.names, r.name(*l)...), '-'), int64(n), 10)
-			if r.countNamed(r.shown, r.names[begin:]) == 0 {
+			if r.countWithName(r.shown, r.names[begin:]) == 0 {
 				l.begin, l.end = begin, len(r.names)
 				break
 			}
@@ -58,7 +58,7 @@ func (r *Renderer) nameLimits(d *Decision) []shownLimit {
 	return r.shown
 }
 
-func (r *Renderer) countNamed(limits []shownLimit, name []byte) (n int) {
+func (r *Renderer) countWithName(limits []shownLimit, name []byte) (n int) {
 	for _, l := range limits {
 		if l.end-l.begin == len(name) && bytes.EqualFold(r.name(l), name) {
 			n++
@@ -82,32 +82,32 @@ func appendPrintable(dst []byte, name string) []byte {
 // advertisedLimits returns the limits for the RateLimit fields, the most urgent first. Those that a failure mode has
 // answered have no numbers to show.
 func (r *Renderer) advertisedLimits(d *Decision) []shownLimit {
-	limits := r.nameLimits(d)
+	limits := r.assignUniqueNames(d)
 	if len(limits) > 1 {
-		slices.SortStableFunc(limits, func(a, b shownLimit) int { return byUrgency(&d.Limits[a.index], &d.Limits[b.index]) })
+		slices.SortStableFunc(limits, func(a, b shownLimit) int { return compareUrgency(&d.Limits[a.index], &d.Limits[b.index]) })
 	}
 	kept := limits[:0]
 	for _, shown := range limits {
 		l := &d.Limits[shown.index]
 		hasQuota := l.Quota > 0 || (l.Lifetime && l.Reason != "exempt")
-		if hasQuota && l.Reason != "open" && l.Reason != "closed" && l.Reason != "error" && len(kept) < most {
+		if hasQuota && l.Reason != "open" && l.Reason != "closed" && l.Reason != "error" && len(kept) < maxShownLimits {
 			kept = append(kept, shown)
 		}
 	}
 	return kept
 }
 
-// byUrgency sorts limits by what a caller must know first: limits that deny, with the longest wait first,
+// compareUrgency sorts limits by what a caller must know first: limits that deny, with the longest wait first,
 // then limits that allow, with the smallest remaining share first. Of those that this request has spent, the one that
 // will deny the next request for longest is first.
-func byUrgency(a, b *Limit) int {
+func compareUrgency(a, b *Limit) int {
 	if a.Allowed && b.Allowed && a.Remaining <= 0 && b.Remaining <= 0 {
-		return cmp.Compare(b.seconds(), a.seconds())
+		return cmp.Compare(b.resetSeconds(), a.resetSeconds())
 	}
-	return cmp.Compare(a.urgency(), b.urgency())
+	return cmp.Compare(a.urgencySortKey(), b.urgencySortKey())
 }
 
-func (l *Limit) urgency() float64 {
+func (l *Limit) urgencySortKey() float64 {
 	switch {
 	case l.Allowed:
 		return float64(max(0, l.Remaining)) / float64(max(1, l.Quota))

@@ -10,14 +10,14 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// withBlockable returns p with the address of a check's UNLESSBLOCKED. The result is valid until named.copies is emptied,
+// withUnlessBlockedAddress returns p with the address of a check's UNLESSBLOCKED. The result is valid until named.copies is emptied,
 // which each command does once.
-func (c *Ctx) withBlockable(p *engine.Policy, parsed *check.Check) *engine.Policy {
+func (c *Ctx) withUnlessBlockedAddress(p *engine.Policy, parsed *check.Check) *engine.Policy {
 	outage := c.fail != policy.FailDefault // a sidecar then knows of blocks that its copy of p does not show
 	if p.Usual == nil && !outage {
 		return p
 	}
-	n := c.names()
+	n := c.scratch()
 	if len(n.copies) == 0 {
 		n.copies = slices.Grow(n.copies, len(parsed.Limits)) // they must not move
 	}
@@ -27,23 +27,23 @@ func (c *Ctx) withBlockable(p *engine.Policy, parsed *check.Check) *engine.Polic
 	return own
 }
 
-// blameAddress changes the reason of a row to address if it is blocked for the address of UNLESSBLOCKED alone. That includes
-// an invalid key, which blockedAddress has replaced.
-func blameAddress(row *check.Row, l *check.Limit, d *engine.Decision) {
-	if row.Reason == check.ReasonBlocked && (d.ByAddress || (len(l.Address) == 0 && !validNamedKey(l.Policy, l.Key))) {
+// attributeBlockToAddress changes the reason of a row to address if it is blocked for the address of UNLESSBLOCKED alone. That includes
+// an invalid key, which blockedAddressKey has replaced.
+func attributeBlockToAddress(row *check.Row, l *check.Limit, d *engine.Decision) {
+	if row.Reason == check.ReasonBlocked && (d.ByAddress || (len(l.Address) == 0 && !isValidPolicyKey(l.Policy, l.Key))) {
 		row.Reason = check.ReasonAddress
 	}
 }
 
-// blockedAddress returns the key of the address of FROM or UNLESSBLOCKED if a block denies that, or else nil. It stands in
+// blockedAddressKey returns the key of the address of FROM or UNLESSBLOCKED if a block denies that, or else nil. It stands in
 // for an invalid key, whose error would let a blocked client pass a caller that fails open. word names the policy.
-func (c *Ctx) blockedAddress(p *engine.Policy, word []byte, m limit.Mode) []byte {
+func (c *Ctx) blockedAddressKey(p *engine.Policy, policyArg []byte, m limit.Mode) []byte {
 	for _, address := range [...]netip.Prefix{p.From, p.UnlessBlocked} {
 		if !address.IsValid() || m == limit.Force {
 			continue
 		}
-		key := policy.AppendNetwork(engine.NamedKey(nil, word, nil), address)
-		d, err := c.by.Limit(p, key, 1, limit.Peek, nil)
+		key := policy.AppendNetwork(engine.NamedKey(nil, policyArg, nil), address)
+		d, err := c.decider.Limit(p, key, 1, limit.Peek, nil)
 		if err == nil && d.Reason == engine.ReasonBlocked {
 			return key
 		}

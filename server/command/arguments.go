@@ -11,63 +11,65 @@ import (
 
 // This file reads the arguments of commands on limits, and replies what is wrong with them.
 
-// refuse replies that an argument is wrong. Only the first wrong argument gets a reply.
-func (c *Ctx) refuse(what string, arg []byte, want string) {
-	if !c.wrong {
-		c.wrong = true
+// rejectArg replies that an argument is wrong. Only the first wrong argument gets a reply.
+func (c *Ctx) rejectArg(what string, arg []byte, want string) {
+	if !c.argRejected {
+		c.argRejected = true
 		c.W.Error(ErrInvalid(what, arg, want))
 	}
 }
 
-// refused reports whether an argument was refused since the last call. Then the command already has its
+// takeArgRejected reports whether an argument was refused since the last call. Then the command already has its
 // reply.
-func (c *Ctx) refused() bool {
-	wrong := c.wrong
-	c.wrong = false
-	return wrong
+func (c *Ctx) takeArgRejected() bool {
+	rejected := c.argRejected
+	c.argRejected = false
+	return rejected
 }
 
-// units is number for the capacity, limit or cost of a check, which may end in ".0".
-func (c *Ctx) units(what string, arg []byte, least, most int64) int64 {
+// parseUnitsArg is number for the capacity, limit or cost of a check, which may end in ".0".
+func (c *Ctx) parseUnitsArg(what string, arg []byte, minValue, maxValue int64) int64 {
 	n, ok := input.Units(arg)
-	if !ok || n < least || n > most {
-		c.refuse(what, arg, wantNumber(least, most))
+	if !ok || n < minValue || n > maxValue {
+		c.rejectArg(what, arg, describeIntRange(minValue, maxValue))
 	}
 	return n
 }
 
-// number reads a whole number. Ask refused before using it.
-func (c *Ctx) number(what string, arg []byte, least, most int64) int64 {
+// parseIntArg reads a whole number. Ask refused before using it.
+func (c *Ctx) parseIntArg(what string, arg []byte, minValue, maxValue int64) int64 {
 	n, ok := limit.ParseUnits(arg)
-	if !ok || n < least || n > most {
-		c.refuse(what, arg, wantNumber(least, most))
+	if !ok || n < minValue || n > maxValue {
+		c.rejectArg(what, arg, describeIntRange(minValue, maxValue))
 	}
 	return n
 }
 
-func wantNumber(least, most int64) string {
-	return "a whole number from " + strconv.FormatInt(least, 10) + " to " + strconv.FormatInt(most, 10)
+func describeIntRange(minValue, maxValue int64) string {
+	return "a whole number from " + strconv.FormatInt(minValue, 10) + " to " + strconv.FormatInt(maxValue, 10)
 }
 
-// period reads a time, ns. Ask refused before using it.
-func (c *Ctx) period(what string, arg []byte) int64 {
+// parsePeriodArg reads a time, ns. Ask refused before using it.
+func (c *Ctx) parsePeriodArg(what string, arg []byte) int64 {
 	ns, ok := input.Period(arg)
 	if !ok {
-		c.refuse(what, arg, policy.WantPeriod(arg))
+		c.rejectArg(what, arg, policy.WantPeriod(arg))
 	}
 	return ns
 }
 
 // parseOptions reads an optional cost and the known options. It replies errors itself.
 func (c *Ctx) parseOptions(o *check.Options, args [][]byte, known check.Option) bool {
-	return c.accept(o.Parse(args, known), false)
+	return c.requireValidSyntax(o.Parse(args, known), false)
 }
 
-// validID checks the id of a lease or a request. It replies errors itself.
-func (c *Ctx) validID(id []byte, lease bool) bool { return c.accept(check.ValidateID(id), lease) }
+// validateID checks the id of a lease or a request. It replies errors itself.
+func (c *Ctx) validateID(id []byte, lease bool) bool {
+	return c.requireValidSyntax(check.ValidateID(id), lease)
+}
 
-// accept reports whether there is no error, and otherwise replies it. lease says that an ID is that of a lease.
-func (c *Ctx) accept(err *check.SyntaxError, lease bool) bool {
+// requireValidSyntax reports whether there is no error, and otherwise replies it. lease says that an ID is that of a lease.
+func (c *Ctx) requireValidSyntax(err *check.SyntaxError, lease bool) bool {
 	switch {
 	case err == nil:
 		return true

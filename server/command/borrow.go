@@ -15,7 +15,7 @@ var borrowCommands = []Command{{
 	Summary: "Lends tokens of a token bucket, for a client that decides a hot key itself",
 	Reply:   "total limit free wait_ms reset_ms reason horizon_ms address_blocks",
 	Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.BorrowedKey, Route: traits.ByBorrow},
-	Run:     borrow,
+	Run:     runBorrow,
 }}
 
 // The options of BORROW, each with one value.
@@ -31,30 +31,30 @@ const (
 	borrowUnlessBlocked
 )
 
-var borrowWords = [...]string{"USED", "BACK", "ALLOWED", "REFUSED", "BANNED", "TTL", "FROM", "COUNTER", "UNLESSBLOCKED"}
+var borrowOptionNames = [...]string{"USED", "BACK", "ALLOWED", "REFUSED", "BANNED", "TTL", "FROM", "COUNTER", "UNLESSBLOCKED"}
 
 // anyCaller is the FROM or UNLESSBLOCKED of tokens that are for requests from several addresses.
 const anyCaller = "*"
 
 // borrowValues has the value of each option, or nil.
-type borrowValues [len(borrowWords)][]byte
+type borrowValues [len(borrowOptionNames)][]byte
 
-func borrow(c *Ctx) {
-	p, ok := c.lender()
+func runBorrow(c *Ctx) {
+	p, ok := c.resolveBorrowPolicy()
 	if !ok {
 		return
 	}
-	key, ok := c.namedKey(c.Args[1], c.Args[2])
+	key, ok := c.buildCounterKey(c.Args[1], c.Args[2])
 	if !ok {
 		return
 	}
 	var values borrowValues
-	if !c.borrowOptions(&values) {
+	if !c.parseBorrowOptions(&values) {
 		return
 	}
-	q := c.borrowing(&values)
-	p, key = c.borrowedFrom(p, key, &values)
-	if c.refused() {
+	q := c.parseBorrowRequest(&values)
+	p, key = c.resolveBorrowCounter(p, key, &values)
+	if c.takeArgRejected() {
 		return
 	}
 	g, err := c.Tx.Borrow(p, key, &q)
@@ -80,32 +80,32 @@ func borrow(c *Ctx) {
 	}
 }
 
-// lender returns the policy of BORROW, or replies an error. One that a revision has dropped takes its loans back and
+// resolveBorrowPolicy returns the policy of BORROW, or replies an error. One that a revision has dropped takes its loans back and
 // grants no more, so the borrower sends its requests to the server: ENFORCE still decides them.
-func (c *Ctx) lender() (*engine.Policy, bool) {
+func (c *Ctx) resolveBorrowPolicy() (*engine.Policy, bool) {
 	retired := c.retiredPolicy(c.Args[1])
 	if retired == nil {
-		return c.policy(c.Args[1], c.Args[2])
+		return c.resolvePolicy(c.Args[1], c.Args[2])
 	}
 	p := *retired
 	p.Horizon = policy.NoLoans
 	return &p, true
 }
 
-// borrowOptions finds the options. It replies errors itself.
-func (c *Ctx) borrowOptions(values *borrowValues) bool {
+// parseBorrowOptions finds the options. It replies errors itself.
+func (c *Ctx) parseBorrowOptions(values *borrowValues) bool {
 	for args := c.Args[5:]; len(args) > 0; args = args[2:] {
 		i := 0
-		for i < len(borrowWords) && !EqualFold(args[0], borrowWords[i]) {
+		for i < len(borrowOptionNames) && !EqualFold(args[0], borrowOptionNames[i]) {
 			i++
 		}
 		switch {
-		case i == len(borrowWords):
+		case i == len(borrowOptionNames):
 			c.W.Error(ErrOption(args[0], "USED, BACK, ALLOWED, REFUSED, BANNED, TTL, FROM, COUNTER or UNLESSBLOCKED"))
 		case len(args) == 1 || len(args[1]) == 0:
-			c.W.Error("ERR " + borrowWords[i] + " must be followed by a value")
+			c.W.Error("ERR " + borrowOptionNames[i] + " must be followed by a value")
 		case values[i] != nil:
-			c.W.Error("ERR option " + borrowWords[i] + " is given twice")
+			c.W.Error("ERR option " + borrowOptionNames[i] + " is given twice")
 		default:
 			values[i] = args[1]
 			continue
@@ -115,67 +115,67 @@ func (c *Ctx) borrowOptions(values *borrowValues) bool {
 	return true
 }
 
-// borrowing reads the id and the numbers. Ask refused before using them.
-func (c *Ctx) borrowing(values *borrowValues) engine.Borrowing {
-	q := engine.Borrowing{ID: c.Args[3], Want: c.number("want", c.Args[4], 0, limit.MaxUnits)}
+// parseBorrowRequest reads the id and the numbers. Ask refused before using them.
+func (c *Ctx) parseBorrowRequest(values *borrowValues) engine.Borrowing {
+	q := engine.Borrowing{ID: c.Args[3], Want: c.parseIntArg("want", c.Args[4], 0, limit.MaxUnits)}
 	if len(q.ID) < 1 || len(q.ID) > engine.MaxLoanID {
-		c.refuse("id", q.ID, "1 to 128 bytes")
+		c.rejectArg("id", q.ID, "1 to 128 bytes")
 	}
 	total := func(option int, otherwise int64) int64 {
 		if values[option] == nil {
 			return otherwise
 		}
-		return c.number(borrowWords[option], values[option], 0, limit.MaxUnits)
+		return c.parseIntArg(borrowOptionNames[option], values[option], 0, limit.MaxUnits)
 	}
 	q.Used, q.Back, q.Refused, q.Banned = total(borrowUsed, 0), total(borrowBack, 0), total(borrowRefused, 0), total(borrowBanned, 0)
 	q.Allowed, q.AnyCaller = total(borrowAllowed, q.Used), string(values[borrowFrom]) == anyCaller
 	q.AnyUnblocked = string(values[borrowUnlessBlocked]) == anyCaller
 	if word := values[borrowUnlessBlocked]; word != nil && !q.AnyUnblocked {
-		c.refuse("address", word, "*, because one loan serves all addresses")
+		c.rejectArg("address", word, "*, because one loan serves all addresses")
 	}
 	if ttl := values[borrowTTL]; ttl != nil {
-		q.TTL = c.period("TTL", ttl)
+		q.TTL = c.parsePeriodArg("TTL", ttl)
 		if q.TTL > engine.MaxLoanTTL {
-			c.refuse("TTL", ttl, "at most 1h")
+			c.rejectArg("TTL", ttl, "at most 1h")
 		}
 	}
 	return q
 }
 
-// borrowedFrom returns the policy and the key after COUNTER and FROM, which mean what they do in ENFORCE. Ask refused
+// resolveBorrowCounter returns the policy and the key after COUNTER and FROM, which mean what they do in ENFORCE. Ask refused
 // before using them.
-func (c *Ctx) borrowedFrom(p *engine.Policy, key []byte, values *borrowValues) (*engine.Policy, []byte) {
+func (c *Ctx) resolveBorrowCounter(p *engine.Policy, key []byte, values *borrowValues) (*engine.Policy, []byte) {
 	counter, from := values[borrowCounter], values[borrowFrom]
-	if c.wrong || (counter == nil && from == nil) {
+	if c.argRejected || (counter == nil && from == nil) {
 		return p, key
 	}
-	own := &c.names().from
+	own := &c.scratch().policyCopy
 	*own = *p
 	if counter != nil {
 		if !policy.IsInline(c.Args[1]) || !policy.IsRule(counter) || len(counter) > engine.MaxKey {
-			c.refuse("COUNTER", counter, "a rule's key, such as @login:ip=203.0.113.9, for an inline limit")
+			c.rejectArg("COUNTER", counter, "a rule's key, such as @login:ip=203.0.113.9, for an inline limit")
 			return p, key
 		}
-		l := enforced{Request: engine.Request{Key: key}, own: *p}
-		if wrong := c.countUnderRule(&l, counter); wrong != "" {
-			c.wrong = true
-			c.W.Error(wrong)
+		l := enforcedLimit{Request: engine.Request{Key: key}, policyCopy: *p}
+		if errLine := c.useRuleCounter(&l, counter); errLine != "" {
+			c.argRejected = true
+			c.W.Error(errLine)
 		}
-		*own, key = l.own, l.Key
+		*own, key = l.policyCopy, l.Key
 	}
 	if from != nil && string(from) != anyCaller {
 		var ok bool
 		own.From, ok = policy.ParseNetwork(from)
 		if !ok {
-			c.refuse("address", from, "one like 203.0.113.9 or 2001:db8::1, or *")
+			c.rejectArg("address", from, "one like 203.0.113.9 or 2001:db8::1, or *")
 		}
 		key = c.Tx.CounterFor(own, key)
 	}
 	return own, key
 }
 
-// inspectLoans replies the three fields of INSPECT for a bucket with loans.
-func (c *Ctx) inspectLoans(i *engine.Info) {
+// writeLoanFields replies the three fields of INSPECT for a bucket with loans.
+func (c *Ctx) writeLoanFields(i *engine.Info) {
 	c.W.BulkString("lent")
 	c.W.Int(i.Lent)
 	c.W.BulkString("loans")

@@ -14,7 +14,7 @@ import (
 // its reply. EXEC and scripts use it. The number of words must be right.
 func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte {
 	if c.pin != nil {
-		if line := c.strays(cmd, args); line != "" {
+		if line := c.crossSlotError(cmd, args); line != "" {
 			w.Error(line)
 			return w.B
 		}
@@ -23,14 +23,14 @@ func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte 
 		c.inner = new(Ctx)
 	}
 	i := c.inner
-	named, inner := i.named, i.inner
+	scratch, inner := i.scratchSpace, i.inner
 	*i = Ctx{} // a literal with values would be built on the stack and copied
-	i.Tx, i.by, i.Debug, i.ScriptTime, i.Log, i.table, i.rules = c.Tx, c.by, c.Debug, c.ScriptTime, c.Log, c.table, c.rules
-	i.disputes, i.executor = c.disputes, c.executor
-	i.cmd, i.Args, i.DB, i.W, i.named, i.inner, i.Caller = cmd, args, db, w, named, inner, c.Caller
+	i.Tx, i.decider, i.Debug, i.ScriptTime, i.Log, i.table, i.rules = c.Tx, c.decider, c.Debug, c.ScriptTime, c.Log, c.table, c.rules
+	i.conflicts, i.executor = c.conflicts, c.executor
+	i.cmd, i.Args, i.DB, i.W, i.scratchSpace, i.inner, i.Caller = cmd, args, db, w, scratch, inner, c.Caller
 	i.pin = c.pin
-	if i.named != nil {
-		i.named.forget()
+	if i.scratchSpace != nil {
+		i.scratchSpace.reset()
 	}
 	c.Tx.Select(db)
 	cmd.Run(i)
@@ -60,41 +60,41 @@ var transactionCommands = []Command{
 	},
 	{
 		Name: "watch", Group: "transactions", Since: "0.2.0", Arity: -2, Flags: ReadOnly | Fast, FirstKey: 1, LastKey: -1, Step: 1,
-		Syntax: "key [key ...]", Summary: "Makes the next EXEC run nothing if one of these keys has changed by then", Run: watch,
+		Syntax: "key [key ...]", Summary: "Makes the next EXEC run nothing if one of these keys has changed by then", Run: runWatch,
 		Traits: traits.Set{Access: traits.Metadata, Categories: "-@read -@write"},
 	},
 	{
 		Name: "exec", Group: "transactions", Since: "0.2.0", Arity: 1, Flags: Write | Atomic | Slow,
-		Summary: "Runs the queued commands as one: at one time, with nobody in between", Run: exec, GivesUp: true,
+		Summary: "Runs the queued commands as one: at one time, with nobody in between", Run: runExec, GivesUp: true,
 		// The ACL checks each queued command instead.
 		Traits: traits.Set{Scope: traits.NoKeys, Route: traits.ByQueue, Categories: "-@read -@write", Sidecar: true},
 	},
 }
 
-// watch replies a mark for each key, which changes with what the key holds.
-func watch(c *Ctx) {
+// runWatch replies a mark for each key, which changes with what the key holds.
+func runWatch(c *Ctx) {
 	if !c.Keys(c.Args[1:]) {
 		return
 	}
 	c.W.Array(len(c.Args) - 1)
-	var digits [markDigits]byte
+	var digits [watchHashDigits]byte
 	for _, key := range c.Args[1:] {
-		c.W.Bulk(appendMark(digits[:0], c.Tx, key))
+		c.W.Bulk(appendWatchHash(digits[:0], c.Tx, key))
 	}
 }
 
-// markDigits is the length of the longest mark.
-const markDigits = 16
+// watchHashDigits is the length of the longest mark.
+const watchHashDigits = 16
 
-func appendMark(dst []byte, tx *engine.Tx, key []byte) []byte {
+func appendWatchHash(dst []byte, tx *engine.Tx, key []byte) []byte {
 	return strconv.AppendUint(dst, tx.Mark(key), 16)
 }
 
 // Transaction builds the arguments of EXEC. A session first adds the watched keys, then the queued commands.
 // After a Reset it can be used again.
 type Transaction struct {
-	args  [][]byte
-	heads []byte // the words in args that no client has sent
+	args    [][]byte
+	headers []byte // the words in args that no client has sent
 }
 
 var execName = []byte("EXEC")
@@ -102,16 +102,16 @@ var execName = []byte("EXEC")
 // Reset forgets everything and keeps the memory.
 func (t *Transaction) Reset() {
 	clear(t.args)
-	t.args, t.heads = t.args[:0], t.heads[:0]
+	t.args, t.headers = t.args[:0], t.headers[:0]
 }
 
-// head adds a part of heads, from that position on, as a word.
-func (t *Transaction) head(from int) {
-	t.args = append(t.args, t.heads[from:len(t.heads):len(t.heads)])
+// appendHeaderArg adds a part of heads, from that position on, as a word.
+func (t *Transaction) appendHeaderArg(from int) {
+	t.args = append(t.args, t.headers[from:len(t.headers):len(t.headers)])
 }
 
-// begin adds the name of the command.
-func (t *Transaction) begin() {
+// ensureExecName adds the name of the command.
+func (t *Transaction) ensureExecName() {
 	if len(t.args) == 0 {
 		t.args = append(t.args, execName)
 	}
@@ -119,44 +119,44 @@ func (t *Transaction) begin() {
 
 // Watched adds a key and the reply of WATCH for it.
 func (t *Transaction) Watched(db uint8, key, mark []byte) {
-	t.begin()
-	t.heads = append(t.heads, 'w', db)
-	t.head(len(t.heads) - 2)
+	t.ensureExecName()
+	t.headers = append(t.headers, 'w', db)
+	t.appendHeaderArg(len(t.headers) - 2)
 	t.args = append(t.args, key, mark)
 }
 
 // Reply adds the reply of a command that the session has run itself.
 func (t *Transaction) Reply(reply []byte) {
-	t.begin()
-	t.heads = append(t.heads, 'r')
-	t.head(len(t.heads) - 1)
+	t.ensureExecName()
+	t.headers = append(t.headers, 'r')
+	t.appendHeaderArg(len(t.headers) - 1)
 	t.args = append(t.args, reply)
 }
 
 // Queued adds a command for the store.
 func (t *Transaction) Queued(db, proto uint8, args [][]byte, cmd int32) {
-	t.begin()
-	from := len(t.heads)
-	t.heads = append(t.heads, 'c', db, proto)
-	t.heads = binary.AppendUvarint(t.heads, uint64(len(args)))
-	t.heads = binary.AppendUvarint(t.heads, uint64(cmd))
-	t.head(from)
+	t.ensureExecName()
+	from := len(t.headers)
+	t.headers = append(t.headers, 'c', db, proto)
+	t.headers = binary.AppendUvarint(t.headers, uint64(len(args)))
+	t.headers = binary.AppendUvarint(t.headers, uint64(cmd))
+	t.appendHeaderArg(from)
 	t.args = append(t.args, args...)
 }
 
 // Args returns the words of the EXEC.
 func (t *Transaction) Args() [][]byte {
-	t.begin()
+	t.ensureExecName()
 	return t.args
 }
 
-// queued finds a command that Queued has added. Its number identifies it, unless another build of the program
+// findQueuedCommand finds a command that Queued has added. Its number identifies it, unless another build of the program
 // has made the Transaction. Then its name does.
-func (t *Table) queued(head []byte, args [][]byte) (*Command, string) {
+func (t *Table) findQueuedCommand(head []byte, args [][]byte) (*Command, string) {
 	_, n := binary.Uvarint(head[3:])
 	i, _ := binary.Uvarint(head[3+n:])
 	if i < uint64(len(t.All)) {
-		if c := t.All[i]; c.outer == nil && c.Sub == nil && c.Takes(len(args)) && EqualFold(args[0], c.Name) {
+		if c := t.All[i]; c.parent == nil && c.Sub == nil && c.Takes(len(args)) && EqualFold(args[0], c.Name) {
 			return c, ""
 		}
 	}
@@ -174,7 +174,7 @@ func (t *Table) EachQueued(exec [][]byte, f func(cmd *Command, first int, args [
 		default:
 			n, _ := binary.Uvarint(head[3:])
 			args := exec[at+1:][:n]
-			if cmd, _ := t.queued(head, args); cmd != nil {
+			if cmd, _ := t.findQueuedCommand(head, args); cmd != nil {
 				f(cmd, at+1, args)
 			}
 			at += 1 + len(args)
@@ -182,8 +182,8 @@ func (t *Table) EachQueued(exec [][]byte, f func(cmd *Command, first int, args [
 	}
 }
 
-// exec runs a Transaction. The session has made its words; clients send EXEC without any.
-func exec(c *Ctx) {
+// runExec runs a Transaction. The session has made its words; clients send EXEC without any.
+func runExec(c *Ctx) {
 	rest := c.Args[1:]
 	take := func(n int) [][]byte {
 		if n < 0 || n > len(rest) {
@@ -193,11 +193,11 @@ func exec(c *Ctx) {
 		rest = rest[n:]
 		return words
 	}
-	var digits [markDigits]byte
+	var digits [watchHashDigits]byte
 	for len(rest) > 0 && rest[0][0] == 'w' {
 		w := take(3)
 		c.Tx.Select(w[0][1])
-		if !bytes.Equal(appendMark(digits[:0], c.Tx, w[1]), w[2]) {
+		if !bytes.Equal(appendWatchHash(digits[:0], c.Tx, w[1]), w[2]) {
 			c.Tx.Select(c.DB)
 			c.W.NullArray()
 			return
@@ -220,7 +220,7 @@ func exec(c *Ctx) {
 		args := take(words(head))
 		if head[0] == 'r' {
 			c.W.B = append(c.W.B, args[0]...)
-		} else if cmd, line := c.table.queued(head, args); cmd == nil || cmd.Run == nil {
+		} else if cmd, line := c.table.findQueuedCommand(head, args); cmd == nil || cmd.Run == nil {
 			c.W.Error(line)
 		} else {
 			c.W.B = c.Call(cmd, args, head[1], resp.Writer{B: c.W.B, Proto: head[2], Max: c.W.Max})

@@ -19,14 +19,14 @@ var namedCommands = []Command{
 		Syntax:   "policy key [cost] [PEEK | FORCE | ATMOST] [SHADOW] [MAXWAIT period] [ID id [TTL period]] [FROM address] [UNLESSBLOCKED address]",
 		Summary:  "Checks a request against a policy",
 		Reply:    decisionReply + " reason lease",
-		Policies: policiesOf(check.CmdLimit),
+		Policies: policyExtractor(check.CmdLimit),
 		Traits:   traits.Set{Access: traits.ReadWrite, Scope: traits.PolicyKey, Route: traits.ByPolicyKey},
 		Run:      runLimit,
 	},
 	{
 		Name: "limitall", Group: "limits", Since: "0.1.0", Arity: -4,
 		Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // if there is no ID
-		Keys: keysOf(check.CmdLimitAll), Policies: policiesOf(check.CmdLimitAll),
+		Keys: keyExtractor(check.CmdLimitAll), Policies: policyExtractor(check.CmdLimitAll),
 		Syntax:  "policy key cost [ID id] [policy key cost [ID id] ...] [MAXWAIT period] [TTL period] [UNLESSBLOCKED address]",
 		Summary: "Checks up to 64 limits atomically; if one denies, none is charged",
 		Reply:   "allowed refused_by wait_ms limits", Rows: limitRows,
@@ -40,7 +40,7 @@ var namedCommands = []Command{
 var checkCommands = []Command{{
 	Name: "check", Group: "limits", Since: "0.4.0", Arity: -4,
 	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // if there is no option
-	Keys: keysOf(check.CmdCheck), Policies: policiesOf(check.CmdCheck),
+	Keys: keyExtractor(check.CmdCheck), Policies: policyExtractor(check.CmdCheck),
 	Syntax:  "policy key cost [policy key cost ...] [ID id [TTL period]] [MAXWAIT period] [UNLESSBLOCKED address] [WITH MODES]",
 	Summary: "Checks up to 64 limits atomically, and replies the HTTP status, headers and problem document for the caller",
 	Reply:   "status headers body wait_ms limits modes", Rows: limitRows,
@@ -58,7 +58,7 @@ var enforceCommands = []Command{{
 	Syntax:   "default-fail how policy key cost fail counter address id [how policy key cost fail counter address id ...] [UNLESSBLOCKED address]",
 	Summary:  "Decides a gateway's request. Nodes send it to their leader and sidecars to their upstream; applications use LIMITALL",
 	Rows:     decisionReply + " reason error",
-	Policies: policiesOf(check.CmdEnforce),
+	Policies: policyExtractor(check.CmdEnforce),
 	// ENFORCE is for administrators, because it refunds, and chooses counters and failure modes.
 	Traits: traits.Set{
 		Access: traits.ReadWrite, Scope: traits.EveryKey, Route: traits.ByLimits,
@@ -67,30 +67,30 @@ var enforceCommands = []Command{{
 	Run: runEnforce,
 }}
 
-// keysOf returns the field Keys of a command.
-func keysOf(cmd check.Command) func(args [][]byte) [][]byte {
-	return wordsOfLimits(cmd, func(l *check.Limit) []byte { return l.Key })
+// keyExtractor returns the field Keys of a command.
+func keyExtractor(cmd check.Command) func(args [][]byte) [][]byte {
+	return limitArgExtractor(cmd, func(l *check.Limit) []byte { return l.Key })
 }
 
-// policiesOf returns the field Policies of a command.
-func policiesOf(cmd check.Command) func(args [][]byte) [][]byte {
-	return wordsOfLimits(cmd, func(l *check.Limit) []byte { return l.Policy })
+// policyExtractor returns the field Policies of a command.
+func policyExtractor(cmd check.Command) func(args [][]byte) [][]byte {
+	return limitArgExtractor(cmd, func(l *check.Limit) []byte { return l.Policy })
 }
 
-func wordsOfLimits(cmd check.Command, word func(*check.Limit) []byte) func(args [][]byte) [][]byte {
-	return func(args [][]byte) (words [][]byte) {
+func limitArgExtractor(cmd check.Command, pick func(*check.Limit) []byte) func(args [][]byte) [][]byte {
+	return func(args [][]byte) (picked [][]byte) {
 		c := check.Parse(cmd, args)
 		defer c.Free()
 		for i := range c.Limits {
-			words = append(words, word(&c.Limits[i]))
+			picked = append(picked, pick(&c.Limits[i]))
 		}
-		return words
+		return picked
 	}
 }
 
 // parseCheck parses the current command. The result is valid until the next one.
 func (c *Ctx) parseCheck() *check.Check {
-	parsed := &c.names().check
+	parsed := &c.scratch().check
 	parsed.Parse(c.cmd.check, c.Args)
 	return parsed
 }

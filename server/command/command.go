@@ -72,10 +72,10 @@ type Command struct {
 	Conn func(*ConnCtx) // a connection command
 	Sub  []Command      // a container: the second word selects one of these
 
-	full  string   // "client|setname"; for other commands the name
-	index int32    // position in the table's list
-	outer *Command // the container of a subcommand
-	check check.Command
+	full   string   // "client|setname"; for other commands the name
+	index  int32    // position in the table's list
+	parent *Command // the container of a subcommand
+	check  check.Command
 }
 
 // FullName is the name in errors and replies of COMMAND: client|setname.
@@ -93,8 +93,8 @@ func (c *Command) Index() int32 { return c.index }
 // decisionReply names the integers that every decision replies.
 const decisionReply = "allowed limit remaining wait_ms reset_ms"
 
-// ofRedis reports whether Redis has the command too.
-func (c *Command) ofRedis() bool {
+// isRedisCommand reports whether Redis has the command too.
+func (c *Command) isRedisCommand() bool {
 	return c.Group != "limits" && c.Group != "policies" && !strings.HasPrefix(c.full, "raft") && !strings.HasPrefix(c.full, "shards")
 }
 
@@ -104,9 +104,9 @@ func (c *Command) Store() bool { return c.Run != nil }
 // Immediate reports whether the command is always decided at once and has a small reply.
 func (c *Command) Immediate() bool { return c.Flags&(Fast|Slow) == Fast }
 
-// oneKey reports whether the command is short and has one key: its first argument, or its second if the first
+// isFastSingleKey reports whether the command is short and has one key: its first argument, or its second if the first
 // is a policy.
-func (c *Command) oneKey() bool {
+func (c *Command) isFastSingleKey() bool {
 	return c.FirstKey > 0 && c.FirstKey == c.LastKey && c.Run != nil && c.Immediate()
 }
 
@@ -188,23 +188,23 @@ type Ctx struct {
 	ScriptTime time.Duration // how long a script may run; 0: five seconds
 	Log        *slog.Logger  // for what scripts log; nil: that is dropped
 
-	by   Decider         // decides on limits: Tx, except in an outage
-	fail policy.FailMode // the failure mode with which by answers, or FailDefault
+	decider Decider         // decides on limits: Tx, except in an outage
+	fail    policy.FailMode // the failure mode with which by answers, or FailDefault
 
 	// modes has, in an outage, the failure mode of each limit of a check. One that is missing is fail.
 	modes []policy.FailMode
 
-	table *Table // of all commands
-	rules Rules  // nil: there are none
-	inner *Ctx   // used by Call
-	cmd   *Command
-	wrong bool   // an argument was refused: see refused
-	at    int    // number of the request in its batch
-	named *named // what is remembered of policies; nil: nothing yet
-	pin   *pin   // nil: there is no Raft log, so there are no slots
+	table        *Table // of all commands
+	rules        Rules  // nil: there are none
+	inner        *Ctx   // used by Call
+	cmd          *Command
+	argRejected  bool           // an argument was refused: see refused
+	requestIndex int            // number of the request in its batch
+	scratchSpace *policyScratch // what is remembered of policies; nil: nothing yet
+	pin          *slotPin       // nil: there is no Raft log, so there are no slots
 
-	disputes *disputes // nil: in an outage
-	executor *Executor // nil: in an outage
+	conflicts *limitConflicts // nil: in an outage
+	executor  *Executor       // nil: in an outage
 
 	// The limit of a bucket that this batch has read last, and the words it came from.
 	capacity, rate []byte
@@ -214,8 +214,8 @@ type Ctx struct {
 // Name is the name of the current command, in lower case.
 func (c *Ctx) Name() string { return c.cmd.Name }
 
-// sees reports whether the caller may learn of a key.
-func (c *Ctx) sees(key []byte) bool {
+// mayReadKey reports whether the caller may learn of a key.
+func (c *Ctx) mayReadKey(key []byte) bool {
 	return c.Caller == nil || c.Caller.Rights == nil || c.Caller.Rights.MayRead(key)
 }
 

@@ -24,10 +24,10 @@ type CrossSlot struct {
 	command atomic.Pointer[string]
 }
 
-// crossSlotHolds covers applications that run such a script once a day.
-const crossSlotHolds = 25 * time.Hour
+// crossSlotRetention covers applications that run such a script once a day.
+const crossSlotRetention = 25 * time.Hour
 
-func (x *CrossSlot) note(c *Command, args [][]byte) {
+func (x *CrossSlot) recordCommand(c *Command, args [][]byte) {
 	if now := time.Now().Unix(); now > x.at.Load() { // once a second, because it allocates
 		text := c.FullName()
 		if len(args) > 1 && c.FirstKey == 1 {
@@ -41,39 +41,39 @@ func (x *CrossSlot) note(c *Command, args [][]byte) {
 // Recent describes it, or returns "" if there was none for about a day.
 func (x *CrossSlot) Recent() string {
 	ago := time.Since(time.Unix(x.at.Load(), 0))
-	if ago > crossSlotHolds {
+	if ago > crossSlotRetention {
 		return ""
 	}
 	return fmt.Sprintf("%v ago a script, transaction or command such as MSET used keys of several slots (%s)", ago.Round(time.Second), *x.command.Load())
 }
 
-// pin is the slot to which the running script or transaction is bound.
-type pin struct {
-	noted *CrossSlot
-	slot  int // below 0: it has declared no key
-	slots []uint16
+// slotPin is the slot to which the running script or transaction is bound.
+type slotPin struct {
+	recorder *CrossSlot
+	slot     int // below 0: it has declared no key
+	slots    []uint16
 }
 
-// pinTo binds the command that is about to run to the slot of its first key.
-func (c *Ctx) pinTo(noted *CrossSlot) {
+// pinToFirstKeySlot binds the command that is about to run to the slot of its first key.
+func (c *Ctx) pinToFirstKeySlot(recorder *CrossSlot) {
 	if c.pin == nil {
-		c.pin = new(pin)
+		c.pin = new(slotPin)
 	}
 	p := c.pin
-	p.noted, p.slot = noted, -1
+	p.recorder, p.slot = recorder, -1
 	p.slots, _ = c.table.Slots(c.cmd, c.Args, c.hasPolicy, p.slots[:0])
 	if len(p.slots) > 0 {
 		p.slot = int(p.slots[0])
 	}
 	if !OneSlot(p.slots) {
-		noted.note(c.cmd, c.Args)
+		recorder.recordCommand(c.cmd, c.Args)
 	}
 }
 
 func (c *Ctx) hasPolicy(name []byte) bool { return c.Tx.Policy(name) != nil }
 
-// strays returns the error for a call that leaves the pinned slot, or "".
-func (c *Ctx) strays(cmd *Command, args [][]byte) (line string) {
+// crossSlotError returns the error for a call that leaves the pinned slot, or "".
+func (c *Ctx) crossSlotError(cmd *Command, args [][]byte) (line string) {
 	p := c.pin
 	var place Place
 	p.slots, place = c.table.Slots(cmd, args, c.hasPolicy, p.slots[:0])
@@ -84,7 +84,7 @@ func (c *Ctx) strays(cmd *Command, args [][]byte) (line string) {
 		line = errUndeclared
 	}
 	if line != "" && c.Tx.Ownership() == nil {
-		p.noted.note(cmd, args)
+		p.recorder.recordCommand(cmd, args)
 		return ""
 	}
 	return line

@@ -83,13 +83,13 @@ const (
 //
 // Deprecated: Use [ErrInvalid].
 func ErrCapacity(arg []byte) string {
-	return ErrInvalid("capacity", arg, wantNumber(1, limit.MaxUnits))
+	return ErrInvalid("capacity", arg, describeIntRange(1, limit.MaxUnits))
 }
 
 // ErrCost is the error for an invalid cost.
 //
 // Deprecated: Use [ErrInvalid].
-func ErrCost(arg []byte) string { return ErrInvalid("cost", arg, wantNumber(0, limit.MaxUnits)) }
+func ErrCost(arg []byte) string { return ErrInvalid("cost", arg, describeIntRange(0, limit.MaxUnits)) }
 
 // ErrKey is the error for an invalid key.
 //
@@ -104,20 +104,22 @@ func ErrLeaseID(arg []byte) string { return ErrInvalid("lease id", arg, "1 to 12
 // ErrLimit is the error for an invalid limit.
 //
 // Deprecated: Use [ErrInvalid].
-func ErrLimit(arg []byte) string { return ErrInvalid("limit", arg, wantNumber(1, limit.MaxUnits)) }
+func ErrLimit(arg []byte) string {
+	return ErrInvalid("limit", arg, describeIntRange(1, limit.MaxUnits))
+}
 
 // ErrLimitCost is the error for an invalid cost in LIMITALL.
 //
 // Deprecated: Use [ErrInvalid].
 func ErrLimitCost(arg []byte) string {
-	return ErrInvalid("cost", arg, wantNumber(0, limit.MaxUnits)+" after each policy and key")
+	return ErrInvalid("cost", arg, describeIntRange(0, limit.MaxUnits)+" after each policy and key")
 }
 
 // ErrLogLimit is the error for an invalid limit of a sliding log.
 //
 // Deprecated: Use [ErrInvalid].
 func ErrLogLimit(arg []byte) string {
-	return ErrInvalid("limit", arg, wantNumber(1, limit.MaxLogLimit)+" for LOG")
+	return ErrInvalid("limit", arg, describeIntRange(1, limit.MaxLogLimit)+" for LOG")
 }
 
 // ErrPeriod is the error for an invalid period.
@@ -138,7 +140,9 @@ func ErrTTL(arg []byte) string { return ErrInvalid("ttl", arg, policy.WantPeriod
 // ErrUnits is the error for an invalid units argument.
 //
 // Deprecated: Use [ErrInvalid].
-func ErrUnits(arg []byte) string { return ErrInvalid("units", arg, wantNumber(0, limit.MaxUnits)) }
+func ErrUnits(arg []byte) string {
+	return ErrInvalid("units", arg, describeIntRange(0, limit.MaxUnits))
+}
 
 // ErrFilePolicy is the error for a change to a policy of the policies file.
 //

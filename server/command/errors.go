@@ -48,7 +48,7 @@ func ErrIndeterminate(why string) string { return "INDETERMINATE outcome unknown
 // which clients and their tests know. For others it shows the arguments.
 func ErrArity(c *Command) string {
 	line := "ERR wrong number of arguments for '" + c.full + "' command"
-	if !c.ofRedis() {
+	if !c.isRedisCommand() {
 		line += ": " + c.Usage()
 	}
 	return line
@@ -104,10 +104,10 @@ func ErrPolicy(err *policy.Error) string { return "ERR " + err.Error() }
 
 // ErrNamedKey is the error for a key that is too long together with its policy's name.
 func ErrNamedKey(name, key []byte) string {
-	if maxNamedKey(name) < 1 {
-		return ErrInvalid("inline policy", name, "at most "+strconv.Itoa(maxNamedKey(nil)-1)+" bytes")
+	if maxKeyLenForPolicy(name) < 1 {
+		return ErrInvalid("inline policy", name, "at most "+strconv.Itoa(maxKeyLenForPolicy(nil)-1)+" bytes")
 	}
-	return ErrInvalid("key", key, "1 to "+strconv.Itoa(maxNamedKey(name))+" bytes under this policy")
+	return ErrInvalid("key", key, "1 to "+strconv.Itoa(maxKeyLenForPolicy(name))+" bytes under this policy")
 }
 
 // ErrModeOf is the error for an option that an algorithm does not have.

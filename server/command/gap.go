@@ -18,7 +18,7 @@ var gapCommands = []Command{{
 		Name: "list", Arity: 2, Flags: ReadOnly | Slow,
 		Summary: "Lists the gaps in the recorded usage, with their causes",
 		Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToEveryShard},
-		Run:     gapList,
+		Run:     runGapList,
 	}, {
 		Name: "accept", Arity: -3, Flags: Write,
 		Syntax:  "id [NOTE text]",
@@ -28,11 +28,11 @@ var gapCommands = []Command{{
 			Access: traits.Write, Scope: traits.EveryKey, Route: traits.ToEveryShard,
 			Categories: traits.Admin, Audit: traits.Audited,
 		},
-		Run: gapAccept,
+		Run: runGapAccept,
 	}},
 }}
 
-func gapList(c *Ctx) {
+func runGapList(c *Ctx) {
 	const ms = 1_000_000
 	all := engine.GapsOf(c.Tx).All()
 	c.W.Array(len(all))
@@ -44,8 +44,8 @@ func gapList(c *Ctx) {
 	}
 }
 
-// gapAccept replies 0 for an unknown ID, because each shard runs it and most lack the gap.
-func gapAccept(c *Ctx) {
+// runGapAccept replies 0 for an unknown ID, because each shard runs it and most lack the gap.
+func runGapAccept(c *Ctx) {
 	var note []byte
 	switch {
 	case len(c.Args) == 3:
@@ -58,5 +58,5 @@ func gapAccept(c *Ctx) {
 	default:
 		note = c.Args[4]
 	}
-	c.found(engine.GapsOf(c.Tx).Accept(string(c.Args[2]), string(note)), nil)
+	c.writeBoolOrError(engine.GapsOf(c.Tx).Accept(string(c.Args[2]), string(note)), nil)
 }

@@ -36,7 +36,7 @@ func globMatch(pattern, s []byte) (ok bool, work int) {
 				star, from = p, i
 				continue
 			}
-			next, ok := globOne(pattern, p, s[i])
+			next, ok := globMatchByte(pattern, p, s[i])
 			work += next - p
 			if ok {
 				p = next
@@ -57,14 +57,14 @@ func globMatch(pattern, s []byte) (ok bool, work int) {
 	return p == len(pattern), work
 }
 
-// globOne matches one byte against the element of the pattern at p, which is not a star. It returns where the
+// globMatchByte matches one byte against the element of the pattern at p, which is not a star. It returns where the
 // next element begins.
-func globOne(pattern []byte, p int, b byte) (next int, ok bool) {
+func globMatchByte(pattern []byte, p int, b byte) (next int, ok bool) {
 	switch pattern[p] {
 	case '?':
 		return p + 1, true
 	case '[':
-		return globClass(pattern, p+1, b)
+		return globMatchClass(pattern, p+1, b)
 	case '\\':
 		if p+1 < len(pattern) {
 			p++
@@ -73,9 +73,9 @@ func globOne(pattern []byte, p int, b byte) (next int, ok bool) {
 	return p + 1, pattern[p] == b
 }
 
-// globClass matches b against the class whose members begin at p. A class that is not closed ends with the
+// globMatchClass matches b against the class whose members begin at p. A class that is not closed ends with the
 // pattern.
-func globClass(pattern []byte, p int, b byte) (next int, ok bool) {
+func globMatchClass(pattern []byte, p int, b byte) (next int, ok bool) {
 	not := p < len(pattern) && pattern[p] == '^'
 	if not {
 		p++

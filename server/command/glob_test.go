@@ -65,6 +65,6 @@ func naiveGlob(pattern, s []byte) bool {
 	if len(s) == 0 {
 		return false
 	}
-	next, ok := globOne(pattern, 0, s[0])
+	next, ok := globMatchByte(pattern, 0, s[0])
 	return ok && naiveGlob(pattern[next:], s[1:])
 }

@@ -20,12 +20,12 @@ var grantCommands = []Command{{
 		Access: traits.Write, Scope: traits.PolicyKey, Route: traits.ByPolicyKey,
 		Categories: traits.Admin, Audit: traits.Audited, Sidecar: true,
 	},
-	Run: grant,
+	Run: runGrant,
 }}
 
-func grant(c *Ctx) {
+func runGrant(c *Ctx) {
 	name := c.Args[1]
-	if !c.wholePolicy(name) {
+	if !c.requireNoTier(name) {
 		return
 	}
 	p := c.Tx.Policy(name)
@@ -39,14 +39,14 @@ func grant(c *Ctx) {
 	case p.Kind != limit.KindCalendar:
 		c.W.Error("ERR policy " + policy.Quote(name) + " is a " + p.Algorithm() + ", and only a calendar-window has grants: raise the key's limit with OVERRIDE SET")
 		return
-	case !validNamedKey(name, c.Args[2]):
+	case !isValidPolicyKey(name, c.Args[2]):
 		c.W.Error(ErrNamedKey(name, c.Args[2]))
 		return
 	case isWideNetwork(c.Args[2]):
 		c.W.Error("ERR " + policy.Quote(c.Args[2]) + " is a network, whose addresses count separately: grant the units to one key")
 		return
 	}
-	units, id, keep, ok := c.grantTerms()
+	units, id, keep, ok := c.parseGrantArgs()
 	if !ok {
 		return
 	}
@@ -55,8 +55,8 @@ func grant(c *Ctx) {
 		add = engine.Grants.AddKept
 	}
 	added, err := add(engine.GrantsOf(c.Tx, p), engine.NamedKey(nil, name, c.Args[2]), id, units)
-	c.names().forget() // the first grant marks the policy
-	c.found(added, err)
+	c.scratch().reset() // the first grant marks the policy
+	c.writeBoolOrError(added, err)
 }
 
 // isWideNetwork reports whether a key is a network that nobody counts under, as they do under an IPv6 /64.
@@ -65,8 +65,8 @@ func isWideNetwork(key []byte) bool {
 	return n.IsValid() && !n.IsSingleIP() && (n.Addr().Is4() || n.Bits() != 64)
 }
 
-// grantTerms reads the words of GRANT after the key. It replies errors itself.
-func (c *Ctx) grantTerms() (units int64, id []byte, keep, ok bool) {
+// parseGrantArgs reads the words of GRANT after the key. It replies errors itself.
+func (c *Ctx) parseGrantArgs() (units int64, id []byte, keep, ok bool) {
 	amount, negative := bytes.CutPrefix(c.Args[3], []byte("-"))
 	if !negative {
 		amount = bytes.TrimPrefix(amount, []byte("+"))
@@ -82,7 +82,7 @@ func (c *Ctx) grantTerms() (units int64, id []byte, keep, ok bool) {
 	}
 	switch {
 	case !ok || units == 0:
-		c.W.Error(ErrInvalid("units", c.Args[3], wantNumber(1, limit.MaxUnits)+", or such a number with a minus sign to take grants back"))
+		c.W.Error(ErrInvalid("units", c.Args[3], describeIntRange(1, limit.MaxUnits)+", or such a number with a minus sign to take grants back"))
 	case len(rest) != 2 || !EqualFold(rest[0], "ID"):
 		c.W.Error("ERR GRANT must end with ID and an id, such as that of the order, so that a retry counts once; only KEEP may follow")
 	case len(rest[1]) == 0 || len(rest[1]) > engine.MaxGrantID:

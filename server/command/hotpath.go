@@ -25,13 +25,13 @@ import (
 type Finder struct {
 	*Table
 
-	name [maxRemembered]byte // as it was last sent
+	name [maxCachedName]byte // as it was last sent
 	len  uint8               // 0: nothing is remembered
 	last *Command            // not a container
 }
 
-// maxRemembered is the length of the longest name that is remembered.
-const maxRemembered = 15
+// maxCachedName is the length of the longest name that is remembered.
+const maxCachedName = 15
 
 // Find is the table's Find, usually faster.
 func (f *Finder) Find(args [][]byte) (*Command, string) {
@@ -39,7 +39,7 @@ func (f *Finder) Find(args [][]byte) (*Command, string) {
 		return f.last, ""
 	}
 	c, line := f.Table.Find(args)
-	if c != nil && c.outer == nil && c.Sub == nil && len(args[0]) <= maxRemembered {
+	if c != nil && c.parent == nil && c.Sub == nil && len(args[0]) <= maxCachedName {
 		f.len = uint8(copy(f.name[:], args[0]))
 		f.last = c
 	}
@@ -56,7 +56,7 @@ func (t *Table) Find(args [][]byte) (*Command, string) {
 	case c == nil:
 		return nil, ErrUnknown(args)
 	case !c.Takes(len(args)), c.Sub != nil && c.Conn == nil:
-		return nil, ErrArity(c) + policyHint(c, args)
+		return nil, ErrArity(c) + policySetArityHint(c, args)
 	}
 	return c, ""
 }
@@ -97,8 +97,8 @@ type Executor struct {
 	// for each batch.
 	pool sync.Pool
 
-	disputes          disputes
-	nextInlineWarning atomic.Int64 // when warnOfInlineWindow may log again, Unix ns
+	conflicts         limitConflicts
+	nextInlineWarning atomic.Int64 // when warnOfLongInlineWindow may log again, Unix ns
 }
 
 var _ store.Executor = (*Executor)(nil)
@@ -111,18 +111,18 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 	if c == nil {
 		c = new(Ctx)
 	}
-	c.Tx, c.by, c.W.B, c.Debug, c.ScriptTime, c.Log, c.table = tx, tx, out, e.Debug, e.ScriptTime, e.Log, e.Table
-	c.rules, c.disputes, c.executor = e.Rules, &e.disputes, e
+	c.Tx, c.decider, c.W.B, c.Debug, c.ScriptTime, c.Log, c.table = tx, tx, out, e.Debug, e.ScriptTime, e.Log, e.Table
+	c.rules, c.conflicts, c.executor = e.Rules, &e.conflicts, e
 	commands := e.Table.All
-	ahead := 0 // requests before this one were announced, if that is useful
+	prefetchedEnd := 0 // requests before this one were announced, if that is useful
 	enough := len(out) + store.ReplyBytes
 	if e.MaxOutput > 0 {
 		c.W.Max = enough + e.MaxOutput
 	}
 	for ; ran < len(requests) && len(c.W.B) < enough; ran++ {
-		c.at = ran
-		if ran >= ahead && ran+1 < len(requests) {
-			ahead = ran + c.announce(commands, requests[ran:])
+		c.requestIndex = ran
+		if ran >= prefetchedEnd && ran+1 < len(requests) {
+			prefetchedEnd = ran + c.prefetchKeys(commands, requests[ran:])
 		}
 		r, before := &requests[ran], len(c.W.B)
 		c.Args, c.DB, c.W.Proto, c.Brief, c.Caller = r.Args, r.DB, r.Proto, r.Brief, r.Caller
@@ -130,7 +130,7 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 			tx.Select(r.DB)
 			c.cmd = commands[r.Cmd]
 			if e.CrossSlot != nil && c.cmd.Flags&Atomic != 0 {
-				c.pinTo(e.CrossSlot)
+				c.pinToFirstKeySlot(e.CrossSlot)
 			}
 			c.cmd.Run(c)
 		} else {
@@ -147,9 +147,9 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 	}
 	out = c.W.B
 	// The pool must not keep anything of the batch alive.
-	*c = Ctx{named: c.named, inner: c.inner, pin: c.pin}
-	if c.named != nil {
-		c.named.forget()
+	*c = Ctx{scratchSpace: c.scratchSpace, inner: c.inner, pin: c.pin}
+	if c.scratchSpace != nil {
+		c.scratchSpace.reset()
 	}
 	e.pool.Put(c)
 	return out, ran
@@ -160,7 +160,7 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 // Rules, commands see those rules. If it has a method FailureModes, each limit of a check has its own mode: by gets
 // it in the field Fail of the policy.
 func (t *Table) Answer(r *store.Request, by Decider, mode policy.FailMode, out []byte) []byte {
-	c := &Ctx{by: by, fail: mode, cmd: t.All[r.Cmd], Args: r.Args, DB: r.DB, W: resp.Writer{B: out, Proto: r.Proto}}
+	c := &Ctx{decider: by, fail: mode, cmd: t.All[r.Cmd], Args: r.Args, DB: r.DB, W: resp.Writer{B: out, Proto: r.Proto}}
 	if by, ok := by.(interface{ Rules() Rules }); ok {
 		c.rules = by.Rules()
 	}
@@ -171,19 +171,19 @@ func (t *Table) Answer(r *store.Request, by Decider, mode policy.FailMode, out [
 	return c.W.B
 }
 
-// announce tells the transaction the keys of the next requests, as long as each has one key, all in the same
+// prefetchKeys tells the transaction the keys of the next requests, as long as each has one key, all in the same
 // database. It returns how many requests these are, at least one. Try again from the next one.
-func (c *Ctx) announce(commands []*Command, requests []store.Request) int {
+func (c *Ctx) prefetchKeys(commands []*Command, requests []store.Request) int {
 	var keys [engine.MaxAhead][]byte
 	n := 0
 	for ; n < len(requests) && n < len(keys) && requests[n].DB == requests[0].DB; n++ {
 		r := &requests[n]
-		if uint(r.Cmd) >= uint(len(commands)) || !commands[r.Cmd].oneKey() || len(r.Args) < 2 {
+		if uint(r.Cmd) >= uint(len(commands)) || !commands[r.Cmd].isFastSingleKey() || len(r.Args) < 2 {
 			break
 		}
 		keys[n] = r.Args[1]
 		if commands[r.Cmd].FirstKey == 2 {
-			keys[n] = c.announceNamed(n, r.Args)
+			keys[n] = c.buildPrefetchKey(n, r.Args)
 			if keys[n] == nil {
 				break
 			}
@@ -202,7 +202,7 @@ func runThrottle(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	l, ok := c.bucketLimit(c.Args[2], c.Args[3])
+	l, ok := c.parseBucketLimit(c.Args[2], c.Args[3])
 	if !ok {
 		return
 	}
@@ -212,18 +212,18 @@ func runThrottle(c *Ctx) {
 	}
 	if !ok || len(c.Args) > 5 {
 		var o check.Options
-		if !c.parseOptions(&o, c.Args[4:], check.OptModes|check.OptReceipt) || c.runWithTerms(limit.KindBucket, l.Params(), &o) {
+		if !c.parseOptions(&o, c.Args[4:], check.OptModes|check.OptReceipt) || c.runIfIDOrMaxWait(limit.KindBucket, l.Params(), &o) {
 			return
 		}
 		cost, mode = o.Cost, o.Mode()
 	}
 	if c.fail != policy.FailDefault {
-		c.decision(c.by.Throttle(c.Args[1], l, cost, mode))
+		c.writeDecision(c.decider.Throttle(c.Args[1], l, cost, mode))
 		return
 	}
 	r, err := c.Tx.Throttle(c.Args[1], l, cost, mode) // c.by is the same, but this is inlined
 	if err == engine.ErrWrongType {
-		if err = c.adoptCell(l, mode); err == nil {
+		if err = c.convertRedisCellKey(l, mode); err == nil {
 			r, err = c.Tx.Throttle(c.Args[1], l, cost, mode)
 		}
 	}
@@ -231,7 +231,7 @@ func runThrottle(c *Ctx) {
 		// Clients of throttlecrab send THROTTLE key 10 100 60, and mean 60 as the period.
 		c.Tx.TooCostly(c.Args[1], cost, l.Capacity)
 	}
-	c.decision(r, err)
+	c.writeDecision(r, err)
 }
 
 // Key checks a key. If it is invalid, it replies the error.
@@ -243,15 +243,15 @@ func (c *Ctx) Key(arg []byte) bool {
 	return true
 }
 
-// bucketLimit reads capacity and rate. It replies errors itself. A pipeline usually repeats them, and
+// parseBucketLimit reads capacity and rate. It replies errors itself. A pipeline usually repeats them, and
 // comparing with the last ones is cheaper.
-func (c *Ctx) bucketLimit(capacity, rate []byte) (l limit.BucketLimit, ok bool) {
+func (c *Ctx) parseBucketLimit(capacity, rate []byte) (l limit.BucketLimit, ok bool) {
 	if c.bucket.Capacity > 0 && string(capacity) == string(c.capacity) && string(rate) == string(c.rate) {
 		return c.bucket, true
 	}
 	l.Capacity, ok = input.Units(capacity)
 	if !ok || l.Capacity == 0 {
-		c.W.Error(ErrInvalid("capacity", capacity, wantNumber(1, limit.MaxUnits)))
+		c.W.Error(ErrInvalid("capacity", capacity, describeIntRange(1, limit.MaxUnits)))
 		return l, false
 	}
 	l.Rate, ok = limit.ParseRate(rate)
@@ -267,8 +267,8 @@ func (c *Ctx) bucketLimit(capacity, rate []byte) (l limit.BucketLimit, ok bool) 
 	return l, true
 }
 
-// decision replies the five integers of a decision, or its error.
-func (c *Ctx) decision(r limit.Result, err error) {
+// writeDecision replies the five integers of a decision, or its error.
+func (c *Ctx) writeDecision(r limit.Result, err error) {
 	if err != nil {
 		c.W.Error(ErrEngine(err))
 		return

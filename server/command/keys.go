@@ -29,7 +29,7 @@ var keyCommands = []Command{
 		Syntax:  "key",
 		Summary: "Ends the ban of a key and keeps its usage",
 		Traits:  traits.Set{Access: traits.Write, Audit: traits.Audited},
-		Run:     unban,
+		Run:     runUnban,
 	},
 	{
 		Name: "exists", Group: "keys", Since: "0.1.0", Arity: -2,
@@ -37,7 +37,7 @@ var keyCommands = []Command{
 		Syntax:  "key [key ...]",
 		Summary: "Counts how many of the keys exist",
 		Traits:  traits.Set{Access: traits.Metadata},
-		Run:     countKeys((*engine.Tx).Exists),
+		Run:     newKeyCountHandler((*engine.Tx).Exists),
 	},
 	{
 		Name: "touch", Group: "keys", Since: "0.2.0", Arity: -2,
@@ -45,7 +45,7 @@ var keyCommands = []Command{
 		Syntax:  "key [key ...]",
 		Summary: "Does what EXISTS does",
 		Traits:  traits.Set{Access: traits.Metadata},
-		Run:     countKeys((*engine.Tx).Exists),
+		Run:     newKeyCountHandler((*engine.Tx).Exists),
 	},
 	{
 		Name: "type", Group: "keys", Since: "0.1.0", Arity: 2,
@@ -53,7 +53,7 @@ var keyCommands = []Command{
 		Syntax:  "key",
 		Summary: "Shows what a key holds: bucket, leak, fixed, sliding, log, leases, calendar, string, hash, list, set, zset or none",
 		Traits:  traits.Set{Access: traits.Metadata},
-		Run:     typeOf,
+		Run:     runType,
 	},
 	{
 		Name: "ttl", Group: "keys", Since: "0.1.0", Arity: 2,
@@ -61,7 +61,7 @@ var keyCommands = []Command{
 		Syntax:  "key",
 		Summary: "Shows in how many seconds a key expires: -2 if it does not exist, -1 if it never expires",
 		Traits:  traits.Set{Access: traits.Read},
-		Run:     func(c *Ctx) { timeToLive(c, 1_000_000_000) },
+		Run:     func(c *Ctx) { runTTL(c, 1_000_000_000) },
 	},
 	{
 		Name: "pttl", Group: "keys", Since: "0.1.0", Arity: 2,
@@ -69,7 +69,7 @@ var keyCommands = []Command{
 		Syntax:  "key",
 		Summary: "Shows in how many milliseconds a key expires: -2 if it does not exist, -1 if it never expires",
 		Traits:  traits.Set{Access: traits.Read},
-		Run:     func(c *Ctx) { timeToLive(c, 1_000_000) },
+		Run:     func(c *Ctx) { runTTL(c, 1_000_000) },
 	},
 	{
 		Name: "dbsize", Group: "keys", Since: "0.1.0", Arity: 1,
@@ -88,7 +88,7 @@ var keyCommands = []Command{
 			Access: traits.Write, Scope: traits.EveryKey, Route: traits.ToEveryShard,
 			Categories: "+@dangerous", Audit: traits.Audited,
 		},
-		Run: func(c *Ctx) { flush(c, c.Tx.FlushDB) },
+		Run: func(c *Ctx) { runFlush(c, c.Tx.FlushDB) },
 	},
 	{
 		Name: "flushall", Group: "keys", Since: "0.1.0", Arity: -1,
@@ -99,7 +99,7 @@ var keyCommands = []Command{
 			Access: traits.Write, Scope: traits.EveryKey, Route: traits.ToEveryShard,
 			Categories: "+@dangerous", Audit: traits.Audited,
 		},
-		Run: func(c *Ctx) { flush(c, c.Tx.FlushAll) },
+		Run: func(c *Ctx) { runFlush(c, c.Tx.FlushAll) },
 	},
 }
 
@@ -113,14 +113,14 @@ func (c *Ctx) Keys(args [][]byte) bool {
 	return true
 }
 
-// breatheEvery is how many keys a command handles under one lock, if they are in one stripe. The same key a
+// unlockEvery is how many keys a command handles under one lock, if they are in one stripe. The same key a
 // million times must not block its neighbours.
-const breatheEvery = 128
+const unlockEvery = 128
 
 // Breathe releases the lock from time to time. A command on several keys calls it before key i, because it
 // handles them one after the other anyway.
 func (c *Ctx) Breathe(i int) {
-	if i%breatheEvery == breatheEvery-1 {
+	if i%unlockEvery == unlockEvery-1 {
 		c.Tx.End()
 	}
 }
@@ -131,14 +131,14 @@ func deleteKeys(c *Ctx) {
 	}
 }
 
-func unban(c *Ctx) {
+func runUnban(c *Ctx) {
 	if c.Key(c.Args[1]) {
-		c.found(c.Tx.Unban(c.Args[1]))
+		c.writeBoolOrError(c.Tx.Unban(c.Args[1]))
 	}
 }
 
-// countKeys makes a command that does something with each key, and replies how many times do returned true.
-func countKeys(do func(tx *engine.Tx, key []byte) bool) func(*Ctx) {
+// newKeyCountHandler makes a command that does something with each key, and replies how many times do returned true.
+func newKeyCountHandler(matches func(tx *engine.Tx, key []byte) bool) func(*Ctx) {
 	return func(c *Ctx) {
 		keys := c.Args[1:]
 		if !c.Keys(keys) {
@@ -147,7 +147,7 @@ func countKeys(do func(tx *engine.Tx, key []byte) bool) func(*Ctx) {
 		n := int64(0)
 		for i, key := range keys {
 			c.Breathe(i)
-			if do(c.Tx, key) {
+			if matches(c.Tx, key) {
 				n++
 			}
 		}
@@ -155,14 +155,14 @@ func countKeys(do func(tx *engine.Tx, key []byte) bool) func(*Ctx) {
 	}
 }
 
-func typeOf(c *Ctx) {
+func runType(c *Ctx) {
 	if c.Key(c.Args[1]) {
 		c.W.Simple(c.Tx.TypeName(c.Args[1]))
 	}
 }
 
-// timeToLive replies the time until the key is as new, in units of unit ns.
-func timeToLive(c *Ctx, unit int64) {
+// runTTL replies the time until the key is as new, in units of unit ns.
+func runTTL(c *Ctx, unit int64) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
@@ -194,8 +194,8 @@ func timeToLive(c *Ctx, unit int64) {
 // ErrMoving is the error of a flush that keys could escape.
 const ErrMoving = "ERR keys cannot be flushed while slots are moving: wait for the rebalance, or stop it"
 
-// flush runs one of the two. It needs no background work, because tables are replaced by empty ones.
-func flush(c *Ctx, all func()) {
+// runFlush runs one of the two. It needs no background work, because tables are replaced by empty ones.
+func runFlush(c *Ctx, flushKeys func()) {
 	if len(c.Args) > 2 || (len(c.Args) == 2 && !EqualFold(c.Args[1], "ASYNC") && !EqualFold(c.Args[1], "SYNC")) {
 		c.W.Error(ErrSyntax)
 		return
@@ -204,6 +204,6 @@ func flush(c *Ctx, all func()) {
 		c.W.Error(ErrMoving)
 		return
 	}
-	all()
+	flushKeys()
 	c.W.Simple("OK")
 }

@@ -16,7 +16,7 @@ var leaseCommands = []Command{
 		Syntax:   "key limit ttl [cost] [ID id]",
 		Summary:  "Takes a lease under a concurrency limit, or renews the lease that has this ID",
 		Reply:    decisionReply + " lease",
-		Policies: noPolicies, Run: acquire,
+		Policies: noPolicies, Run: runAcquire,
 		Traits: traits.Set{Access: traits.ReadWrite},
 	},
 	{
@@ -25,7 +25,7 @@ var leaseCommands = []Command{
 		Syntax:  "key id ttl",
 		Summary: "Extends a lease until ttl from now",
 		Traits:  traits.Set{Access: traits.ReadWrite},
-		Run:     renew,
+		Run:     runRenew,
 	},
 	{
 		Name: "release", Group: "limits", Since: "0.1.0", Arity: 3,
@@ -33,30 +33,30 @@ var leaseCommands = []Command{
 		Syntax:  "key id",
 		Summary: "Ends a lease",
 		Traits:  traits.Set{Access: traits.ReadWrite},
-		Run:     release,
+		Run:     runRelease,
 	},
 }
 
-func acquire(c *Ctx) {
+func runAcquire(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	l := limit.LeaseLimit{Limit: c.units("limit", c.Args[2], 1, limit.MaxUnits), TTL: c.period("ttl", c.Args[3])}
-	if c.refused() {
+	l := limit.LeaseLimit{Limit: c.parseUnitsArg("limit", c.Args[2], 1, limit.MaxUnits), TTL: c.parsePeriodArg("ttl", c.Args[3])}
+	if c.takeArgRejected() {
 		return
 	}
 	var o check.Options
-	var room [2][]byte
-	args, wrong := o.CutTerms(room[:0], c.Args[4:], check.OptID)
-	if !c.accept(wrong, true) {
+	var buf [2][]byte
+	args, syntaxErr := o.CutTerms(buf[:0], c.Args[4:], check.OptID)
+	if !c.requireValidSyntax(syntaxErr, true) {
 		return
 	}
 	cost, id := int64(1), o.ID
 	switch len(args) {
 	case 0:
 	case 1:
-		cost = c.units("cost", args[0], 0, limit.MaxUnits)
-		if c.refused() {
+		cost = c.parseUnitsArg("cost", args[0], 0, limit.MaxUnits)
+		if c.takeArgRejected() {
 			return
 		}
 	default:
@@ -64,15 +64,15 @@ func acquire(c *Ctx) {
 		return
 	}
 	if id == nil {
-		id = newID()
+		id = newLeaseID()
 	}
 	var r limit.Result
 	var err error
 	if o.ID != nil && c.Tx != nil { // it may have been settled
 		o.Cost = cost
-		r, err = c.decideInline(limit.KindLeases, l.Params(), &o)
+		r, err = c.decideInlineLimit(limit.KindLeases, l.Params(), &o)
 	} else {
-		r, err = c.by.Acquire(c.Args[1], l, cost, limit.Consume, id)
+		r, err = c.decider.Acquire(c.Args[1], l, cost, limit.Consume, id)
 	}
 	if err != nil {
 		c.W.Error(ErrEngine(err))
@@ -86,38 +86,38 @@ func acquire(c *Ctx) {
 	}
 }
 
-// newID makes the id of a lease, which nobody can guess: 26 characters of 5 bits.
-func newID() []byte { return []byte(rand.Text()) }
+// newLeaseID makes the id of a lease, which nobody can guess: 26 characters of 5 bits.
+func newLeaseID() []byte { return []byte(rand.Text()) }
 
 // holdsLease reports whether a lease is held after a decision on cost units. If a failure mode let it pass without
 // a decision, it is not: then ResetMs is 0.
 func holdsLease(r *limit.Result, cost int64) bool { return r.Allowed > 0 && cost > 0 && r.ResetMs > 0 }
 
-func renew(c *Ctx) {
-	if !c.Key(c.Args[1]) || !c.validID(c.Args[2], true) {
+func runRenew(c *Ctx) {
+	if !c.Key(c.Args[1]) || !c.validateID(c.Args[2], true) {
 		return
 	}
-	if ttl := c.period("ttl", c.Args[3]); !c.refused() {
-		c.foundLease(c.Tx.Renew(c.Args[1], c.Args[2], ttl))
+	if ttl := c.parsePeriodArg("ttl", c.Args[3]); !c.takeArgRejected() {
+		c.writeLeaseFound(c.Tx.Renew(c.Args[1], c.Args[2], ttl))
 	}
 }
 
-func release(c *Ctx) {
-	if c.Key(c.Args[1]) && c.validID(c.Args[2], true) {
-		c.foundLease(c.Tx.Release(c.Args[1], c.Args[2]))
+func runRelease(c *Ctx) {
+	if c.Key(c.Args[1]) && c.validateID(c.Args[2], true) {
+		c.writeLeaseFound(c.Tx.Release(c.Args[1], c.Args[2]))
 	}
 }
 
-// foundLease is found for a command whose first argument is the key of a lease.
-func (c *Ctx) foundLease(ok bool, err error) {
+// writeLeaseFound is found for a command whose first argument is the key of a lease.
+func (c *Ctx) writeLeaseFound(ok bool, err error) {
 	if !ok && err == nil {
 		c.reportTierInKey(c.Args[1])
 	}
-	c.found(ok, err)
+	c.writeBoolOrError(ok, err)
 }
 
-// found replies 1 or 0.
-func (c *Ctx) found(ok bool, err error) {
+// writeBoolOrError replies 1 or 0.
+func (c *Ctx) writeBoolOrError(ok bool, err error) {
 	switch {
 	case err != nil:
 		c.W.Error(ErrEngine(err))

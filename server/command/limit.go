@@ -11,67 +11,67 @@ import (
 func runLimit(c *Ctx) {
 	parsed := c.parseCheck()
 	l := &parsed.Limits[0]
-	p, ok := c.policy(l.Policy, l.Key)
-	if !ok || !c.accept(parsed.Err, p.Kind == limit.KindLeases) {
+	p, ok := c.resolvePolicy(l.Policy, l.Key)
+	if !ok || !c.requireValidSyntax(parsed.Err, p.Kind == limit.KindLeases) {
 		return
 	}
 	var r engine.Request // a literal would be built apart and then copied, which costs 2 % of a LIMIT
 	r.Policy, r.Cost, r.ID, r.TTL = p, l.Cost, l.ID, parsed.TTL.Nanos
-	if validNamedKey(l.Policy, l.Key) {
-		r.Key, _ = c.namedKey(l.Policy, l.Key)
+	if isValidPolicyKey(l.Policy, l.Key) {
+		r.Key, _ = c.buildCounterKey(l.Policy, l.Key)
 	}
 	hasOptions := len(c.Args) > 3
-	if hasOptions && !c.applyOptions(&r, parsed) {
+	if hasOptions && !c.applyLimitOptions(&r, parsed) {
 		return
 	}
 	r.Policy = c.withFailureMode(r.Policy, 0)
 	if r.Key == nil {
-		r.Key = c.blockedAddress(r.Policy, l.Policy, parsed.Mode)
+		r.Key = c.blockedAddressKey(r.Policy, l.Policy, parsed.Mode)
 		if r.Key == nil {
 			c.W.Error(ErrNamedKey(l.Policy, l.Key))
 			return
 		}
 	}
 	if policy.IsRule(r.Key) && parsed.Mode != limit.Peek {
-		r.Policy = c.underDispute(r.Policy, r.Key)
+		r.Policy = c.resolveLimitConflict(r.Policy, r.Key)
 	}
 	if p.Kind == limit.KindLeases && r.ID == nil {
-		r.ID = newID()
+		r.ID = newLeaseID()
 	}
 	p = r.Policy // the engine may replace that of the request
 	var err error
 	if r.ID == nil && r.MaxWait == 0 {
-		r.Decision, err = c.by.Limit(p, r.Key, r.Cost, parsed.Mode, nil)
+		r.Decision, err = c.decider.Limit(p, r.Key, r.Cost, parsed.Mode, nil)
 	} else {
-		err = c.decideWithTerms(&r, parsed.Mode, false)
+		err = c.decideWithIDOrMaxWait(&r, parsed.Mode, false)
 	}
 	failedBy := policy.FailDefault
 	if err != nil {
-		failedBy = explicitMode(p, err)
+		failedBy = failureModeForError(p, err)
 		if failedBy == policy.FailDefault {
 			c.W.Error(ErrEngine(err))
 			return
 		}
-		r.Decision = c.answerBy(failedBy, p, r.Key, r.Cost, parsed.Mode)
+		r.Decision = c.failureModeDecision(failedBy, p, r.Key, r.Cost, parsed.Mode)
 	}
-	row := check.Row{Result: r.Result, Reason: c.reasonFor(p, r.Reason, failedBy), HasLease: hasLeaseField(p, r.ID)}
+	row := check.Row{Result: r.Result, Reason: c.decisionReason(p, r.Reason, failedBy), HasLease: hasLeaseField(p, r.ID)}
 	if parsed.UnlessBlocked != nil {
-		blameAddress(&row, l, &r.Decision)
+		attributeBlockToAddress(&row, l, &r.Decision)
 	}
 	if row.HasLease && parsed.Mode != limit.Peek {
 		row.Lease = grantedLease(&r)
 	}
 	if failedBy != policy.FailDefault {
-		c.countUnrecorded(parsed, []check.Row{row})
+		c.countUnrecordedUsage(parsed, []check.Row{row})
 	}
 	check.WriteLimitReply(&c.W, &row)
 }
 
-// applyOptions adapts the request of a LIMIT to FROM, UNLESSBLOCKED, MAXWAIT and SHADOW. It replies errors itself.
-func (c *Ctx) applyOptions(r *engine.Request, parsed *check.Check) bool {
+// applyLimitOptions adapts the request of a LIMIT to FROM, UNLESSBLOCKED, MAXWAIT and SHADOW. It replies errors itself.
+func (c *Ctx) applyLimitOptions(r *engine.Request, parsed *check.Check) bool {
 	p := r.Policy
 	if l := &parsed.Limits[0]; l.Address != nil {
-		own := &c.names().from
+		own := &c.scratch().policyCopy
 		*own = *p
 		own.From, p = l.From(), own
 		if c.Tx != nil && r.Key != nil {
@@ -83,8 +83,8 @@ func (c *Ctx) applyOptions(r *engine.Request, parsed *check.Check) bool {
 		}
 	}
 	if parsed.UnlessBlocked != nil {
-		c.names().copies = c.names().copies[:0]
-		p = c.withBlockable(p, parsed)
+		c.scratch().copies = c.scratch().copies[:0]
+		p = c.withUnlessBlockedAddress(p, parsed)
 	}
 	// Other algorithms delay nothing, and ignore MAXWAIT. An error would turn the limit off for callers that fail open,
 	// once the policy is edited.

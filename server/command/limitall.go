@@ -12,53 +12,53 @@ import (
 
 // runLimitAll runs LIMITALL, and so decides CHECK too.
 func runLimitAll(c *Ctx) {
-	parsed, names := c.parseCheck(), c.names()
+	parsed, scratch := c.parseCheck(), c.scratch()
 	var requestOf [MaxLimits]uint8
 	if rejected := c.buildRequests(parsed, &requestOf); rejected >= 0 {
 		return
 	}
-	all := names.all
-	denied, err := c.by.LimitAll(all)
+	all := scratch.requests
+	denied, err := c.decider.LimitAll(all)
 	var failed []failure
 	if err != nil {
-		denied, failed, err = c.decideRest(all, denied, err, func(i int, err error) policy.FailMode { return explicitMode(all[i].Policy, err) })
+		denied, failed, err = c.decideRestAfterError(all, denied, err, func(i int, err error) policy.FailMode { return failureModeForError(all[i].Policy, err) })
 	}
 	if err != nil {
 		c.W.Error(ErrEngine(err))
 		return
 	}
-	names.rows = slices.Grow(names.rows[:0], len(parsed.Limits))[:len(parsed.Limits)]
-	for i := range names.rows {
-		row, r, failedBy := &names.rows[i], &all[requestOf[i]], policy.FailDefault
+	scratch.rows = slices.Grow(scratch.rows[:0], len(parsed.Limits))[:len(parsed.Limits)]
+	for i := range scratch.rows {
+		row, r, failedBy := &scratch.rows[i], &all[requestOf[i]], policy.FailDefault
 		if failed != nil {
 			failedBy = failed[requestOf[i]].mode
 		}
-		row.Policy, row.Result, row.Reason = parsed.Limits[i].Policy, r.Result, c.reasonFor(r.Policy, r.Reason, failedBy)
+		row.Policy, row.Result, row.Reason = parsed.Limits[i].Policy, r.Result, c.decisionReason(r.Policy, r.Reason, failedBy)
 		row.HasLease, row.Lease = hasLeaseField(r.Policy, r.ID), nil
 		if row.HasLease && denied < 0 {
 			row.Lease = grantedLease(r)
 		}
 	}
-	for i := 0; denied >= 0 && parsed.UnlessBlocked != nil && i < len(names.rows); i++ {
-		blameAddress(&names.rows[i], &parsed.Limits[i], &all[requestOf[i]].Decision)
+	for i := 0; denied >= 0 && parsed.UnlessBlocked != nil && i < len(scratch.rows); i++ {
+		attributeBlockToAddress(&scratch.rows[i], &parsed.Limits[i], &all[requestOf[i]].Decision)
 	}
 	if failed != nil {
-		c.countUnrecorded(parsed, names.rows)
+		c.countUnrecordedUsage(parsed, scratch.rows)
 	}
-	check.WriteLimitAllReply(&c.W, names.rows)
+	check.WriteLimitAllReply(&c.W, scratch.rows)
 }
 
 // buildRequests puts the requests of a LIMITALL into named.all. Limits with the same policy and key become one request,
 // under the lowest of their tiers, and requestOf tells which request each limit belongs to. It returns −1, or replies an
 // error and returns the index of the limit that has caused it.
 func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (rejected int) {
-	names := c.names()
-	names.all, names.inlines, names.room = names.all[:0], names.inlines[:0], names.room[:0]
+	scratch := c.scratch()
+	scratch.requests, scratch.inlines, scratch.keyBuf = scratch.requests[:0], scratch.inlines[:0], scratch.keyBuf[:0]
 	if parsed.Err != nil && parsed.Err.Limit < 0 {
-		c.accept(parsed.Err, false)
+		c.requireValidSyntax(parsed.Err, false)
 		return 0
 	}
-	names.copies = names.copies[:0]
+	scratch.copies = scratch.copies[:0]
 	for i := range parsed.Limits {
 		l := &parsed.Limits[i]
 		p, key := c.resolveLimit(parsed, i)
@@ -66,29 +66,29 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 			return i
 		}
 		if policy.IsRule(l.Policy) {
-			p = c.underDispute(p, key)
+			p = c.resolveLimitConflict(p, key)
 		}
 		at := 0
-		for at < len(names.all) && string(names.all[at].Key) != string(key) {
+		for at < len(scratch.requests) && string(scratch.requests[at].Key) != string(key) {
 			at++
 		}
 		requestOf[i] = uint8(at)
-		if at == len(names.all) {
-			names.all = append(names.all, engine.Request{})
-			r := &names.all[at]
+		if at == len(scratch.requests) {
+			scratch.requests = append(scratch.requests, engine.Request{})
+			r := &scratch.requests[at]
 			r.Policy, r.Key, r.ID, r.MaxWait = c.withFailureMode(p, i), key, l.ID, parsed.MaxWait.Nanos
 			if c.Tx != nil { // the answer of a failure mode leaves no receipt
 				r.TTL = parsed.TTL.Nanos
 			}
-		} else if string(names.all[at].ID) != string(l.ID) {
+		} else if string(scratch.requests[at].ID) != string(l.ID) {
 			c.W.Error(errDifferentIDs(l, p))
 			return i
-		} else if check.IsLower(&p.Policy, &names.all[at].Policy.Policy) {
-			names.all[at].Policy = c.withFailureMode(p, i)
+		} else if check.IsLower(&p.Policy, &scratch.requests[at].Policy.Policy) {
+			scratch.requests[at].Policy = c.withFailureMode(p, i)
 		}
-		names.all[at].Cost += l.Cost
+		scratch.requests[at].Cost += l.Cost
 	}
-	if !c.accept(parsed.Err, false) {
+	if !c.requireValidSyntax(parsed.Err, false) {
 		return len(parsed.Limits)
 	}
 	return -1
@@ -96,31 +96,31 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 
 // resolveLimit returns the policy and the stored key of limit i, or nil if the limit is invalid. It replies errors itself.
 func (c *Ctx) resolveLimit(parsed *check.Check, i int) (_ *engine.Policy, key []byte) {
-	l, names := &parsed.Limits[i], c.names()
-	p, ok := c.policy(l.Policy, l.Key)
+	l, scratch := &parsed.Limits[i], c.scratch()
+	p, ok := c.resolvePolicy(l.Policy, l.Key)
 	if !ok {
 		return nil, nil
 	}
-	if p == &names.inline && len(parsed.Limits) > 1 { // the next inline policy would overwrite it
-		if names.inlines == nil {
-			names.inlines = make([]engine.Policy, 0, MaxLimits) // they must not move
+	if p == &scratch.inline && len(parsed.Limits) > 1 { // the next inline policy would overwrite it
+		if scratch.inlines == nil {
+			scratch.inlines = make([]engine.Policy, 0, MaxLimits) // they must not move
 		}
-		names.inlines = append(names.inlines, names.inline)
-		p = &names.inlines[len(names.inlines)-1]
+		scratch.inlines = append(scratch.inlines, scratch.inline)
+		p = &scratch.inlines[len(scratch.inlines)-1]
 	}
 	if parsed.UnlessBlocked != nil {
-		p = c.withBlockable(p, parsed)
+		p = c.withUnlessBlockedAddress(p, parsed)
 	}
-	if validNamedKey(l.Policy, l.Key) {
-		key = names.appendNamedKey(l.Policy, l.Key)
+	if isValidPolicyKey(l.Policy, l.Key) {
+		key = scratch.addCounterKey(l.Policy, l.Key)
 	} else {
-		key = c.blockedAddress(p, l.Policy, limit.Consume)
+		key = c.blockedAddressKey(p, l.Policy, limit.Consume)
 	}
 	switch leases := p.Kind == limit.KindLeases; {
 	case key == nil:
 		c.W.Error(ErrNamedKey(l.Policy, l.Key))
 	case parsed.Err != nil && parsed.Err.Limit == i:
-		c.accept(parsed.Err, leases)
+		c.requireValidSyntax(parsed.Err, leases)
 	case leases && l.ID == nil:
 		c.W.Error("ERR policy " + policy.Quote(l.Policy) + " limits concurrency: write ID and the id of a lease after its key and cost")
 	default:
@@ -146,15 +146,15 @@ func (c *Ctx) prefetchLimitAll(commands []*Command, requests []store.Request) in
 		return 1
 	}
 	var keys [engine.MaxAhead][]byte
-	names, n := c.names(), 0
-	c.Tx.End() // see announceNamed
-	names.room, names.n = names.room[:0], 0
+	scratch, n := c.scratch(), 0
+	c.Tx.End() // see buildPrefetchKey
+	scratch.keyBuf, scratch.n = scratch.keyBuf[:0], 0
 	for ; n < min(len(requests), len(keys)); n++ {
 		r := &requests[n]
-		if r.Cmd != first.Cmd || r.DB != first.DB || !validNamedKey(r.Args[1], r.Args[2]) {
+		if r.Cmd != first.Cmd || r.DB != first.DB || !isValidPolicyKey(r.Args[1], r.Args[2]) {
 			break
 		}
-		keys[n] = names.appendNamedKey(r.Args[1], r.Args[2])
+		keys[n] = scratch.addCounterKey(r.Args[1], r.Args[2])
 	}
 	if n < 2 {
 		return 1

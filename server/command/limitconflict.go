@@ -21,58 +21,58 @@ import (
 
 // Bounds of disputes.
 const (
-	firstHold   = int64(time.Minute)    // ns that a limit holds after it was last sent
-	disputeLife = int64(24 * time.Hour) // ns that a counter is remembered after its callers last disagreed
-	maxDisputes = 1 << 16               // counters, of about 100 bytes each
+	firstHold    = int64(time.Minute)    // ns that a limit holds after it was last sent
+	conflictTTL  = int64(24 * time.Hour) // ns that a counter is remembered after its callers last disagreed
+	maxConflicts = 1 << 16               // counters, of about 100 bytes each
 )
 
-// disputes remembers the counters whose algorithm or window has changed lately. It is not replicated: a new leader
+// limitConflicts remembers the counters whose algorithm or window has changed lately. It is not replicated: a new leader
 // converts a disputed counter at most twice more, and conversions keep its usage. The zero value is ready to use.
-type disputes struct {
-	ends atomic.Int64 // when the last one is forgotten, unix ns; until a change there is no need to lock
+type limitConflicts struct {
+	lastExpiry atomic.Int64 // when the last one is forgotten, unix ns; until a change there is no need to lock
 
 	mu       sync.Mutex
-	counters map[uint64]dispute
+	counters map[uint64]limitConflict
 	warned   int64 // unix ns
 }
 
-// dispute is what is remembered of a counter.
-type dispute struct {
+// limitConflict is what is remembered of a counter.
+type limitConflict struct {
 	kind   limit.Kind // with limit, what the counter was last decided under
 	limit  limit.Params
 	hold   int64 // ns; it doubles each time up to the window, so that a rare caller cannot lose its counter again and again
 	until  int64 // the limit holds against shorter ones until then, unix ns; 0: it gives way
-	forget int64 // unix ns
+	expiry int64 // unix ns
 }
 
-// disputeID identifies a counter. An edit of the leader's own file changes the rule's record, and so ends disputes.
-type disputeID struct {
+// conflictID identifies a counter. An edit of the leader's own file changes the rule's record, and so ends disputes.
+type conflictID struct {
 	key   uint64
 	db    uint8
 	kind  limit.Kind
 	limit limit.Params
 }
 
-var disputeSeed = maphash.MakeSeed()
+var conflictSeed = maphash.MakeSeed()
 
-// underDispute returns the policy to decide under for a request of p on the counter of a rule.
-func (c *Ctx) underDispute(p *engine.Policy, counter []byte) *engine.Policy {
-	if c.Tx == nil || c.disputes == nil {
+// resolveLimitConflict returns the policy to decide under for a request of p on the counter of a rule.
+func (c *Ctx) resolveLimitConflict(p *engine.Policy, counter []byte) *engine.Policy {
+	if c.Tx == nil || c.conflicts == nil {
 		return p
 	}
 	kind, stored := c.Tx.StoredLimit(counter)
 	now := c.Tx.Now()
-	changes := kind != limit.None && (kind != p.Kind || windowOf(kind, stored) != p.Window(now))
-	if (!changes && c.disputes.ends.Load() <= now) || (changes && c.Tx.AbandonProbe()) {
+	changes := kind != limit.None && (kind != p.Kind || windowLength(kind, stored) != p.Window(now))
+	if (!changes && c.conflicts.lastExpiry.Load() <= now) || (changes && c.Tx.AbandonProbe()) {
 		return p
 	}
 	name, _, _ := bytes.Cut(counter, []byte(":"))
-	id := disputeID{key: maphash.Bytes(disputeSeed, counter), db: c.DB}
+	id := conflictID{key: maphash.Bytes(conflictSeed, counter), db: c.DB}
 	if record := c.Tx.Policy(name); record != nil {
 		id.kind, id.limit = record.Kind, record.Limit
 	}
 	own := p.Policy
-	held, warn := c.disputes.resolveConflict(maphash.Comparable(disputeSeed, id), &own, changes, now)
+	held, warn := c.conflicts.resolveConflict(maphash.Comparable(conflictSeed, id), &own, changes, now)
 	if !held {
 		return p
 	}
@@ -87,8 +87,8 @@ func (c *Ctx) underDispute(p *engine.Policy, counter []byte) *engine.Policy {
 	return &agreed
 }
 
-// windowOf is policy.Policy.Window for the limit that a counter remembers.
-func windowOf(kind limit.Kind, stored limit.Params) int64 {
+// windowLength is policy.Policy.Window for the limit that a counter remembers.
+func windowLength(kind limit.Kind, stored limit.Params) int64 {
 	if kind == limit.KindCalendar {
 		window := limit.CalendarLimitOf(stored)
 		return window.End - window.Start
@@ -98,20 +98,20 @@ func windowOf(kind limit.Kind, stored limit.Params) int64 {
 
 // resolveConflict notes a request of p on a counter. changes says that the counter has another algorithm or window. If another
 // limit holds, settle puts it into p. warn is true at most once a minute.
-func (all *disputes) resolveConflict(id uint64, p *policy.Policy, changes bool, now int64) (held, warn bool) {
+func (all *limitConflicts) resolveConflict(id uint64, p *policy.Policy, changes bool, now int64) (held, warn bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	d := all.counters[id]
 	last := policy.Policy{Kind: d.kind, Limit: d.limit}
 	order := cmp.Or(cmp.Compare(p.Window(now), last.Window(now)), cmp.Compare(p.Kind, d.kind))
 	switch {
-	case d.forget <= now && !changes:
+	case d.expiry <= now && !changes:
 		return false, false
-	case d.forget <= now:
-		all.makeRoom(now)
-		d, order = dispute{}, -1
+	case d.expiry <= now:
+		all.evictIfFull(now)
+		d, order = limitConflict{}, -1
 	case order > 0:
-		d.hold = max(firstHold, min(2*d.hold, p.Window(now), disputeLife))
+		d.hold = max(firstHold, min(2*d.hold, p.Window(now), conflictTTL))
 		d.until = now + d.hold
 	case order == 0 && d.until > 0:
 		d.until = now + d.hold
@@ -122,8 +122,8 @@ func (all *disputes) resolveConflict(id uint64, p *policy.Policy, changes bool, 
 	}
 	d.kind, d.limit = p.Kind, p.Limit
 	if order != 0 {
-		d.forget = now + disputeLife
-		all.ends.Store(max(all.ends.Load(), d.forget))
+		d.expiry = now + conflictTTL
+		all.lastExpiry.Store(max(all.lastExpiry.Load(), d.expiry))
 	}
 	all.counters[id] = d
 	warn = held && now-all.warned >= int64(time.Minute)
@@ -133,12 +133,12 @@ func (all *disputes) resolveConflict(id uint64, p *policy.Policy, changes bool, 
 	return held, warn
 }
 
-// makeRoom makes room for one more counter, at the cost of a random one.
-func (all *disputes) makeRoom(now int64) {
-	if all.ends.Load() <= now {
-		all.counters = map[uint64]dispute{}
+// evictIfFull makes room for one more counter, at the cost of a random one.
+func (all *limitConflicts) evictIfFull(now int64) {
+	if all.lastExpiry.Load() <= now {
+		all.counters = map[uint64]limitConflict{}
 	}
-	if len(all.counters) >= maxDisputes {
+	if len(all.counters) >= maxConflicts {
 		for id := range all.counters {
 			delete(all.counters, id)
 			break

@@ -28,7 +28,7 @@ var limiterCommands = []Command{
 		Syntax:   "key capacity rate [cost] [PEEK] [MAXWAIT period] [ID id [TTL period]]",
 		Summary:  "Schedules a request in a leaky bucket, and returns its delay",
 		Reply:    decisionReply,
-		Policies: noPolicies, Run: leak,
+		Policies: noPolicies, Run: runLeak,
 		Traits: traits.Set{Access: traits.ReadWrite},
 	},
 	{
@@ -37,7 +37,7 @@ var limiterCommands = []Command{
 		Syntax:   "key limit period [cost] [FIXED | SLIDING | LOG] [PEEK | FORCE | ATMOST] [ID id [TTL period]]",
 		Summary:  "Checks a request against a sliding window (the default), a fixed window or a sliding log",
 		Reply:    decisionReply,
-		Policies: noPolicies, Run: window,
+		Policies: noPolicies, Run: runWindow,
 		Traits: traits.Set{Access: traits.ReadWrite},
 	},
 	{
@@ -47,7 +47,7 @@ var limiterCommands = []Command{
 		Summary: "Gives back units that were taken and not used",
 		Reply:   decisionReply,
 		Traits:  traits.Set{Access: traits.ReadWrite},
-		Run:     refund,
+		Run:     runRefund,
 	},
 	{
 		Name: "cl.throttle", Group: "limits", Since: "0.1.0", Arity: -5,
@@ -55,7 +55,7 @@ var limiterCommands = []Command{
 		Syntax:   "key max_burst count period [quantity]",
 		Summary:  "Does what THROTTLE does, with the arguments and the reply of redis-cell",
 		Reply:    "limited limit remaining retry_after_s reset_after_s",
-		Policies: noPolicies, Run: clThrottle,
+		Policies: noPolicies, Run: runCLThrottle,
 		Traits: traits.Set{Access: traits.ReadWrite},
 	},
 	{
@@ -65,35 +65,35 @@ var limiterCommands = []Command{
 		Summary: "Shows the limit of a key, and how much of it is used",
 		Rows:    "lease cost expires_ms",
 		Traits:  traits.Set{Access: traits.Read},
-		Run:     inspect,
+		Run:     runInspect,
 	},
 }
 
 // noPolicies is the field Policies of these commands.
 func noPolicies([][]byte) [][]byte { return nil }
 
-func leak(c *Ctx) {
+func runLeak(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	l, ok := c.bucketLimit(c.Args[2], c.Args[3])
+	l, ok := c.parseBucketLimit(c.Args[2], c.Args[3])
 	if !ok {
 		return
 	}
 	var o check.Options
-	if !c.parseOptions(&o, c.Args[4:], check.OptPeek|check.OptTerms) || c.runWithTerms(limit.KindLeak, l.Params(), &o) {
+	if !c.parseOptions(&o, c.Args[4:], check.OptPeek|check.OptTerms) || c.runIfIDOrMaxWait(limit.KindLeak, l.Params(), &o) {
 		return
 	}
-	r, err := c.by.Leak(c.Args[1], l, o.Cost, o.Mode())
-	c.decision(r, err)
+	r, err := c.decider.Leak(c.Args[1], l, o.Cost, o.Mode())
+	c.writeDecision(r, err)
 }
 
-func window(c *Ctx) {
+func runWindow(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	l := limit.WindowLimit{Limit: c.units("limit", c.Args[2], 1, limit.MaxUnits), Period: c.period("period", c.Args[3])}
-	if c.refused() {
+	l := limit.WindowLimit{Limit: c.parseUnitsArg("limit", c.Args[2], 1, limit.MaxUnits), Period: c.parsePeriodArg("period", c.Args[3])}
+	if c.takeArgRejected() {
 		return
 	}
 	var o check.Options
@@ -102,26 +102,26 @@ func window(c *Ctx) {
 	}
 	kind := o.Window()
 	if kind == limit.KindLog && l.Limit > limit.MaxLogLimit {
-		c.W.Error(ErrInvalid("limit", c.Args[2], wantNumber(1, limit.MaxLogLimit)+" for LOG"))
+		c.W.Error(ErrInvalid("limit", c.Args[2], describeIntRange(1, limit.MaxLogLimit)+" for LOG"))
 		return
 	}
 	if o.Mode() != limit.Peek { // stint why peeks at the keys of policies this way
-		c.warnOfInlineWindow(kind, l.Params())
+		c.warnOfLongInlineWindow(kind, l.Params())
 	}
-	if !c.runWithTerms(kind, l.Params(), &o) {
-		c.decision(c.by.Window(kind, c.Args[1], l, o.Cost, o.Mode()))
+	if !c.runIfIDOrMaxWait(kind, l.Params(), &o) {
+		c.writeDecision(c.decider.Window(kind, c.Args[1], l, o.Cost, o.Mode()))
 	}
 }
 
-func refund(c *Ctx) {
+func runRefund(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	units := c.units("units", c.Args[2], 0, limit.MaxUnits)
-	if c.refused() {
+	units := c.parseUnitsArg("units", c.Args[2], 0, limit.MaxUnits)
+	if c.takeArgRejected() {
 		return
 	}
-	of, ok := c.taken(units)
+	of, ok := c.parseRefundOptions(units)
 	if !ok {
 		return
 	}
@@ -133,11 +133,11 @@ func refund(c *Ctx) {
 	if err == nil && r.Limit == 0 { // there is no counter
 		c.reportTierInKey(c.Args[1])
 	}
-	c.decision(r, err)
+	c.writeDecision(r, err)
 }
 
-// taken reads what a refund says about the request that took the units. It replies errors itself.
-func (c *Ctx) taken(units int64) (of limit.Taken, ok bool) {
+// parseRefundOptions reads what a refund says about the request that took the units. It replies errors itself.
+func (c *Ctx) parseRefundOptions(units int64) (of limit.Taken, ok bool) {
 	args := c.Args[3:]
 	if len(args) == 0 {
 		return of, true
@@ -154,17 +154,17 @@ func (c *Ctx) taken(units int64) (of limit.Taken, ok bool) {
 		c.W.Error(ErrArity(c.cmd))
 		return of, false
 	}
-	of = limit.Taken{Age: c.period("age", args[1]), Units: units}
+	of = limit.Taken{Age: c.parsePeriodArg("age", args[1]), Units: units}
 	if len(args) == 4 {
-		of.Units = c.units("taken", args[3], 0, limit.MaxUnits)
+		of.Units = c.parseUnitsArg("taken", args[3], 0, limit.MaxUnits)
 	}
-	return of, !c.refused()
+	return of, !c.takeArgRejected()
 }
 
 // maxSeconds is the longest period of CL.THROTTLE, so that its nanoseconds fit into an integer.
 const maxSeconds = 9_223_372_036
 
-func clThrottle(c *Ctx) {
+func runCLThrottle(c *Ctx) {
 	if len(c.Args) > 6 {
 		c.W.Error(ErrArity(c.cmd))
 		return
@@ -172,17 +172,17 @@ func clThrottle(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	burst := c.units("max_burst", c.Args[2], 0, limit.MaxUnits-1) // redis-cell adds one unit to it
-	count := c.units("count", c.Args[3], 1, limit.MaxUnits)
+	burst := c.parseUnitsArg("max_burst", c.Args[2], 0, limit.MaxUnits-1) // redis-cell adds one unit to it
+	count := c.parseUnitsArg("count", c.Args[3], 1, limit.MaxUnits)
 	seconds, ok := input.Units(c.Args[4])
 	if !ok || seconds == 0 || seconds > maxSeconds {
-		c.refuse("period", c.Args[4], "whole seconds from 1 to 9223372036")
+		c.rejectArg("period", c.Args[4], "whole seconds from 1 to 9223372036")
 	}
 	quantity := int64(1)
 	if len(c.Args) == 6 {
-		quantity = c.units("quantity", c.Args[5], 0, limit.MaxUnits)
+		quantity = c.parseUnitsArg("quantity", c.Args[5], 0, limit.MaxUnits)
 	}
-	if c.refused() {
+	if c.takeArgRejected() {
 		return
 	}
 	l := limit.BucketLimit{
@@ -194,9 +194,9 @@ func clThrottle(c *Ctx) {
 			" takes more than 146 years to fill: want a lower capacity or a higher rate")
 		return
 	}
-	r, err := c.by.Throttle(c.Args[1], l, quantity, limit.Consume)
+	r, err := c.decider.Throttle(c.Args[1], l, quantity, limit.Consume)
 	if err == engine.ErrWrongType {
-		if err = c.adoptCell(l, limit.Consume); err == nil {
+		if err = c.convertRedisCellKey(l, limit.Consume); err == nil {
 			r, err = c.Tx.Throttle(c.Args[1], l, quantity, limit.Consume)
 		}
 	}
@@ -211,9 +211,9 @@ func clThrottle(c *Ctx) {
 	c.W.Ints5(1-r.Allowed, r.Limit, r.Remaining, retry, ceilSeconds(r.ResetMs))
 }
 
-// adoptCell makes a token bucket of the command's key, if it has the state of redis-cell. A peek and a failure mode
+// convertRedisCellKey makes a token bucket of the command's key, if it has the state of redis-cell. A peek and a failure mode
 // change nothing, so for them the key stays of the wrong type.
-func (c *Ctx) adoptCell(l limit.BucketLimit, m limit.Mode) error {
+func (c *Ctx) convertRedisCellKey(l limit.BucketLimit, m limit.Mode) error {
 	if c.Tx == nil || m == limit.Peek {
 		return engine.ErrWrongType
 	}
@@ -227,7 +227,7 @@ func ceilSeconds(ms int64) int64 { return (ms + 999) / 1000 }
 // maxHolders is how many leases or loans INSPECT shows.
 const maxHolders = 100
 
-func inspect(c *Ctx) {
+func runInspect(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
@@ -235,17 +235,17 @@ func inspect(c *Ctx) {
 		c.W.Error("WRONGTYPE the key holds a value of Redis, not a limiter: see TYPE")
 		return
 	}
-	exception := c.inspectOverride()
+	overrideFields := c.describeOverridesAndGrants()
 	i, ok := c.Tx.Inspect(c.Args[1])
 	if !ok {
-		if exception == nil {
+		if overrideFields == nil {
 			c.W.Null()
 		} else {
-			c.W.Value(append(resp.Map{"kind", "none"}, exception...))
+			c.W.Value(append(resp.Map{"kind", "none"}, overrideFields...))
 		}
 		return
 	}
-	fields := 6 + len(exception)/2
+	fields := 6 + len(overrideFields)/2
 	switch i.Kind {
 	case limit.KindLog:
 		fields++
@@ -293,7 +293,7 @@ func inspect(c *Ctx) {
 		}
 	}
 	if i.Loans > 0 {
-		c.inspectLoans(&i)
+		c.writeLoanFields(&i)
 	}
 	if i.BanMs > 0 {
 		c.W.BulkString("banned_ms")
@@ -303,7 +303,7 @@ func inspect(c *Ctx) {
 		c.W.BulkString("saved")
 		c.W.Int(i.Saved)
 	}
-	for _, x := range exception {
+	for _, x := range overrideFields {
 		c.W.Value(x)
 	}
 }

@@ -27,14 +27,14 @@ var overrideCommands = []Command{
 					Access: traits.Write, Scope: traits.OverrideKey, Route: traits.ByOverride,
 					Categories: traits.Admin, Audit: traits.Audited,
 				},
-				Run: overrideSet,
+				Run: runOverrideSet,
 			},
 			{
 				Name: "get", Arity: 4, Flags: ReadOnly,
 				Syntax:  "policy key",
 				Summary: "Shows the overrides of a key",
 				Traits:  traits.Set{Access: traits.Read, Scope: traits.OverrideKey, Route: traits.ByOverride},
-				Run:     overrideGet,
+				Run:     runOverrideGet,
 			},
 			{
 				Name: "del", Arity: -4, Flags: Write,
@@ -44,21 +44,21 @@ var overrideCommands = []Command{
 					Access: traits.Write, Scope: traits.OverrideKey, Route: traits.ByOverride,
 					Categories: traits.Admin, Audit: traits.Audited,
 				},
-				Run: overrideDel,
+				Run: runOverrideDel,
 			},
 			{
 				Name: "list", Arity: -3, Flags: ReadOnly | Slow,
 				Syntax:  "policy [MATCH pattern]",
 				Summary: "Shows the overrides of a policy",
 				Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
-				Run:     overrideList,
+				Run:     runOverrideList,
 			},
 			{
 				Name: "find", Arity: -3, Flags: ReadOnly | Slow,
 				Syntax:  "pattern [COUNT count]",
 				Summary: "Shows the overrides of all policies for keys such as api:alice that match",
 				Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
-				Run:     overrideFind,
+				Run:     runOverrideFind,
 			},
 			{
 				Name: "scan", Since: "0.4.0", Arity: -3, Flags: ReadOnly | Slow,
@@ -66,58 +66,58 @@ var overrideCommands = []Command{
 				Summary: "Shows the overrides of all policies in steps, as SCAN does keys; use it if there are many",
 				Reply:   "cursor overrides",
 				Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
-				Run:     overrideScan,
+				Run:     runOverrideScan,
 			},
 		},
 	},
 }
 
-// overridden is what a subcommand of OVERRIDE is about.
-type overridden struct {
+// overrideTarget is what a subcommand of OVERRIDE is about.
+type overrideTarget struct {
 	name    []byte
 	policy  *engine.Policy
 	key     []byte       // as it was typed, after the name
 	network netip.Prefix // valid if the key is an address or a network
 }
 
-// overridden reads the policy or rule that a subcommand names, and the key if there is one. It replies errors
+// parseOverrideTarget reads the policy or rule that a subcommand names, and the key if there is one. It replies errors
 // itself.
-func (c *Ctx) overridden() (t overridden, ok bool) {
+func (c *Ctx) parseOverrideTarget() (t overrideTarget, ok bool) {
 	t.name = c.Args[2]
 	if policy.IsInline(t.name) {
 		c.W.Error("ERR a limit that is written out has no overrides: make a policy of it with POLICY SET, or name its rule as RULES LIST does")
 		return t, false
 	}
-	if !c.wholePolicy(t.name) {
+	if !c.requireNoTier(t.name) {
 		return t, false
 	}
 	var key []byte
 	if c.cmd.Name != "list" {
 		key = c.Args[3]
 	}
-	if rule := append([]byte{'@'}, t.name...); c.Tx.Policy(t.name) == nil && c.storedPolicy(rule, key) != nil && c.mayAbbreviate(rule, key) {
+	if rule := append([]byte{'@'}, t.name...); c.Tx.Policy(t.name) == nil && c.findPolicyOrRule(rule, key) != nil && c.mayOmitRulePrefix(rule, key) {
 		t.name = rule
 	}
-	t.policy, ok = c.policy(t.name, key)
+	t.policy, ok = c.resolvePolicy(t.name, key)
 	if !ok || c.cmd.Name == "list" {
 		return t, ok
 	}
 	t.network = policy.SharedNetwork(key)
-	t.key, ok = c.namedKey(t.name, key)
+	t.key, ok = c.buildCounterKey(t.name, key)
 	return t, ok
 }
 
-// mayAbbreviate reports whether the caller may name a rule without its @. The session has checked the name as typed.
-func (c *Ctx) mayAbbreviate(rule, key []byte) bool {
+// mayOmitRulePrefix reports whether the caller may name a rule without its @. The session has checked the name as typed.
+func (c *Ctx) mayOmitRulePrefix(rule, key []byte) bool {
 	if c.Caller == nil || c.Caller.Rights == nil || c.cmd.Name == "list" {
 		return true
 	}
 	stored := engine.NamedKey(nil, rule, key)
-	return (c.cmd.Name == "get" && c.sees(stored)) || c.Caller.Rights.MayWrite(stored)
+	return (c.cmd.Name == "get" && c.mayReadKey(stored)) || c.Caller.Rights.MayWrite(stored)
 }
 
-// stored returns the key under which OVERRIDE SET stores the override. Before format level 4 that was always t.key.
-func (t *overridden) stored() []byte {
+// storageKey returns the key under which OVERRIDE SET stores the override. Before format level 4 that was always t.key.
+func (t *overrideTarget) storageKey() []byte {
 	if !t.network.IsValid() {
 		return t.key
 	}
@@ -125,7 +125,7 @@ func (t *overridden) stored() []byte {
 }
 
 // setOverride stores an override, and before that the record of its rule.
-func (c *Ctx) setOverride(t *overridden, r *policy.OverrideRequest) error {
+func (c *Ctx) setOverride(t *overrideTarget, r *policy.OverrideRequest) error {
 	p := t.policy
 	if policy.IsRule(t.name) {
 		own := p.Policy
@@ -141,14 +141,14 @@ func (c *Ctx) setOverride(t *overridden, r *policy.OverrideRequest) error {
 		return engine.LayersOf(c.Tx, p, t.key).Push(r.Override, r.KeepBlock)
 	}
 	err := engine.NetworkLayersOf(c.Tx, p, t.network).Push(r.Override, r.KeepBlock)
-	if err == nil && !bytes.Equal(t.key, t.stored()) && !c.Tx.Preparing() {
+	if err == nil && !bytes.Equal(t.key, t.storageKey()) && !c.Tx.Preparing() {
 		_, err = engine.LayersOf(c.Tx, p, t.key).End(engine.Ending{KeepBlock: r.KeepBlock || r.Rule.Raises()})
 	}
 	return err
 }
 
-func overrideSet(c *Ctx) {
-	t, ok := c.overridden()
+func runOverrideSet(c *Ctx) {
+	t, ok := c.parseOverrideTarget()
 	if !ok {
 		return
 	}
@@ -156,14 +156,14 @@ func overrideSet(c *Ctx) {
 		c.W.Error(errNoRule(t.name))
 		return
 	}
-	p, words := t.policy, c.Args[4:]
+	p, args := t.policy, c.Args[4:]
 	var expected []byte
-	n := len(words)
-	guarded := n > 2 && EqualFold(words[n-2], "IF") && !endsInNoteOption(words[:n-2])
+	n := len(args)
+	guarded := n > 2 && EqualFold(args[n-2], "IF") && !endsInNoteOption(args[:n-2])
 	if guarded {
-		words, expected = words[:n-2], words[n-1]
+		args, expected = args[:n-2], args[n-1]
 	}
-	request, err := policy.ParseOverrideRequest(&p.Policy, words)
+	request, err := policy.ParseOverrideRequest(&p.Policy, args)
 	if err != nil {
 		c.W.Error(ErrPolicy(err))
 		return
@@ -174,7 +174,7 @@ func overrideSet(c *Ctx) {
 		return
 	}
 	if (o.Day != 0 || o.Zone != nil) && !c.Tx.Preparing() { // else the old override is on another shard
-		old, _ := c.Tx.Override(p, t.stored())
+		old, _ := c.Tx.Override(p, t.storageKey())
 		if err := o.CheckZone(old, &p.Policy); err != nil {
 			c.W.Error(ErrPolicy(err))
 			return
@@ -184,32 +184,32 @@ func overrideSet(c *Ctx) {
 	if request.Length > 0 {
 		o.Until = c.Tx.Now() + request.Length
 	}
-	if guarded && !c.Tx.Preparing() && !c.overrideIs(&t, &request, expected) {
+	if guarded && !c.Tx.Preparing() && !c.checkExpectedOverride(&t, &request, expected) {
 		return
 	}
 	if err := c.setOverride(&t, &request); err != nil {
 		c.W.Error(ErrEngine(err))
 		return
 	}
-	c.names().forget()
+	c.scratch().reset()
 	if o.Rule == policy.OtherLimit {
-		c.warnLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, words[:min(len(words), 2)]) // not the note
+		c.warnOfSuspiciousLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, args[:min(len(args), 2)]) // not the note
 		c.warnOfShorterPeriod(p, o)
 	}
 	c.W.OK()
 }
 
 // endsInNoteOption reports whether the next word is the text of NOTE, which may be NOTE itself.
-func endsInNoteOption(words [][]byte) (isOption bool) {
-	for i := len(words) - 1; i >= 0 && EqualFold(words[i], "NOTE"); i-- {
+func endsInNoteOption(args [][]byte) (isOption bool) {
+	for i := len(args) - 1; i >= 0 && EqualFold(args[i], "NOTE"); i-- {
 		isOption = !isOption
 	}
 	return isOption
 }
 
-// overrideIs reports whether the key's own override has the expected words, which are empty for none. It replies errors
+// checkExpectedOverride reports whether the key's own override has the expected words, which are empty for none. It replies errors
 // itself. The key's stripe then stays locked for storing next, because the policy is first prepared for that.
-func (c *Ctx) overrideIs(t *overridden, next *policy.OverrideRequest, expected []byte) bool {
+func (c *Ctx) checkExpectedOverride(t *overrideTarget, next *policy.OverrideRequest, expected []byte) bool {
 	c.Tx.Prepare(true)
 	err := c.setOverride(t, next)
 	c.Tx.Prepare(false)
@@ -217,18 +217,18 @@ func (c *Ctx) overrideIs(t *overridden, next *policy.OverrideRequest, expected [
 		c.W.Error(ErrEngine(err))
 		return false
 	}
-	c.names().forget()
+	c.scratch().reset()
 	var ok bool
-	t.policy, ok = c.policy(t.name, c.Args[3])
+	t.policy, ok = c.resolvePolicy(t.name, c.Args[3])
 	if !ok {
 		return false
 	}
-	is := ""
-	if old, ok := c.Tx.Override(t.policy, t.stored()); ok {
-		is = strings.Join(old.Words(&t.policy.Policy), " ")
+	current := ""
+	if old, ok := c.Tx.Override(t.policy, t.storageKey()); ok {
+		current = strings.Join(old.Words(&t.policy.Policy), " ")
 	}
-	if !EqualFold(expected, is) {
-		c.W.Error("CONFLICT the key's override is " + policy.Quote([]byte(is)) + " and not " + policy.Quote(expected) + ", so nothing was changed")
+	if !EqualFold(expected, current) {
+		c.W.Error("CONFLICT the key's override is " + policy.Quote([]byte(current)) + " and not " + policy.Quote(expected) + ", so nothing was changed")
 		return false
 	}
 	return true
@@ -246,27 +246,27 @@ func (c *Ctx) warnOfShorterPeriod(p *engine.Policy, o *engine.Override) {
 	}
 }
 
-func overrideDel(c *Ctx) {
-	ending, ok := c.overrideEnding()
+func runOverrideDel(c *Ctx) {
+	ending, ok := c.parseOverrideDelOptions()
 	if !ok {
 		return
 	}
-	t, ok := c.overridden()
+	t, ok := c.parseOverrideTarget()
 	if !ok {
 		return
 	}
 	found, err := engine.LayersOf(c.Tx, t.policy, t.key).End(ending)
 	done := err != nil || (found && ending.OnlyTop)
-	if stored := t.stored(); !done && !bytes.Equal(stored, t.key) {
+	if stored := t.storageKey(); !done && !bytes.Equal(stored, t.key) {
 		typed := found
 		found, err = engine.LayersOf(c.Tx, t.policy, stored).End(ending)
 		found = found || typed
 	}
-	c.found(found, err)
+	c.writeBoolOrError(found, err)
 }
 
-// overrideEnding reads the options of OVERRIDE DEL. It replies errors itself.
-func (c *Ctx) overrideEnding() (e engine.Ending, ok bool) {
+// parseOverrideDelOptions reads the options of OVERRIDE DEL. It replies errors itself.
+func (c *Ctx) parseOverrideDelOptions() (e engine.Ending, ok bool) {
 	options := map[string]*bool{"BLOCK": &e.OnlyBlocks, "TOP": &e.OnlyTop, "KEEPDAY": &e.KeepDay, "KEEPBLOCK": &e.KeepBlock}
 	for _, word := range c.Args[4:] {
 		given := options[strings.ToUpper(string(word[:min(len(word), maxName)]))]

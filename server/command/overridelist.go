@@ -17,24 +17,24 @@ import (
 
 // This file has the commands that show overrides.
 
-func overrideGet(c *Ctx) {
-	t, ok := c.overridden()
+func runOverrideGet(c *Ctx) {
+	t, ok := c.parseOverrideTarget()
 	if !ok {
 		return
 	}
 	p := t.policy
 	all := engine.LayersOf(c.Tx, p, t.key).List()
 	if all == nil {
-		all = engine.LayersOf(c.Tx, p, t.stored()).List()
+		all = engine.LayersOf(c.Tx, p, t.storageKey()).List()
 	}
 	if all == nil {
 		c.W.Null()
 		return
 	}
-	c.W.Value(append(resp.Map{"key", string(c.Args[3])}, c.describeLayers(p, all)...))
+	c.W.Value(append(resp.Map{"key", string(c.Args[3])}, c.describeOverrideLayers(p, all)...))
 }
 
-func overrideList(c *Ctx) {
+func runOverrideList(c *Ctx) {
 	var pattern []byte
 	switch {
 	case len(c.Args) == 3:
@@ -44,45 +44,45 @@ func overrideList(c *Ctx) {
 	default:
 		pattern = c.Args[4]
 	}
-	if t, ok := c.overridden(); ok {
-		c.showOverrides(engine.NamedKey(nil, t.name, nil), pattern, math.MaxInt64)
+	if t, ok := c.parseOverrideTarget(); ok {
+		c.writeMatchingOverrides(engine.NamedKey(nil, t.name, nil), pattern, math.MaxInt64)
 	}
 }
 
-func overrideFind(c *Ctx) {
-	most := int64(math.MaxInt64)
+func runOverrideFind(c *Ctx) {
+	maxCount := int64(math.MaxInt64)
 	switch {
 	case len(c.Args) == 3:
 	case len(c.Args) != 5 || !EqualFold(c.Args[3], "COUNT"):
 		c.W.Error(ErrArity(c.cmd))
 		return
 	default:
-		most = c.number("count", c.Args[4], 1, limit.MaxUnits)
-		if c.refused() {
+		maxCount = c.parseIntArg("count", c.Args[4], 1, limit.MaxUnits)
+		if c.takeArgRejected() {
 			return
 		}
 	}
-	c.showOverrides(nil, c.Args[2], most)
+	c.writeMatchingOverrides(nil, c.Args[2], maxCount)
 }
 
-// showOverrides replies at most so many overrides, of the policy that prefix begins with, or of all. A pattern is
+// writeMatchingOverrides replies at most so many overrides, of the policy that prefix begins with, or of all. A pattern is
 // compared with what follows the prefix.
-func (c *Ctx) showOverrides(prefix, pattern []byte, most int64) {
+func (c *Ctx) writeMatchingOverrides(prefix, pattern []byte, maxCount int64) {
 	if len(pattern) > MaxPattern {
 		c.W.Error(ErrPattern(pattern))
 		return
 	}
 	wanted := func(key []byte) bool {
 		rest, ok := bytes.CutPrefix(key, prefix)
-		return ok && (pattern == nil || Match(pattern, rest)) && c.sees(key)
+		return ok && (pattern == nil || Match(pattern, rest)) && c.mayReadKey(key)
 	}
-	c.writeOverrides(c.Tx.OverridesFunc(wanted), prefix, most)
+	c.writeOverrides(c.Tx.OverridesFunc(wanted), prefix, maxCount)
 }
 
 // maxOverrideScan is the most overrides that one OVERRIDE SCAN reads: in a cluster, decisions wait for it.
 const maxOverrideScan = 2000
 
-func overrideScan(c *Ctx) {
+func runOverrideScan(c *Ctx) {
 	cursor, ok := ParseNumber(c.Args[2], math.MaxUint64)
 	if !ok {
 		c.W.Error(ErrCursor)
@@ -99,8 +99,8 @@ func overrideScan(c *Ctx) {
 				return
 			}
 		case len(opts) > 1 && EqualFold(opts[0], "COUNT"):
-			count = c.number("count", opts[1], 1, limit.MaxUnits)
-			if c.refused() {
+			count = c.parseIntArg("count", opts[1], 1, limit.MaxUnits)
+			if c.takeArgRejected() {
 				return
 			}
 		default:
@@ -110,14 +110,14 @@ func overrideScan(c *Ctx) {
 	}
 	var keys [][]byte
 	cursor = c.Tx.ScanOverrides(cursor, int(min(count, maxOverrideScan)), func(key []byte) { keys = append(keys, bytes.Clone(key)) })
-	keys = slices.DeleteFunc(keys, func(key []byte) bool { return (pattern != nil && !Match(pattern, key)) || !c.sees(key) })
+	keys = slices.DeleteFunc(keys, func(key []byte) bool { return (pattern != nil && !Match(pattern, key)) || !c.mayReadKey(key) })
 	c.W.Array(2)
 	c.W.BulkString(strconv.FormatUint(cursor, 10))
 	c.writeOverrides(keys, nil, math.MaxInt64)
 }
 
 // writeOverrides replies the overrides of at most so many of the keys, which are shown without their prefix.
-func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, most int64) {
+func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, maxCount int64) {
 	n, found := int64(0), resp.Writer{Proto: c.W.Proto, Max: c.W.Max}
 	for _, key := range keys {
 		p := c.policyOfKey(key)
@@ -132,9 +132,9 @@ func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, most int64) {
 		if prefix == nil {
 			one = append(one, "algorithm", p.Algorithm())
 		}
-		found.Value(append(one, c.describeLayers(p, all)...))
+		found.Value(append(one, c.describeOverrideLayers(p, all)...))
 		n++
-		if n == most {
+		if n == maxCount {
 			break
 		}
 	}
@@ -142,9 +142,9 @@ func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, most int64) {
 	c.W.B = append(c.W.B, found.B...)
 }
 
-// describeLayers describes the override that applies, which is the first. override_day and override_tz are there if the
+// describeOverrideLayers describes the override that applies, which is the first. override_day and override_tz are there if the
 // key has a billing day and a time zone for that. layers is there if it has several, and begins with the same one.
-func (c *Ctx) describeLayers(p *engine.Policy, all []engine.Override) resp.Map {
+func (c *Ctx) describeOverrideLayers(p *engine.Policy, all []engine.Override) resp.Map {
 	top := &all[0]
 	fields := c.describeOverride(p, top)
 	if top.Day != 0 {
@@ -172,9 +172,9 @@ func (c *Ctx) describeOverride(p *engine.Policy, o *engine.Override) resp.Map {
 	return resp.Map{"override", strings.Join(o.Words(&p.Policy), " "), "override_ms", left, "note", o.Note}
 }
 
-// inspectOverride describes what applies to the key of INSPECT besides its policy, or returns nil. override_key is
+// describeOverridesAndGrants describes what applies to the key of INSPECT besides its policy, or returns nil. override_key is
 // there if the override is that of an address or a network. day is there if the key counts from another day than the 1st.
-func (c *Ctx) inspectOverride() (fields resp.Map) {
+func (c *Ctx) describeOverridesAndGrants() (fields resp.Map) {
 	key := c.Args[1]
 	p := c.policyOfKey(key)
 	if p == nil {
@@ -186,7 +186,7 @@ func (c *Ctx) inspectOverride() (fields resp.Map) {
 		all = engine.LayersOf(c.Tx, p, under).List()
 	}
 	if all != nil {
-		fields = c.describeLayers(p, all)
+		fields = c.describeOverrideLayers(p, all)
 		if !bytes.Equal(under, key) {
 			fields = append(fields, "override_key", string(under))
 		}
@@ -217,14 +217,14 @@ func (c *Ctx) inspectOverride() (fields resp.Map) {
 	layered := len(all) > 1 || (len(all) == 1 && all[0].Rule.Raises())
 	inUse := kind != limit.None || fields != nil
 	if layered || granted > 0 || (p.HasTiers() && inUse) {
-		fields = append(fields, c.describeLastChecked(p, key)...)
+		fields = append(fields, c.describeEffectiveLimit(p, key)...)
 	}
 	return fields
 }
 
-// describeLastChecked gives the limit that a key has now if it is checked as it was last, beneath a block or an
+// describeEffectiveLimit gives the limit that a key has now if it is checked as it was last, beneath a block or an
 // exemption. tier is empty if that is the policy's own or does not matter, and missing if it is unknown.
-func (c *Ctx) describeLastChecked(p *engine.Policy, key []byte) resp.Map {
+func (c *Ctx) describeEffectiveLimit(p *engine.Policy, key []byte) resp.Map {
 	by, known := c.Tx.LastChecked(p, key)
 	fields := resp.Map{"applies", strconv.FormatInt(limitview.Units(by.Limit), 10) + " " + policy.Pace(by.Kind, by.Limit)}
 	if p.HasTiers() && known {

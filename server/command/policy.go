@@ -30,7 +30,7 @@ var policyCommands = []Command{
 					Access: traits.Write, Scope: traits.WholePolicy, Route: traits.ToCatalog,
 					Categories: traits.Admin, Audit: traits.Audited,
 				},
-				Run: policySet,
+				Run: runPolicySet,
 			},
 			{
 				Name: "get", Arity: 3, Flags: ReadOnly,
@@ -38,14 +38,14 @@ var policyCommands = []Command{
 				Summary: "Shows a policy",
 				// An application reads its policy for the failure mode local.
 				Traits: traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard, Categories: "+@limiter", Sidecar: true},
-				Run:    policyGet,
+				Run:    runPolicyGet,
 			},
 			{
 				Name: "list", Arity: -2, Flags: ReadOnly | Slow,
 				Syntax:  "[SINCE token [POLICIES] [FIRST]]",
 				Summary: "Shows all policies; with SINCE, tells a sidecar of a new revision and its rules",
 				Traits:  traits.Set{Access: traits.Read, Scope: traits.EveryKeyIfSince, Route: traits.BySince},
-				Run:     policyList,
+				Run:     runPolicyList,
 			},
 			{
 				Name: "del", Arity: -3, Flags: Write,
@@ -55,20 +55,20 @@ var policyCommands = []Command{
 					Access: traits.Write, Scope: traits.WholePolicy, Route: traits.ToCatalog,
 					Categories: traits.Admin, Audit: traits.Audited,
 				},
-				Run: policyDel,
+				Run: runPolicyDel,
 			},
 			{
 				Name: "grants", Since: "0.5.0", Arity: 3, Flags: ReadOnly | Slow,
 				Syntax:  "name",
 				Summary: "Counts the grants that deleting a policy would delete",
 				Traits:  traits.Set{Access: traits.Read, Scope: traits.WholePolicy, Route: traits.ToEveryShard},
-				Run:     policyGrants,
+				Run:     runPolicyGrants,
 			},
 		},
 	},
 }
 
-func policySet(c *Ctx) {
+func runPolicySet(c *Ctx) {
 	old := c.Tx.Policy(c.Args[2])
 	var replaced *policy.Policy
 	if old != nil && !old.File {
@@ -79,7 +79,7 @@ func policySet(c *Ctx) {
 		c.W.Error(ErrPolicy(err))
 		return
 	}
-	if !c.ownPolicy(c.Args[2]) {
+	if !c.requireNotFilePolicy(c.Args[2]) {
 		return
 	}
 	if err := revision.CheckEdits(c.Tx.PolicySet(), p); err != nil {
@@ -94,7 +94,7 @@ func policySet(c *Ctx) {
 		c.W.Error(ErrEngine(err))
 		return
 	}
-	c.names().forget()
+	c.scratch().reset()
 	if log := c.Log; log != nil && old != nil && old.Kind != p.Kind {
 		c.Tx.After(func() {
 			log.Warn("a policy has another algorithm: usage, blocks and exemptions stay, but check the overrides that have a limit", "policy", old.Name)
@@ -115,7 +115,7 @@ func policySet(c *Ctx) {
 		c.warnOfDroppedTiers(&old.Policy, &p)
 		c.warnOfLostGrants(old, &p)
 	}
-	c.warnLimit(&p, c.Args[3:])
+	c.warnOfSuspiciousLimit(&p, c.Args[3:])
 	c.W.OK()
 }
 
@@ -131,8 +131,8 @@ func (c *Ctx) warnOfDroppedTiers(old, next *policy.Policy) {
 	})
 }
 
-// policyHint continues the arity error of a POLICY SET that has only a rate, like 100/month.
-func policyHint(c *Command, args [][]byte) string {
+// policySetArityHint continues the arity error of a POLICY SET that has only a rate, like 100/month.
+func policySetArityHint(c *Command, args [][]byte) string {
 	if c.full == "policy|set" && len(args) == 4 && bytes.Contains(args[3], []byte("/")) {
 		if _, err := policy.Parse(args[2], args[3:]); err != nil {
 			return "; " + err.Error()
@@ -141,8 +141,8 @@ func policyHint(c *Command, args [][]byte) string {
 	return ""
 }
 
-// ownPolicy refuses to change a policy that comes from the policies file.
-func (c *Ctx) ownPolicy(name []byte) bool {
+// requireNotFilePolicy refuses to change a policy that comes from the policies file.
+func (c *Ctx) requireNotFilePolicy(name []byte) bool {
 	if p := c.Tx.Policy(name); p != nil && p.File {
 		c.W.Error("ERR policy " + policy.Quote(name) + " comes from the policies file: change it there, and reload the servers or use stint apply")
 		return false
@@ -150,7 +150,7 @@ func (c *Ctx) ownPolicy(name []byte) bool {
 	return true
 }
 
-func policyGet(c *Ctx) {
+func runPolicyGet(c *Ctx) {
 	if err := policy.CheckName(c.Args[2]); err != nil {
 		c.W.Error(ErrPolicy(err))
 		return
@@ -163,12 +163,12 @@ func policyGet(c *Ctx) {
 	c.W.Value(describePolicy(p))
 }
 
-func policyList(c *Ctx) {
+func runPolicyList(c *Ctx) {
 	switch {
 	case len(c.Args) == 2:
 		listPolicies(c)
 	case AsksSince(c.cmd, c.Args):
-		policiesSince(c)
+		runPolicyListSince(c)
 	default:
 		c.WrongArity()
 	}

@@ -17,8 +17,8 @@ func AsksSince(c *Command, args [][]byte) bool {
 	return c.Traits.Route == traits.BySince && len(args) > 3 && EqualFold(args[2], "SINCE")
 }
 
-// sinceOptions reads the words after the token.
-func sinceOptions(args [][]byte) (policies, first bool, unknown []byte) {
+// parseSinceOptions reads the words after the token.
+func parseSinceOptions(args [][]byte) (policies, first bool, unknown []byte) {
 	for _, word := range args[4:] {
 		switch {
 		case EqualFold(word, "POLICIES"):
@@ -32,11 +32,11 @@ func sinceOptions(args [][]byte) (policies, first bool, unknown []byte) {
 	return policies, first, nil
 }
 
-// policiesSince replies a map that has at least the token of the revision in force. If that is the caller's, POLICIES
+// runPolicyListSince replies a map that has at least the token of the revision in force. If that is the caller's, POLICIES
 // adds the policies. Otherwise the map has the whole revision, unless this shard may only lag behind the caller's:
 // with FIRST the first shard answers, which never does.
-func policiesSince(c *Ctx) {
-	policies, first, unknown := sinceOptions(c.Args)
+func runPolicyListSince(c *Ctx) {
+	policies, first, unknown := parseSinceOptions(c.Args)
 	if unknown != nil {
 		c.W.Error(ErrOption(unknown, "POLICIES or FIRST"))
 		return

@@ -12,7 +12,7 @@ import (
 // This file deletes policies. Somebody has paid for their grants, so those are never deleted unasked. A command sees one
 // shard, and the router counts on the others.
 
-func policyDel(c *Ctx) {
+func runPolicyDel(c *Ctx) {
 	name, force := c.Args[2], len(c.Args) == 4 && EqualFold(c.Args[3], "FORCE")
 	if len(c.Args) > 3 && !force {
 		c.WrongArity()
@@ -23,7 +23,7 @@ func policyDel(c *Ctx) {
 		c.W.Error(ErrPolicy(err))
 		return
 	}
-	if !c.ownPolicy(name) {
+	if !c.requireNotFilePolicy(name) {
 		return
 	}
 	if !force {
@@ -33,11 +33,11 @@ func policyDel(c *Ctx) {
 		}
 	}
 	if force && c.Tx.RetiredPolicy(name) != nil {
-		c.found(true, c.Tx.EditPolicies(func(s *policy.Set) error { return s.Change(policy.DropPolicy, name) }))
+		c.writeBoolOrError(true, c.Tx.EditPolicies(func(s *policy.Set) error { return s.Change(policy.DropPolicy, name) }))
 	} else {
-		c.found(c.Tx.DeletePolicy(name), nil)
+		c.writeBoolOrError(c.Tx.DeletePolicy(name), nil)
 	}
-	c.names().forget()
+	c.scratch().reset()
 	if log := c.Log; log != nil && p != nil && p.History > 0 {
 		c.Tx.After(func() {
 			log.Warn("a policy with a usage history is deleted, so that cannot be exported: if that is a mistake, set it again now", "policy", p.Name, "was", strings.Join(p.Words(), " "))
@@ -45,7 +45,7 @@ func policyDel(c *Ctx) {
 	}
 }
 
-func policyGrants(c *Ctx) {
+func runPolicyGrants(c *Ctx) {
 	name := c.Args[2]
 	if err := policy.CheckName(name); err != nil {
 		c.W.Error(ErrPolicy(err))

@@ -31,34 +31,34 @@ var rulesCommands = []Command{{
 			Name: "list", Arity: 2, Flags: ReadOnly | Slow,
 			Summary: "Lists the names of inline limits, such as @login, which LIMIT and OVERRIDE take like a policy",
 			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
-			Run:     func(c *Ctx) { c.replyOfRules(Rules.Names) },
+			Run:     func(c *Ctx) { c.writeRulesList(Rules.Names) },
 		},
 		{
 			Name: "get", Arity: 4, Flags: ReadOnly,
 			Syntax:  "name key",
 			Summary: "Shows the inline limit of a key, as POLICY GET shows a policy",
 			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
-			Run:     rulesGet,
+			Run:     runRulesGet,
 		},
 		{
 			Name: "keys", Arity: 4, Flags: ReadOnly | Slow,
 			Syntax:  "policy caller",
 			Summary: "Lists the keys under which the rules count an address, or the value of a header, cookie or parameter",
 			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
-			Run:     func(c *Ctx) { c.replyOfRules(func(r Rules) []string { return r.Keys(c.Args[2], c.Args[3]) }) },
+			Run:     func(c *Ctx) { c.writeRulesList(func(r Rules) []string { return r.Keys(c.Args[2], c.Args[3]) }) },
 		},
 		{
 			Name: "forms", Arity: 3, Flags: ReadOnly | Slow,
 			Syntax:  "policy",
 			Summary: "Lists what the rules count by under a policy or an inline limit, such as ip=*",
 			Traits:  traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard},
-			Run:     func(c *Ctx) { c.replyOfRules(func(r Rules) []string { return r.Forms(c.Args[2]) }) },
+			Run:     func(c *Ctx) { c.writeRulesList(func(r Rules) []string { return r.Forms(c.Args[2]) }) },
 		},
 	},
 }}
 
-// replyOfRules replies a list, which is empty without rules.
-func (c *Ctx) replyOfRules(list func(Rules) []string) {
+// writeRulesList replies a list, which is empty without rules.
+func (c *Ctx) writeRulesList(list func(Rules) []string) {
 	var all []string
 	if c.rules != nil {
 		all = list(c.rules)
@@ -69,8 +69,8 @@ func (c *Ctx) replyOfRules(list func(Rules) []string) {
 	}
 }
 
-func rulesGet(c *Ctx) {
-	p := c.storedPolicy(c.Args[2], c.Args[3])
+func runRulesGet(c *Ctx) {
+	p := c.findPolicyOrRule(c.Args[2], c.Args[3])
 	if p == nil || !policy.IsRule(c.Args[2]) {
 		c.W.Null()
 		return
@@ -88,10 +88,10 @@ func (c *Ctx) ruleLimit(name, key []byte) (p policy.Policy, ok bool) {
 	return c.rules.Limit(name, key)
 }
 
-// storedPolicy returns the policy or the rule's limit under whose name a key is stored, or nil. A rule that
+// findPolicyOrRule returns the policy or the rule's limit under whose name a key is stored, or nil. A rule that
 // this node lacks has the limit of its record, so that its overrides can be seen and deleted.
-func (c *Ctx) storedPolicy(name, key []byte) *engine.Policy {
-	record := c.by.Policy(name)
+func (c *Ctx) findPolicyOrRule(name, key []byte) *engine.Policy {
+	record := c.decider.Policy(name)
 	if !policy.IsRule(name) {
 		return record
 	}
@@ -106,13 +106,13 @@ func (c *Ctx) storedPolicy(name, key []byte) *engine.Policy {
 	return &p
 }
 
-// policyOfKey is storedPolicy for a whole key, such as api:alice.
+// policyOfKey is findPolicyOrRule for a whole key, such as api:alice.
 func (c *Ctx) policyOfKey(stored []byte) *engine.Policy {
 	name, key, ok := bytes.Cut(stored, []byte(":"))
 	if !ok {
 		return nil
 	}
-	return c.storedPolicy(name, key)
+	return c.findPolicyOrRule(name, key)
 }
 
 // errNoRule is the error for the name of a rule that this node does not have.

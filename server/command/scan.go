@@ -19,7 +19,7 @@ var scanCommands = []Command{
 		Summary: "Lists the keys of the selected database in steps",
 		Reply:   "cursor keys",
 		Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
-		Run:     scan,
+		Run:     runScan,
 	},
 	{
 		Name: "keys", Group: "keys", Since: "0.2.0", Arity: 2,
@@ -27,14 +27,14 @@ var scanCommands = []Command{
 		Syntax:  "pattern",
 		Summary: "Lists all keys that match in one reply; use SCAN if there are many",
 		Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard, Categories: "+@dangerous"},
-		Run:     allKeys,
+		Run:     runKeys,
 	},
 	{
 		Name: "randomkey", Group: "keys", Since: "0.2.0", Arity: 1,
 		Flags:   ReadOnly | Slow,
 		Summary: "Replies one of the keys",
 		Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
-		Run:     randomKey,
+		Run:     runRandomKey,
 	},
 }
 
@@ -53,7 +53,7 @@ const (
 	scanKeyWork   = 32 // to read and copy a key
 )
 
-func scan(c *Ctx) {
+func runScan(c *Ctx) {
 	cursor, ok := ParseNumber(c.Args[1], math.MaxUint64)
 	if !ok {
 		c.W.Error(ErrCursor)
@@ -76,8 +76,8 @@ func scan(c *Ctx) {
 		case EqualFold(opts[0], "TYPE"):
 			kind = arg
 		case EqualFold(opts[0], "COUNT"):
-			count = c.number("count", arg, 1, limit.MaxUnits)
-			if c.refused() {
+			count = c.parseIntArg("count", arg, 1, limit.MaxUnits)
+			if c.takeArgRejected() {
 				return
 			}
 		default:
@@ -87,15 +87,15 @@ func scan(c *Ctx) {
 	}
 	// The reply begins with the number of keys, which is known only at the end. So they are collected
 	// separately.
-	found := scanFound{pattern: pattern, kind: kind, w: resp.Writer{Proto: c.W.Proto}}
+	found := keyScanner{pattern: pattern, kind: kind, w: resp.Writer{Proto: c.W.Proto}}
 	step := int64(scanStep)
 	if pattern != nil {
 		step = int64(min(scanStep, max(1, scanStepWork/(MaxPattern*(len(pattern)+1)))))
 	}
 	for left := count; left > 0 && len(found.w.B) < maxScanBytes && found.work < maxScanWork; left -= step {
 		step = min(left, step)
-		cursor = found.step(c.Tx, cursor, int(step))
-		found.match(c)
+		cursor = found.collectKeys(c.Tx, cursor, int(step))
+		found.writeMatches(c)
 		if cursor == 0 {
 			break
 		}
@@ -106,14 +106,14 @@ func scan(c *Ctx) {
 	c.W.B = append(c.W.B, found.w.B...)
 }
 
-func allKeys(c *Ctx) {
+func runKeys(c *Ctx) {
 	if len(c.Args[1]) > MaxPattern {
 		c.W.Error(ErrPattern(c.Args[1]))
 		return
 	}
-	found := scanFound{pattern: c.Args[1], w: resp.Writer{Proto: c.W.Proto, Max: c.W.Max}}
-	for cursor := found.step(c.Tx, 0, scanStep); ; cursor = found.step(c.Tx, cursor, scanStep) {
-		found.match(c)
+	found := keyScanner{pattern: c.Args[1], w: resp.Writer{Proto: c.W.Proto, Max: c.W.Max}}
+	for cursor := found.collectKeys(c.Tx, 0, scanStep); ; cursor = found.collectKeys(c.Tx, cursor, scanStep) {
+		found.writeMatches(c)
 		if cursor == 0 {
 			break
 		}
@@ -122,10 +122,10 @@ func allKeys(c *Ctx) {
 	c.W.B = append(c.W.B, found.w.B...)
 }
 
-func randomKey(c *Ctx) {
+func runRandomKey(c *Ctx) {
 	key := c.Tx.RandomKey(rand.IntN)
-	if key != nil && !c.sees(key) {
-		key = randomSeen(c)
+	if key != nil && !c.mayReadKey(key) {
+		key = randomReadableKey(c)
 	}
 	if key != nil {
 		c.W.Bulk(key)
@@ -134,12 +134,12 @@ func randomKey(c *Ctx) {
 	}
 }
 
-// randomSeen returns one of the keys that the caller may see, or nil. It reads all keys.
-func randomSeen(c *Ctx) (chosen []byte) {
+// randomReadableKey returns one of the keys that the caller may see, or nil. It reads all keys.
+func randomReadableKey(c *Ctx) (chosen []byte) {
 	n := 0
 	for cursor, more := uint64(0), true; more; more = cursor != 0 {
 		cursor = c.Tx.Scan(cursor, scanStep, func(key []byte, _ string) {
-			if c.sees(key) {
+			if c.mayReadKey(key) {
 				n++
 				if rand.IntN(n) == 0 {
 					chosen = append(chosen[:0], key...)
@@ -150,9 +150,9 @@ func randomSeen(c *Ctx) (chosen []byte) {
 	return chosen
 }
 
-// scanFound collects the keys of one step after another. During a step the lock of a stripe is held and others
+// keyScanner collects the keys of one step after another. During a step the lock of a stripe is held and others
 // wait. So keys are only copied then, and compared after it.
-type scanFound struct {
+type keyScanner struct {
 	pattern []byte // nil: every key matches
 	kind    []byte // nil: of every kind
 
@@ -164,8 +164,8 @@ type scanFound struct {
 	work int         // bytes compared so far, and other work of the same cost
 }
 
-// step continues the walk by about count keys and returns the next cursor.
-func (f *scanFound) step(tx *engine.Tx, cursor uint64, count int) (next uint64) {
+// collectKeys continues the walk by about count keys and returns the next cursor.
+func (f *keyScanner) collectKeys(tx *engine.Tx, cursor uint64, count int) (next uint64) {
 	seen := 0
 	next = tx.Scan(cursor, count, func(key []byte, kind string) {
 		seen++
@@ -181,8 +181,8 @@ func (f *scanFound) step(tx *engine.Tx, cursor uint64, count int) (next uint64) 
 	return next
 }
 
-// match compares the keys of the finished step, and leaves out those that the caller may not see.
-func (f *scanFound) match(c *Ctx) {
+// writeMatches compares the keys of the finished step, and leaves out those that the caller may not see.
+func (f *keyScanner) writeMatches(c *Ctx) {
 	start := 0
 	for _, end := range f.ends {
 		key := f.keys[start:end]
@@ -194,7 +194,7 @@ func (f *scanFound) match(c *Ctx) {
 				continue
 			}
 		}
-		if c.sees(key) {
+		if c.mayReadKey(key) {
 			f.w.Bulk(key)
 			f.n++
 		}

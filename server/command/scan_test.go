@@ -129,12 +129,12 @@ func TestScanComparesWithoutTheLock(t *testing.T) {
 	for i := range n {
 		s.take(fmt.Sprint(i) + strings.Repeat("a", 4000))
 	}
-	found := scanFound{pattern: []byte(worst)}
-	found.step(s.ks.Begin(1), 0, n)
+	found := keyScanner{pattern: []byte(worst)}
+	found.collectKeys(s.ks.Begin(1), 0, n)
 	if found.work != n*scanKeyWork || found.n != 0 || len(found.ends) != n {
 		t.Errorf("a step looks at %d bytes, takes %d keys and finds %d; want %d, %d and none", found.work, len(found.ends), found.n, n*scanKeyWork, n)
 	}
-	found.match(new(Ctx))
+	found.writeMatches(new(Ctx))
 	if found.work < n*2000*2000 || found.n != 0 || len(found.ends) != 0 {
 		t.Errorf("%d bytes are compared afterwards, %d keys found, %d left", found.work, found.n, len(found.ends))
 	}
@@ -144,8 +144,8 @@ func TestScanComparesWithoutTheLock(t *testing.T) {
 
 func TestScanPastEmptyPlacesIsWork(t *testing.T) {
 	s := newScanner(t)
-	var found scanFound
-	found.step(s.ks.Begin(1), 0, 1)
+	var found keyScanner
+	found.collectKeys(s.ks.Begin(1), 0, 1)
 	if found.work != scanEmptyWork {
 		t.Errorf("a step past nothing counts as %d, want %d", found.work, scanEmptyWork)
 	}

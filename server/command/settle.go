@@ -11,15 +11,15 @@ import (
 
 // A request with an ID leaves a receipt: a repeat is charged nothing, and SETTLE sets the final cost.
 var receiptCommands = []Command{{
-	Name: "settle", Group: "limits", Since: "0.4.0", Arity: -(1 + settleWords),
-	Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: -settleWords, Step: settleWords,
+	Name: "settle", Group: "limits", Since: "0.4.0", Arity: -(1 + settleEntryArgs),
+	Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: -settleEntryArgs, Step: settleEntryArgs,
 	Syntax:  "key id cost [key id cost ...]",
 	Summary: "Replaces the estimated cost of a request that has an ID with its final cost",
 	Traits:  traits.Set{Access: traits.ReadWrite, Route: traits.BySettle},
 	Run:     runSettle,
 }}
 
-const settleWords = 3 // of each request
+const settleEntryArgs = 3 // of each request
 
 // settlement is the entries of a SETTLE. Those with the same key and ID are summed, as in LIMITALL.
 type settlement struct {
@@ -28,12 +28,12 @@ type settlement struct {
 	costs [MaxLimits]int64 // of those first entries
 }
 
-// read replies errors itself.
-func (s *settlement) read(c *Ctx) bool {
+// parseArgs replies errors itself.
+func (s *settlement) parseArgs(c *Ctx) bool {
 	args := c.Args[1:]
-	s.n = len(args) / settleWords
+	s.n = len(args) / settleEntryArgs
 	switch {
-	case len(args)%settleWords != 0:
+	case len(args)%settleEntryArgs != 0:
 		c.W.Error(ErrArity(c.cmd))
 		return false
 	case s.n > MaxLimits:
@@ -41,17 +41,17 @@ func (s *settlement) read(c *Ctx) bool {
 		return false
 	}
 	for i := range s.n {
-		key, id, word := args[i*settleWords], args[i*settleWords+1], args[i*settleWords+2]
-		if !c.Key(key) || !c.validID(id, false) {
+		key, id, word := args[i*settleEntryArgs], args[i*settleEntryArgs+1], args[i*settleEntryArgs+2]
+		if !c.Key(key) || !c.validateID(id, false) {
 			return false
 		}
 		at := 0
-		for !bytes.Equal(args[at*settleWords], key) || !bytes.Equal(args[at*settleWords+1], id) {
+		for !bytes.Equal(args[at*settleEntryArgs], key) || !bytes.Equal(args[at*settleEntryArgs+1], id) {
 			at++
 		}
 		s.first[i] = uint8(at)
-		s.costs[at] += c.units("cost", word, 0, limit.MaxUnits-s.costs[at])
-		if c.refused() {
+		s.costs[at] += c.parseUnitsArg("cost", word, 0, limit.MaxUnits-s.costs[at])
+		if c.takeArgRejected() {
 			return false
 		}
 	}
@@ -61,27 +61,27 @@ func (s *settlement) read(c *Ctx) bool {
 // runSettle settles all that it can, even if one is an error. Each is settled once, so the command can be sent again.
 func runSettle(c *Ctx) {
 	var s settlement
-	if !s.read(c) {
+	if !s.parseArgs(c) {
 		return
 	}
 	var known [MaxLimits]uint8
-	wrong := ""
+	errLine := ""
 	for i := range s.n {
 		if int(s.first[i]) != i {
 			continue
 		}
-		key, id := c.Args[1+i*settleWords], c.Args[2+i*settleWords]
+		key, id := c.Args[1+i*settleEntryArgs], c.Args[2+i*settleEntryArgs]
 		if ok, err := c.Tx.Settle(key, id, s.costs[i]); ok {
 			known[i] = 1
 		} else if err == nil {
 			c.reportTierInKey(key)
 			engine.UnrecordedOf(c.Tx).TallyLate(key, id, s.costs[i])
-		} else if wrong == "" {
-			wrong = ErrEngine(err) + " (key " + policy.Quote(key) + ", id " + policy.Quote(id) + ")"
+		} else if errLine == "" {
+			errLine = ErrEngine(err) + " (key " + policy.Quote(key) + ", id " + policy.Quote(id) + ")"
 		}
 	}
-	if wrong != "" {
-		c.W.Error(wrong)
+	if errLine != "" {
+		c.W.Error(errLine)
 		return
 	}
 	if s.n > 1 {

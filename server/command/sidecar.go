@@ -41,12 +41,12 @@ type Spending struct {
 // take is called at most once for a request, with all of its limits. It decides on all of them and sets their
 // Decision, or takes nothing and returns false. So a request that is not answered can be sent to a server whole.
 func (t *Table) Spender(state *engine.Keyspace, take func([]Spending) bool) func(r *store.Request, out []byte) (reply []byte, answered bool) {
-	return (&spender{table: t, state: state, take: take}).answer
+	return (&loanSpender{table: t, state: state, take: take}).replyFromLoans
 }
 
-// spender is the Decider of Spender. The commands run as usual, so they check their words and write their replies
+// loanSpender is the Decider of Spender. The commands run as usual, so they check their words and write their replies
 // themselves. If nothing was taken, the reply is dropped.
-type spender struct {
+type loanSpender struct {
 	Decider // nil: these commands call no other method
 	table   *Table
 	state   *engine.Keyspace
@@ -59,17 +59,17 @@ type spender struct {
 	taken bool
 }
 
-func (s *spender) answer(r *store.Request, out []byte) ([]byte, bool) {
+func (s *loanSpender) replyFromLoans(r *store.Request, out []byte) ([]byte, bool) {
 	cmd := s.table.All[r.Cmd]
 	if r.DB != 0 || cmd.check == check.NoCommand || cmd.check == check.CmdCheck {
 		return out, false
 	}
 	c := &s.ctx
-	c.by, c.cmd, c.Args, c.W, s.taken = s, cmd, r.Args, resp.Writer{B: out, Proto: r.Proto}, false
+	c.decider, c.cmd, c.Args, c.W, s.taken = s, cmd, r.Args, resp.Writer{B: out, Proto: r.Proto}, false
 	cmd.Run(c)
-	reply, named := c.W.B, c.names()
-	named.forget()
-	*c = (Ctx{named: named})
+	reply, scratch := c.W.B, c.scratch()
+	scratch.reset()
+	*c = (Ctx{scratchSpace: scratch})
 	if !s.taken {
 		return reply[:len(out)], false
 	}
@@ -80,7 +80,7 @@ func (s *spender) answer(r *store.Request, out []byte) ([]byte, bool) {
 // the server does, and so finds the limits that share one. It has no algorithm, so LIMIT @rule is never answered.
 var anyRule = engine.NewPolicy(policy.Policy{Scale: 100})
 
-func (s *spender) Policy(name []byte) *engine.Policy {
+func (s *loanSpender) Policy(name []byte) *engine.Policy {
 	if policy.IsRule(name) {
 		return &anyRule
 	}
@@ -89,7 +89,7 @@ func (s *spender) Policy(name []byte) *engine.Policy {
 	return s.tx.Policy(name)
 }
 
-func (s *spender) Limit(p *engine.Policy, _ []byte, cost int64, m limit.Mode, id []byte) (engine.Decision, error) {
+func (s *loanSpender) Limit(p *engine.Policy, _ []byte, cost int64, m limit.Mode, id []byte) (engine.Decision, error) {
 	one := [1]engine.Request{{Policy: p, Cost: cost, ID: id}}
 	if m == limit.Consume {
 		s.spend(one[:])
@@ -97,7 +97,7 @@ func (s *spender) Limit(p *engine.Policy, _ []byte, cost int64, m limit.Mode, id
 	return one[0].Decision, nil
 }
 
-func (s *spender) LimitAll(all []engine.Request) (refused int, err error) {
+func (s *loanSpender) LimitAll(all []engine.Request) (refused int, err error) {
 	s.spend(all)
 	for i := range all {
 		if s.taken && all[i].Reason.Refuses() {
@@ -108,8 +108,8 @@ func (s *spender) LimitAll(all []engine.Request) (refused int, err error) {
 }
 
 // spend decides requests if they are all that the command has, one for each of its limits.
-func (s *spender) spend(requests []engine.Request) {
-	all := s.limits(requests[0].Policy)
+func (s *loanSpender) spend(requests []engine.Request) {
+	all := s.buildSpendings(requests[0].Policy)
 	defer clear(all)
 	s.all = all
 	if len(all) != len(requests) {
@@ -128,10 +128,10 @@ func (s *spender) spend(requests []engine.Request) {
 	}
 }
 
-// limits returns the limits of the current command, whose words are valid, or none if a cost is owed or there are
+// buildSpendings returns the limits of the current command, whose words are valid, or none if a cost is owed or there are
 // two addresses. first is the policy of the first one.
-func (s *spender) limits(first *engine.Policy) []Spending {
-	parsed, all := &s.ctx.named.check, s.all[:0]
+func (s *loanSpender) buildSpendings(first *engine.Policy) []Spending {
+	parsed, all := &s.ctx.scratchSpace.check, s.all[:0]
 	for i := range parsed.Limits {
 		l := &parsed.Limits[i]
 		if l.Handling.Forces() || (len(l.Address) > 0 && parsed.UnlessBlocked != nil) {

@@ -36,14 +36,14 @@ func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) (
 		return dst, InCatalog
 	case traits.BySince:
 		if AsksSince(c, args) {
-			if _, first, _ := sinceOptions(args); first {
+			if _, first, _ := parseSinceOptions(args); first {
 				return dst, InCatalog
 			}
 		}
 	case traits.ToEveryShard:
 		return dst, EveryShard
 	case traits.ByQueue:
-		return t.queueSlots(args[1:], state, dst)
+		return t.transactionSlots(args[1:], state, dst)
 	case traits.ByPolicyKey:
 		dst = append(dst, slot.OfNamed(args[1], args[2]))
 	case traits.ByPolicyName:
@@ -62,15 +62,15 @@ func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) (
 		if network := policy.SharedNetwork(args[3]).IsValid(); network && c.Flags&Write != 0 {
 			return dst, InCatalog
 		} else if !network {
-			dst = append(dst, slot.OfNamed(overriddenName(args[2], state), args[3]))
+			dst = append(dst, slot.OfNamed(overrideTargetName(args[2], state), args[3]))
 		}
 	case traits.BySettle:
-		if len(args) > 1+settleWords && !new(settlement).read(&Ctx{cmd: c, Args: args}) {
+		if len(args) > 1+settleEntryArgs && !new(settlement).parseArgs(&Ctx{cmd: c, Args: args}) {
 			break // it must not be split, or some shards would settle their parts
 		}
 		fallthrough
 	default:
-		keys, step := c.keysOf(args)
+		keys, step := c.keyArgs(args)
 		for i := 0; i < len(keys); i += step {
 			dst = append(dst, slot.Of(keys[i]))
 		}
@@ -84,16 +84,16 @@ func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) (
 // Policies reports whether there is a policy of that name.
 type Policies func(name []byte) bool
 
-// overriddenName is the name under which OVERRIDE stores: a word that is no policy's can only be a rule's without its @.
-func overriddenName(word []byte, exists Policies) []byte {
+// overrideTargetName is the name under which OVERRIDE stores: a word that is no policy's can only be a rule's without its @.
+func overrideTargetName(word []byte, exists Policies) []byte {
 	if policy.IsRule(word) || exists(word) {
 		return word
 	}
 	return append([]byte{'@'}, word...)
 }
 
-// keysOf returns words of which every step-th is a key.
-func (c *Command) keysOf(args [][]byte) (keys [][]byte, step int) {
+// keyArgs returns words of which every step-th is a key.
+func (c *Command) keyArgs(args [][]byte) (keys [][]byte, step int) {
 	switch {
 	case c.Keys != nil:
 		return c.Keys(args), 1
@@ -105,8 +105,8 @@ func (c *Command) keysOf(args [][]byte) (keys [][]byte, step int) {
 	return nil, 1
 }
 
-// queueSlots is Slots for the words of a Transaction.
-func (t *Table) queueSlots(rest [][]byte, state Policies, dst []uint16) ([]uint16, Place) {
+// transactionSlots is Slots for the words of a Transaction.
+func (t *Table) transactionSlots(rest [][]byte, state Policies, dst []uint16) ([]uint16, Place) {
 	place := AnyShard
 	for len(rest) > 0 {
 		switch head := rest[0]; head[0] {
@@ -117,7 +117,7 @@ func (t *Table) queueSlots(rest [][]byte, state Policies, dst []uint16) ([]uint1
 		default:
 			n, _ := binary.Uvarint(head[3:])
 			args := rest[1 : 1+n]
-			if c, _ := t.queued(head, args); c != nil && c.Store() {
+			if c, _ := t.findQueuedCommand(head, args); c != nil && c.Store() {
 				var p Place
 				dst, p = t.Slots(c, args, state, dst)
 				place = max(place, p)
@@ -145,6 +145,6 @@ func appendLimitSlots(dst []uint16, cmd check.Command, args [][]byte) []uint16 {
 
 // RejectedLimit returns the first limit of LIMITALL that is an error under the policies of state, or −1.
 func RejectedLimit(c *Command, args [][]byte, state *engine.Tx) int {
-	ctx := &Ctx{cmd: c, Args: args, by: state}
+	ctx := &Ctx{cmd: c, Args: args, decider: state}
 	return ctx.buildRequests(ctx.parseCheck(), new([MaxLimits]uint8))
 }

@@ -35,7 +35,7 @@ func NewTable(families ...[]Command) *Table {
 		if row.Sub == nil {
 			continue
 		}
-		row.Sub = append(slices.Clone(row.Sub), helpOf(&row))
+		row.Sub = append(slices.Clone(row.Sub), newHelpSubcommand(&row))
 		for i := range row.Sub {
 			t.add(&row.Sub[i], &row)
 		}
@@ -44,13 +44,13 @@ func NewTable(families ...[]Command) *Table {
 }
 
 // add gives the command its number and its full name.
-func (t *Table) add(c, outer *Command) {
-	c.index, c.outer, c.full = int32(len(t.All)), outer, c.Name
-	if outer != nil {
-		c.full = outer.Name + "|" + c.Name
-		c.Group, c.Since = outer.Group, cmp.Or(c.Since, outer.Since)
-		c.Traits.FamilyCategories = outer.Traits.FamilyCategories
-		c.Traits.Sidecar = c.Traits.Sidecar || outer.Traits.Sidecar
+func (t *Table) add(c, parent *Command) {
+	c.index, c.parent, c.full = int32(len(t.All)), parent, c.Name
+	if parent != nil {
+		c.full = parent.Name + "|" + c.Name
+		c.Group, c.Since = parent.Group, cmp.Or(c.Since, parent.Since)
+		c.Traits.FamilyCategories = parent.Traits.FamilyCategories
+		c.Traits.Sidecar = c.Traits.Sidecar || parent.Traits.Sidecar
 	}
 	if t.byName[c.full] != nil || len(c.full) > maxName {
 		panic("command: the name is taken or too long: " + c.full)
@@ -62,8 +62,8 @@ func (t *Table) add(c, outer *Command) {
 
 // Named returns the command with these words as its full name, in any case and with | between them, or nil.
 func (t *Table) Named(words ...[]byte) *Command {
-	var room [maxName]byte
-	name := room[:0]
+	var buf [maxName]byte
+	name := buf[:0]
 	for i, word := range words {
 		if len(name)+min(i, 1)+len(word) > maxName {
 			return nil
@@ -85,7 +85,7 @@ func (t *Table) Called(args [][]byte) *Command {
 	}
 	c := t.Named(args[0])
 	switch {
-	case c != nil && c.outer != nil:
+	case c != nil && c.parent != nil:
 		return nil // client|id is not how to call it
 	case c != nil && c.Sub != nil && len(args) > 1:
 		if sub := t.Named(args[0], args[1]); sub != nil || c.Conn == nil || c.Takes(1) {
@@ -95,16 +95,16 @@ func (t *Table) Called(args [][]byte) *Command {
 	return c
 }
 
-// helpOf makes the subcommand HELP of a container: one line for each subcommand.
-func helpOf(outer *Command) Command {
-	subs := outer.Sub
+// newHelpSubcommand makes the subcommand HELP of a container: one line for each subcommand.
+func newHelpSubcommand(parent *Command) Command {
+	subs := parent.Sub
 	return Command{
 		Name: "help", Summary: "Lists the subcommands",
 		Arity: 2, Flags: Fast,
-		Traits: traits.Set{Categories: outer.Traits.HelpCategories},
+		Traits: traits.Set{Categories: parent.Traits.HelpCategories},
 		Conn: func(c *ConnCtx) {
 			c.W.Array(1 + 2*len(subs))
-			c.W.Simple(strings.ToUpper(outer.Name) + " <subcommand> [<arg> ...]. Subcommands are:")
+			c.W.Simple(strings.ToUpper(parent.Name) + " <subcommand> [<arg> ...]. Subcommands are:")
 			for i := range subs {
 				c.W.Simple(strings.TrimSpace(strings.ToUpper(subs[i].Name) + " " + subs[i].Syntax))
 				c.W.Simple("    " + subs[i].Summary + ".")

@@ -21,9 +21,9 @@ type failure struct {
 	text string
 }
 
-// explicitMode returns the mode with which LIMIT and LIMITALL answer after an error of the engine, or
+// failureModeForError returns the mode with which LIMIT and LIMITALL answer after an error of the engine, or
 // FailDefault if they reply the error.
-func explicitMode(p *engine.Policy, err error) policy.FailMode {
+func failureModeForError(p *engine.Policy, err error) policy.FailMode {
 	mode := check.NoRoom.Mode(p.Fail, p.Shadow)
 	if mode != policy.FailError && errors.Is(err, engine.ErrOOM) {
 		return mode
@@ -31,23 +31,23 @@ func explicitMode(p *engine.Policy, err error) policy.FailMode {
 	return policy.FailDefault
 }
 
-// answerBy returns the answer of a failure mode, and counts it. p is nil if there is no such policy.
-func (c *Ctx) answerBy(mode policy.FailMode, p *engine.Policy, key []byte, cost int64, m limit.Mode) engine.Decision {
-	most := int64(0)
+// failureModeDecision returns the answer of a failure mode, and counts it. p is nil if there is no such policy.
+func (c *Ctx) failureModeDecision(mode policy.FailMode, p *engine.Policy, key []byte, cost int64, m limit.Mode) engine.Decision {
+	capacity := int64(0)
 	if p != nil {
-		most = limitview.Units(p.Limit)
+		capacity = limitview.Units(p.Limit)
 	}
-	d := engine.Decision{Result: mode.Result(most, cost, m)}
+	d := engine.Decision{Result: mode.Result(capacity, cost, m)}
 	if c.Tx != nil {
 		c.Tx.CountUndecided(key, mode, d.WaitMs)
 	}
 	return d
 }
 
-// decideRest goes on after LimitAll has failed with err for request at. Requests that fail are answered by the
+// decideRestAfterError goes on after LimitAll has failed with err for request at. Requests that fail are answered by the
 // mode that modeOf returns; FailDefault makes the error that of the whole call. The others are decided
 // together, and charged unless a limit or a mode refuses. first is the first request that refuses, or −1.
-func (c *Ctx) decideRest(all []engine.Request, at int, err error, modeOf func(i int, err error) policy.FailMode) (first int, failed []failure, _ error) {
+func (c *Ctx) decideRestAfterError(all []engine.Request, at int, err error, modeOf func(i int, err error) policy.FailMode) (first int, failed []failure, _ error) {
 	rest, index := slices.Clone(all), make([]int, len(all))
 	for i := range index {
 		index[i] = i
@@ -58,8 +58,8 @@ func (c *Ctx) decideRest(all []engine.Request, at int, err error, modeOf func(i 
 		if !sorted && errors.Is(err, engine.ErrOOM) && modeOf(i, err) == policy.FailDefault {
 			// A refusal outranks an error in any order of the limits, and LimitAll blames the last new key.
 			sorted = true
-			if moveLast(rest, index, func(i int) bool { return modeOf(i, err) == policy.FailClosed }) {
-				at, err = c.by.LimitAll(rest)
+			if moveToEnd(rest, index, func(i int) bool { return modeOf(i, err) == policy.FailClosed }) {
+				at, err = c.decider.LimitAll(rest)
 				continue
 			}
 		}
@@ -71,7 +71,7 @@ func (c *Ctx) decideRest(all []engine.Request, at int, err error, modeOf func(i 
 		if failed[i].mode == policy.FailClosed {
 			c.peekAll(rest)
 		} else if len(rest) > 0 {
-			at, err = c.by.LimitAll(rest)
+			at, err = c.decider.LimitAll(rest)
 		}
 	}
 	for j, i := range index {
@@ -79,14 +79,14 @@ func (c *Ctx) decideRest(all []engine.Request, at int, err error, modeOf func(i 
 	}
 	for i, f := range failed {
 		if r := &all[i]; f.mode != policy.FailDefault {
-			r.Decision = c.answerBy(f.mode, r.Policy, r.Key, r.Cost, limit.Consume)
+			r.Decision = c.failureModeDecision(f.mode, r.Policy, r.Key, r.Cost, limit.Consume)
 		}
 	}
 	return slices.IndexFunc(all, func(r engine.Request) bool { return r.Refused() }), failed, nil
 }
 
-// moveLast moves the requests whose index is chosen to the end, and reports whether there are any.
-func moveLast(rest []engine.Request, index []int, chosen func(i int) bool) bool {
+// moveToEnd moves the requests whose index is chosen to the end, and reports whether there are any.
+func moveToEnd(rest []engine.Request, index []int, chosen func(i int) bool) bool {
 	end := len(rest)
 	for j := end - 1; j >= 0; j-- {
 		if chosen(index[j]) {
@@ -102,7 +102,7 @@ func (c *Ctx) peekAll(all []engine.Request) {
 	for i := range all {
 		r := &all[i]
 		var err error
-		r.Decision, err = c.by.Limit(r.Policy, r.Key, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID)
+		r.Decision, err = c.decider.Limit(r.Policy, r.Key, min(r.Cost, limit.MaxUnits), limit.Peek, r.ID)
 		if err != nil {
 			r.Decision = engine.Decision{Result: policy.FailOpen.Result(limitview.Units(r.Policy.Limit), r.Cost, limit.Peek)}
 		}
@@ -127,12 +127,12 @@ func (c *Ctx) failureMode(i int) policy.FailMode {
 	return c.fail
 }
 
-// reasonFor explains the decision under p: by the failure mode that gave it, or else by its own reason. by is the mode
+// decisionReason explains the decision under p: by the failure mode that gave it, or else by its own reason. by is the mode
 // that has answered although the store is available, or FailDefault.
-func (c *Ctx) reasonFor(p *engine.Policy, r engine.Reason, by policy.FailMode) check.Reason {
+func (c *Ctx) decisionReason(p *engine.Policy, r engine.Reason, failedBy policy.FailMode) check.Reason {
 	switch {
-	case by != policy.FailDefault:
-		return check.ReasonOfMode(by)
+	case failedBy != policy.FailDefault:
+		return check.ReasonOfMode(failedBy)
 	case c.fail == policy.FailDefault:
 	case r == engine.ReasonBlocked, r == engine.ReasonBanned, r == engine.ReasonExempt: // these hold in an outage too
 	default:

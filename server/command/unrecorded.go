@@ -19,18 +19,18 @@ var unrecordedCommands = []Command{{
 		Summary: "Shows how many requests a failure mode has allowed in a period, and how many settlements came too late",
 		Reply:   "first_day last_day allowed allowed_units offered late late_units late_next_day",
 		Traits:  traits.Set{Access: traits.Read, Scope: traits.WholePolicy, Route: traits.ByPolicyName},
-		Run:     getUnrecorded,
+		Run:     runUnrecordedGet,
 	}, {
 		Name: "add", Arity: 11, Flags: Write | Fast,
 		Syntax:  "policy source sequence time_ms allowed allowed_units offered late late_units",
 		Summary: "Stores the counts of a node or a sidecar, once",
 		Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.WholePolicy, Route: traits.ByPolicyName},
-		Run:     addUnrecorded,
+		Run:     runUnrecordedAdd,
 	}},
 }}
 
-func getUnrecorded(c *Ctx) {
-	q, _, ok := c.usageQuery(c.Args[3:])
+func runUnrecordedGet(c *Ctx) {
+	q, _, ok := c.parseUsageQuery(c.Args[3:])
 	if !ok {
 		return
 	}
@@ -53,17 +53,17 @@ func getUnrecorded(c *Ctx) {
 	c.W.Int(after.Late)
 }
 
-func addUnrecorded(c *Ctx) {
-	if !c.validID(c.Args[3], false) {
+func runUnrecordedAdd(c *Ctx) {
+	if !c.validateID(c.Args[3], false) {
 		return
 	}
 	d := unrecorded.Delivery{Bucket: unrecorded.Bucket{DB: c.DB, Policy: string(c.Args[2])}}
-	d.Seq = c.number("sequence", c.Args[4], 1, limit.MaxUnits)
-	d.At = c.number("time_ms", c.Args[5], 0, limit.MaxTime/1_000_000) * 1_000_000
+	d.Seq = c.parseIntArg("sequence", c.Args[4], 1, limit.MaxUnits)
+	d.At = c.parseIntArg("time_ms", c.Args[5], 0, limit.MaxTime/1_000_000) * 1_000_000
 	for i, n := range d.Fields() {
-		*n = c.number("count", c.Args[6+i], 0, limit.MaxUnits)
+		*n = c.parseIntArg("count", c.Args[6+i], 0, limit.MaxUnits)
 	}
-	if c.refused() {
+	if c.takeArgRejected() {
 		return
 	}
 	err := engine.UnrecordedOf(c.Tx).Store(c.Args[3], d)
@@ -74,8 +74,8 @@ func addUnrecorded(c *Ctx) {
 	c.W.Simple("OK")
 }
 
-// countUnrecorded counts the limits of a check that a failure mode has allowed. In an outage, the fallback does that.
-func (c *Ctx) countUnrecorded(parsed *check.Check, rows []check.Row) {
+// countUnrecordedUsage counts the limits of a check that a failure mode has allowed. In an outage, the fallback does that.
+func (c *Ctx) countUnrecordedUsage(parsed *check.Check, rows []check.Row) {
 	if c.Tx != nil {
 		unbilled.CountRows(c.Tx, parsed, rows)
 	}

@@ -20,7 +20,7 @@ var usageCommands = []Command{{
 	Summary: "Shows what a key has used of a calendar quota: the current period, then the past ones that HISTORY keeps",
 	Rows:    "period start_ms end_ms used limit remaining exempt granted overage settled kept",
 	Traits:  traits.Set{Access: traits.Read, Scope: traits.PolicyKey, Route: traits.ByPolicyKey},
-	Run:     usage,
+	Run:     runUsage,
 }, {
 	Name: "usagescan", Group: "policies", Since: "0.4.0", Arity: -3,
 	Flags:   ReadOnly | Slow,
@@ -28,19 +28,19 @@ var usageCommands = []Command{{
 	Summary: "Shows the usage of all keys of a calendar quota in steps, each key once",
 	Reply:   "cursor percent rows",
 	Traits:  traits.Set{Scope: traits.FoundKeys, Route: traits.ToEveryShard},
-	Run:     usageScan,
+	Run:     runUsageScan,
 }}
 
-func usage(c *Ctx) {
-	p, ok := c.policy(c.Args[1], c.Args[2])
+func runUsage(c *Ctx) {
+	p, ok := c.resolvePolicy(c.Args[1], c.Args[2])
 	if !ok {
 		return
 	}
-	if !validNamedKey(c.Args[1], c.Args[2]) {
+	if !isValidPolicyKey(c.Args[1], c.Args[2]) {
 		c.W.Error(ErrNamedKey(c.Args[1], c.Args[2]))
 		return
 	}
-	if !c.hasPeriods(p) {
+	if !c.requireCalendarPolicy(p) {
 		return
 	}
 	var u engine.Usage
@@ -58,8 +58,8 @@ func usage(c *Ctx) {
 	}
 }
 
-// hasPeriods replies an error unless p is a calendar window.
-func (c *Ctx) hasPeriods(p *engine.Policy) bool {
+// requireCalendarPolicy replies an error unless p is a calendar window.
+func (c *Ctx) requireCalendarPolicy(p *engine.Policy) bool {
 	if p.Kind != limit.KindCalendar {
 		c.W.Error("ERR policy " + policy.Quote(c.Args[1]) + " is a " + p.Algorithm() + ", and only a calendar-window has periods: INSPECT shows what a key has used now")
 	}
@@ -128,13 +128,13 @@ func writeUsage(w *resp.Writer, r usagescan.Row) {
 // maxUsageScan is about the most records that one USAGESCAN reads: in a cluster, decisions wait for it.
 const maxUsageScan = 2000
 
-func usageScan(c *Ctx) {
+func runUsageScan(c *Ctx) {
 	cursor, ok := usagescan.ParseCursor(c.Args[2])
 	if !ok {
 		c.W.Error(ErrCursor)
 		return
 	}
-	q, readable, ok := c.usageQuery(c.Args[3:])
+	q, readable, ok := c.parseUsageQuery(c.Args[3:])
 	if !ok {
 		return
 	}
@@ -143,13 +143,13 @@ func usageScan(c *Ctx) {
 		c.W.Error("ERR unknown policy " + policy.Quote(c.Args[1]) + ": POLICY LIST shows their names")
 		return
 	}
-	if !c.hasPeriods(p) {
+	if !c.requireCalendarPolicy(p) {
 		return
 	}
 	n, hidden, rows := 0, false, resp.Writer{Proto: c.W.Proto, Max: c.W.Max}
 	otherDB := c.DB
 	percent, err := q.Step(c.Tx, p, &cursor, func(db uint8, key []byte, r usagescan.Row) {
-		if !c.sees(key) {
+		if !c.mayReadKey(key) {
 			hidden = true
 			return
 		}
@@ -180,20 +180,20 @@ func usageScan(c *Ctx) {
 	c.W.B = append(c.W.B, rows.B...)
 }
 
-// usageQuery reads the options of USAGESCAN, or replies an error.
-func (c *Ctx) usageQuery(opts [][]byte) (q usagescan.Query, readable, ok bool) {
+// parseUsageQuery reads the options of USAGESCAN, or replies an error.
+func (c *Ctx) parseUsageQuery(opts [][]byte) (q usagescan.Query, readable, ok bool) {
 	q.DB, q.Count = c.DB, maxUsageScan
 	for len(opts) > 0 {
-		words := 2
+		consumed := 2
 		switch {
 		case EqualFold(opts[0], "ENDED") && q.Dates != usagescan.Dates{}:
-			q.Ended, words = true, 1
+			q.Ended, consumed = true, 1
 		case EqualFold(opts[0], "PARTIAL"):
-			q.Partial, words = true, 1
+			q.Partial, consumed = true, 1
 		case EqualFold(opts[0], "ONLYDB"):
-			q.OnlyDB, words = true, 1
+			q.OnlyDB, consumed = true, 1
 		case EqualFold(opts[0], "READABLE"):
-			readable, words = true, 1
+			readable, consumed = true, 1
 		case len(opts) > 1 && EqualFold(opts[0], "PERIOD"):
 			q.Dates, ok = usagescan.ParseDates(opts[1])
 			if !ok {
@@ -201,15 +201,15 @@ func (c *Ctx) usageQuery(opts [][]byte) (q usagescan.Query, readable, ok bool) {
 				return q, false, false
 			}
 		case len(opts) > 1 && EqualFold(opts[0], "OVER"):
-			q.Over = c.number("percent", opts[1], 0, math.MaxInt32)
+			q.Over = c.parseIntArg("percent", opts[1], 0, math.MaxInt32)
 		case len(opts) > 1 && EqualFold(opts[0], "COUNT"):
-			q.Count = int(min(c.number("count", opts[1], 1, limit.MaxUnits), maxUsageScan))
+			q.Count = int(min(c.parseIntArg("count", opts[1], 1, limit.MaxUnits), maxUsageScan))
 		default:
 			c.W.Error(ErrSyntax)
 			return q, false, false
 		}
-		opts = opts[words:]
-		if c.refused() {
+		opts = opts[consumed:]
+		if c.takeArgRejected() {
 			return q, false, false
 		}
 	}

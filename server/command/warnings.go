@@ -16,12 +16,12 @@ import (
 // inlineWarningEvery is the least time between two warnings of an inline limit, which comes with every check, ns.
 const inlineWarningEvery = int64(time.Hour)
 
-// warnLimit logs a warning if a limit that was just stored does not do what its words suggest, like the rate 1.000/h.
-func (c *Ctx) warnLimit(p *policy.Policy, words [][]byte) {
+// warnOfSuspiciousLimit logs a warning if a limit that was just stored does not do what its words suggest, like the rate 1.000/h.
+func (c *Ctx) warnOfSuspiciousLimit(p *policy.Policy, args [][]byte) {
 	if c.Log == nil {
 		return
 	}
-	for _, text := range policylint.Warnings(p, words, c.Tx.Now()) {
+	for _, text := range policylint.Warnings(p, args, c.Tx.Now()) {
 		c.Log.Warn("a limit may not do what was meant", "policy", p.Name, "warning", text)
 	}
 }
@@ -50,8 +50,8 @@ func (c *Ctx) warnOfLostGrants(old *policy.Named, next *policy.Policy) {
 	})
 }
 
-// warnOfInlineWindow logs a very long window that a check spells out.
-func (c *Ctx) warnOfInlineWindow(kind limit.Kind, l limit.Params) {
+// warnOfLongInlineWindow logs a very long window that a check spells out.
+func (c *Ctx) warnOfLongInlineWindow(kind limit.Kind, l limit.Params) {
 	if !policylint.IsLongWindow(kind, limitview.Period(l)) || c.Log == nil || c.executor == nil {
 		return
 	}

@@ -26,13 +26,13 @@ type Clock struct {
 	// frozen is where the test clock stands, or running.
 	frozen atomic.Int64
 
-	mu       sync.Mutex       // held to change the next two
-	ahead    atomic.Int64     // of the wall clock, ns, within aheadTolerance
-	keyspace *engine.Keyspace // is told of each change; nil: none
+	mu         sync.Mutex       // held to change the next two
+	wallOffset atomic.Int64     // of the wall clock, ns, within wallOffsetTolerance
+	keyspace   *engine.Keyspace // is told of each change; nil: none
 }
 
-// aheadTolerance is the error of Ahead that is left alone, ns, so that it is steady and normally 0.
-const aheadTolerance = int64(100 * time.Millisecond)
+// wallOffsetTolerance is the error of Ahead that is left alone, ns, so that it is steady and normally 0.
+const wallOffsetTolerance = int64(100 * time.Millisecond)
 
 // running is the value of Clock.frozen while the clock runs.
 const running = -1
@@ -49,7 +49,7 @@ func NewClockFrom(now func() time.Time, latest int64) *Clock {
 	c.start = c.read()
 	c.offset.Store(max(c.start.UnixNano(), latest))
 	c.frozen.Store(running)
-	c.measure()
+	c.updateWallOffset()
 	return c
 }
 
@@ -58,46 +58,48 @@ func (c *Clock) Inform(ks *engine.Keyspace) {
 	c.mu.Lock()
 	c.keyspace = ks
 	c.mu.Unlock()
-	c.measure()
+	c.updateWallOffset()
 }
 
-// measure updates ahead. It takes the lower of two readings, because a pause between reading the wall clock and the
+// updateWallOffset updates ahead. It takes the lower of two readings, because a pause between reading the wall clock and the
 // monotonic one looks like a step back.
-func (c *Clock) measure() {
+func (c *Clock) updateWallOffset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, first := c.now()
-	_, second := c.now()
+	_, first := c.nowAndWallOffset()
+	_, second := c.nowAndWallOffset()
 	ahead := min(first, second)
-	switch held := c.ahead.Load(); {
-	case ahead <= aheadTolerance || c.frozen.Load() != running:
+	switch held := c.wallOffset.Load(); {
+	case ahead <= wallOffsetTolerance || c.frozen.Load() != running:
 		ahead = 0
-	case near(ahead, held):
+	case isWithinTolerance(ahead, held):
 		ahead = held
 	}
 	ahead = int64(time.Duration(ahead).Round(time.Millisecond))
-	c.ahead.Store(ahead)
+	c.wallOffset.Store(ahead)
 	if c.keyspace != nil {
 		c.keyspace.SetAhead(ahead)
 	}
 }
 
-func near(a, b int64) bool { return a-b <= aheadTolerance && b-a <= aheadTolerance }
+func isWithinTolerance(a, b int64) bool {
+	return a-b <= wallOffsetTolerance && b-a <= wallOffsetTolerance
+}
 
 // Now is the time, unix ns within 0 … limit.MaxTime.
 func (c *Clock) Now() int64 {
 	if f := c.frozen.Load(); f != running {
 		return f
 	}
-	now, ahead := c.now()
-	if !near(ahead, c.ahead.Load()) {
-		c.measure()
+	now, ahead := c.nowAndWallOffset()
+	if !isWithinTolerance(ahead, c.wallOffset.Load()) {
+		c.updateWallOffset()
 	}
 	return now
 }
 
-// at is Now for a reading of the monotonic clock.
-func (c *Clock) at(t time.Time) int64 {
+// timeAt is Now for a reading of the monotonic clock.
+func (c *Clock) timeAt(t time.Time) int64 {
 	if f := c.frozen.Load(); f != running {
 		return f
 	}
@@ -107,8 +109,8 @@ func (c *Clock) at(t time.Time) int64 {
 	return min(max(c.offset.Load()+int64(t.Sub(c.start)), 0), limit.MaxTime)
 }
 
-// now reads the running clock, and how far it is ahead of the wall clock.
-func (c *Clock) now() (now, ahead int64) {
+// nowAndWallOffset reads the running clock, and how far it is ahead of the wall clock.
+func (c *Clock) nowAndWallOffset() (now, ahead int64) {
 	t := c.read()
 	return c.advance(t.Sub(c.start), t.UnixNano())
 }
@@ -116,12 +118,12 @@ func (c *Clock) now() (now, ahead int64) {
 // advance takes a reading: the monotonic time since the start and the wall
 // clock's unix ns.
 func (c *Clock) advance(elapsed time.Duration, wall int64) (now, ahead int64) {
-	least := wall - int64(elapsed) // with this offset, the time is that of the wall clock
+	minOffset := wall - int64(elapsed) // with this offset, the time is that of the wall clock
 	offset := c.offset.Load()
-	for offset < least && !c.offset.CompareAndSwap(offset, least) {
+	for offset < minOffset && !c.offset.CompareAndSwap(offset, minOffset) {
 		offset = c.offset.Load()
 	}
-	now = min(max(max(offset, least)+int64(elapsed), 0), limit.MaxTime)
+	now = min(max(max(offset, minOffset)+int64(elapsed), 0), limit.MaxTime)
 	return now, now - wall
 }
 
@@ -129,14 +131,14 @@ func (c *Clock) advance(elapsed time.Duration, wall int64) (now, ahead int64) {
 // while the clock is frozen.
 func (c *Clock) Ahead() time.Duration {
 	c.Now()
-	return time.Duration(c.ahead.Load())
+	return time.Duration(c.wallOffset.Load())
 }
 
 // Freeze stops the clock at ns, which must be within 0 … limit.MaxTime. It may
 // be called again to move it, backwards too.
 func (c *Clock) Freeze(ns int64) {
 	c.frozen.Store(ns)
-	c.measure()
+	c.updateWallOffset()
 }
 
 // Run starts a frozen clock again, at the time of the wall clock, or at latest if that is later. So time goes
@@ -145,12 +147,12 @@ func (c *Clock) Run(latest int64) {
 	t := c.read()
 	c.advance(t.Sub(c.start), latest)
 	c.frozen.Store(running)
-	c.measure()
+	c.updateWallOffset()
 }
 
 // Reset sets the running clock to the wall clock, however far ahead it is.
 func (c *Clock) Reset() {
 	t := c.read()
 	c.offset.Store(t.UnixNano() - int64(t.Sub(c.start)))
-	c.measure()
+	c.updateWallOffset()
 }

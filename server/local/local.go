@@ -82,7 +82,7 @@ func (s *Store) runAtomic(b *store.Batch) {
 
 // BeginAt begins tx at an instant that the caller has just read from the monotonic clock, which saves reading the
 // clocks again. A step of the wall clock shows only after the next Run or Clock.Ahead.
-func (s *Store) BeginAt(tx *engine.Tx, t time.Time) { s.ks.BeginInto(tx, s.clock.at(t)) }
+func (s *Store) BeginAt(tx *engine.Tx, t time.Time) { s.ks.BeginInto(tx, s.clock.timeAt(t)) }
 
 // Update runs f at once.
 func (s *Store) Update(_ context.Context, f func(*engine.Tx)) error {

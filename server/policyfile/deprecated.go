@@ -19,14 +19,16 @@ type File struct {
 // Read reads the file at path.
 //
 // Deprecated: Use [rules.ReadPolicies].
-func Read(path string) (*File, error) { return convert(rules.ReadPolicies(path)) }
+func Read(path string) (*File, error) { return fileFromPolicies(rules.ReadPolicies(path)) }
 
 // Parse parses the content of a file that errors call name.
 //
 // Deprecated: Use [rules.ParsePolicies].
-func Parse(name string, data []byte) (*File, error) { return convert(rules.ParsePolicies(name, data)) }
+func Parse(name string, data []byte) (*File, error) {
+	return fileFromPolicies(rules.ParsePolicies(name, data))
+}
 
-func convert(p *rules.Policies, err error) (*File, error) {
+func fileFromPolicies(p *rules.Policies, err error) (*File, error) {
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ func (h *Hub) Commands() []command.Command {
 			Name: name, Group: "messages", Since: "0.2.0", Arity: arity, Syntax: syntax, Summary: summary,
 			Traits: traits.Set{Scope: scope},
 			Conn: func(c *command.ConnCtx) {
-				h.of(c.Conn).change(&c.W, name, c.Args[1:], add, patterns)
+				h.subscriberFor(c.Conn).changeSubscriptions(&c.W, name, c.Args[1:], add, patterns)
 			},
 		}
 	}
@@ -38,8 +38,8 @@ func (h *Hub) Commands() []command.Command {
 			Name: "pubsub", Group: "messages", Since: "0.2.0", Arity: -2, Summary: "Shows subscriptions",
 			Traits: traits.Set{Categories: "-@pubsub", FamilyCategories: traits.SlowInRedis, HelpCategories: "-@pubsub"},
 			Sub: []command.Command{
-				{Name: "channels", Arity: -2, Syntax: "[pattern]", Summary: "Lists the channels with subscribers", Conn: h.list},
-				{Name: "numsub", Arity: -2, Syntax: "[channel [channel ...]]", Summary: "Counts the subscribers of channels", Conn: h.count},
+				{Name: "channels", Arity: -2, Syntax: "[pattern]", Summary: "Lists the channels with subscribers", Conn: h.runPubSubChannels},
+				{Name: "numsub", Arity: -2, Syntax: "[channel [channel ...]]", Summary: "Counts the subscribers of channels", Conn: h.runPubSubNumSub},
 				{Name: "numpat", Arity: 2, Summary: "Counts the patterns with subscribers", Conn: func(c *command.ConnCtx) {
 					h.mu.RLock()
 					defer h.mu.RUnlock()
@@ -50,7 +50,7 @@ func (h *Hub) Commands() []command.Command {
 	}
 }
 
-func (h *Hub) list(c *command.ConnCtx) {
+func (h *Hub) runPubSubChannels(c *command.ConnCtx) {
 	h.mu.RLock()
 	names := slices.Sorted(maps.Keys(h.channels))
 	h.mu.RUnlock()
@@ -63,7 +63,7 @@ func (h *Hub) list(c *command.ConnCtx) {
 	}
 }
 
-func (h *Hub) count(c *command.ConnCtx) {
+func (h *Hub) runPubSubNumSub(c *command.ConnCtx) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	c.W.Array(2 * (len(c.Args) - 2))

@@ -35,18 +35,18 @@ type Hub struct {
 
 type subscriptions map[string]map[*Subscriber]struct{}
 
-func (s *subscriptions) add(name string, who *Subscriber) {
+func (s *subscriptions) add(name string, sub *Subscriber) {
 	if *s == nil {
 		*s = subscriptions{}
 	}
 	if (*s)[name] == nil {
 		(*s)[name] = map[*Subscriber]struct{}{}
 	}
-	(*s)[name][who] = struct{}{}
+	(*s)[name][sub] = struct{}{}
 }
 
-func (s subscriptions) remove(name string, who *Subscriber) {
-	delete(s[name], who)
+func (s subscriptions) remove(name string, sub *Subscriber) {
+	delete(s[name], sub)
 	if len(s[name]) == 0 {
 		delete(s, name)
 	}
@@ -85,8 +85,8 @@ const errSubscriptions = "OOM all subscriptions together take 128 MiB: unsubscri
 // subscriptionBytes is about the memory of a subscription, which is in three maps.
 func subscriptionBytes(name []byte) int { return len(name) + 384 }
 
-// of returns the subscriber of a connection, and makes it for the first subscription.
-func (h *Hub) of(c *command.Conn) *Subscriber {
+// subscriberFor returns the subscriber of a connection, and makes it for the first subscription.
+func (h *Hub) subscriberFor(c *command.Conn) *Subscriber {
 	s, ok := c.Inbox.(*Subscriber)
 	if !ok {
 		s = &Subscriber{hub: h, id: c.ID, localAddr: c.LocalAddr, channels: map[string]struct{}{}, patterns: map[string]struct{}{}}
@@ -141,8 +141,8 @@ func (h *Hub) deliver(channel, message []byte) (receivers int) {
 	mayShed := true // until it finds nobody, because it visits all subscribers
 	send := func(s *Subscriber, kind string, parts ...[]byte) {
 		if mayShed && h.pending.Load() > maxAllPending {
-			if need := s.backlog() + sizeOf(parts); need > smallClient {
-				mayShed = h.shed(2 * need)
+			if need := s.backlogBytes() + sizeOf(parts); need > smallClient {
+				mayShed = h.disconnectSlowest(2 * need)
 			}
 		}
 		s.send(kind, parts...)
@@ -163,15 +163,15 @@ func (h *Hub) deliver(channel, message []byte) (receivers int) {
 	return receivers
 }
 
-// shed disconnects the subscriber with the largest backlog, if that is above least bytes. Otherwise a few that
+// disconnectSlowest disconnects the subscriber with the largest backlog, if that is above least bytes. Otherwise a few that
 // have stalled would use up maxAllPending, and those that read would pay for it. The caller holds h.mu.
-func (h *Hub) shed(least int) (found bool) {
+func (h *Hub) disconnectSlowest(thresholdBytes int) (found bool) {
 	var slowest *Subscriber
 	for _, kind := range [...]subscriptions{h.channels, h.patterns} {
 		for _, all := range kind {
 			for s := range all {
-				if n := s.backlog(); n > least {
-					slowest, least = s, n
+				if n := s.backlogBytes(); n > thresholdBytes {
+					slowest, thresholdBytes = s, n
 				}
 			}
 		}
@@ -184,7 +184,7 @@ func (h *Hub) shed(least int) (found bool) {
 	return slowest != nil
 }
 
-func (s *Subscriber) backlog() int {
+func (s *Subscriber) backlogBytes() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.pending)
@@ -267,8 +267,8 @@ func (s *Subscriber) Leave() {
 	s.dropPending()
 }
 
-// hasRoom reports whether the names may be added to own. The caller holds the hub's lock.
-func (s *Subscriber) hasRoom(own map[string]struct{}, names [][]byte) bool {
+// hasMemoryFor reports whether the names may be added to own. The caller holds the hub's lock.
+func (s *Subscriber) hasMemoryFor(own map[string]struct{}, names [][]byte) bool {
 	need := 0
 	for _, name := range names {
 		if _, has := own[string(name)]; !has {
@@ -278,16 +278,16 @@ func (s *Subscriber) hasRoom(own map[string]struct{}, names [][]byte) bool {
 	return need == 0 || s.bytes+need <= smallClient || s.hub.bytes+need <= maxSubscriptions
 }
 
-// change subscribes to channels or patterns, or unsubscribes, and replies for each of them. Without names it
+// changeSubscriptions subscribes to channels or patterns, or unsubscribes, and replies for each of them. Without names it
 // ends all subscriptions.
-func (s *Subscriber) change(w *resp.Writer, kind string, names [][]byte, add, patterns bool) {
+func (s *Subscriber) changeSubscriptions(w *resp.Writer, kind string, names [][]byte, add, patterns bool) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
 	own, all := s.channels, &s.hub.channels
 	if patterns {
 		own, all = s.patterns, &s.hub.patterns
 	}
-	if add && !s.hasRoom(own, names) {
+	if add && !s.hasMemoryFor(own, names) {
 		w.Error(errSubscriptions)
 		return
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/audit"
 )
 
-// denied returns the error for a call that the script's user may not make, or "".
-func (r *runner) denied(c *command.Command, args [][]byte) string {
+// aclError returns the error for a call that the script's user may not make, or "".
+func (r *runner) aclError(c *command.Command, args [][]byte) string {
 	d := r.rights.Check(c, args)
 	if d == nil {
 		return ""
@@ -27,14 +27,14 @@ func (r *runner) Permits(args [][]byte) (permitted, valid bool) {
 
 const errAuditStalled = "ERR the server's log is stalled and has no room for the audit line of this change: see who reads its standard error"
 
-// cannotAudit reports whether a call would need an audit line that the log has no room for. A script cannot wait for
+// isBlockedByAuditLog reports whether a call would need an audit line that the log has no room for. A script cannot wait for
 // the log, because other requests wait for the script.
-func (r *runner) cannotAudit(c *command.Command, args [][]byte) bool {
+func (r *runner) isBlockedByAuditLog(c *command.Command, args [][]byte) bool {
 	return audit.May(c) && audit.Action(c, args, r.ctx.Tx) != "" && audit.Congested(r.ctx.Log)
 }
 
-// audit logs an administrative change once the script's changes are applied. reply is that of the call.
-func (r *runner) audit(c *command.Command, args [][]byte, reply []byte) {
+// auditCall logs an administrative change once the script's changes are applied. reply is that of the call.
+func (r *runner) auditCall(c *command.Command, args [][]byte, reply []byte) {
 	action := audit.Action(c, args, r.ctx.Tx)
 	if action == "" {
 		return
@@ -45,7 +45,7 @@ func (r *runner) audit(c *command.Command, args [][]byte, reply []byte) {
 	if by := r.ctx.Caller; by != nil {
 		line.User, line.Client = by.User, by.Addr
 	}
-	r.hold(len(line.Action), "its audit lines took more than 64 MiB")
+	r.reserveMemory(len(line.Action), "its audit lines took more than 64 MiB")
 	log := r.ctx.Log
 	r.ctx.Tx.After(func() { audit.Post(log, line) })
 }

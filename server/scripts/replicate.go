@@ -25,7 +25,7 @@ func (l *Library) Replicated() bool {
 func (l *Library) Pin(sha, text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.shared[sha] = text
+	l.replicated[sha] = text
 	if k := l.bySHA[sha]; k != nil {
 		k.local.Store(false)
 	}
@@ -35,36 +35,36 @@ func (l *Library) Pin(sha, text string) {
 func (l *Library) Flush() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.shared = map[string]string{}
-	l.forget()
+	l.replicated = map[string]string{}
+	l.clearCache()
 }
 
 // Has implements store.ScriptCache.
 func (l *Library) Has(sha string) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	_, shared := l.shared[sha]
+	_, shared := l.replicated[sha]
 	return shared || l.bySHA[sha] != nil
 }
 
-// compileShared compiles a script that the cluster has pinned, or returns the error.
-func (l *Library) compileShared(sha []byte) (k *known, line string) {
+// compileReplicated compiles a script that the cluster has pinned, or returns the error.
+func (l *Library) compileReplicated(sha []byte) (k *cachedScript, line string) {
 	l.mu.RLock()
-	text, ok := l.shared[string(bytes.ToLower(sha))]
+	text, ok := l.replicated[string(bytes.ToLower(sha))]
 	l.mu.RUnlock()
 	if !ok {
 		return nil, "NOSCRIPT No matching script. Please use EVAL."
 	}
-	return l.add([]byte(text), true)
+	return l.compileAndCache([]byte(text), true)
 }
 
 // LoadTogether returns what runs SCRIPT LOAD where those of several texts follow each other. Its first call loads them
 // all, so that they do not wait for a commit each.
 func (l *Library) LoadTogether(texts [][]byte) func(*command.ConnCtx) {
-	var loaded []*known
+	var loaded []*cachedScript
 	return func(c *command.ConnCtx) {
 		for _, text := range texts {
-			if k, _ := l.add(text, true); k != nil {
+			if k, _ := l.compileAndCache(text, true); k != nil {
 				loaded = append(loaded, k)
 			}
 		}
@@ -72,17 +72,17 @@ func (l *Library) LoadTogether(texts [][]byte) func(*command.ConnCtx) {
 			texts = nil
 			l.replicate(loaded...)
 		}
-		if i := slices.IndexFunc(loaded, func(k *known) bool { return bytes.Equal(k.text, c.Args[2]) }); i >= 0 {
+		if i := slices.IndexFunc(loaded, func(k *cachedScript) bool { return bytes.Equal(k.text, c.Args[2]) }); i >= 0 {
 			c.W.BulkString(loaded[i].SHA())
 		} else {
-			l.load(c)
+			l.runScriptLoad(c)
 		}
 	}
 }
 
 // replicate loads scripts on all nodes. If it cannot, a script still runs through this node: limiters load
 // theirs when they start, and an outage or an upgrade must not keep them from starting.
-func (l *Library) replicate(scripts ...*known) {
+func (l *Library) replicate(scripts ...*cachedScript) {
 	if l.Cluster == nil || len(scripts) == 0 {
 		return
 	}
@@ -95,22 +95,22 @@ func (l *Library) replicate(scripts ...*known) {
 		if len(result) == len(texts) && result[i] == 1 {
 			continue
 		}
-		if k, _ := l.add(text, true); k != nil { // it may have been evicted during the wait
+		if k, _ := l.compileAndCache(text, true); k != nil { // it may have been evicted during the wait
 			k.local.Store(true)
 		}
 	}
 }
 
-// keepText makes the EVALSHA that follows an EVAL through this node carry the text. Clients take a script for known
+// cacheTextForEvalSHA makes the EVALSHA that follows an EVAL through this node carry the text. Clients take a script for known
 // after one EVAL, but the next call may go to another shard.
-func (l *Library) keepText(text []byte) {
-	k, _ := l.add(text, false)
+func (l *Library) cacheTextForEvalSHA(text []byte) {
+	k, _ := l.compileAndCache(text, false)
 	if k == nil || k.local.Load() {
 		return
 	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if _, shared := l.shared[k.SHA()]; !shared {
+	if _, shared := l.replicated[k.SHA()]; !shared {
 		k.local.Store(true)
 	}
 }

@@ -17,22 +17,22 @@ import (
 // runner is the host of one run.
 type runner struct {
 	*Library
-	machine script.Machine
-	ctx     *command.Ctx
-	rights  *acl.User // nil: the caller may do everything
-	db      uint8
-	reads   bool
-	number  uint64
-	now     int64         // the reply of TIME, unix ns; 0: not asked for yet
-	started bool          // Continue was called
-	begun   time.Time     // when; not set if the script is Brief
-	before  time.Duration // how long the thread had worked by then
-	bound   bool          // to its thread, because before is a time of that thread
-	hasTurn bool          // see takeTurn
-	why     string        // why it was stopped
+	machine      script.Machine
+	ctx          *command.Ctx
+	rights       *acl.User // nil: the caller may do everything
+	db           uint8
+	readOnly     bool
+	number       uint64
+	now          int64         // the reply of TIME, unix ns; 0: not asked for yet
+	started      bool          // Continue was called
+	begun        time.Time     // when; not set if the script is Brief
+	cpuAtStart   time.Duration // how long the thread had worked by then
+	threadLocked bool          // to its thread, because before is a time of that thread
+	hasCPUSlot   bool          // see acquireCPUSlot
+	stopReason   string        // why it was stopped
 }
 
-func (r *runner) Resolve(name []byte) int32 { return r.resolve(name) }
+func (r *runner) Resolve(name []byte) int32 { return r.commandIndex(name) }
 
 const errReadOnly = "ERR Write commands are not allowed from read-only scripts."
 
@@ -48,7 +48,7 @@ func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte 
 	}
 	w := resp.Writer{B: out, Proto: proto}
 	if r.rights != nil && c.Takes(len(args)) {
-		if line := r.denied(c, args); line != "" {
+		if line := r.aclError(c, args); line != "" {
 			w.Error(line)
 			return w.B
 		}
@@ -67,10 +67,10 @@ func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte 
 		w.Simple("PONG")
 	case name == "ping":
 		w.Bulk(args[1])
-	case name == "publish" && r.reads:
+	case name == "publish" && r.readOnly:
 		w.Error(errReadOnly)
 	case name == "publish":
-		r.hold(len(args[1])+len(args[2]), "it published more than 64 MiB")
+		r.reserveMemory(len(args[1])+len(args[2]), "it published more than 64 MiB")
 		channel, message := bytes.Clone(args[1]), bytes.Clone(args[2])
 		hub := r.Messages
 		r.ctx.Tx.After(func() { hub.Publish(channel, message) })
@@ -85,27 +85,27 @@ func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte 
 		w.OK()
 	case !c.Store(), c.Group == "scripts", c.Group == "transactions":
 		w.Error("ERR This Redis command is not allowed from script")
-	case r.reads && c.Flags&command.Write != 0:
+	case r.readOnly && c.Flags&command.Write != 0:
 		w.Error(errReadOnly)
 	case r.ctx.Brief && c.Flags&command.Slow != 0:
 		r.ctx.GaveUp = true
 		script.Stop()
-	case r.cannotAudit(c, args):
+	case r.isBlockedByAuditLog(c, args):
 		w.Error(errAuditStalled)
 	default:
 		w.Max = script.DefaultMemory // a longer reply ends the script
 		w.B = r.ctx.Call(c, args, r.db, w)
 		if audit.May(c) {
-			r.audit(c, args, w.B[len(out):])
+			r.auditCall(c, args, w.B[len(out):])
 		}
 	}
 	return w.B
 }
 
-// hold counts the bytes of something that waits for the end of the transaction, and stops the script at the bound.
-func (r *runner) hold(bytes int, why string) {
+// reserveMemory counts the bytes of something that waits for the end of the transaction, and stops the script at the bound.
+func (r *runner) reserveMemory(bytes int, stopReason string) {
 	if r.ctx.Tx.Retain(bytes+messageBytes) > script.DefaultMemory {
-		r.why = why
+		r.stopReason = stopReason
 		script.Stop()
 	}
 }

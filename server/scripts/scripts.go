@@ -29,23 +29,23 @@ type Library struct {
 	Cluster  Cluster        // nil: SCRIPT acts on this node alone; set before the first connection
 	Sharded  func() bool    // reports whether the Cluster has shards; nil: it has none
 
-	mu     sync.RWMutex
-	bySHA  map[string]*known
-	byText map[uint64]*known // by its hash, so that EVAL needs no SHA-1
-	shared map[string]string // texts that the cluster has pinned, by SHA-1
-	seed   maphash.Seed
-	bytes  int // of the scripts that may be evicted
-	pinned int // bytes of the others
+	mu         sync.RWMutex
+	bySHA      map[string]*cachedScript
+	byText     map[uint64]*cachedScript // by its hash, so that EVAL needs no SHA-1
+	replicated map[string]string        // texts that the cluster has pinned, by SHA-1
+	seed       maphash.Seed
+	bytes      int // of the scripts that may be evicted
+	pinned     int // bytes of the others
 
 	compiling sync.Mutex // held for a large script
 
 	began    atomic.Uint64 // number of scripts that have begun
 	killed   atomic.Uint64 // scripts up to this number must stop
 	machines sync.Pool
-	turns    chan struct{} // one element for each long script that has a processor
+	cpuSlots chan struct{} // one element for each long script that has a processor
 }
 
-type known struct {
+type cachedScript struct {
 	text   []byte
 	loaded bool        // pinned by SCRIPT LOAD, so only SCRIPT FLUSH removes it
 	local  atomic.Bool // SCRIPT LOAD could not replicate it
@@ -53,7 +53,7 @@ type known struct {
 }
 
 // size is the memory of the text, the compiled form and the entries in the maps, in bytes.
-func (k *known) size() int { return len(k.text) + k.Bytes + entryBytes }
+func (k *cachedScript) size() int { return len(k.text) + k.Bytes + entryBytes }
 
 const entryBytes = 256
 
@@ -73,7 +73,7 @@ func (l *Library) Usage() (scripts, bytes int) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	scripts, bytes = len(l.bySHA), l.bytes+l.pinned
-	for sha, text := range l.shared {
+	for sha, text := range l.replicated {
 		bytes += len(text) + entryBytes
 		if l.bySHA[sha] == nil {
 			scripts++
@@ -84,20 +84,20 @@ func (l *Library) Usage() (scripts, bytes int) {
 
 // New makes an empty library.
 func New() *Library {
-	l := &Library{seed: maphash.MakeSeed(), turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
+	l := &Library{seed: maphash.MakeSeed(), cpuSlots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
 	l.Flush()
 	return l
 }
 
-func (l *Library) forget() {
-	l.bySHA, l.byText, l.bytes, l.pinned = map[string]*known{}, map[uint64]*known{}, 0, 0
+func (l *Library) clearCache() {
+	l.bySHA, l.byText, l.bytes, l.pinned = map[string]*cachedScript{}, map[uint64]*cachedScript{}, 0, 0
 }
 
-// forgetEvals forgets the scripts that are not pinned.
-func (l *Library) forgetEvals() {
-	only := func(k *known) bool { return !k.loaded }
-	maps.DeleteFunc(l.bySHA, func(_ string, k *known) bool { return only(k) })
-	maps.DeleteFunc(l.byText, func(_ uint64, k *known) bool { return only(k) })
+// evictUnpinned forgets the scripts that are not pinned.
+func (l *Library) evictUnpinned() {
+	isUnpinned := func(k *cachedScript) bool { return !k.loaded }
+	maps.DeleteFunc(l.bySHA, func(_ string, k *cachedScript) bool { return isUnpinned(k) })
+	maps.DeleteFunc(l.byText, func(_ uint64, k *cachedScript) bool { return isUnpinned(k) })
 	l.bytes = 0
 }
 
@@ -120,14 +120,14 @@ func (l *Library) Commands() []command.Command {
 			Name: "script", Group: "scripts", Since: "0.2.0", Summary: "Loads, finds, forgets and stops scripts", Arity: -2,
 			Traits: traits.Set{Categories: "-@scripting", FamilyCategories: traits.SlowInRedis},
 			Sub: []command.Command{
-				{Name: "load", Arity: 3, Syntax: "script", Summary: "Compiles a script and replies its SHA-1", Conn: l.load},
-				{Name: "exists", Arity: -3, Flags: command.Fast, Syntax: "sha1 [sha1 ...]", Summary: "Tells which scripts the server knows", Conn: l.exists},
+				{Name: "load", Arity: 3, Syntax: "script", Summary: "Compiles a script and replies its SHA-1", Conn: l.runScriptLoad},
+				{Name: "exists", Arity: -3, Flags: command.Fast, Syntax: "sha1 [sha1 ...]", Summary: "Tells which scripts the server knows", Conn: l.runScriptExists},
 				{
-					Name: "flush", Arity: -2, Syntax: "[ASYNC | SYNC]", Summary: "Forgets all scripts", Conn: l.flush,
+					Name: "flush", Arity: -2, Syntax: "[ASYNC | SYNC]", Summary: "Forgets all scripts", Conn: l.runScriptFlush,
 					Traits: traits.Set{Audit: traits.Audited},
 				},
 				{
-					Name: "kill", Arity: 2, Flags: command.Fast, Summary: "Stops the scripts that are running, and undoes what they have done", Conn: l.kill,
+					Name: "kill", Arity: 2, Flags: command.Fast, Summary: "Stops the scripts that are running, and undoes what they have done", Conn: l.runScriptKill,
 					Traits: traits.Set{Audit: traits.Audited},
 				},
 			},
@@ -135,8 +135,8 @@ func (l *Library) Commands() []command.Command {
 	}
 }
 
-// known returns the script with that text, or nil if it is new.
-func (l *Library) known(text []byte) (k *known, hash uint64) {
+// findByText returns the script with that text, or nil if it is new.
+func (l *Library) findByText(text []byte) (k *cachedScript, hash uint64) {
 	hash = maphash.Bytes(l.seed, text)
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -147,20 +147,20 @@ func (l *Library) known(text []byte) (k *known, hash uint64) {
 	return k, hash
 }
 
-// add returns the script with that text, and compiles it if it is new. line is the error. With load, the
+// compileAndCache returns the script with that text, and compiles it if it is new. line is the error. With load, the
 // script is pinned if there is room.
-func (l *Library) add(text []byte, load bool) (k *known, line string) {
-	k, hash := l.known(text)
+func (l *Library) compileAndCache(text []byte, pin bool) (k *cachedScript, line string) {
+	k, hash := l.findByText(text)
 	if k == nil {
 		if len(text) >= largeText {
 			l.compiling.Lock()
 			defer l.compiling.Unlock()
 		}
-		s, err := script.Compile(text, l.resolve)
+		s, err := script.Compile(text, l.commandIndex)
 		if err != nil {
 			return nil, "ERR " + err.Error()
 		}
-		k = &known{text: bytes.Clone(text), Script: s}
+		k = &cachedScript{text: bytes.Clone(text), Script: s}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -171,12 +171,12 @@ func (l *Library) add(text []byte, load bool) (k *known, line string) {
 		}
 		l.bytes -= k.size() // it is counted again below
 	}
-	k.loaded = load && l.pinned+k.size() <= maxPinned
+	k.loaded = pin && l.pinned+k.size() <= maxPinned
 	if k.loaded {
 		l.pinned += k.size()
 	} else {
 		if l.bytes+k.size() > maxBytes {
-			l.forgetEvals()
+			l.evictUnpinned()
 		}
 		l.bytes += k.size()
 	}
@@ -184,7 +184,7 @@ func (l *Library) add(text []byte, load bool) (k *known, line string) {
 	return k, ""
 }
 
-func (l *Library) sha(arg []byte) *known {
+func (l *Library) findBySHA(arg []byte) *cachedScript {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if k := l.bySHA[string(arg)]; k != nil {
@@ -198,49 +198,49 @@ func (l *Library) sha(arg []byte) *known {
 func (l *Library) WithText(r *store.Request) {
 	name := l.Table.All[r.Cmd].Name
 	if l.Sharded != nil && (name == "eval" || name == "eval_ro") && l.Sharded() {
-		l.keepText(r.Args[1])
+		l.cacheTextForEvalSHA(r.Args[1])
 	}
 	if name != "evalsha" && name != "evalsha_ro" {
 		return
 	}
-	if k := l.sha(r.Args[1]); k != nil && (k.local.Load() || !l.Replicated()) {
+	if k := l.findBySHA(r.Args[1]); k != nil && (k.local.Load() || !l.Replicated()) {
 		name := strings.Replace(name, "sha", "", 1)
 		r.Args = append([][]byte{[]byte(name), k.text}, r.Args[2:]...)
 		r.Cmd = l.Table.Named(r.Args[0]).Index()
 	}
 }
 
-func (l *Library) eval(c *command.Ctx, reads bool) {
-	k, _ := l.known(c.Args[1])
+func (l *Library) eval(c *command.Ctx, readOnly bool) {
+	k, _ := l.findByText(c.Args[1])
 	if k == nil {
 		c.GaveUp = c.Brief
 		if c.GaveUp {
 			return // compiling may take long
 		}
 		line := ""
-		k, line = l.add(c.Args[1], false)
+		k, line = l.compileAndCache(c.Args[1], false)
 		if k == nil {
 			c.W.Error(line)
 			return
 		}
 	}
-	l.run(c, k, reads)
+	l.run(c, k, readOnly)
 }
 
-func (l *Library) evalSHA(c *command.Ctx, reads bool) {
-	k := l.sha(c.Args[1])
+func (l *Library) evalSHA(c *command.Ctx, readOnly bool) {
+	k := l.findBySHA(c.Args[1])
 	if k == nil {
 		line := ""
-		k, line = l.compileShared(c.Args[1])
+		k, line = l.compileReplicated(c.Args[1])
 		if k == nil {
 			c.W.Error(line)
 			return
 		}
 	}
-	l.run(c, k, reads)
+	l.run(c, k, readOnly)
 }
 
-func (l *Library) run(c *command.Ctx, k *known, reads bool) {
+func (l *Library) run(c *command.Ctx, k *cachedScript, readOnly bool) {
 	noWrites := slices.Contains(k.Flags, "no-writes")
 	n, ok := command.ParseNumber(c.Args[2], 1<<31)
 	switch {
@@ -253,7 +253,7 @@ func (l *Library) run(c *command.Ctx, k *known, reads bool) {
 	case n > uint64(len(c.Args)-3):
 		c.W.Error("ERR Number of keys can't be greater than number of args")
 		return
-	case reads && !noWrites && bytes.HasPrefix(k.text, []byte("#!")):
+	case readOnly && !noWrites && bytes.HasPrefix(k.text, []byte("#!")):
 		c.W.Error("ERR Can not execute a script with write flag using *_ro command.")
 		return
 	}
@@ -261,11 +261,11 @@ func (l *Library) run(c *command.Ctx, k *known, reads bool) {
 	if r == nil {
 		r = new(runner)
 	}
-	r.Library, r.ctx, r.db, r.reads, r.number, r.started = l, c, c.DB, reads || noWrites, l.began.Add(1), false
+	r.Library, r.ctx, r.db, r.readOnly, r.number, r.started = l, c, c.DB, readOnly || noWrites, l.began.Add(1), false
 	r.now, r.rights = 0, acl.RightsOf(c.Caller)
 	var err error
 	c.Tx.Savepoint(func() bool {
-		defer r.end()
+		defer r.releaseSlotAndThread()
 		run := func() { err = r.machine.Run(k.Script, c.Args[3:3+n], c.Args[3+n:], r, &c.W) }
 		if slices.Contains(k.Flags, "allow-oom") {
 			c.Tx.AllowOOM(run)
@@ -280,7 +280,7 @@ func (l *Library) run(c *command.Ctx, k *known, reads bool) {
 	switch { // others are replied already
 	case c.GaveUp:
 	case err == script.ErrStopped:
-		c.W.Error("ERR the script was stopped and has changed nothing: " + r.why)
+		c.W.Error("ERR the script was stopped and has changed nothing: " + r.stopReason)
 	case err == script.ErrMemory:
 		c.W.Error("ERR the script was stopped and has changed nothing: it needed more than 64 MiB of memory")
 	}
@@ -288,15 +288,15 @@ func (l *Library) run(c *command.Ctx, k *known, reads bool) {
 	l.machines.Put(r)
 }
 
-func (l *Library) resolve(name []byte) int32 {
+func (l *Library) commandIndex(name []byte) int32 {
 	if cmd := l.Table.Named(name); cmd != nil {
 		return cmd.Index()
 	}
 	return -1
 }
 
-func (l *Library) load(c *command.ConnCtx) {
-	k, line := l.add(c.Args[2], true)
+func (l *Library) runScriptLoad(c *command.ConnCtx) {
+	k, line := l.compileAndCache(c.Args[2], true)
 	if k == nil {
 		c.W.Error(line)
 		return
@@ -305,7 +305,7 @@ func (l *Library) load(c *command.ConnCtx) {
 	c.W.BulkString(k.SHA())
 }
 
-func (l *Library) exists(c *command.ConnCtx) {
+func (l *Library) runScriptExists(c *command.ConnCtx) {
 	shas := c.Args[2:]
 	var onLeader []byte // without it, this node answers from its own copy
 	if l.Cluster != nil {
@@ -315,7 +315,7 @@ func (l *Library) exists(c *command.ConnCtx) {
 	for i, sha := range shas {
 		var found bool
 		if len(onLeader) == len(shas) {
-			k := l.sha(sha)
+			k := l.findBySHA(sha)
 			found = onLeader[i] == 1 || (k != nil && k.local.Load())
 		} else {
 			found = l.Has(strings.ToLower(string(sha)))
@@ -328,28 +328,28 @@ func (l *Library) exists(c *command.ConnCtx) {
 	}
 }
 
-func (l *Library) flush(c *command.ConnCtx) {
+func (l *Library) runScriptFlush(c *command.ConnCtx) {
 	if len(c.Args) > 3 || (len(c.Args) == 3 && !command.EqualFold(c.Args[2], "ASYNC") && !command.EqualFold(c.Args[2], "SYNC")) {
 		c.W.Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 		return
 	}
 	if l.Cluster != nil {
-		switch _, outcome, why := l.Cluster.Script(store.ScriptFlush); outcome {
+		switch _, outcome, reason := l.Cluster.Script(store.ScriptFlush); outcome {
 		case store.NotApplied:
-			c.NotApplied = why
+			c.NotApplied = reason
 			return
 		case store.Unknown:
-			c.W.Error(command.ErrIndeterminate(why))
+			c.W.Error(command.ErrIndeterminate(reason))
 			return
 		}
 	}
 	l.mu.Lock()
-	l.forget()
+	l.clearCache()
 	l.mu.Unlock()
 	c.W.OK()
 }
 
-func (l *Library) kill(c *command.ConnCtx) {
+func (l *Library) runScriptKill(c *command.ConnCtx) {
 	l.killed.Store(l.began.Load())
 	c.W.OK()
 }

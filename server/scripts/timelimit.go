@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// briefSteps is how many steps a script may take in an event loop before it gives up: some 100 µs.
-const briefSteps = 5_000
+// nonBlockingSteps is how many steps a script may take in an event loop before it gives up: some 100 µs.
+const nonBlockingSteps = 5_000
 
-// steps is how many steps a script takes before it reads the clock again: less than a ms.
-const steps = 50_000
+// stepsPerClockCheck is how many steps a script takes before it reads the clock again: less than a ms.
+const stepsPerClockCheck = 50_000
 
 // exclusiveTime is how long a script may work while others wait for it. In a cluster they always do. On a
 // single node they do if it uses hashes, lists, sets or sorted sets, or keys that others change all the time.
@@ -28,56 +28,56 @@ func (r *runner) Continue() int {
 		if !r.ctx.Brief {
 			r.begun = time.Now()
 		}
-		return briefSteps
+		return nonBlockingSteps
 	}
 	r.ctx.GaveUp = r.ctx.Brief
 	if r.ctx.GaveUp {
 		return 0
 	}
 	now := time.Now()
-	if !r.bound {
+	if !r.threadLocked {
 		// The first steps count by the wall clock, but never so much that a busy machine stops the script.
 		runtime.LockOSThread()
-		r.bound, r.before = true, worked()-min(now.Sub(r.begun), exclusiveTime/5)
+		r.threadLocked, r.cpuAtStart = true, threadCPUTime()-min(now.Sub(r.begun), exclusiveTime/5)
 	}
-	most := cmp.Or(r.ctx.ScriptTime, 5*time.Second)
+	maxTime := cmp.Or(r.ctx.ScriptTime, 5*time.Second)
 	switch {
-	case now.Sub(r.begun) > most:
-		r.why = fmt.Sprintf("it ran for more than %v", most)
-	case r.ctx.Tx.Exclusive() && worked()-r.before > exclusiveTime:
-		r.why = fmt.Sprintf("it worked for more than %v while others waited", exclusiveTime)
+	case now.Sub(r.begun) > maxTime:
+		r.stopReason = fmt.Sprintf("it ran for more than %v", maxTime)
+	case r.ctx.Tx.Exclusive() && threadCPUTime()-r.cpuAtStart > exclusiveTime:
+		r.stopReason = fmt.Sprintf("it worked for more than %v while others waited", exclusiveTime)
 	case r.number <= r.killed.Load():
-		r.why = "SCRIPT KILL came"
+		r.stopReason = "SCRIPT KILL came"
 	default:
-		r.takeTurn()
-		return steps
+		r.acquireCPUSlot()
+		return stepsPerClockCheck
 	}
 	return 0
 }
 
-// takeTurn waits until there is a processor for a script that takes long, because half of them are reserved
+// acquireCPUSlot waits until there is a processor for a script that takes long, because half of them are reserved
 // for other work. If others wait for the script, it does not wait itself.
-func (r *runner) takeTurn() {
-	r.endTurn()
+func (r *runner) acquireCPUSlot() {
+	r.releaseCPUSlot()
 	if !r.ctx.Tx.Exclusive() {
-		r.turns <- struct{}{}
-		r.hasTurn = true
+		r.cpuSlots <- struct{}{}
+		r.hasCPUSlot = true
 		runtime.Gosched()
 	}
 }
 
-// end is called when the script has ended.
-func (r *runner) end() {
-	r.endTurn()
-	if r.bound {
+// releaseSlotAndThread is called when the script has ended.
+func (r *runner) releaseSlotAndThread() {
+	r.releaseCPUSlot()
+	if r.threadLocked {
 		runtime.UnlockOSThread()
-		r.bound = false
+		r.threadLocked = false
 	}
 }
 
-func (r *runner) endTurn() {
-	if r.hasTurn {
-		<-r.turns
-		r.hasTurn = false
+func (r *runner) releaseCPUSlot() {
+	if r.hasCPUSlot {
+		<-r.cpuSlots
+		r.hasCPUSlot = false
 	}
 }

@@ -6,6 +6,6 @@ import "time"
 
 var start = time.Now()
 
-// worked returns how long the thread has used a processor. That is unknown here, so time spent waiting counts
+// threadCPUTime returns how long the thread has used a processor. That is unknown here, so time spent waiting counts
 // too.
-func worked() time.Duration { return time.Since(start) }
+func threadCPUTime() time.Duration { return time.Since(start) }

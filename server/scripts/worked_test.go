@@ -20,11 +20,11 @@ func TestBudgetOfScripts(t *testing.T) {
 		r := runner{Library: New(), ctx: &command.Ctx{Tx: tx}, number: 1}
 		r.Continue()
 		r.Continue()
-		r.before = worked() - work
+		r.cpuAtStart = threadCPUTime() - work
 		if got := r.Continue() > 0; got != want {
 			t.Errorf("after %v of work the script goes on: %v, want %v", work, got, want)
 		}
-		r.end()
+		r.releaseSlotAndThread()
 		tx.End()
 	}
 }
@@ -39,13 +39,13 @@ func TestWaitingIsNoWork(t *testing.T) {
 	tx := ks.Begin(0)
 	defer tx.End()
 	r := runner{Library: New(), ctx: &command.Ctx{Tx: tx}, number: 1}
-	defer r.end()
+	defer r.releaseSlotAndThread()
 	r.Continue()
 	r.begun = r.begun.Add(-10 * exclusiveTime)
 	if r.Continue() <= 0 {
-		t.Error(r.why)
+		t.Error(r.stopReason)
 	}
-	r.before -= 10 * exclusiveTime
+	r.cpuAtStart -= 10 * exclusiveTime
 	if r.Continue() > 0 {
 		t.Error("a script that has worked for long goes on")
 	}

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// worked returns how long the thread has used a processor.
-func worked() time.Duration {
+// threadCPUTime returns how long the thread has used a processor.
+func threadCPUTime() time.Duration {
 	var t unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // Linux and macOS always have this clock
 	return time.Duration(t.Nano())

@@ -18,8 +18,8 @@ type access struct {
 
 var errRevoked = errors.New("the ACL file no longer allows the connection")
 
-// follow takes over a reloaded ACL file, and reports whether the connection may go on.
-func (s *Session) follow() bool {
+// refreshACL takes over a reloaded ACL file, and reports whether the connection may go on.
+func (s *Session) refreshACL() bool {
 	users := s.server.Users.Current()
 	if users == s.access.users {
 		return true
@@ -28,12 +28,12 @@ func (s *Session) follow() bool {
 	if s.conn.Authenticated && !users.Find(s.conn.User).Succeeds(s.access.user, subscribed) {
 		return false
 	}
-	s.identify(users)
+	s.resolveUser(users)
 	return true
 }
 
-// identify looks up the connection's user. If a reload has just taken that away, the connection is closed.
-func (s *Session) identify(users *acl.Set) {
+// resolveUser looks up the connection's user. If a reload has just taken that away, the connection is closed.
+func (s *Session) resolveUser(users *acl.Set) {
 	user := s.server.Users.Enabled(users, s.conn.User)
 	if user == nil && s.conn.Authenticated {
 		s.conn.Authenticated, s.conn.Closing = false, true
@@ -41,9 +41,9 @@ func (s *Session) identify(users *acl.Set) {
 	s.access = access{users: users, user: user, rights: user.Rights()}
 }
 
-// permitted returns the next items up to the first that the user may not run. If that is the very next one, it returns
+// permittedPrefix returns the next items up to the first that the user may not run. If that is the very next one, it returns
 // the denial.
-func (s *Session) permitted(w *work) ([]store.Request, *acl.Denial) {
+func (s *Session) permittedPrefix(w *pipelineWork) ([]store.Request, *acl.Denial) {
 	rights := s.access.rights
 	if rights == nil {
 		return w.items[w.next:], nil
@@ -51,10 +51,10 @@ func (s *Session) permitted(w *work) ([]store.Request, *acl.Denial) {
 	if w.checkedFor != rights || w.checked <= w.next {
 		for w.checkedFor, w.checked = rights, w.next; w.checked < len(w.items); w.checked++ {
 			item := &w.items[w.checked]
-			if item.Cmd == refused {
+			if item.Cmd == rejectedCmd {
 				continue
 			}
-			if d := rights.Check(s.command(item.Cmd), item.Args); d != nil && w.checked == w.next {
+			if d := rights.Check(s.commandAt(item.Cmd), item.Args); d != nil && w.checked == w.next {
 				return nil, d
 			} else if d != nil {
 				break
@@ -64,27 +64,27 @@ func (s *Session) permitted(w *work) ([]store.Request, *acl.Denial) {
 	return w.items[w.next:w.checked], nil
 }
 
-// deny replies NOPERM. Like any refusal, it breaks a transaction.
-func (s *Session) deny(item *store.Request, d *acl.Denial, out []byte) []byte {
+// replyNoPerm replies NOPERM. Like any refusal, it breaks a transaction.
+func (s *Session) replyNoPerm(item *store.Request, d *acl.Denial, out []byte) []byte {
 	line, in := "NOPERM "+d.Text(), acl.TopLevel
 	if s.tx != nil && s.tx.open {
-		s.tx.broken, in = true, acl.InMulti
+		s.tx.aborted, in = true, acl.InMulti
 	}
 	s.access.rights.Denied(d, in, acl.ClientOf(&s.conn))
-	s.refused(item, line)
-	if s.is(item, "exec") {
+	s.recordRejection(item, line)
+	if s.isCommandNamed(item, "exec") {
 		s.endTransaction()
 		line = "EXECABORT Transaction discarded because of: " + line
 	}
 	return appendError(out, line)
 }
 
-// recheck returns the error for a queued command that a reload has forbidden since, or nil.
-func (s *Session) recheck(rights *acl.User, q *store.Request) []byte {
+// recheckQueuedACL returns the error for a queued command that a reload has forbidden since, or nil.
+func (s *Session) recheckQueuedACL(rights *acl.User, q *store.Request) []byte {
 	if rights == nil {
 		return nil
 	}
-	d := rights.Check(s.command(q.Cmd), q.Args)
+	d := rights.Check(s.commandAt(q.Cmd), q.Args)
 	if d == nil {
 		return nil
 	}

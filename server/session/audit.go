@@ -15,22 +15,22 @@ import (
 // The node that a client is connected to writes the audit line, because only it also sees the changes whose outcome is
 // unknown. Scripts write their own, where they run.
 
-// mayAudit reports whether a command can be an administrative change.
-func (s *Session) mayAudit(cmd int32) bool { return cmd != refused && s.server.Audit.May(cmd) }
+// mayNeedAudit reports whether a command can be an administrative change.
+func (s *Session) mayNeedAudit(cmd int32) bool { return cmd != rejectedCmd && s.server.Audit.May(cmd) }
 
 // auditLine returns the line for a command, without its result. Action is empty if it needs none. Call it before the
 // command runs: those around it can change the user, or delete the policy that makes a DEL a reset.
 func (s *Session) auditLine(cmd int32, args [][]byte) audit.Line {
-	if !s.mayAudit(cmd) {
+	if !s.mayNeedAudit(cmd) {
 		return audit.Line{}
 	}
-	decision := s.conn.Name == upstream.ClientName && s.command(cmd).Name == "enforce"
+	decision := s.conn.Name == upstream.ClientName && s.commandAt(cmd).Name == "enforce"
 	if decision {
 		// A sidecar sends one for each request of a gateway. Anybody can take its name, so the first is logged.
-		if s.enforces {
+		if s.auditedEnforce {
 			return audit.Line{}
 		}
-		s.enforces = true
+		s.auditedEnforce = true
 	}
 	via := "resp"
 	if s.tx != nil && s.tx.open {
@@ -38,26 +38,26 @@ func (s *Session) auditLine(cmd int32, args [][]byte) audit.Line {
 	}
 	return audit.Line{
 		User: acl.ClientOf(&s.conn).User, Client: s.conn.Addr, Via: cmp.Or(s.via, via),
-		Action: s.server.Audit.Action(s.command(cmd), args), Decision: decision,
+		Action: s.server.Audit.Action(s.commandAt(cmd), args), Decision: decision,
 	}
 }
 
-// waitsForLog reports whether the reply to a command waits for an audit line. An event loop must not run it, because
+// waitsForAuditLog reports whether the reply to a command waits for an audit line. An event loop must not run it, because
 // its other connections would wait too.
-func (s *Session) waitsForLog(cmd int32, args [][]byte) bool {
-	if s.mayAudit(cmd) {
-		return s.server.Audit.Action(s.command(cmd), args) != ""
+func (s *Session) waitsForAuditLog(cmd int32, args [][]byte) bool {
+	if s.mayNeedAudit(cmd) {
+		return s.server.Audit.Action(s.commandAt(cmd), args) != ""
 	}
-	if s.tx == nil || s.command(cmd).Name != "exec" {
+	if s.tx == nil || s.commandAt(cmd).Name != "exec" {
 		return false
 	}
-	return slices.ContainsFunc(s.tx.queue, func(r store.Request) bool { return s.mayAudit(r.Cmd) && s.waitsForLog(r.Cmd, r.Args) })
+	return slices.ContainsFunc(s.tx.queue, func(r store.Request) bool { return s.mayNeedAudit(r.Cmd) && s.waitsForAuditLog(r.Cmd, r.Args) })
 }
 
 // auditLines returns a line for each request to the store, or nil if none needs one.
 func (s *Session) auditLines(requests []store.Request) (lines []audit.Line) {
 	for i := range requests {
-		if r := &requests[i]; s.mayAudit(r.Cmd) && s.command(r.Cmd).Store() {
+		if r := &requests[i]; s.mayNeedAudit(r.Cmd) && s.commandAt(r.Cmd).Store() {
 			if line := s.auditLine(r.Cmd, r.Args); line.Action != "" {
 				if lines == nil {
 					lines = make([]audit.Line, len(requests))

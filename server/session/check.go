@@ -5,8 +5,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// malformedCheck returns the error for a CHECK that cannot become a LIMITALL, or "". That validates the rest.
-func malformedCheck(cmd *command.Command, args [][]byte) string {
+// checkSyntaxError returns the error for a CHECK that cannot become a LIMITALL, or "". That validates the rest.
+func checkSyntaxError(cmd *command.Command, args [][]byte) string {
 	if check.HasCheckForm(args) {
 		return ""
 	}

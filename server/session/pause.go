@@ -19,7 +19,7 @@ var errReceiptExpired = errors.New("the process was paused for longer than a che
 func (s *Session) receiptMayHaveExpired(requests []store.Request, now int64) bool {
 	age := s.server.Pauses.Age(s.accepted, now)
 	return age > 0 && slices.ContainsFunc(requests, func(r store.Request) bool {
-		cmd := s.command(r.Cmd)
+		cmd := s.commandAt(r.Cmd)
 		if cmd.Policies == nil {
 			return false
 		}

@@ -12,7 +12,7 @@ import (
 type pipeline struct {
 	applied   bool   // a part of it may have been applied
 	continued bool   // more of it may follow the current batch
-	down      string // the error for everything that is left of it, which is not run
+	downError string // the error for everything that is left of it, which is not run
 }
 
 // errPipelineAborted ends a connection whose pipeline was answered with CLUSTERDOWN before all of it was read, because
@@ -23,16 +23,16 @@ var errPipelineAborted = errors.New("no decision could be made, and the rest of 
 // continues the last batch.
 func (p *pipeline) begin() { *p = pipeline{applied: p.applied && p.continued} }
 
-// ranConn applies the rule of pipelines to a command that is not the store's. A command about the cluster may
+// recordConnCommandOutcome applies the rule of pipelines to a command that is not the store's. A command about the cluster may
 // have failed because there is no leader, or may have changed something.
-func (s *Session) ranConn(c *command.ConnCtx) {
+func (s *Session) recordConnCommandOutcome(c *command.ConnCtx) {
 	switch {
 	case c.NotApplied == "":
 		s.pipe.applied = s.pipe.applied || c.Cmd.Flags&command.Admin != 0 || c.Cmd.FullName() == "script|flush"
 	case s.pipe.applied:
 		c.W.Error(command.ErrIndeterminate("no decision can be made: " + c.NotApplied))
 	default:
-		s.pipe.down = command.ErrDown(c.NotApplied)
-		c.W.Error(s.pipe.down)
+		s.pipe.downError = command.ErrDown(c.NotApplied)
+		c.W.Error(s.pipe.downError)
 	}
 }

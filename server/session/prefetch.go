@@ -2,12 +2,12 @@ package session
 
 import "github.com/stint-dev/stint/engine"
 
-// prefetch loads the first keys of the next scripts into the processor's cache. On a single node each script is
+// prefetchScriptKeys loads the first keys of the next scripts into the processor's cache. On a single node each script is
 // a batch of its own, so the store cannot overlap their cache misses as it does for plain commands.
 // The item at w.next is a script.
-func (s *Session) prefetch(w *work) {
+func (s *Session) prefetchScriptKeys(w *pipelineWork) {
 	ks, cmd := s.server.Asker.State, w.items[w.next].Cmd
-	if w.next < w.fetched || s.server.Cluster != nil || ks == nil {
+	if w.next < w.prefetchedEnd || s.server.Cluster != nil || ks == nil {
 		return
 	}
 	var keys [engine.MaxAhead][]byte
@@ -24,6 +24,6 @@ func (s *Session) prefetch(w *work) {
 	}
 	ks.BeginInto(&w.tx, 0)
 	w.tx.Select(s.conn.DB)
-	w.fetched = w.next + w.tx.Ahead(keys[:n])
+	w.prefetchedEnd = w.next + w.tx.Ahead(keys[:n])
 	w.tx.End()
 }

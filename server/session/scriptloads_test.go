@@ -27,7 +27,7 @@ func (c *loadRecorder) Script(_ store.ScriptOp, texts ...[]byte) (result []byte,
 func TestPipelinedLoadsAreReplicatedTogether(t *testing.T) {
 	const fits, full, bad = "SCRIPT LOAD a=1;", "SCRIPT LOAD a=0;", "SCRIPT LOAD (;"
 	const wrapped = "MULTI;" + fits + "EXEC;"
-	large := "SCRIPT LOAD a,b='" + strings.Repeat("x", maxShared/2) + "',"
+	large := "SCRIPT LOAD a,b='" + strings.Repeat("x", maxSharedBatchBytes/2) + "',"
 	for _, c := range []struct {
 		lines string
 		calls []int

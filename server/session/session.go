@@ -55,14 +55,14 @@ type Session struct {
 
 	// work has what was collected since the last Flush, or is nil. So a connection that waits needs no memory
 	// for a pipeline.
-	work *work
+	work *pipelineWork
 
 	maxOutput int   // bytes, 0: no limit
 	accepted  int64 // Ticks
 
-	access   access
-	via      string
-	enforces bool // it is a sidecar's, and the audit log has its first ENFORCE
+	access         access
+	via            string
+	auditedEnforce bool // it is a sidecar's, and the audit log has its first ENFORCE
 
 	port *discovery.Client // nil: not the Cluster port
 
@@ -82,18 +82,18 @@ var (
 	errClosed   = errors.New("the connection is gone")
 )
 
-// overError means that a reply is too large to be sent.
-type overError struct {
+// replyTooLargeError means that a reply is too large to be sent.
+type replyTooLargeError struct {
 	command      string
 	bytes, bound int
 }
 
-func (e *overError) Error() string {
+func (e *replyTooLargeError) Error() string {
 	return fmt.Sprintf("the reply to %s has %d bytes, want at most %d", e.command, e.bytes, e.bound)
 }
 
 // OverOutput distinguishes this error from others.
-func (e *overError) OverOutput() bool { return true }
+func (e *replyTooLargeError) OverOutput() bool { return true }
 
 // wouldBlockError means that a command would take long and was not run. It counts the commands before it.
 type wouldBlockError int
@@ -115,7 +115,7 @@ func New(server *introspect.Server, info Info) *Session {
 		accepted:  introspect.Ticks(),
 		via:       info.Via,
 	}
-	s.identify(users)
+	s.resolveUser(users)
 	s.conn.Unix = info.Unix
 	if info.Cluster != nil {
 		s.conn.Cluster, s.port = true, info.Cluster.NewClient()
@@ -124,15 +124,15 @@ func New(server *introspect.Server, info Info) *Session {
 	return s
 }
 
-// work is the memory for one pipeline. All connections share a pool of them, so only those that are working
+// pipelineWork is the memory for one pipeline. All connections share a pool of them, so only those that are working
 // have one.
-type work struct {
-	items []store.Request // in order; Cmd is an index of the table, or refused
-	lines []string        // the errors of the refused commands, in order
-	next  int             // items before this one are decided
-	line  int             // lines before this one are in the replies
-	batch *ask.Batch
-	ctx   command.ConnCtx
+type pipelineWork struct {
+	items         []store.Request // in order; Cmd is an index of the table, or refused
+	errorLines    []string        // the errors of the refused commands, in order
+	next          int             // items before this one are decided
+	nextErrorLine int             // lines before this one are in the replies
+	batch         *ask.Batch
+	ctx           command.ConnCtx
 
 	nonBlocking    bool // an event loop runs the pipeline, so a command that would take long must give up
 	wouldBlock     bool // the command at next has given up
@@ -152,40 +152,40 @@ type work struct {
 	load     func(*command.ConnCtx) // runs SCRIPT LOAD
 	loadsEnd int                    // for the items before this one
 
-	stays int // items before this one are not redirected
+	unredirectedEnd int // items before this one are not redirected
 
-	fetched int       // the keys of items before this one were prefetched
-	tx      engine.Tx // for that
+	prefetchedEnd int       // the keys of items before this one were prefetched
+	tx            engine.Tx // for that
 }
 
-// refused stands for a command that gets an error without being run.
-const refused = -1
+// rejectedCmd stands for a command that gets an error without being run.
+const rejectedCmd = -1
 
-// maxKept limits the commands for which a pipeline keeps its memory. A transport collects 1,024 at a time,
+// maxPooledItems limits the commands for which a pipeline keeps its memory. A transport collects 1,024 at a time,
 // and append makes room for some more.
-const maxKept = 2048
+const maxPooledItems = 2048
 
-var works = sync.Pool{New: func() any { return &work{batch: ask.NewBatch()} }}
+var workPool = sync.Pool{New: func() any { return &pipelineWork{batch: ask.NewBatch()} }}
 
 // interrupted reports whether the pipeline stops before the command at next.
-func (w *work) interrupted() bool { return w.wouldBlock || w.receiptExpired }
+func (w *pipelineWork) interrupted() bool { return w.wouldBlock || w.receiptExpired }
 
 // free returns the memory to the pool, without anything that belongs to a client.
-func (w *work) free() {
-	if cap(w.items) > maxKept {
+func (w *pipelineWork) free() {
+	if cap(w.items) > maxPooledItems {
 		return
 	}
 	clear(w.items)
-	clear(w.lines)
-	w.items, w.lines = w.items[:0], w.lines[:0]
-	w.next, w.line, w.fetched = 0, 0, 0
+	clear(w.errorLines)
+	w.items, w.errorLines = w.items[:0], w.errorLines[:0]
+	w.next, w.nextErrorLine, w.prefetchedEnd = 0, 0, 0
 	w.wouldBlock = false
 	w.receiptExpired = false
-	w.checkedFor, w.audits, w.checks, w.stays = nil, false, false, 0
+	w.checkedFor, w.audits, w.checks, w.unredirectedEnd = nil, false, false, 0
 	w.load, w.loadsEnd = nil, 0
 	w.batch.Requests, w.batch.Out = nil, nil
 	w.ctx = command.ConnCtx{}
-	works.Put(w)
+	workPool.Put(w)
 }
 
 // Authenticated reports whether the connection has logged in, or need not. Only Flush changes it.
@@ -193,7 +193,7 @@ func (s *Session) Authenticated() bool { return s.conn.Authenticated }
 
 // Messages appends messages from other clients, and reports whether more may come.
 func (s *Session) Messages(out []byte) (all []byte, listens bool) {
-	if s.conn.Inbox == nil || !s.follow() {
+	if s.conn.Inbox == nil || !s.refreshACL() {
 		return out, false
 	}
 	return s.conn.Inbox.Take(out), s.conn.Inbox.Count() > 0
@@ -223,55 +223,55 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 	cmd, line := s.find.Find(args)
 	isCheck := cmd != nil && cmd.Name == "check"
 	if isCheck {
-		line = malformedCheck(cmd, args)
+		line = checkSyntaxError(cmd, args)
 		if line != "" {
 			cmd = nil
 		}
 	}
-	if !wait && cmd != nil && !immediate(cmd) && !cmd.GivesUp {
+	if !wait && cmd != nil && !isNonBlocking(cmd) && !cmd.GivesUp {
 		return false
 	}
-	audits := cmd != nil && s.mayAudit(cmd.Index())
-	if audits { // all forms that notUpgraded knows are, so checks do not pay for it
-		line = s.notUpgraded(cmd, args)
+	audits := cmd != nil && s.mayNeedAudit(cmd.Index())
+	if audits { // all forms that upgradeRequiredError knows are, so checks do not pay for it
+		line = s.upgradeRequiredError(cmd, args)
 		if line != "" {
 			cmd = nil
 		}
 	}
-	if !wait && cmd != nil && (audits || s.tx != nil) && s.waitsForLog(cmd.Index(), args) {
+	if !wait && cmd != nil && (audits || s.tx != nil) && s.waitsForAuditLog(cmd.Index(), args) {
 		return false
 	}
-	if cmd == nil && speaksHTTP(args[0]) {
+	if cmd == nil && looksLikeHTTP(args[0]) {
 		s.end = resp.ErrHTTP
 		return true
 	}
 	if s.work == nil {
-		s.work = works.Get().(*work)
+		s.work = workPool.Get().(*pipelineWork)
 		s.pipe.begin()
 		if s.port != nil {
 			s.port.Begin()
 		}
 	}
 	s.work.nonBlocking = !wait
-	item := store.Request{Args: args, Cmd: refused}
+	item := store.Request{Args: args, Cmd: rejectedCmd}
 	if cmd != nil {
 		item.Cmd = cmd.Index()
 		s.work.checks = s.work.checks || isCheck
 		s.work.audits = s.work.audits || audits
 	} else {
-		s.work.lines = append(s.work.lines, line)
+		s.work.errorLines = append(s.work.errorLines, line)
 	}
 	s.work.items = append(s.work.items, item)
 	return true
 }
 
-// immediate is Command.Immediate, except for logins, which wait after failures.
-func immediate(c *command.Command) bool { return c.Immediate() && c.Flags&command.NoAuth == 0 }
+// isNonBlocking is Command.Immediate, except for logins, which wait after failures.
+func isNonBlocking(c *command.Command) bool { return c.Immediate() && c.Flags&command.NoAuth == 0 }
 
-// speaksHTTP reports whether the first word of an unknown command looks like HTTP from a web browser that was
+// looksLikeHTTP reports whether the first word of an unknown command looks like HTTP from a web browser that was
 // tricked into sending its request here. Its next lines would run as commands. resp.Guard finds complete
 // lines of HTTP before; this is for everything else.
-func speaksHTTP(name []byte) bool {
+func looksLikeHTTP(name []byte) bool {
 	switch string(name) {
 	case "POST", "Host:", "HOST:", "host:":
 		return true
@@ -313,8 +313,8 @@ func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end erro
 }
 
 // run decides commands in order until there are enough replies, but at least one command.
-func (s *Session) run(w *work, out []byte) ([]byte, error) {
-	if !w.submitted && !s.follow() {
+func (s *Session) run(w *pipelineWork, out []byte) ([]byte, error) {
+	if !w.submitted && !s.refreshACL() {
 		return out, errRevoked
 	}
 	first := w.next
@@ -332,12 +332,12 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 		}
 		w.next += n
 		if size := len(out) - before; s.exceedsMaxOutput(size, n) {
-			return out[:before], s.newOverError(&w.items[w.next-1], size)
+			return out[:before], s.newReplyTooLargeError(&w.items[w.next-1], size)
 		}
 		if s.conn.Closing {
 			return out, errQuit
 		}
-		if s.pipe.down != "" && w.next == len(w.items) {
+		if s.pipe.downError != "" && w.next == len(w.items) {
 			return out, s.closeReasonInOutage()
 		}
 		if len(out) >= resp.FlushBytes {
@@ -348,7 +348,7 @@ func (s *Session) run(w *work, out []byte) ([]byte, error) {
 }
 
 // runNext runs the command at w.next, with those that share its batch. The caller advances w.next by n.
-func (s *Session) runNext(w *work, out []byte) (replies []byte, n int, err error) {
+func (s *Session) runNext(w *pipelineWork, out []byte) (replies []byte, n int, err error) {
 	if w.submitted {
 		out, n = s.awaitSubmitted(w, out)
 		return out, n, nil
@@ -357,55 +357,55 @@ func (s *Session) runNext(w *work, out []byte) (replies []byte, n int, err error
 	if len(items) == 0 {
 		return out, 1, nil
 	}
-	if s.server.Cluster != nil && s.planShared(w, items) {
-		out, err = s.runShared(w, out)
-		return out, 0, err // runShared advances w.next, and checks the size of each reply
+	if s.server.Cluster != nil && s.planSharedBatch(w, items) {
+		out, err = s.runSharedBatch(w, out)
+		return out, 0, err // runSharedBatch advances w.next, and checks the size of each reply
 	}
-	cmd := s.command(items[0].Cmd)
+	cmd := s.commandAt(items[0].Cmd)
 	transactional := (s.tx != nil && s.tx.open) || cmd.Group == "transactions"
 	if transactional || !cmd.Store() {
 		return s.runUnbatched(w, transactional, out), 1, nil
 	}
 	if cmd.Group == "scripts" {
-		s.prefetch(w)
+		s.prefetchScriptKeys(w)
 	}
-	n = s.batch(items, w.nonBlocking)
+	n = s.prepareBatch(items, w.nonBlocking)
 	out, n = s.runBatch(w, items[:n], out)
 	return out, n, nil
 }
 
 // admit returns the items from w.next on that the user may run on this node. If the first item is rejected, admit
 // returns none and appends the error to out. The order of the cases decides which error a client gets.
-func (s *Session) admit(w *work, out []byte) (items []store.Request, replies []byte) {
+func (s *Session) admit(w *pipelineWork, out []byte) (items []store.Request, replies []byte) {
 	items = w.items[w.next:]
 	item := &items[0]
 	var denial *acl.Denial
 	if s.access.rights != nil {
-		items, denial = s.permitted(w)
+		items, denial = s.permittedPrefix(w)
 	}
 	moved := ""
 	if s.port != nil && denial == nil {
-		items, moved = s.redirect(w, items)
+		items, moved = s.splitAtRedirect(w, items)
 	}
 	switch {
-	case s.pipe.down != "" && !s.is(item, "quit"):
+	case s.pipe.downError != "" && !s.isCommandNamed(item, "quit"):
 		// Some clients send a pipeline again after such a first reply, so nothing of it may run.
-		out = appendError(out, s.pipe.down)
-		if item.Cmd == refused {
-			w.line++
+		out = appendError(out, s.pipe.downError)
+		if item.Cmd == rejectedCmd {
+			w.nextErrorLine++
 		}
-	case item.Cmd == refused:
-		out = s.refuse(item, w.lines[w.line], out)
-		w.line++
-	case !s.conn.Authenticated && s.command(item.Cmd).Flags&command.NoAuth == 0:
+	case item.Cmd == rejectedCmd:
+		out = s.rejectCommand(item, w.errorLines[w.nextErrorLine], out)
+		w.nextErrorLine++
+	case !s.conn.Authenticated && s.commandAt(item.Cmd).Flags&command.NoAuth == 0:
 		out = appendError(out, command.ErrNoAuth)
-		s.refused(item, command.ErrNoAuth)
+		s.recordRejection(item, command.ErrNoAuth)
 	case denial != nil:
-		out = s.deny(item, denial, out)
-	case s.server.Sidecar != nil && s.notInSidecar(item) != "":
-		out = s.refuse(item, s.notInSidecar(item), out)
-	case s.conn.Inbox != nil && s.conn.Proto == resp.RESP2 && s.conn.Inbox.Count() > 0 && !whileListening(s.command(item.Cmd)):
-		out = appendError(out, "ERR Can't execute '"+s.command(item.Cmd).FullName()+"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
+		out = s.replyNoPerm(item, denial, out)
+	case s.server.Sidecar != nil && s.unsupportedInSidecarError(item) != "":
+		out = s.rejectCommand(item, s.unsupportedInSidecarError(item), out)
+	case s.conn.Inbox != nil && s.conn.Proto == resp.RESP2 && s.conn.Inbox.Count() > 0 && !isAllowedWhileSubscribed(s.commandAt(item.Cmd)):
+		out = appendError(out, "ERR Can't execute '"+s.commandAt(item.Cmd).FullName()+"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
 	case moved != "":
 		out = s.replyMoved(item, moved, out)
 	default:
@@ -415,17 +415,17 @@ func (s *Session) admit(w *work, out []byte) (items []store.Request, replies []b
 }
 
 // runUnbatched runs the command at w.next, which is a part of a transaction or a connection command.
-func (s *Session) runUnbatched(w *work, transactional bool, out []byte) []byte {
+func (s *Session) runUnbatched(w *pipelineWork, transactional bool, out []byte) []byte {
 	item := &w.items[w.next]
 	switch {
 	case transactional:
-		if replies, done := s.transact(w, item, out); done {
+		if replies, done := s.handleTransactionCommand(w, item, out); done {
 			return replies
 		}
-	case s.server.Cluster != nil && s.is(item, "script|load"):
-		return s.runLoads(w, w.items[w.next:w.next+1], out)
+	case s.server.Cluster != nil && s.isCommandNamed(item, "script|load"):
+		return s.runScriptLoads(w, w.items[w.next:w.next+1], out)
 	}
-	return s.runConn(w, s.command(item.Cmd), item.Args, out)
+	return s.runConnCommand(w, s.commandAt(item.Cmd), item.Args, out)
 }
 
 // exceedsMaxOutput reports whether the last of n replies, which have size bytes in all, is too large to be sent.
@@ -437,13 +437,13 @@ func (s *Session) exceedsMaxOutput(size, n int) bool {
 	return n == 1 || size > s.maxOutput+store.ReplyBytes
 }
 
-// newOverError returns the error for a reply to item that has size bytes.
-func (s *Session) newOverError(item *store.Request, size int) error {
+// newReplyTooLargeError returns the error for a reply to item that has size bytes.
+func (s *Session) newReplyTooLargeError(item *store.Request, size int) error {
 	name := "a command that was refused"
-	if item.Cmd != refused {
-		name = s.command(item.Cmd).FullName()
+	if item.Cmd != rejectedCmd {
+		name = s.commandAt(item.Cmd).FullName()
 	}
-	return &overError{name, size, s.maxOutput}
+	return &replyTooLargeError{name, size, s.maxOutput}
 }
 
 // closeReasonInOutage returns why the connection must close after its pipeline has got CLUSTERDOWN, or nil.
@@ -457,35 +457,35 @@ func (s *Session) closeReasonInOutage() error {
 	return nil
 }
 
-// refuse replies an error to a command that is not run, which breaks a transaction.
-func (s *Session) refuse(item *store.Request, line string, out []byte) []byte {
-	s.refused(item, line)
+// rejectCommand replies an error to a command that is not run, which breaks a transaction.
+func (s *Session) rejectCommand(item *store.Request, line string, out []byte) []byte {
+	s.recordRejection(item, line)
 	if s.tx != nil {
-		s.tx.broken = s.tx.open
+		s.tx.aborted = s.tx.open
 	}
 	return appendError(out, line)
 }
 
-// refused records that a command was not run.
-func (s *Session) refused(item *store.Request, line string) {
+// recordRejection records that a command was not run.
+func (s *Session) recordRejection(item *store.Request, line string) {
 	s.server.Refused(item.Args, line)
 	s.server.Asker.Errors.Refused(s.server.Commands, item.Args, line, s.conn.Addr)
 }
 
-// notInSidecar returns the error for a command that a sidecar does not serve, or "".
-func (s *Session) notInSidecar(item *store.Request) string {
-	return s.server.Sidecar.Refusal(s.command(item.Cmd), item.Args, s.tx != nil && s.tx.open)
+// unsupportedInSidecarError returns the error for a command that a sidecar does not serve, or "".
+func (s *Session) unsupportedInSidecarError(item *store.Request) string {
+	return s.server.Sidecar.Refusal(s.commandAt(item.Cmd), item.Args, s.tx != nil && s.tx.open)
 }
 
-// batch prepares the store commands at the beginning of items and returns how many form one batch. The first
+// prepareBatch prepares the store commands at the beginning of items and returns how many form one batch. The first
 // item is a store command. A slow command is a batch of its own, because its reply may be large and is
 // checked separately.
-func (s *Session) batch(items []store.Request, nonBlocking bool) int {
+func (s *Session) prepareBatch(items []store.Request, nonBlocking bool) int {
 	for n := range items {
-		if items[n].Cmd == refused {
+		if items[n].Cmd == rejectedCmd {
 			return n
 		}
-		cmd := s.command(items[n].Cmd)
+		cmd := s.commandAt(items[n].Cmd)
 		slow := cmd.Flags&(command.Slow|command.Atomic) != 0
 		if !cmd.Store() || (slow && n > 0) || cmd.Group == "transactions" {
 			return n
@@ -503,7 +503,7 @@ func (s *Session) batch(items []store.Request, nonBlocking bool) int {
 }
 
 // runBatch passes the requests to the store. It returns how many of them are answered.
-func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byte, int) {
+func (s *Session) runBatch(w *pipelineWork, requests []store.Request, out []byte) ([]byte, int) {
 	var audited []audit.Line
 	if w.audits {
 		audited = s.auditLines(requests)
@@ -516,14 +516,14 @@ func (s *Session) runBatch(w *work, requests []store.Request, out []byte) ([]byt
 	s.beginBatch(w, requests, out, start)
 	var outcome store.Outcome
 	if w.audits && s.server.Grants.Holds(requests) { // GRANT is audited, so checks do not pay for the search
-		outcome = s.server.Grants.Run(&w.batch.Batch, func() store.Outcome { return s.askStore(w) })
+		outcome = s.server.Grants.Run(&w.batch.Batch, func() store.Outcome { return s.sendBatchToStore(w) })
 	} else {
-		outcome = s.askStore(w)
+		outcome = s.sendBatchToStore(w)
 	}
 	return s.endBatch(w, outcome, audited, len(out))
 }
 
-func (s *Session) askStore(w *work) store.Outcome {
+func (s *Session) sendBatchToStore(w *pipelineWork) store.Outcome {
 	if w.checks {
 		return s.server.Asker.AskChecks(w.batch)
 	}
@@ -536,21 +536,21 @@ func (s *Session) WaitsForDisk() bool {
 }
 
 // beginBatch fills w.batch. Its replies are appended to out. now is in Ticks.
-func (s *Session) beginBatch(w *work, requests []store.Request, out []byte, now int64) {
+func (s *Session) beginBatch(w *pipelineWork, requests []store.Request, out []byte, now int64) {
 	b := w.batch
 	b.Requests, b.Out, b.Applied, b.OwnShard = requests, out, s.pipe.applied, s.port != nil
 	b.Fallback = s.conn.Fallback
 	b.Unrelated, b.Continued = s.conn.Name == upstream.ClientName, s.pipe.continued || w.next+len(requests) < len(w.items)
-	b.Atomic = len(requests) == 1 && s.command(requests[0].Cmd).Flags&command.Atomic != 0
+	b.Atomic = len(requests) == 1 && s.commandAt(requests[0].Cmd).Flags&command.Atomic != 0
 	w.began = now
 	s.client.Begin(requests[len(requests)-1].Cmd, now)
 }
 
 // endBatch records the outcome of w.batch, whose replies begin at from. It returns what runBatch does.
-func (s *Session) endBatch(w *work, outcome store.Outcome, audited []audit.Line, from int) ([]byte, int) {
+func (s *Session) endBatch(w *pipelineWork, outcome store.Outcome, audited []audit.Line, from int) ([]byte, int) {
 	b := w.batch
 	if outcome == store.NotApplied {
-		s.pipe.down = command.ErrDown(b.Why)
+		s.pipe.downError = command.ErrDown(b.Why)
 	}
 	w.wouldBlock = len(b.Requests) == 0
 	if w.wouldBlock {
@@ -563,14 +563,14 @@ func (s *Session) endBatch(w *work, outcome store.Outcome, audited []audit.Line,
 	return b.Out, len(b.Requests)
 }
 
-// runConn runs a command about the connection.
-func (s *Session) runConn(w *work, cmd *command.Command, args [][]byte, out []byte) []byte {
+// runConnCommand runs a command about the connection.
+func (s *Session) runConnCommand(w *pipelineWork, cmd *command.Command, args [][]byte, out []byte) []byte {
 	start, before := introspect.Ticks(), len(out)
 	w.ctx = command.ConnCtx{Cmd: cmd, Conn: &s.conn, Args: args, W: resp.Writer{B: out, Proto: s.conn.Proto}}
 	s.client.Begin(cmd.Index(), start)
 	inbox, audited := s.conn.Inbox, s.auditLine(cmd.Index(), args)
 	if s.port != nil {
-		s.runOnPort(w)
+		s.runOnClusterPort(w)
 	} else {
 		cmd.Conn(&w.ctx)
 	}
@@ -580,18 +580,18 @@ func (s *Session) runConn(w *work, cmd *command.Command, args [][]byte, out []by
 			inbox.Leave()
 		}
 	}
-	s.ranConn(&w.ctx)
+	s.recordConnCommandOutcome(&w.ctx)
 	if cmd.Flags&command.NoAuth != 0 { // it may have changed the user
-		s.identify(s.server.Users.Current())
+		s.resolveUser(s.server.Users.Current())
 	}
 	s.server.Audit.Write(audited, w.ctx.W.B[before:])
 	s.server.ObserveConn(s.client, &w.ctx, w.ctx.W.B[before:], start, introspect.Ticks())
 	return w.ctx.W.B
 }
 
-// whileListening reports whether a client with subscriptions may send a command in RESP2, where it could not
+// isAllowedWhileSubscribed reports whether a client with subscriptions may send a command in RESP2, where it could not
 // distinguish the reply from a message.
-func whileListening(c *command.Command) bool {
+func isAllowedWhileSubscribed(c *command.Command) bool {
 	switch c.FullName() {
 	case "subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ping", "quit", "reset":
 		return true
@@ -599,8 +599,8 @@ func whileListening(c *command.Command) bool {
 	return false
 }
 
-// command returns the command with that index.
-func (s *Session) command(index int32) *command.Command { return s.find.All[index] }
+// commandAt returns the command with that index.
+func (s *Session) commandAt(index int32) *command.Command { return s.find.All[index] }
 
 // appendError appends an error, which looks the same in both protocols.
 func appendError(out []byte, line string) []byte {

@@ -14,102 +14,102 @@ import (
 type sharedBatch struct {
 	requests []store.Request
 	spans    []int    // commands of the pipeline for each request: more than one for MULTI … EXEC
-	words    [][]byte // of all EXECs
+	execArgs [][]byte // of all EXECs
 	exec     command.Transaction
 	replies  []byte
 }
 
-// maxShared bounds a shared batch, in bytes. It is far below the bounds of a transaction and of a forwarded batch,
+// maxSharedBatchBytes bounds a shared batch, in bytes. It is far below the bounds of a transaction and of a forwarded batch,
 // so a command that could exceed those runs alone.
-const maxShared = 1 << 20
+const maxSharedBatchBytes = 1 << 20
 
 // reset drops what belongs to a client.
 func (b *sharedBatch) reset() {
 	clear(b.requests)
-	clear(b.words)
+	clear(b.execArgs)
 	b.exec.Reset()
-	b.requests, b.spans, b.words = b.requests[:0], b.spans[:0], b.words[:0]
+	b.requests, b.spans, b.execArgs = b.requests[:0], b.spans[:0], b.execArgs[:0]
 	if cap(b.replies) > 4*store.ReplyBytes {
 		b.replies = nil
 	}
 }
 
-// plain reports whether an item can be a part of any batch.
-func (s *Session) plain(item *store.Request) bool {
-	return s.onKeys(item) && s.command(item.Cmd).Flags&(command.Slow|command.Atomic) == 0
+// isBatchable reports whether an item can be a part of any batch.
+func (s *Session) isBatchable(item *store.Request) bool {
+	return s.isStoreCommand(item) && s.commandAt(item.Cmd).Flags&(command.Slow|command.Atomic) == 0
 }
 
-func (s *Session) onKeys(item *store.Request) bool {
-	return item.Cmd != refused && s.command(item.Cmd).Store() && s.command(item.Cmd).Group != "transactions"
+func (s *Session) isStoreCommand(item *store.Request) bool {
+	return item.Cmd != rejectedCmd && s.commandAt(item.Cmd).Store() && s.commandAt(item.Cmd).Group != "transactions"
 }
 
-func (s *Session) is(item *store.Request, name string) bool {
-	return item.Cmd != refused && s.command(item.Cmd).FullName() == name
+func (s *Session) isCommandNamed(item *store.Request, name string) bool {
+	return item.Cmd != rejectedCmd && s.commandAt(item.Cmd).FullName() == name
 }
 
-// span returns how many items at the beginning form one request of a shared batch, or 0. A transaction must
+// countItemsInNextRequest returns how many items at the beginning form one request of a shared batch, or 0. A transaction must
 // have arrived whole, and have only commands on keys that need no audit line.
-func (s *Session) span(items []store.Request) int {
-	if s.onKeys(&items[0]) && s.command(items[0].Cmd).Flags&command.Slow == 0 {
+func (s *Session) countItemsInNextRequest(items []store.Request) int {
+	if s.isStoreCommand(&items[0]) && s.commandAt(items[0].Cmd).Flags&command.Slow == 0 {
 		return 1
 	}
-	if !s.is(&items[0], "multi") || (s.tx != nil && len(s.tx.watched) > 0) {
+	if !s.isCommandNamed(&items[0], "multi") || (s.tx != nil && len(s.tx.watched) > 0) {
 		return 0
 	}
 	n := 1
-	for n < len(items) && s.onKeys(&items[n]) && !s.mayAudit(items[n].Cmd) && !s.is(&items[n], "check") {
+	for n < len(items) && s.isStoreCommand(&items[n]) && !s.mayNeedAudit(items[n].Cmd) && !s.isCommandNamed(&items[n], "check") {
 		n++
 	}
-	if n == len(items) || !s.is(&items[n], "exec") {
+	if n == len(items) || !s.isCommandNamed(&items[n], "exec") {
 		return 0
 	}
 	return n + 1
 }
 
-// planShared fills w.shared from items, the next commands, and reports whether that saves a commit.
-func (s *Session) planShared(w *work, items []store.Request) bool {
+// planSharedBatch fills w.shared from items, the next commands, and reports whether that saves a commit.
+func (s *Session) planSharedBatch(w *pipelineWork, items []store.Request) bool {
 	if !s.server.Scripts.Replicated() || (s.tx != nil && s.tx.open) {
 		return false
 	}
 	plain := 0
-	for plain < len(items) && s.plain(&items[plain]) {
+	for plain < len(items) && s.isBatchable(&items[plain]) {
 		plain++
 	}
-	if plain == len(items) || s.span(items[plain:]) == 0 {
+	if plain == len(items) || s.countItemsInNextRequest(items[plain:]) == 0 {
 		return false
 	}
-	b, room := &w.shared, maxShared
+	b, bytesLeft := &w.shared, maxSharedBatchBytes
 	prepare := func(r store.Request) store.Request {
-		cmd := s.command(r.Cmd)
+		cmd := s.commandAt(r.Cmd)
 		r.DB, r.Proto, r.Atomic = s.conn.DB, s.conn.Proto, cmd.Flags&command.Atomic != 0
 		r.Caller = s.callerFor(cmd)
 		if cmd.Group == "scripts" {
 			s.server.Scripts.WithText(&r)
 		}
-		room -= sizeOf(r.Args, 64)
+		bytesLeft -= argsSize(r.Args, 64)
 		return r
 	}
 	for len(items) > 0 {
-		n := s.span(items)
+		n := s.countItemsInNextRequest(items)
 		if n == 0 {
 			break
 		}
 		r := prepare(items[n-1])
 		if n > 1 {
 			// All transactions append to b.exec, whose first word is EXEC.
-			from, first := len(b.exec.Args()), len(b.words)
+			from, first := len(b.exec.Args()), len(b.execArgs)
 			for _, q := range items[1 : n-1] {
 				q = prepare(q)
-				if room >= 0 {
+				if bytesLeft >= 0 {
 					b.exec.Queued(q.DB, q.Proto, q.Args, q.Cmd)
 					r.Caller = cmp.Or(r.Caller, q.Caller)
 				}
 			}
 			all := b.exec.Args()
-			b.words = append(append(b.words, all[0]), all[from:]...)
-			r.Args = b.words[first:]
+			b.execArgs = append(append(b.execArgs, all[0]), all[from:]...)
+			r.Args = b.execArgs[first:]
 		}
-		if room < 0 {
+		if bytesLeft < 0 {
 			break
 		}
 		b.requests, b.spans, items = append(b.requests, r), append(b.spans, n), items[n:]
@@ -121,8 +121,8 @@ func (s *Session) planShared(w *work, items []store.Request) bool {
 	return true
 }
 
-// runShared runs w.shared, advances w.next, and puts the replies to MULTI and queued commands among the store's.
-func (s *Session) runShared(w *work, out []byte) ([]byte, error) {
+// runSharedBatch runs w.shared, advances w.next, and puts the replies to MULTI and queued commands among the store's.
+func (s *Session) runSharedBatch(w *pipelineWork, out []byte) ([]byte, error) {
 	b := &w.shared
 	defer b.reset()
 	replies, ran := s.runBatch(w, b.requests, b.replies[:0])
@@ -132,7 +132,7 @@ func (s *Session) runShared(w *work, out []byte) ([]byte, error) {
 		for j := range span - 1 {
 			switch {
 			case down:
-				out = appendError(out, s.pipe.down)
+				out = appendError(out, s.pipe.downError)
 			case j == 0:
 				out = append(out, "+OK\r\n"...)
 			default:
@@ -145,9 +145,9 @@ func (s *Session) runShared(w *work, out []byte) ([]byte, error) {
 			size = check.ReplySize(replies)
 		}
 		if s.maxOutput > 0 && size > s.maxOutput {
-			return out, &overError{s.command(b.requests[i].Cmd).FullName(), size, s.maxOutput}
+			return out, &replyTooLargeError{s.commandAt(b.requests[i].Cmd).FullName(), size, s.maxOutput}
 		}
-		down = s.pipe.down != "" && bytes.HasPrefix(replies, []byte("-CLUSTERDOWN"))
+		down = s.pipe.downError != "" && bytes.HasPrefix(replies, []byte("-CLUSTERDOWN"))
 		out, replies = append(out, replies[:size]...), replies[size:]
 	}
 	return out, nil

@@ -36,7 +36,7 @@ func TestSharedBatchesThatAreNotDecided(t *testing.T) {
 		{5, []store.Outcome{n}, multi + multi + "PING", queued + strings.Repeat(down, 5)},
 		{5, []store.Outcome{u}, multi + multi + "GET a", queued + unclear + queued + unclear + unclear},
 		{5, []store.Outcome{d, n}, "GET a;PING;" + multi + "EVAL x 0", ran + "+PONG\r\n" + queued + unclear + unclear},
-		{5, []store.Outcome{d, n}, "EVAL x 0;EVAL " + strings.Repeat("x", maxShared) + " 0", ran + unclear},
+		{5, []store.Outcome{d, n}, "EVAL x 0;EVAL " + strings.Repeat("x", maxSharedBatchBytes) + " 0", ran + unclear},
 	} {
 		s, _, server := fated(t, policy.FailError, c.fates...)
 		clusterAt{level: c.level}.attach(server)

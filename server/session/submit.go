@@ -22,7 +22,7 @@ func (s *Session) CanSubmit() bool {
 // cases, with the same cut.
 func (s *Session) Submit(cut bool, answered func()) bool {
 	w := s.work
-	if w == nil || !s.follow() || !s.CanSubmit() || !s.isOneBatch(w) {
+	if w == nil || !s.refreshACL() || !s.CanSubmit() || !s.isOneBatch(w) {
 		return false
 	}
 	start := introspect.Ticks()
@@ -31,7 +31,7 @@ func (s *Session) Submit(cut bool, answered func()) bool {
 	}
 	s.work = nil // as in Flush, in case of a panic
 	s.pipe.continued = cut
-	s.batch(w.items, false)
+	s.prepareBatch(w.items, false)
 	s.beginBatch(w, w.items, w.replies[:0], start)
 	s.server.Asker.Submit(w.batch, w.checks, answered)
 	s.work, w.submitted = w, true
@@ -39,18 +39,18 @@ func (s *Session) Submit(cut bool, answered func()) bool {
 }
 
 // isOneBatch reports whether run would pass all items to the store in one batch, and do nothing else.
-func (s *Session) isOneBatch(w *work) bool {
+func (s *Session) isOneBatch(w *pipelineWork) bool {
 	if w.audits {
 		return false
 	}
-	permitted, _ := s.permitted(w)
+	permitted, _ := s.permittedPrefix(w)
 	if len(permitted) < len(w.items) {
 		return false
 	}
 	if first := &w.items[0]; len(w.items) == 1 {
-		return s.onKeys(first) && s.command(first.Cmd).Flags&command.Slow == 0
+		return s.isStoreCommand(first) && s.commandAt(first.Cmd).Flags&command.Slow == 0
 	}
-	return !slices.ContainsFunc(w.items, func(item store.Request) bool { return !s.plain(&item) })
+	return !slices.ContainsFunc(w.items, func(item store.Request) bool { return !s.isBatchable(&item) })
 }
 
 // Concluded reports whether Flush will finish the submitted pipeline at once. Call it only after the store has answered.
@@ -60,7 +60,7 @@ func (s *Session) Concluded() bool {
 }
 
 // awaitSubmitted is the rest of runBatch for a batch that Submit has begun.
-func (s *Session) awaitSubmitted(w *work, out []byte) ([]byte, int) {
+func (s *Session) awaitSubmitted(w *pipelineWork, out []byte) ([]byte, int) {
 	w.submitted = false
 	replies, n := s.endBatch(w, s.server.Asker.Await(w.batch), nil, 0)
 	if cap(replies) <= maxKeptReplies {

@@ -14,20 +14,20 @@ import (
 
 // transaction has what a connection has queued since MULTI, and the keys that it watches.
 type transaction struct {
-	open    bool   // MULTI was sent
-	broken  bool   // a command was refused since then, so EXEC runs nothing
-	moved   string // the redirect of its first command, which the others get too
-	queue   []store.Request
-	words   [][]byte // of the queue and of what is watched
-	text    []byte   // of the words
-	bytes   int      // of the queue and of what is watched
-	watched []watched
-	exec    command.Transaction
-	request [1]store.Request // WATCH or EXEC
+	open     bool   // MULTI was sent
+	aborted  bool   // a command was refused since then, so EXEC runs nothing
+	moved    string // the redirect of its first command, which the others get too
+	queue    []store.Request
+	args     [][]byte // of the queue and of what is watched
+	argBytes []byte   // of the words
+	bytes    int      // of the queue and of what is watched
+	watched  []watchedKey
+	exec     command.Transaction
+	request  [1]store.Request // WATCH or EXEC
 }
 
-// spare has finished transactions, whose memory is reused.
-var spare = sync.Pool{New: func() any { return new(transaction) }}
+// transactionPool has finished transactions, whose memory is reused.
+var transactionPool = sync.Pool{New: func() any { return new(transaction) }}
 
 // endTransaction forgets the transaction.
 func (s *Session) endTransaction() {
@@ -36,40 +36,40 @@ func (s *Session) endTransaction() {
 	if t == nil {
 		return
 	}
-	t.release()
-	if cap(t.queue) > maxSpare/16 || cap(t.watched) > maxSpare/16 || cap(t.text) > maxSpare || cap(t.words) > maxSpare/16 {
+	t.releaseMemory()
+	if cap(t.queue) > maxPooledBytes/16 || cap(t.watched) > maxPooledBytes/16 || cap(t.argBytes) > maxPooledBytes || cap(t.args) > maxPooledBytes/16 {
 		return
 	}
 	clear(t.queue)
-	clear(t.words)
+	clear(t.args)
 	clear(t.watched)
 	t.exec.Reset()
-	*t = transaction{queue: t.queue[:0], words: t.words[:0], text: t.text[:0], watched: t.watched[:0], exec: t.exec}
-	spare.Put(t)
+	*t = transaction{queue: t.queue[:0], args: t.args[:0], argBytes: t.argBytes[:0], watched: t.watched[:0], exec: t.exec}
+	transactionPool.Put(t)
 }
 
-// maxSpare is the most text that a spare transaction has room for.
-const maxSpare = 4 << 10
+// maxPooledBytes is the most text that a spare transaction has room for.
+const maxPooledBytes = 4 << 10
 
-type watched struct {
+type watchedKey struct {
 	db        uint8
-	key, mark []byte
+	key, hash []byte
 }
 
-// isImmediate reports whether EXEC takes no longer than a few commands.
-func (t *transaction) isImmediate(s *Session) bool {
-	return len(t.queue) <= 32 && !slices.ContainsFunc(t.queue, func(r store.Request) bool { return !immediate(s.command(r.Cmd)) })
+// isNonBlocking reports whether EXEC takes no longer than a few commands.
+func (t *transaction) isNonBlocking(s *Session) bool {
+	return len(t.queue) <= 32 && !slices.ContainsFunc(t.queue, func(r store.Request) bool { return !isNonBlocking(s.commandAt(r.Cmd)) })
 }
 
-// transact handles MULTI, EXEC and the like, and queues all other commands while a transaction is open. It
+// handleTransactionCommand handles MULTI, EXEC and the like, and queues all other commands while a transaction is open. It
 // returns false for a command that runs normally.
-func (s *Session) transact(w *work, item *store.Request, out []byte) ([]byte, bool) {
+func (s *Session) handleTransactionCommand(w *pipelineWork, item *store.Request, out []byte) ([]byte, bool) {
 	if s.tx == nil {
-		s.tx = spare.Get().(*transaction)
+		s.tx = transactionPool.Get().(*transaction)
 	}
 	t := s.tx
 	r := resp.Writer{B: out, Proto: s.conn.Proto}
-	cmd := s.command(item.Cmd)
+	cmd := s.commandAt(item.Cmd)
 	name := ""
 	if cmd.Group == "transactions" {
 		name = cmd.FullName()
@@ -83,7 +83,7 @@ func (s *Session) transact(w *work, item *store.Request, out []byte) ([]byte, bo
 	case name == "watch" && t.open:
 		r.Error("ERR WATCH inside MULTI is not allowed")
 	case name == "watch":
-		return s.watch(w, item, out), true
+		return s.runWatch(w, item, out), true
 	case name == "unwatch" && !t.open:
 		s.endTransaction()
 		r.OK()
@@ -94,54 +94,54 @@ func (s *Session) transact(w *work, item *store.Request, out []byte) ([]byte, bo
 		r.OK()
 	case name == "exec" && !t.open:
 		r.Error("ERR EXEC without MULTI")
-	case name == "exec" && t.broken:
+	case name == "exec" && t.aborted:
 		s.endTransaction()
 		r.Error("EXECABORT Transaction discarded because of previous errors.")
 	case name == "exec":
-		return s.exec(w, item, out), true
+		return s.runExec(w, item, out), true
 	case cmd.FullName() == "reset", cmd.FullName() == "quit":
 		return out, false
 	case cmd.FullName() == "revision|apply", cmd.FullName() == "revision|rollback":
 		// It would run before the keys of WATCH are compared, and stay if EXEC then runs nothing.
-		return s.refuse(item, "ERR REVISION "+strings.ToUpper(cmd.Name)+" inside MULTI is not allowed", out), true
+		return s.rejectCommand(item, "ERR REVISION "+strings.ToUpper(cmd.Name)+" inside MULTI is not allowed", out), true
 	case cmd.Name == "check": // only the replies to a batch are rendered, not those within EXEC
-		return s.refuse(item, "ERR CHECK inside MULTI is not allowed: send it in a pipeline without a transaction, or use LIMITALL", out), true
+		return s.rejectCommand(item, "ERR CHECK inside MULTI is not allowed: send it in a pipeline without a transaction, or use LIMITALL", out), true
 	default:
-		if refusal := t.hold(sizeOf(item.Args, 64)); refusal != "" {
-			t.broken = true
-			r.Error(refusal)
+		if errLine := t.reserveMemory(argsSize(item.Args, 64)); errLine != "" {
+			t.aborted = true
+			r.Error(errLine)
 			break
 		}
-		t.queue = append(t.queue, store.Request{Args: t.copyWords(item.Args), Cmd: item.Cmd})
+		t.queue = append(t.queue, store.Request{Args: t.copyArgs(item.Args), Cmd: item.Cmd})
 		r.Simple("QUEUED")
 	}
 	return r.B, true
 }
 
-// copyWords copies the words of a command, whose memory belongs to the pipeline. Large buffers are replaced and
+// copyArgs copies the words of a command, whose memory belongs to the pipeline. Large buffers are replaced and
 // not grown, because earlier commands would keep each of their old copies alive.
-func (t *transaction) copyWords(args [][]byte) [][]byte {
-	if n := sizeOf(args, 0); len(t.text)+n > maxSpare {
-		t.text = make([]byte, 0, n)
+func (t *transaction) copyArgs(args [][]byte) [][]byte {
+	if n := argsSize(args, 0); len(t.argBytes)+n > maxPooledBytes {
+		t.argBytes = make([]byte, 0, n)
 	}
-	if len(t.words)+len(args) > maxSpare/16 {
-		t.words = make([][]byte, 0, len(args))
+	if len(t.args)+len(args) > maxPooledBytes/16 {
+		t.args = make([][]byte, 0, len(args))
 	}
-	first := len(t.words)
+	first := len(t.args)
 	for _, a := range args {
-		from := len(t.text)
-		t.text = append(t.text, a...)
-		t.words = append(t.words, t.text[from:len(t.text):len(t.text)])
+		from := len(t.argBytes)
+		t.argBytes = append(t.argBytes, a...)
+		t.args = append(t.args, t.argBytes[from:len(t.argBytes):len(t.argBytes)])
 	}
-	return t.words[first:len(t.words):len(t.words)]
+	return t.args[first:len(t.args):len(t.args)]
 }
 
-// watch asks the store what the keys contain, and keeps that for EXEC.
-func (s *Session) watch(w *work, item *store.Request, out []byte) []byte {
+// runWatch asks the store what the keys contain, and keeps that for EXEC.
+func (s *Session) runWatch(w *pipelineWork, item *store.Request, out []byte) []byte {
 	t, before := s.tx, len(out)
 	r := resp.Writer{B: out}
-	if refusal := t.hold(sizeOf(item.Args[1:], 128)); refusal != "" {
-		r.Error(refusal)
+	if errLine := t.reserveMemory(argsSize(item.Args[1:], 128)); errLine != "" {
+		r.Error(errLine)
 		return r.B
 	}
 	item.DB, item.Proto = s.conn.DB, s.conn.Proto
@@ -154,43 +154,43 @@ func (s *Session) watch(w *work, item *store.Request, out []byte) []byte {
 	_, rest, _ := bytes.Cut(reply, []byte("\r\n"))
 	for _, key := range item.Args[1:] {
 		_, rest, _ = bytes.Cut(rest, []byte("\r\n"))
-		var mark []byte
-		mark, rest, _ = bytes.Cut(rest, []byte("\r\n"))
-		kept := t.copyWords([][]byte{key, mark})
-		t.watched = append(t.watched, watched{s.conn.DB, kept[0], kept[1]})
+		var hash []byte
+		hash, rest, _ = bytes.Cut(rest, []byte("\r\n"))
+		kept := t.copyArgs([][]byte{key, hash})
+		t.watched = append(t.watched, watchedKey{s.conn.DB, kept[0], kept[1]})
 	}
 	r.B = out[:before]
 	r.OK()
 	return r.B
 }
 
-// exec runs the queue: first the commands on the connection, then those on keys, which the store runs as one.
-func (s *Session) exec(w *work, item *store.Request, out []byte) []byte {
-	w.wouldBlock = w.nonBlocking && !s.tx.isImmediate(s)
+// runExec runs the queue: first the commands on the connection, then those on keys, which the store runs as one.
+func (s *Session) runExec(w *pipelineWork, item *store.Request, out []byte) []byte {
+	w.wouldBlock = w.nonBlocking && !s.tx.isNonBlocking(s)
 	if w.wouldBlock {
 		return out
 	}
 	t, db, before := s.tx, s.conn.DB, len(out)
 	defer s.endTransaction()
-	if s.server.Cluster != nil && t.onlyLoads(s) {
-		return s.execLoads(w, item, out)
+	if s.server.Cluster != nil && t.hasOnlyScriptLoads(s) {
+		return s.execScriptLoads(w, item, out)
 	}
 	x := &t.exec
 	var messages []*store.Request                             // published after the keys have changed, and only if they do
 	rights, audited := s.access.rights, s.auditLines(t.queue) // an AUTH in the queue does not change what the rest may do
 	var caller *store.Caller
 	for i := range t.queue {
-		caller = cmp.Or(caller, s.callerFor(s.command(t.queue[i].Cmd)))
+		caller = cmp.Or(caller, s.callerFor(s.commandAt(t.queue[i].Cmd)))
 	}
 	for _, k := range t.watched {
-		x.Watched(k.db, k.key, k.mark)
+		x.Watched(k.db, k.key, k.hash)
 	}
 	for i := range t.queue {
 		q, more := &t.queue[i], 0
-		switch cmd, refusal := s.command(q.Cmd), s.recheck(rights, q); {
-		case refusal != nil:
-			x.Reply(refusal)
-			more = len(refusal)
+		switch cmd, errLine := s.commandAt(q.Cmd), s.recheckQueuedACL(rights, q); {
+		case errLine != nil:
+			x.Reply(errLine)
+			more = len(errLine)
 		case cmd.Store():
 			if cmd.Group == "scripts" && s.server.Cluster != nil {
 				sent := len(q.Args[1])
@@ -204,13 +204,13 @@ func (s *Session) exec(w *work, item *store.Request, out []byte) []byte {
 			x.Reply(r.B)
 			messages = append(messages, q)
 		default:
-			reply := s.runConn(w, cmd, q.Args, nil)
+			reply := s.runConnCommand(w, cmd, q.Args, nil)
 			x.Reply(reply)
 			more = len(reply)
 		}
-		if refusal := t.hold(more); refusal != "" {
+		if errLine := t.reserveMemory(more); errLine != "" {
 			s.conn.DB = db
-			return appendError(out, "EXECABORT Transaction discarded because of: "+refusal)
+			return appendError(out, "EXECABORT Transaction discarded because of: "+errLine)
 		}
 	}
 	t.request[0] = store.Request{Args: x.Args(), Cmd: item.Cmd, DB: s.conn.DB, Proto: s.conn.Proto, Caller: caller}
@@ -221,7 +221,7 @@ func (s *Session) exec(w *work, item *store.Request, out []byte) []byte {
 		return out
 	}
 	for _, q := range messages {
-		s.runConn(w, s.command(q.Cmd), q.Args, nil)
+		s.runConnCommand(w, s.commandAt(q.Cmd), q.Args, nil)
 	}
 	return out
 }

@@ -17,7 +17,7 @@ func TestWatchedKeysAreBounded(t *testing.T) {
 			t.Fatalf("after %d times: %q", i, got)
 		}
 	}
-	for _, c := range []struct{ line, want string }{{line, "-" + errHeld + "\r\n"}, {"UNWATCH", "+OK\r\n"}, {line, "+OK\r\n"}} {
+	for _, c := range []struct{ line, want string }{{line, "-" + errTxTooLarge + "\r\n"}, {"UNWATCH", "+OK\r\n"}, {line, "+OK\r\n"}} {
 		if got, _ := send(s, c.line); got != c.want {
 			t.Errorf("%.10s: %q", c.line, got)
 		}

@@ -6,9 +6,9 @@ import (
 )
 
 func TestTransactionsShareABoundThatSparesSmallOnes(t *testing.T) {
-	const others = maxAllHeld - 150_000
-	allHeld.Add(others)
-	defer allHeld.Add(-others)
+	const others = maxTotalTxBytes - 150_000
+	totalTxBytes.Add(others)
+	defer totalTxBytes.Add(-others)
 	a := newNode(t)
 	b := New(a.server, Info{ID: 2})
 	large := "SET k " + strings.Repeat("x", 100_000)
@@ -19,13 +19,13 @@ func TestTransactionsShareABoundThatSparesSmallOnes(t *testing.T) {
 		}
 	}
 	send(a, "MULTI", large)
-	want(large, errAllHeld+"\r\n-EXECABORT")
-	allHeld.Add(others)
+	want(large, errTotalTxMemory+"\r\n-EXECABORT")
+	totalTxBytes.Add(others)
 	want("INCR n", "*1\r\n:1")
-	allHeld.Add(-others)
+	totalTxBytes.Add(-others)
 	a.Closed()
 	want(large, "*1\r\n+OK")
-	if left := allHeld.Load() - others; left != 0 {
+	if left := totalTxBytes.Load() - others; left != 0 {
 		t.Errorf("%d bytes are still counted", left)
 	}
 }

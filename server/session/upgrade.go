@@ -11,27 +11,27 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
-// notUpgraded returns the error for a command that needs a higher format level than the cluster or the upstream
+// upgradeRequiredError returns the error for a command that needs a higher format level than the cluster or the upstream
 // has, or "". An older leader would call it unknown or invalid, which does not tell the way out.
-func (s *Session) notUpgraded(cmd *command.Command, args [][]byte) string {
+func (s *Session) upgradeRequiredError(cmd *command.Command, args [][]byte) string {
 	if before := s.server.Asker.BeforeOverage; before != nil && before() {
-		if form := formOfOverage(cmd.FullName(), args); form != "" {
-			return command.ErrEngine(engine.ErrLevel) + ", because " + form + " needs stint 0.6"
+		if feature := featureRequiringV06(cmd.FullName(), args); feature != "" {
+			return command.ErrEngine(engine.ErrLevel) + ", because " + feature + " needs stint 0.6"
 		}
 	}
-	form, before := formOfPlans(cmd.FullName(), args), s.server.Asker.BeforePlans
-	if form == "" || before == nil || !before() {
+	feature, before := featureRequiringV05(cmd.FullName(), args), s.server.Asker.BeforePlans
+	if feature == "" || before == nil || !before() {
 		return ""
 	}
-	return command.ErrEngine(engine.ErrLevel) + ", because " + form + " needs stint 0.5"
+	return command.ErrEngine(engine.ErrLevel) + ", because " + feature + " needs stint 0.5"
 }
 
-// formOfOverage names what releases before 0.6 lack of a command, or returns "".
-func formOfOverage(name string, args [][]byte) string {
+// featureRequiringV06 names what releases before 0.6 lack of a command, or returns "".
+func featureRequiringV06(name string, args [][]byte) string {
 	const zero = "a calendar quota with the limit 0"
 	switch name {
 	case "grant":
-		return findForm("GRANT", args[min(6, len(args)):], "KEEP")
+		return describeKeywordUse("GRANT", args[min(6, len(args)):], "KEEP")
 	case "policy|set":
 		if p, err := policy.Parse(args[2], args[3:]); err == nil && p.Level() >= policy.OverageLevel {
 			return zero
@@ -45,34 +45,34 @@ func formOfOverage(name string, args [][]byte) string {
 	return ""
 }
 
-// formOfPlans names what releases before 0.5 lack of a command, or returns "".
-func formOfPlans(name string, args [][]byte) string {
+// featureRequiringV05 names what releases before 0.5 lack of a command, or returns "".
+func featureRequiringV05(name string, args [][]byte) string {
 	switch name {
 	case "grant":
 		return "GRANT"
 	case "gap|list", "gap|accept":
 		return "GAP"
 	case "policy|set":
-		return findForm("POLICY SET", args[3:], "TIER", "TIERS", "lifetime")
+		return describeKeywordUse("POLICY SET", args[3:], "TIER", "TIERS", "lifetime")
 	case "override|del":
-		return findForm("OVERRIDE DEL", args[4:], "BLOCK", "TOP", "KEEPBLOCK")
+		return describeKeywordUse("OVERRIDE DEL", args[4:], "BLOCK", "TOP", "KEEPBLOCK")
 	case "override|set":
 		if rule := args[4]; len(rule) > 1 && strings.IndexByte("xX+", rule[0]) >= 0 && '0' <= rule[1] && rule[1] <= '9' {
 			return "a raise such as x10 or +500"
 		}
-		return findForm("OVERRIDE SET", args[5:], "KEEPBLOCK", "lifetime")
+		return describeKeywordUse("OVERRIDE SET", args[5:], "KEEPBLOCK", "lifetime")
 	}
 	return ""
 }
 
-// findForm names the command with the first of the keywords that is among its words, other than as free text, or returns "".
-func findForm(name string, words [][]byte, keywords ...string) string {
-	for i := 0; i < len(words); i++ {
-		if command.EqualFold(words[i], "NOTE") || command.EqualFold(words[i], "IF") {
+// describeKeywordUse names the command with the first of the keywords that is among its words, other than as free text, or returns "".
+func describeKeywordUse(name string, args [][]byte, keywords ...string) string {
+	for i := 0; i < len(args); i++ {
+		if command.EqualFold(args[i], "NOTE") || command.EqualFold(args[i], "IF") {
 			i++
 			continue
 		}
-		word := words[i][bytes.LastIndexByte(words[i], '/')+1:] // the period of 100/lifetime
+		word := args[i][bytes.LastIndexByte(args[i], '/')+1:] // the period of 100/lifetime
 		for _, keyword := range keywords {
 			if bytes.EqualFold(word, []byte(keyword)) {
 				return name + " with " + keyword

@@ -8,16 +8,16 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-var keyRows = []row{
-	{"expire", "0.2.0", -3, free, "key seconds [NX | XX | GT | LT]", "Sets how long a key lives", func(c *command.Ctx) { expire(c, seconds, false) }, first, writesValue},
-	{"pexpire", "0.2.0", -3, free, "key milliseconds [NX | XX | GT | LT]", "Sets how long a key lives", func(c *command.Ctx) { expire(c, milliseconds, false) }, first, writesValue},
-	{"expireat", "0.2.0", -3, free, "key unix-time-seconds [NX | XX | GT | LT]", "Sets until when a key lives", func(c *command.Ctx) { expire(c, seconds, true) }, first, writesValue},
-	{"pexpireat", "0.2.0", -3, free, "key unix-time-milliseconds [NX | XX | GT | LT]", "Sets until when a key lives", func(c *command.Ctx) { expire(c, milliseconds, true) }, first, writesValue},
-	{"expiretime", "0.2.0", 2, read, "key", "Tells until when a key lives, in seconds of unix time", func(c *command.Ctx) { expireTime(c, seconds) }, first, readsValue},
-	{"pexpiretime", "0.2.0", 2, read, "key", "Tells until when a key lives, in milliseconds of unix time", func(c *command.Ctx) { expireTime(c, milliseconds) }, first, readsValue},
-	{"persist", "0.2.0", 2, free, "key", "Has a key live until it is removed", persist, first, writesValue},
-	{"rename", "0.2.0", 3, write, "key newkey", "Gives a value another key, whatever that held", func(c *command.Ctx) { rename(c, false) }, firstTwo, slowInRedis(movesValue)},
-	{"renamenx", "0.2.0", 3, write, "key newkey", "Gives a value another key if that holds nothing", func(c *command.Ctx) { rename(c, true) }, firstTwo, movesValue},
+var keyRows = []commandRow{
+	{"expire", "0.2.0", -3, free, "key seconds [NX | XX | GT | LT]", "Sets how long a key lives", func(c *command.Ctx) { runExpire(c, seconds, false) }, first, writesValue},
+	{"pexpire", "0.2.0", -3, free, "key milliseconds [NX | XX | GT | LT]", "Sets how long a key lives", func(c *command.Ctx) { runExpire(c, milliseconds, false) }, first, writesValue},
+	{"expireat", "0.2.0", -3, free, "key unix-time-seconds [NX | XX | GT | LT]", "Sets until when a key lives", func(c *command.Ctx) { runExpire(c, seconds, true) }, first, writesValue},
+	{"pexpireat", "0.2.0", -3, free, "key unix-time-milliseconds [NX | XX | GT | LT]", "Sets until when a key lives", func(c *command.Ctx) { runExpire(c, milliseconds, true) }, first, writesValue},
+	{"expiretime", "0.2.0", 2, read, "key", "Tells until when a key lives, in seconds of unix time", func(c *command.Ctx) { runExpireTime(c, seconds) }, first, readsValue},
+	{"pexpiretime", "0.2.0", 2, read, "key", "Tells until when a key lives, in milliseconds of unix time", func(c *command.Ctx) { runExpireTime(c, milliseconds) }, first, readsValue},
+	{"persist", "0.2.0", 2, free, "key", "Has a key live until it is removed", runPersist, first, writesValue},
+	{"rename", "0.2.0", 3, write, "key newkey", "Gives a value another key, whatever that held", func(c *command.Ctx) { runRename(c, false) }, firstTwo, slowInRedis(movesValue)},
+	{"renamenx", "0.2.0", 3, write, "key newkey", "Gives a value another key if that holds nothing", func(c *command.Ctx) { runRename(c, true) }, firstTwo, movesValue},
 }
 
 // unit is a unit of time in ns.
@@ -28,14 +28,14 @@ const (
 	milliseconds unit = 1_000_000
 )
 
-// lifetime reads how long a key may live, and returns its end, unix ns. name is the command's, for the error,
+// parseExpiry reads how long a key may live, and returns its end, unix ns. name is the command's, for the error,
 // which it replies itself.
-func lifetime(c *command.Ctx, arg []byte, u unit, absolute bool, name string) (until int64, ok bool) {
-	n, ok := number(c, arg)
+func parseExpiry(c *command.Ctx, arg []byte, u unit, absolute bool, name string) (until int64, ok bool) {
+	n, ok := parseIntArg(c, arg)
 	if !ok {
 		return 0, false
 	}
-	until, ok = endOfLife(c, n, u, absolute)
+	until, ok = computeExpiry(c, n, u, absolute)
 	if !ok || n <= 0 {
 		c.W.Error("ERR invalid expire time in '" + name + "' command")
 		return 0, false
@@ -43,9 +43,9 @@ func lifetime(c *command.Ctx, arg []byte, u unit, absolute bool, name string) (u
 	return until, true
 }
 
-// endOfLife returns the end of a time to live, or of a life until a unix time, as a time of decisions. ok is false if it
+// computeExpiry returns the end of a time to live, or of a life until a unix time, as a time of decisions. ok is false if it
 // is out of range. It may advance the time, so call it before the key is read.
-func endOfLife(c *command.Ctx, n int64, u unit, absolute bool) (until int64, ok bool) {
+func computeExpiry(c *command.Ctx, n int64, u unit, absolute bool) (until int64, ok bool) {
 	if u == seconds {
 		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {
 			return 0, false
@@ -63,21 +63,21 @@ func endOfLife(c *command.Ctx, n int64, u unit, absolute bool) (until int64, ok 
 	return data.End(n + now), true
 }
 
-func expire(c *command.Ctx, u unit, absolute bool) {
-	n, ok := number(c, c.Args[2])
+func runExpire(c *command.Ctx, u unit, absolute bool) {
+	n, ok := parseIntArg(c, c.Args[2])
 	if !ok {
 		return
 	}
 	var nx, xx, gt, lt bool
 	for _, word := range c.Args[3:] {
 		switch {
-		case is(word, "NX"):
+		case isOption(word, "NX"):
 			nx = true
-		case is(word, "XX"):
+		case isOption(word, "XX"):
 			xx = true
-		case is(word, "GT"):
+		case isOption(word, "GT"):
 			gt = true
-		case is(word, "LT"):
+		case isOption(word, "LT"):
 			lt = true
 		default:
 			c.W.Error("ERR Unsupported option " + string(word))
@@ -92,7 +92,7 @@ func expire(c *command.Ctx, u unit, absolute bool) {
 		c.W.Error("ERR GT and LT options at the same time are not compatible")
 		return
 	}
-	until, ok := endOfLife(c, n, u, absolute)
+	until, ok := computeExpiry(c, n, u, absolute)
 	if !ok {
 		c.W.Error("ERR invalid expire time in '" + c.Name() + "' command")
 		return
@@ -111,13 +111,13 @@ func expire(c *command.Ctx, u unit, absolute bool) {
 		return
 	}
 	if err := c.Tx.Expire(key, until); err != nil {
-		fail(c, err)
+		writeEngineError(c, err)
 		return
 	}
 	c.W.Int(1)
 }
 
-func expireTime(c *command.Ctx, u unit) {
+func runExpireTime(c *command.Ctx, u unit) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
@@ -135,7 +135,7 @@ func expireTime(c *command.Ctx, u unit) {
 	}
 }
 
-func persist(c *command.Ctx) {
+func runPersist(c *command.Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
@@ -145,13 +145,13 @@ func persist(c *command.Ctx) {
 		return
 	}
 	if err := c.Tx.Expire(c.Args[1], engine.Forever); err != nil {
-		fail(c, err)
+		writeEngineError(c, err)
 		return
 	}
 	c.W.Int(1)
 }
 
-func rename(c *command.Ctx, nx bool) {
+func runRename(c *command.Ctx, nx bool) {
 	from, to := c.Args[1], c.Args[2]
 	if !c.Keys(c.Args[1:]) {
 		return
@@ -165,7 +165,7 @@ func rename(c *command.Ctx, nx bool) {
 		return
 	case !same:
 		if err := c.Tx.Rename(from, to); err != nil {
-			fail(c, err)
+			writeEngineError(c, err)
 			return
 		}
 	}

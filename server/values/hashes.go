@@ -9,23 +9,23 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-var hashRows = []row{
+var hashRows = []commandRow{
 	{"hset", "0.2.0", -4, write, "key field value [field value ...]", "Sets fields of a hash and replies how many are new", hset, first, writesValue},
 	{"hmset", "0.2.0", -4, write, "key field value [field value ...]", "Sets fields of a hash", hset, first, writesValue},
 	{"hsetnx", "0.2.0", 4, write, "key field value", "Sets a field of a hash if it is not there", hsetnx, first, writesValue},
 	{"hget", "0.2.0", 3, read, "key field", "Replies a field of a hash", hget, first, readsValue},
 	{"hmget", "0.2.0", -3, read, "key field [field ...]", "Replies fields of a hash", hmget, first, readsValue},
-	{"hgetall", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies all fields of a hash with their values", func(c *command.Ctx) { hall(c, true, true) }, first, readsValue},
-	{"hkeys", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies the names of all fields of a hash", func(c *command.Ctx) { hall(c, true, false) }, first, readsValue},
-	{"hvals", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies the values of all fields of a hash", func(c *command.Ctx) { hall(c, false, true) }, first, readsValue},
-	{"hdel", "0.2.0", -3, free, "key field [field ...]", "Removes fields of a hash and replies how many were there", removeTexts(data.Hash), first, writesValue},
-	{"hlen", "0.2.0", 2, read, "key", "Counts the fields of a hash", length(data.Hash), first, readsMetadata},
-	{"hexists", "0.2.0", 3, read, "key field", "Tells whether a hash has a field", has(data.Hash), first, readsMetadata},
+	{"hgetall", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies all fields of a hash with their values", func(c *command.Ctx) { writeHashContents(c, true, true) }, first, readsValue},
+	{"hkeys", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies the names of all fields of a hash", func(c *command.Ctx) { writeHashContents(c, true, false) }, first, readsValue},
+	{"hvals", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies the values of all fields of a hash", func(c *command.Ctx) { writeHashContents(c, false, true) }, first, readsValue},
+	{"hdel", "0.2.0", -3, free, "key field [field ...]", "Removes fields of a hash and replies how many were there", newRemoveMembersHandler(data.Hash), first, writesValue},
+	{"hlen", "0.2.0", 2, read, "key", "Counts the fields of a hash", newLengthHandler(data.Hash), first, readsMetadata},
+	{"hexists", "0.2.0", 3, read, "key field", "Tells whether a hash has a field", newMemberExistsHandler(data.Hash), first, readsMetadata},
 	{"hstrlen", "0.2.0", 3, read, "key field", "Replies the length of a field's value", hstrlen, first, readsMetadata},
 	{"hincrby", "0.2.0", 4, write, "key field increment", "Adds to a number in a field and replies it", hincrby, first, readsAndWrites},
 	{"hincrbyfloat", "0.2.0", 4, write, "key field increment", "Adds to a number in a field that may have a fraction and replies it", hincrbyfloat, first, readsAndWrites},
-	{"hrandfield", "0.2.0", -2, command.ReadOnly | slow, "key [count [WITHVALUES]]", "Replies fields of a hash at random", func(c *command.Ctx) { random(c, data.Hash, "WITHVALUES") }, first, readsValue},
-	{"hscan", "0.2.0", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all fields of a hash with their values, in one step", func(c *command.Ctx) { scan(c, data.Hash) }, first, readsValue},
+	{"hrandfield", "0.2.0", -2, command.ReadOnly | slow, "key [count [WITHVALUES]]", "Replies fields of a hash at random", func(c *command.Ctx) { runRandomMember(c, data.Hash, "WITHVALUES") }, first, readsValue},
+	{"hscan", "0.2.0", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all fields of a hash with their values, in one step", func(c *command.Ctx) { runCollectionScan(c, data.Hash) }, first, readsValue},
 }
 
 func hset(c *command.Ctx) {
@@ -33,7 +33,7 @@ func hset(c *command.Ctx) {
 		c.WrongArity()
 		return
 	}
-	v, _, ok := openToAdd(c, data.Hash)
+	v, _, ok := openValueForInsert(c, data.Hash)
 	if !ok {
 		return
 	}
@@ -44,7 +44,7 @@ func hset(c *command.Ctx) {
 		}
 	}
 	switch {
-	case !save(c, c.Args[1], v):
+	case !saveValue(c, c.Args[1], v):
 	case c.Name() == "hmset":
 		c.W.OK()
 	default:
@@ -53,28 +53,28 @@ func hset(c *command.Ctx) {
 }
 
 func hsetnx(c *command.Ctx) {
-	v, _, ok := open(c, c.Args[1], data.Hash)
+	v, _, ok := openValue(c, c.Args[1], data.Hash)
 	if !ok {
 		return
 	}
-	if _, there := v.Get(c.Args[2]); there {
+	if _, exists := v.Get(c.Args[2]); exists {
 		c.W.Int(0)
 		return
 	}
 	v.Put(&data.Row{Text: c.Args[2], Value: c.Args[3]})
-	if save(c, c.Args[1], v) {
+	if saveValue(c, c.Args[1], v) {
 		c.W.Int(1)
 	}
 }
 
 func hget(c *command.Ctx) {
-	if v, _, ok := open(c, c.Args[1], data.Hash); ok {
-		field(c, v, c.Args[2])
+	if v, _, ok := openValue(c, c.Args[1], data.Hash); ok {
+		writeHashField(c, v, c.Args[2])
 	}
 }
 
-func field(c *command.Ctx, v *data.Value, name []byte) {
-	if row, there := v.Get(name); there {
+func writeHashField(c *command.Ctx, v *data.Value, name []byte) {
+	if row, exists := v.Get(name); exists {
 		c.W.Bulk(row.Value)
 	} else {
 		c.W.Null()
@@ -82,18 +82,18 @@ func field(c *command.Ctx, v *data.Value, name []byte) {
 }
 
 func hmget(c *command.Ctx) {
-	v, _, ok := open(c, c.Args[1], data.Hash)
+	v, _, ok := openValue(c, c.Args[1], data.Hash)
 	if !ok {
 		return
 	}
 	c.W.Array(len(c.Args) - 2)
 	for _, name := range c.Args[2:] {
-		field(c, v, name)
+		writeHashField(c, v, name)
 	}
 }
 
-func hall(c *command.Ctx, fields, values bool) {
-	v, _, ok := open(c, c.Args[1], data.Hash)
+func writeHashContents(c *command.Ctx, fields, values bool) {
+	v, _, ok := openValue(c, c.Args[1], data.Hash)
 	if !ok {
 		return
 	}
@@ -113,24 +113,24 @@ func hall(c *command.Ctx, fields, values bool) {
 }
 
 func hstrlen(c *command.Ctx) {
-	if v, _, ok := open(c, c.Args[1], data.Hash); ok {
+	if v, _, ok := openValue(c, c.Args[1], data.Hash); ok {
 		row, _ := v.Get(c.Args[2])
 		c.W.Int(int64(len(row.Value)))
 	}
 }
 
 func hincrby(c *command.Ctx) {
-	by, ok := number(c, c.Args[3])
+	by, ok := parseIntArg(c, c.Args[3])
 	if !ok {
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.Hash)
+	v, _, ok := openValue(c, c.Args[1], data.Hash)
 	if !ok {
 		return
 	}
 	n := int64(0)
-	if row, there := v.Get(c.Args[2]); there {
-		if n, ok = integer(row.Value); !ok {
+	if row, exists := v.Get(c.Args[2]); exists {
+		if n, ok = parseInt(row.Value); !ok {
 			c.W.Error("ERR hash value is not an integer")
 			return
 		}
@@ -142,13 +142,13 @@ func hincrby(c *command.Ctx) {
 	}
 	var digits [20]byte
 	v.Put(&data.Row{Text: c.Args[2], Value: data.AppendInt(digits[:0], sum)})
-	if save(c, c.Args[1], v) {
+	if saveValue(c, c.Args[1], v) {
 		c.W.Int(sum)
 	}
 }
 
 func hincrbyfloat(c *command.Ctx) {
-	by, ok := longDouble(c.Args[3])
+	by, ok := parseLongDouble(c.Args[3])
 	if !ok {
 		c.W.Error(errNotFloat)
 		return
@@ -157,79 +157,79 @@ func hincrbyfloat(c *command.Ctx) {
 		c.W.Error("ERR value is NaN or Infinity")
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.Hash)
+	v, _, ok := openValue(c, c.Args[1], data.Hash)
 	if !ok {
 		return
 	}
-	row, there := v.Get(c.Args[2])
-	sum, err := sumOf(row.Value, there, by, "ERR hash value is not a float")
+	row, exists := v.Get(c.Args[2])
+	sum, err := addToFloatText(row.Value, exists, by, "ERR hash value is not a float")
 	if err != "" {
 		c.W.Error(err)
 		return
 	}
 	v.Put(&data.Row{Text: c.Args[2], Value: sum})
-	if save(c, c.Args[1], v) {
+	if saveValue(c, c.Args[1], v) {
 		c.W.Bulk(sum)
 	}
 }
 
 // The following are for several types.
 
-// length replies the number of rows.
-func length(t data.Type) func(*command.Ctx) {
+// newLengthHandler replies the number of rows.
+func newLengthHandler(t data.Type) func(*command.Ctx) {
 	return func(c *command.Ctx) {
-		if v, _, ok := open(c, c.Args[1], t); ok {
+		if v, _, ok := openValue(c, c.Args[1], t); ok {
 			c.W.Int(int64(v.Len()))
 		}
 	}
 }
 
-// has replies whether there is a row with a text.
-func has(t data.Type) func(*command.Ctx) {
+// newMemberExistsHandler replies whether there is a row with a text.
+func newMemberExistsHandler(t data.Type) func(*command.Ctx) {
 	return func(c *command.Ctx) {
-		if v, _, ok := open(c, c.Args[1], t); ok {
-			c.W.Int(one(v.Get(c.Args[2])))
+		if v, _, ok := openValue(c, c.Args[1], t); ok {
+			c.W.Int(foundAsInt(v.Get(c.Args[2])))
 		}
 	}
 }
 
-func one(_ data.Row, there bool) int64 {
-	if there {
+func foundAsInt(_ data.Row, exists bool) int64 {
+	if exists {
 		return 1
 	}
 	return 0
 }
 
-// removeTexts removes rows by their texts and replies how many there were.
-func removeTexts(t data.Type) func(*command.Ctx) {
+// newRemoveMembersHandler removes rows by their texts and replies how many there were.
+func newRemoveMembersHandler(t data.Type) func(*command.Ctx) {
 	return func(c *command.Ctx) {
-		v, _, ok := open(c, c.Args[1], t)
+		v, _, ok := openValue(c, c.Args[1], t)
 		if !ok {
 			return
 		}
 		n := int64(0)
 		for _, text := range c.Args[2:] {
-			if rank, there := v.Rank(text); there {
+			if rank, exists := v.Rank(text); exists {
 				v.Remove(rank, 1)
 				n++
 			}
 		}
-		if n == 0 || save(c, c.Args[1], v) {
+		if n == 0 || saveValue(c, c.Args[1], v) {
 			c.W.Int(n)
 		}
 	}
 }
 
-// random is HRANDFIELD, SRANDMEMBER and ZRANDMEMBER. with is the option that adds values or scores, or empty.
-func random(c *command.Ctx, t data.Type, with string) {
+// runRandomMember is HRANDFIELD, SRANDMEMBER and ZRANDMEMBER. with is the option that adds values or scores, or empty.
+func runRandomMember(c *command.Ctx, t data.Type, withOption string) {
 	count, ok := int64(1), true
 	if len(c.Args) > 2 {
-		if count, ok = number(c, c.Args[2]); !ok {
+		if count, ok = parseIntArg(c, c.Args[2]); !ok {
 			return
 		}
 	}
-	both := len(c.Args) == 4 && with != "" && is(c.Args[3], with)
-	if len(c.Args) > 4 || (len(c.Args) == 4 && !both) {
+	withValues := len(c.Args) == 4 && withOption != "" && isOption(c.Args[3], withOption)
+	if len(c.Args) > 4 || (len(c.Args) == 4 && !withValues) {
 		c.W.Error(command.ErrSyntax)
 		return
 	}
@@ -237,7 +237,7 @@ func random(c *command.Ctx, t data.Type, with string) {
 		c.W.Error("ERR value is out of range")
 		return
 	}
-	v, found, ok := open(c, c.Args[1], t)
+	v, found, ok := openValue(c, c.Args[1], t)
 	switch {
 	case !ok:
 		return
@@ -252,18 +252,18 @@ func random(c *command.Ctx, t data.Type, with string) {
 		return
 	}
 	if count < 0 {
-		rowsOf(c, t, int(-count), both)
-		drawRows(v, int(-count), func(row *data.Row) { element(c, t, row, both) })
+		writeRowsHeader(c, t, int(-count), withValues)
+		sampleWithReplacement(v, int(-count), func(row *data.Row) { writeRow(c, t, row, withValues) })
 		return
 	}
-	ranks := distinct(int(min(count, int64(v.Len()))), v.Len())
-	rowsOf(c, t, len(ranks), both)
-	v.Pick(ranks, func(row *data.Row) { element(c, t, row, both) })
+	ranks := sampleDistinctIndexes(int(min(count, int64(v.Len()))), v.Len())
+	writeRowsHeader(c, t, len(ranks), withValues)
+	v.Pick(ranks, func(row *data.Row) { writeRow(c, t, row, withValues) })
 }
 
-// drawRows calls f with n rows, each drawn independently. Pick wants them sorted, so they are fetched in
+// sampleWithReplacement calls f with n rows, each drawn independently. Pick wants them sorted, so they are fetched in
 // batches and shuffled.
-func drawRows(v *data.Value, n int, f func(*data.Row)) {
+func sampleWithReplacement(v *data.Value, n int, f func(*data.Row)) {
 	const batch = 4096
 	ranks, rows := make([]int, min(n, batch)), make([]data.Row, 0, min(n, batch))
 	for ; n > 0; n -= batch {
@@ -282,9 +282,9 @@ func drawRows(v *data.Value, n int, f func(*data.Row)) {
 // maxRepeated limits how many rows a negative count can ask for.
 const maxRepeated = 1 << 20
 
-// distinct chooses n of the numbers below size at random, and returns them in ascending order. For few it is
+// sampleDistinctIndexes chooses n of the numbers below size at random, and returns them in ascending order. For few it is
 // Floyd's algorithm, which takes n steps, however large size is.
-func distinct(n, size int) []int {
+func sampleDistinctIndexes(n, size int) []int {
 	if n > size/8 { // selection sampling, because the map would be far larger than the value
 		ranks := make([]int, 0, n)
 		for i := 0; len(ranks) < n; i++ {
@@ -305,30 +305,30 @@ func distinct(n, size int) []int {
 	return slices.Sorted(maps.Keys(chosen))
 }
 
-// rowsOf begins an array of rows, alone or with their values or scores. In RESP3 those are pairs.
-func rowsOf(c *command.Ctx, t data.Type, n int, both bool) {
-	if both && !c.W.Pairs() {
+// writeRowsHeader begins an array of rows, alone or with their values or scores. In RESP3 those are pairs.
+func writeRowsHeader(c *command.Ctx, t data.Type, n int, withValues bool) {
+	if withValues && !c.W.Pairs() {
 		n *= 2
 	}
 	c.W.Array(n)
 }
 
-// element writes one row of such an array.
-func element(c *command.Ctx, t data.Type, row *data.Row, both bool) {
-	if both && c.W.Pairs() {
+// writeRow writes one row of such an array.
+func writeRow(c *command.Ctx, t data.Type, row *data.Row, withValues bool) {
+	if withValues && c.W.Pairs() {
 		c.W.Array(2)
 	}
 	c.W.Bulk(row.Text)
-	if both && t == data.SortedSet {
+	if withValues && t == data.SortedSet {
 		c.W.Double(row.Score)
-	} else if both {
+	} else if withValues {
 		c.W.Bulk(row.Value)
 	}
 }
 
-// scan is HSCAN, SSCAN and ZSCAN. It replies all rows at once, so the cursor is always 0. COUNT is only a
+// runCollectionScan is HSCAN, SSCAN and ZSCAN. It replies all rows at once, so the cursor is always 0. COUNT is only a
 // hint, and the reply is as large as that of HGETALL.
-func scan(c *command.Ctx, t data.Type) {
+func runCollectionScan(c *command.Ctx, t data.Type) {
 	if _, ok := command.ParseNumber(c.Args[2], 1<<64-1); !ok {
 		c.W.Error(command.ErrCursor)
 		return
@@ -336,14 +336,14 @@ func scan(c *command.Ctx, t data.Type) {
 	var pattern []byte
 	for opts := c.Args[3:]; len(opts) > 0; opts = opts[2:] {
 		switch {
-		case len(opts) > 1 && is(opts[0], "MATCH"):
+		case len(opts) > 1 && isOption(opts[0], "MATCH"):
 			pattern = opts[1]
 			if len(pattern) > command.MaxPattern {
 				c.W.Error(command.ErrPattern(pattern))
 				return
 			}
-		case len(opts) > 1 && is(opts[0], "COUNT"):
-			if n, ok := number(c, opts[1]); !ok {
+		case len(opts) > 1 && isOption(opts[0], "COUNT"):
+			if n, ok := parseIntArg(c, opts[1]); !ok {
 				return
 			} else if n < 1 {
 				c.W.Error(command.ErrSyntax)
@@ -354,7 +354,7 @@ func scan(c *command.Ctx, t data.Type) {
 			return
 		}
 	}
-	v, _, ok := open(c, c.Args[1], t)
+	v, _, ok := openValue(c, c.Args[1], t)
 	if !ok {
 		return
 	}

@@ -9,14 +9,14 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-var listRows = []row{
-	{"lpush", "0.2.0", -3, write, "key element [element ...]", "Puts elements before a list, one after the other, and replies its length", push(true, false), first, writesValue},
-	{"rpush", "0.2.0", -3, write, "key element [element ...]", "Puts elements behind a list and replies its length", push(false, false), first, writesValue},
-	{"lpushx", "0.2.0", -3, write, "key element [element ...]", "Does what LPUSH does if the list is there", push(true, true), first, writesValue},
-	{"rpushx", "0.2.0", -3, write, "key element [element ...]", "Does what RPUSH does if the list is there", push(false, true), first, writesValue},
-	{"lpop", "0.2.0", -2, free, "key [count]", "Removes the first elements of a list and replies them", pop(true), first, readsAndWrites},
-	{"rpop", "0.2.0", -2, free, "key [count]", "Removes the last elements of a list and replies them", pop(false), first, readsAndWrites},
-	{"llen", "0.2.0", 2, read, "key", "Counts the elements of a list", length(data.List), first, readsMetadata},
+var listRows = []commandRow{
+	{"lpush", "0.2.0", -3, write, "key element [element ...]", "Puts elements before a list, one after the other, and replies its length", newPushHandler(true, false), first, writesValue},
+	{"rpush", "0.2.0", -3, write, "key element [element ...]", "Puts elements behind a list and replies its length", newPushHandler(false, false), first, writesValue},
+	{"lpushx", "0.2.0", -3, write, "key element [element ...]", "Does what LPUSH does if the list is there", newPushHandler(true, true), first, writesValue},
+	{"rpushx", "0.2.0", -3, write, "key element [element ...]", "Does what RPUSH does if the list is there", newPushHandler(false, true), first, writesValue},
+	{"lpop", "0.2.0", -2, free, "key [count]", "Removes the first elements of a list and replies them", newPopHandler(true), first, readsAndWrites},
+	{"rpop", "0.2.0", -2, free, "key [count]", "Removes the last elements of a list and replies them", newPopHandler(false), first, readsAndWrites},
+	{"llen", "0.2.0", 2, read, "key", "Counts the elements of a list", newLengthHandler(data.List), first, readsMetadata},
 	{"lindex", "0.2.0", 3, read, "key index", "Replies an element of a list", lindex, first, slowInRedis(readsValue)},
 	{"lrange", "0.2.0", 4, command.ReadOnly | slow, "key start stop", "Replies a part of a list", lrange, first, readsValue},
 	{"ltrim", "0.2.0", 4, free, "key start stop", "Removes all but a part of a list", ltrim, first, slowInRedis(writesValue)},
@@ -28,39 +28,39 @@ var listRows = []row{
 	{"rpoplpush", "0.2.0", 3, write, "key newkey", "Moves the last element of a list before another", rpoplpush, firstTwo, slowInRedis(movesValue)},
 }
 
-func push(left, only bool) func(*command.Ctx) {
+func newPushHandler(left, onlyIfExists bool) func(*command.Ctx) {
 	return func(c *command.Ctx) {
-		v, found, ok := openToAdd(c, data.List)
+		v, found, ok := openValueForInsert(c, data.List)
 		if !ok {
 			return
 		}
-		if only && !found {
+		if onlyIfExists && !found {
 			c.W.Int(0)
 			return
 		}
 		v.Push(left, c.Args[2:]...)
 		n := v.Len()
-		if save(c, c.Args[1], v) {
+		if saveValue(c, c.Args[1], v) {
 			c.W.Int(int64(n))
 		}
 	}
 }
 
-func pop(left bool) func(*command.Ctx) {
+func newPopHandler(left bool) func(*command.Ctx) {
 	return func(c *command.Ctx) {
 		if len(c.Args) > 3 {
 			c.WrongArity()
 			return
 		}
-		count, many, ok := popCount(c)
+		count, hasCount, ok := parsePopCount(c)
 		if !ok {
 			return
 		}
-		v, found, ok := open(c, c.Args[1], data.List)
+		v, found, ok := openValue(c, c.Args[1], data.List)
 		switch {
 		case !ok:
 			return
-		case !found && many:
+		case !found && hasCount:
 			c.W.NullArray()
 			return
 		case !found:
@@ -69,7 +69,7 @@ func pop(left bool) func(*command.Ctx) {
 		}
 		before := len(c.W.B)
 		n := int(min(count, int64(v.Len())))
-		if many {
+		if hasCount {
 			c.W.Array(n)
 		}
 		if n == 0 {
@@ -88,15 +88,15 @@ func pop(left bool) func(*command.Ctx) {
 }
 
 func lindex(c *command.Ctx) {
-	i, ok := number(c, c.Args[2])
+	i, ok := parseIntArg(c, c.Args[2])
 	if !ok {
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.List)
+	v, _, ok := openValue(c, c.Args[1], data.List)
 	if !ok {
 		return
 	}
-	i = place(i, v.Len())
+	i = normalizeIndex(i, v.Len())
 	if i < 0 || i >= int64(v.Len()) {
 		c.W.Null()
 		return
@@ -104,39 +104,39 @@ func lindex(c *command.Ctx) {
 	c.W.Bulk(v.At(int(i)).Text)
 }
 
-// part reads the part of a list that two arguments mean. It replies errors itself.
-func part(c *command.Ctx) (v *data.Value, from, n int, ok bool) {
-	first, ok := number(c, c.Args[2])
+// openListRange reads the part of a list that two arguments mean. It replies errors itself.
+func openListRange(c *command.Ctx) (v *data.Value, from, n int, ok bool) {
+	first, ok := parseIntArg(c, c.Args[2])
 	if !ok {
 		return nil, 0, 0, false
 	}
-	last, ok := number(c, c.Args[3])
+	last, ok := parseIntArg(c, c.Args[3])
 	if !ok {
 		return nil, 0, 0, false
 	}
-	v, _, ok = open(c, c.Args[1], data.List)
+	v, _, ok = openValue(c, c.Args[1], data.List)
 	if ok {
-		from, n = span(first, last, v.Len())
+		from, n = normalizeRange(first, last, v.Len())
 	}
 	return v, from, n, ok
 }
 
 func lrange(c *command.Ctx) {
-	if v, from, n, ok := part(c); ok {
+	if v, from, n, ok := openListRange(c); ok {
 		c.W.Array(n)
 		v.Each(from, n, false, func(row *data.Row) { c.W.Bulk(row.Text) })
 	}
 }
 
 func ltrim(c *command.Ctx) {
-	v, from, n, ok := part(c)
+	v, from, n, ok := openListRange(c)
 	if !ok {
 		return
 	}
 	if n < v.Len() {
 		v.Remove(from+n, v.Len()-from-n)
 		v.Remove(0, from)
-		if !save(c, c.Args[1], v) {
+		if !saveValue(c, c.Args[1], v) {
 			return
 		}
 	}
@@ -144,7 +144,7 @@ func ltrim(c *command.Ctx) {
 }
 
 func lset(c *command.Ctx) {
-	v, found, ok := open(c, c.Args[1], data.List)
+	v, found, ok := openValue(c, c.Args[1], data.List)
 	if !ok {
 		return
 	}
@@ -152,29 +152,29 @@ func lset(c *command.Ctx) {
 		c.W.Error(errNoSuchKey)
 		return
 	}
-	i, ok := number(c, c.Args[2])
+	i, ok := parseIntArg(c, c.Args[2])
 	if !ok {
 		return
 	}
-	i = place(i, v.Len())
+	i = normalizeIndex(i, v.Len())
 	if i < 0 || i >= int64(v.Len()) {
 		c.W.Error(errIndex)
 		return
 	}
 	v.Replace(int(i), c.Args[3])
-	if save(c, c.Args[1], v) {
+	if saveValue(c, c.Args[1], v) {
 		c.W.OK()
 	}
 }
 
-// find calls f with the positions of equal elements, from the front or the back, until f returns false.
-func find(v *data.Value, element []byte, back bool, most int, f func(at int) bool) {
+// forEachListMatch calls f with the positions of equal elements, from the front or the back, until f returns false.
+func forEachListMatch(v *data.Value, element []byte, reverse bool, maxLen int, f func(at int) bool) {
 	at, step := 0, 1
-	if back {
+	if reverse {
 		at, step = v.Len()-1, -1
 	}
 	more := true
-	v.Each(at, most, back, func(row *data.Row) {
+	v.Each(at, maxLen, reverse, func(row *data.Row) {
 		if more && bytes.Equal(row.Text, element) {
 			more = f(at)
 		}
@@ -183,38 +183,38 @@ func find(v *data.Value, element []byte, back bool, most int, f func(at int) boo
 }
 
 func lrem(c *command.Ctx) {
-	count, ok := number(c, c.Args[2])
+	count, ok := parseIntArg(c, c.Args[2])
 	if !ok {
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.List)
+	v, _, ok := openValue(c, c.Args[1], data.List)
 	if !ok {
 		return
 	}
-	var places []int
-	find(v, c.Args[3], count < 0, v.Len(), func(at int) bool {
-		places = append(places, at)
-		return count == 0 || int64(len(places)) != max(count, -count)
+	var indexes []int
+	forEachListMatch(v, c.Args[3], count < 0, v.Len(), func(at int) bool {
+		indexes = append(indexes, at)
+		return count == 0 || int64(len(indexes)) != max(count, -count)
 	})
-	slices.Sort(places)
-	v.RemoveAll(places)
-	if len(places) == 0 || save(c, c.Args[1], v) {
-		c.W.Int(int64(len(places)))
+	slices.Sort(indexes)
+	v.RemoveAll(indexes)
+	if len(indexes) == 0 || saveValue(c, c.Args[1], v) {
+		c.W.Int(int64(len(indexes)))
 	}
 }
 
 func linsert(c *command.Ctx) {
-	after := is(c.Args[2], "AFTER")
-	if !after && !is(c.Args[2], "BEFORE") {
+	after := isOption(c.Args[2], "AFTER")
+	if !after && !isOption(c.Args[2], "BEFORE") {
 		c.W.Error(command.ErrSyntax)
 		return
 	}
-	v, found, ok := open(c, c.Args[1], data.List)
+	v, found, ok := openValue(c, c.Args[1], data.List)
 	if !ok {
 		return
 	}
 	at := -1
-	find(v, c.Args[3], false, v.Len(), func(place int) bool {
+	forEachListMatch(v, c.Args[3], false, v.Len(), func(place int) bool {
 		at = place
 		return false
 	})
@@ -230,21 +230,21 @@ func linsert(c *command.Ctx) {
 	}
 	v.Insert(at, c.Args[4])
 	n := v.Len()
-	if save(c, c.Args[1], v) {
+	if saveValue(c, c.Args[1], v) {
 		c.W.Int(int64(n))
 	}
 }
 
 func lpos(c *command.Ctx) {
-	rank, count, most := int64(1), int64(-1), int64(0)
+	rank, count, maxLen := int64(1), int64(-1), int64(0)
 	for opts := c.Args[3:]; len(opts) > 0; opts = opts[2:] {
 		if len(opts) == 1 {
 			c.W.Error(command.ErrSyntax)
 			return
 		}
-		n, ok := integer(opts[1])
+		n, ok := parseInt(opts[1])
 		switch {
-		case is(opts[0], "RANK"):
+		case isOption(opts[0], "RANK"):
 			if !ok {
 				c.W.Error(errNotInteger)
 				return
@@ -254,69 +254,69 @@ func lpos(c *command.Ctx) {
 				return
 			}
 			rank = n
-		case is(opts[0], "COUNT"):
+		case isOption(opts[0], "COUNT"):
 			if !ok || n < 0 {
 				c.W.Error("ERR COUNT can't be negative")
 				return
 			}
 			count = n
-		case is(opts[0], "MAXLEN"):
+		case isOption(opts[0], "MAXLEN"):
 			if !ok || n < 0 {
 				c.W.Error("ERR MAXLEN can't be negative")
 				return
 			}
-			most = n
+			maxLen = n
 		default:
 			c.W.Error(command.ErrSyntax)
 			return
 		}
 	}
-	v, _, ok := open(c, c.Args[1], data.List)
+	v, _, ok := openValue(c, c.Args[1], data.List)
 	if !ok {
 		return
 	}
-	if most == 0 || most > int64(v.Len()) {
-		most = int64(v.Len())
+	if maxLen == 0 || maxLen > int64(v.Len()) {
+		maxLen = int64(v.Len())
 	}
 	skip := max(rank, -rank) - 1
-	var places resp.Writer
+	var indexes resp.Writer
 	n := 0
-	find(v, c.Args[2], rank < 0, int(most), func(at int) bool {
+	forEachListMatch(v, c.Args[2], rank < 0, int(maxLen), func(at int) bool {
 		if skip > 0 {
 			skip--
 			return true
 		}
-		places.Int(int64(at))
+		indexes.Int(int64(at))
 		n++
-		return (count == 0 || int64(n) < count) && (c.W.Max == 0 || len(places.B) <= c.W.Max)
+		return (count == 0 || int64(n) < count) && (c.W.Max == 0 || len(indexes.B) <= c.W.Max)
 	})
 	if count >= 0 {
 		c.W.Array(n)
 	} else if n == 0 {
 		c.W.Null()
 	}
-	c.W.B = append(c.W.B, places.B...)
+	c.W.B = append(c.W.B, indexes.B...)
 }
 
 func lmove(c *command.Ctx) {
 	var left [2]bool
 	for i, word := range c.Args[3:5] {
-		left[i] = is(word, "LEFT")
-		if !left[i] && !is(word, "RIGHT") {
+		left[i] = isOption(word, "LEFT")
+		if !left[i] && !isOption(word, "RIGHT") {
 			c.W.Error(command.ErrSyntax)
 			return
 		}
 	}
-	move(c, left[0], left[1])
+	moveListElement(c, left[0], left[1])
 }
 
-func rpoplpush(c *command.Ctx) { move(c, false, true) }
+func rpoplpush(c *command.Ctx) { moveListElement(c, false, true) }
 
-func move(c *command.Ctx, fromLeft, toLeft bool) {
+func moveListElement(c *command.Ctx, fromLeft, toLeft bool) {
 	if !c.Keys(c.Args[1:3]) {
 		return
 	}
-	v, found, ok := open(c, c.Args[1], data.List)
+	v, found, ok := openValue(c, c.Args[1], data.List)
 	if !ok {
 		return
 	}
@@ -332,26 +332,26 @@ func move(c *command.Ctx, fromLeft, toLeft bool) {
 	if string(c.Args[1]) == string(c.Args[2]) {
 		v.Remove(from, 1)
 		v.Push(toLeft, element)
-		if save(c, c.Args[1], v) {
+		if saveValue(c, c.Args[1], v) {
 			c.W.Bulk(element)
 		}
 		return
 	}
 	moved := c.Tx.Savepoint(func() bool {
-		to, _, ok := open(c, c.Args[2], data.List)
+		to, _, ok := openValue(c, c.Args[2], data.List)
 		if !ok {
 			return false
 		}
 		to.Push(toLeft, element)
-		if !save(c, c.Args[2], to) {
+		if !saveValue(c, c.Args[2], to) {
 			return false
 		}
-		v, _, ok := open(c, c.Args[1], data.List)
+		v, _, ok := openValue(c, c.Args[1], data.List)
 		if !ok {
 			return false
 		}
 		v.Remove(from, 1)
-		return save(c, c.Args[1], v)
+		return saveValue(c, c.Args[1], v)
 	})
 	if moved {
 		c.W.Bulk(element)

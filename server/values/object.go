@@ -13,7 +13,7 @@ var objectCommands = []command.Command{
 		Traits: traits.Set{Categories: "-@keyspace", FamilyCategories: traits.SlowInRedis},
 		Sub: []command.Command{{
 			Name: "encoding", Arity: 3, Flags: read, FirstKey: 2, LastKey: 2, Step: 1, Syntax: "key",
-			Summary: "Replies what Redis would call the form of a value in memory", Run: encoding,
+			Summary: "Replies what Redis would call the form of a value in memory", Run: runObjectEncoding,
 			Traits: traits.Set{Access: traits.Metadata},
 		}},
 	},
@@ -22,13 +22,13 @@ var objectCommands = []command.Command{
 		Traits: traits.Set{FamilyCategories: "-@keyspace -@fast +@slow"},
 		Sub: []command.Command{{
 			Name: "usage", Arity: -3, Flags: read, FirstKey: 2, LastKey: 2, Step: 1, Syntax: "key [SAMPLES count]",
-			Summary: "Replies about how many bytes a key and its value take", Run: usage,
+			Summary: "Replies about how many bytes a key and its value take", Run: runMemoryUsage,
 			Traits: traits.Set{Access: traits.Metadata},
 		}},
 	},
 }
 
-func encoding(c *command.Ctx) {
+func runObjectEncoding(c *command.Ctx) {
 	key := c.Args[2]
 	if !c.Key(key) {
 		return
@@ -44,12 +44,12 @@ func encoding(c *command.Ctx) {
 	}
 	v, _, err := c.Tx.Open(key, t)
 	if err != nil {
-		fail(c, err)
+		writeEngineError(c, err)
 		return
 	}
-	long := 0 // longest text
-	v.Each(0, min(v.Len(), 1024), false, func(r *data.Row) { long = max(long, len(r.Text), len(r.Value)) })
-	small := v.Len() <= 128 && long <= 64
+	longest := 0 // longest text
+	v.Each(0, min(v.Len(), 1024), false, func(r *data.Row) { longest = max(longest, len(r.Text), len(r.Value)) })
+	small := v.Len() <= 128 && longest <= 64
 	name := map[data.Type][2]string{
 		data.List: {"listpack", "quicklist"}, data.Set: {"listpack", "hashtable"}, data.Hash: {"listpack", "hashtable"}, data.SortedSet: {"listpack", "skiplist"},
 	}[t]
@@ -68,7 +68,7 @@ func encoding(c *command.Ctx) {
 	}
 }
 
-func usage(c *command.Ctx) {
+func runMemoryUsage(c *command.Ctx) {
 	key := c.Args[2]
 	if !c.Key(key) {
 		return

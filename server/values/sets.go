@@ -5,20 +5,20 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-var setRows = []row{
+var setRows = []commandRow{
 	{"sadd", "0.2.0", -3, write, "key member [member ...]", "Adds members to a set and replies how many are new", sadd, first, writesValue},
-	{"srem", "0.2.0", -3, free, "key member [member ...]", "Removes members of a set and replies how many were there", removeTexts(data.Set), first, writesValue},
-	{"scard", "0.2.0", 2, read, "key", "Counts the members of a set", length(data.Set), first, readsMetadata},
-	{"sismember", "0.2.0", 3, read, "key member", "Tells whether a set has a member", has(data.Set), first, readsMetadata},
+	{"srem", "0.2.0", -3, free, "key member [member ...]", "Removes members of a set and replies how many were there", newRemoveMembersHandler(data.Set), first, writesValue},
+	{"scard", "0.2.0", 2, read, "key", "Counts the members of a set", newLengthHandler(data.Set), first, readsMetadata},
+	{"sismember", "0.2.0", 3, read, "key member", "Tells whether a set has a member", newMemberExistsHandler(data.Set), first, readsMetadata},
 	{"smismember", "0.2.0", -3, read, "key member [member ...]", "Tells of each member whether a set has it", smismember, first, readsValue},
 	{"smembers", "0.2.0", 2, command.ReadOnly | slow, "key", "Replies all members of a set", smembers, first, readsValue},
 	{"spop", "0.2.0", -2, free, "key [count]", "Removes members of a set at random and replies them", spop, first, readsAndWrites},
-	{"srandmember", "0.2.0", -2, command.ReadOnly | slow, "key [count]", "Replies members of a set at random", func(c *command.Ctx) { random(c, data.Set, "") }, first, readsValue},
-	{"sscan", "0.2.0", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all members of a set, in one step", func(c *command.Ctx) { scan(c, data.Set) }, first, readsValue},
+	{"srandmember", "0.2.0", -2, command.ReadOnly | slow, "key [count]", "Replies members of a set at random", func(c *command.Ctx) { runRandomMember(c, data.Set, "") }, first, readsValue},
+	{"sscan", "0.2.0", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all members of a set, in one step", func(c *command.Ctx) { runCollectionScan(c, data.Set) }, first, readsValue},
 }
 
 func sadd(c *command.Ctx) {
-	v, _, ok := openToAdd(c, data.Set)
+	v, _, ok := openValueForInsert(c, data.Set)
 	if !ok {
 		return
 	}
@@ -28,42 +28,42 @@ func sadd(c *command.Ctx) {
 			added++
 		}
 	}
-	if added == 0 || save(c, c.Args[1], v) {
+	if added == 0 || saveValue(c, c.Args[1], v) {
 		c.W.Int(added)
 	}
 }
 
 func smismember(c *command.Ctx) {
-	v, _, ok := open(c, c.Args[1], data.Set)
+	v, _, ok := openValue(c, c.Args[1], data.Set)
 	if !ok {
 		return
 	}
 	c.W.Array(len(c.Args) - 2)
 	for _, member := range c.Args[2:] {
-		c.W.Int(one(v.Get(member)))
+		c.W.Int(foundAsInt(v.Get(member)))
 	}
 }
 
 func smembers(c *command.Ctx) {
-	if v, _, ok := open(c, c.Args[1], data.Set); ok {
+	if v, _, ok := openValue(c, c.Args[1], data.Set); ok {
 		c.W.Set(v.Len())
 		v.Each(0, v.Len(), false, func(row *data.Row) { c.W.Bulk(row.Text) })
 	}
 }
 
 func spop(c *command.Ctx) {
-	count, many, ok := popCount(c)
+	count, hasCount, ok := parsePopCount(c)
 	if !ok {
 		return
 	}
-	v, found, ok := open(c, c.Args[1], data.Set)
+	v, found, ok := openValue(c, c.Args[1], data.Set)
 	if !ok {
 		return
 	}
 	before := len(c.W.B)
 	n := int(min(count, int64(v.Len())))
 	switch {
-	case many:
+	case hasCount:
 		c.W.Set(n)
 	case !found:
 		c.W.Null()
@@ -71,36 +71,36 @@ func spop(c *command.Ctx) {
 	if n == 0 {
 		return
 	}
-	ranks := distinct(n, v.Len())
+	ranks := sampleDistinctIndexes(n, v.Len())
 	v.Pick(ranks, func(row *data.Row) { c.W.Bulk(row.Text) })
 	v.RemoveAll(ranks)
 	saveAfterReply(c, v, before)
 }
 
 // saveAfterReply saves a value whose changes were already replied. If saving fails, its error replaces the reply.
-func saveAfterReply(c *command.Ctx, v *data.Value, before int) {
+func saveAfterReply(c *command.Ctx, v *data.Value, replyStart int) {
 	end := len(c.W.B)
-	if !save(c, c.Args[1], v) {
-		c.W.B = append(c.W.B[:before], c.W.B[end:]...)
+	if !saveValue(c, c.Args[1], v) {
+		c.W.B = append(c.W.B[:replyStart], c.W.B[end:]...)
 	}
 }
 
-// popCount reads how many rows SPOP and similar commands remove; by default 1. It replies errors itself.
-func popCount(c *command.Ctx) (n int64, many, ok bool) {
+// parsePopCount reads how many rows SPOP and similar commands remove; by default 1. It replies errors itself.
+func parsePopCount(c *command.Ctx) (n int64, hasCount, ok bool) {
 	switch len(c.Args) {
 	case 2:
 		return 1, false, true
 	case 3:
-		n, ok = positive(c, c.Args[2])
+		n, ok = parseNonNegativeArg(c, c.Args[2])
 		return n, true, ok
 	}
 	c.W.Error(command.ErrSyntax)
 	return 0, false, false
 }
 
-// positive reads a count of at least 0. It replies errors itself.
-func positive(c *command.Ctx, arg []byte) (n int64, ok bool) {
-	if n, ok = integer(arg); !ok || n < 0 {
+// parseNonNegativeArg reads a count of at least 0. It replies errors itself.
+func parseNonNegativeArg(c *command.Ctx, arg []byte) (n int64, ok bool) {
+	if n, ok = parseInt(arg); !ok || n < 0 {
 		c.W.Error(errNotPositive)
 		return 0, false
 	}

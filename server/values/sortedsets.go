@@ -7,36 +7,36 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-var sortedSetRows = []row{
+var sortedSetRows = []commandRow{
 	{"zadd", "0.2.0", -4, write, "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]", "Adds members to a sorted set, or changes their scores", zadd, first, writesValue},
 	{"zincrby", "0.2.0", 4, write, "key increment member", "Adds to the score of a member and replies it", zincrby, first, readsAndWrites},
-	{"zrem", "0.2.0", -3, free, "key member [member ...]", "Removes members of a sorted set and replies how many were there", removeTexts(data.SortedSet), first, writesValue},
-	{"zcard", "0.2.0", 2, read, "key", "Counts the members of a sorted set", length(data.SortedSet), first, readsMetadata},
+	{"zrem", "0.2.0", -3, free, "key member [member ...]", "Removes members of a sorted set and replies how many were there", newRemoveMembersHandler(data.SortedSet), first, writesValue},
+	{"zcard", "0.2.0", 2, read, "key", "Counts the members of a sorted set", newLengthHandler(data.SortedSet), first, readsMetadata},
 	{"zscore", "0.2.0", 3, read, "key member", "Replies the score of a member", zscore, first, readsValue},
 	{"zmscore", "0.2.0", -3, read, "key member [member ...]", "Replies the scores of members", zmscore, first, readsValue},
 	{"zrank", "0.2.0", 3, read, "key member", "Replies how many members have a lower score", func(c *command.Ctx) { zrank(c, false) }, first, readsValue},
 	{"zrevrank", "0.2.0", 3, read, "key member", "Replies how many members have a higher score", func(c *command.Ctx) { zrank(c, true) }, first, readsValue},
 	{"zcount", "0.2.0", 4, read, "key min max", "Counts the members with a score in a range", func(c *command.Ctx) { zcount(c, byScore) }, first, readsValue},
-	{"zlexcount", "0.2.0", 4, read, "key min max", "Counts the members in a range of names, if all scores are equal", func(c *command.Ctx) { zcount(c, byName) }, first, readsValue},
+	{"zlexcount", "0.2.0", 4, read, "key min max", "Counts the members in a range of names, if all scores are equal", func(c *command.Ctx) { zcount(c, byLex) }, first, readsValue},
 	{"zrange", "0.2.0", -4, command.ReadOnly | slow, "key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", "Replies members of a sorted set in order",
-		func(c *command.Ctx) { zrange(c, zquery{any: true}) }, first, readsValue},
+		func(c *command.Ctx) { zrange(c, zquery{generic: true}) }, first, readsValue},
 	{"zrevrange", "0.2.0", -4, command.ReadOnly | slow, "key start stop [WITHSCORES]", "Replies members of a sorted set, the highest scores first",
-		func(c *command.Ctx) { zrange(c, zquery{back: true}) }, first, readsValue},
+		func(c *command.Ctx) { zrange(c, zquery{reverse: true}) }, first, readsValue},
 	{"zrangebyscore", "0.2.0", -4, command.ReadOnly | slow, "key min max [WITHSCORES] [LIMIT offset count]", "Replies the members with a score in a range",
 		func(c *command.Ctx) { zrange(c, zquery{by: byScore}) }, first, readsValue},
 	{"zrevrangebyscore", "0.2.0", -4, command.ReadOnly | slow, "key max min [WITHSCORES] [LIMIT offset count]", "Replies the members with a score in a range, the highest first",
-		func(c *command.Ctx) { zrange(c, zquery{by: byScore, back: true}) }, first, readsValue},
+		func(c *command.Ctx) { zrange(c, zquery{by: byScore, reverse: true}) }, first, readsValue},
 	{"zrangebylex", "0.2.0", -4, command.ReadOnly | slow, "key min max [LIMIT offset count]", "Replies the members in a range of names, if all scores are equal",
-		func(c *command.Ctx) { zrange(c, zquery{by: byName}) }, first, readsValue},
+		func(c *command.Ctx) { zrange(c, zquery{by: byLex}) }, first, readsValue},
 	{"zrevrangebylex", "0.2.0", -4, command.ReadOnly | slow, "key max min [LIMIT offset count]", "Replies the members in a range of names from the last to the first, if all scores are equal",
-		func(c *command.Ctx) { zrange(c, zquery{by: byName, back: true}) }, first, readsValue},
-	{"zremrangebyrank", "0.2.0", 4, free, "key start stop", "Removes the members in a range of places and replies how many", func(c *command.Ctx) { zremrange(c, byPlace) }, first, slowInRedis(writesValue)},
+		func(c *command.Ctx) { zrange(c, zquery{by: byLex, reverse: true}) }, first, readsValue},
+	{"zremrangebyrank", "0.2.0", 4, free, "key start stop", "Removes the members in a range of places and replies how many", func(c *command.Ctx) { zremrange(c, byRank) }, first, slowInRedis(writesValue)},
 	{"zremrangebyscore", "0.2.0", 4, free, "key min max", "Removes the members with a score in a range and replies how many", func(c *command.Ctx) { zremrange(c, byScore) }, first, slowInRedis(writesValue)},
-	{"zremrangebylex", "0.2.0", 4, free, "key min max", "Removes the members in a range of names, if all scores are equal", func(c *command.Ctx) { zremrange(c, byName) }, first, slowInRedis(writesValue)},
+	{"zremrangebylex", "0.2.0", 4, free, "key min max", "Removes the members in a range of names, if all scores are equal", func(c *command.Ctx) { zremrange(c, byLex) }, first, slowInRedis(writesValue)},
 	{"zpopmin", "0.2.0", -2, free, "key [count]", "Removes the members with the lowest scores and replies them", func(c *command.Ctx) { zpop(c, false) }, first, readsAndWrites},
 	{"zpopmax", "0.2.0", -2, free, "key [count]", "Removes the members with the highest scores and replies them", func(c *command.Ctx) { zpop(c, true) }, first, readsAndWrites},
-	{"zrandmember", "0.2.0", -2, command.ReadOnly | slow, "key [count [WITHSCORES]]", "Replies members of a sorted set at random", func(c *command.Ctx) { random(c, data.SortedSet, "WITHSCORES") }, first, readsValue},
-	{"zscan", "0.2.0", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all members of a sorted set with their scores, in one step", func(c *command.Ctx) { scan(c, data.SortedSet) }, first, readsValue},
+	{"zrandmember", "0.2.0", -2, command.ReadOnly | slow, "key [count [WITHSCORES]]", "Replies members of a sorted set at random", func(c *command.Ctx) { runRandomMember(c, data.SortedSet, "WITHSCORES") }, first, readsValue},
+	{"zscan", "0.2.0", -3, command.ReadOnly | slow, "key cursor [MATCH pattern] [COUNT count]", "Replies all members of a sorted set with their scores, in one step", func(c *command.Ctx) { runCollectionScan(c, data.SortedSet) }, first, readsValue},
 }
 
 const errScoreNaN = "ERR resulting score is not a number (NaN)"
@@ -47,17 +47,17 @@ func zadd(c *command.Ctx) {
 options:
 	for ; len(rest) > 0; rest = rest[1:] {
 		switch {
-		case is(rest[0], "NX"):
+		case isOption(rest[0], "NX"):
 			nx = true
-		case is(rest[0], "XX"):
+		case isOption(rest[0], "XX"):
 			xx = true
-		case is(rest[0], "GT"):
+		case isOption(rest[0], "GT"):
 			gt = true
-		case is(rest[0], "LT"):
+		case isOption(rest[0], "LT"):
 			lt = true
-		case is(rest[0], "CH"):
+		case isOption(rest[0], "CH"):
 			ch = true
-		case is(rest[0], "INCR"):
+		case isOption(rest[0], "INCR"):
 			incr = true
 		default:
 			break options
@@ -78,48 +78,48 @@ options:
 		return
 	}
 	for i := 0; i < len(rest); i += 2 { // check all of them before changing anything
-		if _, ok := float(rest[i]); !ok {
+		if _, ok := parseFloat(rest[i]); !ok {
 			c.W.Error(errNotFloat)
 			return
 		}
 	}
-	v, _, ok := openToAdd(c, data.SortedSet)
+	v, _, ok := openValueForInsert(c, data.SortedSet)
 	if !ok {
 		return
 	}
 	if !nx && !xx && !gt && !lt && !ch && !incr {
-		addMembers(c, v, rest)
+		zaddWithoutOptions(c, v, rest)
 		return
 	}
 	added, changed := int64(0), int64(0)
 	score, done := 0.0, false // of INCR
 	for i := 0; i < len(rest); i += 2 {
-		score, _ = float(rest[i])
-		was, there := v.Get(rest[i+1])
-		if (there && nx) || (!there && xx) {
+		score, _ = parseFloat(rest[i])
+		was, exists := v.Get(rest[i+1])
+		if (exists && nx) || (!exists && xx) {
 			continue
 		}
-		if incr && there {
+		if incr && exists {
 			score += was.Score
 			if math.IsNaN(score) {
 				c.W.Error(errScoreNaN)
 				return
 			}
 		}
-		if there && ((gt && score <= was.Score) || (lt && score >= was.Score)) {
+		if exists && ((gt && score <= was.Score) || (lt && score >= was.Score)) {
 			continue
 		}
 		done = true
-		if there && score == was.Score {
+		if exists && score == was.Score {
 			continue
 		}
 		v.Put(&data.Row{Score: score, Text: rest[i+1]})
 		changed++
-		if !there {
+		if !exists {
 			added++
 		}
 	}
-	if changed > 0 && !save(c, c.Args[1], v) {
+	if changed > 0 && !saveValue(c, c.Args[1], v) {
 		return
 	}
 	switch {
@@ -134,27 +134,27 @@ options:
 	}
 }
 
-// addMembers is ZADD without options, which need not look each member up before it is put. The scores are valid.
-func addMembers(c *command.Ctx, v *data.Value, pairs [][]byte) {
+// zaddWithoutOptions is ZADD without options, which need not look each member up before it is put. The scores are valid.
+func zaddWithoutOptions(c *command.Ctx, v *data.Value, pairs [][]byte) {
 	added := int64(0)
 	for i := 0; i < len(pairs); i += 2 {
-		score, _ := float(pairs[i])
+		score, _ := parseFloat(pairs[i])
 		if v.Put(&data.Row{Score: score, Text: pairs[i+1]}) {
 			added++
 		}
 	}
-	if len(v.Changes) == 0 || save(c, c.Args[1], v) {
+	if len(v.Changes) == 0 || saveValue(c, c.Args[1], v) {
 		c.W.Int(added)
 	}
 }
 
 func zincrby(c *command.Ctx) {
-	by, ok := float(c.Args[2])
+	by, ok := parseFloat(c.Args[2])
 	if !ok {
 		c.W.Error(errNotFloat)
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.SortedSet)
+	v, _, ok := openValue(c, c.Args[1], data.SortedSet)
 	if !ok {
 		return
 	}
@@ -165,13 +165,13 @@ func zincrby(c *command.Ctx) {
 		return
 	}
 	v.Put(&data.Row{Score: score, Text: c.Args[3]})
-	if save(c, c.Args[1], v) {
+	if saveValue(c, c.Args[1], v) {
 		c.W.Double(score)
 	}
 }
 
-func score(c *command.Ctx, v *data.Value, member []byte) {
-	if row, there := v.Get(member); there {
+func writeScore(c *command.Ctx, v *data.Value, member []byte) {
+	if row, exists := v.Get(member); exists {
 		c.W.Double(row.Score)
 	} else {
 		c.W.Null()
@@ -179,30 +179,30 @@ func score(c *command.Ctx, v *data.Value, member []byte) {
 }
 
 func zscore(c *command.Ctx) {
-	if v, _, ok := open(c, c.Args[1], data.SortedSet); ok {
-		score(c, v, c.Args[2])
+	if v, _, ok := openValue(c, c.Args[1], data.SortedSet); ok {
+		writeScore(c, v, c.Args[2])
 	}
 }
 
 func zmscore(c *command.Ctx) {
-	if v, _, ok := open(c, c.Args[1], data.SortedSet); ok {
+	if v, _, ok := openValue(c, c.Args[1], data.SortedSet); ok {
 		c.W.Array(len(c.Args) - 2)
 		for _, member := range c.Args[2:] {
-			score(c, v, member)
+			writeScore(c, v, member)
 		}
 	}
 }
 
-func zrank(c *command.Ctx, back bool) {
-	v, _, ok := open(c, c.Args[1], data.SortedSet)
+func zrank(c *command.Ctx, reverse bool) {
+	v, _, ok := openValue(c, c.Args[1], data.SortedSet)
 	if !ok {
 		return
 	}
-	rank, there := v.Rank(c.Args[2])
-	if back {
+	rank, exists := v.Rank(c.Args[2])
+	if reverse {
 		rank = v.Len() - 1 - rank
 	}
-	if there {
+	if exists {
 		c.W.Int(int64(rank))
 	} else {
 		c.W.Null()
@@ -213,13 +213,13 @@ func zrank(c *command.Ctx, back bool) {
 type by uint8
 
 const (
-	byPlace by = iota
+	byRank by = iota
 	byScore
-	byName
+	byLex
 )
 
-// zrangeOf is a range of members: two bounds of the same kind.
-type zrangeOf struct {
+// memberRange is a range of members: two bounds of the same kind.
+type memberRange struct {
 	by          by
 	first, last int64 // positions
 	scores      [2]float64
@@ -228,14 +228,14 @@ type zrangeOf struct {
 	end         [2]int  // of a name, −1: before all, 1: after all
 }
 
-// bounds reads a range. It replies errors itself.
-func bounds(c *command.Ctx, by by, min, max []byte) (r zrangeOf, ok bool) {
+// parseMemberRange reads a range. It replies errors itself.
+func parseMemberRange(c *command.Ctx, by by, min, max []byte) (r memberRange, ok bool) {
 	r.by = by
 	switch by {
-	case byPlace:
-		r.first, ok = number(c, min)
+	case byRank:
+		r.first, ok = parseIntArg(c, min)
 		if ok {
-			r.last, ok = number(c, max)
+			r.last, ok = parseIntArg(c, max)
 		}
 		return r, ok
 	case byScore:
@@ -246,7 +246,7 @@ func bounds(c *command.Ctx, by by, min, max []byte) (r zrangeOf, ok bool) {
 			if len(arg) == 0 {
 				continue // 0, as strtod has it
 			}
-			r.scores[i], ok = float(arg)
+			r.scores[i], ok = parseFloat(arg)
 			if !ok {
 				c.W.Error("ERR min or max is not a float")
 				return r, false
@@ -270,22 +270,22 @@ func bounds(c *command.Ctx, by by, min, max []byte) (r zrangeOf, ok bool) {
 	return r, true
 }
 
-// in returns the part of a sorted set that the range means.
-func (r *zrangeOf) in(v *data.Value) (from, n int) {
+// rankRange returns the part of a sorted set that the range means.
+func (r *memberRange) rankRange(v *data.Value) (from, n int) {
 	to := 0
 	switch r.by {
-	case byPlace:
-		return span(r.first, r.last, v.Len())
+	case byRank:
+		return normalizeRange(r.first, r.last, v.Len())
 	case byScore:
 		from, to = v.Below(r.scores[0], r.open[0]), v.Below(r.scores[1], !r.open[1])
 	default:
-		from, to = r.name(v, 0), r.name(v, 1)
+		from, to = r.rankOfLexBound(v, 0), r.rankOfLexBound(v, 1)
 	}
 	return from, max(to-from, 0)
 }
 
-// name returns how many members are before a bound.
-func (r *zrangeOf) name(v *data.Value, i int) int {
+// rankOfLexBound returns how many members are before a bound.
+func (r *memberRange) rankOfLexBound(v *data.Value, i int) int {
 	switch r.end[i] {
 	case -1:
 		return 0
@@ -296,28 +296,28 @@ func (r *zrangeOf) name(v *data.Value, i int) int {
 }
 
 func zcount(c *command.Ctx, by by) {
-	r, ok := bounds(c, by, c.Args[2], c.Args[3])
+	r, ok := parseMemberRange(c, by, c.Args[2], c.Args[3])
 	if !ok {
 		return
 	}
-	if v, _, ok := open(c, c.Args[1], data.SortedSet); ok {
-		_, n := r.in(v)
+	if v, _, ok := openValue(c, c.Args[1], data.SortedSet); ok {
+		_, n := r.rankRange(v)
 		c.W.Int(int64(n))
 	}
 }
 
 func zremrange(c *command.Ctx, by by) {
-	r, ok := bounds(c, by, c.Args[2], c.Args[3])
+	r, ok := parseMemberRange(c, by, c.Args[2], c.Args[3])
 	if !ok {
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.SortedSet)
+	v, _, ok := openValue(c, c.Args[1], data.SortedSet)
 	if !ok {
 		return
 	}
-	from, n := r.in(v)
+	from, n := r.rankRange(v)
 	v.Remove(from, n)
-	if n == 0 || save(c, c.Args[1], v) {
+	if n == 0 || saveValue(c, c.Args[1], v) {
 		c.W.Int(int64(n))
 	}
 }
@@ -325,8 +325,8 @@ func zremrange(c *command.Ctx, by by) {
 // zquery is what ZRANGE or a similar command asks for.
 type zquery struct {
 	by
-	back bool
-	any  bool // ZRANGE itself: its options decide the rest
+	reverse bool
+	generic bool // ZRANGE itself: its options decide the rest
 }
 
 func zrange(c *command.Ctx, q zquery) {
@@ -334,51 +334,51 @@ func zrange(c *command.Ctx, q zquery) {
 	offset, count := int64(0), int64(-1)
 	for opts := c.Args[4:]; len(opts) > 0; opts = opts[1:] {
 		switch word := opts[0]; {
-		case is(word, "WITHSCORES") && (q.any || q.by != byName):
+		case isOption(word, "WITHSCORES") && (q.generic || q.by != byLex):
 			scores = true
-		case is(word, "LIMIT") && len(opts) > 2 && (q.any || q.by != byPlace):
+		case isOption(word, "LIMIT") && len(opts) > 2 && (q.generic || q.by != byRank):
 			var ok bool
-			if offset, ok = number(c, opts[1]); !ok {
+			if offset, ok = parseIntArg(c, opts[1]); !ok {
 				return
 			}
-			if count, ok = number(c, opts[2]); !ok {
+			if count, ok = parseIntArg(c, opts[2]); !ok {
 				return
 			}
 			limited, opts = true, opts[2:]
-		case is(word, "REV") && q.any:
-			q.back = true
-		case is(word, "BYSCORE") && q.any && q.by == byPlace:
+		case isOption(word, "REV") && q.generic:
+			q.reverse = true
+		case isOption(word, "BYSCORE") && q.generic && q.by == byRank:
 			q.by = byScore
-		case is(word, "BYLEX") && q.any && q.by == byPlace:
-			q.by = byName
+		case isOption(word, "BYLEX") && q.generic && q.by == byRank:
+			q.by = byLex
 		default:
 			c.W.Error(command.ErrSyntax)
 			return
 		}
 	}
 	switch {
-	case limited && q.by == byPlace:
+	case limited && q.by == byRank:
 		c.W.Error("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
 		return
-	case scores && q.by == byName:
+	case scores && q.by == byLex:
 		c.W.Error("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
 		return
 	}
 	min, max := c.Args[2], c.Args[3]
-	if q.back && q.by != byPlace {
+	if q.reverse && q.by != byRank {
 		min, max = max, min
 	}
-	r, ok := bounds(c, q.by, min, max)
+	r, ok := parseMemberRange(c, q.by, min, max)
 	if !ok {
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.SortedSet)
+	v, _, ok := openValue(c, c.Args[1], data.SortedSet)
 	if !ok {
 		return
 	}
-	from, n := r.in(v)
-	if q.back {
-		if q.by == byPlace {
+	from, n := r.rankRange(v)
+	if q.reverse {
+		if q.by == byRank {
 			from = v.Len() - from - n
 		}
 		from += n - 1 // the first one to show
@@ -387,7 +387,7 @@ func zrange(c *command.Ctx, q zquery) {
 		n = 0
 	} else {
 		n -= skip
-		if q.back {
+		if q.reverse {
 			from -= skip
 		} else {
 			from += skip
@@ -396,25 +396,25 @@ func zrange(c *command.Ctx, q zquery) {
 	if count >= 0 {
 		n = int(clamp(count, n))
 	}
-	rowsOf(c, data.SortedSet, n, scores)
-	v.Each(from, n, q.back, func(row *data.Row) { element(c, data.SortedSet, row, scores) })
+	writeRowsHeader(c, data.SortedSet, n, scores)
+	v.Each(from, n, q.reverse, func(row *data.Row) { writeRow(c, data.SortedSet, row, scores) })
 }
 
-func clamp(n int64, most int) int64 { return min(max(n, 0), int64(most)) }
+func clamp(n int64, maxLen int) int64 { return min(max(n, 0), int64(maxLen)) }
 
 func zpop(c *command.Ctx, highest bool) {
-	count, many, ok := popCount(c)
+	count, hasCount, ok := parsePopCount(c)
 	if !ok {
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.SortedSet)
+	v, _, ok := openValue(c, c.Args[1], data.SortedSet)
 	if !ok {
 		return
 	}
 	before := len(c.W.B)
 	n := int(clamp(count, v.Len()))
-	if many {
-		rowsOf(c, data.SortedSet, n, true)
+	if hasCount {
+		writeRowsHeader(c, data.SortedSet, n, true)
 	} else {
 		c.W.Array(2 * n)
 	}
@@ -426,8 +426,8 @@ func zpop(c *command.Ctx, highest bool) {
 		from, at = v.Len()-n, v.Len()-1
 	}
 	v.Each(at, n, highest, func(row *data.Row) {
-		if many {
-			element(c, data.SortedSet, row, true)
+		if hasCount {
+			writeRow(c, data.SortedSet, row, true)
 		} else {
 			c.W.Bulk(row.Text)
 			c.W.Double(row.Score)

@@ -11,13 +11,13 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-var stringRows = []row{
-	{"get", "0.2.0", 2, read, "key", "Replies a string", get, first, readsValue},
+var stringRows = []commandRow{
+	{"get", "0.2.0", 2, read, "key", "Replies a string", runGet, first, readsValue},
 	{"set", "0.2.0", -3, write, "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]",
-		"Makes a key hold a string, whatever it held", set, first, slowInRedis(traits.Set{Access: traits.Write, Scope: traits.KeyWithGet})},
+		"Makes a key hold a string, whatever it held", runSet, first, slowInRedis(traits.Set{Access: traits.Write, Scope: traits.KeyWithGet})},
 	{"setnx", "0.2.0", 3, write, "key value", "Makes a key hold a string if it holds nothing", setnx, first, writesValue},
-	{"setex", "0.2.0", 4, write, "key seconds value", "Makes a key hold a string for a time", func(c *command.Ctx) { setFor(c, seconds) }, first, slowInRedis(writesValue)},
-	{"psetex", "0.2.0", 4, write, "key milliseconds value", "Makes a key hold a string for a time", func(c *command.Ctx) { setFor(c, milliseconds) }, first, slowInRedis(writesValue)},
+	{"setex", "0.2.0", 4, write, "key seconds value", "Makes a key hold a string for a time", func(c *command.Ctx) { runSetEx(c, seconds) }, first, slowInRedis(writesValue)},
+	{"psetex", "0.2.0", 4, write, "key milliseconds value", "Makes a key hold a string for a time", func(c *command.Ctx) { runSetEx(c, milliseconds) }, first, slowInRedis(writesValue)},
 	{"getset", "0.2.0", 3, write, "key value", "Makes a key hold a string and replies the one before", getset, first, readsAndWrites},
 	{"getdel", "0.2.0", 2, free, "key", "Replies a string and removes its key", getdel, first, readsAndWrites},
 	{"getex", "0.2.0", -2, free, "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
@@ -25,13 +25,13 @@ var stringRows = []row{
 	{"mget", "0.2.0", -2, read, "key [key ...]", "Replies the strings under several keys", mget, all, readsValue},
 	{"mset", "0.2.0", -3, write, "key value [key value ...]", "Makes several keys hold strings", mset, pairs, slowInRedis(writesValue)},
 	{"msetnx", "0.2.0", -3, write, "key value [key value ...]", "Makes several keys hold strings if none of them holds anything", msetnx, pairs, slowInRedis(writesValue)},
-	{"append", "0.2.0", 3, write, "key value", "Appends to a string and replies its length", appendTo, first, writesValue},
+	{"append", "0.2.0", 3, write, "key value", "Appends to a string and replies its length", runAppend, first, writesValue},
 	{"strlen", "0.2.0", 2, read, "key", "Replies the length of a string", strlen, first, readsMetadata},
 	{"getrange", "0.2.0", 4, read, "key start end", "Replies a part of a string", getrange, first, slowInRedis(readsValue)},
 	{"substr", "0.2.0", 4, read, "key start end", "Does what GETRANGE does", getrange, first, slowInRedis(readsValue)},
 	{"setrange", "0.2.0", 4, write, "key offset value", "Writes over a part of a string and replies its length", setrange, first, slowInRedis(writesValue)},
-	{"incr", "0.2.0", 2, write, "key", "Adds 1 to a number and replies it", func(c *command.Ctx) { add(c, 1) }, first, readsAndWrites},
-	{"decr", "0.2.0", 2, write, "key", "Subtracts 1 from a number and replies it", func(c *command.Ctx) { add(c, -1) }, first, readsAndWrites},
+	{"incr", "0.2.0", 2, write, "key", "Adds 1 to a number and replies it", func(c *command.Ctx) { incrementBy(c, 1) }, first, readsAndWrites},
+	{"decr", "0.2.0", 2, write, "key", "Subtracts 1 from a number and replies it", func(c *command.Ctx) { incrementBy(c, -1) }, first, readsAndWrites},
 	{"incrby", "0.2.0", 3, write, "key increment", "Adds to a number and replies it", incrby, first, readsAndWrites},
 	{"decrby", "0.2.0", 3, write, "key decrement", "Subtracts from a number and replies it", decrby, first, readsAndWrites},
 	{"incrbyfloat", "0.2.0", 3, write, "key increment", "Adds to a number that may have a fraction and replies it", incrbyfloat, first, readsAndWrites},
@@ -40,14 +40,14 @@ var stringRows = []row{
 		"Adds to a number within bounds, sets its time to live, and replies it and what was added", increx, first, readsAndWrites},
 }
 
-func get(c *command.Ctx) {
-	if v, found, ok := open(c, c.Args[1], data.String); ok {
-		text(c, v, found)
+func runGet(c *command.Ctx) {
+	if v, found, ok := openValue(c, c.Args[1], data.String); ok {
+		writeStringOrNull(c, v, found)
 	}
 }
 
-// text replies a string, or null if there is none.
-func text(c *command.Ctx, v *data.Value, found bool) {
+// writeStringOrNull replies a string, or null if there is none.
+func writeStringOrNull(c *command.Ctx, v *data.Value, found bool) {
 	if found {
 		c.W.Bulk(v.Text())
 	} else {
@@ -55,11 +55,11 @@ func text(c *command.Ctx, v *data.Value, found bool) {
 	}
 }
 
-// put stores a string under a key until a time, whatever the key held. It replies errors itself.
-func put(c *command.Ctx, key, value []byte, until int64) bool {
+// setString stores a string under a key until a time, whatever the key held. It replies errors itself.
+func setString(c *command.Ctx, key, value []byte, until int64) bool {
 	err := c.Tx.Set(key, value, until)
 	if err != nil {
-		fail(c, err)
+		writeEngineError(c, err)
 	}
 	return err == nil
 }
@@ -75,21 +75,21 @@ type setOptions struct {
 	until    int64 // the end of that time, unix ns; 0 without it
 }
 
-// read reads one option and returns how many words it has. 0 means a syntax error: the option does not exist,
+// parseOption reads one option and returns how many words it has. 0 means a syntax error: the option does not exist,
 // or excludes an earlier one.
-func (o *setOptions) read(args [][]byte, name string) int {
+func (o *setOptions) parseOption(args [][]byte, name string) int {
 	word := args[0]
 	timed := o.time != nil || o.keep || o.persist
 	switch {
-	case name == "set" && is(word, "NX") && !o.xx:
+	case name == "set" && isOption(word, "NX") && !o.xx:
 		o.nx = true
-	case name == "set" && is(word, "XX") && !o.nx:
+	case name == "set" && isOption(word, "XX") && !o.nx:
 		o.xx = true
-	case name == "set" && is(word, "GET"):
+	case name == "set" && isOption(word, "GET"):
 		o.get = true
-	case name == "set" && is(word, "KEEPTTL") && !timed:
+	case name == "set" && isOption(word, "KEEPTTL") && !timed:
 		o.keep = true
-	case name != "set" && is(word, "PERSIST") && !timed:
+	case name != "set" && isOption(word, "PERSIST") && !timed:
 		o.persist = true
 	default:
 		for _, u := range []struct {
@@ -97,7 +97,7 @@ func (o *setOptions) read(args [][]byte, name string) int {
 			unit
 			absolute bool
 		}{{"EX", seconds, false}, {"PX", milliseconds, false}, {"EXAT", seconds, true}, {"PXAT", milliseconds, true}} {
-			if is(word, u.word) && len(args) > 1 && !timed {
+			if isOption(word, u.word) && len(args) > 1 && !timed {
 				o.time, o.unit, o.absolute = args[1], u.unit, u.absolute
 				return 2
 			}
@@ -107,48 +107,48 @@ func (o *setOptions) read(args [][]byte, name string) int {
 	return 1
 }
 
-// readAll reads all options. It replies errors itself.
-func (o *setOptions) readAll(c *command.Ctx, args [][]byte, name string) bool {
+// parseAll reads all options. It replies errors itself.
+func (o *setOptions) parseAll(c *command.Ctx, args [][]byte, name string) bool {
 	for len(args) > 0 {
-		n := o.read(args, name)
+		n := o.parseOption(args, name)
 		if n == 0 {
 			c.W.Error(command.ErrSyntax)
 			return false
 		}
 		args = args[n:]
 	}
-	return o.end(c, name)
+	return o.resolveExpiry(c, name)
 }
 
-// end reads the time. It replies errors itself.
-func (o *setOptions) end(c *command.Ctx, name string) (ok bool) {
+// resolveExpiry reads the time. It replies errors itself.
+func (o *setOptions) resolveExpiry(c *command.Ctx, name string) (ok bool) {
 	if o.time == nil {
 		return true
 	}
-	o.until, ok = lifetime(c, o.time, o.unit, o.absolute, name)
+	o.until, ok = parseExpiry(c, o.time, o.unit, o.absolute, name)
 	return ok
 }
 
-func set(c *command.Ctx) {
+func runSet(c *command.Ctx) {
 	key, value := c.Args[1], c.Args[2]
 	var o setOptions
 	if len(c.Args) == 3 {
-		if c.Key(key) && put(c, key, value, engine.Forever) {
+		if c.Key(key) && setString(c, key, value, engine.Forever) {
 			c.W.OK()
 		}
 		return
 	}
-	if !o.readAll(c, c.Args[3:], "set") || !c.Key(key) {
+	if !o.parseAll(c, c.Args[3:], "set") || !c.Key(key) {
 		return
 	}
 	before := len(c.W.B)
 	if o.get {
 		// Reply first, because the old value is then overwritten.
-		v, found, ok := open(c, key, data.String)
+		v, found, ok := openValue(c, key, data.String)
 		if !ok {
 			return
 		}
-		text(c, v, found)
+		writeStringOrNull(c, v, found)
 	}
 	if (o.nx || o.xx) && c.Tx.Exists(key) == o.nx {
 		if !o.get {
@@ -164,7 +164,7 @@ func set(c *command.Ctx) {
 	}
 	if err := c.Tx.Set(key, value, until); err != nil {
 		c.W.B = c.W.B[:before]
-		fail(c, err)
+		writeEngineError(c, err)
 	} else if !o.get {
 		c.W.OK()
 	}
@@ -175,48 +175,48 @@ func setnx(c *command.Ctx) {
 	case !c.Key(key):
 	case c.Tx.Exists(key):
 		c.W.Int(0)
-	case put(c, key, c.Args[2], engine.Forever):
+	case setString(c, key, c.Args[2], engine.Forever):
 		c.W.Int(1)
 	}
 }
 
-func setFor(c *command.Ctx, u unit) {
-	until, ok := lifetime(c, c.Args[2], u, false, c.Name())
-	if ok && c.Key(c.Args[1]) && put(c, c.Args[1], c.Args[3], until) {
+func runSetEx(c *command.Ctx, u unit) {
+	until, ok := parseExpiry(c, c.Args[2], u, false, c.Name())
+	if ok && c.Key(c.Args[1]) && setString(c, c.Args[1], c.Args[3], until) {
 		c.W.OK()
 	}
 }
 
 func getset(c *command.Ctx) {
-	v, found, ok := open(c, c.Args[1], data.String)
+	v, found, ok := openValue(c, c.Args[1], data.String)
 	if !ok {
 		return
 	}
 	before := len(c.W.B)
-	text(c, v, found)
+	writeStringOrNull(c, v, found)
 	if err := c.Tx.Set(c.Args[1], c.Args[2], engine.Forever); err != nil {
 		c.W.B = c.W.B[:before]
-		fail(c, err)
+		writeEngineError(c, err)
 	}
 }
 
 func getdel(c *command.Ctx) {
-	if v, found, ok := open(c, c.Args[1], data.String); ok {
-		text(c, v, found)
+	if v, found, ok := openValue(c, c.Args[1], data.String); ok {
+		writeStringOrNull(c, v, found)
 		c.Tx.Delete(c.Args[1])
 	}
 }
 
 func getex(c *command.Ctx) {
 	var o setOptions
-	if !o.readAll(c, c.Args[2:], "getex") {
+	if !o.parseAll(c, c.Args[2:], "getex") {
 		return
 	}
-	v, found, ok := open(c, c.Args[1], data.String)
+	v, found, ok := openValue(c, c.Args[1], data.String)
 	if !ok {
 		return
 	}
-	text(c, v, found)
+	writeStringOrNull(c, v, found)
 	switch {
 	case !found:
 	case o.persist:
@@ -234,12 +234,12 @@ func mget(c *command.Ctx) {
 	for i, key := range c.Args[1:] {
 		c.Breathe(i)
 		v, found, err := c.Tx.Open(key, data.String)
-		text(c, v, found && err == nil)
+		writeStringOrNull(c, v, found && err == nil)
 	}
 }
 
-// pairsOf returns the keys of MSET, or nil if a value is missing. It replies errors itself.
-func pairsOf(c *command.Ctx) (keys [][]byte) {
+// parseMSetKeys returns the keys of MSET, or nil if a value is missing. It replies errors itself.
+func parseMSetKeys(c *command.Ctx) (keys [][]byte) {
 	if len(c.Args)%2 == 0 {
 		c.WrongArity()
 		return nil
@@ -254,13 +254,13 @@ func pairsOf(c *command.Ctx) (keys [][]byte) {
 }
 
 func mset(c *command.Ctx) {
-	if setPairs(c, pairsOf(c)) {
+	if setPairs(c, parseMSetKeys(c)) {
 		c.W.OK()
 	}
 }
 
 func msetnx(c *command.Ctx) {
-	keys := pairsOf(c)
+	keys := parseMSetKeys(c)
 	for _, key := range keys {
 		if c.Tx.Exists(key) {
 			c.W.Int(0)
@@ -276,7 +276,7 @@ func msetnx(c *command.Ctx) {
 func setPairs(c *command.Ctx, keys [][]byte) bool {
 	return c.Tx.Savepoint(func() bool {
 		for i, key := range keys {
-			if !put(c, key, c.Args[2+2*i], engine.Forever) {
+			if !setString(c, key, c.Args[2+2*i], engine.Forever) {
 				return false
 			}
 		}
@@ -284,44 +284,44 @@ func setPairs(c *command.Ctx, keys [][]byte) bool {
 	})
 }
 
-func appendTo(c *command.Ctx) {
-	v, _, ok := openToAdd(c, data.String)
+func runAppend(c *command.Ctx) {
+	v, _, ok := openValueForInsert(c, data.String)
 	if !ok {
 		return
 	}
-	if len(v.Text())+len(c.Args[2]) > maxText {
+	if len(v.Text())+len(c.Args[2]) > maxStringBytes {
 		c.W.Error(errTooLong)
 		return
 	}
-	saveRange(c, v, v.Len(), c.Args[2])
+	saveStringRange(c, v, v.Len(), c.Args[2])
 }
 
-// saveRange writes within the string that was opened last, and replies its new length.
-func saveRange(c *command.Ctx, v *data.Value, offset int, part []byte) {
+// saveStringRange writes within the string that was opened last, and replies its new length.
+func saveStringRange(c *command.Ctx, v *data.Value, offset int, part []byte) {
 	n := max(v.Len(), offset+len(part))
 	if err := c.Tx.SaveRange(c.Args[1], offset, part); err != nil {
-		fail(c, err)
+		writeEngineError(c, err)
 		return
 	}
 	c.W.Int(int64(n))
 }
 
 func strlen(c *command.Ctx) {
-	if v, _, ok := open(c, c.Args[1], data.String); ok {
+	if v, _, ok := openValue(c, c.Args[1], data.String); ok {
 		c.W.Int(int64(v.Len()))
 	}
 }
 
 func getrange(c *command.Ctx) {
-	from, ok := number(c, c.Args[2])
+	from, ok := parseIntArg(c, c.Args[2])
 	if !ok {
 		return
 	}
-	to, ok := number(c, c.Args[3])
+	to, ok := parseIntArg(c, c.Args[3])
 	if !ok {
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.String)
+	v, _, ok := openValue(c, c.Args[1], data.String)
 	if !ok {
 		return
 	}
@@ -329,12 +329,12 @@ func getrange(c *command.Ctx) {
 		c.W.Bulk(nil)
 		return
 	}
-	at, n := span(from, max(place(to, v.Len()), 0), v.Len())
+	at, n := normalizeRange(from, max(normalizeIndex(to, v.Len()), 0), v.Len())
 	c.W.Bulk(v.Text()[at : at+n])
 }
 
 func setrange(c *command.Ctx) {
-	offset, ok := number(c, c.Args[2])
+	offset, ok := parseIntArg(c, c.Args[2])
 	if !ok {
 		return
 	}
@@ -342,7 +342,7 @@ func setrange(c *command.Ctx) {
 		c.W.Error("ERR offset is out of range")
 		return
 	}
-	v, _, ok := open(c, c.Args[1], data.String)
+	v, _, ok := openValue(c, c.Args[1], data.String)
 	if !ok {
 		return
 	}
@@ -351,38 +351,38 @@ func setrange(c *command.Ctx) {
 		c.W.Int(int64(v.Len()))
 		return
 	}
-	if offset > maxText-int64(len(part)) {
+	if offset > maxStringBytes-int64(len(part)) {
 		c.W.Error(errTooLong)
 		return
 	}
-	if size := int(offset) + len(part); size >= checkedBytes {
-		if v, _, ok = makeRoom(c, v, size); !ok {
+	if size := int(offset) + len(part); size >= memoryCheckBytes {
+		if v, _, ok = checkMemoryAndReopen(c, v, size); !ok {
 			return
 		}
 	}
-	saveRange(c, v, int(offset), part)
+	saveStringRange(c, v, int(offset), part)
 }
 
-func add(c *command.Ctx, by int64) {
+func incrementBy(c *command.Ctx, by int64) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
 	n, err := c.Tx.Add(c.Args[1], by)
 	if err != nil {
-		fail(c, err)
+		writeEngineError(c, err)
 		return
 	}
 	c.W.Int(n)
 }
 
 func incrby(c *command.Ctx) {
-	if by, ok := number(c, c.Args[2]); ok {
-		add(c, by)
+	if by, ok := parseIntArg(c, c.Args[2]); ok {
+		incrementBy(c, by)
 	}
 }
 
 func decrby(c *command.Ctx) {
-	by, ok := number(c, c.Args[2])
+	by, ok := parseIntArg(c, c.Args[2])
 	if !ok {
 		return
 	}
@@ -390,26 +390,26 @@ func decrby(c *command.Ctx) {
 		c.W.Error("ERR decrement would overflow")
 		return
 	}
-	add(c, -by)
+	incrementBy(c, -by)
 }
 
 func incrbyfloat(c *command.Ctx) {
-	v, found, ok := open(c, c.Args[1], data.String)
+	v, found, ok := openValue(c, c.Args[1], data.String)
 	if !ok {
 		return
 	}
-	by, ok := longDouble(c.Args[2])
+	by, ok := parseLongDouble(c.Args[2])
 	if !ok {
 		c.W.Error(errNotFloat)
 		return
 	}
-	sum, err := sumOf(v.Text(), found, by, errNotFloat)
+	sum, err := addToFloatText(v.Text(), found, by, errNotFloat)
 	if err != "" {
 		c.W.Error(err)
 		return
 	}
 	v.SetText(sum)
-	if save(c, c.Args[1], v) {
+	if saveValue(c, c.Args[1], v) {
 		c.W.Bulk(sum)
 	}
 }
@@ -420,20 +420,20 @@ func incrbyfloat(c *command.Ctx) {
 // minExponent is that of the smallest long double. Adding a smaller number costs time and memory without bound.
 const minExponent = -16445
 
-func longDouble(arg []byte) (*big.Float, bool) {
-	if _, ok := float(arg); !ok {
+func parseLongDouble(arg []byte) (*big.Float, bool) {
+	if _, ok := parseFloat(arg); !ok {
 		return nil, false
 	}
 	f, _, err := big.ParseFloat(string(arg), 10, 64, big.ToNearestEven)
 	return f, err == nil && f.MantExp(nil) >= minExponent
 }
 
-// sumOf returns the text for the sum of a text and a number, with at most 17 digits after the point. notFloat
+// addToFloatText returns the text for the sum of a text and a number, with at most 17 digits after the point. notFloat
 // is the error if the text is not a number.
-func sumOf(text []byte, found bool, by *big.Float, notFloat string) (sum []byte, err string) {
+func addToFloatText(text []byte, found bool, by *big.Float, notFloat string) (sum []byte, err string) {
 	total := new(big.Float).SetPrec(64)
 	if found {
-		is, ok := longDouble(text)
+		is, ok := parseLongDouble(text)
 		if !ok {
 			return nil, notFloat
 		}
@@ -442,11 +442,11 @@ func sumOf(text []byte, found bool, by *big.Float, notFloat string) (sum []byte,
 	if total.IsInf() || by.IsInf() {
 		return nil, errNotFinite
 	}
-	return textOf(new(big.Float).SetPrec(64).Add(total, by)), ""
+	return formatLongDouble(new(big.Float).SetPrec(64).Add(total, by)), ""
 }
 
-// textOf writes a number with at most 17 digits after the point.
-func textOf(f *big.Float) []byte {
+// formatLongDouble writes a number with at most 17 digits after the point.
+func formatLongDouble(f *big.Float) []byte {
 	if f.MantExp(nil) < -60 { // Append would compute thousands of digits first
 		return []byte("0")
 	}
@@ -468,20 +468,20 @@ func increx(c *command.Ctx) {
 	for args := c.Args[2:]; len(args) > 0; {
 		word, n := args[0], 2
 		switch {
-		case is(word, "BYINT") && len(args) > 1 && !counted:
+		case isOption(word, "BYINT") && len(args) > 1 && !counted:
 			by, counted = args[1], true
-		case is(word, "BYFLOAT") && len(args) > 1 && !counted:
+		case isOption(word, "BYFLOAT") && len(args) > 1 && !counted:
 			by, counted, fraction = args[1], true, true
-		case is(word, "LBOUND") && len(args) > 1 && lower == nil:
+		case isOption(word, "LBOUND") && len(args) > 1 && lower == nil:
 			lower = args[1]
-		case is(word, "UBOUND") && len(args) > 1 && upper == nil:
+		case isOption(word, "UBOUND") && len(args) > 1 && upper == nil:
 			upper = args[1]
-		case is(word, "SATURATE"):
+		case isOption(word, "SATURATE"):
 			saturate, n = true, 1
-		case is(word, "ENX"):
+		case isOption(word, "ENX"):
 			enx, n = true, 1
 		default:
-			n = o.read(args, "increx")
+			n = o.parseOption(args, "increx")
 		}
 		if n == 0 {
 			c.W.Error(command.ErrSyntax)
@@ -493,14 +493,14 @@ func increx(c *command.Ctx) {
 		c.W.Error(command.ErrSyntax)
 		return
 	}
-	if !o.end(c, "increx") {
+	if !o.resolveExpiry(c, "increx") {
 		return
 	}
-	sum := sumWithin
+	sum := addIntWithinBounds
 	if fraction {
-		sum = sumWithinFloat
+		sum = addFloatWithinBounds
 	}
-	v, found, ok := open(c, c.Args[1], data.String)
+	v, found, ok := openValue(c, c.Args[1], data.String)
 	if !ok {
 		return
 	}
@@ -522,7 +522,7 @@ func increx(c *command.Ctx) {
 		if o.until != 0 && !(enx && found && until != engine.Forever) {
 			until = o.until
 		}
-		if !put(c, c.Args[1], now, until) {
+		if !setString(c, c.Args[1], now, until) {
 			return
 		}
 	} else {
@@ -533,18 +533,18 @@ func increx(c *command.Ctx) {
 		if fraction {
 			c.W.DoubleText(text)
 		} else {
-			n, _ := integer(text)
+			n, _ := parseInt(text)
 			c.W.Int(n)
 		}
 	}
 }
 
-// sumWithin returns a sum and what was added. If the sum is out of bounds, it adds nothing and returns nil,
+// addIntWithinBounds returns a sum and what was added. If the sum is out of bounds, it adds nothing and returns nil,
 // or with saturate as much as possible.
-func sumWithin(text, by, lower, upper []byte, saturate bool) (sum, added []byte, err string) {
+func addIntWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, added []byte, err string) {
 	var numbers [4]int64
 	for i, arg := range [][]byte{text, by, lower, upper} {
-		n, ok := integer(arg)
+		n, ok := parseInt(arg)
 		if arg == nil {
 			n = [4]int64{2: math.MinInt64, 3: math.MaxInt64}[i]
 		} else if !ok {
@@ -574,14 +574,14 @@ func sumWithin(text, by, lower, upper []byte, saturate bool) (sum, added []byte,
 	return data.AppendInt(nil, after), data.AppendInt(nil, after-n), ""
 }
 
-// sumWithinFloat is sumWithin with fractions.
-func sumWithinFloat(text, by, lower, upper []byte, saturate bool) (sum, added []byte, err string) {
+// addFloatWithinBounds is addIntWithinBounds with fractions.
+func addFloatWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, added []byte, err string) {
 	var numbers [4]*big.Float
 	for i, arg := range [][]byte{text, by, lower, upper} {
 		if arg == nil {
 			continue
 		}
-		n, ok := longDouble(arg)
+		n, ok := parseLongDouble(arg)
 		if !ok {
 			return nil, nil, errNotFloat
 		}
@@ -602,9 +602,9 @@ func sumWithinFloat(text, by, lower, upper []byte, saturate bool) (sum, added []
 		if bound.at != nil && after.Cmp(bound.at) == bound.sign {
 			after = bound.at
 			if !saturate {
-				return textOf(n), nil, ""
+				return formatLongDouble(n), nil, ""
 			}
 		}
 	}
-	return textOf(after), textOf(new(big.Float).SetPrec(64).Sub(after, n)), ""
+	return formatLongDouble(after), formatLongDouble(new(big.Float).SetPrec(64).Sub(after, n)), ""
 }

@@ -21,15 +21,15 @@ import (
 // Commands returns the families of this package.
 func Commands() [][]command.Command {
 	return [][]command.Command{
-		family("strings", stringRows), family("keys", keyRows), family("hashes", hashRows),
-		family("lists", listRows), family("sets", setRows), family("sorted sets", sortedSetRows),
+		buildCommandGroup("strings", stringRows), buildCommandGroup("keys", keyRows), buildCommandGroup("hashes", hashRows),
+		buildCommandGroup("lists", listRows), buildCommandGroup("sets", setRows), buildCommandGroup("sorted sets", sortedSetRows),
 		objectCommands,
 	}
 }
 
-// row has those fields of the command table that differ here. The first argument is the key, unless keys says
+// commandRow has those fields of the command table that differ here. The first argument is the key, unless keys says
 // otherwise.
-type row struct {
+type commandRow struct {
 	name    string
 	since   string // the first release that has the command
 	arity   int
@@ -75,7 +75,7 @@ func slowInRedis(t traits.Set) traits.Set {
 	return t
 }
 
-func family(group string, rows []row) (list []command.Command) {
+func buildCommandGroup(group string, rows []commandRow) (list []command.Command) {
 	for _, r := range rows {
 		c := command.Command{
 			Name: r.name, Group: group, Since: r.since, Arity: r.arity, Flags: r.flags, Traits: r.traits,
@@ -114,38 +114,38 @@ const (
 	errTooLong     = "ERR string exceeds maximum allowed size (proto-max-bulk-len)"
 )
 
-// maxText is the longest string that a command may make, as in Redis.
-const maxText = 512 << 20
+// maxStringBytes is the longest string that a command may make, as in Redis.
+const maxStringBytes = 512 << 20
 
-// open returns the value of type t under a key. If the key holds nothing, found is false and the value is
+// openValue returns the value of type t under a key. If the key holds nothing, found is false and the value is
 // empty. If the key is invalid or holds another type, it replies the error.
-func open(c *command.Ctx, key []byte, t data.Type) (v *data.Value, found, ok bool) {
+func openValue(c *command.Ctx, key []byte, t data.Type) (v *data.Value, found, ok bool) {
 	if !c.Key(key) {
 		return nil, false, false
 	}
 	v, found, err := c.Tx.Open(key, t)
 	if err != nil {
-		fail(c, err)
+		writeEngineError(c, err)
 	}
 	return v, found, err == nil
 }
 
-// checkedBytes is the size from which a command asks for memory before it builds a value.
-const checkedBytes = 64 << 10
+// memoryCheckBytes is the size from which a command asks for memory before it builds a value.
+const memoryCheckBytes = 64 << 10
 
-// makeRoom checks that the value that was opened last may grow to size bytes, and returns it again. It replies
+// checkMemoryAndReopen checks that the value that was opened last may grow to size bytes, and returns it again. It replies
 // errors itself.
-func makeRoom(c *command.Ctx, v *data.Value, size int) (_ *data.Value, found, ok bool) {
+func checkMemoryAndReopen(c *command.Ctx, v *data.Value, size int) (_ *data.Value, found, ok bool) {
 	if err := c.Tx.CanHold(c.Args[1], v.Type, size); err != nil {
-		fail(c, err)
+		writeEngineError(c, err)
 		return nil, false, false
 	}
-	return open(c, c.Args[1], v.Type) // others may have changed it meanwhile
+	return openValue(c, c.Args[1], v.Type) // others may have changed it meanwhile
 }
 
-// openToAdd is open for a command that adds its arguments to the value under its first key.
-func openToAdd(c *command.Ctx, t data.Type) (v *data.Value, found, ok bool) {
-	if v, found, ok = open(c, c.Args[1], t); !ok {
+// openValueForInsert is open for a command that adds its arguments to the value under its first key.
+func openValueForInsert(c *command.Ctx, t data.Type) (v *data.Value, found, ok bool) {
+	if v, found, ok = openValue(c, c.Args[1], t); !ok {
 		return nil, false, false
 	}
 	size := 0
@@ -155,27 +155,27 @@ func openToAdd(c *command.Ctx, t data.Type) (v *data.Value, found, ok bool) {
 	for _, arg := range c.Args[2:] {
 		size += len(arg)
 	}
-	if size < checkedBytes {
+	if size < memoryCheckBytes {
 		return v, found, true
 	}
-	return makeRoom(c, v, size)
+	return checkMemoryAndReopen(c, v, size)
 }
 
-// save stores the value that was opened last, or removes the key if the value is now empty. It replies errors
+// saveValue stores the value that was opened last, or removes the key if the value is now empty. It replies errors
 // itself.
-func save(c *command.Ctx, key []byte, v *data.Value) (ok bool) {
+func saveValue(c *command.Ctx, key []byte, v *data.Value) (ok bool) {
 	if v.Type != data.String && v.Len() == 0 {
 		c.Tx.Delete(key)
 		return true
 	}
 	err := c.Tx.Save(key)
 	if err != nil {
-		fail(c, err)
+		writeEngineError(c, err)
 	}
 	return err == nil
 }
 
-func fail(c *command.Ctx, err error) {
+func writeEngineError(c *command.Ctx, err error) {
 	switch err {
 	case engine.ErrWrongType:
 		c.W.Error(errWrongType)
@@ -188,23 +188,23 @@ func fail(c *command.Ctx, err error) {
 	}
 }
 
-// integer reads a whole number as Redis does: no sign except -, and no leading zeros.
-func integer(arg []byte) (n int64, ok bool) {
+// parseInt reads a whole number as Redis does: no sign except -, and no leading zeros.
+func parseInt(arg []byte) (n int64, ok bool) {
 	n, ok = data.ParseInt(arg)
 	return n, ok
 }
 
-// number is integer, but replies the error.
-func number(c *command.Ctx, arg []byte) (n int64, ok bool) {
-	if n, ok = integer(arg); !ok {
+// parseIntArg is integer, but replies the error.
+func parseIntArg(c *command.Ctx, arg []byte) (n int64, ok bool) {
+	if n, ok = parseInt(arg); !ok {
 		c.W.Error(errNotInteger)
 	}
 	return n, ok
 }
 
-// float reads a number like C's strtod, without blanks around it. NaN is an error.
-func float(arg []byte) (f float64, ok bool) {
-	if n, whole := integer(arg); whole && n > -1<<53 && n < 1<<53 {
+// parseFloat reads a number like C's strtod, without blanks around it. NaN is an error.
+func parseFloat(arg []byte) (f float64, ok bool) {
+	if n, whole := parseInt(arg); whole && n > -1<<53 && n < 1<<53 {
 		return float64(n), true
 	}
 	if len(arg) == 0 || len(arg) > 255 || slices.Contains(arg, '_') {
@@ -214,23 +214,23 @@ func float(arg []byte) (f float64, ok bool) {
 	return f, err == nil && !math.IsNaN(f)
 }
 
-// place turns an index that may count from the end into one from the front. The result may be outside.
-func place(i int64, length int) int64 {
+// normalizeIndex turns an index that may count from the end into one from the front. The result may be outside.
+func normalizeIndex(i int64, length int) int64 {
 	if i < 0 {
 		i += int64(length)
 	}
 	return i
 }
 
-// span returns the start and length of the part between two indexes. Both are inclusive, and count from the
+// normalizeRange returns the start and length of the part between two indexes. Both are inclusive, and count from the
 // end if below 0.
-func span(first, last int64, length int) (from, n int) {
-	first, last = max(place(first, length), 0), min(place(last, length), int64(length)-1)
+func normalizeRange(first, last int64, length int) (from, n int) {
+	first, last = max(normalizeIndex(first, length), 0), min(normalizeIndex(last, length), int64(length)-1)
 	if first > last {
 		return 0, 0
 	}
 	return int(first), int(last - first + 1)
 }
 
-// is reports whether an argument is an option, in any case.
-func is(arg []byte, option string) bool { return command.EqualFold(arg, option) }
+// isOption reports whether an argument is an option, in any case.
+func isOption(arg []byte, option string) bool { return command.EqualFold(arg, option) }
