@@ -14,29 +14,32 @@ import (
 
 const (
 	backfillEvery   = time.Second
-	backfillStep    = 200              // keys of one update, during which the leader decides nothing else
-	backfillTimeout = 10 * time.Second // of one update
+	backfillStep    = 200              // keys per store update; the leader decides no requests during an update
+	backfillTimeout = 10 * time.Second // timeout for one store update
 )
 
-// backfillJob brings idle keys up to date after HISTORY was set or raised, or a calendar was rolled back: see engine.Tx.Backfill.
+// backfillJob updates the usage history of idle keys after HISTORY was set or raised, or a calendar edit was rolled
+// back: see engine.Tx.Backfill.
 //
-// Every node walks over its own copy of the keys, at its start too. A follower cannot pass a key that the leader has yet
-// to update, so whichever node leads next finishes the work, and no progress has to be stored.
+// Every node scans its own copy of the keys, and also does so at startup. A follower's scan waits at the first key
+// that the leader has not updated yet. The next leader therefore finishes the work, and no progress has to be
+// stored.
 type backfillJob struct {
 	state *engine.Keyspace
 	store store.Store
 
-	edited <-chan struct{} // closed when the policies may differ from known
+	edited <-chan struct{} // closed when the policies may have changed since the known map was built
 	known  map[historySettings]bool
 	owners *store.SlotOwners
 
-	// The walk goes round, so that a series of edits cannot keep it from the last keys.
+	// The position of the scan. It wraps around instead of restarting, so that repeated policy edits cannot starve
+	// the last keys.
 	db            uint8
 	cursor        uint64
-	databasesLeft int // how many ends of databases it has yet to pass
+	databasesLeft int // how many more times the scan must reach the end of a database
 }
 
-// historySettings is what the histories of a policy's keys depend on.
+// historySettings holds the settings of a policy that affect the usage history of its keys.
 type historySettings struct {
 	name          string
 	epoch, period int64
@@ -44,7 +47,7 @@ type historySettings struct {
 	history       uint16
 }
 
-// backfillHistories is the goroutine of the backfill, and of the review.
+// backfillHistories is the goroutine that runs backfillJob and historyReview.
 func (s *Server) backfillHistories() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.running.Go(func() { <-s.stop; cancel() })
@@ -52,7 +55,7 @@ func (s *Server) backfillHistories() {
 	review := historyReview{state: b.state, store: b.store}
 	for warned := false; ; {
 		b.scheduleScan(s.info.Shards())
-		select { // meanwhile, requests that have read the former policy finish
+		select { // the wait lets requests that still use the old policy finish
 		case <-ctx.Done():
 			return
 		case <-time.After(backfillEvery):
@@ -69,11 +72,11 @@ func (s *Server) backfillHistories() {
 	}
 }
 
-// scheduleScan begins a round if a history is new. shards may be nil.
+// scheduleScan schedules a scan of all keys if a policy has new history settings. shards may be nil.
 func (b *backfillJob) scheduleScan(shards *store.ShardMap) {
 	if shards != nil && !shards.Rebalancing && shards.SlotOwners != b.owners {
 		if b.owners == nil || *b.owners != *shards.SlotOwners {
-			b.known = nil // keys may have left their shard before its walk reached them
+			b.known = nil // scan again: keys may have moved here before their old shard backfilled them
 		}
 		b.owners = shards.SlotOwners
 	}
@@ -100,7 +103,7 @@ func (b *backfillJob) scheduleScan(shards *store.ShardMap) {
 	}
 }
 
-// run continues the round up to its end or an error.
+// run continues the scheduled scan until it completes or fails.
 func (b *backfillJob) run(ctx context.Context) error {
 	for b.databasesLeft > 0 && ctx.Err() == nil {
 		var keys [][]byte
@@ -132,7 +135,7 @@ func backfillKey(tx *engine.Tx, key []byte) {
 	}
 }
 
-// updateKeys runs change for some keys of a database, in one update.
+// updateKeys calls change for each of the keys in database db, in a single store update.
 func updateKeys(ctx context.Context, st store.Store, db uint8, keys [][]byte, change func(tx *engine.Tx, key []byte)) error {
 	return updateDatabase(ctx, st, db, func(tx *engine.Tx) {
 		for _, key := range keys {
@@ -141,7 +144,7 @@ func updateKeys(ctx context.Context, st store.Store, db uint8, keys [][]byte, ch
 	})
 }
 
-// updateDatabase runs change with a database selected, in one update.
+// updateDatabase calls change with database db selected, in a single store update.
 func updateDatabase(ctx context.Context, st store.Store, db uint8, change func(tx *engine.Tx)) error {
 	ctx, cancel := context.WithTimeout(ctx, backfillTimeout)
 	defer cancel()
@@ -152,7 +155,8 @@ func updateDatabase(ctx context.Context, st store.Store, db uint8, change func(t
 	})
 }
 
-// policyToBackfill returns the policy of a stored key if its keys may need a backfill, or nil.
+// policyToBackfill returns the policy that a stored key belongs to, or nil if there is none or the policy needs no
+// backfill.
 func policyToBackfill(tx *engine.Tx, key []byte) *engine.Policy {
 	name, _, named := bytes.Cut(key, []byte(":"))
 	if p := tx.Policy(name); named && p != nil && mayNeedBackfill(tx, p) {

@@ -8,15 +8,15 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// clusterPort is the listener for Redis Cluster clients. The zero value is none.
+// clusterPort is the listener for Redis Cluster clients. The zero value means that the port is disabled.
 type clusterPort struct {
 	listener net.Listener
 	topology *discovery.Cluster
 }
 
 // ListenCluster opens a port for Redis Cluster clients at host:port or tls:host:port. Call it at most once, between
-// Listen and Serve. advertise is the host:port that clients are told; if it is empty, that is the listener's, and the
-// host of raftAddr stands for a wildcard.
+// Listen and Serve. advertise is the host:port to announce to clients. It defaults to the listener's address, with
+// a wildcard host replaced by the host of raftAddr.
 func (s *Server) ListenCluster(ctx context.Context, addr, advertise, raftAddr string) error {
 	l, err := s.listen(ctx, addr)
 	if err != nil {
@@ -45,7 +45,7 @@ func (s *Server) ClusterAddr() net.Addr {
 	return s.clusterPort.listener.Addr()
 }
 
-// topologyFor returns nil for a connection to another port.
+// topologyFor returns the Redis Cluster topology if c connected to the Cluster port, and nil otherwise.
 func (p *clusterPort) topologyFor(c transport.ConnInfo) *discovery.Cluster {
 	if c.Listener != p.listener {
 		return nil

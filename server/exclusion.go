@@ -8,17 +8,20 @@ import (
 )
 
 const (
-	exclusionEvery = 250 * time.Millisecond // how often the state is read
-	// exclusionGrace lets replies leave before connections are closed, such as that to the node's own removal.
+	exclusionEvery = 250 * time.Millisecond // how often watchExclusion polls the exclusion state
+	// exclusionGrace delays closing connections so that pending replies are sent, such as the reply to the command
+	// that removed this node.
 	exclusionGrace = time.Second
 )
 
-// exclusionReporter is a Cluster that can tell that its node is no part of the deployment, as cluster.Group does.
+// exclusionReporter is a Cluster that can report that this node is excluded from the deployment and must serve no
+// clients. cluster.Group implements it.
 type exclusionReporter interface {
 	Excluded() (store.Exclusion, string)
 }
 
-// exclusionReasonFunc implements ask.Asker.Excluded.
+// exclusionReasonFunc returns the callback for ask.Asker.Excluded, which gives the reason why this node must serve
+// no clients, or "".
 func (s *Server) exclusionReasonFunc() func() string {
 	group, _ := s.cfg.Cluster.(exclusionReporter)
 	return func() (reason string) {
@@ -32,8 +35,9 @@ func (s *Server) exclusionReasonFunc() func() string {
 	}
 }
 
-// watchExclusion is the goroutine that logs when the node is excluded, and closes the connections that it has then.
-// Later ones stay until a command is refused, because operators need them.
+// watchExclusion is the goroutine that logs when this node becomes excluded, and closes the client connections open
+// at that moment. Connections opened later stay open until a command is rejected, because operators need access to
+// the node.
 func (s *Server) watchExclusion(group exclusionReporter) {
 	wait := func(d time.Duration) bool {
 		select {
@@ -47,7 +51,7 @@ func (s *Server) watchExclusion(group exclusionReporter) {
 		kind, reason := group.Excluded()
 		switch {
 		case kind == was:
-		case kind == store.ExcludedRestore: // it has served no client, and one connection may be bringing the backup
+		case kind == store.ExcludedRestore: // close nothing: the node has served no client yet, and a connection may be uploading the backup
 			s.cfg.Log.Warn("this node serves no clients yet", "why", reason)
 		case kind == "" && was == store.ExcludedRestore:
 			s.cfg.Log.Info("this node no longer waits for a backup")

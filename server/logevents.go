@@ -2,19 +2,19 @@ package server
 
 import "time"
 
-// How often notes are taken from the engine. It has room for only a few, so this also limits the lines in the
-// log: eight bans a second, and one of each warning a minute.
+// How often events are fetched from the engine for logging. The engine buffers only a few, so these intervals also
+// rate-limit the log: eight bans a second, and one warning of each kind a minute.
 const (
 	bansEvery     = time.Second
 	warningsEvery = time.Minute
 )
 
-// logEngineEvents is the goroutine that logs the engine's notes. It does nothing else, so a slow log delays nothing
-// else.
+// logEngineEvents is the goroutine that logs the bans and warnings recorded by the engine. It has no other job, so
+// a slow log delays no other work.
 func (s *Server) logEngineEvents() {
 	ticker := time.NewTicker(bansEvery)
 	defer ticker.Stop()
-	var tooCostly, limitConflict, evicted, unknownTier, earlyTier, tierInKey time.Time // when they were last logged
+	var tooCostly, limitConflict, evicted, unknownTier, earlyTier, tierInKey time.Time // when each warning was last logged
 	var evictions int64
 	for stopped := false; !stopped; {
 		select {
@@ -65,7 +65,8 @@ func (s *Server) logCostOverCapacity() bool {
 	return len(calls) > 0
 }
 
-// logUnknownTier reports whether a check has named one since the last warning.
+// logUnknownTier logs a warning if a check has named an unknown tier since the last warning, and reports whether it
+// logged.
 func (s *Server) logUnknownTier(warned time.Time) bool {
 	t := s.info.Asker.UnknownTiers.Recent(s.cfg.Keyspace)
 	if t == nil || !t.At.After(warned) {
@@ -76,7 +77,8 @@ func (s *Server) logUnknownTier(warned time.Time) bool {
 	return true
 }
 
-// logTierBeforeUpgrade reports whether a check has named a tier during an upgrade since the last warning.
+// logTierBeforeUpgrade logs a warning if, since the last warning, a check has named a tier before all nodes were
+// upgraded. It reports whether it logged.
 func (s *Server) logTierBeforeUpgrade(warned time.Time) bool {
 	t := s.info.Asker.UnknownTiers.Early.Recent()
 	if t == nil || !t.At.After(warned) {
@@ -87,7 +89,8 @@ func (s *Server) logTierBeforeUpgrade(warned time.Time) bool {
 	return true
 }
 
-// logTierInKey reports whether a command has had one since the last warning.
+// logTierInKey logs a warning if, since the last warning, a command has used a key that contains a tier
+// (policy@tier:key). It reports whether it logged.
 func (s *Server) logTierInKey(warned time.Time) bool {
 	t := s.info.Asker.UnknownTiers.InKey.Recent()
 	if t == nil || !t.At.After(warned) {

@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// fullMargin is how close to the limit memory counts as full, bytes: a new key may need a whole page.
+	// Memory counts as full within fullMargin bytes of the limit, because a new key may need a whole page.
 	fullMargin = 32 << 10
-	// memoryLogEvery is the least time between two warnings.
+	// memoryLogEvery is the minimum time between two warnings.
 	memoryLogEvery = time.Minute
 )
 

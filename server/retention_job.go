@@ -8,24 +8,25 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// reviewEvery is how far the calendar moves, in either direction, between two reviews of the histories.
+// reviewEvery is the interval between reviews of the usage histories. It is measured in calendar time, so setting
+// the clock back counts too.
 const reviewEvery = time.Hour
 
-// historyReview releases the histories of keys that have left, and stores the gaps of misdated usage: see
-// engine.Histories. Like the backfill, it runs on every node, and a follower waits at the first key that the leader has
-// yet to review.
+// historyReview releases usage histories whose retention has ended, and records usage gaps for misdated usage: see
+// engine.Histories. Like backfillJob, it runs on every node, and a follower waits at the first key that the leader
+// has not reviewed yet.
 type historyReview struct {
 	state *engine.Keyspace
 	store store.Store
 
-	hour        int64 // in which the last round began, since 1970
-	clockOffset int64 // the least offset to the wall clock since then, ns
+	hour        int64 // when the last scan began, in hours since 1970
+	clockOffset int64 // smallest offset from the wall clock since the last scan began, ns
 	scanning    bool
 	db          uint8
 	cursor      uint64
 }
 
-// run begins a round if one is due, and continues it up to its end or an error.
+// run starts a scan if one is due, and continues the scan until it completes or fails.
 func (r *historyReview) run(ctx context.Context) error {
 	hour, clockOffset := r.state.Begin(0).CalendarNow()/int64(reviewEvery), r.state.Ahead()
 	setBack := clockOffset-r.clockOffset >= int64(time.Second)

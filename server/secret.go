@@ -10,17 +10,17 @@ import (
 	"unicode/utf8"
 )
 
-// maxPassword bounds the password file: a longer first line is surely another
-// file given by mistake.
+// maxPassword is the maximum length of a password file's first line, in bytes. A longer line suggests that the
+// wrong file was given.
 const maxPassword = 4096
 
 // byteOrderMark is U+FEFF in UTF-8. Some editors begin every file with it; nobody sees it,
 // and no client sends it.
 const byteOrderMark = "\xef\xbb\xbf"
 
-// ReadSecret reads the first line of a file, as the server and the command line tools do. secret names it in errors,
-// such as "password"; they contain no part of the file. raw differs from line only for a file in UTF-16: it is the
-// undecoded line, which earlier releases take as the secret.
+// ReadSecret reads the first line of a file, as the server and the command line tools do. secret is a label for
+// error messages, such as "password". Errors never contain the file's content. raw differs from line only for a
+// UTF-16 file: raw is the undecoded line, which earlier releases use as the secret.
 func ReadSecret(path, secret string) (line, raw string, err error) {
 	bad := func(format string, args ...any) (string, string, error) { return "", "", fmt.Errorf(format, args...) }
 	f, err := os.Open(path)
@@ -28,7 +28,8 @@ func ReadSecret(path, secret string) (line, raw string, err error) {
 		return bad("the %s cannot be read: %v", secret, err)
 	}
 	defer f.Close()
-	// What follows the first line does not matter, and may be without end. UTF-16 takes up to twice the bytes.
+	// Limit the read: only the first line matters, and the file may be endless. UTF-16 needs up to twice as many
+	// bytes.
 	data, err := io.ReadAll(io.LimitReader(f, 2*int64(len(byteOrderMark)+maxPassword+len("\r\n"))))
 	if err != nil {
 		return bad("the %s cannot be read: %v", secret, err)
@@ -47,8 +48,8 @@ func ReadSecret(path, secret string) (line, raw string, err error) {
 	return line, raw, nil
 }
 
-// SecretWarning describes what a secret contains that an editor does not show, or returns "". Such a secret is used as it
-// is, because clients may send it so.
+// SecretWarning describes any invisible content in a secret, such as trailing whitespace, or returns "". The secret
+// is still used unchanged, because clients may send exactly these bytes.
 func SecretWarning(secret string) string {
 	switch {
 	case !utf8.ValidString(secret) || strings.Contains(secret, "\x00"):
@@ -63,7 +64,7 @@ func SecretWarning(secret string) string {
 	return ""
 }
 
-// ReadKeyPair is tls.LoadX509KeyPair for files in any encoding of DecodeText.
+// ReadKeyPair is tls.LoadX509KeyPair for files in any encoding that DecodeText supports.
 func ReadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	cert, err := os.ReadFile(certFile)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/discovery"
 )
 
-// configureSentinel sets everything but the listeners, which Listen adds.
+// configureSentinel configures Sentinel discovery, except for the listener addresses, which Listen adds.
 func (s *Server) configureSentinel() error {
 	d := s.info.Sentinel
 	d.Name, d.RunID, d.Log = cmp.Or(s.cfg.SentinelName, d.Name), s.info.RunID, s.cfg.Log

@@ -45,85 +45,85 @@ import (
 
 // Config is everything that a Server needs. It is passed once and not changed.
 type Config struct {
-	// Keyspace has the limits. Its state is already loaded.
+	// Keyspace holds the limiter state. It must already be loaded.
 	Keyspace *engine.Keyspace
-	// Persist saves the keyspace; nil: nothing does.
+	// Persist saves the keyspace. If it is nil, nothing is saved.
 	Persist introspect.Persister
-	// Backup copies the whole state as it is at one instant.
+	// Backup returns a point-in-time copy of the whole state.
 	Backup func() (io.ReadCloser, error)
 
-	// Cluster decides, and answers RAFT. If it is nil, this server decides alone, in the memory of this
-	// process.
+	// Cluster decides requests and serves the RAFT command. If it is nil, this server is a single node that decides
+	// in its own memory.
 	Cluster Cluster
-	Fail    policy.FailMode // how to answer when no decision can be made
-	// Upstream decides instead if this server is a sidecar; Keyspace then has only its policies. The caller starts it
-	// after New and closes it after Shutdown. With it, EventLoops must be 0.
+	Fail    policy.FailMode // default failure mode, used when no decision can be made
+	// Upstream is set if this server is a sidecar. The upstream then decides requests, Keyspace holds only a copy
+	// of the policies, and EventLoops must be 0. The caller starts Upstream after New and closes it after Shutdown.
 	Upstream *upstream.Store
-	// Messages sends what clients publish. With a Cluster, scripts publish to it too, and it receives the
-	// messages of other nodes. Without one, it is nil.
+	// Messages is the pub/sub hub shared with the Cluster. It delivers messages from clients, scripts and other
+	// nodes. Without a Cluster, it is nil.
 	Messages *pubsub.Hub
 	// UnknownTiers is where the Cluster reports checks that name an unknown tier. Without a Cluster, it is nil.
 	UnknownTiers *check.UnknownTiers
-	// UnknownPolicies is the same for checks that name an unknown policy.
+	// UnknownPolicies is where the Cluster reports checks that name an unknown policy.
 	UnknownPolicies *check.UnknownPolicies
-	// Scripts is the library with which the Cluster runs scripts, so that SCRIPT and INFO reach it. Without a
+	// Scripts is the script cache that the Cluster uses, shared here for the SCRIPT and INFO commands. Without a
 	// Cluster, it is nil.
 	Scripts *scripts.Library
 
 	Addrs         []string                // host:port, tls:host:port or unix:/path; at least one unless there is a Listener
-	Listener      net.Listener            // served beside Addrs, and closed by Shutdown; nil: none
-	TLS           *transport.Certificates // for addresses with tls:; nil: there are none
-	MaxClients    int                     // open connections, at least 1
-	EventLoops    int                     // how many serve plain connections; 0: each connection has a goroutine
+	Listener      net.Listener            // optional; served in addition to Addrs, and closed by Shutdown
+	TLS           *transport.Certificates // certificates for tls: addresses; nil if there are none
+	MaxClients    int                     // maximum number of open connections, at least 1
+	EventLoops    int                     // number of event loops for plaintext connections; 0: a goroutine per connection
 	IdleTimeout   time.Duration           // a connection that is silent for longer is closed; 0: never
-	MaxOutput     int                     // bytes of the largest reply
-	MaxArgument   int                     // bytes of one argument
-	Password      string                  // clients need it; empty: they need none
-	Users         *acl.Users              // nil: only default
+	MaxOutput     int                     // maximum size of a reply, in bytes
+	MaxArgument   int                     // maximum size of an argument, in bytes
+	Password      string                  // required from clients; empty: no password
+	Users         *acl.Users              // ACL users; nil: only the default user
 	ProtectedMode bool                    // without a password, only this machine may connect
 
 	SentinelName string   // the master name that Sentinel clients ask for; empty: mymaster
-	Advertise    []string // addresses of this node for those clients; nil: Addrs
+	Advertise    []string // this node's addresses as announced to Sentinel clients; nil: Addrs
 
-	// SLOWLOG keeps the last SlowLog commands that took SlowerThan or longer; below 0: none. LATENCY records
-	// what takes LatencyThreshold or longer; 0: nothing.
+	// SLOWLOG keeps the last SlowLog commands that took at least SlowerThan; a negative SlowerThan disables it.
+	// LATENCY records events that take at least LatencyThreshold; 0 disables it.
 	SlowLog                      int
 	SlowerThan, LatencyThreshold time.Duration
 
-	// CheckClients, if not nil, returns a sentence that says why there cannot be so many connections, for
-	// CONFIG SET maxclients.
+	// CheckClients, if not nil, validates CONFIG SET maxclients. Its error explains why n connections are not
+	// possible.
 	CheckClients func(n int) error
 
-	Policies *rules.Source  // nil: there is no file
-	Rules    *rules.Catalog // of the gateways; nil: there are none
+	Policies *rules.Source  // the policies file, or nil
+	Rules    *rules.Catalog // the rules for gateway checks, or nil
 
-	// Debug allows the DEBUG command. If DebugClock is not nil, the clock of decisions stands at this unix
-	// time in ns from the start.
+	// Debug allows the DEBUG command. If DebugClock is not nil, the decision clock starts frozen at that time, in
+	// unix ns.
 	Debug      bool
 	DebugClock *int64
 
-	Version string // of the program, for HELLO and INFO
+	Version string // program version, for HELLO and INFO
 
-	// Now replaces time.Now as the clock of this server's own decisions. A Cluster has its own.
+	// Now replaces time.Now as the clock for local decisions. A Cluster has a separate clock.
 	Now func() time.Time
 
-	// Settings that CONFIG GET only shows.
+	// Settings that are used only for display by CONFIG GET.
 	Dir, File, Durability, LogFormat string
 	Interval                         time.Duration
 
-	// Log is required. CONFIG SET loglevel changes LogLevel; nil: it cannot be changed.
+	// Log is required. CONFIG SET loglevel changes LogLevel, or fails if LogLevel is nil.
 	Log      *slog.Logger
 	LogLevel *slog.LevelVar
 }
 
-// Cluster is this node's part in a cluster.
+// Cluster is the server's interface to the cluster that this node belongs to.
 type Cluster interface {
 	store.Store
 	introspect.Cluster
 	introspect.Debugger
-	Tell(message []byte) // to the other nodes
+	Tell(message []byte) // broadcasts a pub/sub message to the other nodes
 	AskNodes(ctx context.Context, q store.Query) []store.NodeCounts
-	Now() int64 // the time of decisions, unix ns, without asking other nodes
+	Now() int64 // reads the decision clock without contacting other nodes, unix ns
 }
 
 // Server is a running server. Make one with New; then Listen, Serve and
@@ -140,15 +140,16 @@ type Server struct {
 	clusterPort clusterPort
 
 	listeners []net.Listener
-	tlsPort   int // of the first TLS listener, or 0; set by Listen
+	tlsPort   int // port of the first TLS listener, or 0; set by Listen
 	stop      chan struct{}
-	running   sync.WaitGroup // the goroutines upkeep, logEngineEvents, backfillHistories, the courier, publishLeaderChanges, watchExclusion and syncRules
+	running   sync.WaitGroup // the goroutines started by startBackgroundJobs
 
 	mu      sync.Mutex
 	stopped bool // Shutdown was called; stop is closed
 }
 
-// commitQueue is a Cluster that event loops can use. *cluster.Group documents the methods.
+// commitQueue is a Cluster that accepts batches without blocking, as event loops require. *cluster.Group documents
+// the methods.
 type commitQueue interface {
 	Enqueue(*store.Batch) bool
 	StartCommit() (exclusive bool)
@@ -253,7 +254,7 @@ func New(cfg Config) (*Server, error) {
 			return cfg.Cluster.Status().Serving && !s.info.Awaited() && (asker.Troubled == nil || !asker.Troubled())
 		}
 		if g, ok := cfg.Cluster.(interface{ FormatLevel() int }); ok {
-			asker.Older = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.RulesLevel } // 0: not known yet
+			asker.Older = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.RulesLevel } // level 0 means not known yet
 			asker.BeforePlans = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.PlansLevel }
 			asker.BeforeOverage = func() bool { return g.FormatLevel() > 0 && g.FormatLevel() < policy.OverageLevel }
 		}
@@ -320,8 +321,8 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// logOutage logs when failure modes begin to answer and when they end, because nobody notices otherwise that
-// there is no limit.
+// logOutage logs when failure modes start and stop answering requests. Without these lines, nobody would notice
+// that limits are not being enforced.
 func (s *Server) logOutage(active bool, reason string, answered int64) {
 	if mode := s.info.Asker.Mode; active {
 		if s.info.Asker.Exclusion() != "" {
@@ -333,7 +334,7 @@ func (s *Server) logOutage(active bool, reason string, answered int64) {
 	s.cfg.Log.Info("decisions are made again", "answered_meanwhile", answered, "answered_by", s.info.Asker.Mode.String())
 }
 
-// Info is what the server knows about itself.
+// Info returns the server's runtime state and statistics.
 func (s *Server) Info() *introspect.Server { return s.info }
 
 // ReloadPolicies reads the policies file again, if there is one, and applies it.
@@ -350,8 +351,8 @@ func (s *Server) newSession(c transport.ConnInfo) transport.Session {
 	})
 }
 
-// clientAddrString returns the client's address. A client of a unix socket has none, so it is the path of the
-// socket, as in Redis.
+// clientAddrString returns the client's address. A unix socket client has no address, so the socket's path is used,
+// as in Redis.
 func clientAddrString(remote, local net.Addr) string {
 	if _, ok := local.(*net.UnixAddr); ok {
 		return local.String() + ":0"
@@ -359,13 +360,13 @@ func clientAddrString(remote, local net.Addr) string {
 	return remote.String()
 }
 
-// errProtected is the reply to clients that protected mode refuses.
+// errProtected is the reply to clients that protected mode rejects.
 const errProtected = "DENIED stint is in protected mode: it has no password and serves clients of its own machine only. " +
 	"To be reachable from elsewhere, start it with --requirepass-file FILE (or --requirepass), with --aclfile, with a tls: address and --tls-ca, " +
 	"or, where everyone who can reach it may use it, with --protected-mode no."
 
-// checkProtectedMode is protected mode: without a password it refuses clients of other machines, unless clients need a
-// certificate.
+// checkProtectedMode returns the error for a connection that protected mode rejects, or "". It rejects remote
+// clients if neither a password nor a client certificate is required.
 func (s *Server) checkProtectedMode(nc net.Conn) string {
 	if s.info.Unprotected.Load() || !s.info.Users.Open() || transport.Verifies(nc) {
 		return ""
@@ -378,7 +379,7 @@ func (s *Server) checkProtectedMode(nc net.Conn) string {
 	case network.Name:
 		return errProtected
 	}
-	return "" // also for a unix socket and Config.Listener
+	return "" // unix sockets and Config.Listener are accepted too
 }
 
 // transportStats returns the counts of the transport since the last CONFIG RESETSTAT.
@@ -400,7 +401,7 @@ func (s *Server) transportStats() transport.Stats {
 	return t
 }
 
-// logClientKill logs a CLIENT KILL, because only its caller sees the reply.
+// logClientKill logs a CLIENT KILL, which would otherwise be visible only to the client that sent it.
 func (s *Server) logClientKill(n int64, which, by string) {
 	s.cfg.Log.Info("connections are closed by CLIENT KILL", "count", n, "which", which, "by", by)
 }
@@ -479,16 +480,17 @@ func (s *Server) Serve() error {
 	return nil
 }
 
-// Shutdown stops the server. The transport stops first, because it changes the keyspace: it accepts no new
-// connections, finishes running batches and sends their replies. When ctx ends, it closes the rest. Then
-// upkeep stops. After that the server does not touch the keyspace any more, so a last save is complete.
+// Shutdown stops the server. The transport stops first, because commands change the keyspace: it accepts no new
+// connections, finishes running batches and sends their replies. When ctx ends, the remaining connections are
+// closed. The background jobs stop next. Once Shutdown returns, the server no longer touches the keyspace, so a
+// final save is complete.
 func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.transport.Shutdown(ctx)
 	s.mu.Lock()
 	if !s.stopped {
 		s.stopped = true
 		close(s.stop)
-		// Those that Serve has not reached.
+		// Close any listeners that Serve has not passed to the transport yet.
 		for _, l := range s.allListeners() {
 			_ = l.Close()
 		}
@@ -498,7 +500,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// startBackgroundJobs starts the goroutines beside the listeners, unless Shutdown was called before.
+// startBackgroundJobs starts the background goroutines. If Shutdown was already called, it starts none and returns
+// false.
 func (s *Server) startBackgroundJobs() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

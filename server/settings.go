@@ -17,30 +17,30 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// Limits of settings, for CONFIG SET and for a Config.
+// Bounds on settings, which apply to both CONFIG SET and Config.
 const (
-	// MinMaxMemory is the smallest memory limit in bytes, except 0 for none. An empty keyspace already needs
-	// a large part of less.
+	// MinMaxMemory is the smallest allowed memory limit in bytes, apart from 0 for no limit. An empty keyspace
+	// alone would use much of a smaller limit.
 	MinMaxMemory = 1 << 20
-	// MaxMaxClients is the highest possible limit of connections.
+	// MaxMaxClients is the largest allowed value of the connection limit.
 	MaxMaxClients = 1 << 20
 	// MaxSlowLog is the largest number of entries that SLOWLOG can keep.
 	MaxSlowLog = introspect.MaxSlowLog
-	// maxIdleTimeout is what Redis allows, 2^31-1 seconds.
+	// maxIdleTimeout is Redis's maximum, 2^31-1 seconds.
 	maxIdleTimeout = (1<<31 - 1) * time.Second
 )
 
-// Setting describes one setting of CONFIG, for documents.
+// Setting describes one CONFIG setting, for the documentation.
 type Setting struct {
-	Name       string // as in CONFIG
-	Flag       string // the flag that sets it at the start, without dashes; "": it is fixed
-	Changeable bool   // by CONFIG SET, until the server ends
+	Name       string // the name in CONFIG GET and CONFIG SET
+	Flag       string // the command line flag, without dashes; empty if no flag sets it
+	Changeable bool   // CONFIG SET can change it, until the next restart
 }
 
 // Settings lists the settings of CONFIG, in the order of their declaration.
 func Settings() []Setting {
 	var all []Setting
-	// The functions of the parameters are not called, because there is no server.
+	// A nil Server is safe here, because the Get and Set functions are not called.
 	for _, p := range (*Server)(nil).configParams() {
 		all = append(all, Setting{p.Name, p.Flag, p.Set != nil})
 	}
@@ -53,18 +53,18 @@ func (s *Server) initConfigParams() {
 	slices.SortFunc(s.info.Config, func(a, b introspect.Param) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// configParams are the settings, with Redis's names if it has them, and otherwise those of the flags. This is the
-// only list of them.
+// configParams returns the only list of CONFIG settings. A setting uses Redis's name if Redis has it, and otherwise
+// the name of its flag.
 func (s *Server) configParams() []introspect.Param {
 	// fixed is a setting that CONFIG SET cannot change.
 	fixed := func(name, flag string, get func() string) introspect.Param {
 		return introspect.Param{Name: name, Flag: flag, Get: get}
 	}
-	// always is a setting that tools expect of a Redis.
+	// constant is a setting with a fixed value, which exists because Redis tools expect it.
 	constant := func(name, value string) introspect.Param {
 		return fixed(name, "", func() string { return value })
 	}
-	// number is a whole number within bounds that commands read.
+	// number is a bounded integer setting, stored in an atomic that commands read.
 	number := func(name, flag string, minValue, maxValue int64, value func(*introspect.Server) *atomic.Int64) introspect.Param {
 		return introspect.Param{
 			Name: name, Flag: flag,
@@ -81,7 +81,8 @@ func (s *Server) configParams() []introspect.Param {
 			},
 		}
 	}
-	// timed lets a number that counts units of time, as in Redis, also be a duration, as in its flag.
+	// acceptDuration makes an integer setting in the given time unit (Redis's format) also accept a duration such
+	// as 10ms (the flag's format).
 	acceptDuration := func(unit time.Duration, p introspect.Param) introspect.Param {
 		set := p.Set
 		p.Set = func(v string) (func(), error) {
@@ -135,7 +136,8 @@ func (s *Server) configParams() []introspect.Param {
 		fixed("proto-max-bulk-len", "max-argument", func() string { return strconv.Itoa(s.cfg.MaxArgument) }),
 		fixed("max-output", "max-output", func() string { return strconv.Itoa(s.cfg.MaxOutput) }),
 		{
-			// A client that can ask for it already knows it, but dashboards and logs must not show it.
+			// The password is masked. A client that can run CONFIG GET already knows it, but dashboards and logs
+			// must not show it.
 			Name: "requirepass", Flag: "requirepass", Secret: true,
 			Get: func() string {
 				if s.info.Password.Required() {
@@ -192,7 +194,7 @@ func (s *Server) configParams() []introspect.Param {
 				if !ok {
 					return nil
 				}
-				n, _ := parseSize(v, redisUnits) // Set has checked it
+				n, _ := parseSize(v, redisUnits) // Set has already validated v
 				return group.ShareMaxMemory(n)
 			},
 		},
@@ -216,7 +218,7 @@ func (s *Server) configParams() []introspect.Param {
 	}
 }
 
-// certificateFiles returns the files of TLS, or the zero value without TLS.
+// certificateFiles returns the TLS file paths, or the zero value without TLS.
 func (s *Server) certificateFiles() transport.CertificateFiles {
 	if s.cfg.TLS == nil {
 		return transport.CertificateFiles{}
@@ -224,7 +226,7 @@ func (s *Server) certificateFiles() transport.CertificateFiles {
 	return s.cfg.TLS.Files()
 }
 
-// logLevels are the levels with the names of the --log-level flag. notice and warning are Redis's names.
+// logLevels maps the values of the --log-level flag to levels. verbose, notice and warning are Redis's names.
 var logLevels = map[string]slog.Level{
 	"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError,
 	"verbose": slog.LevelInfo, "notice": slog.LevelInfo, "warning": slog.LevelWarn,

@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// How often the store is compared with the rules, and how long the next try waits after an error.
+// The interval at which the store is synchronized with the rules, and the retry delay after an error.
 const (
 	syncEvery = time.Second
 	syncRetry = 10 * time.Second
 )
 
-// syncRules is the goroutine that keeps the store in step with the rules. It polls, because a reload, a new
-// leader and the end of an upgrade can each give it work.
+// syncRules is the goroutine that keeps the store in sync with the rules. It polls, because a sync can become
+// necessary after a reload, a leader change or an upgrade.
 func (s *Server) syncRules() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.running.Go(func() { <-s.stop; cancel() })
@@ -30,7 +30,7 @@ func (s *Server) syncRules() {
 }
 
 func (s *Server) syncRulesOnce(ctx context.Context) (ok bool) {
-	if r := s.cfg.Rules; !r.Requests.Exist() && !r.Envoy.Exist() { // another node may have rules of its own
+	if r := s.cfg.Rules; !r.Requests.Exist() && !r.Envoy.Exist() { // this node has no rules, but another node may
 		return true
 	}
 	err := s.cfg.Rules.Sync(ctx, s.info.Asker.Store, s.cfg.Keyspace, s.cfg.Log)

@@ -11,13 +11,14 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// unit is a unit of sizes with its number of bytes.
+// unit is a size suffix and its number of bytes.
 type unit struct {
 	name  string
 	bytes int64
 }
 
-// sizeUnits are the units of the options: with an i they are powers of 1,024, without it powers of 1,000.
+// sizeUnits are the size suffixes that options accept. Suffixes with an "i" are powers of 1,024, and the others are
+// powers of 1,000.
 var sizeUnits = []unit{
 	{"tib", 1 << 40}, {"gib", 1 << 30}, {"mib", 1 << 20}, {"kib", 1 << 10},
 	{"ti", 1 << 40}, {"gi", 1 << 30}, {"mi", 1 << 20}, {"ki", 1 << 10},
@@ -26,19 +27,19 @@ var sizeUnits = []unit{
 	{"b", 1}, {"", 1},
 }
 
-// redisUnits come before sizeUnits where people or programs expect Redis's units: there, kb, mb and gb are
-// powers of 1,024.
+// redisUnits take precedence over sizeUnits where Redis's syntax is expected. In Redis, kb, mb and gb are powers of
+// 1,024.
 var redisUnits = []unit{{"gb", 1 << 30}, {"mb", 1 << 20}, {"kb", 1 << 10}}
 
-// maxDecimals limits the digits after the point of a size, so that they fit when multiplied by a unit: 10^6
-// TiB is below 2^60.
+// maxDecimals limits the decimal places of a size, so that multiplying them by the unit cannot overflow: 10^6 TiB
+// is below 2^60.
 const maxDecimals = 6
 
-// ParseSize reads a number of bytes as in the options: 1048576, 512MiB, 512Mi, 1.5GiB, 1GB, 2g, in any case. A part
-// of a byte is dropped. The error is a sentence that says what is allowed.
+// ParseSize parses a size option into bytes, ignoring case: 1048576, 512MiB, 512Mi, 1.5GiB, 1GB, 2g. The result is
+// rounded down to whole bytes. The error describes the accepted formats.
 func ParseSize(text string) (int64, error) { return parseSize(text, nil) }
 
-// parseSize is ParseSize with units that are looked up before those of the options.
+// parseSize is like ParseSize, but preferredUnits take precedence over sizeUnits.
 func parseSize(text string, preferredUnits []unit) (int64, error) {
 	written := strings.TrimSpace(text)
 	errInvalid := fmt.Errorf("%q is not a size: want bytes (1048576) or a number with a unit (512MiB, 1.5GiB, 1GB)", written)
@@ -108,7 +109,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	if n, err := strconv.ParseUint(written, 10, 32); err == nil {
 		return time.Duration(n) * time.Second, nil
 	}
-	// Go's notation has a few forms of its own, such as .5s and 30m1h, which existing configurations may use.
+	// Go's duration syntax accepts a few extra forms, such as .5s and 30m1h, which existing configurations may use.
 	if d, err := time.ParseDuration(written); err == nil && d >= 0 && written[0] != '+' {
 		return d, nil
 	}

@@ -2,7 +2,7 @@ package server
 
 import "github.com/stint-dev/stint/server/internal/unbilled"
 
-// newUnrecordedUsageSender returns what stores this node's counts of unrecorded usage.
+// newUnrecordedUsageSender returns the job that sends this node's counts of unrecorded usage to the store.
 func (s *Server) newUnrecordedUsageSender() *unbilled.Courier {
 	asker := &s.info.Asker
 	return &unbilled.Courier{

@@ -6,8 +6,8 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// Limits of upkeep: every maintenanceEvery it removes full buckets in steps of sweepSteps, with pauses of at most
-// sweepRest between them, and works for sweepFor at most. So it never uses more than a tenth of a processor.
+// Pacing of the expiry sweep. It runs every maintenanceEvery and works for at most sweepFor, so it uses at most a
+// tenth of a CPU. After every sweepSteps steps, it pauses for at most sweepRest.
 const (
 	maintenanceEvery = 100 * time.Millisecond
 	sweepFor         = 10 * time.Millisecond
@@ -15,14 +15,15 @@ const (
 	sweepSteps       = 64
 )
 
-// clockTolerance is how far the clock of decisions may be ahead of the wall clock without a warning.
+// clockTolerance is how far the decision clock may be ahead of the wall clock without a warning.
 const clockTolerance = 5 * time.Second
 
-// sampleEvery is the number of rounds between two readings of the counters: one second.
+// sampleEvery is the number of maintenance rounds between samples of the statistics, which makes one second.
 const sampleEvery = 10
 
-// runMaintenance is the goroutine for regular work. It removes full buckets and watches the clock. It also records
-// for LATENCY what took long: a sweep, a flush, or a pause of the whole process, which delays a round.
+// runMaintenance is the goroutine for periodic work. It sweeps expired keys and monitors the clock and memory use.
+// It also records LATENCY events for slow sweeps, slow flushes and process pauses, which it detects by a late
+// round.
 func (s *Server) runMaintenance() {
 	ticker := time.NewTicker(maintenanceEvery)
 	defer ticker.Stop()
@@ -49,8 +50,8 @@ func (s *Server) runMaintenance() {
 	}
 }
 
-// sweepExpiredKeys removes full buckets. After each step it pauses for as long as the step took, so that decisions on
-// the same processor wait for one step and not for all.
+// sweepExpiredKeys frees expired keys, such as buckets that have refilled. After each step it pauses for as long as
+// the step took (at most sweepRest), so that requests on the same CPU wait for one step instead of the whole sweep.
 func (s *Server) sweepExpiredKeys() {
 	for worked := time.Duration(0); worked < sweepFor; {
 		begun := time.Now()
@@ -63,8 +64,8 @@ func (s *Server) sweepExpiredKeys() {
 	}
 }
 
-// logClockOffset warns once when the wall clock is behind, and reports once when it has caught up. Until then,
-// decisions follow the monotonic clock.
+// logClockOffset logs once when the wall clock falls behind the decision clock, and once when it has caught up. In
+// between, decisions follow the monotonic clock. It returns the new value of warned.
 func (s *Server) logClockOffset(warned bool) bool {
 	if s.info.ClockAhead == nil {
 		return false

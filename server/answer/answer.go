@@ -1,8 +1,9 @@
 // Package answer renders a decision as an HTTP response: the status, the RateLimit and Retry-After headers, and the
 // problem details of a denial.
 //
-// Applications may import it, for the types in the options of package httplimit or to write middleware of their own.
-// It decides nothing, so the gateway endpoints, Envoy's service and the Go middleware all respond alike.
+// Applications may import it, for the types in the options of package httplimit or to write middleware of their
+// own. It makes no decisions itself. The gateway endpoints, Envoy's service and the Go middleware share it, so they
+// all respond alike.
 package answer
 
 import (
@@ -13,25 +14,26 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Never is the wait of a request that costs more than the whole limit, or than is left of a prepaid balance.
+// Never is the Wait value for a request that waiting cannot help: it costs more than the whole limit, or more than
+// the remaining prepaid balance.
 const Never time.Duration = -1
 
 // Limit is the decision under one policy.
 type Limit struct {
-	Name      string        // of the policy, for the caller
+	Name      string        // the policy name shown to the caller
 	Quota     int64         // units allowed in each Window
-	Window    time.Duration // 0: unknown, or the limit has none
+	Window    time.Duration // 0 if unknown, or if the limit has no window
 	Unit      policy.Unit   // what Quota counts
 	Allowed   bool
 	Remaining int64
-	Wait      time.Duration // until the same request can pass, or Never; if it is allowed, the delay of a leaky bucket
-	Reset     time.Duration // until the whole quota is there again
+	Wait      time.Duration // if denied, the time until a retry can pass, or Never; if allowed, a leaky bucket's delay
+	Reset     time.Duration // time until the full quota is available again
 	Reason    string        // as in the reply of LIMIT: ok, quota, banned, open …
-	Shadow    bool          // it refuses nobody, and callers do not hear of it
+	Shadow    bool          // a shadow limit denies no request and is hidden from callers
 
-	Rate  limit.Rate    // sustained rate; zero: unknown, or the limit has none
-	Next  time.Duration // until more than Remaining is available to an allowed caller; 0: at Reset
-	Leaky bool          // a leaky bucket: an allowed request is to be held for Wait
+	Rate  limit.Rate    // sustained rate; zero if unknown, or if the limit has no rate
+	Next  time.Duration // for an allowed request, the time until Remaining next increases; 0 means Reset
+	Leaky bool          // a leaky bucket: an allowed request should be delayed by Wait
 
 	Lifetime bool // a lifetime quota, or a balance that the next period does not refill; its Quota may be 0
 }
@@ -39,15 +41,15 @@ type Limit struct {
 // Decision is the decision on one request, under all its limits.
 type Decision struct {
 	Allowed bool
-	Wait    time.Duration // until the same request can pass, or Never; 0 if it is allowed
-	Limits  []Limit       // none: no limit applies to this request
+	Wait    time.Duration // time until a retry can pass, or Never; 0 if the request is allowed
+	Limits  []Limit       // empty if no limit applies to this request
 }
 
-// DelayField is the header that has Delay, in milliseconds.
+// DelayField is the header that carries Decision.Delay, in milliseconds.
 const DelayField = "X-Ratelimit-Delay-Ms"
 
-// Delay returns how long to hold an allowed request: the longest delay of its leaky buckets. ok is false if it
-// has none, or is refused.
+// Delay returns how long to hold an allowed request: the longest delay of its leaky buckets. ok is false if the
+// request is denied or no leaky bucket applies.
 func (d *Decision) Delay() (delay time.Duration, ok bool) {
 	for i := range d.Limits {
 		if l := &d.Limits[i]; d.Allowed && l.Allowed && l.Leaky && !l.Shadow {
@@ -57,8 +59,8 @@ func (d *Decision) Delay() (delay time.Duration, ok bool) {
 	return delay, ok
 }
 
-// Status is 200 if the request may pass. Otherwise it is 429 Too Many Requests, or 503 Service Unavailable if
-// the caller has not sent too many.
+// Status is 200 if the request may pass. Otherwise it is 429 Too Many Requests, or 503 Service Unavailable if the
+// cause is an outage or reduced capacity.
 func (d *Decision) Status() int {
 	if d.Allowed {
 		return http.StatusOK
@@ -66,12 +68,12 @@ func (d *Decision) Status() int {
 	return d.denialKind().status
 }
 
-// Mode is the failure mode that answered: open, closed or local. It is empty if there was a decision.
+// Mode returns the failure mode that was applied: open, closed or local. It returns "" for a normal decision.
 func (d *Decision) Mode() string {
 	for i := range d.Limits {
 		switch r := d.Limits[i].Reason; r {
 		case "open", "closed", "local":
-			if d.Allowed || !d.Limits[i].Allowed { // a limit that fails open does not explain a refusal
+			if d.Allowed || !d.Limits[i].Allowed { // a limit that failed open cannot be the cause of a denial
 				return r
 			}
 		}

@@ -16,12 +16,12 @@ import (
 // Fields says which header fields tell callers about their limits. The zero value sends none.
 type Fields uint8
 
-// Each of these is a set of fields. They can be combined.
+// Each constant selects a set of header fields. They can be combined with |.
 const (
 	RateLimit       Fields = 1 << iota // RateLimit and RateLimit-Policy, as in draft 11 of the IETF
 	RateLimitDraft6                    // RateLimit-Limit, -Remaining and -Reset, as in draft 6 and earlier
 	XRateLimit                         // X-RateLimit-Limit, -Remaining and -Reset in seconds
-	XRateLimitEpoch                    // the same, but -Reset is a Unix time
+	XRateLimitEpoch                    // like XRateLimit, but -Reset is a Unix time
 	RetryAfterMs                       // retry-after-ms in addition to Retry-After, which some SDKs prefer
 )
 
@@ -51,17 +51,18 @@ func ParseFields(names []string) (f Fields, err error) {
 	return f, nil
 }
 
-// maxShownLimits is how many limits a caller hears of. nginx accepts 4 kB of header fields, with the problem document.
+// maxShownLimits is the maximum number of limits reported to a caller. nginx accepts only 4 kB of header fields,
+// including the problem document.
 const maxShownLimits = 8
 
-// Set sets the header fields for a caller. If the request is denied, they also say when to try again, and
-// that the answer must not be cached. Problem returns its body.
+// Set sets the rate limit headers for d in h. For a denied request, it also sets headers that say when to retry and
+// that forbid caching. Decision.Problem returns the matching body.
 func (f Fields) Set(h http.Header, d *Decision, now time.Time) {
 	r := renderers.Get().(*Renderer)
 	defer renderers.Put(r)
 	policies := make([]byte, 0, 128) // on the stack
 	r.EachField(f, d, now, func(name string, value []byte) {
-		switch name { // the usual pair, which Header.Set would respell and allocate one by one
+		switch name { // fast path for the two usual headers, which Header.Set would canonicalize and allocate separately
 		case "RateLimit-Policy":
 			policies = append(policies, value...)
 		case "RateLimit":
@@ -74,14 +75,14 @@ func (f Fields) Set(h http.Header, d *Decision, now time.Time) {
 	})
 }
 
-// Each calls set with each of these fields.
+// Each calls set for each header that Set would write.
 func (f Fields) Each(d *Decision, now time.Time, set func(name, value string)) {
 	r := renderers.Get().(*Renderer)
 	defer renderers.Put(r)
 	r.EachField(f, d, now, func(name string, value []byte) { set(name, string(value)) })
 }
 
-// EachField is f.Each with values that are valid only during the call of set.
+// EachField is like Fields.Each, but each value is valid only until set returns.
 func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name string, value []byte)) {
 	if !d.Allowed {
 		set("Cache-Control", r.textValue("no-store"))
@@ -113,7 +114,7 @@ func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name
 	setThree := func(quota, remaining, reset string, resetValue int64) {
 		set(quota, r.intValue(first.Quota))
 		set(remaining, r.intValue(max(0, first.Remaining)))
-		if first.Reset != Never && !first.neverRenews() { // as for a caller who is blocked forever
+		if first.Reset != Never && !first.neverRenews() { // there may be no reset time, for example for a permanently blocked caller
 			set(reset, r.intValue(resetValue))
 		}
 	}
@@ -128,7 +129,7 @@ func (r *Renderer) EachField(f Fields, d *Decision, now time.Time, set func(name
 	}
 }
 
-// policyKey is all that the parameters of RateLimit-Policy depend on.
+// policyKey is the cache key for the parameters of RateLimit-Policy. It holds all their inputs.
 type policyKey struct {
 	quota  int64
 	window time.Duration
@@ -136,8 +137,8 @@ type policyKey struct {
 	unit   policy.Unit
 }
 
-// policyParameters returns the parameters of limit i. They take several divisions, and one request usually has the
-// policies of the last.
+// policyParameters returns the RateLimit-Policy parameters of limit i. They are cached, because computing them
+// takes several divisions and consecutive requests usually have the same policies.
 func (r *Renderer) policyParameters(d *Decision, i int) []byte {
 	l, last := &d.Limits[i], &r.lastPolicies[i%len(r.lastPolicies)]
 	if key := (policyKey{l.Quota, l.Window, l.Rate, l.Unit}); key != last.key || last.parameters == nil {
@@ -146,13 +147,13 @@ func (r *Renderer) policyParameters(d *Decision, i int) []byte {
 	return last.parameters
 }
 
-// textValue returns s as the value of a field.
+// textValue copies s into the reusable buffer for header values, and returns the buffer.
 func (r *Renderer) textValue(s string) []byte {
 	r.value = append(r.value[:0], s...)
 	return r.value
 }
 
-// intValue returns n as the value of a field.
+// intValue formats n, capped at maxInteger, into the reusable buffer for header values, and returns the buffer.
 func (r *Renderer) intValue(n int64) []byte {
 	r.value = format.AppendInt(r.value[:0], min(n, maxInteger))
 	return r.value
@@ -161,7 +162,7 @@ func (r *Renderer) intValue(n int64) []byte {
 // maxInteger is the largest integer of a structured field (RFC 9651).
 const maxInteger = 999_999_999_999_999
 
-// appendPolicyParams appends ;q=20;w=12 to the name of the limit.
+// appendPolicyParams appends the parameters of the RateLimit-Policy header, such as ;q=20;w=12.
 func (l *Limit) appendPolicyParams(b []byte) []byte {
 	quota, window := l.Advertised()
 	b = appendParameter(b, 'q', quota)
@@ -175,7 +176,7 @@ func (l *Limit) appendPolicyParams(b []byte) []byte {
 	return b
 }
 
-// appendRemainingAndReset appends ;r=19;t=1 to the name of the limit.
+// appendRemainingAndReset appends the parameters of the RateLimit header, such as ;r=19;t=1.
 func (l *Limit) appendRemainingAndReset(b []byte) []byte {
 	b = appendParameter(b, 'r', max(0, l.Remaining))
 	if (l.Allowed || l.Wait != Never) && !l.neverRenews() {
@@ -184,7 +185,8 @@ func (l *Limit) appendRemainingAndReset(b []byte) []byte {
 	return b
 }
 
-// appendListMember begins a member of a list with a printable name.
+// appendListMember appends the quoted name as the next member of a structured field list. name must need no
+// escaping.
 func appendListMember(b, name []byte) []byte {
 	if len(b) > 0 {
 		b = append(b, ", "...)
@@ -196,11 +198,12 @@ func appendParameter(b []byte, name byte, value int64) []byte {
 	return format.AppendInt(append(b, ';', name, '='), min(value, maxInteger))
 }
 
-// neverRenews reports whether a lifetime quota has no time to tell, as it has during a ban or a block that ends.
+// neverRenews reports whether l is a lifetime quota with no reset time to report. A lifetime quota does have one
+// during a ban or a temporary block.
 func (l *Limit) neverRenews() bool { return l.Lifetime && (l.Allowed || l.Wait == Never) }
 
-// resetSeconds returns for how long no more than Remaining can be used. For a refused request, that is until it
-// can pass.
+// resetSeconds returns the reset time for the headers: the seconds until more than Remaining is available or, for a
+// denied request, until a retry can pass.
 func (l *Limit) resetSeconds() int64 {
 	switch {
 	case l.neverRenews():

@@ -7,7 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/format"
 )
 
-// denial is a kind of denial, a problem type of draft-ietf-httpapi-ratelimit-headers. No text needs a JSON escape.
+// denial describes a kind of denial as a problem type of draft-ietf-httpapi-ratelimit-headers. Its strings must not
+// need JSON escaping.
 type denial struct {
 	kind, title string
 	status      int
@@ -50,8 +51,8 @@ func (d *Decision) denialKind() *denial {
 	return &quota
 }
 
-// Problem returns the body for a denied request, of type application/problem+json. status is the one that
-// the caller gets.
+// Problem returns the body for a denied request, of type application/problem+json. status is the HTTP status of the
+// response.
 func (d *Decision) Problem(status int) []byte {
 	r := renderers.Get().(*Renderer)
 	defer renderers.Put(r)

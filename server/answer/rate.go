@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Describe fills in what follows from the policy that decided at now, unix ns. Quota, Remaining and Reset must
-// be set.
+// Describe fills in the fields of l that derive from policy p. now is the time of the decision, in unix ns. Quota,
+// Remaining and Reset must already be set.
 func (l *Limit) Describe(p *policy.Policy, now int64) {
 	l.Name, l.Window, l.Unit, l.Shadow = p.Title(), time.Duration(p.Window(now)), p.Unit, p.Shadow
 	l.Lifetime = p.IsLifetime()
@@ -28,15 +28,15 @@ func (l *Limit) Describe(p *policy.Policy, now int64) {
 	}
 }
 
-// timeToNextToken returns the time until a bucket has one more unit to spend: Reset, less the refill time of the
-// units after that one.
+// timeToNextToken returns the time until a bucket gains one more token: Reset minus the time to refill all the
+// other missing tokens.
 func (l *Limit) timeToNextToken(jitter bool) time.Duration {
 	missing := l.Quota - max(0, l.Remaining)
 	if !l.Allowed || missing <= 0 {
 		return 0
 	}
 	next := l.Reset - l.refillTime(missing-1)
-	if jitter { // it is a share of the whole Reset, which can be many times the wait for one unit
+	if jitter { // jitter is proportional to the whole Reset, so it can far exceed the wait for one token
 		next = min(next, l.refillTime(1-min(0, l.Remaining)))
 	}
 	return max(next, time.Millisecond)
@@ -46,8 +46,9 @@ func (l *Limit) refillTime(units int64) time.Duration {
 	return time.Duration(mulDiv(units, l.Rate.Period, l.Rate.Count))
 }
 
-// Advertised returns q and w of RateLimit-Policy. The window is whole seconds, 0 if there is none, and q/w is
-// exactly the rate. Of all such pairs it is the smallest with q ≥ Quota, so that r never exceeds q.
+// Advertised returns the quota (q) and window (w) parameters of RateLimit-Policy. w is in whole seconds, or 0 if
+// there is no window. The result is the smallest pair for which q/w is exactly the rate and q ≥ Quota, so that
+// the remaining count (r) never exceeds q.
 func (l *Limit) Advertised() (quota, seconds int64) {
 	if l.Rate.Count <= 0 || l.Rate.Period <= 0 {
 		if l.Window > 0 {

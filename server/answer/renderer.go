@@ -9,12 +9,12 @@ import (
 	"sync"
 )
 
-// Renderer writes header fields and problem documents like Fields.Each and Decision.Problem, but in memory that it
-// reuses, so that it allocates nothing for a request. The zero value is ready. It is for one goroutine at a time.
+// Renderer writes header fields and problem documents like Fields.Each and Decision.Problem, but reuses its buffers
+// to avoid allocating per request. The zero value is ready to use. It is not safe for concurrent use.
 type Renderer struct {
 	shown []shownLimit
 	names []byte
-	value []byte // of the current field
+	value []byte // buffer for the current header value
 
 	lastPolicies [4]struct {
 		key        policyKey
@@ -24,16 +24,16 @@ type Renderer struct {
 
 var renderers = sync.Pool{New: func() any { return new(Renderer) }}
 
-// shownLimit is a limit that callers may hear of.
+// shownLimit is a limit that may be reported to callers, that is, not a shadow limit.
 type shownLimit struct {
-	index      int // in Decision.Limits
-	begin, end int // of its name in Renderer.names
+	index      int // index in Decision.Limits
+	begin, end int // offsets of the limit's name in Renderer.names
 }
 
 func (r *Renderer) name(l shownLimit) []byte { return r.names[l.begin:l.end] }
 
-// assignUniqueNames returns the limits that callers may hear of, in the order of the request, under their names in
-// headers. Clients pair RateLimit with RateLimit-Policy by name, so a repeated name gets a number: api, api-2.
+// assignUniqueNames returns the non-shadow limits in request order, each with a unique name for the headers.
+// Clients pair RateLimit with RateLimit-Policy by name, so a repeated name gets a number: api, api-2.
 func (r *Renderer) assignUniqueNames(d *Decision) []shownLimit {
 	r.shown, r.names = r.shown[:0], r.names[:0]
 	for i := range d.Limits {
@@ -43,7 +43,7 @@ func (r *Renderer) assignUniqueNames(d *Decision) []shownLimit {
 			r.shown = append(r.shown, shownLimit{i, begin, len(r.names)})
 		}
 	}
-	for i := len(r.shown) - 1; i > 0; i-- { // backwards, so that the earlier ones still have their own names
+	for i := len(r.shown) - 1; i > 0; i-- { // backwards, so that earlier limits still have their original names
 		l := &r.shown[i]
 		for n := r.countWithName(r.shown[:i], r.name(*l)) + 1; n > 1; n++ {
 			begin := len(r.names)
@@ -67,8 +67,8 @@ func (r *Renderer) countWithName(limits []shownLimit, name []byte) (n int) {
 	return n
 }
 
-// appendPrintable replaces the bytes that a string in a structured field cannot have unescaped. Names of policies
-// have none of them.
+// appendPrintable appends name, with an underscore for each byte that a structured field string cannot contain
+// unescaped. Policy names contain no such bytes.
 func appendPrintable(dst []byte, name string) []byte {
 	for _, c := range []byte(name) {
 		if c < ' ' || c > '~' || c == '"' || c == '\\' {
@@ -79,8 +79,8 @@ func appendPrintable(dst []byte, name string) []byte {
 	return dst
 }
 
-// advertisedLimits returns the limits for the RateLimit fields, the most urgent first. Those that a failure mode has
-// answered have no numbers to show.
+// advertisedLimits returns the limits for the RateLimit fields, the most urgent first. It omits limits that failed
+// open, closed or with an error, because they have no counts to show.
 func (r *Renderer) advertisedLimits(d *Decision) []shownLimit {
 	limits := r.assignUniqueNames(d)
 	if len(limits) > 1 {
@@ -97,9 +97,9 @@ func (r *Renderer) advertisedLimits(d *Decision) []shownLimit {
 	return kept
 }
 
-// compareUrgency sorts limits by what a caller must know first: limits that deny, with the longest wait first,
-// then limits that allow, with the smallest remaining share first. Of those that this request has spent, the one that
-// will deny the next request for longest is first.
+// compareUrgency orders limits by importance to the caller. Denying limits come first, longest wait first. Allowing
+// limits follow, smallest remaining fraction first. Among allowing limits with nothing remaining, the longest reset
+// time comes first.
 func compareUrgency(a, b *Limit) int {
 	if a.Allowed && b.Allowed && a.Remaining <= 0 && b.Remaining <= 0 {
 		return cmp.Compare(b.resetSeconds(), a.resetSeconds())

@@ -10,16 +10,16 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// withUnlessBlockedAddress returns p with the address of a check's UNLESSBLOCKED. The result is valid until named.copies is emptied,
-// which each command does once.
+// withUnlessBlockedAddress returns a copy of p that carries the check's UNLESSBLOCKED address, or p itself if no
+// block can apply. The copy is valid until policyScratch.copies is emptied, which each command does once.
 func (c *Ctx) withUnlessBlockedAddress(p *engine.Policy, parsed *check.Check) *engine.Policy {
-	outage := c.fail != policy.FailDefault // a sidecar then knows of blocks that its copy of p does not show
+	outage := c.fail != policy.FailDefault // in an outage, a sidecar may have cached blocks that its copy of p does not show
 	if p.Usual == nil && !outage {
 		return p
 	}
 	n := c.scratch()
 	if len(n.copies) == 0 {
-		n.copies = slices.Grow(n.copies, len(parsed.Limits)) // they must not move
+		n.copies = slices.Grow(n.copies, len(parsed.Limits)) // preallocate, so that pointers to the copies stay valid
 	}
 	n.copies = append(n.copies, *p)
 	own := &n.copies[len(n.copies)-1]
@@ -27,16 +27,17 @@ func (c *Ctx) withUnlessBlockedAddress(p *engine.Policy, parsed *check.Check) *e
 	return own
 }
 
-// attributeBlockToAddress changes the reason of a row to address if it is blocked for the address of UNLESSBLOCKED alone. That includes
-// an invalid key, which blockedAddressKey has replaced.
+// attributeBlockToAddress changes a row's reason from "blocked" to "address" if only the UNLESSBLOCKED address is
+// blocked. This includes a row whose invalid key was replaced by blockedAddressKey.
 func attributeBlockToAddress(row *check.Row, l *check.Limit, d *engine.Decision) {
 	if row.Reason == check.ReasonBlocked && (d.ByAddress || (len(l.Address) == 0 && !isValidPolicyKey(l.Policy, l.Key))) {
 		row.Reason = check.ReasonAddress
 	}
 }
 
-// blockedAddressKey returns the key of the address of FROM or UNLESSBLOCKED if a block denies that, or else nil. It stands in
-// for an invalid key, whose error would let a blocked client pass a caller that fails open. word names the policy.
+// blockedAddressKey returns the counter key of the FROM or UNLESSBLOCKED address if that address is blocked, and
+// nil otherwise. The result replaces an invalid key, because an error reply would let a blocked client through an
+// application that fails open.
 func (c *Ctx) blockedAddressKey(p *engine.Policy, policyArg []byte, m limit.Mode) []byte {
 	for _, address := range [...]netip.Prefix{p.From, p.UnlessBlocked} {
 		if !address.IsValid() || m == limit.Force {

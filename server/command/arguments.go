@@ -9,9 +9,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// This file reads the arguments of commands on limits, and replies what is wrong with them.
+// This file parses the arguments of limiter commands, and writes the error replies for invalid ones.
 
-// rejectArg replies that an argument is wrong. Only the first wrong argument gets a reply.
+// rejectArg writes an error reply for an invalid argument, unless an earlier argument was already rejected.
 func (c *Ctx) rejectArg(what string, arg []byte, want string) {
 	if !c.argRejected {
 		c.argRejected = true
@@ -19,15 +19,15 @@ func (c *Ctx) rejectArg(what string, arg []byte, want string) {
 	}
 }
 
-// takeArgRejected reports whether an argument was refused since the last call. Then the command already has its
-// reply.
+// takeArgRejected reports whether an argument was rejected since the last call, and clears the flag. If it returns
+// true, the error reply has already been written.
 func (c *Ctx) takeArgRejected() bool {
 	rejected := c.argRejected
 	c.argRejected = false
 	return rejected
 }
 
-// parseUnitsArg is number for the capacity, limit or cost of a check, which may end in ".0".
+// parseUnitsArg is like parseIntArg, but parses a capacity, limit or cost, which may end in ".0".
 func (c *Ctx) parseUnitsArg(what string, arg []byte, minValue, maxValue int64) int64 {
 	n, ok := input.Units(arg)
 	if !ok || n < minValue || n > maxValue {
@@ -36,7 +36,7 @@ func (c *Ctx) parseUnitsArg(what string, arg []byte, minValue, maxValue int64) i
 	return n
 }
 
-// parseIntArg reads a whole number. Ask refused before using it.
+// parseIntArg parses an integer from minValue to maxValue. Check takeArgRejected before using the result.
 func (c *Ctx) parseIntArg(what string, arg []byte, minValue, maxValue int64) int64 {
 	n, ok := limit.ParseUnits(arg)
 	if !ok || n < minValue || n > maxValue {
@@ -49,7 +49,7 @@ func describeIntRange(minValue, maxValue int64) string {
 	return "a whole number from " + strconv.FormatInt(minValue, 10) + " to " + strconv.FormatInt(maxValue, 10)
 }
 
-// parsePeriodArg reads a time, ns. Ask refused before using it.
+// parsePeriodArg parses a duration into ns. Check takeArgRejected before using the result.
 func (c *Ctx) parsePeriodArg(what string, arg []byte) int64 {
 	ns, ok := input.Period(arg)
 	if !ok {
@@ -58,17 +58,18 @@ func (c *Ctx) parsePeriodArg(what string, arg []byte) int64 {
 	return ns
 }
 
-// parseOptions reads an optional cost and the known options. It replies errors itself.
+// parseOptions reads an optional cost and the known options. On failure it writes the error reply.
 func (c *Ctx) parseOptions(o *check.Options, args [][]byte, known check.Option) bool {
 	return c.requireValidSyntax(o.Parse(args, known), false)
 }
 
-// validateID checks the id of a lease or a request. It replies errors itself.
+// validateID reports whether a lease ID or request ID is valid. If not, it writes the error reply.
 func (c *Ctx) validateID(id []byte, lease bool) bool {
 	return c.requireValidSyntax(check.ValidateID(id), lease)
 }
 
-// requireValidSyntax reports whether there is no error, and otherwise replies it. lease says that an ID is that of a lease.
+// requireValidSyntax reports whether err is nil. If not, it writes the error reply. If lease is true, the message
+// calls an invalid ID a lease ID.
 func (c *Ctx) requireValidSyntax(err *check.SyntaxError, lease bool) bool {
 	switch {
 	case err == nil:

@@ -7,7 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// BORROW has no Policies, because no failure mode may make up tokens.
+// BORROW leaves Command.Policies nil, which disables failure modes: they must not lend tokens that no bucket was
+// charged for.
 var borrowCommands = []Command{{
 	Name: "borrow", Group: "limits", Since: "0.3.0", Arity: -5,
 	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: 2, Step: 1,
@@ -33,7 +34,7 @@ const (
 
 var borrowOptionNames = [...]string{"USED", "BACK", "ALLOWED", "REFUSED", "BANNED", "TTL", "FROM", "COUNTER", "UNLESSBLOCKED"}
 
-// anyCaller is the FROM or UNLESSBLOCKED of tokens that are for requests from several addresses.
+// anyCaller is the value of FROM or UNLESSBLOCKED for a loan that serves requests from several addresses.
 const anyCaller = "*"
 
 // borrowValues has the value of each option, or nil.
@@ -80,8 +81,9 @@ func runBorrow(c *Ctx) {
 	}
 }
 
-// resolveBorrowPolicy returns the policy of BORROW, or replies an error. One that a revision has dropped takes its loans back and
-// grants no more, so the borrower sends its requests to the server: ENFORCE still decides them.
+// resolveBorrowPolicy returns the policy that BORROW names, or writes an error reply. A retired policy (one that a
+// revision has removed) takes tokens back but lends no more. The borrower then sends its requests to the server,
+// where ENFORCE still decides them.
 func (c *Ctx) resolveBorrowPolicy() (*engine.Policy, bool) {
 	retired := c.retiredPolicy(c.Args[1])
 	if retired == nil {
@@ -92,7 +94,7 @@ func (c *Ctx) resolveBorrowPolicy() (*engine.Policy, bool) {
 	return &p, true
 }
 
-// parseBorrowOptions finds the options. It replies errors itself.
+// parseBorrowOptions stores the value of each option in values. On failure it writes the error reply.
 func (c *Ctx) parseBorrowOptions(values *borrowValues) bool {
 	for args := c.Args[5:]; len(args) > 0; args = args[2:] {
 		i := 0
@@ -115,7 +117,7 @@ func (c *Ctx) parseBorrowOptions(values *borrowValues) bool {
 	return true
 }
 
-// parseBorrowRequest reads the id and the numbers. Ask refused before using them.
+// parseBorrowRequest parses the loan ID and the numeric arguments. Check takeArgRejected before using the result.
 func (c *Ctx) parseBorrowRequest(values *borrowValues) engine.Borrowing {
 	q := engine.Borrowing{ID: c.Args[3], Want: c.parseIntArg("want", c.Args[4], 0, limit.MaxUnits)}
 	if len(q.ID) < 1 || len(q.ID) > engine.MaxLoanID {
@@ -142,8 +144,8 @@ func (c *Ctx) parseBorrowRequest(values *borrowValues) engine.Borrowing {
 	return q
 }
 
-// resolveBorrowCounter returns the policy and the key after COUNTER and FROM, which mean what they do in ENFORCE. Ask refused
-// before using them.
+// resolveBorrowCounter applies the COUNTER and FROM options to the policy and the key. The options have the same
+// meaning as in ENFORCE. Check takeArgRejected before using the results.
 func (c *Ctx) resolveBorrowCounter(p *engine.Policy, key []byte, values *borrowValues) (*engine.Policy, []byte) {
 	counter, from := values[borrowCounter], values[borrowFrom]
 	if c.argRejected || (counter == nil && from == nil) {
@@ -174,7 +176,7 @@ func (c *Ctx) resolveBorrowCounter(p *engine.Policy, key []byte, values *borrowV
 	return own, key
 }
 
-// writeLoanFields replies the three fields of INSPECT for a bucket with loans.
+// writeLoanFields writes the three extra INSPECT fields for a bucket that has loans.
 func (c *Ctx) writeLoanFields(i *engine.Info) {
 	c.W.BulkString("lent")
 	c.W.Int(i.Lent)

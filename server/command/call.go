@@ -10,8 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Call runs another store command in the middle of this one, on the same transaction, and returns w.B with
-// its reply. EXEC and scripts use it. The number of words must be right.
+// Call runs a nested store command on the current transaction, and returns w.B with the reply appended. EXEC and
+// scripts use it. args must match the command's arity.
 func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte {
 	if c.pin != nil {
 		if line := c.crossSlotError(cmd, args); line != "" {
@@ -38,9 +38,8 @@ func (c *Ctx) Call(cmd *Command, args [][]byte, db uint8, w resp.Writer) []byte 
 	return i.W.B
 }
 
-// The session handles transactions: it queues commands between MULTI and EXEC. The store has two parts in
-// this. WATCH replies a mark of what each key holds. EXEC compares the marks and runs the queue as one
-// command.
+// The session handles transactions by queuing the commands between MULTI and EXEC. Only two steps reach the store:
+// WATCH returns a hash of each key's value, and EXEC compares the hashes and runs the queue as one command.
 
 var transactionCommands = []Command{
 	{
@@ -71,7 +70,7 @@ var transactionCommands = []Command{
 	},
 }
 
-// runWatch replies a mark for each key, which changes with what the key holds.
+// runWatch replies with a hash of each key's value, so that EXEC can detect changes.
 func runWatch(c *Ctx) {
 	if !c.Keys(c.Args[1:]) {
 		return
@@ -83,7 +82,7 @@ func runWatch(c *Ctx) {
 	}
 }
 
-// watchHashDigits is the length of the longest mark.
+// watchHashDigits is the maximum length of a WATCH hash, in hex digits.
 const watchHashDigits = 16
 
 func appendWatchHash(dst []byte, tx *engine.Tx, key []byte) []byte {
@@ -94,30 +93,30 @@ func appendWatchHash(dst []byte, tx *engine.Tx, key []byte) []byte {
 // After a Reset it can be used again.
 type Transaction struct {
 	args    [][]byte
-	headers []byte // the words in args that no client has sent
+	headers []byte // backing storage for the header argument that precedes each entry in args
 }
 
 var execName = []byte("EXEC")
 
-// Reset forgets everything and keeps the memory.
+// Reset empties the transaction and keeps its buffers.
 func (t *Transaction) Reset() {
 	clear(t.args)
 	t.args, t.headers = t.args[:0], t.headers[:0]
 }
 
-// appendHeaderArg adds a part of heads, from that position on, as a word.
+// appendHeaderArg appends t.headers[from:] to the arguments.
 func (t *Transaction) appendHeaderArg(from int) {
 	t.args = append(t.args, t.headers[from:len(t.headers):len(t.headers)])
 }
 
-// ensureExecName adds the name of the command.
+// ensureExecName adds "EXEC" as the first argument if there are no arguments yet.
 func (t *Transaction) ensureExecName() {
 	if len(t.args) == 0 {
 		t.args = append(t.args, execName)
 	}
 }
 
-// Watched adds a key and the reply of WATCH for it.
+// Watched adds a watched key. mark is the hash that WATCH returned for the key.
 func (t *Transaction) Watched(db uint8, key, mark []byte) {
 	t.ensureExecName()
 	t.headers = append(t.headers, 'w', db)
@@ -144,14 +143,14 @@ func (t *Transaction) Queued(db, proto uint8, args [][]byte, cmd int32) {
 	t.args = append(t.args, args...)
 }
 
-// Args returns the words of the EXEC.
+// Args returns the arguments of the EXEC command, starting with its name.
 func (t *Transaction) Args() [][]byte {
 	t.ensureExecName()
 	return t.args
 }
 
-// findQueuedCommand finds a command that Queued has added. Its number identifies it, unless another build of the program
-// has made the Transaction. Then its name does.
+// findQueuedCommand looks up a command that Transaction.Queued has encoded. It tries the table index in the header
+// first, and falls back to the name, because another build of the program may number commands differently.
 func (t *Table) findQueuedCommand(head []byte, args [][]byte) (*Command, string) {
 	_, n := binary.Uvarint(head[3:])
 	i, _ := binary.Uvarint(head[3+n:])
@@ -163,7 +162,8 @@ func (t *Table) findQueuedCommand(head []byte, args [][]byte) (*Command, string)
 	return t.Find(args)
 }
 
-// EachQueued calls f with each valid command in the words of a Transaction, and the place at which its args begin.
+// EachQueued calls f for each valid command in exec, the arguments built by a Transaction. first is the index in
+// exec at which the command's args start.
 func (t *Table) EachQueued(exec [][]byte, f func(cmd *Command, first int, args [][]byte)) {
 	for at := 1; at < len(exec); {
 		switch head := exec[at]; head[0] {
@@ -182,7 +182,7 @@ func (t *Table) EachQueued(exec [][]byte, f func(cmd *Command, first int, args [
 	}
 }
 
-// runExec runs a Transaction. The session has made its words; clients send EXEC without any.
+// runExec runs a Transaction. Clients send EXEC without arguments; the arguments here were built by the session.
 func runExec(c *Ctx) {
 	rest := c.Args[1:]
 	take := func(n int) [][]byte {
@@ -226,7 +226,7 @@ func runExec(c *Ctx) {
 			c.W.B = c.Call(cmd, args, head[1], resp.Writer{B: c.W.B, Proto: head[2], Max: c.W.Max})
 		}
 		if c.W.Max > 0 && len(c.W.B) > c.W.Max {
-			c.W.B = c.W.B[:c.W.Max+1] // it will not be sent, so it need not grow
+			c.W.B = c.W.B[:c.W.Max+1] // the reply is already too large to send, so stop growing it
 		}
 	}
 }

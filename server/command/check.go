@@ -11,7 +11,8 @@ const MaxLimits = check.MaxLimits
 // limitRows names the fields of each limit in the replies of LIMITALL and CHECK.
 const limitRows = "policy " + decisionReply + " reason lease"
 
-// namedCommands decide under policies: limits that the server stores, so that the code of callers need not.
+// namedCommands check requests against policies, which are limits stored on the server instead of in the callers'
+// code.
 var namedCommands = []Command{
 	{
 		Name: "limit", Group: "limits", Since: "0.1.0", Arity: -3,
@@ -25,7 +26,7 @@ var namedCommands = []Command{
 	},
 	{
 		Name: "limitall", Group: "limits", Since: "0.1.0", Arity: -4,
-		Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // if there is no ID
+		Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // key positions when no ID is given
 		Keys: keyExtractor(check.CmdLimitAll), Policies: policyExtractor(check.CmdLimitAll),
 		Syntax:  "policy key cost [ID id] [policy key cost [ID id] ...] [MAXWAIT period] [TTL period] [UNLESSBLOCKED address]",
 		Summary: "Checks up to 64 limits atomically; if one denies, none is charged",
@@ -35,11 +36,12 @@ var namedCommands = []Command{
 	},
 }
 
-// CHECK never reaches a store. The node that receives it sends LIMITALL in its place and renders the reply (see
-// ask.Asker.AskChecks), so its own --http-headers apply, and a leader or an upstream may be of a release without CHECK.
+// CHECK never reaches a store. The receiving node sends LIMITALL instead and renders the HTTP response itself (see
+// ask.Asker.AskChecks). That way the receiving node's --http-headers apply, and the leader or upstream can run a
+// release that lacks CHECK.
 var checkCommands = []Command{{
 	Name: "check", Group: "limits", Since: "0.4.0", Arity: -4,
-	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // if there is no option
+	Flags: Write | DenyOOM | Fast, FirstKey: 2, LastKey: -2, Step: 3, // key positions when no option is given
 	Keys: keyExtractor(check.CmdCheck), Policies: policyExtractor(check.CmdCheck),
 	Syntax:  "policy key cost [policy key cost ...] [ID id [TTL period]] [MAXWAIT period] [UNLESSBLOCKED address] [WITH MODES]",
 	Summary: "Checks up to 64 limits atomically, and replies the HTTP status, headers and problem document for the caller",
@@ -49,9 +51,9 @@ var checkCommands = []Command{{
 	Run:    func(c *Ctx) { c.W.Error("ERR CHECK is not allowed in a script: use LIMITALL") },
 }}
 
-// ENFORCE is how /check and Envoy's service reach the store, and so the leader of a cluster. Unlike LIMITALL it
-// never fails as a whole because of one limit, since gateways usually let a request pass after an error.
-// ask.Asker.Enforce writes it and reads the reply.
+// ENFORCE carries requests from /check and Envoy's rate limit service to the store, which in a cluster means the
+// leader. Unlike LIMITALL, an error in one limit never fails the whole command, because gateways usually fail open.
+// ask.Asker.Enforce builds the command and parses the reply.
 var enforceCommands = []Command{{
 	Name: "enforce", Group: "limits", Since: "0.3.0", Arity: -(2 + check.EnforceWords), Flags: Write | DenyOOM,
 	FirstKey: 4, LastKey: -6, Step: check.EnforceWords,
@@ -59,7 +61,7 @@ var enforceCommands = []Command{{
 	Summary:  "Decides a gateway's request. Nodes send it to their leader and sidecars to their upstream; applications use LIMITALL",
 	Rows:     decisionReply + " reason error",
 	Policies: policyExtractor(check.CmdEnforce),
-	// ENFORCE is for administrators, because it refunds, and chooses counters and failure modes.
+	// ENFORCE needs admin rights, because its caller can issue refunds and choose counters and failure modes.
 	Traits: traits.Set{
 		Access: traits.ReadWrite, Scope: traits.EveryKey, Route: traits.ByLimits,
 		Categories: "-@limiter +@admin +@dangerous", Audit: traits.Audited,
@@ -67,12 +69,12 @@ var enforceCommands = []Command{{
 	Run: runEnforce,
 }}
 
-// keyExtractor returns the field Keys of a command.
+// keyExtractor returns the Command.Keys function for cmd.
 func keyExtractor(cmd check.Command) func(args [][]byte) [][]byte {
 	return limitArgExtractor(cmd, func(l *check.Limit) []byte { return l.Key })
 }
 
-// policyExtractor returns the field Policies of a command.
+// policyExtractor returns the Command.Policies function for cmd.
 func policyExtractor(cmd check.Command) func(args [][]byte) [][]byte {
 	return limitArgExtractor(cmd, func(l *check.Limit) []byte { return l.Policy })
 }
@@ -88,7 +90,7 @@ func limitArgExtractor(cmd check.Command, pick func(*check.Limit) []byte) func(a
 	}
 }
 
-// parseCheck parses the current command. The result is valid until the next one.
+// parseCheck parses the current command. The result is valid until the next command.
 func (c *Ctx) parseCheck() *check.Check {
 	parsed := &c.scratch().check
 	parsed.Parse(c.cmd.check, c.Args)

@@ -1,14 +1,14 @@
 // Package command has the table of commands, and the commands on keys. A row of the table has the name of a
-// command, its number of arguments, where its keys are, and the function that runs it. The checks of the
-// arguments, the replies of COMMAND and docs/reference/commands.md all come from it. The details and examples of that page
-// are in reference.md.in, beside this file.
+// command, its number of arguments, where its keys are, and the function that runs it. Argument validation, the
+// replies to COMMAND and docs/reference/commands.md are all derived from the table. The details and examples of
+// that page are in reference.md.in, beside this file.
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
 // There are two kinds of commands. A store command is a function on an engine.Tx. A store runs it through the
-// Executor, on any goroutine. This package has the ones on limits and keys. A connection command works on the
-// state of one connection, and the session of the connection runs it between two batches. Those are in
-// package introspect, because they describe the server, which this package does not know.
+// Executor, on any goroutine. This package has the store commands for limits and keys. A connection command works
+// on the state of one connection, and the session of the connection runs it between two batches. Connection
+// commands are in package introspect, because they describe the server, which this package does not know.
 //
 // The package does no I/O and starts no goroutine. A table never changes, so any goroutine may read it.
 package command
@@ -27,21 +27,22 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Command is one row of the table. Exactly one of Run, Conn and Sub is set, except that a container may have
-// Conn too: for a call by itself or, if its arity rules that out, for unknown subcommands.
+// Command is one row of the command table. Exactly one of Run, Conn and Sub is set, except that a container (a
+// command with subcommands) may also have Conn. Conn then handles a call without a subcommand or, if the arity
+// requires a subcommand, an unknown one.
 type Command struct {
 	Name    string // lower case; for a subcommand only its own part, "setname"
 	Group   string // one of Groups
 	Syntax  string // the arguments after the name as in the documentation: key capacity [cost] [PEEK | FORCE]
 	Summary string // one sentence without a full stop
-	Since   string // first release of stint in which it works; for a subcommand, empty if that is its container's
+	Since   string // first stint release that has the command; a subcommand inherits its container's if empty
 
-	// Names for the elements of an array that the command replies, and for those of each array within it.
-	// Empty if the reply explains itself.
+	// Reply names the elements of the command's array reply, and Rows names the elements of each nested array. They
+	// are empty if the reply is self-explanatory.
 	Reply, Rows string
 
-	// Arity counts the name (both words of a subcommand) and the arguments: exactly this many if above 0, at
-	// least -Arity if below.
+	// Arity is the number of arguments, including the command and subcommand names. A positive value is exact, and
+	// a negative value means at least -Arity.
 	Arity int
 	Flags Flags
 
@@ -49,48 +50,50 @@ type Command struct {
 	// from the end (-1 is the last argument). If the command has no keys, FirstKey and Step are 0.
 	FirstKey, LastKey, Step int
 
-	// Keys finds the keys of a command whose other arguments move them, or returns nil if those are invalid.
-	// args has all words and suits the arity. nil: the three positions above are exact.
+	// Keys extracts the keys of a command whose key positions depend on other arguments, and returns nil if those
+	// arguments are invalid. args includes the name and matches the arity. If Keys is nil, FirstKey, LastKey and
+	// Step are exact.
 	Keys func(args [][]byte) [][]byte
 
-	// Traits says which permissions the command needs on which keys, on which shards it runs, whether it is audited,
-	// and whether a sidecar serves it. A row from another module leaves it zero: its key positions route it, and need %RW.
+	// Traits says which permissions the command needs on which keys, on which shards it runs, whether it is
+	// audited, and whether a sidecar serves it. A command defined in another module leaves Traits zero. It is then
+	// routed by its key positions, and needs the ACL permission %RW on its keys.
 	Traits traits.Set
 
-	// Secret reports whether word i of args, above 0, may be a password, which SLOWLOG must not show; nil:
-	// none is. A typing error in the words before must not reveal one.
+	// Secret reports whether args[i], for i > 0, may be a password that SLOWLOG must redact. It must not expose a
+	// password even if an earlier argument is mistyped. It is nil if the command takes no secrets.
 	Secret func(args [][]byte, i int) bool
 
-	// Policies returns the policies under which the command decides. args has all words. Failure modes answer
-	// only commands that have this function.
+	// Policies returns the policies that the command checks. args includes the command name. Failure modes apply
+	// only to commands that set this function.
 	Policies func(args [][]byte) [][]byte
 
-	// GivesUp says that the command obeys Ctx.Brief, so it can be tried where nothing may take long.
+	// GivesUp means that the command honours Ctx.Brief (non-blocking mode), so an event loop can try to run it.
 	GivesUp bool
 
 	Run  func(*Ctx)     // a store command
 	Conn func(*ConnCtx) // a connection command
-	Sub  []Command      // a container: the second word selects one of these
+	Sub  []Command      // subcommands, selected by the second argument
 
-	full   string   // "client|setname"; for other commands the name
-	index  int32    // position in the table's list
+	full   string   // full name, such as "client|setname"; equal to Name for a top-level command
+	index  int32    // position in Table.All
 	parent *Command // the container of a subcommand
 	check  check.Command
 }
 
-// FullName is the name in errors and replies of COMMAND: client|setname.
+// FullName returns the name used in errors and COMMAND replies, such as client|setname.
 func (c *Command) FullName() string { return c.full }
 
-// Usage is the command as people type it.
+// Usage returns the command's name and syntax, for help and error messages.
 func (c *Command) Usage() string {
 	return strings.TrimSpace(strings.ToUpper(strings.ReplaceAll(c.full, "|", " ")) + " " + c.Syntax)
 }
 
-// Index is the number of the command in the table, for store.Request.Cmd. Only tables of the same build of
-// the program have the same numbers, so never store or send it.
+// Index returns the command's position in the table, for store.Request.Cmd. Indexes differ between builds of the
+// program, so never store or send one.
 func (c *Command) Index() int32 { return c.index }
 
-// decisionReply names the integers that every decision replies.
+// decisionReply names the five integers in the reply to every decision.
 const decisionReply = "allowed limit remaining wait_ms reset_ms"
 
 // isRedisCommand reports whether Redis has the command too.
@@ -101,16 +104,16 @@ func (c *Command) isRedisCommand() bool {
 // Store reports whether the command runs on the store and not on the connection.
 func (c *Command) Store() bool { return c.Run != nil }
 
-// Immediate reports whether the command is always decided at once and has a small reply.
+// Immediate reports whether the command always completes quickly and has a small reply.
 func (c *Command) Immediate() bool { return c.Flags&(Fast|Slow) == Fast }
 
-// isFastSingleKey reports whether the command is short and has one key: its first argument, or its second if the first
-// is a policy.
+// isFastSingleKey reports whether c is a fast store command with exactly one key. The key is the first argument, or
+// the second if the first is a policy.
 func (c *Command) isFastSingleKey() bool {
 	return c.FirstKey > 0 && c.FirstKey == c.LastKey && c.Run != nil && c.Immediate()
 }
 
-// Takes reports whether the command can have n words, the name included.
+// Takes reports whether the command accepts n arguments, counting its name.
 func (c *Command) Takes(n int) bool {
 	if c.Arity >= 0 {
 		return n == c.Arity
@@ -136,7 +139,7 @@ const (
 	Atomic                     // changes several keys as one: store.Batch.Atomic
 )
 
-// FlagWords are the words that COMMAND replies, in the order of the bits.
+// FlagWords lists the flag names that COMMAND returns, with their meanings, in bit order.
 var FlagWords = []struct{ Word, Means string }{
 	{"write", "may change what a key holds"},
 	{"readonly", "only reads keys"},
@@ -148,7 +151,7 @@ var FlagWords = []struct{ Word, Means string }{
 	{"atomic", "does everything at one time, and nobody decides in between"},
 }
 
-// Names lists the words of the flags that are set.
+// Names returns the names of the flags that are set.
 func (f Flags) Names() []string {
 	var out []string
 	for i, w := range FlagWords {
@@ -159,7 +162,8 @@ func (f Flags) Names() []string {
 	return out
 }
 
-// Decider decides on limits. It is an engine.Tx, or in an outage something else with the same methods.
+// Decider makes rate limit decisions. It is normally an engine.Tx; in an outage it is a fallback that applies the
+// failure modes.
 type Decider interface {
 	Policy(name []byte) *engine.Policy
 	Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (limit.Result, error)
@@ -170,43 +174,44 @@ type Decider interface {
 	LimitAll(all []engine.Request) (refused int, err error)
 }
 
-// Ctx is what a store command works with. It is reused after Run returns, so a command must not keep any of
-// it.
+// Ctx is the execution context of a store command. It is reused after Run returns, so a command must not retain the
+// Ctx or its fields.
 type Ctx struct {
-	Tx   *engine.Tx  // on the database DB, at the batch's time; nil in an outage
-	Args [][]byte    // as sent, Args[0] is the name; the count suits the arity
+	Tx   *engine.Tx  // has DB selected, and uses the batch's timestamp; nil in an outage
+	Args [][]byte    // Args[0] is the command name; the arity is already checked
 	DB   uint8       // database the connection has selected
-	W    resp.Writer // takes exactly one reply
+	W    resp.Writer // the command must write exactly one reply
 
-	Caller *store.Caller // nil: the command does not need it
+	Caller *store.Caller // the client's identity and permissions; nil if the command does not need them
 
-	// Brief asks a command that GivesUp to set GaveUp instead of taking long. Everything it has done is then
-	// undone.
+	// Brief requests non-blocking mode from a command that has GivesUp set. Instead of running for long, the
+	// command sets GaveUp (would block), and its changes are rolled back.
 	Brief, GaveUp bool
 
 	Debug      bool          // commands for tests are allowed
-	ScriptTime time.Duration // how long a script may run; 0: five seconds
-	Log        *slog.Logger  // for what scripts log; nil: that is dropped
+	ScriptTime time.Duration // time limit for a script; 0: five seconds
+	Log        *slog.Logger  // receives warnings and the log output of scripts; nil discards them
 
-	decider Decider         // decides on limits: Tx, except in an outage
-	fail    policy.FailMode // the failure mode with which by answers, or FailDefault
+	decider Decider         // Tx, or the fallback in an outage
+	fail    policy.FailMode // the failure mode in an outage, and FailDefault otherwise
 
-	// modes has, in an outage, the failure mode of each limit of a check. One that is missing is fail.
+	// modes holds the failure mode of each limit of a check during an outage. Limits without an entry use the fail
+	// field.
 	modes []policy.FailMode
 
-	table        *Table // of all commands
-	rules        Rules  // nil: there are none
-	inner        *Ctx   // used by Call
+	table        *Table
+	rules        Rules // nil if there are no rules
+	inner        *Ctx  // context of a nested command: see Call
 	cmd          *Command
-	argRejected  bool           // an argument was refused: see refused
-	requestIndex int            // number of the request in its batch
-	scratchSpace *policyScratch // what is remembered of policies; nil: nothing yet
-	pin          *slotPin       // nil: there is no Raft log, so there are no slots
+	argRejected  bool           // set by rejectArg, cleared by takeArgRejected
+	requestIndex int            // index of the current request in its batch
+	scratchSpace *policyScratch // allocated on first use: see scratch
+	pin          *slotPin       // nil without Raft, where hash slots do not apply
 
-	conflicts *limitConflicts // nil: in an outage
-	executor  *Executor       // nil: in an outage
+	conflicts *limitConflicts // nil in an outage
+	executor  *Executor       // nil in an outage
 
-	// The limit of a bucket that this batch has read last, and the words it came from.
+	// The bucket limit parsed last in this batch, cached with the arguments that it was parsed from.
 	capacity, rate []byte
 	bucket         limit.BucketLimit
 }
@@ -214,10 +219,11 @@ type Ctx struct {
 // Name is the name of the current command, in lower case.
 func (c *Ctx) Name() string { return c.cmd.Name }
 
-// mayReadKey reports whether the caller may learn of a key.
+// mayReadKey reports whether the caller's ACL allows reading key.
 func (c *Ctx) mayReadKey(key []byte) bool {
 	return c.Caller == nil || c.Caller.Rights == nil || c.Caller.Rights.MayRead(key)
 }
 
-// WrongArity replies the error for a wrong number of arguments, if only the command itself can notice it.
+// WrongArity writes the error for a wrong number of arguments. Commands use it for cases that Command.Arity cannot
+// express.
 func (c *Ctx) WrongArity() { c.W.Error(ErrArity(c.cmd)) }

@@ -8,16 +8,16 @@ import (
 
 // Conn is the state of one connection. Only the goroutine of the connection's session changes it.
 type Conn struct {
-	ID        uint64    // from 1, never reused while the server runs
+	ID        uint64    // starts at 1, and is never reused while the server runs
 	Addr      string    // the client's address
 	LocalAddr string    // the listener's address
 	Unix      bool      // came over a unix socket
 	Cluster   bool      // came to the port for Redis Cluster clients
-	Created   time.Time // when it was accepted
+	Created   time.Time // when the connection was accepted
 
-	User          string // "": default
-	Authenticated bool   // it may run the commands of its user
-	Closing       bool   // close it after the replies so far
+	User          string // ACL user name; empty for the default user
+	Authenticated bool   // the client has logged in, or needs no login
+	Closing       bool   // close the connection after sending the pending replies
 
 	Proto uint8 // RESP version replies are written in
 	DB    uint8 // selected database
@@ -28,31 +28,31 @@ type Conn struct {
 	LibName string // CLIENT SETINFO LIB-NAME
 	LibVer  string // CLIENT SETINFO LIB-VER
 
-	// These change only what CLIENT reports.
+	// The following flags affect only the output of CLIENT.
 	Tracking bool // CLIENT TRACKING ON OPTIN
-	NoLoop   bool // its option NOLOOP
+	NoLoop   bool // CLIENT TRACKING … NOLOOP
 	NoEvict  bool // CLIENT NO-EVICT ON
 	NoTouch  bool // CLIENT NO-TOUCH ON
 
-	// Inbox receives messages from other clients; nil: there are none.
+	// Inbox receives pub/sub messages. It is nil if the connection has not used pub/sub.
 	Inbox Inbox
 }
 
-// Inbox is for the messages of a connection that has subscribed to something.
+// Inbox buffers the pub/sub messages for a subscribed connection.
 type Inbox interface {
-	Count() int             // of subscriptions
+	Count() int             // returns the number of subscriptions
 	Take(out []byte) []byte // appends the messages that have arrived
 	Leave()                 // ends all subscriptions
 }
 
-// ConnCtx is what a connection command works with.
+// ConnCtx is the execution context of a connection command.
 type ConnCtx struct {
 	Cmd  *Command    // the current command
 	Conn *Conn       // state of the connection, which the command may change
-	Args [][]byte    // as sent, with the name; the number is right
-	W    resp.Writer // takes exactly one reply, or none with NotApplied
+	Args [][]byte    // Args[0] is the command name; the arity is already checked
+	W    resp.Writer // the command must write exactly one reply, or none if it sets NotApplied
 
-	// NotApplied says why the cluster could not run the command, which has certainly changed nothing; empty:
-	// it ran. The session replies it.
+	// A command sets NotApplied to the reason if the cluster could not run it and definitely changed nothing. The
+	// session then writes the error reply.
 	NotApplied string
 }

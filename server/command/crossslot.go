@@ -8,27 +8,28 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// A script or transaction must stay in one slot once there are shards. One shard would be enough to run it, but the
-// next rebalance would then break the application. Before, those that would be refused are noted.
+// In a sharded cluster, all keys of a script or transaction must be in one hash slot. Keys on one shard would be
+// enough to run it, but the next rebalance could then break the application. In a cluster without shards,
+// violations are only recorded.
 
-// Errors of scripts and transactions with shards.
+// Errors for scripts and transactions in a sharded cluster.
 const (
 	ErrCrossSlot  = "CROSSSLOT Keys in request don't hash to the same slot"
 	errUndeclared = "CROSSSLOT a script may only use keys in the slot of those that it declares: pass them as KEYS, with one hash tag"
 	ErrNotAtomic  = "ERR with shards, scripts and transactions cannot change policies or the overrides of networks, nor work on all keys: send the command by itself"
 )
 
-// CrossSlot remembers the last script or transaction that shards would have refused.
+// CrossSlot records the last script or transaction that a sharded cluster would have rejected.
 type CrossSlot struct {
 	at      atomic.Int64 // unix seconds
 	command atomic.Pointer[string]
 }
 
-// crossSlotRetention covers applications that run such a script once a day.
+// crossSlotRetention is how long a violation is reported. It is long enough to catch a script that runs once a day.
 const crossSlotRetention = 25 * time.Hour
 
 func (x *CrossSlot) recordCommand(c *Command, args [][]byte) {
-	if now := time.Now().Unix(); now > x.at.Load() { // once a second, because it allocates
+	if now := time.Now().Unix(); now > x.at.Load() { // at most once a second, because building the text allocates
 		text := c.FullName()
 		if len(args) > 1 && c.FirstKey == 1 {
 			text += " on " + policy.Quote(args[1])
@@ -38,7 +39,7 @@ func (x *CrossSlot) recordCommand(c *Command, args [][]byte) {
 	}
 }
 
-// Recent describes it, or returns "" if there was none for about a day.
+// Recent describes the last cross-slot command, or returns "" if there was none for about a day.
 func (x *CrossSlot) Recent() string {
 	ago := time.Since(time.Unix(x.at.Load(), 0))
 	if ago > crossSlotRetention {
@@ -47,10 +48,10 @@ func (x *CrossSlot) Recent() string {
 	return fmt.Sprintf("%v ago a script, transaction or command such as MSET used keys of several slots (%s)", ago.Round(time.Second), *x.command.Load())
 }
 
-// slotPin is the slot to which the running script or transaction is bound.
+// slotPin holds the hash slot to which the running script or transaction is restricted.
 type slotPin struct {
 	recorder *CrossSlot
-	slot     int // below 0: it has declared no key
+	slot     int // negative if the command declares no key
 	slots    []uint16
 }
 
@@ -72,7 +73,8 @@ func (c *Ctx) pinToFirstKeySlot(recorder *CrossSlot) {
 
 func (c *Ctx) hasPolicy(name []byte) bool { return c.Tx.Policy(name) != nil }
 
-// crossSlotError returns the error for a call that leaves the pinned slot, or "".
+// crossSlotError returns the error for a nested call that reaches outside the pinned slot, or "". Without shards,
+// it only records the violation.
 func (c *Ctx) crossSlotError(cmd *Command, args [][]byte) (line string) {
 	p := c.pin
 	var place Place

@@ -16,7 +16,8 @@ type FailMode = policy.FailMode
 
 // The failure modes.
 //
-// Deprecated: Use those of package policy. Their numbers have changed: see docs/reference/compatibility.md.
+// Deprecated: Use the constants in package policy. Their numeric values have changed: see
+// docs/reference/compatibility.md.
 const (
 	FailError  = policy.FailError
 	FailOpen   = policy.FailOpen
@@ -65,7 +66,7 @@ type Debugger interface {
 
 // Constants that have moved to package introspect, which imports this one.
 //
-// Deprecated: Use those of package introspect.
+// Deprecated: Use the constants in package introspect.
 const (
 	RedisVersion = "7.4.0"
 	MaxSlowLog   = 10_000
@@ -180,9 +181,10 @@ func ErrFillSeconds(burst, count, seconds []byte) string {
 		" takes more than 146 years to fill: want a lower capacity or a higher rate"
 }
 
-// Errors of keys that were full.
+// Errors for a key that had reached its maximum number of leases or log entries.
 //
-// Deprecated: no command replies them. A lease beyond the most is denied, and a full log adds to its newest entry.
+// Deprecated: No command returns them. A lease beyond the maximum is denied, and a full sliding log adds to its
+// newest entry.
 const (
 	ErrLeasesFull = "OOM a key holds at most 65536 leases: release some first"
 	ErrLogFull    = "OOM a sliding log holds at most 2000000 entries: try again later, or use WINDOW without LOG"

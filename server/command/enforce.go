@@ -11,17 +11,16 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// enforcedLimit is one limit of ENFORCE.
+// enforcedLimit is the state of one limit in an ENFORCE command.
 type enforcedLimit struct {
-	engine.Request // without a Policy if there is none of that name
+	engine.Request // Policy is nil if the named policy does not exist
 	handling       check.Handling
-	fail           policy.FailMode // answers it if the store is available but cannot decide it
+	fail           policy.FailMode // applies if the store is available but cannot decide this limit
 	failed         failure
-	policyCopy     engine.Policy // Policy may point here
-	requestIndex   int           // among the requests that are decided together, or −1
+	policyCopy     engine.Policy // Request.Policy may point here
+	requestIndex   int           // index among the requests that are decided atomically, or −1
 }
 
-// runEnforce runs ENFORCE.
 func runEnforce(c *Ctx) {
 	parsed, scratch := c.parseCheck(), c.scratch()
 	if !c.requireValidSyntax(parsed.Err, false) {
@@ -55,14 +54,15 @@ func runEnforce(c *Ctx) {
 	check.WriteEnforceReply(&c.W, scratch.rows)
 }
 
-// resolveEnforcedLimit finds the policy and the counter of limit i, and answers it at once if it cannot be decided.
+// resolveEnforcedLimit finds the policy and the counter of limit i. If the limit cannot be decided, it applies the
+// failure mode immediately.
 func (c *Ctx) resolveEnforcedLimit(l *enforcedLimit, parsed *check.Check, i int) {
 	spec, outage := &parsed.Limits[i], c.fail != policy.FailDefault
 	l.handling, l.Cost, l.ID = spec.Handling, spec.Cost, spec.ID
 	l.Key = c.scratch().addCounterKey(spec.Policy, spec.Key)
 	chosen, shadow := spec.Fail, spec.Handling.InShadow()
 	p, errLine := c.findPolicy(spec.Policy, &l.policyCopy)
-	if p == nil && c.Tx != nil { // the rule may be of the revision before the one that has dropped its policy
+	if p == nil && c.Tx != nil { // the sender may still use a rule of the previous revision, whose policy has since been removed
 		p = c.retiredPolicy(spec.Policy)
 		if p != nil {
 			errLine = ""
@@ -72,7 +72,7 @@ func (c *Ctx) resolveEnforcedLimit(l *enforcedLimit, parsed *check.Check, i int)
 		if spec.CountsUnderRule() {
 			errLine = c.useRuleCounter(l, spec.Counter)
 		}
-		if p.Usual != nil || outage { // a sidecar knows of blocks that its copy of p does not show
+		if p.Usual != nil || outage { // in an outage, a sidecar may have cached blocks that its copy of p does not show
 			l.policyCopy, p = *p, &l.policyCopy
 			p.From, p.UnlessBlocked = spec.From(), parsed.Blockable()
 			if c.Tx != nil {
@@ -94,8 +94,9 @@ func (c *Ctx) resolveEnforcedLimit(l *enforcedLimit, parsed *check.Check, i int)
 	}
 }
 
-// useRuleCounter gives an inline limit the overrides and the counter of its rule. The former key, which has the
-// limit's numbers, stays in use while a node of the cluster knows no other. It returns an error's line, or "".
+// useRuleCounter switches an inline limit to the counter and the overrides of its rule. The legacy counter key,
+// which contains the limit's numbers, stays in use until every node of the cluster supports rule keys. It returns
+// an error line, or "".
 func (c *Ctx) useRuleCounter(l *enforcedLimit, counter []byte) (errLine string) {
 	name, _, _ := bytes.Cut(counter, []byte(":"))
 	record := c.decider.Policy(name)
@@ -112,14 +113,14 @@ func (c *Ctx) useRuleCounter(l *enforcedLimit, counter []byte) (errLine string) 
 	return ""
 }
 
-// applyFailureMode answers a limit by its failure mode.
+// applyFailureMode decides l by its failure mode, and records errLine as the cause.
 func (c *Ctx) applyFailureMode(l *enforcedLimit, errLine string) {
 	l.failed = failure{l.fail, errLine}
 	l.Decision = c.failureModeDecision(l.fail, l.Policy, l.Key, l.Cost, limit.Consume)
 }
 
-// enforceAtomically decides the limits that are all or nothing. Those with one counter become one request, with
-// the sum of their costs and the lowest of their limits.
+// enforceAtomically decides the all-or-nothing limits. Limits that share a counter are merged into one request,
+// with the sum of their costs and the lowest limit.
 func (c *Ctx) enforceAtomically(limits []enforcedLimit) {
 	all, closed := c.scratch().requests[:0], false
 	for i := range limits {
@@ -141,7 +142,7 @@ func (c *Ctx) enforceAtomically(limits []enforcedLimit) {
 		if check.IsLower(&l.Policy.Policy, &r.Policy.Policy) {
 			r.Policy, r.ID = l.Policy, l.ID
 		}
-		if c.fail != policy.FailDefault { // the policy is a copy then
+		if c.fail != policy.FailDefault { // in an outage r.Policy is a copy, so it can be modified
 			r.Policy.Fail = outageMode
 		}
 	}
@@ -150,7 +151,7 @@ func (c *Ctx) enforceAtomically(limits []enforcedLimit) {
 	if closed || len(all) == 0 {
 		c.peekAll(all)
 	} else if at, err := c.decider.LimitAll(all); err != nil {
-		_, failed, _ = c.decideRestAfterError(all, at, err, func(at int, _ error) policy.FailMode { // never FailDefault
+		_, failed, _ = c.decideRestAfterError(all, at, err, func(at int, _ error) policy.FailMode { // never returns FailDefault, so the call cannot fail
 			mode := policy.FailOpen
 			for i := range limits {
 				if l := &limits[i]; l.requestIndex == at {
@@ -176,7 +177,7 @@ func (c *Ctx) enforceIndependently(l *enforcedLimit) {
 	switch refund := l.handling == check.Refund; {
 	case (refund || l.handling.Forces()) && c.Tx != nil && c.Tx.AbandonProbe():
 	case refund && c.Tx == nil:
-		l.Allowed = 1 // an outage gives nothing back
+		l.Allowed = 1 // refunds are dropped in an outage
 	case refund:
 		l.Result, err = c.Tx.Refund(l.Key, l.Cost, limit.Taken{})
 	default:
@@ -190,10 +191,11 @@ func (c *Ctx) enforceIndependently(l *enforcedLimit) {
 	}
 }
 
-// chargeDespiteDenial charges a limit that has refused, and corrects the answer. If that fails, the refusal stands.
+// chargeDespiteDenial charges the cost to a limit that has denied the request, and updates l.Result to match. If
+// charging fails, the request is still denied.
 func (c *Ctx) chargeDespiteDenial(l *enforcedLimit) {
 	cost, mode := l.Cost, limit.Force
-	if l.Policy.Kind == limit.KindLeak { // it has no debt, so it is filled
+	if l.Policy.Kind == limit.KindLeak { // a leaky bucket cannot go into debt, so charge only what fits
 		cost, mode = min(cost, l.Remaining), limit.Consume
 		if cost <= 0 {
 			return

@@ -11,11 +11,11 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// This file has errors that several commands use or that programs match. An error is one line. Its first word
-// is a contract, because programs match it. Some clients also resend automatically after certain words
-// (LOADING, CLUSTERDOWN, TRYAGAIN, READONLY). So no error may begin with these, except ErrDown's, which is
-// sent only if nothing was applied. The rest is for people and says which argument is wrong and what is
-// allowed. Text from a client appears only through policy.Quote, which escapes and shortens it.
+// This file has the errors that several commands use or that programs match. An error is one line. Its first word
+// is a stable error code. Some clients retry automatically after certain codes (LOADING, CLUSTERDOWN, TRYAGAIN,
+// READONLY), so only ErrDown, which guarantees that nothing was applied, may use one of them. The rest of the line
+// is for people, and says which argument is wrong and what is allowed. Text from a client is included only through
+// policy.Quote, which escapes and truncates it.
 
 // Errors without arguments.
 const (
@@ -37,15 +37,16 @@ const (
 // maxShownArgs is how many arguments of an unknown command its error shows.
 const maxShownArgs = 8
 
-// ErrDown is the error if nothing could be decided and certainly nothing was applied. Some clients then send
-// the whole pipeline again.
+// ErrDown is the error for a request that could not be decided and was definitely not applied. Some clients respond
+// by resending the whole pipeline.
 func ErrDown(why string) string { return "CLUSTERDOWN no decision can be made: " + why }
 
-// ErrIndeterminate is the error if something may have been applied. No client sends anything again after it.
+// ErrIndeterminate is the error for a request that may have been applied. Unlike CLUSTERDOWN, it does not make
+// Redis clients retry.
 func ErrIndeterminate(why string) string { return "INDETERMINATE outcome unknown: " + why }
 
-// ErrArity is the error for too few or too many arguments. For a command of Redis it is Redis's sentence,
-// which clients and their tests know. For others it shows the arguments.
+// ErrArity is the error for too few or too many arguments. Redis commands get Redis's exact message, which clients
+// and their tests expect. For stint's own commands, the usage is appended.
 func ErrArity(c *Command) string {
 	line := "ERR wrong number of arguments for '" + c.full + "' command"
 	if !c.isRedisCommand() {
@@ -67,8 +68,8 @@ func ErrUnknown(args [][]byte) string {
 	return b.String() + unknownHints[strings.ToLower(string(args[0]))]
 }
 
-// unknownHints say what to use in place of a command of Redis that this server lacks, and which page says
-// more.
+// unknownHints maps some unsupported Redis commands to a hint that names the alternative and its page in the
+// manual.
 var unknownHints = func() map[string]string {
 	hints := map[string]string{}
 	for names, hint := range map[string]string{
@@ -99,7 +100,7 @@ func ErrFill(capacity, rate []byte) string {
 		" takes more than 146 years to fill: want a lower capacity or a higher rate"
 }
 
-// ErrPolicy is the error for words that are not a policy.
+// ErrPolicy is the error for an invalid policy definition.
 func ErrPolicy(err *policy.Error) string { return "ERR " + err.Error() }
 
 // ErrNamedKey is the error for a key that is too long together with its policy's name.
@@ -115,7 +116,7 @@ func ErrModeOf(option, algorithm string) string {
 	return "ERR option " + option + " does not work with " + algorithm
 }
 
-// ErrCursor is the error for a cursor of SCAN, in Redis's words.
+// ErrCursor is Redis's error for an invalid SCAN cursor.
 const ErrCursor = "ERR invalid cursor"
 
 // ErrPattern is the error for a pattern that is too long.
@@ -134,7 +135,7 @@ func ErrOptionsExclude(a, b string) string {
 	return check.ErrOptionsExclude(a, b)
 }
 
-// ErrEngine is the error for an error of the engine.
+// ErrEngine converts an engine error to an error line.
 func ErrEngine(err error) string {
 	switch {
 	case errors.Is(err, engine.ErrWrongType):

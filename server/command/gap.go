@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// gapCommands show and accept the times of which usage is known to be missing.
+// gapCommands list and accept gaps, which are time ranges for which recorded usage is known to be missing.
 var gapCommands = []Command{{
 	Name: "gap", Group: "policies", Since: "0.5.0", Arity: -2,
 	Syntax:  "<LIST | ACCEPT> [argument ...]",
@@ -23,7 +23,7 @@ var gapCommands = []Command{{
 		Name: "accept", Arity: -3, Flags: Write,
 		Syntax:  "id [NOTE text]",
 		Summary: "Accepts a gap, so that exports of its time pass",
-		// Accepting a gap decides on the invoices of all keys.
+		// Accepting a gap affects the invoices of all keys.
 		Traits: traits.Set{
 			Access: traits.Write, Scope: traits.EveryKey, Route: traits.ToEveryShard,
 			Categories: traits.Admin, Audit: traits.Audited,
@@ -44,7 +44,8 @@ func runGapList(c *Ctx) {
 	}
 }
 
-// runGapAccept replies 0 for an unknown ID, because each shard runs it and most lack the gap.
+// runGapAccept replies 0 instead of an error for an unknown ID, because the command runs on every shard and most
+// shards do not have the gap.
 func runGapAccept(c *Ctx) {
 	var note []byte
 	switch {

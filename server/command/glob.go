@@ -4,27 +4,28 @@ import (
 	"bytes"
 )
 
-// MatchFold is globMatch with the pattern in any case. s must be in lower case.
+// MatchFold reports whether s matches a glob pattern, ignoring the pattern's case. s must be in lower case.
 func MatchFold(pattern []byte, s string) bool {
 	ok, _ := globMatch(bytes.ToLower(pattern), []byte(s))
 	return ok
 }
 
-// Match is globMatch for a text and a pattern of limited length.
+// Match reports whether text matches a glob pattern. The caller should bound both lengths: see globMatch for the
+// cost.
 func Match(pattern, text []byte) bool {
 	ok, _ := globMatch(pattern, text)
 	return ok
 }
 
-// globMatch reports whether s matches the pattern: * is any number of bytes, ? any one byte, [abc], [a-z] and
-// [^a] one of a class, and a backslash means the next byte itself. It compares bytes and does not know any
-// encoding.
+// globMatch reports whether s matches the pattern: * is any number of bytes, ? any one byte, [abc], [a-z] and [^a]
+// one of a class, and a backslash escapes the next byte. It compares bytes and does not know any encoding.
 //
-// After a mismatch, only the last star is tried again with more bytes, because an earlier one cannot help. So
-// the work, in bytes of the pattern, is at most 2·len(pattern)·(len(s)+1). A client can make that a lot.
+// After a mismatch, only the last star is tried again with more bytes, because an earlier one cannot help. So the
+// work, in pattern bytes read, is at most 2·len(pattern)·(len(s)+1). A client can choose inputs that make this
+// large.
 func globMatch(pattern, s []byte) (ok bool, work int) {
 	p, i := 0, 0
-	star, from := -1, 0 // pattern after the last star, and the position in s at that time
+	star, from := -1, 0 // backtracking point: the positions in pattern and s after the last star
 	for i < len(s) {
 		work++
 		if p < len(pattern) {
@@ -97,10 +98,11 @@ func globMatchClass(pattern []byte, p int, b byte) (next int, ok bool) {
 		}
 	}
 	if p < len(pattern) {
-		p++ // the bracket
+		p++ // skip the closing bracket
 	}
 	return p, ok != not
 }
 
-// MaxPattern limits a pattern, or several in one command together, in bytes: as long as the longest key.
+// MaxPattern is the maximum total length of the patterns in one command, in bytes. It equals the maximum key
+// length.
 const MaxPattern = 4096

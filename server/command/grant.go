@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// GRANT has no Policies, because no failure mode may answer for a payment.
+// GRANT leaves Command.Policies nil, which disables failure modes: they must not acknowledge a paid top-up.
 var grantCommands = []Command{{
 	Name: "grant", Group: "policies", Since: "0.5.0", Arity: -4,
 	Flags: Write | DenyOOM, FirstKey: 2, LastKey: 2, Step: 1,
@@ -55,17 +55,18 @@ func runGrant(c *Ctx) {
 		add = engine.Grants.AddKept
 	}
 	added, err := add(engine.GrantsOf(c.Tx, p), engine.NamedKey(nil, name, c.Args[2]), id, units)
-	c.scratch().reset() // the first grant marks the policy
+	c.scratch().reset() // the first grant sets a flag on the policy, so the cached policy is stale
 	c.writeBoolOrError(added, err)
 }
 
-// isWideNetwork reports whether a key is a network that nobody counts under, as they do under an IPv6 /64.
+// isWideNetwork reports whether key is a network whose addresses have separate counters. Single addresses and IPv6
+// /64 networks are not, because each is counted as one key.
 func isWideNetwork(key []byte) bool {
 	n := policy.SharedNetwork(key)
 	return n.IsValid() && !n.IsSingleIP() && (n.Addr().Is4() || n.Bits() != 64)
 }
 
-// parseGrantArgs reads the words of GRANT after the key. It replies errors itself.
+// parseGrantArgs parses the arguments of GRANT that follow the key. On failure it writes the error reply.
 func (c *Ctx) parseGrantArgs() (units int64, id []byte, keep, ok bool) {
 	amount, negative := bytes.CutPrefix(c.Args[3], []byte("-"))
 	if !negative {

@@ -15,25 +15,25 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// This file is the path of a decision, from the words of a command to its reply, in the order in which things
-// happen. The session finds the command and checks the number of words (Find). The store runs the batch
-// (Execute). The command reads its arguments, lets the engine decide, and appends the reply (throttle).
-// Nothing here allocates. Parsing comes before, in the packages resp and transport.
+// This file is the hot path from a command's arguments to its reply, in execution order. The session finds the
+// command and checks its arity (Find). The store runs the batch (Execute). The command parses its arguments, calls
+// the engine and appends the reply (runThrottle). Nothing here allocates. The protocol is parsed earlier, in
+// packages resp and transport.
 
-// Finder finds commands in a table and remembers the last one, which is usually the next one too. It belongs
-// to one connection.
+// Finder looks up commands in a table and caches the last result, because clients usually repeat a command. Each
+// connection has its own Finder.
 type Finder struct {
 	*Table
 
-	name [maxCachedName]byte // as it was last sent
-	len  uint8               // 0: nothing is remembered
-	last *Command            // not a container
+	name [maxCachedName]byte // the cached name, exactly as the client sent it
+	len  uint8               // length of name; 0 if nothing is cached
+	last *Command            // the cached command; never one with subcommands
 }
 
-// maxCachedName is the length of the longest name that is remembered.
+// maxCachedName is the length of the longest command name that a Finder caches.
 const maxCachedName = 15
 
-// Find is the table's Find, usually faster.
+// Find is like Table.Find, but tries the cached command first.
 func (f *Finder) Find(args [][]byte) (*Command, string) {
 	if len(args) > 0 && f.len > 0 && string(args[0]) == string(f.name[:f.len]) && f.last.Takes(len(args)) {
 		return f.last, ""
@@ -46,8 +46,8 @@ func (f *Finder) Find(args [][]byte) (*Command, string) {
 	return c, line
 }
 
-// Find returns the command that args, which may be empty, call. If the command is unknown or the number of
-// words is wrong, it returns nil and the error to reply. It allocates only for errors.
+// Find returns the command that args invokes. args may be empty. If the command is unknown or the number of
+// arguments is wrong, Find returns nil and the error line. It allocates only for errors.
 func (t *Table) Find(args [][]byte) (*Command, string) {
 	c := t.Called(args)
 	switch {
@@ -61,33 +61,34 @@ func (t *Table) Find(args [][]byte) (*Command, string) {
 	return c, ""
 }
 
-// Executor runs store commands. A store.Store is made with one. Any number of goroutines may use it.
+// Executor runs store commands for a store.Store. It is safe for concurrent use.
 type Executor struct {
 	Table *Table // required
 
-	// Failed, if not nil, is called for each command that has replied an error, with its index and the reply.
-	// It runs on the goroutine of the batch.
+	// Failed, if not nil, is called for each command that replies with an error, with its index and the reply. It
+	// runs on the goroutine of the batch.
 	Failed func(cmd int32, reply []byte)
 
 	// ScriptTime is how long a script may run; 0: five seconds.
 	ScriptTime time.Duration
 
-	// MaxOutput is the longest reply that can be sent, in bytes; 0: any length. The rest of a longer one is
-	// left out, so that MGET of one large string a million times does not use up all memory.
+	// MaxOutput is the longest reply that can be sent, in bytes; 0: any length. A longer reply is truncated, so
+	// that MGET of one large string a million times does not use up all memory.
 	MaxOutput int
 
 	// Log, if not nil, receives what scripts log.
 	Log *slog.Logger
 
-	// Rules, if not nil, lets commands name the inline limits of rules.
+	// Rules, if not nil, lets commands refer to a rule's inline limit by name, such as @login.
 	Rules Rules
 
-	// CrossSlot, if not nil, keeps scripts and transactions in one slot, or without shards notes those that are not.
+	// CrossSlot, if not nil, restricts scripts and transactions to one hash slot. Without shards, it only records
+	// violations.
 	CrossSlot *CrossSlot
 
-	// UnknownTiers, if not nil, is told of checks that name a tier which their policy lacks.
+	// UnknownTiers, if not nil, records checks that name a tier which their policy lacks.
 	UnknownTiers *check.UnknownTiers
-	// UnknownPolicies, if not nil, is told of checks that name a policy which does not exist.
+	// UnknownPolicies, if not nil, records checks that name a policy which does not exist.
 	UnknownPolicies *check.UnknownPolicies
 
 	// Debug allows DEBUG STAMP.
@@ -103,9 +104,9 @@ type Executor struct {
 
 var _ store.Executor = (*Executor)(nil)
 
-// Execute runs the requests on tx, in order, and appends their replies to out. It stops when these have
-// store.ReplyBytes, or when a command gives up, and returns how many it has run. Cmd must be the Index of a
-// store command that the table has found for Args. Otherwise the reply is an error.
+// Execute runs the requests on tx in order, appends their replies to out, and returns how many it ran. It stops
+// early once the replies reach store.ReplyBytes, or when a command sets GaveUp. Each request's Cmd must be the
+// Index of the store command that the table found for its Args; otherwise the reply is an error.
 func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) (reply []byte, ran int) {
 	c, _ := e.pool.Get().(*Ctx)
 	if c == nil {
@@ -114,7 +115,7 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 	c.Tx, c.decider, c.W.B, c.Debug, c.ScriptTime, c.Log, c.table = tx, tx, out, e.Debug, e.ScriptTime, e.Log, e.Table
 	c.rules, c.conflicts, c.executor = e.Rules, &e.conflicts, e
 	commands := e.Table.All
-	prefetchedEnd := 0 // requests before this one were announced, if that is useful
+	prefetchedEnd := 0 // requests before this index were already considered for prefetching
 	enough := len(out) + store.ReplyBytes
 	if e.MaxOutput > 0 {
 		c.W.Max = enough + e.MaxOutput
@@ -140,13 +141,13 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 			c.W.B = c.W.B[:before]
 			break
 		}
-		// One byte identifies errors. They are rare, so only they pay for the rest.
+		// An error reply starts with '-', so successful commands pay only for comparing one byte.
 		if len(c.W.B) > before && c.W.B[before] == '-' && e.Failed != nil {
 			e.Failed(r.Cmd, c.W.B[before:])
 		}
 	}
 	out = c.W.B
-	// The pool must not keep anything of the batch alive.
+	// Drop references to the batch, so that the pool does not keep it alive.
 	*c = Ctx{scratchSpace: c.scratchSpace, inner: c.inner, pin: c.pin}
 	if c.scratchSpace != nil {
 		c.scratchSpace.reset()
@@ -155,10 +156,11 @@ func (e *Executor) Execute(tx *engine.Tx, requests []store.Request, out []byte) 
 	return out, ran
 }
 
-// Answer runs one request that the store could not decide, with by in place of the store, and appends the
-// reply. LIMIT and LIMITALL reply the mode as the reason. The command must have Policies. If by has a method
-// Rules, commands see those rules. If it has a method FailureModes, each limit of a check has its own mode: by gets
-// it in the field Fail of the policy.
+// Answer runs a request that the store could not decide against the fallback Decider by, and appends the reply.
+// LIMIT and LIMITALL report the failure mode as the reason. The command must have Policies set.
+//
+// If the Decider has a Rules method, commands use those rules. If it has a FailureModes method, each limit of a
+// check has its own mode, which is passed to the Decider in the policy's Fail field.
 func (t *Table) Answer(r *store.Request, by Decider, mode policy.FailMode, out []byte) []byte {
 	c := &Ctx{decider: by, fail: mode, cmd: t.All[r.Cmd], Args: r.Args, DB: r.DB, W: resp.Writer{B: out, Proto: r.Proto}}
 	if by, ok := by.(interface{ Rules() Rules }); ok {
@@ -171,8 +173,8 @@ func (t *Table) Answer(r *store.Request, by Decider, mode policy.FailMode, out [
 	return c.W.B
 }
 
-// prefetchKeys tells the transaction the keys of the next requests, as long as each has one key, all in the same
-// database. It returns how many requests these are, at least one. Try again from the next one.
+// prefetchKeys prefetches the keys of the leading requests that each have one key and use the same database. It
+// returns how many requests it has covered, at least one. Call it again for the requests after those.
 func (c *Ctx) prefetchKeys(commands []*Command, requests []store.Request) int {
 	var keys [engine.MaxAhead][]byte
 	n := 0
@@ -208,7 +210,7 @@ func runThrottle(c *Ctx) {
 	}
 	cost, mode := int64(1), limit.Consume
 	if len(c.Args) == 5 {
-		cost, ok = input.Units(c.Args[4]) // usually a cost, so the options need not be searched
+		cost, ok = input.Units(c.Args[4]) // fast path: a single extra argument is usually the cost, so skip option parsing
 	}
 	if !ok || len(c.Args) > 5 {
 		var o check.Options
@@ -221,7 +223,7 @@ func runThrottle(c *Ctx) {
 		c.writeDecision(c.decider.Throttle(c.Args[1], l, cost, mode))
 		return
 	}
-	r, err := c.Tx.Throttle(c.Args[1], l, cost, mode) // c.by is the same, but this is inlined
+	r, err := c.Tx.Throttle(c.Args[1], l, cost, mode) // c.decider is c.Tx here, but the direct call is inlined
 	if err == engine.ErrWrongType {
 		if err = c.convertRedisCellKey(l, mode); err == nil {
 			r, err = c.Tx.Throttle(c.Args[1], l, cost, mode)
@@ -234,7 +236,7 @@ func runThrottle(c *Ctx) {
 	c.writeDecision(r, err)
 }
 
-// Key checks a key. If it is invalid, it replies the error.
+// Key reports whether arg is a valid key. If not, it writes the error reply.
 func (c *Ctx) Key(arg []byte) bool {
 	if len(arg) == 0 || len(arg) > engine.MaxKey {
 		c.W.Error(ErrInvalid("key", arg, "1 to 4096 bytes"))
@@ -243,8 +245,8 @@ func (c *Ctx) Key(arg []byte) bool {
 	return true
 }
 
-// parseBucketLimit reads capacity and rate. It replies errors itself. A pipeline usually repeats them, and
-// comparing with the last ones is cheaper.
+// parseBucketLimit parses a capacity and a rate. On failure it writes the error reply. The last result is cached,
+// because a pipeline usually repeats the same limit.
 func (c *Ctx) parseBucketLimit(capacity, rate []byte) (l limit.BucketLimit, ok bool) {
 	if c.bucket.Capacity > 0 && string(capacity) == string(c.capacity) && string(rate) == string(c.rate) {
 		return c.bucket, true
@@ -267,7 +269,7 @@ func (c *Ctx) parseBucketLimit(capacity, rate []byte) (l limit.BucketLimit, ok b
 	return l, true
 }
 
-// writeDecision replies the five integers of a decision, or its error.
+// writeDecision writes the five integers of a decision, or an error reply if err is not nil.
 func (c *Ctx) writeDecision(r limit.Result, err error) {
 	if err != nil {
 		c.W.Error(ErrEngine(err))

@@ -7,14 +7,14 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// IdempotentFor returns for how long after a command was applied it can be sent again without counting twice. That is
-// 0 unless it is SETTLE, GRANT, or a check whose every limit has an ID. args suit the command's arity.
+// IdempotentFor returns how long an applied command can be retried without counting twice. The result is 0 except
+// for SETTLE, GRANT, and checks in which every limit has an ID. args must match the command's arity.
 func IdempotentFor(cmd *Command, args [][]byte) time.Duration {
 	switch cmd.full {
 	case "settle":
-		return engine.DefaultReceiptTTL // later, its reply would be 0
+		return engine.DefaultReceiptTTL // a later retry would get the reply 0
 	case "grant":
-		return engine.MaxReceiptTTL // its ID lives far longer than anybody resends
+		return engine.MaxReceiptTTL // a grant's ID is remembered far longer than any client retries
 	case "limit", "limitall", "check":
 		c := check.Parse(cmd.check, args)
 		defer c.Free()

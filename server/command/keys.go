@@ -83,7 +83,8 @@ var keyCommands = []Command{
 		Flags:   Write | Slow,
 		Syntax:  "[ASYNC | SYNC]",
 		Summary: "Deletes all keys of the selected database",
-		// Redis lets a user with some keys flush all. Here that would reset the limits of others.
+		// Redis allows FLUSHDB to a user who is restricted to some keys. Here it needs access to all keys, because
+		// it resets other users' limits.
 		Traits: traits.Set{
 			Access: traits.Write, Scope: traits.EveryKey, Route: traits.ToEveryShard,
 			Categories: "+@dangerous", Audit: traits.Audited,
@@ -103,7 +104,8 @@ var keyCommands = []Command{
 	},
 }
 
-// Keys checks all keys before a command changes any of them.
+// Keys reports whether all args are valid keys. If not, it writes the error reply. Call it before changing any of
+// the keys.
 func (c *Ctx) Keys(args [][]byte) bool {
 	for _, key := range args {
 		if !c.Key(key) {
@@ -113,12 +115,12 @@ func (c *Ctx) Keys(args [][]byte) bool {
 	return true
 }
 
-// unlockEvery is how many keys a command handles under one lock, if they are in one stripe. The same key a
-// million times must not block its neighbours.
+// unlockEvery is the maximum number of keys that a command handles without releasing the stripe lock. Otherwise a
+// command that repeats one key a million times would block the whole stripe.
 const unlockEvery = 128
 
-// Breathe releases the lock from time to time. A command on several keys calls it before key i, because it
-// handles them one after the other anyway.
+// Breathe periodically releases the stripe lock. A multi-key command that handles its keys one at a time calls it
+// before key i.
 func (c *Ctx) Breathe(i int) {
 	if i%unlockEvery == unlockEvery-1 {
 		c.Tx.End()
@@ -137,7 +139,7 @@ func runUnban(c *Ctx) {
 	}
 }
 
-// newKeyCountHandler makes a command that does something with each key, and replies how many times do returned true.
+// newKeyCountHandler returns a command handler that replies with the number of keys for which matches returns true.
 func newKeyCountHandler(matches func(tx *engine.Tx, key []byte) bool) func(*Ctx) {
 	return func(c *Ctx) {
 		keys := c.Args[1:]
@@ -161,7 +163,8 @@ func runType(c *Ctx) {
 	}
 }
 
-// runTTL replies the time until the key is as new, in units of unit ns.
+// runTTL replies with the time until the key expires, which for a limiter is when it has fully reset. unit is the
+// reply's time unit, in ns.
 func runTTL(c *Ctx, unit int64) {
 	if !c.Key(c.Args[1]) {
 		return
@@ -175,7 +178,7 @@ func runTTL(c *Ctx, unit int64) {
 		c.W.Int(-1)
 		return
 	}
-	if c.Tx.Type(c.Args[1]) != 0 { // a value of Redis: rounded as there
+	if c.Tx.Type(c.Args[1]) != 0 { // a Redis data type: round as Redis does
 		ms := data.LastMs(at) - c.Tx.Now()/1_000_000
 		if unit == 1_000_000_000 {
 			ms = (ms + 500) / 1000
@@ -191,10 +194,11 @@ func runTTL(c *Ctx, unit int64) {
 	c.W.Int(ttl)
 }
 
-// ErrMoving is the error of a flush that keys could escape.
+// ErrMoving is the error for a flush while slots move between shards, when the flush could miss keys.
 const ErrMoving = "ERR keys cannot be flushed while slots are moving: wait for the rebalance, or stop it"
 
-// runFlush runs one of the two. It needs no background work, because tables are replaced by empty ones.
+// runFlush implements FLUSHDB and FLUSHALL. ASYNC needs no background work, because the hash tables are simply
+// replaced with empty ones.
 func runFlush(c *Ctx, flushKeys func()) {
 	if len(c.Args) > 2 || (len(c.Args) == 2 && !EqualFold(c.Args[1], "ASYNC") && !EqualFold(c.Args[1], "SYNC")) {
 		c.W.Error(ErrSyntax)

@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// leaseCommands limit how much is held at a time.
+// leaseCommands implement concurrency limits.
 var leaseCommands = []Command{
 	{
 		Name: "acquire", Group: "limits", Since: "0.1.0", Arity: -4,
@@ -68,7 +68,7 @@ func runAcquire(c *Ctx) {
 	}
 	var r limit.Result
 	var err error
-	if o.ID != nil && c.Tx != nil { // it may have been settled
+	if o.ID != nil && c.Tx != nil { // a lease with a client-supplied ID may already have been settled
 		o.Cost = cost
 		r, err = c.decideInlineLimit(limit.KindLeases, l.Params(), &o)
 	} else {
@@ -86,11 +86,11 @@ func runAcquire(c *Ctx) {
 	}
 }
 
-// newLeaseID makes the id of a lease, which nobody can guess: 26 characters of 5 bits.
+// newLeaseID returns an unguessable lease ID: 26 random base32 characters.
 func newLeaseID() []byte { return []byte(rand.Text()) }
 
-// holdsLease reports whether a lease is held after a decision on cost units. If a failure mode let it pass without
-// a decision, it is not: then ResetMs is 0.
+// holdsLease reports whether the decision r granted a lease. A request that a failure mode allowed without a
+// decision holds no lease, which shows as a ResetMs of 0.
 func holdsLease(r *limit.Result, cost int64) bool { return r.Allowed > 0 && cost > 0 && r.ResetMs > 0 }
 
 func runRenew(c *Ctx) {
@@ -108,7 +108,8 @@ func runRelease(c *Ctx) {
 	}
 }
 
-// writeLeaseFound is found for a command whose first argument is the key of a lease.
+// writeLeaseFound writes the reply to RENEW or RELEASE. If the lease was not found, it also checks whether the key
+// mistakenly contains a tier.
 func (c *Ctx) writeLeaseFound(ok bool, err error) {
 	if !ok && err == nil {
 		c.reportTierInKey(c.Args[1])
@@ -116,7 +117,7 @@ func (c *Ctx) writeLeaseFound(ok bool, err error) {
 	c.writeBoolOrError(ok, err)
 }
 
-// writeBoolOrError replies 1 or 0.
+// writeBoolOrError writes an error reply if err is not nil, and otherwise ok as 1 or 0.
 func (c *Ctx) writeBoolOrError(ok bool, err error) {
 	switch {
 	case err != nil:

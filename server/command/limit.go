@@ -7,7 +7,6 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// runLimit runs LIMIT.
 func runLimit(c *Ctx) {
 	parsed := c.parseCheck()
 	l := &parsed.Limits[0]
@@ -15,7 +14,7 @@ func runLimit(c *Ctx) {
 	if !ok || !c.requireValidSyntax(parsed.Err, p.Kind == limit.KindLeases) {
 		return
 	}
-	var r engine.Request // a literal would be built apart and then copied, which costs 2 % of a LIMIT
+	var r engine.Request // a struct literal would be built in a temporary and then copied, which costs 2 % of a LIMIT
 	r.Policy, r.Cost, r.ID, r.TTL = p, l.Cost, l.ID, parsed.TTL.Nanos
 	if isValidPolicyKey(l.Policy, l.Key) {
 		r.Key, _ = c.buildCounterKey(l.Policy, l.Key)
@@ -38,7 +37,7 @@ func runLimit(c *Ctx) {
 	if p.Kind == limit.KindLeases && r.ID == nil {
 		r.ID = newLeaseID()
 	}
-	p = r.Policy // the engine may replace that of the request
+	p = r.Policy // saved because the engine may replace r.Policy
 	var err error
 	if r.ID == nil && r.MaxWait == 0 {
 		r.Decision, err = c.decider.Limit(p, r.Key, r.Cost, parsed.Mode, nil)
@@ -67,7 +66,8 @@ func runLimit(c *Ctx) {
 	check.WriteLimitReply(&c.W, &row)
 }
 
-// applyLimitOptions adapts the request of a LIMIT to FROM, UNLESSBLOCKED, MAXWAIT and SHADOW. It replies errors itself.
+// applyLimitOptions adapts the request of a LIMIT to FROM, UNLESSBLOCKED, MAXWAIT and SHADOW. On failure it writes
+// the error reply.
 func (c *Ctx) applyLimitOptions(r *engine.Request, parsed *check.Check) bool {
 	p := r.Policy
 	if l := &parsed.Limits[0]; l.Address != nil {
@@ -86,8 +86,8 @@ func (c *Ctx) applyLimitOptions(r *engine.Request, parsed *check.Check) bool {
 		c.scratch().copies = c.scratch().copies[:0]
 		p = c.withUnlessBlockedAddress(p, parsed)
 	}
-	// Other algorithms delay nothing, and ignore MAXWAIT. An error would turn the limit off for callers that fail open,
-	// once the policy is edited.
+	// Only a leaky bucket delays requests, so other algorithms ignore MAXWAIT. If it were an error, changing a
+	// policy's algorithm would disable the limit for callers that fail open.
 	if p.Kind == limit.KindLeak {
 		r.MaxWait = parsed.MaxWait.Nanos
 	}
@@ -103,8 +103,8 @@ func (c *Ctx) applyLimitOptions(r *engine.Request, parsed *check.Check) bool {
 	return true
 }
 
-// hasLeaseField reports whether the reply has a lease. In an outage the policy may be unknown, and then an id may be
-// that of one.
+// hasLeaseField reports whether the reply includes the lease field. In an outage the policy's algorithm may be
+// unknown, and any ID is then treated as a possible lease ID.
 func hasLeaseField(p *engine.Policy, id []byte) bool {
 	return p.Kind == limit.KindLeases || (p.Kind == limit.None && id != nil)
 }

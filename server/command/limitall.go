@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// runLimitAll runs LIMITALL, and so decides CHECK too.
+// runLimitAll runs LIMITALL. CHECK also reaches the store as a LIMITALL.
 func runLimitAll(c *Ctx) {
 	parsed, scratch := c.parseCheck(), c.scratch()
 	var requestOf [MaxLimits]uint8
@@ -48,9 +48,10 @@ func runLimitAll(c *Ctx) {
 	check.WriteLimitAllReply(&c.W, scratch.rows)
 }
 
-// buildRequests puts the requests of a LIMITALL into named.all. Limits with the same policy and key become one request,
-// under the lowest of their tiers, and requestOf tells which request each limit belongs to. It returns −1, or replies an
-// error and returns the index of the limit that has caused it.
+// buildRequests builds the engine requests for a LIMITALL in policyScratch.requests. Limits with the same policy
+// and key are merged into one request under the lowest of their tiers, and requestOf maps each limit to its
+// request. It returns −1 on success. Otherwise it writes the error reply and returns the index of the invalid
+// limit.
 func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (rejected int) {
 	scratch := c.scratch()
 	scratch.requests, scratch.inlines, scratch.keyBuf = scratch.requests[:0], scratch.inlines[:0], scratch.keyBuf[:0]
@@ -77,7 +78,7 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 			scratch.requests = append(scratch.requests, engine.Request{})
 			r := &scratch.requests[at]
 			r.Policy, r.Key, r.ID, r.MaxWait = c.withFailureMode(p, i), key, l.ID, parsed.MaxWait.Nanos
-			if c.Tx != nil { // the answer of a failure mode leaves no receipt
+			if c.Tx != nil { // a decision by a failure mode stores no receipt
 				r.TTL = parsed.TTL.Nanos
 			}
 		} else if string(scratch.requests[at].ID) != string(l.ID) {
@@ -94,16 +95,17 @@ func (c *Ctx) buildRequests(parsed *check.Check, requestOf *[MaxLimits]uint8) (r
 	return -1
 }
 
-// resolveLimit returns the policy and the stored key of limit i, or nil if the limit is invalid. It replies errors itself.
+// resolveLimit returns the policy and the stored key of limit i, or nil if the limit is invalid. On failure it
+// writes the error reply.
 func (c *Ctx) resolveLimit(parsed *check.Check, i int) (_ *engine.Policy, key []byte) {
 	l, scratch := &parsed.Limits[i], c.scratch()
 	p, ok := c.resolvePolicy(l.Policy, l.Key)
 	if !ok {
 		return nil, nil
 	}
-	if p == &scratch.inline && len(parsed.Limits) > 1 { // the next inline policy would overwrite it
+	if p == &scratch.inline && len(parsed.Limits) > 1 { // copy p, because the next inline policy overwrites scratch.inline
 		if scratch.inlines == nil {
-			scratch.inlines = make([]engine.Policy, 0, MaxLimits) // they must not move
+			scratch.inlines = make([]engine.Policy, 0, MaxLimits) // preallocate, so that pointers to the elements stay valid
 		}
 		scratch.inlines = append(scratch.inlines, scratch.inline)
 		p = &scratch.inlines[len(scratch.inlines)-1]
@@ -137,9 +139,9 @@ func errDifferentIDs(l *check.Limit, p *engine.Policy) string {
 	return "ERR policy " + policy.Quote(l.Policy) + " and key " + policy.Quote(l.Key) + " are given twice with different " + what + " ids: use one id for both"
 }
 
-// prefetchLimitAll loads the first key of each of the next LIMITALLs into the processor's cache, so that their cache
-// misses overlap. Unlike announce it keeps no lock, because LimitAll takes its stripes in ascending order. It returns
-// how many requests it has dealt with, at least one.
+// prefetchLimitAll loads the first key of each upcoming LIMITALL into the CPU cache, so that their cache misses
+// overlap. Unlike prefetchKeys it keeps no locks, because LimitAll must lock its stripes in ascending order. It
+// returns how many requests it has covered, at least one.
 func (c *Ctx) prefetchLimitAll(commands []*Command, requests []store.Request) int {
 	first := &requests[0]
 	if uint(first.Cmd) >= uint(len(commands)) || commands[first.Cmd].check != check.CmdLimitAll {
@@ -147,7 +149,7 @@ func (c *Ctx) prefetchLimitAll(commands []*Command, requests []store.Request) in
 	}
 	var keys [engine.MaxAhead][]byte
 	scratch, n := c.scratch(), 0
-	c.Tx.End() // see buildPrefetchKey
+	c.Tx.End() // required before keyBuf is reused: see buildPrefetchKey
 	scratch.keyBuf, scratch.n = scratch.keyBuf[:0], 0
 	for ; n < min(len(requests), len(keys)); n++ {
 		r := &requests[n]

@@ -13,39 +13,46 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// The inline limit of a rule comes with each request, so callers with different files, as during a rollout, ask for
-// different limits on one counter. Converting it each time would let it refill at the pace of the shorter window and
-// be spent at the size of the larger limit. An edit looks the same at first, and must apply at once. So the first
-// change converts the counter. If it then changes to a longer window, the counter is disputed, and the longer limit
-// decides for all callers for as long as one of them sends it.
+// Each request carries its rule's inline limit, so callers with different rules files, as during a rollout, send
+// different limits for one counter. If the counter were converted on every request, it would refill at the pace of
+// the shorter window but allow the size of the larger limit.
+//
+// A deliberate edit looks the same at first and must apply immediately, so the first change does convert the
+// counter. A further change to a longer window is treated as a limit conflict: the limit with the longer window
+// then applies to all callers for as long as any caller keeps sending it.
 
-// Bounds of disputes.
+// Bounds on the tracking of limit conflicts.
 const (
-	firstHold    = int64(time.Minute)    // ns that a limit holds after it was last sent
-	conflictTTL  = int64(24 * time.Hour) // ns that a counter is remembered after its callers last disagreed
-	maxConflicts = 1 << 16               // counters, of about 100 bytes each
+	firstHold    = int64(time.Minute)    // initial time for which the winning limit applies after it was last sent, ns
+	conflictTTL  = int64(24 * time.Hour) // how long a counter is tracked after its callers last disagreed, ns
+	maxConflicts = 1 << 16               // maximum number of tracked counters, about 100 bytes each
 )
 
-// limitConflicts remembers the counters whose algorithm or window has changed lately. It is not replicated: a new leader
-// converts a disputed counter at most twice more, and conversions keep its usage. The zero value is ready to use.
+// limitConflicts tracks the counters whose algorithm or window has changed recently. It is not replicated: a new
+// leader converts a conflicted counter at most twice more, and conversions preserve usage. The zero value is ready
+// to use.
 type limitConflicts struct {
-	lastExpiry atomic.Int64 // when the last one is forgotten, unix ns; until a change there is no need to lock
+	lastExpiry atomic.Int64 // when the last entry expires, unix ns; after that, requests with an unchanged limit skip the lock
 
 	mu       sync.Mutex
 	counters map[uint64]limitConflict
-	warned   int64 // unix ns
+	warned   int64 // time of the last warning, unix ns
 }
 
-// limitConflict is what is remembered of a counter.
+// limitConflict is the conflict state of one counter.
 type limitConflict struct {
-	kind   limit.Kind // with limit, what the counter was last decided under
-	limit  limit.Params
-	hold   int64 // ns; it doubles each time up to the window, so that a rare caller cannot lose its counter again and again
-	until  int64 // the limit holds against shorter ones until then, unix ns; 0: it gives way
-	expiry int64 // unix ns
+	kind  limit.Kind // kind and limit were used for the counter's last decision
+	limit limit.Params
+
+	// hold is how long the limit wins after it was last sent, in ns. It doubles with each conflict, up to the window,
+	// so that an infrequent caller does not keep losing.
+	hold   int64
+	until  int64 // the limit wins over shorter windows until this time, unix ns; 0: any limit replaces it
+	expiry int64 // when this entry expires, unix ns
 }
 
-// conflictID identifies a counter. An edit of the leader's own file changes the rule's record, and so ends disputes.
+// conflictID identifies a counter. It includes the limit in the rule's stored record, so editing the rule in the
+// leader's file ends the rule's conflicts.
 type conflictID struct {
 	key   uint64
 	db    uint8
@@ -55,7 +62,8 @@ type conflictID struct {
 
 var conflictSeed = maphash.MakeSeed()
 
-// resolveLimitConflict returns the policy to decide under for a request of p on the counter of a rule.
+// resolveLimitConflict returns the policy to use for a request on a rule's counter: p, unless a conflicting limit
+// with a longer window takes precedence.
 func (c *Ctx) resolveLimitConflict(p *engine.Policy, counter []byte) *engine.Policy {
 	if c.Tx == nil || c.conflicts == nil {
 		return p
@@ -87,7 +95,7 @@ func (c *Ctx) resolveLimitConflict(p *engine.Policy, counter []byte) *engine.Pol
 	return &agreed
 }
 
-// windowLength is policy.Policy.Window for the limit that a counter remembers.
+// windowLength is like policy.Policy.Window, for the limit stored in a counter.
 func windowLength(kind limit.Kind, stored limit.Params) int64 {
 	if kind == limit.KindCalendar {
 		window := limit.CalendarLimitOf(stored)
@@ -96,8 +104,9 @@ func windowLength(kind limit.Kind, stored limit.Params) int64 {
 	return (&policy.Policy{Kind: kind, Limit: stored}).Window(0)
 }
 
-// resolveConflict notes a request of p on a counter. changes says that the counter has another algorithm or window. If another
-// limit holds, settle puts it into p. warn is true at most once a minute.
+// resolveConflict records a request with limit p on counter id. changes is true if the counter's stored algorithm
+// or window differs from p. If another limit takes precedence, resolveConflict overwrites p with that limit and
+// sets held. warn is true at most once a minute.
 func (all *limitConflicts) resolveConflict(id uint64, p *policy.Policy, changes bool, now int64) (held, warn bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -133,7 +142,7 @@ func (all *limitConflicts) resolveConflict(id uint64, p *policy.Policy, changes 
 	return held, warn
 }
 
-// evictIfFull makes room for one more counter, at the cost of a random one.
+// evictIfFull evicts a random entry if the table is full. If all entries have expired, it starts a new table.
 func (all *limitConflicts) evictIfFull(now int64) {
 	if all.lastExpiry.Load() <= now {
 		all.counters = map[uint64]limitConflict{}

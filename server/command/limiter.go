@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// limiterCommands decide by a limit in their arguments.
+// limiterCommands take the limit from their arguments instead of from a policy.
 var limiterCommands = []Command{
 	{
 		Name: "throttle", Group: "limits", Since: "0.1.0", Arity: -4,
@@ -69,7 +69,7 @@ var limiterCommands = []Command{
 	},
 }
 
-// noPolicies is the field Policies of these commands.
+// noPolicies is the Command.Policies function for commands that name no policy but still support failure modes.
 func noPolicies([][]byte) [][]byte { return nil }
 
 func runLeak(c *Ctx) {
@@ -105,7 +105,7 @@ func runWindow(c *Ctx) {
 		c.W.Error(ErrInvalid("limit", c.Args[2], describeIntRange(1, limit.MaxLogLimit)+" for LOG"))
 		return
 	}
-	if o.Mode() != limit.Peek { // stint why peeks at the keys of policies this way
+	if o.Mode() != limit.Peek { // no warning for PEEK, which `stint why` uses to read the counters of policies
 		c.warnOfLongInlineWindow(kind, l.Params())
 	}
 	if !c.runIfIDOrMaxWait(kind, l.Params(), &o) {
@@ -136,7 +136,8 @@ func runRefund(c *Ctx) {
 	c.writeDecision(r, err)
 }
 
-// parseRefundOptions reads what a refund says about the request that took the units. It replies errors itself.
+// parseRefundOptions parses AGE and OF, which describe the request being refunded. On failure it writes the error
+// reply.
 func (c *Ctx) parseRefundOptions(units int64) (of limit.Taken, ok bool) {
 	args := c.Args[3:]
 	if len(args) == 0 {
@@ -172,7 +173,7 @@ func runCLThrottle(c *Ctx) {
 	if !c.Key(c.Args[1]) {
 		return
 	}
-	burst := c.parseUnitsArg("max_burst", c.Args[2], 0, limit.MaxUnits-1) // redis-cell adds one unit to it
+	burst := c.parseUnitsArg("max_burst", c.Args[2], 0, limit.MaxUnits-1) // in redis-cell, the capacity is max_burst + 1
 	count := c.parseUnitsArg("count", c.Args[3], 1, limit.MaxUnits)
 	seconds, ok := input.Units(c.Args[4])
 	if !ok || seconds == 0 || seconds > maxSeconds {
@@ -211,8 +212,8 @@ func runCLThrottle(c *Ctx) {
 	c.W.Ints5(1-r.Allowed, r.Limit, r.Remaining, retry, ceilSeconds(r.ResetMs))
 }
 
-// convertRedisCellKey makes a token bucket of the command's key, if it has the state of redis-cell. A peek and a failure mode
-// change nothing, so for them the key stays of the wrong type.
+// convertRedisCellKey converts the command's key to a token bucket if it holds redis-cell state. PEEK and failure
+// modes must not write, so they get engine.ErrWrongType instead.
 func (c *Ctx) convertRedisCellKey(l limit.BucketLimit, m limit.Mode) error {
 	if c.Tx == nil || m == limit.Peek {
 		return engine.ErrWrongType

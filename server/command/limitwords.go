@@ -6,18 +6,19 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// These are views of a parsed check as words. The server uses the check itself; they remain because they were released.
+// This file exposes a parsed check as slices of arguments. The server uses check.Check directly; this API remains
+// for backward compatibility.
 
-// LimitWords is one limit of LIMITALL or ENFORCE.
+// LimitWords holds the arguments of one limit of LIMITALL or ENFORCE.
 type LimitWords struct {
-	Words    [][]byte // the same command with only some of these after its head is valid too
-	CostAt   int      // in Words
+	Words    [][]byte // the command's head followed by the Words of only some limits is also a valid command
+	CostAt   int      // index of the cost in Words
 	Slot     uint16
-	Together bool // all or nothing with the others that have this
+	Together bool // all limits with this flag are charged atomically
 }
 
-// EachLimit calls f with the limits of LIMITALL or ENFORCE, or with none if the command will reject their number or
-// form. It returns the words before the first.
+// EachLimit calls f for each limit of a LIMITALL or ENFORCE. It does not call f if the number or syntax of the
+// limits is invalid. It returns the arguments before the first limit.
 func EachLimit(c *Command, args [][]byte, f func(LimitWords)) (head [][]byte) {
 	parsed := check.Parse(c.check, args)
 	defer parsed.Free()
@@ -37,9 +38,9 @@ func EachLimit(c *Command, args [][]byte, f func(LimitWords)) (head [][]byte) {
 	return head
 }
 
-// AppendLimitsTail completes part, which is the LIMITALL or ENFORCE in args with only some of its limits, with the words
-// that hold for all of them. A TTL that is for the IDs of other parts is left out, because it would be an error.
-// An invalid tail stays whole, so that every part is rejected.
+// AppendLimitsTail appends the trailing options of the command in args to part, a copy of that LIMITALL with only
+// some of its limits. For ENFORCE it appends nothing. TTL is omitted if part has no ID, because it would be an
+// error. Invalid options are copied unchanged, so that every part is rejected.
 func AppendLimitsTail(part [][]byte, c *Command, args [][]byte) [][]byte {
 	if c.check != check.CmdLimitAll {
 		return part

@@ -8,33 +8,33 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// policyScratch is what a Ctx remembers of policies while it is used.
+// policyScratch holds a Ctx's policy cache and the reusable buffers for commands on policies.
 type policyScratch struct {
-	arg    []byte         // the word that policy was found for; nil: none
-	policy *engine.Policy // found last
-	inline engine.Policy  // policy points here if it was spelled out in the command
+	arg    []byte         // the argument that the cached policy was resolved from; nil if nothing is cached
+	policy *engine.Policy // the most recently resolved policy
+	inline engine.Policy  // storage for policy if the command gave it inline
 
-	// Keys that were announced, from the request with the number first on.
+	// Prefetched counter keys. For i < n, keys[i] belongs to request first+i of the batch.
 	keys   [engine.MaxAhead][]byte
 	first  int
 	n      int
-	keyBuf []byte // memory of these keys
+	keyBuf []byte // backing storage for counter keys
 
-	key []byte // the current key, if it was not announced
+	key []byte // the current counter key, if it was not prefetched
 
-	policyCopy engine.Policy // with the address of FROM, or the limit of THROTTLE and its kin
+	policyCopy engine.Policy // a policy with the FROM address set, or the inline limit of a command such as THROTTLE
 
-	// Of the current LIMIT, LIMITALL or ENFORCE.
+	// State of the current LIMIT, LIMITALL or ENFORCE.
 	check    check.Check
 	rows     []check.Row
 	requests []engine.Request
-	inlines  []engine.Policy // those that were spelled out
-	copies   []engine.Policy // with the address of UNLESSBLOCKED
+	inlines  []engine.Policy // policies given inline
+	copies   []engine.Policy // copies of policies with the UNLESSBLOCKED address set
 
-	enforced []enforcedLimit // of ENFORCE
+	enforced []enforcedLimit // the limits of the current ENFORCE
 }
 
-// scratch returns what the Ctx remembers of policies.
+// scratch returns the Ctx's policyScratch, allocating it on first use.
 func (c *Ctx) scratch() *policyScratch {
 	if c.scratchSpace == nil {
 		c.scratchSpace = new(policyScratch)
@@ -42,7 +42,7 @@ func (c *Ctx) scratch() *policyScratch {
 	return c.scratchSpace
 }
 
-// reset is called when policies change, and at the end of a batch.
+// reset clears the cached policy and keys. It is called when policies change, and at the end of a batch.
 func (n *policyScratch) reset() {
 	n.arg, n.policy, n.n = nil, nil, 0
 	clear(n.keys[:])
@@ -54,14 +54,14 @@ func (n *policyScratch) reset() {
 	}
 }
 
-// resolvePolicy finds a policy by its name, or reads one that is spelled out. It replies errors itself. A pipeline
-// usually repeats the word, so the last one is compared first.
+// resolvePolicy looks up a policy by name, or parses an inline policy. On failure it writes the error reply. The
+// last result is cached, because a pipeline usually repeats the same policy.
 func (c *Ctx) resolvePolicy(arg, key []byte) (*engine.Policy, bool) {
 	n := c.scratch()
 	if n.arg != nil && string(n.arg) == string(arg) {
 		return n.policy, true
 	}
-	if policy.IsRule(arg) { // its limit may depend on the key
+	if policy.IsRule(arg) { // not cached, because a rule's limit may depend on the key
 		if c.Tx != nil && c.Tx.Level() < policy.RulesLevel {
 			c.W.Error(ErrEngine(engine.ErrLevel))
 			return nil, false
@@ -72,7 +72,7 @@ func (c *Ctx) resolvePolicy(arg, key []byte) (*engine.Policy, bool) {
 		}
 		return p, p != nil
 	}
-	n.arg = arg // findTier may take it back
+	n.arg = arg // policyForTier clears this for an unknown tier
 	p, errLine := c.findPolicy(arg, &n.inline)
 	if p == nil {
 		n.arg = nil
@@ -87,15 +87,16 @@ func (c *Ctx) resolvePolicy(arg, key []byte) (*engine.Policy, bool) {
 	return p, true
 }
 
-// recordUnknownPolicy shows a check's error in the status of the node that decides, whichever node the caller uses.
+// recordUnknownPolicy records a check's unknown-policy error, so that it shows in the status of the deciding node,
+// whichever node the caller is connected to.
 func (c *Ctx) recordUnknownPolicy(errLine string) {
 	if c.executor != nil && c.cmd.check != check.NoCommand {
 		c.executor.UnknownPolicies.NoteError(errLine)
 	}
 }
 
-// findPolicy finds a policy by its name, or reads one that is spelled out into inline. Otherwise it returns the
-// error to reply.
+// findPolicy looks up a policy by name, or parses an inline policy into *inline. On failure it returns nil and the
+// error line.
 func (c *Ctx) findPolicy(arg []byte, inline *engine.Policy) (p *engine.Policy, errLine string) {
 	if name, tier, found := policy.CutTier(arg); found {
 		return c.findTier(name, tier)
@@ -115,7 +116,7 @@ func (c *Ctx) findPolicy(arg []byte, inline *engine.Policy) (p *engine.Policy, e
 	return p, ""
 }
 
-// findTier is findPolicy for a word that names a tier.
+// findTier is findPolicy for an argument of the form name@tier.
 func (c *Ctx) findTier(name, tier []byte) (p *engine.Policy, errLine string) {
 	p = c.decider.Policy(name)
 	if p == nil {
@@ -124,21 +125,22 @@ func (c *Ctx) findTier(name, tier []byte) (p *engine.Policy, errLine string) {
 	return c.policyForTier(p, name, tier), ""
 }
 
-// policyForTier returns a policy under a tier. For an unknown one, that is the policy's own limit, and the check is reported.
+// policyForTier returns p with the limit of the given tier. An unknown tier gets the policy's base limit, and is
+// reported to UnknownTiers.
 func (c *Ctx) policyForTier(p *engine.Policy, name, tier []byte) *engine.Policy {
 	p, known := p.InTier(tier)
 	if known {
 		return p
 	}
-	c.scratch().arg = nil // so that the next check with this word is counted too
+	c.scratch().arg = nil // do not cache, so that the next check with this tier is counted too
 	if e := c.executor; e != nil && e.UnknownTiers != nil && !c.Tx.Preparing() {
-		early := c.Tx.Level() < policy.PlansLevel && !p.HasTiers() // a shard that is down lowers the level too
+		early := c.Tx.Level() < policy.PlansLevel && !p.HasTiers() // the level alone is not enough, because it also drops while a shard is down
 		e.UnknownTiers.Report(name, tier, early)
 	}
 	return p
 }
 
-// retiredPolicy is findPolicy for one that a revision has dropped, or nil.
+// retiredPolicy looks up a policy that a revision has removed. It returns nil if there is none.
 func (c *Ctx) retiredPolicy(policyArg []byte) *engine.Policy {
 	name, tier, hasTier := policy.CutTier(policyArg)
 	p := c.Tx.RetiredPolicy(name)
@@ -152,7 +154,8 @@ func errUnknownPolicy(name []byte) string {
 	return "ERR unknown policy " + policy.Quote(name) + ": create it with POLICY SET, or give a limit in its place, like token-bucket:20:100/m"
 }
 
-// requireNoTier replies an error if a word names a tier, for the commands that hold under all of them.
+// requireNoTier writes an error reply and returns false if policyArg names a tier. It is for commands that apply to
+// all tiers of a policy.
 func (c *Ctx) requireNoTier(policyArg []byte) bool {
 	name, _, hasTier := policy.CutTier(policyArg)
 	if hasTier {
@@ -161,7 +164,8 @@ func (c *Ctx) requireNoTier(policyArg []byte) bool {
 	return !hasTier
 }
 
-// maxKeyLenForPolicy is the longest key for a policy, bytes. It is kept out of isValidPolicyKey, so that the hot path inlines that.
+// maxKeyLenForPolicy returns the maximum key length under a policy, in bytes. It is kept out of isValidPolicyKey,
+// so that the latter can be inlined on the hot path.
 //
 //go:noinline
 func maxKeyLenForPolicy(policyArg []byte) int {
@@ -169,13 +173,14 @@ func maxKeyLenForPolicy(policyArg []byte) int {
 	return engine.MaxKey - 1 - len(name)
 }
 
-// isValidPolicyKey reports whether a policy can count under key.
+// isValidPolicyKey reports whether key is non-empty and short enough to be stored with the policy's name as a
+// prefix.
 func isValidPolicyKey(name, key []byte) bool {
 	return len(key) > 0 && (len(name)+len(key) < engine.MaxKey || len(key) <= maxKeyLenForPolicy(name))
 }
 
-// buildCounterKey returns the key that a policy uses for key. It replies errors itself. The result is valid until
-// the next command.
+// buildCounterKey returns the stored key, "name:key". On failure it writes the error reply. The result is valid
+// until the next command.
 func (c *Ctx) buildCounterKey(name, key []byte) ([]byte, bool) {
 	if !isValidPolicyKey(name, key) {
 		c.W.Error(ErrNamedKey(name, key))
@@ -192,12 +197,13 @@ func (c *Ctx) buildCounterKey(name, key []byte) ([]byte, bool) {
 	return n.key, true
 }
 
-// buildPrefetchKey returns the key of a LIMIT that is announced as request i, or nil if it has none.
+// buildPrefetchKey builds and saves the counter key of the i-th request being prefetched, such as a LIMIT. It
+// returns nil if the key is invalid.
 func (c *Ctx) buildPrefetchKey(i int, args [][]byte) []byte {
 	n := c.scratch()
 	if n.n == 0 || n.first != c.requestIndex {
-		// The transaction recognizes keys by their address. New bytes in this memory must not look like a key
-		// that was announced earlier and not used.
+		// The transaction recognizes prefetched keys by their memory address. End it before reusing keyBuf, so that
+		// a new key is not mistaken for an unused key of an earlier prefetch.
 		c.Tx.End()
 		n.keyBuf, n.n, n.first = n.keyBuf[:0], 0, c.requestIndex
 	}
@@ -214,7 +220,8 @@ func (c *Ctx) buildPrefetchKey(i int, args [][]byte) []byte {
 	return n.keys[i]
 }
 
-// addCounterKey builds the stored key of a limit in room. Earlier keys stay where they are, even if that has to grow.
+// addCounterKey builds a limit's stored key in keyBuf and returns it. Keys returned earlier stay valid even if
+// keyBuf grows.
 func (n *policyScratch) addCounterKey(name, key []byte) []byte {
 	begin := len(n.keyBuf)
 	n.keyBuf = engine.NamedKey(n.keyBuf, name, key)

@@ -9,14 +9,15 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// HasNewWords reports whether a request may have words that a leader before 0.5 would reject, and that can be left out.
+// HasNewWords reports whether a request may contain UNLESSBLOCKED, an option that a leader older than 0.5 would
+// reject and that can be omitted.
 func (t *Table) HasNewWords(r *store.Request) bool {
 	cmd := t.All[r.Cmd]
 	mayHave := cmd.check != check.NoCommand || cmd.Traits.Route == traits.ByBorrow || cmd.Traits.Route == traits.ByQueue
 	return mayHave && slices.ContainsFunc(r.Args, check.IsUnlessBlocked[[]byte])
 }
 
-// WithoutNewWords returns the words of a request for such a leader.
+// WithoutNewWords returns the request's arguments without UNLESSBLOCKED, for a leader older than 0.5.
 func (t *Table) WithoutNewWords(r *store.Request) [][]byte {
 	if t.All[r.Cmd].Traits.Route != traits.ByQueue {
 		return check.WithoutUnlessBlocked(r.Args)
@@ -25,7 +26,7 @@ func (t *Table) WithoutNewWords(r *store.Request) [][]byte {
 	copied := 0
 	t.EachQueued(r.Args, func(cmd *Command, first int, args [][]byte) {
 		kept := check.WithoutUnlessBlocked(args)
-		head := binary.AppendUvarint(slices.Clone(r.Args[first-1][:3]), uint64(len(kept))) // as in Transaction.Queued
+		head := binary.AppendUvarint(slices.Clone(r.Args[first-1][:3]), uint64(len(kept))) // same header format as Transaction.Queued
 		head = binary.AppendUvarint(head, uint64(cmd.Index()))
 		words = append(append(append(words, r.Args[copied:first-1]...), head), kept...)
 		copied = first + len(args)

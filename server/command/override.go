@@ -72,16 +72,16 @@ var overrideCommands = []Command{
 	},
 }
 
-// overrideTarget is what a subcommand of OVERRIDE is about.
+// overrideTarget is the policy and key that an OVERRIDE subcommand acts on.
 type overrideTarget struct {
 	name    []byte
 	policy  *engine.Policy
-	key     []byte       // as it was typed, after the name
+	key     []byte       // "name:key", with the key as the client typed it
 	network netip.Prefix // valid if the key is an address or a network
 }
 
-// parseOverrideTarget reads the policy or rule that a subcommand names, and the key if there is one. It replies errors
-// itself.
+// parseOverrideTarget reads the policy or rule that a subcommand names, and the key if there is one. On failure it
+// writes the error reply.
 func (c *Ctx) parseOverrideTarget() (t overrideTarget, ok bool) {
 	t.name = c.Args[2]
 	if policy.IsInline(t.name) {
@@ -107,7 +107,8 @@ func (c *Ctx) parseOverrideTarget() (t overrideTarget, ok bool) {
 	return t, ok
 }
 
-// mayOmitRulePrefix reports whether the caller may name a rule without its @. The session has checked the name as typed.
+// mayOmitRulePrefix reports whether the caller may name a rule without its leading @. The session checked the ACL
+// only against the name as typed, so this checks the rule's real key.
 func (c *Ctx) mayOmitRulePrefix(rule, key []byte) bool {
 	if c.Caller == nil || c.Caller.Rights == nil || c.cmd.Name == "list" {
 		return true
@@ -116,7 +117,8 @@ func (c *Ctx) mayOmitRulePrefix(rule, key []byte) bool {
 	return (c.cmd.Name == "get" && c.mayReadKey(stored)) || c.Caller.Rights.MayWrite(stored)
 }
 
-// storageKey returns the key under which OVERRIDE SET stores the override. Before format level 4 that was always t.key.
+// storageKey returns the key under which OVERRIDE SET stores the override, with an address or network in canonical
+// form. Before format level 4, overrides were always stored under t.key.
 func (t *overrideTarget) storageKey() []byte {
 	if !t.network.IsValid() {
 		return t.key
@@ -124,7 +126,7 @@ func (t *overrideTarget) storageKey() []byte {
 	return policy.AppendNetwork(engine.NamedKey(nil, t.name, nil), t.network)
 }
 
-// setOverride stores an override, and before that the record of its rule.
+// setOverride stores an override. If the target is a rule without a stored record, it creates the record first.
 func (c *Ctx) setOverride(t *overrideTarget, r *policy.OverrideRequest) error {
 	p := t.policy
 	if policy.IsRule(t.name) {
@@ -173,7 +175,7 @@ func runOverrideSet(c *Ctx) {
 		c.W.Error("ERR " + policy.Quote(c.Args[3]) + " is an address or a network, which has no billing day: give DAY to a customer's key or to the policy")
 		return
 	}
-	if (o.Day != 0 || o.Zone != nil) && !c.Tx.Preparing() { // else the old override is on another shard
+	if (o.Day != 0 || o.Zone != nil) && !c.Tx.Preparing() { // in the prepare phase, the old override is on another shard
 		old, _ := c.Tx.Override(p, t.storageKey())
 		if err := o.CheckZone(old, &p.Policy); err != nil {
 			c.W.Error(ErrPolicy(err))
@@ -193,13 +195,14 @@ func runOverrideSet(c *Ctx) {
 	}
 	c.scratch().reset()
 	if o.Rule == policy.OtherLimit {
-		c.warnOfSuspiciousLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, args[:min(len(args), 2)]) // not the note
+		c.warnOfSuspiciousLimit(&policy.Policy{Name: p.Name, Kind: p.Kind, Limit: o.Limit}, args[:min(len(args), 2)]) // pass only the limit's arguments, not the note
 		c.warnOfShorterPeriod(p, o)
 	}
 	c.W.OK()
 }
 
-// endsInNoteOption reports whether the next word is the text of NOTE, which may be NOTE itself.
+// endsInNoteOption reports whether args ends with a NOTE keyword, so that the next argument is the note's text. It
+// allows for a note whose text is "NOTE".
 func endsInNoteOption(args [][]byte) (isOption bool) {
 	for i := len(args) - 1; i >= 0 && EqualFold(args[i], "NOTE"); i-- {
 		isOption = !isOption
@@ -207,8 +210,9 @@ func endsInNoteOption(args [][]byte) (isOption bool) {
 	return isOption
 }
 
-// checkExpectedOverride reports whether the key's own override has the expected words, which are empty for none. It replies errors
-// itself. The key's stripe then stays locked for storing next, because the policy is first prepared for that.
+// checkExpectedOverride implements the IF option: it reports whether the key's own override equals expected, where
+// empty means no override. If not, it writes the error reply. The policy is prepared for the new override first, so
+// that the key's stripe can stay locked from the comparison until the write.
 func (c *Ctx) checkExpectedOverride(t *overrideTarget, next *policy.OverrideRequest, expected []byte) bool {
 	c.Tx.Prepare(true)
 	err := c.setOverride(t, next)
@@ -234,8 +238,8 @@ func (c *Ctx) checkExpectedOverride(t *overrideTarget, next *policy.OverrideRequ
 	return true
 }
 
-// warnOfShorterPeriod logs an override under which a key's count ends before its policy's window does. A calendar
-// quota saves its count.
+// warnOfShorterPeriod logs a warning if an override has a shorter period than its policy, because the key's count
+// then expires early. Calendar quotas need no warning, because they save the count.
 func (c *Ctx) warnOfShorterPeriod(p *engine.Policy, o *engine.Override) {
 	window := p.Kind == limit.KindFixed || p.Kind == limit.KindSliding || p.Kind == limit.KindLog
 	if log := c.Log; log != nil && window && limitview.Period(o.Limit) < limitview.Period(p.Limit) && !c.Tx.Preparing() {
@@ -265,7 +269,7 @@ func runOverrideDel(c *Ctx) {
 	c.writeBoolOrError(found, err)
 }
 
-// parseOverrideDelOptions reads the options of OVERRIDE DEL. It replies errors itself.
+// parseOverrideDelOptions reads the options of OVERRIDE DEL. On failure it writes the error reply.
 func (c *Ctx) parseOverrideDelOptions() (e engine.Ending, ok bool) {
 	options := map[string]*bool{"BLOCK": &e.OnlyBlocks, "TOP": &e.OnlyTop, "KEEPDAY": &e.KeepDay, "KEEPBLOCK": &e.KeepBlock}
 	for _, word := range c.Args[4:] {

@@ -65,8 +65,8 @@ func runOverrideFind(c *Ctx) {
 	c.writeMatchingOverrides(nil, c.Args[2], maxCount)
 }
 
-// writeMatchingOverrides replies at most so many overrides, of the policy that prefix begins with, or of all. A pattern is
-// compared with what follows the prefix.
+// writeMatchingOverrides writes up to maxCount overrides whose keys start with prefix, which is "policy:" or nil
+// for all policies. pattern, if not nil, must match the rest of the key.
 func (c *Ctx) writeMatchingOverrides(prefix, pattern []byte, maxCount int64) {
 	if len(pattern) > MaxPattern {
 		c.W.Error(ErrPattern(pattern))
@@ -79,7 +79,8 @@ func (c *Ctx) writeMatchingOverrides(prefix, pattern []byte, maxCount int64) {
 	c.writeOverrides(c.Tx.OverridesFunc(wanted), prefix, maxCount)
 }
 
-// maxOverrideScan is the most overrides that one OVERRIDE SCAN reads: in a cluster, decisions wait for it.
+// maxOverrideScan is the maximum number of overrides that one OVERRIDE SCAN reads. In a cluster, the scan blocks
+// decisions.
 const maxOverrideScan = 2000
 
 func runOverrideScan(c *Ctx) {
@@ -116,13 +117,13 @@ func runOverrideScan(c *Ctx) {
 	c.writeOverrides(keys, nil, math.MaxInt64)
 }
 
-// writeOverrides replies the overrides of at most so many of the keys, which are shown without their prefix.
+// writeOverrides writes the overrides of up to maxCount keys. The keys are shown without prefix.
 func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, maxCount int64) {
 	n, found := int64(0), resp.Writer{Proto: c.W.Proto, Max: c.W.Max}
 	for _, key := range keys {
 		p := c.policyOfKey(key)
 		if p == nil {
-			continue // it was deleted, and its overrides soon will be
+			continue // the policy was deleted, and its overrides soon will be
 		}
 		all := engine.LayersOf(c.Tx, p, key).List()
 		if all == nil {
@@ -142,8 +143,9 @@ func (c *Ctx) writeOverrides(keys [][]byte, prefix []byte, maxCount int64) {
 	c.W.B = append(c.W.B, found.B...)
 }
 
-// describeOverrideLayers describes the override that applies, which is the first. override_day and override_tz are there if the
-// key has a billing day and a time zone for that. layers is there if it has several, and begins with the same one.
+// describeOverrideLayers describes all[0], the override in effect. It adds override_day if the key has a billing
+// day, and override_tz if that day has a time zone. If the key has several overrides, the layers field lists them
+// all, starting with all[0].
 func (c *Ctx) describeOverrideLayers(p *engine.Policy, all []engine.Override) resp.Map {
 	top := &all[0]
 	fields := c.describeOverride(p, top)
@@ -163,7 +165,7 @@ func (c *Ctx) describeOverrideLayers(p *engine.Policy, all []engine.Override) re
 	return append(fields, "layers", layers)
 }
 
-// describeOverride describes one override in the words of OVERRIDE SET, with the time that is left.
+// describeOverride describes one override in the syntax of OVERRIDE SET, with its remaining lifetime.
 func (c *Ctx) describeOverride(p *engine.Policy, o *engine.Override) resp.Map {
 	left := int64(-1)
 	if o.Until < engine.Forever {
@@ -172,8 +174,9 @@ func (c *Ctx) describeOverride(p *engine.Policy, o *engine.Override) resp.Map {
 	return resp.Map{"override", strings.Join(o.Words(&p.Policy), " "), "override_ms", left, "note", o.Note}
 }
 
-// describeOverridesAndGrants describes what applies to the key of INSPECT besides its policy, or returns nil. override_key is
-// there if the override is that of an address or a network. day is there if the key counts from another day than the 1st.
+// describeOverridesAndGrants returns the INSPECT fields for the key's overrides, grants and tier, or nil if there
+// are none. override_key is included if the override belongs to an address or a network. day is included if the
+// key's billing day is not the 1st.
 func (c *Ctx) describeOverridesAndGrants() (fields resp.Map) {
 	key := c.Args[1]
 	p := c.policyOfKey(key)
@@ -194,7 +197,7 @@ func (c *Ctx) describeOverridesAndGrants() (fields resp.Map) {
 	kind := c.Tx.Kind(key)
 	if p.Kind == limit.KindCalendar && kind == limit.KindCalendar {
 		day := c.Tx.Holding(p, key).BillingDay()
-		if day == 0 && all != nil && all[0].Rule.Decides() { // it covers a limit with another period
+		if day == 0 && all != nil && all[0].Rule.Decides() { // an exemption or block is layered over a limit with another period
 			own := p.Policy
 			own.Day = cmp.Or(all[0].Day, p.Day)
 			day = own.BillingDay()
@@ -222,8 +225,9 @@ func (c *Ctx) describeOverridesAndGrants() (fields resp.Map) {
 	return fields
 }
 
-// describeEffectiveLimit gives the limit that a key has now if it is checked as it was last, beneath a block or an
-// exemption. tier is empty if that is the policy's own or does not matter, and missing if it is unknown.
+// describeEffectiveLimit describes the limit that a key has now under the tier of its last check, ignoring any
+// block or exemption. The tier field is empty if the base limit applies or the tier does not matter, and is omitted
+// if the tier is unknown.
 func (c *Ctx) describeEffectiveLimit(p *engine.Policy, key []byte) resp.Map {
 	by, known := c.Tx.LastChecked(p, key)
 	fields := resp.Map{"applies", strconv.FormatInt(limitview.Units(by.Limit), 10) + " " + policy.Pace(by.Kind, by.Limit)}

@@ -36,7 +36,7 @@ var policyCommands = []Command{
 				Name: "get", Arity: 3, Flags: ReadOnly,
 				Syntax:  "name",
 				Summary: "Shows a policy",
-				// An application reads its policy for the failure mode local.
+				// Applications need POLICY GET to enforce the limit themselves in the failure mode "local".
 				Traits: traits.Set{Scope: traits.NoKeys, Route: traits.ToAnyShard, Categories: "+@limiter", Sidecar: true},
 				Run:    runPolicyGet,
 			},
@@ -119,7 +119,8 @@ func runPolicySet(c *Ctx) {
 	c.W.OK()
 }
 
-// warnOfDroppedTiers logs the tiers of old that a POLICY SET has removed, and the words that restore them.
+// warnOfDroppedTiers logs the tiers of old that a POLICY SET has removed, and the arguments that would restore
+// them.
 func (c *Ctx) warnOfDroppedTiers(old, next *policy.Policy) {
 	log, dropped := c.Log, policylint.DroppedTiers(old, next)
 	if log == nil || dropped == "" {
@@ -131,7 +132,8 @@ func (c *Ctx) warnOfDroppedTiers(old, next *policy.Policy) {
 	})
 }
 
-// policySetArityHint continues the arity error of a POLICY SET that has only a rate, like 100/month.
+// policySetArityHint returns a hint to append to the arity error if a POLICY SET gives only a rate, like 100/month.
+// Otherwise it returns "".
 func policySetArityHint(c *Command, args [][]byte) string {
 	if c.full == "policy|set" && len(args) == 4 && bytes.Contains(args[3], []byte("/")) {
 		if _, err := policy.Parse(args[2], args[3:]); err != nil {
@@ -141,7 +143,8 @@ func policySetArityHint(c *Command, args [][]byte) string {
 	return ""
 }
 
-// requireNotFilePolicy refuses to change a policy that comes from the policies file.
+// requireNotFilePolicy writes an error reply and returns false if the policy comes from the policies file, because
+// commands may not change such a policy.
 func (c *Ctx) requireNotFilePolicy(name []byte) bool {
 	if p := c.Tx.Policy(name); p != nil && p.File {
 		c.W.Error("ERR policy " + policy.Quote(name) + " comes from the policies file: change it there, and reload the servers or use stint apply")
@@ -182,12 +185,12 @@ func listPolicies(c *Ctx) {
 	}
 }
 
-// describePolicy returns the reply of POLICY GET for a policy. It has every option, so that nobody must know
-// the defaults, but day, borrow, history and tiers only if they are set.
+// describePolicy returns the POLICY GET reply for p. It lists every option, so that readers need not know the
+// defaults, except that day, borrow, history and tiers appear only if set.
 //
-// spec has the words for POLICY SET that decide as the policy does. Released clients and sidecars parse it, and fail open
-// under a policy with a word that they do not know. So HISTORY, which changes no decision, is only in full_spec.
-// Released sidecars parse that too, so the words of the tiers have a field of their own.
+// The spec field holds POLICY SET arguments that give the same decisions as p. Released clients and sidecars parse
+// spec, and fail open if it contains an unknown keyword. HISTORY, which affects no decision, therefore appears only
+// in full_spec. Released sidecars parse full_spec too, so tiers have a separate field.
 func describePolicy(p *engine.Policy) resp.Map {
 	a := policy.AlgorithmOf(p.Kind)
 	ban, source, shadow := "no", "command", "no"

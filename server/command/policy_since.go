@@ -9,15 +9,15 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// This file has the words with which a sidecar follows the revision of its upstream. POLICY LIST SINCE is no command of
-// its own, so that the users of existing sidecars have the right to it.
+// This file implements the arguments with which a sidecar tracks its upstream's configuration revision. SINCE is an
+// option of POLICY LIST instead of a new command, so that the ACL users of existing sidecars may already run it.
 
-// AsksSince reports whether the words of a command are POLICY LIST SINCE and a token.
+// AsksSince reports whether the command is POLICY LIST SINCE with a token.
 func AsksSince(c *Command, args [][]byte) bool {
 	return c.Traits.Route == traits.BySince && len(args) > 3 && EqualFold(args[2], "SINCE")
 }
 
-// parseSinceOptions reads the words after the token.
+// parseSinceOptions parses the options after the token of POLICY LIST SINCE.
 func parseSinceOptions(args [][]byte) (policies, first bool, unknown []byte) {
 	for _, word := range args[4:] {
 		switch {
@@ -32,9 +32,10 @@ func parseSinceOptions(args [][]byte) (policies, first bool, unknown []byte) {
 	return policies, first, nil
 }
 
-// runPolicyListSince replies a map that has at least the token of the revision in force. If that is the caller's, POLICIES
-// adds the policies. Otherwise the map has the whole revision, unless this shard may only lag behind the caller's:
-// with FIRST the first shard answers, which never does.
+// runPolicyListSince replies with a map that always contains the token of the current revision. If the caller sent
+// the same token, the policies are added only with the POLICIES option. If the tokens differ, the map contains the
+// whole revision, unless the caller's revision is newer, because this shard may just be lagging. The FIRST option
+// skips that test: it routes the command to the first shard, which never lags.
 func runPolicyListSince(c *Ctx) {
 	policies, first, unknown := parseSinceOptions(c.Args)
 	if unknown != nil {
@@ -78,12 +79,12 @@ func AppendDefaultFail(dst, mode []byte, number uint64) []byte {
 	return check.AppendRevision(append(dst, mode...), number)
 }
 
-// ParseDefaultFail reads that argument. Without a revision, number is 0.
+// ParseDefaultFail parses the argument that AppendDefaultFail writes. number is 0 if it has no revision.
 func ParseDefaultFail(word []byte) (mode policy.FailMode, number uint64, ok bool) {
 	return check.ParseDefaultFail(word)
 }
 
-// MatchedUnder returns the number of the revision under which a sidecar has matched a request, or 0.
+// MatchedUnder returns the number of the revision whose rules a sidecar used to build an ENFORCE, or 0.
 func MatchedUnder(c *Command, args [][]byte) (number uint64) {
 	if c.check == check.CmdEnforce {
 		_, number, _ = ParseDefaultFail(args[1])

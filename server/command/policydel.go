@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/policylint"
 )
 
-// This file deletes policies. Somebody has paid for their grants, so those are never deleted unasked. A command sees one
-// shard, and the router counts on the others.
+// This file deletes policies. Customers have paid for grants, so deleting a policy that has grants requires FORCE.
+// The command counts the grants on its own shard, and the router counts those on the other shards.
 
 func runPolicyDel(c *Ctx) {
 	name, force := c.Args[2], len(c.Args) == 4 && EqualFold(c.Args[3], "FORCE")
@@ -19,7 +19,7 @@ func runPolicyDel(c *Ctx) {
 		return
 	}
 	p := c.Tx.Policy(name)
-	if err := policy.CheckName(name); err != nil && p == nil { // or the record of a rule
+	if err := policy.CheckName(name); err != nil && p == nil { // a rule's record can be deleted too, although its name is not a valid policy name
 		c.W.Error(ErrPolicy(err))
 		return
 	}
@@ -54,8 +54,8 @@ func runPolicyGrants(c *Ctx) {
 	c.W.Int(countGrants(c.Tx, cmp.Or(c.Tx.Policy(name), c.Tx.RetiredPolicy(name))))
 }
 
-// countGrants returns how many running grants a policy has, which may be nil. Those from before an edit to another
-// algorithm are among them, because they count again if that is undone.
+// countGrants returns the number of active grants of p, or 0 if p is nil. It includes grants from before a change
+// of algorithm, because they apply again if the change is reverted.
 func countGrants(tx *engine.Tx, p *engine.Policy) int64 {
 	if p == nil {
 		return 0

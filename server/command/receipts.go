@@ -7,12 +7,12 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// The terms of a request are its ID, TTL and MAXWAIT.
+// This file decides requests that have an ID, TTL or MAXWAIT option.
 
-// decideWithIDOrMaxWait sets the decision of a request that has terms. inline says that the command spells out the limit as
-// THROTTLE does. Without the store it leaves no receipt.
+// decideWithIDOrMaxWait decides a request that has an ID or MAXWAIT, and sets r.Decision. inline is true if the
+// limit comes from the command's arguments, as in THROTTLE. In an outage, no receipt is stored.
 func (c *Ctx) decideWithIDOrMaxWait(r *engine.Request, m limit.Mode, inline bool) error {
-	madeLeaseID := r.Policy.Kind == limit.KindLeases && r.TTL == 0 // nobody can have settled it
+	madeLeaseID := r.Policy.Kind == limit.KindLeases && r.TTL == 0 // a server-generated lease ID cannot have been settled yet
 	switch {
 	case c.Tx == nil || madeLeaseID:
 		return c.decideWithoutReceipt(r, m)
@@ -22,8 +22,9 @@ func (c *Ctx) decideWithIDOrMaxWait(r *engine.Request, m limit.Mode, inline bool
 	return c.Tx.Decide(r, m)
 }
 
-// decideWithoutReceipt is Decider.Limit with the terms that need no store. Of a Decider's methods only LimitAll knows a
-// maximum wait, and it must be known before the share of failure mode local is charged.
+// decideWithoutReceipt is like Decider.Limit, but also honours MAXWAIT. For that it calls LimitAll, the only
+// Decider method that takes a maximum wait, because the failure mode "local" must check the wait before it charges
+// the node's share.
 func (c *Ctx) decideWithoutReceipt(r *engine.Request, m limit.Mode) (err error) {
 	if r.MaxWait != 0 && m == limit.Consume {
 		n := c.scratch()
@@ -33,13 +34,14 @@ func (c *Ctx) decideWithoutReceipt(r *engine.Request, m limit.Mode) (err error) 
 		return err
 	}
 	r.Decision, err = c.decider.Limit(r.Policy, r.Key, r.Cost, m, r.ID)
-	if late := r.WaitMs - max(r.MaxWait, 0)/1_000_000; r.MaxWait != 0 && r.Allowed > 0 && late > 0 { // PEEK
+	if late := r.WaitMs - max(r.MaxWait, 0)/1_000_000; r.MaxWait != 0 && r.Allowed > 0 && late > 0 { // apply MAXWAIT to a PEEK
 		r.Allowed, r.WaitMs, r.Reason = 0, late, engine.ReasonQuota
 	}
 	return err
 }
 
-// runIfIDOrMaxWait runs THROTTLE, LEAK or WINDOW if it has terms that can be kept now, and reports whether it has.
+// runIfIDOrMaxWait runs a THROTTLE, LEAK or WINDOW that has MAXWAIT, or that has an ID while the store is
+// available. It reports whether it ran the command.
 func (c *Ctx) runIfIDOrMaxWait(kind limit.Kind, l limit.Params, o *check.Options) bool {
 	leavesReceipt := o.ID != nil && c.Tx != nil
 	if !leavesReceipt && o.MaxWait.Nanos == 0 {
@@ -55,7 +57,7 @@ func (c *Ctx) runIfIDOrMaxWait(kind limit.Kind, l limit.Params, o *check.Options
 	return true
 }
 
-// decideInlineLimit is decideWithIDOrMaxWait for a command that spells out its limit.
+// decideInlineLimit calls decideWithIDOrMaxWait for a limit given in the command's arguments.
 func (c *Ctx) decideInlineLimit(kind limit.Kind, l limit.Params, o *check.Options) (limit.Result, error) {
 	p := &c.scratch().policyCopy
 	*p = engine.NewPolicy(policy.Policy{Kind: kind, Limit: l, Scale: 100})

@@ -8,17 +8,17 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// Rules tells commands about the rules files of the node that runs them, which in a cluster is the leader.
-// rules.Catalog is the implementation.
+// Rules gives commands access to the rules files of the executing node, which in a cluster is the leader.
+// rules.Catalog implements it.
 type Rules interface {
 	// Names returns the names of the rules with an inline limit: see policy.IsRule.
 	Names() []string
-	// Limit returns the inline limit of a key under such a name.
+	// Limit returns the inline limit that the named rule applies to key.
 	Limit(name, key []byte) (p policy.Policy, ok bool)
-	// Keys returns the stored keys under a policy or rule at which the rules count a caller, such as an API key
-	// or an address.
+	// Keys returns the counter keys that the rules use for a caller, such as an API key or an address, under the
+	// named policy or rule.
 	Keys(name, caller []byte) []string
-	// Forms returns the forms of the keys under a policy or rule, with * for what the request fills in.
+	// Forms returns the key patterns of the named policy or rule, with * for each part that comes from the request.
 	Forms(name []byte) []string
 }
 
@@ -57,7 +57,7 @@ var rulesCommands = []Command{{
 	},
 }}
 
-// writeRulesList replies a list, which is empty without rules.
+// writeRulesList writes the result of list as an array, or an empty array if there are no rules.
 func (c *Ctx) writeRulesList(list func(Rules) []string) {
 	var all []string
 	if c.rules != nil {
@@ -88,8 +88,9 @@ func (c *Ctx) ruleLimit(name, key []byte) (p policy.Policy, ok bool) {
 	return c.rules.Limit(name, key)
 }
 
-// findPolicyOrRule returns the policy or the rule's limit under whose name a key is stored, or nil. A rule that
-// this node lacks has the limit of its record, so that its overrides can be seen and deleted.
+// findPolicyOrRule returns the named policy, or the named rule's limit for key, or nil. For a rule that is missing
+// from this node's files, it uses the limit in the rule's stored record, so that the rule's overrides can still be
+// listed and deleted.
 func (c *Ctx) findPolicyOrRule(name, key []byte) *engine.Policy {
 	record := c.decider.Policy(name)
 	if !policy.IsRule(name) {

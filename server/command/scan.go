@@ -38,19 +38,19 @@ var scanCommands = []Command{
 	},
 }
 
-// Limits of one SCAN, whose count is a hint. After so many bytes of keys, or so much work, it lets the client
-// continue with the next call. Work is measured in bytes of patterns read, about 2 ns each. The total is some
-// 20 ms, and twice that for the worst possible key and pattern.
+// Limits on one SCAN call, for which COUNT is only a hint. SCAN returns a cursor once it has collected maxScanBytes
+// of keys or done maxScanWork. Work is measured in pattern bytes read, about 2 ns each. That makes about 20 ms in
+// total, or twice as much for the worst possible key and pattern.
 const (
 	maxScanBytes = 1 << 20
 	maxScanWork  = 8 << 20
 
-	// A step of the walk reads so many keys, or fewer if they can be more work than scanStepWork. A step that
-	// finds fewer keys has passed many empty places, which costs about scanEmptyWork.
+	// One step of a scan reads scanStep keys, or fewer if matching them could exceed scanStepWork. A step that
+	// finds fewer keys than requested has skipped many empty table slots, and is charged scanEmptyWork.
 	scanStep      = 256
 	scanStepWork  = 4 << 20
 	scanEmptyWork = 64 << 10
-	scanKeyWork   = 32 // to read and copy a key
+	scanKeyWork   = 32 // the work to read and copy one key
 )
 
 func runScan(c *Ctx) {
@@ -150,21 +150,21 @@ func randomReadableKey(c *Ctx) (chosen []byte) {
 	return chosen
 }
 
-// keyScanner collects the keys of one step after another. During a step the lock of a stripe is held and others
-// wait. So keys are only copied then, and compared after it.
+// keyScanner collects matching keys step by step. A step holds a stripe lock, so it only copies the keys; they are
+// matched against the pattern afterwards.
 type keyScanner struct {
 	pattern []byte // nil: every key matches
-	kind    []byte // nil: of every kind
+	kind    []byte // the TYPE filter; nil matches every type
 
-	keys []byte // of the step, one after another
-	ends []int  // where each of them ends
+	keys []byte // the keys of the current step, concatenated
+	ends []int  // end offset of each key in keys
 
-	w    resp.Writer // takes the keys that match
-	n    int         // how many do
-	work int         // bytes compared so far, and other work of the same cost
+	w    resp.Writer // receives the matching keys
+	n    int         // number of matching keys
+	work int         // pattern bytes compared so far, plus other work in equivalent units
 }
 
-// collectKeys continues the walk by about count keys and returns the next cursor.
+// collectKeys advances the scan by about count keys and returns the next cursor.
 func (f *keyScanner) collectKeys(tx *engine.Tx, cursor uint64, count int) (next uint64) {
 	seen := 0
 	next = tx.Scan(cursor, count, func(key []byte, kind string) {
@@ -181,7 +181,7 @@ func (f *keyScanner) collectKeys(tx *engine.Tx, cursor uint64, count int) (next 
 	return next
 }
 
-// writeMatches compares the keys of the finished step, and leaves out those that the caller may not see.
+// writeMatches writes to f.w the collected keys that match the pattern and that the caller may read.
 func (f *keyScanner) writeMatches(c *Ctx) {
 	start := 0
 	for _, end := range f.ends {

@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// A request with an ID leaves a receipt: a repeat is charged nothing, and SETTLE sets the final cost.
+// A request with an ID leaves a receipt: a retry is not charged again, and SETTLE sets the final cost.
 var receiptCommands = []Command{{
 	Name: "settle", Group: "limits", Since: "0.4.0", Arity: -(1 + settleEntryArgs),
 	Flags: Write | DenyOOM | Fast, FirstKey: 1, LastKey: -settleEntryArgs, Step: settleEntryArgs,
@@ -19,16 +19,17 @@ var receiptCommands = []Command{{
 	Run:     runSettle,
 }}
 
-const settleEntryArgs = 3 // of each request
+const settleEntryArgs = 3 // arguments per entry: key, ID and cost
 
-// settlement is the entries of a SETTLE. Those with the same key and ID are summed, as in LIMITALL.
+// settlement holds the parsed entries of a SETTLE. The costs of entries with the same key and ID are summed, as in
+// LIMITALL.
 type settlement struct {
 	n     int
-	first [MaxLimits]uint8 // the first entry with the key and ID of each
-	costs [MaxLimits]int64 // of those first entries
+	first [MaxLimits]uint8 // first[i] is the index of the first entry with the same key and ID as entry i
+	costs [MaxLimits]int64 // summed costs, indexed by first[i]
 }
 
-// parseArgs replies errors itself.
+// parseArgs parses the entries of a SETTLE. On failure it writes the error reply.
 func (s *settlement) parseArgs(c *Ctx) bool {
 	args := c.Args[1:]
 	s.n = len(args) / settleEntryArgs
@@ -58,7 +59,8 @@ func (s *settlement) parseArgs(c *Ctx) bool {
 	return true
 }
 
-// runSettle settles all that it can, even if one is an error. Each is settled once, so the command can be sent again.
+// runSettle settles every entry that it can, even if another entry fails. Settling is idempotent, so the command
+// can be retried.
 func runSettle(c *Ctx) {
 	var s settlement
 	if !s.parseArgs(c) {

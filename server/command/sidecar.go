@@ -11,10 +11,10 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// This file has what a sidecar needs to know of the words of commands, so that it parses none itself.
+// This file interprets command arguments for sidecars, so that they need no parser of their own.
 
-// QueueOf returns the commands of an EXEC that a Transaction has made. ok is false if that has anything else: a
-// watched key, or a reply of the session.
+// QueueOf returns the commands queued in exec, the arguments built by a Transaction. ok is false if exec also
+// contains a watched key or a reply produced by the session.
 func QueueOf(exec [][]byte) (queue [][][]byte, ok bool) {
 	for rest := exec[1:]; len(rest) > 0; {
 		if rest[0][0] != 'c' {
@@ -26,7 +26,8 @@ func QueueOf(exec [][]byte) (queue [][][]byte, ok bool) {
 	return queue, true
 }
 
-// Spending is one limit of a request that only takes tokens from buckets, in the words of BORROW.
+// Spending is one token bucket limit of a request that may be served from a loan. Its fields correspond to the
+// arguments of BORROW.
 type Spending struct {
 	Policy, Key   []byte
 	Counter, From []byte // may be empty
@@ -35,19 +36,20 @@ type Spending struct {
 	engine.Decision
 }
 
-// Spender returns a function that answers LIMIT, LIMITALL and ENFORCE from loans, and appends the reply to out. It
-// is for one goroutine at a time. state has the policies.
+// Spender returns a function that answers LIMIT, LIMITALL and ENFORCE from loans, and appends the reply to out. The
+// function is not safe for concurrent use. state provides the policies.
 //
-// take is called at most once for a request, with all of its limits. It decides on all of them and sets their
-// Decision, or takes nothing and returns false. So a request that is not answered can be sent to a server whole.
+// take is called at most once per request, with all of the request's limits. It must either set the Decision of
+// every limit, or take no tokens and return false. An unanswered request can therefore be forwarded to a server
+// unchanged.
 func (t *Table) Spender(state *engine.Keyspace, take func([]Spending) bool) func(r *store.Request, out []byte) (reply []byte, answered bool) {
 	return (&loanSpender{table: t, state: state, take: take}).replyFromLoans
 }
 
-// loanSpender is the Decider of Spender. The commands run as usual, so they check their words and write their replies
-// themselves. If nothing was taken, the reply is dropped.
+// loanSpender is the Decider behind Table.Spender. The commands run as usual, so they validate their arguments and
+// write their replies themselves. If the loans could not decide the request, the reply is discarded.
 type loanSpender struct {
-	Decider // nil: these commands call no other method
+	Decider // always nil: the commands call only Policy, Limit and LimitAll
 	table   *Table
 	state   *engine.Keyspace
 	take    func([]Spending) bool
@@ -76,8 +78,9 @@ func (s *loanSpender) replyFromLoans(r *store.Request, out []byte) ([]byte, bool
 	return reply, true
 }
 
-// anyRule stands for the record of a rule, which only the server has. With it ENFORCE counts under the rule's key as
-// the server does, and so finds the limits that share one. It has no algorithm, so LIMIT @rule is never answered.
+// anyRule is a placeholder for a rule's stored record, which only the server has. It makes ENFORCE use the rule's
+// counter key as the server does, and so detect limits that share a counter. It has no algorithm, so LIMIT @rule is
+// never answered from a loan.
 var anyRule = engine.NewPolicy(policy.Policy{Scale: 100})
 
 func (s *loanSpender) Policy(name []byte) *engine.Policy {
@@ -107,7 +110,8 @@ func (s *loanSpender) LimitAll(all []engine.Request) (refused int, err error) {
 	return -1, nil
 }
 
-// spend decides requests if they are all that the command has, one for each of its limits.
+// spend tries to decide requests from loans. It does nothing unless there is exactly one request for each limit of
+// the command.
 func (s *loanSpender) spend(requests []engine.Request) {
 	all := s.buildSpendings(requests[0].Policy)
 	defer clear(all)
@@ -128,8 +132,9 @@ func (s *loanSpender) spend(requests []engine.Request) {
 	}
 }
 
-// buildSpendings returns the limits of the current command, whose words are valid, or none if a cost is owed or there are
-// two addresses. first is the policy of the first one.
+// buildSpendings returns a Spending for each limit of the current command, which is already validated. It returns
+// none if a limit is charged even when denied, or has both a FROM and an UNLESSBLOCKED address. first is the policy
+// of the first limit.
 func (s *loanSpender) buildSpendings(first *engine.Policy) []Spending {
 	parsed, all := &s.ctx.scratchSpace.check, s.all[:0]
 	for i := range parsed.Limits {
@@ -139,14 +144,14 @@ func (s *loanSpender) buildSpendings(first *engine.Policy) []Spending {
 			return all[:0]
 		}
 		all = append(all, Spending{Policy: l.Policy, Key: l.Key, From: l.Address})
-		if parsed.UnlessBlocked != nil && (l.CountsUnderRule() || !policy.IsInline(check.PolicyName(l.Policy))) { // others have no overrides
+		if parsed.UnlessBlocked != nil && (l.CountsUnderRule() || !policy.IsInline(check.PolicyName(l.Policy))) { // an inline limit outside a rule has no overrides
 			all[i].From, all[i].OnlyBlocks = parsed.UnlessBlocked, true
 		}
 		if l.CountsUnderRule() {
 			all[i].Counter = l.Counter
 		}
 	}
-	if s.ctx.cmd.check == check.CmdLimit && first.From.IsValid() { // one spelling, so that an address has one loan
+	if s.ctx.cmd.check == check.CmdLimit && first.From.IsValid() { // canonicalize the address, so that it has only one loan
 		s.from = policy.AppendNetwork(s.from[:0], first.From)
 		all[0].From = s.from
 	}

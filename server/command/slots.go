@@ -11,22 +11,23 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// This file says where a command runs when there are shards. The router and the shard that decides use the same
-// answer, so they cannot disagree.
+// This file determines which shard runs a command. The router and the executing shard both use this code, so they
+// cannot disagree.
 
-// Place says which shard decides on a command.
+// Place says which shards run a command.
 type Place uint8
 
-// The places.
+// The values of Place.
 const (
-	AnyShard   Place = iota // it reads what all shards have, or its words are wrong
-	BySlot                  // the shards of its keys
-	InCatalog               // it changes what all shards have, or needs its latest state, so the first one
-	EveryShard              // it is about all keys
+	AnyShard   Place = iota // the command reads data that every shard has, or its arguments are invalid
+	BySlot                  // the shards that own the command's keys
+	InCatalog               // the first shard: the command changes data that every shard has, or needs the latest version
+	EveryShard              // the command covers all keys
 )
 
-// Slots appends the hash slots of the keys that a store command works on, as they are stored. args suit its arity. A
-// transaction is InCatalog or on EveryShard if one of its commands is. state has the policies.
+// Slots appends the hash slots of the stored keys that a store command uses, and returns where the command runs.
+// args must match the command's arity. A transaction is InCatalog or EveryShard if any of its commands is. state
+// reports which policies exist.
 func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) ([]uint16, Place) {
 	had := len(dst)
 	switch c.Traits.Route {
@@ -66,7 +67,7 @@ func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) (
 		}
 	case traits.BySettle:
 		if len(args) > 1+settleEntryArgs && !new(settlement).parseArgs(&Ctx{cmd: c, Args: args}) {
-			break // it must not be split, or some shards would settle their parts
+			break // do not split an invalid SETTLE, or some shards would still settle their parts
 		}
 		fallthrough
 	default:
@@ -84,7 +85,8 @@ func (t *Table) Slots(c *Command, args [][]byte, state Policies, dst []uint16) (
 // Policies reports whether there is a policy of that name.
 type Policies func(name []byte) bool
 
-// overrideTargetName is the name under which OVERRIDE stores: a word that is no policy's can only be a rule's without its @.
+// overrideTargetName returns the name under which OVERRIDE stores its keys. If no policy has the given name, it is
+// taken as a rule name without the leading @.
 func overrideTargetName(word []byte, exists Policies) []byte {
 	if policy.IsRule(word) || exists(word) {
 		return word
@@ -92,7 +94,7 @@ func overrideTargetName(word []byte, exists Policies) []byte {
 	return append([]byte{'@'}, word...)
 }
 
-// keyArgs returns words of which every step-th is a key.
+// keyArgs returns a slice in which the command's keys are at indexes 0, step, 2*step and so on.
 func (c *Command) keyArgs(args [][]byte) (keys [][]byte, step int) {
 	switch {
 	case c.Keys != nil:
@@ -105,7 +107,7 @@ func (c *Command) keyArgs(args [][]byte) (keys [][]byte, step int) {
 	return nil, 1
 }
 
-// transactionSlots is Slots for the words of a Transaction.
+// transactionSlots is Slots for the arguments built by a Transaction.
 func (t *Table) transactionSlots(rest [][]byte, state Policies, dst []uint16) ([]uint16, Place) {
 	place := AnyShard
 	for len(rest) > 0 {
@@ -133,7 +135,8 @@ func OneSlot(slots []uint16) bool {
 	return !slices.ContainsFunc(slots, func(n uint16) bool { return n != slots[0] })
 }
 
-// appendLimitSlots appends the slots of the limits of a check, or none if the command will reject their number or form.
+// appendLimitSlots appends the hash slot of each limit of a check. It appends nothing if the number or syntax of
+// the limits is invalid.
 func appendLimitSlots(dst []uint16, cmd check.Command, args [][]byte) []uint16 {
 	c := check.Parse(cmd, args)
 	defer c.Free()
@@ -143,7 +146,8 @@ func appendLimitSlots(dst []uint16, cmd check.Command, args [][]byte) []uint16 {
 	return dst
 }
 
-// RejectedLimit returns the first limit of LIMITALL that is an error under the policies of state, or −1.
+// RejectedLimit returns the index of the first limit that LIMITALL would reject as invalid, given the policies in
+// state, or −1.
 func RejectedLimit(c *Command, args [][]byte, state *engine.Tx) int {
 	ctx := &Ctx{cmd: c, Args: args, decider: state}
 	return ctx.buildRequests(ctx.parseCheck(), new([MaxLimits]uint8))

@@ -12,21 +12,21 @@ import (
 // Table finds commands by name. It never changes.
 type Table struct {
 	All []*Command // every command and subcommand, by Index
-	Top []*Command // without subcommands, in the order of the families
+	Top []*Command // top-level commands, in the order passed to NewTable
 
-	byName map[string]*Command // full names
+	byName map[string]*Command // keyed by full name
 }
 
 // maxName is the length of the longest full name.
 const maxName = 32
 
-// StoreCommands returns the families of all commands on keys and policies.
+// StoreCommands returns all commands on keys and policies, in groups for NewTable.
 func StoreCommands() [][]Command {
 	return [][]Command{namedCommands, checkCommands, limiterCommands, receiptCommands, usageCommands, gapCommands, unrecordedCommands, leaseCommands, borrowCommands, enforceCommands, policyCommands, overrideCommands, grantCommands, rulesCommands, keyCommands, scanCommands, transactionCommands}
 }
 
-// NewTable makes the table from these families, and gives each container its subcommand HELP. It panics if
-// two commands have the same name, which is a bug of the program.
+// NewTable builds a table from groups of commands, and adds HELP to each command that has subcommands. It panics if
+// two commands have the same name.
 func NewTable(families ...[]Command) *Table {
 	t := &Table{byName: map[string]*Command{}}
 	for _, row := range slices.Concat(families...) {
@@ -43,7 +43,7 @@ func NewTable(families ...[]Command) *Table {
 	return t
 }
 
-// add gives the command its number and its full name.
+// add registers c, and assigns its index and full name.
 func (t *Table) add(c, parent *Command) {
 	c.index, c.parent, c.full = int32(len(t.All)), parent, c.Name
 	if parent != nil {
@@ -60,7 +60,7 @@ func (t *Table) add(c, parent *Command) {
 	t.byName[c.full] = c
 }
 
-// Named returns the command with these words as its full name, in any case and with | between them, or nil.
+// Named returns the command whose full name equals the words joined by "|", ignoring case, or nil.
 func (t *Table) Named(words ...[]byte) *Command {
 	var buf [maxName]byte
 	name := buf[:0]
@@ -78,7 +78,7 @@ func (t *Table) Named(words ...[]byte) *Command {
 	return t.byName[string(name)]
 }
 
-// Called returns the command that args call, whatever their number, or nil.
+// Called returns the command that args invokes, or nil. It does not check the arity.
 func (t *Table) Called(args [][]byte) *Command {
 	if len(args) == 0 {
 		return nil
@@ -86,7 +86,7 @@ func (t *Table) Called(args [][]byte) *Command {
 	c := t.Named(args[0])
 	switch {
 	case c != nil && c.parent != nil:
-		return nil // client|id is not how to call it
+		return nil // a subcommand cannot be invoked by its full name, such as client|id
 	case c != nil && c.Sub != nil && len(args) > 1:
 		if sub := t.Named(args[0], args[1]); sub != nil || c.Conn == nil || c.Takes(1) {
 			return sub
@@ -95,7 +95,7 @@ func (t *Table) Called(args [][]byte) *Command {
 	return c
 }
 
-// newHelpSubcommand makes the subcommand HELP of a container: one line for each subcommand.
+// newHelpSubcommand returns the HELP subcommand, which lists the subcommands of parent.
 func newHelpSubcommand(parent *Command) Command {
 	subs := parent.Sub
 	return Command{

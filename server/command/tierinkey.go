@@ -6,9 +6,10 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// reportTierInKey is for a command that has found nothing under a key. It reports one like quota@pro:acme, which a 0.4
-// client makes of a check under a tier: the counter quota:acme then keeps its estimate or its lease. There can be no
-// alias, because such a key is valid too.
+// reportTierInKey is called when a command finds nothing under key. It records a warning if the key contains a
+// tier, like quota@pro:acme. A 0.4 client builds such keys after a check with a tier, so the real counter,
+// quota:acme, is never settled or released. The key cannot be treated as an alias, because it is also a valid key
+// in its own right.
 func (c *Ctx) reportTierInKey(key []byte) {
 	word, _, hasPrefix := bytes.Cut(key, []byte(":"))
 	name, tier, hasTier := policy.CutTier(word)

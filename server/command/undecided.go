@@ -11,18 +11,19 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
-// The store can be available and still unable to decide one limit, usually for lack of memory for a new key.
-// That limit alone follows its failure mode. Otherwise a caller could turn off the limit of its address by
-// making up an API key for each request.
+// The store can be available and still unable to decide one limit, usually for lack of memory for a new key. The
+// failure mode then applies only to that limit. Otherwise a caller could bypass its per-address limit by inventing
+// an API key for each request.
 
-// failure is why a limit was not decided, and the mode that has answered instead. The zero value: it was.
+// failure records why a limit could not be decided, and which failure mode applied. The zero value means that the
+// limit was decided normally.
 type failure struct {
 	mode policy.FailMode
 	text string
 }
 
-// failureModeForError returns the mode with which LIMIT and LIMITALL answer after an error of the engine, or
-// FailDefault if they reply the error.
+// failureModeForError returns the failure mode that LIMIT and LIMITALL apply after an engine error, or FailDefault
+// if they should reply with the error.
 func failureModeForError(p *engine.Policy, err error) policy.FailMode {
 	mode := check.NoRoom.Mode(p.Fail, p.Shadow)
 	if mode != policy.FailError && errors.Is(err, engine.ErrOOM) {
@@ -31,7 +32,8 @@ func failureModeForError(p *engine.Policy, err error) policy.FailMode {
 	return policy.FailDefault
 }
 
-// failureModeDecision returns the answer of a failure mode, and counts it. p is nil if there is no such policy.
+// failureModeDecision returns the decision that a failure mode gives, and counts it in the statistics. p is nil if
+// the policy does not exist.
 func (c *Ctx) failureModeDecision(mode policy.FailMode, p *engine.Policy, key []byte, cost int64, m limit.Mode) engine.Decision {
 	capacity := int64(0)
 	if p != nil {
@@ -44,9 +46,10 @@ func (c *Ctx) failureModeDecision(mode policy.FailMode, p *engine.Policy, key []
 	return d
 }
 
-// decideRestAfterError goes on after LimitAll has failed with err for request at. Requests that fail are answered by the
-// mode that modeOf returns; FailDefault makes the error that of the whole call. The others are decided
-// together, and charged unless a limit or a mode refuses. first is the first request that refuses, or −1.
+// decideRestAfterError continues after LimitAll has failed with err on all[at]. Each failing request is decided by
+// the failure mode that modeOf returns; if that mode is FailDefault, the whole call returns the error. The other
+// requests are decided together, and are charged unless a limit or a failure mode denies. first is the index of the
+// first denied request, or −1.
 func (c *Ctx) decideRestAfterError(all []engine.Request, at int, err error, modeOf func(i int, err error) policy.FailMode) (first int, failed []failure, _ error) {
 	rest, index := slices.Clone(all), make([]int, len(all))
 	for i := range index {
@@ -56,7 +59,8 @@ func (c *Ctx) decideRestAfterError(all []engine.Request, at int, err error, mode
 	for sorted := false; err != nil; {
 		i := index[at]
 		if !sorted && errors.Is(err, engine.ErrOOM) && modeOf(i, err) == policy.FailDefault {
-			// A refusal outranks an error in any order of the limits, and LimitAll blames the last new key.
+			// A denial must take precedence over an error, whatever the order of the limits. LimitAll attributes
+			// ErrOOM to the last new key, so retry with the fail-closed limits last.
 			sorted = true
 			if moveToEnd(rest, index, func(i int) bool { return modeOf(i, err) == policy.FailClosed }) {
 				at, err = c.decider.LimitAll(rest)
@@ -85,7 +89,8 @@ func (c *Ctx) decideRestAfterError(all []engine.Request, at int, err error, mode
 	return slices.IndexFunc(all, func(r engine.Request) bool { return r.Refused() }), failed, nil
 }
 
-// moveToEnd moves the requests whose index is chosen to the end, and reports whether there are any.
+// moveToEnd moves each request rest[j] for which chosen(index[j]) is true to the end, and reorders index to match.
+// It reports whether any request was chosen.
 func moveToEnd(rest []engine.Request, index []int, chosen func(i int) bool) bool {
 	end := len(rest)
 	for j := end - 1; j >= 0; j-- {
@@ -97,7 +102,7 @@ func moveToEnd(rest []engine.Request, index []int, chosen func(i int) bool) bool
 	return end < len(rest)
 }
 
-// peekAll answers limits without charging them, because a failure mode has refused their request.
+// peekAll evaluates limits without charging them. It is used when a failure mode has already denied the request.
 func (c *Ctx) peekAll(all []engine.Request) {
 	for i := range all {
 		r := &all[i]
@@ -109,7 +114,7 @@ func (c *Ctx) peekAll(all []engine.Request) {
 	}
 }
 
-// withFailureMode returns, in an outage, a copy of p that tells the Decider the failure mode of limit i.
+// withFailureMode returns p, or in an outage a copy whose Fail field tells the Decider the failure mode of limit i.
 func (c *Ctx) withFailureMode(p *engine.Policy, i int) *engine.Policy {
 	if c.fail == policy.FailDefault {
 		return p
@@ -127,14 +132,14 @@ func (c *Ctx) failureMode(i int) policy.FailMode {
 	return c.fail
 }
 
-// decisionReason explains the decision under p: by the failure mode that gave it, or else by its own reason. by is the mode
-// that has answered although the store is available, or FailDefault.
+// decisionReason returns the reason to report for a decision under p: the failure mode if one made the decision,
+// and otherwise r. failedBy is the failure mode that applied although the store was available, or FailDefault.
 func (c *Ctx) decisionReason(p *engine.Policy, r engine.Reason, failedBy policy.FailMode) check.Reason {
 	switch {
 	case failedBy != policy.FailDefault:
 		return check.ReasonOfMode(failedBy)
 	case c.fail == policy.FailDefault:
-	case r == engine.ReasonBlocked, r == engine.ReasonBanned, r == engine.ReasonExempt: // these hold in an outage too
+	case r == engine.ReasonBlocked, r == engine.ReasonBanned, r == engine.ReasonExempt: // blocks, bans and exemptions apply in an outage too
 	default:
 		return check.ReasonOfMode(p.Fail)
 	}

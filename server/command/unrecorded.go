@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/unbilled"
 )
 
-// unrecordedCommands are in the group limits, so that the users of existing sidecars have the right to ADD.
+// unrecordedCommands are in the "limits" group, so that the ACL users of existing sidecars may run UNRECORDED ADD.
 var unrecordedCommands = []Command{{
 	Name: "unrecorded", Group: "limits", Since: "0.5.0", Arity: -2,
 	Summary: "Counts the usage that is in no history, because a failure mode allowed it or it was settled too late",
@@ -40,7 +40,7 @@ func runUnrecordedGet(c *Ctx) {
 		return
 	}
 	first, last := q.Days(p, c.Tx.CalendarNow())
-	if p.IsLifetime() { // its period has no last day
+	if p.IsLifetime() { // a lifetime quota has no last day
 		last = min(last, p.Zone.Date(c.Tx.CalendarNow()))
 	}
 	sum, after := engine.UnrecordedOf(c.Tx).Sum(p, first, last)
@@ -74,7 +74,8 @@ func runUnrecordedAdd(c *Ctx) {
 	c.W.Simple("OK")
 }
 
-// countUnrecordedUsage counts the limits of a check that a failure mode has allowed. In an outage, the fallback does that.
+// countUnrecordedUsage counts the usage that a failure mode has allowed in a check. In an outage it does nothing,
+// because the fallback does the counting.
 func (c *Ctx) countUnrecordedUsage(parsed *check.Check, rows []check.Row) {
 	if c.Tx != nil {
 		unbilled.CountRows(c.Tx, parsed, rows)

@@ -47,7 +47,7 @@ func runUsage(c *Ctx) {
 	key := engine.NamedKey(nil, c.Args[1], c.Args[2])
 	c.Tx.Usage(p, key, &u)
 	own := c.Tx.Holding(p, key).Policy
-	own.Limit = p.Limit // the history has the policy's period
+	own.Limit = p.Limit // the usage history follows the policy's period, not an override's
 	for len(u.Past) > 0 && u.Past[len(u.Past)-1].End <= own.HistoryStart(c.Tx.CalendarNow()) {
 		u.Past = u.Past[:len(u.Past)-1]
 	}
@@ -58,7 +58,7 @@ func runUsage(c *Ctx) {
 	}
 }
 
-// requireCalendarPolicy replies an error unless p is a calendar window.
+// requireCalendarPolicy reports whether p is a calendar window. If not, it writes the error reply.
 func (c *Ctx) requireCalendarPolicy(p *engine.Policy) bool {
 	if p.Kind != limit.KindCalendar {
 		c.W.Error("ERR policy " + policy.Quote(c.Args[1]) + " is a " + p.Algorithm() + ", and only a calendar-window has periods: INSPECT shows what a key has used now")
@@ -125,7 +125,8 @@ func writeUsage(w *resp.Writer, r usagescan.Row) {
 	}
 }
 
-// maxUsageScan is about the most records that one USAGESCAN reads: in a cluster, decisions wait for it.
+// maxUsageScan is the approximate maximum number of records that one USAGESCAN reads. In a cluster, the scan blocks
+// decisions.
 const maxUsageScan = 2000
 
 func runUsageScan(c *Ctx) {
@@ -180,7 +181,7 @@ func runUsageScan(c *Ctx) {
 	c.W.B = append(c.W.B, rows.B...)
 }
 
-// parseUsageQuery reads the options of USAGESCAN, or replies an error.
+// parseUsageQuery reads the options of USAGESCAN, or writes an error reply.
 func (c *Ctx) parseUsageQuery(opts [][]byte) (q usagescan.Query, readable, ok bool) {
 	q.DB, q.Count = c.DB, maxUsageScan
 	for len(opts) > 0 {

@@ -11,12 +11,15 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision"
 )
 
-// This file logs what a valid command probably did not mean. Programs compare the replies, so those cannot say it.
+// This file logs warnings about commands that are valid but probably mistakes. The warnings cannot go into the
+// replies, because programs compare replies exactly.
 
-// inlineWarningEvery is the least time between two warnings of an inline limit, which comes with every check, ns.
+// inlineWarningEvery is the minimum time between warnings about inline limits, in ns. Otherwise every check would
+// log one.
 const inlineWarningEvery = int64(time.Hour)
 
-// warnOfSuspiciousLimit logs a warning if a limit that was just stored does not do what its words suggest, like the rate 1.000/h.
+// warnOfSuspiciousLimit logs a warning if a limit that was just stored does not do what its arguments suggest, like
+// the rate 1.000/h.
 func (c *Ctx) warnOfSuspiciousLimit(p *policy.Policy, args [][]byte) {
 	if c.Log == nil {
 		return
@@ -26,7 +29,8 @@ func (c *Ctx) warnOfSuspiciousLimit(p *policy.Policy, args [][]byte) {
 	}
 }
 
-// warnOfDroppedOptions logs the options of old that a POLICY SET has left out, and the words that restore them.
+// warnOfDroppedOptions logs the options of old that a POLICY SET has left out, and the arguments that would restore
+// them.
 func (c *Ctx) warnOfDroppedOptions(old, next *policy.Policy) {
 	log, dropped := c.Log, policylint.DroppedOptions(old, next, c.Args[3:])
 	if log == nil || dropped == "" {
@@ -38,7 +42,8 @@ func (c *Ctx) warnOfDroppedOptions(old, next *policy.Policy) {
 	})
 }
 
-// warnOfLostGrants logs what a POLICY SET takes from the grants of old. It gives no number, because it sees one shard.
+// warnOfLostGrants logs a warning if a POLICY SET affects the existing grants of the policy. The warning has no
+// count, because the command sees only one shard.
 func (c *Ctx) warnOfLostGrants(old *policy.Named, next *policy.Policy) {
 	log, effect := c.Log, policylint.EffectOnGrants(&old.Policy, next)
 	if log == nil || effect == "" || !revision.MayHaveGrants(old) {
@@ -50,7 +55,7 @@ func (c *Ctx) warnOfLostGrants(old *policy.Named, next *policy.Policy) {
 	})
 }
 
-// warnOfLongInlineWindow logs a very long window that a check spells out.
+// warnOfLongInlineWindow logs a warning if a check's inline limit has a very long window.
 func (c *Ctx) warnOfLongInlineWindow(kind limit.Kind, l limit.Params) {
 	if !policylint.IsLongWindow(kind, limitview.Period(l)) || c.Log == nil || c.executor == nil {
 		return

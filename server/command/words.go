@@ -12,13 +12,12 @@ func lowerByte(b byte) byte {
 	return b
 }
 
-// EqualFold reports whether arg is the word, which has ASCII letters only, in any case.
+// EqualFold reports whether arg equals word, ignoring case. word must consist of ASCII letters.
 func EqualFold(arg []byte, word string) bool {
 	return len(arg) == len(word) && strings.EqualFold(string(arg), word)
 }
 
-// ParseNumber reads a number that a client has chosen or was given: decimal digits up to max, without a sign
-// or leading zeros.
+// ParseNumber parses a decimal number from 0 to max, without a sign or leading zeros.
 func ParseNumber(arg []byte, max uint64) (n uint64, ok bool) {
 	if len(arg) == 0 || (len(arg) > 1 && arg[0] == '0') {
 		return 0, false

@@ -9,29 +9,29 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Clock is the time of a single node's decisions, unix ns. It follows the wall clock, but never runs
-// backwards. If the wall clock is behind (it was set back, or the state was written under a later one), time
-// continues from where it was, at the speed of the monotonic clock, so limits go on refilling. Any number of
-// goroutines may use one.
+// Clock is the decision clock of a single node, in unix ns. It follows the wall clock, but never runs backwards. If
+// the wall clock is behind, because it was set back or the saved state has a later time, Clock keeps advancing with
+// the monotonic clock, so that limits continue to refill. It is safe for concurrent use.
 type Clock struct {
-	read  func() time.Time // wall and monotonic reading
-	start time.Time        // when the monotonic reading was 0
+	read  func() time.Time // returns the wall and monotonic time
+	start time.Time        // the origin for measuring elapsed monotonic time
 
-	replaced bool // read is not time.Now, so readings that callers have taken from that do not count
+	replaced bool // read is not time.Now, so timeAt must ignore the caller's time.Now reading
 
 	// The time is offset + monotonic time since start. The offset only grows: each reading of the wall clock
 	// that is ahead raises it.
 	offset atomic.Int64
 
-	// frozen is where the test clock stands, or running.
+	// frozen is the time at which a test has frozen the clock, or the constant running.
 	frozen atomic.Int64
 
-	mu         sync.Mutex       // held to change the next two
-	wallOffset atomic.Int64     // of the wall clock, ns, within wallOffsetTolerance
-	keyspace   *engine.Keyspace // is told of each change; nil: none
+	mu         sync.Mutex       // guards writes to wallOffset and keyspace
+	wallOffset atomic.Int64     // how far this clock is ahead of the wall clock, ns, accurate to wallOffsetTolerance
+	keyspace   *engine.Keyspace // notified when wallOffset changes; may be nil
 }
 
-// wallOffsetTolerance is the error of Ahead that is left alone, ns, so that it is steady and normally 0.
+// wallOffsetTolerance is the largest change of wallOffset that is ignored, in ns. It keeps Ahead stable, and
+// normally 0.
 const wallOffsetTolerance = int64(100 * time.Millisecond)
 
 // running is the value of Clock.frozen while the clock runs.
@@ -40,7 +40,7 @@ const running = -1
 // NewClock makes a running clock that does not begin before latest, unix ns.
 func NewClock(latest int64) *Clock { return NewClockFrom(nil, latest) }
 
-// NewClockFrom is NewClock with a replacement for time.Now, or nil.
+// NewClockFrom is like NewClock, but reads the time from now. If now is nil, it uses time.Now.
 func NewClockFrom(now func() time.Time, latest int64) *Clock {
 	c := &Clock{read: now, replaced: now != nil}
 	if now == nil {
@@ -53,7 +53,7 @@ func NewClockFrom(now func() time.Time, latest int64) *Clock {
 	return c
 }
 
-// Inform keeps ks told of how far the clock is ahead of the wall clock.
+// Inform registers ks to be notified of the clock's offset from the wall clock, now and on every change.
 func (c *Clock) Inform(ks *engine.Keyspace) {
 	c.mu.Lock()
 	c.keyspace = ks
@@ -61,8 +61,8 @@ func (c *Clock) Inform(ks *engine.Keyspace) {
 	c.updateWallOffset()
 }
 
-// updateWallOffset updates ahead. It takes the lower of two readings, because a pause between reading the wall clock and the
-// monotonic one looks like a step back.
+// updateWallOffset measures and stores the offset from the wall clock. It takes the lower of two measurements,
+// because a pause between reading the wall clock and the monotonic clock looks as if the wall clock was set back.
 func (c *Clock) updateWallOffset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,7 +98,7 @@ func (c *Clock) Now() int64 {
 	return now
 }
 
-// timeAt is Now for a reading of the monotonic clock.
+// timeAt is like Now, but uses the monotonic reading in t instead of reading the clock again.
 func (c *Clock) timeAt(t time.Time) int64 {
 	if f := c.frozen.Load(); f != running {
 		return f
@@ -115,10 +115,10 @@ func (c *Clock) nowAndWallOffset() (now, ahead int64) {
 	return c.advance(t.Sub(c.start), t.UnixNano())
 }
 
-// advance takes a reading: the monotonic time since the start and the wall
-// clock's unix ns.
+// advance computes the time from a clock reading, and raises c.offset if the wall clock is ahead. elapsed is the
+// monotonic time since c.start, and wall is in unix ns.
 func (c *Clock) advance(elapsed time.Duration, wall int64) (now, ahead int64) {
-	minOffset := wall - int64(elapsed) // with this offset, the time is that of the wall clock
+	minOffset := wall - int64(elapsed) // the offset at which this clock equals the wall clock
 	offset := c.offset.Load()
 	for offset < minOffset && !c.offset.CompareAndSwap(offset, minOffset) {
 		offset = c.offset.Load()
@@ -127,7 +127,7 @@ func (c *Clock) advance(elapsed time.Duration, wall int64) (now, ahead int64) {
 	return now, now - wall
 }
 
-// Ahead returns how far the running clock is ahead of the wall clock, because that was set back. It is 0
+// Ahead returns how far the running clock is ahead of the wall clock, after the wall clock was set back. It is 0
 // while the clock is frozen.
 func (c *Clock) Ahead() time.Duration {
 	c.Now()
@@ -141,8 +141,8 @@ func (c *Clock) Freeze(ns int64) {
 	c.updateWallOffset()
 }
 
-// Run starts a frozen clock again, at the time of the wall clock, or at latest if that is later. So time goes
-// on even if it was frozen in the future.
+// Run unfreezes the clock. It resumes no earlier than the wall clock or latest, so time keeps advancing even if the
+// clock was frozen in the future.
 func (c *Clock) Run(latest int64) {
 	t := c.read()
 	c.advance(t.Sub(c.start), latest)

@@ -19,8 +19,8 @@ type Store struct {
 	ks       *engine.Keyspace
 	clock    *Clock
 	exec     store.Executor
-	txs      sync.Pool // of *engine.Tx
-	overlays sync.Pool // of *engine.Overlay, for batches that are Atomic
+	txs      sync.Pool // pool of *engine.Tx
+	overlays sync.Pool // pool of *engine.Overlay, for Atomic batches
 }
 
 var _ store.Store = (*Store)(nil)
@@ -30,7 +30,8 @@ func New(ks *engine.Keyspace, clock *Clock, exec store.Executor) *Store {
 	return &Store{ks: ks, clock: clock, exec: exec}
 }
 
-// Run decides the batch before it returns true. If the replies are large, it decides only the first requests.
+// Run executes the batch synchronously and always returns true. If the replies grow large, it executes only a
+// prefix, and truncates b.Requests to match.
 func (s *Store) Run(b *store.Batch) bool {
 	if b.Atomic {
 		s.runAtomic(b)
@@ -67,7 +68,7 @@ func (s *Store) runAtomic(b *store.Batch) {
 		out, ran = b.Out, 0
 		for ran < len(b.Requests) {
 			reply, n := s.exec.Execute(tx, b.Requests[ran:], out)
-			if n == 0 { // it has given up
+			if n == 0 { // the command would block, so roll back
 				out, ran = b.Out, 0
 				return false
 			}
@@ -80,11 +81,11 @@ func (s *Store) runAtomic(b *store.Batch) {
 	s.overlays.Put(o)
 }
 
-// BeginAt begins tx at an instant that the caller has just read from the monotonic clock, which saves reading the
-// clocks again. A step of the wall clock shows only after the next Run or Clock.Ahead.
+// BeginAt begins tx at time t, which the caller has just read from the monotonic clock. This saves a second clock
+// read. A jump of the wall clock is noticed only at the next Run or Clock.Ahead.
 func (s *Store) BeginAt(tx *engine.Tx, t time.Time) { s.ks.BeginInto(tx, s.clock.timeAt(t)) }
 
-// Update runs f at once.
+// Update runs f synchronously in a transaction.
 func (s *Store) Update(_ context.Context, f func(*engine.Tx)) error {
 	tx := s.ks.Begin(s.clock.Now())
 	defer tx.End()
@@ -92,13 +93,13 @@ func (s *Store) Update(_ context.Context, f func(*engine.Tx)) error {
 	return nil
 }
 
-// FreezeClock stops the clock of decisions at ns, unix time.
+// FreezeClock freezes the decision clock at the unix time ns.
 func (s *Store) FreezeClock(ns int64) { s.clock.Freeze(ns) }
 
-// RunClock lets the clock of decisions run again.
+// RunClock unfreezes the decision clock.
 func (s *Store) RunClock() { s.clock.Run(s.ks.Latest()) }
 
-// Reset empties the keyspace and forgets the latest time seen, and who was refused.
+// Reset empties the keyspace, resets the clock to the wall clock, and clears the log of recent denials.
 func (s *Store) Reset() error {
 	s.ks.Reset()
 	s.clock.Reset()

@@ -13,7 +13,7 @@ import (
 // Deprecated: Use [rules.Policies].
 type File struct {
 	Policies []policy.Policy // sorted by name
-	Hash     string          // equal for files that mean the same
+	Hash     string          // equal for semantically equivalent files
 }
 
 // Read reads the file at path.
@@ -21,7 +21,7 @@ type File struct {
 // Deprecated: Use [rules.ReadPolicies].
 func Read(path string) (*File, error) { return fileFromPolicies(rules.ReadPolicies(path)) }
 
-// Parse parses the content of a file that errors call name.
+// Parse parses the content of a policies file. name identifies the file in errors.
 //
 // Deprecated: Use [rules.ParsePolicies].
 func Parse(name string, data []byte) (*File, error) {

@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// Commands are the commands on messages.
+// Commands returns the pub/sub commands.
 func (h *Hub) Commands() []command.Command {
 	change := func(name, syntax, summary string, add, patterns bool, scope traits.Scope) command.Command {
 		arity := -1

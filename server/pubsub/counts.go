@@ -7,5 +7,5 @@ func (h *Hub) Counts() (channels, patterns int) {
 	return len(h.channels), len(h.patterns)
 }
 
-// Counts splits Count into channels and patterns. Only the connection's goroutine may call it.
+// Counts returns the numbers of channel and pattern subscriptions. Only the connection's goroutine may call it.
 func (s *Subscriber) Counts() (channels, patterns int) { return len(s.channels), len(s.patterns) }

@@ -15,22 +15,22 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Hub knows the subscriptions of all clients. Any goroutine may use it.
+// Hub tracks the subscriptions of all clients. It is safe for concurrent use.
 type Hub struct {
 	// Wake makes the connection with that ID call Take soon, and Kill closes it. Set both before the first
 	// subscription.
 	Wake, Kill func(id uint64) bool
 
-	// Tell, if not nil, sends a message to the other nodes of a cluster, which pass it to Heard. Once the
-	// Hub is in use, only SetTell may change it.
+	// Tell, if not nil, broadcasts a message to the other nodes of a cluster, which pass it to Heard. Once the Hub
+	// is in use, only SetTell may change it.
 	Tell func(message []byte)
 
 	mu       sync.RWMutex
 	channels subscriptions
 	patterns subscriptions
-	bytes    int // of all subscriptions
+	bytes    int // memory used by all subscriptions
 
-	pending atomic.Int64 // bytes of the messages that wait for all clients
+	pending atomic.Int64 // total bytes of messages queued for all clients
 }
 
 type subscriptions map[string]map[*Subscriber]struct{}
@@ -55,25 +55,25 @@ func (s subscriptions) remove(name string, sub *Subscriber) {
 // Subscriber is a connection that has subscribed.
 type Subscriber struct {
 	hub       *Hub
-	id        uint64 // of the connection
-	localAddr string // where it has connected
+	id        uint64 // connection ID
+	localAddr string // the server address that the client connected to
 
-	// What it has subscribed to. Only the connection's own goroutine changes it.
+	// The connection's subscriptions. Only the connection's own goroutine changes them.
 	channels, patterns map[string]struct{}
-	bytes              int // of these
+	bytes              int // memory used by channels and patterns
 
 	mu      sync.Mutex
 	proto   uint8
-	pending []byte // messages as they will be sent
-	killed  bool   // it has missed a message, so it gets no more
+	pending []byte // queued messages, already encoded
+	killed  bool   // the client has missed a message and is being disconnected, so it gets no more
 }
 
-// maxPending is how many bytes of messages may wait for a client. A client that reads more slowly is
-// disconnected, because the others must not wait for it.
+// maxPending is the maximum size of the messages queued for one client, in bytes. A client that falls further
+// behind is disconnected, so that it cannot hold up other clients.
 const maxPending = 32 << 20
 
-// Bounds for all clients together, in bytes. A client that needs less than smallClient is exempt, so that
-// others cannot cut it off.
+// Memory limits for all clients together, in bytes. A client that uses less than smallClient is exempt, so that
+// heavy users cannot starve it.
 const (
 	maxAllPending    = 64 << 20
 	maxSubscriptions = 128 << 20
@@ -82,10 +82,10 @@ const (
 
 const errSubscriptions = "OOM all subscriptions together take 128 MiB: unsubscribe from some first"
 
-// subscriptionBytes is about the memory of a subscription, which is in three maps.
+// subscriptionBytes estimates the memory used by one subscription, which has entries in three maps.
 func subscriptionBytes(name []byte) int { return len(name) + 384 }
 
-// subscriberFor returns the subscriber of a connection, and makes it for the first subscription.
+// subscriberFor returns the connection's Subscriber, creating it on first use.
 func (h *Hub) subscriberFor(c *command.Conn) *Subscriber {
 	s, ok := c.Inbox.(*Subscriber)
 	if !ok {
@@ -95,7 +95,8 @@ func (h *Hub) subscriberFor(c *command.Conn) *Subscriber {
 	return s
 }
 
-// SetTell sets Tell while others may publish: a Raft group runs the scripts of other nodes from its start.
+// SetTell sets the broadcast function Tell, and is safe to call concurrently with Publish. This is needed because a
+// Raft group runs scripts forwarded by other nodes as soon as it starts.
 func (h *Hub) SetTell(tell func(message []byte)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -115,7 +116,7 @@ func (h *Hub) Publish(channel, message []byte) (receivers int) {
 	return h.deliver(channel, message)
 }
 
-// Heard receives a message that another node has sent with Tell.
+// Heard delivers to local subscribers a message that another node has broadcast with Tell.
 func (h *Hub) Heard(told []byte) {
 	if n, w := binary.Uvarint(told); w > 0 && n <= uint64(len(told)-w) {
 		h.deliver(told[w:w+int(n)], told[w+int(n):])
@@ -138,7 +139,7 @@ func (h *Hub) Receivers(channel []byte) (n int) {
 func (h *Hub) deliver(channel, message []byte) (receivers int) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	mayShed := true // until it finds nobody, because it visits all subscribers
+	mayShed := true // disconnectSlowest scans all subscribers, so stop calling it once it finds none
 	send := func(s *Subscriber, kind string, parts ...[]byte) {
 		if mayShed && h.pending.Load() > maxAllPending {
 			if need := s.backlogBytes() + sizeOf(parts); need > smallClient {
@@ -163,8 +164,9 @@ func (h *Hub) deliver(channel, message []byte) (receivers int) {
 	return receivers
 }
 
-// disconnectSlowest disconnects the subscriber with the largest backlog, if that is above least bytes. Otherwise a few that
-// have stalled would use up maxAllPending, and those that read would pay for it. The caller holds h.mu.
+// disconnectSlowest disconnects the subscriber with the largest backlog, if that backlog exceeds thresholdBytes.
+// Otherwise a few stalled subscribers would use up maxAllPending, and healthy ones would be disconnected. The
+// caller holds h.mu.
 func (h *Hub) disconnectSlowest(thresholdBytes int) (found bool) {
 	var slowest *Subscriber
 	for _, kind := range [...]subscriptions{h.channels, h.patterns} {
@@ -236,7 +238,7 @@ func (s *Subscriber) Take(out []byte) []byte {
 	return out
 }
 
-// dropPending forgets the messages that wait. The caller holds s.mu.
+// dropPending discards the queued messages. The caller holds s.mu.
 func (s *Subscriber) dropPending() {
 	s.hub.pending.Add(-int64(len(s.pending)))
 	s.pending = s.pending[:0]
@@ -267,7 +269,8 @@ func (s *Subscriber) Leave() {
 	s.dropPending()
 }
 
-// hasMemoryFor reports whether the names may be added to own. The caller holds the hub's lock.
+// hasMemoryFor reports whether adding names to the subscription set own stays within the memory limits. The caller
+// holds the hub's lock.
 func (s *Subscriber) hasMemoryFor(own map[string]struct{}, names [][]byte) bool {
 	need := 0
 	for _, name := range names {
@@ -278,8 +281,8 @@ func (s *Subscriber) hasMemoryFor(own map[string]struct{}, names [][]byte) bool 
 	return need == 0 || s.bytes+need <= smallClient || s.hub.bytes+need <= maxSubscriptions
 }
 
-// changeSubscriptions subscribes to channels or patterns, or unsubscribes, and replies for each of them. Without names it
-// ends all subscriptions.
+// changeSubscriptions subscribes to or unsubscribes from the named channels or patterns, and writes one reply per
+// name. If names is empty, it unsubscribes from all channels or all patterns.
 func (s *Subscriber) changeSubscriptions(w *resp.Writer, kind string, names [][]byte, add, patterns bool) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()

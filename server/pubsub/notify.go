@@ -2,8 +2,9 @@ package pubsub
 
 import "github.com/stint-dev/stint/server/command"
 
-// Notify sends an event of the server to the subscribers of this node only. message makes it from the address at
-// which a subscriber has connected, and must not use the Hub; nil: that subscriber gets none.
+// Notify sends a server event to the subscribers on this node only. The message function builds the payload from
+// the server address that a subscriber connected to, or returns nil to skip that subscriber. It must not use the
+// Hub.
 func (h *Hub) Notify(channel string, message func(localAddr string) []byte) {
 	name, made := []byte(channel), map[string][]byte{}
 	send := func(s *Subscriber, kind string, parts ...[]byte) {

@@ -16,7 +16,7 @@ func (r *runner) aclError(c *command.Command, args [][]byte) string {
 	return "ERR ACL failure in script: " + d.Text()
 }
 
-// Permits answers redis.acl_check_cmd.
+// Permits implements redis.acl_check_cmd.
 func (r *runner) Permits(args [][]byte) (permitted, valid bool) {
 	c := r.Table.Called(args)
 	if c == nil || !c.Takes(len(args)) {
@@ -27,19 +27,20 @@ func (r *runner) Permits(args [][]byte) (permitted, valid bool) {
 
 const errAuditStalled = "ERR the server's log is stalled and has no room for the audit line of this change: see who reads its standard error"
 
-// isBlockedByAuditLog reports whether a call would need an audit line that the log has no room for. A script cannot wait for
-// the log, because other requests wait for the script.
+// isBlockedByAuditLog reports whether a call needs an audit line while the log queue is full. A script cannot wait
+// for the log, because other requests are waiting for the script.
 func (r *runner) isBlockedByAuditLog(c *command.Command, args [][]byte) bool {
 	return audit.May(c) && audit.Action(c, args, r.ctx.Tx) != "" && audit.Congested(r.ctx.Log)
 }
 
-// auditCall logs an administrative change once the script's changes are applied. reply is that of the call.
+// auditCall logs an administrative change once the script's changes are applied. reply is the reply to the audited
+// command.
 func (r *runner) auditCall(c *command.Command, args [][]byte, reply []byte) {
 	action := audit.Action(c, args, r.ctx.Tx)
 	if action == "" {
 		return
 	}
-	// An older follower does not say who has sent the script.
+	// A follower on an older release does not forward the caller's identity.
 	line := audit.Line{User: "(unknown)", Via: "script", Action: action}
 	line.SetResult(reply)
 	if by := r.ctx.Caller; by != nil {

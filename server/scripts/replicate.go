@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// Cluster replicates loaded scripts. *cluster.Group is one, and documents the methods.
+// Cluster replicates loaded scripts. *cluster.Group implements it, and documents the methods.
 type Cluster interface {
 	FormatLevel() int
 	Script(op store.ScriptOp, args ...[]byte) (result []byte, o store.Outcome, why string)
@@ -58,8 +58,8 @@ func (l *Library) compileReplicated(sha []byte) (k *cachedScript, line string) {
 	return l.compileAndCache([]byte(text), true)
 }
 
-// LoadTogether returns what runs SCRIPT LOAD where those of several texts follow each other. Its first call loads them
-// all, so that they do not wait for a commit each.
+// LoadTogether returns a SCRIPT LOAD handler for consecutive loads of the given texts. The handler's first call
+// loads all the texts, so that they do not each wait for a Raft commit.
 func (l *Library) LoadTogether(texts [][]byte) func(*command.ConnCtx) {
 	var loaded []*cachedScript
 	return func(c *command.ConnCtx) {
@@ -80,8 +80,8 @@ func (l *Library) LoadTogether(texts [][]byte) func(*command.ConnCtx) {
 	}
 }
 
-// replicate loads scripts on all nodes. If it cannot, a script still runs through this node: limiters load
-// theirs when they start, and an outage or an upgrade must not keep them from starting.
+// replicate loads scripts on all nodes. If that fails, the scripts still work for clients of this node. Rate
+// limiter libraries load their scripts at startup, and an outage or an upgrade must not prevent them from starting.
 func (l *Library) replicate(scripts ...*cachedScript) {
 	if l.Cluster == nil || len(scripts) == 0 {
 		return
@@ -95,14 +95,14 @@ func (l *Library) replicate(scripts ...*cachedScript) {
 		if len(result) == len(texts) && result[i] == 1 {
 			continue
 		}
-		if k, _ := l.compileAndCache(text, true); k != nil { // it may have been evicted during the wait
+		if k, _ := l.compileAndCache(text, true); k != nil { // the script may have been evicted during replication
 			k.local.Store(true)
 		}
 	}
 }
 
-// cacheTextForEvalSHA makes the EVALSHA that follows an EVAL through this node carry the text. Clients take a script for known
-// after one EVAL, but the next call may go to another shard.
+// cacheTextForEvalSHA caches the script of an EVAL, so that this node forwards a later EVALSHA with the full text.
+// Clients assume that a script is known after one EVAL, but the next call may go to another shard.
 func (l *Library) cacheTextForEvalSHA(text []byte) {
 	k, _ := l.compileAndCache(text, false)
 	if k == nil || k.local.Load() {

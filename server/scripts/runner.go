@@ -14,7 +14,7 @@ import (
 	"github.com/stint-dev/stint/server/script"
 )
 
-// runner is the host of one run.
+// runner holds the state of one script execution, and serves the interpreter's callbacks.
 type runner struct {
 	*Library
 	machine      script.Machine
@@ -25,18 +25,18 @@ type runner struct {
 	number       uint64
 	now          int64         // the reply of TIME, unix ns; 0: not asked for yet
 	started      bool          // Continue was called
-	begun        time.Time     // when; not set if the script is Brief
-	cpuAtStart   time.Duration // how long the thread had worked by then
-	threadLocked bool          // to its thread, because before is a time of that thread
+	begun        time.Time     // when Continue was first called; not set in non-blocking mode (Ctx.Brief)
+	cpuAtStart   time.Duration // the thread's estimated CPU time when the script began
+	threadLocked bool          // the goroutine is locked to its OS thread, because CPU time is measured per thread
 	hasCPUSlot   bool          // see acquireCPUSlot
-	stopReason   string        // why it was stopped
+	stopReason   string        // why the script was stopped
 }
 
 func (r *runner) Resolve(name []byte) int32 { return r.commandIndex(name) }
 
 const errReadOnly = "ERR Write commands are not allowed from read-only scripts."
 
-// messageBytes is the memory of an empty message that waits for the end of the transaction.
+// messageBytes is the memory overhead of each pub/sub message or audit line buffered until the transaction ends.
 const messageBytes = 128
 
 func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte {
@@ -56,7 +56,7 @@ func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte 
 	switch name := c.FullName(); {
 	case !c.Takes(len(args)), name == "ping" && len(args) > 2:
 		w.Error("ERR Wrong number of args calling Redis command from script")
-	case name == "time": // the same throughout the script
+	case name == "time": // TIME is constant during a script
 		if r.now == 0 {
 			r.now = r.ctx.Tx.UniqueNow()
 		}
@@ -102,7 +102,8 @@ func (r *runner) Call(cmd int32, args [][]byte, proto uint8, out []byte) []byte 
 	return w.B
 }
 
-// reserveMemory counts the bytes of something that waits for the end of the transaction, and stops the script at the bound.
+// reserveMemory accounts for data buffered until the transaction ends. It stops the script if the total exceeds
+// script.DefaultMemory.
 func (r *runner) reserveMemory(bytes int, stopReason string) {
 	if r.ctx.Tx.Retain(bytes+messageBytes) > script.DefaultMemory {
 		r.stopReason = stopReason

@@ -22,33 +22,33 @@ import (
 	"github.com/stint-dev/stint/server/script"
 )
 
-// Library has the scripts that a server knows, by their text and by its SHA-1.
+// Library is a server's cache of compiled scripts, indexed by source text and by SHA-1.
 type Library struct {
 	Table    *command.Table // required before the first script
-	Messages *pubsub.Hub    // for what scripts publish
+	Messages *pubsub.Hub    // receives the messages that scripts publish
 	Cluster  Cluster        // nil: SCRIPT acts on this node alone; set before the first connection
-	Sharded  func() bool    // reports whether the Cluster has shards; nil: it has none
+	Sharded  func() bool    // reports whether the Cluster has shards; nil means no shards
 
 	mu         sync.RWMutex
 	bySHA      map[string]*cachedScript
-	byText     map[uint64]*cachedScript // by its hash, so that EVAL needs no SHA-1
+	byText     map[uint64]*cachedScript // keyed by a fast hash of the text, so that EVAL need not compute a SHA-1
 	replicated map[string]string        // texts that the cluster has pinned, by SHA-1
 	seed       maphash.Seed
-	bytes      int // of the scripts that may be evicted
-	pinned     int // bytes of the others
+	bytes      int // total size of the evictable scripts
+	pinned     int // total size of the pinned scripts, in bytes
 
-	compiling sync.Mutex // held for a large script
+	compiling sync.Mutex // held while compiling a large script
 
 	began    atomic.Uint64 // number of scripts that have begun
 	killed   atomic.Uint64 // scripts up to this number must stop
 	machines sync.Pool
-	cpuSlots chan struct{} // one element for each long script that has a processor
+	cpuSlots chan struct{} // semaphore that limits how many long-running scripts use a CPU at once
 }
 
 type cachedScript struct {
 	text   []byte
 	loaded bool        // pinned by SCRIPT LOAD, so only SCRIPT FLUSH removes it
-	local  atomic.Bool // SCRIPT LOAD could not replicate it
+	local  atomic.Bool // the script is not replicated, so EVALSHA is forwarded with its text
 	*script.Script
 }
 
@@ -57,15 +57,17 @@ func (k *cachedScript) size() int { return len(k.text) + k.Bytes + entryBytes }
 
 const entryBytes = 256
 
-// Some clients write values into their scripts, so each call has a new one. SCRIPT LOAD pins scripts up to
-// maxPinned bytes. All others are evicted together when they exceed maxBytes, and clients load them again after
-// NOSCRIPT. Refusing instead would let one client keep the limiters of all others from loading theirs.
+// Size limits of the cache. Some clients embed values in their scripts, so every call adds a new script. SCRIPT
+// LOAD pins scripts up to a total of maxPinned bytes. Unpinned scripts are all evicted when they exceed maxBytes,
+// and clients reload them after NOSCRIPT. Rejecting new scripts instead would let one client prevent all others
+// from loading their rate limiter scripts.
 const (
 	maxPinned = 32 << 20
 	maxBytes  = 16 << 20
 )
 
-// largeText is the length from which scripts are compiled one at a time: that takes up to 200 times their size.
+// Scripts of at least largeText bytes are compiled one at a time, because compiling needs up to 200 times a
+// script's size in memory.
 const largeText = 32 << 10
 
 // Usage returns how many scripts are cached, and an upper bound of their bytes.
@@ -93,7 +95,6 @@ func (l *Library) clearCache() {
 	l.bySHA, l.byText, l.bytes, l.pinned = map[string]*cachedScript{}, map[uint64]*cachedScript{}, 0, 0
 }
 
-// evictUnpinned forgets the scripts that are not pinned.
 func (l *Library) evictUnpinned() {
 	isUnpinned := func(k *cachedScript) bool { return !k.loaded }
 	maps.DeleteFunc(l.bySHA, func(_ string, k *cachedScript) bool { return isUnpinned(k) })
@@ -101,7 +102,7 @@ func (l *Library) evictUnpinned() {
 	l.bytes = 0
 }
 
-// Commands returns the commands on scripts.
+// Commands returns the scripting commands.
 func (l *Library) Commands() []command.Command {
 	const flags = command.Write | command.Atomic
 	row := func(name, syntax, summary string, run func(*command.Ctx), flags command.Flags, access traits.Access) command.Command {
@@ -135,7 +136,7 @@ func (l *Library) Commands() []command.Command {
 	}
 }
 
-// findByText returns the script with that text, or nil if it is new.
+// findByText returns the script with that text, or nil if it is not cached.
 func (l *Library) findByText(text []byte) (k *cachedScript, hash uint64) {
 	hash = maphash.Bytes(l.seed, text)
 	l.mu.RLock()
@@ -147,8 +148,8 @@ func (l *Library) findByText(text []byte) (k *cachedScript, hash uint64) {
 	return k, hash
 }
 
-// compileAndCache returns the script with that text, and compiles it if it is new. line is the error. With load, the
-// script is pinned if there is room.
+// compileAndCache returns the cached script for text, compiling it if necessary. On failure it returns nil and the
+// error line. If pin is set, the script is pinned unless that would exceed maxPinned.
 func (l *Library) compileAndCache(text []byte, pin bool) (k *cachedScript, line string) {
 	k, hash := l.findByText(text)
 	if k == nil {
@@ -169,7 +170,7 @@ func (l *Library) compileAndCache(text []byte, pin bool) (k *cachedScript, line 
 		if k.loaded {
 			return k, ""
 		}
-		l.bytes -= k.size() // it is counted again below
+		l.bytes -= k.size() // the size is added back below
 	}
 	k.loaded = pin && l.pinned+k.size() <= maxPinned
 	if k.loaded {
@@ -193,8 +194,8 @@ func (l *Library) findBySHA(arg []byte) *cachedScript {
 	return l.bySHA[string(bytes.ToLower(arg))]
 }
 
-// WithText turns the EVALSHA of a known script into an EVAL, because another node may run it that does not
-// know the script. A replicated script needs no text.
+// WithText rewrites the EVALSHA of a cached script to an EVAL, because the node that runs the request may not have
+// the script. Replicated scripts need no rewriting.
 func (l *Library) WithText(r *store.Request) {
 	name := l.Table.All[r.Cmd].Name
 	if l.Sharded != nil && (name == "eval" || name == "eval_ro") && l.Sharded() {
@@ -277,7 +278,7 @@ func (l *Library) run(c *command.Ctx, k *cachedScript, readOnly bool) {
 		}
 		return err == nil
 	})
-	switch { // others are replied already
+	switch { // in all other cases, the reply is already written
 	case c.GaveUp:
 	case err == script.ErrStopped:
 		c.W.Error("ERR the script was stopped and has changed nothing: " + r.stopReason)
@@ -307,7 +308,7 @@ func (l *Library) runScriptLoad(c *command.ConnCtx) {
 
 func (l *Library) runScriptExists(c *command.ConnCtx) {
 	shas := c.Args[2:]
-	var onLeader []byte // without it, this node answers from its own copy
+	var onLeader []byte // if the leader does not reply, this node answers from its own cache
 	if l.Cluster != nil {
 		onLeader, _, _ = l.Cluster.Script(store.ScriptExists, shas...)
 	}

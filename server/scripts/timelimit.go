@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// nonBlockingSteps is how many steps a script may take in an event loop before it gives up: some 100 µs.
+// nonBlockingSteps is how many interpreter steps a script may run on an event loop before it aborts: about 100 µs.
 const nonBlockingSteps = 5_000
 
-// stepsPerClockCheck is how many steps a script takes before it reads the clock again: less than a ms.
+// stepsPerClockCheck is the number of interpreter steps between checks of the time limits: less than 1 ms.
 const stepsPerClockCheck = 50_000
 
-// exclusiveTime is how long a script may work while others wait for it. In a cluster they always do. On a
-// single node they do if it uses hashes, lists, sets or sorted sets, or keys that others change all the time.
-// Time in which it waits for a processor does not count, so a busy machine stops no short script.
+// exclusiveTime is the CPU time that a script may use while it blocks other requests. In a cluster, every script
+// blocks other requests. On a single node, a script does so if it uses hashes, lists, sets, sorted sets or heavily
+// contended keys. Time spent waiting for a CPU does not count, so a busy machine does not stop short scripts.
 //
-// It is half the default decision timeout: commands behind an endless script are still decided, and a moving
-// window can take a million units in one call on a slow machine.
+// The value is half the default decision timeout. Commands queued behind an endless script are still decided in
+// time, and a moving-window script can still take a million units in one call on a slow machine.
 const exclusiveTime = 250 * time.Millisecond
 
 func (r *runner) Continue() int {
 	if !r.started {
-		// Most scripts end within these steps, and need no system call for their CPU time.
+		// Most scripts finish within nonBlockingSteps, and so avoid the system call that reads the CPU time.
 		r.started = true
 		if !r.ctx.Brief {
 			r.begun = time.Now()
@@ -36,7 +36,8 @@ func (r *runner) Continue() int {
 	}
 	now := time.Now()
 	if !r.threadLocked {
-		// The first steps count by the wall clock, but never so much that a busy machine stops the script.
+		// Estimate the CPU time of the first steps from the wall clock, with a cap so that a busy machine does not
+		// stop the script.
 		runtime.LockOSThread()
 		r.threadLocked, r.cpuAtStart = true, threadCPUTime()-min(now.Sub(r.begun), exclusiveTime/5)
 	}
@@ -55,8 +56,8 @@ func (r *runner) Continue() int {
 	return 0
 }
 
-// acquireCPUSlot waits until there is a processor for a script that takes long, because half of them are reserved
-// for other work. If others wait for the script, it does not wait itself.
+// acquireCPUSlot waits for a CPU slot for a long-running script. Such scripts get only half of the CPUs, and the
+// rest are reserved for other work. A script that is blocking other requests does not wait.
 func (r *runner) acquireCPUSlot() {
 	r.releaseCPUSlot()
 	if !r.ctx.Tx.Exclusive() {

@@ -6,6 +6,6 @@ import "time"
 
 var start = time.Now()
 
-// threadCPUTime returns how long the thread has used a processor. That is unknown here, so time spent waiting counts
-// too.
+// threadCPUTime approximates the thread's CPU time. This platform does not provide it, so elapsed time is used
+// instead.
 func threadCPUTime() time.Duration { return time.Since(start) }

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// threadCPUTime returns how long the thread has used a processor.
+// threadCPUTime returns the CPU time used by the current thread.
 func threadCPUTime() time.Duration {
 	var t unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // Linux and macOS always have this clock

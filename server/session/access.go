@@ -8,17 +8,17 @@ import (
 	"github.com/stint-dev/stint/server/internal/acl"
 )
 
-// access is the user of a connection, as the ACL file has it now.
+// access holds the connection's user and permissions under the current ACL file.
 type access struct {
 	users  *acl.Set
 	user   *acl.User
-	rights *acl.User     // nil: there is nothing to check
-	caller *store.Caller // nil: not needed yet
+	rights *acl.User     // nil if the user is unrestricted
+	caller *store.Caller // created on first use
 }
 
 var errRevoked = errors.New("the ACL file no longer allows the connection")
 
-// refreshACL takes over a reloaded ACL file, and reports whether the connection may go on.
+// refreshACL picks up a reloaded ACL file, and reports whether the connection may stay open.
 func (s *Session) refreshACL() bool {
 	users := s.server.Users.Current()
 	if users == s.access.users {
@@ -32,7 +32,8 @@ func (s *Session) refreshACL() bool {
 	return true
 }
 
-// resolveUser looks up the connection's user. If a reload has just taken that away, the connection is closed.
+// resolveUser looks up the connection's user. If a reload has just removed or disabled the user, it marks the
+// connection for closing.
 func (s *Session) resolveUser(users *acl.Set) {
 	user := s.server.Users.Enabled(users, s.conn.User)
 	if user == nil && s.conn.Authenticated {
@@ -41,8 +42,8 @@ func (s *Session) resolveUser(users *acl.Set) {
 	s.access = access{users: users, user: user, rights: user.Rights()}
 }
 
-// permittedPrefix returns the next items up to the first that the user may not run. If that is the very next one, it returns
-// the denial.
+// permittedPrefix returns the items from w.next up to the first item that the ACL forbids. If the item at w.next is
+// itself forbidden, it returns the denial instead.
 func (s *Session) permittedPrefix(w *pipelineWork) ([]store.Request, *acl.Denial) {
 	rights := s.access.rights
 	if rights == nil {
@@ -64,7 +65,7 @@ func (s *Session) permittedPrefix(w *pipelineWork) ([]store.Request, *acl.Denial
 	return w.items[w.next:w.checked], nil
 }
 
-// replyNoPerm replies NOPERM. Like any refusal, it breaks a transaction.
+// replyNoPerm appends a NOPERM error. Like any rejected command, this aborts an open transaction.
 func (s *Session) replyNoPerm(item *store.Request, d *acl.Denial, out []byte) []byte {
 	line, in := "NOPERM "+d.Text(), acl.TopLevel
 	if s.tx != nil && s.tx.open {
@@ -79,7 +80,8 @@ func (s *Session) replyNoPerm(item *store.Request, d *acl.Denial, out []byte) []
 	return appendError(out, line)
 }
 
-// recheckQueuedACL returns the error for a queued command that a reload has forbidden since, or nil.
+// recheckQueuedACL returns an error reply if an ACL reload has forbidden a command since it was queued, and nil
+// otherwise.
 func (s *Session) recheckQueuedACL(rights *acl.User, q *store.Request) []byte {
 	if rights == nil {
 		return nil
@@ -93,7 +95,7 @@ func (s *Session) recheckQueuedACL(rights *acl.User, q *store.Request) []byte {
 		"This command is no longer allowed for the following reason: "+d.Text())
 }
 
-// callerFor returns the caller if the command needs it while it runs, or else nil.
+// callerFor returns the client's identity and permissions if cmd needs them at run time, and nil otherwise.
 func (s *Session) callerFor(cmd *command.Command) *store.Caller {
 	if s.access.rights == nil && cmd.Group != "scripts" {
 		return nil

@@ -12,21 +12,23 @@ import (
 	"github.com/stint-dev/stint/server/internal/upstream"
 )
 
-// The node that a client is connected to writes the audit line, because only it also sees the changes whose outcome is
-// unknown. Scripts write their own, where they run.
+// Audit lines are written by the node that the client is connected to, because only that node also sees changes
+// whose outcome is unknown. Changes made by a script are audited on the node that runs the script.
 
 // mayNeedAudit reports whether a command can be an administrative change.
 func (s *Session) mayNeedAudit(cmd int32) bool { return cmd != rejectedCmd && s.server.Audit.May(cmd) }
 
-// auditLine returns the line for a command, without its result. Action is empty if it needs none. Call it before the
-// command runs: those around it can change the user, or delete the policy that makes a DEL a reset.
+// auditLine returns the audit line for a command, without the result. Action is empty if the command is not
+// audited. Call it before the command runs, because other commands in the pipeline can change the user, or delete
+// the policy that identifies a DEL as a counter reset.
 func (s *Session) auditLine(cmd int32, args [][]byte) audit.Line {
 	if !s.mayNeedAudit(cmd) {
 		return audit.Line{}
 	}
 	decision := s.conn.Name == upstream.ClientName && s.commandAt(cmd).Name == "enforce"
 	if decision {
-		// A sidecar sends one for each request of a gateway. Anybody can take its name, so the first is logged.
+		// A sidecar sends an ENFORCE for every gateway request, so these are not audited. The first on each
+		// connection is logged anyway, because any client can use the sidecar's client name.
 		if s.auditedEnforce {
 			return audit.Line{}
 		}
@@ -42,8 +44,8 @@ func (s *Session) auditLine(cmd int32, args [][]byte) audit.Line {
 	}
 }
 
-// waitsForAuditLog reports whether the reply to a command waits for an audit line. An event loop must not run it, because
-// its other connections would wait too.
+// waitsForAuditLog reports whether a command's reply must wait until an audit line is written. Such a command must
+// not run on an event loop, where it would block the other connections.
 func (s *Session) waitsForAuditLog(cmd int32, args [][]byte) bool {
 	if s.mayNeedAudit(cmd) {
 		return s.server.Audit.Action(s.commandAt(cmd), args) != ""
@@ -54,7 +56,7 @@ func (s *Session) waitsForAuditLog(cmd int32, args [][]byte) bool {
 	return slices.ContainsFunc(s.tx.queue, func(r store.Request) bool { return s.mayNeedAudit(r.Cmd) && s.waitsForAuditLog(r.Cmd, r.Args) })
 }
 
-// auditLines returns a line for each request to the store, or nil if none needs one.
+// auditLines returns the audit lines for store requests, indexed like requests, or nil if no request is audited.
 func (s *Session) auditLines(requests []store.Request) (lines []audit.Line) {
 	for i := range requests {
 		if r := &requests[i]; s.mayNeedAudit(r.Cmd) && s.commandAt(r.Cmd).Store() {
@@ -69,7 +71,7 @@ func (s *Session) auditLines(requests []store.Request) (lines []audit.Line) {
 	return lines
 }
 
-// auditBatch logs the lines of those requests that have a reply.
+// auditBatch writes the audit line of each request that has a reply.
 func (s *Session) auditBatch(lines []audit.Line, replies []byte) {
 	for i := 0; i < len(lines) && len(replies) > 0; i++ {
 		s.server.Audit.Write(lines[i], replies)
@@ -77,14 +79,14 @@ func (s *Session) auditBatch(lines []audit.Line, replies []byte) {
 	}
 }
 
-// auditExec logs the lines of a transaction, whose EXEC has this reply.
+// auditExec writes the audit lines of a transaction, given the reply to its EXEC.
 func (s *Session) auditExec(lines []audit.Line, reply []byte) {
 	switch {
 	case reply[0] == '-':
 		for _, line := range lines {
 			s.server.Audit.Write(line, reply)
 		}
-	case reply[0] == '*' && reply[1] != '-': // else a watched key has changed
+	case reply[0] == '*' && reply[1] != '-': // a null reply means that a watched key changed and nothing ran
 		_, replies, _ := bytes.Cut(reply, []byte("\n"))
 		s.auditBatch(lines, replies)
 	}

@@ -5,7 +5,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// checkSyntaxError returns the error for a CHECK that cannot become a LIMITALL, or "". That validates the rest.
+// checkSyntaxError returns the error for a CHECK command that is too malformed to convert to LIMITALL, or "".
+// LIMITALL does the remaining validation.
 func checkSyntaxError(cmd *command.Command, args [][]byte) string {
 	if check.HasCheckForm(args) {
 		return ""

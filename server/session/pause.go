@@ -10,12 +10,14 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// errReceiptExpired ends a connection without running the rest of its pipeline. A client that still waits sends its checks
-// again, which their IDs allow. No reply would be safe: CLUSTERDOWN lets a failure mode answer for a healthy cluster.
+// errReceiptExpired closes a connection without running the rest of its pipeline. A client that is still waiting
+// retries its checks, which is safe because they have request IDs. An error reply would not be safe: CLUSTERDOWN
+// would trigger the failure mode although the cluster is healthy.
 var errReceiptExpired = errors.New("the process was paused for longer than a check's receipt lives")
 
-// receiptMayHaveExpired reports whether a check with an ID may have waited in the socket while its client had it
-// decided by another node, and until that receipt expired. It would then count twice. now is in Ticks.
+// receiptMayHaveExpired reports whether a process pause could make a check with an ID count twice. While the check
+// sat in the socket, the client may have retried it on another node, and the receipt that deduplicates the two may
+// have expired since. now is from introspect.Ticks.
 func (s *Session) receiptMayHaveExpired(requests []store.Request, now int64) bool {
 	age := s.server.Pauses.Age(s.accepted, now)
 	return age > 0 && slices.ContainsFunc(requests, func(r store.Request) bool {
@@ -23,7 +25,7 @@ func (s *Session) receiptMayHaveExpired(requests []store.Request, now int64) boo
 		if cmd.Policies == nil {
 			return false
 		}
-		// SETTLE shortens a receipt's life to the default.
+		// SETTLE shortens a receipt's TTL to the default.
 		ttl := min(command.IdempotentFor(cmd, r.Args), time.Duration(engine.DefaultReceiptTTL))
 		return ttl > 0 && age >= ttl
 	})

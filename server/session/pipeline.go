@@ -6,25 +6,25 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// pipeline describes the current pipeline: everything that arrives before all its replies are sent. Some
-// clients send a whole pipeline again when its first reply is CLUSTERDOWN, so nothing of it may have been
-// applied in that case.
+// pipeline is the state of the current pipeline, which includes every command that arrives before all earlier
+// replies are sent. Some clients resend a whole pipeline if its first reply is CLUSTERDOWN, so in that case none of
+// its commands may be applied.
 type pipeline struct {
-	applied   bool   // a part of it may have been applied
-	continued bool   // more of it may follow the current batch
-	downError string // the error for everything that is left of it, which is not run
+	applied   bool   // some commands may have been applied
+	continued bool   // more commands may follow the current batch
+	downError string // if set, the remaining commands get this error instead of running
 }
 
-// errPipelineAborted ends a connection whose pipeline was answered with CLUSTERDOWN before all of it was read, because
-// the rest must not run.
+// errPipelineAborted closes a connection that got CLUSTERDOWN before its whole pipeline was read, because the
+// unread commands must not run.
 var errPipelineAborted = errors.New("no decision could be made, and the rest of the pipeline must not be run")
 
-// begin is called before the first command of what has arrived together. That is a new pipeline, unless it
-// continues the last batch.
+// begin is called before each group of commands that arrived together. The group starts a new pipeline unless
+// p.continued is set.
 func (p *pipeline) begin() { *p = pipeline{applied: p.applied && p.continued} }
 
-// recordConnCommandOutcome applies the rule of pipelines to a command that is not the store's. A command about the cluster may
-// have failed because there is no leader, or may have changed something.
+// recordConnCommandOutcome updates the pipeline state after a connection command. A cluster administration command
+// may have changed something, or may have failed for lack of a leader, in which case this writes the error reply.
 func (s *Session) recordConnCommandOutcome(c *command.ConnCtx) {
 	switch {
 	case c.NotApplied == "":

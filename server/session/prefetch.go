@@ -2,9 +2,9 @@ package session
 
 import "github.com/stint-dev/stint/engine"
 
-// prefetchScriptKeys loads the first keys of the next scripts into the processor's cache. On a single node each script is
-// a batch of its own, so the store cannot overlap their cache misses as it does for plain commands.
-// The item at w.next is a script.
+// prefetchScriptKeys loads the first key of each upcoming script into the CPU cache. On a single node each script
+// is a batch of its own, so the store cannot overlap their cache misses as it does for plain commands. The item at
+// w.next is a script.
 func (s *Session) prefetchScriptKeys(w *pipelineWork) {
 	ks, cmd := s.server.Asker.State, w.items[w.next].Cmd
 	if w.next < w.prefetchedEnd || s.server.Cluster != nil || ks == nil {

@@ -2,13 +2,15 @@ package session
 
 import "github.com/stint-dev/stint/engine/store"
 
-// On the Cluster port, a command that belongs elsewhere gets MOVED and does not run. The client sends it again, and
-// nothing else.
+// On the Cluster port, a command for another node gets MOVED and does not run. The client resends only that
+// command.
 //
-// A transaction is redirected whole or not at all, by its first command: go-redis would send only the commands that got
-// MOVED, as a new transaction. After WATCH nothing is redirected, because the watch exists only on this connection.
+// A transaction is redirected whole or not at all, depending on its first command. Otherwise go-redis would resend
+// only the commands that got MOVED, as a new transaction. After WATCH nothing is redirected, because the watch
+// exists only on this connection.
 
-// splitAtRedirect returns the items at the beginning that stay here. If there is none, it returns the MOVED of the first.
+// splitAtRedirect returns the leading items that run on this node. If the first item must be redirected, it returns
+// the MOVED error instead.
 func (s *Session) splitAtRedirect(w *pipelineWork, items []store.Request) (stay []store.Request, moved string) {
 	if t := s.tx; t != nil {
 		switch first := &items[0]; {
@@ -25,8 +27,8 @@ func (s *Session) splitAtRedirect(w *pipelineWork, items []store.Request) (stay 
 	return nil, r.Line()
 }
 
-// countUnredirected counts the items before the first that may be redirected; the first few stay anyway. It looks at each item of
-// a pipeline once, even if every one is a batch of its own.
+// countUnredirected counts the leading items that need no redirect. The first atLeast items count without being
+// checked. Progress is cached in w, so each item is examined once, even if every item is a separate batch.
 func (s *Session) countUnredirected(w *pipelineWork, items []store.Request, atLeast int) int {
 	n := min(max(w.unredirectedEnd-w.next, atLeast), len(items))
 	for ; n < len(items); n++ {
@@ -40,15 +42,15 @@ func (s *Session) countUnredirected(w *pipelineWork, items []store.Request, atLe
 	return n
 }
 
-// runOnClusterPort runs the connection command of w.ctx.
+// runOnClusterPort runs the connection command in w.ctx for a Redis Cluster client.
 func (s *Session) runOnClusterPort(w *pipelineWork) {
 	s.port.Run(&w.ctx)
 	if name := w.ctx.Cmd.FullName(); name == "readwrite" || name == "reset" {
-		w.unredirectedEnd = 0 // reads that would have stayed are redirected now
+		w.unredirectedEnd = 0 // READONLY mode has ended, so later reads may need a redirect
 	}
 }
 
-// replyMoved replies MOVED, and makes it the reply to the rest of an open transaction.
+// replyMoved appends a MOVED error. In an open transaction, the remaining commands get the same error.
 func (s *Session) replyMoved(item *store.Request, line string, out []byte) []byte {
 	if s.tx != nil && s.tx.open {
 		s.tx.moved = line

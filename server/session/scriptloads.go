@@ -7,13 +7,15 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// A limiter loads a dozen scripts when it starts. In a cluster, neighbouring loads of a pipeline share commits.
+// A rate limiter library may load a dozen scripts at startup. In a cluster, consecutive SCRIPT LOADs in a pipeline
+// therefore share Raft commits.
 
-// maxLoads bounds the loads that are sent together. Their texts are bounded like a shared batch, so that all are
-// decided within the time for one.
+// maxLoads is the maximum number of SCRIPT LOADs replicated together. Their total size is limited to
+// maxSharedBatchBytes, so that all complete within the time allowed for a single load.
 const maxLoads = 64
 
-// runScriptLoads runs the loads of the next item, which is a SCRIPT LOAD or an EXEC.
+// runScriptLoads runs the SCRIPT LOADs of the next item, which is either a SCRIPT LOAD itself or an EXEC that
+// contains them.
 func (s *Session) runScriptLoads(w *pipelineWork, loads []store.Request, out []byte) []byte {
 	if w.next >= w.loadsEnd {
 		items, _ := s.permittedPrefix(w)
@@ -40,7 +42,8 @@ func (s *Session) runScriptLoads(w *pipelineWork, loads []store.Request, out []b
 	return out
 }
 
-// leadingScriptLoads returns the items at the beginning that are loads, or whole transactions of nothing else.
+// leadingScriptLoads returns the leading items that are SCRIPT LOADs, or complete transactions of only SCRIPT
+// LOADs.
 func (s *Session) leadingScriptLoads(items []store.Request) []store.Request {
 	end, open, loads := 0, false, 1
 	for i := range items {
@@ -59,18 +62,19 @@ func (s *Session) leadingScriptLoads(items []store.Request) []store.Request {
 	return items[:end]
 }
 
-// hasOnlyScriptLoads reports whether the transaction does nothing but load scripts, as bottleneck's do on every new connection.
+// hasOnlyScriptLoads reports whether the transaction only loads scripts. The bottleneck library sends such a
+// transaction on every new connection.
 func (t *transaction) hasOnlyScriptLoads(s *Session) bool {
 	return len(t.queue) > 0 && len(t.watched) == 0 && !slices.ContainsFunc(t.queue, func(r store.Request) bool {
 		return !s.isCommandNamed(&r, "script|load") || (s.access.rights != nil && s.access.rights.Check(s.commandAt(r.Cmd), r.Args) != nil)
 	})
 }
 
-// execScriptLoads runs such a transaction without the store. Loads succeed without a quorum too; an EXEC of no commands would
-// add a round trip, and fail.
+// execScriptLoads runs a transaction of only SCRIPT LOADs, bypassing the store. Sending the store an empty EXEC
+// would add a round trip, and would fail without a quorum, whereas SCRIPT LOAD succeeds.
 func (s *Session) execScriptLoads(w *pipelineWork, item *store.Request, out []byte) []byte {
 	exec, queue := *s.commandAt(item.Cmd), s.tx.queue
 	exec.Conn = func(c *command.ConnCtx) { c.W.Array(len(queue)) }
-	out = s.runConnCommand(w, &exec, item.Args, out) // so that EXEC is counted
+	out = s.runConnCommand(w, &exec, item.Args, out) // so that EXEC appears in the command statistics
 	return s.runScriptLoads(w, queue, out)
 }

@@ -1,17 +1,16 @@
-// Package session is the state machine of one client connection: parsed commands go in, and reply bytes come out. It
-// does no I/O and starts no goroutine, so any transport can use it.
+// Package session is the state machine of one client connection: parsed commands go in, and reply bytes come out.
+// It does no I/O and starts no goroutine, so any transport can use it.
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
-// Commands that arrive together are collected, and then decided by Flush. Neighbouring commands on keys
-// become one store.Batch. Commands about the connection run between the batches. Replies keep the order of
-// the commands.
+// Commands that arrive together are collected, and then decided by Flush. Neighbouring commands on keys become one
+// store.Batch. Commands about the connection run between the batches. Replies keep the order of the commands.
 //
-// A command such as THROTTLE is queued by Command. Flush then calls run, which loops over runNext. That asks admit
-// whether the command may run, and passes it to the store with runBatch.
+// A command such as THROTTLE is queued by Command. Flush then calls run, which loops over runNext. runNext asks
+// admit whether the command may run, and passes it to the store with runBatch.
 //
-// A batch ends after store.ReplyBytes of replies, which bounds what a small request can make the server buffer. Slow
-// commands and those with large replies run alone.
+// A batch ends after store.ReplyBytes of replies, which bounds what a small request can make the server buffer.
+// Slow commands and those with large replies run alone.
 package session
 
 import (
@@ -31,53 +30,53 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Info is what a transport knows of a connection.
+// Info describes a connection. The transport provides it.
 type Info struct {
-	ID        uint64 // from 1, never reused
+	ID        uint64 // connection ID; starts at 1 and is never reused
 	Addr      string // the client's address
 	LocalAddr string // the listener's address
 	Unix      bool   // came over a unix socket
 
-	Cluster *discovery.Cluster // nil: it did not come to the port for Redis Cluster clients
+	Cluster *discovery.Cluster // nil unless the client connected to the Redis Cluster port
 
-	Via string // the route, for the audit log, unless it is a connection of the Redis protocol
+	Via string // the front end's name for the audit log; empty for the Redis protocol
 
 	// MaxOutput limits one reply, in bytes. A larger one is not sent, the rest of the pipeline is not run,
 	// and the connection is closed. 0: no limit.
 	MaxOutput int
 }
 
-// Session is the session of one connection. The goroutine that reads the connection uses it.
+// Session is the state of one connection. It is used by the goroutine that reads the connection.
 type Session struct {
 	server *introspect.Server
 	conn   command.Conn
-	client *introspect.Client // what other clients may know of it
+	client *introspect.Client // the connection's details as visible to other clients
 
-	// work has what was collected since the last Flush, or is nil. So a connection that waits needs no memory
-	// for a pipeline.
+	// work holds the commands collected since the last Flush. It is nil if there are none, so an idle connection
+	// holds no pipeline buffers.
 	work *pipelineWork
 
-	maxOutput int   // bytes, 0: no limit
-	accepted  int64 // Ticks
+	maxOutput int   // maximum reply size in bytes; 0: no limit
+	accepted  int64 // when the connection was accepted, from introspect.Ticks
 
 	access         access
 	via            string
-	auditedEnforce bool // it is a sidecar's, and the audit log has its first ENFORCE
+	auditedEnforce bool // the first ENFORCE on this sidecar connection has been audited
 
-	port *discovery.Client // nil: not the Cluster port
+	port *discovery.Client // nil unless the client connected to the Redis Cluster port
 
 	find command.Finder
 	tx   *transaction // nil: no transaction
 
 	pipe pipeline
 
-	end error // close the connection after the replies so far, for this reason; nothing more is accepted
+	end error // if set, why the connection closes after the pending replies; further commands are ignored
 }
 
 // Reasons to close a connection.
 var (
 	errQuit = errors.New("the client asked for the end")
-	// The client's next connection may go to another node, by a load balancer or discovery.
+	// Closing lets the client reconnect to another node, through a load balancer or discovery.
 	errExcluded = errors.New("this node serves no clients")
 	errClosed   = errors.New("the connection is gone")
 )
@@ -92,20 +91,21 @@ func (e *replyTooLargeError) Error() string {
 	return fmt.Sprintf("the reply to %s has %d bytes, want at most %d", e.command, e.bytes, e.bound)
 }
 
-// OverOutput distinguishes this error from others.
+// OverOutput is a marker method by which callers recognize an oversized reply.
 func (e *replyTooLargeError) OverOutput() bool { return true }
 
-// wouldBlockError means that a command would take long and was not run. It counts the commands before it.
+// wouldBlockError means that a command was not run because it would block the event loop. Its value is the number
+// of commands that ran before.
 type wouldBlockError int
 
 func (wouldBlockError) Error() string { return "a command would take long" }
 
-// Late distinguishes this error from others.
+// Late marks the error as a would-block error, and returns the number of commands that ran.
 func (e wouldBlockError) Late() (ran int) { return int(e) }
 
 // New makes the session of a new connection.
 func New(server *introspect.Server, info Info) *Session {
-	users := server.Users.Current() // first, so that a reload meanwhile is noticed
+	users := server.Users.Current() // read first, so that a concurrent ACL reload is noticed
 	s := &Session{
 		server: server,
 		conn:   server.NewConn(info.ID, info.Addr, info.LocalAddr),
@@ -124,53 +124,53 @@ func New(server *introspect.Server, info Info) *Session {
 	return s
 }
 
-// pipelineWork is the memory for one pipeline. All connections share a pool of them, so only those that are working
-// have one.
+// pipelineWork holds the commands, buffers and progress of one pipeline. These structs are pooled, so only busy
+// connections hold one.
 type pipelineWork struct {
-	items         []store.Request // in order; Cmd is an index of the table, or refused
-	errorLines    []string        // the errors of the refused commands, in order
-	next          int             // items before this one are decided
-	nextErrorLine int             // lines before this one are in the replies
+	items         []store.Request // commands in order; Cmd is an index into the command table, or rejectedCmd
+	errorLines    []string        // the errors for the rejected commands, in order
+	next          int             // index of the next item to run
+	nextErrorLine int             // index of the next entry of errorLines to send
 	batch         *ask.Batch
 	ctx           command.ConnCtx
 
-	nonBlocking    bool // an event loop runs the pipeline, so a command that would take long must give up
-	wouldBlock     bool // the command at next has given up
-	receiptExpired bool // the command at next must not run: see errReceiptExpired
+	nonBlocking    bool // the pipeline runs on an event loop, so a slow command must abort
+	wouldBlock     bool // items[next] aborted because it would block
+	receiptExpired bool // items[next] must not run: see errReceiptExpired
 
-	began     int64  // when batch was passed to the store, in Ticks
-	submitted bool   // that was done by Submit, and the batch is not finished
-	replies   []byte // memory for its replies
+	began     int64  // when batch was passed to the store, from introspect.Ticks
+	submitted bool   // Submit has passed batch to the store, and it is not finished yet
+	replies   []byte // buffer for the replies to a submitted batch
 
 	shared sharedBatch
 
-	checked    int // items before this one are permitted
+	checked    int // items before this index have passed the ACL check
 	checkedFor *acl.User
-	audits     bool // an item may be an administrative change
-	checks     bool // an item is a CHECK
+	audits     bool // at least one item may need an audit line
+	checks     bool // at least one item is a CHECK
 
 	load     func(*command.ConnCtx) // runs SCRIPT LOAD
-	loadsEnd int                    // for the items before this one
+	loadsEnd int                    // load handles the items before this index
 
-	unredirectedEnd int // items before this one are not redirected
+	unredirectedEnd int // items before this index need no redirect
 
-	prefetchedEnd int       // the keys of items before this one were prefetched
-	tx            engine.Tx // for that
+	prefetchedEnd int       // the keys of items before this index were prefetched
+	tx            engine.Tx // used only for prefetching
 }
 
-// rejectedCmd stands for a command that gets an error without being run.
+// rejectedCmd is the Cmd value of a command that gets an error without being run.
 const rejectedCmd = -1
 
-// maxPooledItems limits the commands for which a pipeline keeps its memory. A transport collects 1,024 at a time,
-// and append makes room for some more.
+// maxPooledItems is the largest capacity of items with which a pipelineWork returns to the pool. A transport
+// collects 1,024 commands at a time, and append allocates some extra capacity.
 const maxPooledItems = 2048
 
 var workPool = sync.Pool{New: func() any { return &pipelineWork{batch: ask.NewBatch()} }}
 
-// interrupted reports whether the pipeline stops before the command at next.
+// interrupted reports whether the pipeline stops before items[next].
 func (w *pipelineWork) interrupted() bool { return w.wouldBlock || w.receiptExpired }
 
-// free returns the memory to the pool, without anything that belongs to a client.
+// free drops all references to client data and returns w to the pool.
 func (w *pipelineWork) free() {
 	if cap(w.items) > maxPooledItems {
 		return
@@ -188,10 +188,10 @@ func (w *pipelineWork) free() {
 	workPool.Put(w)
 }
 
-// Authenticated reports whether the connection has logged in, or need not. Only Flush changes it.
+// Authenticated reports whether the connection has logged in or needs no login. The result changes only in Flush.
 func (s *Session) Authenticated() bool { return s.conn.Authenticated }
 
-// Messages appends messages from other clients, and reports whether more may come.
+// Messages appends pending pub/sub messages to out, and reports whether the connection is still subscribed.
 func (s *Session) Messages(out []byte) (all []byte, listens bool) {
 	if s.conn.Inbox == nil || !s.refreshACL() {
 		return out, false
@@ -206,16 +206,18 @@ func (s *Session) Closed() {
 	}
 	s.server.Leave(s.client)
 	s.endTransaction()
-	if s.work != nil && !s.work.submitted { // otherwise the store may still use it
+	if s.work != nil && !s.work.submitted { // the store may still be using a submitted batch
 		s.work.free()
 	}
 	s.work, s.end = nil, errClosed
 }
 
-// Command adds one command to the pipeline: the name and its arguments, which must not change until all is
-// decided. Without words it does nothing. If wait is false, it refuses commands that may take long or have a
-// large reply, and returns false. It accepts scripts and transactions nevertheless; if one would take long,
-// Flush ends with an error that has a method Late.
+// Command adds one command to the pipeline. args is the name and the arguments, and must not be modified until the
+// pipeline has run. An empty args is ignored.
+//
+// If wait is false (non-blocking mode), Command returns false without queuing a command that may be slow or have a
+// large reply. Scripts and transactions are still queued; if one turns out to be slow, Flush returns an error that
+// has a Late method.
 func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 	if s.end != nil || len(args) == 0 {
 		return true
@@ -232,7 +234,7 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 		return false
 	}
 	audits := cmd != nil && s.mayNeedAudit(cmd.Index())
-	if audits { // all forms that upgradeRequiredError knows are, so checks do not pay for it
+	if audits { // only audited commands can need an upgrade, so rate limit checks skip this test
 		line = s.upgradeRequiredError(cmd, args)
 		if line != "" {
 			cmd = nil
@@ -265,12 +267,12 @@ func (s *Session) Command(args [][]byte, wait bool) (taken bool) {
 	return true
 }
 
-// isNonBlocking is Command.Immediate, except for logins, which wait after failures.
+// isNonBlocking is like Command.Immediate, but excludes logins, which are delayed after failed attempts.
 func isNonBlocking(c *command.Command) bool { return c.Immediate() && c.Flags&command.NoAuth == 0 }
 
-// looksLikeHTTP reports whether the first word of an unknown command looks like HTTP from a web browser that was
-// tricked into sending its request here. Its next lines would run as commands. resp.Guard finds complete
-// lines of HTTP before; this is for everything else.
+// looksLikeHTTP reports whether the name of an unknown command is the start of an HTTP line. This guards against
+// cross-protocol attacks, in which a browser is tricked into sending a request whose later lines would run as
+// commands. resp.Guard already catches complete HTTP lines; this catches the remaining cases.
 func looksLikeHTTP(name []byte) bool {
 	switch string(name) {
 	case "POST", "Host:", "HOST:", "host:":
@@ -279,17 +281,18 @@ func looksLikeHTTP(name []byte) bool {
 	return false
 }
 
-// Flush decides what was collected since the last call, in order, and appends the replies to out. Once out
-// has resp.FlushBytes, it stops and returns more: send the replies, then call it again. If end is not nil,
-// close the connection after the replies; end says why, and has a method OverOutput if a reply was too large.
-// cut says that more of the pipeline may follow. Flush may wait for the store.
+// Flush runs the commands collected since the last call, in order, and appends their replies to out. It may block
+// on the store. cut is true if more commands of the same pipeline may follow.
+//
+// Once out reaches resp.FlushBytes, Flush returns with more set: send the replies, then call it again. If end is
+// not nil, close the connection after sending the replies. end gives the reason, and has an OverOutput method if a
+// reply was too large.
 func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end error) {
 	w := s.work
 	if w == nil {
 		return out, false, s.end
 	}
-	// Taken off first, because after a panic in a command the memory is in an unknown state and must not be
-	// reused.
+	// Detach w first: if a command panics, w is in an unknown state and must not be reused.
 	s.work = nil
 	s.pipe.continued = cut
 	out, end = s.run(w, out)
@@ -312,7 +315,8 @@ func (s *Session) Flush(out []byte, cut bool) (reply []byte, more bool, end erro
 	return out, false, s.end
 }
 
-// run decides commands in order until there are enough replies, but at least one command.
+// run executes commands in order until none is left or out reaches resp.FlushBytes. The size is checked only after
+// the first command.
 func (s *Session) run(w *pipelineWork, out []byte) ([]byte, error) {
 	if !w.submitted && !s.refreshACL() {
 		return out, errRevoked
@@ -347,7 +351,8 @@ func (s *Session) run(w *pipelineWork, out []byte) ([]byte, error) {
 	return out, nil
 }
 
-// runNext runs the command at w.next, with those that share its batch. The caller advances w.next by n.
+// runNext runs the command at w.next, together with any following commands in the same batch. The caller advances
+// w.next by n.
 func (s *Session) runNext(w *pipelineWork, out []byte) (replies []byte, n int, err error) {
 	if w.submitted {
 		out, n = s.awaitSubmitted(w, out)
@@ -389,7 +394,7 @@ func (s *Session) admit(w *pipelineWork, out []byte) (items []store.Request, rep
 	}
 	switch {
 	case s.pipe.downError != "" && !s.isCommandNamed(item, "quit"):
-		// Some clients send a pipeline again after such a first reply, so nothing of it may run.
+		// Some clients resend a pipeline whose first reply is CLUSTERDOWN, so none of its commands may run.
 		out = appendError(out, s.pipe.downError)
 		if item.Cmd == rejectedCmd {
 			w.nextErrorLine++
@@ -414,7 +419,7 @@ func (s *Session) admit(w *pipelineWork, out []byte) (items []store.Request, rep
 	return nil, out
 }
 
-// runUnbatched runs the command at w.next, which is a part of a transaction or a connection command.
+// runUnbatched runs the command at w.next, which is either a connection command or part of a transaction.
 func (s *Session) runUnbatched(w *pipelineWork, transactional bool, out []byte) []byte {
 	item := &w.items[w.next]
 	switch {
@@ -457,7 +462,7 @@ func (s *Session) closeReasonInOutage() error {
 	return nil
 }
 
-// rejectCommand replies an error to a command that is not run, which breaks a transaction.
+// rejectCommand appends an error for a command that is not run, and aborts an open transaction.
 func (s *Session) rejectCommand(item *store.Request, line string, out []byte) []byte {
 	s.recordRejection(item, line)
 	if s.tx != nil {
@@ -466,7 +471,7 @@ func (s *Session) rejectCommand(item *store.Request, line string, out []byte) []
 	return appendError(out, line)
 }
 
-// recordRejection records that a command was not run.
+// recordRejection counts a rejected command in the error statistics.
 func (s *Session) recordRejection(item *store.Request, line string) {
 	s.server.Refused(item.Args, line)
 	s.server.Asker.Errors.Refused(s.server.Commands, item.Args, line, s.conn.Addr)
@@ -477,9 +482,9 @@ func (s *Session) unsupportedInSidecarError(item *store.Request) string {
 	return s.server.Sidecar.Refusal(s.commandAt(item.Cmd), item.Args, s.tx != nil && s.tx.open)
 }
 
-// prepareBatch prepares the store commands at the beginning of items and returns how many form one batch. The first
-// item is a store command. A slow command is a batch of its own, because its reply may be large and is
-// checked separately.
+// prepareBatch prepares the leading store commands of items, and returns how many of them form one batch. The first
+// item must be a store command. A slow command forms its own batch, because its reply may be large and needs a
+// separate size check.
 func (s *Session) prepareBatch(items []store.Request, nonBlocking bool) int {
 	for n := range items {
 		if items[n].Cmd == rejectedCmd {
@@ -515,7 +520,7 @@ func (s *Session) runBatch(w *pipelineWork, requests []store.Request, out []byte
 	}
 	s.beginBatch(w, requests, out, start)
 	var outcome store.Outcome
-	if w.audits && s.server.Grants.Holds(requests) { // GRANT is audited, so checks do not pay for the search
+	if w.audits && s.server.Grants.Holds(requests) { // GRANT is an audited command, so batches of plain checks skip the search for it
 		outcome = s.server.Grants.Run(&w.batch.Batch, func() store.Outcome { return s.sendBatchToStore(w) })
 	} else {
 		outcome = s.sendBatchToStore(w)
@@ -535,7 +540,7 @@ func (s *Session) WaitsForDisk() bool {
 	return s.work != nil && s.work.audits && s.server.Grants.Holds(s.work.items)
 }
 
-// beginBatch fills w.batch. Its replies are appended to out. now is in Ticks.
+// beginBatch fills in w.batch, whose replies will be appended to out. now is from introspect.Ticks.
 func (s *Session) beginBatch(w *pipelineWork, requests []store.Request, out []byte, now int64) {
 	b := w.batch
 	b.Requests, b.Out, b.Applied, b.OwnShard = requests, out, s.pipe.applied, s.port != nil
@@ -546,7 +551,8 @@ func (s *Session) beginBatch(w *pipelineWork, requests []store.Request, out []by
 	s.client.Begin(requests[len(requests)-1].Cmd, now)
 }
 
-// endBatch records the outcome of w.batch, whose replies begin at from. It returns what runBatch does.
+// endBatch records the outcome of w.batch, whose replies start at Out[from]. It returns the output buffer and the
+// number of requests answered.
 func (s *Session) endBatch(w *pipelineWork, outcome store.Outcome, audited []audit.Line, from int) ([]byte, int) {
 	b := w.batch
 	if outcome == store.NotApplied {
@@ -563,7 +569,7 @@ func (s *Session) endBatch(w *pipelineWork, outcome store.Outcome, audited []aud
 	return b.Out, len(b.Requests)
 }
 
-// runConnCommand runs a command about the connection.
+// runConnCommand runs a connection command, that is, one that does not go through the store.
 func (s *Session) runConnCommand(w *pipelineWork, cmd *command.Command, args [][]byte, out []byte) []byte {
 	start, before := introspect.Ticks(), len(out)
 	w.ctx = command.ConnCtx{Cmd: cmd, Conn: &s.conn, Args: args, W: resp.Writer{B: out, Proto: s.conn.Proto}}
@@ -581,7 +587,7 @@ func (s *Session) runConnCommand(w *pipelineWork, cmd *command.Command, args [][
 		}
 	}
 	s.recordConnCommandOutcome(&w.ctx)
-	if cmd.Flags&command.NoAuth != 0 { // it may have changed the user
+	if cmd.Flags&command.NoAuth != 0 { // a command such as AUTH may have changed the user
 		s.resolveUser(s.server.Users.Current())
 	}
 	s.server.Audit.Write(audited, w.ctx.W.B[before:])
@@ -589,8 +595,8 @@ func (s *Session) runConnCommand(w *pipelineWork, cmd *command.Command, args [][
 	return w.ctx.W.B
 }
 
-// isAllowedWhileSubscribed reports whether a client with subscriptions may send a command in RESP2, where it could not
-// distinguish the reply from a message.
+// isAllowedWhileSubscribed reports whether a RESP2 client with subscriptions may send c. Most commands are
+// forbidden, because the client could not tell their replies from pub/sub messages.
 func isAllowedWhileSubscribed(c *command.Command) bool {
 	switch c.FullName() {
 	case "subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ping", "quit", "reset":
@@ -599,10 +605,10 @@ func isAllowedWhileSubscribed(c *command.Command) bool {
 	return false
 }
 
-// commandAt returns the command with that index.
+// commandAt returns the command at index in the command table.
 func (s *Session) commandAt(index int32) *command.Command { return s.find.All[index] }
 
-// appendError appends an error, which looks the same in both protocols.
+// appendError appends an error reply, whose encoding is the same in RESP2 and RESP3.
 func appendError(out []byte, line string) []byte {
 	w := resp.Writer{B: out}
 	w.Error(line)

@@ -9,21 +9,22 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// With Raft every batch waits for a commit. So neighbouring scripts, transactions and plain commands of a pipeline
-// form one shared batch. Planning it changes nothing in the session, because the store may run only its beginning.
+// sharedBatch combines consecutive scripts, transactions and plain commands of a pipeline into one batch, because
+// under Raft every batch waits for a commit. Building it does not change the session, because the store may run
+// only a prefix of the batch.
 type sharedBatch struct {
 	requests []store.Request
-	spans    []int    // commands of the pipeline for each request: more than one for MULTI … EXEC
-	execArgs [][]byte // of all EXECs
+	spans    []int    // number of pipeline commands in each request: more than one for MULTI … EXEC
+	execArgs [][]byte // the arguments of all EXEC requests
 	exec     command.Transaction
 	replies  []byte
 }
 
-// maxSharedBatchBytes bounds a shared batch, in bytes. It is far below the bounds of a transaction and of a forwarded batch,
-// so a command that could exceed those runs alone.
+// maxSharedBatchBytes is the maximum size of a shared batch. It is far below the size limits for transactions and
+// forwarded batches, so a command that could exceed either limit runs alone.
 const maxSharedBatchBytes = 1 << 20
 
-// reset drops what belongs to a client.
+// reset empties the batch and drops its references to client data.
 func (b *sharedBatch) reset() {
 	clear(b.requests)
 	clear(b.execArgs)
@@ -34,7 +35,7 @@ func (b *sharedBatch) reset() {
 	}
 }
 
-// isBatchable reports whether an item can be a part of any batch.
+// isBatchable reports whether item is a store command that is neither Slow nor Atomic, and so can join any batch.
 func (s *Session) isBatchable(item *store.Request) bool {
 	return s.isStoreCommand(item) && s.commandAt(item.Cmd).Flags&(command.Slow|command.Atomic) == 0
 }
@@ -47,8 +48,9 @@ func (s *Session) isCommandNamed(item *store.Request, name string) bool {
 	return item.Cmd != rejectedCmd && s.commandAt(item.Cmd).FullName() == name
 }
 
-// countItemsInNextRequest returns how many items at the beginning form one request of a shared batch, or 0. A transaction must
-// have arrived whole, and have only commands on keys that need no audit line.
+// countItemsInNextRequest returns how many leading items form one request of a shared batch, or 0 if the first item
+// cannot join the batch. A transaction qualifies only if it is complete and contains only store commands that need
+// no audit line.
 func (s *Session) countItemsInNextRequest(items []store.Request) int {
 	if s.isStoreCommand(&items[0]) && s.commandAt(items[0].Cmd).Flags&command.Slow == 0 {
 		return 1
@@ -66,7 +68,7 @@ func (s *Session) countItemsInNextRequest(items []store.Request) int {
 	return n + 1
 }
 
-// planSharedBatch fills w.shared from items, the next commands, and reports whether that saves a commit.
+// planSharedBatch fills w.shared from the upcoming items, and reports whether sharing a batch saves a Raft commit.
 func (s *Session) planSharedBatch(w *pipelineWork, items []store.Request) bool {
 	if !s.server.Scripts.Replicated() || (s.tx != nil && s.tx.open) {
 		return false
@@ -96,7 +98,7 @@ func (s *Session) planSharedBatch(w *pipelineWork, items []store.Request) bool {
 		}
 		r := prepare(items[n-1])
 		if n > 1 {
-			// All transactions append to b.exec, whose first word is EXEC.
+			// All transactions append to b.exec, whose first argument is EXEC.
 			from, first := len(b.exec.Args()), len(b.execArgs)
 			for _, q := range items[1 : n-1] {
 				q = prepare(q)
@@ -121,7 +123,8 @@ func (s *Session) planSharedBatch(w *pipelineWork, items []store.Request) bool {
 	return true
 }
 
-// runSharedBatch runs w.shared, advances w.next, and puts the replies to MULTI and queued commands among the store's.
+// runSharedBatch runs w.shared and advances w.next. It interleaves the store's replies with the OK and QUEUED
+// replies for MULTI and queued commands.
 func (s *Session) runSharedBatch(w *pipelineWork, out []byte) ([]byte, error) {
 	b := &w.shared
 	defer b.reset()

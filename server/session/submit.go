@@ -9,17 +9,18 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// With Raft, an event loop submits the pipelines of its connections and flushes each when it is committed. That works for
-// the usual pipeline, which is one batch. Any other needs a goroutine, which can wait in Flush.
+// Under Raft, an event loop submits each connection's pipeline without blocking, and flushes the replies after the
+// commit. This works only for a pipeline that forms a single batch, which is the usual case. Other pipelines need a
+// goroutine that can block in Flush.
 
 // CanSubmit reports whether the connection is in a state in which Submit can accept a pipeline.
 func (s *Session) CanSubmit() bool {
 	return s.end == nil && s.conn.Authenticated && s.tx == nil && s.port == nil && s.conn.Inbox == nil && s.server.Asker.CanSubmit()
 }
 
-// Submit passes all that was collected to the store, without waiting. If it is not one batch, Submit does nothing and
-// returns false. Otherwise answered is called once, on any goroutine, when the store is done. Flush must follow in both
-// cases, with the same cut.
+// Submit passes the collected commands to the store without blocking. If they do not form a single batch, it does
+// nothing and returns false. Otherwise the answered callback runs once, on any goroutine, when the store is done.
+// In both cases the caller must then call Flush with the same value of cut.
 func (s *Session) Submit(cut bool, answered func()) bool {
 	w := s.work
 	if w == nil || !s.refreshACL() || !s.CanSubmit() || !s.isOneBatch(w) {
@@ -29,7 +30,7 @@ func (s *Session) Submit(cut bool, answered func()) bool {
 	if s.receiptMayHaveExpired(w.items, start) {
 		return false
 	}
-	s.work = nil // as in Flush, in case of a panic
+	s.work = nil // detach w, so that it is not reused after a panic
 	s.pipe.continued = cut
 	s.prepareBatch(w.items, false)
 	s.beginBatch(w, w.items, w.replies[:0], start)
@@ -53,13 +54,14 @@ func (s *Session) isOneBatch(w *pipelineWork) bool {
 	return !slices.ContainsFunc(w.items, func(item store.Request) bool { return !s.isBatchable(&item) })
 }
 
-// Concluded reports whether Flush will finish the submitted pipeline at once. Call it only after the store has answered.
+// Concluded reports whether Flush will finish the submitted pipeline without blocking. Call it only after the store
+// has answered.
 func (s *Session) Concluded() bool {
 	b := s.work.batch
 	return b.Concluded(len(s.work.items)) && len(b.Out) < resp.FlushBytes
 }
 
-// awaitSubmitted is the rest of runBatch for a batch that Submit has begun.
+// awaitSubmitted waits for a batch that Submit has started, and completes it as runBatch would.
 func (s *Session) awaitSubmitted(w *pipelineWork, out []byte) ([]byte, int) {
 	w.submitted = false
 	replies, n := s.endBatch(w, s.server.Asker.Await(w.batch), nil, 0)
@@ -69,5 +71,5 @@ func (s *Session) awaitSubmitted(w *pipelineWork, out []byte) ([]byte, int) {
 	return append(out, replies...), n
 }
 
-// maxKeptReplies bounds the buffer that a pipeline keeps for the replies to submitted batches, bytes.
+// maxKeptReplies is the largest reply buffer of a submitted batch that is kept for reuse, in bytes.
 const maxKeptReplies = 16 << 10

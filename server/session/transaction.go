@@ -12,24 +12,24 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// transaction has what a connection has queued since MULTI, and the keys that it watches.
+// transaction holds the commands that a connection has queued since MULTI, and its watched keys.
 type transaction struct {
 	open     bool   // MULTI was sent
-	aborted  bool   // a command was refused since then, so EXEC runs nothing
-	moved    string // the redirect of its first command, which the others get too
+	aborted  bool   // a command was rejected since MULTI, so EXEC runs nothing
+	moved    string // the first command's MOVED error, which the later commands get too
 	queue    []store.Request
-	args     [][]byte // of the queue and of what is watched
-	argBytes []byte   // of the words
-	bytes    int      // of the queue and of what is watched
+	args     [][]byte // copies of the queued arguments, and of the watched keys and their hashes
+	argBytes []byte   // backing storage for args
+	bytes    int      // memory reserved for queued commands and watched keys
 	watched  []watchedKey
 	exec     command.Transaction
-	request  [1]store.Request // WATCH or EXEC
+	request  [1]store.Request // the WATCH or EXEC request sent to the store
 }
 
-// transactionPool has finished transactions, whose memory is reused.
+// transactionPool holds finished transactions for reuse.
 var transactionPool = sync.Pool{New: func() any { return new(transaction) }}
 
-// endTransaction forgets the transaction.
+// endTransaction discards the session's transaction, if any, and releases its memory.
 func (s *Session) endTransaction() {
 	t := s.tx
 	s.tx = nil
@@ -48,7 +48,7 @@ func (s *Session) endTransaction() {
 	transactionPool.Put(t)
 }
 
-// maxPooledBytes is the most text that a spare transaction has room for.
+// maxPooledBytes is the largest capacity of argBytes with which a transaction returns to the pool.
 const maxPooledBytes = 4 << 10
 
 type watchedKey struct {
@@ -56,7 +56,7 @@ type watchedKey struct {
 	key, hash []byte
 }
 
-// isNonBlocking reports whether EXEC takes no longer than a few commands.
+// isNonBlocking reports whether the queue is short and fast enough for EXEC to run on an event loop.
 func (t *transaction) isNonBlocking(s *Session) bool {
 	return len(t.queue) <= 32 && !slices.ContainsFunc(t.queue, func(r store.Request) bool { return !isNonBlocking(s.commandAt(r.Cmd)) })
 }
@@ -102,9 +102,10 @@ func (s *Session) handleTransactionCommand(w *pipelineWork, item *store.Request,
 	case cmd.FullName() == "reset", cmd.FullName() == "quit":
 		return out, false
 	case cmd.FullName() == "revision|apply", cmd.FullName() == "revision|rollback":
-		// It would run before the keys of WATCH are compared, and stay if EXEC then runs nothing.
+		// These commands would run before the watched keys are compared, and would stay applied even if EXEC then
+		// aborts.
 		return s.rejectCommand(item, "ERR REVISION "+strings.ToUpper(cmd.Name)+" inside MULTI is not allowed", out), true
-	case cmd.Name == "check": // only the replies to a batch are rendered, not those within EXEC
+	case cmd.Name == "check": // CHECK's HTTP response is rendered only for top-level replies, not inside an EXEC reply
 		return s.rejectCommand(item, "ERR CHECK inside MULTI is not allowed: send it in a pipeline without a transaction, or use LIMITALL", out), true
 	default:
 		if errLine := t.reserveMemory(argsSize(item.Args, 64)); errLine != "" {
@@ -118,8 +119,8 @@ func (s *Session) handleTransactionCommand(w *pipelineWork, item *store.Request,
 	return r.B, true
 }
 
-// copyArgs copies the words of a command, whose memory belongs to the pipeline. Large buffers are replaced and
-// not grown, because earlier commands would keep each of their old copies alive.
+// copyArgs copies a command's arguments out of the pipeline's buffer. A large buffer is replaced instead of grown,
+// because earlier commands would keep every outgrown copy alive.
 func (t *transaction) copyArgs(args [][]byte) [][]byte {
 	if n := argsSize(args, 0); len(t.argBytes)+n > maxPooledBytes {
 		t.argBytes = make([]byte, 0, n)
@@ -136,7 +137,7 @@ func (t *transaction) copyArgs(args [][]byte) [][]byte {
 	return t.args[first:len(t.args):len(t.args)]
 }
 
-// runWatch asks the store what the keys contain, and keeps that for EXEC.
+// runWatch gets a hash of each key's value from the store, and saves the hashes for EXEC to compare.
 func (s *Session) runWatch(w *pipelineWork, item *store.Request, out []byte) []byte {
 	t, before := s.tx, len(out)
 	r := resp.Writer{B: out}
@@ -149,7 +150,7 @@ func (s *Session) runWatch(w *pipelineWork, item *store.Request, out []byte) []b
 	out, _ = s.runBatch(w, t.request[:], out)
 	reply := out[before:]
 	if len(reply) == 0 || reply[0] != '*' {
-		return out // an error
+		return out // the store replied with an error
 	}
 	_, rest, _ := bytes.Cut(reply, []byte("\r\n"))
 	for _, key := range item.Args[1:] {
@@ -164,7 +165,7 @@ func (s *Session) runWatch(w *pipelineWork, item *store.Request, out []byte) []b
 	return r.B
 }
 
-// runExec runs the queue: first the commands on the connection, then those on keys, which the store runs as one.
+// runExec runs the queued commands: first the connection commands, then the store commands as one atomic request.
 func (s *Session) runExec(w *pipelineWork, item *store.Request, out []byte) []byte {
 	w.wouldBlock = w.nonBlocking && !s.tx.isNonBlocking(s)
 	if w.wouldBlock {
@@ -176,8 +177,8 @@ func (s *Session) runExec(w *pipelineWork, item *store.Request, out []byte) []by
 		return s.execScriptLoads(w, item, out)
 	}
 	x := &t.exec
-	var messages []*store.Request                             // published after the keys have changed, and only if they do
-	rights, audited := s.access.rights, s.auditLines(t.queue) // an AUTH in the queue does not change what the rest may do
+	var messages []*store.Request                             // queued PUBLISHes, sent only after the transaction has been applied
+	rights, audited := s.access.rights, s.auditLines(t.queue) // a queued AUTH does not change the permissions of later queued commands
 	var caller *store.Caller
 	for i := range t.queue {
 		caller = cmp.Or(caller, s.callerFor(s.commandAt(t.queue[i].Cmd)))

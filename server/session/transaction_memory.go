@@ -2,12 +2,12 @@ package session
 
 import "sync/atomic"
 
-// Bounds of the keys, commands and replies that transactions hold before they run, in bytes.
+// Memory limits for the keys, commands and replies that transactions buffer before they run, in bytes.
 const (
-	maxTxBytes      = 64 << 20  // one transaction
-	maxTotalTxBytes = 128 << 20 // all of this process
-	// exemptTxBytes of each transaction does not count towards maxTotalTxBytes, so that large ones cannot stop those of
-	// limiters.
+	maxTxBytes      = 64 << 20  // per transaction
+	maxTotalTxBytes = 128 << 20 // for all transactions in this process
+	// The first exemptTxBytes of each transaction do not count towards maxTotalTxBytes, so that large transactions
+	// cannot starve the small ones that rate limiters send.
 	exemptTxBytes = 16 << 10
 )
 
@@ -18,7 +18,8 @@ const (
 
 var totalTxBytes atomic.Int64
 
-// reserveMemory counts memory before it is allocated. If that is too much, it counts nothing and returns the error.
+// reserveMemory accounts for bytes before they are allocated. If a limit would be exceeded, it reserves nothing and
+// returns the error line.
 func (t *transaction) reserveMemory(bytes int) (errLine string) {
 	if t.bytes+bytes > maxTxBytes {
 		return errTxTooLarge
@@ -31,7 +32,7 @@ func (t *transaction) reserveMemory(bytes int) (errLine string) {
 	return ""
 }
 
-// releaseMemory undoes all calls of hold.
+// releaseMemory releases everything that reserveMemory has reserved.
 func (t *transaction) releaseMemory() {
 	if t.bytes > exemptTxBytes {
 		totalTxBytes.Add(int64(exemptTxBytes - t.bytes))
@@ -39,7 +40,7 @@ func (t *transaction) releaseMemory() {
 	t.bytes = 0
 }
 
-// argsSize returns the bytes of words, with an overhead for each.
+// argsSize returns the total size of args in bytes, adding overhead for each argument.
 func argsSize(args [][]byte, overhead int) (bytes int) {
 	for _, w := range args {
 		bytes += len(w) + overhead

@@ -11,8 +11,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
-// upgradeRequiredError returns the error for a command that needs a higher format level than the cluster or the upstream
-// has, or "". An older leader would call it unknown or invalid, which does not tell the way out.
+// upgradeRequiredError returns the error for a command that needs a higher format level than the cluster or the
+// upstream has, or "". An older leader would only reject the command as unknown or invalid, without saying that an
+// upgrade is needed.
 func (s *Session) upgradeRequiredError(cmd *command.Command, args [][]byte) string {
 	if before := s.server.Asker.BeforeOverage; before != nil && before() {
 		if feature := featureRequiringV06(cmd.FullName(), args); feature != "" {
@@ -26,7 +27,7 @@ func (s *Session) upgradeRequiredError(cmd *command.Command, args [][]byte) stri
 	return command.ErrEngine(engine.ErrLevel) + ", because " + feature + " needs stint 0.5"
 }
 
-// featureRequiringV06 names what releases before 0.6 lack of a command, or returns "".
+// featureRequiringV06 names the feature in a command that needs release 0.6, or returns "".
 func featureRequiringV06(name string, args [][]byte) string {
 	const zero = "a calendar quota with the limit 0"
 	switch name {
@@ -45,7 +46,7 @@ func featureRequiringV06(name string, args [][]byte) string {
 	return ""
 }
 
-// featureRequiringV05 names what releases before 0.5 lack of a command, or returns "".
+// featureRequiringV05 names the feature in a command that needs release 0.5, or returns "".
 func featureRequiringV05(name string, args [][]byte) string {
 	switch name {
 	case "grant":
@@ -65,14 +66,15 @@ func featureRequiringV05(name string, args [][]byte) string {
 	return ""
 }
 
-// describeKeywordUse names the command with the first of the keywords that is among its words, other than as free text, or returns "".
+// describeKeywordUse returns "<name> with <keyword>" for the first keyword found in args, or "". It skips the free
+// text after NOTE and IF.
 func describeKeywordUse(name string, args [][]byte, keywords ...string) string {
 	for i := 0; i < len(args); i++ {
 		if command.EqualFold(args[i], "NOTE") || command.EqualFold(args[i], "IF") {
 			i++
 			continue
 		}
-		word := args[i][bytes.LastIndexByte(args[i], '/')+1:] // the period of 100/lifetime
+		word := args[i][bytes.LastIndexByte(args[i], '/')+1:] // in a rate such as 100/lifetime, compare only the period
 		for _, keyword := range keywords {
 			if bytes.EqualFold(word, []byte(keyword)) {
 				return name + " with " + keyword

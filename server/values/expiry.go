@@ -28,8 +28,8 @@ const (
 	milliseconds unit = 1_000_000
 )
 
-// parseExpiry reads how long a key may live, and returns its end, unix ns. name is the command's, for the error,
-// which it replies itself.
+// parseExpiry parses a TTL, or a unix time if absolute is set, and returns the expiry time in unix ns. On failure
+// it writes an error reply, in which name is the command's name.
 func parseExpiry(c *command.Ctx, arg []byte, u unit, absolute bool, name string) (until int64, ok bool) {
 	n, ok := parseIntArg(c, arg)
 	if !ok {
@@ -43,8 +43,8 @@ func parseExpiry(c *command.Ctx, arg []byte, u unit, absolute bool, name string)
 	return until, true
 }
 
-// computeExpiry returns the end of a time to live, or of a life until a unix time, as a time of decisions. ok is false if it
-// is out of range. It may advance the time, so call it before the key is read.
+// computeExpiry converts a TTL, or a unix time if absolute is set, to an expiry time on the decision clock. ok is
+// false on overflow. It may advance the transaction's time, so call it before reading the key.
 func computeExpiry(c *command.Ctx, n int64, u unit, absolute bool) (until int64, ok bool) {
 	if u == seconds {
 		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {
@@ -98,7 +98,7 @@ func runExpire(c *command.Ctx, u unit, absolute bool) {
 		return
 	}
 	if data.LastMs(until) <= c.Tx.Now()/1_000_000 {
-		until = 0 // at once
+		until = 0 // expire immediately
 	}
 	key := c.Args[1]
 	if !c.Key(key) {

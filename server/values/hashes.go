@@ -173,9 +173,9 @@ func hincrbyfloat(c *command.Ctx) {
 	}
 }
 
-// The following are for several types.
+// The following functions are shared by several collection types.
 
-// newLengthHandler replies the number of rows.
+// newLengthHandler returns a handler that replies with the number of elements in a value of type t.
 func newLengthHandler(t data.Type) func(*command.Ctx) {
 	return func(c *command.Ctx) {
 		if v, _, ok := openValue(c, c.Args[1], t); ok {
@@ -184,7 +184,7 @@ func newLengthHandler(t data.Type) func(*command.Ctx) {
 	}
 }
 
-// newMemberExistsHandler replies whether there is a row with a text.
+// newMemberExistsHandler returns the handler for HEXISTS or SISMEMBER.
 func newMemberExistsHandler(t data.Type) func(*command.Ctx) {
 	return func(c *command.Ctx) {
 		if v, _, ok := openValue(c, c.Args[1], t); ok {
@@ -200,7 +200,8 @@ func foundAsInt(_ data.Row, exists bool) int64 {
 	return 0
 }
 
-// newRemoveMembersHandler removes rows by their texts and replies how many there were.
+// newRemoveMembersHandler returns a handler that removes the named fields or members, and replies with the number
+// removed.
 func newRemoveMembersHandler(t data.Type) func(*command.Ctx) {
 	return func(c *command.Ctx) {
 		v, _, ok := openValue(c, c.Args[1], t)
@@ -220,7 +221,8 @@ func newRemoveMembersHandler(t data.Type) func(*command.Ctx) {
 	}
 }
 
-// runRandomMember is HRANDFIELD, SRANDMEMBER and ZRANDMEMBER. with is the option that adds values or scores, or empty.
+// runRandomMember implements HRANDFIELD, SRANDMEMBER and ZRANDMEMBER. withOption is the keyword that adds values or
+// scores, or "" if the command has none.
 func runRandomMember(c *command.Ctx, t data.Type, withOption string) {
 	count, ok := int64(1), true
 	if len(c.Args) > 2 {
@@ -261,8 +263,8 @@ func runRandomMember(c *command.Ctx, t data.Type, withOption string) {
 	v.Pick(ranks, func(row *data.Row) { writeRow(c, t, row, withValues) })
 }
 
-// sampleWithReplacement calls f with n rows, each drawn independently. Pick wants them sorted, so they are fetched in
-// batches and shuffled.
+// sampleWithReplacement calls f with n rows, each chosen independently at random. Value.Pick needs sorted indexes,
+// so the rows are fetched in batches and then shuffled.
 func sampleWithReplacement(v *data.Value, n int, f func(*data.Row)) {
 	const batch = 4096
 	ranks, rows := make([]int, min(n, batch)), make([]data.Row, 0, min(n, batch))
@@ -282,10 +284,10 @@ func sampleWithReplacement(v *data.Value, n int, f func(*data.Row)) {
 // maxRepeated limits how many rows a negative count can ask for.
 const maxRepeated = 1 << 20
 
-// sampleDistinctIndexes chooses n of the numbers below size at random, and returns them in ascending order. For few it is
-// Floyd's algorithm, which takes n steps, however large size is.
+// sampleDistinctIndexes returns n distinct random numbers below size, in ascending order. For a small n it uses
+// Floyd's algorithm, which takes n steps regardless of size.
 func sampleDistinctIndexes(n, size int) []int {
-	if n > size/8 { // selection sampling, because the map would be far larger than the value
+	if n > size/8 { // use selection sampling, because Floyd's map would be far larger than the collection itself
 		ranks := make([]int, 0, n)
 		for i := 0; len(ranks) < n; i++ {
 			if rand.IntN(size-i) < n-len(ranks) {
@@ -305,7 +307,8 @@ func sampleDistinctIndexes(n, size int) []int {
 	return slices.Sorted(maps.Keys(chosen))
 }
 
-// writeRowsHeader begins an array of rows, alone or with their values or scores. In RESP3 those are pairs.
+// writeRowsHeader writes the array header for n rows. With values or scores, each row is a nested pair in RESP3,
+// and two elements in RESP2.
 func writeRowsHeader(c *command.Ctx, t data.Type, n int, withValues bool) {
 	if withValues && !c.W.Pairs() {
 		n *= 2
@@ -313,7 +316,7 @@ func writeRowsHeader(c *command.Ctx, t data.Type, n int, withValues bool) {
 	c.W.Array(n)
 }
 
-// writeRow writes one row of such an array.
+// writeRow writes one row of an array started by writeRowsHeader.
 func writeRow(c *command.Ctx, t data.Type, row *data.Row, withValues bool) {
 	if withValues && c.W.Pairs() {
 		c.W.Array(2)
@@ -326,8 +329,8 @@ func writeRow(c *command.Ctx, t data.Type, row *data.Row, withValues bool) {
 	}
 }
 
-// runCollectionScan is HSCAN, SSCAN and ZSCAN. It replies all rows at once, so the cursor is always 0. COUNT is only a
-// hint, and the reply is as large as that of HGETALL.
+// runCollectionScan implements HSCAN, SSCAN and ZSCAN. It returns all rows in one reply, like HGETALL, so the
+// cursor is always 0. COUNT is only a hint, and is ignored.
 func runCollectionScan(c *command.Ctx, t data.Type) {
 	if _, ok := command.ParseNumber(c.Args[2], 1<<64-1); !ok {
 		c.W.Error(command.ErrCursor)

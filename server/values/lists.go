@@ -104,7 +104,8 @@ func lindex(c *command.Ctx) {
 	c.W.Bulk(v.At(int(i)).Text)
 }
 
-// openListRange reads the part of a list that two arguments mean. It replies errors itself.
+// openListRange opens the list, and converts the start and stop arguments to an offset and a length. On failure it
+// writes the error reply.
 func openListRange(c *command.Ctx) (v *data.Value, from, n int, ok bool) {
 	first, ok := parseIntArg(c, c.Args[2])
 	if !ok {
@@ -167,7 +168,8 @@ func lset(c *command.Ctx) {
 	}
 }
 
-// forEachListMatch calls f with the positions of equal elements, from the front or the back, until f returns false.
+// forEachListMatch calls f with the index of each list entry that equals element, until f returns false. It
+// examines up to maxLen entries, starting at the end if reverse is set.
 func forEachListMatch(v *data.Value, element []byte, reverse bool, maxLen int, f func(at int) bool) {
 	at, step := 0, 1
 	if reverse {

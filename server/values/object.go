@@ -6,7 +6,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// objectCommands describe values for tools.
+// objectCommands are OBJECT and MEMORY, which Redis tools use to inspect values.
 var objectCommands = []command.Command{
 	{
 		Name: "object", Group: "keys", Since: "0.2.0", Summary: "Tells how a value is held", Arity: -2,
@@ -47,7 +47,7 @@ func runObjectEncoding(c *command.Ctx) {
 		writeEngineError(c, err)
 		return
 	}
-	longest := 0 // longest text
+	longest := 0 // length of the longest element, field or value
 	v.Each(0, min(v.Len(), 1024), false, func(r *data.Row) { longest = max(longest, len(r.Text), len(r.Value)) })
 	small := v.Len() <= 128 && longest <= 64
 	name := map[data.Type][2]string{

@@ -77,7 +77,8 @@ func spop(c *command.Ctx) {
 	saveAfterReply(c, v, before)
 }
 
-// saveAfterReply saves a value whose changes were already replied. If saving fails, its error replaces the reply.
+// saveAfterReply saves a value after the command's reply was already written at offset replyStart. If saving fails,
+// the error replaces that reply.
 func saveAfterReply(c *command.Ctx, v *data.Value, replyStart int) {
 	end := len(c.W.B)
 	if !saveValue(c, c.Args[1], v) {
@@ -85,7 +86,8 @@ func saveAfterReply(c *command.Ctx, v *data.Value, replyStart int) {
 	}
 }
 
-// parsePopCount reads how many rows SPOP and similar commands remove; by default 1. It replies errors itself.
+// parsePopCount reads how many rows SPOP and similar commands remove; by default 1. On failure it writes the error
+// reply.
 func parsePopCount(c *command.Ctx) (n int64, hasCount, ok bool) {
 	switch len(c.Args) {
 	case 2:
@@ -98,7 +100,7 @@ func parsePopCount(c *command.Ctx) (n int64, hasCount, ok bool) {
 	return 0, false, false
 }
 
-// parseNonNegativeArg reads a count of at least 0. It replies errors itself.
+// parseNonNegativeArg reads a count of at least 0. On failure it writes the error reply.
 func parseNonNegativeArg(c *command.Ctx, arg []byte) (n int64, ok bool) {
 	if n, ok = parseInt(arg); !ok || n < 0 {
 		c.W.Error(errNotPositive)

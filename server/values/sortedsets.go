@@ -77,7 +77,7 @@ options:
 		c.W.Error("ERR INCR option supports a single increment-element pair")
 		return
 	}
-	for i := 0; i < len(rest); i += 2 { // check all of them before changing anything
+	for i := 0; i < len(rest); i += 2 { // validate all scores before changing anything
 		if _, ok := parseFloat(rest[i]); !ok {
 			c.W.Error(errNotFloat)
 			return
@@ -92,7 +92,7 @@ options:
 		return
 	}
 	added, changed := int64(0), int64(0)
-	score, done := 0.0, false // of INCR
+	score, done := 0.0, false // for the reply to ZADD INCR
 	for i := 0; i < len(rest); i += 2 {
 		score, _ = parseFloat(rest[i])
 		was, exists := v.Get(rest[i+1])
@@ -134,7 +134,8 @@ options:
 	}
 }
 
-// zaddWithoutOptions is ZADD without options, which need not look each member up before it is put. The scores are valid.
+// zaddWithoutOptions is the fast path of ZADD, which need not look up each member before storing it. The scores
+// must already be validated.
 func zaddWithoutOptions(c *command.Ctx, v *data.Value, pairs [][]byte) {
 	added := int64(0)
 	for i := 0; i < len(pairs); i += 2 {
@@ -209,7 +210,7 @@ func zrank(c *command.Ctx, reverse bool) {
 	}
 }
 
-// by says how a range of members is given.
+// by is the kind of a sorted set range: by rank, by score or lexicographic.
 type by uint8
 
 const (
@@ -221,14 +222,14 @@ const (
 // memberRange is a range of members: two bounds of the same kind.
 type memberRange struct {
 	by          by
-	first, last int64 // positions
+	first, last int64 // the bounds of a range by rank
 	scores      [2]float64
 	names       [2][]byte
 	open        [2]bool // the bound itself is excluded
-	end         [2]int  // of a name, −1: before all, 1: after all
+	end         [2]int  // for a lexicographic bound: −1 for "-", 1 for "+", and 0 otherwise
 }
 
-// parseMemberRange reads a range. It replies errors itself.
+// parseMemberRange reads a range. On failure it writes the error reply.
 func parseMemberRange(c *command.Ctx, by by, min, max []byte) (r memberRange, ok bool) {
 	r.by = by
 	switch by {
@@ -244,7 +245,7 @@ func parseMemberRange(c *command.Ctx, by by, min, max []byte) (r memberRange, ok
 				r.open[i], arg = true, arg[1:]
 			}
 			if len(arg) == 0 {
-				continue // 0, as strtod has it
+				continue // an empty bound means 0, as with strtod
 			}
 			r.scores[i], ok = parseFloat(arg)
 			if !ok {
@@ -270,7 +271,7 @@ func parseMemberRange(c *command.Ctx, by by, min, max []byte) (r memberRange, ok
 	return r, true
 }
 
-// rankRange returns the part of a sorted set that the range means.
+// rankRange returns the rank of the first member of v in the range, and the number of members in the range.
 func (r *memberRange) rankRange(v *data.Value) (from, n int) {
 	to := 0
 	switch r.by {
@@ -284,7 +285,7 @@ func (r *memberRange) rankRange(v *data.Value) (from, n int) {
 	return from, max(to-from, 0)
 }
 
-// rankOfLexBound returns how many members are before a bound.
+// rankOfLexBound returns how many members sort before lexicographic bound i (0 for min, 1 for max).
 func (r *memberRange) rankOfLexBound(v *data.Value, i int) int {
 	switch r.end[i] {
 	case -1:
@@ -322,11 +323,11 @@ func zremrange(c *command.Ctx, by by) {
 	}
 }
 
-// zquery is what ZRANGE or a similar command asks for.
+// zquery selects a variant of ZRANGE.
 type zquery struct {
 	by
 	reverse bool
-	generic bool // ZRANGE itself: its options decide the rest
+	generic bool // plain ZRANGE, whose options set the other fields
 }
 
 func zrange(c *command.Ctx, q zquery) {
@@ -381,7 +382,7 @@ func zrange(c *command.Ctx, q zquery) {
 		if q.by == byRank {
 			from = v.Len() - from - n
 		}
-		from += n - 1 // the first one to show
+		from += n - 1 // start at the last member of the range
 	}
 	if skip := int(clamp(offset, n)); offset < 0 {
 		n = 0

@@ -46,7 +46,6 @@ func runGet(c *command.Ctx) {
 	}
 }
 
-// writeStringOrNull replies a string, or null if there is none.
 func writeStringOrNull(c *command.Ctx, v *data.Value, found bool) {
 	if found {
 		c.W.Bulk(v.Text())
@@ -55,7 +54,8 @@ func writeStringOrNull(c *command.Ctx, v *data.Value, found bool) {
 	}
 }
 
-// setString stores a string under a key until a time, whatever the key held. It replies errors itself.
+// setString stores a string that expires at until, replacing a value of any type. On failure it writes the error
+// reply.
 func setString(c *command.Ctx, key, value []byte, until int64) bool {
 	err := c.Tx.Set(key, value, until)
 	if err != nil {
@@ -69,14 +69,14 @@ type setOptions struct {
 	nx, xx, get   bool
 	keep, persist bool
 
-	time     []byte // nil: not given
+	time     []byte // the argument of EX, PX, EXAT or PXAT, or nil
 	unit     unit
 	absolute bool
-	until    int64 // the end of that time, unix ns; 0 without it
+	until    int64 // the resulting expiry time, unix ns; 0 if none was given
 }
 
-// parseOption reads one option and returns how many words it has. 0 means a syntax error: the option does not exist,
-// or excludes an earlier one.
+// parseOption parses one option and returns how many arguments it consumed. It returns 0 if the option is unknown
+// or conflicts with an earlier option.
 func (o *setOptions) parseOption(args [][]byte, name string) int {
 	word := args[0]
 	timed := o.time != nil || o.keep || o.persist
@@ -107,7 +107,7 @@ func (o *setOptions) parseOption(args [][]byte, name string) int {
 	return 1
 }
 
-// parseAll reads all options. It replies errors itself.
+// parseAll reads all options. On failure it writes the error reply.
 func (o *setOptions) parseAll(c *command.Ctx, args [][]byte, name string) bool {
 	for len(args) > 0 {
 		n := o.parseOption(args, name)
@@ -120,7 +120,7 @@ func (o *setOptions) parseAll(c *command.Ctx, args [][]byte, name string) bool {
 	return o.resolveExpiry(c, name)
 }
 
-// resolveExpiry reads the time. It replies errors itself.
+// resolveExpiry sets o.until from the expiry option, if there is one. On failure it writes the error reply.
 func (o *setOptions) resolveExpiry(c *command.Ctx, name string) (ok bool) {
 	if o.time == nil {
 		return true
@@ -143,7 +143,7 @@ func runSet(c *command.Ctx) {
 	}
 	before := len(c.W.B)
 	if o.get {
-		// Reply first, because the old value is then overwritten.
+		// Write the reply first, because Set overwrites the old value.
 		v, found, ok := openValue(c, key, data.String)
 		if !ok {
 			return
@@ -238,7 +238,7 @@ func mget(c *command.Ctx) {
 	}
 }
 
-// parseMSetKeys returns the keys of MSET, or nil if a value is missing. It replies errors itself.
+// parseMSetKeys returns the keys of MSET, or nil if a value is missing. On failure it writes the error reply.
 func parseMSetKeys(c *command.Ctx) (keys [][]byte) {
 	if len(c.Args)%2 == 0 {
 		c.WrongArity()
@@ -296,7 +296,7 @@ func runAppend(c *command.Ctx) {
 	saveStringRange(c, v, v.Len(), c.Args[2])
 }
 
-// saveStringRange writes within the string that was opened last, and replies its new length.
+// saveStringRange writes part at offset into the most recently opened string, and replies with the new length.
 func saveStringRange(c *command.Ctx, v *data.Value, offset int, part []byte) {
 	n := max(v.Len(), offset+len(part))
 	if err := c.Tx.SaveRange(c.Args[1], offset, part); err != nil {
@@ -414,10 +414,11 @@ func incrbyfloat(c *command.Ctx) {
 	}
 }
 
-// Redis adds fractions as C's long double. Its mantissa of 64 bits turns 0.1 and 0.2 into 0.3, as people
-// expect. A big.Float of the same precision does too.
+// Redis adds floats as C long doubles. With their 64-bit mantissa, 0.1 + 0.2 prints as 0.3, as people expect. A
+// big.Float of the same precision does the same.
 
-// minExponent is that of the smallest long double. Adding a smaller number costs time and memory without bound.
+// minExponent is the exponent of the smallest long double. Smaller numbers are rejected, because adding them could
+// take unbounded time and memory.
 const minExponent = -16445
 
 func parseLongDouble(arg []byte) (*big.Float, bool) {
@@ -428,8 +429,8 @@ func parseLongDouble(arg []byte) (*big.Float, bool) {
 	return f, err == nil && f.MantExp(nil) >= minExponent
 }
 
-// addToFloatText returns the text for the sum of a text and a number, with at most 17 digits after the point. notFloat
-// is the error if the text is not a number.
+// addToFloatText adds by to the number in text, or to 0 if found is false, and formats the sum with at most 17
+// decimal places. notFloat is the error to return if text is not a number.
 func addToFloatText(text []byte, found bool, by *big.Float, notFloat string) (sum []byte, err string) {
 	total := new(big.Float).SetPrec(64)
 	if found {
@@ -447,7 +448,7 @@ func addToFloatText(text []byte, found bool, by *big.Float, notFloat string) (su
 
 // formatLongDouble writes a number with at most 17 digits after the point.
 func formatLongDouble(f *big.Float) []byte {
-	if f.MantExp(nil) < -60 { // Append would compute thousands of digits first
+	if f.MantExp(nil) < -60 { // rounds to 0, but Append would compute thousands of digits first
 		return []byte("0")
 	}
 	text := f.Append(nil, 'f', 17)
@@ -539,8 +540,8 @@ func increx(c *command.Ctx) {
 	}
 }
 
-// addIntWithinBounds returns a sum and what was added. If the sum is out of bounds, it adds nothing and returns nil,
-// or with saturate as much as possible.
+// addIntWithinBounds adds by to the integer in text, and returns the sum and the amount added. A sum outside the
+// bounds is clamped if saturate is set. Otherwise the value is left unchanged, and added is nil.
 func addIntWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, added []byte, err string) {
 	var numbers [4]int64
 	for i, arg := range [][]byte{text, by, lower, upper} {
@@ -574,7 +575,7 @@ func addIntWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, adde
 	return data.AppendInt(nil, after), data.AppendInt(nil, after-n), ""
 }
 
-// addFloatWithinBounds is addIntWithinBounds with fractions.
+// addFloatWithinBounds is like addIntWithinBounds, for floating-point numbers.
 func addFloatWithinBounds(text, by, lower, upper []byte, saturate bool) (sum, added []byte, err string) {
 	var numbers [4]*big.Float
 	for i, arg := range [][]byte{text, by, lower, upper} {

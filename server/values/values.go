@@ -3,8 +3,8 @@
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
-// They are functions on an engine.Tx, like the commands on limits. Package engine/data changes the values;
-// this one reads arguments and writes replies.
+// The commands are functions on an engine.Tx, like the commands on limits. Package engine/data changes the values;
+// this package parses arguments and writes replies.
 package values
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// Commands returns the families of this package.
+// Commands returns this package's commands, in groups for command.NewTable.
 func Commands() [][]command.Command {
 	return [][]command.Command{
 		buildCommandGroup("strings", stringRows), buildCommandGroup("keys", keyRows), buildCommandGroup("hashes", hashRows),
@@ -27,8 +27,8 @@ func Commands() [][]command.Command {
 	}
 }
 
-// commandRow has those fields of the command table that differ here. The first argument is the key, unless keys says
-// otherwise.
+// commandRow is a compact form of command.Command, with only the fields that vary in this package. The command's
+// first argument is its key, unless the keys field says otherwise.
 type commandRow struct {
 	name    string
 	since   string // the first release that has the command
@@ -46,21 +46,21 @@ type keys uint8
 
 const (
 	first    keys = iota
-	noKey         // none
+	noKey         // the command has no keys
 	firstTwo      // the first two arguments
 	all           // all arguments
-	pairs         // every other one: key value key value …
+	pairs         // every second argument: key value key value …
 )
 
-// Flags of nearly all rows.
+// Common combinations of command flags.
 const (
 	read  = command.ReadOnly | command.Fast
 	write = command.Write | command.DenyOOM | command.Fast
-	free  = command.Write | command.Fast // needs no memory
+	free  = command.Write | command.Fast // a write that needs no additional memory
 	slow  = command.Slow
 )
 
-// Traits of nearly all rows. traits.Access explains them.
+// Common command traits: see traits.Access.
 var (
 	readsValue     = traits.Set{Access: traits.Read}
 	readsMetadata  = traits.Set{Access: traits.Metadata}
@@ -69,7 +69,7 @@ var (
 	movesValue     = traits.Set{Access: traits.Move}
 )
 
-// slowInRedis puts a command that has the flag Fast into the ACL category @slow, where Redis has it.
+// slowInRedis puts a command with the Fast flag into the ACL category @slow, to match Redis.
 func slowInRedis(t traits.Set) traits.Set {
 	t.Categories = traits.SlowInRedis
 	return t
@@ -101,7 +101,7 @@ func buildCommandGroup(group string, rows []commandRow) (list []command.Command)
 	return list
 }
 
-// Errors in Redis's words, because clients compare them.
+// These errors match Redis's exactly, because clients compare them.
 const (
 	errWrongType   = "WRONGTYPE Operation against a key holding the wrong kind of value"
 	errNotInteger  = "ERR value is not an integer or out of range"
@@ -118,7 +118,7 @@ const (
 const maxStringBytes = 512 << 20
 
 // openValue returns the value of type t under a key. If the key holds nothing, found is false and the value is
-// empty. If the key is invalid or holds another type, it replies the error.
+// empty. If the key is invalid or holds another type, it writes the error reply.
 func openValue(c *command.Ctx, key []byte, t data.Type) (v *data.Value, found, ok bool) {
 	if !c.Key(key) {
 		return nil, false, false
@@ -130,26 +130,27 @@ func openValue(c *command.Ctx, key []byte, t data.Type) (v *data.Value, found, o
 	return v, found, err == nil
 }
 
-// memoryCheckBytes is the size from which a command asks for memory before it builds a value.
+// memoryCheckBytes is the value size from which a command checks the memory limit before it builds the value.
 const memoryCheckBytes = 64 << 10
 
-// checkMemoryAndReopen checks that the value that was opened last may grow to size bytes, and returns it again. It replies
-// errors itself.
+// checkMemoryAndReopen checks that there is memory for the most recently opened value to grow to size bytes, and
+// then reopens the value. On failure it writes the error reply.
 func checkMemoryAndReopen(c *command.Ctx, v *data.Value, size int) (_ *data.Value, found, ok bool) {
 	if err := c.Tx.CanHold(c.Args[1], v.Type, size); err != nil {
 		writeEngineError(c, err)
 		return nil, false, false
 	}
-	return openValue(c, c.Args[1], v.Type) // others may have changed it meanwhile
+	return openValue(c, c.Args[1], v.Type) // another client may have changed the value meanwhile
 }
 
-// openValueForInsert is open for a command that adds its arguments to the value under its first key.
+// openValueForInsert opens the value of the command's first key, to which the remaining arguments will be added.
+// For large values it also checks the memory limit.
 func openValueForInsert(c *command.Ctx, t data.Type) (v *data.Value, found, ok bool) {
 	if v, found, ok = openValue(c, c.Args[1], t); !ok {
 		return nil, false, false
 	}
 	size := 0
-	if t == data.String { // it may be copied whole
+	if t == data.String { // appending may copy the whole string
 		size = v.Len()
 	}
 	for _, arg := range c.Args[2:] {
@@ -161,8 +162,8 @@ func openValueForInsert(c *command.Ctx, t data.Type) (v *data.Value, found, ok b
 	return checkMemoryAndReopen(c, v, size)
 }
 
-// saveValue stores the value that was opened last, or removes the key if the value is now empty. It replies errors
-// itself.
+// saveValue stores the value that was opened last, or removes the key if the value is now empty. On failure it
+// writes the error reply.
 func saveValue(c *command.Ctx, key []byte, v *data.Value) (ok bool) {
 	if v.Type != data.String && v.Len() == 0 {
 		c.Tx.Delete(key)
@@ -194,7 +195,7 @@ func parseInt(arg []byte) (n int64, ok bool) {
 	return n, ok
 }
 
-// parseIntArg is integer, but replies the error.
+// parseIntArg is like parseInt, but writes the error reply on failure.
 func parseIntArg(c *command.Ctx, arg []byte) (n int64, ok bool) {
 	if n, ok = parseInt(arg); !ok {
 		c.W.Error(errNotInteger)
@@ -214,7 +215,8 @@ func parseFloat(arg []byte) (f float64, ok bool) {
 	return f, err == nil && !math.IsNaN(f)
 }
 
-// normalizeIndex turns an index that may count from the end into one from the front. The result may be outside.
+// normalizeIndex converts a negative index, which counts from the end, to an index from the start. The result may
+// be out of range.
 func normalizeIndex(i int64, length int) int64 {
 	if i < 0 {
 		i += int64(length)
@@ -222,8 +224,8 @@ func normalizeIndex(i int64, length int) int64 {
 	return i
 }
 
-// normalizeRange returns the start and length of the part between two indexes. Both are inclusive, and count from the
-// end if below 0.
+// normalizeRange converts the inclusive indexes first and last to a start and a length. Negative indexes count from
+// the end.
 func normalizeRange(first, last int64, length int) (from, n int) {
 	first, last = max(normalizeIndex(first, length), 0), min(normalizeIndex(last, length), int64(length)-1)
 	if first > last {
@@ -232,5 +234,5 @@ func normalizeRange(first, last int64, length int) (from, n int) {
 	return int(first), int(last - first + 1)
 }
 
-// isOption reports whether an argument is an option, in any case.
+// isOption reports whether arg equals option, ignoring case.
 func isOption(arg []byte, option string) bool { return command.EqualFold(arg, option) }
