@@ -66,7 +66,7 @@ func (s *Server) backfillHistories() {
 		}
 		failed := err != nil && ctx.Err() == nil && !errors.Is(err, store.ErrNotLeader)
 		if failed && !warned {
-			s.cfg.Log.Warn("the usage of idle keys is not all in their history yet; trying again every second", "error", err)
+			s.cfg.Log.Warn("cannot update the usage history of idle keys; retrying every second", "error", err)
 		}
 		warned = failed
 	}

@@ -48,7 +48,7 @@ func (s *Server) logEngineEvents() {
 func (s *Server) logBans() {
 	bans, more := s.cfg.Keyspace.Bans().Take()
 	for _, b := range bans {
-		s.cfg.Log.Info("a key is banned: UNBAN ends that", "policy", b.Policy, "key", b.Key, "db", b.DB)
+		s.cfg.Log.Info("a key is banned: use UNBAN to lift the ban", "policy", b.Policy, "key", b.Key, "db", b.DB)
 	}
 	if more > 0 {
 		s.cfg.Log.Info("more keys are banned, too many to log each", "count", more)
@@ -58,7 +58,7 @@ func (s *Server) logBans() {
 func (s *Server) logCostOverCapacity() bool {
 	calls, more := s.cfg.Keyspace.TooCostly().Take()
 	for _, c := range calls {
-		s.cfg.Log.Warn("THROTTLE was asked for more than the capacity, which can never pass. It takes key capacity rate cost: "+
+		s.cfg.Log.Warn("THROTTLE was called with a cost above the capacity, which is always denied. The syntax is THROTTLE key capacity rate [cost]: "+
 			"where throttlecrab has THROTTLE key 10 100 60, write THROTTLE key 10 100/60s",
 			"key", c.Key, "cost", c.Cost, "capacity", c.Capacity, "others", more)
 	}
@@ -96,7 +96,7 @@ func (s *Server) logTierInKey(warned time.Time) bool {
 	if t == nil || !t.At.After(warned) {
 		return false
 	}
-	s.cfg.Log.Warn("SETTLE, REFUND, RENEW or RELEASE has changed nothing, because its key has a tier: use the counter's name. "+
+	s.cfg.Log.Warn("SETTLE, REFUND, RENEW or RELEASE has changed nothing, because its key contains a tier: use policy:key instead of policy@tier:key. "+
 		"A 0.4 client cannot reserve or lease under a tier, so upgrade it",
 		"key", t.Policy+"@"+t.Tier+":KEY", "counter", t.Policy+":KEY")
 	return true

@@ -75,7 +75,7 @@ func TestNotesOfDecisionsAreLogged(t *testing.T) {
 		s.running.Wait()
 		text := log.String()
 		for want, times := range map[string]int{
-			`msg="a key is banned: UNBAN ends that" policy=strict key=strict:`: 9,
+			`msg="a key is banned: use UNBAN to lift the ban" policy=strict key=strict:`: 9,
 			"key=strict:0 db=0":        1,
 			"key=strict:late db=0":     1,
 			"to log each\" count=42\n": 1,

@@ -73,11 +73,11 @@ func (s *Server) logClockOffset(warned bool) bool {
 	ahead := s.info.ClockAhead()
 	switch {
 	case !warned && ahead > clockTolerance:
-		s.cfg.Log.Warn("the wall clock was set back: decisions go on by the monotonic clock from the latest time seen",
+		s.cfg.Log.Warn("the wall clock was set back: limits continue from the latest time seen, using the monotonic clock",
 			"ahead", ahead.Round(time.Millisecond))
 		return true
 	case warned && ahead <= clockTolerance:
-		s.cfg.Log.Info("the wall clock has caught up with the time of decisions")
+		s.cfg.Log.Info("the wall clock has caught up with the clock used for limits")
 		return false
 	}
 	return warned

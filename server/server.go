@@ -158,14 +158,14 @@ type commitQueue interface {
 // New makes a server that does not listen yet.
 func New(cfg Config) (*Server, error) {
 	if cfg.Upstream != nil && cfg.EventLoops != 0 {
-		return nil, errors.New("server: an event loop cannot wait for the upstream of a sidecar")
+		return nil, errors.New("server: EventLoops must be 0 for a sidecar, because an event loop cannot wait for the upstream")
 	}
 	if cfg.Keyspace == nil || cfg.Log == nil || (len(cfg.Addrs) == 0 && cfg.Listener == nil) {
 		return nil, errors.New("server: Keyspace, Log and Addrs are required")
 	}
 	id := make([]byte, 20)
 	if _, err := rand.Read(id); err != nil {
-		return nil, fmt.Errorf("server: make a run id: %w", err)
+		return nil, fmt.Errorf("server: generate run ID: %w", err)
 	}
 	s := &Server{cfg: cfg, stop: make(chan struct{})}
 	s.idleTimeout.Store(int64(cfg.IdleTimeout))
@@ -280,7 +280,7 @@ func New(cfg Config) (*Server, error) {
 		asker.Clock = func() int64 { return time.Now().UnixNano() }
 		asker.Changed = s.logOutage
 		asker.Differs = func(policy string, mode policy.FailMode) {
-			cfg.Log.Error("decisions under a policy are answered by its own failure mode", "policy", policy, "answered_by", mode.String())
+			cfg.Log.Error("a policy's requests are answered by its own failure mode, which differs from the server's default", "policy", policy, "answered_by", mode.String())
 		}
 	}
 	if cfg.TLS != nil {

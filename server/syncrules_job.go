@@ -35,7 +35,7 @@ func (s *Server) syncRulesOnce(ctx context.Context) (ok bool) {
 	}
 	err := s.cfg.Rules.Sync(ctx, s.info.Asker.Store, s.cfg.Keyspace, s.cfg.Log)
 	if err != nil && ctx.Err() == nil {
-		s.cfg.Log.Warn("counters of inline limits are not all migrated yet; each request migrates its own until the next try", "error", err)
+		s.cfg.Log.Warn("cannot migrate all counters of inline limits; until the next attempt, each counter is migrated when a request uses it", "error", err)
 	}
 	return err == nil
 }

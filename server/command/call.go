@@ -187,7 +187,7 @@ func runExec(c *Ctx) {
 	rest := c.Args[1:]
 	take := func(n int) [][]byte {
 		if n < 0 || n > len(rest) {
-			panic("command: EXEC with words that no Transaction has made")
+			panic("command: malformed EXEC arguments, not built by a Transaction")
 		}
 		words := rest[:n]
 		rest = rest[n:]

@@ -31,7 +31,7 @@ func runGrant(c *Ctx) {
 	p := c.Tx.Policy(name)
 	switch {
 	case policy.IsInline(name), policy.IsRule(name):
-		c.W.Error("ERR only a policy has grants, and " + policy.Quote(name) + " is none: make one with POLICY SET")
+		c.W.Error("ERR only a policy has grants, and " + policy.Quote(name) + " is an inline limit or a rule: create a policy with POLICY SET")
 		return
 	case p == nil:
 		c.W.Error("ERR unknown policy " + policy.Quote(name) + ": POLICY LIST shows their names")

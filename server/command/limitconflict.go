@@ -87,7 +87,7 @@ func (c *Ctx) resolveLimitConflict(p *engine.Policy, counter []byte) *engine.Pol
 	if log := c.Log; warn && log != nil {
 		attrs := []any{"rule", string(name), "holds", own.Words(), "ignored", p.Words()}
 		c.Tx.After(func() {
-			log.Warn("callers disagree about the limit of a rule, so the one with the longer window holds: give all of them the same file", attrs...)
+			log.Warn("callers disagree about the limit of a rule, so the limit with the longer window applies: give all callers the same rules file", attrs...)
 		})
 	}
 	agreed := policy.ForRule(own, p)

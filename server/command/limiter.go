@@ -233,7 +233,7 @@ func runInspect(c *Ctx) {
 		return
 	}
 	if c.Tx.Type(c.Args[1]) != 0 {
-		c.W.Error("WRONGTYPE the key holds a value of Redis, not a limiter: see TYPE")
+		c.W.Error("WRONGTYPE the key holds a Redis data type, not a limiter: see TYPE")
 		return
 	}
 	overrideFields := c.describeOverridesAndGrants()

@@ -281,7 +281,7 @@ func (c *Ctx) parseOverrideDelOptions() (e engine.Ending, ok bool) {
 		*given = true
 	}
 	if e.OnlyBlocks && (e.OnlyTop || e.KeepBlock) {
-		c.W.Error("ERR BLOCK ends all blocks of the key, so it cannot go with TOP or KEEPBLOCK")
+		c.W.Error("ERR BLOCK ends all blocks of the key, so it cannot be combined with TOP or KEEPBLOCK")
 		return e, false
 	}
 	return e, true

@@ -40,7 +40,7 @@ func runPolicyDel(c *Ctx) {
 	c.scratch().reset()
 	if log := c.Log; log != nil && p != nil && p.History > 0 {
 		c.Tx.After(func() {
-			log.Warn("a policy with a usage history is deleted, so that cannot be exported: if that is a mistake, set it again now", "policy", p.Name, "was", strings.Join(p.Words(), " "))
+			log.Warn("a policy with a usage history is deleted, so its usage can no longer be exported: if this was a mistake, recreate the policy now", "policy", p.Name, "was", strings.Join(p.Words(), " "))
 		})
 	}
 }

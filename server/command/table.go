@@ -53,7 +53,7 @@ func (t *Table) add(c, parent *Command) {
 		c.Traits.Sidecar = c.Traits.Sidecar || parent.Traits.Sidecar
 	}
 	if t.byName[c.full] != nil || len(c.full) > maxName {
-		panic("command: the name is taken or too long: " + c.full)
+		panic("command: duplicate or overlong command name: " + c.full)
 	}
 	t.All = append(t.All, c)
 	c.check = check.CommandNamed(c.full)

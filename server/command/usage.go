@@ -166,7 +166,7 @@ func runUsageScan(c *Ctx) {
 		return
 	}
 	if hidden && !readable {
-		c.W.Error("NOPERM this user may not read all keys of policy " + policy.Quote(c.Args[1]) + ": READABLE, or --readable of stint usage, exports the others")
+		c.W.Error("NOPERM this user may not read all keys of policy " + policy.Quote(c.Args[1]) + ": to export only the readable keys, add READABLE (stint usage --readable)")
 		return
 	}
 	if otherDB != c.DB {

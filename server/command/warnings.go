@@ -37,7 +37,7 @@ func (c *Ctx) warnOfDroppedOptions(old, next *policy.Policy) {
 		return
 	}
 	c.Tx.After(func() {
-		log.Warn("POLICY SET has dropped the options that it left out: if that is a mistake, set the policy again with them",
+		log.Warn("POLICY SET has dropped the options that the command did not repeat: if this was a mistake, set the policy again with those options",
 			"policy", old.Name, "dropped", dropped, "was", strings.Join(old.Words(), " "))
 	})
 }

@@ -80,7 +80,7 @@ const (
 	smallClient      = 16 << 10
 )
 
-const errSubscriptions = "OOM all subscriptions together take 128 MiB: unsubscribe from some first"
+const errSubscriptions = "OOM subscriptions have reached their total limit of 128 MiB: unsubscribe from some first"
 
 // subscriptionBytes estimates the memory used by one subscription, which has entries in three maps.
 func subscriptionBytes(name []byte) int { return len(name) + 384 }

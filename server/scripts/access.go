@@ -25,7 +25,7 @@ func (r *runner) Permits(args [][]byte) (permitted, valid bool) {
 	return r.rights == nil || r.rights.Check(c, args) == nil, true
 }
 
-const errAuditStalled = "ERR the server's log is stalled and has no room for the audit line of this change: see who reads its standard error"
+const errAuditStalled = "ERR the server's log is stalled and cannot accept the audit line for this change: check the process that reads the server's standard error"
 
 // isBlockedByAuditLog reports whether a call needs an audit line while the log queue is full. A script cannot wait
 // for the log, because other requests are waiting for the script.

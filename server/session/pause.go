@@ -13,7 +13,7 @@ import (
 // errReceiptExpired closes a connection without running the rest of its pipeline. A client that is still waiting
 // retries its checks, which is safe because they have request IDs. An error reply would not be safe: CLUSTERDOWN
 // would trigger the failure mode although the cluster is healthy.
-var errReceiptExpired = errors.New("the process was paused for longer than a check's receipt lives")
+var errReceiptExpired = errors.New("the process was paused for longer than the TTL of a request ID, so a check could count twice")
 
 // receiptMayHaveExpired reports whether a process pause could make a check with an ID count twice. While the check
 // sat in the socket, the client may have retried it on another node, and the receipt that deduplicates the two may

@@ -75,7 +75,7 @@ type Session struct {
 
 // Reasons to close a connection.
 var (
-	errQuit = errors.New("the client asked for the end")
+	errQuit = errors.New("the client asked to close the connection")
 	// Closing lets the client reconnect to another node, through a load balancer or discovery.
 	errExcluded = errors.New("this node serves no clients")
 	errClosed   = errors.New("the connection is gone")
@@ -98,7 +98,7 @@ func (e *replyTooLargeError) OverOutput() bool { return true }
 // of commands that ran before.
 type wouldBlockError int
 
-func (wouldBlockError) Error() string { return "a command would take long" }
+func (wouldBlockError) Error() string { return "a command would block the event loop" }
 
 // Late marks the error as a would-block error, and returns the number of commands that ran.
 func (e wouldBlockError) Late() (ran int) { return int(e) }
@@ -444,7 +444,7 @@ func (s *Session) exceedsMaxOutput(size, n int) bool {
 
 // newReplyTooLargeError returns the error for a reply to item that has size bytes.
 func (s *Session) newReplyTooLargeError(item *store.Request, size int) error {
-	name := "a command that was refused"
+	name := "a rejected command"
 	if item.Cmd != rejectedCmd {
 		name = s.commandAt(item.Cmd).FullName()
 	}

@@ -13,7 +13,7 @@ const (
 
 const (
 	errTxTooLarge    = "ERR the transaction has more than 64 MiB of keys and commands"
-	errTotalTxMemory = "OOM all open transactions together hold 128 MiB: try again, or queue less"
+	errTotalTxMemory = "OOM open transactions have reached their total limit of 128 MiB: try again, or queue fewer commands"
 )
 
 var totalTxBytes atomic.Int64
