@@ -70,15 +70,15 @@ func (s *Server) serve(l net.Listener, node *introspect.Server, log *slog.Logger
 	p := page.New(node, log)
 	h := &http.Server{Handler: newHandler(node, p, &s.stopping, log), ReadTimeout: readTimeout, WriteTimeout: writeTimeout}
 	if s.tls != nil && s.tls.Certificates.Files().CA != "" {
-		h.Handler = needCertificate(h.Handler, node, log)
+		h.Handler = requireClientCertificate(h.Handler, node, log)
 	}
 	s.start(l, h, "metrics and health", log)
 	s.sampling.Go(func() { p.Run(s.ended) })
 }
 
-// newest keeps only the newest connections. If others had to wait for a place, anybody could take all places with
+// evictingListener keeps only the newest connections. If others had to wait for a place, anybody could take all places with
 // silent connections, and Kubernetes would restart a server that does not answer /healthz.
-type newest struct {
+type evictingListener struct {
 	net.Listener
 	tls   *port.TLS
 	conns [MaxConns]net.Conn // a closed one stays until its place is needed
@@ -86,7 +86,7 @@ type newest struct {
 }
 
 // Accept is called by one goroutine only.
-func (l *newest) Accept() (net.Conn, error) {
+func (l *evictingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -103,13 +103,13 @@ func (l *newest) Accept() (net.Conn, error) {
 // start serves h on l in a new goroutine. Each connection serves one request.
 func (s *Server) start(l net.Listener, h *http.Server, what string, log *slog.Logger) {
 	h.ReadHeaderTimeout, h.MaxHeaderBytes = headerTimeout, maxHeader
-	h.ErrorLog = slog.NewLogLogger(quietHandshakes{log.Handler()}, slog.LevelWarn)
+	h.ErrorLog = slog.NewLogLogger(handshakeLogFilter{log.Handler()}, slog.LevelWarn)
 	h.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 4, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerConnection: 64 << 10}
 	h.SetKeepAlivesEnabled(false)
 	s.Addr, s.http, s.ended = s.tls.Addr(l), h, make(chan struct{})
 	go func() {
 		defer close(s.ended)
-		if err := h.Serve(&newest{Listener: l, tls: s.tls}); !errors.Is(err, http.ErrServerClosed) {
+		if err := h.Serve(&evictingListener{Listener: l, tls: s.tls}); !errors.Is(err, http.ErrServerClosed) {
 			log.Error(what+" are no longer served", "error", err)
 		}
 	}()

@@ -10,9 +10,9 @@ import (
 // raftStates are the states of a node.
 var raftStates = []string{"leader", "follower", "candidate", "joining", "stopped"}
 
-// cluster sends what this node knows about its cluster, or about the one it wants to join. ofShard is the label of
+// collectCluster sends what this node knows about its cluster, or about the one it wants to join. ofShard is the label of
 // those metrics that alerts compare between nodes, because each shard has its own leader and log; nil without shards.
-func (m metrics) cluster(c *store.ClusterStatus, ofShard []string) {
+func (m metrics) collectCluster(c *store.ClusterStatus, shardLabel []string) {
 	m.gauge("raft_info", "Always 1. The labels are the ids of this node and its cluster.", 1, "node", c.NodeID, "server", c.ServerID, "cluster", c.ClusterID)
 	states := raftStates
 	if c.State != "" && !slices.Contains(states, c.State) {
@@ -22,7 +22,7 @@ func (m metrics) cluster(c *store.ClusterStatus, ofShard []string) {
 		m.gauge("raft_state", "1 for the current state of this node, and 0 for the others. The state is leader, follower, candidate, joining or stopped.", state == c.State, "state", state)
 	}
 	leads := c.State == "leader"
-	m.gauge("raft_is_leader", "1 if this node is the leader. A leader that loses its connections notices it after a moment.", leads, ofShard...)
+	m.gauge("raft_is_leader", "1 if this node is the leader. A leader that loses its connections notices it after a moment.", leads, shardLabel...)
 	m.gauge("raft_leader_known", "1 if this node knows the leader.", c.Leader != nil)
 	m.gauge("raft_term", "The Raft term, which grows with each election. If it keeps growing, elections fail.", c.Term)
 	voters, unreachable := 0, 0
@@ -51,8 +51,8 @@ func (m metrics) cluster(c *store.ClusterStatus, ofShard []string) {
 	}
 
 	m.gauge("raft_last_index", "Last entry in the log of this node.", c.LastIndex)
-	m.gauge("raft_commit_index", "Last entry that a majority has, as far as this node knows.", c.CommitIndex, ofShard...)
-	m.gauge("raft_applied_index", "Last entry in the state of this node.", c.AppliedIndex, ofShard...)
+	m.gauge("raft_commit_index", "Last entry that a majority has, as far as this node knows.", c.CommitIndex, shardLabel...)
+	m.gauge("raft_applied_index", "Last entry in the state of this node.", c.AppliedIndex, shardLabel...)
 	m.gauge("raft_log_bytes", "Size of the log.", c.LogBytes)
 	m.gauge("raft_log_slowest_write_seconds", "Slowest write to the log since the start.", c.LogSlowest)
 

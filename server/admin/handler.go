@@ -41,7 +41,7 @@ type handler struct {
 func newHandler(node *introspect.Server, p *page.Page, stopping *atomic.Bool, log *slog.Logger) *handler {
 	h := &handler{node: node, page: p, stopping: stopping, log: log}
 	reg := prometheus.NewRegistry()
-	reg.MustRegister(&collector{node, h.notReady}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	reg.MustRegister(&collector{node, h.notReadyReason}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	h.metrics = promhttp.HandlerFor(reg, promhttp.HandlerOpts{
 		ErrorLog: promLog{log},
 		// Some metrics are better than none: alerts keep working, and one of the metrics counts these errors.
@@ -58,11 +58,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Cache-Control", "no-store")
 	header.Set("X-Content-Type-Options", "nosniff")
-	if isCheck(r) {
+	if isRateLimitRequest(r) {
 		h.node.Asker.Wiring.Report(h.log, check.WiringAdminPort, "client", r.RemoteAddr)
 	}
 	if h.node.Sidecar != nil && (page.Has(r) || r.URL.Path == "/") {
-		h.sidecarIndex(w, r)
+		h.serveSidecarIndex(w, r)
 		return
 	}
 	if page.Has(r) {
@@ -71,15 +71,15 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		header.Set("Allow", "GET, HEAD")
-		answer(w, http.StatusMethodNotAllowed, "only GET and HEAD are served here\n")
+		writePlainText(w, http.StatusMethodNotAllowed, "only GET and HEAD are served here\n")
 		return
 	}
 	switch r.URL.Path {
 	case "/metrics":
-		h.metrics.ServeHTTP(quietWriter{w}, r)
+		h.metrics.ServeHTTP(errorIgnoringWriter{w}, r)
 	case "/healthz":
 		// This checks nothing. A process that waits for its disk or its cluster is alive, and a restart would not help.
-		answer(w, http.StatusOK, "ok\n")
+		writePlainText(w, http.StatusOK, "ok\n")
 	case "/readyz":
 		check := probe.NotReady
 		if query := r.URL.Query(); query.Has("serving") {
@@ -87,47 +87,47 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		} else if query.Has("rollout") {
 			check = h.rollout.NotReady
 		}
-		if why := h.failing(check); why != "" {
-			answer(w, http.StatusServiceUnavailable, why+"\n")
+		if reason := h.probeFailureReason(check); reason != "" {
+			writePlainText(w, http.StatusServiceUnavailable, reason+"\n")
 			return
 		}
-		answer(w, http.StatusOK, "ok\n")
+		writePlainText(w, http.StatusOK, "ok\n")
 	case "/":
-		answer(w, http.StatusOK, index)
+		writePlainText(w, http.StatusOK, index)
 	default:
-		answer(w, http.StatusNotFound, "there is no such path: want /metrics, /readyz or /healthz\n")
+		writePlainText(w, http.StatusNotFound, "there is no such path: want /metrics, /readyz or /healthz\n")
 	}
 }
 
-// isCheck reports whether a request is meant for --http-addr. PRI begins HTTP/2, which gRPC uses.
-func isCheck(r *http.Request) bool {
+// isRateLimitRequest reports whether a request is meant for --http-addr. PRI begins HTTP/2, which gRPC uses.
+func isRateLimitRequest(r *http.Request) bool {
 	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	return r.Method == "PRI" || strings.HasPrefix(first, "envoy.service.") ||
 		first == "check" || first == "check403" || first == "limit" || r.URL.Path == "/v1/check" || r.URL.Path == "/v1/settle" || r.URL.Path == "/v1/usage"
 }
 
-// notReady says in one line why this node is not ready. It is empty if the node is.
-func (h *handler) notReady() string { return h.failing(probe.NotReady) }
+// notReadyReason says in one line why this node is not ready. It is empty if the node is.
+func (h *handler) notReadyReason() string { return h.probeFailureReason(probe.NotReady) }
 
-// failing says why a probe fails, or nothing. Each one fails from the beginning of a stop.
-func (h *handler) failing(check func(*introspect.Server) string) string {
+// probeFailureReason says why a probe fails, or nothing. Each one fails from the beginning of a stop.
+func (h *handler) probeFailureReason(check func(*introspect.Server) string) string {
 	if h.stopping.Load() {
 		return "the server is stopping"
 	}
 	return check(h.node)
 }
 
-func answer(w http.ResponseWriter, status int, text string) {
+func writePlainText(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
 	_, _ = io.WriteString(w, text) // a client that is gone needs no answer
 }
 
-// quietWriter hides write errors. They only mean that the client is gone, and promhttp would log and count one for each
+// errorIgnoringWriter hides write errors. They only mean that the client is gone, and promhttp would log and count one for each
 // remaining metric family.
-type quietWriter struct{ http.ResponseWriter }
+type errorIgnoringWriter struct{ http.ResponseWriter }
 
-func (w quietWriter) Write(p []byte) (int, error) {
+func (w errorIgnoringWriter) Write(p []byte) (int, error) {
 	_, _ = w.ResponseWriter.Write(p)
 	return len(p), nil
 }

@@ -23,21 +23,21 @@ func (c *collector) Describe(chan<- *prometheus.Desc) {}
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	m := metrics(ch)
 	m.gauge("ready", "1 if /readyz responds with 200.", c.notReady() == "")
-	m.keysOrUpstream(c.node)
-	m.policies(c.node)
-	m.commands(c.node)
-	m.connections(c.node)
+	m.collectKeyspaceOrUpstream(c.node)
+	m.collectPolicies(c.node)
+	m.collectCommands(c.node)
+	m.collectConnections(c.node)
 	if c.node.Persist != nil {
-		m.flushes(c.node.Persist.Info())
+		m.collectFlushes(c.node.Persist.Info())
 	}
 	if c.node.Cluster != nil {
 		status := c.node.Cluster.Status()
-		var ofShard []string
+		var shardLabel []string
 		if all := c.node.Shards(); all != nil {
-			ofShard = []string{"shard", strconv.Itoa(all.Self)}
-			m.shards(all, c.node.Router)
+			shardLabel = []string{"shard", strconv.Itoa(all.Self)}
+			m.collectShards(all, c.node.Router)
 		}
-		m.cluster(&status, ofShard)
+		m.collectCluster(&status, shardLabel)
 	}
 }
 
@@ -59,14 +59,14 @@ func (m metrics) send(kind prometheus.ValueType, name, help string, value any, l
 		names, values = append(names, pair[0]), append(values, pair[1])
 	}
 	desc := prometheus.NewDesc("stint_"+name, help, names, nil)
-	metric, err := prometheus.NewConstMetric(desc, kind, number(value), values...)
+	metric, err := prometheus.NewConstMetric(desc, kind, toFloat64(value), values...)
 	if err != nil {
 		metric = prometheus.NewInvalidMetric(desc, err)
 	}
 	m <- metric
 }
 
-func number(value any) float64 {
+func toFloat64(value any) float64 {
 	switch v := value.(type) {
 	case int:
 		return float64(v)

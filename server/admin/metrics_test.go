@@ -280,7 +280,7 @@ func (c collect) Collect(ch chan<- prometheus.Metric) { c(ch) }
 func TestFailModesAreShown(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collect(func(m metrics) {
-		m.failed([]ask.ModeCount{
+		m.collectFailureModes([]ask.ModeCount{
 			{Mode: policy.FailClosed, Answered: 403, Active: true}, {Mode: policy.FailLocal, Answered: 404},
 			{Policy: "api", Mode: policy.FailOpen, Answered: 405, Active: true},
 		}, nil)

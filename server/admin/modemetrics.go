@@ -6,9 +6,9 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// modeCounts returns the answers of failure modes. An alert sees an increase only in a series that exists before it,
+// failureModeCounts returns the answers of failure modes. An alert sees an increase only in a series that exists before it,
 // so a node that can have outages counts every mode of every policy and algorithm from 0: a rule may choose any.
-func modeCounts(s *introspect.Server) []ask.ModeCount {
+func failureModeCounts(s *introspect.Server) []ask.ModeCount {
 	all := s.Asker.Counts()
 	if (s.Cluster == nil && s.Sidecar == nil) || s.Asker.State == nil {
 		return all

@@ -16,7 +16,7 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-func (m metrics) keys(s *introspect.Server) {
+func (m metrics) collectKeyspace(s *introspect.Server) {
 	k := s.Keyspace()
 	buckets := int64(0)
 	for _, n := range k.Keys {
@@ -30,7 +30,7 @@ func (m metrics) keys(s *introspect.Server) {
 	m.counter("forgotten_units_total", "Units that FORCE could not charge, because a key cannot owe that much. Above 0, a caller sends impossible costs.", k.Forgotten)
 	m.counter("disputed_requests_total", "Requests whose limit has a shorter window than the one that other callers keep sending for the same key.", k.Disputed)
 	m.counter("leases_expired_total", "Leases that expired because nobody released or renewed them.", k.Ended)
-	m.receipts(&k.Receipts)
+	m.collectReceipts(&k.Receipts)
 	const decisions = "Decisions of this node. The result is allowed, refused (denied by the limit), banned, reduced (denied only by SCALE) or shadow (allowed only by shadow mode). " +
 		"The policy is empty without one, and is the algorithm for an inline limit. PEEK does not count, and cost 0 counts only if it is denied."
 	m.counter("decisions_total", decisions, k.Unnamed[0], "policy", "", "result", "allowed")
@@ -44,7 +44,7 @@ func (m metrics) keys(s *introspect.Server) {
 		m.counter("units_total", "Units that each policy has granted.", p.Units, "policy", p.Name)
 		m.counter("near_limit_total", "Allowed requests that left less than a fifth of the limit.", p.Near, "policy", p.Name)
 		m.counter("bans_total", "Bans of keys.", p.Bans, "policy", p.Name)
-		m.loans(p.Name, &p.PolicyCounts)
+		m.collectLoans(p.Name, &p.PolicyCounts)
 	}
 	ahead := time.Duration(0)
 	if s.ClockAhead != nil {
@@ -54,7 +54,7 @@ func (m metrics) keys(s *introspect.Server) {
 		"In a cluster, the wall clock is that of a majority.", ahead)
 }
 
-func (m metrics) receipts(r *engine.ReceiptStats) {
+func (m metrics) collectReceipts(r *engine.ReceiptStats) {
 	m.gauge("receipts", "Stored receipts of requests with an ID, including expired ones that are not swept yet. Every node stores all receipts of its Raft group.", r.Stored)
 	m.gauge("receipts_memory_bytes", "Memory of the receipts, which is not part of stint_memory_bytes.", r.Size)
 	m.gauge("receipts_memory_limit_bytes", "An eighth of --max-memory, or 0 for no limit.", r.MaxSize)
@@ -68,9 +68,9 @@ func (m metrics) receipts(r *engine.ReceiptStats) {
 	m.counter("receipts_evicted_total", evicted, r.EvictedSettled, "state", "settled")
 }
 
-// loans sends nothing for a policy that has had no loan on this node. Borrows alone is none: it also counts clients that
+// collectLoans sends nothing for a policy that has had no loan on this node. Borrows alone is none: it also counts clients that
 // were told to use LIMIT.
-func (m metrics) loans(name string, n *engine.PolicyCounts) {
+func (m metrics) collectLoans(name string, n *engine.PolicyCounts) {
 	if max(n.Lent, n.Spent, n.Returned, n.Local, n.Lost) == 0 {
 		return
 	}
@@ -83,7 +83,7 @@ func (m metrics) loans(name string, n *engine.PolicyCounts) {
 	m.counter("tokens_returned_total", "Lent tokens that borrowers returned.", n.Returned, "policy", name)
 }
 
-func (m metrics) policies(s *introspect.Server) {
+func (m metrics) collectPolicies(s *introspect.Server) {
 	var read time.Time
 	failing := false
 	if s.PolicyFile != nil {
@@ -92,7 +92,7 @@ func (m metrics) policies(s *introspect.Server) {
 	failing = failing || (s.PolicyMismatch != nil && s.PolicyMismatch())
 	m.gauge("policies_read_timestamp_seconds", "Unix time when the policies file was last loaded, or 0 if there is no file.", read)
 	m.gauge("policies_failing", "1 if the policies file has failed to reload, or has differed from the one in force for 5 minutes.", failing)
-	m.revision(s)
+	m.collectRevision(s)
 	for option, state := range s.RuleFiles {
 		read, failing := state()
 		m.gauge("rules_reload_success_timestamp_seconds", "Unix time when the file of an option was last loaded. The options are those of stint_rules_failing.", read, "option", option)
@@ -106,9 +106,9 @@ func (m metrics) policies(s *introspect.Server) {
 		})
 	}
 	if s.DescribeRules != nil {
-		m.ruleDecisions(s.DescribeRules())
+		m.collectRuleDecisions(s.DescribeRules())
 	}
-	m.failed(modeCounts(s), s.Asker.State)
+	m.collectFailureModes(failureModeCounts(s), s.Asker.State)
 	for cause, n := range s.Asker.Errors.All() {
 		m.counter("check_errors_total", "Checks that got an error, which a caller that fails open has not limited. "+
 			"The cause is invalid, invalid_key, unknown_policy, unknown_command, wrong_type, cross_slot, memory, script, no_auth, denied or unavailable. The log warns once a minute for each cause, with the field check_error.", n, "cause", cause)
@@ -119,7 +119,7 @@ func (m metrics) policies(s *introspect.Server) {
 	}
 }
 
-func (m metrics) ruleDecisions(rules []rulestats.Rule) {
+func (m metrics) collectRuleDecisions(rules []rulestats.Rule) {
 	const help = "Decisions of each rule on the checks that this node has received, with the labels of stint_rule_matches_total. " +
 		"The result is allowed (even if another rule denies), denied (also by a block, a missing key or the failure mode closed), " +
 		"shadow (allowed only by shadow or quota mode) or undecided (the failure mode open or error)."
@@ -130,9 +130,9 @@ func (m metrics) ruleDecisions(rules []rulestats.Rule) {
 	}
 }
 
-// failed sends what the failure modes have answered. Without a policy each mode is always there, because an alert
+// collectFailureModes sends what the failure modes have answered. Without a policy each mode is always there, because an alert
 // needs a metric that exists before the first failure. Answers for lack of memory or of a policy count there.
-func (m metrics) failed(all []ask.ModeCount, state *engine.Keyspace) {
+func (m metrics) collectFailureModes(all []ask.ModeCount, state *engine.Keyspace) {
 	for _, mode := range policy.FailModes {
 		none := ask.ModeCount{Mode: mode}
 		if !slices.ContainsFunc(all, func(a ask.ModeCount) bool { return a.Policy == "" && a.Mode == none.Mode }) {
@@ -149,49 +149,49 @@ func (m metrics) failed(all []ask.ModeCount, state *engine.Keyspace) {
 	}
 }
 
-func (m metrics) commands(s *introspect.Server) {
+func (m metrics) collectCommands(s *introspect.Server) {
 	m.gauge("build_info", "Always 1. The label has the version of stint.", 1, "version", s.Version)
 	m.counter("log_lines_dropped_total", "Log lines that were lost, because the log was not read in time or could not be written.", s.Audit.DroppedLines())
 	m.counter("commands_total", "Commands, including those that replied with an error.", s.TotalCommands())
 	m.counter("auth_failures_total", "Failed logins. They come from an outdated password or a brute-force attempt.", s.Counters.AuthFailures.Load())
-	for _, why := range []acl.Reason{acl.NoCommand, acl.NoKey, acl.NoChannel} {
-		m.counter("acl_denied_total", "Commands that a user had no permission for. The reason is command, key or channel.", s.Users.Log.Count(why), "reason", why.String())
+	for _, reason := range []acl.Reason{acl.NoCommand, acl.NoKey, acl.NoChannel} {
+		m.counter("acl_denied_total", "Commands that a user had no permission for. The reason is command, key or channel.", s.Users.Log.Count(reason), "reason", reason.String())
 	}
-	for word, n := range errorWords(s.Errors()) {
+	for word, n := range sanitizeErrorLabels(s.Errors()) {
 		m.counter("error_replies_total", "Error replies by their first word, such as OOM.", n, "error", word)
 	}
 	for name, u := range s.Usage() {
 		m.counter("commands_failed_total", "Commands that replied with an error.", u.Failed.Load(), "command", name)
 		m.counter("commands_rejected_total", "Commands that were not run, because of wrong arguments or a missing password.", u.Rejected.Load(), "command", name)
 		if u.Calls() > 0 {
-			m.duration("command_duration_seconds", "Time of commands, without the network. The commands of a pipeline share its time equally.", u, "command", name)
+			m.durationHistogram("command_duration_seconds", "Time of commands, without the network. The commands of a pipeline share its time equally.", u, "command", name)
 		}
 	}
-	m.duration("decision_duration_seconds", "Time of decisions over HTTP, without the network.", &s.HTTP)
+	m.durationHistogram("decision_duration_seconds", "Time of decisions over HTTP, without the network.", &s.HTTP)
 }
 
-// duration sends a histogram. Its borders are powers of four, from 1 µs to 4.3 s, because each border is another
+// durationHistogram sends a histogram. Its borders are powers of four, from 1 µs to 4.3 s, because each border is another
 // series for each command. label is a name and its value, or nothing.
-func (m metrics) duration(name, help string, u *introspect.Usage, label ...string) {
+func (m metrics) durationHistogram(name, help string, u *introspect.Usage, label ...string) {
 	buckets := map[float64]uint64{}
 	for k := 10; k <= 32; k += 2 {
-		border := time.Duration(1) << k
-		buckets[border.Seconds()] = uint64(u.Within(border))
+		bound := time.Duration(1) << k
+		buckets[bound.Seconds()] = uint64(u.Within(bound))
 	}
 	half := len(label) / 2
 	desc := prometheus.NewDesc("stint_"+name, help, label[:half], nil)
 	m <- prometheus.MustNewConstHistogram(desc, uint64(u.Calls()), time.Duration(u.Time.Load()).Seconds(), buckets, label[half:]...)
 }
 
-// maxWord is the longest first word of an error that has a series of its own.
-const maxWord = 24
+// maxErrorCodeLen is the longest first word of an error that has a series of its own.
+const maxErrorCodeLen = 24
 
-// errorWords counts words that do not look like those of our errors as "other", because a label must not have text
+// sanitizeErrorLabels counts words that do not look like those of our errors as "other", because a label must not have text
 // that a client chose.
-func errorWords(counts map[string]int64) map[string]int64 {
+func sanitizeErrorLabels(counts map[string]int64) map[string]int64 {
 	out := map[string]int64{}
 	for word, n := range counts {
-		if word == "" || len(word) > maxWord || strings.Trim(word, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
+		if word == "" || len(word) > maxErrorCodeLen || strings.Trim(word, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") != "" {
 			word = "other"
 		}
 		out[word] += n
@@ -199,7 +199,7 @@ func errorWords(counts map[string]int64) map[string]int64 {
 	return out
 }
 
-func (m metrics) connections(s *introspect.Server) {
+func (m metrics) collectConnections(s *introspect.Server) {
 	t := s.Traffic()
 	m.gauge("connections", "Open connections of clients.", t.Current)
 	m.gauge("connections_limit", "The value of --max-clients.", t.MaxClients)
@@ -227,7 +227,7 @@ func (m metrics) connections(s *introspect.Server) {
 	}
 }
 
-func (m metrics) flushes(i store.SaveStatus) {
+func (m metrics) collectFlushes(i store.SaveStatus) {
 	m.gauge("flush_interval_seconds", "The value of --interval, the time between two flushes.", i.Interval)
 	m.counter("flushes_total", "Flushes that wrote something.", i.Flushes)
 	m.counter("flush_failures_total", "Flushes that failed.", i.Failures)

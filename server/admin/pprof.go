@@ -33,15 +33,15 @@ func profileRoutes() http.Handler {
 		case "":
 			listProfiles(w)
 		case "cmdline":
-			answer(w, http.StatusOK, strings.Join(os.Args, "\x00"))
+			writePlainText(w, http.StatusOK, strings.Join(os.Args, "\x00"))
 		case "symbol":
-			symbols(w, r)
+			serveSymbols(w, r)
 		case "profile":
-			record(w, r, 30*time.Second, pprof.StartCPUProfile, pprof.StopCPUProfile)
+			serveTimedProfile(w, r, 30*time.Second, pprof.StartCPUProfile, pprof.StopCPUProfile)
 		case "trace":
-			record(w, r, time.Second, trace.Start, trace.Stop)
+			serveTimedProfile(w, r, time.Second, trace.Start, trace.Stop)
 		default:
-			namedProfile(w, r, name)
+			serveNamedProfile(w, r, name)
 		}
 	})
 	return mux
@@ -56,14 +56,14 @@ func listProfiles(w http.ResponseWriter) {
 	fmt.Fprintln(w, `<li><a href="profile">profile</a> (CPU, 30 s)<li><a href="trace">trace</a> (1 s)<li><a href="cmdline">cmdline</a></ul>`)
 }
 
-// symbols names the functions at addresses that are joined by +.
-func symbols(w http.ResponseWriter, r *http.Request) {
+// serveSymbols names the functions at addresses that are joined by +.
+func serveSymbols(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxSymbols))
 	if err != nil {
-		profileError(w, http.StatusBadRequest, err.Error())
+		writeProfileError(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	answer(w, http.StatusOK, "num_symbols: 1\n") // any number but 0 says that there is a symbol table
+	writePlainText(w, http.StatusOK, "num_symbols: 1\n") // any number but 0 says that there is a symbol table
 	for address := range strings.SplitSeq(cmp.Or(string(body), r.URL.RawQuery), "+") {
 		pc, err := strconv.ParseUint(address, 0, 64)
 		if f := runtime.FuncForPC(uintptr(pc)); err == nil && f != nil {
@@ -72,22 +72,22 @@ func symbols(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// record streams a CPU profile or an execution trace.
-func record(w http.ResponseWriter, r *http.Request, byDefault time.Duration, start func(io.Writer) error, stop func()) {
-	length := cmp.Or(secondsOf(r), byDefault)
+// serveTimedProfile streams a CPU profile or an execution trace.
+func serveTimedProfile(w http.ResponseWriter, r *http.Request, byDefault time.Duration, start func(io.Writer) error, stop func()) {
+	length := cmp.Or(secondsParam(r), byDefault)
 	if err := start(w); err != nil {
-		profileError(w, http.StatusInternalServerError, err.Error())
+		writeProfileError(w, http.StatusInternalServerError, err.Error())
 		return
 	}
 	defer stop()
-	pause(r, length)
+	sleepUnlessCanceled(r, length)
 }
 
-func namedProfile(w http.ResponseWriter, r *http.Request, name string) {
+func serveNamedProfile(w http.ResponseWriter, r *http.Request, name string) {
 	debug, _ := strconv.Atoi(r.FormValue("debug"))
 	switch p := pprof.Lookup(name); {
 	case p == nil:
-		profileError(w, http.StatusNotFound, "there is no such profile: /debug/pprof/ lists them")
+		writeProfileError(w, http.StatusNotFound, "there is no such profile: /debug/pprof/ lists them")
 	case r.FormValue("seconds") == "":
 		if gc, _ := strconv.Atoi(r.FormValue("gc")); gc > 0 && name == "heap" {
 			runtime.GC()
@@ -96,17 +96,17 @@ func namedProfile(w http.ResponseWriter, r *http.Request, name string) {
 			w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		}
 		_ = p.WriteTo(w, debug) // fails only if the client is gone
-	case secondsOf(r) == 0 || debug != 0:
-		profileError(w, http.StatusBadRequest, "a delta profile needs a positive number of seconds, and no debug")
+	case secondsParam(r) == 0 || debug != 0:
+		writeProfileError(w, http.StatusBadRequest, "a delta profile needs a positive number of seconds, and no debug")
 	default:
-		if err := writeDelta(w, r, p); err != nil {
-			profileError(w, http.StatusInternalServerError, err.Error())
+		if err := writeDeltaProfile(w, r, p); err != nil {
+			writeProfileError(w, http.StatusInternalServerError, err.Error())
 		}
 	}
 }
 
-// writeDelta writes by how much p changes within the seconds of the request.
-func writeDelta(w io.Writer, r *http.Request, p *pprof.Profile) error {
+// writeDeltaProfile writes by how much p changes within the seconds of the request.
+func writeDeltaProfile(w io.Writer, r *http.Request, p *pprof.Profile) error {
 	read := func() (*profile.Profile, error) {
 		var b bytes.Buffer
 		_ = p.WriteTo(&b, 0) // a Buffer does not fail
@@ -117,7 +117,7 @@ func writeDelta(w io.Writer, r *http.Request, p *pprof.Profile) error {
 	if err != nil {
 		return err
 	}
-	pause(r, secondsOf(r))
+	sleepUnlessCanceled(r, secondsParam(r))
 	after, err := read()
 	if err != nil {
 		return err
@@ -131,8 +131,8 @@ func writeDelta(w io.Writer, r *http.Request, p *pprof.Profile) error {
 	return delta.Write(w)
 }
 
-// secondsOf is the parameter seconds, or 0 if that is not a positive number.
-func secondsOf(r *http.Request) time.Duration {
+// secondsParam is the parameter seconds, or 0 if that is not a positive number.
+func secondsParam(r *http.Request) time.Duration {
 	s, _ := strconv.ParseFloat(r.FormValue("seconds"), 64)
 	if s > 0 {
 		return time.Duration(min(s, 1e9) * 1e9) // 1e9 s still fit
@@ -140,15 +140,15 @@ func secondsOf(r *http.Request) time.Duration {
 	return 0
 }
 
-// pause waits for d, or until the client is gone.
-func pause(r *http.Request, d time.Duration) {
+// sleepUnlessCanceled waits for d, or until the client is gone.
+func sleepUnlessCanceled(r *http.Request, d time.Duration) {
 	select {
 	case <-r.Context().Done():
 	case <-time.After(d):
 	}
 }
 
-func profileError(w http.ResponseWriter, status int, text string) {
+func writeProfileError(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("X-Go-Pprof", "1") // go tool pprof then shows the text
-	answer(w, status, text+"\n")
+	writePlainText(w, status, text+"\n")
 }

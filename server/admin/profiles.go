@@ -17,14 +17,14 @@ func ServeProfiles(ctx context.Context, addr string, log *slog.Logger) (*Server,
 		return nil, err
 	}
 	s := &Server{}
-	s.start(l, &http.Server{Handler: localHosts(profileRoutes())}, "profiles", log)
+	s.start(l, &http.Server{Handler: requireLoopbackHost(profileRoutes())}, "profiles", log)
 	log.Info("serving profiles", "url", "http://"+s.Addr.String()+"/debug/pprof/")
 	return s, nil
 }
 
-// localHosts refuses requests that name another host than this machine: those
+// requireLoopbackHost refuses requests that name another host than this machine: those
 // of a web page whose name was made to lead here.
-func localHosts(next http.Handler) http.Handler {
+func requireLoopbackHost(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, err := net.SplitHostPort(r.Host)
 		if err != nil {

@@ -5,7 +5,7 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-func (m metrics) revision(s *introspect.Server) {
+func (m metrics) collectRevision(s *introspect.Server) {
 	status := new(drift.Status)
 	if s.Drift != nil {
 		status = s.Drift()

@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/router"
 )
 
-// shards sends what this node has last heard of all shards, and what it has routed and moved.
-func (m metrics) shards(all *store.ShardMap, r *router.Router) {
+// collectShards sends what this node has last heard of all shards, and what it has routed and moved.
+func (m metrics) collectShards(all *store.ShardMap, r *router.Router) {
 	m.gauge("shard_info", "Always 1. The label is the shard of this node.", 1, "shard", strconv.Itoa(all.Self))
 	m.gauge("shard_removed", "1 if the shard of this node has been removed.", all.Find(all.Self) == nil)
 	m.gauge("shard_rebalancing", "1 while slots are not yet where a rebalance or a removal wants them.", all.Rebalancing)

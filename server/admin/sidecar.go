@@ -7,20 +7,20 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// sidecarIndex stands in for the admin UI, which would show an empty keyspace.
-func (h *handler) sidecarIndex(w http.ResponseWriter, r *http.Request) {
+// serveSidecarIndex stands in for the admin UI, which would show an empty keyspace.
+func (h *handler) serveSidecarIndex(w http.ResponseWriter, r *http.Request) {
 	status := http.StatusNotFound
 	if r.URL.Path == "/" {
 		status = http.StatusOK
 	}
 	_, paths, _ := strings.Cut(index, "\n")
-	answer(w, status, "This is a sidecar. Keys, policies and the admin UI are at its upstream "+h.node.Sidecar.Name()+". Here are\n"+paths)
+	writePlainText(w, status, "This is a sidecar. Keys, policies and the admin UI are at its upstream "+h.node.Sidecar.Name()+". Here are\n"+paths)
 }
 
-// keysOrUpstream sends what a node knows of its keys. A sidecar has none, and its upstream counts the decisions of both.
-func (m metrics) keysOrUpstream(s *introspect.Server) {
+// collectKeyspaceOrUpstream sends what a node knows of its keys. A sidecar has none, and its upstream counts the decisions of both.
+func (m metrics) collectKeyspaceOrUpstream(s *introspect.Server) {
 	if s.Sidecar == nil {
-		m.keys(s)
+		m.collectKeyspace(s)
 		return
 	}
 	u := s.Sidecar.Status()

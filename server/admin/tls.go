@@ -10,24 +10,24 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// needCertificate is mutual TLS for all paths but the probes, because a kubelet cannot present a certificate.
-func needCertificate(next http.Handler, node *introspect.Server, log *slog.Logger) http.Handler {
+// requireClientCertificate is mutual TLS for all paths but the probes, because a kubelet cannot present a certificate.
+func requireClientCertificate(next http.Handler, node *introspect.Server, log *slog.Logger) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if (r.TLS != nil && len(r.TLS.VerifiedChains) > 0) || r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
 			next.ServeHTTP(w, r)
 			return
 		}
-		if isCheck(r) {
+		if isRateLimitRequest(r) {
 			node.Asker.Wiring.Report(log, check.WiringAdminPort, "client", r.RemoteAddr)
 		}
-		answer(w, http.StatusForbidden, "this path needs a client certificate that --tls-ca accepts: only /healthz and /readyz answer without one\n")
+		writePlainText(w, http.StatusForbidden, "this path needs a client certificate that --tls-ca accepts: only /healthz and /readyz answer without one\n")
 	})
 }
 
-// quietHandshakes lowers net/http's lines about TLS handshakes to level debug. Every TCP probe causes one.
-type quietHandshakes struct{ slog.Handler }
+// handshakeLogFilter lowers net/http's lines about TLS handshakes to level debug. Every TCP probe causes one.
+type handshakeLogFilter struct{ slog.Handler }
 
-func (h quietHandshakes) Handle(ctx context.Context, r slog.Record) error {
+func (h handshakeLogFilter) Handle(ctx context.Context, r slog.Record) error {
 	if strings.HasPrefix(r.Message, "http: TLS handshake error") {
 		r.Level = slog.LevelDebug
 		if !h.Enabled(ctx, r.Level) {

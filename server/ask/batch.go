@@ -65,7 +65,7 @@ func (b *Batch) isQuery() bool { return len(b.Modes) > 0 }
 
 func (b *Batch) isFromCheck(i int) bool { return i < len(b.fromCheck) && b.fromCheck[i] }
 
-func (b *Batch) chosenModes(i int) []policy.FailMode {
+func (b *Batch) callerFailureModes(i int) []policy.FailMode {
 	if i < len(b.Modes) {
 		return b.Modes[i]
 	}

@@ -19,7 +19,7 @@ type blockCache struct {
 
 // cacheBlocks notes the blocks and bans in the replies of a batch, and forgets those that a reply shows to have ended.
 func (c blockCache) cacheBlocks(b *Batch, now func() int64) {
-	var room [4]check.Row
+	var buf [4]check.Row
 	replies := b.Out[b.start:]
 	for i := 0; i < len(b.Requests) && len(replies) > 0; i++ {
 		request := &b.Requests[i]
@@ -29,7 +29,7 @@ func (c blockCache) cacheBlocks(b *Batch, now func() int64) {
 			continue
 		}
 		reader := check.NewReader(replies)
-		rows, err := reader.Rows(cmd, room[:0])
+		rows, err := reader.Rows(cmd, buf[:0])
 		if err != nil {
 			replies = replies[check.ReplySize(replies):]
 			continue
@@ -44,18 +44,18 @@ func (c blockCache) cacheBlocks(b *Batch, now func() int64) {
 func (c blockCache) cacheRows(now int64, cmd check.Command, r *store.Request, rows []check.Row) {
 	parsed := check.Parse(cmd, r.Args)
 	defer parsed.Free()
-	var room [128]byte
+	var buf [128]byte
 	for i := range min(len(rows), len(parsed.Limits)) {
 		l, row := &parsed.Limits[i], &rows[i]
 		if passesBlocks := parsed.Mode == limit.Force || l.Handling == check.Refund; !passesBlocks {
-			caller := share.Caller{DB: r.DB, Key: l.AppendStoredKey(room[:0]), From: l.From(), UnlessBlocked: parsed.Blockable()}
+			caller := share.Caller{DB: r.DB, Key: l.AppendStoredKey(buf[:0]), From: l.From(), UnlessBlocked: parsed.Blockable()}
 			c.denials.Note(now, caller, string(row.Reason), row.Limit, row.WaitMs)
 		}
 	}
 }
 
-// hideAddressReasons changes the reason address to blocked, and reports whether it has changed a row.
-func hideAddressReasons(rows []check.Row) (changed bool) {
+// mapAddressReasonToBlocked changes the reason address to blocked, and reports whether it has changed a row.
+func mapAddressReasonToBlocked(rows []check.Row) (changed bool) {
 	for i := range rows {
 		if rows[i].Reason == check.ReasonAddress {
 			rows[i].Reason, changed = check.ReasonBlocked, true

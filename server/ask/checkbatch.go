@@ -29,19 +29,19 @@ func (a *Asker) rewriteChecks(b *Batch) {
 	c := checkBatches.Get().(*checkBatch)
 	c.asker, c.batch, c.sent = a, b, b.Requests
 	c.encodeChecks(c.sent)
-	if n := c.endBeforeSettlement(); n < len(c.sent) {
+	if n := c.countBeforeDependentSettle(); n < len(c.sent) {
 		c.requests, b.Continued = c.requests[:n], true
 	}
 	b.Requests, b.fromCheck, b.checks = c.requests, c.fromCheck, c
 }
 
-// finish gives the batch its own requests back, with the replies for the client. It takes and returns the outcome for Ask.
-func (c *checkBatch) finish(outcome store.Outcome) store.Outcome {
+// finishReplies gives the batch its own requests back, with the replies for the client. It takes and returns the outcome for Ask.
+func (c *checkBatch) finishReplies(outcome store.Outcome) store.Outcome {
 	b, start := c.batch, c.batch.start
 	b.Requests, b.fromCheck, b.checks = c.sent[:len(b.Requests)], nil, nil
 	c.renderReplies(start)
 	if c.charged && outcome == store.NotApplied {
-		c.retractClusterDown(start)
+		c.replaceClusterDownWithIndeterminate(start)
 		b.Applied, outcome = true, store.Unknown
 	}
 	c.free()
@@ -59,7 +59,7 @@ type checkBatch struct {
 	fromCheck []bool
 	checks    []check.Check
 
-	ids     map[uint64]bool // of endBeforeSettlement
+	ids     map[uint64]bool // of countBeforeDependentSettle
 	encoder check.Encoder
 	replies []byte // of the store
 	charged bool   // a check has been charged after the store's reply
@@ -68,7 +68,7 @@ type checkBatch struct {
 	// Of the CHECK that is being rendered.
 	rows      []check.Row
 	decision  answer.Decision
-	describer describer
+	describer rowDescriber
 	responder check.Responder
 }
 
@@ -110,9 +110,9 @@ func (c *checkBatch) encodeChecks(sent []store.Request) {
 
 var idSeed = maphash.MakeSeed()
 
-// endBeforeSettlement returns how many requests can share the batch. A CHECK of several limits may be charged only after
+// countBeforeDependentSettle returns how many requests can share the batch. A CHECK of several limits may be charged only after
 // the batch, by renderError. A SETTLE or RELEASE of its ID must wait for that, or it would find nothing to end.
-func (c *checkBatch) endBeforeSettlement() int {
+func (c *checkBatch) countBeforeDependentSettle() int {
 	defer clear(c.ids)
 	hashed := 0 // the IDs of the requests before this one are in ids; most batches need none
 	for i := range c.requests {
@@ -165,28 +165,28 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	c.rows = rows
 	if err != nil || len(rows) != len(parsed.Limits) {
 		size := check.ReplySize(replies)
-		c.renderError(w, i, readError(err), replies[:size])
+		c.renderError(w, i, convertReaderError(err), replies[:size])
 		return replies[size:]
 	}
 	var note failureNote
 	if c.batch.notes != nil { // saves the call of a lookup
 		note = c.batch.notes[i]
 	}
-	changed := note == noteResent && hideOwnRepeats(rows)
+	changed := note == noteResent && mapRepeatReasonToOK(rows)
 	d := &c.decision
 	d.Allowed, d.Wait = check.FirstDenied(rows) < 0, check.Duration(check.WaitMs(rows))
 	if !d.Allowed {
-		changed = hideAddressReasons(rows) // hideOwnRepeats changes no denial
+		changed = mapAddressReasonToBlocked(rows) // mapRepeatReasonToOK changes no denial
 	}
 	if slices.ContainsFunc(rows, func(r check.Row) bool { return r.WaitMs < 0 && r.Reason == check.ReasonQuota }) {
 		parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // the costs tell a spent balance from too large a request
 	}
 	d.Limits = slices.Grow(d.Limits[:0], len(rows))[:len(rows)]
-	c.describer.begin(c.asker, c.requests[i].DB, parsed.Limits)
+	c.describer.beginTx(c.asker, c.requests[i].DB, parsed.Limits)
 	for n := range rows {
 		c.describer.describeRow(&d.Limits[n], &parsed.Limits[n], &rows[n])
 	}
-	c.describer.end()
+	c.describer.endTx()
 	var code check.Code
 	if note == noteReplyLost {
 		code = check.CodeOutcomeUnknown
@@ -198,14 +198,14 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 		w.B = append(w.B, encodedRows...)
 	}
 	if parsed.WithModes {
-		c.writeModes(w, parsed.Limits, rows)
+		c.writeFailureModes(w, parsed.Limits, rows)
 	}
 	return reader.Rest()
 }
 
 // renderError writes the reply to request i, whose LIMITALL has replied an error.
 func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []byte) {
-	if cause == errDamaged {
+	if cause == errCorruptReply {
 		w.Error("ERR " + cause.Text)
 		return
 	}
@@ -218,12 +218,12 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 	parsed := &c.checks[i]
 	parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // for the costs
 	var r result
-	if len(c.batch.Requests) > 1 && len(parsed.Limits) > 1 && hasTerms(parsed) {
+	if len(c.batch.Requests) > 1 && len(parsed.Limits) > 1 && hasIDOrMaxWait(parsed) {
 		r = q.decideCheck(parsed) // the other requests of the batch may have spent a limit since its LIMITALL
 	} else {
-		r = q.decideRemaining(parsed, cause)
+		r = q.decideAfterPartialFailure(parsed, cause)
 	}
-	c.charged = c.charged || r.Allowed || r.isChargedInVain() || (r.cause != nil && r.cause.lost)
+	c.charged = c.charged || r.Allowed || r.isChargedButNotAllowed() || (r.cause != nil && r.cause.lost)
 	if r.failed || r.isInvalid() {
 		w.B = append(w.B, reply...)
 		return
@@ -236,11 +236,11 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 	c.responder.WriteCheckReply(w, c.asker.Fields, &r.Decision, code, c.now, parsed.WithModes)
 	rows := c.rowsOfResult(parsed, &r)
 	if cause.partlyCharged || q.leftReceipts {
-		hideOwnRepeats(rows)
+		mapRepeatReasonToOK(rows)
 	}
 	check.WriteRows(w, rows)
 	if parsed.WithModes {
-		c.writeModes(w, parsed.Limits, rows)
+		c.writeFailureModes(w, parsed.Limits, rows)
 	}
 }
 
@@ -248,16 +248,16 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 func (c *checkBatch) rowsOfResult(parsed *check.Check, r *result) []check.Row {
 	rows := make([]check.Row, len(r.Limits))
 	for i, l := range r.Limits {
-		row, of := &rows[i], &parsed.Limits[i]
-		row.Policy, row.Reason = of.Policy, check.Reason(l.Reason)
+		row, lim := &rows[i], &parsed.Limits[i]
+		row.Policy, row.Reason = lim.Policy, check.Reason(l.Reason)
 		row.Limit, row.Remaining, row.WaitMs, row.ResetMs = l.Quota, l.Remaining, check.Millis(l.Wait), check.Millis(l.Reset)
 		if l.Allowed {
 			row.Allowed = 1
 		}
-		row.HasLease = c.asker.policies().resolvePolicy(of.Policy).Kind == limit.KindLeases
+		row.HasLease = c.asker.policies().resolvePolicy(lim.Policy).Kind == limit.KindLeases
 		granted := r.granted != nil && r.granted[i] > 0 && !row.Reason.IsFailureMode()
 		switch {
-		case row.HasLease && r.Allowed && row.Reason == check.ReasonOK && of.Cost > 0:
+		case row.HasLease && r.Allowed && row.Reason == check.ReasonOK && lim.Cost > 0:
 			row.Lease = parsed.ID
 		case !row.HasLease && !r.Allowed && granted && parsed.ID != nil:
 			row.Reason = check.ReasonRepeat // as a retry would say, so that the caller cancels it
@@ -266,9 +266,9 @@ func (c *checkBatch) rowsOfResult(parsed *check.Check, r *result) []check.Row {
 	return rows
 }
 
-// retractClusterDown turns each CLUSTERDOWN among the replies from start on into INDETERMINATE. The first promises that
+// replaceClusterDownWithIndeterminate turns each CLUSTERDOWN among the replies from start on into INDETERMINATE. The first promises that
 // nothing of the pipeline was applied, which no longer holds.
-func (c *checkBatch) retractClusterDown(start int) {
+func (c *checkBatch) replaceClusterDownWithIndeterminate(start int) {
 	b := c.batch
 	c.replies = append(c.replies[:0], b.Out[start:]...)
 	w := resp.Writer{B: b.Out[:start]}

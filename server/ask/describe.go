@@ -12,9 +12,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
-// describer turns rows into what HTTP callers are told, by adding what this node knows of their policies. It has the
+// rowDescriber turns rows into what HTTP callers are told, by adding what this node knows of their policies. It has the
 // memory for that, so it allocates nothing.
-type describer struct {
+type rowDescriber struct {
 	asker *Asker
 	tx    engine.Tx
 	own   engine.Policy // an inline limit, or a copy with the caller's address
@@ -24,47 +24,47 @@ type describer struct {
 	limits []check.Limit // of the command whose rows these are
 }
 
-// begin starts to read the state of a database, for rows of a command with these limits. end must follow before the store
+// beginTx starts to read the state of a database, for rows of a command with these limits. end must follow before the store
 // is asked again.
-func (d *describer) begin(a *Asker, db uint8, limits []check.Limit) {
+func (d *rowDescriber) beginTx(a *Asker, db uint8, limits []check.Limit) {
 	d.asker, d.limits = a, limits
 	a.State.BeginInto(&d.tx, 0)
 	d.tx.Select(db)
 }
 
-func (d *describer) end() {
+func (d *rowDescriber) endTx() {
 	d.limits = nil
 	d.tx.End()
 }
 
 // describeRow makes l the decision in a row.
-func (d *describer) describeRow(l *answer.Limit, of *check.Limit, row *check.Row) {
+func (d *rowDescriber) describeRow(l *answer.Limit, lim *check.Limit, row *check.Row) {
 	*l = answer.Limit{
 		Allowed: row.Allowed > 0, Quota: row.Limit, Remaining: row.Remaining,
 		Wait: check.Duration(row.WaitMs), Reset: check.Duration(row.ResetMs), Reason: string(row.Reason),
 	}
-	d.describePolicy(l, of)
+	d.describePolicy(l, lim)
 	inShadow := (l.Shadow && l.Allowed) || row.Reason == check.ReasonShadow // a follower may not know of an edit yet
-	l.Shadow = inShadow || of.Handling.OnlyObserves() || row.Reason == check.ReasonError
+	l.Shadow = inShadow || lim.Handling.OnlyObserves() || row.Reason == check.ReasonError
 }
 
 // describePolicy adds what is known of the limit's policy.
-func (d *describer) describePolicy(l *answer.Limit, of *check.Limit) {
-	p := d.findPolicy(of)
+func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
+	p := d.findPolicy(lim)
 	if p == nil { // deleted meanwhile, or only in the policies file
-		l.Name = string(check.PolicyName(of.Policy))
+		l.Name = string(check.PolicyName(lim.Policy))
 		counted := l.Reason == string(check.ReasonOK) || l.Reason == string(check.ReasonQuota)
 		l.Lifetime = counted && (l.Reset == answer.Never || (l.Quota == 0 && !l.Allowed)) // no other limit replies that
 		return
 	}
-	if p.HasTiers() && of.Handling == check.Together {
-		p = d.lowestTier(p, of)
+	if p.HasTiers() && lim.Handling == check.Together {
+		p = d.lowestTier(p, lim)
 	}
 	prepaid := limitview.Units(p.Limit) == 0
 	if p.Usual != nil {
 		d.own = *p
-		d.own.From = of.From()
-		p = d.tx.Holding(&d.own, d.storedKey(of))
+		d.own.From = lim.From()
+		p = d.tx.Holding(&d.own, d.storedKey(lim))
 	}
 	by, reason := &p.Policy, check.Reason(l.Reason)
 	if reason == check.ReasonLocal && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // at this node's share of the rate
@@ -74,34 +74,34 @@ func (d *describer) describePolicy(l *answer.Limit, of *check.Limit) {
 	}
 	l.Describe(by, d.tx.Wall(d.tx.Now()))
 	if by.Kind == limit.KindCalendar && reason != check.ReasonError {
-		spent := reason == check.ReasonQuota && l.Wait == answer.Never && (prepaid || d.sumCosts(of) <= l.Quota)
+		spent := reason == check.ReasonQuota && l.Wait == answer.Never && (prepaid || d.sumCosts(lim) <= l.Quota)
 		l.Lifetime = l.Lifetime || l.Quota == 0 || spent
 	}
 	if reason == check.ReasonOK && (by.Kind == limit.KindSliding || by.Kind == limit.KindLog) {
-		l.Next = d.nextInWindow(l, by, d.storedKey(of))
+		l.Next = d.timeUntilNextUnit(l, by, d.storedKey(lim))
 	}
 }
 
-func (d *describer) findPolicy(of *check.Limit) *engine.Policy {
-	if p := check.FindPolicy(of.Policy, d.tx.Policy); p != nil {
+func (d *rowDescriber) findPolicy(lim *check.Limit) *engine.Policy {
+	if p := check.FindPolicy(lim.Policy, d.tx.Policy); p != nil {
 		return p
 	}
-	if p := check.FindPolicy(of.Policy, d.tx.RetiredPolicy); p != nil {
+	if p := check.FindPolicy(lim.Policy, d.tx.RetiredPolicy); p != nil {
 		return p
 	}
-	if !policy.IsInline(of.Policy) || policy.ParseInline(of.Policy, &d.bare.Policy) != nil {
+	if !policy.IsInline(lim.Policy) || policy.ParseInline(lim.Policy, &d.bare.Policy) != nil {
 		return nil
 	}
-	rule, _, _ := bytes.Cut(of.Counter, []byte(":"))
+	rule, _, _ := bytes.Cut(lim.Counter, []byte(":"))
 	d.own = policy.ForRule(d.bare.Policy, d.tx.Policy(rule))
 	return &d.own
 }
 
 // lowestTier returns p under the tier that has decided a limit, whose counter other limits may name under a lower one.
-func (d *describer) lowestTier(p *engine.Policy, of *check.Limit) *engine.Policy {
+func (d *rowDescriber) lowestTier(p *engine.Policy, lim *check.Limit) *engine.Policy {
 	for i := range d.limits {
 		l := &d.limits[i]
-		if l == of || l.Handling != check.Together || !bytes.Equal(l.Key, of.Key) || !check.SamePolicy(l.Policy, of.Policy) {
+		if l == lim || l.Handling != check.Together || !bytes.Equal(l.Key, lim.Key) || !check.SamePolicy(l.Policy, lim.Policy) {
 			continue
 		}
 		if other := d.findPolicy(l); other != nil && check.IsLower(&other.Policy, &p.Policy) {
@@ -112,26 +112,26 @@ func (d *describer) lowestTier(p *engine.Policy, of *check.Limit) *engine.Policy
 }
 
 // sumCosts returns what the command asks of the limit's counter, which it may name more than once.
-func (d *describer) sumCosts(of *check.Limit) int64 {
-	cost := of.Cost
+func (d *rowDescriber) sumCosts(lim *check.Limit) int64 {
+	cost := lim.Cost
 	for i := range d.limits {
 		l := &d.limits[i]
-		together := l != of && l.Handling == check.Together && of.Handling == check.Together
-		if together && bytes.Equal(l.Key, of.Key) && check.SamePolicy(l.Policy, of.Policy) {
+		together := l != lim && l.Handling == check.Together && lim.Handling == check.Together
+		if together && bytes.Equal(l.Key, lim.Key) && check.SamePolicy(l.Policy, lim.Policy) {
 			cost += l.Cost
 		}
 	}
 	return cost
 }
 
-func (d *describer) storedKey(of *check.Limit) []byte {
-	d.key = of.AppendStoredKey(d.key[:0])
+func (d *rowDescriber) storedKey(lim *check.Limit) []byte {
+	d.key = lim.AppendStoredKey(d.key[:0])
 	return d.key
 }
 
-// nextInWindow returns the time until a sliding window or log has one more unit. The reply does not tell, so it
+// timeUntilNextUnit returns the time until a sliding window or log has one more unit. The reply does not tell, so it
 // peeks at this node's state. It returns 0 if that differs from the reply, as on a follower that lags.
-func (d *describer) nextInWindow(l *answer.Limit, p *policy.Policy, key []byte) time.Duration {
+func (d *rowDescriber) timeUntilNextUnit(l *answer.Limit, p *policy.Policy, key []byte) time.Duration {
 	d.bare = engine.NewPolicy(policy.Policy{Kind: p.Kind, Limit: p.Limit, Scale: p.Scale})
 	next, err := d.tx.Limit(&d.bare, key, max(0, l.Remaining)+1, limit.Peek, nil)
 	if err != nil || next.Remaining != l.Remaining || next.WaitMs < 0 {

@@ -19,14 +19,14 @@ import (
 //   - NotApplied: some replies are the error CLUSTERDOWN. Nothing was applied, so all may be sent again.
 //   - Unknown: some replies are the error INDETERMINATE. Only requests with IDs may be sent again.
 func (a *Asker) Ask(b *Batch) store.Outcome {
-	a.noteSending(b)
+	a.recordSendTime(b)
 	dispatcher{a, b}.submit("")
 	return a.Await(b)
 }
 
-// noteSending reads the clock for the resender.
-func (a *Asker) noteSending(b *Batch) {
-	if a.resends(b) {
+// recordSendTime reads the clock for the resender.
+func (a *Asker) recordSendTime(b *Batch) {
+	if a.canResend(b) {
 		b.sent = time.Now()
 	}
 }
@@ -38,19 +38,19 @@ func (a *Asker) Await(b *Batch) store.Outcome {
 	}
 	b.waiting, b.answered = false, nil
 	partial := b.Outcome == store.Decided && b.Why != ""
-	if (b.Outcome == store.Unknown || partial) && a.resends(b) {
+	if (b.Outcome == store.Unknown || partial) && a.canResend(b) {
 		a.resender().resendUnknown(b, b.sent)
 	}
 	outcome := dispatcher{a, b}.completeReplies()
 	if b.checks != nil {
-		return b.checks.finish(outcome)
+		return b.checks.finishReplies(outcome)
 	}
 	return outcome
 }
 
-// resends reports whether requests with IDs are sent again after a failover. A sidecar resends for itself. Here, all of its
+// canResend reports whether requests with IDs are sent again after a failover. A sidecar resends for itself. Here, all of its
 // callers would wait for one of them.
-func (a *Asker) resends(b *Batch) bool { return a.Timeout != 0 && !b.Unrelated }
+func (a *Asker) canResend(b *Batch) bool { return a.Timeout != 0 && !b.Unrelated }
 
 // dispatcher passes one batch to the store, and answers the requests that the store has not decided.
 type dispatcher struct {
@@ -60,21 +60,21 @@ type dispatcher struct {
 
 // submit passes the batch to the store and waits for it. With a rejection, the batch is not applied, for that reason.
 func (d dispatcher) submit(rejection string) {
-	if d.prepare(rejection) && !d.asker.Store.Run(&d.batch.Batch) {
+	if d.prepareBatch(rejection) && !d.asker.Store.Run(&d.batch.Batch) {
 		<-d.batch.done
 	}
 }
 
-// prepare readies the batch for the store, and reports whether it may go there.
-func (d dispatcher) prepare(rejection string) bool {
+// prepareBatch readies the batch for the store, and reports whether it may go there.
+func (d dispatcher) prepareBatch(rejection string) bool {
 	b := d.batch
 	b.Outcome, b.Why, b.start, b.Batch.Modes, b.notes = store.Decided, "", len(b.Out), b.Modes, nil
 	if d.asker.Partial {
-		d.screenTiers()
+		d.sampleAndStripTiers()
 	}
-	if why := cmp.Or(d.asker.Exclusion(), rejection); why != "" {
+	if reason := cmp.Or(d.asker.Exclusion(), rejection); reason != "" {
 		b.Outcome = store.NotApplied
-		b.SetReason(store.CauseOther.Reason(why))
+		b.SetReason(store.CauseOther.Reason(reason))
 		return false
 	}
 	return true
@@ -107,7 +107,7 @@ func (d dispatcher) completeReplies() store.Outcome {
 	default:
 		b.Applied = true
 		for i := range b.Requests {
-			outcome = d.answerLost(i, command.ErrIndeterminate(b.Why), outcome)
+			outcome = d.answerUnknownOutcome(i, command.ErrIndeterminate(b.Why), outcome)
 		}
 	}
 	return outcome
@@ -125,7 +125,7 @@ func (d dispatcher) completePartialReplies() store.Outcome {
 			d.asker.outages().recordFailure(b.Why)
 			outcome = d.answerNotApplied(i, string(line), outcome)
 		case store.Unknown:
-			outcome = d.answerLost(i, string(line), outcome)
+			outcome = d.answerUnknownOutcome(i, string(line), outcome)
 		default:
 			b.Out = append(b.Out, reply...)
 		}
@@ -137,13 +137,13 @@ func (d dispatcher) completePartialReplies() store.Outcome {
 // returns the outcome of the batch so far.
 func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) store.Outcome {
 	a, b := d.asker, d.batch
-	f := newFallback(a, &b.Requests[i], b.chosenModes(i), check.NotApplied)
+	f := newFallback(a, &b.Requests[i], b.callerFailureModes(i), check.NotApplied)
 	defer f.free()
 	switch {
 	case f.command == check.CmdEnforce && !b.isQuery(): // a sidecar has the rules, and applies their modes itself
 		f.useOnlyOverrides()
 		f.strictest.isCheck = false
-	case f.fails() && f.check.SpansSlots() && store.ParseReply(line).Cause == store.CauseSomeKeys:
+	case f.hasErrorMode() && f.check.SpansSlots() && store.ParseReply(line).Cause == store.CauseSomeKeys:
 		// The router has applied the modes of the lost shard's limits. Those of the others must not answer.
 		f.useOnlyOverrides()
 		b.noteFailure(i, noteShardLost)
@@ -152,12 +152,12 @@ func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) 
 	// of CHECK and of queries may fail open instead, which would let one request turn off the limits of the next.
 	answerable := outcome != store.NotApplied || b.isFromCheck(i) || b.isQuery()
 	if answerable && a.Exclusion() == "" && d.writeFallback(f) {
-		a.outages().countAnswer(f.answeringMode())
+		a.outages().countFallback(f.answeringMode())
 		return outcome
 	}
 	failed := f.strictest
 	failed.mode = policy.FailError
-	a.outages().countAnswer(failed)
+	a.outages().countFallback(failed)
 	switch {
 	case b.isQuery(), b.Unrelated && b.Reason().Cause == store.CauseSomeKeys: // nobody resends these as a whole
 		d.writeError(i, command.ErrDown(b.Why))
@@ -182,27 +182,27 @@ func (d dispatcher) writeFallback(f *fallback) bool {
 		return false
 	}
 	if !b.Fallback || !b.Unrelated { // a sidecar counts the marked answers that it uses
-		f.countUnrecorded(out[len(w.B):], b.Fallback)
+		f.countUnrecordedUsage(out[len(w.B):], b.Fallback)
 	}
 	b.Out = out
 	return true
 }
 
-// answerLost answers request i, which may have been applied, with the error line unless a denial outranks that. It takes
+// answerUnknownOutcome answers request i, which may have been applied, with the error line unless a denial outranks that. It takes
 // and returns the outcome of the batch so far.
-func (d dispatcher) answerLost(i int, line string, outcome store.Outcome) store.Outcome {
+func (d dispatcher) answerUnknownOutcome(i int, line string, outcome store.Outcome) store.Outcome {
 	d.asker.Unknown.Add(1)
-	if !d.batch.isQuery() && d.writeDenialOfLost(i, line) { // a query applies the modes itself
+	if !d.batch.isQuery() && d.writeDenialForLostReply(i, line) { // a query applies the modes itself
 		return outcome
 	}
 	d.writeError(i, line)
 	return store.Unknown
 }
 
-// writeDenialOfLost appends the denial of a request whose reply was lost, and reports whether there is one. A denied
+// writeDenialForLostReply appends the denial of a request whose reply was lost, and reports whether there is one. A denied
 // LIMIT or LIMITALL promises that nothing was charged, which only a block or a ban can keep. CHECK says in its body
 // that the outcome is unknown, so failure modes deny it too.
-func (d dispatcher) writeDenialOfLost(i int, line string) bool {
+func (d dispatcher) writeDenialForLostReply(i int, line string) bool {
 	b := d.batch
 	f := newFallback(d.asker, &b.Requests[i], nil, check.LostReply)
 	defer f.free()
@@ -215,7 +215,7 @@ func (d dispatcher) writeDenialOfLost(i int, line string) bool {
 	}
 	b.Out = out
 	if by := f.answeringMode(); by.mode == policy.FailClosed {
-		d.asker.outages().recordAnswer(line, by)
+		d.asker.outages().recordFailureAndFallback(line, by)
 		b.noteFailure(i, noteReplyLost)
 	}
 	return true

@@ -17,8 +17,8 @@ var errUndecided = &Error{Text: "a limit in failure mode error was not decided",
 
 // enforceLimits decides a check by one ENFORCE, or by failure modes.
 func (q *query) enforceLimits(c *check.Check) result {
-	if err := q.addEnforce(c); err != nil {
-		return failWith(err)
+	if err := q.buildEnforceBatch(c); err != nil {
+		return failedResult(err)
 	}
 	a, b, begun := q.asker, q.batch, time.Now()
 	var rejection string
@@ -32,40 +32,40 @@ func (q *query) enforceLimits(c *check.Check) result {
 	}
 	q.reportDuration(begun)
 	if b.Outcome == store.NotApplied {
-		return q.answerOutage(c, b.Why)
+		return q.fallBackAfterOutage(c, b.Why)
 	}
 	d.completeReplies()
-	r := q.readEnforced(c, b.Out)
+	r := q.readEnforceReply(c, b.Out)
 	if len(r.Limits) == 0 {
-		return q.answerError(c, r.cause)
+		return q.fallBackAfterError(c, r.cause)
 	}
 	return r
 }
 
-// addEnforce makes ENFORCE the batch's only command.
-func (q *query) addEnforce(c *check.Check) *Error {
+// buildEnforceBatch makes ENFORCE the batch's only command.
+func (q *query) buildEnforceBatch(c *check.Check) *Error {
 	q.resetBatch()
-	var room [8]policy.FailMode
-	modes, policies := room[:0], q.asker.policies()
+	var buf [8]policy.FailMode
+	modes, policies := buf[:0], q.asker.policies()
 	for i := range c.Limits {
 		l := &c.Limits[i]
-		l.Fail = policies.chosenMode(l)
+		l.Fail = policies.callerFailureMode(l)
 		modes = append(modes, l.Fail)
 	}
 	c.DefaultFail = cmp.Or(q.asker.Mode, policy.FailError)
 	return q.addRequest(q.encoder.Enforce(c), modes...)
 }
 
-// readEnforced reads the reply to ENFORCE. After an error the result has no limits.
-func (q *query) readEnforced(c *check.Check, reply []byte) (r result) {
+// readEnforceReply reads the reply to ENFORCE. After an error the result has no limits.
+func (q *query) readEnforceReply(c *check.Check, reply []byte) (r result) {
 	reader := check.NewReader(reply)
 	rows, err := q.readRows(&reader, check.CmdEnforce, len(c.Limits))
 	if err != nil {
-		return failWith(err)
+		return failedResult(err)
 	}
 	r.Limits = make([]answer.Limit, len(rows))
-	q.describer.begin(q.asker, q.db, c.Limits)
-	defer q.describer.end()
+	q.describer.beginTx(q.asker, q.db, c.Limits)
+	defer q.describer.endTx()
 	undecided := false
 	for i := range rows {
 		row := &rows[i]
@@ -78,29 +78,29 @@ func (q *query) readEnforced(c *check.Check, reply []byte) (r result) {
 	if undecided {
 		r.cause = cmp.Or(r.cause, errUndecided)
 	}
-	r.concludeFromLimits(c)
+	r.combineLimitDecisions(c)
 	return r
 }
 
-// answerOutage applies failure modes to the ENFORCE in the batch, which the store has not applied for that reason.
-func (q *query) answerOutage(c *check.Check, why string) result {
-	cause, outages := parseError(command.ErrDown(why)), q.asker.outages()
-	outages.recordFailure(why)
+// fallBackAfterOutage applies failure modes to the ENFORCE in the batch, which the store has not applied for that reason.
+func (q *query) fallBackAfterOutage(c *check.Check, reason string) result {
+	cause, outages := parseError(command.ErrDown(reason)), q.asker.outages()
+	outages.recordFailure(reason)
 	r, by := q.applyFailureModes(c, check.NotApplied, cause)
-	outages.countAnswer(by)
+	outages.countFallback(by)
 	if r.failed && q.asker.Failed != nil {
-		q.asker.Failed(q.batch.Requests[0].Cmd, []byte("-"+command.ErrDown(why)+"\r\n"))
+		q.asker.Failed(q.batch.Requests[0].Cmd, []byte("-"+command.ErrDown(reason)+"\r\n"))
 	}
 	return r
 }
 
-// answerError applies failure modes to a check whose command has replied an error.
-func (q *query) answerError(c *check.Check, cause *Error) result {
+// fallBackAfterError applies failure modes to a check whose command has replied an error.
+func (q *query) fallBackAfterError(c *check.Check, cause *Error) result {
 	if cause.notApplied && q.asker.Exclusion() == "" { // they have had their turn, and may have charged local shares
-		return failWith(cause)
+		return failedResult(cause)
 	}
-	if q.addEnforce(c) != nil {
-		return failWith(cause)
+	if q.buildEnforceBatch(c) != nil {
+		return failedResult(cause)
 	}
 	failure := check.NoRoom
 	if cause.lost {
@@ -108,17 +108,17 @@ func (q *query) answerError(c *check.Check, cause *Error) result {
 	}
 	r, by := q.applyFailureModes(c, failure, cause)
 	if cause.lost && !r.failed { // the dispatcher counts only what was not applied
-		q.asker.outages().recordAnswer(cause.Text, by)
+		q.asker.outages().recordFailureAndFallback(cause.Text, by)
 	}
 	if failure == check.NoRoom {
-		q.countWithoutRoom(c, r.Limits)
+		q.countNonOutageFallbacks(c, r.Limits)
 	}
 	r.cause = cause
 	return r
 }
 
-// countWithoutRoom counts the limits that a failure mode has answered outside an outage, as the store does for ENFORCE.
-func (q *query) countWithoutRoom(c *check.Check, limits []answer.Limit) {
+// countNonOutageFallbacks counts the limits that a failure mode has answered outside an outage, as the store does for ENFORCE.
+func (q *query) countNonOutageFallbacks(c *check.Check, limits []answer.Limit) {
 	tx := q.asker.State.Begin(q.asker.decisionTime())
 	defer tx.End()
 	tx.Select(q.db)
@@ -131,26 +131,26 @@ func (q *query) countWithoutRoom(c *check.Check, limits []answer.Limit) {
 
 // applyFailureModes lets a fallback decide the ENFORCE in the batch, and also returns the mode to count.
 func (q *query) applyFailureModes(c *check.Check, failure check.Failure, cause *Error) (result, appliedMode) {
-	f := newFallback(q.asker, &q.batch.Requests[0], nil, failureOf(q.asker, failure))
+	f := newFallback(q.asker, &q.batch.Requests[0], nil, effectiveFailure(q.asker, failure))
 	defer f.free()
 	reply, verdict := f.appendReply(q.batch.Out[:0])
 	q.batch.Out = reply
-	r := q.readEnforced(c, reply)
+	r := q.readEnforceReply(c, reply)
 	// Envoy combines the denials of limits that only observe, so it needs the limits even if the check has failed.
 	denies := slices.ContainsFunc(r.Limits, func(l answer.Limit) bool { return !l.Allowed })
 	if len(r.Limits) == 0 || (!denies && (verdict == check.Fail || q.asker.Exclusion() != "")) {
 		f.strictest.mode = policy.FailError
-		return failWith(cause), f.strictest
+		return failedResult(cause), f.strictest
 	}
-	if f.fails() {
+	if f.hasErrorMode() {
 		r.cause = cause
 	}
-	f.countUnrecorded(reply, false)
+	f.countUnrecordedUsage(reply, false)
 	return r, f.answeringMode()
 }
 
-// failureOf returns the failure that applies on this node, which is another one if it is excluded.
-func failureOf(a *Asker, failure check.Failure) check.Failure {
+// effectiveFailure returns the failure that applies on this node, which is another one if it is excluded.
+func effectiveFailure(a *Asker, failure check.Failure) check.Failure {
 	if a.Exclusion() != "" {
 		return check.Excluded
 	}
@@ -162,7 +162,7 @@ func failureOf(a *Asker, failure check.Failure) check.Failure {
 func (q *query) enforceByOlderCommands(c *check.Check) result {
 	r := q.decideTogether(c)
 	if r.cause != nil {
-		return q.answerError(c, r.cause)
+		return q.fallBackAfterError(c, r.cause)
 	}
 	for i := range c.Limits {
 		if l := &r.Limits[i]; c.Limits[i].Handling == check.Force && l.Remaining < 0 {

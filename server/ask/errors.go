@@ -59,8 +59,8 @@ var errorCodes = []struct {
 	{"ERR option ID does not work ", check.CodeNotUpgraded},
 }
 
-// errDamaged needs a node with a bug.
-var errDamaged = &Error{Text: check.ErrDamaged.Error(), Down: true}
+// errCorruptReply needs a node with a bug.
+var errCorruptReply = &Error{Text: check.ErrDamaged.Error(), Down: true}
 
 // parseError reads the line of an error reply.
 func parseError(line string) *Error {
@@ -78,12 +78,12 @@ func parseError(line string) *Error {
 	return e
 }
 
-// readError converts an error of a check.Reader.
-func readError(err error) *Error {
+// convertReaderError converts an error of a check.Reader.
+func convertReaderError(err error) *Error {
 	if line, ok := errors.AsType[check.ErrorReply](err); ok {
 		return parseError(string(line))
 	}
-	return errDamaged
+	return errCorruptReply
 }
 
 // withOutcome returns a copy of the error that says whether the request may have been applied.

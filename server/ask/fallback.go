@@ -57,12 +57,12 @@ func newFallback(a *Asker, r *store.Request, chosen []policy.FailMode, failure c
 	case len(f.check.Limits) == 0:
 		f.strictest = appliedMode{mode: failure.Mode(server, false), isCheck: true}
 	default:
-		f.resolveModes(chosen, server, failure)
+		f.resolveFailureModes(chosen, server, failure)
 	}
 	return f
 }
 
-func (f *fallback) resolveModes(chosen []policy.FailMode, server policy.FailMode, failure check.Failure) {
+func (f *fallback) resolveFailureModes(chosen []policy.FailMode, server policy.FailMode, failure check.Failure) {
 	var ofExempt appliedMode
 	now := f.asker.decisionTime()
 	for i := range f.check.Limits {
@@ -73,7 +73,7 @@ func (f *fallback) resolveModes(chosen []policy.FailMode, server policy.FailMode
 		} else if f.check.Shadow {
 			own = policy.FailOpen
 		}
-		applied := f.policies.resolveMode(l.Policy, own, server, failure)
+		applied := f.policies.resolveFailureMode(l.Policy, own, server, failure)
 		f.modes = append(f.modes, applied.mode)
 		if f.policies.isExempt(now, f.request.DB, l) {
 			ofExempt = stricterMode(ofExempt, applied)
@@ -90,8 +90,8 @@ func (f *fallback) resolveModes(chosen []policy.FailMode, server policy.FailMode
 
 func (f *fallback) free() { f.check.Free() }
 
-// fails reports whether the request gets an error unless a limit denies it.
-func (f *fallback) fails() bool { return f.strictest.mode == policy.FailError }
+// hasErrorMode reports whether the request gets an error unless a limit denies it.
+func (f *fallback) hasErrorMode() bool { return f.strictest.mode == policy.FailError }
 
 // useOnlyOverrides puts every limit in mode error, so that only a block or a ban answers.
 func (f *fallback) useOnlyOverrides() {
@@ -104,16 +104,16 @@ func (f *fallback) answeringMode() appliedMode { return cmp.Or(f.strictestAnswer
 // appendReply decides the request and appends its reply, which is an error if its words are invalid. After the verdict
 // Fail the caller must get the store's error instead.
 func (f *fallback) appendReply(out []byte) ([]byte, check.Verdict) {
-	if f.fails() && f.command == check.NoCommand { // it has no overrides, or is no check at all
+	if f.hasErrorMode() && f.command == check.NoCommand { // it has no overrides, or is no check at all
 		return out, check.Fail
 	}
-	defer f.unlockShare()
+	defer f.unlockLocalShare()
 	out = f.asker.Table.Answer(f.request, f, f.strictest.mode, out)
 	return out, check.VerdictOf(f.denied, check.ReasonOfMode(f.strictest.mode))
 }
 
-// countUnrecorded counts a reply of appendReply that the caller gets, for the report of stint usage.
-func (f *fallback) countUnrecorded(reply []byte, offered bool) {
+// countUnrecordedUsage counts a reply of appendReply that the caller gets, for the report of stint usage.
+func (f *fallback) countUnrecordedUsage(reply []byte, offered bool) {
 	answer := unbilled.Answer{Command: f.command, Request: f.request, Reply: reply, Offered: offered, KnowsGrants: f.asker.Told == nil}
 	answer.Count(f.asker.State, f.asker.decisionTime())
 }
@@ -129,26 +129,26 @@ func (f *fallback) Rules() command.Rules { return f.asker.Rules }
 func (f *fallback) FailureModes() []policy.FailMode { return f.modes }
 
 func (f *fallback) Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (limit.Result, error) {
-	return f.decideInline(key, l.Capacity, cost, m, func() (limit.Result, error) { return f.lockShare().Throttle(key, l, cost, m) })
+	return f.decideInline(key, l.Capacity, cost, m, func() (limit.Result, error) { return f.lockLocalShare().Throttle(key, l, cost, m) })
 }
 
 func (f *fallback) Leak(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (limit.Result, error) {
-	return f.decideInline(key, l.Capacity, cost, m, func() (limit.Result, error) { return f.lockShare().Leak(key, l, cost, m) })
+	return f.decideInline(key, l.Capacity, cost, m, func() (limit.Result, error) { return f.lockLocalShare().Leak(key, l, cost, m) })
 }
 
 func (f *fallback) Window(kind limit.Kind, key []byte, l limit.WindowLimit, cost int64, m limit.Mode) (limit.Result, error) {
-	return f.decideInline(key, l.Limit, cost, m, func() (limit.Result, error) { return f.lockShare().Window(kind, key, l, cost, m) })
+	return f.decideInline(key, l.Limit, cost, m, func() (limit.Result, error) { return f.lockLocalShare().Window(kind, key, l, cost, m) })
 }
 
 func (f *fallback) Acquire(key []byte, l limit.LeaseLimit, cost int64, m limit.Mode, id []byte) (limit.Result, error) {
-	return f.decideInline(key, l.Limit, cost, m, func() (limit.Result, error) { return f.lockShare().Acquire(key, l, cost, m, id) })
+	return f.decideInline(key, l.Limit, cost, m, func() (limit.Result, error) { return f.lockLocalShare().Acquire(key, l, cost, m, id) })
 }
 
 func (f *fallback) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode, id []byte) (engine.Decision, error) {
 	if d, ok := f.decideByOverride(p, key, cost, m); ok {
 		return d, nil
 	}
-	return f.decideByMode(p, key, cost, m, id)
+	return f.decideByFailureMode(p, key, cost, m, id)
 }
 
 // LimitAll decides the limits in mode local last and together, so that no share is charged for a denied request.
@@ -161,17 +161,17 @@ func (f *fallback) LimitAll(all []engine.Request) (denied int, err error) {
 		r.Decision, overridden = f.decideByOverride(r.Policy, r.Key, r.Cost, limit.Consume)
 		switch {
 		case overridden:
-		case f.modeOf(r.Policy) == policy.FailLocal:
+		case f.failureModeOf(r.Policy) == policy.FailLocal:
 			local = append(local, i)
 		default:
-			r.Decision, _ = f.decideByMode(r.Policy, r.Key, r.Cost, limit.Consume, r.ID) // only a share can fail
+			r.Decision, _ = f.decideByFailureMode(r.Policy, r.Key, r.Cost, limit.Consume, r.ID) // only a share can fail
 		}
 		charge = charge && !r.Refused()
 	}
 	if charge {
-		denied, err = f.chargeShares(all, local)
+		denied, err = f.chargeLocalShares(all, local)
 	} else {
-		denied, err = f.peekShares(all, local)
+		denied, err = f.peekLocalShares(all, local)
 	}
 	if err != nil {
 		return denied, err
@@ -179,8 +179,8 @@ func (f *fallback) LimitAll(all []engine.Request) (denied int, err error) {
 	return slices.IndexFunc(all, func(r engine.Request) bool { return r.Refused() }), nil
 }
 
-// chargeShares charges the requests at these indexes to the local share, all or none. After an error, at has caused it.
-func (f *fallback) chargeShares(all []engine.Request, indexes []int) (at int, err error) {
+// chargeLocalShares charges the requests at these indexes to the local share, all or none. After an error, at has caused it.
+func (f *fallback) chargeLocalShares(all []engine.Request, indexes []int) (at int, err error) {
 	if len(indexes) == 0 {
 		return -1, nil
 	}
@@ -189,7 +189,7 @@ func (f *fallback) chargeShares(all []engine.Request, indexes []int) (at int, er
 		local[n] = all[i]
 		local[n].TTL = f.shareReceiptTTL()
 	}
-	if at, err = f.lockShare().LimitAll(local); err != nil {
+	if at, err = f.lockLocalShare().LimitAll(local); err != nil {
 		return indexes[at], err
 	}
 	for n, i := range indexes {
@@ -199,12 +199,12 @@ func (f *fallback) chargeShares(all []engine.Request, indexes []int) (at int, er
 	return -1, nil
 }
 
-// peekShares is chargeShares without charging.
-func (f *fallback) peekShares(all []engine.Request, indexes []int) (at int, err error) {
+// peekLocalShares is chargeLocalShares without charging.
+func (f *fallback) peekLocalShares(all []engine.Request, indexes []int) (at int, err error) {
 	for _, i := range indexes {
 		r := &all[i]
 		peek := engine.Request{Policy: r.Policy, Key: r.Key, Cost: min(r.Cost, limit.MaxUnits), ID: r.ID, TTL: f.shareReceiptTTL()}
-		err = f.lockShare().Decide(&peek, limit.Peek)
+		err = f.lockLocalShare().Decide(&peek, limit.Peek)
 		if err != nil && !f.denied {
 			return i, err
 		} else if err != nil { // a denial outranks this error too
@@ -225,8 +225,10 @@ func (f *fallback) shareReceiptTTL() int64 {
 	return f.check.TTL.Nanos
 }
 
-// modeOf returns the failure mode of a limit. The policy of LEAK with MAXWAIT has none.
-func (f *fallback) modeOf(p *engine.Policy) policy.FailMode { return cmp.Or(p.Fail, f.strictest.mode) }
+// failureModeOf returns the failure mode of a limit. The policy of LEAK with MAXWAIT has none.
+func (f *fallback) failureModeOf(p *engine.Policy) policy.FailMode {
+	return cmp.Or(p.Fail, f.strictest.mode)
+}
 
 // decideByOverride answers a key that is blocked, banned or exempt.
 func (f *fallback) decideByOverride(p *engine.Policy, key []byte, cost int64, m limit.Mode) (engine.Decision, bool) {
@@ -245,12 +247,12 @@ func (f *fallback) decideByOverride(p *engine.Policy, key []byte, cost int64, m 
 	return d, true
 }
 
-// decideByMode answers a limit by its failure mode. Mode error allows here, and appendReply turns that into Fail.
-func (f *fallback) decideByMode(p *engine.Policy, key []byte, cost int64, m limit.Mode, id []byte) (d engine.Decision, err error) {
-	mode := f.modeOf(p)
+// decideByFailureMode answers a limit by its failure mode. Mode error allows here, and appendReply turns that into Fail.
+func (f *fallback) decideByFailureMode(p *engine.Policy, key []byte, cost int64, m limit.Mode, id []byte) (d engine.Decision, err error) {
+	mode := f.failureModeOf(p)
 	switch {
 	case mode == policy.FailLocal:
-		if d, err = f.lockShare().Limit(p, key, cost, m, id); err != nil {
+		if d, err = f.lockLocalShare().Limit(p, key, cost, m, id); err != nil {
 			return d, err
 		}
 	case p.Shadow:
@@ -263,10 +265,10 @@ func (f *fallback) decideByMode(p *engine.Policy, key []byte, cost int64, m limi
 }
 
 // decideInline answers a command that spells out its limit, and so has no overrides.
-func (f *fallback) decideInline(key []byte, most, cost int64, m limit.Mode, byShare func() (limit.Result, error)) (r limit.Result, err error) {
+func (f *fallback) decideInline(key []byte, capacity, cost int64, m limit.Mode, byShare func() (limit.Result, error)) (r limit.Result, err error) {
 	mode := f.strictest.mode
 	if mode != policy.FailLocal {
-		r = mode.Result(most, cost, m)
+		r = mode.Result(capacity, cost, m)
 	} else if r, err = byShare(); err != nil {
 		return r, err
 	}
@@ -280,19 +282,19 @@ func (f *fallback) recordDenial(key []byte, r *limit.Result, mode policy.FailMod
 		return
 	}
 	f.denied = true
-	if m != limit.Peek && f.asker.Refused != nil && f.failure != check.NoRoom { // see countWithoutRoom
+	if m != limit.Peek && f.asker.Refused != nil && f.failure != check.NoRoom { // see countNonOutageFallbacks
 		f.asker.Refused(f.request.DB, key, mode, r.WaitMs)
 	}
 }
 
-func (f *fallback) lockShare() *share.Tx {
+func (f *fallback) lockLocalShare() *share.Tx {
 	if f.share == nil {
 		f.share = f.asker.outages().localShare().Begin(f.asker.decisionTime(), f.request.DB)
 	}
 	return f.share
 }
 
-func (f *fallback) unlockShare() {
+func (f *fallback) unlockLocalShare() {
 	if f.share != nil {
 		f.share.End()
 		f.share = nil

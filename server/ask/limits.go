@@ -65,13 +65,13 @@ type Terms struct {
 //
 // Separate limits are decided at the same time. Only the Limits of the decision mention them.
 func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
-	if err := a.policies().findMisplacedLease(limits); err != nil {
+	if err := a.policies().checkLeasesSupported(limits); err != nil {
 		return answer.Decision{}, err
 	}
 	q := newQuery(a, 0)
 	defer q.free()
 	r := q.decideTogether(q.buildCheck(limits, Terms{}))
-	if err := findRepeatedLease(limits, &r.Decision); err != nil {
+	if err := checkLeasesNotRepeats(limits, &r.Decision); err != nil {
 		return answer.Decision{}, err
 	}
 	return r.Decision, r.cause.orNil()
@@ -82,13 +82,13 @@ func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 //
 // granted has the units that each limit has granted. If it is nil, those are the costs, or nothing after a denial.
 func (a *Asker) Check(limits []Limit, t Terms) (d answer.Decision, granted []int64, cause error) {
-	if err := a.policies().findMisplacedLease(limits); err != nil {
+	if err := a.policies().checkLeasesSupported(limits); err != nil {
 		return d, nil, err
 	}
 	q := newQuery(a, 0)
 	defer q.free()
 	r := q.decideCheck(q.buildCheck(limits, t))
-	if err := findRepeatedLease(limits, &r.Decision); err != nil {
+	if err := checkLeasesNotRepeats(limits, &r.Decision); err != nil {
 		return d, nil, err
 	}
 	return r.Decision, r.granted, r.cause.orNil()
@@ -112,11 +112,11 @@ func (a *Asker) Enforce(limits []Limit) (d answer.Decision, ok bool, cause error
 func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool, cause error) {
 	e, known := errors.AsType[*Error](err)
 	if !known {
-		e = errDamaged
+		e = errCorruptReply
 	}
 	q := newQuery(a, 0)
 	defer q.free()
-	r := q.answerError(q.buildCheck(limits, Terms{}), e)
+	r := q.fallBackAfterError(q.buildCheck(limits, Terms{}), e)
 	return r.Decision, !r.failed, err
 }
 
@@ -126,7 +126,7 @@ func (a *Asker) FailMode(limits []Limit) policy.FailMode {
 	defer q.free()
 	c, strictest := q.buildCheck(limits, Terms{}), appliedMode{mode: policy.FailOpen}
 	for i := range c.Limits {
-		strictest = stricterMode(strictest, q.resolveMode(&c.Limits[i]))
+		strictest = stricterMode(strictest, q.resolveFailureMode(&c.Limits[i]))
 	}
 	return strictest.mode
 }
@@ -135,8 +135,8 @@ func (a *Asker) FailMode(limits []Limit) policy.FailMode {
 // reason. The results are those of Enforce.
 func (a *Asker) WithoutRules(why string) (d answer.Decision, ok bool, cause error) {
 	why = "the rules are not known: " + why
-	by := a.policies().resolveMode(nil, policy.FailDefault, a.Mode, failureOf(a, check.NotApplied)) // as for an unknown policy
-	a.outages().recordAnswer(why, by)
+	by := a.policies().resolveFailureMode(nil, policy.FailDefault, a.Mode, effectiveFailure(a, check.NotApplied)) // as for an unknown policy
+	a.outages().recordFailureAndFallback(why, by)
 	d.Allowed, ok = by.mode == policy.FailOpen, by.mode != policy.FailError
 	if !d.Allowed {
 		d.Wait = time.Second
@@ -147,29 +147,29 @@ func (a *Asker) WithoutRules(why string) (d answer.Decision, ok bool, cause erro
 	return d, ok, parseError(command.ErrDown(why))
 }
 
-// findMisplacedLease returns an error if a limit has a lease although its policy has another algorithm.
-func (p policyLookup) findMisplacedLease(limits []Limit) error {
+// checkLeasesSupported returns an error if a limit has a lease although its policy has another algorithm.
+func (p policyLookup) checkLeasesSupported(limits []Limit) error {
 	for i := range limits {
 		if l := &limits[i]; l.Lease != nil && l.Apart == Together {
 			if kind := p.resolvePolicy(l.Policy).Kind; kind != limit.KindLeases && kind != limit.None {
-				return errNoLeases(l)
+				return leaseUnsupportedError(l)
 			}
 		}
 	}
 	return nil
 }
 
-// findRepeatedLease is findMisplacedLease after the decision, because this node's copy of the policies may lag.
-func findRepeatedLease(limits []Limit, d *answer.Decision) error {
+// checkLeasesNotRepeats is checkLeasesSupported after the decision, because this node's copy of the policies may lag.
+func checkLeasesNotRepeats(limits []Limit, d *answer.Decision) error {
 	for i := range d.Limits {
 		if limits[i].Lease != nil && check.Reason(d.Limits[i].Reason) == check.ReasonRepeat {
-			return errNoLeases(&limits[i])
+			return leaseUnsupportedError(&limits[i])
 		}
 	}
 	return nil
 }
 
-// errNoLeases rejects a lease under another algorithm. Commands would take it for a request ID, and let repeats pass free.
-func errNoLeases(l *Limit) error {
+// leaseUnsupportedError rejects a lease under another algorithm. Commands would take it for a request ID, and let repeats pass free.
+func leaseUnsupportedError(l *Limit) error {
 	return &Error{Text: "policy " + policy.Quote(l.Policy) + " does not limit concurrency: leave the lease out"}
 }

@@ -41,7 +41,7 @@ type outageTracker struct {
 func (a *Asker) outages() outageTracker { return outageTracker{&a.outage, a} }
 
 // recordFailure records that a batch was not decided, which begins an outage.
-func (o outageTracker) recordFailure(why string) {
+func (o outageTracker) recordFailure(reason string) {
 	o.lastFailure.Store(o.asker.Clock())
 	if o.active.Swap(true) {
 		return
@@ -52,7 +52,7 @@ func (o outageTracker) recordFailure(why string) {
 	o.share = nil // an answer may have made a new one since the last outage
 	o.mu.Unlock()
 	if o.asker.Changed != nil {
-		o.asker.Changed(true, why, 0)
+		o.asker.Changed(true, reason, 0)
 	}
 }
 
@@ -86,17 +86,17 @@ func (o outageTracker) localShare() *share.Share {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.share == nil {
-		most := int64(localMemory)
+		maxBytes := int64(localMemory)
 		if configured := o.asker.State.MaxMemory(); configured > 0 {
-			most = min(most, configured)
+			maxBytes = min(maxBytes, configured)
 		}
-		o.share = share.New(int64(o.asker.Nodes()), most, o.asker.State)
+		o.share = share.New(int64(o.asker.Nodes()), maxBytes, o.asker.State)
 	}
 	return o.share
 }
 
-// countAnswer counts a command that a failure mode has answered.
-func (o outageTracker) countAnswer(by appliedMode) {
+// countFallback counts a command that a failure mode has answered.
+func (o outageTracker) countFallback(by appliedMode) {
 	o.asker.Answered[by.mode].Add(1)
 	if !by.isCheck {
 		return
@@ -106,14 +106,14 @@ func (o outageTracker) countAnswer(by appliedMode) {
 	if by.mode != policy.FailError {
 		o.lastFallback = time.Now()
 	}
-	of := ModeCount{Policy: by.policy, Mode: by.mode}
-	n := o.counts[of]
+	key := ModeCount{Policy: by.policy, Mode: by.mode}
+	n := o.counts[key]
 	if n == nil {
 		if o.counts == nil {
 			o.counts = make(map[ModeCount]*modeCount)
 		}
 		n = new(modeCount)
-		o.counts[of] = n
+		o.counts[key] = n
 	}
 	n.answered++
 	if n.outage != o.number {
@@ -124,12 +124,12 @@ func (o outageTracker) countAnswer(by appliedMode) {
 	}
 }
 
-// recordAnswer is recordFailure and countAnswer for a request that the dispatcher has not counted. A single node has no
+// recordFailureAndFallback is recordFailure and countFallback for a request that the dispatcher has not counted. A single node has no
 // Clock and no outages: it loses a decision only after it has stopped.
-func (o outageTracker) recordAnswer(why string, by appliedMode) {
+func (o outageTracker) recordFailureAndFallback(reason string, by appliedMode) {
 	if o.asker.Clock != nil {
-		o.recordFailure(why)
-		o.countAnswer(by)
+		o.recordFailure(reason)
+		o.countFallback(by)
 	}
 }
 
@@ -180,9 +180,9 @@ func (a *Asker) Counts() []ModeCount {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var all []ModeCount
-	for of, n := range o.counts {
-		of.Answered, of.Active = n.answered, n.outage == o.number && active
-		all = append(all, of)
+	for count, n := range o.counts {
+		count.Answered, count.Active = n.answered, n.outage == o.number && active
+		all = append(all, count)
 	}
 	slices.SortFunc(all, func(a, b ModeCount) int {
 		return cmp.Or(cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Mode, b.Mode))

@@ -51,7 +51,7 @@ func (l policyLookup) findByName(name []byte) *engine.Policy {
 
 // findUnstoredRule stands for the record of a rule that the leader has not stored yet; nil if this node has no such rule.
 func (l policyLookup) findUnstoredRule(name []byte) *engine.Policy {
-	if l.rules == nil || !l.countsUnderRules() {
+	if l.rules == nil || !l.usesRuleCounterKeys() {
 		return nil
 	}
 	p, ok := l.rules.Limit(name, nil)
@@ -62,15 +62,15 @@ func (l policyLookup) findUnstoredRule(name []byte) *engine.Policy {
 	return new(engine.NewPolicy(p))
 }
 
-// countsUnderRules is false while the counters of rules are under their former keys, as older nodes need them.
-func (l policyLookup) countsUnderRules() bool { return l.older == nil || !l.older() }
+// usesRuleCounterKeys is false while the counters of rules are under their former keys, as older nodes need them.
+func (l policyLookup) usesRuleCounterKeys() bool { return l.older == nil || !l.older() }
 
 // findPolicyOrUnknown is findPolicy, but returns share.Unknown for a name that only the other nodes may know.
 func (l policyLookup) findPolicyOrUnknown(name []byte) *engine.Policy {
 	if p := l.findPolicy(name); p != nil {
 		return p
 	}
-	if policy.CheckName(name) == nil || (policy.IsRule(name) && l.countsUnderRules()) {
+	if policy.CheckName(name) == nil || (policy.IsRule(name) && l.usesRuleCounterKeys()) {
 		return &share.Unknown
 	}
 	return nil
@@ -99,15 +99,15 @@ func (l policyLookup) isMissing(word []byte) bool {
 	return tx.Policy(name) == nil && tx.RetiredPolicy(name) == nil
 }
 
-// chosenMode returns the failure mode that replaces that of a limit's policy, or FailDefault. A limit that denies
+// callerFailureMode returns the failure mode that replaces that of a limit's policy, or FailDefault. A limit that denies
 // nothing by itself does not when it fails either, unless its policy has a FAIL and it is no shadow.
-func (l policyLookup) chosenMode(of *check.Limit) policy.FailMode {
-	switch of.Handling {
+func (l policyLookup) callerFailureMode(lim *check.Limit) policy.FailMode {
+	switch lim.Handling {
 	case check.Together, check.Force:
-		return of.Fail
+		return lim.Fail
 	case check.Alone:
-		if p := l.findPolicy(of.Policy); p != nil && p.Fail != policy.FailDefault {
-			return of.Fail
+		if p := l.findPolicy(lim.Policy); p != nil && p.Fail != policy.FailDefault {
+			return lim.Fail
 		}
 	}
 	return policy.FailOpen
@@ -120,11 +120,11 @@ type appliedMode struct {
 	isCheck bool   // false: failure modes do not apply to this command, so it gets an error
 }
 
-// resolveMode returns the failure mode of a limit under the policy that word names: the one that its caller has chosen,
+// resolveFailureMode returns the failure mode of a limit under the policy that word names: the one that its caller has chosen,
 // else that of the policy, else that of the server.
-func (l policyLookup) resolveMode(word []byte, chosen, server policy.FailMode, failure check.Failure) appliedMode {
+func (l policyLookup) resolveFailureMode(word []byte, chosen, server policy.FailMode, failure check.Failure) appliedMode {
 	p := l.resolvePolicy(word)
-	mode := modeUnder(&p, chosen, server)
+	mode := effectiveFailureMode(&p, chosen, server)
 	if p.Kind == limit.None && !policy.IsInline(check.PolicyName(word)) {
 		if mode == policy.FailLocal { // without a limit, there is no share of it
 			mode = policy.FailError
@@ -134,8 +134,8 @@ func (l policyLookup) resolveMode(word []byte, chosen, server policy.FailMode, f
 	return appliedMode{failure.Mode(mode, p.Shadow), p.Title(), true}
 }
 
-// modeUnder is the order of precedence of resolveMode.
-func modeUnder(p *policy.Policy, chosen, server policy.FailMode) policy.FailMode {
+// effectiveFailureMode is the order of precedence of resolveFailureMode.
+func effectiveFailureMode(p *policy.Policy, chosen, server policy.FailMode) policy.FailMode {
 	mode := cmp.Or(chosen, p.Fail, server, policy.FailError)
 	if mode == policy.FailLocal && p.IsLifetime() {
 		return policy.FailClosed // a share is never charged to the balance, so each outage would give that away again
@@ -187,17 +187,17 @@ func exemptDecision(p *engine.Policy, cost int64, m limit.Mode) engine.Decision 
 }
 
 // isExempt reports whether an override exempts the key of a limit.
-func (l policyLookup) isExempt(now int64, db uint8, of *check.Limit) bool {
-	name := of.Policy
-	if of.CountsUnderRule() {
-		name, _, _ = bytes.Cut(of.Counter, []byte(":"))
+func (l policyLookup) isExempt(now int64, db uint8, lim *check.Limit) bool {
+	name := lim.Policy
+	if lim.CountsUnderRule() {
+		name, _, _ = bytes.Cut(lim.Counter, []byte(":"))
 	}
 	p := l.findPolicy(name)
 	if p == nil || p.Usual == nil { // it has no overrides
 		return false
 	}
 	own := *p
-	own.From = of.From()
-	d, _ := l.decideByOverride(now, db, &own, of.AppendStoredKey(nil), of.Cost, limit.Consume)
+	own.From = lim.From()
+	d, _ := l.decideByOverride(now, db, &own, lim.AppendStoredKey(nil), lim.Cost, limit.Consume)
 	return d.Reason == engine.ReasonExempt
 }

@@ -27,7 +27,7 @@ type query struct {
 	encoder   check.Encoder
 	modes     []policy.FailMode // memory of batch.Modes
 	rows      []check.Row
-	describer describer
+	describer rowDescriber
 }
 
 var queries = sync.Pool{New: func() any { return &query{batch: NewBatch()} }}
@@ -94,8 +94,8 @@ func (q *query) addRequest(args [][]byte, modes ...policy.FailMode) *Error {
 	return nil
 }
 
-// askTimed sends a batch of checks, and returns a reader of its replies.
-func (q *query) askTimed() check.Reader {
+// sendTimedBatch sends a batch of checks, and returns a reader of its replies.
+func (q *query) sendTimedBatch() check.Reader {
 	begun := time.Now()
 	q.asker.Ask(q.batch)
 	q.reportDuration(begun)
@@ -116,18 +116,18 @@ func (q *query) readRows(replies *check.Reader, cmd check.Command, count int) ([
 	rows, err := replies.Rows(cmd, q.rows[:0])
 	q.rows = rows
 	if err != nil || len(rows) != count {
-		cause := readError(err)
+		cause := convertReaderError(err)
 		q.leftReceipts = q.leftReceipts || cause.partlyCharged
 		return nil, cause
 	}
-	hideAddressReasons(rows)
+	mapAddressReasonToBlocked(rows)
 	return rows, nil
 }
 
-// resolveMode returns the failure mode of a limit in an outage.
-func (q *query) resolveMode(l *check.Limit) appliedMode {
+// resolveFailureMode returns the failure mode of a limit in an outage.
+func (q *query) resolveFailureMode(l *check.Limit) appliedMode {
 	policies := q.asker.policies()
-	return policies.resolveMode(l.Policy, policies.chosenMode(l), q.asker.Mode, check.NotApplied)
+	return policies.resolveFailureMode(l.Policy, policies.callerFailureMode(l), q.asker.Mode, check.NotApplied)
 }
 
 // result is what became of a check.
@@ -138,16 +138,16 @@ type result struct {
 	failed  bool    // a limit is in mode error and none denies, so the caller must get cause
 }
 
-// failWith returns the result of a check of which nothing is known.
-func failWith(cause *Error) result {
+// failedResult returns the result of a check of which nothing is known.
+func failedResult(cause *Error) result {
 	return result{Decision: answer.Decision{Wait: time.Second}, cause: cause, failed: true}
 }
 
 // isInvalid reports whether the request itself is the cause, so that no failure mode applies.
 func (r *result) isInvalid() bool { return r.cause != nil && !r.cause.Down }
 
-// concludeFromLimits makes the decision on the request from those on the limits of c.
-func (r *result) concludeFromLimits(c *check.Check) {
+// combineLimitDecisions makes the decision on the request from those on the limits of c.
+func (r *result) combineLimitDecisions(c *check.Check) {
 	verdict, wait := check.Allow, uint64(0)
 	r.Allowed = true
 	for i := range r.Limits {

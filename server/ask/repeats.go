@@ -6,10 +6,10 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// hideOwnRepeats changes the reason repeat to ok in the rows of an allowed CHECK that this node has sent more than once. The
+// mapRepeatReasonToOK changes the reason repeat to ok in the rows of an allowed CHECK that this node has sent more than once. The
 // receipts are then probably those of its own earlier attempt, and clients would conclude that their ID was used before. A
 // denial keeps the reason, which tells the caller what to cancel. It reports whether it has changed a row.
-func hideOwnRepeats(rows []check.Row) bool {
+func mapRepeatReasonToOK(rows []check.Row) bool {
 	isRepeat := func(r check.Row) bool { return r.Reason == check.ReasonRepeat }
 	if check.FirstDenied(rows) >= 0 || !slices.ContainsFunc(rows, isRepeat) {
 		return false

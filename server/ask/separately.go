@@ -22,8 +22,8 @@ type singleCheck struct {
 
 func (s *singleCheck) limit() *check.Limit { return &s.Limits[0] }
 
-// recordGrant notes the units that the first field of a reply grants.
-func (s *singleCheck) recordGrant(allowed int64) {
+// recordGrantedUnits notes the units that the first field of a reply grants.
+func (s *singleCheck) recordGrantedUnits(allowed int64) {
 	switch {
 	case s.Mode == limit.AtMost:
 		s.granted = allowed
@@ -58,7 +58,7 @@ func (q *query) decideSeparately(c *check.Check) (r result) {
 	all, ofLimit := splitByCounter(c, q.asker.policies())
 	rounds := [2][]*singleCheck{all}
 	if c.Mode == limit.Force && len(all) > 1 {
-		rounds, r.cause = q.orderForForce(all)
+		rounds, r.cause = q.planForceRounds(all)
 		if r.cause != nil {
 			return r
 		}
@@ -68,22 +68,22 @@ func (q *query) decideSeparately(c *check.Check) (r result) {
 			return result{cause: err}
 		}
 	}
-	r.cause = q.answerUndecided(all, c.Mode)
+	r.cause = q.fallBackForUndecided(all, c.Mode)
 	r.granted = make([]int64, len(c.Limits))
 	for i, s := range ofLimit {
 		r.Limits = append(r.Limits, s.decision)
 		r.granted[i] = min(s.granted, c.Limits[i].Cost)
 		s.granted -= r.granted[i]
 	}
-	r.concludeFromLimits(c)
+	r.combineLimitDecisions(c)
 	return r
 }
 
-// orderForForce returns the error that forcing one of the limits would end in, before any is charged. It asks the store,
+// planForceRounds returns the error that forcing one of the limits would end in, before any is charged. It asks the store,
 // because this node may lack the receipts, and its copy of the policies may lag.
 //
 // A block or a ban hides the receipt from PEEK, but not from FORCE. Such limits may still fail, so they are the first round.
-func (q *query) orderForForce(all []*singleCheck) (rounds [2][]*singleCheck, _ *Error) {
+func (q *query) planForceRounds(all []*singleCheck) (rounds [2][]*singleCheck, _ *Error) {
 	var probes []*singleCheck
 	for _, s := range all {
 		l := s.limit()
@@ -106,8 +106,8 @@ func (q *query) orderForForce(all []*singleCheck) (rounds [2][]*singleCheck, _ *
 	return rounds, nil
 }
 
-// answerUndecided applies the failure modes of the checks that have an error, and returns the cause for the request.
-func (q *query) answerUndecided(all []*singleCheck, m limit.Mode) (cause *Error) {
+// fallBackForUndecided applies the failure modes of the checks that have an error, and returns the cause for the request.
+func (q *query) fallBackForUndecided(all []*singleCheck, m limit.Mode) (cause *Error) {
 	lost, charged, denied := false, false, false
 	for _, s := range all {
 		if s.err == nil {
@@ -116,7 +116,7 @@ func (q *query) answerUndecided(all []*singleCheck, m limit.Mode) (cause *Error)
 			continue
 		}
 		cause, lost = cmp.Or(cause, s.err), lost || s.err.lost
-		r, l := q.answerError(&s.Check, s.err), s.limit()
+		r, l := q.fallBackAfterError(&s.Check, s.err), s.limit()
 		denied = denied || !r.Allowed
 		if r.failed {
 			s.decision = answer.Limit{Name: string(check.PolicyName(l.Policy)), Allowed: true, Shadow: true, Reason: string(check.ReasonError)}
@@ -124,7 +124,7 @@ func (q *query) answerUndecided(all []*singleCheck, m limit.Mode) (cause *Error)
 		}
 		s.decision = r.Limits[0]
 		if r.Allowed {
-			s.recordGrant(policy.FailOpen.Result(limitview.Units(q.asker.policies().resolvePolicy(l.Policy).Limit), l.Cost, m).Allowed)
+			s.recordGrantedUnits(policy.FailOpen.Result(limitview.Units(q.asker.policies().resolvePolicy(l.Policy).Limit), l.Cost, m).Allowed)
 		}
 	}
 	if cause == nil {
@@ -149,10 +149,10 @@ func (q *query) decideInOneBatch(all []*singleCheck) (rest []*singleCheck, _ *Er
 			return nil, err
 		}
 	}
-	replies := q.askTimed()
+	replies := q.sendTimedBatch()
 	ran := len(q.batch.Requests)
-	q.describer.begin(q.asker, q.db, nil)
-	defer q.describer.end()
+	q.describer.beginTx(q.asker, q.db, nil)
+	defer q.describer.endTx()
 	for _, s := range all[:ran] {
 		var rows []check.Row
 		rows, s.err = q.readRows(&replies, check.CmdLimit, 1)
@@ -162,7 +162,7 @@ func (q *query) decideInOneBatch(all []*singleCheck) (rest []*singleCheck, _ *Er
 			continue
 		}
 		row := &rows[0]
-		s.recordGrant(row.Allowed)
+		s.recordGrantedUnits(row.Allowed)
 		if s.Mode == limit.AtMost && row.WaitMs == 0 {
 			row.Allowed = 1 // also if no unit was wanted
 		}

@@ -25,7 +25,7 @@ func (a *Asker) Settle(limits []Limit, id string) (known []bool, err error) {
 		}
 		args = append(args, l.Stored(), l.Lease, q.encoder.Number(l.Cost))
 	}
-	reply, wrong := q.askCommand(args)
+	reply, wrong := q.sendCommand(args)
 	if wrong != nil {
 		return nil, wrong
 	}
@@ -38,7 +38,7 @@ func (a *Asker) Settle(limits []Limit, id string) (known []bool, err error) {
 		known = append(known, n > 0)
 	}
 	if err != nil {
-		return known, readError(err)
+		return known, convertReaderError(err)
 	}
 	return known, nil
 }
@@ -57,19 +57,19 @@ type Period struct {
 func (a *Asker) Periods(name, key string) ([]Period, error) {
 	q := newQuery(a, 0)
 	defer q.free()
-	reply, wrong := q.askCommand([][]byte{q.encoder.Word("USAGE"), q.encoder.Word(name), q.encoder.Word(key)})
+	reply, wrong := q.sendCommand([][]byte{q.encoder.Word("USAGE"), q.encoder.Word(name), q.encoder.Word(key)})
 	if wrong != nil {
 		return nil, wrong
 	}
 	rows, err := reply.Array()
 	if err != nil {
-		return nil, readError(err).withOutcome(false) // it only reads
+		return nil, convertReaderError(err).withOutcome(false) // it only reads
 	}
 	var periods []Period
 	for range rows {
 		p, ok := readPeriod(&reply)
 		if !ok {
-			return nil, errDamaged
+			return nil, errCorruptReply
 		}
 		periods = append(periods, p)
 	}
@@ -102,8 +102,8 @@ func (a *Asker) Usage(name, key string, f func(period string, fields [6]int64)) 
 	return err
 }
 
-// askCommand sends one command as the first batch of the query, and returns a reader of its reply.
-func (q *query) askCommand(args [][]byte) (check.Reader, *Error) {
+// sendCommand sends one command as the first batch of the query, and returns a reader of its reply.
+func (q *query) sendCommand(args [][]byte) (check.Reader, *Error) {
 	if err := q.addRequest(args); err != nil {
 		return check.Reader{}, err
 	}

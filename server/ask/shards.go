@@ -14,14 +14,14 @@ import (
 func (a *Asker) AnswerLostShard(r *store.Request, modes []policy.FailMode, why string, denied bool) (reply []byte, failed bool) {
 	f := newFallback(a, r, modes, check.NotApplied)
 	defer f.free()
-	f.denied, f.keepShares = denied, denied || (f.fails() && f.command == check.CmdLimitAll)
+	f.denied, f.keepShares = denied, denied || (f.hasErrorMode() && f.command == check.CmdLimitAll)
 	a.outages().recordFailure(why)
 	reply, verdict := f.appendReply(nil)
 	if verdict != check.Fail {
-		a.outages().countAnswer(f.answeringMode())
+		a.outages().countFallback(f.answeringMode())
 	}
 	if verdict == check.Allow {
-		f.countUnrecorded(reply, false)
+		f.countUnrecordedUsage(reply, false)
 	}
 	return reply, verdict == check.Fail
 }

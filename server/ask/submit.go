@@ -19,8 +19,8 @@ func (a *Asker) Submit(b *Batch, checks bool, answered func()) {
 		a.rewriteChecks(b)
 	}
 	b.answered = answered
-	a.noteSending(b)
-	if (dispatcher{a, b}).prepare("") {
+	a.recordSendTime(b)
+	if (dispatcher{a, b}).prepareBatch("") {
 		b.waiting = !a.Enqueue(&b.Batch)
 	}
 	if !b.waiting {

@@ -9,19 +9,19 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// screenTiers looks at the tiers of a batch that another node may decide. It samples unknown ones, so that the node that
+// sampleAndStripTiers looks at the tiers of a batch that another node may decide. It samples unknown ones, so that the node that
 // a caller uses shows the problem too. During an upgrade it removes them all: no policy has tiers yet, and an older
 // leader would reply "unknown policy", after which a caller that fails open is not limited.
-func (d dispatcher) screenTiers() {
+func (d dispatcher) sampleAndStripTiers() {
 	beforePlans := d.asker.BeforePlans
 	for i := range d.batch.Requests {
 		r := &d.batch.Requests[i]
 		cloned := false
 		d.eachTier(r, func(at int) {
 			name, tier, _ := policy.CutTier(r.Args[at])
-			early := beforePlans != nil && beforePlans()
-			d.sampleUnknownTier(name, tier, early)
-			if !early {
+			upgrading := beforePlans != nil && beforePlans()
+			d.sampleUnknownTier(name, tier, upgrading)
+			if !upgrading {
 				beforePlans = nil // a sidecar may wait for the answer, so once is enough
 				return
 			}
@@ -45,13 +45,13 @@ func (d dispatcher) eachTier(r *store.Request, f func(at int)) {
 	})
 }
 
-func (d dispatcher) sampleUnknownTier(name, tier []byte, early bool) {
+func (d dispatcher) sampleUnknownTier(name, tier []byte, upgrading bool) {
 	p := d.asker.policies().findByName(name)
 	if p == nil || d.asker.UnknownTiers == nil {
 		return
 	}
 	if _, known := p.InTier(tier); !known {
-		d.asker.UnknownTiers.Sample(name, tier, early)
+		d.asker.UnknownTiers.Sample(name, tier, upgrading)
 	}
 }
 

@@ -17,9 +17,9 @@ func (q *query) decideCheck(c *check.Check) result {
 	case r.cause == nil || r.isInvalid():
 		return r
 	case r.cause.partial:
-		return q.decideRemaining(c, r.cause)
+		return q.decideAfterPartialFailure(c, r.cause)
 	}
-	return q.answerError(c, r.cause)
+	return q.fallBackAfterError(c, r.cause)
 }
 
 // decideTogether sends a LIMITALL, and a command for each separate limit. After an error there is no decision.
@@ -28,10 +28,10 @@ func (q *query) decideTogether(c *check.Check) result {
 	if err != nil {
 		return result{cause: err}
 	}
-	replies := q.askTimed()
+	replies := q.sendTimedBatch()
 	d := answer.Decision{Allowed: true, Limits: make([]answer.Limit, len(c.Limits))}
-	q.describer.begin(q.asker, q.db, c.Limits)
-	defer q.describer.end()
+	q.describer.beginTx(q.asker, q.db, c.Limits)
+	defer q.describer.endTx()
 	if together > 0 {
 		rows, err := q.readRows(&replies, check.CmdLimitAll, together)
 		if err != nil {
@@ -68,8 +68,8 @@ func (q *query) decideTogether(c *check.Check) result {
 // addRequestsFor fills the batch for decideTogether, and returns the number of limits in its LIMITALL.
 func (q *query) addRequestsFor(c *check.Check) (together int, err *Error) {
 	q.resetBatch()
-	var room [8]policy.FailMode
-	modes := room[:0]
+	var buf [8]policy.FailMode
+	modes := buf[:0]
 	for i := range c.Limits {
 		if l := &c.Limits[i]; l.Handling == check.Together {
 			modes = append(modes, l.Fail)
@@ -80,14 +80,14 @@ func (q *query) addRequestsFor(c *check.Check) (together int, err *Error) {
 	}
 	for i := 0; i < len(c.Limits) && err == nil; i++ {
 		if l := &c.Limits[i]; l.Handling != check.Together {
-			err = q.addRequest(q.encodeSeparate(l), q.asker.policies().chosenMode(l))
+			err = q.addRequest(q.encodeSeparateLimit(l), q.asker.policies().callerFailureMode(l))
 		}
 	}
 	return len(modes), err
 }
 
-// encodeSeparate returns the LIMIT or REFUND that does what the limit's handling says.
-func (q *query) encodeSeparate(l *check.Limit) [][]byte {
+// encodeSeparateLimit returns the LIMIT or REFUND that does what the limit's handling says.
+func (q *query) encodeSeparateLimit(l *check.Limit) [][]byte {
 	plain := check.Limit{Policy: l.Policy, Key: l.Key, Cost: l.Cost}
 	switch {
 	case l.Handling == check.Refund:
@@ -98,28 +98,28 @@ func (q *query) encodeSeparate(l *check.Limit) [][]byte {
 	return q.encoder.Limit(&check.Check{Shadow: l.Handling == check.Shadow}, &plain)
 }
 
-// decideRemaining decides a check whose LIMITALL has failed because of some of its limits, and has charged nothing. The
+// decideAfterPartialFailure decides a check whose LIMITALL has failed because of some of its limits, and has charged nothing. The
 // caller may fail open, so the other limits must count, or they would never deny. LIMITALL also knows nothing of --fail.
-func (q *query) decideRemaining(c *check.Check, cause *Error) (r result) {
-	if !hasTerms(c) { // ENFORCE does all of this atomically
+func (q *query) decideAfterPartialFailure(c *check.Check, cause *Error) (r result) {
+	if !hasIDOrMaxWait(c) { // ENFORCE does all of this atomically
 		r = q.enforceLimits(c)
 		if r.isInvalid() {
 			r.cause = &Error{Text: r.cause.Text, Down: true} // a failure mode has answered that too
 		}
 	} else {
-		r = q.decideInTwoGroups(c, cause)
+		r = q.decideStrictThenLenient(c, cause)
 	}
-	if r.cause != nil && r.isChargedInVain() {
+	if r.cause != nil && r.isChargedButNotAllowed() {
 		r.cause = r.cause.withOutcome(true) // the caller must not take the request for unapplied
 	}
 	return r
 }
 
-// hasTerms reports whether a check has options that ENFORCE lacks.
-func hasTerms(c *check.Check) bool { return c.ID != nil || c.MaxWait.Word != nil }
+// hasIDOrMaxWait reports whether a check has options that ENFORCE lacks.
+func hasIDOrMaxWait(c *check.Check) bool { return c.ID != nil || c.MaxWait.Word != nil }
 
-// isChargedInVain reports whether the store has charged a limit although the request is not allowed.
-func (r *result) isChargedInVain() bool {
+// isChargedButNotAllowed reports whether the store has charged a limit although the request is not allowed.
+func (r *result) isChargedButNotAllowed() bool {
 	for i := range r.Limits {
 		decided := !check.Reason(r.Limits[i].Reason).IsFailureMode()
 		if decided && !r.Allowed && (r.failed || (r.granted != nil && r.granted[i] > 0)) {
@@ -129,20 +129,20 @@ func (r *result) isChargedInVain() bool {
 	return false
 }
 
-// decideInTwoGroups first decides the limits whose failure mode can deny, together, so that such a denial charges
+// decideStrictThenLenient first decides the limits whose failure mode can deny, together, so that such a denial charges
 // nothing. Then it decides each of the others by itself. The LIMITALL has just shown that no counter denies, so only a
 // race can leave a denied request charged.
-func (q *query) decideInTwoGroups(c *check.Check, cause *Error) result {
+func (q *query) decideStrictThenLenient(c *check.Check, cause *Error) result {
 	var strict, lenient []int
 	for i := range c.Limits {
-		if mode := q.resolveMode(&c.Limits[i]).mode; mode == policy.FailClosed || mode == policy.FailLocal {
+		if mode := q.resolveFailureMode(&c.Limits[i]).mode; mode == policy.FailClosed || mode == policy.FailLocal {
 			strict = append(strict, i)
 		} else {
 			lenient = append(lenient, i)
 		}
 	}
 	if len(lenient) == 0 || len(c.Limits) == 1 {
-		return q.answerError(c, cause)
+		return q.fallBackAfterError(c, cause)
 	}
 	r := result{Decision: answer.Decision{Limits: make([]answer.Limit, len(c.Limits))}, granted: make([]int64, len(c.Limits))}
 	rest := c.Subset(lenient)
@@ -150,7 +150,7 @@ func (q *query) decideInTwoGroups(c *check.Check, cause *Error) result {
 		part := c.Subset(strict)
 		first := q.decideTogether(part)
 		if first.cause != nil && !first.isInvalid() {
-			first = q.answerError(part, first.cause)
+			first = q.fallBackAfterError(part, first.cause)
 		}
 		if len(first.Limits) == 0 {
 			return first
@@ -165,7 +165,7 @@ func (q *query) decideInTwoGroups(c *check.Check, cause *Error) result {
 		return second
 	}
 	r.mergePart(&second, rest, lenient)
-	r.concludeFromLimits(c)
+	r.combineLimitDecisions(c)
 	return r
 }
 

@@ -18,45 +18,45 @@ const tlsPrefix = "tls:"
 // webPort is an address that speaks HTTP or gRPC, with its option.
 type webPort struct{ flag, addr string }
 
-// checkPorts returns the configured ports that serve checks.
-func (c *Config) checkPorts() []webPort {
+// decisionPorts returns the configured ports that serve checks.
+func (c *Config) decisionPorts() []webPort {
 	return slices.DeleteFunc([]webPort{{"http-addr", c.HTTPAddr}, {"grpc-addr", c.GRPCAddr}}, func(p webPort) bool { return p.addr == "" })
 }
 
 // webPorts returns those and the admin port.
 func (c *Config) webPorts() []webPort {
 	if c.AdminAddr == "" {
-		return c.checkPorts()
+		return c.decisionPorts()
 	}
-	return append(c.checkPorts(), webPort{"admin-addr", c.AdminAddr})
+	return append(c.decisionPorts(), webPort{"admin-addr", c.AdminAddr})
 }
 
-// open reports whether other machines can connect to addr without a client certificate.
-func (c *Config) open(addr string) bool {
+// isExposed reports whether other machines can connect to addr without a client certificate.
+func (c *Config) isExposed(addr string) bool {
 	bare, secure := strings.CutPrefix(addr, tlsPrefix)
 	host, _, err := net.SplitHostPort(bare)
-	return err == nil && !loopback(host) && (!secure || c.TLSCA == "")
+	return err == nil && !isLoopback(host) && (!secure || c.TLSCA == "")
 }
 
 func (c *Config) checkAddrs() error {
 	for i, a := range c.Addrs {
 		if err := transport.CheckAddr(a); err != nil {
-			return bad("addr", "%v", err)
+			return optionErrorf("addr", "%v", err)
 		}
 		if slices.Contains(c.Addrs[:i], a) {
-			return bad("addr", "%q is given twice", a)
+			return optionErrorf("addr", "%q is given twice", a)
 		}
 	}
 	for _, p := range c.webPorts() {
 		if transport.IsUnix(p.addr) {
-			return bad(p.flag, "%q is a unix socket, which only --addr takes: want host:port or tls:host:port", p.addr)
+			return optionErrorf(p.flag, "%q is a unix socket, which only --addr takes: want host:port or tls:host:port", p.addr)
 		}
 		if err := transport.CheckAddr(p.addr); err != nil {
-			return bad(p.flag, "%s", strings.Replace(err.Error(), "unix:/path", "tls:host:port", 1))
+			return optionErrorf(p.flag, "%s", strings.Replace(err.Error(), "unix:/path", "tls:host:port", 1))
 		}
 	}
 	if err := checkPprofAddr(c.PprofAddr); err != nil {
-		return bad("pprof-addr", "%v", err)
+		return optionErrorf("pprof-addr", "%v", err)
 	}
 	return nil
 }
@@ -71,13 +71,13 @@ func checkPprofAddr(a string) error {
 	if err := transport.CheckHostPort(a); err != nil {
 		return err
 	}
-	if host, _, _ := net.SplitHostPort(a); !loopback(host) {
+	if host, _, _ := net.SplitHostPort(a); !isLoopback(host) {
 		return fmt.Errorf("%q can be reached by other machines, and profiles know no password: want a loopback address like 127.0.0.1:6060; from elsewhere, ssh -L 6060:127.0.0.1:6060 leads there", a)
 	}
 	return nil
 }
 
-func loopback(host string) bool {
+func isLoopback(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "localhost" || (ip != nil && ip.IsLoopback())
 }

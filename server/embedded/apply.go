@@ -117,14 +117,14 @@ func (e revisionError) Is(target error) bool {
 	return target == ErrInvalid
 }
 
-// withRevisions runs f as a call of the host, which Shutdown ends and waits for.
-func (s *Server) withRevisions(ctx context.Context, f func(context.Context) error) error {
-	if closed(s.stopping) || !s.calls.Enter() {
+// runRevisionCall runs f as a call of the host, which Shutdown ends and waits for.
+func (s *Server) runRevisionCall(ctx context.Context, f func(context.Context) error) error {
+	if isClosed(s.stopping) || !s.calls.Enter() {
 		return ErrClosed
 	}
 	defer s.calls.Leave()
 	if s.revisions == nil {
-		return s.cfg.reword(fmt.Errorf("a sidecar keeps no revisions, so call a node of its upstream: %w", errors.ErrUnsupported))
+		return s.cfg.rewordError(fmt.Errorf("a sidecar keeps no revisions, so call a node of its upstream: %w", errors.ErrUnsupported))
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -141,7 +141,7 @@ func (s *Server) withRevisions(ctx context.Context, f func(context.Context) erro
 		}
 	})
 	if err := f(ctx); err != nil {
-		return s.cfg.reword(revisionError{err})
+		return s.cfg.rewordError(revisionError{err})
 	}
 	return nil
 }
@@ -150,9 +150,9 @@ func (s *Server) withRevisions(ctx context.Context, f func(context.Context) erro
 // node that can be reached enforces it. Any node of any shard takes the call. In a sidecar the error is
 // errors.ErrUnsupported, as it is for Revisions, Revision and Diff.
 func (s *Server) Apply(ctx context.Context, c Change) (result ChangeResult, err error) {
-	err = s.withRevisions(ctx, func(ctx context.Context) error {
+	err = s.runRevisionCall(ctx, func(ctx context.Context) error {
 		var r *control.Result
-		q, warnings, err := c.read()
+		q, warnings, err := c.toControlChange()
 		if err == nil {
 			r, err = s.revisions.Change(ctx, q)
 		}
@@ -170,7 +170,7 @@ func (s *Server) Apply(ctx context.Context, c Change) (result ChangeResult, err 
 	return result, err
 }
 
-func (c *Change) read() (q control.Change, warnings []string, err error) {
+func (c *Change) toControlChange() (q control.Change, warnings []string, err error) {
 	q = control.Change{Files: map[revision.Kind][]revision.File{}, Rollback: c.Rollback, To: c.To, If: c.IfRevision, DryRun: c.DryRun, Confirmed: c.Confirmed}
 	q.Author, err = control.Author("application", c.Author)
 	for _, k := range c.Remove {
@@ -192,7 +192,7 @@ func (c *Change) read() (q control.Change, warnings []string, err error) {
 
 // Revisions returns the revisions that are kept, oldest first and without their files. The last is in force.
 func (s *Server) Revisions(ctx context.Context) (all []Revision, err error) {
-	err = s.withRevisions(ctx, func(ctx context.Context) error {
+	err = s.runRevisionCall(ctx, func(ctx context.Context) error {
 		kept, err := s.revisions.History(ctx)
 		for _, r := range kept {
 			all = append(all, revisionOf(r))
@@ -204,7 +204,7 @@ func (s *Server) Revisions(ctx context.Context) (all []Revision, err error) {
 
 // Revision returns a kept revision with its files, or with 0 the current one.
 func (s *Server) Revision(ctx context.Context, number uint64) (r Revision, err error) {
-	err = s.withRevisions(ctx, func(ctx context.Context) error {
+	err = s.runRevisionCall(ctx, func(ctx context.Context) error {
 		content, err := s.revisions.Get(ctx, number)
 		if err != nil {
 			return err
@@ -223,7 +223,7 @@ func (s *Server) Revision(ctx context.Context, number uint64) (r Revision, err e
 // Diff returns what changes from one kept revision to another. As to, 0 is the current revision, and as from, the one
 // before to. To compare files with the current revision, call Apply with DryRun.
 func (s *Server) Diff(ctx context.Context, from, to uint64) (all []Difference, err error) {
-	err = s.withRevisions(ctx, func(ctx context.Context) error {
+	err = s.runRevisionCall(ctx, func(ctx context.Context) error {
 		d, err := s.revisions.Diff(ctx, from, to)
 		all = differencesOf(d.Changes)
 		return err

@@ -9,15 +9,15 @@ import (
 	"github.com/stint-dev/stint/server"
 )
 
-// announce is the banner: one line for each listener, and one for the server.
-func (s *Server) announce() {
+// logStartupBanner is the banner: one line for each listener, and one for the server.
+func (s *Server) logStartupBanner() {
 	protected := "yes"
 	if s.cfg.Unprotected {
 		protected = "no"
 	}
 	attrs := []any{
 		"version", s.process.Version, "pid", os.Getpid(), "durability", s.cfg.Durability,
-		"keys", s.keys(), "protected_mode", protected, "password", s.secrets.password != "",
+		"keys", s.countKeys(), "protected_mode", protected, "password", s.secrets.password != "",
 		"max_memory", server.FormatSize(s.ks.MaxMemory()), "max_clients", s.cfg.MaxClients,
 	}
 	switch s.cfg.Durability {
@@ -25,11 +25,11 @@ func (s *Server) announce() {
 		attrs = append(attrs, "dir", s.cfg.Dir, "interval", server.FormatDuration(s.cfg.Interval), "journal", s.cfg.Journal)
 	case DurabilityStrict:
 		attrs = append(attrs, "dir", s.cfg.Dir)
-		if s.cfg.clustered() {
+		if s.cfg.isClustered() {
 			attrs = append(attrs, "node", s.cfg.Raft.NodeID, "raft_addr", s.cfg.Raft.Addr)
 		}
 	}
-	if s.cfg.sidecar() {
+	if s.cfg.isSidecar() {
 		attrs = []any{
 			"version", s.process.Version, "pid", os.Getpid(), "sidecar_of", s.upstream.Name(), "fail", s.cfg.Fail,
 			"protected_mode", protected, "password", s.secrets.password != "", "max_clients", s.cfg.MaxClients,
@@ -37,46 +37,46 @@ func (s *Server) announce() {
 	}
 	s.log.Info("stint is ready", attrs...)
 	if s.secrets.certs != nil {
-		describeCertificate("the TLS certificate", s.secrets.certs.Info(), s.log)
+		logCertificate("the TLS certificate", s.secrets.certs.Info(), s.log)
 	}
 	if s.secrets.raft != nil {
-		s.secrets.raft.describe("the Raft certificate", s.log)
+		s.secrets.raft.logCertificate("the Raft certificate", s.log)
 	}
 	for _, a := range s.redis.Addrs() {
-		s.log.Info("listening", "addr", asOption(a))
+		s.log.Info("listening", "addr", formatAddrAsFlag(a))
 	}
 	if a := s.redis.ClusterAddr(); a != nil {
-		s.log.Info("listening for Redis Cluster clients", "cluster_addr", asOption(a))
+		s.log.Info("listening for Redis Cluster clients", "cluster_addr", formatAddrAsFlag(a))
 	}
 }
 
-// asOption writes an address as --addr takes it.
-func asOption(a net.Addr) string {
+// formatAddrAsFlag writes an address as --addr takes it.
+func formatAddrAsFlag(a net.Addr) string {
 	if n := a.Network(); n == "unix" || n == "tls" {
 		return n + ":" + a.String()
 	}
 	return a.String()
 }
 
-// warn logs what is allowed but may surprise.
-func (s *Server) warn() {
-	s.secrets.warn(s.log)
+// warnRiskyConfig logs what is allowed but may surprise.
+func (s *Server) warnRiskyConfig() {
+	s.secrets.logWarnings(s.log)
 	if s.cfg.EnableDebugCommand || s.cfg.DebugClock != nil {
 		s.log.Warn("this server is for tests: DEBUG is allowed or the clock is frozen", "enable-debug-command", s.cfg.EnableDebugCommand, "frozen", s.cfg.DebugClock != nil)
 	}
 	users := s.secrets.users.Current()
 	open := s.cfg.Unprotected && s.secrets.password == "" && (!users.FromFile() || users.Find("").NoPass())
 	for _, a := range s.cfg.redisAddrs() {
-		if open && s.cfg.open(a) {
+		if open && s.cfg.isExposed(a) {
 			s.log.Warn("everyone who can reach this address may use the server: there is no password and protected mode is off", "addr", a)
 		}
 	}
-	for _, p := range s.cfg.checkPorts() {
-		if s.cfg.open(p.addr) && s.cfg.HTTPTokenFile == "" {
+	for _, p := range s.cfg.decisionPorts() {
+		if s.cfg.isExposed(p.addr) && s.cfg.HTTPTokenFile == "" {
 			s.log.Warn("everyone who can reach this address may use up the limits of others: there is no --http-token-file and protected mode is off", "addr", p.addr)
 		}
 	}
-	if s.cfg.open(s.cfg.AdminAddr) {
+	if s.cfg.isExposed(s.cfg.AdminAddr) {
 		may := "read the metrics and policies without a password"
 		if !strings.HasPrefix(s.cfg.AdminAddr, tlsPrefix) {
 			may += "; a password given to the admin UI is not encrypted"
@@ -86,15 +86,15 @@ func (s *Server) warn() {
 		}
 		s.log.Warn("everyone who can reach this address may "+may, "addr", s.cfg.AdminAddr)
 	}
-	warnReadable("the password file", s.cfg.PasswordFile, s.log)
-	warnReadable("the TLS key", s.cfg.TLSKey, s.log)
-	warnReadable("the Raft TLS key", s.cfg.Raft.TLSKey, s.log)
-	warnReadable("the upstream's password file", s.cfg.Upstream.PasswordFile, s.log)
-	warnReadable("the TLS key for the upstream", s.cfg.Upstream.TLSKey, s.log)
+	warnIfWorldReadable("the password file", s.cfg.PasswordFile, s.log)
+	warnIfWorldReadable("the TLS key", s.cfg.TLSKey, s.log)
+	warnIfWorldReadable("the Raft TLS key", s.cfg.Raft.TLSKey, s.log)
+	warnIfWorldReadable("the upstream's password file", s.cfg.Upstream.PasswordFile, s.log)
+	warnIfWorldReadable("the TLS key for the upstream", s.cfg.Upstream.TLSKey, s.log)
 }
 
-// keys counts the keys of all databases at the time the server begins with.
-func (s *Server) keys() (n int64) {
+// countKeys counts the keys of all databases at the time the server begins with.
+func (s *Server) countKeys() (n int64) {
 	now := time.Now().UnixNano()
 	if s.cfg.DebugClock != nil {
 		now = *s.cfg.DebugClock

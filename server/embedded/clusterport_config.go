@@ -14,17 +14,17 @@ func (c *Config) checkClusterPort() error {
 	bare, secure := strings.CutPrefix(c.ClusterAddr, tlsPrefix)
 	switch {
 	case c.ClusterAddr == "" && c.ClusterAdvertise != "":
-		return bad("cluster-advertise", "there is no port to advertise: give --cluster-addr too")
+		return optionErrorf("cluster-advertise", "there is no port to advertise: give --cluster-addr too")
 	case c.ClusterAddr == "":
 		return nil
 	case transport.IsUnix(bare):
-		return bad("cluster-addr", "%q is a unix socket, which Cluster clients cannot be sent to: want host:port or tls:host:port", c.ClusterAddr)
+		return optionErrorf("cluster-addr", "%q is a unix socket, which Cluster clients cannot be sent to: want host:port or tls:host:port", c.ClusterAddr)
 	}
 	if err := transport.CheckAddr(c.ClusterAddr); err != nil {
-		return bad("cluster-addr", "%s", strings.Replace(err.Error(), "unix:/path", "tls:host:port", 1))
+		return optionErrorf("cluster-addr", "%s", strings.Replace(err.Error(), "unix:/path", "tls:host:port", 1))
 	}
 	if !strings.HasSuffix(bare, ":0") && (slices.Contains(c.Addrs, bare) || slices.Contains(c.Addrs, tlsPrefix+bare)) {
-		return bad("cluster-addr", "%s is also given to --addr: Cluster clients need a port of their own", bare)
+		return optionErrorf("cluster-addr", "%s is also given to --addr: Cluster clients need a port of their own", bare)
 	}
 	if c.ClusterAdvertise == "" {
 		return nil
@@ -33,11 +33,11 @@ func (c *Config) checkClusterPort() error {
 	host, port, _ := net.SplitHostPort(public)
 	switch ip := net.ParseIP(host); {
 	case transport.CheckHostPort(public) != nil, len(host) > maxHost, strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r == ',' || r == '@' }):
-		return bad("cluster-advertise", "%.300q is not an address: want one host:port, like stint-0.example.com:7390", c.ClusterAdvertise)
+		return optionErrorf("cluster-advertise", "%.300q is not an address: want one host:port, like stint-0.example.com:7390", c.ClusterAdvertise)
 	case host == "" || (ip != nil && ip.IsUnspecified()) || port == "0":
-		return bad("cluster-advertise", "clients cannot connect to %s: give the host and port at which they reach this node", public)
+		return optionErrorf("cluster-advertise", "clients cannot connect to %s: give the host and port at which they reach this node", public)
 	case claimsTLS && !secure:
-		return bad("cluster-advertise", "%s has TLS, and --cluster-addr %s has none: want host:port", c.ClusterAdvertise, c.ClusterAddr)
+		return optionErrorf("cluster-advertise", "%s has TLS, and --cluster-addr %s has none: want host:port", c.ClusterAdvertise, c.ClusterAddr)
 	}
 	return nil
 }
@@ -53,9 +53,9 @@ func (c *Config) redisAddrs() []string {
 	return append(slices.Clone(c.Addrs), c.ClusterAddr)
 }
 
-func (s *Server) listenCluster(ctx context.Context) error {
+func (s *Server) listenClusterPort(ctx context.Context) error {
 	if s.cfg.ClusterAddr == "" {
 		return nil
 	}
-	return listenError(s.redis.ListenCluster(ctx, s.cfg.ClusterAddr, s.cfg.ClusterAdvertise, s.cfg.advertised()), "cluster-addr")
+	return listenError(s.redis.ListenCluster(ctx, s.cfg.ClusterAddr, s.cfg.ClusterAdvertise, s.cfg.advertisedRaftAddr()), "cluster-addr")
 }

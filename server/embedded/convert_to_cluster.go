@@ -21,13 +21,13 @@ const (
 	unfinishedSuffix = ".new"      // of an import that no start uses
 )
 
-// convertState makes a single server's state the one that the cluster begins with. The file stays, under another name.
-func convertState(dir string, log *slog.Logger) error {
+// convertStateToCluster makes a single server's state the one that the cluster begins with. The file stays, under another name.
+func convertStateToCluster(dir string, log *slog.Logger) error {
 	file := filepath.Join(dir, persist.FileName)
 	if err := syncJournal(file); err != nil {
 		return fmt.Errorf("sync the journal: %w", err)
 	}
-	if err := writeImport(file, filepath.Join(dir, cluster.ImportFile), log); err != nil {
+	if err := writeImportFile(file, filepath.Join(dir, cluster.ImportFile), log); err != nil {
 		return err
 	}
 	if err := persist.Rename(file, file+importedSuffix); err != nil {
@@ -59,10 +59,10 @@ func finishConversion(file string) {
 	_ = os.Remove(file + persist.MarkerSuffix)
 }
 
-// recoverConversion undoes or finishes a conversion that a crash has interrupted. It leaves all else to checkDirectory.
+// recoverConversion undoes or finishes a conversion that a crash has interrupted. It leaves all else to checkDataDir.
 func recoverConversion(dir string, log *slog.Logger) error {
-	holds, err := persist.ScanDir(dir)
-	if err != nil || !holds.Import || holds.RaftLog || holds.Snapshots {
+	contents, err := persist.ScanDir(dir)
+	if err != nil || !contents.Import || contents.RaftLog || contents.Snapshots {
 		return err
 	}
 	lock, err := persist.LockDir(dir) // another process may be converting right now
@@ -113,8 +113,8 @@ func isConversionOf(imported, file string) bool {
 	return state.Each(func([]byte) error { return nil }) == nil
 }
 
-// writeImport makes a state file into a file that a cluster begins with.
-func writeImport(source, dest string, log *slog.Logger) (err error) {
+// writeImportFile makes a state file into a file that a cluster begins with.
+func writeImportFile(source, dest string, log *slog.Logger) (err error) {
 	tmp := dest + unfinishedSuffix
 	out, err := os.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {

@@ -37,7 +37,7 @@ func copyDirectory(t *testing.T, source string) string {
 func addImport(t *testing.T, dir, source string) string {
 	t.Helper()
 	path := filepath.Join(dir, cluster.ImportFile)
-	if err := writeImport(filepath.Join(source, persist.FileName), path, slog.New(slog.DiscardHandler)); err != nil {
+	if err := writeImportFile(filepath.Join(source, persist.FileName), path, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
 	return path

@@ -72,7 +72,7 @@ func TestWhatSkipsTheShutdownDelay(t *testing.T) {
 				defer cancel()
 				skip, want := cancel, error(nil)
 				if tc.fail {
-					skip, want = func() { s.fail(full) }, full
+					skip, want = func() { s.reportFatalError(full) }, full
 				}
 				if tc.early {
 					skip()
@@ -104,8 +104,8 @@ func TestSkippingTheDelayOfTheCommandCutsOffNoRequest(t *testing.T) {
 		defer cancel()
 		go s.Shutdown(ctx)
 		<-time.After(3 * time.Second)
-		if w := finish(); w.Code != 200 || !closed(s.stopping) {
-			t.Errorf("status %d: %s; the delay is over: %v", w.Code, w.Body, closed(s.stopping))
+		if w := finish(); w.Code != 200 || !isClosed(s.stopping) {
+			t.Errorf("status %d: %s; the delay is over: %v", w.Code, w.Body, isClosed(s.stopping))
 		}
 	})
 }

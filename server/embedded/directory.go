@@ -10,25 +10,25 @@ import (
 	"github.com/stint-dev/stint/persist"
 )
 
-// checkDirectory returns what the data directory holds, or an error if the server would ignore or replace that.
-func (c *Config) checkDirectory() (persist.Contents, error) {
-	holds, err := persist.ScanDir(c.Dir)
+// checkDataDir returns what the data directory holds, or an error if the server would ignore or replace that.
+func (c *Config) checkDataDir() (persist.Contents, error) {
+	contents, err := persist.ScanDir(c.Dir)
 	if err != nil {
-		return holds, err
+		return contents, err
 	}
-	return holds, usable(holds, c.Dir, c.Durability)
+	return contents, checkDirContents(contents, c.Dir, c.Durability)
 }
 
 func (s *Server) warnIgnoredState() {
 	if s.cfg.Dir == "" {
 		return
 	}
-	if holds, err := persist.ScanDir(s.cfg.Dir); err == nil && holds != (persist.Contents{}) {
+	if contents, err := persist.ScanDir(s.cfg.Dir); err == nil && contents != (persist.Contents{}) {
 		s.log.Warn("the directory holds a state, which a server with --durability none neither uses nor changes: it begins empty and keeps nothing", "dir", s.cfg.Dir)
 	}
 }
 
-func usable(c persist.Contents, dir string, durability Durability) error {
+func checkDirContents(c persist.Contents, dir string, durability Durability) error {
 	const other = "choose another directory with --dir"
 	switch {
 	case c.State && (c.RaftLog || c.Snapshots):
@@ -47,20 +47,20 @@ func usable(c persist.Contents, dir string, durability Durability) error {
 	return nil
 }
 
-// directoryError adds the way out if the system refuses the data directory. It advises another directory only if this
+// addDataDirAdvice adds the way out if the system refuses the data directory. It advises another directory only if this
 // one is known to hold no state, because the server would start empty there.
-func directoryError(err error, dir string) error {
+func addDataDirAdvice(err error, dir string) error {
 	refused := errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.EROFS)
 	if file := (*fs.PathError)(nil); !refused || !errors.As(err, &file) {
 		return err
 	}
-	holds, scanErr := persist.ScanDir(dir)
+	contents, scanErr := persist.ScanDir(dir)
 	switch {
 	case errors.Is(scanErr, fs.ErrPermission):
 		return fmt.Errorf("%w: give this user access to %s", err, dir)
-	case holds == persist.Contents{}:
+	case contents == persist.Contents{}:
 		return fmt.Errorf("%w: choose another directory with --dir", err)
-	case holds.State && errors.Is(err, syscall.EROFS):
+	case contents.State && errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("%w: make the disk writable, or move the state to another with stint backup FILE --dir %s and stint restore", err, dir)
 	}
 	return fmt.Errorf("%w: %s holds this server's state, so make it and its files writable for this user", err, dir)

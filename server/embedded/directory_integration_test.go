@@ -84,7 +84,7 @@ func TestAStateIsUsedOrRefusedNeverIgnored(t *testing.T) {
 		made[name] = dir
 	}
 	source := filepath.Join(made["restored"], persist.FileName)
-	if err := writeImport(source, filepath.Join(made["restored"], cluster.ImportFile), slog.Default()); err != nil {
+	if err := writeImportFile(source, filepath.Join(made["restored"], cluster.ImportFile), slog.Default()); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Remove(source); err != nil {

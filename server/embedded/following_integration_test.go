@@ -39,7 +39,7 @@ func TestANodeThatCannotKnowItsRulesAnswersByTheFailureMode(t *testing.T) {
 				wantIn(t, viaHTTP(s, "/json", json, ""), want[1]...)
 				wantIn(t, viaEnvoy(t, s)("user", "a"), want[2]...)
 				wantIn(t, logs[i].String(), "the rules are not known")
-				if ready, _ := s.ready(); ready || s.info.Asker.NotDecided() != 4 || strings.Contains(logs[i].String(), "no_rules") {
+				if ready, _ := s.isReady(); ready || s.info.Asker.NotDecided() != 4 || strings.Contains(logs[i].String(), "no_rules") {
 					t.Errorf("ready: %v; %d answers by a mode; the log:\n%s", ready, s.info.Asker.NotDecided(), &logs[i])
 				}
 			}

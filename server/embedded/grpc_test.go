@@ -66,7 +66,7 @@ func dialGRPC(t *testing.T, addr net.Addr, c *tls.Config, more ...grpc.DialOptio
 
 // grpcOf connects to the plain gRPC port of s, on the network of s.
 func grpcOf(t *testing.T, s *Server) *grpc.ClientConn {
-	return dialGRPC(t, s.Addrs().GRPC, nil, grpc.WithContextDialer(s.cfg.dial().TCP))
+	return dialGRPC(t, s.Addrs().GRPC, nil, grpc.WithContextDialer(s.cfg.dialFunc().TCP))
 }
 
 func withToken(t *testing.T, token string) context.Context {

@@ -22,20 +22,20 @@ func (c *Config) checkHTTP() error {
 		return &optionError{"trusted-proxies", err.Error()}
 	}
 	if c.HTTPPreviousTokenFile != "" && c.HTTPTokenFile == "" {
-		return bad("http-previous-token-file", "it adds a second token during a rotation: give --http-token-file too")
+		return optionErrorf("http-previous-token-file", "it adds a second token during a rotation: give --http-token-file too")
 	}
-	for _, p := range c.checkPorts() {
-		if c.open(p.addr) && c.HTTPTokenFile == "" && !c.Unprotected {
-			return bad(p.flag, "%q can be reached by other machines, and whoever asks can use up the limits of others: give --http-token-file too, or a loopback address like 127.0.0.1:6380, or a tls: address and --tls-ca, or --protected-mode no to let everybody in", p.addr)
+	for _, p := range c.decisionPorts() {
+		if c.isExposed(p.addr) && c.HTTPTokenFile == "" && !c.Unprotected {
+			return optionErrorf(p.flag, "%q can be reached by other machines, and whoever asks can use up the limits of others: give --http-token-file too, or a loopback address like 127.0.0.1:6380, or a tls: address and --tls-ca, or --protected-mode no to let everybody in", p.addr)
 		}
 	}
 	return nil
 }
 
-// serveHTTP makes the handler of checks, and opens the HTTP, gRPC and admin ports if there are any.
-func (s *Server) serveHTTP(ctx context.Context) (err error) {
-	s.catalog.FollowUnless(s.uninformed)
-	h := &gateway.Handler{Asker: &s.info.Asker, Rules: s.rules, Log: s.log, NotServing: s.notServing, Forwarded: s.cfg.ForwardedHeader == "forwarded"}
+// startHTTPServers makes the handler of checks, and opens the HTTP, gRPC and admin ports if there are any.
+func (s *Server) startHTTPServers(ctx context.Context) (err error) {
+	s.catalog.FollowUnless(s.rulesUnknownReason)
+	h := &gateway.Handler{Asker: &s.info.Asker, Rules: s.rules, Log: s.log, NotServing: s.notServingReason, Forwarded: s.cfg.ForwardedHeader == "forwarded"}
 	h.Fields = h.Asker.Fields
 	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies) // checkHTTP has read them
 	s.secrets.tokens.applyTo(h)
@@ -51,7 +51,7 @@ func (s *Server) serveHTTP(ctx context.Context) (err error) {
 		}
 	}
 	if s.cfg.GRPCAddr != "" {
-		o := rls.Options{Service: service, Token: &h.Token, NotServing: s.notServing, Excluded: s.info.Asker.Excluded, Certificates: s.secrets.certs, MaxConns: gateway.MaxConns}
+		o := rls.Options{Service: service, Token: &h.Token, NotServing: s.notServingReason, Excluded: s.info.Asker.Excluded, Certificates: s.secrets.certs, MaxConns: gateway.MaxConns}
 		s.grpc, err = rls.Serve(ctx, s.cfg.GRPCAddr, o)
 		if err != nil {
 			return listenError(err, "grpc-addr")
@@ -63,15 +63,15 @@ func (s *Server) serveHTTP(ctx context.Context) (err error) {
 	return listenError(err, "admin-addr")
 }
 
-// shutdownChecks closes the ports that serve checks, and answers the requests in flight until ctx ends.
-func (s *Server) shutdownChecks(ctx context.Context) error {
+// shutdownDecisionPorts closes the ports that serve checks, and answers the requests in flight until ctx ends.
+func (s *Server) shutdownDecisionPorts(ctx context.Context) error {
 	grpc := make(chan error)
 	go func() { grpc <- s.grpc.Shutdown(ctx) }()
 	return errors.Join(s.http.Shutdown(ctx), <-grpc)
 }
 
-// notServing says why load balancers should avoid this node, or "".
-func (s *Server) notServing() string {
+// notServingReason says why load balancers should avoid this node, or "".
+func (s *Server) notServingReason() string {
 	if s.stopBegun.Load() {
 		return "the server is stopping"
 	}
@@ -86,7 +86,7 @@ func (s *Server) notServing() string {
 // rebinding.
 //
 // Whoever reaches it can use up the limits of others: set Config.HTTPTokenFile, or keep it off public ports.
-func (s *Server) Handler() http.Handler { return s.whileRunning(s.checks) }
+func (s *Server) Handler() http.Handler { return s.rejectAfterShutdown(s.checks) }
 
 // AdminHandler returns the routes of Config.AdminAddr for the program's own HTTP server: the admin UI, /metrics,
 // /healthz and /readyz. Mount it at the root or with http.StripPrefix. After a stop it responds with status 503.
@@ -94,31 +94,31 @@ func (s *Server) Handler() http.Handler { return s.whileRunning(s.checks) }
 // Whoever reaches it can read metrics, policies and rules. Keys need the password; without one they are hidden, unless
 // Config.Unprotected is set.
 func (s *Server) AdminHandler() http.Handler {
-	s.mounting.Lock()
-	defer s.mounting.Unlock()
-	if closed(s.stopping) {
-		return http.HandlerFunc(stopped)
+	s.adminHandlerMu.Lock()
+	defer s.adminHandlerMu.Unlock()
+	if isClosed(s.stopping) {
+		return http.HandlerFunc(serveStoppedError)
 	}
-	if s.mounted == nil {
-		s.mounted = admin.NewHandler(s.info, s.log)
+	if s.adminHandler == nil {
+		s.adminHandler = admin.NewHandler(s.info, s.log)
 		if s.stopBegun.Load() { // during the shutdown delay
-			s.mounted.Stopping()
+			s.adminHandler.Stopping()
 		}
 	}
-	return s.whileRunning(s.mounted)
+	return s.rejectAfterShutdown(s.adminHandler)
 }
 
-// unmount stops the goroutine of AdminHandler, and makes its /readyz fail.
-func (s *Server) unmount() {
-	s.mounting.Lock()
-	defer s.mounting.Unlock()
-	s.mounted.Stopping()
+// stopAdminHandler stops the goroutine of AdminHandler, and makes its /readyz fail.
+func (s *Server) stopAdminHandler() {
+	s.adminHandlerMu.Lock()
+	defer s.adminHandlerMu.Unlock()
+	s.adminHandler.Stopping()
 }
 
-func (s *Server) whileRunning(h http.Handler) http.Handler {
+func (s *Server) rejectAfterShutdown(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !s.calls.Enter() {
-			stopped(w, r)
+			serveStoppedError(w, r)
 			return
 		}
 		defer s.calls.Leave()
@@ -126,6 +126,6 @@ func (s *Server) whileRunning(h http.Handler) http.Handler {
 	})
 }
 
-func stopped(w http.ResponseWriter, _ *http.Request) {
+func serveStoppedError(w http.ResponseWriter, _ *http.Request) {
 	http.Error(w, ErrClosed.Error(), http.StatusServiceUnavailable)
 }

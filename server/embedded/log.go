@@ -21,25 +21,25 @@ func QueueLog(h slog.Handler) (log *slog.Logger, flush func()) {
 	return slog.New(queue), func() { queue.Flush(flushAtExit) }
 }
 
-// queueLog returns the handler of a server's log. Once stopping is closed, no audit line holds its client back.
-func (c *Config) queueLog(stopping <-chan struct{}) *logqueue.Handler {
+// newQueuedLogHandler returns the handler of a server's log. Once stopping is closed, no audit line holds its client back.
+func (c *Config) newQueuedLogHandler(stopping <-chan struct{}) *logqueue.Handler {
 	to := c.Logger
 	if to == nil {
 		to = slog.Default().With("component", "stint")
 	}
-	return logqueue.New(to.Handler()).Wrap(c.rewordLog, stopping)
+	return logqueue.New(to.Handler()).Wrap(c.newRewordingLogHandler, stopping)
 }
 
-// rewordLog adapts messages to the host, and drops the advice that Watch makes needless.
-func (c *Config) rewordLog(h slog.Handler) slog.Handler {
+// newRewordingLogHandler adapts messages to the host, and drops the advice that Watch makes needless.
+func (c *Config) newRewordingLogHandler(h slog.Handler) slog.Handler {
 	switch {
 	case c.Logger == nil:
-		h = hostLog{h, slog.LevelWarn}
+		h = rewordingLogHandler{h, slog.LevelWarn}
 	case c.Standalone == nil:
-		h = hostLog{h, slog.LevelDebug}
+		h = rewordingLogHandler{h, slog.LevelDebug}
 	}
 	if c.Watch {
-		h = watchedLog{h}
+		h = sighupAdviceFilter{h}
 	}
 	return h
 }

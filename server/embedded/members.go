@@ -28,33 +28,33 @@ const (
 func (r Raft) Members() ([]string, error) {
 	f, err := os.Open(r.MembersFile)
 	if err != nil {
-		return nil, bad("members", "the file cannot be read: %v", err)
+		return nil, optionErrorf("members", "the file cannot be read: %v", err)
 	}
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxMembersFile+1))
 	switch {
 	case err != nil:
-		return nil, bad("members", "the file cannot be read: %v", err)
+		return nil, optionErrorf("members", "the file cannot be read: %v", err)
 	case len(data) > maxMembersFile:
-		return nil, bad("members", "%s has more than 1 MiB: is it the right file?", r.MembersFile)
+		return nil, optionErrorf("members", "%s has more than 1 MiB: is it the right file?", r.MembersFile)
 	}
 	addrs, err := cluster.ParseMembers(input.Text(data))
 	if err != nil {
-		return nil, bad("members", "%s: %v", r.MembersFile, err)
+		return nil, optionErrorf("members", "%s: %v", r.MembersFile, err)
 	}
 	return addrs, nil
 }
 
-// checkMembers accepts Raft.MembersFile. A node with a log knows its cluster, so a bad file must not cost that its vote.
-func (c *Config) checkMembers() error {
+// checkMembersFile accepts Raft.MembersFile. A node with a log knows its cluster, so a bad file must not cost that its vote.
+func (c *Config) checkMembersFile() error {
 	if c.Raft.MembersFile == "" {
 		return nil
 	}
 	if len(c.Raft.Join) > 0 || c.Raft.BootstrapExpect != 0 {
-		return bad("members", "it takes the place of --join and --bootstrap-expect: leave those out")
+		return optionErrorf("members", "it takes the place of --join and --bootstrap-expect: leave those out")
 	}
 	_, err := c.Raft.Members()
-	if holds, _ := persist.ScanDir(c.Dir); holds.RaftLog {
+	if contents, _ := persist.ScanDir(c.Dir); contents.RaftLog {
 		return nil
 	}
 	return err
@@ -70,15 +70,15 @@ func (d *declaredMembers) get() []string {
 	return nil
 }
 
-// declareMembers gives a port the members file, if there is one.
-func (s *Server) declareMembers(p *cluster.PortConfig) {
+// loadMembersFile gives a port the members file, if there is one.
+func (s *Server) loadMembersFile(p *cluster.PortConfig) {
 	if s.cfg.Raft.MembersFile == "" {
 		return
 	}
 	p.Members = s.members.get
 	if addrs, err := s.cfg.Raft.Members(); err != nil {
-		s.log.Error("the members file is invalid, so this node starts with the members in its log", "error", s.cfg.reword(err))
-		s.fileOf("members").Rejected(err)
+		s.log.Error("the members file is invalid, so this node starts with the members in its log", "error", s.cfg.rewordError(err))
+		s.fileForOption("members").Rejected(err)
 	} else {
 		s.members.addrs.Store(&addrs)
 	}
@@ -87,7 +87,7 @@ func (s *Server) declareMembers(p *cluster.PortConfig) {
 func (s *Server) reloadMembers(_ context.Context, a watch.Attempt) error {
 	addrs, err := s.cfg.Raft.Members()
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the members file is rejected, the previous list stays in use", s.log, s.cfg.reword(err))
+		a.Failed("the members file is rejected, the previous list stays in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
 	s.members.addrs.Store(&addrs)
@@ -95,9 +95,9 @@ func (s *Server) reloadMembers(_ context.Context, a watch.Attempt) error {
 	return nil
 }
 
-// awaitImport keeps the ports of a former single server closed until its state is the cluster's. Its clients are still
+// awaitStateImport keeps the ports of a former single server closed until its state is the cluster's. Its clients are still
 // there, and a failure mode would answer them.
-func (s *Server) awaitImport(ctx context.Context) {
+func (s *Server) awaitStateImport(ctx context.Context) {
 	for end := time.Now().Add(importWait); !s.group.Serving() && s.failure.Load() == nil && time.Now().Before(end); {
 		if excluded, _ := s.group.Excluded(); excluded == store.ExcludedOutvoted { // no failure mode allows a request then
 			return

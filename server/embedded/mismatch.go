@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/revision/drift"
 )
 
-// mismatch tracks how this node's files differ from the configuration in force.
-type mismatch struct {
+// mismatchTracker tracks how this node's files differ from the configuration in force.
+type mismatchTracker struct {
 	monitor drift.Monitor
 	logged  map[string]bool // the options whose difference the log has reported. Only the watch goroutine uses it
 
@@ -19,8 +19,8 @@ type mismatch struct {
 	overdue atomic.Bool
 }
 
-// drift is the one source of INFO, the metrics and the log for the revision and what differs from it.
-func (s *Server) drift() *drift.Status {
+// driftStatus is the one source of INFO, the metrics and the log for the revision and what differs from it.
+func (s *Server) driftStatus() *drift.Status {
 	o := control.Observation{State: s.view.State()}
 	if s.revisions != nil {
 		o = s.revisions.Observe()
@@ -34,7 +34,7 @@ func (s *Server) drift() *drift.Status {
 	}
 	status := s.mismatch.monitor.Check(o, inUse)
 	if !o.State.Manages(revision.Policies) {
-		status.PoliciesMismatch = s.mismatch.overdue.Load() && s.differsFromLeader()
+		status.PoliciesMismatch = s.mismatch.overdue.Load() && s.policiesDifferFromLeader()
 	}
 	return status
 }
@@ -44,16 +44,16 @@ func (s *Server) knowsPolicies() bool {
 	if s.view.State().Manages(revision.Policies) {
 		return true
 	}
-	ready, _ := s.ready()
+	ready, _ := s.isReady()
 	return ready
 }
 
-// policiesMismatch is for INFO and the metrics. It turns false as soon as the files agree.
-func (s *Server) policiesMismatch() bool { return s.drift().PoliciesMismatch }
+// hasPoliciesMismatch is for INFO and the metrics. It turns false as soon as the files agree.
+func (s *Server) hasPoliciesMismatch() bool { return s.driftStatus().PoliciesMismatch }
 
-// differsFromLeader reports whether no revision has policies, and those in force are not from this node's file.
-func (s *Server) differsFromLeader() bool {
-	if s.cfg.sidecar() || s.view.State().Manages(revision.Policies) { // a sidecar has the upstream's policies, and no file
+// policiesDifferFromLeader reports whether no revision has policies, and those in force are not from this node's file.
+func (s *Server) policiesDifferFromLeader() bool {
+	if s.cfg.isSidecar() || s.view.State().Manages(revision.Policies) { // a sidecar has the upstream's policies, and no file
 		return false
 	}
 	tx := s.ks.Begin(0)
@@ -61,11 +61,11 @@ func (s *Server) differsFromLeader() bool {
 	return s.policies.Differs(tx)
 }
 
-// warnMismatch logs a difference of this node that has outlasted drift.Grace, and its end.
-func (s *Server) warnMismatch() {
+// logConfigDrift logs a difference of this node that has outlasted drift.Grace, and its end.
+func (s *Server) logConfigDrift() {
 	m := &s.mismatch
-	switch ready, _ := s.ready(); {
-	case !s.differsFromLeader():
+	switch ready, _ := s.isReady(); {
+	case !s.policiesDifferFromLeader():
 		m.since = time.Time{}
 		m.overdue.Store(false)
 	case !ready: // its copy of the policies may be behind
@@ -82,7 +82,7 @@ func (s *Server) warnMismatch() {
 		}
 		differing[option] = true
 	}
-	for _, f := range s.drift().Findings {
+	for _, f := range s.driftStatus().Findings {
 		switch {
 		case !f.Self || f.Option == "":
 		case f.Problem && !f.Since.IsZero():

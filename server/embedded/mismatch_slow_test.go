@@ -40,7 +40,7 @@ func TestALastingMismatchOfPoliciesFilesIsReported(t *testing.T) {
 		}
 		reload(7, w)
 		w.wantMismatch(false, 1)
-		w.pass(lookAtPolicies)
+		w.pass(policyCheckInterval)
 		if strings.Count(w.log.String(), "matches the one in force again") != 1 {
 			t.Errorf("the log:\n%s", &w.log)
 		}
@@ -76,7 +76,7 @@ func TestANodeWithoutThePoliciesFileIsReported(t *testing.T) {
 			w.pass(4 * time.Minute)
 			w.wantMismatch(false, 0)
 			agree()
-			w.pass(lookAtPolicies)
+			w.pass(policyCheckInterval)
 		}
 		for burst := 8; burst < 10; burst++ { // further edits elsewhere do not restart the wait
 			w.replicate(policiesWith(burst))
@@ -87,7 +87,7 @@ func TestANodeWithoutThePoliciesFileIsReported(t *testing.T) {
 		w.wantMismatch(true, 1)
 		agree()
 		w.wantMismatch(false, 1)
-		w.pass(lookAtPolicies)
+		w.pass(policyCheckInterval)
 		if strings.Count(w.log.String(), "matches the one in force again") != 1 {
 			t.Errorf("the log:\n%s", &w.log)
 		}

@@ -46,7 +46,7 @@ func (c *Config) skipMissingSecrets() error {
 			_, err = certs.ReadCAs(*set.ca)
 		}
 		if file, ok := errors.AsType[*certs.Error](err); ok {
-			return bad(set.prefix+file.File, "%v", file)
+			return optionErrorf(set.prefix+file.File, "%v", file)
 		}
 		*set.cert, *set.key, *set.ca = "", "", ""
 	}

@@ -21,15 +21,15 @@ type Network interface {
 	Dial(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// listening returns the context under which the server opens its ports.
-func (c *Config) listening(ctx context.Context) context.Context {
+// listenContext returns the context under which the server opens its ports.
+func (c *Config) listenContext(ctx context.Context) context.Context {
 	if c.Network == nil {
 		return ctx
 	}
 	return network.WithListen(ctx, c.Network.Listen)
 }
 
-func (c *Config) dial() network.DialFunc {
+func (c *Config) dialFunc() network.DialFunc {
 	if c.Network == nil {
 		return new(net.Dialer).DialContext
 	}

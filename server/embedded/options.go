@@ -32,8 +32,8 @@ func optionsOf(section reflect.Value, prefix string) (all []option) {
 	return all
 }
 
-// complete gives an unset option its default, and copies what the caller could change later.
-func (o option) complete() (err error) {
+// applyDefault gives an unset option its default, and copies what the caller could change later.
+func (o option) applyDefault() (err error) {
 	v, text := o.value, o.tag.Get("default")
 	unset := v.IsZero()
 	if unset && text == "" {
@@ -69,24 +69,24 @@ func (o option) complete() (err error) {
 		}
 	}
 	if v.CanInt() && v.Int() < 0 {
-		return bad(o.flag, "%v is negative", v.Interface())
+		return optionErrorf(o.flag, "%v is negative", v.Interface())
 	}
 	return err
 }
 
-// given reports whether a complete option differs from its default. A list or a pointer must have none.
-func (o option) given() bool {
+// isSet reports whether a complete option differs from its default. A list or a pointer must have none.
+func (o option) isSet() bool {
 	if o.value.Kind() == reflect.Slice {
 		return o.value.Len() > 0
 	}
 	unset := o
 	unset.value = reflect.New(o.value.Type()).Elem()
-	_ = unset.complete() // a default is valid
+	_ = unset.applyDefault() // a default is valid
 	return !o.value.Equal(unset.value)
 }
 
-// anchor makes the path of a file absolute, because an application may change its working directory before a Reload.
-func (o option) anchor() {
+// makePathAbsolute makes the path of a file absolute, because an application may change its working directory before a Reload.
+func (o option) makePathAbsolute() {
 	if path := o.value.String(); strings.HasPrefix(o.tag.Get("placeholder"), "FILE") && path != "" && !filepath.IsAbs(path) {
 		if abs, err := filepath.Abs(path); err == nil {
 			o.value.SetString(abs)
@@ -100,7 +100,7 @@ type optionError struct {
 	text string // what is wrong and what is allowed
 }
 
-func bad(flag, format string, args ...any) error {
+func optionErrorf(flag, format string, args ...any) error {
 	return &optionError{flag, fmt.Sprintf(format, args...)}
 }
 

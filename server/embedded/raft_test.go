@@ -55,7 +55,7 @@ func TestThreeNodesSurviveTheLossOfOne(t *testing.T) {
 		useAll := func() {
 			t.Helper()
 			for i, s := range nodes {
-				if closed(s.Done()) {
+				if isClosed(s.Done()) {
 					continue
 				}
 				waitReady(t, s)

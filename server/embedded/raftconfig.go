@@ -20,11 +20,11 @@ const (
 
 var nodeName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 
-// clustered says whether this node can have others beside it.
-func (c *Config) clustered() bool { return c.Raft.Addr != "" }
+// isClustered says whether this node can have others beside it.
+func (c *Config) isClustered() bool { return c.Raft.Addr != "" }
 
-// advertised is the address at which other nodes reach this one.
-func (c *Config) advertised() string {
+// advertisedRaftAddr is the address at which other nodes reach this one.
+func (c *Config) advertisedRaftAddr() string {
 	if c.Raft.Advertise != "" {
 		return c.Raft.Advertise
 	}
@@ -33,10 +33,10 @@ func (c *Config) advertised() string {
 
 // checkRaft accepts the options of a cluster when they are complete, and of use.
 func (c *Config) checkRaft() error {
-	if err := cmp.Or(within("election-timeout", c.Raft.ElectionTimeout, minElection, maxRaftTime), within("decision-timeout", c.DecisionTimeout, minDecision, maxRaftTime)); err != nil {
+	if err := cmp.Or(checkDurationRange("election-timeout", c.Raft.ElectionTimeout, minElection, maxRaftTime), checkDurationRange("decision-timeout", c.DecisionTimeout, minDecision, maxRaftTime)); err != nil {
 		return err
 	}
-	if !c.clustered() {
+	if !c.isClustered() {
 		for _, o := range []struct {
 			flag  string
 			given bool
@@ -47,51 +47,51 @@ func (c *Config) checkRaft() error {
 			{"await-restore", c.Raft.AwaitRestore},
 		} {
 			if o.given {
-				return bad(o.flag, "it is of use in a cluster only: give --raft-addr too")
+				return optionErrorf(o.flag, "it is of use in a cluster only: give --raft-addr too")
 			}
 		}
 		return nil
 	}
 	if c.Durability != DurabilityStrict {
-		return bad("durability", "%q is given, and the nodes of a cluster have strict", c.Durability)
+		return optionErrorf("durability", "%q is given, and the nodes of a cluster have strict", c.Durability)
 	}
 	if !nodeName.MatchString(c.Raft.NodeID) {
 		if c.Raft.NodeID == "" {
-			return bad("node-id", "a node of a cluster needs a name, like n1")
+			return optionErrorf("node-id", "a node of a cluster needs a name, like n1")
 		}
-		return bad("node-id", "%.80q is no name: want 1 to 64 letters, digits, - or _", c.Raft.NodeID)
+		return optionErrorf("node-id", "%.80q is no name: want 1 to 64 letters, digits, - or _", c.Raft.NodeID)
 	}
 	if err := transport.CheckHostPort(c.Raft.Addr); err != nil {
-		return bad("raft-addr", "%v", err)
+		return optionErrorf("raft-addr", "%v", err)
 	}
-	if err := transport.CheckHostPort(c.advertised()); err != nil {
-		return bad("raft-advertise", "%v", err)
+	if err := transport.CheckHostPort(c.advertisedRaftAddr()); err != nil {
+		return optionErrorf("raft-advertise", "%v", err)
 	}
-	host, port, _ := net.SplitHostPort(c.advertised())
+	host, port, _ := net.SplitHostPort(c.advertisedRaftAddr())
 	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
-		return bad("raft-advertise", "%s stands for all addresses of this machine, which others cannot connect to: give the one at which they reach it", c.advertised())
+		return optionErrorf("raft-advertise", "%s stands for all addresses of this machine, which others cannot connect to: give the one at which they reach it", c.advertisedRaftAddr())
 	}
 	if port == "0" {
-		return bad("raft-advertise", "port 0 is none that others can connect to")
+		return optionErrorf("raft-advertise", "port 0 is none that others can connect to")
 	}
 	for _, a := range c.Raft.Join {
 		if err := transport.CheckHostPort(a); err != nil {
-			return bad("join", "%v", err)
+			return optionErrorf("join", "%v", err)
 		}
 	}
-	if err := c.checkMembers(); err != nil {
+	if err := c.checkMembersFile(); err != nil {
 		return err
 	}
 	// A node with a log bootstraps nothing: its address may have changed since it did.
-	if holds, _ := persist.ScanDir(c.Dir); c.Raft.BootstrapExpect != 0 && !holds.RaftLog {
+	if contents, _ := persist.ScanDir(c.Dir); c.Raft.BootstrapExpect != 0 && !contents.RaftLog {
 		n := c.Raft.BootstrapExpect
 		list := slices.Clone(c.Raft.Join)
 		slices.Sort(list)
 		if len(slices.Compact(list)) != n {
-			return bad("bootstrap-expect", "%d nodes are expected, and --join lists %d: want the same number, each address once", n, len(slices.Compact(list)))
+			return optionErrorf("bootstrap-expect", "%d nodes are expected, and --join lists %d: want the same number, each address once", n, len(slices.Compact(list)))
 		}
-		if !slices.Contains(c.Raft.Join, c.advertised()) {
-			return bad("join", "this node's own address %s is not in the list: the nodes that bootstrap a cluster must be; to join one that is there already, leave --bootstrap-expect out", c.advertised())
+		if !slices.Contains(c.Raft.Join, c.advertisedRaftAddr()) {
+			return optionErrorf("join", "this node's own address %s is not in the list: the nodes that bootstrap a cluster must be; to join one that is there already, leave --bootstrap-expect out", c.advertisedRaftAddr())
 		}
 	}
 	files := 0
@@ -101,11 +101,11 @@ func (c *Config) checkRaft() error {
 		}
 	}
 	if files != 0 && files != 3 {
-		return bad("raft-tls-cert", "--raft-tls-cert, --raft-tls-key and --raft-tls-ca belong together: give all or none")
+		return optionErrorf("raft-tls-cert", "--raft-tls-cert, --raft-tls-key and --raft-tls-ca belong together: give all or none")
 	}
 	listens, _, _ := net.SplitHostPort(c.Raft.Addr)
-	if files == 0 && !c.Raft.Insecure && !loopback(listens) {
-		return bad("raft-addr", "%s can be reached from elsewhere, and the port has no password: give --raft-tls-cert, --raft-tls-key and --raft-tls-ca, or --raft-insecure if the network is safe", c.Raft.Addr)
+	if files == 0 && !c.Raft.Insecure && !isLoopback(listens) {
+		return optionErrorf("raft-addr", "%s can be reached from elsewhere, and the port has no password: give --raft-tls-cert, --raft-tls-key and --raft-tls-ca, or --raft-insecure if the network is safe", c.Raft.Addr)
 	}
 	return nil
 }

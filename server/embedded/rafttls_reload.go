@@ -37,19 +37,19 @@ type raftCertificates struct {
 	expiry       time.Time
 }
 
-// raftTLS reads the certificates of the Raft port, nil if it has none. There are no others to fall back on, so what a
+// loadRaftTLS reads the certificates of the Raft port, nil if it has none. There are no others to fall back on, so what a
 // reload would reject is only a warning here.
-func (c *Config) raftTLS() (*raftTLS, error) {
+func (c *Config) loadRaftTLS() (*raftTLS, error) {
 	if c.Raft.TLSCert == "" {
 		return nil, nil
 	}
 	r := &raftTLS{files: certs.Files{Cert: c.Raft.TLSCert, Key: c.Raft.TLSKey, CA: c.Raft.TLSCA}}
-	r.host, _, _ = net.SplitHostPort(c.advertised())
+	r.host, _, _ = net.SplitHostPort(c.advertisedRaftAddr())
 	set, err := r.files.Read()
 	if err != nil {
 		return nil, raftCertificateError(err)
 	}
-	r.use(set)
+	r.setCertificates(set)
 	return r, nil
 }
 
@@ -60,7 +60,7 @@ func raftCertificateError(err error) error {
 	return err
 }
 
-func (r *raftTLS) use(set *certs.Set) {
+func (r *raftTLS) setCertificates(set *certs.Set) {
 	own := []tls.Certificate{set.Pair}
 	r.current.Store(&raftCertificates{
 		Set: set, expiry: set.PeerExpiry(),
@@ -72,31 +72,31 @@ func (r *raftTLS) use(set *certs.Set) {
 	})
 }
 
-// check returns what is wrong with files that could be read.
-func (r *raftTLS) check(set *certs.Set, now time.Time) error {
+// verifyCertificates returns what is wrong with files that could be read.
+func (r *raftTLS) verifyCertificates(set *certs.Set, now time.Time) error {
 	return cmp.Or(set.Damaged, set.Truncated, set.VerifyPeer(r.host, now))
 }
 
-// secure makes a port use the current certificates in each handshake.
-func (r *raftTLS) secure(p *cluster.PortConfig) {
+// configurePort makes a port use the current certificates in each handshake.
+func (r *raftTLS) configurePort(p *cluster.PortConfig) {
 	p.ServerTLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return r.current.Load().accept, nil }}
 	p.GetClientTLS = func() *tls.Config { return r.current.Load().dial }
 	p.CertificateExpiry = func() time.Time { return r.current.Load().expiry }
 }
 
-func (r *raftTLS) describe(what string, log *slog.Logger) {
+func (r *raftTLS) logCertificate(msg string, log *slog.Logger) {
 	c := r.current.Load()
-	log.Info(what, "names", strings.Join(c.Names(), " "), "valid_until", day(c.expiry), "cas", len(c.CAs))
+	log.Info(msg, "names", strings.Join(c.Names(), " "), "valid_until", formatUTC(c.expiry), "cas", len(c.CAs))
 }
 
-// warn logs what other nodes will reject, now or soon.
-func (r *raftTLS) warn(now time.Time, log *slog.Logger) {
+// warnIfInvalidOrExpiring logs what other nodes will reject, now or soon.
+func (r *raftTLS) warnIfInvalidOrExpiring(now time.Time, log *slog.Logger) {
 	c := r.current.Load()
-	if err := r.check(c.Set, now); err != nil {
+	if err := r.verifyCertificates(c.Set, now); err != nil {
 		log.Warn("connections to other nodes may fail with the Raft TLS files in use: replace them and send SIGHUP", "error", err)
 	} else if left := c.expiry.Sub(now); left < health.CertificateNotice {
 		log.Warn("the Raft certificate or its CA expires soon: renew --raft-tls-cert or --raft-tls-ca and send SIGHUP",
-			"valid_until", day(c.expiry), "days_left", int(left/(24*time.Hour)))
+			"valid_until", formatUTC(c.expiry), "days_left", int(left/(24*time.Hour)))
 	}
 }
 
@@ -104,18 +104,18 @@ func (s *Server) reloadRaftTLS(ctx context.Context, a watch.Attempt) error {
 	r, now := s.secrets.raft, time.Now()
 	set, err := r.files.Read()
 	if err == nil {
-		err = r.check(set, now)
+		err = r.verifyCertificates(set, now)
 	}
 	if err = cmp.Or(a.Confirm(), raftCertificateError(err)); err != nil {
-		a.Failed("the Raft TLS files are rejected, the previous ones stay in use", s.log, s.cfg.reword(err))
+		a.Failed("the Raft TLS files are rejected, the previous ones stay in use", s.log, s.cfg.rewordError(err))
 	} else {
-		r.use(set)
+		r.setCertificates(set)
 		s.probeRaftTLS(ctx, a)
-		r.describe(a.Say("the Raft TLS files are reloaded; new connections use them"), s.log)
+		r.logCertificate(a.Say("the Raft TLS files are reloaded; new connections use them"), s.log)
 	}
 	if err == nil || !a.Retry {
-		r.warn(now, s.log)
-		warnReadable("the Raft TLS key", r.files.Key, s.log)
+		r.warnIfInvalidOrExpiring(now, s.log)
+		warnIfWorldReadable("the Raft TLS key", r.files.Key, s.log)
 	}
 	return err
 }
@@ -132,7 +132,7 @@ func (s *Server) probeRaftTLS(ctx context.Context, a watch.Attempt) {
 			continue
 		}
 		probes.Go(func() {
-			if err := s.secrets.raft.probe(ctx, s.cfg.dial(), n.Addr); err != nil {
+			if err := s.secrets.raft.tryHandshake(ctx, s.cfg.dialFunc(), n.Addr); err != nil {
 				s.log.Warn(a.Say("a trial handshake with another node failed: if it is running, check that --raft-tls-ca on each node has the CA of the other"),
 					"node", n.NodeID, "error", err)
 			}
@@ -141,8 +141,8 @@ func (s *Server) probeRaftTLS(ctx context.Context, a watch.Attempt) {
 	probes.Wait()
 }
 
-// probe fails unless this node and the one at addr accept each other's certificates. ctx must have a deadline.
-func (r *raftTLS) probe(ctx context.Context, dial network.DialFunc, addr string) error {
+// tryHandshake fails unless this node and the one at addr accept each other's certificates. ctx must have a deadline.
+func (r *raftTLS) tryHandshake(ctx context.Context, dial network.DialFunc, addr string) error {
 	c, err := dial.TLS(ctx, addr, r.current.Load().dial)
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ func (c *tlsCluster) restartLeader() {
 func (c *tlsCluster) handshake(from, to int) error {
 	ctx, cancel := context.WithTimeout(c.Context(), patience)
 	defer cancel()
-	return c.nodes[from].secrets.raft.probe(ctx, c.configs[from].dial(), c.configs[to].Raft.Addr)
+	return c.nodes[from].secrets.raft.tryHandshake(ctx, c.configs[from].dialFunc(), c.configs[to].Raft.Addr)
 }
 
 func TestClusterOutlivesItsFirstRaftCertificate(t *testing.T) {

@@ -25,13 +25,13 @@ func TestSecretsThatAllCanReadAreWarnedOf(t *testing.T) {
 		}
 		var out bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&out, nil))
-		warnReadable("the key", path, log)
+		warnIfWorldReadable("the key", path, log)
 		if warned := strings.Contains(out.String(), "other users of this machine can read the key"); warned != want || (out.Len() > 0) != want {
 			t.Errorf("mode %v: %q", mode, out.String())
 		}
 		out.Reset()
-		warnReadable("nothing", "", log)
-		warnReadable("nothing", "/none", log)
+		warnIfWorldReadable("nothing", "", log)
+		warnIfWorldReadable("nothing", "/none", log)
 		if out.Len() > 0 {
 			t.Errorf("without a file: %q", out.String())
 		}

@@ -49,7 +49,7 @@ func TestRecoveryDoesNotTakeATLSErrorForALostNode(t *testing.T) {
 			"another CA":          {config(own, other), "cannot be contacted"},
 			"another certificate": {config(other, own), "cannot be contacted"},
 		} {
-			port := &cluster.PortConfig{Dial: c.configs[0].dial(), ClientTLS: try.tls}
+			port := &cluster.PortConfig{Dial: c.configs[0].dialFunc(), ClientTLS: try.tls}
 			_, err := cluster.RecoverStopped(t.Context(), cluster.Config{Log: log, Snapshots: snapshots, Port: port}, nil, true)
 			if err == nil || !strings.Contains(err.Error(), try.want) {
 				t.Errorf("%s: %v, want %q", name, err, try.want)

@@ -14,52 +14,52 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// reloads is the state of Reload and Config.Watch.
-type reloads struct {
+// reloadState is the state of Reload and Config.Watch.
+type reloadState struct {
 	files        []*watch.File // those that the Config names
 	filePassword string        // as last read from Config.PasswordFile
-	mismatch     mismatch
+	mismatch     mismatchTracker
 	members      declaredMembers
 }
 
-// sources is the table of reloadable files, in the order of Reload: policies need a quorum, which needs the Raft
+// reloadSources is the table of reloadable files, in the order of Reload: policies need a quorum, which needs the Raft
 // certificates, and rules name policies. A row is all that a file needs to be reloaded, watched and monitored.
-func (s *Server) sources() []watch.Source {
+func (s *Server) reloadSources() []watch.Source {
 	c := &s.cfg
 	return []watch.Source{
-		{Option: "raft-tls-cert", Path: c.Raft.TLSCert, Paths: together(c.Raft.TLSCert, c.Raft.TLSKey, c.Raft.TLSCA), Load: s.reloadRaftTLS},
+		{Option: "raft-tls-cert", Path: c.Raft.TLSCert, Paths: nonEmptyPaths(c.Raft.TLSCert, c.Raft.TLSKey, c.Raft.TLSCA), Load: s.reloadRaftTLS},
 		{Option: "members", Path: c.Raft.MembersFile, Load: s.reloadMembers},
 		{Option: "policies", Path: c.PoliciesFile, Load: s.reloadPolicies},
 		{Option: "rules", Path: c.RulesFile, Load: s.reloadRules},
 		{Option: "envoy-rules", Path: c.EnvoyRulesPath, Paths: func() []string { return rules.EnvoyFiles(c.EnvoyRulesPath) }, Load: s.reloadEnvoyRules},
-		{Option: "tls-cert", Path: c.TLSCert, Paths: together(c.TLSCert, c.TLSKey, c.TLSCA), Load: s.reloadCertificates},
+		{Option: "tls-cert", Path: c.TLSCert, Paths: nonEmptyPaths(c.TLSCert, c.TLSKey, c.TLSCA), Load: s.reloadCertificates},
 		{Option: "requirepass-file", Path: c.PasswordFile, Load: s.reloadPassword},
 		{Option: "aclfile", Path: c.ACLFile, Load: s.reloadUsers},
-		{Option: "http-token-file", Path: c.HTTPTokenFile, Paths: together(c.HTTPTokenFile, c.HTTPPreviousTokenFile), Load: s.reloadTokens},
+		{Option: "http-token-file", Path: c.HTTPTokenFile, Paths: nonEmptyPaths(c.HTTPTokenFile, c.HTTPPreviousTokenFile), Load: s.reloadTokens},
 		{Option: "upstream-password-file", Path: c.Upstream.PasswordFile, Load: s.reloadUpstreamPassword},
 		{Option: "upstream-tls-ca", Path: c.Upstream.TLSCA, Load: s.reloadUpstreamTLS},
-		{Option: "upstream-tls-cert", Path: c.Upstream.TLSCert, Paths: together(c.Upstream.TLSCert, c.Upstream.TLSKey), Load: s.reloadUpstreamTLS},
+		{Option: "upstream-tls-cert", Path: c.Upstream.TLSCert, Paths: nonEmptyPaths(c.Upstream.TLSCert, c.Upstream.TLSKey), Load: s.reloadUpstreamTLS},
 	}
 }
 
-// together lists the paths that are set.
-func together(paths ...string) func() []string {
+// nonEmptyPaths lists the paths that are set.
+func nonEmptyPaths(paths ...string) func() []string {
 	paths = slices.DeleteFunc(paths, func(path string) bool { return path == "" })
 	return func() []string { return paths }
 }
 
-// listFiles must precede the first read of any file, or the watcher could miss a change that follows that read.
-func (s *Server) listFiles() {
-	for _, source := range s.sources() {
+// registerReloadableFiles must precede the first read of any file, or the watcher could miss a change that follows that read.
+func (s *Server) registerReloadableFiles() {
+	for _, source := range s.reloadSources() {
 		if source.Path != "" {
 			// New nodes wait for the leader's list, and a rollout that would restart the leader waits for them.
-			s.files = append(s.files, watch.New(source, s.cfg.Watch || source.Option == "members", s.log, s.reloaded))
+			s.files = append(s.files, watch.New(source, s.cfg.Watch || source.Option == "members", s.log, s.handleReloadResult))
 		}
 	}
 }
 
-// fileOf returns the file of an option, or nil if it is not set.
-func (s *Server) fileOf(option string) *watch.File {
+// fileForOption returns the file of an option, or nil if it is not set.
+func (s *Server) fileForOption(option string) *watch.File {
 	for _, f := range s.files {
 		if f.Option == option {
 			return f
@@ -68,8 +68,8 @@ func (s *Server) fileOf(option string) *watch.File {
 	return nil
 }
 
-// publishFiles gives the state of the files to INFO and the metrics.
-func (s *Server) publishFiles() {
+// publishFileStatus gives the state of the files to INFO and the metrics.
+func (s *Server) publishFileStatus() {
 	states := map[string]func() (time.Time, bool){}
 	for _, f := range s.files {
 		if f.Option != "policies" {
@@ -79,21 +79,21 @@ func (s *Server) publishFiles() {
 	s.info.RuleFiles = states
 }
 
-// publishPolicyFile does the same for the policies, which can also fail without a reload: when a new leader applies them.
-func (s *Server) publishPolicyFile() {
-	s.info.PolicyMismatch = s.policiesMismatch
-	if f := s.fileOf("policies"); f != nil {
+// publishPolicyFileStatus does the same for the policies, which can also fail without a reload: when a new leader applies them.
+func (s *Server) publishPolicyFileStatus() {
+	s.info.PolicyMismatch = s.hasPoliciesMismatch
+	if f := s.fileForOption("policies"); f != nil {
 		s.info.PolicyFile = func() (time.Time, bool) {
 			read, rejected := s.policies.State()
 			err := f.Err()
-			return read, rejected || (err != nil && !s.appliedSince(err)) || s.view.State().Refused != ""
+			return read, rejected || (err != nil && !s.policiesAppliedSinceError(err)) || s.view.State().Refused != ""
 		}
 	}
 }
 
-// appliedSince reports whether a leader has meanwhile applied the policies that a reload could not.
-func (s *Server) appliedSince(err error) bool {
-	var file unapplied
+// policiesAppliedSinceError reports whether a leader has meanwhile applied the policies that a reload could not.
+func (s *Server) policiesAppliedSinceError(err error) bool {
+	var file unappliedPoliciesError
 	if !errors.As(err, &file) {
 		return false
 	}
@@ -110,7 +110,7 @@ func (s *Server) appliedSince(err error) bool {
 // In a cluster, call it on every node: policies and rules come into force when most voters have loaded them. ctx bounds
 // the wait for a quorum.
 func (s *Server) Reload(ctx context.Context) error {
-	if closed(s.stopping) {
+	if isClosed(s.stopping) {
 		return ErrClosed
 	}
 	defer s.flushLog(flushOnReturn)
@@ -135,22 +135,22 @@ func (s *Server) Reload(ctx context.Context) error {
 	for _, k := range revision.Kinds {
 		s.logReload(k, trigger)
 	}
-	s.warnPolicies()
-	return s.cfg.reword(errors.Join(errs...))
+	s.warnRulesWithUnusablePolicy()
+	return s.cfg.rewordError(errors.Join(errs...))
 }
 
 // reloadFile reloads the file of one option on request, and returns the error that it logs.
 func (s *Server) reloadFile(ctx context.Context, option string, trigger watch.Trigger) error {
-	f := s.fileOf(option)
+	f := s.fileForOption(option)
 	if f == nil {
-		return bad(option, "it is not set, so there is no file to reload")
+		return optionErrorf(option, "it is not set, so there is no file to reload")
 	}
 	return f.Reload(ctx, trigger)
 }
 
-// reloaded writes the audit line of a reload. That of ACL LOAD is its session's, which knows the user. The
+// handleReloadResult writes the audit line of a reload. That of ACL LOAD is its session's, which knows the user. The
 // node's next report has the result.
-func (s *Server) reloaded(_ context.Context, r watch.Result) {
+func (s *Server) handleReloadResult(_ context.Context, r watch.Result) {
 	line := audit.Line{Via: string(r.Trigger), Action: "reload " + r.Option + " " + r.Path, Result: "ok"}
 	if r.Err != nil {
 		line.Result = "ERR"
@@ -177,19 +177,19 @@ func (s *Server) reloadPolicies(ctx context.Context, a watch.Attempt) error {
 		m := s.group.Shards()
 		return s.group.Status().State == "leader" && (m == nil || m.Self == store.FirstShard)
 	}
-	return s.policies.Load(ctx, a, elected{s.info.Asker.Store, leads})
+	return s.policies.Load(ctx, a, leaderWaitStore{s.info.Asker.Store, leads})
 }
 
-// elected makes Update wait for a leader that is still taking office. Such a node refuses updates as a follower does,
+// leaderWaitStore makes Update wait for a leader that is still taking office. Such a node refuses updates as a follower does,
 // but may have applied its policies file already, and would not look at the new one for the rest of its term.
-type elected struct {
+type leaderWaitStore struct {
 	store.Store
-	leads func() bool
+	isLeader func() bool
 }
 
-func (e elected) Update(ctx context.Context, f func(*engine.Tx)) error {
+func (e leaderWaitStore) Update(ctx context.Context, f func(*engine.Tx)) error {
 	for {
-		if err := e.Store.Update(ctx, f); !errors.Is(err, store.ErrNotLeader) || !e.leads() {
+		if err := e.Store.Update(ctx, f); !errors.Is(err, store.ErrNotLeader) || !e.isLeader() {
 			return err
 		}
 		select {

@@ -39,11 +39,11 @@ type configuration struct {
 	ownCalls atomic.Pointer[direct.Caller] // Server.calls, for calls of other nodes, which may come during the start
 }
 
-// openFiles reads the files of the configuration. An invalid one is fatal, unless a stored revision may stand in for it.
-func (s *Server) openFiles() error {
+// loadConfigFiles reads the files of the configuration. An invalid one is fatal, unless a stored revision may stand in for it.
+func (s *Server) loadConfigFiles() error {
 	c := &s.cfg
 	var errs [len(revision.Kinds)]error
-	s.policies, errs[0] = rules.Open(c.PoliciesFile, !c.clustered(), s.log)
+	s.policies, errs[0] = rules.Open(c.PoliciesFile, !c.isClustered(), s.log)
 	s.rules, errs[1] = rules.OpenRequests(c.RulesFile, s.log)
 	s.envoyRules, errs[2] = rules.OpenEnvoy(c.EnvoyRulesPath, s.log)
 	s.catalog, s.rejected = &rules.Catalog{Requests: s.rules, Envoy: s.envoyRules}, map[revision.Kind]error{}
@@ -54,34 +54,34 @@ func (s *Server) openFiles() error {
 		if errs[i] == nil {
 			continue
 		}
-		if !s.outlastsBadFile(errs[i]) {
-			return bad(string(k), "%v", errs[i])
+		if !s.canStartFromStoredRevision(errs[i]) {
+			return optionErrorf(string(k), "%v", errs[i])
 		}
 		s.rejected[k] = errs[i]
-		s.fileOf(string(k)).Rejected(errs[i])
+		s.fileForOption(string(k)).Rejected(errs[i])
 	}
 	return nil
 }
 
-// outlastsBadFile reports whether the node may start from a stored revision. A single server that is started by hand does
+// canStartFromStoredRevision reports whether the node may start from a stored revision. A single server that is started by hand does
 // not, because whoever starts it is there to see the error. A file that only lacks memory may well be the stored one.
-func (s *Server) outlastsBadFile(err error) bool {
+func (s *Server) canStartFromStoredRevision(err error) bool {
 	c := &s.cfg
 	_, tooLarge := errors.AsType[*memlimit.Error](err)
-	if (!c.clustered() && !c.Watch && !tooLarge) || c.sidecar() || c.Durability == DurabilityNone {
+	if (!c.isClustered() && !c.Watch && !tooLarge) || c.isSidecar() || c.Durability == DurabilityNone {
 		return false
 	}
-	holds, _ := persist.ScanDir(c.Dir)
-	return holds.State || holds.RaftLog
+	contents, _ := persist.ScanDir(c.Dir)
+	return contents.State || contents.RaftLog
 }
 
-// checkRejected follows the loading of the state, and returns the error of an invalid file for which that has nothing.
-func (s *Server) checkRejected() error {
-	s.awaitStandIns()
+// checkRejectedFiles follows the loading of the state, and returns the error of an invalid file for which that has nothing.
+func (s *Server) checkRejectedFiles() error {
+	s.awaitStoredRevision()
 	state := s.view.State()
 	for _, k := range revision.Kinds {
 		if err := s.rejected[k]; err != nil && !state.Manages(k) {
-			return bad(string(k), "%v", err)
+			return optionErrorf(string(k), "%v", err)
 		} else if err != nil {
 			s.log.Error("a file is invalid, so this node starts from its stored revision", "option", string(k), "revision", state.Current.Number, "error", err)
 		}
@@ -89,25 +89,25 @@ func (s *Server) checkRejected() error {
 	return nil
 }
 
-// standInWait bounds how long a node with an invalid file waits for its Raft log to be applied.
-const standInWait = 10 * time.Second
+// storedRevisionWait bounds how long a node with an invalid file waits for its Raft log to be applied.
+const storedRevisionWait = 10 * time.Second
 
-// awaitStandIns waits while the Raft log may still have a revision for a rejected file. A single server applies its log
+// awaitStoredRevision waits while the Raft log may still have a revision for a rejected file. A single server applies its log
 // only once it leads, and a node of a cluster learns from a leader that its last entry is committed.
-func (s *Server) awaitStandIns() {
+func (s *Server) awaitStoredRevision() {
 	lacks := func(k revision.Kind) bool { return s.rejected[k] != nil && !s.view.State().Manages(k) }
-	for end := time.Now().Add(standInWait); slices.ContainsFunc(revision.Kinds[:], lacks) && time.Now().Before(end); <-time.After(readyPoll) {
-		if ready, _ := s.ready(); ready {
+	for end := time.Now().Add(storedRevisionWait); slices.ContainsFunc(revision.Kinds[:], lacks) && time.Now().Before(end); <-time.After(readyPoll) {
+		if ready, _ := s.isReady(); ready {
 			return
 		}
 	}
 }
 
-// openRevisions needs the keyspace, which may still be empty.
-func (s *Server) openRevisions() {
+// initRevisions needs the keyspace, which may still be empty.
+func (s *Server) initRevisions() {
 	s.view = revision.NewView(s.ks)
 	s.catalog.Follow(s.view)
-	if s.cfg.sidecar() {
+	if s.cfg.isSidecar() {
 		return
 	}
 	users := func() string { return s.secrets.users.Current().Digest() }
@@ -119,8 +119,8 @@ func (s *Server) openRevisions() {
 		o.Now = s.cfg.Now
 	}
 	for _, k := range revision.Kinds {
-		if f := s.fileOf(string(k)); f != nil {
-			state := func() (*rules.Parsed, error) { return s.loaded(k), unreadable(f.Err()) }
+		if f := s.fileForOption(string(k)); f != nil {
+			state := func() (*rules.Parsed, error) { return s.loadedFile(k), ignoreUnappliedError(f.Err()) }
 			o.Files = append(o.Files, control.File{Kind: k, Path: f.Path, Loaded: state, Changing: f.Changing})
 		}
 	}
@@ -134,8 +134,8 @@ func (s *Server) openRevisions() {
 	}
 }
 
-// loaded returns the last valid content of this node's file of a kind, or nil.
-func (c *configuration) loaded(k revision.Kind) *rules.Parsed {
+// loadedFile returns the last valid content of this node's file of a kind, or nil.
+func (c *configuration) loadedFile(k revision.Kind) *rules.Parsed {
 	switch k {
 	case revision.Policies:
 		return c.policies.Loaded()
@@ -149,7 +149,7 @@ func (c *configuration) loaded(k revision.Kind) *rules.Parsed {
 
 // logReload says what has become of a file that was reloaded without an error.
 func (s *Server) logReload(k revision.Kind, trigger watch.Trigger) {
-	own, f, state := s.loaded(k), s.fileOf(string(k)), s.view.State()
+	own, f, state := s.loadedFile(k), s.fileForOption(string(k)), s.view.State()
 	if own == nil || f.Err() != nil || (k == revision.Policies && !state.Manages(k)) { // rules.Source has logged that
 		return
 	}
@@ -158,30 +158,30 @@ func (s *Server) logReload(k revision.Kind, trigger watch.Trigger) {
 		read, counts, where = "the policies file is read again", " and counts", []any{"file", f.Path, "policies", len(own.Policies.All)}
 	}
 	switch {
-	case !state.Manages(k), s.cfg.sidecar(), own.Digest == state.Current.Documents[k].Digest:
+	case !state.Manages(k), s.cfg.isSidecar(), own.Digest == state.Current.Documents[k].Digest:
 		read += counts
 	case own.Digest == state.Adopted[k].Digest:
 		read += "; an applied revision stays in force until the files change"
-	case s.cfg.clustered():
+	case s.cfg.isClustered():
 		read += "; it takes most voters, with shards those of shard 1, to make a revision"
 	}
 	s.log.Info(watch.Attempt{Trigger: trigger}.Say(read), where...)
 }
 
-// unapplied is the error of a valid policies file that a leader without revisions could not apply.
-type unapplied interface{ Applied(*engine.Tx) bool }
+// unappliedPoliciesError is the error of a valid policies file that a leader without revisions could not apply.
+type unappliedPoliciesError interface{ Applied(*engine.Tx) bool }
 
-// unreadable returns the error of a reload if the file is at fault.
-func unreadable(err error) error {
-	var valid unapplied
+// ignoreUnappliedError returns the error of a reload if the file is at fault.
+func ignoreUnappliedError(err error) error {
+	var valid unappliedPoliciesError
 	if errors.As(err, &valid) {
 		return nil
 	}
 	return err
 }
 
-// lacksPolicy is cluster.Peers.LacksPolicy.
-func (s *Server) lacksPolicy(cmd *command.Command, r *store.Request) bool {
+// namesUnknownPolicy is cluster.Peers.LacksPolicy.
+func (s *Server) namesUnknownPolicy(cmd *command.Command, r *store.Request) bool {
 	if cmd.Policies == nil {
 		return false
 	}
@@ -195,8 +195,8 @@ func (s *Server) lacksPolicy(cmd *command.Command, r *store.Request) bool {
 	return false
 }
 
-// begin puts this node's files in force as far as they count, before its first decision as a leader or a single server.
-func (s *Server) begin(tx *engine.Tx) error {
+// adoptConfigFiles puts this node's files in force as far as they count, before its first decision as a leader or a single server.
+func (s *Server) adoptConfigFiles(tx *engine.Tx) error {
 	refused := s.revisions.Begin(tx)
 	if s.cfg.PoliciesFile != "" && s.policies.Loaded() == nil { // it is invalid, which is not the same as having none
 		return refused
@@ -211,18 +211,18 @@ func (s *Server) editsLifetimeQuota(tx *engine.Tx) bool {
 	return own != nil && revision.CheckEdits(tx.PolicySet(), own.Policies.All...) != nil
 }
 
-// runRevisions is the goroutine of the controller.
-func (s *Server) runRevisions() {
+// runRevisionController is the goroutine of the controller.
+func (s *Server) runRevisionController() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.running.Go(func() { <-s.stopping; cancel() })
 	s.revisions.Run(ctx)
 }
 
-// publishRevisions keeps a node's own policies file from speaking for the revision.
-func (s *Server) publishRevisions() {
-	s.info.Revisions, s.info.Drift = s.revisions, s.drift
-	if s.cfg.clustered() && s.group.FormatLevel() == 0 { // it has started without a state
-		s.info.Asker.Provisional = s.provisional
+// publishRevisionStatus keeps a node's own policies file from speaking for the revision.
+func (s *Server) publishRevisionStatus() {
+	s.info.Revisions, s.info.Drift = s.revisions, s.driftStatus
+	if s.cfg.isClustered() && s.group.FormatLevel() == 0 { // it has started without a state
+		s.info.Asker.Provisional = s.rulesProvisionalReason
 	}
 	s.info.Asker.File = func(name []byte) *engine.Policy {
 		if s.view.State().Manages(revision.Policies) {

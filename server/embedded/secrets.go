@@ -27,64 +27,64 @@ type secrets struct {
 	upstreamTLS      *tls.Config // for its addresses with tls:
 }
 
-func (c *Config) secrets(log *slog.Logger) (with secrets, err error) {
-	with.password, err = c.password()
+func (c *Config) loadSecrets(log *slog.Logger) (loaded secrets, err error) {
+	loaded.password, err = c.loadPassword()
 	if err != nil {
-		return with, err
+		return loaded, err
 	}
-	with.users, err = c.users(log)
+	loaded.users, err = c.loadUsers(log)
 	if err != nil {
-		return with, err
+		return loaded, err
 	}
-	with.tokens, err = c.httpTokens()
+	loaded.tokens, err = c.loadHTTPTokens()
 	if err != nil {
-		return with, err
+		return loaded, err
 	}
-	with.certs, err = c.certificates()
+	loaded.certs, err = c.loadCertificates()
 	if err != nil {
-		return with, err
+		return loaded, err
 	}
-	with.upstreamPassword, err = c.upstreamPassword()
+	loaded.upstreamPassword, err = c.loadUpstreamPassword()
 	if err != nil {
-		return with, err
+		return loaded, err
 	}
-	with.upstreamTLS, err = c.upstreamTLS()
+	loaded.upstreamTLS, err = c.loadUpstreamTLS()
 	if err != nil {
-		return with, err
+		return loaded, err
 	}
-	with.raft, err = c.raftTLS()
-	return with, err
+	loaded.raft, err = c.loadRaftTLS()
+	return loaded, err
 }
 
-// warn logs what will make clients fail.
-func (s *secrets) warn(log *slog.Logger) {
-	warnInvisible("the password", s.password, log)
-	s.tokens.warnInvisible(log)
-	warnInvisible("the upstream's password", s.upstreamPassword, log)
+// logWarnings logs what will make clients fail.
+func (s *secrets) logWarnings(log *slog.Logger) {
+	warnInvisibleChars("the password", s.password, log)
+	s.tokens.warnInvisibleChars(log)
+	warnInvisibleChars("the upstream's password", s.upstreamPassword, log)
 	s.warnCertificates(time.Now(), log)
 }
 
-// password returns the password that clients must give, "" for none.
-func (c *Config) password() (string, error) {
+// loadPassword returns the password that clients must give, "" for none.
+func (c *Config) loadPassword() (string, error) {
 	if c.PasswordFile == "" {
 		return c.Password, nil
 	}
 	password, _, err := server.ReadSecret(c.PasswordFile, "password")
 	if err != nil {
-		return "", bad("requirepass-file", "%v", err)
+		return "", optionErrorf("requirepass-file", "%v", err)
 	}
 	return password, nil
 }
 
 func (s *Server) reloadPassword(_ context.Context, a watch.Attempt) error {
-	password, err := s.cfg.password()
+	password, err := s.cfg.loadPassword()
 	// A file that is rewritten or repaired with the same password is no reason to undo CONFIG SET.
 	same := a.Trigger == watch.Change && password == s.filePassword
 	if err == nil && !same {
-		err = placeholder(a, "requirepass-file", s.cfg.PasswordFile, password)
+		err = rejectPlaceholderSecret(a, "requirepass-file", s.cfg.PasswordFile, password)
 	}
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the password is not taken over, the one from before stays in use", s.log, s.cfg.reword(err))
+		a.Failed("the password is not taken over, the one from before stays in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
 	s.filePassword = password
@@ -92,33 +92,33 @@ func (s *Server) reloadPassword(_ context.Context, a watch.Attempt) error {
 		s.log.Info(a.Say("the password is the same"), "file", s.cfg.PasswordFile)
 		return nil
 	}
-	warnInvisible("the password", password, s.log)
-	warnReadable("the password file", s.cfg.PasswordFile, s.log)
+	warnInvisibleChars("the password", password, s.log)
+	warnIfWorldReadable("the password file", s.cfg.PasswordFile, s.log)
 	s.log.Info(a.Say("the password is another one now; clients that have given the former stay"), "file", s.cfg.PasswordFile)
 	return nil
 }
 
-// placeholder keeps the watcher from making a secret of blanks or of a template's "# Managed by …", which anybody
+// rejectPlaceholderSecret keeps the watcher from making a secret of blanks or of a template's "# Managed by …", which anybody
 // could guess. A generated secret may begin with #, but has no space.
-func placeholder(a watch.Attempt, flag, path, secret string) error {
+func rejectPlaceholderSecret(a watch.Attempt, flag, path, secret string) error {
 	line := strings.TrimSpace(secret)
 	if a.Trigger == watch.Change && (strings.Trim(line, "#") == "" || (line[0] == '#' && strings.ContainsAny(line, " \t"))) {
-		return bad(flag, "the first line of %s is blank or a comment: it must hold the secret", path)
+		return optionErrorf(flag, "the first line of %s is blank or a comment: it must hold the secret", path)
 	}
 	return nil
 }
 
-// warnInvisible logs why clients that send the visible part of a secret will be refused.
-func warnInvisible(what, secret string, log *slog.Logger) {
+// warnInvisibleChars logs why clients that send the visible part of a secret will be refused.
+func warnInvisibleChars(what, secret string, log *slog.Logger) {
 	if cause := server.SecretWarning(secret); cause != "" {
 		log.Warn(what + " " + cause + ": correct it, or clients must send exactly these bytes")
 	}
 }
 
-// warnReadable logs when every user of the machine can read a file with a secret. A group
+// warnIfWorldReadable logs when every user of the machine can read a file with a secret. A group
 // that may is on purpose: it is how a service reads what root owns, and systemd's
 // credentials have mode 0440.
-func warnReadable(what, path string, log *slog.Logger) {
+func warnIfWorldReadable(what, path string, log *slog.Logger) {
 	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o004 != 0 {
 		log.Warn("other users of this machine can read "+what, "file", path, "mode", info.Mode().Perm().String())
 	}

@@ -27,20 +27,20 @@ func file(t *testing.T, name, text string) string {
 func TestPasswordFile(t *testing.T) {
 	for text, want := range map[string]string{"\ufeffsecret\n": "secret", "se\ufeffcret": "se\ufeffcret", "secret": "secret", "secret\n": "secret", "se cret \r\nmore\n": "se cret "} {
 		c := Config{PasswordFile: file(t, "pass", text)}
-		if got, err := c.password(); err != nil || got != want {
+		if got, err := c.loadPassword(); err != nil || got != want {
 			t.Errorf("%q gives %q, %v; want %q", text, got, err, want)
 		}
 	}
 	for text, want := range map[string]string{"\ufeff\nsecret": "is empty", "": "is empty", "\nsecret": "is empty", strings.Repeat("secret", 1000): "longer than"} {
 		c := Config{PasswordFile: file(t, "pass", text)}
-		if got, err := c.password(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+		if got, err := c.loadPassword(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%.9q gives %.9q, %v; want an error with %q and without the password", text, got, err, want)
 		}
 	}
-	if got, err := (&Config{Password: "secret"}).password(); err != nil || got != "secret" {
+	if got, err := (&Config{Password: "secret"}).loadPassword(); err != nil || got != "secret" {
 		t.Errorf("--requirepass gives %q, %v", got, err)
 	}
-	if _, err := (&Config{PasswordFile: "/not/there"}).password(); err == nil {
+	if _, err := (&Config{PasswordFile: "/not/there"}).loadPassword(); err == nil {
 		t.Error("a missing password file is taken as no password")
 	}
 }
@@ -51,7 +51,7 @@ func TestThePasswordFileIsReadAsFarAsItsPasswordGoes(t *testing.T) {
 	longest := strings.Repeat("p", 4096)
 	for _, text := range []string{longest, longest + "\n", "\ufeff" + longest + "\r\n" + longest} {
 		c := Config{PasswordFile: file(t, "pass", text)}
-		if got, err := c.password(); err != nil || got != longest {
+		if got, err := c.loadPassword(); err != nil || got != longest {
 			t.Errorf("a file of %d bytes gives a password of %d bytes, %v", len(text), len(got), err)
 		}
 	}
@@ -59,7 +59,7 @@ func TestThePasswordFileIsReadAsFarAsItsPasswordGoes(t *testing.T) {
 		if runtime.GOOS == "windows" {
 			t.Skip("needs /dev/zero")
 		}
-		if _, err := (&Config{PasswordFile: "/dev/zero"}).password(); err == nil || !strings.Contains(err.Error(), "longer than") {
+		if _, err := (&Config{PasswordFile: "/dev/zero"}).loadPassword(); err == nil || !strings.Contains(err.Error(), "longer than") {
 			t.Errorf("/dev/zero gives %v", err)
 		}
 	})
@@ -68,11 +68,11 @@ func TestThePasswordFileIsReadAsFarAsItsPasswordGoes(t *testing.T) {
 // TestFilesOfTLSAreNamedByTheirOption reads them as the start does.
 func TestFilesOfTLSAreNamedByTheirOption(t *testing.T) {
 	c := &Config{TLSCert: "/none", TLSKey: "/none"}
-	if _, err := c.secrets(slog.New(slog.DiscardHandler)); err == nil || !strings.HasPrefix(err.Error(), "--tls-cert: the certificate cannot be read: ") {
+	if _, err := c.loadSecrets(slog.New(slog.DiscardHandler)); err == nil || !strings.HasPrefix(err.Error(), "--tls-cert: the certificate cannot be read: ") {
 		t.Errorf("got %v", err)
 	}
 	c = &Config{}
-	if with, err := c.secrets(slog.New(slog.DiscardHandler)); err != nil || with.certs != nil || with.password != "" {
+	if with, err := c.loadSecrets(slog.New(slog.DiscardHandler)); err != nil || with.certs != nil || with.password != "" {
 		t.Errorf("got %v, %v without any file", with, err)
 	}
 }
@@ -92,7 +92,7 @@ func TestCertificatesNearTheirEndAreWarnedOf(t *testing.T) {
 		{0, 2 * health.CertificateNotice, ""},
 	} {
 		var b bytes.Buffer
-		warnCertificate(transport.CertificateInfo{NotBefore: now.Add(x.from), NotAfter: now.Add(x.until)}, now, slog.New(slog.NewTextHandler(&b, nil)))
+		warnCertificateValidity(transport.CertificateInfo{NotBefore: now.Add(x.from), NotAfter: now.Add(x.until)}, now, slog.New(slog.NewTextHandler(&b, nil)))
 		if (b.Len() == 0) != (x.want == "") || !strings.Contains(b.String(), x.want) {
 			t.Errorf("from %v until %v: %q, want %q", x.from, x.until, b.String(), x.want)
 		}
@@ -101,11 +101,11 @@ func TestCertificatesNearTheirEndAreWarnedOf(t *testing.T) {
 
 func TestTokenFile(t *testing.T) {
 	for _, text := range []string{" secret \t\r\nmore", "\xff\xfe \x00s\x00e\x00c\x00r\x00e\x00t\x00\n\x00"} {
-		if got, err := (&Config{HTTPTokenFile: file(t, "t", text)}).httpTokens(); got.current != "secret" || err != nil {
+		if got, err := (&Config{HTTPTokenFile: file(t, "t", text)}).loadHTTPTokens(); got.current != "secret" || err != nil {
 			t.Errorf("%q gives the token %q, %v", text, got, err)
 		}
 	}
-	if _, err := (&Config{HTTPTokenFile: file(t, "t", " \n")}).httpTokens(); err == nil {
+	if _, err := (&Config{HTTPTokenFile: file(t, "t", " \n")}).loadHTTPTokens(); err == nil {
 		t.Error("a blank token turns authentication off")
 	}
 }

@@ -35,7 +35,7 @@ type Server struct {
 	log     *slog.Logger
 
 	configuration
-	reloads
+	reloadState
 
 	ks      *engine.Keyspace
 	file    *persist.State   // with durability interval
@@ -55,8 +55,8 @@ type Server struct {
 	admin    *admin.Server
 	profiles *admin.Server
 
-	mounting sync.Mutex
-	mounted  *admin.Handler // by the first call of AdminHandler
+	adminHandlerMu sync.Mutex
+	adminHandler   *admin.Handler // by the first call of AdminHandler
 
 	calls   *direct.Caller // those of the host, which no listener knows
 	running sync.WaitGroup // goroutines
@@ -125,22 +125,22 @@ func (s *Server) WaitReady(ctx context.Context) error {
 		if s.stopBegun.Load() {
 			return ErrClosed
 		}
-		ready, why := s.ready()
+		ready, reason := s.isReady()
 		if ready {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return s.cfg.reword(fmt.Errorf("not ready: %s: %w", why, ctx.Err()))
+			return s.cfg.rewordError(fmt.Errorf("not ready: %s: %w", reason, ctx.Err()))
 		case <-time.After(readyPoll):
 		}
 	}
 }
 
-func (s *Server) ready() (ok bool, why string) {
+func (s *Server) isReady() (ok bool, reason string) {
 	if s.upstream != nil {
-		why = s.upstream.NotReady()
-		return why == "", why
+		reason = s.upstream.NotReady()
+		return reason == "", reason
 	}
 	if s.group == nil {
 		return true, ""
@@ -158,7 +158,7 @@ func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 	r, err := s.info.Backup()
 	s.calls.Leave()
 	if err != nil {
-		return s.cfg.reword(err)
+		return s.cfg.rewordError(err)
 	}
 	defer r.Close()
 	for n := int64(1); n > 0 && err == nil; {
@@ -169,7 +169,7 @@ func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 	if err == nil {
 		return nil
 	}
-	return s.cfg.reword(fmt.Errorf("write the backup: %w", err))
+	return s.cfg.rewordError(fmt.Errorf("write the backup: %w", err))
 }
 
 // Done is closed when the server has stopped: after Shutdown, or by itself, as when its Raft log cannot be written.
@@ -178,13 +178,13 @@ func (s *Server) Done() <-chan struct{} { return s.done }
 // Err returns why the server has stopped by itself, or why its final flush has failed. It is nil while the server
 // runs, and after a clean Shutdown.
 func (s *Server) Err() error {
-	if !closed(s.done) {
+	if !isClosed(s.done) {
 		return nil
 	}
 	return s.err
 }
 
-func closed(c <-chan struct{}) bool {
+func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true

@@ -23,58 +23,58 @@ const maxUpstreams = 32
 // notInSidecar are the options about state, which a sidecar does not have. So are Dir and every field of Raft.
 var notInSidecar = []string{"durability", "interval", "journal", "policies", "sentinel-name", "enable-debug-command", "debug-clock"}
 
-func (c *Config) sidecar() bool { return len(c.Upstream.Addrs) > 0 }
+func (c *Config) isSidecar() bool { return len(c.Upstream.Addrs) > 0 }
 
 // checkUpstream accepts the options of a sidecar when they are complete, and no others that it would ignore.
 func (c *Config) checkUpstream() error {
 	u := &c.Upstream
 	for _, o := range c.options() {
 		switch {
-		case !c.sidecar():
-			if strings.HasPrefix(o.field, "Config.Upstream.") && o.given() {
-				return bad(o.flag, "it is of use in a sidecar only: give --upstream too")
+		case !c.isSidecar():
+			if strings.HasPrefix(o.field, "Config.Upstream.") && o.isSet() {
+				return optionErrorf(o.flag, "it is of use in a sidecar only: give --upstream too")
 			}
-		case o.flag == "dir" && o.given():
-			return bad("dir", "%q is given, but a sidecar keeps no state: leave the option out, or empty it with --dir=", c.Dir)
-		case (o.flag == "cluster-addr" || o.flag == "cluster-advertise") && o.given():
-			return bad(o.flag, "a sidecar has no slots: connect to its --addr without cluster mode, or give this option to the upstream")
+		case o.flag == "dir" && o.isSet():
+			return optionErrorf("dir", "%q is given, but a sidecar keeps no state: leave the option out, or empty it with --dir=", c.Dir)
+		case (o.flag == "cluster-addr" || o.flag == "cluster-advertise") && o.isSet():
+			return optionErrorf(o.flag, "a sidecar has no slots: connect to its --addr without cluster mode, or give this option to the upstream")
 		case o.flag == "durability" && strings.EqualFold(string(c.Durability), string(DurabilityNone)):
-		case (strings.HasPrefix(o.field, "Config.Raft.") || slices.Contains(notInSidecar, o.flag)) && o.given():
-			return bad(o.flag, "a sidecar keeps no state, and takes policies and time from its upstream: give this option to the upstream, or leave --upstream out")
+		case (strings.HasPrefix(o.field, "Config.Raft.") || slices.Contains(notInSidecar, o.flag)) && o.isSet():
+			return optionErrorf(o.flag, "a sidecar keeps no state, and takes policies and time from its upstream: give this option to the upstream, or leave --upstream out")
 		}
 	}
 	for i, a := range u.Addrs {
 		if err := transport.CheckAddr(a); err != nil {
-			return bad("upstream", "%v", err)
+			return optionErrorf("upstream", "%v", err)
 		}
 		if slices.Contains(u.Addrs[:i], a) {
-			return bad("upstream", "%q is given twice", a)
+			return optionErrorf("upstream", "%q is given twice", a)
 		}
 	}
 	switch plain := slices.IndexFunc(u.Addrs, func(a string) bool { return !transport.IsTLS(a) && !transport.IsUnix(a) }); {
 	case len(u.Addrs) > maxUpstreams:
-		return bad("upstream", "%d addresses are too many: want at most %d", len(u.Addrs), maxUpstreams)
+		return optionErrorf("upstream", "%d addresses are too many: want at most %d", len(u.Addrs), maxUpstreams)
 	case (u.TLSCert == "") != (u.TLSKey == ""):
-		return bad("upstream-tls-cert", "--upstream-tls-cert and --upstream-tls-key belong together: give both or none")
+		return optionErrorf("upstream-tls-cert", "--upstream-tls-cert and --upstream-tls-key belong together: give both or none")
 	case u.TLSCA+u.TLSCert != "" && plain >= 0:
-		return bad("upstream", "%q has no TLS, but files for TLS are given: want tls:%s", u.Addrs[plain], u.Addrs[plain])
+		return optionErrorf("upstream", "%q has no TLS, but files for TLS are given: want tls:%s", u.Addrs[plain], u.Addrs[plain])
 	}
 	return nil
 }
 
-// upstreamPassword returns the sidecar's password at its upstream, "" for none.
-func (c *Config) upstreamPassword() (string, error) {
+// loadUpstreamPassword returns the sidecar's password at its upstream, "" for none.
+func (c *Config) loadUpstreamPassword() (string, error) {
 	if c.Upstream.PasswordFile == "" {
 		return "", nil
 	}
 	password, _, err := server.ReadSecret(c.Upstream.PasswordFile, "password")
 	if err != nil {
-		return "", bad("upstream-password-file", "%v", err)
+		return "", optionErrorf("upstream-password-file", "%v", err)
 	}
 	return password, nil
 }
 
-func (c *Config) upstreamTLS() (config *tls.Config, err error) {
+func (c *Config) loadUpstreamTLS() (config *tls.Config, err error) {
 	u, config := &c.Upstream, &tls.Config{MinVersion: tls.VersionTLS12}
 	if u.TLSCA != "" {
 		config.RootCAs, err = certs.ReadCAs(u.TLSCA)
@@ -86,14 +86,14 @@ func (c *Config) upstreamTLS() (config *tls.Config, err error) {
 		}
 	}
 	if file, ok := errors.AsType[*certs.Error](err); ok {
-		return nil, bad("upstream-tls-"+file.File, "%v", file)
+		return nil, optionErrorf("upstream-tls-"+file.File, "%v", file)
 	}
 	return config, err
 }
 
-// follows returns the rules that a sidecar takes from its upstream: those for which it has a use but no file. Only an
+// ruleKindsFromUpstream returns the rules that a sidecar takes from its upstream: those for which it has a use but no file. Only an
 // application can serve them without a port, through Server.Handler.
-func (c *Config) follows() (kinds []revision.Kind) {
+func (c *Config) ruleKindsFromUpstream() (kinds []revision.Kind) {
 	http := c.HTTPAddr != "" || c.Standalone == nil
 	if c.RulesFile == "" && http {
 		kinds = append(kinds, revision.Rules)
@@ -109,8 +109,8 @@ func (s *Server) openUpstream(conf *server.Config) {
 	u := &s.cfg.Upstream
 	s.upstream = upstream.New(upstream.Options{
 		Addrs: u.Addrs, User: u.User, Password: s.secrets.upstreamPassword, TLS: s.secrets.upstreamTLS,
-		Timeout: s.cfg.DecisionTimeout, Sidecars: u.Sidecars, Keyspace: s.ks, Log: s.log, Dial: s.cfg.dial(),
-		Follows: s.cfg.follows(), Rules: s.catalog,
+		Timeout: s.cfg.DecisionTimeout, Sidecars: u.Sidecars, Keyspace: s.ks, Log: s.log, Dial: s.cfg.dialFunc(),
+		Follows: s.cfg.ruleKindsFromUpstream(), Rules: s.catalog,
 	})
 	conf.Upstream, conf.EventLoops = s.upstream, 0
 	conf.Rules = nil // their records and counters are the upstream's
@@ -121,24 +121,24 @@ func (s *Server) openUpstream(conf *server.Config) {
 
 func (s *Server) reloadUpstreamPassword(_ context.Context, a watch.Attempt) error {
 	path := s.cfg.Upstream.PasswordFile
-	password, err := s.cfg.upstreamPassword()
+	password, err := s.cfg.loadUpstreamPassword()
 	if err == nil {
-		err = placeholder(a, "upstream-password-file", path, password)
+		err = rejectPlaceholderSecret(a, "upstream-password-file", path, password)
 	}
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the upstream's password is not taken over, the one from before stays in use", s.log, s.cfg.reword(err))
+		a.Failed("the upstream's password is not taken over, the one from before stays in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
-	warnInvisible("the upstream's password", password, s.log)
+	warnInvisibleChars("the upstream's password", password, s.log)
 	s.upstream.SetPassword(password)
 	s.log.Info(a.Say("the upstream's password is read again; new connections use it"), "file", path)
 	return nil
 }
 
 func (s *Server) reloadUpstreamTLS(_ context.Context, a watch.Attempt) error {
-	config, err := s.cfg.upstreamTLS()
+	config, err := s.cfg.loadUpstreamTLS()
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the TLS files for the upstream are not taken over, the ones from before stay in use", s.log, s.cfg.reword(err))
+		a.Failed("the TLS files for the upstream are not taken over, the ones from before stay in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
 	s.upstream.SetTLS(config)

@@ -40,7 +40,7 @@ func TestSidecarHasNoPoliciesFileToDiffer(t *testing.T) {
 		up := startUpstream(t, sim, Config{})
 		s := readySidecar(t, sim, Config{}, addrOf(up))
 		testnet.Eventually(t, "the policies", func() bool { return infoOf(s).Number("upstream_policies_read_time") > 0 })
-		if s.differsFromLeader() {
+		if s.policiesDifferFromLeader() {
 			t.Error("the copy of the upstream's policies counts as another node's file")
 		}
 	})

@@ -27,40 +27,40 @@ import (
 //
 // A node of a cluster does not wait for the others, nor a sidecar for its upstream: see WaitReady.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
-	if err := cmp.Or(ctx.Err(), cfg.complete()); err != nil {
-		return nil, cfg.reword(err)
+	if err := cmp.Or(ctx.Err(), cfg.applyDefaultsAndValidate()); err != nil {
+		return nil, cfg.rewordError(err)
 	}
 	s := &Server{
 		cfg: cfg, pipes: pipe.Listen(),
 		stopping: make(chan struct{}), done: make(chan struct{}), failed: make(chan struct{}),
 	}
-	s.log = slog.New(cfg.queueLog(s.stopping))
+	s.log = slog.New(cfg.newQueuedLogHandler(s.stopping))
 	if cfg.Standalone != nil {
 		s.process = *cfg.Standalone
 	}
 	s.process.Version = cmp.Or(s.process.Version, introspect.BuildVersion())
-	if err := s.open(cfg.listening(ctx)); err != nil {
+	if err := s.open(cfg.listenContext(ctx)); err != nil {
 		s.stop(context.Background(), err)
 		return nil, s.err
 	}
 	s.running.Go(func() {
-		if err := s.redis.Serve(); err != nil && !closed(s.stopping) {
-			s.fail(err)
+		if err := s.redis.Serve(); err != nil && !isClosed(s.stopping) {
+			s.reportFatalError(err)
 		}
 	})
-	s.running.Go(s.watch)
+	s.running.Go(s.runPeriodicWarnings)
 	if s.revisions != nil {
-		s.running.Go(s.runRevisions)
+		s.running.Go(s.runRevisionController)
 	}
 	if s.group != nil {
-		s.running.Go(s.awaitLeader)
+		s.running.Go(s.awaitCaughtUp)
 	}
 	if cfg.Watch || cfg.Raft.MembersFile != "" {
 		s.running.Go(s.watchFiles)
 	}
-	go s.supervise()
+	go s.stopOnFatalError()
 	// A single strict node elects itself in a moment. The stint command leaves that wait to its clients.
-	if !cfg.clustered() && !cfg.sidecar() && cfg.Standalone == nil {
+	if !cfg.isClustered() && !cfg.isSidecar() && cfg.Standalone == nil {
 		if err := s.WaitReady(ctx); err != nil {
 			return nil, errors.Join(err, s.Shutdown(ctx))
 		}
@@ -71,30 +71,30 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 
 // open starts from the inside out: files, the state, the listeners. Nobody can connect before the state is loaded.
 func (s *Server) open(ctx context.Context) (err error) {
-	s.listFiles()
-	s.secrets, err = s.cfg.secrets(s.log)
+	s.registerReloadableFiles()
+	s.secrets, err = s.cfg.loadSecrets(s.log)
 	if err != nil {
 		return err
 	}
 	s.filePassword = s.secrets.password
-	s.warn()
+	s.warnRiskyConfig()
 	if s.cfg.PprofAddr != "" { // first, so that a slow start can be profiled
 		s.profiles, err = admin.ServeProfiles(ctx, s.cfg.PprofAddr, s.log)
 		if err != nil {
 			return listenError(err, "pprof-addr")
 		}
 	}
-	if err := s.openFiles(); err != nil {
+	if err := s.loadConfigFiles(); err != nil {
 		return err
 	}
 	s.ks, err = engine.New(engine.Options{MaxMemory: s.cfg.MaxMemory, Track: s.cfg.Durability == DurabilityInterval})
 	if err != nil {
 		return err
 	}
-	s.openRevisions()
+	s.initRevisions()
 	conf := s.serverConfig()
-	if err := s.load(ctx, &conf); err != nil {
-		return directoryError(err, s.cfg.Dir)
+	if err := s.loadState(ctx, &conf); err != nil {
+		return addDataDirAdvice(err, s.cfg.Dir)
 	}
 	if s.process.Loaded != nil {
 		s.process.Loaded(s.ks)
@@ -106,10 +106,10 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.info = s.redis.Info()
 	s.info.Asker.Errors.Log = s.log
 	s.info.Asker.Fields, _ = answer.ParseFields(s.cfg.HTTPHeaders) // checkHTTP has read them
-	s.info.Sentinel.Dial = s.cfg.dial()
-	s.publishFiles() // before any port opens: requests read s.info without a lock
-	s.publishPolicyFile()
-	s.publishRevisions()
+	s.info.Sentinel.Dial = s.cfg.dialFunc()
+	s.publishFileStatus() // before any port opens: requests read s.info without a lock
+	s.publishPolicyFileStatus()
+	s.publishRevisionStatus()
 	s.info.AwaitShard = s.cfg.Raft.AwaitShard
 	s.info.SecondLimiter = s.process.SecondLimiter
 	if s.upstream != nil {
@@ -120,11 +120,11 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err := s.redis.Listen(ctx); err != nil {
 		return listenError(err, "addr")
 	}
-	if err := s.listenCluster(ctx); err != nil {
+	if err := s.listenClusterPort(ctx); err != nil {
 		return err
 	}
-	s.announce()
-	return s.serveHTTP(ctx)
+	s.logStartupBanner()
+	return s.startHTTPServers(ctx)
 }
 
 // serverConfig is that of a server without persistence.
@@ -132,7 +132,7 @@ func (s *Server) serverConfig() server.Config {
 	c := &s.cfg
 	conf := server.Config{
 		Keyspace:      s.ks,
-		Backup:        s.backupIn(os.TempDir()),
+		Backup:        s.newBackupFunc(os.TempDir()),
 		Addrs:         c.Addrs,
 		Advertise:     c.Raft.ClientAdvertise,
 		SentinelName:  c.SentinelName,
@@ -143,7 +143,7 @@ func (s *Server) serverConfig() server.Config {
 		MaxOutput:     c.MaxOutput,
 		MaxArgument:   c.MaxArgument,
 		Password:      s.secrets.password,
-		Users:         s.connectUsers(),
+		Users:         s.enableACLLoad(),
 		TLS:           s.secrets.certs,
 		ProtectedMode: !c.Unprotected,
 		Debug:         c.EnableDebugCommand,
@@ -171,9 +171,9 @@ func (s *Server) serverConfig() server.Config {
 	return conf
 }
 
-// load fills the keyspace from the data directory, and adds to conf what keeps it there.
-func (s *Server) load(ctx context.Context, conf *server.Config) (err error) {
-	if s.cfg.sidecar() {
+// loadState fills the keyspace from the data directory, and adds to conf what keeps it there.
+func (s *Server) loadState(ctx context.Context, conf *server.Config) (err error) {
+	if s.cfg.isSidecar() {
 		s.openUpstream(conf)
 		return nil
 	}
@@ -182,24 +182,24 @@ func (s *Server) load(ctx context.Context, conf *server.Config) (err error) {
 		if err := s.openRaft(ctx, conf); err != nil { // it applies the files when it begins to lead
 			return err
 		}
-		return s.checkRejected()
+		return s.checkRejectedFiles()
 	case DurabilityNone:
 		s.warnIgnoredState()
 		return s.applyPolicies()
 	}
-	loss, err := s.openFile()
+	loss, err := s.openStateFile()
 	if err != nil {
 		return err
 	}
 	if err := s.applyPolicies(); err != nil {
 		return err
 	}
-	s.recordLoss(loss)
+	s.recordUsageGap(loss)
 	s.flusher, err = s.file.Start()
 	if err != nil {
 		return err
 	}
-	conf.Persist, conf.Backup = s.flusher, s.backupIn(s.cfg.Dir)
+	conf.Persist, conf.Backup = s.flusher, s.newBackupFunc(s.cfg.Dir)
 	return nil
 }
 
@@ -217,28 +217,28 @@ func (s *Server) decisionTime() int64 {
 }
 
 func (s *Server) applyPolicies() error {
-	if err := s.checkRejected(); err != nil {
+	if err := s.checkRejectedFiles(); err != nil {
 		return err
 	}
 	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
-	stored := (s.outlastsBadFile(nil) || s.editsLifetimeQuota(tx)) && s.view.State().Manages(revision.Policies)
-	if err := s.begin(tx); err != nil && !stored { // otherwise the controller logs it
-		return bad("policies", "%s: %v", s.cfg.PoliciesFile, err)
+	stored := (s.canStartFromStoredRevision(nil) || s.editsLifetimeQuota(tx)) && s.view.State().Manages(revision.Policies)
+	if err := s.adoptConfigFiles(tx); err != nil && !stored { // otherwise the controller logs it
+		return optionErrorf("policies", "%s: %v", s.cfg.PoliciesFile, err)
 	}
 	return nil
 }
 
-// openFile loads the state file, and returns what it may lack.
-func (s *Server) openFile() (loss gap.Loss, err error) {
+// openStateFile loads the state file, and returns what it may lack.
+func (s *Server) openStateFile() (loss gap.Loss, err error) {
 	dir := s.cfg.Dir
 	if err := recoverConversion(dir, s.log); err != nil {
 		return loss, err
 	}
-	if _, err := s.cfg.checkDirectory(); err != nil {
+	if _, err := s.cfg.checkDataDir(); err != nil {
 		return loss, err
 	}
-	s.file, err = persist.Open(dir, s.fileOptions())
+	s.file, err = persist.Open(dir, s.stateFileOptions())
 	if err != nil {
 		return loss, err
 	}
@@ -249,14 +249,14 @@ func (s *Server) openFile() (loss gap.Loss, err error) {
 	case i.Created:
 		s.log.Info("a new state file was made", "dir", dir)
 	default:
-		s.log.Info("the state is loaded", "dir", dir, "keys", s.keys(), "bytes", i.Bytes, "took", i.Took.Round(time.Millisecond), "last_flush", day(i.Saved))
+		s.log.Info("the state is loaded", "dir", dir, "keys", s.countKeys(), "bytes", i.Bytes, "took", i.Took.Round(time.Millisecond), "last_flush", formatUTC(i.Saved))
 	}
 	return i.Loss, nil
 }
 
-// recordLoss stores the gap of a single server. One without calendar quotas keeps its format level instead, so that it
+// recordUsageGap stores the gap of a single server. One without calendar quotas keeps its format level instead, so that it
 // can still roll back.
-func (s *Server) recordLoss(loss gap.Loss) {
+func (s *Server) recordUsageGap(loss gap.Loss) {
 	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
 	gaps := engine.GapsOf(tx)
@@ -268,14 +268,14 @@ func (s *Server) recordLoss(loss gap.Loss) {
 	s.log.Warn("usage may be missing, so exports of this time fail until the gap is accepted: see stint gaps", "cause", string(loss.Cause))
 }
 
-func (s *Server) fileOptions() persist.Options {
+func (s *Server) stateFileOptions() persist.Options {
 	return persist.Options{
 		Interval: s.cfg.Interval, Journal: s.cfg.Journal == "on", Logger: s.log, Version: s.process.Version,
 		ForceGC: s.cfg.Standalone != nil, BackupClock: s.cfg.Now,
 	}
 }
 
-// backupIn returns a function that copies the state through a temporary file in dir.
-func (s *Server) backupIn(dir string) func() (io.ReadCloser, error) {
-	return func() (io.ReadCloser, error) { return persist.BackupRunningWith(s.ks, dir, s.fileOptions()) }
+// newBackupFunc returns a function that copies the state through a temporary file in dir.
+func (s *Server) newBackupFunc(tempDir string) func() (io.ReadCloser, error) {
+	return func() (io.ReadCloser, error) { return persist.BackupRunningWith(s.ks, tempDir, s.stateFileOptions()) }
 }

@@ -30,8 +30,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return s.err
 }
 
-// fail makes the server stop, and Err report the first failure. It does not wait.
-func (s *Server) fail(err error) {
+// reportFatalError makes the server stop, and Err report the first failure. It does not wait.
+func (s *Server) reportFatalError(err error) {
 	first := s.failure.CompareAndSwap(nil, &err)
 	s.log.Error("this node must not go on", "error", err)
 	if first {
@@ -39,8 +39,8 @@ func (s *Server) fail(err error) {
 	}
 }
 
-// supervise stops the server after a failure.
-func (s *Server) supervise() {
+// stopOnFatalError stops the server after a failure.
+func (s *Server) stopOnFatalError() {
 	select {
 	case <-s.failed:
 		s.stop(context.Background(), nil)
@@ -64,7 +64,7 @@ func (s *Server) stop(ctx context.Context, startErr error) {
 	result := make(chan error, 1)
 	go func() {
 		if delayed {
-			s.withdraw()
+			s.failReadinessAndStepDown()
 			s.log.Info("health checks fail from now on; requests are served until the shutdown delay ends", "delay", s.cfg.ShutdownDelay)
 		}
 		<-s.stopping
@@ -88,7 +88,7 @@ func (s *Server) stop(ctx context.Context, startErr error) {
 	if failure := s.failure.Load(); failure != nil {
 		err = errors.Join(*failure, err)
 	}
-	s.err = s.cfg.reword(errors.Join(startErr, err))
+	s.err = s.cfg.rewordError(errors.Join(startErr, err))
 	s.flushLog(min(flushAtExit, stopLog-time.Since(begun)))
 }
 
@@ -99,8 +99,8 @@ func (s *Server) stop(ctx context.Context, startErr error) {
 //  3. The final flush: every reply is on disk. A Raft log is already.
 //  4. The directory is unlocked: the next server finds all of it.
 func (s *Server) tearDown(ctx context.Context) error {
-	s.withdraw() // also after a delay, during which this node may have been elected
-	s.drain(ctx)
+	s.failReadinessAndStepDown() // also after a delay, during which this node may have been elected
+	s.drainRequests(ctx)
 	err := s.closeState()
 
 	last, cancel := context.WithTimeout(context.Background(), stopAdmin)
@@ -110,10 +110,10 @@ func (s *Server) tearDown(ctx context.Context) error {
 	return err
 }
 
-// withdraw makes /readyz fail and hands over the leadership. The node still serves.
-func (s *Server) withdraw() {
+// failReadinessAndStepDown makes /readyz fail and hands over the leadership. The node still serves.
+func (s *Server) failReadinessAndStepDown() {
 	s.admin.Stopping()
-	s.unmount()
+	s.stopAdminHandler()
 	if s.group != nil {
 		lead, cancel := context.WithTimeout(context.Background(), stopLead)
 		defer cancel()
@@ -121,7 +121,7 @@ func (s *Server) withdraw() {
 	}
 }
 
-func (s *Server) drain(caller context.Context) {
+func (s *Server) drainRequests(caller context.Context) {
 	if s.redis == nil {
 		return
 	}
@@ -130,7 +130,7 @@ func (s *Server) drain(caller context.Context) {
 	defer context.AfterFunc(caller, func() { time.AfterFunc(stopGrace, cancel) })()
 	var all sync.WaitGroup
 	for what, shutdown := range map[string]func(context.Context) error{
-		"connections": s.redis.Shutdown, "HTTP connections": s.shutdownChecks, "in-process calls": s.calls.Close,
+		"connections": s.redis.Shutdown, "HTTP connections": s.shutdownDecisionPorts, "in-process calls": s.calls.Close,
 	} {
 		all.Go(func() {
 			if err := shutdown(ctx); err != nil {

@@ -60,7 +60,7 @@ func TestAFailureDuringShutdownIsReported(t *testing.T) {
 		finish := slowPost(s.Handler(), "/v1/check", "")
 		go s.Shutdown(t.Context())
 		synctest.Wait()
-		s.fail(full) // as Raft does
+		s.reportFatalError(full) // as Raft does
 		finish()
 		<-s.Done()
 		if !errors.Is(s.Err(), full) || !strings.Contains(log.String(), full.Error()) {

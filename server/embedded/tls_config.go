@@ -50,8 +50,8 @@ func (c *Config) checkTLS() error {
 	return nil
 }
 
-// certificates reads the files of TLS, nil if no address needs them.
-func (c *Config) certificates() (*transport.Certificates, error) {
+// loadCertificates reads the files of TLS, nil if no address needs them.
+func (c *Config) loadCertificates() (*transport.Certificates, error) {
 	if c.TLSCert == "" {
 		return nil, nil
 	}
@@ -71,35 +71,35 @@ func certificateError(err error) error {
 	return err
 }
 
-// describeCertificate says in the log which certificate clients see from now on.
-func describeCertificate(what string, i transport.CertificateInfo, log *slog.Logger) {
+// logCertificate says in the log which certificate clients see from now on.
+func logCertificate(msg string, i transport.CertificateInfo, log *slog.Logger) {
 	clients := "need no certificate"
 	if i.ClientCAs > 0 {
 		clients = "must show a certificate"
 	}
-	log.Info(what, "names", strings.Join(i.Names, " "), "valid_from", day(i.NotBefore), "valid_until", day(i.NotAfter), "clients", clients)
+	log.Info(msg, "names", strings.Join(i.Names, " "), "valid_from", formatUTC(i.NotBefore), "valid_until", formatUTC(i.NotAfter), "clients", clients)
 }
 
-// warnCertificate logs what clients will refuse, now or soon.
-func warnCertificate(i transport.CertificateInfo, now time.Time, log *slog.Logger) {
+// warnCertificateValidity logs what clients will refuse, now or soon.
+func warnCertificateValidity(i transport.CertificateInfo, now time.Time, log *slog.Logger) {
 	switch left := i.NotAfter.Sub(now); {
 	case now.Before(i.NotBefore):
-		log.Warn("the TLS certificate is not valid yet: clients refuse it until then, or the clock of this machine is wrong", "valid_from", day(i.NotBefore))
+		log.Warn("the TLS certificate is not valid yet: clients refuse it until then, or the clock of this machine is wrong", "valid_from", formatUTC(i.NotBefore))
 	case left <= 0:
-		log.Warn("the TLS certificate has expired: clients refuse it; put another into the file of --tls-cert and send SIGHUP", "valid_until", day(i.NotAfter))
+		log.Warn("the TLS certificate has expired: clients refuse it; put another into the file of --tls-cert and send SIGHUP", "valid_until", formatUTC(i.NotAfter))
 	case left < health.CertificateNotice:
-		log.Warn("the TLS certificate expires soon: put another into the file of --tls-cert and send SIGHUP", "valid_until", day(i.NotAfter), "days_left", int(left/(24*time.Hour)))
+		log.Warn("the TLS certificate expires soon: put another into the file of --tls-cert and send SIGHUP", "valid_until", formatUTC(i.NotAfter), "days_left", int(left/(24*time.Hour)))
 	}
 }
 
-func day(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatUTC(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 func (s *secrets) warnCertificates(now time.Time, log *slog.Logger) {
 	if s.certs != nil {
-		warnCertificate(s.certs.Info(), now, log)
+		warnCertificateValidity(s.certs.Info(), now, log)
 	}
 	if s.raft != nil {
-		s.raft.warn(now, log)
+		s.raft.warnIfInvalidOrExpiring(now, log)
 	}
 }
 
@@ -110,13 +110,13 @@ func (s *Server) reloadCertificates(_ context.Context, a watch.Attempt) error {
 		err = certificateError(certs.Reload())
 	}
 	if err != nil {
-		a.Failed("the TLS files are not taken over, the ones from before stay in use", s.log, s.cfg.reword(err))
+		a.Failed("the TLS files are not taken over, the ones from before stay in use", s.log, s.cfg.rewordError(err))
 	} else {
-		describeCertificate(a.Say("the TLS files are read again; new connections use them"), certs.Info(), s.log)
+		logCertificate(a.Say("the TLS files are read again; new connections use them"), certs.Info(), s.log)
 	}
 	if err == nil || !a.Retry {
-		warnCertificate(certs.Info(), time.Now(), s.log)
-		warnReadable("the TLS key", s.cfg.TLSKey, s.log)
+		warnCertificateValidity(certs.Info(), time.Now(), s.log)
+		warnIfWorldReadable("the TLS key", s.cfg.TLSKey, s.log)
 	}
 	return err
 }

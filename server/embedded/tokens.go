@@ -15,9 +15,9 @@ import (
 // httpTokens are the tokens that HTTP and gRPC accept. A token is "" if its option is not set.
 type httpTokens struct{ current, previous string }
 
-// httpTokens reads the current token first. A rotation writes the previous token first, so a concurrent read finds the
+// loadHTTPTokens reads the current token first. A rotation writes the previous token first, so a concurrent read finds the
 // old token in at least one of the files.
-func (c *Config) httpTokens() (tokens httpTokens, err error) {
+func (c *Config) loadHTTPTokens() (tokens httpTokens, err error) {
 	tokens.current, err = readToken("http-token-file", c.HTTPTokenFile)
 	if err != nil {
 		return tokens, err
@@ -33,11 +33,11 @@ func readToken(flag, path string) (string, error) {
 	}
 	token, _, err := server.ReadSecret(path, "token")
 	if err != nil {
-		return "", bad(flag, "%v", err)
+		return "", optionErrorf(flag, "%v", err)
 	}
 	token = strings.Trim(token, " \t\r")
 	if token == "" {
-		return "", bad(flag, "the first line of %s is blank: it must hold the token", path)
+		return "", optionErrorf(flag, "the first line of %s is blank: it must hold the token", path)
 	}
 	return token, nil
 }
@@ -47,27 +47,27 @@ func (t httpTokens) applyTo(h *gateway.Handler) {
 	(*credential.Set)(&h.Token).Replace([]byte(t.current), []byte(t.previous))
 }
 
-func (t httpTokens) warnInvisible(log *slog.Logger) {
-	warnInvisible("the HTTP token", t.current, log)
-	warnInvisible("the previous HTTP token", t.previous, log)
+func (t httpTokens) warnInvisibleChars(log *slog.Logger) {
+	warnInvisibleChars("the HTTP token", t.current, log)
+	warnInvisibleChars("the previous HTTP token", t.previous, log)
 }
 
 // reloadTokens loads both files or neither, so that a token which moves from one file to the other stays valid.
 func (s *Server) reloadTokens(_ context.Context, a watch.Attempt) error {
-	tokens, err := s.cfg.httpTokens()
+	tokens, err := s.cfg.loadHTTPTokens()
 	if err == nil {
-		err = placeholder(a, "http-token-file", s.cfg.HTTPTokenFile, tokens.current)
+		err = rejectPlaceholderSecret(a, "http-token-file", s.cfg.HTTPTokenFile, tokens.current)
 	}
 	if err == nil && tokens.previous != "" {
-		err = placeholder(a, "http-previous-token-file", s.cfg.HTTPPreviousTokenFile, tokens.previous)
+		err = rejectPlaceholderSecret(a, "http-previous-token-file", s.cfg.HTTPPreviousTokenFile, tokens.previous)
 	}
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the HTTP token is not taken over, the one from before stays in use", s.log, s.cfg.reword(err))
+		a.Failed("the HTTP token is not taken over, the one from before stays in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
-	tokens.warnInvisible(s.log)
-	warnReadable("the HTTP token", s.cfg.HTTPTokenFile, s.log)
-	warnReadable("the previous HTTP token", s.cfg.HTTPPreviousTokenFile, s.log)
+	tokens.warnInvisibleChars(s.log)
+	warnIfWorldReadable("the HTTP token", s.cfg.HTTPTokenFile, s.log)
+	warnIfWorldReadable("the previous HTTP token", s.cfg.HTTPPreviousTokenFile, s.log)
 	tokens.applyTo(s.checks)
 	s.log.Info(a.Say("the HTTP token is read again"), "file", s.cfg.HTTPTokenFile)
 	return nil

@@ -8,9 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// uninformed says why this node cannot know whether a revision has rules, or "". A cluster node knows once it has caught
+// rulesUnknownReason says why this node cannot know whether a revision has rules, or "". A cluster node knows once it has caught
 // up with a leader. Like a sidecar, it goes by what it knows in a later outage.
-func (s *Server) uninformed() string {
+func (s *Server) rulesUnknownReason() string {
 	if s.upstream != nil {
 		return s.upstream.Uninformed()
 	}
@@ -26,21 +26,21 @@ func (s *Server) uninformed() string {
 	return ""
 }
 
-// provisional says why a new node's own rules must not reach its cluster yet, or "". A request that waited for the node to
+// rulesProvisionalReason says why a new node's own rules must not reach its cluster yet, or "". A request that waited for the node to
 // join would meet the policies of a revision that need not have these rules.
-func (s *Server) provisional() string {
+func (s *Server) rulesProvisionalReason() string {
 	if s.caughtUp.Load() || s.view.State().Current.Number > 0 {
 		return ""
 	}
 	if level := s.group.FormatLevel(); level > 0 && level < policy.RevisionsLevel { // until the upgrade ends, its own rules count
 		return ""
 	}
-	return s.uninformed()
+	return s.rulesUnknownReason()
 }
 
-// awaitLeader is the goroutine that notes when the node has caught up, even if no request asks before the next outage.
-func (s *Server) awaitLeader() {
-	for s.uninformed() != "" {
+// awaitCaughtUp is the goroutine that notes when the node has caught up, even if no request asks before the next outage.
+func (s *Server) awaitCaughtUp() {
+	for s.rulesUnknownReason() != "" {
 		select {
 		case <-time.After(time.Second):
 		case <-s.stopping:

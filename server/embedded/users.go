@@ -10,34 +10,34 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// users returns the users of the ACL file, or only the default user. A node without a file needs them too, for the
+// loadUsers returns the users of the ACL file, or only the default user. A node without a file needs them too, for the
 // rights that other nodes forward.
-func (c *Config) users(log *slog.Logger) (*acl.Users, error) {
+func (c *Config) loadUsers(log *slog.Logger) (*acl.Users, error) {
 	users := acl.New(introspect.NewTable(nil), log)
 	if c.ACLFile == "" {
 		return users, nil
 	}
-	set, err := c.readUsers(users, log)
+	set, err := c.readACLFile(users, log)
 	if err == nil {
 		users.Use(set)
 	}
 	return users, err
 }
 
-func (c *Config) readUsers(users *acl.Users, log *slog.Logger) (*acl.Set, error) {
+func (c *Config) readACLFile(users *acl.Users, log *slog.Logger) (*acl.Set, error) {
 	set, err := users.Read(c.ACLFile, c.Password != "" || c.PasswordFile != "")
 	if err != nil {
-		return nil, bad("aclfile", "%v", err)
+		return nil, optionErrorf("aclfile", "%v", err)
 	}
-	warnReadable("the ACL file", c.ACLFile, log)
+	warnIfWorldReadable("the ACL file", c.ACLFile, log)
 	return set, nil
 }
 
-// connectUsers lets ACL LOAD reload the file.
-func (s *Server) connectUsers() *acl.Users {
+// enableACLLoad lets ACL LOAD reload the file.
+func (s *Server) enableACLLoad() *acl.Users {
 	if s.cfg.ACLFile != "" {
 		s.secrets.users.Reload = func() error {
-			return s.cfg.reword(s.reloadFile(context.Background(), "aclfile", aclLoad))
+			return s.cfg.rewordError(s.reloadFile(context.Background(), "aclfile", aclLoad))
 		}
 	}
 	return s.secrets.users
@@ -46,9 +46,9 @@ func (s *Server) connectUsers() *acl.Users {
 const aclLoad watch.Trigger = "ACL LOAD"
 
 func (s *Server) reloadUsers(_ context.Context, a watch.Attempt) error {
-	set, err := s.cfg.readUsers(s.secrets.users, s.log)
+	set, err := s.cfg.readACLFile(s.secrets.users, s.log)
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the ACL file is rejected, and the users from before stay in use", s.log, s.cfg.reword(err))
+		a.Failed("the ACL file is rejected, and the users from before stay in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
 	s.secrets.users.Use(set)

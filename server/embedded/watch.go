@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// lookAtCertificate is how often a running server checks whether its certificate is about
+// certificateCheckInterval is how often a running server checks whether its certificate is about
 // to expire: a warning a day is seen, and does not fill the log.
-const lookAtCertificate = 24 * time.Hour
+const certificateCheckInterval = 24 * time.Hour
 
-// lookAtPolicies is how often the policies that rules name are looked up. POLICY SET and DEL change them at any time,
+// policyCheckInterval is how often the policies that rules name are looked up. POLICY SET and DEL change them at any time,
 // and a node of a cluster does not know them at its start. Drift is logged as often.
-const lookAtPolicies = 10 * time.Second
+const policyCheckInterval = 10 * time.Second
 
-// watch is the goroutine that warns of what goes wrong by itself over time.
-func (s *Server) watch() {
-	certificate, policies := time.NewTicker(lookAtCertificate), time.NewTicker(lookAtPolicies)
+// runPeriodicWarnings is the goroutine that warns of what goes wrong by itself over time.
+func (s *Server) runPeriodicWarnings() {
+	certificate, policies := time.NewTicker(certificateCheckInterval), time.NewTicker(policyCheckInterval)
 	defer certificate.Stop()
 	defer policies.Stop()
 	for {
-		s.warnPolicies()
-		s.warnMismatch()
+		s.warnRulesWithUnusablePolicy()
+		s.logConfigDrift()
 		select {
 		case now := <-certificate.C:
 			s.secrets.warnCertificates(now, s.log)
@@ -46,25 +46,29 @@ func (s *Server) watchFiles() {
 	watchers.Wait()
 }
 
-// watchedLog drops the advice to send SIGHUP after an edit, which Config.Watch makes needless.
-type watchedLog struct{ slog.Handler }
+// sighupAdviceFilter drops the advice to send SIGHUP after an edit, which Config.Watch makes needless.
+type sighupAdviceFilter struct{ slog.Handler }
 
 var needlessAdvice = strings.NewReplacer(", and send SIGHUP to all", "", " and send SIGHUP", "")
 
-func (h watchedLog) Handle(ctx context.Context, r slog.Record) error {
+func (h sighupAdviceFilter) Handle(ctx context.Context, r slog.Record) error {
 	r.Message = needlessAdvice.Replace(r.Message)
 	return h.Handler.Handle(ctx, r)
 }
 
-func (h watchedLog) WithAttrs(a []slog.Attr) slog.Handler { return watchedLog{h.Handler.WithAttrs(a)} }
-func (h watchedLog) WithGroup(name string) slog.Handler   { return watchedLog{h.Handler.WithGroup(name)} }
+func (h sighupAdviceFilter) WithAttrs(a []slog.Attr) slog.Handler {
+	return sighupAdviceFilter{h.Handler.WithAttrs(a)}
+}
+func (h sighupAdviceFilter) WithGroup(name string) slog.Handler {
+	return sighupAdviceFilter{h.Handler.WithGroup(name)}
+}
 
-// warnPolicies logs the rules whose policy cannot limit them, whenever that changes.
-func (s *Server) warnPolicies() {
+// warnRulesWithUnusablePolicy logs the rules whose policy cannot limit them, whenever that changes.
+func (s *Server) warnRulesWithUnusablePolicy() {
 	if !s.rules.Exist() && !s.envoyRules.Exist() {
 		return
 	}
-	if ready, _ := s.ready(); !ready {
+	if ready, _ := s.isReady(); !ready {
 		return
 	}
 	set := s.ks.Begin(0).PolicySet()

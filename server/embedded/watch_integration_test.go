@@ -26,7 +26,7 @@ func TestWatchOutlastsALostQuorum(t *testing.T) {
 			t.Error("the password waits for the policies")
 		}
 		w.wantDrift("unreported", "no_majority n0")
-		w.pass(drift.Grace + lookAtPolicies)
+		w.pass(drift.Grace + policyCheckInterval)
 		w.wantDrift("unreported!", "no_majority! n0")
 
 		all[1].edit(all[1].cfg.PoliciesFile, policiesWith(7))

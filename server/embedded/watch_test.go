@@ -157,11 +157,11 @@ func TestWithoutRevisionsALaterLeaderClearsAFailedReload(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err = source.TryReload(t.Context(), noQuorum{}); err == nil || unreadable(err) != nil || w.s.appliedSince(err) {
+		if err = source.TryReload(t.Context(), noQuorum{}); err == nil || ignoreUnappliedError(err) != nil || w.s.policiesAppliedSinceError(err) {
 			t.Fatalf("without a quorum: %v", err)
 		}
 		w.replicate(policiesWith(7))
-		if !w.s.appliedSince(err) {
+		if !w.s.policiesAppliedSinceError(err) {
 			t.Error("the reload still counts as failed")
 		}
 	})
@@ -183,7 +183,7 @@ func (s takingOffice) Update(context.Context, func(*engine.Tx)) error {
 func TestAReloadWaitsForALeaderThatIsTakingOffice(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, _ *testnet.Network) {
 		for leads, want := range map[bool]error{true: nil, false: store.ErrNotLeader} {
-			s := elected{takingOffice{until: time.Now().Add(time.Second)}, func() bool { return leads }}
+			s := leaderWaitStore{takingOffice{until: time.Now().Add(time.Second)}, func() bool { return leads }}
 			if err := s.Update(t.Context(), nil); err != want {
 				t.Errorf("leader %t: %v, want %v", leads, err, want)
 			}
@@ -203,7 +203,7 @@ func TestWatchRenewsCertificates(t *testing.T) {
 		})
 		want := func(c *testCert, inUse bool, errs int) {
 			t.Helper()
-			_, failing := s.fileOf("tls-cert").State()
+			_, failing := s.fileForOption("tls-cert").State()
 			if log := w.log.String(); s.secrets.certs.Info().NotAfter.Equal(c.NotAfter.Truncate(time.Second)) != inUse || failing == inUse ||
 				strings.Count(log, "level=ERROR") != errs || strings.Contains(log, "SIGHUP") {
 				t.Fatalf("failing %t with %+v\n%s", failing, s.secrets.certs.Info(), log)

@@ -25,7 +25,7 @@ var (
 	})
 )
 
-func inGoTerms(text string) string {
+func replaceFlagsWithFields(text string) string {
 	return flagWord.ReplaceAllStringFunc(phrases.Replace(text), func(word string) string {
 		before, flag, _ := strings.Cut(word, "--")
 		if field := fieldOf()[flag]; field != "" {
@@ -35,36 +35,40 @@ func inGoTerms(text string) string {
 	})
 }
 
-// reword returns err, which may be nil, in the terms of the caller.
-func (c *Config) reword(err error) error {
+// rewordError returns err, which may be nil, in the terms of the caller.
+func (c *Config) rewordError(err error) error {
 	if err == nil || c.Standalone != nil {
 		return err
 	}
-	return hostError{err}
+	return rewordedError{err}
 }
 
-type hostError struct{ err error }
+type rewordedError struct{ err error }
 
-func (e hostError) Error() string { return "stint: " + inGoTerms(e.err.Error()) }
-func (e hostError) Unwrap() error { return e.err }
+func (e rewordedError) Error() string { return "stint: " + replaceFlagsWithFields(e.err.Error()) }
+func (e rewordedError) Unwrap() error { return e.err }
 
-// hostLog rewords messages, and drops those below a level.
-type hostLog struct {
-	next  slog.Handler
-	least slog.Level
+// rewordingLogHandler rewords messages, and drops those below a level.
+type rewordingLogHandler struct {
+	next     slog.Handler
+	minLevel slog.Level
 }
 
-func (h hostLog) Enabled(ctx context.Context, level slog.Level) bool {
-	return level >= h.least && h.next.Enabled(ctx, level)
+func (h rewordingLogHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return level >= h.minLevel && h.next.Enabled(ctx, level)
 }
 
-func (h hostLog) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level < h.least { // an audit line, which does not ask Enabled
+func (h rewordingLogHandler) Handle(ctx context.Context, r slog.Record) error {
+	if r.Level < h.minLevel { // an audit line, which does not ask Enabled
 		return nil
 	}
-	r.Message = inGoTerms(r.Message)
+	r.Message = replaceFlagsWithFields(r.Message)
 	return h.next.Handle(ctx, r)
 }
 
-func (h hostLog) WithAttrs(a []slog.Attr) slog.Handler { return hostLog{h.next.WithAttrs(a), h.least} }
-func (h hostLog) WithGroup(name string) slog.Handler   { return hostLog{h.next.WithGroup(name), h.least} }
+func (h rewordingLogHandler) WithAttrs(a []slog.Attr) slog.Handler {
+	return rewordingLogHandler{h.next.WithAttrs(a), h.minLevel}
+}
+func (h rewordingLogHandler) WithGroup(name string) slog.Handler {
+	return rewordingLogHandler{h.next.WithGroup(name), h.minLevel}
+}

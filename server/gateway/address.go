@@ -29,17 +29,17 @@ func ParseProxies(texts []string) ([]netip.Prefix, error) {
 
 // origin is what the proxies say about who sent a request.
 type origin struct {
-	client netip.Addr // zero: they name nobody
-	sure   bool       // client is the caller, and not a proxy that has hidden its own caller
-	host   string     // only from Forwarded
+	client   netip.Addr // zero: they name nobody
+	isCaller bool       // client is the caller, and not a proxy that has hidden its own caller
+	host     string     // only from Forwarded
 }
 
-// walk takes the next address from the right. The gateway adds that of its client at the end of the header. If it
+// visitForwardedHop takes the next address from the right. The gateway adds that of its client at the end of the header. If it
 // is one of our proxies, the address before it counts, and so on. Whatever is before the first stranger may be
 // invented by the stranger. It reports whether to go on.
-func (o *origin) walk(text string, proxies []netip.Prefix) bool {
+func (o *origin) visitForwardedHop(text string, proxies []netip.Prefix) bool {
 	a, ok := caller.ParseAddress(text)
-	o.sure = ok
+	o.isCaller = ok
 	if !ok {
 		return false
 	}
@@ -47,8 +47,8 @@ func (o *origin) walk(text string, proxies []netip.Prefix) bool {
 	return slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// origin reads the one header that the gateway writes. The other would be the caller's.
-func (h *Handler) origin(r *http.Request) origin {
+// readOrigin reads the one header that the gateway writes. The other would be the caller's.
+func (h *Handler) readOrigin(r *http.Request) origin {
 	if h.Forwarded {
 		return readForwarded(r.Header["Forwarded"], h.Proxies)
 	}
@@ -60,7 +60,7 @@ func readForwardedFor(lines []string, proxies []netip.Prefix) (o origin) {
 	for _, line := range slices.Backward(lines) {
 		for end := len(line); end >= 0; {
 			comma := strings.LastIndexByte(line[:end], ',')
-			if !o.walk(strings.TrimSpace(line[comma+1:end]), proxies) {
+			if !o.visitForwardedHop(strings.TrimSpace(line[comma+1:end]), proxies) {
 				return o
 			}
 			end = comma
@@ -69,8 +69,8 @@ func readForwardedFor(lines []string, proxies []netip.Prefix) (o origin) {
 	return o
 }
 
-// address returns the caller's address, or else that of the gateway.
-func (o *origin) address(r *http.Request) netip.Addr {
+// clientAddress returns the caller's address, or else that of the gateway.
+func (o *origin) clientAddress(r *http.Request) netip.Addr {
 	if o.client.IsValid() {
 		return o.client
 	}

@@ -16,9 +16,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// body is that of /v1/check and /v1/settle. It is the only source of a request ID or a mode, because gateways pass on
+// requestBody is that of /v1/check and /v1/settle. It is the only source of a request ID or a mode, because gateways pass on
 // the headers and the query of their callers.
-type body struct {
+type requestBody struct {
 	ID      *identifier `json:"id"`
 	TTL     *string     `json:"ttl"`
 	Mode    *string     `json:"mode"`
@@ -53,9 +53,9 @@ func strictDecoder(text []byte) *json.Decoder {
 	return d
 }
 
-// plain reports whether the body is that of a check without options. Callers that send those may fail open after a
+// isPlainCheck reports whether the body is that of a check without options. Callers that send those may fail open after a
 // 400, so what is ambiguous gets its strictest reading there. Anywhere else it could end in a bill, and is an error.
-func (b *body) plain(settling bool) bool {
+func (b *requestBody) isPlainCheck(settling bool) bool {
 	return !settling && b.ID == nil && b.TTL == nil && b.Mode == nil && b.MaxWait == nil
 }
 
@@ -66,8 +66,8 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, settling bool
 	if !allowMethods(w, r, http.MethodPost) {
 		return nil, t, false
 	}
-	if h.fromPage(r) {
-		refuse(w, http.StatusForbidden, forPrograms)
+	if h.mayBeFromWebPage(r) {
+		reject(w, http.StatusForbidden, webPageRejectedDetail)
 		return nil, t, false
 	}
 	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
@@ -76,11 +76,11 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, settling bool
 	}
 	switch {
 	case err != nil:
-		h.malformed(w, r, err.Error())
+		h.rejectMalformed(w, r, err.Error())
 	case (settling || t != ask.Terms{}) && r.Header.Get("Origin") != "" && !h.Token.Required():
 		// Browsers send Sec-Fetch-Site only to HTTPS and loopback, but Origin with every POST. Plain checks have always
 		// been accepted with it.
-		refuse(w, http.StatusForbidden, "This is for programs, not for web pages: send no Origin, or start the server with --http-token-file.")
+		reject(w, http.StatusForbidden, "This is for programs, not for web pages: send no Origin, or start the server with --http-token-file.")
 	default:
 		return limits, t, true
 	}
@@ -89,15 +89,15 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, settling bool
 
 // parseBody returns 1 to 64 limits. A missing cost is 1, or when settling −1.
 func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err error) {
-	var b body
+	var b requestBody
 	if err = b.decode(input.Text(text)); err != nil {
 		return nil, t, err
 	}
-	if t, err = b.terms(); err != nil {
+	if t, err = b.parseOptions(); err != nil {
 		return nil, t, err
 	}
 	switch {
-	case b.Checks.members > 1 && !b.plain(settling):
+	case b.Checks.members > 1 && !b.isPlainCheck(settling):
 		return nil, t, errors.New("the member checks is repeated: put all checks in one list")
 	case len(b.Checks.all) > command.MaxLimits:
 		return nil, t, fmt.Errorf("too many limits: want at most %d checks", command.MaxLimits)
@@ -116,9 +116,9 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 		nullCost := string(c.Cost) == "null"
 		switch {
 		case c.Lease.flaw != "": // merged leases would count as one
-			return nil, t, c.Lease.invalid(fmt.Sprintf("checks[%d].lease", i))
-		case c.Key.flaw != "" && !b.plain(settling): // merged keys only share a limit
-			return nil, t, c.Key.invalid(fmt.Sprintf("checks[%d].key", i))
+			return nil, t, c.Lease.encodingError(fmt.Sprintf("checks[%d].lease", i))
+		case c.Key.flaw != "" && !b.isPlainCheck(settling): // merged keys only share a limit
+			return nil, t, c.Key.encodingError(fmt.Sprintf("checks[%d].key", i))
 		case command.EqualFold(l.Policy, "ID"): // LIMITALL would read it as the option
 			return nil, t, fmt.Errorf("unknown policy %s: that is no valid name", policy.Quote(l.Policy))
 		case settling && (c.Policy == "" || c.Key.text == ""): // SETTLE sees them only joined
@@ -129,7 +129,7 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 			return nil, t, fmt.Errorf("invalid cost null in checks[%d]: mode force charges a cost that is known, so give a whole number, or no cost for 1", i)
 		case c.Cost != nil && !nullCost:
 			var want string
-			l.Cost, want = wholeCost(string(c.Cost))
+			l.Cost, want = parseJSONCost(string(c.Cost))
 			if want != "" {
 				return nil, t, fmt.Errorf("invalid cost %s in checks[%d]: want %s", policy.Quote(c.Cost), i, want)
 			}
@@ -140,7 +140,7 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 	return limits, t, nil
 }
 
-func (b *body) decode(text []byte) error {
+func (b *requestBody) decode(text []byte) error {
 	const example = `Want {"checks": [{"policy": "api", "key": "alice", "cost": 1}]}`
 	d := strictDecoder(text)
 	err := d.Decode(b)
@@ -162,14 +162,14 @@ func (b *body) decode(text []byte) error {
 	return nil
 }
 
-// terms validates the options here, so that no failure mode lets an invalid one pass.
-func (b *body) terms() (t ask.Terms, err error) {
+// parseOptions validates the options here, so that no failure mode lets an invalid one pass.
+func (b *requestBody) parseOptions() (t ask.Terms, err error) {
 	invalid := func(field, value, want string) (ask.Terms, error) {
 		return t, fmt.Errorf("invalid %s %s: want %s", field, policy.Quote([]byte(value)), want)
 	}
 	if b.ID != nil {
 		if b.ID.flaw != "" { // merged IDs would be repeats of one another
-			return t, b.ID.invalid("id")
+			return t, b.ID.encodingError("id")
 		}
 		t.ID = b.ID.text
 		if t.ID == "" || len(t.ID) > limit.MaxLeaseID {

@@ -55,11 +55,11 @@ func TestOneCallerHasOneCounter(t *testing.T) {
 				t.Errorf("%q and then %q get %s, want %s", c.same, c.other, got, want)
 			}
 			r := checkOf("/", c.header, c.same[len(c.same)-1])
-			var q request
+			var q originalRequest
 			var matches []Match
 			if n := testing.AllocsPerRun(10, func() {
 				q.Reset()
-				q.keys = q.keys[:0]
+				q.keyBuf = q.keyBuf[:0]
 				h.readOriginalRequest(&q, r, "")
 				matches = q.appendMatches(matches[:0], h.Rules.Rules())
 			}); n > 0 {

@@ -9,22 +9,22 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
-// checking is the memory of one check.
-type checking struct {
-	request
+// checkScratch is the memory of one check.
+type checkScratch struct {
+	originalRequest
 	matches []Match
 	limits  []ask.Limit
 	owners  []*Match // of limits
 }
 
-var checkings = sync.Pool{New: func() any { return new(checking) }}
+var checkScratchPool = sync.Pool{New: func() any { return new(checkScratch) }}
 
 // reset lets go of the request and the rules.
-func (c *checking) reset() {
+func (c *checkScratch) reset() {
 	c.Reset()
 	c.body = nil
 	clear(c.matches)
-	c.keys = c.keys[:0]
+	c.keyBuf = c.keyBuf[:0]
 	c.matches = c.matches[:0]
 	c.limits = c.limits[:0]
 	c.owners = c.owners[:0]
@@ -35,22 +35,22 @@ func (c *checking) reset() {
 // status 403 instead of 429 and the whole answer is in header fields, for nginx.
 //
 // The query of the URL sets no options, because gateways pass on the one that their caller chose.
-func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, below string, forbid bool) {
+func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, subpath string, use403 bool) {
 	if missing, unknown := h.Rules.Missing(); unknown != "" {
-		h.withoutRules(w, r, unknown)
+		h.serveWithoutRules(w, r, unknown)
 		return
 	} else if missing {
-		refuse(w, http.StatusNotFound, "There are no rules: start the server with --rules FILE, or give them with stint apply.")
+		reject(w, http.StatusNotFound, "There are no rules: start the server with --rules FILE, or give them with stint apply.")
 		return
 	}
-	c := checkings.Get().(*checking)
-	defer checkings.Put(c)
+	c := checkScratchPool.Get().(*checkScratch)
+	defer checkScratchPool.Put(c)
 	defer c.reset()
-	if m := h.collect(c, r, below); m != nil {
-		if forbid {
+	if m := h.collectLimits(c, r, subpath); m != nil {
+		if use403 {
 			w.Header().Set("X-Error-Status", "403")
 		}
-		refuse(w, http.StatusForbidden, m.refusal())
+		reject(w, http.StatusForbidden, m.denialDetail())
 		return
 	}
 	if len(c.limits) == 0 {
@@ -67,22 +67,22 @@ func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, belo
 		m.Rule.Origin.CountDecision(result)
 	}
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
-	h.writeDecision(w, &d, forbid && ok && d.Mode() != "closed") // an outage is nobody's fault, so it stays 503
+	h.writeDecision(w, &d, use403 && ok && d.Mode() != "closed") // an outage is nobody's fault, so it stays 503
 }
 
-// withoutRules answers by the failure mode. The reason is for the log, because gateways show the body to their callers.
-func (h *Handler) withoutRules(w http.ResponseWriter, r *http.Request, why string) {
-	d, _, cause := h.Asker.WithoutRules(why)
+// serveWithoutRules answers by the failure mode. The reason is for the log, because gateways show the body to their callers.
+func (h *Handler) serveWithoutRules(w http.ResponseWriter, r *http.Request, reason string) {
+	d, _, cause := h.Asker.WithoutRules(reason)
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
-	h.setFields(w.Header(), &d, new(response))
+	h.setDecisionHeaders(w.Header(), &d, new(response))
 	if !d.Allowed {
-		refuse(w, http.StatusServiceUnavailable, "The rate limiter does not know its rules yet. Try again in a second.")
+		reject(w, http.StatusServiceUnavailable, "The rate limiter does not know its rules yet. Try again in a second.")
 	}
 }
 
-// collect finds the limits of a request and counts its rules. It returns the first rule that refuses it, or nil.
-func (h *Handler) collect(c *checking, r *http.Request, below string) (refusing *Match) {
-	h.readOriginalRequest(&c.request, r, below)
+// collectLimits finds the limits of a request and counts its rules. It returns the first rule that refuses it, or nil.
+func (h *Handler) collectLimits(c *checkScratch, r *http.Request, subpath string) (denying *Match) {
+	h.readOriginalRequest(&c.originalRequest, r, subpath)
 	c.matches = c.appendMatches(c.matches, h.Rules.Rules())
 	for i := range c.matches {
 		m := &c.matches[i]
@@ -95,16 +95,16 @@ func (h *Handler) collect(c *checking, r *http.Request, below string) (refusing 
 			c.owners = append(c.owners, m)
 		case m.Refuses():
 			m.Rule.Origin.CountDecision(rulestats.Denied)
-			refusing = cmp.Or(refusing, m)
+			denying = cmp.Or(denying, m)
 		case m.lacksRequiredKey():
 			m.Rule.Origin.CountDecision(rulestats.Shadow)
 		}
 	}
-	return refusing
+	return denying
 }
 
-// refusal tells a caller why the rule refuses.
-func (m *Match) refusal() string {
+// denialDetail tells a caller why the rule refuses.
+func (m *Match) denialDetail() string {
 	switch part := m.Missing.String(); {
 	case !m.Ambiguous:
 		return "This request has no " + part + ", which its limit is counted by."

@@ -197,7 +197,7 @@ func TestClientAddress(t *testing.T) {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.RemoteAddr = "[::ffff:127.0.0.1]:5"
 		o := readForwardedFor(c.forwarded, proxies)
-		if got := rulekey.Address(o.address(r)); got != c.want {
+		if got := rulekey.Address(o.clientAddress(r)); got != c.want {
 			t.Errorf("%q: %s, want %s", c.forwarded, got, c.want)
 		}
 	}
@@ -220,10 +220,10 @@ func TestNoTwoCallersShareAKey(t *testing.T) {
 			parts = append(parts, rules.Part{From: "header", Name: name})
 			from += fmt.Sprintf("%s=%q ", name, r.Header[name])
 		}
-		var q request
+		var q originalRequest
 		q.Header = r.Header
-		missing, _ := q.appendKey(new(rules.Request), parts, new(spelling))
-		key := q.keys
+		missing, _ := q.appendKey(new(rules.Request), parts, new(keyFormat))
+		key := q.keyBuf
 		if missing != nil || len(key) > 200 {
 			t.Fatalf("%s: %q, %v", from, key, missing)
 		}

@@ -16,7 +16,7 @@ const forwardedLength = "X-Forwarded-Content-Length"
 
 // cost returns what the request costs under a rule: at least 1, because no request is free. ok is false if the header
 // with the cost is missing or unusable, and cause then says which.
-func (q *request) cost(r *rules.Request) (cost int64, cause check.WiringCause, ok bool) {
+func (q *originalRequest) cost(r *rules.Request) (cost int64, cause check.WiringCause, ok bool) {
 	if r.CostFrom == "" {
 		return r.Cost, 0, true
 	}
@@ -35,7 +35,7 @@ func (q *request) cost(r *rules.Request) (cost int64, cause check.WiringCause, o
 // forwards the body. The larger one counts, because the forwarded header may be the caller's forgery. An own length of
 // 0 says nothing: gateways send it with checks that have no body. Nor does the method: a GET can have a body too, so
 // the gateway has to forward a length of 0 for a request without one.
-func (q *request) contentLength(own int64) (length int64, known bool) {
+func (q *originalRequest) contentLength(own int64) (length int64, known bool) {
 	if q.body != nil { // Traefik can only forward the body, and does so in chunks
 		q.bodyLength, _ = io.Copy(io.Discard, q.body) // readTimeout bounds it; after an error, what has arrived counts
 		q.body = nil
@@ -96,9 +96,9 @@ func parseCost(text string) (n int64, ok bool) {
 	return min(n+roundUp, limit.MaxUnits), true
 }
 
-// wholeCost reads a well-formed JSON value as a cost, exactly: 3200, 3200.0 and 3.2e3 are the same. If it is none, want
+// parseJSONCost reads a well-formed JSON value as a cost, exactly: 3200, 3200.0 and 3.2e3 are the same. If it is none, want
 // says what it should be. The work is linear in the text, whatever the exponent.
-func wholeCost(value string) (n int64, want string) {
+func parseJSONCost(value string) (n int64, want string) {
 	number, negative := strings.CutPrefix(value, "-")
 	if !isDigits(number[:1]) {
 		return 0, "a number, without quotes"

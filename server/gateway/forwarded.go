@@ -14,12 +14,12 @@ import (
 func readForwarded(lines []string, proxies []netip.Prefix) (o origin) {
 	for _, line := range slices.Backward(lines) {
 		for more := true; more; {
-			var e element
+			var e forwardedElement
 			e, line, more = cutLastElement(line)
 			if e.host != "" {
 				o.host = e.host
 			}
-			if !o.walk(withoutObfuscatedPort(e.node), proxies) {
+			if !o.visitForwardedHop(withoutObfuscatedPort(e.node), proxies) {
 				return o
 			}
 		}
@@ -27,12 +27,12 @@ func readForwarded(lines []string, proxies []netip.Prefix) (o origin) {
 	return o
 }
 
-// element is what one proxy has written.
-type element struct{ node, host string } // for= and host=
+// forwardedElement is what one proxy has written.
+type forwardedElement struct{ node, host string } // for= and host=
 
 // cutLastElement returns the last element of a line, and whether a comma and so another one precedes it. A malformed
 // or empty element is zero. It is not skipped, because the one before it may be the caller's.
-func cutLastElement(line string) (e element, before string, more bool) {
+func cutLastElement(line string) (e forwardedElement, before string, more bool) {
 	var hasNode, hasHost bool
 	for {
 		line = strings.TrimRight(line, " \t;")
@@ -48,7 +48,7 @@ func cutLastElement(line string) (e element, before string, more bool) {
 			ok, hasHost, e.host = ok && !hasHost, true, value
 		}
 		if !ok {
-			return element{}, "", false
+			return forwardedElement{}, "", false
 		}
 	}
 }

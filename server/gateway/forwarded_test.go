@@ -47,7 +47,7 @@ func TestForwarded(t *testing.T) {
 		if o.client.IsValid() {
 			got = o.client.String()
 		}
-		if !o.sure {
+		if !o.isCaller {
 			got += "?"
 		}
 		got = strings.TrimSpace(got + " " + o.host)
@@ -64,7 +64,7 @@ func FuzzForwarded(f *testing.F) {
 	}
 	quote := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace
 	f.Fuzz(func(t *testing.T, sent, host string, form uint8) {
-		if o := readForwarded([]string{sent}, ourProxies); o.sure && !o.client.IsValid() {
+		if o := readForwarded([]string{sent}, ourProxies); o.isCaller && !o.client.IsValid() {
 			t.Errorf("%q: %+v", sent, o)
 		}
 		node, want := "192.0.2.1", origin{netip.MustParseAddr("192.0.2.1"), true, host}

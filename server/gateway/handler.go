@@ -19,9 +19,9 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// tokenField is the header field with the token. Callers of an API do not use this name, so a gateway can add
+// tokenHeader is the header field with the token. Callers of an API do not use this name, so a gateway can add
 // it to their request.
-const tokenField = "X-Stint-Token"
+const tokenHeader = "X-Stint-Token"
 
 // Handler answers requests. Fill it before the first one.
 type Handler struct {
@@ -79,18 +79,18 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		path = "/" + path
 	}
 	// HTTP/2, unlike HTTP/1.1, keeps the spaces that a client has read from the token file.
-	authorized := !h.Token.Required() || h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenField))))
-	h.audit(r, path, authorized)
+	authorized := !h.Token.Required() || h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenHeader))))
+	h.detectMisconfig(r, path, authorized)
 	// Without the token, a client may not keep its connection. With an excluded node, it should not.
 	if !authorized || h.Asker.Exclusion() != "" {
 		w.Header().Set("Connection", "close")
 	}
 	switch {
 	case path == "/healthcheck":
-		h.healthcheck(w)
+		h.serveHealthcheck(w)
 	case !authorized:
-		w.Header().Set("WWW-Authenticate", tokenField+` realm="stint"`)
-		refuse(w, http.StatusUnauthorized, "The request needs the server's token in the header field "+tokenField+".")
+		w.Header().Set("WWW-Authenticate", tokenHeader+` realm="stint"`)
+		reject(w, http.StatusUnauthorized, "The request needs the server's token in the header field "+tokenHeader+".")
 	case path == "/check":
 		h.serveGatewayCheck(w, r, "", false)
 	case strings.HasPrefix(path, "/check/"):
@@ -102,29 +102,29 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/v1/settle":
 		h.serveSettle(w, r)
 	case path == "/v1/usage":
-		h.usage(w, r)
+		h.serveUsage(w, r)
 	case strings.HasPrefix(path, "/limit/"):
-		h.limit(w, r, path)
-	case path == "/json" && h.fromPage(r):
-		refuse(w, http.StatusForbidden, forPrograms)
+		h.serveLimit(w, r, path)
+	case path == "/json" && h.mayBeFromWebPage(r):
+		reject(w, http.StatusForbidden, webPageRejectedDetail)
 	case path == "/json", strings.HasPrefix(path, EnvoyPath):
 		if !h.servesEnvoy() {
-			refuse(w, http.StatusNotFound, "There are no rules for Envoy: start the server with --envoy-rules FILE, or give them with stint apply.")
+			reject(w, http.StatusNotFound, "There are no rules for Envoy: start the server with --envoy-rules FILE, or give them with stint apply.")
 			return
 		}
 		h.Envoy.ServeHTTP(w, r)
 	case path == "/openapi.json":
-		openAPI(w, r)
+		serveOpenAPI(w, r)
 	case path == "/":
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = w.Write([]byte(index))
 	default:
-		refuse(w, http.StatusNotFound, "There is no such path: / lists those that there are.")
+		reject(w, http.StatusNotFound, "There is no such path: / lists those that there are.")
 	}
 }
 
-// healthcheck answers as envoyproxy/ratelimit does. It needs no token, so it does not say what is wrong.
-func (h *Handler) healthcheck(w http.ResponseWriter) {
+// serveHealthcheck answers as envoyproxy/ratelimit does. It needs no token, so it does not say what is wrong.
+func (h *Handler) serveHealthcheck(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-store")
 	if h.NotServing != nil && h.NotServing() != "" {
 		w.WriteHeader(http.StatusInternalServerError)
@@ -141,23 +141,23 @@ type response struct {
 
 var responses = sync.Pool{New: func() any { return new(response) }}
 
-// setFields sets the header fields that describe a decision.
-func (h *Handler) setFields(header http.Header, d *answer.Decision, res *response) {
+// setDecisionHeaders sets the header fields that describe a decision.
+func (h *Handler) setDecisionHeaders(header http.Header, d *answer.Decision, res *response) {
 	h.Fields.Set(header, d, time.Now())
 	res.ServerFields(d, func(name string, value []byte) { header.Set(name, string(value)) })
 }
 
 // writeDecision writes the decision. With forbid, a denial has status 403.
-func (h *Handler) writeDecision(w http.ResponseWriter, d *answer.Decision, forbid bool) {
+func (h *Handler) writeDecision(w http.ResponseWriter, d *answer.Decision, use403 bool) {
 	header, res := w.Header(), responses.Get().(*response)
 	defer responses.Put(res)
-	h.setFields(header, d, res)
+	h.setDecisionHeaders(header, d, res)
 	if d.Allowed {
 		return // 200
 	}
 	status := d.Status()
 	res.body = res.AppendProblem(res.body[:0], d, status)
-	if forbid {
+	if use403 {
 		header.Set("X-Error-Status", strconv.Itoa(status))
 		header.Set("X-Error-Body", strings.TrimSpace(string(res.body)))
 		status = http.StatusForbidden

@@ -22,25 +22,25 @@ func (id *identifier) UnmarshalJSON(literal []byte) error {
 	if err := json.Unmarshal(literal, &id.text); err != nil {
 		return err
 	}
-	id.flaw = firstFlaw(literal)
+	id.flaw = describeInvalidUnicode(literal)
 	return nil
 }
 
-// invalid returns the error for a member with a flaw.
-func (id *identifier) invalid(member string) error {
+// encodingError returns the error for a member with a flaw.
+func (id *identifier) encodingError(member string) error {
 	return fmt.Errorf("invalid %s: it has %s; send valid Unicode in UTF-8, and binary data as hex or Base64", member, id.flaw)
 }
 
-// firstFlaw describes the first part of a well-formed JSON string that is no character, or returns "".
-func firstFlaw(literal []byte) string {
+// describeInvalidUnicode describes the first part of a well-formed JSON string that is no character, or returns "".
+func describeInvalidUnicode(literal []byte) string {
 	const escape = len(`\u0000`)
 	for len(literal) > 0 {
 		r, size := utf8.DecodeRune(literal)
-		switch unit := escapedUnit(literal); {
+		switch unit := parseUnicodeEscape(literal); {
 		case r == utf8.RuneError && size == 1:
 			return fmt.Sprintf("the byte %#x, which is invalid UTF-8", literal[0])
 		case utf16.IsSurrogate(unit):
-			if utf16.DecodeRune(unit, escapedUnit(literal[escape:])) == utf8.RuneError {
+			if utf16.DecodeRune(unit, parseUnicodeEscape(literal[escape:])) == utf8.RuneError {
 				return "the lone surrogate " + string(literal[:escape])
 			}
 			size = 2 * escape
@@ -52,8 +52,8 @@ func firstFlaw(literal []byte) string {
 	return ""
 }
 
-// escapedUnit returns the UTF-16 code unit of the \u escape that text begins with, or else 0.
-func escapedUnit(text []byte) rune {
+// parseUnicodeEscape returns the UTF-16 code unit of the \u escape that text begins with, or else 0.
+func parseUnicodeEscape(text []byte) rune {
 	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
 		return 0
 	}

@@ -11,27 +11,27 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-const forPrograms = "This is for programs, not for web pages: ask localhost or an IP address, or start the server with --http-token-file."
+const webPageRejectedDetail = "This is for programs, not for web pages: ask localhost or an IP address, or start the server with --http-token-file."
 
-// limit answers /limit/{policy}/{key}?cost=N. The key is everything after the policy, with slashes. A policy
+// serveLimit answers /limit/{policy}/{key}?cost=N. The key is everything after the policy, with slashes. A policy
 // that limits concurrency also needs ?lease=ID.
-func (h *Handler) limit(w http.ResponseWriter, r *http.Request, path string) {
+func (h *Handler) serveLimit(w http.ResponseWriter, r *http.Request, path string) {
 	if !allowMethods(w, r, http.MethodGet, http.MethodHead, http.MethodPost) {
 		return
 	}
-	if h.fromPage(r) {
-		refuse(w, http.StatusForbidden, forPrograms)
+	if h.mayBeFromWebPage(r) {
+		reject(w, http.StatusForbidden, webPageRejectedDetail)
 		return
 	}
 	name, key, _ := strings.Cut(strings.TrimPrefix(path, "/limit/"), "/")
 	if name == "" || key == "" {
-		h.malformed(w, r, "Want a policy and a key, like /limit/api/alice.")
+		h.rejectMalformed(w, r, "Want a policy and a key, like /limit/api/alice.")
 		return
 	}
 	l := ask.Limit{Policy: unescape(name), Key: unescape(key), Cost: 1}
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		h.malformed(w, r, "What follows the ? cannot be read.")
+		h.rejectMalformed(w, r, "What follows the ? cannot be read.")
 		return
 	}
 	for parameter, values := range query {
@@ -40,25 +40,25 @@ func (h *Handler) limit(w http.ResponseWriter, r *http.Request, path string) {
 		case "cost":
 			l.Cost, ok = input.Units(value)
 			if !ok {
-				h.malformed(w, r, "The cost is "+policy.Quote(value)+": want a whole number.")
+				h.rejectMalformed(w, r, "The cost is "+policy.Quote(value)+": want a whole number.")
 				return
 			}
 		case "lease":
 			l.Lease = value
 		default:
-			h.malformed(w, r, "Unknown parameter "+policy.Quote([]byte(parameter))+": want cost or lease.")
+			h.rejectMalformed(w, r, "Unknown parameter "+policy.Quote([]byte(parameter))+": want cost or lease.")
 			return
 		}
 	}
-	if d, _, cause := h.Asker.Check([]ask.Limit{l}, ask.Terms{}); !h.rejected(w, r, cause, ask.Terms{}) {
+	if d, _, cause := h.Asker.Check([]ask.Limit{l}, ask.Terms{}); !h.handleCheckError(w, r, cause, ask.Terms{}) {
 		h.writeDecision(w, &d, false)
 	}
 }
 
-// fromPage reports whether the request may come from a web page, because browsers can reach a server on their
+// mayBeFromWebPage reports whether the request may come from a web page, because browsers can reach a server on their
 // own machine, even by a name that the page chooses, unless a certificate must have that name. Gateways are not
 // checked, because they pass on what their callers send.
-func (h *Handler) fromPage(r *http.Request) bool {
+func (h *Handler) mayBeFromWebPage(r *http.Request) bool {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "none" {
 		return true
 	}

@@ -11,24 +11,24 @@ import (
 	"github.com/stint-dev/stint/server/internal/port"
 )
 
-// auditListener reports the requests that net/http refuses by itself. It calls no handler for them and logs
+// misconfigListener reports the requests that net/http refuses by itself. It calls no handler for them and logs
 // nothing, so the only trace is the response on the connection. To see it, this listener does TLS itself, and
 // net/http tells HTTP/2 by its preface as on a plain port.
-type auditListener struct {
+type misconfigListener struct {
 	net.Listener
 	h   *Handler
 	tls *port.TLS
 }
 
-func (l auditListener) Accept() (net.Conn, error) {
+func (l misconfigListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &auditConn{Conn: l.tls.Server(c), h: l.h}, nil
+	return &misconfigConn{Conn: l.tls.Server(c), h: l.h}, nil
 }
 
-type auditConn struct {
+type misconfigConn struct {
 	net.Conn
 	h     *Handler
 	begun bool // Read was called
@@ -40,49 +40,49 @@ type auditConn struct {
 
 // Read ends a connection that starts TLS on a plain port at once. net/http would wait for the end of a line, which a
 // ClientHello may lack.
-func (c *auditConn) Read(b []byte) (int, error) {
+func (c *misconfigConn) Read(b []byte) (int, error) {
 	if c.begun {
 		return c.readRequest(b)
 	}
 	c.begun = true
-	if port.Handshake(c.Conn, c.report) == nil {
+	if port.Handshake(c.Conn, c.reportMisconfig) == nil {
 		n, err := c.readRequest(b)
 		if n == 0 || b[0] != port.TLSRecord {
 			return n, err
 		}
-		c.report(check.WiringTLS)
+		c.reportMisconfig(check.WiringTLS)
 	}
 	_ = c.Close()
 	return 0, net.ErrClosed
 }
 
-func (c *auditConn) readRequest(b []byte) (int, error) {
+func (c *misconfigConn) readRequest(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	switch {
 	case n > 0:
 		c.receiving.Store(true)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.receiving.Load():
 		c.receiving.Store(false)
-		c.report(check.WiringTimeout)
+		c.reportMisconfig(check.WiringTimeout)
 	}
 	return n, err
 }
 
-func (c *auditConn) Write(b []byte) (int, error) {
+func (c *misconfigConn) Write(b []byte) (int, error) {
 	c.receiving.Store(false)
 	n, err := c.Conn.Write(b)
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		c.report(check.WiringTimeout)
+		c.reportMisconfig(check.WiringTimeout)
 	case err != nil:
 	case bytes.HasPrefix(b, []byte("HTTP/1.1 431 ")):
-		c.report(check.WiringTooLarge)
+		c.reportMisconfig(check.WiringTooLarge)
 	case bytes.HasPrefix(b, []byte("HTTP/1.1 400 ")) && !bytes.Contains(b, []byte("application/problem+json")): // not the handler's
-		c.report(check.WiringMalformed)
+		c.reportMisconfig(check.WiringMalformed)
 	}
 	return n, err
 }
 
-func (c *auditConn) report(cause check.WiringCause, args ...any) {
+func (c *misconfigConn) reportMisconfig(cause check.WiringCause, args ...any) {
 	c.h.Asker.Wiring.Report(c.h.Log, cause, append(args, "client", c.RemoteAddr().String())...)
 }

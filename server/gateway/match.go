@@ -21,7 +21,7 @@ type Match struct {
 	Limit     ask.Limit   // what is checked; without a Policy if the rule passes or refuses the request
 	BadCost   bool        // the header that has the cost is no number
 
-	former      legacykey.Key
+	legacyKey   legacykey.Key
 	costUnknown bool              // the header that has the cost is missing or unusable
 	costCause   check.WiringCause // why, if costUnknown
 }
@@ -34,14 +34,14 @@ func (m *Match) lacksRequiredKey() bool { return m.Missing != nil && (m.Rule.Ref
 // Matches returns the rules that match a request to /check, in the order of the file. Nothing is charged, so it
 // needs only Rules, Proxies and Forwarded.
 func (h *Handler) Matches(r *http.Request) []Match {
-	q := new(request)
+	q := new(originalRequest)
 	h.readOriginalRequest(q, r, "")
 	q.checker = nil
 	return q.appendMatches(nil, h.Rules.Rules())
 }
 
 // appendMatches appends the rules that match. Their limits are valid as long as q.keys is.
-func (q *request) appendMatches(to []Match, all []rules.Request) []Match {
+func (q *originalRequest) appendMatches(to []Match, all []rules.Request) []Match {
 	for i := range all {
 		rule := &all[i]
 		if !rule.Selector.Matches(&q.Request) {
@@ -51,67 +51,67 @@ func (q *request) appendMatches(to []Match, all []rules.Request) []Match {
 		if m := &to[len(to)-1]; !m.Excluded {
 			q.chooseLimit(m)
 			if h := q.checker; h != nil {
-				legacykey.Choose(h.Asker, &m.Limit, m.former)
+				legacykey.Choose(h.Asker, &m.Limit, m.legacyKey)
 				if m.costUnknown {
 					h.Asker.Wiring.Report(h.Log, m.costCause, "rule", rule.Name, "header", rule.CostFrom)
 				}
 			}
-			chargeOnce(to[:len(to)-1], m)
+			zeroDuplicateCost(to[:len(to)-1], m)
 		}
 	}
 	return to
 }
 
 // chooseLimit fills in the limit of a rule that applies.
-func (q *request) chooseLimit(m *Match) {
+func (q *originalRequest) chooseLimit(m *Match) {
 	rule, l := m.Rule, &m.Limit
-	var s spelling
+	var s keyFormat
 	parts := rule.Key
-	l.Key, l.Counter, m.Missing, m.Ambiguous = q.keysOf(rule, parts, &s)
+	l.Key, l.Counter, m.Missing, m.Ambiguous = q.buildKeyAndCounter(rule, parts, &s)
 	if m.Missing != nil {
 		if rule.Pass || rule.Refuse || m.Ambiguous {
 			return
 		}
-		parts, s = rule.NoKey, spelling{}
-		l.Key, l.Counter, _, _ = q.keysOf(rule, parts, &s)
+		parts, s = rule.NoKey, keyFormat{}
+		l.Key, l.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
 	if s.changed && rule.Prefix == (caller.Prefix{}) { // a new prefix is an edit of the key
-		s.asSent, m.former.Shared = true, s.shared
-		m.former.Key, m.former.Counter, _, _ = q.keysOf(rule, parts, &s)
+		s.asSent, m.legacyKey.Shared = true, s.shared
+		m.legacyKey.Key, m.legacyKey.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
 	spec, name := rule.PolicyFor(q.Header)
 	cost, cause, known := q.cost(rule)
 	m.costUnknown, m.costCause, m.BadCost = !known, cause, !known && cause == check.WiringBadCost
-	l.Policy, l.Cost, l.Fail, l.From = q.keep(spec), cost, rule.Fail, q.from(rule)
+	l.Policy, l.Cost, l.Fail, l.From = q.copyToKeyBuf(spec), cost, rule.Fail, q.addressForOverrides(rule)
 	m.Name = check.TitleOf(name, l.Policy)
 	if rule.Shadow {
 		l.Apart = ask.Shadow
 	}
 }
 
-// keysOf returns the Key and the Counter of a limit, or else what appendKey does.
-func (q *request) keysOf(rule *rules.Request, parts []rules.Part, s *spelling) (key, counter []byte, missing *rules.Part, ambiguous bool) {
-	begin := len(q.keys)
+// buildKeyAndCounter returns the Key and the Counter of a limit, or else what appendKey does.
+func (q *originalRequest) buildKeyAndCounter(rule *rules.Request, parts []rules.Part, s *keyFormat) (key, counter []byte, missing *rules.Part, ambiguous bool) {
+	begin := len(q.keyBuf)
 	if rule.Scope != "" {
-		q.keys = append(append(q.keys, rule.Scope...), ' ')
+		q.keyBuf = append(append(q.keyBuf, rule.Scope...), ' ')
 	}
-	scope := len(q.keys) - begin
+	scope := len(q.keyBuf) - begin
 	missing, ambiguous = q.appendKey(rule, parts, s)
 	if missing != nil {
 		return nil, nil, missing, ambiguous
 	}
-	key = q.since(begin)
+	key = q.keyBufFrom(begin)
 	if rule.Counter != "" {
-		begin = len(q.keys)
-		q.keys = append(append(append(q.keys, rule.Counter...), ':'), key[scope:]...)
-		counter = q.since(begin)
+		begin = len(q.keyBuf)
+		q.keyBuf = append(append(append(q.keyBuf, rule.Counter...), ':'), key[scope:]...)
+		counter = q.keyBufFrom(begin)
 	}
 	return key, counter, nil, false
 }
 
-// chargeOnce leaves the cost with one of the rules that have the same policy and key: an enforced rule before a
+// zeroDuplicateCost leaves the cost with one of the rules that have the same policy and key: an enforced rule before a
 // shadow, and then the costliest. The others stay at no cost, so that their failure modes apply, and the lowest tier.
-func chargeOnce(earlier []Match, m *Match) {
+func zeroDuplicateCost(earlier []Match, m *Match) {
 	l := &m.Limit
 	for i := 0; i < len(earlier) && l.Policy != nil && l.Counter == nil; i++ {
 		e := &earlier[i].Limit

@@ -7,49 +7,49 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// audit reports every sign of a misconfigured gateway in a request, and not just the one that decides the
+// detectMisconfig reports every sign of a misconfigured gateway in a request, and not just the one that decides the
 // response, so that one look at the log shows all there is to fix.
-func (h *Handler) audit(r *http.Request, path string, authorized bool) {
+func (h *Handler) detectMisconfig(r *http.Request, path string, authorized bool) {
 	noToken, wrongToken := check.WiringNoToken, check.WiringWrongToken
 	switch {
 	case path == "/check", path == "/check403":
-		h.auditCheck(r, forwarded[:])
+		h.detectCheckMisconfig(r, forwarded[:])
 	case strings.HasPrefix(path, "/check/"):
-		h.auditCheck(r, forwarded[:1]) // the request line has the rest
+		h.detectCheckMisconfig(r, forwarded[:1]) // the request line has the rest
 	case path == "/v1/check", path == "/v1/settle", path == "/v1/usage", strings.HasPrefix(path, "/limit/"):
 	case path == "/json":
 		if !h.servesEnvoy() {
-			h.report(r, check.WiringEnvoyNoRules)
+			h.reportMisconfig(r, check.WiringEnvoyNoRules)
 		}
 	case strings.HasPrefix(path, "/grpc."): // health checks and reflection
 		return
 	case strings.HasPrefix(path, EnvoyPath), strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
 		noToken, wrongToken = check.WiringEnvoyNoToken, check.WiringEnvoyWrongToken
-		h.auditEnvoy(r, path)
+		h.detectEnvoyMisconfig(r, path)
 	default: // a browser or a probe
 		return
 	}
 	switch {
 	case authorized:
-	case r.Header.Get(tokenField) == "":
-		h.report(r, noToken)
+	case r.Header.Get(tokenHeader) == "":
+		h.reportMisconfig(r, noToken)
 	default:
-		h.report(r, wrongToken)
+		h.reportMisconfig(r, wrongToken)
 	}
 }
 
-func (h *Handler) report(r *http.Request, c check.WiringCause, args ...any) {
+func (h *Handler) reportMisconfig(r *http.Request, c check.WiringCause, args ...any) {
 	h.Asker.Wiring.Report(h.Log, c, append(args, "client", r.RemoteAddr)...)
 }
 
-func (h *Handler) auditEnvoy(r *http.Request, path string) {
+func (h *Handler) detectEnvoyMisconfig(r *http.Request, path string) {
 	if r.ProtoMajor < 2 {
-		h.report(r, check.WiringEnvoyHTTP1)
+		h.reportMisconfig(r, check.WiringEnvoyHTTP1)
 	}
 	if path != EnvoyPath+"ShouldRateLimit" {
-		h.report(r, check.WiringEnvoyUnknownService, "path", check.Clip(path))
+		h.reportMisconfig(r, check.WiringEnvoyUnknownService, "path", check.Clip(path))
 	}
 	if !h.servesEnvoy() {
-		h.report(r, check.WiringEnvoyNoRules)
+		h.reportMisconfig(r, check.WiringEnvoyNoRules)
 	}
 }

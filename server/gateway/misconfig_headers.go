@@ -24,22 +24,22 @@ var forwarded = [...]forwardedHeader{
 	{"X-Forwarded-Host", httpmatch.Host, []string{"host"}, check.WiringNoForwardedHost},
 }
 
-// auditCheck reports a missing header only if a rule needs it.
-func (h *Handler) auditCheck(r *http.Request, headers []forwardedHeader) {
+// detectCheckMisconfig reports a missing header only if a rule needs it.
+func (h *Handler) detectCheckMisconfig(r *http.Request, headers []forwardedHeader) {
 	if missing, unknown := h.Rules.Missing(); missing {
 		if unknown == "" {
-			h.report(r, check.WiringNoRules)
+			h.reportMisconfig(r, check.WiringNoRules)
 		}
 		return
 	}
 	var o origin
 	if h.Forwarded {
-		o = h.origin(r)
+		o = h.readOrigin(r)
 	}
 	all := h.Rules.Rules()
 	for i := range headers {
 		header := &headers[i]
-		name, present := header.name, first(r.Header[header.name]) != ""
+		name, present := header.name, firstOrEmpty(r.Header[header.name]) != ""
 		switch {
 		case h.Forwarded && header.fact == httpmatch.Client:
 			name, present = "Forwarded: for=", o.client.IsValid()
@@ -48,7 +48,7 @@ func (h *Handler) auditCheck(r *http.Request, headers []forwardedHeader) {
 		}
 		for j := 0; !present && j < len(all); j++ {
 			if header.neededBy(&all[j]) {
-				h.report(r, header.missing, "header", name, "rule", all[j].Name)
+				h.reportMisconfig(r, header.missing, "header", name, "rule", all[j].Name)
 				break
 			}
 		}

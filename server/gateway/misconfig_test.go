@@ -56,7 +56,7 @@ func TestAMiswiredEnvoyIsReported(t *testing.T) {
 			h.Envoy = http.NotFoundHandler()
 		}
 		r := httptest.NewRequest("POST", c.path, nil)
-		r.ProtoMajor, r.Header = c.version, http.Header{"Content-Type": {"application/grpc"}, tokenField: {c.token}}
+		r.ProtoMajor, r.Header = c.version, http.Header{"Content-Type": {"application/grpc"}, tokenHeader: {c.token}}
 		if got := causesOf(t, h, func() { h.ServeHTTP(httptest.NewRecorder(), r) }); got != c.want {
 			t.Errorf("%+v: %q", c, got)
 		}
@@ -65,7 +65,7 @@ func TestAMiswiredEnvoyIsReported(t *testing.T) {
 
 func TestAMiswiredGatewayIsReported(t *testing.T) {
 	const (
-		token = tokenField + " secret "
+		token = tokenHeader + " secret "
 		all   = token + "X-Forwarded-For 192.0.2.1 X-Forwarded-Uri /a X-Forwarded-Method PUT X-Forwarded-Host a"
 		needy = "{match: {host: a, method: PUT, path: /a}, policy: api}"
 	)
@@ -77,7 +77,7 @@ func TestAMiswiredGatewayIsReported(t *testing.T) {
 		{"{key: path, policy: api}", "/check", token, "no_forwarded_uri"},
 		{"{key: header:X-Key, policy: api}", "/check", token + "X-Key a", ""},
 		{"", "/check", "", "no_token no_rules"},
-		{"", "/limit/api/secret", tokenField + " secret2", "wrong_token"},
+		{"", "/limit/api/secret", tokenHeader + " secret2", "wrong_token"},
 		{"", "/favicon.ico", "", ""},
 		{"{policy: gone}", "/check", all, "unknown_policy"},
 		{"{policy: api}, {policy: gone, fail: open}", "/check", all, "unknown_policy"},

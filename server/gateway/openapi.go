@@ -23,8 +23,8 @@ var openAPIDocument = sync.OnceValue(func() []byte {
 	return append(text, '\n')
 })
 
-// openAPI answers GET /openapi.json.
-func openAPI(w http.ResponseWriter, r *http.Request) {
+// serveOpenAPI answers GET /openapi.json.
+func serveOpenAPI(w http.ResponseWriter, r *http.Request) {
 	if allowMethods(w, r, http.MethodGet, http.MethodHead) {
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(openAPIDocument())

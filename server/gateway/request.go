@@ -13,11 +13,11 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// request is the request that a gateway asks about.
-type request struct {
+// originalRequest is the request that a gateway asks about.
+type originalRequest struct {
 	httpmatch.Request
-	keys  []byte // memory of the limits that rules choose for it
-	value []byte // memory of the part of a key that is being spelled
+	keyBuf []byte // memory of the limits that rules choose for it
+	value  []byte // memory of the part of a key that is being spelled
 
 	body       io.Reader // of the check, if its length is unknown and it has not been read
 	bodyLength int64     // what was read of it, bytes
@@ -28,39 +28,39 @@ type request struct {
 // readOriginalRequest fills in the request that a gateway asks about. If the path is exactly /check, its description is
 // in header fields. Below /check/, the request itself is meant, and such fields would come from the caller,
 // so they are ignored.
-func (h *Handler) readOriginalRequest(q *request, r *http.Request, below string) {
-	o := h.origin(r)
+func (h *Handler) readOriginalRequest(q *originalRequest, r *http.Request, subpath string) {
+	o := h.readOrigin(r)
 	q.checker, q.body, q.bodyLength = h, nil, 0
 	if r.ContentLength < 0 {
 		q.body = r.Body
 	}
-	q.Method, q.RawHost, q.Header, q.Client = r.Method, r.Host, r.Header, o.address(r)
-	if o.sure {
+	q.Method, q.RawHost, q.Header, q.Client = r.Method, r.Host, r.Header, o.clientAddress(r)
+	if o.isCaller {
 		q.Known |= httpmatch.Client
 	}
-	if below != "" {
-		q.RawPath, q.Query = below, r.URL.RawQuery
+	if subpath != "" {
+		q.RawPath, q.Query = subpath, r.URL.RawQuery
 		q.Known |= httpmatch.Method | httpmatch.Host
-		asSent := r.URL.RawPath == "" || strings.HasSuffix(r.URL.RawPath, below) // or a handler has rewritten it, and %2F is lost
-		if asSent && !strings.Contains(below, "#") {                             // only some backends stop there
+		asSent := r.URL.RawPath == "" || strings.HasSuffix(r.URL.RawPath, subpath) // or a handler has rewritten it, and %2F is lost
+		if asSent && !strings.Contains(subpath, "#") {                             // only some backends stop there
 			q.Known |= httpmatch.URI
 		}
 		return
 	}
 	var uri string
-	q.take(&uri, httpmatch.URI, r.Header["X-Forwarded-Uri"])
+	q.setFromHeader(&uri, httpmatch.URI, r.Header["X-Forwarded-Uri"])
 	q.RawPath, q.Query = httpmatch.SplitURI(uri)
-	q.take(&q.Method, httpmatch.Method, r.Header["X-Forwarded-Method"])
+	q.setFromHeader(&q.Method, httpmatch.Method, r.Header["X-Forwarded-Method"])
 	if h.Forwarded {
-		q.take(&q.RawHost, httpmatch.Host, []string{o.host})
+		q.setFromHeader(&q.RawHost, httpmatch.Host, []string{o.host})
 	} else {
-		q.take(&q.RawHost, httpmatch.Host, r.Header["X-Forwarded-Host"])
+		q.setFromHeader(&q.RawHost, httpmatch.Host, r.Header["X-Forwarded-Host"])
 	}
 }
 
-// take sets a part of the request from the lines of its header. Of several, one may be the caller's.
-func (q *request) take(part *string, fact httpmatch.Facts, lines []string) {
-	if first(lines) != "" {
+// setFromHeader sets a part of the request from the lines of its header. Of several, one may be the caller's.
+func (q *originalRequest) setFromHeader(part *string, fact httpmatch.Facts, lines []string) {
+	if firstOrEmpty(lines) != "" {
 		*part = lines[0]
 		if len(lines) == 1 {
 			q.Known |= fact
@@ -74,15 +74,15 @@ func cleanHost(host string) string {
 	return r.Host()
 }
 
-func first(lines []string) string {
+func firstOrEmpty(lines []string) string {
 	if len(lines) == 0 {
 		return ""
 	}
 	return lines[0]
 }
 
-// spelling says how appendKey writes values, and what it has noticed.
-type spelling struct {
+// keyFormat says how appendKey writes values, and what it has noticed.
+type keyFormat struct {
 	asSent bool // as releases up to 4ffeba1 did
 
 	changed bool // asSent would give another key
@@ -91,44 +91,44 @@ type spelling struct {
 
 // appendKey appends the key that a rule counts by to q.keys, or returns the part that prevents it: one that the
 // request lacks, or that is ambiguous.
-func (q *request) appendKey(rule *rules.Request, parts []rules.Part, s *spelling) (missing *rules.Part, ambiguous bool) {
-	begin := len(q.keys)
+func (q *originalRequest) appendKey(rule *rules.Request, parts []rules.Part, s *keyFormat) (missing *rules.Part, ambiguous bool) {
+	begin := len(q.keyBuf)
 	for i := range parts {
 		p, last := &parts[i], i == len(parts)-1
 		if p.From == "ip" {
-			q.keys = rulekey.AppendPart(q.keys, "ip", q.spellClient(rule.Prefix, s), last)
+			q.keyBuf = rulekey.AppendPart(q.keyBuf, "ip", q.formatClientNetwork(rule.Prefix, s), last)
 			continue
 		}
 		if p.From == rulekey.All {
-			q.keys = append(q.keys, rulekey.All...)
+			q.keyBuf = append(q.keyBuf, rulekey.All...)
 			continue
 		}
-		value, ok := q.part(rule, p)
+		value, ok := q.keyPartValue(rule, p)
 		if !ok {
-			q.keys = q.keys[:begin]
+			q.keyBuf = q.keyBuf[:begin]
 			return p, true
 		}
 		if p.From == "header" && !s.asSent {
 			q.value = rule.Prefix.AppendValue(q.value[:0], p.Name, value)
-			value, s.changed = q.spelled(), s.changed || q.spelled() != value
+			value, s.changed = q.valueString(), s.changed || q.valueString() != value
 		}
-		q.keys = append(q.keys, p.From...)
+		q.keyBuf = append(q.keyBuf, p.From...)
 		if p.Name != "" {
-			q.keys = append(q.keys, ':')
+			q.keyBuf = append(q.keyBuf, ':')
 			if value == "" && missing == nil {
 				missing = p
 			}
 		}
-		q.keys = rulekey.AppendPart(q.keys, p.Name, value, last)
+		q.keyBuf = rulekey.AppendPart(q.keyBuf, p.Name, value, last)
 	}
 	if missing != nil {
-		q.keys = q.keys[:begin]
+		q.keyBuf = q.keyBuf[:begin]
 	}
 	return missing, false
 }
 
-// spellClient returns the network in which the client is counted. It is valid until q.value changes.
-func (q *request) spellClient(prefix caller.Prefix, s *spelling) string {
+// formatClientNetwork returns the network in which the client is counted. It is valid until q.value changes.
+func (q *originalRequest) formatClientNetwork(prefix caller.Prefix, s *keyFormat) string {
 	q.value = prefix.Append(q.value[:0], q.Client)
 	if q.Client.Is6() && prefix.Of(q.Client).Bits() != 64 {
 		_, shared := caller.IPv4(q.Client)
@@ -137,13 +137,15 @@ func (q *request) spellClient(prefix caller.Prefix, s *spelling) string {
 			q.value = netip.PrefixFrom(q.Client, 64).Masked().AppendTo(q.value[:0])
 		}
 	}
-	return q.spelled()
+	return q.valueString()
 }
 
-func (q *request) spelled() string { return unsafe.String(unsafe.SliceData(q.value), len(q.value)) }
+func (q *originalRequest) valueString() string {
+	return unsafe.String(unsafe.SliceData(q.value), len(q.value))
+}
 
-// part returns a part of the request other than its address. ok is false if it is ambiguous.
-func (q *request) part(rule *rules.Request, p *rules.Part) (value string, ok bool) {
+// keyPartValue returns a part of the request other than its address. ok is false if it is ambiguous.
+func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (value string, ok bool) {
 	switch p.From {
 	case "host":
 		return q.Host(), true
@@ -161,9 +163,9 @@ func (q *request) part(rule *rules.Request, p *rules.Part) (value string, ok boo
 	return rule.Selector.ParamValue(&q.Request, p.Name)
 }
 
-// from returns the caller's address for overrides: that in a header which the rule counts by, such as
+// addressForOverrides returns the caller's address for overrides: that in a header which the rule counts by, such as
 // X-Real-Ip, or else the client's.
-func (q *request) from(r *rules.Request) netip.Prefix {
+func (q *originalRequest) addressForOverrides(r *rules.Request) netip.Prefix {
 	for i := range r.Key {
 		if p := &r.Key[i]; p.From == "header" && rulekey.NamesAddress(p.Name) {
 			if a, ok := caller.ParseAddress(q.Single(p.Name)); ok {
@@ -174,12 +176,14 @@ func (q *request) from(r *rules.Request) netip.Prefix {
 	return netip.PrefixFrom(q.Client, q.Client.BitLen())
 }
 
-// keep copies text to q.keys.
-func (q *request) keep(text string) []byte {
-	begin := len(q.keys)
-	q.keys = append(q.keys, text...)
-	return q.since(begin)
+// copyToKeyBuf copies text to q.keys.
+func (q *originalRequest) copyToKeyBuf(text string) []byte {
+	begin := len(q.keyBuf)
+	q.keyBuf = append(q.keyBuf, text...)
+	return q.keyBufFrom(begin)
 }
 
-// since returns what was appended to q.keys. It stays where it is, even if the memory has to grow.
-func (q *request) since(begin int) []byte { return q.keys[begin:len(q.keys):len(q.keys)] }
+// keyBufFrom returns what was appended to q.keys. It stays where it is, even if the memory has to grow.
+func (q *originalRequest) keyBufFrom(begin int) []byte {
+	return q.keyBuf[begin:len(q.keyBuf):len(q.keyBuf)]
+}

@@ -233,10 +233,10 @@ func TestOtherReadingsOfAPathDoNotAllocate(t *testing.T) {
 - {policy: p, key: path, match: {path: /search/*}}
 - {policy: p, key: param:id, match: {path: '/search/{id}/*'}}
 - {policy: p, match: {header: {Content-Type: application/json}}}`)
-	r, c := checkOf("/search/g%2Fp//../../../x", "Content-Type", "application/json; charset=utf-8"), new(checking)
+	r, c := checkOf("/search/g%2Fp//../../../x", "Content-Type", "application/json; charset=utf-8"), new(checkScratch)
 	if n := testing.AllocsPerRun(100, func() {
 		c.reset()
-		h.collect(c, r, "")
+		h.collectLimits(c, r, "")
 	}); n != 0 || len(c.matches) != 3 {
 		t.Errorf("%v allocations for %d matches", n, len(c.matches))
 	}
@@ -283,12 +283,12 @@ func TestChoosingLimitsDoesNotAllocate(t *testing.T) {
   except: [{path: /v1/health}, {ip: 10.0.0.0/8}]
   policy: {header: X-Plan, map: {pro: large}, default: small}`)
 	h.Proxies = ourProxies
-	r, c := busyCheck(), new(checking)
+	r, c := busyCheck(), new(checkScratch)
 	for _, h.Forwarded = range []bool{false, true} {
 		if n := testing.AllocsPerRun(100, func() {
 			c.reset()
-			h.auditCheck(r, forwarded[:])
-			h.collect(c, r, "")
+			h.detectCheckMisconfig(r, forwarded[:])
+			h.collectLimits(c, r, "")
 		}); n != 0 || len(c.limits) != 3 {
 			t.Errorf("Forwarded %v: %v allocations for %d limits", h.Forwarded, n, len(c.limits))
 		}

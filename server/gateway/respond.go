@@ -11,8 +11,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// respond sends v as JSON, with status 200.
-func respond(w http.ResponseWriter, v any) {
+// writeJSON sends v as JSON, with status 200.
+func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(v) // if the client has gone, it needs no answer
 }
@@ -24,32 +24,32 @@ func allowMethods(w http.ResponseWriter, r *http.Request, methods ...string) boo
 	}
 	w.Header().Set("Allow", strings.Join(methods, ", "))
 	methods = slices.DeleteFunc(methods, func(m string) bool { return m == http.MethodHead })
-	refuse(w, http.StatusMethodNotAllowed, "Want "+strings.Join(methods, " or ")+".")
+	reject(w, http.StatusMethodNotAllowed, "Want "+strings.Join(methods, " or ")+".")
 	return false
 }
 
-// rejected counts the error of a check, if any. It responds and returns true unless there is a decision.
-func (h *Handler) rejected(w http.ResponseWriter, r *http.Request, cause error, t ask.Terms) bool {
+// handleCheckError counts the error of a check, if any. It responds and returns true unless there is a decision.
+func (h *Handler) handleCheckError(w http.ResponseWriter, r *http.Request, cause error, t ask.Terms) bool {
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
 	switch e, ok := errors.AsType[*ask.Error](cause); {
 	case !ok || e.Down:
 		return false
 	case t == ask.Terms{}: // callers from before IDs know no other status
-		refuse(w, http.StatusBadRequest, e.Text)
+		reject(w, http.StatusBadRequest, e.Text)
 	default:
-		fail(w, e)
+		writeAskError(w, e)
 	}
 	return true
 }
 
-// malformed answers a check that cannot be read.
-func (h *Handler) malformed(w http.ResponseWriter, r *http.Request, detail string) {
+// rejectMalformed answers a check that cannot be read.
+func (h *Handler) rejectMalformed(w http.ResponseWriter, r *http.Request, detail string) {
 	h.Asker.Errors.Request(h.Log, errors.New(detail), "http", r.RemoteAddr)
-	refuse(w, http.StatusBadRequest, detail)
+	reject(w, http.StatusBadRequest, detail)
 }
 
-// fail responds with an *ask.Error.
-func fail(w http.ResponseWriter, err error) {
+// writeAskError responds with an *ask.Error.
+func writeAskError(w http.ResponseWriter, err error) {
 	e, _ := errors.AsType[*ask.Error](err)
 	switch code := e.Code(); code {
 	case check.CodeCostMismatch, check.CodeAlreadySettled:
@@ -60,12 +60,12 @@ func fail(w http.ResponseWriter, err error) {
 		w.Header().Set("Retry-After", "1")
 		writeProblem(w, http.StatusServiceUnavailable, code, "Send the same request again. The error was: "+e.Text)
 	default:
-		refuse(w, http.StatusBadRequest, e.Text)
+		reject(w, http.StatusBadRequest, e.Text)
 	}
 }
 
-// refuse answers a request without checking a limit, where the status tells programs enough.
-func refuse(w http.ResponseWriter, status int, detail string) { writeProblem(w, status, "", detail) }
+// reject answers a request without checking a limit, where the status tells programs enough.
+func reject(w http.ResponseWriter, status int, detail string) { writeProblem(w, status, "", detail) }
 
 // writeProblem sends a problem document of RFC 9457.
 func writeProblem(w http.ResponseWriter, status int, code check.Code, detail string) {

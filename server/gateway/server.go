@@ -65,7 +65,7 @@ func ServeTLS(ctx context.Context, addr string, certs *transport.Certificates, h
 	return s, nil
 }
 
-// overTLS is a key in the context of requests to a TLS port, which have no Request.TLS: see auditListener.
+// overTLS is a key in the context of requests to a TLS port, which have no Request.TLS: see misconfigListener.
 type overTLS struct{}
 
 func serve(l net.Listener, secure *port.TLS, h *Handler, log *slog.Logger) *Server {
@@ -97,7 +97,7 @@ func serve(l net.Listener, secure *port.TLS, h *Handler, log *slog.Logger) *Serv
 	}
 	go func() {
 		defer close(s.ended)
-		if err := s.http.Serve(auditListener{transport.LimitListener(rawsock.Listener(l), MaxConns, closeIdle), h, secure}); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.http.Serve(misconfigListener{transport.LimitListener(rawsock.Listener(l), MaxConns, closeIdle), h, secure}); !errors.Is(err, http.ErrServerClosed) {
 			log.Error("decisions are no longer served over HTTP", "error", err)
 		}
 	}()

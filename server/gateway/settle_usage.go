@@ -17,7 +17,7 @@ func (h *Handler) serveSettle(w http.ResponseWriter, r *http.Request) {
 	known, err := h.Asker.Settle(limits, t.ID)
 	if err != nil {
 		h.Asker.Errors.Request(h.Log, err, "http", r.RemoteAddr)
-		fail(w, err)
+		writeAskError(w, err)
 		return
 	}
 	type entry struct {
@@ -28,7 +28,7 @@ func (h *Handler) serveSettle(w http.ResponseWriter, r *http.Request) {
 	for i := range limits {
 		entries[i] = entry{string(check.PolicyName(limits[i].Policy)), known[i]}
 	}
-	respond(w, struct {
+	writeJSON(w, struct {
 		Settled bool    `json:"settled"`
 		Limits  []entry `json:"limits"`
 	}{!slices.Contains(known, false), entries})
@@ -49,19 +49,19 @@ type period struct {
 	Kept      *int64 `json:"kept,omitempty"`
 }
 
-// usage answers GET /v1/usage?policy=P&key=K. It is no check, so its errors are not counted as those of checks.
-func (h *Handler) usage(w http.ResponseWriter, r *http.Request) {
+// serveUsage answers GET /v1/usage?policy=P&key=K. It is no check, so its errors are not counted as those of checks.
+func (h *Handler) serveUsage(w http.ResponseWriter, r *http.Request) {
 	if !allowMethods(w, r, http.MethodGet, http.MethodHead) {
 		return
 	}
-	if h.fromPage(r) {
-		refuse(w, http.StatusForbidden, forPrograms)
+	if h.mayBeFromWebPage(r) {
+		reject(w, http.StatusForbidden, webPageRejectedDetail)
 		return
 	}
 	// With a second key, one that an application has not escaped could name another customer.
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil || len(query) != 2 || len(query["policy"]) != 1 || len(query["key"]) != 1 {
-		refuse(w, http.StatusBadRequest, "Want one policy, one key and nothing else, percent-encoded, like /v1/usage?policy=budget&key=acme.")
+		reject(w, http.StatusBadRequest, "Want one policy, one key and nothing else, percent-encoded, like /v1/usage?policy=budget&key=acme.")
 		return
 	}
 	u := struct {
@@ -71,12 +71,12 @@ func (h *Handler) usage(w http.ResponseWriter, r *http.Request) {
 	}{Policy: query.Get("policy"), Key: query.Get("key")}
 	periods, err := h.Asker.Periods(u.Policy, u.Key)
 	if err != nil {
-		fail(w, err)
+		writeAskError(w, err)
 		return
 	}
 	for _, p := range periods {
 		u.Periods = append(u.Periods, period(p))
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	respond(w, &u)
+	writeJSON(w, &u)
 }

@@ -15,7 +15,7 @@ func (h *Handler) serveV1Check(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	d, granted, cause := h.Asker.Check(limits, t)
-	if h.rejected(w, r, cause, t) {
+	if h.handleCheckError(w, r, cause, t) {
 		return
 	}
 	var code check.Code
@@ -30,7 +30,7 @@ func (h *Handler) serveV1Check(w http.ResponseWriter, r *http.Request) {
 	}
 	res := responses.Get().(*response)
 	defer responses.Put(res)
-	h.setFields(w.Header(), &d, res)
+	h.setDecisionHeaders(w.Header(), &d, res)
 	if d.Allowed {
 		w.Header().Set("Content-Type", "application/json")
 	}

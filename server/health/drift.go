@@ -20,7 +20,7 @@ type Drift struct {
 
 // Drift returns the findings about the configuration, the problems first.
 func (i Info) Drift() (all []Drift) {
-	for n, fields := range i.nodes("drift") {
+	for n, fields := range i.parseNumberedEntries("drift") {
 		f, name := Info(fields), fmt.Sprint("drift", n)
 		d := Drift{
 			Problem: Problem{Name: "drift", Title: i[name+"_title"], Text: i[name+"_text"]},
@@ -52,15 +52,15 @@ func (i Info) Drift() (all []Drift) {
 	return all
 }
 
-// drift adds the findings that are problems. It returns what they explain of the fields about this node's own files: the
+// checkDrift adds the findings that are problems. It returns what they explain of the fields about this node's own files: the
 // options that are failing, and "mismatch".
-func (j *judge) drift() (explained map[string]bool) {
+func (c *checker) checkDrift() (explained map[string]bool) {
 	explained = map[string]bool{}
-	for _, d := range j.Drift() {
+	for _, d := range c.Drift() {
 		if !d.IsProblem {
 			continue
 		}
-		j.problems = append(j.problems, d.Problem)
+		c.problems = append(c.problems, d.Problem)
 		if d.Self && (d.Cause == "invalid" || d.Cause == "refused") {
 			explained[d.Option] = true
 		}

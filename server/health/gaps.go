@@ -1,8 +1,8 @@
 package health
 
-// gaps reports lost usage while somebody still remembers the incident, and not only when the invoices are due.
-func (j *judge) gaps() {
-	if n := j.Number("usage_gaps"); n > 0 {
-		j.warn("usage_gap", "Recorded usage is incomplete", "balances may be wrong, and exports fail for the periods that overlap a gap until you accept it: see stint gaps (not accepted: %d)", n)
+// checkUsageGaps reports lost usage while somebody still remembers the incident, and not only when the invoices are due.
+func (c *checker) checkUsageGaps() {
+	if n := c.Number("usage_gaps"); n > 0 {
+		c.addWarning("usage_gap", "Recorded usage is incomplete", "balances may be wrong, and exports fail for the periods that overlap a gap until you accept it: see stint gaps (not accepted: %d)", n)
 	}
 }

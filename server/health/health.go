@@ -14,10 +14,10 @@ import (
 
 // Limits above which there is a problem.
 const (
-	fullPercent  = 90               // of memory or clients
-	aheadLimit   = 5 * time.Second  // how far the clock of decisions may be ahead of the wall clock
-	staleAtLeast = 60 * time.Second // how long changes may be missing on disk; or staleRounds intervals, if that is longer
-	staleRounds  = 10
+	fullPercent    = 90               // of memory or clients
+	maxClockOffset = 5 * time.Second  // how far the clock of decisions may be ahead of the wall clock
+	staleAtLeast   = 60 * time.Second // how long changes may be missing on disk; or staleRounds intervals, if that is longer
+	staleRounds    = 10
 
 	// evictionNotice is for how long the eviction of an open receipt is a problem.
 	evictionNotice = 5 * time.Minute
@@ -26,8 +26,8 @@ const (
 	CertificateNotice = 14 * 24 * time.Hour
 )
 
-// reload says how files are read again. SIGHUP would end a program that embeds the server and does not handle it.
-const reload = "send SIGHUP (embedded: call Reload instead)"
+// reloadAdvice says how files are read again. SIGHUP would end a program that embeds the server and does not handle it.
+const reloadAdvice = "send SIGHUP (embedded: call Reload instead)"
 
 // Problem is something that an operator must look at.
 type Problem struct {
@@ -42,250 +42,250 @@ func (p Problem) String() string { return p.Title + ": " + p.Text }
 
 // Judge finds the problems of a server, the worst ones first.
 func Judge(i Info) []Problem {
-	j := judge{Info: i, problems: []Problem{}}
+	c := checker{Info: i, problems: []Problem{}}
 	if i["stint_version"] == "" {
-		j.bad("other", "This is not stint", "the server there says that it is Redis %s", i["redis_version"])
-		return j.problems
+		c.addCritical("other", "This is not stint", "the server there says that it is Redis %s", i["redis_version"])
+		return c.problems
 	}
-	j.cluster()
-	j.shards()
-	j.upstream()
-	j.failureModes()
-	j.disk()
-	j.room()
-	j.receipts()
-	j.gaps()
-	j.unknownPolicies()
-	j.tiers()
-	j.droppedCosts()
-	j.files()
-	j.clocks()
-	j.certificate()
-	j.raftCertificates()
-	slices.SortStableFunc(j.problems, func(a, b Problem) int { return cmp.Compare(grave(b), grave(a)) })
-	return j.problems
+	c.checkCluster()
+	c.checkShards()
+	c.checkUpstream()
+	c.checkFailureModes()
+	c.checkDisk()
+	c.checkMemoryAndConnections()
+	c.checkReceipts()
+	c.checkUsageGaps()
+	c.checkUnknownPolicies()
+	c.checkTiers()
+	c.checkDroppedEnvoyCosts()
+	c.checkConfigFiles()
+	c.checkClocks()
+	c.checkTLSCertificate()
+	c.checkRaftCertificates()
+	slices.SortStableFunc(c.problems, func(a, b Problem) int { return cmp.Compare(severity(b), severity(a)) })
+	return c.problems
 }
 
-func grave(p Problem) int {
+func severity(p Problem) int {
 	if p.Bad {
 		return 1
 	}
 	return 0
 }
 
-// judge collects the problems of one Info.
-type judge struct {
+// checker collects the problems of one Info.
+type checker struct {
 	Info
 	problems []Problem
 }
 
-func (j *judge) bad(name, title, format string, args ...any) {
-	j.problems = append(j.problems, Problem{name, true, title, fmt.Sprintf(format, args...)})
+func (c *checker) addCritical(name, title, format string, args ...any) {
+	c.problems = append(c.problems, Problem{name, true, title, fmt.Sprintf(format, args...)})
 }
 
-func (j *judge) warn(name, title, format string, args ...any) {
-	j.problems = append(j.problems, Problem{name, false, title, fmt.Sprintf(format, args...)})
+func (c *checker) addWarning(name, title, format string, args ...any) {
+	c.problems = append(c.problems, Problem{name, false, title, fmt.Sprintf(format, args...)})
 }
 
-// failureModes reports answers of failure modes that no problem so far explains.
-func (j *judge) failureModes() {
-	if j.Info["fail_mode_recent"] == "1" && !slices.ContainsFunc(j.problems, func(p Problem) bool { return p.Bad }) {
-		j.bad("fail_mode", "A failure mode has decided within the last second",
+// checkFailureModes reports answers of failure modes that no problem so far explains.
+func (c *checker) checkFailureModes() {
+	if c.Info["fail_mode_recent"] == "1" && !slices.ContainsFunc(c.problems, func(p Problem) bool { return p.Bad }) {
+		c.addCritical("fail_mode", "A failure mode has decided within the last second",
 			"some requests got no decision in time, as during a failover or on a slow network. The log says why")
 	}
 }
 
-func (j *judge) disk() {
-	unsaved, changes := j.Unsaved(), j.Number("rdb_changes_since_last_save")
+func (c *checker) checkDisk() {
+	unsaved, changes := c.Unsaved(), c.Number("rdb_changes_since_last_save")
 	crash := "crash"
-	if j.Number("journal_enabled") > 0 && j.Number("journal_failing") == 0 {
+	if c.Number("journal_enabled") > 0 && c.Number("journal_failing") == 0 {
 		crash = "crash of the host"
 	}
-	switch failing := j.Number("flush_failing"); {
+	switch failing := c.Number("flush_failing"); {
 	case failing > 0:
-		j.bad("flush", "The state cannot be written", "%d attempts in a row have failed, and a %s loses all changes of the last %s. The last error: %s", failing, crash, unsaved, j.Info["flush_last_error"])
-	case j.Info["durability"] != "none" && changes > 0 && unsaved > max(staleAtLeast, staleRounds*j.Span("flush_interval_ms", time.Millisecond)):
-		j.warn("flush", "The disk cannot keep up", "%d changes are not on disk yet, and the last flush was %s ago. A %s loses them", changes, unsaved, crash)
+		c.addCritical("flush", "The state cannot be written", "%d attempts in a row have failed, and a %s loses all changes of the last %s. The last error: %s", failing, crash, unsaved, c.Info["flush_last_error"])
+	case c.Info["durability"] != "none" && changes > 0 && unsaved > max(staleAtLeast, staleRounds*c.Span("flush_interval_ms", time.Millisecond)):
+		c.addWarning("flush", "The disk cannot keep up", "%d changes are not on disk yet, and the last flush was %s ago. A %s loses them", changes, unsaved, crash)
 	}
-	if j.Number("journal_failing") > 0 && j.Number("flush_failing") == 0 { // else that problem says it
-		j.warn("journal", "The journal has stopped", "A process crash loses the changes since the last flush, %s ago. The last error: %s", unsaved, j.Info["journal_last_error"])
+	if c.Number("journal_failing") > 0 && c.Number("flush_failing") == 0 { // else that problem says it
+		c.addWarning("journal", "The journal has stopped", "A process crash loses the changes since the last flush, %s ago. The last error: %s", unsaved, c.Info["journal_last_error"])
 	}
-	if n := j.Number("raft_snapshots_failing"); n > 0 {
-		j.warn("snapshot", "Snapshots fail", "%d in a row have failed, so the Raft log keeps growing. The log of the server says why", n)
-	}
-}
-
-func (j *judge) room() {
-	if used, most := j.Number("used_memory"), j.Number("maxmemory"); most > 0 && used > most/100*fullPercent {
-		j.warn("memory", "Memory is nearly full", "%s of %s are used. When it is full, new keys get the error OOM: raise --max-memory, or CONFIG SET maxmemory", MiB(used), MiB(most))
-	}
-	j.forecast("The usage histories", j.Number("used_memory"), j.Number("used_memory_forecast"), j.Number("maxmemory"))
-	if now, most := j.Number("connected_clients"), j.Number("maxclients"); most > 0 && now*100 > most*fullPercent {
-		j.warn("clients", "Nearly all connections are in use", "%d of %d clients are connected, and more are rejected: raise --max-clients, or CONFIG SET maxclients", now, most)
+	if n := c.Number("raft_snapshots_failing"); n > 0 {
+		c.addWarning("snapshot", "Snapshots fail", "%d in a row have failed, so the Raft log keeps growing. The log of the server says why", n)
 	}
 }
 
-// forecast reports histories that are going to outgrow the memory limit. The sizes are bytes.
-func (j *judge) forecast(histories string, used, forecast, most int64) {
-	if most > 0 && forecast > max(most, used) {
-		j.warn("history_memory", histories+" will outgrow the memory",
+func (c *checker) checkMemoryAndConnections() {
+	if used, capacity := c.Number("used_memory"), c.Number("maxmemory"); capacity > 0 && used > capacity/100*fullPercent {
+		c.addWarning("memory", "Memory is nearly full", "%s of %s are used. When it is full, new keys get the error OOM: raise --max-memory, or CONFIG SET maxmemory", MiB(used), MiB(capacity))
+	}
+	c.checkMemoryForecast("The usage histories", c.Number("used_memory"), c.Number("used_memory_forecast"), c.Number("maxmemory"))
+	if now, capacity := c.Number("connected_clients"), c.Number("maxclients"); capacity > 0 && now*100 > capacity*fullPercent {
+		c.addWarning("clients", "Nearly all connections are in use", "%d of %d clients are connected, and more are rejected: raise --max-clients, or CONFIG SET maxclients", now, capacity)
+	}
+}
+
+// checkMemoryForecast reports histories that are going to outgrow the memory limit. The sizes are bytes.
+func (c *checker) checkMemoryForecast(histories string, used, forecast, capacity int64) {
+	if capacity > 0 && forecast > max(capacity, used) {
+		c.addWarning("history_memory", histories+" will outgrow the memory",
 			"once all periods of HISTORY are stored, today's keys take about %s of %s, and new keys get the error OOM: raise --max-memory to at least %s, lower HISTORY, or add a shard",
-			MiB(forecast), MiB(most), MiB((forecast*100/fullPercent>>20+1)<<20))
+			MiB(forecast), MiB(capacity), MiB((forecast*100/fullPercent>>20+1)<<20))
 	}
 }
 
-// receipts also looks at their memory, because only a leader counts evictions. Settled ones may fill it and be evicted.
-func (j *judge) receipts() {
+// checkReceipts also looks at their memory, because only a leader counts evictions. Settled ones may fill it and be evicted.
+func (c *checker) checkReceipts() {
 	const effect = "a retry can count twice and SETTLE can miss its request: shorten their TTL, or raise --max-memory, of which they get an eighth"
-	used := j.Number("used_memory_receipts") - j.Number("used_memory_receipts_settled")
-	most := j.Number("maxmemory_receipts")
-	last := j.Number("receipts_last_open_eviction_time")
-	if j.Info["receipts_last_open_eviction_time"] == "" { // a node of 0.5 or before
-		last = j.Number("receipts_last_eviction_time")
+	used := c.Number("used_memory_receipts") - c.Number("used_memory_receipts_settled")
+	capacity := c.Number("maxmemory_receipts")
+	last := c.Number("receipts_last_open_eviction_time")
+	if c.Info["receipts_last_open_eviction_time"] == "" { // a node of 0.5 or before
+		last = c.Number("receipts_last_eviction_time")
 	}
 	switch {
-	case last > 0 && time.UnixMicro(j.Number("server_time_usec")).Sub(time.Unix(last, 0)) <= evictionNotice:
-		j.warn("receipts", "Receipts of request IDs were evicted", "%d open and %d settled ones so far, so "+effect,
-			j.Number("receipts_evicted_open"), j.Number("receipts_evicted_settled"))
-	case most > 0 && used > most/100*fullPercent:
-		j.warn("receipts", "The memory for receipts of request IDs is nearly full", "%s of %s are used. When it is full they are evicted, so "+effect, MiB(used), MiB(most))
+	case last > 0 && time.UnixMicro(c.Number("server_time_usec")).Sub(time.Unix(last, 0)) <= evictionNotice:
+		c.addWarning("receipts", "Receipts of request IDs were evicted", "%d open and %d settled ones so far, so "+effect,
+			c.Number("receipts_evicted_open"), c.Number("receipts_evicted_settled"))
+	case capacity > 0 && used > capacity/100*fullPercent:
+		c.addWarning("receipts", "The memory for receipts of request IDs is nearly full", "%s of %s are used. When it is full they are evicted, so "+effect, MiB(used), MiB(capacity))
 	}
 }
 
-func (j *judge) unknownPolicies() {
-	if names := j.Info["unknown_policy_recent"]; names != "" {
-		j.bad("unknown_policy", "Checks name a policy that does not exist",
+func (c *checker) checkUnknownPolicies() {
+	if names := c.Info["unknown_policy_recent"]; names != "" {
+		c.addCritical("unknown_policy", "Checks name a policy that does not exist",
 			"within the last minute they have missed %s, so callers that fail open are not limited. Create the policy, or correct the caller or the rule", names)
 	}
 }
 
-func (j *judge) tiers() {
-	if text := j.Info["unknown_tier_recent"]; text != "" {
-		j.warn("unknown_tier", "Checks name an unknown tier", "%s, so they get the policy's own limit. Add the tier, or correct the caller or the rule", text)
+func (c *checker) checkTiers() {
+	if text := c.Info["unknown_tier_recent"]; text != "" {
+		c.addWarning("unknown_tier", "Checks name an unknown tier", "%s, so they get the policy's own limit. Add the tier, or correct the caller or the rule", text)
 	}
-	if text := j.Info["tier_in_key_recent"]; text != "" {
-		j.warn("tier_in_key", "Settlements, refunds or leases miss their counter",
+	if text := c.Info["tier_in_key_recent"]; text != "" {
+		c.addWarning("tier_in_key", "Settlements, refunds or leases miss their counter",
 			"they name %s, and so change nothing. A 0.4 client cannot reserve or lease under a tier: upgrade it, or leave the tier out of the key", text)
 	}
 }
 
-func (j *judge) files() {
-	const fix = "Correct the error that the log names. Without --watch, then " + reload
-	explained := j.drift()
-	if j.Number("policies_failing") > 0 && !explained["policies"] {
-		j.warn("policies", "The policies file has a mistake", "the old policies are still in use. "+fix)
+func (c *checker) checkConfigFiles() {
+	const fix = "Correct the error that the log names. Without --watch, then " + reloadAdvice
+	explained := c.checkDrift()
+	if c.Number("policies_failing") > 0 && !explained["policies"] {
+		c.addWarning("policies", "The policies file has a mistake", "the old policies are still in use. "+fix)
 	}
-	if j.Number("policies_mismatch") > 0 && !explained["mismatch"] {
-		j.warn("policies", "The policies file of this node differs from the one in force",
-			"no revision has the policies yet, as during an upgrade, so a failover can change them. Give all nodes the same file. Without --watch, then "+reload)
+	if c.Number("policies_mismatch") > 0 && !explained["mismatch"] {
+		c.addWarning("policies", "The policies file of this node differs from the one in force",
+			"no revision has the policies yet, as during an upgrade, so a failover can change them. Give all nodes the same file. Without --watch, then "+reloadAdvice)
 	}
-	for option := range strings.SplitSeq(j.Info["reload_failing"], ",") {
+	for option := range strings.SplitSeq(c.Info["reload_failing"], ",") {
 		if option != "" && option != "policies" && !explained[option] {
-			j.warn("reload", "The reload of --"+option+" has failed", "the previous content is still in use. "+fix)
+			c.addWarning("reload", "The reload of --"+option+" has failed", "the previous content is still in use. "+fix)
 		}
 	}
 }
 
-func (j *judge) clocks() {
-	cure := "take a backup and restore it with stint restore --reset-clock, which keeps all data"
-	if j.Info["upstream_up"] != "" {
-		cure = "restart this sidecar"
+func (c *checker) checkClocks() {
+	fix := "take a backup and restore it with stint restore --reset-clock, which keeps all data"
+	if c.Info["upstream_up"] != "" {
+		fix = "restart this sidecar"
 	}
-	switch ahead := j.Span("clock_ahead_ms", time.Millisecond); {
-	case ahead > aheadLimit:
-		j.warn("clock", "The wall clock was set back", "it is %s behind the time of decisions, so fixed windows are out of step with it. If it is wrong, set it. If it is right, %s", ahead, cure)
-	case ahead < -aheadLimit:
-		j.warn("clock", "The wall clock was set forward", "it is %s ahead of the time of decisions, so calendar quotas renew late. If it is wrong, set it. If it is right, restart this leader: limits then refill as if that time had passed", -ahead)
+	switch ahead := c.Span("clock_ahead_ms", time.Millisecond); {
+	case ahead > maxClockOffset:
+		c.addWarning("clock", "The wall clock was set back", "it is %s behind the time of decisions, so fixed windows are out of step with it. If it is wrong, set it. If it is right, %s", ahead, fix)
+	case ahead < -maxClockOffset:
+		c.addWarning("clock", "The wall clock was set forward", "it is %s ahead of the time of decisions, so calendar quotas renew late. If it is wrong, set it. If it is right, restart this leader: limits then refill as if that time had passed", -ahead)
 	}
-	if ms := j.Number("raft_clock_refused_ms"); ms > 0 {
-		j.warn("clock", "The wall clock of this node is wrong", "it is %d ms ahead of the cluster, which ignores it: set the clock", ms)
+	if ms := c.Number("raft_clock_refused_ms"); ms > 0 {
+		c.addWarning("clock", "The wall clock of this node is wrong", "it is %d ms ahead of the cluster, which ignores it: set the clock", ms)
 	}
 }
 
-func (j *judge) certificate() {
-	until := time.Unix(j.Number("tls_certificate_valid_until"), 0)
+func (c *checker) checkTLSCertificate() {
+	until := time.Unix(c.Number("tls_certificate_valid_until"), 0)
 	if until.Unix() <= 0 {
 		return
 	}
 	day := until.UTC().Format(time.RFC3339)
-	switch left := until.Sub(j.Now()); {
+	switch left := until.Sub(c.Now()); {
 	case left <= 0:
-		j.bad("certificate", "The TLS certificate has expired", "it ended on %s, and clients reject it: replace the file and "+reload, day)
+		c.addCritical("certificate", "The TLS certificate has expired", "it ended on %s, and clients reject it: replace the file and "+reloadAdvice, day)
 	case left < CertificateNotice:
-		j.warn("certificate", "The TLS certificate expires soon", "it ends on %s: replace the file and "+reload, day)
+		c.addWarning("certificate", "The TLS certificate expires soon", "it ends on %s: replace the file and "+reloadAdvice, day)
 	}
 }
 
-// raftCertificates judges this node's certificate, and the last one that each other node has reported.
-func (j *judge) raftCertificates() {
-	self := j.Info["raft_node_id"]
-	j.raftCertificate(self, j.Number("raft_tls_certificate_valid_until"))
-	for _, n := range j.Nodes() {
+// checkRaftCertificates judges this node's certificate, and the last one that each other node has reported.
+func (c *checker) checkRaftCertificates() {
+	self := c.Info["raft_node_id"]
+	c.checkRaftCertificate(self, c.Number("raft_tls_certificate_valid_until"))
+	for _, n := range c.Nodes() {
 		if n["node"] != self {
-			j.raftCertificate(n["node"], Info(n).Number("certificate_valid_until"))
+			c.checkRaftCertificate(n["node"], Info(n).Number("certificate_valid_until"))
 		}
 	}
 }
 
-func (j *judge) raftCertificate(node string, expiry int64) {
+func (c *checker) checkRaftCertificate(node string, expiry int64) {
 	if expiry <= 0 {
 		return
 	}
-	const fix = "replace the files on that node and " + reload
+	const fix = "replace the files on that node and " + reloadAdvice
 	title, until := "The Raft certificate of node "+node, time.Unix(expiry, 0).UTC()
-	switch left := until.Sub(j.Now()); {
+	switch left := until.Sub(c.Now()); {
 	case left <= 0:
-		j.bad("raft_certificate", title+" has expired", "it or its CA ended on %s, so new connections fail, and a restart or an election can stop the cluster: "+fix, until.Format(time.RFC3339))
+		c.addCritical("raft_certificate", title+" has expired", "it or its CA ended on %s, so new connections fail, and a restart or an election can stop the cluster: "+fix, until.Format(time.RFC3339))
 	case left < CertificateNotice:
-		j.warn("raft_certificate", title+" expires soon", "it or its CA ends on %s: "+fix, until.Format(time.RFC3339))
+		c.addWarning("raft_certificate", title+" expires soon", "it or its CA ends on %s: "+fix, until.Format(time.RFC3339))
 	}
 }
 
-func (j *judge) cluster() {
-	if text := j.Info["raft_second_limiter"]; text != "" { // a single server has this field too
-		j.bad("second_limiter", "There is a second limiter", "%s", text)
-		if j.Info["raft_excluded"] == "outvoted" { // the text says that
+func (c *checker) checkCluster() {
+	if text := c.Info["raft_second_limiter"]; text != "" { // a single server has this field too
+		c.addCritical("second_limiter", "There is a second limiter", "%s", text)
+		if c.Info["raft_excluded"] == "outvoted" { // the text says that
 			return
 		}
 	}
-	if j.Info["raft_state"] == "" {
+	if c.Info["raft_state"] == "" {
 		return
 	}
-	if j.Info["raft_excluded"] != "" {
-		j.bad("excluded", "This node serves no clients", "%s", j.Info["raft_why_not_serving"])
+	if c.Info["raft_excluded"] != "" {
+		c.addCritical("excluded", "This node serves no clients", "%s", c.Info["raft_why_not_serving"])
 		return
 	}
-	if j.Info["raft_serving"] == "0" {
+	if c.Info["raft_serving"] == "0" {
 		meanwhile := ""
-		if mode := j.Info["fail_mode"]; j.Info["fail_mode_active"] == "1" && mode != "" && mode != "error" {
+		if mode := c.Info["fail_mode"]; c.Info["fail_mode_active"] == "1" && mode != "" && mode != "error" {
 			meanwhile = ". Meanwhile --fail " + mode + " decides, unless a policy says otherwise"
 		}
 		title := "No decision can be made through this node"
-		if id := j.Info["shard_id"]; id != "" {
+		if id := c.Info["shard_id"]; id != "" {
 			title = "This node gets no decisions from its own shard, " + id
 		}
-		j.bad("cluster", title, "%s%s", j.Info["raft_why_not_serving"], meanwhile)
+		c.addCritical("cluster", title, "%s%s", c.Info["raft_why_not_serving"], meanwhile)
 		return // such a node knows nothing about the others
 	}
-	for _, n := range j.Nodes() {
-		j.node("Node "+n["node"], n)
+	for _, n := range c.Nodes() {
+		c.checkNode("Node "+n["node"], n)
 	}
-	if drift := j.Info["raft_members_drift"]; drift != "" {
-		j.warn("members", "The members differ from this node's members file", "%s. Check the addresses, give all nodes the same file and start the listed ones; stint resize with that file gives them their votes", drift)
+	if drift := c.Info["raft_members_drift"]; drift != "" {
+		c.addWarning("members", "The members differ from this node's members file", "%s. Check the addresses, give all nodes the same file and start the listed ones; stint resize with that file gives them their votes", drift)
 	}
 }
 
-func (j *judge) node(name string, n Node) {
+func (c *checker) checkNode(name string, n Node) {
 	switch {
-	case n["role"] == "non-voter" && j.Number("raft_members_declared") > 0: // it is leaving; if it stays, that is drift
+	case n["role"] == "non-voter" && c.Number("raft_members_declared") > 0: // it is leaving; if it stays, that is drift
 	case n["role"] == "joining":
-		j.warn("vote", name+" has no vote yet", "do not stop or replace another node until the one at %s has its vote", n["raft"])
+		c.addWarning("vote", name+" has no vote yet", "do not stop or replace another node until the one at %s has its vote", n["raft"])
 	case n["alive"] == "0":
-		j.warn("node", name+" does not respond", "the leader cannot reach it at %s", n["raft"])
+		c.addWarning("node", name+" does not respond", "the leader cannot reach it at %s", n["raft"])
 	case n["catching_up"] == "1":
-		j.warn("behind", name+" is catching up", "do not stop or replace another node until the one at %s has all committed entries", n["raft"])
+		c.addWarning("behind", name+" is catching up", "do not stop or replace another node until the one at %s has all committed entries", n["raft"])
 	case n["alive"] == "unknown":
-		j.warn("node", name+" may not be alive", "nobody knows yet whether it responds at %s: try again in a moment", n["raft"])
+		c.addWarning("node", name+" may not be alive", "nobody knows yet whether it responds at %s: try again in a moment", n["raft"])
 	}
 }
 
@@ -296,20 +296,20 @@ func MiB(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<
 type Node map[string]string
 
 // Nodes are the nodes of the cluster.
-func (i Info) Nodes() (nodes []Node) { return i.nodes("raft_server") }
+func (i Info) Nodes() (nodes []Node) { return i.parseNumberedEntries("raft_server") }
 
-func (i Info) nodes(prefix string) (nodes []Node) {
+func (i Info) parseNumberedEntries(prefix string) (nodes []Node) {
 	for k := 0; ; k++ {
 		line, ok := i[fmt.Sprint(prefix, k)]
 		if !ok {
 			return nodes
 		}
-		nodes = append(nodes, fieldsOf(line))
+		nodes = append(nodes, parseKeyValuePairs(line))
 	}
 }
 
-// fieldsOf reads a value of the form a=1,b=2.
-func fieldsOf(line string) map[string]string {
+// parseKeyValuePairs reads a value of the form a=1,b=2.
+func parseKeyValuePairs(line string) map[string]string {
 	fields := map[string]string{}
 	for field := range strings.SplitSeq(line, ",") {
 		name, value, _ := strings.Cut(field, "=")

@@ -28,12 +28,12 @@ func (i Info) Shards() (shards []Shard) {
 			continue
 		}
 		name := "shard" + word
-		f := Info(fieldsOf(i[name]))
+		f := Info(parseKeyValuePairs(i[name]))
 		shards = append(shards, Shard{
 			ID: id, Self: word == i["shard_id"], Slots: f.Number("slots"), Planned: f.Number("planned"),
 			Memory: f.Number("used_memory"), MaxMemory: f.Number("maxmemory"), Behind: f["behind"] == "1", Leaving: f["leaving"] == "1",
 			Forecast: f.Number("used_memory_forecast"),
-			Down:     i[name+"_why_down"], Stalled: i[name+"_why_stalled"], Nodes: i.nodes(name + "_server"),
+			Down:     i[name+"_why_down"], Stalled: i[name+"_why_stalled"], Nodes: i.parseNumberedEntries(name + "_server"),
 		})
 	}
 	return shards
@@ -56,38 +56,38 @@ func (i Info) ShardOf() func(key string) int {
 	return func(key string) int { return owner[slot.Of([]byte(key))] }
 }
 
-func (j *judge) shards() {
+func (c *checker) checkShards() {
 	switch {
-	case j.Info["shard_awaited"] == "1":
-		j.bad("shard_awaited", "This cluster waits to become a shard", "it decides nothing until stint shards add, run against an existing shard, has added it and it has copied the policies from shard 1")
-	case j.Info["shard_removed"] == "1":
-		j.bad("shard_removed", "The shard of this node has been removed", "point its clients at the other shards, and stop its nodes")
+	case c.Info["shard_awaited"] == "1":
+		c.addCritical("shard_awaited", "This cluster waits to become a shard", "it decides nothing until stint shards add, run against an existing shard, has added it and it has copied the policies from shard 1")
+	case c.Info["shard_removed"] == "1":
+		c.addCritical("shard_removed", "The shard of this node has been removed", "point its clients at the other shards, and stop its nodes")
 		return
 	}
-	for _, s := range j.Shards() {
+	for _, s := range c.Shards() {
 		name := fmt.Sprint("Shard ", s.ID)
 		if s.Stalled != "" {
-			j.warn("rebalance", fmt.Sprintf("The slots of shard %d do not move", s.ID), "%s. The rebalance keeps trying; stint shards rebalance --stop ends it", strings.TrimSuffix(s.Stalled, "."))
+			c.addWarning("rebalance", fmt.Sprintf("The slots of shard %d do not move", s.ID), "%s. The rebalance keeps trying; stint shards rebalance --stop ends it", strings.TrimSuffix(s.Stalled, "."))
 		}
 		switch {
-		case s.Down != "" && s.Self && j.Info["raft_serving"] == "0": // that problem says it
+		case s.Down != "" && s.Self && c.Info["raft_serving"] == "0": // that problem says it
 		case s.Down != "":
-			j.bad("shard", name+" is down", "%s. Its keys, in %d of %d slots, get their failure mode", strings.TrimSuffix(s.Down, "."), s.Slots, slot.Count)
+			c.addCritical("shard", name+" is down", "%s. Its keys, in %d of %d slots, get their failure mode", strings.TrimSuffix(s.Down, "."), s.Slots, slot.Count)
 		case s.Behind:
-			j.warn("catalog", name+" is behind", "it decides without the last change of the policies, network overrides or scripts: check that it reaches shard 1")
+			c.addWarning("catalog", name+" is behind", "it decides without the last change of the policies, network overrides or scripts: check that it reaches shard 1")
 		}
 		if s.Self || s.Down != "" {
 			continue // its nodes and memory are judged as without shards, or are not known
 		}
 		if s.MaxMemory > 0 && s.Memory > s.MaxMemory/100*fullPercent {
-			j.warn("memory", fmt.Sprintf("The memory of shard %d is nearly full", s.ID), "%s of %s are used. When it is full, its new keys get the error OOM: raise its --max-memory, or add a shard", MiB(s.Memory), MiB(s.MaxMemory))
+			c.addWarning("memory", fmt.Sprintf("The memory of shard %d is nearly full", s.ID), "%s of %s are used. When it is full, its new keys get the error OOM: raise its --max-memory, or add a shard", MiB(s.Memory), MiB(s.MaxMemory))
 		}
-		j.forecast(fmt.Sprintf("The usage histories of shard %d", s.ID), s.Memory, s.Forecast, s.MaxMemory)
+		c.checkMemoryForecast(fmt.Sprintf("The usage histories of shard %d", s.ID), s.Memory, s.Forecast, s.MaxMemory)
 		for _, n := range s.Nodes {
 			if n["alive"] != "unknown" {
-				j.node(fmt.Sprintf("Node %s of shard %d", n["node"], s.ID), n)
+				c.checkNode(fmt.Sprintf("Node %s of shard %d", n["node"], s.ID), n)
 			}
-			j.raftCertificate(fmt.Sprintf("%s of shard %d", n["node"], s.ID), Info(n).Number("certificate_valid_until"))
+			c.checkRaftCertificate(fmt.Sprintf("%s of shard %d", n["node"], s.ID), Info(n).Number("certificate_valid_until"))
 		}
 	}
 }

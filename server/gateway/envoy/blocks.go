@@ -15,36 +15,36 @@ import (
 // same command also checks that key, at a cost of 0. This block check is an ordinary limit to the store: it reaches the
 // key's shard, a sidecar remembers its answer for an outage, and older nodes decide it.
 
-// findRule looks up a descriptor that has a sent limit as if it had none.
-func (r *request) findRule(x *descriptor, all *rules.Envoy) {
+// findRuleIgnoringOverride looks up a descriptor that has a sent limit as if it had none.
+func (r *request) findRuleIgnoringOverride(x *descriptor, all *rules.Envoy) {
 	plain := &descriptor{entries: slices.Clone(x.entries)}
 	plain.limit = all.Find(r.domain, plain.entries)
-	if plain.limited() {
+	if plain.isLimited() {
 		x.inFile = plain.limit.Policy
 	} else {
 		plain.entries = x.entries
 		plain.limit = x.limit // its key is then that of the sent limit, without the unit
 	}
 	if !plain.limit.Shadow && !x.refund {
-		r.respell(plain, all)
+		r.canonicalizeEntries(plain, all)
 		x.plain = plain
 	}
 }
 
-// blockChecks returns the block checks that r.asked needs, and for each the index of its sent limit there.
-func (r *request) blockChecks(a *ask.Asker) (checks []ask.Limit, owners []int) {
+// buildBlockChecks returns the block checks that r.asked needs, and for each the index of its sent limit there.
+func (r *request) buildBlockChecks(a *ask.Asker) (checks []ask.Limit, owners []int) {
 	at := -1
 	for i := range r.descriptors {
 		x := &r.descriptors[i]
-		if x.limited() {
+		if x.isLimited() {
 			at++
 		}
 		if x.plain == nil {
 			continue
 		}
-		l := x.plain.asked(r.domain, r.asked[at].From)
-		if x.plain.spelled != nil {
-			x.plain.countRespelled(a, &l, r.domain)
+		l := x.plain.buildLimit(r.domain, r.asked[at].From)
+		if x.plain.canonical != nil {
+			x.plain.useCanonicalKey(a, &l, r.domain)
 		}
 		if r.enforcesKey(l.Stored()) { // the store would merge the two, under the lower limit
 			continue
@@ -66,10 +66,10 @@ func (r *request) enforcesKey(key []byte) bool {
 	})
 }
 
-// enforceWithBlocks decides r.asked, and denies the sent limits of callers who are blocked or banned. It returns an
+// enforceWithBlockChecks decides r.asked, and denies the sent limits of callers who are blocked or banned. It returns an
 // answer for each limit, or none if the request has failed. cause says why a limit was not decided.
-func (h *Handler) enforceWithBlocks(r *request) (answers []answer.Limit, cause error) {
-	checks, owners := r.blockChecks(h.Asker)
+func (h *Handler) enforceWithBlockChecks(r *request) (answers []answer.Limit, cause error) {
+	checks, owners := r.buildBlockChecks(h.Asker)
 	d, _, cause := h.Asker.Enforce(append(slices.Clip(r.asked), checks...))
 	h.Asker.Audit(h.Log, r.asked, &d)
 	if len(d.Limits) == 0 {
@@ -90,14 +90,14 @@ func (h *Handler) enforceWithBlocks(r *request) (answers []answer.Limit, cause e
 		}
 	}
 	if inDebt {
-		return h.enforceDespiteDebt(r, answers, cause)
+		return h.retryWithoutBlockChecks(r, answers, cause)
 	}
 	return answers, cause
 }
 
-// enforceDespiteDebt decides the limits that are all or nothing again, if only a block check has kept them from being
+// retryWithoutBlockChecks decides the limits that are all or nothing again, if only a block check has kept them from being
 // charged. A key that is over its rule's limit denies even a cost of 0, but the sent limit replaces that limit.
-func (h *Handler) enforceDespiteDebt(r *request, answers []answer.Limit, cause error) ([]answer.Limit, error) {
+func (h *Handler) retryWithoutBlockChecks(r *request, answers []answer.Limit, cause error) ([]answer.Limit, error) {
 	var together []ask.Limit
 	var indexes []int
 	for i, l := range r.asked {

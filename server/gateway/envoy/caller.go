@@ -12,29 +12,29 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// respell gives addresses and credentials their one spelling in the descriptor's key, unless the file has a limit
+// canonicalizeEntries gives addresses and credentials their one spelling in the descriptor's key, unless the file has a limit
 // for the spelling that was sent: two limits must not share a counter.
-func (r *request) respell(x *descriptor, all *rules.Envoy) {
+func (r *request) canonicalizeEntries(x *descriptor, all *rules.Envoy) {
 	for i, e := range x.entries {
-		r.value = (caller.Prefix{}).AppendValue(r.value[:0], view(e.Key), view(e.Value))
+		r.value = (caller.Prefix{}).AppendValue(r.value[:0], unsafeString(e.Key), unsafeString(e.Value))
 		if !bytes.Equal(r.value, e.Value) {
-			if x.spelled == nil {
-				x.spelled = slices.Clone(x.entries)
+			if x.canonical == nil {
+				x.canonical = slices.Clone(x.entries)
 			}
-			x.spelled[i].Value = bytes.Clone(r.value)
+			x.canonical[i].Value = bytes.Clone(r.value)
 		}
 	}
-	if x.spelled != nil && all.Find(r.domain, slices.Clone(x.spelled)) != all.Find(r.domain, slices.Clone(x.entries)) {
-		x.spelled = nil
+	if x.canonical != nil && all.Find(r.domain, slices.Clone(x.canonical)) != all.Find(r.domain, slices.Clone(x.entries)) {
+		x.canonical = nil
 	}
 }
 
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// countRespelled moves a limit from the key that was sent to the respelled one. With an Asker, the former stays if it is in use.
-func (x *descriptor) countRespelled(a *ask.Asker, l *ask.Limit, domain []byte) {
+// useCanonicalKey moves a limit from the key that was sent to the respelled one. With an Asker, the former stays if it is in use.
+func (x *descriptor) useCanonicalKey(a *ask.Asker, l *ask.Limit, domain []byte) {
 	old := legacykey.Key{Key: l.Key, Counter: l.Counter}
-	l.Key = rulekey.Descriptor(domain, x.spelled)
+	l.Key = rulekey.Descriptor(domain, x.canonical)
 	if l.Counter != nil {
 		l.Counter = rulekey.EnvoyCounter(domain, l.Key, l.Policy, x.inFile)
 	}

@@ -7,12 +7,12 @@ func (r *request) countDecisions(allowed bool) {
 	for i := range r.descriptors {
 		x := &r.descriptors[i]
 		if x.limit != nil && !x.refund {
-			x.limit.Origin.CountDecision(x.result(allowed))
+			x.limit.Origin.CountDecision(x.statsResult(allowed))
 		}
 	}
 }
 
-func (x *descriptor) result(requestAllowed bool) rulestats.Result {
+func (x *descriptor) statsResult(requestAllowed bool) rulestats.Result {
 	switch {
 	case x.limit.Unlimited:
 		return rulestats.Allowed

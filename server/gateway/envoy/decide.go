@@ -28,86 +28,86 @@ import (
 // refuse, and such a request looks like any other.
 func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, err error) {
 	if len(r.domain) == 0 || len(r.descriptors) == 0 {
-		return d, fail(codes.InvalidArgument, "the request has no domain or no descriptors")
+		return d, grpcErrorf(codes.InvalidArgument, "the request has no domain or no descriptors")
 	}
-	if err := h.find(r); err != nil {
+	if err := h.matchRules(r); err != nil {
 		return d, err
 	}
-	limits := r.limits(h.Asker)
+	limits := r.buildLimits(h.Asker)
 	if len(limits) > maxLimits {
-		return d, errManyLimits
+		return d, errTooManyLimits
 	}
 	if len(limits) > 0 {
-		d.Limits, err = h.enforceWithBlocks(r)
+		d.Limits, err = h.enforceWithBlockChecks(r)
 		if err != nil {
 			h.Asker.Errors.Request(h.Log, err, "envoy", rls.Client(ctx))
 		}
 		if len(d.Limits) == 0 {
 			r.countDecisions(false)
-			return d, failed(err)
+			return d, toGRPCError(err)
 		}
-		h.denyUnpaid(r, d.Limits)
+		h.denyZeroQuotaChecks(r, d.Limits)
 	}
-	r.combineDescriptors(&d) // only this knows whether the limits in quota mode deny
+	r.combineDescriptorResults(&d) // only this knows whether the limits in quota mode deny
 	r.countDecisions(d.Allowed)
-	h.auditCosts(r)
+	h.detectDroppedCosts(r)
 	for i := range d.Limits {
 		if check.VerdictOf(!d.Allowed, check.Reason(d.Limits[i].Reason)) == check.Fail {
-			return d, failed(err)
+			return d, toGRPCError(err)
 		}
 	}
 	return d, nil
 }
 
-// limits returns what is checked for the descriptors that are limited. It is called once.
-func (r *request) limits(a *ask.Asker) []ask.Limit {
-	client := r.client()
+// buildLimits returns what is checked for the descriptors that are limited. It is called once.
+func (r *request) buildLimits(a *ask.Asker) []ask.Limit {
+	client := r.clientAddress()
 	for i := range r.descriptors {
-		if x := &r.descriptors[i]; x.limited() {
+		if x := &r.descriptors[i]; x.isLimited() {
 			x.setCost(r.hits)
-			r.asked = append(r.asked, x.asked(r.domain, client))
-			if x.spelled != nil {
-				x.countRespelled(a, &r.asked[len(r.asked)-1], r.domain)
+			r.asked = append(r.asked, x.buildLimit(r.domain, client))
+			if x.canonical != nil {
+				x.useCanonicalKey(a, &r.asked[len(r.asked)-1], r.domain)
 			}
 		}
 	}
 	return r.asked
 }
 
-// failed turns an error of the server into one of gRPC. Envoy then does what its failure_mode_deny says.
-func failed(err error) error {
+// toGRPCError turns an error of the server into one of gRPC. Envoy then does what its failure_mode_deny says.
+func toGRPCError(err error) error {
 	var wrong *ask.Error
 	if !errors.As(err, &wrong) || wrong.Down {
-		return fail(codes.Unavailable, "%v", err)
+		return grpcErrorf(codes.Unavailable, "%v", err)
 	}
-	return fail(codes.FailedPrecondition, "%v", err)
+	return grpcErrorf(codes.FailedPrecondition, "%v", err)
 }
 
-// find sets the limit of each descriptor that has one.
-func (h *Handler) find(r *request) error {
+// matchRules sets the limit of each descriptor that has one.
+func (h *Handler) matchRules(r *request) error {
 	all := h.Rules.Rules()
 	if !all.Has(r.domain) {
 		h.Asker.Wiring.Report(h.Log, check.WiringEnvoyUnknownDomain, "domain", check.Clip(r.domain))
 		return nil
 	}
-	return r.find(all)
+	return r.matchRules(all)
 }
 
-func (r *request) find(all *rules.Envoy) (err error) {
+func (r *request) matchRules(all *rules.Envoy) (err error) {
 	var replaced []string
 	for i := range r.descriptors {
 		x := &r.descriptors[i]
 		if x.override == nil {
 			x.limit = all.Find(r.domain, x.entries)
 		} else {
-			x.limit, err = x.override.limit(x.entries)
+			x.limit, err = x.override.toEnvoyLimit(x.entries)
 			if err != nil {
 				return err
 			}
-			r.findRule(x, all)
+			r.findRuleIgnoringOverride(x, all)
 		}
 		if x.limit != nil {
-			r.respell(x, all)
+			r.canonicalizeEntries(x, all)
 			x.limit.Origin.Count()
 			replaced = append(replaced, x.limit.Replaces...)
 		}
@@ -124,16 +124,16 @@ func (r *request) find(all *rules.Envoy) (err error) {
 	return nil
 }
 
-// limit returns the limit that the request brings, which replaces that of the rules.
-func (o *override) limit(entries []rules.EnvoyEntry) (*rules.EnvoyLimit, error) {
-	const most = uint64(limit.MaxPeriod)
+// toEnvoyLimit returns the limit that the request brings, which replaces that of the rules.
+func (o *limitOverride) toEnvoyLimit(entries []rules.EnvoyEntry) (*rules.EnvoyLimit, error) {
+	const maxPeriod = uint64(limit.MaxPeriod)
 	if o.unit < 1 || o.unit > uint64(len(rules.EnvoyUnits)) {
-		return nil, fail(codes.InvalidArgument, "the limit of a descriptor has no unit that is known")
+		return nil, grpcErrorf(codes.InvalidArgument, "the limit of a descriptor has no unit that is known")
 	}
 	unit := rules.EnvoyUnits[o.unit-1].Length
 	times := uint64(max(1, uint32(o.multiplier)))
-	if times > most/uint64(unit) {
-		return nil, fail(codes.InvalidArgument, "the limit of a descriptor is for more than 73 years")
+	if times > maxPeriod/uint64(unit) {
+		return nil, grpcErrorf(codes.InvalidArgument, "the limit of a descriptor is for more than 73 years")
 	}
 	keys := make([]string, len(entries))
 	for i := range entries {
@@ -144,11 +144,11 @@ func (o *override) limit(entries []rules.EnvoyEntry) (*rules.EnvoyLimit, error) 
 	return l, nil
 }
 
-// limited reports whether there is anything to decide.
-func (x *descriptor) limited() bool { return x.limit != nil && !x.limit.Unlimited }
+// isLimited reports whether there is anything to decide.
+func (x *descriptor) isLimited() bool { return x.limit != nil && !x.limit.Unlimited }
 
-// asked returns the limit to decide on. client is the caller's address, unless the descriptor has its own.
-func (x *descriptor) asked(domain []byte, client netip.Prefix) ask.Limit {
+// buildLimit returns the limit to decide on. client is the caller's address, unless the descriptor has its own.
+func (x *descriptor) buildLimit(domain []byte, client netip.Prefix) ask.Limit {
 	l := ask.Limit{Policy: x.limit.Policy, Key: rulekey.Descriptor(domain, x.entries), Cost: x.cost, Apart: x.apart, From: client}
 	if x.override == nil {
 		x.inFile = l.Policy
@@ -164,8 +164,8 @@ func (x *descriptor) asked(domain []byte, client netip.Prefix) ask.Limit {
 	return l
 }
 
-// client returns the address that Envoy itself has determined, if any descriptor has it.
-func (r *request) client() (n netip.Prefix) {
+// clientAddress returns the address that Envoy itself has determined, if any descriptor has it.
+func (r *request) clientAddress() (n netip.Prefix) {
 	for i := range r.descriptors {
 		for _, e := range r.descriptors[i].entries {
 			if string(e.Key) == "remote_address" {
@@ -181,13 +181,13 @@ func (r *request) client() (n netip.Prefix) {
 // request.
 func (x *descriptor) setCost(hits uint32) {
 	x.cost = max(1, int64(hits))
-	if x.own {
+	if x.hasHits {
 		x.cost = int64(min(x.hits, limit.MaxUnits))
 	}
 	switch {
 	case x.refund:
 		x.apart = ask.Refund
-	case x.limit.Force && x.namesHits():
+	case x.limit.Force && x.hasExplicitCost():
 		x.apart = ask.Force
 		if x.limit.Shadow {
 			x.apart = ask.ShadowForce
@@ -202,16 +202,16 @@ func (x *descriptor) setCost(hits uint32) {
 	}
 }
 
-// namesHits reports whether Envoy has named a cost for the descriptor. Every request has one hit.
-func (x *descriptor) namesHits() bool { return x.cost > 1 || (x.own && x.cost > 0) }
+// hasExplicitCost reports whether Envoy has named a cost for the descriptor. Every request has one hit.
+func (x *descriptor) hasExplicitCost() bool { return x.cost > 1 || (x.hasHits && x.cost > 0) }
 
-// combineDescriptors gives each descriptor its part of the answer, and makes d the decision on the whole request.
-func (r *request) combineDescriptors(d *answer.Decision) {
+// combineDescriptorResults gives each descriptor its part of the answer, and makes d the decision on the whole request.
+func (r *request) combineDescriptorResults(d *answer.Decision) {
 	quotas, spent, limits := 0, 0, d.Limits
 	d.Allowed = true
 	for i := range r.descriptors {
 		x := &r.descriptors[i]
-		if !x.limited() {
+		if !x.isLimited() {
 			continue
 		}
 		l := &limits[0]

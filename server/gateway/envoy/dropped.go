@@ -9,21 +9,21 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// auditCosts notes the two signs of a budget that never limits: checks with 0 hits, and costs that are not charged
+// detectDroppedCosts notes the two signs of a budget that never limits: checks with 0 hits, and costs that are not charged
 // because they do not fit. The descriptors have their answers.
-func (h *Handler) auditCosts(r *request) {
+func (h *Handler) detectDroppedCosts(r *request) {
 	// Limits that are decided together charge nothing if one of them denies.
 	denied := slices.ContainsFunc(r.descriptors, func(x descriptor) bool { return x.apart == ask.Together && x.isOverLimit() })
 	for i := range r.descriptors {
 		x := &r.descriptors[i]
-		if x.answer == nil || x.refund || !lacksForce(x.limit) {
+		if x.answer == nil || x.refund || !hasPolicyWithoutForce(x.limit) {
 			continue
 		}
 		uncharged := x.isOverLimit() || (denied && x.apart == ask.Together)
 		switch {
 		case x.cost == 0:
 			h.Asker.Wiring.NoteZeroHits(liveRules{h.Rules}, x.limit.Origin.Match)
-		case x.namesHits() && uncharged:
+		case x.hasExplicitCost() && uncharged:
 			h.Asker.Wiring.NoteDeniedCost(h.Log, liveRules{h.Rules}, x.limit.Origin.Match)
 		}
 	}
@@ -38,8 +38,8 @@ func (x *descriptor) isOverLimit() bool {
 	return reason == check.ReasonQuota || reason == check.ReasonReduced
 }
 
-// lacksForce reports whether l is that of a descriptor with a policy and without force.
-func lacksForce(l *rules.EnvoyLimit) bool {
+// hasPolicyWithoutForce reports whether l is that of a descriptor with a policy and without force.
+func hasPolicyWithoutForce(l *rules.EnvoyLimit) bool {
 	return !l.Force && !policy.IsInline(l.Policy)
 }
 
@@ -48,7 +48,7 @@ type liveRules struct{ live *rules.Live[*rules.Envoy] }
 
 func (r liveRules) EachUnforced(visit func(descriptor string)) {
 	r.live.Rules().EachLimit(func(l *rules.EnvoyLimit) {
-		if lacksForce(l) {
+		if hasPolicyWithoutForce(l) {
 			visit(l.Origin.Match)
 		}
 	})

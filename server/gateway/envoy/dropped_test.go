@@ -83,11 +83,11 @@ func TestHitsOfTheWholeRequestAreACost(t *testing.T) {
 func TestNotingDroppedCostsAllocatesNothing(t *testing.T) {
 	s, r := newBudgetService(t), new(request)
 	message := must(proto.Marshal(&rls.RateLimitRequest{Domain: "ai", Descriptors: append(withHits("user=a", 0), withHits("user=b", 2000)...)}))
-	if err := r.read(message); err != nil {
+	if err := r.decode(message); err != nil {
 		t.Fatal(err)
 	}
 	must(s.decide(t.Context(), r))
-	if n := testing.AllocsPerRun(100, func() { s.auditCosts(r) }); n > 0 || s.Asker.Wiring.DescribeDroppedCosts() == "" {
+	if n := testing.AllocsPerRun(100, func() { s.detectDroppedCosts(r) }); n > 0 || s.Asker.Wiring.DescribeDroppedCosts() == "" {
 		t.Errorf("%v allocations for %q", n, s.Asker.Wiring.DescribeDroppedCosts())
 	}
 }

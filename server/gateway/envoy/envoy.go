@@ -26,14 +26,14 @@ type Handler struct {
 	Rules  *rules.Live[*rules.Envoy]
 	Log    *slog.Logger
 
-	mounting sync.Once
-	mounted  http.Handler
+	httpOnce    sync.Once
+	httpHandler http.Handler
 }
 
 // ServeHTTP answers a gRPC call, or the same in JSON at the path /json.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h.mounting.Do(func() { h.mounted = (&rls.Service{Call: h.Call, Wiring: &h.Asker.Wiring, Log: h.Log}).Handler() })
-	h.mounted.ServeHTTP(w, r)
+	h.httpOnce.Do(func() { h.httpHandler = (&rls.Service{Call: h.Call, Wiring: &h.Asker.Wiring, Log: h.Log}).Handler() })
+	h.httpHandler.ServeHTTP(w, r)
 }
 
 // Call answers an encoded RateLimitRequest with an encoded RateLimitResponse. An error is a gRPC status. ctx only
@@ -41,18 +41,18 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (h *Handler) Call(ctx context.Context, message []byte) ([]byte, error) {
 	q := requests.Get().(*request)
 	defer q.release()
-	err := q.read(message)
+	err := q.decode(message)
 	if err == nil {
 		if _, unknown := h.Rules.Missing(); unknown != "" {
-			return h.withoutRules(ctx, q, unknown)
+			return h.respondWithoutRules(ctx, q, unknown)
 		}
 		var d answer.Decision
 		if d, err = h.decide(ctx, q); err == nil {
-			return q.response(make([]byte, 0, 256), &d, h.Fields), nil
+			return q.appendResponse(make([]byte, 0, 256), &d, h.Fields), nil
 		}
 	}
 	switch {
-	case err == errMany, err == errManyLimits:
+	case err == errTooManyDescriptors, err == errTooManyLimits:
 		h.Asker.Wiring.Report(h.Log, check.WiringEnvoyTooLarge, "error", err, "client", rls.Client(ctx))
 	case status.Code(err) == codes.InvalidArgument:
 		h.Asker.Wiring.Report(h.Log, check.WiringEnvoyMalformed, "error", err, "client", rls.Client(ctx))
@@ -66,7 +66,7 @@ type grpcError struct{ status *status.Status }
 func (e *grpcError) Error() string              { return e.status.Message() }
 func (e *grpcError) GRPCStatus() *status.Status { return e.status }
 
-func fail(code codes.Code, format string, args ...any) error {
+func grpcErrorf(code codes.Code, format string, args ...any) error {
 	return &grpcError{status.Newf(code, format, args...)}
 }
 
@@ -76,15 +76,15 @@ func (h *Handler) HasRules() bool {
 	return !missing || unknown != ""
 }
 
-// withoutRules answers a request by the failure mode. The response names the mode, because its statuses have no limit.
-func (h *Handler) withoutRules(ctx context.Context, r *request, why string) ([]byte, error) {
-	d, ok, cause := h.Asker.WithoutRules(why)
+// respondWithoutRules answers a request by the failure mode. The response names the mode, because its statuses have no limit.
+func (h *Handler) respondWithoutRules(ctx context.Context, r *request, reason string) ([]byte, error) {
+	d, ok, cause := h.Asker.WithoutRules(reason)
 	h.Asker.Errors.Request(h.Log, cause, "envoy", rls.Client(ctx))
 	if !ok {
-		return nil, failed(cause)
+		return nil, toGRPCError(cause)
 	}
 	for i := range r.descriptors {
 		r.descriptors[i].answer = &d.Limits[0]
 	}
-	return appendHeader(r.response(nil, &d, h.Fields), toResponse, "X-Ratelimit-Mode", d.Mode()), nil
+	return appendHeader(r.appendResponse(nil, &d, h.Fields), toResponse, "X-Ratelimit-Mode", d.Mode()), nil
 }

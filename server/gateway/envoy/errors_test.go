@@ -226,12 +226,12 @@ func FuzzRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var want rls.RateLimitRequest
 		var got request
-		err := got.read(b)
+		err := got.decode(b)
 		if proto.Unmarshal(b, &want) != nil {
 			return // it refuses text that is not UTF-8, too
 		}
 		if err != nil {
-			if err != errMany || len(want.Descriptors) <= maxDescriptors {
+			if err != errTooManyDescriptors || len(want.Descriptors) <= maxDescriptors {
 				t.Fatalf("%x: %v", b, err)
 			}
 			return
@@ -247,7 +247,7 @@ func FuzzRequest(f *testing.F) {
 }
 
 func (x *descriptor) equal(want *common.RateLimitDescriptor) bool {
-	if len(x.entries) != len(want.Entries) || x.refund != want.IsNegativeHits || x.own != (want.HitsAddend != nil) ||
+	if len(x.entries) != len(want.Entries) || x.refund != want.IsNegativeHits || x.hasHits != (want.HitsAddend != nil) ||
 		x.hits != want.HitsAddend.GetValue() || (x.override == nil) != (want.Limit == nil) {
 		return false
 	}

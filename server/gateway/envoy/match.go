@@ -21,18 +21,18 @@ func Matches(all *rules.Envoy, domain []byte, descriptors [][]rules.EnvoyEntry) 
 	for _, entries := range descriptors {
 		r.descriptors = append(r.descriptors, descriptor{entries: slices.Clone(entries)}) // Find changes them
 	}
-	if err := r.find(all); err != nil {
+	if err := r.matchRules(all); err != nil {
 		return nil, err
 	}
-	matches, limits := make([]Match, len(descriptors)), r.limits(nil)
+	matches, limits := make([]Match, len(descriptors)), r.buildLimits(nil)
 	if len(limits) > maxLimits {
-		return nil, errManyLimits
+		return nil, errTooManyLimits
 	}
 	for i := range matches {
 		m, x := &matches[i], &r.descriptors[i]
 		m.Rule = all.Find(domain, slices.Clone(descriptors[i]))
 		m.Replaced = m.Rule != nil && x.limit == nil
-		if x.limited() {
+		if x.isLimited() {
 			m.Limit, limits = limits[0], limits[1:]
 		}
 	}
@@ -42,10 +42,10 @@ func Matches(all *rules.Envoy, domain []byte, descriptors [][]rules.EnvoyEntry) 
 // SentCounter returns the stored key of a descriptor for which Envoy sends a limit with that period.
 func SentCounter(all *rules.Envoy, domain []byte, entries []rules.EnvoyEntry, period time.Duration) ([]byte, error) {
 	const second = 1 // Envoy's number of the unit
-	sent := &override{requests: 1, unit: second, multiplier: uint64(period / time.Second)}
+	sent := &limitOverride{requests: 1, unit: second, multiplier: uint64(period / time.Second)}
 	r := request{domain: domain, descriptors: []descriptor{{entries: entries, override: sent}}}
-	if err := r.find(all); err != nil {
+	if err := r.matchRules(all); err != nil {
 		return nil, err
 	}
-	return r.limits(nil)[0].Counter, nil
+	return r.buildLimits(nil)[0].Counter, nil
 }

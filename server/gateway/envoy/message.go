@@ -31,17 +31,17 @@ type request struct {
 // requests keeps the memory of requests of a usual size.
 var requests = sync.Pool{New: func() any { return new(request) }}
 
-// usual is how many descriptors, and how many entries of each, a request may have to be reused.
-const usual = 8
+// maxPooledLen is how many descriptors, and how many entries of each, a request may have to be reused.
+const maxPooledLen = 8
 
 // release empties r and puts it into requests.
 func (r *request) release() {
-	if len(r.descriptors) > usual {
+	if len(r.descriptors) > maxPooledLen {
 		return
 	}
 	for i := range r.descriptors {
 		x := &r.descriptors[i]
-		if len(x.entries) > usual {
+		if len(x.entries) > maxPooledLen {
 			return
 		}
 		clear(x.entries)
@@ -55,23 +55,23 @@ func (r *request) release() {
 // descriptor is a RateLimitDescriptor.
 type descriptor struct {
 	entries  []rules.EnvoyEntry
-	override *override
+	override *limitOverride
 	hits     uint64
-	own      bool // it names its hits
+	hasHits  bool // it names its hits
 	refund   bool // they are given back
 
 	// What is found and decided for it:
-	limit   *rules.EnvoyLimit  // nil: none
-	spelled []rules.EnvoyEntry // the entries of its key, if they are not those that were sent
-	inFile  []byte             // the limit that the rules have, which an override replaces
-	plain   *descriptor        // the same without its override, whose blocks still apply; nil: none do
-	cost    int64
-	apart   ask.Apart
-	answer  *answer.Limit // nil: there is nothing to decide
+	limit     *rules.EnvoyLimit  // nil: none
+	canonical []rules.EnvoyEntry // the entries of its key, if they are not those that were sent
+	inFile    []byte             // the limit that the rules have, which an override replaces
+	plain     *descriptor        // the same without its override, whose blocks still apply; nil: none do
+	cost      int64
+	apart     ask.Apart
+	answer    *answer.Limit // nil: there is nothing to decide
 }
 
-// override is a limit that the request brings.
-type override struct {
+// limitOverride is a limit that the request brings.
+type limitOverride struct {
 	requests   uint32
 	unit       uint64 // Envoy's number
 	multiplier uint64 // of units; 0: one
@@ -83,9 +83,9 @@ const (
 )
 
 var (
-	errMessage    = fail(codes.InvalidArgument, "the message is no RateLimitRequest")
-	errMany       = fail(codes.InvalidArgument, "the request has more than %d descriptors", maxDescriptors)
-	errManyLimits = fail(codes.InvalidArgument, "the request has more than %d descriptors with a limit", maxLimits)
+	errMessage            = grpcErrorf(codes.InvalidArgument, "the message is no RateLimitRequest")
+	errTooManyDescriptors = grpcErrorf(codes.InvalidArgument, "the request has more than %d descriptors", maxDescriptors)
+	errTooManyLimits      = grpcErrorf(codes.InvalidArgument, "the request has more than %d descriptors with a limit", maxLimits)
 )
 
 // Wire types of fields, which are the last three bits of a tag.
@@ -94,8 +94,8 @@ const (
 	asBytes  = uint64(protowire.BytesType)
 )
 
-// fields calls f with each field of a message that is a number or bytes, and its tag.
-func fields(b []byte, f func(tag, n uint64, b []byte) error) error {
+// forEachProtoField calls f with each field of a message that is a number or bytes, and its tag.
+func forEachProtoField(b []byte, f func(tag, n uint64, b []byte) error) error {
 	for len(b) > 0 {
 		field, kind, size := protowire.ConsumeTag(b)
 		if size < 0 {
@@ -123,18 +123,18 @@ func fields(b []byte, f func(tag, n uint64, b []byte) error) error {
 	return nil
 }
 
-// read decodes a message.
-func (r *request) read(b []byte) error {
-	return fields(b, func(tag, n uint64, b []byte) error {
+// decode decodes a message.
+func (r *request) decode(b []byte) error {
+	return forEachProtoField(b, func(tag, n uint64, b []byte) error {
 		switch tag {
 		case 1<<3 | asBytes:
 			r.domain = b
 		case 2<<3 | asBytes:
 			if len(r.descriptors) == maxDescriptors {
-				return errMany
+				return errTooManyDescriptors
 			}
 			r.descriptors = slices.Grow(r.descriptors, 1)[:len(r.descriptors)+1] // empty, but for room for entries
-			return r.descriptors[len(r.descriptors)-1].read(b)
+			return r.descriptors[len(r.descriptors)-1].decode(b)
 		case 3<<3 | asNumber:
 			r.hits = uint32(n)
 		}
@@ -142,20 +142,20 @@ func (r *request) read(b []byte) error {
 	})
 }
 
-func (d *descriptor) read(b []byte) error {
-	return fields(b, func(tag, n uint64, b []byte) error {
+func (d *descriptor) decode(b []byte) error {
+	return forEachProtoField(b, func(tag, n uint64, b []byte) error {
 		switch tag {
 		case 1<<3 | asBytes:
 			d.entries = append(d.entries, rules.EnvoyEntry{})
-			return readEntry(b, &d.entries[len(d.entries)-1])
+			return decodeEntry(b, &d.entries[len(d.entries)-1])
 		case 2<<3 | asBytes:
 			if d.override == nil {
-				d.override = new(override)
+				d.override = new(limitOverride)
 			}
-			return d.override.read(b)
+			return d.override.decode(b)
 		case 3<<3 | asBytes:
-			d.own = true
-			return readWrapped(b, &d.hits)
+			d.hasHits = true
+			return decodeWrappedUint(b, &d.hits)
 		case 4<<3 | asNumber:
 			d.refund = n != 0
 		}
@@ -163,8 +163,8 @@ func (d *descriptor) read(b []byte) error {
 	})
 }
 
-func readEntry(b []byte, e *rules.EnvoyEntry) error {
-	return fields(b, func(tag, _ uint64, b []byte) error {
+func decodeEntry(b []byte, e *rules.EnvoyEntry) error {
+	return forEachProtoField(b, func(tag, _ uint64, b []byte) error {
 		switch tag {
 		case 1<<3 | asBytes:
 			e.Key = b
@@ -175,23 +175,23 @@ func readEntry(b []byte, e *rules.EnvoyEntry) error {
 	})
 }
 
-func (o *override) read(b []byte) error {
-	return fields(b, func(tag, n uint64, b []byte) error {
+func (o *limitOverride) decode(b []byte) error {
+	return forEachProtoField(b, func(tag, n uint64, b []byte) error {
 		switch tag {
 		case 1<<3 | asNumber:
 			o.requests = uint32(n)
 		case 2<<3 | asNumber:
 			o.unit = n
 		case 3<<3 | asBytes:
-			return readWrapped(b, &o.multiplier)
+			return decodeWrappedUint(b, &o.multiplier)
 		}
 		return nil
 	})
 }
 
-// readWrapped reads a number that is in its own message, so that it can be missing.
-func readWrapped(b []byte, into *uint64) error {
-	return fields(b, func(tag, n uint64, _ []byte) error {
+// decodeWrappedUint reads a number that is in its own message, so that it can be missing.
+func decodeWrappedUint(b []byte, into *uint64) error {
+	return forEachProtoField(b, func(tag, n uint64, _ []byte) error {
 		if tag == 1<<3|asNumber {
 			*into = n
 		}
@@ -205,19 +205,19 @@ const (
 	codeOver = 2
 )
 
-// response appends a RateLimitResponse.
-func (r *request) response(b []byte, d *answer.Decision, tell answer.Fields) []byte {
-	b = appendNumber(b, 1, code(d.Allowed))
+// appendResponse appends a RateLimitResponse.
+func (r *request) appendResponse(b []byte, d *answer.Decision, headers answer.Fields) []byte {
+	b = appendVarintField(b, 1, responseCode(d.Allowed))
 	for i := range r.descriptors {
-		b = appendMessage(b, 2, r.descriptors[i].status)
+		b = appendMessage(b, 2, r.descriptors[i].appendStatus)
 	}
-	tell.Each(d, time.Now(), func(name, value string) { b = appendHeader(b, toResponse, name, value) })
+	headers.Each(d, time.Now(), func(name, value string) { b = appendHeader(b, toResponse, name, value) })
 	if delay, ok := d.Delay(); ok { // Envoy does not wait, but a later filter or the backend can
 		ms := strconv.FormatInt(delay.Milliseconds(), 10)
 		b = appendHeader(appendHeader(b, toResponse, answer.DelayField, ms), toRequest, answer.DelayField, ms)
 	}
 	if !d.Allowed {
-		b = appendText(b, 5, d.Problem(http.StatusTooManyRequests))
+		b = appendBytesField(b, 5, d.Problem(http.StatusTooManyRequests))
 	}
 	return b
 }
@@ -230,50 +230,50 @@ const (
 
 func appendHeader(b []byte, to protowire.Number, name, value string) []byte {
 	return appendMessage(b, to, func(b []byte) []byte {
-		b = appendText(b, 1, name)
+		b = appendBytesField(b, 1, name)
 		for i := len(b) - len(name); i < len(b); i++ {
 			if 'A' <= b[i] && b[i] <= 'Z' {
 				b[i] += 'a' - 'A'
 			}
 		}
-		return appendText(b, 2, value)
+		return appendBytesField(b, 2, value)
 	})
 }
 
-// status appends a DescriptorStatus. Envoy makes header fields of its limit if it is configured to.
-func (x *descriptor) status(b []byte) []byte {
+// appendStatus appends a DescriptorStatus. Envoy makes header fields of its limit if it is configured to.
+func (x *descriptor) appendStatus(b []byte) []byte {
 	l := x.answer
 	switch {
 	case l == nil && x.limit != nil: // unlimited
-		return appendNumber(appendNumber(b, 1, codeOK), 3, math.MaxUint32)
+		return appendVarintField(appendVarintField(b, 1, codeOK), 3, math.MaxUint32)
 	case l == nil:
-		return appendNumber(b, 1, codeOK)
+		return appendVarintField(b, 1, codeOK)
 	case l.Quota == 0 && (!l.Lifetime || l.Allowed): // unknown, or beside the point
-		return appendNumber(b, 1, code(l.Allowed))
+		return appendVarintField(b, 1, responseCode(l.Allowed))
 	}
-	b = appendNumber(b, 1, code(l.Allowed))
+	b = appendVarintField(b, 1, responseCode(l.Allowed))
 	b = appendMessage(b, 2, func(b []byte) []byte {
-		quota, unit, times := perUnit(l)
-		b = appendNumber(b, 1, uint64(min(quota, math.MaxUint32)))
-		b = appendText(appendNumber(b, 2, unit), 3, l.Name)
+		quota, unit, times := toEnvoyRate(l)
+		b = appendVarintField(b, 1, uint64(min(quota, math.MaxUint32)))
+		b = appendBytesField(appendVarintField(b, 2, unit), 3, l.Name)
 		if times > 1 {
-			b = appendMessage(b, 4, func(b []byte) []byte { return appendNumber(b, 1, times) })
+			b = appendMessage(b, 4, func(b []byte) []byte { return appendVarintField(b, 1, times) })
 		}
 		return b
 	})
-	b = appendNumber(b, 3, uint64(min(max(0, l.Remaining), math.MaxUint32)))
+	b = appendVarintField(b, 3, uint64(min(max(0, l.Remaining), math.MaxUint32)))
 	reset := cmp.Or(l.Next, l.Reset)
 	if !l.Allowed && l.Wait != answer.Never {
 		reset = l.Wait
 	} else if l.Lifetime || reset == answer.Never {
 		return b
 	}
-	return appendMessage(b, 4, func(b []byte) []byte { return appendNumber(b, 1, uint64(answer.Seconds(reset))) })
+	return appendMessage(b, 4, func(b []byte) []byte { return appendVarintField(b, 1, uint64(answer.Seconds(reset))) })
 }
 
-// perUnit returns the rate of a limit: quota in so many times a unit, which is Envoy's number of the longest one that
+// toEnvoyRate returns the rate of a limit: quota in so many times a unit, which is Envoy's number of the longest one that
 // divides the window. Without a window it returns the size of the limit and 0.
-func perUnit(l *answer.Limit) (quota int64, unit, times uint64) {
+func toEnvoyRate(l *answer.Limit) (quota int64, unit, times uint64) {
 	quota, seconds := l.Advertised()
 	times = math.MaxUint32 + 1
 	for i := range rules.EnvoyUnits {
@@ -287,18 +287,18 @@ func perUnit(l *answer.Limit) (quota int64, unit, times uint64) {
 	return quota, unit, times
 }
 
-func code(allowed bool) uint64 {
+func responseCode(allowed bool) uint64 {
 	if allowed {
 		return codeOK
 	}
 	return codeOver
 }
 
-func appendNumber(b []byte, field protowire.Number, n uint64) []byte {
+func appendVarintField(b []byte, field protowire.Number, n uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), n)
 }
 
-func appendText[T string | []byte](b []byte, field protowire.Number, text T) []byte {
+func appendBytesField[T string | []byte](b []byte, field protowire.Number, text T) []byte {
 	b = protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(len(text)))
 	return append(b, text...)
 }

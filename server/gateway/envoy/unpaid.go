@@ -6,19 +6,19 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// denyUnpaid denies the checks of 0 hits whose cost will be forced on a limit of 0. Such a check fits any limit, so each
+// denyZeroQuotaChecks denies the checks of 0 hits whose cost will be forced on a limit of 0. Such a check fits any limit, so each
 // caller who has never paid would get one request for free. answers are those to r.asked.
 //
 // Only the answer tells the limit with its grants. So these callers, and no others, cost a second command. It asks for one
 // unit, so that the denial counts as any other, and refunds the limits that are all or nothing with it.
-func (h *Handler) denyUnpaid(r *request, answers []answer.Limit) {
+func (h *Handler) denyZeroQuotaChecks(r *request, answers []answer.Limit) {
 	var second []ask.Limit
 	charged := true // the limits that were decided together
 	revoked := false
 	at := 0
 	for i := range r.descriptors {
 		x := &r.descriptors[i]
-		if !x.limited() {
+		if !x.isLimited() {
 			continue
 		}
 		asked := r.asked[at]
@@ -26,7 +26,7 @@ func (h *Handler) denyUnpaid(r *request, answers []answer.Limit) {
 		at++
 		together := x.apart == ask.Together
 		charged = charged && (l.Allowed || !together)
-		if !h.isUnpaid(x, l) {
+		if !h.isAllowedWithZeroQuota(x, l) {
 			continue
 		}
 		l.Allowed = false
@@ -45,9 +45,9 @@ func (h *Handler) denyUnpaid(r *request, answers []answer.Limit) {
 	}
 }
 
-// isUnpaid reports whether the store has allowed a descriptor's check although the limit is 0, as only that of a calendar
+// isAllowedWithZeroQuota reports whether the store has allowed a descriptor's check although the limit is 0, as only that of a calendar
 // quota can be. An exemption has another reason. So has a failure mode, which does not know all grants.
-func (h *Handler) isUnpaid(x *descriptor, l *answer.Limit) bool {
+func (h *Handler) isAllowedWithZeroQuota(x *descriptor, l *answer.Limit) bool {
 	checks := x.limit.Force && x.cost == 0 && !x.refund && !x.limit.Shadow
 	if !checks || l.Quota != 0 || check.Reason(l.Reason) != check.ReasonOK {
 		return false
