@@ -26,36 +26,36 @@ import (
 
 // Limits for clients.
 const (
-	// MaxConns is how many connections are open at a time. Each further one closes the oldest.
+	// MaxConns is the maximum number of open connections. Each further connection closes the oldest.
 	MaxConns = 256
 
 	headerTimeout = 5 * time.Second  // from the connection to the end of the headers
 	readTimeout   = 10 * time.Second // from the connection to the end of the body
-	writeTimeout  = 30 * time.Second // from the headers to the end of the answer
-	maxHeader     = 32 << 10         // bytes: the longest key has 24 KiB in an address
+	writeTimeout  = 30 * time.Second // from the end of the request headers to the end of the response
+	maxHeader     = 32 << 10         // bytes; the longest key takes 24 KiB when escaped in a URL
 )
 
 // Server serves one address until Shutdown. A nil Server serves nothing.
 type Server struct {
-	Addr net.Addr // where it listens. For port 0 it has the port that the system chose
+	Addr net.Addr // the listen address; if port 0 was requested, it has the actual port
 
 	http     *http.Server
 	tls      *port.TLS
-	ended    chan struct{} // closed when it has stopped serving
+	ended    chan struct{} // closed when the serving goroutine exits
 	sampling sync.WaitGroup
 	stopping atomic.Bool
 }
 
-// Serve serves metrics, health and the operator's page of a node at addr, host:port. Its errors are those of
-// net.Listen.
+// Serve serves a node's metrics, health probes and admin UI at addr, a host:port. Errors come from net.Listen.
 func Serve(ctx context.Context, addr string, node *introspect.Server, log *slog.Logger) (*Server, error) {
 	return ServeTLS(ctx, addr, nil, node, log)
 }
 
-// ServeTLS is Serve for an address that may also be tls:host:port. If certs has CAs, all paths but /healthz and
-// /readyz need a client certificate.
+// ServeTLS is like Serve, but addr may also be tls:host:port. If certs has CAs, all paths but /healthz and /readyz
+// need a client certificate.
 func ServeTLS(ctx context.Context, addr string, certs *transport.Certificates, node *introspect.Server, log *slog.Logger) (*Server, error) {
-	// HTTP/2 is of no use with one request a connection. It is there to notice an Envoy that calls the wrong port.
+	// HTTP/2 gains nothing with one request per connection. It is offered only to detect an Envoy that calls the
+	// wrong port.
 	l, secure, err := port.Listen(ctx, addr, &port.TLS{Certificates: certs, Protocols: []string{"http/1.1", "h2"}, Optional: true})
 	if err != nil {
 		return nil, err
@@ -76,12 +76,13 @@ func (s *Server) serve(l net.Listener, node *introspect.Server, log *slog.Logger
 	s.sampling.Go(func() { p.Run(s.ended) })
 }
 
-// evictingListener keeps only the newest connections. If others had to wait for a place, anybody could take all places with
-// silent connections, and Kubernetes would restart a server that does not answer /healthz.
+// evictingListener keeps only the newest MaxConns connections, closing the oldest for each new one. If new
+// connections had to wait instead, anybody could occupy all slots with idle connections, and Kubernetes would
+// restart the server for not answering /healthz.
 type evictingListener struct {
 	net.Listener
 	tls   *port.TLS
-	conns [MaxConns]net.Conn // a closed one stays until its place is needed
+	conns [MaxConns]net.Conn // ring buffer; a closed connection stays until its slot is reused
 	next  int
 }
 
@@ -93,7 +94,7 @@ func (l *evictingListener) Accept() (net.Conn, error) {
 	}
 	oldest := &l.conns[l.next%MaxConns]
 	if *oldest != nil {
-		_ = (*oldest).Close() // does nothing if its answer was sent
+		_ = (*oldest).Close() // a no-op if the connection has already been served and closed
 	}
 	*oldest = c
 	l.next++
@@ -122,7 +123,7 @@ func (s *Server) Stopping() {
 	}
 }
 
-// Shutdown stops the server. It finishes the answers that it has begun. If ctx ends first, it cuts them off and
+// Shutdown stops the server and waits for in-flight requests. If ctx is done first, it closes their connections and
 // returns an error.
 func (s *Server) Shutdown(ctx context.Context) error {
 	if s == nil {

@@ -10,8 +10,8 @@ import (
 // raftStates are the states of a node.
 var raftStates = []string{"leader", "follower", "candidate", "joining", "stopped"}
 
-// collectCluster sends what this node knows about its cluster, or about the one it wants to join. ofShard is the label of
-// those metrics that alerts compare between nodes, because each shard has its own leader and log; nil without shards.
+// collectCluster emits the Raft metrics, also on a node that is still joining. shardLabel is nil without shards. It
+// is added to the metrics that alerts compare between nodes, because each shard has its own leader and log.
 func (m metrics) collectCluster(c *store.ClusterStatus, shardLabel []string) {
 	m.gauge("raft_info", "Always 1. The labels are the ids of this node and its cluster.", 1, "node", c.NodeID, "server", c.ServerID, "cluster", c.ClusterID)
 	states := raftStates

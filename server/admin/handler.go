@@ -18,7 +18,7 @@ import (
 	"github.com/stint-dev/stint/server/page"
 )
 
-// index is the answer at / for clients that do not ask for HTML.
+// index is the response body at / for clients that do not ask for HTML.
 const index = `stint, for operators: open this address in a browser, or request
 
 /metrics          figures for Prometheus
@@ -28,7 +28,7 @@ const index = `stint, for operators: open this address in a browser, or request
 /healthz          200 while the process runs
 `
 
-// handler answers the paths in index. The page answers the others.
+// handler serves the paths listed in index, and passes the admin UI's paths to page.Page.
 type handler struct {
 	node     *introspect.Server
 	page     *page.Page
@@ -47,13 +47,14 @@ func newHandler(node *introspect.Server, p *page.Page, stopping *atomic.Bool, lo
 		// Some metrics are better than none: alerts keep working, and one of the metrics counts these errors.
 		ErrorHandling: promhttp.ContinueOnError,
 		Registry:      reg,
-		// Counting keys reads all of them, so requests at the same time share one result.
+		// Counting keys scans all of them, so concurrent scrapes share one result.
 		CoalesceGather: true,
 	})
 	return h
 }
 
-// ServeHTTP compares the path itself. A mux would redirect //metrics, and probes count that as a failure.
+// ServeHTTP routes requests without http.ServeMux, which would redirect //metrics. Probes count a redirect as a
+// failure.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Cache-Control", "no-store")
@@ -99,17 +100,18 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// isRateLimitRequest reports whether a request is meant for --http-addr. PRI begins HTTP/2, which gRPC uses.
+// isRateLimitRequest reports whether a request was meant for --http-addr. The method PRI starts the HTTP/2 preface,
+// which indicates gRPC.
 func isRateLimitRequest(r *http.Request) bool {
 	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	return r.Method == "PRI" || strings.HasPrefix(first, "envoy.service.") ||
 		first == "check" || first == "check403" || first == "limit" || r.URL.Path == "/v1/check" || r.URL.Path == "/v1/settle" || r.URL.Path == "/v1/usage"
 }
 
-// notReadyReason says in one line why this node is not ready. It is empty if the node is.
+// notReadyReason returns a one-line reason why this node is not ready, or "" if it is ready.
 func (h *handler) notReadyReason() string { return h.probeFailureReason(probe.NotReady) }
 
-// probeFailureReason says why a probe fails, or nothing. Each one fails from the beginning of a stop.
+// probeFailureReason returns the reason why a probe fails, or "". Every probe fails once shutdown has begun.
 func (h *handler) probeFailureReason(check func(*introspect.Server) string) string {
 	if h.stopping.Load() {
 		return "the server is stopping"
@@ -120,7 +122,7 @@ func (h *handler) probeFailureReason(check func(*introspect.Server) string) stri
 func writePlainText(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = io.WriteString(w, text) // a client that is gone needs no answer
+	_, _ = io.WriteString(w, text) // an error only means that the client has disconnected
 }
 
 // errorIgnoringWriter hides write errors. They only mean that the client is gone, and promhttp would log and count one for each

@@ -10,13 +10,14 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// collector reads a node when Prometheus asks. A node without a cluster or a state file has no metrics for them.
+// collector reads a node's stats on each Prometheus scrape. It omits the cluster and state file metrics on nodes
+// where they do not apply.
 type collector struct {
 	node     *introspect.Server
 	notReady func() string
 }
 
-// Describe sends nothing: metrics are described where they are read.
+// Describe sends nothing, which makes this an unchecked collector. Collect creates the descriptors.
 func (c *collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
@@ -41,8 +42,8 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// metrics sends metrics to Prometheus. Names are given without stint_, and labels as names and values in turn. A
-// value is a number, a bool, a time.Time (shown as unix seconds) or a time.Duration (in seconds).
+// metrics sends metrics to Prometheus. Names are given without the prefix stint_, and labels as alternating names
+// and values. A value is a number, a bool, a time.Time (shown as unix seconds) or a time.Duration (in seconds).
 type metrics chan<- prometheus.Metric
 
 func (m metrics) gauge(name, help string, value any, labels ...string) {

@@ -6,8 +6,9 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// failureModeCounts returns the answers of failure modes. An alert sees an increase only in a series that exists before it,
-// so a node that can have outages counts every mode of every policy and algorithm from 0: a rule may choose any.
+// failureModeCounts returns the number of decisions made by each failure mode. An alert detects an increase only in
+// a series that already exists. So on a node that can have outages, the result includes a zero count for every mode
+// of every policy and algorithm, because a rule may choose any mode.
 func failureModeCounts(s *introspect.Server) []ask.ModeCount {
 	all := s.Asker.Counts()
 	if (s.Cluster == nil && s.Sidecar == nil) || s.Asker.State == nil {

@@ -14,8 +14,8 @@ import (
 
 // Handler serves the routes of Serve on the caller's HTTP server, at its root or below [http.StripPrefix].
 //
-// It cannot know which proxies are in front of that server, so it trusts no request for being local: keys need
-// the password, unless there is none and protected mode is off.
+// It cannot know which proxies are in front of that server, so it never trusts a request just because it looks
+// local. Access to keys requires the password, unless no password is set and protected mode is off.
 type Handler struct {
 	routes   *handler
 	stopping atomic.Bool
@@ -24,7 +24,7 @@ type Handler struct {
 }
 
 // NewHandler returns the handler of a node, and starts the goroutine that samples the admin UI's history. Call
-// Stopping to end it. A nil log discards.
+// Stopping to end it. If log is nil, nothing is logged.
 func NewHandler(node *introspect.Server, log *slog.Logger) *Handler {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)

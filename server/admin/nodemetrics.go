@@ -68,8 +68,8 @@ func (m metrics) collectReceipts(r *engine.ReceiptStats) {
 	m.counter("receipts_evicted_total", evicted, r.EvictedSettled, "state", "settled")
 }
 
-// collectLoans sends nothing for a policy that has had no loan on this node. Borrows alone is none: it also counts clients that
-// were told to use LIMIT.
+// collectLoans emits a policy's borrowing metrics, unless the policy has had no loan on this node. n.Borrows does
+// not prove a loan, because it also counts clients that were told to use LIMIT instead.
 func (m metrics) collectLoans(name string, n *engine.PolicyCounts) {
 	if max(n.Lent, n.Spent, n.Returned, n.Local, n.Lost) == 0 {
 		return
@@ -130,8 +130,9 @@ func (m metrics) collectRuleDecisions(rules []rulestats.Rule) {
 	}
 }
 
-// collectFailureModes sends what the failure modes have answered. Without a policy each mode is always there, because an alert
-// needs a metric that exists before the first failure. Answers for lack of memory or of a policy count there.
+// collectFailureModes emits the decision counts of failure modes. The series with an empty policy label exists for
+// every mode, because an alert needs a series that predates the first failure. That series also counts the
+// fallbacks caused by full memory or a missing policy.
 func (m metrics) collectFailureModes(all []ask.ModeCount, state *engine.Keyspace) {
 	for _, mode := range policy.FailModes {
 		none := ask.ModeCount{Mode: mode}
@@ -170,8 +171,8 @@ func (m metrics) collectCommands(s *introspect.Server) {
 	m.durationHistogram("decision_duration_seconds", "Time of decisions over HTTP, without the network.", &s.HTTP)
 }
 
-// durationHistogram sends a histogram. Its borders are powers of four, from 1 µs to 4.3 s, because each border is another
-// series for each command. label is a name and its value, or nothing.
+// durationHistogram emits a latency histogram. The bucket bounds are powers of four from 1 µs to 4.3 s. They are
+// coarse because each bucket adds a series per command. label is either empty or one name and value.
 func (m metrics) durationHistogram(name, help string, u *introspect.Usage, label ...string) {
 	buckets := map[float64]uint64{}
 	for k := 10; k <= 32; k += 2 {
@@ -183,11 +184,12 @@ func (m metrics) durationHistogram(name, help string, u *introspect.Usage, label
 	m <- prometheus.MustNewConstHistogram(desc, uint64(u.Calls()), time.Duration(u.Time.Load()).Seconds(), buckets, label[half:]...)
 }
 
-// maxErrorCodeLen is the longest first word of an error that has a series of its own.
+// maxErrorCodeLen is the length of the longest error code (the first word of an error reply) that gets its own
+// series.
 const maxErrorCodeLen = 24
 
-// sanitizeErrorLabels counts words that do not look like those of our errors as "other", because a label must not have text
-// that a client chose.
+// sanitizeErrorLabels merges error codes that do not look like stint's own into "other", because a label must not
+// contain text chosen by a client.
 func sanitizeErrorLabels(counts map[string]int64) map[string]int64 {
 	out := map[string]int64{}
 	for word, n := range counts {

@@ -19,11 +19,11 @@ import (
 	"github.com/google/pprof/profile"
 )
 
-// maxSymbols bounds a list of addresses, bytes.
+// maxSymbols is the maximum body size of a request to /debug/pprof/symbol, in bytes.
 const maxSymbols = 8 << 20
 
-// profileRoutes has the routes and parameters of net/http/pprof. Importing that package would publish them on
-// the http.DefaultServeMux of every program that embeds stint.
+// profileRoutes reimplements the routes and parameters of net/http/pprof. Importing that package would publish them
+// on the http.DefaultServeMux of every program that embeds stint.
 func profileRoutes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/debug/pprof/{name...}", func(w http.ResponseWriter, r *http.Request) {
@@ -56,7 +56,7 @@ func listProfiles(w http.ResponseWriter) {
 	fmt.Fprintln(w, `<li><a href="profile">profile</a> (CPU, 30 s)<li><a href="trace">trace</a> (1 s)<li><a href="cmdline">cmdline</a></ul>`)
 }
 
-// serveSymbols names the functions at addresses that are joined by +.
+// serveSymbols resolves a "+"-separated list of program counters to function names.
 func serveSymbols(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxSymbols))
 	if err != nil {
@@ -105,7 +105,7 @@ func serveNamedProfile(w http.ResponseWriter, r *http.Request, name string) {
 	}
 }
 
-// writeDeltaProfile writes by how much p changes within the seconds of the request.
+// writeDeltaProfile writes the change in p over the duration given by the request's "seconds" parameter.
 func writeDeltaProfile(w io.Writer, r *http.Request, p *pprof.Profile) error {
 	read := func() (*profile.Profile, error) {
 		var b bytes.Buffer
@@ -131,11 +131,11 @@ func writeDeltaProfile(w io.Writer, r *http.Request, p *pprof.Profile) error {
 	return delta.Write(w)
 }
 
-// secondsParam is the parameter seconds, or 0 if that is not a positive number.
+// secondsParam returns the request's "seconds" parameter, or 0 if it is not a positive number.
 func secondsParam(r *http.Request) time.Duration {
 	s, _ := strconv.ParseFloat(r.FormValue("seconds"), 64)
 	if s > 0 {
-		return time.Duration(min(s, 1e9) * 1e9) // 1e9 s still fit
+		return time.Duration(min(s, 1e9) * 1e9) // capped at 1e9 s to avoid overflow
 	}
 	return 0
 }

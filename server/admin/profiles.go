@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/network"
 )
 
-// ServeProfiles serves /debug/pprof/ at addr, which must be of this machine: who can ask
-// for profiles can keep a processor busy, and read names and arguments of the program.
+// ServeProfiles serves /debug/pprof/ at addr, which must be a loopback address. Anyone who can request profiles can
+// keep a CPU busy, and read the program's symbols and arguments.
 func ServeProfiles(ctx context.Context, addr string, log *slog.Logger) (*Server, error) {
 	l, err := network.Listen(ctx, addr)
 	if err != nil {
@@ -22,8 +22,8 @@ func ServeProfiles(ctx context.Context, addr string, log *slog.Logger) (*Server,
 	return s, nil
 }
 
-// requireLoopbackHost refuses requests that name another host than this machine: those
-// of a web page whose name was made to lead here.
+// requireLoopbackHost rejects requests whose Host is neither localhost nor a loopback address. This protects
+// against DNS rebinding.
 func requireLoopbackHost(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, err := net.SplitHostPort(r.Host)

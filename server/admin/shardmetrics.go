@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/router"
 )
 
-// collectShards sends what this node has last heard of all shards, and what it has routed and moved.
+// collectShards emits the last known status of every shard, and this node's routing and slot migration counters.
 func (m metrics) collectShards(all *store.ShardMap, r *router.Router) {
 	m.gauge("shard_info", "Always 1. The label is the shard of this node.", 1, "shard", strconv.Itoa(all.Self))
 	m.gauge("shard_removed", "1 if the shard of this node has been removed.", all.Find(all.Self) == nil)

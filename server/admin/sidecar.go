@@ -7,7 +7,7 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// serveSidecarIndex stands in for the admin UI, which would show an empty keyspace.
+// serveSidecarIndex replaces the admin UI in a sidecar, where the UI would show an empty keyspace.
 func (h *handler) serveSidecarIndex(w http.ResponseWriter, r *http.Request) {
 	status := http.StatusNotFound
 	if r.URL.Path == "/" {
@@ -17,7 +17,8 @@ func (h *handler) serveSidecarIndex(w http.ResponseWriter, r *http.Request) {
 	writePlainText(w, status, "This is a sidecar. Keys, policies and the admin UI are at its upstream "+h.node.Sidecar.Name()+". Here are\n"+paths)
 }
 
-// collectKeyspaceOrUpstream sends what a node knows of its keys. A sidecar has none, and its upstream counts the decisions of both.
+// collectKeyspaceOrUpstream emits the keyspace metrics or, in a sidecar, the upstream metrics. A sidecar has no
+// keys, and its decisions are counted by its upstream.
 func (m metrics) collectKeyspaceOrUpstream(s *introspect.Server) {
 	if s.Sidecar == nil {
 		m.collectKeyspace(s)

@@ -1,13 +1,13 @@
 // Package ask submits commands to a store, and applies failure modes if the store cannot decide. Every front end
 // (RESP, HTTP, Envoy) goes through it. Each job has a type:
 //
-//	dispatcher     passes a batch to the store, and answers the requests that it has not decided
-//	resender       sends requests with IDs again after a failover
+//	dispatcher     passes a batch to the store, and replies to the requests that the store did not decide
+//	resender       retries requests that have IDs after a failover
 //	fallback       decides one request by blocks, bans and failure modes
 //	blockCache     remembers the blocks and bans in an upstream's replies
-//	outageTracker  records when outages begin and end, and what failure modes have answered
-//	policyLookup   finds policies and overrides as this node knows them
-//	query          decides a typed check for HTTP and Envoy
+//	outageTracker  records when outages begin and end, and counts the decisions of failure modes
+//	policyLookup   finds policies and overrides in this node's local state
+//	query          decides a check that arrived over HTTP or from Envoy
 //	checkBatch     decides CHECK commands and renders their replies
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
@@ -31,47 +31,53 @@ import (
 // with. Its exported fields are set before the first call; then any goroutine may use it.
 type Asker struct {
 	Store store.Store
-	Table *command.Table // the table that the requests refer to
+	Table *command.Table // the command table that store.Request.Cmd indexes
 
 	// Failed, if not nil, is called for each command that gets an error because it was not decided.
 	Failed func(cmd int32, reply []byte)
 	// Took, if not nil, is called with the duration of each call of Limits.
 	Took func(time.Duration)
 
-	// Fields are the headers in the reply of CHECK.
+	// Fields selects the HTTP headers included in the reply to CHECK.
 	Fields answer.Fields
 
-	// The rest is for a cluster or a sidecar, which cannot always decide.
+	// The remaining fields are for a cluster or a sidecar, whose store can be unavailable.
 
-	// Enqueue, if not nil, is Store.Run for Submit, and never waits. It cannot route, so it is not used once Sharded.
+	// Enqueue, if not nil, is the non-blocking variant of Store.Run that Submit uses. It cannot route to other
+	// shards, so it is not used once Sharded returns true.
 	Enqueue func(*store.Batch) bool
 	Sharded func() bool
-	// Partial says that Store may decide a part of a batch, as a sidecar's or a router's does. Such a batch is Decided and has a
-	// Why, and the other requests have the error CLUSTERDOWN or INDETERMINATE among its replies.
+	// Partial means that Store may decide only some requests of a batch, as a sidecar or the shard router can. Such
+	// a batch has the outcome Decided and a non-empty Why. The reply to each undecided request is the error
+	// CLUSTERDOWN or INDETERMINATE.
 	Partial bool
 	// Timeout is how long a Partial store waits for a leader or an upstream. If it is above 0, requests with IDs are sent
 	// again after a failover.
 	Timeout time.Duration
-	// Troubled, if not nil, reports that an outage goes on although a batch was decided, as from a sidecar's loans.
+	// Troubled, if not nil, reports whether an outage continues even though a batch was decided, for example from a
+	// sidecar's borrowed tokens.
 	Troubled func() bool
-	// Serving, if not nil, reports that the store can decide. With it, an outage also ends without a request.
+	// Serving, if not nil, reports whether the store can decide. It lets an outage end even if no request arrives.
 	Serving func() bool
-	// Excluded, if not nil, says why this node is no part of its deployment, or "". Then nothing reaches Store, and
-	// commands get an error in every failure mode, so that their callers go to a node that decides.
+	// Excluded, if not nil, returns the reason why this node is not part of its deployment, or "". An excluded node
+	// sends nothing to Store, and its failure modes allow nothing. Commands get an error instead, so that callers
+	// fail over to a working node.
 	Excluded func() string
-	// Provisional, if not nil, says why this node's rules may not be those of its cluster, or "". Then Enforce does not wait
-	// for Store, which may lack their policies, and failure modes answer.
+	// Provisional, if not nil, returns the reason why this node's rules may differ from the cluster's, or "". While
+	// there is a reason, Enforce applies failure modes without waiting for Store, which may lack the policies that
+	// the rules name.
 	Provisional func() string
 
-	Mode  policy.FailMode  // answers decisions whose policy has no mode of its own
+	Mode  policy.FailMode  // default failure mode, for policies that do not set one
 	Nodes func() int       // number of nodes that share each limit in mode local
-	State *engine.Keyspace // as all nodes last agreed on it
-	Clock func() int64     // times outages, unix ns
+	State *engine.Keyspace // this node's copy of the last committed state
+	Clock func() int64     // clock for tracking outages, unix ns
 	Now   func() int64     // the time of decisions, unix ns; nil: Clock
 
-	// Told, if not nil, remembers the blocks and bans in the store's replies, for a State that has none.
+	// Told, if not nil, caches the blocks and bans seen in the store's replies. A sidecar needs it, because its
+	// State does not contain them.
 	Told *share.Denials
-	// Rules, if not nil, are those of this node's files.
+	// Rules, if not nil, holds the rules from this node's files.
 	Rules command.Rules
 	// Older, if not nil, reports that the cluster's format level is below policy.RulesLevel.
 	Older func() bool
@@ -82,22 +88,23 @@ type Asker struct {
 	// BeforeOverage, if not nil, reports that the cluster is below policy.OverageLevel.
 	BeforeOverage func() bool
 
-	// File returns a policy from this node's policies file, for a node that knows no state yet; nil: there is
-	// no file.
+	// File looks up a policy in this node's policies file, for a node that has no replicated state yet. It is nil
+	// if there is no file.
 	File func(name []byte) *engine.Policy
 
 	// Changed, if not nil, is called when an outage begins, with the reason, and when it ends, with the
 	// number of commands that had no decision.
 	Changed func(active bool, why string, answered int64)
-	// Differs, if not nil, is called when a policy's own mode, which differs from Mode, answers for the first
-	// time in an outage. It must not call the Asker.
+	// Differs, if not nil, is called the first time in each outage that a policy applies a failure mode other than
+	// Mode. It must not call the Asker.
 	Differs func(policy string, mode policy.FailMode)
 
-	// Refused, if not nil, is told of each key that a failure mode denies.
+	// Refused, if not nil, is called for each key that a failure mode denies.
 	Refused func(db uint8, key []byte, mode policy.FailMode, waitMs int64)
 
-	// Answered counts commands without a decision, by the mode that answered them. Unknown counts those that may
-	// have been applied. Over HTTP and Envoy a mode answers those too, so both count them.
+	// Answered counts the commands that the store did not decide, indexed by the failure mode applied. Unknown
+	// counts the commands with an unknown outcome, which may have been applied. HTTP and Envoy requests with an
+	// unknown outcome also get a failure mode, so they appear in both counters.
 	Answered [policy.FailLocal + 1]atomic.Int64
 	Unknown  atomic.Int64
 	// Resent counts commands with IDs whose outcome was unknown, and that were decided by sending them again.
@@ -114,7 +121,7 @@ type Asker struct {
 	resend resendState
 }
 
-// Exclusion is the result of Excluded, or "" without one.
+// Exclusion returns the result of Excluded, or "" if Excluded is nil.
 func (a *Asker) Exclusion() string {
 	if a.Excluded == nil {
 		return ""
@@ -122,7 +129,8 @@ func (a *Asker) Exclusion() string {
 	return a.Excluded()
 }
 
-// decisionTime is the time of decisions, unix ns. A single node has no clock here, and takes that of its state.
+// decisionTime returns the current time for decisions, unix ns. A single node sets neither Now nor Clock. The
+// result is then 0, which makes transactions use the keyspace's own time.
 func (a *Asker) decisionTime() int64 {
 	switch {
 	case a.Now != nil:

@@ -15,36 +15,37 @@ import (
 type Batch struct {
 	store.Batch
 
-	// Applied says that something may have been applied that the client would repeat if it heard that this
-	// batch was not. So it must not hear that. Ask sets Applied if the batch itself may have been applied.
+	// Applied means that some of the client's commands may already have taken effect. The client must then not be
+	// told that this batch was not applied, because it would resend those commands too. Ask sets Applied if the
+	// batch itself may have been applied.
 	Applied bool
 
 	// Modes, if not empty, has the failure modes that the caller chose for the policies of each request.
 	// FailDefault leaves the choice to the policy.
 	Modes [][]policy.FailMode
 
-	// Fallback says that the caller can try another node. The answer of a failure mode to a request that was not
-	// applied then comes in an array, after the text of the CLUSTERDOWN error.
+	// Fallback means that the caller can try another node. If a request was not applied, the failure mode's reply
+	// is then wrapped in an array whose first element is the text of the CLUSTERDOWN error.
 	Fallback bool
 
 	done     chan struct{}
-	waiting  bool      // Submit has not waited for done
-	answered func()    // see Submit; nil: not submitted
-	sent     time.Time // before the first attempt, if requests may be sent again
-	start    int       // of its replies in Out
+	waiting  bool      // Submit enqueued the batch, so Await must receive from done
+	answered func()    // the callback passed to Submit; nil if Submit was not used
+	sent     time.Time // taken before the first attempt; set only if requests may be resent
+	start    int       // offset in Out of this batch's first reply
 
-	checks    *checkBatch         // nil: it has no CHECK
-	fromCheck []bool              // which requests are the LIMITALL of a CHECK; empty: none
-	notes     map[int]failureNote // by request; nil outside outages
+	checks    *checkBatch         // nil if the batch has no CHECK
+	fromCheck []bool              // marks the requests that were rewritten from CHECK to LIMITALL; empty if there are none
+	notes     map[int]failureNote // keyed by request index; nil outside outages
 }
 
-// failureNote is what the reply to a request does not tell about a failure.
+// failureNote records a detail about a request's failure that cannot be seen from its reply.
 type failureNote uint8
 
 const (
-	noteShardLost failureNote = iota + 1 // nothing was charged, and other shards may still decide some of its limits
-	noteReplyLost                        // a failure mode has denied it, although it may have been charged
-	noteResent                           // it was decided when it was sent again, so it may have met its own receipts
+	noteShardLost failureNote = iota + 1 // a shard is down; nothing was charged, and other shards may still decide some of the request's limits
+	noteReplyLost                        // a failure mode denied the request, although the store may have charged it
+	noteResent                           // a retry decided the request, and may have found the receipts of the first attempt
 )
 
 // NewBatch makes an empty batch.
@@ -60,7 +61,8 @@ func NewBatch() *Batch {
 	return b
 }
 
-// isQuery reports whether the batch is of this node's HTTP or Envoy front end, and not of a connection.
+// isQuery reports whether the batch comes from this node's HTTP or Envoy front end rather than from a RESP
+// connection.
 func (b *Batch) isQuery() bool { return len(b.Modes) > 0 }
 
 func (b *Batch) isFromCheck(i int) bool { return i < len(b.fromCheck) && b.fromCheck[i] }
@@ -79,7 +81,8 @@ func (b *Batch) noteFailure(i int, note failureNote) {
 	b.notes[i] = note
 }
 
-// splitReplies returns the reply to each request of a batch that is Decided or Unknown. They share the memory of Out.
+// splitReplies returns the reply to each request of a batch that is Decided or Unknown. The returned slices alias
+// b.Out.
 func (b *Batch) splitReplies() [][]byte {
 	if b.Outcome == store.Unknown {
 		var w resp.Writer

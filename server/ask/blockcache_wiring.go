@@ -17,7 +17,8 @@ type blockCache struct {
 	table   *command.Table
 }
 
-// cacheBlocks notes the blocks and bans in the replies of a batch, and forgets those that a reply shows to have ended.
+// cacheBlocks caches the blocks and bans in a batch's replies, and drops a cached entry when a reply shows that it
+// has ended.
 func (c blockCache) cacheBlocks(b *Batch, now func() int64) {
 	var buf [4]check.Row
 	replies := b.Out[b.start:]
@@ -54,7 +55,7 @@ func (c blockCache) cacheRows(now int64, cmd check.Command, r *store.Request, ro
 	}
 }
 
-// mapAddressReasonToBlocked changes the reason address to blocked, and reports whether it has changed a row.
+// mapAddressReasonToBlocked replaces ReasonAddress with ReasonBlocked, and reports whether any row changed.
 func mapAddressReasonToBlocked(rows []check.Row) (changed bool) {
 	for i := range rows {
 		if rows[i].Reason == check.ReasonAddress {

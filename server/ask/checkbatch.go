@@ -17,14 +17,15 @@ import (
 
 var checkName, limitAllName = []byte("CHECK"), []byte("LIMITALL")
 
-// AskChecks is Ask for a batch that may have CHECK commands, which must have the form of one. Each is decided as a
-// LIMITALL in the same batch, so a pipeline shares one commit.
+// AskChecks is like Ask, but the batch may contain CHECK commands, which must be well-formed. Each CHECK is decided
+// as a LIMITALL in the same batch, so a pipeline shares one commit.
 func (a *Asker) AskChecks(b *Batch) store.Outcome {
 	a.rewriteChecks(b)
 	return a.Ask(b)
 }
 
-// rewriteChecks replaces each CHECK of a batch by its LIMITALL, until Await has rendered the replies.
+// rewriteChecks replaces each CHECK in the batch with the equivalent LIMITALL. Await restores the original
+// requests.
 func (a *Asker) rewriteChecks(b *Batch) {
 	c := checkBatches.Get().(*checkBatch)
 	c.asker, c.batch, c.sent = a, b, b.Requests
@@ -35,7 +36,8 @@ func (a *Asker) rewriteChecks(b *Batch) {
 	b.Requests, b.fromCheck, b.checks = c.requests, c.fromCheck, c
 }
 
-// finishReplies gives the batch its own requests back, with the replies for the client. It takes and returns the outcome for Ask.
+// finishReplies restores the batch's original requests, renders the replies for the client and frees c. It returns
+// the batch's final outcome.
 func (c *checkBatch) finishReplies(outcome store.Outcome) store.Outcome {
 	b, start := c.batch, c.batch.start
 	b.Requests, b.fromCheck, b.checks = c.sent[:len(b.Requests)], nil, nil
@@ -53,19 +55,19 @@ type checkBatch struct {
 	asker *Asker
 	batch *Batch
 
-	// By request.
-	sent      []store.Request // by the client
-	requests  []store.Request // as the store gets them
+	// These slices are indexed by request.
+	sent      []store.Request // the requests as the client sent them
+	requests  []store.Request // the requests as passed to the store
 	fromCheck []bool
 	checks    []check.Check
 
-	ids     map[uint64]bool // of countBeforeDependentSettle
+	ids     map[uint64]bool // hashes of request IDs; scratch space for countBeforeDependentSettle
 	encoder check.Encoder
-	replies []byte // of the store
-	charged bool   // a check has been charged after the store's reply
+	replies []byte // a copy of the store's replies
+	charged bool   // renderError may have charged a check after the batch itself ran
 	now     time.Time
 
-	// Of the CHECK that is being rendered.
+	// Scratch space for the CHECK that is being rendered.
 	rows      []check.Row
 	decision  answer.Decision
 	describer rowDescriber
@@ -74,7 +76,7 @@ type checkBatch struct {
 
 var checkBatches = sync.Pool{New: func() any { return &checkBatch{ids: map[uint64]bool{}} }}
 
-// free returns the memory to the pool, without anything that belongs to a client.
+// free drops all references to client data and returns c to the pool, unless its buffers are too large.
 func (c *checkBatch) free() {
 	limits := 0
 	for i := range c.checks {
@@ -91,7 +93,7 @@ func (c *checkBatch) free() {
 	checkBatches.Put(c)
 }
 
-// encodeChecks fills requests with those that were sent, and a LIMITALL in place of each CHECK.
+// encodeChecks copies sent to c.requests, replacing each CHECK with a LIMITALL.
 func (c *checkBatch) encodeChecks(sent []store.Request) {
 	table, n := c.asker.Table, len(sent)
 	checkIndex, limitAllIndex := table.Named(checkName).Index(), table.Named(limitAllName).Index()
@@ -110,11 +112,12 @@ func (c *checkBatch) encodeChecks(sent []store.Request) {
 
 var idSeed = maphash.MakeSeed()
 
-// countBeforeDependentSettle returns how many requests can share the batch. A CHECK of several limits may be charged only after
-// the batch, by renderError. A SETTLE or RELEASE of its ID must wait for that, or it would find nothing to end.
+// countBeforeDependentSettle returns how many leading requests can run in one batch. The batch must end before a
+// SETTLE or RELEASE that names the ID of an earlier multi-limit CHECK. Such a CHECK may be charged only after the
+// batch has run (see renderError), so the SETTLE or RELEASE would not find it.
 func (c *checkBatch) countBeforeDependentSettle() int {
 	defer clear(c.ids)
-	hashed := 0 // the IDs of the requests before this one are in ids; most batches need none
+	hashed := 0 // number of requests scanned into c.ids; filled lazily, because most batches have no SETTLE or RELEASE
 	for i := range c.requests {
 		if c.fromCheck[i] {
 			continue
@@ -137,7 +140,7 @@ func (c *checkBatch) countBeforeDependentSettle() int {
 	return len(c.requests)
 }
 
-// renderReplies replaces the store's replies, which begin at start, with those for the client.
+// renderReplies replaces the store's replies in Out[start:] with the replies for the client.
 func (c *checkBatch) renderReplies(start int) {
 	b := c.batch
 	c.replies, c.now = append(c.replies[:0], b.Out[start:]...), time.Now()
@@ -148,13 +151,14 @@ func (c *checkBatch) renderReplies(start int) {
 			rest = c.renderCheck(&w, i, rest)
 			continue
 		}
-		size := check.ReplySize(rest) // all of the last reply, if that was truncated for its size
+		size := check.ReplySize(rest) // covers all remaining bytes if the last reply was truncated for being too large
 		w.B, rest = append(w.B, rest[:size]...), rest[size:]
 	}
 	b.Out = w.B
 }
 
-// renderCheck writes the reply to request i from that to its LIMITALL, which replies begins with. It returns the rest.
+// renderCheck converts the LIMITALL reply at the start of replies into the CHECK reply for request i, and returns
+// the remaining replies.
 func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []byte) {
 	if line, answer := check.CutFallbackMark(replies); line != nil {
 		check.WriteFallbackMark(w, string(line))
@@ -169,17 +173,17 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 		return replies[size:]
 	}
 	var note failureNote
-	if c.batch.notes != nil { // saves the call of a lookup
+	if c.batch.notes != nil { // avoids the cost of a map lookup in the common case
 		note = c.batch.notes[i]
 	}
 	changed := note == noteResent && mapRepeatReasonToOK(rows)
 	d := &c.decision
 	d.Allowed, d.Wait = check.FirstDenied(rows) < 0, check.Duration(check.WaitMs(rows))
 	if !d.Allowed {
-		changed = mapAddressReasonToBlocked(rows) // mapRepeatReasonToOK changes no denial
+		changed = mapAddressReasonToBlocked(rows) // safe to overwrite changed: mapRepeatReasonToOK never changes a denial
 	}
 	if slices.ContainsFunc(rows, func(r check.Row) bool { return r.WaitMs < 0 && r.Reason == check.ReasonQuota }) {
-		parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // the costs tell a spent balance from too large a request
+		parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // the costs distinguish an exhausted balance from a request that is too large
 	}
 	d.Limits = slices.Grow(d.Limits[:0], len(rows))[:len(rows)]
 	c.describer.beginTx(c.asker, c.requests[i].DB, parsed.Limits)
@@ -203,7 +207,8 @@ func (c *checkBatch) renderCheck(w *resp.Writer, i int, replies []byte) (rest []
 	return reader.Rest()
 }
 
-// renderError writes the reply to request i, whose LIMITALL has replied an error.
+// renderError writes the reply to CHECK i after its LIMITALL returned an error. If only some limits caused the
+// error, it first decides the others.
 func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []byte) {
 	if cause == errCorruptReply {
 		w.Error("ERR " + cause.Text)
@@ -216,10 +221,10 @@ func (c *checkBatch) renderError(w *resp.Writer, i int, cause *Error, reply []by
 	q := newQuery(c.asker, c.requests[i].DB)
 	defer q.free()
 	parsed := &c.checks[i]
-	parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // for the costs
+	parsed.Parse(check.CmdCheck, c.batch.Requests[i].Args) // the costs have not been parsed yet
 	var r result
 	if len(c.batch.Requests) > 1 && len(parsed.Limits) > 1 && hasIDOrMaxWait(parsed) {
-		r = q.decideCheck(parsed) // the other requests of the batch may have spent a limit since its LIMITALL
+		r = q.decideCheck(parsed) // start over: other requests in the batch may have used up a limit since the LIMITALL ran
 	} else {
 		r = q.decideAfterPartialFailure(parsed, cause)
 	}
@@ -260,14 +265,14 @@ func (c *checkBatch) rowsOfResult(parsed *check.Check, r *result) []check.Row {
 		case row.HasLease && r.Allowed && row.Reason == check.ReasonOK && lim.Cost > 0:
 			row.Lease = parsed.ID
 		case !row.HasLease && !r.Allowed && granted && parsed.ID != nil:
-			row.Reason = check.ReasonRepeat // as a retry would say, so that the caller cancels it
+			row.Reason = check.ReasonRepeat // this limit was charged; report it as a retry would, so that the caller cancels the charge
 		}
 	}
 	return rows
 }
 
-// replaceClusterDownWithIndeterminate turns each CLUSTERDOWN among the replies from start on into INDETERMINATE. The first promises that
-// nothing of the pipeline was applied, which no longer holds.
+// replaceClusterDownWithIndeterminate rewrites each CLUSTERDOWN error in Out[start:]. CLUSTERDOWN promises that
+// nothing in the pipeline was applied, which is no longer true once renderError has charged a check.
 func (c *checkBatch) replaceClusterDownWithIndeterminate(start int) {
 	b := c.batch
 	c.replies = append(c.replies[:0], b.Out[start:]...)

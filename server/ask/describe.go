@@ -12,20 +12,20 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
-// rowDescriber turns rows into what HTTP callers are told, by adding what this node knows of their policies. It has the
-// memory for that, so it allocates nothing.
+// rowDescriber converts reply rows to the answer.Limit values shown to HTTP callers, adding details from this
+// node's copy of the policies. It holds scratch space so that it does not allocate.
 type rowDescriber struct {
 	asker *Asker
 	tx    engine.Tx
-	own   engine.Policy // an inline limit, or a copy with the caller's address
-	bare  engine.Policy // without options
+	own   engine.Policy // scratch: an inline limit, or a copy of a policy with the caller's address set
+	bare  engine.Policy // scratch: a policy without options
 	key   []byte
 
-	limits []check.Limit // of the command whose rows these are
+	limits []check.Limit // all limits of the command being described
 }
 
-// beginTx starts to read the state of a database, for rows of a command with these limits. end must follow before the store
-// is asked again.
+// beginTx opens a transaction to read database db while describing a command with the given limits. Call endTx
+// before sending another request to the store.
 func (d *rowDescriber) beginTx(a *Asker, db uint8, limits []check.Limit) {
 	d.asker, d.limits = a, limits
 	a.State.BeginInto(&d.tx, 0)
@@ -37,24 +37,24 @@ func (d *rowDescriber) endTx() {
 	d.tx.End()
 }
 
-// describeRow makes l the decision in a row.
+// describeRow fills l from row, which holds the decision on lim.
 func (d *rowDescriber) describeRow(l *answer.Limit, lim *check.Limit, row *check.Row) {
 	*l = answer.Limit{
 		Allowed: row.Allowed > 0, Quota: row.Limit, Remaining: row.Remaining,
 		Wait: check.Duration(row.WaitMs), Reset: check.Duration(row.ResetMs), Reason: string(row.Reason),
 	}
 	d.describePolicy(l, lim)
-	inShadow := (l.Shadow && l.Allowed) || row.Reason == check.ReasonShadow // a follower may not know of an edit yet
+	inShadow := (l.Shadow && l.Allowed) || row.Reason == check.ReasonShadow // check the row too, because a follower's copy of the policy may be stale
 	l.Shadow = inShadow || lim.Handling.OnlyObserves() || row.Reason == check.ReasonError
 }
 
-// describePolicy adds what is known of the limit's policy.
+// describePolicy adds details from this node's copy of lim's policy to l.
 func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
 	p := d.findPolicy(lim)
-	if p == nil { // deleted meanwhile, or only in the policies file
+	if p == nil { // the policy was just deleted, or exists only in the policies file
 		l.Name = string(check.PolicyName(lim.Policy))
 		counted := l.Reason == string(check.ReasonOK) || l.Reason == string(check.ReasonQuota)
-		l.Lifetime = counted && (l.Reset == answer.Never || (l.Quota == 0 && !l.Allowed)) // no other limit replies that
+		l.Lifetime = counted && (l.Reset == answer.Never || (l.Quota == 0 && !l.Allowed)) // only a lifetime quota gives such a reply
 		return
 	}
 	if p.HasTiers() && lim.Handling == check.Together {
@@ -67,9 +67,10 @@ func (d *rowDescriber) describePolicy(l *answer.Limit, lim *check.Limit) {
 		p = d.tx.Holding(&d.own, d.storedKey(lim))
 	}
 	by, reason := &p.Policy, check.Reason(l.Reason)
-	if reason == check.ReasonLocal && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // at this node's share of the rate
+	if reason == check.ReasonLocal && (by.Kind == limit.KindBucket || by.Kind == limit.KindLeak) { // report this node's share of the rate
 		d.bare.Policy, by = *by, &d.bare.Policy
-		d.tx.End() // Nodes waits for the log entry that is being applied, which may need this stripe
+		// Avoid a deadlock: Nodes waits for the log entry being applied, which may need the stripe that d.tx has locked.
+		d.tx.End()
 		by.Limit = limit.BucketLimitOf(by.Limit).Share(int64(d.asker.Nodes())).Params()
 	}
 	l.Describe(by, d.tx.Wall(d.tx.Now()))
@@ -97,7 +98,8 @@ func (d *rowDescriber) findPolicy(lim *check.Limit) *engine.Policy {
 	return &d.own
 }
 
-// lowestTier returns p under the tier that has decided a limit, whose counter other limits may name under a lower one.
+// lowestTier returns the tier of p that decided lim. If the command names the same counter under several tiers,
+// that is the lowest of them.
 func (d *rowDescriber) lowestTier(p *engine.Policy, lim *check.Limit) *engine.Policy {
 	for i := range d.limits {
 		l := &d.limits[i]
@@ -111,7 +113,7 @@ func (d *rowDescriber) lowestTier(p *engine.Policy, lim *check.Limit) *engine.Po
 	return p
 }
 
-// sumCosts returns what the command asks of the limit's counter, which it may name more than once.
+// sumCosts returns the command's total cost for lim's counter, which several of its limits may share.
 func (d *rowDescriber) sumCosts(lim *check.Limit) int64 {
 	cost := lim.Cost
 	for i := range d.limits {
@@ -129,8 +131,9 @@ func (d *rowDescriber) storedKey(lim *check.Limit) []byte {
 	return d.key
 }
 
-// timeUntilNextUnit returns the time until a sliding window or log has one more unit. The reply does not tell, so it
-// peeks at this node's state. It returns 0 if that differs from the reply, as on a follower that lags.
+// timeUntilNextUnit returns the time until a sliding window or log has one more unit available. The reply lacks
+// this value, so it is read from this node's state. The result is 0 if the local state disagrees with the reply, as
+// on a lagging follower.
 func (d *rowDescriber) timeUntilNextUnit(l *answer.Limit, p *policy.Policy, key []byte) time.Duration {
 	d.bare = engine.NewPolicy(policy.Policy{Kind: p.Kind, Limit: p.Limit, Scale: p.Scale})
 	next, err := d.tx.Limit(&d.bare, key, max(0, l.Remaining)+1, limit.Peek, nil)

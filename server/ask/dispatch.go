@@ -12,11 +12,11 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Ask passes the batch to the store and waits for the decision. Then b.Out has a reply to each of b.Requests,
-// which may be fewer than before. The outcome is about all of them:
+// Ask passes the batch to the store and waits for the decision. Afterwards b.Out has a reply to each of b.Requests,
+// which the store may have truncated. The outcome covers the whole batch:
 //
-//   - Decided: each has an answer, from the store or a failure mode.
-//   - NotApplied: some replies are the error CLUSTERDOWN. Nothing was applied, so all may be sent again.
+//   - Decided: the store or a failure mode has decided every request.
+//   - NotApplied: some replies are the error CLUSTERDOWN. Nothing was applied, so all requests may be sent again.
 //   - Unknown: some replies are the error INDETERMINATE. Only requests with IDs may be sent again.
 func (a *Asker) Ask(b *Batch) store.Outcome {
 	a.recordSendTime(b)
@@ -24,14 +24,15 @@ func (a *Asker) Ask(b *Batch) store.Outcome {
 	return a.Await(b)
 }
 
-// recordSendTime reads the clock for the resender.
+// recordSendTime sets b.sent, from which the resender computes its deadlines.
 func (a *Asker) recordSendTime(b *Batch) {
 	if a.canResend(b) {
 		b.sent = time.Now()
 	}
 }
 
-// Await is the second half of Ask, and follows Submit too. It waits for the store's answer, if that is still due.
+// Await waits for the store, if necessary, and completes the batch's replies. It is the second half of Ask, and
+// must also be called after Submit.
 func (a *Asker) Await(b *Batch) store.Outcome {
 	if b.waiting {
 		<-b.done
@@ -48,8 +49,8 @@ func (a *Asker) Await(b *Batch) store.Outcome {
 	return outcome
 }
 
-// canResend reports whether requests with IDs are sent again after a failover. A sidecar resends for itself. Here, all of its
-// callers would wait for one of them.
+// canResend reports whether b's requests with IDs are retried after a failover. Batches from a sidecar are not. The
+// sidecar retries them itself, and a retry here would make all its callers wait for one request.
 func (a *Asker) canResend(b *Batch) bool { return a.Timeout != 0 && !b.Unrelated }
 
 // dispatcher passes one batch to the store, and answers the requests that the store has not decided.
@@ -58,14 +59,15 @@ type dispatcher struct {
 	batch *Batch
 }
 
-// submit passes the batch to the store and waits for it. With a rejection, the batch is not applied, for that reason.
+// submit passes the batch to the store and waits for the result. If rejection is not empty, it marks the batch as
+// not applied instead, with rejection as the reason.
 func (d dispatcher) submit(rejection string) {
 	if d.prepareBatch(rejection) && !d.asker.Store.Run(&d.batch.Batch) {
 		<-d.batch.done
 	}
 }
 
-// prepareBatch readies the batch for the store, and reports whether it may go there.
+// prepareBatch resets the batch's result, and reports whether the batch may be sent to the store.
 func (d dispatcher) prepareBatch(rejection string) bool {
 	b := d.batch
 	b.Outcome, b.Why, b.start, b.Batch.Modes, b.notes = store.Decided, "", len(b.Out), b.Modes, nil
@@ -96,7 +98,8 @@ func (d dispatcher) completeReplies() store.Outcome {
 		a.outages().recordSuccess()
 	case store.NotApplied:
 		if len(b.Requests) == 1 && b.Reason().Cause == store.CauseUnknownCommand {
-			// No outage: the cluster is being upgraded, and decides the rest of the pipeline.
+			// This is not an outage: the leader lacks the command during a rolling upgrade, and still decides the
+			// rest of the pipeline.
 			d.writeError(0, "ERR "+b.Why)
 			return store.Decided
 		}
@@ -133,23 +136,25 @@ func (d dispatcher) completePartialReplies() store.Outcome {
 	return outcome
 }
 
-// answerNotApplied answers request i, which the store has not applied for the reason in the error line. It takes and
-// returns the outcome of the batch so far.
+// answerNotApplied writes the reply to request i, which the store did not apply. line is the store's error. It
+// returns the batch's updated outcome.
 func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) store.Outcome {
 	a, b := d.asker, d.batch
 	f := newFallback(a, &b.Requests[i], b.callerFailureModes(i), check.NotApplied)
 	defer f.free()
 	switch {
-	case f.command == check.CmdEnforce && !b.isQuery(): // a sidecar has the rules, and applies their modes itself
+	case f.command == check.CmdEnforce && !b.isQuery(): // the ENFORCE is from a sidecar, which applies its rules' failure modes itself
 		f.useOnlyOverrides()
 		f.strictest.isCheck = false
 	case f.hasErrorMode() && f.check.SpansSlots() && store.ParseReply(line).Cause == store.CauseSomeKeys:
-		// The router has applied the modes of the lost shard's limits. Those of the others must not answer.
+		// The router has already applied the failure modes of the limits on the unavailable shard. The failure
+		// modes of the limits on healthy shards must not apply.
 		f.useOnlyOverrides()
 		b.noteFailure(i, noteShardLost)
 	}
-	// Some clients send a pipeline again after CLUSTERDOWN, so the requests that follow get that error too. The callers
-	// of CHECK and of queries may fail open instead, which would let one request turn off the limits of the next.
+	// Some clients resend a whole pipeline after CLUSTERDOWN, so once one request gets that error, the later ones
+	// get it too. CHECK and HTTP or Envoy queries are the exception. Their callers may fail open on an error, so
+	// one failed request would disable the limits of the next.
 	answerable := outcome != store.NotApplied || b.isFromCheck(i) || b.isQuery()
 	if answerable && a.Exclusion() == "" && d.writeFallback(f) {
 		a.outages().countFallback(f.answeringMode())
@@ -159,7 +164,7 @@ func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) 
 	failed.mode = policy.FailError
 	a.outages().countFallback(failed)
 	switch {
-	case b.isQuery(), b.Unrelated && b.Reason().Cause == store.CauseSomeKeys: // nobody resends these as a whole
+	case b.isQuery(), b.Unrelated && b.Reason().Cause == store.CauseSomeKeys: // no client resends such a batch as a whole
 		d.writeError(i, command.ErrDown(b.Why))
 		return outcome
 	case b.Applied:
@@ -170,7 +175,7 @@ func (d dispatcher) answerNotApplied(i int, line string, outcome store.Outcome) 
 	return store.NotApplied
 }
 
-// writeFallback appends the reply of a fallback, and reports whether it has one that is no failure.
+// writeFallback appends f's reply to the batch. If f's verdict is Fail, it appends nothing and returns false.
 func (d dispatcher) writeFallback(f *fallback) bool {
 	b := d.batch
 	w := resp.Writer{B: b.Out}
@@ -181,15 +186,15 @@ func (d dispatcher) writeFallback(f *fallback) bool {
 	if verdict == check.Fail {
 		return false
 	}
-	if !b.Fallback || !b.Unrelated { // a sidecar counts the marked answers that it uses
+	if !b.Fallback || !b.Unrelated { // a sidecar does its own counting for the fallback replies that it uses
 		f.countUnrecordedUsage(out[len(w.B):], b.Fallback)
 	}
 	b.Out = out
 	return true
 }
 
-// answerUnknownOutcome answers request i, which may have been applied, with the error line unless a denial outranks that. It takes
-// and returns the outcome of the batch so far.
+// answerUnknownOutcome writes the reply to request i, which may or may not have been applied. The reply is a denial
+// if one applies, and otherwise the error in line. It returns the batch's updated outcome.
 func (d dispatcher) answerUnknownOutcome(i int, line string, outcome store.Outcome) store.Outcome {
 	d.asker.Unknown.Add(1)
 	if !d.batch.isQuery() && d.writeDenialForLostReply(i, line) { // a query applies the modes itself
@@ -199,9 +204,9 @@ func (d dispatcher) answerUnknownOutcome(i int, line string, outcome store.Outco
 	return store.Unknown
 }
 
-// writeDenialForLostReply appends the denial of a request whose reply was lost, and reports whether there is one. A denied
-// LIMIT or LIMITALL promises that nothing was charged, which only a block or a ban can keep. CHECK says in its body
-// that the outcome is unknown, so failure modes deny it too.
+// writeDenialForLostReply appends a denial for a request whose reply was lost, and reports whether it did. A denied
+// LIMIT or LIMITALL guarantees that nothing was charged, which is certain only for a blocked or banned key. A CHECK
+// reply can state that the outcome is unknown, so failure modes may deny a CHECK too.
 func (d dispatcher) writeDenialForLostReply(i int, line string) bool {
 	b := d.batch
 	f := newFallback(d.asker, &b.Requests[i], nil, check.LostReply)
@@ -221,7 +226,7 @@ func (d dispatcher) writeDenialForLostReply(i int, line string) bool {
 	return true
 }
 
-// writeError replies an error to request i.
+// writeError appends line as the error reply to request i.
 func (d dispatcher) writeError(i int, line string) {
 	b := d.batch
 	before := len(b.Out)

@@ -12,10 +12,10 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// errUndecided is the cause if an upstream has answered a limit in mode error without saying why.
+// errUndecided is reported when an upstream applied the failure mode "error" to a limit without giving a reason.
 var errUndecided = &Error{Text: "a limit in failure mode error was not decided", Down: true}
 
-// enforceLimits decides a check by one ENFORCE, or by failure modes.
+// enforceLimits decides a check with a single ENFORCE command, and applies failure modes if that fails.
 func (q *query) enforceLimits(c *check.Check) result {
 	if err := q.buildEnforceBatch(c); err != nil {
 		return failedResult(err)
@@ -70,7 +70,7 @@ func (q *query) readEnforceReply(c *check.Check, reply []byte) (r result) {
 	for i := range rows {
 		row := &rows[i]
 		q.describer.describeRow(&r.Limits[i], &c.Limits[i], row)
-		if row.Error != "" && !undecided { // the first limit in mode error explains the result best
+		if row.Error != "" && !undecided { // prefer the error of the first limit whose failure mode is "error"
 			r.cause = parseError(row.Error)
 		}
 		undecided = undecided || row.Reason == check.ReasonError
@@ -82,7 +82,8 @@ func (q *query) readEnforceReply(c *check.Check, reply []byte) (r result) {
 	return r
 }
 
-// fallBackAfterOutage applies failure modes to the ENFORCE in the batch, which the store has not applied for that reason.
+// fallBackAfterOutage applies failure modes to the batch's ENFORCE command, which the store did not apply for the
+// given reason.
 func (q *query) fallBackAfterOutage(c *check.Check, reason string) result {
 	cause, outages := parseError(command.ErrDown(reason)), q.asker.outages()
 	outages.recordFailure(reason)
@@ -94,9 +95,9 @@ func (q *query) fallBackAfterOutage(c *check.Check, reason string) result {
 	return r
 }
 
-// fallBackAfterError applies failure modes to a check whose command has replied an error.
+// fallBackAfterError applies failure modes to a check whose command returned an error.
 func (q *query) fallBackAfterError(c *check.Check, cause *Error) result {
-	if cause.notApplied && q.asker.Exclusion() == "" { // they have had their turn, and may have charged local shares
+	if cause.notApplied && q.asker.Exclusion() == "" { // failure modes were already applied, and may have charged local shares
 		return failedResult(cause)
 	}
 	if q.buildEnforceBatch(c) != nil {
@@ -107,7 +108,7 @@ func (q *query) fallBackAfterError(c *check.Check, cause *Error) result {
 		failure = check.LostReply
 	}
 	r, by := q.applyFailureModes(c, failure, cause)
-	if cause.lost && !r.failed { // the dispatcher counts only what was not applied
+	if cause.lost && !r.failed { // the dispatcher counts fallbacks only for unapplied requests, not for lost replies
 		q.asker.outages().recordFailureAndFallback(cause.Text, by)
 	}
 	if failure == check.NoRoom {
@@ -117,7 +118,8 @@ func (q *query) fallBackAfterError(c *check.Check, cause *Error) result {
 	return r
 }
 
-// countNonOutageFallbacks counts the limits that a failure mode has answered outside an outage, as the store does for ENFORCE.
+// countNonOutageFallbacks counts the limits that a failure mode decided outside an outage, for example for lack of
+// memory. The store counts the same way for ENFORCE.
 func (q *query) countNonOutageFallbacks(c *check.Check, limits []answer.Limit) {
 	tx := q.asker.State.Begin(q.asker.decisionTime())
 	defer tx.End()
@@ -129,14 +131,16 @@ func (q *query) countNonOutageFallbacks(c *check.Check, limits []answer.Limit) {
 	}
 }
 
-// applyFailureModes lets a fallback decide the ENFORCE in the batch, and also returns the mode to count.
+// applyFailureModes decides the batch's ENFORCE command with a fallback. It also returns the failure mode to record
+// in the stats.
 func (q *query) applyFailureModes(c *check.Check, failure check.Failure, cause *Error) (result, appliedMode) {
 	f := newFallback(q.asker, &q.batch.Requests[0], nil, effectiveFailure(q.asker, failure))
 	defer f.free()
 	reply, verdict := f.appendReply(q.batch.Out[:0])
 	q.batch.Out = reply
 	r := q.readEnforceReply(c, reply)
-	// Envoy combines the denials of limits that only observe, so it needs the limits even if the check has failed.
+	// Keep the per-limit results if any limit denies, even if the check has failed. The Envoy service needs them,
+	// because it combines the denials of observe-only limits itself.
 	denies := slices.ContainsFunc(r.Limits, func(l answer.Limit) bool { return !l.Allowed })
 	if len(r.Limits) == 0 || (!denies && (verdict == check.Fail || q.asker.Exclusion() != "")) {
 		f.strictest.mode = policy.FailError
@@ -149,7 +153,7 @@ func (q *query) applyFailureModes(c *check.Check, failure check.Failure, cause *
 	return r, f.answeringMode()
 }
 
-// effectiveFailure returns the failure that applies on this node, which is another one if it is excluded.
+// effectiveFailure returns check.Excluded if this node is excluded from its deployment, and otherwise failure.
 func effectiveFailure(a *Asker, failure check.Failure) check.Failure {
 	if a.Exclusion() != "" {
 		return check.Excluded
@@ -157,8 +161,8 @@ func effectiveFailure(a *Asker, failure check.Failure) check.Failure {
 	return failure
 }
 
-// enforceByOlderCommands is enforceLimits during an upgrade, with the commands that the older leader has. Counters are
-// still under their former keys then.
+// enforceByOlderCommands replaces enforceLimits during a rolling upgrade, while the leader does not support
+// ENFORCE. In that phase, counters are still stored under their legacy keys.
 func (q *query) enforceByOlderCommands(c *check.Check) result {
 	r := q.decideTogether(c)
 	if r.cause != nil {

@@ -10,20 +10,22 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// Error is the reason why nothing was decided, as a command would reply it.
+// Error explains why a check was not decided. Text is the message of the command's error reply.
 type Error struct {
 	Text string
 	// Down: the check is valid, but the server cannot decide now.
 	Down bool
 
-	// partial says that only some limits are the cause, for lack of memory or of their shard. Nothing was charged, unless
-	// partlyCharged says that a shard ran out of memory after others had charged their limits.
+	// partial means that only some limits failed, because memory is full or their shard is down. Nothing was
+	// charged, unless partlyCharged is set too: then one shard ran out of memory after other shards had charged
+	// their limits.
 	partial, partlyCharged bool
-	// notApplied says that the fallback has had the request, and found no denial that outranks this error.
+	// notApplied means that the store did not apply the request, and that the fallback already ran without finding
+	// a denial to return instead.
 	notApplied bool
 
 	lost bool       // the request was sent, and its outcome is unknown
-	code check.Code // empty: the other fields tell it
+	code check.Code // if empty, Code derives the code from the other fields
 }
 
 func (e *Error) Error() string { return e.Text }
@@ -41,7 +43,8 @@ func (e *Error) Code() check.Code {
 	return check.CodeInvalid
 }
 
-// errorCodes are the beginnings of the errors that have a code of their own. Between nodes an error is only its line.
+// errorCodes maps prefixes of error replies to specific codes. Matching text is necessary because errors travel
+// between nodes only as text.
 var errorCodes = []struct {
 	line string
 	code check.Code
@@ -59,10 +62,10 @@ var errorCodes = []struct {
 	{"ERR option ID does not work ", check.CodeNotUpgraded},
 }
 
-// errCorruptReply needs a node with a bug.
+// errCorruptReply reports an unparsable reply, which only a bug in a node can cause.
 var errCorruptReply = &Error{Text: check.ErrDamaged.Error(), Down: true}
 
-// parseError reads the line of an error reply.
+// parseError converts the text of an error reply to an Error.
 func parseError(line string) *Error {
 	e := &Error{Text: strings.TrimPrefix(line, "ERR ")}
 	for _, known := range errorCodes {
@@ -93,7 +96,7 @@ func (e *Error) withOutcome(unknown bool) *Error {
 	return &own
 }
 
-// orNil keeps a nil *Error from becoming an error that is not nil.
+// orNil converts e to an error, avoiding a non-nil interface that holds a nil pointer.
 func (e *Error) orNil() error {
 	if e == nil {
 		return nil
@@ -101,8 +104,8 @@ func (e *Error) orNil() error {
 	return e
 }
 
-// IsFull reports whether an error of Limits says that memory is lacking. Nothing was charged then, so Enforce may
-// follow.
+// IsFull reports whether an error from Limits is an out-of-memory error. Nothing was charged in that case, so the
+// caller may retry with Enforce.
 func IsFull(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && strings.HasPrefix(e.Text, "OOM ")

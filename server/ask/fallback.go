@@ -15,27 +15,27 @@ import (
 	"github.com/stint-dev/stint/server/internal/unbilled"
 )
 
-// fallback decides one request that the store has not decided, by the rule in check/failure.go. It does that for RESP,
-// HTTP, Envoy, the router and the sidecar alike: the command runs as usual with the fallback as its command.Decider, so
-// it checks its words and writes its reply itself.
+// fallback decides one request that the store did not decide, following the rule in check/failure.go. RESP, HTTP,
+// Envoy, the router and the sidecar all use it. The command runs as usual with the fallback as its command.Decider,
+// so the command still validates its own arguments and writes its own reply.
 type fallback struct {
 	asker    *Asker
 	policies policyLookup
 	request  *store.Request
 	command  check.Command
 	failure  check.Failure
-	check    *check.Check // without limits for THROTTLE and its kin
+	check    *check.Check // has no Limits for commands with an inline limit, such as THROTTLE
 
-	modes           []policy.FailMode // of each limit
-	strictest       appliedMode       // of the limits that need a mode
-	strictestAnswer appliedMode       // the same without mode error; zero if there is no other
+	modes           []policy.FailMode // the failure mode of each limit
+	strictest       appliedMode       // the strictest mode among the limits that are not exempt
+	strictestAnswer appliedMode       // like strictest, but ignoring FailError; zero if no limit has another mode
 
-	keepShares bool      // the request is not charged to local shares, because it does not run or is asked again
-	denied     bool      // a limit has denied it
-	share      *share.Tx // nil until a limit in mode local needs it
+	keepShares bool      // do not charge local shares, because the request is already denied or will be decided again
+	denied     bool      // a limit has denied the request
+	share      *share.Tx // nil until a limit with FailLocal needs it
 }
 
-// strictness orders the modes for the counters: a stricter one lets less pass.
+// strictness ranks the failure modes for the stats. A higher value lets fewer requests pass.
 var strictness = [...]int{policy.FailError: 4, policy.FailClosed: 3, policy.FailLocal: 2, policy.FailOpen: 1}
 
 func stricterMode(a, b appliedMode) appliedMode {
@@ -45,8 +45,8 @@ func stricterMode(a, b appliedMode) appliedMode {
 	return a
 }
 
-// newFallback finds the failure modes of a request. chosen has those that the caller chose for its limits, and may be
-// shorter. Call free afterwards.
+// newFallback resolves the failure modes of a request. chosen holds the caller's mode for each limit, and may be
+// shorter than the list of limits. Call free when done.
 func newFallback(a *Asker, r *store.Request, chosen []policy.FailMode, failure check.Failure) *fallback {
 	f := &fallback{asker: a, policies: a.policies(), request: r, command: checkCommandOf(a.Table, r), failure: failure}
 	f.check = check.Parse(f.command, r.Args)
@@ -84,27 +84,31 @@ func (f *fallback) resolveFailureModes(chosen []policy.FailMode, server policy.F
 			f.strictestAnswer = stricterMode(f.strictestAnswer, applied)
 		}
 	}
-	// A request that is exempt from all its limits still fails in mode error: its usage would be missing from the history.
+	// With FailError, a request fails even if it is exempt from all its limits, because its usage would be missing
+	// from the usage history.
 	f.strictest = cmp.Or(f.strictest, ofExempt)
 }
 
 func (f *fallback) free() { f.check.Free() }
 
-// hasErrorMode reports whether the request gets an error unless a limit denies it.
+// hasErrorMode reports whether the strictest mode is FailError, so that the request gets an error unless a limit
+// denies it.
 func (f *fallback) hasErrorMode() bool { return f.strictest.mode == policy.FailError }
 
-// useOnlyOverrides puts every limit in mode error, so that only a block or a ban answers.
+// useOnlyOverrides sets every limit to FailError, so that the request gets an error unless a block or a ban denies
+// it.
 func (f *fallback) useOnlyOverrides() {
 	f.modes, f.strictest.mode, f.strictestAnswer = nil, policy.FailError, appliedMode{}
 }
 
-// answeringMode returns the mode that has answered, after appendReply has not failed.
+// answeringMode returns the failure mode that decided the request. It is valid after appendReply has returned a
+// verdict other than Fail.
 func (f *fallback) answeringMode() appliedMode { return cmp.Or(f.strictestAnswer, f.strictest) }
 
-// appendReply decides the request and appends its reply, which is an error if its words are invalid. After the verdict
-// Fail the caller must get the store's error instead.
+// appendReply decides the request and appends its reply, which is an error if the arguments are invalid. If the
+// verdict is Fail, the client must get the store's error instead of this reply.
 func (f *fallback) appendReply(out []byte) ([]byte, check.Verdict) {
-	if f.hasErrorMode() && f.command == check.NoCommand { // it has no overrides, or is no check at all
+	if f.hasErrorMode() && f.command == check.NoCommand { // no block or ban can apply: the command has an inline limit, or is not a check
 		return out, check.Fail
 	}
 	defer f.unlockLocalShare()
@@ -112,20 +116,22 @@ func (f *fallback) appendReply(out []byte) ([]byte, check.Verdict) {
 	return out, check.VerdictOf(f.denied, check.ReasonOfMode(f.strictest.mode))
 }
 
-// countUnrecordedUsage counts a reply of appendReply that the caller gets, for the report of stint usage.
+// countUnrecordedUsage counts the usage that a reply from appendReply allowed without the store recording it.
+// `stint usage` reports these counts. Call it only for replies that are sent to the client.
 func (f *fallback) countUnrecordedUsage(reply []byte, offered bool) {
 	answer := unbilled.Answer{Command: f.command, Request: f.request, Reply: reply, Offered: offered, KnowsGrants: f.asker.Told == nil}
 	answer.Count(f.asker.State, f.asker.decisionTime())
 }
 
-// The methods from here on are those that commands call.
+// The methods below are called by the running command.
 
 func (f *fallback) Policy(name []byte) *engine.Policy { return f.policies.findPolicyOrUnknown(name) }
 
 // Rules lets commands find the limit of a rule as the leader does.
 func (f *fallback) Rules() command.Rules { return f.asker.Rules }
 
-// FailureModes makes commands put the mode of each limit into its policy.
+// FailureModes returns the failure mode of each limit. Commands set that mode on the policy that they pass to Limit
+// and LimitAll.
 func (f *fallback) FailureModes() []policy.FailMode { return f.modes }
 
 func (f *fallback) Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (limit.Result, error) {
@@ -151,7 +157,8 @@ func (f *fallback) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode,
 	return f.decideByFailureMode(p, key, cost, m, id)
 }
 
-// LimitAll decides the limits in mode local last and together, so that no share is charged for a denied request.
+// LimitAll decides the limits with FailLocal last and atomically, so that a denied request is not charged to any
+// local share.
 func (f *fallback) LimitAll(all []engine.Request) (denied int, err error) {
 	var local []int
 	charge := !f.keepShares
@@ -164,7 +171,7 @@ func (f *fallback) LimitAll(all []engine.Request) (denied int, err error) {
 		case f.failureModeOf(r.Policy) == policy.FailLocal:
 			local = append(local, i)
 		default:
-			r.Decision, _ = f.decideByFailureMode(r.Policy, r.Key, r.Cost, limit.Consume, r.ID) // only a share can fail
+			r.Decision, _ = f.decideByFailureMode(r.Policy, r.Key, r.Cost, limit.Consume, r.ID) // only FailLocal can return an error
 		}
 		charge = charge && !r.Refused()
 	}
@@ -179,7 +186,8 @@ func (f *fallback) LimitAll(all []engine.Request) (denied int, err error) {
 	return slices.IndexFunc(all, func(r engine.Request) bool { return r.Refused() }), nil
 }
 
-// chargeLocalShares charges the requests at these indexes to the local share, all or none. After an error, at has caused it.
+// chargeLocalShares charges the requests at the given indexes to the local share, all or none. On error, at is the
+// index of the request that failed.
 func (f *fallback) chargeLocalShares(all []engine.Request, indexes []int) (at int, err error) {
 	if len(indexes) == 0 {
 		return -1, nil
@@ -207,7 +215,7 @@ func (f *fallback) peekLocalShares(all []engine.Request, indexes []int) (at int,
 		err = f.lockLocalShare().Decide(&peek, limit.Peek)
 		if err != nil && !f.denied {
 			return i, err
-		} else if err != nil { // a denial outranks this error too
+		} else if err != nil { // the request is already denied, and a denial takes precedence over an error
 			peek.Decision = engine.Decision{Result: policy.FailOpen.Result(limitview.Units(r.Policy.Limit), r.Cost, limit.Peek)}
 		}
 		r.Decision = peek.Decision
@@ -216,8 +224,8 @@ func (f *fallback) peekLocalShares(all []engine.Request, indexes []int) (at int,
 	return -1, nil
 }
 
-// shareReceiptTTL returns for how long the local share remembers the request's IDs, ns. A client resends a check that
-// another limit has failed, and would otherwise use up the share with one request.
+// shareReceiptTTL returns how long the local share remembers the request's IDs, in nanoseconds. Clients retry a
+// check when another of its limits fails. Without receipts, the retries of one request would use up the share.
 func (f *fallback) shareReceiptTTL() int64 {
 	if f.command != check.CmdLimitAll {
 		return 0
@@ -225,12 +233,12 @@ func (f *fallback) shareReceiptTTL() int64 {
 	return f.check.TTL.Nanos
 }
 
-// failureModeOf returns the failure mode of a limit. The policy of LEAK with MAXWAIT has none.
+// failureModeOf returns p's failure mode, or the request's mode if p has none, as for LEAK with MAXWAIT.
 func (f *fallback) failureModeOf(p *engine.Policy) policy.FailMode {
 	return cmp.Or(p.Fail, f.strictest.mode)
 }
 
-// decideByOverride answers a key that is blocked, banned or exempt.
+// decideByOverride decides for a key that is blocked, banned or exempt. It returns false for any other key.
 func (f *fallback) decideByOverride(p *engine.Policy, key []byte, cost int64, m limit.Mode) (engine.Decision, bool) {
 	now := f.asker.decisionTime()
 	d, ok := f.policies.decideByOverride(now, f.request.DB, p, key, cost, m)
@@ -247,7 +255,8 @@ func (f *fallback) decideByOverride(p *engine.Policy, key []byte, cost int64, m 
 	return d, true
 }
 
-// decideByFailureMode answers a limit by its failure mode. Mode error allows here, and appendReply turns that into Fail.
+// decideByFailureMode decides one limit by its failure mode. FailError yields an allowed result here, which
+// appendReply turns into the verdict Fail.
 func (f *fallback) decideByFailureMode(p *engine.Policy, key []byte, cost int64, m limit.Mode, id []byte) (d engine.Decision, err error) {
 	mode := f.failureModeOf(p)
 	switch {
@@ -264,7 +273,7 @@ func (f *fallback) decideByFailureMode(p *engine.Policy, key []byte, cost int64,
 	return d, nil
 }
 
-// decideInline answers a command that spells out its limit, and so has no overrides.
+// decideInline decides a command with an inline limit, such as THROTTLE. Such limits have no overrides.
 func (f *fallback) decideInline(key []byte, capacity, cost int64, m limit.Mode, byShare func() (limit.Result, error)) (r limit.Result, err error) {
 	mode := f.strictest.mode
 	if mode != policy.FailLocal {
@@ -276,13 +285,14 @@ func (f *fallback) decideInline(key []byte, capacity, cost int64, m limit.Mode, 
 	return r, nil
 }
 
-// recordDenial notes whether a failure mode has denied, and reports that so that REFUSALS covers outages too.
+// recordDenial does nothing unless r is a denial. It marks the request as denied and calls Asker.Refused, so that
+// the REFUSALS command also lists denials during outages.
 func (f *fallback) recordDenial(key []byte, r *limit.Result, mode policy.FailMode, m limit.Mode) {
 	if !r.Refused() {
 		return
 	}
 	f.denied = true
-	if m != limit.Peek && f.asker.Refused != nil && f.failure != check.NoRoom { // see countNonOutageFallbacks
+	if m != limit.Peek && f.asker.Refused != nil && f.failure != check.NoRoom { // countNonOutageFallbacks records the denials for NoRoom
 		f.asker.Refused(f.request.DB, key, mode, r.WaitMs)
 	}
 }

@@ -13,23 +13,23 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// This file has the calls for front ends that do not speak the Redis protocol. A query does their work.
+// This file is the API for front ends that do not speak the Redis protocol. The type query implements it.
 
-// Limit is a limit for a request.
+// Limit is one of the limits that a request is checked against.
 type Limit struct {
-	Policy []byte // as in LIMIT: its name, perhaps with a tier, or a limit spelled out
+	Policy []byte // as in LIMIT: a policy name with an optional tier, or an inline limit
 	Key    []byte
 	Cost   int64
 	Lease  []byte // ID of the lease, for policies that limit concurrency
 	Apart  Apart
-	Fail   policy.FailMode // replaces the mode of the policy; FailDefault: it does not
+	Fail   policy.FailMode // overrides the policy's failure mode, unless it is FailDefault
 
-	// Only Enforce reads these two.
+	// Only Enforce reads Counter and From.
 	Counter []byte       // the stored key of a rule's inline limit, such as @login:ip=192.0.2.7; nil: Policy:Key
 	From    netip.Prefix // the caller's address, for overrides of addresses and networks
 }
 
-// Stored returns the key under which Enforce counts.
+// Stored returns the key under which Enforce stores the limit's counter.
 func (l *Limit) Stored() []byte {
 	if l.Counter != nil {
 		return l.Counter
@@ -37,33 +37,33 @@ func (l *Limit) Stored() []byte {
 	return engine.NamedKey(nil, l.Policy, l.Key)
 }
 
-// Apart says that a limit is decided separately. It neither changes the decision on the others nor depends on
-// it.
+// Apart selects whether and how a limit is decided separately from the request's other limits. A separate limit
+// neither affects their decision nor depends on it.
 type Apart uint8
 
-// What can be done with a limit.
+// The values of Apart.
 const (
 	Together    = Apart(check.Together)    // not separate: all or nothing with the others
 	Alone       = Apart(check.Alone)       // like LIMIT; the caller decides what a denial means
 	Shadow      = Apart(check.Shadow)      // like LIMIT with SHADOW: it denies nothing, and counts what it would deny
-	Force       = Apart(check.Force)       // take Cost even if the limit has less, because it was already used
+	Force       = Apart(check.Force)       // charge Cost even if it exceeds the remaining units, because the work is already done
 	Refund      = Apart(check.Refund)      // give Cost back
 	ShadowForce = Apart(check.ShadowForce) // both Shadow and Force
 )
 
-// Terms are the options of an application's request, which hold for all of its limits. The texts are as in LIMIT, or
-// empty.
+// Terms holds the options of an application's request, which apply to all of its limits. The strings use the syntax
+// of LIMIT's options; empty means not set.
 type Terms struct {
-	ID      string // of the request, and of the lease of a Limit that names none
+	ID      string // the request ID; also the lease ID of any Limit without a Lease
 	TTL     string
 	MaxWait string
-	Mode    limit.Mode // any but Consume decides each limit by itself
+	Mode    limit.Mode // with any mode but Consume, each limit is decided separately
 }
 
-// Limits decides on 1 to 64 limits like LIMITALL: either all of them allow the request, or nothing is taken
-// from any. An error is an *Error.
+// Limits decides 1 to 64 limits like LIMITALL: either all of them allow the request, or none is charged. A non-nil
+// error is an *Error.
 //
-// Separate limits are decided at the same time. Only the Limits of the decision mention them.
+// Separate limits (see Apart) are decided in the same batch. Their results appear only in Decision.Limits.
 func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 	if err := a.policies().checkLeasesSupported(limits); err != nil {
 		return answer.Decision{}, err
@@ -77,10 +77,12 @@ func (a *Asker) Limits(limits []Limit) (answer.Decision, error) {
 	return r.Decision, r.cause.orNil()
 }
 
-// Check decides an application's request, whose limits are all Together. cause is an *Error or nil. If it is Down,
-// failure modes have made d; otherwise the request is invalid and there is no decision.
+// Check decides an application's request, whose limits must all be Together. cause is nil or an *Error. If the
+// error has Down set, d comes from failure modes. Any other error means that the request is invalid and there is no
+// decision.
 //
-// granted has the units that each limit has granted. If it is nil, those are the costs, or nothing after a denial.
+// granted holds the units granted by each limit. A nil granted means the full costs if the request is allowed, and
+// nothing if it is denied.
 func (a *Asker) Check(limits []Limit, t Terms) (d answer.Decision, granted []int64, cause error) {
 	if err := a.policies().checkLeasesSupported(limits); err != nil {
 		return d, nil, err
@@ -94,12 +96,13 @@ func (a *Asker) Check(limits []Limit, t Terms) (d answer.Decision, granted []int
 	return r.Decision, r.granted, r.cause.orNil()
 }
 
-// Enforce decides on the limits that rules have chosen for a gateway's request. It differs from Limits where a
-// limit cannot be decided, as with full memory or a missing policy: that one follows its failure mode, and the
-// others are still enforced and charged.
+// Enforce decides the limits that rules have selected for a gateway's request. Unlike Limits, it tolerates a limit
+// that cannot be decided, for example because memory is full or the policy is missing. That limit follows its
+// failure mode, and the others are still enforced and charged.
 //
-// cause is an *Error that says why a limit was not decided, or nil. ok is false if the failure mode is error and
-// no other limit denies; there is no decision then, but d.Limits has what is known of each limit, or is empty.
+// cause is an *Error that says why a limit was not decided, or nil. ok is false if that limit's failure mode is
+// "error" and no other limit denies. There is then no overall decision, and d.Limits is either empty or holds the
+// known per-limit results.
 func (a *Asker) Enforce(limits []Limit) (d answer.Decision, ok bool, cause error) {
 	q := newQuery(a, 0)
 	defer q.free()
@@ -107,8 +110,8 @@ func (a *Asker) Enforce(limits []Limit) (d answer.Decision, ok bool, cause error
 	return r.Decision, !r.failed, r.cause.orNil()
 }
 
-// Undecided answers limits after Limits has failed with err, and returns what Enforce does. In mode open a request
-// passes even if it may have been counted. Blocks, bans and exemptions hold.
+// Undecided applies failure modes after Limits has failed with err. Its results are as for Enforce. A request that
+// fails open is allowed even if it may have been charged. Blocks, bans and exemptions still apply.
 func (a *Asker) Undecided(limits []Limit, err error) (d answer.Decision, ok bool, cause error) {
 	e, known := errors.AsType[*Error](err)
 	if !known {
@@ -131,8 +134,8 @@ func (a *Asker) FailMode(limits []Limit) policy.FailMode {
 	return strictest.mode
 }
 
-// WithoutRules answers a gateway's request by the server's failure mode, on a node that does not know the rules for that
-// reason. The results are those of Enforce.
+// WithoutRules decides a gateway's request by the server's failure mode, on a node that does not know the rules.
+// why explains why they are unknown. The results are as for Enforce.
 func (a *Asker) WithoutRules(why string) (d answer.Decision, ok bool, cause error) {
 	why = "the rules are not known: " + why
 	by := a.policies().resolveFailureMode(nil, policy.FailDefault, a.Mode, effectiveFailure(a, check.NotApplied)) // as for an unknown policy
@@ -147,7 +150,7 @@ func (a *Asker) WithoutRules(why string) (d answer.Decision, ok bool, cause erro
 	return d, ok, parseError(command.ErrDown(why))
 }
 
-// checkLeasesSupported returns an error if a limit has a lease although its policy has another algorithm.
+// checkLeasesSupported returns an error if a limit has a lease ID but its policy does not limit concurrency.
 func (p policyLookup) checkLeasesSupported(limits []Limit) error {
 	for i := range limits {
 		if l := &limits[i]; l.Lease != nil && l.Apart == Together {
@@ -159,7 +162,8 @@ func (p policyLookup) checkLeasesSupported(limits []Limit) error {
 	return nil
 }
 
-// checkLeasesNotRepeats is checkLeasesSupported after the decision, because this node's copy of the policies may lag.
+// checkLeasesNotRepeats returns an error if the store treated a lease ID as a repeated request ID. This catches
+// cases that checkLeasesSupported missed because this node's copy of the policies is stale.
 func checkLeasesNotRepeats(limits []Limit, d *answer.Decision) error {
 	for i := range d.Limits {
 		if limits[i].Lease != nil && check.Reason(d.Limits[i].Reason) == check.ReasonRepeat {
@@ -169,7 +173,8 @@ func checkLeasesNotRepeats(limits []Limit, d *answer.Decision) error {
 	return nil
 }
 
-// leaseUnsupportedError rejects a lease under another algorithm. Commands would take it for a request ID, and let repeats pass free.
+// leaseUnsupportedError returns the error for a lease on a policy that does not limit concurrency. Commands would
+// treat the lease ID as a request ID, and allow repeats without charging them.
 func leaseUnsupportedError(l *Limit) error {
 	return &Error{Text: "policy " + policy.Quote(l.Policy) + " does not limit concurrency: leave the lease out"}
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// Audit reports what keeps a gateway's rules from working as written: a policy that does not exist, and a delay,
-// which gateways ignore. Named policies change at run time, so loading the rules cannot tell. d is what Limits
-// returned for limits, with or without an error.
+// Audit reports two misconfigurations of a gateway's rules: a policy that does not exist, and a policy that returns
+// a delay, which gateways ignore. Neither can be detected when the rules are loaded, because named policies change
+// at run time. d is the decision returned for limits, even if it came with an error.
 func (a *Asker) Audit(log *slog.Logger, limits []Limit, d *answer.Decision) {
 	for i := range limits {
 		name := limits[i].Policy
-		if i >= len(d.Limits) || d.Limits[i].Quota == 0 { // during an outage the node cannot know
+		if i >= len(d.Limits) || d.Limits[i].Quota == 0 { // the policy may be missing, but the node cannot tell during an outage
 			if !a.Outage() && a.policies().isMissing(name) {
 				a.Wiring.Report(log, check.WiringUnknownPolicy, "policy", string(name))
 			}

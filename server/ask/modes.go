@@ -7,17 +7,17 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// writeFailureModes writes the field that WITH MODES adds to the reply of CHECK: what would answer each limit if this node could
-// not decide it. Clients remember that for the time when they cannot reach any node.
+// writeFailureModes writes the field that WITH MODES adds to the reply of CHECK: the failure mode of each limit.
+// Clients cache these modes, and apply them when they cannot reach any node.
 func (c *checkBatch) writeFailureModes(w *resp.Writer, limits []check.Limit, rows []check.Row) {
 	c.describer.beginTx(c.asker, 0, nil)
 	defer c.describer.endTx()
 	w.Array(len(limits))
 	for i := range limits {
 		switch p := c.findPolicy(&limits[i]); {
-		case rows[i].Reason == check.ReasonShadow: // a follower may not know of an edit yet
+		case rows[i].Reason == check.ReasonShadow: // trust the row, because a follower's copy of the policy may be stale
 			w.Simple(policy.FailOpen.String())
-		case p == nil: // a guess could make a client forget that the policy is closed
+		case p == nil: // do not guess: a client could forget that the policy fails closed
 			w.Null()
 		case p.Shadow:
 			w.Simple(policy.FailOpen.String())
@@ -27,7 +27,7 @@ func (c *checkBatch) writeFailureModes(w *resp.Writer, limits []check.Limit, row
 	}
 }
 
-// findPolicy finds what policyLookup would, without allocating for a policy that the state has.
+// findPolicy is like policyLookup.findPolicy, but does not allocate if the policy is in the keyspace.
 func (c *checkBatch) findPolicy(l *check.Limit) *engine.Policy {
 	if p := c.describer.findPolicy(l); p != nil {
 		return p

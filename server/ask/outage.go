@@ -14,25 +14,26 @@ import (
 // outageState describes the current or the last outage: a time in which the store cannot decide.
 type outageState struct {
 	active      atomic.Bool
-	lastFailure atomic.Int64 // when a batch was last not decided, unix ns
+	lastFailure atomic.Int64 // time of the last undecided batch, unix ns
 
 	mu              sync.Mutex
-	number          uint64 // of this outage, or of the last one; from 1
-	undecidedBefore int64  // how many commands were not decided before it began
+	number          uint64 // sequence number of the current or last outage, starting at 1
+	undecidedBefore int64  // value of Asker.NotDecided when the outage began
 	share           *share.Share
 	counts          map[ModeCount]*modeCount
-	lastFallback    time.Time // when a mode other than error has last answered
+	lastFallback    time.Time // when a failure mode other than FailError last decided a check
 }
 
-// recoveryPeriod is how long the store must decide everything before an outage is over. Under too much load it decides
-// only some batches. Without this period, each of the others would be an outage of its own, with its own line in the log
-// and a new share of every limit.
+// recoveryPeriod is how long the store must decide every batch before an outage ends. It prevents flapping. An
+// overloaded store decides only some batches, and each failed batch would otherwise start a new outage, with a new
+// log line and a fresh local share of every limit.
 const recoveryPeriod = time.Second
 
-// localMemory limits the memory for local decisions in an outage, bytes. The state needs its own memory meanwhile.
+// localMemory limits the memory for local decisions during an outage, in bytes. It is in addition to the memory of
+// the keyspace.
 const localMemory = 256 << 20
 
-// outageTracker records when outages begin and end, and what failure modes have answered.
+// outageTracker records when outages begin and end, and counts the decisions of failure modes.
 type outageTracker struct {
 	*outageState
 	asker *Asker
@@ -49,15 +50,15 @@ func (o outageTracker) recordFailure(reason string) {
 	o.mu.Lock()
 	o.undecidedBefore = o.asker.NotDecided()
 	o.number++
-	o.share = nil // an answer may have made a new one since the last outage
+	o.share = nil // a late fallback may have created a share after the last outage ended
 	o.mu.Unlock()
 	if o.asker.Changed != nil {
 		o.asker.Changed(true, reason, 0)
 	}
 }
 
-// recordSuccess records that a batch was decided, which ends an outage after the recovery period. Without an outage it
-// costs a comparison.
+// recordSuccess records that a batch was decided, which ends an outage after the recovery period. Outside an outage
+// it costs one atomic load.
 func (o outageTracker) recordSuccess() {
 	if !o.active.Load() {
 		return
@@ -75,7 +76,7 @@ func (o outageTracker) recordSuccess() {
 	}
 }
 
-// failedRecently reports whether a batch was not decided within the recovery period.
+// failedRecently reports whether a batch has failed during the last recoveryPeriod.
 func (o outageTracker) failedRecently() bool {
 	since := time.Duration(o.asker.Clock() - o.lastFailure.Load())
 	return since >= 0 && since < recoveryPeriod
@@ -95,7 +96,7 @@ func (o outageTracker) localShare() *share.Share {
 	return o.share
 }
 
-// countFallback counts a command that a failure mode has answered.
+// countFallback counts a command to which a failure mode was applied.
 func (o outageTracker) countFallback(by appliedMode) {
 	o.asker.Answered[by.mode].Add(1)
 	if !by.isCheck {
@@ -124,8 +125,9 @@ func (o outageTracker) countFallback(by appliedMode) {
 	}
 }
 
-// recordFailureAndFallback is recordFailure and countFallback for a request that the dispatcher has not counted. A single node has no
-// Clock and no outages: it loses a decision only after it has stopped.
+// recordFailureAndFallback calls recordFailure and countFallback for a request that the dispatcher has not counted.
+// It does nothing on a single node, where Clock is nil. Such a node has no outages, and fails to decide only after
+// it has stopped.
 func (o outageTracker) recordFailureAndFallback(reason string, by appliedMode) {
 	if o.asker.Clock != nil {
 		o.recordFailure(reason)
@@ -133,18 +135,19 @@ func (o outageTracker) recordFailureAndFallback(reason string, by appliedMode) {
 	}
 }
 
-// Outage reports whether failure modes answer now.
+// Outage reports whether an outage is in progress, so that failure modes apply.
 func (a *Asker) Outage() bool {
 	o := a.outages()
 	if !o.active.Load() || a.Serving == nil || !a.Serving() {
 		return o.active.Load()
 	}
-	o.recordSuccess() // an idle node has no decision that would end it
+	o.recordSuccess() // an idle node has no successful request that would end the outage
 	return o.active.Load() && o.failedRecently()
 }
 
-// Failing reports whether a mode other than error has answered within the last second. Such an answer looks like a
-// decision to its caller, and a node can give it while its leader and all shards seem well.
+// Failing reports whether a failure mode other than FailError has decided a check within the last second. To the
+// client such a reply looks like a regular decision, and it can occur while the leader and all shards appear
+// healthy.
 func (a *Asker) Failing() bool {
 	o := &a.outage
 	o.mu.Lock()
@@ -152,7 +155,7 @@ func (a *Asker) Failing() bool {
 	return time.Since(o.lastFallback) < recoveryPeriod
 }
 
-// NotDecided counts commands that a failure mode has answered, errors included.
+// NotDecided returns the number of commands to which any failure mode, including FailError, was applied.
 func (a *Asker) NotDecided() (n int64) {
 	for i := range a.Answered {
 		n += a.Answered[i].Load()
@@ -160,20 +163,20 @@ func (a *Asker) NotDecided() (n int64) {
 	return n
 }
 
-// ModeCount counts the decisions under one policy that a failure mode has answered.
+// ModeCount is the number of checks under one policy that one failure mode has decided.
 type ModeCount struct {
-	Policy   string // its name, or the algorithm if it has none; empty: no policy
+	Policy   string // the policy's name, or the algorithm of an inline limit; empty: no policy
 	Mode     policy.FailMode
 	Answered int64
-	Active   bool // it also answered in the current outage
+	Active   bool // the mode has been applied during the current outage
 }
 
 type modeCount struct {
 	answered int64
-	outage   uint64 // the last outage in which it answered
+	outage   uint64 // number of the last outage in which the mode was applied
 }
 
-// Counts returns the answers of failure modes by policy and mode.
+// Counts returns how many checks failure modes have decided, sorted by policy and mode.
 func (a *Asker) Counts() []ModeCount {
 	active := a.Outage()
 	o := &a.outage

@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// policyLookup finds policies and overrides without the store: as all nodes last agreed on them, or in this node's files.
-// It changes nothing, because the state is the cluster's. The fields are those of Asker.
+// policyLookup finds policies and overrides without calling the store, in this node's copy of the committed state
+// or in its files. It is read-only, because the state is replicated. The fields are copied from Asker.
 type policyLookup struct {
 	state  *engine.Keyspace
 	rules  command.Rules
@@ -26,12 +26,13 @@ func (a *Asker) policies() policyLookup {
 	return policyLookup{state: a.State, rules: a.Rules, older: a.Older, file: a.File, blocks: a.Told}
 }
 
-// findPolicy returns the named policy of a word, under its tier, or the record of a rule, or nil.
+// findPolicy looks up a policy name with an optional tier, or the name of a rule's policy record. It returns nil if
+// there is no match.
 func (l policyLookup) findPolicy(word []byte) *engine.Policy {
 	return check.FindPolicy(word, l.findByName)
 }
 
-// findByName is findPolicy for a word without a tier.
+// findByName is like findPolicy for a name without a tier.
 func (l policyLookup) findByName(name []byte) *engine.Policy {
 	tx := l.state.Begin(0)
 	defer tx.End()
@@ -41,7 +42,7 @@ func (l policyLookup) findByName(name []byte) *engine.Policy {
 	case policy.IsRule(name):
 		tx.End()
 		return l.findUnstoredRule(name)
-	case tx.RetiredPolicy(name) != nil: // a rule of the revision before may name it
+	case tx.RetiredPolicy(name) != nil: // a rule of the previous revision may still name a retired policy
 		return tx.RetiredPolicy(name)
 	case l.file != nil:
 		return l.file(name)
@@ -49,7 +50,8 @@ func (l policyLookup) findByName(name []byte) *engine.Policy {
 	return nil
 }
 
-// findUnstoredRule stands for the record of a rule that the leader has not stored yet; nil if this node has no such rule.
+// findUnstoredRule builds a temporary policy for a rule whose record the leader has not stored yet. It returns nil
+// if this node has no such rule.
 func (l policyLookup) findUnstoredRule(name []byte) *engine.Policy {
 	if l.rules == nil || !l.usesRuleCounterKeys() {
 		return nil
@@ -62,7 +64,8 @@ func (l policyLookup) findUnstoredRule(name []byte) *engine.Policy {
 	return new(engine.NewPolicy(p))
 }
 
-// usesRuleCounterKeys is false while the counters of rules are under their former keys, as older nodes need them.
+// usesRuleCounterKeys reports whether counters are stored under their rules' names. It is false while older nodes
+// in the cluster still need the legacy keys.
 func (l policyLookup) usesRuleCounterKeys() bool { return l.older == nil || !l.older() }
 
 // findPolicyOrUnknown is findPolicy, but returns share.Unknown for a name that only the other nodes may know.
@@ -76,7 +79,7 @@ func (l policyLookup) findPolicyOrUnknown(name []byte) *engine.Policy {
 	return nil
 }
 
-// resolvePolicy returns the policy that a word names or spells out, or one of kind None.
+// resolvePolicy looks up a policy name or parses an inline limit. If both fail, the result has the kind limit.None.
 func (l policyLookup) resolvePolicy(word []byte) (p policy.Policy) {
 	if named := l.findPolicy(word); named != nil {
 		return named.Policy
@@ -87,8 +90,8 @@ func (l policyLookup) resolvePolicy(word []byte) (p policy.Policy) {
 	return p
 }
 
-// isMissing reports whether a word names a policy that does not exist. One that a revision has dropped still decides for
-// rules.
+// isMissing reports whether word names a policy that does not exist. A policy that a revision has retired is not
+// missing, because rules can still use it.
 func (l policyLookup) isMissing(word []byte) bool {
 	name := check.PolicyName(word)
 	if policy.CheckName(name) != nil {
@@ -99,8 +102,8 @@ func (l policyLookup) isMissing(word []byte) bool {
 	return tx.Policy(name) == nil && tx.RetiredPolicy(name) == nil
 }
 
-// callerFailureMode returns the failure mode that replaces that of a limit's policy, or FailDefault. A limit that denies
-// nothing by itself does not when it fails either, unless its policy has a FAIL and it is no shadow.
+// callerFailureMode returns the failure mode that overrides the mode of lim's policy, or FailDefault. A limit that
+// cannot deny a request by itself fails open. The exception is an Alone limit whose policy sets FAIL.
 func (l policyLookup) callerFailureMode(lim *check.Limit) policy.FailMode {
 	switch lim.Handling {
 	case check.Together, check.Force:
@@ -113,20 +116,20 @@ func (l policyLookup) callerFailureMode(lim *check.Limit) policy.FailMode {
 	return policy.FailOpen
 }
 
-// appliedMode is the failure mode of one limit or command, as it is counted.
+// appliedMode is the failure mode of one limit or command, with the details needed for the stats.
 type appliedMode struct {
 	mode    policy.FailMode
-	policy  string // its name, or the algorithm of an inline limit; empty: the command has none, or it is unknown
+	policy  string // the policy's name, or the algorithm of an inline limit; empty if there is no policy or it is unknown
 	isCheck bool   // false: failure modes do not apply to this command, so it gets an error
 }
 
-// resolveFailureMode returns the failure mode of a limit under the policy that word names: the one that its caller has chosen,
-// else that of the policy, else that of the server.
+// resolveFailureMode returns the failure mode of a limit whose policy is named by word. The caller's choice takes
+// precedence, then the policy's mode, then the server's.
 func (l policyLookup) resolveFailureMode(word []byte, chosen, server policy.FailMode, failure check.Failure) appliedMode {
 	p := l.resolvePolicy(word)
 	mode := effectiveFailureMode(&p, chosen, server)
 	if p.Kind == limit.None && !policy.IsInline(check.PolicyName(word)) {
-		if mode == policy.FailLocal { // without a limit, there is no share of it
+		if mode == policy.FailLocal { // a local share of an unknown limit cannot be computed
 			mode = policy.FailError
 		}
 		return appliedMode{failure.Mode(mode, false), "", true}
@@ -134,11 +137,11 @@ func (l policyLookup) resolveFailureMode(word []byte, chosen, server policy.Fail
 	return appliedMode{failure.Mode(mode, p.Shadow), p.Title(), true}
 }
 
-// effectiveFailureMode is the order of precedence of resolveFailureMode.
+// effectiveFailureMode returns the first mode that is set among chosen, p.Fail and server, or FailError if none is.
 func effectiveFailureMode(p *policy.Policy, chosen, server policy.FailMode) policy.FailMode {
 	mode := cmp.Or(chosen, p.Fail, server, policy.FailError)
 	if mode == policy.FailLocal && p.IsLifetime() {
-		return policy.FailClosed // a share is never charged to the balance, so each outage would give that away again
+		return policy.FailClosed // local shares are never charged to a lifetime quota, so each outage would give the balance away again
 	}
 	return mode
 }
@@ -160,7 +163,7 @@ func (l policyLookup) decideByOverride(now int64, db uint8, p *engine.Policy, ke
 		d, ok = share.Denial(engine.ReasonBlocked, p.Admits(), tx.Now(), o.Until), true
 	case l.blocks != nil:
 		d, ok = l.blocks.Find(tx.Now(), share.Caller{DB: db, Key: key, From: p.From, UnlessBlocked: p.UnlessBlocked})
-		if ok && p.HasTiers() { // it may have been seen under another one
+		if ok && p.HasTiers() { // the denial may have been cached under another tier
 			d.Limit = p.Admits()
 		}
 	case p.Bans(m):
@@ -193,7 +196,7 @@ func (l policyLookup) isExempt(now int64, db uint8, lim *check.Limit) bool {
 		name, _, _ = bytes.Cut(lim.Counter, []byte(":"))
 	}
 	p := l.findPolicy(name)
-	if p == nil || p.Usual == nil { // it has no overrides
+	if p == nil || p.Usual == nil { // no key has an override under this policy
 		return false
 	}
 	own := *p

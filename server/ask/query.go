@@ -12,20 +12,21 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// query decides a typed check for a caller that does not speak the Redis protocol. It encodes the check as commands,
-// which may travel to a leader or an upstream, and decodes their replies. One query may send several batches in turn.
+// query decides a check for a caller that does not speak the Redis protocol. It encodes the check as commands,
+// which may travel to a leader or an upstream, and decodes their replies. One query may send several batches in
+// turn.
 type query struct {
 	asker *Asker
 	db    uint8
 
-	leftReceipts bool // an attempt that did not decide the check may have left some
+	leftReceipts bool // an earlier, failed attempt may have stored receipts
 
-	check check.Check // of buildCheck
-	text  []byte      // of its addresses and terms
+	check check.Check // reused by buildCheck
+	text  []byte      // backing buffer for the check's addresses and options
 
 	batch     *Batch
 	encoder   check.Encoder
-	modes     []policy.FailMode // memory of batch.Modes
+	modes     []policy.FailMode // backing array for batch.Modes
 	rows      []check.Row
 	describer rowDescriber
 }
@@ -39,20 +40,20 @@ func newQuery(a *Asker, db uint8) *query {
 	return q
 }
 
-// free returns the memory to the pool, without anything that belongs to the caller.
+// free drops all references to the caller's data and returns q to the pool.
 func (q *query) free() {
 	q.resetBatch()
 	q.check.Reset()
 	queries.Put(q)
 }
 
-// buildCheck converts the arguments of a call.
+// buildCheck converts limits and t to a check.Check, which is valid until q is freed.
 func (q *query) buildCheck(limits []Limit, t Terms) *check.Check {
 	c := &q.check
 	c.ID, c.TTL.Word, c.MaxWait.Word, c.Mode = q.copyText(t.ID), q.copyText(t.TTL), q.copyText(t.MaxWait), t.Mode
 	for i := range limits {
 		l := &limits[i]
-		begin := len(q.text) // earlier text stays where it is, even if the memory has to grow
+		begin := len(q.text) // earlier slices of q.text stay valid even if append reallocates
 		if l.From.IsValid() {
 			q.text = policy.AppendNetwork(q.text, l.From)
 		}
@@ -64,7 +65,8 @@ func (q *query) buildCheck(limits []Limit, t Terms) *check.Check {
 	return c
 }
 
-// copyText returns nil for an empty text, which is an option that is not given.
+// copyText copies text to q.text and returns the copy. For "" it returns nil, which means that the option is not
+// set.
 func (q *query) copyText(text string) []byte {
 	if text == "" {
 		return nil
@@ -73,7 +75,7 @@ func (q *query) copyText(text string) []byte {
 	return slices.Clip(q.text[len(q.text)-len(text):])
 }
 
-// resetBatch empties the batch. The words and rows of the last one become invalid.
+// resetBatch empties the batch, which invalidates the arguments and rows of the previous batch.
 func (q *query) resetBatch() {
 	b := q.batch
 	clear(b.Requests)
@@ -94,7 +96,7 @@ func (q *query) addRequest(args [][]byte, modes ...policy.FailMode) *Error {
 	return nil
 }
 
-// sendTimedBatch sends a batch of checks, and returns a reader of its replies.
+// sendTimedBatch sends q.batch to the store, reports the duration, and returns a reader for the replies.
 func (q *query) sendTimedBatch() check.Reader {
 	begun := time.Now()
 	q.asker.Ask(q.batch)
@@ -111,7 +113,7 @@ func (q *query) reportDuration(begun time.Time) {
 	}
 }
 
-// readRows reads one reply, which must have so many rows. They are valid until the next call.
+// readRows reads one reply, which must have count rows. The rows are valid until the next call.
 func (q *query) readRows(replies *check.Reader, cmd check.Command, count int) ([]check.Row, *Error) {
 	rows, err := replies.Rows(cmd, q.rows[:0])
 	q.rows = rows
@@ -130,23 +132,24 @@ func (q *query) resolveFailureMode(l *check.Limit) appliedMode {
 	return policies.resolveFailureMode(l.Policy, policies.callerFailureMode(l), q.asker.Mode, check.NotApplied)
 }
 
-// result is what became of a check.
+// result is the outcome of a check.
 type result struct {
 	answer.Decision
-	granted []int64 // units, by limit; nil: the costs if the request is allowed, and otherwise none
+	granted []int64 // units granted by each limit; nil means the full costs if the request is allowed, and otherwise none
 	cause   *Error  // why a limit was not decided, or the request is invalid
-	failed  bool    // a limit is in mode error and none denies, so the caller must get cause
+	failed  bool    // a limit failed with FailError and none denies, so the caller must get cause as an error
 }
 
-// failedResult returns the result of a check of which nothing is known.
+// failedResult returns the result of a check that failed without any per-limit decisions.
 func failedResult(cause *Error) result {
 	return result{Decision: answer.Decision{Wait: time.Second}, cause: cause, failed: true}
 }
 
-// isInvalid reports whether the request itself is the cause, so that no failure mode applies.
+// isInvalid reports whether the check failed because the request is invalid. Failure modes do not apply in that
+// case.
 func (r *result) isInvalid() bool { return r.cause != nil && !r.cause.Down }
 
-// combineLimitDecisions makes the decision on the request from those on the limits of c.
+// combineLimitDecisions derives the decision on the whole request from the per-limit decisions in r.Limits.
 func (r *result) combineLimitDecisions(c *check.Check) {
 	verdict, wait := check.Allow, uint64(0)
 	r.Allowed = true
@@ -154,7 +157,7 @@ func (r *result) combineLimitDecisions(c *check.Check) {
 		l := &r.Limits[i]
 		verdict = max(verdict, check.VerdictOf(!l.Allowed && !l.Shadow, check.Reason(l.Reason)))
 		if !l.Allowed && c.Limits[i].Handling == check.Together {
-			r.Allowed, wait = false, max(wait, uint64(l.Wait)) // unsigned, so that Never is the longest
+			r.Allowed, wait = false, max(wait, uint64(l.Wait)) // compared as unsigned, so that Never (-1) is the longest wait
 		}
 	}
 	r.Wait, r.failed = time.Duration(wait), verdict == check.Fail

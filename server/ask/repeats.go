@@ -6,9 +6,10 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// mapRepeatReasonToOK changes the reason repeat to ok in the rows of an allowed CHECK that this node has sent more than once. The
-// receipts are then probably those of its own earlier attempt, and clients would conclude that their ID was used before. A
-// denial keeps the reason, which tells the caller what to cancel. It reports whether it has changed a row.
+// mapRepeatReasonToOK replaces ReasonRepeat with ReasonOK in an allowed CHECK that this node has retried, and
+// reports whether any row changed. The receipts probably come from the node's own earlier attempt, but a client
+// would conclude that its ID had been used before. A denied CHECK keeps ReasonRepeat, which tells the caller which
+// charges to cancel.
 func mapRepeatReasonToOK(rows []check.Row) bool {
 	isRepeat := func(r check.Row) bool { return r.Reason == check.ReasonRepeat }
 	if check.FirstDenied(rows) >= 0 || !slices.ContainsFunc(rows, isRepeat) {

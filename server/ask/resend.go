@@ -11,23 +11,25 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// In multiples of Asker.Timeout.
+// Retry durations, in multiples of Asker.Timeout.
 const (
-	resendTimeouts  = 5 // how long requests are sent again; by default, enough to replace a silent leader twice
-	attemptTimeouts = 2 // how long one attempt may take to reach a leader: a sidecar waits for a node, and that for its leader
+	// How long to keep retrying; with the defaults, enough to replace an unresponsive leader twice.
+	resendTimeouts = 5
+	// How long one attempt may take to reach a leader: one timeout in a sidecar, and one in the node that it calls.
+	attemptTimeouts = 2
 )
 
 // resendPause keeps a store that fails at once from being called in a tight loop.
 const resendPause = 25 * time.Millisecond
 
-// resendState is what the resenders of all batches share.
+// resendState is shared by the resenders of all batches.
 type resendState struct {
-	gaveUpAt atomic.Pointer[time.Time] // when one last ran out of time
+	gaveUpAt atomic.Pointer[time.Time] // when a resender last timed out
 }
 
-// resender sends requests with IDs again. They count once however often they are sent, so a failover need not end in
-// INDETERMINATE. Only a decision replaces that error. CLUSTERDOWN, another error or a failure mode would tell the caller
-// that nothing was charged.
+// resender retries requests that have IDs. Such requests are idempotent, so a failover need not result in
+// INDETERMINATE. Only a decision by the store replaces that error: CLUSTERDOWN, another error or a failure mode's
+// reply would wrongly tell the caller that nothing was charged.
 type resender struct {
 	*resendState
 	asker *Asker
@@ -37,19 +39,20 @@ func (a *Asker) resender() resender { return resender{&a.resend, a} }
 
 // retryableRequest is a request whose outcome is unknown, and which can be sent again.
 type retryableRequest struct {
-	index    int       // in its batch
-	deadline time.Time // a later attempt could arrive after the receipt has expired
+	index    int       // position in Batch.Requests
+	deadline time.Time // latest time to retry; a later attempt could arrive after the receipt has expired
 }
 
-// resendUnknown sends the idempotent requests of a batch again whose outcome is unknown. It may leave the batch
-// decided in part, as a Partial store does. sent is a time before the first attempt.
+// resendUnknown retries the batch's idempotent requests whose outcome is unknown. It may leave the batch partly
+// decided, as a Partial store does. sent is a timestamp taken before the first attempt.
 func (r resender) resendUnknown(b *Batch, sent time.Time) {
 	replies := b.splitReplies()
 	left := r.retryableRequests(b, replies, sent)
 	if len(left) == 0 {
 		return
 	}
-	// In a long outage, such as that of one shard, each request would hold up the rest of its pipeline.
+	// If a resender timed out recently, give up after the first failed attempt. Otherwise, in a long outage such as
+	// a shard being down, each request would stall the rest of its pipeline.
 	window := resendTimeouts * r.asker.Timeout
 	if at := r.gaveUpAt.Load(); at != nil && time.Since(*at) < window {
 		window = 0
@@ -64,7 +67,7 @@ func (r resender) resendUnknown(b *Batch, sent time.Time) {
 		before := len(left)
 		left = r.sendAttempt(retry, b, left, replies)
 		if len(left) < before {
-			still := r.retryableRequests(b, replies, sent) // those that were just decided may have overtaken others
+			still := r.retryableRequests(b, replies, sent) // recompute: a request that was just decided may make it unsafe to retry earlier ones
 			left = slices.DeleteFunc(left, func(q retryableRequest) bool { return !slices.Contains(still, q) })
 			continue
 		}
@@ -83,10 +86,10 @@ func (r resender) resendUnknown(b *Batch, sent time.Time) {
 	b.Outcome, b.Out = store.Decided, append(b.Out[:b.start], slices.Concat(replies...)...)
 }
 
-// sendAttempt sends some requests of b in the batch retry, puts their decisions into replies, and returns those that
-// the store has not answered.
+// sendAttempt resends the given requests of b, using retry as the batch. It stores their decisions in replies, and
+// returns the requests that are still undecided.
 func (r resender) sendAttempt(retry, b *Batch, requests []retryableRequest, replies [][]byte) (left []retryableRequest) {
-	retry.Requests, retry.Out = retry.Requests[:0], nil // replies keeps parts of the last Out
+	retry.Requests, retry.Out = retry.Requests[:0], nil // do not reuse Out: replies still points into it
 	for _, q := range requests {
 		retry.Requests = append(retry.Requests, b.Requests[q.index])
 	}
@@ -106,11 +109,11 @@ func (r resender) sendAttempt(retry, b *Batch, requests []retryableRequest, repl
 	return append(left, requests[len(retry.Requests):]...)
 }
 
-// retryableRequests returns the requests to send again, in their order. It leaves out those that would take effect after
-// a later command of the pipeline that depends on them.
+// retryableRequests returns the requests to retry, in pipeline order. It omits a request if a later command that
+// depends on it has already been decided, because the retry would reorder the two.
 func (r resender) retryableRequests(b *Batch, replies [][]byte, sent time.Time) (all []retryableRequest) {
 	var overtaken slot.Set
-	laterIDs := map[string]bool{} // of checks that were decided; an earlier SETTLE would release their leases
+	laterIDs := map[string]bool{} // IDs of later, decided checks; retrying an earlier SETTLE would release their leases
 	table, policies := r.asker.Table, r.asker.policies()
 	hasPolicy := func(name []byte) bool { return policies.findPolicy(name) != nil }
 	for i, request := range slices.Backward(b.Requests) {
@@ -143,12 +146,14 @@ func (r resender) retryableRequests(b *Batch, replies [][]byte, sent time.Time) 
 	return all
 }
 
-// collectIDs adds the IDs of a check, a THROTTLE or its kin.
+// collectIDs adds the command's request and lease IDs to ids. The command is a check under policies, or has an
+// inline limit like THROTTLE.
 func collectIDs(ids map[string]bool, cmd *command.Command, args [][]byte) {
 	kind := check.CommandNamed(cmd.Name)
 	if kind == check.NoCommand {
 		var o check.Options
-		_ = o.Parse(args[4:], check.OptAll) // it has been decided, and the last words of CL.THROTTLE are no options
+		// The command was decided, so it is valid; ignore the error for CL.THROTTLE, whose last arguments are not options.
+		_ = o.Parse(args[4:], check.OptAll)
 		ids[string(o.ID)] = true
 		return
 	}
@@ -169,7 +174,8 @@ func settlesAny(cmd *command.Command, args [][]byte, ids map[string]bool) bool {
 	return false
 }
 
-// foundAllReceipts reports whether the reply to a SETTLE has no 0, so that no earlier request can still change it.
+// foundAllReceipts reports whether a SETTLE found a receipt for every entry, that is, its reply contains no 0.
+// Retrying an earlier request then cannot change the SETTLE's result.
 func foundAllReceipts(reply []byte) bool {
 	reader, count := check.NewReader(reply), int64(1)
 	if len(reply) > 0 && reply[0] == '*' {

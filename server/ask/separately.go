@@ -22,7 +22,7 @@ type singleCheck struct {
 
 func (s *singleCheck) limit() *check.Limit { return &s.Limits[0] }
 
-// recordGrantedUnits notes the units that the first field of a reply grants.
+// recordGrantedUnits sets s.granted from allowed, the first field of a LIMIT reply.
 func (s *singleCheck) recordGrantedUnits(allowed int64) {
 	switch {
 	case s.Mode == limit.AtMost:
@@ -32,8 +32,9 @@ func (s *singleCheck) recordGrantedUnits(allowed int64) {
 	}
 }
 
-// splitByCounter returns a check for each counter of c, and which of them has each limit. Costs are summed as in LIMITALL,
-// or the second request would be a repeat of the first.
+// splitByCounter returns one check for each distinct counter in c. ofLimit[i] is the check that covers c.Limits[i].
+// Costs for the same counter are summed as in LIMITALL, because a second LIMIT with the same ID would be treated as
+// a retry of the first.
 func splitByCounter(c *check.Check, policies policyLookup) (all, ofLimit []*singleCheck) {
 	for i := range c.Limits {
 		l := &c.Limits[i]
@@ -46,14 +47,15 @@ func splitByCounter(c *check.Check, policies policyLookup) (all, ofLimit []*sing
 			shared.Policy = policies.lowerTier(shared.Policy, l.Policy)
 		} else {
 			at, all = len(all), append(all, &singleCheck{Check: *c.Subset([]int{i})})
-			all[at].limit().Address = nil // only ENFORCE reads it
+			all[at].limit().Address = nil // only ENFORCE uses the address
 		}
 		ofLimit = append(ofLimit, all[at])
 	}
 	return all, ofLimit
 }
 
-// decideSeparately decides a check with a LIMIT for each counter. One that is not decided follows its own failure mode.
+// decideSeparately decides a check by sending one LIMIT for each counter. Each limit that the store does not decide
+// follows its own failure mode.
 func (q *query) decideSeparately(c *check.Check) (r result) {
 	all, ofLimit := splitByCounter(c, q.asker.policies())
 	rounds := [2][]*singleCheck{all}
@@ -79,10 +81,11 @@ func (q *query) decideSeparately(c *check.Check) (r result) {
 	return r
 }
 
-// planForceRounds returns the error that forcing one of the limits would end in, before any is charged. It asks the store,
-// because this node may lack the receipts, and its copy of the policies may lag.
+// planForceRounds probes whether FORCE would fail on any limit, and returns that error before anything is charged.
+// It asks the store, because this node may lack the receipts, and its copy of the policies may be stale.
 //
-// A block or a ban hides the receipt from PEEK, but not from FORCE. Such limits may still fail, so they are the first round.
+// For a blocked or banned key, PEEK does not see the receipt but FORCE does. Such limits may fail despite the
+// probe, so they go in the first round, and all others in the second.
 func (q *query) planForceRounds(all []*singleCheck) (rounds [2][]*singleCheck, _ *Error) {
 	var probes []*singleCheck
 	for _, s := range all {
@@ -106,7 +109,8 @@ func (q *query) planForceRounds(all []*singleCheck) (rounds [2][]*singleCheck, _
 	return rounds, nil
 }
 
-// fallBackForUndecided applies the failure modes of the checks that have an error, and returns the cause for the request.
+// fallBackForUndecided applies failure modes to the checks that have an error, and returns the error to report for
+// the whole request.
 func (q *query) fallBackForUndecided(all []*singleCheck, m limit.Mode) (cause *Error) {
 	lost, charged, denied := false, false, false
 	for _, s := range all {
@@ -130,10 +134,11 @@ func (q *query) fallBackForUndecided(all []*singleCheck, m limit.Mode) (cause *E
 	if cause == nil {
 		return nil
 	}
-	return cause.withOutcome(m != limit.Peek && (lost || (charged && denied))) // the caller must not take it for unapplied
+	return cause.withOutcome(m != limit.Peek && (lost || (charged && denied))) // the caller must not assume that nothing was charged
 }
 
-// decideEach sends the checks in as many batches as the store needs. It returns the first error that is no outage.
+// decideEach sends the checks in as many batches as the store needs. It returns the first error that is not caused
+// by an outage.
 func (q *query) decideEach(all []*singleCheck) (err *Error) {
 	for len(all) > 0 && err == nil {
 		all, err = q.decideInOneBatch(all)
@@ -141,7 +146,8 @@ func (q *query) decideEach(all []*singleCheck) (err *Error) {
 	return err
 }
 
-// decideInOneBatch returns the checks that the store has left for another batch, or the first error that is no outage.
+// decideInOneBatch sends the checks in one batch, and returns those that the store did not get to. It stops at the
+// first error that is not caused by an outage.
 func (q *query) decideInOneBatch(all []*singleCheck) (rest []*singleCheck, _ *Error) {
 	q.resetBatch()
 	for _, s := range all {
@@ -164,7 +170,7 @@ func (q *query) decideInOneBatch(all []*singleCheck) (rest []*singleCheck, _ *Er
 		row := &rows[0]
 		s.recordGrantedUnits(row.Allowed)
 		if s.Mode == limit.AtMost && row.WaitMs == 0 {
-			row.Allowed = 1 // also if no unit was wanted
+			row.Allowed = 1 // counts as allowed even if 0 units were requested
 		}
 		q.describer.describeRow(&s.decision, s.limit(), row)
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// Settle makes the costs of the request with that ID final, and releases its leases, as SETTLE does. known tells for
-// each limit whether it had the request. A negative Cost is a missing one, which only a lease may have. An error is
-// an *Error.
+// Settle sets the final costs of the request with the given ID and releases its leases, as SETTLE does. known[i]
+// reports whether limits[i] had a record of the request. A negative Cost means that no cost was given, which is
+// valid only for a lease. A non-nil error is an *Error.
 func (a *Asker) Settle(limits []Limit, id string) (known []bool, err error) {
 	q := newQuery(a, 0)
 	defer q.free()
@@ -43,7 +43,7 @@ func (a *Asker) Settle(limits []Limit, id string) (known []bool, err error) {
 	return known, nil
 }
 
-// Period is a row of USAGE.
+// Period is one row of the reply to USAGE: a key's usage in one quota period.
 type Period struct {
 	Period                         string
 	StartMs, EndMs                 int64
@@ -53,7 +53,7 @@ type Period struct {
 	Granted, Overage, Settled, Kept *int64
 }
 
-// Periods returns the rows of USAGE. An error is an *Error.
+// Periods runs USAGE for a policy and key, and returns its rows. A non-nil error is an *Error.
 func (a *Asker) Periods(name, key string) ([]Period, error) {
 	q := newQuery(a, 0)
 	defer q.free()
@@ -63,7 +63,7 @@ func (a *Asker) Periods(name, key string) ([]Period, error) {
 	}
 	rows, err := reply.Array()
 	if err != nil {
-		return nil, convertReaderError(err).withOutcome(false) // it only reads
+		return nil, convertReaderError(err).withOutcome(false) // USAGE is read-only, so nothing can have been applied
 	}
 	var periods []Period
 	for range rows {
@@ -93,7 +93,8 @@ func readPeriod(reply *check.Reader) (p Period, ok bool) {
 	return p, unread >= 0 && reply.Err() == nil
 }
 
-// Usage calls f with each of Periods: its name, and its start_ms, end_ms, used, limit, remaining and exempt.
+// Usage calls f for each row that Periods returns. fields holds start_ms, end_ms, used, limit, remaining and
+// exempt.
 func (a *Asker) Usage(name, key string, f func(period string, fields [6]int64)) error {
 	periods, err := a.Periods(name, key)
 	for _, p := range periods {

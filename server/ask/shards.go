@@ -6,11 +6,11 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// AnswerLostShard answers the part of a LIMITALL or ENFORCE whose shards are down, each limit by its failure mode. modes
-// are those that the caller chose for its limits. denied says that another part has denied the request. failed says that
-// a limit is in mode error and none denies.
+// AnswerLostShard applies failure modes to the limits of a LIMITALL or ENFORCE whose shards are down. modes holds
+// the caller's failure mode for each limit. denied means that another shard has already denied the request. failed
+// is true if a limit has FailError and no limit denies.
 //
-// A LIMITALL that fails is charged to no local share, because CHECK goes on to decide its limits one by one.
+// A LIMITALL that fails is not charged to local shares, because CHECK goes on to decide its limits one by one.
 func (a *Asker) AnswerLostShard(r *store.Request, modes []policy.FailMode, why string, denied bool) (reply []byte, failed bool) {
 	f := newFallback(a, r, modes, check.NotApplied)
 	defer f.free()
@@ -26,8 +26,8 @@ func (a *Asker) AnswerLostShard(r *store.Request, modes []policy.FailMode, why s
 	return reply, verdict == check.Fail
 }
 
-// StandIn is AnswerLostShard for a request that no other part has denied. The reply is nil if it has failed.
-// The server does not call it; it remains because it was released.
+// StandIn calls AnswerLostShard with denied set to false, and returns nil if the request failed. The server does
+// not use it; it is kept for API compatibility.
 func (a *Asker) StandIn(r *store.Request, modes []policy.FailMode, why string) []byte {
 	reply, failed := a.AnswerLostShard(r, modes, why, false)
 	if failed {

@@ -5,15 +5,15 @@ import (
 	"github.com/stint-dev/stint/server/internal/checkerr"
 )
 
-// An event loop cannot wait for a commit. It splits Ask in two: Submit, and Await after the store has answered. Await is
-// the second half of Ask itself, so a failure has the same consequences on either path.
+// An event loop must not block on a commit, so instead of Ask it calls Submit, and then Await once the store is
+// done. Ask itself ends by calling Await, so both paths handle failures identically.
 
 // CanSubmit reports whether Submit is possible now.
 func (a *Asker) CanSubmit() bool { return a.Enqueue != nil && (a.Sharded == nil || !a.Sharded()) }
 
-// Submit passes the batch to Enqueue and returns without waiting. checks says that it may have CHECK commands. answered is
-// called once, on any goroutine and perhaps before Submit returns, when the store is done with the batch. It must not
-// wait. Await must follow.
+// Submit passes the batch to Enqueue and returns without waiting. Set checks if the batch may contain CHECK
+// commands. The callback answered runs once when the store is done with the batch, on any goroutine and possibly
+// before Submit returns. It must not block. The caller must call Await afterwards.
 func (a *Asker) Submit(b *Batch, checks bool, answered func()) {
 	if checks {
 		a.rewriteChecks(b)
@@ -28,8 +28,9 @@ func (a *Asker) Submit(b *Batch, checks bool, answered func()) {
 	}
 }
 
-// Concluded reports whether Await will return at once, with a decision for each of n requests. Otherwise it may send
-// requests again, or ask for the limits of a CHECK one by one. Call it only after the store has answered.
+// Concluded reports whether Await will return without blocking, with a decision for each of n requests. Otherwise
+// Await may have to retry requests, or decide the limits of a CHECK one by one. Call Concluded only after the store
+// is done with the batch.
 func (b *Batch) Concluded(n int) bool {
 	if b.Outcome != store.Decided || b.Why != "" || len(b.Requests) < n {
 		return false

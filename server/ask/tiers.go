@@ -9,9 +9,10 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// sampleAndStripTiers looks at the tiers of a batch that another node may decide. It samples unknown ones, so that the node that
-// a caller uses shows the problem too. During an upgrade it removes them all: no policy has tiers yet, and an older
-// leader would reply "unknown policy", after which a caller that fails open is not limited.
+// sampleAndStripTiers inspects the tiers in a batch that may be forwarded to another node. It records samples of
+// unknown tiers, so that the node the client is connected to also reports them. During an upgrade from a release
+// without tiers, it strips all tiers from the arguments. No policy has tiers yet, and an older leader would reply
+// "unknown policy", which leaves callers that fail open unlimited.
 func (d dispatcher) sampleAndStripTiers() {
 	beforePlans := d.asker.BeforePlans
 	for i := range d.batch.Requests {
@@ -22,10 +23,10 @@ func (d dispatcher) sampleAndStripTiers() {
 			upgrading := beforePlans != nil && beforePlans()
 			d.sampleUnknownTier(name, tier, upgrading)
 			if !upgrading {
-				beforePlans = nil // a sidecar may wait for the answer, so once is enough
+				beforePlans = nil // do not call it again: in a sidecar it may block
 				return
 			}
-			if !cloned { // the words are the caller's
+			if !cloned { // copy on write: the caller owns Args
 				r.Args, cloned = slices.Clone(r.Args), true
 			}
 			r.Args[at] = name
@@ -33,7 +34,7 @@ func (d dispatcher) sampleAndStripTiers() {
 	}
 }
 
-// eachTier is check.EachTier for a request, which may be a transaction.
+// eachTier calls f with the index of each argument that names a tier, including in the queued commands of an EXEC.
 func (d dispatcher) eachTier(r *store.Request, f func(at int)) {
 	table := d.asker.Table
 	if name := table.All[r.Cmd].Name; name != "exec" {
@@ -55,8 +56,9 @@ func (d dispatcher) sampleUnknownTier(name, tier []byte, upgrading bool) {
 	}
 }
 
-// lowerTier returns the word with the lower limit of two that name one policy. If this node does not know that, it is the
-// policy's name, whose own limit is the lowest.
+// lowerTier takes two references to the same policy, such as api@free and api@pro, and returns the one with the
+// lower limit. If this node does not know the policy, it returns the name without a tier, because a policy's base
+// limit is its lowest.
 func (l policyLookup) lowerTier(a, b []byte) []byte {
 	if slices.Equal(a, b) {
 		return a

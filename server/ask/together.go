@@ -57,7 +57,7 @@ func (q *query) decideTogether(c *check.Check) result {
 		case err == nil:
 			q.describer.describeRow(&d.Limits[i], l, &rows[0])
 		case l.Handling.OnlyObserves():
-			d.Limits[i] = answer.Limit{Allowed: true, Shadow: true} // it must not deny
+			d.Limits[i] = answer.Limit{Allowed: true, Shadow: true} // an observe-only limit must not deny, even on error
 		default:
 			return result{cause: err}
 		}
@@ -86,7 +86,7 @@ func (q *query) addRequestsFor(c *check.Check) (together int, err *Error) {
 	return len(modes), err
 }
 
-// encodeSeparateLimit returns the LIMIT or REFUND that does what the limit's handling says.
+// encodeSeparateLimit encodes the LIMIT or REFUND command that implements l.Handling.
 func (q *query) encodeSeparateLimit(l *check.Limit) [][]byte {
 	plain := check.Limit{Policy: l.Policy, Key: l.Key, Cost: l.Cost}
 	switch {
@@ -98,19 +98,20 @@ func (q *query) encodeSeparateLimit(l *check.Limit) [][]byte {
 	return q.encoder.Limit(&check.Check{Shadow: l.Handling == check.Shadow}, &plain)
 }
 
-// decideAfterPartialFailure decides a check whose LIMITALL has failed because of some of its limits, and has charged nothing. The
-// caller may fail open, so the other limits must count, or they would never deny. LIMITALL also knows nothing of --fail.
+// decideAfterPartialFailure decides a check whose LIMITALL failed because of only some limits, and charged nothing.
+// The caller may fail open, so the healthy limits must still be charged, or they would never deny. In addition,
+// LIMITALL itself does not apply --fail.
 func (q *query) decideAfterPartialFailure(c *check.Check, cause *Error) (r result) {
 	if !hasIDOrMaxWait(c) { // ENFORCE does all of this atomically
 		r = q.enforceLimits(c)
 		if r.isInvalid() {
-			r.cause = &Error{Text: r.cause.Text, Down: true} // a failure mode has answered that too
+			r.cause = &Error{Text: r.cause.Text, Down: true} // ENFORCE applied a failure mode for this error too, so there is a decision
 		}
 	} else {
 		r = q.decideStrictThenLenient(c, cause)
 	}
 	if r.cause != nil && r.isChargedButNotAllowed() {
-		r.cause = r.cause.withOutcome(true) // the caller must not take the request for unapplied
+		r.cause = r.cause.withOutcome(true) // the caller must not assume that nothing was charged
 	}
 	return r
 }
@@ -129,9 +130,9 @@ func (r *result) isChargedButNotAllowed() bool {
 	return false
 }
 
-// decideStrictThenLenient first decides the limits whose failure mode can deny, together, so that such a denial charges
-// nothing. Then it decides each of the others by itself. The LIMITALL has just shown that no counter denies, so only a
-// race can leave a denied request charged.
+// decideStrictThenLenient first decides, atomically, the limits whose failure mode can deny (closed or local), so
+// that such a denial charges nothing. It then decides each remaining limit separately. The failed LIMITALL has just
+// shown that no counter denies, so only a race can leave a denied request charged.
 func (q *query) decideStrictThenLenient(c *check.Check, cause *Error) result {
 	var strict, lenient []int
 	for i := range c.Limits {
@@ -169,7 +170,8 @@ func (q *query) decideStrictThenLenient(c *check.Check, cause *Error) result {
 	return r
 }
 
-// mergePart copies the result of the limits at these indexes, which are those of the check part.
+// mergePart copies the result of a subset of the limits into r. part is that subset, and indexes[n] is the position
+// of its n-th limit in r.
 func (r *result) mergePart(from *result, part *check.Check, indexes []int) {
 	for n, i := range indexes {
 		r.Limits[i] = from.Limits[n]

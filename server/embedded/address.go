@@ -12,18 +12,18 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// tlsPrefix begins an address with TLS.
+// tlsPrefix marks an address that is served over TLS.
 const tlsPrefix = "tls:"
 
-// webPort is an address that speaks HTTP or gRPC, with its option.
+// webPort is an HTTP or gRPC address, with the name of the flag that sets it.
 type webPort struct{ flag, addr string }
 
-// decisionPorts returns the configured ports that serve checks.
+// decisionPorts returns the configured HTTP and gRPC ports that serve rate limit checks.
 func (c *Config) decisionPorts() []webPort {
 	return slices.DeleteFunc([]webPort{{"http-addr", c.HTTPAddr}, {"grpc-addr", c.GRPCAddr}}, func(p webPort) bool { return p.addr == "" })
 }
 
-// webPorts returns those and the admin port.
+// webPorts returns decisionPorts plus the admin port, if one is configured.
 func (c *Config) webPorts() []webPort {
 	if c.AdminAddr == "" {
 		return c.decisionPorts()
@@ -61,9 +61,8 @@ func (c *Config) checkAddrs() error {
 	return nil
 }
 
-// checkPprofAddr accepts host:port of this machine alone. Who can ask for
-// profiles can keep a processor busy, stop all goroutines for a moment, and
-// read names and arguments of the program, and there is no password.
+// checkPprofAddr accepts only a loopback host:port, because the pprof port has no password. Anyone who can request
+// profiles can keep a CPU busy, briefly stop all goroutines, and read the program's symbols and arguments.
 func checkPprofAddr(a string) error {
 	if a == "" {
 		return nil
@@ -82,8 +81,8 @@ func isLoopback(host string) bool {
 	return host == "localhost" || (ip != nil && ip.IsLoopback())
 }
 
-// listenError adds a way out to the error of a listener. flag is the option that chose the
-// address. Other errors stay as they are.
+// listenError adds advice on how to fix a failed listen. flag is the option that set the address. Other errors are
+// returned unchanged.
 func listenError(err error, flag string) error {
 	var op *net.OpError
 	if !errors.As(err, &op) || op.Op != "listen" || op.Addr == nil {
@@ -96,7 +95,7 @@ func listenError(err error, flag string) error {
 	cause := op.Err
 	var call *os.SyscallError
 	if errors.As(cause, &call) {
-		cause = call.Err // without the name of the call
+		cause = call.Err // drop the syscall's name from the message
 	}
 	advice := ""
 	switch {

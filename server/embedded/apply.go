@@ -16,7 +16,7 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// Kind is one of the three documents of the configuration.
+// Kind identifies one of the configuration's three documents: policies, rules or Envoy rules.
 type Kind string
 
 // The kinds, with the formats of Config.PoliciesFile, RulesFile and EnvoyRulesPath.
@@ -26,7 +26,7 @@ const (
 	EnvoyRules = Kind(revision.EnvoyRules)
 )
 
-// File is a file of a document. Only EnvoyRules can have several.
+// File is one configuration file. Only the kind EnvoyRules can have several files.
 type File struct {
 	Kind Kind
 	// Path is read if Text is nil, and may then be a directory of EnvoyRules. Otherwise it only names the file in messages.
@@ -34,16 +34,17 @@ type File struct {
 	Text []byte
 }
 
-// Change is what Apply does to the configuration: it has Files or Remove, or else Rollback.
+// Change describes a configuration change for Apply. Set either Files and/or Remove, or Rollback.
 type Change struct {
-	Files  []File // replace the documents of their kinds; other kinds stay
+	Files  []File // each replaces the document of its kind; other kinds are unchanged
 	Remove []Kind
 
 	Rollback bool   // restore an earlier revision, as a new one
 	To       uint64 // the revision that Rollback restores; 0: the one before the current
 
-	// IfRevision makes the change fail with ErrConflict unless this revision is the current one, or with 0 unless there is
-	// none. To make exactly the change that a dry run has shown, point it at that result's Base.
+	// IfRevision, if not nil, makes the change fail with ErrConflict unless the current revision has this number. 0
+	// requires that no revision exists yet. To make exactly the change that a dry run showed, point IfRevision at
+	// the dry run's ChangeResult.Base.
 	IfRevision *uint64
 	DryRun     bool   // only compute the result; it needs no confirmation
 	Confirmed  bool   // the change may drop policies, end limits and reset counters
@@ -60,8 +61,8 @@ type ChangeResult struct {
 	Differences []Difference
 	Warnings    []string
 
-	// NeedsConfirmation says that the change is refused without Change.Confirmed: for a difference, or because a file is
-	// the one in force without its last lines.
+	// NeedsConfirmation means that the change is rejected unless Change.Confirmed is set. Either a Difference
+	// requires confirmation, or a file looks truncated: it equals the current file minus its last lines.
 	NeedsConfirmation bool
 
 	// Behind names the nodes that have not confirmed the new revision. They enforce it once they catch up.
@@ -73,24 +74,25 @@ type Difference struct {
 	Kind          Kind
 	Name          string
 	Action        string // "added", "changed" or "removed"
-	Before, After string // one line each; they have the header values that rules match, which may be secrets
+	Before, After string // one-line descriptions; they include the header values that rules match, which may be secrets
 	Consequence   string // a sentence for an operator, or ""
-	Confirm       bool   // it needs Change.Confirmed
+	Confirm       bool   // this difference requires Change.Confirmed
 }
 
 // Revision is one version of the configuration.
 type Revision struct {
-	Number   uint64 // from 1
+	Number   uint64 // starts at 1
 	Time     time.Time
 	Author   string
 	Source   string // "files", "apply" or "rollback"
 	Restores uint64 // the revision that a rollback has gone back to
 	Changed  []Kind
-	Warnings []string // of adopted files, which nobody has confirmed
-	Files    []File   // of all its documents; Server.Revisions leaves them out
+	Warnings []string // warnings about files that were adopted automatically, without confirmation
+	Files    []File   // the files of all documents; omitted by Server.Revisions
 }
 
-// Errors of Apply, Revisions, Revision and Diff, for errors.Is. After all but ErrIndeterminate, nothing has changed.
+// Errors of Apply, Revisions, Revision and Diff, for errors.Is. Every error except ErrIndeterminate means that
+// nothing was changed.
 var (
 	ErrInvalid       = errors.New("stint: a file or an argument is invalid, or the revision is not kept")
 	ErrConflict      = errors.New("stint: the current revision is not that of Change.IfRevision")
@@ -105,7 +107,8 @@ var errorOfCode = map[control.Code]error{
 	control.Upgrading: ErrUpgrading, control.Unavailable: ErrUnavailable, control.Unclear: ErrIndeterminate,
 }
 
-// revisionError has the text of its cause, and is one of the errors above.
+// revisionError keeps the message of the wrapped error, and matches one of the exported errors above under
+// errors.Is.
 type revisionError struct{ error }
 
 func (e revisionError) Unwrap() error { return e.error }
@@ -117,7 +120,8 @@ func (e revisionError) Is(target error) bool {
 	return target == ErrInvalid
 }
 
-// runRevisionCall runs f as a call of the host, which Shutdown ends and waits for.
+// runRevisionCall runs f as an in-process call of the embedding application. Shutdown cancels f's context and waits
+// for f to return.
 func (s *Server) runRevisionCall(ctx context.Context, f func(context.Context) error) error {
 	if isClosed(s.stopping) || !s.calls.Enter() {
 		return ErrClosed
@@ -146,9 +150,9 @@ func (s *Server) runRevisionCall(ctx context.Context, f func(context.Context) er
 	return nil
 }
 
-// Apply makes a new revision of the configuration, as `stint apply` and `stint config rollback` do, and returns when every
-// node that can be reached enforces it. Any node of any shard takes the call. In a sidecar the error is
-// errors.ErrUnsupported, as it is for Revisions, Revision and Diff.
+// Apply makes a new revision of the configuration, as `stint apply` and `stint config rollback` do, and returns
+// when every node that can be reached enforces it. It can be called on any node of any shard. In a sidecar the
+// error is errors.ErrUnsupported, as it is for Revisions, Revision and Diff.
 func (s *Server) Apply(ctx context.Context, c Change) (result ChangeResult, err error) {
 	err = s.runRevisionCall(ctx, func(ctx context.Context) error {
 		var r *control.Result
@@ -190,7 +194,7 @@ func (c *Change) toControlChange() (q control.Change, warnings []string, err err
 	return q, warnings, err
 }
 
-// Revisions returns the revisions that are kept, oldest first and without their files. The last is in force.
+// Revisions returns the retained revisions, oldest first and without their files. The last is the current revision.
 func (s *Server) Revisions(ctx context.Context) (all []Revision, err error) {
 	err = s.runRevisionCall(ctx, func(ctx context.Context) error {
 		kept, err := s.revisions.History(ctx)
@@ -202,7 +206,7 @@ func (s *Server) Revisions(ctx context.Context) (all []Revision, err error) {
 	return all, err
 }
 
-// Revision returns a kept revision with its files, or with 0 the current one.
+// Revision returns a retained revision with its files. The number 0 selects the current revision.
 func (s *Server) Revision(ctx context.Context, number uint64) (r Revision, err error) {
 	err = s.runRevisionCall(ctx, func(ctx context.Context) error {
 		content, err := s.revisions.Get(ctx, number)
@@ -220,8 +224,9 @@ func (s *Server) Revision(ctx context.Context, number uint64) (r Revision, err e
 	return r, err
 }
 
-// Diff returns what changes from one kept revision to another. As to, 0 is the current revision, and as from, the one
-// before to. To compare files with the current revision, call Apply with DryRun.
+// Diff returns the differences between two retained revisions. to == 0 selects the current revision, and from == 0
+// selects the predecessor of the target revision. To compare files with the current revision, call Apply with
+// DryRun.
 func (s *Server) Diff(ctx context.Context, from, to uint64) (all []Difference, err error) {
 	err = s.runRevisionCall(ctx, func(ctx context.Context) error {
 		d, err := s.revisions.Diff(ctx, from, to)

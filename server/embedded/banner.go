@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/server"
 )
 
-// logStartupBanner is the banner: one line for each listener, and one for the server.
+// logStartupBanner logs one line for the server, and one for each certificate and Redis listener.
 func (s *Server) logStartupBanner() {
 	protected := "yes"
 	if s.cfg.Unprotected {
@@ -50,7 +50,7 @@ func (s *Server) logStartupBanner() {
 	}
 }
 
-// formatAddrAsFlag writes an address as --addr takes it.
+// formatAddrAsFlag formats an address in the syntax of --addr.
 func formatAddrAsFlag(a net.Addr) string {
 	if n := a.Network(); n == "unix" || n == "tls" {
 		return n + ":" + a.String()
@@ -58,7 +58,7 @@ func formatAddrAsFlag(a net.Addr) string {
 	return a.String()
 }
 
-// warnRiskyConfig logs what is allowed but may surprise.
+// warnRiskyConfig logs a warning for each setting that is valid but insecure or likely to be unintended.
 func (s *Server) warnRiskyConfig() {
 	s.secrets.logWarnings(s.log)
 	if s.cfg.EnableDebugCommand || s.cfg.DebugClock != nil {
@@ -93,7 +93,8 @@ func (s *Server) warnRiskyConfig() {
 	warnIfWorldReadable("the TLS key for the upstream", s.cfg.Upstream.TLSKey, s.log)
 }
 
-// countKeys counts the keys of all databases at the time the server begins with.
+// countKeys returns the number of keys in all databases, as of the wall clock or Config.DebugClock. It is used
+// during startup.
 func (s *Server) countKeys() (n int64) {
 	now := time.Now().UnixNano()
 	if s.cfg.DebugClock != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// checkClusterPort accepts the options of the port for Redis Cluster clients.
+// checkClusterPort validates --cluster-addr and --cluster-advertise, which configure the port for Redis Cluster
+// clients.
 func (c *Config) checkClusterPort() error {
 	bare, secure := strings.CutPrefix(c.ClusterAddr, tlsPrefix)
 	switch {

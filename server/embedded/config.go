@@ -7,10 +7,11 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// Config has the options of a server. The zero Config is valid: state in memory, and no port.
+// Config holds the options of a server. The zero Config is valid: it keeps the state in memory and opens no port.
 //
-// Each field is a flag of the stint command, whose help and docs/reference/options.md are generated from the tags. A zero
-// or nil field selects its tag "default"; the tag "cmd" is a default of the command alone. Sizes are bytes.
+// Each field is a flag of the stint command. The command's help and docs/reference/options.md are generated from
+// the struct tags. A zero or nil field gets the value of its "default" tag. The "cmd" tag is a default that only
+// the stint command applies. Sizes are in bytes.
 type Config struct {
 	// Network. Without Addrs there is no Redis port.
 	Addrs       []string      `name:"addr" cmd:"127.0.0.1:6390" help:"Address to listen on: host:port, tls:host:port or unix:/path. Repeat it for several." placeholder:"ADDR" group:"Network"`
@@ -19,7 +20,8 @@ type Config struct {
 	MaxArgument int           `name:"max-argument" default:"4MiB" help:"Maximum size of a command's argument. A client that sends a larger one is disconnected. A cluster writes at most 4MiB at a time." placeholder:"SIZE" group:"Network"`
 	MaxOutput   int           `name:"max-output" default:"64MiB" help:"Maximum size of a reply. A client that requests a larger one is disconnected." placeholder:"SIZE" group:"Network"`
 
-	// Redis Cluster clients have a port of their own, because some others change their behaviour where it is spoken.
+	// Redis Cluster clients get a separate port, because some other clients behave differently when a port supports
+	// the Cluster protocol.
 	ClusterAddr      string `name:"cluster-addr" help:"Serve Redis Cluster clients at this host:port or tls:host:port, with the same password, users and --max-clients as --addr. Default: off." placeholder:"ADDR" group:"Network"`
 	ClusterAdvertise string `name:"cluster-advertise" help:"The host:port at which those clients reach this node, for CLUSTER SLOTS and MOVED. Default: --cluster-addr; for 0.0.0.0 or [::], with the host of --raft-advertise." placeholder:"ADDR" group:"Network"`
 
@@ -35,7 +37,7 @@ type Config struct {
 	TLSKey       string `name:"tls-key" help:"PEM file of the private key of --tls-cert." placeholder:"FILE" group:"Security"`
 	TLSCA        string `name:"tls-ca" help:"PEM file of CAs for mutual TLS: clients must present a certificate that one of them has signed. Default: they need none." placeholder:"FILE" group:"Security"`
 
-	// State. Without Dir it is in memory only, and a restart resets every limit.
+	// State. Without Dir the state is kept in memory only, and a restart resets every limit.
 	Dir        string        `name:"dir" cmd:"./stint-data" help:"Data directory. It is created if it does not exist." placeholder:"DIR" group:"State"`
 	Durability Durability    `name:"durability" help:"What a crash loses. strict: nothing, because each reply follows an fsync. interval: a process crash loses nothing (see --journal), and a host crash loses the last --interval plus the duration of one flush. none: everything. Default: interval, or strict with --raft-addr." placeholder:"none|interval|strict" group:"State"`
 	Interval   time.Duration `name:"interval" default:"1s" help:"How often changes are flushed to disk, 10ms to 1h." placeholder:"DURATION" group:"State"`
@@ -62,10 +64,10 @@ type Config struct {
 	DecisionTimeout time.Duration `name:"decision-timeout" default:"500ms" help:"How long a command waits for a leader or a quorum if durability is strict, 10ms to 1m. A sidecar waits this long for a silent upstream." placeholder:"DURATION" group:"Cluster"`
 	SentinelName    string        `name:"sentinel-name" default:"mymaster" help:"Master name under which Redis Sentinel clients find the leader. Must be the same on all nodes." placeholder:"NAME" group:"Cluster"`
 
-	// Upstream excludes Dir, PoliciesFile and Raft. Fail and DecisionTimeout apply to it.
+	// Upstream cannot be combined with Dir, PoliciesFile or Raft. Fail and DecisionTimeout also apply to a sidecar.
 	Upstream Upstream
 
-	// Monitoring. The pointers tell 0 from the default.
+	// Monitoring. The pointer fields distinguish an explicit 0 from nil, which selects the default.
 	SlowlogSlowerThan *time.Duration `name:"slowlog-slower-than" default:"10ms" help:"SLOWLOG lists commands that took at least this long. 0: every command." placeholder:"DURATION" group:"Monitoring"`
 	SlowlogMaxLen     *int           `name:"slowlog-max-len" default:"128" help:"How many commands SLOWLOG keeps. 0: none." placeholder:"N" group:"Monitoring"`
 	LatencyThreshold  *time.Duration `name:"latency-threshold" default:"100ms" help:"LATENCY lists commands, flushes and pauses that took at least this long. 0: none." placeholder:"DURATION" group:"Monitoring"`
@@ -83,11 +85,12 @@ type Config struct {
 	// Network opens every TCP port and connection of the server. If it is nil, the operating system does.
 	Network Network
 
-	// Logger receives the log, and the audit lines whatever its level. If it is nil, warnings and errors go to slog.Default.
-	// Its handler is called from a goroutine of the server and may block: lines are queued, and dropped when the queue is full.
+	// Logger receives the server's log. Audit lines are passed to it regardless of its level. If it is nil,
+	// warnings and errors go to slog.Default. Its handler is called from a goroutine of the server and may block:
+	// lines are queued, and dropped when the queue is full.
 	Logger *slog.Logger
 
-	// Standalone is nil in an application.
+	// Standalone is set by the stint command. Applications that embed the server leave it nil.
 	Standalone *Standalone
 }
 
@@ -122,18 +125,19 @@ type Upstream struct {
 	Sidecars     int      `name:"sidecars" default:"1" help:"How many sidecars share each limit in the failure mode local: each allows this fraction of it." placeholder:"N" group:"Sidecar"`
 }
 
-// Durability says what a crash loses. The default is DurabilityStrict with Raft, DurabilityInterval with a Dir, and
-// else DurabilityNone.
+// Durability selects how much data a crash can lose. The default is DurabilityStrict if Raft is configured,
+// DurabilityInterval if Dir is set, and DurabilityNone otherwise.
 type Durability string
 
 // The levels of durability.
 const (
-	DurabilityNone     Durability = "none"     // everything
-	DurabilityInterval Durability = "interval" // of the process: nothing; of the host: the last Config.Interval and one flush
-	DurabilityStrict   Durability = "strict"   // nothing: each reply follows an fsync
+	DurabilityNone     Durability = "none"     // a crash loses everything
+	DurabilityInterval Durability = "interval" // a process crash loses nothing; a host crash loses the last Config.Interval plus one flush
+	DurabilityStrict   Durability = "strict"   // a crash loses nothing: each reply follows an fsync
 )
 
-// FailMode answers when no decision can be made, for example after quorum loss.
+// FailMode is the failure mode: how checks are answered when no decision can be made, for example after quorum
+// loss.
 type FailMode string
 
 // The failure modes.
@@ -148,17 +152,19 @@ const (
 // garbage collections to keep its peak memory low, and messages name flags and SIGHUP instead of fields and Reload.
 type Standalone struct {
 	Version    string         // for HELLO and INFO
-	EventLoops int            // that serve plain connections on Linux; unless durability is strict, add them to GOMAXPROCS
+	EventLoops int            // number of event loops for plaintext connections on Linux; add it to GOMAXPROCS unless durability is strict
 	LogFormat  string         // for CONFIG GET
-	LogLevel   *slog.LevelVar // of Config.Logger, for CONFIG SET loglevel
+	LogLevel   *slog.LevelVar // the level of Config.Logger, which CONFIG SET loglevel changes
 
 	// CheckClients, if not nil, vetoes CONFIG SET maxclients.
 	CheckClients func(n int) error
-	// Loaded, if not nil, gets the keys after they are loaded and before a port opens, to set their memory limit.
+	// Loaded, if not nil, is called after the keyspace is loaded and before clients can connect, so that the caller
+	// can set the memory limit.
 	Loaded func(*engine.Keyspace)
-	// SecondLimiter, if not nil, describes for INFO the cluster that takes this single server for a member, or returns "".
+	// SecondLimiter, if not nil, reports a split brain for INFO. It describes a cluster that counts this single
+	// server among its members, or returns "" if there is none.
 	SecondLimiter func() string
-	// MissingSecret, if not nil, makes Config.Validate skip the secret files that do not exist, and gets their paths.
-	// Start ignores it.
+	// MissingSecret, if not nil, makes Config.Validate skip the secret files that do not exist, and is called with
+	// the path of each. Start ignores it.
 	MissingSecret func(path string)
 }

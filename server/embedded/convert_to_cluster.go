@@ -17,11 +17,12 @@ import (
 // file. After a crash, the next start undoes a conversion that has not committed, and finishes one that has.
 
 const (
-	importedSuffix   = ".imported" // of the state file after the commit
-	unfinishedSuffix = ".new"      // of an import that no start uses
+	importedSuffix   = ".imported" // appended to the state file's name to commit the conversion
+	unfinishedSuffix = ".new"      // marks a temporary import file, which startup ignores
 )
 
-// convertStateToCluster makes a single server's state the one that the cluster begins with. The file stays, under another name.
+// convertStateToCluster turns a single server's state file into the cluster's initial state. The state file is
+// kept, renamed with importedSuffix.
 func convertStateToCluster(dir string, log *slog.Logger) error {
 	file := filepath.Join(dir, persist.FileName)
 	if err := syncJournal(file); err != nil {
@@ -38,12 +39,12 @@ func convertStateToCluster(dir string, log *slog.Logger) error {
 	return nil
 }
 
-// syncJournal syncs the journal that a killed server has left. Otherwise a power loss could leave the state file older
-// than its import, and isConversionOf would take them for two states.
+// syncJournal fsyncs the journal left by a killed server. Otherwise a power loss could leave the state file older
+// than the import file made from it, and isConversionOf would treat the two as unrelated states.
 func syncJournal(file string) error {
 	path := file + persist.JournalSuffix
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-		return nil // persist.OpenState judges that
+		return nil // persist.OpenState handles a missing or irregular journal
 	}
 	journal, err := os.Open(path)
 	if err != nil {
@@ -52,14 +53,15 @@ func syncJournal(file string) error {
 	return errors.Join(journal.Sync(), journal.Close())
 }
 
-// finishConversion clears away what lay beside the state file. The import has the journal's changes and the marker's
-// loss, so a failure costs nothing.
+// finishConversion renames the state file's journal and removes its data loss marker. Errors are ignored, because
+// the import file already contains the information from both.
 func finishConversion(file string) {
 	_ = persist.Rename(file+persist.JournalSuffix, file+importedSuffix+persist.JournalSuffix)
 	_ = os.Remove(file + persist.MarkerSuffix)
 }
 
-// recoverConversion undoes or finishes a conversion that a crash has interrupted. It leaves all else to checkDataDir.
+// recoverConversion undoes or finishes a conversion that a crash has interrupted. Any other inconsistency is left
+// for checkDataDir to report.
 func recoverConversion(dir string, log *slog.Logger) error {
 	contents, err := persist.ScanDir(dir)
 	if err != nil || !contents.Import || contents.RaftLog || contents.Snapshots {
@@ -80,7 +82,8 @@ func recoverConversion(dir string, log *slog.Logger) error {
 	if !isConversionOf(imported, file) {
 		return nil
 	}
-	// After a plain removal, a power loss could bring the import back beside a state file that has moved on.
+	// Rename durably before removing. After a plain removal, a power loss could bring the import file back next to
+	// a state file that has changed since.
 	if err := persist.Rename(imported, imported+unfinishedSuffix); err != nil {
 		return fmt.Errorf("undo an interrupted conversion: %w", err)
 	}
@@ -93,8 +96,9 @@ func isMissing(path string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// isConversionOf reports whether an import is only a copy of an intact state file: it comes from no cluster, and its
-// latest decision is the same to the nanosecond. The bytes cannot be compared, because the order of keys varies.
+// isConversionOf reports whether the import file is just a copy of the intact state file: it has no cluster ID, and
+// both files have the same latest decision time, to the nanosecond. The bytes cannot be compared, because the order
+// of keys varies.
 func isConversionOf(imported, file string) bool {
 	state, err := persist.OpenState(file)
 	if err != nil {
@@ -113,7 +117,8 @@ func isConversionOf(imported, file string) bool {
 	return state.Each(func([]byte) error { return nil }) == nil
 }
 
-// writeImportFile makes a state file into a file that a cluster begins with.
+// writeImportFile converts the state file at source into an import file at dest, from which a cluster loads its
+// initial state.
 func writeImportFile(source, dest string, log *slog.Logger) (err error) {
 	tmp := dest + unfinishedSuffix
 	out, err := os.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)

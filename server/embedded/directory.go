@@ -10,7 +10,8 @@ import (
 	"github.com/stint-dev/stint/persist"
 )
 
-// checkDataDir returns what the data directory holds, or an error if the server would ignore or replace that.
+// checkDataDir returns the contents of the data directory. It fails if the server would ignore or overwrite
+// existing state.
 func (c *Config) checkDataDir() (persist.Contents, error) {
 	contents, err := persist.ScanDir(c.Dir)
 	if err != nil {
@@ -47,8 +48,8 @@ func checkDirContents(c persist.Contents, dir string, durability Durability) err
 	return nil
 }
 
-// addDataDirAdvice adds the way out if the system refuses the data directory. It advises another directory only if this
-// one is known to hold no state, because the server would start empty there.
+// addDataDirAdvice adds advice to a file system error about the data directory. It suggests using another directory
+// only if dir is known to hold no state, because the server would start empty in the new one.
 func addDataDirAdvice(err error, dir string) error {
 	refused := errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.EROFS)
 	if file := (*fs.PathError)(nil); !refused || !errors.As(err, &file) {

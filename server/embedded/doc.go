@@ -14,12 +14,12 @@
 //
 // With [Config.Raft], the replicas of an application form their own limiter cluster.
 //
-// A server that cannot go on stops and closes [Server.Done], so watch that channel. A single node at the default
-// durability outlives a full disk: it decides from memory, and reports the failing flushes in its log and metrics.
+// After a fatal error, a server stops and closes [Server.Done], so watch that channel. A single node at the default
+// durability survives a full disk: it decides from memory, and reports the failing flushes in its log and metrics.
 //
 // # Direct calls
 //
-// Direct calls need no password, and users do not apply to them. They count in the metrics, INFO and the admin UI, but
+// Direct calls need no password, and ACLs do not apply to them. They count in the metrics, INFO and the admin UI, but
 // their durations are sampled, and SLOWLOG may omit their arguments.
 //
 // # Testing
@@ -43,4 +43,4 @@
 // No gRPC codec, compressor or Envoy message is registered, so the application can use any version of go-control-plane.
 package embedded
 
-import _ "time/tzdata" // stored calendar windows must open on every node, also in an image without time zones
+import _ "time/tzdata" // every node must be able to load the time zones of stored calendar windows, even in an image without tzdata

@@ -10,7 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// countGrants is control.Options.CountGrants. It runs the command, because only the router reaches all shards.
+// countGrants implements control.Options.CountGrants. It runs POLICY GRANTS instead of reading the keyspace,
+// because only the router reaches all shards.
 func (s *Server) countGrants(ctx context.Context, policy string) (int64, error) {
 	calls := s.ownCalls.Load()
 	if calls == nil {

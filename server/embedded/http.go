@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/rls"
 )
 
-// checkHTTP checks the options of HTTP.
+// checkHTTP validates the HTTP and gRPC options.
 func (c *Config) checkHTTP() error {
 	if _, err := answer.ParseFields(c.HTTPHeaders); err != nil {
 		return &optionError{"http-headers", err.Error()}
@@ -32,12 +32,12 @@ func (c *Config) checkHTTP() error {
 	return nil
 }
 
-// startHTTPServers makes the handler of checks, and opens the HTTP, gRPC and admin ports if there are any.
+// startHTTPServers creates the handler for rate limit checks, and opens the configured HTTP, gRPC and admin ports.
 func (s *Server) startHTTPServers(ctx context.Context) (err error) {
 	s.catalog.FollowUnless(s.rulesUnknownReason)
 	h := &gateway.Handler{Asker: &s.info.Asker, Rules: s.rules, Log: s.log, NotServing: s.notServingReason, Forwarded: s.cfg.ForwardedHeader == "forwarded"}
 	h.Fields = h.Asker.Fields
-	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies) // checkHTTP has read them
+	h.Proxies, _ = gateway.ParseProxies(s.cfg.TrustedProxies) // already validated by checkHTTP
 	s.secrets.tokens.applyTo(h)
 	e := &envoy.Handler{Asker: h.Asker, Fields: h.Fields, Rules: s.envoyRules, Log: s.log}
 	s.checks, h.Envoy = h, e
@@ -63,7 +63,7 @@ func (s *Server) startHTTPServers(ctx context.Context) (err error) {
 	return listenError(err, "admin-addr")
 }
 
-// shutdownDecisionPorts closes the ports that serve checks, and answers the requests in flight until ctx ends.
+// shutdownDecisionPorts closes the HTTP and gRPC ports, and waits for in-flight requests until ctx is done.
 func (s *Server) shutdownDecisionPorts(ctx context.Context) error {
 	grpc := make(chan error)
 	go func() { grpc <- s.grpc.Shutdown(ctx) }()
@@ -85,13 +85,13 @@ func (s *Server) notServingReason() string {
 // Without Config.HTTPTokenFile, /limit/, /v1/ and /json reject a Host other than localhost or an IP address, against DNS
 // rebinding.
 //
-// Whoever reaches it can use up the limits of others: set Config.HTTPTokenFile, or keep it off public ports.
+// Anyone who can reach it can use up the limits of others: set Config.HTTPTokenFile, or keep it off public ports.
 func (s *Server) Handler() http.Handler { return s.rejectAfterShutdown(s.checks) }
 
 // AdminHandler returns the routes of Config.AdminAddr for the program's own HTTP server: the admin UI, /metrics,
 // /healthz and /readyz. Mount it at the root or with http.StripPrefix. After a stop it responds with status 503.
 //
-// Whoever reaches it can read metrics, policies and rules. Keys need the password; without one they are hidden, unless
+// Anyone who can reach it can read metrics, policies and rules. Keys need the password; without one they are hidden, unless
 // Config.Unprotected is set.
 func (s *Server) AdminHandler() http.Handler {
 	s.adminHandlerMu.Lock()

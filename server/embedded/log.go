@@ -7,21 +7,22 @@ import (
 	"github.com/stint-dev/stint/server/internal/logqueue"
 )
 
-// How long the log may catch up.
+// Maximum times to wait for the log queue to drain.
 const (
 	flushAtExit   = time.Second
-	flushOnReturn = 250 * time.Millisecond // of Start and Reload, whose callers may look for their lines
+	flushOnReturn = 250 * time.Millisecond // before Start and Reload return, because their callers may inspect the log
 )
 
-// QueueLog returns a logger that never waits for h, and a function that lets h catch up for a bounded time. Start
-// puts any Config.Logger behind such a queue, so an application needs no call. The stint command makes one itself, so
-// that its own lines share the server's queue.
+// QueueLog returns a logger that queues lines for h and never blocks, and a function that waits a bounded time for
+// the queue to drain. Start wraps Config.Logger in such a queue, so applications need not call QueueLog. The stint
+// command calls it so that its own lines share the server's queue.
 func QueueLog(h slog.Handler) (log *slog.Logger, flush func()) {
 	queue := logqueue.New(h)
 	return slog.New(queue), func() { queue.Flush(flushAtExit) }
 }
 
-// newQueuedLogHandler returns the handler of a server's log. Once stopping is closed, no audit line holds its client back.
+// newQueuedLogHandler returns the server's log handler. Once stopping is closed, clients no longer wait for their
+// audit lines.
 func (c *Config) newQueuedLogHandler(stopping <-chan struct{}) *logqueue.Handler {
 	to := c.Logger
 	if to == nil {
@@ -30,7 +31,8 @@ func (c *Config) newQueuedLogHandler(stopping <-chan struct{}) *logqueue.Handler
 	return logqueue.New(to.Handler()).Wrap(c.newRewordingLogHandler, stopping)
 }
 
-// newRewordingLogHandler adapts messages to the host, and drops the advice that Watch makes needless.
+// newRewordingLogHandler wraps h to reword messages for an embedding application. With Config.Watch, it also
+// removes the advice to send SIGHUP.
 func (c *Config) newRewordingLogHandler(h slog.Handler) slog.Handler {
 	switch {
 	case c.Logger == nil:

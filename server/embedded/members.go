@@ -19,8 +19,8 @@ import (
 const (
 	maxMembersFile = 1 << 20 // bytes
 
-	// importWait bounds how long a founder keeps its ports closed for its state. It is below the 30 s after which a
-	// liveness probe gives up.
+	// importWait bounds how long a former single server keeps its ports closed while the new cluster imports its
+	// state. It is below the 30 s after which a liveness probe gives up.
 	importWait = 20 * time.Second
 )
 
@@ -45,7 +45,8 @@ func (r Raft) Members() ([]string, error) {
 	return addrs, nil
 }
 
-// checkMembersFile accepts Raft.MembersFile. A node with a log knows its cluster, so a bad file must not cost that its vote.
+// checkMembersFile validates Raft.MembersFile. A node that has a Raft log already knows its members. It starts even
+// if the file is invalid, so that the cluster does not lose a voter.
 func (c *Config) checkMembersFile() error {
 	if c.Raft.MembersFile == "" {
 		return nil
@@ -70,7 +71,7 @@ func (d *declaredMembers) get() []string {
 	return nil
 }
 
-// loadMembersFile gives a port the members file, if there is one.
+// loadMembersFile reads the members file, if one is configured, and makes p use its addresses.
 func (s *Server) loadMembersFile(p *cluster.PortConfig) {
 	if s.cfg.Raft.MembersFile == "" {
 		return
@@ -95,11 +96,11 @@ func (s *Server) reloadMembers(_ context.Context, a watch.Attempt) error {
 	return nil
 }
 
-// awaitStateImport keeps the ports of a former single server closed until its state is the cluster's. Its clients are still
-// there, and a failure mode would answer them.
+// awaitStateImport keeps the ports of a former single server closed until the cluster has imported its state. The
+// server's existing clients are still sending checks, which a failure mode would otherwise decide.
 func (s *Server) awaitStateImport(ctx context.Context) {
 	for end := time.Now().Add(importWait); !s.group.Serving() && s.failure.Load() == nil && time.Now().Before(end); {
-		if excluded, _ := s.group.Excluded(); excluded == store.ExcludedOutvoted { // no failure mode allows a request then
+		if excluded, _ := s.group.Excluded(); excluded == store.ExcludedOutvoted { // no need to wait: on an outvoted node, no failure mode allows a request
 			return
 		}
 		select {

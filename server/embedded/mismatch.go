@@ -12,14 +12,16 @@ import (
 // mismatchTracker tracks how this node's files differ from the configuration in force.
 type mismatchTracker struct {
 	monitor drift.Monitor
-	logged  map[string]bool // the options whose difference the log has reported. Only the watch goroutine uses it
+	logged  map[string]bool // options whose mismatch has been logged; used only by runPeriodicWarnings
 
-	// While no revision has policies, the policies file is compared with the one that a leader has applied.
-	since   time.Time // zero: it does not differ. Only the watch goroutine uses it
+	// The fields below apply until a revision contains policies. In that phase, this node's policies file is
+	// compared with the policies file that a leader applied.
+	since   time.Time // start of the mismatch, or zero if there is none; used only by runPeriodicWarnings
 	overdue atomic.Bool
 }
 
-// driftStatus is the one source of INFO, the metrics and the log for the revision and what differs from it.
+// driftStatus returns the current revision and any configuration drift from it. INFO, the metrics and the log all
+// use this result.
 func (s *Server) driftStatus() *drift.Status {
 	o := control.Observation{State: s.view.State()}
 	if s.revisions != nil {
@@ -39,7 +41,8 @@ func (s *Server) driftStatus() *drift.Status {
 	return status
 }
 
-// knowsPolicies is false on a node that may not have heard of them yet.
+// knowsPolicies reports whether this node's copy of the policies is usable. It is false if the node may not have
+// received them yet.
 func (s *Server) knowsPolicies() bool {
 	if s.view.State().Manages(revision.Policies) {
 		return true
@@ -48,10 +51,12 @@ func (s *Server) knowsPolicies() bool {
 	return ready
 }
 
-// hasPoliciesMismatch is for INFO and the metrics. It turns false as soon as the files agree.
+// hasPoliciesMismatch reports a mismatch of the policies file to INFO and the metrics. It turns false as soon as
+// the files agree.
 func (s *Server) hasPoliciesMismatch() bool { return s.driftStatus().PoliciesMismatch }
 
-// policiesDifferFromLeader reports whether no revision has policies, and those in force are not from this node's file.
+// policiesDifferFromLeader reports whether the active policies differ from this node's policies file. It is always
+// false once a revision contains policies.
 func (s *Server) policiesDifferFromLeader() bool {
 	if s.cfg.isSidecar() || s.view.State().Manages(revision.Policies) { // a sidecar has the upstream's policies, and no file
 		return false
@@ -61,14 +66,15 @@ func (s *Server) policiesDifferFromLeader() bool {
 	return s.policies.Differs(tx)
 }
 
-// logConfigDrift logs a difference of this node that has outlasted drift.Grace, and its end.
+// logConfigDrift warns when a file of this node has differed from the active configuration for longer than
+// drift.Grace, and logs again when the file matches.
 func (s *Server) logConfigDrift() {
 	m := &s.mismatch
 	switch ready, _ := s.isReady(); {
 	case !s.policiesDifferFromLeader():
 		m.since = time.Time{}
 		m.overdue.Store(false)
-	case !ready: // its copy of the policies may be behind
+	case !ready: // this node's copy of the policies may be stale
 	case m.since.IsZero():
 		m.since = time.Now()
 	case time.Since(m.since) >= drift.Grace:
@@ -87,7 +93,7 @@ func (s *Server) logConfigDrift() {
 		case !f.Self || f.Option == "":
 		case f.Problem && !f.Since.IsZero():
 			warn(f.Option, f.Since, f.Title+": "+f.Text)
-		case m.logged[f.Option] && (f.Cause == drift.Invalid || !f.Since.IsZero()): // it has changed, but not for the better
+		case m.logged[f.Option] && (f.Cause == drift.Invalid || !f.Since.IsZero()): // the file has changed, but is invalid or still differs
 			differing[f.Option] = true
 		}
 	}

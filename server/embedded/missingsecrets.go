@@ -8,8 +8,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/certs"
 )
 
-// skipMissingSecrets unsets the secret files that do not exist, if Standalone.MissingSecret asks for that. It follows
-// complete, whose rules depend on which options are set. Of incomplete TLS files it checks what it can.
+// skipMissingSecrets clears the options of secret files that do not exist, if Standalone.MissingSecret is set. It
+// must run after applyDefaultsAndValidate, whose checks depend on which options are set. If only some files of a
+// TLS set are missing, it validates the others as far as possible.
 func (c *Config) skipMissingSecrets() error {
 	if c.Standalone == nil || c.Standalone.MissingSecret == nil {
 		return nil
@@ -24,11 +25,11 @@ func (c *Config) skipMissingSecrets() error {
 		return skipped
 	}
 	if skip(&c.PasswordFile) {
-		c.Password = "unknown" // what an ACL file may say depends on whether there is one
+		c.Password = "unknown" // a dummy value: validation of the ACL file depends on whether a password is set
 	}
 	skip(&c.ACLFile, &c.HTTPTokenFile, &c.HTTPPreviousTokenFile, &c.Upstream.PasswordFile)
 	for _, set := range []struct {
-		prefix        string // of the options
+		prefix        string // common prefix of the flag names
 		cert, key, ca *string
 	}{
 		{"tls-", &c.TLSCert, &c.TLSKey, &c.TLSCA},

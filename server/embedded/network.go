@@ -7,13 +7,16 @@ import (
 	"github.com/stint-dev/stint/server/internal/network"
 )
 
-// Network carries a server's TCP traffic: its ports, and its connections to other nodes and to an upstream. It can be
-// an overlay network, a proxy, or a simulation. The server adds TLS itself; unix sockets and Server.Dial bypass it.
+// Network carries a server's TCP traffic: its ports, and its connections to other nodes and to an upstream. It can
+// be an overlay network, a proxy, or a simulation. The server adds TLS itself; unix sockets and Server.Dial bypass
+// the Network.
 //
-// Protected mode takes a client for local only if its address is a loopback IP address and a port. The HTTP, gRPC
-// and pprof ports are judged by their configured address, so Listen must keep a loopback address private.
+// Protected mode treats a client as local only if its address is a loopback IP address with a port. The HTTP, gRPC
+// and pprof ports count as local if their configured address is loopback, so Listen must not expose such an address
+// to other machines.
 //
-// A dial to a closed port should fail instead of hanging, because that tells a crashed leader from a slow one.
+// A dial to a closed port should fail instead of hanging, because nodes use that failure to distinguish a crashed
+// leader from a slow one.
 type Network interface {
 	// Listen is like net.ListenConfig.Listen. Its network is "tcp".
 	Listen(ctx context.Context, network, addr string) (net.Listener, error)
@@ -21,7 +24,7 @@ type Network interface {
 	Dial(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// listenContext returns the context under which the server opens its ports.
+// listenContext returns a context that makes network.Listen use Config.Network, if it is set.
 func (c *Config) listenContext(ctx context.Context) context.Context {
 	if c.Network == nil {
 		return ctx

@@ -32,7 +32,8 @@ func optionsOf(section reflect.Value, prefix string) (all []option) {
 	return all
 }
 
-// applyDefault gives an unset option its default, and copies what the caller could change later.
+// applyDefault sets an unset option to its default, and rejects negative numbers. It copies slices and pointers,
+// which the caller could modify later.
 func (o option) applyDefault() (err error) {
 	v, text := o.value, o.tag.Get("default")
 	unset := v.IsZero()
@@ -74,14 +75,15 @@ func (o option) applyDefault() (err error) {
 	return err
 }
 
-// isSet reports whether a complete option differs from its default. A list or a pointer must have none.
+// isSet reports whether the option differs from its default. Call it after applyDefault. It does not work for slice
+// or pointer options that have a default.
 func (o option) isSet() bool {
 	if o.value.Kind() == reflect.Slice {
 		return o.value.Len() > 0
 	}
 	unset := o
 	unset.value = reflect.New(o.value.Type()).Elem()
-	_ = unset.applyDefault() // a default is valid
+	_ = unset.applyDefault() // cannot fail: defaults are valid
 	return !o.value.Equal(unset.value)
 }
 
@@ -106,5 +108,6 @@ func optionErrorf(flag, format string, args ...any) error {
 
 func (e *optionError) Error() string { return "--" + e.flag + ": " + e.text }
 
-// Option lets the stint command add the variable or line that the value came from.
+// Option returns the flag's name, so that the stint command can report the environment variable or config file line
+// that set the value.
 func (e *optionError) Option() string { return e.flag }

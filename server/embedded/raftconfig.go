@@ -11,16 +11,16 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// Bounds of the times of a cluster.
+// Bounds of --election-timeout and --decision-timeout.
 const (
-	minElection = 100 * time.Millisecond // below it, a pause of the machine would be an election
+	minElection = 100 * time.Millisecond // with a shorter timeout, a brief machine pause would trigger an election
 	minDecision = 10 * time.Millisecond
 	maxRaftTime = time.Minute
 )
 
 var nodeName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 
-// isClustered says whether this node can have others beside it.
+// isClustered reports whether this node has a Raft port, and so can have peers.
 func (c *Config) isClustered() bool { return c.Raft.Addr != "" }
 
 // advertisedRaftAddr is the address at which other nodes reach this one.
@@ -31,7 +31,7 @@ func (c *Config) advertisedRaftAddr() string {
 	return c.Raft.Addr
 }
 
-// checkRaft accepts the options of a cluster when they are complete, and of use.
+// checkRaft validates the cluster options: required options must be set, and cluster-only options need --raft-addr.
 func (c *Config) checkRaft() error {
 	if err := cmp.Or(checkDurationRange("election-timeout", c.Raft.ElectionTimeout, minElection, maxRaftTime), checkDurationRange("decision-timeout", c.DecisionTimeout, minDecision, maxRaftTime)); err != nil {
 		return err
@@ -82,7 +82,8 @@ func (c *Config) checkRaft() error {
 	if err := c.checkMembersFile(); err != nil {
 		return err
 	}
-	// A node with a log bootstraps nothing: its address may have changed since it did.
+	// Skip the bootstrap checks on a node that has a Raft log. It will not bootstrap again, and its address may
+	// have changed since.
 	if contents, _ := persist.ScanDir(c.Dir); c.Raft.BootstrapExpect != 0 && !contents.RaftLog {
 		n := c.Raft.BootstrapExpect
 		list := slices.Clone(c.Raft.Join)

@@ -23,22 +23,22 @@ import (
 // probeTimeout bounds the trial handshakes after a reload.
 const probeTimeout = 2 * time.Second
 
-// raftTLS is the mutual TLS of the Raft port. A reload affects later connections.
+// raftTLS holds the mutual TLS configuration of the Raft port. A reload affects only new connections.
 type raftTLS struct {
 	files   certs.Files
-	host    string // that other nodes dial
+	host    string // the host name or IP address that other nodes dial
 	current atomic.Pointer[raftCertificates]
 }
 
-// raftCertificates are one state of the files.
+// raftCertificates holds one loaded version of the Raft TLS files.
 type raftCertificates struct {
 	*certs.Set
 	accept, dial *tls.Config
 	expiry       time.Time
 }
 
-// loadRaftTLS reads the certificates of the Raft port, nil if it has none. There are no others to fall back on, so what a
-// reload would reject is only a warning here.
+// loadRaftTLS reads the certificates of the Raft port, or returns nil if the port has no TLS. At startup there are
+// no previous certificates to fall back on, so readable files that a reload would reject cause only a warning.
 func (c *Config) loadRaftTLS() (*raftTLS, error) {
 	if c.Raft.TLSCert == "" {
 		return nil, nil
@@ -67,12 +67,13 @@ func (r *raftTLS) setCertificates(set *certs.Set) {
 		dial: &tls.Config{MinVersion: tls.VersionTLS13, Certificates: own, RootCAs: set.Pool},
 		accept: &tls.Config{
 			MinVersion: tls.VersionTLS13, Certificates: own, ClientCAs: set.Pool, ClientAuth: tls.RequireAndVerifyClientCert,
-			SessionTicketsDisabled: true, // a ticket could outlive the CA that admitted its holder
+			SessionTicketsDisabled: true, // a session ticket could stay valid after the peer's CA is removed
 		},
 	})
 }
 
-// verifyCertificates returns what is wrong with files that could be read.
+// verifyCertificates returns an error if the files are corrupt or truncated, or if peers would reject the
+// certificate.
 func (r *raftTLS) verifyCertificates(set *certs.Set, now time.Time) error {
 	return cmp.Or(set.Damaged, set.Truncated, set.VerifyPeer(r.host, now))
 }
@@ -89,7 +90,7 @@ func (r *raftTLS) logCertificate(msg string, log *slog.Logger) {
 	log.Info(msg, "names", strings.Join(c.Names(), " "), "valid_until", formatUTC(c.expiry), "cas", len(c.CAs))
 }
 
-// warnIfInvalidOrExpiring logs what other nodes will reject, now or soon.
+// warnIfInvalidOrExpiring logs a warning if other nodes will reject the current certificate, now or soon.
 func (r *raftTLS) warnIfInvalidOrExpiring(now time.Time, log *slog.Logger) {
 	c := r.current.Load()
 	if err := r.verifyCertificates(c.Set, now); err != nil {
@@ -150,7 +151,8 @@ func (r *raftTLS) tryHandshake(ctx context.Context, dial network.DialFunc, addr 
 	defer c.Close()
 	deadline, _ := ctx.Deadline()
 	_ = c.SetDeadline(deadline)
-	// In TLS 1.3 the server's verdict follows the handshake: an alert, or else it closes when we do.
+	// In TLS 1.3 the server verifies the client's certificate after the client has finished the handshake.
+	// Half-close and read: an alert means rejected, and EOF means accepted.
 	_ = c.CloseWrite()
 	if _, err := c.Read(make([]byte, 1)); err != io.EOF {
 		return err

@@ -16,14 +16,15 @@ import (
 
 // reloadState is the state of Reload and Config.Watch.
 type reloadState struct {
-	files        []*watch.File // those that the Config names
+	files        []*watch.File // the reloadable files that are set in Config
 	filePassword string        // as last read from Config.PasswordFile
 	mismatch     mismatchTracker
 	members      declaredMembers
 }
 
-// reloadSources is the table of reloadable files, in the order of Reload: policies need a quorum, which needs the Raft
-// certificates, and rules name policies. A row is all that a file needs to be reloaded, watched and monitored.
+// reloadSources lists the reloadable files in reload order. The order matters: policies need a quorum, which needs
+// the Raft certificates, and rules refer to policies. Adding a row is enough to have a file reloaded, watched and
+// monitored.
 func (s *Server) reloadSources() []watch.Source {
 	c := &s.cfg
 	return []watch.Source{
@@ -42,17 +43,19 @@ func (s *Server) reloadSources() []watch.Source {
 	}
 }
 
-// nonEmptyPaths lists the paths that are set.
+// nonEmptyPaths returns a function for watch.Source.Paths that lists the non-empty paths.
 func nonEmptyPaths(paths ...string) func() []string {
 	paths = slices.DeleteFunc(paths, func(path string) bool { return path == "" })
 	return func() []string { return paths }
 }
 
-// registerReloadableFiles must precede the first read of any file, or the watcher could miss a change that follows that read.
+// registerReloadableFiles fills s.files. It must run before any file is first read, or the watcher could miss a
+// change made right after that read.
 func (s *Server) registerReloadableFiles() {
 	for _, source := range s.reloadSources() {
 		if source.Path != "" {
-			// New nodes wait for the leader's list, and a rollout that would restart the leader waits for them.
+			// The members file is always watched. Otherwise a rollout would deadlock: new nodes wait until the
+			// leader's list includes them, and the leader is restarted only after they are ready.
 			s.files = append(s.files, watch.New(source, s.cfg.Watch || source.Option == "members", s.log, s.handleReloadResult))
 		}
 	}
@@ -68,7 +71,7 @@ func (s *Server) fileForOption(option string) *watch.File {
 	return nil
 }
 
-// publishFileStatus gives the state of the files to INFO and the metrics.
+// publishFileStatus exposes the reload status of all files except the policies file to INFO and the metrics.
 func (s *Server) publishFileStatus() {
 	states := map[string]func() (time.Time, bool){}
 	for _, f := range s.files {
@@ -79,7 +82,8 @@ func (s *Server) publishFileStatus() {
 	s.info.RuleFiles = states
 }
 
-// publishPolicyFileStatus does the same for the policies, which can also fail without a reload: when a new leader applies them.
+// publishPolicyFileStatus exposes the status of the policies file to INFO and the metrics. Unlike other files, it
+// can also fail without a reload, when a new leader applies it.
 func (s *Server) publishPolicyFileStatus() {
 	s.info.PolicyMismatch = s.hasPoliciesMismatch
 	if f := s.fileForOption("policies"); f != nil {
@@ -91,7 +95,8 @@ func (s *Server) publishPolicyFileStatus() {
 	}
 }
 
-// policiesAppliedSinceError reports whether a leader has meanwhile applied the policies that a reload could not.
+// policiesAppliedSinceError reports whether err is from a reload that could not apply the policies, and a leader
+// has applied them since.
 func (s *Server) policiesAppliedSinceError(err error) bool {
 	var file unappliedPoliciesError
 	if !errors.As(err, &file) {
@@ -148,8 +153,9 @@ func (s *Server) reloadFile(ctx context.Context, option string, trigger watch.Tr
 	return f.Reload(ctx, trigger)
 }
 
-// handleReloadResult writes the audit line of a reload. That of ACL LOAD is its session's, which knows the user. The
-// node's next report has the result.
+// handleReloadResult writes the audit line for a reload, and wakes the revision controller so that the node's next
+// report includes the result. For ACL LOAD, the client's session writes the audit line instead, because it knows
+// the user.
 func (s *Server) handleReloadResult(_ context.Context, r watch.Result) {
 	line := audit.Line{Via: string(r.Trigger), Action: "reload " + r.Option + " " + r.Path, Result: "ok"}
 	if r.Err != nil {
@@ -180,8 +186,9 @@ func (s *Server) reloadPolicies(ctx context.Context, a watch.Attempt) error {
 	return s.policies.Load(ctx, a, leaderWaitStore{s.info.Asker.Store, leads})
 }
 
-// leaderWaitStore makes Update wait for a leader that is still taking office. Such a node refuses updates as a follower does,
-// but may have applied its policies file already, and would not look at the new one for the rest of its term.
+// leaderWaitStore retries Update while this node has won an election but does not serve as the leader yet. In that
+// window the node returns ErrNotLeader like a follower. But it may already have applied its old policies file, and
+// would then ignore the new file for the rest of its term.
 type leaderWaitStore struct {
 	store.Store
 	isLeader func() bool

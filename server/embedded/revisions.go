@@ -23,23 +23,25 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// configuration is a node's policies and rules: its own files, and its part in the revisions.
+// configuration holds a node's policies and rules: those from its own files, and its view of the replicated
+// revisions.
 type configuration struct {
 	policies   *rules.Source
 	rules      *rules.Live[[]rules.Request]
 	envoyRules *rules.Live[*rules.Envoy]
-	catalog    *rules.Catalog // of the two
+	catalog    *rules.Catalog // combines rules and envoyRules
 
-	rejected map[revision.Kind]error // the files that were invalid at the start
+	rejected map[revision.Kind]error // errors of the files that were invalid at startup
 
 	view      *revision.View
 	revisions *control.Controller // nil in a sidecar
-	peers     *cluster.Peers      // with durability strict
+	peers     *cluster.Peers      // nil unless durability is strict
 
-	ownCalls atomic.Pointer[direct.Caller] // Server.calls, for calls of other nodes, which may come during the start
+	ownCalls atomic.Pointer[direct.Caller] // same as Server.calls; atomic because RPCs from other nodes may read it during startup
 }
 
-// loadConfigFiles reads the files of the configuration. An invalid one is fatal, unless a stored revision may stand in for it.
+// loadConfigFiles reads the policies, rules and Envoy rules files. An invalid file is fatal, unless the node can
+// start from a stored revision instead.
 func (s *Server) loadConfigFiles() error {
 	c := &s.cfg
 	var errs [len(revision.Kinds)]error
@@ -63,8 +65,10 @@ func (s *Server) loadConfigFiles() error {
 	return nil
 }
 
-// canStartFromStoredRevision reports whether the node may start from a stored revision. A single server that is started by hand does
-// not, because whoever starts it is there to see the error. A file that only lacks memory may well be the stored one.
+// canStartFromStoredRevision reports whether the node may fall back to a stored revision after a file failed to
+// load with err. A single server without --watch may not: it is presumably started by an operator, who will see the
+// error. The exception is a file that is too large for the available memory, because it may be identical to the
+// stored revision.
 func (s *Server) canStartFromStoredRevision(err error) bool {
 	c := &s.cfg
 	_, tooLarge := errors.AsType[*memlimit.Error](err)
@@ -75,7 +79,8 @@ func (s *Server) canStartFromStoredRevision(err error) bool {
 	return contents.State || contents.RaftLog
 }
 
-// checkRejectedFiles follows the loading of the state, and returns the error of an invalid file for which that has nothing.
+// checkRejectedFiles runs after the state is loaded. It returns the error of an invalid file if no stored revision
+// can replace that file.
 func (s *Server) checkRejectedFiles() error {
 	s.awaitStoredRevision()
 	state := s.view.State()
@@ -92,8 +97,9 @@ func (s *Server) checkRejectedFiles() error {
 // storedRevisionWait bounds how long a node with an invalid file waits for its Raft log to be applied.
 const storedRevisionWait = 10 * time.Second
 
-// awaitStoredRevision waits while the Raft log may still have a revision for a rejected file. A single server applies its log
-// only once it leads, and a node of a cluster learns from a leader that its last entry is committed.
+// awaitStoredRevision waits while unapplied Raft log entries may still contain a revision that replaces a rejected
+// file. A single server applies its log only after electing itself, and a cluster node needs a leader to tell it
+// that its last entry is committed.
 func (s *Server) awaitStoredRevision() {
 	lacks := func(k revision.Kind) bool { return s.rejected[k] != nil && !s.view.State().Manages(k) }
 	for end := time.Now().Add(storedRevisionWait); slices.ContainsFunc(revision.Kinds[:], lacks) && time.Now().Before(end); <-time.After(readyPoll) {
@@ -103,7 +109,8 @@ func (s *Server) awaitStoredRevision() {
 	}
 }
 
-// initRevisions needs the keyspace, which may still be empty.
+// initRevisions creates the revision view and, except in a sidecar, the controller. s.ks must exist, but need not
+// be loaded yet.
 func (s *Server) initRevisions() {
 	s.view = revision.NewView(s.ks)
 	s.catalog.Follow(s.view)
@@ -134,7 +141,7 @@ func (s *Server) initRevisions() {
 	}
 }
 
-// loadedFile returns the last valid content of this node's file of a kind, or nil.
+// loadedFile returns the last valid content of this node's file of kind k, or nil.
 func (c *configuration) loadedFile(k revision.Kind) *rules.Parsed {
 	switch k {
 	case revision.Policies:
@@ -147,10 +154,10 @@ func (c *configuration) loadedFile(k revision.Kind) *rules.Parsed {
 	return nil
 }
 
-// logReload says what has become of a file that was reloaded without an error.
+// logReload logs whether a successfully reloaded file has taken effect.
 func (s *Server) logReload(k revision.Kind, trigger watch.Trigger) {
 	own, f, state := s.loadedFile(k), s.fileForOption(string(k)), s.view.State()
-	if own == nil || f.Err() != nil || (k == revision.Policies && !state.Manages(k)) { // rules.Source has logged that
+	if own == nil || f.Err() != nil || (k == revision.Policies && !state.Manages(k)) { // rules.Source has already logged the result
 		return
 	}
 	read, counts, where := "the rules are read again", " and count", []any{"path", f.Path}
@@ -168,10 +175,12 @@ func (s *Server) logReload(k revision.Kind, trigger watch.Trigger) {
 	s.log.Info(watch.Attempt{Trigger: trigger}.Say(read), where...)
 }
 
-// unappliedPoliciesError is the error of a valid policies file that a leader without revisions could not apply.
+// unappliedPoliciesError means that the policies file is valid, but the leader could not apply it. It occurs only
+// while no revision contains policies.
 type unappliedPoliciesError interface{ Applied(*engine.Tx) bool }
 
-// ignoreUnappliedError returns the error of a reload if the file is at fault.
+// ignoreUnappliedError returns nil for an unappliedPoliciesError, because the file itself is valid. Other errors
+// are returned unchanged.
 func ignoreUnappliedError(err error) error {
 	var valid unappliedPoliciesError
 	if errors.As(err, &valid) {
@@ -180,7 +189,8 @@ func ignoreUnappliedError(err error) error {
 	return err
 }
 
-// namesUnknownPolicy is cluster.Peers.LacksPolicy.
+// namesUnknownPolicy reports whether the request names a policy that this node does not have. It implements
+// cluster.Peers.LacksPolicy.
 func (s *Server) namesUnknownPolicy(cmd *command.Command, r *store.Request) bool {
 	if cmd.Policies == nil {
 		return false
@@ -195,33 +205,36 @@ func (s *Server) namesUnknownPolicy(cmd *command.Command, r *store.Request) bool
 	return false
 }
 
-// adoptConfigFiles puts this node's files in force as far as they count, before its first decision as a leader or a single server.
+// adoptConfigFiles applies this node's configuration files, except where a revision takes precedence. It runs
+// before the node's first decision as a leader or a single server.
 func (s *Server) adoptConfigFiles(tx *engine.Tx) error {
 	refused := s.revisions.Begin(tx)
-	if s.cfg.PoliciesFile != "" && s.policies.Loaded() == nil { // it is invalid, which is not the same as having none
+	if s.cfg.PoliciesFile != "" && s.policies.Loaded() == nil { // an invalid file must not be treated like having no policies file
 		return refused
 	}
 	return cmp.Or(s.policies.Begin(tx), refused)
 }
 
-// editsLifetimeQuota reports whether the policies file is valid, but refused for what the state has. No validation before
-// a restart can have shown that, so it is no reason to stop a server that has a revision.
+// editsLifetimeQuota reports whether the policies file is valid, but makes a forbidden edit to a stored policy (see
+// revision.CheckEdits). Validating the file before a restart cannot detect this, so it must not keep a server that
+// has a stored revision from starting.
 func (s *Server) editsLifetimeQuota(tx *engine.Tx) bool {
 	own := s.policies.Loaded()
 	return own != nil && revision.CheckEdits(tx.PolicySet(), own.Policies.All...) != nil
 }
 
-// runRevisionController is the goroutine of the controller.
+// runRevisionController runs the revision controller until the server stops.
 func (s *Server) runRevisionController() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.running.Go(func() { <-s.stopping; cancel() })
 	s.revisions.Run(ctx)
 }
 
-// publishRevisionStatus keeps a node's own policies file from speaking for the revision.
+// publishRevisionStatus connects s.info to the revisions. Its callbacks prefer the current revision to this node's
+// own policies file, which may differ.
 func (s *Server) publishRevisionStatus() {
 	s.info.Revisions, s.info.Drift = s.revisions, s.driftStatus
-	if s.cfg.isClustered() && s.group.FormatLevel() == 0 { // it has started without a state
+	if s.cfg.isClustered() && s.group.FormatLevel() == 0 { // the node started with an empty state
 		s.info.Asker.Provisional = s.rulesProvisionalReason
 	}
 	s.info.Asker.File = func(name []byte) *engine.Policy {

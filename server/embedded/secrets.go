@@ -15,7 +15,7 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// secrets are the passwords and the certificates, from the files that options name.
+// secrets holds the passwords, users, tokens and certificates loaded from the configured files.
 type secrets struct {
 	password string // "": none
 	users    *acl.Users
@@ -24,7 +24,7 @@ type secrets struct {
 	raft     *raftTLS                // nil: no TLS
 
 	upstreamPassword string      // "": none
-	upstreamTLS      *tls.Config // for its addresses with tls:
+	upstreamTLS      *tls.Config // used for upstream addresses with the prefix tls:
 }
 
 func (c *Config) loadSecrets(log *slog.Logger) (loaded secrets, err error) {
@@ -56,7 +56,7 @@ func (c *Config) loadSecrets(log *slog.Logger) (loaded secrets, err error) {
 	return loaded, err
 }
 
-// logWarnings logs what will make clients fail.
+// logWarnings warns about secrets and certificates that will make clients fail.
 func (s *secrets) logWarnings(log *slog.Logger) {
 	warnInvisibleChars("the password", s.password, log)
 	s.tokens.warnInvisibleChars(log)
@@ -78,7 +78,7 @@ func (c *Config) loadPassword() (string, error) {
 
 func (s *Server) reloadPassword(_ context.Context, a watch.Attempt) error {
 	password, err := s.cfg.loadPassword()
-	// A file that is rewritten or repaired with the same password is no reason to undo CONFIG SET.
+	// If the watcher sees the file rewritten with the same password, keep any password set by CONFIG SET.
 	same := a.Trigger == watch.Change && password == s.filePassword
 	if err == nil && !same {
 		err = rejectPlaceholderSecret(a, "requirepass-file", s.cfg.PasswordFile, password)
@@ -98,8 +98,9 @@ func (s *Server) reloadPassword(_ context.Context, a watch.Attempt) error {
 	return nil
 }
 
-// rejectPlaceholderSecret keeps the watcher from making a secret of blanks or of a template's "# Managed by …", which anybody
-// could guess. A generated secret may begin with #, but has no space.
+// rejectPlaceholderSecret returns an error if the file watcher has read a blank line or a template comment such as
+// "# Managed by …", which would be an easily guessed secret. A generated secret may begin with #, but contains no
+// space.
 func rejectPlaceholderSecret(a watch.Attempt, flag, path, secret string) error {
 	line := strings.TrimSpace(secret)
 	if a.Trigger == watch.Change && (strings.Trim(line, "#") == "" || (line[0] == '#' && strings.ContainsAny(line, " \t"))) {
@@ -108,16 +109,16 @@ func rejectPlaceholderSecret(a watch.Attempt, flag, path, secret string) error {
 	return nil
 }
 
-// warnInvisibleChars logs why clients that send the visible part of a secret will be refused.
+// warnInvisibleChars warns if a secret contains invisible characters, because clients that send only the visible
+// part will be rejected.
 func warnInvisibleChars(what, secret string, log *slog.Logger) {
 	if cause := server.SecretWarning(secret); cause != "" {
 		log.Warn(what + " " + cause + ": correct it, or clients must send exactly these bytes")
 	}
 }
 
-// warnIfWorldReadable logs when every user of the machine can read a file with a secret. A group
-// that may is on purpose: it is how a service reads what root owns, and systemd's
-// credentials have mode 0440.
+// warnIfWorldReadable warns if every user of the machine can read a secret file. Group-readable files are accepted:
+// that is how a service reads files owned by root, and systemd's credentials have mode 0440.
 func warnIfWorldReadable(what, path string, log *slog.Logger) {
 	if info, err := os.Stat(path); err == nil && info.Mode().Perm()&0o004 != 0 {
 		log.Warn("other users of this machine can read "+what, "file", path, "mode", info.Mode().Perm().String())

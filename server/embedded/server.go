@@ -29,25 +29,25 @@ var ErrClosed = direct.ErrClosed
 
 // Server is a running server. Its methods are safe for concurrent use.
 type Server struct {
-	cfg     Config     // complete
-	process Standalone // zero in an application, but for Version
-	secrets secrets    // as they were at the start
+	cfg     Config     // validated, with defaults applied
+	process Standalone // in an embedding application, only Version is set
+	secrets secrets    // as loaded at startup
 	log     *slog.Logger
 
 	configuration
 	reloadState
 
 	ks      *engine.Keyspace
-	file    *persist.State   // with durability interval
-	flusher *persist.Flusher // of file
-	lock    *persist.DirLock // with durability strict
-	group   *cluster.Group   // with durability strict
+	file    *persist.State   // nil unless durability is interval
+	flusher *persist.Flusher // writes changes to the state file
+	lock    *persist.DirLock // nil unless durability is strict
+	group   *cluster.Group   // nil unless durability is strict
 
-	upstream *upstream.Store // of a sidecar
+	upstream *upstream.Store // nil unless this is a sidecar
 
-	// What follows is nil if the Config does not ask for it, or the start has failed before.
+	// Each field below is nil if it is not configured, or if Start failed before creating it.
 	redis    *server.Server
-	info     *introspect.Server // of redis
+	info     *introspect.Server // the result of redis.Info()
 	pipes    *pipe.Listener
 	checks   *gateway.Handler
 	http     *gateway.Server
@@ -56,17 +56,17 @@ type Server struct {
 	profiles *admin.Server
 
 	adminHandlerMu sync.Mutex
-	adminHandler   *admin.Handler // by the first call of AdminHandler
+	adminHandler   *admin.Handler // created by the first call of AdminHandler
 
-	calls   *direct.Caller // those of the host, which no listener knows
-	running sync.WaitGroup // goroutines
+	calls   *direct.Caller // tracks the application's in-process calls, which bypass the listeners
+	running sync.WaitGroup // background goroutines
 
-	caughtUp atomic.Bool // see uninformed
+	caughtUp atomic.Bool // the node has caught up with a leader since startup; see rulesUnknownReason
 
-	stopBegun atomic.Bool // health checks fail from then on
+	stopBegun atomic.Bool // set when shutdown begins; makes health checks fail
 	stopping  chan struct{}
 	done      chan struct{}
-	failure   atomic.Pointer[error] // why the server must not go on
+	failure   atomic.Pointer[error] // the first fatal error
 	failed    chan struct{}         // closed after failure is set
 	err       error                 // set before done is closed
 }
@@ -75,8 +75,8 @@ type Server struct {
 type Addrs struct {
 	Redis       []net.Addr // in the order of Config.Addrs; the network of a TLS address is "tls"
 	HTTP, Admin net.Addr   // nil: not configured; the network of a TLS address is "tls"
-	GRPC        net.Addr   // the same
-	Cluster     net.Addr   // the same, of Config.ClusterAddr
+	GRPC        net.Addr   // nil: not configured; the network of a TLS address is "tls"
+	Cluster     net.Addr   // the port of Config.ClusterAddr; nil: not configured; the network of a TLS address is "tls"
 }
 
 // Addrs returns where the server listens.
@@ -109,7 +109,7 @@ func (s *Server) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 
 // Direct is what client.New calls for client.Options{Direct: srv}. Its result is opaque.
 func (s *Server) Direct() any {
-	if s == nil { // of a failed Start
+	if s == nil { // Start failed and returned nil
 		return nil
 	}
 	return s.calls
@@ -163,7 +163,7 @@ func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 	defer r.Close()
 	for n := int64(1); n > 0 && err == nil; {
 		if err = ctx.Err(); err == nil {
-			n, err = io.Copy(w, io.LimitReader(r, 1<<20)) // CopyN would not tell an io.EOF of w from the end
+			n, err = io.Copy(w, io.LimitReader(r, 1<<20)) // with CopyN, an io.EOF from w would look like the end of the backup
 		}
 	}
 	if err == nil {
@@ -172,7 +172,8 @@ func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 	return s.cfg.rewordError(fmt.Errorf("write the backup: %w", err))
 }
 
-// Done is closed when the server has stopped: after Shutdown, or by itself, as when its Raft log cannot be written.
+// Done returns a channel that is closed when the server has stopped, either after Shutdown or after a fatal error,
+// such as a failed write to the Raft log.
 func (s *Server) Done() <-chan struct{} { return s.done }
 
 // Err returns why the server has stopped by itself, or why its final flush has failed. It is nil while the server

@@ -17,15 +17,16 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// maxUpstreams bounds the addresses, all of which are dialed at once.
+// maxUpstreams bounds the number of upstream addresses, because all of them are dialed concurrently.
 const maxUpstreams = 32
 
-// notInSidecar are the options about state, which a sidecar does not have. So are Dir and every field of Raft.
+// notInSidecar lists the options that a sidecar rejects because it has no state. Dir and all fields of Raft are
+// rejected too.
 var notInSidecar = []string{"durability", "interval", "journal", "policies", "sentinel-name", "enable-debug-command", "debug-clock"}
 
 func (c *Config) isSidecar() bool { return len(c.Upstream.Addrs) > 0 }
 
-// checkUpstream accepts the options of a sidecar when they are complete, and no others that it would ignore.
+// checkUpstream validates the sidecar options, and rejects options that a sidecar would ignore.
 func (c *Config) checkUpstream() error {
 	u := &c.Upstream
 	for _, o := range c.options() {
@@ -91,8 +92,9 @@ func (c *Config) loadUpstreamTLS() (config *tls.Config, err error) {
 	return config, err
 }
 
-// ruleKindsFromUpstream returns the rules that a sidecar takes from its upstream: those for which it has a use but no file. Only an
-// application can serve them without a port, through Server.Handler.
+// ruleKindsFromUpstream returns the kinds of rules that a sidecar fetches from its upstream: the kinds that it can
+// serve but has no local file for. An embedding application can serve rules even without a port, through
+// Server.Handler.
 func (c *Config) ruleKindsFromUpstream() (kinds []revision.Kind) {
 	http := c.HTTPAddr != "" || c.Standalone == nil
 	if c.RulesFile == "" && http {
@@ -104,7 +106,7 @@ func (c *Config) ruleKindsFromUpstream() (kinds []revision.Kind) {
 	return kinds
 }
 
-// openUpstream turns conf into that of a sidecar.
+// openUpstream creates the upstream store, and changes conf to run the server as a sidecar.
 func (s *Server) openUpstream(conf *server.Config) {
 	u := &s.cfg.Upstream
 	s.upstream = upstream.New(upstream.Options{
@@ -113,7 +115,7 @@ func (s *Server) openUpstream(conf *server.Config) {
 		Follows: s.cfg.ruleKindsFromUpstream(), Rules: s.catalog,
 	})
 	conf.Upstream, conf.EventLoops = s.upstream, 0
-	conf.Rules = nil // their records and counters are the upstream's
+	conf.Rules = nil // the upstream stores the rules' records and counters
 	conf.Backup = func() (io.ReadCloser, error) {
 		return nil, errors.New("this is a sidecar, which keeps no state: back up its upstream " + s.upstream.Name())
 	}

@@ -59,7 +59,8 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		s.running.Go(s.watchFiles)
 	}
 	go s.stopOnFatalError()
-	// A single strict node elects itself in a moment. The stint command leaves that wait to its clients.
+	// A single node with strict durability elects itself almost at once, so wait for that. The stint command skips
+	// the wait; its first requests wait instead.
 	if !cfg.isClustered() && !cfg.isSidecar() && cfg.Standalone == nil {
 		if err := s.WaitReady(ctx); err != nil {
 			return nil, errors.Join(err, s.Shutdown(ctx))
@@ -69,7 +70,8 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// open starts from the inside out: files, the state, the listeners. Nobody can connect before the state is loaded.
+// open reads the files, loads the state and then opens the listeners, so that no client can connect before the
+// state is loaded.
 func (s *Server) open(ctx context.Context) (err error) {
 	s.registerReloadableFiles()
 	s.secrets, err = s.cfg.loadSecrets(s.log)
@@ -105,7 +107,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	s.info = s.redis.Info()
 	s.info.Asker.Errors.Log = s.log
-	s.info.Asker.Fields, _ = answer.ParseFields(s.cfg.HTTPHeaders) // checkHTTP has read them
+	s.info.Asker.Fields, _ = answer.ParseFields(s.cfg.HTTPHeaders) // already validated by checkHTTP
 	s.info.Sentinel.Dial = s.cfg.dialFunc()
 	s.publishFileStatus() // before any port opens: requests read s.info without a lock
 	s.publishPolicyFileStatus()
@@ -127,7 +129,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	return s.startHTTPServers(ctx)
 }
 
-// serverConfig is that of a server without persistence.
+// serverConfig returns the Redis server's configuration without persistence, which loadState adds.
 func (s *Server) serverConfig() server.Config {
 	c := &s.cfg
 	conf := server.Config{
@@ -163,7 +165,7 @@ func (s *Server) serverConfig() server.Config {
 		LatencyThreshold: *c.LatencyThreshold,
 		CheckClients:     s.process.CheckClients,
 	}
-	conf.Fail, _ = policy.ParseFailMode([]byte(c.Fail)) // complete has checked it
+	conf.Fail, _ = policy.ParseFailMode([]byte(c.Fail)) // already validated by applyDefaultsAndValidate
 	if c.PoliciesFile != "" {
 		conf.Policies = s.policies
 	}
@@ -171,7 +173,7 @@ func (s *Server) serverConfig() server.Config {
 	return conf
 }
 
-// loadState fills the keyspace from the data directory, and adds to conf what keeps it there.
+// loadState fills the keyspace from the data directory, and sets up persistence in conf.
 func (s *Server) loadState(ctx context.Context, conf *server.Config) (err error) {
 	if s.cfg.isSidecar() {
 		s.openUpstream(conf)
@@ -179,7 +181,7 @@ func (s *Server) loadState(ctx context.Context, conf *server.Config) (err error)
 	}
 	switch s.cfg.Durability {
 	case DurabilityStrict:
-		if err := s.openRaft(ctx, conf); err != nil { // it applies the files when it begins to lead
+		if err := s.openRaft(ctx, conf); err != nil { // the node applies the configuration files when it becomes the leader
 			return err
 		}
 		return s.checkRejectedFiles()
@@ -203,7 +205,8 @@ func (s *Server) loadState(ctx context.Context, conf *server.Config) (err error)
 	return nil
 }
 
-// decisionTime is the time of a server without a Raft log, unix ns, also before it has its clock.
+// decisionTime returns the current time for decisions on a server without a Raft log, in Unix nanoseconds. It also
+// works during startup, before s.info exists.
 func (s *Server) decisionTime() int64 {
 	switch {
 	case s.info != nil:
@@ -223,13 +226,13 @@ func (s *Server) applyPolicies() error {
 	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
 	stored := (s.canStartFromStoredRevision(nil) || s.editsLifetimeQuota(tx)) && s.view.State().Manages(revision.Policies)
-	if err := s.adoptConfigFiles(tx); err != nil && !stored { // otherwise the controller logs it
+	if err := s.adoptConfigFiles(tx); err != nil && !stored { // with a stored revision, the controller logs the error instead
 		return optionErrorf("policies", "%s: %v", s.cfg.PoliciesFile, err)
 	}
 	return nil
 }
 
-// openStateFile loads the state file, and returns what it may lack.
+// openStateFile loads the state file, and returns a description of any usage that may have been lost.
 func (s *Server) openStateFile() (loss gap.Loss, err error) {
 	dir := s.cfg.Dir
 	if err := recoverConversion(dir, s.log); err != nil {
@@ -254,8 +257,8 @@ func (s *Server) openStateFile() (loss gap.Loss, err error) {
 	return i.Loss, nil
 }
 
-// recordUsageGap stores the gap of a single server. One without calendar quotas keeps its format level instead, so that it
-// can still roll back.
+// recordUsageGap records possibly lost usage as a gap on a single server. A server without calendar quotas records
+// nothing, so that its format level stays unchanged and it can still be downgraded.
 func (s *Server) recordUsageGap(loss gap.Loss) {
 	tx := s.ks.Begin(s.decisionTime())
 	defer tx.End()
@@ -264,7 +267,7 @@ func (s *Server) recordUsageGap(loss gap.Loss) {
 		return
 	}
 	gaps.NoteReceipts(&loss)
-	_ = gaps.AddLoss(loss) // a single server has every level
+	_ = gaps.AddLoss(loss) // cannot fail: a single server supports every format level
 	s.log.Warn("usage may be missing, so exports of this time fail until the gap is accepted: see stint gaps", "cause", string(loss.Cause))
 }
 

@@ -7,30 +7,32 @@ import (
 	"time"
 )
 
-// Time limits of the steps that follow Config.ShutdownDelay. Together they stay below the 10 s after which service managers kill.
+// Timeouts of the shutdown steps that follow Config.ShutdownDelay. Their total stays below the 10 s after which
+// service managers kill the process.
 const (
-	stopLead    = 1 * time.Second         // the leadership is handed over
-	stopClients = 3 * time.Second         // requests in flight are answered
-	stopGrace   = 100 * time.Millisecond  // the same, once the caller's context has ended
+	stopLead    = 1 * time.Second         // leadership transfer
+	stopClients = 3 * time.Second         // draining in-flight requests
+	stopGrace   = 100 * time.Millisecond  // draining in-flight requests after the caller's context is done
 	stopFlush   = 4500 * time.Millisecond // the final flush; it is retried if it fails
-	stopAdmin   = 500 * time.Millisecond  // profiles that are being made, and responses to operators
-	stopLimit   = 9500 * time.Millisecond // all of it
-	stopLog     = 9900 * time.Millisecond // and the flush of the log after that
+	stopAdmin   = 500 * time.Millisecond  // finishing profiles and admin responses
+	stopLimit   = 9500 * time.Millisecond // all steps together
+	stopLog     = 9900 * time.Millisecond // all steps plus the final log flush
 )
 
-// Shutdown hands over the leadership, answers the requests in flight, flushes the state and releases the data
-// directory, within 10 seconds. It returns Err, and may be called again.
+// Shutdown hands over the leadership, drains in-flight requests, flushes the state and releases the data directory,
+// within 10 seconds. It returns Err, and may be called again.
 //
-// Config.ShutdownDelay comes before all that: health checks fail and a leader hands over, but everything is still served.
+// These steps begin after Config.ShutdownDelay. During the delay, health checks fail and a leader steps down, but
+// requests are still served.
 //
-// The ctx of the first call only shortens the delay and the wait for requests in flight. The state is flushed even if
-// ctx has ended, as the context of a signal has when a deferred Shutdown runs.
+// The ctx of the first call only shortens the delay and the wait for in-flight requests. The state is flushed even
+// if ctx is already done, as is typical when a deferred Shutdown gets a context from signal.NotifyContext.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop(ctx, nil)
 	return s.err
 }
 
-// reportFatalError makes the server stop, and Err report the first failure. It does not wait.
+// reportFatalError triggers a shutdown without waiting for it. Err later returns the first error reported.
 func (s *Server) reportFatalError(err error) {
 	first := s.failure.CompareAndSwap(nil, &err)
 	s.log.Error("this node must not go on", "error", err)
@@ -39,7 +41,8 @@ func (s *Server) reportFatalError(err error) {
 	}
 }
 
-// stopOnFatalError stops the server after a failure.
+// stopOnFatalError waits for reportFatalError and then stops the server. It returns if the server stops for another
+// reason.
 func (s *Server) stopOnFatalError() {
 	select {
 	case <-s.failed:
@@ -48,8 +51,8 @@ func (s *Server) stopOnFatalError() {
 	}
 }
 
-// stop runs tearDown once, after the delay, and waits for it, but no longer than stopLimit, because the disk may hang.
-// startErr is why Start has failed, or nil.
+// stop waits out the shutdown delay and runs tearDown, once. It waits at most stopLimit for tearDown, because the
+// disk may hang. startErr is the error that made Start fail, or nil.
 func (s *Server) stop(ctx context.Context, startErr error) {
 	if !s.stopBegun.CompareAndSwap(false, true) {
 		<-s.done
@@ -92,14 +95,14 @@ func (s *Server) stop(ctx context.Context, startErr error) {
 	s.flushLog(min(flushAtExit, stopLog-time.Since(begun)))
 }
 
-// tearDown ends whatever has been started, each step for the next one's sake:
+// tearDown stops every component that was started. The order matters:
 //
-//  1. A leader hands over: the others need no election, and later requests are forwarded.
-//  2. Listeners close and requests in flight are answered: afterwards nothing changes the keyspace.
-//  3. The final flush: every reply is on disk. A Raft log is already.
-//  4. The directory is unlocked: the next server finds all of it.
+//  1. A leader transfers leadership, so its peers need no election and later requests are forwarded.
+//  2. Listeners close and in-flight requests drain, so nothing changes the keyspace afterwards.
+//  3. The final flush puts every acknowledged change on disk. A Raft log needs no flush.
+//  4. The directory is unlocked last, so the next server sees the complete state.
 func (s *Server) tearDown(ctx context.Context) error {
-	s.failReadinessAndStepDown() // also after a delay, during which this node may have been elected
+	s.failReadinessAndStepDown() // repeated after a shutdown delay, during which this node may have been elected
 	s.drainRequests(ctx)
 	err := s.closeState()
 
@@ -143,7 +146,7 @@ func (s *Server) drainRequests(caller context.Context) {
 	s.redis.FlushUnrecorded()
 }
 
-// closeState writes what is not yet on disk and unlocks the directory. A sidecar returns its loans.
+// closeState flushes pending changes and unlocks the data directory. A sidecar returns its borrowed tokens instead.
 func (s *Server) closeState() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), stopFlush)
 	defer cancel()

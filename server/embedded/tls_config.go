@@ -14,7 +14,8 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// checkTLS accepts the options of TLS when they are complete, and of use.
+// checkTLS validates the TLS options: a tls: address requires a certificate and a key, and TLS files require a tls:
+// address.
 func (c *Config) checkTLS() error {
 	secure, all := "", c.redisAddrs()
 	for _, p := range c.webPorts() {
@@ -25,7 +26,7 @@ func (c *Config) checkTLS() error {
 			secure = a
 		}
 	}
-	// One port cannot be served both ways.
+	// A port cannot serve both TLS and plaintext.
 	for _, a := range c.Addrs {
 		bare := strings.TrimPrefix(a, tlsPrefix)
 		if _, port, _ := net.SplitHostPort(bare); bare != a && port != "0" && slices.Contains(c.Addrs, bare) {
@@ -50,7 +51,7 @@ func (c *Config) checkTLS() error {
 	return nil
 }
 
-// loadCertificates reads the files of TLS, nil if no address needs them.
+// loadCertificates reads the TLS files. It returns nil if no address uses TLS.
 func (c *Config) loadCertificates() (*transport.Certificates, error) {
 	if c.TLSCert == "" {
 		return nil, nil
@@ -62,7 +63,7 @@ func (c *Config) loadCertificates() (*transport.Certificates, error) {
 	return certs, nil
 }
 
-// certificateError names the option that the file of a certificate came from.
+// certificateError converts an error about a TLS file into an optionError that names the file's flag.
 func certificateError(err error) error {
 	var file *transport.CertificateError
 	if errors.As(err, &file) {
@@ -71,7 +72,7 @@ func certificateError(err error) error {
 	return err
 }
 
-// logCertificate says in the log which certificate clients see from now on.
+// logCertificate logs the certificate that clients see from now on.
 func logCertificate(msg string, i transport.CertificateInfo, log *slog.Logger) {
 	clients := "need no certificate"
 	if i.ClientCAs > 0 {
@@ -80,7 +81,7 @@ func logCertificate(msg string, i transport.CertificateInfo, log *slog.Logger) {
 	log.Info(msg, "names", strings.Join(i.Names, " "), "valid_from", formatUTC(i.NotBefore), "valid_until", formatUTC(i.NotAfter), "clients", clients)
 }
 
-// warnCertificateValidity logs what clients will refuse, now or soon.
+// warnCertificateValidity warns if the certificate is not valid yet, has expired or expires soon.
 func warnCertificateValidity(i transport.CertificateInfo, now time.Time, log *slog.Logger) {
 	switch left := i.NotAfter.Sub(now); {
 	case now.Before(i.NotBefore):
@@ -105,7 +106,7 @@ func (s *secrets) warnCertificates(now time.Time, log *slog.Logger) {
 
 func (s *Server) reloadCertificates(_ context.Context, a watch.Attempt) error {
 	certs := s.secrets.certs
-	err := a.Confirm() // Reload reads and swaps in one step
+	err := a.Confirm() // must come first, because certs.Reload reads and swaps the files in one step
 	if err == nil {
 		err = certificateError(certs.Reload())
 	}

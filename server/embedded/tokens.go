@@ -26,7 +26,7 @@ func (c *Config) loadHTTPTokens() (tokens httpTokens, err error) {
 	return tokens, err
 }
 
-// readToken drops the spaces around a token, as HTTP drops them from a header.
+// readToken reads a token file. It trims the whitespace around the token, as HTTP does for header values.
 func readToken(flag, path string) (string, error) {
 	if path == "" {
 		return "", nil

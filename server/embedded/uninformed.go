@@ -8,8 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// rulesUnknownReason says why this node cannot know whether a revision has rules, or "". A cluster node knows once it has caught
-// up with a leader. Like a sidecar, it goes by what it knows in a later outage.
+// rulesUnknownReason returns the reason why this node cannot know yet whether a revision contains rules, or "" if
+// it does know. A cluster node knows once it has caught up with a leader. In later outages it keeps using that
+// knowledge, as a sidecar does.
 func (s *Server) rulesUnknownReason() string {
 	if s.upstream != nil {
 		return s.upstream.Uninformed()
@@ -17,7 +18,7 @@ func (s *Server) rulesUnknownReason() string {
 	if s.group == nil || s.caughtUp.Load() {
 		return ""
 	}
-	status := s.group.Status() // a node that has caught up need not have its vote yet
+	status := s.group.Status() // do not use Ready: a node can be caught up before it is a voter
 	behind := func(n store.ClusterNode) bool { return n.ServerID == status.ServerID && n.CatchingUp }
 	if !status.Serving || slices.ContainsFunc(status.Nodes, behind) || status.FormatLevel == 0 || s.info.Asker.Exclusion() != "" {
 		return "this node has not caught up with a leader since its start"
@@ -26,19 +27,21 @@ func (s *Server) rulesUnknownReason() string {
 	return ""
 }
 
-// rulesProvisionalReason says why a new node's own rules must not reach its cluster yet, or "". A request that waited for the node to
-// join would meet the policies of a revision that need not have these rules.
+// rulesProvisionalReason returns the reason why a new node must not yet send its cluster checks based on its own
+// rules files, or "". If such a check waited for the node to join, it would be decided under the cluster's
+// revision, which may lack these rules and their policies.
 func (s *Server) rulesProvisionalReason() string {
 	if s.caughtUp.Load() || s.view.State().Current.Number > 0 {
 		return ""
 	}
-	if level := s.group.FormatLevel(); level > 0 && level < policy.RevisionsLevel { // until the upgrade ends, its own rules count
+	if level := s.group.FormatLevel(); level > 0 && level < policy.RevisionsLevel { // until the cluster is upgraded to revisions, each node's own rules apply
 		return ""
 	}
 	return s.rulesUnknownReason()
 }
 
-// awaitCaughtUp is the goroutine that notes when the node has caught up, even if no request asks before the next outage.
+// awaitCaughtUp polls until the node has caught up, so that s.caughtUp is set even if no request arrives before the
+// next outage.
 func (s *Server) awaitCaughtUp() {
 	for s.rulesUnknownReason() != "" {
 		select {

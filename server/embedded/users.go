@@ -10,8 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// loadUsers returns the users of the ACL file, or only the default user. A node without a file needs them too, for the
-// rights that other nodes forward.
+// loadUsers returns the users of the ACL file, or only the default user if there is no file. A node without a file
+// still needs acl.Users, to enforce the permissions that other nodes send with forwarded commands.
 func (c *Config) loadUsers(log *slog.Logger) (*acl.Users, error) {
 	users := acl.New(introspect.NewTable(nil), log)
 	if c.ACLFile == "" {
@@ -33,7 +33,7 @@ func (c *Config) readACLFile(users *acl.Users, log *slog.Logger) (*acl.Set, erro
 	return set, nil
 }
 
-// enableACLLoad lets ACL LOAD reload the file.
+// enableACLLoad makes the ACL LOAD command reload the ACL file, and returns the users.
 func (s *Server) enableACLLoad() *acl.Users {
 	if s.cfg.ACLFile != "" {
 		s.secrets.users.Reload = func() error {

@@ -15,18 +15,18 @@ import (
 
 // Bounds of the options.
 const (
-	minInterval    = 10 * time.Millisecond // a flush is two fsyncs; more often than this the disk does nothing else
-	maxInterval    = time.Hour             // what is lost in a crash; longer is surely a slip
-	maxDelay       = 5 * time.Minute       // of a shutdown; longer is surely a slip
+	minInterval    = 10 * time.Millisecond // a flush takes two fsyncs, so a shorter interval would saturate the disk
+	maxInterval    = time.Hour             // a crash can lose one interval; a longer one is surely a typo
+	maxDelay       = 5 * time.Minute       // maximum shutdown delay; a longer one is surely a typo
 	minMaxArgument = 4096                  // the longest key must fit
 	maxMaxArgument = 512 << 20             // as in Redis
 	minMaxOutput   = 1 << 20               // the replies to a batch, and to a client's handshake, must fit
-	maxClock       = 1<<62 - 1             // latest instant the engine decides at, unix ns
+	maxClock       = 1<<62 - 1             // the latest time that the engine supports, unix ns
 )
 
-// Validate checks the options, and the secrets and certificates that they name, as Start does. It logs warnings about
-// those, such as a certificate that expires soon. It opens no port, writes nothing, and leaves policies and rules
-// to Start and `stint check`.
+// Validate checks the options, and the secrets and certificates that they name, as Start does. It logs warnings,
+// such as a certificate that expires soon. It opens no port, writes nothing, and leaves policies and rules to Start
+// and `stint check`.
 func (c Config) Validate() error {
 	if err := c.applyDefaultsAndValidate(); err != nil {
 		return c.rewordError(err)
@@ -42,7 +42,7 @@ func (c Config) Validate() error {
 	return c.rewordError(err)
 }
 
-// applyDefaultsAndValidate sets the defaults, and checks ranges and options that exclude one another.
+// applyDefaultsAndValidate sets the defaults, and checks value ranges and mutually exclusive options.
 func (c *Config) applyDefaultsAndValidate() error {
 	for _, o := range c.options() {
 		if err := o.applyDefault(); err != nil {
@@ -80,7 +80,7 @@ func (c *Config) applyDefaultsAndValidate() error {
 	)
 }
 
-// normalizeEnumOption accepts one of some words in any case, and puts it into lower case.
+// normalizeEnumOption lower-cases *value, or returns an error if it is not among the allowed values, ignoring case.
 func normalizeEnumOption[T ~string](flag string, value *T, allowed ...string) error {
 	word := strings.ToLower(string(*value))
 	if !slices.Contains(allowed, word) {

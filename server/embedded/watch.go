@@ -8,15 +8,17 @@ import (
 	"time"
 )
 
-// certificateCheckInterval is how often a running server checks whether its certificate is about
-// to expire: a warning a day is seen, and does not fill the log.
+// certificateCheckInterval is how often a running server checks whether its certificate is about to expire. One
+// warning a day gets noticed without flooding the log.
 const certificateCheckInterval = 24 * time.Hour
 
-// policyCheckInterval is how often the policies that rules name are looked up. POLICY SET and DEL change them at any time,
-// and a node of a cluster does not know them at its start. Drift is logged as often.
+// policyCheckInterval is how often the server checks the policies that rules refer to, and looks for configuration
+// drift. A check at startup is not enough: POLICY SET and DEL can change policies at any time, and a starting
+// cluster node does not know them yet.
 const policyCheckInterval = 10 * time.Second
 
-// runPeriodicWarnings is the goroutine that warns of what goes wrong by itself over time.
+// runPeriodicWarnings warns about expiring certificates, rules with an unusable policy and configuration drift,
+// until the server stops.
 func (s *Server) runPeriodicWarnings() {
 	certificate, policies := time.NewTicker(certificateCheckInterval), time.NewTicker(policyCheckInterval)
 	defer certificate.Stop()
@@ -34,7 +36,7 @@ func (s *Server) runPeriodicWarnings() {
 	}
 }
 
-// watchFiles is the goroutine of Config.Watch.
+// watchFiles implements Config.Watch: it runs the file watchers until the server stops.
 func (s *Server) watchFiles() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var watchers sync.WaitGroup
@@ -46,7 +48,8 @@ func (s *Server) watchFiles() {
 	watchers.Wait()
 }
 
-// sighupAdviceFilter drops the advice to send SIGHUP after an edit, which Config.Watch makes needless.
+// sighupAdviceFilter removes the advice to send SIGHUP from log messages. With Config.Watch, files are reloaded
+// automatically.
 type sighupAdviceFilter struct{ slog.Handler }
 
 var needlessAdvice = strings.NewReplacer(", and send SIGHUP to all", "", " and send SIGHUP", "")
@@ -63,7 +66,8 @@ func (h sighupAdviceFilter) WithGroup(name string) slog.Handler {
 	return sighupAdviceFilter{h.Handler.WithGroup(name)}
 }
 
-// warnRulesWithUnusablePolicy logs the rules whose policy cannot limit them, whenever that changes.
+// warnRulesWithUnusablePolicy logs the rules that cannot be enforced with the policy they name. It logs only when
+// the warnings change.
 func (s *Server) warnRulesWithUnusablePolicy() {
 	if !s.rules.Exist() && !s.envoyRules.Exist() {
 		return

@@ -9,7 +9,8 @@ import (
 )
 
 // Errors and log messages of all packages are written for operators: "give --raft-addr", "send SIGHUP". An
-// application has no such flag, and that signal would end it. This file rewords them where they leave the package.
+// embedding application has no such flags, and SIGHUP would kill it. This file rewrites the messages to name Config
+// fields and Reload instead.
 
 var (
 	flagWord = regexp.MustCompile(`(?:^|[ (\n])--[a-z]+(?:-[a-z]+)*`)
@@ -35,7 +36,8 @@ func replaceFlagsWithFields(text string) string {
 	})
 }
 
-// rewordError returns err, which may be nil, in the terms of the caller.
+// rewordError wraps err so that its message names Config fields instead of flags. It returns err unchanged if err
+// is nil or the server is standalone.
 func (c *Config) rewordError(err error) error {
 	if err == nil || c.Standalone != nil {
 		return err
@@ -59,7 +61,7 @@ func (h rewordingLogHandler) Enabled(ctx context.Context, level slog.Level) bool
 }
 
 func (h rewordingLogHandler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level < h.minLevel { // an audit line, which does not ask Enabled
+	if r.Level < h.minLevel { // audit lines bypass Enabled
 		return nil
 	}
 	r.Message = replaceFlagsWithFields(r.Message)

@@ -27,16 +27,16 @@ func ParseProxies(texts []string) ([]netip.Prefix, error) {
 	return all, nil
 }
 
-// origin is what the proxies say about who sent a request.
+// origin describes the sender of a request, according to the proxies' forwarding headers.
 type origin struct {
-	client   netip.Addr // zero: they name nobody
-	isCaller bool       // client is the caller, and not a proxy that has hidden its own caller
-	host     string     // only from Forwarded
+	client   netip.Addr // zero if the headers contain no address
+	isCaller bool       // client is the real caller, not a proxy that has hidden its caller's address
+	host     string     // set only from the Forwarded header
 }
 
-// visitForwardedHop takes the next address from the right. The gateway adds that of its client at the end of the header. If it
-// is one of our proxies, the address before it counts, and so on. Whatever is before the first stranger may be
-// invented by the stranger. It reports whether to go on.
+// visitForwardedHop records one address of a forwarding header, which is read from right to left. The gateway
+// appends its own client's address last. The result is true if the address is a trusted proxy, in which case the
+// address to its left must be visited next. Anything to the left of the first untrusted address may be forged.
 func (o *origin) visitForwardedHop(text string, proxies []netip.Prefix) bool {
 	a, ok := caller.ParseAddress(text)
 	o.isCaller = ok
@@ -47,7 +47,8 @@ func (o *origin) visitForwardedHop(text string, proxies []netip.Prefix) bool {
 	return slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// readOrigin reads the one header that the gateway writes. The other would be the caller's.
+// readOrigin reads either Forwarded or X-Forwarded-For, whichever the gateway is configured to write. The other
+// header is ignored, because the caller could forge it.
 func (h *Handler) readOrigin(r *http.Request) origin {
 	if h.Forwarded {
 		return readForwarded(r.Header["Forwarded"], h.Proxies)
@@ -69,7 +70,7 @@ func readForwardedFor(lines []string, proxies []netip.Prefix) (o origin) {
 	return o
 }
 
-// clientAddress returns the caller's address, or else that of the gateway.
+// clientAddress returns the caller's address, or the gateway's address if none was forwarded.
 func (o *origin) clientAddress(r *http.Request) netip.Addr {
 	if o.client.IsValid() {
 		return o.client

@@ -16,8 +16,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// requestBody is that of /v1/check and /v1/settle. It is the only source of a request ID or a mode, because gateways pass on
-// the headers and the query of their callers.
+// requestBody is the JSON body of /v1/check and /v1/settle. A request ID or mode is accepted only in the body,
+// because gateways forward the headers and query string of untrusted callers.
 type requestBody struct {
 	ID      *identifier `json:"id"`
 	TTL     *string     `json:"ttl"`
@@ -29,12 +29,12 @@ type requestBody struct {
 type bodyCheck struct {
 	Policy string          `json:"policy"`
 	Key    identifier      `json:"key"`
-	Cost   json.RawMessage `json:"cost"`  // no pointer, which would make null the same as no member
+	Cost   json.RawMessage `json:"cost"`  // not a pointer, so that null can be distinguished from a missing member
 	Lease  identifier      `json:"lease"` // ID of the lease, for policies that limit concurrency
 }
 
-// checkList has the checks of every member "checks" of a body. The decoder would merge a second list into the first
-// field by field, and so give a check the cost of another.
+// checkList concatenates the lists if a body repeats the member "checks". By default, encoding/json would merge the
+// second list into the first field by field, so one check could get the cost of another.
 type checkList struct {
 	all     []bodyCheck
 	members int
@@ -53,15 +53,16 @@ func strictDecoder(text []byte) *json.Decoder {
 	return d
 }
 
-// isPlainCheck reports whether the body is that of a check without options. Callers that send those may fail open after a
-// 400, so what is ambiguous gets its strictest reading there. Anywhere else it could end in a bill, and is an error.
+// isPlainCheck reports whether the body is a check without options. Callers of plain checks may fail open after a
+// 400, so ambiguous input is accepted in its strictest interpretation. In any other request it is rejected, because
+// it could affect billing.
 func (b *requestBody) isPlainCheck(settling bool) bool {
 	return !settling && b.ID == nil && b.TTL == nil && b.Mode == nil && b.MaxWait == nil
 }
 
 var modes = map[string]limit.Mode{"consume": limit.Consume, "peek": limit.Peek, "force": limit.Force, "at_most": limit.AtMost}
 
-// readBody reads a request to /v1/check or /v1/settle. If ok is false, it has responded.
+// readBody reads a request to /v1/check or /v1/settle. If ok is false, an error response has been written.
 func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, settling bool) (limits []ask.Limit, t ask.Terms, ok bool) {
 	if !allowMethods(w, r, http.MethodPost) {
 		return nil, t, false
@@ -78,8 +79,8 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, settling bool
 	case err != nil:
 		h.rejectMalformed(w, r, err.Error())
 	case (settling || t != ask.Terms{}) && r.Header.Get("Origin") != "" && !h.Token.Required():
-		// Browsers send Sec-Fetch-Site only to HTTPS and loopback, but Origin with every POST. Plain checks have always
-		// been accepted with it.
+		// Browsers send Sec-Fetch-Site only to HTTPS and loopback, but send Origin with every POST. Plain checks
+		// with an Origin header are accepted for backward compatibility.
 		reject(w, http.StatusForbidden, "This is for programs, not for web pages: send no Origin, or start the server with --http-token-file.")
 	default:
 		return limits, t, true
@@ -87,7 +88,7 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, settling bool
 	return nil, t, false
 }
 
-// parseBody returns 1 to 64 limits. A missing cost is 1, or when settling −1.
+// parseBody parses a JSON body into 1 to 64 limits. A missing cost defaults to 1, or to −1 when settling.
 func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err error) {
 	var b requestBody
 	if err = b.decode(input.Text(text)); err != nil {
@@ -115,17 +116,17 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 		}
 		nullCost := string(c.Cost) == "null"
 		switch {
-		case c.Lease.flaw != "": // merged leases would count as one
+		case c.Lease.flaw != "": // different lease IDs could decode to the same string and count as one lease
 			return nil, t, c.Lease.encodingError(fmt.Sprintf("checks[%d].lease", i))
-		case c.Key.flaw != "" && !b.isPlainCheck(settling): // merged keys only share a limit
+		case c.Key.flaw != "" && !b.isPlainCheck(settling): // tolerated in a plain check, where colliding keys merely share a limit
 			return nil, t, c.Key.encodingError(fmt.Sprintf("checks[%d].key", i))
-		case command.EqualFold(l.Policy, "ID"): // LIMITALL would read it as the option
+		case command.EqualFold(l.Policy, "ID"): // LIMITALL would parse this name as its ID option
 			return nil, t, fmt.Errorf("unknown policy %s: that is no valid name", policy.Quote(l.Policy))
-		case settling && (c.Policy == "" || c.Key.text == ""): // SETTLE sees them only joined
+		case settling && (c.Policy == "" || c.Key.text == ""): // SETTLE cannot check this, because it gets them joined as policy:key
 			return nil, t, fmt.Errorf("checks[%d] needs a policy and a key", i)
 		case settling && c.Lease.text == "" && t.ID == "":
 			return nil, t, errors.New("the id is missing: give the one that /v1/check got, or a lease in each check")
-		case nullCost && t.Mode == limit.Force && !settling: // JSON.stringify writes it for NaN, and the work is done
+		case nullCost && t.Mode == limit.Force && !settling: // JSON.stringify writes null for NaN; do not guess the cost of work that is already done
 			return nil, t, fmt.Errorf("invalid cost null in checks[%d]: mode force charges a cost that is known, so give a whole number, or no cost for 1", i)
 		case c.Cost != nil && !nullCost:
 			var want string
@@ -162,13 +163,14 @@ func (b *requestBody) decode(text []byte) error {
 	return nil
 }
 
-// parseOptions validates the options here, so that no failure mode lets an invalid one pass.
+// parseOptions validates the options before they reach the store, so that a failure mode cannot allow a request
+// with invalid options.
 func (b *requestBody) parseOptions() (t ask.Terms, err error) {
 	invalid := func(field, value, want string) (ask.Terms, error) {
 		return t, fmt.Errorf("invalid %s %s: want %s", field, policy.Quote([]byte(value)), want)
 	}
 	if b.ID != nil {
-		if b.ID.flaw != "" { // merged IDs would be repeats of one another
+		if b.ID.flaw != "" { // different IDs could decode to the same string and be treated as retries
 			return t, b.ID.encodingError("id")
 		}
 		t.ID = b.ID.text

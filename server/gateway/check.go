@@ -9,17 +9,17 @@ import (
 	"github.com/stint-dev/stint/server/internal/rulestats"
 )
 
-// checkScratch is the memory of one check.
+// checkScratch holds the reusable buffers for one check.
 type checkScratch struct {
 	originalRequest
 	matches []Match
 	limits  []ask.Limit
-	owners  []*Match // of limits
+	owners  []*Match // owners[i] is the match that produced limits[i]
 }
 
 var checkScratchPool = sync.Pool{New: func() any { return new(checkScratch) }}
 
-// reset lets go of the request and the rules.
+// reset drops the references to the request and the rules, so that c can be pooled.
 func (c *checkScratch) reset() {
 	c.Reset()
 	c.body = nil
@@ -30,11 +30,11 @@ func (c *checkScratch) reset() {
 	c.owners = c.owners[:0]
 }
 
-// serveGatewayCheck answers whether the request that a gateway asks about is within all limits whose rules it matches.
-// below is the rest of the path after /check, if that describes the request. With forbid, a refusal has
-// status 403 instead of 429 and the whole answer is in header fields, for nginx.
+// serveGatewayCheck checks the gateway's original request against the limits of all matching rules. subpath is the
+// path after /check, if the gateway passes the original path that way. use403 is for nginx: a denial then has
+// status 403 instead of 429, with the real status and body in headers.
 //
-// The query of the URL sets no options, because gateways pass on the one that their caller chose.
+// The query string sets no options, because gateways forward the query string of untrusted callers.
 func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, subpath string, use403 bool) {
 	if missing, unknown := h.Rules.Missing(); unknown != "" {
 		h.serveWithoutRules(w, r, unknown)
@@ -54,23 +54,24 @@ func (h *Handler) serveGatewayCheck(w http.ResponseWriter, r *http.Request, subp
 		return
 	}
 	if len(c.limits) == 0 {
-		return // 200
+		return // implicit 200 OK
 	}
 	d, ok, cause := h.Asker.Enforce(c.limits)
 	h.Asker.Audit(h.Log, c.limits, &d)
 	for i, m := range c.owners {
 		result := rulestats.Undecided
-		if i < len(d.Limits) { // a check that has failed may have none
+		if i < len(d.Limits) { // d.Limits may be empty if the check failed
 			d.Limits[i].Name = m.Name
 			result = rulestats.ResultOf(&d.Limits[i])
 		}
 		m.Rule.Origin.CountDecision(result)
 	}
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
-	h.writeDecision(w, &d, use403 && ok && d.Mode() != "closed") // an outage is nobody's fault, so it stays 503
+	h.writeDecision(w, &d, use403 && ok && d.Mode() != "closed") // a denial caused by an outage keeps its status 503
 }
 
-// serveWithoutRules answers by the failure mode. The reason is for the log, because gateways show the body to their callers.
+// serveWithoutRules responds according to the server's failure mode. reason is only logged, because gateways show
+// the response body to their callers.
 func (h *Handler) serveWithoutRules(w http.ResponseWriter, r *http.Request, reason string) {
 	d, _, cause := h.Asker.WithoutRules(reason)
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
@@ -80,7 +81,8 @@ func (h *Handler) serveWithoutRules(w http.ResponseWriter, r *http.Request, reas
 	}
 }
 
-// collectLimits finds the limits of a request and counts its rules. It returns the first rule that refuses it, or nil.
+// collectLimits fills c with the limits of all matching rules, and updates the rules' stats. It returns the first
+// rule that denies the request because its key is missing or ambiguous, or nil.
 func (h *Handler) collectLimits(c *checkScratch, r *http.Request, subpath string) (denying *Match) {
 	h.readOriginalRequest(&c.originalRequest, r, subpath)
 	c.matches = c.appendMatches(c.matches, h.Rules.Rules())
@@ -103,7 +105,7 @@ func (h *Handler) collectLimits(c *checkScratch, r *http.Request, subpath string
 	return denying
 }
 
-// denialDetail tells a caller why the rule refuses.
+// denialDetail explains to the caller which part of the rule's key is missing or ambiguous.
 func (m *Match) denialDetail() string {
 	switch part := m.Missing.String(); {
 	case !m.Ambiguous:

@@ -11,7 +11,7 @@ import (
 )
 
 // forwardedLength is the header in which a gateway passes on the Content-Length of its caller's request. A check
-// usually has no body, so it cannot have that header itself.
+// usually has no body, so its own Content-Length cannot carry the value.
 const forwardedLength = "X-Forwarded-Content-Length"
 
 // cost returns what the request costs under a rule: at least 1, because no request is free. ok is false if the header
@@ -31,13 +31,16 @@ func (q *originalRequest) cost(r *rules.Request) (cost int64, cause check.Wiring
 	return max(cost, 1), check.WiringNoCost, found
 }
 
-// contentLength returns the length of the caller's body. own is the Content-Length of the check, for a gateway that
-// forwards the body. The larger one counts, because the forwarded header may be the caller's forgery. An own length of
-// 0 says nothing: gateways send it with checks that have no body. Nor does the method: a GET can have a body too, so
-// the gateway has to forward a length of 0 for a request without one.
+// contentLength returns the length of the original request's body. own is the Content-Length of the check itself,
+// which is meaningful if the gateway forwards the body. The larger of own and the forwarded header wins, because
+// the caller may have forged the header.
+//
+// own == 0 does not imply an empty body, because gateways send it with every bodiless check. Neither does the
+// method, because a GET can have a body. So the gateway must forward an explicit length of 0 for a request without
+// a body.
 func (q *originalRequest) contentLength(own int64) (length int64, known bool) {
-	if q.body != nil { // Traefik can only forward the body, and does so in chunks
-		q.bodyLength, _ = io.Copy(io.Discard, q.body) // readTimeout bounds it; after an error, what has arrived counts
+	if q.body != nil { // Traefik cannot forward the length, only the body itself, in chunked encoding
+		q.bodyLength, _ = io.Copy(io.Discard, q.body) // bounded by readTimeout; on error, count the bytes read so far
 		q.body = nil
 	}
 	own = max(own, q.bodyLength)
@@ -45,8 +48,8 @@ func (q *originalRequest) contentLength(own int64) (length int64, known bool) {
 	return max(length, own), own > 0 || (readable && found)
 }
 
-// largestCost reads the lines of a header. The largest value counts, since one may be the caller's. found says that a
-// line is not empty, and readable that all of those are numbers.
+// largestCost returns the largest number among a header's lines, because the caller may have forged one of them.
+// found reports whether any line is non-empty, and readable whether all non-empty lines are numbers.
 func largestCost(lines []string) (cost int64, found, readable bool) {
 	readable = true
 	for _, line := range lines {
@@ -58,7 +61,8 @@ func largestCost(lines []string) (cost int64, found, readable bool) {
 	return cost, found, readable
 }
 
-// parseCost reads a number as programs print it, like 900, 900.0 or 9e+02. It rounds up, to at most limit.MaxUnits.
+// parseCost parses a decimal number such as 900, 900.0 or 9e+02. The result is rounded up and capped at
+// limit.MaxUnits.
 func parseCost(text string) (n int64, ok bool) {
 	number, exponent := text, "0"
 	if e := strings.IndexAny(text, "eE"); e >= 0 {
@@ -96,8 +100,9 @@ func parseCost(text string) (n int64, ok bool) {
 	return min(n+roundUp, limit.MaxUnits), true
 }
 
-// parseJSONCost reads a well-formed JSON value as a cost, exactly: 3200, 3200.0 and 3.2e3 are the same. If it is none, want
-// says what it should be. The work is linear in the text, whatever the exponent.
+// parseJSONCost parses a well-formed JSON value as an exact integer cost: 3200, 3200.0 and 3.2e3 are equal. If the
+// value is not a valid cost, want describes what was expected. The run time is linear in len(value), regardless of
+// the exponent.
 func parseJSONCost(value string) (n int64, want string) {
 	number, negative := strings.CutPrefix(value, "-")
 	if !isDigits(number[:1]) {
@@ -106,8 +111,8 @@ func parseJSONCost(value string) (n int64, want string) {
 	number, exponent, _ := strings.Cut(strings.ToLower(number), "e")
 	whole, fraction, _ := strings.Cut(number, ".")
 	digits := strings.TrimRight(whole+fraction, "0")
-	shift, _ := strconv.ParseInt(exponent, 10, 32) // 0 if there is none; it saturates far beyond the length of a body
-	zeros := shift + int64(len(whole)-len(digits)) // that follow the digits, up to the point
+	shift, _ := strconv.ParseInt(exponent, 10, 32) // 0 without an exponent; saturates far above the number of digits that a body can hold
+	zeros := shift + int64(len(whole)-len(digits)) // number of zeros between digits and the decimal point
 	switch {
 	case digits == "":
 		return 0, ""
@@ -116,7 +121,7 @@ func parseJSONCost(value string) (n int64, want string) {
 	case zeros < 0:
 		return 0, "a whole number, so round it"
 	}
-	n, _ = strconv.ParseInt(digits, 10, 64) // it saturates
+	n, _ = strconv.ParseInt(digits, 10, 64) // saturates on overflow
 	for ; zeros > 0 && n <= limit.MaxUnits; zeros-- {
 		n *= 10
 	}

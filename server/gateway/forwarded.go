@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// readForwarded reads the lines of Forwarded (RFC 7239). The host is the one that the outermost of our proxies has
-// recorded.
+// readForwarded parses the Forwarded header (RFC 7239). The host is taken from the outermost trusted proxy that
+// recorded one.
 //
-// It reads from the right, and no further than our proxies have written. From the left, an unbalanced quote of the
-// caller's would swallow the element that the gateway has appended.
+// It parses from right to left, and stops after the elements written by trusted proxies. If it parsed from the
+// left, an unbalanced quote sent by the caller would swallow the element that the gateway appended.
 func readForwarded(lines []string, proxies []netip.Prefix) (o origin) {
 	for _, line := range slices.Backward(lines) {
 		for more := true; more; {
@@ -27,11 +27,12 @@ func readForwarded(lines []string, proxies []netip.Prefix) (o origin) {
 	return o
 }
 
-// forwardedElement is what one proxy has written.
-type forwardedElement struct{ node, host string } // for= and host=
+// forwardedElement is one proxy's entry in the Forwarded header.
+type forwardedElement struct{ node, host string } // the values of for= and host=
 
-// cutLastElement returns the last element of a line, and whether a comma and so another one precedes it. A malformed
-// or empty element is zero. It is not skipped, because the one before it may be the caller's.
+// cutLastElement splits off the last element of line. more reports whether another element precedes it. A malformed
+// or empty element is returned as the zero value rather than skipped, because the caller may have forged the
+// element before it.
 func cutLastElement(line string) (e forwardedElement, before string, more bool) {
 	var hasNode, hasHost bool
 	for {
@@ -53,8 +54,8 @@ func cutLastElement(line string) (e forwardedElement, before string, more bool) 
 	}
 }
 
-// cutLastPair cuts off name=value or name="value". Like other recipients it takes addresses and ports without the
-// quotes that they should have.
+// cutLastPair splits off a trailing name=value or name="value". Like other parsers, it accepts addresses and ports
+// without the quotes that RFC 7239 requires.
 func cutLastPair(line string) (before, name, value string, ok bool) {
 	quoted, isQuoted := strings.CutSuffix(line, `"`)
 	if isQuoted {
@@ -100,8 +101,9 @@ func unquote(s string) string {
 	return string(text)
 }
 
-// withoutObfuscatedPort cuts off a port like :_a1. An obfuscated node, like unknown, stays and is no address: a proxy
-// may give each request another one, so it cannot be a key.
+// withoutObfuscatedPort strips an obfuscated port such as ":_a1". An obfuscated node name is left as is and, like
+// "unknown", does not parse as an address. It cannot serve as a key, because a proxy may generate a new one for
+// each request.
 func withoutObfuscatedPort(node string) string {
 	if i := strings.LastIndex(node, ":_"); i > 0 && hasPort(node[:i+1]) {
 		return node[:i]

@@ -19,28 +19,30 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// tokenHeader is the header field with the token. Callers of an API do not use this name, so a gateway can add
-// it to their request.
+// tokenHeader carries the server's token. API clients do not use this header name, so a gateway can add it to their
+// requests without a conflict.
 const tokenHeader = "X-Stint-Token"
 
-// Handler answers requests. Fill it before the first one.
+// Handler serves rate limit checks over HTTP. Set its fields before the first request.
 type Handler struct {
 	Asker   *ask.Asker
 	Fields  answer.Fields                // header fields that tell callers about their limits
-	Token   introspect.Password          // requests must have it in X-Stint-Token
-	Rules   *rules.Live[[]rules.Request] // nil: there are none
-	Proxies []netip.Prefix               // their X-Forwarded-For is believed
+	Token   introspect.Password          // requests must send this token in X-Stint-Token
+	Rules   *rules.Live[[]rules.Request] // nil if there are no rules
+	Proxies []netip.Prefix               // proxies whose X-Forwarded-For entries are trusted
 	Log     *slog.Logger
-	Envoy   http.Handler // answers /json and paths that begin with EnvoyPath; nil: nothing does
+	Envoy   http.Handler // serves /json and paths that begin with EnvoyPath; may be nil
 
-	// NotServing says why /healthcheck fails, or "". nil: it never does.
+	// NotServing returns the reason why /healthcheck should fail, or "". If it is nil, /healthcheck always
+	// succeeds.
 	NotServing func() string
 
 	// Forwarded says that gateways send Forwarded (RFC 7239) instead of X-Forwarded-For and X-Forwarded-Host.
 	Forwarded bool
 }
 
-// servesEnvoy reports whether there are or may be rules for Envoy. A revision can bring and remove them.
+// servesEnvoy reports whether Envoy rules exist, or may exist without this node knowing them yet. The result can
+// change with each revision.
 func (h *Handler) servesEnvoy() bool {
 	if e, ok := h.Envoy.(interface{ HasRules() bool }); ok {
 		return e.HasRules()
@@ -48,10 +50,10 @@ func (h *Handler) servesEnvoy() bool {
 	return h.Envoy != nil
 }
 
-// EnvoyPath begins the paths of Envoy's rate limit service.
+// EnvoyPath is the path prefix of Envoy's rate limit service.
 const EnvoyPath = "/envoy.service.ratelimit.v3.RateLimitService/"
 
-// index is the answer to /.
+// index is the response body for /.
 const index = `stint decides whether requests may pass:
 
 /limit/POLICY/KEY   200 if a request of KEY may pass, else 429
@@ -65,23 +67,24 @@ const index = `stint decides whether requests may pass:
 /openapi.json       all of these in OpenAPI 3.1
 `
 
-// ServeHTTP compares the path unchanged. A mux would clean it and redirect, and gateways would take that for
-// an answer. A panic ends only this request.
+// ServeHTTP routes on the path exactly as sent. http.ServeMux would clean the path and redirect, and gateways would
+// treat the redirect as a decision. A panic aborts only this request.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer func() {
 		if v := recover(); v != nil {
 			h.Log.Error("answering over HTTP panicked, the request is cut off", "panic", v, "stack", string(debug.Stack()))
-			panic(http.ErrAbortHandler) // net/http does not log this one again
+			panic(http.ErrAbortHandler) // net/http does not log ErrAbortHandler
 		}
 	}()
 	path := httpmatch.SentPath(r.URL)
-	if !strings.HasPrefix(path, "/") { // http.StripPrefix has taken the slash too
+	if !strings.HasPrefix(path, "/") { // http.StripPrefix has removed the leading slash
 		path = "/" + path
 	}
-	// HTTP/2, unlike HTTP/1.1, keeps the spaces that a client has read from the token file.
+	// Trim the token: a client may send whitespace from its token file, and HTTP/2, unlike HTTP/1.1, preserves it.
 	authorized := !h.Token.Required() || h.Token.Check([]byte(textproto.TrimString(r.Header.Get(tokenHeader))))
 	h.detectMisconfig(r, path, authorized)
-	// Without the token, a client may not keep its connection. With an excluded node, it should not.
+	// Unauthenticated clients must not hold connections open, and clients of an excluded node should reconnect to
+	// another node.
 	if !authorized || h.Asker.Exclusion() != "" {
 		w.Header().Set("Connection", "close")
 	}
@@ -123,7 +126,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveHealthcheck answers as envoyproxy/ratelimit does. It needs no token, so it does not say what is wrong.
+// serveHealthcheck responds as envoyproxy/ratelimit does. The endpoint is unauthenticated, so it does not reveal
+// the reason for a failure.
 func (h *Handler) serveHealthcheck(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-store")
 	if h.NotServing != nil && h.NotServing() != "" {
@@ -133,7 +137,7 @@ func (h *Handler) serveHealthcheck(w http.ResponseWriter) {
 	_, _ = w.Write([]byte("OK"))
 }
 
-// response is the memory for rendering one decision.
+// response holds the reusable buffers for rendering one decision.
 type response struct {
 	check.Responder
 	body []byte
@@ -147,13 +151,13 @@ func (h *Handler) setDecisionHeaders(header http.Header, d *answer.Decision, res
 	res.ServerFields(d, func(name string, value []byte) { header.Set(name, string(value)) })
 }
 
-// writeDecision writes the decision. With forbid, a denial has status 403.
+// writeDecision writes the response for d. If use403 is set, a denial has status 403.
 func (h *Handler) writeDecision(w http.ResponseWriter, d *answer.Decision, use403 bool) {
 	header, res := w.Header(), responses.Get().(*response)
 	defer responses.Put(res)
 	h.setDecisionHeaders(header, d, res)
 	if d.Allowed {
-		return // 200
+		return // implicit 200 OK
 	}
 	status := d.Status()
 	res.body = res.AppendProblem(res.body[:0], d, status)
@@ -163,5 +167,5 @@ func (h *Handler) writeDecision(w http.ResponseWriter, d *answer.Decision, use40
 		status = http.StatusForbidden
 	}
 	w.WriteHeader(status)
-	_, _ = w.Write(res.body) // if the client has gone, it needs no answer
+	_, _ = w.Write(res.body) // an error only means that the client has disconnected
 }

@@ -8,11 +8,11 @@ import (
 	"unicode/utf8"
 )
 
-// identifier is a JSON string that names a request, a lease or a key. The decoder replaces invalid UTF-8 and lone
-// surrogates by U+FFFD, which merges different names, so it notes whether that has happened.
+// identifier is a JSON string that names a request, a lease or a key. encoding/json replaces invalid UTF-8 and lone
+// surrogates with U+FFFD, so different names can collide. identifier records whether such a replacement happened.
 type identifier struct {
 	text string
-	flaw string // the first part that was replaced, in words; empty if text is exact
+	flaw string // describes the first replaced sequence; empty if nothing was replaced
 }
 
 func (id *identifier) UnmarshalJSON(literal []byte) error {
@@ -26,12 +26,13 @@ func (id *identifier) UnmarshalJSON(literal []byte) error {
 	return nil
 }
 
-// encodingError returns the error for a member with a flaw.
+// encodingError returns the error for a JSON member that contains invalid Unicode.
 func (id *identifier) encodingError(member string) error {
 	return fmt.Errorf("invalid %s: it has %s; send valid Unicode in UTF-8, and binary data as hex or Base64", member, id.flaw)
 }
 
-// describeInvalidUnicode describes the first part of a well-formed JSON string that is no character, or returns "".
+// describeInvalidUnicode describes the first invalid UTF-8 byte or lone surrogate in a well-formed JSON string, or
+// returns "".
 func describeInvalidUnicode(literal []byte) string {
 	const escape = len(`\u0000`)
 	for len(literal) > 0 {
@@ -45,7 +46,7 @@ func describeInvalidUnicode(literal []byte) string {
 			}
 			size = 2 * escape
 		case r == '\\':
-			size = 2 // the second byte may be a backslash
+			size = 2 // skip the escaped byte too, which may itself be a backslash
 		}
 		literal = literal[size:]
 	}

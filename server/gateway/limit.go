@@ -13,8 +13,8 @@ import (
 
 const webPageRejectedDetail = "This is for programs, not for web pages: ask localhost or an IP address, or start the server with --http-token-file."
 
-// serveLimit answers /limit/{policy}/{key}?cost=N. The key is everything after the policy, with slashes. A policy
-// that limits concurrency also needs ?lease=ID.
+// serveLimit answers /limit/{policy}/{key}?cost=N. The key is everything after the policy, including slashes. A
+// policy that limits concurrency also needs ?lease=ID.
 func (h *Handler) serveLimit(w http.ResponseWriter, r *http.Request, path string) {
 	if !allowMethods(w, r, http.MethodGet, http.MethodHead, http.MethodPost) {
 		return
@@ -55,9 +55,9 @@ func (h *Handler) serveLimit(w http.ResponseWriter, r *http.Request, path string
 	}
 }
 
-// mayBeFromWebPage reports whether the request may come from a web page, because browsers can reach a server on their
-// own machine, even by a name that the page chooses, unless a certificate must have that name. Gateways are not
-// checked, because they pass on what their callers send.
+// mayBeFromWebPage reports whether the request may have been sent by a web page. A browser can reach a server on
+// its own machine, even under a host name that the page controls (DNS rebinding), unless TLS requires a certificate
+// for that name. The gateway routes skip this test, because gateways forward their callers' headers.
 func (h *Handler) mayBeFromWebPage(r *http.Request) bool {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "none" {
 		return true
@@ -67,7 +67,7 @@ func (h *Handler) mayBeFromWebPage(r *http.Request) bool {
 	return err != nil && host != "localhost" && !h.Token.Required() && r.Context().Value(overTLS{}) == nil
 }
 
-// unescape decodes a part of a path whose escapes are valid.
+// unescape percent-decodes a part of a path. Its escapes must be valid.
 func unescape(s string) []byte {
 	s, _ = url.PathUnescape(s)
 	return []byte(s)

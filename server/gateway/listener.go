@@ -11,9 +11,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/port"
 )
 
-// misconfigListener reports the requests that net/http refuses by itself. It calls no handler for them and logs
-// nothing, so the only trace is the response on the connection. To see it, this listener does TLS itself, and
-// net/http tells HTTP/2 by its preface as on a plain port.
+// misconfigListener reports the requests that net/http rejects without calling a handler or logging. Their only
+// trace is the response written to the connection. To see that response in plaintext, the listener terminates TLS
+// itself, so net/http detects HTTP/2 by its preface, as on a plaintext port.
 type misconfigListener struct {
 	net.Listener
 	h   *Handler
@@ -33,13 +33,13 @@ type misconfigConn struct {
 	h     *Handler
 	begun bool // Read was called
 
-	// receiving says that a request has begun to arrive and has no response yet. Only then is a timeout a fault:
-	// otherwise the connection was idle, or net/http has interrupted its own read.
+	// receiving is true from the first byte of a request until its response is written. A read timeout is reported
+	// only in that state. Otherwise the connection was just idle, or net/http interrupted its own read.
 	receiving atomic.Bool
 }
 
-// Read ends a connection that starts TLS on a plain port at once. net/http would wait for the end of a line, which a
-// ClientHello may lack.
+// Read closes the connection immediately if the client starts a TLS handshake on a plaintext port. net/http would
+// wait for a newline, which a ClientHello may not contain.
 func (c *misconfigConn) Read(b []byte) (int, error) {
 	if c.begun {
 		return c.readRequest(b)
@@ -77,7 +77,7 @@ func (c *misconfigConn) Write(b []byte) (int, error) {
 	case err != nil:
 	case bytes.HasPrefix(b, []byte("HTTP/1.1 431 ")):
 		c.reportMisconfig(check.WiringTooLarge)
-	case bytes.HasPrefix(b, []byte("HTTP/1.1 400 ")) && !bytes.Contains(b, []byte("application/problem+json")): // not the handler's
+	case bytes.HasPrefix(b, []byte("HTTP/1.1 400 ")) && !bytes.Contains(b, []byte("application/problem+json")): // a 400 from net/http, not from Handler
 		c.reportMisconfig(check.WiringMalformed)
 	}
 	return n, err

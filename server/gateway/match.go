@@ -14,19 +14,20 @@ import (
 // Match is a rule that matches a request.
 type Match struct {
 	Rule      *rules.Request
-	Name      string      // of the limit in the response
-	Excluded  bool        // the rule's except takes the request out again
+	Name      string      // the limit's name in the response
+	Excluded  bool        // the request also matches the rule's "except" clause
 	Missing   *rules.Part // the part of the rule's key that the request lacks, or nil
-	Ambiguous bool        // the request has Missing, but backends disagree about its value
-	Limit     ask.Limit   // what is checked; without a Policy if the rule passes or refuses the request
-	BadCost   bool        // the header that has the cost is no number
+	Ambiguous bool        // the part in Missing is present, but backends could parse its value differently
+	Limit     ask.Limit   // the limit to check; Policy is nil if the rule passes or denies the request without a check
+	BadCost   bool        // the cost header is not a number
 
 	legacyKey   legacykey.Key
-	costUnknown bool              // the header that has the cost is missing or unusable
-	costCause   check.WiringCause // why, if costUnknown
+	costUnknown bool              // the cost header is missing or unusable
+	costCause   check.WiringCause // the reason for costUnknown
 }
 
-// Refuses reports whether the rule refuses the request for lack of its key. No limit is checked then.
+// Refuses reports whether the rule denies the request because its key is missing or ambiguous. No limit is checked
+// in that case.
 func (m *Match) Refuses() bool { return m.lacksRequiredKey() && !m.Rule.Shadow }
 
 func (m *Match) lacksRequiredKey() bool { return m.Missing != nil && (m.Rule.Refuse || m.Ambiguous) }
@@ -40,7 +41,8 @@ func (h *Handler) Matches(r *http.Request) []Match {
 	return q.appendMatches(nil, h.Rules.Rules())
 }
 
-// appendMatches appends the rules that match. Their limits are valid as long as q.keys is.
+// appendMatches appends a Match for each matching rule. The limits point into q.keyBuf, and are valid until it is
+// reused.
 func (q *originalRequest) appendMatches(to []Match, all []rules.Request) []Match {
 	for i := range all {
 		rule := &all[i]
@@ -75,7 +77,7 @@ func (q *originalRequest) chooseLimit(m *Match) {
 		parts, s = rule.NoKey, keyFormat{}
 		l.Key, l.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
-	if s.changed && rule.Prefix == (caller.Prefix{}) { // a new prefix is an edit of the key
+	if s.changed && rule.Prefix == (caller.Prefix{}) { // no legacy key if the rule sets a network prefix, because adding one changes the key anyway
 		s.asSent, m.legacyKey.Shared = true, s.shared
 		m.legacyKey.Key, m.legacyKey.Counter, _, _ = q.buildKeyAndCounter(rule, parts, &s)
 	}
@@ -89,7 +91,8 @@ func (q *originalRequest) chooseLimit(m *Match) {
 	}
 }
 
-// buildKeyAndCounter returns the Key and the Counter of a limit, or else what appendKey does.
+// buildKeyAndCounter returns the Key and Counter for an ask.Limit. If the key cannot be built, it returns the
+// missing or ambiguous part, as appendKey does.
 func (q *originalRequest) buildKeyAndCounter(rule *rules.Request, parts []rules.Part, s *keyFormat) (key, counter []byte, missing *rules.Part, ambiguous bool) {
 	begin := len(q.keyBuf)
 	if rule.Scope != "" {
@@ -109,8 +112,9 @@ func (q *originalRequest) buildKeyAndCounter(rule *rules.Request, parts []rules.
 	return key, counter, nil, false
 }
 
-// zeroDuplicateCost leaves the cost with one of the rules that have the same policy and key: an enforced rule before a
-// shadow, and then the costliest. The others stay at no cost, so that their failure modes apply, and the lowest tier.
+// zeroDuplicateCost makes sure that rules with the same policy and key charge only once. An enforced rule keeps its
+// cost in preference to a shadow rule; otherwise the highest cost wins. The other rules are still checked at cost
+// 0, so that their failure modes and the lowest tier apply.
 func zeroDuplicateCost(earlier []Match, m *Match) {
 	l := &m.Limit
 	for i := 0; i < len(earlier) && l.Policy != nil && l.Counter == nil; i++ {

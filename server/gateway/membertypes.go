@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// stringMembers has the members of a body that take a string, by path, and what an error asks for.
+// stringMembers maps the path of each string member of a request body to the description used in type errors.
 var stringMembers = map[string]string{
 	"id":            "a string",
 	"ttl":           `a string like "10m"`,
@@ -22,8 +22,9 @@ var stringMembers = map[string]string{
 
 var errChecksType = errors.New("invalid checks: want a list of objects")
 
-// checkMemberTypes names the first member of a JSON object whose value has the wrong type. The Field of
-// json.UnmarshalTypeError cannot: its form depends on the Go version, and since 1.27 it is empty after an UnmarshalJSON.
+// checkMemberTypes returns an error that names the first member of a JSON object whose value has the wrong type.
+// json.UnmarshalTypeError.Field is unsuitable: its format depends on the Go version, and since Go 1.27 it is empty
+// for errors from an UnmarshalJSON method.
 func checkMemberTypes(object []byte, prefix string) error {
 	for name, value := range objectMembers(object) {
 		path := prefix + strings.ToLower(name) // the decoder ignores case

@@ -15,7 +15,7 @@ func (h *Handler) detectMisconfig(r *http.Request, path string, authorized bool)
 	case path == "/check", path == "/check403":
 		h.detectCheckMisconfig(r, forwarded[:])
 	case strings.HasPrefix(path, "/check/"):
-		h.detectCheckMisconfig(r, forwarded[:1]) // the request line has the rest
+		h.detectCheckMisconfig(r, forwarded[:1]) // only the address must be forwarded: the method, host and path are those of the check itself
 	case path == "/v1/check", path == "/v1/settle", path == "/v1/usage", strings.HasPrefix(path, "/limit/"):
 	case path == "/json":
 		if !h.servesEnvoy() {

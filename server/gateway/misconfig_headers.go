@@ -13,7 +13,7 @@ import (
 type forwardedHeader struct {
 	name    string
 	fact    httpmatch.Facts
-	parts   []string // of keys, that come from it
+	parts   []string // the key parts that are read from this header
 	missing check.WiringCause
 }
 
@@ -24,7 +24,7 @@ var forwarded = [...]forwardedHeader{
 	{"X-Forwarded-Host", httpmatch.Host, []string{"host"}, check.WiringNoForwardedHost},
 }
 
-// detectCheckMisconfig reports a missing header only if a rule needs it.
+// detectCheckMisconfig reports missing rules, and each missing forwarded header that a rule needs.
 func (h *Handler) detectCheckMisconfig(r *http.Request, headers []forwardedHeader) {
 	if missing, unknown := h.Rules.Missing(); missing {
 		if unknown == "" {
@@ -55,7 +55,7 @@ func (h *Handler) detectCheckMisconfig(r *http.Request, headers []forwardedHeade
 	}
 }
 
-// neededBy reports whether a rule matches, excludes or counts by what the header has.
+// neededBy reports whether the rule uses the header's value to match or exclude requests, or in its key.
 func (f *forwardedHeader) neededBy(r *rules.Request) bool {
 	return r.Selector.Needs()&f.fact != 0 || slices.ContainsFunc(r.Key, func(p rules.Part) bool { return slices.Contains(f.parts, p.From) })
 }

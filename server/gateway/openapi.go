@@ -9,7 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// openAPISource is YAML, whose anchors keep it short.
+// openAPISource is the OpenAPI document. It is written in YAML because anchors keep it short.
 //
 //go:embed openapi.yaml
 var openAPISource []byte
@@ -17,9 +17,9 @@ var openAPISource []byte
 var openAPIDocument = sync.OnceValue(func() []byte {
 	var document any
 	if err := yaml.Unmarshal(openAPISource, &document); err != nil {
-		panic(err) // the tests read the same bytes
+		panic(err) // unreachable: the tests parse the same embedded file
 	}
-	text, _ := json.MarshalIndent(document, "", "  ") // all keys are strings
+	text, _ := json.MarshalIndent(document, "", "  ") // cannot fail: all map keys are strings
 	return append(text, '\n')
 })
 

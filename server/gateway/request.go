@@ -16,18 +16,18 @@ import (
 // originalRequest is the request that a gateway asks about.
 type originalRequest struct {
 	httpmatch.Request
-	keyBuf []byte // memory of the limits that rules choose for it
-	value  []byte // memory of the part of a key that is being spelled
+	keyBuf []byte // backing buffer for the keys and policy names of the matched limits
+	value  []byte // scratch buffer for the key part that is being canonicalized
 
-	body       io.Reader // of the check, if its length is unknown and it has not been read
-	bodyLength int64     // what was read of it, bytes
+	body       io.Reader // the check's body, if it has no Content-Length and is still unread
+	bodyLength int64     // number of bytes read from body
 
-	checker *Handler // nil: the request is only matched, without a store
+	checker *Handler // nil if the request is only matched against rules, without a store
 }
 
-// readOriginalRequest fills in the request that a gateway asks about. If the path is exactly /check, its description is
-// in header fields. Below /check/, the request itself is meant, and such fields would come from the caller,
-// so they are ignored.
+// readOriginalRequest fills q with the request that a gateway asks about. If subpath is empty, the X-Forwarded-*
+// headers describe that request. Under /check/, r's own method, host and path describe it. The corresponding
+// headers are then ignored, because they would come from the untrusted caller.
 func (h *Handler) readOriginalRequest(q *originalRequest, r *http.Request, subpath string) {
 	o := h.readOrigin(r)
 	q.checker, q.body, q.bodyLength = h, nil, 0
@@ -41,8 +41,8 @@ func (h *Handler) readOriginalRequest(q *originalRequest, r *http.Request, subpa
 	if subpath != "" {
 		q.RawPath, q.Query = subpath, r.URL.RawQuery
 		q.Known |= httpmatch.Method | httpmatch.Host
-		asSent := r.URL.RawPath == "" || strings.HasSuffix(r.URL.RawPath, subpath) // or a handler has rewritten it, and %2F is lost
-		if asSent && !strings.Contains(subpath, "#") {                             // only some backends stop there
+		asSent := r.URL.RawPath == "" || strings.HasSuffix(r.URL.RawPath, subpath) // false if an outer handler has rewritten the path, which loses %2F
+		if asSent && !strings.Contains(subpath, "#") {                             // "#" is ambiguous: only some backends end the path there
 			q.Known |= httpmatch.URI
 		}
 		return
@@ -58,7 +58,8 @@ func (h *Handler) readOriginalRequest(q *originalRequest, r *http.Request, subpa
 	}
 }
 
-// setFromHeader sets a part of the request from the lines of its header. Of several, one may be the caller's.
+// setFromHeader sets *part to the first line of a header. It marks the fact as known only if there is exactly one
+// line, because the caller may have forged one of several.
 func (q *originalRequest) setFromHeader(part *string, fact httpmatch.Facts, lines []string) {
 	if firstOrEmpty(lines) != "" {
 		*part = lines[0]
@@ -68,7 +69,7 @@ func (q *originalRequest) setFromHeader(part *string, fact httpmatch.Facts, line
 	}
 }
 
-// cleanHost returns a host as rules compare it.
+// cleanHost normalizes a host in the same way as rule matching does.
 func cleanHost(host string) string {
 	r := httpmatch.Request{RawHost: host}
 	return r.Host()
@@ -81,16 +82,16 @@ func firstOrEmpty(lines []string) string {
 	return lines[0]
 }
 
-// keyFormat says how appendKey writes values, and what it has noticed.
+// keyFormat selects how appendKey formats values, and receives its findings about the legacy key.
 type keyFormat struct {
-	asSent bool // as releases up to 4ffeba1 did
+	asSent bool // input: build the legacy key, without canonicalizing values, as releases up to 4ffeba1 did
 
-	changed bool // asSent would give another key
-	shared  bool // that key has a translator's network in place of the caller's
+	changed bool // output: the legacy key differs from the canonical key
+	shared  bool // output: the legacy key names a translator's network, as with NAT64, instead of the caller's
 }
 
-// appendKey appends the key that a rule counts by to q.keys, or returns the part that prevents it: one that the
-// request lacks, or that is ambiguous.
+// appendKey appends the rule's key for this request to q.keyBuf. If a part of the key is missing or ambiguous, it
+// appends nothing and returns that part.
 func (q *originalRequest) appendKey(rule *rules.Request, parts []rules.Part, s *keyFormat) (missing *rules.Part, ambiguous bool) {
 	begin := len(q.keyBuf)
 	for i := range parts {
@@ -127,7 +128,8 @@ func (q *originalRequest) appendKey(rule *rules.Request, parts []rules.Part, s *
 	return missing, false
 }
 
-// formatClientNetwork returns the network in which the client is counted. It is valid until q.value changes.
+// formatClientNetwork formats the network under which the client is counted. The result is valid until q.value
+// changes.
 func (q *originalRequest) formatClientNetwork(prefix caller.Prefix, s *keyFormat) string {
 	q.value = prefix.Append(q.value[:0], q.Client)
 	if q.Client.Is6() && prefix.Of(q.Client).Bits() != 64 {
@@ -144,7 +146,8 @@ func (q *originalRequest) valueString() string {
 	return unsafe.String(unsafe.SliceData(q.value), len(q.value))
 }
 
-// keyPartValue returns a part of the request other than its address. ok is false if it is ambiguous.
+// keyPartValue returns the request's value for a key part other than the client address. ok is false if the value
+// is ambiguous.
 func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (value string, ok bool) {
 	switch p.From {
 	case "host":
@@ -163,8 +166,8 @@ func (q *originalRequest) keyPartValue(rule *rules.Request, p *rules.Part) (valu
 	return rule.Selector.ParamValue(&q.Request, p.Name)
 }
 
-// addressForOverrides returns the caller's address for overrides: that in a header which the rule counts by, such as
-// X-Real-Ip, or else the client's.
+// addressForOverrides returns the address that overrides are matched against. If the rule's key includes an address
+// header such as X-Real-Ip, that header is used, and otherwise the client address.
 func (q *originalRequest) addressForOverrides(r *rules.Request) netip.Prefix {
 	for i := range r.Key {
 		if p := &r.Key[i]; p.From == "header" && rulekey.NamesAddress(p.Name) {
@@ -176,14 +179,14 @@ func (q *originalRequest) addressForOverrides(r *rules.Request) netip.Prefix {
 	return netip.PrefixFrom(q.Client, q.Client.BitLen())
 }
 
-// copyToKeyBuf copies text to q.keys.
+// copyToKeyBuf appends text to q.keyBuf and returns the copy.
 func (q *originalRequest) copyToKeyBuf(text string) []byte {
 	begin := len(q.keyBuf)
 	q.keyBuf = append(q.keyBuf, text...)
 	return q.keyBufFrom(begin)
 }
 
-// keyBufFrom returns what was appended to q.keys. It stays where it is, even if the memory has to grow.
+// keyBufFrom returns q.keyBuf[begin:]. The slice stays valid even if later appends reallocate the buffer.
 func (q *originalRequest) keyBufFrom(begin int) []byte {
 	return q.keyBuf[begin:len(q.keyBuf):len(q.keyBuf)]
 }

@@ -14,10 +14,10 @@ import (
 // writeJSON sends v as JSON, with status 200.
 func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // if the client has gone, it needs no answer
+	_ = json.NewEncoder(w).Encode(v) // an error only means that the client has disconnected
 }
 
-// allowMethods reports whether the request has one of the methods. Otherwise it responds.
+// allowMethods reports whether the request has one of the methods. If not, it writes a 405 response.
 func allowMethods(w http.ResponseWriter, r *http.Request, methods ...string) bool {
 	if slices.Contains(methods, r.Method) {
 		return true
@@ -28,13 +28,14 @@ func allowMethods(w http.ResponseWriter, r *http.Request, methods ...string) boo
 	return false
 }
 
-// handleCheckError counts the error of a check, if any. It responds and returns true unless there is a decision.
+// handleCheckError counts the error of a check, if any. If the error leaves no decision, it writes an error
+// response and returns true.
 func (h *Handler) handleCheckError(w http.ResponseWriter, r *http.Request, cause error, t ask.Terms) bool {
 	h.Asker.Errors.Request(h.Log, cause, "http", r.RemoteAddr)
 	switch e, ok := errors.AsType[*ask.Error](cause); {
 	case !ok || e.Down:
 		return false
-	case t == ask.Terms{}: // callers from before IDs know no other status
+	case t == ask.Terms{}: // plain checks always get 400, the only error status that clients from before request IDs expect
 		reject(w, http.StatusBadRequest, e.Text)
 	default:
 		writeAskError(w, e)
@@ -42,13 +43,13 @@ func (h *Handler) handleCheckError(w http.ResponseWriter, r *http.Request, cause
 	return true
 }
 
-// rejectMalformed answers a check that cannot be read.
+// rejectMalformed counts a check that cannot be parsed, and responds with 400.
 func (h *Handler) rejectMalformed(w http.ResponseWriter, r *http.Request, detail string) {
 	h.Asker.Errors.Request(h.Log, errors.New(detail), "http", r.RemoteAddr)
 	reject(w, http.StatusBadRequest, detail)
 }
 
-// writeAskError responds with an *ask.Error.
+// writeAskError writes the error response for err, which must be an *ask.Error.
 func writeAskError(w http.ResponseWriter, err error) {
 	e, _ := errors.AsType[*ask.Error](err)
 	switch code := e.Code(); code {
@@ -64,12 +65,12 @@ func writeAskError(w http.ResponseWriter, err error) {
 	}
 }
 
-// reject answers a request without checking a limit, where the status tells programs enough.
+// reject writes an error response without an error code, for cases where the HTTP status is specific enough.
 func reject(w http.ResponseWriter, status int, detail string) { writeProblem(w, status, "", detail) }
 
 // writeProblem sends a problem document of RFC 9457.
 func writeProblem(w http.ResponseWriter, status int, code check.Code, detail string) {
-	text, _ := json.Marshal(struct { // strings and a number
+	text, _ := json.Marshal(struct { // cannot fail: only strings and a number
 		Title  string     `json:"title"`
 		Status int        `json:"status"`
 		Detail string     `json:"detail"`

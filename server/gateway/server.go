@@ -24,28 +24,29 @@ import (
 
 // Limits for clients.
 const (
-	// MaxConns is how many connections can be open. When one more comes, idle ones are closed.
+	// MaxConns is the maximum number of open connections. When a further client connects, idle connections are
+	// closed.
 	MaxConns = 4096
 
 	readTimeout  = 5 * time.Second  // from the first byte of a request to the last
-	writeTimeout = 10 * time.Second // from the header fields to the end of the answer
-	// idleTimeout is longer than gateways keep idle connections, because a request may already be on its way
-	// to a connection that the server closes.
+	writeTimeout = 10 * time.Second // from the end of the request headers to the end of the response
+	// idleTimeout exceeds the idle timeouts of gateways, so that the gateway closes first. Otherwise the server
+	// could close a connection while a request is in transit.
 	idleTimeout = 2 * time.Hour
 
 	maxHeader = 32 << 10 // bytes of a request's header fields
-	maxBody   = 64 << 10 // bytes of a body that is read
-	maxWindow = 64 << 10 // bytes that HTTP/2 clients may send before they are read
+	maxBody   = 64 << 10 // bytes of a JSON request body
+	maxWindow = 64 << 10 // HTTP/2 flow control window, in bytes
 	maxFrame  = 16 << 10 // bytes of an HTTP/2 frame
 	maxStream = 100      // requests at a time on one HTTP/2 connection
 )
 
 // Server serves one address by HTTP until Shutdown. A nil Server serves nothing.
 type Server struct {
-	Addr net.Addr // where it listens, with the port that the system chose for 0
+	Addr net.Addr // the listen address; if port 0 was requested, it has the actual port
 
 	http  *http.Server
-	ended chan struct{} // closed when nothing is served any more
+	ended chan struct{} // closed when the serving goroutine exits
 }
 
 // Serve serves h at addr, host:port, over HTTP/1.1 and over HTTP/2 without TLS, which Envoy uses.
@@ -53,8 +54,8 @@ func Serve(ctx context.Context, addr string, h *Handler, log *slog.Logger) (*Ser
 	return ServeTLS(ctx, addr, nil, h, log)
 }
 
-// ServeTLS is Serve for an address that may also be tls:host:port. A connection gets the certificates that certs has
-// when it is accepted.
+// ServeTLS is like Serve, but addr may also be tls:host:port. Each connection uses the certificates that are
+// current when it is accepted.
 func ServeTLS(ctx context.Context, addr string, certs *transport.Certificates, h *Handler, log *slog.Logger) (*Server, error) {
 	l, secure, err := port.Listen(ctx, addr, &port.TLS{Certificates: certs, Protocols: []string{"h2", "http/1.1"}})
 	if err != nil {
@@ -65,7 +66,8 @@ func ServeTLS(ctx context.Context, addr string, certs *transport.Certificates, h
 	return s, nil
 }
 
-// overTLS is a key in the context of requests to a TLS port, which have no Request.TLS: see misconfigListener.
+// overTLS is a context key that marks requests to a TLS port. Their Request.TLS is nil, because misconfigListener
+// terminates TLS itself.
 type overTLS struct{}
 
 func serve(l net.Listener, secure *port.TLS, h *Handler, log *slog.Logger) *Server {
@@ -79,7 +81,7 @@ func serve(l net.Listener, secure *port.TLS, h *Handler, log *slog.Logger) *Serv
 		WriteTimeout:   writeTimeout,
 		IdleTimeout:    idleTimeout,
 		MaxHeaderBytes: maxHeader,
-		ErrorLog:       slog.NewLogLogger(log.Handler(), slog.LevelDebug), // clients can cause as many of these as they like
+		ErrorLog:       slog.NewLogLogger(log.Handler(), slog.LevelDebug), // debug level, so that clients cannot flood the log
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams:          maxStream,
 			MaxReadFrameSize:              maxFrame,
@@ -104,8 +106,8 @@ func serve(l net.Listener, secure *port.TLS, h *Handler, log *slog.Logger) *Serv
 	return s
 }
 
-// Shutdown ends the server. It accepts no new connections and finishes answers until ctx ends. Then it cuts
-// them off and returns the error of ctx.
+// Shutdown stops accepting connections and waits for in-flight requests. If ctx is done first, it closes their
+// connections and returns ctx's error.
 func (s *Server) Shutdown(ctx context.Context) error {
 	if s == nil {
 		return nil

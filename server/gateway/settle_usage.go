@@ -34,7 +34,7 @@ func (h *Handler) serveSettle(w http.ResponseWriter, r *http.Request) {
 	}{!slices.Contains(known, false), entries})
 }
 
-// period is a row of USAGE.
+// period is the JSON form of one row of the reply to USAGE.
 type period struct {
 	Period    string `json:"period"`
 	StartMs   int64  `json:"start_ms"`
@@ -49,7 +49,7 @@ type period struct {
 	Kept      *int64 `json:"kept,omitempty"`
 }
 
-// serveUsage answers GET /v1/usage?policy=P&key=K. It is no check, so its errors are not counted as those of checks.
+// serveUsage serves GET /v1/usage?policy=P&key=K. Its errors are not counted as check errors.
 func (h *Handler) serveUsage(w http.ResponseWriter, r *http.Request) {
 	if !allowMethods(w, r, http.MethodGet, http.MethodHead) {
 		return
@@ -58,7 +58,8 @@ func (h *Handler) serveUsage(w http.ResponseWriter, r *http.Request) {
 		reject(w, http.StatusForbidden, webPageRejectedDetail)
 		return
 	}
-	// With a second key, one that an application has not escaped could name another customer.
+	// Reject extra parameters. If an application fails to escape a key, the key could inject a second key= that
+	// names another customer.
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil || len(query) != 2 || len(query["policy"]) != 1 || len(query["key"]) != 1 {
 		reject(w, http.StatusBadRequest, "Want one policy, one key and nothing else, percent-encoded, like /v1/usage?policy=budget&key=acme.")

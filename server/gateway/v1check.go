@@ -36,5 +36,5 @@ func (h *Handler) serveV1Check(w http.ResponseWriter, r *http.Request) {
 	}
 	res.body = res.AppendBody(res.body[:0], &d, code, granted)
 	w.WriteHeader(d.Status())
-	_, _ = w.Write(res.body) // if the client has gone, it needs no answer
+	_, _ = w.Write(res.body) // an error only means that the client has disconnected
 }

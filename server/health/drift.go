@@ -8,13 +8,13 @@ import (
 
 // Drift is a finding about the configuration in INFO: files or users that differ between nodes, or rules without a policy.
 type Drift struct {
-	Problem // also if it is none yet
+	Problem // filled in even if IsProblem is false
 
 	Cause, Option string
 	IsProblem     bool
-	Since         time.Time // of a difference; otherwise zero
-	Self          bool      // it is about the node that has answered, and perhaps others
-	Count         int64     // of the nodes, or of the rules
+	Since         time.Time // when a file began to differ; zero for other findings
+	Self          bool      // the affected nodes include the node that returned this INFO
+	Count         int64     // number of affected nodes or rules
 	Nodes         []string
 }
 
@@ -37,7 +37,7 @@ func (i Info) Drift() (all []Drift) {
 		} else if detail != "" {
 			d.Text += ". The file: " + detail
 		}
-		switch { // earlier releases had the last two names for this node's files
+		switch { // "policies" and "reload" are the names that earlier releases used for problems with this node's files
 		case d.Cause == "no_policy", d.Cause == "retired_policy":
 			d.Name, d.Bad = "rule_policy", d.Cause == "no_policy"
 		case d.Cause == "users", d.Cause == "unbilled":
@@ -52,8 +52,8 @@ func (i Info) Drift() (all []Drift) {
 	return all
 }
 
-// checkDrift adds the findings that are problems. It returns what they explain of the fields about this node's own files: the
-// options that are failing, and "mismatch".
+// checkDrift adds the drift findings that are problems. So that checkConfigFiles does not report them twice, it
+// returns the set of this node's problems that they cover: the options whose files fail to load, and "mismatch".
 func (c *checker) checkDrift() (explained map[string]bool) {
 	explained = map[string]bool{}
 	for _, d := range c.Drift() {

@@ -12,29 +12,30 @@ import (
 	"time"
 )
 
-// Limits above which there is a problem.
+// Thresholds for reporting a problem.
 const (
-	fullPercent    = 90               // of memory or clients
-	maxClockOffset = 5 * time.Second  // how far the clock of decisions may be ahead of the wall clock
-	staleAtLeast   = 60 * time.Second // how long changes may be missing on disk; or staleRounds intervals, if that is longer
+	fullPercent    = 90               // percentage of the memory or connection limit
+	maxClockOffset = 5 * time.Second  // how far the clock of decisions may differ from the wall clock
+	staleAtLeast   = 60 * time.Second // changes may stay unflushed for this long, or for staleRounds flush intervals if that is longer
 	staleRounds    = 10
 
-	// evictionNotice is for how long the eviction of an open receipt is a problem.
+	// evictionNotice is how long the eviction of an unsettled receipt keeps being reported.
 	evictionNotice = 5 * time.Minute
 
-	// CertificateNotice is how long before its end a TLS certificate is a problem.
+	// CertificateNotice is how long before a TLS certificate expires the warnings begin.
 	CertificateNotice = 14 * 24 * time.Hour
 )
 
-// reloadAdvice says how files are read again. SIGHUP would end a program that embeds the server and does not handle it.
+// reloadAdvice tells operators how to reload files. It mentions Reload because SIGHUP would kill an embedding
+// program that does not handle the signal.
 const reloadAdvice = "send SIGHUP (embedded: call Reload instead)"
 
 // Problem is something that an operator must look at.
 type Problem struct {
-	Name  string // a word for programs
-	Bad   bool   // limits do not work, or nothing is decided; otherwise there is time to fix it
+	Name  string // machine-readable identifier
+	Bad   bool   // critical: limits are not enforced, or no decisions are made; false for a warning
 	Title string // a short sentence without a full stop
-	Text  string // the rest: what it means and what to do
+	Text  string // what the problem means and how to fix it
 }
 
 // String is the problem as one sentence.
@@ -87,7 +88,8 @@ func (c *checker) addWarning(name, title, format string, args ...any) {
 	c.problems = append(c.problems, Problem{name, false, title, fmt.Sprintf(format, args...)})
 }
 
-// checkFailureModes reports answers of failure modes that no problem so far explains.
+// checkFailureModes reports recent decisions by failure modes, unless an earlier critical problem already explains
+// them.
 func (c *checker) checkFailureModes() {
 	if c.Info["fail_mode_recent"] == "1" && !slices.ContainsFunc(c.problems, func(p Problem) bool { return p.Bad }) {
 		c.addCritical("fail_mode", "A failure mode has decided within the last second",
@@ -107,7 +109,7 @@ func (c *checker) checkDisk() {
 	case c.Info["durability"] != "none" && changes > 0 && unsaved > max(staleAtLeast, staleRounds*c.Span("flush_interval_ms", time.Millisecond)):
 		c.addWarning("flush", "The disk cannot keep up", "%d changes are not on disk yet, and the last flush was %s ago. A %s loses them", changes, unsaved, crash)
 	}
-	if c.Number("journal_failing") > 0 && c.Number("flush_failing") == 0 { // else that problem says it
+	if c.Number("journal_failing") > 0 && c.Number("flush_failing") == 0 { // a failing flush is already reported above
 		c.addWarning("journal", "The journal has stopped", "A process crash loses the changes since the last flush, %s ago. The last error: %s", unsaved, c.Info["journal_last_error"])
 	}
 	if n := c.Number("raft_snapshots_failing"); n > 0 {
@@ -125,7 +127,7 @@ func (c *checker) checkMemoryAndConnections() {
 	}
 }
 
-// checkMemoryForecast reports histories that are going to outgrow the memory limit. The sizes are bytes.
+// checkMemoryForecast warns if usage histories are going to outgrow the memory limit. The sizes are in bytes.
 func (c *checker) checkMemoryForecast(histories string, used, forecast, capacity int64) {
 	if capacity > 0 && forecast > max(capacity, used) {
 		c.addWarning("history_memory", histories+" will outgrow the memory",
@@ -134,13 +136,14 @@ func (c *checker) checkMemoryForecast(histories string, used, forecast, capacity
 	}
 }
 
-// checkReceipts also looks at their memory, because only a leader counts evictions. Settled ones may fill it and be evicted.
+// checkReceipts warns if unsettled receipts were recently evicted, or nearly fill their memory. The memory test is
+// needed because only a leader counts evictions. Settled receipts are ignored, because evicting them is normal.
 func (c *checker) checkReceipts() {
 	const effect = "a retry can count twice and SETTLE can miss its request: shorten their TTL, or raise --max-memory, of which they get an eighth"
 	used := c.Number("used_memory_receipts") - c.Number("used_memory_receipts_settled")
 	capacity := c.Number("maxmemory_receipts")
 	last := c.Number("receipts_last_open_eviction_time")
-	if c.Info["receipts_last_open_eviction_time"] == "" { // a node of 0.5 or before
+	if c.Info["receipts_last_open_eviction_time"] == "" { // releases up to 0.5 lack this field
 		last = c.Number("receipts_last_eviction_time")
 	}
 	switch {
@@ -216,7 +219,8 @@ func (c *checker) checkTLSCertificate() {
 	}
 }
 
-// checkRaftCertificates judges this node's certificate, and the last one that each other node has reported.
+// checkRaftCertificates checks the expiry of this node's Raft certificate, and the expiry last reported by each
+// peer.
 func (c *checker) checkRaftCertificates() {
 	self := c.Info["raft_node_id"]
 	c.checkRaftCertificate(self, c.Number("raft_tls_certificate_valid_until"))
@@ -244,7 +248,7 @@ func (c *checker) checkRaftCertificate(node string, expiry int64) {
 func (c *checker) checkCluster() {
 	if text := c.Info["raft_second_limiter"]; text != "" { // a single server has this field too
 		c.addCritical("second_limiter", "There is a second limiter", "%s", text)
-		if c.Info["raft_excluded"] == "outvoted" { // the text says that
+		if c.Info["raft_excluded"] == "outvoted" { // the problem just added already explains the exclusion
 			return
 		}
 	}
@@ -265,7 +269,7 @@ func (c *checker) checkCluster() {
 			title = "This node gets no decisions from its own shard, " + id
 		}
 		c.addCritical("cluster", title, "%s%s", c.Info["raft_why_not_serving"], meanwhile)
-		return // such a node knows nothing about the others
+		return // a node that is not serving has no information about its peers
 	}
 	for _, n := range c.Nodes() {
 		c.checkNode("Node "+n["node"], n)
@@ -277,7 +281,7 @@ func (c *checker) checkCluster() {
 
 func (c *checker) checkNode(name string, n Node) {
 	switch {
-	case n["role"] == "non-voter" && c.Number("raft_members_declared") > 0: // it is leaving; if it stays, that is drift
+	case n["role"] == "non-voter" && c.Number("raft_members_declared") > 0: // the node is leaving; if it stays, it is reported as members drift
 	case n["role"] == "joining":
 		c.addWarning("vote", name+" has no vote yet", "do not stop or replace another node until the one at %s has its vote", n["raft"])
 	case n["alive"] == "0":
@@ -289,10 +293,10 @@ func (c *checker) checkNode(name string, n Node) {
 	}
 }
 
-// MiB writes a size for people.
+// MiB formats a byte count in mebibytes, such as "1.5 MiB".
 func MiB(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }
 
-// Node is a node of the cluster in INFO: its fields by their names.
+// Node holds the INFO fields of one cluster node, keyed by name.
 type Node map[string]string
 
 // Nodes are the nodes of the cluster.

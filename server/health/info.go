@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Info has the fields of INFO by their names.
+// Info holds the fields of an INFO reply, keyed by name.
 type Info map[string]string
 
-// Parse reads the text that INFO replies.
+// Parse parses the text of an INFO reply.
 func Parse(text string) Info {
 	fields := Info{}
 	for line := range strings.Lines(text) {
@@ -26,7 +26,7 @@ func (i Info) Number(name string) int64 {
 	return n
 }
 
-// Span returns a field that counts units of time.
+// Span returns a numeric field as a duration, given the field's unit.
 func (i Info) Span(name string, unit time.Duration) time.Duration {
 	return time.Duration(i.Number(name)) * unit
 }
@@ -34,7 +34,7 @@ func (i Info) Span(name string, unit time.Duration) time.Duration {
 // Now is the server's clock.
 func (i Info) Now() time.Time { return time.UnixMicro(i.Number("server_time_usec")) }
 
-// Unsaved returns how long ago everything was on disk.
+// Unsaved returns the time since the state was last completely saved to disk.
 func (i Info) Unsaved() time.Duration {
 	return max(0, i.Now().Sub(time.Unix(i.Number("rdb_last_save_time"), 0))).Truncate(time.Second)
 }

@@ -8,19 +8,19 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// Shard is a shard in INFO.
+// Shard is the status of one shard, as reported by INFO.
 type Shard struct {
 	ID                int
-	Self              bool // it has the node that has answered
+	Self              bool // the node that returned this INFO belongs to the shard
 	Slots, Planned    int64
 	Memory, MaxMemory int64  // bytes
 	Forecast          int64  // the memory once all periods of HISTORY are stored, bytes
-	Down, Stalled     string // why; empty: it is not
+	Down, Stalled     string // the reason why the shard is down or stalled; empty if it is not
 	Behind, Leaving   bool
 	Nodes             []Node
 }
 
-// Shards are the shards, or nil if none was ever added.
+// Shards returns all shards, or nil if no shard was ever added.
 func (i Info) Shards() (shards []Shard) {
 	for word := range strings.SplitSeq(i["shard_ids"], ",") {
 		id, err := strconv.Atoi(word)
@@ -39,7 +39,7 @@ func (i Info) Shards() (shards []Shard) {
 	return shards
 }
 
-// ShardOf returns a function that gives the ID of the shard that has a stored key, or 0 without shards.
+// ShardOf returns a function that maps a stored key to the ID of the shard that owns it, or to 0 without shards.
 func (i Info) ShardOf() func(key string) int {
 	owner := make([]int, slot.Count)
 	for _, s := range i.Shards() {
@@ -70,14 +70,14 @@ func (c *checker) checkShards() {
 			c.addWarning("rebalance", fmt.Sprintf("The slots of shard %d do not move", s.ID), "%s. The rebalance keeps trying; stint shards rebalance --stop ends it", strings.TrimSuffix(s.Stalled, "."))
 		}
 		switch {
-		case s.Down != "" && s.Self && c.Info["raft_serving"] == "0": // that problem says it
+		case s.Down != "" && s.Self && c.Info["raft_serving"] == "0": // already reported by checkCluster
 		case s.Down != "":
 			c.addCritical("shard", name+" is down", "%s. Its keys, in %d of %d slots, get their failure mode", strings.TrimSuffix(s.Down, "."), s.Slots, slot.Count)
 		case s.Behind:
 			c.addWarning("catalog", name+" is behind", "it decides without the last change of the policies, network overrides or scripts: check that it reaches shard 1")
 		}
 		if s.Self || s.Down != "" {
-			continue // its nodes and memory are judged as without shards, or are not known
+			continue // other checks cover this node's own shard, and a shard that is down has no current stats
 		}
 		if s.MaxMemory > 0 && s.Memory > s.MaxMemory/100*fullPercent {
 			c.addWarning("memory", fmt.Sprintf("The memory of shard %d is nearly full", s.ID), "%s of %s are used. When it is full, its new keys get the error OOM: raise its --max-memory, or add a shard", MiB(s.Memory), MiB(s.MaxMemory))

@@ -2,7 +2,7 @@ package health
 
 import "strings"
 
-// checkUpstream judges a sidecar.
+// checkUpstream reports a sidecar's problems with its upstream.
 func (c *checker) checkUpstream() {
 	if c.Info["upstream_up"] == "0" {
 		c.addCritical("upstream", "This sidecar cannot reach its upstream", "%s. Meanwhile --fail %s decides, unless a policy or a rule says otherwise", strings.TrimSuffix(c.Info["upstream_why_down"], "."), c.Info["fail_mode"])

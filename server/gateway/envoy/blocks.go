@@ -11,11 +11,13 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// A limit that Envoy sends mostly has a counter of its own, while operators block the key of the descriptor's rule. So the
-// same command also checks that key, at a cost of 0. This block check is an ordinary limit to the store: it reaches the
-// key's shard, a sidecar remembers its answer for an outage, and older nodes decide it.
+// Envoy can send a limit override with a descriptor. Such a limit usually has its own counter, but operators block
+// the key of the descriptor's rule. So the same command also checks the rule's key, at a cost of 0. To the store,
+// this "block check" is an ordinary limit: it is routed to the key's shard, a sidecar caches its result for
+// outages, and older nodes can decide it.
 
-// findRuleIgnoringOverride looks up a descriptor that has a sent limit as if it had none.
+// findRuleIgnoringOverride looks up the rule that x would match without its limit override, and sets x.plain if x
+// needs a block check.
 func (r *request) findRuleIgnoringOverride(x *descriptor, all *rules.Envoy) {
 	plain := &descriptor{entries: slices.Clone(x.entries)}
 	plain.limit = all.Find(r.domain, plain.entries)
@@ -23,7 +25,7 @@ func (r *request) findRuleIgnoringOverride(x *descriptor, all *rules.Envoy) {
 		x.inFile = plain.limit.Policy
 	} else {
 		plain.entries = x.entries
-		plain.limit = x.limit // its key is then that of the sent limit, without the unit
+		plain.limit = x.limit // no rule limits x, so check the override's key without the unit
 	}
 	if !plain.limit.Shadow && !x.refund {
 		r.canonicalizeEntries(plain, all)
@@ -31,7 +33,8 @@ func (r *request) findRuleIgnoringOverride(x *descriptor, all *rules.Envoy) {
 	}
 }
 
-// buildBlockChecks returns the block checks that r.asked needs, and for each the index of its sent limit there.
+// buildBlockChecks returns the block checks that r.asked needs. owners[i] is the index in r.asked of the limit
+// override that checks[i] belongs to.
 func (r *request) buildBlockChecks(a *ask.Asker) (checks []ask.Limit, owners []int) {
 	at := -1
 	for i := range r.descriptors {
@@ -46,10 +49,10 @@ func (r *request) buildBlockChecks(a *ask.Asker) (checks []ask.Limit, owners []i
 		if x.plain.canonical != nil {
 			x.plain.useCanonicalKey(a, &l, r.domain)
 		}
-		if r.enforcesKey(l.Stored()) { // the store would merge the two, under the lower limit
+		if r.enforcesKey(l.Stored()) { // the key is already checked, and the store would merge both checks under the lower limit
 			continue
 		}
-		l.Fail = policy.FailOpen // the failure mode of the sent limit decides
+		l.Fail = policy.FailOpen // on failure, only the limit override's failure mode should decide
 		if x.apart != ask.Together {
 			l.Apart = ask.Alone
 		}
@@ -59,15 +62,16 @@ func (r *request) buildBlockChecks(a *ask.Asker) (checks []ask.Limit, owners []i
 	return checks, owners
 }
 
-// enforcesKey reports whether a block of a stored key denies the request without a block check.
+// enforcesKey reports whether r.asked already enforces a limit on the stored key, which makes a block check
+// unnecessary.
 func (r *request) enforcesKey(key []byte) bool {
 	return slices.ContainsFunc(r.asked, func(l ask.Limit) bool {
 		return (l.Apart == ask.Together || l.Apart == ask.Force) && bytes.Equal(l.Stored(), key)
 	})
 }
 
-// enforceWithBlockChecks decides r.asked, and denies the sent limits of callers who are blocked or banned. It returns an
-// answer for each limit, or none if the request has failed. cause says why a limit was not decided.
+// enforceWithBlockChecks decides r.asked, and denies limit overrides whose caller is blocked or banned. It returns
+// one result for each limit, or none if the request failed. cause says why a limit was not decided.
 func (h *Handler) enforceWithBlockChecks(r *request) (answers []answer.Limit, cause error) {
 	checks, owners := r.buildBlockChecks(h.Asker)
 	d, _, cause := h.Asker.Enforce(append(slices.Clip(r.asked), checks...))
@@ -95,8 +99,9 @@ func (h *Handler) enforceWithBlockChecks(r *request) (answers []answer.Limit, ca
 	return answers, cause
 }
 
-// retryWithoutBlockChecks decides the limits that are all or nothing again, if only a block check has kept them from being
-// charged. A key that is over its rule's limit denies even a cost of 0, but the sent limit replaces that limit.
+// retryWithoutBlockChecks decides the all-or-nothing limits again if only a block check kept them from being
+// charged. That happens when the key is over its rule's limit, which denies even a cost of 0. Such a denial must
+// not count, because Envoy's limit override replaces the rule's limit.
 func (h *Handler) retryWithoutBlockChecks(r *request, answers []answer.Limit, cause error) ([]answer.Limit, error) {
 	var together []ask.Limit
 	var indexes []int

@@ -12,8 +12,9 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// canonicalizeEntries gives addresses and credentials their one spelling in the descriptor's key, unless the file has a limit
-// for the spelling that was sent: two limits must not share a counter.
+// canonicalizeEntries sets x.canonical to the entries with addresses and credentials in canonical form. It leaves
+// x.canonical nil if nothing changes, or if the canonical form would match a different rule, because two limits
+// must not share a counter.
 func (r *request) canonicalizeEntries(x *descriptor, all *rules.Envoy) {
 	for i, e := range x.entries {
 		r.value = (caller.Prefix{}).AppendValue(r.value[:0], unsafeString(e.Key), unsafeString(e.Value))
@@ -31,7 +32,8 @@ func (r *request) canonicalizeEntries(x *descriptor, all *rules.Envoy) {
 
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// useCanonicalKey moves a limit from the key that was sent to the respelled one. With an Asker, the former stays if it is in use.
+// useCanonicalKey switches l from the key as sent to the canonical key. If the Asker is not nil, l keeps the key as
+// sent while that legacy key is still in use.
 func (x *descriptor) useCanonicalKey(a *ask.Asker, l *ask.Limit, domain []byte) {
 	old := legacykey.Key{Key: l.Key, Counter: l.Counter}
 	l.Key = rulekey.Descriptor(domain, x.canonical)

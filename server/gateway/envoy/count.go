@@ -18,7 +18,7 @@ func (x *descriptor) statsResult(requestAllowed bool) rulestats.Result {
 		return rulestats.Allowed
 	case x.answer == nil:
 		return rulestats.Undecided
-	case requestAllowed && !x.answer.Allowed: // in quota mode, while another quota has room
+	case requestAllowed && !x.answer.Allowed: // in quota mode: this quota is exhausted, but another one is not
 		return rulestats.Shadow
 	}
 	return rulestats.ResultOf(x.answer)

@@ -20,12 +20,12 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// decide answers the descriptors of a request, and returns the decision on it.
+// decide decides each descriptor of a request, and returns the overall decision.
 //
-// Limits are decided together: if one refuses, nothing is taken from the others. Limits in shadow or quota
-// mode are decided separately, because they refuse nothing by themselves. So are descriptors for which Envoy
-// names hits, in the descriptor or for the whole request, unless the rule says otherwise. Envoy may send those after the response, when it is too late to
-// refuse, and such a request looks like any other.
+// Limits are decided atomically: if one denies, the others are not charged. Limits in shadow or quota mode are
+// decided separately, because they cannot deny a request by themselves. So are descriptors with an explicit cost
+// (hits_addend) whose limit has Force set. Envoy may report such a cost after the response, when it is too late to
+// deny, and the report looks like any other request.
 func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, err error) {
 	if len(r.domain) == 0 || len(r.descriptors) == 0 {
 		return d, grpcErrorf(codes.InvalidArgument, "the request has no domain or no descriptors")
@@ -48,7 +48,7 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 		}
 		h.denyZeroQuotaChecks(r, d.Limits)
 	}
-	r.combineDescriptorResults(&d) // only this knows whether the limits in quota mode deny
+	r.combineDescriptorResults(&d) // sets d.Allowed, taking the limits in quota mode into account
 	r.countDecisions(d.Allowed)
 	h.detectDroppedCosts(r)
 	for i := range d.Limits {
@@ -59,7 +59,8 @@ func (h *Handler) decide(ctx context.Context, r *request) (d answer.Decision, er
 	return d, nil
 }
 
-// buildLimits returns what is checked for the descriptors that are limited. It is called once.
+// buildLimits fills r.asked with a limit for each limited descriptor, and returns it. Call it only once per
+// request.
 func (r *request) buildLimits(a *ask.Asker) []ask.Limit {
 	client := r.clientAddress()
 	for i := range r.descriptors {
@@ -74,7 +75,7 @@ func (r *request) buildLimits(a *ask.Asker) []ask.Limit {
 	return r.asked
 }
 
-// toGRPCError turns an error of the server into one of gRPC. Envoy then does what its failure_mode_deny says.
+// toGRPCError converts a server error to a gRPC status. Envoy then applies its failure_mode_deny setting.
 func toGRPCError(err error) error {
 	var wrong *ask.Error
 	if !errors.As(err, &wrong) || wrong.Down {
@@ -83,7 +84,7 @@ func toGRPCError(err error) error {
 	return grpcErrorf(codes.FailedPrecondition, "%v", err)
 }
 
-// matchRules sets the limit of each descriptor that has one.
+// matchRules sets the limit of each descriptor that matches a rule or has a limit override.
 func (h *Handler) matchRules(r *request) error {
 	all := h.Rules.Rules()
 	if !all.Has(r.domain) {
@@ -124,7 +125,7 @@ func (r *request) matchRules(all *rules.Envoy) (err error) {
 	return nil
 }
 
-// toEnvoyLimit returns the limit that the request brings, which replaces that of the rules.
+// toEnvoyLimit converts the override to a fixed-window limit, which replaces the limit from the rules.
 func (o *limitOverride) toEnvoyLimit(entries []rules.EnvoyEntry) (*rules.EnvoyLimit, error) {
 	const maxPeriod = uint64(limit.MaxPeriod)
 	if o.unit < 1 || o.unit > uint64(len(rules.EnvoyUnits)) {
@@ -144,10 +145,11 @@ func (o *limitOverride) toEnvoyLimit(entries []rules.EnvoyEntry) (*rules.EnvoyLi
 	return l, nil
 }
 
-// isLimited reports whether there is anything to decide.
+// isLimited reports whether the descriptor has a finite limit to check.
 func (x *descriptor) isLimited() bool { return x.limit != nil && !x.limit.Unlimited }
 
-// buildLimit returns the limit to decide on. client is the caller's address, unless the descriptor has its own.
+// buildLimit returns the limit to check for x. client is used as the caller's address, unless the descriptor
+// contains an address itself.
 func (x *descriptor) buildLimit(domain []byte, client netip.Prefix) ask.Limit {
 	l := ask.Limit{Policy: x.limit.Policy, Key: rulekey.Descriptor(domain, x.entries), Cost: x.cost, Apart: x.apart, From: client}
 	if x.override == nil {
@@ -164,7 +166,8 @@ func (x *descriptor) buildLimit(domain []byte, client netip.Prefix) ask.Limit {
 	return l
 }
 
-// clientAddress returns the address that Envoy itself has determined, if any descriptor has it.
+// clientAddress returns the first remote_address entry of any descriptor, which Envoy itself sets, or the zero
+// value.
 func (r *request) clientAddress() (n netip.Prefix) {
 	for i := range r.descriptors {
 		for _, e := range r.descriptors[i].entries {
@@ -177,8 +180,8 @@ func (r *request) clientAddress() (n netip.Prefix) {
 	return n
 }
 
-// setCost sets what the descriptor takes, and whether it is decided with the others. hits are those of the
-// request.
+// setCost sets the descriptor's cost, and whether it is decided separately from the others. hits is the
+// request-level hits_addend.
 func (x *descriptor) setCost(hits uint32) {
 	x.cost = max(1, int64(hits))
 	if x.hasHits {
@@ -198,14 +201,16 @@ func (x *descriptor) setCost(hits uint32) {
 		x.apart = ask.Alone
 	}
 	if x.limit.Blocked && x.cost > 0 {
-		x.cost = 2 // its policy allows 1
+		x.cost = 2 // forces a denial: a Blocked limit is implemented as a limit of 1
 	}
 }
 
-// hasExplicitCost reports whether Envoy has named a cost for the descriptor. Every request has one hit.
+// hasExplicitCost reports whether Envoy sent a cost for the descriptor. A request-level cost of 1 does not count,
+// because it is the default.
 func (x *descriptor) hasExplicitCost() bool { return x.cost > 1 || (x.hasHits && x.cost > 0) }
 
-// combineDescriptorResults gives each descriptor its part of the answer, and makes d the decision on the whole request.
+// combineDescriptorResults assigns each limited descriptor its entry of d.Limits, and sets the overall decision in
+// d.
 func (r *request) combineDescriptorResults(d *answer.Decision) {
 	quotas, spent, limits := 0, 0, d.Limits
 	d.Allowed = true
@@ -224,7 +229,7 @@ func (r *request) combineDescriptorResults(d *answer.Decision) {
 		case x.limit.Shadow:
 			l.Allowed, l.Shadow = true, true
 		case x.limit.Quota:
-			l.Shadow = false // callers hear about it
+			l.Shadow = false // unlike a shadow limit, a quota is reported to callers
 			quotas++
 			if !l.Allowed {
 				spent++
@@ -239,7 +244,7 @@ func (r *request) combineDescriptorResults(d *answer.Decision) {
 	d.Wait = 0
 	for i := range d.Limits {
 		if l := &d.Limits[i]; !d.Allowed && !l.Allowed {
-			d.Wait = time.Duration(max(uint64(d.Wait), uint64(l.Wait))) // Never, which is −1, is the longest
+			d.Wait = time.Duration(max(uint64(d.Wait), uint64(l.Wait))) // compared as unsigned, so that Never (-1) is the longest wait
 		}
 	}
 }

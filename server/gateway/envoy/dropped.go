@@ -9,8 +9,9 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// detectDroppedCosts notes the two signs of a budget that never limits: checks with 0 hits, and costs that are not charged
-// because they do not fit. The descriptors have their answers.
+// detectDroppedCosts records the two symptoms of a quota that never takes effect because its rule lacks "force":
+// checks with 0 hits, and reported costs that are not charged because they exceed the limit. Call it after the
+// descriptors are decided.
 func (h *Handler) detectDroppedCosts(r *request) {
 	// Limits that are decided together charge nothing if one of them denies.
 	denied := slices.ContainsFunc(r.descriptors, func(x descriptor) bool { return x.apart == ask.Together && x.isOverLimit() })
@@ -38,7 +39,7 @@ func (x *descriptor) isOverLimit() bool {
 	return reason == check.ReasonQuota || reason == check.ReasonReduced
 }
 
-// hasPolicyWithoutForce reports whether l is that of a descriptor with a policy and without force.
+// hasPolicyWithoutForce reports whether l uses a named policy and does not set "force".
 func hasPolicyWithoutForce(l *rules.EnvoyLimit) bool {
 	return !l.Force && !policy.IsInline(l.Policy)
 }

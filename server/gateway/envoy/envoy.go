@@ -19,7 +19,7 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// Handler answers the calls of the service. Fill it before the first one.
+// Handler implements Envoy's rate limit service. Set its fields before the first call.
 type Handler struct {
 	Asker  *ask.Asker
 	Fields answer.Fields // header fields that tell callers about their limits
@@ -30,7 +30,7 @@ type Handler struct {
 	httpHandler http.Handler
 }
 
-// ServeHTTP answers a gRPC call, or the same in JSON at the path /json.
+// ServeHTTP serves a gRPC call, or its JSON equivalent at the path /json.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.httpOnce.Do(func() { h.httpHandler = (&rls.Service{Call: h.Call, Wiring: &h.Asker.Wiring, Log: h.Log}).Handler() })
 	h.httpHandler.ServeHTTP(w, r)
@@ -60,7 +60,7 @@ func (h *Handler) Call(ctx context.Context, message []byte) ([]byte, error) {
 	return nil, err
 }
 
-// grpcError is a status of gRPC whose text is a plain sentence, which `stint check` prints too.
+// grpcError is a gRPC status whose Error method returns only the message, because `stint check` prints it too.
 type grpcError struct{ status *status.Status }
 
 func (e *grpcError) Error() string              { return e.status.Message() }
@@ -76,7 +76,8 @@ func (h *Handler) HasRules() bool {
 	return !missing || unknown != ""
 }
 
-// respondWithoutRules answers a request by the failure mode. The response names the mode, because its statuses have no limit.
+// respondWithoutRules builds a response from the server's failure mode. A header names the mode, because the
+// descriptor statuses contain no limit.
 func (h *Handler) respondWithoutRules(ctx context.Context, r *request, reason string) ([]byte, error) {
 	d, ok, cause := h.Asker.WithoutRules(reason)
 	h.Asker.Errors.Request(h.Log, cause, "envoy", rls.Client(ctx))

@@ -8,18 +8,18 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// Match is what the rules say about a descriptor.
+// Match is the result of matching one descriptor against the rules.
 type Match struct {
-	Rule     *rules.EnvoyLimit // nil: none matches
-	Replaced bool              // by the rule of another descriptor
-	Limit    ask.Limit         // what is checked; without a Policy if nothing is
+	Rule     *rules.EnvoyLimit // nil if no rule matches
+	Replaced bool              // the rule of another descriptor replaces Rule
+	Limit    ask.Limit         // the limit to check; Policy is nil if there is none
 }
 
 // Matches returns a Match for each descriptor of a request with one hit. No limit is charged.
 func Matches(all *rules.Envoy, domain []byte, descriptors [][]rules.EnvoyEntry) ([]Match, error) {
 	r := request{domain: domain}
 	for _, entries := range descriptors {
-		r.descriptors = append(r.descriptors, descriptor{entries: slices.Clone(entries)}) // Find changes them
+		r.descriptors = append(r.descriptors, descriptor{entries: slices.Clone(entries)}) // cloned because Find modifies the entries
 	}
 	if err := r.matchRules(all); err != nil {
 		return nil, err
@@ -39,9 +39,9 @@ func Matches(all *rules.Envoy, domain []byte, descriptors [][]rules.EnvoyEntry) 
 	return matches, nil
 }
 
-// SentCounter returns the stored key of a descriptor for which Envoy sends a limit with that period.
+// SentCounter returns the stored key of a descriptor for which Envoy sends a limit override with the given period.
 func SentCounter(all *rules.Envoy, domain []byte, entries []rules.EnvoyEntry, period time.Duration) ([]byte, error) {
-	const second = 1 // Envoy's number of the unit
+	const second = 1 // Envoy's enum value for the unit SECOND
 	sent := &limitOverride{requests: 1, unit: second, multiplier: uint64(period / time.Second)}
 	r := request{domain: domain, descriptors: []descriptor{{entries: entries, override: sent}}}
 	if err := r.matchRules(all); err != nil {

@@ -18,23 +18,24 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// request is a RateLimitRequest. Its bytes are those of the message.
+// request is a decoded RateLimitRequest. Its byte slices alias the encoded message.
 type request struct {
 	domain      []byte
 	descriptors []descriptor
-	hits        uint32 // for descriptors that name none; 0: one
+	hits        uint32 // cost for descriptors without their own hits_addend; 0 means 1
 
-	asked []ask.Limit // room for limits
-	value []byte      // room for respell
+	asked []ask.Limit // the limits to check, filled by buildLimits
+	value []byte      // scratch buffer for canonicalizeEntries
 }
 
-// requests keeps the memory of requests of a usual size.
+// requests pools request values of a typical size.
 var requests = sync.Pool{New: func() any { return new(request) }}
 
-// maxPooledLen is how many descriptors, and how many entries of each, a request may have to be reused.
+// maxPooledLen is the maximum number of descriptors, and of entries per descriptor, in a request that is returned
+// to the pool.
 const maxPooledLen = 8
 
-// release empties r and puts it into requests.
+// release resets r and returns it to the pool, unless it is too large.
 func (r *request) release() {
 	if len(r.descriptors) > maxPooledLen {
 		return
@@ -57,29 +58,29 @@ type descriptor struct {
 	entries  []rules.EnvoyEntry
 	override *limitOverride
 	hits     uint64
-	hasHits  bool // it names its hits
-	refund   bool // they are given back
+	hasHits  bool // the descriptor has its own hits_addend
+	refund   bool // the hits are refunded instead of charged
 
-	// What is found and decided for it:
-	limit     *rules.EnvoyLimit  // nil: none
-	canonical []rules.EnvoyEntry // the entries of its key, if they are not those that were sent
-	inFile    []byte             // the limit that the rules have, which an override replaces
-	plain     *descriptor        // the same without its override, whose blocks still apply; nil: none do
+	// The fields below are set while the descriptor is matched and decided.
+	limit     *rules.EnvoyLimit  // nil if no limit applies
+	canonical []rules.EnvoyEntry // the entries in canonical form; nil if they are used as sent
+	inFile    []byte             // the limit from the rules file, which a limit override replaces
+	plain     *descriptor        // this descriptor without its limit override, for the block check; nil if none is needed
 	cost      int64
 	apart     ask.Apart
 	answer    *answer.Limit // nil: there is nothing to decide
 }
 
-// limitOverride is a limit that the request brings.
+// limitOverride is a limit that Envoy sends with a descriptor, in place of the limit from the rules.
 type limitOverride struct {
 	requests   uint32
-	unit       uint64 // Envoy's number
-	multiplier uint64 // of units; 0: one
+	unit       uint64 // Envoy's enum value for the time unit
+	multiplier uint64 // length of the window in units; 0 means 1
 }
 
 const (
-	maxLimits      = 64   // that can be decided together
-	maxDescriptors = 1024 // with or without a limit; it bounds the memory of a request
+	maxLimits      = 64   // maximum number of limits that can be decided together
+	maxDescriptors = 1024 // counts descriptors with and without a limit, and bounds the memory of a request
 )
 
 var (
@@ -94,7 +95,8 @@ const (
 	asBytes  = uint64(protowire.BytesType)
 )
 
-// forEachProtoField calls f with each field of a message that is a number or bytes, and its tag.
+// forEachProtoField calls f for each field of a protobuf message, with the field's tag and its varint or bytes
+// value.
 func forEachProtoField(b []byte, f func(tag, n uint64, b []byte) error) error {
 	for len(b) > 0 {
 		field, kind, size := protowire.ConsumeTag(b)
@@ -123,7 +125,7 @@ func forEachProtoField(b []byte, f func(tag, n uint64, b []byte) error) error {
 	return nil
 }
 
-// decode decodes a message.
+// decode parses an encoded RateLimitRequest into r.
 func (r *request) decode(b []byte) error {
 	return forEachProtoField(b, func(tag, n uint64, b []byte) error {
 		switch tag {
@@ -133,7 +135,7 @@ func (r *request) decode(b []byte) error {
 			if len(r.descriptors) == maxDescriptors {
 				return errTooManyDescriptors
 			}
-			r.descriptors = slices.Grow(r.descriptors, 1)[:len(r.descriptors)+1] // empty, but for room for entries
+			r.descriptors = slices.Grow(r.descriptors, 1)[:len(r.descriptors)+1] // a pooled element is already reset, and keeps the capacity of its entries
 			return r.descriptors[len(r.descriptors)-1].decode(b)
 		case 3<<3 | asNumber:
 			r.hits = uint32(n)
@@ -189,7 +191,7 @@ func (o *limitOverride) decode(b []byte) error {
 	})
 }
 
-// decodeWrappedUint reads a number that is in its own message, so that it can be missing.
+// decodeWrappedUint decodes a protobuf wrapper message such as UInt64Value, which represents an optional number.
 func decodeWrappedUint(b []byte, into *uint64) error {
 	return forEachProtoField(b, func(tag, n uint64, _ []byte) error {
 		if tag == 1<<3|asNumber {
@@ -199,7 +201,7 @@ func decodeWrappedUint(b []byte, into *uint64) error {
 	})
 }
 
-// Codes of answers.
+// Values of RateLimitResponse.Code.
 const (
 	codeOK   = 1
 	codeOver = 2
@@ -222,7 +224,7 @@ func (r *request) appendResponse(b []byte, d *answer.Decision, headers answer.Fi
 	return b
 }
 
-// The fields response_headers_to_add and request_headers_to_add.
+// Field numbers of response_headers_to_add and request_headers_to_add.
 const (
 	toResponse = 3
 	toRequest  = 4
@@ -240,7 +242,8 @@ func appendHeader(b []byte, to protowire.Number, name, value string) []byte {
 	})
 }
 
-// appendStatus appends a DescriptorStatus. Envoy makes header fields of its limit if it is configured to.
+// appendStatus appends a DescriptorStatus. Envoy can be configured to generate response headers from the limit in
+// that status.
 func (x *descriptor) appendStatus(b []byte) []byte {
 	l := x.answer
 	switch {
@@ -248,7 +251,7 @@ func (x *descriptor) appendStatus(b []byte) []byte {
 		return appendVarintField(appendVarintField(b, 1, codeOK), 3, math.MaxUint32)
 	case l == nil:
 		return appendVarintField(b, 1, codeOK)
-	case l.Quota == 0 && (!l.Lifetime || l.Allowed): // unknown, or beside the point
+	case l.Quota == 0 && (!l.Lifetime || l.Allowed): // the limit is unknown or irrelevant, so omit it
 		return appendVarintField(b, 1, responseCode(l.Allowed))
 	}
 	b = appendVarintField(b, 1, responseCode(l.Allowed))
@@ -271,8 +274,8 @@ func (x *descriptor) appendStatus(b []byte) []byte {
 	return appendMessage(b, 4, func(b []byte) []byte { return appendVarintField(b, 1, uint64(answer.Seconds(reset))) })
 }
 
-// toEnvoyRate returns the rate of a limit: quota in so many times a unit, which is Envoy's number of the longest one that
-// divides the window. Without a window it returns the size of the limit and 0.
+// toEnvoyRate expresses a limit as quota requests per (times × unit). unit is Envoy's enum value for the longest
+// time unit that divides the window. For a limit without a window, it returns l.Quota, 0, 0.
 func toEnvoyRate(l *answer.Limit) (quota int64, unit, times uint64) {
 	quota, seconds := l.Advertised()
 	times = math.MaxUint32 + 1
@@ -303,7 +306,8 @@ func appendBytesField[T string | []byte](b []byte, field protowire.Number, text 
 	return append(b, text...)
 }
 
-// appendMessage appends a message as a field. It adds the length in front when it is known.
+// appendMessage appends a nested message as a field. It encodes the message first, and then inserts the length
+// prefix.
 func appendMessage(b []byte, field protowire.Number, message func([]byte) []byte) []byte {
 	b = protowire.AppendTag(b, field, protowire.BytesType)
 	begin := len(b)

@@ -6,14 +6,16 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// denyZeroQuotaChecks denies the checks of 0 hits whose cost will be forced on a limit of 0. Such a check fits any limit, so each
-// caller who has never paid would get one request for free. answers are those to r.asked.
+// denyZeroQuotaChecks denies checks with 0 hits against a quota of 0, where the real cost would be force-charged
+// later. A cost of 0 fits any limit, so every caller who has never paid would otherwise get one free request.
+// answers holds the results for r.asked.
 //
-// Only the answer tells the limit with its grants. So these callers, and no others, cost a second command. It asks for one
-// unit, so that the denial counts as any other, and refunds the limits that are all or nothing with it.
+// The effective quota, including grants, is known only from the store's reply. So these callers, and no others,
+// need a second command. That command requests one unit, so that the denial is counted like any other, and refunds
+// the all-or-nothing limits that the first command charged.
 func (h *Handler) denyZeroQuotaChecks(r *request, answers []answer.Limit) {
 	var second []ask.Limit
-	charged := true // the limits that were decided together
+	charged := true // whether the all-or-nothing limits were charged
 	revoked := false
 	at := 0
 	for i := range r.descriptors {
@@ -45,8 +47,9 @@ func (h *Handler) denyZeroQuotaChecks(r *request, answers []answer.Limit) {
 	}
 }
 
-// isAllowedWithZeroQuota reports whether the store has allowed a descriptor's check although the limit is 0, as only that of a calendar
-// quota can be. An exemption has another reason. So has a failure mode, which does not know all grants.
+// isAllowedWithZeroQuota reports whether the store allowed a check of 0 hits although the limit is 0, which is
+// possible only for a calendar quota. Requiring ReasonOK excludes exempt keys, and also failure modes, which do not
+// know all grants.
 func (h *Handler) isAllowedWithZeroQuota(x *descriptor, l *answer.Limit) bool {
 	checks := x.limit.Force && x.cost == 0 && !x.refund && !x.limit.Shadow
 	if !checks || l.Quota != 0 || check.Reason(l.Reason) != check.ReasonOK {
@@ -55,13 +58,14 @@ func (h *Handler) isAllowedWithZeroQuota(x *descriptor, l *answer.Limit) bool {
 	if !x.limit.Quota {
 		return !l.Shadow
 	}
-	tx := h.Asker.State.Begin(0) // in quota mode, every answer has Shadow
+	tx := h.Asker.State.Begin(0) // look up the policy, because l.Shadow is always set in quota mode
 	defer tx.End()
 	p := check.FindPolicy(x.limit.Policy, tx.Policy)
 	return p == nil || !p.Shadow
 }
 
-// appendRefunds appends what undoes the charges of the limits that were decided together, and corrects their answers.
+// appendRefunds appends a refund for each all-or-nothing limit that was charged, and adds the cost back to
+// Remaining in answers.
 func (r *request) appendRefunds(to []ask.Limit, answers []answer.Limit) []ask.Limit {
 	for i, asked := range r.asked {
 		l := &answers[i]
