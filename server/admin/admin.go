@@ -132,7 +132,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.http.Shutdown(ctx)
 	if err != nil {
 		_ = s.http.Close()
-		err = fmt.Errorf("admin: answers were cut off: %w", err)
+		err = fmt.Errorf("admin: in-flight requests were aborted: %w", err)
 	}
 	<-s.ended
 	s.sampling.Wait()

@@ -31,7 +31,7 @@ func requireLoopbackHost(next http.Handler) http.Handler {
 			host = r.Host
 		}
 		if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-			http.Error(w, "profiles are served to localhost and loopback addresses by these names only", http.StatusForbidden)
+			http.Error(w, "profiles are served only if the Host header is localhost or a loopback address", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -16,7 +16,7 @@ func (a *Asker) Settle(limits []Limit, id string) (known []bool, err error) {
 	for _, l := range limits {
 		if l.Cost < 0 {
 			if kind := a.policies().resolvePolicy(l.Policy).Kind; kind != limit.KindLeases && (kind != limit.None || l.Lease == nil) {
-				return nil, &Error{Text: "the final cost under policy " + policy.Quote(l.Policy) + " is missing: give it, or leave that check out to keep what it was charged"}
+				return nil, &Error{Text: "the final cost under policy " + policy.Quote(l.Policy) + " is missing: give a cost, or omit that check to keep its original charge"}
 			}
 			l.Cost = 1
 		}

@@ -71,7 +71,7 @@ func checkPprofAddr(a string) error {
 		return err
 	}
 	if host, _, _ := net.SplitHostPort(a); !isLoopback(host) {
-		return fmt.Errorf("%q can be reached by other machines, and profiles know no password: want a loopback address like 127.0.0.1:6060; from elsewhere, ssh -L 6060:127.0.0.1:6060 leads there", a)
+		return fmt.Errorf("%q can be reached by other machines, and the pprof port has no password: want a loopback address like 127.0.0.1:6060; for remote access, use ssh -L 6060:127.0.0.1:6060", a)
 	}
 	return nil
 }

@@ -95,11 +95,11 @@ type Revision struct {
 // nothing was changed.
 var (
 	ErrInvalid       = errors.New("stint: a file or an argument is invalid, or the revision is not kept")
-	ErrConflict      = errors.New("stint: the current revision is not that of Change.IfRevision")
+	ErrConflict      = errors.New("stint: the current revision does not match Change.IfRevision")
 	ErrUnconfirmed   = errors.New("stint: the change needs Change.Confirmed")
 	ErrUpgrading     = errors.New("stint: some node runs a release without revisions")
 	ErrUnavailable   = errors.New("stint: there is no leader; a retry may succeed")
-	ErrIndeterminate = errors.New("stint: the change may have been made, or still be")
+	ErrIndeterminate = errors.New("stint: the outcome is unknown: the change may have been applied, or may be applied later")
 )
 
 var errorOfCode = map[control.Code]error{

@@ -19,7 +19,7 @@ func (c *Config) checkClusterPort() error {
 	case c.ClusterAddr == "":
 		return nil
 	case transport.IsUnix(bare):
-		return optionErrorf("cluster-addr", "%q is a unix socket, which Cluster clients cannot be sent to: want host:port or tls:host:port", c.ClusterAddr)
+		return optionErrorf("cluster-addr", "%q is a unix socket, which Cluster clients cannot be redirected to: want host:port or tls:host:port", c.ClusterAddr)
 	}
 	if err := transport.CheckAddr(c.ClusterAddr); err != nil {
 		return optionErrorf("cluster-addr", "%s", strings.Replace(err.Error(), "unix:/path", "tls:host:port", 1))

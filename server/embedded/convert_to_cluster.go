@@ -32,10 +32,10 @@ func convertStateToCluster(dir string, log *slog.Logger) error {
 		return err
 	}
 	if err := persist.Rename(file, file+importedSuffix); err != nil {
-		return fmt.Errorf("put the state file aside: %w", err)
+		return fmt.Errorf("rename the converted state file: %w", err)
 	}
 	finishConversion(file)
-	log.Info("the state of a single node becomes that of the cluster", "file", file+importedSuffix)
+	log.Info("converted the single server's state file to the cluster's initial state", "file", file+importedSuffix)
 	return nil
 }
 
@@ -87,7 +87,7 @@ func recoverConversion(dir string, log *slog.Logger) error {
 	if err := persist.Rename(imported, imported+unfinishedSuffix); err != nil {
 		return fmt.Errorf("undo an interrupted conversion: %w", err)
 	}
-	log.Info("an interrupted conversion to durability strict is undone: its copy of the state file is deleted", "file", imported)
+	log.Info("rolling back an interrupted conversion to durability strict: deleting its copy of the state file", "file", imported)
 	return os.Remove(imported + unfinishedSuffix)
 }
 

@@ -25,7 +25,7 @@ func (s *Server) warnIgnoredState() {
 		return
 	}
 	if contents, err := persist.ScanDir(s.cfg.Dir); err == nil && contents != (persist.Contents{}) {
-		s.log.Warn("the directory holds a state, which a server with --durability none neither uses nor changes: it begins empty and keeps nothing", "dir", s.cfg.Dir)
+		s.log.Warn("ignoring the saved state in the data directory: with --durability none, the server starts empty and writes nothing", "dir", s.cfg.Dir)
 	}
 }
 
@@ -35,15 +35,15 @@ func checkDirContents(c persist.Contents, dir string, durability Durability) err
 	case c.State && (c.RaftLog || c.Snapshots):
 		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s of a node with durability strict: decide which to keep, and move the other away", dir, persist.FileName, persist.LogFileName)
 	case c.State && c.Import:
-		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s, a restored backup: move %[3]s away to keep the server's state, or %[2]s to begin with the other", dir, persist.FileName, cluster.ImportFile)
+		return fmt.Errorf("the directory %s holds two states, %s of a single server and %s, a restored backup: move %[3]s away to keep the server's state, or move %[2]s away to start from the backup", dir, persist.FileName, cluster.ImportFile)
 	case c.Snapshots && !c.RaftLog:
-		return fmt.Errorf("the directory %s holds snapshots of a node with durability strict, but not its log %s: put that back, or move the directory away and restore a backup or join the cluster again", dir, persist.LogFileName)
+		return fmt.Errorf("the directory %s holds snapshots of a node with durability strict, but not its log %s: put the log back, or move the directory away and restore a backup or join the cluster again", dir, persist.LogFileName)
 	case durability == DurabilityStrict:
 		return nil
 	case c.RaftLog:
-		return fmt.Errorf("the directory %s is that of a node with durability strict: start it with --durability strict (a cluster's node with the --raft-addr and --node-id that it had), or %s", dir, other)
+		return fmt.Errorf("the directory %s belongs to a node with durability strict: start it with --durability strict (in a cluster, also with its previous --raft-addr and --node-id), or %s", dir, other)
 	case c.Import:
-		return fmt.Errorf("the directory %s holds %s, a converted state or the restored backup of a cluster, which only a server with durability strict can begin with: start it with --durability strict, or %s", dir, cluster.ImportFile, other)
+		return fmt.Errorf("the directory %s holds %s, a converted state or the restored backup of a cluster, which only a server with durability strict can load: start it with --durability strict, or %s", dir, cluster.ImportFile, other)
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func addDataDirAdvice(err error, dir string) error {
 	case contents == persist.Contents{}:
 		return fmt.Errorf("%w: choose another directory with --dir", err)
 	case contents.State && errors.Is(err, syscall.EROFS):
-		return fmt.Errorf("%w: make the disk writable, or move the state to another with stint backup FILE --dir %s and stint restore", err, dir)
+		return fmt.Errorf("%w: make the disk writable, or move the state to another disk with stint backup FILE --dir %s and stint restore", err, dir)
 	}
 	return fmt.Errorf("%w: %s holds this server's state, so make it and its files writable for this user", err, dir)
 }

@@ -134,7 +134,7 @@ func TestAStateIsUsedOrRefusedNeverIgnored(t *testing.T) {
 					cfg := starts[start]
 					cfg.Dir, cfg.Network = dir, sim.Host("n1")
 					log, err := served(t, func(r *redis.Client) { have = states(t, r) }, cfg)
-					if start == "none" && strings.Contains(log, "the directory holds a state") != (row.holds != "") {
+					if start == "none" && strings.Contains(log, "ignoring the saved state") != (row.holds != "") {
 						t.Errorf("the log says\n%s", log)
 					}
 					if err == nil && strings.Join(have, " ") == want && start != "none" {

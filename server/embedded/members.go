@@ -52,7 +52,7 @@ func (c *Config) checkMembersFile() error {
 		return nil
 	}
 	if len(c.Raft.Join) > 0 || c.Raft.BootstrapExpect != 0 {
-		return optionErrorf("members", "it takes the place of --join and --bootstrap-expect: leave those out")
+		return optionErrorf("members", "this option replaces --join and --bootstrap-expect: remove them")
 	}
 	_, err := c.Raft.Members()
 	if contents, _ := persist.ScanDir(c.Dir); contents.RaftLog {

@@ -47,19 +47,19 @@ func (c *Config) checkRaft() error {
 			{"await-restore", c.Raft.AwaitRestore},
 		} {
 			if o.given {
-				return optionErrorf(o.flag, "it is of use in a cluster only: give --raft-addr too")
+				return optionErrorf(o.flag, "this option applies only to a cluster: give --raft-addr too")
 			}
 		}
 		return nil
 	}
 	if c.Durability != DurabilityStrict {
-		return optionErrorf("durability", "%q is given, and the nodes of a cluster have strict", c.Durability)
+		return optionErrorf("durability", "%q is not supported in a cluster: want strict", c.Durability)
 	}
 	if !nodeName.MatchString(c.Raft.NodeID) {
 		if c.Raft.NodeID == "" {
 			return optionErrorf("node-id", "a node of a cluster needs a name, like n1")
 		}
-		return optionErrorf("node-id", "%.80q is no name: want 1 to 64 letters, digits, - or _", c.Raft.NodeID)
+		return optionErrorf("node-id", "%.80q is not a valid node ID: want 1 to 64 letters, digits, - or _", c.Raft.NodeID)
 	}
 	if err := transport.CheckHostPort(c.Raft.Addr); err != nil {
 		return optionErrorf("raft-addr", "%v", err)
@@ -69,10 +69,10 @@ func (c *Config) checkRaft() error {
 	}
 	host, port, _ := net.SplitHostPort(c.advertisedRaftAddr())
 	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
-		return optionErrorf("raft-advertise", "%s stands for all addresses of this machine, which others cannot connect to: give the one at which they reach it", c.advertisedRaftAddr())
+		return optionErrorf("raft-advertise", "%s is a wildcard address, which other nodes cannot connect to: give the address at which they reach this node", c.advertisedRaftAddr())
 	}
 	if port == "0" {
-		return optionErrorf("raft-advertise", "port 0 is none that others can connect to")
+		return optionErrorf("raft-advertise", "other nodes cannot connect to port 0: give a fixed port")
 	}
 	for _, a := range c.Raft.Join {
 		if err := transport.CheckHostPort(a); err != nil {
@@ -92,7 +92,7 @@ func (c *Config) checkRaft() error {
 			return optionErrorf("bootstrap-expect", "%d nodes are expected, and --join lists %d: want the same number, each address once", n, len(slices.Compact(list)))
 		}
 		if !slices.Contains(c.Raft.Join, c.advertisedRaftAddr()) {
-			return optionErrorf("join", "this node's own address %s is not in the list: the nodes that bootstrap a cluster must be; to join one that is there already, leave --bootstrap-expect out", c.advertisedRaftAddr())
+			return optionErrorf("join", "this node's own address %s is not in the list: add it to bootstrap a new cluster; to join an existing cluster, leave --bootstrap-expect out", c.advertisedRaftAddr())
 		}
 	}
 	files := 0

@@ -124,7 +124,7 @@ func (s *Server) Reload(ctx context.Context) error {
 		trigger = "Reload"
 	}
 	if len(s.files) == 0 {
-		s.log.Info(string(trigger) + ": there is nothing to read again, as no option names a file that is")
+		s.log.Info(string(trigger) + ": nothing to reload, because no reloadable file is configured")
 	}
 	var errs []error
 	load := func() {
@@ -148,7 +148,7 @@ func (s *Server) Reload(ctx context.Context) error {
 func (s *Server) reloadFile(ctx context.Context, option string, trigger watch.Trigger) error {
 	f := s.fileForOption(option)
 	if f == nil {
-		return optionErrorf(option, "it is not set, so there is no file to reload")
+		return optionErrorf(option, "the option is not set, so there is no file to reload")
 	}
 	return f.Reload(ctx, trigger)
 }

@@ -160,9 +160,9 @@ func (s *Server) logReload(k revision.Kind, trigger watch.Trigger) {
 	if own == nil || f.Err() != nil || (k == revision.Policies && !state.Manages(k)) { // rules.Source has already logged the result
 		return
 	}
-	read, counts, where := "the rules are read again", " and count", []any{"path", f.Path}
+	read, counts, where := "the rules are read again", " and in force", []any{"path", f.Path}
 	if k == revision.Policies {
-		read, counts, where = "the policies file is read again", " and counts", []any{"file", f.Path, "policies", len(own.Policies.All)}
+		read, counts, where = "the policies file is read again", " and in force", []any{"file", f.Path, "policies", len(own.Policies.All)}
 	}
 	switch {
 	case !state.Manages(k), s.cfg.isSidecar(), own.Digest == state.Current.Documents[k].Digest:
@@ -170,7 +170,7 @@ func (s *Server) logReload(k revision.Kind, trigger watch.Trigger) {
 	case own.Digest == state.Adopted[k].Digest:
 		read += "; an applied revision stays in force until the files change"
 	case s.cfg.isClustered():
-		read += "; it takes most voters, with shards those of shard 1, to make a revision"
+		read += "; the change takes effect once a majority of voters (of shard 1, if sharded) have loaded it"
 	}
 	s.log.Info(watch.Attempt{Trigger: trigger}.Say(read), where...)
 }

@@ -84,7 +84,7 @@ func (s *Server) reloadPassword(_ context.Context, a watch.Attempt) error {
 		err = rejectPlaceholderSecret(a, "requirepass-file", s.cfg.PasswordFile, password)
 	}
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the password is not taken over, the one from before stays in use", s.log, s.cfg.rewordError(err))
+		a.Failed("the password file is rejected, the previous password stays in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
 	s.filePassword = password
@@ -94,7 +94,7 @@ func (s *Server) reloadPassword(_ context.Context, a watch.Attempt) error {
 	}
 	warnInvisibleChars("the password", password, s.log)
 	warnIfWorldReadable("the password file", s.cfg.PasswordFile, s.log)
-	s.log.Info(a.Say("the password is another one now; clients that have given the former stay"), "file", s.cfg.PasswordFile)
+	s.log.Info(a.Say("the password has changed; clients that are already authenticated stay connected"), "file", s.cfg.PasswordFile)
 	return nil
 }
 

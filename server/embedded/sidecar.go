@@ -33,7 +33,7 @@ func (c *Config) checkUpstream() error {
 		switch {
 		case !c.isSidecar():
 			if strings.HasPrefix(o.field, "Config.Upstream.") && o.isSet() {
-				return optionErrorf(o.flag, "it is of use in a sidecar only: give --upstream too")
+				return optionErrorf(o.flag, "this option applies only to a sidecar: give --upstream too")
 			}
 		case o.flag == "dir" && o.isSet():
 			return optionErrorf("dir", "%q is given, but a sidecar keeps no state: leave the option out, or empty it with --dir=", c.Dir)
@@ -128,7 +128,7 @@ func (s *Server) reloadUpstreamPassword(_ context.Context, a watch.Attempt) erro
 		err = rejectPlaceholderSecret(a, "upstream-password-file", path, password)
 	}
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the upstream's password is not taken over, the one from before stays in use", s.log, s.cfg.rewordError(err))
+		a.Failed("the upstream's password file is rejected, the previous password stays in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
 	warnInvisibleChars("the upstream's password", password, s.log)
@@ -140,7 +140,7 @@ func (s *Server) reloadUpstreamPassword(_ context.Context, a watch.Attempt) erro
 func (s *Server) reloadUpstreamTLS(_ context.Context, a watch.Attempt) error {
 	config, err := s.cfg.loadUpstreamTLS()
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the TLS files for the upstream are not taken over, the ones from before stay in use", s.log, s.cfg.rewordError(err))
+		a.Failed("the TLS files for the upstream are rejected, the previous ones stay in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
 	s.upstream.SetTLS(config)

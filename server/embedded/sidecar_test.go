@@ -461,20 +461,20 @@ func TestSidecarOptions(t *testing.T) {
 		return Config{Upstream: u}
 	}
 	for want, c := range map[string]Config{
-		"Config.Dir: ":                   {Upstream: one, Dir: "d"},
-		"Config.Durability: a sidecar":   {Upstream: one, Durability: DurabilityStrict},
-		"Config.Interval: a sidecar":     {Upstream: one, Interval: time.Minute},
-		"Config.PoliciesFile: a sidecar": {Upstream: one, PoliciesFile: "p"},
-		"Config.Raft.Join: a sidecar":    {Upstream: one, Raft: Raft{Join: []string{"a:1"}}},
-		"Config.DebugClock: a sidecar":   {Upstream: one, DebugClock: new(int64(0))},
-		"Config.Upstream.User: it is of": {Upstream: Upstream{User: "u"}},
-		"Config.Upstream.Sidecars: it":   {Upstream: Upstream{Sidecars: 2}},
-		"is not an address":              with(func(u *Upstream) { u.Addrs = []string{"host"} }),
-		"given twice":                    with(func(u *Upstream) { u.Addrs = []string{"a:1", "a:1"} }),
-		"want tls:127.0.0.1:1":           with(func(u *Upstream) { u.TLSCA = "ca" }),
-		"belong together":                with(func(u *Upstream) { u.TLSKey = "key" }),
-		"Config.Upstream.PasswordFile: ": with(func(u *Upstream) { u.PasswordFile = "missing" }),
-		"Config.Upstream.TLSCA: ":        with(func(u *Upstream) { u.Addrs, u.TLSCA = []string{"tls:a:1"}, "missing" }),
+		"Config.Dir: ":                                   {Upstream: one, Dir: "d"},
+		"Config.Durability: a sidecar":                   {Upstream: one, Durability: DurabilityStrict},
+		"Config.Interval: a sidecar":                     {Upstream: one, Interval: time.Minute},
+		"Config.PoliciesFile: a sidecar":                 {Upstream: one, PoliciesFile: "p"},
+		"Config.Raft.Join: a sidecar":                    {Upstream: one, Raft: Raft{Join: []string{"a:1"}}},
+		"Config.DebugClock: a sidecar":                   {Upstream: one, DebugClock: new(int64(0))},
+		"Config.Upstream.User: this option applies only": {Upstream: Upstream{User: "u"}},
+		"Config.Upstream.Sidecars: this option":          {Upstream: Upstream{Sidecars: 2}},
+		"is not an address":                              with(func(u *Upstream) { u.Addrs = []string{"host"} }),
+		"given twice":                                    with(func(u *Upstream) { u.Addrs = []string{"a:1", "a:1"} }),
+		"want tls:127.0.0.1:1":                           with(func(u *Upstream) { u.TLSCA = "ca" }),
+		"belong together":                                with(func(u *Upstream) { u.TLSKey = "key" }),
+		"Config.Upstream.PasswordFile: ":                 with(func(u *Upstream) { u.PasswordFile = "missing" }),
+		"Config.Upstream.TLSCA: ":                        with(func(u *Upstream) { u.Addrs, u.TLSCA = []string{"tls:a:1"}, "missing" }),
 	} {
 		wantIn(t, fmt.Sprint(c.Validate()), want)
 	}

@@ -268,7 +268,7 @@ func (s *Server) recordUsageGap(loss gap.Loss) {
 	}
 	gaps.NoteReceipts(&loss)
 	_ = gaps.AddLoss(loss) // cannot fail: a single server supports every format level
-	s.log.Warn("usage may be missing, so exports of this time fail until the gap is accepted: see stint gaps", "cause", string(loss.Cause))
+	s.log.Warn("usage may be missing, so exports that cover the affected period fail until the gap is accepted: see stint gaps", "cause", string(loss.Cause))
 }
 
 func (s *Server) stateFileOptions() persist.Options {

@@ -35,7 +35,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // reportFatalError triggers a shutdown without waiting for it. Err later returns the first error reported.
 func (s *Server) reportFatalError(err error) {
 	first := s.failure.CompareAndSwap(nil, &err)
-	s.log.Error("this node must not go on", "error", err)
+	s.log.Error("this node is stopping after a fatal error", "error", err)
 	if first {
 		close(s.failed)
 	}

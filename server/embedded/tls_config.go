@@ -44,9 +44,9 @@ func (c *Config) checkTLS() error {
 		}
 		return &optionError{flag, "no address has TLS: give one as --addr tls:host:port, like tls:0.0.0.0:6390, or begin --http-addr, --grpc-addr or --admin-addr with tls:"}
 	case secure != "" && c.TLSCert == "":
-		return &optionError{"tls-cert", "a certificate is needed for " + secure + ": give its file, and its key's with --tls-key"}
+		return &optionError{"tls-cert", "a certificate is needed for " + secure + ": give the certificate file, and the private key file with --tls-key"}
 	case secure != "" && c.TLSKey == "":
-		return &optionError{"tls-key", "the file of the key that belongs to --tls-cert is needed"}
+		return &optionError{"tls-key", "the private key file for --tls-cert is required"}
 	}
 	return nil
 }
@@ -85,11 +85,11 @@ func logCertificate(msg string, i transport.CertificateInfo, log *slog.Logger) {
 func warnCertificateValidity(i transport.CertificateInfo, now time.Time, log *slog.Logger) {
 	switch left := i.NotAfter.Sub(now); {
 	case now.Before(i.NotBefore):
-		log.Warn("the TLS certificate is not valid yet: clients refuse it until then, or the clock of this machine is wrong", "valid_from", formatUTC(i.NotBefore))
+		log.Warn("the TLS certificate is not valid yet: clients will reject it until valid_from, unless this machine's clock is wrong", "valid_from", formatUTC(i.NotBefore))
 	case left <= 0:
-		log.Warn("the TLS certificate has expired: clients refuse it; put another into the file of --tls-cert and send SIGHUP", "valid_until", formatUTC(i.NotAfter))
+		log.Warn("the TLS certificate has expired: clients reject it; replace the --tls-cert file and send SIGHUP", "valid_until", formatUTC(i.NotAfter))
 	case left < health.CertificateNotice:
-		log.Warn("the TLS certificate expires soon: put another into the file of --tls-cert and send SIGHUP", "valid_until", formatUTC(i.NotAfter), "days_left", int(left/(24*time.Hour)))
+		log.Warn("the TLS certificate expires soon: replace the --tls-cert file and send SIGHUP", "valid_until", formatUTC(i.NotAfter), "days_left", int(left/(24*time.Hour)))
 	}
 }
 
@@ -111,7 +111,7 @@ func (s *Server) reloadCertificates(_ context.Context, a watch.Attempt) error {
 		err = certificateError(certs.Reload())
 	}
 	if err != nil {
-		a.Failed("the TLS files are not taken over, the ones from before stay in use", s.log, s.cfg.rewordError(err))
+		a.Failed("the TLS files are not taken over: the reload failed, and the previous ones stay in use", s.log, s.cfg.rewordError(err))
 	} else {
 		logCertificate(a.Say("the TLS files are read again; new connections use them"), certs.Info(), s.log)
 	}

@@ -62,7 +62,7 @@ func (s *Server) reloadTokens(_ context.Context, a watch.Attempt) error {
 		err = rejectPlaceholderSecret(a, "http-previous-token-file", s.cfg.HTTPPreviousTokenFile, tokens.previous)
 	}
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the HTTP token is not taken over, the one from before stays in use", s.log, s.cfg.rewordError(err))
+		a.Failed("the HTTP token file is rejected, the previous token stays in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
 	tokens.warnInvisibleChars(s.log)

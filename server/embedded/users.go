@@ -48,7 +48,7 @@ const aclLoad watch.Trigger = "ACL LOAD"
 func (s *Server) reloadUsers(_ context.Context, a watch.Attempt) error {
 	set, err := s.cfg.readACLFile(s.secrets.users, s.log)
 	if err = cmp.Or(a.Confirm(), err); err != nil {
-		a.Failed("the ACL file is rejected, and the users from before stay in use", s.log, s.cfg.rewordError(err))
+		a.Failed("the ACL file is rejected, and the previous users stay in use", s.log, s.cfg.rewordError(err))
 		return err
 	}
 	s.secrets.users.Use(set)

@@ -108,15 +108,15 @@ func (c *Config) checkRanges() error {
 	case c.Dir == "" && c.Durability != DurabilityNone:
 		return optionErrorf("dir", "a directory is needed with --durability %s", c.Durability)
 	case c.Raft.Log != "" && c.Raft.Log != persist.LogBolt && c.Raft.Log != persist.LogWAL:
-		return optionErrorf("raft-log", "%.80q is no log store: want bolt or wal", c.Raft.Log)
+		return optionErrorf("raft-log", "%.80q is not a known log store: want bolt or wal", c.Raft.Log)
 	case c.Raft.Log != "" && c.Durability != DurabilityStrict:
 		return optionErrorf("raft-log", "there is no Raft log with --durability %s", c.Durability)
 	case c.Raft.StaleDenials && c.Durability != DurabilityStrict:
-		return optionErrorf("stale-denials", "it is for a cluster or --durability strict; this server has --durability %s, so no denial waits for a commit", c.Durability)
+		return optionErrorf("stale-denials", "this option needs a cluster or --durability strict; this server has --durability %s, so no denial waits for a commit", c.Durability)
 	case *c.SlowlogMaxLen > server.MaxSlowLog:
 		return optionErrorf("slowlog-max-len", "%d is out of range: want 0 to %d", *c.SlowlogMaxLen, server.MaxSlowLog)
 	case *c.LatencyThreshold != 0 && *c.LatencyThreshold < time.Millisecond:
-		return optionErrorf("latency-threshold", "%v is too short: want at least 1ms, or 0 for nothing", *c.LatencyThreshold)
+		return optionErrorf("latency-threshold", "%v is too short: want at least 1ms, or 0 to disable it", *c.LatencyThreshold)
 	case c.DebugClock != nil && *c.DebugClock > maxClock:
 		return optionErrorf("debug-clock", "%d is out of range: want unix nanoseconds, 0 to %d", *c.DebugClock, int64(maxClock))
 	}

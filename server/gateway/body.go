@@ -81,7 +81,7 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, settling bool
 	case (settling || t != ask.Terms{}) && r.Header.Get("Origin") != "" && !h.Token.Required():
 		// Browsers send Sec-Fetch-Site only to HTTPS and loopback, but send Origin with every POST. Plain checks
 		// with an Origin header are accepted for backward compatibility.
-		reject(w, http.StatusForbidden, "This is for programs, not for web pages: send no Origin, or start the server with --http-token-file.")
+		reject(w, http.StatusForbidden, "Requests from web pages are not allowed: omit the Origin header, or start the server with --http-token-file.")
 	default:
 		return limits, t, true
 	}
@@ -121,13 +121,13 @@ func parseBody(text []byte, settling bool) (limits []ask.Limit, t ask.Terms, err
 		case c.Key.flaw != "" && !b.isPlainCheck(settling): // tolerated in a plain check, where colliding keys merely share a limit
 			return nil, t, c.Key.encodingError(fmt.Sprintf("checks[%d].key", i))
 		case command.EqualFold(l.Policy, "ID"): // LIMITALL would parse this name as its ID option
-			return nil, t, fmt.Errorf("unknown policy %s: that is no valid name", policy.Quote(l.Policy))
+			return nil, t, fmt.Errorf("unknown policy %s: that name is reserved", policy.Quote(l.Policy))
 		case settling && (c.Policy == "" || c.Key.text == ""): // SETTLE cannot check this, because it gets them joined as policy:key
 			return nil, t, fmt.Errorf("checks[%d] needs a policy and a key", i)
 		case settling && c.Lease.text == "" && t.ID == "":
-			return nil, t, errors.New("the id is missing: give the one that /v1/check got, or a lease in each check")
+			return nil, t, errors.New("the id is missing: give the id that was sent to /v1/check, or a lease in each check")
 		case nullCost && t.Mode == limit.Force && !settling: // JSON.stringify writes null for NaN; do not guess the cost of work that is already done
-			return nil, t, fmt.Errorf("invalid cost null in checks[%d]: mode force charges a cost that is known, so give a whole number, or no cost for 1", i)
+			return nil, t, fmt.Errorf("invalid cost null in checks[%d]: mode force needs a known cost, so give a whole number, or omit the cost to charge 1", i)
 		case c.Cost != nil && !nullCost:
 			var want string
 			l.Cost, want = parseJSONCost(string(c.Cost))
@@ -152,7 +152,7 @@ func (b *requestBody) decode(text []byte) error {
 	}
 	if err == nil {
 		if _, more := d.Token(); !errors.Is(more, io.EOF) {
-			err = errors.New("something follows the object")
+			err = errors.New("unexpected data after the JSON object")
 		} else if len(b.Checks.all) == 0 {
 			err = errors.New("there are no checks")
 		}
@@ -186,7 +186,7 @@ func (b *requestBody) parseOptions() (t ask.Terms, err error) {
 		case ns > engine.MaxReceiptTTL:
 			return invalid("ttl", t.TTL, "at most 24h")
 		case b.ID == nil:
-			return t, errors.New("ttl says how long the receipt of a request lives, which needs an id")
+			return t, errors.New("ttl needs an id, because it sets how long the request ID is remembered")
 		}
 	}
 	if b.MaxWait != nil {

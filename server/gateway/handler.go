@@ -72,7 +72,7 @@ const index = `stint decides whether requests may pass:
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer func() {
 		if v := recover(); v != nil {
-			h.Log.Error("answering over HTTP panicked, the request is cut off", "panic", v, "stack", string(debug.Stack()))
+			h.Log.Error("the HTTP handler panicked; the request is aborted", "panic", v, "stack", string(debug.Stack()))
 			panic(http.ErrAbortHandler) // net/http does not log ErrAbortHandler
 		}
 	}()
@@ -122,7 +122,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = w.Write([]byte(index))
 	default:
-		reject(w, http.StatusNotFound, "There is no such path: / lists those that there are.")
+		reject(w, http.StatusNotFound, "There is no such path: GET / lists the available paths.")
 	}
 }
 

@@ -117,7 +117,7 @@ func TestLimit(t *testing.T) {
 		{"GET /limit/api/alice?cost=-1", 400, "The cost is '-1'"},
 		{"GET /limit/api/alice?cost=9007199254740992", 400, "want a whole number"},
 		{"GET /limit/api/alice?costs=5", 400, "Unknown parameter 'costs'"},
-		{"GET /limit/api/alice?%zz", 400, "cannot be read"},
+		{"GET /limit/api/alice?%zz", 400, "query string is malformed"},
 		{"DELETE /limit/api/alice", 405, "GET or POST"},
 		{"GET /limits", 404, "no such path"},
 	} {

@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-const webPageRejectedDetail = "This is for programs, not for web pages: ask localhost or an IP address, or start the server with --http-token-file."
+const webPageRejectedDetail = "Requests that may come from a web page are not allowed: use localhost or an IP address as the host, or start the server with --http-token-file."
 
 // serveLimit answers /limit/{policy}/{key}?cost=N. The key is everything after the policy, including slashes. A
 // policy that limits concurrency also needs ?lease=ID.
@@ -31,7 +31,7 @@ func (h *Handler) serveLimit(w http.ResponseWriter, r *http.Request, path string
 	l := ask.Limit{Policy: unescape(name), Key: unescape(key), Cost: 1}
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		h.rejectMalformed(w, r, "What follows the ? cannot be read.")
+		h.rejectMalformed(w, r, "The query string is malformed.")
 		return
 	}
 	for parameter, values := range query {

@@ -115,7 +115,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	err := s.http.Shutdown(ctx)
 	if err != nil {
 		_ = s.http.Close()
-		err = fmt.Errorf("answers over HTTP were cut off: %w", err)
+		err = fmt.Errorf("in-flight HTTP requests were aborted: %w", err)
 	}
 	<-s.ended
 	return err

@@ -141,7 +141,7 @@ func TestCheckAndSettle(t *testing.T) {
 			{"check", "'checks':{}", "tokens", "400 invalid checks: want a list of objects"},
 			{"check", "", "jobs 1,'lease':7", "400 invalid checks.lease: want a string"},
 			{"check", "'id':7", "tokens", "400 invalid id: want a string"},
-			{"check", "'ttl':'1m'", "tokens", "400 ttl says"},
+			{"check", "'ttl':'1m'", "tokens", "400 ttl needs an id"},
 			{"check", a + ",'ttl':'25h'", "tokens", "400 invalid ttl '25h': want at most 24h"},
 			{"check", a + ",'ttl':600", "tokens", `400 invalid ttl: want a string like "10m"`},
 			{"check", "'max_wait':'-1s'", "queue", "400 invalid max_wait"},

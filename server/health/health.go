@@ -139,7 +139,7 @@ func (c *checker) checkMemoryForecast(histories string, used, forecast, capacity
 // checkReceipts warns if unsettled receipts were recently evicted, or nearly fill their memory. The memory test is
 // needed because only a leader counts evictions. Settled receipts are ignored, because evicting them is normal.
 func (c *checker) checkReceipts() {
-	const effect = "a retry can count twice and SETTLE can miss its request: shorten their TTL, or raise --max-memory, of which they get an eighth"
+	const effect = "a retry can count twice and SETTLE can miss its request: shorten their TTL, or raise --max-memory (receipts get an eighth of it)"
 	used := c.Number("used_memory_receipts") - c.Number("used_memory_receipts_settled")
 	capacity := c.Number("maxmemory_receipts")
 	last := c.Number("receipts_last_open_eviction_time")
@@ -148,7 +148,7 @@ func (c *checker) checkReceipts() {
 	}
 	switch {
 	case last > 0 && time.UnixMicro(c.Number("server_time_usec")).Sub(time.Unix(last, 0)) <= evictionNotice:
-		c.addWarning("receipts", "Receipts of request IDs were evicted", "%d open and %d settled ones so far, so "+effect,
+		c.addWarning("receipts", "Receipts of request IDs were evicted", "%d open and %d settled receipts so far, so "+effect,
 			c.Number("receipts_evicted_open"), c.Number("receipts_evicted_settled"))
 	case capacity > 0 && used > capacity/100*fullPercent:
 		c.addWarning("receipts", "The memory for receipts of request IDs is nearly full", "%s of %s are used. When it is full they are evicted, so "+effect, MiB(used), MiB(capacity))
@@ -158,7 +158,7 @@ func (c *checker) checkReceipts() {
 func (c *checker) checkUnknownPolicies() {
 	if names := c.Info["unknown_policy_recent"]; names != "" {
 		c.addCritical("unknown_policy", "Checks name a policy that does not exist",
-			"within the last minute they have missed %s, so callers that fail open are not limited. Create the policy, or correct the caller or the rule", names)
+			"within the last minute they named %s, so callers that fail open are not limited. Create the policy, or correct the caller or the rule", names)
 	}
 }
 
@@ -173,14 +173,14 @@ func (c *checker) checkTiers() {
 }
 
 func (c *checker) checkConfigFiles() {
-	const fix = "Correct the error that the log names. Without --watch, then " + reloadAdvice
+	const fix = "Correct the error that the log names. Then, unless --watch is set, " + reloadAdvice
 	explained := c.checkDrift()
 	if c.Number("policies_failing") > 0 && !explained["policies"] {
 		c.addWarning("policies", "The policies file has a mistake", "the old policies are still in use. "+fix)
 	}
 	if c.Number("policies_mismatch") > 0 && !explained["mismatch"] {
 		c.addWarning("policies", "The policies file of this node differs from the one in force",
-			"no revision has the policies yet, as during an upgrade, so a failover can change them. Give all nodes the same file. Without --watch, then "+reloadAdvice)
+			"the policies are not stored in a revision yet (for example during an upgrade), so a failover can change them. Give all nodes the same file. Then, unless --watch is set, "+reloadAdvice)
 	}
 	for option := range strings.SplitSeq(c.Info["reload_failing"], ",") {
 		if option != "" && option != "policies" && !explained[option] {
@@ -213,9 +213,9 @@ func (c *checker) checkTLSCertificate() {
 	day := until.UTC().Format(time.RFC3339)
 	switch left := until.Sub(c.Now()); {
 	case left <= 0:
-		c.addCritical("certificate", "The TLS certificate has expired", "it ended on %s, and clients reject it: replace the file and "+reloadAdvice, day)
+		c.addCritical("certificate", "The TLS certificate has expired", "it expired on %s, and clients reject it: replace the file and "+reloadAdvice, day)
 	case left < CertificateNotice:
-		c.addWarning("certificate", "The TLS certificate expires soon", "it ends on %s: replace the file and "+reloadAdvice, day)
+		c.addWarning("certificate", "The TLS certificate expires soon", "it expires on %s: replace the file and "+reloadAdvice, day)
 	}
 }
 
@@ -239,9 +239,9 @@ func (c *checker) checkRaftCertificate(node string, expiry int64) {
 	title, until := "The Raft certificate of node "+node, time.Unix(expiry, 0).UTC()
 	switch left := until.Sub(c.Now()); {
 	case left <= 0:
-		c.addCritical("raft_certificate", title+" has expired", "it or its CA ended on %s, so new connections fail, and a restart or an election can stop the cluster: "+fix, until.Format(time.RFC3339))
+		c.addCritical("raft_certificate", title+" has expired", "it or its CA expired on %s, so new connections fail, and a restart or an election can stop the cluster: "+fix, until.Format(time.RFC3339))
 	case left < CertificateNotice:
-		c.addWarning("raft_certificate", title+" expires soon", "it or its CA ends on %s: "+fix, until.Format(time.RFC3339))
+		c.addWarning("raft_certificate", title+" expires soon", "it or its CA expires on %s: "+fix, until.Format(time.RFC3339))
 	}
 }
 
@@ -275,7 +275,7 @@ func (c *checker) checkCluster() {
 		c.checkNode("Node "+n["node"], n)
 	}
 	if drift := c.Info["raft_members_drift"]; drift != "" {
-		c.addWarning("members", "The members differ from this node's members file", "%s. Check the addresses, give all nodes the same file and start the listed ones; stint resize with that file gives them their votes", drift)
+		c.addWarning("members", "The members differ from this node's members file", "%s. Check the addresses, give all nodes the same file and start the listed nodes; stint resize with that file promotes them to voters", drift)
 	}
 }
 

@@ -129,12 +129,12 @@ func (r *request) matchRules(all *rules.Envoy) (err error) {
 func (o *limitOverride) toEnvoyLimit(entries []rules.EnvoyEntry) (*rules.EnvoyLimit, error) {
 	const maxPeriod = uint64(limit.MaxPeriod)
 	if o.unit < 1 || o.unit > uint64(len(rules.EnvoyUnits)) {
-		return nil, grpcErrorf(codes.InvalidArgument, "the limit of a descriptor has no unit that is known")
+		return nil, grpcErrorf(codes.InvalidArgument, "a descriptor's limit override has the unknown time unit %d", o.unit)
 	}
 	unit := rules.EnvoyUnits[o.unit-1].Length
 	times := uint64(max(1, uint32(o.multiplier)))
 	if times > maxPeriod/uint64(unit) {
-		return nil, grpcErrorf(codes.InvalidArgument, "the limit of a descriptor is for more than 73 years")
+		return nil, grpcErrorf(codes.InvalidArgument, "a descriptor's limit override has a window of more than 73 years")
 	}
 	keys := make([]string, len(entries))
 	for i := range entries {

@@ -84,7 +84,7 @@ const (
 )
 
 var (
-	errMessage            = grpcErrorf(codes.InvalidArgument, "the message is no RateLimitRequest")
+	errMessage            = grpcErrorf(codes.InvalidArgument, "the message is not a valid RateLimitRequest")
 	errTooManyDescriptors = grpcErrorf(codes.InvalidArgument, "the request has more than %d descriptors", maxDescriptors)
 	errTooManyLimits      = grpcErrorf(codes.InvalidArgument, "the request has more than %d descriptors with a limit", maxLimits)
 )
