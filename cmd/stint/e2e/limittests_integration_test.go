@@ -46,7 +46,8 @@ func TestDocumentedDebugReset(t *testing.T) {
 	t.Parallel()
 	policies := saveFirstYAML(t, "docs/start/tutorial.md", "policies.yaml")
 	rules := saveFirstYAML(t, "docs/reference/rules.md", "rules.yaml")
-	c := start(t, "--durability", "none", "--enable-debug-command", "--debug-clock", "2000", "--policies", policies, "--rules", rules).Dial()
+	c := start(t, "--durability", "none", "--enable-debug-command", "--debug-clock", "2000",
+		"--http-addr", "127.0.0.1:0", "--policies", policies, "--rules", rules).Dial()
 	expect(t, c.Do("POLICY", "SET", "extra", "1", "1/h"), "OK")
 	expect(t, c.Do("DEBUG", "CLOCK", "1000"), "OK")
 	expect(t, c.Do("DEBUG", "STAMP"), int64(2000))
