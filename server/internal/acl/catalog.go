@@ -7,30 +7,30 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// entry is what the checks know of one command. The catalog has them by the command's index.
-type entry struct {
-	name       string
-	categories []string
-	scope      traits.Scope
-	first      access // needed of the first key
-	rest       access // and of the others
-	peeks      bool   // it has the option PEEK
-	whileRun   bool   // it needs the caller's rights while it runs
+// commandInfo is what the checks know of one command. The catalog has them by the command's index.
+type commandInfo struct {
+	name             string
+	categories       []string
+	scope            traits.Scope
+	first            access // needed of the first key
+	rest             access // and of the others
+	supportsPeek     bool   // it has the option PEEK
+	checkedAtRunTime bool   // it needs the caller's rights while it runs
 
 	deniedWithWrite bool
 }
 
 // newCatalog derives the entries from the rows of the command table.
-func newCatalog(t *command.Table) []entry {
-	catalog := make([]entry, len(t.All))
+func newCatalog(t *command.Table) []commandInfo {
+	catalog := make([]commandInfo, len(t.All))
 	for i, c := range t.All {
 		scope := c.Traits.Scope
 		first, rest := requiredAccess(c.Traits.Access)
-		catalog[i] = entry{
+		catalog[i] = commandInfo{
 			name: c.FullName(), categories: Categories(c), scope: scope, first: first, rest: rest,
-			peeks:           c.Group == "limits" && strings.Contains(c.Syntax, "PEEK"),
-			whileRun:        scope == traits.FoundKeys || scope == traits.OverrideKey || c.Group == "scripts",
-			deniedWithWrite: c.Traits.DeniedWithWrite,
+			supportsPeek:     c.Group == "limits" && strings.Contains(c.Syntax, "PEEK"),
+			checkedAtRunTime: scope == traits.FoundKeys || scope == traits.OverrideKey || c.Group == "scripts",
+			deniedWithWrite:  c.Traits.DeniedWithWrite,
 		}
 	}
 	return catalog

@@ -13,13 +13,13 @@ import (
 // Reason is what a user lacks.
 type Reason uint8
 
-// The reasons.
+// The numReasons.
 const (
 	NoCommand Reason = iota
 	NoKey
 	NoChannel
 	NoLogin
-	reasons
+	numReasons
 )
 
 // String returns the word of ACL LOG.
@@ -34,8 +34,8 @@ type Denial struct {
 
 const maxObject = 256
 
-func (u *User) deny(why Reason, object []byte) *Denial {
-	return &Denial{why, string(object[:min(len(object), maxObject)]), u.Name}
+func (u *User) newDenial(reason Reason, object []byte) *Denial {
+	return &Denial{reason, string(object[:min(len(object), maxObject)]), u.Name}
 }
 
 // Text returns Redis's sentence, without the first word of the error. It names no key, because a script may have
@@ -50,7 +50,7 @@ func (d *Denial) Text() string {
 // NeededBy reports whether a store command must get the user's rights with its request.
 func (u *User) NeededBy(cmd *command.Command) bool {
 	seesAll := u.allKeys || (u.readsAll && cmd.Flags&command.Write == 0)
-	return u.of.catalog[cmd.Index()].whileRun && (cmd.Group == "scripts" || !seesAll)
+	return u.users.catalog[cmd.Index()].checkedAtRunTime && (cmd.Group == "scripts" || !seesAll)
 }
 
 // Runs reports whether the user may run a command, given suitable keys.
@@ -59,14 +59,14 @@ func (u *User) Runs(cmd *command.Command) bool { return u.allowed[cmd.Index()] }
 // Check returns nil if the user may run the command, whose words suit its arity. It allocates only for a denial, and
 // for keys of more than 256 bytes under a policy.
 func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
-	e := &u.of.catalog[cmd.Index()]
+	e := &u.users.catalog[cmd.Index()]
 	// With PEEK a decision changes nothing, and shows no more than INSPECT. The admin UI explains keys that way.
-	if e.peeks && peeks(cmd, args) && (u.allowed[cmd.Index()] || u.allowed[u.of.inspect]) {
+	if e.supportsPeek && hasPeekOption(cmd, args) && (u.allowed[cmd.Index()] || u.allowed[u.users.inspect]) {
 		return u.checkKeys(cmd, e.scope, args, read, read)
 	}
-	withExport := e.name == "unrecorded|get" && u.allowed[u.of.usageScan] // it is a part of stint usage
+	withExport := e.name == "unrecorded|get" && u.allowed[u.users.usageScan] // it is a part of stint usage
 	if !u.allowed[cmd.Index()] && !withExport && cmd.Flags&command.NoAuth == 0 {
-		return u.deny(NoCommand, []byte(e.name))
+		return u.newDenial(NoCommand, []byte(e.name))
 	}
 	if e.scope >= traits.OneChannel {
 		return u.checkChannels(e.scope, args[1:])
@@ -74,8 +74,8 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	return u.checkKeys(cmd, e.scope, args, e.first, e.rest)
 }
 
-// peeks reports whether the words have the option PEEK. One that is the value of another option does not count.
-func peeks(cmd *command.Command, args [][]byte) bool {
+// hasPeekOption reports whether the words have the option PEEK. One that is the value of another option does not count.
+func hasPeekOption(cmd *command.Command, args [][]byte) bool {
 	var o check.Options
 	_ = o.Parse(args[-cmd.Arity:], check.OptAll) // the command rejects such words, and changes nothing either
 	return o.Given&check.OptPeek != 0
@@ -87,28 +87,28 @@ func (u *User) checkKeys(cmd *command.Command, scope traits.Scope, args [][]byte
 	}
 	switch scope {
 	case traits.PolicyKey:
-		return u.checkNamed(args[1], args[2], first)
+		return u.checkPolicyKey(args[1], args[2], first)
 	case traits.BorrowedKey:
 		for i := 5; i+1 < len(args); i += 2 {
-			if command.EqualFold(args[i], "COUNTER") && !u.may(args[i+1], first) {
-				return u.deny(NoKey, args[i+1])
+			if command.EqualFold(args[i], "COUNTER") && !u.canAccessKey(args[i+1], first) {
+				return u.newDenial(NoKey, args[i+1])
 			}
 		}
-		return u.checkNamed(args[1], args[2], first)
+		return u.checkPolicyKey(args[1], args[2], first)
 	case traits.PolicyKeys:
-		return u.checkLimits(check.CommandNamed(cmd.Name), args, first)
+		return u.checkLimitKeys(check.CommandNamed(cmd.Name), args, first)
 	case traits.OverrideKey:
 		if _, network := policy.ParseNetwork(args[3]); network && first&write != 0 { // it applies to many keys
-			return u.checkAll(engine.NamedKey(nil, args[2], nil), first)
+			return u.checkKeyPrefix(engine.NamedKey(nil, args[2], nil), first)
 		}
-		return u.checkNamed(args[2], args[3], first)
+		return u.checkPolicyKey(args[2], args[3], first)
 	case traits.WholePolicy:
-		return u.checkAll(engine.NamedKey(nil, args[2], nil), first)
+		return u.checkKeyPrefix(engine.NamedKey(nil, args[2], nil), first)
 	case traits.EveryKey:
-		return u.checkAll(nil, first)
+		return u.checkKeyPrefix(nil, first)
 	case traits.EveryKeyIfSince:
 		if command.AsksSince(cmd, args) {
-			return u.checkAll(nil, first)
+			return u.checkKeyPrefix(nil, first)
 		}
 	case traits.KeyUnlessFind:
 		if len(args) == 3 && command.EqualFold(args[1], "FIND") {
@@ -138,12 +138,12 @@ func (u *User) checkKeys(cmd *command.Command, scope traits.Scope, args [][]byte
 	return nil
 }
 
-// checkLimits checks the key of each limit of LIMITALL or CHECK.
-func (u *User) checkLimits(cmd check.Command, args [][]byte, need access) *Denial {
+// checkLimitKeys checks the key of each limit of LIMITALL or CHECK.
+func (u *User) checkLimitKeys(cmd check.Command, args [][]byte, need access) *Denial {
 	c := check.Parse(cmd, args)
 	defer c.Free()
 	for i := range c.Limits {
-		if d := u.checkNamed(c.Limits[i].Policy, c.Limits[i].Key, need); d != nil {
+		if d := u.checkPolicyKey(c.Limits[i].Policy, c.Limits[i].Key, need); d != nil {
 			return d
 		}
 	}
@@ -151,30 +151,30 @@ func (u *User) checkLimits(cmd check.Command, args [][]byte, need access) *Denia
 }
 
 func (u *User) checkKey(key []byte, need access) *Denial {
-	if u.may(key, need) {
+	if u.canAccessKey(key, need) {
 		return nil
 	}
-	return u.deny(NoKey, key)
+	return u.newDenial(NoKey, key)
 }
 
-// checkNamed checks the key under which a policy stores a caller's key.
-func (u *User) checkNamed(word, key []byte, need access) *Denial {
-	name := check.PolicyName(word)
+// checkPolicyKey checks the key under which a policy stores a caller's key.
+func (u *User) checkPolicyKey(policyArg, key []byte, need access) *Denial {
+	name := check.PolicyName(policyArg)
 	for i := range u.keys { // a pattern for the whole policy needs no key
 		p := &u.keys[i]
 		if p.simple && p.grant&need == need && len(p.prefix) == len(name)+1 && p.prefix[len(name)] == ':' && p.prefix[:len(name)] == string(name) {
 			return nil
 		}
 	}
-	var room [256]byte
-	return u.checkKey(engine.NamedKey(room[:0], name, key), need)
+	var buf [256]byte
+	return u.checkKey(engine.NamedKey(buf[:0], name, key), need)
 }
 
-func (u *User) checkAll(prefix []byte, need access) *Denial {
-	if u.mayAll(prefix, need) {
+func (u *User) checkKeyPrefix(prefix []byte, need access) *Denial {
+	if u.canAccessPrefix(prefix, need) {
 		return nil
 	}
-	return u.deny(NoKey, append(prefix, '*'))
+	return u.newDenial(NoKey, append(prefix, '*'))
 }
 
 // checkChannels accepts a pattern only if the user has the very same one, as in Redis.
@@ -186,8 +186,8 @@ func (u *User) checkChannels(scope traits.Scope, names [][]byte) *Denial {
 		names = names[:1]
 	}
 	for _, name := range names {
-		if (scope == traits.ChannelPatterns && !slices.Contains(u.channels, string(name))) || (scope != traits.ChannelPatterns && !u.mayUse(name)) {
-			return u.deny(NoChannel, name)
+		if (scope == traits.ChannelPatterns && !slices.Contains(u.channels, string(name))) || (scope != traits.ChannelPatterns && !u.canAccessChannel(name)) {
+			return u.newDenial(NoChannel, name)
 		}
 	}
 	return nil

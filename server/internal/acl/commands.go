@@ -20,7 +20,7 @@ func (us *Users) Commands() []command.Command {
 		Syntax:  "subcommand [argument ...]",
 		Summary: "Shows and reloads the users of --aclfile",
 		Traits:  traits.Set{FamilyCategories: traits.SlowInRedis, Sidecar: true},
-		Conn:    unknownSubcommand,
+		Conn:    handleUnknownSubcommand,
 		Secret:  func(_ [][]byte, i int) bool { return i > 1 }, // of SETUSER
 		Sub: []command.Command{
 			{
@@ -30,28 +30,28 @@ func (us *Users) Commands() []command.Command {
 			{
 				Name: "list", Summary: "Shows all users as lines of an ACL file, with hashes for passwords", Arity: 2, Flags: command.Admin,
 				Traits: traits.Set{Audit: traits.NotAudited},
-				Conn:   func(c *command.ConnCtx) { us.list(c, (*User).line) },
+				Conn:   func(c *command.ConnCtx) { us.writeUserList(c, (*User).aclFileLine) },
 			},
 			{
 				Name: "users", Summary: "Lists the names of all users", Arity: 2, Flags: command.Admin,
 				Traits: traits.Set{Audit: traits.NotAudited},
-				Conn:   func(c *command.ConnCtx) { us.list(c, func(u *User) string { return u.Name }) },
+				Conn:   func(c *command.ConnCtx) { us.writeUserList(c, func(u *User) string { return u.Name }) },
 			},
 			{
-				Name: "getuser", Syntax: "username", Summary: "Shows the rules of a user", Arity: 3, Flags: command.Admin, Conn: us.getUser,
+				Name: "getuser", Syntax: "username", Summary: "Shows the rules of a user", Arity: 3, Flags: command.Admin, Conn: us.handleGetUser,
 				Traits: traits.Set{Audit: traits.NotAudited},
 			},
-			{Name: "cat", Syntax: "[category]", Summary: "Lists the categories, or the commands of one", Arity: -2, Conn: us.cat},
+			{Name: "cat", Syntax: "[category]", Summary: "Lists the categories, or the commands of one", Arity: -2, Conn: us.handleACLCat},
 			{
 				Name: "log", Syntax: "[count | RESET]", Summary: "Shows this node's latest denials and failed logins, or forgets them",
-				Arity: -2, Flags: command.Admin, Conn: us.log,
+				Arity: -2, Flags: command.Admin, Conn: us.handleACLLog,
 				Traits: traits.Set{
 					Audit: traits.Audited, AuditIf: func(args [][]byte) bool { return len(args) == 3 && command.EqualFold(args[2], "RESET") },
 				},
 			},
 			{
 				Name: "load", Summary: "Reloads this node's ACL file; after an error the old users stay",
-				Arity: 2, Flags: command.Admin | command.Slow, Conn: us.load,
+				Arity: 2, Flags: command.Admin | command.Slow, Conn: us.handleACLLoad,
 				Traits: traits.Set{Audit: traits.Audited},
 			},
 		},
@@ -63,7 +63,7 @@ func ClientOf(c *command.Conn) Client {
 	return Client{ID: c.ID, Addr: c.Addr, Name: c.Name, User: cmp.Or(c.User, Default)}
 }
 
-func unknownSubcommand(c *command.ConnCtx) {
+func handleUnknownSubcommand(c *command.ConnCtx) {
 	switch name := strings.ToUpper(string(c.Args[1])); name {
 	case "SETUSER", "DELUSER", "SAVE":
 		c.W.Error("ERR ACL " + name + " is not supported, because the file of --aclfile is the only source of users: edit it and run ACL LOAD")
@@ -72,9 +72,9 @@ func unknownSubcommand(c *command.ConnCtx) {
 	}
 }
 
-// shown returns a user as ACL describes it, or nil. The password of --requirepass is left out: it may be short, and
+// userForDisplay returns a user as ACL describes it, or nil. The password of --requirepass is left out: it may be short, and
 // its hash would give it away.
-func (us *Users) shown(set *Set, name string) *User {
+func (us *Users) userForDisplay(set *Set, name string) *User {
 	u := set.Find(name)
 	if u != us.implicit {
 		return u
@@ -86,17 +86,17 @@ func (us *Users) shown(set *Set, name string) *User {
 	return &shown
 }
 
-func (us *Users) list(c *command.ConnCtx, show func(*User) string) {
+func (us *Users) writeUserList(c *command.ConnCtx, show func(*User) string) {
 	set := us.Current()
 	names := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq([]string{Default}, maps.Keys(set.users)))))
 	c.W.Array(len(names))
 	for _, name := range names {
-		c.W.BulkString(show(us.shown(set, name)))
+		c.W.BulkString(show(us.userForDisplay(set, name)))
 	}
 }
 
-func (us *Users) getUser(c *command.ConnCtx) {
-	u := us.shown(us.Current(), string(c.Args[2]))
+func (us *Users) handleGetUser(c *command.ConnCtx) {
+	u := us.userForDisplay(us.Current(), string(c.Args[2]))
 	if u == nil || len(c.Args[2]) == 0 {
 		c.W.Null()
 		return
@@ -108,8 +108,8 @@ func (us *Users) getUser(c *command.ConnCtx) {
 		c.W.BulkString(flag)
 	}
 	c.W.BulkString("passwords")
-	writeStrings(&c.W, u.hashes())
-	values(&c.W, "commands", u.commandRules(), "keys", u.keyRules(), "channels", u.channelRules(), "selectors", []any{})
+	writeStrings(&c.W, u.passwordHashes())
+	writeValues(&c.W, "commands", u.commandRules(), "keys", u.keyRules(), "channels", u.channelRules(), "selectors", []any{})
 }
 
 func writeStrings(w *resp.Writer, all []string) {
@@ -119,18 +119,18 @@ func writeStrings(w *resp.Writer, all []string) {
 	}
 }
 
-func errArguments(c *command.ConnCtx) {
+func writeArityError(c *command.ConnCtx) {
 	c.W.Error("ERR unknown subcommand or wrong number of arguments for " + policy.Quote(c.Args[1]) + ". Try ACL HELP.")
 }
 
-func (us *Users) cat(c *command.ConnCtx) {
+func (us *Users) handleACLCat(c *command.ConnCtx) {
 	if len(c.Args) == 2 {
 		writeStrings(&c.W, categoryNames)
 		return
 	}
 	switch name := strings.ToLower(string(c.Args[2])); {
 	case len(c.Args) > 3:
-		errArguments(c)
+		writeArityError(c)
 	case !slices.Contains(categoryNames, name):
 		c.W.Error("ERR Unknown category " + policy.Quote(c.Args[2]))
 	default:
@@ -144,12 +144,12 @@ func (us *Users) cat(c *command.ConnCtx) {
 	}
 }
 
-func (us *Users) log(c *command.ConnCtx) {
+func (us *Users) handleACLLog(c *command.ConnCtx) {
 	switch {
 	case len(c.Args) == 2:
-		us.Log.write(&c.W, 10)
+		us.Log.writeLatestEntries(&c.W, 10)
 	case len(c.Args) > 3:
-		errArguments(c)
+		writeArityError(c)
 	case command.EqualFold(c.Args[2], "RESET"):
 		us.Log.reset()
 		c.W.OK()
@@ -159,11 +159,11 @@ func (us *Users) log(c *command.ConnCtx) {
 			c.W.Error("ERR value is not an integer or out of range")
 			return
 		}
-		us.Log.write(&c.W, max(n, 0))
+		us.Log.writeLatestEntries(&c.W, max(n, 0))
 	}
 }
 
-func (us *Users) load(c *command.ConnCtx) {
+func (us *Users) handleACLLoad(c *command.ConnCtx) {
 	if us.Reload == nil {
 		c.W.Error("ERR This Redis instance is not configured to use an ACL file: start stint with --aclfile")
 	} else if err := us.Reload(); err != nil {

@@ -20,19 +20,19 @@ func digestOf(users map[string]*User) string {
 	for _, name := range slices.Sorted(maps.Keys(users)) {
 		u := users[name]
 		fmt.Fprintf(h, "%s %t %t %t\n%s\n%s\n%s\n%s\n", name, u.on, u.noPass, u.allCommands,
-			sorted(u.hashes()), sorted(strings.Fields(u.keyRules())), sorted(u.channels), sorted(u.rankedRules()))
+			sorted(u.passwordHashes()), sorted(strings.Fields(u.keyRules())), sorted(u.channels), sorted(u.canonicalCommandRules()))
 	}
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// rankedRules returns each command rule after the length of the longest chain of earlier rules that it may override. That
+// canonicalCommandRules returns each command rule after the length of the longest chain of earlier rules that it may override. That
 // keeps all of their order that can matter. Rules that only repeat +@all or -@all are left out.
-func (u *User) rankedRules() (ranked []string) {
+func (u *User) canonicalCommandRules() (ranked []string) {
 	ranks := map[string]int{}
 	for _, rule := range u.rules {
 		rank := 0
 		for earlier, n := range ranks {
-			if earlier[0] != rule[0] && mayOverlap(earlier[1:], rule[1:]) {
+			if earlier[0] != rule[0] && commandsMayOverlap(earlier[1:], rule[1:]) {
 				rank = max(rank, n+1)
 			}
 		}
@@ -44,7 +44,7 @@ func (u *User) rankedRules() (ranked []string) {
 	return ranked
 }
 
-// mayOverlap reports whether two commands or categories can have a command in common, in any release.
-func mayOverlap(a, b string) bool {
+// commandsMayOverlap reports whether two commands or categories can have a command in common, in any release.
+func commandsMayOverlap(a, b string) bool {
 	return a[0] == '@' || b[0] == '@' || strings.HasPrefix(a, b+"|") || strings.HasPrefix(b, a+"|")
 }

@@ -34,8 +34,8 @@ type Log struct {
 	mu      sync.Mutex
 	entries []logEntry // the latest first
 	nextID  int64
-	counts  [reasons]int64
-	warned  [reasons]time.Time
+	counts  [numReasons]int64
+	warned  [numReasons]time.Time
 }
 
 type logEntry struct {
@@ -47,17 +47,17 @@ type logEntry struct {
 }
 
 const (
-	maxEntries = 128
-	mergeFor   = time.Minute // equal denials within this time are one entry
-	mergeAmong = 10          // of the latest entries
-	warnEvery  = time.Minute // for each reason
+	maxEntries    = 128
+	mergeWindow   = time.Minute // equal denials within this time are one entry
+	mergeLookback = 10          // of the latest entries
+	warnInterval  = time.Minute // for each reason
 )
 
 // Denied records a denial of the user.
-func (u *User) Denied(d *Denial, in Context, by Client) { u.of.Log.add(d, in, by, true) }
+func (u *User) Denied(d *Denial, in Context, by Client) { u.users.Log.recordAndWarn(d, in, by, true) }
 
-// add records a denial. The name of a user that is not known stays out of the server's log: it may be a password.
-func (l *Log) add(d *Denial, in Context, by Client, known bool) {
+// recordAndWarn records a denial. The name of a user that is not known stays out of the server's log: it may be a password.
+func (l *Log) recordAndWarn(d *Denial, in Context, by Client, known bool) {
 	count, warn := l.record(logEntry{Denial: *d, context: in, client: by, last: time.Now()})
 	if !warn || l.log == nil {
 		return
@@ -75,8 +75,8 @@ func (l *Log) add(d *Denial, in Context, by Client, known bool) {
 func (l *Log) record(e logEntry) (count int64, warn bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	at := slices.IndexFunc(l.entries[:min(len(l.entries), mergeAmong)], func(old logEntry) bool {
-		return old.Denial == e.Denial && old.context == e.context && e.last.Sub(old.last) < mergeFor
+	at := slices.IndexFunc(l.entries[:min(len(l.entries), mergeLookback)], func(old logEntry) bool {
+		return old.Denial == e.Denial && old.context == e.context && e.last.Sub(old.last) < mergeWindow
 	})
 	if at >= 0 {
 		e.id, e.count, e.created = l.entries[at].id, l.entries[at].count, l.entries[at].created
@@ -91,7 +91,7 @@ func (l *Log) record(e logEntry) (count int64, warn bool) {
 		return 0, false // libraries send it on every connection, and ignore the error
 	}
 	l.counts[e.Reason]++
-	warn = e.last.Sub(l.warned[e.Reason]) >= warnEvery
+	warn = e.last.Sub(l.warned[e.Reason]) >= warnInterval
 	if warn {
 		l.warned[e.Reason] = e.last
 	}
@@ -99,10 +99,10 @@ func (l *Log) record(e logEntry) (count int64, warn bool) {
 }
 
 // Count returns the denials for a reason since the start or ResetCounts.
-func (l *Log) Count(why Reason) int64 {
+func (l *Log) Count(reason Reason) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.counts[why]
+	return l.counts[reason]
 }
 
 // ResetCounts is for CONFIG RESETSTAT.
@@ -118,24 +118,24 @@ func (l *Log) reset() {
 	l.entries = nil
 }
 
-// write replies the latest n entries.
-func (l *Log) write(w *resp.Writer, n int) {
+// writeLatestEntries replies the latest n entries.
+func (l *Log) writeLatestEntries(w *resp.Writer, n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	latest := l.entries[:min(n, len(l.entries))]
 	w.Array(len(latest))
 	for _, e := range latest {
 		w.Map(10)
-		values(w, "count", e.count, "reason", e.Reason.String(), "context", string(e.context), "object", e.Object, "username", e.User, "age-seconds")
+		writeValues(w, "count", e.count, "reason", e.Reason.String(), "context", string(e.context), "object", e.Object, "username", e.User, "age-seconds")
 		w.Double(float64(time.Since(e.last).Milliseconds()) / 1e3)
-		values(w,
+		writeValues(w,
 			"client-info", fmt.Sprintf("id=%d addr=%s name=%s user=%s", e.client.ID, e.client.Addr, e.client.Name, e.client.User),
 			"entry-id", e.id, "timestamp-created", e.created.UnixMilli(), "timestamp-last-updated", e.last.UnixMilli(),
 		)
 	}
 }
 
-func values(w *resp.Writer, all ...any) {
+func writeValues(w *resp.Writer, all ...any) {
 	for _, v := range all {
 		w.Value(v)
 	}

@@ -28,7 +28,7 @@ func TestDenialsWarnOnceAMinuteForEachReason(t *testing.T) {
 		} {
 			time.Sleep(step.after)
 			out.Reset()
-			l.add(&step.denial, TopLevel, Client{Addr: "c"}, step.denial.User == "app")
+			l.recordAndWarn(&step.denial, TopLevel, Client{Addr: "c"}, step.denial.User == "app")
 			_, got, _ := strings.Cut(strings.TrimSpace(out.String()), `details" `)
 			if got != step.want {
 				t.Errorf("step %d logs %q, want %q", i, out.String(), step.want)

@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 )
 
-// throttle slows the guessing of passwords. After a few failures, logins for one user from one address take turns, and
+// loginThrottle slows the guessing of passwords. After a few failures, logins for one user from one address take turns, and
 // each failure delays the next turn. The wait comes before the comparison, so a guesser gains nothing by hanging up on
 // a slow reply, or by opening more connections. A right password delays nobody.
 //
@@ -18,37 +18,37 @@ import (
 // are far more common than guessers, and behind a proxy they would make the other clients time out, and fail open.
 //
 // Pairs of user and address share a fixed number of slots, by a seeded hash.
-type throttle struct {
+type loginThrottle struct {
 	mu    sync.Mutex
-	slots map[uint16]*slot
+	slots map[uint16]*loginSlot
 }
 
-type slot struct {
-	turn    chan struct{} // holds an element during a login
-	due     time.Time     // when all failures are paid for
-	waiting int
-	wrong   [8]uint64 // hashes of the latest wrong logins
+type loginSlot struct {
+	turn           chan struct{} // holds an element during a login
+	penaltyEnd     time.Time     // when all failures are paid for
+	waiting        int
+	recentFailures [8]uint64 // hashes of the latest wrong logins
 }
 
 const (
-	guessPause = time.Second / 80
-	freeGuess  = 8 * guessPause // typing errors cost nothing
-	maxWaiting = 128            // logins in one slot; more are refused, so none waits for two seconds
-	slotCount  = 4096
+	failurePenalty   = time.Second / 80
+	penaltyAllowance = 8 * failurePenalty // typing errors cost nothing
+	maxWaiting       = 128                // logins in one slot; more are refused, so none waits for two seconds
+	slotCount        = 4096
 )
 
 var slotSeed = maphash.MakeSeed()
 
-// try runs check when it is the caller's turn.
-func (t *throttle) try(source string, user, password []byte, check func() bool) error {
-	pair := [2]string{network(source), string(user)}
+// attemptLogin runs check when it is the caller's turn.
+func (t *loginThrottle) attemptLogin(source string, user, password []byte, check func() bool) error {
+	pair := [2]string{clientNetwork(source), string(user)}
 	attempt := maphash.Comparable(slotSeed, [3]string{pair[0], pair[1], string(password)})
-	s, repeated := t.join(uint16(maphash.Comparable(slotSeed, pair)%slotCount), attempt)
+	s, repeated := t.enqueueAttempt(uint16(maphash.Comparable(slotSeed, pair)%slotCount), attempt)
 	if s == nil {
 		return ErrGuessing
 	}
 	if !repeated {
-		if ok, compared := t.inTurn(s, attempt, check); ok {
+		if ok, compared := t.waitAndCheckPassword(s, attempt, check); ok {
 			return nil
 		} else if compared {
 			return ErrWrongPass
@@ -57,58 +57,58 @@ func (t *throttle) try(source string, user, password []byte, check func() bool) 
 	if check() { // the server may have got the password since
 		return nil
 	}
-	time.Sleep(guessPause) // only to calm a client that retries at once
+	time.Sleep(failurePenalty) // only to calm a client that retries at once
 	return ErrWrongPass
 }
 
-// join returns the slot of a login, or nil if too many wait there behind failures. A repeated one need not wait.
-func (t *throttle) join(i uint16, attempt uint64) (s *slot, repeated bool) {
+// enqueueAttempt returns the slot of a login, or nil if too many wait there behind failures. A repeated one need not wait.
+func (t *loginThrottle) enqueueAttempt(i uint16, attempt uint64) (s *loginSlot, repeated bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s = t.slots[i]
 	if s == nil {
 		if t.slots == nil {
-			t.slots = map[uint16]*slot{}
+			t.slots = map[uint16]*loginSlot{}
 		}
-		s = &slot{turn: make(chan struct{}, 1)}
+		s = &loginSlot{turn: make(chan struct{}, 1)}
 		t.slots[i] = s
 	}
 	switch {
-	case slices.Contains(s.wrong[:], attempt):
+	case slices.Contains(s.recentFailures[:], attempt):
 		return s, true
-	case s.waiting >= maxWaiting && time.Until(s.due) > freeGuess/2:
+	case s.waiting >= maxWaiting && time.Until(s.penaltyEnd) > penaltyAllowance/2:
 		return nil, false
 	}
 	s.waiting++
 	return s, false
 }
 
-// inTurn waits for the turn and compares, unless the same login has failed meanwhile. Only the holder of the turn
+// waitAndCheckPassword waits for the turn and compares, unless the same login has failed meanwhile. Only the holder of the turn
 // changes due and wrong, so it reads them without the mutex.
-func (t *throttle) inTurn(s *slot, attempt uint64, check func() bool) (ok, compared bool) {
+func (t *loginThrottle) waitAndCheckPassword(s *loginSlot, attempt uint64, check func() bool) (ok, compared bool) {
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
-	compared = !slices.Contains(s.wrong[:], attempt)
+	compared = !slices.Contains(s.recentFailures[:], attempt)
 	if compared {
-		time.Sleep(time.Until(s.due.Add(-freeGuess)))
+		time.Sleep(time.Until(s.penaltyEnd.Add(-penaltyAllowance)))
 		ok = check()
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.waiting--
 	if compared && !ok {
-		if now := time.Now(); s.due.Before(now) {
-			s.due = now
+		if now := time.Now(); s.penaltyEnd.Before(now) {
+			s.penaltyEnd = now
 		}
-		s.due = s.due.Add(guessPause)
-		copy(s.wrong[1:], s.wrong[:])
-		s.wrong[0] = attempt
+		s.penaltyEnd = s.penaltyEnd.Add(failurePenalty)
+		copy(s.recentFailures[1:], s.recentFailures[:])
+		s.recentFailures[0] = attempt
 	}
 	return ok, compared
 }
 
-// network returns the host of an address, or its /64, all of which an IPv6 client can use.
-func network(addr string) string {
+// clientNetwork returns the host of an address, or its /64, all of which an IPv6 client can use.
+func clientNetwork(addr string) string {
 	with, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return addr

@@ -25,8 +25,8 @@ const (
 
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
-// parse reads an ACL file. Errors begin with the number of the line, and never quote what could be a password.
-func (us *Users) parse(data []byte) (map[string]*User, error) {
+// parseFile reads an ACL file. Errors begin with the number of the line, and never quote what could be a password.
+func (us *Users) parseFile(data []byte) (map[string]*User, error) {
 	budget := memlimit.Budget{Room: memlimit.Serving}
 	defer budget.Close()
 	users, lines, n := map[string]*User{}, map[string]int{}, 0
@@ -75,24 +75,24 @@ func (us *Users) parseLine(line string) (*User, error) {
 	}
 	u := us.newUser(words[1])
 	for i, rule := range words[2:] {
-		if err := u.apply(rule); err != nil {
+		if err := u.applyRule(rule); err != nil {
 			return nil, fmt.Errorf("word %d: %w", i+3, err)
 		}
 	}
-	u.finish()
+	u.computeDerivedFields()
 	return u, nil
 }
 
 // newUser returns a user that is off and may do nothing.
 func (us *Users) newUser(name string) *User {
-	return &User{Name: name, allowed: make([]bool, len(us.catalog)), of: us}
+	return &User{Name: name, allowed: make([]bool, len(us.catalog)), users: us}
 }
 
 // synonyms are the words that stand for another rule.
 var synonyms = map[string]string{"allkeys": "~*", "allchannels": "&*", "allcommands": "+@all", "nocommands": "-@all"}
 
-// apply adds one rule. Later rules override earlier ones.
-func (u *User) apply(rule string) error {
+// applyRule adds one rule. Later rules override earlier ones.
+func (u *User) applyRule(rule string) error {
 	word := strings.ToLower(rule)
 	if other := synonyms[word]; other != "" {
 		rule, word = other, other
@@ -107,20 +107,20 @@ func (u *User) apply(rule string) error {
 	case "resetchannels":
 		u.channels, u.allChannels = nil, false
 	case "reset":
-		*u = *u.of.newUser(u.Name)
+		*u = *u.users.newUser(u.Name)
 	case "sanitize-payload", "skip-sanitize-payload": // Redis writes them; they are about RESTORE
 		u.skipSanitize = word != "sanitize-payload"
 	case "clearselectors":
 	default:
 		switch rule[0] {
 		case '>', '<', '#', '!':
-			return u.applyPassword(rule[0], rule[1:])
+			return u.applyPasswordRule(rule[0], rule[1:])
 		case '~', '%':
-			return u.applyKeys(rule)
+			return u.applyKeyRule(rule)
 		case '&':
-			return u.applyChannels(rule[1:])
+			return u.applyChannelRule(rule[1:])
 		case '+', '-':
-			return u.applyCommands(word)
+			return u.applyCommandRule(word)
 		case '(':
 			return errors.New("selectors are not supported: define a user for each set of rules")
 		}
@@ -129,7 +129,7 @@ func (u *User) apply(rule string) error {
 	return nil
 }
 
-func (u *User) applyPassword(sign byte, text string) error {
+func (u *User) applyPasswordRule(sign byte, text string) error {
 	sum := sha256.Sum256([]byte(text))
 	if sign == '#' || sign == '!' {
 		raw, err := hex.DecodeString(text)
@@ -155,11 +155,11 @@ func (u *User) applyPassword(sign byte, text string) error {
 	return nil
 }
 
-var grants = map[string]access{"": readWrite, "%R": read, "%W": write, "%RW": readWrite, "%WR": readWrite}
+var accessByPrefix = map[string]access{"": readWrite, "%R": read, "%W": write, "%RW": readWrite, "%WR": readWrite}
 
-func (u *User) applyKeys(rule string) error {
+func (u *User) applyKeyRule(rule string) error {
 	head, glob, found := strings.Cut(rule, "~")
-	grant := grants[strings.ToUpper(head)]
+	grant := accessByPrefix[strings.ToUpper(head)]
 	switch {
 	case !found || grant == 0 || glob == "" || len(glob) > command.MaxPattern:
 		return fmt.Errorf("want ~pattern, %%R~pattern or %%W~pattern, with 1 to %d bytes", command.MaxPattern)
@@ -175,12 +175,12 @@ func (u *User) applyKeys(rule string) error {
 	}
 	u.keys[at].grant |= grant
 	if glob == "*" && u.keys[at].grant == readWrite {
-		return u.applyKeys("~*")
+		return u.applyKeyRule("~*")
 	}
 	return nil
 }
 
-func (u *User) applyChannels(glob string) error {
+func (u *User) applyChannelRule(glob string) error {
 	switch {
 	case glob == "" || len(glob) > command.MaxPattern:
 		return fmt.Errorf("want &pattern, with 1 to %d bytes", command.MaxPattern)
@@ -200,27 +200,27 @@ var (
 	looksLikeName = regexp.MustCompile(`^[+-]@?[a-z][a-z._-]{0,31}(\|[a-z0-9-]{1,31})?$`)
 )
 
-// applyCommands adds a rule such as +get, -config|set or +@read, which is in lower case.
-func (u *User) applyCommands(rule string) error {
+// applyCommandRule adds a rule such as +get, -config|set or +@read, which is in lower case.
+func (u *User) applyCommandRule(rule string) error {
 	allow, name := rule[0] == '+', rule[1:]
 	shown := ""
 	if looksLikeName.MatchString(rule) {
 		shown = rule + ": "
 	}
-	covers := func(e *entry) bool { return e.name == name || strings.HasPrefix(e.name, name+"|") }
+	covers := func(e *commandInfo) bool { return e.name == name || strings.HasPrefix(e.name, name+"|") }
 	switch outer, _, isSub := strings.Cut(name, "|"); {
 	case name == "@all":
 		u.allCommands, u.rules = allow, nil
-		covers = func(*entry) bool { return true }
+		covers = func(*commandInfo) bool { return true }
 	case strings.HasPrefix(name, "@"):
 		if !slices.Contains(categoryNames, name[1:]) {
 			return errors.New(shown + "there is no such category: ACL CAT lists them")
 		}
-		covers = func(e *entry) bool {
+		covers = func(e *commandInfo) bool {
 			return slices.Contains(e.categories, name) || (!allow && name == "@write" && e.deniedWithWrite)
 		}
-	case u.of.table.Named([]byte(name)) != nil:
-	case isSub && u.of.table.Named([]byte(outer)) != nil && u.of.table.Named([]byte(outer)).Sub == nil:
+	case u.users.table.Named([]byte(name)) != nil:
+	case isSub && u.users.table.Named([]byte(outer)) != nil && u.users.table.Named([]byte(outer)).Sub == nil:
 		return errors.New(shown + "rules for a command's first argument are not supported")
 	case redisnames.Has(name):
 		// A file for Redis may name it. Any other unknown name may be a typing error, which would leave the intended
@@ -228,8 +228,8 @@ func (u *User) applyCommands(rule string) error {
 	default:
 		return fmt.Errorf("%s%w", shown, errNoCommand)
 	}
-	for i := range u.of.catalog {
-		if covers(&u.of.catalog[i]) {
+	for i := range u.users.catalog {
+		if covers(&u.users.catalog[i]) {
 			u.allowed[i] = allow
 		}
 	}

@@ -37,7 +37,7 @@ type User struct {
 	rights                 string // see String
 	implicit               bool   // the default user of --requirepass
 
-	of *Users
+	users *Users
 }
 
 type digest = [sha256.Size]byte
@@ -94,13 +94,13 @@ func RightsOf(c *store.Caller) *User {
 func (u *User) String() string { return u.rights }
 
 // MayRead implements store.Rights.
-func (u *User) MayRead(key []byte) bool { return u.may(key, read) }
+func (u *User) MayRead(key []byte) bool { return u.canAccessKey(key, read) }
 
 // MayWrite implements store.Rights.
-func (u *User) MayWrite(key []byte) bool { return u.may(key, write) }
+func (u *User) MayWrite(key []byte) bool { return u.canAccessKey(key, write) }
 
-// may reports whether a single pattern grants all that is needed, as in Redis.
-func (u *User) may(key []byte, need access) bool {
+// canAccessKey reports whether a single pattern grants all that is needed, as in Redis.
+func (u *User) canAccessKey(key []byte, need access) bool {
 	for i := range u.keys {
 		if p := &u.keys[i]; p.grant&need == need && p.matches(key) {
 			return true
@@ -109,8 +109,8 @@ func (u *User) may(key []byte, need access) bool {
 	return false
 }
 
-// mayAll reports whether a pattern grants every key that begins with prefix: it matches the prefix, and ends in a star.
-func (u *User) mayAll(prefix []byte, need access) bool {
+// canAccessPrefix reports whether a pattern grants every key that begins with prefix: it matches the prefix, and ends in a star.
+func (u *User) canAccessPrefix(prefix []byte, need access) bool {
 	longer := append(slices.Clip(prefix), 0, 0) // so that an escaped star, or one in a class, does not count
 	return slices.ContainsFunc(u.keys, func(p keyPattern) bool {
 		return p.grant&need == need && strings.HasSuffix(string(p.glob), "*") && command.Match(p.glob, prefix) && command.Match(p.glob, longer)
@@ -123,12 +123,12 @@ func (u *User) ReadsAll() bool { return u.readsAll }
 // NoPass reports whether the file accepts any password for the user.
 func (u *User) NoPass() bool { return u.noPass }
 
-func (u *User) mayUse(channel []byte) bool {
+func (u *User) canAccessChannel(channel []byte) bool {
 	return slices.ContainsFunc(u.channels, func(p string) bool { return command.Match([]byte(p), channel) })
 }
 
-// accepts compares with every password, so that the time does not tell which one is right.
-func (u *User) accepts(password []byte) bool {
+// acceptsPassword compares with every password, so that the time does not tell which one is right.
+func (u *User) acceptsPassword(password []byte) bool {
 	sum, found := sha256.Sum256(password), 0
 	for i := range u.passwords {
 		found |= subtle.ConstantTimeCompare(sum[:], u.passwords[i][:])
@@ -145,9 +145,9 @@ func (u *User) Succeeds(old *User, subscribed bool) bool {
 	return !subscribed || u.allChannels || !slices.ContainsFunc(old.channels, func(p string) bool { return !slices.Contains(u.channels, p) })
 }
 
-// finish derives what checks need from the rules.
-func (u *User) finish() {
-	u.readsAll = u.mayAll(nil, read)
+// computeDerivedFields derives what checks need from the rules.
+func (u *User) computeDerivedFields() {
+	u.readsAll = u.canAccessPrefix(nil, read)
 	u.unrestricted = u.allKeys && u.allChannels && !slices.Contains(u.allowed, false)
 	channels := u.channelRules()
 	if !u.allChannels {
@@ -170,7 +170,7 @@ func (u *User) flags() []string {
 	return append(flags, "sanitize-payload")
 }
 
-func (u *User) hashes() (all []string) {
+func (u *User) passwordHashes() (all []string) {
 	for _, d := range u.passwords {
 		all = append(all, hex.EncodeToString(d[:]))
 	}
@@ -200,10 +200,10 @@ func (u *User) commandRules() string {
 	return strings.Join(append([]string{first}, u.rules...), " ")
 }
 
-// line returns the user as ACL LIST shows it, which the file accepts.
-func (u *User) line() string {
+// aclFileLine returns the user as ACL LIST shows it, which the file accepts.
+func (u *User) aclFileLine() string {
 	words := append([]string{"user", u.Name}, u.flags()...)
-	for _, h := range u.hashes() {
+	for _, h := range u.passwordHashes() {
 		words = append(words, "#"+h)
 	}
 	return strings.Join(append(words, u.rights), " ")

@@ -28,12 +28,12 @@ type Users struct {
 	Log Log
 
 	table     *command.Table
-	catalog   []entry
+	catalog   []commandInfo
 	inspect   int32 // index of INSPECT
 	usageScan int32 // and of USAGESCAN
 	implicit  *User
 	current   atomic.Pointer[Set]
-	guesses   throttle
+	throttle  loginThrottle
 
 	mu        sync.RWMutex
 	forwarded map[[2]string]*User // by name and rights
@@ -103,7 +103,7 @@ func (us *Users) Open() bool {
 const maxFile = 4 << 20
 
 // Read reads an ACL file, for Use. password says that the server has one from --requirepass.
-func (us *Users) Read(path string, password bool) (*Set, error) {
+func (us *Users) Read(path string, hasRequirePass bool) (*Set, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("the users cannot be read: %w", err)
@@ -116,11 +116,11 @@ func (us *Users) Read(path string, password bool) (*Set, error) {
 	if len(data) > maxFile {
 		return nil, fmt.Errorf("%s is larger than %d MiB: is it the right file?", path, maxFile>>20)
 	}
-	users, err := us.parse(data)
+	users, err := us.parseFile(data)
 	if err != nil {
 		return nil, fmt.Errorf("%s:%w", path, err)
 	}
-	if password && users[Default] != nil {
+	if hasRequirePass && users[Default] != nil {
 		return nil, fmt.Errorf("%s defines the user default, whose password is also set by --requirepass or --requirepass-file: remove one of them", path)
 	}
 	return &Set{users, us.implicit, digestOf(users)}, nil
@@ -151,17 +151,17 @@ const (
 // failures count against.
 func (us *Users) Login(name, password []byte, source string, by Client) (*User, error) {
 	var u *User
-	err := us.guesses.try(source, name, password, func() bool {
+	err := us.throttle.attemptLogin(source, name, password, func() bool {
 		u = us.Enabled(us.Current(), string(name))
 		if u == us.implicit {
 			return len(name) > 0 && us.Password.Check(password)
 		}
-		return cmp.Or(u, &User{}).accepts(password) && len(name) > 0 // as slow for a name that is not there
+		return cmp.Or(u, &User{}).acceptsPassword(password) && len(name) > 0 // as slow for a name that is not there
 	})
 	if err == nil {
 		return u, nil
 	}
-	us.Log.add(&Denial{NoLogin, "AUTH", string(name[:min(len(name), maxName)])}, TopLevel, by, u != nil)
+	us.Log.recordAndWarn(&Denial{NoLogin, "AUTH", string(name[:min(len(name), maxName)])}, TopLevel, by, u != nil)
 	return nil, err
 }
 
@@ -180,11 +180,11 @@ func (us *Users) Forwarded(name, rights string) (store.Rights, error) {
 	u = us.newUser(name)
 	for rule := range strings.FieldsSeq(rights) {
 		// A newer node may name a command that this one lacks, and so cannot run.
-		if err := u.apply(rule); err != nil && !errors.Is(err, errNoCommand) {
+		if err := u.applyRule(rule); err != nil && !errors.Is(err, errNoCommand) {
 			return nil, err
 		}
 	}
-	u.finish()
+	u.computeDerivedFields()
 	us.mu.Lock()
 	defer us.mu.Unlock()
 	if us.forwarded == nil || len(us.forwarded) >= maxForwarded {

@@ -46,13 +46,13 @@ func write(log *slog.Logger, l Line, enqueue func(*logqueue.Handler, slog.Record
 	}
 	queue := logqueue.Of(log)
 	if queue == nil || l.Decision {
-		_ = log.Handler().Handle(context.Background(), l.record()) // as with any log line, there is nobody to tell
+		_ = log.Handler().Handle(context.Background(), l.slogRecord()) // as with any log line, there is nobody to tell
 		return
 	}
-	enqueue(queue, l.record())
+	enqueue(queue, l.slogRecord())
 }
 
-func (l Line) record() slog.Record {
+func (l Line) slogRecord() slog.Record {
 	r := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
 	if l.User != "" {
 		r.AddAttrs(slog.String("user", l.User), slog.String("client", l.Client))
@@ -72,17 +72,17 @@ func May(cmd *command.Command) bool { return cmd.Traits.Audit == traits.Audited 
 
 // Log is the audit log of a server, for callers outside a transaction. The zero value logs nothing.
 type Log struct {
-	log   *slog.Logger
-	state *engine.Keyspace
-	may   []bool // by the index of a command
-	polls *polls
+	log     *slog.Logger
+	state   *engine.Keyspace
+	audited []bool // by the index of a command
+	polls   *rebalancePollFilter
 }
 
 // NewLog returns the log for the commands of a table. state has the policies.
 func NewLog(log *slog.Logger, t *command.Table, state *engine.Keyspace) Log {
-	l := Log{log, state, make([]bool, len(t.All)), new(polls)}
+	l := Log{log, state, make([]bool, len(t.All)), new(rebalancePollFilter)}
 	for i, c := range t.All {
-		l.may[i] = May(c)
+		l.audited[i] = May(c)
 	}
 	return l
 }
@@ -91,7 +91,7 @@ func NewLog(log *slog.Logger, t *command.Table, state *engine.Keyspace) Log {
 func (l *Log) DroppedLines() int64 { return logqueue.Of(l.log).Dropped() }
 
 // May is the function May, by the index of a command.
-func (l *Log) May(cmd int32) bool { return int(cmd) < len(l.may) && l.may[cmd] }
+func (l *Log) May(cmd int32) bool { return int(cmd) < len(l.audited) && l.audited[cmd] }
 
 // Action is the function Action, by the policies that this node knows.
 func (l *Log) Action(cmd *command.Command, args [][]byte) string {
@@ -107,7 +107,7 @@ func (l *Log) Write(line Line, reply []byte) {
 		return
 	}
 	line.SetResult(reply)
-	if l.polls == nil || !l.polls.repeats(line, reply) {
+	if l.polls == nil || !l.polls.isRepeatedPoll(line, reply) {
 		Write(l.log, line)
 	}
 }
@@ -120,7 +120,7 @@ func Action(cmd *command.Command, args [][]byte, tx *engine.Tx) string {
 		return ""
 	}
 	if name != "del" && name != "unlink" {
-		return typed(cmd, args)
+		return formatRedactedCommand(cmd, args)
 	}
 	resets := args[:1:1]
 	for _, key := range args[1:] {
@@ -131,33 +131,33 @@ func Action(cmd *command.Command, args [][]byte, tx *engine.Tx) string {
 	if len(resets) == 1 {
 		return ""
 	}
-	return typed(cmd, resets)
+	return formatRedactedCommand(cmd, resets)
 }
 
 // Bounds of an action.
 const (
-	maxWords = 32
-	maxWord  = 256 // bytes
+	maxArgs     = 32
+	maxArgBytes = 256 // bytes
 )
 
-// typed returns a command as one would type it, without passwords.
-func typed(cmd *command.Command, args [][]byte) string {
-	words := strings.Split(strings.ToUpper(cmd.FullName()), "|")
-	for i := len(words); i < len(args); i++ {
-		word := string(args[i][:min(len(args[i]), maxWord)])
+// formatRedactedCommand returns a command as one would type it, without passwords.
+func formatRedactedCommand(cmd *command.Command, args [][]byte) string {
+	parts := strings.Split(strings.ToUpper(cmd.FullName()), "|")
+	for i := len(parts); i < len(args); i++ {
+		word := string(args[i][:min(len(args[i]), maxArgBytes)])
 		switch {
-		case i == maxWords:
-			return strings.Join(words, " ") + " (and " + strconv.Itoa(len(args)-i) + " more)"
+		case i == maxArgs:
+			return strings.Join(parts, " ") + " (and " + strconv.Itoa(len(args)-i) + " more)"
 		case cmd.Secret != nil && cmd.Secret(args, i):
 			word = "(redacted)"
-		case len(args[i]) > maxWord:
+		case len(args[i]) > maxArgBytes:
 			word = strconv.Quote(word) + "..."
 		case word == "" || strings.ContainsFunc(word, func(r rune) bool { return r <= ' ' || r > '~' || r == '"' }):
 			word = strconv.Quote(word)
 		}
-		words = append(words, word)
+		parts = append(parts, word)
 	}
-	return strings.Join(words, " ")
+	return strings.Join(parts, " ")
 }
 
 // SetResult records the reply to the line's action: ok, or the first word of an error. The rest of that may quote a

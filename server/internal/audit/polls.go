@@ -10,15 +10,15 @@ import (
 // pollGap is the longest pause between two requests for the progress of one rebalance.
 const pollGap = 3 * time.Second
 
-// polls keeps a rebalance to one line: its client repeats the command several times a second to see the progress.
-type polls struct {
+// rebalancePollFilter keeps a rebalance to one line: its client repeats the command several times a second to see the progress.
+type rebalancePollFilter struct {
 	mu   sync.Mutex
 	last Line
 	at   time.Time
 }
 
-// repeats reports whether a line only continues the one before: the same connection, command and result.
-func (p *polls) repeats(line Line, reply []byte) bool {
+// isRepeatedPoll reports whether a line only continues the one before: the same connection, command and result.
+func (p *rebalancePollFilter) isRepeatedPoll(line Line, reply []byte) bool {
 	if !strings.HasPrefix(line.Action, "SHARDS ") {
 		return false
 	}

@@ -12,12 +12,12 @@ func ReadCAs(path string) (*x509.CertPool, error) {
 		return nil, &Error{"ca", fmt.Errorf("the CA certificates cannot be read: %w", err)}
 	}
 	var s Set
-	all, err := s.parse("ca", path, data)
+	all, err := s.parseCertificates("ca", path, data)
 	if err != nil {
 		return nil, err
 	}
 	if s.Damaged != nil {
 		return nil, s.Damaged
 	}
-	return pool(all), nil
+	return newCertPool(all), nil
 }

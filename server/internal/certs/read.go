@@ -15,7 +15,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-const begin = "-----BEGIN CERTIFICATE-----"
+const pemCertHeader = "-----BEGIN CERTIFICATE-----"
 
 // Files are the paths of a certificate chain, its key, and optionally the CAs of the other side.
 type Files struct{ Cert, Key, CA string }
@@ -49,7 +49,7 @@ func (f Files) Read() (*Set, error) {
 	if err != nil {
 		return nil, &Error{"cert", fmt.Errorf("the certificate cannot be read: %w", err)}
 	}
-	s.chain, err = s.parse("cert", f.Cert, chain)
+	s.chain, err = s.parseCertificates("cert", f.Cert, chain)
 	if err != nil {
 		return nil, err
 	}
@@ -69,16 +69,16 @@ func (f Files) Read() (*Set, error) {
 		if err != nil {
 			return nil, &Error{"ca", fmt.Errorf("the CA certificates cannot be read: %w", err)}
 		}
-		s.CAs, err = s.parse("ca", f.CA, data)
+		s.CAs, err = s.parseCertificates("ca", f.CA, data)
 		if err != nil {
 			return nil, err
 		}
 	}
-	s.Pool = pool(s.CAs)
+	s.Pool = newCertPool(s.CAs)
 	return s, nil
 }
 
-func pool(all []*x509.Certificate) *x509.CertPool {
+func newCertPool(all []*x509.Certificate) *x509.CertPool {
 	p := x509.NewCertPool()
 	for _, c := range all {
 		p.AddCert(c)
@@ -96,32 +96,32 @@ func readPEM(path string) ([]byte, error) {
 	return []byte(normalize.Replace(string(input.Text(data)))), err
 }
 
-// parse returns the readable certificates of a file, at least one, and records whether there are others.
-func (s *Set) parse(role, file string, data []byte) (all []*x509.Certificate, damage error) {
+// parseCertificates returns the readable certificates of a file, at least one, and records whether there are others.
+func (s *Set) parseCertificates(role, file string, data []byte) (all []*x509.Certificate, parseErr error) {
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
 			continue
 		}
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
 			all = append(all, cert)
-		} else if damage == nil {
-			damage = &Error{role, fmt.Errorf("certificate %d of %s is damaged: %w", len(all)+1, file, err)}
+		} else if parseErr == nil {
+			parseErr = &Error{role, fmt.Errorf("certificate %d of %s is damaged: %w", len(all)+1, file, err)}
 		}
 	}
-	switch n := bytes.Count(data, []byte(begin)); {
-	case damage != nil:
+	switch n := bytes.Count(data, []byte(pemCertHeader)); {
+	case parseErr != nil:
 	case len(all) == 0 && bytes.Contains(data, []byte("PRIVATE KEY-----")):
-		damage = &Error{role, fmt.Errorf("%s holds a key and no certificate: are two files mixed up?", file)}
+		parseErr = &Error{role, fmt.Errorf("%s holds a key and no certificate: are two files mixed up?", file)}
 	case len(all) == 0:
-		damage = &Error{role, fmt.Errorf("%s holds no certificate in PEM form, which begins with %s, or a damaged one", file, begin)}
+		parseErr = &Error{role, fmt.Errorf("%s holds no certificate in PEM form, which begins with %s, or a damaged one", file, pemCertHeader)}
 	case len(all) != n:
-		damage = &Error{role, fmt.Errorf("a certificate of %s is damaged: of %d only %d can be read", file, n, len(all))}
+		parseErr = &Error{role, fmt.Errorf("a certificate of %s is damaged: of %d only %d can be read", file, n, len(all))}
 	}
 	if len(all) == 0 {
-		return nil, damage
+		return nil, parseErr
 	}
-	s.Damaged = cmp.Or(s.Damaged, damage)
-	if last := data[bytes.LastIndexByte(data, '\n')+1:]; len(last) > 0 && bytes.HasPrefix([]byte(begin), last) {
+	s.Damaged = cmp.Or(s.Damaged, parseErr)
+	if last := data[bytes.LastIndexByte(data, '\n')+1:]; len(last) > 0 && bytes.HasPrefix([]byte(pemCertHeader), last) {
 		s.Truncated = &Error{role, fmt.Errorf("%s is truncated after certificate %d", file, len(all))}
 	}
 	return all, nil
@@ -143,7 +143,7 @@ func checkKey(file string, data []byte) error {
 			return nil
 		}
 	}
-	if bytes.Contains(data, []byte(begin)) {
+	if bytes.Contains(data, []byte(pemCertHeader)) {
 		return errors.New(file + " holds a certificate and no key: are two files mixed up?")
 	}
 	return errors.New(file + " holds no private key in PEM form, or a damaged one")

@@ -65,7 +65,7 @@ func (s *Set) PeerExpiry() time.Time {
 
 func (s *Set) verify(host string, usage x509.ExtKeyUsage, at time.Time) error {
 	_, err := s.chain[0].Verify(x509.VerifyOptions{
-		DNSName: host, Roots: s.Pool, Intermediates: pool(s.chain[1:]), CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage},
+		DNSName: host, Roots: s.Pool, Intermediates: newCertPool(s.chain[1:]), CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{usage},
 	})
 	return err
 }

@@ -103,7 +103,7 @@ type Limit struct {
 	Fail     policy.FailMode // replaces the mode of the policy, unless it is FailDefault
 	Handling Handling
 
-	costWord []byte // as it was parsed, even if it is invalid
+	costArg []byte // as it was parsed, even if it is invalid
 }
 
 // Handling says how a limit relates to the others of its check.
@@ -119,7 +119,7 @@ const (
 	ShadowForce                 // both Shadow and Force
 )
 
-var handlingWords = [...]string{
+var handlingNames = [...]string{
 	Together: "together", Alone: "alone", Shadow: "shadow", Force: "force", Refund: "refund", ShadowForce: "shadow-force",
 }
 
@@ -133,7 +133,7 @@ func (h Handling) Forces() bool { return h == Force || h == ShadowForce }
 func (h Handling) OnlyObserves() bool { return h == Alone || h.InShadow() }
 
 // From returns the caller's address, or the zero value without a valid one.
-func (l *Limit) From() netip.Prefix { return addressOf(l.Address) }
+func (l *Limit) From() netip.Prefix { return parseAddress(l.Address) }
 
 // Blockable returns the address of UNLESSBLOCKED. It is the zero value without a valid one, and with FORCE, which passes
 // all blocks.
@@ -141,14 +141,14 @@ func (c *Check) Blockable() netip.Prefix {
 	if c.Mode == limit.Force {
 		return netip.Prefix{}
 	}
-	return addressOf(c.UnlessBlocked)
+	return parseAddress(c.UnlessBlocked)
 }
 
-func addressOf(word []byte) netip.Prefix {
-	if len(word) == 0 {
+func parseAddress(arg []byte) netip.Prefix {
+	if len(arg) == 0 {
 		return netip.Prefix{}
 	}
-	address, _ := policy.ParseNetwork(word)
+	address, _ := policy.ParseNetwork(arg)
 	return address
 }
 
@@ -177,7 +177,7 @@ func (l *Limit) Slot() uint16 {
 func (l *Limit) AddCost(cost int64) { l.SetCost(l.Cost + cost) }
 
 // SetCost replaces the cost of a limit, which may have been parsed.
-func (l *Limit) SetCost(cost int64) { l.Cost, l.costWord = cost, nil }
+func (l *Limit) SetCost(cost int64) { l.Cost, l.costArg = cost, nil }
 
 // IDOf returns the ID that one of the check's limits is decided with, or nil.
 func (c *Check) IDOf(l *Limit) []byte {
@@ -235,11 +235,11 @@ func (c *Check) Reset() {
 	*c = Check{Limits: c.Limits[:0]}
 }
 
-var checks = sync.Pool{New: func() any { return new(Check) }}
+var checkPool = sync.Pool{New: func() any { return new(Check) }}
 
 // Parse is Check.Parse for callers that keep no memory of their own. Call Free when the check is done with.
 func Parse(cmd Command, args [][]byte) *Check {
-	c := checks.Get().(*Check)
+	c := checkPool.Get().(*Check)
 	c.Parse(cmd, args)
 	return c
 }
@@ -247,5 +247,5 @@ func Parse(cmd Command, args [][]byte) *Check {
 // Free returns the memory of a check from Parse.
 func (c *Check) Free() {
 	c.Reset()
-	checks.Put(c)
+	checkPool.Put(c)
 }

@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// longestWork is for how long after a check with 0 hits a cost is taken for the report of its work.
-	longestWork = time.Hour
-	// maxNamed is how many descriptors DescribeDroppedCosts names.
-	maxNamed = 5
+	// costReportWindow is for how long after a check with 0 hits a cost is taken for the report of its work.
+	costReportWindow = time.Hour
+	// maxListedNames is how many descriptors DescribeDroppedCosts names.
+	maxListedNames = 5
 )
 
 // EnvoyRules are the rules for Envoy that are in use.
@@ -24,15 +24,15 @@ type EnvoyRules interface {
 	EachUnforced(visit func(descriptor string))
 }
 
-// droppedCosts finds the descriptors for which Envoy reports costs after the work, and that lack force. No single call
+// droppedCostDetector finds the descriptors for which Envoy reports costs after the work, and that lack force. No single call
 // shows that, because a report looks like a check. But a gateway that reports costs checks with 0 hits before the work.
 //
-// It has an entry for each descriptor of the files that was noted in the last longestWork, and none for callers' values.
-type droppedCosts struct {
-	mu      sync.Mutex
-	rules   EnvoyRules
-	of      map[string]*descriptorCalls // by the Match of the descriptor, which an edit of the file keeps
-	pruneAt int                         // the size of the map
+// It has an entry for each descriptor of the files that was noted in the last costReportWindow, and none for callers' values.
+type droppedCostDetector struct {
+	mu           sync.Mutex
+	rules        EnvoyRules
+	byDescriptor map[string]*descriptorCalls // by the Match of the descriptor, which an edit of the file keeps
+	pruneAt      int                         // the size of the map
 }
 
 type descriptorCalls struct {
@@ -45,43 +45,43 @@ func (e *WiringErrors) NoteZeroHits(rules EnvoyRules, descriptor string) {
 	d, now := &e.dropped, time.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.findCalls(rules, descriptor, now).checked = now
+	d.getOrCreateEntry(rules, descriptor, now).checked = now
 }
 
 // NoteDeniedCost records that a cost for such a descriptor was not charged, and reports it if its work was probably done.
 func (e *WiringErrors) NoteDeniedCost(log *slog.Logger, rules EnvoyRules, descriptor string) {
 	d, now := &e.dropped, time.Now()
 	d.mu.Lock()
-	calls := d.findCalls(rules, descriptor, now)
+	calls := d.getOrCreateEntry(rules, descriptor, now)
 	calls.denied = now
-	dropped := calls.dropsCosts(now)
+	dropped := calls.hasRecentlyDroppedCost(now)
 	d.mu.Unlock()
 	if dropped {
 		e.Report(log, WiringEnvoyDroppedCost, calls.logArgs...)
 	}
 }
 
-func (c *descriptorCalls) dropsCosts(now time.Time) bool {
-	return now.Sub(c.checked) <= longestWork && now.Sub(c.denied) <= noticeFor
+func (c *descriptorCalls) hasRecentlyDroppedCost(now time.Time) bool {
+	return now.Sub(c.checked) <= costReportWindow && now.Sub(c.denied) <= problemTTL
 }
 
-// findCalls returns the entry of a descriptor, which may be new.
-func (d *droppedCosts) findCalls(rules EnvoyRules, descriptor string, now time.Time) *descriptorCalls {
+// getOrCreateEntry returns the entry of a descriptor, which may be new.
+func (d *droppedCostDetector) getOrCreateEntry(rules EnvoyRules, descriptor string, now time.Time) *descriptorCalls {
 	d.rules = rules
-	if calls := d.of[descriptor]; calls != nil {
+	if calls := d.byDescriptor[descriptor]; calls != nil {
 		return calls
 	}
-	if d.of == nil {
-		d.of = map[string]*descriptorCalls{}
+	if d.byDescriptor == nil {
+		d.byDescriptor = map[string]*descriptorCalls{}
 	}
-	if len(d.of) >= d.pruneAt { // edits leave the entries of removed descriptors behind
-		maps.DeleteFunc(d.of, func(_ string, c *descriptorCalls) bool {
-			return now.Sub(c.checked) > longestWork && now.Sub(c.denied) > noticeFor
+	if len(d.byDescriptor) >= d.pruneAt { // edits leave the entries of removed descriptors behind
+		maps.DeleteFunc(d.byDescriptor, func(_ string, c *descriptorCalls) bool {
+			return now.Sub(c.checked) > costReportWindow && now.Sub(c.denied) > problemTTL
 		})
-		d.pruneAt = 2 * len(d.of)
+		d.pruneAt = 2 * len(d.byDescriptor)
 	}
 	calls := &descriptorCalls{logArgs: []any{"descriptor", descriptor}}
-	d.of[descriptor] = calls
+	d.byDescriptor[descriptor] = calls
 	return calls
 }
 
@@ -92,8 +92,8 @@ func (e *WiringErrors) DescribeDroppedCosts() string {
 	recent := map[string]bool{}
 	d.mu.Lock()
 	rules := d.rules
-	for descriptor, calls := range d.of {
-		if calls.dropsCosts(now) {
+	for descriptor, calls := range d.byDescriptor {
+		if calls.hasRecentlyDroppedCost(now) {
 			recent[descriptor] = true
 		}
 	}
@@ -108,8 +108,8 @@ func (e *WiringErrors) DescribeDroppedCosts() string {
 		}
 	})
 	slices.Sort(names)
-	if len(names) > maxNamed {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
+	if len(names) > maxListedNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListedNames], ", "), len(names)-maxListedNames)
 	}
 	return strings.Join(names, ", ")
 }

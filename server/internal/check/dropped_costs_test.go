@@ -33,9 +33,9 @@ func TestRemovedDescriptorsAreForgotten(t *testing.T) {
 		var e WiringErrors
 		for i := range 1000 {
 			e.NoteZeroHits(nil, fmt.Sprint(i))
-			time.Sleep(longestWork / 10)
+			time.Sleep(costReportWindow / 10)
 		}
-		if n := len(e.dropped.of); n < 10 || n > 22 {
+		if n := len(e.dropped.byDescriptor); n < 10 || n > 22 {
 			t.Errorf("%d entries for the 10 descriptors of the last hour", n)
 		}
 	})

@@ -8,70 +8,70 @@ import (
 )
 
 var (
-	limitWord, limitAllWord, enforceWord = []byte("LIMIT"), []byte("LIMITALL"), []byte("ENFORCE")
-	idWord, ttlWord, maxWaitWord         = []byte("ID"), []byte("TTL"), []byte("MAXWAIT")
-	unlessBlockedWord                    = []byte("UNLESSBLOCKED")
+	limitArg, limitAllArg, enforceArg = []byte("LIMIT"), []byte("LIMITALL"), []byte("ENFORCE")
+	idArg, ttlArg, maxWaitArg         = []byte("ID"), []byte("TTL"), []byte("MAXWAIT")
+	unlessBlockedArg                  = []byte("UNLESSBLOCKED")
 )
 
 // Encoder writes checks as the words of commands. The words share the memory of the check and of the encoder, and stay
 // valid until Reset, even when that memory grows. The zero value is ready.
 type Encoder struct {
-	words [][]byte
-	text  []byte
+	args [][]byte
+	text []byte
 }
 
 // Reset makes the memory available again, and lets go of that of the checks.
 func (e *Encoder) Reset() {
-	clear(e.words)
-	e.words, e.text = e.words[:0], e.text[:0]
+	clear(e.args)
+	e.args, e.text = e.args[:0], e.text[:0]
 }
 
 // Limit returns the LIMIT for one limit of c.
 func (e *Encoder) Limit(c *Check, l *Limit) [][]byte {
-	first := len(e.words)
-	e.words = append(e.words, limitWord, l.Policy, l.Key, e.costOf(l))
+	first := len(e.args)
+	e.args = append(e.args, limitArg, l.Policy, l.Key, e.encodeCost(l))
 	if c.Mode != limit.Consume {
-		e.words = append(e.words, e.Word(ModeOption(c.Mode).String()))
+		e.args = append(e.args, e.Word(ModeOption(c.Mode).String()))
 	}
 	if c.Shadow {
-		e.words = append(e.words, e.Word("SHADOW"))
+		e.args = append(e.args, e.Word("SHADOW"))
 	}
 	if len(l.Address) > 0 {
-		e.words = append(e.words, e.Word("FROM"), l.Address)
+		e.args = append(e.args, e.Word("FROM"), l.Address)
 	}
-	e.addOption(idWord, c.IDOf(l))
-	e.addTerms(c)
-	return slices.Clip(e.words[first:])
+	e.addOption(idArg, c.IDOf(l))
+	e.addTrailingOptions(c)
+	return slices.Clip(e.args[first:])
 }
 
 // LimitAll returns the LIMITALL for the limits of c that are Together.
 func (e *Encoder) LimitAll(c *Check) [][]byte {
-	first := len(e.words)
-	e.words = append(e.words, limitAllWord)
+	first := len(e.args)
+	e.args = append(e.args, limitAllArg)
 	for i := range c.Limits {
 		if l := &c.Limits[i]; l.Handling == Together {
-			e.words = append(e.words, l.Policy, l.Key, e.costOf(l))
-			e.addOption(idWord, c.IDOf(l))
+			e.args = append(e.args, l.Policy, l.Key, e.encodeCost(l))
+			e.addOption(idArg, c.IDOf(l))
 		}
 	}
-	e.addTerms(c)
-	return slices.Clip(e.words[first:])
+	e.addTrailingOptions(c)
+	return slices.Clip(e.args[first:])
 }
 
 // Enforce returns the ENFORCE for c. It leaves no receipts, so only the limits' own IDs are sent, for leases.
 func (e *Encoder) Enforce(c *Check) [][]byte {
-	first, begin := len(e.words), len(e.text)
+	first, begin := len(e.args), len(e.text)
 	e.text = append(e.text, c.DefaultFail.String()...)
 	if c.Revision != 0 {
 		e.text = AppendRevision(e.text, c.Revision)
 	}
-	e.words = append(e.words, enforceWord, slices.Clip(e.text[begin:]))
+	e.args = append(e.args, enforceArg, slices.Clip(e.text[begin:]))
 	for i := range c.Limits {
 		l := &c.Limits[i]
-		e.words = append(e.words, e.Word(handlingWords[l.Handling]), l.Policy, l.Key, e.costOf(l), e.Word(l.Fail.String()), l.Counter, l.Address, l.ID)
+		e.args = append(e.args, e.Word(handlingNames[l.Handling]), l.Policy, l.Key, e.encodeCost(l), e.Word(l.Fail.String()), l.Counter, l.Address, l.ID)
 	}
-	e.addOption(unlessBlockedWord, c.UnlessBlocked)
-	return slices.Clip(e.words[first:])
+	e.addOption(unlessBlockedArg, c.UnlessBlocked)
+	return slices.Clip(e.args[first:])
 }
 
 // AppendRevision appends what follows the failure mode in the first argument of a sidecar's ENFORCE.
@@ -79,23 +79,23 @@ func AppendRevision(dst []byte, revision uint64) []byte {
 	return strconv.AppendUint(append(dst, '@'), revision, 10)
 }
 
-// addTerms adds the options that end LIMIT and LIMITALL.
-func (e *Encoder) addTerms(c *Check) {
-	e.addOption(maxWaitWord, c.MaxWait.Word)
-	e.addOption(ttlWord, c.TTL.Word)
-	e.addOption(unlessBlockedWord, c.UnlessBlocked)
+// addTrailingOptions adds the options that end LIMIT and LIMITALL.
+func (e *Encoder) addTrailingOptions(c *Check) {
+	e.addOption(maxWaitArg, c.MaxWait.Word)
+	e.addOption(ttlArg, c.TTL.Word)
+	e.addOption(unlessBlockedArg, c.UnlessBlocked)
 }
 
 func (e *Encoder) addOption(name, value []byte) {
 	if value != nil {
-		e.words = append(e.words, name, value)
+		e.args = append(e.args, name, value)
 	}
 }
 
-// costOf passes a parsed cost on as it came, so that the store rejects an invalid one in its usual order.
-func (e *Encoder) costOf(l *Limit) []byte {
-	if l.costWord != nil {
-		return l.costWord
+// encodeCost passes a parsed cost on as it came, so that the store rejects an invalid one in its usual order.
+func (e *Encoder) encodeCost(l *Limit) []byte {
+	if l.costArg != nil {
+		return l.costArg
 	}
 	return e.Number(l.Cost)
 }

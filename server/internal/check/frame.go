@@ -47,8 +47,8 @@ var ErrReplyTooLarge = errors.New("a reply is too large")
 
 // ReadReply reads one reply of at most so many bytes, and appends it to dst. After an error dst is unchanged. Anything
 // but the types that limiter commands reply is resp.ErrNoRedis.
-func ReadReply(dst []byte, r *bufio.Reader, most int) ([]byte, error) {
-	out, end := dst, len(dst)+most
+func ReadReply(dst []byte, r *bufio.Reader, maxBytes int) ([]byte, error) {
+	out, end := dst, len(dst)+maxBytes
 	for left := 1; left > 0; left-- {
 		line, err := r.ReadSlice('\n')
 		switch {

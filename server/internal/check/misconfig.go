@@ -83,29 +83,29 @@ var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 	WiringNoContentLength:     {"no_content_length", "a rule's cost is Content-Length, but the length of a request is unknown, so it costs 1: make the gateway set X-Forwarded-Content-Length, to 0 if there is no body, and reject a body without a length; a comment in the gateway's recipe has the lines for that"},
 }
 
-// warnEvery is the least time between two warnings for one cause.
-const warnEvery = time.Minute
+// warnInterval is the least time between two warnings for one cause.
+const warnInterval = time.Minute
 
 // WiringErrors counts and logs the requests that show a misconfigured gateway. Most gateways fail open, so without it a
 // wrong address or token would turn all limits off unnoticed. The zero value is ready, and safe for concurrent use.
 type WiringErrors struct {
-	of [numWiringCauses]struct {
+	byCause [numWiringCauses]struct {
 		count  atomic.Int64
 		warned atomic.Pointer[time.Time]
 	}
-	dropped droppedCosts
+	dropped droppedCostDetector
 }
 
 // Report counts a request, and warns with args as attributes. Each cause has its own rate limit, so that a
 // frequent one hides no other.
 func (e *WiringErrors) Report(log *slog.Logger, c WiringCause, args ...any) {
-	of := &e.of[c]
-	n := of.count.Add(1)
-	last := of.warned.Load()
-	if last != nil && time.Since(*last) < warnEvery {
+	counter := &e.byCause[c]
+	n := counter.count.Add(1)
+	last := counter.warned.Load()
+	if last != nil && time.Since(*last) < warnInterval {
 		return
 	}
-	if now := time.Now(); of.warned.CompareAndSwap(last, &now) {
+	if now := time.Now(); counter.warned.CompareAndSwap(last, &now) {
 		log.With("cause", wiringCauses[c].label, "count", n).Warn(wiringCauses[c].warning, args...)
 	}
 }
@@ -114,7 +114,7 @@ func (e *WiringErrors) Report(log *slog.Logger, c WiringCause, args ...any) {
 func (e *WiringErrors) All() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		for c := range wiringCauses {
-			if !yield(wiringCauses[c].label, e.of[c].count.Load()) {
+			if !yield(wiringCauses[c].label, e.byCause[c].count.Load()) {
 				return
 			}
 		}

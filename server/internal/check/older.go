@@ -6,7 +6,7 @@ import "slices"
 // limit off for a caller that fails open.
 
 // IsUnlessBlocked reports whether a word is the name of that option, although it may also be a key or the like.
-func IsUnlessBlocked[W string | []byte](word W) bool { return isWord(word, "UNLESSBLOCKED") }
+func IsUnlessBlocked[W string | []byte](arg W) bool { return equalsKeyword(arg, "UNLESSBLOCKED") }
 
 // WithoutUnlessBlocked returns the words of any command without that option. args suit its arity, and are not changed. An
 // invalid check stays as it is.
@@ -22,13 +22,13 @@ func WithoutUnlessBlocked(args [][]byte) [][]byte {
 func findUnlessBlocked(args [][]byte) int {
 	cmd := NoCommand
 	switch name := args[0]; {
-	case isWord(name, "LIMIT"):
+	case equalsKeyword(name, "LIMIT"):
 		cmd = CmdLimit
-	case isWord(name, "LIMITALL"):
+	case equalsKeyword(name, "LIMITALL"):
 		cmd = CmdLimitAll
-	case isWord(name, "ENFORCE"):
+	case equalsKeyword(name, "ENFORCE"):
 		cmd = CmdEnforce
-	case isWord(name, "BORROW"):
+	case equalsKeyword(name, "BORROW"):
 		const firstOption = 5
 		for at := firstOption; at+1 < len(args); at += 2 {
 			if IsUnlessBlocked(args[at]) {

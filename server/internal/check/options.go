@@ -40,29 +40,29 @@ const (
 	OptAll     = OptUnlessBlocked<<1 - 1
 )
 
-// optionWords has the word of each bit.
-var optionWords = [...]string{"FIXED", "SLIDING", "LOG", "PEEK", "FORCE", "ATMOST", "SHADOW", "ID", "TTL", "MAXWAIT", "FROM", "UNLESSBLOCKED"}
+// optionNames has the word of each bit.
+var optionNames = [...]string{"FIXED", "SLIDING", "LOG", "PEEK", "FORCE", "ATMOST", "SHADOW", "ID", "TTL", "MAXWAIT", "FROM", "UNLESSBLOCKED"}
 
 // parseOption returns the option that a word names, or 0.
-func parseOption(word []byte) Option {
-	if len(word) == 0 || !isLetter(word[0]) {
+func parseOption(arg []byte) Option {
+	if len(arg) == 0 || !isLetter(arg[0]) {
 		return 0
 	}
-	for bit := len(optionWords) - 1; bit >= 0; bit-- { // the clients send the last ones most often
-		if isWord(word, optionWords[bit]) {
+	for bit := len(optionNames) - 1; bit >= 0; bit-- { // the clients send the last ones most often
+		if equalsKeyword(arg, optionNames[bit]) {
 			return 1 << bit
 		}
 	}
 	return 0
 }
 
-// isWord reports whether word is the upper-case ASCII name, in any case.
-func isWord[W string | []byte](word W, name string) bool {
-	if len(word) != len(name) {
+// equalsKeyword reports whether word is the upper-case ASCII name, in any case.
+func equalsKeyword[W string | []byte](arg W, name string) bool {
+	if len(arg) != len(name) {
 		return false
 	}
 	for i := range len(name) {
-		if word[i]&^0x20 != name[i] {
+		if arg[i]&^0x20 != name[i] {
 			return false
 		}
 	}
@@ -73,17 +73,17 @@ func isLetter(b byte) bool { return 'a' <= b|0x20 && b|0x20 <= 'z' }
 
 // String names the options, as in "PEEK, FORCE or ATMOST".
 func (o Option) String() string {
-	var words []string
-	for bit, word := range optionWords {
+	var names []string
+	for bit, name := range optionNames {
 		if o&(1<<bit) != 0 {
-			words = append(words, word)
+			names = append(names, name)
 		}
 	}
-	last := len(words) - 1
+	last := len(names) - 1
 	if last < 1 {
-		return strings.Join(words, "")
+		return strings.Join(names, "")
 	}
-	return strings.Join(words[:last], ", ") + " or " + words[last]
+	return strings.Join(names[:last], ", ") + " or " + names[last]
 }
 
 // ModeOption returns the option that selects a mode, or 0 for limit.Consume.
@@ -137,13 +137,13 @@ func (o *Options) Window() limit.Kind {
 
 // Parse reads an optional cost and the known options into o, which is zero. An option with a value may stand anywhere.
 func (o *Options) Parse(args [][]byte, known Option) *SyntaxError {
-	var room [8][]byte
-	rest, err := o.CutTerms(room[:0], args, known)
+	var buf [8][]byte
+	rest, err := o.CutTerms(buf[:0], args, known)
 	if err != nil {
 		return err
 	}
 	if known&OptAddress != 0 {
-		rest, err = o.cutAddresses(rest)
+		rest, err = o.extractAddressOptions(rest)
 		if err != nil {
 			return err
 		}
@@ -160,9 +160,9 @@ func (o *Options) CutTerms(rest, args [][]byte, known Option) ([][]byte, *Syntax
 			rest = append(rest, args[0])
 			continue
 		case o.Given&opt != 0:
-			return nil, errTwice(opt)
+			return nil, duplicateOptionError(opt)
 		case len(args) == 1 && opt == OptID:
-			return nil, errMissingID()
+			return nil, missingIDError()
 		case len(args) == 1:
 			return nil, syntaxError("ERR " + opt.String() + " must be followed by a period, such as 30s")
 		}
@@ -190,60 +190,60 @@ func (o *Options) CutTerms(rest, args [][]byte, known Option) ([][]byte, *Syntax
 	return rest, nil
 }
 
-// cutAddresses reads FROM and UNLESSBLOCKED with their addresses, and removes them from words.
-func (o *Options) cutAddresses(words [][]byte) ([][]byte, *SyntaxError) {
-	for i := 0; i < len(words); {
+// extractAddressOptions reads FROM and UNLESSBLOCKED with their addresses, and removes them from words.
+func (o *Options) extractAddressOptions(args [][]byte) ([][]byte, *SyntaxError) {
+	for i := 0; i < len(args); {
 		opt, address := OptFrom, &o.Address
 		// A second FROM, or one without an address, stays and gets the error that releases have replied.
-		isFrom := isWord(words[i], "FROM") && o.Given&OptFrom == 0 && i+1 < len(words)
-		if IsUnlessBlocked(words[i]) {
+		isFrom := equalsKeyword(args[i], "FROM") && o.Given&OptFrom == 0 && i+1 < len(args)
+		if IsUnlessBlocked(args[i]) {
 			opt, address = OptUnlessBlocked, &o.UnlessBlocked
 		} else if !isFrom {
 			i++
 			continue
 		}
 		if o.Given&opt != 0 {
-			return nil, errTwice(opt)
+			return nil, duplicateOptionError(opt)
 		}
-		if i+1 == len(words) {
+		if i+1 == len(args) {
 			return nil, syntaxError("ERR " + opt.String() + " must be followed by an address, such as 203.0.113.9")
 		}
-		if err := validateAddress(words[i+1]); err != nil {
+		if err := validateAddress(args[i+1]); err != nil {
 			return nil, err
 		}
 		o.Given |= opt
-		*address = words[i+1]
-		words = append(words[:i], words[i+2:]...)
+		*address = args[i+1]
+		args = append(args[:i], args[i+2:]...)
 	}
-	return words, nil
+	return args, nil
 }
 
-func validateAddress(word []byte) *SyntaxError {
-	if _, ok := policy.ParseNetwork(word); !ok {
-		return errInvalid("address", word, "one like 203.0.113.9 or 2001:db8::1")
+func validateAddress(arg []byte) *SyntaxError {
+	if _, ok := policy.ParseNetwork(arg); !ok {
+		return invalidArgError("address", arg, "one like 203.0.113.9 or 2001:db8::1")
 	}
 	return nil
 }
 
 // parseCostAndFlags reads an optional cost and the options without a value.
-func (o *Options) parseCostAndFlags(words [][]byte, known Option) *SyntaxError {
+func (o *Options) parseCostAndFlags(args [][]byte, known Option) *SyntaxError {
 	o.Cost = 1
-	for i, word := range words {
-		opt := parseOption(word)
+	for i, arg := range args {
+		opt := parseOption(arg)
 		if opt == 0 && i == 0 {
-			if cost, ok := input.Units(word); ok {
+			if cost, ok := input.Units(arg); ok {
 				o.Cost = cost
 				continue
 			}
-			if len(word) == 0 || !isLetter(word[0]) { // a word is more likely a mistyped option than a cost
-				return errInvalid("cost", word, wantCost)
+			if len(arg) == 0 || !isLetter(arg[0]) { // a word is more likely a mistyped option than a cost
+				return invalidArgError("cost", arg, wantCost)
 			}
 		}
 		if opt&known == 0 {
-			return errInvalid("option", word, known.String())
+			return invalidArgError("option", arg, known.String())
 		}
 		if o.Given&opt != 0 {
-			return errTwice(opt)
+			return duplicateOptionError(opt)
 		}
 		for _, group := range [...]Option{OptModes, OptWindows} {
 			if opt&group != 0 && o.Given&group != 0 {
@@ -256,24 +256,24 @@ func (o *Options) parseCostAndFlags(words [][]byte, known Option) *SyntaxError {
 }
 
 // parseTTL reads how long a receipt lives.
-func (p *Period) parseTTL(word []byte) *SyntaxError {
-	nanos, ok := input.Period(word)
-	*p = Period{word, nanos}
+func (p *Period) parseTTL(arg []byte) *SyntaxError {
+	nanos, ok := input.Period(arg)
+	*p = Period{arg, nanos}
 	switch {
 	case !ok:
-		return errInvalid("ttl", word, "a period from 1ms to 24h, like 30s or 10m")
+		return invalidArgError("ttl", arg, "a period from 1ms to 24h, like 30s or 10m")
 	case nanos > engine.MaxReceiptTTL:
-		return errInvalid("ttl", word, "at most 24h")
+		return invalidArgError("ttl", arg, "at most 24h")
 	}
 	return nil
 }
 
 // parseMaxWait reads the period of MAXWAIT, for engine.Request.
-func (p *Period) parseMaxWait(word []byte) *SyntaxError {
-	nanos, ok := input.MaxWait(word)
-	*p = Period{word, nanos}
+func (p *Period) parseMaxWait(arg []byte) *SyntaxError {
+	nanos, ok := input.MaxWait(arg)
+	*p = Period{arg, nanos}
 	if !ok {
-		return errInvalid("maximum wait", word, policy.WantPeriod(word))
+		return invalidArgError("maximum wait", arg, policy.WantPeriod(arg))
 	}
 	return nil
 }
@@ -284,7 +284,7 @@ func ValidateID(id []byte) *SyntaxError {
 		return nil
 	}
 	const want = "1 to 128 bytes"
-	err := errInvalid("request id", id, want)
+	err := invalidArgError("request id", id, want)
 	err.leaseLine = ErrInvalid("lease id", id, want)
 	return err
 }

@@ -21,7 +21,7 @@ func summary(c *Check) string {
 			fmt.Fprintf(&b, " id=%s ttl=%d", id, c.TTL.Nanos/1e6)
 		}
 		if len(l.Address)+len(l.Counter) > 0 || l.Handling != Together || l.Fail != 0 {
-			fmt.Fprintf(&b, " from=%s counter=%s %s %s", l.Address, l.Counter, handlingWords[l.Handling], l.Fail)
+			fmt.Fprintf(&b, " from=%s counter=%s %s %s", l.Address, l.Counter, handlingNames[l.Handling], l.Fail)
 		}
 		b.WriteString(", ")
 	}

@@ -20,20 +20,20 @@ func (e ErrorReply) Error() string { return string(e) }
 
 // Reader decodes replies in one pass. A general parser would read each row again for each array around it.
 type Reader struct {
-	replies []byte
-	at      int // what is before this has been read
-	damaged bool
+	replies   []byte
+	pos       int // what is before this has been read
+	malformed bool
 }
 
 // NewReader returns a reader of replies in RESP2 or RESP3. The texts that it returns share their memory.
 func NewReader(replies []byte) Reader { return Reader{replies: replies} }
 
 // Rest returns what has not been read.
-func (r *Reader) Rest() []byte { return r.replies[r.at:] }
+func (r *Reader) Rest() []byte { return r.replies[r.pos:] }
 
 // Err returns ErrDamaged if anything could not be read so far.
 func (r *Reader) Err() error {
-	if r.damaged {
+	if r.malformed {
 		return ErrDamaged
 	}
 	return nil
@@ -58,30 +58,30 @@ func parseNumber(b []byte, at int) (n int64, next int) {
 	return n, at + 2
 }
 
-// fail marks the replies as damaged, and returns the kind of value for that.
-func (r *Reader) fail() byte {
-	r.at, r.damaged = len(r.replies), true
+// markMalformed marks the replies as damaged, and returns the kind of value for that.
+func (r *Reader) markMalformed() byte {
+	r.pos, r.malformed = len(r.replies), true
 	return 0
 }
 
-// next reads one value, or only the length of an array. kind is its first byte, '_' for any null, or 0 if the replies
+// readValue reads one value, or only the length of an array. kind is its first byte, '_' for any null, or 0 if the replies
 // are damaged.
-func (r *Reader) next() (kind byte, n int64, text []byte) {
-	b, at := r.replies, r.at
+func (r *Reader) readValue() (kind byte, n int64, text []byte) {
+	b, at := r.replies, r.pos
 	if at >= len(b) {
-		return r.fail(), 0, nil
+		return r.markMalformed(), 0, nil
 	}
 	kind = b[at]
 	if kind == '+' || kind == '-' || kind == '_' {
 		end := at + bytes.IndexByte(b[at:], '\r')
 		if end < at || end+2 > len(b) {
-			return r.fail(), 0, nil
+			return r.markMalformed(), 0, nil
 		}
-		r.at = end + 2
+		r.pos = end + 2
 		return kind, 0, b[at+1 : end]
 	}
 	n, at = parseNumber(b, at+1)
-	r.at = at
+	r.pos = at
 	switch {
 	case at < 0:
 	case kind == ':', kind == '*':
@@ -89,16 +89,16 @@ func (r *Reader) next() (kind byte, n int64, text []byte) {
 	case kind == '$' && n < 0:
 		return '_', 0, nil
 	case kind == '$' && n <= int64(len(b)-at)-2:
-		r.at += int(n) + 2
+		r.pos += int(n) + 2
 		return kind, 0, b[at : at+int(n)]
 	}
-	return r.fail(), 0, nil
+	return r.markMalformed(), 0, nil
 }
 
 // Skip reads n values, with all that is in them.
 func (r *Reader) Skip(n int64) {
-	for ; n > 0 && !r.damaged; n-- {
-		if kind, length, _ := r.next(); kind == '*' {
+	for ; n > 0 && !r.malformed; n-- {
+		if kind, length, _ := r.readValue(); kind == '*' {
 			n += min(max(length, 0), int64(len(r.replies))+1)
 		}
 	}
@@ -106,7 +106,7 @@ func (r *Reader) Skip(n int64) {
 
 // Integers fills dst with the next values. Err reports any that is no integer.
 func (r *Reader) Integers(dst []int64) {
-	b, at := r.replies, r.at
+	b, at := r.replies, r.pos
 	for i := range dst {
 		if uint(at) >= uint(len(b)) || b[at] != ':' {
 			at = -1
@@ -114,15 +114,15 @@ func (r *Reader) Integers(dst []int64) {
 		}
 		dst[i], at = parseNumber(b, at+1)
 	}
-	r.at = at
+	r.pos = at
 	if at < 0 {
-		r.fail()
+		r.markMalformed()
 	}
 }
 
 // Text reads a string within an array. It returns nil for a null.
 func (r *Reader) Text() []byte {
-	kind, _, text := r.next()
+	kind, _, text := r.readValue()
 	if kind == '_' {
 		return nil
 	}
@@ -132,35 +132,35 @@ func (r *Reader) Text() []byte {
 // Array reads the length of an array. An error is an ErrorReply or ErrDamaged.
 func (r *Reader) Array() (int64, error) {
 	if b := r.Rest(); len(b) >= 4 && b[0] == '*' && b[1]-'0' <= 9 && b[2] == '\r' { // nearly all are short
-		r.at += 4
+		r.pos += 4
 		return int64(b[1] - '0'), nil
 	}
-	return r.expect('*')
+	return r.readNumberOfKind('*')
 }
 
 // Number reads an integer. An error is an ErrorReply or ErrDamaged.
-func (r *Reader) Number() (int64, error) { return r.expect(':') }
+func (r *Reader) Number() (int64, error) { return r.readNumberOfKind(':') }
 
 // NumberOrNull reads an integer within an array. It returns nil for a null.
 func (r *Reader) NumberOrNull() *int64 {
-	kind, n, _ := r.next()
+	kind, n, _ := r.readValue()
 	if kind == ':' {
 		return &n
 	}
 	if kind != '_' {
-		r.fail()
+		r.markMalformed()
 	}
 	return nil
 }
 
-func (r *Reader) expect(want byte) (int64, error) {
-	switch kind, n, text := r.next(); kind {
+func (r *Reader) readNumberOfKind(want byte) (int64, error) {
+	switch kind, n, text := r.readValue(); kind {
 	case want:
 		return n, nil
 	case '-':
 		return 0, ErrorReply(text)
 	}
-	r.fail()
+	r.markMalformed()
 	return 0, ErrDamaged
 }
 
@@ -182,7 +182,7 @@ func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byt
 		extra = fields - 4
 		r.skipSummary()
 	}
-	begin := r.at
+	begin := r.pos
 	rows = dst
 	if cmd != CmdLimit {
 		count, err = r.Array()
@@ -191,7 +191,7 @@ func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byt
 		rows = slices.Grow(rows, 1)[:len(rows)+1]
 		err = r.readRow(cmd, &rows[len(rows)-1])
 	}
-	encoded = r.replies[begin:r.at]
+	encoded = r.replies[begin:r.pos]
 	r.Skip(extra)
 	if err == nil {
 		err = r.Err()
@@ -202,13 +202,13 @@ func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byt
 	return rows, encoded, nil
 }
 
-// allowedAtOnce is the summary of nearly every reply to LIMITALL.
-const allowedAtOnce = ":1\r\n:-1\r\n:0\r\n"
+// allowedSummary is the summary of nearly every reply to LIMITALL.
+const allowedSummary = ":1\r\n:-1\r\n:0\r\n"
 
 // skipSummary reads allowed, refused_by and wait_ms of LIMITALL, which follow from its rows.
 func (r *Reader) skipSummary() {
-	if b := r.Rest(); len(b) >= len(allowedAtOnce) && string(b[:len(allowedAtOnce)]) == allowedAtOnce {
-		r.at += len(allowedAtOnce)
+	if b := r.Rest(); len(b) >= len(allowedSummary) && string(b[:len(allowedSummary)]) == allowedSummary {
+		r.pos += len(allowedSummary)
 		return
 	}
 	var summary [3]int64
@@ -227,13 +227,13 @@ func (r *Reader) readRow(cmd Command, row *Row) error {
 		fields--
 	}
 	if fields < 5 {
-		r.fail()
+		r.markMalformed()
 	}
 	var n [5]int64
 	r.Integers(n[:])
 	row.Allowed, row.Limit, row.Remaining, row.WaitMs, row.ResetMs = n[0], n[1], n[2], n[3], n[4]
 	if fields > 5 {
-		row.Reason = reasonOf(r.Text())
+		row.Reason = parseReason(r.Text())
 	}
 	if fields > 6 && cmd == CmdEnforce {
 		row.Error = string(r.Text())

@@ -71,11 +71,11 @@ func appendLimit(dst []byte, l *answer.Limit, granted int64) []byte {
 
 // WriteCheckReply writes the reply to CHECK up to its rows, which must follow. With withModes, so must the modes.
 func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.Decision, code Code, now time.Time, withModes bool) {
-	fields, words := resp.Writer{B: r.text[:0]}, 0
+	fields, count := resp.Writer{B: r.text[:0]}, 0
 	add := func(name string, value []byte) {
 		fields.BulkString(name)
 		fields.Bulk(value)
-		words += 2
+		count += 2
 	}
 	r.EachField(f, d, now, add)
 	r.ServerFields(d, add)
@@ -85,7 +85,7 @@ func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.D
 		w.B = append(w.B, "*5\r\n"...)
 	}
 	w.Int(int64(d.Status()))
-	w.Array(words)
+	w.Array(count)
 	w.B = append(w.B, fields.B...)
 	r.text = fields.B[:0]
 	if d.Allowed {
@@ -109,9 +109,9 @@ func Millis(d time.Duration) int64 {
 
 // Duration is the inverse of Millis.
 func Duration(ms int64) time.Duration {
-	const most = int64(1<<63-1) / int64(time.Millisecond)
+	const maxMillis = int64(1<<63-1) / int64(time.Millisecond)
 	if ms < 0 {
 		return answer.Never
 	}
-	return time.Duration(min(ms, most)) * time.Millisecond
+	return time.Duration(min(ms, maxMillis)) * time.Millisecond
 }

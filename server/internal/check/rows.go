@@ -37,14 +37,14 @@ var reasons = [...]Reason{
 	ReasonOpen, ReasonClosed, ReasonLocal, ReasonError, ReasonAddress,
 }
 
-// reasonOf allocates only for a word that this release does not know.
-func reasonOf(word []byte) Reason {
+// parseReason allocates only for a word that this release does not know.
+func parseReason(text []byte) Reason {
 	for _, r := range &reasons {
-		if string(word) == string(r) {
+		if string(text) == string(r) {
 			return r
 		}
 	}
-	return Reason(word)
+	return Reason(text)
 }
 
 // ReasonOfMode returns the reason of a limit that a failure mode has answered.

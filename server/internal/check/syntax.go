@@ -52,12 +52,12 @@ func ErrOptionsExclude(a, b string) string {
 
 func syntaxError(line string) *SyntaxError { return &SyntaxError{line: line} }
 
-func errInvalid(what string, arg []byte, want string) *SyntaxError {
+func invalidArgError(what string, arg []byte, want string) *SyntaxError {
 	return syntaxError(ErrInvalid(what, arg, want))
 }
 
-func errTwice(opt Option) *SyntaxError { return syntaxError(ErrOptionTwice(opt.String())) }
+func duplicateOptionError(opt Option) *SyntaxError { return syntaxError(ErrOptionTwice(opt.String())) }
 
-func errMissingID() *SyntaxError {
+func missingIDError() *SyntaxError {
 	return &SyntaxError{line: "ERR ID must be followed by the id of the request", leaseLine: ErrLeaseIDMissing}
 }

@@ -13,25 +13,25 @@ import (
 )
 
 // PolicyName returns the word with which a check names a policy, without its tier.
-func PolicyName(word []byte) []byte {
-	name, _, _ := policy.CutTier(word)
+func PolicyName(arg []byte) []byte {
+	name, _, _ := policy.CutTier(arg)
 	return name
 }
 
 // TitleOf returns what callers are told of a rule's limit. A rule that is named after its policy leaves out the tier.
-func TitleOf(ruleName string, word []byte) string {
-	if ruleName != string(word) {
+func TitleOf(ruleName string, arg []byte) string {
+	if ruleName != string(arg) {
 		return ruleName
 	}
-	return ruleName[:len(PolicyName(word))]
+	return ruleName[:len(PolicyName(arg))]
 }
 
 // SamePolicy reports whether two words name one policy, under whichever tiers. One key then has one counter.
 func SamePolicy(a, b []byte) bool { return bytes.Equal(PolicyName(a), PolicyName(b)) }
 
 // FindPolicy returns what find does for the policy that a word names, under the word's tier if it has one.
-func FindPolicy(word []byte, find func(name []byte) *engine.Policy) *engine.Policy {
-	name, tier, hasTier := policy.CutTier(word)
+func FindPolicy(arg []byte, find func(name []byte) *engine.Policy) *engine.Policy {
+	name, tier, hasTier := policy.CutTier(arg)
 	p := find(name)
 	if p != nil && hasTier {
 		p, _ = p.InTier(tier)
@@ -69,16 +69,16 @@ func EachTier(command string, args [][]byte, f func(at int)) {
 	}
 }
 
-func hasTier(word []byte) bool {
-	_, _, found := policy.CutTier(word)
+func hasTier(arg []byte) bool {
+	_, _, found := policy.CutTier(arg)
 	return found
 }
 
 const (
-	// sampleEvery is the least time between two copies of an unknown tier's name.
-	sampleEvery = time.Second
-	// noticeFor is for how long an unknown tier or a dropped cost is a problem after the last check that had it.
-	noticeFor = 5 * time.Minute
+	// sampleInterval is the least time between two copies of an unknown tier's name.
+	sampleInterval = time.Second
+	// problemTTL is for how long an unknown tier or a dropped cost is a problem after the last check that had it.
+	problemTTL = 5 * time.Minute
 )
 
 // UnknownTiers records the checks that name a tier which their policy lacks, and other tiers that have no effect. Callers
@@ -106,7 +106,7 @@ type TierSample struct{ last atomic.Pointer[UnknownTier] }
 
 // Keep keeps the names of a tier, unless it has just kept some.
 func (s *TierSample) Keep(name, tier []byte) {
-	if last := s.last.Load(); last == nil || time.Since(last.At) >= sampleEvery {
+	if last := s.last.Load(); last == nil || time.Since(last.At) >= sampleInterval {
 		s.last.Store(&UnknownTier{Clip(name), Clip(tier), time.Now()})
 	}
 }
@@ -114,7 +114,7 @@ func (s *TierSample) Keep(name, tier []byte) {
 // Recent returns the sample, or nil if there is none or it is old.
 func (s *TierSample) Recent() *UnknownTier {
 	last := s.last.Load()
-	if last == nil || time.Since(last.At) > noticeFor {
+	if last == nil || time.Since(last.At) > problemTTL {
 		return nil
 	}
 	return last

@@ -48,7 +48,7 @@ func TestAnUnknownTierIsAProblemForAWhile(t *testing.T) {
 			t.Errorf("a flood takes %v allocations a check, and counts %d of 101", n, u.Count())
 		}
 		expect("in a flood", "policy 'api' has no tier "+policy.Quote([]byte("a\r\nb")))
-		time.Sleep(noticeFor + time.Second)
+		time.Sleep(problemTTL + time.Second)
 		expect("later", "")
 
 		u.Report(name, []byte("pro"), true)

@@ -10,15 +10,15 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// unknownPolicyNotice is for how long a policy is a problem after the last check that has missed it. It is short,
+// unknownPolicyTTL is for how long a policy is a problem after the last check that has missed it. It is short,
 // because one typing error of an operator is such a check too.
-const unknownPolicyNotice = time.Minute
+const unknownPolicyTTL = time.Minute
 
 // UnknownPolicies records the policies that checks name and that do not exist. Callers may make names up, so it keeps
 // only a few, and each for as long as it is named. The zero value is ready, and safe for concurrent use.
 type UnknownPolicies struct {
 	mu     sync.Mutex
-	recent [maxNamed]unknownPolicy
+	recent [maxListedNames]unknownPolicy
 }
 
 type unknownPolicy struct {
@@ -26,7 +26,7 @@ type unknownPolicy struct {
 	at     time.Time
 }
 
-func (p *unknownPolicy) isRecent(now time.Time) bool { return now.Sub(p.at) <= unknownPolicyNotice }
+func (p *unknownPolicy) isRecent(now time.Time) bool { return now.Sub(p.at) <= unknownPolicyTTL }
 
 // NoteError records the policy that an error names, and ignores any other error. Its text is all that is known of an
 // error from a leader or an upstream. u may be nil.
@@ -73,8 +73,8 @@ func (u *UnknownPolicies) Describe(state *engine.Keyspace) string {
 	return strings.Join(names, ", ")
 }
 
-func hasPolicy(state *engine.Keyspace, word string) bool {
-	name, _, _ := policy.CutTier([]byte(word))
+func hasPolicy(state *engine.Keyspace, arg string) bool {
+	name, _, _ := policy.CutTier([]byte(arg))
 	tx := state.Begin(0)
 	defer tx.End()
 	return tx.Policy(name) != nil

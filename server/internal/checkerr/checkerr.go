@@ -47,8 +47,8 @@ var causes = [numCauses]struct{ label, advice string }{
 	unavailable:    {"unavailable", ""}, // the outage is logged when it begins and ends
 }
 
-// beginnings tell the causes apart. An error with none of them is invalid, or a script's.
-var beginnings = []struct {
+// causePrefixes tell the causes apart. An error with none of them is invalid, or a script's.
+var causePrefixes = []struct {
 	text  string
 	cause cause
 }{
@@ -59,8 +59,8 @@ var beginnings = []struct {
 	{"NOPERM ", denied}, {"WRONGPASS ", denied}, {"CLUSTERDOWN ", unavailable}, {"INDETERMINATE ", unavailable},
 }
 
-func causeOf(line string) cause {
-	for _, b := range beginnings {
+func classifyError(line string) cause {
+	for _, b := range causePrefixes {
 		if strings.HasPrefix(line, b.text) {
 			return b.cause
 		}
@@ -68,8 +68,8 @@ func causeOf(line string) cause {
 	return invalid
 }
 
-// warnEvery is the least time between two warnings for one cause.
-const warnEvery = time.Minute
+// warnInterval is the least time between two warnings for one cause.
+const warnInterval = time.Minute
 
 // Errors counts by cause. The zero value is ready, and safe for concurrent use.
 type Errors struct {
@@ -77,44 +77,44 @@ type Errors struct {
 	// UnknownPolicies, if not nil, is told of the policies that the errors name.
 	UnknownPolicies *check.UnknownPolicies
 
-	of [numCauses]struct {
+	byCause [numCauses]struct {
 		count  atomic.Int64
 		warned atomic.Pointer[time.Time]
 	}
 }
 
-// count counts an error, and returns a logger if it is time to warn. Each cause has its own rate limit, so that a
+// countAndGetLogger counts an error, and returns a logger if it is time to warn. Each cause has its own rate limit, so that a
 // frequent one hides no other.
-func (e *Errors) count(to *slog.Logger, c cause) *slog.Logger {
-	of := &e.of[c]
-	n, last := of.count.Add(1), of.warned.Load()
-	if to == nil || causes[c].advice == "" || (last != nil && time.Since(*last) < warnEvery) {
+func (e *Errors) countAndGetLogger(logger *slog.Logger, c cause) *slog.Logger {
+	counter := &e.byCause[c]
+	n, last := counter.count.Add(1), counter.warned.Load()
+	if logger == nil || causes[c].advice == "" || (last != nil && time.Since(*last) < warnInterval) {
 		return nil
 	}
-	if now := time.Now(); !of.warned.CompareAndSwap(last, &now) {
+	if now := time.Now(); !counter.warned.CompareAndSwap(last, &now) {
 		return nil
 	}
-	return to.With("check_error", causes[c].label, "count", n)
+	return logger.With("check_error", causes[c].label, "count", n)
 }
 
-func warn(log *slog.Logger, c cause, attrs ...any) {
+func logWarning(log *slog.Logger, c cause, attrs ...any) {
 	log.Warn("a check got an error, so a caller that fails open is not limited: "+causes[c].advice, attrs...)
 }
 
 // Request reports the error, if any, of a request over HTTP or from Envoy. Its text is that of a command's error,
 // with or without ERR.
-func (e *Errors) Request(to *slog.Logger, err error, via, client string) {
+func (e *Errors) Request(logger *slog.Logger, err error, via, client string) {
 	if err == nil {
 		return
 	}
 	line := err.Error()
-	c := causeOf(line)
+	c := classifyError(line)
 	if c == invalid {
-		c = causeOf("ERR " + line)
+		c = classifyError("ERR " + line)
 	}
 	e.UnknownPolicies.NoteError(line)
-	if log := e.count(to, c); log != nil {
-		warn(log, c, "via", via, "client", client, "error", redact(line, c))
+	if log := e.countAndGetLogger(logger, c); log != nil {
+		logWarning(log, c, "via", via, "client", client, "error", redact(line, c))
 	}
 }
 
@@ -135,7 +135,7 @@ func redact(line string, c cause) string {
 func (e *Errors) All() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		for c := range causes {
-			if !yield(causes[c].label, e.of[c].count.Load()) {
+			if !yield(causes[c].label, e.byCause[c].count.Load()) {
 				return
 			}
 		}

@@ -34,38 +34,38 @@ func (e *Errors) Reply(cmd *command.Command, reply []byte, client string) {
 	}
 	if len(reply) > 0 && reply[0] == '-' {
 		line, _, _ := bytes.Cut(reply[1:], []byte("\r"))
-		e.command(cmd, string(line), client)
+		e.recordCommandError(cmd, string(line), client)
 	}
 }
 
 // Refused reports a command that got an error without being run.
 func (e *Errors) Refused(t *command.Table, args [][]byte, line, client string) {
 	if cmd := t.Called(args); cmd != nil {
-		e.command(cmd, line, client)
+		e.recordCommandError(cmd, line, client)
 		return
 	}
 	// Libraries probe for subcommands, such as those of CLIENT, and ignore the error.
-	if causeOf(line) != unknownCommand {
+	if classifyError(line) != unknownCommand {
 		return
 	}
-	if log := e.count(e.Log, unknownCommand); log != nil {
+	if log := e.countAndGetLogger(e.Log, unknownCommand); log != nil {
 		name := strings.ToLower(string(args[0]))
 		if !redisnames.Has(name) {
 			name = redacted // it may be a password that was typed in the wrong place
 		}
-		warn(log, unknownCommand, "via", "resp", "client", client, "command", name)
+		logWarning(log, unknownCommand, "via", "resp", "client", client, "command", name)
 	}
 }
 
-// raisedAt matches the end of an error that a script has not caught.
-var raisedAt = regexp.MustCompile(`script: ([0-9a-f]{40}), on @user_script:(\d+)\.$`)
+// scriptLocation matches the end of an error that a script has not caught.
+var scriptLocation = regexp.MustCompile(`script: ([0-9a-f]{40}), on @user_script:(\d+)\.$`)
 
-func (e *Errors) command(cmd *command.Command, line, client string) {
-	c := causeOf(line)
+func (e *Errors) recordCommandError(cmd *command.Command, line, client string) {
+	c := classifyError(line)
 	if c == invalid && cmd.Name == "exec" { // the cause follows, if EXEC itself was rejected
-		c = causeOf(strings.TrimPrefix(line, "EXECABORT Transaction discarded because of: "))
+		c = classifyError(strings.TrimPrefix(line, "EXECABORT Transaction discarded because of: "))
 	}
-	if !isCheck(cmd) && (c != noAuth || cmd.Group == "connection") { // some libraries give up at INFO, before any check
+	if !isUsedByLimiters(cmd) && (c != noAuth || cmd.Group == "connection") { // some libraries give up at INFO, before any check
 		return
 	}
 	scripted := cmd.Group == "scripts" || cmd.Name == "exec"
@@ -83,31 +83,31 @@ func (e *Errors) command(cmd *command.Command, line, client string) {
 	if cmd.Name != "grant" { // no limit depends on it
 		e.UnknownPolicies.NoteError(line)
 	}
-	log := e.count(e.Log, c)
+	log := e.countAndGetLogger(e.Log, c)
 	if log == nil {
 		return
 	}
 	attrs := []any{"via", "resp", "client", client}
 	if !scripted {
-		warn(log, c, append(attrs, "command", cmd.FullName(), "error", redact(line, c))...)
+		logWarning(log, c, append(attrs, "command", cmd.FullName(), "error", redact(line, c))...)
 		return
 	}
 	if c == unknownCommand {
-		attrs = append(attrs, "command", missingCommand(line), "called_from", cmd.FullName())
+		attrs = append(attrs, "command", unknownCommandName(line), "called_from", cmd.FullName())
 	} else {
 		attrs = append(attrs, "command", cmd.FullName())
 	}
-	if own := ownError(line, c); own != "" {
-		attrs = append(attrs, "error", own)
+	if text := loggableErrorText(line, c); text != "" {
+		attrs = append(attrs, "error", text)
 	}
-	if at := raisedAt.FindStringSubmatch(line); at != nil {
+	if at := scriptLocation.FindStringSubmatch(line); at != nil {
 		attrs = append(attrs, "script", at[1], "line", at[2])
 	}
-	warn(log, c, attrs...)
+	logWarning(log, c, attrs...)
 }
 
-// isCheck reports whether a limiter depends on a command. An operator reads the errors of the others.
-func isCheck(cmd *command.Command) bool {
+// isUsedByLimiters reports whether a limiter depends on a command. An operator reads the errors of the others.
+func isUsedByLimiters(cmd *command.Command) bool {
 	switch cmd.Group {
 	case "strings", "hashes", "lists", "sets", "sorted sets", "scripts", "transactions":
 		return true

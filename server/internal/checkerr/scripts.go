@@ -10,18 +10,18 @@ import (
 // The error of a script or a transaction may be any text of the script's, secrets included. So only the words that stint
 // has put there are logged.
 
-var lacks = regexp.MustCompile(`^ERR Unknown Redis command called from script: stint lacks '([^']*)'`)
+var unknownScriptCommand = regexp.MustCompile(`^ERR Unknown Redis command called from script: stint lacks '([^']*)'`)
 
-// missingCommand returns the name of the unknown command that a script has called.
-func missingCommand(line string) string {
-	if m := lacks.FindStringSubmatch(line); m != nil && redisnames.Has(m[1]) {
+// unknownCommandName returns the name of the unknown command that a script has called.
+func unknownCommandName(line string) string {
+	if m := unknownScriptCommand.FindStringSubmatch(line); m != nil && redisnames.Has(m[1]) {
 		return m[1]
 	}
 	return redacted // Redis has no such command either, or the leader is of an earlier release
 }
 
-// ownErrors matches the errors of stint that scripts and transactions commonly get, without any text of a client.
-var ownErrors = regexp.MustCompile(strings.Join([]string{
+// loggableErrors matches the errors of stint that scripts and transactions commonly get, without any text of a client.
+var loggableErrors = regexp.MustCompile(strings.Join([]string{
 	`the script was stopped and has changed nothing: (?:it (?:needed|ran for|worked for|published) more than [0-9.]+(?: MiB|m?s)|SCRIPT KILL came)`,
 	`Error compiling script`,
 	`This Redis command is not allowed from script`,
@@ -44,10 +44,10 @@ var ownErrors = regexp.MustCompile(strings.Join([]string{
 
 var policyName = regexp.MustCompile(`^ERR unknown (?:policy|rule) '[^']*'`)
 
-// ownError returns the part of the error of a script or transaction that may be logged, or "".
-func ownError(line string, c cause) string {
+// loggableErrorText returns the part of the error of a script or transaction that may be logged, or "".
+func loggableErrorText(line string, c cause) string {
 	if c == unknownPolicy { // as outside of scripts, the name of a policy is no secret
 		return policyName.FindString(line)
 	}
-	return ownErrors.FindString(line)
+	return loggableErrors.FindString(line)
 }

@@ -28,23 +28,23 @@ var ErrClosed = errors.New("stint: the server has been stopped")
 type Caller struct {
 	Gate
 
-	info  *introspect.Server
-	cfg   *server.Config
-	local *sealable // nil: decisions wait for Raft
-	spare sync.Pool // of *call
+	info        *introspect.Server
+	cfg         *server.Config
+	local       *sealableStore // nil: decisions wait for Raft
+	scratchPool sync.Pool      // of *call
 }
 
 // New returns the Caller of a server that was made from cfg and does not serve yet.
 func New(info *introspect.Server, cfg *server.Config) *Caller {
 	s := &Caller{Gate: Gate{empty: make(chan struct{})}, info: info, cfg: cfg}
 	if single, ok := info.Asker.Store.(*local.Store); ok {
-		s.local = &sealable{Store: single}
+		s.local = &sealableStore{Store: single}
 		info.Asker.Store = s.local
 	}
-	s.spare.New = func() any {
-		return &call{
+	s.scratchPool.New = func() any {
+		return &callScratch{
 			find: command.Finder{Table: info.Commands}, batch: ask.NewBatch(),
-			throttles: newMeter(info, "THROTTLE"), limits: newMeter(info, "LIMIT"),
+			throttles: newLatencySampler(info, "THROTTLE"), limits: newLatencySampler(info, "LIMIT"),
 		}
 	}
 	return s
@@ -73,8 +73,8 @@ func (s *Caller) Exec(ctx context.Context, dst []byte, args ...[]byte) (reply []
 	}
 }
 
-// call is the reusable memory of one call.
-type call struct {
+// callScratch is the reusable memory of one call.
+type callScratch struct {
 	find    command.Finder
 	batch   *ask.Batch
 	request [1]store.Request
@@ -82,35 +82,35 @@ type call struct {
 	// For the fast path.
 	tx                engine.Tx
 	key               []byte
-	throttles, limits meter
+	throttles, limits latencySampler
 	rate              string // as last parsed, into bucket
 	bucket            limit.BucketLimit
-	spelled           string // as last parsed, into inline
+	inlineSpec        string // as last parsed, into inline
 	inline            engine.Policy
 }
 
-// host is the client that SLOWLOG names.
-var host = command.Conn{Addr: pipe.Address}
+// hostConn is the client that SLOWLOG names.
+var hostConn = command.Conn{Addr: pipe.Address}
 
 // exec runs a command that has entered the gate, as a session would: the same table, failure modes and statistics.
 func (s *Caller) exec(dst []byte, args [][]byte) (reply []byte) {
 	defer func() {
 		s.Leave()
 		if v := recover(); v != nil {
-			s.panicked(v)
+			s.logPanic(v)
 			reply = appendError(dst, command.ErrInternal)
 		}
 	}()
-	c := s.spare.Get().(*call)
+	c := s.scratchPool.Get().(*callScratch)
 	s.info.AddCommands(1)
-	cmd, refusal := c.find.Find(args)
+	cmd, rejection := c.find.Find(args)
 	if cmd != nil {
-		refusal = s.oversized(args)
+		rejection = s.checkSizeLimits(args)
 	}
-	if refusal != "" {
-		s.info.Refused(args, refusal)
-		s.info.Asker.Errors.Refused(s.info.Commands, args, refusal, host.Addr)
-		return appendError(dst, refusal)
+	if rejection != "" {
+		s.info.Refused(args, rejection)
+		s.info.Asker.Errors.Refused(s.info.Commands, args, rejection, hostConn.Addr)
+		return appendError(dst, rejection)
 	}
 	b := c.batch
 	c.request[0] = store.Request{Args: args, Cmd: cmd.Index(), Proto: resp.RESP2}
@@ -124,20 +124,20 @@ func (s *Caller) exec(dst []byte, args [][]byte) (reply []byte) {
 	default:
 		s.info.Asker.Ask(b)
 	}
-	s.info.Observe(&host, c.request[:], start, introspect.Ticks())
-	s.info.Replied(&host, &b.Batch, len(dst))
+	s.info.Observe(&hostConn, c.request[:], start, introspect.Ticks())
+	s.info.Replied(&hostConn, &b.Batch, len(dst))
 	reply, b.Out, c.request[0].Args = b.Out, nil, nil
-	s.spare.Put(c)
+	s.scratchPool.Put(c)
 	return reply
 }
 
-func (s *Caller) panicked(v any) {
+func (s *Caller) logPanic(v any) {
 	s.cfg.Log.Error("a direct call panicked", "panic", v, "stack", string(debug.Stack()))
 }
 
-// oversized returns the error for a command that no connection would take, or "". The node protocol relies on these
+// checkSizeLimits returns the error for a command that no connection would take, or "". The node protocol relies on these
 // limits.
-func (s *Caller) oversized(args [][]byte) string {
+func (s *Caller) checkSizeLimits(args [][]byte) string {
 	size := 0
 	for _, arg := range args {
 		size += len(arg)
@@ -145,7 +145,7 @@ func (s *Caller) oversized(args [][]byte) string {
 			return "ERR an argument is larger than MaxArgument"
 		}
 	}
-	if most := resp.DefaultLimits(); len(args) > most.MaxArguments || size > max(most.MaxCommand, 2*s.cfg.MaxArgument) {
+	if limits := resp.DefaultLimits(); len(args) > limits.MaxArguments || size > max(limits.MaxCommand, 2*s.cfg.MaxArgument) {
 		return "ERR the command is too large"
 	}
 	return ""

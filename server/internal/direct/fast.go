@@ -16,11 +16,11 @@ import (
 
 // Throttle decides as THROTTLE key capacity rate cost. now needs a monotonic reading.
 func (s *Caller) Throttle(now time.Time, key string, capacity int64, rate string, cost int64) (r limit.Result, ok bool) {
-	c := s.begin(now, key, cost)
+	c := s.beginFastPath(now, key, cost)
 	if c == nil {
 		return r, false
 	}
-	defer s.end(c)
+	defer s.endFastPath(c)
 	if rate != c.rate || capacity != c.bucket.Capacity {
 		l := limit.BucketLimit{Capacity: capacity}
 		l.Rate, ok = limit.ParseRate([]byte(rate))
@@ -34,53 +34,53 @@ func (s *Caller) Throttle(now time.Time, key string, capacity int64, rate string
 	}
 	c.key = append(c.key[:0], key...)
 	r, err := c.tx.Throttle(c.key, c.bucket, cost, limit.Consume)
-	return r, err == nil && s.count(c, &c.throttles, now)
+	return r, err == nil && s.recordDecision(c, &c.throttles, now)
 }
 
 // Limit decides as LIMIT name key cost.
 func (s *Caller) Limit(now time.Time, name, key string, cost int64) (d policy.Decision, ok bool) {
-	c := s.begin(now, key, cost)
+	c := s.beginFastPath(now, key, cost)
 	if c == nil {
 		return d, false
 	}
-	defer s.end(c)
+	defer s.endFastPath(c)
 	if len(name)+1+len(key) > engine.MaxKey {
 		return d, false
 	}
 	c.key = append(c.key[:0], name...)
-	p := c.policy(name, c.key)
+	p := c.resolvePolicy(name, c.key)
 	if p == nil || p.Kind == limit.KindLeases {
 		return d, false
 	}
 	c.key = engine.NamedKey(c.key[:0], c.key, []byte(key))
 	d, err := c.tx.Limit(p, c.key, cost, limit.Consume, nil)
-	return d, err == nil && s.count(c, &c.limits, now)
+	return d, err == nil && s.recordDecision(c, &c.limits, now)
 }
 
-// policy returns a named or inline policy, or nil. word is name as bytes.
-func (c *call) policy(name string, word []byte) *engine.Policy {
+// resolvePolicy returns a named or inline policy, or nil. word is name as bytes.
+func (c *callScratch) resolvePolicy(name string, nameBytes []byte) *engine.Policy {
 	switch {
-	case name == "" || policy.IsRule(word):
+	case name == "" || policy.IsRule(nameBytes):
 		return nil
-	case name == c.spelled:
+	case name == c.inlineSpec:
 		return &c.inline
-	case !policy.IsInline(word):
-		if p := c.tx.Policy(word); p != nil {
+	case !policy.IsInline(nameBytes):
+		if p := c.tx.Policy(nameBytes); p != nil {
 			return p
 		}
-		return c.knownTier(word)
+		return c.findPolicyTier(nameBytes)
 	}
 	var p policy.Policy
-	if policy.ParseInline(word, &p) != nil {
+	if policy.ParseInline(nameBytes, &p) != nil {
 		return nil
 	}
-	c.spelled, c.inline = name, engine.NewPolicy(p)
+	c.inlineSpec, c.inline = name, engine.NewPolicy(p)
 	return &c.inline
 }
 
-// knownTier returns the policy under the tier that a word names, or nil. The command reports an unknown tier.
-func (c *call) knownTier(word []byte) *engine.Policy {
-	name, tier, _ := policy.CutTier(word)
+// findPolicyTier returns the policy under the tier that a word names, or nil. The command reports an unknown tier.
+func (c *callScratch) findPolicyTier(nameBytes []byte) *engine.Policy {
+	name, tier, _ := policy.CutTier(nameBytes)
 	if p := c.tx.Policy(name); p != nil {
 		if p, known := p.InTier(tier); known {
 			return p
@@ -89,51 +89,51 @@ func (c *call) knownTier(word []byte) *engine.Policy {
 	return nil
 }
 
-func (s *Caller) begin(now time.Time, key string, cost int64) *call {
+func (s *Caller) beginFastPath(now time.Time, key string, cost int64) *callScratch {
 	if s.local == nil || key == "" || len(key) > engine.MaxKey || cost < 0 || cost > limit.MaxUnits || !s.Enter() {
 		return nil
 	}
-	c := s.spare.Get().(*call)
+	c := s.scratchPool.Get().(*callScratch)
 	s.local.BeginAt(&c.tx, now)
 	return c
 }
 
-func (s *Caller) end(c *call) {
+func (s *Caller) endFastPath(c *callScratch) {
 	c.tx.End()
 	s.Leave()
 	if v := recover(); v != nil {
-		s.panicked(v)
+		s.logPanic(v)
 		return
 	}
-	s.spare.Put(c)
+	s.scratchPool.Put(c)
 }
 
-// meter feeds the statistics of one command. Every call is counted, but a second reading of the clock would cost a
+// latencySampler feeds the statistics of one command. Every call is counted, but a second reading of the clock would cost a
 // tenth of it, so durations are sampled.
-type meter struct {
+type latencySampler struct {
 	request [1]store.Request
 	calls   uint
 	took    time.Duration // the last sample
 }
 
 const (
-	sampleEvery = 16
-	outlier     = 10 * time.Microsecond // a longer sample stands for no other call
+	sampleEvery    = 16
+	outlierLatency = 10 * time.Microsecond // a longer sample stands for no other call
 )
 
-func newMeter(info *introspect.Server, name string) meter {
+func newLatencySampler(info *introspect.Server, name string) latencySampler {
 	args := [][]byte{[]byte(name)}
-	return meter{request: [1]store.Request{{Args: args, Cmd: info.Commands.Called(args).Index()}}}
+	return latencySampler{request: [1]store.Request{{Args: args, Cmd: info.Commands.Called(args).Index()}}}
 }
 
-// count records a decision, and reports whether it may be acknowledged.
-func (s *Caller) count(c *call, m *meter, begun time.Time) bool {
+// recordDecision records a decision, and reports whether it may be acknowledged.
+func (s *Caller) recordDecision(c *callScratch, m *latencySampler, begun time.Time) bool {
 	c.tx.End() // others need not wait for this
-	if m.calls%sampleEvery == 0 || m.took > outlier {
+	if m.calls%sampleEvery == 0 || m.took > outlierLatency {
 		m.took = time.Since(begun)
 	}
 	m.calls++
 	s.info.AddCommands(1)
-	s.info.Observe(&host, m.request[:], 0, int64(m.took))
+	s.info.Observe(&hostConn, m.request[:], 0, int64(m.took))
 	return !s.local.sealed.Load()
 }

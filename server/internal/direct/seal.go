@@ -7,15 +7,15 @@ import (
 	"github.com/stint-dev/stint/server/local"
 )
 
-// sealable is the store of a single node. Nothing can cut off a goroutine of the host, such as a handler that waits for
+// sealableStore is the store of a single node. Nothing can cut off a goroutine of the host, such as a handler that waits for
 // a request body, so it may decide after the final flush. Such a decision must not be acknowledged.
-type sealable struct {
+type sealableStore struct {
 	*local.Store
 	sealed atomic.Bool // read after a decision: if it is false then, the final flush has that decision
 }
 
 // Run implements store.Store.
-func (s *sealable) Run(b *store.Batch) bool {
+func (s *sealableStore) Run(b *store.Batch) bool {
 	before := len(b.Out)
 	s.Store.Run(b)
 	if s.sealed.Load() {

@@ -61,12 +61,12 @@ var causes = [numCauses]struct{ label, advice string }{
 	Panic:           {"panic", ""},
 }
 
-// warnEvery is the least time between two warnings for one cause.
-const warnEvery = time.Minute
+// warnInterval is the least time between two warnings for one cause.
+const warnInterval = time.Minute
 
 // Counter counts by cause. The zero value is ready, and safe for concurrent use.
 type Counter struct {
-	of [numCauses]struct {
+	byCause [numCauses]struct {
 		count  atomic.Uint64
 		warned atomic.Pointer[time.Time]
 	}
@@ -75,13 +75,13 @@ type Counter struct {
 // Report counts a connection, and warns with attrs. Each cause has its own rate limit, so that a frequent one hides no
 // other.
 func (c *Counter) Report(log *slog.Logger, cause Cause, attrs ...any) {
-	of := &c.of[cause]
-	n := of.count.Add(1)
-	last := of.warned.Load()
-	if causes[cause].advice == "" || (last != nil && time.Since(*last) < warnEvery) {
+	counter := &c.byCause[cause]
+	n := counter.count.Add(1)
+	last := counter.warned.Load()
+	if causes[cause].advice == "" || (last != nil && time.Since(*last) < warnInterval) {
 		return
 	}
-	if of.warned.CompareAndSwap(last, new(time.Now())) {
+	if counter.warned.CompareAndSwap(last, new(time.Now())) {
 		log.With("disconnect", causes[cause].label, "count", n).
 			Warn("a connection is closed, so its client may repeat commands or fail open: "+causes[cause].advice, attrs...)
 	}
@@ -93,7 +93,7 @@ type Counts [numCauses]uint64
 // Counts returns what has been counted so far.
 func (c *Counter) Counts() (all Counts) {
 	for i := range all {
-		all[i] = c.of[i].count.Load()
+		all[i] = c.byCause[i].count.Load()
 	}
 	return all
 }

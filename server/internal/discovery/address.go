@@ -33,13 +33,13 @@ func (e endpoint) ip() netip.Addr {
 	return ip.Unmap()
 }
 
-func (e endpoint) wildcard() bool { return e.host == "" || e.ip().IsUnspecified() }
-func (e endpoint) loopback() bool {
+func (e endpoint) isWildcard() bool { return e.host == "" || e.ip().IsUnspecified() }
+func (e endpoint) isLoopback() bool {
 	return strings.EqualFold(e.host, "localhost") || e.ip().IsLoopback()
 }
 
-// view is the cluster as one client can reach it.
-type view struct {
+// clientView is the cluster as one client can reach it.
+type clientView struct {
 	store.ClusterStatus
 	local endpoint   // where the client has reached this node
 	own   []string   // this node's addresses
@@ -50,8 +50,8 @@ type view struct {
 	mappedLoopback bool // it advertises loopback, as containers with published ports do
 }
 
-// view is for a connection with this local address. It fails if the node has no TCP port.
-func (s *Sentinel) view(status store.ClusterStatus, localAddr string) (v view, ok bool) {
+// newClientView is for a connection with this local address. It fails if the node has no TCP port.
+func (s *Sentinel) newClientView(status store.ClusterStatus, localAddr string) (v clientView, ok bool) {
 	var bound []endpoint
 	for _, l := range s.Listeners {
 		if e, ok := parseEndpoint(l.String()); ok && l.Network() != "unix" {
@@ -59,17 +59,17 @@ func (s *Sentinel) view(status store.ClusterStatus, localAddr string) (v view, o
 			bound = append(bound, e)
 		}
 	}
-	v = view{ClusterStatus: status, own: s.Addrs, bound: bound}
+	v = clientView{ClusterStatus: status, own: s.Addrs, bound: bound}
 	if len(s.Advertise) > 0 {
 		v.own = s.Advertise
 	}
 	for _, addr := range s.Advertise {
 		if e, ok := parseEndpoint(addr); ok {
-			v.mappedLoopback = v.mappedLoopback || e.loopback()
+			v.mappedLoopback = v.mappedLoopback || e.isLoopback()
 			v.omitsPrefix = v.omitsPrefix || (!e.tls && servesTLS(bound, e.port))
 		}
 	}
-	v.local, ok = entrance(bound, localAddr)
+	v.local, ok = localEndpoint(bound, localAddr)
 	return v, ok
 }
 
@@ -85,12 +85,12 @@ func servesTLS(bound []endpoint, port string) bool {
 	return all
 }
 
-// entrance is the endpoint at which a connection has arrived. Sentinel cannot name a Unix socket or a pipe, so
+// localEndpoint is the endpoint at which a connection has arrived. Sentinel cannot name a Unix socket or a pipe, so
 // their clients count as local clients of the first TCP listener.
-func entrance(bound []endpoint, localAddr string) (endpoint, bool) {
+func localEndpoint(bound []endpoint, localAddr string) (endpoint, bool) {
 	if e, ok := parseEndpoint(localAddr); ok && e.ip().IsValid() {
 		for _, l := range bound {
-			if l.port == e.port && (l.wildcard() || l.ip() == e.ip()) {
+			if l.port == e.port && (l.isWildcard() || l.ip() == e.ip()) {
 				e.tls = l.tls
 			}
 		}
@@ -100,14 +100,14 @@ func entrance(bound []endpoint, localAddr string) (endpoint, bool) {
 		return endpoint{}, false
 	}
 	e := bound[0]
-	if e.wildcard() {
+	if e.isWildcard() {
 		e.host = "localhost"
 	}
 	return e, true
 }
 
-// reach returns the address of a node that suits the client best; among equals, the first.
-func (v *view) reach(n *store.ClusterNode) (best endpoint, found bool) {
+// bestEndpoint returns the address of a node that suits the client best; among equals, the first.
+func (v *clientView) bestEndpoint(n *store.ClusterNode) (best endpoint, found bool) {
 	self, addrs := n.ServerID == v.ServerID, n.Clients
 	if self {
 		addrs = v.own
@@ -120,14 +120,14 @@ func (v *view) reach(n *store.ClusterNode) (best endpoint, found bool) {
 		if !ok || e.tls != v.local.tls {
 			continue
 		}
-		if e.wildcard() && hasRaft {
+		if e.isWildcard() && hasRaft {
 			e.host = raft.host
 		}
-		sameMachine := v.local.loopback() && (self || raft.loopback())
-		if e.wildcard() || (e.loopback() && !sameMachine && !v.mappedLoopback) {
+		sameMachine := v.local.isLoopback() && (self || raft.isLoopback())
+		if e.isWildcard() || (e.isLoopback() && !sameMachine && !v.mappedLoopback) {
 			continue
 		}
-		if rank := v.rank(e); !found || rank > bestRank {
+		if rank := v.rankEndpoint(e); !found || rank > bestRank {
 			best, bestRank, found = e, rank, true
 		}
 	}
@@ -137,8 +137,8 @@ func (v *view) reach(n *store.ClusterNode) (best endpoint, found bool) {
 	return best, found
 }
 
-// rank prefers the address that the client already uses, and then any that is not of the other IP version.
-func (v *view) rank(e endpoint) int {
+// rankEndpoint prefers the address that the client already uses, and then any that is not of the other IP version.
+func (v *clientView) rankEndpoint(e endpoint) int {
 	switch {
 	case e == v.local:
 		return 2
@@ -148,13 +148,13 @@ func (v *view) rank(e endpoint) int {
 	return 0
 }
 
-// master returns the node to name while leader, which may be nil, leads.
-func (v *view) master(leader *store.ClusterNode) (serverID string, e endpoint) {
+// masterEndpoint returns the node to name while leader, which may be nil, leads.
+func (v *clientView) masterEndpoint(leader *store.ClusterNode) (serverID string, e endpoint) {
 	if leader != nil {
-		if e, ok := v.reach(leader); ok {
+		if e, ok := v.bestEndpoint(leader); ok {
 			return leader.ServerID, e
 		}
 	}
-	e, _ = v.reach(selfOf(&v.ClusterStatus))
+	e, _ = v.bestEndpoint(localNode(&v.ClusterStatus))
 	return v.ServerID, e
 }

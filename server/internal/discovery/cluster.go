@@ -29,10 +29,10 @@ type Cluster struct {
 func PublicAddr(bound net.Addr, advertise, raftAddr string) string {
 	e, ok := parseEndpoint(cmp.Or(advertise, bound.String()))
 	raft, hasRaft := parseEndpoint(raftAddr)
-	if e.wildcard() {
+	if e.isWildcard() {
 		e.host = raft.host
 	}
-	if !ok || e.wildcard() || (advertise == "" && e.loopback() && hasRaft && !raft.loopback()) {
+	if !ok || e.isWildcard() || (advertise == "" && e.isLoopback() && hasRaft && !raft.isLoopback()) {
 		return ""
 	}
 	if bound.Network() == "tls" {
@@ -48,22 +48,22 @@ func (c *Cluster) shardMap() *store.ShardMap {
 	return c.Shards()
 }
 
-func (c *Cluster) leads() bool { return c.Leads == nil || c.Leads() }
+func (c *Cluster) isLeader() bool { return c.Leads == nil || c.Leads() }
 
-// reach returns the Cluster port of another node. Clients use TLS for all nodes or for none.
-func (c *Cluster) reach(n *store.ClusterNode) (endpoint, bool) {
+// clusterPortEndpoint returns the Cluster port of another node. Clients use TLS for all nodes or for none.
+func (c *Cluster) clusterPortEndpoint(n *store.ClusterNode) (endpoint, bool) {
 	e, ok := parseEndpoint(n.ClusterAddr)
-	return e, ok && !e.wildcard() && e.tls == c.TLS
+	return e, ok && !e.isWildcard() && e.tls == c.TLS
 }
 
 // topology is the cluster as one client is told it.
 type topology struct {
-	groups []group
-	own    *group
+	groups []shardInfo
+	own    *shardInfo
 }
 
-// group is a shard in Redis's terms.
-type group struct {
+// shardInfo is a shard in Redis's terms.
+type shardInfo struct {
 	id     int
 	name   string      // 40 hexadecimal digits
 	nodes  []node      // those with a Cluster port; the first is the master
@@ -78,28 +78,28 @@ type node struct {
 
 type slotRange struct{ first, last int }
 
-// topology is for a connection with this local address. It fails if this node knows nobody to name for its own shard.
+// buildTopology is for a connection with this local address. It fails if this node knows nobody to name for its own shard.
 //
 // The slots of a shard that is down, or has no Cluster port, are given to the master of this node's shard. It forwards,
 // or answers by the failure modes. Clients could do neither, and they choose nodes for LIMIT by another slot than the
 // counter's, so a dead master would fail keys of healthy shards too.
-func (c *Cluster) topology(localAddr string) (t topology, ok bool) {
+func (c *Cluster) buildTopology(localAddr string) (t topology, ok bool) {
 	status := c.Node.statusWithStandIn()
 	if status.Leader == nil {
 		return t, false
 	}
 	self, _ := parseEndpoint(cmp.Or(c.Addr, localAddr))
 	self.tls = c.TLS
-	own := group{id: store.FirstShard, name: shardName(&status), nodes: []node{{self, runID(status.ServerID), true, false}}}
+	own := shardInfo{id: store.FirstShard, name: shardName(&status), nodes: []node{{self, runID(status.ServerID), true, false}}}
 	for i := range status.Nodes {
 		if n := &status.Nodes[i]; n.ServerID != status.ServerID {
-			c.add(&own, n, n.ServerID == status.Leader.ServerID)
+			c.addNode(&own, n, n.ServerID == status.Leader.ServerID)
 		}
 	}
 	m := c.shardMap()
 	if m == nil {
 		own.ranges = []slotRange{{0, slot.Count - 1}}
-		t.groups = []group{own}
+		t.groups = []shardInfo{own}
 		t.own = &t.groups[0]
 		return t, true
 	}
@@ -107,14 +107,14 @@ func (c *Cluster) topology(localAddr string) (t topology, ok bool) {
 	t.groups = append(t.groups, own)
 	for i := range m.Shards {
 		if s := &m.Shards[i]; s.ID != m.Self {
-			if g := c.groupOf(s); len(g.nodes) > 0 {
+			if g := c.describeShard(s); len(g.nodes) > 0 {
 				t.groups = append(t.groups, g)
 			}
 		}
 	}
-	slices.SortFunc(t.groups, func(a, b group) int { return a.id - b.id })
-	t.own = t.find(m.Self)
-	t.assign(m.SlotOwners)
+	slices.SortFunc(t.groups, func(a, b shardInfo) int { return a.id - b.id })
+	t.own = t.findShard(m.Self)
+	t.assignSlots(m.SlotOwners)
 	return t, true
 }
 
@@ -122,11 +122,11 @@ func shardName(status *store.ClusterStatus) string {
 	return runID("shard " + cmp.Or(status.ClusterID, status.ServerID))
 }
 
-// groupOf describes another shard.
-func (c *Cluster) groupOf(s *store.Shard) group {
-	g := group{id: s.ID, name: runID("shard " + s.ClusterID)}
+// describeShard describes another shard.
+func (c *Cluster) describeShard(s *store.Shard) shardInfo {
+	g := shardInfo{id: s.ID, name: runID("shard " + s.ClusterID)}
 	for i := range s.Nodes {
-		c.add(&g, &s.Nodes[i], s.Nodes[i].Leader)
+		c.addNode(&g, &s.Nodes[i], s.Nodes[i].Leader)
 	}
 	for i := range g.nodes {
 		g.nodes[i].down = g.nodes[i].down || s.Down != ""
@@ -134,33 +134,33 @@ func (c *Cluster) groupOf(s *store.Shard) group {
 	return g
 }
 
-// add lists a node that has a Cluster port. It becomes the master if it is up, and leads or no other node is up.
-func (c *Cluster) add(g *group, n *store.ClusterNode, leads bool) {
-	e, ok := c.reach(n)
+// addNode lists a node that has a Cluster port. It becomes the master if it is up, and leads or no other node is up.
+func (c *Cluster) addNode(g *shardInfo, n *store.ClusterNode, leads bool) {
+	e, ok := c.clusterPortEndpoint(n)
 	if !ok {
 		return
 	}
-	at, down := len(g.nodes), knownDown(n)
+	at, down := len(g.nodes), isKnownDown(n)
 	if !down && (leads || (at > 0 && g.nodes[0].down)) {
 		at = 0
 	}
 	g.nodes = slices.Insert(g.nodes, at, node{endpoint: e, id: runID(n.ServerID), down: down})
 }
 
-func (t *topology) find(id int) *group {
-	if i := slices.IndexFunc(t.groups, func(g group) bool { return g.id == id }); i >= 0 {
+func (t *topology) findShard(id int) *shardInfo {
+	if i := slices.IndexFunc(t.groups, func(g shardInfo) bool { return g.id == id }); i >= 0 {
 		return &t.groups[i]
 	}
 	return nil
 }
 
-// assign gives every slot to a group.
-func (t *topology) assign(owners *store.SlotOwners) {
+// assignSlots gives every slot to a group.
+func (t *topology) assignSlots(owners *store.SlotOwners) {
 	for first, end := 0, 0; first < slot.Count; first = end {
 		for end < slot.Count && owners.Owner[end] == owners.Owner[first] {
 			end++
 		}
-		g := t.find(int(owners.Owner[first]))
+		g := t.findShard(int(owners.Owner[first]))
 		if g == nil || g.nodes[0].down {
 			g = t.own
 		}

@@ -20,7 +20,7 @@ const (
 type Client struct {
 	cluster  *Cluster
 	readOnly bool // READONLY: followers do not redirect reads of their own shard
-	routes   routes
+	routes   routingSnapshot
 }
 
 // NewClient returns the state of a new connection.
@@ -32,13 +32,13 @@ func (cl *Client) Run(c *command.ConnCtx) {
 	case "cluster":
 		c.W.Error(command.ErrUnknownSub("cluster", c.Args[1]))
 	case "cluster|slots":
-		cl.describe(c, (*topology).slots)
+		cl.replyWithTopology(c, (*topology).writeClusterSlots)
 	case "cluster|shards":
-		cl.describe(c, (*topology).shards)
+		cl.replyWithTopology(c, (*topology).writeClusterShards)
 	case "cluster|nodes":
-		cl.describe(c, (*topology).nodes)
+		cl.replyWithTopology(c, (*topology).writeClusterNodes)
 	case "cluster|info":
-		cl.describe(c, (*topology).info)
+		cl.replyWithTopology(c, (*topology).writeClusterInfo)
 	case "cluster|myid":
 		c.W.BulkString(runID(cl.cluster.Node.status().ServerID))
 	case "cluster|myshardid":
@@ -62,9 +62,9 @@ func (cl *Client) Run(c *command.ConnCtx) {
 	}
 }
 
-// describe replies a part of the topology. An error makes clients ask their next node.
-func (cl *Client) describe(c *command.ConnCtx, write func(*topology, *resp.Writer)) {
-	if t, ok := cl.cluster.topology(c.Conn.LocalAddr); ok {
+// replyWithTopology replies a part of the topology. An error makes clients ask their next node.
+func (cl *Client) replyWithTopology(c *command.ConnCtx, write func(*topology, *resp.Writer)) {
+	if t, ok := cl.cluster.buildTopology(c.Conn.LocalAddr); ok {
 		write(&t, &c.W)
 	} else {
 		c.W.Error(errNoTopology)
@@ -76,8 +76,8 @@ func (e endpoint) portNumber() int {
 	return n
 }
 
-// slots is CLUSTER SLOTS. As in Redis, it is sorted by slot and omits replicas that are down.
-func (t *topology) slots(w *resp.Writer) {
+// writeClusterSlots is CLUSTER SLOTS. As in Redis, it is sorted by slot and omits replicas that are down.
+func (t *topology) writeClusterSlots(w *resp.Writer) {
 	var all []any
 	for _, g := range t.groups {
 		for _, r := range g.ranges {
@@ -94,7 +94,7 @@ func (t *topology) slots(w *resp.Writer) {
 	w.Value(all)
 }
 
-func (t *topology) shards(w *resp.Writer) {
+func (t *topology) writeClusterShards(w *resp.Writer) {
 	var all []any
 	for _, g := range t.groups {
 		var bounds, nodes []any
@@ -121,9 +121,9 @@ func (t *topology) shards(w *resp.Writer) {
 	w.Value(all)
 }
 
-// nodes is CLUSTER NODES. There is no cluster bus, so its port is 0. The epoch, unique to each master in Redis, is the
+// writeClusterNodes is CLUSTER NODES. There is no cluster bus, so its port is 0. The epoch, unique to each master in Redis, is the
 // ID of the shard.
-func (t *topology) nodes(w *resp.Writer) {
+func (t *topology) writeClusterNodes(w *resp.Writer) {
 	var text []byte
 	for _, g := range t.groups {
 		for i, n := range g.nodes {
@@ -157,9 +157,9 @@ func appendRanges(text []byte, ranges []slotRange) []byte {
 	return text
 }
 
-// info is CLUSTER INFO. The state is ok during an outage too: ioredis would send nothing otherwise, and failure
+// writeClusterInfo is CLUSTER INFO. The state is ok during an outage too: ioredis would send nothing otherwise, and failure
 // modes could not answer.
-func (t *topology) info(w *resp.Writer) {
+func (t *topology) writeClusterInfo(w *resp.Writer) {
 	known, size := 0, 0
 	for _, g := range t.groups {
 		known += len(g.nodes)

@@ -25,7 +25,7 @@ const sentinelLevel = 5
 func (s *Sentinel) Commands() []command.Command {
 	named := func(name, summary string, run func(*command.ConnCtx)) command.Command {
 		return command.Command{Name: name, Syntax: "name", Summary: summary, Arity: 3, Conn: func(c *command.ConnCtx) {
-			if s.knows(c) {
+			if s.checkMasterName(c) {
 				run(c)
 			} else {
 				c.W.Error(errNoMaster)
@@ -38,19 +38,19 @@ func (s *Sentinel) Commands() []command.Command {
 		Syntax: "subcommand [argument ...]", Summary: "Lets Redis Sentinel clients find the leader",
 		// Applications use SENTINEL to find the leader.
 		Traits: traits.Set{FamilyCategories: "+@connection"},
-		Conn:   unsupported,
+		Conn:   handleUnsupportedSubcommand,
 		Secret: func(_ [][]byte, i int) bool { return i > 1 }, // SET and CONFIG SET carry passwords
 		Sub: []command.Command{
 			{
-				Name: "get-master-addr-by-name", Syntax: "name", Arity: 3, Conn: s.masterAddr,
+				Name: "get-master-addr-by-name", Syntax: "name", Arity: 3, Conn: s.handleGetMasterAddr,
 				Summary: "Replies the host and port of the leader, or of a stand-in if this node knows none",
 			},
-			named("master", "Describes that node", s.master),
-			{Name: "masters", Arity: 2, Summary: "Lists the one master", Conn: s.masters},
-			named("sentinels", "Lists the other nodes", s.sentinels),
+			named("master", "Describes that node", s.handleMaster),
+			{Name: "masters", Arity: 2, Summary: "Lists the one master", Conn: s.handleMasters},
+			named("sentinels", "Lists the other nodes", s.handleSentinels),
 			named("replicas", "Replies an empty list: the leader also serves reads", none),
 			named("slaves", "Is the former name of SENTINEL REPLICAS", none),
-			named("ckquorum", "Replies OK if this node has a leader, and otherwise NOQUORUM", s.checkQuorum),
+			named("ckquorum", "Replies OK if this node has a leader, and otherwise NOQUORUM", s.handleCheckQuorum),
 			{
 				Name: "myid", Arity: 2, Summary: "Replies the ID under which other nodes list this one",
 				Conn: func(c *command.ConnCtx) { c.W.BulkString(runID(s.status().ServerID)) },
@@ -59,8 +59,8 @@ func (s *Sentinel) Commands() []command.Command {
 	}}
 }
 
-// knows checks the master name. It warns once a minute, because a client that finds no master usually fails open.
-func (s *Sentinel) knows(c *command.ConnCtx) bool {
+// checkMasterName checks the master name. It warns once a minute, because a client that finds no master usually fails open.
+func (s *Sentinel) checkMasterName(c *command.ConnCtx) bool {
 	if string(c.Args[2]) == s.Name {
 		return true
 	}
@@ -77,68 +77,68 @@ func (s *Sentinel) knows(c *command.ConnCtx) bool {
 	return false
 }
 
-// reply writes what describe makes of the client's view.
-func (s *Sentinel) reply(c *command.ConnCtx, status store.ClusterStatus, describe func(*view) any) {
-	if v, ok := s.view(status, c.Conn.LocalAddr); ok {
+// replyWithView writes what describe makes of the client's view.
+func (s *Sentinel) replyWithView(c *command.ConnCtx, status store.ClusterStatus, describe func(*clientView) any) {
+	if v, ok := s.newClientView(status, c.Conn.LocalAddr); ok {
 		c.W.Value(describe(&v))
 	} else {
 		c.W.Error(errNoPort)
 	}
 }
 
-// replyMaster is reply for a description of the master. An error makes clients ask their next sentinel.
-func (s *Sentinel) replyMaster(c *command.ConnCtx, describe func(*view) any) {
+// replyWithMaster is reply for a description of the master. An error makes clients ask their next sentinel.
+func (s *Sentinel) replyWithMaster(c *command.ConnCtx, describe func(*clientView) any) {
 	if status := s.statusForReply(); status.Leader != nil {
-		s.reply(c, status, describe)
+		s.replyWithView(c, status, describe)
 	} else {
 		c.W.Error(errNoLeader)
 	}
 }
 
-func (s *Sentinel) masterAddr(c *command.ConnCtx) {
-	if !s.knows(c) {
+func (s *Sentinel) handleGetMasterAddr(c *command.ConnCtx) {
+	if !s.checkMasterName(c) {
 		c.W.NullArray()
 		return
 	}
-	s.replyMaster(c, func(v *view) any {
-		_, e := v.master(v.Leader)
+	s.replyWithMaster(c, func(v *clientView) any {
+		_, e := v.masterEndpoint(v.Leader)
 		return []any{e.host, e.port}
 	})
 }
 
-func (s *Sentinel) master(c *command.ConnCtx) { s.replyMaster(c, s.describeMaster) }
+func (s *Sentinel) handleMaster(c *command.ConnCtx) { s.replyWithMaster(c, s.describeMaster) }
 
-func (s *Sentinel) masters(c *command.ConnCtx) {
+func (s *Sentinel) handleMasters(c *command.ConnCtx) {
 	if status := s.statusForReply(); status.Leader != nil {
-		s.reply(c, status, func(v *view) any { return []any{s.describeMaster(v)} })
+		s.replyWithView(c, status, func(v *clientView) any { return []any{s.describeMaster(v)} })
 	} else {
 		c.W.Array(0) // after an error, redis-py would not ask its next sentinel
 	}
 }
 
-func (s *Sentinel) sentinels(c *command.ConnCtx) {
-	s.reply(c, s.status(), func(v *view) any { return describeOthers(v) })
+func (s *Sentinel) handleSentinels(c *command.ConnCtx) {
+	s.replyWithView(c, s.status(), func(v *clientView) any { return describeOtherSentinels(v) })
 }
 
 // describeMaster has those of Sentinel's fields that mean something here, in its order. All are strings.
-func (s *Sentinel) describeMaster(v *view) any {
-	id, e := v.master(v.Leader)
+func (s *Sentinel) describeMaster(v *clientView) any {
+	id, e := v.masterEndpoint(v.Leader)
 	return resp.Map{
 		"name", s.Name, "ip", e.host, "port", e.port, "runid", runID(id), "flags", "master",
 		"role-reported", "master", "config-epoch", strconv.FormatUint(v.Term, 10), "num-slaves", "0",
-		"num-other-sentinels", strconv.Itoa(len(describeOthers(v))), "quorum", strconv.Itoa(max(v.Voters, v.LikelyVoters)/2 + 1),
+		"num-other-sentinels", strconv.Itoa(len(describeOtherSentinels(v))), "quorum", strconv.Itoa(max(v.Voters, v.LikelyVoters)/2 + 1),
 	}
 }
 
-// describeOthers lists the other nodes that the client can use as sentinels.
-func describeOthers(v *view) (others []any) {
+// describeOtherSentinels lists the other nodes that the client can use as sentinels.
+func describeOtherSentinels(v *clientView) (others []any) {
 	for _, n := range v.Nodes {
-		e, ok := v.reach(&n)
+		e, ok := v.bestEndpoint(&n)
 		if !ok || n.ServerID == v.ServerID || n.FormatLevel < sentinelLevel {
 			continue
 		}
 		id, flags := runID(n.ServerID), "sentinel"
-		if knownDown(&n) {
+		if isKnownDown(&n) {
 			flags = "s_down,sentinel,disconnected"
 		}
 		others = append(others, resp.Map{"name", id, "ip", e.host, "port", e.port, "runid", id, "flags", flags})
@@ -146,9 +146,9 @@ func describeOthers(v *view) (others []any) {
 	return others
 }
 
-func knownDown(n *store.ClusterNode) bool { return n.Contact >= 0 && !n.Alive }
+func isKnownDown(n *store.ClusterNode) bool { return n.Contact >= 0 && !n.Alive }
 
-func (s *Sentinel) checkQuorum(c *command.ConnCtx) {
+func (s *Sentinel) handleCheckQuorum(c *command.ConnCtx) {
 	status := s.status()
 	if !status.Serving {
 		// Only a leader knows of the others, so this node can vouch for itself alone.
@@ -157,21 +157,21 @@ func (s *Sentinel) checkQuorum(c *command.ConnCtx) {
 	}
 	usable := 0
 	for _, n := range status.Nodes {
-		if n.Voter && !knownDown(&n) {
+		if n.Voter && !isKnownDown(&n) {
 			usable++
 		}
 	}
 	c.W.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", usable))
 }
 
-// administrative are the subcommands that configure or coordinate real sentinels.
-var administrative = []string{
+// adminSubcommands are the subcommands that configure or coordinate real sentinels.
+var adminSubcommands = []string{
 	"config", "debug", "failover", "flushconfig", "info-cache", "is-master-down-by-addr", "monitor", "pending-scripts",
 	"remove", "reset", "set", "simulate-failure",
 }
 
-func unsupported(c *command.ConnCtx) {
-	for _, name := range administrative {
+func handleUnsupportedSubcommand(c *command.ConnCtx) {
+	for _, name := range adminSubcommands {
 		if command.EqualFold(c.Args[1], name) {
 			c.W.Error("ERR 'sentinel|" + name + "' is not supported: Raft elects the leader. RAFT TRANSFER changes it; see RAFT HELP")
 			return

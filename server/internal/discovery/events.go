@@ -13,13 +13,13 @@ type Notify func(channel string, message func(localAddr string) []byte)
 // Watch publishes events whenever changes signals a new leader, and keeps a stand-in while there is none, until stop
 // is closed.
 func (s *Sentinel) Watch(changes, stop <-chan struct{}, notify Notify) {
-	var search search
+	var search backgroundTask
 	defer search.stop()
 	for {
-		if s.announce(notify) {
+		if s.publishLeaderChange(notify) {
 			search.stop()
 		} else {
-			search.start(s.keepStandIn)
+			search.start(s.refreshStandInLoop)
 		}
 		select {
 		case <-changes:
@@ -29,17 +29,17 @@ func (s *Sentinel) Watch(changes, stop <-chan struct{}, notify Notify) {
 	}
 }
 
-// announce tells subscribers of a new master, and reports whether there is a leader.
-func (s *Sentinel) announce(notify Notify) (led bool) {
-	status, former, changed := s.advance()
+// publishLeaderChange tells subscribers of a new master, and reports whether there is a leader.
+func (s *Sentinel) publishLeaderChange(notify Notify) (hasLeader bool) {
+	status, former, changed := s.recordCurrentLeader()
 	if !changed {
 		return status.Leader != nil
 	}
 	event := func(channel string, format func(from, to endpoint) []byte) {
 		notify(channel, func(localAddr string) []byte {
-			v, ok := s.view(status, localAddr)
-			_, from := v.master(former)
-			_, to := v.master(status.Leader)
+			v, ok := s.newClientView(status, localAddr)
+			_, from := v.masterEndpoint(former)
+			_, to := v.masterEndpoint(status.Leader)
 			if !ok || from == to {
 				return nil
 			}
@@ -56,11 +56,11 @@ func (s *Sentinel) announce(notify Notify) (led bool) {
 	return true
 }
 
-// advance records the current leader, and returns the master that clients should leave; nil: this node.
+// recordCurrentLeader records the current leader, and returns the master that clients should leave; nil: this node.
 //
 // Losing the leader is no change, or a partitioned node would draw clients away from a healthy cluster. Finding the
 // same leader again is one if this node has named a stand-in meanwhile, because Jedis does not ask again.
-func (s *Sentinel) advance() (status store.ClusterStatus, former *store.ClusterNode, changed bool) {
+func (s *Sentinel) recordCurrentLeader() (status store.ClusterStatus, former *store.ClusterNode, changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	status = s.status()
@@ -70,8 +70,8 @@ func (s *Sentinel) advance() (status store.ClusterStatus, former *store.ClusterN
 	}
 	former, changed = s.announced, true
 	if former != nil && former.ServerID == leader.ServerID && former.Addr == leader.Addr && slices.Equal(former.Clients, leader.Clients) {
-		former, changed = s.named, s.named != nil
+		former, changed = s.reportedStandIn, s.reportedStandIn != nil
 	}
-	s.announced, s.standIn, s.named = leader, leader, nil
+	s.announced, s.standIn, s.reportedStandIn = leader, leader, nil
 	return status, former, changed
 }

@@ -11,20 +11,20 @@ import (
 // A redirect only saves a hop, and makes the client refresh its topology. Forwarding is always correct, so whatever is
 // in doubt is not redirected.
 
-// routes is what one pipeline is redirected by. If that changed in its middle, an INCR could be redirected while the
+// routingSnapshot is what one pipeline is redirected by. If that changed in its middle, an INCR could be redirected while the
 // EXPIRE after it runs here, and so runs first.
-type routes struct {
+type routingSnapshot struct {
 	shards *store.ShardMap
 	leads  bool
 
-	looked bool // at the leader of this node's shard
-	leader endpoint
-	found  bool
+	leaderResolved bool // at the leader of this node's shard
+	leader         endpoint
+	found          bool
 }
 
 // Begin starts a pipeline.
 func (cl *Client) Begin() {
-	cl.routes = routes{shards: cl.cluster.shardMap(), leads: cl.cluster.leads()}
+	cl.routes = routingSnapshot{shards: cl.cluster.shardMap(), leads: cl.cluster.isLeader()}
 }
 
 // Redirect is the slot of a command, and the node that should get it.
@@ -43,7 +43,7 @@ func (cl *Client) Redirect(cmd *command.Command, args [][]byte) (r Redirect, ok 
 	if (m == nil && cl.routes.leads) || !cmd.Store() || cmd.Group == "limits" || cmd.Group == "policies" {
 		return r, false
 	}
-	r.slot, ok = slotOf(cmd, args)
+	r.slot, ok = commandSlot(cmd, args)
 	if !ok || (m != nil && m.Unsettled.Has(r.slot)) {
 		return r, false
 	}
@@ -53,32 +53,32 @@ func (cl *Client) Redirect(cmd *command.Command, args [][]byte) (r Redirect, ok 
 		if s == nil || s.Down != "" {
 			return r, false
 		}
-		r.to, ok = cl.cluster.leaderAmong(s.Nodes, "")
+		r.to, ok = cl.cluster.leaderEndpoint(s.Nodes, "")
 		return r, ok
 	case cl.routes.leads, cl.readOnly && cmd.Flags&command.ReadOnly != 0:
 		return r, false
-	case !cl.routes.looked:
+	case !cl.routes.leaderResolved:
 		status := cl.cluster.Node.status()
-		cl.routes.leader, cl.routes.found = cl.cluster.leaderAmong(status.Nodes, status.ServerID)
-		cl.routes.looked = true
+		cl.routes.leader, cl.routes.found = cl.cluster.leaderEndpoint(status.Nodes, status.ServerID)
+		cl.routes.leaderResolved = true
 	}
 	r.to = cl.routes.leader
 	return r, cl.routes.found
 }
 
-// leaderAmong returns the Cluster port of the leader, unless that is the node self or is down.
-func (c *Cluster) leaderAmong(nodes []store.ClusterNode, self string) (endpoint, bool) {
+// leaderEndpoint returns the Cluster port of the leader, unless that is the node self or is down.
+func (c *Cluster) leaderEndpoint(nodes []store.ClusterNode, self string) (endpoint, bool) {
 	for i := range nodes {
-		if n := &nodes[i]; n.Leader && n.ServerID != self && !knownDown(n) {
-			return c.reach(n)
+		if n := &nodes[i]; n.Leader && n.ServerID != self && !isKnownDown(n) {
+			return c.clusterPortEndpoint(n)
 		}
 	}
 	return endpoint{}, false
 }
 
-// slotOf returns the slot of a command's keys. It fails without keys, with several slots, and for a key that clients
+// commandSlot returns the slot of a command's keys. It fails without keys, with several slots, and for a key that clients
 // hash to another slot than it is stored in.
-func slotOf(cmd *command.Command, args [][]byte) (at uint16, ok bool) {
+func commandSlot(cmd *command.Command, args [][]byte) (at uint16, ok bool) {
 	keys, step := args[:0], 1
 	switch {
 	case cmd.Keys != nil:

@@ -50,19 +50,19 @@ type Sentinel struct {
 	// Dial connects to the client port of another node. Watch needs it.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	mu        sync.Mutex         // held while Status is read, so that an event follows every outdated reply
-	announced *store.ClusterNode // the leader that subscribers know of; nil: none yet
-	standIn   *store.ClusterNode // the master while there is no leader; nil: none
-	named     *store.ClusterNode // the last stand-in in a reply since the announcement, other than that leader
-	warned    time.Time          // of a wrong name
+	mu              sync.Mutex         // held while Status is read, so that an event follows every outdated reply
+	announced       *store.ClusterNode // the leader that subscribers know of; nil: none yet
+	standIn         *store.ClusterNode // the master while there is no leader; nil: none
+	reportedStandIn *store.ClusterNode // the last stand-in in a reply since the announcement, other than that leader
+	warned          time.Time          // of a wrong name
 }
 
 // status describes the cluster. A node without Raft leads a cluster of one.
 func (s *Sentinel) status() store.ClusterStatus {
 	if s.Status != nil {
 		status := s.Status()
-		if why := s.exclusion(); why != "" {
-			status.Leader, status.Serving, status.Why = nil, false, why
+		if reason := s.exclusionReason(); reason != "" {
+			status.Leader, status.Serving, status.Why = nil, false, reason
 		}
 		return status
 	}
@@ -70,7 +70,7 @@ func (s *Sentinel) status() store.ClusterStatus {
 	return store.ClusterStatus{ServerID: s.RunID, Serving: true, Voters: 1, Nodes: nodes, Leader: &nodes[0]}
 }
 
-func (s *Sentinel) exclusion() string {
+func (s *Sentinel) exclusionReason() string {
 	if s.Excluded == nil {
 		return ""
 	}
@@ -85,9 +85,9 @@ func (s *Sentinel) statusForReply() store.ClusterStatus {
 	if status.Leader != nil {
 		return status
 	}
-	status.Leader = s.substitute(&status)
+	status.Leader = s.standInMaster(&status)
 	if n := status.Leader; n != nil && (s.announced == nil || n.ServerID != s.announced.ServerID) {
-		s.named = n
+		s.reportedStandIn = n
 	}
 	return status
 }
@@ -98,24 +98,24 @@ func (s *Sentinel) statusWithStandIn() store.ClusterStatus {
 	if status.Leader == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		status.Leader = s.substitute(&status)
+		status.Leader = s.standInMaster(&status)
 	}
 	return status
 }
 
-// substitute returns the master while there is no leader, or nil. The caller holds mu.
-func (s *Sentinel) substitute(status *store.ClusterStatus) *store.ClusterNode {
-	if s.exclusion() != "" {
+// standInMaster returns the master while there is no leader, or nil. The caller holds mu.
+func (s *Sentinel) standInMaster(status *store.ClusterStatus) *store.ClusterNode {
+	if s.exclusionReason() != "" {
 		return nil
 	}
 	if status.LikelyVoters <= 1 && len(status.Nodes) <= 1 {
-		return selfOf(status) // a single node that is starting
+		return localNode(status) // a single node that is starting
 	}
 	return s.standIn
 }
 
-// selfOf returns the node whose status it is.
-func selfOf(status *store.ClusterStatus) *store.ClusterNode {
+// localNode returns the node whose status it is.
+func localNode(status *store.ClusterStatus) *store.ClusterNode {
 	for i, n := range status.Nodes {
 		if n.ServerID == status.ServerID {
 			return &status.Nodes[i]

@@ -15,17 +15,17 @@ import (
 // they need just that. Raft cannot tell the two apart, so the node tries the others' client ports.
 
 const (
-	probeEvery   = 250 * time.Millisecond // the pause between two searches for a stand-in
-	probeTimeout = 2 * time.Second        // outlasts one lost SYN
+	probeInterval = 250 * time.Millisecond // the pause between two searches for a stand-in
+	probeTimeout  = 2 * time.Second        // outlasts one lost SYN
 )
 
-// keepStandIn updates the stand-in until ctx ends.
-func (s *Sentinel) keepStandIn(ctx context.Context) {
+// refreshStandInLoop updates the stand-in until ctx ends.
+func (s *Sentinel) refreshStandInLoop(ctx context.Context) {
 	for {
 		s.mu.Lock()
 		status, last := s.status(), s.announced
 		s.mu.Unlock()
-		n := s.findStandIn(ctx, &status, last)
+		n := s.findStandInMaster(ctx, &status, last)
 		s.mu.Lock()
 		if ctx.Err() == nil && s.announced == last {
 			s.standIn = n
@@ -34,17 +34,17 @@ func (s *Sentinel) keepStandIn(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(probeEvery):
+		case <-time.After(probeInterval):
 		}
 	}
 }
 
-// findStandIn returns the last leader if it accepts clients, or else another node that does, or else this one. It
+// findStandInMaster returns the last leader if it accepts clients, or else another node that does, or else this one. It
 // returns nil if this node is not part of a cluster yet.
-func (s *Sentinel) findStandIn(ctx context.Context, status *store.ClusterStatus, last *store.ClusterNode) *store.ClusterNode {
+func (s *Sentinel) findStandInMaster(ctx context.Context, status *store.ClusterStatus, last *store.ClusterNode) *store.ClusterNode {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	self := selfOf(status)
+	self := localNode(status)
 	var (
 		probes sync.WaitGroup
 		mu     sync.Mutex
@@ -54,7 +54,7 @@ func (s *Sentinel) findStandIn(ctx context.Context, status *store.ClusterStatus,
 		if n.ServerID == self.ServerID {
 			continue
 		}
-		for _, addr := range clientPorts(&n) {
+		for _, addr := range dialableClientAddrs(&n) {
 			probes.Go(func() {
 				if conn, err := s.Dial(ctx, "tcp", addr); err == nil {
 					_ = conn.Close()
@@ -84,28 +84,28 @@ func (s *Sentinel) findStandIn(ctx context.Context, status *store.ClusterStatus,
 	return nil
 }
 
-// clientPorts returns the TCP addresses at which this node can reach another one as a client.
-func clientPorts(n *store.ClusterNode) (addrs []string) {
+// dialableClientAddrs returns the TCP addresses at which this node can reach another one as a client.
+func dialableClientAddrs(n *store.ClusterNode) (addrs []string) {
 	raft, _ := parseEndpoint(n.Addr)
 	for _, addr := range n.Clients {
 		e, ok := parseEndpoint(addr)
-		if e.wildcard() {
+		if e.isWildcard() {
 			e.host = raft.host
 		}
-		if ok && !e.wildcard() && (!e.loopback() || raft.loopback()) {
+		if ok && !e.isWildcard() && (!e.isLoopback() || raft.isLoopback()) {
 			addrs = append(addrs, net.JoinHostPort(e.host, e.port))
 		}
 	}
 	return addrs
 }
 
-// search is a goroutine that runs while there is no leader.
-type search struct {
+// backgroundTask is a goroutine that runs while there is no leader.
+type backgroundTask struct {
 	cancel context.CancelFunc // nil: it does not run
 	done   sync.WaitGroup
 }
 
-func (s *search) start(run func(context.Context)) {
+func (s *backgroundTask) start(run func(context.Context)) {
 	if s.cancel == nil {
 		var ctx context.Context
 		ctx, s.cancel = context.WithCancel(context.Background())
@@ -113,7 +113,7 @@ func (s *search) start(run func(context.Context)) {
 	}
 }
 
-func (s *search) stop() {
+func (s *backgroundTask) stop() {
 	if s.cancel != nil {
 		s.cancel()
 		s.done.Wait()

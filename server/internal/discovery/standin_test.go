@@ -104,7 +104,7 @@ func TestProbesGoOnlyToAddressesOfTheOtherMachine(t *testing.T) {
 		{"127.0.0.1:7", "127.0.0.1:1 :2", "127.0.0.1:1 127.0.0.1:2"},
 		{"", ":1", ""},
 	} {
-		if got := strings.Join(clientPorts(&store.ClusterNode{Addr: c.raft, Clients: strings.Fields(c.clients)}), " "); got != c.want {
+		if got := strings.Join(dialableClientAddrs(&store.ClusterNode{Addr: c.raft, Clients: strings.Fields(c.clients)}), " "); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}

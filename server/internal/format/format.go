@@ -17,14 +17,14 @@ func AppendInt(dst []byte, n int64) []byte {
 		return AppendDigits(dst, uint64(n))
 	case uint64(n) < 1e16: // as a reset that is more than 28 hours away, in ms
 		dst = AppendDigits(dst, uint64(n)/1e8)
-		return binary.LittleEndian.AppendUint64(dst, eightDigits(uint64(n)%1e8)|zeroDigits)
+		return binary.LittleEndian.AppendUint64(dst, splitDecimalDigits(uint64(n)%1e8)|zeroDigits)
 	}
 	return strconv.AppendInt(dst, n, 10)
 }
 
 // AppendDigits appends n, 1 to 99,999,999, in decimal. It does not branch on the number of digits.
 func AppendDigits(dst []byte, n uint64) []byte {
-	digits := eightDigits(n)
+	digits := splitDecimalDigits(n)
 	zeroBits := bits.TrailingZeros64(digits) & 56 // whole bytes; the mask also saves the shift a range check
 	dst = binary.LittleEndian.AppendUint64(dst, (digits|zeroDigits)>>zeroBits)
 	return dst[:len(dst)-zeroBits/8]
@@ -33,9 +33,9 @@ func AppendDigits(dst []byte, n uint64) []byte {
 // zeroDigits is "00000000".
 const zeroDigits = 0x30303030_30303030
 
-// eightDigits returns the value of each decimal digit of n, the first in the lowest byte. It divides all lanes of a word
+// splitDecimalDigits returns the value of each decimal digit of n, the first in the lowest byte. It divides all lanes of a word
 // at once (SWAR).
-func eightDigits(n uint64) uint64 {
+func splitDecimalDigits(n uint64) uint64 {
 	high := n * 109951163 >> 40 // n / 10,000
 	fours := high | (n-1e4*high)<<32
 	hundreds := fours * 10486 >> 20 & 0x0000007f_0000007f // each lane / 100

@@ -57,7 +57,7 @@ func (g *Barrier) Holds(requests []store.Request) bool {
 // fails, their replies become errors, and the others stay. It must not run on an event loop.
 func (g *Barrier) Run(b *store.Batch, decide func() store.Outcome) store.Outcome {
 	from := len(b.Out)
-	outcome := g.decideInTurn(decide)
+	outcome := g.decideUnderLock(decide)
 	replies := bytes.Clone(b.Out[from:])
 	save := sync.OnceValue(g.flusher.SaveGrants)
 	w := resp.Writer{B: b.Out[:from]}
@@ -70,7 +70,7 @@ func (g *Barrier) Run(b *store.Batch, decide func() store.Outcome) store.Outcome
 			continue
 		}
 		before := len(w.B)
-		w.Error(errUnsaved(save()))
+		w.Error(unsavedGrantError(save()))
 		g.failed(g.grant, w.B[before:])
 		outcome = store.Unknown
 	}
@@ -78,13 +78,13 @@ func (g *Barrier) Run(b *store.Batch, decide func() store.Outcome) store.Outcome
 	return outcome
 }
 
-func (g *Barrier) decideInTurn(decide func() store.Outcome) store.Outcome {
+func (g *Barrier) decideUnderLock(decide func() store.Outcome) store.Outcome {
 	g.deciding.Lock()
 	defer g.deciding.Unlock()
 	return decide()
 }
 
-// errUnsaved has store.SomeKeys, because clients would otherwise give up the connection and delay their checks.
-func errUnsaved(cause error) string {
+// unsavedGrantError has store.SomeKeys, because clients would otherwise give up the connection and delay their checks.
+func unsavedGrantError(cause error) string {
 	return command.ErrIndeterminate(store.SomeKeys + "the grant may have counted, but could not be saved, so send it again with the same ID: " + cause.Error())
 }

@@ -17,20 +17,20 @@ const (
 	attrOverhead = 48
 )
 
-// freezeRecord returns a copy of a record that shares no mutable memory with its caller, and the size of that copy. A
+// snapshotRecord returns a copy of a record that shares no mutable memory with its caller, and the size of that copy. A
 // record is formatted later and on another goroutine, when a buffer or a struct that it points to may have changed.
-func freezeRecord(r slog.Record) (frozen slog.Record, size int) {
-	frozen = slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
+func snapshotRecord(r slog.Record) (snapshot slog.Record, size int) {
+	snapshot = slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
 	size = lineOverhead + len(r.Message)
 	for attr := range r.Attrs {
-		value, bytes := freezeValue(attr.Value)
-		frozen.AddAttrs(slog.Attr{Key: attr.Key, Value: value})
+		value, bytes := snapshotValue(attr.Value)
+		snapshot.AddAttrs(slog.Attr{Key: attr.Key, Value: value})
 		size += attrOverhead + bytes
 	}
-	return frozen, size
+	return snapshot, size
 }
 
-func freezeValue(v slog.Value) (frozen slog.Value, size int) {
+func snapshotValue(v slog.Value) (snapshot slog.Value, size int) {
 	v = v.Resolve()
 	switch v.Kind() {
 	case slog.KindString:
@@ -38,19 +38,19 @@ func freezeValue(v slog.Value) (frozen slog.Value, size int) {
 	case slog.KindGroup:
 		attrs := slices.Clone(v.Group())
 		for i := range attrs {
-			value, bytes := freezeValue(attrs[i].Value)
+			value, bytes := snapshotValue(attrs[i].Value)
 			attrs[i].Value = value
 			size += attrOverhead + bytes
 		}
 		return slog.GroupValue(attrs...), size
 	case slog.KindAny:
-		return freezeAny(v.Any())
+		return snapshotAny(v.Any())
 	}
 	return v, 0
 }
 
-// freezeAny keeps the type of a value where it can, because an embedder's handler may look at it.
-func freezeAny(value any) (frozen slog.Value, size int) {
+// snapshotAny keeps the type of a value where it can, because an embedder's handler may look at it.
+func snapshotAny(value any) (snapshot slog.Value, size int) {
 	if b, isBytes := value.([]byte); isBytes {
 		return slog.AnyValue(bytes.Clone(b)), len(b)
 	}
@@ -59,11 +59,11 @@ func freezeAny(value any) (frozen slog.Value, size int) {
 	if isError || isScalar(reflect.ValueOf(value).Kind()) {
 		return slog.AnyValue(value), len(text)
 	}
-	if words, isList := value.([]string); isList {
-		return slog.AnyValue(slices.Clone(words)), len(text)
+	if list, isList := value.([]string); isList {
+		return slog.AnyValue(slices.Clone(list)), len(text)
 	}
 	document, err := json.Marshal(value)
-	return slog.AnyValue(rendered{text, document, err}), len(text) + len(document)
+	return slog.AnyValue(renderedValue{text, document, err}), len(text) + len(document)
 }
 
 // isScalar is also true of nil, whose kind is the first.
@@ -83,12 +83,12 @@ func formatText(value any) string {
 	return fmt.Sprintf("%+v", value)
 }
 
-// rendered is a value in the two forms that handlers ask for.
-type rendered struct {
+// renderedValue is a value in the two forms that handlers ask for.
+type renderedValue struct {
 	text     string
 	document []byte
 	err      error // of the JSON document
 }
 
-func (r rendered) String() string               { return r.text }
-func (r rendered) MarshalJSON() ([]byte, error) { return r.document, r.err }
+func (r renderedValue) String() string               { return r.text }
+func (r renderedValue) MarshalJSON() ([]byte, error) { return r.document, r.err }

@@ -50,19 +50,19 @@ func (h *Handler) WithGroup(name string) slog.Handler {
 
 // Handle queues a record, or drops it if the queue is full. It never waits.
 func (h *Handler) Handle(_ context.Context, r slog.Record) error {
-	h.add(r, false)
+	h.enqueue(r, false)
 	return nil
 }
 
 // Keep queues an audit line, however full the queue is. It never waits, so the caller must bound its lines: see Congested.
-func (h *Handler) Keep(r slog.Record) { h.add(r, true) }
+func (h *Handler) Keep(r slog.Record) { h.enqueue(r, true) }
 
 // Audit queues an audit line and waits until it is written. It does not wait for a stalled log, unless that is Congested.
-func (h *Handler) Audit(r slog.Record) { h.queue.awaitLine(h.add(r, true), h.stopping) }
+func (h *Handler) Audit(r slog.Record) { h.queue.waitUntilWritten(h.enqueue(r, true), h.stopping) }
 
-func (h *Handler) add(r slog.Record, audit bool) uint64 {
-	frozen, bytes := freezeRecord(r)
-	return h.queue.add(line{to: h.next, record: frozen, bytes: bytes, audit: audit})
+func (h *Handler) enqueue(r slog.Record, audit bool) uint64 {
+	snapshot, bytes := snapshotRecord(r)
+	return h.queue.enqueue(line{to: h.next, record: snapshot, bytes: bytes, audit: audit})
 }
 
 // Congested reports whether the log is stalled and has no room for more audit lines. h may be nil.

@@ -33,7 +33,7 @@ type queue struct {
 
 	mu         sync.Mutex
 	lines      []line    // the first is being written
-	writing    time.Time // since when
+	writeStart time.Time // since when
 	bytes      int       // of the ordinary lines
 	auditBytes int
 	accepted   uint64        // lines ever queued; a line's number is the count with it
@@ -44,8 +44,8 @@ type queue struct {
 	reportAt   uint64        // the line after which the next notice is due
 }
 
-// add queues a line and returns its number, or 0 if it is dropped.
-func (q *queue) add(l line) uint64 {
+// enqueue queues a line and returns its number, or 0 if it is dropped.
+func (q *queue) enqueue(l line) uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if !l.audit && q.bytes >= maxBytes {
@@ -53,7 +53,7 @@ func (q *queue) add(l line) uint64 {
 		return 0
 	}
 	if len(q.lines) == 0 {
-		q.writing = time.Now()
+		q.writeStart = time.Now()
 		go q.writeAll()
 	}
 	return q.appendLine(l)
@@ -62,12 +62,12 @@ func (q *queue) add(l line) uint64 {
 func (q *queue) appendLine(l line) uint64 {
 	l.queued = time.Now()
 	q.lines = append(q.lines, l)
-	*q.bytesOf(&l) += l.bytes
+	*q.byteCounterFor(&l) += l.bytes
 	q.accepted++
 	return q.accepted
 }
 
-func (q *queue) bytesOf(l *line) *int {
+func (q *queue) byteCounterFor(l *line) *int {
 	if l.audit {
 		return &q.auditBytes
 	}
@@ -90,7 +90,7 @@ func (q *queue) writeAll() {
 		q.mu.Unlock()
 		err := l.to.Handle(context.Background(), l.record)
 		q.mu.Lock()
-		q.finishFirst()
+		q.popWrittenLine()
 		switch {
 		case err != nil:
 			q.countDropped()
@@ -101,12 +101,12 @@ func (q *queue) writeAll() {
 	q.lines = nil
 }
 
-func (q *queue) finishFirst() {
-	*q.bytesOf(&q.lines[0]) -= q.lines[0].bytes
+func (q *queue) popWrittenLine() {
+	*q.byteCounterFor(&q.lines[0]) -= q.lines[0].bytes
 	q.lines[0] = line{}
 	q.lines = q.lines[1:]
 	q.finished++
-	q.writing = time.Now()
+	q.writeStart = time.Now()
 	if q.advanced != nil {
 		close(q.advanced)
 		q.advanced = nil
@@ -143,16 +143,16 @@ func (q *queue) progress() progress {
 	}
 	return progress{
 		finished:   q.finished,
-		writing:    time.Since(q.writing),
+		writing:    time.Since(q.writeStart),
 		untilStall: stallAfter - time.Since(q.lines[0].queued),
 		auditFull:  q.auditBytes >= maxBytes,
 		advanced:   q.advanced,
 	}
 }
 
-// awaitLine waits until a line is written or the log is stalled. While the audit lines fill their share, it waits for
+// waitUntilWritten waits until a line is written or the log is stalled. While the audit lines fill their share, it waits for
 // a stalled log too, until stopping is closed.
-func (q *queue) awaitLine(number uint64, stopping <-chan struct{}) {
+func (q *queue) waitUntilWritten(number uint64, stopping <-chan struct{}) {
 	for {
 		p := q.progress()
 		switch {

@@ -199,7 +199,7 @@ func TestLinesAreWrittenAsTheyWereLogged(t *testing.T) {
 		r.Add("key", key, "words", words, "member", m, "counts", counts, slog.Group("group", "key", key), "error", errors.New("no"),
 			"nil", nil, "address", netip.MustParseAddr("10.0.0.1"), "none", (*netip.Addr)(nil), "signal", syscall.SIGTERM, "took", time.Second)
 		format(&direct).Handle(t.Context(), r)
-		frozen, _ := freezeRecord(r)
+		frozen, _ := snapshotRecord(r)
 		key[0], words[0], m.Votes[0], counts["a"] = 'X', "X", 2, 2
 		format(&later).Handle(t.Context(), frozen)
 		if later.String() != direct.String() {

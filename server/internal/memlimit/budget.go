@@ -9,8 +9,8 @@ import (
 // Small is how many bytes a parser may take without asking. Ordinary files then load at full memory, and never wait.
 const Small = 16 << 20
 
-// large is held by the one parser that has more than Small, because two would count on the same free memory.
-var large sync.Mutex
+// largeParserMu is held by the one parser that has more than Small, because two would count on the same free memory.
+var largeParserMu sync.Mutex
 
 // Serving returns the bytes that a parser may take in a running server. The rest is for garbage, for requests, and for
 // the keys that come later: a restart must load both them and the file.
@@ -29,8 +29,8 @@ func Unbounded() int64 { return math.MaxInt64 }
 type Budget struct {
 	Room func() int64 // bytes; called once, when the charges exceed Small
 
-	charged, peak, room int64
-	locked              bool
+	charged, peak, capacity int64
+	locked                  bool
 }
 
 // Charge adds bytes, or refunds them if they are negative, and reports whether they fit. After false it stays false,
@@ -44,18 +44,18 @@ func (b *Budget) Charge(bytes int64) bool {
 	if b.peak <= Small {
 		return true
 	}
-	if b.room == 0 {
-		large.Lock()
-		b.locked, b.room = true, max(b.Room(), Small)
+	if b.capacity == 0 {
+		largeParserMu.Lock()
+		b.locked, b.capacity = true, max(b.Room(), Small)
 	}
-	return b.peak <= b.room
+	return b.peak <= b.capacity
 }
 
 // Close lets the next large parser begin.
 func (b *Budget) Close() {
 	if b != nil && b.locked {
 		b.locked = false
-		large.Unlock()
+		largeParserMu.Unlock()
 	}
 }
 
@@ -68,8 +68,8 @@ func (b *Budget) Charged() int64 {
 }
 
 // Check returns an *Error unless one allocation of so many bytes fits into room.
-func Check(room func() int64, bytes int64) error {
-	b := Budget{Room: room}
+func Check(available func() int64, bytes int64) error {
+	b := Budget{Room: available}
 	defer b.Close()
 	b.Charge(bytes)
 	return b.Err()
@@ -80,10 +80,10 @@ func (b *Budget) Peak() int64 { return b.peak }
 
 // Err returns an *Error if a charge did not fit.
 func (b *Budget) Err() error {
-	if b == nil || b.peak <= max(b.room, Small) {
+	if b == nil || b.peak <= max(b.capacity, Small) {
 		return nil
 	}
-	return &Error{Need: b.peak, Room: b.room}
+	return &Error{Need: b.peak, Room: b.capacity}
 }
 
 // Error says that a file does not fit into memory. Both sizes are in bytes.

@@ -9,28 +9,28 @@ import (
 	"runtime/metrics"
 )
 
-// assumed stands in for the limit of a process that has none or a larger one, in bytes. No real input needs as much.
-const assumed = 8 << 30
+// maxLimit stands in for the limit of a process that has none or a larger one, in bytes. No real input needs as much.
+const maxLimit = 8 << 30
 
 // Limit returns the memory limit in bytes, but at most 8 GiB.
-func Limit() int64 { return min(debug.SetMemoryLimit(-1), assumed) }
+func Limit() int64 { return min(debug.SetMemoryLimit(-1), maxLimit) }
 
 // Free returns how many bytes are left below the memory limit, but at most 8 GiB. Under a limit it collects the garbage
 // first, so it is slow.
 func Free() int64 {
 	limit := debug.SetMemoryLimit(-1)
-	if limit-inUse() >= assumed {
-		return assumed
+	if limit-bytesInUse() >= maxLimit {
+		return maxLimit
 	}
 	runtime.GC()
-	return min(max(limit-inUse(), 0), assumed)
+	return min(max(limit-bytesInUse(), 0), maxLimit)
 }
 
 // Fits reports whether so many bytes are free. It is slow only if they would not be without a collection.
-func Fits(bytes int64) bool { return debug.SetMemoryLimit(-1)-inUse() >= bytes || Free() >= bytes }
+func Fits(bytes int64) bool { return debug.SetMemoryLimit(-1)-bytesInUse() >= bytes || Free() >= bytes }
 
-// inUse returns the bytes that the runtime cannot use for new objects.
-func inUse() int64 {
+// bytesInUse returns the bytes that the runtime cannot use for new objects.
+func bytesInUse() int64 {
 	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}
 	metrics.Read(s)
 	return int64(s[0].Value.Uint64() - s[1].Value.Uint64() - s[2].Value.Uint64())

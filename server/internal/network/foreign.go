@@ -25,9 +25,9 @@ func Port(a net.Addr) int {
 	return n
 }
 
-// standard returns a as a *net.TCPAddr if it is an IP address and a port, and else as a Name. So a proxy's unix socket
+// normalizeAddr returns a as a *net.TCPAddr if it is an IP address and a port, and else as a Name. So a proxy's unix socket
 // or pipe does not pass for one of the server's own, whose clients are trusted.
-func standard(a net.Addr) net.Addr {
+func normalizeAddr(a net.Addr) net.Addr {
 	if tcp, ok := a.(*net.TCPAddr); ok && tcp != nil {
 		return tcp
 	}
@@ -44,13 +44,13 @@ func standard(a net.Addr) net.Addr {
 	return Name{"tcp", text}
 }
 
-// foreignListener is a listener of an embedder's network. It and its connections have standard addresses, and are
+// customListener is a listener of an embedder's network. It and its connections have standard addresses, and are
 // pointers, which can be compared and be keys of maps.
-type foreignListener struct{ net.Listener }
+type customListener struct{ net.Listener }
 
-func (l *foreignListener) Addr() net.Addr { return standard(l.Listener.Addr()) }
+func (l *customListener) Addr() net.Addr { return normalizeAddr(l.Listener.Addr()) }
 
-func (l *foreignListener) Accept() (net.Conn, error) {
+func (l *customListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -58,16 +58,16 @@ func (l *foreignListener) Accept() (net.Conn, error) {
 	if _, plain := c.(*net.TCPConn); plain {
 		return c, nil
 	}
-	return &foreignConn{c}, nil
+	return &customConn{c}, nil
 }
 
-// foreignConn also hides a file descriptor, through which an event loop would bypass the network's Read and Write.
-type foreignConn struct{ net.Conn }
+// customConn also hides a file descriptor, through which an event loop would bypass the network's Read and Write.
+type customConn struct{ net.Conn }
 
-func (c *foreignConn) LocalAddr() net.Addr  { return standard(c.Conn.LocalAddr()) }
-func (c *foreignConn) RemoteAddr() net.Addr { return standard(c.Conn.RemoteAddr()) }
+func (c *customConn) LocalAddr() net.Addr  { return normalizeAddr(c.Conn.LocalAddr()) }
+func (c *customConn) RemoteAddr() net.Addr { return normalizeAddr(c.Conn.RemoteAddr()) }
 
-func (c *foreignConn) CloseWrite() error {
+func (c *customConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}

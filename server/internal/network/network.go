@@ -31,7 +31,7 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &foreignListener{l}, nil
+		return &customListener{l}, nil
 	}
 	config := net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{
 		Enable: true, Idle: time.Minute, Interval: 20 * time.Second, Count: 3,

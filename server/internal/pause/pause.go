@@ -10,8 +10,8 @@ import (
 const (
 	// Shortest is the least gap between two beats that is a pause.
 	Shortest = time.Second
-	// drain is how long the process may take after a pause to read what has arrived during it.
-	drain = 5 * time.Second
+	// drainPeriod is how long the process may take after a pause to read what has arrived during it.
+	drainPeriod = 5 * time.Second
 )
 
 // Watch takes all times in ns of one monotonic clock. Its zero value knows of no pause.
@@ -25,19 +25,19 @@ type span struct{ first, from, to int64 }
 
 // Beat must be called by one goroutine, several times in Shortest.
 func (w *Watch) Beat(now int64) {
-	if p, ok := w.ending(now); ok {
+	if p, ok := w.pauseSinceLastBeat(now); ok {
 		w.last.Store(new(p))
 	}
 	w.beat.Store(now) // after last, so that Age sees the pause in one of them
 }
 
-// ending returns the pause since the latest beat, if there is one.
-func (w *Watch) ending(now int64) (span, bool) {
+// pauseSinceLastBeat returns the pause since the latest beat, if there is one.
+func (w *Watch) pauseSinceLastBeat(now int64) (span, bool) {
 	beat := w.beat.Load()
 	if beat == 0 || now-beat < int64(Shortest) {
 		return span{}, false
 	}
-	if p := w.last.Load(); p != nil && beat-p.to < int64(drain) {
+	if p := w.last.Load(); p != nil && beat-p.to < int64(drainPeriod) {
 		return span{p.first, beat, now}, true
 	}
 	return span{beat, beat, now}, true
@@ -46,8 +46,8 @@ func (w *Watch) ending(now int64) (span, bool) {
 // Age returns how long a request may have waited for a pause to end, on a connection that was accepted at that time.
 // It is 0 without a recent pause. It does not rely on Beat to run first after one.
 func (w *Watch) Age(accepted, now int64) time.Duration {
-	p, ok := w.ending(now)
-	if last := w.last.Load(); !ok && last != nil && now-last.to < int64(drain) {
+	p, ok := w.pauseSinceLastBeat(now)
+	if last := w.last.Load(); !ok && last != nil && now-last.to < int64(drainPeriod) {
 		p, ok = *last, true
 	}
 	if !ok || accepted-p.from >= int64(Shortest) {

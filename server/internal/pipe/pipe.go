@@ -19,8 +19,8 @@ const (
 )
 
 const (
-	capacity = 16 << 20 // unread bytes at which a writer waits; more than TCP buffers by default
-	kept     = 64 << 10 // the largest buffer that stays allocated while it is empty
+	capacity   = 16 << 20 // unread bytes at which a writer waits; more than TCP buffers by default
+	maxIdleBuf = 64 << 10 // the largest buffer that stays allocated while it is empty
 )
 
 // Listener is a net.Listener whose connections come from Dial.
@@ -78,10 +78,10 @@ type stream struct {
 	mu             sync.Mutex
 	changed        sync.Cond
 	data           bytes.Buffer
-	reader, writer end
+	reader, writer streamEnd
 }
 
-type end struct {
+type streamEnd struct {
 	closed   bool
 	deadline time.Time
 	timer    *time.Timer // wakes waiters at the deadline
@@ -93,7 +93,7 @@ func newStream() *stream {
 	return s
 }
 
-func (e *end) err() error {
+func (e *streamEnd) err() error {
 	switch {
 	case e.closed:
 		return net.ErrClosed
@@ -103,26 +103,26 @@ func (e *end) err() error {
 	return nil
 }
 
-// wait waits for a change, or for the deadline of e.
-func (s *stream) wait(e *end) {
+// waitForChange waits for a change, or for the deadline of e.
+func (s *stream) waitForChange(e *streamEnd) {
 	switch {
 	case e.deadline.IsZero():
 	case e.timer == nil:
-		e.timer = time.AfterFunc(time.Until(e.deadline), func() { s.change(func() {}) })
+		e.timer = time.AfterFunc(time.Until(e.deadline), func() { s.updateAndNotify(func() {}) })
 	default:
 		e.timer.Reset(time.Until(e.deadline))
 	}
 	s.changed.Wait()
 }
 
-func (s *stream) change(f func()) {
+func (s *stream) updateAndNotify(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
 	s.changed.Broadcast()
 }
 
-func (e *end) close() {
+func (e *streamEnd) close() {
 	e.closed = true
 	if e.timer != nil {
 		e.timer.Stop()
@@ -138,13 +138,13 @@ func (c *conn) Read(b []byte) (int, error) {
 	s := c.in
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for ; ; s.wait(&s.reader) {
+	for ; ; s.waitForChange(&s.reader) {
 		switch err := s.reader.err(); {
 		case err != nil || len(b) == 0:
 			return 0, err
 		case s.data.Len() > 0:
 			n, _ := s.data.Read(b)
-			if s.data.Len() == 0 && s.data.Cap() > kept {
+			if s.data.Len() == 0 && s.data.Cap() > maxIdleBuf {
 				s.data = bytes.Buffer{}
 			}
 			s.changed.Broadcast()
@@ -161,7 +161,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 	s := c.out
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for ; ; s.wait(&s.writer) {
+	for ; ; s.waitForChange(&s.writer) {
 		if err := s.writer.err(); err != nil {
 			return n, err
 		}
@@ -171,10 +171,10 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			s.writer.close()
 			return len(b), nil
 		}
-		if room := min(len(b)-n, capacity-s.data.Len()); room > 0 {
-			s.data.Write(b[n : n+room])
+		if size := min(len(b)-n, capacity-s.data.Len()); size > 0 {
+			s.data.Write(b[n : n+size])
 			s.changed.Broadcast()
-			n += room
+			n += size
 		}
 		if n == len(b) {
 			return n, nil
@@ -183,8 +183,8 @@ func (c *conn) Write(b []byte) (n int, err error) {
 }
 
 func (c *conn) Close() error {
-	c.in.change(c.in.reader.close)
-	c.out.change(c.out.writer.close)
+	c.in.updateAndNotify(c.in.reader.close)
+	c.out.updateAndNotify(c.out.writer.close)
 	return nil
 }
 
@@ -194,12 +194,12 @@ func (c *conn) SetDeadline(t time.Time) error {
 }
 
 func (c *conn) SetReadDeadline(t time.Time) error {
-	c.in.change(func() { c.in.reader.deadline = t })
+	c.in.updateAndNotify(func() { c.in.reader.deadline = t })
 	return nil
 }
 
 func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.out.change(func() { c.out.writer.deadline = t })
+	c.out.updateAndNotify(func() { c.out.writer.deadline = t })
 	return nil
 }
 

@@ -113,21 +113,21 @@ func Handshake(c net.Conn, report func(check.WiringCause, ...any)) error {
 		Refuse(plain.Conn, "This port speaks TLS: use https://.")
 	default:
 		report(check.WiringHandshake, "why", certs.WhyHandshake(err, HandshakeTimeout), "error", check.Clip(err.Error()))
-		linger(t.NetConn())
+		drainBeforeClose(t.NetConn())
 	}
 	return err
 }
 
 // Refuse tells a client of HTTP/1.1 why the port does not serve it. The caller closes c.
-func Refuse(c net.Conn, sentence string) {
+func Refuse(c net.Conn, message string) {
 	_ = c.SetWriteDeadline(time.Now().Add(lingerFor))
-	_, _ = fmt.Fprintf(c, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s\n", len(sentence)+1, sentence)
-	linger(c)
+	_, _ = fmt.Fprintf(c, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s\n", len(message)+1, message)
+	drainBeforeClose(c)
 }
 
-// linger waits for the client to hang up. Closing with unread input would reset the connection, and the client
+// drainBeforeClose waits for the client to hang up. Closing with unread input would reset the connection, and the client
 // might never see why.
-func linger(c net.Conn) {
+func drainBeforeClose(c net.Conn) {
 	_ = c.SetReadDeadline(time.Now().Add(lingerFor))
 	_, _ = io.CopyN(io.Discard, c, lingerBytes)
 }

@@ -25,22 +25,22 @@ func NotReady(node *introspect.Server) string {
 	if node.Cluster == nil {
 		return ""
 	}
-	if why := outside(node); why != "" {
-		return why
+	if reason := exclusionReason(node); reason != "" {
+		return reason
 	}
 	status := node.Cluster.Status()
-	ok, why := status.Ready()
+	ok, reason := status.Ready()
 	if ok {
 		return ""
 	}
-	return cmp.Or(strings.Join(strings.Fields(why), " "), "no decision can be made through this node now")
+	return cmp.Or(strings.Join(strings.Fields(reason), " "), "no decision can be made through this node now")
 }
 
 // NotServing is NotReady for load balancers. A node whose failure mode answers in an outage must stay with them, or a
 // quorum loss would take all nodes away and leave nobody to answer.
 func NotServing(node *introspect.Server) string {
 	if mode := node.Asker.Mode; mode == policy.FailOpen || mode == policy.FailLocal {
-		return outside(node)
+		return exclusionReason(node)
 	}
 	return NotReady(node)
 }
@@ -53,22 +53,22 @@ type Rollout struct{ joined atomic.Bool }
 // rollout, and NotServing from then on. It also passes while the quorum is lost to nodes that do not run: the rollout
 // that repairs them replaces them only after this node.
 func (r *Rollout) NotReady(node *introspect.Server) string {
-	why := NotReady(node)
+	reason := NotReady(node)
 	switch {
-	case why == "" && !r.joined.Load() && awaitsVote(node):
+	case reason == "" && !r.joined.Load() && isDemotedMember(node):
 		return "this node has not got its vote back yet: wait for it before you stop another one"
-	case why == "":
+	case reason == "":
 		r.joined.Store(true)
 	case node.Cluster != nil && node.Cluster.Status().QuorumStopped:
-		return outside(node)
+		return exclusionReason(node)
 	case r.joined.Load():
 		return NotServing(node)
 	}
-	return why
+	return reason
 }
 
-// awaitsVote reports whether a node with a members file is demoted. It has left, and is either back or about to stop.
-func awaitsVote(node *introspect.Server) bool {
+// isDemotedMember reports whether a node with a members file is demoted. It has left, and is either back or about to stop.
+func isDemotedMember(node *introspect.Server) bool {
 	if node.Cluster == nil {
 		return false
 	}
@@ -76,14 +76,14 @@ func awaitsVote(node *introspect.Server) bool {
 	return s.MembersDeclared > 0 && slices.ContainsFunc(s.Nodes, func(n store.ClusterNode) bool { return n.ServerID == s.ServerID && !n.Voter })
 }
 
-// outside says why a node is no part of the deployment, if so. The state of other shards is no reason: all nodes
+// exclusionReason says why a node is no part of the deployment, if so. The state of other shards is no reason: all nodes
 // share it, and the keys of the remaining shards still need a node to go through.
-func outside(node *introspect.Server) string {
+func exclusionReason(node *introspect.Server) string {
 	if node.Awaited() {
 		return Awaited
 	}
-	if why := node.Asker.Exclusion(); why != "" {
-		return why
+	if reason := node.Asker.Exclusion(); reason != "" {
+		return reason
 	}
 	if m := node.Shards(); m != nil && m.Find(m.Self) == nil {
 		return "the shard of this node has been removed: stop the node"

@@ -13,12 +13,14 @@ import (
 )
 
 // Recv is read(2) for a non-blocking socket.
-func Recv(fd int, b []byte) (int, error) { return call(unix.SYS_RECVFROM, fd, b, 0) }
+func Recv(fd int, b []byte) (int, error) { return rawSocketSyscall(unix.SYS_RECVFROM, fd, b, 0) }
 
 // Send is write(2) for a non-blocking socket.
-func Send(fd int, b []byte) (int, error) { return call(unix.SYS_SENDTO, fd, b, unix.MSG_NOSIGNAL) }
+func Send(fd int, b []byte) (int, error) {
+	return rawSocketSyscall(unix.SYS_SENDTO, fd, b, unix.MSG_NOSIGNAL)
+}
 
-func call(number uintptr, fd int, b []byte, flags uintptr) (int, error) {
+func rawSocketSyscall(number uintptr, fd int, b []byte, flags uintptr) (int, error) {
 	n, _, errno := syscall.RawSyscall6(number, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), flags, 0, 0)
 	if errno != 0 {
 		return 0, errno
@@ -35,7 +37,7 @@ type conn struct {
 
 // transfer is the Read or Write that is under way. A closure in its place would be allocated for each call.
 type transfer struct {
-	deadline deadline
+	deadline lazyDeadline
 
 	mu  sync.Mutex
 	try func(fd uintptr) (done bool) // recv or send
@@ -63,7 +65,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		return c.Conn.Read(b)
 	}
 	c.in.begin(b)
-	n, err := c.end(&c.in, "read", c.raw.Read(c.in.try))
+	n, err := c.finishTransfer(&c.in, "read", c.raw.Read(c.in.try))
 	if n == 0 && err == nil {
 		err = io.EOF
 	}
@@ -72,26 +74,26 @@ func (c *conn) Read(b []byte) (int, error) {
 
 func (c *conn) Write(b []byte) (int, error) {
 	c.out.begin(b)
-	return c.end(&c.out, "write", c.raw.Write(c.out.try))
+	return c.finishTransfer(&c.out, "write", c.raw.Write(c.out.try))
 }
 
 func (t *transfer) begin(b []byte) {
 	t.mu.Lock()
-	t.deadline.use(true)
+	t.deadline.setInUse(true)
 	t.b, t.n, t.err = b, 0, nil
 }
 
-// end returns the result of t, or the error of waiting for it. Errors are those of package net, because net/http tells
+// finishTransfer returns the result of t, or the error of waiting for it. Errors are those of package net, because net/http tells
 // a broken connection from a bad request by their Op.
-func (c *conn) end(t *transfer, op string, waiting error) (int, error) {
+func (c *conn) finishTransfer(t *transfer, op string, waitErr error) (int, error) {
 	defer t.mu.Unlock()
-	t.deadline.use(false)
+	t.deadline.setInUse(false)
 	t.b = nil
-	if e, ok := errors.AsType[*net.OpError](waiting); ok {
+	if e, ok := errors.AsType[*net.OpError](waitErr); ok {
 		e.Op = op
 	}
-	if waiting != nil || t.err == nil {
-		return t.n, waiting
+	if waitErr != nil || t.err == nil {
+		return t.n, waitErr
 	}
 	return t.n, &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: os.NewSyscallError(op, t.err)}
 }

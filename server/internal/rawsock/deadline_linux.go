@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// deadline is that of reads or of writes. It reaches the poller only when one of them begins or is under way, because
+// lazyDeadline is that of reads or of writes. It reaches the poller only when one of them begins or is under way, because
 // net/http sets eight deadlines for each request, most of them never used, and each moves a timer.
-type deadline struct {
+type lazyDeadline struct {
 	apply func(time.Time) error
 
 	mu              sync.Mutex
@@ -15,22 +15,22 @@ type deadline struct {
 	inUse           bool
 }
 
-func (d *deadline) set(t time.Time) {
+func (d *lazyDeadline) set(t time.Time) {
 	d.mu.Lock()
 	d.wanted = t
-	d.update()
+	d.applyIfInUse()
 	d.mu.Unlock()
 }
 
-// use says that a read or write begins or has ended.
-func (d *deadline) use(inUse bool) {
+// setInUse says that a read or write begins or has ended.
+func (d *lazyDeadline) setInUse(inUse bool) {
 	d.mu.Lock()
 	d.inUse = inUse
-	d.update()
+	d.applyIfInUse()
 	d.mu.Unlock()
 }
 
-func (d *deadline) update() {
+func (d *lazyDeadline) applyIfInUse() {
 	if d.inUse && !d.wanted.Equal(d.applied) {
 		d.applied = d.wanted
 		_ = d.apply(d.wanted) // if the connection is closed, the read or write says so

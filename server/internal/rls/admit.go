@@ -17,20 +17,20 @@ import (
 const (
 	tokenKey = "x-stint-token"
 
-	// maxSideCalls is how many health checks and reflection calls a connection may have at a time.
-	maxSideCalls = 16
+	// maxAuxCalls is how many health checks and reflection calls a connection may have at a time.
+	maxAuxCalls = 16
 	// reflectionTimeout is how long a reflection call may last.
 	reflectionTimeout = time.Minute
 )
 
 var (
-	errToken     = status.Error(codes.Unauthenticated, "the call needs the server's token in the metadata "+tokenKey)
-	errSideCalls = status.Errorf(codes.ResourceExhausted, "the connection has %d health checks and reflection calls open: end one, or open another connection", maxSideCalls)
+	errToken           = status.Error(codes.Unauthenticated, "the call needs the server's token in the metadata "+tokenKey)
+	errTooManyAuxCalls = status.Errorf(codes.ResourceExhausted, "the connection has %d health checks and reflection calls open: end one, or open another connection", maxAuxCalls)
 )
 
-// admit sees the headers of each call, before it has a goroutine and before its message is read. It checks the
+// admitCall sees the headers of each call, before it has a goroutine and before its message is read. It checks the
 // token, reports wiring errors, and bounds how long the call may wait for its message. It must not block.
-func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, error) {
+func (s *Server) admitCall(ctx context.Context, call *tap.Info) (context.Context, error) {
 	p, _ := peer.FromContext(ctx)
 	c, path, token := p.AuthInfo.(*conn), call.FullMethodName, ""
 	if values := call.Header[tokenKey]; len(values) > 0 {
@@ -38,17 +38,17 @@ func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, er
 	}
 	authorized := !s.Token.Required() || s.Token.Check([]byte(token))
 	if authorized {
-		c.trust()
+		c.markAuthorized()
 	}
 	if s.Excluded != nil && s.Excluded() != "" {
-		c.dismiss()
+		c.scheduleClose()
 	}
 	switch {
 	case strings.HasPrefix(path, "/grpc.health.v1.Health/"):
-		return s.admitSideCall(ctx, c, readTimeout)
+		return s.admitAuxCall(ctx, c, readTimeout)
 	case !strings.HasPrefix(path, "/grpc."):
 	case authorized:
-		return s.admitSideCall(ctx, c, reflectionTimeout)
+		return s.admitAuxCall(ctx, c, reflectionTimeout)
 	default:
 		return ctx, errToken
 	}
@@ -56,20 +56,20 @@ func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, er
 	// Every sign of a misconfigured Envoy is reported, so that one look at the log shows all there is to fix.
 	var err error
 	if s.Call == nil || (s.HasRules != nil && !s.HasRules()) {
-		s.report(ctx, check.WiringEnvoyNoRules)
+		s.reportMisconfiguration(ctx, check.WiringEnvoyNoRules)
 		err = errNoRules
 	}
 	if path != methodPath {
-		s.report(ctx, check.WiringEnvoyUnknownService, "path", check.Clip(path))
+		s.reportMisconfiguration(ctx, check.WiringEnvoyUnknownService, "path", check.Clip(path))
 		err = errUnknown
 	}
 	switch {
 	case authorized:
 	case token == "":
-		s.report(ctx, check.WiringEnvoyNoToken)
+		s.reportMisconfiguration(ctx, check.WiringEnvoyNoToken)
 		err = errToken
 	default:
-		s.report(ctx, check.WiringEnvoyWrongToken)
+		s.reportMisconfiguration(ctx, check.WiringEnvoyWrongToken)
 		err = errToken
 	}
 	if deadline, ok := ctx.Deadline(); err != nil || (ok && time.Until(deadline) <= readTimeout) { // as Envoy's is
@@ -80,21 +80,21 @@ func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, er
 	return ctx, nil
 }
 
-// expiry is the key of the *time.Timer that ends a side call.
-type expiry struct{}
+// timeoutTimerKey is the key of the *time.Timer that ends a side call.
+type timeoutTimerKey struct{}
 
-// admitSideCall admits a health check or a reflection call. It ends after timeout, or when the server stops.
-func (s *Server) admitSideCall(ctx context.Context, c *conn, timeout time.Duration) (context.Context, error) {
-	if c.sideCalls.Add(1) > maxSideCalls {
-		c.sideCalls.Add(-1)
-		return ctx, errSideCalls
+// admitAuxCall admits a health check or a reflection call. It ends after timeout, or when the server stops.
+func (s *Server) admitAuxCall(ctx context.Context, c *conn, timeout time.Duration) (context.Context, error) {
+	if c.auxCalls.Add(1) > maxAuxCalls {
+		c.auxCalls.Add(-1)
+		return ctx, errTooManyAuxCalls
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	timer, forget := time.AfterFunc(timeout, cancel), context.AfterFunc(s.stopping, cancel)
 	context.AfterFunc(ctx, func() {
 		timer.Stop()
 		forget()
-		c.sideCalls.Add(-1)
+		c.auxCalls.Add(-1)
 	})
-	return context.WithValue(ctx, expiry{}, timer), nil
+	return context.WithValue(ctx, timeoutTimerKey{}, timer), nil
 }

@@ -35,11 +35,11 @@ type listener struct {
 	open map[*conn]struct{}
 }
 
-func newListener(inner net.Listener, most int, report func(check.WiringCause, ...any)) *listener {
+func newListener(inner net.Listener, maxConns int, report func(check.WiringCause, ...any)) *listener {
 	l := &listener{report: report, open: map[*conn]struct{}{}}
-	l.Listener = transport.LimitListener(inner, most, func() {
+	l.Listener = transport.LimitListener(inner, maxConns, func() {
 		report(check.WiringConnections, "address", inner.Addr().String())
-		l.closeIf(func(c *conn) bool { return time.Since(c.accepted)-time.Duration(c.used.Load()) >= idleAfter })
+		l.closeConnsIf(func(c *conn) bool { return time.Since(c.accepted)-time.Duration(c.lastAuthorized.Load()) >= idleAfter })
 	})
 	return l
 }
@@ -56,7 +56,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-func (l *listener) closeIf(chosen func(*conn) bool) {
+func (l *listener) closeConnsIf(chosen func(*conn) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for c := range l.open {
@@ -70,12 +70,12 @@ func (l *listener) closeIf(chosen func(*conn) bool) {
 // conn is a client's connection, below TLS. Calls find it as the AuthInfo of their peer.
 type conn struct {
 	net.Conn
-	l         *listener
-	accepted  time.Time
-	greeted   atomic.Bool  // the handshake is over
-	used      atomic.Int64 // time from accepted to the last authorized call, ns; 0: there was none
-	sideCalls atomic.Int32
-	dismissed atomic.Bool
+	l              *listener
+	accepted       time.Time
+	handshakeDone  atomic.Bool  // the handshake is over
+	lastAuthorized atomic.Int64 // time from accepted to the last authorized call, ns; 0: there was none
+	auxCalls       atomic.Int32
+	closeScheduled atomic.Bool
 
 	// Of Read, while there was no authorized call:
 	period time.Duration // since accepted, in readTimeouts
@@ -84,13 +84,13 @@ type conn struct {
 
 func (*conn) AuthType() string { return "stint" }
 
-// trust notes an authorized call.
-func (c *conn) trust() { c.used.Store(max(1, int64(time.Since(c.accepted)))) }
+// markAuthorized notes an authorized call.
+func (c *conn) markAuthorized() { c.lastAuthorized.Store(max(1, int64(time.Since(c.accepted)))) }
 
-// dismiss closes the connection when the calls that it has now are answered. grpc-go can send GOAWAY only to all
+// scheduleClose closes the connection when the calls that it has now are answered. grpc-go can send GOAWAY only to all
 // connections, and only for good.
-func (c *conn) dismiss() {
-	if !c.dismissed.Swap(true) {
+func (c *conn) scheduleClose() {
+	if !c.closeScheduled.Swap(true) {
 		time.AfterFunc(time.Second, func() { _ = c.Close() })
 	}
 }
@@ -98,7 +98,7 @@ func (c *conn) dismiss() {
 var errAnonymous = errors.New("the client sends too much without the token")
 
 func (c *conn) Read(b []byte) (int, error) {
-	if c.used.Load() != 0 {
+	if c.lastAuthorized.Load() != 0 {
 		return c.Conn.Read(b)
 	}
 	n, err := c.Conn.Read(b)
@@ -154,8 +154,8 @@ func (h handshaker) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	first = first[:n]
 	switch {
 	case string(first) == preface:
-		raw.(*conn).greeted.Store(true)
-		return &replay{c, io.MultiReader(bytes.NewReader(first), c)}, raw.(*conn), nil
+		raw.(*conn).handshakeDone.Store(true)
+		return &replayConn{c, io.MultiReader(bytes.NewReader(first), c)}, raw.(*conn), nil
 	case first[0] == port.TLSRecord:
 		report(check.WiringTLS)
 		return nil, nil, errNotHTTP2
@@ -168,10 +168,10 @@ func (h handshaker) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	return nil, nil, errNotHTTP2
 }
 
-// replay is a connection whose first bytes are read again.
-type replay struct {
+// replayConn is a connection whose first bytes are read again.
+type replayConn struct {
 	net.Conn
 	all io.Reader
 }
 
-func (r *replay) Read(b []byte) (int, error) { return r.all.Read(b) }
+func (r *replayConn) Read(b []byte) (int, error) { return r.all.Read(b) }

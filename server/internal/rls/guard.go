@@ -11,20 +11,20 @@ import (
 
 var errPanic = status.Error(codes.Internal, "the call has failed: the log of the server says why")
 
-// guardUnary lets a panic in a health check end only that call.
-func (s *Service) guardUnary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (_ any, err error) {
-	defer s.survive(&err)
+// recoverUnaryInterceptor lets a panic in a health check end only that call.
+func (s *Service) recoverUnaryInterceptor(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (_ any, err error) {
+	defer s.recoverPanic(&err)
 	return next(ctx, request)
 }
 
-// guardStream does the same for watches and reflection.
-func (s *Service) guardStream(implementation any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
-	defer s.survive(&err)
+// recoverStreamInterceptor does the same for watches and reflection.
+func (s *Service) recoverStreamInterceptor(implementation any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
+	defer s.recoverPanic(&err)
 	return next(implementation, stream)
 }
 
-// survive, when deferred, turns a panic into an error.
-func (s *Service) survive(err *error) {
+// recoverPanic, when deferred, turns a panic into an error.
+func (s *Service) recoverPanic(err *error) {
 	if v := recover(); v != nil {
 		s.Log.Error("answering over gRPC panicked, the call fails", "panic", v, "stack", string(debug.Stack()))
 		*err = errPanic

@@ -13,16 +13,16 @@ import (
 // healthNames are the services that health checks may name. The last is what envoyproxy/ratelimit calls itself.
 var healthNames = []string{"", serviceName, "ratelimit"}
 
-// watchEvery is how often a Watch looks for a change.
-const watchEvery = 200 * time.Millisecond
+// watchInterval is how often a Watch looks for a change.
+const watchInterval = 200 * time.Millisecond
 
-// health is grpc.health.v1. Unlike grpc-go's own, it asks the node instead of being told, so it cannot be stale.
-type health struct {
+// healthServer is grpc.health.v1. Unlike grpc-go's own, it asks the node instead of being told, so it cannot be stale.
+type healthServer struct {
 	healthpb.UnimplementedHealthServer
 	s *Server
 }
 
-func (h health) status(service string) *healthpb.HealthCheckResponse {
+func (h healthServer) status(service string) *healthpb.HealthCheckResponse {
 	switch {
 	case !slices.Contains(healthNames, service):
 		return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_SERVICE_UNKNOWN}
@@ -32,14 +32,14 @@ func (h health) status(service string) *healthpb.HealthCheckResponse {
 	return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_SERVING}
 }
 
-func (h health) Check(_ context.Context, r *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+func (h healthServer) Check(_ context.Context, r *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
 	if now := h.status(r.Service); now.Status != healthpb.HealthCheckResponse_SERVICE_UNKNOWN {
 		return now, nil
 	}
 	return nil, status.Errorf(codes.NotFound, "unknown service %.100q: want one of %q", r.Service, healthNames)
 }
 
-func (h health) List(context.Context, *healthpb.HealthListRequest) (*healthpb.HealthListResponse, error) {
+func (h healthServer) List(context.Context, *healthpb.HealthListRequest) (*healthpb.HealthListResponse, error) {
 	all := &healthpb.HealthListResponse{Statuses: map[string]*healthpb.HealthCheckResponse{}}
 	for _, name := range healthNames {
 		all.Statuses[name] = h.status(name)
@@ -48,10 +48,10 @@ func (h health) List(context.Context, *healthpb.HealthListRequest) (*healthpb.He
 }
 
 // Watch sends each change. When the server stops, it sends that and ends.
-func (h health) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
+func (h healthServer) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
 	ctx := stream.Context()
-	ctx.Value(expiry{}).(*time.Timer).Stop() // the request has arrived
-	tick := time.NewTicker(watchEvery)
+	ctx.Value(timeoutTimerKey{}).(*time.Timer).Stop() // the request has arrived
+	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	last := healthpb.HealthCheckResponse_UNKNOWN
 	for {

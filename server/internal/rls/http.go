@@ -14,7 +14,7 @@ import (
 
 // Handler returns the service for net/http: gRPC, and JSON at /json. The caller checks the token and reports unknown
 // methods. It has no goroutine between requests.
-func (s *Service) Handler() http.Handler { return &handler{s, s.server()} }
+func (s *Service) Handler() http.Handler { return &handler{s, s.newGRPCServer()} }
 
 type handler struct {
 	*Service
@@ -43,7 +43,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	call := &http.Request{
 		Method: http.MethodPost, URL: methodURL, Header: plainCall, RemoteAddr: r.RemoteAddr,
 		ProtoMajor: 2, // HTTP/1.1 works too if the client reads trailers
-		Body:       body{r.Body},
+		Body:       cancelOnErrorBody{r.Body},
 	}
 	if !strings.HasSuffix(r.URL.Path, "/"+methodName) {
 		call.URL = unknownURL
@@ -52,7 +52,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if encoding != nil {
 		call.Header = http.Header{"Content-Type": plainCall["Content-Type"], "Grpc-Encoding": encoding}
 	}
-	h.grpc.ServeHTTP(&unflushed{ResponseWriter: w}, call)
+	h.grpc.ServeHTTP(&noFlushWriter{ResponseWriter: w}, call)
 	if encoding != nil && call.URL == methodURL && w.Header().Get("Grpc-Status") == "12" {
 		h.Wiring.Report(h.Log, check.WiringEnvoyMalformed, "error", "unknown grpc-encoding "+check.Clip(encoding[0]), "client", r.RemoteAddr)
 	}
@@ -63,14 +63,14 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 //
 //go:noinline
 func growStack(i int) byte {
-	var room [10 << 10]byte
-	return room[i]
+	var buf [10 << 10]byte
+	return buf[i]
 }
 
-// body reports each failed read as a cancellation. grpc-go would take some resets for malformed messages.
-type body struct{ io.ReadCloser }
+// cancelOnErrorBody reports each failed read as a cancellation. grpc-go would take some resets for malformed messages.
+type cancelOnErrorBody struct{ io.ReadCloser }
 
-func (b body) Read(p []byte) (int, error) {
+func (b cancelOnErrorBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if err != nil && err != io.EOF {
 		err = context.Canceled
@@ -78,19 +78,19 @@ func (b body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// unflushed sends a response with one write instead of three. It also serves writers that cannot flush.
-type unflushed struct {
+// noFlushWriter sends a response with one write instead of three. It also serves writers that cannot flush.
+type noFlushWriter struct {
 	http.ResponseWriter
 	begun bool
 }
 
-func (w *unflushed) Write(b []byte) (int, error) {
+func (w *noFlushWriter) Write(b []byte) (int, error) {
 	w.begun = true
 	return w.ResponseWriter.Write(b)
 }
 
 // Flush ends the headers, so that the status becomes a trailer.
-func (w *unflushed) Flush() {
+func (w *noFlushWriter) Flush() {
 	if !w.begun {
 		w.begun = true
 		w.WriteHeader(http.StatusOK)

@@ -23,27 +23,27 @@ const overLimit = 2
 // serveJSON answers /json as envoyproxy/ratelimit does: for any method, with 200, 429, or 400 for every error.
 func (s *Service) serveJSON(w http.ResponseWriter, r *http.Request) {
 	ctx := peer.NewContext(r.Context(), &peer.Peer{Addr: &net.UnixAddr{Name: r.RemoteAddr}}) // only its text is used
-	refuse := func(why string) { http.Error(w, "Bad Request: "+why, http.StatusBadRequest) }
+	reject := func(reason string) { http.Error(w, "Bad Request: "+reason, http.StatusBadRequest) }
 	text, err := io.ReadAll(io.LimitReader(r.Body, maxJSON+1))
 	if err != nil {
-		refuse("the body does not arrive")
+		reject("the body does not arrive")
 		return
 	}
 	if len(text) > maxJSON {
-		s.report(ctx, check.WiringEnvoyTooLarge, "error", "the body of /json is larger than 64 KiB")
+		s.reportMisconfiguration(ctx, check.WiringEnvoyTooLarge, "error", "the body of /json is larger than 64 KiB")
 		w.Header().Set("Connection", "close")
-		refuse("the body is larger than 64 KiB")
+		reject("the body is larger than 64 KiB")
 		return
 	}
 	request, response := dynamicpb.NewMessage(method().Input()), dynamicpb.NewMessage(method().Output())
 	if err := protojson.Unmarshal(text, request); err != nil {
-		s.report(ctx, check.WiringEnvoyMalformed, "error", "the body of /json is no RateLimitRequest") // err may quote a key
-		refuse(`want {"domain": "shop", "descriptors": [{"entries": [{"key": "user", "value": "alice"}]}]}: ` + err.Error())
+		s.reportMisconfiguration(ctx, check.WiringEnvoyMalformed, "error", "the body of /json is no RateLimitRequest") // err may quote a key
+		reject(`want {"domain": "shop", "descriptors": [{"entries": [{"key": "user", "value": "alice"}]}]}: ` + err.Error())
 		return
 	}
 	message, _ := proto.Marshal(request) // it has just been validated
 	if message, err = s.Call(ctx, message); err != nil {
-		refuse(status.Convert(err).Message())
+		reject(status.Convert(err).Message())
 		return
 	}
 	if err = proto.Unmarshal(message, response); err == nil {

@@ -28,8 +28,8 @@ const (
 	readTimeout = 5 * time.Second // from the headers of a call to the end of its message
 	idleTimeout = 2 * time.Hour
 
-	// window is how many bytes of a call may wait unread. A fixed one saves the pings that estimate the bandwidth.
-	window = 64 << 10
+	// streamWindow is how many bytes of a call may wait unread. A fixed one saves the pings that estimate the bandwidth.
+	streamWindow = 64 << 10
 	// workers are goroutines that keep their grown stacks between calls. Further calls get new ones.
 	workers = 64
 )
@@ -73,21 +73,21 @@ func ServeOn(l net.Listener, secure *port.TLS, o Options) *Server {
 	report := func(cause check.WiringCause, args ...any) { o.Wiring.Report(o.Log, cause, args...) }
 	s := &Server{Options: o, Addr: secure.Addr(l), conns: newListener(l, o.MaxConns, report), ended: make(chan struct{})}
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.grpc = s.server(
+	s.grpc = s.newGRPCServer(
 		grpc.Creds(handshaker{insecure.NewCredentials(), secure, s}),
-		grpc.InTapHandle(s.admit),
+		grpc.InTapHandle(s.admitCall),
 		grpc.ConnectionTimeout(port.HandshakeTimeout),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.MaxHeaderListSize(maxHeader),
-		grpc.StaticStreamWindowSize(window),
-		grpc.StaticConnWindowSize(16*window),
+		grpc.StaticStreamWindowSize(streamWindow),
+		grpc.StaticConnWindowSize(16*streamWindow),
 		grpc.NumStreamWorkers(workers),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTimeout}),
 		// By default grpc-go hangs up on a client that pings more often than every 5 minutes, or while idle. Envoy's
 		// connection_keepalive does both, and the calls in flight would pass unlimited.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Nanosecond, PermitWithoutStream: true}),
 	)
-	healthpb.RegisterHealthServer(s.grpc, health{s: s})
+	healthpb.RegisterHealthServer(s.grpc, healthServer{s: s})
 	describe := reflection.ServerOptions{Services: s.grpc, DescriptorResolver: schema(), ExtensionResolver: new(protoregistry.Types)}
 	reflectionpb.RegisterServerReflectionServer(s.grpc, reflection.NewServerV1(describe))
 	oldreflectionpb.RegisterServerReflectionServer(s.grpc, reflection.NewServer(describe))
@@ -107,7 +107,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		return nil
 	}
 	s.stop()
-	s.conns.closeIf(func(c *conn) bool { return !c.greeted.Load() }) // grpc-go would wait for their handshakes
+	s.conns.closeConnsIf(func(c *conn) bool { return !c.handshakeDone.Load() }) // grpc-go would wait for their handshakes
 	go s.grpc.GracefulStop()
 	select {
 	case <-s.ended:
@@ -117,6 +117,6 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	// As on the HTTP port, a call that waits for a quorum is not waited for. It ends when the store is closed, and
 	// GracefulStop with it.
 	_ = s.conns.Close()
-	s.conns.closeIf(func(*conn) bool { return true })
+	s.conns.closeConnsIf(func(*conn) bool { return true })
 	return fmt.Errorf("calls over gRPC were cut off: %w", ctx.Err())
 }

@@ -46,8 +46,8 @@ var (
 	errUnknown = status.Error(codes.Unimplemented, "the only method for Envoy is "+methodPath)
 )
 
-// server returns a gRPC server that has the service.
-func (s *Service) server(options ...grpc.ServerOption) *grpc.Server {
+// newGRPCServer returns a gRPC server that has the service.
+func (s *Service) newGRPCServer(options ...grpc.ServerOption) *grpc.Server {
 	g := grpc.NewServer(append(options,
 		grpc.ForceServerCodecV2(codec{}),
 		grpc.MaxRecvMsgSize(MaxMessage),
@@ -55,28 +55,28 @@ func (s *Service) server(options ...grpc.ServerOption) *grpc.Server {
 		//lint:ignore SA1019 the replacement is global
 		grpc.RPCDecompressor(grpc.NewGZIPDecompressor()),
 		grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return errUnknown }),
-		grpc.UnaryInterceptor(s.guardUnary),
-		grpc.StreamInterceptor(s.guardStream),
+		grpc.UnaryInterceptor(s.recoverUnaryInterceptor),
+		grpc.StreamInterceptor(s.recoverStreamInterceptor),
 	)...)
 	g.RegisterService(&grpc.ServiceDesc{
 		ServiceName: serviceName,
-		Methods:     []grpc.MethodDesc{{MethodName: methodName, Handler: s.handle}},
+		Methods:     []grpc.MethodDesc{{MethodName: methodName, Handler: s.handleShouldRateLimit}},
 		Metadata:    "envoy/service/ratelimit/v3/rls.proto",
 	}, nil)
 	return g
 }
 
-// handle answers one call.
-func (s *Service) handle(_ any, ctx context.Context, receive func(any) error, _ grpc.UnaryServerInterceptor) (_ any, err error) {
-	defer s.survive(&err)
+// handleShouldRateLimit answers one call.
+func (s *Service) handleShouldRateLimit(_ any, ctx context.Context, receive func(any) error, _ grpc.UnaryServerInterceptor) (_ any, err error) {
+	defer s.recoverPanic(&err)
 	growStack(0)
-	m := new(encoded)
+	m := new(rawMessage)
 	if err := receive(m); err != nil {
 		switch status.Code(err) {
 		case codes.ResourceExhausted:
-			s.report(ctx, check.WiringEnvoyTooLarge, "error", err)
+			s.reportMisconfiguration(ctx, check.WiringEnvoyTooLarge, "error", err)
 		case codes.Internal, codes.Unimplemented:
-			s.report(ctx, check.WiringEnvoyMalformed, "error", err)
+			s.reportMisconfiguration(ctx, check.WiringEnvoyMalformed, "error", err)
 		} // otherwise it was cut off: Envoy cancels a call when its caller hangs up
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (s *Service) handle(_ any, ctx context.Context, receive func(any) error, _ 
 	return m, err
 }
 
-func (s *Service) report(ctx context.Context, c check.WiringCause, args ...any) {
+func (s *Service) reportMisconfiguration(ctx context.Context, c check.WiringCause, args ...any) {
 	s.Wiring.Report(s.Log, c, append(args, "client", Client(ctx))...)
 }
 
@@ -96,8 +96,8 @@ func Client(ctx context.Context) string {
 	return ""
 }
 
-// encoded is a message that codec leaves as it is.
-type encoded []byte
+// rawMessage is a message that codec leaves as it is.
+type rawMessage []byte
 
 // codec is protobuf, except for encoded messages. Package envoy reads and writes those in place, at a fraction of
 // the cost of generated code.
@@ -107,7 +107,7 @@ func (codec) Name() string { return "proto" }
 
 func (codec) Marshal(v any) (mem.BufferSlice, error) {
 	switch m := v.(type) {
-	case *encoded:
+	case *rawMessage:
 		return mem.BufferSlice{mem.SliceBuffer(*m)}, nil
 	case proto.Message:
 		b, err := proto.Marshal(m)
@@ -118,7 +118,7 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 
 func (codec) Unmarshal(b mem.BufferSlice, v any) error {
 	switch m := v.(type) {
-	case *encoded:
+	case *rawMessage:
 		*m = b.Materialize()
 		return nil
 	case proto.Message:

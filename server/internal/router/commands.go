@@ -30,8 +30,8 @@ const (
 	maxAddr  = 261 // bytes: a host name, a colon and a port
 	maxToken = 64  // bytes
 
-	// listWait is how long SHARDS LIST waits for the other shards. It then shows what it has last heard.
-	listWait = 2 * time.Second
+	// listTimeout is how long SHARDS LIST waits for the other shards. It then shows what it has last heard.
+	listTimeout = 2 * time.Second
 )
 
 // Commands has SHARDS.
@@ -43,28 +43,28 @@ func (n Node) Commands() []command.Command {
 		Summary: "Shows and changes the shards, for which `stint shards` is easier",
 		Sub: []command.Command{
 			{
-				Name: "list", Arity: 2, Flags: flags, Conn: n.list,
+				Name: "list", Arity: 2, Flags: flags, Conn: n.handleShardsList,
 				Summary: "Lists the shards with their slots, keys, memory and nodes",
 				Traits:  traits.Set{Audit: traits.NotAudited},
 			},
 			{
-				Name: "add", Syntax: "raft-addr [FORCE]", Arity: -3, Flags: flags, Conn: n.change(n.add),
+				Name: "add", Syntax: "raft-addr [FORCE]", Arity: -3, Flags: flags, Conn: n.requireShardSupport(n.handleShardsAdd),
 				Summary: "Adds an empty cluster as a shard without slots, and replies its ID",
 				// This subcommand and the next three send keys to other machines, or give them up.
 				Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 			},
 			{
-				Name: "rebalance", Syntax: "[TOKEN token]", Arity: -2, Flags: flags, Conn: n.change(n.rebalance),
+				Name: "rebalance", Syntax: "[TOKEN token]", Arity: -2, Flags: flags, Conn: n.requireShardSupport(n.handleShardsRebalance),
 				Summary: "Begins to spread the slots evenly, and replies the progress. Repeat it with the same token until done is 1",
 				Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 			},
 			{
-				Name: "remove", Syntax: "id [LOST] [TOKEN token]", Arity: -3, Flags: flags, Conn: n.change(n.remove),
+				Name: "remove", Syntax: "id [LOST] [TOKEN token]", Arity: -3, Flags: flags, Conn: n.requireShardSupport(n.handleShardsRemove),
 				Summary: "Moves all slots off a shard and removes it. LOST gives up the keys of a shard that does not respond",
 				Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 			},
 			{
-				Name: "stop", Arity: 2, Flags: flags, Conn: n.change(n.stop),
+				Name: "stop", Arity: 2, Flags: flags, Conn: n.requireShardSupport(n.handleShardsStop),
 				Summary: "Ends a rebalance or a removal. Slots that have moved stay where they are",
 				Traits:  traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 			},
@@ -72,13 +72,13 @@ func (n Node) Commands() []command.Command {
 	}}
 }
 
-// change runs f if this node can have shards.
-func (n Node) change(f func(*command.ConnCtx, *Router)) func(*command.ConnCtx) {
+// requireShardSupport runs f if this node can have shards.
+func (n Node) requireShardSupport(f func(*command.ConnCtx, *Router)) func(*command.ConnCtx) {
 	return func(c *command.ConnCtx) {
 		switch r := n.Router(); {
 		case r == nil:
 			c.W.Error(errNoLog)
-		case r.Shards() == nil && portless(n.Alone().Nodes):
+		case r.Shards() == nil && lacksRaftPort(n.Alone().Nodes):
 			c.W.Error(errNoPort)
 		default:
 			f(c, r)
@@ -86,9 +86,9 @@ func (n Node) change(f func(*command.ConnCtx, *Router)) func(*command.ConnCtx) {
 	}
 }
 
-func portless(nodes []store.ClusterNode) bool { return len(nodes) == 1 && nodes[0].Addr == noPort }
+func lacksRaftPort(nodes []store.ClusterNode) bool { return len(nodes) == 1 && nodes[0].Addr == noPort }
 
-func (n Node) add(c *command.ConnCtx, r *Router) {
+func (n Node) handleShardsAdd(c *command.ConnCtx, r *Router) {
 	addr, options := c.Args[2], c.Args[3:]
 	switch {
 	case len(options) > 1:
@@ -106,25 +106,27 @@ func (n Node) add(c *command.ConnCtx, r *Router) {
 	}
 }
 
-func (n Node) rebalance(c *command.ConnCtx, r *Router) { n.move(c, r, store.Rebalance{}, c.Args[2:]) }
+func (n Node) handleShardsRebalance(c *command.ConnCtx, r *Router) {
+	n.runRebalance(c, r, store.Rebalance{}, c.Args[2:])
+}
 
-func (n Node) remove(c *command.ConnCtx, r *Router) {
+func (n Node) handleShardsRemove(c *command.ConnCtx, r *Router) {
 	id, err := strconv.ParseUint(string(c.Args[2]), 10, 16)
 	if err != nil || id == 0 {
 		c.W.Error(command.ErrInvalid("shard", c.Args[2], "an ID from SHARDS LIST"))
 		return
 	}
-	n.move(c, r, store.Rebalance{Remove: int(id)}, c.Args[3:])
+	n.runRebalance(c, r, store.Rebalance{Remove: int(id)}, c.Args[3:])
 }
 
-// move reads the options of a rebalance, requests it, and replies its progress.
-func (n Node) move(c *command.ConnCtx, r *Router, goal store.Rebalance, options [][]byte) {
+// runRebalance reads the options of a rebalance, requests it, and replies its progress.
+func (n Node) runRebalance(c *command.ConnCtx, r *Router, goal store.Rebalance, options [][]byte) {
 	for ; len(options) > 0; options = options[1:] {
-		switch word := options[0]; {
-		case goal.Remove != 0 && !goal.Lost && command.EqualFold(word, "LOST"):
+		switch arg := options[0]; {
+		case goal.Remove != 0 && !goal.Lost && command.EqualFold(arg, "LOST"):
 			goal.Lost = true
-		case goal.Token != "" || !command.EqualFold(word, "TOKEN"):
-			c.W.Error(command.ErrInvalid("option", word, c.Cmd.Usage()))
+		case goal.Token != "" || !command.EqualFold(arg, "TOKEN"):
+			c.W.Error(command.ErrInvalid("option", arg, c.Cmd.Usage()))
 			return
 		case len(options) == 1:
 			c.W.Error(command.ErrArity(c.Cmd))
@@ -138,22 +140,22 @@ func (n Node) move(c *command.ConnCtx, r *Router, goal store.Rebalance, options 
 		}
 	}
 	if goal.Token == "" { // the connection is the operator
-		goal.Token = process + "-" + strconv.FormatUint(c.Conn.ID, 10)
+		goal.Token = processID + "-" + strconv.FormatUint(c.Conn.ID, 10)
 	}
 	p, err := r.Rebalance(goal)
 	if err != nil {
 		n.Done(c, err)
 		return
 	}
-	c.W.Value(resp.Map{"moved", p.Moved, "total", p.Total, "done", bit(p.Done), "stalled", p.Stalled})
+	c.W.Value(resp.Map{"moved", p.Moved, "total", p.Total, "done", boolToInt(p.Done), "stalled", p.Stalled})
 }
 
-// process tells the connections of this process from those of others, whose IDs are the same.
-var process = rand.Text()
+// processID tells the connections of this process from those of others, whose IDs are the same.
+var processID = rand.Text()
 
-func (n Node) stop(c *command.ConnCtx, r *Router) { n.Done(c, r.StopRebalance()) }
+func (n Node) handleShardsStop(c *command.ConnCtx, r *Router) { n.Done(c, r.StopRebalance()) }
 
-func (n Node) list(c *command.ConnCtx) {
+func (n Node) handleShardsList(c *command.ConnCtx) {
 	r := n.Router()
 	if r == nil {
 		c.W.Error(errNoLog)
@@ -163,7 +165,7 @@ func (n Node) list(c *command.ConnCtx) {
 	if r.Shards() == nil {
 		m.Shards = []store.Shard{n.Alone()}
 	} else {
-		ctx, cancel := context.WithTimeout(context.Background(), listWait)
+		ctx, cancel := context.WithTimeout(context.Background(), listTimeout)
 		defer cancel()
 		m = r.ListShards(ctx)
 	}
@@ -174,14 +176,14 @@ func (n Node) list(c *command.ConnCtx) {
 			nodes[i] = resp.Map{"node", node.NodeID, "raft-addr", node.Addr, "client-addr", strings.Join(node.Clients, ","), "role", node.Role()}
 		}
 		c.W.Value(resp.Map{
-			"id", s.ID, "cluster-id", s.ClusterID, "self", bit(s.ID == m.Self), "slots", s.Slots, "planned", s.Planned,
+			"id", s.ID, "cluster-id", s.ClusterID, "self", boolToInt(s.ID == m.Self), "slots", s.Slots, "planned", s.Planned,
 			"keys", s.Keys, "memory", s.Memory, "max-memory", s.MaxMemory,
-			"down", s.Down, "stalled", s.Stalled, "behind", bit(s.Behind), "leaving", bit(s.Leaving), "nodes", nodes,
+			"down", s.Down, "stalled", s.Stalled, "behind", boolToInt(s.Behind), "leaving", boolToInt(s.Leaving), "nodes", nodes,
 		})
 	}
 }
 
-func bit(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}

@@ -15,32 +15,32 @@ import (
 
 // This file has the commands on several keys that need not be atomic, and those on all keys.
 
-// failures collects the results of the parts of one request that were not ok.
-type failures struct {
-	worst   result
-	any     bool
-	applied bool // another part was
+// partResults collects the results of the parts of one request that were not ok.
+type partResults struct {
+	worst     result
+	anyFailed bool
+	applied   bool // another part was
 }
 
-// ok records a result, and reports whether it is ok.
-func (f *failures) ok(r result) bool {
+// record records a result, and reports whether it is ok.
+func (f *partResults) record(r result) bool {
 	if r.ok() {
 		f.applied = true
 		return true
 	}
-	if !f.any || r.outcome > f.worst.outcome {
-		f.worst, f.any = r, true
+	if !f.anyFailed || r.outcome > f.worst.outcome {
+		f.worst, f.anyFailed = r, true
 	}
 	return false
 }
 
-// or returns the result of the whole command, which is reply if all parts were ok.
-func (f *failures) or(reply []byte, cmd *command.Command) result {
+// combinedResult returns the result of the whole command, which is reply if all parts were ok.
+func (f *partResults) combinedResult(reply []byte, cmd *command.Command) result {
 	switch writes := cmd.Flags&command.Write != 0; {
-	case !f.any:
+	case !f.anyFailed:
 		return result{reply: reply}
 	case f.worst.outcome == store.Decided && writes && f.applied:
-		return result{outcome: store.Unknown, why: store.CauseSomeKeys.Reason("not all shards have applied it: " + string(text(f.worst.reply)))}
+		return result{outcome: store.Unknown, reason: store.CauseSomeKeys.Reason("not all shards have applied it: " + string(replyText(f.worst.reply)))}
 	case f.worst.outcome == store.Decided:
 	case !writes:
 		f.worst.outcome = store.NotApplied
@@ -50,7 +50,7 @@ func (f *failures) or(reply []byte, cmd *command.Command) result {
 	return f.worst
 }
 
-func upTo(n int) []int {
+func indexesUpTo(n int) []int {
 	all := make([]int, n)
 	for i := range all {
 		all[i] = i
@@ -58,60 +58,60 @@ func upTo(n int) []int {
 	return all
 }
 
-// splitKeys runs MGET, or a command that counts its keys, such as DEL.
-func (c *call) splitKeys(r *store.Request) result {
+// runMultiKeyCommand runs MGET, or a command that counts its keys, such as DEL.
+func (c *batchRunner) runMultiKeyCommand(r *store.Request) result {
 	cmd, keys := c.Table.All[r.Cmd], r.Args[1:]
 	if check := new(command.Ctx); !check.Keys(keys) { // before any shard deletes
 		return result{reply: check.W.B}
 	}
-	var failed failures
+	var failed partResults
 	var count int64
 	values := make([][]byte, len(keys))
-	c.spread(r, c.keys, upTo(len(keys)), flags{}, func(items []int) [][]byte {
-		words := [][]byte{r.Args[0]}
+	c.scatterGather(r, c.keys, indexesUpTo(len(keys)), sendOptions{}, func(items []int) [][]byte {
+		args := [][]byte{r.Args[0]}
 		for _, i := range items {
-			words = append(words, keys[i])
+			args = append(args, keys[i])
 		}
-		return words
+		return args
 	}, func(items []int, part result) {
-		if !failed.ok(part) {
+		if !failed.record(part) {
 			return
 		}
-		count += number(part.reply)
-		all := elements(part.reply)
+		count += replyInt(part.reply)
+		all := replyElements(part.reply)
 		for k, i := range items {
-			values[i] = element(all, k)
+			values[i] = elementAt(all, k)
 		}
 	})
 	w := resp.Writer{Proto: r.Proto}
 	if cmd.Name == "mget" {
-		array(&w, values)
+		writeArray(&w, values)
 	} else {
 		w.Int(count)
 	}
-	return failed.or(w.B, cmd)
+	return failed.combinedResult(w.B, cmd)
 }
 
-// everyShard runs a command on all keys. With own, only overrides are listed beyond this node's shard.
-func (c *call) everyShard(r *store.Request, own bool) result {
+// runOnAllShards runs a command on all keys. With own, only overrides are listed beyond this node's shard.
+func (c *batchRunner) runOnAllShards(r *store.Request, ownShardOnly bool) result {
 	removed := func(s store.Shard) bool { return c.Shards().Find(s.ID) == nil }
 	for {
 		m := c.Shards()
-		if got := c.onShardsOf(m, r, own); got.outcome != store.NotApplied || !slices.ContainsFunc(m.Shards, removed) {
+		if got := c.fanOutAndMerge(m, r, ownShardOnly); got.outcome != store.NotApplied || !slices.ContainsFunc(m.Shards, removed) {
 			return got
 		}
 	}
 }
 
-func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result {
+func (c *batchRunner) fanOutAndMerge(m *store.ShardMap, r *store.Request, ownShardOnly bool) result {
 	cmd := c.Table.All[r.Cmd]
 	switch {
-	case own && cmd.Group == "keys":
-		return c.runOn(m, r, m.Self)[0]
+	case ownShardOnly && cmd.Group == "keys":
+		return c.runOnShards(m, r, m.Self)[0]
 	case cmd.Name == "scan":
-		return c.scan(m, r)
+		return c.runScanStep(m, r)
 	case cmd.Name == "usagescan":
-		return c.usageScan(m, r)
+		return c.runUsageScanStep(m, r)
 	case cmd.FullName() == "policy|grants":
 		return c.countGrants(m, r)
 	}
@@ -119,7 +119,7 @@ func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result 
 	for _, s := range m.Shards {
 		ids = append(ids, s.ID)
 		if cmd.Flags&command.Write != 0 && s.Down != "" {
-			return result{outcome: store.NotApplied, why: store.CauseSomeKeys.Reason("shard " + strconv.Itoa(s.ID) + " is down: " + s.Down)}
+			return result{outcome: store.NotApplied, reason: store.CauseSomeKeys.Reason("shard " + strconv.Itoa(s.ID) + " is down: " + s.Down)}
 		}
 	}
 	var results []result
@@ -128,17 +128,17 @@ func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result 
 			return errorResult(command.ErrMoving)
 		}
 		// The first shard knows first of a rebalance, during which keys would escape a flush.
-		results = c.runOn(m, r, ids[0])
+		results = c.runOnShards(m, r, ids[0])
 		if !results[0].ok() {
 			return results[0]
 		}
 		ids = ids[1:]
 	}
-	var failed failures
+	var failed partResults
 	var replies, all [][]byte
-	for _, part := range append(results, c.runOn(m, r, ids...)...) {
-		if failed.ok(part) {
-			replies, all = append(replies, part.reply), append(all, elements(part.reply)...)
+	for _, part := range append(results, c.runOnShards(m, r, ids...)...) {
+		if failed.record(part) {
+			replies, all = append(replies, part.reply), append(all, replyElements(part.reply)...)
 		}
 	}
 	w := resp.Writer{Proto: r.Proto}
@@ -146,7 +146,7 @@ func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result 
 	case "dbsize":
 		var n int64
 		for _, reply := range replies {
-			n += number(reply)
+			n += replyInt(reply)
 		}
 		w.Int(n)
 	case "randomkey":
@@ -157,29 +157,29 @@ func (c *call) onShardsOf(m *store.ShardMap, r *store.Request, own bool) result 
 	case "gap|accept":
 		var accepted int64
 		for _, reply := range replies {
-			accepted = max(accepted, number(reply))
+			accepted = max(accepted, replyInt(reply))
 		}
 		w.Int(accepted)
 	case "keys", "gap|list":
-		array(&w, all)
+		writeArray(&w, all)
 	case "override|list", "override|find":
-		array(&w, sortedOverrides(cmd, r.Args, all))
+		writeArray(&w, sortedOverrides(cmd, r.Args, all))
 	default:
 		w.OK()
 	}
-	return failed.or(w.B, cmd)
+	return failed.combinedResult(w.B, cmd)
 }
 
-// runOn runs the same request on shards.
-func (c *call) runOn(m *store.ShardMap, r *store.Request, shards ...int) (results []result) {
+// runOnShards runs the same request on shards.
+func (c *batchRunner) runOnShards(m *store.ShardMap, r *store.Request, shards ...int) (results []result) {
 	if len(shards) == 0 {
 		return nil
 	}
 	for _, id := range shards {
-		p := c.partFor(id)
+		p := c.batchForShard(id)
 		p.Requests = append(p.Requests, *r)
 	}
-	for _, p := range c.sendParts(m, flags{}) {
+	for _, p := range c.sendShardBatches(m, sendOptions{}) {
 		results = append(results, p.result())
 	}
 	return results
@@ -190,12 +190,12 @@ func sortedOverrides(cmd *command.Command, args, rows [][]byte) [][]byte {
 	type keyed struct{ key, row []byte }
 	all := make([]keyed, len(rows))
 	for i, row := range rows {
-		all[i] = keyed{text(element(elements(row), 1)), row}
+		all[i] = keyed{replyText(elementAt(replyElements(row), 1)), row}
 	}
 	slices.SortFunc(all, func(a, b keyed) int { return bytes.Compare(a.key, b.key) })
 	if cmd.Name == "find" && len(args) == 5 {
-		most, _ := command.ParseNumber(args[4], math.MaxInt64)
-		all = all[:min(uint64(len(all)), most)]
+		maxCount, _ := command.ParseNumber(args[4], math.MaxInt64)
+		all = all[:min(uint64(len(all)), maxCount)]
 	}
 	rows = rows[:0]
 	for _, k := range all {
@@ -208,10 +208,10 @@ func sortedOverrides(cmd *command.Command, args, rows [][]byte) [][]byte {
 // keeps cursors exact in clients that hold them as floating point numbers.
 const cursorBits = 46
 
-// scan runs one step of SCAN on the shard of its cursor, or on the next one if that has been removed.
-func (c *call) scan(m *store.ShardMap, r *store.Request) result {
-	word := 1 + strings.Count(c.Table.All[r.Cmd].FullName(), "|") // OVERRIDE SCAN has its cursor one word later
-	cursor, ok := command.ParseNumber(r.Args[word], math.MaxUint64)
+// runScanStep runs one step of SCAN on the shard of its cursor, or on the next one if that has been removed.
+func (c *batchRunner) runScanStep(m *store.ShardMap, r *store.Request) result {
+	cursorIndex := 1 + strings.Count(c.Table.All[r.Cmd].FullName(), "|") // OVERRIDE SCAN has its cursor one word later
+	cursor, ok := command.ParseNumber(r.Args[cursorIndex], math.MaxUint64)
 	if !ok {
 		return errorResult(command.ErrCursor)
 	}
@@ -226,13 +226,13 @@ func (c *call) scan(m *store.ShardMap, r *store.Request) result {
 	}
 	step := *r
 	step.Args = slices.Clone(r.Args)
-	step.Args[word] = strconv.AppendUint(nil, cursor, 10)
-	got := c.runOn(m, &step, m.Shards[at].ID)[0]
+	step.Args[cursorIndex] = strconv.AppendUint(nil, cursor, 10)
+	got := c.runOnShards(m, &step, m.Shards[at].ID)[0]
 	if !got.ok() {
 		return got
 	}
-	reply := elements(got.reply)
-	next := number(element(reply, 0))
+	reply := replyElements(got.reply)
+	next := replyInt(elementAt(reply, 0))
 	if next != 0 {
 		next |= int64(m.Shards[at].ID) << cursorBits
 	} else if at+1 < len(m.Shards) {
@@ -241,5 +241,5 @@ func (c *call) scan(m *store.ShardMap, r *store.Request) result {
 	w := resp.Writer{Proto: r.Proto}
 	w.Array(2)
 	w.BulkInt(next)
-	return result{reply: append(w.B, element(reply, 1)...)}
+	return result{reply: append(w.B, elementAt(reply, 1)...)}
 }

@@ -20,9 +20,9 @@ import (
 // limit first. A request is allowed only if all have taken, so no limit is exceeded. One that loses a race in between
 // keeps what it has taken: a refund could arrive after the units have been refilled, and give them away twice.
 
-// spanning is such a request.
-type spanning struct {
-	*call
+// crossShardCheck is such a request.
+type crossShardCheck struct {
+	*batchRunner
 	request *store.Request
 	command check.Command
 	check   *check.Check
@@ -31,37 +31,43 @@ type spanning struct {
 
 	encoder check.Encoder
 	slots   []uint16
-	rows    []row
+	rows    []limitState
 
 	decided bool   // a shard has answered
-	took    bool   // one may have taken units of the limits that are all or nothing
+	charged bool   // one may have taken units of the limits that are all or nothing
 	failure result // ends the request, unless it is zero
 }
 
-// row is the state of one limit.
-type row struct {
+// limitState is the state of one limit.
+type limitState struct {
 	check.Row
 	answered bool   // Row is set
 	down     result // why its shard has not answered
-	took     bool   // its shard has charged it
+	charged  bool   // its shard has charged it
 }
 
-func (s *spanning) isTogether(i int) bool { return s.check.Limits[i].Handling == check.Together }
-
-func (s *spanning) denies(i int) bool {
-	return s.isTogether(i) && s.rows[i].answered && s.rows[i].Allowed == 0
+func (s *crossShardCheck) isAllOrNothing(i int) bool {
+	return s.check.Limits[i].Handling == check.Together
 }
 
-func (s *spanning) isDenied() bool { return slices.ContainsFunc(upTo(len(s.rows)), s.denies) }
+func (s *crossShardCheck) isDeniedByLimit(i int) bool {
+	return s.isAllOrNothing(i) && s.rows[i].answered && s.rows[i].Allowed == 0
+}
 
-func (s *spanning) failed() bool { return s.failure.reply != nil || s.failure.outcome != store.Decided }
+func (s *crossShardCheck) isDenied() bool {
+	return slices.ContainsFunc(indexesUpTo(len(s.rows)), s.isDeniedByLimit)
+}
+
+func (s *crossShardCheck) hasFailed() bool {
+	return s.failure.reply != nil || s.failure.outcome != store.Decided
+}
 
 // maxIndependent bounds the goroutines of one pipeline.
 const maxIndependent = 256
 
-// independent returns how many requests at the beginning are LIMITALL, ENFORCE or SETTLE, and need not wait for each other: those
+// countIndependentRequests returns how many requests at the beginning are LIMITALL, ENFORCE or SETTLE, and need not wait for each other: those
 // without a slot in common, and the ENFORCEs of a sidecar, which are of different callers.
-func (c *call) independent(requests []store.Request, unrelated bool) (n int) {
+func (c *batchRunner) countIndependentRequests(requests []store.Request, unrelated bool) (n int) {
 	var used slot.Set
 	for ; n < min(len(requests), maxIndependent); n++ {
 		name := c.Table.All[requests[n].Cmd].Name
@@ -79,29 +85,29 @@ func (c *call) independent(requests []store.Request, unrelated bool) (n int) {
 	return n
 }
 
-// spanAll runs independent requests at once, so that they share round trips and commits.
-func (c *call) spanAll(requests []store.Request, modes [][]policy.FailMode, resent bool) []result {
+// runCrossShardConcurrently runs independent requests at once, so that they share round trips and commits.
+func (c *batchRunner) runCrossShardConcurrently(requests []store.Request, modes [][]policy.FailMode, resent bool) []result {
 	c.results = slices.Grow(c.results[:0], len(requests))[:len(requests)]
 	var others sync.WaitGroup
 	for i := 1; i < len(requests); i++ {
 		others.Go(func() {
-			own := c.newCall()
-			c.results[i] = own.splitLimits(&requests[i], modes[min(i, len(modes)):], resent)
+			own := c.newBatchRunner()
+			c.results[i] = own.runCrossShard(&requests[i], modes[min(i, len(modes)):], resent)
 			own.free()
 		})
 	}
-	c.results[0] = c.splitLimits(&requests[0], modes, resent)
+	c.results[0] = c.runCrossShard(&requests[0], modes, resent)
 	others.Wait()
 	return c.results
 }
 
-// splitLimits runs a LIMITALL, an ENFORCE or a SETTLE. modes begins with those of the request.
-func (c *call) splitLimits(r *store.Request, modes [][]policy.FailMode, resent bool) result {
+// runCrossShard runs a LIMITALL, an ENFORCE or a SETTLE. modes begins with those of the request.
+func (c *batchRunner) runCrossShard(r *store.Request, modes [][]policy.FailMode, resent bool) result {
 	cmd := c.Table.All[r.Cmd]
 	if cmd.Name == "settle" {
-		return c.splitSettle(r)
+		return c.runCrossShardSettle(r)
 	}
-	s := &spanning{call: c, request: r, command: check.CommandNamed(cmd.Name), resent: resent}
+	s := &crossShardCheck{batchRunner: c, request: r, command: check.CommandNamed(cmd.Name), resent: resent}
 	s.check = check.Parse(s.command, r.Args)
 	defer s.check.Free()
 	if s.check.Err != nil {
@@ -112,25 +118,25 @@ func (c *call) splitLimits(r *store.Request, modes [][]policy.FailMode, resent b
 	}
 	s.decideLimits()
 	denied := s.isDenied()
-	if s.took && (denied || s.failed()) {
+	if s.charged && (denied || s.hasFailed()) {
 		c.Counts.Kept.Add(1)
 	}
-	if !s.failed() {
-		return result{reply: s.joinRows(denied)}
+	if !s.hasFailed() {
+		return result{reply: s.encodeMergedReply(denied)}
 	}
-	if s.took && s.failure.outcome == store.NotApplied {
+	if s.charged && s.failure.outcome == store.NotApplied {
 		s.failure.outcome = store.Unknown // so that it is sent again only if it has IDs
 	}
 	line, _ := check.ErrorOf(s.failure.reply)
-	wasRepeat := slices.ContainsFunc(s.rows, func(r row) bool { return r.Reason == check.ReasonRepeat })
-	if s.took && !wasRepeat && strings.HasPrefix(string(line), "OOM ") { // CHECK decides it again, and meets these receipts
+	wasRepeat := slices.ContainsFunc(s.rows, func(r limitState) bool { return r.Reason == check.ReasonRepeat })
+	if s.charged && !wasRepeat && strings.HasPrefix(string(line), "OOM ") { // CHECK decides it again, and meets these receipts
 		return errorResult(string(line) + check.PartlyCharged)
 	}
 	return s.failure
 }
 
 // syntaxError returns the error that any shard would reply.
-func (s *spanning) syntaxError() result {
+func (s *crossShardCheck) syntaxError() result {
 	leases := false
 	if at := s.check.Err.Limit; at >= 0 {
 		p := s.Asker.State.Begin(0).Policy(check.PolicyName(s.check.Limits[at].Policy))
@@ -140,31 +146,31 @@ func (s *spanning) syntaxError() result {
 }
 
 // decideLimits gives each limit a row, or sets failure.
-func (s *spanning) decideLimits() {
+func (s *crossShardCheck) decideLimits() {
 	var together, apart []int
 	for i := range s.check.Limits {
 		s.slots = append(s.slots, s.check.Limits[i].Slot())
-		if s.isTogether(i) {
+		if s.isAllOrNothing(i) {
 			together = append(together, i)
 		} else {
 			apart = append(apart, i)
 		}
 	}
-	s.rows = make([]row, len(s.slots))
-	if one, rest := s.splitAtShardOf(together); len(rest) == 0 {
+	s.rows = make([]limitState, len(s.slots))
+	if one, rest := s.partitionByFirstLimitShard(together); len(rest) == 0 {
 		s.sendLimits(slices.Sorted(slices.Values(append(one, apart...))), false)
 	} else {
 		s.Counts.Spanning.Add(1)
-		s.prepareAndTake(together)
-		if !s.failed() {
+		s.prepareAndCharge(together)
+		if !s.hasFailed() {
 			s.sendLimits(apart, false)
 		}
 	}
-	s.answerLostShards()
+	s.applyLostShardFailureModes()
 }
 
-// splitAtShardOf divides limits into those on the shard of the first, and the rest.
-func (s *spanning) splitAtShardOf(limits []int) (same, rest []int) {
+// partitionByFirstLimitShard divides limits into those on the shard of the first, and the rest.
+func (s *crossShardCheck) partitionByFirstLimitShard(limits []int) (same, rest []int) {
 	m := s.Shards()
 	for _, i := range limits {
 		if m.Owner[s.slots[i]] == m.Owner[s.slots[limits[0]]] {
@@ -176,17 +182,17 @@ func (s *spanning) splitAtShardOf(limits []int) (same, rest []int) {
 	return same, rest
 }
 
-func (s *spanning) prepareAndTake(together []int) {
+func (s *crossShardCheck) prepareAndCharge(together []int) {
 	s.prepareLimits(together)
 	left := slices.DeleteFunc(slices.Clone(together), func(i int) bool { return !s.rows[i].answered })
 	slices.SortStableFunc(left, func(a, b int) int { return cmp.Compare(s.requestsLeft(a), s.requestsLeft(b)) })
 	for len(left) > 0 {
-		s.answerLostShards()
-		if s.failed() || s.isDenied() {
+		s.applyLostShardFailureModes()
+		if s.hasFailed() || s.isDenied() {
 			return
 		}
 		var next []int
-		next, left = s.splitAtShardOf(left)
+		next, left = s.partitionByFirstLimitShard(left)
 		slices.Sort(next)
 		s.sendLimits(next, false)
 	}
@@ -195,14 +201,14 @@ func (s *spanning) prepareAndTake(together []int) {
 // prepareLimits asks all shards without taking. A denial counts even then, towards a ban too, but a LIMITALL that is an
 // error must have no effect. So the shard of a limit that looks wrong is asked first. It has the last word, because this
 // node's copy of the policies may lag.
-func (s *spanning) prepareLimits(limits []int) {
+func (s *crossShardCheck) prepareLimits(limits []int) {
 	if s.command == check.CmdLimitAll {
 		if at := command.RejectedLimit(s.Table.All[s.request.Cmd], s.request.Args, s.Asker.State.Begin(0)); at >= 0 {
 			var first []int
-			first, limits = s.splitAtShardOf(slices.Concat(limits[at:at+1], limits[:at], limits[at+1:]))
+			first, limits = s.partitionByFirstLimitShard(slices.Concat(limits[at:at+1], limits[:at], limits[at+1:]))
 			slices.Sort(first)
 			s.sendLimits(first, true)
-			if s.failed() {
+			if s.hasFailed() {
 				return
 			}
 		}
@@ -211,7 +217,7 @@ func (s *spanning) prepareLimits(limits []int) {
 }
 
 // requestsLeft is how many more requests like this one a limit allows.
-func (s *spanning) requestsLeft(i int) int64 {
+func (s *crossShardCheck) requestsLeft(i int) int64 {
 	cost := s.check.Limits[i].Cost
 	if cost <= 0 || s.rows[i].Reason != check.ReasonOK {
 		return math.MaxInt64
@@ -220,7 +226,7 @@ func (s *spanning) requestsLeft(i int) int64 {
 }
 
 // encodeLimits returns the command with only these limits.
-func (s *spanning) encodeLimits(limits []int) [][]byte {
+func (s *crossShardCheck) encodeLimits(limits []int) [][]byte {
 	if s.command == check.CmdEnforce {
 		return s.encoder.Enforce(s.check.Subset(limits))
 	}
@@ -228,32 +234,32 @@ func (s *spanning) encodeLimits(limits []int) [][]byte {
 }
 
 // sendLimits sends limits to their shards at once. With prepare, they take nothing.
-func (s *spanning) sendLimits(limits []int, prepare bool) {
-	s.spread(s.request, s.slots, limits, flags{prepare: prepare}, s.encodeLimits, func(limits []int, r result) {
-		takes := !prepare && slices.ContainsFunc(limits, s.isTogether)
+func (s *crossShardCheck) sendLimits(limits []int, prepare bool) {
+	s.scatterGather(s.request, s.slots, limits, sendOptions{prepare: prepare}, s.encodeLimits, func(limits []int, r result) {
+		takes := !prepare && slices.ContainsFunc(limits, s.isAllOrNothing)
 		switch {
 		case r.outcome == store.Decided:
 			s.decided = true
 			s.readRows(limits, r)
-			if takes && r.ok() && !slices.ContainsFunc(limits, s.denies) {
+			if takes && r.ok() && !slices.ContainsFunc(limits, s.isDeniedByLimit) {
 				for _, i := range limits {
-					s.took, s.rows[i].took = true, true
+					s.charged, s.rows[i].charged = true, true
 				}
 			}
 			return
 		case prepare:
 			r.outcome = store.NotApplied
 		case r.outcome == store.Unknown:
-			s.took = s.took || takes
+			s.charged = s.charged || takes
 		}
 		for _, i := range limits {
-			s.rows[i] = row{down: r}
+			s.rows[i] = limitState{down: r}
 		}
 	})
 }
 
 // readRows takes the rows of a reply, or makes its error the request's.
-func (s *spanning) readRows(limits []int, r result) {
+func (s *crossShardCheck) readRows(limits []int, r result) {
 	reader := check.NewReader(r.reply)
 	rows, err := reader.Rows(s.command, nil)
 	if err != nil || len(rows) != len(limits) {
@@ -264,12 +270,12 @@ func (s *spanning) readRows(limits []int, r result) {
 		return
 	}
 	for k, i := range limits {
-		s.rows[i] = row{Row: rows[k], answered: true}
+		s.rows[i] = limitState{Row: rows[k], answered: true}
 	}
 }
 
-// joinRows returns the reply to the whole request.
-func (s *spanning) joinRows(denied bool) []byte {
+// encodeMergedReply returns the reply to the whole request.
+func (s *crossShardCheck) encodeMergedReply(denied bool) []byte {
 	w, rows := resp.Writer{Proto: s.request.Proto}, make([]check.Row, len(s.rows))
 	for i := range rows {
 		r := &rows[i]
@@ -278,7 +284,7 @@ func (s *spanning) joinRows(denied bool) []byte {
 		case !denied || s.command == check.CmdEnforce:
 		case r.HasLease:
 			r.Lease = nil
-		case s.rows[i].took && s.check.Limits[i].ID != nil && r.Reason != check.ReasonOpen: // open: it had no memory
+		case s.rows[i].charged && s.check.Limits[i].ID != nil && r.Reason != check.ReasonOpen: // open: it had no memory
 			r.Reason = check.ReasonRepeat // as a retry would say, so that the caller can cancel it
 		}
 	}

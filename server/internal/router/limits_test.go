@@ -25,14 +25,14 @@ func TestADroppedPolicyKeepsItsFailureModeForASidecar(t *testing.T) {
 	}
 	table := command.NewTable(command.StoreCommands()...)
 	args := words("ENFORCE open@1 together login alice 1    ")
-	s := spanning{
-		call:    &call{Router: &Router{Asker: &ask.Asker{State: ks, Table: table, Clock: func() int64 { return 0 }}}},
-		request: &store.Request{Args: args, Cmd: table.Named(args[0]).Index()},
-		command: check.CmdEnforce, check: check.Parse(check.CmdEnforce, args),
-		rows: []row{{down: result{outcome: store.NotApplied}}}, decided: true,
+	s := crossShardCheck{
+		batchRunner: &batchRunner{Router: &Router{Asker: &ask.Asker{State: ks, Table: table, Clock: func() int64 { return 0 }}}},
+		request:     &store.Request{Args: args, Cmd: table.Named(args[0]).Index()},
+		command:     check.CmdEnforce, check: check.Parse(check.CmdEnforce, args),
+		rows: []limitState{{down: result{outcome: store.NotApplied}}}, decided: true,
 	}
-	s.answerLostShards()
-	if got := s.rows[0].Row; s.failed() || got.Reason != check.ReasonClosed || got.Allowed != 0 {
+	s.applyLostShardFailureModes()
+	if got := s.rows[0].Row; s.hasFailed() || got.Reason != check.ReasonClosed || got.Allowed != 0 {
 		t.Errorf("the limit is answered with %+v, %+v", got, s.failure)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// answerLostShards answers the limits of shards that are down by their failure modes, so that the others are still
+// applyLostShardFailureModes answers the limits of shards that are down by their failure modes, so that the others are still
 // enforced.
-func (s *spanning) answerLostShards() {
+func (s *crossShardCheck) applyLostShardFailureModes() {
 	var lost []int
 	var worst result
 	for i := range s.rows {
@@ -26,15 +26,15 @@ func (s *spanning) answerLostShards() {
 	if len(lost) == 0 {
 		return
 	}
-	if s.failsAsWhole(worst) && worst.outcome > s.failure.outcome {
+	if s.shouldFailWholeRequest(worst) && worst.outcome > s.failure.outcome {
 		s.failure = worst
 	}
-	if s.failed() {
+	if s.hasFailed() {
 		return
 	}
 	part := *s.request
 	part.Args = s.encodeLimits(lost)
-	reply, failed := s.Asker.AnswerLostShard(&part, s.chosenModes(lost), worst.why.String(), s.isDenied())
+	reply, failed := s.Asker.AnswerLostShard(&part, s.callerFailureModes(lost), worst.reason.String(), s.isDenied())
 	if failed && s.command == check.CmdLimitAll {
 		s.failure = worst
 		return
@@ -42,14 +42,14 @@ func (s *spanning) answerLostShards() {
 	s.readRows(lost, result{reply: reply})
 	for _, i := range lost {
 		if r := &s.rows[i]; r.Reason == check.ReasonError { // ENFORCE says why, as for any limit that fails in that mode
-			r.Error = command.ErrDown(worst.why.String())
+			r.Error = command.ErrDown(worst.reason.String())
 		}
 	}
 }
 
-// failsAsWhole reports whether the request gets the outcome of its worst shard, as it would without shards. ask.Asker
+// shouldFailWholeRequest reports whether the request gets the outcome of its worst shard, as it would without shards. ask.Asker
 // then applies the failure modes, and marks its answer for a client that can try another node.
-func (s *spanning) failsAsWhole(worst result) bool {
+func (s *crossShardCheck) shouldFailWholeRequest(worst result) bool {
 	limitAll := s.command == check.CmdLimitAll
 	switch {
 	case s.resent, limitAll && worst.outcome == store.Unknown:
@@ -58,10 +58,10 @@ func (s *spanning) failsAsWhole(worst result) bool {
 		return false
 	}
 	// The Asker cannot tell whether any shard has answered. Beside a limit in mode error it leaves the modes to the router.
-	return !limitAll || worst.why.Cause != store.CauseSomeKeys || !s.hasModeError()
+	return !limitAll || worst.reason.Cause != store.CauseSomeKeys || !s.hasFailureModeError()
 }
 
-func (s *spanning) hasModeError() bool {
+func (s *crossShardCheck) hasFailureModeError() bool {
 	limits := make([]ask.Limit, len(s.check.Limits))
 	for i := range limits {
 		limits[i].Policy = s.check.Limits[i].Policy
@@ -72,8 +72,8 @@ func (s *spanning) hasModeError() bool {
 	return s.Asker.FailMode(limits) == policy.FailError
 }
 
-// chosenModes returns the failure modes that the caller chose for some limits. A sidecar's are in the words of ENFORCE.
-func (s *spanning) chosenModes(limits []int) (modes []policy.FailMode) {
+// callerFailureModes returns the failure modes that the caller chose for some limits. A sidecar's are in the words of ENFORCE.
+func (s *crossShardCheck) callerFailureModes(limits []int) (modes []policy.FailMode) {
 	if len(s.modes) <= slices.Max(limits) {
 		return nil
 	}

@@ -21,11 +21,11 @@ func (r *Router) prepareQueuedGrants(exec *store.Request) {
 		if p == nil || p.Kind != limit.KindCalendar || p.HasGrants() {
 			return
 		}
-		c := r.newCall()
+		c := r.newBatchRunner()
 		defer c.free()
-		c.since, c.excuses, c.slots = time.Now(), maxExcuses, append(c.slots[:0], firstSlot)
+		c.timeoutStart, c.timeoutResetsLeft, c.slots = time.Now(), maxTimeoutResets, append(c.slots[:0], firstSlot)
 		grant := []store.Request{{Args: args, Cmd: cmd.Index(), DB: exec.DB, Proto: exec.Proto}}
-		if prepared := c.runPipeline(grant, flags{prepare: true}); prepared[0].ok() {
+		if prepared := c.runPipeline(grant, sendOptions{prepare: true}); prepared[0].ok() {
 			_ = c.DeliverCatalog(context.Background()) // only the key's shard matters, and it tells
 		}
 	})

@@ -10,8 +10,8 @@ import (
 
 // These read the replies of other shards. A reply of an unexpected shape gives zeros, never a panic.
 
-// elements returns the replies within an array, or the keys and values of a map.
-func elements(reply []byte) (all [][]byte) {
+// replyElements returns the replies within an array, or the keys and values of a map.
+func replyElements(reply []byte) (all [][]byte) {
 	_, rest, _ := bytes.Cut(reply, []byte("\r\n"))
 	for len(rest) > 0 && (reply[0] == '*' || reply[0] == '%') {
 		size := check.ReplySize(rest)
@@ -20,16 +20,16 @@ func elements(reply []byte) (all [][]byte) {
 	return all
 }
 
-// element returns one of elements, or nil.
-func element(all [][]byte, i int) []byte {
+// elementAt returns one of elements, or nil.
+func elementAt(all [][]byte, i int) []byte {
 	if i < len(all) {
 		return all[i]
 	}
 	return nil
 }
 
-// text returns the content of a number or a string.
-func text(reply []byte) []byte {
+// replyText returns the content of a number or a string.
+func replyText(reply []byte) []byte {
 	line, rest, _ := bytes.Cut(reply, []byte("\r\n"))
 	switch {
 	case len(line) == 0:
@@ -40,13 +40,13 @@ func text(reply []byte) []byte {
 	return line[1:]
 }
 
-func number(reply []byte) int64 {
-	n, _ := strconv.ParseInt(string(text(reply)), 10, 64)
+func replyInt(reply []byte) int64 {
+	n, _ := strconv.ParseInt(string(replyText(reply)), 10, 64)
 	return n
 }
 
-// array appends an array of replies.
-func array(w *resp.Writer, all [][]byte) {
+// writeArray appends an array of replies.
+func writeArray(w *resp.Writer, all [][]byte) {
 	w.Array(len(all))
 	for _, reply := range all {
 		w.B = append(w.B, reply...)

@@ -41,7 +41,7 @@ type Router struct {
 	Asker  *ask.Asker // answers the limits of a shard that is down
 	Counts Counts
 
-	lagging atomic.Pointer[time.Time] // when a request last failed because its shard lacked a revision
+	lastLagFailure atomic.Pointer[time.Time] // when a request last failed because its shard lacked a revision
 }
 
 // Troubled reports whether a shard is down. Its outage goes on while the others decide.

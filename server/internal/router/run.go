@@ -17,7 +17,7 @@ import (
 // Run implements store.Store. With shards it waits for the outcome, and may decide only some requests of a batch, as
 // ask.Asker.Partial describes. Requests for one slot run in their order.
 func (r *Router) Run(b *store.Batch) bool {
-	if r.lacksRevisions(b) {
+	if r.isUnsupportedRevisionPoll(b) {
 		w := resp.Writer{B: b.Out, Proto: b.Requests[0].Proto}
 		w.Null()
 		b.Out = w.B
@@ -26,15 +26,15 @@ func (r *Router) Run(b *store.Batch) bool {
 	if r.Shards() == nil {
 		return r.Group.Run(b)
 	}
-	c := r.newCall()
+	c := r.newBatchRunner()
 	c.run(b)
 	c.free()
 	return true
 }
 
-// lacksRevisions reports whether a batch is a sidecar's POLICY LIST SINCE in a cluster that is being upgraded. An older
+// isUnsupportedRevisionPoll reports whether a batch is a sidecar's POLICY LIST SINCE in a cluster that is being upgraded. An older
 // leader would refuse that every second.
-func (r *Router) lacksRevisions(b *store.Batch) bool {
+func (r *Router) isUnsupportedRevisionPoll(b *store.Batch) bool {
 	if len(b.Requests) != 1 || !command.AsksSince(r.Table.All[b.Requests[0].Cmd], b.Requests[0].Args) {
 		return false
 	}
@@ -55,7 +55,7 @@ func (r *Router) Update(ctx context.Context, f func(*engine.Tx)) error {
 type result struct {
 	reply   []byte // if it was decided
 	outcome store.Outcome
-	why     store.Reason
+	reason  store.Reason
 }
 
 func errorResult(line string) result {
@@ -67,40 +67,40 @@ func errorResult(line string) result {
 // ok reports whether the request has a reply that is no error.
 func (r *result) ok() bool { return r.outcome == store.Decided && r.reply[0] != '-' }
 
-// call is the memory for one batch.
-type call struct {
+// batchRunner is the memory for one batch.
+type batchRunner struct {
 	*Router
-	since   time.Time // when the time for a decision began
-	excuses int       // how often that time may still begin again
-	done    chan struct{}
-	left    atomic.Int32 // parts that have not ended
+	timeoutStart      time.Time // when the time for a decision began
+	timeoutResetsLeft int       // how often that time may still begin again
+	done              chan struct{}
+	partsInFlight     atomic.Int32 // parts that have not ended
 
-	parts   []*part // the first used are those of this round
-	used    int
-	keys    []uint16 // slots of the request that was classified last
-	slots   []int    // of each request of a pipeline, or anySlot
-	pending []int
-	waiting []int // slots that were refused
-	results []result
-	replies []byte // of results
+	parts         []*shardBatch // the first used are those of this round
+	used          int
+	keys          []uint16 // slots of the request that was classified last
+	slots         []int    // of each request of a pipeline, or anySlot
+	pending       []int
+	rejectedSlots []int // slots that were refused
+	results       []result
+	replies       []byte // of results
 }
 
-// maxExcuses bounds the wait for a slot that never arrives while its old shard is busy.
-const maxExcuses = 8
+// maxTimeoutResets bounds the wait for a slot that never arrives while its old shard is busy.
+const maxTimeoutResets = 8
 
-var calls sync.Pool
+var runnerPool sync.Pool
 
-func (r *Router) newCall() *call {
-	c, _ := calls.Get().(*call)
+func (r *Router) newBatchRunner() *batchRunner {
+	c, _ := runnerPool.Get().(*batchRunner)
 	if c == nil {
-		c = &call{done: make(chan struct{}, 1)}
+		c = &batchRunner{done: make(chan struct{}, 1)}
 	}
 	c.Router = r
 	return c
 }
 
 // free returns the memory to the pool, without anything that belongs to a client.
-func (c *call) free() {
+func (c *batchRunner) free() {
 	c.Router = nil
 	clear(c.results[:cap(c.results)])
 	keep := cap(c.replies) <= 4*store.ReplyBytes
@@ -109,28 +109,28 @@ func (c *call) free() {
 		keep = keep && cap(p.Out) <= 4*store.ReplyBytes
 	}
 	if keep {
-		calls.Put(c)
+		runnerPool.Put(c)
 	}
 }
 
-func (c *call) run(b *store.Batch) {
+func (c *batchRunner) run(b *store.Batch) {
 	var counts [store.Unknown + 1]int
 	w, n := resp.Writer{B: b.Out}, 0
 	for n < len(b.Requests) && len(w.B)-len(b.Out) < store.ReplyBytes {
-		c.since, c.excuses = time.Now(), maxExcuses
-		for _, r := range c.next(b, n) {
+		c.timeoutStart, c.timeoutResetsLeft = time.Now(), maxTimeoutResets
+		for _, r := range c.runNextRequestGroup(b, n) {
 			n++
 			switch r.outcome {
 			case store.Decided:
 				w.B = append(w.B, r.reply...)
 			case store.NotApplied:
-				w.Error(command.ErrDown(r.why.String()))
+				w.Error(command.ErrDown(r.reason.String()))
 			case store.Unknown:
-				w.Error(command.ErrIndeterminate(r.why.String()))
+				w.Error(command.ErrIndeterminate(r.reason.String()))
 			}
 			counts[r.outcome]++
 			if r.outcome != store.Decided {
-				b.SetReason(r.why)
+				b.SetReason(r.reason)
 			}
 		}
 	}
@@ -169,7 +169,7 @@ const (
 	firstSlot = -2
 )
 
-func (c *call) classifyRequest(r *store.Request) (route, int) {
+func (c *batchRunner) classifyRequest(r *store.Request) (route, int) {
 	cmd := c.Table.All[r.Cmd]
 	var place command.Place
 	c.keys, place = c.Table.Slots(cmd, r.Args, c.hasPolicy, c.keys[:0])
@@ -201,13 +201,13 @@ func (c *call) classifyRequest(r *store.Request) (route, int) {
 
 func (r *Router) hasPolicy(name []byte) bool { return r.Asker.State.Begin(0).Policy(name) != nil }
 
-// next runs the request at and those after it that take the same route. It returns the results of at least one, which
+// runNextRequestGroup runs the request at and those after it that take the same route. It returns the results of at least one, which
 // are valid until the next call.
-func (c *call) next(b *store.Batch, at int) []result {
+func (c *batchRunner) runNextRequestGroup(b *store.Batch, at int) []result {
 	requests := b.Requests[at:]
 	how, slot := c.classifyRequest(&requests[0])
 	if how == byLimits {
-		return c.spanAll(requests[:c.independent(requests, b.Unrelated)], b.Modes[min(at, len(b.Modes)):], b.Resent)
+		return c.runCrossShardConcurrently(requests[:c.countIndependentRequests(requests, b.Unrelated)], b.Modes[min(at, len(b.Modes)):], b.Resent)
 	}
 	c.slots = append(c.slots[:0], slot)
 	for i := 1; how < byKeys && i < len(requests); i++ {
@@ -226,15 +226,15 @@ func (c *call) next(b *store.Batch, at int) []result {
 				c.prepareQueuedGrants(&requests[i])
 			}
 		}
-		return c.runPipeline(requests, flags{atomic: b.Atomic})
+		return c.runPipeline(requests, sendOptions{atomic: b.Atomic})
 	case toCatalog:
-		return c.deliver(c.runPipeline(requests, flags{}))
+		return c.propagateCatalogChanges(c.runPipeline(requests, sendOptions{}))
 	case toOverride:
-		return c.overrides(requests)
+		return c.runOverridesAndGrants(requests)
 	case byKeys:
-		one = c.splitKeys(r)
+		one = c.runMultiKeyCommand(r)
 	case toAll:
-		one = c.everyShard(r, b.OwnShard)
+		one = c.runOnAllShards(r, b.OwnShard)
 	case unlessGranted:
 		one = c.deletePolicy(r)
 	case crossSlot:
@@ -247,52 +247,52 @@ func (c *call) next(b *store.Batch, at int) []result {
 	return c.results
 }
 
-// deliver makes changes of the catalog count as done only when all shards have them.
-func (c *call) deliver(results []result) []result {
+// propagateCatalogChanges makes changes of the catalog count as done only when all shards have them.
+func (c *batchRunner) propagateCatalogChanges(results []result) []result {
 	if !slices.ContainsFunc(results, func(r result) bool { return r.ok() }) {
 		return results
 	}
 	if err := c.DeliverCatalog(context.Background()); err != nil {
 		for i := range results {
 			if results[i].ok() {
-				results[i] = result{outcome: store.Unknown, why: store.CauseSomeKeys.Reason("the first shard has made the change, and others get it when they can: " + err.Error())}
+				results[i] = result{outcome: store.Unknown, reason: store.CauseSomeKeys.Reason("the first shard has made the change, and others get it when they can: " + err.Error())}
 			}
 		}
 	}
 	return results
 }
 
-var errUnprepared = string(errorResult(command.ErrEngine(engine.ErrCatalog)).reply)
+var staleCatalogReply = string(errorResult(command.ErrEngine(engine.ErrCatalog)).reply)
 
-// overrides runs OVERRIDE SETs and GRANTs. The first for a policy changes that policy, which the key's shard cannot do. So the
+// runOverridesAndGrants runs OVERRIDE SETs and GRANTs. The first for a policy changes that policy, which the key's shard cannot do. So the
 // first shard does that part, and the commands are repeated from there, which keeps their order.
-func (c *call) overrides(requests []store.Request) []result {
-	results := c.runPipeline(requests, flags{})
-	at := slices.IndexFunc(results, func(r result) bool { return string(r.reply) == errUnprepared })
+func (c *batchRunner) runOverridesAndGrants(requests []store.Request) []result {
+	results := c.runPipeline(requests, sendOptions{})
+	at := slices.IndexFunc(results, func(r result) bool { return string(r.reply) == staleCatalogReply })
 	switch {
 	case at < 0:
 		return results
 	case slices.ContainsFunc(results[at:], func(r result) bool { return r.outcome == store.Unknown }): // that is never repeated
-		return unprepared(results)
+		return convertStaleCatalogErrors(results)
 	case at > 0:
 		return results[:at]
 	}
-	c.since, c.slots[0] = time.Now(), firstSlot
-	prepared := c.runPipeline(requests[:1], flags{prepare: true})
+	c.timeoutStart, c.slots[0] = time.Now(), firstSlot
+	prepared := c.runPipeline(requests[:1], sendOptions{prepare: true})
 	if !prepared[0].ok() {
 		return prepared
 	}
 	_ = c.DeliverCatalog(context.Background()) // only the key's shard matters, and it tells
-	c.since = time.Now()
+	c.timeoutStart = time.Now()
 	_, c.slots[0] = c.classifyRequest(&requests[0])
-	return unprepared(c.runPipeline(requests[:1], flags{}))
+	return convertStaleCatalogErrors(c.runPipeline(requests[:1], sendOptions{}))
 }
 
-// unprepared turns those errors into outcomes.
-func unprepared(results []result) []result {
+// convertStaleCatalogErrors turns those errors into outcomes.
+func convertStaleCatalogErrors(results []result) []result {
 	for i := range results {
-		if string(results[i].reply) == errUnprepared {
-			results[i] = result{outcome: store.NotApplied, why: store.CauseSomeKeys.Reason("the key's shard has not yet got a change of the policy")}
+		if string(results[i].reply) == staleCatalogReply {
+			results[i] = result{outcome: store.NotApplied, reason: store.CauseSomeKeys.Reason("the key's shard has not yet got a change of the policy")}
 		}
 	}
 	return results

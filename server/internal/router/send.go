@@ -12,8 +12,8 @@ import (
 // Requests go out in rounds, one part for each shard. A part is sent again only if its shard has refused it because of
 // a slot or a revision that it lacks, so that nothing of it was applied.
 
-// part is what one shard gets in a round.
-type part struct {
+// shardBatch is what one shard gets in a round.
+type shardBatch struct {
 	store.Batch
 	shard  int
 	items  []int // what it is made of: the indexes of requests, keys or limits
@@ -21,18 +21,18 @@ type part struct {
 	behind bool  // it was refused because the shard lacks a policy of its first request
 }
 
-type flags struct{ atomic, prepare bool }
+type sendOptions struct{ atomic, prepare bool }
 
-// partFor returns this round's part for a shard.
-func (c *call) partFor(shard int) *part {
+// batchForShard returns this round's part for a shard.
+func (c *batchRunner) batchForShard(shard int) *shardBatch {
 	for _, p := range c.parts[:c.used] {
 		if p.shard == shard {
 			return p
 		}
 	}
 	if c.used == len(c.parts) {
-		c.parts = append(c.parts, &part{Batch: store.Batch{Done: func(*store.Batch) {
-			if c.left.Add(-1) == 0 {
+		c.parts = append(c.parts, &shardBatch{Batch: store.Batch{Done: func(*store.Batch) {
+			if c.partsInFlight.Add(-1) == 0 {
 				c.done <- struct{}{}
 			}
 		}}})
@@ -43,22 +43,22 @@ func (c *call) partFor(shard int) *part {
 	return p
 }
 
-// sendParts sends this round's parts at once, and returns them when all have ended.
-func (c *call) sendParts(m *store.ShardMap, f flags) []*part {
+// sendShardBatches sends this round's parts at once, and returns them when all have ended.
+func (c *batchRunner) sendShardBatches(m *store.ShardMap, f sendOptions) []*shardBatch {
 	parts, begun := c.parts[:c.used], time.Now()
 	c.used = 0
-	c.left.Store(int32(len(parts)))
+	c.partsInFlight.Store(int32(len(parts)))
 	for _, p := range parts {
 		p.Atomic, p.Prepare = f.atomic, f.prepare
 		if p.shard != m.Self {
 			c.Counts.Routed.Add(int64(len(p.Requests)))
 		}
-		c.RunOn(p.shard, &p.Batch, c.since)
+		c.RunOn(p.shard, &p.Batch, c.timeoutStart)
 	}
 	<-c.done
 	// A shard that has kept a part so long was busy. That must not use up the time to follow a slot.
-	if c.excuses > 0 && time.Since(begun) >= c.DecisionTimeout()/2 && !slices.ContainsFunc(parts, (*part).failed) {
-		c.since, c.excuses = time.Now(), c.excuses-1
+	if c.timeoutResetsLeft > 0 && time.Since(begun) >= c.DecisionTimeout()/2 && !slices.ContainsFunc(parts, (*shardBatch).hasFailed) {
+		c.timeoutStart, c.timeoutResetsLeft = time.Now(), c.timeoutResetsLeft-1
 	}
 	for _, p := range parts {
 		if p.Outcome == store.NotApplied && len(p.Requests) == 1 && p.Reason().Cause == store.CauseUnknownCommand {
@@ -75,51 +75,51 @@ func (c *call) sendParts(m *store.ShardMap, f flags) []*part {
 	return parts
 }
 
-// failed reports whether a part was neither decided nor refused for a slot.
-func (p *part) failed() bool {
+// hasFailed reports whether a part was neither decided nor refused for a slot.
+func (p *shardBatch) hasFailed() bool {
 	return p.Outcome != store.Decided && p.Reason().Cause != store.CauseMoved
 }
 
-func (p *part) result() result {
+func (p *shardBatch) result() result {
 	if p.Outcome != store.Decided {
-		return result{outcome: p.Outcome, why: p.Reason()}
+		return result{outcome: p.Outcome, reason: p.Reason()}
 	}
 	return result{reply: slices.Clone(p.Out)}
 }
 
 // shouldRetry reports whether a part was refused for a slot that is elsewhere, or for a revision that is on its way, and
 // there is time left.
-func (c *call) shouldRetry(p *part) bool {
+func (c *batchRunner) shouldRetry(p *shardBatch) bool {
 	if p.behind {
-		return c.awaitsRevision()
+		return c.shouldWaitForRevision()
 	}
-	if !p.moved || time.Since(c.since) >= c.DecisionTimeout() {
+	if !p.moved || time.Since(c.timeoutStart) >= c.DecisionTimeout() {
 		return false
 	}
 	c.Counts.Rerouted.Add(1)
 	return true
 }
 
-// lagsFor is how long a shard counts as lagging after it has failed a request.
-const lagsFor = time.Second
+// lagCooldown is how long a shard counts as lagging after it has failed a request.
+const lagCooldown = time.Second
 
-// awaitsRevision reports whether a request should wait for its shard to get a revision. Once one has waited in vain, others
+// shouldWaitForRevision reports whether a request should wait for its shard to get a revision. Once one has waited in vain, others
 // do not, because each would hold up the rest of its pipeline, and a sidecar has only one.
-func (c *call) awaitsRevision() bool {
-	if at := c.lagging.Load(); (at == nil || time.Since(*at) >= lagsFor) && time.Since(c.since) < c.DecisionTimeout() {
+func (c *batchRunner) shouldWaitForRevision() bool {
+	if at := c.lastLagFailure.Load(); (at == nil || time.Since(*at) >= lagCooldown) && time.Since(c.timeoutStart) < c.DecisionTimeout() {
 		return true
 	}
-	c.lagging.Store(new(time.Now()))
+	c.lastLagFailure.Store(new(time.Now()))
 	return false
 }
 
-// awaitMove gives a moving slot time to arrive. That usually takes a few commits, but lasts while a shard is down.
-func (c *call) awaitMove() {
-	time.Sleep(min(time.Millisecond+time.Since(c.since)/16, 20*time.Millisecond))
+// backOffForSlotMove gives a moving slot time to arrive. That usually takes a few commits, but lasts while a shard is down.
+func (c *batchRunner) backOffForSlotMove() {
+	time.Sleep(min(time.Millisecond+time.Since(c.timeoutStart)/16, 20*time.Millisecond))
 }
 
-// shardOf returns the shard for a slot, anySlot or firstSlot.
-func shardOf(m *store.ShardMap, slot int) int {
+// shardForSlot returns the shard for a slot, anySlot or firstSlot.
+func shardForSlot(m *store.ShardMap, slot int) int {
 	switch slot {
 	case anySlot:
 		if own := m.Find(m.Self); own != nil && own.Down == "" {
@@ -140,9 +140,9 @@ const maxReplies = 64 << 20
 
 // runPipeline runs requests whose slots are in c.slots. It returns the results of the first ones: of all, unless their
 // replies are large.
-func (c *call) runPipeline(requests []store.Request, f flags) []result {
+func (c *batchRunner) runPipeline(requests []store.Request, f sendOptions) []result {
 	c.results = slices.Grow(c.results[:0], len(requests))[:len(requests)]
-	c.pending, c.waiting, c.replies = c.pending[:0], c.waiting[:0], c.replies[:0]
+	c.pending, c.rejectedSlots, c.replies = c.pending[:0], c.rejectedSlots[:0], c.replies[:0]
 	for i := range requests {
 		c.pending = append(c.pending, i)
 	}
@@ -150,15 +150,15 @@ func (c *call) runPipeline(requests []store.Request, f flags) []result {
 	for len(c.pending) > 0 {
 		m := c.Shards()
 		for _, i := range c.pending {
-			p := c.partFor(shardOf(m, c.slots[i]))
+			p := c.batchForShard(shardForSlot(m, c.slots[i]))
 			p.items, p.Requests = append(p.items, i), append(p.Requests, requests[i])
 		}
 		c.pending = c.pending[:0]
 		ended, stuck := false, true
-		for _, p := range c.sendParts(m, f) {
+		for _, p := range c.sendShardBatches(m, f) {
 			if c.shouldRetry(p) {
-				if slot := c.slots[p.items[0]]; !slices.Contains(c.waiting, slot) {
-					c.waiting, stuck = append(c.waiting, slot), false
+				if slot := c.slots[p.items[0]]; !slices.Contains(c.rejectedSlots, slot) {
+					c.rejectedSlots, stuck = append(c.rejectedSlots, slot), false
 				}
 				c.pending = append(c.pending, p.items...)
 				continue
@@ -176,9 +176,9 @@ func (c *call) runPipeline(requests []store.Request, f flags) []result {
 			break
 		}
 		if ended {
-			c.since = time.Now()
+			c.timeoutStart = time.Now()
 		} else if stuck {
-			c.awaitMove()
+			c.backOffForSlotMove()
 			for _, i := range c.pending { // that of an override depends on this node's copy of the policies
 				if c.slots[i] >= 0 {
 					_, c.slots[i] = c.classifyRequest(&requests[i])
@@ -186,20 +186,20 @@ func (c *call) runPipeline(requests []store.Request, f flags) []result {
 			}
 		}
 		// A shard stops at the first slot that it lacks, so moving ones go last.
-		slices.SortFunc(c.pending, func(a, b int) int { return cmp.Or(c.lateness(a)-c.lateness(b), a-b) })
+		slices.SortFunc(c.pending, func(a, b int) int { return cmp.Or(c.retrySortKey(a)-c.retrySortKey(b), a-b) })
 	}
 	return c.results[:last+1]
 }
 
-func (c *call) lateness(request int) int {
-	if slices.Contains(c.waiting, c.slots[request]) {
+func (c *batchRunner) retrySortKey(request int) int {
+	if slices.Contains(c.rejectedSlots, c.slots[request]) {
 		return 1
 	}
 	return 0
 }
 
 // collectResults stores the results of a part, and returns for how many of its items there is one.
-func (c *call) collectResults(p *part) int {
+func (c *batchRunner) collectResults(p *shardBatch) int {
 	if p.behind && !p.Atomic { // the shard may have the policies of the others
 		c.results[p.items[0]] = p.result()
 		return 1
@@ -223,29 +223,29 @@ func (c *call) collectResults(p *part) int {
 	return len(p.Requests)
 }
 
-// spread runs one request in parts. items are indexes of slots. words returns the command for some of them, and got is
+// scatterGather runs one request in parts. items are indexes of slots. words returns the command for some of them, and got is
 // called with each result.
-func (c *call) spread(r *store.Request, slots []uint16, items []int, f flags, words func(items []int) [][]byte, got func(items []int, r result)) {
-	c.since = time.Now()
+func (c *batchRunner) scatterGather(r *store.Request, slots []uint16, items []int, f sendOptions, buildArgs func(items []int) [][]byte, onResult func(items []int, r result)) {
+	c.timeoutStart = time.Now()
 	for round := 0; len(items) > 0; round++ {
 		if round > 1 {
-			c.awaitMove()
+			c.backOffForSlotMove()
 		}
 		m := c.Shards()
 		for _, i := range items {
-			p := c.partFor(int(m.Owner[slots[i]]))
+			p := c.batchForShard(int(m.Owner[slots[i]]))
 			p.items = append(p.items, i)
 		}
 		for _, p := range c.parts[:c.used] {
 			p.Requests = append(p.Requests, *r)
-			p.Requests[0].Args = words(p.items)
+			p.Requests[0].Args = buildArgs(p.items)
 		}
 		items = nil
-		for _, p := range c.sendParts(m, f) {
+		for _, p := range c.sendShardBatches(m, f) {
 			if c.shouldRetry(p) {
 				items = append(items, p.items...)
 			} else {
-				got(p.items, p.result())
+				onResult(p.items, p.result())
 			}
 		}
 		slices.Sort(items)

@@ -8,42 +8,42 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// splitSettle runs a SETTLE whose words are valid. Its entries do not depend on each other, so all shards settle at once.
-func (c *call) splitSettle(r *store.Request) result {
+// runCrossShardSettle runs a SETTLE whose words are valid. Its entries do not depend on each other, so all shards settle at once.
+func (c *batchRunner) runCrossShardSettle(r *store.Request) result {
 	cmd := c.Table.All[r.Cmd]
 	entries := slices.Collect(slices.Chunk(r.Args[1:], cmd.Step))
 	slots, known := make([]uint16, len(entries)), make([][]byte, len(entries))
 	for i, entry := range entries {
 		slots[i] = slot.Of(entry[0])
 	}
-	var failed failures
-	c.spread(r, slots, upTo(len(entries)), flags{}, func(items []int) [][]byte {
-		words := [][]byte{r.Args[0]}
+	var failed partResults
+	c.scatterGather(r, slots, indexesUpTo(len(entries)), sendOptions{}, func(items []int) [][]byte {
+		args := [][]byte{r.Args[0]}
 		for _, i := range items {
-			words = append(words, entries[i]...)
+			args = append(args, entries[i]...)
 		}
-		return words
+		return args
 	}, func(items []int, part result) {
-		if !failed.ok(part) {
+		if !failed.record(part) {
 			failed.applied = failed.applied || part.outcome == store.Decided // it has settled its other entries
 			return
 		}
 		replies := [][]byte{part.reply}
 		if len(items) > 1 {
-			replies = elements(part.reply)
+			replies = replyElements(part.reply)
 		}
 		for k, i := range items {
-			known[i] = element(replies, k)
+			known[i] = elementAt(replies, k)
 		}
 	})
-	if failed.any && failed.worst.outcome == store.Decided {
+	if failed.anyFailed && failed.worst.outcome == store.Decided {
 		return failed.worst // as on one shard
 	}
 	w := resp.Writer{Proto: r.Proto}
 	if len(known) == 1 {
 		w.B = known[0]
 	} else {
-		array(&w, known)
+		writeArray(&w, known)
 	}
-	return failed.or(w.B, cmd)
+	return failed.combinedResult(w.B, cmd)
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/usagescan"
 )
 
-// usageScan runs one step of USAGESCAN on the shard of its cursor. The shards end the scan themselves, once they have
+// runUsageScanStep runs one step of USAGESCAN on the shard of its cursor. The shards end the scan themselves, once they have
 // read every slot, so an outdated map cannot make it miss keys.
-func (c *call) usageScan(m *store.ShardMap, r *store.Request) result {
+func (c *batchRunner) runUsageScanStep(m *store.ShardMap, r *store.Request) result {
 	cursor, ok := usagescan.ParseCursor(r.Args[2])
 	if !ok {
 		return errorResult(command.ErrCursor)
@@ -20,11 +20,11 @@ func (c *call) usageScan(m *store.ShardMap, r *store.Request) result {
 	if at < 0 {
 		return errorResult(usagescan.ErrMoved.Error())
 	}
-	got := c.runOn(m, r, m.Shards[at].ID)[0]
+	got := c.runOnShards(m, r, m.Shards[at].ID)[0]
 	if !got.ok() {
 		return got
 	}
-	replied := text(element(elements(got.reply), 0))
+	replied := replyText(elementAt(replyElements(got.reply), 0))
 	cursor, _ = usagescan.ParseCursor(replied)
 	if cursor == (usagescan.Cursor{}) {
 		return got

@@ -39,7 +39,7 @@ type Courier struct {
 // Run delivers until stop is closed.
 func (c *Courier) Run(stop <-chan struct{}) {
 	for added := c.Tally.Added(); ; {
-		pause := c.deliverAll()
+		pause := c.sendPendingCounts()
 		if pause == 0 {
 			select {
 			case <-stop:
@@ -58,8 +58,8 @@ func (c *Courier) Run(stop <-chan struct{}) {
 
 // Finish tries once more after Run has returned, and logs what is left.
 func (c *Courier) Finish() {
-	if c.deliverAll() == pauseAfterSuccess {
-		c.deliverAll() // what was counted behind a delivery that had to be sent again
+	if c.sendPendingCounts() == pauseAfterSuccess {
+		c.sendPendingCounts() // what was counted behind a delivery that had to be sent again
 	}
 	for name, n := range c.Tally.Pending() {
 		c.Log.Warn("the counts of unrecorded usage could not be stored before the stop, so stint usage may not report them",
@@ -67,8 +67,8 @@ func (c *Courier) Finish() {
 	}
 }
 
-// deliverAll returns the pause before the next round, or 0 if there was nothing to deliver.
-func (c *Courier) deliverAll() (pause time.Duration) {
+// sendPendingCounts returns the pause before the next round, or 0 if there was nothing to deliver.
+func (c *Courier) sendPendingCounts() (pause time.Duration) {
 	if n := c.Tally.TakeDropped(); n > 0 {
 		c.Log.Warn("too many counts of unrecorded usage wait for the store, so stint usage will not report some", "count", n)
 	}
@@ -77,7 +77,7 @@ func (c *Courier) deliverAll() (pause time.Duration) {
 		return pauseInOutage
 	}
 	for len(left) > 0 {
-		sent, wait := c.deliver(left[:min(len(left), maxBatch)])
+		sent, wait := c.sendBatch(left[:min(len(left), maxBatch)])
 		if sent == 0 {
 			return pauseInOutage
 		}
@@ -86,11 +86,11 @@ func (c *Courier) deliverAll() (pause time.Duration) {
 	return pause
 }
 
-// deliver sends some deliveries, and returns how many of the first have a reply. The store may take only a part of a batch.
-func (c *Courier) deliver(some []unrecorded.Delivery) (sent int, pause time.Duration) {
+// sendBatch sends some deliveries, and returns how many of the first have a reply. The store may take only a part of a batch.
+func (c *Courier) sendBatch(deliveries []unrecorded.Delivery) (sent int, pause time.Duration) {
 	done := make(chan struct{}, 1)
 	b := store.Batch{Done: func(*store.Batch) { done <- struct{}{} }}
-	for _, d := range some {
+	for _, d := range deliveries {
 		b.Requests = append(b.Requests, store.Request{Args: c.encode(d), Cmd: c.Command, DB: d.DB, Proto: resp.RESP2})
 	}
 	if !c.Store.Run(&b) {
@@ -101,7 +101,7 @@ func (c *Courier) deliver(some []unrecorded.Delivery) (sent int, pause time.Dura
 	}
 	pause = pauseAfterSuccess
 	replies := b.Out
-	for _, d := range some[:len(b.Requests)] {
+	for _, d := range deliveries[:len(b.Requests)] {
 		size := check.ReplySize(replies)
 		reply := replies[:size]
 		replies = replies[size:]

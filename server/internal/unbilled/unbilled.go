@@ -13,14 +13,14 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// passes reports whether the request runs.
-func passes(c *check.Check, rows []check.Row) bool {
+// isRequestAllowed reports whether the request runs.
+func isRequestAllowed(c *check.Check, rows []check.Row) bool {
 	stops := func(r check.Row) bool { return r.Allowed == 0 || r.Reason == check.ReasonError }
 	return c.Mode != limit.Peek && len(rows) == len(c.Limits) && !slices.ContainsFunc(rows, stops)
 }
 
-// countsOf returns those of limit i of a request that passes. ok is false if it has taken no units.
-func countsOf(c *check.Check, rows []check.Row, i int) (n unrecorded.Counts, ok bool) {
+// usageForLimit returns those of limit i of a request that passes. ok is false if it has taken no units.
+func usageForLimit(c *check.Check, rows []check.Row, i int) (n unrecorded.Counts, ok bool) {
 	units := c.Limits[i].Cost
 	if c.Mode == limit.AtMost {
 		units = rows[i].Allowed
@@ -30,11 +30,11 @@ func countsOf(c *check.Check, rows []check.Row, i int) (n unrecorded.Counts, ok 
 
 // CountRows counts the limits of a check that the store itself has left to a failure mode, as for lack of memory.
 func CountRows(tx *engine.Tx, c *check.Check, rows []check.Row) {
-	if tx.Preparing() || !passes(c, rows) {
+	if tx.Preparing() || !isRequestAllowed(c, rows) {
 		return
 	}
 	for i := range rows {
-		n, ok := countsOf(c, rows, i)
+		n, ok := usageForLimit(c, rows, i)
 		p := tx.Policy(check.PolicyName(c.Limits[i].Policy))
 		if ok && rows[i].Reason.IsFailureMode() && p != nil && p.IsBilled() {
 			engine.UnrecordedOf(tx).Tally(p, n)
@@ -63,15 +63,15 @@ func (a Answer) Count(state *engine.Keyspace, now int64) {
 	if a.Command == check.NoCommand {
 		return
 	}
-	var room [8]check.Row
+	var buf [8]check.Row
 	reader := check.NewReader(a.Reply)
-	rows, err := reader.Rows(a.Command, room[:0])
+	rows, err := reader.Rows(a.Command, buf[:0])
 	if err != nil {
 		return
 	}
 	c := check.Parse(a.Command, a.Request.Args)
 	defer c.Free()
-	if !passes(c, rows) {
+	if !isRequestAllowed(c, rows) {
 		return
 	}
 	var tx engine.Tx
@@ -79,7 +79,7 @@ func (a Answer) Count(state *engine.Keyspace, now int64) {
 	defer tx.End()
 	tx.Select(a.Request.DB)
 	for i := range rows {
-		n, ok := countsOf(c, rows, i)
+		n, ok := usageForLimit(c, rows, i)
 		if a.Offered {
 			n.Offered = 1
 		}

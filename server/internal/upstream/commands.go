@@ -12,9 +12,9 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// serves reports whether a sidecar serves a command. Most would show its empty keyspace as if that were the truth, so
+// isServedBySidecar reports whether a sidecar serves a command. Most would show its empty keyspace as if that were the truth, so
 // a command outside these groups is rejected unless its row allows it.
-func serves(c *command.Command) bool {
+func isServedBySidecar(c *command.Command) bool {
 	return c.Group == "limits" || c.Group == "connection" || c.Traits.Sidecar
 }
 
@@ -22,10 +22,10 @@ func serves(c *command.Command) bool {
 func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string {
 	switch {
 	case !s.served[c.Index()]:
-		return "ERR this is a sidecar, which serves only limiter commands: send " + nameOf(c) + " to its upstream " + s.name
+		return "ERR this is a sidecar, which serves only limiter commands: send " + displayName(c) + " to its upstream " + s.name
 	case c.Store() && c.Group != "transactions" && c.Name != "enforce":
 		// An upstream with a lower --max-argument would close the connection that all clients share.
-		for _, arg := range cutKeys(args) {
+		for _, arg := range truncateOversizedKeys(args) {
 			if len(arg) > engine.MaxKey {
 				return command.ErrInvalid("argument", arg, "at most 4096 bytes")
 			}
@@ -38,18 +38,18 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 				return command.ErrInvalid("argument", arg, "at most 1 MiB")
 			}
 		}
-	case c.Name == "hello" && namesSidecar(args):
+	case c.Name == "hello" && isSidecarHello(args):
 		return "ERR this is a sidecar of " + s.name + ", and cannot be an upstream: give --upstream the address of a server that keeps the limits"
 	case inMulti && !c.Store() && (c.Group != "transactions" || c.Name == "unwatch") && c.Name != "quit" && c.Name != "reset":
-		return "ERR this is a sidecar, whose transactions run at its upstream " + s.name + ": send " + nameOf(c) + " outside of MULTI"
+		return "ERR this is a sidecar, whose transactions run at its upstream " + s.name + ": send " + displayName(c) + " outside of MULTI"
 	}
 	return ""
 }
 
-// cutKeys shortens the oversized keys of a check with FROM or UNLESSBLOCKED, because only the upstream knows whether that
+// truncateOversizedKeys shortens the oversized keys of a check with FROM or UNLESSBLOCKED, because only the upstream knows whether that
 // address is blocked. A key stays too long for any policy, so it is never counted.
-func cutKeys(args [][]byte) [][]byte {
-	isOversized := func(word []byte) bool { return len(word) > engine.MaxKey }
+func truncateOversizedKeys(args [][]byte) [][]byte {
+	isOversized := func(arg []byte) bool { return len(arg) > engine.MaxKey }
 	if len(args) < 5 || !slices.ContainsFunc(args, isOversized) {
 		return args
 	}
@@ -60,60 +60,60 @@ func cutKeys(args [][]byte) [][]byte {
 	for i := range c.Limits {
 		l := &c.Limits[i]
 		if isOversized(l.Key) && cmd != check.CmdEnforce && (l.Address != nil || c.UnlessBlocked != nil) {
-			at := slices.IndexFunc(args, func(word []byte) bool { return isOversized(word) && &word[0] == &l.Key[0] })
+			at := slices.IndexFunc(args, func(arg []byte) bool { return isOversized(arg) && &arg[0] == &l.Key[0] })
 			args[at] = l.Key[:engine.MaxKey]
 		}
 	}
 	return args
 }
 
-func nameOf(c *command.Command) string {
+func displayName(c *command.Command) string {
 	return strings.ToUpper(strings.ReplaceAll(c.FullName(), "|", " "))
 }
 
-// namesSidecar reports whether the words are the HELLO of Store.dial.
-func namesSidecar(args [][]byte) bool {
+// isSidecarHello reports whether the words are the HELLO of Store.dial.
+func isSidecarHello(args [][]byte) bool {
 	return len(args) > 3 && string(args[2]) == "SETNAME" && string(args[3]) == ClientName
 }
 
-// encode adds a request to a call, or returns the error to reply. EXEC becomes the transaction that it stands for.
-func (s *Store) encode(call *call, r *store.Request) (refusal string) {
+// encodeRequest adds a request to a call, or returns the error to reply. EXEC becomes the transaction that it stands for.
+func (s *Store) encodeRequest(call *call, r *store.Request) (rejection string) {
 	if s.table.All[r.Cmd].Name == "enforce" {
-		s.addEnforce(call, r.Args)
+		s.encodeEnforce(call, r.Args)
 		return ""
 	}
 	if s.table.All[r.Cmd].Name != "exec" {
-		add(call, cutKeys(r.Args)...)
+		addCommand(call, truncateOversizedKeys(r.Args)...)
 		return ""
 	}
 	queue, ok := command.QueueOf(r.Args)
 	if !ok { // Refusal admits no other cause
 		return "EXECABORT Transaction discarded because of: NOPERM the ACL file has changed since MULTI"
 	}
-	add(call, "MULTI")
+	addCommand(call, "MULTI")
 	for _, args := range queue {
-		add(call, cutKeys(args)...)
+		addCommand(call, truncateOversizedKeys(args)...)
 	}
-	add(call, "EXEC")
+	addCommand(call, "EXEC")
 	return ""
 }
 
-// addEnforce adds ENFORCE with the number of the sidecar's revision, so that a shard that lacks a policy of that revision
+// encodeEnforce adds ENFORCE with the number of the sidecar's revision, so that a shard that lacks a policy of that revision
 // waits for it.
-func (s *Store) addEnforce(call *call, args [][]byte) {
+func (s *Store) encodeEnforce(call *call, args [][]byte) {
 	number := s.following.Load().number
-	if number == 0 || s.older.Load() || bytes.IndexByte(args[1], '@') >= 0 {
-		add(call, args...)
+	if number == 0 || s.lacksRevisions.Load() || bytes.IndexByte(args[1], '@') >= 0 {
+		addCommand(call, args...)
 		return
 	}
-	var room [32]byte
+	var buf [32]byte
 	w := resp.Writer{B: call.commands}
 	w.Array(len(args))
 	w.Bulk(args[0])
-	w.Bulk(command.AppendDefaultFail(room[:0], args[1], number))
-	for _, word := range args[2:] {
-		w.Bulk(word)
+	w.Bulk(command.AppendDefaultFail(buf[:0], args[1], number))
+	for _, arg := range args[2:] {
+		w.Bulk(arg)
 	}
-	call.commands, call.newWords = w.B, call.newWords || check.IsUnlessBlocked(args[len(args)-2])
+	call.commands, call.mayHaveUnlessBlocked = w.B, call.mayHaveUnlessBlocked || check.IsUnlessBlocked(args[len(args)-2])
 	call.count++
 }

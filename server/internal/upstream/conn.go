@@ -18,18 +18,18 @@ import (
 
 // Bounds of a connection, in bytes.
 const (
-	maxReply = 16 << 20  // one reply; the largest is POLICY LIST, about 4 MiB for 10,000 policies
-	maxKept  = 256 << 10 // a buffer that is reused
+	maxReply     = 16 << 20  // one reply; the largest is POLICY LIST, about 4 MiB for 10,000 policies
+	maxReusedBuf = 256 << 10 // a buffer that is reused
 )
 
 var errRetired = errors.New("the connection is no longer used")
 
 // call is a pipeline of commands with their replies. From conn.send until done it belongs to the connection.
 type call struct {
-	commands []byte // encoded
-	count    int
-	newWords bool // they may have UNLESSBLOCKED: see adaptCall
-	grants   bool // one is a GRANT: see node.grantLanes
+	commands             []byte // encoded
+	count                int
+	mayHaveUnlessBlocked bool // they may have UNLESSBLOCKED: see adaptCallToOlderRelease
+	hasGrant             bool // one is a GRANT: see node.grantConns
 
 	replies []byte
 	ends    []int // of each reply that has arrived
@@ -42,13 +42,13 @@ type call struct {
 
 func newCall() *call { return &call{done: make(chan struct{}, 1)} }
 
-// add appends a command.
-func add[W string | []byte](c *call, words ...W) {
+// addCommand appends a command.
+func addCommand[W string | []byte](c *call, args ...W) {
 	w := resp.Writer{B: c.commands}
-	w.Array(len(words))
-	for _, word := range words {
-		w.Bulk([]byte(word))
-		c.newWords = c.newWords || check.IsUnlessBlocked(word)
+	w.Array(len(args))
+	for _, arg := range args {
+		w.Bulk([]byte(arg))
+		c.mayHaveUnlessBlocked = c.mayHaveUnlessBlocked || check.IsUnlessBlocked(arg)
 	}
 	c.commands = w.B
 	c.count++
@@ -73,14 +73,14 @@ func (c *call) reset() {
 // connections, and a cluster commits their requests together. The goroutines read and write run until it is closed.
 // Because one always reads, a connection that the upstream has closed is known before a decision is lost in it.
 type conn struct {
-	nc       net.Conn
-	socket   net.Conn // under TLS, whose own Close may block
-	patience patience
-	lost     func(error)   // is told if the connection ends while calls wait
-	wake     chan struct{} // there is something to write
-	closed   chan struct{}
+	nc     net.Conn
+	socket net.Conn // under TLS, whose own Close may block
+	timer  replyTimer
+	onLost func(error)   // is told if the connection ends while calls wait
+	wake   chan struct{} // there is something to write
+	closed chan struct{}
 
-	older atomic.Pointer[bool] // see adaptCall; nil: it was not asked yet
+	olderRelease atomic.Pointer[bool] // see adaptCallToOlderRelease; nil: it was not asked yet
 
 	mu          sync.Mutex
 	out         []byte // not written yet
@@ -103,7 +103,7 @@ func (c *conn) send(call *call) error {
 	call.next = nil
 	if c.first == nil {
 		c.first = call
-		_ = c.nc.SetReadDeadline(c.patience.begin()) // if it fails, so does the read
+		_ = c.nc.SetReadDeadline(c.timer.start()) // if it fails, so does the read
 	} else {
 		c.last.next = call
 	}
@@ -118,8 +118,8 @@ func (c *conn) send(call *call) error {
 	return nil
 }
 
-// do sends a call and waits for it.
-func (c *conn) do(call *call) error {
+// roundTrip sends a call and waits for it.
+func (c *conn) roundTrip(call *call) error {
 	if err := c.send(call); err != nil {
 		return err
 	}
@@ -127,8 +127,8 @@ func (c *conn) do(call *call) error {
 	return call.err
 }
 
-// write sends what is queued. Once retire is closed, only calls that were queued before are finished.
-func (c *conn) write(retire <-chan struct{}) {
+// writeLoop sends what is queued. Once retire is closed, only calls that were queued before are finished.
+func (c *conn) writeLoop(retire <-chan struct{}) {
 	var out []byte
 	for {
 		select {
@@ -160,18 +160,18 @@ func (c *conn) write(retire <-chan struct{}) {
 		if _, err := c.nc.Write(out); err != nil {
 			return
 		}
-		if cap(out) > maxKept {
+		if cap(out) > maxReusedBuf {
 			out = nil
 		}
 	}
 }
 
-// read gives each call its replies, and at the end the error.
-func (c *conn) read() {
+// readLoop gives each call its replies, and at the end the error.
+func (c *conn) readLoop() {
 	r := bufio.NewReaderSize(c, 16<<10)
 	var err error
 	for err == nil {
-		err = c.readCall(r)
+		err = c.readNextCallReplies(r)
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("it has closed the connection")
@@ -179,11 +179,11 @@ func (c *conn) read() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.first != nil {
-		c.lost(cmp.Or(c.err, err)) // first, so that nobody dials the same node again
+		c.onLost(cmp.Or(c.err, err)) // first, so that nobody dials the same node again
 	}
 	c.closeLocked(err)
 	for c.first != nil {
-		c.finish(c.err)
+		c.completeOldestCall(c.err)
 	}
 	c.unsent, c.out = nil, nil
 }
@@ -196,7 +196,7 @@ func (c *conn) Read(b []byte) (int, error) {
 			return n, err
 		}
 		c.mu.Lock()
-		next, err := c.patience.extend()
+		next, err := c.timer.extendDeadline()
 		if err == nil {
 			err = c.nc.SetReadDeadline(next)
 		}
@@ -207,18 +207,18 @@ func (c *conn) Read(b []byte) (int, error) {
 	}
 }
 
-func (c *conn) readCall(r *bufio.Reader) (err error) {
+func (c *conn) readNextCallReplies(r *bufio.Reader) (err error) {
 	if _, err := r.Peek(1); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	call := c.first
-	asked := call != nil && call.sent
+	sent := call != nil && call.sent
 	c.mu.Unlock()
-	if !asked { // as when the upstream has too many clients
+	if !sent { // as when the upstream has too many clients
 		text, _ := r.Peek(r.Buffered())
 		if text[0] == '-' {
-			return errorOf(text)
+			return errorFromReply(text)
 		}
 		return errors.New("it sends " + policy.Quote(text) + " without being asked")
 	}
@@ -231,9 +231,9 @@ func (c *conn) readCall(r *bufio.Reader) (err error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.finish(nil)
+	c.completeOldestCall(nil)
 	if c.first != nil {
-		return c.nc.SetReadDeadline(c.patience.begin())
+		return c.nc.SetReadDeadline(c.timer.start())
 	}
 	if c.retired {
 		return errRetired
@@ -241,8 +241,8 @@ func (c *conn) readCall(r *bufio.Reader) (err error) {
 	return c.nc.SetReadDeadline(time.Time{})
 }
 
-// finish hands the first call back to its owner.
-func (c *conn) finish(err error) {
+// completeOldestCall hands the first call back to its owner.
+func (c *conn) completeOldestCall(err error) {
 	call := c.first
 	c.first, call.err = call.next, err
 	if c.first == nil {
@@ -251,22 +251,22 @@ func (c *conn) finish(err error) {
 	call.done <- struct{}{}
 }
 
-func (c *conn) close(why error) {
+func (c *conn) close(reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.closeLocked(why)
+	c.closeLocked(reason)
 }
 
-func (c *conn) closeLocked(why error) {
+func (c *conn) closeLocked(reason error) {
 	if c.err == nil {
-		c.err = why
+		c.err = reason
 		_ = c.socket.Close()
 		close(c.closed)
 	}
 }
 
-// failure returns why the connection is closed, or nil.
-func (c *conn) failure() error {
+// closeReason returns why the connection is closed, or nil.
+func (c *conn) closeReason() error {
 	select {
 	case <-c.closed:
 		return c.err

@@ -19,8 +19,8 @@ func (e replyError) Error() string { return string(e) }
 // maxError bounds the text of the upstream that is logged and kept, in bytes.
 const maxError = 512
 
-// errorOf returns the error that a reply is, or nil.
-func errorOf(reply []byte) error {
+// errorFromReply returns the error that a reply is, or nil.
+func errorFromReply(reply []byte) error {
 	if len(reply) == 0 || reply[0] != '-' {
 		return nil
 	}
@@ -28,46 +28,46 @@ func errorOf(reply []byte) error {
 	return replyError(line[:min(len(line), maxError)])
 }
 
-// code returns the first word of an error reply, or "" for any other error.
-func code(err error) string {
+// errorCode returns the first word of an error reply, or "" for any other error.
+func errorCode(err error) string {
 	e, _ := errors.AsType[replyError](err)
-	word, _, _ := strings.Cut(string(e), " ")
-	return word
+	code, _, _ := strings.Cut(string(e), " ")
+	return code
 }
 
-// causeOf classifies the reason in an error reply. Any other error is store.CauseOther.
-func causeOf(err error) store.Cause {
+// errorCause classifies the reason in an error reply. Any other error is store.CauseOther.
+func errorCause(err error) store.Cause {
 	e, _ := errors.AsType[replyError](err)
 	return store.ParseReply(string(e)).Cause
 }
 
-// isDenial reports whether the sidecar's user lacks a right. Another node would say the same.
-func isDenial(err error) bool { return code(err) == "NOPERM" }
+// isPermissionError reports whether the sidecar's user lacks a right. Another node would say the same.
+func isPermissionError(err error) bool { return errorCode(err) == "NOPERM" }
 
-// isDown reports whether a node has refused a command without running it, for a reason that is not the command's.
-func isDown(err error) bool {
-	switch code(err) {
+// isUnavailableError reports whether a node has refused a command without running it, for a reason that is not the command's.
+func isUnavailableError(err error) bool {
+	switch errorCode(err) {
 	case "CLUSTERDOWN", "LOADING", "NOAUTH", "WRONGPASS", "DENIED", "TRYAGAIN", "MASTERDOWN", "READONLY":
 		return true
 	}
 	return false
 }
 
-// avoid gives a node up after an error that isDown, unless it still decides on the keys of other shards.
-func (s *Store) avoid(n *node, err error) {
-	if causeOf(err) == store.CauseSomeKeys {
+// handleNodeUnavailable gives a node up after an error that isUnavailableError, unless it still decides on the keys of other shards.
+func (s *Store) handleNodeUnavailable(n *node, err error) {
+	if errorCause(err) == store.CauseSomeKeys {
 		s.deniedAt.Store(new(time.Now()))
-		s.degrade(err.Error())
+		s.markDegraded(err.Error())
 	} else {
-		s.giveUp(n, err)
+		s.markNodeFailed(n, err)
 	}
 }
 
-// isUnknown reports whether a node does not know if a command was applied.
-func isUnknown(err error) bool { return code(err) == "INDETERMINATE" }
+// isIndeterminateError reports whether a node does not know if a command was applied.
+func isIndeterminateError(err error) bool { return errorCode(err) == "INDETERMINATE" }
 
-// recently is how long an error stays in Status, and the log silent about further ones.
-const recently = time.Minute
+// recentWindow is how long an error stays in Status, and the log silent about further ones.
+const recentWindow = time.Minute
 
 // problem is an error that does not end the use of a node.
 type problem struct {
@@ -75,11 +75,11 @@ type problem struct {
 	at, logged time.Time
 }
 
-// report counts and logs such an error. A denial turns a limit off as an outage does, but no health check shows it.
-func (s *Store) report(err error) {
+// reportError counts and logs such an error. A denial turns a limit off as an outage does, but no health check shows it.
+func (s *Store) reportError(err error) {
 	s.errors.Add(1)
 	old, p := s.problem.Load(), &problem{text: err.Error(), at: time.Now()}
-	logs := p.at.Sub(old.logged) >= recently
+	logs := p.at.Sub(old.logged) >= recentWindow
 	p.logged = old.logged
 	if logs {
 		p.logged = p.at
@@ -93,5 +93,5 @@ func (s *Store) report(err error) {
 // Other requests may succeed meanwhile, which must not give mode local a new share.
 func (s *Store) Troubled() bool {
 	at := s.deniedAt.Load()
-	return s.route.Load().node == nil || (at != nil && time.Since(*at) < recently)
+	return s.route.Load().node == nil || (at != nil && time.Since(*at) < recentWindow)
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/stint-dev/stint/server/internal/unbilled"
 )
 
-// splitFallback returns the answer of a node's failure mode and the error that it stands in for, or else the reply
+// unwrapFallbackReply returns the answer of a node's failure mode and the error that it stands in for, or else the reply
 // and nil.
-func splitFallback(reply []byte) (answer []byte, why error) {
+func unwrapFallbackReply(reply []byte) (answer []byte, reason error) {
 	line, answer := check.CutFallbackMark(reply)
 	if line == nil {
 		return reply, nil
@@ -18,56 +18,56 @@ func splitFallback(reply []byte) (answer []byte, why error) {
 	return answer, replyError(line[:min(len(line), maxError)])
 }
 
-// countFallback counts the answer of a node's failure mode as unrecorded usage. The node cannot, because it does not know
+// countFallbackUsage counts the answer of a node's failure mode as unrecorded usage. The node cannot, because it does not know
 // whether the sidecar uses its answer or asks another node.
-func (s *Store) countFallback(r *store.Request, reply []byte) {
+func (s *Store) countFallbackUsage(r *store.Request, reply []byte) {
 	answer := unbilled.Answer{Command: check.CommandNamed(s.table.All[r.Cmd].Name), Request: r, Reply: reply}
 	answer.Count(s.o.Keyspace, s.Now())
 }
 
-// hasFailureMode reports whether a failure mode has answered one of the limits in the reply to LIMITALL. A node that
+// hasFailureModeRow reports whether a failure mode has answered one of the limits in the reply to LIMITALL. A node that
 // lacks only some of their shards does not mark that as a fallback.
-func hasFailureMode(reply []byte) bool {
+func hasFailureModeRow(reply []byte) bool {
 	reader := check.NewReader(reply)
 	rows, _ := reader.Rows(check.CmdLimitAll, nil) // an error has none
 	return slices.ContainsFunc(rows, func(r check.Row) bool { return r.Reason.IsFailureMode() })
 }
 
-// failover gives up a node that cannot decide, and repeats on the next one the requests that it has not applied.
+// retryOnNextNode gives up a node that cannot decide, and repeats on the next one the requests that it has not applied.
 // Their gaps then point to the second call, unless that has no better reply.
-func (s *Store) failover(w *work, b *store.Batch, n *node) {
+func (s *Store) retryOnNextNode(w *batchScratch, b *store.Batch, n *node) {
 	var again *call
-	var gaps []*gap
-	for i := range w.gaps {
-		g := &w.gaps[i]
-		g.call, g.node = w.call, n
-		reply := w.call.reply(g.last)
-		_, why := splitFallback(reply)
-		if why == nil {
-			why = errorOf(reply)
+	var retried []*forwardedRequest
+	for i := range w.forwarded {
+		f := &w.forwarded[i]
+		f.call, f.node = w.call, n
+		reply := w.call.reply(f.last)
+		_, reason := unwrapFallbackReply(reply)
+		if reason == nil {
+			reason = errorFromReply(reply)
 		}
 		// Commands of a transaction may have run one by one, and other keys still need a node that lacks a shard.
-		if !isDown(why) || g.first != g.last || causeOf(why) == store.CauseSomeKeys {
+		if !isUnavailableError(reason) || f.first != f.last || errorCause(reason) == store.CauseSomeKeys {
 			continue
 		}
-		s.giveUp(n, why)
+		s.markNodeFailed(n, reason)
 		if len(s.o.Addrs) > 1 {
 			if again == nil {
 				again = newCall()
 			}
-			s.encode(again, &b.Requests[g.request])
-			gaps = append(gaps, g)
+			s.encodeRequest(again, &b.Requests[f.request])
+			retried = append(retried, f)
 		}
 	}
 	if again == nil {
 		return
 	}
-	next := s.exchange(again, b.Requests[0].DB, b.Requests[0].Proto)
-	for i := 0; next != nil && i < len(gaps); i++ {
-		if err := errorOf(again.reply(i)); isDown(err) {
-			s.avoid(next, err)
+	next := s.sendToCurrentNode(again, b.Requests[0].DB, b.Requests[0].Proto)
+	for i := 0; next != nil && i < len(retried); i++ {
+		if err := errorFromReply(again.reply(i)); isUnavailableError(err) {
+			s.handleNodeUnavailable(next, err)
 		} else {
-			gaps[i].call, gaps[i].node, gaps[i].first, gaps[i].last = again, next, i, i
+			retried[i].call, retried[i].node, retried[i].first, retried[i].last = again, next, i, i
 		}
 	}
 }

@@ -11,61 +11,61 @@ import (
 // forwards, and without traffic from the upstream's INFO.
 
 const (
-	checkEvery = 5 * time.Second // between two INFOs
-	// degradedFor is how long a sign of trouble counts. It outlasts checkEvery, so that a lasting one has no gaps.
+	healthCheckInterval = 5 * time.Second // between two INFOs
+	// degradedFor is how long a sign of trouble counts. It outlasts healthCheckInterval, so that a lasting one has no gaps.
 	degradedFor = 10 * time.Second
 )
 
-// degrade records that the upstream leaves some limits undecided.
-func (s *Store) degrade(why string) {
+// markDegraded records that the upstream leaves some limits undecided.
+func (s *Store) markDegraded(reason string) {
 	now := time.Now()
-	old := s.degraded.Swap(&problem{text: oneLine(why), at: now})
-	if now.Sub(old.at) >= recently {
-		s.o.Log.Error("the upstream does not decide all limits, so failure modes answer some", "upstream", s.name, "why", why)
+	old := s.degraded.Swap(&problem{text: collapseWhitespace(reason), at: now})
+	if now.Sub(old.at) >= recentWindow {
+		s.o.Log.Error("the upstream does not decide all limits, so failure modes answer some", "upstream", s.name, "why", reason)
 	}
 }
 
 // Degraded says in one line why the upstream has recently left some limits undecided, or is empty.
-func (s *Store) Degraded() string { return s.degraded.Load().within(degradedFor) }
+func (s *Store) Degraded() string { return s.degraded.Load().textIfNewerThan(degradedFor) }
 
-// within returns the text of a problem that is not older than age, or "".
-func (p *problem) within(age time.Duration) string {
+// textIfNewerThan returns the text of a problem that is not older than age, or "".
+func (p *problem) textIfNewerThan(age time.Duration) string {
 	if time.Since(p.at) >= age {
 		return ""
 	}
 	return p.text
 }
 
-// observe looks in a decided reply for a limit that the upstream had no memory, policy or shard for.
-func (s *Store) observe(reply []byte) {
+// detectDegradedReply looks in a decided reply for a limit that the upstream had no memory, policy or shard for.
+func (s *Store) detectDegradedReply(reply []byte) {
 	if bytes.HasPrefix(reply, []byte("-OOM ")) {
-		s.degrade(errorOf(reply).Error())
+		s.markDegraded(errorFromReply(reply).Error())
 	}
 	for found := true; found; {
 		_, reply, found = bytes.Cut(reply, []byte("\n+"))
 		switch reason, _, _ := bytes.Cut(reply, []byte("\r")); string(reason) {
 		case "open", "closed", "local", "error":
-			s.degrade("it has answered by the failure mode " + string(reason) + ", for lack of memory, a policy or a shard")
+			s.markDegraded("it has answered by the failure mode " + string(reason) + ", for lack of memory, a policy or a shard")
 			return
 		}
 	}
 }
 
-// check reads the node's INFO, if that is due. A user without that right is denied only once for each connection.
-func (s *Store) check(n *node) error {
-	if n.deniesInfo || time.Since(n.checked) < checkEvery {
+// checkNodeHealth reads the node's INFO, if that is due. A user without that right is denied only once for each connection.
+func (s *Store) checkNodeHealth(n *node) error {
+	if n.deniesInfo || time.Since(n.checked) < healthCheckInterval {
 		return nil
 	}
 	call := newCall()
-	add(call, "INFO", "server", "memory", "cluster")
-	if err := n.control.do(call); err != nil {
+	addCommand(call, "INFO", "server", "memory", "cluster")
+	if err := n.control.roundTrip(call); err != nil {
 		return err
 	}
-	n.checked, n.deniesInfo = time.Now(), isDenial(errorOf(call.replies))
+	n.checked, n.deniesInfo = time.Now(), isPermissionError(errorFromReply(call.replies))
 	for _, p := range health.Judge(health.Parse(string(call.replies))) {
 		switch p.Name {
 		case "shard":
-			s.degrade(p.String())
+			s.markDegraded(p.String())
 		case "memory":
 			s.full.Store(&problem{text: p.String(), at: n.checked})
 		}

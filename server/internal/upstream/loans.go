@@ -15,13 +15,13 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// take decides the limits of one request from loans: all of them, or none. The borrower lets addresses share a
+// takeFromLoans decides the limits of one request from loans: all of them, or none. The borrower lets addresses share a
 // loan only while the upstream confirms that no override tells them apart.
-func (s *Store) take(w *work, all []command.Spending) (taken bool) {
+func (s *Store) takeFromLoans(w *batchScratch, all []command.Spending) (taken bool) {
 	requests := w.requests[:0]
 	for i := range all {
 		l := &all[i]
-		key := borrow.Key{Policy: view(l.Policy), Key: view(l.Key), Counter: view(l.Counter), From: view(l.From), OnlyBlocks: l.OnlyBlocks}
+		key := borrow.Key{Policy: unsafeString(l.Policy), Key: unsafeString(l.Key), Counter: unsafeString(l.Counter), From: unsafeString(l.From), OnlyBlocks: l.OnlyBlocks}
 		requests = append(requests, borrow.Request{Key: key, Cost: l.Cost})
 	}
 	w.requests = requests
@@ -35,47 +35,47 @@ func (s *Store) take(w *work, all []command.Spending) (taken bool) {
 	}
 	for i := 0; !taken && i < len(requests); i++ {
 		if requests[i].OnlyBlocks {
-			w.addresses = append(w.addresses, askedAddress{key: requests[i].Key, gap: len(w.gaps), row: i})
+			w.addresses = append(w.addresses, addressCheck{key: requests[i].Key, forwarded: len(w.forwarded), row: i})
 		}
 	}
 	clear(requests)
 	return taken
 }
 
-// askedAddress is a limit with UNLESSBLOCKED that no loan has decided.
-type askedAddress struct {
-	key      borrow.Key // shares the memory of the request
-	gap, row int
+// addressCheck is a limit with UNLESSBLOCKED that no loan has decided.
+type addressCheck struct {
+	key            borrow.Key // shares the memory of the request
+	forwarded, row int
 }
 
-// clearAddresses lets the addresses that the upstream has found not blocked use loans. The batch was sent after asked.
-func (s *Store) clearAddresses(w *work, b *store.Batch, asked time.Time) {
-	var room [4]check.Row
+// markAddressesUnblocked lets the addresses that the upstream has found not blocked use loans. The batch was sent after asked.
+func (s *Store) markAddressesUnblocked(w *batchScratch, b *store.Batch, sentAfter time.Time) {
+	var buf [4]check.Row
 	var rows []check.Row
 	for i := range w.addresses {
 		a := &w.addresses[i]
-		if i == 0 || a.gap != w.addresses[i-1].gap {
-			g := &w.gaps[a.gap]
-			reader := check.NewReader(g.call.reply(g.last))
-			rows, _ = reader.Rows(check.CommandNamed(s.table.All[b.Requests[g.request].Cmd].Name), room[:0]) // none after an error
+		if i == 0 || a.forwarded != w.addresses[i-1].forwarded {
+			f := &w.forwarded[a.forwarded]
+			reader := check.NewReader(f.call.reply(f.last))
+			rows, _ = reader.Rows(check.CommandNamed(s.table.All[b.Requests[f.request].Cmd].Name), buf[:0]) // none after an error
 		}
 		if a.row < len(rows) {
-			s.borrower.Clear(&a.key, asked, string(rows[a.row].Reason))
+			s.borrower.Clear(&a.key, sentAfter, string(rows[a.row].Reason))
 		}
 	}
 }
 
-// view returns bytes as a string without a copy. The borrower copies what it keeps.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+// unsafeString returns bytes as a string without a copy. The borrower copies what it keeps.
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // sendBorrows is the borrow.Send.
 func (s *Store) sendBorrows(ctx context.Context, commands [][]string) []any {
 	call, replies, answered := newCall(), make([]any, len(commands)), make(chan *node, 1)
-	for _, words := range commands {
-		add(call, words...)
+	for _, args := range commands {
+		addCommand(call, args...)
 	}
 	// The timeout of a call may be longer than ctx, and must not be cut short: it ends the connection of all.
-	if !s.spawn(func() { answered <- s.exchange(call, 0, resp.RESP2) }) {
+	if !s.spawn(func() { answered <- s.sendToCurrentNode(call, 0, resp.RESP2) }) {
 		return replies
 	}
 	select {
@@ -87,23 +87,23 @@ func (s *Store) sendBorrows(ctx context.Context, commands [][]string) []any {
 			if err != nil {
 				break
 			}
-			replies[i] = s.grantOf(n, reply)
+			replies[i] = s.convertBorrowReply(n, reply)
 		}
 	}
 	return replies
 }
 
-// grantOf converts a reply to BORROW for the borrower.
-func (s *Store) grantOf(n *node, reply resp.Reply) any {
+// convertBorrowReply converts a reply to BORROW for the borrower.
+func (s *Store) convertBorrowReply(n *node, reply resp.Reply) any {
 	if err := replyError(reply.Text); reply.Kind == '-' {
 		switch {
-		case isDown(err):
-			s.avoid(n, err)
+		case isUnavailableError(err):
+			s.handleNodeUnavailable(n, err)
 			return nil
-		case isUnknown(err):
+		case isIndeterminateError(err):
 			return nil
-		case isDenial(err):
-			s.report(err)
+		case isPermissionError(err):
+			s.reportError(err)
 		}
 		return borrow.Refusal(err)
 	}

@@ -12,39 +12,39 @@ import (
 
 // Times of the search for a node.
 const (
-	firstRetry = 50 * time.Millisecond // from the start of one search to the next; it doubles
-	lastRetry  = time.Second
+	minBackoff = 50 * time.Millisecond // from the start of one search to the next; it doubles
+	maxBackoff = time.Second
 	// controlTimeout is the least time for a search and for POLICY LIST, which may have megabytes.
 	controlTimeout = 3 * time.Second
 )
 
 // route says where requests go. It never changes: another one replaces it.
 type route struct {
-	node     *node         // nil: nowhere
-	why      error         // there is no node
-	patience time.Time     // until then, requests wait for the search; afterwards they fail at once
-	replaced chan struct{} // closed
+	node      *node         // nil: nowhere
+	err       error         // there is no node
+	waitUntil time.Time     // until then, requests wait for the search; afterwards they fail at once
+	replaced  chan struct{} // closed
 }
 
-// reroute replaces the route, unless another goroutine has replaced old before.
-func (s *Store) reroute(old *route, next route) {
+// swapRoute replaces the route, unless another goroutine has replaced old before.
+func (s *Store) swapRoute(old *route, next route) {
 	next.replaced = make(chan struct{})
 	if s.route.CompareAndSwap(old, &next) {
 		close(old.replaced)
 	}
 }
 
-// await returns the current node. It waits only for the first search after a failure, so that an outage does not
+// waitForNode returns the current node. It waits only for the first search after a failure, so that an outage does not
 // cost every request a timeout.
-func (s *Store) await(deadline time.Time) (*node, error) {
+func (s *Store) waitForNode(deadline time.Time) (*node, error) {
 	for {
 		r := s.route.Load()
 		if r.node != nil {
 			return r.node, nil
 		}
-		wait := min(time.Until(r.patience), time.Until(deadline))
+		wait := min(time.Until(r.waitUntil), time.Until(deadline))
 		if wait <= 0 {
-			return nil, r.why
+			return nil, r.err
 		}
 		select {
 		case <-r.replaced:
@@ -53,33 +53,33 @@ func (s *Store) await(deadline time.Time) (*node, error) {
 	}
 }
 
-// giveUp stops sending requests to a node. Those in flight still get their replies.
-func (s *Store) giveUp(n *node, why error) {
+// markNodeFailed stops sending requests to a node. Those in flight still get their replies.
+func (s *Store) markNodeFailed(n *node, reason error) {
 	if r := s.route.Load(); r.node == n {
-		s.reroute(r, route{why: n.blame(why), patience: time.Now().Add(s.o.Timeout)})
+		s.swapRoute(r, route{err: n.wrapError(reason), waitUntil: time.Now().Add(s.o.Timeout)})
 	}
-	n.fail(why)
+	n.fail(reason)
 }
 
-// monitor is the goroutine that finds a node, reads its configuration while it works, and then finds the next.
-func (s *Store) monitor() {
+// monitorLoop is the goroutine that finds a node, reads its configuration while it works, and then finds the next.
+func (s *Store) monitorLoop() {
 	logged := time.Time{}
-	for pause := firstRetry; ; {
+	for pause := minBackoff; ; {
 		next := time.After(pause/2 + rand.N(pause)) // so that all sidecars do not return at once
-		if n, p, err := s.search(); err == nil {
-			s.mirror(p)
+		if n, p, err := s.findAvailableNode(); err == nil {
+			s.applyPollResult(p)
 			s.connects.Add(1)
-			s.reroute(s.route.Load(), route{node: n})
+			s.swapRoute(s.route.Load(), route{node: n})
 			s.o.Log.Info("connected to the upstream", "node", n.addr)
-			s.giveUp(n, s.follow(n))
-			pause, logged = firstRetry, (time.Time{})
+			s.markNodeFailed(n, s.pollUntilFailure(n))
+			pause, logged = minBackoff, (time.Time{})
 			if s.ctx.Err() == nil {
 				s.o.Log.Warn("a node of the upstream has failed; the sidecar looks for one that answers", "node", n.addr, "error", context.Cause(n.ctx))
 			}
 		} else if s.ctx.Err() == nil {
-			s.reroute(s.route.Load(), route{why: err})
-			pause = min(2*pause, lastRetry)
-			if time.Since(logged) >= recently {
+			s.swapRoute(s.route.Load(), route{err: err})
+			pause = min(2*pause, maxBackoff)
+			if time.Since(logged) >= recentWindow {
 				s.o.Log.Error("no node of the upstream answers, so failure modes do; this is logged once a minute", "error", err)
 				logged = time.Now()
 			}
@@ -87,18 +87,18 @@ func (s *Store) monitor() {
 		select {
 		case <-next:
 		case <-s.ctx.Done():
-			s.reroute(s.route.Load(), route{why: errClosed})
+			s.swapRoute(s.route.Load(), route{err: errClosed})
 			return
 		}
 	}
 }
 
-// search asks all addresses for the configuration, and returns the node that replies first, with its reply. Only a node
+// findAvailableNode asks all addresses for the configuration, and returns the node that replies first, with its reply. Only a node
 // that can decide does, and usually the leader is the fastest.
-func (s *Store) search() (found *node, p *polled, err error) {
+func (s *Store) findAvailableNode() (found *node, p *pollResult, err error) {
 	type result struct {
 		at  int
-		p   *polled
+		p   *pollResult
 		err error
 	}
 	nodes, results := make([]*node, len(s.o.Addrs)), make(chan result, len(s.o.Addrs))
@@ -113,9 +113,9 @@ func (s *Store) search() (found *node, p *polled, err error) {
 		}()
 		started := s.spawn(func() {
 			r := result{at: i}
-			n.control, r.err = s.dial(n, 0, resp.RESP2, max(s.o.Timeout, controlTimeout), func(why error) { s.giveUp(n, why) })
+			n.control, r.err = s.dialAndLogin(n, 0, resp.RESP2, max(s.o.Timeout, controlTimeout), func(reason error) { s.markNodeFailed(n, reason) })
 			if r.err == nil {
-				r.p, r.err = s.poll(n, false)
+				r.p, r.err = s.pollConfig(n, false)
 			}
 			results <- r
 		})
@@ -129,28 +129,28 @@ func (s *Store) search() (found *node, p *polled, err error) {
 		if r.err == nil {
 			return nodes[r.at], r.p, nil
 		}
-		failures[r.at] = nodes[r.at].blame(r.err).Error()
+		failures[r.at] = nodes[r.at].wrapError(r.err).Error()
 	}
 	return nil, nil, errors.New(strings.Join(failures, "; "))
 }
 
-// follow keeps the configuration fresh until the node fails, which it thereby notices without any request.
-func (s *Store) follow(n *node) error {
+// pollUntilFailure keeps the configuration fresh until the node fails, which it thereby notices without any request.
+func (s *Store) pollUntilFailure(n *node) error {
 	for {
 		select {
 		case <-n.ctx.Done():
 			return context.Cause(n.ctx)
 		case <-n.control.closed:
-			return n.control.failure()
-		case <-time.After(pollEvery):
+			return n.control.closeReason()
+		case <-time.After(pollInterval):
 		}
-		var p *polled
+		var p *pollResult
 		var err error
 		done := make(chan struct{})
 		poll := func() {
 			defer close(done)
-			if p, err = s.poll(n, true); err == nil {
-				err = s.check(n)
+			if p, err = s.pollConfig(n, true); err == nil {
+				err = s.checkNodeHealth(n)
 			}
 		}
 		if !s.spawn(poll) {
@@ -164,6 +164,6 @@ func (s *Store) follow(n *node) error {
 		if err != nil {
 			return err
 		}
-		s.mirror(p)
+		s.applyPollResult(p)
 	}
 }

@@ -26,16 +26,16 @@ type node struct {
 	control *conn // for policies, whose large reply must not delay decisions
 
 	// A connection never changes its database or protocol, because a SELECT in a pipeline may be denied.
-	lanes [engine.Databases][2]lane
-	// grantLanes carry the calls with a GRANT, which may wait for the upstream's disk. Other clients must not wait behind them.
-	grantLanes [engine.Databases][2]lane
+	conns [engine.Databases][2]lazyConn
+	// grantConns carry the calls with a GRANT, which may wait for the upstream's disk. Other clients must not wait behind them.
+	grantConns [engine.Databases][2]lazyConn
 
 	lacksEnforce atomic.Bool          // it is of an older release
 	lacksPlans   atomic.Pointer[bool] // see Store.LacksPlans; nil: it was not asked yet
 
-	probing atomic.Bool               // see Store.probe
-	prober  *conn                     // on which nothing else delays a probe; nil: none was needed yet. probing guards it
-	alive   atomic.Pointer[time.Time] // when it last answered one
+	probing   atomic.Bool               // see Store.probe
+	prober    *conn                     // on which nothing else delays a probe; nil: none was needed yet. probing guards it
+	lastAlive atomic.Pointer[time.Time] // when it last answered one
 
 	// Only the goroutine that polls uses these.
 	checked    time.Time // when INFO was last read
@@ -45,8 +45,8 @@ type node struct {
 	lacksSince bool      // it is of a release without revisions
 }
 
-// lane has the connection for one database and protocol, which is dialed when it is needed.
-type lane struct {
+// lazyConn has the connection for one database and protocol, which is dialed when it is needed.
+type lazyConn struct {
 	conn atomic.Pointer[conn]
 
 	// dialing is a lock. It is a channel because its holder waits for the network, and under testing/synctest time
@@ -58,54 +58,54 @@ type lane struct {
 
 func newNode(addr string) *node {
 	n := &node{addr: addr}
-	n.alive.Store(new(time.Time))
-	for db := range n.lanes {
-		for proto := range n.lanes[db] {
-			n.lanes[db][proto].dialing = make(chan struct{}, 1)
-			n.grantLanes[db][proto].dialing = make(chan struct{}, 1)
+	n.lastAlive.Store(new(time.Time))
+	for db := range n.conns {
+		for proto := range n.conns[db] {
+			n.conns[db][proto].dialing = make(chan struct{}, 1)
+			n.grantConns[db][proto].dialing = make(chan struct{}, 1)
 		}
 	}
 	return n
 }
 
-// lane returns a connection to n. An error other than a denial makes the node fail.
-func (s *Store) lane(n *node, db, proto uint8, grants bool) (*conn, error) {
-	l := &n.lanes[db][proto-resp.RESP2]
-	if grants {
-		l = &n.grantLanes[db][proto-resp.RESP2]
+// getOrDialConn returns a connection to n. An error other than a denial makes the node fail.
+func (s *Store) getOrDialConn(n *node, db, proto uint8, hasGrant bool) (*conn, error) {
+	l := &n.conns[db][proto-resp.RESP2]
+	if hasGrant {
+		l = &n.grantConns[db][proto-resp.RESP2]
 	}
-	if c := l.conn.Load(); c != nil && c.failure() == nil {
+	if c := l.conn.Load(); c != nil && c.closeReason() == nil {
 		return c, nil
 	}
 	l.dialing <- struct{}{}
 	defer func() { <-l.dialing }()
-	if c := l.conn.Load(); c != nil && c.failure() == nil {
+	if c := l.conn.Load(); c != nil && c.closeReason() == nil {
 		return c, nil
 	}
 	if l.denied != nil && time.Since(l.deniedAt) < time.Second {
 		return nil, l.denied
 	}
-	c, err := s.dial(n, db, proto, s.o.Timeout, func(why error) { s.giveUp(n, why) })
+	c, err := s.dialAndLogin(n, db, proto, s.o.Timeout, func(reason error) { s.markNodeFailed(n, reason) })
 	switch {
-	case isDenial(err):
+	case isPermissionError(err):
 		l.denied, l.deniedAt = err, time.Now()
-		s.report(err)
+		s.reportError(err)
 	case err != nil:
-		s.giveUp(n, err)
+		s.markNodeFailed(n, err)
 	default:
 		c.mu.Lock()
-		c.patience.probe = func() time.Time { return s.probe(n) }
+		c.timer.probe = func() time.Time { return s.probeLiveness(n) }
 		c.mu.Unlock()
 		l.conn.Store(c)
 	}
 	return c, err
 }
 
-// dial opens a connection and logs in, each within the timeout. lost is that of the connection.
-func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration, lost func(error)) (*conn, error) {
+// dialAndLogin opens a connection and logs in, each within the timeout. lost is that of the connection.
+func (s *Store) dialAndLogin(n *node, db, proto uint8, timeout time.Duration, onLost func(error)) (*conn, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, timeout)
 	defer cancel()
-	c := &conn{patience: patience{timeout: timeout}, lost: lost, wake: make(chan struct{}, 1), closed: make(chan struct{})}
+	c := &conn{timer: replyTimer{timeout: timeout}, onLost: onLost, wake: make(chan struct{}, 1), closed: make(chan struct{})}
 	var err error
 	c.nc, c.socket, err = s.connect(ctx, n.addr)
 	if err != nil {
@@ -114,8 +114,8 @@ func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration, lost func(
 	started := s.spawn(func() {
 		defer context.AfterFunc(s.ctx, func() { c.close(errClosed) })()
 		var writer sync.WaitGroup
-		writer.Go(func() { c.write(n.ctx.Done()) })
-		c.read()
+		writer.Go(func() { c.writeLoop(n.ctx.Done()) })
+		c.readLoop()
 		writer.Wait()
 	})
 	if !started {
@@ -126,14 +126,14 @@ func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration, lost func(
 	if password := *s.password.Load(); password != "" || s.o.User != "" {
 		hello = append(hello, "AUTH", cmp.Or(s.o.User, "default"), password)
 	}
-	add(call, hello...)
+	addCommand(call, hello...)
 	if db != 0 {
-		add(call, "SELECT", strconv.Itoa(int(db)))
+		addCommand(call, "SELECT", strconv.Itoa(int(db)))
 	}
-	add(call, "HELLO", strconv.Itoa(int(proto)), "FALLBACK") // an older release refuses it, and is used without
-	err = c.do(call)
-	if refused := cmp.Or(errorOf(call.reply(0)), errorOf(call.reply(call.count-2)), err); refused != nil {
-		if code(refused) == "NOAUTH" {
+	addCommand(call, "HELLO", strconv.Itoa(int(proto)), "FALLBACK") // an older release refuses it, and is used without
+	err = c.roundTrip(call)
+	if refused := cmp.Or(errorFromReply(call.reply(0)), errorFromReply(call.reply(call.count-2)), err); refused != nil {
+		if errorCode(refused) == "NOAUTH" {
 			refused = replyError("NOAUTH the upstream wants a password: set --upstream-password-file")
 		}
 		c.close(refused)
@@ -142,8 +142,8 @@ func (s *Store) dial(n *node, db, proto uint8, timeout time.Duration, lost func(
 	return c, nil
 }
 
-// open returns a connection to an address, and its socket.
-func (s *Store) open(ctx context.Context, addr string) (nc, socket net.Conn, err error) {
+// openSocket returns a connection to an address, and its socket.
+func (s *Store) openSocket(ctx context.Context, addr string) (nc, socket net.Conn, err error) {
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		nc, err = new(net.Dialer).DialContext(ctx, "unix", path)
 		return nc, nc, err
@@ -173,36 +173,36 @@ func resetOnClose(socket net.Conn) {
 	}
 }
 
-// exchange sends a call to the current node and waits for it. What has not been sent is tried on the next node; what
+// sendToCurrentNode sends a call to the current node and waits for it. What has not been sent is tried on the next node; what
 // has is never sent again. n is nil if nothing was sent. Otherwise call.err says why replies are missing.
-func (s *Store) exchange(call *call, db, proto uint8) (n *node) {
+func (s *Store) sendToCurrentNode(call *call, db, proto uint8) (n *node) {
 	deadline, size := time.Now().Add(s.o.Timeout), int64(len(call.commands))
-	s.unanswered.Add(size)
-	defer s.unanswered.Add(-size)
+	s.inFlightBytes.Add(size)
+	defer s.inFlightBytes.Add(-size)
 	for {
-		n, call.err = s.await(deadline)
+		n, call.err = s.waitForNode(deadline)
 		if n == nil {
 			return nil
 		}
-		c, err := s.lane(n, db, proto, call.grants)
-		if err == nil && call.newWords {
-			err = s.adaptCall(c, call)
+		c, err := s.getOrDialConn(n, db, proto, call.hasGrant)
+		if err == nil && call.mayHaveUnlessBlocked {
+			err = s.adaptCallToOlderRelease(c, call)
 		}
 		if err == nil {
-			err = c.do(call)
+			err = c.roundTrip(call)
 		}
 		if err == nil {
 			return n
 		}
-		call.err = n.blame(err)
+		call.err = n.wrapError(err)
 		if call.sent {
 			return n
 		}
-		if isDenial(err) || time.Now().After(deadline) {
+		if isPermissionError(err) || time.Now().After(deadline) {
 			return nil
 		}
 	}
 }
 
-// blame adds the node's address to its error.
-func (n *node) blame(err error) error { return fmt.Errorf("upstream %s: %w", n.addr, err) }
+// wrapError adds the node's address to its error.
+func (n *node) wrapError(err error) error { return fmt.Errorf("upstream %s: %w", n.addr, err) }

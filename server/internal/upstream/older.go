@@ -9,21 +9,21 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// adaptCall removes UNLESSBLOCKED from a call if the connection leads to a release before 0.5. Each connection is asked,
+// adaptCallToOlderRelease removes UNLESSBLOCKED from a call if the connection leads to a release before 0.5. Each connection is asked,
 // because a load balancer may send them to different nodes. A later node does the same for its leader.
-func (s *Store) adaptCall(c *conn, call *call) error {
-	older := c.older.Load()
+func (s *Store) adaptCallToOlderRelease(c *conn, call *call) error {
+	older := c.olderRelease.Load()
 	if older == nil {
 		probe := newReleaseProbe()
-		if err := c.do(probe); err != nil {
+		if err := c.roundTrip(probe); err != nil {
 			return err
 		}
-		err := errorOf(probe.reply(0))
-		if code(err) != "ERR" { // the node serves nothing now, so the call gets that error too
+		err := errorFromReply(probe.reply(0))
+		if errorCode(err) != "ERR" { // the node serves nothing now, so the call gets that error too
 			return nil
 		}
 		older = new(isOlderRelease(err))
-		isFirst := c.older.CompareAndSwap(nil, older)
+		isFirst := c.olderRelease.CompareAndSwap(nil, older)
 		if isFirst && *older {
 			s.o.Log.Warn("checks are decided without UNLESSBLOCKED, because blocks of addresses need stint 0.5: upgrade the upstream", "upstream", s.name)
 		}
@@ -38,7 +38,7 @@ func (s *Store) adaptCall(c *conn, call *call) error {
 // right of the sidecar's user.
 func newReleaseProbe() *call {
 	probe := newCall()
-	add(probe, "GRANT")
+	addCommand(probe, "GRANT")
 	return probe
 }
 
@@ -57,6 +57,6 @@ func (c *call) removeUnlessBlocked() {
 		for i := range args {
 			args[i] = []byte(command.Items[i].Text)
 		}
-		add(c, check.WithoutUnlessBlocked(args)...)
+		addCommand(c, check.WithoutUnlessBlocked(args)...)
 	}
 }

@@ -9,9 +9,9 @@ func (s *Store) LacksPlans() bool {
 		return *n.lacksPlans.Load()
 	}
 	call := newReleaseProbe()
-	n := s.exchange(call, 0, resp.RESP2)
-	err := errorOf(call.reply(0))
-	if n == nil || code(err) != "ERR" {
+	n := s.sendToCurrentNode(call, 0, resp.RESP2)
+	err := errorFromReply(call.reply(0))
+	if n == nil || errorCode(err) != "ERR" {
 		return false
 	}
 	lacks := isOlderRelease(err)

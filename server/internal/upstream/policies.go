@@ -18,49 +18,49 @@ import (
 // response headers read the policies, and rules.Live reads the revision as on a server. The copy decides no request
 // while the upstream answers, so a stale policy never changes a limit.
 
-// following is the revision in the keyspace.
-type following struct {
+// followedRevision is the revision in the keyspace.
+type followedRevision struct {
 	token  string
 	number uint64
 }
 
-// mirror copies what a poll has brought into the keyspace. Only the monitor calls it.
-func (s *Store) mirror(p *polled) {
+// applyPollResult copies what a poll has brought into the keyspace. Only the monitor calls it.
+func (s *Store) applyPollResult(p *pollResult) {
 	if p.list != nil {
 		if hash := sha256.Sum256(p.raw); hash != s.listHash || p.revision != nil {
-			s.listHash, s.listErr = hash, s.apply(p)
+			s.listHash, s.listErr = hash, s.installPolicies(p)
 		}
 		if s.listErr == nil {
 			s.policiesRead.Store(new(time.Now()))
 		}
 	}
 	if p.revision != nil {
-		s.activate(p.revision)
+		s.activateRevision(p.revision)
 	}
-	if p.older || p.token != "" {
-		s.older.Store(p.older)
-		s.informed.Store(true)
+	if p.lacksRevisions || p.token != "" {
+		s.lacksRevisions.Store(p.lacksRevisions)
+		s.rulesKnown.Store(true)
 	}
 	if p.lacksKeys && p.err == nil && s.following.Load().number > 0 {
 		p.err = errors.New("the user no longer has all keys, so this sidecar keeps its rules and follows no new revision")
 	}
-	s.denied.Store(p.lacksKeys || isDenial(p.err))
+	s.pollDenied.Store(p.lacksKeys || isPermissionError(p.err))
 	if p.err != nil {
-		s.report(p.err)
+		s.reportError(p.err)
 	} else if s.listErr != nil && p.list != nil {
-		s.report(s.listErr)
+		s.reportError(s.listErr)
 	}
 }
 
-// apply replaces the policies and the revision in one step, so that no rule is without its policy.
-func (s *Store) apply(p *polled) error {
+// installPolicies replaces the policies and the revision in one step, so that no rule is without its policy.
+func (s *Store) installPolicies(p *pollResult) error {
 	fromFile, others, unreadable := parsePolicies(p.list)
 	was := s.following.Load()
 	number := was.number
 	if p.revision != nil {
 		// First, so that no request is matched under a later revision than it names.
 		number = p.revision.Number
-		s.following.Store(&following{p.token, number})
+		s.following.Store(&followedRevision{p.token, number})
 	}
 	tx := s.o.Keyspace.Begin(0)
 	defer tx.End()
@@ -81,15 +81,15 @@ func (s *Store) apply(p *polled) error {
 // parsePolicies leaves out policies that it cannot read, such as those with an option of a later release.
 func parsePolicies(list *resp.Reply) (fromFile, others []policy.Policy, err error) {
 	for i := range list.Items {
-		fields := fieldsOf(&list.Items[i])
+		fields := replyToMap(&list.Items[i])
 		name := []byte(fields["name"].Text)
-		var words [][]byte
-		for word := range strings.FieldsSeq(cmp.Or(fields["full_spec"].Text, fields["spec"].Text) + " " + fields["tiers"].Text) {
-			words = append(words, []byte(word))
+		var args [][]byte
+		for arg := range strings.FieldsSeq(cmp.Or(fields["full_spec"].Text, fields["spec"].Text) + " " + fields["tiers"].Text) {
+			args = append(args, []byte(arg))
 		}
-		switch p, wrong := policy.Parse(name, words); {
-		case wrong != nil:
-			err = fmt.Errorf("this sidecar cannot read the policy %s, so upgrade it: %v", policy.Quote(name), wrong)
+		switch p, parseErr := policy.Parse(name, args); {
+		case parseErr != nil:
+			err = fmt.Errorf("this sidecar cannot read the policy %s, so upgrade it: %v", policy.Quote(name), parseErr)
 		case fields["source"].Text == "file":
 			fromFile = append(fromFile, p)
 		default:
@@ -134,14 +134,14 @@ func replacePolicies(set *policy.Set, fromFile, others []policy.Policy, number u
 	return nil
 }
 
-// activate parses the rules of a new revision before a request has to, and logs the revision.
-func (s *Store) activate(r *revision.Revision) {
+// activateRevision parses the rules of a new revision before a request has to, and logs the revision.
+func (s *Store) activateRevision(r *revision.Revision) {
 	if s.rulesProblem() == "" && r.Number > 0 { // rules.Live logs a problem
-		s.o.Log.Info("this sidecar follows a revision of its upstream", "revision", r.Number, "author", r.Author, "source", string(r.Source), "for", s.follows())
+		s.o.Log.Info("this sidecar follows a revision of its upstream", "revision", r.Number, "author", r.Author, "source", string(r.Source), "for", s.followedRuleKinds())
 	}
 }
 
-func (s *Store) follows() string {
+func (s *Store) followedRuleKinds() string {
 	var kinds []string
 	for _, k := range s.o.Follows {
 		kinds = append(kinds, string(k))
@@ -153,7 +153,7 @@ func (s *Store) follows() string {
 func (s *Store) rulesProblem() string {
 	if len(s.o.Follows) > 0 {
 		if err := s.o.Rules.Trouble(); err != nil {
-			return oneLine(err.Error())
+			return collapseWhitespace(err.Error())
 		}
 	}
 	return ""
@@ -162,9 +162,9 @@ func (s *Store) rulesProblem() string {
 // Uninformed says why the sidecar cannot know whether its upstream has rules, or is empty.
 func (s *Store) Uninformed() string {
 	switch {
-	case s.informed.Load():
+	case s.rulesKnown.Load():
 		return ""
-	case s.denied.Load():
+	case s.pollDenied.Load():
 		return "this sidecar's user at " + s.name + " needs +policy|list and all keys"
 	}
 	return "this sidecar has not read the configuration of " + s.name + " yet"
@@ -173,11 +173,11 @@ func (s *Store) Uninformed() string {
 // NotReady is Down, or else says why the sidecar lacks rules that it should follow. A user without the right to read
 // them is a problem but no reason, because such a sidecar has always served its other checks.
 func (s *Store) NotReady() string {
-	if why := s.Down(); why != "" || len(s.o.Follows) == 0 || s.denied.Load() {
-		return why
+	if reason := s.Down(); reason != "" || len(s.o.Follows) == 0 || s.pollDenied.Load() {
+		return reason
 	}
-	if why := s.Uninformed(); why != "" {
-		return why
+	if reason := s.Uninformed(); reason != "" {
+		return reason
 	}
 	state := revision.DecodeHead(s.o.Keyspace.Attachments())
 	for _, k := range s.o.Follows {

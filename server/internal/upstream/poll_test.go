@@ -63,7 +63,7 @@ func (m *mock) tell(f func(words []string) string) {
 		}
 		return ""
 	})
-	time.Sleep(2 * pollEvery)
+	time.Sleep(2 * pollInterval)
 }
 
 func (m *mock) always(reply string) { m.tell(func([]string) string { return reply }) }
@@ -190,7 +190,7 @@ func TestAnOlderUpstreamIsAskedOnce(t *testing.T) {
 		time.Sleep(time.Minute)
 		m.want(t, enforce, store.Decided, "+open|", 0)
 		m.wantRule(t, "kept", 7)
-		if asked.Load() != 1 || m.Status().Errors != 0 || time.Since(m.Status().PoliciesRead) > pollEvery {
+		if asked.Load() != 1 || m.Status().Errors != 0 || time.Since(m.Status().PoliciesRead) > pollInterval {
 			t.Errorf("asked %d times; %+v", asked.Load(), m.Status())
 		}
 	}, followsRules)
@@ -205,7 +205,7 @@ func FuzzSinceReply(f *testing.F) {
 		followsRules(&o)
 		s := New(o)
 		defer s.Close()
-		s.mirror(readSince([]byte(reply), revision.NoToken, o.Follows))
+		s.applyPollResult(parseListSinceReply([]byte(reply), revision.NoToken, o.Follows))
 		if state := revision.Decode(ks.Attachments()); state.Err != nil || state.Current.Number != s.following.Load().number {
 			t.Errorf("%+v is stored for %+v", state, s.following.Load())
 		}

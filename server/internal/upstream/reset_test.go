@@ -29,7 +29,7 @@ func TestAConnectionThatIsGivenUpIsReset(t *testing.T) {
 
 			s := New(Options{TLS: certified.Client().Transport.(*http.Transport).TLSClientConfig})
 			defer s.Close()
-			nc, socket, err := s.open(t.Context(), scheme+l.Addr().String())
+			nc, socket, err := s.openSocket(t.Context(), scheme+l.Addr().String())
 			if err != nil {
 				t.Fatal(err)
 			}

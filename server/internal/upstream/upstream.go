@@ -58,19 +58,19 @@ type Store struct {
 	served []bool // by the index of a command
 	failed func(cmd int32, reply []byte)
 
-	route    atomic.Pointer[route]
-	borrower *borrow.Borrower
-	works    sync.Pool // of *work
+	route       atomic.Pointer[route]
+	borrower    *borrow.Borrower
+	scratchPool sync.Pool // of *work
 
-	unanswered atomic.Int64 // bytes of commands that wait for the upstream
+	inFlightBytes atomic.Int64 // bytes of commands that wait for the upstream
 
-	listHash     [sha256.Size]byte // of the policies that were read last
-	listErr      error             // what was wrong with them
-	policiesRead atomic.Pointer[time.Time]
-	following    atomic.Pointer[following]
-	informed     atomic.Bool // the upstream has said which rules it has, if any
-	older        atomic.Bool // it knows no revisions
-	denied       atomic.Bool // the last poll was
+	listHash       [sha256.Size]byte // of the policies that were read last
+	listErr        error             // what was wrong with them
+	policiesRead   atomic.Pointer[time.Time]
+	following      atomic.Pointer[followedRevision]
+	rulesKnown     atomic.Bool // the upstream has said which rules it has, if any
+	lacksRevisions atomic.Bool // it knows no revisions
+	pollDenied     atomic.Bool // the last poll was
 
 	problem, degraded, full     atomic.Pointer[problem]
 	deniedAt                    atomic.Pointer[time.Time] // of the last decision with NOPERM
@@ -88,15 +88,15 @@ var _ store.Store = (*Store)(nil)
 func New(o Options) *Store {
 	s := &Store{o: o, name: strings.Join(o.Addrs, ",")}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.connect, s.Now = s.open, func() int64 { return time.Now().UnixNano() }
+	s.connect, s.Now = s.openSocket, func() int64 { return time.Now().UnixNano() }
 	s.SetPassword(o.Password)
 	s.SetTLS(o.TLS)
 	s.problem.Store(new(problem))
 	s.degraded.Store(new(problem))
 	s.full.Store(new(problem))
 	s.policiesRead.Store(new(time.Time))
-	s.following.Store(&following{token: revision.NoToken})
-	s.works.New = func() any { return s.newWork() }
+	s.following.Store(&followedRevision{token: revision.NoToken})
+	s.scratchPool.New = func() any { return s.newBatchScratch() }
 	return s
 }
 
@@ -105,13 +105,13 @@ func New(o Options) *Store {
 func (s *Store) Start(table *command.Table, failed func(cmd int32, reply []byte)) {
 	s.table, s.failed = table, failed
 	for _, c := range table.All {
-		s.served = append(s.served, serves(c))
+		s.served = append(s.served, isServedBySidecar(c))
 	}
 	s.route.Store(&route{
-		why:      errors.New("upstream " + s.name + " has not answered yet"),
-		patience: time.Now().Add(s.o.Timeout), replaced: make(chan struct{}),
+		err:       errors.New("upstream " + s.name + " has not answered yet"),
+		waitUntil: time.Now().Add(s.o.Timeout), replaced: make(chan struct{}),
 	})
-	s.spawn(s.monitor)
+	s.spawn(s.monitorLoop)
 	s.borrower = borrow.New(s.sendBorrows)
 }
 
@@ -153,13 +153,13 @@ func (s *Store) Name() string { return s.name }
 func (s *Store) Sidecars() int { return s.o.Sidecars }
 
 // Down says in one line why nothing can be forwarded, or is empty.
-func (s *Store) Down() string { return s.route.Load().down() }
+func (s *Store) Down() string { return s.route.Load().downReason() }
 
-func (r *route) down() string {
+func (r *route) downReason() string {
 	if r.node != nil {
 		return ""
 	}
-	return oneLine(r.why.Error())
+	return collapseWhitespace(r.err.Error())
 }
 
 // Status is what INFO and the metrics show. Counts are since the start.
@@ -187,14 +187,14 @@ type Status struct {
 func (s *Store) Status() Status {
 	r, loans := s.route.Load(), s.borrower.Stats()
 	status := Status{
-		Down: r.down(), Connects: s.connects.Load(), Errors: s.errors.Load(), PoliciesRead: *s.policiesRead.Load(),
+		Down: r.downReason(), Connects: s.connects.Load(), Errors: s.errors.Load(), PoliciesRead: *s.policiesRead.Load(),
 		Allowed: loans.Allowed, Refused: loans.Refused, Forwarded: s.forwarded.Load(),
 		Borrows: loans.Commands, Keys: loans.Keys, Tokens: loans.Tokens,
 	}
-	status.Revision, status.Follows, status.RulesProblem = revision.DecodeHead(s.o.Keyspace.Attachments()).Current, s.follows(), s.rulesProblem()
+	status.Revision, status.Follows, status.RulesProblem = revision.DecodeHead(s.o.Keyspace.Attachments()).Current, s.followedRuleKinds(), s.rulesProblem()
 	if r.node != nil {
 		status.Node = r.node.addr
 	}
-	status.RecentError, status.Degraded, status.Memory = s.problem.Load().within(recently), s.Degraded(), s.full.Load().within(degradedFor)
+	status.RecentError, status.Degraded, status.Memory = s.problem.Load().textIfNewerThan(recentWindow), s.Degraded(), s.full.Load().textIfNewerThan(degradedFor)
 	return status
 }

@@ -111,7 +111,7 @@ func TestAHungNodeCostsOneTimeout(t *testing.T) {
 	inBubble(t, func(t *testing.T, m *mock) {
 		m.replies(func(node string, _ []string) string { return map[string]string{"a": "hang"}[node] })
 		m.want(t, "LIMIT p k", store.Unknown, "", timeout)
-		m.want(t, "LIMIT p k", store.Decided, "+b|", 2*firstRetry)
+		m.want(t, "LIMIT p k", store.Decided, "+b|", 2*minBackoff)
 		if n := m.sent.Load(); n != 2 {
 			t.Errorf("2 decisions arrived %d times", n)
 		}
@@ -130,7 +130,7 @@ func TestAHungUpstreamIsAnsweredAtOnce(t *testing.T) {
 			t.Errorf("%s; %d were sent", down, m.sent.Load())
 		}
 		m.replies(func(node string, _ []string) string { return map[string]string{"a": "cut"}[node] })
-		time.Sleep(controlTimeout + 2*lastRetry)
+		time.Sleep(controlTimeout + 2*maxBackoff)
 		m.want(t, "LIMIT p k", store.Decided, "+b|", 0)
 	})
 }
@@ -159,7 +159,7 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 			requests.Go(func() { m.Run(m.batch(large)) })
 			synctest.Wait()
 		}
-		if n := m.unanswered.Load(); n > maxForwarded+window {
+		if n := m.inFlightBytes.Load(); n > maxForwarded+congestionThreshold {
 			t.Errorf("%d bytes wait", n)
 		}
 		requests.Go(func() { m.want(t, "LIMIT p k", store.Decided, "+a|", 0) })
@@ -179,7 +179,7 @@ func TestTheTimeoutRunsOnlyWhileTheNodeIsSilent(t *testing.T) {
 		{"busy", "", 10 * timeout, 10 * timeout, store.Decided, "+a|"},
 		{"busy and full", "-ERR max number of clients reached", 10 * timeout, 10 * timeout, store.Decided, "+a|"},
 		{"frozen", "hang", 10 * timeout, timeout, store.Unknown, ""},
-		{"one connection is broken", "", time.Hour, longestWait + timeout, store.Unknown, ""},
+		{"one connection is broken", "", time.Hour, maxReplyWait + timeout, store.Unknown, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, m *mock) {
@@ -220,13 +220,13 @@ func TestALostShardDoesNotEndAPipeline(t *testing.T) {
 	}{
 		"a whole pipeline":     {reply: lostShard, want: store.NotApplied},
 		"more follows":         {reply: lostShard, continued: true, want: store.Decided},
-		"cut by a flood":       {reply: lostShard, waiting: window, want: store.Decided},
+		"cut by a flood":       {reply: lostShard, waiting: congestionThreshold, want: store.Decided},
 		"all keys are stopped": {reply: noLeader, continued: true, want: store.NotApplied},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, m *mock) {
 				m.replies(func(string, []string) string { return c.reply })
-				m.unanswered.Add(c.waiting)
+				m.inFlightBytes.Add(c.waiting)
 				b := m.batch(strings.Repeat("LIMIT p k;", 9) + "LIMIT p k")
 				b.Continued = c.continued
 				m.Run(b)
@@ -336,15 +336,15 @@ func TestALocalDecisionDoesNotAllocate(t *testing.T) {
 	inBubble(t, func(t *testing.T, m *mock) {
 		commands := "LIMIT " + hot + " k FROM 192.0.2.1;LIMITALL " + hot + " a 1 " + hot + " b 1;ENFORCE error together " + hot + " r 1 default @r:r 192.0.2.1 "
 		m.lend(t, commands)
-		w, b := m.newWork(), m.batch(commands) // not from the pool, which the race detector empties
+		w, b := m.newBatchScratch(), m.batch(commands) // not from the pool, which the race detector empties
 		n := testing.AllocsPerRun(20, func() {
 			for i := range b.Requests {
 				b.Out = b.Out[:0]
-				m.place(w, b, i, 0)
+				m.decideOrQueueRequest(w, b, i, 0)
 			}
 		})
-		if n > 0 || len(w.gaps) > 0 {
-			t.Errorf("%v allocations; %d are forwarded", n, len(w.gaps))
+		if n > 0 || len(w.forwarded) > 0 {
+			t.Errorf("%v allocations; %d are forwarded", n, len(w.forwarded))
 		}
 	})
 }

@@ -6,10 +6,10 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// checkClock returns an error if a key's usage of the wanted dates is in a later period, because the wall clock was
+// checkMisdatedUsage returns an error if a key's usage of the wanted dates is in a later period, because the wall clock was
 // ahead. Until that period begins, accepting the gap does not help: the key goes on counting there, and there is a cure.
 // Afterwards the stored gap decides, if there is one yet.
-func (c *gapCheck) checkClock(tx *engine.Tx, key []byte) error {
+func (c *gapCheck) checkMisdatedUsage(tx *engine.Tx, key []byte) error {
 	if c.query.Partial || c.query.Dates == (Dates{}) {
 		return nil
 	}
@@ -19,7 +19,7 @@ func (c *gapCheck) checkClock(tx *engine.Tx, key []byte) error {
 	}
 	own := tx.Holding(c.policy, key).Policy
 	own.Limit = c.policy.Limit // the history has the policy's period
-	if !c.overlapsUnder(g, &own) {
+	if !c.overlapsQueriedPeriods(g, &own) {
 		return nil
 	}
 	return fmt.Errorf("ERR %v: take a backup, and restore it with stint restore --reset-clock", g)

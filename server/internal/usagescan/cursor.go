@@ -11,13 +11,13 @@ import (
 
 // Cursor is the state of a scan, which the client holds. The zero Cursor begins and ends it.
 type Cursor struct {
-	Shard    uint16  // the least ID of the shard on which it goes on; only the router uses it
-	Position uint64  // that of engine.Tx.ScanUsage; 0: the shard is yet to begin
-	Order    uint64  // the engine.Tx.UsageOrder in which Position counts
-	Slots    slotSum // those that the shard had when it began
-	Done     slotSum // those of the shards before
-	Began    int64   // unix ns of the wall clock; it says which period is the current one
-	Epoch    int64   // the policy's HistoryEpoch
+	Shard    uint16       // the least ID of the shard on which it goes on; only the router uses it
+	Position uint64       // that of engine.Tx.ScanUsage; 0: the shard is yet to begin
+	Order    uint64       // the engine.Tx.UsageOrder in which Position counts
+	Slots    slotChecksum // those that the shard had when it began
+	Done     slotChecksum // those of the shards before
+	Began    int64        // unix ns of the wall clock; it says which period is the current one
+	Epoch    int64        // the policy's HistoryEpoch
 }
 
 // ParseCursor reads what String returns.
@@ -40,28 +40,28 @@ func (c Cursor) String() string {
 	return hex.EncodeToString(b)
 }
 
-// slotSum is a checksum of hash slots: the low countBits count them, and the rest add up their hashes. The sums of
+// slotChecksum is a checksum of hash slots: the low countBits count them, and the rest add up their hashes. The sums of
 // the shards add up to allSlots if each slot was read once, and otherwise with a chance of 2^-44 at most.
-type slotSum uint64
+type slotChecksum uint64
 
 const countBits = 20
 
-func (s slotSum) count() int64 { return int64(s % (1 << countBits)) }
+func (s slotChecksum) count() int64 { return int64(s % (1 << countBits)) }
 
-var allSlots = sync.OnceValue(func() slotSum { return sumOf(func(uint16) bool { return true }) })
+var allSlots = sync.OnceValue(func() slotChecksum { return checksumSlots(func(uint16) bool { return true }) })
 
-func slotsOf(o *slot.Ownership) slotSum {
+func ownedSlotsChecksum(o *slot.Ownership) slotChecksum {
 	if o == nil {
 		return allSlots()
 	}
-	return sumOf(o.Slots.Has)
+	return checksumSlots(o.Slots.Has)
 }
 
-func sumOf(has func(uint16) bool) (sum slotSum) {
+func checksumSlots(has func(uint16) bool) (sum slotChecksum) {
 	const odd = 0x9e3779b97f4a7c15
 	for n := range uint16(slot.Count) {
 		if has(n) {
-			x := slotSum(n+1) * odd
+			x := slotChecksum(n+1) * odd
 			x = (x ^ x>>32) * odd
 			sum += (x^x>>32)<<countBits | 1
 		}

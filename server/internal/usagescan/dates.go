@@ -39,36 +39,38 @@ func ParseDates(text []byte) (d Dates, ok bool) {
 	return Dates{string(text), utc.Date(start.UnixNano()), utc.Date(end - 1), end}, true
 }
 
-func (d Dates) has(date calendar.Date) bool { return d.first <= date && date <= d.last }
+func (d Dates) contains(date calendar.Date) bool { return d.first <= date && date <= d.last }
 
-// startOf returns the beginning of the period of p that contains t, both unix ns.
-func startOf(p *policy.Policy, t int64) int64 { return limit.CalendarLimitOf(p.At(max(t, 0))).Start }
+// periodStart returns the beginning of the period of p that contains t, both unix ns.
+func periodStart(p *policy.Policy, t int64) int64 {
+	return limit.CalendarLimitOf(p.At(max(t, 0))).Start
+}
 
-// hasOwnDays reports whether a key's month may begin on any day.
-func hasOwnDays(p *engine.Policy) bool { return p.HasDays() && p.BillingDay() != 0 }
+// hasPerKeyBillingDays reports whether a key's month may begin on any day.
+func hasPerKeyBillingDays(p *engine.Policy) bool { return p.HasDays() && p.BillingDay() != 0 }
 
-// checkBegun returns an error unless a period of p has begun on one of the dates by now.
-func (d Dates) checkBegun(p *engine.Policy, now int64) error {
-	if (hasOwnDays(p) && d.first <= p.Zone.Date(now)) || d.first <= p.CalendarEdited() {
+// checkPeriodStarted returns an error unless a period of p has begun on one of the dates by now.
+func (d Dates) checkPeriodStarted(p *engine.Policy, now int64) error {
+	if (hasPerKeyBillingDays(p) && d.first <= p.Zone.Date(now)) || d.first <= p.CalendarEdited() {
 		return nil
 	}
 	var date calendar.Date
 	for _, before := range [...]time.Duration{0, 18 * time.Hour} { // in every zone, one of these is on the last day
-		date = p.Zone.Date(startOf(&p.Policy, min(d.end-1-int64(before), now)))
-		if d.has(date) {
+		date = p.Zone.Date(periodStart(&p.Policy, min(d.end-1-int64(before), now)))
+		if d.contains(date) {
 			return nil
 		}
 	}
 	return fmt.Errorf("ERR no period of policy '%s' has begun in %s: the last one before began on %v", p.Name, d.text, date)
 }
 
-// checkKept returns an error if a period that began on one of the dates may be missing from a history.
-func (d Dates) checkKept(p *engine.Policy, now int64) error {
+// checkRetainedByStartDate returns an error if a period that began on one of the dates may be missing from a history.
+func (d Dates) checkRetainedByStartDate(p *engine.Policy, now int64) error {
 	switch gap, _, aged := p.HistoryGap(now); {
 	case d.first > gap:
 		return nil
 	case p.History == 0:
-		return d.errNoHistory(p)
+		return d.noHistoryError(p)
 	case aged:
 		return fmt.Errorf("NOHISTORY policy '%s' no longer keeps all of %s: HISTORY %d covers the periods that began after %v", p.Name, d.text, p.History, gap)
 	default:
@@ -76,17 +78,17 @@ func (d Dates) checkKept(p *engine.Policy, now int64) error {
 	}
 }
 
-// checkEnded returns an error if a period that ended on one of the dates may be missing from a history.
-func (d Dates) checkEnded(p *engine.Policy, now int64) error {
+// checkRetainedByEndDate returns an error if a period that ended on one of the dates may be missing from a history.
+func (d Dates) checkRetainedByEndDate(p *engine.Policy, now int64) error {
 	switch _, last, _ := p.HistoryGap(now); {
 	case p.History == 0:
-		return d.errNoHistory(p)
+		return d.noHistoryError(p)
 	case d.first <= last:
 		return fmt.Errorf("NOHISTORY policy '%s' has not kept all of %s: its history is complete only for periods that ended after %v", p.Name, d.text, last)
 	}
 	return nil
 }
 
-func (d Dates) errNoHistory(p *engine.Policy) error {
+func (d Dates) noHistoryError(p *engine.Policy) error {
 	return fmt.Errorf("NOHISTORY policy '%s' has not kept %s: without the option HISTORY, a period is gone when it ends", p.Name, d.text)
 }

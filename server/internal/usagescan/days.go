@@ -15,7 +15,7 @@ func (q *Query) Days(p *engine.Policy, now int64) (first, last calendar.Date) {
 		w := limit.CalendarLimitOf(p.At(now))
 		return p.Zone.Date(w.Start), p.Zone.Date(w.End - 1)
 	}
-	from, to := periodOn(p, q.Dates.first), periodOn(p, q.Dates.last)
+	from, to := periodContaining(p, q.Dates.first), periodContaining(p, q.Dates.last)
 	first, last = p.Zone.Date(from.Start), p.Zone.Date(to.End-1)
 	if !q.Ended && first < q.Dates.first {
 		first = p.Zone.Date(from.End)
@@ -26,8 +26,8 @@ func (q *Query) Days(p *engine.Policy, now int64) (first, last calendar.Date) {
 	return first, last
 }
 
-// periodOn returns a period of p that has the day.
-func periodOn(p *engine.Policy, day calendar.Date) limit.CalendarLimit {
+// periodContaining returns a period of p that has the day.
+func periodContaining(p *engine.Policy, day calendar.Date) limit.CalendarLimit {
 	at := time.Date(int(day/10000), time.Month(day/100%100), int(day%100), 12, 0, 0, 0, time.UTC).UnixNano()
 	if p.Zone.Date(at) > day { // 12 hours or more east of UTC
 		at -= int64(12 * time.Hour)

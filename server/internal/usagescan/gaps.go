@@ -21,8 +21,8 @@ type gapCheck struct {
 	overlapping []gap.Gap
 }
 
-// checkGaps begins with the policy's own calendar, because a key whose usage is lost may have left no trace.
-func (q *Query) checkGaps(tx *engine.Tx, p *engine.Policy, began int64) gapCheck {
+// newGapCheck begins with the policy's own calendar, because a key whose usage is lost may have left no trace.
+func (q *Query) newGapCheck(tx *engine.Tx, p *engine.Policy, began int64) gapCheck {
 	c := gapCheck{query: q, policy: p, began: began}
 	if q.Partial {
 		return c
@@ -31,12 +31,12 @@ func (q *Query) checkGaps(tx *engine.Tx, p *engine.Policy, began int64) gapCheck
 	c.open = slices.DeleteFunc(slices.Clone(c.stored), func(g gap.Gap) bool {
 		return g.Accepted != 0 || !g.Concerns(q.DB, p.Name)
 	})
-	c.collect(func(g gap.Gap) bool { return c.overlapsUnder(g, &p.Policy) })
+	c.collectOverlapping(func(g gap.Gap) bool { return c.overlapsQueriedPeriods(g, &p.Policy) })
 	return c
 }
 
-// addKey also checks the periods of a key, which may have a billing day or a zone of its own, now or in the past.
-func (c *gapCheck) addKey(tx *engine.Tx, key []byte, u *engine.Usage) {
+// findGapsForKey also checks the periods of a key, which may have a billing day or a zone of its own, now or in the past.
+func (c *gapCheck) findGapsForKey(tx *engine.Tx, key []byte, u *engine.Usage) {
 	if len(c.open) == 0 {
 		return
 	}
@@ -44,13 +44,13 @@ func (c *gapCheck) addKey(tx *engine.Tx, key []byte, u *engine.Usage) {
 	if own.History > 0 {
 		own.Limit = c.policy.Limit // the history has the policy's period
 	}
-	c.collect(func(g gap.Gap) bool {
-		overlaps := func(p engine.Period) bool { return c.query.wants(&p, c.began) && g.Overlaps(p.Start, p.End) }
-		return c.overlapsUnder(g, &own) || overlaps(u.Current) || slices.ContainsFunc(u.Past, overlaps)
+	c.collectOverlapping(func(g gap.Gap) bool {
+		overlaps := func(p engine.Period) bool { return c.query.selectsPeriod(&p, c.began) && g.Overlaps(p.Start, p.End) }
+		return c.overlapsQueriedPeriods(g, &own) || overlaps(u.Current) || slices.ContainsFunc(u.Past, overlaps)
 	})
 }
 
-func (c *gapCheck) collect(overlaps func(gap.Gap) bool) {
+func (c *gapCheck) collectOverlapping(overlaps func(gap.Gap) bool) {
 	c.open = slices.DeleteFunc(c.open, func(g gap.Gap) bool {
 		found := overlaps(g)
 		if found {
@@ -60,8 +60,8 @@ func (c *gapCheck) collect(overlaps func(gap.Gap) bool) {
 	})
 }
 
-// overlapsUnder reports whether the query wants one of the periods that a gap touches under a calendar.
-func (c *gapCheck) overlapsUnder(g gap.Gap, by *policy.Policy) bool {
+// overlapsQueriedPeriods reports whether the query wants one of the periods that a gap touches under a calendar.
+func (c *gapCheck) overlapsQueriedPeriods(g gap.Gap, by *policy.Policy) bool {
 	first := limit.CalendarLimitOf(by.At(min(g.Earliest(), limit.MaxTime)))
 	last := limit.CalendarLimitOf(by.At(min(g.To, limit.MaxTime)))
 	switch dates := c.query.Dates; {

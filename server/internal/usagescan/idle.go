@@ -24,7 +24,7 @@ func (q *Query) addIdlePeriods(tx *engine.Tx, p *engine.Policy, key []byte, u *e
 		}
 		if next.Carried > 0 && previous.End < next.Start {
 			visitIdlePeriods(tx, p, key, &previous, &next, func(idle engine.Period) {
-				if q.wants(&idle, began) {
+				if q.selectsPeriod(&idle, began) {
 					u.Past = append(u.Past, idle)
 				}
 			})
@@ -46,7 +46,7 @@ func visitIdlePeriods(tx *engine.Tx, p *engine.Policy, key []byte, previous, nex
 	idle := engine.Period{Start: next.Start, Limit: min(allowance+next.Carried, limit.MaxUnits), Granted: next.Carried, Itemized: true}
 	for idle.Start > previous.End {
 		idle.End = idle.Start
-		idle.Start = max(startOf(&own, idle.End-1), previous.End)
+		idle.Start = max(periodStart(&own, idle.End-1), previous.End)
 		idle.Date = own.Zone.Date(idle.Start)
 		idle.LastDay = p.Zone.Date(idle.End - 1)
 		if idle.Date <= gapBegan && idle.LastDay <= gapEnded {

@@ -40,9 +40,9 @@ func Past(u *engine.Usage, i int) Row {
 
 func (r *Row) isEmpty() bool { return r.Used == 0 && r.Granted == 0 }
 
-// addEarlier adds the sums of an earlier period. Of its grants only the spent ones count: the rest have ended, or were kept
+// addEarlierPeriod adds the sums of an earlier period. Of its grants only the spent ones count: the rest have ended, or were kept
 // and are in r already.
-func (r *Row) addEarlier(earlier *Row) {
+func (r *Row) addEarlierPeriod(earlier *Row) {
 	r.Start = earlier.Start
 	r.Date = earlier.Date
 	r.Used = addSaturating(r.Used, earlier.Used)
@@ -60,8 +60,8 @@ func (r *Row) addEarlier(earlier *Row) {
 
 func addSaturating(a, b int64) int64 { return a + min(b, math.MaxInt64-a) }
 
-// reaches reports whether at least that share of the limit is used.
-func (r *Row) reaches(percent int64) bool {
+// hasUsedPercent reports whether at least that share of the limit is used.
+func (r *Row) hasUsedPercent(percent int64) bool {
 	if r.Itemized && r.Limit == 0 && r.counted <= 0 {
 		// A downgrade to 0 leaves a key at 100 %, as any other does.
 		return percent == 0 || (percent <= 100 && r.Used > r.Exempt)

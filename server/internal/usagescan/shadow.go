@@ -17,7 +17,7 @@ const (
 	allShadow            // the policy has SHADOW
 )
 
-func shadowUseOf(tx *engine.Tx, p *engine.Policy) shadowUse {
+func detectShadowUse(tx *engine.Tx, p *engine.Policy) shadowUse {
 	if p.Shadow {
 		return allShadow
 	}
@@ -27,8 +27,8 @@ func shadowUseOf(tx *engine.Tx, p *engine.Policy) shadowUse {
 	return noShadow
 }
 
-// countShadowed makes the row of a running period count what shadow mode has let pass.
-func (s shadowUse) countShadowed(r Row) Row {
+// includeShadowUsage makes the row of a running period count what shadow mode has let pass.
+func (s shadowUse) includeShadowUsage(r Row) Row {
 	recorded := r.Limit - r.Period.Remaining()
 	if s == allShadow || (s == someShadow && recorded > r.Limit) {
 		r.counted = max(r.counted, recorded)

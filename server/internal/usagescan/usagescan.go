@@ -13,16 +13,16 @@ import (
 
 // After these errors a new scan can succeed.
 var (
-	ErrMoved  = stale("slots have moved between shards")
-	errLeader = stale("the server has restarted or its leader has changed")
-	errEdited = stale("HISTORY was set or removed")
-	errEnded  = stale("a period has ended that no HISTORY keeps")
+	ErrMoved  = staleCursorError("slots have moved between shards")
+	errLeader = staleCursorError("the server has restarted or its leader has changed")
+	errEdited = staleCursorError("HISTORY was set or removed")
+	errEnded  = staleCursorError("a period has ended that no HISTORY keeps")
 )
 
 var errLifetime = errors.New("ERR the policy is a lifetime quota, which has no periods to choose from: leave out PERIOD, or --period of stint usage")
 
-func stale(why string) error {
-	return errors.New("STALECURSOR " + why + ", so this scan could miss or repeat keys: discard its rows and start again")
+func staleCursorError(reason string) error {
+	return errors.New("STALECURSOR " + reason + ", so this scan could miss or repeat keys: discard its rows and start again")
 }
 
 // Query says which usage to show. It must be the same in all steps of a scan.
@@ -43,33 +43,33 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db ui
 	if p.IsLifetime() && q.Dates != (Dates{}) {
 		return 0, errLifetime
 	}
-	if err := c.resume(tx, p); err != nil {
+	if err := c.initOrValidate(tx, p); err != nil {
 		return 0, err
 	}
 	var u engine.Usage
 	shadow := noShadow
 	if q.Over > 0 {
-		shadow = shadowUseOf(tx, p)
+		shadow = detectShadowUse(tx, p)
 	}
 	renewed := int64(0)                         // the latest beginning of a key's period
 	count := q.Count / (1 + int(p.History)/100) // a hundred periods take about as long to read as their key
-	gaps := q.checkGaps(tx, p, c.Began)
+	gaps := q.newGapCheck(tx, p, c.Began)
 	var misdated error
-	c.Position = q.scan(tx, []byte(p.Name+":"), c.Position, count, func(db uint8, key []byte) {
+	c.Position = q.scanKeys(tx, []byte(p.Name+":"), c.Position, count, func(db uint8, key []byte) {
 		tx.Usage(p, key, &u)
 		if db == q.DB {
 			renewed = max(renewed, u.Current.Start)
-			gaps.addKey(tx, key, &u)
-			misdated = cmp.Or(misdated, gaps.checkClock(tx, key))
+			gaps.findGapsForKey(tx, key, &u)
+			misdated = cmp.Or(misdated, gaps.checkMisdatedUsage(tx, key))
 		}
 		q.addIdlePeriods(tx, p, key, &u, c.Began)
-		if r, ok := q.rowOf(&u, shadow, c.Began, tx.CalendarNow()); ok {
+		if r, ok := q.sumSelectedPeriods(&u, shadow, c.Began, tx.CalendarNow()); ok {
 			show(db, key, r)
 		}
 	})
 	// Only now, because reading keys may have advanced the time.
 	now := tx.CalendarNow()
-	if p.History == 0 && !p.IsLifetime() && max(renewed, startOf(&p.Policy, now)) > c.Began {
+	if p.History == 0 && !p.IsLifetime() && max(renewed, periodStart(&p.Policy, now)) > c.Began {
 		return 0, errEnded
 	}
 	switch {
@@ -77,9 +77,9 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db ui
 		err = fmt.Errorf("ERR %s is not over yet, so more periods may end in it", q.Dates.text)
 	case q.Dates == Dates{}, q.Partial:
 	case q.Ended:
-		err = q.Dates.checkEnded(p, now)
+		err = q.Dates.checkRetainedByEndDate(p, now)
 	default:
-		err = cmp.Or(q.Dates.checkBegun(p, now), q.Dates.checkKept(p, now))
+		err = cmp.Or(q.Dates.checkPeriodStarted(p, now), q.Dates.checkRetainedByStartDate(p, now))
 	}
 	err = cmp.Or(err, misdated, gaps.err())
 	if c.Position == 0 {
@@ -93,19 +93,19 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db ui
 	return min(100*read/slot.Count, 99), err
 }
 
-func (q *Query) scan(tx *engine.Tx, prefix []byte, position uint64, count int, f func(db uint8, key []byte)) (next uint64) {
+func (q *Query) scanKeys(tx *engine.Tx, prefix []byte, position uint64, count int, f func(db uint8, key []byte)) (next uint64) {
 	if q.OnlyDB || q.Partial {
 		return tx.ScanUsage(prefix, position, count, func(key []byte) { f(q.DB, key) })
 	}
 	return engine.ScanAllUsage(tx, prefix, position, count, f)
 }
 
-// resume checks that nothing has changed which the cursor relies on.
-func (c *Cursor) resume(tx *engine.Tx, p *engine.Policy) error {
+// initOrValidate checks that nothing has changed which the cursor relies on.
+func (c *Cursor) initOrValidate(tx *engine.Tx, p *engine.Policy) error {
 	if c.Began == 0 {
 		c.Began, c.Epoch = max(tx.CalendarNow(), 1), p.HistoryEpoch()
 	}
-	slots := slotsOf(tx.Ownership())
+	slots := ownedSlotsChecksum(tx.Ownership())
 	if c.Position == 0 {
 		c.Order, c.Slots = tx.UsageOrder(), slots
 	}
@@ -120,39 +120,39 @@ func (c *Cursor) resume(tx *engine.Tx, p *engine.Policy) error {
 	return nil
 }
 
-// rowOf sums the periods of a key that the query asks for, and reports whether the key is to be shown.
-func (q *Query) rowOf(u *engine.Usage, shadow shadowUse, began, now int64) (sum Row, ok bool) {
+// sumSelectedPeriods sums the periods of a key that the query asks for, and reports whether the key is to be shown.
+func (q *Query) sumSelectedPeriods(u *engine.Usage, shadow shadowUse, began, now int64) (sum Row, ok bool) {
 	add := func(r Row) {
 		if r.isEmpty() {
 			return
 		}
-		ok = ok || r.reaches(q.Over)
+		ok = ok || r.hasUsedPercent(q.Over)
 		if sum.isEmpty() {
 			sum = r
 		} else {
-			sum.addEarlier(&r)
+			sum.addEarlierPeriod(&r)
 		}
 	}
 	if now < u.Current.Start { // the clock was set back, and requests go on counting in that period
 		began = u.Current.Start
 	}
-	if q.wants(&u.Current, began) {
-		add(shadow.countShadowed(Current(u)))
+	if q.selectsPeriod(&u.Current, began) {
+		add(shadow.includeShadowUsage(Current(u)))
 	}
 	for i := range u.Past {
-		if q.wants(&u.Past[i], began) {
+		if q.selectsPeriod(&u.Past[i], began) {
 			add(Past(u, i))
 		}
 	}
 	return sum, ok
 }
 
-func (q *Query) wants(p *engine.Period, began int64) bool {
+func (q *Query) selectsPeriod(p *engine.Period, began int64) bool {
 	if q.Dates == (Dates{}) {
 		return p.Start <= began && began < p.End
 	}
 	if q.Ended {
-		return q.Dates.has(p.LastDay)
+		return q.Dates.contains(p.LastDay)
 	}
-	return q.Dates.has(p.Date)
+	return q.Dates.contains(p.Date)
 }

@@ -61,7 +61,7 @@ func TestOverWithALimitOfZero(t *testing.T) {
 	for p, most := range map[engine.Period]int64{{Used: 5}: 100, {Used: 5, Exempt: 5}: 0, {Granted: 5}: 0} {
 		p.Itemized = true
 		r := Past(&engine.Usage{Current: p, Past: []engine.Period{p}}, 0)
-		if !r.reaches(most) || r.reaches(most+1) {
+		if !r.hasUsedPercent(most) || r.hasUsedPercent(most+1) {
 			t.Errorf("%+v is not at %d %%", p, most)
 		}
 	}
