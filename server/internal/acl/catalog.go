@@ -7,20 +7,20 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// commandInfo is what the checks know of one command. The catalog has them by the command's index.
+// commandInfo holds the ACL metadata of one command. The catalog is a slice of these, indexed by command index.
 type commandInfo struct {
 	name             string
 	categories       []string
 	scope            traits.Scope
-	first            access // needed of the first key
-	rest             access // and of the others
-	supportsPeek     bool   // it has the option PEEK
-	checkedAtRunTime bool   // it needs the caller's rights while it runs
+	first            access // access required to the first key
+	rest             access // access required to the other keys
+	supportsPeek     bool   // the command accepts the PEEK option
+	checkedAtRunTime bool   // the handler needs the caller's permissions while it runs
 
 	deniedWithWrite bool
 }
 
-// newCatalog derives the entries from the rows of the command table.
+// newCatalog builds the commandInfo for each command in t.
 func newCatalog(t *command.Table) []commandInfo {
 	catalog := make([]commandInfo, len(t.All))
 	for i, c := range t.All {
@@ -36,7 +36,7 @@ func newCatalog(t *command.Table) []commandInfo {
 	return catalog
 }
 
-// requiredAccess returns what a pattern must grant for the first key of a command, and for the other keys.
+// requiredAccess returns the access that a command needs to its first key and to its other keys.
 func requiredAccess(declared traits.Access) (first, rest access) {
 	switch declared {
 	case traits.Metadata:
@@ -47,7 +47,7 @@ func requiredAccess(declared traits.Access) (first, rest access) {
 		return write, write
 	case traits.Move:
 		return readWrite, write
-	default: // also for a row that declares nothing, which so fails closed
+	default: // includes commands that declare no access, so that they fail closed
 		return readWrite, readWrite
 	}
 }

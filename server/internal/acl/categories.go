@@ -7,7 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// categoryNames are those of Redis and limiter. Some are empty here, so that a file written for Redis loads.
+// categoryNames lists Redis's ACL categories, plus "limiter". Some contain no commands in stint, but are accepted
+// so that an ACL file written for Redis loads.
 var categoryNames = strings.Fields(`keyspace read write set sortedset list hash string array bitmap hyperloglog geo stream
 	pubsub admin fast slow blocking dangerous connection transaction scripting limiter`)
 

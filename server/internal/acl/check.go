@@ -10,10 +10,10 @@ import (
 	"github.com/stint-dev/stint/server/internal/traits"
 )
 
-// Reason is what a user lacks.
+// Reason is the kind of an ACL denial.
 type Reason uint8
 
-// The numReasons.
+// The reasons for a denial: no permission for a command, key or channel, or a failed login.
 const (
 	NoCommand Reason = iota
 	NoKey
@@ -22,7 +22,7 @@ const (
 	numReasons
 )
 
-// String returns the word of ACL LOG.
+// String returns the reason as shown by ACL LOG.
 func (r Reason) String() string { return [...]string{"command", "key", "channel", "auth"}[r] }
 
 // Denial says why a command may not run.
@@ -38,8 +38,8 @@ func (u *User) newDenial(reason Reason, object []byte) *Denial {
 	return &Denial{reason, string(object[:min(len(object), maxObject)]), u.Name}
 }
 
-// Text returns Redis's sentence, without the first word of the error. It names no key, because a script may have
-// read that from elsewhere.
+// Text returns Redis's error message for the denial, without the error code. It omits the key name, which a script
+// may have read from other data.
 func (d *Denial) Text() string {
 	if d.Reason == NoCommand {
 		return "User " + d.User + " has no permissions to run the '" + d.Object + "' command"
@@ -47,7 +47,8 @@ func (d *Denial) Text() string {
 	return "No permissions to access a " + d.Reason.String()
 }
 
-// NeededBy reports whether a store command must get the user's rights with its request.
+// NeededBy reports whether the user's permissions must be attached to a request for cmd, to be checked while the
+// command runs.
 func (u *User) NeededBy(cmd *command.Command) bool {
 	seesAll := u.allKeys || (u.readsAll && cmd.Flags&command.Write == 0)
 	return u.users.catalog[cmd.Index()].checkedAtRunTime && (cmd.Group == "scripts" || !seesAll)
@@ -56,15 +57,16 @@ func (u *User) NeededBy(cmd *command.Command) bool {
 // Runs reports whether the user may run a command, given suitable keys.
 func (u *User) Runs(cmd *command.Command) bool { return u.allowed[cmd.Index()] }
 
-// Check returns nil if the user may run the command, whose words suit its arity. It allocates only for a denial, and
-// for keys of more than 256 bytes under a policy.
+// Check returns nil if the user may run the command. args must satisfy the command's arity. Check allocates only
+// for a denial, or if a policy name and key together exceed 256 bytes.
 func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	e := &u.users.catalog[cmd.Index()]
-	// With PEEK a decision changes nothing, and shows no more than INSPECT. The admin UI explains keys that way.
+	// A check with PEEK changes nothing and reveals no more than INSPECT, so permission for INSPECT is enough. The
+	// admin UI relies on this to explain keys.
 	if e.supportsPeek && hasPeekOption(cmd, args) && (u.allowed[cmd.Index()] || u.allowed[u.users.inspect]) {
 		return u.checkKeys(cmd, e.scope, args, read, read)
 	}
-	withExport := e.name == "unrecorded|get" && u.allowed[u.users.usageScan] // it is a part of stint usage
+	withExport := e.name == "unrecorded|get" && u.allowed[u.users.usageScan] // "stint usage" needs both commands
 	if !u.allowed[cmd.Index()] && !withExport && cmd.Flags&command.NoAuth == 0 {
 		return u.newDenial(NoCommand, []byte(e.name))
 	}
@@ -74,10 +76,11 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 	return u.checkKeys(cmd, e.scope, args, e.first, e.rest)
 }
 
-// hasPeekOption reports whether the words have the option PEEK. One that is the value of another option does not count.
+// hasPeekOption reports whether args includes the PEEK option. "PEEK" as the value of another option does not
+// count.
 func hasPeekOption(cmd *command.Command, args [][]byte) bool {
 	var o check.Options
-	_ = o.Parse(args[-cmd.Arity:], check.OptAll) // the command rejects such words, and changes nothing either
+	_ = o.Parse(args[-cmd.Arity:], check.OptAll) // safe to ignore: the command rejects invalid args without any effect
 	return o.Given&check.OptPeek != 0
 }
 
@@ -98,7 +101,7 @@ func (u *User) checkKeys(cmd *command.Command, scope traits.Scope, args [][]byte
 	case traits.PolicyKeys:
 		return u.checkLimitKeys(check.CommandNamed(cmd.Name), args, first)
 	case traits.OverrideKey:
-		if _, network := policy.ParseNetwork(args[3]); network && first&write != 0 { // it applies to many keys
+		if _, network := policy.ParseNetwork(args[3]); network && first&write != 0 { // a network override affects many keys
 			return u.checkKeyPrefix(engine.NamedKey(nil, args[2], nil), first)
 		}
 		return u.checkPolicyKey(args[2], args[3], first)
@@ -157,10 +160,10 @@ func (u *User) checkKey(key []byte, need access) *Denial {
 	return u.newDenial(NoKey, key)
 }
 
-// checkPolicyKey checks the key under which a policy stores a caller's key.
+// checkPolicyKey checks access to the stored key "policy:key".
 func (u *User) checkPolicyKey(policyArg, key []byte, need access) *Denial {
 	name := check.PolicyName(policyArg)
-	for i := range u.keys { // a pattern for the whole policy needs no key
+	for i := range u.keys { // fast path: the pattern "policy:*" matches without building the key
 		p := &u.keys[i]
 		if p.simple && p.grant&need == need && len(p.prefix) == len(name)+1 && p.prefix[len(name)] == ':' && p.prefix[:len(name)] == string(name) {
 			return nil
@@ -177,7 +180,8 @@ func (u *User) checkKeyPrefix(prefix []byte, need access) *Denial {
 	return u.newDenial(NoKey, append(prefix, '*'))
 }
 
-// checkChannels accepts a pattern only if the user has the very same one, as in Redis.
+// checkChannels checks access to pub/sub channels. As in Redis, a pattern subscription is allowed only if the user
+// has exactly that pattern.
 func (u *User) checkChannels(scope traits.Scope, names [][]byte) *Denial {
 	if u.allChannels {
 		return nil

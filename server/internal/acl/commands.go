@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Commands returns ACL. us may be nil for a table that is only read.
+// Commands returns the definition of the ACL command. us may be nil if the handlers will never run.
 func (us *Users) Commands() []command.Command {
 	return []command.Command{{
 		Name: "acl", Group: "server", Since: "0.3.0", Arity: -2,
@@ -21,7 +21,7 @@ func (us *Users) Commands() []command.Command {
 		Summary: "Shows and reloads the users of --aclfile",
 		Traits:  traits.Set{FamilyCategories: traits.SlowInRedis, Sidecar: true},
 		Conn:    handleUnknownSubcommand,
-		Secret:  func(_ [][]byte, i int) bool { return i > 1 }, // of SETUSER
+		Secret:  func(_ [][]byte, i int) bool { return i > 1 }, // the args of SETUSER may contain passwords
 		Sub: []command.Command{
 			{
 				Name: "whoami", Summary: "Replies the user of the connection", Arity: 2, Flags: command.Fast,
@@ -72,8 +72,8 @@ func handleUnknownSubcommand(c *command.ConnCtx) {
 	}
 }
 
-// userForDisplay returns a user as ACL describes it, or nil. The password of --requirepass is left out: it may be short, and
-// its hash would give it away.
+// userForDisplay returns the named user as ACL LIST and ACL GETUSER show it, or nil. The hash of the --requirepass
+// password is omitted, because a short password could be recovered from it.
 func (us *Users) userForDisplay(set *Set, name string) *User {
 	u := set.Find(name)
 	if u != us.implicit {

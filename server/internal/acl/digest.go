@@ -9,11 +9,13 @@ import (
 	"strings"
 )
 
-// Digest identifies what the file means, or is empty if there is no file. It is derived from passwords, so never show it.
+// Digest returns a hash of the normalized ACL file, or "" if there is no file. It is derived from passwords, so
+// never display it.
 func (s *Set) Digest() string { return s.digest }
 
-// digestOf ignores comments, synonyms, the spelling of passwords, and order where that has no effect. Nodes compare digests
-// across releases, so the bytes that are hashed must not change, nor depend on the commands that a release has.
+// digestOf hashes users in a canonical form that ignores comments, synonyms, whether passwords are plain or hashed,
+// and any order that has no effect. Nodes compare digests across releases, so the hashed bytes must not change or
+// depend on a release's set of commands.
 func digestOf(users map[string]*User) string {
 	h := sha256.New()
 	sorted := func(words []string) string { return strings.Join(slices.Sorted(slices.Values(words)), " ") }
@@ -25,8 +27,9 @@ func digestOf(users map[string]*User) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// canonicalCommandRules returns each command rule after the length of the longest chain of earlier rules that it may override. That
-// keeps all of their order that can matter. Rules that only repeat +@all or -@all are left out.
+// canonicalCommandRules returns the command rules, each prefixed with its rank: the length of the longest chain of
+// earlier rules that it may override. The ranks preserve any order that matters, even after sorting. Rules made
+// redundant by +@all or -@all are omitted.
 func (u *User) canonicalCommandRules() (ranked []string) {
 	ranks := map[string]int{}
 	for _, rule := range u.rules {

@@ -13,21 +13,21 @@ import (
 // Context says where a command was denied.
 type Context string
 
-// The contexts, in the words of ACL LOG.
+// The contexts, as shown by ACL LOG.
 const (
 	TopLevel Context = "toplevel"
 	InMulti  Context = "multi"
 	InScript Context = "lua"
 )
 
-// Client describes who was denied. A script knows only the address and the user.
+// Client identifies the client that was denied. For a denial within a script, only Addr and User are set.
 type Client struct {
 	ID               uint64
 	Addr, Name, User string
 }
 
-// Log has the latest denials, for ACL LOG, and counts all. It also warns in the server's log, because many callers fail
-// open on any error, and their limits would end unnoticed.
+// Log keeps the most recent denials for ACL LOG, and counts all denials. It also writes warnings to the server log,
+// because many callers fail open on any error, which would silently disable their limits.
 type Log struct {
 	log *slog.Logger
 
@@ -48,15 +48,16 @@ type logEntry struct {
 
 const (
 	maxEntries    = 128
-	mergeWindow   = time.Minute // equal denials within this time are one entry
-	mergeLookback = 10          // of the latest entries
-	warnInterval  = time.Minute // for each reason
+	mergeWindow   = time.Minute // identical denials within this time are merged into one entry
+	mergeLookback = 10          // number of recent entries searched for a merge
+	warnInterval  = time.Minute // minimum time between warnings for one reason
 )
 
 // Denied records a denial of the user.
 func (u *User) Denied(d *Denial, in Context, by Client) { u.users.Log.recordAndWarn(d, in, by, true) }
 
-// recordAndWarn records a denial. The name of a user that is not known stays out of the server's log: it may be a password.
+// recordAndWarn records a denial and logs a rate-limited warning. The user name is logged only if known is true,
+// because an unknown name may be a password.
 func (l *Log) recordAndWarn(d *Denial, in Context, by Client, known bool) {
 	count, warn := l.record(logEntry{Denial: *d, context: in, client: by, last: time.Now()})
 	if !warn || l.log == nil {
@@ -88,7 +89,7 @@ func (l *Log) record(e logEntry) (count int64, warn bool) {
 	e.count++
 	l.entries = slices.Insert(l.entries[:min(len(l.entries), maxEntries-1)], 0, e)
 	if e.Reason == NoCommand && e.Object == "client|setinfo" {
-		return 0, false // libraries send it on every connection, and ignore the error
+		return 0, false // client libraries send CLIENT SETINFO on every connection and ignore errors
 	}
 	l.counts[e.Reason]++
 	warn = e.last.Sub(l.warned[e.Reason]) >= warnInterval
@@ -105,7 +106,7 @@ func (l *Log) Count(reason Reason) int64 {
 	return l.counts[reason]
 }
 
-// ResetCounts is for CONFIG RESETSTAT.
+// ResetCounts zeroes the denial counters, for CONFIG RESETSTAT.
 func (l *Log) ResetCounts() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,7 +119,7 @@ func (l *Log) reset() {
 	l.entries = nil
 }
 
-// writeLatestEntries replies the latest n entries.
+// writeLatestEntries writes the n most recent entries as the reply to ACL LOG.
 func (l *Log) writeLatestEntries(w *resp.Writer, n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,36 +10,37 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 )
 
-// loginThrottle slows the guessing of passwords. After a few failures, logins for one user from one address take turns, and
-// each failure delays the next turn. The wait comes before the comparison, so a guesser gains nothing by hanging up on
-// a slow reply, or by opening more connections. A right password delays nobody.
+// loginThrottle slows down password guessing. Logins for one user from one address are serialized, and after a few
+// failures each further failure delays the next login. The delay comes before the comparison, so an attacker gains
+// nothing by disconnecting on a slow reply or by opening more connections. A correct password adds no delay.
 //
-// Nor does a wrong one that was just tried, because it tells a guesser nothing new. Clients with an outdated password
-// are far more common than guessers, and behind a proxy they would make the other clients time out, and fail open.
+// Repeating a recently tried wrong password does not delay other logins either, because it tells an attacker
+// nothing new. Clients with an outdated password are far more common than attackers, and behind a proxy they would
+// make the other clients time out and fail open.
 //
-// Pairs of user and address share a fixed number of slots, by a seeded hash.
+// Each (user, address) pair is mapped to one of a fixed number of slots by a seeded hash.
 type loginThrottle struct {
 	mu    sync.Mutex
 	slots map[uint16]*loginSlot
 }
 
 type loginSlot struct {
-	turn           chan struct{} // holds an element during a login
-	penaltyEnd     time.Time     // when all failures are paid for
+	turn           chan struct{} // semaphore held during a login
+	penaltyEnd     time.Time     // when the accumulated penalty for failures ends
 	waiting        int
-	recentFailures [8]uint64 // hashes of the latest wrong logins
+	recentFailures [8]uint64 // hashes of the most recent failed attempts
 }
 
 const (
 	failurePenalty   = time.Second / 80
-	penaltyAllowance = 8 * failurePenalty // typing errors cost nothing
-	maxWaiting       = 128                // logins in one slot; more are refused, so none waits for two seconds
+	penaltyAllowance = 8 * failurePenalty // the first few failures, probably typos, cause no delay
+	maxWaiting       = 128                // per slot; further logins are rejected, which keeps waits under 2 s
 	slotCount        = 4096
 )
 
 var slotSeed = maphash.MakeSeed()
 
-// attemptLogin runs check when it is the caller's turn.
+// attemptLogin runs the password check, after any delay that earlier failures require.
 func (t *loginThrottle) attemptLogin(source string, user, password []byte, check func() bool) error {
 	pair := [2]string{clientNetwork(source), string(user)}
 	attempt := maphash.Comparable(slotSeed, [3]string{pair[0], pair[1], string(password)})
@@ -54,14 +55,15 @@ func (t *loginThrottle) attemptLogin(source string, user, password []byte, check
 			return ErrWrongPass
 		}
 	}
-	if check() { // the server may have got the password since
+	if check() { // the password may have become valid since it last failed
 		return nil
 	}
-	time.Sleep(failurePenalty) // only to calm a client that retries at once
+	time.Sleep(failurePenalty) // only to slow down a client that retries in a tight loop
 	return ErrWrongPass
 }
 
-// enqueueAttempt returns the slot of a login, or nil if too many wait there behind failures. A repeated one need not wait.
+// enqueueAttempt adds a waiter to slot i and returns the slot, or nil if the slot is throttled and its queue is
+// full. If the same attempt failed recently, repeated is true and no waiter is added.
 func (t *loginThrottle) enqueueAttempt(i uint16, attempt uint64) (s *loginSlot, repeated bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -83,8 +85,9 @@ func (t *loginThrottle) enqueueAttempt(i uint16, attempt uint64) (s *loginSlot, 
 	return s, false
 }
 
-// waitAndCheckPassword waits for the turn and compares, unless the same login has failed meanwhile. Only the holder of the turn
-// changes due and wrong, so it reads them without the mutex.
+// waitAndCheckPassword acquires s.turn, waits out the penalty and runs check, unless the same attempt has failed in
+// the meantime. Only the holder of s.turn modifies penaltyEnd and recentFailures, so it may read them without the
+// mutex.
 func (t *loginThrottle) waitAndCheckPassword(s *loginSlot, attempt uint64, check func() bool) (ok, compared bool) {
 	s.turn <- struct{}{}
 	defer func() { <-s.turn }()
@@ -107,7 +110,8 @@ func (t *loginThrottle) waitAndCheckPassword(s *loginSlot, attempt uint64, check
 	return ok, compared
 }
 
-// clientNetwork returns the host of an address, or its /64, all of which an IPv6 client can use.
+// clientNetwork returns the IP address in addr or, for IPv6, its /64, because an IPv6 client can use any address in
+// that prefix.
 func clientNetwork(addr string) string {
 	with, err := netip.ParseAddrPort(addr)
 	if err != nil {

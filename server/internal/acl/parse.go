@@ -17,7 +17,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/redisnames"
 )
 
-// Bounds of a line. The rights of a user are sent with each script that a follower forwards.
+// Size limits for a line of the ACL file. They matter because a follower sends the user's rules along with each
+// script that it forwards.
 const (
 	maxLine = 64 << 10 // bytes
 	maxName = 128      // bytes
@@ -108,7 +109,7 @@ func (u *User) applyRule(rule string) error {
 		u.channels, u.allChannels = nil, false
 	case "reset":
 		*u = *u.users.newUser(u.Name)
-	case "sanitize-payload", "skip-sanitize-payload": // Redis writes them; they are about RESTORE
+	case "sanitize-payload", "skip-sanitize-payload": // Redis writes these rules to its ACL files; they only affect RESTORE
 		u.skipSanitize = word != "sanitize-payload"
 	case "clearselectors":
 	default:
@@ -196,7 +197,8 @@ func (u *User) applyChannelRule(glob string) error {
 
 var (
 	errNoCommand = errors.New("stint has no such command")
-	// looksLikeName tells a mistyped name from the rest of a password with a space in it.
+	// looksLikeName matches rules that are safe to quote in an error. Anything else might be the tail of a password
+	// that contains a space.
 	looksLikeName = regexp.MustCompile(`^[+-]@?[a-z][a-z._-]{0,31}(\|[a-z0-9-]{1,31})?$`)
 )
 
@@ -223,8 +225,8 @@ func (u *User) applyCommandRule(rule string) error {
 	case isSub && u.users.table.Named([]byte(outer)) != nil && u.users.table.Named([]byte(outer)).Sub == nil:
 		return errors.New(shown + "rules for a command's first argument are not supported")
 	case redisnames.Has(name):
-		// A file for Redis may name it. Any other unknown name may be a typing error, which would leave the intended
-		// command allowed.
+		// Accept Redis commands that stint lacks, so that a file written for Redis loads. Other unknown names are
+		// rejected, because a typo could leave the intended command allowed.
 	default:
 		return fmt.Errorf("%s%w", shown, errNoCommand)
 	}
@@ -239,7 +241,7 @@ func (u *User) applyCommandRule(rule string) error {
 	return nil
 }
 
-// About how much memory a user takes beside its table of commands, and each of its rules, in bytes.
+// Approximate memory use in bytes per user (excluding User.allowed) and per rule.
 const (
 	userBytes = 500
 	ruleBytes = 64

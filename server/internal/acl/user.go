@@ -1,8 +1,8 @@
 // Package acl has the users of a server and their permissions, in the syntax and with the errors of Redis's access
 // control lists. The ACL file is their only source.
 //
-// A session checks each command before it runs. What a command finds out only while it runs, such as the keys of a
-// script or of SCAN, is checked there, by the rights that travel with the request to the leader.
+// A session checks each command before it runs. Keys that are known only at run time, as in a script or SCAN, are
+// checked during execution, against the permissions that are sent to the leader with the request.
 package acl
 
 import (
@@ -16,7 +16,7 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// Default is the user of AUTH with a password alone, and of connections that need none.
+// Default is the name of the user for AUTH without a user name, and for connections that need no authentication.
 const Default = "default"
 
 // User is one line of the ACL file. It never changes once it is parsed.
@@ -27,8 +27,8 @@ type User struct {
 	passwords                []digest
 
 	allCommands bool     // the command rules begin with +@all
-	rules       []string // the command rules after that, for ACL LIST
-	allowed     []bool   // by the index of a command
+	rules       []string // the command rules after +@all or -@all, for ACL LIST
+	allowed     []bool   // indexed by command index
 	keys        []keyPattern
 	channels    []string
 
@@ -42,7 +42,7 @@ type User struct {
 
 type digest = [sha256.Size]byte
 
-// access is what a command needs of a key, or what a pattern grants.
+// access is a set of key permissions that a command requires or a pattern grants.
 type access uint8
 
 const (
@@ -56,7 +56,8 @@ type keyPattern struct {
 	glob  []byte
 	grant access
 
-	// Nearly all patterns are a prefix and a star, which is much cheaper to compare.
+	// simple is set if the glob is prefix followed by "*". Nearly all patterns are, and a prefix is much cheaper to
+	// match.
 	prefix string
 	simple bool
 }
@@ -68,7 +69,7 @@ func newKeyPattern(glob string, grant access) keyPattern {
 
 func (p *keyPattern) matches(key []byte) bool {
 	if p.simple {
-		n := len(p.prefix) // the first byte saves a call for most patterns that do not match
+		n := len(p.prefix) // comparing the first byte avoids a function call for most mismatches
 		return n == 0 || (len(key) >= n && key[0] == p.prefix[0] && string(key[:n]) == p.prefix)
 	}
 	return command.Match(p.glob, key)
@@ -99,7 +100,8 @@ func (u *User) MayRead(key []byte) bool { return u.canAccessKey(key, read) }
 // MayWrite implements store.Rights.
 func (u *User) MayWrite(key []byte) bool { return u.canAccessKey(key, write) }
 
-// canAccessKey reports whether a single pattern grants all that is needed, as in Redis.
+// canAccessKey reports whether the user has the needed access to key. As in Redis, a single pattern must grant all
+// of need.
 func (u *User) canAccessKey(key []byte, need access) bool {
 	for i := range u.keys {
 		if p := &u.keys[i]; p.grant&need == need && p.matches(key) {
@@ -109,9 +111,10 @@ func (u *User) canAccessKey(key []byte, need access) bool {
 	return false
 }
 
-// canAccessPrefix reports whether a pattern grants every key that begins with prefix: it matches the prefix, and ends in a star.
+// canAccessPrefix reports whether the user has the needed access to every key that begins with prefix. This
+// requires a pattern that matches the prefix and ends in a wildcard "*".
 func (u *User) canAccessPrefix(prefix []byte, need access) bool {
-	longer := append(slices.Clip(prefix), 0, 0) // so that an escaped star, or one in a class, does not count
+	longer := append(slices.Clip(prefix), 0, 0) // matching a longer key rules out a "*" that is escaped or in a character class
 	return slices.ContainsFunc(u.keys, func(p keyPattern) bool {
 		return p.grant&need == need && strings.HasSuffix(string(p.glob), "*") && command.Match(p.glob, prefix) && command.Match(p.glob, longer)
 	})
@@ -127,7 +130,8 @@ func (u *User) canAccessChannel(channel []byte) bool {
 	return slices.ContainsFunc(u.channels, func(p string) bool { return command.Match([]byte(p), channel) })
 }
 
-// acceptsPassword compares with every password, so that the time does not tell which one is right.
+// acceptsPassword reports whether the user is enabled and password is valid. It compares all of the user's
+// passwords, so that timing does not reveal which one matched.
 func (u *User) acceptsPassword(password []byte) bool {
 	sum, found := sha256.Sum256(password), 0
 	for i := range u.passwords {
@@ -136,8 +140,8 @@ func (u *User) acceptsPassword(password []byte) bool {
 	return u.on && (u.noPass || found == 1)
 }
 
-// Succeeds reports whether a connection of old may go on as u, which is nil if the user is gone. A subscriber may
-// not if it has lost a channel pattern.
+// Succeeds reports whether a connection authenticated as old may continue as u after an ACL reload. u is nil if the
+// user was removed. A subscribed connection may not continue if the user has lost a channel pattern.
 func (u *User) Succeeds(old *User, subscribed bool) bool {
 	if u == nil || !u.on || u.implicit != old.implicit {
 		return false
@@ -145,7 +149,7 @@ func (u *User) Succeeds(old *User, subscribed bool) bool {
 	return !subscribed || u.allChannels || !slices.ContainsFunc(old.channels, func(p string) bool { return !slices.Contains(u.channels, p) })
 }
 
-// computeDerivedFields derives what checks need from the rules.
+// computeDerivedFields sets readsAll, unrestricted and rights, once all rules have been applied.
 func (u *User) computeDerivedFields() {
 	u.readsAll = u.canAccessPrefix(nil, read)
 	u.unrestricted = u.allKeys && u.allChannels && !slices.Contains(u.allowed, false)
@@ -200,7 +204,7 @@ func (u *User) commandRules() string {
 	return strings.Join(append([]string{first}, u.rules...), " ")
 }
 
-// aclFileLine returns the user as ACL LIST shows it, which the file accepts.
+// aclFileLine formats the user as a line of an ACL file, for ACL LIST.
 func (u *User) aclFileLine() string {
 	words := append([]string{"user", u.Name}, u.flags()...)
 	for _, h := range u.passwordHashes() {

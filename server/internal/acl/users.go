@@ -18,25 +18,26 @@ import (
 // Users are the users of one server. Set the exported fields before the first connection; then any goroutine may
 // use it.
 type Users struct {
-	// Password is that of --requirepass. It governs the default user, unless the file defines that.
+	// Password is the --requirepass password. It applies to the default user, unless the ACL file defines that
+	// user.
 	Password Password
 	// Reload reads the file again, for ACL LOAD; nil: there is no file.
 	Reload func() error
-	// Replaced, if not nil, is called after Use with the users from before.
+	// Replaced, if not nil, is called by Use with the previous set of users.
 	Replaced func(old *Set)
 
 	Log Log
 
 	table     *command.Table
 	catalog   []commandInfo
-	inspect   int32 // index of INSPECT
-	usageScan int32 // and of USAGESCAN
+	inspect   int32 // command index of INSPECT
+	usageScan int32 // command index of USAGESCAN
 	implicit  *User
 	current   atomic.Pointer[Set]
 	throttle  loginThrottle
 
 	mu        sync.RWMutex
-	forwarded map[[2]string]*User // by name and rights
+	forwarded map[[2]string]*User // cache for Forwarded, keyed by user name and rules
 }
 
 // Password is a single password, or none.
@@ -56,7 +57,7 @@ func New(t *command.Table, log *slog.Logger) *Users {
 	return us
 }
 
-// Set is one state of the ACL file.
+// Set holds the users from one version of the ACL file.
 type Set struct {
 	users    map[string]*User // nil: there is no file
 	implicit *User
@@ -77,7 +78,7 @@ func (s *Set) Find(name string) *User {
 	return s.implicit
 }
 
-// Enabled returns the user of set with that name if it is on, or else nil.
+// Enabled returns the named user in set, or nil if the user is missing or disabled.
 func (us *Users) Enabled(set *Set, name string) *User {
 	u := set.Find(name)
 	if u == nil || !u.on || (u.implicit && set.FromFile() && !us.Password.Required()) {
@@ -89,8 +90,9 @@ func (us *Users) Enabled(set *Set, name string) *User {
 // FromFile reports whether there is an ACL file.
 func (s *Set) FromFile() bool { return s.users != nil }
 
-// Open reports whether a new connection is the default user without a password. Unlike in Redis, it is not if the file
-// has no line for that user: whoever defines users does not mean to leave full access open.
+// Open reports whether new connections are logged in as the default user without a password. Unlike in Redis, an
+// ACL file that omits the default user turns this off, because an operator who defines users does not intend to
+// leave full access open.
 func (us *Users) Open() bool {
 	s := us.Current()
 	if u := s.users[Default]; u != nil {
@@ -99,10 +101,10 @@ func (us *Users) Open() bool {
 	return !s.FromFile() && !us.Password.Required()
 }
 
-// maxFile bounds the ACL file, bytes: about 30,000 users with hashes.
+// maxFile is the maximum size of the ACL file in bytes, enough for about 30,000 users with hashed passwords.
 const maxFile = 4 << 20
 
-// Read reads an ACL file, for Use. password says that the server has one from --requirepass.
+// Read parses an ACL file into a Set that can be passed to Use. hasRequirePass is true if --requirepass is set.
 func (us *Users) Read(path string, hasRequirePass bool) (*Set, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -141,14 +143,14 @@ type LoginError string
 
 func (e LoginError) Error() string { return string(e) }
 
-// The errors of Login. Both begin with WRONGPASS, which clients answer by their failure mode.
+// The errors returned by Login. Both begin with WRONGPASS, which makes clients apply their failure mode.
 const (
 	ErrWrongPass LoginError = command.ErrWrongPass
 	ErrGuessing  LoginError = "WRONGPASS too many failed logins for this user from this address, so the password was not checked: try again later"
 )
 
-// Login checks a password, and returns the user. After failures it waits: see throttle. source is the address that
-// failures count against.
+// Login checks a password, and returns the user. After repeated failures it is delayed: see loginThrottle. source
+// is the address that failures count against.
 func (us *Users) Login(name, password []byte, source string, by Client) (*User, error) {
 	var u *User
 	err := us.throttle.attemptLogin(source, name, password, func() bool {
@@ -156,7 +158,7 @@ func (us *Users) Login(name, password []byte, source string, by Client) (*User, 
 		if u == us.implicit {
 			return len(name) > 0 && us.Password.Check(password)
 		}
-		return cmp.Or(u, &User{}).acceptsPassword(password) && len(name) > 0 // as slow for a name that is not there
+		return cmp.Or(u, &User{}).acceptsPassword(password) && len(name) > 0 // hash the password even for an unknown user, to equalize timing
 	})
 	if err == nil {
 		return u, nil
@@ -165,11 +167,11 @@ func (us *Users) Login(name, password []byte, source string, by Client) (*User, 
 	return nil, err
 }
 
-// maxForwarded bounds the cache of Forwarded, in users.
+// maxForwarded is the maximum number of users that Forwarded caches.
 const maxForwarded = 1024
 
-// Forwarded returns the rights that another node has sent as User.String. So a request is checked by the file of the
-// node that has authenticated the client, even if the leader has another one or none.
+// Forwarded parses permissions that another node sent in the format of User.String. A request is thus checked
+// against the ACL file of the node that authenticated the client, even if the leader has a different file or none.
 func (us *Users) Forwarded(name, rights string) (store.Rights, error) {
 	us.mu.RLock()
 	u := us.forwarded[[2]string{name, rights}]
@@ -179,7 +181,7 @@ func (us *Users) Forwarded(name, rights string) (store.Rights, error) {
 	}
 	u = us.newUser(name)
 	for rule := range strings.FieldsSeq(rights) {
-		// A newer node may name a command that this one lacks, and so cannot run.
+		// Ignore unknown commands in the rules from a newer node: this node cannot run them anyway.
 		if err := u.applyRule(rule); err != nil && !errors.Is(err, errNoCommand) {
 			return nil, err
 		}

@@ -1,5 +1,5 @@
-// Package audit logs administrative changes: who has made them, from where, and what they were. Every route uses it,
-// so the lines have one form.
+// Package audit logs administrative changes: who made each change, from where, and what it was. All entry points
+// use this package, so that audit lines have a single format.
 package audit
 
 import (
@@ -19,34 +19,35 @@ import (
 
 // Line describes one change.
 type Line struct {
-	User, Client string // empty if no client has asked for it
-	Via          string // the route: resp, multi, script, admin-ui, or the cause of a reload
+	User, Client string // empty if the change was not requested by a client
+	Via          string // the entry point: resp, multi, script, admin-ui, or the cause of a reload
 	Action       string
 	Result       string // see SetResult
-	Repeat       bool   // a grant with this ID was made before, or there was no such gap to accept
-	Revision     uint64 // of the configuration, if the change has made one
+	Repeat       bool   // no effect: a GRANT with a duplicate ID, or a GAP ACCEPT without a matching gap
+	Revision     uint64 // the configuration revision that the change created, if any
 
-	Decision bool // a sidecar waits for the reply, so the line is an ordinary one, which a stalled log may drop
+	Decision bool // a sidecar awaits the reply, so log without blocking; a stalled log may drop the line
 }
 
 // Write logs a line, unless log is nil, and waits until it is written: see logqueue.Handler.Audit. Only the goroutine of
 // the client that has made the change may call it.
 func Write(log *slog.Logger, l Line) { write(log, l, (*logqueue.Handler).Audit) }
 
-// Post is Write for a goroutine that others depend on. It never waits, so its caller bounds the lines: see Congested.
+// Post is like Write, but never blocks, so shared goroutines may call it. The caller must apply backpressure: see
+// Congested.
 func Post(log *slog.Logger, l Line) { write(log, l, (*logqueue.Handler).Keep) }
 
-// Congested reports whether a stalled log has no room for the lines of more changes.
+// Congested reports whether the log is stalled and its queue of audit lines is full.
 func Congested(log *slog.Logger) bool { return logqueue.Of(log).Congested() }
 
-// write ignores the log level, which a client can raise with CONFIG SET.
+// write logs l regardless of the log level, because a client could raise the level with CONFIG SET.
 func write(log *slog.Logger, l Line, enqueue func(*logqueue.Handler, slog.Record)) {
 	if log == nil {
 		return
 	}
 	queue := logqueue.Of(log)
 	if queue == nil || l.Decision {
-		_ = log.Handler().Handle(context.Background(), l.slogRecord()) // as with any log line, there is nobody to tell
+		_ = log.Handler().Handle(context.Background(), l.slogRecord()) // there is nowhere to report a logging error
 		return
 	}
 	enqueue(queue, l.slogRecord())
@@ -67,18 +68,18 @@ func (l Line) slogRecord() slog.Record {
 	return r
 }
 
-// May reports whether a command can be an administrative change.
+// May reports whether cmd may need an audit line, because it can make an administrative change.
 func May(cmd *command.Command) bool { return cmd.Traits.Audit == traits.Audited }
 
 // Log is the audit log of a server, for callers outside a transaction. The zero value logs nothing.
 type Log struct {
 	log     *slog.Logger
 	state   *engine.Keyspace
-	audited []bool // by the index of a command
+	audited []bool // indexed by command index
 	polls   *rebalancePollFilter
 }
 
-// NewLog returns the log for the commands of a table. state has the policies.
+// NewLog returns an audit log for the commands in t. state is used to look up policies.
 func NewLog(log *slog.Logger, t *command.Table, state *engine.Keyspace) Log {
 	l := Log{log, state, make([]bool, len(t.All)), new(rebalancePollFilter)}
 	for i, c := range t.All {
@@ -90,10 +91,10 @@ func NewLog(log *slog.Logger, t *command.Table, state *engine.Keyspace) Log {
 // DroppedLines counts the lines that the server's log has lost, audit lines or not.
 func (l *Log) DroppedLines() int64 { return logqueue.Of(l.log).Dropped() }
 
-// May is the function May, by the index of a command.
+// May is like the package-level May, but takes a command index.
 func (l *Log) May(cmd int32) bool { return int(cmd) < len(l.audited) && l.audited[cmd] }
 
-// Action is the function Action, by the policies that this node knows.
+// Action is like the package-level Action, but uses this node's current policies.
 func (l *Log) Action(cmd *command.Command, args [][]byte) string {
 	var tx engine.Tx
 	l.state.BeginInto(&tx, 0)
@@ -101,7 +102,8 @@ func (l *Log) Action(cmd *command.Command, args [][]byte) string {
 	return Action(cmd, args, &tx)
 }
 
-// Write logs a line with the result of a reply, unless it has no action.
+// Write logs line, with its result taken from reply. It skips lines without an action, and repeated polls of a
+// rebalance.
 func (l *Log) Write(line Line, reply []byte) {
 	if line.Action == "" {
 		return
@@ -112,8 +114,9 @@ func (l *Log) Write(line Line, reply []byte) {
 	}
 }
 
-// Action returns what the line says of a call for which May is true, or "" if it gets no line. Libraries delete their
-// own keys all the time, so of DEL only the keys under a policy or a rule count. tx knows the policies.
+// Action returns the audit text for a call of cmd, or "" if the call is not logged. May(cmd) must be true. For DEL
+// and UNLINK, only keys under a policy or rule are logged, because libraries delete their own keys all the time. tx
+// is used to look up policies.
 func Action(cmd *command.Command, args [][]byte, tx *engine.Tx) string {
 	name := cmd.FullName()
 	if when := cmd.Traits.AuditIf; when != nil && !when(args) {
@@ -134,10 +137,10 @@ func Action(cmd *command.Command, args [][]byte, tx *engine.Tx) string {
 	return formatRedactedCommand(cmd, resets)
 }
 
-// Bounds of an action.
+// Limits at which a logged command is truncated.
 const (
 	maxArgs     = 32
-	maxArgBytes = 256 // bytes
+	maxArgBytes = 256
 )
 
 // formatRedactedCommand returns a command as one would type it, without passwords.
@@ -160,8 +163,8 @@ func formatRedactedCommand(cmd *command.Command, args [][]byte) string {
 	return strings.Join(parts, " ")
 }
 
-// SetResult records the reply to the line's action: ok, or the first word of an error. The rest of that may quote a
-// secret. After INDETERMINATE the change may have been applied.
+// SetResult sets l.Result from a reply: "ok", or the error code. The error message is omitted because it may quote
+// a secret. With the code INDETERMINATE, the change may have been applied.
 func (l *Line) SetResult(reply []byte) {
 	if !bytes.HasPrefix(reply, []byte("-")) {
 		countsOnce := strings.HasPrefix(l.Action, "GRANT ") || strings.HasPrefix(l.Action, "GAP ACCEPT ")

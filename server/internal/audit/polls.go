@@ -7,17 +7,19 @@ import (
 	"time"
 )
 
-// pollGap is the longest pause between two requests for the progress of one rebalance.
+// pollGap is the maximum time between two commands that count as polling the same rebalance.
 const pollGap = 3 * time.Second
 
-// rebalancePollFilter keeps a rebalance to one line: its client repeats the command several times a second to see the progress.
+// rebalancePollFilter reduces a rebalance to one audit line. The client repeats the command several times a second
+// to poll the progress.
 type rebalancePollFilter struct {
 	mu   sync.Mutex
 	last Line
 	at   time.Time
 }
 
-// isRepeatedPoll reports whether a line only continues the one before: the same connection, command and result.
+// isRepeatedPoll reports whether line repeats the previous rebalance command, with the same connection, args and
+// result.
 func (p *rebalancePollFilter) isRepeatedPoll(line Line, reply []byte) bool {
 	if !strings.HasPrefix(line.Action, "SHARDS ") {
 		return false
@@ -28,7 +30,7 @@ func (p *rebalancePollFilter) isRepeatedPoll(line Line, reply []byte) bool {
 	p.last, p.at = line, time.Now()
 	moves := strings.HasPrefix(line.Action, "SHARDS REBALANCE") || strings.HasPrefix(line.Action, "SHARDS REMOVE")
 	if !moves || bytes.Contains(reply, []byte("\r\ndone\r\n:1\r\n")) {
-		p.last = Line{} // the next one is a new change
+		p.last = Line{} // log the next command as a new change
 	}
 	return repeats
 }

@@ -32,10 +32,11 @@ func (e *Error) Error() string { return e.Err.Error() }
 type Set struct {
 	Pair tls.Certificate
 	CAs  []*x509.Certificate
-	Pool *x509.CertPool // of CAs
+	Pool *x509.CertPool // contains CAs
 
-	// These are an *Error if only part of a file could be used, which locks out peers that need the rest.
-	Damaged   error // a certificate cannot be parsed
+	// Each of these is an *Error if a file was only partly usable. Peers that depend on the unusable part cannot
+	// connect.
+	Damaged   error // a certificate is corrupt and cannot be parsed
 	Truncated error // a file ends within a BEGIN line
 
 	files Files
@@ -86,8 +87,8 @@ func newCertPool(all []*x509.Certificate) *x509.CertPool {
 	return p
 }
 
-// normalize repairs what hides a block from package pem: CR line endings, and the seam of two concatenated files with
-// a byte order mark or without a newline.
+// normalize fixes input in which package pem would miss a block: CR line endings, and concatenated files that have
+// a byte order mark or no newline between them.
 var normalize = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "\n", "----------BEGIN", "-----\n-----BEGIN")
 
 // readPEM reads a file as UTF-8.
@@ -96,7 +97,8 @@ func readPEM(path string) ([]byte, error) {
 	return []byte(normalize.Replace(string(input.Text(data)))), err
 }
 
-// parseCertificates returns the readable certificates of a file, at least one, and records whether there are others.
+// parseCertificates returns the parsable certificates in a file, or an error if there are none. If only part of the
+// file is usable, it sets s.Damaged or s.Truncated.
 func (s *Set) parseCertificates(role, file string, data []byte) (all []*x509.Certificate, parseErr error) {
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
@@ -127,8 +129,8 @@ func (s *Set) parseCertificates(role, file string, data []byte) (all []*x509.Cer
 	return all, nil
 }
 
-// checkKey explains what is wrong with a key to the person who must fix it. Whether it can be parsed and
-// matches the certificate is checked later.
+// checkKey returns a descriptive error unless data contains an unencrypted PEM private key. Whether the key parses
+// and matches the certificate is checked later.
 func checkKey(file string, data []byte) error {
 	for rest := data; ; {
 		var block *pem.Block

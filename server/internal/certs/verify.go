@@ -37,8 +37,8 @@ func (s *Set) ValidAt(now time.Time) error {
 	return nil
 }
 
-// VerifyPeer returns an *Error unless a peer with the same CAs accepts the certificate, both from a server at host and
-// from a client.
+// VerifyPeer returns an *Error unless a peer with the same CAs would accept the certificate, both as a server
+// certificate for host and as a client certificate.
 func (s *Set) VerifyPeer(host string, now time.Time) error {
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if err := s.verify(host, usage, now); err != nil {
@@ -49,8 +49,8 @@ func (s *Set) VerifyPeer(host string, now time.Time) error {
 	return nil
 }
 
-// PeerExpiry is the last moment at which the certificate has a valid path to one of the CAs. So a CA that is being
-// retired or has been renewed does not count. Without any path it is the end of Validity.
+// PeerExpiry returns the last time at which the certificate has a valid chain to any of the CAs. The earlier expiry
+// of a retired or renewed CA therefore does not matter. If there is no valid chain, it returns the end of Validity.
 func (s *Set) PeerExpiry() time.Time {
 	ends := slices.Concat(s.chain, s.CAs)
 	slices.SortFunc(ends, func(a, b *x509.Certificate) int { return b.NotAfter.Compare(a.NotAfter) })

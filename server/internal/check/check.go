@@ -1,17 +1,17 @@
-// Package check is the one representation of a check: a request under one or more limits, as LIMIT, LIMITALL, CHECK and
-// ENFORCE spell it. The commands, the ACL, the router, the sidecar, resending and failure modes all work on it.
+// Package check defines the common representation of a check: a request under one or more limits, sent as LIMIT,
+// LIMITALL, CHECK or ENFORCE. The commands, the ACL, the router, the sidecar, retries and failure modes all use it.
 //
-//	parse.go, options.go    the words of a command become a Check
-//	encode.go               a Check becomes the words of a command
-//	older.go                the words that older releases get
-//	rows.go, reader.go      a reply is written from a Row for each limit, and read back
-//	tiers.go                the words that name a policy under a tier, and the record of unknown tiers
-//	failure.go              the rule for limits that were not decided
-//	response.go             a decision becomes HTTP headers and JSON
+//	parse.go, options.go    parsing a command's args into a Check
+//	encode.go               encoding a Check as a command's args
+//	older.go                adapting args for older releases
+//	rows.go, reader.go      writing and reading replies, which have one Row per limit
+//	tiers.go                policy@tier arguments, and tracking of unknown tiers
+//	failure.go              the failure rule for limits that the store did not decide
+//	response.go             rendering a decision as HTTP headers and JSON
 //	misconfig.go            counters and warnings for misconfigured gateways
 //
-// A new option gets a field here, a case in the parser and a line in the encoder. Nodes of different releases exchange
-// these words and rows, so both formats only ever grow.
+// A new option needs a field here, a case in the parser and a line in the encoder. Nodes of different releases
+// exchange these args and rows, so both formats may only be extended.
 package check
 
 import (
@@ -25,12 +25,12 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// Command is a command that spells a check.
+// Command identifies one of the commands that carry a check.
 type Command uint8
 
-// The commands.
+// The commands that carry a check.
 const (
-	NoCommand Command = iota // any other, such as THROTTLE, which has no policy
+	NoCommand Command = iota // any other command, such as THROTTLE, which has no policy
 	CmdLimit
 	CmdLimitAll
 	CmdCheck
@@ -52,69 +52,69 @@ func CommandNamed(name string) Command {
 	return NoCommand
 }
 
-// How many limits one command takes.
+// The maximum number of limits in one command.
 const (
 	MaxLimits   = 64   // LIMITALL and CHECK
 	MaxEnforced = 1024 // ENFORCE; a request may match all rules of a file
 )
 
-// Check is one request. Its texts share the memory of the words that it was parsed from.
+// Check is one request under one or more limits. Its byte slices alias the args that it was parsed from.
 type Check struct {
 	Limits []Limit
 
-	ID      []byte // of the request under each limit that has no ID of its own; nil: none
+	ID      []byte // request ID for limits without an ID of their own; nil if not given
 	TTL     Period // how long receipts live
 	MaxWait Period // the longest delay that a leaky bucket may impose
 
-	UnlessBlocked []byte // the caller's address, of which only blocks apply; nil: none
-	WithModes     bool   // the reply to CHECK has the failure mode of each limit
+	UnlessBlocked []byte // the caller's address, used only to look up blocks; nil if not given
+	WithModes     bool   // include each limit's failure mode in the reply to CHECK
 
-	Mode   limit.Mode // only LIMIT has another than Consume
+	Mode   limit.Mode // always Consume, except for LIMIT
 	Shadow bool       // the option SHADOW of LIMIT
 
-	// Only ENFORCE has these.
-	DefaultFail policy.FailMode // the sender's --fail
-	Revision    uint64          // of the rules that a sidecar has matched; 0: not given
+	// The following fields are used only by ENFORCE.
+	DefaultFail policy.FailMode // the sender's default failure mode (--fail)
+	Revision    uint64          // revision of the rules that the sidecar matched; 0 if not given
 
-	// Err is the first mistake in the words, or nil. The parser goes on after it, so that Limits has the keys of an
-	// invalid command too.
+	// Err is the first syntax error, or nil. Parsing continues after an error, so that Limits holds the keys even
+	// for an invalid command.
 	Err *SyntaxError
-	// Malformed says that the words do not divide into a valid number of limits, so Limits may lack some.
+	// Malformed is set if the args cannot be split into a valid number of limits. Limits may then be incomplete.
 	Malformed bool
 }
 
 // Period is an option with a duration.
 type Period struct {
-	Word  []byte // as the caller wrote it; nil: the option is not given
+	Word  []byte // the raw argument; nil if the option is not given
 	Nanos int64  // set by the parser, which also applies the default
 }
 
 // Limit is one limit of a check.
 type Limit struct {
-	Policy []byte // its name, perhaps with a tier as in api@pro, or an inline limit such as token-bucket:20:100/m
+	Policy []byte // a policy name, optionally with a tier (api@pro), or an inline limit (token-bucket:20:100/m)
 	Key    []byte
 	Cost   int64
-	ID     []byte // of the request, or of the lease under a concurrency policy; nil: that of the Check
+	ID     []byte // request ID, or lease ID under a concurrency policy; if nil, Check.ID applies
 
-	Address []byte // the caller's, for overrides of addresses and networks; may be empty
+	Address []byte // the caller's IP address, for address and network overrides; may be empty
 
-	// Only ENFORCE has these.
+	// The following fields are used only by ENFORCE.
 	Counter  []byte          // the stored key of a rule's inline limit, such as @login:ip=192.0.2.7; may be empty
-	Fail     policy.FailMode // replaces the mode of the policy, unless it is FailDefault
+	Fail     policy.FailMode // replaces the policy's failure mode, unless set to FailDefault
 	Handling Handling
 
-	costArg []byte // as it was parsed, even if it is invalid
+	costArg []byte // the raw cost argument, kept even if invalid
 }
 
-// Handling says how a limit relates to the others of its check.
+// Handling specifies how a limit is decided in relation to the other limits of the same check.
 type Handling uint8
 
-// The handlings. All but Together are decided separately: they neither change the other decisions nor depend on them.
+// The Handling values. A limit with any value but Together is decided independently of the other limits.
 const (
 	Together    Handling = iota // all or nothing with the other limits
 	Alone                       // like LIMIT; the caller decides what a denial means
-	Shadow                      // denies nothing, and counts what it would deny
-	Force                       // takes the cost even if the limit has less, because it was already used
+	Shadow                      // never denies, but counts would-be denials
+	Force                       // charges the cost even beyond the limit, because the units were already used
 	Refund                      // gives the cost back
 	ShadowForce                 // both Shadow and Force
 )
@@ -129,14 +129,14 @@ func (h Handling) InShadow() bool { return h == Shadow || h == ShadowForce }
 // Forces reports whether the cost is charged even if the limit denies.
 func (h Handling) Forces() bool { return h == Force || h == ShadowForce }
 
-// OnlyObserves reports whether a denial of this limit alone leaves the request allowed.
+// OnlyObserves reports whether the request stays allowed when only this limit denies.
 func (h Handling) OnlyObserves() bool { return h == Alone || h.InShadow() }
 
-// From returns the caller's address, or the zero value without a valid one.
+// From returns the caller's address, or the zero value if the address is missing or invalid.
 func (l *Limit) From() netip.Prefix { return parseAddress(l.Address) }
 
-// Blockable returns the address of UNLESSBLOCKED. It is the zero value without a valid one, and with FORCE, which passes
-// all blocks.
+// Blockable returns the address given with UNLESSBLOCKED. It returns the zero value if the address is missing or
+// invalid, or if the check has FORCE, which bypasses all blocks.
 func (c *Check) Blockable() netip.Prefix {
 	if c.Mode == limit.Force {
 		return netip.Prefix{}
@@ -173,13 +173,13 @@ func (l *Limit) Slot() uint16 {
 	return slot.OfNamed(l.Policy, l.Key)
 }
 
-// AddCost sums the costs of two limits with one counter.
+// AddCost adds cost to the limit's cost. It is used to merge two limits that share a counter.
 func (l *Limit) AddCost(cost int64) { l.SetCost(l.Cost + cost) }
 
-// SetCost replaces the cost of a limit, which may have been parsed.
+// SetCost replaces the limit's cost and discards the raw cost argument, if any.
 func (l *Limit) SetCost(cost int64) { l.Cost, l.costArg = cost, nil }
 
-// IDOf returns the ID that one of the check's limits is decided with, or nil.
+// IDOf returns the effective ID of l: its own ID if set, and otherwise the check's ID, which may be nil.
 func (c *Check) IDOf(l *Limit) []byte {
 	if l.ID != nil {
 		return l.ID
@@ -197,8 +197,8 @@ func (c *Check) HasID() bool {
 	return false
 }
 
-// IdempotentFor returns for how many nanoseconds a parsed check can be sent again without counting twice. That is 0
-// unless every limit leaves a receipt.
+// IdempotentFor returns how long, in nanoseconds, a parsed check can be retried without being charged twice. It
+// returns 0 unless the check is valid and every limit has an ID.
 func (c *Check) IdempotentFor() int64 {
 	if c.Err != nil {
 		return 0
@@ -223,13 +223,13 @@ func (c *Check) Subset(indexes []int) *Check {
 	for n, i := range indexes {
 		part.Limits[n] = c.Limits[i]
 	}
-	if c.HasID() && !part.HasID() { // the TTL is for the other limits, and would be an error here
+	if c.HasID() && !part.HasID() { // TTL without any ID would be a syntax error
 		part.TTL = Period{}
 	}
 	return &part
 }
 
-// Reset empties the check for reuse, and lets go of the memory of its words.
+// Reset empties the check for reuse and drops its references to the parsed args.
 func (c *Check) Reset() {
 	clear(c.Limits)
 	*c = Check{Limits: c.Limits[:0]}
@@ -237,14 +237,14 @@ func (c *Check) Reset() {
 
 var checkPool = sync.Pool{New: func() any { return new(Check) }}
 
-// Parse is Check.Parse for callers that keep no memory of their own. Call Free when the check is done with.
+// Parse parses args into a Check from a pool. Call Free when the check is no longer needed.
 func Parse(cmd Command, args [][]byte) *Check {
 	c := checkPool.Get().(*Check)
 	c.Parse(cmd, args)
 	return c
 }
 
-// Free returns the memory of a check from Parse.
+// Free returns a check obtained from Parse to the pool.
 func (c *Check) Free() {
 	c.Reset()
 	checkPool.Put(c)

@@ -1,14 +1,14 @@
 package check
 
-// Code tells a program what an error means for its request. The HTTP API sends these words, so they never change.
+// Code is a machine-readable error code. The values are part of the HTTP API and must not change.
 type Code string
 
-// The codes.
+// The error codes.
 const (
-	CodeInvalid        Code = "invalid"         // not sent, because status 400 says it
-	CodeCostMismatch   Code = "cost_mismatch"   // the ID is that of a request with another cost
-	CodeAlreadySettled Code = "already_settled" // the ID's cost is final
+	CodeInvalid        Code = "invalid"         // not sent, because HTTP status 400 implies it
+	CodeCostMismatch   Code = "cost_mismatch"   // the ID was already used with a different cost
+	CodeAlreadySettled Code = "already_settled" // the request with this ID was already settled
 	CodeNotUpgraded    Code = "not_upgraded"    // a node is too old for the request
-	CodeUnavailable    Code = "unavailable"     // it was not decided
-	CodeOutcomeUnknown Code = "outcome_unknown" // it may have been applied
+	CodeUnavailable    Code = "unavailable"     // the request was not decided
+	CodeOutcomeUnknown Code = "outcome_unknown" // the request may have been applied
 )

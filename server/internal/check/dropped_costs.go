@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	// costReportWindow is for how long after a check with 0 hits a cost is taken for the report of its work.
+	// costReportWindow is how long after a check with 0 hits a call with a cost is assumed to report completed
+	// work.
 	costReportWindow = time.Hour
-	// maxListedNames is how many descriptors DescribeDroppedCosts names.
+	// maxListedNames is the maximum number of descriptors or unknown policies listed in a diagnostic.
 	maxListedNames = 5
 )
 
@@ -24,23 +25,24 @@ type EnvoyRules interface {
 	EachUnforced(visit func(descriptor string))
 }
 
-// droppedCostDetector finds the descriptors for which Envoy reports costs after the work, and that lack force. No single call
-// shows that, because a report looks like a check. But a gateway that reports costs checks with 0 hits before the work.
+// droppedCostDetector finds descriptors that lack "force: true" although Envoy reports their costs after the work
+// is done. A single call does not reveal this, because a cost report looks like a check. The detector relies on
+// such gateways sending a check with 0 hits before the work.
 //
-// It has an entry for each descriptor of the files that was noted in the last costReportWindow, and none for callers' values.
+// There is one entry per configured descriptor seen within costReportWindow. Callers' values create no entries.
 type droppedCostDetector struct {
 	mu           sync.Mutex
 	rules        EnvoyRules
-	byDescriptor map[string]*descriptorCalls // by the Match of the descriptor, which an edit of the file keeps
-	pruneAt      int                         // the size of the map
+	byDescriptor map[string]*descriptorCalls // keyed by the descriptor's Match, which is stable across edits
+	pruneAt      int                         // map size that triggers the next pruning
 }
 
 type descriptorCalls struct {
-	checked, denied time.Time // the last check with 0 hits, and the last cost that did not fit
-	logArgs         []any     // made once, so that a call allocates nothing
+	checked, denied time.Time // times of the last check with 0 hits and of the last denied cost
+	logArgs         []any     // built once, to avoid an allocation per call
 }
 
-// NoteZeroHits records that a descriptor of rules without force was checked with 0 hits.
+// NoteZeroHits records a check with 0 hits on a descriptor that lacks "force: true".
 func (e *WiringErrors) NoteZeroHits(rules EnvoyRules, descriptor string) {
 	d, now := &e.dropped, time.Now()
 	d.mu.Lock()
@@ -48,7 +50,8 @@ func (e *WiringErrors) NoteZeroHits(rules EnvoyRules, descriptor string) {
 	d.getOrCreateEntry(rules, descriptor, now).checked = now
 }
 
-// NoteDeniedCost records that a cost for such a descriptor was not charged, and reports it if its work was probably done.
+// NoteDeniedCost records that a cost was denied, and so not charged, on a descriptor that lacks "force: true". It
+// reports a misconfiguration if an earlier check with 0 hits suggests that the work was already done.
 func (e *WiringErrors) NoteDeniedCost(log *slog.Logger, rules EnvoyRules, descriptor string) {
 	d, now := &e.dropped, time.Now()
 	d.mu.Lock()
@@ -65,7 +68,6 @@ func (c *descriptorCalls) hasRecentlyDroppedCost(now time.Time) bool {
 	return now.Sub(c.checked) <= costReportWindow && now.Sub(c.denied) <= problemTTL
 }
 
-// getOrCreateEntry returns the entry of a descriptor, which may be new.
 func (d *droppedCostDetector) getOrCreateEntry(rules EnvoyRules, descriptor string, now time.Time) *descriptorCalls {
 	d.rules = rules
 	if calls := d.byDescriptor[descriptor]; calls != nil {

@@ -13,14 +13,14 @@ var (
 	unlessBlockedArg                  = []byte("UNLESSBLOCKED")
 )
 
-// Encoder writes checks as the words of commands. The words share the memory of the check and of the encoder, and stay
-// valid until Reset, even when that memory grows. The zero value is ready.
+// Encoder encodes checks as command args. The returned args alias the check and the encoder's buffers, and stay
+// valid until Reset, even if those buffers grow. The zero value is ready to use.
 type Encoder struct {
 	args [][]byte
 	text []byte
 }
 
-// Reset makes the memory available again, and lets go of that of the checks.
+// Reset empties the encoder's buffers for reuse and drops its references to the encoded checks.
 func (e *Encoder) Reset() {
 	clear(e.args)
 	e.args, e.text = e.args[:0], e.text[:0]
@@ -58,7 +58,8 @@ func (e *Encoder) LimitAll(c *Check) [][]byte {
 	return slices.Clip(e.args[first:])
 }
 
-// Enforce returns the ENFORCE for c. It leaves no receipts, so only the limits' own IDs are sent, for leases.
+// Enforce encodes c as an ENFORCE command. ENFORCE stores no receipts, so c.ID is omitted. Per-limit IDs are sent
+// because they identify leases.
 func (e *Encoder) Enforce(c *Check) [][]byte {
 	first, begin := len(e.args), len(e.text)
 	e.text = append(e.text, c.DefaultFail.String()...)
@@ -74,12 +75,12 @@ func (e *Encoder) Enforce(c *Check) [][]byte {
 	return slices.Clip(e.args[first:])
 }
 
-// AppendRevision appends what follows the failure mode in the first argument of a sidecar's ENFORCE.
+// AppendRevision appends the "@revision" suffix that a sidecar adds to the first argument of ENFORCE.
 func AppendRevision(dst []byte, revision uint64) []byte {
 	return strconv.AppendUint(append(dst, '@'), revision, 10)
 }
 
-// addTrailingOptions adds the options that end LIMIT and LIMITALL.
+// addTrailingOptions appends the options that come last in LIMIT and LIMITALL.
 func (e *Encoder) addTrailingOptions(c *Check) {
 	e.addOption(maxWaitArg, c.MaxWait.Word)
 	e.addOption(ttlArg, c.TTL.Word)
@@ -92,7 +93,8 @@ func (e *Encoder) addOption(name, value []byte) {
 	}
 }
 
-// encodeCost passes a parsed cost on as it came, so that the store rejects an invalid one in its usual order.
+// encodeCost returns the cost argument for l. A parsed cost is passed on verbatim, so that the store rejects an
+// invalid cost at the usual point in its validation.
 func (e *Encoder) encodeCost(l *Limit) []byte {
 	if l.costArg != nil {
 		return l.costArg
@@ -100,14 +102,14 @@ func (e *Encoder) encodeCost(l *Limit) []byte {
 	return e.Number(l.Cost)
 }
 
-// Word returns text as a word.
+// Word copies text into the encoder's buffer and returns it as a command argument.
 func (e *Encoder) Word(text string) []byte {
 	begin := len(e.text)
 	e.text = append(e.text, text...)
 	return slices.Clip(e.text[begin:])
 }
 
-// Number returns n as a word.
+// Number formats n in the encoder's buffer and returns it as a command argument.
 func (e *Encoder) Number(n int64) []byte {
 	begin := len(e.text)
 	e.text = strconv.AppendInt(e.text, n, 10)

@@ -8,43 +8,45 @@ import "github.com/stint-dev/stint/engine/policy"
 //  2. Each other limit follows its own failure mode: see Failure.Mode.
 //  3. A denial outranks an error, because callers may fail open after an error: see Verdict.
 
-// PartlyCharged ends the error OOM of a LIMITALL on several shards, if some had charged it before another ran out of memory.
+// PartlyCharged is appended to the OOM error of a cross-shard LIMITALL if some shards had already charged the
+// request when another ran out of memory.
 const PartlyCharged = " (its limits on other shards are charged)"
 
 // Failure is why a limit was not decided.
 type Failure uint8
 
-// The failures.
+// The kinds of failure.
 const (
 	NotApplied Failure = iota // there is no quorum, shard or upstream, and the request has certainly not been charged
-	LostReply                 // the store may have charged it
-	NoRoom                    // the store works, but lacks memory for the key, or the policy
-	Excluded                  // this node is no part of its deployment
+	LostReply                 // the store may have charged the request
+	NoRoom                    // the store is up, but has no memory for the key or lacks the policy
+	Excluded                  // this node is not a member of its deployment
 )
 
-// Mode returns the failure mode that answers a limit whose rule, policy or server has chosen one. shadow says that the
-// limit denies nobody.
+// Mode returns the failure mode to apply after f, given the mode chosen by the limit's rule, policy or server.
+// shadow is true for a shadow limit, which never denies.
 func (f Failure) Mode(chosen policy.FailMode, shadow bool) policy.FailMode {
 	mode := chosen
 	switch {
 	case chosen == policy.FailLocal && f == NotApplied:
-		return chosen // the share still counts what a shadow would deny
+		return chosen // even for a shadow limit, so that the local share counts would-be denials
 	case shadow:
 		mode = policy.FailOpen
 	case chosen == policy.FailLocal:
-		// A share would add to what the store may have charged, need the memory that is lacking, or be one too many.
+		// A local share is unsafe for the other failures: it would add to what the store may have charged
+		// (LostReply), need memory (NoRoom), or exceed the planned number of shares (Excluded).
 		mode = policy.FailClosed
 	}
-	if mode == policy.FailOpen && f == Excluded { // the error sends the caller to a node that decides
+	if mode == policy.FailOpen && f == Excluded { // an error makes the caller try another node
 		return policy.FailError
 	}
 	return mode
 }
 
-// Verdict is what becomes of a request. That of a check is the highest of those of its limits.
+// Verdict is the outcome of a limit or a check. A check gets the highest verdict among its limits.
 type Verdict uint8
 
-// The verdicts, in rising rank.
+// The verdicts, in ascending order of precedence.
 const (
 	Allow Verdict = iota
 	Fail          // the caller gets the error
@@ -62,10 +64,10 @@ func VerdictOf(denies bool, reason Reason) Verdict {
 	return Allow
 }
 
-// modeRanks orders the failure modes by the verdict that they can reach.
+// modeRanks ranks the failure modes by the strictest verdict that each can produce.
 var modeRanks = [...]uint8{policy.FailOpen: 1, policy.FailError: 2, policy.FailLocal: 3, policy.FailClosed: 4}
 
-// HigherMode returns the mode for a counter that two limits share.
+// HigherMode returns the stricter of two failure modes. It is used when two limits share a counter.
 func HigherMode(a, b policy.FailMode) policy.FailMode {
 	if modeRanks[b] > modeRanks[a] {
 		return b

@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// The functions of this file find the boundaries of replies, so that those can be forwarded without decoding.
+// This file finds the boundaries of RESP replies, so that replies can be forwarded without being decoded.
 
 // ReplySize returns the length of the first reply in b, in RESP2 or RESP3, or len(b) if that is incomplete.
 func ReplySize(b []byte) (size int) {
@@ -42,11 +42,11 @@ func ReplySize(b []byte) (size int) {
 	return size
 }
 
-// ErrReplyTooLarge is the error of ReadReply for a reply above its bound.
+// ErrReplyTooLarge is returned by ReadReply if a reply exceeds the maximum size.
 var ErrReplyTooLarge = errors.New("a reply is too large")
 
-// ReadReply reads one reply of at most so many bytes, and appends it to dst. After an error dst is unchanged. Anything
-// but the types that limiter commands reply is resp.ErrNoRedis.
+// ReadReply reads one reply of at most maxBytes and appends it to dst. On error, dst is returned unchanged. It
+// returns resp.ErrNoRedis for any input other than the RESP types that limiter commands use.
 func ReadReply(dst []byte, r *bufio.Reader, maxBytes int) ([]byte, error) {
 	out, end := dst, len(dst)+maxBytes
 	for left := 1; left > 0; left-- {

@@ -10,7 +10,7 @@ import (
 // WiringCause is a way in which a gateway is misconfigured.
 type WiringCause uint8
 
-// The causes.
+// The kinds of gateway misconfiguration. wiringCauses describes each of them.
 const (
 	WiringEnvoyHTTP1 WiringCause = iota
 	WiringEnvoyNoToken
@@ -48,7 +48,7 @@ const (
 
 const failsOpen = "; unless failure_mode_deny is set, requests pass unlimited"
 
-// wiringCauses has the label of each cause in metrics, and a warning that names the fix.
+// wiringCauses holds each cause's metric label, and a warning that explains the fix.
 var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 	WiringEnvoyHTTP1:          {"envoy_http1", "Envoy calls over HTTP/1.1, where it drops the gRPC status: set http2_protocol_options on its cluster for stint" + failsOpen},
 	WiringEnvoyNoToken:        {"envoy_no_token", "Envoy sends no token: add x-stint-token to initial_metadata of its grpc_service" + failsOpen},
@@ -83,7 +83,7 @@ var wiringCauses = [numWiringCauses]struct{ label, warning string }{
 	WiringNoContentLength:     {"no_content_length", "a rule's cost is Content-Length, but the length of a request is unknown, so it costs 1: make the gateway set X-Forwarded-Content-Length, to 0 if there is no body, and reject a body without a length; a comment in the gateway's recipe has the lines for that"},
 }
 
-// warnInterval is the least time between two warnings for one cause.
+// warnInterval is the minimum time between two warnings for the same cause.
 const warnInterval = time.Minute
 
 // WiringErrors counts and logs the requests that show a misconfigured gateway. Most gateways fail open, so without it a
@@ -96,8 +96,8 @@ type WiringErrors struct {
 	dropped droppedCostDetector
 }
 
-// Report counts a request, and warns with args as attributes. Each cause has its own rate limit, so that a
-// frequent one hides no other.
+// Report counts an occurrence of c and logs a warning with args as attributes. Warnings are rate-limited per cause,
+// so that a frequent cause does not hide the others.
 func (e *WiringErrors) Report(log *slog.Logger, c WiringCause, args ...any) {
 	counter := &e.byCause[c]
 	n := counter.count.Add(1)
@@ -110,7 +110,7 @@ func (e *WiringErrors) Report(log *slog.Logger, c WiringCause, args ...any) {
 	}
 }
 
-// All yields the label and the count of every cause, also if that is 0.
+// All yields the label and count of every cause, including zero counts.
 func (e *WiringErrors) All() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		for c := range wiringCauses {
@@ -121,5 +121,5 @@ func (e *WiringErrors) All() iter.Seq2[string, int64] {
 	}
 }
 
-// Clip bounds a client's text for the log.
+// Clip truncates client-supplied text to 100 bytes for logging.
 func Clip[T string | []byte](text T) string { return string(text[:min(len(text), 100)]) }

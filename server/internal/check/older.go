@@ -2,14 +2,15 @@ package check
 
 import "slices"
 
-// Releases before 0.5 reject UNLESSBLOCKED. A node or sidecar leaves it out for them, because the error would turn the whole
-// limit off for a caller that fails open.
+// Releases before 0.5 reject the UNLESSBLOCKED option. Nodes and sidecars strip it from commands sent to those
+// releases, because the error would disable the whole limit for a caller that fails open.
 
-// IsUnlessBlocked reports whether a word is the name of that option, although it may also be a key or the like.
+// IsUnlessBlocked reports whether arg is "UNLESSBLOCKED", ignoring case. A match may also be a key or another
+// value.
 func IsUnlessBlocked[W string | []byte](arg W) bool { return equalsKeyword(arg, "UNLESSBLOCKED") }
 
-// WithoutUnlessBlocked returns the words of any command without that option. args suit its arity, and are not changed. An
-// invalid check stays as it is.
+// WithoutUnlessBlocked returns the args of any command with the UNLESSBLOCKED option removed. args must satisfy the
+// command's arity, and is not modified. An invalid check is returned unchanged.
 func WithoutUnlessBlocked(args [][]byte) [][]byte {
 	at := findUnlessBlocked(args)
 	if at < 0 {
@@ -18,7 +19,7 @@ func WithoutUnlessBlocked(args [][]byte) [][]byte {
 	return slices.Concat(args[:at], args[at+2:])
 }
 
-// findUnlessBlocked returns the place of the option, or −1.
+// findUnlessBlocked returns the index of the UNLESSBLOCKED option in args, or −1.
 func findUnlessBlocked(args [][]byte) int {
 	cmd := NoCommand
 	switch name := args[0]; {

@@ -9,7 +9,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// Option is a set of the words that may follow the positional arguments of LIMIT, THROTTLE and their kin.
+// Option is a bit set of the options that may follow the positional arguments of LIMIT, THROTTLE and similar
+// commands.
 type Option uint16
 
 // The options, in the order in which errors list them.
@@ -22,7 +23,7 @@ const (
 	OptAtMost
 	OptShadow
 
-	// A value follows these.
+	// The remaining options take a value.
 	OptID
 	OptTTL
 	OptMaxWait
@@ -32,23 +33,23 @@ const (
 
 // Sets of options.
 const (
-	OptModes   = OptPeek | OptForce | OptAtMost // at most one of them
-	OptWindows = OptFixed | OptSliding | OptLog // at most one of them
+	OptModes   = OptPeek | OptForce | OptAtMost // mutually exclusive
+	OptWindows = OptFixed | OptSliding | OptLog // mutually exclusive
 	OptReceipt = OptID | OptTTL
 	OptTerms   = OptReceipt | OptMaxWait
 	OptAddress = OptFrom | OptUnlessBlocked
 	OptAll     = OptUnlessBlocked<<1 - 1
 )
 
-// optionNames has the word of each bit.
+// optionNames holds the option names, indexed by bit position.
 var optionNames = [...]string{"FIXED", "SLIDING", "LOG", "PEEK", "FORCE", "ATMOST", "SHADOW", "ID", "TTL", "MAXWAIT", "FROM", "UNLESSBLOCKED"}
 
-// parseOption returns the option that a word names, or 0.
+// parseOption returns the option named by arg, or 0.
 func parseOption(arg []byte) Option {
 	if len(arg) == 0 || !isLetter(arg[0]) {
 		return 0
 	}
-	for bit := len(optionNames) - 1; bit >= 0; bit-- { // the clients send the last ones most often
+	for bit := len(optionNames) - 1; bit >= 0; bit-- { // search backwards, because the last options are the most common
 		if equalsKeyword(arg, optionNames[bit]) {
 			return 1 << bit
 		}
@@ -56,7 +57,7 @@ func parseOption(arg []byte) Option {
 	return 0
 }
 
-// equalsKeyword reports whether word is the upper-case ASCII name, in any case.
+// equalsKeyword reports whether arg equals name, ignoring case. name must be upper-case ASCII.
 func equalsKeyword[W string | []byte](arg W, name string) bool {
 	if len(arg) != len(name) {
 		return false
@@ -106,7 +107,7 @@ type Options struct {
 	ID      []byte
 	TTL     Period
 	MaxWait Period
-	Address []byte // of FROM
+	Address []byte // the value of the FROM option
 
 	UnlessBlocked []byte
 }
@@ -135,7 +136,8 @@ func (o *Options) Window() limit.Kind {
 	return limit.KindSliding
 }
 
-// Parse reads an optional cost and the known options into o, which is zero. An option with a value may stand anywhere.
+// Parse reads an optional cost and the options in known into o, which must be the zero value. Options that take a
+// value may appear at any position.
 func (o *Options) Parse(args [][]byte, known Option) *SyntaxError {
 	var buf [8][]byte
 	rest, err := o.CutTerms(buf[:0], args, known)
@@ -151,7 +153,7 @@ func (o *Options) Parse(args [][]byte, known Option) *SyntaxError {
 	return o.parseCostAndFlags(rest, known&^OptAddress)
 }
 
-// CutTerms reads those of ID, TTL and MAXWAIT that are known, and appends the other words to rest.
+// CutTerms parses the options ID, TTL and MAXWAIT, if they are in known, and appends all other args to rest.
 func (o *Options) CutTerms(rest, args [][]byte, known Option) ([][]byte, *SyntaxError) {
 	for ; len(args) > 0; args = args[1:] {
 		opt := parseOption(args[0]) & known & OptTerms
@@ -190,11 +192,12 @@ func (o *Options) CutTerms(rest, args [][]byte, known Option) ([][]byte, *Syntax
 	return rest, nil
 }
 
-// extractAddressOptions reads FROM and UNLESSBLOCKED with their addresses, and removes them from words.
+// extractAddressOptions reads FROM and UNLESSBLOCKED with their addresses, and removes them from args.
 func (o *Options) extractAddressOptions(args [][]byte) ([][]byte, *SyntaxError) {
 	for i := 0; i < len(args); {
 		opt, address := OptFrom, &o.Address
-		// A second FROM, or one without an address, stays and gets the error that releases have replied.
+		// A repeated FROM, or a FROM without an address, is left in args, so that it gets the same error as in
+		// earlier releases.
 		isFrom := equalsKeyword(args[i], "FROM") && o.Given&OptFrom == 0 && i+1 < len(args)
 		if IsUnlessBlocked(args[i]) {
 			opt, address = OptUnlessBlocked, &o.UnlessBlocked
@@ -235,7 +238,7 @@ func (o *Options) parseCostAndFlags(args [][]byte, known Option) *SyntaxError {
 				o.Cost = cost
 				continue
 			}
-			if len(arg) == 0 || !isLetter(arg[0]) { // a word is more likely a mistyped option than a cost
+			if len(arg) == 0 || !isLetter(arg[0]) { // an arg that starts with a letter is more likely a mistyped option
 				return invalidArgError("cost", arg, wantCost)
 			}
 		}
@@ -255,7 +258,7 @@ func (o *Options) parseCostAndFlags(args [][]byte, known Option) *SyntaxError {
 	return nil
 }
 
-// parseTTL reads how long a receipt lives.
+// parseTTL parses the value of the TTL option, the lifetime of a receipt.
 func (p *Period) parseTTL(arg []byte) *SyntaxError {
 	nanos, ok := input.Period(arg)
 	*p = Period{arg, nanos}

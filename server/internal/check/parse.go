@@ -11,11 +11,12 @@ import (
 	"github.com/stint-dev/stint/server/internal/input"
 )
 
-// wholeCheck is SyntaxError.Limit for an option of all limits.
+// wholeCheck is the value of SyntaxError.Limit for an error that concerns the whole check rather than one limit.
 const wholeCheck = -1
 
-// Parse replaces c with the check in args, which are all words of the command and suit its arity. It sets Err if they
-// are invalid. With NoCommand the check has no limits. It allocates only for errors, and to grow Limits.
+// Parse replaces c with the check in args, which must include the command name and satisfy the command's arity. It
+// sets Err if args is invalid. For NoCommand, the check has no limits. Parse allocates only for errors and to grow
+// Limits.
 func (c *Check) Parse(cmd Command, args [][]byte) {
 	c.Reset()
 	switch cmd {
@@ -30,7 +31,7 @@ func (c *Check) Parse(cmd Command, args [][]byte) {
 	}
 }
 
-// recordError records err, if it is the first.
+// recordError stores a non-nil err in c.Err, unless an error is already recorded.
 func (c *Check) recordError(limitIndex int, err *SyntaxError) {
 	if err != nil && c.Err == nil {
 		err.Limit = limitIndex
@@ -38,13 +39,13 @@ func (c *Check) recordError(limitIndex int, err *SyntaxError) {
 	}
 }
 
-// markMalformed records that the words after the last limit cannot be read.
+// markMalformed records that the args after the last parsed limit cannot be parsed.
 func (c *Check) markMalformed(err *SyntaxError) {
 	c.Malformed = true
 	c.recordError(len(c.Limits), err)
 }
 
-// addLimit appends a limit. The memory beyond Limits is always zero.
+// addLimit appends a limit. It relies on the spare capacity of c.Limits being zeroed.
 func (c *Check) addLimit(policyArg, key []byte) *Limit {
 	n := len(c.Limits)
 	c.Limits = slices.Grow(c.Limits, 1)[:n+1]
@@ -53,7 +54,7 @@ func (c *Check) addLimit(policyArg, key []byte) *Limit {
 	return l
 }
 
-// addLimitWithCost appends the limit in the first three words.
+// addLimitWithCost appends the limit given by the first three args: policy, key and cost.
 func (c *Check) addLimitWithCost(args [][]byte) *Limit {
 	l := c.addLimit(args[0], args[1])
 	cost, ok := input.Units(args[2])
@@ -71,7 +72,7 @@ func (c *Check) parseLimit(args [][]byte) {
 		l.Cost = 1
 		return
 	}
-	if cost, ok := input.Units(args[2]); ok && len(args) == 3 { // the usual form needs no search for options
+	if cost, ok := input.Units(args[2]); ok && len(args) == 3 { // fast path: a cost and no options
 		l.Cost = cost
 		return
 	}
@@ -102,7 +103,7 @@ func (c *Check) parseLimitAll(args [][]byte) {
 	case len(args) == 0:
 	case areTrailingOptions(args):
 		if err := c.parseTrailingOptions(args, hasID); err != nil {
-			c.Err = nil // it is reported before the mistakes of limits
+			c.Err = nil // an error in the options takes precedence over errors in the limits
 			c.recordError(wholeCheck, err)
 		}
 	case len(c.Limits) == MaxLimits:
@@ -130,8 +131,9 @@ func (c *Check) addLimitWithID(args [][]byte) {
 	}
 }
 
-// areTrailingOptions reports whether the remaining words of LIMITALL are its options. Policies may have their names too, but a
-// limit has its cost where an option has the next option.
+// areTrailingOptions reports whether the remaining args of LIMITALL are options rather than more limits. A policy
+// may be named like an option, so the third arg decides: it is a cost in a limit, but an option name in a list of
+// options.
 func areTrailingOptions(args [][]byte) bool {
 	n := len(args)
 	allThree := n == 6 && slices.ContainsFunc(args, IsUnlessBlocked)
@@ -191,7 +193,7 @@ func (c *Check) parseCheck(args [][]byte) {
 		}
 	}
 	if !ok {
-		c.Err = nil // the form is reported before any value
+		c.Err = nil // a usage error takes precedence over invalid values
 		c.markMalformed(&SyntaxError{Usage: true})
 	} else if len(limits) > 0 {
 		c.Err = nil
@@ -199,8 +201,9 @@ func (c *Check) parseCheck(args [][]byte) {
 	}
 }
 
-// SplitCheck is Parse for a CHECK that HasCheckForm, without reading its values. That suffices to encode its LIMITALL,
-// which the store parses, and to describe the rows of the reply.
+// SplitCheck splits a CHECK into limits and options like Parse, but does not parse the values. args must satisfy
+// HasCheckForm. The result is enough to encode the equivalent LIMITALL for the store, and to describe the rows of
+// the reply.
 func (c *Check) SplitCheck(args [][]byte) {
 	c.Reset()
 	limits, _ := c.extractCheckOptions(args[1:])
@@ -209,15 +212,16 @@ func (c *Check) SplitCheck(args [][]byte) {
 	}
 }
 
-// HasCheckForm reports whether Parse would find a CHECK not Malformed. It is several times cheaper.
+// HasCheckForm reports whether args is a well-formed CHECK, meaning that Parse would not set Malformed. It is
+// several times faster than Parse.
 func HasCheckForm(args [][]byte) bool {
 	var c Check
 	limits, ok := c.extractCheckOptions(args[1:])
 	return ok && len(limits) <= 3*MaxLimits
 }
 
-// extractCheckOptions stores the words of the options of CHECK, and returns those of its limits. ok is false if there is no
-// limit, or if other words follow.
+// extractCheckOptions stores the raw option values of a CHECK in c, and returns the args that make up the limits.
+// ok is false if there is no limit or if unrecognized args remain.
 func (c *Check) extractCheckOptions(args [][]byte) (limits [][]byte, ok bool) {
 	rest := args
 	for len(rest) >= 3 && (startsWithUnambiguousLimit(rest) || !startsWithCheckOptions(rest)) {
@@ -243,13 +247,14 @@ func (c *Check) extractCheckOptions(args [][]byte) (limits [][]byte, ok bool) {
 	return limits, len(rest) == 0 && len(limits) > 0
 }
 
-// startsWithUnambiguousLimit is inlined, and spares most checks the call of startsWithCheckOptions.
+// startsWithUnambiguousLimit is an inlined fast path that lets most checks skip startsWithCheckOptions.
 func startsWithUnambiguousLimit(args [][]byte) bool {
 	return len(args[0]) != len("ID") && len(args[2]) > 0 && !isLetter(args[2][0])
 }
 
-// startsWithCheckOptions tells the options of CHECK from a limit. No policy can be named ID. One named like another
-// option has its cost where an option has the next option.
+// startsWithCheckOptions reports whether args starts with the options of CHECK rather than with a limit. No policy
+// can be named ID. For a policy named like any other option, the third arg decides: it is a cost in a limit, but an
+// option name in a list of options.
 func startsWithCheckOptions(args [][]byte) bool {
 	if equalsKeyword(args[0], "ID") {
 		return true
@@ -259,7 +264,7 @@ func startsWithCheckOptions(args [][]byte) bool {
 
 func isCheckOption(arg []byte) bool { return isTrailingOption(arg) || equalsKeyword(arg, "WITH") }
 
-// emptyIfNil keeps an empty word apart from an option that is not given.
+// emptyIfNil returns a non-nil slice, so that an empty argument can be distinguished from an absent option.
 func emptyIfNil(arg []byte) []byte {
 	if arg == nil {
 		return []byte{}
@@ -267,7 +272,7 @@ func emptyIfNil(arg []byte) []byte {
 	return arg
 }
 
-// EnforceWords is the number of words of each limit of ENFORCE. The last four may be empty.
+// EnforceWords is the number of args per limit in ENFORCE. The last four may be empty.
 const EnforceWords = 8
 
 // parseEnforce reads: default-fail, for each limit: handling policy key cost fail counter address id, and [UNLESSBLOCKED address]
@@ -302,9 +307,9 @@ func (c *Check) parseEnforce(args [][]byte) {
 	}
 }
 
-// ParseDefaultFail reads the first argument of ENFORCE. A sidecar adds the number of its revision, as in open@17. That
-// is in the request and not in the connection, because a load balancer may send each connection to another node, and any
-// of them may lag.
+// ParseDefaultFail parses the first argument of ENFORCE: a failure mode, to which a sidecar appends its revision
+// number, as in open@17. The revision is sent per request rather than per connection, because a load balancer may
+// route each connection to a different node, and any node may lag.
 func ParseDefaultFail(arg []byte) (mode policy.FailMode, revision uint64, ok bool) {
 	if at := bytes.IndexByte(arg, '@'); at >= 0 {
 		var err error

@@ -9,26 +9,26 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// ErrDamaged is the error for a reply that ends early, is no RESP or has another form than its command's. It may come
-// from another node.
+// ErrDamaged is returned for a malformed reply: one that is truncated, is not valid RESP or has the wrong shape for
+// the command. Such a reply may come from another node.
 var ErrDamaged = errors.New("the reply of the store has another form than expected")
 
-// ErrorReply is the line of an error that stands in place of a reply.
+// ErrorReply is the text of a RESP error reply.
 type ErrorReply string
 
 func (e ErrorReply) Error() string { return string(e) }
 
-// Reader decodes replies in one pass. A general parser would read each row again for each array around it.
+// Reader decodes replies in a single pass. A general parser would rescan each row once per enclosing array.
 type Reader struct {
 	replies   []byte
-	pos       int // what is before this has been read
+	pos       int // read offset in replies
 	malformed bool
 }
 
-// NewReader returns a reader of replies in RESP2 or RESP3. The texts that it returns share their memory.
+// NewReader returns a reader of RESP2 or RESP3 replies. The byte slices that the reader returns alias replies.
 func NewReader(replies []byte) Reader { return Reader{replies: replies} }
 
-// Rest returns what has not been read.
+// Rest returns the unread bytes.
 func (r *Reader) Rest() []byte { return r.replies[r.pos:] }
 
 // Err returns ErrDamaged if anything could not be read so far.
@@ -39,8 +39,8 @@ func (r *Reader) Err() error {
 	return nil
 }
 
-// parseNumber reads the rest of a line with an integer or a length, which begins at. next is the position after the
-// line, or −1 if it has no such form.
+// parseNumber parses the integer or length that starts at b[at] and ends the line. next is the offset after the
+// line, or −1 if the line is malformed.
 func parseNumber(b []byte, at int) (n int64, next int) {
 	negative := at < len(b) && b[at] == '-'
 	if negative {
@@ -58,14 +58,15 @@ func parseNumber(b []byte, at int) (n int64, next int) {
 	return n, at + 2
 }
 
-// markMalformed marks the replies as damaged, and returns the kind of value for that.
+// markMalformed flags the input as malformed and skips the rest. It returns 0, the kind that readValue reports for
+// such input.
 func (r *Reader) markMalformed() byte {
 	r.pos, r.malformed = len(r.replies), true
 	return 0
 }
 
-// readValue reads one value, or only the length of an array. kind is its first byte, '_' for any null, or 0 if the replies
-// are damaged.
+// readValue reads one value; for an array, it reads only the length. kind is the RESP type byte, '_' for any null,
+// or 0 if the input is malformed.
 func (r *Reader) readValue() (kind byte, n int64, text []byte) {
 	b, at := r.replies, r.pos
 	if at >= len(b) {
@@ -95,7 +96,7 @@ func (r *Reader) readValue() (kind byte, n int64, text []byte) {
 	return r.markMalformed(), 0, nil
 }
 
-// Skip reads n values, with all that is in them.
+// Skip discards n values, including nested ones.
 func (r *Reader) Skip(n int64) {
 	for ; n > 0 && !r.malformed; n-- {
 		if kind, length, _ := r.readValue(); kind == '*' {
@@ -104,7 +105,7 @@ func (r *Reader) Skip(n int64) {
 	}
 }
 
-// Integers fills dst with the next values. Err reports any that is no integer.
+// Integers reads the next len(dst) values into dst. If a value is not an integer, Err returns an error.
 func (r *Reader) Integers(dst []int64) {
 	b, at := r.replies, r.pos
 	for i := range dst {
@@ -131,7 +132,7 @@ func (r *Reader) Text() []byte {
 
 // Array reads the length of an array. An error is an ErrorReply or ErrDamaged.
 func (r *Reader) Array() (int64, error) {
-	if b := r.Rest(); len(b) >= 4 && b[0] == '*' && b[1]-'0' <= 9 && b[2] == '\r' { // nearly all are short
+	if b := r.Rest(); len(b) >= 4 && b[0] == '*' && b[1]-'0' <= 9 && b[2] == '\r' { // fast path: single-digit length
 		r.pos += 4
 		return int64(b[1] - '0'), nil
 	}
@@ -164,14 +165,14 @@ func (r *Reader) readNumberOfKind(want byte) (int64, error) {
 	return 0, ErrDamaged
 }
 
-// Rows reads the reply to a LIMIT, LIMITALL or ENFORCE, and appends its rows to dst. A reply of five integers, such as
-// that of REFUND, reads as one of LIMIT without a reason. An error is an ErrorReply or ErrDamaged.
+// Rows reads the reply to a LIMIT, LIMITALL or ENFORCE, and appends its rows to dst. A reply of five integers, such
+// as REFUND's, can be read as a LIMIT reply without a reason. An error is an ErrorReply or ErrDamaged.
 func (r *Reader) Rows(cmd Command, dst []Row) ([]Row, error) {
 	dst, _, err := r.RowsAndBytes(cmd, dst)
 	return dst, err
 }
 
-// RowsAndBytes is Rows, and also returns the array of rows as it came, for a reply that repeats it.
+// RowsAndBytes is like Rows, but also returns the encoded array of rows, for copying into another reply.
 func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byte, err error) {
 	count, extra := int64(1), int64(0)
 	if cmd == CmdLimitAll {
@@ -202,10 +203,11 @@ func (r *Reader) RowsAndBytes(cmd Command, dst []Row) (rows []Row, encoded []byt
 	return rows, encoded, nil
 }
 
-// allowedSummary is the summary of nearly every reply to LIMITALL.
+// allowedSummary encodes the first three fields of a typical LIMITALL reply: allowed, no denying limit, no wait.
 const allowedSummary = ":1\r\n:-1\r\n:0\r\n"
 
-// skipSummary reads allowed, refused_by and wait_ms of LIMITALL, which follow from its rows.
+// skipSummary skips the allowed, refused_by and wait_ms fields of a LIMITALL reply, which can be derived from the
+// rows.
 func (r *Reader) skipSummary() {
 	if b := r.Rest(); len(b) >= len(allowedSummary) && string(b[:len(allowedSummary)]) == allowedSummary {
 		r.pos += len(allowedSummary)
@@ -215,7 +217,7 @@ func (r *Reader) skipSummary() {
 	r.Integers(summary[:])
 }
 
-// readRow skips any fields that a later release adds at the end.
+// readRow reads one row, skipping any trailing fields added by a later release.
 func (r *Reader) readRow(cmd Command, row *Row) error {
 	fields, err := r.Array()
 	if err != nil {
@@ -246,7 +248,7 @@ func (r *Reader) readRow(cmd Command, row *Row) error {
 	return r.Err()
 }
 
-// ErrorOf returns the line of a reply that is an error.
+// ErrorOf returns the text of an error reply. ok is false if reply is not an error.
 func ErrorOf(reply []byte) (line ErrorReply, ok bool) {
 	if len(reply) == 0 || reply[0] != '-' {
 		return "", false
@@ -255,7 +257,8 @@ func ErrorOf(reply []byte) (line ErrorReply, ok bool) {
 	return ErrorReply(text), true
 }
 
-// OutcomeOf returns what has become of a request with this reply. The first word of an error says it.
+// OutcomeOf returns the outcome that a reply implies: NotApplied for CLUSTERDOWN, Unknown for INDETERMINATE, and
+// Decided otherwise.
 func OutcomeOf(reply []byte) store.Outcome {
 	switch {
 	case bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")):
@@ -266,17 +269,20 @@ func OutcomeOf(reply []byte) store.Outcome {
 	return store.Decided
 }
 
-// After HELLO FALLBACK, the answer of a failure mode is the second element of an array. The first is the text of the
-// CLUSTERDOWN that it stands in for. That is no error, because some clients stop reading an array at one.
+// fallbackMark starts a reply produced by a failure mode, on a connection that sent HELLO FALLBACK. Such a reply is
+// an array of two elements: the text of the underlying CLUSTERDOWN error, and the failure mode's reply. The text is
+// a simple string, because some clients stop reading an array at an error element.
 const fallbackMark = "*2\r\n+"
 
-// WriteFallbackMark writes what comes before such an answer.
+// WriteFallbackMark writes the prefix that marks the following reply as produced by a failure mode. line is the
+// underlying error.
 func WriteFallbackMark(w *resp.Writer, line string) {
 	w.Array(2)
 	w.Simple(line)
 }
 
-// CutFallbackMark returns the line in the mark at the beginning of replies, and what follows it. Without a mark, line is nil.
+// CutFallbackMark removes a leading fallback mark from replies, and returns the mark's error text and the remaining
+// bytes. line is nil if there is no mark.
 func CutFallbackMark(replies []byte) (line, rest []byte) {
 	const head = fallbackMark + "CLUSTERDOWN "
 	if len(replies) < len(head) || string(replies[:len(head)]) != head {

@@ -8,16 +8,16 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Responder renders decisions for HTTP callers. /v1/check and CHECK share it, so both respond alike. One that is reused
-// allocates nothing. The zero value is ready.
+// Responder renders decisions for HTTP callers. /v1/check and CHECK share it, so both respond alike. A reused
+// Responder does not allocate. The zero value is ready.
 type Responder struct {
 	answer.Renderer
-	text   []byte // the fields or the body of CHECK
+	text   []byte // scratch buffer for the headers or the body of a CHECK reply
 	number [20]byte
 }
 
-// ServerFields calls set with the header fields that follow those of answer.Fields: the failure mode, and the delay of a
-// leaky bucket. value is valid during the call.
+// ServerFields calls set for each header that the server adds after the answer.Fields headers: the failure mode,
+// and a leaky bucket's delay. value is valid only during the call.
 func (r *Responder) ServerFields(d *answer.Decision, set func(name string, value []byte)) {
 	if mode := d.Mode(); mode != "" {
 		set("X-Ratelimit-Mode", append(r.number[:0], mode...))
@@ -27,8 +27,9 @@ func (r *Responder) ServerFields(d *answer.Decision, set func(name string, value
 	}
 }
 
-// AppendBody appends the JSON response to a check, which for a denial is a problem document. code is that of the error
-// that a failure mode has answered, if any. granted has the units of each limit, or is nil if there are none.
+// AppendBody appends the JSON response to a check; for a denial, that is a problem details document. If a failure
+// mode was applied, code identifies the underlying error. granted holds the units granted per limit, and may be
+// nil.
 func (r *Responder) AppendBody(dst []byte, d *answer.Decision, code Code, granted []int64) []byte {
 	if d.Allowed {
 		dst = append(dst, `{"allowed":true`...)
@@ -69,7 +70,8 @@ func appendLimit(dst []byte, l *answer.Limit, granted int64) []byte {
 	return append(dst, '}')
 }
 
-// WriteCheckReply writes the reply to CHECK up to its rows, which must follow. With withModes, so must the modes.
+// WriteCheckReply writes the first part of the reply to CHECK. The caller must then write the rows and, if
+// withModes is set, the failure modes.
 func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.Decision, code Code, now time.Time, withModes bool) {
 	fields, count := resp.Writer{B: r.text[:0]}, 0
 	add := func(name string, value []byte) {
@@ -91,7 +93,7 @@ func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.D
 	if d.Allowed {
 		delay, _ := d.Delay()
 		w.B = append(w.B, "$0\r\n\r\n"...)       // no body
-		w.Int(max(delay, d.Wait).Milliseconds()) // Wait has it even if this node does not know the policy yet
+		w.Int(max(delay, d.Wait).Milliseconds()) // d.Wait holds the delay even if this node lacks the policy
 		return
 	}
 	r.text = r.AppendBody(r.text, d, code, nil)
@@ -99,7 +101,7 @@ func (r *Responder) WriteCheckReply(w *resp.Writer, f answer.Fields, d *answer.D
 	w.Int(Millis(d.Wait))
 }
 
-// Millis converts a wait for a reply, in which −1 means never.
+// Millis converts a wait to milliseconds for a reply. answer.Never becomes −1.
 func Millis(d time.Duration) int64 {
 	if d == answer.Never {
 		return -1

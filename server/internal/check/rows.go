@@ -7,8 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Reason is the word that explains a row: a policy.Reason, or the failure mode that has answered. A later release may
-// send others.
+// Reason explains the result in a row. It is a policy.Reason, or the name of the failure mode that was applied.
+// Later releases may send other values.
 type Reason string
 
 // The reasons that the server acts on.
@@ -22,8 +22,8 @@ const (
 	ReasonShadow  Reason = "shadow"
 	ReasonRepeat  Reason = "repeat"
 
-	// ReasonAddress stands for ReasonBlocked if only the address of UNLESSBLOCKED is blocked, so that sidecars and clients
-	// know whom to deny in an outage. CHECK and HTTP do not show it.
+	// ReasonAddress replaces ReasonBlocked if only the address of UNLESSBLOCKED is blocked, so that sidecars and
+	// clients know whom to deny in an outage. CHECK and HTTP do not show it.
 	ReasonAddress Reason = "address"
 
 	ReasonOpen   Reason = "open"
@@ -37,7 +37,7 @@ var reasons = [...]Reason{
 	ReasonOpen, ReasonClosed, ReasonLocal, ReasonError, ReasonAddress,
 }
 
-// parseReason allocates only for a word that this release does not know.
+// parseReason converts text to a Reason. It allocates only for a reason that this release does not know.
 func parseReason(text []byte) Reason {
 	for _, r := range &reasons {
 		if string(text) == string(r) {
@@ -47,15 +47,15 @@ func parseReason(text []byte) Reason {
 	return Reason(text)
 }
 
-// ReasonOfMode returns the reason of a limit that a failure mode has answered.
+// ReasonOfMode returns the Reason for a limit that was decided by the given failure mode.
 func ReasonOfMode(mode policy.FailMode) Reason { return Reason(mode.String()) }
 
-// IsFailureMode reports whether the store has not decided the limit.
+// IsFailureMode reports whether the result came from a failure mode rather than from the store.
 func (r Reason) IsFailureMode() bool {
 	return r == ReasonOpen || r == ReasonClosed || r == ReasonLocal || r == ReasonError
 }
 
-// IsBlockOrBan reports whether the request is denied whatever its counter says.
+// IsBlockOrBan reports whether the request was denied by a block or ban, regardless of the counter.
 func (r Reason) IsBlockOrBan() bool {
 	return r == ReasonBlocked || r == ReasonBanned || r == ReasonAddress
 }
@@ -67,9 +67,9 @@ type Row struct {
 
 	Policy []byte // only in LIMITALL and CHECK
 
-	// Not in ENFORCE.
-	HasLease bool   // the policy limits concurrency, so the row has the field
-	Lease    []byte // nil: none is held
+	// ENFORCE replies do not include the lease fields.
+	HasLease bool   // set for a concurrency policy, whose rows have a lease field
+	Lease    []byte // the lease ID; nil if no lease is held
 
 	Error string // only in ENFORCE: the error reply that says why the limit was not decided
 }
@@ -84,8 +84,8 @@ func FirstDenied(rows []Row) int {
 	return -1
 }
 
-// WaitMs returns the wait of a check whose limits are all or nothing: until all that deny would allow, or −1 for never.
-// If none denies, it is the longest delay.
+// WaitMs returns the wait for an all-or-nothing check, in milliseconds. If any row denies, it is the time until all
+// denying limits would allow, or −1 for never. Otherwise it is the longest delay.
 func WaitMs(rows []Row) int64 {
 	allowed := FirstDenied(rows) < 0
 	longest := uint64(0) // unsigned, so that −1 is the longest
@@ -154,7 +154,8 @@ func WriteEnforceReply(w *resp.Writer, rows []Row) {
 	}
 }
 
-// writeReason skips the search for line breaks of Writer.Simple, since a reason is one word.
+// writeReason writes the reason as a simple string. Unlike Writer.Simple, it does not scan for line breaks, since a
+// reason is a single word.
 func (r *Row) writeReason(w *resp.Writer) {
 	w.B = append(append(append(w.B, '+'), r.Reason...), '\r', '\n')
 }

@@ -7,19 +7,21 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// SyntaxError is a mistake in the words of a command that shows without knowing any policy.
+// SyntaxError is an error in a command's args that can be detected without looking up any policy.
 type SyntaxError struct {
-	// Limit is the index of the limit with the mistake. It is −1 for an option of the whole check, and the number of
-	// limits for what follows the last. A command reports an unknown policy up to this limit first.
+	// Limit is the index of the invalid limit. It is −1 for an option of the whole check, and the number of
+	// limits for invalid args after the last limit. An unknown policy at or before this index is reported instead
+	// of the syntax error.
 	Limit int
-	// Usage says that the words do not have the command's form. Only the command table can write that error.
+	// Usage is set if the args do not match the command's syntax. The error text must then come from the command
+	// table.
 	Usage bool
 
 	line      string
-	leaseLine string // replaces line if the ID is that of a lease
+	leaseLine string // used instead of line if the ID is a lease ID
 }
 
-// Line returns the error reply. lease says that the limit's policy limits concurrency.
+// Line returns the text of the error reply. lease is true if the limit has a concurrency policy.
 func (e *SyntaxError) Line(lease bool) string {
 	if lease && e.leaseLine != "" {
 		return e.leaseLine
@@ -27,7 +29,7 @@ func (e *SyntaxError) Line(lease bool) string {
 	return e.line
 }
 
-// Error replies that package command shares.
+// Error replies that package command also uses.
 const (
 	ErrSyntax         = "ERR syntax error"
 	ErrLeaseIDMissing = "ERR ID must be followed by the id of a lease"
@@ -37,7 +39,8 @@ const errTTLWithoutID = "ERR TTL says how long the receipt of a request lives, w
 
 var wantCost = "a whole number from 0 to " + strconv.FormatInt(limit.MaxUnits, 10)
 
-// ErrInvalid is the error reply for a wrong argument. what names it, and want says what is allowed.
+// ErrInvalid returns the error reply for an invalid argument. what is the argument's name, and want describes the
+// valid values.
 func ErrInvalid(what string, arg []byte, want string) string {
 	return "ERR invalid " + what + " " + policy.Quote(arg) + ": want " + want
 }

@@ -12,13 +12,14 @@ import (
 	"github.com/stint-dev/stint/server/internal/limitview"
 )
 
-// PolicyName returns the word with which a check names a policy, without its tier.
+// PolicyName returns a policy argument without its "@tier" suffix.
 func PolicyName(arg []byte) []byte {
 	name, _, _ := policy.CutTier(arg)
 	return name
 }
 
-// TitleOf returns what callers are told of a rule's limit. A rule that is named after its policy leaves out the tier.
+// TitleOf returns the name that callers see for a rule's limit. This is the rule's name, with the tier removed if
+// the name equals the policy argument arg.
 func TitleOf(ruleName string, arg []byte) string {
 	if ruleName != string(arg) {
 		return ruleName
@@ -26,10 +27,11 @@ func TitleOf(ruleName string, arg []byte) string {
 	return ruleName[:len(PolicyName(arg))]
 }
 
-// SamePolicy reports whether two words name one policy, under whichever tiers. One key then has one counter.
+// SamePolicy reports whether two policy arguments name the same policy, ignoring tiers. All tiers of a policy share
+// a key's counter.
 func SamePolicy(a, b []byte) bool { return bytes.Equal(PolicyName(a), PolicyName(b)) }
 
-// FindPolicy returns what find does for the policy that a word names, under the word's tier if it has one.
+// FindPolicy uses find to look up the policy named in arg, and applies the tier in arg, if any.
 func FindPolicy(arg []byte, find func(name []byte) *engine.Policy) *engine.Policy {
 	name, tier, hasTier := policy.CutTier(arg)
 	p := find(name)
@@ -39,7 +41,8 @@ func FindPolicy(arg []byte, find func(name []byte) *engine.Policy) *engine.Polic
 	return p
 }
 
-// IsLower reports whether a has the lower limit of two that share a counter. Of equal buckets, that is the slower one.
+// IsLower reports whether a has a lower limit than b, for two policies that share a counter. Between buckets of the
+// same kind and capacity, the slower rate is lower.
 func IsLower(a, b *policy.Policy) bool {
 	if limitview.Units(a.Limit) != limitview.Units(b.Limit) || a.Kind != b.Kind || a.Kind > limit.KindLeak {
 		return limitview.Units(a.Limit) < limitview.Units(b.Limit)
@@ -47,15 +50,15 @@ func IsLower(a, b *policy.Policy) bool {
 	return limit.BucketLimitOf(b.Limit).Faster(limit.BucketLimitOf(a.Limit))
 }
 
-// EachTier calls f with the place of each word of a command that names a tier. command is its name in lower case, and args
-// suit its arity.
+// EachTier calls f with the index of each policy argument that names a tier. command is the lower-case command
+// name, and args must satisfy its arity.
 func EachTier(command string, args [][]byte, f func(at int)) {
 	switch cmd := CommandNamed(command); {
 	case cmd == CmdLimit, command == "borrow", command == "usage":
 		if hasTier(args[1]) {
 			f(1)
 		}
-	case cmd != NoCommand && slices.ContainsFunc(args[1:], hasTier): // which may also be a key
+	case cmd != NoCommand && slices.ContainsFunc(args[1:], hasTier): // the match may be a key, so parse to be sure
 		c := Parse(cmd, args)
 		defer c.Free()
 		at := 0
@@ -63,7 +66,7 @@ func EachTier(command string, args [][]byte, f func(at int)) {
 			if word := c.Limits[i].Policy; hasTier(word) {
 				at += slices.IndexFunc(args[at:], func(arg []byte) bool { return len(arg) == len(word) && &arg[0] == &word[0] })
 				f(at)
-				at += 2 // past the key, which may share the word's memory
+				at += 2 // skip the key, which may alias the policy argument
 			}
 		}
 	}
@@ -75,9 +78,9 @@ func hasTier(arg []byte) bool {
 }
 
 const (
-	// sampleInterval is the least time between two copies of an unknown tier's name.
+	// sampleInterval is the minimum time between two updates of a TierSample.
 	sampleInterval = time.Second
-	// problemTTL is for how long an unknown tier or a dropped cost is a problem after the last check that had it.
+	// problemTTL is how long an unknown tier or a dropped cost is reported as a problem after it last occurred.
 	problemTTL = 5 * time.Minute
 )
 
@@ -85,26 +88,27 @@ const (
 // may make names up, so it keeps only a count and one recent sample of each kind. The zero value is ready, and safe for
 // concurrent use.
 type UnknownTiers struct {
-	// Early has those that checks name during an upgrade, when no policy can have tiers. They are no problem of the
-	// node, because the upgrade waits for nodes without problems.
+	// Early samples the tiers that checks name during an upgrade, before any policy can have tiers. These are not
+	// reported as a health problem, because the upgrade waits for nodes to be healthy.
 	Early TierSample
-	// InKey has those that a command names as part of a counter's key, so that it misses the counter.
+	// InKey samples the tiers that commands wrongly include in a counter's key (api@pro:alice), which then does not
+	// match the counter.
 	InKey TierSample
 
 	count atomic.Int64
 	last  TierSample
 }
 
-// UnknownTier is a sample. Its texts are clipped.
+// UnknownTier is one sampled use of a tier. Policy and Tier are truncated by Clip.
 type UnknownTier struct {
 	Policy, Tier string
 	At           time.Time
 }
 
-// TierSample is the latest of some tiers.
+// TierSample holds the most recently sampled UnknownTier.
 type TierSample struct{ last atomic.Pointer[UnknownTier] }
 
-// Keep keeps the names of a tier, unless it has just kept some.
+// Keep stores a policy name and tier as the sample, unless the current sample is newer than sampleInterval.
 func (s *TierSample) Keep(name, tier []byte) {
 	if last := s.last.Load(); last == nil || time.Since(last.At) >= sampleInterval {
 		s.last.Store(&UnknownTier{Clip(name), Clip(tier), time.Now()})
@@ -126,7 +130,7 @@ func (u *UnknownTiers) Report(name, tier []byte, early bool) {
 	u.Sample(name, tier, early)
 }
 
-// Sample is Report for a node that does not decide, and so does not count.
+// Sample samples an unknown tier without counting it. Nodes that do not decide the check use it instead of Report.
 func (u *UnknownTiers) Sample(name, tier []byte, early bool) {
 	if early {
 		u.Early.Keep(name, tier)
@@ -143,7 +147,7 @@ func (u *UnknownTiers) Count() int64 {
 	return u.count.Load()
 }
 
-// Recent returns the last sample, or nil if that is old or state has the tier by now. u may be nil.
+// Recent returns the last sample, or nil if the sample has expired or the tier now exists in state. u may be nil.
 func (u *UnknownTiers) Recent(state *engine.Keyspace) *UnknownTier {
 	if u == nil {
 		return nil
@@ -162,7 +166,7 @@ func (u *UnknownTiers) Recent(state *engine.Keyspace) *UnknownTier {
 	return last
 }
 
-// Describe is Recent as one line of text, or "".
+// Describe formats the result of Recent as one line, or returns "" if there is no sample.
 func (u *UnknownTiers) Describe(state *engine.Keyspace) string {
 	t := u.Recent(state)
 	if t == nil {
@@ -171,7 +175,7 @@ func (u *UnknownTiers) Describe(state *engine.Keyspace) string {
 	return "policy " + policy.Quote([]byte(t.Policy)) + " has no tier " + policy.Quote([]byte(t.Tier))
 }
 
-// DescribeInKey is the recent sample of InKey as one line of text, or "". u may be nil.
+// DescribeInKey formats the recent InKey sample as one line, or returns "" if there is none. u may be nil.
 func (u *UnknownTiers) DescribeInKey() string {
 	if u == nil {
 		return ""
@@ -180,5 +184,5 @@ func (u *UnknownTiers) DescribeInKey() string {
 	if t == nil {
 		return ""
 	}
-	return t.Policy + "@" + t.Tier + ":KEY in place of " + t.Policy + ":KEY" // valid names, which need no quotes
+	return t.Policy + "@" + t.Tier + ":KEY in place of " + t.Policy + ":KEY" // both names are valid, so need no quoting
 }

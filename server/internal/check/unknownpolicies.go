@@ -10,12 +10,13 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// unknownPolicyTTL is for how long a policy is a problem after the last check that has missed it. It is short,
-// because one typing error of an operator is such a check too.
+// unknownPolicyTTL is how long an unknown policy is reported as a problem after the last check that named it. It is
+// short because a single typo by an operator also triggers the report.
 const unknownPolicyTTL = time.Minute
 
-// UnknownPolicies records the policies that checks name and that do not exist. Callers may make names up, so it keeps
-// only a few, and each for as long as it is named. The zero value is ready, and safe for concurrent use.
+// UnknownPolicies records the nonexistent policies that checks name. Callers can send arbitrary names, so only a
+// few are kept, and each expires once checks stop using it. The zero value is ready to use, and safe for concurrent
+// use.
 type UnknownPolicies struct {
 	mu     sync.Mutex
 	recent [maxListedNames]unknownPolicy
@@ -28,8 +29,8 @@ type unknownPolicy struct {
 
 func (p *unknownPolicy) isRecent(now time.Time) bool { return now.Sub(p.at) <= unknownPolicyTTL }
 
-// NoteError records the policy that an error names, and ignores any other error. Its text is all that is known of an
-// error from a leader or an upstream. u may be nil.
+// NoteError records the policy named in an "unknown policy" error, and ignores other errors. It parses the text
+// because errors from a leader or an upstream arrive only as text. u may be nil.
 func (u *UnknownPolicies) NoteError(line string) {
 	rest, found := strings.CutPrefix(strings.TrimPrefix(line, "ERR "), "unknown policy ")
 	end := strings.LastIndexByte(rest, '\'')
@@ -50,7 +51,8 @@ func (u *UnknownPolicies) NoteError(line string) {
 	}
 }
 
-// Describe names the recent policies that state still lacks, in one line, or returns "". u may be nil.
+// Describe returns a one-line list of the recently requested policies that are still missing from state, or "". u
+// may be nil.
 func (u *UnknownPolicies) Describe(state *engine.Keyspace) string {
 	if u == nil {
 		return ""
@@ -63,7 +65,7 @@ func (u *UnknownPolicies) Describe(state *engine.Keyspace) string {
 		if p.isRecent(time.Now()) && !hasPolicy(state, strings.Trim(p.quoted, "'")) {
 			names = append(names, p.quoted)
 		} else {
-			*p = unknownPolicy{} // which makes room for a name that was left out
+			*p = unknownPolicy{} // free the entry for another name
 		}
 	}
 	slices.Sort(names)

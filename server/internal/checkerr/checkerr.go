@@ -1,7 +1,8 @@
 // Package checkerr counts and logs the errors that checks get, on every front end. Most clients and gateways fail
 // open, so without this a key that is too long or a misspelled policy would turn a limit off unnoticed.
 //
-// An error may come from a leader, another shard or an upstream, so its text is all that is known of it.
+// Errors are classified by their text, because nothing else is known about an error from a leader, another shard or
+// an upstream.
 package checkerr
 
 import (
@@ -32,7 +33,7 @@ const (
 	numCauses
 )
 
-// causes has the label of each cause in metrics, and advice for the log. Without advice nothing is logged.
+// causes holds each cause's metric label and the advice to log. Causes without advice are not logged.
 var causes = [numCauses]struct{ label, advice string }{
 	invalid:        {"invalid", "correct the request"},
 	invalidKey:     {"invalid_key", "a key has 1 to 4096 bytes, with the name of its policy; reject an empty one, and hash a long one"},
@@ -43,11 +44,11 @@ var causes = [numCauses]struct{ label, advice string }{
 	memory:         {"memory", "nothing more can be stored; raise --max-memory, or wait for keys to expire"},
 	script:         {"script", "a script has failed; its message is logged only if it is one of stint's, because it may contain a secret"},
 	noAuth:         {"no_auth", "the client sends no password although one is required, or one although none is"},
-	denied:         {"denied", ""},      // the ACL log warns, with the user
+	denied:         {"denied", ""},      // already logged by the ACL log, with the user name
 	unavailable:    {"unavailable", ""}, // the outage is logged when it begins and ends
 }
 
-// causePrefixes tell the causes apart. An error with none of them is invalid, or a script's.
+// causePrefixes maps error prefixes to causes. Any other error counts as an invalid request or a script error.
 var causePrefixes = []struct {
 	text  string
 	cause cause
@@ -68,13 +69,13 @@ func classifyError(line string) cause {
 	return invalid
 }
 
-// warnInterval is the least time between two warnings for one cause.
+// warnInterval is the minimum time between two warnings for the same cause.
 const warnInterval = time.Minute
 
-// Errors counts by cause. The zero value is ready, and safe for concurrent use.
+// Errors counts failed checks by cause. The zero value is ready, and safe for concurrent use.
 type Errors struct {
-	Log *slog.Logger // for the errors of commands; nil: they are only counted
-	// UnknownPolicies, if not nil, is told of the policies that the errors name.
+	Log *slog.Logger // logs command errors; if nil, they are only counted
+	// UnknownPolicies, if not nil, records the policies named in "unknown policy" errors.
 	UnknownPolicies *check.UnknownPolicies
 
 	byCause [numCauses]struct {
@@ -83,8 +84,8 @@ type Errors struct {
 	}
 }
 
-// countAndGetLogger counts an error, and returns a logger if it is time to warn. Each cause has its own rate limit, so that a
-// frequent one hides no other.
+// countAndGetLogger counts an error, and returns a logger if a warning is due, or nil otherwise. Warnings are
+// rate-limited per cause, so that a frequent cause does not hide the others.
 func (e *Errors) countAndGetLogger(logger *slog.Logger, c cause) *slog.Logger {
 	counter := &e.byCause[c]
 	n, last := counter.count.Add(1), counter.warned.Load()
@@ -101,8 +102,8 @@ func logWarning(log *slog.Logger, c cause, attrs ...any) {
 	log.Warn("a check got an error, so a caller that fails open is not limited: "+causes[c].advice, attrs...)
 }
 
-// Request reports the error, if any, of a request over HTTP or from Envoy. Its text is that of a command's error,
-// with or without ERR.
+// Request counts and logs the error, if any, of an HTTP or Envoy request. The text of err is a command's error
+// reply, with or without the ERR prefix.
 func (e *Errors) Request(logger *slog.Logger, err error, via, client string) {
 	if err == nil {
 		return
@@ -131,7 +132,7 @@ func redact(line string, c cause) string {
 	return quoted.ReplaceAllLiteralString(line, redacted)
 }
 
-// All yields the label and the count of every cause, also if that is 0.
+// All yields the label and count of every cause, including zero counts.
 func (e *Errors) All() iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		for c := range causes {

@@ -24,7 +24,8 @@ func MayHave(replies []byte) bool {
 	}
 }
 
-// Reply reports the reply to a command if it is an error, or the first error within that of a transaction.
+// Reply records a command's reply if it is an error. For EXEC, it records the first error among the transaction's
+// replies.
 func (e *Errors) Reply(cmd *command.Command, reply []byte, client string) {
 	if len(reply) > 0 && reply[0] == '*' && cmd.Name == "exec" {
 		_, reply, _ = bytes.Cut(reply, []byte("\n"))
@@ -38,7 +39,7 @@ func (e *Errors) Reply(cmd *command.Command, reply []byte, client string) {
 	}
 }
 
-// Refused reports a command that got an error without being run.
+// Refused records the error of a command that was rejected before it ran.
 func (e *Errors) Refused(t *command.Table, args [][]byte, line, client string) {
 	if cmd := t.Called(args); cmd != nil {
 		e.recordCommandError(cmd, line, client)
@@ -51,36 +52,36 @@ func (e *Errors) Refused(t *command.Table, args [][]byte, line, client string) {
 	if log := e.countAndGetLogger(e.Log, unknownCommand); log != nil {
 		name := strings.ToLower(string(args[0]))
 		if !redisnames.Has(name) {
-			name = redacted // it may be a password that was typed in the wrong place
+			name = redacted // an unknown name may be a password typed in the wrong place
 		}
 		logWarning(log, unknownCommand, "via", "resp", "client", client, "command", name)
 	}
 }
 
-// scriptLocation matches the end of an error that a script has not caught.
+// scriptLocation matches the script hash and line number at the end of an uncaught script error.
 var scriptLocation = regexp.MustCompile(`script: ([0-9a-f]{40}), on @user_script:(\d+)\.$`)
 
 func (e *Errors) recordCommandError(cmd *command.Command, line, client string) {
 	c := classifyError(line)
-	if c == invalid && cmd.Name == "exec" { // the cause follows, if EXEC itself was rejected
+	if c == invalid && cmd.Name == "exec" { // if EXEC itself was rejected, the cause follows the EXECABORT prefix
 		c = classifyError(strings.TrimPrefix(line, "EXECABORT Transaction discarded because of: "))
 	}
-	if !isUsedByLimiters(cmd) && (c != noAuth || cmd.Group == "connection") { // some libraries give up at INFO, before any check
+	if !isUsedByLimiters(cmd) && (c != noAuth || cmd.Group == "connection") { // auth errors count for other commands too: some libraries give up at INFO
 		return
 	}
 	scripted := cmd.Group == "scripts" || cmd.Name == "exec"
 	if c == invalid {
 		switch word, _, _ := strings.Cut(line, " "); {
-		case word == "NOSCRIPT": // the client sends the text next
+		case word == "NOSCRIPT": // expected: the client retries with the script's source
 			return
 		case !scripted, word == "EXECABORT":
 		case strings.Contains(line, ", on @user_script:"), word == "ERR" && cmd.Name != "exec":
 			c = script
-		case word != "ERR": // a script's own code is meant for its caller, and may be how it denies
+		case word != "ERR": // a custom error code may be the script's way to deny a request
 			return
 		}
 	}
-	if cmd.Name != "grant" { // no limit depends on it
+	if cmd.Name != "grant" { // a failed GRANT does not disable a limit
 		e.UnknownPolicies.NoteError(line)
 	}
 	log := e.countAndGetLogger(e.Log, c)
@@ -106,7 +107,8 @@ func (e *Errors) recordCommandError(cmd *command.Command, line, client string) {
 	logWarning(log, c, attrs...)
 }
 
-// isUsedByLimiters reports whether a limiter depends on a command. An operator reads the errors of the others.
+// isUsedByLimiters reports whether rate limiters may depend on cmd. Other commands come from operators, who see the
+// errors themselves.
 func isUsedByLimiters(cmd *command.Command) bool {
 	switch cmd.Group {
 	case "strings", "hashes", "lists", "sets", "sorted sets", "scripts", "transactions":

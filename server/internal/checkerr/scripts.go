@@ -7,8 +7,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/redisnames"
 )
 
-// The error of a script or a transaction may be any text of the script's, secrets included. So only the words that stint
-// has put there are logged.
+// An error from a script or transaction may contain arbitrary text, including secrets, so only the parts that stint
+// generated are logged.
 
 var unknownScriptCommand = regexp.MustCompile(`^ERR Unknown Redis command called from script: stint lacks '([^']*)'`)
 
@@ -17,10 +17,11 @@ func unknownCommandName(line string) string {
 	if m := unknownScriptCommand.FindStringSubmatch(line); m != nil && redisnames.Has(m[1]) {
 		return m[1]
 	}
-	return redacted // Redis has no such command either, or the leader is of an earlier release
+	return redacted // not a Redis command, or the leader runs an earlier release
 }
 
-// loggableErrors matches the errors of stint that scripts and transactions commonly get, without any text of a client.
+// loggableErrors matches stint's common errors for scripts and transactions. A match contains no client-supplied
+// text.
 var loggableErrors = regexp.MustCompile(strings.Join([]string{
 	`the script was stopped and has changed nothing: (?:it (?:needed|ran for|worked for|published) more than [0-9.]+(?: MiB|m?s)|SCRIPT KILL came)`,
 	`Error compiling script`,

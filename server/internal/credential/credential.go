@@ -9,10 +9,11 @@ import (
 
 // Set holds the digests of the secrets that are accepted. The zero value is empty. It is safe for concurrent use.
 type Set struct {
-	digests atomic.Pointer[[][sha256.Size]byte] // nil: empty
+	digests atomic.Pointer[[][sha256.Size]byte] // nil if the set is empty
 }
 
-// Replace swaps all secrets in one step, so a secret that stays is never rejected. It ignores empty secrets.
+// Replace swaps all secrets atomically, so a secret in both the old and the new set is never rejected. It ignores
+// empty secrets.
 func (s *Set) Replace(secrets ...[]byte) {
 	var digests [][sha256.Size]byte
 	for _, secret := range secrets {

@@ -1,5 +1,5 @@
-// Package direct is the in-process transport of the Go client, for an embedded server. Package client knows the
-// methods of Caller by an unexported interface, so they are no public API.
+// Package direct is the in-process transport of the Go client, for an embedded server. Package client calls the
+// methods of Caller through an unexported interface, so they are not public API.
 package direct
 
 import (
@@ -24,17 +24,17 @@ import (
 // ErrClosed is the error of calls after the Gate has closed.
 var ErrClosed = errors.New("stint: the server has been stopped")
 
-// Caller calls one server. It is safe for concurrent use.
+// Caller runs commands on a server in the same process. It is safe for concurrent use.
 type Caller struct {
 	Gate
 
 	info        *introspect.Server
 	cfg         *server.Config
-	local       *sealableStore // nil: decisions wait for Raft
-	scratchPool sync.Pool      // of *call
+	local       *sealableStore // the single-node store; nil if decisions go through Raft
+	scratchPool sync.Pool      // holds *callScratch
 }
 
-// New returns the Caller of a server that was made from cfg and does not serve yet.
+// New returns a Caller for the server built from cfg. Call it before the server starts serving.
 func New(info *introspect.Server, cfg *server.Config) *Caller {
 	s := &Caller{Gate: Gate{empty: make(chan struct{})}, info: info, cfg: cfg}
 	if single, ok := info.Asker.Store.(*local.Store); ok {
@@ -50,8 +50,8 @@ func New(info *introspect.Server, cfg *server.Config) *Caller {
 	return s
 }
 
-// Exec runs one of the commands that package client sends, and appends its reply to dst in RESP2. err is ErrClosed if
-// nothing was run, or that of ctx, after which the command may still be applied.
+// Exec runs one of the commands that package client sends, and appends its reply to dst in RESP2. err is ErrClosed
+// if nothing was run, or ctx.Err(), in which case the command may still be applied.
 func (s *Caller) Exec(ctx context.Context, dst []byte, args ...[]byte) (reply []byte, err error) {
 	if !s.Enter() {
 		return dst, ErrClosed
@@ -73,7 +73,7 @@ func (s *Caller) Exec(ctx context.Context, dst []byte, args ...[]byte) (reply []
 	}
 }
 
-// callScratch is the reusable memory of one call.
+// callScratch holds the reusable buffers for one call.
 type callScratch struct {
 	find    command.Finder
 	batch   *ask.Batch
@@ -83,16 +83,17 @@ type callScratch struct {
 	tx                engine.Tx
 	key               []byte
 	throttles, limits latencySampler
-	rate              string // as last parsed, into bucket
+	rate              string // the last rate parsed; bucket caches the result
 	bucket            limit.BucketLimit
-	inlineSpec        string // as last parsed, into inline
+	inlineSpec        string // the last inline limit parsed; inline caches the result
 	inline            engine.Policy
 }
 
-// hostConn is the client that SLOWLOG names.
+// hostConn represents the embedding application as a client, for example in SLOWLOG.
 var hostConn = command.Conn{Addr: pipe.Address}
 
-// exec runs a command that has entered the gate, as a session would: the same table, failure modes and statistics.
+// exec runs a command with the same command table, failure modes and statistics as a network session. The caller
+// must have called Enter; exec calls Leave.
 func (s *Caller) exec(dst []byte, args [][]byte) (reply []byte) {
 	defer func() {
 		s.Leave()
@@ -119,7 +120,7 @@ func (s *Caller) exec(dst []byte, args [][]byte) (reply []byte) {
 	switch {
 	case s.info.Grants.Holds(b.Requests):
 		s.info.Grants.Run(&b.Batch, func() store.Outcome { return s.info.Asker.Ask(b) })
-	case cmd.Name == "check": // only the client writes it, so it has the right form
+	case cmd.Name == "check": // package client built the CHECK, so it is well-formed
 		s.info.Asker.AskChecks(b)
 	default:
 		s.info.Asker.Ask(b)
@@ -135,8 +136,8 @@ func (s *Caller) logPanic(v any) {
 	s.cfg.Log.Error("a direct call panicked", "panic", v, "stack", string(debug.Stack()))
 }
 
-// checkSizeLimits returns the error for a command that no connection would take, or "". The node protocol relies on these
-// limits.
+// checkSizeLimits returns an error reply if args exceeds the size limits that apply to network clients, or "". The
+// protocol between nodes relies on these limits.
 func (s *Caller) checkSizeLimits(args [][]byte) string {
 	size := 0
 	for _, arg := range args {

@@ -10,11 +10,11 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// This file is the fast path for the two usual calls on a single node. Writing and parsing a command and its reply
-// would take twice as long as the decision. It has no rules of its own: for anything unusual, errors included, it
-// changes nothing and returns false, and the client sends the command.
+// This file is the fast path for THROTTLE and LIMIT on a single node. Encoding and parsing a command and its reply
+// would take twice as long as the decision itself. In any unusual case, including errors, the fast path changes
+// nothing and returns false, and the client falls back to sending the command.
 
-// Throttle decides as THROTTLE key capacity rate cost. now needs a monotonic reading.
+// Throttle is the fast path for "THROTTLE key capacity rate cost". now must have a monotonic clock reading.
 func (s *Caller) Throttle(now time.Time, key string, capacity int64, rate string, cost int64) (r limit.Result, ok bool) {
 	c := s.beginFastPath(now, key, cost)
 	if c == nil {
@@ -37,7 +37,7 @@ func (s *Caller) Throttle(now time.Time, key string, capacity int64, rate string
 	return r, err == nil && s.recordDecision(c, &c.throttles, now)
 }
 
-// Limit decides as LIMIT name key cost.
+// Limit is the fast path for "LIMIT name key cost".
 func (s *Caller) Limit(now time.Time, name, key string, cost int64) (d policy.Decision, ok bool) {
 	c := s.beginFastPath(now, key, cost)
 	if c == nil {
@@ -57,7 +57,7 @@ func (s *Caller) Limit(now time.Time, name, key string, cost int64) (d policy.De
 	return d, err == nil && s.recordDecision(c, &c.limits, now)
 }
 
-// resolvePolicy returns a named or inline policy, or nil. word is name as bytes.
+// resolvePolicy returns the stored or inline policy for name, or nil. nameBytes must equal name.
 func (c *callScratch) resolvePolicy(name string, nameBytes []byte) *engine.Policy {
 	switch {
 	case name == "" || policy.IsRule(nameBytes):
@@ -78,7 +78,8 @@ func (c *callScratch) resolvePolicy(name string, nameBytes []byte) *engine.Polic
 	return &c.inline
 }
 
-// findPolicyTier returns the policy under the tier that a word names, or nil. The command reports an unknown tier.
+// findPolicyTier resolves a "policy@tier" name, or returns nil. An unknown tier is left for the slow path to
+// report.
 func (c *callScratch) findPolicyTier(nameBytes []byte) *engine.Policy {
 	name, tier, _ := policy.CutTier(nameBytes)
 	if p := c.tx.Policy(name); p != nil {
@@ -108,8 +109,8 @@ func (s *Caller) endFastPath(c *callScratch) {
 	s.scratchPool.Put(c)
 }
 
-// latencySampler feeds the statistics of one command. Every call is counted, but a second reading of the clock would cost a
-// tenth of it, so durations are sampled.
+// latencySampler feeds the statistics of one command. Every call is counted, but durations are sampled, because a
+// second clock read would add about 10% to a call.
 type latencySampler struct {
 	request [1]store.Request
 	calls   uint
@@ -118,7 +119,7 @@ type latencySampler struct {
 
 const (
 	sampleEvery    = 16
-	outlierLatency = 10 * time.Microsecond // a longer sample stands for no other call
+	outlierLatency = 10 * time.Microsecond // a longer sample is not reused for later calls
 )
 
 func newLatencySampler(info *introspect.Server, name string) latencySampler {
@@ -126,9 +127,10 @@ func newLatencySampler(info *introspect.Server, name string) latencySampler {
 	return latencySampler{request: [1]store.Request{{Args: args, Cmd: info.Commands.Called(args).Index()}}}
 }
 
-// recordDecision records a decision, and reports whether it may be acknowledged.
+// recordDecision updates the command statistics, and reports whether the decision may be acknowledged, which is
+// false after Seal.
 func (s *Caller) recordDecision(c *callScratch, m *latencySampler, begun time.Time) bool {
-	c.tx.End() // others need not wait for this
+	c.tx.End() // release the locks before updating the statistics
 	if m.calls%sampleEvery == 0 || m.took > outlierLatency {
 		m.took = time.Since(begun)
 	}

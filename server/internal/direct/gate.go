@@ -5,9 +5,10 @@ import (
 	"sync/atomic"
 )
 
-// Gate counts calls in flight, so that none is decided after the final flush and then forgotten.
+// Gate counts calls in flight, so that shutdown can wait for them. A decision made after the final flush would be
+// lost.
 type Gate struct {
-	n     atomic.Int64 // plus gateClosed
+	n     atomic.Int64 // calls in flight, plus gateClosed after Close
 	empty chan struct{}
 }
 
@@ -30,7 +31,7 @@ func (g *Gate) Leave() {
 	}
 }
 
-// Close refuses new calls and waits for the others. It is called once.
+// Close rejects new calls and waits for the calls in flight. It must be called only once.
 func (g *Gate) Close(ctx context.Context) error {
 	if g.n.Add(gateClosed) == gateClosed {
 		return nil

@@ -7,11 +7,12 @@ import (
 	"github.com/stint-dev/stint/server/local"
 )
 
-// sealableStore is the store of a single node. Nothing can cut off a goroutine of the host, such as a handler that waits for
-// a request body, so it may decide after the final flush. Such a decision must not be acknowledged.
+// sealableStore wraps a single node's store so that no decision is acknowledged after the final flush. Such late
+// decisions can happen because shutdown cannot stop the host application's goroutines, such as a handler that waits
+// for a request body.
 type sealableStore struct {
 	*local.Store
-	sealed atomic.Bool // read after a decision: if it is false then, the final flush has that decision
+	sealed atomic.Bool // if still false after a decision, the final flush includes that decision
 }
 
 // Run implements store.Store.

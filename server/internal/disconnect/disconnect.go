@@ -1,5 +1,6 @@
-// Package disconnect counts and logs why the server has closed connections of the Redis port. Client libraries reconnect
-// in silence and repeat their pipeline or fail open, so without this a limit would count twice or not at all, unnoticed.
+// Package disconnect counts and logs the reasons why the server closes connections on the Redis port. Client
+// libraries reconnect silently and then retry their pipeline or fail open, so requests could otherwise be counted
+// twice, or not at all, without anyone noticing.
 package disconnect
 
 import (
@@ -9,10 +10,10 @@ import (
 	"time"
 )
 
-// Cause is why a connection is closed. Each connection has one.
+// Cause is the reason why the server closed a connection. Each connection is counted under only one cause.
 type Cause uint8
 
-// The causes.
+// The reasons for closing a connection.
 const (
 	Protocol Cause = iota
 	Argument
@@ -37,7 +38,7 @@ const (
 	numCauses
 )
 
-// causes has the label of each cause in metrics, and advice for the log. Without advice nothing is logged here.
+// causes holds each cause's metric label and the advice to log. This package does not log causes without advice.
 var causes = [numCauses]struct{ label, advice string }{
 	Protocol:        {"protocol", "the client does not speak the Redis protocol; correct it, and turn off the PROXY protocol"},
 	Argument:        {"argument", "an argument is longer than --max-argument; send smaller values, or raise it"},
@@ -54,17 +55,17 @@ var causes = [numCauses]struct{ label, advice string }{
 	MaxClients:      {"max_clients", "there are too many clients; raise --max-clients, or shrink their pools"},
 	ProtectedMode:   {"protected_mode", "the client is on another machine, and there is no password; set --requirepass-file, or --protected-mode no"},
 	Descriptors:     {"descriptors", "the system has no resources to serve it; raise the limit on open files, or lower --max-clients"},
-	Idle:            {"idle", ""}, // the operator has asked for it
-	HTTP:            {"http", ""}, // the transport logs these with their details
+	Idle:            {"idle", ""}, // expected: the operator configured the idle timeout
+	HTTP:            {"http", ""}, // the transport logs this and the following causes in detail
 	TLSOnPlainPort:  {"tls_on_plain_port", ""},
 	TLSHandshake:    {"tls_handshake", ""},
 	Panic:           {"panic", ""},
 }
 
-// warnInterval is the least time between two warnings for one cause.
+// warnInterval is the minimum time between two warnings for the same cause.
 const warnInterval = time.Minute
 
-// Counter counts by cause. The zero value is ready, and safe for concurrent use.
+// Counter counts closed connections by cause. The zero value is ready, and safe for concurrent use.
 type Counter struct {
 	byCause [numCauses]struct {
 		count  atomic.Uint64
@@ -72,8 +73,8 @@ type Counter struct {
 	}
 }
 
-// Report counts a connection, and warns with attrs. Each cause has its own rate limit, so that a frequent one hides no
-// other.
+// Report counts a closed connection and logs a warning with attrs. Warnings are rate-limited per cause, so that a
+// frequent cause does not hide the others.
 func (c *Counter) Report(log *slog.Logger, cause Cause, attrs ...any) {
 	counter := &c.byCause[cause]
 	n := counter.count.Add(1)
@@ -90,7 +91,7 @@ func (c *Counter) Report(log *slog.Logger, cause Cause, attrs ...any) {
 // Counts has a number for each Cause.
 type Counts [numCauses]uint64
 
-// Counts returns what has been counted so far.
+// Counts returns a snapshot of the counters.
 func (c *Counter) Counts() (all Counts) {
 	for i := range all {
 		all[i] = c.byCause[i].count.Load()
@@ -98,7 +99,7 @@ func (c *Counter) Counts() (all Counts) {
 	return all
 }
 
-// Since returns what has been counted after base.
+// Since returns the increase in each count since the snapshot base.
 func (all Counts) Since(base Counts) Counts {
 	for i := range all {
 		all[i] -= base[i]
@@ -106,7 +107,7 @@ func (all Counts) Since(base Counts) Counts {
 	return all
 }
 
-// All yields the label and the count of every cause, also if that is 0.
+// All yields the label and count of every cause, including zero counts.
 func (all Counts) All() iter.Seq2[string, uint64] {
 	return func(yield func(string, uint64) bool) {
 		for cause, n := range all {

@@ -15,7 +15,8 @@ type endpoint struct {
 	tls        bool
 }
 
-// parseEndpoint reads host:port or tls:host:port. Port 0 is no endpoint: only its own node knows what it became.
+// parseEndpoint parses host:port or tls:host:port. It rejects port 0, because only the listening node knows which
+// port was assigned.
 func parseEndpoint(addr string) (e endpoint, ok bool) {
 	addr, e.tls = strings.CutPrefix(addr, "tls:")
 	host, port, err := net.SplitHostPort(addr)
@@ -27,7 +28,7 @@ func parseEndpoint(addr string) (e endpoint, ok bool) {
 	return e, err == nil && n != 0
 }
 
-// ip is the zero Addr for a host name.
+// ip returns the endpoint's IP address, or the zero Addr if host is a name.
 func (e endpoint) ip() netip.Addr {
 	ip, _ := netip.ParseAddr(e.host)
 	return ip.Unmap()
@@ -38,19 +39,21 @@ func (e endpoint) isLoopback() bool {
 	return strings.EqualFold(e.host, "localhost") || e.ip().IsLoopback()
 }
 
-// clientView is the cluster as one client can reach it.
+// clientView is the cluster's status, plus the data needed to choose addresses that one particular client can
+// reach.
 type clientView struct {
 	store.ClusterStatus
-	local endpoint   // where the client has reached this node
+	local endpoint   // the address of this node that the client connected to
 	own   []string   // this node's addresses
-	bound []endpoint // its TCP listeners
+	bound []endpoint // this node's TCP listeners
 
-	// Members do not say whether their addresses are advertised or bound, so they are read like this node's.
-	omitsPrefix    bool // it advertises a TLS port without the prefix tls:
-	mappedLoopback bool // it advertises loopback, as containers with published ports do
+	// Other members do not say whether their addresses are advertised or bound, so they are assumed to be
+	// configured like this node.
+	omitsPrefix    bool // this node advertises a TLS port without the tls: prefix
+	mappedLoopback bool // this node advertises loopback, as containers with published ports do
 }
 
-// newClientView is for a connection with this local address. It fails if the node has no TCP port.
+// newClientView returns the view for a client connected to localAddr. ok is false if the node has no TCP port.
 func (s *Sentinel) newClientView(status store.ClusterStatus, localAddr string) (v clientView, ok bool) {
 	var bound []endpoint
 	for _, l := range s.Listeners {
@@ -73,7 +76,8 @@ func (s *Sentinel) newClientView(status store.ClusterStatus, localAddr string) (
 	return v, ok
 }
 
-// servesTLS reports whether an advertised port leads to a TLS listener: one has that port, or all have TLS.
+// servesTLS reports whether an advertised port leads to a TLS listener: either a TLS listener has that port, or all
+// listeners use TLS.
 func servesTLS(bound []endpoint, port string) bool {
 	all := len(bound) > 0
 	for _, l := range bound {
@@ -85,8 +89,8 @@ func servesTLS(bound []endpoint, port string) bool {
 	return all
 }
 
-// localEndpoint is the endpoint at which a connection has arrived. Sentinel cannot name a Unix socket or a pipe, so
-// their clients count as local clients of the first TCP listener.
+// localEndpoint returns the endpoint on which a connection arrived. The Sentinel protocol cannot express a Unix
+// socket or a pipe, so such clients are treated as local clients of the first TCP listener.
 func localEndpoint(bound []endpoint, localAddr string) (endpoint, bool) {
 	if e, ok := parseEndpoint(localAddr); ok && e.ip().IsValid() {
 		for _, l := range bound {
@@ -106,7 +110,7 @@ func localEndpoint(bound []endpoint, localAddr string) (endpoint, bool) {
 	return e, true
 }
 
-// bestEndpoint returns the address of a node that suits the client best; among equals, the first.
+// bestEndpoint returns the address of n that suits the client best. Ties go to the first address.
 func (v *clientView) bestEndpoint(n *store.ClusterNode) (best endpoint, found bool) {
 	self, addrs := n.ServerID == v.ServerID, n.Clients
 	if self {
@@ -137,7 +141,8 @@ func (v *clientView) bestEndpoint(n *store.ClusterNode) (best endpoint, found bo
 	return best, found
 }
 
-// rankEndpoint prefers the address that the client already uses, and then any that is not of the other IP version.
+// rankEndpoint scores e; higher is better. The address that the client already uses ranks first, followed by host
+// names and addresses of the same IP version.
 func (v *clientView) rankEndpoint(e endpoint) int {
 	switch {
 	case e == v.local:
@@ -148,7 +153,8 @@ func (v *clientView) rankEndpoint(e endpoint) int {
 	return 0
 }
 
-// masterEndpoint returns the node to name while leader, which may be nil, leads.
+// masterEndpoint returns the node to report as master: the leader if it is non-nil and the client can reach it, and
+// otherwise this node.
 func (v *clientView) masterEndpoint(leader *store.ClusterNode) (serverID string, e endpoint) {
 	if leader != nil {
 		if e, ok := v.bestEndpoint(leader); ok {

@@ -9,23 +9,23 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Cluster describes the shards to Redis Cluster clients, which have a port of their own: some clients switch to
-// cluster mode wherever CLUSTER SLOTS answers. A shard's leader is a master, and its followers are replicas.
+// Cluster describes the shards to Redis Cluster clients. They get a separate port, because some clients switch to
+// cluster mode whenever CLUSTER SLOTS succeeds. A shard's leader is a master, and its followers are replicas.
 //
-// Every node forwards every command, so a description only has to name nodes that the client can reach. Set the fields
-// before the first connection; then any goroutine may use it.
+// Every node forwards every command, so a description only has to name nodes that the client can reach. Set the
+// fields before the first connection; then any goroutine may use it.
 type Cluster struct {
-	Node *Sentinel // has the status of this node, and its stand-in
+	Node *Sentinel // provides this node's status and the stand-in master
 
-	Addr string // of this node's port, as PublicAddr returns it
-	TLS  bool   // of that port
+	Addr string // address of this node's Cluster port, from PublicAddr
+	TLS  bool   // whether the Cluster port uses TLS
 
-	Leads  func() bool            // nil: there is no Raft
-	Shards func() *store.ShardMap // nil, or a result of nil: there is one group
+	Leads  func() bool            // reports whether this node is the leader; nil without Raft
+	Shards func() *store.ShardMap // is nil or returns nil if the cluster is not sharded
 }
 
-// PublicAddr returns the address at which others reach a listener, or "" if they cannot or it is not known. advertise
-// and raftAddr may be empty.
+// PublicAddr returns the address at which other machines can reach a listener, or "" if no such address is known.
+// advertise and raftAddr may be empty.
 func PublicAddr(bound net.Addr, advertise, raftAddr string) string {
 	e, ok := parseEndpoint(cmp.Or(advertise, bound.String()))
 	raft, hasRaft := parseEndpoint(raftAddr)
@@ -50,24 +50,25 @@ func (c *Cluster) shardMap() *store.ShardMap {
 
 func (c *Cluster) isLeader() bool { return c.Leads == nil || c.Leads() }
 
-// clusterPortEndpoint returns the Cluster port of another node. Clients use TLS for all nodes or for none.
+// clusterPortEndpoint returns the Cluster port of another node. The port is unusable if its TLS setting differs
+// from this node's, because clients use TLS for all nodes or for none.
 func (c *Cluster) clusterPortEndpoint(n *store.ClusterNode) (endpoint, bool) {
 	e, ok := parseEndpoint(n.ClusterAddr)
 	return e, ok && !e.isWildcard() && e.tls == c.TLS
 }
 
-// topology is the cluster as one client is told it.
+// topology is the cluster layout reported to one client.
 type topology struct {
 	groups []shardInfo
 	own    *shardInfo
 }
 
-// shardInfo is a shard in Redis's terms.
+// shardInfo describes a shard in Redis Cluster's terms.
 type shardInfo struct {
 	id     int
 	name   string      // 40 hexadecimal digits
-	nodes  []node      // those with a Cluster port; the first is the master
-	ranges []slotRange // in order
+	nodes  []node      // the nodes that have a Cluster port; the first is the master
+	ranges []slotRange // sorted by slot
 }
 
 type node struct {
@@ -78,11 +79,12 @@ type node struct {
 
 type slotRange struct{ first, last int }
 
-// buildTopology is for a connection with this local address. It fails if this node knows nobody to name for its own shard.
+// buildTopology returns the topology for a client connected to localAddr. ok is false if this node's shard has
+// neither a leader nor a stand-in.
 //
-// The slots of a shard that is down, or has no Cluster port, are given to the master of this node's shard. It forwards,
-// or answers by the failure modes. Clients could do neither, and they choose nodes for LIMIT by another slot than the
-// counter's, so a dead master would fail keys of healthy shards too.
+// The slots of a shard that is down or has no Cluster port are assigned to the master of this node's shard, which
+// can forward requests or apply failure modes. Clients can do neither. They also route LIMIT by a slot other than
+// the counter's, so listing a dead master would fail keys of healthy shards too.
 func (c *Cluster) buildTopology(localAddr string) (t topology, ok bool) {
 	status := c.Node.statusWithStandIn()
 	if status.Leader == nil {
@@ -122,7 +124,7 @@ func shardName(status *store.ClusterStatus) string {
 	return runID("shard " + cmp.Or(status.ClusterID, status.ServerID))
 }
 
-// describeShard describes another shard.
+// describeShard describes a shard other than this node's.
 func (c *Cluster) describeShard(s *store.Shard) shardInfo {
 	g := shardInfo{id: s.ID, name: runID("shard " + s.ClusterID)}
 	for i := range s.Nodes {
@@ -134,7 +136,8 @@ func (c *Cluster) describeShard(s *store.Shard) shardInfo {
 	return g
 }
 
-// addNode lists a node that has a Cluster port. It becomes the master if it is up, and leads or no other node is up.
+// addNode adds n to g if n has a Cluster port. A live node becomes the master if it is the leader or if no other
+// listed node is up.
 func (c *Cluster) addNode(g *shardInfo, n *store.ClusterNode, leads bool) {
 	e, ok := c.clusterPortEndpoint(n)
 	if !ok {
@@ -154,7 +157,7 @@ func (t *topology) findShard(id int) *shardInfo {
 	return nil
 }
 
-// assignSlots gives every slot to a group.
+// assignSlots assigns each slot to its owner, or to this node's shard if the owner is unlisted or down.
 func (t *topology) assignSlots(owners *store.SlotOwners) {
 	for first, end := 0, 0; first < slot.Count; first = end {
 		for end < slot.Count && owners.Owner[end] == owners.Owner[first] {

@@ -12,21 +12,22 @@ import (
 
 const (
 	errNoTopology = "CLUSTERDOWN this node knows no leader: ask another node"
-	// A redirected command would arrive on a connection with database 0, and count there.
+	// SELECT is rejected because a redirected command would arrive on another connection, and be counted in
+	// database 0.
 	errSelect = "ERR SELECT is not allowed in cluster mode: use database 0, or the port of --addr"
 )
 
 // Client is one connection to the Cluster port. Only the goroutine of its session uses it.
 type Client struct {
 	cluster  *Cluster
-	readOnly bool // READONLY: followers do not redirect reads of their own shard
+	readOnly bool // set by READONLY: a follower does not redirect reads for its own shard
 	routes   routingSnapshot
 }
 
 // NewClient returns the state of a new connection.
 func (c *Cluster) NewClient() *Client { return &Client{cluster: c} }
 
-// Run runs a connection command as the Cluster port does.
+// Run runs a connection command with the Redis Cluster behavior of this port.
 func (cl *Client) Run(c *command.ConnCtx) {
 	switch name := c.Cmd.FullName(); name {
 	case "cluster":
@@ -62,7 +63,8 @@ func (cl *Client) Run(c *command.ConnCtx) {
 	}
 }
 
-// replyWithTopology replies a part of the topology. An error makes clients ask their next node.
+// replyWithTopology builds the topology and passes it to write. If there is none, it replies with an error, which
+// makes clients try another node.
 func (cl *Client) replyWithTopology(c *command.ConnCtx, write func(*topology, *resp.Writer)) {
 	if t, ok := cl.cluster.buildTopology(c.Conn.LocalAddr); ok {
 		write(&t, &c.W)
@@ -72,11 +74,12 @@ func (cl *Client) replyWithTopology(c *command.ConnCtx, write func(*topology, *r
 }
 
 func (e endpoint) portNumber() int {
-	n, _ := strconv.Atoi(e.port) // parseEndpoint has checked it
+	n, _ := strconv.Atoi(e.port) // already validated by parseEndpoint
 	return n
 }
 
-// writeClusterSlots is CLUSTER SLOTS. As in Redis, it is sorted by slot and omits replicas that are down.
+// writeClusterSlots writes the reply to CLUSTER SLOTS. As in Redis, the reply is sorted by slot and omits replicas
+// that are down.
 func (t *topology) writeClusterSlots(w *resp.Writer) {
 	var all []any
 	for _, g := range t.groups {
@@ -121,8 +124,8 @@ func (t *topology) writeClusterShards(w *resp.Writer) {
 	w.Value(all)
 }
 
-// writeClusterNodes is CLUSTER NODES. There is no cluster bus, so its port is 0. The epoch, unique to each master in Redis, is the
-// ID of the shard.
+// writeClusterNodes writes the reply to CLUSTER NODES. The cluster bus port is 0, because stint has no such bus.
+// The shard ID serves as the config epoch, which in Redis is unique to each master.
 func (t *topology) writeClusterNodes(w *resp.Writer) {
 	var text []byte
 	for _, g := range t.groups {
@@ -157,8 +160,8 @@ func appendRanges(text []byte, ranges []slotRange) []byte {
 	return text
 }
 
-// writeClusterInfo is CLUSTER INFO. The state is ok during an outage too: ioredis would send nothing otherwise, and failure
-// modes could not answer.
+// writeClusterInfo writes the reply to CLUSTER INFO. It reports cluster_state:ok even during an outage. Otherwise
+// ioredis would stop sending commands, and failure modes could not apply.
 func (t *topology) writeClusterInfo(w *resp.Writer) {
 	known, size := 0, 0
 	for _, g := range t.groups {

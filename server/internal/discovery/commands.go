@@ -21,7 +21,7 @@ const (
 // sentinelLevel is the first format level whose nodes answer SENTINEL.
 const sentinelLevel = 5
 
-// Commands has SENTINEL.
+// Commands returns the definition of the SENTINEL command.
 func (s *Sentinel) Commands() []command.Command {
 	named := func(name, summary string, run func(*command.ConnCtx)) command.Command {
 		return command.Command{Name: name, Syntax: "name", Summary: summary, Arity: 3, Conn: func(c *command.ConnCtx) {
@@ -59,7 +59,8 @@ func (s *Sentinel) Commands() []command.Command {
 	}}
 }
 
-// checkMasterName checks the master name. It warns once a minute, because a client that finds no master usually fails open.
+// checkMasterName reports whether the command names this sentinel's master. A mismatch is logged at most once a
+// minute, because a client that finds no master usually fails open.
 func (s *Sentinel) checkMasterName(c *command.ConnCtx) bool {
 	if string(c.Args[2]) == s.Name {
 		return true
@@ -77,7 +78,7 @@ func (s *Sentinel) checkMasterName(c *command.ConnCtx) bool {
 	return false
 }
 
-// replyWithView writes what describe makes of the client's view.
+// replyWithView builds the client's view of the cluster, and replies with the value that describe returns for it.
 func (s *Sentinel) replyWithView(c *command.ConnCtx, status store.ClusterStatus, describe func(*clientView) any) {
 	if v, ok := s.newClientView(status, c.Conn.LocalAddr); ok {
 		c.W.Value(describe(&v))
@@ -86,7 +87,8 @@ func (s *Sentinel) replyWithView(c *command.ConnCtx, status store.ClusterStatus,
 	}
 }
 
-// replyWithMaster is reply for a description of the master. An error makes clients ask their next sentinel.
+// replyWithMaster is like replyWithView, but replies with an error if there is no master. The error makes clients
+// ask their next sentinel.
 func (s *Sentinel) replyWithMaster(c *command.ConnCtx, describe func(*clientView) any) {
 	if status := s.statusForReply(); status.Leader != nil {
 		s.replyWithView(c, status, describe)
@@ -112,7 +114,7 @@ func (s *Sentinel) handleMasters(c *command.ConnCtx) {
 	if status := s.statusForReply(); status.Leader != nil {
 		s.replyWithView(c, status, func(v *clientView) any { return []any{s.describeMaster(v)} })
 	} else {
-		c.W.Array(0) // after an error, redis-py would not ask its next sentinel
+		c.W.Array(0) // not an error, which would stop redis-py from asking its next sentinel
 	}
 }
 
@@ -120,7 +122,8 @@ func (s *Sentinel) handleSentinels(c *command.ConnCtx) {
 	s.replyWithView(c, s.status(), func(v *clientView) any { return describeOtherSentinels(v) })
 }
 
-// describeMaster has those of Sentinel's fields that mean something here, in its order. All are strings.
+// describeMaster returns the fields of SENTINEL MASTER that apply to stint, in Redis's order. All values are
+// strings.
 func (s *Sentinel) describeMaster(v *clientView) any {
 	id, e := v.masterEndpoint(v.Leader)
 	return resp.Map{
@@ -151,7 +154,7 @@ func isKnownDown(n *store.ClusterNode) bool { return n.Contact >= 0 && !n.Alive 
 func (s *Sentinel) handleCheckQuorum(c *command.ConnCtx) {
 	status := s.status()
 	if !status.Serving {
-		// Only a leader knows of the others, so this node can vouch for itself alone.
+		// Only a leader tracks the other nodes' liveness, so this node counts only itself as usable.
 		c.W.Error("NOQUORUM 1 usable Sentinels. " + status.Why)
 		return
 	}

@@ -10,8 +10,8 @@ import (
 // Notify sends a message to this node's subscribers, as pubsub.Hub.Notify does.
 type Notify func(channel string, message func(localAddr string) []byte)
 
-// Watch publishes events whenever changes signals a new leader, and keeps a stand-in while there is none, until stop
-// is closed.
+// Watch publishes Sentinel events whenever the changes channel signals a new leader. While there is no leader, it
+// maintains a stand-in master. It returns when stop is closed.
 func (s *Sentinel) Watch(changes, stop <-chan struct{}, notify Notify) {
 	var search backgroundTask
 	defer search.stop()
@@ -46,7 +46,7 @@ func (s *Sentinel) publishLeaderChange(notify Notify) (hasLeader bool) {
 			return format(from, to)
 		})
 	}
-	// Also after a handover, because node-redis does not listen for +switch-master.
+	// Send +sdown even after a graceful leadership transfer, because node-redis does not listen for +switch-master.
 	event("+sdown", func(from, _ endpoint) []byte {
 		return fmt.Appendf(nil, "master %s %s %s", s.Name, from.host, from.port)
 	})
@@ -56,10 +56,12 @@ func (s *Sentinel) publishLeaderChange(notify Notify) (hasLeader bool) {
 	return true
 }
 
-// recordCurrentLeader records the current leader, and returns the master that clients should leave; nil: this node.
+// recordCurrentLeader records the current leader and reports whether the master has changed. former is the previous
+// master, where nil means this node.
 //
-// Losing the leader is no change, or a partitioned node would draw clients away from a healthy cluster. Finding the
-// same leader again is one if this node has named a stand-in meanwhile, because Jedis does not ask again.
+// Losing the leader does not count as a change, because a partitioned node would then draw clients away from a
+// healthy cluster. Regaining the same leader does count if this node has reported a stand-in meanwhile, because
+// Jedis does not ask again.
 func (s *Sentinel) recordCurrentLeader() (status store.ClusterStatus, former *store.ClusterNode, changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,16 +8,16 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// A redirect only saves a hop, and makes the client refresh its topology. Forwarding is always correct, so whatever is
-// in doubt is not redirected.
+// A redirect only saves a hop and makes the client refresh its topology. Forwarding is always correct, so when in
+// doubt, a command is forwarded rather than redirected.
 
-// routingSnapshot is what one pipeline is redirected by. If that changed in its middle, an INCR could be redirected while the
-// EXPIRE after it runs here, and so runs first.
+// routingSnapshot fixes the routing state for the duration of one pipeline. If routing changed midway, an INCR
+// could be redirected while the following EXPIRE runs locally, and therefore runs first.
 type routingSnapshot struct {
 	shards *store.ShardMap
 	leads  bool
 
-	leaderResolved bool // at the leader of this node's shard
+	leaderResolved bool // leader and found have been looked up for this node's shard
 	leader         endpoint
 	found          bool
 }
@@ -33,7 +33,7 @@ type Redirect struct {
 	to   endpoint
 }
 
-// Line is the error MOVED. As in Redis, an IPv6 address has no brackets.
+// Line returns the text of the MOVED error. As in Redis, an IPv6 address has no brackets.
 func (r Redirect) Line() string { return fmt.Sprintf("MOVED %d %s:%s", r.slot, r.to.host, r.to.port) }
 
 // Redirect reports whether the client should send a command to another node. It does not allocate on a leader.
@@ -66,7 +66,8 @@ func (cl *Client) Redirect(cmd *command.Command, args [][]byte) (r Redirect, ok 
 	return r, cl.routes.found
 }
 
-// leaderEndpoint returns the Cluster port of the leader, unless that is the node self or is down.
+// leaderEndpoint returns the Cluster port of the leader among nodes. It returns false if the leader is down or has
+// the server ID self.
 func (c *Cluster) leaderEndpoint(nodes []store.ClusterNode, self string) (endpoint, bool) {
 	for i := range nodes {
 		if n := &nodes[i]; n.Leader && n.ServerID != self && !isKnownDown(n) {
@@ -76,8 +77,8 @@ func (c *Cluster) leaderEndpoint(nodes []store.ClusterNode, self string) (endpoi
 	return endpoint{}, false
 }
 
-// commandSlot returns the slot of a command's keys. It fails without keys, with several slots, and for a key that clients
-// hash to another slot than it is stored in.
+// commandSlot returns the hash slot of a command's keys. ok is false if there are no keys, if the keys span slots,
+// or if Redis clients and stint hash a key to different slots.
 func commandSlot(cmd *command.Command, args [][]byte) (at uint16, ok bool) {
 	keys, step := args[:0], 1
 	switch {

@@ -1,10 +1,10 @@
-// Package discovery lets Redis Sentinel and Redis Cluster clients find the leaders; cluster.go is about the latter.
-// Every node is a sentinel on its ordinary port: it names the leader as master, the other nodes as sentinels, and no
-// replicas.
+// Package discovery lets Redis Sentinel and Redis Cluster clients find the leaders. For Redis Cluster, see
+// cluster.go. Every node acts as a sentinel on its ordinary port: it reports the leader as master, the other nodes
+// as sentinels, and no replicas.
 //
-// A node that knows no address at which the client can reach the leader names itself. That is safe, as is a stale
-// reply, because followers forward. A node without a leader names a stand-in: see standin.go. An excluded node
-// names nobody, so that clients ask the next sentinel.
+// If a node knows no leader address that the client can reach, it reports itself as master. This is safe, as is a
+// stale reply, because followers forward requests. A node without a leader reports a stand-in master: see
+// standin.go. An excluded node reports no master, so that clients ask the next sentinel.
 package discovery
 
 import (
@@ -26,7 +26,8 @@ const DefaultName = "mymaster"
 
 var validName = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 
-// CheckName accepts the characters that Redis documents for a master name. Clients split events at spaces.
+// CheckName validates a master name against the characters that Redis documents. A space would break clients'
+// parsing of events.
 func CheckName(name string) error {
 	if len(name) > 128 || !validName.MatchString(name) {
 		return fmt.Errorf("%q is not a master name: want 1 to 128 letters, digits, dots, - or _", name)
@@ -34,14 +35,15 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Sentinel is one node's sentinel. Set its fields before the first connection; then any goroutine may use it.
+// Sentinel emulates Redis Sentinel on one node. Set its fields before the first connection; then any goroutine may
+// use it.
 type Sentinel struct {
-	Name  string // of the master
+	Name  string // the master name that clients ask for
 	RunID string // identifies a node without Raft
 
 	Addrs     []string   // as in --addr
 	Advertise []string   // as in --client-advertise; replaces Addrs in replies
-	Listeners []net.Addr // what Addrs were bound to
+	Listeners []net.Addr // the bound addresses for Addrs
 
 	Status   func() store.ClusterStatus // nil: there is no Raft
 	Excluded func() string              // as in ask.Asker
@@ -50,11 +52,11 @@ type Sentinel struct {
 	// Dial connects to the client port of another node. Watch needs it.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	mu              sync.Mutex         // held while Status is read, so that an event follows every outdated reply
-	announced       *store.ClusterNode // the leader that subscribers know of; nil: none yet
-	standIn         *store.ClusterNode // the master while there is no leader; nil: none
-	reportedStandIn *store.ClusterNode // the last stand-in in a reply since the announcement, other than that leader
-	warned          time.Time          // of a wrong name
+	mu              sync.Mutex         // held while calling Status, so that a stale reply is always followed by an event
+	announced       *store.ClusterNode // the leader last announced to subscribers; nil if none yet
+	standIn         *store.ClusterNode // the node reported as master while there is no leader; may be nil
+	reportedStandIn *store.ClusterNode // the last stand-in given to a client since the announcement, if different from announced
+	warned          time.Time          // when a wrong master name was last logged
 }
 
 // status describes the cluster. A node without Raft leads a cluster of one.
@@ -77,7 +79,8 @@ func (s *Sentinel) exclusionReason() string {
 	return s.Excluded()
 }
 
-// statusForReply is status for a reply by which a client chooses its master. Its Leader may be a stand-in, or nil.
+// statusForReply returns the status for a reply that tells a Sentinel client its master. Leader may be a stand-in,
+// or nil. A stand-in is recorded, so that clients get an event when there is a leader again.
 func (s *Sentinel) statusForReply() store.ClusterStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +95,8 @@ func (s *Sentinel) statusForReply() store.ClusterStatus {
 	return status
 }
 
-// statusWithStandIn is statusForReply for clients that get no events.
+// statusWithStandIn is like statusForReply, but does not record the stand-in. It is for clients that receive no
+// events.
 func (s *Sentinel) statusWithStandIn() store.ClusterStatus {
 	status := s.status()
 	if status.Leader == nil {
@@ -103,7 +107,7 @@ func (s *Sentinel) statusWithStandIn() store.ClusterStatus {
 	return status
 }
 
-// standInMaster returns the master while there is no leader, or nil. The caller holds mu.
+// standInMaster returns the node to report as master while there is no leader, or nil. s.mu must be held.
 func (s *Sentinel) standInMaster(status *store.ClusterStatus) *store.ClusterNode {
 	if s.exclusionReason() != "" {
 		return nil
@@ -114,7 +118,7 @@ func (s *Sentinel) standInMaster(status *store.ClusterStatus) *store.ClusterNode
 	return s.standIn
 }
 
-// localNode returns the node whose status it is.
+// localNode returns the node that produced status.
 func localNode(status *store.ClusterStatus) *store.ClusterNode {
 	for i, n := range status.Nodes {
 		if n.ServerID == status.ServerID {
@@ -124,7 +128,7 @@ func localNode(status *store.ClusterStatus) *store.ClusterNode {
 	return &store.ClusterNode{ServerID: status.ServerID}
 }
 
-// runID is a node's ID in Sentinel's form, 40 hexadecimal digits. All nodes compute the same.
+// runID derives a Sentinel run ID (40 hexadecimal digits) from a server ID. Every node computes the same result.
 func runID(serverID string) string {
 	sum := sha256.Sum256([]byte(serverID))
 	return hex.EncodeToString(sum[:20])

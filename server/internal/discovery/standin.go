@@ -10,13 +10,14 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// A node without a leader may be the only one that has lost it: by a firewall, a bad certificate or its removal. If
-// it named itself, clients that ask it would leave a healthy cluster for its failure mode. After quorum loss, though,
-// they need just that. Raft cannot tell the two apart, so the node tries the others' client ports.
+// A stand-in is the node reported as master while this node knows no leader. This node may merely be cut off, by a
+// firewall, a bad certificate or its removal. If it then reported itself, clients would leave a healthy cluster and
+// get only its failure mode. After a real quorum loss, however, the failure mode is what clients need. Raft cannot
+// distinguish the two cases, so the node probes the other nodes' client ports.
 
 const (
 	probeInterval = 250 * time.Millisecond // the pause between two searches for a stand-in
-	probeTimeout  = 2 * time.Second        // outlasts one lost SYN
+	probeTimeout  = 2 * time.Second        // long enough to retransmit one lost SYN
 )
 
 // refreshStandInLoop updates the stand-in until ctx ends.
@@ -39,8 +40,8 @@ func (s *Sentinel) refreshStandInLoop(ctx context.Context) {
 	}
 }
 
-// findStandInMaster returns the last leader if it accepts clients, or else another node that does, or else this one. It
-// returns nil if this node is not part of a cluster yet.
+// findStandInMaster returns, in order of preference: the last leader if it accepts connections, any other node that
+// accepts them, or this node. It returns nil if this node is not part of a cluster yet.
 func (s *Sentinel) findStandInMaster(ctx context.Context, status *store.ClusterStatus, last *store.ClusterNode) *store.ClusterNode {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -62,7 +63,7 @@ func (s *Sentinel) findStandInMaster(ctx context.Context, status *store.ClusterS
 					up[i] = true
 					mu.Unlock()
 					if last == nil || n.ServerID == last.ServerID {
-						cancel() // there is no better one
+						cancel() // no other probe can find a better stand-in
 					}
 				}
 			})
@@ -84,7 +85,7 @@ func (s *Sentinel) findStandInMaster(ctx context.Context, status *store.ClusterS
 	return nil
 }
 
-// dialableClientAddrs returns the TCP addresses at which this node can reach another one as a client.
+// dialableClientAddrs returns the TCP client addresses of n that this node can dial.
 func dialableClientAddrs(n *store.ClusterNode) (addrs []string) {
 	raft, _ := parseEndpoint(n.Addr)
 	for _, addr := range n.Clients {
@@ -99,9 +100,9 @@ func dialableClientAddrs(n *store.ClusterNode) (addrs []string) {
 	return addrs
 }
 
-// backgroundTask is a goroutine that runs while there is no leader.
+// backgroundTask is a restartable goroutine. Watch uses it to refresh the stand-in while there is no leader.
 type backgroundTask struct {
-	cancel context.CancelFunc // nil: it does not run
+	cancel context.CancelFunc // nil while not running
 	done   sync.WaitGroup
 }
 

@@ -1,5 +1,5 @@
-// Package format appends numbers and JSON strings to replies, header fields and problem documents. It is for hot paths:
-// the results are those of strconv and encoding/json, without their copies and allocations.
+// Package format appends numbers and JSON strings to replies, header fields and problem documents. It is for hot
+// paths: the output matches strconv and encoding/json, without their copies and allocations.
 package format
 
 import (
@@ -15,7 +15,7 @@ func AppendInt(dst []byte, n int64) []byte {
 		return append(dst, byte('0'+n))
 	case uint64(n) < 1e8:
 		return AppendDigits(dst, uint64(n))
-	case uint64(n) < 1e16: // as a reset that is more than 28 hours away, in ms
+	case uint64(n) < 1e16: // for example, a reset time in ms that is more than 28 hours away
 		dst = AppendDigits(dst, uint64(n)/1e8)
 		return binary.LittleEndian.AppendUint64(dst, splitDecimalDigits(uint64(n)%1e8)|zeroDigits)
 	}
@@ -25,7 +25,7 @@ func AppendInt(dst []byte, n int64) []byte {
 // AppendDigits appends n, 1 to 99,999,999, in decimal. It does not branch on the number of digits.
 func AppendDigits(dst []byte, n uint64) []byte {
 	digits := splitDecimalDigits(n)
-	zeroBits := bits.TrailingZeros64(digits) & 56 // whole bytes; the mask also saves the shift a range check
+	zeroBits := bits.TrailingZeros64(digits) & 56 // round down to whole bytes; the mask also elides the shift's range check
 	dst = binary.LittleEndian.AppendUint64(dst, (digits|zeroDigits)>>zeroBits)
 	return dst[:len(dst)-zeroBits/8]
 }
@@ -33,8 +33,8 @@ func AppendDigits(dst []byte, n uint64) []byte {
 // zeroDigits is "00000000".
 const zeroDigits = 0x30303030_30303030
 
-// splitDecimalDigits returns the value of each decimal digit of n, the first in the lowest byte. It divides all lanes of a word
-// at once (SWAR).
+// splitDecimalDigits returns the eight decimal digits of n, one per byte, with the most significant digit in the
+// lowest byte. It divides all lanes of a word at once (SWAR).
 func splitDecimalDigits(n uint64) uint64 {
 	high := n * 109951163 >> 40 // n / 10,000
 	fours := high | (n-1e4*high)<<32

@@ -1,5 +1,5 @@
-// Package grantflush makes GRANT wait for a flush on a server with a state file. Its reply acknowledges a payment, which
-// nobody sends again, so it must survive a power loss and a full disk.
+// Package grantflush makes GRANT wait for a flush on a server with a state file. The reply to GRANT acknowledges a
+// payment that will not be sent again, so the grant must survive a power loss and a full disk.
 package grantflush
 
 import (
@@ -13,25 +13,25 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Flusher is a persist.Flusher, which documents the methods.
+// Flusher is implemented by persist.Flusher, which documents the methods.
 type Flusher interface {
 	NoteGrant()
 	SaveGrants() error
 }
 
-// Barrier holds back the replies to grants until they are on disk. Under a nil Barrier nothing waits.
+// Barrier delays the reply to a GRANT until the grant is on disk. A nil Barrier delays nothing.
 type Barrier struct {
 	flusher Flusher
-	grant   int32 // the index of the command
+	grant   int32 // the command index of GRANT
 	failed  func(cmd int32, reply []byte)
 
-	// deciding keeps a repeat from running between its grant and the note of that. It is taken before any stripe, and is
-	// not held during a flush.
+	// deciding prevents a duplicate GRANT from running between the original GRANT and its NoteGrant call. It is
+	// locked before any stripe, and is not held during a flush.
 	deciding sync.Mutex
 }
 
-// New makes GRANT in a table that is not in use yet report to the flusher, also from transactions and scripts. failed is
-// that of command.Executor.
+// New wraps the GRANT handler in table to notify flusher, including from transactions and scripts. table must not
+// be in use yet. failed is called for error replies, as in command.Executor.
 func New(table *command.Table, flusher Flusher, failed func(cmd int32, reply []byte)) *Barrier {
 	grant := table.Named([]byte("grant"))
 	run := grant.Run
@@ -40,7 +40,8 @@ func New(table *command.Table, flusher Flusher, failed func(cmd int32, reply []b
 		run(c)
 		reply := check.NewReader(c.W.B[from:])
 		if added, err := reply.Number(); err == nil && added == 1 {
-			// A transaction commits later. A repeat may run right after that, and a flush may begin before it.
+			// A transaction commits later, so notify twice: now, because a duplicate GRANT may run right after the
+			// commit, and after the commit, because a flush may start before it.
 			flusher.NoteGrant()
 			c.Tx.After(flusher.NoteGrant)
 		}
@@ -48,13 +49,14 @@ func New(table *command.Table, flusher Flusher, failed func(cmd int32, reply []b
 	return &Barrier{flusher: flusher, grant: grant.Index(), failed: failed}
 }
 
-// Holds reports whether the requests have a grant, so that their batch must go through Run.
+// Holds reports whether requests include a GRANT, in which case the batch must go through Run.
 func (g *Barrier) Holds(requests []store.Request) bool {
 	return g != nil && slices.ContainsFunc(requests, func(r store.Request) bool { return r.Cmd == g.grant })
 }
 
-// Run calls decide, which appends a reply to each request of the batch, and then waits until its grants are on disk. If that
-// fails, their replies become errors, and the others stay. It must not run on an event loop.
+// Run calls decide, which must append a reply for each request in b, and then waits until the batch's grants are on
+// disk. If the flush fails, only the GRANT replies are replaced with errors. Run must not be called on an event
+// loop.
 func (g *Barrier) Run(b *store.Batch, decide func() store.Outcome) store.Outcome {
 	from := len(b.Out)
 	outcome := g.decideUnderLock(decide)
@@ -84,7 +86,8 @@ func (g *Barrier) decideUnderLock(decide func() store.Outcome) store.Outcome {
 	return decide()
 }
 
-// unsavedGrantError has store.SomeKeys, because clients would otherwise give up the connection and delay their checks.
+// unsavedGrantError returns the reply for a grant that could not be flushed. It includes store.SomeKeys, because
+// clients would otherwise drop the connection, which delays their checks.
 func unsavedGrantError(cause error) string {
 	return command.ErrIndeterminate(store.SomeKeys + "the grant may have counted, but could not be saved, so send it again with the same ID: " + cause.Error())
 }

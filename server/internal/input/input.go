@@ -20,8 +20,8 @@ func Bool(text string) (value, ok bool) {
 
 var groupedRate = regexp.MustCompile(`^([1-9][0-9]{0,2})\.([0-9]{3})(/[0-9a-z]{0,32})?$`)
 
-// RateWarning returns a warning for a rate like 1.000/h, which is one an hour but reads as a thousand in many
-// countries. It returns "" for any other word of a valid limit.
+// RateWarning returns a warning for an ambiguous rate like 1.000/h, which means one per hour but reads as one
+// thousand in many countries. It returns "" for any other argument of a valid limit.
 func RateWarning(word string) string {
 	m := groupedRate.FindStringSubmatch(word)
 	if m == nil {

@@ -2,7 +2,8 @@ package input
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// MaxWait reads a maximum wait for limit.Request: a period, or zero as programs print what is left of a deadline.
+// MaxWait parses a maximum wait for limit.Request. Besides a period, it accepts the common spellings of zero, which
+// programs send when no time is left before their deadline.
 func MaxWait(text []byte) (ns int64, ok bool) {
 	switch string(text) {
 	case "0", "0.0", "0s", "0ms":

@@ -7,8 +7,8 @@ import (
 )
 
 // Text returns the content of a text file as UTF-8 without a byte order mark. It decodes UTF-16, which Windows
-// PowerShell writes, if there is a mark or the text begins with two ASCII characters. Anything else is returned as it
-// is, also damaged UTF-16.
+// PowerShell writes, if there is a mark or the text begins with two ASCII characters. Anything else, including
+// invalid UTF-16, is returned unchanged.
 func Text(data []byte) []byte {
 	if text, ok := decodeUTF16(data); ok {
 		data = text
@@ -16,17 +16,18 @@ func Text(data []byte) []byte {
 	return bytes.TrimPrefix(data, []byte("\ufeff"))
 }
 
-// maxLine is the longest line that UTF16Line decodes, bytes.
+// maxLine is the longest line that UTF16Line decodes, in bytes.
 const maxLine = 4096
 
-// UTF16Line decodes the bytes of a UTF-16 file before its first byte '\n', without the line ending.
+// UTF16Line decodes the first line of a UTF-16 file, without the line ending. raw holds the bytes before the first
+// '\n' byte.
 func UTF16Line(raw []byte) (line []byte, ok bool) {
 	if len(raw) > maxLine {
 		return nil, false
 	}
 	data := append(make([]byte, 0, len(raw)+1), raw...) // a copy, so that raw does not escape to the heap
 	if len(data)%2 != 0 {
-		data = append(data, '\n') // big endian: the cut went through the newline
+		data = append(data, '\n') // big endian: restore the second byte of the newline
 	}
 	line, ok = decodeUTF16(data)
 	return bytes.TrimRight(bytes.TrimPrefix(line, []byte("\ufeff")), "\r\n"), ok
@@ -49,5 +50,5 @@ func fromUTF16(data []byte, order binary.ByteOrder) ([]byte, bool) {
 		units[i] = order.Uint16(data[2*i:])
 	}
 	text := []byte(string(utf16.Decode(units)))
-	return text, !bytes.ContainsAny(text, "\x00\ufffd") // UTF-32, or half of a surrogate pair
+	return text, !bytes.ContainsAny(text, "\x00\ufffd") // reject UTF-32 and unpaired surrogates
 }

@@ -8,10 +8,11 @@ import "github.com/stint-dev/stint/engine/limit"
 // Units reads a capacity, limit or cost without allocating.
 func Units(word []byte) (int64, bool) { return limit.ParseUnits(trimPointZero(word)) }
 
-// Period reads a period, ns, without allocating.
+// Period parses a period into nanoseconds, without allocating.
 func Period(word []byte) (int64, bool) { return limit.ParsePeriod(trimPointZero(word)) }
 
-// trimPointZero removes ".0" after a digit. The only periods that end in a digit are plain numbers.
+// trimPointZero removes a trailing ".0" that follows a digit. This is safe for periods, because only plain numbers
+// end in a digit.
 func trimPointZero(word []byte) []byte {
 	n := len(word) - 2
 	if n > 0 && string(word[n:]) == ".0" && word[n-1]-'0' <= 9 {

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// What a line takes in the queue beyond its texts, in bytes.
+// Memory overhead in bytes per queued line and per attribute, excluding their text.
 const (
 	lineOverhead = 384
 	attrOverhead = 48
@@ -66,14 +66,14 @@ func snapshotAny(value any) (snapshot slog.Value, size int) {
 	return slog.AnyValue(renderedValue{text, document, err}), len(text) + len(document)
 }
 
-// isScalar is also true of nil, whose kind is the first.
+// isScalar reports whether kind is a boolean, number or string, or reflect.Invalid, the kind of nil.
 func isScalar(kind reflect.Kind) bool { return kind <= reflect.Complex128 || kind == reflect.String }
 
 // formatText formats a value as slog.TextHandler does.
 func formatText(value any) string {
 	marshaler, marshals := value.(encoding.TextMarshaler)
 	v := reflect.ValueOf(value)
-	isNil := v.Kind() == reflect.Pointer && v.IsNil() // fmt survives the panic of a method on nil
+	isNil := v.Kind() == reflect.Pointer && v.IsNil() // leave nil pointers to fmt, which recovers if their methods panic
 	if marshals && !isNil {
 		text, err := marshaler.MarshalText()
 		if err == nil {
@@ -83,11 +83,11 @@ func formatText(value any) string {
 	return fmt.Sprintf("%+v", value)
 }
 
-// renderedValue is a value in the two forms that handlers ask for.
+// renderedValue is a value preformatted as both text and JSON, the two forms that handlers use.
 type renderedValue struct {
 	text     string
 	document []byte
-	err      error // of the JSON document
+	err      error // error from json.Marshal
 }
 
 func (r renderedValue) String() string               { return r.text }

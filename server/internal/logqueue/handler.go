@@ -10,10 +10,10 @@ import (
 type Handler struct {
 	queue    *queue
 	next     slog.Handler
-	stopping <-chan struct{} // releases the writers of audit lines; may be nil
+	stopping <-chan struct{} // closing it unblocks callers of Audit; may be nil
 }
 
-// New returns a handler with a queue in front of next, or next itself if it has one.
+// New returns a handler that queues records for next. If next is already a *Handler, it is returned unchanged.
 func New(next slog.Handler) *Handler {
 	if h, queued := next.(*Handler); queued {
 		return h
@@ -21,7 +21,7 @@ func New(next slog.Handler) *Handler {
 	return &Handler{queue: &queue{root: next}, next: next}
 }
 
-// Of returns the handler of a logger if it has a queue, or nil. log may be nil.
+// Of returns the logger's handler if it is a *Handler, or nil. log may be nil.
 func Of(log *slog.Logger) *Handler {
 	if log == nil {
 		return nil
@@ -30,8 +30,8 @@ func Of(log *slog.Logger) *Handler {
 	return h
 }
 
-// Wrap returns a handler on the same queue whose lines go through a wrapper when they are written. Once stopping is
-// closed, its audit lines hold nobody back.
+// Wrap returns a handler that shares h's queue, and writes through wrap applied to the underlying handler. Once
+// stopping is closed, its Audit method no longer blocks on a stalled log.
 func (h *Handler) Wrap(wrap func(slog.Handler) slog.Handler, stopping <-chan struct{}) *Handler {
 	return &Handler{h.queue, wrap(h.next), stopping}
 }
@@ -54,10 +54,12 @@ func (h *Handler) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// Keep queues an audit line, however full the queue is. It never waits, so the caller must bound its lines: see Congested.
+// Keep queues an audit line even if the queue is full. It never blocks, so the caller must apply backpressure: see
+// Congested.
 func (h *Handler) Keep(r slog.Record) { h.enqueue(r, true) }
 
-// Audit queues an audit line and waits until it is written. It does not wait for a stalled log, unless that is Congested.
+// Audit queues an audit line and waits until it is written. If the log is stalled, Audit returns early, unless the
+// queue of audit lines is full (see Congested).
 func (h *Handler) Audit(r slog.Record) { h.queue.waitUntilWritten(h.enqueue(r, true), h.stopping) }
 
 func (h *Handler) enqueue(r slog.Record, audit bool) uint64 {
@@ -74,10 +76,10 @@ func (h *Handler) Congested() bool {
 	return p.auditFull && p.untilStall <= 0
 }
 
-// Flush waits until the queue is empty, for at most limit, and less if a write hangs.
+// Flush waits until the queue is empty, for at most limit. It returns sooner if a write was already hanging.
 func (h *Handler) Flush(limit time.Duration) { h.queue.awaitEmpty(limit) }
 
-// Dropped counts the lines that found no room in the queue, or whose write has failed. h may be nil.
+// Dropped returns the number of lines lost because the queue was full or the write failed. h may be nil.
 func (h *Handler) Dropped() int64 {
 	if h == nil {
 		return 0

@@ -1,8 +1,10 @@
-// Package logqueue stands between a server and its log, which may stall: a pipe that nobody reads, a hung disk, an
-// embedder's handler. Raft logs on its main loop and the engine's callers log under locks, so nobody who logs may wait.
+// Package logqueue makes logging asynchronous, because the output may stall on an unread pipe, a hung disk or an
+// embedder's handler. Raft logs on its main loop and the engine's callers log under locks, so logging must not
+// block.
 //
-// Lines are queued, and one goroutine writes them in order. It runs only while there are lines. When the queue is full,
-// ordinary lines are dropped and counted. Audit lines are never dropped; their writers are held back instead.
+// One goroutine writes the queued lines in order, and runs only while the queue is not empty. When the queue is
+// full, ordinary lines are dropped and counted. Audit lines are never dropped; their callers block instead
+// (backpressure).
 package logqueue
 
 import (
@@ -13,9 +15,11 @@ import (
 )
 
 const (
-	// maxBytes bounds the ordinary lines in the queue, and separately the audit lines before their writers are held back.
+	// maxBytes is the queue's capacity, which applies separately to ordinary lines and audit lines. Beyond it,
+	// ordinary lines are dropped and callers of Audit block.
 	maxBytes = 4 << 20
-	// stallAfter is the age of the oldest unwritten line at which the log counts as stalled, and nobody waits for it.
+	// stallAfter is how long the oldest line may stay unwritten before the log counts as stalled, and Audit stops
+	// waiting for it.
 	stallAfter = 250 * time.Millisecond
 )
 
@@ -32,19 +36,19 @@ type queue struct {
 	root slog.Handler // writes the notice of dropped lines
 
 	mu         sync.Mutex
-	lines      []line    // the first is being written
-	writeStart time.Time // since when
-	bytes      int       // of the ordinary lines
+	lines      []line    // lines[0] is being written
+	writeStart time.Time // when the write of lines[0] began
+	bytes      int       // total size of the queued non-audit lines
 	auditBytes int
-	accepted   uint64        // lines ever queued; a line's number is the count with it
+	accepted   uint64        // lines ever queued, which is also the latest line's sequence number
 	finished   uint64        // lines ever written or failed
 	advanced   chan struct{} // closed when finished grows; nil while nobody waits
-	dropped    int64         // lines that found no room, or whose write failed
-	reported   int64         // those that the log has been told of
-	reportAt   uint64        // the line after which the next notice is due
+	dropped    int64         // lines lost to a full queue or a failed write
+	reported   int64         // dropped lines already reported in a notice
+	reportAt   uint64        // sequence number of the line after which the next notice is due
 }
 
-// enqueue queues a line and returns its number, or 0 if it is dropped.
+// enqueue queues a line and returns its sequence number, or 0 if it is dropped.
 func (q *queue) enqueue(l line) uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -81,7 +85,8 @@ func (q *queue) countDropped() {
 	q.dropped++
 }
 
-// writeAll is the goroutine that writes lines until none is left. Flush waits for it, as far as the log allows.
+// writeAll writes lines until the queue is empty. It runs on its own goroutine, which Flush waits for with a
+// timeout.
 func (q *queue) writeAll() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -113,8 +118,8 @@ func (q *queue) popWrittenLine() {
 	}
 }
 
-// reportDropped queues a notice of the gap, whatever the log level. It follows a write that has succeeded, so a closed
-// log does not cause an endless chain of notices.
+// reportDropped queues a notice about dropped lines, regardless of the log level. It is called only after a
+// successful write, so that a closed log does not cause an endless chain of notices.
 func (q *queue) reportDropped() {
 	notice := slog.NewRecord(time.Now(), slog.LevelWarn, "log lines were dropped, because the log was not read in time or could not be written", 0)
 	notice.AddAttrs(slog.Int64("lines", q.dropped-q.reported))
@@ -122,12 +127,12 @@ func (q *queue) reportDropped() {
 	q.appendLine(line{to: q.root, record: notice})
 }
 
-// progress is what a waiter sees of the queue.
+// progress is a snapshot of the queue's state, for waiting goroutines.
 type progress struct {
 	finished   uint64
 	empty      bool
 	writing    time.Duration // how long the current write has taken
-	untilStall time.Duration // not positive: the log is stalled
+	untilStall time.Duration // time until the log counts as stalled; <= 0 if it already does
 	auditFull  bool
 	advanced   <-chan struct{}
 }
@@ -150,8 +155,8 @@ func (q *queue) progress() progress {
 	}
 }
 
-// waitUntilWritten waits until a line is written or the log is stalled. While the audit lines fill their share, it waits for
-// a stalled log too, until stopping is closed.
+// waitUntilWritten waits until the line with the given sequence number is written, or the log stalls. While the
+// audit lines are at capacity, it keeps waiting despite a stall, until stopping is closed.
 func (q *queue) waitUntilWritten(number uint64, stopping <-chan struct{}) {
 	for {
 		p := q.progress()
@@ -175,8 +180,8 @@ func (q *queue) waitUntilWritten(number uint64, stopping <-chan struct{}) {
 	}
 }
 
-// awaitEmpty waits until all lines are written, for at most limit. The time for which a write has been hanging counts
-// towards that, so a log that stalled long ago delays nobody.
+// awaitEmpty waits until all lines are written, for at most limit. Time already spent in the current write counts
+// towards limit, so a log that stalled long ago causes no delay.
 func (q *queue) awaitEmpty(limit time.Duration) {
 	timeout := time.NewTimer(limit)
 	defer timeout.Stop()

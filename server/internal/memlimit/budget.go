@@ -6,35 +6,39 @@ import (
 	"sync"
 )
 
-// Small is how many bytes a parser may take without asking. Ordinary files then load at full memory, and never wait.
+// Small is how many bytes a parser may use without checking for free memory. Ordinary files therefore load even
+// when memory is full, and never wait for another parser.
 const Small = 16 << 20
 
-// largeParserMu is held by the one parser that has more than Small, because two would count on the same free memory.
+// largeParserMu lets only one parser at a time use more than Small, because two parsers would count on the same
+// free memory.
 var largeParserMu sync.Mutex
 
-// Serving returns the bytes that a parser may take in a running server. The rest is for garbage, for requests, and for
-// the keys that come later: a restart must load both them and the file.
+// Serving returns how many bytes a parser may use in a running server. The remaining free memory is reserved for
+// garbage, requests and future keys, since a restart must load both the keys and the file.
 func Serving() int64 { return Free() / ServingShare }
 
-// ServingShare is the divisor of Serving.
+// ServingShare is the divisor that Serving applies to the free memory.
 const ServingShare = 2
 
-// Starting is Serving for a server that has no clients yet. The rest is for the keys and the revision that it loads next.
+// Starting returns how many bytes a parser may use during startup, before there are clients. The remaining free
+// memory is reserved for the keys and the revision that are loaded next.
 func Starting() int64 { return Free() / 3 * 2 }
 
-// Unbounded is the room for a document that must load whatever its size.
+// Unbounded is a Budget.Room function for a document that must load regardless of its size.
 func Unbounded() int64 { return math.MaxInt64 }
 
-// Budget is the memory of one parser, which charges it before it allocates. A nil Budget allows everything.
+// Budget limits the memory of one parser, which calls Charge before it allocates. A nil Budget is unlimited.
 type Budget struct {
-	Room func() int64 // bytes; called once, when the charges exceed Small
+	Room func() int64 // returns the capacity in bytes; called once, when the charges exceed Small
 
 	charged, peak, capacity int64
 	locked                  bool
 }
 
-// Charge adds bytes, or refunds them if they are negative, and reports whether they fit. After false it stays false,
-// but further charges still add to the size that Err names. It may wait for another parser.
+// Charge adds bytes to the total, or refunds them if negative, and reports whether the total fits the budget. Once
+// it has returned false it always does, but further charges still add to the size that Err reports. Charge may
+// block until another large parser finishes.
 func (b *Budget) Charge(bytes int64) bool {
 	if b == nil {
 		return true
@@ -67,7 +71,7 @@ func (b *Budget) Charged() int64 {
 	return b.charged
 }
 
-// Check returns an *Error unless one allocation of so many bytes fits into room.
+// Check returns an *Error if a single allocation of the given size exceeds both Small and available().
 func Check(available func() int64, bytes int64) error {
 	b := Budget{Room: available}
 	defer b.Close()
@@ -75,7 +79,7 @@ func Check(available func() int64, bytes int64) error {
 	return b.Err()
 }
 
-// Peak returns the most bytes that were charged at a time.
+// Peak returns the highest total charge so far, in bytes.
 func (b *Budget) Peak() int64 { return b.peak }
 
 // Err returns an *Error if a charge did not fit.

@@ -1,6 +1,6 @@
-// Package memlimit keeps large input within Go's memory limit, which stint derives from the system's memory cap and an
-// operator or an embedder may set with GOMEMLIMIT. The runtime only collects more often near that limit, so whoever
-// allocates for input must ask first.
+// Package memlimit keeps large input within Go's memory limit, which stint derives from the system's memory cap and
+// an operator or an embedder may set with GOMEMLIMIT. The limit is soft: near it, the runtime merely collects
+// garbage more often. Code that allocates for input must therefore check first.
 package memlimit
 
 import (
@@ -9,14 +9,15 @@ import (
 	"runtime/metrics"
 )
 
-// maxLimit stands in for the limit of a process that has none or a larger one, in bytes. No real input needs as much.
+// maxLimit is the limit assumed, in bytes, if the process has no memory limit or a larger one. No realistic input
+// needs this much.
 const maxLimit = 8 << 30
 
 // Limit returns the memory limit in bytes, but at most 8 GiB.
 func Limit() int64 { return min(debug.SetMemoryLimit(-1), maxLimit) }
 
-// Free returns how many bytes are left below the memory limit, but at most 8 GiB. Under a limit it collects the garbage
-// first, so it is slow.
+// Free returns how many bytes are left below the memory limit, but at most 8 GiB. If less than that appears free,
+// it first runs a garbage collection, which is slow.
 func Free() int64 {
 	limit := debug.SetMemoryLimit(-1)
 	if limit-bytesInUse() >= maxLimit {
@@ -26,7 +27,8 @@ func Free() int64 {
 	return min(max(limit-bytesInUse(), 0), maxLimit)
 }
 
-// Fits reports whether so many bytes are free. It is slow only if they would not be without a collection.
+// Fits reports whether the given number of bytes is free. It runs a slow garbage collection only if they do not fit
+// otherwise.
 func Fits(bytes int64) bool { return debug.SetMemoryLimit(-1)-bytesInUse() >= bytes || Free() >= bytes }
 
 // bytesInUse returns the bytes that the runtime cannot use for new objects.

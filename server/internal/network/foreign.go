@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Name is an address on an embedder's network that has no IP address. Nothing shows that a client with such an address
-// is on this machine.
+// Name is a non-IP net.Addr on an embedder's custom network. A client with such an address must not be assumed to
+// be local.
 type Name struct {
 	Net      string // "tcp" or "tls"
 	HostPort string
@@ -25,8 +25,8 @@ func Port(a net.Addr) int {
 	return n
 }
 
-// normalizeAddr returns a as a *net.TCPAddr if it is an IP address and a port, and else as a Name. So a proxy's unix socket
-// or pipe does not pass for one of the server's own, whose clients are trusted.
+// normalizeAddr converts an address to a *net.TCPAddr if it is an IP address and port, and to a Name otherwise.
+// This keeps a proxy's Unix socket or pipe from being mistaken for the server's own, whose clients are trusted.
 func normalizeAddr(a net.Addr) net.Addr {
 	if tcp, ok := a.(*net.TCPAddr); ok && tcp != nil {
 		return tcp
@@ -44,8 +44,8 @@ func normalizeAddr(a net.Addr) net.Addr {
 	return Name{"tcp", text}
 }
 
-// customListener is a listener of an embedder's network. It and its connections have standard addresses, and are
-// pointers, which can be compared and be keys of maps.
+// customListener wraps a listener from an embedder's network, and normalizes its addresses. The listener and its
+// connections are pointers, so that they are comparable and can be map keys.
 type customListener struct{ net.Listener }
 
 func (l *customListener) Addr() net.Addr { return normalizeAddr(l.Listener.Addr()) }
@@ -61,7 +61,8 @@ func (l *customListener) Accept() (net.Conn, error) {
 	return &customConn{c}, nil
 }
 
-// customConn also hides a file descriptor, through which an event loop would bypass the network's Read and Write.
+// customConn wraps a connection from an embedder's network, and normalizes its addresses. It also hides any file
+// descriptor, which an event loop would use to bypass the connection's Read and Write.
 type customConn struct{ net.Conn }
 
 func (c *customConn) LocalAddr() net.Addr  { return normalizeAddr(c.Conn.LocalAddr()) }

@@ -17,14 +17,15 @@ type DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 type listenKey struct{}
 
-// WithListen returns a context under which Listen calls listen. The value travels in the context because the exported
-// functions that open ports take one, and their signatures are permanent.
+// WithListen returns a context under which Listen calls listen. The value travels in the context because the
+// exported functions that open ports already take a context, and their signatures cannot change.
 func WithListen(ctx context.Context, listen ListenFunc) context.Context {
 	return context.WithValue(ctx, listenKey{}, listen)
 }
 
-// Listen opens a TCP listener at host:port. Its address and those of its connections are a *net.TCPAddr or a Name. The
-// operating system's connections get keepalive probes after a minute of silence, to find peers that have disappeared.
+// Listen opens a TCP listener at host:port. Every listener and connection address is a *net.TCPAddr or a Name. The
+// operating system's connections get keepalive probes after a minute of silence, to find peers that have
+// disappeared.
 func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	if listen, ok := ctx.Value(listenKey{}).(ListenFunc); ok {
 		l, err := listen(ctx, "tcp", addr)

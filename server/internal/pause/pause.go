@@ -1,5 +1,5 @@
-// Package pause notices that the whole process has not run, as after SIGSTOP or on a stalled machine. Requests that it
-// then reads from its sockets may be as old as the pause.
+// Package pause detects pauses of the whole process, such as those caused by SIGSTOP or a stalled machine. Requests
+// read from sockets afterwards may have waited since the pause began.
 package pause
 
 import (
@@ -8,27 +8,29 @@ import (
 )
 
 const (
-	// Shortest is the least gap between two beats that is a pause.
+	// Shortest is the minimum gap between two heartbeats that counts as a pause.
 	Shortest = time.Second
-	// drainPeriod is how long the process may take after a pause to read what has arrived during it.
+	// drainPeriod is the time allowed after a pause for reading the input that arrived during the pause.
 	drainPeriod = 5 * time.Second
 )
 
-// Watch takes all times in ns of one monotonic clock. Its zero value knows of no pause.
+// Watch detects pauses from gaps between heartbeats. All times are nanoseconds on the same monotonic clock. The
+// zero value is ready to use.
 type Watch struct {
-	beat atomic.Int64 // the latest; 0: none yet
+	beat atomic.Int64 // time of the latest heartbeat; 0 if none yet
 	last atomic.Pointer[span]
 }
 
-// span is a pause. first is the start of the earliest one since which the sockets may not have been read.
+// span is the interval of a pause. If several pauses occur less than drainPeriod apart, first is the start of the
+// earliest, because the sockets may not have been read since then.
 type span struct{ first, from, to int64 }
 
-// Beat must be called by one goroutine, several times in Shortest.
+// Beat records a heartbeat. A single goroutine must call it, several times per Shortest interval.
 func (w *Watch) Beat(now int64) {
 	if p, ok := w.pauseSinceLastBeat(now); ok {
 		w.last.Store(new(p))
 	}
-	w.beat.Store(now) // after last, so that Age sees the pause in one of them
+	w.beat.Store(now) // store after w.last, so that a concurrent Age cannot miss the pause
 }
 
 // pauseSinceLastBeat returns the pause since the latest beat, if there is one.
@@ -43,8 +45,8 @@ func (w *Watch) pauseSinceLastBeat(now int64) (span, bool) {
 	return span{beat, beat, now}, true
 }
 
-// Age returns how long a request may have waited for a pause to end, on a connection that was accepted at that time.
-// It is 0 without a recent pause. It does not rely on Beat to run first after one.
+// Age returns how long a request may have been delayed by a recent pause, given the time at which its connection
+// was accepted. It returns 0 if there was no recent pause. It works even if Beat has not run since the pause.
 func (w *Watch) Age(accepted, now int64) time.Duration {
 	p, ok := w.pauseSinceLastBeat(now)
 	if last := w.last.Load(); !ok && last != nil && now-last.to < int64(drainPeriod) {

@@ -1,5 +1,5 @@
-// Package pipe has connections within one process. Unlike those of net.Pipe they are buffered, because a Redis client
-// writes a whole pipeline before it reads the first reply.
+// Package pipe provides in-process connections. Unlike net.Pipe, they are buffered, because a Redis client writes a
+// whole pipeline before it reads the first reply.
 package pipe
 
 import (
@@ -12,14 +12,15 @@ import (
 	"time"
 )
 
-// The address of both ends of a pipe. It has a port, because clients split those of CLIENT LIST at the colon.
+// The address of both ends of a pipe. It includes a port, because clients split the addresses in CLIENT LIST at the
+// colon.
 const (
 	Network = "in-process"
 	Address = Network + ":0"
 )
 
 const (
-	capacity   = 16 << 20 // unread bytes at which a writer waits; more than TCP buffers by default
+	capacity   = 16 << 20 // writers block at this many unread bytes; larger than default TCP buffers
 	maxIdleBuf = 64 << 10 // the largest buffer that stays allocated while it is empty
 )
 
@@ -131,7 +132,7 @@ func (e *streamEnd) close() {
 
 type conn struct {
 	in, out *stream
-	writing sync.Mutex // keeps each Write in one piece
+	writing sync.Mutex // prevents concurrent Writes from interleaving
 }
 
 func (c *conn) Read(b []byte) (int, error) {
@@ -166,8 +167,8 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			return n, err
 		}
 		if s.reader.closed {
-			// As over TCP, the first write succeeds. So a client goes on to read why it was turned away, or the EOF
-			// after which it reconnects.
+			// As with TCP, the first write after the peer has closed succeeds. The client then reads the error that
+			// explains the close, or an EOF that makes it reconnect.
 			s.writer.close()
 			return len(b), nil
 		}

@@ -1,5 +1,5 @@
-// Package port has what the HTTP, gRPC and admin ports share: TLS, and the refusal of a client that speaks another
-// protocol.
+// Package port holds the code shared by the HTTP, gRPC and admin ports: TLS, and rejecting clients that speak the
+// wrong protocol.
 package port
 
 import (
@@ -32,11 +32,12 @@ const (
 	lingerBytes = 64 << 10
 )
 
-// TLS is the server's side of TLS on one port. A nil TLS is a port without.
+// TLS is the server-side TLS configuration of one port. A nil *TLS means plaintext.
 type TLS struct {
 	Certificates *transport.Certificates
 	Protocols    []string // for ALPN, by preference
-	// Optional lets clients without a certificate connect. The port must then check for one itself.
+	// Optional lets clients connect without a certificate. The port's handler must then check for a certificate
+	// itself.
 	Optional bool
 
 	mu           sync.Mutex
@@ -76,14 +77,14 @@ func (t *TLS) URL(l net.Listener) string {
 	return "http://" + l.Addr().String() + "/"
 }
 
-// Server returns c as the port speaks on it, with the certificates of this moment. It does no I/O.
+// Server wraps c in TLS with the current certificates, or returns c unchanged if t is nil. It does no I/O.
 func (t *TLS) Server(c net.Conn) net.Conn {
 	if t == nil {
 		return c
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if now := t.Certificates.Config(); now != t.from { // a config has its own ticket keys, so a reload ends resumption
+	if now := t.Certificates.Config(); now != t.from { // each config has its own ticket keys, so a reload invalidates session tickets
 		t.from, t.config = now, now.Clone()
 		t.config.NextProtos = t.Protocols
 		if t.Optional && now.ClientAuth == tls.RequireAndVerifyClientCert {
@@ -93,8 +94,8 @@ func (t *TLS) Server(c net.Conn) net.Conn {
 	return tls.Server(c, t.config)
 }
 
-// Handshake does the handshake of c, if it has TLS. It reports a failure, unless the client has said nothing, as a
-// TCP probe does.
+// Handshake performs the TLS handshake if c is a TLS connection. It calls report on failure, unless the client sent
+// nothing, as with a TCP probe.
 func Handshake(c net.Conn, report func(check.WiringCause, ...any)) error {
 	t, ok := c.(*tls.Conn)
 	if !ok {
@@ -105,8 +106,8 @@ func Handshake(c net.Conn, report func(check.WiringCause, ...any)) error {
 	var plain tls.RecordHeaderError
 	switch {
 	case err == nil:
-		_ = t.SetWriteDeadline(time.Time{}) // the first request is due by the same time
-	case errors.Is(err, net.ErrClosed): // by the server
+		_ = t.SetWriteDeadline(time.Time{}) // keep the read deadline for the first request
+	case errors.Is(err, net.ErrClosed): // closed by the server
 	case t.ConnectionState().Version == 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, os.ErrDeadlineExceeded)):
 	case errors.As(err, &plain) && plain.Conn != nil:
 		report(check.WiringPlaintext)
@@ -118,15 +119,15 @@ func Handshake(c net.Conn, report func(check.WiringCause, ...any)) error {
 	return err
 }
 
-// Refuse tells a client of HTTP/1.1 why the port does not serve it. The caller closes c.
+// Refuse sends an HTTP/1.1 400 response with message as its body. The caller closes c.
 func Refuse(c net.Conn, message string) {
 	_ = c.SetWriteDeadline(time.Now().Add(lingerFor))
 	_, _ = fmt.Fprintf(c, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s\n", len(message)+1, message)
 	drainBeforeClose(c)
 }
 
-// drainBeforeClose waits for the client to hang up. Closing with unread input would reset the connection, and the client
-// might never see why.
+// drainBeforeClose briefly discards input while waiting for the client to disconnect. Closing with unread input
+// would reset the connection, and the client might never see the error.
 func drainBeforeClose(c net.Conn) {
 	_ = c.SetReadDeadline(time.Now().Add(lingerFor))
 	_, _ = io.CopyN(io.Discard, c, lingerBytes)

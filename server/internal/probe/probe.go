@@ -12,12 +12,13 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// Awaited is why a cluster that is meant to be a shard decides nothing before it has been added. Where one load balancer
-// is in front of all shards, it would be a second, empty limiter, and its first key would keep it from being added.
+// Awaited is the not-ready reason of a cluster that is waiting to be added as a shard. Such a cluster must not
+// decide checks: behind a load balancer shared by all shards it would act as a second, empty limiter, and once it
+// stored a key it could not be added.
 const Awaited = "this cluster waits to become a shard: add it with stint shards add"
 
-// NotReady says in one line why a node cannot decide, or is not yet a voter that has caught up. It is empty if the
-// node is ready. Rollouts wait for that.
+// NotReady returns a one-line reason if the node cannot decide checks or is not yet a caught-up voter. It returns
+// "" if the node is ready, which is what rollouts wait for.
 func NotReady(node *introspect.Server) string {
 	if node.Sidecar != nil {
 		return node.Sidecar.NotReady()
@@ -36,8 +37,8 @@ func NotReady(node *introspect.Server) string {
 	return cmp.Or(strings.Join(strings.Fields(reason), " "), "no decision can be made through this node now")
 }
 
-// NotServing is NotReady for load balancers. A node whose failure mode answers in an outage must stay with them, or a
-// quorum loss would take all nodes away and leave nobody to answer.
+// NotServing is like NotReady, but for load balancers. A node with the failure mode "open" or "local" stays in
+// rotation during an outage. Otherwise a quorum loss would remove all nodes, and none could apply the failure mode.
 func NotServing(node *introspect.Server) string {
 	if mode := node.Asker.Mode; mode == policy.FailOpen || mode == policy.FailLocal {
 		return exclusionReason(node)
@@ -45,13 +46,13 @@ func NotServing(node *introspect.Server) string {
 	return NotReady(node)
 }
 
-// Rollout is the check of an orchestrator that has one flag for its load balancer and its rollouts, as Kubernetes does.
-// The zero value is ready for use.
+// Rollout is the readiness check for orchestrators such as Kubernetes, which use one probe for both load balancing
+// and rollouts. The zero value is ready for use.
 type Rollout struct{ joined atomic.Bool }
 
-// NotReady is the package's NotReady until the node has first been ready, so that a release that cannot join stops its
-// rollout, and NotServing from then on. It also passes while the quorum is lost to nodes that do not run: the rollout
-// that repairs them replaces them only after this node.
+// NotReady behaves like the package-level NotReady until the node first becomes ready, so that a release that
+// cannot join halts the rollout. From then on it behaves like NotServing. It also reports ready while the quorum is
+// lost because other nodes are stopped, since the rollout that would repair those nodes waits for this one.
 func (r *Rollout) NotReady(node *introspect.Server) string {
 	reason := NotReady(node)
 	switch {
@@ -67,7 +68,8 @@ func (r *Rollout) NotReady(node *introspect.Server) string {
 	return reason
 }
 
-// isDemotedMember reports whether a node with a members file is demoted. It has left, and is either back or about to stop.
+// isDemotedMember reports whether the node uses a members file and is currently a non-voter. Such a node has left
+// the cluster, and has either returned or is about to stop.
 func isDemotedMember(node *introspect.Server) bool {
 	if node.Cluster == nil {
 		return false
@@ -76,8 +78,8 @@ func isDemotedMember(node *introspect.Server) bool {
 	return s.MembersDeclared > 0 && slices.ContainsFunc(s.Nodes, func(n store.ClusterNode) bool { return n.ServerID == s.ServerID && !n.Voter })
 }
 
-// exclusionReason says why a node is no part of the deployment, if so. The state of other shards is no reason: all nodes
-// share it, and the keys of the remaining shards still need a node to go through.
+// exclusionReason returns why the node is not part of the deployment, or "". It ignores outages of other shards,
+// which affect all nodes alike: requests for the remaining shards still need a node to go through.
 func exclusionReason(node *introspect.Server) string {
 	if node.Awaited() {
 		return Awaited

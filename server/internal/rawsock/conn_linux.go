@@ -35,7 +35,7 @@ type conn struct {
 	in, out transfer
 }
 
-// transfer is the Read or Write that is under way. A closure in its place would be allocated for each call.
+// transfer holds the state of a Read or Write in progress. It avoids allocating a closure for each call.
 type transfer struct {
 	deadline lazyDeadline
 
@@ -61,7 +61,7 @@ func (c *conn) SyscallConn() (syscall.RawConn, error) { return c.raw, nil }
 func (c *conn) CloseWrite() error                     { return c.Conn.(*net.TCPConn).CloseWrite() }
 
 func (c *conn) Read(b []byte) (int, error) {
-	if len(b) == 0 { // recv would return 0, as at the end of the stream
+	if len(b) == 0 { // recv would return 0, which looks like EOF
 		return c.Conn.Read(b)
 	}
 	c.in.begin(b)
@@ -83,8 +83,8 @@ func (t *transfer) begin(b []byte) {
 	t.b, t.n, t.err = b, 0, nil
 }
 
-// finishTransfer returns the result of t, or the error of waiting for it. Errors are those of package net, because net/http tells
-// a broken connection from a bad request by their Op.
+// finishTransfer unlocks t and returns its result, or waitErr if waiting for the socket failed. Errors mimic
+// package net's, because net/http uses OpError.Op to distinguish a broken connection from a bad request.
 func (c *conn) finishTransfer(t *transfer, op string, waitErr error) (int, error) {
 	defer t.mu.Unlock()
 	t.deadline.setInUse(false)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// lazyDeadline is that of reads or of writes. It reaches the poller only when one of them begins or is under way, because
-// net/http sets eight deadlines for each request, most of them never used, and each moves a timer.
+// lazyDeadline is a read or write deadline that is passed to the poller only when I/O starts or is in progress.
+// net/http sets eight deadlines per request, most of them never used, and applying each would reset a timer.
 type lazyDeadline struct {
 	apply func(time.Time) error
 
@@ -22,7 +22,7 @@ func (d *lazyDeadline) set(t time.Time) {
 	d.mu.Unlock()
 }
 
-// setInUse says that a read or write begins or has ended.
+// setInUse records the start or end of a read or write.
 func (d *lazyDeadline) setInUse(inUse bool) {
 	d.mu.Lock()
 	d.inUse = inUse
@@ -33,7 +33,7 @@ func (d *lazyDeadline) setInUse(inUse bool) {
 func (d *lazyDeadline) applyIfInUse() {
 	if d.inUse && !d.wanted.Equal(d.applied) {
 		d.applied = d.wanted
-		_ = d.apply(d.wanted) // if the connection is closed, the read or write says so
+		_ = d.apply(d.wanted) // if the connection is closed, the read or write reports the error
 	}
 }
 

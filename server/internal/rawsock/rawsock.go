@@ -1,13 +1,14 @@
-// Package rawsock reads and writes sockets that never block, without telling Go's scheduler.
+// Package rawsock reads and writes non-blocking sockets with raw system calls, which bypass Go's scheduler.
 //
-// The scheduler takes the processor from a system call that lasts 20 µs, as a send often does, and wakes another thread
-// for it. And recv and send, unlike read and write, bypass the kernel's file layer and its permission checks. On systems
-// other than Linux, package net does the work.
+// When an ordinary system call lasts 20 µs, as a send often does, the scheduler wakes another thread to take over
+// the processor. Raw calls avoid this handoff. The package also uses recv and send, which, unlike read and write,
+// bypass the kernel's file layer and its permission checks. On systems other than Linux, it falls back to package
+// net.
 package rawsock
 
 import "net"
 
-// Listener returns a listener whose TCP connections work that way, and behave like those of l.
+// Listener wraps l so that its TCP connections use raw system calls. They otherwise behave the same.
 func Listener(l net.Listener) net.Listener { return listener{l} }
 
 type listener struct{ net.Listener }
@@ -17,7 +18,7 @@ func (l listener) Accept() (net.Conn, error) {
 	return Conn(c), err
 }
 
-// Conn is Listener for one connection. It returns any other than a TCP connection as it is.
+// Conn wraps a TCP connection to use raw system calls. Other connections are returned unchanged.
 func Conn(c net.Conn) net.Conn {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		return wrap(tcp)

@@ -1,10 +1,11 @@
-// Package redisnames knows the names of Redis's commands, including those that stint lacks. That tells a command
-// from a typing error or a password.
+// Package redisnames lists the names of Redis's commands, including those that stint lacks. It is used to
+// distinguish a real command name from a typo or a password.
 package redisnames
 
 import "strings"
 
-// Has reports whether Redis or Valkey has a command, which is named in lower case: blpop, client|pause.
+// Has reports whether name is a Redis or Valkey command. name must be in lower case, such as "blpop" or
+// "client|pause".
 func Has(name string) bool {
 	for known := range strings.FieldsSeq(names) {
 		if known == name {

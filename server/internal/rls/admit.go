@@ -17,7 +17,8 @@ import (
 const (
 	tokenKey = "x-stint-token"
 
-	// maxAuxCalls is how many health checks and reflection calls a connection may have at a time.
+	// maxAuxCalls is the maximum number of concurrent auxiliary calls (health checks and reflection) per
+	// connection.
 	maxAuxCalls = 16
 	// reflectionTimeout is how long a reflection call may last.
 	reflectionTimeout = time.Minute
@@ -28,13 +29,14 @@ var (
 	errTooManyAuxCalls = status.Errorf(codes.ResourceExhausted, "the connection has %d health checks and reflection calls open: end one, or open another connection", maxAuxCalls)
 )
 
-// admitCall sees the headers of each call, before it has a goroutine and before its message is read. It checks the
-// token, reports wiring errors, and bounds how long the call may wait for its message. It must not block.
+// admitCall is the gRPC tap handler. It runs on each call's headers, before a goroutine is started or the message
+// is read. It checks the token, reports gateway misconfigurations, and sets a timeout for receiving the message. It
+// must not block.
 func (s *Server) admitCall(ctx context.Context, call *tap.Info) (context.Context, error) {
 	p, _ := peer.FromContext(ctx)
 	c, path, token := p.AuthInfo.(*conn), call.FullMethodName, ""
 	if values := call.Header[tokenKey]; len(values) > 0 {
-		token = textproto.TrimString(values[0]) // HTTP/2 keeps the spaces that a client has read from the token file
+		token = textproto.TrimString(values[0]) // HTTP/2 does not trim whitespace that a client copied from the token file
 	}
 	authorized := !s.Token.Required() || s.Token.Check([]byte(token))
 	if authorized {
@@ -72,18 +74,19 @@ func (s *Server) admitCall(ctx context.Context, call *tap.Info) (context.Context
 		s.reportMisconfiguration(ctx, check.WiringEnvoyWrongToken)
 		err = errToken
 	}
-	if deadline, ok := ctx.Deadline(); err != nil || (ok && time.Until(deadline) <= readTimeout) { // as Envoy's is
+	if deadline, ok := ctx.Deadline(); err != nil || (ok && time.Until(deadline) <= readTimeout) { // Envoy normally sets a short enough deadline
 		return ctx, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, readTimeout) // only reading heeds it
+	ctx, cancel := context.WithTimeout(ctx, readTimeout) // affects only the reading of the message
 	_ = cancel                                           // grpc-go cancels the parent when the call ends
 	return ctx, nil
 }
 
-// timeoutTimerKey is the key of the *time.Timer that ends a side call.
+// timeoutTimerKey is the context key for the *time.Timer that cancels a health check or reflection call.
 type timeoutTimerKey struct{}
 
-// admitAuxCall admits a health check or a reflection call. It ends after timeout, or when the server stops.
+// admitAuxCall admits a health check or a reflection call. The call is canceled after timeout, or when the server
+// stops.
 func (s *Server) admitAuxCall(ctx context.Context, c *conn, timeout time.Duration) (context.Context, error) {
 	if c.auxCalls.Add(1) > maxAuxCalls {
 		c.auxCalls.Add(-1)

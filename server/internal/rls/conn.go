@@ -18,15 +18,16 @@ import (
 )
 
 const (
-	// idleAfter is the time without an authorized call after which a connection must make room for a new one.
+	// idleAfter is how long a connection may go without an authorized call before it can be evicted at the
+	// connection limit.
 	idleAfter = time.Second
 
-	// anonymousBytes is how much a connection may send in each readTimeout until it has shown the token. Health checks
-	// need far less. No call waits longer for its message, so this also bounds the memory that they hold.
+	// anonymousBytes is how much an unauthenticated connection may send per readTimeout. Health checks need far
+	// less. A call waits at most readTimeout for its message, so this also bounds the memory that such calls hold.
 	anonymousBytes = 128 << 10
 )
 
-// listener limits the connections and knows them all, which grpc-go does not offer.
+// listener limits and tracks open connections, which grpc-go cannot do itself.
 type listener struct {
 	net.Listener
 	report func(check.WiringCause, ...any)
@@ -67,28 +68,28 @@ func (l *listener) closeConnsIf(chosen func(*conn) bool) {
 	}
 }
 
-// conn is a client's connection, below TLS. Calls find it as the AuthInfo of their peer.
+// conn is a client's raw connection, beneath TLS. Handlers get it from peer.Peer.AuthInfo.
 type conn struct {
 	net.Conn
 	l              *listener
 	accepted       time.Time
-	handshakeDone  atomic.Bool  // the handshake is over
-	lastAuthorized atomic.Int64 // time from accepted to the last authorized call, ns; 0: there was none
+	handshakeDone  atomic.Bool  // the HTTP/2 preface has been received
+	lastAuthorized atomic.Int64 // time of the last authorized call, in ns since accepted; 0 if none
 	auxCalls       atomic.Int32
 	closeScheduled atomic.Bool
 
-	// Of Read, while there was no authorized call:
-	period time.Duration // since accepted, in readTimeouts
-	read   int           // bytes in that period
+	// Read uses these fields to enforce anonymousBytes until the first authorized call.
+	period time.Duration // number of readTimeout periods since accepted
+	read   int           // bytes read in the current period
 }
 
 func (*conn) AuthType() string { return "stint" }
 
-// markAuthorized notes an authorized call.
+// markAuthorized records the time of an authorized call.
 func (c *conn) markAuthorized() { c.lastAuthorized.Store(max(1, int64(time.Since(c.accepted)))) }
 
-// scheduleClose closes the connection when the calls that it has now are answered. grpc-go can send GOAWAY only to all
-// connections, and only for good.
+// scheduleClose closes the connection after one second, which gives calls in flight time to finish. GOAWAY is not
+// an option, because grpc-go can send it only to all connections, when stopping for good.
 func (c *conn) scheduleClose() {
 	if !c.closeScheduled.Swap(true) {
 		time.AfterFunc(time.Second, func() { _ = c.Close() })
@@ -120,9 +121,9 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// handshaker does TLS if the port has it, and reports clients that speak something else than HTTP/2.
+// handshaker performs the TLS handshake if TLS is enabled, and reports clients that do not speak HTTP/2.
 type handshaker struct {
-	credentials.TransportCredentials // for the methods that only clients use
+	credentials.TransportCredentials // supplies the client-side methods of the interface
 	tls                              *port.TLS
 	s                                *Server
 }
@@ -168,7 +169,7 @@ func (h handshaker) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	return nil, nil, errNotHTTP2
 }
 
-// replayConn is a connection whose first bytes are read again.
+// replayConn is a net.Conn that first returns the bytes already consumed during the handshake.
 type replayConn struct {
 	net.Conn
 	all io.Reader

@@ -11,13 +11,13 @@ import (
 
 var errPanic = status.Error(codes.Internal, "the call has failed: the log of the server says why")
 
-// recoverUnaryInterceptor lets a panic in a health check end only that call.
+// recoverUnaryInterceptor turns a panic in a health check into an error for that call.
 func (s *Service) recoverUnaryInterceptor(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (_ any, err error) {
 	defer s.recoverPanic(&err)
 	return next(ctx, request)
 }
 
-// recoverStreamInterceptor does the same for watches and reflection.
+// recoverStreamInterceptor turns a panic in a health watch or a reflection stream into an error for that call.
 func (s *Service) recoverStreamInterceptor(implementation any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 	defer s.recoverPanic(&err)
 	return next(implementation, stream)

@@ -16,7 +16,8 @@ var healthNames = []string{"", serviceName, "ratelimit"}
 // watchInterval is how often a Watch looks for a change.
 const watchInterval = 200 * time.Millisecond
 
-// healthServer is grpc.health.v1. Unlike grpc-go's own, it asks the node instead of being told, so it cannot be stale.
+// healthServer implements grpc.health.v1. Unlike grpc-go's implementation, it queries the node on each call instead
+// of storing a status, so it is never stale.
 type healthServer struct {
 	healthpb.UnimplementedHealthServer
 	s *Server
@@ -47,10 +48,10 @@ func (h healthServer) List(context.Context, *healthpb.HealthListRequest) (*healt
 	return all, nil
 }
 
-// Watch sends each change. When the server stops, it sends that and ends.
+// Watch streams each change of the health status. When the server stops, it sends the final status and returns.
 func (h healthServer) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
 	ctx := stream.Context()
-	ctx.Value(timeoutTimerKey{}).(*time.Timer).Stop() // the request has arrived
+	ctx.Value(timeoutTimerKey{}).(*time.Timer).Stop() // the request has arrived, so cancel the read timeout
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	last := healthpb.HealthCheckResponse_UNKNOWN
@@ -63,7 +64,7 @@ func (h healthServer) Watch(r *healthpb.HealthCheckRequest, stream healthpb.Heal
 			}
 		}
 		if ended {
-			return status.Error(codes.Unavailable, "the server is stopping") // or the client has gone
+			return status.Error(codes.Unavailable, "the server is stopping") // also reached when the client disconnects
 		}
 		select {
 		case <-tick.C:

@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// Handler returns the service for net/http: gRPC, and JSON at /json. The caller checks the token and reports unknown
-// methods. It has no goroutine between requests.
+// Handler returns the service for net/http: gRPC, and JSON at /json. The caller checks the token and reports
+// unknown methods. The handler runs no background goroutines.
 func (s *Service) Handler() http.Handler { return &handler{s, s.newGRPCServer()} }
 
 type handler struct {
@@ -38,8 +38,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	growStack(0)
-	// The request has no deadline and cannot be cancelled, or grpc-go would return while the call is being decided.
-	// Neither net/http's limit of streams nor a shutdown would count that call any more.
+	// Build a request without a deadline or cancellation. Otherwise grpc-go could return while the call is still
+	// being decided, and the call would escape both net/http's stream limit and graceful shutdown.
 	call := &http.Request{
 		Method: http.MethodPost, URL: methodURL, Header: plainCall, RemoteAddr: r.RemoteAddr,
 		ProtoMajor: 2, // HTTP/1.1 works too if the client reads trailers
@@ -58,8 +58,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// growStack enlarges the stack at once. Under net/http each call has new goroutines, whose stacks would be copied each
-// time they are full.
+// growStack grows the goroutine's stack in one step. Under net/http each call has new goroutines, whose stacks
+// would otherwise grow and be copied several times.
 //
 //go:noinline
 func growStack(i int) byte {
@@ -67,7 +67,8 @@ func growStack(i int) byte {
 	return buf[i]
 }
 
-// cancelOnErrorBody reports each failed read as a cancellation. grpc-go would take some resets for malformed messages.
+// cancelOnErrorBody turns every read error except io.EOF into context.Canceled. Otherwise grpc-go would mistake
+// some stream resets for malformed messages.
 type cancelOnErrorBody struct{ io.ReadCloser }
 
 func (b cancelOnErrorBody) Read(p []byte) (int, error) {
@@ -78,7 +79,8 @@ func (b cancelOnErrorBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// noFlushWriter sends a response with one write instead of three. It also serves writers that cannot flush.
+// noFlushWriter suppresses flushes, so that a response takes one write instead of three. It also lets grpc-go use a
+// ResponseWriter that cannot flush.
 type noFlushWriter struct {
 	http.ResponseWriter
 	begun bool
@@ -89,7 +91,7 @@ func (w *noFlushWriter) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// Flush ends the headers, so that the status becomes a trailer.
+// Flush only finalizes the headers, so that the gRPC status is sent as a trailer.
 func (w *noFlushWriter) Flush() {
 	if !w.begun {
 		w.begun = true

@@ -14,7 +14,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// maxJSON is the largest body of /json, in bytes. Decoded, it can take a hundred times as much.
+// maxJSON is the maximum size of a /json request body, in bytes. The decoded message can be a hundred times larger.
 const maxJSON = 64 << 10
 
 // overLimit is the overall_code OVER_LIMIT.
@@ -22,7 +22,7 @@ const overLimit = 2
 
 // serveJSON answers /json as envoyproxy/ratelimit does: for any method, with 200, 429, or 400 for every error.
 func (s *Service) serveJSON(w http.ResponseWriter, r *http.Request) {
-	ctx := peer.NewContext(r.Context(), &peer.Peer{Addr: &net.UnixAddr{Name: r.RemoteAddr}}) // only its text is used
+	ctx := peer.NewContext(r.Context(), &peer.Peer{Addr: &net.UnixAddr{Name: r.RemoteAddr}}) // any net.Addr will do, as only String is called
 	reject := func(reason string) { http.Error(w, "Bad Request: "+reason, http.StatusBadRequest) }
 	text, err := io.ReadAll(io.LimitReader(r.Body, maxJSON+1))
 	if err != nil {
@@ -37,11 +37,11 @@ func (s *Service) serveJSON(w http.ResponseWriter, r *http.Request) {
 	}
 	request, response := dynamicpb.NewMessage(method().Input()), dynamicpb.NewMessage(method().Output())
 	if err := protojson.Unmarshal(text, request); err != nil {
-		s.reportMisconfiguration(ctx, check.WiringEnvoyMalformed, "error", "the body of /json is no RateLimitRequest") // err may quote a key
+		s.reportMisconfiguration(ctx, check.WiringEnvoyMalformed, "error", "the body of /json is no RateLimitRequest") // do not log err, which may quote a key
 		reject(`want {"domain": "shop", "descriptors": [{"entries": [{"key": "user", "value": "alice"}]}]}: ` + err.Error())
 		return
 	}
-	message, _ := proto.Marshal(request) // it has just been validated
+	message, _ := proto.Marshal(request) // cannot fail: request was just validated
 	if message, err = s.Call(ctx, message); err != nil {
 		reject(status.Convert(err).Message())
 		return
@@ -58,5 +58,5 @@ func (s *Service) serveJSON(w http.ResponseWriter, r *http.Request) {
 	if response.Get(method().Output().Fields().ByName("overall_code")).Enum() == overLimit {
 		w.WriteHeader(http.StatusTooManyRequests)
 	}
-	_, _ = w.Write(text) // if the client has gone, it needs no answer
+	_, _ = w.Write(text) // an error means that the client has disconnected
 }

@@ -15,16 +15,18 @@ import (
 )
 
 // descriptorSet is the FileDescriptorSet of the service, cut down to the messages that it uses. Envoy's generated
-// code would add megabytes, and tie a host to our version of it. `go test -run TestSchema -update` writes it.
+// code would add megabytes, and tie embedding applications to our version of that code. `go test -run TestSchema
+// -update` regenerates the file.
 //
 //go:embed rls.binpb
 var descriptorSet []byte
 
-// schema describes all services of the gRPC port, and none of the host's.
+// schema returns the descriptors of all services on the gRPC port. It excludes the embedding application's
+// services.
 var schema = sync.OnceValue(func() *protoregistry.Files {
 	var set descriptorpb.FileDescriptorSet
 	if err := proto.Unmarshal(descriptorSet, &set); err != nil {
-		panic(err) // TestSchema rules it out
+		panic(err) // unreachable: TestSchema validates the embedded file
 	}
 	for _, f := range []protoreflect.FileDescriptor{
 		healthpb.File_grpc_health_v1_health_proto,

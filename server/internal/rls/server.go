@@ -21,44 +21,47 @@ import (
 	"github.com/stint-dev/stint/server/transport"
 )
 
-// Limits for clients. They are those of the HTTP port.
+// Limits for clients, the same as on the HTTP port.
 const (
-	maxStreams  = 100             // calls at a time on one connection; Envoy opens another for more
+	maxStreams  = 100             // concurrent calls per connection; beyond this, Envoy opens another connection
 	maxHeader   = 32 << 10        // bytes of a call's metadata
 	readTimeout = 5 * time.Second // from the headers of a call to the end of its message
 	idleTimeout = 2 * time.Hour
 
-	// streamWindow is how many bytes of a call may wait unread. A fixed one saves the pings that estimate the bandwidth.
+	// streamWindow is the HTTP/2 flow control window per call, in bytes. A static window avoids the pings that
+	// estimate bandwidth.
 	streamWindow = 64 << 10
-	// workers are goroutines that keep their grown stacks between calls. Further calls get new ones.
+	// workers is the number of pooled goroutines, which keep their grown stacks between calls. When all are busy,
+	// calls get new goroutines.
 	workers = 64
 )
 
-// Options are what a Server serves.
+// Options configures a Server.
 type Options struct {
 	Service
-	Token        *introspect.Password // calls other than health checks must have it in x-stint-token
+	Token        *introspect.Password // required in x-stint-token for all calls except health checks
 	NotServing   func() string        // why health checks fail, or ""
 	Excluded     func() string        // as in ask.Asker
 	Certificates *transport.Certificates
-	MaxConns     int // when one more comes, idle ones are closed
+	MaxConns     int // at this limit, a new connection evicts idle connections
 }
 
 // Server serves one address by gRPC until Shutdown. A nil Server serves nothing.
 type Server struct {
 	Options
-	Addr net.Addr // where it listens, with the port that the system chose for 0
+	Addr net.Addr // the listen address, with the actual port if port 0 was requested
 
 	grpc     *grpc.Server
 	conns    *listener
-	stopping context.Context // it ends the streams that would never end by themselves
+	stopping context.Context // canceled by Shutdown, to end long-lived streams
 	stop     context.CancelFunc
-	ended    chan struct{} // closed when nothing is served any more
+	ended    chan struct{} // closed when the gRPC server has stopped
 }
 
 // Serve serves the rate limit service, health checks and reflection at addr: host:port or tls:host:port.
 func Serve(ctx context.Context, addr string, o Options) (*Server, error) {
-	// With http/1.1, a client of the wrong port gets far enough to be told so.
+	// Offer http/1.1 in ALPN too, so that an HTTP client on the wrong port completes the handshake and gets an
+	// explanation.
 	l, secure, err := port.Listen(ctx, addr, &port.TLS{Certificates: o.Certificates, Protocols: []string{"h2", "http/1.1"}})
 	if err != nil {
 		return nil, err
@@ -68,7 +71,7 @@ func Serve(ctx context.Context, addr string, o Options) (*Server, error) {
 	return s, nil
 }
 
-// ServeOn is Serve on a listener that is open.
+// ServeOn is like Serve, but uses an existing listener.
 func ServeOn(l net.Listener, secure *port.TLS, o Options) *Server {
 	report := func(cause check.WiringCause, args ...any) { o.Wiring.Report(o.Log, cause, args...) }
 	s := &Server{Options: o, Addr: secure.Addr(l), conns: newListener(l, o.MaxConns, report), ended: make(chan struct{})}
@@ -107,15 +110,15 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		return nil
 	}
 	s.stop()
-	s.conns.closeConnsIf(func(c *conn) bool { return !c.handshakeDone.Load() }) // grpc-go would wait for their handshakes
+	s.conns.closeConnsIf(func(c *conn) bool { return !c.handshakeDone.Load() }) // grpc-go would wait for unfinished handshakes
 	go s.grpc.GracefulStop()
 	select {
 	case <-s.ended:
 		return nil
 	case <-ctx.Done():
 	}
-	// As on the HTTP port, a call that waits for a quorum is not waited for. It ends when the store is closed, and
-	// GracefulStop with it.
+	// As on the HTTP port, do not wait for calls that are blocked on a quorum. They end when the store is closed,
+	// and GracefulStop then returns.
 	_ = s.conns.Close()
 	s.conns.closeConnsIf(func(*conn) bool { return true })
 	return fmt.Errorf("calls over gRPC were cut off: %w", ctx.Err())

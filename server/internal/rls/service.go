@@ -24,8 +24,8 @@ const (
 	methodName  = "ShouldRateLimit"
 	methodPath  = "/" + serviceName + "/" + methodName
 
-	// MaxMessage is the largest message that is read. Envoy takes headers of 60 KiB, and each may be in several
-	// descriptors. Callers must not get rid of their limits by sending long ones.
+	// MaxMessage is the maximum size of a request message. It is generous so that callers cannot evade their limits
+	// by sending long headers: Envoy accepts 60 KiB of headers, and each header may appear in several descriptors.
 	MaxMessage = 256 << 10
 )
 
@@ -34,7 +34,7 @@ type Service struct {
 	// Call answers an encoded RateLimitRequest with an encoded RateLimitResponse, or with a gRPC status. A Server
 	// takes nil to mean that there are no rules.
 	Call func(ctx context.Context, request []byte) ([]byte, error)
-	// HasRules reports whether Call has any now; nil: always.
+	// HasRules reports whether any Envoy rules are currently loaded. If nil, rules are assumed to exist.
 	HasRules func() bool
 
 	Wiring *check.WiringErrors
@@ -46,12 +46,12 @@ var (
 	errUnknown = status.Error(codes.Unimplemented, "the only method for Envoy is "+methodPath)
 )
 
-// newGRPCServer returns a gRPC server that has the service.
+// newGRPCServer returns a gRPC server with the rate limit service registered.
 func (s *Service) newGRPCServer(options ...grpc.ServerOption) *grpc.Server {
 	g := grpc.NewServer(append(options,
 		grpc.ForceServerCodecV2(codec{}),
 		grpc.MaxRecvMsgSize(MaxMessage),
-		// Without a decompressor, grpc-go would refuse the call where no wiring error can be reported.
+		// Without a decompressor, grpc-go would reject a gzip call before stint could report the misconfiguration.
 		//lint:ignore SA1019 the replacement is global
 		grpc.RPCDecompressor(grpc.NewGZIPDecompressor()),
 		grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return errUnknown }),
@@ -66,7 +66,6 @@ func (s *Service) newGRPCServer(options ...grpc.ServerOption) *grpc.Server {
 	return g
 }
 
-// handleShouldRateLimit answers one call.
 func (s *Service) handleShouldRateLimit(_ any, ctx context.Context, receive func(any) error, _ grpc.UnaryServerInterceptor) (_ any, err error) {
 	defer s.recoverPanic(&err)
 	growStack(0)
@@ -77,7 +76,7 @@ func (s *Service) handleShouldRateLimit(_ any, ctx context.Context, receive func
 			s.reportMisconfiguration(ctx, check.WiringEnvoyTooLarge, "error", err)
 		case codes.Internal, codes.Unimplemented:
 			s.reportMisconfiguration(ctx, check.WiringEnvoyMalformed, "error", err)
-		} // otherwise it was cut off: Envoy cancels a call when its caller hangs up
+		} // other errors are interruptions: Envoy cancels a call when its client disconnects
 		return nil, err
 	}
 	*m, err = s.Call(ctx, *m)
@@ -96,11 +95,11 @@ func Client(ctx context.Context) string {
 	return ""
 }
 
-// rawMessage is a message that codec leaves as it is.
+// rawMessage is an encoded protobuf message that codec passes through unchanged.
 type rawMessage []byte
 
-// codec is protobuf, except for encoded messages. Package envoy reads and writes those in place, at a fraction of
-// the cost of generated code.
+// codec is a protobuf codec that passes rawMessage values through. Package envoy reads and writes raw messages in
+// place, at a fraction of the cost of generated code.
 type codec struct{}
 
 func (codec) Name() string { return "proto" }

@@ -13,11 +13,11 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Node is what SHARDS needs of the server. The functions are called only when a command runs.
+// Node holds the server callbacks that the SHARDS command needs. They are called only when a command runs.
 type Node struct {
 	Router func() *Router                // returns nil without a Raft log
 	Alone  func() store.Shard            // describes a cluster to which no shard was ever added
-	Done   func(*command.ConnCtx, error) // replies OK, or an error of the cluster
+	Done   func(*command.ConnCtx, error) // writes OK or the cluster's error as the reply
 }
 
 const (
@@ -27,14 +27,14 @@ const (
 	// noPort is the Raft address of a node that has a log, but no port.
 	noPort = "local"
 
-	maxAddr  = 261 // bytes: a host name, a colon and a port
+	maxAddr  = 261 // max bytes of host:port
 	maxToken = 64  // bytes
 
-	// listTimeout is how long SHARDS LIST waits for the other shards. It then shows what it has last heard.
+	// listTimeout is how long SHARDS LIST waits for the other shards before showing their last known state.
 	listTimeout = 2 * time.Second
 )
 
-// Commands has SHARDS.
+// Commands returns the definition of the SHARDS command.
 func (n Node) Commands() []command.Command {
 	const flags = command.Admin | command.Slow
 	return []command.Command{{
@@ -50,7 +50,8 @@ func (n Node) Commands() []command.Command {
 			{
 				Name: "add", Syntax: "raft-addr [FORCE]", Arity: -3, Flags: flags, Conn: n.requireShardSupport(n.handleShardsAdd),
 				Summary: "Adds an empty cluster as a shard without slots, and replies its ID",
-				// This subcommand and the next three send keys to other machines, or give them up.
+				// This subcommand and the next three need access to all keys, because they can move keys to other
+				// machines or discard them.
 				Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 			},
 			{
@@ -72,7 +73,7 @@ func (n Node) Commands() []command.Command {
 	}}
 }
 
-// requireShardSupport runs f if this node can have shards.
+// requireShardSupport wraps f in a handler that replies with an error if this node has no Raft log or no Raft port.
 func (n Node) requireShardSupport(f func(*command.ConnCtx, *Router)) func(*command.ConnCtx) {
 	return func(c *command.ConnCtx) {
 		switch r := n.Router(); {
@@ -119,7 +120,8 @@ func (n Node) handleShardsRemove(c *command.ConnCtx, r *Router) {
 	n.runRebalance(c, r, store.Rebalance{Remove: int(id)}, c.Args[3:])
 }
 
-// runRebalance reads the options of a rebalance, requests it, and replies its progress.
+// runRebalance parses the options of SHARDS REBALANCE or REMOVE, requests the rebalance, and replies with its
+// progress.
 func (n Node) runRebalance(c *command.ConnCtx, r *Router, goal store.Rebalance, options [][]byte) {
 	for ; len(options) > 0; options = options[1:] {
 		switch arg := options[0]; {
@@ -139,7 +141,7 @@ func (n Node) runRebalance(c *command.ConnCtx, r *Router, goal store.Rebalance, 
 			goal.Token = string(options[0])
 		}
 	}
-	if goal.Token == "" { // the connection is the operator
+	if goal.Token == "" { // default to a token that identifies this connection
 		goal.Token = processID + "-" + strconv.FormatUint(c.Conn.ID, 10)
 	}
 	p, err := r.Rebalance(goal)
@@ -150,7 +152,7 @@ func (n Node) runRebalance(c *command.ConnCtx, r *Router, goal store.Rebalance, 
 	c.W.Value(resp.Map{"moved", p.Moved, "total", p.Total, "done", boolToInt(p.Done), "stalled", p.Stalled})
 }
 
-// processID tells the connections of this process from those of others, whose IDs are the same.
+// processID is a random prefix that makes connection IDs unique across processes.
 var processID = rand.Text()
 
 func (n Node) handleShardsStop(c *command.ConnCtx, r *Router) { n.Done(c, r.StopRebalance()) }

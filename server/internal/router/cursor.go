@@ -1,7 +1,7 @@
 package router
 
-// CursorShard returns the least ID of the shard on which SCAN goes on from a cursor.
+// CursorShard returns the shard ID in a SCAN cursor. The scan continues on the first shard with at least this ID.
 func CursorShard(cursor uint64) int { return int(cursor >> cursorBits) }
 
-// FirstCursor returns the cursor with which SCAN skips the shards before an ID.
+// FirstCursor returns the SCAN cursor that starts at the given shard, skipping shards with lower IDs.
 func FirstCursor(shard int) uint64 { return uint64(shard) << cursorBits }

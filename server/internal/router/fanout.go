@@ -13,16 +13,16 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// This file has the commands on several keys that need not be atomic, and those on all keys.
+// This file fans out multi-key commands that need not be atomic, and commands that cover the whole keyspace.
 
-// partResults collects the results of the parts of one request that were not ok.
+// partResults accumulates the per-shard results of one request, keeping the worst failure.
 type partResults struct {
 	worst     result
 	anyFailed bool
-	applied   bool // another part was
+	applied   bool // at least one shard applied its part
 }
 
-// record records a result, and reports whether it is ok.
+// record adds one shard's result, and reports whether that result is a success.
 func (f *partResults) record(r result) bool {
 	if r.ok() {
 		f.applied = true
@@ -34,7 +34,7 @@ func (f *partResults) record(r result) bool {
 	return false
 }
 
-// combinedResult returns the result of the whole command, which is reply if all parts were ok.
+// combinedResult returns the result of the whole command: reply if every shard succeeded, and a failure otherwise.
 func (f *partResults) combinedResult(reply []byte, cmd *command.Command) result {
 	switch writes := cmd.Flags&command.Write != 0; {
 	case !f.anyFailed:
@@ -58,10 +58,11 @@ func indexesUpTo(n int) []int {
 	return all
 }
 
-// runMultiKeyCommand runs MGET, or a command that counts its keys, such as DEL.
+// runMultiKeyCommand splits the keys of a command among their shards and merges the replies. It handles MGET, and
+// commands such as DEL that reply with a count.
 func (c *batchRunner) runMultiKeyCommand(r *store.Request) result {
 	cmd, keys := c.Table.All[r.Cmd], r.Args[1:]
-	if check := new(command.Ctx); !check.Keys(keys) { // before any shard deletes
+	if check := new(command.Ctx); !check.Keys(keys) { // validate all keys before any shard deletes one
 		return result{reply: check.W.B}
 	}
 	var failed partResults
@@ -92,7 +93,8 @@ func (c *batchRunner) runMultiKeyCommand(r *store.Request) result {
 	return failed.combinedResult(w.B, cmd)
 }
 
-// runOnAllShards runs a command on all keys. With own, only overrides are listed beyond this node's shard.
+// runOnAllShards runs a command that covers the whole keyspace. With ownShardOnly, commands of the "keys" group run
+// only on this node's shard, while others, such as OVERRIDE LIST, still cover all shards.
 func (c *batchRunner) runOnAllShards(r *store.Request, ownShardOnly bool) result {
 	removed := func(s store.Shard) bool { return c.Shards().Find(s.ID) == nil }
 	for {
@@ -127,7 +129,8 @@ func (c *batchRunner) fanOutAndMerge(m *store.ShardMap, r *store.Request, ownSha
 		if m.Unsettled.Len() > 0 {
 			return errorResult(command.ErrMoving)
 		}
-		// The first shard knows first of a rebalance, during which keys would escape a flush.
+		// Run on the first shard before the others: it is the first to know of a rebalance, during which moving
+		// keys would escape a flush.
 		results = c.runOnShards(m, r, ids[0])
 		if !results[0].ok() {
 			return results[0]
@@ -170,7 +173,7 @@ func (c *batchRunner) fanOutAndMerge(m *store.ShardMap, r *store.Request, ownSha
 	return failed.combinedResult(w.B, cmd)
 }
 
-// runOnShards runs the same request on shards.
+// runOnShards runs the same request on each of the given shards, in parallel.
 func (c *batchRunner) runOnShards(m *store.ShardMap, r *store.Request, shards ...int) (results []result) {
 	if len(shards) == 0 {
 		return nil
@@ -185,7 +188,7 @@ func (c *batchRunner) runOnShards(m *store.ShardMap, r *store.Request, shards ..
 	return results
 }
 
-// sortedOverrides puts the rows of all shards into the order of one, and obeys COUNT.
+// sortedOverrides sorts the override rows from all shards by key, as a single shard would, and applies COUNT.
 func sortedOverrides(cmd *command.Command, args, rows [][]byte) [][]byte {
 	type keyed struct{ key, row []byte }
 	all := make([]keyed, len(rows))
@@ -204,13 +207,14 @@ func sortedOverrides(cmd *command.Command, args, rows [][]byte) [][]byte {
 	return rows
 }
 
-// cursorBits are those of one shard's cursor, with engine.DefaultShards. The ID of the shard is above them, which
-// keeps cursors exact in clients that hold them as floating point numbers.
+// cursorBits is the width of a single shard's SCAN cursor, given engine.DefaultShards stripes. The shard ID goes
+// directly above these bits, so that cursors stay exact in clients that store them as floating-point numbers.
 const cursorBits = 46
 
-// runScanStep runs one step of SCAN on the shard of its cursor, or on the next one if that has been removed.
+// runScanStep runs one SCAN step on the cursor's shard, or on the next shard if the cursor's shard has been
+// removed.
 func (c *batchRunner) runScanStep(m *store.ShardMap, r *store.Request) result {
-	cursorIndex := 1 + strings.Count(c.Table.All[r.Cmd].FullName(), "|") // OVERRIDE SCAN has its cursor one word later
+	cursorIndex := 1 + strings.Count(c.Table.All[r.Cmd].FullName(), "|") // in OVERRIDE SCAN, the cursor follows the subcommand
 	cursor, ok := command.ParseNumber(r.Args[cursorIndex], math.MaxUint64)
 	if !ok {
 		return errorResult(command.ErrCursor)

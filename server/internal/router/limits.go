@@ -16,34 +16,36 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// LIMITALL and ENFORCE on several shards: all shards check, and then one after another takes, that of the scarcest
-// limit first. A request is allowed only if all have taken, so no limit is exceeded. One that loses a race in between
-// keeps what it has taken: a refund could arrive after the units have been refilled, and give them away twice.
+// A LIMITALL or ENFORCE that spans shards runs in two phases. First all shards check their limits without charging.
+// Then they charge one at a time, starting with the shard whose limit has the fewest requests left. The request is
+// allowed only if every shard has charged it, so no limit is exceeded. If it loses a race between the phases, its
+// earlier charges are not rolled back: a refund could arrive after the units have refilled, and hand them out
+// twice.
 
-// crossShardCheck is such a request.
+// crossShardCheck is the state of a LIMITALL or ENFORCE whose limits may be on several shards.
 type crossShardCheck struct {
 	*batchRunner
 	request *store.Request
 	command check.Command
 	check   *check.Check
 	resent  bool              // see store.Batch
-	modes   []policy.FailMode // that the caller chose, by limit; may be empty
+	modes   []policy.FailMode // the caller's failure mode for each limit; may be empty
 
 	encoder check.Encoder
 	slots   []uint16
 	rows    []limitState
 
-	decided bool   // a shard has answered
-	charged bool   // one may have taken units of the limits that are all or nothing
-	failure result // ends the request, unless it is zero
+	decided bool   // at least one shard has replied
+	charged bool   // a shard may have charged some of the all-or-nothing limits
+	failure result // if non-zero, the whole request fails with this result
 }
 
 // limitState is the state of one limit.
 type limitState struct {
 	check.Row
 	answered bool   // Row is set
-	down     result // why its shard has not answered
-	charged  bool   // its shard has charged it
+	down     result // why the limit's shard did not decide
+	charged  bool   // the limit's shard has charged the cost
 }
 
 func (s *crossShardCheck) isAllOrNothing(i int) bool {
@@ -65,8 +67,9 @@ func (s *crossShardCheck) hasFailed() bool {
 // maxIndependent bounds the goroutines of one pipeline.
 const maxIndependent = 256
 
-// countIndependentRequests returns how many requests at the beginning are LIMITALL, ENFORCE or SETTLE, and need not wait for each other: those
-// without a slot in common, and the ENFORCEs of a sidecar, which are of different callers.
+// countIndependentRequests returns how many leading LIMITALL, ENFORCE or SETTLE requests can run concurrently.
+// Requests are independent if they share no hash slot. If unrelated is set, as for a sidecar's batch, ENFORCE
+// requests come from different callers and are always independent.
 func (c *batchRunner) countIndependentRequests(requests []store.Request, unrelated bool) (n int) {
 	var used slot.Set
 	for ; n < min(len(requests), maxIndependent); n++ {
@@ -85,7 +88,7 @@ func (c *batchRunner) countIndependentRequests(requests []store.Request, unrelat
 	return n
 }
 
-// runCrossShardConcurrently runs independent requests at once, so that they share round trips and commits.
+// runCrossShardConcurrently runs independent requests in parallel, so that they share round trips and commits.
 func (c *batchRunner) runCrossShardConcurrently(requests []store.Request, modes [][]policy.FailMode, resent bool) []result {
 	c.results = slices.Grow(c.results[:0], len(requests))[:len(requests)]
 	var others sync.WaitGroup
@@ -101,7 +104,8 @@ func (c *batchRunner) runCrossShardConcurrently(requests []store.Request, modes 
 	return c.results
 }
 
-// runCrossShard runs a LIMITALL, an ENFORCE or a SETTLE. modes begins with those of the request.
+// runCrossShard runs a LIMITALL, ENFORCE or SETTLE that may span shards. modes[0], if present, holds the failure
+// modes for r.
 func (c *batchRunner) runCrossShard(r *store.Request, modes [][]policy.FailMode, resent bool) result {
 	cmd := c.Table.All[r.Cmd]
 	if cmd.Name == "settle" {
@@ -125,11 +129,11 @@ func (c *batchRunner) runCrossShard(r *store.Request, modes [][]policy.FailMode,
 		return result{reply: s.encodeMergedReply(denied)}
 	}
 	if s.charged && s.failure.outcome == store.NotApplied {
-		s.failure.outcome = store.Unknown // so that it is sent again only if it has IDs
+		s.failure.outcome = store.Unknown // partly charged, so safe to retry only with request IDs
 	}
 	line, _ := check.ErrorOf(s.failure.reply)
 	wasRepeat := slices.ContainsFunc(s.rows, func(r limitState) bool { return r.Reason == check.ReasonRepeat })
-	if s.charged && !wasRepeat && strings.HasPrefix(string(line), "OOM ") { // CHECK decides it again, and meets these receipts
+	if s.charged && !wasRepeat && strings.HasPrefix(string(line), "OOM ") { // tell CHECK, whose retry will find the receipts of these charges
 		return errorResult(string(line) + check.PartlyCharged)
 	}
 	return s.failure
@@ -145,7 +149,7 @@ func (s *crossShardCheck) syntaxError() result {
 	return errorResult(s.check.Err.Line(leases))
 }
 
-// decideLimits gives each limit a row, or sets failure.
+// decideLimits fills in s.rows with a result for each limit, or sets s.failure.
 func (s *crossShardCheck) decideLimits() {
 	var together, apart []int
 	for i := range s.check.Limits {
@@ -169,7 +173,7 @@ func (s *crossShardCheck) decideLimits() {
 	s.applyLostShardFailureModes()
 }
 
-// partitionByFirstLimitShard divides limits into those on the shard of the first, and the rest.
+// partitionByFirstLimitShard splits limits into those on the same shard as limits[0], and the rest.
 func (s *crossShardCheck) partitionByFirstLimitShard(limits []int) (same, rest []int) {
 	m := s.Shards()
 	for _, i := range limits {
@@ -198,9 +202,10 @@ func (s *crossShardCheck) prepareAndCharge(together []int) {
 	}
 }
 
-// prepareLimits asks all shards without taking. A denial counts even then, towards a ban too, but a LIMITALL that is an
-// error must have no effect. So the shard of a limit that looks wrong is asked first. It has the last word, because this
-// node's copy of the policies may lag.
+// prepareLimits runs the first phase, in which all shards check their limits without charging. A denial is counted
+// even in this phase, including towards a ban, but an invalid LIMITALL must have no effect. So if a limit looks
+// invalid, its shard is asked first. That shard is authoritative, because this node's copy of the policies may be
+// stale.
 func (s *crossShardCheck) prepareLimits(limits []int) {
 	if s.command == check.CmdLimitAll {
 		if at := command.RejectedLimit(s.Table.All[s.request.Cmd], s.request.Args, s.Asker.State.Begin(0)); at >= 0 {
@@ -233,7 +238,7 @@ func (s *crossShardCheck) encodeLimits(limits []int) [][]byte {
 	return s.encoder.LimitAll(s.check.Subset(limits))
 }
 
-// sendLimits sends limits to their shards at once. With prepare, they take nothing.
+// sendLimits sends limits to their shards in parallel. If prepare is set, the shards check but do not charge.
 func (s *crossShardCheck) sendLimits(limits []int, prepare bool) {
 	s.scatterGather(s.request, s.slots, limits, sendOptions{prepare: prepare}, s.encodeLimits, func(limits []int, r result) {
 		takes := !prepare && slices.ContainsFunc(limits, s.isAllOrNothing)
@@ -258,7 +263,7 @@ func (s *crossShardCheck) sendLimits(limits []int, prepare bool) {
 	})
 }
 
-// readRows takes the rows of a reply, or makes its error the request's.
+// readRows stores the rows of a shard's reply in s.rows. An error reply fails the whole request.
 func (s *crossShardCheck) readRows(limits []int, r result) {
 	reader := check.NewReader(r.reply)
 	rows, err := reader.Rows(s.command, nil)
@@ -284,8 +289,8 @@ func (s *crossShardCheck) encodeMergedReply(denied bool) []byte {
 		case !denied || s.command == check.CmdEnforce:
 		case r.HasLease:
 			r.Lease = nil
-		case s.rows[i].charged && s.check.Limits[i].ID != nil && r.Reason != check.ReasonOpen: // open: it had no memory
-			r.Reason = check.ReasonRepeat // as a retry would say, so that the caller can cancel it
+		case s.rows[i].charged && s.check.Limits[i].ID != nil && r.Reason != check.ReasonOpen: // ReasonOpen means out of memory, so nothing was stored
+			r.Reason = check.ReasonRepeat // report the charge as a retry would, so that the caller can cancel it
 		}
 	}
 	if s.command == check.CmdEnforce {

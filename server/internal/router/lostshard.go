@@ -10,8 +10,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// applyLostShardFailureModes answers the limits of shards that are down by their failure modes, so that the others are still
-// enforced.
+// applyLostShardFailureModes applies failure modes to the limits whose shards are down, so that the other limits
+// are still enforced.
 func (s *crossShardCheck) applyLostShardFailureModes() {
 	var lost []int
 	var worst result
@@ -41,14 +41,15 @@ func (s *crossShardCheck) applyLostShardFailureModes() {
 	}
 	s.readRows(lost, result{reply: reply})
 	for _, i := range lost {
-		if r := &s.rows[i]; r.Reason == check.ReasonError { // ENFORCE says why, as for any limit that fails in that mode
+		if r := &s.rows[i]; r.Reason == check.ReasonError { // ENFORCE rows carry the cause when the failure mode is "error"
 			r.Error = command.ErrDown(worst.reason.String())
 		}
 	}
 }
 
-// shouldFailWholeRequest reports whether the request gets the outcome of its worst shard, as it would without shards. ask.Asker
-// then applies the failure modes, and marks its answer for a client that can try another node.
+// shouldFailWholeRequest reports whether the whole request fails with the worst shard's outcome, as it would
+// without sharding. ask.Asker then applies the failure modes, and marks the reply as a fallback for clients that
+// can try another node.
 func (s *crossShardCheck) shouldFailWholeRequest(worst result) bool {
 	limitAll := s.command == check.CmdLimitAll
 	switch {
@@ -57,7 +58,8 @@ func (s *crossShardCheck) shouldFailWholeRequest(worst result) bool {
 	case s.decided:
 		return false
 	}
-	// The Asker cannot tell whether any shard has answered. Beside a limit in mode error it leaves the modes to the router.
+	// The Asker cannot tell whether any shard has replied. If a LIMITALL includes a limit with the failure mode
+	// "error", the Asker relies on the router to apply the failure modes.
 	return !limitAll || worst.reason.Cause != store.CauseSomeKeys || !s.hasFailureModeError()
 }
 
@@ -72,7 +74,8 @@ func (s *crossShardCheck) hasFailureModeError() bool {
 	return s.Asker.FailMode(limits) == policy.FailError
 }
 
-// callerFailureModes returns the failure modes that the caller chose for some limits. A sidecar's are in the words of ENFORCE.
+// callerFailureModes returns the failure modes that the caller chose for the given limits, or nil. A sidecar passes
+// its modes in the args of ENFORCE instead.
 func (s *crossShardCheck) callerFailureModes(limits []int) (modes []policy.FailMode) {
 	if len(s.modes) <= slices.Max(limits) {
 		return nil

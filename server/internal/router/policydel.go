@@ -12,7 +12,7 @@ import (
 
 // countGrants runs POLICY GRANTS on all shards, and adds up their replies.
 func (c *batchRunner) countGrants(m *store.ShardMap, r *store.Request) result {
-	if m.Unsettled.Len() > 0 { // a slot on its way may be counted twice, or not at all
+	if m.Unsettled.Len() > 0 { // a migrating slot might be counted twice or not at all
 		return errorResult("ERR grants cannot be counted while slots are moving: wait for the rebalance, or stop it")
 	}
 	for _, s := range m.Shards {
@@ -32,7 +32,8 @@ func (c *batchRunner) countGrants(m *store.ShardMap, r *store.Request) result {
 	return failed.combinedResult(w.B, c.Table.All[r.Cmd])
 }
 
-// deletePolicy runs a POLICY DEL without FORCE. The first shard, which decides on it, knows only its own grants.
+// deletePolicy runs a POLICY DEL without FORCE. It first counts the policy's grants on all shards, because the
+// first shard, which runs the command, sees only its own grants.
 func (c *batchRunner) deletePolicy(r *store.Request) result {
 	name := r.Args[2]
 	tx := c.Asker.State.Begin(0)

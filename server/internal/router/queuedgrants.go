@@ -9,9 +9,9 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// prepareQueuedGrants lets the first shard mark the policies of the GRANTs in a transaction, unless they have had a grant.
-// Unlike a single GRANT, a transaction cannot be repeated after it has turned out to need that. If this
-// fails, the GRANT replies an error that says so.
+// prepareQueuedGrants has the first shard enable grants on each policy that gets its first GRANT in a transaction.
+// This must happen in advance because, unlike a single GRANT, a transaction cannot be retried. If the preparation
+// fails, the GRANT itself replies with an error.
 func (r *Router) prepareQueuedGrants(exec *store.Request) {
 	r.Table.EachQueued(exec.Args, func(cmd *command.Command, _ int, args [][]byte) {
 		if cmd.Name != "grant" {
@@ -26,7 +26,7 @@ func (r *Router) prepareQueuedGrants(exec *store.Request) {
 		c.timeoutStart, c.timeoutResetsLeft, c.slots = time.Now(), maxTimeoutResets, append(c.slots[:0], firstSlot)
 		grant := []store.Request{{Args: args, Cmd: cmd.Index(), DB: exec.DB, Proto: exec.Proto}}
 		if prepared := c.runPipeline(grant, sendOptions{prepare: true}); prepared[0].ok() {
-			_ = c.DeliverCatalog(context.Background()) // only the key's shard matters, and it tells
+			_ = c.DeliverCatalog(context.Background()) // if the key's shard misses the change, the GRANT reports it
 		}
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// These read the replies of other shards. A reply of an unexpected shape gives zeros, never a panic.
+// This file decodes RESP replies from shards. A malformed reply yields zero values, never a panic.
 
 // replyElements returns the replies within an array, or the keys and values of a map.
 func replyElements(reply []byte) (all [][]byte) {
@@ -20,7 +20,7 @@ func replyElements(reply []byte) (all [][]byte) {
 	return all
 }
 
-// elementAt returns one of elements, or nil.
+// elementAt returns all[i], or nil if i is past the end.
 func elementAt(all [][]byte, i int) []byte {
 	if i < len(all) {
 		return all[i]
@@ -28,7 +28,7 @@ func elementAt(all [][]byte, i int) []byte {
 	return nil
 }
 
-// replyText returns the content of a number or a string.
+// replyText returns the payload of an integer or string reply.
 func replyText(reply []byte) []byte {
 	line, rest, _ := bytes.Cut(reply, []byte("\r\n"))
 	switch {
@@ -45,7 +45,7 @@ func replyInt(reply []byte) int64 {
 	return n
 }
 
-// writeArray appends an array of replies.
+// writeArray writes an array of already encoded replies.
 func writeArray(w *resp.Writer, all [][]byte) {
 	w.Array(len(all))
 	for _, reply := range all {

@@ -13,8 +13,8 @@ import (
 	"github.com/stint-dev/stint/server/command"
 )
 
-// Shards is what operators and Cluster clients need of the shards. *cluster.Group documents the methods. Errors are
-// sentences for operators, with the methods of introspect.Cluster's.
+// Shards is the shard management API used for operators and Redis Cluster clients. *cluster.Group documents the
+// methods. Errors are written for operators, and have the same methods as the errors of introspect.Cluster.
 type Shards interface {
 	Shards() *store.ShardMap // nil: no shard was ever added; cheap enough for every request
 	ListShards(ctx context.Context) *store.ShardMap
@@ -24,7 +24,7 @@ type Shards interface {
 	MoveCounts() store.MoveCounts
 }
 
-// Group is this node's part of its shard.
+// Group is this node's interface to the Raft group of its shard.
 type Group interface {
 	store.Store
 	Shards
@@ -34,23 +34,24 @@ type Group interface {
 	FormatLevel() int
 }
 
-// Router is safe for concurrent use.
+// Router is a store.Store that sends each request to the shards that own its keys. It is safe for concurrent use.
 type Router struct {
 	Group
 	Table  *command.Table
-	Asker  *ask.Asker // answers the limits of a shard that is down
+	Asker  *ask.Asker // applies failure modes to limits whose shard is down
 	Counts Counts
 
 	lastLagFailure atomic.Pointer[time.Time] // when a request last failed because its shard lacked a revision
 }
 
-// Troubled reports whether a shard is down. Its outage goes on while the others decide.
+// Troubled reports whether any shard is down. Successful requests to other shards do not end that shard's outage.
 func (r *Router) Troubled() bool {
 	m := r.Shards()
 	return m != nil && slices.ContainsFunc(m.Shards, func(s store.Shard) bool { return s.Down != "" })
 }
 
-// OtherVoters counts the voters of the other shards, which also take requests for a shard that is down.
+// OtherVoters returns the number of voters in the other shards. These nodes also receive requests for a shard that
+// is down.
 func (r *Router) OtherVoters() (n int) {
 	m := r.Shards()
 	for i := 0; m != nil && i < len(m.Shards); i++ {
@@ -63,11 +64,11 @@ func (r *Router) OtherVoters() (n int) {
 	return n
 }
 
-// Counts are those of one node since its start.
+// Counts holds one node's routing counters since startup.
 type Counts struct {
 	Routed    atomic.Int64 // commands sent to another shard
 	Rerouted  atomic.Int64 // batches sent again because a slot was moving or had moved
-	Spanning  atomic.Int64 // requests whose limits are all or nothing, and were on several shards
-	Kept      atomic.Int64 // of those, requests that were not allowed but may have kept units
-	CrossSlot atomic.Int64 // commands refused with CROSSSLOT
+	Spanning  atomic.Int64 // all-or-nothing checks that spanned several shards
+	Kept      atomic.Int64 // cross-shard checks that were denied or failed, but may be partly charged
+	CrossSlot atomic.Int64 // commands rejected with CROSSSLOT
 }

@@ -32,8 +32,8 @@ func (r *Router) Run(b *store.Batch) bool {
 	return true
 }
 
-// isUnsupportedRevisionPoll reports whether a batch is a sidecar's POLICY LIST SINCE in a cluster that is being upgraded. An older
-// leader would refuse that every second.
+// isUnsupportedRevisionPoll reports whether b is a sidecar's POLICY LIST SINCE while the cluster is not yet
+// upgraded to support revisions. An older leader would reject each of these polls, once a second.
 func (r *Router) isUnsupportedRevisionPoll(b *store.Batch) bool {
 	if len(b.Requests) != 1 || !command.AsksSince(r.Table.All[b.Requests[0].Cmd], b.Requests[0].Args) {
 		return false
@@ -42,7 +42,8 @@ func (r *Router) isUnsupportedRevisionPoll(b *store.Batch) bool {
 	return level > 0 && level < policy.RevisionsLevel
 }
 
-// Update implements store.Store. It waits a moment for the other shards, which catch up by themselves otherwise.
+// Update implements store.Store. It briefly waits for the other shards to receive the change. Shards that miss it
+// catch up on their own.
 func (r *Router) Update(ctx context.Context, f func(*engine.Tx)) error {
 	err := r.Group.Update(ctx, f)
 	if err == nil {
@@ -51,9 +52,9 @@ func (r *Router) Update(ctx context.Context, f func(*engine.Tx)) error {
 	return err
 }
 
-// result is what became of one request.
+// result is the outcome of one request.
 type result struct {
-	reply   []byte // if it was decided
+	reply   []byte // set if outcome is store.Decided
 	outcome store.Outcome
 	reason  store.Reason
 }
@@ -64,28 +65,28 @@ func errorResult(line string) result {
 	return result{reply: w.B}
 }
 
-// ok reports whether the request has a reply that is no error.
+// ok reports whether the request was decided and its reply is not an error.
 func (r *result) ok() bool { return r.outcome == store.Decided && r.reply[0] != '-' }
 
-// batchRunner is the memory for one batch.
+// batchRunner holds the state and reusable buffers for routing one batch.
 type batchRunner struct {
 	*Router
-	timeoutStart      time.Time // when the time for a decision began
-	timeoutResetsLeft int       // how often that time may still begin again
+	timeoutStart      time.Time // when the decision timeout started
+	timeoutResetsLeft int       // how many more times a busy shard may restart the timeout
 	done              chan struct{}
-	partsInFlight     atomic.Int32 // parts that have not ended
+	partsInFlight     atomic.Int32 // shard batches that have not completed
 
-	parts         []*shardBatch // the first used are those of this round
+	parts         []*shardBatch // parts[:used] belong to the current round
 	used          int
 	keys          []uint16 // slots of the request that was classified last
-	slots         []int    // of each request of a pipeline, or anySlot
+	slots         []int    // the slot of each request in the pipeline, or anySlot or firstSlot
 	pending       []int
-	rejectedSlots []int // slots that were refused
+	rejectedSlots []int // slots whose requests a shard has rejected and that are being retried
 	results       []result
-	replies       []byte // of results
+	replies       []byte // backing buffer for the replies in results
 }
 
-// maxTimeoutResets bounds the wait for a slot that never arrives while its old shard is busy.
+// maxTimeoutResets bounds the total wait when a slot's migration never completes and its old shard stays busy.
 const maxTimeoutResets = 8
 
 var runnerPool sync.Pool
@@ -99,7 +100,7 @@ func (r *Router) newBatchRunner() *batchRunner {
 	return c
 }
 
-// free returns the memory to the pool, without anything that belongs to a client.
+// free drops the references to client data and returns c to the pool, unless its buffers have grown too large.
 func (c *batchRunner) free() {
 	c.Router = nil
 	clear(c.results[:cap(c.results)])
@@ -134,7 +135,8 @@ func (c *batchRunner) run(b *store.Batch) {
 			}
 		}
 	}
-	// After CLUSTERDOWN the rest of a pipeline is refused, which must not hit the keys of other shards.
+	// A NotApplied batch fails the rest of the pipeline with CLUSTERDOWN. Avoid that if only some shards are down,
+	// since later keys may be on healthy shards.
 	goesOn := (b.Continued || n < len(b.Requests)) && b.Reason().Cause == store.CauseSomeKeys
 	b.Requests = b.Requests[:n]
 	switch {
@@ -151,19 +153,20 @@ func (c *batchRunner) run(b *store.Batch) {
 type route uint8
 
 const (
-	toOwner    route = iota // of its one slot, or to any shard
+	toOwner    route = iota // to the owner of the request's slot, or any shard if it has no keys
 	toCatalog               // to the first shard, and from there to all
-	toOverride              // as toOwner, but the catalog may have to change first
-	byLimits                // side by side with others that are independent
-	// These run alone.
+	toOverride              // like toOwner, but the policy catalog may need an update first
+	byLimits                // split by limit; independent requests run concurrently
+	// Requests with the following routes run one at a time.
 	byKeys
 	toAll
-	unlessGranted // as toCatalog, if no shard has grants of the policy
+	unlessGranted // like toCatalog, but only if no shard holds grants under the policy
 	crossSlot
 	notAtomic
 )
 
-// anySlot is the slot of a request without keys, and firstSlot that of one for the first shard.
+// Pseudo-slots: anySlot is for a request without keys, and firstSlot for a request that must run on the first
+// shard.
 const (
 	anySlot   = -1
 	firstSlot = -2
@@ -201,8 +204,8 @@ func (c *batchRunner) classifyRequest(r *store.Request) (route, int) {
 
 func (r *Router) hasPolicy(name []byte) bool { return r.Asker.State.Begin(0).Policy(name) != nil }
 
-// runNextRequestGroup runs the request at and those after it that take the same route. It returns the results of at least one, which
-// are valid until the next call.
+// runNextRequestGroup runs b.Requests[at] and the consecutive requests that take the same route. It returns at
+// least one result. The results are valid until the next call.
 func (c *batchRunner) runNextRequestGroup(b *store.Batch, at int) []result {
 	requests := b.Requests[at:]
 	how, slot := c.classifyRequest(&requests[0])
@@ -247,7 +250,8 @@ func (c *batchRunner) runNextRequestGroup(b *store.Batch, at int) []result {
 	return c.results
 }
 
-// propagateCatalogChanges makes changes of the catalog count as done only when all shards have them.
+// propagateCatalogChanges delivers successful catalog changes to all shards. If delivery fails, their outcomes
+// become store.Unknown.
 func (c *batchRunner) propagateCatalogChanges(results []result) []result {
 	if !slices.ContainsFunc(results, func(r result) bool { return r.ok() }) {
 		return results
@@ -264,15 +268,16 @@ func (c *batchRunner) propagateCatalogChanges(results []result) []result {
 
 var staleCatalogReply = string(errorResult(command.ErrEngine(engine.ErrCatalog)).reply)
 
-// runOverridesAndGrants runs OVERRIDE SETs and GRANTs. The first for a policy changes that policy, which the key's shard cannot do. So the
-// first shard does that part, and the commands are repeated from there, which keeps their order.
+// runOverridesAndGrants runs OVERRIDE SET and GRANT commands. The first such command for a policy also modifies the
+// policy, which the key's shard cannot do. In that case the first shard modifies the policy, and the pipeline is
+// retried from that command on, which preserves the order.
 func (c *batchRunner) runOverridesAndGrants(requests []store.Request) []result {
 	results := c.runPipeline(requests, sendOptions{})
 	at := slices.IndexFunc(results, func(r result) bool { return string(r.reply) == staleCatalogReply })
 	switch {
 	case at < 0:
 		return results
-	case slices.ContainsFunc(results[at:], func(r result) bool { return r.outcome == store.Unknown }): // that is never repeated
+	case slices.ContainsFunc(results[at:], func(r result) bool { return r.outcome == store.Unknown }): // an unknown outcome must not be retried
 		return convertStaleCatalogErrors(results)
 	case at > 0:
 		return results[:at]
@@ -282,13 +287,13 @@ func (c *batchRunner) runOverridesAndGrants(requests []store.Request) []result {
 	if !prepared[0].ok() {
 		return prepared
 	}
-	_ = c.DeliverCatalog(context.Background()) // only the key's shard matters, and it tells
+	_ = c.DeliverCatalog(context.Background()) // if the key's shard misses the change, the retry reports it
 	c.timeoutStart = time.Now()
 	_, c.slots[0] = c.classifyRequest(&requests[0])
 	return convertStaleCatalogErrors(c.runPipeline(requests[:1], sendOptions{}))
 }
 
-// convertStaleCatalogErrors turns those errors into outcomes.
+// convertStaleCatalogErrors replaces each staleCatalogReply in results with a NotApplied outcome.
 func convertStaleCatalogErrors(results []result) []result {
 	for i := range results {
 		if string(results[i].reply) == staleCatalogReply {

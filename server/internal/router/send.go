@@ -9,21 +9,21 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// Requests go out in rounds, one part for each shard. A part is sent again only if its shard has refused it because of
-// a slot or a revision that it lacks, so that nothing of it was applied.
+// Requests are sent in rounds, with one batch per shard. A batch is retried only if the shard rejected it for lack
+// of a slot or a revision, in which case none of it was applied.
 
-// shardBatch is what one shard gets in a round.
+// shardBatch is the batch sent to one shard in one round.
 type shardBatch struct {
 	store.Batch
 	shard  int
-	items  []int // what it is made of: the indexes of requests, keys or limits
-	moved  bool  // it was refused because of a slot
-	behind bool  // it was refused because the shard lacks a policy of its first request
+	items  []int // indexes of the original requests, keys or limits in this batch
+	moved  bool  // rejected because the shard does not own a slot
+	behind bool  // rejected because the shard lacks a policy that the first request needs
 }
 
 type sendOptions struct{ atomic, prepare bool }
 
-// batchForShard returns this round's part for a shard.
+// batchForShard returns the current round's batch for a shard, creating it if necessary.
 func (c *batchRunner) batchForShard(shard int) *shardBatch {
 	for _, p := range c.parts[:c.used] {
 		if p.shard == shard {
@@ -43,7 +43,7 @@ func (c *batchRunner) batchForShard(shard int) *shardBatch {
 	return p
 }
 
-// sendShardBatches sends this round's parts at once, and returns them when all have ended.
+// sendShardBatches sends the current round's batches in parallel, and returns them once all have completed.
 func (c *batchRunner) sendShardBatches(m *store.ShardMap, f sendOptions) []*shardBatch {
 	parts, begun := c.parts[:c.used], time.Now()
 	c.used = 0
@@ -56,13 +56,15 @@ func (c *batchRunner) sendShardBatches(m *store.ShardMap, f sendOptions) []*shar
 		c.RunOn(p.shard, &p.Batch, c.timeoutStart)
 	}
 	<-c.done
-	// A shard that has kept a part so long was busy. That must not use up the time to follow a slot.
+	// A slow round without failures means that a shard was busy. Restart the timeout, so that time remains to retry
+	// requests whose slots have moved.
 	if c.timeoutResetsLeft > 0 && time.Since(begun) >= c.DecisionTimeout()/2 && !slices.ContainsFunc(parts, (*shardBatch).hasFailed) {
 		c.timeoutStart, c.timeoutResetsLeft = time.Now(), c.timeoutResetsLeft-1
 	}
 	for _, p := range parts {
 		if p.Outcome == store.NotApplied && len(p.Requests) == 1 && p.Reason().Cause == store.CauseUnknownCommand {
-			// The shard is being upgraded and is not down, so no failure mode may answer this request or those after it.
+			// The shard runs an older release but is not down. Return a plain error, so that failure modes do not
+			// apply to this request or later ones.
 			p.Outcome, p.Out = store.Decided, errorResult("ERR "+p.Why).reply
 		}
 		others := func(s store.Shard) bool { return s.ID != p.shard && s.Down == "" }
@@ -75,7 +77,7 @@ func (c *batchRunner) sendShardBatches(m *store.ShardMap, f sendOptions) []*shar
 	return parts
 }
 
-// hasFailed reports whether a part was neither decided nor refused for a slot.
+// hasFailed reports whether the batch was left undecided for a reason other than a moved slot.
 func (p *shardBatch) hasFailed() bool {
 	return p.Outcome != store.Decided && p.Reason().Cause != store.CauseMoved
 }
@@ -87,8 +89,8 @@ func (p *shardBatch) result() result {
 	return result{reply: slices.Clone(p.Out)}
 }
 
-// shouldRetry reports whether a part was refused for a slot that is elsewhere, or for a revision that is on its way, and
-// there is time left.
+// shouldRetry reports whether p was rejected because a slot has moved or a revision has not arrived yet, and the
+// timeout allows another attempt.
 func (c *batchRunner) shouldRetry(p *shardBatch) bool {
 	if p.behind {
 		return c.shouldWaitForRevision()
@@ -103,8 +105,9 @@ func (c *batchRunner) shouldRetry(p *shardBatch) bool {
 // lagCooldown is how long a shard counts as lagging after it has failed a request.
 const lagCooldown = time.Second
 
-// shouldWaitForRevision reports whether a request should wait for its shard to get a revision. Once one has waited in vain, others
-// do not, because each would hold up the rest of its pipeline, and a sidecar has only one.
+// shouldWaitForRevision reports whether a request should wait for its shard to receive a revision. After one such
+// wait times out, other requests fail fast, because each would block the rest of its pipeline, and all clients of a
+// sidecar share one pipeline.
 func (c *batchRunner) shouldWaitForRevision() bool {
 	if at := c.lastLagFailure.Load(); (at == nil || time.Since(*at) >= lagCooldown) && time.Since(c.timeoutStart) < c.DecisionTimeout() {
 		return true
@@ -113,7 +116,8 @@ func (c *batchRunner) shouldWaitForRevision() bool {
 	return false
 }
 
-// backOffForSlotMove gives a moving slot time to arrive. That usually takes a few commits, but lasts while a shard is down.
+// backOffForSlotMove sleeps briefly to let a slot migration finish. A migration usually takes a few commits, but
+// stalls while a shard is down.
 func (c *batchRunner) backOffForSlotMove() {
 	time.Sleep(min(time.Millisecond+time.Since(c.timeoutStart)/16, 20*time.Millisecond))
 }
@@ -135,18 +139,18 @@ func shardForSlot(m *store.ShardMap, slot int) int {
 	return int(m.Owner[slot])
 }
 
-// maxReplies bounds the replies that wait for those of earlier requests, in bytes.
+// maxReplies is the maximum number of reply bytes buffered while earlier requests are still pending.
 const maxReplies = 64 << 20
 
-// runPipeline runs requests whose slots are in c.slots. It returns the results of the first ones: of all, unless their
-// replies are large.
+// runPipeline runs requests, whose slots must be in c.slots. It returns a result for every request, or for only a
+// prefix if the replies are large.
 func (c *batchRunner) runPipeline(requests []store.Request, f sendOptions) []result {
 	c.results = slices.Grow(c.results[:0], len(requests))[:len(requests)]
 	c.pending, c.rejectedSlots, c.replies = c.pending[:0], c.rejectedSlots[:0], c.replies[:0]
 	for i := range requests {
 		c.pending = append(c.pending, i)
 	}
-	last := -1 // the last request with a result; all before it must get one
+	last := -1 // highest index with a result; every earlier request needs a result too
 	for len(c.pending) > 0 {
 		m := c.Shards()
 		for _, i := range c.pending {
@@ -179,13 +183,13 @@ func (c *batchRunner) runPipeline(requests []store.Request, f sendOptions) []res
 			c.timeoutStart = time.Now()
 		} else if stuck {
 			c.backOffForSlotMove()
-			for _, i := range c.pending { // that of an override depends on this node's copy of the policies
+			for _, i := range c.pending { // reclassify: an override's slot depends on this node's copy of the policies
 				if c.slots[i] >= 0 {
 					_, c.slots[i] = c.classifyRequest(&requests[i])
 				}
 			}
 		}
-		// A shard stops at the first slot that it lacks, so moving ones go last.
+		// A shard stops at the first slot that it does not own, so put requests for migrating slots last.
 		slices.SortFunc(c.pending, func(a, b int) int { return cmp.Or(c.retrySortKey(a)-c.retrySortKey(b), a-b) })
 	}
 	return c.results[:last+1]
@@ -198,9 +202,9 @@ func (c *batchRunner) retrySortKey(request int) int {
 	return 0
 }
 
-// collectResults stores the results of a part, and returns for how many of its items there is one.
+// collectResults copies the results of p into c.results, and returns how many of p.items got a result.
 func (c *batchRunner) collectResults(p *shardBatch) int {
-	if p.behind && !p.Atomic { // the shard may have the policies of the others
+	if p.behind && !p.Atomic { // fail only the first request; the shard may have the policies for the rest
 		c.results[p.items[0]] = p.result()
 		return 1
 	}
@@ -210,7 +214,7 @@ func (c *batchRunner) collectResults(p *shardBatch) int {
 		}
 		return len(p.items)
 	}
-	begin := len(c.replies) // earlier replies stay where they are, even if the memory has to grow
+	begin := len(c.replies) // slices of earlier replies stay valid even if append reallocates
 	c.replies = append(c.replies, p.Out...)
 	rest := c.replies[begin:]
 	for k, i := range p.items[:len(p.Requests)] {
@@ -223,8 +227,8 @@ func (c *batchRunner) collectResults(p *shardBatch) int {
 	return len(p.Requests)
 }
 
-// scatterGather runs one request in parts. items are indexes of slots. words returns the command for some of them, and got is
-// called with each result.
+// scatterGather splits one request among shards. items holds indexes into slots. buildArgs builds the command for
+// one shard's items, and onResult is called with each shard's result.
 func (c *batchRunner) scatterGather(r *store.Request, slots []uint16, items []int, f sendOptions, buildArgs func(items []int) [][]byte, onResult func(items []int, r result)) {
 	c.timeoutStart = time.Now()
 	for round := 0; len(items) > 0; round++ {

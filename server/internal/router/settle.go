@@ -8,7 +8,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// runCrossShardSettle runs a SETTLE whose words are valid. Its entries do not depend on each other, so all shards settle at once.
+// runCrossShardSettle runs a SETTLE whose args are valid. The entries are independent, so all shards settle in
+// parallel.
 func (c *batchRunner) runCrossShardSettle(r *store.Request) result {
 	cmd := c.Table.All[r.Cmd]
 	entries := slices.Collect(slices.Chunk(r.Args[1:], cmd.Step))
@@ -25,7 +26,7 @@ func (c *batchRunner) runCrossShardSettle(r *store.Request) result {
 		return args
 	}, func(items []int, part result) {
 		if !failed.record(part) {
-			failed.applied = failed.applied || part.outcome == store.Decided // it has settled its other entries
+			failed.applied = failed.applied || part.outcome == store.Decided // despite an error reply, the shard settled its other entries
 			return
 		}
 		replies := [][]byte{part.reply}
@@ -37,7 +38,7 @@ func (c *batchRunner) runCrossShardSettle(r *store.Request) result {
 		}
 	})
 	if failed.anyFailed && failed.worst.outcome == store.Decided {
-		return failed.worst // as on one shard
+		return failed.worst // return the error reply, as a single shard would
 	}
 	w := resp.Writer{Proto: r.Proto}
 	if len(known) == 1 {

@@ -33,5 +33,5 @@ func (c *batchRunner) runUsageScanStep(m *store.ShardMap, r *store.Request) resu
 	if cursor.Position == 0 {
 		cursor.Shard++
 	}
-	return result{reply: bytes.Replace(got.reply, replied, []byte(cursor.String()), 1)} // cursors have one length
+	return result{reply: bytes.Replace(got.reply, replied, []byte(cursor.String()), 1)} // cursors have a fixed length, so the RESP framing stays valid
 }

@@ -1,21 +1,23 @@
-// Package traits has the part of a command's row that the ACL, the shard router, the audit log and a sidecar read.
-// A new command needs no line in those packages, unless its route is ToEveryShard.
+// Package traits defines the per-command metadata in the command table that the ACL, the shard router, the audit
+// log and a sidecar read. A new command needs no change in those packages, unless its route is ToEveryShard.
 //
-// TestEveryCommandDeclaresItsTraits in package introspect fails for a row that omits a trait which it needs.
+// TestEveryCommandDeclaresItsTraits in package introspect fails if a command omits a required trait.
 package traits
 
 // Set is the traits of one command. The zero value suits a connection command without keys.
 type Set struct {
 	Access Access // required if the ACL checks keys
-	Scope  Scope  // required unless the key positions of the row name the stored keys
-	Route  Route  // the same, but only for store commands
+	Scope  Scope  // required unless the command's key positions give the stored keys
+	Route  Route  // required like Scope, but only for store commands
 
-	// Categories corrects the ACL categories that follow from the group and the flags, as in "-@fast +@slow".
-	// A Redis command must have the categories that it has in Redis, so that one ACL file grants the same on both.
+	// Categories adjusts the ACL categories derived from the command's group and flags, as in "-@fast +@slow". A
+	// Redis command must have the same categories as in Redis, so that an ACL file grants the same access on both
+	// servers.
 	Categories string
-	// FamilyCategories is the same for a container and all its subcommands. It applies before Categories.
+	// FamilyCategories is like Categories, but for a container command and all its subcommands. It applies before
+	// Categories.
 	FamilyCategories string
-	// HelpCategories is Categories for the generated subcommand HELP of a container.
+	// HelpCategories is like Categories, but for a container command's generated HELP subcommand.
 	HelpCategories string
 	// DeniedWithWrite makes -@write deny the command, although +@write does not allow it. A read-only administrator
 	// must not change limits, and an application that may write must not replace the configuration.
@@ -24,7 +26,8 @@ type Set struct {
 	Audit   Audit                    // required for an administrative command
 	AuditIf func(args [][]byte) bool // selects the calls of an Audited command that are logged; nil: all
 
-	// Sidecar lets a sidecar serve the command and its subcommands. The groups limits and connection do not need it.
+	// Sidecar lets a sidecar serve the command and its subcommands. Commands in the "limits" and "connection"
+	// groups are always served.
 	Sidecar bool
 }
 
@@ -35,38 +38,38 @@ const (
 )
 
 // Access is the permission that a user needs on the keys of a command. For a Redis command, it follows the key
-// specification in Redis. A row that omits it needs ReadWrite.
+// specification in Redis. The zero value is treated as ReadWrite.
 type Access uint8
 
 // The permissions.
 const (
 	Read      Access = iota + 1 // %R: the command reveals a value
-	Write                       // %W: it changes a value without revealing it
-	ReadWrite                   // %RW: it returns what it changes
+	Write                       // %W: the command changes a value without revealing it
+	ReadWrite                   // %RW: the command changes and reveals a value
 	Move                        // %RW on the first key, which is the source, and %W on the others
-	Metadata                    // any pattern: it reveals only existence, type or size
+	Metadata                    // any matching pattern: the command reveals only existence, type or size
 )
 
 // Scope says which keys or channels the ACL checks.
 type Scope uint8
 
-// The scopes. Those of channels come last.
+// The Scope values. The channel scopes must come last.
 const (
-	KeyArguments    Scope = iota // the key positions of the row, if any
-	NoKeys                       // the row has no keys: the permission for the command is enough
-	FoundKeys                    // likewise, and the handler filters the keys that it finds by Ctx.Caller
-	KeyWithGet                   // KeyArguments, and the option GET also needs %R
-	PolicyKey                    // policy key
-	PolicyKeys                   // those of LIMITALL
-	BorrowedKey                  // policy key, and the value of the option COUNTER
-	OverrideKey                  // subcommand policy key, where the key may be a network; the handler gets Ctx.Caller
-	WholePolicy                  // subcommand policy: all keys of that policy
+	KeyArguments    Scope = iota // the args at the command's key positions, if any
+	NoKeys                       // no keys; permission for the command is enough
+	FoundKeys                    // like NoKeys, but the handler filters the keys it finds using Ctx.Caller
+	KeyWithGet                   // like KeyArguments, but the GET option also needs %R
+	PolicyKey                    // the stored key for the args "policy key"
+	PolicyKeys                   // the stored key of each limit, as in LIMITALL
+	BorrowedKey                  // like PolicyKey, plus the value of the COUNTER option
+	OverrideKey                  // the args "subcommand policy key", where key may be a network; the handler gets Ctx.Caller
+	WholePolicy                  // all keys of the policy in the args "subcommand policy"
 	KeyUnlessFind                // the first argument, unless it is FIND
 	EveryKey                     // all keys
-	EveryKeyIfSince              // all keys with SINCE, because rules can have the keys of callers; otherwise none
-	OneChannel                   // the first argument
-	AllChannels                  // all arguments
-	ChannelPatterns              // all arguments, as patterns
+	EveryKeyIfSince              // all keys if SINCE is given, because rules may contain callers' keys; otherwise none
+	OneChannel                   // the first argument is a channel
+	AllChannels                  // all arguments are channels
+	ChannelPatterns              // all arguments are channel patterns
 )
 
 // Route says how to find the shards on which a store command runs.
@@ -74,25 +77,25 @@ type Route uint8
 
 // The routes.
 const (
-	ByPosition   Route = iota // the key positions of the row
-	ByPolicyKey               // policy key
-	ByLimits                  // the limits of a check
-	ByBorrow                  // policy key, or the value of the option COUNTER
-	BySettle                  // ByPosition, but invalid arguments are not split among shards
-	ByOverride                // subcommand policy key; the override of a network is in the catalog
-	ByPolicyName              // subcommand policy: the name is hashed like a key
-	ByQueue                   // the commands of a transaction
-	BySince                   // ToCatalog with SINCE and FIRST, otherwise ToAnyShard
-	ToAnyShard                // the command reads what all shards have
-	ToCatalog                 // it changes what all shards have, so it runs on the first shard
-	ToEveryShard              // it is about all keys; onShardsOf in package router merges the replies
+	ByPosition   Route = iota // by the args at the command's key positions
+	ByPolicyKey               // by the stored key for the args "policy key"
+	ByLimits                  // by the stored key of each limit in a check
+	ByBorrow                  // like ByPolicyKey, or by the value of the COUNTER option
+	BySettle                  // like ByPosition, but an invalid command is not split among shards
+	ByOverride                // by the args "subcommand policy key"; network overrides go to the catalog
+	ByPolicyName              // by the policy name after the subcommand, hashed like a key
+	ByQueue                   // by the queued commands of a transaction
+	BySince                   // ToCatalog if both SINCE and FIRST are given, otherwise ToAnyShard
+	ToAnyShard                // the command reads state that is replicated to all shards
+	ToCatalog                 // the command changes state replicated to all shards, so runs on the first shard
+	ToEveryShard              // the command covers all keys; fanOutAndMerge in package router merges the replies
 )
 
 // Audit says whether the calls of a command get a line in the audit log.
 type Audit uint8
 
-// The choices.
+// The Audit values.
 const (
 	Audited    Audit = iota + 1 // the command is an administrative change
-	NotAudited                  // it changes nothing of note, or its handler writes the line
+	NotAudited                  // the command changes nothing important, or its handler does the logging
 )

@@ -12,22 +12,23 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// The pauses after a round of deliveries.
+// How long the Courier waits between rounds of sending.
 const (
-	pauseAfterSuccess = 100 * time.Millisecond // a flood costs ten writes a second
+	pauseAfterSuccess = 100 * time.Millisecond // at most ten rounds a second, however heavy the traffic
 	pauseInOutage     = time.Second
-	pauseAfterError   = 30 * time.Second // such as NOPERM, which an operator must mend
+	pauseAfterError   = 30 * time.Second // for errors that an operator must fix, such as NOPERM
 )
 
 // maxBatch is how many deliveries are sent together.
 const maxBatch = 256
 
-// Courier delivers a node's tally by UNRECORDED ADD, which reaches a leader, a shard or an upstream as any command does.
+// Courier sends a node's counts of unrecorded usage to the store. It uses UNRECORDED ADD, which is routed to a
+// leader, shard or upstream like any other command.
 type Courier struct {
 	Tally   *unrecorded.Tally
 	Store   store.Store
-	Command int32  // the index of UNRECORDED ADD
-	Source  string // differs from that of every other process
+	Command int32  // the command index of UNRECORDED ADD
+	Source  string // uniquely identifies this process
 	Log     *slog.Logger
 
 	// Ready reports whether the store may be asked now.
@@ -36,7 +37,7 @@ type Courier struct {
 	lastError string
 }
 
-// Run delivers until stop is closed.
+// Run sends pending counts until stop is closed.
 func (c *Courier) Run(stop <-chan struct{}) {
 	for added := c.Tally.Added(); ; {
 		pause := c.sendPendingCounts()
@@ -56,10 +57,10 @@ func (c *Courier) Run(stop <-chan struct{}) {
 	}
 }
 
-// Finish tries once more after Run has returned, and logs what is left.
+// Finish makes a final attempt after Run has returned, and logs any counts that remain unsent.
 func (c *Courier) Finish() {
 	if c.sendPendingCounts() == pauseAfterSuccess {
-		c.sendPendingCounts() // what was counted behind a delivery that had to be sent again
+		c.sendPendingCounts() // also send counts that accumulated behind a retried delivery
 	}
 	for name, n := range c.Tally.Pending() {
 		c.Log.Warn("the counts of unrecorded usage could not be stored before the stop, so stint usage may not report them",
@@ -67,7 +68,8 @@ func (c *Courier) Finish() {
 	}
 }
 
-// sendPendingCounts returns the pause before the next round, or 0 if there was nothing to deliver.
+// sendPendingCounts sends all pending deliveries. It returns the pause before the next round, or 0 if there was
+// nothing to send.
 func (c *Courier) sendPendingCounts() (pause time.Duration) {
 	if n := c.Tally.TakeDropped(); n > 0 {
 		c.Log.Warn("too many counts of unrecorded usage wait for the store, so stint usage will not report some", "count", n)
@@ -86,7 +88,8 @@ func (c *Courier) sendPendingCounts() (pause time.Duration) {
 	return pause
 }
 
-// sendBatch sends some deliveries, and returns how many of the first have a reply. The store may take only a part of a batch.
+// sendBatch sends deliveries as one batch, and returns how many got a reply. The store may run only a prefix of the
+// batch.
 func (c *Courier) sendBatch(deliveries []unrecorded.Delivery) (sent int, pause time.Duration) {
 	done := make(chan struct{}, 1)
 	b := store.Batch{Done: func(*store.Batch) { done <- struct{}{} }}

@@ -1,5 +1,6 @@
-// Package unbilled finds the limits that a failure mode has allowed in the reply to a check. Their usage is in no history,
-// so they go into the node's unrecorded.Tally. Whoever gives the client its answer counts it.
+// Package unbilled counts the usage that failure modes have allowed. Such usage is missing from the usage history,
+// so it is added to the node's unrecorded.Tally instead. The node that gives the client its final reply does the
+// counting.
 package unbilled
 
 import (
@@ -13,13 +14,13 @@ import (
 	"github.com/stint-dev/stint/server/internal/check"
 )
 
-// isRequestAllowed reports whether the request runs.
+// isRequestAllowed reports whether every limit allowed the request. It is false for PEEK.
 func isRequestAllowed(c *check.Check, rows []check.Row) bool {
 	stops := func(r check.Row) bool { return r.Allowed == 0 || r.Reason == check.ReasonError }
 	return c.Mode != limit.Peek && len(rows) == len(c.Limits) && !slices.ContainsFunc(rows, stops)
 }
 
-// usageForLimit returns those of limit i of a request that passes. ok is false if it has taken no units.
+// usageForLimit returns the counts for limit i of an allowed request. ok is false if the limit consumed no units.
 func usageForLimit(c *check.Check, rows []check.Row, i int) (n unrecorded.Counts, ok bool) {
 	units := c.Limits[i].Cost
 	if c.Mode == limit.AtMost {
@@ -28,7 +29,8 @@ func usageForLimit(c *check.Check, rows []check.Row, i int) (n unrecorded.Counts
 	return unrecorded.Counts{Allowed: 1, AllowedUnits: units}, units > 0 && c.Limits[i].Handling != check.Refund
 }
 
-// CountRows counts the limits of a check that the store itself has left to a failure mode, as for lack of memory.
+// CountRows tallies the limits of a check for which the store itself applied a failure mode, for example for lack
+// of memory.
 func CountRows(tx *engine.Tx, c *check.Check, rows []check.Row) {
 	if tx.Preparing() || !isRequestAllowed(c, rows) {
 		return
@@ -42,23 +44,25 @@ func CountRows(tx *engine.Tx, c *check.Check, rows []check.Row) {
 	}
 }
 
-// Answer is a reply that was made without the store. None of its limits is recorded, not even an exempt one.
+// Answer is a fallback reply, produced without the store. No usage was recorded for any of its limits, including
+// exempt ones.
 type Answer struct {
 	Command check.Command
 	Request *store.Request
 	Reply   []byte
 	Offered bool // see unrecorded.Counts
 
-	// KnowsGrants says that the state tells which policies have grants. A sidecar's does not.
+	// KnowsGrants is true if the local keyspace records which policies have grants. It is false on a sidecar.
 	KnowsGrants bool
 }
 
-// mayBeBilled leaves a doubt to the store, which drops the counts of a policy that is not billed.
+// mayBeBilled reports whether usage under p may be billed. False positives are harmless, because the store drops
+// the counts of unbilled policies.
 func (a Answer) mayBeBilled(p *engine.Policy) bool {
 	return p.IsBilled() || (!a.KnowsGrants && p.Kind == limit.KindCalendar)
 }
 
-// Count counts the answer. now is the time of decisions, unix ns.
+// Count adds the usage that the reply allowed to the tally. now is the decision time in Unix nanoseconds.
 func (a Answer) Count(state *engine.Keyspace, now int64) {
 	if a.Command == check.NoCommand {
 		return
@@ -88,7 +92,7 @@ func (a Answer) Count(state *engine.Keyspace, now int64) {
 		case !ok:
 		case p != nil && a.mayBeBilled(p):
 			engine.UnrecordedOf(&tx).Tally(p, n)
-		case p == nil && policy.CheckName(name) == nil: // a node that has started in the outage; the store will know
+		case p == nil && policy.CheckName(name) == nil: // a node started during the outage may lack the policy; let the store decide
 			state.Unrecorded().Add(unrecorded.Bucket{DB: a.Request.DB, Policy: string(name), At: tx.CalendarNow()}, n, false)
 		}
 	}

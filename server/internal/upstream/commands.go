@@ -12,13 +12,14 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// isServedBySidecar reports whether a sidecar serves a command. Most would show its empty keyspace as if that were the truth, so
-// a command outside these groups is rejected unless its row allows it.
+// isServedBySidecar reports whether a sidecar accepts c. Most commands would give misleading results on the
+// sidecar's empty keyspace, so commands outside the limits and connection groups need Traits.Sidecar.
 func isServedBySidecar(c *command.Command) bool {
 	return c.Group == "limits" || c.Group == "connection" || c.Traits.Sidecar
 }
 
-// Refusal returns the error for a command that a sidecar does not run, or "". inMulti says that it would be queued.
+// Refusal returns the error reply if the sidecar rejects a command, or "". inMulti is true if the command would be
+// queued in a transaction.
 func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string {
 	switch {
 	case !s.served[c.Index()]:
@@ -31,7 +32,8 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 			}
 		}
 	case c.Name == "enforce":
-		// It has the long keys of gateways, for the upstream to reject. Until 0.5, this was the default --max-argument.
+		// ENFORCE may carry oversized keys from gateways, which are left for the upstream to reject. maxArgument
+		// was the default --max-argument until 0.5.
 		const maxArgument = 1 << 20
 		for _, arg := range args {
 			if len(arg) > maxArgument {
@@ -46,8 +48,9 @@ func (s *Store) Refusal(c *command.Command, args [][]byte, inMulti bool) string 
 	return ""
 }
 
-// truncateOversizedKeys shortens the oversized keys of a check with FROM or UNLESSBLOCKED, because only the upstream knows whether that
-// address is blocked. A key stays too long for any policy, so it is never counted.
+// truncateOversizedKeys shortens the oversized keys of a check with FROM or UNLESSBLOCKED so that the check can be
+// forwarded, because only the upstream knows whether the address is blocked. A truncated key is still too long for
+// any policy, so it is never counted.
 func truncateOversizedKeys(args [][]byte) [][]byte {
 	isOversized := func(arg []byte) bool { return len(arg) > engine.MaxKey }
 	if len(args) < 5 || !slices.ContainsFunc(args, isOversized) {
@@ -71,12 +74,13 @@ func displayName(c *command.Command) string {
 	return strings.ToUpper(strings.ReplaceAll(c.FullName(), "|", " "))
 }
 
-// isSidecarHello reports whether the words are the HELLO of Store.dial.
+// isSidecarHello reports whether args is the HELLO that a sidecar sends in Store.dialAndLogin.
 func isSidecarHello(args [][]byte) bool {
 	return len(args) > 3 && string(args[2]) == "SETNAME" && string(args[3]) == ClientName
 }
 
-// encodeRequest adds a request to a call, or returns the error to reply. EXEC becomes the transaction that it stands for.
+// encodeRequest appends a request to call, or returns an error reply. An EXEC request is expanded into MULTI, the
+// queued commands and EXEC.
 func (s *Store) encodeRequest(call *call, r *store.Request) (rejection string) {
 	if s.table.All[r.Cmd].Name == "enforce" {
 		s.encodeEnforce(call, r.Args)
@@ -87,7 +91,7 @@ func (s *Store) encodeRequest(call *call, r *store.Request) (rejection string) {
 		return ""
 	}
 	queue, ok := command.QueueOf(r.Args)
-	if !ok { // Refusal admits no other cause
+	if !ok { // Store.Refusal has ruled out every cause but an ACL change
 		return "EXECABORT Transaction discarded because of: NOPERM the ACL file has changed since MULTI"
 	}
 	addCommand(call, "MULTI")
@@ -98,8 +102,8 @@ func (s *Store) encodeRequest(call *call, r *store.Request) (rejection string) {
 	return ""
 }
 
-// encodeEnforce adds ENFORCE with the number of the sidecar's revision, so that a shard that lacks a policy of that revision
-// waits for it.
+// encodeEnforce appends an ENFORCE to call, tagged with the sidecar's revision number. A shard that lacks one of
+// the revision's policies then waits for the revision.
 func (s *Store) encodeEnforce(call *call, args [][]byte) {
 	number := s.following.Load().number
 	if number == 0 || s.lacksRevisions.Load() || bytes.IndexByte(args[1], '@') >= 0 {

@@ -16,24 +16,24 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Bounds of a connection, in bytes.
+// Size limits for a connection, in bytes.
 const (
-	maxReply     = 16 << 20  // one reply; the largest is POLICY LIST, about 4 MiB for 10,000 policies
-	maxReusedBuf = 256 << 10 // a buffer that is reused
+	maxReply     = 16 << 20  // per reply; the largest is POLICY LIST, about 4 MiB for 10,000 policies
+	maxReusedBuf = 256 << 10 // larger buffers are not reused
 )
 
 var errRetired = errors.New("the connection is no longer used")
 
-// call is a pipeline of commands with their replies. From conn.send until done it belongs to the connection.
+// call is a pipeline of commands and their replies. The connection owns it from conn.send until done is signalled.
 type call struct {
-	commands             []byte // encoded
+	commands             []byte // RESP-encoded
 	count                int
-	mayHaveUnlessBlocked bool // they may have UNLESSBLOCKED: see adaptCallToOlderRelease
-	hasGrant             bool // one is a GRANT: see node.grantConns
+	mayHaveUnlessBlocked bool // see adaptCallToOlderRelease
+	hasGrant             bool // the call includes a GRANT; see node.grantConns
 
 	replies []byte
-	ends    []int // of each reply that has arrived
-	sent    bool  // a part of commands may have been written
+	ends    []int // end offset in replies of each reply received so far
+	sent    bool  // at least part of commands may have been written to the socket
 	err     error // why replies are missing
 
 	next *call
@@ -42,7 +42,7 @@ type call struct {
 
 func newCall() *call { return &call{done: make(chan struct{}, 1)} }
 
-// addCommand appends a command.
+// addCommand encodes a command and appends it to c.
 func addCommand[W string | []byte](c *call, args ...W) {
 	w := resp.Writer{B: c.commands}
 	w.Array(len(args))
@@ -69,28 +69,30 @@ func (c *call) reset() {
 	*c = call{commands: c.commands[:0], replies: c.replies[:0], ends: c.ends[:0], done: c.done}
 }
 
-// conn carries the calls of all clients as one pipeline. So a thousand sidecars need few of the upstream's
-// connections, and a cluster commits their requests together. The goroutines read and write run until it is closed.
-// Because one always reads, a connection that the upstream has closed is known before a decision is lost in it.
+// conn multiplexes the calls of all clients onto one pipelined connection. A thousand sidecars thus need few
+// upstream connections, and a cluster can commit their requests together. The readLoop and writeLoop goroutines run
+// until the connection is closed. readLoop reads even when idle, so a close by the upstream is noticed before a
+// request is lost on the dead connection.
 type conn struct {
 	nc     net.Conn
-	socket net.Conn // under TLS, whose own Close may block
+	socket net.Conn // the raw socket, closed directly because tls.Conn.Close may block
 	timer  replyTimer
-	onLost func(error)   // is told if the connection ends while calls wait
-	wake   chan struct{} // there is something to write
+	onLost func(error)   // called if the connection ends while calls are pending
+	wake   chan struct{} // signals writeLoop that there is output
 	closed chan struct{}
 
-	olderRelease atomic.Pointer[bool] // see adaptCallToOlderRelease; nil: it was not asked yet
+	olderRelease atomic.Pointer[bool] // whether the peer predates 0.5; nil until probed
 
 	mu          sync.Mutex
-	out         []byte // not written yet
-	first, last *call  // that wait for replies, linked by next
-	unsent      *call  // the first of those whose commands are in out
-	retired     bool   // close it when no call waits
-	err         error  // why it is closed
+	out         []byte // commands not yet written
+	first, last *call  // queue of calls awaiting replies, linked by call.next
+	unsent      *call  // the first call whose commands are still in out
+	retired     bool   // close the connection once no call is pending
+	err         error  // why the connection was closed
 }
 
-// send queues a call, whose done is then signalled once. After an error nothing is sent.
+// send queues a call. call.done is signalled once when the call completes. If send returns an error, the call was
+// not queued.
 func (c *conn) send(call *call) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,7 +105,7 @@ func (c *conn) send(call *call) error {
 	call.next = nil
 	if c.first == nil {
 		c.first = call
-		_ = c.nc.SetReadDeadline(c.timer.start()) // if it fails, so does the read
+		_ = c.nc.SetReadDeadline(c.timer.start()) // if this fails, the read fails too
 	} else {
 		c.last.next = call
 	}
@@ -118,7 +120,7 @@ func (c *conn) send(call *call) error {
 	return nil
 }
 
-// roundTrip sends a call and waits for it.
+// roundTrip sends a call and waits for its replies.
 func (c *conn) roundTrip(call *call) error {
 	if err := c.send(call); err != nil {
 		return err
@@ -127,7 +129,8 @@ func (c *conn) roundTrip(call *call) error {
 	return call.err
 }
 
-// writeLoop sends what is queued. Once retire is closed, only calls that were queued before are finished.
+// writeLoop writes queued commands to the socket. Once retire is closed, the connection finishes the calls already
+// queued and accepts no more.
 func (c *conn) writeLoop(retire <-chan struct{}) {
 	var out []byte
 	for {
@@ -155,8 +158,8 @@ func (c *conn) writeLoop(retire <-chan struct{}) {
 		if len(out) == 0 {
 			continue
 		}
-		// After an error the reader still gets the replies that have arrived, and then fails too. It also ends a
-		// write that blocks, when its patience is over.
+		// After a write error, readLoop still delivers the replies that have arrived, and then fails too. If the
+		// write blocks, readLoop ends it by closing the socket on timeout.
 		if _, err := c.nc.Write(out); err != nil {
 			return
 		}
@@ -166,7 +169,7 @@ func (c *conn) writeLoop(retire <-chan struct{}) {
 	}
 }
 
-// readLoop gives each call its replies, and at the end the error.
+// readLoop delivers replies to pending calls. When the connection ends, it fails the remaining calls.
 func (c *conn) readLoop() {
 	r := bufio.NewReaderSize(c, 16<<10)
 	var err error
@@ -179,7 +182,7 @@ func (c *conn) readLoop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.first != nil {
-		c.onLost(cmp.Or(c.err, err)) // first, so that nobody dials the same node again
+		c.onLost(cmp.Or(c.err, err)) // before failing the calls, so that they do not redial this node
 	}
 	c.closeLocked(err)
 	for c.first != nil {
@@ -188,7 +191,7 @@ func (c *conn) readLoop() {
 	c.unsent, c.out = nil, nil
 }
 
-// Read waits for input for as long as patience allows.
+// Read reads from the connection, extending the read deadline for as long as c.timer allows.
 func (c *conn) Read(b []byte) (int, error) {
 	for {
 		n, err := c.nc.Read(b)
@@ -215,7 +218,7 @@ func (c *conn) readNextCallReplies(r *bufio.Reader) (err error) {
 	call := c.first
 	sent := call != nil && call.sent
 	c.mu.Unlock()
-	if !sent { // as when the upstream has too many clients
+	if !sent { // unsolicited input, such as an error about too many clients
 		text, _ := r.Peek(r.Buffered())
 		if text[0] == '-' {
 			return errorFromReply(text)
@@ -241,7 +244,7 @@ func (c *conn) readNextCallReplies(r *bufio.Reader) (err error) {
 	return c.nc.SetReadDeadline(time.Time{})
 }
 
-// completeOldestCall hands the first call back to its owner.
+// completeOldestCall dequeues the oldest pending call and wakes its caller. c.mu must be held.
 func (c *conn) completeOldestCall(err error) {
 	call := c.first
 	c.first, call.err = call.next, err

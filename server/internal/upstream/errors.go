@@ -16,10 +16,10 @@ type replyError string
 
 func (e replyError) Error() string { return string(e) }
 
-// maxError bounds the text of the upstream that is logged and kept, in bytes.
+// maxError is the maximum length in bytes of an upstream error that is logged or stored.
 const maxError = 512
 
-// errorFromReply returns the error that a reply is, or nil.
+// errorFromReply converts an error reply to a replyError. It returns nil for any other reply.
 func errorFromReply(reply []byte) error {
 	if len(reply) == 0 || reply[0] != '-' {
 		return nil
@@ -41,10 +41,12 @@ func errorCause(err error) store.Cause {
 	return store.ParseReply(string(e)).Cause
 }
 
-// isPermissionError reports whether the sidecar's user lacks a right. Another node would say the same.
+// isPermissionError reports whether the upstream's ACL rejected the sidecar's user. Trying another node would not
+// help.
 func isPermissionError(err error) bool { return errorCode(err) == "NOPERM" }
 
-// isUnavailableError reports whether a node has refused a command without running it, for a reason that is not the command's.
+// isUnavailableError reports whether a node rejected a command without running it, for a reason unrelated to the
+// command itself.
 func isUnavailableError(err error) bool {
 	switch errorCode(err) {
 	case "CLUSTERDOWN", "LOADING", "NOAUTH", "WRONGPASS", "DENIED", "TRYAGAIN", "MASTERDOWN", "READONLY":
@@ -53,7 +55,8 @@ func isUnavailableError(err error) bool {
 	return false
 }
 
-// handleNodeUnavailable gives a node up after an error that isUnavailableError, unless it still decides on the keys of other shards.
+// handleNodeUnavailable marks n as failed after an error that satisfies isUnavailableError. If n can still serve
+// the keys of other shards, it stays in use and the upstream is only marked as degraded.
 func (s *Store) handleNodeUnavailable(n *node, err error) {
 	if errorCause(err) == store.CauseSomeKeys {
 		s.deniedAt.Store(new(time.Now()))
@@ -66,16 +69,17 @@ func (s *Store) handleNodeUnavailable(n *node, err error) {
 // isIndeterminateError reports whether a node does not know if a command was applied.
 func isIndeterminateError(err error) bool { return errorCode(err) == "INDETERMINATE" }
 
-// recentWindow is how long an error stays in Status, and the log silent about further ones.
+// recentWindow is how long an error stays in Status, and the minimum interval between repeated log lines.
 const recentWindow = time.Minute
 
-// problem is an error that does not end the use of a node.
+// problem records an upstream error that does not cause a failover.
 type problem struct {
 	text       string
 	at, logged time.Time
 }
 
-// reportError counts and logs such an error. A denial turns a limit off as an outage does, but no health check shows it.
+// reportError counts and logs an error that does not cause a failover. A permission error disables a limit just as
+// an outage does, but no health check shows it.
 func (s *Store) reportError(err error) {
 	s.errors.Add(1)
 	old, p := s.problem.Load(), &problem{text: err.Error(), at: time.Now()}
@@ -89,8 +93,9 @@ func (s *Store) reportError(err error) {
 	}
 }
 
-// Troubled reports whether the upstream is down, or has recently denied a decision for lack of rights or of a shard.
-// Other requests may succeed meanwhile, which must not give mode local a new share.
+// Troubled reports whether the upstream is down, or has recently failed a check because of missing permissions or
+// an unavailable shard. Other requests may succeed in the meantime, and must not reset the shares of the "local"
+// failure mode.
 func (s *Store) Troubled() bool {
 	at := s.deniedAt.Load()
 	return s.route.Load().node == nil || (at != nil && time.Since(*at) < recentWindow)

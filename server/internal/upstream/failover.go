@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/unbilled"
 )
 
-// unwrapFallbackReply returns the answer of a node's failure mode and the error that it stands in for, or else the reply
-// and nil.
+// unwrapFallbackReply splits a reply produced by a node's failure mode into the inner reply and the underlying
+// error. Any other reply is returned unchanged, with a nil error.
 func unwrapFallbackReply(reply []byte) (answer []byte, reason error) {
 	line, answer := check.CutFallbackMark(reply)
 	if line == nil {
@@ -18,23 +18,24 @@ func unwrapFallbackReply(reply []byte) (answer []byte, reason error) {
 	return answer, replyError(line[:min(len(line), maxError)])
 }
 
-// countFallbackUsage counts the answer of a node's failure mode as unrecorded usage. The node cannot, because it does not know
-// whether the sidecar uses its answer or asks another node.
+// countFallbackUsage counts the units allowed by an upstream node's failure mode as unrecorded usage. The node
+// cannot count them, because it does not know whether the sidecar will use the reply or retry on another node.
 func (s *Store) countFallbackUsage(r *store.Request, reply []byte) {
 	answer := unbilled.Answer{Command: check.CommandNamed(s.table.All[r.Cmd].Name), Request: r, Reply: reply}
 	answer.Count(s.o.Keyspace, s.Now())
 }
 
-// hasFailureModeRow reports whether a failure mode has answered one of the limits in the reply to LIMITALL. A node that
-// lacks only some of their shards does not mark that as a fallback.
+// hasFailureModeRow reports whether any row of a LIMITALL reply came from a failure mode. Such a reply has no
+// fallback mark if only some of the limits' shards were unavailable.
 func hasFailureModeRow(reply []byte) bool {
 	reader := check.NewReader(reply)
-	rows, _ := reader.Rows(check.CmdLimitAll, nil) // an error has none
+	rows, _ := reader.Rows(check.CmdLimitAll, nil) // an error reply has no rows
 	return slices.ContainsFunc(rows, func(r check.Row) bool { return r.Reason.IsFailureMode() })
 }
 
-// retryOnNextNode gives up a node that cannot decide, and repeats on the next one the requests that it has not applied.
-// Their gaps then point to the second call, unless that has no better reply.
+// retryOnNextNode checks the replies from n. If n could not decide, it is marked as failed, and the unapplied
+// requests are retried on the next node. Their entries in w.forwarded then point to the retry, unless the next node
+// is unavailable too.
 func (s *Store) retryOnNextNode(w *batchScratch, b *store.Batch, n *node) {
 	var again *call
 	var retried []*forwardedRequest
@@ -46,7 +47,8 @@ func (s *Store) retryOnNextNode(w *batchScratch, b *store.Batch, n *node) {
 		if reason == nil {
 			reason = errorFromReply(reply)
 		}
-		// Commands of a transaction may have run one by one, and other keys still need a node that lacks a shard.
+		// Do not retry a transaction, whose commands may have run individually. Keep a node that has only lost a
+		// shard, because it still serves other keys.
 		if !isUnavailableError(reason) || f.first != f.last || errorCause(reason) == store.CauseSomeKeys {
 			continue
 		}

@@ -7,12 +7,13 @@ import (
 	"github.com/stint-dev/stint/server/health"
 )
 
-// An upstream that answers may still leave limits undecided. The sidecar learns of that from the replies that it
-// forwards, and without traffic from the upstream's INFO.
+// A reachable upstream may still be unable to decide some limits. The sidecar detects this from the replies that it
+// forwards and, when there is no traffic, from the upstream's INFO.
 
 const (
-	healthCheckInterval = 5 * time.Second // between two INFOs
-	// degradedFor is how long a sign of trouble counts. It outlasts healthCheckInterval, so that a lasting one has no gaps.
+	healthCheckInterval = 5 * time.Second // time between INFO requests
+	// degradedFor is how long the upstream counts as degraded after a symptom. It exceeds healthCheckInterval, so
+	// that a persistent problem is reported continuously.
 	degradedFor = 10 * time.Second
 )
 
@@ -28,7 +29,7 @@ func (s *Store) markDegraded(reason string) {
 // Degraded says in one line why the upstream has recently left some limits undecided, or is empty.
 func (s *Store) Degraded() string { return s.degraded.Load().textIfNewerThan(degradedFor) }
 
-// textIfNewerThan returns the text of a problem that is not older than age, or "".
+// textIfNewerThan returns the problem's text, or "" if the problem occurred at least age ago.
 func (p *problem) textIfNewerThan(age time.Duration) string {
 	if time.Since(p.at) >= age {
 		return ""
@@ -36,7 +37,8 @@ func (p *problem) textIfNewerThan(age time.Duration) string {
 	return p.text
 }
 
-// detectDegradedReply looks in a decided reply for a limit that the upstream had no memory, policy or shard for.
+// detectDegradedReply marks the upstream as degraded if reply shows that it could not decide a limit for lack of
+// memory, a policy or a shard.
 func (s *Store) detectDegradedReply(reply []byte) {
 	if bytes.HasPrefix(reply, []byte("-OOM ")) {
 		s.markDegraded(errorFromReply(reply).Error())
@@ -51,7 +53,8 @@ func (s *Store) detectDegradedReply(reply []byte) {
 	}
 }
 
-// checkNodeHealth reads the node's INFO, if that is due. A user without that right is denied only once for each connection.
+// checkNodeHealth reads the node's INFO, at most once per healthCheckInterval. If the user is not permitted to run
+// INFO, it is not tried again on this connection.
 func (s *Store) checkNodeHealth(n *node) error {
 	if n.deniesInfo || time.Since(n.checked) < healthCheckInterval {
 		return nil

@@ -15,8 +15,8 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// takeFromLoans decides the limits of one request from loans: all of them, or none. The borrower lets addresses share a
-// loan only while the upstream confirms that no override tells them apart.
+// takeFromLoans decides either all or none of a request's limits from borrowed tokens. Different addresses share a
+// loan only while the upstream confirms that no override treats them differently.
 func (s *Store) takeFromLoans(w *batchScratch, all []command.Spending) (taken bool) {
 	requests := w.requests[:0]
 	for i := range all {
@@ -42,13 +42,14 @@ func (s *Store) takeFromLoans(w *batchScratch, all []command.Spending) (taken bo
 	return taken
 }
 
-// addressCheck is a limit with UNLESSBLOCKED that no loan has decided.
+// addressCheck identifies a limit with UNLESSBLOCKED that is forwarded because no loan could decide it.
 type addressCheck struct {
-	key            borrow.Key // shares the memory of the request
+	key            borrow.Key // aliases the request's args
 	forwarded, row int
 }
 
-// markAddressesUnblocked lets the addresses that the upstream has found not blocked use loans. The batch was sent after asked.
+// markAddressesUnblocked tells the borrower which addresses the upstream found not to be blocked, so that they may
+// use loans. sentAfter is a time just before the batch was sent.
 func (s *Store) markAddressesUnblocked(w *batchScratch, b *store.Batch, sentAfter time.Time) {
 	var buf [4]check.Row
 	var rows []check.Row
@@ -57,7 +58,7 @@ func (s *Store) markAddressesUnblocked(w *batchScratch, b *store.Batch, sentAfte
 		if i == 0 || a.forwarded != w.addresses[i-1].forwarded {
 			f := &w.forwarded[a.forwarded]
 			reader := check.NewReader(f.call.reply(f.last))
-			rows, _ = reader.Rows(check.CommandNamed(s.table.All[b.Requests[f.request].Cmd].Name), buf[:0]) // none after an error
+			rows, _ = reader.Rows(check.CommandNamed(s.table.All[b.Requests[f.request].Cmd].Name), buf[:0]) // an error reply has no rows
 		}
 		if a.row < len(rows) {
 			s.borrower.Clear(&a.key, sentAfter, string(rows[a.row].Reason))
@@ -65,16 +66,18 @@ func (s *Store) markAddressesUnblocked(w *batchScratch, b *store.Batch, sentAfte
 	}
 }
 
-// unsafeString returns bytes as a string without a copy. The borrower copies what it keeps.
+// unsafeString converts b to a string without copying. This is safe because the borrower copies any string that it
+// retains.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// sendBorrows is the borrow.Send.
+// sendBorrows sends the borrower's commands to the upstream. It implements borrow.Send.
 func (s *Store) sendBorrows(ctx context.Context, commands [][]string) []any {
 	call, replies, answered := newCall(), make([]any, len(commands)), make(chan *node, 1)
 	for _, args := range commands {
 		addCommand(call, args...)
 	}
-	// The timeout of a call may be longer than ctx, and must not be cut short: it ends the connection of all.
+	// Send on a goroutine, because the call may outlast ctx. The call's timeout must not be shortened, since a
+	// timeout closes the connection that all clients share.
 	if !s.spawn(func() { answered <- s.sendToCurrentNode(call, 0, resp.RESP2) }) {
 		return replies
 	}

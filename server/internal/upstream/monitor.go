@@ -10,23 +10,23 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Times of the search for a node.
+// Backoff and timeout of the search for an available node.
 const (
-	minBackoff = 50 * time.Millisecond // from the start of one search to the next; it doubles
+	minBackoff = 50 * time.Millisecond // initial time between the starts of two searches; doubles on failure
 	maxBackoff = time.Second
-	// controlTimeout is the least time for a search and for POLICY LIST, which may have megabytes.
+	// controlTimeout is the minimum timeout for a search and for POLICY LIST, whose reply may be several megabytes.
 	controlTimeout = 3 * time.Second
 )
 
-// route says where requests go. It never changes: another one replaces it.
+// route identifies the node that currently receives requests. It is immutable, and is replaced as a whole.
 type route struct {
-	node      *node         // nil: nowhere
-	err       error         // there is no node
-	waitUntil time.Time     // until then, requests wait for the search; afterwards they fail at once
-	replaced  chan struct{} // closed
+	node      *node         // nil if no node is available
+	err       error         // why node is nil
+	waitUntil time.Time     // requests wait for a node until this time, and then fail fast
+	replaced  chan struct{} // closed when the route is replaced
 }
 
-// swapRoute replaces the route, unless another goroutine has replaced old before.
+// swapRoute replaces the route old with next, unless another goroutine has already replaced old.
 func (s *Store) swapRoute(old *route, next route) {
 	next.replaced = make(chan struct{})
 	if s.route.CompareAndSwap(old, &next) {
@@ -53,7 +53,7 @@ func (s *Store) waitForNode(deadline time.Time) (*node, error) {
 	}
 }
 
-// markNodeFailed stops sending requests to a node. Those in flight still get their replies.
+// markNodeFailed stops sending requests to n. Requests in flight still get their replies.
 func (s *Store) markNodeFailed(n *node, reason error) {
 	if r := s.route.Load(); r.node == n {
 		s.swapRoute(r, route{err: n.wrapError(reason), waitUntil: time.Now().Add(s.o.Timeout)})
@@ -61,11 +61,11 @@ func (s *Store) markNodeFailed(n *node, reason error) {
 	n.fail(reason)
 }
 
-// monitorLoop is the goroutine that finds a node, reads its configuration while it works, and then finds the next.
+// monitorLoop finds an available node, polls its configuration until the node fails, and then finds the next one.
 func (s *Store) monitorLoop() {
 	logged := time.Time{}
 	for pause := minBackoff; ; {
-		next := time.After(pause/2 + rand.N(pause)) // so that all sidecars do not return at once
+		next := time.After(pause/2 + rand.N(pause)) // jitter, so that sidecars do not all reconnect at once
 		if n, p, err := s.findAvailableNode(); err == nil {
 			s.applyPollResult(p)
 			s.connects.Add(1)
@@ -93,8 +93,8 @@ func (s *Store) monitorLoop() {
 	}
 }
 
-// findAvailableNode asks all addresses for the configuration, and returns the node that replies first, with its reply. Only a node
-// that can decide does, and usually the leader is the fastest.
+// findAvailableNode requests the configuration from all addresses in parallel, and returns the first node that
+// succeeds, with its reply. Only a node that can decide checks succeeds, and the leader is usually the fastest.
 func (s *Store) findAvailableNode() (found *node, p *pollResult, err error) {
 	type result struct {
 		at  int
@@ -134,7 +134,8 @@ func (s *Store) findAvailableNode() (found *node, p *pollResult, err error) {
 	return nil, nil, errors.New(strings.Join(failures, "; "))
 }
 
-// pollUntilFailure keeps the configuration fresh until the node fails, which it thereby notices without any request.
+// pollUntilFailure keeps the configuration up to date until n fails. Polling detects a failure even when there is
+// no client traffic.
 func (s *Store) pollUntilFailure(n *node) error {
 	for {
 		select {
@@ -157,7 +158,7 @@ func (s *Store) pollUntilFailure(n *node) error {
 			return errClosed
 		}
 		select {
-		case <-n.ctx.Done(): // a request has found it hung: the search must not wait for this reply
+		case <-n.ctx.Done(): // a request found the node hung, so fail over without waiting for the poll
 			return context.Cause(n.ctx)
 		case <-done:
 		}

@@ -15,44 +15,46 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// ClientName is the name of a sidecar's connections in CLIENT LIST. Sidecars refuse it, so they cannot form a loop.
+// ClientName is the name of a sidecar's connections in CLIENT LIST. Sidecars reject connections with this name, so
+// they cannot form a loop.
 const ClientName = "stint-sidecar"
 
 // node is one address of the upstream, from the time it is dialed until it fails.
 type node struct {
 	addr    string
-	ctx     context.Context // ends when the node is given up, with the reason as its cause
+	ctx     context.Context // canceled when the node is marked as failed, with the reason as its cause
 	fail    context.CancelCauseFunc
-	control *conn // for policies, whose large reply must not delay decisions
+	control *conn // a separate connection for polling, so that large policy lists do not delay checks
 
-	// A connection never changes its database or protocol, because a SELECT in a pipeline may be denied.
+	// conns has one connection per database and protocol version. A connection never switches either, because a
+	// pipelined SELECT might be rejected.
 	conns [engine.Databases][2]lazyConn
 	// grantConns carry the calls with a GRANT, which may wait for the upstream's disk. Other clients must not wait behind them.
 	grantConns [engine.Databases][2]lazyConn
 
-	lacksEnforce atomic.Bool          // it is of an older release
-	lacksPlans   atomic.Pointer[bool] // see Store.LacksPlans; nil: it was not asked yet
+	lacksEnforce atomic.Bool          // the node runs a release without ENFORCE
+	lacksPlans   atomic.Pointer[bool] // cached result of Store.LacksPlans; nil until probed
 
-	probing   atomic.Bool               // see Store.probe
-	prober    *conn                     // on which nothing else delays a probe; nil: none was needed yet. probing guards it
-	lastAlive atomic.Pointer[time.Time] // when it last answered one
+	probing   atomic.Bool               // a liveness probe is in flight
+	prober    *conn                     // dedicated connection for probes; nil until needed; guarded by probing
+	lastAlive atomic.Pointer[time.Time] // when the node last replied to a probe
 
-	// Only the goroutine that polls uses these.
+	// Only the polling goroutine uses the following fields.
 	checked    time.Time // when INFO was last read
 	deniesInfo bool
-	listDue    time.Time // when the policies are read again
-	keysDenied time.Time // when it last denied POLICY LIST SINCE to a user without all keys
-	lacksSince bool      // it is of a release without revisions
+	listDue    time.Time // when to fetch the policy list next
+	keysDenied time.Time // when POLICY LIST SINCE last failed because the user lacks access to all keys
+	lacksSince bool      // the node runs a release without revisions
 }
 
-// lazyConn has the connection for one database and protocol, which is dialed when it is needed.
+// lazyConn holds the connection for one database and protocol version, which is dialed on demand.
 type lazyConn struct {
 	conn atomic.Pointer[conn]
 
 	// dialing is a lock. It is a channel because its holder waits for the network, and under testing/synctest time
 	// stops while a goroutine waits for a sync.Mutex.
 	dialing  chan struct{}
-	denied   error // of SELECT
+	denied   error // the last permission error from SELECT
 	deniedAt time.Time
 }
 
@@ -68,7 +70,7 @@ func newNode(addr string) *node {
 	return n
 }
 
-// getOrDialConn returns a connection to n. An error other than a denial makes the node fail.
+// getOrDialConn returns a connection to n. Any error but a permission error marks the node as failed.
 func (s *Store) getOrDialConn(n *node, db, proto uint8, hasGrant bool) (*conn, error) {
 	l := &n.conns[db][proto-resp.RESP2]
 	if hasGrant {
@@ -101,7 +103,8 @@ func (s *Store) getOrDialConn(n *node, db, proto uint8, hasGrant bool) (*conn, e
 	return c, err
 }
 
-// dialAndLogin opens a connection and logs in, each within the timeout. lost is that of the connection.
+// dialAndLogin opens a connection and logs in. The timeout applies to each step. onLost is called if the connection
+// ends while calls are pending.
 func (s *Store) dialAndLogin(n *node, db, proto uint8, timeout time.Duration, onLost func(error)) (*conn, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, timeout)
 	defer cancel()
@@ -130,7 +133,7 @@ func (s *Store) dialAndLogin(n *node, db, proto uint8, timeout time.Duration, on
 	if db != 0 {
 		addCommand(call, "SELECT", strconv.Itoa(int(db)))
 	}
-	addCommand(call, "HELLO", strconv.Itoa(int(proto)), "FALLBACK") // an older release refuses it, and is used without
+	addCommand(call, "HELLO", strconv.Itoa(int(proto)), "FALLBACK") // older releases reject FALLBACK; that error is ignored
 	err = c.roundTrip(call)
 	if refused := cmp.Or(errorFromReply(call.reply(0)), errorFromReply(call.reply(call.count-2)), err); refused != nil {
 		if errorCode(refused) == "NOAUTH" {
@@ -142,7 +145,7 @@ func (s *Store) dialAndLogin(n *node, db, proto uint8, timeout time.Duration, on
 	return c, nil
 }
 
-// openSocket returns a connection to an address, and its socket.
+// openSocket connects to addr. It returns the connection and the underlying socket, which differ only with TLS.
 func (s *Store) openSocket(ctx context.Context, addr string) (nc, socket net.Conn, err error) {
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
 		nc, err = new(net.Dialer).DialContext(ctx, "unix", path)
@@ -165,16 +168,18 @@ func (s *Store) openSocket(ctx context.Context, addr string) (nc, socket net.Con
 	return secured, secured.NetConn(), nil
 }
 
-// resetOnClose makes the kernel discard what it has not delivered when the socket is closed or the process dies.
-// Otherwise it would deliver those requests after a partition, when their receipts have expired, and they would count again.
+// resetOnClose sets SO_LINGER to 0, so that the kernel discards unsent data when the socket is closed or the
+// process dies. Otherwise old requests could arrive after a partition heals, when their receipts have expired, and
+// be charged again.
 func resetOnClose(socket net.Conn) {
 	if tcp, ok := socket.(interface{ SetLinger(seconds int) error }); ok {
-		_ = tcp.SetLinger(0) // it fails only on a broken socket
+		_ = tcp.SetLinger(0) // fails only on a broken socket
 	}
 }
 
-// sendToCurrentNode sends a call to the current node and waits for it. What has not been sent is tried on the next node; what
-// has is never sent again. n is nil if nothing was sent. Otherwise call.err says why replies are missing.
+// sendToCurrentNode sends a call and waits for the replies. It tries the next node only if no part of the call was
+// sent. It returns the node that the call was sent to, or nil if nothing was sent. call.err says why any replies
+// are missing.
 func (s *Store) sendToCurrentNode(call *call, db, proto uint8) (n *node) {
 	deadline, size := time.Now().Add(s.o.Timeout), int64(len(call.commands))
 	s.inFlightBytes.Add(size)
@@ -204,5 +209,5 @@ func (s *Store) sendToCurrentNode(call *call, db, proto uint8) (n *node) {
 	}
 }
 
-// wrapError adds the node's address to its error.
+// wrapError prefixes err with the node's address.
 func (n *node) wrapError(err error) error { return fmt.Errorf("upstream %s: %w", n.addr, err) }

@@ -9,8 +9,9 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// adaptCallToOlderRelease removes UNLESSBLOCKED from a call if the connection leads to a release before 0.5. Each connection is asked,
-// because a load balancer may send them to different nodes. A later node does the same for its leader.
+// adaptCallToOlderRelease removes UNLESSBLOCKED from call if the peer runs a release before 0.5. Each connection is
+// probed separately, because a load balancer may route connections to different nodes. A newer peer strips the
+// option itself if its leader is older.
 func (s *Store) adaptCallToOlderRelease(c *conn, call *call) error {
 	older := c.olderRelease.Load()
 	if older == nil {
@@ -19,7 +20,7 @@ func (s *Store) adaptCallToOlderRelease(c *conn, call *call) error {
 			return err
 		}
 		err := errorFromReply(probe.reply(0))
-		if errorCode(err) != "ERR" { // the node serves nothing now, so the call gets that error too
+		if errorCode(err) != "ERR" { // the node is unavailable, so the call will get the same error
 			return nil
 		}
 		older = new(isOlderRelease(err))
@@ -34,25 +35,26 @@ func (s *Store) adaptCallToOlderRelease(c *conn, call *call) error {
 	return nil
 }
 
-// newReleaseProbe returns a GRANT without arguments, which is an error on any release. Unlike INFO and COMMAND, it needs no
-// right of the sidecar's user.
+// newReleaseProbe returns a GRANT without arguments, which is an error on any release. Unlike INFO and COMMAND, it
+// needs no ACL permission.
 func newReleaseProbe() *call {
 	probe := newCall()
 	addCommand(probe, "GRANT")
 	return probe
 }
 
-// isOlderRelease reports whether the reply to that is from a release before 0.5.
+// isOlderRelease reports whether the error reply to newReleaseProbe comes from a release before 0.5.
 func isOlderRelease(err error) bool {
 	return strings.HasPrefix(err.Error(), "ERR unknown command")
 }
 
-// removeUnlessBlocked encodes the commands again. That is slow, and needed only during an upgrade.
+// removeUnlessBlocked re-encodes the commands without UNLESSBLOCKED. This is slow, but needed only during an
+// upgrade.
 func (c *call) removeUnlessBlocked() {
 	commands, count := bufio.NewReader(bytes.NewReader(c.commands)), c.count
 	c.commands, c.count = nil, 0
 	for range count {
-		command, _ := resp.Read(commands) // add has written it
+		command, _ := resp.Read(commands) // cannot fail: the sidecar encoded these commands itself
 		args := make([][]byte, len(command.Items))
 		for i := range args {
 			args[i] = []byte(command.Items[i].Text)

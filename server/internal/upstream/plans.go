@@ -2,8 +2,9 @@ package upstream
 
 import "github.com/stint-dev/stint/server/resp"
 
-// LacksPlans reports whether the current node is of a release without tiers and GRANT. The first call for a node waits
-// for its answer, so it must not run on an event loop. An upgrade ends the connection, and with it that knowledge.
+// LacksPlans reports whether the current node runs a release without tiers and GRANT. The first call for a node
+// blocks on a probe, so it must not run on an event loop. The result is cached until the connection ends, as it
+// does when the node is upgraded.
 func (s *Store) LacksPlans() bool {
 	if n := s.route.Load().node; n != nil && n.lacksPlans.Load() != nil {
 		return *n.lacksPlans.Load()

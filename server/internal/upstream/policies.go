@@ -14,17 +14,17 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// The sidecar's keyspace has a copy of the upstream's policies and of its revision, and nothing else. Failure modes and
-// response headers read the policies, and rules.Live reads the revision as on a server. The copy decides no request
-// while the upstream answers, so a stale policy never changes a limit.
+// The sidecar's keyspace has a copy of the upstream's policies and of its revision, and nothing else. Failure modes
+// and response headers read the policies, and rules.Live reads the revision as on a server. The copy is not used
+// for decisions while the upstream is available, so a stale policy never changes a limit.
 
-// followedRevision is the revision in the keyspace.
+// followedRevision identifies the upstream revision that the sidecar's keyspace holds.
 type followedRevision struct {
 	token  string
 	number uint64
 }
 
-// applyPollResult copies what a poll has brought into the keyspace. Only the monitor calls it.
+// applyPollResult copies the polled policies and revision into the keyspace. Only monitorLoop's goroutine calls it.
 func (s *Store) applyPollResult(p *pollResult) {
 	if p.list != nil {
 		if hash := sha256.Sum256(p.raw); hash != s.listHash || p.revision != nil {
@@ -52,20 +52,21 @@ func (s *Store) applyPollResult(p *pollResult) {
 	}
 }
 
-// installPolicies replaces the policies and the revision in one step, so that no rule is without its policy.
+// installPolicies replaces the policies and the revision atomically, so that no rule refers to a missing policy.
 func (s *Store) installPolicies(p *pollResult) error {
 	fromFile, others, unreadable := parsePolicies(p.list)
 	was := s.following.Load()
 	number := was.number
 	if p.revision != nil {
-		// First, so that no request is matched under a later revision than it names.
+		// Publish the number before the rules, so that a request is never tagged with an older revision than the
+		// rules it matched.
 		number = p.revision.Number
 		s.following.Store(&followedRevision{p.token, number})
 	}
 	tx := s.o.Keyspace.Begin(0)
 	defer tx.End()
 	err := tx.EditPolicies(func(set *policy.Set) error {
-		set.SetLevel(policy.ReceiptsLevel) // the upstream has the histories, and so their gaps
+		set.SetLevel(policy.ReceiptsLevel) // usage histories and their gaps are kept by the upstream
 		if p.revision != nil {
 			revision.Mirror(set, *p.revision, p.packed)
 		}
@@ -78,7 +79,8 @@ func (s *Store) installPolicies(p *pollResult) error {
 	return errors.Join(unreadable, err)
 }
 
-// parsePolicies leaves out policies that it cannot read, such as those with an option of a later release.
+// parsePolicies parses a POLICY LIST reply. It skips policies that it cannot parse, such as those with an option
+// from a later release, and reports the last of them in err.
 func parsePolicies(list *resp.Reply) (fromFile, others []policy.Policy, err error) {
 	for i := range list.Items {
 		fields := replyToMap(&list.Items[i])
@@ -99,12 +101,12 @@ func parsePolicies(list *resp.Reply) (fromFile, others []policy.Policy, err erro
 	return fromFile, others, err
 }
 
-// keepRetired is for how many revisions a dropped policy stays, counting the one that drops it, as in the upstream's
-// history. Rules that the sidecar has kept may still name it.
+// keepRetired is the number of revisions for which a dropped policy is retained, including the revision that drops
+// it. This matches the upstream's history. Older rules that the sidecar still uses may refer to the policy.
 const keepRetired = 32
 
-// replacePolicies retires the policies that a revision has dropped, as the upstream does: a request that was matched
-// before still needs their failure modes and headers.
+// replacePolicies replaces the policies in set. As on the upstream, policies dropped by a revision are retired
+// rather than deleted, because requests that matched the old rules still need their failure modes and headers.
 func replacePolicies(set *policy.Set, fromFile, others []policy.Policy, number uint64) error {
 	stays := map[string]bool{}
 	for _, p := range others {
@@ -136,7 +138,7 @@ func replacePolicies(set *policy.Set, fromFile, others []policy.Policy, number u
 
 // activateRevision parses the rules of a new revision before a request has to, and logs the revision.
 func (s *Store) activateRevision(r *revision.Revision) {
-	if s.rulesProblem() == "" && r.Number > 0 { // rules.Live logs a problem
+	if s.rulesProblem() == "" && r.Number > 0 { // otherwise rules.Live logs the problem
 		s.o.Log.Info("this sidecar follows a revision of its upstream", "revision", r.Number, "author", r.Author, "source", string(r.Source), "for", s.followedRuleKinds())
 	}
 }
@@ -159,7 +161,7 @@ func (s *Store) rulesProblem() string {
 	return ""
 }
 
-// Uninformed says why the sidecar cannot know whether its upstream has rules, or is empty.
+// Uninformed returns the reason why the sidecar does not know whether its upstream has rules, or "" if it knows.
 func (s *Store) Uninformed() string {
 	switch {
 	case s.rulesKnown.Load():
@@ -170,8 +172,9 @@ func (s *Store) Uninformed() string {
 	return "this sidecar has not read the configuration of " + s.name + " yet"
 }
 
-// NotReady is Down, or else says why the sidecar lacks rules that it should follow. A user without the right to read
-// them is a problem but no reason, because such a sidecar has always served its other checks.
+// NotReady returns the reason why the sidecar is not ready, or "": either the upstream is down, or the sidecar
+// lacks rules that it should follow. A missing permission to read the rules does not fail readiness, because such a
+// sidecar still serves its other checks, as in earlier releases.
 func (s *Store) NotReady() string {
 	if reason := s.Down(); reason != "" || len(s.o.Follows) == 0 || s.pollDenied.Load() {
 		return reason

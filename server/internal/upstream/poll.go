@@ -16,36 +16,37 @@ import (
 // pollInterval is how often the sidecar asks whether the revision has changed.
 const pollInterval = time.Second
 
-// policyListInterval returns the pause after a list of policies with so many bytes, unless the revision changes. It grows from a
-// second so that a sidecar reads about 64 KiB a second at most.
+// policyListInterval returns how long to wait before refetching a policy list of size bytes, unless the revision
+// changes. The interval grows from 1 s to 30 s, to keep the traffic to about 64 KiB/s.
 func policyListInterval(size int) time.Duration {
 	return min(time.Second*time.Duration(1+size>>16), 30*time.Second)
 }
 
-// Bounds of what the upstream says of a revision, in bytes.
+// Maximum lengths in bytes of the revision fields received from the upstream.
 const (
 	maxToken  = 128
 	maxAuthor = 256
 )
 
-// pollResult is what a node has said of its configuration.
+// pollResult is the configuration that a node returned to one poll.
 type pollResult struct {
-	err            error // a denial, or what is wrong with a reply; the node can still decide
-	lacksRevisions bool  // the node, or another of its cluster, knows no revisions
-	// lacksKeys says that the user may list the policies but not read rules, as is enough for a sidecar without gateways.
+	err            error // a permission error or an invalid reply; the node is still usable
+	lacksRevisions bool  // the node, or another in its cluster, does not support revisions
+	// lacksKeys is set if the user may list the policies but not read the rules. That is enough for a sidecar
+	// without gateways.
 	lacksKeys bool
-	token     string // of its revision; "": it has told none
+	token     string // the node's revision token; empty if none was returned
 
-	revision *revision.Revision       // nil: the sidecar keeps its own
-	packed   map[revision.Kind]string // the documents of revision that the sidecar follows
-	list     *resp.Reply              // the policies; nil: they were not read
-	raw      []byte                   // the reply that has list
+	revision *revision.Revision       // the new revision; nil to keep the current one
+	packed   map[revision.Kind]string // the revision's packed documents, for the rule kinds followed
+	list     *resp.Reply              // the policies; nil if not fetched
+	raw      []byte                   // the encoded reply that contains list
 }
 
-// pollConfig asks a node for what has changed. After an error the node is of no use.
+// pollConfig asks a node for configuration changes. An error means that the node is unusable.
 //
-// An earlier revision than the sidecar's means a shard that lags, or a restore. Only the first shard can tell them
-// apart, and confirm says to ask it.
+// If the node has an earlier revision than the sidecar, either its shard lags or a backup was restored. Only the
+// first shard knows which, so it is queried if confirm is set.
 func (s *Store) pollConfig(n *node, confirm bool) (p *pollResult, err error) {
 	due := !time.Now().Before(n.listDue)
 	switch {
@@ -80,7 +81,7 @@ func (s *Store) pollConfig(n *node, confirm bool) (p *pollResult, err error) {
 	return p, nil
 }
 
-// listPoliciesSince sends POLICY LIST SINCE, with the option if with is set.
+// listPoliciesSince sends POLICY LIST SINCE with the current token, adding option if withOption is set.
 func (s *Store) listPoliciesSince(n *node, option string, withOption bool) (*pollResult, error) {
 	call, currentToken := newCall(), s.following.Load().token
 	args := []string{"POLICY", "LIST", "SINCE", currentToken}
@@ -95,7 +96,7 @@ func (s *Store) listPoliciesSince(n *node, option string, withOption bool) (*pol
 	case err == nil:
 		return parseListSinceReply(call.replies, currentToken, s.o.Follows), nil
 	case strings.HasPrefix(err.Error(), "ERR wrong number of arguments"):
-		n.lacksSince = true // an upgrade ends the connection
+		n.lacksSince = true // safe to cache: upgrading the node closes the connection
 		return &pollResult{lacksRevisions: true}, nil
 	case strings.HasPrefix(err.Error(), "NOPERM No permissions to access a key"):
 		n.keysDenied = time.Now()
@@ -127,7 +128,7 @@ func (n *node) listPolicies(p *pollResult) error {
 	return nil
 }
 
-// parseListSinceReply reads a reply to POLICY LIST SINCE ours. It ignores fields that it does not know.
+// parseListSinceReply parses the reply to "POLICY LIST SINCE currentToken". It ignores unknown fields.
 func parseListSinceReply(raw []byte, currentToken string, follows []revision.Kind) *pollResult {
 	reply := parseReply(raw)
 	if reply.Kind == '_' {
@@ -156,14 +157,14 @@ func parseListSinceReply(raw []byte, currentToken string, follows []revision.Kin
 	}
 	at, err := time.Parse(time.RFC3339Nano, fields["time"].Text)
 	at = at.UTC()
-	if err != nil || at.Year() < 0 || at.Year() > 9999 { // JSON has no others
+	if err != nil || at.Year() < 0 || at.Year() > 9999 { // other years cannot be encoded as JSON
 		return invalidField("time")
 	}
 	p.revision = &revision.Revision{Number: number, Time: at, Author: sanitizeText(fields["author"].Text), Source: revision.Source(sanitizeText(fields["source"].Text))}
 	p.packed = map[revision.Kind]string{}
 	for _, k := range follows {
 		doc := fields[string(k)]
-		if doc.Kind != '$' { // which is not the same as having no rules
+		if doc.Kind != '$' { // a missing field must not be taken to mean "no rules"
 			return invalidField(string(k))
 		}
 		p.packed[k] = doc.Text
@@ -171,13 +172,13 @@ func parseListSinceReply(raw []byte, currentToken string, follows []revision.Kin
 	return p
 }
 
-// parseReply returns a reply, or one without a Kind.
+// parseReply parses one RESP reply. If that fails, the result has a zero Kind.
 func parseReply(raw []byte) resp.Reply {
 	reply, _ := resp.Read(bufio.NewReader(bytes.NewReader(raw)))
 	return reply
 }
 
-// replyToMap returns the values of a map by their names.
+// replyToMap indexes the values of a RESP map reply by field name.
 func replyToMap(m *resp.Reply) map[string]resp.Reply {
 	fields := map[string]resp.Reply{}
 	for i := 0; i+1 < len(m.Items); i += 2 {
@@ -186,7 +187,8 @@ func replyToMap(m *resp.Reply) map[string]resp.Reply {
 	return fields
 }
 
-// sanitizeText makes a text of the upstream fit for INFO and a terminal.
+// sanitizeText truncates text from the upstream and replaces unprintable characters, for display in INFO or a
+// terminal.
 func sanitizeText(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {

@@ -11,37 +11,39 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// How many bytes of commands are enough for one batch. All clients share one pipeline to the upstream. So once window
-// bytes wait in it, which keeps the upstream busy, each batch adds only a command or two, and the session sends the rest
-// later. A quiet client then waits for that much of every other connection, however deep their pipelines are.
+// Soft limits on the bytes of commands that one batch forwards. All clients share one pipeline to the upstream.
+// Once congestionThreshold bytes are in flight, which keeps the upstream busy, each batch adds only a command or
+// two, and the session sends the rest later. A quiet client then waits behind only a command or two per other
+// connection, however deep their pipelines are.
 const (
 	maxForwarded          = 1 << 20
 	congestionThreshold   = 256 << 10
 	maxForwardedCongested = 64
 )
 
-// batchScratch is the memory of one batch.
+// batchScratch holds the reusable buffers for running one batch.
 type batchScratch struct {
 	call      *call
 	forwarded []forwardedRequest
-	local     []byte // a copy of the replies that were made here
+	local     []byte // a copy of the replies that the sidecar produced itself
 
 	spend     func(r *store.Request, out []byte) (reply []byte, answered bool)
-	requests  []borrow.Request // of take
-	addresses []addressCheck   // in the order of gaps
+	requests  []borrow.Request // buffer for takeFromLoans
+	addresses []addressCheck   // in the same order as forwarded
 }
 
-// forwardedRequest is a request that is forwarded.
+// forwardedRequest tracks one request of a batch that is forwarded to the upstream.
 type forwardedRequest struct {
-	request     int // in the batch
-	at          int // where its reply belongs among those that were made here
-	first, last int // its commands in the call; several for a transaction
+	request     int // index in the batch
+	at          int // offset in the local replies at which to insert the reply
+	first, last int // indexes of the request's commands in call; they differ for a transaction
 
-	call *call // that has its reply
-	node *node // to which that was sent; nil: it was not
+	call *call // the call that holds the reply
+	node *node // the node that call was sent to; nil if not sent
 }
 
-// hitUnavailableShard reports whether the request has failed on a node that still decides the keys of other shards.
+// hitUnavailableShard reports whether the request failed because its shard is unavailable, while the node still
+// serves other shards.
 func (f forwardedRequest) hitUnavailableShard() bool {
 	return errorCause(errorFromReply(f.call.reply(f.last))) == store.CauseSomeKeys
 }
@@ -52,8 +54,8 @@ func (s *Store) newBatchScratch() *batchScratch {
 	return w
 }
 
-// Run decides what it can from loans, and forwards the rest as one pipeline. It waits for that, so it must not run on
-// an event loop.
+// Run decides requests from loans where possible, and forwards the rest as one pipeline. It blocks on the upstream,
+// so it must not run on an event loop.
 func (s *Store) Run(b *store.Batch) bool {
 	w := s.scratchPool.Get().(*batchScratch)
 	start, head := len(b.Out), &b.Requests[0]
@@ -92,7 +94,8 @@ func (s *Store) Run(b *store.Batch) bool {
 	return true
 }
 
-// decideOrQueueRequest answers request i, or adds it to the call. The batch's replies begin at start.
+// decideOrQueueRequest replies to request i locally, or adds it to w.call for forwarding. start is the offset of
+// the batch's replies in b.Out.
 func (s *Store) decideOrQueueRequest(w *batchScratch, b *store.Batch, i, start int) {
 	r, first, addresses := &b.Requests[i], w.call.count, len(w.addresses)
 	var answered bool
@@ -105,7 +108,7 @@ func (s *Store) decideOrQueueRequest(w *batchScratch, b *store.Batch, i, start i
 		rejection = s.encodeRequest(w.call, r)
 	}
 	if rejection != "" {
-		w.addresses = slices.Delete(w.addresses, addresses, len(w.addresses)) // it gets no gap
+		w.addresses = slices.Delete(w.addresses, addresses, len(w.addresses)) // the request will not be forwarded
 		before := len(b.Out)
 		b.Out = appendError(b.Out, rejection)
 		s.failed(r.Cmd, b.Out[before:])
@@ -115,7 +118,8 @@ func (s *Store) decideOrQueueRequest(w *batchScratch, b *store.Batch, i, start i
 	w.forwarded = append(w.forwarded, forwardedRequest{request: i, at: len(b.Out) - start, first: first, last: w.call.count - 1})
 }
 
-// mergeUpstreamReplies puts the upstream's replies among those that were made here. continued says that more of the pipeline follows.
+// mergeUpstreamReplies interleaves the upstream's replies with the local replies, in request order. continued is
+// true if more of the client's pipeline follows this batch.
 func (s *Store) mergeUpstreamReplies(w *batchScratch, b *store.Batch, start int, continued bool) {
 	w.local, b.Out = append(w.local[:0], b.Out[start:]...), b.Out[:start]
 	var outcomes [store.Unknown + 1]int
@@ -148,7 +152,7 @@ func (s *Store) mergeUpstreamReplies(w *batchScratch, b *store.Batch, start int,
 	b.Out = append(b.Out, w.local[done:]...)
 	s.forwarded.Add(int64(outcomes[store.Decided]))
 	if outcomes[store.NotApplied] == len(b.Requests) && continued && w.forwarded[len(w.forwarded)-1].hitUnavailableShard() {
-		return // NotApplied would end the pipeline, also for the keys of other shards
+		return // NotApplied would fail the rest of the pipeline, even keys on healthy shards
 	}
 	for _, all := range [...]store.Outcome{store.NotApplied, store.Unknown} {
 		if outcomes[all] == len(b.Requests) {
@@ -157,7 +161,7 @@ func (s *Store) mergeUpstreamReplies(w *batchScratch, b *store.Batch, start int,
 	}
 }
 
-// classifyOutcome says what has become of a forwarded request, and why it was not decided.
+// classifyOutcome returns the outcome of a forwarded request and, if it was not decided, the reason.
 func (s *Store) classifyOutcome(f forwardedRequest, b *store.Batch) (store.Outcome, store.Reason) {
 	call, n := f.call, f.node
 	reply := call.reply(f.last)
@@ -175,7 +179,7 @@ func (s *Store) classifyOutcome(f forwardedRequest, b *store.Batch) (store.Outco
 		return store.Decided, store.Reason{}
 	}
 	err := errorFromReply(reply)
-	ran := false // a command of a transaction has run by itself, because MULTI was refused
+	ran := false // whether MULTI was rejected and a command may have run outside the transaction
 	for i := f.first; i <= f.last; i++ {
 		if inner := errorFromReply(call.reply(i)); isPermissionError(inner) {
 			s.reportError(inner)
@@ -200,17 +204,17 @@ func (s *Store) classifyOutcome(f forwardedRequest, b *store.Batch) (store.Outco
 		n.lacksEnforce.Store(true)
 		return store.NotApplied, reasonLacksEnforce
 	case s.isEnforceBatch(b) && errorCause(err) == store.CauseUnknownCommand:
-		return store.NotApplied, reasonLacksEnforce // not remembered: the leader may change while this node stays
+		return store.NotApplied, reasonLacksEnforce // not cached, because the node may get a different leader
 	}
 	return store.Decided, store.Reason{}
 }
 
 func reasonFromError(err error) store.Reason { return store.CauseOther.Reason(err.Error()) }
 
-// reasonLacksEnforce has the cause that makes ask.Asker do without ENFORCE.
+// reasonLacksEnforce makes ask.Asker fall back from ENFORCE to older commands.
 var reasonLacksEnforce = store.CauseUnknownCommand.Reason(" ENFORCE: the upstream is of an older release")
 
-// isEnforceBatch reports whether a batch is a gateway's request.
+// isEnforceBatch reports whether b is a single ENFORCE, as sent for a gateway's request.
 func (s *Store) isEnforceBatch(b *store.Batch) bool {
 	return len(b.Requests) == 1 && s.table.All[b.Requests[0].Cmd].Name == "enforce"
 }

@@ -7,29 +7,33 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Overload is no outage. A reply may be late because the upstream is busy with other clients, so the timeout runs only
-// while the node is silent. One that answers probes says by itself when it cannot decide.
+// An overloaded upstream is not treated as down. A reply may be late because the node is busy with other clients,
+// so each successful liveness probe restarts the timeout. A node that responds to probes sends its own error if it
+// cannot decide.
 
-// Timeout is how long a request waits for a node, and again for a sign of life from it.
+// Timeout returns how long a request waits for an available node. The same timeout then applies to the wait for a
+// reply or a successful liveness probe.
 func (s *Store) Timeout() time.Duration { return s.o.Timeout }
 
-// maxReplyWait ends a connection that is broken although its node works.
+// maxReplyWait is how long probes can extend the wait for a reply. It catches a broken connection to a healthy
+// node.
 const maxReplyWait = 30 * time.Second
 
-// replyTimer says how long a connection waits for its next reply. The connection's mutex guards it.
+// replyTimer tracks the deadline for a connection's next reply. It is guarded by conn.mu.
 type replyTimer struct {
 	timeout time.Duration
-	probe   func() time.Time // starts a probe, and returns when the last one was answered; nil: there are none
+	probe   func() time.Time // starts a liveness probe and returns the time of the last success; may be nil
 	since   time.Time        // when the wait began
 }
 
-// start starts the wait for a reply, and returns when to call extend.
+// start begins the wait for a reply, and returns when to call extendDeadline.
 func (p *replyTimer) start() time.Time {
 	p.since = time.Now()
 	return p.since.Add(p.timeout / 4)
 }
 
-// extendDeadline returns when to call it again, or an error if the wait is over.
+// extendDeadline returns the next read deadline, at which it must be called again, or an error if the wait has
+// timed out.
 func (p *replyTimer) extendDeadline() (time.Time, error) {
 	now, from := time.Now(), p.since
 	if p.probe != nil && now.Sub(p.since) < maxReplyWait {
@@ -44,7 +48,7 @@ func (p *replyTimer) extendDeadline() (time.Time, error) {
 	return now.Add(min(left, p.timeout/4)), nil
 }
 
-// probeLiveness asks a node for a sign of life, unless that is under way, and returns when it last gave one.
+// probeLiveness starts a background probe of n unless one is in flight, and returns when n last replied to a probe.
 func (s *Store) probeLiveness(n *node) time.Time {
 	if n.probing.CompareAndSwap(false, true) {
 		s.spawn(func() {
@@ -54,10 +58,10 @@ func (s *Store) probeLiveness(n *node) time.Time {
 				n.prober, err = s.dialAndLogin(n, 0, resp.RESP2, s.o.Timeout, func(error) {})
 			} else {
 				call := newCall()
-				addCommand(call, "HELLO", "2") // which every user may send
+				addCommand(call, "HELLO", "2") // HELLO needs no ACL permission
 				err = n.prober.roundTrip(call)
 			}
-			if err == nil || errorCode(err) != "" { // a node that has too many clients is alive too
+			if err == nil || errorCode(err) != "" { // even an error reply, such as for too many clients, proves liveness
 				n.lastAlive.Store(new(time.Now()))
 			}
 		})

@@ -1,8 +1,8 @@
 // Package upstream is the store of a sidecar. It decides hot keys with borrowed tokens, and forwards other limiter
-// commands to a server or a cluster. Sessions, gateways, users and failure modes are those of any server.
+// commands to a server or a cluster. Sessions, gateways, users and failure modes work as on any server.
 //
-// A decision is sent again only if a node says that it has not run it. If no node has, its outcome is
-// store.NotApplied. If it was sent and no reply came, it is store.Unknown.
+// A request is retried only if a node reports that it did not run. If no node ran the request, the outcome is
+// store.NotApplied. If the request was sent but got no reply, the outcome is store.Unknown.
 package upstream
 
 import (
@@ -26,59 +26,61 @@ import (
 	"github.com/stint-dev/stint/server/rules"
 )
 
-// Options are all required, but User, Password, Dial and Follows. Only that needs Rules.
+// Options configures a Store. All fields are required except User, Password, Dial and Follows. Rules is needed only
+// with Follows.
 type Options struct {
 	Addrs          []string // nodes of one cluster: host:port, tls:host:port or unix:/path
 	User, Password string
-	TLS            *tls.Config   // for addresses with tls:
-	Timeout        time.Duration // for finding a node, and again for its reply or another sign of life
-	Sidecars       int           // that share each limit in mode local
+	TLS            *tls.Config   // used for addresses with the tls: prefix
+	Timeout        time.Duration // see Store.Timeout
+	Sidecars       int           // number of sidecars that share each limit in the "local" failure mode
 
 	Keyspace *engine.Keyspace // receives the upstream's policies and revision
 	Log      *slog.Logger
 	Dial     network.DialFunc
 
-	Follows []revision.Kind // the rules that are taken from the upstream
-	Rules   *rules.Catalog  // follows Keyspace
+	Follows []revision.Kind // the kinds of rules to take from the upstream
+	Rules   *rules.Catalog  // the rules of the revision in Keyspace
 }
 
 // Store is a store.Store that may decide a part of a batch: see ask.Asker.Partial. Make it with New, then Start and
 // Close it. Its methods are safe for concurrent use.
 type Store struct {
-	// Now is the time of the sidecar's decisions, unix ns. It may be replaced before the first request.
+	// Now returns the time for the sidecar's decisions, in Unix nanoseconds. It may be replaced before the first
+	// request.
 	Now func() int64
 
 	o        Options
 	name     string
 	password atomic.Pointer[string]
 	tls      atomic.Pointer[tls.Config]
-	connect  func(ctx context.Context, addr string) (nc, socket net.Conn, err error) // open, but in tests
+	connect  func(ctx context.Context, addr string) (nc, socket net.Conn, err error) // openSocket, unless replaced by a test
 
 	table  *command.Table
-	served []bool // by the index of a command
+	served []bool // isServedBySidecar for each command index
 	failed func(cmd int32, reply []byte)
 
 	route       atomic.Pointer[route]
 	borrower    *borrow.Borrower
-	scratchPool sync.Pool // of *work
+	scratchPool sync.Pool // holds *batchScratch
 
-	inFlightBytes atomic.Int64 // bytes of commands that wait for the upstream
+	inFlightBytes atomic.Int64 // total size of the commands awaiting a reply from the upstream
 
-	listHash       [sha256.Size]byte // of the policies that were read last
-	listErr        error             // what was wrong with them
+	listHash       [sha256.Size]byte // hash of the last policy list
+	listErr        error             // error from installing the last policy list
 	policiesRead   atomic.Pointer[time.Time]
 	following      atomic.Pointer[followedRevision]
 	rulesKnown     atomic.Bool // the upstream has said which rules it has, if any
-	lacksRevisions atomic.Bool // it knows no revisions
-	pollDenied     atomic.Bool // the last poll was
+	lacksRevisions atomic.Bool // the upstream does not support revisions
+	pollDenied     atomic.Bool // the last poll lacked permissions
 
 	problem, degraded, full     atomic.Pointer[problem]
-	deniedAt                    atomic.Pointer[time.Time] // of the last decision with NOPERM
+	deniedAt                    atomic.Pointer[time.Time] // when a check last hit NOPERM or an unavailable shard
 	forwarded, connects, errors atomic.Int64
 
-	ctx     context.Context // ends with Close
+	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
-	mu      sync.Mutex // orders spawn and cancel
+	mu      sync.Mutex // serializes spawn with cancel
 	running sync.WaitGroup
 }
 
@@ -100,8 +102,8 @@ func New(o Options) *Store {
 	return s
 }
 
-// Start begins to connect. Call it before any other method but Close. table is that of the requests. failed is told
-// of each error reply, as by command.Executor.
+// Start begins connecting. Call it before any other method except Close. table is the command table that requests
+// refer to. failed is called for each error reply, as in command.Executor.
 func (s *Store) Start(table *command.Table, failed func(cmd int32, reply []byte)) {
 	s.table, s.failed = table, failed
 	for _, c := range table.All {
@@ -149,7 +151,7 @@ func (s *Store) SetTLS(config *tls.Config) { s.tls.Store(config) }
 // Name returns the addresses of the upstream, for messages.
 func (s *Store) Name() string { return s.name }
 
-// Sidecars returns how many share each limit in mode local.
+// Sidecars returns the number of sidecars that share each limit in the "local" failure mode.
 func (s *Store) Sidecars() int { return s.o.Sidecars }
 
 // Down says in one line why nothing can be forwarded, or is empty.
@@ -162,25 +164,25 @@ func (r *route) downReason() string {
 	return collapseWhitespace(r.err.Error())
 }
 
-// Status is what INFO and the metrics show. Counts are since the start.
+// Status holds the sidecar's state for INFO and metrics. Counters are cumulative since startup.
 type Status struct {
-	Node         string    // the address in use; empty: none
-	Down         string    // why there is none
-	Degraded     string    // why it has recently left some limits undecided
-	Memory       string    // that its memory is nearly full
+	Node         string    // address of the current node; empty if none is available
+	Down         string    // why no node is available
+	Degraded     string    // why the upstream recently left some limits undecided
+	Memory       string    // a warning if the upstream's memory is nearly full
 	Connects     int64     // how often a node was chosen
-	Errors       int64     // denials, and policies that could not be read
-	RecentError  string    // the last of those, for a minute
-	PoliciesRead time.Time // zero: never
+	Errors       int64     // number of permission errors and failures to read policies
+	RecentError  string    // the last such error, if under a minute old
+	PoliciesRead time.Time // when the policies were last read; zero if never
 
-	Revision     revision.Revision // that it follows, with the documents of Follows
-	Follows      string            // those kinds, with commas between them
-	RulesProblem string            // why it does not enforce the rules of that revision
+	Revision     revision.Revision // the revision followed, with documents of the kinds in Follows
+	Follows      string            // comma-separated kinds of rules taken from the upstream
+	RulesProblem string            // why the sidecar does not enforce the rules of Revision
 
-	Allowed, Refused int64 // requests that were decided here
+	Allowed, Refused int64 // requests allowed and denied locally, from loans
 	Forwarded        int64 // requests that the upstream has answered
 	Borrows          int64 // BORROW commands
-	Keys, Tokens     int64 // on loan now
+	Keys, Tokens     int64 // keys and tokens currently on loan
 }
 
 // Status returns the state at about this time.

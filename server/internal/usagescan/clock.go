@@ -6,9 +6,10 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// checkMisdatedUsage returns an error if a key's usage of the wanted dates is in a later period, because the wall clock was
-// ahead. Until that period begins, accepting the gap does not help: the key goes on counting there, and there is a cure.
-// Afterwards the stored gap decides, if there is one yet.
+// checkMisdatedUsage returns an error if a key's usage on the queried dates was recorded in a later period, because
+// the wall clock was ahead. Until that period begins, accepting the gap does not suppress the error: the key keeps
+// counting in the wrong period, and a restore with --reset-clock can fix that. Once the period has begun and the
+// gap is stored, the ordinary gap check applies instead.
 func (c *gapCheck) checkMisdatedUsage(tx *engine.Tx, key []byte) error {
 	if c.query.Partial || c.query.Dates == (Dates{}) {
 		return nil
@@ -18,7 +19,7 @@ func (c *gapCheck) checkMisdatedUsage(tx *engine.Tx, key []byte) error {
 		return nil
 	}
 	own := tx.Holding(c.policy, key).Policy
-	own.Limit = c.policy.Limit // the history has the policy's period
+	own.Limit = c.policy.Limit // usage history follows the policy's period, not an override's
 	if !c.overlapsQueriedPeriods(g, &own) {
 		return nil
 	}

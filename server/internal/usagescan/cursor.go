@@ -9,18 +9,18 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// Cursor is the state of a scan, which the client holds. The zero Cursor begins and ends it.
+// Cursor is the state of a scan, held by the client. The zero Cursor marks both the start and the end of a scan.
 type Cursor struct {
-	Shard    uint16       // the least ID of the shard on which it goes on; only the router uses it
-	Position uint64       // that of engine.Tx.ScanUsage; 0: the shard is yet to begin
-	Order    uint64       // the engine.Tx.UsageOrder in which Position counts
-	Slots    slotChecksum // those that the shard had when it began
-	Done     slotChecksum // those of the shards before
-	Began    int64        // unix ns of the wall clock; it says which period is the current one
+	Shard    uint16       // continue on the first shard with at least this ID; used only by the router
+	Position uint64       // position for engine.Tx.ScanUsage; 0 at the start of a shard
+	Order    uint64       // the engine.Tx.UsageOrder for which Position is valid
+	Slots    slotChecksum // the slots that the current shard owned when its scan began
+	Done     slotChecksum // the slots of the shards already scanned
+	Began    int64        // start of the scan in Unix ns (wall clock); determines the current period
 	Epoch    int64        // the policy's HistoryEpoch
 }
 
-// ParseCursor reads what String returns.
+// ParseCursor parses the output of Cursor.String.
 func ParseCursor(text []byte) (c Cursor, ok bool) {
 	if len(text) != 2*binary.Size(c) {
 		return c, string(text) == "0"
@@ -36,12 +36,13 @@ func (c Cursor) String() string {
 	if c == (Cursor{}) {
 		return "0"
 	}
-	b, _ := binary.Append(nil, binary.BigEndian, c) // its size is fixed
+	b, _ := binary.Append(nil, binary.BigEndian, c) // cannot fail: Cursor has a fixed size
 	return hex.EncodeToString(b)
 }
 
-// slotChecksum is a checksum of hash slots: the low countBits count them, and the rest add up their hashes. The sums of
-// the shards add up to allSlots if each slot was read once, and otherwise with a chance of 2^-44 at most.
+// slotChecksum is an additive checksum of a set of hash slots: the low countBits hold the number of slots, and the
+// other bits the sum of their hashes. The shards' checksums add up to allSlots if each slot was read exactly once.
+// The chance of a false match is at most 2^-44.
 type slotChecksum uint64
 
 const countBits = 20

@@ -10,11 +10,12 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Dates are a year, a month or a day. A period belongs to them by its first day or by its last, so it is in exactly one month's export.
+// Dates is a date range of one year, month or day. A query matches quota periods against it by either their first
+// or their last day, so each period appears in exactly one month's export.
 type Dates struct {
 	text        string
 	first, last calendar.Date
-	end         int64 // of the last day in UTC, unix ns
+	end         int64 // end of the last day in UTC, in Unix ns
 }
 
 // ParseDates reads 2026, 2026-11 or 2026-11-15.
@@ -46,7 +47,8 @@ func periodStart(p *policy.Policy, t int64) int64 {
 	return limit.CalendarLimitOf(p.At(max(t, 0))).Start
 }
 
-// hasPerKeyBillingDays reports whether a key's month may begin on any day.
+// hasPerKeyBillingDays reports whether keys under p may have their own billing days, so that a monthly period may
+// begin on any day.
 func hasPerKeyBillingDays(p *engine.Policy) bool { return p.HasDays() && p.BillingDay() != 0 }
 
 // checkPeriodStarted returns an error unless a period of p has begun on one of the dates by now.
@@ -55,7 +57,7 @@ func (d Dates) checkPeriodStarted(p *engine.Policy, now int64) error {
 		return nil
 	}
 	var date calendar.Date
-	for _, before := range [...]time.Duration{0, 18 * time.Hour} { // in every zone, one of these is on the last day
+	for _, before := range [...]time.Duration{0, 18 * time.Hour} { // in any time zone, one of these two instants falls on the last day
 		date = p.Zone.Date(periodStart(&p.Policy, min(d.end-1-int64(before), now)))
 		if d.contains(date) {
 			return nil

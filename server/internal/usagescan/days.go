@@ -8,8 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Days returns the first and the last day of the periods that the query selects, by the policy's own calendar. The first
-// is after the last if there is no such period. now is unix ns of the wall clock.
+// Days returns the first and the last day of the periods that the query selects, by the policy's own calendar. If
+// no period is selected, first > last. now is unix ns of the wall clock.
 func (q *Query) Days(p *engine.Policy, now int64) (first, last calendar.Date) {
 	if q.Dates == (Dates{}) {
 		w := limit.CalendarLimitOf(p.At(now))
@@ -26,10 +26,10 @@ func (q *Query) Days(p *engine.Policy, now int64) (first, last calendar.Date) {
 	return first, last
 }
 
-// periodContaining returns a period of p that has the day.
+// periodContaining returns a period of p that falls on the given day.
 func periodContaining(p *engine.Policy, day calendar.Date) limit.CalendarLimit {
 	at := time.Date(int(day/10000), time.Month(day/100%100), int(day%100), 12, 0, 0, 0, time.UTC).UnixNano()
-	if p.Zone.Date(at) > day { // 12 hours or more east of UTC
+	if p.Zone.Date(at) > day { // the zone is 12 hours or more east of UTC
 		at -= int64(12 * time.Hour)
 	}
 	return limit.CalendarLimitOf(p.At(min(at, limit.MaxTime)))

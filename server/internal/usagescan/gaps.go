@@ -10,18 +10,19 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// gapCheck finds the gaps that overlap what one step of a scan exports.
+// gapCheck finds the gaps in the usage history that overlap the periods exported by one step of a scan.
 type gapCheck struct {
 	query  *Query
 	policy *engine.Policy
 	began  int64 // see Cursor.Began
 
 	stored      []gap.Gap
-	open        []gap.Gap // not accepted, and not yet known to overlap
+	open        []gap.Gap // unaccepted gaps not yet known to overlap the export
 	overlapping []gap.Gap
 }
 
-// newGapCheck begins with the policy's own calendar, because a key whose usage is lost may have left no trace.
+// newGapCheck returns a gapCheck that has already checked the policy's own calendar. Checking only the scanned keys
+// is not enough, because a key whose usage was lost may not be stored at all.
 func (q *Query) newGapCheck(tx *engine.Tx, p *engine.Policy, began int64) gapCheck {
 	c := gapCheck{query: q, policy: p, began: began}
 	if q.Partial {
@@ -35,14 +36,15 @@ func (q *Query) newGapCheck(tx *engine.Tx, p *engine.Policy, began int64) gapChe
 	return c
 }
 
-// findGapsForKey also checks the periods of a key, which may have a billing day or a zone of its own, now or in the past.
+// findGapsForKey checks the gaps against a key's periods, since the key may have, or have had, its own billing day
+// or time zone.
 func (c *gapCheck) findGapsForKey(tx *engine.Tx, key []byte, u *engine.Usage) {
 	if len(c.open) == 0 {
 		return
 	}
 	own := tx.Holding(c.policy, key).Policy
 	if own.History > 0 {
-		own.Limit = c.policy.Limit // the history has the policy's period
+		own.Limit = c.policy.Limit // usage history follows the policy's period, not an override's
 	}
 	c.collectOverlapping(func(g gap.Gap) bool {
 		overlaps := func(p engine.Period) bool { return c.query.selectsPeriod(&p, c.began) && g.Overlaps(p.Start, p.End) }
@@ -60,7 +62,8 @@ func (c *gapCheck) collectOverlapping(overlaps func(gap.Gap) bool) {
 	})
 }
 
-// overlapsQueriedPeriods reports whether the query wants one of the periods that a gap touches under a calendar.
+// overlapsQueriedPeriods reports whether g touches a period that the query selects, using the given policy's
+// calendar.
 func (c *gapCheck) overlapsQueriedPeriods(g gap.Gap, by *policy.Policy) bool {
 	first := limit.CalendarLimitOf(by.At(min(g.Earliest(), limit.MaxTime)))
 	last := limit.CalendarLimitOf(by.At(min(g.To, limit.MaxTime)))
@@ -74,7 +77,7 @@ func (c *gapCheck) overlapsQueriedPeriods(g gap.Gap, by *policy.Policy) bool {
 	}
 }
 
-// err names the first gap that overlaps, if any.
+// err returns a USAGEGAP error for the first overlapping gap, or nil.
 func (c *gapCheck) err() error {
 	if len(c.overlapping) == 0 {
 		return nil

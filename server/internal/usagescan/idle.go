@@ -8,8 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// addIdlePeriods adds to u.Past the wanted periods in which a key has held kept units, and has had neither a request nor
-// a grant. Nothing is stored of those, but the next period tells what was carried through them.
+// addIdlePeriods adds to u.Past the selected periods in which the key held carried-over grant units but had no
+// requests or new grants. Such periods are not stored, so they are reconstructed from the Carried field of the next
+// stored period.
 func (q *Query) addIdlePeriods(tx *engine.Tx, p *engine.Policy, key []byte, u *engine.Usage, began int64) {
 	onlyCurrent := q.Dates == Dates{} && began >= u.Current.Start
 	if p.History == 0 || onlyCurrent {
@@ -18,7 +19,7 @@ func (q *Query) addIdlePeriods(tx *engine.Tx, p *engine.Policy, key []byte, u *e
 	recorded := len(u.Past)
 	next := u.Current
 	for i := range recorded + 1 {
-		previous := engine.Period{Limit: next.Limit, Granted: next.Granted} // if none is stored any more
+		previous := engine.Period{Limit: next.Limit, Granted: next.Granted} // used if no earlier period is retained
 		if i < recorded {
 			previous = u.Past[i]
 		}
@@ -36,11 +37,11 @@ func (q *Query) addIdlePeriods(tx *engine.Tx, p *engine.Policy, key []byte, u *e
 	}
 }
 
-// visitIdlePeriods calls visit with the periods between two of a key, with the allowance of the first. It leaves out those that
-// the policy has not kept, because they may have had usage.
+// visitIdlePeriods calls visit for each period between previous and next, using the allowance of previous. It skips
+// periods that the policy has not retained, because they may have had usage.
 func visitIdlePeriods(tx *engine.Tx, p *engine.Policy, key []byte, previous, next *engine.Period, visit func(engine.Period)) {
 	own := tx.Holding(p, key).Policy
-	own.Limit = p.Limit // the history has the policy's period
+	own.Limit = p.Limit // usage history follows the policy's period, not an override's
 	gapBegan, gapEnded, _ := p.HistoryGap(tx.CalendarNow())
 	allowance := max(previous.Limit-previous.Granted, 0)
 	idle := engine.Period{Start: next.Start, Limit: min(allowance+next.Carried, limit.MaxUnits), Granted: next.Carried, Itemized: true}

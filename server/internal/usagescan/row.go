@@ -7,21 +7,22 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// Row is the usage of a key in a period, or its sum over several, with the limit and the remainder of the last.
-// It is Itemized once every node of the shard is upgraded, even if its periods are older.
+// Row is a key's usage in one period, or the sum over several periods. In a sum, Limit and Remaining come from the
+// latest period. Itemized is set once every node of the shard is upgraded, even for periods from before the
+// upgrade.
 type Row struct {
 	engine.Period
 	Remaining int64
 	Ended     bool
 
-	counted int64 // against the limit
+	counted int64 // units counted against the limit
 }
 
-// Current returns the row of a key's running period.
+// Current returns the row of a key's current period.
 func Current(u *engine.Usage) Row {
 	r := Row{Period: u.Current, Remaining: u.Remaining, counted: u.Counted}
 	if r.Itemized {
-		r.counted = r.Limit - r.Remaining - u.Withheld // the count would include what a former, higher allowance has covered
+		r.counted = r.Limit - r.Remaining - u.Withheld // u.Counted would include usage covered by an earlier, higher allowance
 	}
 	return r
 }
@@ -40,8 +41,8 @@ func Past(u *engine.Usage, i int) Row {
 
 func (r *Row) isEmpty() bool { return r.Used == 0 && r.Granted == 0 }
 
-// addEarlierPeriod adds the sums of an earlier period. Of its grants only the spent ones count: the rest have ended, or were kept
-// and are in r already.
+// addEarlierPeriod adds an earlier period's totals to r. Only the grant units spent in that period are added:
+// unspent units have either expired, or were carried over and are already included in r.
 func (r *Row) addEarlierPeriod(earlier *Row) {
 	r.Start = earlier.Start
 	r.Date = earlier.Date
@@ -60,10 +61,10 @@ func (r *Row) addEarlierPeriod(earlier *Row) {
 
 func addSaturating(a, b int64) int64 { return a + min(b, math.MaxInt64-a) }
 
-// hasUsedPercent reports whether at least that share of the limit is used.
+// hasUsedPercent reports whether at least the given percentage of the limit is used.
 func (r *Row) hasUsedPercent(percent int64) bool {
 	if r.Itemized && r.Limit == 0 && r.counted <= 0 {
-		// A downgrade to 0 leaves a key at 100 %, as any other does.
+		// A key with usage whose limit was lowered to 0 counts as 100% used, as after any other downgrade.
 		return percent == 0 || (percent <= 100 && r.Used > r.Exempt)
 	}
 	usedHi, usedLo := bits.Mul64(uint64(max(r.counted, 0)), 100)

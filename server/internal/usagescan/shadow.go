@@ -6,14 +6,15 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// shadowUse says whether a policy lets requests pass in shadow mode. The counter lacks those, and the history has them.
-// The history also has the usage before a reset, which OVER leaves out, and nothing that is stored tells the two apart.
-// So OVER goes by the history only where shadow mode can be the cause of the difference.
+// shadowUse indicates whether shadow mode lets over-limit requests pass under a policy. Such requests are in the
+// usage history but not in the counter. The same is true of usage before a reset, which the OVER filter must
+// ignore, and the stored data cannot distinguish the two. OVER therefore uses the history only if shadow mode may
+// explain the difference.
 type shadowUse int
 
 const (
 	noShadow   shadowUse = iota
-	someShadow           // a rule, a check or a former version of the policy has let a request pass
+	someShadow           // shadow mode in a rule, a check or an earlier policy version has let a request pass
 	allShadow            // the policy has SHADOW
 )
 
@@ -27,7 +28,7 @@ func detectShadowUse(tx *engine.Tx, p *engine.Policy) shadowUse {
 	return noShadow
 }
 
-// includeShadowUsage makes the row of a running period count what shadow mode has let pass.
+// includeShadowUsage adjusts the current period's row to count the usage that shadow mode let pass.
 func (s shadowUse) includeShadowUsage(r Row) Row {
 	recorded := r.Limit - r.Period.Remaining()
 	if s == allShadow || (s == someShadow && recorded > r.Limit) {

@@ -1,5 +1,5 @@
-// Package usagescan implements USAGESCAN, the export of a calendar quota's usage. Invoices are made of it, so a scan
-// that reaches its end has shown each key exactly once, and one that cannot promise that fails. Its errors are replies.
+// Package usagescan implements USAGESCAN, which exports a calendar quota's usage. Invoices are based on the export,
+// so a scan either returns each key exactly once or fails. The text of each error is a complete error reply.
 package usagescan
 
 import (
@@ -27,18 +27,18 @@ func staleCursorError(reason string) error {
 
 // Query says which usage to show. It must be the same in all steps of a scan.
 type Query struct {
-	Dates   Dates // zero: the period that was running when the scan began
-	Ended   bool  // Dates select the periods that ended then, by their LastDay. Once they are over, no request can change that
-	Over    int64 // only keys that have used at least so many percent of their limit
-	Partial bool  // show what is stored of Dates, even if that may not be all
-	DB      uint8 // the selected one
-	OnlyDB  bool  // usage in other databases is no error
+	Dates   Dates // if zero, selects the period that was current when the scan began
+	Ended   bool  // match periods by their LastDay; once Dates are past, no request can change the selection
+	Over    int64 // only keys that have used at least this percentage of their limit
+	Partial bool  // export the stored usage even if it may be incomplete
+	DB      uint8 // the selected database
+	OnlyDB  bool  // ignore usage in other databases instead of failing
 	Count   int   // about how many records a step reads
 }
 
-// Step shows the next keys of the calendar window p and advances c. It returns how much of the scan is done, in percent.
-// After an error, the rows of all steps are void. show also gets the rows that the export lacks because they are in
-// another database.
+// Step calls show for the next keys under the calendar policy p, and advances c. It returns the scan's progress in
+// percent. After an error, the rows of all steps must be discarded. show is also called for rows that are left out
+// of the export because they are in another database.
 func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db uint8, key []byte, r Row)) (percent int64, err error) {
 	if p.IsLifetime() && q.Dates != (Dates{}) {
 		return 0, errLifetime
@@ -51,8 +51,8 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db ui
 	if q.Over > 0 {
 		shadow = detectShadowUse(tx, p)
 	}
-	renewed := int64(0)                         // the latest beginning of a key's period
-	count := q.Count / (1 + int(p.History)/100) // a hundred periods take about as long to read as their key
+	renewed := int64(0)                         // the latest start of any key's current period
+	count := q.Count / (1 + int(p.History)/100) // reading 100 periods costs about as much as reading one key
 	gaps := q.newGapCheck(tx, p, c.Began)
 	var misdated error
 	c.Position = q.scanKeys(tx, []byte(p.Name+":"), c.Position, count, func(db uint8, key []byte) {
@@ -67,7 +67,7 @@ func (q *Query) Step(tx *engine.Tx, p *engine.Policy, c *Cursor, show func(db ui
 			show(db, key, r)
 		}
 	})
-	// Only now, because reading keys may have advanced the time.
+	// Read the time after the scan, because reading keys may have advanced it.
 	now := tx.CalendarNow()
 	if p.History == 0 && !p.IsLifetime() && max(renewed, periodStart(&p.Policy, now)) > c.Began {
 		return 0, errEnded
@@ -100,7 +100,8 @@ func (q *Query) scanKeys(tx *engine.Tx, prefix []byte, position uint64, count in
 	return engine.ScanAllUsage(tx, prefix, position, count, f)
 }
 
-// initOrValidate checks that nothing has changed which the cursor relies on.
+// initOrValidate initializes the cursor at the start of a scan or shard. It returns a STALECURSOR error if the
+// slots, the scan order or the policy's HISTORY have changed since.
 func (c *Cursor) initOrValidate(tx *engine.Tx, p *engine.Policy) error {
 	if c.Began == 0 {
 		c.Began, c.Epoch = max(tx.CalendarNow(), 1), p.HistoryEpoch()
@@ -133,7 +134,7 @@ func (q *Query) sumSelectedPeriods(u *engine.Usage, shadow shadowUse, began, now
 			sum.addEarlierPeriod(&r)
 		}
 	}
-	if now < u.Current.Start { // the clock was set back, and requests go on counting in that period
+	if now < u.Current.Start { // the clock was set back, and requests still count in the future period
 		began = u.Current.Start
 	}
 	if q.selectsPeriod(&u.Current, began) {
