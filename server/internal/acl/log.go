@@ -70,7 +70,7 @@ func (l *Log) recordAndWarn(d *Denial, in Context, by Client, known bool) {
 	if d.Reason == NoCommand {
 		attrs = append(attrs, "command", d.Object)
 	}
-	l.log.Warn("a client was denied access, and if it fails open it limits nothing: ACL LOG has the details", attrs...)
+	l.log.Warn("a client was denied access, so its limits are not enforced if it fails open: ACL LOG has the details", attrs...)
 }
 
 func (l *Log) record(e logEntry) (count int64, warn bool) {

@@ -64,7 +64,7 @@ func (us *Users) parseLine(line string) (*User, error) {
 	}
 	for _, r := range line {
 		if r != '\t' && !unicode.IsPrint(r) {
-			return nil, fmt.Errorf("the line has the invisible character %U: remove it, or give a password that has it as #hash", r)
+			return nil, fmt.Errorf("the line has the invisible character %U: remove it, or use #hash if it is part of a password", r)
 		}
 	}
 	words := strings.Fields(line)
@@ -142,7 +142,7 @@ func (u *User) applyPasswordRule(sign byte, text string) error {
 	at := slices.Index(u.passwords, sum)
 	switch add := sign == '>' || sign == '#'; {
 	case add && sum == sha256.Sum256(nil):
-		return errors.New("the password is empty, as if a variable was not set: write nopass to need none")
+		return errors.New("the password is empty, perhaps because of an unset variable: write nopass to allow login without a password")
 	case add:
 		u.noPass = false
 		if at < 0 {

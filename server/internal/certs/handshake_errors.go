@@ -19,17 +19,17 @@ func WhyHandshake(err error, timeout time.Duration) string {
 	)
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return "the client did not finish it in " + timeout.String()
+		return "the client did not finish the handshake in " + timeout.String()
 	case errors.As(err, &plain):
-		return "the client does not speak TLS, which this address wants: it has to connect with TLS, or to another address"
+		return "the client does not speak TLS, which this address requires: enable TLS in the client, or use another address"
 	case errors.As(err, &verify):
-		return "the client's certificate is none that --tls-ca accepts"
+		return "the client's certificate failed verification against --tls-ca"
 	case errors.As(err, &op) && op.Op == "remote error":
-		return "the client does not accept this server, most likely its certificate: it has to trust the authority that signed --tls-cert, and to use a name that is in it"
+		return "the client does not accept this server, most likely its certificate: the client must trust the CA that signed --tls-cert, and use a host name listed in that certificate"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return "the client left in the middle of it"
+		return "the client disconnected during the handshake"
 	case strings.Contains(err.Error(), "didn't provide a certificate"):
-		return "the client shows no certificate, and --tls-ca demands one"
+		return "the client sent no certificate, but --tls-ca requires one"
 	}
-	return "client and server do not agree"
+	return "client and server could not negotiate a TLS connection"
 }

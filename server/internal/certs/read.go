@@ -107,7 +107,7 @@ func (s *Set) parseCertificates(role, file string, data []byte) (all []*x509.Cer
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
 			all = append(all, cert)
 		} else if parseErr == nil {
-			parseErr = &Error{role, fmt.Errorf("certificate %d of %s is damaged: %w", len(all)+1, file, err)}
+			parseErr = &Error{role, fmt.Errorf("certificate %d of %s is corrupt: %w", len(all)+1, file, err)}
 		}
 	}
 	switch n := bytes.Count(data, []byte(pemCertHeader)); {
@@ -115,9 +115,9 @@ func (s *Set) parseCertificates(role, file string, data []byte) (all []*x509.Cer
 	case len(all) == 0 && bytes.Contains(data, []byte("PRIVATE KEY-----")):
 		parseErr = &Error{role, fmt.Errorf("%s holds a key and no certificate: are two files mixed up?", file)}
 	case len(all) == 0:
-		parseErr = &Error{role, fmt.Errorf("%s holds no certificate in PEM form, which begins with %s, or a damaged one", file, pemCertHeader)}
+		parseErr = &Error{role, fmt.Errorf("%s holds no certificate in PEM form (beginning with %s), or the certificate is corrupt", file, pemCertHeader)}
 	case len(all) != n:
-		parseErr = &Error{role, fmt.Errorf("a certificate of %s is damaged: of %d only %d can be read", file, n, len(all))}
+		parseErr = &Error{role, fmt.Errorf("a certificate of %s is corrupt: of %d certificates, only %d can be parsed", file, n, len(all))}
 	}
 	if len(all) == 0 {
 		return nil, parseErr
@@ -140,7 +140,7 @@ func checkKey(file string, data []byte) error {
 		}
 		switch {
 		case block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["DEK-Info"] != "":
-			return fmt.Errorf("the key in %s is encrypted, and nobody is asked for the password: store it decrypted (openssl pkey), readable for the server alone", file)
+			return fmt.Errorf("the key in %s is encrypted, which is not supported: store it decrypted (openssl pkey), readable only by the server", file)
 		case block.Type == "PRIVATE KEY" || bytes.HasSuffix([]byte(block.Type), []byte(" PRIVATE KEY")):
 			return nil
 		}
@@ -148,5 +148,5 @@ func checkKey(file string, data []byte) error {
 	if bytes.Contains(data, []byte(pemCertHeader)) {
 		return errors.New(file + " holds a certificate and no key: are two files mixed up?")
 	}
-	return errors.New(file + " holds no private key in PEM form, or a damaged one")
+	return errors.New(file + " holds no private key in PEM form, or the key is corrupt")
 }

@@ -11,7 +11,7 @@ import (
 
 // ErrDamaged is returned for a malformed reply: one that is truncated, is not valid RESP or has the wrong shape for
 // the command. Such a reply may come from another node.
-var ErrDamaged = errors.New("the reply of the store has another form than expected")
+var ErrDamaged = errors.New("malformed reply from the store")
 
 // ErrorReply is the text of a RESP error reply.
 type ErrorReply string

@@ -36,14 +36,14 @@ const (
 // causes holds each cause's metric label and the advice to log. Causes without advice are not logged.
 var causes = [numCauses]struct{ label, advice string }{
 	invalid:        {"invalid", "correct the request"},
-	invalidKey:     {"invalid_key", "a key has 1 to 4096 bytes, with the name of its policy; reject an empty one, and hash a long one"},
+	invalidKey:     {"invalid_key", "a key must be 1 to 4096 bytes, including the policy name; reject empty keys and hash long ones"},
 	unknownPolicy:  {"unknown_policy", "create the policy with POLICY SET or --policies, or correct its name"},
-	unknownCommand: {"unknown_command", "stint lacks the command; docs/reference/redis.md lists those that it has"},
+	unknownCommand: {"unknown_command", "stint does not support the command; docs/reference/redis.md lists the supported commands"},
 	wrongType:      {"wrong_type", "the key holds another kind of value; give each limiter its own prefix"},
 	crossSlot:      {"cross_slot", "the keys of one command, script or transaction must be in one slot; give them the same hash tag, like {user42}:rpm and {user42}:tpm, and pass all of a script's keys as KEYS"},
 	memory:         {"memory", "nothing more can be stored; raise --max-memory, or wait for keys to expire"},
-	script:         {"script", "a script has failed; its message is logged only if it is one of stint's, because it may contain a secret"},
-	noAuth:         {"no_auth", "the client sends no password although one is required, or one although none is"},
+	script:         {"script", "a script has failed; custom error messages are not logged, because they may contain secrets"},
+	noAuth:         {"no_auth", "the client omitted a required password, or sent a password although none is configured"},
 	denied:         {"denied", ""},      // already logged by the ACL log, with the user name
 	unavailable:    {"unavailable", ""}, // the outage is logged when it begins and ends
 }

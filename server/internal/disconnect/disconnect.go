@@ -42,7 +42,7 @@ const (
 var causes = [numCauses]struct{ label, advice string }{
 	Protocol:        {"protocol", "the client does not speak the Redis protocol; correct it, and turn off the PROXY protocol"},
 	Argument:        {"argument", "an argument is longer than --max-argument; send smaller values, or raise it"},
-	Command:         {"command", "a command is longer than 32 MiB and than twice --max-argument; split it, or raise that option"},
+	Command:         {"command", "a command exceeds both 32 MiB and twice --max-argument; split it, or raise that option"},
 	ArgumentCount:   {"argument_count", "a command has too many arguments; split it, because no option raises this bound"},
 	Inline:          {"inline", "an inline command is too long; send it with a Redis client, because no option raises this bound"},
 	Unauthenticated: {"unauthenticated", "a command is too large for a client that has not logged in; give it the password of --requirepass or --aclfile"},
@@ -54,7 +54,7 @@ var causes = [numCauses]struct{ label, advice string }{
 	Subscriber:      {"subscriber", "a subscriber has too many undelivered messages, and loses them; make it read faster, or publish less"},
 	MaxClients:      {"max_clients", "there are too many clients; raise --max-clients, or shrink their pools"},
 	ProtectedMode:   {"protected_mode", "the client is on another machine, and there is no password; set --requirepass-file, or --protected-mode no"},
-	Descriptors:     {"descriptors", "the system has no resources to serve it; raise the limit on open files, or lower --max-clients"},
+	Descriptors:     {"descriptors", "the system has no resources for another connection; raise the limit on open files, or lower --max-clients"},
 	Idle:            {"idle", ""}, // expected: the operator configured the idle timeout
 	HTTP:            {"http", ""}, // the transport logs this and the following causes in detail
 	TLSOnPlainPort:  {"tls_on_plain_port", ""},

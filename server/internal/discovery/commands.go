@@ -15,7 +15,7 @@ import (
 const (
 	errNoMaster = "ERR No such master with that name"
 	errNoLeader = "IDONTKNOW this node knows no leader: ask another sentinel"
-	errNoPort   = "ERR this server has no TCP address, and Sentinel can name no other: add one to --addr"
+	errNoPort   = "ERR this server has no TCP address, which Sentinel clients need: add one to --addr"
 )
 
 // sentinelLevel is the first format level whose nodes answer SENTINEL.

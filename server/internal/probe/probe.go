@@ -57,7 +57,7 @@ func (r *Rollout) NotReady(node *introspect.Server) string {
 	reason := NotReady(node)
 	switch {
 	case reason == "" && !r.joined.Load() && isDemotedMember(node):
-		return "this node has not got its vote back yet: wait for it before you stop another one"
+		return "this node has not rejoined as a voter yet: wait before stopping another node"
 	case reason == "":
 		r.joined.Store(true)
 	case node.Cluster != nil && node.Cluster.Status().QuorumStopped:

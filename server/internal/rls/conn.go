@@ -96,7 +96,7 @@ func (c *conn) scheduleClose() {
 	}
 }
 
-var errAnonymous = errors.New("the client sends too much without the token")
+var errAnonymous = errors.New("the client sent too much data before authenticating with the token")
 
 func (c *conn) Read(b []byte) (int, error) {
 	if c.lastAuthorized.Load() != 0 {

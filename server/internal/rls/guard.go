@@ -26,7 +26,7 @@ func (s *Service) recoverStreamInterceptor(implementation any, stream grpc.Serve
 // recoverPanic, when deferred, turns a panic into an error.
 func (s *Service) recoverPanic(err *error) {
 	if v := recover(); v != nil {
-		s.Log.Error("answering over gRPC panicked, the call fails", "panic", v, "stack", string(debug.Stack()))
+		s.Log.Error("a gRPC handler panicked, so the call fails", "panic", v, "stack", string(debug.Stack()))
 		*err = errPanic
 	}
 }

@@ -26,7 +26,7 @@ func (s *Service) serveJSON(w http.ResponseWriter, r *http.Request) {
 	reject := func(reason string) { http.Error(w, "Bad Request: "+reason, http.StatusBadRequest) }
 	text, err := io.ReadAll(io.LimitReader(r.Body, maxJSON+1))
 	if err != nil {
-		reject("the body does not arrive")
+		reject("the request body cannot be read")
 		return
 	}
 	if len(text) > maxJSON {
@@ -37,7 +37,7 @@ func (s *Service) serveJSON(w http.ResponseWriter, r *http.Request) {
 	}
 	request, response := dynamicpb.NewMessage(method().Input()), dynamicpb.NewMessage(method().Output())
 	if err := protojson.Unmarshal(text, request); err != nil {
-		s.reportMisconfiguration(ctx, check.WiringEnvoyMalformed, "error", "the body of /json is no RateLimitRequest") // do not log err, which may quote a key
+		s.reportMisconfiguration(ctx, check.WiringEnvoyMalformed, "error", "the body of /json is not a valid RateLimitRequest") // do not log err, which may quote a key
 		reject(`want {"domain": "shop", "descriptors": [{"entries": [{"key": "user", "value": "alice"}]}]}: ` + err.Error())
 		return
 	}

@@ -112,7 +112,7 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 		b, err := proto.Marshal(m)
 		return mem.BufferSlice{mem.SliceBuffer(b)}, err
 	}
-	return nil, fmt.Errorf("%T is no message", v)
+	return nil, fmt.Errorf("%T is not a protobuf message", v)
 }
 
 func (codec) Unmarshal(b mem.BufferSlice, v any) error {
@@ -123,5 +123,5 @@ func (codec) Unmarshal(b mem.BufferSlice, v any) error {
 	case proto.Message:
 		return proto.Unmarshal(b.Materialize(), m)
 	}
-	return fmt.Errorf("%T is no message", v)
+	return fmt.Errorf("%T is not a protobuf message", v)
 }

@@ -22,7 +22,7 @@ type Node struct {
 
 const (
 	errNoLog  = "ERR this server cannot have shards: it has no Raft log. Restart it with --raft-addr; see docs/operate/clusters.md"
-	errNoPort = "ERR this server cannot have shards: it has no Raft port, at which they reach each other. Restart it with --raft-addr; see docs/operate/clusters.md"
+	errNoPort = "ERR this server cannot have shards: it has no Raft port, which shards need to reach each other. Restart it with --raft-addr; see docs/operate/clusters.md"
 
 	// noPort is the Raft address of a node that has a log, but no port.
 	noPort = "local"

@@ -40,7 +40,7 @@ func (f *partResults) combinedResult(reply []byte, cmd *command.Command) result 
 	case !f.anyFailed:
 		return result{reply: reply}
 	case f.worst.outcome == store.Decided && writes && f.applied:
-		return result{outcome: store.Unknown, reason: store.CauseSomeKeys.Reason("not all shards have applied it: " + string(replyText(f.worst.reply)))}
+		return result{outcome: store.Unknown, reason: store.CauseSomeKeys.Reason("not all shards have applied the command: " + string(replyText(f.worst.reply)))}
 	case f.worst.outcome == store.Decided:
 	case !writes:
 		f.worst.outcome = store.NotApplied

@@ -259,7 +259,7 @@ func (c *batchRunner) propagateCatalogChanges(results []result) []result {
 	if err := c.DeliverCatalog(context.Background()); err != nil {
 		for i := range results {
 			if results[i].ok() {
-				results[i] = result{outcome: store.Unknown, reason: store.CauseSomeKeys.Reason("the first shard has made the change, and others get it when they can: " + err.Error())}
+				results[i] = result{outcome: store.Unknown, reason: store.CauseSomeKeys.Reason("the first shard has made the change, but it has not reached all other shards yet: " + err.Error())}
 			}
 		}
 	}
@@ -297,7 +297,7 @@ func (c *batchRunner) runOverridesAndGrants(requests []store.Request) []result {
 func convertStaleCatalogErrors(results []result) []result {
 	for i := range results {
 		if string(results[i].reply) == staleCatalogReply {
-			results[i] = result{outcome: store.NotApplied, reason: store.CauseSomeKeys.Reason("the key's shard has not yet got a change of the policy")}
+			results[i] = result{outcome: store.NotApplied, reason: store.CauseSomeKeys.Reason("the key's shard has not received the updated policy yet")}
 		}
 	}
 	return results

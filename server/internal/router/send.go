@@ -175,7 +175,7 @@ func (c *batchRunner) runPipeline(requests []store.Request, f sendOptions) []res
 		}
 		if len(c.replies) >= maxReplies {
 			for _, i := range c.pending {
-				c.results[i] = errorResult("ERR it was not run, because later commands of the pipeline have replied 64 MiB: ask for less at a time")
+				c.results[i] = errorResult("ERR the command was not run, because the pipeline's buffered replies have reached 64 MiB: request less data per pipeline")
 			}
 			break
 		}

@@ -72,7 +72,7 @@ func (c *Courier) Finish() {
 // nothing to send.
 func (c *Courier) sendPendingCounts() (pause time.Duration) {
 	if n := c.Tally.TakeDropped(); n > 0 {
-		c.Log.Warn("too many counts of unrecorded usage wait for the store, so stint usage will not report some", "count", n)
+		c.Log.Warn("the queue of unrecorded usage is full, so some counts were dropped and stint usage will not report them", "count", n)
 	}
 	left := c.Tally.Deliveries()
 	if len(left) > 0 && !c.Ready() {

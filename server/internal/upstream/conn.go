@@ -177,7 +177,7 @@ func (c *conn) readLoop() {
 		err = c.readNextCallReplies(r)
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = errors.New("it has closed the connection")
+		err = errors.New("the node has closed the connection")
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -223,7 +223,7 @@ func (c *conn) readNextCallReplies(r *bufio.Reader) (err error) {
 		if text[0] == '-' {
 			return errorFromReply(text)
 		}
-		return errors.New("it sends " + policy.Quote(text) + " without being asked")
+		return errors.New("received unsolicited data " + policy.Quote(text))
 	}
 	for len(call.ends) < call.count {
 		call.replies, err = check.ReadReply(call.replies, r, maxReply)

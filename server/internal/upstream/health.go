@@ -22,7 +22,7 @@ func (s *Store) markDegraded(reason string) {
 	now := time.Now()
 	old := s.degraded.Swap(&problem{text: collapseWhitespace(reason), at: now})
 	if now.Sub(old.at) >= recentWindow {
-		s.o.Log.Error("the upstream does not decide all limits, so failure modes answer some", "upstream", s.name, "why", reason)
+		s.o.Log.Error("the upstream cannot decide some limits, so their failure modes apply", "upstream", s.name, "why", reason)
 	}
 }
 
@@ -47,7 +47,7 @@ func (s *Store) detectDegradedReply(reply []byte) {
 		_, reply, found = bytes.Cut(reply, []byte("\n+"))
 		switch reason, _, _ := bytes.Cut(reply, []byte("\r")); string(reason) {
 		case "open", "closed", "local", "error":
-			s.markDegraded("it has answered by the failure mode " + string(reason) + ", for lack of memory, a policy or a shard")
+			s.markDegraded("the upstream applied the failure mode " + string(reason) + ", for lack of memory, a policy or a shard")
 			return
 		}
 	}

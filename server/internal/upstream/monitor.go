@@ -74,13 +74,13 @@ func (s *Store) monitorLoop() {
 			s.markNodeFailed(n, s.pollUntilFailure(n))
 			pause, logged = minBackoff, (time.Time{})
 			if s.ctx.Err() == nil {
-				s.o.Log.Warn("a node of the upstream has failed; the sidecar looks for one that answers", "node", n.addr, "error", context.Cause(n.ctx))
+				s.o.Log.Warn("a node of the upstream has failed; the sidecar is looking for an available node", "node", n.addr, "error", context.Cause(n.ctx))
 			}
 		} else if s.ctx.Err() == nil {
 			s.swapRoute(s.route.Load(), route{err: err})
 			pause = min(2*pause, maxBackoff)
 			if time.Since(logged) >= recentWindow {
-				s.o.Log.Error("no node of the upstream answers, so failure modes do; this is logged once a minute", "error", err)
+				s.o.Log.Error("no node of the upstream answers, so failure modes apply; this is logged once a minute", "error", err)
 				logged = time.Now()
 			}
 		}

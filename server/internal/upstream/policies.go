@@ -42,7 +42,7 @@ func (s *Store) applyPollResult(p *pollResult) {
 		s.rulesKnown.Store(true)
 	}
 	if p.lacksKeys && p.err == nil && s.following.Load().number > 0 {
-		p.err = errors.New("the user no longer has all keys, so this sidecar keeps its rules and follows no new revision")
+		p.err = errors.New("the upstream user no longer has access to all keys, so this sidecar keeps its current rules and cannot follow new revisions")
 	}
 	s.pollDenied.Store(p.lacksKeys || isPermissionError(p.err))
 	if p.err != nil {
@@ -91,7 +91,7 @@ func parsePolicies(list *resp.Reply) (fromFile, others []policy.Policy, err erro
 		}
 		switch p, parseErr := policy.Parse(name, args); {
 		case parseErr != nil:
-			err = fmt.Errorf("this sidecar cannot read the policy %s, so upgrade it: %v", policy.Quote(name), parseErr)
+			err = fmt.Errorf("this sidecar cannot read the policy %s, so upgrade the sidecar: %v", policy.Quote(name), parseErr)
 		case fields["source"].Text == "file":
 			fromFile = append(fromFile, p)
 		default:

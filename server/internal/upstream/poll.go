@@ -121,7 +121,7 @@ func (n *node) listPolicies(p *pollResult) error {
 	case err != nil:
 		return err
 	case list.Kind != '*':
-		p.err = errors.New("the reply to POLICY LIST is no list")
+		p.err = errors.New("the reply to POLICY LIST is not an array")
 	default:
 		p.list, p.raw = &list, call.replies
 	}

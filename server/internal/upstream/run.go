@@ -174,7 +174,7 @@ func (s *Store) classifyOutcome(f forwardedRequest, b *store.Batch) (store.Outco
 		s.handleNodeUnavailable(n, undecided)
 		return store.NotApplied, reasonFromError(n.wrapError(undecided))
 	case b.Resent && s.table.All[b.Requests[f.request].Cmd].Name == "limitall" && hasFailureModeRow(reply):
-		return store.Unknown, store.CauseSomeKeys.Reason("a failure mode of the upstream has answered")
+		return store.Unknown, store.CauseSomeKeys.Reason("the upstream applied a failure mode to the retried request")
 	case reply[0] != '-':
 		return store.Decided, store.Reason{}
 	}

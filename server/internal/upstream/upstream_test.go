@@ -204,7 +204,7 @@ func TestEachRequestOfAPipelineHasItsOutcome(t *testing.T) {
 		m.want(t, "LIMIT p :1;DBSIZE;LIMIT p -OOM;LIMIT p -INDETERMINATE;LIMIT p -LOADING;LIMIT p cut", store.Decided,
 			":1|-ERR this is a sidecar, which serves only limiter commands: send DBSIZE to its upstream a,b|-OOM|"+
 				"-INDETERMINATE outcome unknown: upstream a: INDETERMINATE|-CLUSTERDOWN no decision can be made: upstream a: LOADING|"+
-				"-INDETERMINATE outcome unknown: upstream a: it has closed the connection|", timeout) // LOADING waits for another node
+				"-INDETERMINATE outcome unknown: upstream a: the node has closed the connection|", timeout) // LOADING waits for another node
 	})
 }
 

@@ -63,7 +63,7 @@ func (d Dates) checkPeriodStarted(p *engine.Policy, now int64) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("ERR no period of policy '%s' has begun in %s: the last one before began on %v", p.Name, d.text, date)
+	return fmt.Errorf("ERR no period of policy '%s' has begun in %s: the previous period began on %v", p.Name, d.text, date)
 }
 
 // checkRetainedByStartDate returns an error if a period that began on one of the dates may be missing from a history.

@@ -16,7 +16,7 @@ var (
 	ErrMoved  = staleCursorError("slots have moved between shards")
 	errLeader = staleCursorError("the server has restarted or its leader has changed")
 	errEdited = staleCursorError("HISTORY was set or removed")
-	errEnded  = staleCursorError("a period has ended that no HISTORY keeps")
+	errEnded  = staleCursorError("a period has ended during the scan and the policy has no HISTORY")
 )
 
 var errLifetime = errors.New("ERR the policy is a lifetime quota, which has no periods to choose from: leave out PERIOD, or --period of stint usage")
