@@ -7,6 +7,6 @@ type seededBug string
 const (
 	bugNoCancel    seededBug = "nocancel"    // the cancel of an unknown ID leaves nothing behind
 	bugEvictBilled seededBug = "evictbilled" // open receipts are evicted by age, with a history or without
-	bugNoRoom      seededBug = "noroom"      // a key with a history is new once its counter has expired
+	bugNoKnownKeys seededBug = "noroom"      // a key with a history is new once its counter has expired
 	bugNoGap       seededBug = "nogap"       // gaps are not stored
 )

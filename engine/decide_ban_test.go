@@ -188,7 +188,7 @@ func TestABanIsNotedWhenItHolds(t *testing.T) {
 	}
 	tx.End()
 	notes, more := ks.Bans().Take()
-	if len(notes) != roomForBans || more != 21-roomForBans || notes[0] != (Note{DB: 3, Key: "applied", Policy: "token-bucket"}) || notes[1].Key != "a" {
+	if len(notes) != maxBanNotes || more != 21-maxBanNotes || notes[0] != (Note{DB: 3, Key: "applied", Policy: "token-bucket"}) || notes[1].Key != "a" {
 		t.Errorf("%+v and %d more", notes, more)
 	}
 	if notes, more := ks.Bans().Take(); len(notes) > 0 || more > 0 {

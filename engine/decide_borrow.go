@@ -59,14 +59,14 @@ type Grant struct {
 //
 // Errors: ErrOOM, ErrKey, ErrWrongType, ErrLevel, ErrLoansFull. After an error nothing has changed.
 func (tx *Tx) Borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
-	if err := tx.canRead(limit.KindLoans); err != nil {
+	if err := tx.checkKindSupported(limit.KindLoans); err != nil {
 		return g, err
 	}
 	if p.Kind != limit.KindBucket {
 		g.Limit, g.Lost = p.Admits(), q.Used+q.Back > 0
 		return g, nil
 	}
-	if g, err = tx.borrow(p, key, q); err == ErrOOM && tx.reclaim() {
+	if g, err = tx.borrow(p, key, q); err == ErrOOM && tx.reclaimExpired() {
 		g, err = tx.borrow(p, key, q)
 	}
 	return g, err
@@ -75,26 +75,26 @@ func (tx *Tx) Borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	lends := !p.Shadow && p.Horizon != policy.NoLoans
 	if (q.AnyCaller || q.AnyUnblocked) && p.Usual != nil {
-		n, _ := tx.ks.addressOverridesOf(key)
+		n, _ := tx.ks.addressOverrideCounts(key)
 		lends = lends && (!q.AnyCaller || n.all.Load() == 0)
 		g.AddressBlocks = q.AnyUnblocked && n.blocks.Load() > 0
 	}
 	overruled := false // g.Decision is that of an override or a ban
 	if p.Usual != nil {
-		p, overruled = tx.override(&g.Decision, p, key, 1, limit.Consume)
+		p, overruled = tx.resolveOverride(&g.Decision, p, key, 1, limit.Consume)
 	}
 	tx.b.find(tx, key, true)
 	v := &tx.v
 	var one request
-	tx.requestUnder(&one, p, 1, limit.Peek, nil)
+	tx.initRequest(&one, p, 1, limit.Peek, nil)
 	if v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 		return Grant{}, ErrWrongType
 	}
 	if !overruled && one.bans && v.Ban > 0 {
-		g.Result, g.Reason, overruled = tx.whileBanned(&one), ReasonBanned, true
+		g.Result, g.Reason, overruled = tx.resultForBannedKey(&one), ReasonBanned, true
 	}
 	tx.keepRateForLongDebt(&one)
-	mark := tx.markForConversion(limit.KindBucket, one.Limit, one.Ceiling)
+	markerUntil := tx.resetMarkerExpiry(limit.KindBucket, one.Limit, one.Ceiling)
 	leaving := beginConversion(tx, limit.KindBucket, &one.Limit)
 	if v.Kind != limit.None && v.Kind.Algorithm() != limit.KindBucket {
 		ban := v.Ban
@@ -129,7 +129,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 		g.Result = w.Look(one.Admit)
 		if short {
 			g.Result, _ = w.Decide(&one.Request)
-			g.Reason = one.reason(&g.Result)
+			g.Reason = one.reasonFor(&g.Result)
 		}
 		g.Allowed = granted
 	}
@@ -140,17 +140,17 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 		if leaving != nil {
 			leaving.saveCount(tx, key, nil)
 		}
-		if mark > 0 {
-			tx.putMark(key, mark)
+		if markerUntil > 0 {
+			tx.putResetMarker(key, markerUntil)
 		}
 	}
 	if !w.Remembers() {
 		more = LoanTotals{} // a copy of the report would be counted again
 	}
-	tx.countLoan(p, key, &g, more)
+	tx.countLoanReport(p, key, &g, more)
 	// An id that is new here may be an old one, after DEL or its expiry, whose refusals have been counted.
-	if refused := min(more.Refused, maxReported); refused > 0 && p.Ban.After > 0 && !overruled && !w.Fresh() {
-		tx.countTowardsBan(p, key, &g.Decision, refused)
+	if denied := min(more.Refused, maxReported); denied > 0 && p.Ban.After > 0 && !overruled && !w.Fresh() {
+		tx.countTowardsBan(p, key, &g.Decision, denied)
 	}
 	if !p.Shadow {
 		p.Finish(&g.Decision, 0, limit.Consume)
@@ -161,8 +161,8 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 // maxReported bounds the requests that one report adds to the statistics, so that absurd totals cannot overflow them.
 const maxReported = 1 << 24
 
-// decideLent is limit.Request.Decide, and the write, for the bucket with loans that was found.
-func (tx *Tx) decideLent(key []byte, q *limit.Request) (limit.Result, error) {
+// decideWithLoans is limit.Request.Decide, and the write, for the bucket with loans that was found.
+func (tx *Tx) decideWithLoans(key []byte, q *limit.Request) (limit.Result, error) {
 	w := loans.OpenUnder(&tx.v, q.Limit, q.Ceiling, tx.now)
 	r, store := w.Decide(q)
 	if !store {
@@ -171,8 +171,8 @@ func (tx *Tx) decideLent(key []byte, q *limit.Request) (limit.Result, error) {
 	return r, tx.storeLoans(key, &w, q.Limit)
 }
 
-// refundLent is Refund for the bucket with loans that was found.
-func (tx *Tx) refundLent(key []byte, units int64, of limit.Taken) (limit.Result, error) {
+// refundWithLoans is Refund for the bucket with loans that was found.
+func (tx *Tx) refundWithLoans(key []byte, units int64, of limit.Taken) (limit.Result, error) {
 	w := loans.Open(&tx.v, tx.v.Limit, tx.now)
 	r, store := w.Refund(units, of)
 	if !store {
@@ -188,12 +188,12 @@ func (tx *Tx) storeLoans(key []byte, w *loans.View, p limit.Params) error {
 	if b, ok := w.Plain(); ok {
 		*v = limit.Value{Kind: limit.KindBucket, Limit: p, Ban: v.Ban}
 		v.SetBucket(b)
-		return tx.store(key, v.Kind, p)
+		return tx.storeCounter(key, v.Kind, p)
 	}
 	first, ban := v.Kind != limit.KindLoans, v.Ban
 	if first {
 		*v = limit.Value{Ban: ban}
-		tx.b.startEmpty()
+		tx.b.discardFoundValue()
 	}
 	s := tx.scratch()
 	s.change = w.AppendChange(s.change[:0])
@@ -201,7 +201,7 @@ func (tx *Tx) storeLoans(key []byte, w *loans.View, p limit.Params) error {
 	if err := tx.changeObject(key, limit.KindLoans, p); err != nil || !first || ban == 0 {
 		return err
 	}
-	return tx.banAgain(key, ban)
+	return tx.restoreBan(key, ban)
 }
 
 // Loans returns the loans of key that have tokens, at most count. The first to expire comes first.

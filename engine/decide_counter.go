@@ -14,15 +14,15 @@ type request struct {
 	overage int64  // what the decision has charged beyond the allowance
 }
 
-// follow makes the request of a bucket obey the bans and the tiers of a policy, which may be nil.
-func (q *request) follow(p *Policy) {
+// applyPolicyOptions makes the request of a bucket obey the bans and the tiers of a policy, which may be nil.
+func (q *request) applyPolicyOptions(p *Policy) {
 	if p != nil {
 		q.bans, q.Ceiling = p.Bans(q.Mode), p.Ceiling
 	}
 }
 
-// longer returns the longer of two waits in ms. −1 means never, which is the longest.
-func longer(a, b int64) int64 {
+// longerWait returns the longer of two waits in ms. −1 means never, which is the longest.
+func longerWait(a, b int64) int64 {
 	if a < 0 || b < 0 {
 		return -1
 	}
@@ -32,47 +32,47 @@ func longer(a, b int64) int64 {
 // decide finds the key and decides on it.
 func (tx *Tx) decide(key []byte, q *request) (limit.Result, error) {
 	tx.b.find(tx, key, true)
-	return tx.decideFound(key, q)
+	return tx.decideFoundKey(key, q)
 }
 
-// decideFound decides on the value that was found. If there is too little memory, it removes full keys and
+// decideFoundKey decides on the value that was found. If there is too little memory, it removes full keys and
 // tries again.
-func (tx *Tx) decideFound(key []byte, q *request) (r limit.Result, err error) {
+func (tx *Tx) decideFoundKey(key []byte, q *request) (r limit.Result, err error) {
 	for again := false; ; again = true {
-		if tx.outranked(key, q) {
-			r, err = tx.decideOutranked(key, q)
+		if tx.isStoredLimitPinned(key, q) {
+			r, err = tx.decideUnderBothLimits(key, q)
 		} else {
-			r, err = tx.inFull(key, q)
+			r, err = tx.decideSlowPath(key, q)
 		}
-		if err != ErrOOM || again || !tx.reclaim() {
+		if err != ErrOOM || again || !tx.reclaimExpired() {
 			return r, err
 		}
 		tx.b.find(tx, key, true)
 	}
 }
 
-// inFull decides on any value that was found: a new one, one under another limit, or none.
-func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
+// decideSlowPath decides on any value that was found: a new one, one under another limit, or none.
+func (tx *Tx) decideSlowPath(key []byte, q *request) (r limit.Result, err error) {
 	v := &tx.v
 	if q.bans && v.Ban > 0 {
-		return tx.whileBanned(q), banned{}
+		return tx.resultForBannedKey(q), bannedError{}
 	}
 	q.ByPolicy = tx.byPolicy
-	store, mark := false, int64(0)
-	var leaving *conversion
+	store, markerUntil := false, int64(0)
+	var leaving *counterConversion
 	if v.Kind != limit.None && (v.Kind != q.Kind || v.Limit != q.Limit) && !q.SameWindow {
 		tx.keepRateForLongDebt(q)
-		mark = tx.markForConversion(q.Kind, q.Limit, q.Ceiling)
+		markerUntil = tx.resetMarkerExpiry(q.Kind, q.Limit, q.Ceiling)
 		leaving = beginConversion(tx, q.Kind, &q.Limit)
 	}
-	if q.Kind == limit.KindCalendar && mayMeetOverage(tx, q) {
+	if q.Kind == limit.KindCalendar && needsOverageAccounting(tx, q) {
 		r, err = decideQuota(tx, key, q)
 	} else if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
-		r, err = tx.decideOther(key, q)
+		r, err = tx.convertAndDecide(key, q)
 	} else if v.Kind == limit.KindLoans {
-		r, err = tx.decideLent(key, &q.Request)
+		r, err = tx.decideWithLoans(key, &q.Request)
 	} else if r, store, err = q.Decide(v, &tx.change, tx.now); err == nil && store {
-		err = tx.store(key, q.Kind, q.Limit)
+		err = tx.storeCounter(key, q.Kind, q.Limit)
 	}
 	if err != nil {
 		return limit.Result{}, err
@@ -80,13 +80,13 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 	if leaving != nil && q.Mode != limit.Peek {
 		leaving.saveCount(tx, key, q.quota)
 	}
-	if mark > 0 && q.Mode != limit.Peek && (q.Cost > 0 || q.CostFollows || r.Refused()) {
-		tx.putMark(key, mark)
+	if markerUntil > 0 && q.Mode != limit.Peek && (q.Cost > 0 || q.CostFollows || r.Refused()) {
+		tx.putResetMarker(key, markerUntil)
 	}
 	if limit.Counts(q.Cost, q.Mode, r.Refused()) {
-		tx.b.count(tx, key, r.Allowed > 0)
+		tx.b.countDecision(tx, key, r.Allowed > 0)
 		if r.Allowed <= 0 && !tx.byPolicy {
-			tx.b.refused(tx, key, ReasonQuota, r.WaitMs)
+			tx.b.recordDenial(tx, key, ReasonQuota, r.WaitMs)
 		}
 		if q.Cost == 0 || q.Kind == limit.KindLeases {
 			tx.AbandonProbe()
@@ -96,25 +96,25 @@ func (tx *Tx) inFull(key []byte, q *request) (r limit.Result, err error) {
 		}
 	}
 	if v.Ban > 0 {
-		tx.reset(&r)
+		tx.extendResetToBanEnd(&r)
 	}
 	return r, nil
 }
 
-// decideOther decides on the value that was found, which is not of the request's algorithm.
-func (tx *Tx) decideOther(key []byte, q *request) (limit.Result, error) {
+// convertAndDecide decides on the value that was found, which is not of the request's algorithm.
+func (tx *Tx) convertAndDecide(key []byte, q *request) (limit.Result, error) {
 	v := &tx.v
 	if !q.replace || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 		return limit.Result{}, ErrWrongType
 	}
 	ban := v.Ban
 	r, store, err := q.Replace(v, &tx.change, tx.now)
-	tx.b.startEmpty()
+	tx.b.discardFoundValue()
 	if err != nil || !store {
 		return r, err
 	}
-	if err = tx.store(key, q.Kind, q.Limit); err == nil && ban > 0 && q.Mode == limit.Force {
-		err = tx.banAgain(key, ban) // the cost has passed the ban, which goes on
+	if err = tx.storeCounter(key, q.Kind, q.Limit); err == nil && ban > 0 && q.Mode == limit.Force {
+		err = tx.restoreBan(key, ban) // the cost has passed the ban, which goes on
 	}
 	if r.Refused() {
 		return r, nil // without memory for the conversion the refusal stands, and no failure mode may answer
@@ -122,26 +122,26 @@ func (tx *Tx) decideOther(key []byte, q *request) (limit.Result, error) {
 	return r, err
 }
 
-// charge changes the counter that was found as q says. It is no decision, so nothing counts it.
-func (tx *Tx) charge(key []byte, q *request) (err error) {
+// chargeCounter changes the counter that was found as q says. It is no decision, so nothing counts it.
+func (tx *Tx) chargeCounter(key []byte, q *request) (err error) {
 	var r limit.Result
-	store, mark := false, tx.markForConversion(q.Kind, q.Limit, q.Ceiling)
+	store, markerUntil := false, tx.resetMarkerExpiry(q.Kind, q.Limit, q.Ceiling)
 	leaving := beginConversion(tx, q.Kind, &q.Limit)
 	v := &tx.v
-	if q.Kind == limit.KindCalendar && mayMeetOverage(tx, q) {
+	if q.Kind == limit.KindCalendar && needsOverageAccounting(tx, q) {
 		r, err = decideQuota(tx, key, q)
 	} else if v.Kind.Algorithm() != q.Kind && v.Kind != limit.None {
-		r, err = tx.decideOther(key, q)
+		r, err = tx.convertAndDecide(key, q)
 	} else if v.Kind == limit.KindLoans {
-		r, err = tx.decideLent(key, &q.Request)
+		r, err = tx.decideWithLoans(key, &q.Request)
 	} else if r, store, err = q.Decide(v, &tx.change, tx.now); err == nil && store {
-		err = tx.store(key, q.Kind, q.Limit)
+		err = tx.storeCounter(key, q.Kind, q.Limit)
 	}
 	if err == nil && leaving != nil && !q.SameWindow {
 		leaving.saveCount(tx, key, q.quota)
 	}
-	if err == nil && mark > 0 && !q.SameWindow {
-		tx.putMark(key, mark)
+	if err == nil && markerUntil > 0 && !q.SameWindow {
+		tx.putResetMarker(key, markerUntil)
 	}
 	if err == nil && r.Forgotten != 0 {
 		tx.ks.forgotten.Add(r.Forgotten)

@@ -13,18 +13,18 @@ func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	tx.lockRecordsOf(key)
 	defer tx.unlockTogether()
 	q := request{quota: &tx.scratch().quota}
-	q.quota.openByName(tx, key)
-	if p.Shadow && q.quota.head.Total() > 0 && hasOverage(tx) {
+	q.quota.loadByKey(tx, key)
+	if p.Shadow && q.quota.head.Total() > 0 && supportsOverage(tx) {
 		return nil // what shadow mode lets pass spends no grants
 	}
 	tx.b.find(tx, key, true)
-	tx.requestUnder(&q, p, cost, limit.Force, nil)
+	tx.initRequest(&q, p, cost, limit.Force, nil)
 	if p.Kind == limit.KindLeak {
 		q.Mode = limit.Consume
 	}
-	err := tx.charge(key, &q)
-	if err == nil && tx.records(p) && cost > 0 && !p.Shadow { // in SHADOW the request has passed, and is recorded
-		tx.addUsage(p, key, charge{units: cost, counted: grants.Usage{Used: cost, Overage: q.overage}})
+	err := tx.chargeCounter(key, &q)
+	if err == nil && tx.recordsHistory(p) && cost > 0 && !p.Shadow { // in SHADOW the request has passed, and is recorded
+		tx.addUsage(p, key, usageDelta{units: cost, counted: grants.Usage{Used: cost, Overage: q.overage}})
 	}
 	return err
 }

@@ -18,7 +18,7 @@ func (tx *Tx) Acquire(key []byte, l limit.LeaseLimit, cost int64, m limit.Mode, 
 // Renew makes the lease with that id expire ttl ns from now, within limit.MinPeriod … limit.MaxPeriod. It
 // returns false if there is no such lease. The only error is ErrWrongType.
 func (tx *Tx) Renew(key, id []byte, ttl int64) (bool, error) {
-	return tx.lease(key, func(g *limit.Leases) (limit.LeaseChange, bool) {
+	return tx.updateLease(key, func(g *limit.Leases) (limit.LeaseChange, bool) {
 		return limit.Renew(g, id, ttl, tx.now)
 	})
 }
@@ -37,13 +37,13 @@ func (tx *Tx) Release(key, id []byte) (bool, error) {
 }
 
 func (tx *Tx) releaseLease(key, id []byte) (bool, error) {
-	return tx.lease(key, func(g *limit.Leases) (limit.LeaseChange, bool) {
+	return tx.updateLease(key, func(g *limit.Leases) (limit.LeaseChange, bool) {
 		return limit.Release(g, id, tx.now)
 	})
 }
 
-// lease changes one lease that has not expired. It needs no memory.
-func (tx *Tx) lease(key []byte, decide func(*limit.Leases) (limit.LeaseChange, bool)) (bool, error) {
+// updateLease changes one lease that has not expired. It needs no memory.
+func (tx *Tx) updateLease(key []byte, decide func(*limit.Leases) (limit.LeaseChange, bool)) (bool, error) {
 	tx.b.find(tx, key, true)
 	v := &tx.v
 	if v.Kind != limit.KindLeases {

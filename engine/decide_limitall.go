@@ -18,17 +18,17 @@ import (
 // Errors are those of Decide. After an error nothing has changed, and at is the request that has caused it. If
 // memory is lacking, that is the last one with a new key, or else the first one that grows.
 func (tx *Tx) LimitAll(all []Request) (at int, err error) {
-	if tx.screen(all) {
+	if tx.abandonProbeIfIneligible(all) {
 		return -1, nil
 	}
-	tx.byPolicy = !tx.ks.unwatched
+	tx.byPolicy = !tx.ks.statsOff
 	at, err = tx.limitAll(all)
-	if err == ErrOOM && tx.reclaim() {
+	if err == ErrOOM && tx.reclaimExpired() {
 		at, err = tx.limitAll(all)
 	}
 	tx.byPolicy = false
 	for i := range all {
-		if all[i].leavesReceipt() {
+		if all[i].needsReceipt() {
 			tx.evictReceipts(int64(len(all)) * requestBytes)
 			break
 		}
@@ -55,12 +55,12 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			return at, err
 		}
 	}
-	tx.resolve(all, limit.Peek)
+	tx.resolveRequests(all, limit.Peek)
 	tx.lockRequests(all)
 	defer func() {
 		tx.unlockTogether()
 		for i := range all {
-			all[i].endAttempt(err)
+			all[i].clearAttemptState(err)
 		}
 	}()
 	tx.applyGrants(all, limit.Consume)
@@ -74,13 +74,13 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			first = i
 		}
 		if r.Reason == ReasonOK && r.Cost > 0 {
-			need += tx.b.memoryFor(tx, r, len(all))
+			need += tx.b.memoryNeededFor(tx, r, len(all))
 		}
 	}
 	if first >= 0 {
 		for i := range all {
 			if r := &all[i]; r.Reason.Refuses() && !r.Policy.Shadow {
-				tx.countRefused(r)
+				tx.finishDenied(r)
 			} else {
 				r.finishPeek()
 			}
@@ -92,15 +92,15 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	}
 	for i := range all {
 		if r := &all[i]; r.Reason != ReasonRepeat {
-			if err := tx.affordLedger(r, limit.Consume); err != nil {
+			if err := tx.reserveHistoryMemory(r, limit.Consume); err != nil {
 				return i, err
 			}
 		}
 	}
-	if tx.b.reserve(need) != nil {
-		needy, err := tx.reserveBesidesKnown(all)
+	if tx.b.reserveMemory(need) != nil {
+		failed, err := tx.reserveExceptKnownKeys(all)
 		if err != nil {
-			return needy, err
+			return failed, err
 		}
 	}
 	if tx.preparing {
@@ -117,42 +117,42 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			continue
 		case r.Reason == ReasonExempt:
 			tx.b.find(tx, r.Key, true)
-			tx.countOverride(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
+			tx.countOverrideDecision(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
 		case r.Reason.Refuses():
-			tx.countRefused(r) // in SHADOW
+			tx.finishDenied(r) // in SHADOW
 		case r.Cost > 0:
-			taken.Overage, err = tx.takeAllowed(r)
+			taken.Overage, err = tx.chargeAllowed(r)
 			if err != nil {
 				// Not reached: it was allowed at this time, and the memory is reserved.
 				return i, err
 			}
 			taken.Used = r.Cost
-			tx.finish(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
+			tx.finishDecision(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
 		default:
-			if r.leavesReceipt() {
+			if r.needsReceipt() {
 				tx.b.find(tx, r.Key, true)
 				var q request
-				tx.requestOf(&q, r, 0, limit.Consume)
-				_, _ = tx.inFull(r.Key, &q) // stores an edited limit; without that, Settle charges under the old one
+				tx.initRequestFrom(&q, r, 0, limit.Consume)
+				_, _ = tx.decideSlowPath(r.Key, &q) // stores an edited limit; without that, Settle charges under the old one
 			}
 			r.Policy.Finish(&r.Decision, 0, limit.Consume)
 		}
-		tx.record(r, limit.Consume, taken)
+		tx.recordReceiptAndUsage(r, limit.Consume, taken)
 	}
 	return -1, nil
 }
 
-// takeAllowed takes the cost of a request that peek has allowed, and returns how much of it is overage.
-func (tx *Tx) takeAllowed(r *Request) (overage int64, err error) {
+// chargeAllowed takes the cost of a request that peek has allowed, and returns how much of it is overage.
+func (tx *Tx) chargeAllowed(r *Request) (overage int64, err error) {
 	if p := r.Policy; r.inPlace {
 		return 0, tx.decideBucket(&r.Result, p.Kind, r.Key, limit.BucketLimitOf(p.Limit), r.Cost, limit.Consume, nil)
 	}
 	tx.b.find(tx, r.Key, true)
 	var q request
-	tx.requestOf(&q, r, r.Cost, limit.Consume)
-	r.Result, err = tx.inFull(r.Key, &q)
+	tx.initRequestFrom(&q, r, r.Cost, limit.Consume)
+	r.Result, err = tx.decideSlowPath(r.Key, &q)
 	if err == nil {
-		r.Reason = q.reason(&r.Result)
+		r.Reason = q.reasonFor(&r.Result)
 	}
 	return q.overage, err
 }
@@ -169,50 +169,50 @@ func (tx *Tx) peek(r *Request) (err error) {
 	if len(r.Key) < 1 || len(r.Key) > MaxKey {
 		return ErrKey
 	}
-	if repeat, err := tx.answerFromReceipt(r, limit.Peek); repeat || err != nil {
+	if repeat, err := tx.replyFromReceipt(r, limit.Peek); repeat || err != nil {
 		return err
 	}
 	if r.Policy.Usual != nil {
 		return nil // its override has decided
 	}
 	tx.b.find(tx, r.Key, true)
-	r.inPlace = tx.foundPlainBucketOf(r.Policy)
+	r.inPlace = tx.foundBucketMatches(r.Policy)
 	var q request
-	tx.requestOf(&q, r, min(r.Cost, limit.MaxUnits), limit.Peek)
+	tx.initRequestFrom(&q, r, min(r.Cost, limit.MaxUnits), limit.Peek)
 	if q.bans && tx.v.Ban > 0 {
-		r.Result, r.Reason = tx.whileBanned(&q), ReasonBanned
+		r.Result, r.Reason = tx.resultForBannedKey(&q), ReasonBanned
 		if r.Cost > limit.MaxUnits {
 			r.WaitMs = -1
 		}
 		return nil
 	}
-	r.Result, err = tx.inFull(r.Key, &q)
+	r.Result, err = tx.decideSlowPath(r.Key, &q)
 	if err != nil {
 		return err
 	}
 	if r.Cost > limit.MaxUnits {
 		r.Allowed, r.WaitMs, q.Reduced = 0, -1, false
 	}
-	r.Reason = q.reason(&r.Result)
+	r.Reason = q.reasonFor(&r.Result)
 	return nil
 }
 
-// countRefused counts a refused request, also towards a ban, and finishes it.
-func (tx *Tx) countRefused(r *Request) {
+// finishDenied counts a refused request, also towards a ban, and finishes it.
+func (tx *Tx) finishDenied(r *Request) {
 	tx.b.find(tx, r.Key, true)
 	counted := false
 	if r.Reason < ReasonBanned && r.Cost <= limit.MaxUnits {
 		// Refuse it again, now not with Peek. That also stores the limit if it has changed, as Limit does.
 		var q request
-		tx.requestOf(&q, r, r.Cost, limit.Consume)
-		_, err := tx.inFull(r.Key, &q)
+		tx.initRequestFrom(&q, r, r.Cost, limit.Consume)
+		_, err := tx.decideSlowPath(r.Key, &q)
 		counted = err == nil
 	}
 	if !counted {
-		tx.b.count(tx, r.Key, false)
+		tx.b.countDecision(tx, r.Key, false)
 	}
 	if r.Cost > 0 && r.Reason < ReasonBanned && r.Policy.Ban.After > 0 {
 		tx.countTowardsBan(r.Policy, r.Key, &r.Decision, 1)
 	}
-	tx.finish(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
+	tx.finishDecision(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
 }

@@ -8,43 +8,45 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// disputeKey identifies a key of the selected database in Keyspace.disputes.
-func (tx *Tx) disputeKey(key []byte) uint64 { return maphash.Bytes(tx.ks.seed, key) + uint64(tx.db) }
+// limitConflictKey identifies a key of the selected database in Keyspace.disputes.
+func (tx *Tx) limitConflictKey(key []byte) uint64 {
+	return maphash.Bytes(tx.ks.seed, key) + uint64(tx.db)
+}
 
-// noteSent keeps an inline limit holding. Only call it if one may hold.
-func (tx *Tx) noteSent(key []byte, p limit.Params, m limit.Mode) {
+// refreshPinnedLimit keeps an inline limit holding. Only call it if one may hold.
+func (tx *Tx) refreshPinnedLimit(key []byte, p limit.Params, m limit.Mode) {
 	if !tx.byPolicy && m != limit.Peek {
-		tx.ks.disputes.Sent(tx.disputeKey(key), p, tx.now)
+		tx.ks.limitConflicts.Sent(tx.limitConflictKey(key), p, tx.now)
 	}
 }
 
-// outranked reports whether the counter that was found keeps its limit against the inline one of q, because their
+// isStoredLimitPinned reports whether the counter that was found keeps its limit against the inline one of q, because their
 // callers keep disagreeing: see package limitconflict.
-func (tx *Tx) outranked(key []byte, q *request) bool {
+func (tx *Tx) isStoredLimitPinned(key []byte, q *request) bool {
 	v, ks := &tx.v, tx.ks
-	if ks.disputes.Holding(tx.now) {
-		tx.noteSent(key, q.Limit, q.Mode)
+	if ks.limitConflicts.Holding(tx.now) {
+		tx.refreshPinnedLimit(key, q.Limit, q.Mode)
 	}
-	if v.Limit == q.Limit || v.Kind != q.Kind || q.Kind == limit.KindLeases || tx.byPolicy || ks.unwatched ||
+	if v.Limit == q.Limit || v.Kind != q.Kind || q.Kind == limit.KindLeases || tx.byPolicy || ks.statsOff ||
 		limitconflict.Window(q.Kind, q.Limit) >= limitconflict.Window(q.Kind, v.Limit) {
 		return false
 	}
 	if tx.AbandonProbe() {
 		return false
 	}
-	look := q.Mode == limit.Peek || (q.Cost == 0 && !q.CostFollows)
-	holds, again := ks.disputes.Shorten(tx.disputeKey(key), q.Kind, v.Limit, look, tx.now)
-	if again && !look {
-		ks.disagreed.Add(1)
-		ks.disputed.Add(tx.db, key, "", 0, 0)
+	peek := q.Mode == limit.Peek || (q.Cost == 0 && !q.CostFollows)
+	holds, again := ks.limitConflicts.Shorten(tx.limitConflictKey(key), q.Kind, v.Limit, peek, tx.now)
+	if again && !peek {
+		ks.conflictCount.Add(1)
+		ks.conflictNotes.Add(tx.db, key, "", 0, 0)
 	}
 	return holds
 }
 
-// decideOutranked decides a request under the limit of the counter that was found, and under its own. It is charged
+// decideUnderBothLimits decides a request under the limit of the counter that was found, and under its own. It is charged
 // to both or to neither.
-func (tx *Tx) decideOutranked(key []byte, q *request) (limit.Result, error) {
-	id, longer, own := tx.disputeKey(key), *q, q.Request
+func (tx *Tx) decideUnderBothLimits(key []byte, q *request) (limit.Result, error) {
+	id, longer, own := tx.limitConflictKey(key), *q, q.Request
 	longer.Limit = tx.v.Limit
 	longer.Admit = view.Units(tx.v.Limit)
 	if q.Mode != limit.Force {
@@ -52,14 +54,14 @@ func (tx *Tx) decideOutranked(key []byte, q *request) (limit.Result, error) {
 		if q.Mode == limit.AtMost {
 			own.Cost = min(q.Cost, 1)
 		}
-		first := tx.ks.disputes.Decide(id, longer.Limit, own, tx.now)
+		first := tx.ks.limitConflicts.Decide(id, longer.Limit, own, tx.now)
 		if first.Refused() {
 			longer.Mode, longer.Cost = limit.Peek, own.Cost
-			r, err := tx.inFull(key, &longer)
-			r = tighter(first, r)
+			r, err := tx.decideSlowPath(key, &longer)
+			r = stricterResult(first, r)
 			if err == nil && limit.Counts(q.Cost, q.Mode, true) {
-				tx.b.count(tx, key, false)
-				tx.b.refused(tx, key, ReasonQuota, r.WaitMs)
+				tx.b.countDecision(tx, key, false)
+				tx.b.recordDenial(tx, key, ReasonQuota, r.WaitMs)
 			}
 			return r, err
 		}
@@ -67,7 +69,7 @@ func (tx *Tx) decideOutranked(key []byte, q *request) (limit.Result, error) {
 			longer.Cost = min(q.Cost, first.Remaining)
 		}
 	}
-	r, err := tx.inFull(key, &longer)
+	r, err := tx.decideSlowPath(key, &longer)
 	if err != nil {
 		return r, err
 	}
@@ -77,14 +79,14 @@ func (tx *Tx) decideOutranked(key []byte, q *request) (limit.Result, error) {
 	} else if q.Mode == limit.AtMost {
 		own.Cost = r.Allowed
 	}
-	return tighter(tx.ks.disputes.Decide(id, longer.Limit, own, tx.now), r), nil
+	return stricterResult(tx.ks.limitConflicts.Decide(id, longer.Limit, own, tx.now), r), nil
 }
 
-// tighter is the answer of a request's own limit, as far as the other limit allows as much.
-func tighter(own, other limit.Result) limit.Result {
+// stricterResult is the answer of a request's own limit, as far as the other limit allows as much.
+func stricterResult(own, other limit.Result) limit.Result {
 	switch {
 	case own.Refused() == other.Refused():
-		own.WaitMs = longer(own.WaitMs, other.WaitMs)
+		own.WaitMs = longerWait(own.WaitMs, other.WaitMs)
 	case other.Refused():
 		own.Allowed, own.WaitMs = 0, other.WaitMs
 	}

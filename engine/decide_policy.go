@@ -36,60 +36,60 @@ const (
 // Errors: ErrOOM, ErrKey, limit.ErrLeaseCost. After an error nothing
 // has changed.
 func (tx *Tx) Limit(p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (d Decision, err error) {
-	tx.byPolicy = !tx.ks.unwatched
-	err = tx.limit(&d, p, key, cost, m, id)
+	tx.byPolicy = !tx.ks.statsOff
+	err = tx.limitInto(&d, p, key, cost, m, id)
 	tx.byPolicy = false
 	return d, err
 }
 
-// limit is Limit. Here and below, the answer is written directly into d, because each copy would cost a tenth
+// limitInto is Limit. Here and below, the answer is written directly into d, because each copy would cost a tenth
 // of a decision.
-func (tx *Tx) limit(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (err error) {
+func (tx *Tx) limitInto(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (err error) {
 	err = ErrWrongType // the result of a bucket if a policy must replace the old state
 	if p.Plain {
 		err = tx.decideBucket(&d.Result, p.Kind, key, limit.BucketLimitOf(p.Limit), cost, m, p)
 		if err == nil && d.Result.Refused() {
 			d.Reason = ReasonQuota
 		}
-	} else if tx.records(p) || mayHaveGrants(p) {
+	} else if tx.recordsHistory(p) || mayHaveGrants(p) {
 		r := Request{Policy: p, Key: key, Cost: cost}
 		err = tx.decideRequest(&r, m)
 		*d = r.Decision
 		return err
 	} else if p.Usual != nil {
-		by, decided := tx.override(d, p, key, cost, m)
+		by, decided := tx.resolveOverride(d, p, key, cost, m)
 		if !decided {
-			return tx.limit(d, by, key, cost, m, id)
+			return tx.limitInto(d, by, key, cost, m, id)
 		}
-		tx.countOverride(p, key, d, cost, m)
+		tx.countOverrideDecision(p, key, d, cost, m)
 		return nil
 	}
 	if err == ErrWrongType {
-		err = tx.enforce(d, p, key, cost, m, id)
-		if err == ErrOOM && tx.reclaim() {
-			err = tx.enforce(d, p, key, cost, m, id)
+		err = tx.decideIgnoringShadow(d, p, key, cost, m, id)
+		if err == ErrOOM && tx.reclaimExpired() {
+			err = tx.decideIgnoringShadow(d, p, key, cost, m, id)
 		}
 	}
 	if err != nil {
-		if _, ok := err.(banned); !ok {
+		if _, ok := err.(bannedError); !ok {
 			return err
 		}
 		tx.denyBanned(d, key, m)
 	} else if d.Reason != ReasonOK && mayLeadToBan(p, cost, m) {
 		tx.countTowardsBan(p, key, d, 1)
 	}
-	tx.finish(p, key, d, cost, m)
+	tx.finishDecision(p, key, d, cost, m)
 	return nil
 }
 
-// requestUnder makes q, which is zero, the request of a policy for the key that was found. Finding it may have advanced
+// initRequest makes q, which is zero, the request of a policy for the key that was found. Finding it may have advanced
 // the time, past the end of a calendar window. Returning a request would copy it, which costs as much as filling it.
-func (tx *Tx) requestUnder(q *request, p *Policy, cost int64, m limit.Mode, id []byte) {
+func (tx *Tx) initRequest(q *request, p *Policy, cost int64, m limit.Mode, id []byte) {
 	switch {
 	case p.Kind <= limit.KindLeak:
-		q.Limit, q.Ceiling = tx.bucketUnder(p, cost, m), p.Ceiling
-	case p.Kind == limit.KindCalendar && tx.ahead > 0:
-		l, same := tx.calendarUnder(&p.Policy)
+		q.Limit, q.Ceiling = tx.scaledBucketLimit(p, cost, m), p.Ceiling
+	case p.Kind == limit.KindCalendar && tx.clockOffset > 0:
+		l, same := tx.shiftedCalendarWindow(&p.Policy)
 		q.Limit, q.SameWindow = l.Params(), same
 	default:
 		q.Limit = p.At(tx.now)
@@ -98,20 +98,20 @@ func (tx *Tx) requestUnder(q *request, p *Policy, cost int64, m limit.Mode, id [
 	q.replace, q.bans = true, p.Bans(m)
 }
 
-// enforce decides without regard to SHADOW.
-func (tx *Tx) enforce(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (err error) {
+// decideIgnoringShadow decides without regard to SHADOW.
+func (tx *Tx) decideIgnoringShadow(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (err error) {
 	tx.b.find(tx, key, true)
 	var q request
-	tx.requestUnder(&q, p, cost, m, id)
-	d.Result, err = tx.inFull(key, &q)
+	tx.initRequest(&q, p, cost, m, id)
+	d.Result, err = tx.decideSlowPath(key, &q)
 	if err == nil {
-		d.Reason = q.reason(&d.Result)
+		d.Reason = q.reasonFor(&d.Result)
 	}
 	return err
 }
 
-// reason explains r.
-func (q *request) reason(r *limit.Result) policy.Reason {
+// reasonFor explains r.
+func (q *request) reasonFor(r *limit.Result) policy.Reason {
 	switch {
 	case !r.Refused():
 		return ReasonOK
@@ -121,22 +121,22 @@ func (q *request) reason(r *limit.Result) policy.Reason {
 	return ReasonQuota
 }
 
-// finish counts a decision for its policy, and applies its options: SHADOW lets the request pass, JITTER
+// finishDecision counts a decision for its policy, and applies its options: SHADOW lets the request pass, JITTER
 // makes the wait longer. The decision is on the last key that was found.
-func (tx *Tx) finish(p *Policy, key []byte, d *Decision, cost int64, m limit.Mode) {
-	refuses := d.Reason.Refuses()
-	if tx.probe != noProbe && (!refuses || cost == 0 || p.Shadow || !deniesPlainly(p)) {
+func (tx *Tx) finishDecision(p *Policy, key []byte, d *Decision, cost int64, m limit.Mode) {
+	denies := d.Reason.Refuses()
+	if tx.probe != noProbe && (!denies || cost == 0 || p.Shadow || !hasReadOnlyDenials(p)) {
 		tx.AbandonProbe()
 	}
-	counts := limit.Counts(cost, m, refuses) && !tx.ks.unwatched
+	counts := limit.Counts(cost, m, denies) && !tx.ks.statsOff
 	if counts {
 		tx.b.policyCounts(p).Count(&p.Policy, d, cost, m)
 	}
 	if !p.Plain || p.Jitter > 0 {
 		p.Finish(d, cost, m)
 	}
-	if counts && refuses {
-		tx.b.refused(tx, key, d.Reason, d.WaitMs)
+	if counts && denies {
+		tx.b.recordDenial(tx, key, d.Reason, d.WaitMs)
 	}
 }
 

@@ -13,9 +13,9 @@ func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, err
 	var r limit.Result
 	var err error
 	var k quota
-	var refunded charge
-	storeReturned(tx, key)
-	k.openByName(tx, key)
+	var refunded usageDelta
+	restoreSavedCount(tx, key)
+	k.loadByKey(tx, key)
 	if k.findCounter(true) {
 		r, refunded.counted, err = k.refund(units, 0, of)
 	} else {
@@ -25,7 +25,7 @@ func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, err
 		return r, err
 	}
 	if tx.v.Ban > 0 {
-		tx.reset(&r)
+		tx.extendResetToBanEnd(&r)
 	}
 	refunded.units = refunded.counted.Used
 	tx.correctUsage(key, tx.now, refunded)
@@ -38,7 +38,7 @@ func (tx *Tx) refund(key []byte, units int64, of limit.Taken) (limit.Result, err
 	case v.Kind == limit.None:
 		return limit.Result{Allowed: 1}, nil
 	case v.Kind == limit.KindLoans:
-		return tx.refundLent(key, units, of)
+		return tx.refundWithLoans(key, units, of)
 	case v.Kind > limit.KindLog && v.Kind != limit.KindCalendar:
 		return limit.Result{}, ErrWrongType
 	}
@@ -46,5 +46,5 @@ func (tx *Tx) refund(key []byte, units int64, of limit.Taken) (limit.Result, err
 	if !store {
 		return r, nil
 	}
-	return r, tx.store(key, v.Kind, v.Limit)
+	return r, tx.storeCounter(key, v.Kind, v.Limit)
 }

@@ -35,9 +35,9 @@ type Request struct {
 	quota         *quota  // if the key has grants
 }
 
-// endAttempt forgets what resolve and applyGrants have found, which held only while the key was locked. After an error the
+// clearAttemptState forgets what resolve and applyGrants have found, which held only while the key was locked. After an error the
 // request gets its own policy back: under the other one, a second attempt would take the grants for an allowance.
-func (r *Request) endAttempt(err error) {
+func (r *Request) clearAttemptState(err error) {
 	if r.stored == nil {
 		return
 	}
@@ -52,9 +52,9 @@ func (r *Request) endAttempt(err error) {
 // mayHaveReceipt reports whether the request is looked up among the receipts.
 func (r *Request) mayHaveReceipt() bool { return r.TTL > 0 && len(r.ID) > 0 }
 
-// leavesReceipt reports whether the ID is that of the request. The ID of a lease is no such thing: it renews the lease,
+// needsReceipt reports whether the ID is that of the request. The ID of a lease is no such thing: it renews the lease,
 // which has a receipt only after Settle.
-func (r *Request) leavesReceipt() bool {
+func (r *Request) needsReceipt() bool {
 	return r.mayHaveReceipt() && r.Policy.Kind != limit.KindLeases
 }
 
@@ -63,7 +63,7 @@ func (r *Request) leavesReceipt() bool {
 //
 // Errors are those of Limit, and ErrLevel, ErrRepeatCost and ErrSettled. After an error nothing has changed.
 func (tx *Tx) Decide(r *Request, m limit.Mode) error {
-	tx.byPolicy, r.inline = !tx.ks.unwatched, false
+	tx.byPolicy, r.inline = !tx.ks.statsOff, false
 	err := tx.decideRequest(r, m)
 	tx.byPolicy = false
 	return err
@@ -83,17 +83,17 @@ func (tx *Tx) decideRequest(r *Request, m limit.Mode) error {
 	one := tx.scratch().one[:] // r would be allocated if the backing saw it
 	one[0] = *r
 	one[0].Decision = Decision{}
-	if tx.screen(one) {
+	if tx.abandonProbeIfIneligible(one) {
 		one[0] = Request{}
 		return nil
 	}
 	err := tx.decideOne(one, m)
-	if err == ErrOOM && tx.reclaim() {
+	if err == ErrOOM && tx.reclaimExpired() {
 		err = tx.decideOne(one, m)
 	}
 	r.Policy, r.Decision = one[0].Policy, one[0].Decision
 	one[0] = (Request{})
-	if r.leavesReceipt() {
+	if r.needsReceipt() {
 		tx.evictReceipts(requestBytes)
 	}
 	return err
@@ -101,45 +101,45 @@ func (tx *Tx) decideRequest(r *Request, m limit.Mode) error {
 
 // decideOne changes the counter, the receipt and the ledger under their locks, so nobody sees only some of them.
 func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
-	tx.resolve(one, m)
+	tx.resolveRequests(one, m)
 	tx.lockRequests(one)
 	r := &one[0]
 	defer func() {
 		tx.unlockTogether()
-		r.endAttempt(err)
+		r.clearAttemptState(err)
 	}()
 	if r.mayHaveGrants {
 		tx.applyGrants(one, m)
 	}
-	if repeat, err := tx.answerFromReceipt(r, m); repeat || err != nil {
+	if repeat, err := tx.replyFromReceipt(r, m); repeat || err != nil {
 		return err
 	}
-	if err := tx.affordLedger(r, m); err != nil {
+	if err := tx.reserveHistoryMemory(r, m); err != nil {
 		return err
 	}
 	p, taken := r.Policy, int64(0)
 	tx.b.find(tx, r.Key, true)
 	if p.Usual != nil {
-		tx.countOverride(p, r.Key, &r.Decision, r.Cost, m)
-		tx.record(r, m, grants.Usage{})
+		tx.countOverrideDecision(p, r.Key, &r.Decision, r.Cost, m)
+		tx.recordReceiptAndUsage(r, m, grants.Usage{})
 		return nil
 	}
-	r.inPlace = tx.foundPlainBucketOf(p)
+	r.inPlace = tx.foundBucketMatches(p)
 	var q request
-	tx.requestOf(&q, r, r.Cost, m)
+	tx.initRequestFrom(&q, r, r.Cost, m)
 	if r.inline {
-		r.Result, err = tx.decideFound(r.Key, &q)
+		r.Result, err = tx.decideFoundKey(r.Key, &q)
 	} else {
-		r.Result, err = tx.inFull(r.Key, &q)
+		r.Result, err = tx.decideSlowPath(r.Key, &q)
 	}
-	r.Reason = q.reason(&r.Result)
+	r.Reason = q.reasonFor(&r.Result)
 	if err == nil && r.Reason == ReasonOK {
 		taken = r.Cost
 		if m == limit.AtMost {
 			taken = r.Allowed
 		}
 		taken = max(taken-r.Forgotten, 0)
-	} else if _, ok := err.(banned); ok {
+	} else if _, ok := err.(bannedError); ok {
 		tx.denyBanned(&r.Decision, r.Key, m)
 	} else if err != nil {
 		return err
@@ -147,27 +147,27 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 		tx.countTowardsBan(p, r.Key, &r.Decision, 1)
 	}
 	if !r.inline {
-		tx.finish(p, r.Key, &r.Decision, r.Cost, m)
+		tx.finishDecision(p, r.Key, &r.Decision, r.Cost, m)
 	}
-	tx.record(r, m, grants.Usage{Used: taken, Overage: q.overage})
+	tx.recordReceiptAndUsage(r, m, grants.Usage{Used: taken, Overage: q.overage})
 	return nil
 }
 
-// foundPlainBucketOf reports whether the key that was found last has a bucket with exactly the limit of p.
-func (tx *Tx) foundPlainBucketOf(p *Policy) bool {
+// foundBucketMatches reports whether the key that was found last has a bucket with exactly the limit of p.
+func (tx *Tx) foundBucketMatches(p *Policy) bool {
 	return p.Plain && tx.v.Kind == p.Kind && tx.v.Limit == p.Limit
 }
 
-// requestOf is requestUnder with the options of r.
-func (tx *Tx) requestOf(q *request, r *Request, cost int64, m limit.Mode) {
-	tx.requestUnder(q, r.Policy, cost, m, r.ID)
-	q.MaxWait, q.replace, q.CostFollows = r.MaxWait, !r.inline, r.leavesReceipt()
+// initRequestFrom is initRequest with the options of r.
+func (tx *Tx) initRequestFrom(q *request, r *Request, cost int64, m limit.Mode) {
+	tx.initRequest(q, r.Policy, cost, m, r.ID)
+	q.MaxWait, q.replace, q.CostFollows = r.MaxWait, !r.inline, r.needsReceipt()
 	q.quota = r.quota
 }
 
-// resolve answers the requests that an override decides, gives the others a policy without overrides, and names the
+// resolveRequests answers the requests that an override decides, gives the others a policy without overrides, and names the
 // receipts. It runs before the keys are locked, because overrides of networks are in other stripes.
-func (tx *Tx) resolve(all []Request, m limit.Mode) {
+func (tx *Tx) resolveRequests(all []Request, m limit.Mode) {
 	for i := range all {
 		r := &all[i]
 		r.receipt = (receipt.Name{})
@@ -181,26 +181,26 @@ func (tx *Tx) resolve(all []Request, m limit.Mode) {
 		if r.Policy.Usual == nil {
 			continue
 		}
-		by, decided := tx.override(&r.Decision, r.Policy, r.Key, r.Cost, m)
+		by, decided := tx.resolveOverride(&r.Decision, r.Policy, r.Key, r.Cost, m)
 		r.stored = r.Policy
 		r.mayHaveGrants = !decided && mayHaveGrants(r.Policy)
-		if decided && tx.records(by) {
+		if decided && tx.recordsHistory(by) {
 			by = tx.Holding(by, r.Key) // for the key's billing day and limit
 		} else if !decided && by != r.Policy.Usual && len(all) > 1 {
-			by = tx.scratch().policyOf(i, len(all), by)
+			by = tx.scratch().copyPolicy(i, len(all), by)
 		}
 		r.Policy = by
 	}
 }
 
-// record finishes a request whose counter was charged taken. If it is allowed, it leaves its receipt and counts
+// recordReceiptAndUsage finishes a request whose counter was charged taken. If it is allowed, it leaves its receipt and counts
 // in the history. Neither can fail, so nothing is charged without them.
-func (tx *Tx) record(r *Request, m limit.Mode, taken grants.Usage) {
+func (tx *Tx) recordReceiptAndUsage(r *Request, m limit.Mode, taken grants.Usage) {
 	if r.Refused() {
 		return
 	}
 	if r.MaxWait != 0 { // jitter must not exceed it
-		r.WaitMs = min(r.WaitMs, millis(max(r.MaxWait, 0)))
+		r.WaitMs = min(r.WaitMs, ceilMillis(max(r.MaxWait, 0)))
 	}
 	if m == limit.Peek {
 		return
@@ -209,11 +209,11 @@ func (tx *Tx) record(r *Request, m limit.Mode, taken grants.Usage) {
 	if m == limit.AtMost {
 		granted = r.Allowed
 	}
-	if r.leavesReceipt() {
-		tx.leaveReceipt(r, granted, taken.Used)
+	if r.needsReceipt() {
+		tx.createReceipt(r, granted, taken.Used)
 	}
 	// Settle only corrects a period that exists, so a receipt begins one even at cost 0.
-	if tx.records(r.Policy) && (granted > 0 || r.leavesReceipt()) {
-		tx.addUsage(r.Policy, r.Key, charge{units: granted, counted: taken, exempt: r.Reason == ReasonExempt})
+	if tx.recordsHistory(r.Policy) && (granted > 0 || r.needsReceipt()) {
+		tx.addUsage(r.Policy, r.Key, usageDelta{units: granted, counted: taken, exempt: r.Reason == ReasonExempt})
 	}
 }

@@ -5,12 +5,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// bucketUnder returns the limit that the bucket which was found is to remember under p.
+// scaledBucketLimit returns the limit that the bucket which was found is to remember under p.
 //
 // SCALE lowers the rate. The capacity stays and is only admitted in part, so the bucket keeps its count when the scale
 // changes. A bucket that is above that part keeps its faster rate until a request fits: at a tenth of the rate, the
 // units that it took before would lock it out for nine times as long as it takes to fill.
-func (tx *Tx) bucketUnder(p *Policy, cost int64, m limit.Mode) limit.Params {
+func (tx *Tx) scaledBucketLimit(p *Policy, cost int64, m limit.Mode) limit.Params {
 	if p.Scale == 100 {
 		return p.Limit
 	}

@@ -31,14 +31,14 @@ func (tx *Tx) Leak(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r
 // policy whose bans and tiers count, or nil.
 func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit.BucketLimit, cost int64, m limit.Mode, under *Policy) (err error) {
 	var t *table.Table
-	d, ok := tx.b.(*direct)
+	d, ok := tx.b.(*directBacking)
 	if ok {
-		t = d.locate(tx, key, true)
+		t = d.lockAndLocate(tx, key, true)
 	} else if locked, ok := tx.b.(*lockedKeys); ok {
-		d, t = locked.direct, locked.locate(tx, key, true)
+		d, t = locked.directBacking, locked.locate(tx, key, true)
 	} else {
 		q := request{Request: limit.Request{Kind: kind, Limit: l.Params(), Admit: l.Capacity, Cost: cost, Mode: m}}
-		q.follow(under)
+		q.applyPolicyOptions(under)
 		*r, err = tx.decide(key, &q)
 		return err
 	}
@@ -54,19 +54,19 @@ func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit
 				if m == limit.AtMost {
 					cost = min(cost, 1)
 				}
-				*r = bannedUntil(until, max(until, b.Expiry()), l.Capacity, tx.now)
-				r.WaitMs = longer(r.WaitMs, l.WaitMs(b, cost, tx.now))
-				return banned{}
+				*r = banResult(until, max(until, b.Expiry()), l.Capacity, tx.now)
+				r.WaitMs = longerWait(r.WaitMs, l.WaitMs(b, cost, tx.now))
+				return bannedError{}
 			}
 		}
 		d.read(tx, t)
 		q := request{Request: limit.Request{Kind: kind, Limit: p, Admit: l.Capacity, Cost: cost, Mode: m}}
-		q.follow(under)
-		*r, err = tx.decideFound(key, &q)
+		q.applyPolicyOptions(under)
+		*r, err = tx.decideFoundKey(key, &q)
 		return err
 	}
-	if d.ks.disputes.Holding(tx.now) {
-		tx.noteSent(key, p, m)
+	if d.ks.limitConflicts.Holding(tx.now) {
+		tx.refreshPinnedLimit(key, p, m)
 	}
 	if was.Expiry() <= tx.now {
 		was = limit.Bucket{} // it is full, as if it did not exist
@@ -89,9 +89,9 @@ func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit
 			d.journalPut(tx, key)
 		}
 	}
-	d.count(tx, key, r.Allowed > 0)
+	d.countDecision(tx, key, r.Allowed > 0)
 	if r.Allowed <= 0 && !tx.byPolicy {
-		d.refused(tx, key, ReasonQuota, r.WaitMs)
+		d.recordDenial(tx, key, ReasonQuota, r.WaitMs)
 	}
 	if r.Forgotten != 0 {
 		tx.ks.forgotten.Add(r.Forgotten)

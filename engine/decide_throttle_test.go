@@ -11,7 +11,7 @@ import (
 
 // inFull is the direct backing under another type, so that no decision is made
 // in place.
-type inFull struct{ *direct }
+type inFull struct{ *directBacking }
 
 // Decisions in place and in full are two pieces of code for one thing: the same
 // calls, the same answers, the same state, counts and changes.

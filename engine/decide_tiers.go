@@ -17,21 +17,21 @@ func (tx *Tx) LastChecked(p *Policy, key []byte) (by *Policy, known bool) {
 	if !p.HasTiers() || p.Tier != "" {
 		return own, true
 	}
-	last, found := tx.lastLimit(p, key)
+	last, found := tx.lastCheckedLimit(p, key)
 	if !found || sameLimit(own, last) {
 		return own, true
 	}
-	s, _ := tx.applying(p, key, false)
+	s, _ := tx.effectiveOverrides(p, key, false)
 	if s.Effect(p.Kind, p.Limit).Replaced {
 		return own, true // the tier does not matter
 	}
-	granted := tx.grantsUnder(own, p, key)
-	s, _ = tx.applying(p, key, false)
+	granted := tx.grantedUnits(own, p, key)
+	s, _ = tx.effectiveOverrides(p, key, false)
 	for in := range p.EachTier {
-		held := *in
-		applyStack(&held, &s)
-		addGrants(&held.Limit, granted)
-		if sameLimit(&held, last) {
+		effective := *in
+		applyOverrides(&effective, &s)
+		addGrants(&effective.Limit, granted)
+		if sameLimit(&effective, last) {
 			return tx.Holding(in, key), true
 		}
 	}
@@ -51,32 +51,32 @@ func sameLimit(p *Policy, stored limit.Params) bool {
 	return view.Units(p.Limit) == view.Units(stored)
 }
 
-// lastLimit returns the limit of the key's counter, or else that of its history in the running period.
-func (tx *Tx) lastLimit(p *Policy, key []byte) (l limit.Params, found bool) {
+// lastCheckedLimit returns the limit of the key's counter, or else that of its history in the running period.
+func (tx *Tx) lastCheckedLimit(p *Policy, key []byte) (l limit.Params, found bool) {
 	var k quota
-	k.findAsReturned(tx, key)
+	k.findWithSavedCount(tx, key)
 	if tx.v.Kind.Algorithm() == p.Kind {
 		return tx.v.Limit, true
 	}
-	if !tx.records(p) {
+	if !tx.recordsHistory(p) {
 		return l, false
 	}
 	by := tx.Holding(p, key)
-	history := tx.ledgerOf(key)
-	undoInHistory(tx, by, &history)
+	history := tx.readHistory(key)
+	applyUndoToHistory(tx, by, &history)
 	period := history.Period
-	offset := GrantsOf(tx, p).open(key).limitOffset(&period)
+	offset := GrantsOf(tx, p).loadQuota(key).periodLimitOffset(&period)
 	view.SetUnits(&l, max(period.Limit-offset, 0))
 	return l, tx.CalendarNow() < period.End
 }
 
-// lastTier returns p under the tier of the key's last check, or nil if that is unknown. hidden says that an override has
+// lastCheckedTier returns p under the tier of the key's last check, or nil if that is unknown. hidden says that an override has
 // replaced the limit, so that the tier does not matter and p is returned.
-func (tx *Tx) lastTier(p *Policy, key []byte) (in *Policy, hidden bool) {
+func (tx *Tx) lastCheckedTier(p *Policy, key []byte) (in *Policy, replaced bool) {
 	if !p.HasTiers() {
 		return p, false
 	}
-	s, _ := tx.applying(p, key, false)
+	s, _ := tx.effectiveOverrides(p, key, false)
 	if s.Effect(p.Kind, p.Limit).Replaced {
 		return p, true
 	}
@@ -88,44 +88,44 @@ func (tx *Tx) lastTier(p *Policy, key []byte) (in *Policy, hidden bool) {
 	return in, false
 }
 
-// tierToKeep is lastTier before a change of the overrides, or nil if keepTier has nothing to do.
-func (tx *Tx) tierToKeep(p *Policy, key []byte) *Policy {
+// tierBeforeOverrideEdit is lastTier before a change of the overrides, or nil if reapplyTierLimit has nothing to do.
+func (tx *Tx) tierBeforeOverrideEdit(p *Policy, key []byte) *Policy {
 	if !p.HasTiers() || tx.preparing {
 		return nil
 	}
-	in, hidden := tx.lastTier(p, key)
-	if hidden {
+	in, replaced := tx.lastCheckedTier(p, key)
+	if replaced {
 		return nil
 	}
 	return in
 }
 
-// keepTier gives a counter the limit that it has under a tier of p after its overrides have changed. A whole limit is left
+// reapplyTierLimit gives a counter the limit that it has under a tier of p after its overrides have changed. A whole limit is left
 // to the next check, because it would hide the tier.
-func (tx *Tx) keepTier(p *Policy, tier string, key []byte) {
+func (tx *Tx) reapplyTierLimit(p *Policy, tier string, key []byte) {
 	p, _ = p.InTier([]byte(tier))
-	s, _ := tx.applying(p, key, false)
+	s, _ := tx.effectiveOverrides(p, key, false)
 	if !s.Effect(p.Kind, p.Limit).Replaced {
-		tx.restateCounter(tx.Holding(p, key), key)
+		tx.setCounterLimit(tx.Holding(p, key), key)
 	}
 }
 
-// restateCounter makes a counter remember the limit of p, and leaves its usage. Without memory for that, it is left to
+// setCounterLimit makes a counter remember the limit of p, and leaves its usage. Without memory for that, it is left to
 // the next check.
-func (tx *Tx) restateCounter(p *Policy, key []byte) {
+func (tx *Tx) setCounterLimit(p *Policy, key []byte) {
 	var k quota
-	k.openByName(tx, key)
+	k.loadByKey(tx, key)
 	tx.b.find(tx, key, true)
 	switch v := &tx.v; {
 	case v.Kind.Algorithm() != p.Kind, sameLimit(p, v.Limit):
 	case p.Kind <= limit.KindLeak:
 		var q request
-		tx.requestUnder(&q, p, 0, limit.Force, nil)
+		tx.initRequest(&q, p, 0, limit.Force, nil)
 		q.CostFollows = true
 		tx.keepRateForLongDebt(&q)
-		_ = tx.charge(key, &q)
-	case p.Kind == limit.KindCalendar && hasOverage(tx):
-		k.restateCounter(view.Units(p.Limit))
+		_ = tx.chargeCounter(key, &q)
+	case p.Kind == limit.KindCalendar && supportsOverage(tx):
+		k.setCounterLimit(view.Units(p.Limit))
 	case view.Units(p.Limit) > 0 || isLifetime(v): // older releases read a limit of 0 in no other counter
 		view.SetUnits(&v.Limit, view.Units(p.Limit))
 		_ = tx.b.put(tx, key)
@@ -148,8 +148,8 @@ func (tx *Tx) keepRateForLongDebt(q *request) {
 	}
 }
 
-// countsUnderTiers reports whether a counter belongs to a policy with tiers.
-func (tx *Tx) countsUnderTiers(key []byte) bool {
+// hasTieredPolicy reports whether a counter belongs to a policy with tiers.
+func (tx *Tx) hasTieredPolicy(key []byte) bool {
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	p := tx.Policy(name)
 	return p != nil && p.HasTiers()

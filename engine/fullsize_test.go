@@ -129,11 +129,11 @@ func TestAtomicRemembersABoundedNumberOfReads(t *testing.T) {
 	ks := newKeyspace(t, Options{})
 	o := ks.NewOverlay()
 	ks.Atomic(o, t0, func(tx *Tx) bool {
-		for i := range maxSeen + 100 {
+		for i := range maxReadSet + 100 {
 			_ = tx.Set(filler(i), nil, t0) // expired at once, so this only reads
 		}
-		if len(o.held) > maxSeen {
-			t.Errorf("%d keys are held", len(o.held))
+		if len(o.entries) > maxReadSet {
+			t.Errorf("%d keys are held", len(o.entries))
 		}
 		_, err := tx.Add([]byte("n"), 1)
 		return err == nil
@@ -365,7 +365,7 @@ func TestTheForecastSamplesManyKeys(t *testing.T) {
 	s := &site{t: t, way: "direct", ks: newKeyspace(t, Options{}), now: month(1).UnixNano()}
 	s.setPolicy("calendar-window 100 month HISTORY 12")
 	s.useAll("customer", keys)
-	want := keys * (ledgerBytes(nil, 12+spareHistory) - ledgerBytes(nil, 0))
+	want := keys * (historyBytes(nil, 12+spareHistory) - historyBytes(nil, 0))
 	if got := s.ks.Stats(-1).HistoryGrowth; got != want {
 		t.Errorf("%d bytes, want %d", got, want)
 	}

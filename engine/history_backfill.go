@@ -8,7 +8,7 @@ import (
 // NeedsBackfill reports whether Backfill would change a key.
 func (tx *Tx) NeedsBackfill(p *Policy, key []byte) bool {
 	by, _ := tx.LastChecked(p, key)
-	_, changed := tx.backfilled(by, key)
+	_, changed := tx.backfilledHistory(by, key)
 	if changed || policyUndoneAt(tx, p) == 0 {
 		return changed
 	}
@@ -19,31 +19,31 @@ func (tx *Tx) NeedsBackfill(p *Policy, key []byte) bool {
 // Backfill brings the history of an idle key up to date with an edit of p, as its next request would: it records what
 // the counter holds from before HISTORY was set, and keeps the periods for longer if that was raised. After a rollback
 // of the calendar, it also moves the key back to its period. The server does this for all keys after an edit.
-// The memory limit does not apply: see ledgerNeed.
+// The memory limit does not apply: see historyBytesNeeded.
 func (tx *Tx) Backfill(p *Policy, key []byte) {
-	if !tx.has(key) {
+	if !tx.ownsKey(key) {
 		return
 	}
-	applyUndo(tx, p, key)
+	applyCalendarUndo(tx, p, key)
 	p, _ = tx.LastChecked(p, key)
 	tx.lockRecordsOf(key)
 	defer tx.unlockTogether()
-	if h, changed := tx.backfilled(p, key); changed {
-		tx.putLedger(key, &h)
+	if h, changed := tx.backfilledHistory(p, key); changed {
+		tx.putHistory(key, &h)
 	}
 }
 
-func (tx *Tx) backfilled(p *Policy, key []byte) (h usagehistory.Head, changed bool) {
-	if !tx.records(p) {
+func (tx *Tx) backfilledHistory(p *Policy, key []byte) (h usagehistory.Head, changed bool) {
+	if !tx.recordsHistory(p) {
 		return h, false
 	}
-	l := tx.ledgerOf(key)
+	l := tx.readHistory(key)
 	h = l.Head
-	if !recordsUnder(&l, p) && tx.counted(p, key).Used > 0 {
-		h = tx.advance(p, key, &l, grants.Usage{})
+	if !isHistoryComplete(&l, p) && tx.currentCounterUsage(p, key).Used > 0 {
+		h = tx.advanceHistory(p, key, &l, grants.Usage{})
 	} else if h.Period != (Period{}) {
-		by, _ := tx.billed(p)
-		h.Expires = max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
+		by, _ := tx.billingPolicy(p)
+		h.Expires = max(h.Expires, tx.historyExpiry(&by, h.Period.End))
 	}
 	return h, h != l.Head
 }

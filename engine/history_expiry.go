@@ -31,19 +31,19 @@ func HistoriesOf(tx *Tx) Histories { return Histories{tx} }
 // of Scan.
 func (h Histories) ScanDue(cursor uint64, count int) (keys [][]byte, next uint64) {
 	tx, db := h.tx, h.tx.db
-	stored := h.clockGaps()
+	stored := h.gapsIfClockShifted()
 	tx.End()
 	defer tx.Select(db)
-	tx.selectHidden(codec.Ledgers)
+	tx.selectHiddenDB(codec.Ledgers)
 	visit := func(key []byte, v *limit.Value) {
 		packed, ok := v.Object.(*usagehistory.Stored)
-		if !ok || v.Expiry() <= tx.now || !tx.has(key) {
+		if !ok || v.Expiry() <= tx.now || !tx.ownsKey(key) {
 			return
 		}
 		var l usagehistory.Ledger
 		packed.Unpack(&l)
-		g, misdated := h.gapOf(db, key, &l)
-		if (misdated && !g.IsAmong(stored)) || h.reviewed(key, l.Head) != l.Head {
+		g, misdated := h.misdatedUsageGap(db, key, &l)
+		if (misdated && !g.IsAmong(stored)) || h.applyRetention(key, l.Head) != l.Head {
 			keys = append(keys, bytes.Clone(key))
 		}
 	}
@@ -59,25 +59,25 @@ func (h Histories) ScanDue(cursor uint64, count int) (keys [][]byte, next uint64
 // for a replicated keyspace must do this for all keys from time to time. In any other, Sweep does it slowly.
 func (h Histories) Review(key []byte) {
 	tx := h.tx
-	if !tx.has(key) {
+	if !tx.ownsKey(key) {
 		return
 	}
 	tx.lockRecordsOf(key)
 	defer tx.unlockTogether()
-	tx.findIn(codec.Ledgers, key)
+	tx.findHidden(codec.Ledgers, key)
 	l, found := tx.v.Object.(*usagehistory.Stored)
 	if !found {
 		return
 	}
-	if tx.goneOnOlderNodes(l) {
-		tx.removeIn(codec.Ledgers, key)
-	} else if next := h.reviewed(key, l.Head()); next != l.Head() {
-		tx.putLedger(key, &next)
+	if tx.isExpiredOnOlderNodes(l) {
+		tx.removeHidden(codec.Ledgers, key)
+	} else if next := h.applyRetention(key, l.Head()); next != l.Head() {
+		tx.putHistory(key, &next)
 	}
 }
 
-// sweptReview is the position of Sweep among the histories.
-type sweptReview struct {
+// historySweeper is the position of Sweep among the histories.
+type historySweeper struct {
 	replicated atomic.Bool // only the log may write
 
 	mu     sync.Mutex
@@ -86,8 +86,8 @@ type sweptReview struct {
 }
 
 // step reviews the next few histories.
-func (r *sweptReview) step(ks *Keyspace) {
-	if !ks.accounts.Load() || r.replicated.Load() || !r.mu.TryLock() {
+func (r *historySweeper) step(ks *Keyspace) {
+	if !ks.usesAccounts.Load() || r.replicated.Load() || !r.mu.TryLock() {
 		return
 	}
 	defer r.mu.Unlock()
@@ -105,14 +105,14 @@ func (r *sweptReview) step(ks *Keyspace) {
 }
 
 // markReplicated must precede every change that comes from a log.
-func (r *sweptReview) markReplicated() {
+func (r *historySweeper) markReplicated() {
 	if !r.replicated.Load() {
 		r.replicated.Store(true)
 	}
 }
 
-// reviewed returns the head that Review stores.
-func (h Histories) reviewed(key []byte, head usagehistory.Head) usagehistory.Head {
+// applyRetention returns the head that Review stores.
+func (h Histories) applyRetention(key []byte, head usagehistory.Head) usagehistory.Head {
 	now := h.tx.now
 	if head.Expires > now && !head.Released() {
 		return head
@@ -130,20 +130,20 @@ func (h Histories) reviewed(key []byte, head usagehistory.Head) usagehistory.Hea
 func (h Histories) retainedUntil(key []byte, head *usagehistory.Head) int64 {
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	p := h.tx.b.policies().Get(name)
-	if p == nil || !h.tx.records(p) {
+	if p == nil || !h.tx.recordsHistory(p) {
 		return 0
 	}
-	return h.tx.ledgerExpiry(&p.Policy, head.Period.End)
+	return h.tx.historyExpiry(&p.Policy, head.Period.End)
 }
 
-// lapsed reports whether a history is kept only in case the clock is wrong.
-func (h Histories) lapsed(key []byte, head usagehistory.Head) bool {
-	head = h.reviewed(key, head)
+// isPastRetention reports whether a history is kept only in case the clock is wrong.
+func (h Histories) isPastRetention(key []byte, head usagehistory.Head) bool {
+	head = h.applyRetention(key, head)
 	return head.Released()
 }
 
-// goneOnOlderNodes reports whether the cluster has nodes that have freed a ledger at its Expires. All must then treat it
+// isExpiredOnOlderNodes reports whether the cluster has nodes that have freed a ledger at its Expires. All must then treat it
 // as missing, or a change to it would have different results.
-func (tx *Tx) goneOnOlderNodes(l *usagehistory.Stored) bool {
-	return l.Expires() <= tx.now && !tx.hasKeyLevel(policy.InvoiceLevel)
+func (tx *Tx) isExpiredOnOlderNodes(l *usagehistory.Stored) bool {
+	return l.Expires() <= tx.now && !tx.shardSupportsLevel(policy.InvoiceLevel)
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// forecast is an estimate of Stats.HistoryGrowth, with what it was based on.
-type forecast struct {
+// growthForecast is an estimate of Stats.HistoryGrowth, with what it was based on.
+type growthForecast struct {
 	growth   int64 // bytes
 	at, used int64 // the time on the wall clock, unix ns, and the memory in use
 	policies *policy.Set
 }
 
-// A forecast is reused for forecastLife, unless the policies change, or the memory by more than 1/forecastDrift.
+// A forecast is reused for forecastTTL, unless the policies change, or the memory by more than 1/forecastDrift.
 const (
-	forecastLife  = minuteNs
+	forecastTTL   = minuteNs
 	forecastDrift = 32
 )
 
@@ -30,11 +30,11 @@ const unprovenPeriods = 31
 
 // historyGrowth returns Stats.HistoryGrowth. No stripe may be locked.
 func (ks *Keyspace) historyGrowth() int64 {
-	if !ks.accounts.Load() {
+	if !ks.usesAccounts.Load() {
 		return 0
 	}
-	next := forecast{at: max(ks.Latest()-max(ks.Ahead(), 0), 0), used: ks.budget.Used(), policies: ks.policies.Load()}
-	if last := ks.forecast.Load(); last != nil && last.holdsFor(&next) {
+	next := growthForecast{at: max(ks.Latest()-max(ks.Ahead(), 0), 0), used: ks.budget.Used(), policies: ks.policies.Load()}
+	if last := ks.forecast.Load(); last != nil && last.isReusableFor(&next) {
 		return last.growth
 	}
 	for db := range uint8(Databases) {
@@ -44,15 +44,15 @@ func (ks *Keyspace) historyGrowth() int64 {
 	return next.growth
 }
 
-func (f *forecast) holdsFor(next *forecast) bool {
-	recent := next.at >= f.at && next.at-f.at < forecastLife
+func (f *growthForecast) isReusableFor(next *growthForecast) bool {
+	recent := next.at >= f.at && next.at-f.at < forecastTTL
 	return recent && f.policies == next.policies && max(next.used-f.used, f.used-next.used) <= f.used/forecastDrift
 }
 
 // sampleGrowth estimates the growth of a database's histories from those with the lowest hashes, a fair sample.
-func (f *forecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
+func (f *growthForecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 	var all, seen, sum int64
-	tallies := map[*Policy]*tally{}
+	tallies := map[*Policy]*growthSample{}
 	var v limit.Value
 	for i := range ks.stripes {
 		st := &ks.stripes[i]
@@ -76,13 +76,13 @@ func (f *forecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 		st.mu.Unlock()
 	}
 	for _, t := range tallies {
-		sum += t.growth()
+		sum += t.expectedGrowth()
 	}
 	return sum * all / max(seen, 1)
 }
 
-// tally sums up the sampled keys of one policy. A newcomer has one period so far, and may be a customer or a one-time key.
-type tally struct {
+// growthSample sums up the sampled keys of one policy. A newcomer has one period so far, and may be a customer or a one-time key.
+type growthSample struct {
 	older, returned int64 // the keys that have had a whole period to return in, and those of them that have
 	newcomers       int64
 
@@ -90,16 +90,16 @@ type tally struct {
 	regular, lasting, unproven int64
 }
 
-// growth expects newcomers to return as often as the older keys have. Each of those speaks for one newcomer, so that a few
+// expectedGrowth expects newcomers to return as often as the older keys have. Each of those speaks for one newcomer, so that a few
 // trial keys do not decide for all customers.
-func (t *tally) growth() int64 {
+func (t *growthSample) expectedGrowth() int64 {
 	share := float64(t.returned) / float64(max(t.older, 1))
 	proven := min(float64(t.older)/float64(max(t.newcomers, 1)), 1)
 	return t.regular + int64(proven*share*float64(t.lasting)+(1-proven)*float64(t.unproven))
 }
 
 // addKey adds the bytes that a key has yet to take, if it goes on using the same share of the periods.
-func (f *forecast) addKey(tallies map[*Policy]*tally, key []byte, packed *usagehistory.Stored, hasCounter bool) {
+func (f *growthForecast) addKey(tallies map[*Policy]*growthSample, key []byte, packed *usagehistory.Stored, hasCounter bool) {
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	p := f.policies.Get(name)
 	if p == nil || p.History == 0 {
@@ -107,18 +107,18 @@ func (f *forecast) addKey(tallies map[*Policy]*tally, key []byte, packed *usageh
 	}
 	t := tallies[p]
 	if t == nil {
-		t = new(tally)
+		t = new(growthSample)
 		tallies[p] = t
 	}
 	var l usagehistory.Ledger
 	packed.Unpack(&l)
 	first := l.First()
 	stored := int64(l.CountPast())
-	if f.isLongAfter(first.Start, first.End) {
+	if f.endedLongAgo(first.Start, first.End) {
 		t.older++
 		t.returned += min(stored, 1)
 	}
-	if f.isLongAfter(first.Start, l.Period.End) {
+	if f.endedLongAgo(first.Start, l.Period.End) {
 		return // it has left
 	}
 	period := view.Period(p.Limit)
@@ -142,5 +142,7 @@ func (f *forecast) addKey(tallies map[*Policy]*tally, key []byte, packed *usageh
 	t.unproven += growthTo(min(kept, unprovenPeriods))
 }
 
-// isLongAfter reports whether a span ended longer ago than it lasted. The margin is for months of different lengths.
-func (f *forecast) isLongAfter(start, end int64) bool { return f.at-end > (end-start)+(end-start)/8 }
+// endedLongAgo reports whether a span ended longer ago than it lasted. The margin is for months of different lengths.
+func (f *growthForecast) endedLongAgo(start, end int64) bool {
+	return f.at-end > (end-start)+(end-start)/8
+}

@@ -61,7 +61,7 @@ func TestKeysThatHaveLeftAreNotForecastToGrow(t *testing.T) {
 
 func TestTheForecastTellsOneTimeKeysFromCustomers(t *testing.T) {
 	const keys = 50
-	periods := func(n int64) int64 { return ledgerBytes(nil, n) - ledgerBytes(nil, 0) }
+	periods := func(n int64) int64 { return historyBytes(nil, n) - historyBytes(nil, 0) }
 	for name, c := range map[string]struct{ returning, once int }{"one-time": {0, keys}, "mixed": {1, keys}, "customers": {keys, 0}} {
 		t.Run(name, func(t *testing.T) {
 			s := &site{t: t, way: "direct", ks: newKeyspace(t, Options{Shards: 2}), copy: newKeyspace(t, Options{Shards: 1})}
@@ -93,7 +93,7 @@ func TestATrialKeyDoesNotHideTheFirstCustomers(t *testing.T) {
 	s.useAll("trial", 1)
 	s.goTo(month(4))
 	s.useAll("customer", 100)
-	if got, least := s.ks.Stats(-1).HistoryGrowth, 98*(ledgerBytes(nil, 12+spareHistory)-ledgerBytes(nil, 0)); got < least {
+	if got, least := s.ks.Stats(-1).HistoryGrowth, 98*(historyBytes(nil, 12+spareHistory)-historyBytes(nil, 0)); got < least {
 		t.Errorf("%d bytes, want at least %d", got, least)
 	}
 }

@@ -31,16 +31,16 @@ type storedGap struct {
 
 // All returns the committed gaps, the oldest first.
 func (g Gaps) All() (all []gap.Gap) {
-	for _, stored := range g.read() {
+	for _, stored := range g.readAll() {
 		all = append(all, stored.Gap)
 	}
 	return all
 }
 
-// countOpen is Stats.OpenGaps. It ends the transaction.
-func (g Gaps) countOpen() (n int64) {
+// countUnaccepted is Stats.OpenGaps. It ends the transaction.
+func (g Gaps) countUnaccepted() (n int64) {
 	defer g.tx.End()
-	for _, stored := range g.read() {
+	for _, stored := range g.readAll() {
 		billed := func(p *Policy) bool { return g.tx.isBilled(p) && (stored.Policy == "" || stored.Policy == p.Name) }
 		if stored.Accepted == 0 && slices.ContainsFunc(g.tx.Policies(), billed) {
 			n++
@@ -49,7 +49,7 @@ func (g Gaps) countOpen() (n int64) {
 	return n
 }
 
-func (g Gaps) read() (all []storedGap) {
+func (g Gaps) readAll() (all []storedGap) {
 	tx := g.tx
 	defer tx.Select(tx.db)
 	tx.Select(codec.Gaps)
@@ -71,15 +71,15 @@ func (g Gaps) read() (all []storedGap) {
 // because it has no usage. The only error is ErrLevel.
 func (g Gaps) Add(add gap.Gap) error {
 	tx := g.tx
-	if !tx.hasKeyLevel(policy.InvoiceLevel) {
+	if !tx.shardSupportsLevel(policy.InvoiceLevel) {
 		return ErrLevel
 	}
-	prefix, owns := tx.slotPrefix()
+	prefix, owns := tx.ownedSlotPrefix()
 	if !owns || hasBug(bugNoGap) {
 		return nil
 	}
 	var kept, dropped []storedGap
-	for _, old := range g.read() {
+	for _, old := range g.readAll() {
 		if old.ID() == add.ID() {
 			add.From, add.Unsettled = min(add.From, old.From), min(add.Earliest(), old.Earliest())
 		}
@@ -92,7 +92,7 @@ func (g Gaps) Add(add gap.Gap) error {
 	key := append(prefix, add.ID()...)
 	g.put(key, add) // first, so that a crash between the writes loses nothing
 	if len(kept) >= maxGaps {
-		dropped = append(dropped, g.makeRoom(kept))
+		dropped = append(dropped, g.pickGapToDrop(kept))
 	}
 	for _, old := range dropped {
 		if !bytes.Equal(old.key, key) {
@@ -102,8 +102,8 @@ func (g Gaps) Add(add gap.Gap) error {
 	return nil
 }
 
-// makeRoom returns a gap that can be removed: the oldest accepted one, or the oldest, once the next covers it.
-func (g Gaps) makeRoom(all []storedGap) storedGap {
+// pickGapToDrop returns a gap that can be removed: the oldest accepted one, or the oldest, once the next covers it.
+func (g Gaps) pickGapToDrop(all []storedGap) storedGap {
 	if i := slices.IndexFunc(all, func(s storedGap) bool { return s.Accepted != 0 }); i >= 0 {
 		return all[i]
 	}
@@ -114,7 +114,7 @@ func (g Gaps) makeRoom(all []storedGap) storedGap {
 // Accept marks the gaps with an ID as accepted, so that exports pass. It reports false if there is none, or if it was
 // accepted before: only the first acceptance counts.
 func (g Gaps) Accept(id, note string) (changed bool) {
-	for _, stored := range g.read() {
+	for _, stored := range g.readAll() {
 		if stored.ID() == id && stored.Accepted == 0 {
 			stored.Accepted, stored.Note = max(g.tx.Wall(g.tx.now), 1), note
 			g.put(stored.key, stored.Gap)

@@ -17,12 +17,12 @@ func (h Histories) Misdated(key []byte) (g gap.Gap, found bool) {
 	if h.tx.calendarShift() == 0 {
 		return g, false
 	}
-	l := h.tx.ledgerOf(key)
-	return h.gapOf(h.tx.db, key, &l)
+	l := h.tx.readHistory(key)
+	return h.misdatedUsageGap(h.tx.db, key, &l)
 }
 
-// gapOf is Misdated for a ledger at hand.
-func (h Histories) gapOf(db uint8, key []byte, l *usagehistory.Ledger) (g gap.Gap, found bool) {
+// misdatedUsageGap is Misdated for a ledger at hand.
+func (h Histories) misdatedUsageGap(db uint8, key []byte, l *usagehistory.Ledger) (g gap.Gap, found bool) {
 	shift := h.tx.calendarShift()
 	m, found := l.Misdated(h.tx.CalendarNow(), func(t int64) int64 { return max(t-shift, 0) })
 	if !found {
@@ -32,8 +32,8 @@ func (h Histories) gapOf(db uint8, key []byte, l *usagehistory.Ledger) (g gap.Ga
 	return gap.Gap{Cause: gap.Clock, From: m.Since, To: m.Last, Curable: m.First, DB: int(db), Policy: string(name)}, true
 }
 
-// clockGaps returns the stored gaps, unless no usage can be found misdated.
-func (h Histories) clockGaps() []gap.Gap {
+// gapsIfClockShifted returns the stored gaps, unless no usage can be found misdated.
+func (h Histories) gapsIfClockShifted() []gap.Gap {
 	if h.tx.calendarShift() == 0 {
 		return nil
 	}
@@ -43,10 +43,10 @@ func (h Histories) clockGaps() []gap.Gap {
 // StoreMisdated stores the gaps that Misdated finds for some keys, as one for each policy. It takes the keys together
 // because a transaction may not see the gaps that it has added itself.
 func (h Histories) StoreMisdated(keys [][]byte) {
-	stored := h.clockGaps()
+	stored := h.gapsIfClockShifted()
 	var found []gap.Gap
 	for _, key := range keys {
-		if !h.tx.has(key) {
+		if !h.tx.ownsKey(key) {
 			continue
 		}
 		g, misdated := h.Misdated(key)

@@ -45,28 +45,28 @@ func NoteReceipt(loss *gap.Loss, v *limit.Value) {
 
 // Matter reports whether a bill could be affected: there is a calendar quota, or a history or grant that may outlive its policy.
 func (g Gaps) Matter() bool {
-	if g.hasQuota() || g.tx.PolicySet().HasTombstones() {
+	if g.hasQuotaPolicy() || g.tx.PolicySet().HasTombstones() {
 		return true
 	}
 	for db := range uint8(Databases) {
-		if g.mayHoldAccounts(db) {
+		if g.mayHoldBillingRecords(db) {
 			return true
 		}
 	}
 	return false
 }
 
-func (g Gaps) hasQuota() bool {
+func (g Gaps) hasQuotaPolicy() bool {
 	return slices.ContainsFunc(g.tx.Policies(), func(p *Policy) bool { return p.Kind == limit.KindCalendar })
 }
 
-// addFlush stores a gap for each database from first to last whose usage or grants are about to be flushed. A cluster with
+// addFlushGaps stores a gap for each database from first to last whose usage or grants are about to be flushed. A cluster with
 // an older node cannot store them, and must still be able to flush.
-func (g Gaps) addFlush(first, last int) {
-	countersMatter := g.hasQuota() || g.tx.PolicySet().HasTombstones()
-	hasAccounts := g.tx.ks.accounts.Load() || g.tx.ks.saved.Load()
+func (g Gaps) addFlushGaps(first, last int) {
+	countersMatter := g.hasQuotaPolicy() || g.tx.PolicySet().HasTombstones()
+	hasAccounts := g.tx.ks.usesAccounts.Load() || g.tx.ks.usesSavedCounts.Load()
 	for db := uint8(first); db <= uint8(last); db++ {
-		if (hasAccounts && g.mayHoldAccounts(db)) || (countersMatter && g.mayHold(db)) {
+		if (hasAccounts && g.mayHoldBillingRecords(db)) || (countersMatter && g.mayHoldUsage(db)) {
 			_ = g.Add(gap.Gap{Cause: gap.Flush, To: g.tx.Wall(g.tx.now), DB: int(db)})
 		}
 	}
@@ -75,17 +75,17 @@ func (g Gaps) addFlush(first, last int) {
 // flushSample is how many keys are searched for a calendar counter before a flush assumes that there is one.
 const flushSample = 1 << 16
 
-// mayHoldAccounts reports whether a key of a database may have a history, grants or a saved count.
-func (g Gaps) mayHoldAccounts(db uint8) bool {
-	return g.mayHold(codec.Ledgers+db) || g.mayHold(codec.Grants+db) || g.mayHold(codec.Saved+db)
+// mayHoldBillingRecords reports whether a key of a database may have a history, grants or a saved count.
+func (g Gaps) mayHoldBillingRecords(db uint8) bool {
+	return g.mayHoldUsage(codec.Ledgers+db) || g.mayHoldUsage(codec.Grants+db) || g.mayHoldUsage(codec.Saved+db)
 }
 
-// mayHold reports whether a database, hidden or not, may have a history, grants or the counter of a calendar quota.
-func (g Gaps) mayHold(db uint8) (found bool) {
+// mayHoldUsage reports whether a database, hidden or not, may have a history, grants or the counter of a calendar quota.
+func (g Gaps) mayHoldUsage(db uint8) (found bool) {
 	seen := 0
 	search := func(v *limit.Value) bool {
 		seen++
-		isUsage := v.Kind == limit.KindCalendar || v.Kind == limit.KindLedger || v.Kind == limit.KindGrants || isSaved(int(db))
+		isUsage := v.Kind == limit.KindCalendar || v.Kind == limit.KindLedger || v.Kind == limit.KindGrants || isSavedCountDB(int(db))
 		found = found || seen > flushSample || (isUsage && v.Expiry() > g.tx.now)
 		return !found
 	}

@@ -7,17 +7,17 @@ import (
 
 // This file is the keyspace's part in edits that drop, shorten or restore a History: see policy.Policy.Records.
 
-// checkLapses returns an error if change needs policy.InvoiceLevel for a grace period, and only shards that have not been
+// checkGracePeriodLevel returns an error if change needs policy.InvoiceLevel for a grace period, and only shards that have not been
 // heard from may lack that. Without a grace period, the edit would end a history for good.
-func (tx *Tx) checkLapses(s *policy.Set, change func(*policy.Set)) error {
-	if !tx.awaitsLevel(policy.InvoiceLevel) {
+func (tx *Tx) checkGracePeriodLevel(s *policy.Set, change func(*policy.Set)) error {
+	if !tx.isLevelUnconfirmed(policy.InvoiceLevel) {
 		return nil
 	}
 	trial := s.Edit()
 	trial.SetLevel(policy.InvoiceLevel)
 	change(trial)
 	if trial.Level() >= policy.InvoiceLevel {
-		return errUnheardShard
+		return errLevelUnconfirmed
 	}
 	return nil
 }
@@ -25,9 +25,9 @@ func (tx *Tx) checkLapses(s *policy.Set, change func(*policy.Set)) error {
 // maxGapsOfEdit is how many policies get a gap of their own in one edit. More share one.
 const maxGapsOfEdit = 10
 
-// storeGapsOf stores the gaps that the edits of s have found. It runs before s is put in force, so that a crash in between
+// storePolicyEditGaps stores the gaps that the edits of s have found. It runs before s is put in force, so that a crash in between
 // lets no export pass.
-func (tx *Tx) storeGapsOf(s *policy.Set) {
+func (tx *Tx) storePolicyEditGaps(s *policy.Set) {
 	var all []gap.Gap
 	s.TakeGaps(func(name string, from, to int64) {
 		all = append(all, gap.Gap{Cause: gap.History, From: from, To: to, DB: gap.AllDatabases, Policy: name})

@@ -12,8 +12,8 @@ import (
 // unknownSettled is the Settled of a period that has missed settlements.
 const unknownSettled = -1
 
-// charge is what a request, a settlement or a refund adds to a period. Its numbers may be below 0.
-type charge struct {
+// usageDelta is what a request, a settlement or a refund adds to a period. Its numbers may be below 0.
+type usageDelta struct {
 	units   int64
 	counted grants.Usage // what the counter got of them
 	settled int64        // the final cost of a settlement
@@ -24,12 +24,12 @@ type charge struct {
 }
 
 // addTo records the charge.
-func (c *charge) addTo(p *Period) {
+func (c *usageDelta) addTo(p *Period) {
 	overage := p.Overage
 	switch {
 	case c.exempt:
 	case c.late:
-		allowanceLeft := max(p.Limit-p.Granted-coveredIn(p), 0)
+		allowanceLeft := max(p.Limit-p.Granted-usageWithinAllowance(p), 0)
 		overage += max(c.units-allowanceLeft, 0)
 	default:
 		overage += c.units - c.counted.Covered()
@@ -45,38 +45,40 @@ func (c *charge) addTo(p *Period) {
 	}
 }
 
-// coveredIn returns the usage of a period that the allowance has covered.
-func coveredIn(p *Period) int64 { return p.Used - p.Exempt - p.Overage }
+// usageWithinAllowance returns the usage of a period that the allowance has covered.
+func usageWithinAllowance(p *Period) int64 { return p.Used - p.Exempt - p.Overage }
 
 // periodGrants returns the grants of the account that the running period has, or can spend.
 func (k *quota) periodGrants() int64 { return k.head.Total() - k.head.SpentEarlier() }
 
-// goneFrom returns the grants of the running period that the account no longer has.
-func (k *quota) goneFrom(p *Period) int64 { return max(p.Granted-k.periodGrants(), 0) }
+// grantsRemovedDuring returns the grants of the running period that the account no longer has.
+func (k *quota) grantsRemovedDuring(p *Period) int64 { return max(p.Granted-k.periodGrants(), 0) }
 
-// limitOffset returns by how much the limit of the running period is above that of a check.
-func (k *quota) limitOffset(p *Period) int64 { return k.goneFrom(p) - k.head.SpentEarlier() }
+// periodLimitOffset returns by how much the limit of the running period is above that of a check.
+func (k *quota) periodLimitOffset(p *Period) int64 {
+	return k.grantsRemovedDuring(p) - k.head.SpentEarlier()
+}
 
-// itemize gives the running period, which has the limit of a check, the grants of the key. Those that were spent before a
+// setPeriodGrants gives the running period, which has the limit of a check, the grants of the key. Those that were spent before a
 // reset, or in an earlier period of the key's override, stay in it as their overage does. The bill would otherwise have
 // them as a debt. wholeCount says that the period gets all usage of the counter.
-func (k *quota) itemize(p *Period, fresh, wholeCount bool) {
-	spentAndGone := min(k.goneFrom(p), p.Overage)
+func (k *quota) setPeriodGrants(p *Period, fresh, wholeCount bool) {
+	spentAndGone := min(k.grantsRemovedDuring(p), p.Overage)
 	if wholeCount {
 		spentAndGone = max(spentAndGone, k.head.SpentEarlier())
 	} else if k.head.Saved.Ended.IsDuring(grants.Window{Start: p.Start + k.tx.calendarShift()}) { // it has spent them itself
 		spentAndGone = max(spentAndGone, min(k.head.SpentEarlier(), p.Overage))
 	}
-	p.Granted = withGrants(k.periodGrants(), spentAndGone)
-	p.Limit = max(withGrants(p.Limit, spentAndGone-k.head.SpentEarlier()), 0)
+	p.Granted = unitsWithGrants(k.periodGrants(), spentAndGone)
+	p.Limit = max(unitsWithGrants(p.Limit, spentAndGone-k.head.SpentEarlier()), 0)
 	if fresh {
 		p.Carried = min(max(k.head.Kept, 0), k.periodGrants())
 	}
 }
 
-// adoptPeriod itemizes a period that an older release has begun, and whose last request had that limit. It
+// upgradeLegacyPeriod itemizes a period that an older release has begun, and whose last request had that limit. It
 // gets at least the overage of its counter, because grants are going to pay for that.
-func adoptPeriod(p *Period, lastLimit int64, counted grants.Usage) {
+func upgradeLegacyPeriod(p *Period, lastLimit int64, counted grants.Usage) {
 	allowance := max(lastLimit-p.Granted, 0)
 	used := p.Used - p.Exempt
 	p.Overage = max(used-allowance, min(counted.Overage, used), 0)
@@ -84,8 +86,8 @@ func adoptPeriod(p *Period, lastLimit int64, counted grants.Usage) {
 	p.Forgiven = p.Overage > 0 // for all that is known
 }
 
-// addMissed records usage that only the counter had. The overage is that of the whole count.
-func addMissed(p *Period, missed grants.Usage) {
+// addMissedUsage records usage that only the counter had. The overage is that of the whole count.
+func addMissedUsage(p *Period, missed grants.Usage) {
 	usagehistory.Add(p, missed.Used, false)
 	if p.Itemized {
 		p.Overage = min(max(p.Overage, missed.Overage), p.Used-p.Exempt)
@@ -93,24 +95,24 @@ func addMissed(p *Period, missed grants.Usage) {
 	}
 }
 
-// recordGrants adds units to the grants of the key's running period, if its history has that.
-func (k *quota) recordGrants(units int64) {
+// addGrantsToHistory adds units to the grants of the key's running period, if its history has that.
+func (k *quota) addGrantsToHistory(units int64) {
 	tx := k.tx
-	h := tx.ledgerOf(k.key).Head
+	h := tx.readHistory(k.key).Head
 	if units == 0 || !h.Period.Itemized || tx.CalendarNow() >= h.Period.End {
 		return
 	}
 	h.Period.Granted = min(max(h.Period.Granted+units, 0), limit.MaxUnits)
 	h.Period.Limit = min(max(h.Period.Limit+units, 0), limit.MaxUnits)
-	tx.putLedger(k.key, &h)
+	tx.putHistory(k.key, &h)
 }
 
-// recordReset notes in the running period if a reset has forgiven a debt.
-func (k *quota) recordReset() {
+// recordResetInHistory notes in the running period if a reset has forgiven a debt.
+func (k *quota) recordResetInHistory() {
 	tx := k.tx
-	h := tx.ledgerOf(k.key).Head
-	if h.Period.Overage > k.goneFrom(&h.Period) && tx.CalendarNow() < h.Period.End {
+	h := tx.readHistory(k.key).Head
+	if h.Period.Overage > k.grantsRemovedDuring(&h.Period) && tx.CalendarNow() < h.Period.End {
 		h.Period.Forgiven = true
-		tx.putLedger(k.key, &h)
+		tx.putHistory(k.key, &h)
 	}
 }

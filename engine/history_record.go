@@ -17,45 +17,45 @@ import (
 // Period is the usage of a key in one calendar window.
 type Period = usagehistory.Period
 
-// ledgerOf returns the ledger of a key, or an empty one.
-func (tx *Tx) ledgerOf(key []byte) (l usagehistory.Ledger) {
-	if !tx.ks.accounts.Load() {
+// readHistory returns the ledger of a key, or an empty one.
+func (tx *Tx) readHistory(key []byte) (l usagehistory.Ledger) {
+	if !tx.ks.usesAccounts.Load() {
 		return l
 	}
-	if stored := tx.findLedger(key); stored != nil {
+	if stored := tx.findHistory(key); stored != nil {
 		stored.Unpack(&l)
 	}
 	return l
 }
 
-// findLedger returns the stored ledger of a key, or nil.
-func (tx *Tx) findLedger(key []byte) *usagehistory.Stored {
-	tx.findIn(codec.Ledgers, key)
+// findHistory returns the stored ledger of a key, or nil.
+func (tx *Tx) findHistory(key []byte) *usagehistory.Stored {
+	tx.findHidden(codec.Ledgers, key)
 	l, ok := tx.v.Object.(*usagehistory.Stored)
-	if !ok || tx.goneOnOlderNodes(l) {
+	if !ok || tx.isExpiredOnOlderNodes(l) {
 		return nil
 	}
 	return l
 }
 
-// putLedger applies a change to the ledger of a key. It cannot fail: see affordLedger.
-func (tx *Tx) putLedger(key []byte, h *usagehistory.Head) {
-	tx.ks.useAccounts()
-	if tx.findLedger(key) == nil {
+// putHistory applies a change to the ledger of a key. It cannot fail: see reserveHistoryMemory.
+func (tx *Tx) putHistory(key []byte, h *usagehistory.Head) {
+	tx.ks.markAccountsUsed()
+	if tx.findHistory(key) == nil {
 		tx.v = limit.Value{}
-		tx.b.startEmpty()
+		tx.b.discardFoundValue()
 	}
 	s := tx.scratch()
 	s.change = h.AppendChange(s.change[:0])
-	tx.changeIn(codec.Ledgers, key, limit.KindLedger, s.change)
+	tx.changeHidden(codec.Ledgers, key, limit.KindLedger, s.change)
 }
 
-// billed returns the calendar in which usage under p is recorded. An override's billing day and zone hold, but not its
+// billingPolicy returns the calendar in which usage under p is recorded. An override's billing day and zone hold, but not its
 // period: an hour at "10 a day" must not cut a customer's month into pieces, or shorten their history to days.
 // own is the policy without any override.
-func (tx *Tx) billed(p *Policy) (by policy.Policy, own *Policy) {
+func (tx *Tx) billingPolicy(p *Policy) (by policy.Policy, own *Policy) {
 	by, set := p.Policy, tx.b.policies()
-	if !tx.records(p) {
+	if !tx.recordsHistory(p) {
 		return by, p // only the counter tells the usage
 	}
 	own = cmp.Or(set.Get([]byte(p.Name)), set.Retired([]byte(p.Name)))
@@ -70,25 +70,25 @@ func (tx *Tx) billed(p *Policy) (by policy.Policy, own *Policy) {
 // makes up for those that a clock adds while it is ahead, so they displace none that can be exported after its correction.
 const spareHistory = 2
 
-// ledgerExpiry returns when a ledger whose last period has that end on the wall clock may be released, unix ns.
-func (tx *Tx) ledgerExpiry(by *policy.Policy, end int64) int64 {
+// historyExpiry returns when a ledger whose last period has that end on the wall clock may be released, unix ns.
+func (tx *Tx) historyExpiry(by *policy.Policy, end int64) int64 {
 	life := by.RetentionAt(tx.CalendarNow())
 	return min(end+tx.calendarShift(), limit.MaxBan-life) + life
 }
 
-// advance returns the head of l with the period of now. taken is what the counter was just charged, which is
+// advanceHistory returns the head of l with the period of now. taken is what the counter was just charged, which is
 // left to the caller.
-func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grants.Usage) usagehistory.Head {
-	by, own := tx.billed(p)
+func (tx *Tx) advanceHistory(p *Policy, key []byte, l *usagehistory.Ledger, taken grants.Usage) usagehistory.Head {
+	by, own := tx.billingPolicy(p)
 	h, missed := l.Head, grants.Usage{}
 	// The counter has what was used before HISTORY was set, or while it was off. One of a longer period cannot say when.
-	if !recordsUnder(l, p) && view.Period(p.Limit) <= view.Period(by.Limit) {
-		missed = tx.counted(p, key).Minus(taken)
+	if !isHistoryComplete(l, p) && view.Period(p.Limit) <= view.Period(by.Limit) {
+		missed = tx.currentCounterUsage(p, key).Minus(taken)
 	}
 	shift := tx.calendarShift()
 	wall := tx.now - shift
 	w := limit.CalendarLimitOf(by.At(wall))
-	if missed.Used > 0 && l.Period.End > w.Start && holdsOnlySaved(tx, p, key, missed.Used) {
+	if missed.Used > 0 && l.Period.End > w.Start && isCoveredBySavedCount(tx, p, key, missed.Used) {
 		missed = grants.Usage{}
 	}
 	if missed.Used > 0 {
@@ -108,70 +108,70 @@ func (tx *Tx) advance(p *Policy, key []byte, l *usagehistory.Ledger, taken grant
 		}
 		h.Period.Date, h.Keep = by.Zone.Date(h.Period.Start), min(kept, usagehistory.MaxKeep)
 		h.Opened = tx.now
-		if !recordsUnder(l, p) {
+		if !isHistoryComplete(l, p) {
 			h.Opened = max(h.Period.Start+shift, tx.now-MaxReceiptTTL) // earlier requests may still be settled
 		}
 	}
-	if hasOverage(tx) {
+	if supportsOverage(tx) {
 		switch {
 		case fresh && own.HasGrants(): // an edit may have begun it, and ended the stored grants
-			GrantsOf(tx, own).open(key).itemize(&h.Period, true, missed.Used > 0)
+			GrantsOf(tx, own).loadQuota(key).setPeriodGrants(&h.Period, true, missed.Used > 0)
 		case own.HasGrants() || h.Period.Granted > 0:
 			var k quota
-			k.open(tx, own, key)
+			k.load(tx, own, key)
 			if k.head.Saved.HasEnded(tx.now) { // the limit of p has them if the key has returned
-				k.enterPeriod(own, false)
+				k.moveToCurrentPeriod(own, false)
 			}
-			k.itemize(&h.Period, false, missed.Used > 0)
+			k.setPeriodGrants(&h.Period, false, missed.Used > 0)
 		}
 		if !h.Period.Itemized && !fresh {
-			adoptPeriod(&h.Period, l.Period.Limit, tx.counted(p, key).Minus(taken))
+			upgradeLegacyPeriod(&h.Period, l.Period.Limit, tx.currentCounterUsage(p, key).Minus(taken))
 		}
 		h.Period.Itemized = true
 	}
 	if missed.Used > 0 {
-		addMissed(&h.Period, missed)
+		addMissedUsage(&h.Period, missed)
 	}
-	h.Epoch = historyStamp(p)
-	h.Expires = max(h.Expires, tx.ledgerExpiry(&by, h.Period.End))
+	h.Epoch = historyEpoch(p)
+	h.Expires = max(h.Expires, tx.historyExpiry(&by, h.Period.End))
 	if view.Period(p.Limit) > view.Period(by.Limit) { // a counter that outlived its ledger would be recorded again
-		h.Expires = max(h.Expires, min(tx.calendarAt(&p.Policy, tx.now).End, limit.MaxBan))
+		h.Expires = max(h.Expires, min(tx.calendarWindowAt(&p.Policy, tx.now).End, limit.MaxBan))
 	}
 	return h
 }
 
-// recordsUnder reports whether l has seen every request since p got its History.
-func recordsUnder(l *usagehistory.Ledger, p *Policy) bool {
-	return l.Period.End != 0 && p.HistoryEpoch() <= l.Epoch && l.Epoch <= historyStamp(p)
+// isHistoryComplete reports whether l has seen every request since p got its History.
+func isHistoryComplete(l *usagehistory.Ledger, p *Policy) bool {
+	return l.Period.End != 0 && p.HistoryEpoch() <= l.Epoch && l.Epoch <= historyEpoch(p)
 }
 
-// counted returns the usage on the counter of a calendar quota, as the next decision would see it.
-func (tx *Tx) counted(p *Policy, key []byte) grants.Usage {
+// currentCounterUsage returns the usage on the counter of a calendar quota, as the next decision would see it.
+func (tx *Tx) currentCounterUsage(p *Policy, key []byte) grants.Usage {
 	var k quota
-	k.openByName(tx, key)
+	k.loadByKey(tx, key)
 	u, _ := k.usage(p)
 	return u
 }
 
 // addUsage records a request that was allowed under p.
-func (tx *Tx) addUsage(p *Policy, key []byte, c charge) {
-	l := tx.ledgerOf(key)
-	if undoInHistory(tx, p, &l) {
-		tx.putLedger(key, &l.Head)
+func (tx *Tx) addUsage(p *Policy, key []byte, c usageDelta) {
+	l := tx.readHistory(key)
+	if applyUndoToHistory(tx, p, &l) {
+		tx.putHistory(key, &l.Head)
 	}
-	h := tx.advance(p, key, &l, c.counted)
+	h := tx.advanceHistory(p, key, &l, c.counted)
 	c.addTo(&h.Period)
 	if h != l.Head {
-		tx.putLedger(key, &h)
+		tx.putHistory(key, &h)
 	}
 }
 
 // correctUsage adds a charge to the period in which a request of the time at has counted, if that is recorded.
-func (tx *Tx) correctUsage(key []byte, at int64, c charge) {
+func (tx *Tx) correctUsage(key []byte, at int64, c usageDelta) {
 	if c.units == 0 && c.settled == 0 {
 		return
 	}
-	l := tx.ledgerOf(key)
+	l := tx.readHistory(key)
 	before, found := l.At(at, at-tx.calendarShift())
 	if !found {
 		return
@@ -179,12 +179,12 @@ func (tx *Tx) correctUsage(key []byte, at int64, c charge) {
 	l.Period = before
 	c.addTo(&l.Period)
 	if l.Period != before {
-		tx.putLedger(key, &l.Head)
+		tx.putHistory(key, &l.Head)
 	}
 }
 
-// records reports whether usage under p goes into the ledgers.
-func (tx *Tx) records(p *Policy) bool {
+// recordsHistory reports whether usage under p goes into the ledgers.
+func (tx *Tx) recordsHistory(p *Policy) bool {
 	return p.History > 0 || (p.HasLapsed() && p.Records(tx.CalendarNow()))
 }
 
@@ -193,7 +193,7 @@ func (tx *Tx) isBilled(p *Policy) bool {
 	if p.Kind != limit.KindCalendar {
 		return false
 	}
-	if p.IsBilled() || tx.records(p) {
+	if p.IsBilled() || tx.recordsHistory(p) {
 		return true
 	}
 	own := tx.b.policies().Get([]byte(p.Name))

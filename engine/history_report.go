@@ -25,17 +25,17 @@ func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 	own := p
 	p, _ = tx.LastChecked(own, key)
 	var l usagehistory.Ledger
-	if tx.records(p) {
-		l = tx.ledgerOf(key)
-		undoInHistory(tx, p, &l)
+	if tx.recordsHistory(p) {
+		l = tx.readHistory(key)
+		applyUndoToHistory(tx, p, &l)
 	}
-	if l.Period != (Period{}) && HistoriesOf(tx).lapsed(key, l.Head) {
+	if l.Period != (Period{}) && HistoriesOf(tx).isPastRetention(key, l.Head) {
 		l = usagehistory.Ledger{}
 	}
 	for second := int64(-1); second != tx.now/secondNs; { // a lookup may advance the time, past the end of a period
 		second = tx.now / secondNs
-		u.Current = tx.advance(p, key, &l, grants.Usage{}).Period
-		GrantsOf(tx, own).open(key).describe(p, u)
+		u.Current = tx.advanceHistory(p, key, &l, grants.Usage{}).Period
+		GrantsOf(tx, own).loadQuota(key).fillUsage(p, u)
 	}
 	u.Withheld = view.Units(p.Limit) - p.Admits()
 	u.Past = l.AppendPast(u.Past[:0])
@@ -46,8 +46,8 @@ func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 	slices.Reverse(u.Past)
 }
 
-// describe completes the usage of a key, which has its running period, under the policy of its last check.
-func (k *quota) describe(p *Policy, u *Usage) {
+// fillUsage completes the usage of a key, which has its running period, under the policy of its last check.
+func (k *quota) fillUsage(p *Policy, u *Usage) {
 	counted, allowance := k.usage(p)
 	u.Counted = counted.Used
 	u.Kept = k.head.KeptLeft()
@@ -56,19 +56,19 @@ func (k *quota) describe(p *Policy, u *Usage) {
 		return
 	}
 	u.Remaining += counted.Excess(allowance)
-	if k.tx.records(p) {
-		u.Remaining -= k.shadowedIn(&u.Current, counted)
+	if k.tx.recordsHistory(p) {
+		u.Remaining -= k.shadowOverage(&u.Current, counted)
 		return
 	}
 	u.Current.Granted = min(k.head.Total(), limit.MaxUnits)
 	u.Current.Settled = unknownSettled // a counter does not know it
 }
 
-// shadowedIn returns the overage of the running period that shadow mode has kept off the counter, which has the usage u.
+// shadowOverage returns the overage of the running period that shadow mode has kept off the counter, which has the usage u.
 // It is 0 if that cannot be told from a forgiven debt.
-func (k *quota) shadowedIn(p *Period, u grants.Usage) int64 {
+func (k *quota) shadowOverage(p *Period, u grants.Usage) int64 {
 	if p.Forgiven {
 		return 0
 	}
-	return max(p.Overage-k.limitOffset(p)-max(u.Overage, k.head.Overage), 0)
+	return max(p.Overage-k.periodLimitOffset(p)-max(u.Overage, k.head.Overage), 0)
 }

@@ -47,7 +47,7 @@ func (tx *Tx) scanUsage(dbs []uint8, prefix []byte, cursor uint64, count int, f 
 		keys, all = keys[:0], all[:0]
 		cursor = tx.scanRange(dbs, cursor, func(key []byte) bool {
 			count -= 1 + len(key)/64 // long keys make large replies
-			return bytes.HasPrefix(key, prefix) && tx.has(key)
+			return bytes.HasPrefix(key, prefix) && tx.ownsKey(key)
 		}, func(db uint8, key []byte) {
 			keys = append(keys, key...)
 			all = append(all, found{len(keys), db})
@@ -69,11 +69,11 @@ func (tx *Tx) scanUsage(dbs []uint8, prefix []byte, cursor uint64, count int, f 
 func (tx *Tx) scanRange(dbs []uint8, cursor uint64, wanted func(key []byte) bool, show func(db uint8, key []byte)) (next uint64) {
 	tx.End()
 	tx.shared.walks++
-	st := tx.b.lock(tx.ks.stripeIndexOf(cursor))
+	st := tx.b.lockStripe(tx.ks.stripeIndexOf(cursor))
 	if st == nil {
 		return 0
 	}
-	defer tx.b.unlock(st)
+	defer tx.b.unlockStripe(st)
 	unused := tx.ks.shift - 32
 	first, last := uint32(cursor>>unused), uint32(math.MaxUint32)
 	type source struct {

@@ -32,15 +32,15 @@ func UnrecordedOf(tx *Tx) Unrecorded { return Unrecorded{tx} }
 func (u Unrecorded) Tally(p *Policy, c unrecorded.Counts) {
 	tx := u.tx
 	tally, bucket := &tx.ks.unrecorded, unrecorded.Bucket{DB: tx.db, Policy: p.Name, At: tx.CalendarNow()}
-	if tx.writesAtOnce() {
+	if tx.writesDirectly() {
 		tally.Add(bucket, c, true)
 	} else {
-		tallyAfter(tx, bucket, c)
+		tallyAfterCommit(tx, bucket, c)
 	}
 }
 
-// tallyAfter is a function of its own, so that a transaction that writes at once allocates no closure.
-func tallyAfter(tx *Tx, b unrecorded.Bucket, c unrecorded.Counts) {
+// tallyAfterCommit is a function of its own, so that a transaction that writes at once allocates no closure.
+func tallyAfterCommit(tx *Tx, b unrecorded.Bucket, c unrecorded.Counts) {
 	tally := &tx.ks.unrecorded
 	tx.After(func() { tally.Add(b, c, true) })
 }
@@ -52,19 +52,19 @@ func (u Unrecorded) TallyLate(key, id []byte, cost int64) {
 	if cost == 0 || p == nil || !tx.isBilled(p) {
 		return
 	}
-	if u.advanceMemo(key, id, 1, receipt.Cancel(tx.now, tx.now+settledTTL, false)) {
+	if u.advanceDedupSeq(key, id, 1, receipt.Cancel(tx.now, tx.now+settledTTL, false)) {
 		u.Tally(p, unrecorded.Counts{Late: 1, LateUnits: cost})
 	}
 }
 
-// advanceMemo reports whether seq is above that of the last call with this key and ID, and remembers it in memo. That is
+// advanceDedupSeq reports whether seq is above that of the last call with this key and ID, and remembers it in memo. That is
 // a receipt which no request can find, so it is replicated, bounded and evicted as those are.
-func (u Unrecorded) advanceMemo(key, id []byte, seq int64, memo receipt.Receipt) bool {
+func (u Unrecorded) advanceDedupSeq(key, id []byte, seq int64, memo receipt.Receipt) bool {
 	tx := u.tx
 	name := &tx.scratch().name
 	*name = receipt.MemoOf(key, id)
 	was, _ := tx.findReceipt(name)
-	if tx.canFile() == nil {
+	if tx.checkCanStoreReceipt() == nil {
 		memo.Cost = max(was.Cost, seq)
 		tx.putReceipt(name, &memo)
 		tx.evictReceipts(requestBytes)
@@ -80,15 +80,15 @@ func (u Unrecorded) Store(source []byte, d unrecorded.Delivery) error {
 	if p == nil || !tx.isBilled(p) {
 		return nil
 	}
-	if !tx.hasKeyLevel(policy.InvoiceLevel) {
+	if !tx.shardSupportsLevel(policy.InvoiceLevel) {
 		return ErrLevel
 	}
 	id := binary.BigEndian.AppendUint64(nil, uint64(d.At))
-	if !u.advanceMemo([]byte(p.Name), append(id, source...), d.Seq, receipt.Cancel(tx.now, tx.now+MaxReceiptTTL, true)) {
+	if !u.advanceDedupSeq([]byte(p.Name), append(id, source...), d.Seq, receipt.Cancel(tx.now, tx.now+MaxReceiptTTL, true)) {
 		return nil
 	}
 	at := min(d.At, tx.CalendarNow()) // the node's clock may be ahead
-	until := tx.ledgerExpiry(&p.Policy, limit.CalendarLimitOf(p.At(at)).End)
+	until := tx.historyExpiry(&p.Policy, limit.CalendarLimitOf(p.At(at)).End)
 	until = max(until, min(at+tx.calendarShift(), limit.MaxBan-minUnrecordedLife)+minUnrecordedLife)
 	key := unrecordedKey(tx.db, p, p.Zone.Date(at))
 	defer tx.Select(tx.db)

@@ -36,20 +36,20 @@ type Options struct {
 
 // Keyspace holds the state of every key. Make one with New.
 type Keyspace struct {
-	seed      maphash.Seed
-	shift     uint // hash>>shift is the stripe
-	stripes   []stripe
-	budget    *table.Budget
-	track     bool
-	patching  bool                          // see TrackPatches; written under all stripe locks
-	changed   atomic.Pointer[chan struct{}] // see PoliciesChanged
-	unwatched bool                          // Options.Unwatched
+	seed     maphash.Seed
+	shift    uint // hash>>shift is the stripe
+	stripes  []stripe
+	budget   *table.Budget
+	track    bool
+	patching bool                          // see TrackPatches; written under all stripe locks
+	changed  atomic.Pointer[chan struct{}] // see PoliciesChanged
+	statsOff bool                          // Options.Unwatched
 
 	journal Journal // nil: none; written under editing and all stripe locks
 
-	policies atomic.Pointer[policy.Set] // never nil; a change replaces the whole set
-	editing  sync.Mutex                 // held while the policies are replaced
-	drained  *policy.Set                // the policies at the last cut; under all stripe locks
+	policies     atomic.Pointer[policy.Set] // never nil; a change replaces the whole set
+	editing      sync.Mutex                 // held while the policies are replaced
+	checkpointed *policy.Set                // the policies at the last cut; under all stripe locks
 
 	// Each batch writes latest, and each decision reads its neighbours.
 	_      cacheLinePad
@@ -58,31 +58,31 @@ type Keyspace struct {
 	unique uniqueTimes
 	_      cacheLinePad
 
-	ahead     atomic.Int64                       // see SetAhead, ns
-	forgotten atomic.Int64                       // units that FORCE requested beyond the limit of a key
-	undecided [policy.FailLocal + 1]atomic.Int64 // see CountUndecided
-	begun     atomic.Int64                       // see BeginRefusals
-	bans      *Notes
-	tooCostly *Notes
-	sweepAt   atomic.Uint32
-	reaper    reaper
-	review    sweptReview
-	overdraft overdraft
-	forecast  atomic.Pointer[forecast] // the last one
+	clockOffset    atomic.Int64                       // see SetAhead, ns
+	forgotten      atomic.Int64                       // units that FORCE requested beyond the limit of a key
+	undecided      [policy.FailLocal + 1]atomic.Int64 // see CountUndecided
+	denialLogStart atomic.Int64                       // see BeginRefusals
+	bans           *Notes
+	tooCostly      *Notes
+	sweepAt        atomic.Uint32
+	reaper         orphanReaper
+	historySweeper historySweeper
+	overdraft      overdraft
+	forecast       atomic.Pointer[growthForecast] // the last one
 
-	disputes  limitconflict.Table
-	disagreed atomic.Int64 // see Stats.Disputed
-	disputed  *Notes
+	limitConflicts limitconflict.Table
+	conflictCount  atomic.Int64 // see Stats.Disputed
+	conflictNotes  *Notes
 
-	viewing atomic.Bool        // a Frozen is open
-	cutting atomic.Bool        // a Cut is not finished
-	flushed [codec.Spaces]bool // flushed since the last cut; under all stripe locks
+	snapshotOpen   atomic.Bool        // a Frozen is open
+	checkpointOpen atomic.Bool        // a Cut is not finished
+	flushed        [codec.Spaces]bool // flushed since the last cut; under all stripe locks
 
-	receipts   receipts
-	unrecorded unrecorded.Tally
-	accounts   atomic.Bool // there may be receipts or ledgers; until then no file names their databases
-	granted    atomic.Bool // likewise for grants
-	saved      atomic.Bool // and for saved counts
+	receipts        receiptTracker
+	unrecorded      unrecorded.Tally
+	usesAccounts    atomic.Bool // there may be receipts or ledgers; until then no file names their databases
+	usesGrants      atomic.Bool // likewise for grants
+	usesSavedCounts atomic.Bool // and for saved counts
 
 	addressOverrides [4096]addressCounts // see countAddressOverride
 }
@@ -103,27 +103,27 @@ func New(o Options) (*Keyspace, error) {
 		return nil, fmt.Errorf("%w: MaxMemory is %d: want bytes, or 0 for no bound", ErrOptions, o.MaxMemory)
 	}
 	ks := &Keyspace{
-		seed:      maphash.MakeSeed(),
-		shift:     uint(64 - bits.Len(uint(n-1))),
-		stripes:   make([]stripe, n),
-		budget:    table.NewBudget(o.MaxMemory),
-		track:     o.Track,
-		unwatched: o.Unwatched,
-		drained:   new(policy.Set),
+		seed:         maphash.MakeSeed(),
+		shift:        uint(64 - bits.Len(uint(n-1))),
+		stripes:      make([]stripe, n),
+		budget:       table.NewBudget(o.MaxMemory),
+		track:        o.Track,
+		statsOff:     o.Unwatched,
+		checkpointed: new(policy.Set),
 
-		bans:      newNotes(roomForBans),
-		tooCostly: newNotes(roomForTooCostly),
-		disputed:  newNotes(roomForDisputed),
+		bans:          newNotes(maxBanNotes),
+		tooCostly:     newNotes(maxTooCostlyNotes),
+		conflictNotes: newNotes(maxConflictNotes),
 	}
 	ks.receipts.budget = table.NewBudget(0)
-	ks.policies.Store(ks.drained)
+	ks.policies.Store(ks.checkpointed)
 	ks.changed.Store(new(make(chan struct{})))
 	for i := range ks.stripes {
 		st := &ks.stripes[i]
 		if o.Unwatched {
-			st.watch = topk.Off()
+			st.topKeys = topk.Off()
 		} else {
-			st.watch, st.refusals = topk.New(n), deniallog.New(n)
+			st.topKeys, st.denials = topk.New(n), deniallog.New(n)
 		}
 	}
 	return ks, nil

@@ -20,27 +20,27 @@ const (
 // whole ms, for transactions that begin afterwards. It is not saved. Do not pass on the noise of a measurement: a unix
 // time is read back as it was written only while the offset stays the same.
 func (ks *Keyspace) SetAhead(ns int64) {
-	ks.ahead.Store(min(max(ns, -limit.MaxTime), limit.MaxTime) / millisecondNs * millisecondNs)
+	ks.clockOffset.Store(min(max(ns, -limit.MaxTime), limit.MaxTime) / millisecondNs * millisecondNs)
 }
 
 // Ahead returns what SetAhead has set, ns; at first 0.
-func (ks *Keyspace) Ahead() int64 { return ks.ahead.Load() }
+func (ks *Keyspace) Ahead() int64 { return ks.clockOffset.Load() }
 
 // Wall converts a time of decisions to the wall clock, both unix ns and not below 0. Forever stays as it is.
-func (tx *Tx) Wall(t int64) int64 { return shifted(t, -tx.ahead) }
+func (tx *Tx) Wall(t int64) int64 { return shiftTime(t, -tx.clockOffset) }
 
 // FromWall is the inverse of Wall.
-func (tx *Tx) FromWall(t int64) int64 { return shifted(t, tx.ahead) }
+func (tx *Tx) FromWall(t int64) int64 { return shiftTime(t, tx.clockOffset) }
 
-// lastEnd is the latest end of a Redis value with a TTL, unix ns.
-const lastEnd = (math.MaxInt64/millisecondNs - 1) * millisecondNs
+// maxExpiry is the latest end of a Redis value with a TTL, unix ns.
+const maxExpiry = (math.MaxInt64/millisecondNs - 1) * millisecondNs
 
-func shifted(t, by int64) int64 {
+func shiftTime(t, by int64) int64 {
 	switch {
 	case t == Forever:
 		return t
-	case by > 0 && t > lastEnd-by:
-		return lastEnd
+	case by > 0 && t > maxExpiry-by:
+		return maxExpiry
 	}
 	return max(t+by, 0)
 }
@@ -67,5 +67,5 @@ func storeMax(v *atomic.Int64, n int64) {
 	}
 }
 
-// millis converts nanoseconds to milliseconds, rounded up.
-func millis(ns int64) int64 { return ns/1_000_000 + min(ns%1_000_000, 1) }
+// ceilMillis converts nanoseconds to milliseconds, rounded up.
+func ceilMillis(ns int64) int64 { return ns/1_000_000 + min(ns%1_000_000, 1) }

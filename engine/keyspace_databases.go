@@ -7,21 +7,21 @@ import (
 
 // newTable makes the table of one database in one stripe.
 func (ks *Keyspace) newTable(db uint8) *table.Table {
-	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: isLedgers(int(db)) || isSaved(int(db))}
+	o := table.Options{Budget: ks.budget, Track: ks.track, Hash: ks.hash, SparesReserve: isHistoryDB(int(db)) || isSavedCountDB(int(db))}
 	if db == codec.Overrides {
 		o.Count, o.CountObject = ks.countAddressOverride, ks.countAddressBlock
 	}
 	if db > codec.Overrides && db < codec.Gaps {
-		ks.useAccounts()
+		ks.markAccountsUsed()
 	}
-	if isGrants(int(db)) {
-		ks.useGrants()
+	if isGrantDB(int(db)) {
+		ks.markGrantsUsed()
 	}
-	if isSaved(int(db)) {
-		ks.useSavedCounts()
+	if isSavedCountDB(int(db)) {
+		ks.markSavedCountsUsed()
 	}
 	if db >= codec.Receipts && db < codec.Ledgers {
-		ks.receipts.watch(db, &o)
+		ks.receipts.installTableHooks(db, &o)
 	}
 	t := table.New(o)
 	if ks.patching {
@@ -30,24 +30,24 @@ func (ks *Keyspace) newTable(db uint8) *table.Table {
 	return t
 }
 
-func isReceipts(db int) bool { return db >= codec.Receipts && db < codec.Resets }
+func isReceiptDB(db int) bool { return db >= codec.Receipts && db < codec.Resets }
 
-func isLedgers(db int) bool { return db >= codec.Ledgers && db < codec.Grants }
+func isHistoryDB(db int) bool { return db >= codec.Ledgers && db < codec.Grants }
 
-func isGrants(db int) bool { return db >= codec.Grants && db < codec.Gaps }
+func isGrantDB(db int) bool { return db >= codec.Grants && db < codec.Gaps }
 
-func isSaved(db int) bool { return db >= codec.Saved }
+func isSavedCountDB(db int) bool { return db >= codec.Saved }
 
 // databaseRanges returns the first database of each range that may be in use: that of clients, and the hidden ones
 // that go with it. The others must not even be flushed, because older programs cannot read their numbers.
 func (ks *Keyspace) databaseRanges() []int {
 	all := []int{0, codec.Receipts, codec.Resets, codec.Ledgers, codec.Grants, codec.Saved}
 	switch {
-	case ks.saved.Load():
+	case ks.usesSavedCounts.Load():
 		return all
-	case ks.granted.Load():
+	case ks.usesGrants.Load():
 		return all[:5]
-	case ks.accounts.Load():
+	case ks.usesAccounts.Load():
 		return all[:4]
 	}
 	return all[:1]
@@ -63,24 +63,24 @@ func (ks *Keyspace) hasTable(db int) bool {
 	return false
 }
 
-// useAccounts must run before a receipt or a ledger is written.
-func (ks *Keyspace) useAccounts() {
-	if !ks.accounts.Load() {
-		ks.accounts.Store(true)
+// markAccountsUsed must run before a receipt or a ledger is written.
+func (ks *Keyspace) markAccountsUsed() {
+	if !ks.usesAccounts.Load() {
+		ks.usesAccounts.Store(true)
 	}
 }
 
-// useGrants must run before a grant is written.
-func (ks *Keyspace) useGrants() {
-	ks.useAccounts()
-	if !ks.granted.Load() {
-		ks.granted.Store(true)
+// markGrantsUsed must run before a grant is written.
+func (ks *Keyspace) markGrantsUsed() {
+	ks.markAccountsUsed()
+	if !ks.usesGrants.Load() {
+		ks.usesGrants.Store(true)
 	}
 }
 
-// useSavedCounts must run before a saved count is written.
-func (ks *Keyspace) useSavedCounts() {
-	if !ks.saved.Load() {
-		ks.saved.Store(true)
+// markSavedCountsUsed must run before a saved count is written.
+func (ks *Keyspace) markSavedCountsUsed() {
+	if !ks.usesSavedCounts.Load() {
+		ks.usesSavedCounts.Store(true)
 	}
 }

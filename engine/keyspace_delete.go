@@ -10,10 +10,10 @@ import (
 // spent go with its usage and its saved counts, and under a lifetime quota all of them.
 func (tx *Tx) Delete(key []byte) bool {
 	var k quota
-	k.openByName(tx, key)
+	k.loadByKey(tx, key)
 	hadBalance := k.prepareReset()
 	running := k.findCounter(false)
-	hadBalance = hadBalance || len(k.findSaved()) > 0
+	hadBalance = hadBalance || len(k.findSavedCounts()) > 0
 	if running || hadBalance {
 		k.finishReset()
 		k.findCounter(false)
@@ -43,19 +43,19 @@ func (tx *Tx) DeleteAll(keys [][]byte) (n int64) {
 }
 
 // FlushDB removes all keys of the selected database. If they hold usage of calendar quotas, it stores a gap.
-func (tx *Tx) FlushDB() { tx.flush(int(tx.db), int(tx.db)) }
+func (tx *Tx) FlushDB() { tx.flushDatabases(int(tx.db), int(tx.db)) }
 
 // FlushAll removes all keys of all databases.
-func (tx *Tx) FlushAll() { tx.flush(0, Databases-1) }
+func (tx *Tx) FlushAll() { tx.flushDatabases(0, Databases-1) }
 
-// flush replaces the tables of the databases from first to last, with their receipts, ledgers and grants, at one instant.
-func (tx *Tx) flush(first, last int) {
-	GapsOf(tx).addFlush(first, last) // first, so that no crash leaves the flush without them
+// flushDatabases replaces the tables of the databases from first to last, with their receipts, ledgers and grants, at one instant.
+func (tx *Tx) flushDatabases(first, last int) {
+	GapsOf(tx).addFlushGaps(first, last) // first, so that no crash leaves the flush without them
 	tx.b.flushDatabases(tx, first, last)
 }
 
-// flush empties the databases from first to last. The caller holds all locks.
-func (ks *Keyspace) flush(first, last int) {
+// flushDBRange empties the databases from first to last. The caller holds all locks.
+func (ks *Keyspace) flushDBRange(first, last int) {
 	for db := first; db <= last; db++ {
 		for i := range ks.stripes {
 			st := &ks.stripes[i]
@@ -74,10 +74,10 @@ func (ks *Keyspace) flush(first, last int) {
 		}
 		ks.flushed[db] = true
 		if db >= codec.Receipts && db < codec.Ledgers {
-			ks.receipts.flush(db)
+			ks.receipts.resetDB(db)
 		}
 	}
-	ks.disputes.Reset()
+	ks.limitConflicts.Reset()
 	for i := 0; first <= codec.Overrides && last >= codec.Overrides && i < len(ks.addressOverrides); i++ {
 		ks.addressOverrides[i].all.Store(0)
 		ks.addressOverrides[i].blocks.Store(0)
@@ -94,37 +94,37 @@ func (ks *Keyspace) Reset() {
 	defer ks.unlockAll()
 	ks.resetKeys()
 	if ks.journal != nil {
-		ks.emit([]byte{byte(codec.EntryReset)})
+		ks.appendToJournal([]byte{byte(codec.EntryReset)})
 	}
 }
 
 // resetKeys is Reset without the policies. The caller holds all locks.
 func (ks *Keyspace) resetKeys() {
-	ks.flush(0, codec.Overrides)
-	if ks.accounts.Swap(false) {
-		ks.flush(codec.Receipts, codec.Grants-1)
+	ks.flushDBRange(0, codec.Overrides)
+	if ks.usesAccounts.Swap(false) {
+		ks.flushDBRange(codec.Receipts, codec.Grants-1)
 	}
-	if ks.granted.Swap(false) {
-		ks.flush(codec.Grants, codec.Gaps-1)
+	if ks.usesGrants.Swap(false) {
+		ks.flushDBRange(codec.Grants, codec.Gaps-1)
 	}
-	if ks.saved.Swap(false) {
-		ks.flush(codec.Saved, codec.Spaces-1)
+	if ks.usesSavedCounts.Swap(false) {
+		ks.flushDBRange(codec.Saved, codec.Spaces-1)
 	}
 	for db := codec.Gaps; db < codec.Saved; db++ {
 		if ks.hasTable(db) { // older programs cannot read the flush
-			ks.flush(db, db)
+			ks.flushDBRange(db, db)
 		}
 	}
 	ks.receipts.until.Store(0)
 	ks.latest.Store(0)
 	ks.unique.reset()
 	ks.forgotten.Store(0)
-	ks.disagreed.Store(0)
+	ks.conflictCount.Store(0)
 	for i := range ks.stripes {
 		st := &ks.stripes[i]
-		st.latest, st.allowed, st.refused, st.expired, st.ended, st.gone = 0, 0, 0, 0, 0, PolicyCounts{}
+		st.latest, st.allowed, st.denied, st.expired, st.ended, st.deletedCounts = 0, 0, 0, 0, 0, PolicyCounts{}
 		st.latestUnique = 0
-		st.watch.Reset()
+		st.topKeys.Reset()
 		clear(st.counts)
 	}
 }

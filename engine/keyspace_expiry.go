@@ -20,6 +20,6 @@ func (ks *Keyspace) Sweep(steps int) (more bool) {
 		st.clearOverdraft(ks)
 		st.mu.Unlock()
 	}
-	ks.review.step(ks)
-	return ks.reap(steps) || more
+	ks.historySweeper.step(ks)
+	return ks.reapOrphans(steps) || more
 }

@@ -51,7 +51,7 @@ type Info struct {
 // Inspect describes what key holds, under the limit it remembers. It returns false if the key holds nothing.
 func (tx *Tx) Inspect(key []byte) (Info, bool) {
 	var k quota
-	returned := k.findToInspect(tx, key)
+	restored := k.findForInspect(tx, key)
 	v := &tx.v
 	if v.Kind == limit.None || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 		return Info{}, false
@@ -61,8 +61,8 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 		Kind: v.Kind.Algorithm(), Limit: v.Limit,
 		Used: r.Limit - r.Remaining, Remaining: r.Remaining, ResetMs: r.ResetMs,
 	}
-	if !returned {
-		i.Saved = k.findSaved().HighestBeyond(grants.WindowOf(v.Kind, &v.Limit))
+	if !restored {
+		i.Saved = k.findSavedCounts().HighestBeyond(grants.WindowOf(v.Kind, &v.Limit))
 	}
 	switch v.Kind {
 	case limit.KindLog:
@@ -77,15 +77,15 @@ func (tx *Tx) Inspect(key []byte) (Info, bool) {
 		i.Lent = w.Lent()
 	}
 	if v.Ban > 0 {
-		i.BanMs = millis(v.Ban - tx.now)
-		i.ResetMs = longer(i.ResetMs, i.BanMs)
+		i.BanMs = ceilMillis(v.Ban - tx.now)
+		i.ResetMs = longerWait(i.ResetMs, i.BanMs)
 	}
 	if v.Kind == limit.KindCalendar && view.Quota(v).StoresOverage() {
-		if !returned {
-			k.openByName(tx, key)
+		if !restored {
+			k.loadByKey(tx, key)
 		}
-		if returned || k.findCounter(false) {
-			i.Remaining += k.excess(k.counterUsage(), &v.Limit)
+		if restored || k.findCounter(false) {
+			i.Remaining += k.excessAfterDowngrade(k.counterUsage(), &v.Limit)
 		}
 	}
 	return i, true

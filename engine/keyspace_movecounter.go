@@ -12,7 +12,7 @@ import (
 // takes it, or one is on another shard, it stays. The memory limit does not apply, because the old key is freed. MoveCounter returns how
 // many keys and log entries it has written.
 func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
-	if !tx.has(from) || !tx.Exists(from) || slices.ContainsFunc(to, func(key []byte) bool { return !tx.has(key) }) {
+	if !tx.ownsKey(from) || !tx.Exists(from) || slices.ContainsFunc(to, func(key []byte) bool { return !tx.ownsKey(key) }) {
 		return 0, nil
 	}
 	keys := []Request{{Key: from}}
@@ -34,7 +34,7 @@ func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 	if v.Kind == limit.None || (v.Kind > limit.KindLog && v.Kind != limit.KindCalendar) {
 		return 0, nil
 	}
-	if err := tx.b.reserve(0); err != nil {
+	if err := tx.b.reserveMemory(0); err != nil {
 		return 0, err
 	}
 	for _, key := range to {
@@ -42,7 +42,7 @@ func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 		if tx.v.Kind != limit.None {
 			continue
 		}
-		if err := tx.putCopy(key, &v); err != nil {
+		if err := tx.putCounterCopy(key, &v); err != nil {
 			return written, err
 		}
 		written += 1 + v.Log().Len()
@@ -55,8 +55,8 @@ func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 	return written, nil
 }
 
-// putCopy stores a counter under the key that was found last, which holds nothing.
-func (tx *Tx) putCopy(key []byte, v *limit.Value) error {
+// putCounterCopy stores a counter under the key that was found last, which holds nothing.
+func (tx *Tx) putCounterCopy(key []byte, v *limit.Value) error {
 	if v.Kind != limit.KindLog {
 		tx.v = *v
 		return tx.b.put(tx, key)

@@ -11,7 +11,7 @@ import (
 // another, so the sum is not exact while others write.
 func (tx *Tx) Count() int64 {
 	n := int64(0)
-	if tx.walkOwned(func([]byte, string) { n++ }) {
+	if tx.scanIfSlotsMoving(func([]byte, string) { n++ }) {
 		return n
 	}
 	tx.eachStripe(func(st *stripe) {
@@ -26,7 +26,7 @@ func (tx *Tx) Count() int64 {
 // intN returns a random number from 0 to n-1.
 func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
 	total := 0
-	if tx.walkOwned(func(k []byte, _ string) {
+	if tx.scanIfSlotsMoving(func(k []byte, _ string) {
 		total++
 		if intN(total) == 0 {
 			key = append(key[:0], k...)
@@ -53,11 +53,11 @@ func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
 // A cursor of Scan has the stripe above these bits, and the position in its table below.
 const cursorBits = 40
 
-// scanStep is how many slots of a table are read while it is locked. scanPlaces is how many a step of Scan
+// scanStep is how many slots of a table are read while it is locked. scanSlots is how many a step of Scan
 // reads to find a few keys, which takes a fraction of a millisecond.
 const (
-	scanStep   = 256
-	scanPlaces = 16384
+	scanStep  = 256
+	scanSlots = 16384
 )
 
 // Scan reads the selected database in steps. Begin with cursor 0, and continue with the result until that is
@@ -68,13 +68,13 @@ func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)
 	tx.End()
 	left := max(count, 1)
 	visit := func(key []byte, v *limit.Value) {
-		if v.Expiry() > tx.now && tx.has(key) {
+		if v.Expiry() > tx.now && tx.ownsKey(key) {
 			f(key, typeName(v))
 			left--
 		}
 	}
 	// Limits the slots that are read, so that a walk past empty ones also ends.
-	places := max(scanPlaces, 4*left)
+	places := max(scanSlots, 4*left)
 	i, at := cursor>>cursorBits, cursor&(1<<cursorBits-1)
 	for ; i < uint64(len(tx.ks.stripes)); i, at = i+1, 0 {
 		for done := false; !done; {
@@ -92,19 +92,19 @@ func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)
 // scanStripe reads a few slots of one stripe's table.
 func (tx *Tx) scanStripe(i int, at uint64, steps int, visit func([]byte, *limit.Value)) (next uint64, done bool) {
 	tx.shared.walks++
-	st := tx.b.lock(i)
+	st := tx.b.lockStripe(i)
 	if st == nil {
 		return 0, true
 	}
-	defer tx.b.unlock(st)
+	defer tx.b.unlockStripe(st)
 	if t := st.tables[tx.db]; t != nil {
 		return t.Scan(at, steps, visit)
 	}
 	return 0, true
 }
 
-// keysIn is OverridesFunc for any database.
-func (tx *Tx) keysIn(db uint8, match func(key []byte) bool) (keys [][]byte) {
+// matchingKeys is OverridesFunc for any database.
+func (tx *Tx) matchingKeys(db uint8, match func(key []byte) bool) (keys [][]byte) {
 	defer tx.Select(tx.db)
 	tx.Select(db)
 	var seen []byte // the keys of one step, end to end

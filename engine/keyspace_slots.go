@@ -30,10 +30,10 @@ func (tx *Tx) Prepare(on bool) { tx.preparing = on }
 // Preparing is what Prepare has set.
 func (tx *Tx) Preparing() bool { return tx.preparing }
 
-func (tx *Tx) hasCatalog() bool { return tx.owns == nil || tx.owns.Catalog }
+func (tx *Tx) ownsCatalog() bool { return tx.owns == nil || tx.owns.Catalog }
 
-// has reports whether a key of the selected database is this shard's, and not a copy.
-func (tx *Tx) has(key []byte) bool {
+// ownsKey reports whether a key of the selected database is this shard's, and not a copy.
+func (tx *Tx) ownsKey(key []byte) bool {
 	switch {
 	case tx.owns == nil:
 		return true
@@ -44,17 +44,17 @@ func (tx *Tx) has(key []byte) bool {
 }
 
 // SlotOf returns the hash slot of a key as Walk and Change show it. A receipt is in that of its caller's key, and
-// the keys of gaps and of unrecorded usage begin with theirs too: see slotPrefix.
+// the keys of gaps and of unrecorded usage begin with theirs too: see ownedSlotPrefix.
 func SlotOf(db uint8, key []byte) uint16 {
-	if isReceipts(int(db)) || db == codec.Gaps || db == codec.Unrecorded {
+	if isReceiptDB(int(db)) || db == codec.Gaps || db == codec.Unrecorded {
 		return receipt.Slot(key)
 	}
 	return slot.Of(key)
 }
 
-// slotPrefix returns the beginning of a key for a record about the whole shard. It names a slot that the shard owns, so
+// ownedSlotPrefix returns the beginning of a key for a record about the whole shard. It names a slot that the shard owns, so
 // that the record moves with it. ok is false if the shard has none, and so no usage.
-func (tx *Tx) slotPrefix() (prefix []byte, ok bool) {
+func (tx *Tx) ownedSlotPrefix() (prefix []byte, ok bool) {
 	for n := range uint16(slot.Count) {
 		if tx.owns == nil || tx.owns.Slots.Has(n) {
 			return binary.BigEndian.AppendUint16(nil, n), true
@@ -67,8 +67,8 @@ func (tx *Tx) slotPrefix() (prefix []byte, ok bool) {
 // histories, grants, saved counts, gaps and unrecorded usage. They need at least policy.ReceiptsLevel, and their records are no keys to a user.
 func IsAccount(db uint8) bool { return db > codec.Overrides }
 
-// walkOwned scans the selected database if it may have keys of other slots, and reports whether it has.
-func (tx *Tx) walkOwned(f func(key []byte, typeName string)) bool {
+// scanIfSlotsMoving scans the selected database if it may have keys of other slots, and reports whether it has.
+func (tx *Tx) scanIfSlotsMoving(f func(key []byte, typeName string)) bool {
 	moving := tx.owns != nil && tx.owns.Moving
 	for cursor, more := uint64(0), moving; more; more = cursor != 0 {
 		cursor = tx.Scan(cursor, scanStep, f)

@@ -26,18 +26,18 @@ type stripe struct {
 
 	// How many decisions allowed and refused, without those under policies. See limit.Counts. They are counted
 	// here because the lock is held anyway.
-	allowed, refused int64
-	latest           int64      // time of the latest decision here, unix ns
-	watch            topk.Watch // finds the busiest keys
+	allowed, denied int64
+	latest          int64      // time of the latest decision here, unix ns
+	topKeys         topk.Watch // finds the busiest keys
 
 	tables [codec.Spaces]*table.Table // the first ones share the lock's cache line
 
 	counts         []PolicyCounts                // by the policy's slot
-	gone           PolicyCounts                  // the sum for deleted policies
+	deletedCounts  PolicyCounts                  // the sum for deleted policies
 	strikes        *[codec.Spaces]strikes.Counts // refusals of keys, for policies that ban; nil: there were none
 	expired, ended int64                         // swept keys and expired leases, of tables that were flushed since
 
-	refusals  deniallog.Memory
+	denials   deniallog.Memory
 	overdraft stripeOverdraft
 
 	latestUnique int64 // the latest UniqueNow of any Atomic that has written here, in the time of decisions

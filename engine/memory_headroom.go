@@ -6,11 +6,11 @@ import (
 
 // A flood of new keys must not turn off the limits of existing ones, or keep an operator from blocking it. So
 // some writes may exceed the memory limit, by this many steps of table.Budget.Above. Each class has a step that
-// the ones before it cannot use up. Known keys need none: see hasRoom.
+// the ones before it cannot use up. Known keys need none: see bypassesMemoryLimit.
 const (
 	stepsToAllowOOM = 1 // see AllowOOM
 	stepsToGrow     = 2 // writes to a key that exists
-	stepsOfReserve  = 3 // see withReserve
+	stepsOfReserve  = 3 // see withMemoryReserve
 	stepsToOverride = 4
 )
 
@@ -23,9 +23,11 @@ type extraHeadroom struct {
 	moved int64 // bytes that count twice until the original of a copy is freed
 }
 
-// withReserve runs write, which may exceed the memory limit by a bounded reserve: for bans. Grants share it.
+// withMemoryReserve runs write, which may exceed the memory limit by a bounded reserve: for bans. Grants share it.
 // When the reserve is used up, writes get ErrOOM.
-func (tx *Tx) withReserve(write func() error) error { return tx.withHeadroom(stepsOfReserve, write) }
+func (tx *Tx) withMemoryReserve(write func() error) error {
+	return tx.withHeadroom(stepsOfReserve, write)
+}
 
 func (tx *Tx) withHeadroom(steps int64, write func() error) error {
 	defer func(was extraHeadroom) { tx.extra = was }(tx.extra)
@@ -36,8 +38,8 @@ func (tx *Tx) withHeadroom(steps int64, write func() error) error {
 	return write()
 }
 
-// headroom is how many bytes a write may take above the memory limit. exists is about its key.
-func (tx *Tx) headroom(exists bool) int64 {
+// memoryHeadroom is how many bytes a write may take above the memory limit. exists is about its key.
+func (tx *Tx) memoryHeadroom(exists bool) int64 {
 	steps := tx.extra.steps
 	switch {
 	case tx.db >= codec.Gaps:
@@ -49,7 +51,7 @@ func (tx *Tx) headroom(exists bool) int64 {
 	case steps == 0:
 		return 0
 	}
-	return tx.ks.headroomOf(steps) + tx.extra.moved
+	return tx.ks.headroomBytes(steps) + tx.extra.moved
 }
 
 // AllowOOM runs f, in which new keys may exceed the memory limit by half as much as existing ones. It is for
@@ -60,7 +62,7 @@ func (tx *Tx) AllowOOM(f func()) {
 	f()
 }
 
-// headroomOf is table.Budget.Above on top of the overdraft, so that returning customers use up no step of the reserve.
-func (ks *Keyspace) headroomOf(steps int64) int64 {
+// headroomBytes is table.Budget.Above on top of the overdraft, so that returning customers use up no step of the reserve.
+func (ks *Keyspace) headroomBytes(steps int64) int64 {
 	return ks.budget.Above(steps) + ks.overdraft.bytes.Load()
 }

@@ -28,44 +28,46 @@ type stripeOverdraft struct{ counters, bytes int64 }
 // an override or a grant gets ErrOOM like a new one, because a process that is killed limits no key.
 func (ks *Keyspace) SetMemoryCap(bytes int64) { ks.overdraft.limit.Store(bytes) }
 
-// knownBy returns the databases whose records make a key of db known.
-func knownBy(db uint8) [4]uint8 {
+// knownKeyDBs returns the databases whose records make a key of db known.
+func knownKeyDBs(db uint8) [4]uint8 {
 	return [...]uint8{codec.Ledgers + db, codec.Overrides, codec.Grants + db, codec.Saved + db}
 }
 
-// hasRoom reports whether the key that was found last may store a value of kind k whatever the memory limit.
-func (tx *Tx) hasRoom(key []byte, k limit.Kind) bool {
+// bypassesMemoryLimit reports whether the key that was found last may store a value of kind k whatever the memory limit.
+func (tx *Tx) bypassesMemoryLimit(key []byte, k limit.Kind) bool {
 	if tx.db >= Databases || k == limit.KindNumber || k == limit.KindData {
 		return false
 	}
-	return !tx.ks.isAtMemoryCap() && tx.b.isKnown(tx, key) && !hasBug(bugNoRoom)
+	return !tx.ks.isAtMemoryCap() && tx.b.isKnownKey(tx, key) && !hasBug(bugNoKnownKeys)
 }
 
 func (ks *Keyspace) isAtMemoryCap() bool {
-	most := ks.overdraft.limit.Load()
-	return most > 0 && ks.budget.Used() >= most
+	maxBytes := ks.overdraft.limit.Load()
+	return maxBytes > 0 && ks.budget.Used() >= maxBytes
 }
 
-func (d *direct) isKnown(tx *Tx, key []byte) bool { return d.st.isKnown(tx.db, d.hash, key, tx.now) }
+func (d *directBacking) isKnownKey(tx *Tx, key []byte) bool {
+	return d.st.isKnownKey(tx.db, d.hash, key, tx.now)
+}
 
-func (o *Overlay) isKnown(tx *Tx, key []byte) bool {
-	for _, db := range knownBy(tx.db) {
-		if at := o.keys.find(o.hash, db, key); at >= 0 && o.held[at].v.Expiry() > tx.now {
+func (o *Overlay) isKnownKey(tx *Tx, key []byte) bool {
+	for _, db := range knownKeyDBs(tx.db) {
+		if at := o.keys.find(o.hash, db, key); at >= 0 && o.entries[at].v.Expiry() > tx.now {
 			return true
 		}
 	}
-	st := o.lock(o.ks.stripeIndexOf(o.hash))
+	st := o.lockStripe(o.ks.stripeIndexOf(o.hash))
 	if st == nil {
 		return false // the transaction runs again
 	}
-	defer o.unlock(st)
-	return st.isKnown(tx.db, o.hash, key, tx.now)
+	defer o.unlockStripe(st)
+	return st.isKnownKey(tx.db, o.hash, key, tx.now)
 }
 
-// isKnown looks at the committed records. The stripe is locked.
-func (st *stripe) isKnown(db uint8, hash uint64, key []byte, now int64) bool {
+// isKnownKey looks at the committed records. The stripe is locked.
+func (st *stripe) isKnownKey(db uint8, hash uint64, key []byte, now int64) bool {
 	var v limit.Value
-	for _, in := range knownBy(db) {
+	for _, in := range knownKeyDBs(db) {
 		if t := st.tables[in]; t != nil && t.Get(hash, key, &v) != table.NoRef && v.Expiry() > now {
 			return true
 		}
@@ -73,15 +75,15 @@ func (st *stripe) isKnown(db uint8, hash uint64, key []byte, now int64) bool {
 	return false
 }
 
-// noteNewRecord adds a record to the overdraft if its key is known and the memory is full. Followers count too, since
+// trackOverdraft adds a record to the overdraft if its key is known and the memory is full. Followers count too, since
 // they may become leader. Counters that expire are not subtracted, so the count stops at one for each known key.
-func (st *stripe) noteNewRecord(ks *Keyspace, db uint8, hash uint64, key []byte, now int64) {
-	if db >= Databases || ks.budget.Fits(1, 0) || !st.isKnown(db, hash, key, now) {
+func (st *stripe) trackOverdraft(ks *Keyspace, db uint8, hash uint64, key []byte, now int64) {
+	if db >= Databases || ks.budget.Fits(1, 0) || !st.isKnownKey(db, hash, key, now) {
 		return
 	}
 	var known int64
 	for in, t := range &st.tables {
-		if t != nil && (isLedgers(in) || isSaved(in) || hasOwner(uint8(in))) {
+		if t != nil && (isHistoryDB(in) || isSavedCountDB(in) || isPolicyOwnedDB(uint8(in))) {
 			known += int64(t.Len())
 		}
 	}
@@ -104,5 +106,5 @@ func (st *stripe) clearOverdraft(ks *Keyspace) {
 // mayUseFreeSlot reports whether a new key that is not known may take a free slot of a page. Not during an overdraft:
 // a flood would fill each page that was allocated for a known key, and so every one of them would cost a whole page.
 func (tx *Tx) mayUseFreeSlot() bool {
-	return tx.db >= Databases || tx.ks.overdraft.bytes.Load() == 0 || tx.ks.budget.Fits(1, tx.headroom(false))
+	return tx.db >= Databases || tx.ks.overdraft.bytes.Load() == 0 || tx.ks.budget.Fits(1, tx.memoryHeadroom(false))
 }

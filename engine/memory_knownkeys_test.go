@@ -52,7 +52,7 @@ func TestAKeyWithAnOverrideHasRoomUnderEachAlgorithm(t *testing.T) {
 					s.override(key, "x2")
 				}
 				s.ks.SetMaxMemory(1)
-				s.ks.budget.Force(s.ks.headroomOf(stepsToOverride)) // the reserve is used up too
+				s.ks.budget.Force(s.ks.headroomBytes(stepsToOverride)) // the reserve is used up too
 				s.wantError(ErrOOM)(s.decide("new", "a", 1, limit.Consume))
 				s.wantError(ErrOOM)(s.decide("198.51.100.7", "a", 1, limit.Consume))
 				s.take("one", "a", 4, ReasonOK)
@@ -86,7 +86,7 @@ func TestAKnownKeyHasRoomForASettlementAndALoanButNotForRedis(t *testing.T) {
 		}
 		s.take("settled", "a", 0, ReasonOK)
 		s.ks.SetMaxMemory(1)
-		s.ks.budget.Force(s.ks.headroomOf(stepsToOverride))
+		s.ks.budget.Force(s.ks.headroomBytes(stepsToOverride))
 		s.settle("settled", "a", 2000, true)
 		s.take("settled", "b", 1, ReasonQuota)
 		s.do(func(tx *Tx) {
@@ -112,7 +112,7 @@ func TestReturningCustomersTakeOnlyTheirOwnMemory(t *testing.T) {
 		full := s.ks.UsedMemory()
 		s.ks.SetMaxMemory(full)
 		s.copy.SetMaxMemory(s.copy.UsedMemory())
-		reserve := s.ks.headroomOf(stepsToGrow)
+		reserve := s.ks.headroomBytes(stepsToGrow)
 		s.must(func(tx *Tx) error {
 			for i := range 2 * customers {
 				name := [...]string{"customer", "stranger"}[i%2]
@@ -127,13 +127,13 @@ func TestReturningCustomersTakeOnlyTheirOwnMemory(t *testing.T) {
 			s.failOver()
 		}
 		taken := s.ks.UsedMemory() - s.ks.MaxMemory()
-		if left := s.ks.headroomOf(stepsToGrow) - taken; left < reserve*95/100 {
+		if left := s.ks.headroomBytes(stepsToGrow) - taken; left < reserve*95/100 {
 			s.t.Errorf("the customers took %d bytes, and left %d of a reserve of %d", taken, left, reserve)
 		}
 		s.goTo(time.Unix(0, s.now).Add(2 * time.Hour))
 		s.ks.SetMaxMemory(2 * full)
 		s.ks.Sweep(64)
-		if left := s.ks.headroomOf(stepsToGrow); left != reserve {
+		if left := s.ks.headroomBytes(stepsToGrow); left != reserve {
 			s.t.Errorf("afterwards the reserve is %d, want %d", left, reserve)
 		}
 	})

@@ -24,7 +24,7 @@ func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
 		return ErrTooLarge
 	}
 	tx.b.find(tx, key, true)
-	return tx.storing(key, func() error {
+	return tx.retryOnOOM(key, func() error {
 		need := int64(size)
 		if tx.v.Object != nil {
 			need -= int64(tx.v.Object.Bytes())
@@ -32,7 +32,7 @@ func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
 		if need <= 0 {
 			return nil
 		}
-		if !tx.fitsMemory(need, tx.headroom(tx.foundExistingKey())) {
+		if !tx.fitsMemory(need, tx.memoryHeadroom(tx.foundExistingKey())) {
 			return ErrOOM
 		}
 		return nil
@@ -40,49 +40,49 @@ func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
 }
 
 // write runs f, which stores a value of kind k under the key that was found.
-func (d *direct) write(tx *Tx, key []byte, k limit.Kind, f func(*table.Table) error) error {
+func (d *directBacking) write(tx *Tx, key []byte, k limit.Kind, f func(*table.Table) error) error {
 	tx.assertCursorAt(key, d.hash)
 	force := d.reserved || tx.db > codec.Overrides // receipts and ledgers have bounds of their own
 	isNew, err := d.ref == table.NoRef, ErrOOM
 	if force || !isNew || tx.mayUseFreeSlot() {
 		err = d.writeTable(tx, force, f)
 	}
-	if err == ErrOOM && tx.hasRoom(key, k) {
+	if err == ErrOOM && tx.bypassesMemoryLimit(key, k) {
 		err = d.writeTable(tx, true, f)
 	}
 	if err == nil && isNew {
-		d.st.noteNewRecord(d.ks, tx.db, d.hash, key, tx.now)
+		d.st.trackOverdraft(d.ks, tx.db, d.hash, key, tx.now)
 	}
 	return err
 }
 
 // writeTable runs f on the table of the transaction's database in the locked stripe, and makes the table if
 // necessary. With force, the memory limit does not apply.
-func (d *direct) writeTable(tx *Tx, force bool, f func(*table.Table) error) error {
+func (d *directBacking) writeTable(tx *Tx, force bool, f func(*table.Table) error) error {
 	t := d.st.tables[tx.db]
 	if t != nil {
 		t.SetNow(tx.now) // the table may remove what is full by now
-		t.SetHeadroom(tx.headroom(d.exists))
+		t.SetHeadroom(tx.memoryHeadroom(d.exists))
 		t.Force(force)
 		err := f(t)
 		t.Force(false)
-		return refusal(err)
+		return mapTableError(err)
 	}
 	t = d.ks.newTable(tx.db)
-	t.SetHeadroom(tx.headroom(false))
+	t.SetHeadroom(tx.memoryHeadroom(false))
 	t.Force(force)
 	err := f(t)
 	t.Force(false)
 	if err != nil {
 		t.Close() // the new table is empty, so it goes again
-		return refusal(err)
+		return mapTableError(err)
 	}
 	d.st.tables[tx.db] = t
 	return nil
 }
 
-// refusal translates an error of a table.
-func refusal(err error) error {
+// mapTableError translates an error of a table.
+func mapTableError(err error) error {
 	switch err {
 	case nil:
 		return nil

@@ -7,15 +7,15 @@ import (
 
 // LimitAll never rolls back, so it reserves the memory of all its requests before it charges any.
 
-func (d *direct) memoryFor(tx *Tx, r *Request, of int) int64 {
+func (d *directBacking) memoryNeededFor(tx *Tx, r *Request, requests int) int64 {
 	if d.ks.budget.Max() == 0 {
 		return 0
 	}
-	need := tx.objectNeed(r)
+	need := tx.objectBytesNeeded(r)
 	if d.ref == table.NoRef || tx.v.Kind == limit.None {
 		// When the memory is used up, new keys can only replace expired ones. There must be one for each
 		// request, because all may be in this table.
-		if t := d.st.tables[tx.db]; t == nil || !tx.mayUseFreeSlot() || !t.HasRoom(r.Policy.Kind, len(r.Key), of) {
+		if t := d.st.tables[tx.db]; t == nil || !tx.mayUseFreeSlot() || !t.HasRoom(r.Policy.Kind, len(r.Key), requests) {
 			need += int64(recordBytes + len(r.Key))
 		}
 	}
@@ -25,8 +25,8 @@ func (d *direct) memoryFor(tx *Tx, r *Request, of int) int64 {
 	return need
 }
 
-// objectNeed is how much more memory the object of the found value may need.
-func (tx *Tx) objectNeed(r *Request) int64 {
+// objectBytesNeeded is how much more memory the object of the found value may need.
+func (tx *Tx) objectBytesNeeded(r *Request) int64 {
 	k := r.Policy.Kind
 	if !k.HasObject() {
 		return 0
@@ -36,41 +36,41 @@ func (tx *Tx) objectNeed(r *Request) int64 {
 	return int64(tx.v.GrowBy(k, &tx.change))
 }
 
-func (d *direct) reserve(need int64) error {
+func (d *directBacking) reserveMemory(need int64) error {
 	b, forNew := d.ks.budget, d.forNew
 	d.forNew = 0
-	if !b.Fits(forNew, 0) || !b.Fits(need, d.ks.headroomOf(stepsToGrow)) {
+	if !b.Fits(forNew, 0) || !b.Fits(need, d.ks.headroomBytes(stepsToGrow)) {
 		return ErrOOM
 	}
 	d.reserved = true
 	return nil
 }
 
-func (o *Overlay) memoryFor(tx *Tx, r *Request, _ int) int64 {
-	need := tx.objectNeed(r) + o.recordNeed(tx, r.Key)
+func (o *Overlay) memoryNeededFor(tx *Tx, r *Request, _ int) int64 {
+	need := tx.objectBytesNeeded(r) + o.recordBytesNeeded(tx, r.Key)
 	if !o.exists {
 		o.forNew += need
 	}
 	return need
 }
 
-func (o *Overlay) reserve(need int64) error {
+func (o *Overlay) reserveMemory(need int64) error {
 	b, forNew := o.ks.budget, o.forNew
 	o.forNew = 0
-	if forNew > 0 && !b.Fits(o.grow+forNew, o.tx.headroom(false)) {
+	if forNew > 0 && !b.Fits(o.grow+forNew, o.tx.memoryHeadroom(false)) {
 		return ErrOOM
 	}
-	if err := o.take(need, o.ks.headroomOf(stepsToGrow)); err != nil {
+	if err := o.claimMemory(need, o.ks.headroomBytes(stepsToGrow)); err != nil {
 		return err
 	}
 	o.reserved = true
 	return nil
 }
 
-// reserveBesidesKnown is the reservation of limitAll after ErrOOM, without the keys that have room anyway. needy is
+// reserveExceptKnownKeys is the reservation of limitAll after ErrOOM, without the keys that have room anyway. needy is
 // the request to blame for another ErrOOM.
-func (tx *Tx) reserveBesidesKnown(all []Request) (needy int, err error) {
-	needy = -1
+func (tx *Tx) reserveExceptKnownKeys(all []Request) (failed int, err error) {
+	failed = -1
 	var need int64
 	for i := range all {
 		r := &all[i]
@@ -78,14 +78,14 @@ func (tx *Tx) reserveBesidesKnown(all []Request) (needy int, err error) {
 			continue
 		}
 		tx.b.find(tx, r.Key, true)
-		if tx.hasRoom(r.Key, r.Policy.Kind) {
+		if tx.bypassesMemoryLimit(r.Key, r.Policy.Kind) {
 			continue
 		}
-		bytes := tx.b.memoryFor(tx, r, len(all))
+		bytes := tx.b.memoryNeededFor(tx, r, len(all))
 		need += bytes
-		if bytes > 0 && (needy < 0 || tx.v.Kind == limit.None) {
-			needy = i
+		if bytes > 0 && (failed < 0 || tx.v.Kind == limit.None) {
+			failed = i
 		}
 	}
-	return max(needy, 0), tx.b.reserve(need)
+	return max(failed, 0), tx.b.reserveMemory(need)
 }

@@ -105,7 +105,7 @@ func (c *customer) returnToMonth(readsFirst bool) asking {
 	read := func(tx *Tx) state {
 		p := tx.Policy(planName)
 		by := tx.Holding(p, planKey)
-		k := GrantsOf(tx, p).open(planKey)
+		k := GrantsOf(tx, p).loadQuota(planKey)
 		u, _ := k.usage(by)
 		return state{u.Used, u.Overage, k.head.Units, k.head.Kept}
 	}
@@ -135,16 +135,16 @@ func (c *customer) returnToMonth(readsFirst bool) asking {
 func storeConversion(tx *Tx) {
 	p := tx.Policy(planName)
 	q := request{quota: new(quota)}
-	q.quota.openRunning(tx, p, planKey, limit.Consume)
+	q.quota.loadCurrentPeriod(tx, p, planKey, limit.Consume)
 	by := tx.Holding(p, planKey)
 	q.quota.findCounter(true)
-	tx.requestUnder(&q, by, 0, limit.Force, nil)
+	tx.initRequest(&q, by, 0, limit.Force, nil)
 	q.CostFollows = true
-	_, _ = tx.inFull(planKey, &q)
+	_, _ = tx.decideSlowPath(planKey, &q)
 	if !q.quota.findCounter(true) { // a limit of 0 takes nothing from another algorithm, and leaves it to a later tier
 		tx.b.remove(tx, planKey)
 	}
-	tx.addUsage(by, planKey, charge{})
+	tx.addUsage(by, planKey, usageDelta{})
 }
 
 func (m *mistake) judge(was, is *spending) string {

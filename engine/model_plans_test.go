@@ -345,7 +345,7 @@ func (c *customer) look() asking {
 		var u Usage
 		p := tx.Policy(planName)
 		tx.Usage(p, planKey, &u)
-		got := fmt.Sprint(u.Counted, tx.counted(tx.Holding(p, planKey), planKey).Overage, GrantsOf(tx, p).Units(planKey), u.Kept)
+		got := fmt.Sprint(u.Counted, tx.currentCounterUsage(tx.Holding(p, planKey), planKey).Overage, GrantsOf(tx, p).Units(planKey), u.Kept)
 		if known {
 			got += fmt.Sprint(" of ", u.Current.Limit-u.Current.Granted)
 		}

@@ -21,28 +21,28 @@ func (tx *Tx) addressBlockedUntil(p *Policy, key []byte, decide bool) int64 {
 	if !p.UnlessBlocked.IsValid() || p.Overrides == 0 {
 		return 0
 	}
-	s, _, _ := tx.stackOfNetworks(p, key[:bytes.IndexByte(key, ':')+1], p.UnlessBlocked, nil, decide)
+	s, _, _ := tx.networkOverrides(p, key[:bytes.IndexByte(key, ':')+1], p.UnlessBlocked, nil, decide)
 	return s.BlockedUntil()
 }
 
 // denyBlockedAddress answers a request from a blocked address, whose key has the layers s and no block. A ban of the key
 // comes first, so that a sidecar or a client learns of it for an outage.
 func (tx *Tx) denyBlockedAddress(d *Decision, p *Policy, key []byte, s *layers.Stack, until int64) {
-	*d = blockedUntil(until, p.Admits(), tx.now)
+	*d = blockDecision(until, p.Admits(), tx.now)
 	d.ByAddress = true
 	if p.Ban.After == 0 || s.Effect(p.Kind, p.Limit).Exempt {
 		return
 	}
 	tx.b.find(tx, key, true)
 	if v := &tx.v; v.Ban > 0 {
-		*d = Decision{Result: bannedUntil(v.Ban, v.Expiry(), p.Admits(), tx.now), Reason: ReasonBanned}
+		*d = Decision{Result: banResult(v.Ban, v.Expiry(), p.Admits(), tx.now), Reason: ReasonBanned}
 	}
 }
 
 // countAddressBlock counts the stored overrides of addresses and networks that have a block, as countAddressOverride counts
 // all of them. One that has ended counts until its record is written or swept.
 func (ks *Keyspace) countAddressBlock(key []byte, record limit.Object, n int32) {
-	counts, rest := ks.addressOverridesOf(key)
+	counts, rest := ks.addressOverrideCounts(key)
 	if _, ok := policy.ParseNetwork(rest); ok && hasBlock(record) {
 		counts.blocks.Add(n)
 	}

@@ -32,7 +32,7 @@ func NetworkLayersOf(tx *Tx, p *Policy, n netip.Prefix) Layers {
 
 // List returns the override that applies, and then those that it covers or raises, from the highest down.
 func (l Layers) List() []Override {
-	s := l.tx.readStack(l.p, l.key, false)
+	s := l.tx.copyOverrides(l.p, l.key, false)
 	return s.Listed()
 }
 
@@ -51,20 +51,20 @@ func (l Layers) List() []Override {
 // or have no effect. After an error nothing has changed.
 func (l Layers) Push(o Override, keepBlock bool) error {
 	tx := l.tx
-	if err := tx.canRead(limit.KindData); err != nil {
+	if err := tx.checkKindSupported(limit.KindData); err != nil {
 		return err
 	}
-	base, err := l.baseOf(o)
+	base, err := l.basePolicyForRaise(o)
 	if err != nil {
 		return err
 	}
-	applyUndo(tx, l.p, l.key)
-	tier := tx.tierToKeep(l.p, l.key)
-	old, next, err := l.pushed(base, o, keepBlock)
+	applyCalendarUndo(tx, l.p, l.key)
+	tier := tx.tierBeforeOverrideEdit(l.p, l.key)
+	old, next, err := l.stacksForPush(base, o, keepBlock)
 	if err != nil {
 		return err
 	}
-	marked, edited, err := l.prepare(&next)
+	marked, edited, err := l.preparePolicy(&next)
 	switch {
 	case err != nil, marked == nil, tx.preparing: // without its policy, the override would be deleted too
 		return err
@@ -73,31 +73,31 @@ func (l Layers) Push(o Override, keepBlock bool) error {
 	}
 	if edited { // the key's stripe was unlocked meanwhile
 		l.p = marked
-		old, next, err = l.pushed(base, o, keepBlock)
+		old, next, err = l.stacksForPush(base, o, keepBlock)
 		if err != nil {
 			return err
 		}
 	}
-	return l.replace(&old, &next, tier)
+	return l.replaceStack(&old, &next, tier)
 }
 
 var errInheritedBlock = errors.New("the address is in a blocked network, so it has no limit to raise: unblock that, or give it the whole limit")
 
-// baseOf returns the policy with the limit that a raise starts from if the key has none of its own. For an address, that
+// basePolicyForRaise returns the policy with the limit that a raise starts from if the key has none of its own. For an address, that
 // may be the limit of its network.
-func (l Layers) baseOf(o Override) (*policy.Policy, error) {
+func (l Layers) basePolicyForRaise(o Override) (*policy.Policy, error) {
 	name := l.key[:bytes.IndexByte(l.key, ':')+1]
 	address, isAddress := policy.ParseNetwork(l.key[len(name):])
 	if !o.Rule.Raises() || !isAddress || l.p.HasTiers() {
 		return &l.p.Policy, nil
 	}
-	own := l.tx.readStack(l.p, l.key, false)
+	own := l.tx.copyOverrides(l.p, l.key, false)
 	if own.HasRule() && own.BlockedUntil() == 0 && own.Top().Until >= o.Until {
 		return &l.p.Policy, nil
 	}
-	around, _, _ := l.tx.stackOfNetworks(l.p, name, address, l.key, false)
+	around, _, _ := l.tx.networkOverrides(l.p, name, address, l.key, false)
 	base := *l.p
-	exempt := applyStack(&base, &around)
+	exempt := applyOverrides(&base, &around)
 	switch {
 	case around.BlockedUntil() > 0:
 		return nil, errInheritedBlock
@@ -107,32 +107,32 @@ func (l Layers) baseOf(o Override) (*policy.Policy, error) {
 	return &base.Policy, nil
 }
 
-// pushed returns the stack of the key before and after o is set.
-func (l Layers) pushed(base *policy.Policy, o Override, keepBlock bool) (old, next layers.Stack, err error) {
-	old = l.tx.readStack(l.p, l.key, true)
+// stacksForPush returns the stack of the key before and after o is set.
+func (l Layers) stacksForPush(base *policy.Policy, o Override, keepBlock bool) (old, next layers.Stack, err error) {
+	old = l.tx.copyOverrides(l.p, l.key, true)
 	next = old.Clone()
 	err = next.Push(base, o, keepBlock)
 	if err != nil || next.Single() || !old.Single() {
 		return old, next, err
 	}
-	err = l.checkLevel()
+	err = l.checkFormatLevel()
 	if err == ErrLevel && !keepBlock && !o.Rule.Raises() {
 		next.Layers, err = next.Layers[len(next.Layers)-1:], nil
 	}
 	return old, next, err
 }
 
-// checkLevel returns an error unless every node that gets the key can read layers. Those of networks go to all shards.
-func (l Layers) checkLevel() error {
+// checkFormatLevel returns an error unless every node that gets the key can read layers. Those of networks go to all shards.
+func (l Layers) checkFormatLevel() error {
 	if InCatalog(codec.Overrides, l.key) {
 		return l.tx.checkPlansLevel()
 	}
-	return l.tx.canRead(limit.KindLayers)
+	return l.tx.checkKindSupported(limit.KindLayers)
 }
 
-// prepare makes the changes to the policy that a stack needs. They come first, so that a crash in between leaves no
+// preparePolicy makes the changes to the policy that a stack needs. They come first, so that a crash in between leaves no
 // override that is listed but never looked up. It returns the policy with its mark, or nil if that was deleted meanwhile.
-func (l Layers) prepare(s *layers.Stack) (marked *Policy, edited bool, err error) {
+func (l Layers) preparePolicy(s *layers.Stack) (marked *Policy, edited bool, err error) {
 	tx, p := l.tx, l.p
 	newNetwork := l.network.IsValid() && !p.HasNetworks(l.network)
 	newDay := s.Day != 0 && !p.HasDays()
@@ -145,7 +145,7 @@ func (l Layers) prepare(s *layers.Stack) (marked *Policy, edited bool, err error
 	case p.Overrides > 0 && !newNetwork && !newDay && !newZero:
 		return p, false, nil
 	}
-	marked, err = tx.markPolicy(p, func(set *policy.Set) (changed bool) {
+	marked, err = tx.enableOverrides(p, func(set *policy.Set) (changed bool) {
 		if newNetwork {
 			changed = set.MarkNetwork(p.Name, l.network)
 		}
@@ -170,9 +170,9 @@ type Ending struct {
 
 // End ends overrides, and reports whether there were any. The error is ErrOOM, for what is left.
 func (l Layers) End(e Ending) (found bool, err error) {
-	applyUndo(l.tx, l.p, l.key)
-	tier := l.tx.tierToKeep(l.p, l.key)
-	old := l.tx.readStack(l.p, l.key, true)
+	applyCalendarUndo(l.tx, l.p, l.key)
+	tier := l.tx.tierBeforeOverrideEdit(l.p, l.key)
+	old := l.tx.copyOverrides(l.p, l.key, true)
 	next := old.Clone()
 	switch {
 	case e.OnlyBlocks:
@@ -192,12 +192,12 @@ func (l Layers) End(e Ending) (found bool, err error) {
 	if !found {
 		return false, nil
 	}
-	err = l.replace(&old, &next, tier)
+	err = l.replaceStack(&old, &next, tier)
 	return err == nil, err
 }
 
-// replace stores the stack of the key, and brings its counter and its grants up to date. tier is that of tierToKeep.
-func (l Layers) replace(old, next *layers.Stack, tier *Policy) error {
+// replaceStack stores the stack of the key, and brings its counter and its grants up to date. tier is that of tierBeforeOverrideEdit.
+func (l Layers) replaceStack(old, next *layers.Stack, tier *Policy) error {
 	tx := l.tx
 	if err := l.store(next); err != nil {
 		return err
@@ -205,15 +205,15 @@ func (l Layers) replace(old, next *layers.Stack, tier *Policy) error {
 	tx.scratch().changesCalendar = changesCalendar(tx, l.p, old, next)
 	defer func() { tx.scratch().changesCalendar = false }()
 	if next.Day != old.Day || next.Zone != old.Zone {
-		tx.moveMonth(l.p, l.key, old.Day, next)
+		tx.applyNewBillingDay(l.p, l.key, old.Day, next)
 	}
 	newDay := cmp.Or(old.Day, l.p.Day, 1) != cmp.Or(next.Day, l.p.Day, 1)
-	moveGrants(tx, l.p, l.key, newDay)
+	realignGrants(tx, l.p, l.key, newDay)
 	if !InCatalog(codec.Overrides, l.key) {
 		endCalendarOverrides(tx, l.p, l.key, old, next)
 	}
 	if tier != nil {
-		tx.keepTier(l.p, tier.Tier, l.key)
+		tx.reapplyTierLimit(l.p, tier.Tier, l.key)
 	}
 	return nil
 }
@@ -238,10 +238,10 @@ func (l Layers) store(s *layers.Stack) error {
 	record := layers.Record{Mark: l.p.Overrides, Stack: *s}
 	encoded := record.Append(nil)
 	tx.b.find(tx, l.key, true)
-	return tx.storing(l.key, func() error {
+	return tx.retryOnOOM(l.key, func() error {
 		if tx.v.Kind != limit.KindLayers && tx.v.Kind != limit.None {
 			tx.v = limit.Value{}
-			tx.b.startEmpty()
+			tx.b.discardFoundValue()
 		}
 		tx.change = limit.Change{Data: encoded, Whole: true}
 		return tx.changeObject(l.key, limit.KindLayers, limit.Params{})

@@ -26,7 +26,7 @@ type Override = policy.Override
 
 // Override returns the override of a key of p that covers its others, and whether there is one.
 func (tx *Tx) Override(p *Policy, key []byte) (Override, bool) {
-	s := tx.readStack(p, key, false)
+	s := tx.copyOverrides(p, key, false)
 	if s.Empty() {
 		return Override{}, false
 	}
@@ -42,7 +42,7 @@ func (tx *Tx) Overrides(prefix []byte) (keys [][]byte) {
 // OverridesFunc is Overrides for the keys that match, which must not keep its argument or use tx. Only those
 // keys are allocated and sorted. Outside a transaction, no stripe is locked while match runs.
 func (tx *Tx) OverridesFunc(match func(key []byte) bool) (keys [][]byte) {
-	return tx.keysIn(codec.Overrides, match)
+	return tx.matchingKeys(codec.Overrides, match)
 }
 
 // ScanOverrides is Scan for the keys that have an override.
@@ -52,9 +52,9 @@ func (tx *Tx) ScanOverrides(cursor uint64, count int, f func(key []byte)) (next 
 	return tx.Scan(cursor, count, func(key []byte, _ string) { f(key) })
 }
 
-// readStack returns a copy of the overrides of a key, with their notes. decide is that of find.
-func (tx *Tx) readStack(p *Policy, key []byte, decide bool) layers.Stack {
-	s, note := tx.findStack(p, key, decide)
+// copyOverrides returns a copy of the overrides of a key, with their notes. decide is that of find.
+func (tx *Tx) copyOverrides(p *Policy, key []byte, decide bool) layers.Stack {
+	s, note := tx.findOverrides(p, key, decide)
 	s.Layers = slices.Clone(s.Layers)
 	if len(s.Layers) == 1 && note != nil {
 		s.Layers[0].Note = string(note)
@@ -62,9 +62,9 @@ func (tx *Tx) readStack(p *Policy, key []byte, decide bool) layers.Stack {
 	return s
 }
 
-// findStack is readStack without allocating, so its results are valid until the next call. A single override has its
+// findOverrides is copyOverrides without allocating, so its results are valid until the next call. A single override has its
 // note apart.
-func (tx *Tx) findStack(p *Policy, key []byte, decide bool) (s layers.Stack, note []byte) {
+func (tx *Tx) findOverrides(p *Policy, key []byte, decide bool) (s layers.Stack, note []byte) {
 	if p.Overrides == 0 {
 		return s, nil
 	}
@@ -76,26 +76,26 @@ func (tx *Tx) findStack(p *Policy, key []byte, decide bool) (s layers.Stack, not
 	if tx.v.Object == nil {
 		return s, nil
 	}
-	room := tx.scratch()
+	buf := tx.scratch()
 	switch record := tx.v.Object.(type) {
 	case *layers.Record:
 		if record.Mark != p.Overrides {
 			return s, nil
 		}
 		s = record.Stack
-		s.Layers = append(room.found[:0], s.Layers...)
+		s.Layers = append(buf.found[:0], s.Layers...)
 	case *data.Object:
 		if record.Type() != data.String {
 			return s, nil
 		}
-		record.Open(&room.value)
+		record.Open(&buf.value)
 		var ok bool
-		note, ok = s.Decode(room.value.Text(), tx.v.Expiry(), &p.Policy, room.found)
+		note, ok = s.Decode(buf.value.Text(), tx.v.Expiry(), &p.Policy, buf.found)
 		if !ok {
 			return s, nil
 		}
 	}
-	room.found = s.Layers
+	buf.found = s.Layers
 	s.Prune(&p.Policy, tx.now)
 	return s, note
 }
@@ -107,14 +107,14 @@ func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 		return p
 	}
 	addressUntil := tx.addressBlockedUntil(p, key, false)
-	s, under := tx.applying(p, key, false)
+	s, under := tx.effectiveOverrides(p, key, false)
 	by := *p.Usual
 	decides := addressUntil > tx.now || (under != nil && s.Top().Rule.Decides())
 	if decides {
 		by = *p // a decision under it must still find the override
 	}
-	applyStack(&by, &s)
-	addGrants(&by.Limit, tx.grantsUnder(&by, p, key))
+	applyOverrides(&by, &s)
+	addGrants(&by.Limit, tx.grantedUnits(&by, p, key))
 	unchanged := by.Limit == p.Limit && by.Day == p.Day && by.Zone == p.Zone
 	if unchanged && (under == nil || decides) {
 		return p
@@ -122,8 +122,8 @@ func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 	return new(by)
 }
 
-// applyStack gives p the limit, the time zone and the billing day that a key has under a stack, apart from its blocks.
-func applyStack(p *Policy, s *layers.Stack) (exempt bool) {
+// applyOverrides gives p the limit, the time zone and the billing day that a key has under a stack, apart from its blocks.
+func applyOverrides(p *Policy, s *layers.Stack) (exempt bool) {
 	e := s.Effect(p.Kind, p.Limit)
 	if p.Ceiling > 0 {
 		anyRate := limit.Rate{Count: limit.MaxUnits, Period: 1} // only the capacity matters, and a slow rate would bound that
@@ -134,14 +134,14 @@ func applyStack(p *Policy, s *layers.Stack) (exempt bool) {
 	return e.Exempt
 }
 
-// override answers a request if an override of its key decides it; then decided is true. Otherwise it
+// resolveOverride answers a request if an override of its key decides it; then decided is true. Otherwise it
 // returns the policy to use, which is valid until the next call.
-func (tx *Tx) override(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode) (by *Policy, decided bool) {
+func (tx *Tx) resolveOverride(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode) (by *Policy, decided bool) {
 	var addressUntil int64
 	if p.UnlessBlocked.IsValid() && m != limit.Force {
 		addressUntil = tx.addressBlockedUntil(p, key, true)
 	}
-	s, under := tx.applying(p, key, true)
+	s, under := tx.effectiveOverrides(p, key, true)
 	if addressUntil > tx.now && s.BlockedUntil() == 0 {
 		tx.denyBlockedAddress(d, p, key, &s, addressUntil)
 		return p, true
@@ -151,12 +151,12 @@ func (tx *Tx) override(d *Decision, p *Policy, key []byte, cost int64, m limit.M
 	}
 	until := s.BlockedUntil()
 	if until > 0 && m != limit.Force { // a forced cost has already occurred
-		*d = blockedUntil(until, p.Admits(), tx.now)
+		*d = blockDecision(until, p.Admits(), tx.now)
 		return p, true
 	}
 	by = &tx.scratch().policy
 	*by = *p.Usual
-	exempt := applyStack(by, &s)
+	exempt := applyOverrides(by, &s)
 	if !exempt || until > 0 {
 		return by, false
 	}
@@ -167,19 +167,19 @@ func (tx *Tx) override(d *Decision, p *Policy, key []byte, cost int64, m limit.M
 	return p, true
 }
 
-// blockedUntil is the decision at now under a block that ends at until, both in unix ns.
-func blockedUntil(until, most, now int64) Decision {
+// blockDecision is the decision at now under a block that ends at until, both in unix ns.
+func blockDecision(until, capacity, now int64) Decision {
 	waitMs := int64(-1)
 	if until < Forever {
-		waitMs = millis(until - now)
+		waitMs = ceilMillis(until - now)
 	}
-	return Decision{Result: limit.Result{Limit: most, WaitMs: waitMs, ResetMs: waitMs}, Reason: ReasonBlocked}
+	return Decision{Result: limit.Result{Limit: capacity, WaitMs: waitMs, ResetMs: waitMs}, Reason: ReasonBlocked}
 }
 
-// countOverride counts a decision by an override on the last key that was found, and finishes it.
-func (tx *Tx) countOverride(p *Policy, key []byte, d *Decision, cost int64, m limit.Mode) {
-	if refuses := d.Reason.Refuses(); limit.Counts(cost, m, refuses) {
-		tx.b.count(tx, key, !refuses)
+// countOverrideDecision counts a decision by an override on the last key that was found, and finishes it.
+func (tx *Tx) countOverrideDecision(p *Policy, key []byte, d *Decision, cost int64, m limit.Mode) {
+	if denies := d.Reason.Refuses(); limit.Counts(cost, m, denies) {
+		tx.b.countDecision(tx, key, !denies)
 	}
-	tx.finish(p, key, d, cost, m)
+	tx.finishDecision(p, key, d, cost, m)
 }

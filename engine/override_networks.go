@@ -26,7 +26,7 @@ func (tx *Tx) SetNetworkOverride(p *Policy, n netip.Prefix, o Override) error {
 // countAddressOverride counts the stored overrides of addresses and networks, by a hash of their policy's name. A
 // policy does not know whether it has any for single addresses.
 func (ks *Keyspace) countAddressOverride(key []byte, n int32) {
-	counts, rest := ks.addressOverridesOf(key)
+	counts, rest := ks.addressOverrideCounts(key)
 	if _, ok := policy.ParseNetwork(rest); ok {
 		counts.all.Add(n)
 	}
@@ -35,9 +35,9 @@ func (ks *Keyspace) countAddressOverride(key []byte, n int32) {
 // addressCounts counts records of overrides: all, and those with a block.
 type addressCounts struct{ all, blocks atomic.Int32 }
 
-// addressOverridesOf returns the counts for the policy of a stored key, which other policies may share, and the key
+// addressOverrideCounts returns the counts for the policy of a stored key, which other policies may share, and the key
 // without the policy's name.
-func (ks *Keyspace) addressOverridesOf(key []byte) (_ *addressCounts, rest []byte) {
+func (ks *Keyspace) addressOverrideCounts(key []byte) (_ *addressCounts, rest []byte) {
 	name, rest, _ := bytes.Cut(key, []byte(":"))
 	return &ks.addressOverrides[statehash.Bytes(name)%uint64(len(ks.addressOverrides))], rest
 }
@@ -46,7 +46,7 @@ func (ks *Keyspace) addressOverridesOf(key []byte) (_ *addressCounts, rest []byt
 // itself, or that of an address or a network. under is nil if there is none. A block lasts as long as those directly
 // beneath it.
 func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
-	s, under := tx.applying(p, key, false)
+	s, under := tx.effectiveOverrides(p, key, false)
 	if under == nil {
 		return o, nil
 	}
@@ -69,13 +69,13 @@ func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 	if !p.From.IsValid() {
 		return key
 	}
-	s, under := tx.applying(p, key, false)
+	s, under := tx.effectiveOverrides(p, key, false)
 	if under == nil || s.Top().Rule.Decides() || bytes.Equal(under, key) {
 		return key
 	}
 	s.Day, s.Zone = 0, nil // the key's billing day holds for all its callers
 	by := *p
-	applyStack(&by, &s)
+	applyOverrides(&by, &s)
 	if p.Ceiling == 0 && by.Window(tx.now) == p.Window(tx.now) && by.Zone == p.Zone {
 		return key
 	}
@@ -102,8 +102,8 @@ func mayHaveNetworkLimit(p *Policy, key []byte) bool {
 	return false
 }
 
-// networkIn returns what CounterFor has inserted into key to make counter, or nil if counter is no result of that.
-func networkIn(counter, key []byte) []byte {
+// networkInCounterKey returns what CounterFor has inserted into key to make counter, or nil if counter is no result of that.
+func networkInCounterKey(counter, key []byte) []byte {
 	const longest = len("(ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255/128)")
 	name, n := bytes.IndexByte(key, ':')+1, len(counter)-len(key)
 	if n < 1 || n > longest || counter[name] != '(' || !bytes.HasPrefix(counter, key[:name]) || !bytes.HasSuffix(counter, key[name:]) {
@@ -112,20 +112,20 @@ func networkIn(counter, key []byte) []byte {
 	return counter[name : name+n]
 }
 
-// withNetwork is the inverse of networkIn.
-func withNetwork(key, network []byte) []byte {
+// networkCounterKey is the inverse of networkInCounterKey.
+func networkCounterKey(key, network []byte) []byte {
 	name := bytes.IndexByte(key, ':') + 1
 	return slices.Concat(key[:name], network, key[name:])
 }
 
-// applying returns the layers that apply to a key, without notes, and the key under which the deciding ones are stored.
+// effectiveOverrides returns the layers that apply to a key, without notes, and the key under which the deciding ones are stored.
 // Both are valid until the next call. The key is the last one that was found, but others may have been locked before it.
 //
 // The caller's address is p.From, or else the key if that is one. The key's own override comes before that of
 // the address, but does not lift a block, unless it exempts one address of a blocked network. A billing day alone
 // comes before nothing: it only says in which month the address's override counts. The raises of an address or a
 // network apply to what it would get from the networks around it.
-func (tx *Tx) applying(p *Policy, key []byte, decide bool) (s layers.Stack, under []byte) {
+func (tx *Tx) effectiveOverrides(p *Policy, key []byte, decide bool) (s layers.Stack, sourceKey []byte) {
 	if p.Overrides == 0 {
 		return s, nil
 	}
@@ -136,14 +136,14 @@ func (tx *Tx) applying(p *Policy, key []byte, decide bool) (s layers.Stack, unde
 		from = p.From
 	}
 	if !from.IsValid() {
-		s, _ = tx.findStack(p, key, decide)
+		s, _ = tx.findOverrides(p, key, decide)
 		if s.Empty() {
 			return s, nil
 		}
 		return s, key
 	}
-	s, under, decidedBy := tx.stackOfNetworks(p, name, from, key, decide)
-	own, _ := tx.findStack(p, key, decide)
+	s, sourceKey, decidedBy := tx.networkOverrides(p, name, from, key, decide)
+	own, _ := tx.findOverrides(p, key, decide)
 	s.Prune(&p.Policy, tx.now) // the last lookup may have advanced the time
 	final := s.BlockedUntil() > 0 && (!isAddress || decidedBy.IsSingleIP() || decidedBy == from)
 	switch {
@@ -157,40 +157,40 @@ func (tx *Tx) applying(p *Policy, key []byte, decide bool) (s layers.Stack, unde
 	case own.OnlyRaises() && address == from:
 		s.Layers = append(s.Layers, own.Layers...)
 		if !s.Top().Rule.Decides() {
-			under = key
+			sourceKey = key
 		}
 	default:
 		return own, key
 	}
 	tx.scratch().applied = s.Layers
 	s.Day, s.Zone = own.Day, own.Zone // also under a block, for a cost that is forced past it
-	return s, under
+	return s, sourceKey
 }
 
-// stackOfNetworks returns the layers of the narrowest network around from that has more than raises, which is decidedBy,
+// networkOverrides returns the layers of the narrowest network around from that has more than raises, which is decidedBy,
 // and above them the raises of narrower ones. under is the key of the layer that applies. The record under except is
 // left out.
-func (tx *Tx) stackOfNetworks(p *Policy, name []byte, from netip.Prefix, except []byte, decide bool) (s layers.Stack, under []byte, decidedBy netip.Prefix) {
-	room := tx.scratch()
-	s.Layers = room.applied[:0]
+func (tx *Tx) networkOverrides(p *Policy, name []byte, from netip.Prefix, except []byte, decide bool) (s layers.Stack, sourceKey []byte, decidedBy netip.Prefix) {
+	buf := tx.scratch()
+	s.Layers = buf.applied[:0]
 	for n := range p.Networks(from) {
-		room.lookup = policy.AppendNetwork(append(room.lookup[:0], name...), n)
-		if bytes.Equal(room.lookup, except) {
+		buf.lookup = policy.AppendNetwork(append(buf.lookup[:0], name...), n)
+		if bytes.Equal(buf.lookup, except) {
 			continue
 		}
-		found, _ := tx.findStack(p, room.lookup, decide)
+		found, _ := tx.findOverrides(p, buf.lookup, decide)
 		if !found.HasRule() {
 			continue
 		}
-		if under == nil || found.Top().Rule.Decides() {
-			room.network = append(room.network[:0], room.lookup...)
-			under = room.network
+		if sourceKey == nil || found.Top().Rule.Decides() {
+			buf.network = append(buf.network[:0], buf.lookup...)
+			sourceKey = buf.network
 		}
 		s.Layers = slices.Insert(s.Layers, 0, found.Layers...)
-		room.applied = s.Layers
+		buf.applied = s.Layers
 		if !found.OnlyRaises() {
-			return s, under, n
+			return s, sourceKey, n
 		}
 	}
-	return s, under, decidedBy
+	return s, sourceKey, decidedBy
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// reaper frees orphans: overrides and grants whose policy no longer has their mark. No decision sees them, and a new one
+// orphanReaper frees orphans: overrides and grants whose policy no longer has their mark. No decision sees them, and a new one
 // replaces one as a whole, so each node may free them at its own pace, as it does expired keys.
-type reaper struct {
+type orphanReaper struct {
 	mu      sync.Mutex // taken before the lock of a stripe
 	walking bool
 	stripe  int
@@ -31,20 +31,20 @@ const (
 )
 
 // restart begins a new walk. The caller holds mu.
-func (r *reaper) restart() { r.walking, r.stripe, r.db, r.cursor = true, 0, codec.Overrides, 0 }
+func (r *orphanReaper) restart() { r.walking, r.stripe, r.db, r.cursor = true, 0, codec.Overrides, 0 }
 
-// dropOverrides begins to free overrides, if next has ended any that were valid under old. No stripe may be locked.
-func (ks *Keyspace) dropOverrides(old, next *policy.Set) {
+// startReapingOrphans begins to free overrides, if next has ended any that were valid under old. No stripe may be locked.
+func (ks *Keyspace) startReapingOrphans(old, next *policy.Set) {
 	if next.Unmarked(old) {
 		ks.reaper.mu.Lock()
 		ks.reaper.restart()
 		ks.reaper.mu.Unlock()
-		ks.reap(reapAtOnce)
+		ks.reapOrphans(reapAtOnce)
 	}
 }
 
-// reap continues the walk, and reports whether it has further to go.
-func (ks *Keyspace) reap(steps int) (more bool) {
+// reapOrphans continues the walk, and reports whether it has further to go.
+func (ks *Keyspace) reapOrphans(steps int) (more bool) {
 	r := &ks.reaper
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -74,7 +74,7 @@ func (ks *Keyspace) reap(steps int) (more bool) {
 	return r.walking
 }
 
-func (r *reaper) nextTable(stripes int) {
+func (r *orphanReaper) nextTable(stripes int) {
 	r.db, r.cursor = max(r.db+1, codec.Grants), 0
 	if r.db == codec.Gaps {
 		r.stripe, r.db = r.stripe+1, codec.Overrides
@@ -82,8 +82,8 @@ func (r *reaper) nextTable(stripes int) {
 	}
 }
 
-// hasOwner reports whether the records of a database have the mark of a policy.
-func hasOwner(db uint8) bool { return db == codec.Overrides || isGrants(int(db)) }
+// isPolicyOwnedDB reports whether the records of a database have the mark of a policy.
+func isPolicyOwnedDB(db uint8) bool { return db == codec.Overrides || isGrantDB(int(db)) }
 
 func isOrphan(set *policy.Set, key []byte, v *limit.Value, scratch *data.Value) bool {
 	name, _, _ := bytes.Cut(key, []byte(":"))

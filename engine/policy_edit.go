@@ -36,25 +36,25 @@ func (ks *Keyspace) editPolicies(change func(c *policy.Set) bool) {
 // setPolicies replaces the policies.
 func (ks *Keyspace) setPolicies(next *policy.Set) {
 	old := ks.policies.Load()
-	entry := ks.policyEntry(old, next)
+	entry := ks.policyJournalEntry(old, next)
 	ks.lockAll()
 	if entry != nil {
-		ks.emit(entry) // first, because policies are read without a lock
+		ks.appendToJournal(entry) // first, because policies are read without a lock
 	}
-	ks.replacePolicies(next)
+	ks.setPoliciesLocked(next)
 	ks.unlockAll()
-	ks.dropOverrides(old, next)
+	ks.startReapingOrphans(old, next)
 }
 
-// replacePolicies is setPolicies for a caller that has locked all stripes.
-func (ks *Keyspace) replacePolicies(next *policy.Set) {
+// setPoliciesLocked is setPolicies for a caller that has locked all stripes.
+func (ks *Keyspace) setPoliciesLocked(next *policy.Set) {
 	fresh := next.Finish()
 	for i := range ks.stripes {
 		st := &ks.stripes[i]
 		for _, slot := range fresh {
 			if int(slot) < len(st.counts) {
 				// The total must not change.
-				st.gone.Add(&st.counts[slot])
+				st.deletedCounts.Add(&st.counts[slot])
 				st.counts[slot] = PolicyCounts{}
 			}
 		}
@@ -81,11 +81,11 @@ func (tx *Tx) SetPolicy(p policy.Policy) (err error) {
 	if p.Level() > tx.Level() {
 		return ErrLevel
 	}
-	if !tx.hasCatalog() {
+	if !tx.ownsCatalog() {
 		return ErrCatalog
 	}
 	tx.editPolicies(func(s *policy.Set) bool {
-		err = cmp.Or(checkEdits(s, p), tx.checkLapses(s, func(trial *policy.Set) { _ = trial.Put(p) }))
+		err = cmp.Or(checkPolicyEdits(s, p), tx.checkGracePeriodLevel(s, func(trial *policy.Set) { _ = trial.Put(p) }))
 		if err == nil {
 			err = s.Put(p)
 		}
@@ -94,8 +94,8 @@ func (tx *Tx) SetPolicy(p policy.Policy) (err error) {
 	return err
 }
 
-// checkEdits is policy.CheckEdit for those of all that s has already.
-func checkEdits(s *policy.Set, all ...policy.Policy) error {
+// checkPolicyEdits is policy.CheckEdit for those of all that s has already.
+func checkPolicyEdits(s *policy.Set, all ...policy.Policy) error {
 	for i := range all {
 		old := s.Get([]byte(all[i].Name))
 		if old == nil {
@@ -122,7 +122,7 @@ func (tx *Tx) ApplyPolicies(all []policy.Policy, from PolicyFile) (applied bool,
 		}
 	}
 	tx.editPolicies(func(s *policy.Set) bool {
-		err = checkEdits(s, all...)
+		err = checkPolicyEdits(s, all...)
 		if err == nil {
 			applied, err = s.Apply(all, from)
 		}
@@ -145,7 +145,7 @@ func (tx *Tx) editPolicies(change func(s *policy.Set) bool) {
 		s.SetLevel(tx.Level())
 		changed := change(s)
 		if changed {
-			tx.storeGapsOf(s)
+			tx.storePolicyEditGaps(s)
 		}
 		return changed
 	})
@@ -160,17 +160,17 @@ func (tx *Tx) policyOfCounter(key []byte) *Policy {
 	return tx.b.policies().Get(name)
 }
 
-// markPolicy makes p one that may have overrides and grants, and lets more edit it further. It returns p with its mark,
+// enableOverrides makes p one that may have overrides and grants, and lets more edit it further. It returns p with its mark,
 // or nil if it was deleted meanwhile. The error is ErrCatalog.
-func (tx *Tx) markPolicy(p *Policy, more func(*policy.Set) bool) (*Policy, error) {
-	if !tx.hasCatalog() {
+func (tx *Tx) enableOverrides(p *Policy, edit func(*policy.Set) bool) (*Policy, error) {
+	if !tx.ownsCatalog() {
 		return nil, ErrCatalog
 	}
 	var stored *Policy
 	tx.editPolicies(func(s *policy.Set) bool {
 		was := s.Get([]byte(p.Name))
-		mark := s.Mark(p.Name, tx.now)
-		changed := mark > 0 && more(s)
+		generation := s.Mark(p.Name, tx.now)
+		changed := generation > 0 && edit(s)
 		stored = s.Get([]byte(p.Name))
 		return changed || stored != was
 	})

@@ -19,13 +19,13 @@ func (tx *Tx) EditPolicies(change func(s *policy.Set) error) (err error) {
 	switch {
 	case tx.Level() < policy.RevisionsLevel:
 		return ErrLevel
-	case !tx.hasCatalog():
+	case !tx.ownsCatalog():
 		return ErrCatalog
 	}
 	tx.editPolicies(func(s *policy.Set) bool {
 		c := s.Edit() // s may have earlier edits of an overlay, which an error must not spoil
-		if tx.awaitsLevel(policy.InvoiceLevel) {
-			c.SetLevel(policy.InvoiceLevel) // so an edit that needs it fails below: see checkLapses
+		if tx.isLevelUnconfirmed(policy.InvoiceLevel) {
+			c.SetLevel(policy.InvoiceLevel) // so an edit that needs it fails below: see checkGracePeriodLevel
 		}
 		if err = change(c); err != nil || !c.Edited() {
 			return false

@@ -14,7 +14,7 @@ func (tx *Tx) EditRules(gone []string, put []policy.Policy) (err error) {
 	if len(gone)+len(put) == 0 {
 		return nil
 	}
-	level, hasCatalog := tx.Level(), tx.hasCatalog()
+	level, hasCatalog := tx.Level(), tx.ownsCatalog()
 	tx.editPolicies(func(s *policy.Set) (changed bool) {
 		for _, name := range gone {
 			changed = s.Delete(name) || changed

@@ -26,20 +26,20 @@ type quota struct {
 
 	head      grants.Head   // zero if the key has no account
 	stored    grants.Window // the period of the stored head
-	unstored  bool          // the account has another head, because its period has ended or moved
+	dirty     bool          // the account has another head, because its period has ended or moved
 	inCounter grants.Supply // the grants that the stored limit of the counter includes
 }
 
-// hasOverage reports whether all nodes of the shard know what overage is.
-func hasOverage(tx *Tx) bool { return tx.actsAtLevel(policy.OverageLevel) }
+// supportsOverage reports whether all nodes of the shard know what overage is.
+func supportsOverage(tx *Tx) bool { return tx.isLevelActive(policy.OverageLevel) }
 
-// open reads the account of a key of p, which may be nil.
-func (k *quota) open(tx *Tx, p *Policy, key []byte) {
+// load reads the account of a key of p, which may be nil.
+func (k *quota) load(tx *Tx, p *Policy, key []byte) {
 	*k = quota{tx: tx, key: key}
 	if p == nil || !p.HasGrants() {
 		return
 	}
-	a := findAccount(tx, p, key)
+	a := findGrantAccount(tx, p, key)
 	if a == nil {
 		return
 	}
@@ -47,39 +47,39 @@ func (k *quota) open(tx *Tx, p *Policy, key []byte) {
 	k.stored = a.Window
 	k.inCounter = a.Supply()
 	expired := a.End != 0 && tx.now >= a.End
-	if at, period := k.undoMissedByGrants(p); at > 0 && tx.now >= period.End {
+	if at, period := k.pendingGrantsUndo(p); at > 0 && tx.now >= period.End {
 		k.replayUndo(at, period)
 	}
 	if k.head.End != 0 && tx.now >= k.head.End {
 		k.head.EndPeriod(k.head.End)
-		k.unstored = true
+		k.dirty = true
 	}
 	if expired { // and so has the counter that included the stored grants
 		k.inCounter = k.head.Supply()
 	}
 }
 
-// openByName is open for the policy that the key is named after, even if that is retired. A head whose period has ended
+// loadByKey is open for the policy that the key is named after, even if that is retired. A head whose period has ended
 // gets the running one, or an overage that is stored with it would never end.
-func (k *quota) openByName(tx *Tx, key []byte) {
+func (k *quota) loadByKey(tx *Tx, key []byte) {
 	var p *Policy
-	if tx.ks.granted.Load() && tx.db < Databases {
+	if tx.ks.usesGrants.Load() && tx.db < Databases {
 		name, _, _ := bytes.Cut(key, []byte(":"))
 		set := tx.b.policies()
 		p = cmp.Or(set.Get(name), set.Retired(name))
 	}
-	k.open(tx, p, key)
-	if k.head.End == 0 && k.isInUse() && mayHaveGrants(p) {
-		k.enterPeriod(p, false)
+	k.load(tx, p, key)
+	if k.head.End == 0 && k.hasActiveGrants() && mayHaveGrants(p) {
+		k.moveToCurrentPeriod(p, false)
 	}
 }
 
-// findAccount returns the account of a key of p, or nil. It is valid until the next write.
-func findAccount(tx *Tx, p *Policy, key []byte) *grants.Account {
-	if !tx.ks.granted.Load() {
+// findGrantAccount returns the account of a key of p, or nil. It is valid until the next write.
+func findGrantAccount(tx *Tx, p *Policy, key []byte) *grants.Account {
+	if !tx.ks.usesGrants.Load() {
 		return nil
 	}
-	tx.findIn(codec.Grants, key)
+	tx.findHidden(codec.Grants, key)
 	a, ok := tx.v.Object.(*grants.Account)
 	if !ok || a.Mark != p.Overrides {
 		return nil // an orphan, which some nodes may have freed
@@ -105,10 +105,10 @@ func (k *quota) tracksOverageIn(window *limit.Params) bool {
 	return k.head.TracksOverage() && !k.head.Supply().PausesIn(window)
 }
 
-// completeUsage corrects the usage in a window by the saved count and by the account, so that no loss of a counter brings
+// reconcileUsage corrects the usage in a window by the saved count and by the account, so that no loss of a counter brings
 // units back. covered is what an allowance is known to have covered of u. The key must be the one that was found.
-func (k *quota) completeUsage(u grants.Usage, covered int64, window *limit.Params) grants.Usage {
-	if saved, found := k.savedFor(window); found {
+func (k *quota) reconcileUsage(u grants.Usage, covered int64, window *limit.Params) grants.Usage {
+	if saved, found := k.savedCountFor(window); found {
 		covered = max(covered, saved.Covered)
 		u.Used = max(u.Used, saved.Used)
 		u.Overage = min(max(u.Overage, saved.Debt), u.Used-saved.Covered)
@@ -120,20 +120,20 @@ func (k *quota) completeUsage(u grants.Usage, covered int64, window *limit.Param
 	return u.Covering(covered)
 }
 
-// completeCounterUsage is completeUsage for the calendar window that was found.
-func (k *quota) completeCounterUsage() grants.Usage {
+// reconciledCounterUsage is reconcileUsage for the calendar window that was found.
+func (k *quota) reconciledCounterUsage() grants.Usage {
 	window := k.tx.v.Limit
 	u := k.counterUsage()
-	return k.completeUsage(u, u.Covered(), &window)
+	return k.reconcileUsage(u, u.Covered(), &window)
 }
 
-// usageUnder returns the usage of the value that was found, as a request with that allowance sees it.
-func (k *quota) usageUnder(q *request, allowance int64) grants.Usage {
+// usageForRequest returns the usage of the value that was found, as a request with that allowance sees it.
+func (k *quota) usageForRequest(q *request, allowance int64) grants.Usage {
 	var u grants.Usage
 	v := &k.tx.v
 	same := v.Limit == q.Limit || q.SameWindow
-	if !same && k.missedRenewal(&q.Limit) {
-		return k.completeUsage(u, 0, &q.Limit)
+	if !same && k.hasMissedRenewal(&q.Limit) {
+		return k.reconcileUsage(u, 0, &q.Limit)
 	}
 	switch v.Kind {
 	case limit.None, limit.KindNumber, limit.KindData:
@@ -144,18 +144,18 @@ func (k *quota) usageUnder(q *request, allowance int64) grants.Usage {
 	default: // it does not say which of its units were overage
 		converted := v.As(limit.KindCalendar, q.Limit, k.tx.now)
 		u = u.Add(view.Quota(&converted).Used(), allowance)
-		return k.completeUsage(u, 0, &q.Limit)
+		return k.reconcileUsage(u, 0, &q.Limit)
 	}
-	return k.completeUsage(u, u.Covered(), &q.Limit)
+	return k.reconcileUsage(u, u.Covered(), &q.Limit)
 }
 
 // usage returns that of the key as its next check under p would see it. The limit of p includes the grants.
 func (k *quota) usage(p *Policy) (u grants.Usage, allowance int64) {
 	k.findCounter(false)
 	var q request
-	k.tx.requestUnder(&q, p, 0, limit.Peek, nil)
+	k.tx.initRequest(&q, p, 0, limit.Peek, nil)
 	allowance = k.head.Supply().Allowance(&q.Limit)
-	return k.usageUnder(&q, allowance), allowance
+	return k.usageForRequest(&q, allowance), allowance
 }
 
 // overage returns that of the running period.
@@ -172,26 +172,26 @@ func (k *quota) overage() int64 {
 	return k.counterUsage().Overage
 }
 
-// running returns what the account must know if it begins to track the overage. overage is that of the counter.
-func (k *quota) running(overage int64) grants.Running {
+// runningOverage returns what the account must know if it begins to track the overage. overage is that of the counter.
+func (k *quota) runningOverage(overage int64) grants.Running {
 	if k.head.TracksOverage() {
 		return k.head.Running
 	}
 	if k.findCounter(false) && k.head.Supply().PausesIn(&k.tx.v.Limit) {
 		overage = min(overage, k.head.Units) // kept units pay no debt of a throttle
 	}
-	return grants.Running{Overage: overage, Since: k.since()}
+	return grants.Running{Overage: overage, Since: k.minReceiptStamp()}
 }
 
-// since returns the lowest stamp of the receipts whose requests the counter has.
-func (k *quota) since() int64 {
-	afterReset := k.tx.markIn(codec.Resets, k.key) + 1
+// minReceiptStamp returns the lowest stamp of the receipts whose requests the counter has.
+func (k *quota) minReceiptStamp() int64 {
+	afterReset := k.tx.findResetMarker(codec.Resets, k.key) + 1
 	return max(k.head.Start, k.head.Last.End, afterReset)
 }
 
-// excess returns what a check in a window need not count of a usage. Without grants it counts all, so that a downgrade
+// excessAfterDowngrade returns what a check in a window need not count of a usage. Without grants it counts all, so that a downgrade
 // shows how far the key is above its limit.
-func (k *quota) excess(u grants.Usage, window *limit.Params) int64 {
+func (k *quota) excessAfterDowngrade(u grants.Usage, window *limit.Params) int64 {
 	supply := k.head.Supply()
 	if supply.In(window) == 0 {
 		return 0
@@ -206,14 +206,14 @@ func (k *quota) storeCounter(u grants.Usage, exists bool) error {
 	tx, v := k.tx, &k.tx.v
 	k.inCounter = k.head.Supply()
 	u.Store(v, k.inCounter.Allowance(&v.Limit))
-	if !hasOverage(tx) {
+	if !supportsOverage(tx) {
 		view.Quota(v).DropOverage()
 	}
 	usual := tx.extra
 	if exists {
 		tx.extra.moved = unlimitedHeadroom
 	}
-	err := tx.store(k.key, v.Kind, v.Limit)
+	err := tx.storeCounter(k.key, v.Kind, v.Limit)
 	tx.extra = usual
 	return err
 }
@@ -226,7 +226,7 @@ func (k *quota) storeOverage(overage int64, window *limit.Params) {
 	}
 	counter := k.tx.v
 	k.head.Overage = overage
-	if k.unstored {
+	if k.dirty {
 		k.storeHead(nil)
 	} else {
 		s := k.tx.scratch()
@@ -239,33 +239,33 @@ func (k *quota) storeOverage(overage int64, window *limit.Params) {
 // storeHead stores the head, and the ID of a grant unless that is nil.
 func (k *quota) storeHead(added *grants.Entry) {
 	tx := k.tx
-	tx.ks.useGrants()
+	tx.ks.markGrantsUsed()
 	tx.noteGrantsChanged()
 	s := tx.scratch()
 	s.change = k.head.AppendChange(s.change[:0], tx.now, added)
 	k.changeAccount(s.change)
-	k.unstored = false
+	k.dirty = false
 }
 
 // changeAccount cannot fail: see Grants.afford.
 func (k *quota) changeAccount(change []byte) {
 	tx := k.tx
-	tx.findIn(codec.Grants, k.key)
-	tx.changeIn(codec.Grants, k.key, limit.KindGrants, change)
+	tx.findHidden(codec.Grants, k.key)
+	tx.changeHidden(codec.Grants, k.key, limit.KindGrants, change)
 }
 
 // storeGrants is storeHead that also puts the new grants into the limit of the counter, whose allowance and usage stay.
 func (k *quota) storeGrants(added *grants.Entry) {
 	k.storeHead(added)
-	if hasOverage(k.tx) && k.findCounter(true) {
+	if supportsOverage(k.tx) && k.findCounter(true) {
 		window := &k.tx.v.Limit
-		k.restateCounter(withGrants(k.inCounter.Allowance(window), k.head.Supply().In(window)))
+		k.setCounterLimit(unitsWithGrants(k.inCounter.Allowance(window), k.head.Supply().In(window)))
 	}
 	k.inCounter = k.head.Supply()
 }
 
-// restateCounter gives the calendar window that was found another limit, and leaves its usage.
-func (k *quota) restateCounter(units int64) {
+// setCounterLimit gives the calendar window that was found another limit, and leaves its usage.
+func (k *quota) setCounterLimit(units int64) {
 	u := k.counterUsage()
 	view.SetUnits(&k.tx.v.Limit, units)
 	_ = k.storeCounter(u, true)

@@ -101,14 +101,14 @@ func TestACountEndsOnTheBillingDayOnly(t *testing.T) {
 				most = ownLimit
 			}
 			if blocked && now < blockedUntil {
-				if d, err := tx.Limit(tx.Policy(proName), acmeKey, 1, limit.Peek, nil); err != nil || d.Reason != ReasonBlocked || d.WaitMs != millis(blockedUntil-now) {
+				if d, err := tx.Limit(tx.Policy(proName), acmeKey, 1, limit.Peek, nil); err != nil || d.Reason != ReasonBlocked || d.WaitMs != ceilMillis(blockedUntil-now) {
 					r.Fatalf("while blocked: %+v, %v", d, err)
 				}
 			}
 			next := renewal()
 			used += cost
 			d, err := tx.Limit(tx.Policy(proName), acmeKey, cost, limit.Force, nil)
-			if err != nil || d.Limit != most || d.Remaining != most-used || d.ResetMs != millis(next.UnixNano()-now) {
+			if err != nil || d.Limit != most || d.Remaining != most-used || d.ResetMs != ceilMillis(next.UnixNano()-now) {
 				r.Fatalf("on %v: %+v, %v; want %d of %d used until %v", date, d, err, used, most, next)
 			}
 		}
@@ -177,7 +177,7 @@ func TestABillingDayKeepsItsZone(t *testing.T) {
 		if d, err := tx.Limit(&p, acmeKey, 1, limit.Consume, nil); err != nil || d.Reason != ReasonBlocked {
 			t.Errorf("from a blocked network: %+v, %v", d, err)
 		}
-		if d, err := tx.Limit(&p, acmeKey, 1, limit.Force, nil); err != nil || d.ResetMs != millis(renews-now) {
+		if d, err := tx.Limit(&p, acmeKey, 1, limit.Force, nil); err != nil || d.ResetMs != ceilMillis(renews-now) {
 			t.Errorf("forced: %+v, %v", d, err)
 		}
 	})
@@ -288,7 +288,7 @@ func TestTheLimitOfANetworkCountsFromTheKeysDay(t *testing.T) {
 		}
 		p := *tx.Policy(proName)
 		p.From = netip.MustParsePrefix("10.0.0.1/32")
-		if d, err := tx.Limit(&p, tx.CounterFor(&p, acmeKey), 1, limit.Consume, nil); err != nil || d.Limit != 2 || d.ResetMs != millis(renews-now) {
+		if d, err := tx.Limit(&p, tx.CounterFor(&p, acmeKey), 1, limit.Consume, nil); err != nil || d.Limit != 2 || d.ResetMs != ceilMillis(renews-now) {
 			t.Errorf("%+v, %v", d, err)
 		}
 	})

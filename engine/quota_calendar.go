@@ -11,11 +11,11 @@ import (
 // stored in whole seconds, and rounding up keeps them from ending early. They do not follow a wall clock that is ahead,
 // because a step forward would then renew a cluster's quotas.
 func (tx *Tx) calendarShift() int64 {
-	return min(max(tx.ahead, 0)+secondNs-1, tx.now) / secondNs * secondNs
+	return min(max(tx.clockOffset, 0)+secondNs-1, tx.now) / secondNs * secondNs
 }
 
-// calendarAt returns the window of a calendar policy that contains t, both in the time of decisions.
-func (tx *Tx) calendarAt(p *policy.Policy, t int64) limit.CalendarLimit {
+// calendarWindowAt returns the window of a calendar policy that contains t, both in the time of decisions.
+func (tx *Tx) calendarWindowAt(p *policy.Policy, t int64) limit.CalendarLimit {
 	shift := tx.calendarShift()
 	if p.IsLifetime() {
 		shift = 0
@@ -25,13 +25,13 @@ func (tx *Tx) calendarAt(p *policy.Policy, t int64) limit.CalendarLimit {
 	return l
 }
 
-// calendarUnder returns the window for the key that was found, while the time of decisions is ahead. same says that it
+// shiftedCalendarWindow returns the window for the key that was found, while the time of decisions is ahead. same says that it
 // is the key's stored window, moved by a change of the offset.
 //
 // Setting the clock back must not renew a quota. So a count stays until the first boundary on the wall clock that is not
 // before its stored end. If the clock went back past a boundary, that is the end of a window that has not begun yet.
-func (tx *Tx) calendarUnder(p *policy.Policy) (l limit.CalendarLimit, same bool) {
-	l = tx.calendarAt(p, tx.now)
+func (tx *Tx) shiftedCalendarWindow(p *policy.Policy) (l limit.CalendarLimit, same bool) {
+	l = tx.calendarWindowAt(p, tx.now)
 	old := limit.CalendarLimitOf(tx.v.Limit)
 	length := old.End - old.Start
 	// Days have 23 to 25 hours and months 28 to 31 days. A greater difference is an edit of the period.
@@ -47,7 +47,7 @@ func (tx *Tx) calendarUnder(p *policy.Policy) (l limit.CalendarLimit, same bool)
 	}
 	// An offset of more than a period explains any end. The margin keeps one that shrinks a little, as at each restart,
 	// from adding a whole window.
-	if own := tx.calendarAt(p, old.End-length/16); own.End >= l.End && own.Start <= limit.MaxTime {
+	if own := tx.calendarWindowAt(p, old.End-length/16); own.End >= l.End && own.Start <= limit.MaxTime {
 		return own, true
 	}
 	return l, false
@@ -58,7 +58,7 @@ func (tx *Tx) CalendarNow() int64 { return tx.now - tx.calendarShift() }
 
 // windowAt returns the window of a calendar quota at a time of decisions, unix ns.
 func windowAt(tx *Tx, p *Policy, at int64) grants.Window {
-	w := tx.calendarAt(&p.Policy, at)
+	w := tx.calendarWindowAt(&p.Policy, at)
 	return grants.Window{Start: w.Start, End: w.End}
 }
 

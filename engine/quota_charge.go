@@ -8,14 +8,14 @@ import (
 
 // This file charges and refunds a quota.
 
-// mayMeetOverage reports whether a request under a calendar window needs decideQuota. Nearly all are on a key without
+// needsOverageAccounting reports whether a request under a calendar window needs decideQuota. Nearly all are on a key without
 // grants whose limit stays the same, and are allowed only within that.
-func mayMeetOverage(tx *Tx, q *request) bool {
+func needsOverageAccounting(tx *Tx, q *request) bool {
 	v := &tx.v
 	counter := view.Quota(v) // meaningless for another algorithm, but then the limit is edited
 	edited := v.Limit != q.Limit && v.Kind != limit.None
 	forcedOver := q.Mode == limit.Force && (counter.Used()+q.Cost > view.Units(q.Limit) || v.Kind != limit.KindCalendar)
-	return (q.quota != nil || counter.StoresOverage() || edited || forcedOver || mayReturnTo(tx, &q.Limit)) && hasOverage(tx)
+	return (q.quota != nil || counter.StoresOverage() || edited || forcedOver || mayRestoreSavedCount(tx, &q.Limit)) && supportsOverage(tx)
 }
 
 // decideQuota decides on the value that was found, stores the result, and sets q.overage.
@@ -25,31 +25,31 @@ func decideQuota(tx *Tx, key []byte, q *request) (limit.Result, error) {
 	}
 	// The limit of the request has no grants. That of the counter may, if the policy has just got its first.
 	k := quota{tx: tx, key: key}
-	if tx.ks.granted.Load() && key != nil {
-		k.openByName(tx, key)
+	if tx.ks.usesGrants.Load() && key != nil {
+		k.loadByKey(tx, key)
 		k.findCounter(false)
 	}
 	return k.decide(q, view.Units(q.Limit))
 }
 
 func (k *quota) decide(q *request, allowance int64) (r limit.Result, err error) {
-	before := k.usageUnder(q, allowance)
-	back := k.beginReturn(&q.Limit, before)
+	before := k.usageForRequest(q, allowance)
+	restore := k.beginCountRestore(&q.Limit, before)
 	var after grants.Usage
 	if kind := k.tx.v.Kind; kind == limit.KindCalendar || (kind == limit.None && before.Used == 0) {
 		r, after, err = k.decideWindow(q, before, allowance)
 	} else {
-		r, after, err = k.decideConverted(q, before, allowance)
+		r, after, err = k.convertAndDecide(q, before, allowance)
 	}
 	if err != nil {
 		return r, err
 	}
 	q.overage = after.Overage - before.Overage
 	k.storeOverage(after.Overage, &q.Limit)
-	if back.happens() && q.Mode != limit.Peek {
-		k.finishReturn(back)
+	if restore.isNeeded() && q.Mode != limit.Peek {
+		k.finishCountRestore(restore)
 	}
-	if r.WaitMs > 0 && !k.allowsNextPeriod(q, allowance) {
+	if r.WaitMs > 0 && !k.fitsNextPeriod(q, allowance) {
 		r.WaitMs = -1
 	}
 	return r, nil
@@ -66,7 +66,7 @@ func (k *quota) decideWindow(q *request, u grants.Usage, allowance int64) (limit
 	stored := counter.Used()
 	sameWindow := q.SameWindow
 	counter.SetUsed(counted)
-	q.SameWindow = true // usageUnder has converted the count
+	q.SameWindow = true // usageForRequest has converted the count
 	r, store, _ := q.Decide(v, &tx.change, tx.now)
 	q.SameWindow = sameWindow
 	if !store {
@@ -77,8 +77,8 @@ func (k *quota) decideWindow(q *request, u grants.Usage, allowance int64) (limit
 	return r, u, k.storeCounter(u, exists)
 }
 
-// decideConverted decides on a counter of another algorithm, or on usage that has outlived its counter.
-func (k *quota) decideConverted(q *request, u grants.Usage, allowance int64) (limit.Result, grants.Usage, error) {
+// convertAndDecide decides on a counter of another algorithm, or on usage that has outlived its counter.
+func (k *quota) convertAndDecide(q *request, u grants.Usage, allowance int64) (limit.Result, grants.Usage, error) {
 	v := &k.tx.v
 	if (!q.replace && v.Kind != limit.None) || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
 		return limit.Result{}, u, ErrWrongType
@@ -94,8 +94,8 @@ func (k *quota) decideConverted(q *request, u grants.Usage, allowance int64) (li
 	return k.decideWindow(q, u, allowance)
 }
 
-// allowsNextPeriod is false if a denied request relies on bought units that will not come back, so that waiting is in vain.
-func (k *quota) allowsNextPeriod(q *request, allowance int64) bool {
+// fitsNextPeriod is false if a denied request relies on bought units that will not come back, so that waiting is in vain.
+func (k *quota) fitsNextPeriod(q *request, allowance int64) bool {
 	spendsKept := k.head.Kept > 0 && k.tracksOverageIn(&q.Limit)
 	if allowance > 0 && !spendsKept {
 		return true
@@ -113,12 +113,12 @@ func (k *quota) refund(units, covered int64, of limit.Taken) (r limit.Result, ch
 	tx, v := k.tx, &k.tx.v
 	counter := view.Quota(v)
 	window := v.Limit
-	before := k.completeCounterUsage()
+	before := k.reconciledCounterUsage()
 	counter.SetUsed(before.Used)
 	r, store := v.Refund(units, of, &tx.change, tx.now)
 	after := before.Minus(grants.Usage{Used: covered})
 	after = after.Add(counter.Used()-after.Used, 0)
-	r.Remaining += k.excess(after, &v.Limit)
+	r.Remaining += k.excessAfterDowngrade(after, &v.Limit)
 	if !store {
 		return r, change, nil
 	}

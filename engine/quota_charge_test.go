@@ -350,7 +350,7 @@ func TestOverageWaitsForItsFormatLevel(t *testing.T) {
 	if _, err := GrantsOf(tx, tx.Policy(proName)).AddKept(acmeKey, []byte("kept"), 1); err != ErrLevel {
 		t.Errorf("KEEP: %v", err)
 	}
-	for _, h := range o.held {
+	for _, h := range o.entries {
 		if h.v.Level() > o.Level {
 			t.Errorf("%+v is of level %d", h.v, h.v.Level())
 		}

@@ -40,28 +40,28 @@ type Grants struct {
 // GrantsOf returns those of p, which must have a name.
 func GrantsOf(tx *Tx, p *Policy) Grants { return Grants{tx, p} }
 
-// open returns the quota of a key in its running period. It is valid until the next call.
-func (g Grants) open(key []byte) *quota {
+// loadQuota returns the quota of a key in its running period. It is valid until the next call.
+func (g Grants) loadQuota(key []byte) *quota {
 	k := &g.tx.scratch().quota
-	k.openRunning(g.tx, g.p, key, limit.Peek)
+	k.loadCurrentPeriod(g.tx, g.p, key, limit.Peek)
 	return k
 }
 
 // Units returns what grants add to the limit of a key in its running period, spent or not, with the kept ones.
-func (g Grants) Units(key []byte) int64 { return g.open(key).head.Total() }
+func (g Grants) Units(key []byte) int64 { return g.loadQuota(key).head.Total() }
 
 // Kept returns what is left of a key's kept units, which is below 0 if more were taken back than granted. found is false if
 // it has none in its running period, spent or not.
 func (g Grants) Kept(key []byte) (left int64, found bool) {
-	h := &g.open(key).head
+	h := &g.loadQuota(key).head
 	return h.KeptLeft(), h.Kept != 0
 }
 
 // Overage returns what a key with grants has used beyond its allowance in its running period. It is 0 for other keys, and
 // while some nodes of a cluster are below policy.OverageLevel.
 func (g Grants) Overage(key []byte) int64 {
-	k := g.open(key)
-	if k.head.Total() == 0 || !hasOverage(g.tx) {
+	k := g.loadQuota(key)
+	if k.head.Total() == 0 || !supportsOverage(g.tx) {
 		return 0
 	}
 	return k.overage()
@@ -71,7 +71,7 @@ func (g Grants) Overage(key []byte) int64 {
 func (g Grants) HoldingWithoutKept(key []byte) *Policy {
 	by := g.tx.Holding(g.p, key)
 	k := &g.tx.scratch().quota
-	applied := k.openUnder(g.tx, by, g.p, key, limit.Peek)
+	applied := k.loadGrantedUnits(g.tx, by, g.p, key, limit.Peek)
 	if applied == 0 || k.head.Kept <= 0 {
 		return by
 	}
@@ -104,14 +104,14 @@ func (g Grants) add(key, id []byte, units int64, keep bool) (added bool, err err
 		return false, ErrKey
 	case len(id) < 1 || len(id) > MaxGrantID || units == 0 || units < -limit.MaxUnits || units > limit.MaxUnits:
 		return false, errGrantTerms
-	case keep && !canKeep(tx):
+	case keep && !supportsKeptGrants(tx):
 		return false, ErrLevel
 	}
 	if err := tx.checkPlansLevel(); err != nil {
 		return false, err
 	}
 	if !p.HasGrants() {
-		p, err = tx.markPolicy(p, func(s *policy.Set) bool { return s.MarkGrants(g.p.Name) })
+		p, err = tx.enableOverrides(p, func(s *policy.Set) bool { return s.MarkGrants(g.p.Name) })
 	}
 	switch {
 	case err != nil || tx.preparing:
@@ -119,24 +119,24 @@ func (g Grants) add(key, id []byte, units int64, keep bool) (added bool, err err
 	case p == nil:
 		return true, nil // the policy was deleted meanwhile, and the grant would be too
 	}
-	return GrantsOf(tx, p).addMarked(key, &grants.Entry{ID: string(id), Units: units, Keep: keep && !p.IsLifetime()})
+	return GrantsOf(tx, p).addValidated(key, &grants.Entry{ID: string(id), Units: units, Keep: keep && !p.IsLifetime()})
 }
 
-// canKeep reports whether no node is known to be too old for kept units. They stay on the key's shard, so another one that
+// supportsKeptGrants reports whether no node is known to be too old for kept units. They stay on the key's shard, so another one that
 // is down does not hold up a payment.
-func canKeep(tx *Tx) bool {
-	return tx.Level() >= policy.OverageLevel || tx.awaitsLevel(policy.OverageLevel)
+func supportsKeptGrants(tx *Tx) bool {
+	return tx.Level() >= policy.OverageLevel || tx.isLevelUnconfirmed(policy.OverageLevel)
 }
 
-// addMarked adds a valid grant under a policy that is marked for it.
-func (g Grants) addMarked(key []byte, e *grants.Entry) (added bool, err error) {
+// addValidated adds a valid grant under a policy that is marked for it.
+func (g Grants) addValidated(key []byte, e *grants.Entry) (added bool, err error) {
 	tx, p := g.tx, g.p
-	applyUndo(tx, p, key)
-	tier, hidden := tx.lastTier(p, key)
+	applyCalendarUndo(tx, p, key)
+	tier, replaced := tx.lastCheckedTier(p, key)
 	last, _ := tx.LastChecked(p, key)
 	before := g.Units(key)
 	added, err = g.store(key, e, last)
-	if err == ErrOOM && tx.reclaim() {
+	if err == ErrOOM && tx.reclaimExpired() {
 		added, err = g.store(key, e, last)
 	}
 	if !added {
@@ -146,26 +146,26 @@ func (g Grants) addMarked(key []byte, e *grants.Entry) (added bool, err error) {
 	if tier != nil {
 		by = *tx.Holding(tier, key)
 	} else {
-		view.SetUnits(&by.Limit, withGrants(max(view.Units(last.Limit)-before, view.Units(p.Limit)), g.Units(key)))
+		view.SetUnits(&by.Limit, unitsWithGrants(max(view.Units(last.Limit)-before, view.Units(p.Limit)), g.Units(key)))
 	}
-	if !hidden {
-		tx.restateCounter(&by, key)
+	if !replaced {
+		tx.setCounterLimit(&by, key)
 	}
-	g.restateHistory(&by, key)
+	g.updateHistoryLimit(&by, key)
 	return true, nil
 }
 
-// restateHistory gives the running period the limit of by, so that its invoice has a grant that no request follows.
-func (g Grants) restateHistory(by *Policy, key []byte) {
+// updateHistoryLimit gives the running period the limit of by, so that its invoice has a grant that no request follows.
+func (g Grants) updateHistoryLimit(by *Policy, key []byte) {
 	tx := g.tx
-	if !tx.records(by) {
+	if !tx.recordsHistory(by) {
 		return
 	}
-	h := tx.ledgerOf(key).Head
-	units := max(withGrants(view.Units(by.Limit), g.open(key).limitOffset(&h.Period)), 0)
+	h := tx.readHistory(key).Head
+	units := max(unitsWithGrants(view.Units(by.Limit), g.loadQuota(key).periodLimitOffset(&h.Period)), 0)
 	if tx.CalendarNow() < h.Period.End && h.Period.Limit != units {
 		h.Period.Limit = units
-		tx.putLedger(key, &h)
+		tx.putHistory(key, &h)
 	}
 }
 
@@ -174,12 +174,12 @@ func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, er
 	tx, p := g.tx, g.p
 	tx.lockRecordsOf(key)
 	defer tx.unlockTogether()
-	if repeat, err := g.checkID(key, e); repeat || err != nil {
+	if repeat, err := g.checkDuplicateID(key, e); repeat || err != nil {
 		return false, err
 	}
 	var k quota
-	k.open(tx, p, key)
-	k.enterPeriod(p, false)
+	k.load(tx, p, key)
+	k.moveToCurrentPeriod(p, false)
 	next := k.head
 	next.Add(e, grants.Running{})
 	more := next.Total() - k.head.Total()
@@ -189,25 +189,25 @@ func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, er
 	case next.Kept < -limit.MaxUnits:
 		return false, errGrantDebt
 	}
-	if err := g.afford(key, e); err != nil {
+	if err := g.reserveMemory(key, e); err != nil {
 		return false, err
 	}
-	if tx.records(p) && hasOverage(tx) {
-		tx.addUsage(last, key, charge{}) // a period with a grant has a row, even without usage
+	if tx.recordsHistory(p) && supportsOverage(tx) {
+		tx.addUsage(last, key, usageDelta{}) // a period with a grant has a row, even without usage
 	}
 	u, _ := k.usage(last)
-	running := k.adoptSaved(k.running(u.Overage))
+	running := k.takeOverSavedDebt(k.runningOverage(u.Overage))
 	k.head.Add(e, running)
 	e.Until = tx.now + grants.Memory
 	k.storeGrants(e)
-	k.recordGrants(more)
-	k.followCalendar(p)
+	k.addGrantsToHistory(more)
+	k.moveCounterToCurrentPeriod(p)
 	return true, nil
 }
 
-// checkID reports whether the key has had this grant. The error is for another one with its ID, or one too many.
-func (g Grants) checkID(key []byte, e *grants.Entry) (repeat bool, err error) {
-	a := findAccount(g.tx, g.p, key)
+// checkDuplicateID reports whether the key has had this grant. The error is for another one with its ID, or one too many.
+func (g Grants) checkDuplicateID(key []byte, e *grants.Entry) (repeat bool, err error) {
+	a := findGrantAccount(g.tx, g.p, key)
 	if a == nil {
 		return false, nil
 	}
@@ -228,25 +228,25 @@ func (g Grants) checkID(key []byte, e *grants.Entry) (repeat bool, err error) {
 
 // highestLimit is the limit of a key under the highest tier, without grants.
 func (tx *Tx) highestLimit(p *Policy, key []byte) int64 {
-	s, _ := tx.findStack(p, key, false)
+	s, _ := tx.findOverrides(p, key, false)
 	highest := p.Limit
 	view.SetUnits(&highest, p.HighestLimit())
 	return max(view.Units(highest), view.Units(s.Effect(p.Kind, highest).Limit))
 }
 
-// afford returns an error if a grant cannot be stored. Somebody has paid for it, so it may use the reserve,
+// reserveMemory returns an error if a grant cannot be stored. Somebody has paid for it, so it may use the reserve,
 // though not the last of it, which is for blocks.
-func (g Grants) afford(key []byte, e *grants.Entry) error {
+func (g Grants) reserveMemory(key []byte, e *grants.Entry) error {
 	const accountBytes = 334 // with one entry
 	tx := g.tx
 	need := int64(recordBytes + accountBytes + len(key) + len(e.ID))
-	if tx.records(g.p) {
-		need += ledgerBytes(key, 0)
+	if tx.recordsHistory(g.p) {
+		need += historyBytes(key, 0)
 	}
 	if tx.overflowsWriteSet(int(need)) {
 		return ErrTooLarge
 	}
-	return tx.claimMemory(need, tx.ks.headroomOf(stepsOfReserve))
+	return tx.claimMemory(need, tx.ks.headroomBytes(stepsOfReserve))
 }
 
 // Count returns how many grants add to the limits of the policy's keys now, in all databases. It walks over the grants
@@ -258,11 +258,11 @@ func (g Grants) Count() (n int64) {
 	}
 	defer tx.Select(tx.db)
 	for db := range uint8(Databases) {
-		keys := tx.keysIn(codec.Grants+db, func(key []byte) bool { return bytes.HasPrefix(key, prefix) })
+		keys := tx.matchingKeys(codec.Grants+db, func(key []byte) bool { return bytes.HasPrefix(key, prefix) })
 		tx.Select(db)
 		for _, key := range keys {
 			var k quota
-			k.open(tx, g.p, key)
+			k.load(tx, g.p, key)
 			n += k.head.Count + k.head.KeptCount
 		}
 	}
@@ -272,23 +272,25 @@ func (g Grants) Count() (n int64) {
 // mayHaveGrants reports whether a decision under p must look for any.
 func mayHaveGrants(p *Policy) bool { return p.HasGrants() && p.Kind == limit.KindCalendar }
 
-func withGrants(units, granted int64) int64 { return min(units+granted, limit.MaxUnits) }
+func unitsWithGrants(units, granted int64) int64 { return min(units+granted, limit.MaxUnits) }
 
 // addGrants raises a limit by granted units.
-func addGrants(l *limit.Params, granted int64) { view.SetUnits(l, withGrants(view.Units(*l), granted)) }
+func addGrants(l *limit.Params, granted int64) {
+	view.SetUnits(l, unitsWithGrants(view.Units(*l), granted))
+}
 
-// openUnder is openRunning, and returns the units that grants add to by, which is p with the key's overrides. See
+// loadGrantedUnits is loadCurrentPeriod, and returns the units that grants add to by, which is p with the key's overrides. See
 // grants.Supply.PausesIn.
-func (k *quota) openUnder(tx *Tx, by, p *Policy, key []byte, m limit.Mode) int64 {
-	if view.Period(by.Limit) < k.openRunning(tx, p, key, m) {
+func (k *quota) loadGrantedUnits(tx *Tx, by, p *Policy, key []byte, m limit.Mode) int64 {
+	if view.Period(by.Limit) < k.loadCurrentPeriod(tx, p, key, m) {
 		return 0
 	}
 	return k.head.Total()
 }
 
-// grantsUnder is openUnder for a reader.
-func (tx *Tx) grantsUnder(by, p *Policy, key []byte) int64 {
-	return tx.scratch().quota.openUnder(tx, by, p, key, limit.Peek)
+// grantedUnits is loadGrantedUnits for a reader.
+func (tx *Tx) grantedUnits(by, p *Policy, key []byte) int64 {
+	return tx.scratch().quota.loadGrantedUnits(tx, by, p, key, limit.Peek)
 }
 
 // applyGrants raises the limits of requests that resolve has seen, and opens their quotas. Their keys are locked, so no
@@ -300,13 +302,13 @@ func (tx *Tx) applyGrants(all []Request, m limit.Mode) {
 			continue
 		}
 		s := tx.scratch()
-		k := s.quotaOf(i, len(all))
-		units := k.openUnder(tx, r.Policy, r.stored, r.Key, m)
+		k := s.quotaForRequest(i, len(all))
+		units := k.loadGrantedUnits(tx, r.Policy, r.stored, r.Key, m)
 		if k.inCounter.Units == 0 && k.head.Total() == 0 {
 			continue
 		}
 		r.quota = k
-		r.Policy = s.policyOf(i, len(all), r.Policy)
+		r.Policy = s.copyPolicy(i, len(all), r.Policy)
 		addGrants(&r.Policy.Limit, units)
 	}
 }

@@ -390,7 +390,7 @@ func TestAnUnheardShardCostsNoLayer(t *testing.T) {
 	office, _ := policy.ParseNetwork([]byte("10.0.0.0/8"))
 	errOpen := tx.SetNetworkOverride(tx.Policy(proName), office, Override{Rule: policy.Open, Until: Forever})
 	errBlock := tx.SetNetworkOverride(tx.Policy(proName), office, Override{Rule: policy.Block, Until: Forever})
-	if errOpen != nil || errBlock != errUnheardShard {
+	if errOpen != nil || errBlock != errLevelUnconfirmed {
 		t.Errorf("the overrides of a network, which go to all shards: %v and %v", errOpen, errBlock)
 	}
 }

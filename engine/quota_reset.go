@@ -15,32 +15,32 @@ func (k *quota) prepareReset() (changed bool) {
 		k.head.Count = 0
 	case k.head.Saved.HasEnded(k.tx.now):
 		k.head.Reset(k.head.Overage, k.stampAfterReset())
-	case k.head.Total() == 0 || !hasOverage(k.tx):
+	case k.head.Total() == 0 || !supportsOverage(k.tx):
 	case k.head.Overage > 0 || k.findCounter(false):
 		k.head.Reset(k.overage(), k.stampAfterReset())
 	}
-	k.unstored = k.head != before
-	return k.unstored
+	k.dirty = k.head != before
+	return k.dirty
 }
 
-// stampAfterReset is the lowest stamp of the receipts that follow the mark of a reset now: see putMark.
+// stampAfterReset is the lowest stamp of the receipts that follow the mark of a reset now: see putResetMarker.
 func (k *quota) stampAfterReset() int64 {
 	tx := k.tx
 	if tx.ks.receipts.until.Load() <= tx.now {
 		return tx.now // it leaves no mark
 	}
-	return max(tx.now, tx.markIn(codec.Resets, k.key)+1) + 1
+	return max(tx.now, tx.findResetMarker(codec.Resets, k.key)+1) + 1
 }
 
 // finishReset stores what prepareReset has found, and deletes the saved counts.
 func (k *quota) finishReset() {
-	if k.unstored {
+	if k.dirty {
 		k.storeHead(nil)
 	}
-	if len(k.findSaved()) > 0 {
-		k.storeSaved(nil)
+	if len(k.findSavedCounts()) > 0 {
+		k.storeSavedCounts(nil)
 	}
-	k.recordReset()
+	k.recordResetInHistory()
 }
 
 // prepareOverwrite is prepareReset before the key that was found gets a value of Redis. It returns nil unless that holds a
@@ -50,7 +50,7 @@ func prepareOverwrite(tx *Tx, key []byte) *quota {
 		return nil
 	}
 	k := new(quota)
-	k.openByName(tx, key)
+	k.loadByKey(tx, key)
 	k.prepareReset()
 	k.findCounter(true)
 	return k

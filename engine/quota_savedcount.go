@@ -16,34 +16,34 @@ import (
 // The saved counts of a key are a string in a hidden database, under the counter's own key and so in its stripe. If the key
 // has grants, its account has their overage: see grants.Saved.
 
-// savesCounts reports whether all nodes of the shard can read saved counts.
-func savesCounts(tx *Tx) bool { return tx.actsAtLevel(policy.SavedCountLevel) }
+// supportsSavedCounts reports whether all nodes of the shard can read saved counts.
+func supportsSavedCounts(tx *Tx) bool { return tx.isLevelActive(policy.SavedCountLevel) }
 
-// conversion is a counter that is about to leave its calendar window.
-type conversion struct {
+// counterConversion is a counter that is about to leave its calendar window.
+type counterConversion struct {
 	counter limit.Value
 	next    grants.Window
 }
 
 // beginConversion runs before the value that was found gets another algorithm or limit. It returns nil unless its count must
 // be saved. The result is valid until the next call.
-func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *conversion {
+func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *counterConversion {
 	v, next := &tx.v, grants.WindowOf(k, to)
-	if !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || view.Quota(v).Used() == 0 || !savesCounts(tx) {
+	if !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || view.Quota(v).Used() == 0 || !supportsSavedCounts(tx) {
 		return nil
 	}
 	tx.endPrefetch() // a lookup would do it later, and so journal the conversion apart from the saved count
 	c := &tx.scratch().conversion
-	*c = conversion{counter: *v, next: next}
+	*c = counterConversion{counter: *v, next: next}
 	return c
 }
 
 // saveCount saves the old count if the conversion was stored, and finds the key again. k is its open quota, or nil.
-func (c *conversion) saveCount(tx *Tx, key []byte, k *quota) {
+func (c *counterConversion) saveCount(tx *Tx, key []byte, k *quota) {
 	var opened quota
 	if k == nil {
 		k = &opened
-		k.openByName(tx, key)
+		k.loadByKey(tx, key)
 	}
 	old := &c.counter
 	running := k.findCounter(true)
@@ -64,23 +64,23 @@ func (c *conversion) saveCount(tx *Tx, key []byte, k *quota) {
 		if running && !k.inCounter.PausesIn(&tx.v.Limit) {
 			u.Overage = max(u.Overage, k.counterUsage().Overage) // with the request that has converted it
 		}
-		k.head.Save(k.head.End, grants.Running{Overage: u.Overage, Since: k.since()}, tx.now)
+		k.head.Save(k.head.End, grants.Running{Overage: u.Overage, Since: k.minReceiptStamp()}, tx.now)
 		k.storeHead(nil)
 	}
 	if !tx.ks.isAtMemoryCap() {
-		k.storeSaved(k.findSaved().Add(count))
+		k.storeSavedCounts(k.findSavedCounts().Add(count))
 	}
 	k.findCounter(true)
 }
 
-// findSaved returns the saved counts of the key, which are valid until the next call. Afterwards the key is found again, and
+// findSavedCounts returns the saved counts of the key, which are valid until the next call. Afterwards the key is found again, and
 // tx.v is as before.
-func (k *quota) findSaved() savedcount.Counts {
+func (k *quota) findSavedCounts() savedcount.Counts {
 	all, _ := k.findSavedRecord()
 	return all
 }
 
-// findOverrideEnd is findSaved for the end of the key's temporary override.
+// findOverrideEnd is findSavedCounts for the end of the key's temporary override.
 func (k *quota) findOverrideEnd() savedcount.OverrideEnd {
 	_, end := k.findSavedRecord()
 	return end
@@ -88,13 +88,13 @@ func (k *quota) findOverrideEnd() savedcount.OverrideEnd {
 
 func (k *quota) findSavedRecord() (savedcount.Counts, savedcount.OverrideEnd) {
 	tx := k.tx
-	if !tx.ks.saved.Load() || k.key == nil || tx.db >= Databases {
+	if !tx.ks.usesSavedCounts.Load() || k.key == nil || tx.db >= Databases {
 		return nil, savedcount.OverrideEnd{}
 	}
 	s := tx.scratch()
 	found := tx.v
 	now := tx.now
-	end, counts := savedcount.CutOverrideEnd(k.findSavedText(), now)
+	end, counts := savedcount.CutOverrideEnd(k.findSavedBytes(), now)
 	s.saved = savedcount.Decode(s.saved[:0], counts, now)
 	tx.b.find(tx, k.key, false)
 	tx.v = found
@@ -102,9 +102,9 @@ func (k *quota) findSavedRecord() (savedcount.Counts, savedcount.OverrideEnd) {
 	return s.saved, end
 }
 
-// findSavedText returns the stored record of the key's saved counts, or nil.
-func (k *quota) findSavedText() []byte {
-	k.tx.findIn(codec.Saved, k.key)
+// findSavedBytes returns the stored record of the key's saved counts, or nil.
+func (k *quota) findSavedBytes() []byte {
+	k.tx.findHidden(codec.Saved, k.key)
 	record, ok := k.tx.v.Object.(*data.Object)
 	if !ok || record.Type() != data.String {
 		return nil
@@ -114,34 +114,34 @@ func (k *quota) findSavedText() []byte {
 	return text.Text()
 }
 
-// storeSaved replaces the saved counts of the key. The memory limit does not apply, as for the history of a key that has a
-// counter: see ledgerNeed.
-func (k *quota) storeSaved(all savedcount.Counts) {
-	end, _ := savedcount.CutOverrideEnd(k.findSavedText(), k.tx.now)
+// storeSavedCounts replaces the saved counts of the key. The memory limit does not apply, as for the history of a key that has a
+// counter: see historyBytesNeeded.
+func (k *quota) storeSavedCounts(all savedcount.Counts) {
+	end, _ := savedcount.CutOverrideEnd(k.findSavedBytes(), k.tx.now)
 	k.storeSavedRecord(all, end)
 }
 
 func (k *quota) storeSavedRecord(all savedcount.Counts, end savedcount.OverrideEnd) {
 	tx := k.tx
-	tx.ks.useSavedCounts()
+	tx.ks.markSavedCountsUsed()
 	s := tx.scratch()
 	s.record = all.Append(end.Append(s.record[:0]))
-	tx.findIn(codec.Saved, k.key)
-	db := tx.selectHidden(codec.Saved)
+	tx.findHidden(codec.Saved, k.key)
+	db := tx.selectHiddenDB(codec.Saved)
 	_ = tx.storeText(k.key, s.record, max(all.Until(), end.Until))
 	tx.Select(db)
 }
 
-// adoptSaved makes the account responsible for the overage of the counts that are or will be saved, because the key gets a
+// takeOverSavedDebt makes the account responsible for the overage of the counts that are or will be saved, because the key gets a
 // grant. It returns r with the debt of the account's period, which the grant pays.
-func (k *quota) adoptSaved(r grants.Running) grants.Running {
+func (k *quota) takeOverSavedDebt(r grants.Running) grants.Running {
 	tx := k.tx
 	k.findCounter(false)
 	unconverted := grants.WindowOf(tx.v.Kind, &tx.v.Limit)
-	if unconverted.IsLeftFor(k.head.Window, tx.now) && savesCounts(tx) {
+	if unconverted.IsLeftFor(k.head.Window, tx.now) && supportsSavedCounts(tx) {
 		k.head.Save(unconverted.End, r, tx.now)
 	}
-	all := k.findSaved()
+	all := k.findSavedCounts()
 	if len(all) == 0 {
 		return r
 	}
@@ -151,6 +151,6 @@ func (k *quota) adoptSaved(r grants.Running) grants.Running {
 	for i := range all {
 		all[i].Debt = 0
 	}
-	k.storeSaved(all)
+	k.storeSavedCounts(all)
 	return r
 }

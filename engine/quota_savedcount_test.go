@@ -306,7 +306,7 @@ func TestOnlyAConversionSavesACount(t *testing.T) {
 		spend(t, tx, "", 1, limit.Peek)
 		spend(t, tx, "", 0, limit.Consume)
 	})
-	if ks.saved.Load() {
+	if ks.usesSavedCounts.Load() {
 		t.Error("a count was saved")
 	}
 }
@@ -320,8 +320,8 @@ func TestSavedCountsWaitForTheirFormatLevel(t *testing.T) {
 		mustGrant(t, tx, "plain", 500)
 		spend(t, tx, "", 1200, limit.Consume)
 		turn(tx)
-		for i, h := range o.held {
-			if h.v.Level() > o.Level || isSaved(int(o.keys.db(i))) {
+		for i, h := range o.entries {
+			if h.v.Level() > o.Level || isSavedCountDB(int(o.keys.db(i))) {
 				t.Errorf("%s writes %+v", what, h.v)
 			}
 		}

@@ -15,30 +15,30 @@ type settlement struct {
 	was     receipt.Receipt
 }
 
-func settlementOf(tx *Tx, r *Request, was *receipt.Receipt) settlement {
+func newSettlement(tx *Tx, r *Request, was *receipt.Receipt) settlement {
 	k := &tx.scratch().quota
-	k.openByName(tx, r.Key)
+	k.loadByKey(tx, r.Key)
 	return settlement{quota: k, request: r, was: *was}
 }
 
-// inAccount reports whether the request counts in the overage that the account has for its running period.
-func (s settlement) inAccount() bool {
+// isTrackedByAccount reports whether the request counts in the overage that the account has for its running period.
+func (s settlement) isTrackedByAccount() bool {
 	return s.tracksOverageIn(&s.was.Limit) && s.was.Stamp() >= s.head.Since
 }
 
-// findSpendingCounter is findCounter for one whose overage is that of the account.
-func (s settlement) findSpendingCounter() bool {
+// findCounterUsingGrants is findCounter for one whose overage is that of the account.
+func (s settlement) findCounterUsingGrants() bool {
 	return s.findCounter(true) && s.tracksOverageIn(&s.tx.v.Limit)
 }
 
-// giveBack lowers the cost by some units, and returns by how much the counted usage of the request's period has changed.
-func (s settlement) giveBack(units int64) (change grants.Usage, err error) {
+// refundUnits lowers the cost by some units, and returns by how much the counted usage of the request's period has changed.
+func (s settlement) refundUnits(units int64) (change grants.Usage, err error) {
 	tx, last := s.tx, s.head.Last
 	paused := s.head.Supply().PausesIn(&s.was.Limit)
 	inLastPeriod := !paused && s.was.Stamp() >= last.Since && s.was.At < last.End
 	// The counter has the count of the request's window, even if an edit or the clock has moved that window.
-	inCounter := !inLastPeriod && !s.was.WindowEnded(tx.now) && !tx.resetSince(s.request, &s.was)
-	covered := s.coveredPart(units, inCounter)
+	inCounter := !inLastPeriod && !s.was.WindowEnded(tx.now) && !tx.wasResetSince(s.request, &s.was)
+	covered := s.unitsCoveredByAllowance(units, inCounter)
 	overage := min(units-covered, s.head.Overage)
 	var fromCounter, coveredInCounter int64
 	if inCounter {
@@ -48,11 +48,11 @@ func (s settlement) giveBack(units int64) (change grants.Usage, err error) {
 	switch {
 	case inLastPeriod:
 		before := s.head.Total()
-		s.head.RefundLast(units-covered, s.running(s.overage()))
+		s.head.RefundLast(units-covered, s.runningOverage(s.overage()))
 		s.storeGrants(nil)
-		s.recordGrants(s.head.Total() - before)
-	case !s.inAccount():
-	case s.findSpendingCounter():
+		s.addGrantsToHistory(s.head.Total() - before)
+	case !s.isTrackedByAccount():
+	case s.findCounterUsingGrants():
 		fromCounter = max(fromCounter, overage)
 	default:
 		s.storeOverage(s.head.Overage-overage, &s.was.Limit)
@@ -67,46 +67,46 @@ func (s settlement) giveBack(units int64) (change grants.Usage, err error) {
 	return change, err
 }
 
-// coveredPart is grants.Usage.CoveredPart for the request. If the counter has lost the request, only the history knows the usage.
-func (s settlement) coveredPart(units int64, inCounter bool) int64 {
+// unitsCoveredByAllowance is grants.Usage.CoveredPart for the request. If the counter has lost the request, only the history knows the usage.
+func (s settlement) unitsCoveredByAllowance(units int64, inCounter bool) int64 {
 	tx := s.tx
 	allowance := view.Units(s.was.Limit)
 	if inCounter {
 		if !s.findCounter(true) {
 			return 0
 		}
-		return s.completeCounterUsage().CoveredPart(units, allowance, s.inCounter.Allowance(&tx.v.Limit))
+		return s.reconciledCounterUsage().CoveredPart(units, allowance, s.inCounter.Allowance(&tx.v.Limit))
 	}
-	history := tx.ledgerOf(s.key)
+	history := tx.readHistory(s.key)
 	row, found := history.At(s.was.At, s.was.At-tx.calendarShift())
 	hasWholeWindow := found && row.Itemized && row.Start <= view.Start(s.was.Limit)
 	if !hasWholeWindow {
 		return 0
 	}
-	return grants.Usage{Used: coveredIn(&row)}.CoveredPart(units, allowance, allowance)
+	return grants.Usage{Used: usageWithinAllowance(&row)}.CoveredPart(units, allowance, allowance)
 }
 
-// chargePaused takes a higher cost off the kept units if they have paused since the request, so that the counter has not.
+// chargePausedGrants takes a higher cost off the kept units if they have paused since the request, so that the counter has not.
 // c is what that was charged, and becomes what the account was.
-func (s settlement) chargePaused(units int64, c *charge) {
-	if !s.inAccount() || s.findSpendingCounter() {
+func (s settlement) chargePausedGrants(units int64, c *usageDelta) {
+	if !s.isTrackedByAccount() || s.findCounterUsingGrants() {
 		return
 	}
 	before := grants.Usage{Used: s.was.Taken}
 	if s.findCounter(true) {
 		before.Used = max(before.Used, view.Quota(&s.tx.v).Used()-c.counted.Used)
 	}
-	before = s.completeUsage(before, 0, &s.was.Limit)
+	before = s.reconcileUsage(before, 0, &s.was.Limit)
 	after := before.Add(units, view.Units(s.was.Limit))
 	s.storeOverage(after.Overage, &s.was.Limit)
 	c.counted = after.Minus(before)
 	c.late = false
 }
 
-// allowanceToSettle returns the allowance for a higher final cost in a window, which is that of the counter or else of the
+// settlementAllowance returns the allowance for a higher final cost in a window, which is that of the counter or else of the
 // receipt. Under a billed policy that is the key's allowance of now. But a settlement names no tier and no address, so
 // where those matter it is at least that of the last check.
-func (k *quota) allowanceToSettle(window limit.Params) int64 {
+func (k *quota) settlementAllowance(window limit.Params) int64 {
 	tx := k.tx
 	p := tx.policyOfCounter(k.key)
 	last := view.Units(window)
@@ -119,12 +119,12 @@ func (k *quota) allowanceToSettle(window limit.Params) int64 {
 	if p == nil || !tx.isBilled(p) {
 		return last
 	}
-	stack, _ := tx.findStack(p, k.key, false)
+	stack, _ := tx.findOverrides(p, k.key, false)
 	now := stack.Effect(p.Kind, p.Limit)
 	length := min(view.Length(window), limit.MaxPeriod)
 	period := view.Period(now.Limit)
 	samePeriod := max(length, period)/2 < min(length, period)
-	addresses, _ := tx.ks.addressOverridesOf(k.key)
+	addresses, _ := tx.ks.addressOverrideCounts(k.key)
 	switch {
 	case !samePeriod:
 		return last

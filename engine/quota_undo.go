@@ -14,7 +14,7 @@ import (
 // a key that stays in the wrong year would miss its renewal and its invoice. So the count, the grants and the history of a key
 // end with the period in which the change was undone. An undo is a rollback of the policy, or the end of an override.
 //
-// Readers and checks derive this from the time of the undo. applyUndo stores the result, before a later change replaces that time.
+// Readers and checks derive this from the time of the undo. applyCalendarUndo stores the result, before a later change replaces that time.
 
 // policyUndoneAt returns when an edit has brought back the calendar of p, unix ns of the wall clock, or 0. p may be nil.
 func policyUndoneAt(tx *Tx, p *Policy) int64 {
@@ -28,9 +28,9 @@ func policyUndoneAt(tx *Tx, p *Policy) int64 {
 	return at
 }
 
-// missedUndo returns the time of an undo that the counter, which was found, has not followed into a calendar window. The
+// pendingUndoTime returns the time of an undo that the counter, which was found, has not followed into a calendar window. The
 // time is unix ns of the wall clock, or 0 if there is no such undo.
-func (k *quota) missedUndo(window *limit.Params) int64 {
+func (k *quota) pendingUndoTime(window *limit.Params) int64 {
 	tx := k.tx
 	stored := grants.WindowOf(tx.v.Kind, &tx.v.Limit)
 	current := grants.WindowOf(limit.KindCalendar, window)
@@ -55,16 +55,16 @@ func (k *quota) missedUndo(window *limit.Params) int64 {
 	return at
 }
 
-// missedRenewal reports whether the count of the counter, which was found, has ended before a calendar window because of an undo.
-func (k *quota) missedRenewal(window *limit.Params) bool {
-	at := k.missedUndo(window)
+// hasMissedRenewal reports whether the count of the counter, which was found, has ended before a calendar window because of an undo.
+func (k *quota) hasMissedRenewal(window *limit.Params) bool {
+	at := k.pendingUndoTime(window)
 	return at > 0 && at+k.tx.calendarShift() < view.Start(*window)
 }
 
-// findSavedFor is findSaved without the counts from before an undo, if the window w has begun since. A wrong billing day
+// savedCountsAfterUndo is findSavedCounts without the counts from before an undo, if the window w has begun since. A wrong billing day
 // would otherwise carry its count into the next month.
-func (k *quota) findSavedFor(w grants.Window) savedcount.Counts {
-	all := k.findSaved()
+func (k *quota) savedCountsAfterUndo(w grants.Window) savedcount.Counts {
+	all := k.findSavedCounts()
 	if len(all) == 0 {
 		return all
 	}
@@ -75,16 +75,16 @@ func (k *quota) findSavedFor(w grants.Window) savedcount.Counts {
 	return slices.DeleteFunc(all, func(c savedcount.Count) bool { return max(c.In.Start, c.Next.Start) <= at })
 }
 
-// undoMissedByGrants returns the time of an undo of p that the stored account has not followed, unix ns, or 0. period is the
+// pendingGrantsUndo returns the time of an undo of p that the stored account has not followed, unix ns, or 0. period is the
 // key's period at that time. Overrides do not matter, because grants follow a standing one at once, and no temporary one.
-func (k *quota) undoMissedByGrants(p *Policy) (at int64, period grants.Window) {
+func (k *quota) pendingGrantsUndo(p *Policy) (at int64, period grants.Window) {
 	tx := k.tx
 	at = policyUndoneAt(tx, p)
 	if at == 0 || k.head.End == 0 || k.head.Start > at {
 		return 0, period
 	}
 	at += tx.calendarShift()
-	standing := standingPolicy(tx, p, k.key)
+	standing := withPermanentOverrides(tx, p, k.key)
 	period = windowAt(tx, &standing, at)
 	if view.Period(standing.Limit) != view.Period(p.Limit) || k.head.Matches(period) {
 		return 0, period
@@ -98,7 +98,7 @@ func (k *quota) replayUndo(at int64, period grants.Window) {
 	if at >= h.End {
 		h.EndPeriod(h.End)
 	} else if k.tx.now < h.End { // the undo may be undone in turn
-		h.Save(h.End, k.running(k.overage()), at)
+		h.Save(h.End, k.runningOverage(k.overage()), at)
 	}
 	if h.Saved.HasEnded(at) && h.Saved.Ended.IsDuring(period) {
 		h.Restore(h.Running)
@@ -107,37 +107,37 @@ func (k *quota) replayUndo(at int64, period grants.Window) {
 	k.stored = period
 }
 
-// historyStamp is the Epoch of a ledger that is written under p now. The stamp tells whether a ledger has seen an undo.
-func historyStamp(p *Policy) int64 {
+// historyEpoch is the Epoch of a ledger that is written under p now. The stamp tells whether a ledger has seen an undo.
+func historyEpoch(p *Policy) int64 {
 	edited, _ := p.LastCalendarEdit()
 	return max(p.HistoryEpoch(), edited)
 }
 
-// undoInHistory gives the last period of l the end that a request would have given it just after an undo, and reports whether
+// applyUndoToHistory gives the last period of l the end that a request would have given it just after an undo, and reports whether
 // l has changed. p has the key's overrides.
-func undoInHistory(tx *Tx, p *Policy, l *usagehistory.Ledger) bool {
+func applyUndoToHistory(tx *Tx, p *Policy, l *usagehistory.Ledger) bool {
 	at, isUndo := p.LastCalendarEdit()
 	if !isUndo || l.Epoch == 0 || l.Epoch >= at || l.Period.End <= at {
 		return false
 	}
-	by, own := tx.billed(p)
+	by, own := tx.billingPolicy(p)
 	today := own.Today(at)
 	moved, fresh := l.Current(limit.CalendarLimitOf(by.At(at)), at, today)
 	if !fresh && moved.End != l.Period.End {
 		l.Period.End = moved.End
 		l.Period.LastDay = max(own.Zone.Date(moved.End-1), today)
-		l.Expires = max(l.Expires, tx.ledgerExpiry(&by, moved.End))
+		l.Expires = max(l.Expires, tx.historyExpiry(&by, moved.End))
 	}
-	if recordsUnder(l, p) {
-		l.Epoch = historyStamp(p)
+	if isHistoryComplete(l, p) {
+		l.Epoch = historyEpoch(p)
 	} else {
 		l.Epoch = 0 // the ledger has missed requests, and must keep saying so
 	}
 	return true
 }
 
-// mayBeBehind reports whether the key can be behind an undo of p, which may be nil. tx.v stays.
-func (k *quota) mayBeBehind(p *Policy) bool {
+// mayHavePendingUndo reports whether the key can be behind an undo of p, which may be nil. tx.v stays.
+func (k *quota) mayHavePendingUndo(p *Policy) bool {
 	if p == nil || p.Kind != limit.KindCalendar {
 		return false
 	}

@@ -14,25 +14,25 @@ import (
 
 // endCalendarOverrides runs after the overrides of a key of p have changed.
 func endCalendarOverrides(tx *Tx, p *Policy, key []byte, old, next *layers.Stack) {
-	if p.Kind != limit.KindCalendar || !tx.hasKeyLevel(policy.UndoLevel) {
+	if p.Kind != limit.KindCalendar || !tx.shardSupportsLevel(policy.UndoLevel) {
 		return
 	}
 	k := quota{tx: tx, key: key}
-	left := windowUnder(tx, p, old, tx.now, tx.now)
+	left := windowWithOverrides(tx, p, old, tx.now, tx.now)
 	endsOverride := old.Effect(p.Kind, p.Limit).Replaced && view.Period(next.Effect(p.Kind, p.Limit).Limit) == view.Period(p.Limit)
-	outlasts := left.Outlasts(windowUnder(tx, p, next, tx.now, tx.now))
+	outlasts := left.Outlasts(windowWithOverrides(tx, p, next, tx.now, tx.now))
 	if endsOverride && outlasts && k.findCounter(false) && grants.WindowOf(tx.v.Kind, &tx.v.Limit).Matches(left) {
-		convertQuota(tx, p, key)
+		moveQuotaToCurrentPeriod(tx, p, key)
 	}
 	if end := lastOverrideEnd(tx, p, next); end != k.findOverrideEnd() {
-		k.storeSavedRecord(k.findSaved(), end)
+		k.storeSavedRecord(k.findSavedCounts(), end)
 	}
 }
 
 // changesCalendar reports whether a change of the overrides gives the counter or the grants of a key another window.
 func changesCalendar(tx *Tx, p *Policy, old, next *layers.Stack) bool {
 	differs := func(beyond int64) bool {
-		return windowUnder(tx, p, old, beyond, tx.now) != windowUnder(tx, p, next, beyond, tx.now)
+		return windowWithOverrides(tx, p, old, beyond, tx.now) != windowWithOverrides(tx, p, next, beyond, tx.now)
 	}
 	return p.Kind == limit.KindCalendar && (differs(tx.now) || differs(Forever-1))
 }
@@ -44,19 +44,19 @@ func lastOverrideEnd(tx *Tx, p *Policy, s *layers.Stack) (end savedcount.Overrid
 			continue
 		}
 		last := layer.Until - 1
-		left := windowUnder(tx, p, s, last, last)
-		if left.Outlasts(windowUnder(tx, p, s, layer.Until, last)) {
+		left := windowWithOverrides(tx, p, s, last, last)
+		if left.Outlasts(windowWithOverrides(tx, p, s, layer.Until, last)) {
 			end = savedcount.OverrideEnd{At: max(end.At, last), Until: max(end.Until, left.End)}
 		}
 	}
 	return end
 }
 
-// windowUnder returns a key's window at one time, under the layers that last beyond another. Both are unix ns.
-func windowUnder(tx *Tx, p *Policy, s *layers.Stack, beyond, at int64) grants.Window {
+// windowWithOverrides returns a key's window at one time, under the layers that last beyond another. Both are unix ns.
+func windowWithOverrides(tx *Tx, p *Policy, s *layers.Stack, beyond, at int64) grants.Window {
 	lasting := s.Clone()
 	lasting.Prune(&p.Policy, beyond)
 	by := *p
-	applyStack(&by, &lasting)
+	applyOverrides(&by, &lasting)
 	return windowAt(tx, &by, at)
 }

@@ -117,7 +117,7 @@ func TestARepeatedMistakeLeavesIdleKeysAlone(t *testing.T) {
 			b.backfill()
 		}
 		b.at("2030-01-12")
-		if left := b.remaining(); left != 30 || b.direct.saved.Load() {
+		if left := b.remaining(); left != 30 || b.direct.usesSavedCounts.Load() {
 			t.Errorf("%s leaves %d, want 30 without a saved count", wrong, left)
 		}
 		b.at("2030-02-01")

@@ -24,31 +24,31 @@ var (
 	ErrFinalCost  = errors.New("the request with this ID is settled at another cost, which is final")
 )
 
-// errReceipts ends a script that would evict its own receipts. It is not ErrOOM, which a failure mode may turn into a pass.
-var errReceipts = errors.New("one script or transaction leaves more receipts than an eighth of the memory limit holds: split it")
+// errTooManyReceipts ends a script that would evict its own receipts. It is not ErrOOM, which a failure mode may turn into a pass.
+var errTooManyReceipts = errors.New("one script or transaction leaves more receipts than an eighth of the memory limit holds: split it")
 
-// removeWeighed is removeIn for a record that counts against the bound of receipts, and returns its weight.
-func (tx *Tx) removeWeighed(first uint8, key []byte) int64 {
-	tx.removeIn(first, key)
-	weight := recordWeight(first, key)
+// removeReceiptRecord is removeHidden for a record that counts against the bound of receipts, and returns its weight.
+func (tx *Tx) removeReceiptRecord(baseDB uint8, key []byte) int64 {
+	tx.removeHidden(baseDB, key)
+	weight := recordWeight(baseDB, key)
 	tx.tallyReceipts(receiptTally{added: -weight})
 	return weight
 }
 
-// canFile returns an error if the transaction cannot store a receipt. It is called before anything is charged.
-func (tx *Tx) canFile() error {
+// checkCanStoreReceipt returns an error if the transaction cannot store a receipt. It is called before anything is charged.
+func (tx *Tx) checkCanStoreReceipt() error {
 	switch {
 	case tx.overflowsWriteSet(0):
 		return ErrTooLarge
 	case tx.inAtomic() && tx.pendingReceiptBytes() > tx.ks.maxReceiptMemory() && tx.ks.MaxMemory() > 0:
-		return errReceipts
+		return errTooManyReceipts
 	}
-	return tx.canRead(limit.KindReceipt)
+	return tx.checkKindSupported(limit.KindReceipt)
 }
 
 // findReceipt returns the receipt with that name, if there is one.
 func (tx *Tx) findReceipt(name *receipt.Name) (r receipt.Receipt, ok bool) {
-	tx.findIn(codec.Receipts, name.Key())
+	tx.findHidden(codec.Receipts, name.Key())
 	if tx.v.Kind != limit.KindReceipt {
 		return r, false
 	}
@@ -56,37 +56,37 @@ func (tx *Tx) findReceipt(name *receipt.Name) (r receipt.Receipt, ok bool) {
 }
 
 func (tx *Tx) putReceipt(name *receipt.Name, r *receipt.Receipt) {
-	tx.findIn(codec.Receipts, name.Key())
+	tx.findHidden(codec.Receipts, name.Key())
 	if tx.v.Kind == limit.None {
 		tx.addPendingReceiptBytes(receiptBytes)
 	}
-	tx.ks.useAccounts()
+	tx.ks.markAccountsUsed()
 	r.Store(&tx.v)
-	tx.ks.receipts.note(&tx.v)
-	tx.putIn(codec.Receipts, name.Key())
-	if tx.nearBound() {
-		v := victimOfReceipt(tx.db, r, tx.now)
+	tx.ks.receipts.trackExpiry(&tx.v)
+	tx.putHidden(codec.Receipts, name.Key())
+	if tx.receiptsNearLimit() {
+		v := newReceiptVictim(tx.db, r, tx.now)
 		v.name = *name
 		tx.ks.receipts.victims.recent.add(v)
 	}
 }
 
-// answerFromReceipt answers a request from its receipt, and reports whether it has. A block or a ban leaves it to the usual
+// replyFromReceipt answers a request from its receipt, and reports whether it has. A block or a ban leaves it to the usual
 // decision, which denies it.
-func (tx *Tx) answerFromReceipt(r *Request, m limit.Mode) (bool, error) {
+func (tx *Tx) replyFromReceipt(r *Request, m limit.Mode) (bool, error) {
 	p := r.Policy
 	if !r.mayHaveReceipt() || (p.Usual != nil && (r.Reason == ReasonBlocked || r.Reason == ReasonBanned) && !p.Shadow) {
 		return false, nil
 	}
 	was, ok := tx.findReceipt(&r.receipt)
-	if !r.leavesReceipt() && (!ok || was.Flags&receipt.Settled == 0) {
+	if !r.needsReceipt() && (!ok || was.Flags&receipt.Settled == 0) {
 		return false, nil // but after Settle, an attempt that was delayed would hold a lease that nobody releases
 	}
 	if !ok {
-		if r.Caller != nil && networkIn(r.Key, r.Caller) == nil {
+		if r.Caller != nil && networkInCounterKey(r.Key, r.Caller) == nil {
 			return false, ErrKey
 		}
-		return false, tx.canFile()
+		return false, tx.checkCanStoreReceipt()
 	}
 	tx.b.find(tx, r.Key, true)
 	switch {
@@ -99,10 +99,10 @@ func (tx *Tx) answerFromReceipt(r *Request, m limit.Mode) (bool, error) {
 	}
 	r.Result = limit.Result{Limit: p.Admits(), Remaining: p.Admits()}
 	if p.Usual == nil {
-		var look request
-		tx.requestOf(&look, r, 0, limit.Force)
-		look.CostFollows = false
-		if is, err := tx.inFull(r.Key, &look); err == nil {
+		var peek request
+		tx.initRequestFrom(&peek, r, 0, limit.Force)
+		peek.CostFollows = false
+		if is, err := tx.decideSlowPath(r.Key, &peek); err == nil {
 			r.Result = is
 		}
 	}
@@ -116,15 +116,15 @@ func (tx *Tx) answerFromReceipt(r *Request, m limit.Mode) (bool, error) {
 	return true, nil
 }
 
-// leaveReceipt files the receipt of a request that was just allowed.
-func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
+// createReceipt files the receipt of a request that was just allowed.
+func (tx *Tx) createReceipt(r *Request, granted, taken int64) {
 	p := r.Policy
 	is := receipt.Receipt{
 		At: tx.now, Until: tx.now + min(r.TTL, MaxReceiptTTL), Kind: p.Kind,
 		Cost: min(r.Cost, limit.MaxUnits), Taken: taken, DelayMs: r.WaitMs,
 	}
 	is.Limit = tx.chargedLimit(r, taken)
-	if r.quota != nil && hasOverage(tx) {
+	if r.quota != nil && supportsOverage(tx) {
 		view.SetUnits(&is.Limit, r.quota.head.Supply().Allowance(&is.Limit)) // the grants may change before it is settled
 	}
 	if r.Reason == ReasonExempt {
@@ -135,11 +135,11 @@ func (tx *Tx) leaveReceipt(r *Request, granted, taken int64) {
 	if p.Kind == limit.KindCalendar && !tx.isBilled(p) {
 		is.Flags |= receipt.Unbilled
 	}
-	is.Seq = min(max(tx.markIn(codec.Resets, r.Key)+1-is.At, 0), receipt.MaxSeq)
+	is.Seq = min(max(tx.findResetMarker(codec.Resets, r.Key)+1-is.At, 0), receipt.MaxSeq)
 	if r.Caller != nil {
 		is.Flags |= receipt.Elsewhere
-		db := tx.selectHidden(codec.Receipts)
-		_ = tx.Set(r.receipt.Network(), networkIn(r.Key, r.Caller), is.Until)
+		db := tx.selectHiddenDB(codec.Receipts)
+		_ = tx.Set(r.receipt.Network(), networkInCounterKey(r.Key, r.Caller), is.Until)
 		tx.Select(db)
 		tx.tallyReceipts(receiptTally{added: networkBytes})
 	}
@@ -156,7 +156,7 @@ func (tx *Tx) chargedLimit(r *Request, taken int64) limit.Params {
 		return tx.v.Limit // another caller's may have held
 	}
 	var q request
-	tx.requestUnder(&q, r.Policy, 0, limit.Peek, nil)
+	tx.initRequest(&q, r.Policy, 0, limit.Peek, nil)
 	return q.Limit
 }
 
@@ -171,15 +171,15 @@ func (tx *Tx) dropReceipt(key, id []byte) bool {
 	if !ok || r.Flags&receipt.Settled != 0 {
 		return false
 	}
-	tx.removeWeighed(codec.Receipts, name.Key())
+	tx.removeReceiptRecord(codec.Receipts, name.Key())
 	if r.Flags&receipt.Elsewhere != 0 {
-		tx.dropNetwork(name)
+		tx.dropReceiptNetwork(name)
 	}
 	return true
 }
 
-// dropNetwork removes the string of a receipt that is Elsewhere, and returns its weight.
-func (tx *Tx) dropNetwork(name *receipt.Name) int64 {
-	tx.findIn(codec.Receipts, name.Network())
-	return tx.removeWeighed(codec.Receipts, name.Network())
+// dropReceiptNetwork removes the string of a receipt that is Elsewhere, and returns its weight.
+func (tx *Tx) dropReceiptNetwork(name *receipt.Name) int64 {
+	tx.findHidden(codec.Receipts, name.Network())
+	return tx.removeReceiptRecord(codec.Receipts, name.Network())
 }

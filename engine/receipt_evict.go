@@ -12,10 +12,10 @@ import (
 // The bound applies to the sum of these weights and not to the pages, because a page is freed only with its last record.
 // Each is in bytes, with the record's share of the index and the dirty list.
 const (
-	receiptBytes = 80
-	networkBytes = 240 // of the string that names a network's counter
-	markBytes    = 56  // without its key
-	limitBytes   = 48  // of each different limit in a table
+	receiptBytes     = 80
+	networkBytes     = 240 // of the string that names a network's counter
+	resetMarkerBytes = 56  // without its key
+	limitBytes       = 48  // of each different limit in a table
 
 	// requestBytes is the most that one request adds.
 	requestBytes = receiptBytes + networkBytes + limitBytes
@@ -27,7 +27,7 @@ const (
 func recordWeight(db uint8, key []byte) int64 {
 	switch {
 	case db >= codec.Resets:
-		return int64(markBytes + len(key) + len(key)/3) // the largest slots are a third larger than their smallest record
+		return int64(resetMarkerBytes + len(key) + len(key)/3) // the largest slots are a third larger than their smallest record
 	case len(key) == receipt.KeyBytes:
 		return receiptBytes
 	case len(key) > receipt.KeyBytes:
@@ -38,31 +38,31 @@ func recordWeight(db uint8, key []byte) int64 {
 
 // maxReceiptMemory is the bound in bytes, or 0 if there is none.
 func (ks *Keyspace) maxReceiptMemory() int64 {
-	if most := ks.budget.Max(); most > 0 {
-		return max(most/8, minReceiptMemory)
+	if maxMemory := ks.budget.Max(); maxMemory > 0 {
+		return max(maxMemory/8, minReceiptMemory)
 	}
 	return 0
 }
 
-// overBound reports whether the receipts exceed their bound, with those of the transaction.
-func (tx *Tx) overBound() bool { return tx.receiptsExceed(16) }
+// receiptsOverLimit reports whether the receipts exceed their bound, with those of the transaction.
+func (tx *Tx) receiptsOverLimit() bool { return tx.receiptsExceed(16) }
 
-// nearBound reports whether a new record may soon be needed as a victim.
-func (tx *Tx) nearBound() bool { return tx.receiptsExceed(15) }
+// receiptsNearLimit reports whether a new record may soon be needed as a victim.
+func (tx *Tx) receiptsNearLimit() bool { return tx.receiptsExceed(15) }
 
-// farOverBound reports whether eviction cannot wait for a better victim.
-func (tx *Tx) farOverBound() bool { return tx.receiptsExceed(17) }
+// receiptsFarOverLimit reports whether eviction cannot wait for a better victim.
+func (tx *Tx) receiptsFarOverLimit() bool { return tx.receiptsExceed(17) }
 
 // receiptsExceed compares the receipts with so many sixteenths of their bound.
 func (tx *Tx) receiptsExceed(sixteenths int64) bool {
 	n := tx.ks.receipts.weight.Load() + tx.pendingReceiptBytes()
-	most := tx.ks.maxReceiptMemory()
-	return most > 0 && n > most+(sixteenths-16)*(most/16)
+	maxBytes := tx.ks.maxReceiptMemory()
+	return maxBytes > 0 && n > maxBytes+(sixteenths-16)*(maxBytes/16)
 }
 
-// evictLater is evictReceipts for a transaction that must keep its locks until End.
-func (tx *Tx) evictLater(added int64) {
-	if tx.writesAtOnce() {
+// deferEviction is evictReceipts for a transaction that must keep its locks until End.
+func (tx *Tx) deferEviction(added int64) {
+	if tx.writesDirectly() {
 		tx.unevicted += added
 	} else {
 		tx.evictReceipts(added)
@@ -77,7 +77,7 @@ func (tx *Tx) evictReceipts(added int64) {
 	}
 	left := 2 * (added + tx.unevicted)
 	tx.unevicted = 0
-	if !tx.overBound() {
+	if !tx.receiptsOverLimit() {
 		return
 	}
 	if tx.inAtomic() { // Atomic must not lock other stripes, or run this twice
@@ -87,11 +87,11 @@ func (tx *Tx) evictReceipts(added int64) {
 	}
 	defer tx.Select(tx.db)
 	// Each search must follow some progress, or one that finds only stale victims would repeat for ever.
-	for search := true; left > 0 && tx.overBound() && !tx.isOutOfVictims(); {
-		tx.b.release()
+	for search := true; left > 0 && tx.receiptsOverLimit() && !tx.isEvictionExhausted(); {
+		tx.b.releaseLocks()
 		v, ok := tx.ks.receipts.victims.next(tx, &search)
 		if !ok {
-			tx.noteOutOfVictims()
+			tx.markEvictionExhausted()
 			break
 		}
 		tx.Select(v.db)
@@ -99,7 +99,7 @@ func (tx *Tx) evictReceipts(added int64) {
 			left, search = left-freed, true
 		}
 	}
-	tx.b.release()
+	tx.b.releaseLocks()
 }
 
 // mayEvict reports whether a record is this shard's. Those of a slot that is moving in or has moved out are not.
@@ -113,7 +113,7 @@ func (tx *Tx) evict(v victim) (freed int64) {
 		if !tx.mayEvict(codec.Resets, v.key) {
 			return 0
 		}
-		return tx.evictMark(v)
+		return tx.evictResetMarker(v)
 	}
 	name := &tx.scratch().name // the backing would make v's escape
 	*name = v.name
@@ -127,9 +127,9 @@ func (tx *Tx) evict(v victim) (freed int64) {
 		tx.tallyReceipts(receiptTally{evictedOpen: 1})
 		tx.ks.receipts.victims.lastOpen.Store(tx.Wall(tx.now))
 	}
-	freed = tx.removeWeighed(codec.Receipts, name.Key())
+	freed = tx.removeReceiptRecord(codec.Receipts, name.Key())
 	if v.elsewhere && r.Flags&receipt.Settled == 0 { // Settle has dropped it
-		freed += tx.dropNetwork(name)
+		freed += tx.dropReceiptNetwork(name)
 	}
 	return freed
 }

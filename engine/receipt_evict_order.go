@@ -20,27 +20,27 @@ type victimClass uint8
 const (
 	classExpired     victimClass = iota
 	classSettled                 // or cancelled: it only stops a delayed attempt
-	classMark                    // its floor withholds refunds from counters, but no retry counts twice and no history changes
+	classResetMarker             // its floor withholds refunds from counters, but no retry counts twice and no history changes
 	classUnbilled                // open, under a policy that is not billed
 	classJustSettled             // or cancelled, under a billed policy, for 30 s: it protects a bill, but only if an attempt still arrives
 	classBilled                  // open, under a billed policy
 )
 
-// rank is the order of eviction. Within a class, receipts go by their expiry. Marks go by their age, because the floor of
+// evictionRank is the order of eviction. Within a class, receipts go by their expiry. Marks go by their age, because the floor of
 // an older one affects fewer requests. So do settled receipts: otherwise, old ones with a long TTL would displace each one
 // that was just settled, and whose retries are still under way.
-type rank struct {
+type evictionRank struct {
 	class victimClass
 	time  int64 // unix ns
 }
 
-func (r rank) compare(other rank) int {
+func (r evictionRank) compare(other evictionRank) int {
 	return cmp.Or(cmp.Compare(r.class, other.class), cmp.Compare(r.time, other.time))
 }
 
 // victim is only a hint: the record is looked up again.
 type victim struct {
-	rank
+	evictionRank
 	at   int64  // of the request or the reset; 0 if it has expired
 	key  []byte // of a mark; nil for a receipt
 	name receipt.Name
@@ -49,68 +49,68 @@ type victim struct {
 	elsewhere bool // the receipt has that flag
 }
 
-func compareVictims(a, b victim) int { return a.compare(b.rank) }
+func compareVictims(a, b victim) int { return a.compare(b.evictionRank) }
 
-func victimOfMark(db uint8, mark int64) victim {
-	return victim{rank: rank{classMark, mark}, at: mark, db: db}
+func newMarkerVictim(db uint8, mark int64) victim {
+	return victim{evictionRank: evictionRank{classResetMarker, mark}, at: mark, db: db}
 }
 
-func victimOfReceipt(db uint8, r *receipt.Receipt, now int64) victim {
+func newReceiptVictim(db uint8, r *receipt.Receipt, now int64) victim {
 	class := classUnbilled
 	settled := r.Flags&receipt.Settled != 0
 	switch {
 	case settled && r.IsBilled() && now < r.At+settledTTL: // a frozen node may hold a copy of a request that was resent
-		return victim{rank: rank{classJustSettled, r.At}, at: r.At, db: db}
+		return victim{evictionRank: evictionRank{classJustSettled, r.At}, at: r.At, db: db}
 	case settled:
-		return victim{rank: rank{classSettled, r.At}, at: r.At, db: db}
+		return victim{evictionRank: evictionRank{classSettled, r.At}, at: r.At, db: db}
 	case hasBug(bugEvictBilled):
-		return victim{rank: rank{class, r.At}, at: r.At, db: db}
+		return victim{evictionRank: evictionRank{class, r.At}, at: r.At, db: db}
 	case r.IsBilled():
 		class = classBilled
 	}
-	return victim{rank: rank{class, r.Until}, at: r.At, db: db, elsewhere: r.Flags&receipt.Elsewhere != 0}
+	return victim{evictionRank: evictionRank{class, r.Until}, at: r.At, db: db, elsewhere: r.Flags&receipt.Elsewhere != 0}
 }
 
-// victimOf ranks a record of a database of receipts or resets, and reports whether it can be a victim.
-func victimOf(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
+// newVictim ranks a record of a database of receipts or resets, and reports whether it can be a victim.
+func newVictim(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
 	owner := (db - codec.Receipts) % Databases
 	var until int64
 	if db >= codec.Resets {
 		mark := view.MarkOf(value)
 		until = mark.Until
-		v = victimOfMark(owner, mark.At)
-		ok = !v.isCurrentMark(now)
+		v = newMarkerVictim(owner, mark.At)
+		ok = !v.isCurrentMarker(now)
 	} else if value.Kind == limit.KindReceipt {
 		r := receipt.Of(value)
-		v, until, ok = victimOfReceipt(owner, &r, now), r.Until, true
+		v, until, ok = newReceiptVictim(owner, &r, now), r.Until, true
 	}
 	if until <= now {
-		v.rank, v.at = rank{class: classExpired}, 0
+		v.evictionRank, v.at = evictionRank{class: classExpired}, 0
 	}
 	return v, ok
 }
 
-// isCurrentMark reports a mark of this instant. It cannot be evicted, because it orders the requests that follow in it.
-func (v *victim) isCurrentMark(now int64) bool { return v.class == classMark && v.at >= now }
+// isCurrentMarker reports a mark of this instant. It cannot be evicted, because it orders the requests that follow in it.
+func (v *victim) isCurrentMarker(now int64) bool { return v.class == classResetMarker && v.at >= now }
 
 // A search for victims reads whole stripes until it has seen victimSample records, and keeps the first sixteenth in
 // the order of eviction. Stripes are chosen by a hash, so they are a fair sample.
 const (
-	victimSample = 1 << 15
-	victimShare  = 16
-	victimsLast  = secondNs // then they are searched again, because others have expired since
+	victimSample  = 1 << 15
+	victimShare   = 16
+	victimListTTL = secondNs // then they are searched again, because others have expired since
 )
 
-// victims are the next records to evict.
-type victims struct {
+// evictionQueue are the next records to evict.
+type evictionQueue struct {
 	mu     sync.Mutex // taken before the lock of a stripe
 	list   []victim   // of the last search; the next one last
 	found  int64      // when, unix ns
 	stripe int        // where the next search begins
 
-	// elsewhere is the lowest class that the last search has seen, if it has left out some stripes. They probably have
+	// unscannedClass is the lowest class that the last search has seen, if it has left out some stripes. They probably have
 	// more of it. Otherwise it is the highest class.
-	elsewhere victimClass
+	unscannedClass victimClass
 
 	recent recentVictims
 
@@ -118,23 +118,23 @@ type victims struct {
 }
 
 // next searches only if search is set, and then clears it. No stripe may be locked.
-func (s *victims) next(tx *Tx, search *bool) (v victim, ok bool) {
+func (s *evictionQueue) next(tx *Tx, search *bool) (v victim, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if *search && s.needSearch(tx.now) {
+	if *search && s.needsRefill(tx.now) {
 		*search = false
-		s.search(tx)
+		s.refill(tx)
 	}
 	last := len(s.list) - 1
-	listed := rank{classBilled, math.MaxInt64}
+	listed := evictionRank{classBilled, math.MaxInt64}
 	if last >= 0 {
-		listed = s.list[last].rank
+		listed = s.list[last].evictionRank
 	}
-	for v, ok = s.recent.takeBelow(listed); ok; v, ok = s.recent.takeBelow(listed) {
-		if !v.isCurrentMark(tx.now) {
+	for v, ok = s.recent.popIfBelow(listed); ok; v, ok = s.recent.popIfBelow(listed) {
+		if !v.isCurrentMarker(tx.now) {
 			return v, true
 		}
-		if !tx.farOverBound() { // a later request evicts it
+		if !tx.receiptsFarOverLimit() { // a later request evicts it
 			s.recent.add(v)
 			return victim{}, false
 		}
@@ -146,32 +146,32 @@ func (s *victims) next(tx *Tx, search *bool) (v victim, ok bool) {
 	return v, true
 }
 
-// needSearch reports whether the list is used up or old, or would give up a bill that other stripes can probably spare.
-func (s *victims) needSearch(now int64) bool {
-	if len(s.list) == 0 || now-s.found > victimsLast {
+// needsRefill reports whether the list is used up or old, or would give up a bill that other stripes can probably spare.
+func (s *evictionQueue) needsRefill(now int64) bool {
+	if len(s.list) == 0 || now-s.found > victimListTTL {
 		return true
 	}
 	nextIsBilled := s.list[len(s.list)-1].class == classBilled
-	return nextIsBilled && s.elsewhere < classBilled && !s.recent.hasBelow(rank{class: classBilled})
+	return nextIsBilled && s.unscannedClass < classBilled && !s.recent.hasBelow(evictionRank{class: classBilled})
 }
 
-func (s *victims) search(tx *Tx) {
+func (s *evictionQueue) refill(tx *Tx) {
 	ks := tx.ks
-	records := int(ks.receipts.records(codec.Receipts) + ks.receipts.records(codec.Resets))
+	records := int(ks.receipts.recordCount(codec.Receipts) + ks.receipts.recordCount(codec.Resets))
 	want := max(min(records, victimSample), records/len(ks.stripes))/victimShare + 1
-	worst := rank{classBilled, math.MaxInt64}
+	worst := evictionRank{classBilled, math.MaxInt64}
 	keepBest := func() {
 		slices.SortFunc(s.list, compareVictims)
 		if len(s.list) >= want {
 			clear(s.list[want:])
-			s.list, worst = s.list[:want], s.list[want-1].rank
+			s.list, worst = s.list[:want], s.list[want-1].evictionRank
 		}
 	}
 	seen, db := 0, uint8(0)
 	visit := func(key []byte, value *limit.Value) {
-		v, ok := victimOf(db, value, tx.now)
+		v, ok := newVictim(db, value, tx.now)
 		seen++
-		if !ok || v.compare(worst) >= 0 || !tx.mayEvict(db, key) || tx.isPending(db, key) {
+		if !ok || v.compare(worst) >= 0 || !tx.mayEvict(db, key) || tx.hasPendingCopy(db, key) {
 			return
 		}
 		if db >= codec.Resets {
@@ -199,9 +199,9 @@ func (s *victims) search(tx *Tx) {
 		st.mu.Unlock()
 	}
 	keepBest()
-	s.elsewhere = classBilled
+	s.unscannedClass = classBilled
 	if stripes < len(ks.stripes) && len(s.list) > 0 {
-		s.elsewhere = s.list[0].class
+		s.unscannedClass = s.list[0].class
 	}
 	slices.Reverse(s.list)
 }
@@ -226,19 +226,19 @@ func (r *recentVictims) add(v victim) {
 	}
 	r.heap = append(r.heap, v)
 	h := r.heap
-	for i := len(h) - 1; i > 0 && h[i].compare(h[(i-1)/2].rank) < 0; i = (i - 1) / 2 {
+	for i := len(h) - 1; i > 0 && h[i].compare(h[(i-1)/2].evictionRank) < 0; i = (i - 1) / 2 {
 		h[i], h[(i-1)/2] = h[(i-1)/2], h[i]
 	}
 }
 
-func (r *recentVictims) hasBelow(bound rank) bool {
+func (r *recentVictims) hasBelow(bound evictionRank) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.heap) > 0 && r.heap[0].compare(bound) < 0
 }
 
-// takeBelow removes the first victim, if that ranks below bound.
-func (r *recentVictims) takeBelow(bound rank) (v victim, ok bool) {
+// popIfBelow removes the first victim, if that ranks below bound.
+func (r *recentVictims) popIfBelow(bound evictionRank) (v victim, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h, last := r.heap, len(r.heap)-1
@@ -248,10 +248,10 @@ func (r *recentVictims) takeBelow(bound rank) (v victim, ok bool) {
 	v, h[0] = h[0], h[last]
 	h[last], r.heap = victim{}, h[:last]
 	for i, child := 0, 1; child < last; i, child = child, 2*child+1 {
-		if child+1 < last && h[child+1].compare(h[child].rank) < 0 {
+		if child+1 < last && h[child+1].compare(h[child].evictionRank) < 0 {
 			child++
 		}
-		if h[child].compare(h[i].rank) >= 0 {
+		if h[child].compare(h[i].evictionRank) >= 0 {
 			break
 		}
 		h[i], h[child] = h[child], h[i]

@@ -212,15 +212,15 @@ func settleAfterOldSettlements(t *testing.T, old int) {
 
 func TestTheClassesOfVictims(t *testing.T) {
 	order := []victim{
-		victimOfReceipt(0, &receipt.Receipt{At: 8, Until: MaxReceiptTTL, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}, 8+settledTTL),
-		victimOfReceipt(0, new(receipt.Cancel(9, 9+settledTTL, false)), 9),
-		victimOfMark(0, 7),
-		victimOfReceipt(0, &receipt.Receipt{Until: 5, Kind: limit.KindBucket}, 9),
-		victimOfReceipt(0, &receipt.Receipt{Until: 6, Kind: limit.KindCalendar, Flags: receipt.Unbilled}, 9),
-		victimOfReceipt(0, new(receipt.Cancel(0, 4, true)), 9),
-		victimOfReceipt(0, &receipt.Receipt{At: 8, Until: MaxReceiptTTL, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}, 7+settledTTL),
-		victimOfReceipt(0, &receipt.Receipt{At: 2, Until: 2, Kind: limit.KindCalendar}, 9), // also as 0.4 has stored it
-		victimOfReceipt(0, &receipt.Receipt{At: 1, Until: 3, Kind: limit.KindCalendar}, 9),
+		newReceiptVictim(0, &receipt.Receipt{At: 8, Until: MaxReceiptTTL, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}, 8+settledTTL),
+		newReceiptVictim(0, new(receipt.Cancel(9, 9+settledTTL, false)), 9),
+		newMarkerVictim(0, 7),
+		newReceiptVictim(0, &receipt.Receipt{Until: 5, Kind: limit.KindBucket}, 9),
+		newReceiptVictim(0, &receipt.Receipt{Until: 6, Kind: limit.KindCalendar, Flags: receipt.Unbilled}, 9),
+		newReceiptVictim(0, new(receipt.Cancel(0, 4, true)), 9),
+		newReceiptVictim(0, &receipt.Receipt{At: 8, Until: MaxReceiptTTL, Kind: limit.KindCalendar, Cost: 1, Flags: receipt.Settled}, 7+settledTTL),
+		newReceiptVictim(0, &receipt.Receipt{At: 2, Until: 2, Kind: limit.KindCalendar}, 9), // also as 0.4 has stored it
+		newReceiptVictim(0, &receipt.Receipt{At: 1, Until: 3, Kind: limit.KindCalendar}, 9),
 	}
 	if !slices.IsSortedFunc(order, compareVictims) {
 		t.Errorf("%+v", order)
@@ -230,10 +230,10 @@ func TestTheClassesOfVictims(t *testing.T) {
 func TestRecentVictimsKeepTheLowestInOrder(t *testing.T) {
 	var r recentVictims
 	for _, n := range rand.New(rand.NewPCG(1, 2)).Perm(3 * maxRecentVictims) {
-		r.add(victim{rank: rank{time: int64(n)}})
+		r.add(victim{evictionRank: evictionRank{time: int64(n)}})
 	}
 	for want := range int64(maxRecentVictims / 2) {
-		if v, ok := r.takeBelow(rank{class: classBilled}); !ok || v.time != want {
+		if v, ok := r.popIfBelow(evictionRank{class: classBilled}); !ok || v.time != want {
 			t.Fatalf("got %d, %v, want %d", v.time, ok, want)
 		}
 	}

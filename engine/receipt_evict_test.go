@@ -119,7 +119,7 @@ func TestAShardEvictsOnlyItsOwnReceipts(t *testing.T) {
 }
 
 func TestOneTransactionLeavesBoundedReceipts(t *testing.T) {
-	for way, want := range map[string]error{"atomic": errReceipts, "replicated": ErrTooLarge} {
+	for way, want := range map[string]error{"atomic": errTooManyReceipts, "replicated": ErrTooLarge} {
 		s := newSite(t, way, smallMemory)
 		s.setPolicy("fixed-window 100 1d")
 		if want == ErrTooLarge {

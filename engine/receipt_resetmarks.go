@@ -21,7 +21,7 @@ import (
 // markReset runs before the value that was found is deleted or overwritten. Afterwards that is found again.
 func (tx *Tx) markReset(key []byte) {
 	if until := tx.refundableUntil(); until > 0 {
-		tx.putMark(key, until)
+		tx.putResetMarker(key, until)
 	}
 }
 
@@ -37,9 +37,9 @@ func (tx *Tx) refundableUntil() int64 {
 	return 0
 }
 
-// markForConversion returns how long a mark must live if the value that was found gets another algorithm or limit, unix
+// resetMarkerExpiry returns how long a mark must live if the value that was found gets another algorithm or limit, unix
 // ns, or 0 if it keeps all units for at least as long as before. ceiling is that of limit.Request.
-func (tx *Tx) markForConversion(k limit.Kind, to limit.Params, ceiling int64) (until int64) {
+func (tx *Tx) resetMarkerExpiry(k limit.Kind, to limit.Params, ceiling int64) (until int64) {
 	until = tx.refundableUntil()
 	if until == 0 || tx.v.Kind.Algorithm() != k {
 		return until
@@ -62,46 +62,46 @@ func (tx *Tx) markForConversion(k limit.Kind, to limit.Params, ceiling int64) (u
 	return until
 }
 
-// putMark marks a counter as reset now, and finds it again.
-func (tx *Tx) putMark(key []byte, until int64) {
-	last := tx.markIn(codec.Resets, key)
+// putResetMarker marks a counter as reset now, and finds it again.
+func (tx *Tx) putResetMarker(key []byte, until int64) {
+	last := tx.findResetMarker(codec.Resets, key)
 	mark := max(tx.now, last+1) // a batch may reset it several times in one instant
-	tx.raiseMark(codec.Resets, key, mark, until)
-	if tx.nearBound() {
-		v := victimOfMark(tx.db, mark)
+	tx.advanceResetMarker(codec.Resets, key, mark, until)
+	if tx.receiptsNearLimit() {
+		v := newMarkerVictim(tx.db, mark)
 		v.key = bytes.Clone(key)
 		tx.ks.receipts.victims.recent.add(v)
 	}
 	if last == 0 {
 		weight := recordWeight(codec.Resets, key)
 		tx.tallyReceipts(receiptTally{added: weight})
-		tx.evictLater(weight)
+		tx.deferEviction(weight)
 	}
 	tx.b.find(tx, key, true)
 }
 
-// markIn returns a mark or a floor, about its time in unix ns, or 0.
-func (tx *Tx) markIn(first uint8, key []byte) int64 {
-	tx.findIn(first, key)
+// findResetMarker returns a mark or a floor, about its time in unix ns, or 0.
+func (tx *Tx) findResetMarker(baseDB uint8, key []byte) int64 {
+	tx.findHidden(baseDB, key)
 	return view.MarkOf(&tx.v).At
 }
 
-// raiseMark raises the mark or floor that markIn has just looked for.
-func (tx *Tx) raiseMark(first uint8, key []byte, mark, until int64) {
+// advanceResetMarker raises the mark or floor that findResetMarker has just looked for.
+func (tx *Tx) advanceResetMarker(baseDB uint8, key []byte, mark, until int64) {
 	old := view.MarkOf(&tx.v)
 	tx.v = view.Mark{At: max(old.At, mark), Until: max(old.Until, until, mark+1, tx.now+1)}.Value()
-	tx.putIn(first, key)
+	tx.putHidden(baseDB, key)
 }
 
-// resetSince reports whether the counter of r may have lost the units of its receipt.
-func (tx *Tx) resetSince(r *Request, was *receipt.Receipt) bool {
-	mark := max(tx.markIn(codec.Resets, r.Key), tx.markIn(codec.Receipts, r.receipt.Floor()))
+// wasResetSince reports whether the counter of r may have lost the units of its receipt.
+func (tx *Tx) wasResetSince(r *Request, was *receipt.Receipt) bool {
+	mark := max(tx.findResetMarker(codec.Resets, r.Key), tx.findResetMarker(codec.Receipts, r.receipt.Floor()))
 	return mark > 0 && mark >= was.Stamp()
 }
 
-// evictMark replaces a mark with the floor of its slot, and returns the bytes that this frees.
-func (tx *Tx) evictMark(v victim) int64 {
-	mark := tx.markIn(codec.Resets, v.key)
+// evictResetMarker replaces a mark with the floor of its slot, and returns the bytes that this frees.
+func (tx *Tx) evictResetMarker(v victim) int64 {
+	mark := tx.findResetMarker(codec.Resets, v.key)
 	if mark != v.at {
 		return 0
 	}
@@ -109,11 +109,11 @@ func (tx *Tx) evictMark(v victim) int64 {
 		until := view.MarkOf(&tx.v).Until
 		floor := &tx.scratch().name
 		*floor = receipt.NameOf(v.key, nil)
-		tx.markIn(codec.Receipts, floor.Floor())
-		tx.raiseMark(codec.Receipts, floor.Floor(), mark, until)
-		if tx.markIn(codec.Resets, v.key) != mark { // its stripe was unlocked
+		tx.findResetMarker(codec.Receipts, floor.Floor())
+		tx.advanceResetMarker(codec.Receipts, floor.Floor(), mark, until)
+		if tx.findResetMarker(codec.Resets, v.key) != mark { // its stripe was unlocked
 			return 0
 		}
 	}
-	return tx.removeWeighed(codec.Resets, v.key)
+	return tx.removeReceiptRecord(codec.Resets, v.key)
 }

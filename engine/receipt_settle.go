@@ -28,18 +28,18 @@ func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
 	if len(key) < 1 || len(key) > MaxKey {
 		return false, ErrKey
 	}
-	storeReturned(tx, key)
+	restoreSavedCount(tx, key)
 	one := tx.scratch().one[:]
 	one[0] = Request{Key: key, ID: id, Cost: cost, receipt: receipt.NameOf(key, id)}
 	known, err = tx.settleReceipt(one)
-	if err == errElsewhere {
-		one[0].Caller, one[0].Key = key, tx.counterName(key, &one[0].receipt)
+	if err == errOtherCounter {
+		one[0].Caller, one[0].Key = key, tx.receiptCounterKey(key, &one[0].receipt)
 		known, err = false, nil
 		if one[0].Key != nil {
 			known, err = tx.settleReceipt(one)
 		}
 	}
-	if err == ErrOOM && tx.reclaim() {
+	if err == ErrOOM && tx.reclaimExpired() {
 		known, err = tx.settleReceipt(one)
 	}
 	one[0] = (Request{})
@@ -53,18 +53,18 @@ func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
 	return known, nil
 }
 
-// errElsewhere tells Settle that it has locked the wrong counter.
-var errElsewhere = errors.New("the receipt is of another counter")
+// errOtherCounter tells Settle that it has locked the wrong counter.
+var errOtherCounter = errors.New("the receipt is of another counter")
 
-// counterName returns the key of the counter of a receipt that is Elsewhere, or nil if that has just been evicted.
-func (tx *Tx) counterName(key []byte, name *receipt.Name) []byte {
-	db := tx.selectHidden(codec.Receipts)
+// receiptCounterKey returns the key of the counter of a receipt that is Elsewhere, or nil if that has just been evicted.
+func (tx *Tx) receiptCounterKey(key []byte, name *receipt.Name) []byte {
+	db := tx.selectHiddenDB(codec.Receipts)
 	v, found, err := tx.Open(name.Network(), data.String)
 	tx.Select(db)
 	if !found || err != nil {
 		return nil
 	}
-	return withNetwork(key, v.Text())
+	return networkCounterKey(key, v.Text())
 }
 
 func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
@@ -78,8 +78,8 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 		if released, err := tx.releaseLease(r.Key, r.ID); err != nil {
 			return false, err
 		} else if released {
-			if tx.canRead(limit.KindReceipt) == nil {
-				tx.close(r, &lease)
+			if tx.checkKindSupported(limit.KindReceipt) == nil {
+				tx.markSettled(r, &lease)
 			}
 			return true, nil
 		}
@@ -87,17 +87,17 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 	was, ok := tx.findReceipt(&r.receipt)
 	switch {
 	case !ok, was.Flags&receipt.Cancelled != 0:
-		return false, tx.settleUnknown(r, hasLeases)
+		return false, tx.settleUnknownID(r, hasLeases)
 	case was.Flags&receipt.Settled != 0 && was.Cost != r.Cost:
 		return false, ErrFinalCost
 	case was.Flags&receipt.Settled != 0:
 		return true, nil
 	case was.Flags&receipt.Elsewhere != 0 && r.Caller == nil:
-		return false, errElsewhere
+		return false, errOtherCounter
 	case was.Flags&receipt.Elsewhere == 0 && r.Caller != nil:
 		return false, nil // it was evicted between the two steps, and this is another request's
 	}
-	if err := tx.canFile(); err == ErrTooLarge {
+	if err := tx.checkCanStoreReceipt(); err == ErrTooLarge {
 		return false, err
 	}
 	correction, err := tx.settleCounter(r, &was)
@@ -106,41 +106,41 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 	}
 	tx.correctUsage(r.Key, was.At, correction)
 	if r.Caller != nil {
-		tx.dropNetwork(&r.receipt)
+		tx.dropReceiptNetwork(&r.receipt)
 	}
-	tx.close(r, &was)
+	tx.markSettled(r, &was)
 	return true, nil
 }
 
 // settleCounter gives the counter the final cost of a request, and returns what its history must get.
-func (tx *Tx) settleCounter(r *Request, was *receipt.Receipt) (c charge, err error) {
-	c = charge{units: r.Cost - was.Granted(), settled: r.Cost, exempt: was.Flags&receipt.Exempt != 0}
+func (tx *Tx) settleCounter(r *Request, was *receipt.Receipt) (c usageDelta, err error) {
+	c = usageDelta{units: r.Cost - was.Granted(), settled: r.Cost, exempt: was.Flags&receipt.Exempt != 0}
 	more, ended := r.Cost-was.Taken, was.WindowEnded(tx.now)
 	switch {
 	case more > 0 && was.Flags&receipt.Waived == 0:
-		if !ended || tx.stillInWindow(r.Key, *was) {
-			err = tx.withHeadroom(stepsToAllowOOM, func() error { return tx.chargeMore(r.Key, was, more, &c.counted) })
+		if !ended || tx.counterWindowCovers(r.Key, *was) {
+			err = tx.withHeadroom(stepsToAllowOOM, func() error { return tx.chargeExtraCost(r.Key, was, more, &c.counted) })
 		}
 		c.late = c.counted.Used == 0
 		if err == nil && was.Kind == limit.KindCalendar {
-			settlementOf(tx, r, was).chargePaused(more, &c)
+			newSettlement(tx, r, was).chargePausedGrants(more, &c)
 		}
 	case more < 0 && was.Kind == limit.KindCalendar:
-		c.counted, err = settlementOf(tx, r, was).giveBack(-more)
-	case more < 0 && !ended && !tx.resetSince(r, was):
-		err = tx.giveBack(r.Key, was, -more)
+		c.counted, err = newSettlement(tx, r, was).refundUnits(-more)
+	case more < 0 && !ended && !tx.wasResetSince(r, was):
+		err = tx.refundReceiptUnits(r.Key, was, -more)
 	}
 	return c, err
 }
 
-// settleUnknown stores a cancel, if r is one, for a request that may still arrive. A repeated one lasts anew.
-func (tx *Tx) settleUnknown(r *Request, hasLeases bool) error {
+// settleUnknownID stores a cancel, if r is one, for a request that may still arrive. A repeated one lasts anew.
+func (tx *Tx) settleUnknownID(r *Request, hasLeases bool) error {
 	p := tx.policyOfCounter(r.Key)
 	isLease := hasLeases || (p != nil && p.Kind == limit.KindLeases)
 	if (r.Cost > 0 && !isLease) || hasBug(bugNoCancel) {
-		return tx.canRead(limit.KindReceipt)
+		return tx.checkKindSupported(limit.KindReceipt)
 	}
-	if err := tx.canFile(); err != nil {
+	if err := tx.checkCanStoreReceipt(); err != nil {
 		return err
 	}
 	cancel := receipt.Cancel(tx.now, tx.now+settledTTL, p != nil && tx.isBilled(p))
@@ -148,9 +148,9 @@ func (tx *Tx) settleUnknown(r *Request, hasLeases bool) error {
 	return nil
 }
 
-// close stores the receipt as settled at the cost of r. One that is billed keeps its TTL, because a network may deliver a
+// markSettled stores the receipt as settled at the cost of r. One that is billed keeps its TTL, because a network may deliver a
 // copy of the request long after its settlement.
-func (tx *Tx) close(r *Request, is *receipt.Receipt) {
+func (tx *Tx) markSettled(r *Request, is *receipt.Receipt) {
 	if !is.IsBilled() {
 		is.Until = 0
 	}
@@ -162,9 +162,9 @@ func (tx *Tx) close(r *Request, is *receipt.Receipt) {
 	tx.tallyReceipts(receiptTally{settled: 1})
 }
 
-// stillInWindow reports whether an edit has given the counter a window that covers a request whose own has ended. The
+// counterWindowCovers reports whether an edit has given the counter a window that covers a request whose own has ended. The
 // counter may have begun only after that end, so this does not show that it has the request's units to give back.
-func (tx *Tx) stillInWindow(key []byte, r receipt.Receipt) bool {
+func (tx *Tx) counterWindowCovers(key []byte, r receipt.Receipt) bool {
 	tx.b.find(tx, key, true)
 	old, oldKind := r.Limit, r.Kind
 	r.Kind, r.Limit = tx.v.Kind, tx.v.Limit
@@ -182,9 +182,9 @@ func (tx *Tx) stillInWindow(key []byte, r receipt.Receipt) bool {
 	return false
 }
 
-// chargeMore adds units to a request whose window has not ended. The counter keeps the limit that it has by now; one
+// chargeExtraCost adds units to a request whose window has not ended. The counter keeps the limit that it has by now; one
 // that has expired comes back with that of the receipt. counted is set for a calendar window.
-func (tx *Tx) chargeMore(key []byte, r *receipt.Receipt, units int64, counted *grants.Usage) error {
+func (tx *Tx) chargeExtraCost(key []byte, r *receipt.Receipt, units int64, counted *grants.Usage) error {
 	tx.b.find(tx, key, true)
 	v := &tx.v
 	kind, under := v.Kind.Algorithm(), v.Limit
@@ -199,27 +199,27 @@ func (tx *Tx) chargeMore(key []byte, r *receipt.Receipt, units int64, counted *g
 	if r.Kind == limit.KindSliding && kind == r.Kind {
 		period := view.Period(r.Limit)
 		if view.Period(under) == period && tx.now/period > r.At/period {
-			return tx.chargePrevious(key, under, r.At-r.At%period, units)
+			return tx.chargePreviousWindow(key, under, r.At-r.At%period, units)
 		}
 	}
 	q := request{Request: limit.Request{Kind: kind, Limit: under, Admit: view.Units(under), Cost: units, Mode: limit.Force}, replace: true}
 	if kind != limit.KindCalendar {
-		return tx.charge(key, &q)
+		return tx.chargeCounter(key, &q)
 	}
 	q.quota = &tx.scratch().quota
-	q.quota.openByName(tx, key)
-	if hasOverage(tx) {
-		view.SetUnits(&q.Limit, withGrants(q.quota.allowanceToSettle(under), q.quota.head.Supply().In(&under)))
+	q.quota.loadByKey(tx, key)
+	if supportsOverage(tx) {
+		view.SetUnits(&q.Limit, unitsWithGrants(q.quota.settlementAllowance(under), q.quota.head.Supply().In(&under)))
 	}
 	q.quota.findCounter(true)
-	err := tx.charge(key, &q)
+	err := tx.chargeCounter(key, &q)
 	*counted = grants.Usage{Used: units, Overage: q.overage}
 	return err
 }
 
-// chargePrevious adds units to the window before the current one, which began at start, of the sliding window that was
+// chargePreviousWindow adds units to the window before the current one, which began at start, of the sliding window that was
 // found. They fade with the rest of that window.
-func (tx *Tx) chargePrevious(key []byte, under limit.Params, start, units int64) error {
+func (tx *Tx) chargePreviousWindow(key []byte, under limit.Params, start, units int64) error {
 	v := &tx.v
 	s := v.Sliding()
 	count := &s.Cur
@@ -231,11 +231,11 @@ func (tx *Tx) chargePrevious(key []byte, under limit.Params, start, units int64)
 	*count = max(*count, min(*count+units, view.Units(under)+limit.MaxUnits))
 	v.Kind, v.Limit = limit.KindSliding, under
 	v.SetSliding(s)
-	return tx.store(key, v.Kind, under)
+	return tx.storeCounter(key, v.Kind, under)
 }
 
-// giveBack takes units of a request off its counter, which has not been reset since, as far as they have not refilled.
-func (tx *Tx) giveBack(key []byte, r *receipt.Receipt, units int64) error {
+// refundReceiptUnits takes units of a request off its counter, which has not been reset since, as far as they have not refilled.
+func (tx *Tx) refundReceiptUnits(key []byte, r *receipt.Receipt, units int64) error {
 	tx.b.find(tx, key, true)
 	is, of := tx.v.Limit, limit.Taken{Age: max(tx.now-r.At, 0), Units: r.Taken}
 	switch {
@@ -248,16 +248,16 @@ func (tx *Tx) giveBack(key []byte, r *receipt.Receipt, units int64) error {
 		alone, _ := old.Decide(limit.Bucket{}, r.Taken, limit.Force, r.At)
 		left := max(old.Capacity-old.Look(alone, tx.now).Remaining-min(of.Age, 1), 0)
 		units, of.Age = min(units, left), 0
-		if !tx.countsUnderTiers(key) {
-			units = shrunk(units, view.Units(is), old.Capacity)
+		if !tx.hasTieredPolicy(key) {
+			units = scaleDown(units, view.Units(is), old.Capacity)
 		}
 	}
 	_, err := tx.refund(key, units, of)
 	return err
 }
 
-// shrunk is units·to/from, rounded down, if to is lower.
-func shrunk(units, to, from int64) int64 {
+// scaleDown is units·to/from, rounded down, if to is lower.
+func scaleDown(units, to, from int64) int64 {
 	if to >= from {
 		return units
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// receipts is what a keyspace knows of its receipts besides their tables.
-type receipts struct {
+// receiptTracker is what a keyspace knows of its receipts besides their tables.
+type receiptTracker struct {
 	budget *table.Budget // only counts; the bound applies to weight
 	weight atomic.Int64  // bytes: see recordWeight
 	byDB   [codec.Ledgers - codec.Receipts]struct{ weight, records atomic.Int64 }
@@ -20,39 +20,39 @@ type receipts struct {
 	repeats, settled, unknown, evictedOpen, evictedSettled atomic.Int64
 	lastEviction                                           atomic.Int64
 
-	victims victims
+	victims evictionQueue
 }
 
-// watch makes the table of a database of receipts or resets count here.
-func (r *receipts) watch(db uint8, o *table.Options) {
+// installTableHooks makes the table of a database of receipts or resets count here.
+func (r *receiptTracker) installTableHooks(db uint8, o *table.Options) {
 	o.Budget, o.Recycle = r.budget, true
-	o.CountLimits = func(n int32) { r.count(db, int64(n)*limitBytes, 0) }
+	o.CountLimits = func(n int32) { r.addWeight(db, int64(n)*limitBytes, 0) }
 	o.Count = func(key []byte, n int32) {
 		records := int64(n)
 		if db < codec.Resets && len(key) != receipt.KeyBytes {
 			records = 0
 		}
-		r.count(db, int64(n)*recordWeight(db, key), records)
+		r.addWeight(db, int64(n)*recordWeight(db, key), records)
 	}
 }
 
-func (r *receipts) count(db uint8, weight, records int64) {
+func (r *receiptTracker) addWeight(db uint8, weight, records int64) {
 	part := &r.byDB[db-codec.Receipts]
 	part.weight.Add(weight)
 	part.records.Add(records)
 	r.weight.Add(weight)
 }
 
-// records counts those of the databases from first on: receipts or marks, with expired ones.
-func (r *receipts) records(first int) (n int64) {
+// recordCount counts those of the databases from first on: receipts or marks, with expired ones.
+func (r *receiptTracker) recordCount(baseDB int) (n int64) {
 	for db := range Databases {
-		n += r.byDB[first-codec.Receipts+db].records.Load()
+		n += r.byDB[baseDB-codec.Receipts+db].records.Load()
 	}
 	return n
 }
 
-// flush forgets the records of a database. The caller holds all locks.
-func (r *receipts) flush(db int) {
+// resetDB forgets the records of a database. The caller holds all locks.
+func (r *receiptTracker) resetDB(db int) {
 	part := &r.byDB[db-codec.Receipts]
 	part.records.Store(0)
 	r.weight.Add(-part.weight.Swap(0))
@@ -85,13 +85,13 @@ type ReceiptStats struct {
 func (ks *Keyspace) ReceiptStats() ReceiptStats {
 	r := &ks.receipts
 	return ReceiptStats{
-		Stored: r.records(codec.Receipts), Size: r.weight.Load(), MaxSize: ks.maxReceiptMemory(), Memory: r.budget.Used(),
+		Stored: r.recordCount(codec.Receipts), Size: r.weight.Load(), MaxSize: ks.maxReceiptMemory(), Memory: r.budget.Used(),
 		Repeats: r.repeats.Load(), Settled: r.settled.Load(), Unknown: r.unknown.Load(),
 		EvictedOpen: r.evictedOpen.Load(), EvictedSettled: r.evictedSettled.Load(), LastEviction: r.lastEviction.Load(),
 	}
 }
 
-func (r *receipts) add(t *receiptTally, wall int64) {
+func (r *receiptTracker) addTally(t *receiptTally, wall int64) {
 	add := func(to *atomic.Int64, n int64) {
 		if n != 0 {
 			to.Add(n)
@@ -107,8 +107,8 @@ func (r *receipts) add(t *receiptTally, wall int64) {
 	}
 }
 
-// note must see every value that is stored. The second that it adds keeps the shared word from being written often.
-func (r *receipts) note(v *limit.Value) {
+// trackExpiry must see every value that is stored. The second that it adds keeps the shared word from being written often.
+func (r *receiptTracker) trackExpiry(v *limit.Value) {
 	for v.Kind == limit.KindReceipt {
 		if was := r.until.Load(); v.Ban <= was || r.until.CompareAndSwap(was, min(v.Ban+secondNs, limit.MaxBan)) {
 			return
@@ -134,7 +134,7 @@ func (ks *Keyspace) ReceiptPressure() (settled, lastOpenEviction int64) {
 		visitStored(tx, codec.Receipts+db, func(v *limit.Value) bool {
 			if v.Kind == limit.KindReceipt {
 				seen++
-				if victimOfReceipt(db, new(receipt.Of(v)), tx.now).class == classSettled {
+				if newReceiptVictim(db, new(receipt.Of(v)), tx.now).class == classSettled {
 					found++
 				}
 			}

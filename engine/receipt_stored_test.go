@@ -16,7 +16,7 @@ func leaveAccounts(t testing.TB, tx *Tx) {
 		key := apiKey(string(rune('a' + i)))
 		r := Request{Policy: tx.Policy([]byte("api")), Key: key, Cost: 5, ID: []byte("id"), TTL: minuteNs}
 		if i == 0 {
-			r.Key, r.Caller = withNetwork(key, []byte("(10.0.0.0/8)")), key
+			r.Key, r.Caller = networkCounterKey(key, []byte("(10.0.0.0/8)")), key
 		}
 		if err := tx.Decide(&r, limit.Consume); err != nil {
 			t.Fatal(err)
@@ -73,7 +73,7 @@ func TestReceiptsAreStored(t *testing.T) {
 				s.take("k", "open", 30, ReasonOK)
 				s.take("k", "settled", 30, ReasonOK)
 				s.take("k", "network", 30, ReasonOK, func(r *Request) {
-					r.Key, r.Caller = withNetwork(r.Key, []byte("(::1)")), r.Key
+					r.Key, r.Caller = networkCounterKey(r.Key, []byte("(::1)")), r.Key
 				})
 				s.now += second
 				s.settle("k", "settled", 10, true)
@@ -88,7 +88,7 @@ func TestReceiptsAreStored(t *testing.T) {
 				s.wantUsed("(::1)k", 5)
 				if s.now == midnight+second { // periods stay on the wall clock
 					s.do(func(tx *Tx) {
-						if used := tx.ledgerOf(apiKey("k")).Period.Used; s.policy(tx).History > 0 && used != 40 {
+						if used := tx.readHistory(apiKey("k")).Period.Used; s.policy(tx).History > 0 && used != 40 {
 							t.Errorf("the history has %d used", used)
 						}
 					})

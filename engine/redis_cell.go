@@ -19,7 +19,7 @@ func (tx *Tx) AdoptCell(key []byte, l limit.BucketLimit) error {
 		return ErrWrongType
 	}
 	fullAt := tx.now + min(tx.v.Expiry()-tx.now, l.FillNs())
-	return tx.storing(key, func() error {
+	return tx.retryOnOOM(key, func() error {
 		tx.v = view.NewBucket(limit.KindBucket, l.Params(), limit.Bucket{FullAt: fullAt})
 		return tx.b.put(tx, key)
 	})

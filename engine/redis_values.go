@@ -80,7 +80,7 @@ func (tx *Tx) Save(key []byte) error {
 	if tx.v.Kind != limit.None {
 		until = tx.v.Expiry()
 	}
-	s := tx.redis
+	s := tx.scratchMem
 	if s.value.Type == data.String {
 		return tx.storeText(key, s.value.Text(), until)
 	}
@@ -98,7 +98,7 @@ const writeLevel = 5
 // SaveRange is Save for a string, after writing part at an offset, which must not be negative. A shorter string is
 // padded with zeros.
 func (tx *Tx) SaveRange(key []byte, offset int, part []byte) error {
-	s := tx.redis
+	s := tx.scratchMem
 	if o, ok := tx.v.Object.(*data.Object); ok && tx.Level() >= writeLevel {
 		s.change, ok = o.AppendWrite(s.change[:0], offset, part)
 		if ok {
@@ -141,7 +141,7 @@ func (tx *Tx) storeText(key, text []byte, until int64) error {
 }
 
 func (tx *Tx) storeNumber(key []byte, n, until int64) error {
-	return tx.storing(key, func() error {
+	return tx.retryOnOOM(key, func() error {
 		tx.v = view.Number{Int: n, Until: until}.Value()
 		return tx.b.put(tx, key)
 	})
@@ -150,12 +150,12 @@ func (tx *Tx) storeNumber(key []byte, n, until int64) error {
 // storeData applies the change in scratch to the last key that was found.
 func (tx *Tx) storeData(key []byte) error {
 	defer tx.trimScratch()
-	return tx.storing(key, func() error {
+	return tx.retryOnOOM(key, func() error {
 		if tx.v.Kind != limit.KindData && tx.v.Kind != limit.None {
 			tx.v = limit.Value{}
-			tx.b.startEmpty()
+			tx.b.discardFoundValue()
 		}
-		tx.change = limit.Change{Data: tx.redis.change, Whole: data.IsWhole(tx.redis.change)}
+		tx.change = limit.Change{Data: tx.scratchMem.change, Whole: data.IsWhole(tx.scratchMem.change)}
 		return tx.changeObject(key, limit.KindData, limit.Params{})
 	})
 }
@@ -163,11 +163,11 @@ func (tx *Tx) storeData(key []byte) error {
 // Add adds to the number under key, or to 0, and returns the sum. The key keeps its time to live. Errors:
 // ErrWrongType, ErrNotInteger, ErrOverflow, ErrOOM, ErrKey.
 func (tx *Tx) Add(key []byte, by int64) (sum int64, err error) {
-	if d, ok := tx.b.(*direct); ok {
-		t := d.locate(tx, key, true)
+	if d, ok := tx.b.(*directBacking); ok {
+		t := d.lockAndLocate(tx, key, true)
 		if d.ref != table.NoRef {
 			if until, n, ok := t.Number(d.ref); ok && until > tx.now {
-				if sum, ok = plus(n, by); !ok {
+				if sum, ok = checkedAdd(n, by); !ok {
 					return 0, ErrOverflow
 				}
 				t.PutNumber(d.ref, sum)
@@ -197,14 +197,14 @@ func (tx *Tx) Add(key []byte, by int64) (sum int64, err error) {
 	default:
 		return 0, ErrWrongType
 	}
-	sum, ok := plus(sum, by)
+	sum, ok := checkedAdd(sum, by)
 	if !ok {
 		return 0, ErrOverflow
 	}
 	return sum, tx.storeNumber(key, sum, until)
 }
 
-func plus(a, b int64) (sum int64, ok bool) {
+func checkedAdd(a, b int64) (sum int64, ok bool) {
 	sum = a + b
 	return sum, (sum > a) == (b > 0) || b == 0
 }
@@ -240,7 +240,7 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 		return ErrWrongType
 	}
 	var reset *quota
-	if tx.ks.accounts.Load() || tx.ks.saved.Load() {
+	if tx.ks.usesAccounts.Load() || tx.ks.usesSavedCounts.Load() {
 		tx.b.find(tx, to, true)
 		reset = prepareOverwrite(tx, to)
 		tx.markReset(to)
@@ -256,7 +256,7 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 			tx.b.find(tx, to, true)
 			return tx.storeNumber(to, n, until)
 		}
-		s := tx.redis
+		s := tx.scratchMem
 		s.change = data.AppendWhole(s.change[:0], v, until)
 		tx.b.find(tx, to, true)
 		return tx.storeData(to)

@@ -18,14 +18,14 @@ type stripeTable struct {
 	db uint8
 }
 
-// written counts what a Cut, a Dump or a Frozen has encoded.
-type written struct{ n codec.Written }
+// encodeStats counts what a Cut, a Dump or a Frozen has encoded.
+type encodeStats struct{ n codec.Written }
 
 // Keys is how many changes were appended so far.
-func (w *written) Keys() int { return w.n.Keys }
+func (w *encodeStats) Keys() int { return w.n.Keys }
 
 // Level is the FormatLevel that a program needs to read what was appended so far.
-func (w *written) Level() int { return max(w.n.Level, 1) }
+func (w *encodeStats) Level() int { return max(w.n.Level, 1) }
 
 // Cut has the keys that have changed since the last Cut, all as they were at one instant. Draining it takes
 // several steps. If a key is written before its turn, its old value is saved first.
@@ -38,7 +38,7 @@ type Cut struct {
 	at       int // tables before this are drained
 	begun    bool
 	done     bool
-	written
+	encodeStats
 }
 
 // Tracks reports whether the keyspace was made with Options.Track.
@@ -65,7 +65,7 @@ func (ks *Keyspace) Cut() *Cut {
 	if !ks.track {
 		panic("engine: Cut of a keyspace that does not track changes")
 	}
-	if !ks.cutting.CompareAndSwap(false, true) {
+	if !ks.checkpointOpen.CompareAndSwap(false, true) {
 		panic("engine: Cut before the last one was drained")
 	}
 	c := &Cut{ks: ks, tables: make([]stripeTable, 0, len(ks.stripes))}
@@ -77,8 +77,8 @@ func (ks *Keyspace) Cut() *Cut {
 	c.latest = ks.Latest()
 	c.flushed = ks.flushed
 	ks.flushed = [codec.Spaces]bool{}
-	if p := ks.policies.Load(); p != ks.drained {
-		c.policies, ks.drained = p, p
+	if p := ks.policies.Load(); p != ks.checkpointed {
+		c.policies, ks.checkpointed = p, p
 	}
 	for i := range ks.stripes {
 		st := &ks.stripes[i]
@@ -119,17 +119,17 @@ func (c *Cut) Append(dst []byte, max int) (out []byte, more bool) {
 		if len(dst) >= max {
 			return dst, true
 		}
-		dst = c.step(dst, max)
+		dst = c.drainRecords(dst, max)
 	}
 	if !c.done {
 		c.done = true
-		c.ks.cutting.Store(false)
+		c.ks.checkpointOpen.Store(false)
 	}
 	return dst, false
 }
 
-// step drains a few records of the current table.
-func (c *Cut) step(dst []byte, max int) []byte {
+// drainRecords drains a few records of the current table.
+func (c *Cut) drainRecords(dst []byte, max int) []byte {
 	p := c.tables[c.at]
 	var large codec.Large
 	put := func(key []byte, v *limit.Value) {
@@ -168,7 +168,7 @@ func (ks *Keyspace) Changed() (n int64) {
 		st := &ks.stripes[i]
 		st.mu.Lock()
 		if i == 0 {
-			n = ks.flushes()
+			n = ks.nonKeyChanges()
 		}
 		for _, t := range st.tables {
 			if t != nil {
@@ -180,9 +180,9 @@ func (ks *Keyspace) Changed() (n int64) {
 	return n
 }
 
-// flushes is the number of databases that were flushed since the last cut, plus one if the policies have
+// nonKeyChanges is the number of databases that were flushed since the last cut, plus one if the policies have
 // changed. The caller has locked a stripe.
-func (ks *Keyspace) flushes() (n int64) {
+func (ks *Keyspace) nonKeyChanges() (n int64) {
 	if !ks.track {
 		return 0
 	}
@@ -191,7 +191,7 @@ func (ks *Keyspace) flushes() (n int64) {
 			n++
 		}
 	}
-	if ks.policies.Load() != ks.drained {
+	if ks.policies.Load() != ks.checkpointed {
 		n++
 	}
 	return n

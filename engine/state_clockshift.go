@@ -28,13 +28,13 @@ import (
 //
 // The chunk must have whole values, as those of Dump and Frozen have. Other errors are those of VisitChunk.
 func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
-	s, misdated, inSlot := shift{from, to}, int64(Forever), uint16(0)
+	s, misdated, inSlot := clockShift{from, to}, int64(Forever), uint16(0)
 	err := VisitChunk(chunk, func(c *Change) error {
 		switch {
 		case c.Op == OpPatch:
 			return errors.New("a patch cannot be moved to another clock: use a backup of a running server")
 		case c.Op == codec.OpPolicyFile:
-			dst = codec.AppendHead(dst, c.Op, c.DB, s.file(c.Key))
+			dst = codec.AppendHead(dst, c.Op, c.DB, s.shiftPolicyFile(c.Key))
 		case c.Op != OpPut:
 			dst = codec.AppendHead(dst, c.Op, c.DB, c.Key)
 		case c.Value.Expiry() <= from:
@@ -42,13 +42,13 @@ func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
 		case c.DB == codec.Gaps && c.Value.Kind == limit.KindData:
 			dst = s.appendStoredGap(dst, c)
 		case c.Value.Kind == limit.KindLedger:
-			since := s.ledger(c.Value.Object.(*usagehistory.Stored))
+			since := s.shiftHistory(c.Value.Object.(*usagehistory.Stored))
 			if since < misdated {
 				misdated, inSlot = since, SlotOf(c.DB, c.Key)
 			}
 			dst = codec.AppendPut(dst, c.DB, c.Key, &c.Value)
 		default:
-			s.value(c.DB, &c.Value)
+			s.shiftValue(c.DB, &c.Value)
 			dst = codec.AppendPut(dst, c.DB, c.Key, &c.Value)
 		}
 		return nil
@@ -59,30 +59,30 @@ func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
 	return dst, err
 }
 
-// shift moves instants from one clock to another.
-type shift struct{ from, to int64 }
+// clockShift moves instants from one clock to another.
+type clockShift struct{ from, to int64 }
 
-func (s shift) at(t int64) int64 { return shifted(t, s.to-s.from) }
+func (s clockShift) shiftInstant(t int64) int64 { return shiftTime(t, s.to-s.from) }
 
-// file moves the time at which the policies file was read. A damaged record is left for the loader to refuse.
-func (s shift) file(record []byte) []byte {
+// shiftPolicyFile moves the time at which the policies file was read. A damaged record is left for the loader to refuse.
+func (s clockShift) shiftPolicyFile(record []byte) []byte {
 	read, n := binary.Uvarint(record)
 	if n <= 0 || read == 0 || read > math.MaxInt64 {
 		return record
 	}
-	return append(binary.AppendUvarint(nil, uint64(s.at(int64(read)))), record[n:]...)
+	return append(binary.AppendUvarint(nil, uint64(s.shiftInstant(int64(read)))), record[n:]...)
 }
 
-// value moves a value that has not expired.
-func (s shift) value(db uint8, v *limit.Value) {
+// shiftValue moves a value that has not expired.
+func (s clockShift) shiftValue(db uint8, v *limit.Value) {
 	if v.Ban > s.from {
-		v.Ban = s.at(v.Ban)
+		v.Ban = s.shiftInstant(v.Ban)
 	} else {
 		v.Ban = 0
 	}
 	switch v.Kind {
 	case limit.KindBucket, limit.KindLeak:
-		v.SetBucket(s.bucket(v.Bucket()))
+		v.SetBucket(s.shiftBucket(v.Bucket()))
 	case limit.KindFixed, limit.KindSliding:
 		r := v.Look(s.from)
 		used := min(r.Limit-r.Remaining, 2*limit.MaxUnits)
@@ -100,29 +100,29 @@ func (s shift) value(db uint8, v *limit.Value) {
 			view.ClearUsage(v)
 		}
 		// The next decision aligns it with the calendar again.
-		s.window(&v.Limit)
+		s.shiftWindow(&v.Limit)
 	case limit.KindNumber:
 		if db > codec.Overrides {
 			// Requests move with their windows, so a reset mark must cover all requests for all their lives.
-			*v = view.Mark{At: max(s.at(view.MarkOf(v).At), s.to), Until: s.to + MaxReceiptTTL}.Value()
+			*v = view.Mark{At: max(s.shiftInstant(view.MarkOf(v).At), s.to), Until: s.to + MaxReceiptTTL}.Value()
 		} else {
 			n := view.NumberOf(v)
-			n.Until = s.at(n.Until)
+			n.Until = s.shiftInstant(n.Until)
 			*v = n.Value()
 		}
 	case limit.KindLayers:
-		v.Object.(*layers.Record).Shift(s.at)
+		v.Object.(*layers.Record).Shift(s.shiftInstant)
 	case limit.KindGrants:
-		v.Object.(*grants.Account).Shift(s.window, s.at)
+		v.Object.(*grants.Account).Shift(s.shiftWindow, s.shiftInstant)
 	case limit.KindReceipt:
 		r := receipt.Of(v)
-		s.receipt(&r)
+		s.shiftReceipt(&r)
 		r.Store(v)
 	case limit.KindLog:
 		old, moved := v.Log(), new(limit.Log)
 		for i := range old.Len() {
 			if at, cost := old.At(i); at+view.Period(v.Limit) > s.from {
-				moved.Apply(limit.LogChange{At: s.at(at), Cost: cost})
+				moved.Apply(limit.LogChange{At: s.shiftInstant(at), Cost: cost})
 			}
 		}
 		v.Object = moved
@@ -130,46 +130,46 @@ func (s shift) value(db uint8, v *limit.Value) {
 		old, moved := v.Leases(), new(limit.Leases)
 		for i := range old.Len() {
 			if l := old.At(i); l.Expiry > s.from {
-				moved.Apply(limit.LeaseChange{Now: s.to, ID: []byte(l.ID), Cost: l.Cost, Expiry: s.at(l.Expiry)})
+				moved.Apply(limit.LeaseChange{Now: s.to, ID: []byte(l.ID), Cost: l.Cost, Expiry: s.shiftInstant(l.Expiry)})
 			}
 		}
 		v.Object = moved
 	case limit.KindLoans:
-		v.Object.(*loans.Bucket).Shift(s.bucket, s.at)
+		v.Object.(*loans.Bucket).Shift(s.shiftBucket, s.shiftInstant)
 	case limit.KindData:
 		o := v.Object.(*data.Object)
-		until := s.at(o.Until(v.Limit))
+		until := s.shiftInstant(o.Until(v.Limit))
 		change := data.AppendLife(nil, until)
-		if (db == codec.Overrides || isSaved(int(db))) && o.Type() == data.String {
+		if (db == codec.Overrides || isSavedCountDB(int(db))) && o.Type() == data.String {
 			var record data.Value
 			o.Open(&record)
-			record.SetText(s.record(db, record.Text()))
+			record.SetText(s.shiftRecord(db, record.Text()))
 			change = data.AppendWhole(nil, &record, until)
 		}
 		o.Change(&limit.Change{Data: change})
 	}
 }
 
-// record moves an override or the saved counts of a key.
-func (s shift) record(db uint8, text []byte) []byte {
+// shiftRecord moves an override or the saved counts of a key.
+func (s clockShift) shiftRecord(db uint8, text []byte) []byte {
 	if db == codec.Overrides {
-		return policy.ShiftOverride(text, s.at)
+		return policy.ShiftOverride(text, s.shiftInstant)
 	}
 	end, text := savedcount.CutOverrideEnd(text, s.from)
 	if end.Until != 0 {
-		end = savedcount.OverrideEnd{At: min(s.at(end.At), limit.MaxBan), Until: min(s.at(end.Until), limit.MaxBan)}
+		end = savedcount.OverrideEnd{At: min(s.shiftInstant(end.At), limit.MaxBan), Until: min(s.shiftInstant(end.Until), limit.MaxBan)}
 	}
 	counts := savedcount.Decode(nil, text, s.from)
-	counts.Shift(s.window)
+	counts.Shift(s.shiftWindow)
 	return counts.Append(end.Append(nil))
 }
 
-// ledger moves a history, and returns since when its usage is in the wrong period, unix ns, or Forever.
-func (s shift) ledger(stored *usagehistory.Stored) int64 {
+// shiftHistory moves a history, and returns since when its usage is in the wrong period, unix ns, or Forever.
+func (s clockShift) shiftHistory(stored *usagehistory.Stored) int64 {
 	var l usagehistory.Ledger
 	stored.Unpack(&l)
 	expires := l.Expires
-	m, misdated := l.ResetClock(s.to, func(t int64) int64 { return min(s.at(t), limit.MaxBan) })
+	m, misdated := l.ResetClock(s.to, func(t int64) int64 { return min(s.shiftInstant(t), limit.MaxBan) })
 	// Its end may be from before the clock stepped. Histories.Review finds the right one.
 	l.Retain(max(l.Expires, min(expires, s.to+maxGrace)))
 	stored.Pack(&l)
@@ -181,16 +181,16 @@ func (s shift) ledger(stored *usagehistory.Stored) int64 {
 
 // appendGap appends the gap of usage that is misdated since a time, unix ns. Other chunks may have the same gap with another
 // beginning, so that is a part of its key.
-func (s shift) appendGap(dst []byte, since int64, inSlot uint16) []byte {
+func (s clockShift) appendGap(dst []byte, since int64, inSlot uint16) []byte {
 	const hour = 60 * minuteNs
 	g := gap.Gap{Cause: gap.Clock, From: since / hour * hour, To: s.to, DB: gap.AllDatabases}
-	key := fmt.Appendf(binary.BigEndian.AppendUint16(nil, inSlot), "%s %d", g.ID(), g.From/hour) // see slotPrefix
+	key := fmt.Appendf(binary.BigEndian.AppendUint16(nil, inSlot), "%s %d", g.ID(), g.From/hour) // see ownedSlotPrefix
 	return appendPutGap(dst, key, g)
 }
 
 // appendStoredGap deletes an open gap of misdated usage if all its periods are rewound, since each ledger then moves its
 // usage back or leaves a gap of its own. Otherwise that gap stays, without its future.
-func (s shift) appendStoredGap(dst []byte, c *Change) []byte {
+func (s clockShift) appendStoredGap(dst []byte, c *Change) []byte {
 	var record data.Value
 	c.Value.Object.(*data.Object).Open(&record)
 	g := gap.Decode(record.Text())
@@ -212,23 +212,23 @@ func appendPutGap(dst, key []byte, g gap.Gap) []byte {
 	return codec.AppendPut(dst, codec.Gaps, key, &v)
 }
 
-// window moves the bounds of a calendar window.
-func (s shift) window(l *limit.Params) {
+// shiftWindow moves the bounds of a calendar window.
+func (s clockShift) shiftWindow(l *limit.Params) {
 	w := limit.CalendarLimitOf(*l)
 	if w.End == limit.LifetimeEnd {
 		return
 	}
-	w.Start = s.at(w.Start) / secondNs * secondNs
-	w.End = (max(s.at(w.End), 1) + secondNs - 1) / secondNs * secondNs
+	w.Start = s.shiftInstant(w.Start) / secondNs * secondNs
+	w.End = (max(s.shiftInstant(w.End), 1) + secondNs - 1) / secondNs * secondNs
 	*l = w.Params()
 }
 
-// receipt keeps a request in the current window if and only if it was there.
-func (s shift) receipt(r *receipt.Receipt) {
-	at := min(s.at(r.At), limit.MaxTime)
+// shiftReceipt keeps a request in the current window if and only if it was there.
+func (s clockShift) shiftReceipt(r *receipt.Receipt) {
+	at := min(s.shiftInstant(r.At), limit.MaxTime)
 	switch r.Kind {
 	case limit.KindCalendar:
-		s.window(&r.Limit)
+		s.shiftWindow(&r.Limit)
 	case limit.KindFixed, limit.KindSliding:
 		period := view.Period(r.Limit)
 		start := s.to - s.to%period
@@ -241,10 +241,10 @@ func (s shift) receipt(r *receipt.Receipt) {
 	r.At, r.Seq = at, 0
 }
 
-// bucket keeps one that is full by now too, because the tokens of an expired loan refill from an earlier time on.
-func (s shift) bucket(b limit.Bucket) limit.Bucket {
-	if b.FullAt == 0 || s.at(b.FullAt) == 0 {
+// shiftBucket keeps one that is full by now too, because the tokens of an expired loan refill from an earlier time on.
+func (s clockShift) shiftBucket(b limit.Bucket) limit.Bucket {
+	if b.FullAt == 0 || s.shiftInstant(b.FullAt) == 0 {
 		return limit.Bucket{}
 	}
-	return limit.Bucket{FullAt: s.at(b.FullAt), Rem: b.Rem}
+	return limit.Bucket{FullAt: s.shiftInstant(b.FullAt), Rem: b.Rem}
 }

@@ -18,7 +18,7 @@ type Dump struct {
 	stripe int
 	db     int
 	at     uint64
-	written
+	encodeStats
 }
 
 // Dump begins to read all keys. There may be several at once, beside decisions and cuts.

@@ -28,9 +28,9 @@ func (ks *Keyspace) SetJournal(j Journal) {
 	ks.journal = j
 }
 
-// emit ends a record and appends it to the journal. It returns the memory for the next one. The caller has locked
+// appendToJournal ends a record and appends it to the journal. It returns the memory for the next one. The caller has locked
 // the stripes of all its keys, so the records of a key are in order.
-func (ks *Keyspace) emit(entries []byte) []byte {
+func (ks *Keyspace) appendToJournal(entries []byte) []byte {
 	record := codec.EndRecord(entries, ks.Latest())
 	ks.journal.Append(record)
 	if cap(record) > maxScratch {
@@ -47,26 +47,26 @@ type unjournaled struct {
 	emitted int64 // decided, at the last record
 }
 
-// journal must be called before the locks are released.
-func (d *direct) journal() {
+// flushJournal must be called before the locks are released.
+func (d *directBacking) flushJournal() {
 	if d.ks.journal != nil { // this part is inlined
-		d.emitPending()
+		d.journalPending()
 	}
 }
 
-func (d *direct) emitPending() {
+func (d *directBacking) journalPending() {
 	if u := &d.pending; len(u.entries) > 0 || u.decided != u.emitted {
-		u.entries, u.emitted = d.ks.emit(u.entries), u.decided
+		u.entries, u.emitted = d.ks.appendToJournal(u.entries), u.decided
 	}
 }
 
 // journalPut records that key holds tx.v.
-func (d *direct) journalPut(tx *Tx, key []byte) {
+func (d *directBacking) journalPut(tx *Tx, key []byte) {
 	d.pending.entries = codec.AppendPut(d.pending.entries, tx.db, key, &tx.v)
 }
 
-// onlyBans reports whether tx.v has the stored object and limit, so that the journal needs no copy of them.
-func (d *direct) onlyBans(tx *Tx) bool {
+// onlyBanChanged reports whether tx.v has the stored object and limit, so that the journal needs no copy of them.
+func (d *directBacking) onlyBanChanged(tx *Tx) bool {
 	if tx.v.Object == nil || d.ref == table.NoRef {
 		return false
 	}
@@ -75,8 +75,8 @@ func (d *direct) onlyBans(tx *Tx) bool {
 	return stored.Object == tx.v.Object && stored.Limit == tx.v.Limit
 }
 
-// journalFlush records that the databases from first to last are empty. The caller holds all locks.
-func (ks *Keyspace) journalFlush(first, last int) {
+// journalFlushDB records that the databases from first to last are empty. The caller holds all locks.
+func (ks *Keyspace) journalFlushDB(first, last int) {
 	if ks.journal == nil {
 		return
 	}
@@ -86,12 +86,12 @@ func (ks *Keyspace) journalFlush(first, last int) {
 			w.Head(codec.EffectFlush, 0, uint8(base+db), nil)
 		}
 	}
-	ks.emit(w.Dst)
+	ks.appendToJournal(w.Dst)
 }
 
-// policyEntry encodes a change of the policies, or returns nil without a journal. It takes long with many policies,
+// policyJournalEntry encodes a change of the policies, or returns nil without a journal. It takes long with many policies,
 // so it runs before the stripes are locked.
-func (ks *Keyspace) policyEntry(old, next *policy.Set) []byte {
+func (ks *Keyspace) policyJournalEntry(old, next *policy.Set) []byte {
 	if ks.journal == nil {
 		return nil
 	}
@@ -100,14 +100,14 @@ func (ks *Keyspace) policyEntry(old, next *policy.Set) []byte {
 	return w.Dst
 }
 
-// journal records the write set of Atomic before it is applied, or only the time if keep is false.
-func (o *Overlay) journal(keep bool) {
-	if len(o.mine) == 0 || o.ks.journal == nil {
+// journalWriteSet records the write set of Atomic before it is applied, or only the time if keep is false.
+func (o *Overlay) journalWriteSet(keep bool) {
+	if len(o.lockedStripes) == 0 || o.ks.journal == nil {
 		return
 	}
 	entries := o.bytes[:0]
 	if keep && o.writes > 0 {
 		entries = o.Append(codec.BeginEffectsEntry(entries, o.tx.now))
 	}
-	o.bytes = o.ks.emit(entries)
+	o.bytes = o.ks.appendToJournal(entries)
 }

@@ -28,8 +28,8 @@ func (ks *Keyspace) Replay(record []byte) error {
 			ks.unlockAll()
 		case codec.EntryEffects:
 			old := ks.policies.Load()
-			err = ks.applyEffects(e.Now, e.Effects)
-			ks.dropOverrides(old, ks.policies.Load()) // after the keys, as Atomic does
+			err = ks.applyWriteSet(e.Now, e.Effects)
+			ks.startReapingOrphans(old, ks.policies.Load()) // after the keys, as Atomic does
 		default:
 			err = ks.replayKey(e)
 		}
@@ -64,16 +64,16 @@ func (ks *Keyspace) replayKey(e *codec.Entry) error {
 	case e.Op == OpDelete:
 		return nil
 	case e.Op == OpPut:
-		ks.receipts.note(&e.Value)
-		return refusal(t.Put(hash, e.Key, ref, &e.Value))
+		ks.receipts.trackExpiry(&e.Value)
+		return mapTableError(t.Put(hash, e.Key, ref, &e.Value))
 	case e.Op == codec.EntryBan && old.Object != nil:
 		old.Ban = e.Value.Ban
-		return refusal(t.Put(hash, e.Key, ref, &old))
+		return mapTableError(t.Put(hash, e.Key, ref, &old))
 	case e.Op == codec.EntryCreate, e.Op == codec.EntryPatch && old.Kind == k:
 		if err := e.CanPatch(old.ObjectOf(k)); err != nil {
 			return err
 		}
-		return refusal(t.ChangeObject(hash, e.Key, ref, k, e.Value.Limit, &e.Patch))
+		return mapTableError(t.ChangeObject(hash, e.Key, ref, k, e.Value.Limit, &e.Patch))
 	}
 	return fmt.Errorf("%w: a change to an object where there is a value of kind %d", ErrDamaged, old.Kind)
 }

@@ -27,8 +27,8 @@ func (ks *Keyspace) loadChunk(chunk []byte, load func(*Change) error) error {
 	defer func() {
 		if changed != nil {
 			ks.lockAll() // setPolicies would also delete overrides, but they have their own changes here
-			ks.replacePolicies(changed)
-			ks.drained = changed
+			ks.setPoliciesLocked(changed)
+			ks.checkpointed = changed
 			ks.unlockAll()
 		}
 	}()
@@ -47,7 +47,7 @@ func (ks *Keyspace) loadChunk(chunk []byte, load func(*Change) error) error {
 func (ks *Keyspace) loadChange(c *Change, latest int64) error {
 	if c.Op == OpFlushDB {
 		ks.lockAll()
-		ks.flush(int(c.DB), int(c.DB))
+		ks.flushDBRange(int(c.DB), int(c.DB))
 		ks.flushed[c.DB] = false
 		ks.unlockAll()
 		return nil
@@ -68,7 +68,7 @@ func (ks *Keyspace) loadChange(c *Change, latest int64) error {
 // Replace is Reset, Advance to latest, and LoadAll. The policies stay until the first chunk replaces
 // them in one step, because gateways read them and their attachments without a lock.
 func (ks *Keyspace) Replace(latest int64, spawn func(func()), chunks func(load func(chunk []byte) error) error) error {
-	ks.review.markReplicated()
+	ks.historySweeper.markReplicated()
 	ks.lockAll()
 	ks.resetKeys()
 	ks.unlockAll()
@@ -102,7 +102,7 @@ func (st *stripe) loadValue(ks *Keyspace, hash uint64, op Op, db uint8, key []by
 			t = ks.newTable(db)
 			st.tables[db] = t
 		}
-		ks.receipts.note(v)
+		ks.receipts.trackExpiry(v)
 		return t.Load(hash, key, v)
 	}
 	if t == nil {

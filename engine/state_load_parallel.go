@@ -19,8 +19,8 @@ const (
 	roundBytes = 1 << 20
 	// maxHelpers is as many as one goroutine can decode for.
 	maxHelpers = 3
-	// loadAhead is how many keys are prefetched together.
-	loadAhead = 32
+	// loadPrefetch is how many keys are prefetched together.
+	loadPrefetch = 32
 )
 
 // LoadAll is Load of each of the chunks, but faster for a large state. chunks must stop at an error of load, and return
@@ -124,13 +124,13 @@ func (l *loader) add(c *Change) error {
 func (l *loader) startRound() {
 	l.nextRound()
 	if l.helpers == 0 {
-		l.applyUnclaimed() // while the round is in the cache
+		l.applyUnclaimedStripes() // while the round is in the cache
 	}
 	for range l.helpers {
 		l.helping.Add(1)
 		l.spawn(func() {
 			defer l.helping.Done()
-			l.applyUnclaimed()
+			l.applyUnclaimedStripes()
 		})
 	}
 }
@@ -145,7 +145,7 @@ func (l *loader) nextRound() {
 }
 
 func (l *loader) finishRound() {
-	l.applyUnclaimed()
+	l.applyUnclaimedStripes()
 	l.helping.Wait()
 }
 
@@ -155,7 +155,7 @@ func (l *loader) drain() {
 	l.finishRound()
 }
 
-func (l *loader) applyUnclaimed() {
+func (l *loader) applyUnclaimedStripes() {
 	for n := int32(len(l.ks.stripes)); l.claimed.Load() < n; {
 		if stripeIndex := l.claimed.Add(1) - 1; stripeIndex < n {
 			l.apply(l.applying, int(stripeIndex))
@@ -168,9 +168,9 @@ func (l *loader) apply(r *round, stripeIndex int) {
 	st, changes, keys := &l.ks.stripes[stripeIndex], r.changes, r.keys
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	var probes [loadAhead]table.Probe
+	var probes [loadPrefetch]table.Probe
 	var sink uint64
-	for group := range slices.Chunk(r.byStripe[stripeIndex], loadAhead) {
+	for group := range slices.Chunk(r.byStripe[stripeIndex], loadPrefetch) {
 		for i, at := range group {
 			q := &changes[at]
 			probes[i] = table.Probe{Table: st.tables[q.db], Hash: q.hash}

@@ -20,13 +20,13 @@ func (ks *Keyspace) Apply(now int64, effects []byte) error {
 	if now < 0 || now > limit.MaxTime {
 		return codec.ErrApplied(now)
 	}
-	ks.review.markReplicated()
+	ks.historySweeper.markReplicated()
 	ks.Advance(now)
-	return ks.applyEffects(now, effects)
+	return ks.applyWriteSet(now, effects)
 }
 
-func (ks *Keyspace) applyEffects(now int64, effects []byte) error {
-	r := codec.EffectReader{B: effects, Now: now}
+func (ks *Keyspace) applyWriteSet(now int64, writeSet []byte) error {
+	r := codec.EffectReader{B: writeSet, Now: now}
 	var e codec.RawEffect
 	var changed *policy.Set // nil: unchanged
 	for {
@@ -50,7 +50,7 @@ func (ks *Keyspace) applyEffects(now int64, effects []byte) error {
 		}
 		if e.Op == codec.EffectFlush {
 			ks.lockAll()
-			ks.flush(int(e.Db), int(e.Db))
+			ks.flushDBRange(int(e.Db), int(e.Db))
 			ks.unlockAll()
 			continue
 		}
@@ -86,7 +86,7 @@ func (st *stripe) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect
 		ref, *v = table.NoRef, limit.Value{}
 	}
 	if ref == table.NoRef && e.Op != codec.EffectDelete {
-		st.noteNewRecord(ks, e.Db, hash, e.Key, now)
+		st.trackOverdraft(ks, e.Db, hash, e.Key, now)
 	}
 	switch e.Op {
 	case codec.EffectDelete:
@@ -100,8 +100,8 @@ func (st *stripe) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect
 	if e.V.Expiry() <= now {
 		return fmt.Errorf("%w: a value that has run out", ErrDamaged)
 	}
-	ks.receipts.note(&e.V)
-	return refusal(t.Put(hash, e.Key, ref, &e.V))
+	ks.receipts.trackExpiry(&e.V)
+	return mapTableError(t.Put(hash, e.Key, ref, &e.V))
 }
 
 // applyBan sets the ban of an object to that of the effect.
@@ -109,7 +109,7 @@ func applyBan(t *table.Table, hash uint64, e *codec.RawEffect) error {
 	var v limit.Value
 	if ref := t.Get(hash, e.Key, &v); ref != table.NoRef && v.Ban != e.V.Ban {
 		v.Ban = e.V.Ban
-		return refusal(t.Put(hash, e.Key, ref, &v))
+		return mapTableError(t.Put(hash, e.Key, ref, &v))
 	}
 	return nil
 }
@@ -137,7 +137,7 @@ func applyChanges(t *table.Table, hash uint64, ref table.Ref, v *limit.Value, no
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 		if err := t.ChangeObject(hash, e.Key, ref, k, e.V.Limit, c); err != nil {
-			return refusal(err)
+			return mapTableError(err)
 		}
 		if ref == table.NoRef {
 			ref = t.Get(hash, e.Key, v)

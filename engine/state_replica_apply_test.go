@@ -284,7 +284,7 @@ func TestSizeHoldsForTheLargestEffects(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 			continue
 		}
-		if r.o.Size() > effectBytes+len(key) {
+		if r.o.Size() > writeBytes+len(key) {
 			t.Errorf("%s: Size says %d for one key", what, r.o.Size())
 		}
 		if len(r.commit(t, last)) == 0 { // compares with Size

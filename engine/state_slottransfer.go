@@ -78,7 +78,7 @@ func AppendDelete(dst []byte, db uint8, key []byte) []byte {
 // Install applies what ExportPolicies, and after it Export and AppendDelete, have written, at time now, unix ns. It
 // is to Apply what whole values are to effects, and has the same rules. Unlike Load it may run beside a Frozen.
 func (ks *Keyspace) Install(now int64, chunk []byte) error {
-	ks.review.markReplicated()
+	ks.historySweeper.markReplicated()
 	ks.Advance(now)
 	var want *policy.Set
 	replace := func() (err error) {
@@ -100,7 +100,7 @@ func (ks *Keyspace) Install(now int64, chunk []byte) error {
 		case c.Op.OfPolicies() && want != nil:
 			return codec.ChangePolicies(want, c.Op, c.Key)
 		case c.Op == OpPut, c.Op == OpDelete:
-			return errors.Join(replace(), ks.install(now, c))
+			return errors.Join(replace(), ks.installKey(now, c))
 		}
 		return fmt.Errorf("%w: operation %d among whole values", ErrDamaged, c.Op)
 	})
@@ -110,7 +110,7 @@ func (ks *Keyspace) Install(now int64, chunk []byte) error {
 	return replace()
 }
 
-func (ks *Keyspace) install(now int64, c *Change) error {
+func (ks *Keyspace) installKey(now int64, c *Change) error {
 	hash := ks.hash(c.Key)
 	st := ks.stripeOf(hash)
 	st.mu.Lock()

@@ -32,14 +32,14 @@ type Frozen struct {
 	tables   []stripeTable
 	at       int // tables before this are done
 	closed   bool
-	written
+	encodeStats
 }
 
 // Freeze opens a view. It locks all stripes for some microseconds. Only one view can be open; otherwise the
 // error is ErrFrozen. If an Apply is running, the view may contain a part of it, so the caller must prevent
 // that if it matters.
 func (ks *Keyspace) Freeze() (*Frozen, error) {
-	if !ks.viewing.CompareAndSwap(false, true) {
+	if !ks.snapshotOpen.CompareAndSwap(false, true) {
 		return nil, ErrFrozen
 	}
 	f := &Frozen{ks: ks, tables: make([]stripeTable, 0, len(ks.stripes))}
@@ -88,12 +88,12 @@ func (f *Frozen) walk(max int, size func() int, put func(db uint8, key []byte, v
 		p := &f.tables[f.at]
 		var large codec.Large
 		showPut := func(key []byte, v *limit.Value) {
-			if !(hasOwner(p.db) && isOrphan(f.owners, key, v, scratch)) && !large.Take(key, v) {
+			if !(isPolicyOwnedDB(p.db) && isOrphan(f.owners, key, v, scratch)) && !large.Take(key, v) {
 				put(p.db, key, v)
 			}
 		}
 		showSaved := func(key, value []byte) {
-			if hasOwner(p.db) {
+			if isPolicyOwnedDB(p.db) {
 				if v, _, err := limit.DecodeValue(value); err == nil && isOrphan(f.owners, key, &v, scratch) {
 					return
 				}
@@ -136,7 +136,7 @@ func (f *Frozen) Close() {
 		}
 		f.tables[f.at] = stripeTable{}
 	}
-	f.ks.viewing.Store(false)
+	f.ks.snapshotOpen.Store(false)
 }
 
 // Hash reads the rest of the view and returns a hash of its keys and values, the policies and Latest. Equal

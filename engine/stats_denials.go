@@ -19,10 +19,10 @@ type Refusals = deniallog.Run
 func (tx *Tx) Refusals(key []byte, count int) (all []Refusals, since int64) {
 	hash := tx.ks.hash(key)
 	tx.End()
-	since = tx.ks.begun.Load()
-	if st := tx.b.lock(tx.ks.stripeIndexOf(hash)); st != nil {
-		all, since = st.refusals.Of(txstats.ID(hash, tx.db), count), max(since, st.refusals.Since())
-		tx.b.unlock(st)
+	since = tx.ks.denialLogStart.Load()
+	if st := tx.b.lockStripe(tx.ks.stripeIndexOf(hash)); st != nil {
+		all, since = st.denials.Of(txstats.ID(hash, tx.db), count), max(since, st.denials.Since())
+		tx.b.unlockStripe(st)
 	}
 	for i := range all {
 		all[i].Minute = tx.wallMinute(all[i].Minute)
@@ -34,10 +34,10 @@ func (tx *Tx) Refusals(key []byte, count int) (all []Refusals, since int64) {
 func (tx *Tx) AddRefusal(key []byte, why Reason, waitMs int64) {
 	hash := tx.ks.hash(key)
 	tx.End()
-	if st := tx.b.lock(tx.ks.stripeIndexOf(hash)); st != nil {
-		st.count(tx.now, tx.db, hash, key, false, true)
-		st.refusals.Add(txstats.ID(hash, tx.db), tx.db, key, tx.now, why, waitMs)
-		tx.b.unlock(st)
+	if st := tx.b.lockStripe(tx.ks.stripeIndexOf(hash)); st != nil {
+		st.countDecision(tx.now, tx.db, hash, key, false, true)
+		st.denials.Add(txstats.ID(hash, tx.db), tx.db, key, tx.now, why, waitMs)
+		tx.b.unlockStripe(st)
 	}
 }
 
@@ -51,16 +51,16 @@ type Refused struct {
 // latest first, at most count. Upper and lower case are the same for ASCII letters. No key that was refused
 // after since, unix ns, is missing.
 func (tx *Tx) FindRefused(part []byte, count int) (all []Refused, since int64) {
-	since = tx.ks.begun.Load()
+	since = tx.ks.denialLogStart.Load()
 	tx.End()
 	var m deniallog.Memory
 	for i := range tx.ks.stripes {
-		st := tx.b.lock(i)
+		st := tx.b.lockStripe(i)
 		if st == nil {
 			return nil, tx.Wall(since)
 		}
-		m.Copy(&st.refusals)
-		tx.b.unlock(st)
+		m.Copy(&st.denials)
+		tx.b.unlockStripe(st)
 		left := count
 		since = max(since, m.Find(tx.db, part, func(key []byte, r Refusals) bool {
 			r.Minute = tx.wallMinute(r.Minute)
@@ -82,11 +82,11 @@ func SortRefused(all []Refused) {
 
 // BeginRefusals forgets all refusals. From then on, Refusals returns now, unix ns, as since.
 func (ks *Keyspace) BeginRefusals(now int64) {
-	ks.begun.Store(now)
+	ks.denialLogStart.Store(now)
 	for i := range ks.stripes {
 		st := &ks.stripes[i]
 		st.mu.Lock()
-		st.refusals.Reset()
+		st.denials.Reset()
 		st.mu.Unlock()
 	}
 }

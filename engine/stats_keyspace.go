@@ -39,7 +39,7 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		Memory:    ks.budget.Used(),
 		MaxMemory: ks.budget.Max(),
 		Forgotten: ks.forgotten.Load(),
-		Disputed:  ks.disagreed.Load(),
+		Disputed:  ks.conflictCount.Load(),
 		Policies:  ks.policies.Load().Len(),
 		Receipts:  ks.ReceiptStats(),
 
@@ -51,11 +51,11 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		st := &ks.stripes[i]
 		st.mu.Lock()
 		if i == 0 {
-			s.Changed = ks.flushes()
+			s.Changed = ks.nonKeyChanges()
 		}
 		s.Unnamed[0] += st.allowed
-		s.Unnamed[1] += st.refused
-		byPolicy := st.gone
+		s.Unnamed[1] += st.denied
+		byPolicy := st.deletedCounts
 		for i := range st.counts {
 			byPolicy.Add(&st.counts[i])
 		}
@@ -66,9 +66,9 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		for db, t := range st.tables {
 			if t != nil && keys && db > codec.Overrides {
 				s.Changed += int64(t.Dirty())
-				if isLedgers(db) {
+				if isHistoryDB(db) {
 					s.Histories += int64(t.CountLive(now))
-				} else if isGrants(db) {
+				} else if isGrantDB(db) {
 					s.Granted += int64(t.CountLive(now))
 				}
 			} else if t != nil && keys {
@@ -86,7 +86,7 @@ func (ks *Keyspace) Stats(now int64) Stats {
 		st.mu.Unlock()
 	}
 	if keys {
-		s.OpenGaps = GapsOf(ks.Begin(0)).countOpen()
+		s.OpenGaps = GapsOf(ks.Begin(0)).countUnaccepted()
 	}
 	s.Allowed += s.Unnamed[0]
 	s.Refused += s.Unnamed[1]

@@ -22,7 +22,7 @@ type Note struct {
 }
 
 // newNotes makes Notes with room for so many.
-func newNotes(room int) *Notes { return &Notes{waiting: make(chan Note, room)} }
+func newNotes(capacity int) *Notes { return &Notes{waiting: make(chan Note, capacity)} }
 
 // Take returns the notes since the last Take, and how many more did not fit.
 func (n *Notes) Take() (notes []Note, more int64) {
@@ -50,16 +50,16 @@ func (n *Notes) Add(db uint8, key []byte, policy string, cost, capacity int64) {
 
 // How many notes there is room for. This limits the lines that each Take can add to a log.
 const (
-	roomForBans      = 8
-	roomForTooCostly = 1
-	roomForDisputed  = 1
+	maxBanNotes       = 8
+	maxTooCostlyNotes = 1
+	maxConflictNotes  = 1
 )
 
 // Bans has a note for each new ban, except under policies in SHADOW.
 func (ks *Keyspace) Bans() *Notes { return ks.bans }
 
 // Disputed has a note for each request that Stats.Disputed counts.
-func (ks *Keyspace) Disputed() *Notes { return ks.disputed }
+func (ks *Keyspace) Disputed() *Notes { return ks.conflictNotes }
 
 // TooCostly has the notes of Tx.TooCostly.
 func (ks *Keyspace) TooCostly() *Notes { return ks.tooCostly }

@@ -11,8 +11,8 @@ import (
 // PolicyCounts counts the decisions of a policy. See limit.Counts.
 type PolicyCounts = policy.Counts
 
-// countsOf returns the counts of a slot. The caller has locked the stripe.
-func (st *stripe) countsOf(slot uint32) *PolicyCounts {
+// policyCounts returns the counts of a slot. The caller has locked the stripe.
+func (st *stripe) policyCounts(slot uint32) *PolicyCounts {
 	if int(slot) >= len(st.counts) {
 		st.counts = append(st.counts, make([]PolicyCounts, int(slot)+1-len(st.counts))...)
 	}
@@ -59,25 +59,25 @@ func (tx *Tx) PolicyStats() []PolicyStats {
 	return out
 }
 
-// countLoan counts what a borrower has decided since its last report. It finds the key again.
-func (tx *Tx) countLoan(p *Policy, key []byte, g *Grant, more LoanTotals) {
+// countLoanReport counts what a borrower has decided since its last report. It finds the key again.
+func (tx *Tx) countLoanReport(p *Policy, key []byte, g *Grant, more LoanTotals) {
 	c := PolicyCounts{
 		Allowed: min(more.Allowed, maxReported), Refused: min(more.Refused, maxReported), Banned: min(more.Banned, maxReported),
 		Units: more.Used, Borrows: 1, Lent: g.Allowed, Spent: more.Used, Returned: more.Back,
 	}
 	c.Local = c.Allowed + c.Refused + c.Banned
-	why := max(g.Reason, ReasonQuota)
-	if why == ReasonReduced {
+	reason := max(g.Reason, ReasonQuota)
+	if reason == ReasonReduced {
 		c.Refused, c.Reduced = 0, c.Refused
 	} else if c.Banned > 0 {
-		why = max(why, ReasonBanned)
+		reason = max(reason, ReasonBanned)
 	}
 	if g.Lost {
 		c.Lost = 1
 	}
 	tx.b.find(tx, key, true)
-	tx.b.reported(tx, key, c.Allowed, c.Local-c.Allowed, why, g.WaitMs)
-	if !tx.ks.unwatched {
+	tx.b.countBorrowerReport(tx, key, c.Allowed, c.Local-c.Allowed, reason, g.WaitMs)
+	if !tx.ks.statsOff {
 		tx.b.policyCounts(p).Add(&c)
 	}
 }

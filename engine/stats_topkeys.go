@@ -21,7 +21,7 @@ type Heavy struct {
 func (tx *Tx) Top(denied bool, count int) []Heavy {
 	var all []Heavy
 	tx.eachStripe(func(st *stripe) {
-		st.watch.Top(tx.now, denied, func(db uint8, key []byte, estimate, bound int64) {
+		st.topKeys.Top(tx.now, denied, func(db uint8, key []byte, estimate, bound int64) {
 			if db == tx.db && estimate > 0 {
 				all = append(all, Heavy{slices.Clone(key), estimate, bound})
 			}

@@ -12,19 +12,19 @@ import (
 // at once, which is enough for commands on single keys. For several keys it locks all their stripes. The other
 // backing is an Overlay, which keeps changes until others have agreed on them.
 type Tx struct {
-	b       backing
-	overlay *Overlay // b, if that is an Overlay; else nil. Only the files tx*.go may use this field
-	ks      *Keyspace
-	now     int64
-	ahead   int64 // of the wall clock, ns: see SetAhead
-	db      uint8
+	b           backing
+	overlay     *Overlay // b, if that is an Overlay; else nil. Only the files tx*.go may use this field
+	ks          *Keyspace
+	now         int64
+	clockOffset int64 // of the wall clock, ns: see SetAhead
+	db          uint8
 
 	foundDB      uint8 // the database of the key that was found last: see checkCursor
 	levelsBehind uint8 // of FormatLevel: see BeginRead
 
 	byPolicy bool // the policy counts the decision
 
-	probe     probing         // see Probe
+	probe     probeState      // see Probe
 	preparing bool            // see Prepare
 	owns      *slot.Ownership // see Confine
 
@@ -33,13 +33,13 @@ type Tx struct {
 	v      limit.Value
 	change limit.Change // the change to an object; here for the same reason
 
-	direct direct
-	locked lockedKeys
-	redis  *scratch // nil until it is needed
-	extra  extraHeadroom
-	shared shared
+	direct     directBacking
+	locked     lockedKeys
+	scratchMem *scratch // nil until it is needed
+	extra      extraHeadroom
+	shared     sharedCounters
 
-	unevicted int64 // bytes: see evictLater
+	unevicted int64 // bytes: see deferEviction
 }
 
 // Begin starts a transaction on database 0 at time now, unix ns within 0 … limit.MaxTime, or at the latest
@@ -65,7 +65,7 @@ func (ks *Keyspace) BeginInto(tx *Tx, now int64) {
 	tx.b = &tx.direct
 	tx.overlay = nil
 	tx.db = 0
-	tx.now, tx.ahead = min(max(now, ks.latest.Load()), limit.MaxTime), ks.ahead.Load()
+	tx.now, tx.clockOffset = min(max(now, ks.latest.Load()), limit.MaxTime), ks.clockOffset.Load()
 }
 
 // Now is the time of the transaction. Reading or deciding on a key advances it if another transaction has
@@ -85,7 +85,7 @@ func (tx *Tx) Select(db uint8) { tx.db = db }
 
 // End releases the locks. The Tx can still be used, and then locks again.
 func (tx *Tx) End() {
-	tx.b.release()
+	tx.b.releaseLocks()
 	if tx.unevicted > 0 && tx.locksKeyByKey() {
 		tx.evictReceipts(0)
 	}
@@ -96,9 +96,9 @@ func (tx *Tx) eachStripe(f func(*stripe)) {
 	tx.shared.walks++
 	tx.End()
 	for i := range tx.ks.stripes {
-		if st := tx.b.lock(i); st != nil {
+		if st := tx.b.lockStripe(i); st != nil {
 			f(st)
-			tx.b.unlock(st)
+			tx.b.unlockStripe(st)
 		}
 	}
 }
@@ -113,9 +113,9 @@ func (tx *Tx) dropExpired() {
 	}
 }
 
-// store writes the result of a decision: tx.v, or for an object the change in tx.change. If nothing is left,
+// storeCounter writes the result of a decision: tx.v, or for an object the change in tx.change. If nothing is left,
 // it removes the key.
-func (tx *Tx) store(key []byte, k limit.Kind, p limit.Params) error {
+func (tx *Tx) storeCounter(key []byte, k limit.Kind, p limit.Params) error {
 	v, c := &tx.v, &tx.change
 	switch {
 	case k == limit.KindLog && c.Log.Cost == 0 && v.Log().Len() == c.Log.Drop+c.Log.Pop && v.Ban == 0,

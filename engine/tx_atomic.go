@@ -22,37 +22,37 @@ import (
 // memory that the caller provides. It must not be in use, and the caller must not have another open
 // transaction.
 func (ks *Keyspace) Atomic(o *Overlay, now int64, f func(*Tx) bool) (kept bool) {
-	defer o.leave() // also if f panics
-	o.wanted, o.again = o.wanted[:0], false
+	defer o.unlockStripes() // also if f panics
+	o.wanted, o.mustRetry = o.wanted[:0], false
 	for try := 1; ; try++ {
-		o.access = watched
+		o.access = accessOptimistic
 		if try > optimisticTries+2 {
-			o.needAll() // f uses different keys in each run
+			o.requireAllStripes() // f uses different keys in each run
 		}
-		if o.again || try > optimisticTries {
-			o.enter()
+		if o.mustRetry || try > optimisticTries {
+			o.lockWantedStripes()
 		}
-		o.seen, o.again = o.seen[:0], false
+		o.readSet, o.mustRetry = o.readSet[:0], false
 		kept = f(o.Begin(now))
 		if o.commit(kept) {
-			o.leave()
+			o.unlockStripes()
 			if kept {
 				o.RunAfter()
 			}
 			return kept
 		}
-		o.leave()
+		o.unlockStripes()
 	}
 }
 
 // Exclusive reports whether others wait for this transaction, because it has locked its keys, or because all
 // wait for its batch. Long work should check it from time to time, and end soon if it is true.
 func (tx *Tx) Exclusive() bool {
-	return tx.overlay == nil || tx.overlay.access != watched
+	return tx.overlay == nil || tx.overlay.access != accessOptimistic
 }
 
 // inAtomic reports whether Atomic runs the transaction, and so may run it again.
-func (tx *Tx) inAtomic() bool { return tx.overlay != nil && tx.overlay.access != alone }
+func (tx *Tx) inAtomic() bool { return tx.overlay != nil && tx.overlay.access != accessExclusive }
 
 // optimisticTries is how often f runs without locks before Atomic locks its keys.
 const optimisticTries = 4
@@ -61,133 +61,133 @@ const optimisticTries = 4
 type access uint8
 
 const (
-	alone   access = iota // nobody: only Apply changes it
-	watched               // everybody, so commit compares what was read
-	locked                // nobody, in the stripes that are locked
+	accessExclusive  access = iota // nobody: only Apply changes it
+	accessOptimistic               // everybody, so commit compares what was read
+	accessLocked                   // nobody, in the stripes that are locked
 )
 
 // isolation is the part of an overlay that Atomic uses.
 type isolation struct {
-	access access
-	wanted stripeSet // stripes that any run has used
-	mine   stripeSet // locked stripes, while access is locked
-	seen   []seen
-	again  bool        // this run lacked a lock, so f must run again
-	base   *policy.Set // the policies from which the overlay's own were made
+	access        access
+	wanted        stripeSet // stripes that any run has used
+	lockedStripes stripeSet // locked stripes, while access is locked
+	readSet       []readEntry
+	mustRetry     bool        // this run lacked a lock, so f must run again
+	base          *policy.Set // the policies from which the overlay's own were made
 
 	effect codec.RawEffect // reused memory
 	bytes  []byte
 }
 
-// seen is a value that was read.
-type seen struct {
+// readEntry is a value that was read.
+type readEntry struct {
 	hash uint64
 	key  []byte
 	db   uint8
 	v    limit.Value
 }
 
-// enter locks all wanted stripes, and leave releases them.
-func (o *Overlay) enter() {
-	o.mine = append(o.mine[:0], o.wanted...)
-	o.ks.lockStripes(o.mine)
-	o.access = locked
+// lockWantedStripes locks all wanted stripes, and leave releases them.
+func (o *Overlay) lockWantedStripes() {
+	o.lockedStripes = append(o.lockedStripes[:0], o.wanted...)
+	o.ks.lockStripes(o.lockedStripes)
+	o.access = accessLocked
 }
 
-func (o *Overlay) leave() {
-	if o.access == locked {
-		o.ks.unlockStripes(o.mine)
+func (o *Overlay) unlockStripes() {
+	if o.access == accessLocked {
+		o.ks.unlockStripes(o.lockedStripes)
 	}
-	o.access = alone
+	o.access = accessExclusive
 }
 
-// need records that the transaction uses a stripe. It returns false if this run needs its lock and does not
+// requireStripe records that the transaction uses a stripe. It returns false if this run needs its lock and does not
 // have it.
-func (o *Overlay) need(n int) bool {
-	if o.access == alone {
+func (o *Overlay) requireStripe(n int) bool {
+	if o.access == accessExclusive {
 		return true
 	}
 	o.wanted.add(n)
-	if o.access == locked && !o.mine.has(n) {
-		o.again = true
+	if o.access == accessLocked && !o.lockedStripes.has(n) {
+		o.mustRetry = true
 		return false
 	}
 	return true
 }
 
-// needAll is need for all stripes.
-func (o *Overlay) needAll() {
+// requireAllStripes is need for all stripes.
+func (o *Overlay) requireAllStripes() {
 	for n := range o.ks.stripes {
-		o.need(n)
+		o.requireStripe(n)
 	}
 }
 
-func (o *Overlay) lock(n int) *stripe {
-	if !o.need(n) {
+func (o *Overlay) lockStripe(n int) *stripe {
+	if !o.requireStripe(n) {
 		return nil
 	}
 	st := &o.ks.stripes[n]
-	if o.access != locked {
+	if o.access != accessLocked {
 		st.mu.Lock()
 	}
 	return st
 }
 
-func (o *Overlay) unlock(st *stripe) {
-	if o.access != locked {
+func (o *Overlay) unlockStripe(st *stripe) {
+	if o.access != accessLocked {
 		st.mu.Unlock()
 	}
 }
 
-// keepLock keeps the stripe of the transaction's first key locked, if that key holds an Object. Objects are
+// keepLockIfObject keeps the stripe of the transaction's first key locked, if that key holds an Object. Objects are
 // not copied, so nobody may change it until the end. Most transactions use one key, and then need no second
 // run.
-func (o *Overlay) keepLock(tx *Tx) {
-	if o.access == watched && tx.v.Object != nil && len(o.held) == 0 && len(o.wanted) == 1 {
-		o.mine = append(o.mine[:0], o.wanted...)
-		o.access = locked
+func (o *Overlay) keepLockIfObject(tx *Tx) {
+	if o.access == accessOptimistic && tx.v.Object != nil && len(o.entries) == 0 && len(o.wanted) == 1 {
+		o.lockedStripes = append(o.lockedStripes[:0], o.wanted...)
+		o.access = accessLocked
 		tx.now = max(tx.now, o.ks.Latest()) // as if it had begun now
 	}
 }
 
-// maxSeen bounds the memory for keys that are only read. With more, f runs again under locks, where nothing
+// maxReadSet bounds the memory for keys that are only read. With more, f runs again under locks, where nothing
 // has to be remembered.
-const maxSeen = 1 << 17
+const maxReadSet = 1 << 17
 
-// remember keeps a value that was read, so that commit can compare it and the key is read only once.
-func (o *Overlay) remember(tx *Tx, key []byte) {
+// addToReadSet keeps a value that was read, so that commit can compare it and the key is read only once.
+func (o *Overlay) addToReadSet(tx *Tx, key []byte) {
 	if tx.v.Object != nil {
 		// The table will change this Object itself, so comparing it later is impossible.
-		tx.v, o.again = limit.Value{}, true
+		tx.v, o.mustRetry = limit.Value{}, true
 		return
 	}
-	if len(o.seen)-o.written >= maxSeen {
-		o.again = true
+	if len(o.readSet)-o.written >= maxReadSet {
+		o.mustRetry = true
 		return
 	}
 	tx.dropExpired()
-	o.add(tx, key)
-	o.held[o.at].v = tx.v
-	o.seen = append(o.seen, seen{o.hash, o.keys.key(o.at), tx.db, tx.v})
+	o.addEntry(tx, key)
+	o.entries[o.at].v = tx.v
+	o.readSet = append(o.readSet, readEntry{o.hash, o.keys.key(o.at), tx.db, tx.v})
 }
 
 // commit applies the changes, unless keep is false. It returns false if f must run again.
 func (o *Overlay) commit(keep bool) bool {
-	if o.again {
+	if o.mustRetry {
 		return false
 	}
-	if o.access == watched {
-		o.enter()
-		if !o.unchanged() {
+	if o.access == accessOptimistic {
+		o.lockWantedStripes()
+		if !o.validateReadSet() {
 			return false
 		}
 	}
 	if !keep {
-		o.journal(false)
+		o.journalWriteSet(false)
 		return true
 	}
 	ks := o.ks
-	if len(o.mine) == len(ks.stripes) && slices.ContainsFunc(ks.databaseRanges(), o.missedInFlush) {
+	if len(o.lockedStripes) == len(ks.stripes) && slices.ContainsFunc(ks.databaseRanges(), o.flushMissedRange) {
 		return false // the first receipt or grant came after the flush, and must go too
 	}
 	if !ks.budget.Fits(o.grow, o.headroom) {
@@ -202,23 +202,23 @@ func (o *Overlay) commit(keep bool) bool {
 			return false
 		}
 	}
-	o.journal(true)
+	o.journalWriteSet(true)
 	if o.edited != nil {
 		old, next := o.base, o.edited
-		ks.replacePolicies(next)
+		ks.setPoliciesLocked(next)
 		o.edited = nil
-		o.after = append(o.after, func() { ks.dropOverrides(old, next) }) // after the locks are released
+		o.after = append(o.after, func() { ks.startReapingOrphans(old, next) }) // after the locks are released
 	}
-	o.apply()
+	o.applyWrites()
 	o.AddCounts()
 	return true
 }
 
-// unchanged reports whether everything that was read is still the same.
-func (o *Overlay) unchanged() bool {
+// validateReadSet reports whether everything that was read is still the same.
+func (o *Overlay) validateReadSet() bool {
 	tx := &o.tx
-	for i := range o.seen {
-		s := &o.seen[i]
+	for i := range o.readSet {
+		s := &o.readSet[i]
 		tx.v = limit.Value{}
 		if t := o.ks.stripeOf(s.hash).tables[s.db]; t != nil {
 			if t.Get(s.hash, s.key, &tx.v) == table.NoRef && t.LastDelete() > tx.now {
@@ -233,18 +233,18 @@ func (o *Overlay) unchanged() bool {
 	return true
 }
 
-// apply writes the changes. All their stripes are locked.
-func (o *Overlay) apply() {
+// applyWrites writes the changes. All their stripes are locked.
+func (o *Overlay) applyWrites() {
 	if o.flushed != ([codec.Spaces]bool{}) { // far cheaper than the loop
 		for db, f := range o.flushed {
 			if f {
-				o.ks.flush(db, db)
+				o.ks.flushDBRange(db, db)
 			}
 		}
 	}
 	e := &o.effect
-	for i := range o.held {
-		h := &o.held[i]
+	for i := range o.entries {
+		h := &o.entries[i]
 		if !h.written {
 			continue
 		}
@@ -258,11 +258,11 @@ func (o *Overlay) apply() {
 			e.Op = codec.EffectDelete
 		case h.v.Kind == limit.KindData:
 			// Apply the changes and not the copy, as on another node.
-			e.Op, e.V, e.Anew, e.Changes, e.Count = codec.EffectObject, limit.Value{Kind: limit.KindData}, h.anew, h.done, h.changes
+			e.Op, e.V, e.Anew, e.Changes, e.Count = codec.EffectObject, limit.Value{Kind: limit.KindData}, h.replaces, h.delta, h.changes
 		case h.v.Object != nil:
 			clear(o.limits)
 			w := codec.EffectWriter{Dst: o.bytes[:0], Now: o.tx.now, Limits: o.limits}
-			w.Value(e.Db, e.Key, &h.v, h.anew, h.changes, h.done)
+			w.Value(e.Db, e.Key, &h.v, h.replaces, h.changes, h.delta)
 			o.bytes = w.Dst
 			_, err = (&codec.EffectReader{B: w.Dst, Now: o.tx.now}).Next(e)
 		}
@@ -278,7 +278,7 @@ func (o *Overlay) apply() {
 	}
 }
 
-// missedInFlush reports whether a database was flushed without its counterpart in the range that begins at first.
-func (o *Overlay) missedInFlush(first int) bool {
-	return !slices.Equal(o.flushed[:Databases], o.flushed[first:first+Databases])
+// flushMissedRange reports whether a database was flushed without its counterpart in the range that begins at first.
+func (o *Overlay) flushMissedRange(baseDB int) bool {
+	return !slices.Equal(o.flushed[:Databases], o.flushed[baseDB:baseDB+Databases])
 }

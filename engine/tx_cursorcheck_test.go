@@ -46,7 +46,7 @@ func TestAWriteAfterAnotherLookupPanics(t *testing.T) {
 	lookups := map[string]func(*Tx){
 		"the same record":  func(tx *Tx) { tx.Exists(key) },
 		"another key":      func(tx *Tx) { tx.Exists(other) },
-		"another database": func(tx *Tx) { tx.findIn(codec.Grants, key) },
+		"another database": func(tx *Tx) { tx.findHidden(codec.Grants, key) },
 	}
 	writes := map[string]func(*Tx){
 		"put":    func(tx *Tx) { _ = tx.storeNumber(key, 1, Forever) },

@@ -5,11 +5,11 @@ import "github.com/stint-dev/stint/engine/limit"
 // A probe finds out whether requests are plain denials: denials that change nothing but statistics. Whatever else a
 // request would do abandons the probe instead, so a probe leaves no trace, and any number may run at once.
 
-// probing is the state of a transaction's probe.
-type probing uint8
+// probeState is the state of a transaction's probe.
+type probeState uint8
 
 const (
-	noProbe probing = iota
+	noProbe probeState = iota
 	probeOpen
 	probeAbandoned
 )
@@ -62,20 +62,20 @@ func (tx *Tx) AbandonProbe() bool {
 	return true
 }
 
-// screen abandons a probe for requests that are never plain, and reports whether it has. It keeps probes away from
+// abandonProbeIfIneligible abandons a probe for requests that are never plain, and reports whether it has. It keeps probes away from
 // receipts, whose eviction is no part of a transaction.
-func (tx *Tx) screen(all []Request) bool {
+func (tx *Tx) abandonProbeIfIneligible(all []Request) bool {
 	if tx.probe == noProbe {
 		return false
 	}
 	for i := range all {
-		if r := &all[i]; r.mayHaveReceipt() || !deniesPlainly(r.Policy) {
+		if r := &all[i]; r.mayHaveReceipt() || !hasReadOnlyDenials(r.Policy) {
 			return tx.AbandonProbe()
 		}
 	}
 	return false
 }
 
-// deniesPlainly reports whether a denial under p can be plain. One that counts towards a ban has consequences, and a
+// hasReadOnlyDenials reports whether a denial under p can be plain. One that counts towards a ban has consequences, and a
 // request for a lease has an ID.
-func deniesPlainly(p *Policy) bool { return p.Ban.After == 0 && p.Kind != limit.KindLeases }
+func hasReadOnlyDenials(p *Policy) bool { return p.Ban.After == 0 && p.Kind != limit.KindLeases }

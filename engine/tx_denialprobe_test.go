@@ -75,7 +75,7 @@ func TestAProbeUsesUpNoVictims(t *testing.T) {
 	victims := len(s.ks.receipts.victims.list)
 	p := s.ks.NewProbe()
 	tx := p.Begin(s.now, FormatLevel, FormatLevel)
-	tx.putMark(bytes.Repeat([]byte("k"), 200), s.now+second) // as a conversion does
+	tx.putResetMarker(bytes.Repeat([]byte("k"), 200), s.now+second) // as a conversion does
 	if left := len(s.ks.receipts.victims.list); victims == 0 || left != victims || p.Denied() {
 		t.Errorf("%d of %d victims are left", left, victims)
 	}

@@ -8,14 +8,14 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// direct is the backing for commands on single keys on a single node. It writes at once. It locks the stripe
+// directBacking is the backing for commands on single keys on a single node. It writes at once. It locks the stripe
 // of the last key, or those of the announced keys.
-type direct struct {
-	ks    *Keyspace
-	st    *stripe // locked; nil: none
-	hash  uint64
-	ref   table.Ref
-	ahead ahead
+type directBacking struct {
+	ks       *Keyspace
+	st       *stripe // locked; nil: none
+	hash     uint64
+	ref      table.Ref
+	prefetch prefetchGroup
 
 	pending unjournaled
 
@@ -24,15 +24,15 @@ type direct struct {
 	forNew   int64 // bytes for new keys: see reserve
 }
 
-// locate locks the stripe of the key, updates the time of the transaction, and finds the record of the key. It
+// lockAndLocate locks the stripe of the key, updates the time of the transaction, and finds the record of the key. It
 // returns the table. If the stripe has none for the database, that is nil, and d.ref is table.NoRef.
-func (d *direct) locate(tx *Tx, key []byte, decide bool) *table.Table {
+func (d *directBacking) lockAndLocate(tx *Tx, key []byte, decide bool) *table.Table {
 	ks, held, last := d.ks, d.st, d.hash
-	if d.ahead.held == 0 || !d.announced(key) {
+	if d.prefetch.lockCount == 0 || !d.usePrefetched(key) {
 		d.hash = ks.hash(key)
 		if st := ks.stripeOf(d.hash); d.st != st {
 			if d.st != nil {
-				d.release()
+				d.releaseLocks()
 			}
 			st.mu.Lock()
 			d.st = st
@@ -61,12 +61,12 @@ func (d *direct) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	return t
 }
 
-func (d *direct) find(tx *Tx, key []byte, decide bool) {
-	d.read(tx, d.locate(tx, key, decide))
+func (d *directBacking) find(tx *Tx, key []byte, decide bool) {
+	d.read(tx, d.lockAndLocate(tx, key, decide))
 }
 
 // read reads the record that locate has found into tx.v.
-func (d *direct) read(tx *Tx, t *table.Table) {
+func (d *directBacking) read(tx *Tx, t *table.Table) {
 	if d.ref == table.NoRef {
 		tx.v, d.exists = limit.Value{}, false
 		return
@@ -76,8 +76,8 @@ func (d *direct) read(tx *Tx, t *table.Table) {
 	d.exists = tx.v.Kind != limit.None
 }
 
-func (d *direct) put(tx *Tx, key []byte) error {
-	ban := d.onlyBans(tx)
+func (d *directBacking) put(tx *Tx, key []byte) error {
+	ban := d.onlyBanChanged(tx)
 	err := d.write(tx, key, tx.v.Kind, func(t *table.Table) error { return t.Put(d.hash, key, d.ref, &tx.v) })
 	switch {
 	case err != nil || d.ks.journal == nil:
@@ -89,7 +89,7 @@ func (d *direct) put(tx *Tx, key []byte) error {
 	return err
 }
 
-func (d *direct) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params, c *limit.Change) error {
+func (d *directBacking) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params, c *limit.Change) error {
 	if tx.v.Kind == limit.None && d.ref != table.NoRef && d.st.tables[tx.db].Kind(d.ref) == k {
 		// The stored value has expired, so the change is to an empty one.
 		d.remove(tx, key)
@@ -105,9 +105,9 @@ func (d *direct) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params, 
 	return err
 }
 
-func (d *direct) startEmpty() {}
+func (d *directBacking) discardFoundValue() {}
 
-func (d *direct) remove(tx *Tx, key []byte) {
+func (d *directBacking) remove(tx *Tx, key []byte) {
 	tx.assertCursorAt(key, d.hash)
 	if d.ref != table.NoRef {
 		t := d.st.tables[tx.db]
@@ -120,58 +120,58 @@ func (d *direct) remove(tx *Tx, key []byte) {
 	}
 }
 
-func (d *direct) flushDatabases(tx *Tx, first, last int) {
+func (d *directBacking) flushDatabases(tx *Tx, first, last int) {
 	tx.End()
 	d.ks.lockAll()
 	defer d.ks.unlockAll()
 	for _, base := range d.ks.databaseRanges() {
-		d.ks.flush(base+first, base+last)
+		d.ks.flushDBRange(base+first, base+last)
 	}
-	d.ks.journalFlush(first, last)
+	d.ks.journalFlushDB(first, last)
 }
 
-func (d *direct) lock(n int) *stripe {
+func (d *directBacking) lockStripe(n int) *stripe {
 	d.ks.stripes[n].mu.Lock()
 	return &d.ks.stripes[n]
 }
 
-func (d *direct) unlock(st *stripe) { st.mu.Unlock() }
+func (d *directBacking) unlockStripe(st *stripe) { st.mu.Unlock() }
 
-func (d *direct) count(tx *Tx, key []byte, allowed bool) {
-	d.st.count(tx.now, tx.db, d.hash, key, allowed, tx.byPolicy)
+func (d *directBacking) countDecision(tx *Tx, key []byte, allowed bool) {
+	d.st.countDecision(tx.now, tx.db, d.hash, key, allowed, tx.byPolicy)
 }
 
-func (d *direct) refused(tx *Tx, key []byte, why Reason, waitMs int64) {
-	d.st.refusals.Add(txstats.ID(d.hash, tx.db), tx.db, key, tx.now, why, waitMs)
+func (d *directBacking) recordDenial(tx *Tx, key []byte, reason Reason, waitMs int64) {
+	d.st.denials.Add(txstats.ID(d.hash, tx.db), tx.db, key, tx.now, reason, waitMs)
 }
 
-func (d *direct) reported(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64) {
-	d.st.report(tx.now, key, &txstats.Report{Hash: d.hash, DB: tx.db, Allowed: allowed, Refused: refused, Why: why, WaitMs: waitMs})
+func (d *directBacking) countBorrowerReport(tx *Tx, key []byte, allowed, denied int64, reason Reason, waitMs int64) {
+	d.st.countBorrowerReport(tx.now, key, &txstats.Report{Hash: d.hash, DB: tx.db, Allowed: allowed, Refused: denied, Why: reason, WaitMs: waitMs})
 }
 
-func (d *direct) policyCounts(p *Policy) *PolicyCounts { return d.st.countsOf(p.Slot) }
+func (d *directBacking) policyCounts(p *Policy) *PolicyCounts { return d.st.policyCounts(p.Slot) }
 
-func (d *direct) countRefusal(tx *Tx, shadow bool, period, n int64) int64 {
-	return d.st.countRefusal(strikeID(d.hash, shadow), tx.db, tx.now, period, n)
+func (d *directBacking) addStrikes(tx *Tx, shadow bool, period, n int64) int64 {
+	return d.st.addStrikes(strikeID(d.hash, shadow), tx.db, tx.now, period, n)
 }
 
-func (d *direct) forgetRefusals(tx *Tx, shadow bool) {
-	d.st.forgetRefusals(strikeID(d.hash, shadow), tx.db)
+func (d *directBacking) resetStrikes(tx *Tx, shadow bool) {
+	d.st.resetStrikes(strikeID(d.hash, shadow), tx.db)
 }
 
-func (d *direct) noteBan(tx *Tx, p *Policy, key []byte) {
+func (d *directBacking) recordBanEvent(tx *Tx, p *Policy, key []byte) {
 	d.ks.bans.Add(tx.db, key, p.Title(), 0, 0)
 }
 
-func (d *direct) policies() *policy.Set { return d.ks.policies.Load() }
+func (d *directBacking) policies() *policy.Set { return d.ks.policies.Load() }
 
-func (d *direct) editPolicies(change func(s *policy.Set) bool) { d.ks.editPolicies(change) }
+func (d *directBacking) editPolicies(change func(s *policy.Set) bool) { d.ks.editPolicies(change) }
 
-func (d *direct) release() {
-	if d.ahead.held > 0 {
-		d.drop(nil)
+func (d *directBacking) releaseLocks() {
+	if d.prefetch.lockCount > 0 {
+		d.unlockPrefetched(nil)
 	} else if d.st != nil {
-		d.journal()
+		d.flushJournal()
 		d.st.mu.Unlock()
 		d.st = nil
 	}

@@ -17,41 +17,41 @@ func (tx *Tx) Level() int {
 	return FormatLevel
 }
 
-// canRead returns ErrLevel if some nodes of the cluster cannot read values of this kind.
-func (tx *Tx) canRead(k limit.Kind) error {
-	if !tx.hasKeyLevel(k.Level()) {
+// checkKindSupported returns ErrLevel if some nodes of the cluster cannot read values of this kind.
+func (tx *Tx) checkKindSupported(k limit.Kind) error {
+	if !tx.shardSupportsLevel(k.Level()) {
 		return ErrLevel
 	}
 	return nil
 }
 
-// hasKeyLevel reports whether all nodes of this shard can read keys of that format level.
-func (tx *Tx) hasKeyLevel(level int) bool {
+// shardSupportsLevel reports whether all nodes of this shard can read keys of that format level.
+func (tx *Tx) shardSupportsLevel(level int) bool {
 	o := tx.overlay
 	return o == nil || level <= max(o.Level, o.KeyLevel)
 }
 
-// actsAtLevel is hasKeyLevel for a feature that also changes the replies of reads: see BeginRead.
-func (tx *Tx) actsAtLevel(level int) bool {
-	return FormatLevel-int(tx.levelsBehind) >= level && tx.hasKeyLevel(level)
+// isLevelActive is shardSupportsLevel for a feature that also changes the replies of reads: see BeginRead.
+func (tx *Tx) isLevelActive(level int) bool {
+	return FormatLevel-int(tx.levelsBehind) >= level && tx.shardSupportsLevel(level)
 }
 
-// awaitsLevel reports whether Level is below a format level only because some shards have not been heard from.
-func (tx *Tx) awaitsLevel(level int) bool {
+// isLevelUnconfirmed reports whether Level is below a format level only because some shards have not been heard from.
+func (tx *Tx) isLevelUnconfirmed(level int) bool {
 	o := tx.overlay
 	return o != nil && o.LevelUnsure && o.Level < level && o.KeyLevel >= level
 }
 
-// errUnheardShard is not ErrLevel, because after that an override replaces all others.
-var errUnheardShard = errors.New("not every shard has answered since this leader started, so it may be too old for this: try again when all are up")
+// errLevelUnconfirmed is not ErrLevel, because after that an override replaces all others.
+var errLevelUnconfirmed = errors.New("not every shard has answered since this leader started, so it may be too old for this: try again when all are up")
 
 // checkPlansLevel returns an error unless all nodes of all shards are known to have policy.PlansLevel.
 func (tx *Tx) checkPlansLevel() error {
 	switch {
 	case tx.Level() >= policy.PlansLevel:
 		return nil
-	case tx.awaitsLevel(policy.PlansLevel):
-		return errUnheardShard
+	case tx.isLevelUnconfirmed(policy.PlansLevel):
+		return errLevelUnconfirmed
 	}
 	return ErrLevel
 }

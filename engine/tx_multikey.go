@@ -12,13 +12,13 @@ import (
 // The stripes of all keys are locked, and the time of
 // the transaction does not change.
 type lockedKeys struct {
-	*direct
+	*directBacking
 	stripes stripeSet
 }
 
 // locksKeyByKey reports whether the transaction may release one key's lock when it finds the next key.
 func (tx *Tx) locksKeyByKey() bool {
-	_, isDirect := tx.b.(*direct)
+	_, isDirect := tx.b.(*directBacking)
 	return isDirect
 }
 
@@ -50,7 +50,7 @@ func (tx *Tx) lockRequests(all []Request) { tx.b.lockKeys(tx, all) }
 // unlockTogether ends lockRequests, lockTogether or lockRecordsOf.
 func (tx *Tx) unlockTogether() { tx.b.unlockKeys(tx) }
 
-func (d *direct) lockKeys(tx *Tx, all []Request) {
+func (d *directBacking) lockKeys(tx *Tx, all []Request) {
 	l := d.beginLocking(tx)
 	for i := range all {
 		r := &all[i]
@@ -72,11 +72,11 @@ func (d *direct) lockKeys(tx *Tx, all []Request) {
 }
 
 // beginLocking returns the backing for several keys. Add them, and then call lockAll.
-func (d *direct) beginLocking(tx *Tx) *lockedKeys {
-	d.release()
+func (d *directBacking) beginLocking(tx *Tx) *lockedKeys {
+	d.releaseLocks()
 	d.forNew = 0
 	l := &tx.locked
-	l.direct = d
+	l.directBacking = d
 	l.stripes = l.stripes[:0]
 	return l
 }
@@ -91,11 +91,11 @@ func (l *lockedKeys) lockAll(tx *Tx) {
 }
 
 func (l *lockedKeys) unlockKeys(tx *Tx) {
-	l.release()
-	tx.b = l.direct
+	l.releaseLocks()
+	tx.b = l.directBacking
 }
 
-func (d *direct) unlockKeys(*Tx) {}
+func (d *directBacking) unlockKeys(*Tx) {}
 
 func (l *lockedKeys) lockKeys(*Tx, []Request) { panic("engine: a LimitAll within another") }
 
@@ -105,7 +105,7 @@ func (l *lockedKeys) find(tx *Tx, key []byte, decide bool) {
 
 // locate is that of direct, for a key whose stripe is locked.
 func (l *lockedKeys) locate(tx *Tx, key []byte, decide bool) *table.Table {
-	d := l.direct
+	d := l.directBacking
 	d.hash = d.ks.hash(key)
 	d.st = d.ks.stripeOf(d.hash)
 	if decide {
@@ -120,9 +120,9 @@ func (l *lockedKeys) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	return t
 }
 
-func (l *lockedKeys) release() {
+func (l *lockedKeys) releaseLocks() {
 	if len(l.stripes) > 0 {
-		l.journal()
+		l.flushJournal()
 	}
 	l.ks.unlockStripes(l.stripes)
 	l.stripes = l.stripes[:0]

@@ -1,8 +1,8 @@
 package engine
 
-// reclaim frees the memory of full keys in all tables after ErrOOM, and reports whether there were any. Then
+// reclaimExpired frees the memory of full keys in all tables after ErrOOM, and reports whether there were any. Then
 // the decision can be tried again. If there are none, it costs a lock and a comparison for each stripe.
-func (tx *Tx) reclaim() bool {
+func (tx *Tx) reclaimExpired() bool {
 	if _, locked := tx.b.(*lockedKeys); locked {
 		return false // it would unlock them; whoever has locked them reclaims afterwards
 	}
@@ -11,30 +11,30 @@ func (tx *Tx) reclaim() bool {
 	before := budget.Used()
 	for more := true; more; {
 		more = false
-		tx.eachStripe(func(st *stripe) { more = st.reclaim(now) || more })
+		tx.eachStripe(func(st *stripe) { more = st.reclaimExpired(now) || more })
 	}
 	return budget.Used() < before
 }
 
 // reclaimLocked is one round of Tx.reclaim that keeps the transaction's locks. It skips busy stripes, because waiting
 // could deadlock.
-func (d *direct) reclaimLocked(now int64) (more bool) {
+func (d *directBacking) reclaimLocked(now int64) (more bool) {
 	now = min(now, d.ks.Latest())
 	for i := range d.ks.stripes {
 		switch st := &d.ks.stripes[i]; {
-		case st == d.st || d.ahead.has(st):
-			more = st.reclaim(now) || more
+		case st == d.st || d.prefetch.hasLocked(st):
+			more = st.reclaimExpired(now) || more
 		case st.mu.TryLock():
-			more = st.reclaim(now) || more
+			more = st.reclaimExpired(now) || more
 			st.mu.Unlock()
 		}
 	}
 	return more
 }
 
-// reclaim frees a page or a few of each table, and reports whether it found any. The caller has locked the
+// reclaimExpired frees a page or a few of each table, and reports whether it found any. The caller has locked the
 // stripe.
-func (st *stripe) reclaim(now int64) (more bool) {
+func (st *stripe) reclaimExpired(now int64) (more bool) {
 	for _, t := range &st.tables {
 		if t == nil {
 			continue
@@ -48,15 +48,15 @@ func (st *stripe) reclaim(now int64) (more bool) {
 	return more
 }
 
-// storing runs put. If that lacked memory and expired keys could be removed, it runs put again. What put stores was
+// retryOnOOM runs put. If that lacked memory and expired keys could be removed, it runs put again. What put stores was
 // computed from the value that was found, so neither that nor the time may change in between.
-func (tx *Tx) storing(key []byte, put func() error) error {
+func (tx *Tx) retryOnOOM(key []byte, put func() error) error {
 	err := put()
 	if err != ErrOOM {
 		return err
 	}
 	if o := tx.overlay; o != nil {
-		if !tx.reclaim() {
+		if !tx.reclaimExpired() {
 			return err
 		}
 		o.find(tx, key, true)

@@ -15,8 +15,8 @@ type interrupted struct {
 	other func()
 }
 
-func (i *interrupted) release() {
-	i.backing.release()
+func (i *interrupted) releaseLocks() {
+	i.backing.releaseLocks()
 	i.other()
 	i.other = func() {}
 }

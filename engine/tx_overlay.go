@@ -32,7 +32,7 @@ type Overlay struct {
 	ks *Keyspace
 	tx Tx
 
-	state
+	overlayState
 	isolation
 	save savepoint
 
@@ -54,9 +54,9 @@ type Overlay struct {
 	forNew   int64 // bytes for new keys: see reserve
 }
 
-// state is what an overlay keeps, and what a Savepoint restores.
-type state struct {
-	held    []held
+// overlayState is what an overlay keeps, and what a Savepoint restores.
+type overlayState struct {
+	entries []overlayEntry
 	flushed [codec.Spaces]bool
 	edited  *policy.Set // nil: unchanged
 	counted txstats.Tally
@@ -76,15 +76,15 @@ type state struct {
 	retained int      // see Tx.Retain
 }
 
-// held is one key that was written, or in Atomic read.
-type held struct {
-	v       limit.Value // kind None: deleted. Its object is a copy of the committed one
-	anew    bool        // only for objects: the committed value does not count
-	written bool        // and not flushed since, so it has an effect
-	existed bool        // it had a value before it was deleted or emptied
-	saved   uint8       // depth of the innermost Savepoint that has saved it; 0: none
+// overlayEntry is one key that was written, or in Atomic read.
+type overlayEntry struct {
+	v        limit.Value // kind None: deleted. Its object is a copy of the committed one
+	replaces bool        // only for objects: the committed value does not count
+	written  bool        // and not flushed since, so it has an effect
+	existed  bool        // it had a value before it was deleted or emptied
+	saved    uint8       // depth of the innermost Savepoint that has saved it; 0: none
 
-	done    []byte // the changes to the object, encoded; a copy of a log knows its own
+	delta   []byte // the changes to the object, encoded; a copy of a log knows its own
 	changes int    // how many changes these are
 }
 
@@ -94,13 +94,13 @@ type held struct {
 // all entries after it again, with at most entryBytes each.
 const (
 	recordBytes = 64
-	effectBytes = 64
+	writeBytes  = 64
 	entryBytes  = 20
 
-	receiptEffectBytes = 8 // by which the numbers of a receipt can exceed effectBytes
+	receiptWriteBytes = 8 // by which the numbers of a receipt can exceed writeBytes
 
 	// The size of the effect of a policy, and of the one that names the policies file.
-	policyEffectBytes = 220 + calendar.MaxName
+	policyWriteBytes = 220 + calendar.MaxName
 )
 
 // NewOverlay makes an empty overlay.
@@ -112,8 +112,8 @@ func (ks *Keyspace) NewOverlay() *Overlay {
 // later. Everything in it happens at this time, however long it takes. Begin does not change the latest time;
 // Apply does. Scan and Count of the transaction show only the committed state.
 func (o *Overlay) Begin(now int64) *Tx {
-	o.empty()
-	o.tx = Tx{b: o, overlay: o, ks: o.ks, now: min(max(now, o.ks.Latest(), 0), limit.MaxTime), ahead: o.ks.ahead.Load(), redis: o.tx.redis.resetForReuse()}
+	o.reset()
+	o.tx = Tx{b: o, overlay: o, ks: o.ks, now: min(max(now, o.ks.Latest(), 0), limit.MaxTime), clockOffset: o.ks.clockOffset.Load(), scratchMem: o.tx.scratchMem.resetForReuse()}
 	return &o.tx
 }
 
@@ -131,38 +131,38 @@ func (o *Overlay) Size() int { return o.size }
 
 // ChangesPolicies reports whether a policy, an override or a grant was changed since Begin.
 func (o *Overlay) ChangesPolicies() bool {
-	for i := range o.held {
-		if o.held[i].written && o.keys.db(i) == codec.Overrides {
+	for i := range o.entries {
+		if o.entries[i].written && o.keys.db(i) == codec.Overrides {
 			return true
 		}
 	}
 	return o.edited != nil || o.changesGrants
 }
 
-// How much an overlay keeps its memory for: keptHeld keys, and keptFew limits, changes and copies of up to keptBytes.
+// How much an overlay keeps its memory for: maxPooledKeys keys, and maxPooledItems limits, changes and copies of up to maxPooledBytes.
 const (
-	keptHeld  = 1 << 16
-	keptFew   = 1 << 10
-	keptBytes = 4 << 10
+	maxPooledKeys  = 1 << 16
+	maxPooledItems = 1 << 10
+	maxPooledBytes = 4 << 10
 )
 
-func (o *Overlay) empty() {
-	for i := range o.held {
-		if done := o.held[i].done; cap(done) > 0 && cap(done) <= keptBytes && len(o.spare) < keptFew {
+func (o *Overlay) reset() {
+	for i := range o.entries {
+		if done := o.entries[i].delta; cap(done) > 0 && cap(done) <= maxPooledBytes && len(o.spare) < maxPooledItems {
 			o.spare = append(o.spare, done[:0])
 		}
 	}
-	if cap(o.held) > keptHeld {
-		o.held = nil
+	if cap(o.entries) > maxPooledKeys {
+		o.entries = nil
 	}
-	if len(o.limits) > keptFew {
+	if len(o.limits) > maxPooledItems {
 		o.limits = make(map[limit.Params]uint64)
 	}
 	if o.copies.reset() {
-		clear(o.held) // they point to them
+		clear(o.entries) // they point to them
 	}
 	o.counted.Reset()
-	o.state = state{held: o.held[:0], counted: o.counted}
+	o.overlayState = overlayState{entries: o.entries[:0], counted: o.counted}
 	o.save.reset()
 	o.keys.reset()
 	o.at, o.reserved = -1, false
@@ -183,78 +183,78 @@ func (o *Overlay) Append(dst []byte) []byte {
 			w.Head(codec.EffectFlush, 0, uint8(db), nil)
 		}
 	}
-	for i := range o.held {
-		h := &o.held[i]
+	for i := range o.entries {
+		h := &o.entries[i]
 		switch {
 		case !h.written:
 		case h.v.Kind == limit.None:
 			w.Head(codec.EffectDelete, 0, o.keys.db(i), o.keys.key(i))
 		default:
-			w.Value(o.keys.db(i), o.keys.key(i), &h.v, h.anew, h.changes, h.done)
+			w.Value(o.keys.db(i), o.keys.key(i), &h.v, h.replaces, h.changes, h.delta)
 		}
 	}
 	return w.Dst
 }
 
-// hold returns the held key of the last find, and adds it if necessary.
-func (o *Overlay) hold(tx *Tx, key []byte) *held {
+// entryForWrite returns the held key of the last find, and adds it if necessary.
+func (o *Overlay) entryForWrite(tx *Tx, key []byte) *overlayEntry {
 	tx.assertCursorAt(key, o.hash)
 	o.writes++
 	if o.at < 0 {
-		o.add(tx, key)
+		o.addEntry(tx, key)
 	}
-	o.keep(o.at)
-	h := &o.held[o.at]
+	o.saveForRollback(o.at)
+	h := &o.entries[o.at]
 	if !h.written {
 		h.written = true
 		o.written++
-		o.size += effectBytes + len(key)
+		o.size += writeBytes + len(key)
 	}
 	return h
 }
 
-// add adds the key of the last find, without a value.
-func (o *Overlay) add(tx *Tx, key []byte) {
+// addEntry adds the key of the last find, without a value.
+func (o *Overlay) addEntry(tx *Tx, key []byte) {
 	o.at = o.keys.add(o.hash, tx.db, key)
-	o.held = append(o.held, held{})
+	o.entries = append(o.entries, overlayEntry{})
 }
 
 // The backing of Tx.
 
 func (o *Overlay) find(tx *Tx, key []byte, decide bool) {
-	if decide && o.access != alone {
+	if decide && o.access != accessExclusive {
 		o.ks.Advance(tx.now)
 	}
 	tx.foundDB = tx.db
 	o.hash = o.ks.hash(key)
 	o.at = o.keys.find(o.hash, tx.db, key)
 	if o.at >= 0 {
-		tx.v = o.held[o.at].v
+		tx.v = o.entries[o.at].v
 	} else if o.flushed[tx.db] {
 		tx.v = limit.Value{}
 	} else {
-		o.read(tx, key)
+		o.readCommitted(tx, key)
 	}
 	tx.dropExpired()
 	o.found = tx.v.Kind != limit.None
-	o.exists = o.found || (o.at >= 0 && o.held[o.at].existed)
+	o.exists = o.found || (o.at >= 0 && o.entries[o.at].existed)
 }
 
-// read reads the committed value.
-func (o *Overlay) read(tx *Tx, key []byte) {
+// readCommitted reads the committed value.
+func (o *Overlay) readCommitted(tx *Tx, key []byte) {
 	tx.v = limit.Value{}
-	if st := o.lock(o.ks.stripeIndexOf(o.hash)); st != nil {
-		if o.access == watched && st.hasWritesAfter(tx) {
-			o.again = true
+	if st := o.lockStripe(o.ks.stripeIndexOf(o.hash)); st != nil {
+		if o.access == accessOptimistic && st.hasWritesAfter(tx) {
+			o.mustRetry = true
 		}
 		if t := st.tables[tx.db]; t != nil {
 			t.Get(o.hash, key, &tx.v)
-			o.keepLock(tx)
+			o.keepLockIfObject(tx)
 		}
-		o.unlock(st)
+		o.unlockStripe(st)
 	}
-	if o.access == watched {
-		o.remember(tx, key)
+	if o.access == accessOptimistic {
+		o.addToReadSet(tx, key)
 	}
 }
 
@@ -266,11 +266,11 @@ func (o *Overlay) put(tx *Tx, key []byte) error {
 		tx.change = limit.Change{}
 		return o.changeObject(tx, key, k, tx.v.Limit, &tx.change)
 	}
-	if err := o.afford(tx, key, tx.v.Kind, 0, 0); err != nil {
+	if err := o.admitWrite(tx, key, tx.v.Kind, 0, 0); err != nil {
 		return err
 	}
-	h := o.hold(tx, key)
-	h.v, h.done, h.changes = tx.v, nil, 0
+	h := o.entryForWrite(tx, key)
+	h.v, h.delta, h.changes = tx.v, nil, 0
 	return nil
 }
 
@@ -278,15 +278,15 @@ func (o *Overlay) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params,
 	if tx.AbandonProbe() {
 		return nil
 	}
-	if err := o.afford(tx, key, k, tx.v.GrowBy(k, c), len(c.Data)); err != nil {
+	if err := o.admitWrite(tx, key, k, tx.v.GrowBy(k, c), len(c.Data)); err != nil {
 		return err
 	}
-	h := o.hold(tx, key)
+	h := o.entryForWrite(tx, key)
 	h.existed = o.exists // the change may leave it empty
 	if !o.found || h.v.Kind != k {
 		// The first change to it, or to something that has expired meanwhile.
-		h.anew = !o.found
-		h.done, h.changes = nil, 0
+		h.replaces = !o.found
+		h.delta, h.changes = nil, 0
 		h.v = limit.Value{Kind: k, Object: o.copies.copy(k, tx.v.ObjectOf(k))}
 	}
 	h.v.Limit, h.v.Ban = p, tx.v.Ban
@@ -295,34 +295,34 @@ func (o *Overlay) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params,
 		o.size += max(0, c.Log.Keep-(g.Len()-shared)) * entryBytes
 	} else {
 		if c.Whole {
-			o.size -= len(h.done)
-			h.done, h.changes = h.done[:0], 0
-			if o.at < o.save.held {
-				h.done = nil // a Savepoint may need the old bytes
+			o.size -= len(h.delta)
+			h.delta, h.changes = h.delta[:0], 0
+			if o.at < o.save.entryCount {
+				h.delta = nil // a Savepoint may need the old bytes
 			}
 		}
-		if n := len(o.spare); h.done == nil && n > 0 {
-			h.done, o.spare = o.spare[n-1], o.spare[:n-1]
+		if n := len(o.spare); h.delta == nil && n > 0 {
+			h.delta, o.spare = o.spare[n-1], o.spare[:n-1]
 		}
-		was := len(h.done)
-		h.done = codec.AppendChange(h.done, k, c, tx.now)
-		if len(h.done) > was {
+		was := len(h.delta)
+		h.delta = codec.AppendChange(h.delta, k, c, tx.now)
+		if len(h.delta) > was {
 			h.changes++
-			o.size += len(h.done) - was
+			o.size += len(h.delta) - was
 		}
 	}
 	o.copies.change(k, h.v.Object, c)
 	return nil
 }
 
-func (o *Overlay) startEmpty() { o.found = false }
+func (o *Overlay) discardFoundValue() { o.found = false }
 
 func (o *Overlay) lockKeys(*Tx, []Request) { o.forNew = 0 }
 
 func (o *Overlay) unlockKeys(*Tx) { o.reserved = false }
 
 func (o *Overlay) remove(tx *Tx, key []byte) {
-	h := o.hold(tx, key)
+	h := o.entryForWrite(tx, key)
 	h.v, h.existed = limit.Value{}, o.exists
 }
 
@@ -347,42 +347,42 @@ func (o *Overlay) editPolicies(change func(s *policy.Set) bool) {
 		return
 	}
 	o.edited = c
-	o.needAll()
+	o.requireAllStripes()
 	o.writes++
-	o.size += c.Edits()*policyEffectBytes + c.TierBytes()
+	o.size += c.Edits()*policyWriteBytes + c.TierBytes()
 }
 
-func (o *Overlay) release() {}
+func (o *Overlay) releaseLocks() {}
 
 func (o *Overlay) flushDatabases(_ *Tx, first, last int) {
 	for _, base := range o.ks.databaseRanges() {
-		o.flush(base+first, base+last)
+		o.flushDBRange(base+first, base+last)
 	}
 }
 
-// flush empties databases. Earlier writes no longer count.
-func (o *Overlay) flush(first, last int) {
+// flushDBRange empties databases. Earlier writes no longer count.
+func (o *Overlay) flushDBRange(first, last int) {
 	o.writes++
 	for db := first; db <= last; db++ {
 		o.flushed[db] = true
 		o.size += 2
 	}
-	for i := range o.held {
+	for i := range o.entries {
 		if db := int(o.keys.db(i)); db >= first && db <= last {
-			o.keep(i)
-			h := &o.held[i]
+			o.saveForRollback(i)
+			h := &o.entries[i]
 			h.v, h.written = limit.Value{}, false
 		}
 	}
 	o.at = -1
-	o.needAll()
+	o.requireAllStripes()
 	o.counted.Flush(first, last)
 }
 
 // EachWritten calls f with the keys that were written since Begin.
 func (o *Overlay) EachWritten(f func(db uint8, key []byte)) {
-	for i := range o.held {
-		if o.held[i].written {
+	for i := range o.entries {
+		if o.entries[i].written {
 			f(o.keys.db(i), o.keys.key(i))
 		}
 	}
@@ -393,7 +393,7 @@ func (o *Overlay) EditsPolicies() bool { return o.edited != nil }
 
 // On a cluster's leader, many scripts and transactions share one transaction of an Overlay. These counters keep
 // them from noticing. Overlay.Begin resets them.
-type shared struct {
+type sharedCounters struct {
 	walks int
 	ticks int64 // calls of UniqueNow under the debug clock
 

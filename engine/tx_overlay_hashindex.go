@@ -21,7 +21,7 @@ func newKeySet() keySet { return keySet{index: make([]int32, minKeyIndex)} }
 
 // reset empties the set.
 func (s *keySet) reset() {
-	if cap(s.all) > keptHeld || cap(s.bytes) > keptHeld*64 {
+	if cap(s.all) > maxPooledKeys || cap(s.bytes) > maxPooledKeys*64 {
 		*s = newKeySet()
 		return
 	}
@@ -56,12 +56,12 @@ func (s *keySet) find(hash uint64, db uint8, key []byte) int {
 func (s *keySet) add(hash uint64, db uint8, key []byte) int {
 	if 2*len(s.all) >= len(s.index) {
 		s.index = make([]int32, 4*len(s.index))
-		s.enterAll()
+		s.rebuildIndex()
 	}
 	from := len(s.bytes)
 	s.bytes = append(s.bytes, key...)
 	s.all = append(s.all, keyEntry{hash, from, len(s.bytes), db})
-	s.enter(len(s.all) - 1)
+	s.addToIndex(len(s.all) - 1)
 	return len(s.all) - 1
 }
 
@@ -69,16 +69,16 @@ func (s *keySet) add(hash uint64, db uint8, key []byte) int {
 func (s *keySet) truncate(n int) {
 	s.all = s.all[:n]
 	clear(s.index)
-	s.enterAll()
+	s.rebuildIndex()
 }
 
-func (s *keySet) enterAll() {
+func (s *keySet) rebuildIndex() {
 	for n := range s.all {
-		s.enter(n)
+		s.addToIndex(n)
 	}
 }
 
-func (s *keySet) enter(n int) {
+func (s *keySet) addToIndex(n int) {
 	mask := uint64(len(s.index) - 1)
 	i := s.all[n].hash & mask
 	for s.index[i] != 0 {

@@ -8,7 +8,7 @@ import (
 )
 
 // copyPool makes the copies of objects that an overlay changes in place of the committed ones. All copies since the
-// last reset may be in use at the same time. It reuses the memory of keptFew copies of each kind, of up to keptBytes.
+// last reset may be in use at the same time. It reuses the memory of maxPooledItems copies of each kind, of up to maxPooledBytes.
 type copyPool []copiesOfKind
 
 // copiesOfKind are copies of one kind. The first ones are in use.
@@ -26,7 +26,7 @@ func (c *copyPool) copy(k limit.Kind, from limit.Object) limit.Object {
 		*c = append(*c, copiesOfKind{kind: k})
 	}
 	o := &(*c)[i]
-	if o.used == keptFew {
+	if o.used == maxPooledItems {
 		return copyObject(k.NewObject(), from)
 	}
 	if o.used == len(o.all) {
@@ -34,7 +34,7 @@ func (c *copyPool) copy(k limit.Kind, from limit.Object) limit.Object {
 	}
 	to := o.all[o.used]
 	o.used++
-	if largeCopy(k, from) {
+	if isTooLargeToPool(k, from) {
 		to = k.NewObject()
 	}
 	return copyObject(to, from)
@@ -49,21 +49,21 @@ func copyObject(to, from limit.Object) limit.Object {
 	return to
 }
 
-// largeCopy reports whether a copy is left to the garbage collector. Savepoints copy an object again and again, and
+// isTooLargeToPool reports whether a copy is left to the garbage collector. Savepoints copy an object again and again, and
 // those copies must not pile up until reset. A copy of a log, a ledger or an account shares its entries,
 // so it is never large.
-func largeCopy(k limit.Kind, o limit.Object) bool {
+func isTooLargeToPool(k limit.Kind, o limit.Object) bool {
 	if d, ok := o.(*data.Object); ok {
-		return d.CopyBytes() > keptBytes
+		return d.CopyBytes() > maxPooledBytes
 	}
-	return k != limit.KindLog && k != limit.KindLedger && k != limit.KindGrants && o.Bytes() > keptBytes
+	return k != limit.KindLog && k != limit.KindLedger && k != limit.KindGrants && o.Bytes() > maxPooledBytes
 }
 
 // change changes a copy, and lets go of it if it becomes large.
 func (c copyPool) change(k limit.Kind, copied limit.Object, change *limit.Change) {
-	was := largeCopy(k, copied)
+	was := isTooLargeToPool(k, copied)
 	copied.Change(change)
-	if was || !largeCopy(k, copied) {
+	if was || !isTooLargeToPool(k, copied) {
 		return
 	}
 	for _, o := range c {
@@ -82,7 +82,7 @@ func (c copyPool) reset() (any bool) {
 			// A copy must not keep a committed object in memory by sharing parts with it.
 			old := o.all[o.used-1]
 			new(limit.Value).ObjectOf(o.kind).CopyTo(old)
-			if old.Bytes() > keptBytes {
+			if old.Bytes() > maxPooledBytes {
 				o.all[o.used-1] = o.kind.NewObject()
 			}
 		}

@@ -218,7 +218,7 @@ func TestRefundsToALogCostItOnce(t *testing.T) {
 			t.Fatal(res, err)
 		}
 	}
-	if size := r.o.Size(); size > effectBytes+len(key)+entries*entryBytes {
+	if size := r.o.Size(); size > writeBytes+len(key)+entries*entryBytes {
 		t.Errorf("Size says %d bytes for a log of %d entries", size, entries)
 	}
 	r.commit(t, now) // compares with Size

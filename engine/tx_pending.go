@@ -5,11 +5,11 @@ import "github.com/stint-dev/stint/engine/limit"
 // The writes of an Overlay are pending until they are committed, and the direct backing has no pending writes. This file
 // answers each question about pending writes for both, so that features need not know their backing.
 
-// writesAtOnce reports whether each write is final, under a lock that the transaction may hold until End.
-func (tx *Tx) writesAtOnce() bool { return tx.overlay == nil }
+// writesDirectly reports whether each write is final, under a lock that the transaction may hold until End.
+func (tx *Tx) writesDirectly() bool { return tx.overlay == nil }
 
-// isPending reports whether the transaction has its own copy of a key.
-func (tx *Tx) isPending(db uint8, key []byte) bool {
+// hasPendingCopy reports whether the transaction has its own copy of a key.
+func (tx *Tx) hasPendingCopy(db uint8, key []byte) bool {
 	return tx.overlay != nil && tx.overlay.keys.find(tx.ks.hash(key), db, key) >= 0
 }
 
@@ -19,8 +19,8 @@ func (tx *Tx) visitPending(db uint8, f func(v *limit.Value) bool) {
 	if o == nil {
 		return
 	}
-	for i := range o.held {
-		if o.keys.db(i) == db && !f(&o.held[i].v) {
+	for i := range o.entries {
+		if o.keys.db(i) == db && !f(&o.entries[i].v) {
 			return
 		}
 	}
@@ -56,7 +56,7 @@ func (tx *Tx) fitsMemory(need, headroom int64) bool {
 // claimMemory is fitsMemory that also counts the bytes towards the pending writes. The error is ErrOOM.
 func (tx *Tx) claimMemory(need, headroom int64) error {
 	if o := tx.overlay; o != nil {
-		return o.take(need, headroom)
+		return o.claimMemory(need, headroom)
 	}
 	if !tx.fitsMemory(need, headroom) {
 		return ErrOOM
@@ -103,7 +103,7 @@ func (o *Overlay) RunAfter() {
 func (tx *Tx) tallyReceipts(t receiptTally) {
 	o := tx.overlay
 	if o == nil {
-		tx.ks.receipts.add(&t, tx.Wall(tx.now))
+		tx.ks.receipts.addTally(&t, tx.Wall(tx.now))
 		return
 	}
 	sum := &o.receipts
@@ -130,11 +130,11 @@ func (tx *Tx) addPendingReceiptBytes(bytes int64) {
 	}
 }
 
-// noteOutOfVictims ends the eviction of receipts until the commit, because only pending receipts are left.
-func (tx *Tx) noteOutOfVictims() {
+// markEvictionExhausted ends the eviction of receipts until the commit, because only pending receipts are left.
+func (tx *Tx) markEvictionExhausted() {
 	if o := tx.overlay; o != nil {
 		o.noVictims = true
 	}
 }
 
-func (tx *Tx) isOutOfVictims() bool { return tx.overlay != nil && tx.overlay.noVictims }
+func (tx *Tx) isEvictionExhausted() bool { return tx.overlay != nil && tx.overlay.noVictims }

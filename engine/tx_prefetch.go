@@ -10,16 +10,16 @@ import (
 // cache lines at a time.
 const MaxAhead = 8
 
-// ahead has the keys that Ahead has announced.
-type ahead struct {
-	keys   [MaxAhead][]byte
-	hashes [MaxAhead]uint64
-	of     [MaxAhead]*stripe // the stripe of each key; all are locked
-	n      int               // number of keys
-	next   int               // the first one that is not used yet
+// prefetchGroup has the keys that Ahead has announced.
+type prefetchGroup struct {
+	keys    [MaxAhead][]byte
+	hashes  [MaxAhead]uint64
+	stripes [MaxAhead]*stripe // the stripe of each key; all are locked
+	n       int               // number of keys
+	next    int               // the first one that is not used yet
 
-	locked [MaxAhead]*stripe
-	held   int // number of locks; above 0 while n is
+	locked    [MaxAhead]*stripe
+	lockCount int // number of locks; above 0 while n is
 
 	sink uint64 // the sum of what was read, so that the compiler keeps the reads
 }
@@ -38,23 +38,23 @@ func (tx *Tx) Ahead(keys [][]byte) int {
 		return len(keys) // it does not help other backings
 	}
 	d := &tx.direct
-	d.release()
-	a := &d.ahead
+	d.releaseLocks()
+	a := &d.prefetch
 	keys = keys[:min(len(keys), MaxAhead)]
 	var probes [MaxAhead]table.Probe
 	for i, key := range keys {
 		hash := d.ks.hash(key)
 		st := d.ks.stripeOf(hash)
-		if !a.has(st) {
+		if !a.hasLocked(st) {
 			if i == 0 {
 				st.mu.Lock()
 			} else if !st.mu.TryLock() {
 				break
 			}
-			a.locked[a.held] = st
-			a.held++
+			a.locked[a.lockCount] = st
+			a.lockCount++
 		}
-		a.keys[i], a.hashes[i], a.of[i] = key, hash, st
+		a.keys[i], a.hashes[i], a.stripes[i] = key, hash, st
 		probes[i] = table.Probe{Table: st.tables[tx.db], Hash: hash}
 		a.n = i + 1
 	}
@@ -62,8 +62,8 @@ func (tx *Tx) Ahead(keys [][]byte) int {
 	return a.n
 }
 
-func (a *ahead) has(st *stripe) bool {
-	for _, l := range a.locked[:a.held] {
+func (a *prefetchGroup) hasLocked(st *stripe) bool {
+	for _, l := range a.locked[:a.lockCount] {
 		if l == st {
 			return true
 		}
@@ -71,47 +71,47 @@ func (a *ahead) has(st *stripe) bool {
 	return false
 }
 
-// announced looks for a key among the announced ones, of which there are some, and sets d.st (locked) and d.hash. If it is not there,
+// usePrefetched looks for a key among the announced ones, of which there are some, and sets d.st (locked) and d.hash. If it is not there,
 // their locks are released, except that of the last key: a command may be between its read and its write.
-func (d *direct) announced(key []byte) bool {
-	a := &d.ahead
+func (d *directBacking) usePrefetched(key []byte) bool {
+	a := &d.prefetch
 	for a.next < a.n {
 		i := a.next
 		a.next++
 		// The same bytes at the same address: it is the slice of the caller.
 		if k := a.keys[i]; len(k) == len(key) && unsafe.SliceData(k) == unsafe.SliceData(key) {
-			d.hash, d.st = a.hashes[i], a.of[i]
+			d.hash, d.st = a.hashes[i], a.stripes[i]
 			return true
 		}
 	}
-	d.drop(d.st)
+	d.unlockPrefetched(d.st)
 	return false
 }
 
 // reusePrefetchedKey lets the next lookup use the same key of Ahead as the last lookup.
 func (tx *Tx) reusePrefetchedKey() {
-	if a := &tx.direct.ahead; a.held > 0 {
+	if a := &tx.direct.prefetch; a.lockCount > 0 {
 		a.next--
 	}
 }
 
 // endPrefetch releases the locks of Ahead, except the lock of the key that was found last.
 func (tx *Tx) endPrefetch() {
-	if d := &tx.direct; d.ahead.held > 0 {
-		d.drop(d.st)
+	if d := &tx.direct; d.prefetch.lockCount > 0 {
+		d.unlockPrefetched(d.st)
 	}
 }
 
-// drop releases all locks but that of keep, which may be nil.
-func (d *direct) drop(keep *stripe) {
-	d.journal()
-	a := &d.ahead
-	for _, st := range a.locked[:a.held] {
+// unlockPrefetched releases all locks but that of keep, which may be nil.
+func (d *directBacking) unlockPrefetched(keep *stripe) {
+	d.flushJournal()
+	a := &d.prefetch
+	for _, st := range a.locked[:a.lockCount] {
 		if st != keep {
 			st.mu.Unlock()
 		}
 	}
 	clear(a.keys[:a.n]) // they belong to the caller
-	a.n, a.next, a.held = 0, 0, 0
+	a.n, a.next, a.lockCount = 0, 0, 0
 	d.st = keep
 }

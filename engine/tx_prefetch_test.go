@@ -160,7 +160,7 @@ func TestAheadKeepsNoKey(t *testing.T) {
 	tx := ks.Begin(1)
 	tx.Ahead([][]byte{[]byte("a"), []byte("b")})
 	tx.End()
-	for _, key := range tx.direct.ahead.keys {
+	for _, key := range tx.direct.prefetch.keys {
 		if key != nil {
 			t.Errorf("%q is kept", key)
 		}
@@ -177,7 +177,7 @@ func TestAnAnnouncedKeyStaysLockedForItsSecondUse(t *testing.T) {
 	tx := ks.Begin(1)
 	tx.Ahead(keys)
 	tx.Exists(keys[0])
-	tx.direct.announced(keys[0])
+	tx.direct.usePrefetched(keys[0])
 	if ks.stripeOf(ks.hash(keys[0])).mu.TryLock() {
 		t.Fatal("others can write between the two")
 	}

@@ -10,8 +10,8 @@ func (tx *Tx) Savepoint(f func() bool) (kept bool) {
 	if o == nil {
 		panic("engine: a Savepoint outside of an Overlay")
 	}
-	was, db, outer := o.state, tx.db, o.save
-	o.save = savepoint{depth: outer.depth + 1, held: len(o.held), edited: o.edited, seen: len(o.seen), again: o.again}
+	was, db, outer := o.overlayState, tx.db, o.save
+	o.save = savepoint{depth: outer.depth + 1, entryCount: len(o.entries), edited: o.edited, readCount: len(o.readSet), mustRetry: o.mustRetry}
 	if outer.depth == 0 {
 		o.save.old = outer.old // reuse its memory
 	}
@@ -20,20 +20,20 @@ func (tx *Tx) Savepoint(f func() bool) (kept bool) {
 	if kept {
 		o.counted.Merge(&was.counted)
 		for _, old := range o.save.old {
-			h := &o.held[old.at]
+			h := &o.entries[old.at]
 			h.saved = old.saved
-			if old.at < outer.held && old.saved < outer.depth {
+			if old.at < outer.entryCount && old.saved < outer.depth {
 				outer.old, h.saved = append(outer.old, old), outer.depth
 			}
 		}
 	} else {
 		for _, old := range o.save.old {
-			was.held[old.at] = old.held
+			was.entries[old.at] = old.overlayEntry
 		}
-		o.state, tx.db, o.at = was, db, -1
-		o.keys.truncate(len(o.held))
+		o.overlayState, tx.db, o.at = was, db, -1
+		o.keys.truncate(len(o.entries))
 		if o.save.forget {
-			o.seen, o.again = o.seen[:o.save.seen], o.save.again
+			o.readSet, o.mustRetry = o.readSet[:o.save.readCount], o.save.mustRetry
 		}
 	}
 	if outer.depth == 0 {
@@ -50,19 +50,19 @@ func (tx *Tx) ForgetReads() { tx.overlay.save.forget = true }
 
 // savepoint is what a Savepoint needs to undo f.
 type savepoint struct {
-	depth  uint8       // how many are running, one within another; 0: none
-	held   int         // how many keys were held before it
-	old    []oldHeld   // earlier values of those that it has changed
-	edited *policy.Set // the policies before it
+	depth      uint8        // how many are running, one within another; 0: none
+	entryCount int          // how many keys were held before it
+	old        []savedEntry // earlier values of those that it has changed
+	edited     *policy.Set  // the policies before it
 
-	forget bool // see ForgetReads: restore the fields below
-	seen   int
-	again  bool
+	forget    bool // see ForgetReads: restore the fields below
+	readCount int
+	mustRetry bool
 }
 
-type oldHeld struct {
+type savedEntry struct {
 	at int
-	held
+	overlayEntry
 }
 
 func (s *savepoint) reset() {
@@ -70,13 +70,13 @@ func (s *savepoint) reset() {
 	*s = savepoint{old: s.old[:0]}
 }
 
-// keep saves a held key before a Savepoint changes it.
-func (o *Overlay) keep(at int) {
-	h := &o.held[at]
-	if at >= o.save.held || h.saved == o.save.depth {
+// saveForRollback saves a held key before a Savepoint changes it.
+func (o *Overlay) saveForRollback(at int) {
+	h := &o.entries[at]
+	if at >= o.save.entryCount || h.saved == o.save.depth {
 		return
 	}
-	o.save.old = append(o.save.old, oldHeld{at, *h})
+	o.save.old = append(o.save.old, savedEntry{at, *h})
 	h.saved = o.save.depth
 	if h.v.Object != nil {
 		h.v.Object = o.copies.copy(h.v.Kind, h.v.Object)

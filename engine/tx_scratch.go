@@ -21,7 +21,7 @@ type scratch struct {
 	quota  quota   // of a reader, a settlement or a debt
 	quotas []quota // by the index of their request
 
-	conversion conversion
+	conversion counterConversion
 	saved      savedcount.Counts
 	record     []byte // of saved counts
 
@@ -35,16 +35,16 @@ type scratch struct {
 }
 
 func (tx *Tx) scratch() *scratch {
-	if tx.redis == nil {
-		tx.redis = new(scratch)
-		tx.redis.value.Record = true
+	if tx.scratchMem == nil {
+		tx.scratchMem = new(scratch)
+		tx.scratchMem.value.Record = true
 	}
-	tx.redis.value.Runs = tx.Level() >= data.RunsLevel
-	return tx.redis
+	tx.scratchMem.value.Runs = tx.Level() >= data.RunsLevel
+	return tx.scratchMem
 }
 
-// policyOf returns a copy of p for one of n requests. It is valid until the next call that decides on other requests.
-func (s *scratch) policyOf(request, n int, p *Policy) *Policy {
+// copyPolicy returns a copy of p for one of n requests. It is valid until the next call that decides on other requests.
+func (s *scratch) copyPolicy(request, n int, p *Policy) *Policy {
 	if len(s.policies) < n {
 		s.policies = make([]Policy, n)
 	}
@@ -52,26 +52,26 @@ func (s *scratch) policyOf(request, n int, p *Policy) *Policy {
 	return &s.policies[request]
 }
 
-// quotaOf is policyOf for the memory of a quota.
-func (s *scratch) quotaOf(request, n int) *quota {
+// quotaForRequest is policyOf for the memory of a quota.
+func (s *scratch) quotaForRequest(request, n int) *quota {
 	if len(s.quotas) < n {
 		s.quotas = make([]quota, n)
 	}
 	return &s.quotas[request]
 }
 
-// keptScratch is how many bytes of a scratch the next transaction reuses.
-const keptScratch = 64 << 10
+// maxReusedScratch is how many bytes of a scratch the next transaction reuses.
+const maxReusedScratch = 64 << 10
 
-// keptPolicies take about as much.
-const keptPolicies = 256
+// maxReusedPolicies take about as much.
+const maxReusedPolicies = 256
 
 // resetForReuse returns the scratch for the next transaction.
 func (s *scratch) resetForReuse() *scratch {
-	if s == nil || cap(s.value.Changes) > keptScratch || cap(s.change) > keptScratch || max(len(s.policies), len(s.quotas)) > keptPolicies {
+	if s == nil || cap(s.value.Changes) > maxReusedScratch || cap(s.change) > maxReusedScratch || max(len(s.policies), len(s.quotas)) > maxReusedPolicies {
 		return nil
 	}
-	if s.value.Size() > keptScratch {
+	if s.value.Size() > maxReusedScratch {
 		s.value.Open(data.List, nil) // it must not keep a deleted value in memory
 	}
 	return s
@@ -81,7 +81,7 @@ func (s *scratch) resetForReuse() *scratch {
 const maxScratch = 2 << 20
 
 func (tx *Tx) trimScratch() {
-	if cap(tx.redis.change) > maxScratch {
-		tx.redis = nil
+	if cap(tx.scratchMem.change) > maxScratch {
+		tx.scratchMem = nil
 	}
 }
