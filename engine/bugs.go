@@ -1,12 +1,12 @@
 package engine
 
-// seededBug is a deliberate fault, which the whole-system test must find. Only a program built with the tag stintbugs
-// can have one.
+// seededBug is a deliberately injected bug that the whole-system test must detect. Seeded bugs exist only in builds
+// with the stintbugs tag.
 type seededBug string
 
 const (
-	bugNoCancel    seededBug = "nocancel"    // the cancel of an unknown ID leaves nothing behind
-	bugEvictBilled seededBug = "evictbilled" // open receipts are evicted by age, with a history or without
-	bugNoKnownKeys seededBug = "noroom"      // a key with a history is new once its counter has expired
+	bugNoCancel    seededBug = "nocancel"    // cancelling an unknown request ID stores no receipt
+	bugEvictBilled seededBug = "evictbilled" // unsettled receipts are evicted by age, even under a billed policy
+	bugNoKnownKeys seededBug = "noroom"      // at the memory limit, a key with a usage history but no counter is rejected as new
 	bugNoGap       seededBug = "nogap"       // gaps are not stored
 )

@@ -6,7 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// denyBanned completes a decision that has ended with the error banned.
+// denyBanned sets the reason and updates the statistics for a decision that returned bannedError.
 func (tx *Tx) denyBanned(d *Decision, key []byte, m limit.Mode) {
 	d.Reason = ReasonBanned
 	if m != limit.Peek {
@@ -19,14 +19,14 @@ func mayLeadToBan(p *Policy, cost int64, m limit.Mode) bool {
 	return p.Ban.After > 0 && cost > 0 && m != limit.Peek
 }
 
-// countTowardsBan counts n refusals like d for a policy that bans, and bans the key if there were enough. Without
-// memory for a ban, there is none.
+// countTowardsBan adds n strikes (denials) to the key. Once the key reaches p.Ban.After strikes, it is banned and d
+// is updated to report the ban. If there is no memory to store the ban, the key is not banned.
 func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision, n int64) {
 	if tx.b.addStrikes(tx, p.Shadow, p.Ban.Within, n) < p.Ban.After {
 		return
 	}
 	if p.Shadow {
-		// Only count the ban: nobody should be banned already when the policy is enforced.
+		// In shadow mode, only count the ban, so that no key is already banned when enforcement begins.
 		tx.b.resetStrikes(tx, p.Shadow)
 		tx.countBan(p)
 		return
@@ -42,9 +42,9 @@ func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision, n int64) {
 	d.WaitMs = longerWait(d.WaitMs, own)
 }
 
-// Ban refuses a key under p for length ns from now on, within limit.MinPeriod … limit.MaxPeriod. It has an
-// effect only if p is a policy that bans. The ban is stored with the key, and ends if that is deleted. The
-// error is ErrOOM or ErrKey.
+// Ban denies all requests for a key under p for the next length ns, which must be within limit.MinPeriod …
+// limit.MaxPeriod. It has an effect only if p has bans enabled. The ban is stored with the key, so deleting the key
+// ends the ban. The error is ErrOOM or ErrKey.
 func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	tx.b.find(tx, key, false)
 	v := &tx.v
@@ -65,7 +65,8 @@ func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	return err
 }
 
-// Unban ends the ban of a key, and reports whether there was one. Its usage stays. The error is ErrOOM.
+// Unban lifts a key's ban without changing its usage, and reports whether the key was banned. The only error is
+// ErrOOM.
 func (tx *Tx) Unban(key []byte) (bool, error) {
 	tx.b.find(tx, key, true)
 	tx.clearStrikes()
@@ -88,12 +89,14 @@ func (tx *Tx) countBan(p *Policy) {
 	}
 }
 
-// bannedError tells Limit that the key is banned. It has its own type because checking a type needs no call.
+// bannedError signals to Limit that the key is banned. It is a type rather than a sentinel value because a type
+// assertion needs no function call.
 type bannedError struct{}
 
 func (bannedError) Error() string { return "the key is banned" }
 
-// banResult is the answer if the ban alone is in the way. The key is as new at expiry.
+// banResult returns the result for a request that is denied only by a ban. The ban ends at until, and the key's
+// whole state expires at expiry.
 func banResult(until, expiry, admit, now int64) limit.Result {
 	r := limit.Result{Limit: admit, WaitMs: ceilMillis(until - now), ResetMs: ceilMillis(expiry - now)}
 	if expiry == limit.LifetimeEnd {
@@ -102,12 +105,13 @@ func banResult(until, expiry, admit, now int64) limit.Result {
 	return r
 }
 
-// resultForBannedKey is the answer for the banned key that was found. It changes nothing.
+// resultForBannedKey returns the denial for the banned key in tx.v, with a wait that covers both the ban and the
+// limit. It changes no state.
 func (tx *Tx) resultForBannedKey(q *request) limit.Result {
 	v := &tx.v
 	r := banResult(v.Ban, v.Expiry(), q.Admit, tx.now)
 	if v.Kind.Algorithm() == q.Kind && v.Expiry() == v.Ban {
-		// When the ban is over, everything has expired.
+		// The counter expires no later than the ban, so the limit adds no wait.
 		if q.Cost > q.Admit && q.Mode != limit.AtMost {
 			r.WaitMs = -1
 		}
@@ -126,7 +130,8 @@ func (tx *Tx) resultForBannedKey(q *request) limit.Result {
 	return r
 }
 
-// restoreBan restores the ban of a key that has just got another kind, because a table drops it then.
+// restoreBan stores a key's ban again after its value has changed kind, because the table drops the ban on such a
+// change.
 func (tx *Tx) restoreBan(key []byte, until int64) error {
 	tx.b.find(tx, key, true)
 	if tx.v.Kind == limit.None || until <= tx.now {
@@ -136,13 +141,14 @@ func (tx *Tx) restoreBan(key []byte, until int64) error {
 	return tx.withMemoryReserve(func() error { return tx.b.put(tx, key) })
 }
 
-// extendResetToBanEnd adds the ban of the key to the time until it is as new.
+// extendResetToBanEnd raises r.ResetMs to at least the remaining time of the ban in tx.v.
 func (tx *Tx) extendResetToBanEnd(r *limit.Result) {
 	r.ResetMs = longerWait(r.ResetMs, ceilMillis(tx.v.Ban-tx.now))
 }
 
-// strikeID identifies the strikes of a key. Checks in shadow mode have their own, so they can count the bans that
-// they would cause without affecting a real one. The high bits, which select the stripe, stay the same.
+// strikeID returns the ID under which a key's strikes (denials towards a ban) are counted. Shadow mode uses a
+// separate ID, so that it can count would-be bans without contributing to a real ban. The high bits, which select
+// the stripe, stay the same.
 func strikeID(hash uint64, shadow bool) uint64 {
 	if shadow {
 		return hash ^ 1
@@ -150,8 +156,8 @@ func strikeID(hash uint64, shadow bool) uint64 {
 	return hash
 }
 
-// addStrikes counts n refusals of a key at now, and returns how many there were within period ns. The
-// caller has locked the stripe.
+// addStrikes adds n strikes to a key at time now, and returns the key's total within the last period ns. The caller
+// must hold the stripe's lock.
 func (st *stripe) addStrikes(hash uint64, db uint8, now, period, n int64) int64 {
 	if st.strikes == nil {
 		st.strikes = new([codec.Spaces]strikes.Counts)
@@ -172,7 +178,7 @@ func (o *Overlay) addStrikes(tx *Tx, shadow bool, period, n int64) int64 {
 		return s.N
 	}
 	if o.access == accessOptimistic {
-		o.mustRetry = true // others may count refusals of the key until the commit
+		o.mustRetry = true // rerun under locks: other transactions could add strikes before the commit
 	}
 	st := o.lockStripe(o.ks.stripeIndexOf(o.hash))
 	if st == nil {
@@ -189,7 +195,7 @@ func (o *Overlay) resetStrikes(tx *Tx, shadow bool) {
 	o.counted.Forget(strikeID(o.hash, shadow), tx.db)
 }
 
-// clearStrikes forgets all strikes of the key that was found last.
+// clearStrikes resets both the real and the shadow-mode strikes of the last key looked up.
 func (tx *Tx) clearStrikes() {
 	tx.b.resetStrikes(tx, false)
 	tx.b.resetStrikes(tx, true)

@@ -10,50 +10,54 @@ import (
 
 // Bounds of loans.
 const (
-	MaxLoans   = loans.Max    // of one key
-	MaxLoanID  = loans.MaxID  // bytes; the shortest has one
-	MaxLoanTTL = loans.MaxTTL // ns
+	MaxLoans   = loans.Max    // maximum number of loans per key
+	MaxLoanID  = loans.MaxID  // maximum length of a loan ID in bytes; the minimum is 1
+	MaxLoanTTL = loans.MaxTTL // maximum TTL of a loan, in ns
 )
 
 // ErrLoansFull: the key has MaxLoans loans already. Nothing was changed.
 var ErrLoansFull = loans.ErrFull
 
 type (
-	// Loan is the account of one borrower of a key.
+	// Loan tracks the tokens that one borrower has borrowed from a key.
 	Loan = loans.Loan
-	// LoanTotals are what a borrower has reported since its id began.
+	// LoanTotals are the cumulative counts that a borrower has reported under its loan ID.
 	LoanTotals = loans.Totals
 )
 
-// Borrowing is a borrower's report and request. Its numbers are within 0 … limit.MaxUnits.
+// Borrowing is a borrower's usage report together with its request for more tokens. Its counts must be within 0 …
+// limit.MaxUnits.
 type Borrowing struct {
 	ID   []byte
-	Want int64 // tokens that the loan should have
+	Want int64 // number of tokens that the borrower wants to hold
 	LoanTotals
-	TTL int64 // ns, up to MaxLoanTTL; 0: three horizons
+	TTL int64 // loan lifetime in ns, up to MaxLoanTTL; 0 means three times Grant.HorizonMs
 
-	// AnyCaller says that the tokens are for requests from several addresses. None are lent then while the policy
-	// has an override of an address or a network, which would not apply to them.
+	// AnyCaller means that the tokens will serve requests from several IP addresses. In that case nothing is lent
+	// while the policy has an override for an address or a network, because borrowed tokens would bypass the
+	// override.
 	AnyCaller bool
-	// AnyUnblocked says that the tokens are for requests with Policy.UnlessBlocked, so Grant.AddressBlocks is wanted.
+	// AnyUnblocked means that the tokens will serve requests that set Policy.UnlessBlocked. It asks Borrow to fill
+	// in Grant.AddressBlocks.
 	AnyUnblocked bool
 }
 
-// Grant is the answer to a Borrowing. Its Decision is that of a request for one token if more were wanted and none
-// was granted, except that Allowed is the tokens that were.
+// Grant is the result of Borrow, and is unrelated to the quota top-ups of Grants. Allowed is the number of tokens
+// just lent. If the borrower wanted more tokens and got none, the rest of the Decision is what a request for one
+// token would get.
 type Grant struct {
 	Decision
-	Total     int64 // tokens granted since the id began
-	Lost      bool  // the totals are not those of a loan that the key has, and Total is 0
-	HorizonMs int64 // when to report again; 0: nothing is lent, so use Limit
+	Total     int64 // total tokens lent under this loan ID
+	Lost      bool  // the reported totals match none of the key's loans; Total is then 0
+	HorizonMs int64 // time until the next report is due; 0 means that lending is unavailable, so use Limit
 
 	// AddressBlocks says that the policy may have a blocked address or network. It is set only for AnyUnblocked.
 	AddressBlocks bool
 }
 
-// Borrow takes a borrower's report, and lends it tokens of a token bucket. They count against the capacity in every
-// decision on the key, and refill only after they are reported used or the loan has expired. Reports are totals, so
-// it does no harm if one is lost, late or repeated.
+// Borrow applies a borrower's usage report, and lends the borrower tokens from a token bucket. Lent tokens count
+// against the capacity in every decision on the key, and refill only after they are reported used or the loan has
+// expired. Reports are cumulative, so a lost, late or repeated report is harmless.
 //
 // Nothing is lent under another algorithm, in SHADOW, or to a key that is exempt, blocked or banned.
 //
@@ -79,7 +83,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 		lends = lends && (!q.AnyCaller || n.all.Load() == 0)
 		g.AddressBlocks = q.AnyUnblocked && n.blocks.Load() > 0
 	}
-	overruled := false // g.Decision is that of an override or a ban
+	overruled := false // whether an override or a ban has already set g.Decision
 	if p.Usual != nil {
 		p, overruled = tx.resolveOverride(&g.Decision, p, key, 1, limit.Consume)
 	}
@@ -103,7 +107,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	}
 	under := one.Limit
 	if overruled && v.Kind != limit.None {
-		under = v.Limit // as in Limit, which does not look at the bucket then
+		under = v.Limit // keep the stored limit, as Limit does when an override or a ban decides
 	}
 
 	w := loans.OpenUnder(v, under, one.Ceiling, tx.now)
@@ -145,10 +149,11 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 		}
 	}
 	if !w.Remembers() {
-		more = LoanTotals{} // a copy of the report would be counted again
+		more = LoanTotals{} // the totals are not stored, so a resent report would be counted twice
 	}
 	tx.countLoanReport(p, key, &g, more)
-	// An id that is new here may be an old one, after DEL or its expiry, whose refusals have been counted.
+	// Add no strikes for a loan ID that looks new: it may be an old ID, lost to DEL or expiry, whose denials were
+	// already counted.
 	if denied := min(more.Refused, maxReported); denied > 0 && p.Ban.After > 0 && !overruled && !w.Fresh() {
 		tx.countTowardsBan(p, key, &g.Decision, denied)
 	}
@@ -161,7 +166,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 // maxReported bounds the requests that one report adds to the statistics, so that absurd totals cannot overflow them.
 const maxReported = 1 << 24
 
-// decideWithLoans is limit.Request.Decide, and the write, for the bucket with loans that was found.
+// decideWithLoans decides a request on the bucket in tx.v, which has loans, and stores the result.
 func (tx *Tx) decideWithLoans(key []byte, q *limit.Request) (limit.Result, error) {
 	w := loans.OpenUnder(&tx.v, q.Limit, q.Ceiling, tx.now)
 	r, store := w.Decide(q)
@@ -171,7 +176,7 @@ func (tx *Tx) decideWithLoans(key []byte, q *limit.Request) (limit.Result, error
 	return r, tx.storeLoans(key, &w, q.Limit)
 }
 
-// refundWithLoans is Refund for the bucket with loans that was found.
+// refundWithLoans implements Refund for the bucket in tx.v, which has loans.
 func (tx *Tx) refundWithLoans(key []byte, units int64, of limit.Taken) (limit.Result, error) {
 	w := loans.Open(&tx.v, tx.v.Limit, tx.now)
 	r, store := w.Refund(units, of)
@@ -181,8 +186,8 @@ func (tx *Tx) refundWithLoans(key []byte, units int64, of limit.Taken) (limit.Re
 	return r, tx.storeLoans(key, &w, tx.v.Limit)
 }
 
-// storeLoans writes the key that was found, and keeps its ban. Without loans it is a plain bucket again, which is
-// smaller and faster.
+// storeLoans writes w to the last key looked up, preserving any ban. If no loans remain, the key reverts to a plain
+// bucket, which is smaller and faster.
 func (tx *Tx) storeLoans(key []byte, w *loans.View, p limit.Params) error {
 	v := &tx.v
 	if b, ok := w.Plain(); ok {
@@ -204,7 +209,7 @@ func (tx *Tx) storeLoans(key []byte, w *loans.View, p limit.Params) error {
 	return tx.restoreBan(key, ban)
 }
 
-// Loans returns the loans of key that have tokens, at most count. The first to expire comes first.
+// Loans returns up to count of the key's loans that still hold tokens, ordered by expiry.
 func (tx *Tx) Loans(key []byte, count int) (all []Loan) {
 	tx.b.find(tx, key, false)
 	if tx.v.Kind != limit.KindLoans {

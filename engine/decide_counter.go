@@ -8,13 +8,13 @@ import (
 type request struct {
 	limit.Request
 	replace bool // convert state of another kind, instead of returning ErrWrongType
-	bans    bool // a ban refuses it, with the error banned
+	bans    bool // enforce bans: a banned key returns bannedError
 
-	quota   *quota // if the limit of a calendar window includes grants
-	overage int64  // what the decision has charged beyond the allowance
+	quota   *quota // set if the calendar window's limit includes grants
+	overage int64  // output: units that the decision charged beyond the allowance
 }
 
-// applyPolicyOptions makes the request of a bucket obey the bans and the tiers of a policy, which may be nil.
+// applyPolicyOptions copies the policy's ban setting and tier ceiling into a bucket request. p may be nil.
 func (q *request) applyPolicyOptions(p *Policy) {
 	if p != nil {
 		q.bans, q.Ceiling = p.Bans(q.Mode), p.Ceiling
@@ -29,14 +29,13 @@ func longerWait(a, b int64) int64 {
 	return max(a, b)
 }
 
-// decide finds the key and decides on it.
+// decide looks up the key and decides the request.
 func (tx *Tx) decide(key []byte, q *request) (limit.Result, error) {
 	tx.b.find(tx, key, true)
 	return tx.decideFoundKey(key, q)
 }
 
-// decideFoundKey decides on the value that was found. If there is too little memory, it removes full keys and
-// tries again.
+// decideFoundKey decides a request on the value in tx.v. On ErrOOM, it frees expired keys and retries once.
 func (tx *Tx) decideFoundKey(key []byte, q *request) (r limit.Result, err error) {
 	for again := false; ; again = true {
 		if tx.isStoredLimitPinned(key, q) {
@@ -51,7 +50,8 @@ func (tx *Tx) decideFoundKey(key []byte, q *request) (r limit.Result, err error)
 	}
 }
 
-// decideSlowPath decides on any value that was found: a new one, one under another limit, or none.
+// decideSlowPath decides a request on the value in tx.v. Unlike the fast path in decideBucket, it handles every
+// case, including a missing key and a counter stored under another limit or algorithm.
 func (tx *Tx) decideSlowPath(key []byte, q *request) (r limit.Result, err error) {
 	v := &tx.v
 	if q.bans && v.Ban > 0 {
@@ -101,7 +101,7 @@ func (tx *Tx) decideSlowPath(key []byte, q *request) (r limit.Result, err error)
 	return r, nil
 }
 
-// convertAndDecide decides on the value that was found, which is not of the request's algorithm.
+// convertAndDecide converts the counter in tx.v from another algorithm to the request's, and decides the request.
 func (tx *Tx) convertAndDecide(key []byte, q *request) (limit.Result, error) {
 	v := &tx.v
 	if !q.replace || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
@@ -114,15 +114,15 @@ func (tx *Tx) convertAndDecide(key []byte, q *request) (limit.Result, error) {
 		return r, err
 	}
 	if err = tx.storeCounter(key, q.Kind, q.Limit); err == nil && ban > 0 && q.Mode == limit.Force {
-		err = tx.restoreBan(key, ban) // the cost has passed the ban, which goes on
+		err = tx.restoreBan(key, ban) // a forced charge bypasses the ban but does not lift it
 	}
 	if r.Refused() {
-		return r, nil // without memory for the conversion the refusal stands, and no failure mode may answer
+		return r, nil // the denial stands even without memory for the conversion; an error would trigger the failure mode
 	}
 	return r, err
 }
 
-// chargeCounter changes the counter that was found as q says. It is no decision, so nothing counts it.
+// chargeCounter applies q to the counter in tx.v, without counting it as a decision in the statistics.
 func (tx *Tx) chargeCounter(key []byte, q *request) (err error) {
 	var r limit.Result
 	store, markerUntil := false, tx.resetMarkerExpiry(q.Kind, q.Limit, q.Ceiling)

@@ -5,9 +5,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Owe charges a cost that Limit has just refused although it was already incurred. Unlike limit.Force it is no
-// decision, so the request stays counted as refused. A leaky bucket has no debt: it is charged only if the cost
-// fits. p must not limit concurrency. Errors are those of Limit.
+// Owe charges a cost that Limit has just denied but that was already incurred. Unlike limit.Force, Owe is not
+// counted as a decision, so the statistics still show the request as denied. A leaky bucket cannot go into debt,
+// and is charged only if the cost fits. p must not be a concurrency limit. Owe returns the same errors as Limit.
 func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	p = tx.Holding(p, key)
 	tx.lockRecordsOf(key)
@@ -15,7 +15,7 @@ func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 	q := request{quota: &tx.scratch().quota}
 	q.quota.loadByKey(tx, key)
 	if p.Shadow && q.quota.head.Total() > 0 && supportsOverage(tx) {
-		return nil // what shadow mode lets pass spends no grants
+		return nil // requests that pass only because of shadow mode do not spend grants
 	}
 	tx.b.find(tx, key, true)
 	tx.initRequest(&q, p, cost, limit.Force, nil)
@@ -23,7 +23,7 @@ func (tx *Tx) Owe(p *Policy, key []byte, cost int64) error {
 		q.Mode = limit.Consume
 	}
 	err := tx.chargeCounter(key, &q)
-	if err == nil && tx.recordsHistory(p) && cost > 0 && !p.Shadow { // in SHADOW the request has passed, and is recorded
+	if err == nil && tx.recordsHistory(p) && cost > 0 && !p.Shadow { // in shadow mode the request passed, so its usage is already recorded
 		tx.addUsage(p, key, usageDelta{units: cost, counted: grants.Usage{Used: cost, Overage: q.overage}})
 	}
 	return err

@@ -23,11 +23,11 @@ func (tx *Tx) Renew(key, id []byte, ttl int64) (bool, error) {
 	})
 }
 
-// Release ends the lease with that id. It returns false if there is no such lease. The only error is
-// ErrWrongType.
+// Release ends the lease with that id. It returns false if there is no such lease. The only error is ErrWrongType.
 //
-// Once a policy is edited to another algorithm, its callers' lease IDs are request IDs, and a reused one would pass free.
-// So Release also ends an unsettled receipt, whose request stays charged.
+// Release also deletes an unsettled receipt with that id, without refunding its request. This matters after a
+// concurrency policy is changed to another algorithm: callers' lease IDs then act as request IDs, and a reused ID
+// would pass as a retry without being charged.
 func (tx *Tx) Release(key, id []byte) (bool, error) {
 	released, err := tx.releaseLease(key, id)
 	if !released && tx.dropReceipt(key, id) {
@@ -42,7 +42,7 @@ func (tx *Tx) releaseLease(key, id []byte) (bool, error) {
 	})
 }
 
-// updateLease changes one lease that has not expired. It needs no memory.
+// updateLease applies the change that decide returns to one unexpired lease. It needs no additional memory.
 func (tx *Tx) updateLease(key []byte, decide func(*limit.Leases) (limit.LeaseChange, bool)) (bool, error) {
 	tx.b.find(tx, key, true)
 	v := &tx.v
@@ -70,7 +70,7 @@ func (tx *Tx) Lease(key, id []byte) (limit.Lease, bool) {
 	return tx.v.Leases().Find(id, tx.now)
 }
 
-// Holders returns the current leases under key, at most count. The first to expire comes first.
+// Holders returns up to count of the key's unexpired leases, ordered by expiry.
 func (tx *Tx) Holders(key []byte, count int) []limit.Lease {
 	tx.b.find(tx, key, false)
 	g := tx.v.Leases()

@@ -5,18 +5,19 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// LimitAll decides on several limits at once. It takes units only if all of them allow. Policies in SHADOW
-// never refuse. It returns the first request that refuses, or −1. Each Decision has its own answer; if one
-// refuses, they are those of Limit with limit.Peek.
+// LimitAll checks several limits at once, and charges them only if all of them allow the request. Policies in
+// shadow mode never deny. It returns the index of the first denied request, or −1. Each request gets its own
+// Decision. If any is denied, the decisions are the same as from Limit with limit.Peek.
 //
-// It is one decision at one time: nobody else decides on these keys in between, and no Cut or Frozen contains
-// only some of them.
+// The call is atomic and uses a single timestamp: no other decision on these keys runs in between, and no
+// checkpoint (Cut) or snapshot (Frozen) contains only some of the charges.
 //
-// A request that has a receipt is a repeat and takes nothing, so the same call completes one that only some of its
-// limits have seen.
+// A request that already has a receipt is a retry and is not charged again. Repeating a call therefore completes an
+// earlier attempt that reached only some of the limits.
 //
-// Errors are those of Decide. After an error nothing has changed, and at is the request that has caused it. If
-// memory is lacking, that is the last one with a new key, or else the first one that grows.
+// LimitAll returns the same errors as Decide. After an error nothing has changed, and at is the index of the
+// request that failed. For ErrOOM, this is the last request with a new key, or else the first request whose value
+// would grow.
 func (tx *Tx) LimitAll(all []Request) (at int, err error) {
 	if tx.abandonProbeIfIneligible(all) {
 		return -1, nil
@@ -36,7 +37,8 @@ func (tx *Tx) LimitAll(all []Request) (at int, err error) {
 	return at, err
 }
 
-// limitSingle is limitAll for one request with a usual cost. No other limit can deny it, so it needs no peek first.
+// limitSingle is the fast path of limitAll for a single request with a cost of 1 … limit.MaxUnits. No other limit
+// can deny the request, so the peek phase is skipped.
 func (tx *Tx) limitSingle(one []Request) (at int, err error) {
 	r := &one[0]
 	if len(r.Key) < 1 || len(r.Key) > MaxKey {
@@ -51,7 +53,7 @@ func (tx *Tx) limitSingle(one []Request) (at int, err error) {
 
 func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	if len(all) == 1 && all[0].Cost > 0 && all[0].Cost <= limit.MaxUnits && !tx.preparing {
-		if at, err = tx.limitSingle(all); err != ErrOOM { // the reservation below may still find room
+		if at, err = tx.limitSingle(all); err != ErrOOM { // on ErrOOM, the memory reservation below may still succeed
 			return at, err
 		}
 	}
@@ -119,11 +121,11 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 			tx.b.find(tx, r.Key, true)
 			tx.countOverrideDecision(r.Policy, r.Key, &r.Decision, r.Cost, limit.Consume)
 		case r.Reason.Refuses():
-			tx.finishDenied(r) // in SHADOW
+			tx.finishDenied(r) // only a shadow-mode denial gets here
 		case r.Cost > 0:
 			taken.Overage, err = tx.chargeAllowed(r)
 			if err != nil {
-				// Not reached: it was allowed at this time, and the memory is reserved.
+				// Unreachable: peek allowed the request at the same timestamp, and the memory is reserved.
 				return i, err
 			}
 			taken.Used = r.Cost
@@ -133,7 +135,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 				tx.b.find(tx, r.Key, true)
 				var q request
 				tx.initRequestFrom(&q, r, 0, limit.Consume)
-				_, _ = tx.decideSlowPath(r.Key, &q) // stores an edited limit; without that, Settle charges under the old one
+				_, _ = tx.decideSlowPath(r.Key, &q) // store the limit in case it was edited, or Settle would charge under the old limit
 			}
 			r.Policy.Finish(&r.Decision, 0, limit.Consume)
 		}
@@ -142,7 +144,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	return -1, nil
 }
 
-// chargeAllowed takes the cost of a request that peek has allowed, and returns how much of it is overage.
+// chargeAllowed charges a request that peek has allowed, and returns the part of the cost that is overage.
 func (tx *Tx) chargeAllowed(r *Request) (overage int64, err error) {
 	if p := r.Policy; r.inPlace {
 		return 0, tx.decideBucket(&r.Result, p.Kind, r.Key, limit.BucketLimitOf(p.Limit), r.Cost, limit.Consume, nil)
@@ -157,14 +159,15 @@ func (tx *Tx) chargeAllowed(r *Request) (overage int64, err error) {
 	return q.overage, err
 }
 
-// finishPeek applies the policy's options to an answer that has taken nothing. That of a repeat has them already.
+// finishPeek applies the policy's options to a decision that charged nothing. A reply from a receipt (ReasonRepeat)
+// is already final.
 func (r *Request) finishPeek() {
 	if r.Reason != ReasonRepeat {
 		r.Policy.Finish(&r.Decision, r.Cost, limit.Peek)
 	}
 }
 
-// peek decides on a request without taking units. Errors are those of taking them, except ErrOOM.
+// peek decides a request without charging it. It returns the same errors as a real charge, except ErrOOM.
 func (tx *Tx) peek(r *Request) (err error) {
 	if len(r.Key) < 1 || len(r.Key) > MaxKey {
 		return ErrKey
@@ -173,7 +176,7 @@ func (tx *Tx) peek(r *Request) (err error) {
 		return err
 	}
 	if r.Policy.Usual != nil {
-		return nil // its override has decided
+		return nil // an override has already decided the request
 	}
 	tx.b.find(tx, r.Key, true)
 	r.inPlace = tx.foundBucketMatches(r.Policy)
@@ -197,12 +200,12 @@ func (tx *Tx) peek(r *Request) (err error) {
 	return nil
 }
 
-// finishDenied counts a refused request, also towards a ban, and finishes it.
+// finishDenied counts a denied request in the statistics and towards a ban, and applies the policy's options.
 func (tx *Tx) finishDenied(r *Request) {
 	tx.b.find(tx, r.Key, true)
 	counted := false
 	if r.Reason < ReasonBanned && r.Cost <= limit.MaxUnits {
-		// Refuse it again, now not with Peek. That also stores the limit if it has changed, as Limit does.
+		// Repeat the denial in Consume mode, which also stores the limit if it has changed, as Limit does.
 		var q request
 		tx.initRequestFrom(&q, r, r.Cost, limit.Consume)
 		_, err := tx.decideSlowPath(r.Key, &q)

@@ -8,20 +8,22 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// limitConflictKey identifies a key of the selected database in Keyspace.disputes.
+// limitConflictKey returns the ID in Keyspace.limitConflicts of a key in the selected database.
 func (tx *Tx) limitConflictKey(key []byte) uint64 {
 	return maphash.Bytes(tx.ks.seed, key) + uint64(tx.db)
 }
 
-// refreshPinnedLimit keeps an inline limit holding. Only call it if one may hold.
+// refreshPinnedLimit records that a caller still sends the inline limit p, so that p stays pinned if a limit
+// conflict has pinned it. Call it only if limitConflicts.Holding is true.
 func (tx *Tx) refreshPinnedLimit(key []byte, p limit.Params, m limit.Mode) {
 	if !tx.byPolicy && m != limit.Peek {
 		tx.ks.limitConflicts.Sent(tx.limitConflictKey(key), p, tx.now)
 	}
 }
 
-// isStoredLimitPinned reports whether the counter that was found keeps its limit against the inline one of q, because their
-// callers keep disagreeing: see package limitconflict.
+// isStoredLimitPinned reports whether the counter in tx.v must keep its stored limit instead of converting to q's
+// inline limit, which has a shorter window. This happens when callers keep sending conflicting limits for one key:
+// see package limitconflict. It also records the conflict.
 func (tx *Tx) isStoredLimitPinned(key []byte, q *request) bool {
 	v, ks := &tx.v, tx.ks
 	if ks.limitConflicts.Holding(tx.now) {
@@ -43,8 +45,8 @@ func (tx *Tx) isStoredLimitPinned(key []byte, q *request) bool {
 	return holds
 }
 
-// decideUnderBothLimits decides a request under the limit of the counter that was found, and under its own. It is charged
-// to both or to neither.
+// decideUnderBothLimits decides a request under both the pinned limit in tx.v and the request's own limit. It
+// charges both limits or neither.
 func (tx *Tx) decideUnderBothLimits(key []byte, q *request) (limit.Result, error) {
 	id, longer, own := tx.limitConflictKey(key), *q, q.Request
 	longer.Limit = tx.v.Limit
@@ -82,7 +84,8 @@ func (tx *Tx) decideUnderBothLimits(key []byte, q *request) (limit.Result, error
 	return stricterResult(tx.ks.limitConflicts.Decide(id, longer.Limit, own, tx.now), r), nil
 }
 
-// stricterResult is the answer of a request's own limit, as far as the other limit allows as much.
+// stricterResult merges the results of two limits into own. The merged result denies if either limit does, and has
+// the lower Remaining and the later reset.
 func stricterResult(own, other limit.Result) limit.Result {
 	switch {
 	case own.Refused() == other.Refused():

@@ -23,18 +23,17 @@ const (
 	ReasonRepeat  = policy.ReasonRepeat
 )
 
-// Limit decides on key under a policy: cost units, as its algorithm says. See Throttle, Leak, Window and
-// Acquire. State of another algorithm under the key is converted. id is the id of a lease, only for policies
-// that limit concurrency.
+// Limit decides a request for cost units on key, using the policy's algorithm: see Throttle, Leak, Window and
+// Acquire. If the key holds a counter of another algorithm, the counter is converted. id is the lease ID, and is
+// used only by concurrency policies.
 //
-// Modes are those of the algorithm. Force also ignores a ban, because it is for a cost that has already
-// occurred. A refusal that leads to a ban is answered as banned. After the wait of a banned key, the ban is
-// over and the limit allows the request.
+// The valid modes depend on the algorithm. Force also ignores a ban, because it charges a cost that has already
+// been incurred. The denial that triggers a ban is reported as ReasonBanned. For a banned key, the returned wait
+// lasts until the ban is over and the limit allows the request.
 //
-// An override of the key comes first: see SetOverride.
+// An override for the key takes precedence: see SetOverride.
 //
-// Errors: ErrOOM, ErrKey, limit.ErrLeaseCost. After an error nothing
-// has changed.
+// Errors: ErrOOM, ErrKey, limit.ErrLeaseCost. After an error nothing has changed.
 func (tx *Tx) Limit(p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (d Decision, err error) {
 	tx.byPolicy = !tx.ks.statsOff
 	err = tx.limitInto(&d, p, key, cost, m, id)
@@ -42,10 +41,10 @@ func (tx *Tx) Limit(p *Policy, key []byte, cost int64, m limit.Mode, id []byte) 
 	return d, err
 }
 
-// limitInto is Limit. Here and below, the answer is written directly into d, because each copy would cost a tenth
-// of a decision.
+// limitInto implements Limit. It and its callees write the result directly into d, because each copy of a Decision
+// would add a tenth to the time of a decision.
 func (tx *Tx) limitInto(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (err error) {
-	err = ErrWrongType // the result of a bucket if a policy must replace the old state
+	err = ErrWrongType // selects the slow path below; decideBucket also returns it for a key of another algorithm
 	if p.Plain {
 		err = tx.decideBucket(&d.Result, p.Kind, key, limit.BucketLimitOf(p.Limit), cost, m, p)
 		if err == nil && d.Result.Refused() {
@@ -82,8 +81,9 @@ func (tx *Tx) limitInto(d *Decision, p *Policy, key []byte, cost int64, m limit.
 	return nil
 }
 
-// initRequest makes q, which is zero, the request of a policy for the key that was found. Finding it may have advanced
-// the time, past the end of a calendar window. Returning a request would copy it, which costs as much as filling it.
+// initRequest fills the zero request q from policy p. Call it after looking up the key, because the lookup may
+// advance the time past the end of a calendar window. q is an output parameter because copying a request costs as
+// much as filling it.
 func (tx *Tx) initRequest(q *request, p *Policy, cost int64, m limit.Mode, id []byte) {
 	switch {
 	case p.Kind <= limit.KindLeak:
@@ -98,7 +98,8 @@ func (tx *Tx) initRequest(q *request, p *Policy, cost int64, m limit.Mode, id []
 	q.replace, q.bans = true, p.Bans(m)
 }
 
-// decideIgnoringShadow decides without regard to SHADOW.
+// decideIgnoringShadow looks up the key and decides the request as if p were enforced. finishDecision applies
+// shadow mode afterwards.
 func (tx *Tx) decideIgnoringShadow(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode, id []byte) (err error) {
 	tx.b.find(tx, key, true)
 	var q request
@@ -110,7 +111,7 @@ func (tx *Tx) decideIgnoringShadow(d *Decision, p *Policy, key []byte, cost int6
 	return err
 }
 
-// reasonFor explains r.
+// reasonFor returns the Reason to report for the result r.
 func (q *request) reasonFor(r *limit.Result) policy.Reason {
 	switch {
 	case !r.Refused():
@@ -121,8 +122,8 @@ func (q *request) reasonFor(r *limit.Result) policy.Reason {
 	return ReasonQuota
 }
 
-// finishDecision counts a decision for its policy, and applies its options: SHADOW lets the request pass, JITTER
-// makes the wait longer. The decision is on the last key that was found.
+// finishDecision counts a decision in the policy's statistics and applies the policy's options: SHADOW lets a
+// denied request pass, and JITTER lengthens the wait. key must be the last key looked up.
 func (tx *Tx) finishDecision(p *Policy, key []byte, d *Decision, cost int64, m limit.Mode) {
 	denies := d.Reason.Refuses()
 	if tx.probe != noProbe && (!denies || cost == 0 || p.Shadow || !hasReadOnlyDenials(p)) {
@@ -140,7 +141,8 @@ func (tx *Tx) finishDecision(p *Policy, key []byte, d *Decision, cost int64, m l
 	}
 }
 
-// NamedKey appends the key under which a policy stores the state of key. All tiers share it.
+// NamedKey appends "name:key", the key under which a policy stores its counter. Any tier is stripped from name, so
+// all tiers share one counter.
 func NamedKey(dst []byte, name, key []byte) []byte {
 	name, _, _ = policy.CutTier(name)
 	return append(append(append(dst, name...), ':'), key...)

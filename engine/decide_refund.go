@@ -4,11 +4,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Refund gives units, 0 … limit.MaxUnits, back to a limiter of any kind, under the limit it remembers, but
-// never more than were used. of describes the request that took them. If that is unknown, units that have
-// refilled since are given back twice. For a key without a limiter the answer is allowed 1 and zeros. Leases
-// can only be released. For them the error is ErrWrongType, which is the only error, because Refund needs no
-// memory.
+// Refund returns units, 0 … limit.MaxUnits, to a limiter under its stored limit, but never more than were used.
+// The parameter of describes the request that was charged. If it is zero, units that have refilled since the charge
+// are credited a second time. For a key without a limiter, the result has Allowed 1 and is otherwise zero.
+//
+// Leases cannot be refunded, only released, so they return ErrWrongType. There is no other error, because a refund
+// needs no memory.
 func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, error) {
 	var r limit.Result
 	var err error

@@ -6,22 +6,24 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Request is a request under one limit, for Decide and LimitAll, with its answer.
+// Request is a request under one limit, for Decide and LimitAll, which store the result in the embedded Decision.
 type Request struct {
-	Policy *Policy // if the key has an override or grants, it is replaced by one that is valid until the next call
+	Policy *Policy // if the key has an override or grants, replaced by an adjusted copy that is valid until the next call
 	Key    []byte  // each request of a LimitAll has a different key
-	Cost   int64   // from 0; above limit.MaxUnits, which only LimitAll accepts, no limit allows it
-	ID     []byte  // of the lease, for a policy that limits concurrency; for any other, of the request if it has a TTL
+	Cost   int64   // at least 0; only LimitAll accepts a cost above limit.MaxUnits, which exceeds every limit
+	ID     []byte  // the lease ID under a concurrency policy; otherwise the request ID, used only if TTL is set
 
-	// TTL, ns, up to MaxReceiptTTL, makes a request with an ID leave a receipt for that long if it is allowed. While the
-	// receipt lives, Settle can correct the cost, and the same request is answered with ReasonRepeat and charged nothing.
-	// A lease with a TTL is ErrSettled while Settle's receipt for its ID lives.
+	// TTL is how long the receipt of an allowed request with an ID is kept, in ns, up to MaxReceiptTTL. While the
+	// receipt exists, Settle can correct the cost, and a retry gets ReasonRepeat and is not charged again. A lease
+	// request with a TTL fails with ErrSettled while the receipt that Settle stored for its ID exists.
 	TTL int64
 
-	// Caller is the key under which the receipt is filed, if CounterFor has made another Key of it; else nil.
+	// Caller is the original key if CounterFor mapped it to a different Key, and otherwise nil. The receipt is
+	// stored under the original key.
 	Caller []byte
 
-	// MaxWait, ns, denies a request that a leaky bucket would delay for longer; 0: no bound. See also limit.NoWait.
+	// MaxWait is the longest delay, in ns, that a leaky bucket may impose; a request that would wait longer is
+	// denied. 0 means no limit. See also limit.NoWait.
 	MaxWait int64
 
 	Decision
@@ -31,12 +33,13 @@ type Request struct {
 	receipt receipt.Name
 
 	mayHaveGrants bool
-	stored        *Policy // the Policy that resolve has replaced, or nil
-	quota         *quota  // if the key has grants
+	stored        *Policy // the original Policy if resolveRequests replaced it, or nil
+	quota         *quota  // nil unless the key has grants
 }
 
-// clearAttemptState forgets what resolve and applyGrants have found, which held only while the key was locked. After an error the
-// request gets its own policy back: under the other one, a second attempt would take the grants for an allowance.
+// clearAttemptState discards the state set by resolveRequests and applyGrants, which is valid only while the key is
+// locked. After an error it also restores the original policy, because a retry with the adjusted policy would
+// mistake the grants for part of the allowance.
 func (r *Request) clearAttemptState(err error) {
 	if r.stored == nil {
 		return
@@ -49,19 +52,19 @@ func (r *Request) clearAttemptState(err error) {
 	r.quota = nil
 }
 
-// mayHaveReceipt reports whether the request is looked up among the receipts.
+// mayHaveReceipt reports whether the request has an ID and a TTL, and so needs a receipt lookup.
 func (r *Request) mayHaveReceipt() bool { return r.TTL > 0 && len(r.ID) > 0 }
 
-// needsReceipt reports whether the ID is that of the request. The ID of a lease is no such thing: it renews the lease,
-// which has a receipt only after Settle.
+// needsReceipt reports whether a receipt must be stored if the request is allowed. It is false for leases:
+// repeating a lease ID renews the lease, and a lease gets a receipt only from Settle.
 func (r *Request) needsReceipt() bool {
 	return r.mayHaveReceipt() && r.Policy.Kind != limit.KindLeases
 }
 
-// Decide is Limit for a request with any of the options of Request. It sets r.Decision, and may replace r.Policy with
-// one that is valid until the next call.
+// Decide is like Limit, but supports all the options of Request. It sets r.Decision, and may replace r.Policy with
+// a copy that is valid until the next call.
 //
-// Errors are those of Limit, and ErrLevel, ErrRepeatCost and ErrSettled. After an error nothing has changed.
+// It returns the errors of Limit, and ErrLevel, ErrRepeatCost and ErrSettled. After an error nothing has changed.
 func (tx *Tx) Decide(r *Request, m limit.Mode) error {
 	tx.byPolicy, r.inline = !tx.ks.statsOff, false
 	err := tx.decideRequest(r, m)
@@ -69,8 +72,9 @@ func (tx *Tx) Decide(r *Request, m limit.Mode) error {
 	return err
 }
 
-// DecideInline is Decide with the behaviour of Throttle, Leak and Window, by the algorithm of r.Policy, which NewPolicy
-// has made: a counter of another algorithm is ErrWrongType, and callers that disagree get the longer window.
+// DecideInline is like Decide, for an unnamed r.Policy made by NewPolicy. It behaves like Throttle, Leak and
+// Window: a counter of another algorithm returns ErrWrongType, and if callers send conflicting limits, the limit
+// with the longer window applies to all of them.
 func (tx *Tx) DecideInline(r *Request, m limit.Mode) error {
 	r.inline = true
 	return tx.decideRequest(r, m)
@@ -80,7 +84,7 @@ func (tx *Tx) decideRequest(r *Request, m limit.Mode) error {
 	if len(r.Key) < 1 || len(r.Key) > MaxKey {
 		return ErrKey
 	}
-	one := tx.scratch().one[:] // r would be allocated if the backing saw it
+	one := tx.scratch().one[:] // use a copy: passing r through the backing interface would make it escape to the heap
 	one[0] = *r
 	one[0].Decision = Decision{}
 	if tx.abandonProbeIfIneligible(one) {
@@ -99,7 +103,8 @@ func (tx *Tx) decideRequest(r *Request, m limit.Mode) error {
 	return err
 }
 
-// decideOne changes the counter, the receipt and the ledger under their locks, so nobody sees only some of them.
+// decideOne decides a single request. It locks the counter, the receipt and the usage history together, so that
+// they change atomically.
 func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	tx.resolveRequests(one, m)
 	tx.lockRequests(one)
@@ -153,20 +158,21 @@ func (tx *Tx) decideOne(one []Request, m limit.Mode) (err error) {
 	return nil
 }
 
-// foundBucketMatches reports whether the key that was found last has a bucket with exactly the limit of p.
+// foundBucketMatches reports whether p is a plain bucket policy and tx.v is a bucket with exactly p's limit.
 func (tx *Tx) foundBucketMatches(p *Policy) bool {
 	return p.Plain && tx.v.Kind == p.Kind && tx.v.Limit == p.Limit
 }
 
-// initRequestFrom is initRequest with the options of r.
+// initRequestFrom is like initRequest, but also copies the options of r.
 func (tx *Tx) initRequestFrom(q *request, r *Request, cost int64, m limit.Mode) {
 	tx.initRequest(q, r.Policy, cost, m, r.ID)
 	q.MaxWait, q.replace, q.CostFollows = r.MaxWait, !r.inline, r.needsReceipt()
 	q.quota = r.quota
 }
 
-// resolveRequests answers the requests that an override decides, gives the others a policy without overrides, and names the
-// receipts. It runs before the keys are locked, because overrides of networks are in other stripes.
+// resolveRequests computes each request's receipt name and applies overrides. A blocked or exempt request is
+// decided here; any other gets its effective policy. This must run before the keys are locked, because network
+// overrides are stored in other stripes.
 func (tx *Tx) resolveRequests(all []Request, m limit.Mode) {
 	for i := range all {
 		r := &all[i]
@@ -185,7 +191,7 @@ func (tx *Tx) resolveRequests(all []Request, m limit.Mode) {
 		r.stored = r.Policy
 		r.mayHaveGrants = !decided && mayHaveGrants(r.Policy)
 		if decided && tx.recordsHistory(by) {
-			by = tx.Holding(by, r.Key) // for the key's billing day and limit
+			by = tx.Holding(by, r.Key) // the usage history needs the key's billing day and limit
 		} else if !decided && by != r.Policy.Usual && len(all) > 1 {
 			by = tx.scratch().copyPolicy(i, len(all), by)
 		}
@@ -193,26 +199,27 @@ func (tx *Tx) resolveRequests(all []Request, m limit.Mode) {
 	}
 }
 
-// recordReceiptAndUsage finishes a request whose counter was charged taken. If it is allowed, it leaves its receipt and counts
-// in the history. Neither can fail, so nothing is charged without them.
+// recordReceiptAndUsage stores the receipt of an allowed request and adds the request to the usage history. taken
+// is the amount charged to the counter. Neither write can fail, so a charge is never left without its records.
 func (tx *Tx) recordReceiptAndUsage(r *Request, m limit.Mode, taken grants.Usage) {
 	if r.Refused() {
 		return
 	}
-	if r.MaxWait != 0 { // jitter must not exceed it
+	if r.MaxWait != 0 { // jitter must not push the wait above MaxWait
 		r.WaitMs = min(r.WaitMs, ceilMillis(max(r.MaxWait, 0)))
 	}
 	if m == limit.Peek {
 		return
 	}
-	granted := min(r.Cost, limit.MaxUnits) // SHADOW allows more
+	granted := min(r.Cost, limit.MaxUnits) // in shadow mode, even a higher cost passes
 	if m == limit.AtMost {
 		granted = r.Allowed
 	}
 	if r.needsReceipt() {
 		tx.createReceipt(r, granted, taken.Used)
 	}
-	// Settle only corrects a period that exists, so a receipt begins one even at cost 0.
+	// Settle can only correct an existing history period, so a request with a receipt creates the period even at
+	// cost 0.
 	if tx.recordsHistory(r.Policy) && (granted > 0 || r.needsReceipt()) {
 		tx.addUsage(r.Policy, r.Key, usageDelta{units: granted, counted: taken, exempt: r.Reason == ReasonExempt})
 	}

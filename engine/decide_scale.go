@@ -5,11 +5,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// scaledBucketLimit returns the limit that the bucket which was found is to remember under p.
+// scaledBucketLimit returns the limit to store with the bucket in tx.v, after applying p's SCALE percentage.
 //
-// SCALE lowers the rate. The capacity stays and is only admitted in part, so the bucket keeps its count when the scale
-// changes. A bucket that is above that part keeps its faster rate until a request fits: at a tenth of the rate, the
-// units that it took before would lock it out for nine times as long as it takes to fill.
+// SCALE lowers the refill rate. The stored capacity is unchanged, and only the scaled part of it may be used, so
+// the bucket keeps its count when the scale changes. A bucket that has used more than the scaled capacity keeps its
+// faster rate until a request fits. Otherwise, at a scale of 10%, earlier usage could lock the key out for nine
+// times the normal refill time.
 func (tx *Tx) scaledBucketLimit(p *Policy, cost int64, m limit.Mode) limit.Params {
 	if p.Scale == 100 {
 		return p.Limit

@@ -6,12 +6,14 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Throttle decides on a token bucket: cost units of the bucket under key, which holds l.Capacity units and
-// refills at l.Rate. The limit must have passed Check, and cost must be within 0 … limit.MaxUnits.
+// Throttle decides a request for cost units from the token bucket under key, which holds l.Capacity units and
+// refills at l.Rate. The bucket is implemented with GCRA. The limit must have passed Check, and cost must be within
+// 0 … limit.MaxUnits.
 //
-// A bucket remembers the limit of its last decision. If that changes, the used share stays the same. The new
-// limit is stored even if the request is refused. If callers keep alternating, the limit with the longer window
-// stays and applies to all of them, here and in Leak and Window.
+// A bucket stores the limit of its last decision. If the limit changes, the used fraction of the capacity is
+// preserved. The new limit is stored even if the request is denied. If callers keep alternating between limits, the
+// limit with the longer window stays and applies to all of them. Leak and Window resolve such conflicts in the same
+// way.
 //
 // Errors: ErrWrongType, ErrOOM, ErrKey. After an error nothing has changed.
 func (tx *Tx) Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r limit.Result, err error) {
@@ -19,16 +21,16 @@ func (tx *Tx) Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode
 	return r, err
 }
 
-// Leak decides on a leaky bucket as a queue. The arithmetic is that of Throttle, but WaitMs of an allowed
-// request says how long to delay it. Modes: Consume and Peek.
+// Leak decides a request on a leaky bucket used as a queue. It uses the same arithmetic as Throttle, but for an
+// allowed request, WaitMs is how long the caller must delay it. Modes: Consume and Peek.
 func (tx *Tx) Leak(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (r limit.Result, err error) {
 	err = tx.decideBucket(&r, limit.KindLeak, key, l, cost, m, nil)
 	return r, err
 }
 
-// decideBucket decides on a token or leaky bucket. Nearly always the bucket already exists under this limit, and is
-// changed in place: two words are read and written, without a Value. All others go through inFull. under is the
-// policy whose bans and tiers count, or nil.
+// decideBucket decides a request on a token or leaky bucket. On the fast path, the bucket already exists with the
+// same limit, and its two words are updated in place without decoding a Value. All other cases go through
+// decideSlowPath. The parameter under is the policy whose bans and tiers apply, or nil.
 func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit.BucketLimit, cost int64, m limit.Mode, under *Policy) (err error) {
 	var t *table.Table
 	d, ok := tx.b.(*directBacking)
@@ -49,7 +51,7 @@ func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit
 	}
 	if d.ref == table.NoRef || !ok {
 		if under != nil && under.Bans(m) && d.ref != table.NoRef {
-			// Handled here because such a key may get many requests.
+			// Banned keys have a fast path too, because they may get many requests.
 			if b, until := t.BannedBucket(d.ref, kind, &p); until > tx.now {
 				if m == limit.AtMost {
 					cost = min(cost, 1)
@@ -69,7 +71,7 @@ func (tx *Tx) decideBucket(r *limit.Result, kind limit.Kind, key []byte, l limit
 		tx.refreshPinnedLimit(key, p, m)
 	}
 	if was.Expiry() <= tx.now {
-		was = limit.Bucket{} // it is full, as if it did not exist
+		was = limit.Bucket{} // a fully refilled bucket is equivalent to a new one
 	}
 	var b limit.Bucket
 	if kind == limit.KindLeak {

@@ -7,11 +7,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Nothing is stored about the tier of a key. But its counter has the limit of its last check, and that tells the tier
-// to operators and invoices. So that it still does after a raise or a grant, those restate the limit of the counter.
+// A key's tier is not stored. For operators and invoices, it is inferred from the limit that the last check stored
+// in the counter. To keep this inference working, a raise or a grant also updates the counter's stored limit.
 
-// LastChecked is Holding under the tier of the key's last check, unless p is that of a tier itself. known is false if
-// no tier explains the limit that the key remembers, as after an edit of the policy. The result then has that limit.
+// LastChecked returns the key's effective policy, like Holding, for the tier that the key's last check used. If p
+// already names a tier, that tier is used. known is false if the key's stored limit matches no tier, for example
+// after a policy edit. The returned policy then has the stored limit.
 func (tx *Tx) LastChecked(p *Policy, key []byte) (by *Policy, known bool) {
 	own := tx.Holding(p, key)
 	if !p.HasTiers() || p.Tier != "" {
@@ -43,7 +44,7 @@ func (tx *Tx) LastChecked(p *Policy, key []byte) (by *Policy, known bool) {
 	return &remembered, false
 }
 
-// sameLimit reports whether a stored limit has those numbers of p in which tiers differ.
+// sameLimit reports whether a stored limit matches p in the parameters that can differ between tiers.
 func sameLimit(p *Policy, stored limit.Params) bool {
 	if p.Kind <= limit.KindLeak {
 		return p.Limit == stored || limit.BucketLimitOf(p.Limit).Slowed(int64(p.Scale)).Params() == stored
@@ -51,7 +52,8 @@ func sameLimit(p *Policy, stored limit.Params) bool {
 	return view.Units(p.Limit) == view.Units(stored)
 }
 
-// lastCheckedLimit returns the limit of the key's counter, or else that of its history in the running period.
+// lastCheckedLimit returns the limit stored in the key's counter. Without a counter, it falls back to the limit in
+// the current period of the usage history.
 func (tx *Tx) lastCheckedLimit(p *Policy, key []byte) (l limit.Params, found bool) {
 	var k quota
 	k.findWithSavedCount(tx, key)
@@ -70,8 +72,8 @@ func (tx *Tx) lastCheckedLimit(p *Policy, key []byte) (l limit.Params, found boo
 	return l, tx.CalendarNow() < period.End
 }
 
-// lastCheckedTier returns p under the tier of the key's last check, or nil if that is unknown. hidden says that an override has
-// replaced the limit, so that the tier does not matter and p is returned.
+// lastCheckedTier returns the tier of p that the key's last check used, or nil if the tier is unknown. If an
+// override replaces the limit, the tier is irrelevant: it then returns p and sets replaced.
 func (tx *Tx) lastCheckedTier(p *Policy, key []byte) (in *Policy, replaced bool) {
 	if !p.HasTiers() {
 		return p, false
@@ -88,7 +90,8 @@ func (tx *Tx) lastCheckedTier(p *Policy, key []byte) (in *Policy, replaced bool)
 	return in, false
 }
 
-// tierBeforeOverrideEdit is lastTier before a change of the overrides, or nil if reapplyTierLimit has nothing to do.
+// tierBeforeOverrideEdit returns the tier to pass to reapplyTierLimit once the key's overrides have changed, or nil
+// if that call is not needed.
 func (tx *Tx) tierBeforeOverrideEdit(p *Policy, key []byte) *Policy {
 	if !p.HasTiers() || tx.preparing {
 		return nil
@@ -100,8 +103,9 @@ func (tx *Tx) tierBeforeOverrideEdit(p *Policy, key []byte) *Policy {
 	return in
 }
 
-// reapplyTierLimit gives a counter the limit that it has under a tier of p after its overrides have changed. A whole limit is left
-// to the next check, because it would hide the tier.
+// reapplyTierLimit stores the tier's effective limit in the counter after the key's overrides have changed. If an
+// override replaces the limit outright, the update is left to the next check, because the tier could no longer be
+// inferred from the counter.
 func (tx *Tx) reapplyTierLimit(p *Policy, tier string, key []byte) {
 	p, _ = p.InTier([]byte(tier))
 	s, _ := tx.effectiveOverrides(p, key, false)
@@ -110,8 +114,8 @@ func (tx *Tx) reapplyTierLimit(p *Policy, tier string, key []byte) {
 	}
 }
 
-// setCounterLimit makes a counter remember the limit of p, and leaves its usage. Without memory for that, it is left to
-// the next check.
+// setCounterLimit stores p's limit in the key's counter without changing its usage. If memory is short, the update
+// is left to the next check.
 func (tx *Tx) setCounterLimit(p *Policy, key []byte) {
 	var k quota
 	k.loadByKey(tx, key)
@@ -126,15 +130,15 @@ func (tx *Tx) setCounterLimit(p *Policy, key []byte) {
 		_ = tx.chargeCounter(key, &q)
 	case p.Kind == limit.KindCalendar && supportsOverage(tx):
 		k.setCounterLimit(view.Units(p.Limit))
-	case view.Units(p.Limit) > 0 || isLifetime(v): // older releases read a limit of 0 in no other counter
+	case view.Units(p.Limit) > 0 || isLifetime(v): // older releases accept a limit of 0 only in lifetime counters
 		view.SetUnits(&v.Limit, view.Units(p.Limit))
 		_ = tx.b.put(tx, key)
 	}
 }
 
-// keepRateForLongDebt leaves the bucket that was found its rate, if that of the request's tier would not refill its used
-// tokens within limit.MaxFill. A bucket cannot remember those, so they would come back under the faster tier. The request is
-// denied under either rate.
+// keepRateForLongDebt makes q use the stored rate of the bucket in tx.v, if the rate of the request's tier is too
+// slow to refill the used tokens within limit.MaxFill. A bucket cannot represent such a long debt, so the key would
+// regain the excess tokens on returning to the faster tier. The request is denied under either rate.
 func (tx *Tx) keepRateForLongDebt(q *request) {
 	v := &tx.v
 	if q.Ceiling == 0 || v.Kind.Algorithm() != q.Kind {

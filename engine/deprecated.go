@@ -10,7 +10,8 @@ const EncodingVersion = FormatLevel
 // Deprecated: Use [Overlay.AddCounts].
 func (o *Overlay) Settle() { o.AddCounts() }
 
-// These names of 0.1 in engine, limit and store have no alias. A program must change them as follows:
+// These APIs of version 0.1 in packages engine, limit and store have no compatibility alias. A program must change
+// them as follows:
 //
 //   - Tx.Refund(key, units) → Tx.Refund(key, units, limit.Taken{})
 //   - BucketLimit.Refund, WindowLimit.RefundFixed, RefundSliding, RefundLog → pass limit.Taken{} before the time

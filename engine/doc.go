@@ -3,7 +3,7 @@
 //
 // Applications may import it, to limit within one process without a server. It has no clock, goroutines, I/O or log:
 // every transaction gets its time from the caller (unix nanoseconds). Any number of goroutines may use a Keyspace; each
-// Tx, Cut and Dump belongs to one.
+// Tx, Cut and Dump belongs to a single goroutine.
 //
 // # Direct use
 //
@@ -20,7 +20,7 @@
 //
 // # Files
 //
-// A file's prefix names its subject. A file that has only that word has the subject's central type or path.
+// A file's prefix names its subject. A file named after the prefix alone holds the subject's main type or code path.
 //
 //	keyspace_  the stripes, databases, clock and hash slots; inspecting, scanning, deleting and expiring keys
 //	memory_    the memory limit, and the writes that may exceed it
@@ -38,8 +38,8 @@
 //
 // Three rules keep features apart from the core, and tests enforce them:
 //
-//   - A write goes to the record that was found last. After any other lookup, find the key again: see tx_cursorcheck.go.
-//   - Features do not test for an Overlay. The files tx_pending.go and tx_formatlevel.go answer their questions. For speed,
+//   - A write goes to the record that was looked up last. After any other lookup, look the key up again: see tx_cursorcheck.go.
+//   - Features do not test for an Overlay. The files tx_pending.go and tx_formatlevel.go hide the difference. For speed,
 //     decideBucket and Tx.Add alone bypass the backing, and change a single node's records in place.
 //   - The numbers of a stored limit or value are read through package view, and not by their position.
 //
@@ -79,31 +79,31 @@
 // write. That costs memory, but copying under the locks would stall every client.
 //
 // LoadAll restores a state on up to four processors. It decodes a round of changes and sorts them by stripe while
-// helpers apply the previous round. Each stripe gets its changes in order, so the result is that of Load.
+// helpers apply the previous round. Each stripe gets its changes in order, so the result is the same as with Load.
 //
 // # Replication
 //
-// The leader decides on an Overlay and encodes its write set, which the code calls effects. Once that is committed,
+// The leader decides on an Overlay and encodes its write set, which the API calls effects. Once it is committed,
 // every node calls Apply, the leader too. A write set has one timestamp, and holds values rather than commands, so
 // clocks and versions cannot make replicas diverge. Sliding logs and other objects are sent as deltas. Only the overlay
 // enforces the memory limit, by a conservative estimate, because Apply must succeed on every node.
 //
 // # Hidden databases
 //
-// Overrides, receipts, reset marks, histories and grants are records in databases that clients cannot select. So they are
+// Overrides, receipts, reset markers, histories and grants are records in databases that clients cannot select. So they are
 // saved, replicated, expired and moved like any key, and need no lock of their own.
 //
 //	16     overrides, under the name of their key
-//	17–32  receipts, the networks that they counted on, and the floor of each slot
-//	33–48  reset marks, under the name of their counter
+//	17–32  receipts, the network counters that they were charged to, and each hash slot's reset marker (floor)
+//	33–48  reset markers, under the name of their counter
 //	49–64  histories, under the name of their counter
 //	65–80  grants, likewise
 //	81     gaps in the recorded usage
 //	82     counts of unrecorded usage
 //	83–98  saved counts, under the name of their counter
 //
-// Each of the 16 databases has one of each range, and FLUSHDB empties those with it. Receipts and marks share an eighth
-// of MaxMemory, and victims are picked from a sample of 32,768 records. Floors are outside that bound, and take under 1
+// Each of the 16 databases has a counterpart in each range, which FLUSHDB also empties. Receipts and markers share an eighth
+// of MaxMemory, and eviction victims are picked from a sample of 32,768 records. Floors are outside that bound, and take under 1
 // MiB for a database. Settling gives nothing back to a sliding log once 10,000 entries have followed the request's,
 // because it would have to move them all.
 //

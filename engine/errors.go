@@ -10,9 +10,9 @@ var (
 	ErrKey = errors.New("a key has 1 to 4096 bytes")
 	// ErrKind: the kind passed to Window is not a window.
 	ErrKind = errors.New("the kind is none of a window")
-	// ErrLevel: see Overlay.Level.
+	// ErrLevel: the write needs a newer format level than some nodes can read. See Overlay.Level.
 	ErrLevel = errors.New("some nodes of the cluster cannot read this kind of value: upgrade them first")
-	// ErrTooLarge: see Overlay.MaxSize.
+	// ErrTooLarge: the write set would exceed Overlay.MaxSize.
 	ErrTooLarge = errors.New("this would change more at a time than a cluster can agree on: want at most 4 MiB")
 	// ErrWrongType: the key holds state of another algorithm.
 	ErrWrongType = errors.New("the key holds a limiter of another kind")
@@ -20,5 +20,5 @@ var (
 	ErrOOM = errors.New("the memory limit is reached")
 )
 
-// ErrOptions is the error of New.
+// ErrOptions is wrapped by the error that New returns for invalid options.
 var ErrOptions = errors.New("engine: invalid options")

@@ -16,10 +16,10 @@ func (tx *Tx) NeedsBackfill(p *Policy, key []byte) bool {
 	return pending.history || pending.quota
 }
 
-// Backfill brings the history of an idle key up to date with an edit of p, as its next request would: it records what
-// the counter holds from before HISTORY was set, and keeps the periods for longer if that was raised. After a rollback
-// of the calendar, it also moves the key back to its period. The server does this for all keys after an edit.
-// The memory limit does not apply: see historyBytesNeeded.
+// Backfill updates an idle key's usage history after an edit of p, as the key's next request would. It records
+// usage that the counter accumulated before HISTORY was enabled, and extends the retention if HISTORY was raised.
+// If a calendar edit was rolled back, it also moves the key back to the restored calendar. The server calls
+// Backfill for all keys after an edit. The memory limit does not apply: see historyBytesNeeded.
 func (tx *Tx) Backfill(p *Policy, key []byte) {
 	if !tx.ownsKey(key) {
 		return

@@ -11,24 +11,26 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// The history of a key that has left is freed in two steps, so that no single step of the clock deletes one. Once its
-// retention is over, whoever decides releases it, by a write that is saved and replicated like any other. It expires
-// after a grace period, unless the clock is corrected or the key returns.
+// An inactive key's usage history is deleted in two phases, so that a single clock jump cannot destroy it. When the
+// retention ends, the leader (or single node) marks the history as released, with an ordinary persisted and
+// replicated write. The history then expires after a grace period, unless the clock is corrected or the key is used
+// again.
 
-// The grace period is as long as the release was overdue, within these bounds, ns: only a step or a long stop delays it.
+// Bounds of the grace period before a released history expires, in ns. Within them, the grace period equals the
+// time by which the release was overdue, which is long only after a clock jump or a long downtime.
 const (
 	minGrace = 24 * 60 * minuteNs
 	maxGrace = 32 * minGrace
 )
 
-// Histories are those of the keys in a transaction's selected database.
+// Histories gives access to the usage histories in a transaction's selected database.
 type Histories struct{ tx *Tx }
 
-// HistoriesOf returns them.
+// HistoriesOf returns the usage histories in the selected database of tx.
 func HistoriesOf(tx *Tx) Histories { return Histories{tx} }
 
-// ScanDue returns the keys for which Review or StoreMisdated would write, among about count of them. The cursor is that
-// of Scan.
+// ScanDue examines about count histories, and returns the keys that need a call of Review or StoreMisdated. The
+// cursor works as in Scan.
 func (h Histories) ScanDue(cursor uint64, count int) (keys [][]byte, next uint64) {
 	tx, db := h.tx, h.tx.db
 	stored := h.gapsIfClockShifted()
@@ -55,8 +57,9 @@ func (h Histories) ScanDue(cursor uint64, count int) (keys [][]byte, next uint64
 	return keys, stripeIndex<<cursorBits | at
 }
 
-// Review releases the history of a key if its retention is over, and takes a release back if it is not. Whoever decides
-// for a replicated keyspace must do this for all keys from time to time. In any other, Sweep does it slowly.
+// Review releases a key's history (schedules it for expiry) if its retention has ended, and otherwise cancels any
+// earlier release. In a replicated keyspace, the leader must call Review periodically for all keys. Without
+// replication, Sweep does so incrementally.
 func (h Histories) Review(key []byte) {
 	tx := h.tx
 	if !tx.ownsKey(key) {
@@ -76,9 +79,9 @@ func (h Histories) Review(key []byte) {
 	}
 }
 
-// historySweeper is the position of Sweep among the histories.
+// historySweeper tracks the progress of Sweep through the usage histories.
 type historySweeper struct {
-	replicated atomic.Bool // only the log may write
+	replicated atomic.Bool // disables the sweeper, because all writes must come from the Raft log
 
 	mu     sync.Mutex
 	db     uint8
@@ -104,14 +107,14 @@ func (r *historySweeper) step(ks *Keyspace) {
 	}
 }
 
-// markReplicated must precede every change that comes from a log.
+// markReplicated disables the sweeper. It must be called before applying any replicated change.
 func (r *historySweeper) markReplicated() {
 	if !r.replicated.Load() {
 		r.replicated.Store(true)
 	}
 }
 
-// applyRetention returns the head that Review stores.
+// applyRetention returns head marked as released if its retention has ended, and as retained otherwise.
 func (h Histories) applyRetention(key []byte, head usagehistory.Head) usagehistory.Head {
 	now := h.tx.now
 	if head.Expires > now && !head.Released() {
@@ -125,8 +128,9 @@ func (h Histories) applyRetention(key []byte, head usagehistory.Head) usagehisto
 	return head
 }
 
-// retainedUntil returns until when the key's policy keeps a history by today's wall clock, unix ns, or 0. That is later
-// than its Expires if the wall clock was set back since.
+// retainedUntil returns when the key's policy stops retaining the history, in unix ns, or 0 if the policy records
+// none. It uses the current clock offset, so the result is later than head.Expires if the wall clock has since been
+// set back.
 func (h Histories) retainedUntil(key []byte, head *usagehistory.Head) int64 {
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	p := h.tx.b.policies().Get(name)
@@ -136,14 +140,16 @@ func (h Histories) retainedUntil(key []byte, head *usagehistory.Head) int64 {
 	return h.tx.historyExpiry(&p.Policy, head.Period.End)
 }
 
-// isPastRetention reports whether a history is kept only in case the clock is wrong.
+// isPastRetention reports whether a history's retention has ended, so that it is kept only in case the clock is
+// wrong.
 func (h Histories) isPastRetention(key []byte, head usagehistory.Head) bool {
 	head = h.applyRetention(key, head)
 	return head.Released()
 }
 
-// isExpiredOnOlderNodes reports whether the cluster has nodes that have freed a ledger at its Expires. All must then treat it
-// as missing, or a change to it would have different results.
+// isExpiredOnOlderNodes reports whether the shard has older nodes, which free a history at Expires without a grace
+// period, and that time has passed. All nodes must then treat the history as missing, or a change to it would make
+// replicas diverge.
 func (tx *Tx) isExpiredOnOlderNodes(l *usagehistory.Stored) bool {
 	return l.Expires() <= tx.now && !tx.shardSupportsLevel(policy.InvoiceLevel)
 }

@@ -11,24 +11,26 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// growthForecast is an estimate of Stats.HistoryGrowth, with what it was based on.
+// growthForecast is a cached estimate of Stats.HistoryGrowth, with the inputs used to compute it.
 type growthForecast struct {
 	growth   int64 // bytes
 	at, used int64 // the time on the wall clock, unix ns, and the memory in use
 	policies *policy.Set
 }
 
-// A forecast is reused for forecastTTL, unless the policies change, or the memory by more than 1/forecastDrift.
+// A forecast is cached for forecastTTL, unless the policies change or memory use changes by more than
+// 1/forecastDrift.
 const (
 	forecastTTL   = minuteNs
 	forecastDrift = 32
 )
 
-// unprovenPeriods is for how many periods a new key is taken to return while nothing shows whether such keys do. That
-// warns of a daily history a month ahead, though the keys tell within days, and of a monthly one in its first month.
+// unprovenPeriods is the number of periods for which a new key is assumed to stay active, until there is data on
+// how often new keys return. With daily periods this gives a month's warning, although real data arrives within
+// days. With monthly periods it gives a warning in the first month.
 const unprovenPeriods = 31
 
-// historyGrowth returns Stats.HistoryGrowth. No stripe may be locked.
+// historyGrowth computes Stats.HistoryGrowth. The caller must not hold a stripe lock.
 func (ks *Keyspace) historyGrowth() int64 {
 	if !ks.usesAccounts.Load() {
 		return 0
@@ -49,7 +51,8 @@ func (f *growthForecast) isReusableFor(next *growthForecast) bool {
 	return recent && f.policies == next.policies && max(next.used-f.used, f.used-next.used) <= f.used/forecastDrift
 }
 
-// sampleGrowth estimates the growth of a database's histories from those with the lowest hashes, a fair sample.
+// sampleGrowth estimates the growth of a database's histories, in bytes. It samples the keys with the lowest
+// hashes, which is unbiased.
 func (f *growthForecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 	var all, seen, sum int64
 	tallies := map[*Policy]*growthSample{}
@@ -81,24 +84,28 @@ func (f *growthForecast) sampleGrowth(ks *Keyspace, db uint8) int64 {
 	return sum * all / max(seen, 1)
 }
 
-// growthSample sums up the sampled keys of one policy. A newcomer has one period so far, and may be a customer or a one-time key.
+// growthSample aggregates the sampled keys of one policy. A newcomer is a key with only one recorded period, which
+// may be a regular customer or a one-time key.
 type growthSample struct {
-	older, returned int64 // the keys that have had a whole period to return in, and those of them that have
+	older, returned int64 // keys that have had a whole period in which to be used again, and how many were
 	newcomers       int64
 
-	// The growth in bytes: of the keys that have returned, and of the newcomers if they return for ever or for unprovenPeriods.
+	// Expected growth in bytes. regular is for keys with several periods. lasting is for the newcomers if they stay
+	// active indefinitely, and unproven if they stay active for unprovenPeriods.
 	regular, lasting, unproven int64
 }
 
-// expectedGrowth expects newcomers to return as often as the older keys have. Each of those speaks for one newcomer, so that a few
-// trial keys do not decide for all customers.
+// expectedGrowth returns the growth in bytes, assuming that newcomers return at the same rate as older keys did.
+// Each older key is evidence for only one newcomer, so that a few trial keys do not determine the forecast for all
+// customers.
 func (t *growthSample) expectedGrowth() int64 {
 	share := float64(t.returned) / float64(max(t.older, 1))
 	proven := min(float64(t.older)/float64(max(t.newcomers, 1)), 1)
 	return t.regular + int64(proven*share*float64(t.lasting)+(1-proven)*float64(t.unproven))
 }
 
-// addKey adds the bytes that a key has yet to take, if it goes on using the same share of the periods.
+// addKey adds a key's future growth to its policy's sample, assuming that the key stays active in the same fraction
+// of periods.
 func (f *growthForecast) addKey(tallies map[*Policy]*growthSample, key []byte, packed *usagehistory.Stored, hasCounter bool) {
 	name, _, _ := bytes.Cut(key, []byte(":"))
 	p := f.policies.Get(name)
@@ -119,7 +126,7 @@ func (f *growthForecast) addKey(tallies map[*Policy]*growthSample, key []byte, p
 		t.returned += min(stored, 1)
 	}
 	if f.endedLongAgo(first.Start, l.Period.End) {
-		return // it has left
+		return // the key is no longer active
 	}
 	period := view.Period(p.Limit)
 	active := l.Period.End - first.Start
@@ -142,7 +149,8 @@ func (f *growthForecast) addKey(tallies map[*Policy]*growthSample, key []byte, p
 	t.unproven += growthTo(min(kept, unprovenPeriods))
 }
 
-// endedLongAgo reports whether a span ended longer ago than it lasted. The margin is for months of different lengths.
+// endedLongAgo reports whether the time since end exceeds the length of the interval from start to end. A margin of
+// one eighth allows for months of different lengths.
 func (f *growthForecast) endedLongAgo(start, end int64) bool {
 	return f.at-end > (end-start)+(end-start)/8
 }

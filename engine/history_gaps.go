@@ -11,16 +11,18 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// A gap is a string in a hidden database that FLUSHDB spares. The shard that has lost the usage stores it, under one of
-// its slots, so it is replicated, backed up, moved and merged like a key. An export reads all shards, and so all gaps.
+// A gap records a time range with missing usage. It is stored as a string in a hidden database that FLUSHDB does
+// not clear. The shard that lost the usage stores the gap under one of its own hash slots, so the gap is
+// replicated, backed up, moved and merged like any key. An export reads all shards, and so sees all gaps.
 
-// maxGaps is how many gaps a shard stores. The bound lets them exceed the memory limit.
+// maxGaps is the maximum number of gaps per shard. Because their number is bounded, gaps are exempt from the memory
+// limit.
 const maxGaps = 100
 
-// Gaps are the times of which a keyspace is known to lack usage.
+// Gaps gives access to the time ranges for which the recorded usage is known to be incomplete.
 type Gaps struct{ tx *Tx }
 
-// GapsOf returns those of the transaction's keyspace, or of its shard.
+// GapsOf returns the gaps stored in the transaction's keyspace. In a sharded cluster, they cover only this shard.
 func GapsOf(tx *Tx) Gaps { return Gaps{tx} }
 
 // storedGap is a gap with its key.
@@ -37,7 +39,7 @@ func (g Gaps) All() (all []gap.Gap) {
 	return all
 }
 
-// countUnaccepted is Stats.OpenGaps. It ends the transaction.
+// countUnaccepted computes Stats.OpenGaps. It ends the transaction.
 func (g Gaps) countUnaccepted() (n int64) {
 	defer g.tx.End()
 	for _, stored := range g.readAll() {
@@ -67,8 +69,8 @@ func (g Gaps) readAll() (all []storedGap) {
 	return all
 }
 
-// Add stores a gap, in place of those with its cause and scope that it covers. A shard without slots stores nothing,
-// because it has no usage. The only error is ErrLevel.
+// Add stores a gap, replacing any gaps that it covers and that have the same cause and scope. A shard without slots
+// has no usage, and stores nothing. The only error is ErrLevel.
 func (g Gaps) Add(add gap.Gap) error {
 	tx := g.tx
 	if !tx.shardSupportsLevel(policy.InvoiceLevel) {
@@ -90,7 +92,7 @@ func (g Gaps) Add(add gap.Gap) error {
 		}
 	}
 	key := append(prefix, add.ID()...)
-	g.put(key, add) // first, so that a crash between the writes loses nothing
+	g.put(key, add) // write before deleting, so that a crash in between loses no gap
 	if len(kept) >= maxGaps {
 		dropped = append(dropped, g.pickGapToDrop(kept))
 	}
@@ -102,7 +104,8 @@ func (g Gaps) Add(add gap.Gap) error {
 	return nil
 }
 
-// pickGapToDrop returns a gap that can be removed: the oldest accepted one, or the oldest, once the next covers it.
+// pickGapToDrop returns the oldest accepted gap. If no gap is accepted, it merges the oldest gap into the second
+// oldest, and returns the oldest.
 func (g Gaps) pickGapToDrop(all []storedGap) storedGap {
 	if i := slices.IndexFunc(all, func(s storedGap) bool { return s.Accepted != 0 }); i >= 0 {
 		return all[i]
@@ -111,8 +114,8 @@ func (g Gaps) pickGapToDrop(all []storedGap) storedGap {
 	return all[0]
 }
 
-// Accept marks the gaps with an ID as accepted, so that exports pass. It reports false if there is none, or if it was
-// accepted before: only the first acceptance counts.
+// Accept marks the gaps with the given ID as accepted, so that they no longer fail usage exports. It returns false
+// if no such gap exists or if it was already accepted.
 func (g Gaps) Accept(id, note string) (changed bool) {
 	for _, stored := range g.readAll() {
 		if stored.ID() == id && stored.Accepted == 0 {
@@ -129,7 +132,7 @@ func (g Gaps) put(key []byte, is gap.Gap) {
 	defer tx.Select(tx.db)
 	tx.Select(codec.Gaps)
 	tx.b.find(tx, key, true)
-	_ = tx.storeText(key, is.Append(nil), Forever) // see headroom
+	_ = tx.storeText(key, is.Append(nil), Forever) // gaps are exempt from the memory limit: see memoryHeadroom
 }
 
 func (g Gaps) remove(key []byte) {

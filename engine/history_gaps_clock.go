@@ -8,11 +8,12 @@ import (
 	"github.com/stint-dev/stint/engine/internal/usagehistory"
 )
 
-// A wall clock that is ahead records usage in periods that have not begun. After its correction the ledgers show that,
-// but only until the clock reaches the time to which it had stepped. So it is stored as a gap.
+// If the wall clock jumps forward, usage is recorded in future periods. After the clock is corrected, the histories
+// reveal the error only until real time catches up with the jump. The error is therefore stored as a gap.
 
-// Misdated returns the gap of a key that has usage in later periods, because the wall clock was ahead and has been
-// corrected. It covers the periods that lack the usage and those that have too much. ShiftChunk moves the usage back.
+// Misdated returns a gap if the key has usage in future periods, because the wall clock was ahead and has since
+// been corrected. The gap covers both the periods that lack the usage and the periods that wrongly received it.
+// ShiftChunk moves the usage back.
 func (h Histories) Misdated(key []byte) (g gap.Gap, found bool) {
 	if h.tx.calendarShift() == 0 {
 		return g, false
@@ -21,7 +22,7 @@ func (h Histories) Misdated(key []byte) (g gap.Gap, found bool) {
 	return h.misdatedUsageGap(h.tx.db, key, &l)
 }
 
-// misdatedUsageGap is Misdated for a ledger at hand.
+// misdatedUsageGap implements Misdated for a history that is already loaded.
 func (h Histories) misdatedUsageGap(db uint8, key []byte, l *usagehistory.Ledger) (g gap.Gap, found bool) {
 	shift := h.tx.calendarShift()
 	m, found := l.Misdated(h.tx.CalendarNow(), func(t int64) int64 { return max(t-shift, 0) })
@@ -32,7 +33,7 @@ func (h Histories) misdatedUsageGap(db uint8, key []byte, l *usagehistory.Ledger
 	return gap.Gap{Cause: gap.Clock, From: m.Since, To: m.Last, Curable: m.First, DB: int(db), Policy: string(name)}, true
 }
 
-// gapsIfClockShifted returns the stored gaps, unless no usage can be found misdated.
+// gapsIfClockShifted returns all stored gaps, or nil if calendarShift is 0, in which case Misdated detects nothing.
 func (h Histories) gapsIfClockShifted() []gap.Gap {
 	if h.tx.calendarShift() == 0 {
 		return nil
@@ -40,8 +41,8 @@ func (h Histories) gapsIfClockShifted() []gap.Gap {
 	return GapsOf(h.tx).All()
 }
 
-// StoreMisdated stores the gaps that Misdated finds for some keys, as one for each policy. It takes the keys together
-// because a transaction may not see the gaps that it has added itself.
+// StoreMisdated stores the gaps that Misdated finds for keys, merged into one gap per policy. It takes all keys in
+// one call because a transaction may not see its own uncommitted gaps.
 func (h Histories) StoreMisdated(keys [][]byte) {
 	stored := h.gapsIfClockShifted()
 	var found []gap.Gap
@@ -66,6 +67,6 @@ func (h Histories) StoreMisdated(keys [][]byte) {
 				g = g.Widen(old)
 			}
 		}
-		_ = GapsOf(h.tx).Add(g) // with an older node in the cluster, a later review stores it
+		_ = GapsOf(h.tx).Add(g) // fails while the cluster has an older node; a later review retries
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// This file turns a loss of state into a gap.
+// This file records lost data as gaps in the usage history.
 
-// AddLoss stores the gap of a loss. The only error is ErrLevel.
+// AddLoss stores a gap that covers a data loss. The only error is ErrLevel.
 func (g Gaps) AddLoss(loss gap.Loss) error {
 	now := g.tx.Wall(g.tx.now)
 	from, to := min(max(loss.From, 0), now), now
@@ -21,7 +21,8 @@ func (g Gaps) AddLoss(loss gap.Loss) error {
 	return g.Add(gap.Gap{Cause: loss.Cause, From: from, To: to, Unsettled: min(loss.Unsettled, from), DB: gap.AllDatabases})
 }
 
-// NoteReceipts is NoteReceipt for all receipts. It must run before those that have expired since the loss are swept.
+// NoteReceipts calls NoteReceipt for every stored receipt. It must run before Sweep removes the receipts that have
+// expired since the loss.
 func (g Gaps) NoteReceipts(loss *gap.Loss) {
 	for db := range uint8(Databases) {
 		visitStored(g.tx, codec.Receipts+db, func(v *limit.Value) bool {
@@ -31,8 +32,8 @@ func (g Gaps) NoteReceipts(loss *gap.Loss) {
 	}
 }
 
-// NoteReceipt extends a loss to a request under a calendar quota, if the value is its receipt and was open when the
-// loss began.
+// NoteReceipt extends loss back to the time of a request whose settlement may have been lost. It does nothing
+// unless v is an unsettled receipt of a calendar quota, and had not expired when the loss began.
 func NoteReceipt(loss *gap.Loss, v *limit.Value) {
 	if v.Kind != limit.KindReceipt {
 		return
@@ -43,7 +44,8 @@ func NoteReceipt(loss *gap.Loss, v *limit.Value) {
 	}
 }
 
-// Matter reports whether a bill could be affected: there is a calendar quota, or a history or grant that may outlive its policy.
+// Matter reports whether a gap could affect billing: either a calendar quota exists, or there may be usage
+// histories or grants, which can outlive their policy.
 func (g Gaps) Matter() bool {
 	if g.hasQuotaPolicy() || g.tx.PolicySet().HasTombstones() {
 		return true
@@ -60,8 +62,8 @@ func (g Gaps) hasQuotaPolicy() bool {
 	return slices.ContainsFunc(g.tx.Policies(), func(p *Policy) bool { return p.Kind == limit.KindCalendar })
 }
 
-// addFlushGaps stores a gap for each database from first to last whose usage or grants are about to be flushed. A cluster with
-// an older node cannot store them, and must still be able to flush.
+// addFlushGaps stores a gap for each database from first to last whose usage or grants are about to be flushed.
+// Errors are ignored, because a cluster with an older node cannot store gaps but must still be able to flush.
 func (g Gaps) addFlushGaps(first, last int) {
 	countersMatter := g.hasQuotaPolicy() || g.tx.PolicySet().HasTombstones()
 	hasAccounts := g.tx.ks.usesAccounts.Load() || g.tx.ks.usesSavedCounts.Load()

@@ -5,10 +5,11 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// This file is the keyspace's part in edits that drop, shorten or restore a History: see policy.Policy.Records.
+// This file handles policy edits that disable, shorten or restore the usage history: see policy.Policy.Records.
 
-// checkGracePeriodLevel returns an error if change needs policy.InvoiceLevel for a grace period, and only shards that have not been
-// heard from may lack that. Without a grace period, the edit would end a history for good.
+// checkGracePeriodLevel returns an error if change would start a grace period for a usage history, but some shards
+// have not yet confirmed that they support policy.InvoiceLevel. Without the grace period, the edit would end the
+// history irreversibly.
 func (tx *Tx) checkGracePeriodLevel(s *policy.Set, change func(*policy.Set)) error {
 	if !tx.isLevelUnconfirmed(policy.InvoiceLevel) {
 		return nil
@@ -22,11 +23,12 @@ func (tx *Tx) checkGracePeriodLevel(s *policy.Set, change func(*policy.Set)) err
 	return nil
 }
 
-// maxGapsOfEdit is how many policies get a gap of their own in one edit. More share one.
+// maxGapsOfEdit is the maximum number of per-policy gaps that one edit stores. Above it, they are merged into a
+// single gap.
 const maxGapsOfEdit = 10
 
-// storePolicyEditGaps stores the gaps that the edits of s have found. It runs before s is put in force, so that a crash in between
-// lets no export pass.
+// storePolicyEditGaps stores the usage gaps detected while editing s. It runs before s takes effect, so that a
+// crash in between cannot let an incomplete export succeed.
 func (tx *Tx) storePolicyEditGaps(s *policy.Set) {
 	var all []gap.Gap
 	s.TakeGaps(func(name string, from, to int64) {
@@ -41,7 +43,7 @@ func (tx *Tx) storePolicyEditGaps(s *policy.Set) {
 		all = []gap.Gap{shared}
 	}
 	for _, g := range all {
-		_ = GapsOf(tx).Add(g) // below its level, edits find none
+		_ = GapsOf(tx).Add(g) // no ErrLevel: edits report no gaps below the format level that stores them
 		tx.End()
 	}
 }

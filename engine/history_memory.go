@@ -10,15 +10,16 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// historySample is how many keys of a database HistoriesFit and the forecast read. They go by their hashes, so it is a
-// fair sample.
+// historySample is the number of keys per database that HistoriesFit and the growth forecast sample. Keys are
+// selected by hash, so the sample is unbiased.
 const historySample = 8192
 
-// HistoriesFit returns an error if storing these policies would give existing keys histories that exceed the memory
-// limit. It is the only chance to refuse them (see historyBytesNeeded), and they take several times the memory of their counters.
+// HistoriesFit returns an error if storing these policies would create usage histories for existing keys that
+// exceed the memory limit. A history takes several times the memory of its counter, and cannot be rejected later:
+// see historyBytesNeeded.
 //
-// It estimates from this keyspace, which stands for the other shards. The error's text has no estimate, because a
-// refusal that is stored must not change with each attempt.
+// The estimate uses only this keyspace, and assumes that other shards are similar. The error message omits the
+// estimate, because the message may be stored and must not change with each attempt.
 func (tx *Tx) HistoriesFit(all ...policy.Policy) error {
 	maxMemory, begins := tx.ks.MaxMemory(), map[string]bool{}
 	for i := range all {
@@ -31,7 +32,7 @@ func (tx *Tx) HistoriesFit(all ...policy.Policy) error {
 	}
 	defer tx.Select(tx.db)
 	var need int64
-	for db := range uint8(Databases) { // keys still have a ledger if HISTORY was removed recently
+	for db := range uint8(Databases) { // subtract histories that remain because HISTORY was removed recently
 		need += max(tx.estimateHistoryBytes(db, begins)-tx.estimateHistoryBytes(codec.Ledgers+db, begins), 0)
 	}
 	if need == 0 || need <= maxMemory-tx.ks.UsedMemory() {
@@ -40,7 +41,8 @@ func (tx *Tx) HistoriesFit(all ...policy.Policy) error {
 	return fmt.Errorf("HISTORY needs about 200 bytes for each existing key of its policy, which do not fit into --max-memory (%d bytes): raise that first", maxMemory)
 }
 
-// estimateHistoryBytes estimates the memory of a new ledger for each key that the policies have in a database.
+// estimateHistoryBytes estimates the memory needed to create a history for each key in db that belongs to one of
+// the policies.
 func (tx *Tx) estimateHistoryBytes(db uint8, policies map[string]bool) (sum int64) {
 	tx.Select(db)
 	var seen int64
@@ -56,14 +58,15 @@ func (tx *Tx) estimateHistoryBytes(db uint8, policies map[string]bool) (sum int6
 		}
 	}
 	if sum == 0 {
-		return 0 // without counting all keys
+		return 0 // avoid the cost of counting all keys
 	}
 	return sum * tx.Count() / seen
 }
 
-// historyBytesNeeded is the memory that must be free before a request may begin a ledger. A key that has a counter gets its
-// ledger in any case, because an error would hand a limit that works to its failure mode. So the ledgers above the
-// memory limit are bounded by the counters below it, and by the overrides and grants: see bypassesMemoryLimit.
+// historyBytesNeeded returns the memory that must be free before a request may create a usage history. It is 0 for
+// a key that already has a counter, because ErrOOM would send a working limit into its failure mode. The number of
+// histories above the memory limit is still bounded, by the number of counters, overrides and grants: see
+// bypassesMemoryLimit.
 func (tx *Tx) historyBytesNeeded(r *Request) int64 {
 	if !tx.recordsHistory(r.Policy) || tx.ks.budget.Max() == 0 || (r.Cost == 0 && !r.needsReceipt()) || (r.Reason.Refuses() && !r.Policy.Shadow) {
 		return 0
@@ -75,7 +78,8 @@ func (tx *Tx) historyBytesNeeded(r *Request) int64 {
 	return historyBytes(r.Key, 0)
 }
 
-// historyBytes is the memory of a ledger with so many past periods, without grants or overage.
+// historyBytes returns the size of a usage history with the given number of past periods, without grants or
+// overage.
 func historyBytes(key []byte, past int64) int64 {
 	var l usagehistory.Stored
 	return int64(recordBytes+len(key)+l.Bytes()) + past*int64(l.GrowBy(&limit.Change{}))

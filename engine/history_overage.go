@@ -6,24 +6,26 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// From policy.OverageLevel on, a period of a history also has its grants, its overage and its settled usage. Its overage is
-// all usage that was neither exempt nor covered by the allowance, so it includes what shadow mode has kept off the counter.
+// From policy.OverageLevel on, each period of a usage history also records grants, overage and settled usage. The
+// overage is all usage that was neither exempt nor covered by the allowance, so it includes requests that shadow
+// mode let pass without charging the counter.
 
-// unknownSettled is the Settled of a period that has missed settlements.
+// unknownSettled is the value of Period.Settled if some of the period's settlements were not recorded.
 const unknownSettled = -1
 
-// usageDelta is what a request, a settlement or a refund adds to a period. Its numbers may be below 0.
+// usageDelta is the change that a request, a settlement or a refund makes to a history period. The amounts may be
+// negative.
 type usageDelta struct {
 	units   int64
-	counted grants.Usage // what the counter got of them
+	counted grants.Usage // the part of units that was applied to the counter
 	settled int64        // the final cost of a settlement
 	exempt  bool
 
-	// late says that the units have missed the counter of their period, which would have counted them.
+	// late means that the units arrived too late to be charged to their period's counter.
 	late bool
 }
 
-// addTo records the charge.
+// addTo applies the delta to a period.
 func (c *usageDelta) addTo(p *Period) {
 	overage := p.Overage
 	switch {
@@ -48,25 +50,27 @@ func (c *usageDelta) addTo(p *Period) {
 // usageWithinAllowance returns the usage of a period that the allowance has covered.
 func usageWithinAllowance(p *Period) int64 { return p.Used - p.Exempt - p.Overage }
 
-// periodGrants returns the grants of the account that the running period has, or can spend.
+// periodGrants returns the granted units that belong to the current period, spent or not.
 func (k *quota) periodGrants() int64 { return k.head.Total() - k.head.SpentEarlier() }
 
-// grantsRemovedDuring returns the grants of the running period that the account no longer has.
+// grantsRemovedDuring returns the granted units that the current period p has recorded but that are no longer in
+// the grant account.
 func (k *quota) grantsRemovedDuring(p *Period) int64 { return max(p.Granted-k.periodGrants(), 0) }
 
-// periodLimitOffset returns by how much the limit of the running period is above that of a check.
+// periodLimitOffset returns the limit recorded for the current period p minus the limit that a check would use now.
 func (k *quota) periodLimitOffset(p *Period) int64 {
 	return k.grantsRemovedDuring(p) - k.head.SpentEarlier()
 }
 
-// setPeriodGrants gives the running period, which has the limit of a check, the grants of the key. Those that were spent before a
-// reset, or in an earlier period of the key's override, stay in it as their overage does. The bill would otherwise have
-// them as a debt. wholeCount says that the period gets all usage of the counter.
+// setPeriodGrants records the key's grants in the current period p, and adjusts p.Limit, which on entry is the
+// limit used by a check. Grants that were spent before a reset, or in an earlier period of the key's override, stay
+// in p along with the overage that they paid for. Otherwise the invoice would show that overage as unpaid.
+// wholeCount means that p receives all of the counter's usage.
 func (k *quota) setPeriodGrants(p *Period, fresh, wholeCount bool) {
 	spentAndGone := min(k.grantsRemovedDuring(p), p.Overage)
 	if wholeCount {
 		spentAndGone = max(spentAndGone, k.head.SpentEarlier())
-	} else if k.head.Saved.Ended.IsDuring(grants.Window{Start: p.Start + k.tx.calendarShift()}) { // it has spent them itself
+	} else if k.head.Saved.Ended.IsDuring(grants.Window{Start: p.Start + k.tx.calendarShift()}) { // the restored grants were spent within p
 		spentAndGone = max(spentAndGone, min(k.head.SpentEarlier(), p.Overage))
 	}
 	p.Granted = unitsWithGrants(k.periodGrants(), spentAndGone)
@@ -76,17 +80,18 @@ func (k *quota) setPeriodGrants(p *Period, fresh, wholeCount bool) {
 	}
 }
 
-// upgradeLegacyPeriod itemizes a period that an older release has begun, and whose last request had that limit. It
-// gets at least the overage of its counter, because grants are going to pay for that.
+// upgradeLegacyPeriod fills in the overage of a period that an older release began. lastLimit is the limit of the
+// period's last request. The period gets at least the counter's overage, because grants will pay for that amount.
 func upgradeLegacyPeriod(p *Period, lastLimit int64, counted grants.Usage) {
 	allowance := max(lastLimit-p.Granted, 0)
 	used := p.Used - p.Exempt
 	p.Overage = max(used-allowance, min(counted.Overage, used), 0)
 	p.Settled = unknownSettled
-	p.Forgiven = p.Overage > 0 // for all that is known
+	p.Forgiven = p.Overage > 0 // older releases did not record resets, so assume that there was one
 }
 
-// addMissedUsage records usage that only the counter had. The overage is that of the whole count.
+// addMissedUsage adds usage that the counter has but the history lacks. missed.Overage is the counter's total
+// overage, not an increment.
 func addMissedUsage(p *Period, missed grants.Usage) {
 	usagehistory.Add(p, missed.Used, false)
 	if p.Itemized {
@@ -95,7 +100,8 @@ func addMissedUsage(p *Period, missed grants.Usage) {
 	}
 }
 
-// addGrantsToHistory adds units to the grants of the key's running period, if its history has that.
+// addGrantsToHistory adds granted units to the current period of the key's history, if that period exists and is
+// itemized.
 func (k *quota) addGrantsToHistory(units int64) {
 	tx := k.tx
 	h := tx.readHistory(k.key).Head
@@ -107,7 +113,7 @@ func (k *quota) addGrantsToHistory(units int64) {
 	tx.putHistory(k.key, &h)
 }
 
-// recordResetInHistory notes in the running period if a reset has forgiven a debt.
+// recordResetInHistory marks the current period as Forgiven if a counter reset has cleared unpaid overage.
 func (k *quota) recordResetInHistory() {
 	tx := k.tx
 	h := tx.readHistory(k.key).Head

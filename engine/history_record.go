@@ -11,13 +11,14 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// The history of a calendar quota is a ledger in a hidden database, under the counter's own key and so in its stripe.
-// It counts the current period too. A counter could not do that: it expires, is reset, and never sees exempt requests.
+// The usage history of a calendar quota is stored in a hidden database under the same key as the counter, and so in
+// the same stripe. The history also records the current period. The counter is not enough for that, because it
+// expires, can be reset, and does not count exempt requests.
 
 // Period is the usage of a key in one calendar window.
 type Period = usagehistory.Period
 
-// readHistory returns the ledger of a key, or an empty one.
+// readHistory returns a key's unpacked usage history, or the zero value if it has none.
 func (tx *Tx) readHistory(key []byte) (l usagehistory.Ledger) {
 	if !tx.ks.usesAccounts.Load() {
 		return l
@@ -28,7 +29,7 @@ func (tx *Tx) readHistory(key []byte) (l usagehistory.Ledger) {
 	return l
 }
 
-// findHistory returns the stored ledger of a key, or nil.
+// findHistory returns a key's usage history in its stored form, or nil.
 func (tx *Tx) findHistory(key []byte) *usagehistory.Stored {
 	tx.findHidden(codec.Ledgers, key)
 	l, ok := tx.v.Object.(*usagehistory.Stored)
@@ -38,7 +39,8 @@ func (tx *Tx) findHistory(key []byte) *usagehistory.Stored {
 	return l
 }
 
-// putHistory applies a change to the ledger of a key. It cannot fail: see reserveHistoryMemory.
+// putHistory writes h to a key's usage history, creating the history if needed. It cannot fail: see
+// reserveHistoryMemory.
 func (tx *Tx) putHistory(key []byte, h *usagehistory.Head) {
 	tx.ks.markAccountsUsed()
 	if tx.findHistory(key) == nil {
@@ -50,13 +52,13 @@ func (tx *Tx) putHistory(key []byte, h *usagehistory.Head) {
 	tx.changeHidden(codec.Ledgers, key, limit.KindLedger, s.change)
 }
 
-// billingPolicy returns the calendar in which usage under p is recorded. An override's billing day and zone hold, but not its
-// period: an hour at "10 a day" must not cut a customer's month into pieces, or shorten their history to days.
-// own is the policy without any override.
+// billingPolicy returns p with the calendar in which its usage is recorded, and as own the stored policy without
+// overrides. An override's billing day and time zone apply, but its period does not: a one-hour override of "10 a
+// day" must not split a customer's monthly record or shorten their retention to days.
 func (tx *Tx) billingPolicy(p *Policy) (by policy.Policy, own *Policy) {
 	by, set := p.Policy, tx.b.policies()
 	if !tx.recordsHistory(p) {
-		return by, p // only the counter tells the usage
+		return by, p // without a history, usage comes from the counter and follows its calendar
 	}
 	own = cmp.Or(set.Get([]byte(p.Name)), set.Retired([]byte(p.Name)))
 	if own == nil || own.Kind != limit.KindCalendar {
@@ -66,22 +68,24 @@ func (tx *Tx) billingPolicy(p *Policy) (by policy.Policy, own *Policy) {
 	return by, own
 }
 
-// spareHistory is how many periods more than History a ledger may have, as one with a request in each period does. It
-// makes up for those that a clock adds while it is ahead, so they displace none that can be exported after its correction.
+// spareHistory is the number of periods beyond Policy.History that a history may hold, as it does for a key used in
+// every period. The spare slots absorb periods added while the clock is wrongly ahead, so that these do not evict
+// periods that can still be exported once the clock is corrected.
 const spareHistory = 2
 
-// historyExpiry returns when a ledger whose last period has that end on the wall clock may be released, unix ns.
+// historyExpiry returns when a history's retention ends, in unix ns. end is the wall-clock end of its last period.
 func (tx *Tx) historyExpiry(by *policy.Policy, end int64) int64 {
 	life := by.RetentionAt(tx.CalendarNow())
 	return min(end+tx.calendarShift(), limit.MaxBan-life) + life
 }
 
-// advanceHistory returns the head of l with the period of now. taken is what the counter was just charged, which is
-// left to the caller.
+// advanceHistory returns the head of l, advanced to the current period. taken is the amount just charged to the
+// counter, which the caller must add to the period itself.
 func (tx *Tx) advanceHistory(p *Policy, key []byte, l *usagehistory.Ledger, taken grants.Usage) usagehistory.Head {
 	by, own := tx.billingPolicy(p)
 	h, missed := l.Head, grants.Usage{}
-	// The counter has what was used before HISTORY was set, or while it was off. One of a longer period cannot say when.
+	// Recover from the counter any usage that occurred while HISTORY was off. Skip a counter with a longer period
+	// than the history's, because its usage cannot be attributed to one period.
 	if !isHistoryComplete(l, p) && view.Period(p.Limit) <= view.Period(by.Limit) {
 		missed = tx.currentCounterUsage(p, key).Minus(taken)
 	}
@@ -114,12 +118,12 @@ func (tx *Tx) advanceHistory(p *Policy, key []byte, l *usagehistory.Ledger, take
 	}
 	if supportsOverage(tx) {
 		switch {
-		case fresh && own.HasGrants(): // an edit may have begun it, and ended the stored grants
+		case fresh && own.HasGrants(): // a policy edit may have started this period and ended the stored grants
 			GrantsOf(tx, own).loadQuota(key).setPeriodGrants(&h.Period, true, missed.Used > 0)
 		case own.HasGrants() || h.Period.Granted > 0:
 			var k quota
 			k.load(tx, own, key)
-			if k.head.Saved.HasEnded(tx.now) { // the limit of p has them if the key has returned
+			if k.head.Saved.HasEnded(tx.now) { // if the key is back in its earlier period, p's limit includes the restored grants
 				k.moveToCurrentPeriod(own, false)
 			}
 			k.setPeriodGrants(&h.Period, false, missed.Used > 0)
@@ -134,13 +138,13 @@ func (tx *Tx) advanceHistory(p *Policy, key []byte, l *usagehistory.Ledger, take
 	}
 	h.Epoch = historyEpoch(p)
 	h.Expires = max(h.Expires, tx.historyExpiry(&by, h.Period.End))
-	if view.Period(p.Limit) > view.Period(by.Limit) { // a counter that outlived its ledger would be recorded again
+	if view.Period(p.Limit) > view.Period(by.Limit) { // keep the history as long as the counter, or the count would be recorded twice
 		h.Expires = max(h.Expires, min(tx.calendarWindowAt(&p.Policy, tx.now).End, limit.MaxBan))
 	}
 	return h
 }
 
-// isHistoryComplete reports whether l has seen every request since p got its History.
+// isHistoryComplete reports whether l has recorded every request since p enabled History.
 func isHistoryComplete(l *usagehistory.Ledger, p *Policy) bool {
 	return l.Period.End != 0 && p.HistoryEpoch() <= l.Epoch && l.Epoch <= historyEpoch(p)
 }
@@ -166,7 +170,7 @@ func (tx *Tx) addUsage(p *Policy, key []byte, c usageDelta) {
 	}
 }
 
-// correctUsage adds a charge to the period in which a request of the time at has counted, if that is recorded.
+// correctUsage applies c to the history period that recorded a request made at time at, if that period is stored.
 func (tx *Tx) correctUsage(key []byte, at int64, c usageDelta) {
 	if c.units == 0 && c.settled == 0 {
 		return
@@ -183,12 +187,13 @@ func (tx *Tx) correctUsage(key []byte, at int64, c usageDelta) {
 	}
 }
 
-// recordsHistory reports whether usage under p goes into the ledgers.
+// recordsHistory reports whether usage under p is recorded in usage histories.
 func (tx *Tx) recordsHistory(p *Policy) bool {
 	return p.History > 0 || (p.HasLapsed() && p.Records(tx.CalendarNow()))
 }
 
-// isBilled is IsBilled for the policy of a request, which may be one without its mark, or have a History in its grace period.
+// isBilled is like p.IsBilled, but also covers a removed History in its grace period. It consults the stored policy
+// as well, because a request's copy of the policy may lack the flag for grants.
 func (tx *Tx) isBilled(p *Policy) bool {
 	if p.Kind != limit.KindCalendar {
 		return false

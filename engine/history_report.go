@@ -11,16 +11,16 @@ import (
 
 // Usage is the usage of a key under a calendar quota.
 type Usage struct {
-	Current   Period   // for a new key, with nothing used
-	Counted   int64    // what the counter holds; a reset clears that, but leaves the recorded usage
-	Remaining int64    // of the allowance and the grants; below 0 by the overage that they do not pay
-	Withheld  int64    // what SCALE has taken off Remaining
-	Kept      int64    // what is left of the kept units
-	Past      []Period // those in which the key was used and that are still stored, the newest first
+	Current   Period   // the current period; for a new key, it shows no usage
+	Counted   int64    // the counter's value; a reset clears the counter but not the recorded usage
+	Remaining int64    // units left of the allowance and grants; negative if there is unpaid overage
+	Withheld  int64    // units that SCALE has subtracted from Remaining
+	Kept      int64    // unspent granted units that carry over between periods
+	Past      []Period // stored past periods in which the key was used, newest first
 }
 
-// Usage sets u to the usage of a key, with the limit and the billing day of LastChecked, and reuses the memory of
-// u.Past. p must be a calendar window. Without History, the counter alone tells the current period.
+// Usage fills u with a key's usage, reusing the memory of u.Past. The limit and billing day come from LastChecked.
+// p must be a calendar window. If p has no History, the current period is derived from the counter.
 func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 	own := p
 	p, _ = tx.LastChecked(own, key)
@@ -46,7 +46,8 @@ func (tx *Tx) Usage(p *Policy, key []byte, u *Usage) {
 	slices.Reverse(u.Past)
 }
 
-// fillUsage completes the usage of a key, which has its running period, under the policy of its last check.
+// fillUsage fills in the fields of u that come from the counter and the grants. u.Current must be set, and p must
+// be the policy of the key's last check.
 func (k *quota) fillUsage(p *Policy, u *Usage) {
 	counted, allowance := k.usage(p)
 	u.Counted = counted.Used
@@ -61,11 +62,11 @@ func (k *quota) fillUsage(p *Policy, u *Usage) {
 		return
 	}
 	u.Current.Granted = min(k.head.Total(), limit.MaxUnits)
-	u.Current.Settled = unknownSettled // a counter does not know it
+	u.Current.Settled = unknownSettled // counters do not track settlements
 }
 
-// shadowOverage returns the overage of the running period that shadow mode has kept off the counter, which has the usage u.
-// It is 0 if that cannot be told from a forgiven debt.
+// shadowOverage returns the overage in the current period p that shadow mode let pass without charging the counter.
+// u is the counter's usage. It returns 0 if a reset has forgiven overage, because the two cannot be told apart.
 func (k *quota) shadowOverage(p *Period, u grants.Usage) int64 {
 	if p.Forgiven {
 		return 0

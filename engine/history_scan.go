@@ -14,16 +14,16 @@ func (tx *Tx) UsageOrder() uint64 { return tx.ks.hash(nil) }
 // ScanUsage calls f with the keys of the selected database that begin with prefix and may have a value, a history,
 // grants, a saved count or an override. A step reads about count records.
 //
-// Begin with cursor 0, and continue with the result until that is 0; in between it grows evenly towards 2^64.
-// f may use tx, and must not keep key.
+// Begin with cursor 0, and continue with the result until that is 0; in between it grows evenly towards 2^64. f may
+// use tx, and must not keep key.
 //
-// Unlike Scan, it shows no key twice, whatever is written meanwhile, because it goes by their hashes.
+// Unlike Scan, it never visits a key twice, even with concurrent writes, because it iterates in hash order.
 func (tx *Tx) ScanUsage(prefix []byte, cursor uint64, count int, f func(key []byte)) (next uint64) {
 	return tx.scanUsage([]uint8{tx.db}, prefix, cursor, count, func(_ uint8, key []byte) { f(key) })
 }
 
-// ScanAllUsage is ScanUsage that also shows the keys of other databases that have a value, a history or grants. It calls f
-// with the key's database selected.
+// ScanAllUsage is like ScanUsage, but also visits keys in other databases that have a value, a history or grants.
+// It calls f with the key's database selected.
 func ScanAllUsage(tx *Tx, prefix []byte, cursor uint64, count int, f func(db uint8, key []byte)) (next uint64) {
 	dbs := []uint8{tx.db}
 	for db := range uint8(Databases) {
@@ -34,14 +34,15 @@ func ScanAllUsage(tx *Tx, prefix []byte, cursor uint64, count int, f func(db uin
 	return tx.scanUsage(dbs, prefix, cursor, count, f)
 }
 
-// scanUsage shows overrides as keys of the first of the databases.
+// scanUsage implements ScanUsage for several databases. Overrides belong to no database, and are reported as keys
+// of dbs[0].
 func (tx *Tx) scanUsage(dbs []uint8, prefix []byte, cursor uint64, count int, f func(db uint8, key []byte)) (next uint64) {
 	type found struct {
-		end int // of its key
+		end int // end offset of the key in keys
 		db  uint8
 	}
 	defer tx.Select(tx.db)
-	var keys []byte // of one range, end to end
+	var keys []byte // the keys of one hash range, concatenated
 	var all []found
 	for {
 		keys, all = keys[:0], all[:0]
@@ -64,8 +65,8 @@ func (tx *Tx) scanUsage(dbs []uint8, prefix []byte, cursor uint64, count int, f 
 	}
 }
 
-// scanRange shows the wanted keys of one range of hashes, under the lock of their stripe. A cursor has the stripe in
-// its top bits, as a hash has, and then the 32 bits by which tables are ordered.
+// scanRange calls show for the wanted keys in one range of hashes, while holding their stripe's lock. Like a hash,
+// the cursor has the stripe index in its top bits. The next 32 bits are the hash bits by which tables are ordered.
 func (tx *Tx) scanRange(dbs []uint8, cursor uint64, wanted func(key []byte) bool, show func(db uint8, key []byte)) (next uint64) {
 	tx.End()
 	tx.shared.walks++
@@ -78,7 +79,7 @@ func (tx *Tx) scanRange(dbs []uint8, cursor uint64, wanted func(key []byte) bool
 	first, last := uint32(cursor>>unused), uint32(math.MaxUint32)
 	type source struct {
 		*table.Table
-		db uint8 // that of clients
+		db uint8 // the client-visible database that the table belongs to
 	}
 	sources := make([]source, 0, 5)
 	add := func(t *table.Table, db uint8) {

@@ -13,22 +13,26 @@ import (
 	"github.com/stint-dev/stint/engine/unrecorded"
 )
 
-// Each node tallies unrecorded usage in memory, and delivers it to the shard that has the slot of the policy's name. That
-// stores a string for each billed policy, database and day. So a lost shard's failure modes are counted as well.
+// Unrecorded usage is usage missing from the histories, such as requests that a failure mode allowed. Each node
+// counts it in memory, and sends the counts to the shard that owns the hash slot of the policy's name. That shard
+// stores one string per billed policy, database and day. Requests for the keys of an unavailable shard are
+// therefore counted too.
 
-// minUnrecordedLife is how long counts live at least, ns, so that they also last for a history that is raised later.
+// minUnrecordedLife is the minimum TTL of unrecorded usage counts, in ns, so that they still exist if HISTORY is
+// raised later.
 const minUnrecordedLife = 400 * 24 * 60 * minuteNs
 
 // Unrecorded returns the counts that this process has yet to deliver.
 func (ks *Keyspace) Unrecorded() *unrecorded.Tally { return &ks.unrecorded }
 
-// Unrecorded is the usage that the histories and balances of the selected database lack.
+// Unrecorded gives access to the counts of usage that is missing from the selected database's histories and
+// balances.
 type Unrecorded struct{ tx *Tx }
 
-// UnrecordedOf returns that of the transaction.
+// UnrecordedOf returns the unrecorded usage of the selected database of tx.
 func UnrecordedOf(tx *Tx) Unrecorded { return Unrecorded{tx} }
 
-// Tally counts for a billed policy, once the transaction is final.
+// Tally adds c to this node's unrecorded usage for the billed policy p, once the transaction commits.
 func (u Unrecorded) Tally(p *Policy, c unrecorded.Counts) {
 	tx := u.tx
 	tally, bucket := &tx.ks.unrecorded, unrecorded.Bucket{DB: tx.db, Policy: p.Name, At: tx.CalendarNow()}
@@ -39,13 +43,13 @@ func (u Unrecorded) Tally(p *Policy, c unrecorded.Counts) {
 	}
 }
 
-// tallyAfterCommit is a function of its own, so that a transaction that writes at once allocates no closure.
+// tallyAfterCommit is separate from Tally so that a direct transaction allocates no closure.
 func tallyAfterCommit(tx *Tx, b unrecorded.Bucket, c unrecorded.Counts) {
 	tally := &tx.ks.unrecorded
 	tx.After(func() { tally.Add(b, c, true) })
 }
 
-// TallyLate counts a settlement that has found no receipt, unless it repeats one of the last 30 s.
+// TallyLate counts a settlement whose receipt was not found. A retry within 30 s is not counted again.
 func (u Unrecorded) TallyLate(key, id []byte, cost int64) {
 	tx := u.tx
 	p := tx.policyOfCounter(key)
@@ -57,8 +61,9 @@ func (u Unrecorded) TallyLate(key, id []byte, cost int64) {
 	}
 }
 
-// advanceDedupSeq reports whether seq is above that of the last call with this key and ID, and remembers it in memo. That is
-// a receipt which no request can find, so it is replicated, bounded and evicted as those are.
+// advanceDedupSeq reports whether seq is higher than in earlier calls with this key and ID, and stores the highest
+// value in memo. The memo is stored as a receipt under a name that no request can use, so it is replicated, bounded
+// and evicted like other receipts.
 func (u Unrecorded) advanceDedupSeq(key, id []byte, seq int64, memo receipt.Receipt) bool {
 	tx := u.tx
 	name := &tx.scratch().name
@@ -72,8 +77,9 @@ func (u Unrecorded) advanceDedupSeq(key, id []byte, seq int64, memo receipt.Rece
 	return seq > was.Cost
 }
 
-// Store adds the delivery of a node, which source names, unless it has been added already. The shard must have the slot
-// of the policy's name. Only a billed policy needs counts. The only error is ErrLevel.
+// Store adds the counts delivered by the node named source, and ignores a duplicate delivery. This shard must own
+// the hash slot of the policy's name. Counts for a policy that is not billed are dropped. The only error is
+// ErrLevel.
 func (u Unrecorded) Store(source []byte, d unrecorded.Delivery) error {
 	tx := u.tx
 	p := tx.Policy([]byte(d.Policy))
@@ -98,8 +104,8 @@ func (u Unrecorded) Store(source []byte, d unrecorded.Delivery) error {
 	return tx.storeText(key, sum.Append(nil), until)
 }
 
-// Sum returns the counts of a policy from one of its days to another, and those of the day after. They include what this
-// node has not sent yet, so an export right after a request has that.
+// Sum returns a policy's counts for the days first through last, and separately for the following day. It includes
+// counts that this node has not sent yet, so that an export right after a request sees that request.
 func (u Unrecorded) Sum(p *Policy, first, last calendar.Date) (sum, after unrecorded.Counts) {
 	tx, db, next := u.tx, u.tx.db, last.Next()
 	tx.Select(codec.Unrecorded)
@@ -108,7 +114,7 @@ func (u Unrecorded) Sum(p *Policy, first, last calendar.Date) (sum, after unreco
 		sum.Add(u.read(unrecordedKey(db, p, day)))
 	}
 	after = u.read(unrecordedKey(db, p, next))
-	for at, unsent := range tx.ks.unrecorded.Unsent(db, p.Name) { // only now, or a delivery meanwhile would count twice
+	for at, unsent := range tx.ks.unrecorded.Unsent(db, p.Name) { // read these last, or a concurrent delivery would count twice
 		if day := p.Zone.Date(at); day == next {
 			after.Add(unsent)
 		} else if first <= day && day <= last {
@@ -118,7 +124,8 @@ func (u Unrecorded) Sum(p *Policy, first, last calendar.Date) (sum, after unreco
 	return sum, after
 }
 
-// unrecordedKey begins with the slot, as SlotOf expects.
+// unrecordedKey returns the key for a policy's unrecorded usage on one day. It begins with the hash slot, as SlotOf
+// expects.
 func unrecordedKey(db uint8, p *Policy, day calendar.Date) []byte {
 	key := append(binary.BigEndian.AppendUint16(nil, slot.Of([]byte(p.Name))), db)
 	return append(binary.BigEndian.AppendUint32(key, uint32(day)), p.Name...)

@@ -21,16 +21,18 @@ type Options struct {
 	// Shards is the number of lock stripes among which the keys are distributed: a power of two up to 1,024. 0 means
 	// DefaultShards. Stripes are unrelated to the shards of a cluster.
 	Shards int
-	// MaxMemory limits the memory of all tables, in bytes. When it is used up, full buckets are removed, and
-	// new keys that still need more get ErrOOM. A bucket that is not full is never removed. Existing keys that
-	// grow, bans and overrides may exceed it by a quarter in all, or by 2 MiB if that is more. Receipts take up to
-	// another eighth. A key with a history, an override or a grant always has room for its counter and its history.
-	// 0 means no limit.
+	// MaxMemory limits the memory of all tables, in bytes. 0 means no limit. At the limit, expired keys (such as
+	// fully refilled buckets) are removed, and new keys that still do not fit get ErrOOM. A live counter is never
+	// evicted.
+	//
+	// Growth of existing keys, bans and overrides may together exceed the limit by a quarter, or by 2 MiB if that
+	// is more. Receipts take up to another eighth. A key with a usage history, an override or a grant can store its
+	// counter and history regardless of the limit.
 	MaxMemory int64
-	// Track records which keys change, for Cut. Without it, Cut must not be called.
+	// Track enables the tracking of changed keys, which checkpoints need. Without it, Cut must not be called.
 	Track bool
-	// Unwatched saves some ns a decision. Top and Refusals then show nothing, PolicyStats shows zeros, and
-	// Stats counts all decisions as if they had no policy.
+	// Unwatched turns off per-key and per-policy statistics, which saves a few ns per decision. Top and Refusals
+	// then return nothing, PolicyStats returns zeros, and Stats counts all decisions as if they had no policy.
 	Unwatched bool
 }
 
@@ -45,21 +47,22 @@ type Keyspace struct {
 	changed  atomic.Pointer[chan struct{}] // see PoliciesChanged
 	statsOff bool                          // Options.Unwatched
 
-	journal Journal // nil: none; written under editing and all stripe locks
+	journal Journal // may be nil; written while holding the editing mutex and all stripe locks
 
 	policies     atomic.Pointer[policy.Set] // never nil; a change replaces the whole set
 	editing      sync.Mutex                 // held while the policies are replaced
-	checkpointed *policy.Set                // the policies at the last cut; under all stripe locks
+	checkpointed *policy.Set                // the policies at the last checkpoint; written under all stripe locks
 
-	// Each batch writes latest, and each decision reads its neighbours.
+	// The padding prevents false sharing: every batch writes latest, and every decision reads the neighbouring
+	// fields.
 	_      cacheLinePad
 	latest atomic.Int64 // latest time of any decision, unix ns
 	_      cacheLinePad
 	unique uniqueTimes
 	_      cacheLinePad
 
-	clockOffset    atomic.Int64                       // see SetAhead, ns
-	forgotten      atomic.Int64                       // units that FORCE requested beyond the limit of a key
+	clockOffset    atomic.Int64                       // decision time minus wall-clock time, in ns: see SetAhead
+	forgotten      atomic.Int64                       // see Stats.Forgotten
 	undecided      [policy.FailLocal + 1]atomic.Int64 // see CountUndecided
 	denialLogStart atomic.Int64                       // see BeginRefusals
 	bans           *Notes
@@ -68,7 +71,7 @@ type Keyspace struct {
 	reaper         orphanReaper
 	historySweeper historySweeper
 	overdraft      overdraft
-	forecast       atomic.Pointer[growthForecast] // the last one
+	forecast       atomic.Pointer[growthForecast] // the cached forecast, or nil
 
 	limitConflicts limitconflict.Table
 	conflictCount  atomic.Int64 // see Stats.Disputed
@@ -76,18 +79,18 @@ type Keyspace struct {
 
 	snapshotOpen   atomic.Bool        // a Frozen is open
 	checkpointOpen atomic.Bool        // a Cut is not finished
-	flushed        [codec.Spaces]bool // flushed since the last cut; under all stripe locks
+	flushed        [codec.Spaces]bool // databases flushed since the last checkpoint; written under all stripe locks
 
 	receipts        receiptTracker
 	unrecorded      unrecorded.Tally
-	usesAccounts    atomic.Bool // there may be receipts or ledgers; until then no file names their databases
-	usesGrants      atomic.Bool // likewise for grants
-	usesSavedCounts atomic.Bool // and for saved counts
+	usesAccounts    atomic.Bool // receipts or histories may exist; until set, their databases appear in no file
+	usesGrants      atomic.Bool // like usesAccounts, for grants
+	usesSavedCounts atomic.Bool // like usesAccounts, for saved counts
 
 	addressOverrides [4096]addressCounts // see countAddressOverride
 }
 
-// cacheLinePad keeps a word that all processors write out of the cache lines that they only read.
+// cacheLinePad prevents false sharing between a frequently written word and its read-mostly neighbours.
 type cacheLinePad [56]byte
 
 // New makes an empty keyspace. The error wraps ErrOptions.

@@ -7,8 +7,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// The time of decisions never runs backwards, so it stays ahead of a wall clock that was set back. All stored times
-// are times of decisions. This file converts between them and the unix times that clients send and expect.
+// Decision time is the engine's monotonic clock. It never runs backwards, so it stays ahead of a wall clock that
+// was set back. Stored timestamps are in decision time. This file converts between decision time and the wall-clock
+// times that clients send and expect.
 
 const (
 	millisecondNs = 1_000_000
@@ -16,23 +17,24 @@ const (
 	minuteNs      = 60 * secondNs
 )
 
-// SetAhead says how far the time of decisions is ahead of the wall clock, or behind it if ns is negative. It counts in
-// whole ms, for transactions that begin afterwards. It is not saved. Do not pass on the noise of a measurement: a unix
-// time is read back as it was written only while the offset stays the same.
+// SetAhead sets the clock offset: how far decision time is ahead of the wall clock, or behind it if ns is negative.
+// The offset is truncated to whole ms, applies to transactions that begin afterwards, and is not persisted. Callers
+// should filter out measurement jitter, because a stored timestamp reads back unchanged only while the offset stays
+// the same.
 func (ks *Keyspace) SetAhead(ns int64) {
 	ks.clockOffset.Store(min(max(ns, -limit.MaxTime), limit.MaxTime) / millisecondNs * millisecondNs)
 }
 
-// Ahead returns what SetAhead has set, ns; at first 0.
+// Ahead returns the clock offset set by SetAhead, in ns. It is initially 0.
 func (ks *Keyspace) Ahead() int64 { return ks.clockOffset.Load() }
 
-// Wall converts a time of decisions to the wall clock, both unix ns and not below 0. Forever stays as it is.
+// Wall converts a decision time to wall-clock time. Both are non-negative unix ns. Forever is returned unchanged.
 func (tx *Tx) Wall(t int64) int64 { return shiftTime(t, -tx.clockOffset) }
 
 // FromWall is the inverse of Wall.
 func (tx *Tx) FromWall(t int64) int64 { return shiftTime(t, tx.clockOffset) }
 
-// maxExpiry is the latest end of a Redis value with a TTL, unix ns.
+// maxExpiry is the latest possible expiry of a Redis value with a TTL, in unix ns.
 const maxExpiry = (math.MaxInt64/millisecondNs - 1) * millisecondNs
 
 func shiftTime(t, by int64) int64 {
@@ -45,7 +47,7 @@ func shiftTime(t, by int64) int64 {
 	return max(t+by, 0)
 }
 
-// wallMinute converts the start of a minute to that of the nearest minute on the wall clock.
+// wallMinute converts a decision time to wall-clock time, rounded to the nearest minute.
 func (tx *Tx) wallMinute(t int64) int64 {
 	return (tx.Wall(t) + minuteNs/2) / minuteNs * minuteNs
 }
@@ -53,8 +55,8 @@ func (tx *Tx) wallMinute(t int64) int64 {
 // Latest is the time of the latest decision, unix ns, or 0.
 func (ks *Keyspace) Latest() int64 { return ks.latest.Load() }
 
-// Advance sets the latest time, unless it is already later, for example after loading a state. Later
-// decisions do not happen before it.
+// Advance moves Latest forward to at least latest, for example after loading saved state. No subsequent decision
+// uses an earlier time.
 func (ks *Keyspace) Advance(latest int64) { storeMax(&ks.latest, latest) }
 
 // storeMax raises v to at least n.

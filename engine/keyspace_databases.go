@@ -38,8 +38,9 @@ func isGrantDB(db int) bool { return db >= codec.Grants && db < codec.Gaps }
 
 func isSavedCountDB(db int) bool { return db >= codec.Saved }
 
-// databaseRanges returns the first database of each range that may be in use: that of clients, and the hidden ones
-// that go with it. The others must not even be flushed, because older programs cannot read their numbers.
+// databaseRanges returns the first database number of each range that may be in use: the client-visible range and
+// its hidden ranges. Unused ranges must not even be flushed, because older releases cannot read a record with their
+// database numbers.
 func (ks *Keyspace) databaseRanges() []int {
 	all := []int{0, codec.Receipts, codec.Resets, codec.Ledgers, codec.Grants, codec.Saved}
 	switch {
@@ -63,7 +64,7 @@ func (ks *Keyspace) hasTable(db int) bool {
 	return false
 }
 
-// markAccountsUsed must run before a receipt or a ledger is written.
+// markAccountsUsed must be called before a receipt or a usage history is written.
 func (ks *Keyspace) markAccountsUsed() {
 	if !ks.usesAccounts.Load() {
 		ks.usesAccounts.Store(true)

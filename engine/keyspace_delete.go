@@ -6,8 +6,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Delete removes key, which is then as new, and reports whether it held anything. The grants that a calendar quota has
-// spent go with its usage and its saved counts, and under a lifetime quota all of them.
+// Delete removes key, and reports whether it held anything. For a calendar quota, it also removes the saved counts
+// and the grants already spent. For a lifetime quota, it removes all grants.
 func (tx *Tx) Delete(key []byte) bool {
 	var k quota
 	k.loadByKey(tx, key)
@@ -27,8 +27,8 @@ func (tx *Tx) Delete(key []byte) bool {
 	return true
 }
 
-// DeleteAll removes keys in one step, so that no Cut or Journal has only some of the deletions. It returns how many
-// held anything.
+// DeleteAll removes keys atomically, so that no checkpoint or journal has only some of the deletions. It returns
+// the number of keys that held anything.
 func (tx *Tx) DeleteAll(keys [][]byte) (n int64) {
 	if len(keys) > 1 && tx.locksKeyByKey() {
 		keys = tx.lockTogether(keys)
@@ -48,9 +48,10 @@ func (tx *Tx) FlushDB() { tx.flushDatabases(int(tx.db), int(tx.db)) }
 // FlushAll removes all keys of all databases.
 func (tx *Tx) FlushAll() { tx.flushDatabases(0, Databases-1) }
 
-// flushDatabases replaces the tables of the databases from first to last, with their receipts, ledgers and grants, at one instant.
+// flushDatabases atomically empties the databases from first to last, including their receipts, histories and
+// grants.
 func (tx *Tx) flushDatabases(first, last int) {
-	GapsOf(tx).addFlushGaps(first, last) // first, so that no crash leaves the flush without them
+	GapsOf(tx).addFlushGaps(first, last) // store the gaps first, so that a crash cannot persist the flush without them
 	tx.b.flushDatabases(tx, first, last)
 }
 
@@ -60,7 +61,8 @@ func (ks *Keyspace) flushDBRange(first, last int) {
 		for i := range ks.stripes {
 			st := &ks.stripes[i]
 			if t := st.tables[db]; t != nil {
-				// A cut in progress still reads the table. Close only returns its memory to the budget.
+				// A checkpoint in progress may still read the table. This is safe, because Close only credits the
+				// memory budget.
 				t.Close()
 				if db <= codec.Overrides {
 					st.expired += t.Swept()
@@ -84,8 +86,8 @@ func (ks *Keyspace) flushDBRange(first, last int) {
 	}
 }
 
-// Reset empties everything, policies too, and forgets the latest time and all counts. Refusals stay until
-// BeginRefusals.
+// Reset removes all keys and policies, and clears the latest decision time and the statistics. The log of recent
+// denials is kept until BeginRefusals.
 func (ks *Keyspace) Reset() {
 	ks.editing.Lock()
 	ks.setPolicies(new(policy.Set))
@@ -111,7 +113,7 @@ func (ks *Keyspace) resetKeys() {
 		ks.flushDBRange(codec.Saved, codec.Spaces-1)
 	}
 	for db := codec.Gaps; db < codec.Saved; db++ {
-		if ks.hasTable(db) { // older programs cannot read the flush
+		if ks.hasTable(db) { // skip unused databases, whose flush older releases could not read
 			ks.flushDBRange(db, db)
 		}
 	}

@@ -16,7 +16,7 @@ func (tx *Tx) Kind(key []byte) limit.Kind {
 	return tx.v.Kind.Algorithm()
 }
 
-// StoredLimit returns the algorithm of a counter and the limit that it remembers, or limit.None if key holds no counter.
+// StoredLimit returns a counter's algorithm and stored limit, or limit.None if key holds no counter.
 func (tx *Tx) StoredLimit(key []byte) (limit.Kind, limit.Params) {
 	if k := tx.Kind(key); k != limit.KindNumber && k != limit.KindData {
 		return k, tx.v.Limit
@@ -24,7 +24,8 @@ func (tx *Tx) StoredLimit(key []byte) (limit.Kind, limit.Params) {
 	return limit.None, limit.Params{}
 }
 
-// Expiry returns when the key will be as new if nothing else is taken, unix ns. ok is false if it already is.
+// Expiry returns when the key will expire if it is not charged again, in unix ns. ok is false if the key is missing
+// or already expired.
 func (tx *Tx) Expiry(key []byte) (at int64, ok bool) {
 	tx.b.find(tx, key, false)
 	if isLifetime(&tx.v) {
@@ -36,19 +37,19 @@ func (tx *Tx) Expiry(key []byte) (at int64, ok bool) {
 // Info describes a key, for Inspect.
 type Info struct {
 	Kind      limit.Kind
-	Limit     limit.Params // of the last decision that consumed
+	Limit     limit.Params // the limit stored by the last decision that consumed units
 	Used      int64        // units, rounded up
-	Remaining int64        // units, rounded down; with Used it adds up to the limit, unless grants follow a downgrade
-	ResetMs   int64        // until the key is as new, rounded up; −1: never
-	Entries   int          // of a sliding log, without expired ones
-	Leases    int          // without expired ones
-	BanMs     int64        // until the end of a ban, rounded up; 0: no ban
-	Loans     int          // of a bucket: those with tokens that have not expired
-	Lent      int64        // their tokens, which are a part of Used
-	Saved     int64        // the highest count of a calendar quota that the key has left for a shorter period or another algorithm
+	Remaining int64        // units, rounded down; Used + Remaining is the limit, except with grants after a downgrade
+	ResetMs   int64        // time until the key is fully reset, rounded up; −1 means never
+	Entries   int          // number of unexpired entries in a sliding log
+	Leases    int          // number of unexpired leases
+	BanMs     int64        // time until the ban ends, rounded up; 0 if not banned
+	Loans     int          // number of a bucket's unexpired loans that hold tokens
+	Lent      int64        // tokens held by loans; included in Used
+	Saved     int64        // highest count saved when the key's calendar quota changed to a shorter period or another algorithm
 }
 
-// Inspect describes what key holds, under the limit it remembers. It returns false if the key holds nothing.
+// Inspect describes the limiter under key, using its stored limit. It returns false if the key holds no limiter.
 func (tx *Tx) Inspect(key []byte) (Info, bool) {
 	var k quota
 	restored := k.findForInspect(tx, key)

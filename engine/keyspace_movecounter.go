@@ -8,9 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// MoveCounter moves a bucket, window or log to each of the keys to that holds nothing, in one step. If none
-// takes it, or one is on another shard, it stays. The memory limit does not apply, because the old key is freed. MoveCounter returns how
-// many keys and log entries it has written.
+// MoveCounter atomically copies a bucket, window or log to each empty destination key, and deletes the source. It
+// does nothing if no destination is empty or if any key is on another shard. The memory limit does not apply,
+// because the source is freed. It returns the number of keys and log entries written.
 func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 	if !tx.ownsKey(from) || !tx.Exists(from) || slices.ContainsFunc(to, func(key []byte) bool { return !tx.ownsKey(key) }) {
 		return 0, nil
@@ -23,7 +23,7 @@ func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 	defer tx.unlockTogether()
 	tx.b.find(tx, from, true)
 	v := tx.v
-	if v.Kind == limit.KindLoans { // its borrowers know only the old key
+	if v.Kind == limit.KindLoans { // write off the loans, because borrowers know only the old key
 		w := loans.Open(&v, v.Limit, tx.now)
 		v.Kind, v.Object = limit.KindBucket, nil
 		v.SetBucket(w.WriteOff())
@@ -55,7 +55,7 @@ func (tx *Tx) MoveCounter(from []byte, to ...[]byte) (written int, err error) {
 	return written, nil
 }
 
-// putCounterCopy stores a counter under the key that was found last, which holds nothing.
+// putCounterCopy stores a copy of v under key, which must be empty and must be the last key looked up.
 func (tx *Tx) putCounterCopy(key []byte, v *limit.Value) error {
 	if v.Kind != limit.KindLog {
 		tx.v = *v

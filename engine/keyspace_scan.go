@@ -7,8 +7,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Count returns the number of keys in the selected database that are not full. It counts one stripe after
-// another, so the sum is not exact while others write.
+// Count returns the number of unexpired keys in the selected database. It locks one stripe at a time, so the result
+// is approximate under concurrent writes.
 func (tx *Tx) Count() int64 {
 	n := int64(0)
 	if tx.scanIfSlotsMoving(func([]byte, string) { n++ }) {
@@ -22,8 +22,8 @@ func (tx *Tx) Count() int64 {
 	return n
 }
 
-// RandomKey returns one of the keys that Count counts, each as likely as the others, or nil if there is none.
-// intN returns a random number from 0 to n-1.
+// RandomKey returns a uniformly chosen unexpired key of the selected database, or nil if there is none. intN must
+// return a random number from 0 to n-1.
 func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
 	total := 0
 	if tx.scanIfSlotsMoving(func(k []byte, _ string) {
@@ -50,20 +50,21 @@ func (tx *Tx) RandomKey(intN func(n int) int) (key []byte) {
 	return key
 }
 
-// A cursor of Scan has the stripe above these bits, and the position in its table below.
+// cursorBits is the number of low bits of a Scan cursor that hold the position in a table. The higher bits hold the
+// stripe index.
 const cursorBits = 40
 
-// scanStep is how many slots of a table are read while it is locked. scanSlots is how many a step of Scan
-// reads to find a few keys, which takes a fraction of a millisecond.
+// scanStep is the number of table slots read per lock acquisition. scanSlots is the number of slots that one Scan
+// call may read when count is small, which takes a fraction of a millisecond.
 const (
 	scanStep  = 256
 	scanSlots = 16384
 )
 
-// Scan reads the selected database in steps. Begin with cursor 0, and continue with the result until that is
-// 0. A step calls f with about count keys that are not full, or fewer if they are far apart. f must not keep
-// key or use tx. Scan shows every key that exists the whole time at least once. It may miss keys that come or
-// go meanwhile. A cursor that did not come from Scan starts anywhere, or ends.
+// Scan iterates over the selected database incrementally. Start with cursor 0, and pass the returned cursor until
+// it is 0 again. Each call passes about count unexpired keys to f, or fewer if the tables are sparse. f must not
+// retain key or use tx. A key that exists throughout the iteration is visited at least once; keys added or removed
+// meanwhile may be missed. An invalid cursor resumes at an arbitrary position or ends the iteration.
 func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)) (next uint64) {
 	tx.End()
 	left := max(count, 1)
@@ -73,7 +74,7 @@ func (tx *Tx) Scan(cursor uint64, count int, f func(key []byte, typeName string)
 			left--
 		}
 	}
-	// Limits the slots that are read, so that a walk past empty ones also ends.
+	// Bound the number of slots read, so that the call also returns promptly if most slots are empty.
 	places := max(scanSlots, 4*left)
 	i, at := cursor>>cursorBits, cursor&(1<<cursorBits-1)
 	for ; i < uint64(len(tx.ks.stripes)); i, at = i+1, 0 {
@@ -103,11 +104,11 @@ func (tx *Tx) scanStripe(i int, at uint64, steps int, visit func([]byte, *limit.
 	return 0, true
 }
 
-// matchingKeys is OverridesFunc for any database.
+// matchingKeys returns sorted copies of the keys in db for which match returns true.
 func (tx *Tx) matchingKeys(db uint8, match func(key []byte) bool) (keys [][]byte) {
 	defer tx.Select(tx.db)
 	tx.Select(db)
-	var seen []byte // the keys of one step, end to end
+	var seen []byte // the keys of one Scan call, concatenated
 	var ends []int
 	for cursor := uint64(0); ; {
 		seen, ends = seen[:0], ends[:0]

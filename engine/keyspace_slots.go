@@ -13,26 +13,28 @@ import (
 
 // This file is for a keyspace that has only some of the hash slots of a cluster.
 
-// ErrCatalog: the policies would have to change, which only the shard with the catalog does. Nothing was changed.
+// ErrCatalog: the operation needs to change the policies, and only the shard that owns the policy catalog may do
+// so. Nothing was changed.
 var ErrCatalog = errors.New("the first shard has not prepared this policy for such an override or grant: send the first one outside of scripts and transactions")
 
-// Confine tells the transaction what its keyspace owns; nil: everything. Walks then skip other keys, and policies are
-// not changed without the catalog. The caller must keep commands on other keys away.
+// Confine restricts the transaction to the hash slots that its shard owns; nil means everything. Scans then skip
+// other keys, and policies can change only if the shard owns the catalog. The caller must not run commands on keys
+// in other slots.
 func (tx *Tx) Confine(o *slot.Ownership) { tx.owns = o }
 
-// Ownership is what Confine has set.
+// Ownership returns the value set by Confine.
 func (tx *Tx) Ownership() *slot.Ownership { return tx.owns }
 
-// Prepare switches to the first step of a request that needs several shards, or back. LimitAll then takes nothing,
-// although a refusal counts as usual, and SetOverride only makes the changes to the policies that it needs.
+// Prepare turns the prepare phase of a multi-shard request on or off. In this phase, LimitAll charges nothing but
+// counts denials as usual, and SetOverride only makes the policy changes that the override needs.
 func (tx *Tx) Prepare(on bool) { tx.preparing = on }
 
-// Preparing is what Prepare has set.
+// Preparing returns the value set by Prepare.
 func (tx *Tx) Preparing() bool { return tx.preparing }
 
 func (tx *Tx) ownsCatalog() bool { return tx.owns == nil || tx.owns.Catalog }
 
-// ownsKey reports whether a key of the selected database is this shard's, and not a copy.
+// ownsKey reports whether this shard owns a key of the selected database, as opposed to holding a copy.
 func (tx *Tx) ownsKey(key []byte) bool {
 	switch {
 	case tx.owns == nil:
@@ -43,8 +45,8 @@ func (tx *Tx) ownsKey(key []byte) bool {
 	return tx.owns.Slots.Has(SlotOf(tx.db, key))
 }
 
-// SlotOf returns the hash slot of a key as Walk and Change show it. A receipt is in that of its caller's key, and
-// the keys of gaps and of unrecorded usage begin with theirs too: see ownedSlotPrefix.
+// SlotOf returns the hash slot of a stored key, as given by Walk or a Change. A receipt has the slot of its
+// request's key. The keys of receipts, gaps and unrecorded usage begin with their slot number: see ownedSlotPrefix.
 func SlotOf(db uint8, key []byte) uint16 {
 	if isReceiptDB(int(db)) || db == codec.Gaps || db == codec.Unrecorded {
 		return receipt.Slot(key)
@@ -52,8 +54,9 @@ func SlotOf(db uint8, key []byte) uint16 {
 	return slot.Of(key)
 }
 
-// ownedSlotPrefix returns the beginning of a key for a record about the whole shard. It names a slot that the shard owns, so
-// that the record moves with it. ok is false if the shard has none, and so no usage.
+// ownedSlotPrefix returns the key prefix for a record about the whole shard. The prefix is the number of a hash
+// slot that the shard owns, so that the record migrates with that slot. ok is false if the shard owns no slots, and
+// so has no usage.
 func (tx *Tx) ownedSlotPrefix() (prefix []byte, ok bool) {
 	for n := range uint16(slot.Count) {
 		if tx.owns == nil || tx.owns.Slots.Has(n) {
@@ -63,11 +66,13 @@ func (tx *Tx) ownedSlotPrefix() (prefix []byte, ok bool) {
 	return nil, false
 }
 
-// IsAccount reports whether a database of Walk or Change is one of the hidden ones of receipts, reset marks,
-// histories, grants, saved counts, gaps and unrecorded usage. They need at least policy.ReceiptsLevel, and their records are no keys to a user.
+// IsAccount reports whether db is a hidden accounting database: one for receipts, reset markers, histories, grants,
+// saved counts, gaps or unrecorded usage. These databases need at least policy.ReceiptsLevel, and users do not see
+// their records as keys.
 func IsAccount(db uint8) bool { return db > codec.Overrides }
 
-// scanIfSlotsMoving scans the selected database if it may have keys of other slots, and reports whether it has.
+// scanIfSlotsMoving reports whether hash slots are migrating, so that the tables may hold other shards' keys. If
+// so, it also calls f for each key of the selected database that this shard owns.
 func (tx *Tx) scanIfSlotsMoving(f func(key []byte, typeName string)) bool {
 	moving := tx.owns != nil && tx.owns.Moving
 	for cursor, more := uint64(0), moving; more; more = cursor != 0 {

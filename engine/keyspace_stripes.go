@@ -20,29 +20,29 @@ const DefaultShards = 64
 // use different bits of a hash.
 const maxStripes = 1024
 
-// stripe is a part of the keys with its lock. Several locks are taken in the order of the slice.
+// stripe is a partition of the keyspace with its own lock. Multiple stripes are locked in index order.
 type stripe struct {
 	mu spin.Mutex
 
-	// How many decisions allowed and refused, without those under policies. See limit.Counts. They are counted
-	// here because the lock is held anyway.
+	// Numbers of allowed and denied decisions that used no policy: see limit.Counts. They are kept per stripe
+	// because a decision already holds this lock.
 	allowed, denied int64
 	latest          int64      // time of the latest decision here, unix ns
 	topKeys         topk.Watch // finds the busiest keys
 
-	tables [codec.Spaces]*table.Table // the first ones share the lock's cache line
+	tables [codec.Spaces]*table.Table // indexed by database; the first entries share the lock's cache line
 
-	counts         []PolicyCounts                // by the policy's slot
+	counts         []PolicyCounts                // indexed by Policy.Slot
 	deletedCounts  PolicyCounts                  // the sum for deleted policies
-	strikes        *[codec.Spaces]strikes.Counts // refusals of keys, for policies that ban; nil: there were none
-	expired, ended int64                         // swept keys and expired leases, of tables that were flushed since
+	strikes        *[codec.Spaces]strikes.Counts // denials that count towards bans; nil until the first one
+	expired, ended int64                         // totals of swept keys and expired leases, carried over from flushed tables
 
 	denials   deniallog.Memory
 	overdraft stripeOverdraft
 
-	latestUnique int64 // the latest UniqueNow of any Atomic that has written here, in the time of decisions
+	latestUnique int64 // latest UniqueNow, in decision time, of any Atomic transaction that wrote to this stripe
 
-	_ cacheLinePad // separates the locks of neighbours in the cache
+	_ cacheLinePad // prevents false sharing with the next stripe's lock
 }
 
 func (ks *Keyspace) hash(key []byte) uint64 { return maphash.Bytes(ks.seed, key) }
@@ -66,8 +66,7 @@ func (ks *Keyspace) unlockAll() {
 	}
 }
 
-// stripeSet has numbers of lock stripes, which are indexes into Keyspace.stripes. It is sorted and without duplicates:
-// everybody locks stripes in ascending order, so there is no deadlock.
+// stripeSet is a sorted set of indexes into Keyspace.stripes. Locking stripes in ascending order prevents deadlock.
 type stripeSet []uint16
 
 func (s *stripeSet) has(n int) bool {

@@ -4,9 +4,10 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 )
 
-// A flood of new keys must not turn off the limits of existing ones, or keep an operator from blocking it. So
-// some writes may exceed the memory limit, by this many steps of table.Budget.Above. Each class has a step that
-// the ones before it cannot use up. Known keys need none: see bypassesMemoryLimit.
+// Headroom above the memory limit for each class of write, in steps of table.Budget.Above. A flood of new keys must
+// not disable the limits of existing keys, or prevent an operator from blocking the flood. Each class has one step
+// that the lower classes cannot use up. Keys with a history, an override or a grant need no headroom: see
+// bypassesMemoryLimit.
 const (
 	stepsToAllowOOM = 1 // see AllowOOM
 	stepsToGrow     = 2 // writes to a key that exists
@@ -23,8 +24,8 @@ type extraHeadroom struct {
 	moved int64 // bytes that count twice until the original of a copy is freed
 }
 
-// withMemoryReserve runs write, which may exceed the memory limit by a bounded reserve: for bans. Grants share it.
-// When the reserve is used up, writes get ErrOOM.
+// withMemoryReserve runs write with access to a bounded reserve above the memory limit, which bans and grants
+// share. When the reserve is used up, writes get ErrOOM.
 func (tx *Tx) withMemoryReserve(write func() error) error {
 	return tx.withHeadroom(stepsOfReserve, write)
 }
@@ -38,12 +39,13 @@ func (tx *Tx) withHeadroom(steps int64, write func() error) error {
 	return write()
 }
 
-// memoryHeadroom is how many bytes a write may take above the memory limit. exists is about its key.
+// memoryHeadroom returns the number of bytes by which a write may exceed the memory limit. exists is whether the
+// key being written already exists.
 func (tx *Tx) memoryHeadroom(exists bool) int64 {
 	steps := tx.extra.steps
 	switch {
 	case tx.db >= codec.Gaps:
-		return unlimitedHeadroom // their number is bounded
+		return unlimitedHeadroom // gaps, unrecorded usage and saved counts are bounded in number
 	case tx.db == codec.Overrides:
 		steps = stepsToOverride
 	case exists:
@@ -54,15 +56,16 @@ func (tx *Tx) memoryHeadroom(exists bool) int64 {
 	return tx.ks.headroomBytes(steps) + tx.extra.moved
 }
 
-// AllowOOM runs f, in which new keys may exceed the memory limit by half as much as existing ones. It is for
-// transactions of Atomic and of an Overlay.
+// AllowOOM runs f and lets the new keys that it writes exceed the memory limit, by half the headroom of existing
+// keys. Use it only in Atomic or on an Overlay.
 func (tx *Tx) AllowOOM(f func()) {
 	defer func(was extraHeadroom) { tx.extra = was }(tx.extra)
 	tx.extra = extraHeadroom{steps: stepsToAllowOOM}
 	f()
 }
 
-// headroomBytes is table.Budget.Above on top of the overdraft, so that returning customers use up no step of the reserve.
+// headroomBytes converts steps of headroom to bytes. It adds the overdraft, so that known keys stored above the
+// memory limit do not use up the headroom of other writes.
 func (ks *Keyspace) headroomBytes(steps int64) int64 {
 	return ks.budget.Above(steps) + ks.overdraft.bytes.Load()
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A key is known if a history, an override, a grant or a saved count is stored under its own name. Its counter expires with each
-// period, but it is no new key then: it has room for its counter and its history above the memory limit. Those records
-// bound the known keys, and a flood gets none while the memory is full. The override of a network makes only the key of
-// that name known, because its addresses are countless.
+// A key is "known" if a usage history, an override, a grant or a saved count is stored under its name. Its counter
+// expires with each period, but the key is not then treated as new: it may store its counter and history above the
+// memory limit. This is bounded, because a flood of new keys cannot create such records while memory is full. A
+// network override makes only the key with the network's exact name known, not the network's countless addresses.
 //
-// The backings ask only after a write has found no memory, so other writes pay nothing for this.
+// Whether a key is known is checked only when memory is full, so ordinary writes pay nothing for this.
 
 // overdraft is the memory that the counters of known keys have taken above the limit.
 type overdraft struct {
@@ -21,19 +21,22 @@ type overdraft struct {
 	limit atomic.Int64 // see SetMemoryCap
 }
 
-// stripeOverdraft is the share of one stripe, under its lock.
+// stripeOverdraft is one stripe's part of the overdraft. The stripe's lock protects it.
 type stripeOverdraft struct{ counters, bytes int64 }
 
-// SetMemoryCap says how many bytes of keys the process can hold at all; 0: unknown. From there on, a key with a history,
-// an override or a grant gets ErrOOM like a new one, because a process that is killed limits no key.
+// SetMemoryCap sets the hard limit on the bytes of keys that the process can hold; 0 means unknown. At the cap,
+// even a key with a history, an override or a grant gets ErrOOM like a new key, because running out of memory would
+// kill the process and stop all limiting.
 func (ks *Keyspace) SetMemoryCap(bytes int64) { ks.overdraft.limit.Store(bytes) }
 
-// knownKeyDBs returns the databases whose records make a key of db known.
+// knownKeyDBs returns the hidden databases in which a record makes a key of db "known", and so exempt from the
+// memory limit.
 func knownKeyDBs(db uint8) [4]uint8 {
 	return [...]uint8{codec.Ledgers + db, codec.Overrides, codec.Grants + db, codec.Saved + db}
 }
 
-// bypassesMemoryLimit reports whether the key that was found last may store a value of kind k whatever the memory limit.
+// bypassesMemoryLimit reports whether the last key looked up may store a value of kind k regardless of the memory
+// limit.
 func (tx *Tx) bypassesMemoryLimit(key []byte, k limit.Kind) bool {
 	if tx.db >= Databases || k == limit.KindNumber || k == limit.KindData {
 		return false
@@ -58,13 +61,14 @@ func (o *Overlay) isKnownKey(tx *Tx, key []byte) bool {
 	}
 	st := o.lockStripe(o.ks.stripeIndexOf(o.hash))
 	if st == nil {
-		return false // the transaction runs again
+		return false // the result is unused, because Atomic will retry the transaction
 	}
 	defer o.unlockStripe(st)
 	return st.isKnownKey(tx.db, o.hash, key, tx.now)
 }
 
-// isKnownKey looks at the committed records. The stripe is locked.
+// isKnownKey reports whether the key has a committed history, override, grant or saved count. The caller must hold
+// the stripe's lock.
 func (st *stripe) isKnownKey(db uint8, hash uint64, key []byte, now int64) bool {
 	var v limit.Value
 	for _, in := range knownKeyDBs(db) {
@@ -75,8 +79,9 @@ func (st *stripe) isKnownKey(db uint8, hash uint64, key []byte, now int64) bool 
 	return false
 }
 
-// trackOverdraft adds a record to the overdraft if its key is known and the memory is full. Followers count too, since
-// they may become leader. Counters that expire are not subtracted, so the count stops at one for each known key.
+// trackOverdraft adds a new record to the overdraft if memory is full and the key is known (see isKnownKey).
+// Followers track this too, since they may become leader. Expired counters are not subtracted, so the count is
+// capped at the number of records that make keys known.
 func (st *stripe) trackOverdraft(ks *Keyspace, db uint8, hash uint64, key []byte, now int64) {
 	if db >= Databases || ks.budget.Fits(1, 0) || !st.isKnownKey(db, hash, key, now) {
 		return
@@ -103,8 +108,9 @@ func (st *stripe) clearOverdraft(ks *Keyspace) {
 	}
 }
 
-// mayUseFreeSlot reports whether a new key that is not known may take a free slot of a page. Not during an overdraft:
-// a flood would fill each page that was allocated for a known key, and so every one of them would cost a whole page.
+// mayUseFreeSlot reports whether an ordinary new key may take a free slot in an allocated page. It may not while
+// known keys have overdrawn the memory limit: a flood of new keys would fill each page allocated for a known key,
+// so that every known key would cost a whole page.
 func (tx *Tx) mayUseFreeSlot() bool {
 	return tx.db >= Databases || tx.ks.overdraft.bytes.Load() == 0 || tx.ks.budget.Fits(1, tx.memoryHeadroom(false))
 }

@@ -16,9 +16,9 @@ func (ks *Keyspace) UsedMemory() int64 { return ks.budget.Used() }
 // SetMaxMemory changes Options.MaxMemory. Existing keys stay.
 func (ks *Keyspace) SetMaxMemory(bytes int64) { ks.budget.SetMax(bytes) }
 
-// CanHold returns ErrOOM if there is no memory for key to hold a value of size bytes, so that a command can
-// refuse before it builds the value. For a string, which is replicated whole, the error may be ErrTooLarge.
-// Storing the value can still fail.
+// CanHold returns ErrOOM if there is no memory for key to hold a value of size bytes, so that a command can fail
+// before it builds the value. For a string, which is replicated whole, the error may be ErrTooLarge. Storing the
+// value can still fail.
 func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
 	if t == data.String && tx.exceedsMaxWriteSet(size) {
 		return ErrTooLarge
@@ -39,10 +39,10 @@ func (tx *Tx) CanHold(key []byte, t data.Type, size int) error {
 	})
 }
 
-// write runs f, which stores a value of kind k under the key that was found.
+// write runs f, which stores a value of kind k under the last key looked up, subject to the memory limit.
 func (d *directBacking) write(tx *Tx, key []byte, k limit.Kind, f func(*table.Table) error) error {
 	tx.assertCursorAt(key, d.hash)
-	force := d.reserved || tx.db > codec.Overrides // receipts and ledgers have bounds of their own
+	force := d.reserved || tx.db > codec.Overrides // receipts and histories are bounded separately
 	isNew, err := d.ref == table.NoRef, ErrOOM
 	if force || !isNew || tx.mayUseFreeSlot() {
 		err = d.writeTable(tx, force, f)
@@ -61,7 +61,7 @@ func (d *directBacking) write(tx *Tx, key []byte, k limit.Kind, f func(*table.Ta
 func (d *directBacking) writeTable(tx *Tx, force bool, f func(*table.Table) error) error {
 	t := d.st.tables[tx.db]
 	if t != nil {
-		t.SetNow(tx.now) // the table may remove what is full by now
+		t.SetNow(tx.now) // lets the table remove expired keys
 		t.SetHeadroom(tx.memoryHeadroom(d.exists))
 		t.Force(force)
 		err := f(t)
@@ -74,14 +74,14 @@ func (d *directBacking) writeTable(tx *Tx, force bool, f func(*table.Table) erro
 	err := f(t)
 	t.Force(false)
 	if err != nil {
-		t.Close() // the new table is empty, so it goes again
+		t.Close() // discard the new table, which is still empty
 		return mapTableError(err)
 	}
 	d.st.tables[tx.db] = t
 	return nil
 }
 
-// mapTableError translates an error of a table.
+// mapTableError converts an error from package table to ErrKey or ErrOOM.
 func mapTableError(err error) error {
 	switch err {
 	case nil:

@@ -13,8 +13,8 @@ func (d *directBacking) memoryNeededFor(tx *Tx, r *Request, requests int) int64 
 	}
 	need := tx.objectBytesNeeded(r)
 	if d.ref == table.NoRef || tx.v.Kind == limit.None {
-		// When the memory is used up, new keys can only replace expired ones. There must be one for each
-		// request, because all may be in this table.
+		// When memory is full, new keys can only reuse the slots of expired keys. Require a slot for every request,
+		// because all the keys may fall into this table.
 		if t := d.st.tables[tx.db]; t == nil || !tx.mayUseFreeSlot() || !t.HasRoom(r.Policy.Kind, len(r.Key), requests) {
 			need += int64(recordBytes + len(r.Key))
 		}
@@ -25,7 +25,7 @@ func (d *directBacking) memoryNeededFor(tx *Tx, r *Request, requests int) int64 
 	return need
 }
 
-// objectBytesNeeded is how much more memory the object of the found value may need.
+// objectBytesNeeded returns the number of bytes by which r may grow the object in tx.v.
 func (tx *Tx) objectBytesNeeded(r *Request) int64 {
 	k := r.Policy.Kind
 	if !k.HasObject() {
@@ -67,8 +67,8 @@ func (o *Overlay) reserveMemory(need int64) error {
 	return nil
 }
 
-// reserveExceptKnownKeys is the reservation of limitAll after ErrOOM, without the keys that have room anyway. needy is
-// the request to blame for another ErrOOM.
+// reserveExceptKnownKeys retries the memory reservation of limitAll after ErrOOM, leaving out the keys that bypass
+// the memory limit. On another ErrOOM, failed is the index of the request to report.
 func (tx *Tx) reserveExceptKnownKeys(all []Request) (failed int, err error) {
 	failed = -1
 	var need int64

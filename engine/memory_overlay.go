@@ -6,14 +6,15 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// admitWrite checks, before any change, that Apply will have the memory for a value of kind k. object is the
-// memory of its object. effect is how many bytes the change adds to the effects, besides the key.
+// admitWrite checks a write of kind k against the format level, the key length, MaxSize and the memory limit, and
+// claims the memory that Apply will need. objectBytes is the growth of the value's object. encodedBytes is the
+// growth of the write set, excluding the key.
 func (o *Overlay) admitWrite(tx *Tx, key []byte, k limit.Kind, objectBytes, encodedBytes int) error {
 	if tx.db > codec.Overrides {
 		o.size += receiptWriteBytes
-		return nil // receipts, ledgers and grants are checked before anything changes
+		return nil // receipts, histories and grants are checked before anything changes
 	}
-	if k.Level() > o.Level && k != limit.KindLayers { // Layers.Push knows their level
+	if k.Level() > o.Level && k != limit.KindLayers { // Layers.Push checks the format level of overrides itself
 		return ErrLevel
 	}
 	if len(key) < 1 || len(key) > MaxKey {
@@ -45,7 +46,8 @@ func (o *Overlay) claimMemory(need, headroom int64) error {
 	return nil
 }
 
-// recordBytesNeeded is the memory that the last key that was found will need. If it has a record, that is 0.
+// recordBytesNeeded returns the memory needed to create a record for the last key looked up, or 0 if the record
+// exists.
 func (o *Overlay) recordBytesNeeded(tx *Tx, key []byte) int64 {
 	if o.found || (o.at >= 0 && o.entries[o.at].written) {
 		return 0

@@ -10,13 +10,15 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// AddressBlockedUntil returns the end of the block of the address p.UnlessBlocked, unix ns, or 0. key is any key of p.
+// AddressBlockedUntil returns when the block on the address p.UnlessBlocked ends, in unix ns, or 0 if it is not
+// blocked. key may be any key of p.
 func (tx *Tx) AddressBlockedUntil(p *Policy, key []byte) int64 {
 	return tx.addressBlockedUntil(p, key, false)
 }
 
-// addressBlockedUntil ignores all other overrides of the address: it may be a proxy's, whose exemption would turn the limit
-// off for everybody. It must be called before applying, because the key must be the last one that was found.
+// addressBlockedUntil implements AddressBlockedUntil. It ignores overrides other than blocks, because the address
+// may be a proxy's, and a proxy's exemption would disable the limit for everyone. Call it before
+// effectiveOverrides, so that key remains the last key looked up.
 func (tx *Tx) addressBlockedUntil(p *Policy, key []byte, decide bool) int64 {
 	if !p.UnlessBlocked.IsValid() || p.Overrides == 0 {
 		return 0
@@ -25,8 +27,9 @@ func (tx *Tx) addressBlockedUntil(p *Policy, key []byte, decide bool) int64 {
 	return s.BlockedUntil()
 }
 
-// denyBlockedAddress answers a request from a blocked address, whose key has the layers s and no block. A ban of the key
-// comes first, so that a sidecar or a client learns of it for an outage.
+// denyBlockedAddress denies a request whose address is blocked but whose key is not. s holds the key's overrides.
+// If the key is also banned, the ban is reported instead, so that a sidecar or client can cache it and enforce it
+// during an outage.
 func (tx *Tx) denyBlockedAddress(d *Decision, p *Policy, key []byte, s *layers.Stack, until int64) {
 	*d = blockDecision(until, p.Admits(), tx.now)
 	d.ByAddress = true
@@ -39,8 +42,8 @@ func (tx *Tx) denyBlockedAddress(d *Decision, p *Policy, key []byte, s *layers.S
 	}
 }
 
-// countAddressBlock counts the stored overrides of addresses and networks that have a block, as countAddressOverride counts
-// all of them. One that has ended counts until its record is written or swept.
+// countAddressBlock is like countAddressOverride, but counts only the records that contain a block. An expired
+// block stays counted until its record is rewritten or swept.
 func (ks *Keyspace) countAddressBlock(key []byte, record limit.Object, n int32) {
 	counts, rest := ks.addressOverrideCounts(key)
 	if _, ok := policy.ParseNetwork(rest); ok && hasBlock(record) {

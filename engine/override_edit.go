@@ -13,24 +13,24 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// Layers are the overrides of one key, address or network. They cover one another, and when one ends, what it covered
-// applies again. Changing them never changes the key's usage.
+// Layers is the stack of overrides for one key, address or network. A higher override hides the ones below, which
+// apply again when it ends. Changing overrides never changes the key's usage.
 type Layers struct {
 	tx      *Tx
 	p       *Policy
 	key     []byte
-	network netip.Prefix // valid if they are for all requests from there
+	network netip.Prefix // set only for the overrides of an address or a network
 }
 
-// LayersOf returns those of a key of p, which must have a name.
+// LayersOf returns the override stack for a key of p, which must be a named policy.
 func LayersOf(tx *Tx, p *Policy, key []byte) Layers { return Layers{tx: tx, p: p, key: key} }
 
-// NetworkLayersOf returns those for all requests under p that come from a network or an address.
+// NetworkLayersOf returns the override stack for all requests under p that come from a network or an address.
 func NetworkLayersOf(tx *Tx, p *Policy, n netip.Prefix) Layers {
 	return Layers{tx: tx, p: p, key: policy.AppendNetwork([]byte(p.Name+":"), n), network: n}
 }
 
-// List returns the override that applies, and then those that it covers or raises, from the highest down.
+// List returns the overrides from the top of the stack down, starting with the override in effect.
 func (l Layers) List() []Override {
 	s := l.tx.copyOverrides(l.p, l.key, false)
 	return s.Listed()
@@ -38,16 +38,16 @@ func (l Layers) List() []Override {
 
 // Push sets an override, which applies at once.
 //
-//   - A standing limit or exemption replaces all others.
-//   - A temporary one replaces the temporary ones that end no later, and one that differs only in its end.
+//   - A permanent limit or exemption replaces all other overrides.
+//   - A temporary limit or exemption replaces temporary overrides that end no later or differ only in their end time.
 //   - A block replaces the blocks that end no later.
 //   - A raise replaces nothing, and lifts no block. Under a policy without tiers it is stored as the resulting limit.
 //
-// With keepBlock the key's blocks stay, and cover the new override. The billing day stays unless o has one. If o has
+// With keepBlock the key's blocks stay above the new override. The billing day stays unless o has one. If o has
 // nothing but a day, all layers stay.
 //
-// While some nodes of a cluster cannot read layers, an override replaces all others as it does on those, unless it is
-// a raise or has keepBlock. Errors: ErrOOM, ErrKey, ErrLevel, ErrCatalog, and those of a raise that would be too high
+// While some nodes of a cluster cannot read layers, an override replaces all others, as on those nodes, unless it is
+// a raise or has keepBlock. Errors: ErrOOM, ErrKey, ErrLevel, ErrCatalog, and an error for a raise that would be too high
 // or have no effect. After an error nothing has changed.
 func (l Layers) Push(o Override, keepBlock bool) error {
 	tx := l.tx
@@ -66,12 +66,12 @@ func (l Layers) Push(o Override, keepBlock bool) error {
 	}
 	marked, edited, err := l.preparePolicy(&next)
 	switch {
-	case err != nil, marked == nil, tx.preparing: // without its policy, the override would be deleted too
+	case err != nil, marked == nil, tx.preparing: // a nil policy was deleted concurrently, which also ends its overrides
 		return err
 	case tx.owns != nil && !InCatalog(codec.Overrides, l.key) && !tx.owns.Slots.Has(slot.Of(l.key)):
-		return ErrCatalog // it was routed under a name that a new policy has taken since
+		return ErrCatalog // the request was routed here before a new policy took this name
 	}
-	if edited { // the key's stripe was unlocked meanwhile
+	if edited { // editing the policy unlocked the key's stripe, so read the stack again
 		l.p = marked
 		old, next, err = l.stacksForPush(base, o, keepBlock)
 		if err != nil {
@@ -83,8 +83,8 @@ func (l Layers) Push(o Override, keepBlock bool) error {
 
 var errInheritedBlock = errors.New("the address is in a blocked network, so it has no limit to raise: unblock that, or give it the whole limit")
 
-// basePolicyForRaise returns the policy with the limit that a raise starts from if the key has none of its own. For an address, that
-// may be the limit of its network.
+// basePolicyForRaise returns the policy whose limit a raise is added to if the key has no limit override. An
+// address may inherit this limit from an enclosing network.
 func (l Layers) basePolicyForRaise(o Override) (*policy.Policy, error) {
 	name := l.key[:bytes.IndexByte(l.key, ':')+1]
 	address, isAddress := policy.ParseNetwork(l.key[len(name):])
@@ -122,7 +122,8 @@ func (l Layers) stacksForPush(base *policy.Policy, o Override, keepBlock bool) (
 	return old, next, err
 }
 
-// checkFormatLevel returns an error unless every node that gets the key can read layers. Those of networks go to all shards.
+// checkFormatLevel returns an error unless every node that stores the key can read a stack of several overrides.
+// Network overrides are stored on all shards.
 func (l Layers) checkFormatLevel() error {
 	if InCatalog(codec.Overrides, l.key) {
 		return l.tx.checkPlansLevel()
@@ -130,8 +131,9 @@ func (l Layers) checkFormatLevel() error {
 	return l.tx.checkKindSupported(limit.KindLayers)
 }
 
-// preparePolicy makes the changes to the policy that a stack needs. They come first, so that a crash in between leaves no
-// override that is listed but never looked up. It returns the policy with its mark, or nil if that was deleted meanwhile.
+// preparePolicy sets the policy flags that lookups need in order to find the overrides in s. The policy is written
+// first, so that a crash cannot leave an override that is listed but never applied. It returns the updated policy,
+// or nil if the policy was deleted concurrently.
 func (l Layers) preparePolicy(s *layers.Stack) (marked *Policy, edited bool, err error) {
 	tx, p := l.tx, l.p
 	newNetwork := l.network.IsValid() && !p.HasNetworks(l.network)
@@ -149,7 +151,7 @@ func (l Layers) preparePolicy(s *layers.Stack) (marked *Policy, edited bool, err
 		if newNetwork {
 			changed = set.MarkNetwork(p.Name, l.network)
 		}
-		if newDay { // so that no file has a day at a format level that an older program would open
+		if newDay { // raise the format level, so that older releases do not open a file with billing days
 			changed = set.MarkDays(p.Name) || changed
 		}
 		if newZero {
@@ -160,15 +162,16 @@ func (l Layers) preparePolicy(s *layers.Stack) (marked *Policy, edited bool, err
 	return marked, true, err
 }
 
-// Ending says which overrides End ends. The zero value is all, with the billing day.
+// Ending selects the overrides that End removes. The zero value selects all of them, and the billing day.
 type Ending struct {
 	OnlyBlocks bool
-	OnlyTop    bool // the first of List, or with KeepBlock the first that is no block
+	OnlyTop    bool // only the top override; with KeepBlock, the highest that is not a block
 	KeepBlock  bool
-	KeepDay    bool // OnlyBlocks and OnlyTop keep it anyway
+	KeepDay    bool // keep the billing day; implied by OnlyBlocks and OnlyTop
 }
 
-// End ends overrides, and reports whether there were any. The error is ErrOOM, for what is left.
+// End removes the selected overrides, and reports whether there were any. It returns ErrOOM if the remaining
+// overrides cannot be stored.
 func (l Layers) End(e Ending) (found bool, err error) {
 	applyCalendarUndo(l.tx, l.p, l.key)
 	tier := l.tx.tierBeforeOverrideEdit(l.p, l.key)
@@ -185,7 +188,8 @@ func (l Layers) End(e Ending) (found bool, err error) {
 		found = next.EndAll(true) || old.Day != 0
 		next.Day, next.Zone = 0, nil
 	default:
-		// The limit of another algorithm is not in the stack, but would apply again if that came back.
+		// Check the stored record rather than the stack. The stack omits overrides for another algorithm, which
+		// would apply again if the policy switched back to it.
 		found = l.p.Overrides > 0 && isOwnedBy(l.p, &l.tx.v, &l.tx.scratch().value)
 		next = layers.Stack{}
 	}
@@ -196,7 +200,8 @@ func (l Layers) End(e Ending) (found bool, err error) {
 	return err == nil, err
 }
 
-// replaceStack stores the stack of the key, and brings its counter and its grants up to date. tier is that of tierBeforeOverrideEdit.
+// replaceStack stores the key's new overrides, and updates its counter and grants to match. tier comes from
+// tierBeforeOverrideEdit.
 func (l Layers) replaceStack(old, next *layers.Stack, tier *Policy) error {
 	tx := l.tx
 	if err := l.store(next); err != nil {
@@ -248,19 +253,19 @@ func (l Layers) store(s *layers.Stack) error {
 	})
 }
 
-// SetOverride is Layers.Push for an override that may cover a block.
+// SetOverride calls Layers.Push with keepBlock false, so the new override may take precedence over a block.
 func (tx *Tx) SetOverride(p *Policy, key []byte, o Override) error {
 	return LayersOf(tx, p, key).Push(o, false)
 }
 
 // DeleteOverride ends all overrides of a key of p, with its billing day, and reports whether there were any.
 func (tx *Tx) DeleteOverride(p *Policy, key []byte) bool {
-	found, _ := LayersOf(tx, p, key).End(Ending{}) // nothing is left to store
+	found, _ := LayersOf(tx, p, key).End(Ending{}) // cannot fail, because nothing is left to store
 	return found
 }
 
-// EndOverride ends the limits, exemptions and blocks of a key of p, and reports whether there were any. A billing day
-// stays. Errors are those of SetOverride.
+// EndOverride ends the limits, exemptions and blocks of a key of p, and reports whether there were any. A billing
+// day stays. It returns the same errors as SetOverride.
 func (tx *Tx) EndOverride(p *Policy, key []byte) (bool, error) {
 	return LayersOf(tx, p, key).End(Ending{KeepDay: true})
 }

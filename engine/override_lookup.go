@@ -13,18 +13,18 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// The overrides of a key are one record under its name, in a database that clients cannot select. So they expire, are
-// saved and are replicated like any other key. The same name also means the same stripe, so a decision that looks for
-// them has already locked it. A single override is a Redis string, which older releases can read; several, or a raise,
-// are a layers.Record.
+// A key's overrides are one record under the same name in a hidden database, so they expire, persist and replicate
+// like any other key. The same name also means the same stripe, so looking them up needs no extra lock. A single
+// override is stored as a Redis string, which older releases can read. Several overrides, or a raise, are stored as
+// a layers.Record.
 //
-// Each record has the mark of its policy. Deleting the policy removes the mark, which ends all its
-// overrides at that instant. Their memory is freed later.
+// Each record carries its policy's generation (Policy.Overrides). Deleting the policy invalidates the generation,
+// which ends all its overrides at once. Their memory is freed later.
 
-// Override is an exception for one key of a policy.
+// Override changes a policy for one key: it replaces or raises the limit, or exempts or blocks the key.
 type Override = policy.Override
 
-// Override returns the override of a key of p that covers its others, and whether there is one.
+// Override returns the top override of a key of p, and whether there is one.
 func (tx *Tx) Override(p *Policy, key []byte) (Override, bool) {
 	s := tx.copyOverrides(p, key, false)
 	if s.Empty() {
@@ -33,14 +33,14 @@ func (tx *Tx) Override(p *Policy, key []byte) (Override, bool) {
 	return s.Top(), true
 }
 
-// Overrides returns the keys that have an exception and begin with prefix, sorted. It walks over the exceptions of
-// all policies.
+// Overrides returns the sorted keys that have an override and begin with prefix. It scans the overrides of all
+// policies.
 func (tx *Tx) Overrides(prefix []byte) (keys [][]byte) {
 	return tx.OverridesFunc(func(key []byte) bool { return bytes.HasPrefix(key, prefix) })
 }
 
-// OverridesFunc is Overrides for the keys that match, which must not keep its argument or use tx. Only those
-// keys are allocated and sorted. Outside a transaction, no stripe is locked while match runs.
+// OverridesFunc is like Overrides, but selects keys with match, which must not retain its argument or use tx. Only
+// matching keys are allocated and sorted. Outside a transaction, no stripe is locked while match runs.
 func (tx *Tx) OverridesFunc(match func(key []byte) bool) (keys [][]byte) {
 	return tx.matchingKeys(codec.Overrides, match)
 }
@@ -52,7 +52,7 @@ func (tx *Tx) ScanOverrides(cursor uint64, count int, f func(key []byte)) (next 
 	return tx.Scan(cursor, count, func(key []byte, _ string) { f(key) })
 }
 
-// copyOverrides returns a copy of the overrides of a key, with their notes. decide is that of find.
+// copyOverrides returns a copy of a key's overrides, including their notes. decide is passed to valueStore.find.
 func (tx *Tx) copyOverrides(p *Policy, key []byte, decide bool) layers.Stack {
 	s, note := tx.findOverrides(p, key, decide)
 	s.Layers = slices.Clone(s.Layers)
@@ -62,8 +62,8 @@ func (tx *Tx) copyOverrides(p *Policy, key []byte, decide bool) layers.Stack {
 	return s
 }
 
-// findOverrides is copyOverrides without allocating, so its results are valid until the next call. A single override has its
-// note apart.
+// findOverrides is like copyOverrides, but does not allocate, so its results are valid only until the next call.
+// For a single override, the note is returned separately.
 func (tx *Tx) findOverrides(p *Policy, key []byte, decide bool) (s layers.Stack, note []byte) {
 	if p.Overrides == 0 {
 		return s, nil
@@ -72,7 +72,7 @@ func (tx *Tx) findOverrides(p *Policy, key []byte, decide bool) (s layers.Stack,
 	tx.Select(codec.Overrides)
 	tx.b.find(tx, key, decide)
 	tx.Select(db)
-	tx.reusePrefetchedKey() // for the decision
+	tx.reusePrefetchedKey() // the decision looks up the same key next
 	if tx.v.Object == nil {
 		return s, nil
 	}
@@ -100,8 +100,9 @@ func (tx *Tx) findOverrides(p *Policy, key []byte, decide bool) (s layers.Stack,
 	return s, note
 }
 
-// Holding returns the policy that applies to a key of p: with the limit and the billing day of its overrides, and with
-// its grants. Of a key that is blocked or exempt, that is the limit beneath.
+// Holding returns the effective policy for a key of p, with the limit and billing day from the key's overrides, and
+// with its grants added. For a blocked or exempt key, the result has the limit that would apply without the block
+// or exemption.
 func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 	if p.Usual == nil {
 		return p
@@ -111,7 +112,7 @@ func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 	by := *p.Usual
 	decides := addressUntil > tx.now || (under != nil && s.Top().Rule.Decides())
 	if decides {
-		by = *p // a decision under it must still find the override
+		by = *p // keep override lookups enabled, so that a decision still finds the block or exemption
 	}
 	applyOverrides(&by, &s)
 	addGrants(&by.Limit, tx.grantedUnits(&by, p, key))
@@ -122,11 +123,12 @@ func (tx *Tx) Holding(p *Policy, key []byte) *Policy {
 	return new(by)
 }
 
-// applyOverrides gives p the limit, the time zone and the billing day that a key has under a stack, apart from its blocks.
+// applyOverrides sets p's limit, time zone and billing day from the overrides in s, ignoring blocks. It reports
+// whether the key is exempt.
 func applyOverrides(p *Policy, s *layers.Stack) (exempt bool) {
 	e := s.Effect(p.Kind, p.Limit)
 	if p.Ceiling > 0 {
-		anyRate := limit.Rate{Count: limit.MaxUnits, Period: 1} // only the capacity matters, and a slow rate would bound that
+		anyRate := limit.Rate{Count: limit.MaxUnits, Period: 1} // only the capacity matters here, and a slow rate would cap it
 		highest := s.Effect(p.Kind, limit.BucketLimit{Capacity: p.Ceiling, Rate: anyRate}.Params())
 		p.Ceiling = max(p.Ceiling, view.Units(highest.Limit))
 	}
@@ -134,8 +136,8 @@ func applyOverrides(p *Policy, s *layers.Stack) (exempt bool) {
 	return e.Exempt
 }
 
-// resolveOverride answers a request if an override of its key decides it; then decided is true. Otherwise it
-// returns the policy to use, which is valid until the next call.
+// resolveOverride applies the key's overrides to a request. If a block or an exemption decides the request, it
+// fills in d and sets decided. Otherwise it returns the effective policy, which is valid until the next call.
 func (tx *Tx) resolveOverride(d *Decision, p *Policy, key []byte, cost int64, m limit.Mode) (by *Policy, decided bool) {
 	var addressUntil int64
 	if p.UnlessBlocked.IsValid() && m != limit.Force {
@@ -167,7 +169,7 @@ func (tx *Tx) resolveOverride(d *Decision, p *Policy, key []byte, cost int64, m 
 	return p, true
 }
 
-// blockDecision is the decision at now under a block that ends at until, both in unix ns.
+// blockDecision returns the denial for a key whose block ends at until. Times are in unix ns.
 func blockDecision(until, capacity, now int64) Decision {
 	waitMs := int64(-1)
 	if until < Forever {
@@ -176,7 +178,8 @@ func blockDecision(until, capacity, now int64) Decision {
 	return Decision{Result: limit.Result{Limit: capacity, WaitMs: waitMs, ResetMs: waitMs}, Reason: ReasonBlocked}
 }
 
-// countOverrideDecision counts a decision by an override on the last key that was found, and finishes it.
+// countOverrideDecision counts a decision made by a block or an exemption, and calls finishDecision. key must be
+// the last key looked up.
 func (tx *Tx) countOverrideDecision(p *Policy, key []byte, d *Decision, cost int64, m limit.Mode) {
 	if denies := d.Reason.Refuses(); limit.Counts(cost, m, denies) {
 		tx.b.countDecision(tx, key, !denies)

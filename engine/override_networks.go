@@ -13,18 +13,19 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// The override of an address or a network is stored like that of a key named 198.51.100.0/24. The policy knows
-// which prefix lengths are in use, so a decision makes one lookup for each of them, however many networks
-// there are.
+// An override for an address or a network is stored under a key such as 198.51.100.0/24. The policy tracks which
+// prefix lengths are in use, so a decision needs one lookup per prefix length, regardless of the number of
+// networks.
 
-// SetNetworkOverride sets the override for all requests under p that come from a network or an address.
-// Errors are those of SetOverride.
+// SetNetworkOverride sets the override for all requests under p that come from a network or an address. It returns
+// the same errors as SetOverride.
 func (tx *Tx) SetNetworkOverride(p *Policy, n netip.Prefix, o Override) error {
 	return NetworkLayersOf(tx, p, n).Push(o, false)
 }
 
-// countAddressOverride counts the stored overrides of addresses and networks, by a hash of their policy's name. A
-// policy does not know whether it has any for single addresses.
+// countAddressOverride adds n to the count of address and network overrides, if key names one. Counts are indexed
+// by a hash of the policy's name. They are needed because a policy does not track whether it has overrides for
+// single addresses.
 func (ks *Keyspace) countAddressOverride(key []byte, n int32) {
 	counts, rest := ks.addressOverrideCounts(key)
 	if _, ok := policy.ParseNetwork(rest); ok {
@@ -32,19 +33,19 @@ func (ks *Keyspace) countAddressOverride(key []byte, n int32) {
 	}
 }
 
-// addressCounts counts records of overrides: all, and those with a block.
+// addressCounts holds the number of address and network override records, and how many of them contain a block.
 type addressCounts struct{ all, blocks atomic.Int32 }
 
-// addressOverrideCounts returns the counts for the policy of a stored key, which other policies may share, and the key
-// without the policy's name.
+// addressOverrideCounts returns the counts for a stored key's policy, and the key without the policy's name.
+// Policies whose names collide in the hash share their counts.
 func (ks *Keyspace) addressOverrideCounts(key []byte) (_ *addressCounts, rest []byte) {
 	name, rest, _ := bytes.Cut(key, []byte(":"))
 	return &ks.addressOverrides[statehash.Bytes(name)%uint64(len(ks.addressOverrides))], rest
 }
 
-// Applying returns the override that decides for a key of p, and the key under which that is stored: the key
-// itself, or that of an address or a network. under is nil if there is none. A block lasts as long as those directly
-// beneath it.
+// Applying returns the override in effect for a key of p. under is the key that stores the override: the key
+// itself, an address or a network. It is nil if no override applies. For a block, Until also includes any blocks
+// directly beneath it in the stack.
 func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
 	s, under := tx.effectiveOverrides(p, key, false)
 	if under == nil {
@@ -61,10 +62,11 @@ func (tx *Tx) Applying(p *Policy, key []byte) (o Override, under []byte) {
 	return o, bytes.Clone(under)
 }
 
-// CounterFor returns the key to decide on for a request from p.From. That is key, unless a network's limit with
-// another period applies and the key is not of that address alone. Callers elsewhere may share such a key, and
-// the faster limit would refill it for them. So the network gets a counter of its own: api:(10.0.0.0/8)alice.
-// A bucket with tiers keeps its tokens and not their share, so there any other limit would.
+// CounterFor returns the counter key for a request from the address p.From. Usually this is key itself. If a
+// network override with a different period applies, and key is not specific to the address, the network gets a
+// separate counter, such as api:(10.0.0.0/8)alice. Otherwise the faster limit would refill the counter for callers
+// outside the network who share the key. A bucket with tiers gets a separate counter for any network limit, because
+// it preserves its token count rather than its used fraction when the limit changes.
 func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 	if !p.From.IsValid() {
 		return key
@@ -73,7 +75,7 @@ func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 	if under == nil || s.Top().Rule.Decides() || bytes.Equal(under, key) {
 		return key
 	}
-	s.Day, s.Zone = 0, nil // the key's billing day holds for all its callers
+	s.Day, s.Zone = 0, nil // a billing day applies to all callers of the key, so it needs no separate counter
 	by := *p
 	applyOverrides(&by, &s)
 	if p.Ceiling == 0 && by.Window(tx.now) == p.Window(tx.now) && by.Zone == p.Zone {
@@ -88,7 +90,8 @@ func (tx *Tx) CounterFor(p *Policy, key []byte) []byte {
 	return slices.Concat(key[:name], []byte("("), under[name:], []byte(")"), key[name:])
 }
 
-// mayHaveNetworkLimit reports whether CounterFor can return a key of p for a network's limit with another period.
+// mayHaveNetworkLimit reports whether a network override with a different period may govern the counter under key:
+// p may have overrides, and the key contains an address or a network.
 func mayHaveNetworkLimit(p *Policy, key []byte) bool {
 	if p.Overrides == 0 {
 		return false
@@ -102,7 +105,8 @@ func mayHaveNetworkLimit(p *Policy, key []byte) bool {
 	return false
 }
 
-// networkInCounterKey returns what CounterFor has inserted into key to make counter, or nil if counter is no result of that.
+// networkInCounterKey returns the "(network)" part that CounterFor inserted into key to form counter, or nil if
+// counter does not have that form.
 func networkInCounterKey(counter, key []byte) []byte {
 	const longest = len("(ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255/128)")
 	name, n := bytes.IndexByte(key, ':')+1, len(counter)-len(key)
@@ -112,19 +116,20 @@ func networkInCounterKey(counter, key []byte) []byte {
 	return counter[name : name+n]
 }
 
-// networkCounterKey is the inverse of networkInCounterKey.
+// networkCounterKey inserts "(network)" into key after the policy's name, as CounterFor does.
 func networkCounterKey(key, network []byte) []byte {
 	name := bytes.IndexByte(key, ':') + 1
 	return slices.Concat(key[:name], network, key[name:])
 }
 
-// effectiveOverrides returns the layers that apply to a key, without notes, and the key under which the deciding ones are stored.
-// Both are valid until the next call. The key is the last one that was found, but others may have been locked before it.
+// effectiveOverrides returns the overrides that apply to a key, without their notes, and the key that stores the
+// deciding override. Both are valid until the next call. It looks up key last, but may lock other stripes first.
 //
-// The caller's address is p.From, or else the key if that is one. The key's own override comes before that of
-// the address, but does not lift a block, unless it exempts one address of a blocked network. A billing day alone
-// comes before nothing: it only says in which month the address's override counts. The raises of an address or a
-// network apply to what it would get from the networks around it.
+// The caller's address is p.From, or else the key itself if it is an address. The rules of precedence are:
+//
+//   - The key's override wins over the address's. It does not lift a block, except for one address within a blocked network.
+//   - An override with only a billing day hides nothing. It sets the month in which the address's override counts.
+//   - A raise for an address or a network applies to the limit inherited from the enclosing networks.
 func (tx *Tx) effectiveOverrides(p *Policy, key []byte, decide bool) (s layers.Stack, sourceKey []byte) {
 	if p.Overrides == 0 {
 		return s, nil
@@ -163,13 +168,14 @@ func (tx *Tx) effectiveOverrides(p *Policy, key []byte, decide bool) (s layers.S
 		return own, key
 	}
 	tx.scratch().applied = s.Layers
-	s.Day, s.Zone = own.Day, own.Zone // also under a block, for a cost that is forced past it
+	s.Day, s.Zone = own.Day, own.Zone // needed even when blocked, because a forced charge bypasses the block
 	return s, sourceKey
 }
 
-// networkOverrides returns the layers of the narrowest network around from that has more than raises, which is decidedBy,
-// and above them the raises of narrower ones. under is the key of the layer that applies. The record under except is
-// left out.
+// networkOverrides collects the overrides of the networks that contain from, narrowest first. It stops at the first
+// network that has an override other than a raise, and returns that network as decidedBy. The raises of narrower
+// networks are stacked on top. sourceKey is the key of the override in effect. The record under the key except is
+// skipped.
 func (tx *Tx) networkOverrides(p *Policy, name []byte, from netip.Prefix, except []byte, decide bool) (s layers.Stack, sourceKey []byte, decidedBy netip.Prefix) {
 	buf := tx.scratch()
 	s.Layers = buf.applied[:0]

@@ -13,18 +13,19 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// orphanReaper frees orphans: overrides and grants whose policy no longer has their mark. No decision sees them, and a new one
-// replaces one as a whole, so each node may free them at its own pace, as it does expired keys.
+// orphanReaper frees orphans: overrides and grants whose policy is gone or has another generation. Decisions ignore
+// orphans, and a new record overwrites an orphan completely, so each node can free them at its own pace, like
+// expired keys.
 type orphanReaper struct {
-	mu      sync.Mutex // taken before the lock of a stripe
+	mu      sync.Mutex // lock order: before any stripe lock
 	walking bool
 	stripe  int
 	db      uint8
 	cursor  uint64
 }
 
-// A step of the reaper reads reapSlots slots under one lock. The deletion of a policy waits for reapAtOnce steps, some
-// milliseconds, and leaves the rest to Sweep.
+// Each reaper step reads reapSlots table slots under one lock. Deleting a policy runs reapAtOnce steps
+// synchronously, which takes a few milliseconds, and leaves the rest to Sweep.
 const (
 	reapSlots  = 64
 	reapAtOnce = 128
@@ -33,7 +34,8 @@ const (
 // restart begins a new walk. The caller holds mu.
 func (r *orphanReaper) restart() { r.walking, r.stripe, r.db, r.cursor = true, 0, codec.Overrides, 0 }
 
-// startReapingOrphans begins to free overrides, if next has ended any that were valid under old. No stripe may be locked.
+// startReapingOrphans starts freeing overrides and grants if the policy change from old to next has orphaned any.
+// The caller must not hold a stripe lock.
 func (ks *Keyspace) startReapingOrphans(old, next *policy.Set) {
 	if next.Unmarked(old) {
 		ks.reaper.mu.Lock()
@@ -43,7 +45,7 @@ func (ks *Keyspace) startReapingOrphans(old, next *policy.Set) {
 	}
 }
 
-// reapOrphans continues the walk, and reports whether it has further to go.
+// reapOrphans runs up to steps steps of the scan for orphans, and reports whether the scan is unfinished.
 func (ks *Keyspace) reapOrphans(steps int) (more bool) {
 	r := &ks.reaper
 	r.mu.Lock()
@@ -82,7 +84,7 @@ func (r *orphanReaper) nextTable(stripes int) {
 	}
 }
 
-// isPolicyOwnedDB reports whether the records of a database have the mark of a policy.
+// isPolicyOwnedDB reports whether the records of db carry a policy's generation, as overrides and grants do.
 func isPolicyOwnedDB(db uint8) bool { return db == codec.Overrides || isGrantDB(int(db)) }
 
 func isOrphan(set *policy.Set, key []byte, v *limit.Value, scratch *data.Value) bool {
@@ -91,7 +93,7 @@ func isOrphan(set *policy.Set, key []byte, v *limit.Value, scratch *data.Value) 
 	return p == nil || !isOwnedBy(p, v, scratch)
 }
 
-// isOwnedBy reports whether a record has the mark of p.
+// isOwnedBy reports whether an override or grant record carries p's current generation.
 func isOwnedBy(p *Policy, v *limit.Value, scratch *data.Value) bool {
 	switch record := v.Object.(type) {
 	case *layers.Record:

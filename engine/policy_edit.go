@@ -14,14 +14,15 @@ const MaxPolicies = policy.MaxPolicies
 // ErrPolicies: there are MaxPolicies policies already. Nothing was changed.
 var ErrPolicies = policy.ErrPolicies
 
-// Policy is a named limit of a keyspace, or one made by NewPolicy. It never changes.
+// Policy is an immutable limit definition: either a named policy stored in a keyspace, or an inline policy from
+// NewPolicy.
 type Policy = policy.Named
 
-// PolicyFile identifies the file of the policies that have File set.
+// PolicyFile identifies the file from which the file-managed policies (Policy.File) were loaded.
 type PolicyFile = policy.File
 
-// NewPolicy makes a policy without a name, such as one that a command spells out. p must have passed Check.
-// All such policies with the same algorithm are counted together, under its name.
+// NewPolicy returns an unnamed policy, as for a limit given inline in a command. p must have passed Check.
+// Statistics group unnamed policies under the name of their algorithm.
 func NewPolicy(p policy.Policy) Policy { return policy.Inline(p) }
 
 // editPolicies replaces the policies with a copy that change has edited.
@@ -39,7 +40,7 @@ func (ks *Keyspace) setPolicies(next *policy.Set) {
 	entry := ks.policyJournalEntry(old, next)
 	ks.lockAll()
 	if entry != nil {
-		ks.appendToJournal(entry) // first, because policies are read without a lock
+		ks.appendToJournal(entry) // journal before publishing, because policies are read without a lock
 	}
 	ks.setPoliciesLocked(next)
 	ks.unlockAll()
@@ -53,7 +54,7 @@ func (ks *Keyspace) setPoliciesLocked(next *policy.Set) {
 		st := &ks.stripes[i]
 		for _, slot := range fresh {
 			if int(slot) < len(st.counts) {
-				// The total must not change.
+				// The slot is being reused. Move its counts aside, so that the overall total is preserved.
 				st.deletedCounts.Add(&st.counts[slot])
 				st.counts[slot] = PolicyCounts{}
 			}
@@ -74,9 +75,9 @@ func (tx *Tx) Policies() []*Policy {
 // PolicyFile returns the file that was applied last.
 func (tx *Tx) PolicyFile() PolicyFile { return tx.b.policies().File() }
 
-// SetPolicy stores a policy, which must have a name and have passed Check, and replaces the one with that
-// name. It takes effect at once. Keys are converted at their next decision. Errors: ErrPolicies, ErrLevel,
-// ErrCatalog, and that of policy.CheckEdit.
+// SetPolicy stores a policy, which must have a name and have passed Check, and replaces the one with that name. It
+// takes effect at once. Keys are converted at their next decision. Errors: ErrPolicies, ErrLevel, ErrCatalog, and
+// any error from policy.CheckEdit.
 func (tx *Tx) SetPolicy(p policy.Policy) (err error) {
 	if p.Level() > tx.Level() {
 		return ErrLevel
@@ -94,7 +95,7 @@ func (tx *Tx) SetPolicy(p policy.Policy) (err error) {
 	return err
 }
 
-// checkPolicyEdits is policy.CheckEdit for those of all that s has already.
+// checkPolicyEdits calls policy.CheckEdit for each of the given policies that already exists in s.
 func checkPolicyEdits(s *policy.Set, all ...policy.Policy) error {
 	for i := range all {
 		old := s.Get([]byte(all[i].Name))
@@ -139,7 +140,7 @@ func (tx *Tx) ReleasePolicies() (released bool) {
 
 // editPolicies lets change edit a copy of the policies, and replaces them with it if change returns true.
 func (tx *Tx) editPolicies(change func(s *policy.Set) bool) {
-	tx.End() // the locks of the stripes protect the counts
+	tx.End() // replacing the policies locks all stripes, to update the per-policy counts
 	tx.b.editPolicies(func(s *policy.Set) bool {
 		s.SetNow(tx.CalendarNow())
 		s.SetLevel(tx.Level())
@@ -160,8 +161,9 @@ func (tx *Tx) policyOfCounter(key []byte) *Policy {
 	return tx.b.policies().Get(name)
 }
 
-// enableOverrides makes p one that may have overrides and grants, and lets more edit it further. It returns p with its mark,
-// or nil if it was deleted meanwhile. The error is ErrCatalog.
+// enableOverrides ensures that p has a generation, which overrides and grants require, and calls edit to make
+// further changes. It returns the updated policy, or nil if p was deleted concurrently. The only error is
+// ErrCatalog.
 func (tx *Tx) enableOverrides(p *Policy, edit func(*policy.Set) bool) (*Policy, error) {
 	if !tx.ownsCatalog() {
 		return nil, ErrCatalog

@@ -2,9 +2,9 @@ package engine
 
 import "github.com/stint-dev/stint/engine/policy"
 
-// This file is for the server's revisions of its configuration, which it keeps in the attachments of the policies.
+// This file supports the server's configuration revisions, which are stored as attachments of the policy set.
 
-// Attachments returns those of the committed policies. It takes no lock.
+// Attachments returns the data attached to the committed policy set. It takes no lock.
 func (ks *Keyspace) Attachments() *policy.Attachments { return ks.policies.Load().Attachments() }
 
 // PolicyLevel is the FormatLevel that the committed policies need. It takes no lock.
@@ -13,8 +13,9 @@ func (ks *Keyspace) PolicyLevel() int { return ks.policies.Load().Level() }
 // PoliciesChanged returns a channel that is closed at the next change of the policies or their attachments.
 func (ks *Keyspace) PoliciesChanged() <-chan struct{} { return *ks.changed.Load() }
 
-// EditPolicies lets change edit a copy of the policies, and replaces them with it in one step unless change fails or
-// edits nothing. Its own errors are ErrLevel, below policy.RevisionsLevel or that of a new policy, and ErrCatalog.
+// EditPolicies calls change on a copy of the policies, and installs the copy atomically unless change fails or
+// edits nothing. Besides the errors of change, it returns ErrCatalog, or ErrLevel if the format level is below
+// policy.RevisionsLevel or too low for a new policy.
 func (tx *Tx) EditPolicies(change func(s *policy.Set) error) (err error) {
 	switch {
 	case tx.Level() < policy.RevisionsLevel:
@@ -23,9 +24,9 @@ func (tx *Tx) EditPolicies(change func(s *policy.Set) error) (err error) {
 		return ErrCatalog
 	}
 	tx.editPolicies(func(s *policy.Set) bool {
-		c := s.Edit() // s may have earlier edits of an overlay, which an error must not spoil
+		c := s.Edit() // copy, so that an error leaves the overlay's earlier edits in s intact
 		if tx.isLevelUnconfirmed(policy.InvoiceLevel) {
-			c.SetLevel(policy.InvoiceLevel) // so an edit that needs it fails below: see checkGracePeriodLevel
+			c.SetLevel(policy.InvoiceLevel) // makes an edit that needs this level fail below: see checkGracePeriodLevel
 		}
 		if err = change(c); err != nil || !c.Edited() {
 			return false

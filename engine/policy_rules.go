@@ -8,8 +8,8 @@ import (
 // and DeletePolicy work on them too.
 func (tx *Tx) Rules() []*Policy { return tx.b.policies().Rules() }
 
-// EditRules is DeletePolicy for each of gone and then SetPolicy for each of put, up to the first error. It is one
-// edit, because each edit copies and compares all policies.
+// EditRules deletes the rules named in gone and then stores the rules in put, stopping at the first error. The
+// changes are batched into one edit, because each edit copies and compares all policies.
 func (tx *Tx) EditRules(gone []string, put []policy.Policy) (err error) {
 	if len(gone)+len(put) == 0 {
 		return nil

@@ -11,29 +11,31 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// The limit of a calendar quota is the allowance, which the tier and the overrides give, plus the grants. A charge uses what
-// is left of the allowance, and the rest is overage, which the grants pay for:
+// The limit of a calendar quota is the allowance, set by the tier and the overrides, plus the grants. A charge uses
+// the remaining allowance first. The rest is overage, which the grants pay for:
 //
 //	remaining = max(0, allowance − (used − overage)) + grants − overage
 //
-// A counter stores the limit and the count. While the allowance stays the same, the overage follows from those and the
-// grants, so whatever changes one of the three goes through a quota. Below policy.OverageLevel, grants only raise the limit.
+// A counter stores the limit and the count. While the allowance is unchanged, the overage is derived from the
+// limit, the count and the grants, so any change to these must go through the quota type. Below
+// policy.OverageLevel, grants only raise the limit.
 
-// quota is the counter of a calendar quota together with its account. It is valid while the key's stripe stays locked.
+// quota is a handle for a calendar quota's counter and its grant account. It is valid while the key's stripe stays
+// locked.
 type quota struct {
 	tx  *Tx
 	key []byte
 
-	head      grants.Head   // zero if the key has no account
-	stored    grants.Window // the period of the stored head
-	dirty     bool          // the account has another head, because its period has ended or moved
-	inCounter grants.Supply // the grants that the stored limit of the counter includes
+	head      grants.Head   // working copy of the grant account; zero if the key has none
+	stored    grants.Window // the period in the stored grant account
+	dirty     bool          // head differs from the stored account, as after its period has ended or moved
+	inCounter grants.Supply // the grants included in the counter's stored limit
 }
 
-// supportsOverage reports whether all nodes of the shard know what overage is.
+// supportsOverage reports whether all nodes of the shard support overage accounting.
 func supportsOverage(tx *Tx) bool { return tx.isLevelActive(policy.OverageLevel) }
 
-// load reads the account of a key of p, which may be nil.
+// load initializes k from the grant account of a key of p. p may be nil.
 func (k *quota) load(tx *Tx, p *Policy, key []byte) {
 	*k = quota{tx: tx, key: key}
 	if p == nil || !p.HasGrants() {
@@ -54,13 +56,14 @@ func (k *quota) load(tx *Tx, p *Policy, key []byte) {
 		k.head.EndPeriod(k.head.End)
 		k.dirty = true
 	}
-	if expired { // and so has the counter that included the stored grants
+	if expired { // the counter whose limit included the stored grants has expired too
 		k.inCounter = k.head.Supply()
 	}
 }
 
-// loadByKey is open for the policy that the key is named after, even if that is retired. A head whose period has ended
-// gets the running one, or an overage that is stored with it would never end.
+// loadByKey is like load, but finds the policy, even a retired one, from the key's prefix. If the account's period
+// has ended, it moves the account to the current period. Otherwise, overage stored in the account would never
+// expire.
 func (k *quota) loadByKey(tx *Tx, key []byte) {
 	var p *Policy
 	if tx.ks.usesGrants.Load() && tx.db < Databases {
@@ -82,31 +85,33 @@ func findGrantAccount(tx *Tx, p *Policy, key []byte) *grants.Account {
 	tx.findHidden(codec.Grants, key)
 	a, ok := tx.v.Object.(*grants.Account)
 	if !ok || a.Mark != p.Overrides {
-		return nil // an orphan, which some nodes may have freed
+		return nil // ignore an orphaned account, which other nodes may already have freed
 	}
 	return a
 }
 
-// findCounter finds the key, and reports whether it has a calendar window that is running. A ban can keep an ended one.
+// findCounter looks up the key, and reports whether it holds a calendar window that has not ended. An ended window
+// can still be stored if the key is banned.
 func (k *quota) findCounter(decide bool) bool {
 	tx := k.tx
 	tx.b.find(tx, k.key, decide)
 	return tx.v.Kind == limit.KindCalendar && tx.now < view.End(tx.v.Limit)
 }
 
-// counterUsage returns the usage of the calendar window that was found.
+// counterUsage returns the usage of the calendar counter in tx.v.
 func (k *quota) counterUsage() grants.Usage {
 	v := &k.tx.v
 	return grants.UsageOf(v, k.inCounter.Allowance(&v.Limit))
 }
 
-// tracksOverageIn reports whether the account has the overage of a calendar window.
+// tracksOverageIn reports whether the grant account tracks the overage of the given calendar window.
 func (k *quota) tracksOverageIn(window *limit.Params) bool {
 	return k.head.TracksOverage() && !k.head.Supply().PausesIn(window)
 }
 
-// reconcileUsage corrects the usage in a window by the saved count and by the account, so that no loss of a counter brings
-// units back. covered is what an allowance is known to have covered of u. The key must be the one that was found.
+// reconcileUsage corrects the usage u in a window from the key's saved count and grant account, so that losing a
+// counter never makes spent units available again. covered is the part of u known to be within the allowance. k.key
+// must be the last key looked up.
 func (k *quota) reconcileUsage(u grants.Usage, covered int64, window *limit.Params) grants.Usage {
 	if saved, found := k.savedCountFor(window); found {
 		covered = max(covered, saved.Covered)
@@ -120,14 +125,14 @@ func (k *quota) reconcileUsage(u grants.Usage, covered int64, window *limit.Para
 	return u.Covering(covered)
 }
 
-// reconciledCounterUsage is reconcileUsage for the calendar window that was found.
+// reconciledCounterUsage returns the usage of the calendar counter in tx.v, corrected by reconcileUsage.
 func (k *quota) reconciledCounterUsage() grants.Usage {
 	window := k.tx.v.Limit
 	u := k.counterUsage()
 	return k.reconcileUsage(u, u.Covered(), &window)
 }
 
-// usageForRequest returns the usage of the value that was found, as a request with that allowance sees it.
+// usageForRequest returns the usage in tx.v, converted to the window of q and the given allowance.
 func (k *quota) usageForRequest(q *request, allowance int64) grants.Usage {
 	var u grants.Usage
 	v := &k.tx.v
@@ -141,7 +146,7 @@ func (k *quota) usageForRequest(q *request, allowance int64) grants.Usage {
 		if same || limit.CalendarLimitOf(q.Limit).Convert(1, limit.CalendarLimitOf(v.Limit), k.tx.now) > 0 {
 			u = k.counterUsage()
 		}
-	default: // it does not say which of its units were overage
+	default: // other algorithms do not record which units were overage
 		converted := v.As(limit.KindCalendar, q.Limit, k.tx.now)
 		u = u.Add(view.Quota(&converted).Used(), allowance)
 		return k.reconcileUsage(u, 0, &q.Limit)
@@ -149,7 +154,8 @@ func (k *quota) usageForRequest(q *request, allowance int64) grants.Usage {
 	return k.reconcileUsage(u, u.Covered(), &q.Limit)
 }
 
-// usage returns that of the key as its next check under p would see it. The limit of p includes the grants.
+// usage returns the key's usage and allowance as its next check under p would see them. p's limit must include the
+// grants.
 func (k *quota) usage(p *Policy) (u grants.Usage, allowance int64) {
 	k.findCounter(false)
 	var q request
@@ -158,7 +164,7 @@ func (k *quota) usage(p *Policy) (u grants.Usage, allowance int64) {
 	return k.usageForRequest(&q, allowance), allowance
 }
 
-// overage returns that of the running period.
+// overage returns the units used beyond the allowance in the current period.
 func (k *quota) overage() int64 {
 	if k.head.TracksOverage() {
 		return k.head.Overage
@@ -167,30 +173,32 @@ func (k *quota) overage() int64 {
 		return 0
 	}
 	if isLifetime(&k.tx.v) != (k.head.End == limit.LifetimeEnd) {
-		return 0 // the counter has outlived another policy with this name
+		return 0 // the counter is left over from an earlier policy with the same name
 	}
 	return k.counterUsage().Overage
 }
 
-// runningOverage returns what the account must know if it begins to track the overage. overage is that of the counter.
+// runningOverage returns the grant account's overage state. If the account does not track overage yet, it returns
+// the state to start from, given the counter's overage.
 func (k *quota) runningOverage(overage int64) grants.Running {
 	if k.head.TracksOverage() {
 		return k.head.Running
 	}
 	if k.findCounter(false) && k.head.Supply().PausesIn(&k.tx.v.Limit) {
-		overage = min(overage, k.head.Units) // kept units pay no debt of a throttle
+		overage = min(overage, k.head.Units) // kept grants do not pay for overage under a temporary shorter period
 	}
 	return grants.Running{Overage: overage, Since: k.minReceiptStamp()}
 }
 
-// minReceiptStamp returns the lowest stamp of the receipts whose requests the counter has.
+// minReceiptStamp returns the lowest Receipt.Stamp that a request included in the current count can have.
 func (k *quota) minReceiptStamp() int64 {
 	afterReset := k.tx.findResetMarker(codec.Resets, k.key) + 1
 	return max(k.head.Start, k.head.Last.End, afterReset)
 }
 
-// excessAfterDowngrade returns what a check in a window need not count of a usage. Without grants it counts all, so that a downgrade
-// shows how far the key is above its limit.
+// excessAfterDowngrade returns the units that an earlier, higher allowance covered beyond the current allowance.
+// Checks do not count them against grants. For a key without grants it returns 0, so that a downgrade shows how far
+// the key is over its limit.
 func (k *quota) excessAfterDowngrade(u grants.Usage, window *limit.Params) int64 {
 	supply := k.head.Supply()
 	if supply.In(window) == 0 {
@@ -199,9 +207,9 @@ func (k *quota) excessAfterDowngrade(u grants.Usage, window *limit.Params) int64
 	return u.Excess(supply.Allowance(window))
 }
 
-// storeCounter stores the calendar window that was found with a usage, and with the limit that the caller has given it.
-// exists says that the key has a record. That may always grow by the word of the overage, because an error would hand a
-// limit that works to its failure mode.
+// storeCounter writes the calendar counter in tx.v with the usage u. The caller must have set tx.v.Limit. If the
+// key already exists, its record may grow by the overage field regardless of the memory limit, because ErrOOM would
+// send a working limit into its failure mode.
 func (k *quota) storeCounter(u grants.Usage, exists bool) error {
 	tx, v := k.tx, &k.tx.v
 	k.inCounter = k.head.Supply()
@@ -218,8 +226,8 @@ func (k *quota) storeCounter(u grants.Usage, exists bool) error {
 	return err
 }
 
-// storeOverage tells the account the overage in a window, if it tracks that. tx.v stays, but must be found again
-// before a write.
+// storeOverage writes a window's overage to the grant account, if the account tracks it. It preserves tx.v, but the
+// caller must look up the counter again before writing to it.
 func (k *quota) storeOverage(overage int64, window *limit.Params) {
 	if overage == k.head.Overage || !k.tracksOverageIn(window) {
 		return
@@ -236,7 +244,7 @@ func (k *quota) storeOverage(overage int64, window *limit.Params) {
 	k.tx.v = counter
 }
 
-// storeHead stores the head, and the ID of a grant unless that is nil.
+// storeHead writes k.head to the grant account. If added is not nil, it also records that grant's ID.
 func (k *quota) storeHead(added *grants.Entry) {
 	tx := k.tx
 	tx.ks.markGrantsUsed()
@@ -247,14 +255,15 @@ func (k *quota) storeHead(added *grants.Entry) {
 	k.dirty = false
 }
 
-// changeAccount cannot fail: see Grants.afford.
+// changeAccount applies an encoded change to the grant account. It cannot fail: see Grants.reserveMemory.
 func (k *quota) changeAccount(change []byte) {
 	tx := k.tx
 	tx.findHidden(codec.Grants, k.key)
 	tx.changeHidden(codec.Grants, k.key, limit.KindGrants, change)
 }
 
-// storeGrants is storeHead that also puts the new grants into the limit of the counter, whose allowance and usage stay.
+// storeGrants calls storeHead, and updates the counter's limit to include the new grants. The allowance and usage
+// are unchanged.
 func (k *quota) storeGrants(added *grants.Entry) {
 	k.storeHead(added)
 	if supportsOverage(k.tx) && k.findCounter(true) {
@@ -264,7 +273,7 @@ func (k *quota) storeGrants(added *grants.Entry) {
 	k.inCounter = k.head.Supply()
 }
 
-// setCounterLimit gives the calendar window that was found another limit, and leaves its usage.
+// setCounterLimit changes the limit of the calendar counter in tx.v, preserving its usage.
 func (k *quota) setCounterLimit(units int64) {
 	u := k.counterUsage()
 	view.SetUnits(&k.tx.v.Limit, units)

@@ -10,9 +10,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// applyNewBillingDay moves the count of a key into the month that holds under s, after its billing day has changed. The next
-// decision would do the same, but if none comes before the old month ends, the count would expire with that.
-// oldDay is the day that the key had, or 0 for the policy's.
+// applyNewBillingDay moves a key's count into the billing month defined by the overrides s. The next decision would
+// do the same, but if none came before the old month ended, the count would expire. oldDay is the key's previous
+// billing day, or 0 for the policy's default.
 func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.Stack) {
 	effective := *p
 	applyOverrides(&effective, s)
@@ -20,11 +20,12 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 	if by.BillingDay() == 0 {
 		return
 	}
-	// Convert sees only the windows, and can take another day in another zone for the next month of the same day.
+	// Detect a changed day here. Convert sees only the windows, and can mistake a different day in a different time
+	// zone for the next month.
 	newDay := int(cmp.Or(oldDay, p.Day, 1)) != by.BillingDay()
 	var k quota
 	k.load(tx, p, key)
-	if k.hasActiveGrants() && supportsSavedCounts(tx) { // a saved count must meet the grants of its month
+	if k.hasActiveGrants() && supportsSavedCounts(tx) { // move the grants first, so that a restored count is matched with the same month's grants
 		k.moveToCurrentPeriod(p, newDay)
 		k.storeGrants(nil)
 	}
@@ -32,7 +33,8 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 	v := &tx.v
 	if v.Kind != limit.KindCalendar {
 		restoreSavedCount(tx, key)
-		// A grant may have opened the period, and would otherwise be in two rows.
+		// Even without a counter, a grant may have created a history period. Move it, or the grant would appear in
+		// two periods.
 		if last, running := tx.lastCheckedLimit(p, key); running && supportsOverage(tx) {
 			moveHistoryPeriod(tx, by, key, view.Units(last))
 		}
@@ -44,7 +46,7 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 		return
 	}
 	window := month.Params()
-	if supportsOverage(tx) { // the grants may have paused
+	if supportsOverage(tx) { // grants may have been suspended in the old window: see Supply.PausesIn
 		view.SetUnits(&window, unitsWithGrants(k.inCounter.Allowance(&v.Limit), k.inCounter.In(&window)))
 	}
 	markerUntil := tx.resetMarkerExpiry(v.Kind, window, 0)
@@ -71,7 +73,8 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 	moveHistoryPeriod(tx, by, key, view.Units(window))
 }
 
-// moveHistoryPeriod gives the running period of a key the month of by. units is its limit, with its tier and its grants.
+// moveHistoryPeriod aligns the current period of a key's history with the billing month of the given policy. units
+// is the key's limit, including its tier and grants.
 func moveHistoryPeriod(tx *Tx, by policy.Policy, key []byte, units int64) {
 	view.SetUnits(&by.Limit, units)
 	moved := policy.Inline(by)

@@ -8,22 +8,23 @@ import (
 
 // This file charges and refunds a quota.
 
-// needsOverageAccounting reports whether a request under a calendar window needs decideQuota. Nearly all are on a key without
-// grants whose limit stays the same, and are allowed only within that.
+// needsOverageAccounting reports whether a calendar request must go through decideQuota. Most requests need not:
+// the key has no grants, its limit is unchanged, and the request cannot exceed the limit.
 func needsOverageAccounting(tx *Tx, q *request) bool {
 	v := &tx.v
-	counter := view.Quota(v) // meaningless for another algorithm, but then the limit is edited
+	counter := view.Quota(v) // meaningless if v is of another algorithm, but then edited is true
 	edited := v.Limit != q.Limit && v.Kind != limit.None
 	forcedOver := q.Mode == limit.Force && (counter.Used()+q.Cost > view.Units(q.Limit) || v.Kind != limit.KindCalendar)
 	return (q.quota != nil || counter.StoresOverage() || edited || forcedOver || mayRestoreSavedCount(tx, &q.Limit)) && supportsOverage(tx)
 }
 
-// decideQuota decides on the value that was found, stores the result, and sets q.overage.
+// decideQuota decides a calendar request on the value in tx.v, stores the result, and sets q.overage.
 func decideQuota(tx *Tx, key []byte, q *request) (limit.Result, error) {
 	if q.quota != nil {
 		return q.quota.decide(q, q.quota.head.Supply().Allowance(&q.Limit))
 	}
-	// The limit of the request has no grants. That of the counter may, if the policy has just got its first.
+	// The request's limit includes no grants, but the counter's limit may, if the policy has just received its
+	// first grant.
 	k := quota{tx: tx, key: key}
 	if tx.ks.usesGrants.Load() && key != nil {
 		k.loadByKey(tx, key)
@@ -77,7 +78,8 @@ func (k *quota) decideWindow(q *request, u grants.Usage, allowance int64) (limit
 	return r, u, k.storeCounter(u, exists)
 }
 
-// convertAndDecide decides on a counter of another algorithm, or on usage that has outlived its counter.
+// convertAndDecide decides a calendar request when tx.v is a counter of another algorithm, or when the counter is
+// gone but its usage u was preserved elsewhere.
 func (k *quota) convertAndDecide(q *request, u grants.Usage, allowance int64) (limit.Result, grants.Usage, error) {
 	v := &k.tx.v
 	if (!q.replace && v.Kind != limit.None) || v.Kind == limit.KindNumber || v.Kind == limit.KindData {
@@ -85,16 +87,17 @@ func (k *quota) convertAndDecide(q *request, u grants.Usage, allowance int64) (l
 	}
 	var converted limit.Value
 	if u.Used > 0 {
-		converted.Kind = limit.KindCalendar // without the limit of q, so that a denial stores it too
+		converted.Kind = limit.KindCalendar // Limit stays zero and so differs from q's, which makes even a denial store the counter
 	}
 	if q.Mode == limit.Force {
-		converted.Ban = v.Ban // the cost has passed the ban, which goes on
+		converted.Ban = v.Ban // a forced charge bypasses the ban but does not lift it
 	}
 	*v = converted
 	return k.decideWindow(q, u, allowance)
 }
 
-// fitsNextPeriod is false if a denied request relies on bought units that will not come back, so that waiting is in vain.
+// fitsNextPeriod returns false if waiting for the next period cannot help a denied request, because its cost needs
+// granted units, which do not renew.
 func (k *quota) fitsNextPeriod(q *request, allowance int64) bool {
 	spendsKept := k.head.Kept > 0 && k.tracksOverageIn(&q.Limit)
 	if allowance > 0 && !spendsKept {
@@ -107,8 +110,8 @@ func (k *quota) fitsNextPeriod(q *request, allowance int64) bool {
 	return cost <= allowance+max(k.head.KeptLeft(), 0)
 }
 
-// refund gives units back to the calendar window that was found, and returns by how much its usage has changed.
-// The units come off the overage first, apart from those that an allowance has covered.
+// refund returns units to the calendar counter in tx.v, and reports the change in usage. covered is how many of the
+// units go back to the allowance. The rest reduce the overage first.
 func (k *quota) refund(units, covered int64, of limit.Taken) (r limit.Result, change grants.Usage, err error) {
 	tx, v := k.tx, &k.tx.v
 	counter := view.Quota(v)

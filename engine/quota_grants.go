@@ -13,10 +13,10 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// The grants of a key are an account in a hidden database, under the counter's own key and so in its stripe. Like
-// overrides, they have the mark of their policy. See quota for how they are spent.
+// A key's grants are stored as an account in a hidden database, under the same key as the counter and so in the
+// same stripe. Like overrides, they carry their policy's generation. See the quota type for how they are spent.
 
-// MaxGrantID is the longest ID of a grant, bytes.
+// MaxGrantID is the maximum length of a grant ID, in bytes.
 const MaxGrantID = grants.MaxID
 
 // Errors of Grants.Add.
@@ -37,28 +37,29 @@ type Grants struct {
 	p  *Policy
 }
 
-// GrantsOf returns those of p, which must have a name.
+// GrantsOf returns the grants of p, which must be a named policy.
 func GrantsOf(tx *Tx, p *Policy) Grants { return Grants{tx, p} }
 
-// loadQuota returns the quota of a key in its running period. It is valid until the next call.
+// loadQuota returns a key's quota for the current period. The result is valid until the next call.
 func (g Grants) loadQuota(key []byte) *quota {
 	k := &g.tx.scratch().quota
 	k.loadCurrentPeriod(g.tx, g.p, key, limit.Peek)
 	return k
 }
 
-// Units returns what grants add to the limit of a key in its running period, spent or not, with the kept ones.
+// Units returns the total that grants add to a key's limit in the current period, spent or not, including units
+// from AddKept.
 func (g Grants) Units(key []byte) int64 { return g.loadQuota(key).head.Total() }
 
-// Kept returns what is left of a key's kept units, which is below 0 if more were taken back than granted. found is false if
-// it has none in its running period, spent or not.
+// Kept returns a key's remaining kept units (see AddKept). The result is negative if more were revoked than
+// granted. found is false if the key has no kept units, spent or not, in the current period.
 func (g Grants) Kept(key []byte) (left int64, found bool) {
 	h := &g.loadQuota(key).head
 	return h.KeptLeft(), h.Kept != 0
 }
 
-// Overage returns what a key with grants has used beyond its allowance in its running period. It is 0 for other keys, and
-// while some nodes of a cluster are below policy.OverageLevel.
+// Overage returns the units that a key with grants has used beyond its allowance in the current period. It is 0 for
+// other keys, and while some nodes of a cluster are below policy.OverageLevel.
 func (g Grants) Overage(key []byte) int64 {
 	k := g.loadQuota(key)
 	if k.head.Total() == 0 || !supportsOverage(g.tx) {
@@ -67,7 +68,8 @@ func (g Grants) Overage(key []byte) int64 {
 	return k.overage()
 }
 
-// HoldingWithoutKept is Tx.Holding without the key's kept units.
+// HoldingWithoutKept returns the key's effective policy, like Tx.Holding, but excludes kept units (see AddKept)
+// from the limit.
 func (g Grants) HoldingWithoutKept(key []byte) *Policy {
 	by := g.tx.Holding(g.p, key)
 	k := &g.tx.scratch().quota
@@ -80,17 +82,19 @@ func (g Grants) HoldingWithoutKept(key []byte) *Policy {
 	return &without
 }
 
-// Add adds units to the limit of a key until its period ends, on top of any tier or override. Units below 0 take back at
-// most the grants of that period. It reports false for an ID that the key has had within 32 days, and changes nothing.
+// Add adds units to a key's limit until the current period ends, on top of any tier or override. Negative units
+// revoke at most that period's grants. Add is idempotent: if the key has had a grant with this ID within 32 days,
+// it changes nothing and returns false.
 //
-// Errors: ErrGrantAmount, ErrOOM, ErrKey, ErrLevel, ErrCatalog, ErrTooLarge, and those of invalid terms, of a limit that
-// would be too high and of too many IDs. After an error nothing has changed.
+// Errors: ErrGrantAmount, ErrOOM, ErrKey, ErrLevel, ErrCatalog and ErrTooLarge. Add also fails if the arguments are
+// invalid, the limit would be too high, or the key has too many IDs. After an error nothing has changed.
 func (g Grants) Add(key, id []byte, units int64) (added bool, err error) {
 	return g.add(key, id, units, false)
 }
 
-// AddKept is Add for units that last until they are spent, which is after the allowance and the grants of each period. Units
-// below 0 are taken back in full, so a refund that overtakes its payment cancels it. Under a lifetime quota it is Add.
+// AddKept is like Add, but the units carry over between periods until they are spent. They are spent last, after
+// each period's allowance and ordinary grants. Negative units are subtracted in full, so a refund that arrives
+// before its payment still cancels it. For a lifetime quota, AddKept is the same as Add.
 func (g Grants) AddKept(key, id []byte, units int64) (added bool, err error) {
 	return g.add(key, id, units, true)
 }
@@ -117,18 +121,18 @@ func (g Grants) add(key, id []byte, units int64, keep bool) (added bool, err err
 	case err != nil || tx.preparing:
 		return false, err
 	case p == nil:
-		return true, nil // the policy was deleted meanwhile, and the grant would be too
+		return true, nil // the policy was deleted concurrently, which would have deleted the grant too
 	}
 	return GrantsOf(tx, p).addValidated(key, &grants.Entry{ID: string(id), Units: units, Keep: keep && !p.IsLifetime()})
 }
 
-// supportsKeptGrants reports whether no node is known to be too old for kept units. They stay on the key's shard, so another one that
-// is down does not hold up a payment.
+// supportsKeptGrants returns true unless some node is known to be too old for AddKept. Kept units are stored only
+// on the key's shard, so another shard that is down must not block a payment.
 func supportsKeptGrants(tx *Tx) bool {
 	return tx.Level() >= policy.OverageLevel || tx.isLevelUnconfirmed(policy.OverageLevel)
 }
 
-// addValidated adds a valid grant under a policy that is marked for it.
+// addValidated adds a grant that has passed validation. The policy must already have HasGrants set.
 func (g Grants) addValidated(key []byte, e *grants.Entry) (added bool, err error) {
 	tx, p := g.tx, g.p
 	applyCalendarUndo(tx, p, key)
@@ -155,7 +159,8 @@ func (g Grants) addValidated(key []byte, e *grants.Entry) (added bool, err error
 	return true, nil
 }
 
-// updateHistoryLimit gives the running period the limit of by, so that its invoice has a grant that no request follows.
+// updateHistoryLimit writes the given policy's limit to the current history period, so that the invoice shows a
+// grant even if no request follows it.
 func (g Grants) updateHistoryLimit(by *Policy, key []byte) {
 	tx := g.tx
 	if !tx.recordsHistory(by) {
@@ -169,7 +174,8 @@ func (g Grants) updateHistoryLimit(by *Policy, key []byte) {
 	}
 }
 
-// store changes the account, the counter and the history in one step. last is the key's LastChecked.
+// store atomically applies a grant to the account, the counter and the history. last is the key's policy from
+// LastChecked.
 func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, err error) {
 	tx, p := g.tx, g.p
 	tx.lockRecordsOf(key)
@@ -193,7 +199,7 @@ func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, er
 		return false, err
 	}
 	if tx.recordsHistory(p) && supportsOverage(tx) {
-		tx.addUsage(last, key, usageDelta{}) // a period with a grant has a row, even without usage
+		tx.addUsage(last, key, usageDelta{}) // create the history period, so that the grant is reported even without usage
 	}
 	u, _ := k.usage(last)
 	running := k.takeOverSavedDebt(k.runningOverage(u.Overage))
@@ -205,7 +211,8 @@ func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, er
 	return true, nil
 }
 
-// checkDuplicateID reports whether the key has had this grant. The error is for another one with its ID, or one too many.
+// checkDuplicateID reports whether the key has already received this grant. It returns an error if the ID was used
+// for a different grant, or if the key has too many IDs.
 func (g Grants) checkDuplicateID(key []byte, e *grants.Entry) (repeat bool, err error) {
 	a := findGrantAccount(g.tx, g.p, key)
 	if a == nil {
@@ -234,10 +241,11 @@ func (tx *Tx) highestLimit(p *Policy, key []byte) int64 {
 	return max(view.Units(highest), view.Units(s.Effect(p.Kind, highest).Limit))
 }
 
-// reserveMemory returns an error if a grant cannot be stored. Somebody has paid for it, so it may use the reserve,
-// though not the last of it, which is for blocks.
+// reserveMemory claims the memory for a grant, or returns an error if the grant cannot be stored. A customer has
+// paid for the grant, so it may use the headroom above the memory limit, except for the last step, which is
+// reserved for blocks.
 func (g Grants) reserveMemory(key []byte, e *grants.Entry) error {
-	const accountBytes = 334 // with one entry
+	const accountBytes = 334 // size of a grant account with one entry
 	tx := g.tx
 	need := int64(recordBytes + accountBytes + len(key) + len(e.ID))
 	if tx.recordsHistory(g.p) {
@@ -249,8 +257,8 @@ func (g Grants) reserveMemory(key []byte, e *grants.Entry) error {
 	return tx.claimMemory(need, tx.ks.headroomBytes(stepsOfReserve))
 }
 
-// Count returns how many grants add to the limits of the policy's keys now, in all databases. It walks over the grants
-// of all policies.
+// Count returns the number of the policy's grants that are in effect, across all keys and databases. It scans the
+// grants of all policies.
 func (g Grants) Count() (n int64) {
 	tx, prefix := g.tx, []byte(g.p.Name+":")
 	if !g.p.HasGrants() {
@@ -269,7 +277,7 @@ func (g Grants) Count() (n int64) {
 	return n
 }
 
-// mayHaveGrants reports whether a decision under p must look for any.
+// mayHaveGrants reports whether a decision under p must look up the key's grants.
 func mayHaveGrants(p *Policy) bool { return p.HasGrants() && p.Kind == limit.KindCalendar }
 
 func unitsWithGrants(units, granted int64) int64 { return min(units+granted, limit.MaxUnits) }
@@ -279,8 +287,8 @@ func addGrants(l *limit.Params, granted int64) {
 	view.SetUnits(l, unitsWithGrants(view.Units(*l), granted))
 }
 
-// loadGrantedUnits is loadCurrentPeriod, and returns the units that grants add to by, which is p with the key's overrides. See
-// grants.Supply.PausesIn.
+// loadGrantedUnits calls loadCurrentPeriod, and returns the granted units to add to the effective policy by, which
+// is p with the key's overrides. It returns 0 under an override with a shorter period: see grants.Supply.PausesIn.
 func (k *quota) loadGrantedUnits(tx *Tx, by, p *Policy, key []byte, m limit.Mode) int64 {
 	if view.Period(by.Limit) < k.loadCurrentPeriod(tx, p, key, m) {
 		return 0
@@ -288,13 +296,13 @@ func (k *quota) loadGrantedUnits(tx *Tx, by, p *Policy, key []byte, m limit.Mode
 	return k.head.Total()
 }
 
-// grantedUnits is loadGrantedUnits for a reader.
+// grantedUnits is the read-only form of quota.loadGrantedUnits.
 func (tx *Tx) grantedUnits(by, p *Policy, key []byte) int64 {
 	return tx.scratch().quota.loadGrantedUnits(tx, by, p, key, limit.Peek)
 }
 
-// applyGrants raises the limits of requests that resolve has seen, and opens their quotas. Their keys are locked, so no
-// request gets grants that another has spent.
+// applyGrants loads each request's quota and adds the key's grants to the request's limit. It runs after
+// resolveRequests and with the keys locked, so that two requests cannot spend the same grants.
 func (tx *Tx) applyGrants(all []Request, m limit.Mode) {
 	for i := range all {
 		r := &all[i]

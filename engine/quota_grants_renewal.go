@@ -6,10 +6,11 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// This file keeps the grants of a key in its running period, through renewals and edits of the calendar.
+// This file moves a key's grants into the current period when the quota renews or its calendar is edited.
 
-// loadCurrentPeriod is open for the key's period of now. Unless m is Peek, it stores a period that has begun or that an edit has
-// moved, or the grants would expire with the old one. It returns the usual length of that period, ns, or 0 without grants.
+// loadCurrentPeriod loads the grant account and moves it to the current period. Unless m is Peek, it also stores
+// the move, because the grants would otherwise expire with the old period. It returns the period's nominal length
+// in ns, or 0 if the key has no grants.
 func (k *quota) loadCurrentPeriod(tx *Tx, p *Policy, key []byte, m limit.Mode) (length int64) {
 	if !mayHaveGrants(p) {
 		p = nil
@@ -26,7 +27,8 @@ func (k *quota) loadCurrentPeriod(tx *Tx, p *Policy, key []byte, m limit.Mode) (
 	return length
 }
 
-// hasActiveGrants reports whether the account matters to its period.
+// hasActiveGrants reports whether the account has grants, or may regain some through a late refund or a restored
+// period.
 func (k *quota) hasActiveGrants() bool {
 	return k.head.Total() > 0 || k.head.Last.Spent > 0 || k.head.Saved.HasEnded(k.tx.now)
 }
@@ -40,9 +42,10 @@ func withPermanentOverrides(tx *Tx, p *Policy, key []byte) Policy {
 	return standing
 }
 
-// moveToCurrentPeriod gives the head the key's period of now, and returns the usual length of that, ns. Grants last as long as a
-// count would, also after an edit of the calendar. But they follow no temporary override, or an hour at "10 a day" would end
-// those of the month. newDay says that the key has just got another billing day, which carries everything over.
+// moveToCurrentPeriod moves k.head to the key's current period, and returns the period's nominal length in ns.
+// After a calendar edit, grants carry over whenever a count would. Temporary overrides are ignored: otherwise a
+// one-hour override of "10 a day" would end the month's grants. newDay means that the key's billing day has just
+// changed, in which case all grants carry over.
 func (k *quota) moveToCurrentPeriod(p *Policy, newDay bool) (length int64) {
 	tx, h := k.tx, &k.head
 	standing := p
@@ -68,7 +71,7 @@ func (k *quota) moveToCurrentPeriod(p *Policy, newDay bool) (length int64) {
 	}
 	if !carries {
 		h.EndPeriod(tx.now)
-		h.Saved.Ended.At = min(h.Saved.Ended.At, next.Start) // in the new zone, it ended then
+		h.Saved.Ended.At = min(h.Saved.Ended.At, next.Start) // in the new time zone, the old period ended at next.Start
 		restores = h.Saved.HasEnded(tx.now) && k.shouldRestoreGrants(p, next)
 	}
 	h.Mark = p.Overrides
@@ -80,9 +83,9 @@ func (k *quota) moveToCurrentPeriod(p *Policy, newDay bool) (length int64) {
 	return view.Period(standing.Limit)
 }
 
-// moveCounterToCurrentPeriod moves the count of a key into its period of now, as its next check would after an edit. Its grants have
-// just moved there, and if the count expired before them, they could be spent again. If it outlived them, later grants
-// would pay for its overage again.
+// moveCounterToCurrentPeriod moves a key's counter into the period that its grants have just moved to, as the next
+// check would after an edit. The two must expire together. If the counter expired first, the grants could be spent
+// twice. If the grants expired first, later grants would pay for the same overage again.
 func (k *quota) moveCounterToCurrentPeriod(p *Policy) {
 	tx := k.tx
 	s, _ := tx.findOverrides(p, k.key, false)
@@ -112,8 +115,8 @@ func (k *quota) moveCounterToCurrentPeriod(p *Policy) {
 	}
 }
 
-// realignGrants brings the grants of a key up to date with its overrides. With newDay they go into the month of its new
-// billing day, as applyNewBillingDay has done with its count.
+// realignGrants moves a key's grants to the period defined by its new overrides. If newDay is set, they carry over
+// into the new billing month, as the count does in applyNewBillingDay.
 func realignGrants(tx *Tx, p *Policy, key []byte, newDay bool) {
 	k := quota{tx: tx}
 	if newDay && mayHaveGrants(p) {

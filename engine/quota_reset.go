@@ -5,8 +5,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// prepareReset gives the head what it will have once the counter is deleted, and reports whether that differs. Otherwise
-// the key could spend its grants again. Their IDs stay.
+// prepareReset deducts the spent grants from k.head before the counter is deleted, so that the key cannot spend
+// them again. Grant IDs are kept. It reports whether k.head changed.
 func (k *quota) prepareReset() (changed bool) {
 	before := k.head
 	switch {
@@ -23,16 +23,17 @@ func (k *quota) prepareReset() (changed bool) {
 	return k.dirty
 }
 
-// stampAfterReset is the lowest stamp of the receipts that follow the mark of a reset now: see putResetMarker.
+// stampAfterReset returns the lowest Receipt.Stamp that a request can have after a counter reset at the current
+// time: see putResetMarker.
 func (k *quota) stampAfterReset() int64 {
 	tx := k.tx
 	if tx.ks.receipts.until.Load() <= tx.now {
-		return tx.now // it leaves no mark
+		return tx.now // without live receipts, no reset marker is stored
 	}
 	return max(tx.now, tx.findResetMarker(codec.Resets, k.key)+1) + 1
 }
 
-// finishReset stores what prepareReset has found, and deletes the saved counts.
+// finishReset stores the changes made by prepareReset, and deletes the saved counts.
 func (k *quota) finishReset() {
 	if k.dirty {
 		k.storeHead(nil)
@@ -43,8 +44,8 @@ func (k *quota) finishReset() {
 	k.recordResetInHistory()
 }
 
-// prepareOverwrite is prepareReset before the key that was found gets a value of Redis. It returns nil unless that holds a
-// calendar window. Afterwards the key is found again.
+// prepareOverwrite calls prepareReset before a Redis value overwrites the calendar counter in tx.v. It returns nil
+// if tx.v is not a calendar counter. On return, key is again the last key looked up.
 func prepareOverwrite(tx *Tx, key []byte) *quota {
 	if tx.v.Kind != limit.KindCalendar {
 		return nil

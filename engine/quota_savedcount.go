@@ -10,35 +10,38 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// A key has one counter, and an edit or an override may convert it to a limit that forgets its count sooner. So a count that
-// leaves a calendar window is also saved until that ends, and a key that returns has used at least as much.
+// A key has only one counter, and a policy edit or an override may convert it to a limit that resets sooner. When a
+// counter leaves a calendar window early, its count is therefore saved until that window ends. If the key returns
+// to the window, its usage is at least the saved count.
 //
-// The saved counts of a key are a string in a hidden database, under the counter's own key and so in its stripe. If the key
-// has grants, its account has their overage: see grants.Saved.
+// Saved counts are stored as a string in a hidden database, under the same key as the counter and so in the same
+// stripe. If the key has grants, the grant account tracks the overage of the saved counts: see grants.Saved.
 
 // supportsSavedCounts reports whether all nodes of the shard can read saved counts.
 func supportsSavedCounts(tx *Tx) bool { return tx.isLevelActive(policy.SavedCountLevel) }
 
-// counterConversion is a counter that is about to leave its calendar window.
+// counterConversion holds a copy of a calendar counter that is about to be converted to another window or
+// algorithm.
 type counterConversion struct {
 	counter limit.Value
 	next    grants.Window
 }
 
-// beginConversion runs before the value that was found gets another algorithm or limit. It returns nil unless its count must
-// be saved. The result is valid until the next call.
+// beginConversion must be called before tx.v is converted to another algorithm or limit. It returns nil unless the
+// old count must be saved. The result is valid until the next call.
 func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *counterConversion {
 	v, next := &tx.v, grants.WindowOf(k, to)
 	if !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || view.Quota(v).Used() == 0 || !supportsSavedCounts(tx) {
 		return nil
 	}
-	tx.endPrefetch() // a lookup would do it later, and so journal the conversion apart from the saved count
+	tx.endPrefetch() // otherwise a later lookup would end it, and journal the conversion and the saved count separately
 	c := &tx.scratch().conversion
 	*c = counterConversion{counter: *v, next: next}
 	return c
 }
 
-// saveCount saves the old count if the conversion was stored, and finds the key again. k is its open quota, or nil.
+// saveCount saves the old count if the converted counter was stored, and looks up the counter again. k is the key's
+// loaded quota, or nil.
 func (c *counterConversion) saveCount(tx *Tx, key []byte, k *quota) {
 	var opened quota
 	if k == nil {
@@ -62,7 +65,7 @@ func (c *counterConversion) saveCount(tx *Tx, key []byte, k *quota) {
 		count.Debt = u.Overage
 	case !k.head.TracksOverage():
 		if running && !k.inCounter.PausesIn(&tx.v.Limit) {
-			u.Overage = max(u.Overage, k.counterUsage().Overage) // with the request that has converted it
+			u.Overage = max(u.Overage, k.counterUsage().Overage) // include the request that caused the conversion
 		}
 		k.head.Save(k.head.End, grants.Running{Overage: u.Overage, Since: k.minReceiptStamp()}, tx.now)
 		k.storeHead(nil)
@@ -73,14 +76,15 @@ func (c *counterConversion) saveCount(tx *Tx, key []byte, k *quota) {
 	k.findCounter(true)
 }
 
-// findSavedCounts returns the saved counts of the key, which are valid until the next call. Afterwards the key is found again, and
-// tx.v is as before.
+// findSavedCounts returns the key's saved counts, which are valid until the next call. It preserves tx.v, and
+// leaves the transaction's cursor on the counter.
 func (k *quota) findSavedCounts() savedcount.Counts {
 	all, _ := k.findSavedRecord()
 	return all
 }
 
-// findOverrideEnd is findSavedCounts for the end of the key's temporary override.
+// findOverrideEnd returns the end of the key's temporary calendar override, which is stored with the saved counts.
+// It preserves tx.v.
 func (k *quota) findOverrideEnd() savedcount.OverrideEnd {
 	_, end := k.findSavedRecord()
 	return end
@@ -98,7 +102,7 @@ func (k *quota) findSavedRecord() (savedcount.Counts, savedcount.OverrideEnd) {
 	s.saved = savedcount.Decode(s.saved[:0], counts, now)
 	tx.b.find(tx, k.key, false)
 	tx.v = found
-	tx.now = now // the caller's window is that of this time, and the stripe has stayed locked
+	tx.now = now // the caller computed its window for this time; restoring it is safe because the stripe stayed locked
 	return s.saved, end
 }
 
@@ -114,8 +118,8 @@ func (k *quota) findSavedBytes() []byte {
 	return text.Text()
 }
 
-// storeSavedCounts replaces the saved counts of the key. The memory limit does not apply, as for the history of a key that has a
-// counter: see historyBytesNeeded.
+// storeSavedCounts replaces the key's saved counts. The memory limit does not apply, for the reason given at
+// historyBytesNeeded.
 func (k *quota) storeSavedCounts(all savedcount.Counts) {
 	end, _ := savedcount.CutOverrideEnd(k.findSavedBytes(), k.tx.now)
 	k.storeSavedRecord(all, end)
@@ -132,8 +136,9 @@ func (k *quota) storeSavedRecord(all savedcount.Counts, end savedcount.OverrideE
 	tx.Select(db)
 }
 
-// takeOverSavedDebt makes the account responsible for the overage of the counts that are or will be saved, because the key gets a
-// grant. It returns r with the debt of the account's period, which the grant pays.
+// takeOverSavedDebt is called when a key receives a grant. It makes the grant account track the overage of the
+// key's saved counts, including a count that has yet to be saved. It returns r raised to the saved overage of the
+// account's period, which the new grant pays for.
 func (k *quota) takeOverSavedDebt(r grants.Running) grants.Running {
 	tx := k.tx
 	k.findCounter(false)

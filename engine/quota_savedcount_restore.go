@@ -9,16 +9,16 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// This file gives a key its saved count when it returns to a calendar window.
+// This file restores a key's saved count when the key switches back to a calendar window that it left early.
 
-// mayRestoreSavedCount reports whether a saved count may apply if the value that was found is checked in a calendar window.
-// The limit of another algorithm reads as a different window.
+// mayRestoreSavedCount reports whether a saved count may apply when tx.v is checked in the given calendar window. A
+// counter of another algorithm compares as a different window.
 func mayRestoreSavedCount(tx *Tx, window *limit.Params) bool {
 	v := &tx.v
 	return tx.ks.usesSavedCounts.Load() && (view.End(v.Limit) != view.End(*window) || view.Start(v.Limit) != view.Start(*window) || view.Quota(v).Used() == 0)
 }
 
-// savedCountFor returns the count that the key, which was found, returns to in a calendar window.
+// savedCountFor returns the saved count to restore in the given calendar window. tx.v must hold the key's counter.
 func (k *quota) savedCountFor(window *limit.Params) (u savedcount.Usage, found bool) {
 	if !mayRestoreSavedCount(k.tx, window) {
 		return u, false
@@ -27,10 +27,12 @@ func (k *quota) savedCountFor(window *limit.Params) (u savedcount.Usage, found b
 	return k.savedCountsAfterUndo(w).Find(w, k.tx.now)
 }
 
-// shouldRestoreGrants reports whether the account, which moves to another period of p, gets back the grants that have ended early.
+// shouldRestoreGrants reports whether grants that a calendar change ended early are restored when the account moves
+// to the period next.
 //
-// Grants that have lasted to the end of a month return only to a period that the key has left, and not to any new billing day.
-// If that period can only be a year, another change of the month forgets them, or undoing this change would return them too.
+// Grants that lasted to the end of a month are restored only in a period that the key previously left, not for any
+// new billing day. If the period that the key left can only be a year, a further change of the month discards the
+// grants. Otherwise, undoing that change would restore them as well.
 func (k *quota) shouldRestoreGrants(p *Policy, next grants.Window) bool {
 	tx, saved := k.tx, &k.head.Saved
 	earlier := slices.DeleteFunc(k.savedCountsAfterUndo(next), func(c savedcount.Count) bool { return !saved.Ended.IsDuring(c.In) })
@@ -51,20 +53,20 @@ func (k *quota) shouldRestoreGrants(p *Policy, next grants.Window) bool {
 	return false
 }
 
-// countRestore is a counter that is about to get a saved count.
+// countRestore describes a saved count that is about to be restored into a counter.
 type countRestore struct {
-	to grants.Window // zero if it gets none
+	to grants.Window // the window being restored; zero if there is nothing to restore
 
-	// absorbs says that only the higher of two unrelated counts stays. A lower final cost of a request that has counted in the
-	// other window would then come off the saved count.
+	// absorbs means that the current and saved counts are unrelated, and only the higher one is kept. This needs a
+	// reset marker, or a refund for a request in the other window would be subtracted from the saved count.
 	absorbs bool
 
-	onlySaved bool // the counter gets no more than the saved count
+	onlySaved bool // the resulting usage is no higher than the saved count
 }
 
 func (r countRestore) isNeeded() bool { return r.to.End != 0 }
 
-// beginCountRestore runs before the value that was found is converted to a calendar window with that usage.
+// beginCountRestore must be called before tx.v is converted to the given calendar window with the usage u.
 func (k *quota) beginCountRestore(window *limit.Params, u grants.Usage) countRestore {
 	tx := k.tx
 	saved, found := k.savedCountFor(window)
@@ -78,7 +80,7 @@ func (k *quota) beginCountRestore(window *limit.Params, u grants.Usage) countRes
 	return r
 }
 
-// finishCountRestore drops the saved count if the counter was stored with it, and finds that again.
+// finishCountRestore drops the saved count if the stored counter now includes it, and looks up the counter again.
 func (k *quota) finishCountRestore(r countRestore) {
 	tx := k.tx
 	stored := k.findCounter(true) && view.Quota(&tx.v).Used() > 0 && grants.WindowOf(tx.v.Kind, &tx.v.Limit) == r.to
@@ -98,8 +100,9 @@ func (k *quota) finishCountRestore(r countRestore) {
 	}
 }
 
-// findWithSavedCount finds a key for a reader. If its policy is back in the window of a saved count, tx.v is the counter that
-// the next check will store, and k is open for that. If the count has missed a renewal, tx.v is empty.
+// findWithSavedCount looks up a key without writing. If the policy has switched back to a window with a saved
+// count, it sets tx.v to the counter that the next check will store, loads k to match, and returns true. If the
+// count should already have been renewed (see hasMissedRenewal), it clears tx.v.
 func (k *quota) findWithSavedCount(tx *Tx, key []byte) (restored bool) {
 	*k = quota{tx: tx, key: key}
 	k.findCounter(false)
@@ -131,8 +134,8 @@ func (k *quota) findWithSavedCount(tx *Tx, key []byte) (restored bool) {
 	return true
 }
 
-// findForInspect is findWithSavedCount, but a calendar window that has the whole count keeps the limit that it remembers, as after
-// any other edit.
+// findForInspect is like findWithSavedCount, but prefers the stored calendar counter if that already has the whole
+// count. Inspect then shows the stored limit, as after any other policy edit.
 func (k *quota) findForInspect(tx *Tx, key []byte) (restored bool) {
 	if !k.findWithSavedCount(tx, key) {
 		return false
@@ -145,8 +148,9 @@ func (k *quota) findForInspect(tx *Tx, key []byte) (restored bool) {
 	return true
 }
 
-// restoreSavedCount stores what findWithSavedCount finds, before a change that would otherwise miss the saved count. No keys may be
-// locked together, because overrides of networks are in other stripes.
+// restoreSavedCount stores the counter that findWithSavedCount computes. Call it before a write that would
+// otherwise miss the saved count. It must not run under a multi-key lock, because network overrides are in other
+// stripes.
 func restoreSavedCount(tx *Tx, key []byte) {
 	applyCalendarUndo(tx, tx.policyOfCounter(key), key)
 	reader := quota{tx: tx, key: key}
@@ -162,10 +166,11 @@ func restoreSavedCount(tx *Tx, key []byte) {
 	}
 }
 
-// A history that another algorithm has interrupted begins again with what the counter holds. But it has recorded the saved
-// count already, and with the final costs where that has the estimates. These two keep it from taking that count again.
+// When a policy returns to a calendar window from another algorithm, the usage history normally resumes by
+// importing the counter's usage. But the history already includes the saved count, and has final costs where the
+// saved count has estimates. The next two functions prevent that count from being recorded twice.
 
-// isCoveredBySavedCount reports whether the count of a key under p is a saved one that its counter has yet to get.
+// isCoveredBySavedCount reports whether a saved count that is not yet restored accounts for all of count.
 func isCoveredBySavedCount(tx *Tx, p *Policy, key []byte, count int64) bool {
 	k := quota{tx: tx, key: key}
 	window := tx.calendarWindowAt(&p.Policy, tx.now).Params()
@@ -174,7 +179,7 @@ func isCoveredBySavedCount(tx *Tx, p *Policy, key []byte, count int64) bool {
 	return found && count <= saved.Used
 }
 
-// resumeHistory marks the history as complete if it reaches into the window to which the key has returned.
+// resumeHistory marks the usage history as complete if its last period extends into the restored window w.
 func (k *quota) resumeHistory(w grants.Window) {
 	tx := k.tx
 	p := tx.policyOfCounter(k.key)

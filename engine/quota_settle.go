@@ -7,8 +7,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// settlement corrects a request under a calendar quota. Its kept units go by the account, so they are right even if a
-// throttle, an edit or a new billing day has converted the counter meanwhile.
+// settlement applies a request's final cost to a calendar quota. Kept units are corrected in the grant account, so
+// they stay right even if a temporary override, a policy edit or a new billing day has converted the counter since
+// the request.
 type settlement struct {
 	*quota
 	request *Request
@@ -21,22 +22,25 @@ func newSettlement(tx *Tx, r *Request, was *receipt.Receipt) settlement {
 	return settlement{quota: k, request: r, was: *was}
 }
 
-// isTrackedByAccount reports whether the request counts in the overage that the account has for its running period.
+// isTrackedByAccount reports whether the request counts towards the grant account's overage for the current period.
 func (s settlement) isTrackedByAccount() bool {
 	return s.tracksOverageIn(&s.was.Limit) && s.was.Stamp() >= s.head.Since
 }
 
-// findCounterUsingGrants is findCounter for one whose overage is that of the account.
+// findCounterUsingGrants is like findCounter, but also requires that the grant account tracks the counter's
+// overage.
 func (s settlement) findCounterUsingGrants() bool {
 	return s.findCounter(true) && s.tracksOverageIn(&s.tx.v.Limit)
 }
 
-// refundUnits lowers the cost by some units, and returns by how much the counted usage of the request's period has changed.
+// refundUnits lowers the request's cost by units, and returns the change in the counted usage of the request's
+// period.
 func (s settlement) refundUnits(units int64) (change grants.Usage, err error) {
 	tx, last := s.tx, s.head.Last
 	paused := s.head.Supply().PausesIn(&s.was.Limit)
 	inLastPeriod := !paused && s.was.Stamp() >= last.Since && s.was.At < last.End
-	// The counter has the count of the request's window, even if an edit or the clock has moved that window.
+	// The counter still includes the request even if a policy edit or a clock change has moved the request's
+	// window.
 	inCounter := !inLastPeriod && !s.was.WindowEnded(tx.now) && !tx.wasResetSince(s.request, &s.was)
 	covered := s.unitsCoveredByAllowance(units, inCounter)
 	overage := min(units-covered, s.head.Overage)
@@ -61,13 +65,14 @@ func (s settlement) refundUnits(units int64) (change grants.Usage, err error) {
 		_, change, err = s.refund(fromCounter, coveredInCounter, limit.Taken{})
 	}
 	change.Used -= covered - coveredInCounter
-	if paused { // the overage of the period is that of other requests
+	if paused { // grants were suspended for this request, so the period's overage belongs to other requests
 		change.Used = -units
 	}
 	return change, err
 }
 
-// unitsCoveredByAllowance is grants.Usage.CoveredPart for the request. If the counter has lost the request, only the history knows the usage.
+// unitsCoveredByAllowance returns how many of the refunded units go back to the allowance: see
+// grants.Usage.CoveredPart. If the counter no longer includes the request, the usage comes from the history.
 func (s settlement) unitsCoveredByAllowance(units int64, inCounter bool) int64 {
 	tx := s.tx
 	allowance := view.Units(s.was.Limit)
@@ -86,8 +91,9 @@ func (s settlement) unitsCoveredByAllowance(units int64, inCounter bool) int64 {
 	return grants.Usage{Used: usageWithinAllowance(&row)}.CoveredPart(units, allowance, allowance)
 }
 
-// chargePausedGrants takes a higher cost off the kept units if they have paused since the request, so that the counter has not.
-// c is what that was charged, and becomes what the account was.
+// chargePausedGrants charges extra units directly to the grant account if grants have been suspended since the
+// request (see grants.Supply.PausesIn), so that charging the counter did not spend them. On entry c holds the
+// charge to the counter, and it is replaced by the charge to the account.
 func (s settlement) chargePausedGrants(units int64, c *usageDelta) {
 	if !s.isTrackedByAccount() || s.findCounterUsingGrants() {
 		return
@@ -103,9 +109,9 @@ func (s settlement) chargePausedGrants(units int64, c *usageDelta) {
 	c.late = false
 }
 
-// settlementAllowance returns the allowance for a higher final cost in a window, which is that of the counter or else of the
-// receipt. Under a billed policy that is the key's allowance of now. But a settlement names no tier and no address, so
-// where those matter it is at least that of the last check.
+// settlementAllowance returns the allowance against which a higher final cost is charged. window comes from the
+// counter, or else from the receipt. A billed policy uses the key's current allowance. A settlement carries no tier
+// or address, however, so where these could matter, the result is at least the allowance of the last check.
 func (k *quota) settlementAllowance(window limit.Params) int64 {
 	tx := k.tx
 	p := tx.policyOfCounter(k.key)
@@ -113,7 +119,7 @@ func (k *quota) settlementAllowance(window limit.Params) int64 {
 	switch {
 	case k.findCounter(true):
 		last = k.inCounter.Allowance(&window)
-	case p != nil && k.head.Total() > 0: // a receipt from below policy.OverageLevel includes the grants of its time
+	case p != nil && k.head.Total() > 0: // in a receipt written below policy.OverageLevel, the limit includes grants
 		last = min(last, tx.highestLimit(p, k.key))
 	}
 	if p == nil || !tx.isBilled(p) {

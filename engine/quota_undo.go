@@ -10,13 +10,16 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A key follows a new calendar at its next check, so a wrong edit leaves idle keys alone. An undo cannot wait for that check:
-// a key that stays in the wrong year would miss its renewal and its invoice. So the count, the grants and the history of a key
-// end with the period in which the change was undone. An undo is a rollback of the policy, or the end of an override.
+// In this file, an "undo" reverts a calendar change, by a policy rollback or by the end of an override.
 //
-// Readers and checks derive this from the time of the undo. applyCalendarUndo stores the result, before a later change replaces that time.
+// A calendar change applies lazily, at each key's next check, so a mistaken edit does not affect idle keys. An undo
+// cannot wait for the next check: a key left in a mistaken yearly window would miss its renewal and its invoice. A
+// key's count, grants and history period therefore end with the period in which the undo happened.
+//
+// Reads and checks derive this from the time of the undo. applyCalendarUndo stores the result before a later change
+// overwrites that time.
 
-// policyUndoneAt returns when an edit has brought back the calendar of p, unix ns of the wall clock, or 0. p may be nil.
+// policyUndoneAt returns when p's last calendar change was rolled back, in wall-clock unix ns, or 0. p may be nil.
 func policyUndoneAt(tx *Tx, p *Policy) int64 {
 	if p == nil {
 		return 0
@@ -28,8 +31,8 @@ func policyUndoneAt(tx *Tx, p *Policy) int64 {
 	return at
 }
 
-// pendingUndoTime returns the time of an undo that the counter, which was found, has not followed into a calendar window. The
-// time is unix ns of the wall clock, or 0 if there is no such undo.
+// pendingUndoTime returns the time of a calendar rollback that has not yet been applied to the counter in tx.v, in
+// wall-clock unix ns, or 0. window is the key's current calendar window.
 func (k *quota) pendingUndoTime(window *limit.Params) int64 {
 	tx := k.tx
 	stored := grants.WindowOf(tx.v.Kind, &tx.v.Limit)
@@ -43,7 +46,7 @@ func (k *quota) pendingUndoTime(window *limit.Params) int64 {
 		return 0
 	}
 	at, isUndo := p.LastCalendarEdit()
-	// An override may explain either window, and the end of a network's override is not stored.
+	// Ignore the rollback if either window may come from an override. The end of a network override is not stored.
 	isUndo = isUndo && current.HasPeriodOf(grants.Window{End: view.Period(p.Limit)}) && !mayHaveNetworkLimit(p, k.key)
 	if ended := k.findOverrideEnd().At - tx.calendarShift(); ended > 0 && ended >= at {
 		at = ended
@@ -55,14 +58,15 @@ func (k *quota) pendingUndoTime(window *limit.Params) int64 {
 	return at
 }
 
-// hasMissedRenewal reports whether the count of the counter, which was found, has ended before a calendar window because of an undo.
+// hasMissedRenewal reports whether the count in tx.v is obsolete, because its calendar was rolled back before the
+// given window began.
 func (k *quota) hasMissedRenewal(window *limit.Params) bool {
 	at := k.pendingUndoTime(window)
 	return at > 0 && at+k.tx.calendarShift() < view.Start(*window)
 }
 
-// savedCountsAfterUndo is findSavedCounts without the counts from before an undo, if the window w has begun since. A wrong billing day
-// would otherwise carry its count into the next month.
+// savedCountsAfterUndo returns the saved counts. If w began after a calendar rollback, it omits the counts from
+// before the rollback. Otherwise the count under a mistaken billing day would carry over into the next month.
 func (k *quota) savedCountsAfterUndo(w grants.Window) savedcount.Counts {
 	all := k.findSavedCounts()
 	if len(all) == 0 {
@@ -75,8 +79,9 @@ func (k *quota) savedCountsAfterUndo(w grants.Window) savedcount.Counts {
 	return slices.DeleteFunc(all, func(c savedcount.Count) bool { return max(c.In.Start, c.Next.Start) <= at })
 }
 
-// pendingGrantsUndo returns the time of an undo of p that the stored account has not followed, unix ns, or 0. period is the
-// key's period at that time. Overrides do not matter, because grants follow a standing one at once, and no temporary one.
+// pendingGrantsUndo returns the time of a calendar rollback of p that has not yet been applied to the grant
+// account, in unix ns, or 0. period is the key's period at that time. The end of an override is never pending,
+// because grants follow permanent overrides immediately and ignore temporary ones.
 func (k *quota) pendingGrantsUndo(p *Policy) (at int64, period grants.Window) {
 	tx := k.tx
 	at = policyUndoneAt(tx, p)
@@ -92,12 +97,12 @@ func (k *quota) pendingGrantsUndo(p *Policy) (at int64, period grants.Window) {
 	return at, period
 }
 
-// replayUndo moves the head into a period that is over, as a check at the time of the undo would have.
+// replayUndo moves k.head into a past period, as a check at the time of the calendar rollback would have done.
 func (k *quota) replayUndo(at int64, period grants.Window) {
 	h := &k.head
 	if at >= h.End {
 		h.EndPeriod(h.End)
-	} else if k.tx.now < h.End { // the undo may be undone in turn
+	} else if k.tx.now < h.End { // remember the period, in case the rollback is itself rolled back
 		h.Save(h.End, k.runningOverage(k.overage()), at)
 	}
 	if h.Saved.HasEnded(at) && h.Saved.Ended.IsDuring(period) {
@@ -107,14 +112,15 @@ func (k *quota) replayUndo(at int64, period grants.Window) {
 	k.stored = period
 }
 
-// historyEpoch is the Epoch of a ledger that is written under p now. The stamp tells whether a ledger has seen an undo.
+// historyEpoch returns the Epoch to store in a usage history written under p. It shows later whether a calendar
+// rollback has been applied to the history.
 func historyEpoch(p *Policy) int64 {
 	edited, _ := p.LastCalendarEdit()
 	return max(p.HistoryEpoch(), edited)
 }
 
-// applyUndoToHistory gives the last period of l the end that a request would have given it just after an undo, and reports whether
-// l has changed. p has the key's overrides.
+// applyUndoToHistory applies a pending calendar rollback to l, and reports whether l changed. The last period gets
+// the end that a request just after the rollback would have set. p must include the key's overrides.
 func applyUndoToHistory(tx *Tx, p *Policy, l *usagehistory.Ledger) bool {
 	at, isUndo := p.LastCalendarEdit()
 	if !isUndo || l.Epoch == 0 || l.Epoch >= at || l.Period.End <= at {
@@ -131,12 +137,13 @@ func applyUndoToHistory(tx *Tx, p *Policy, l *usagehistory.Ledger) bool {
 	if isHistoryComplete(l, p) {
 		l.Epoch = historyEpoch(p)
 	} else {
-		l.Epoch = 0 // the ledger has missed requests, and must keep saying so
+		l.Epoch = 0 // the history has missed requests, so keep it marked as incomplete
 	}
 	return true
 }
 
-// mayHavePendingUndo reports whether the key can be behind an undo of p, which may be nil. tx.v stays.
+// mayHavePendingUndo reports whether a calendar rollback may still have to be applied to the key. p may be nil. It
+// preserves tx.v.
 func (k *quota) mayHavePendingUndo(p *Policy) bool {
 	if p == nil || p.Kind != limit.KindCalendar {
 		return false

@@ -9,10 +9,12 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// This file ends an override whose period would outlast the key's own, such as a year under a monthly quota. That is an undo:
-// see quota_undo.go. Nothing is written when a temporary override expires, so its end is stored in advance, beside the saved counts.
+// This file handles the end of an override whose period outlasts the key's normal period, such as a yearly override
+// on a monthly quota. This is treated like a calendar rollback: see quota_undo.go. Nothing is written when a
+// temporary override expires, so its end time is stored in advance, with the saved counts.
 
-// endCalendarOverrides runs after the overrides of a key of p have changed.
+// endCalendarOverrides runs after a key's overrides change. If an override with a longer window has ended, it moves
+// the quota back to the normal window. It also stores when any such temporary override will end.
 func endCalendarOverrides(tx *Tx, p *Policy, key []byte, old, next *layers.Stack) {
 	if p.Kind != limit.KindCalendar || !tx.shardSupportsLevel(policy.UndoLevel) {
 		return
@@ -37,7 +39,8 @@ func changesCalendar(tx *Tx, p *Policy, old, next *layers.Stack) bool {
 	return p.Kind == limit.KindCalendar && (differs(tx.now) || differs(Forever-1))
 }
 
-// lastOverrideEnd returns the latest expiry of a layer whose window would outlast the window beneath, or the zero value.
+// lastOverrideEnd returns the latest expiry among the temporary overrides whose calendar window outlasts the window
+// that applies after them. It returns the zero value if there are none.
 func lastOverrideEnd(tx *Tx, p *Policy, s *layers.Stack) (end savedcount.OverrideEnd) {
 	for _, layer := range s.Layers {
 		if layer.Rule != policy.OtherLimit || layer.Until > limit.MaxTime {
@@ -52,7 +55,8 @@ func lastOverrideEnd(tx *Tx, p *Policy, s *layers.Stack) (end savedcount.Overrid
 	return end
 }
 
-// windowWithOverrides returns a key's window at one time, under the layers that last beyond another. Both are unix ns.
+// windowWithOverrides returns the key's calendar window that contains the time at, using only the overrides that
+// expire after the time beyond. Both times are in unix ns.
 func windowWithOverrides(tx *Tx, p *Policy, s *layers.Stack, beyond, at int64) grants.Window {
 	lasting := s.Clone()
 	lasting.Prune(&p.Policy, beyond)

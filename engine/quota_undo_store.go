@@ -2,15 +2,16 @@ package engine
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// This file stores what quota_undo.go derives.
+// This file writes the effects of a calendar rollback, which quota_undo.go computes, to a key's records.
 
-// pendingUndo says which records of a key are behind an undo.
+// pendingUndo says which of a key's records have not yet been updated for a calendar rollback.
 type pendingUndo struct {
 	history bool
 	quota   bool // the counter or the grants
 }
 
-// findPendingUndo looks at a key of p. Each settlement does so after an undo, so nothing is allocated.
+// findPendingUndo determines which of a key's records a calendar rollback has yet to update. After a rollback it
+// runs for every settlement, so it must not allocate.
 func findPendingUndo(tx *Tx, p *Policy, key []byte) (pending pendingUndo) {
 	overrides, _ := tx.effectiveOverrides(p, key, false)
 	by := new(*p)
@@ -38,14 +39,14 @@ func findPendingUndo(tx *Tx, p *Policy, key []byte) (pending pendingUndo) {
 	return pending
 }
 
-// findConvertibleCounter finds the key, and reports whether it is empty or has a running calendar window. A counter of another
-// algorithm may belong to THROTTLE, so only a check of the policy converts that.
+// findConvertibleCounter looks up the key, and reports whether it is empty or holds a current calendar window. A
+// counter of another algorithm may belong to THROTTLE, so only a check under the policy may convert it.
 func (k *quota) findConvertibleCounter() bool {
 	return k.findCounter(false) || k.tx.v.Kind == limit.None
 }
 
-// applyCalendarUndo stores what an undo means for a key of p, which may be nil. No keys may be locked together, because overrides of
-// networks are in other stripes.
+// applyCalendarUndo writes any pending calendar rollback to the records of a key of p. p may be nil. It must not
+// run under a multi-key lock, because network overrides are in other stripes.
 func applyCalendarUndo(tx *Tx, p *Policy, key []byte) {
 	k := quota{tx: tx, key: key}
 	if tx.preparing || !tx.ownsKey(key) || !k.mayHavePendingUndo(p) {

@@ -12,9 +12,9 @@ import (
 
 // How long receipts live, ns.
 const (
-	DefaultReceiptTTL = 30 * secondNs // what the server's commands use without a TTL
+	DefaultReceiptTTL = 30 * secondNs // used by the server's commands when no TTL is given
 	MaxReceiptTTL     = 24 * 60 * minuteNs
-	settledTTL        = 30 * secondNs // at least, from Settle on, so that a retry of that gets the same reply
+	settledTTL        = 30 * secondNs // minimum lifetime after Settle, so that a retried Settle gets the same reply
 )
 
 // Errors of a request with an ID, and of Settle. Nothing was changed.
@@ -24,10 +24,12 @@ var (
 	ErrFinalCost  = errors.New("the request with this ID is settled at another cost, which is final")
 )
 
-// errTooManyReceipts ends a script that would evict its own receipts. It is not ErrOOM, which a failure mode may turn into a pass.
+// errTooManyReceipts aborts a script that would evict its own receipts. It is distinct from ErrOOM, on which a
+// policy may fail open.
 var errTooManyReceipts = errors.New("one script or transaction leaves more receipts than an eighth of the memory limit holds: split it")
 
-// removeReceiptRecord is removeHidden for a record that counts against the bound of receipts, and returns its weight.
+// removeReceiptRecord is like removeHidden, for a record that counts towards the receipt memory limit. It returns
+// the bytes freed.
 func (tx *Tx) removeReceiptRecord(baseDB uint8, key []byte) int64 {
 	tx.removeHidden(baseDB, key)
 	weight := recordWeight(baseDB, key)
@@ -71,8 +73,8 @@ func (tx *Tx) putReceipt(name *receipt.Name, r *receipt.Receipt) {
 	}
 }
 
-// replyFromReceipt answers a request from its receipt, and reports whether it has. A block or a ban leaves it to the usual
-// decision, which denies it.
+// replyFromReceipt replies to a retried request from its stored receipt, and reports whether it did. For a blocked
+// or banned key it returns false, so that the normal decision denies the request.
 func (tx *Tx) replyFromReceipt(r *Request, m limit.Mode) (bool, error) {
 	p := r.Policy
 	if !r.mayHaveReceipt() || (p.Usual != nil && (r.Reason == ReasonBlocked || r.Reason == ReasonBanned) && !p.Shadow) {
@@ -80,7 +82,7 @@ func (tx *Tx) replyFromReceipt(r *Request, m limit.Mode) (bool, error) {
 	}
 	was, ok := tx.findReceipt(&r.receipt)
 	if !r.needsReceipt() && (!ok || was.Flags&receipt.Settled == 0) {
-		return false, nil // but after Settle, an attempt that was delayed would hold a lease that nobody releases
+		return false, nil // a lease heeds only a settled receipt, which stops a delayed retry from leaking a lease
 	}
 	if !ok {
 		if r.Caller != nil && networkInCounterKey(r.Key, r.Caller) == nil {
@@ -116,7 +118,7 @@ func (tx *Tx) replyFromReceipt(r *Request, m limit.Mode) (bool, error) {
 	return true, nil
 }
 
-// createReceipt files the receipt of a request that was just allowed.
+// createReceipt stores the receipt of a request that was just allowed.
 func (tx *Tx) createReceipt(r *Request, granted, taken int64) {
 	p := r.Policy
 	is := receipt.Receipt{
@@ -125,7 +127,7 @@ func (tx *Tx) createReceipt(r *Request, granted, taken int64) {
 	}
 	is.Limit = tx.chargedLimit(r, taken)
 	if r.quota != nil && supportsOverage(tx) {
-		view.SetUnits(&is.Limit, r.quota.head.Supply().Allowance(&is.Limit)) // the grants may change before it is settled
+		view.SetUnits(&is.Limit, r.quota.head.Supply().Allowance(&is.Limit)) // exclude grants, which may change before settlement
 	}
 	if r.Reason == ReasonExempt {
 		is.Flags |= receipt.Exempt | receipt.Waived
@@ -153,7 +155,7 @@ func (tx *Tx) chargedLimit(r *Request, taken int64) limit.Params {
 	}
 	tx.b.find(tx, r.Key, true)
 	if taken > 0 && tx.v.Kind != limit.None {
-		return tx.v.Limit // another caller's may have held
+		return tx.v.Limit // in a limit conflict, this may be another caller's limit
 	}
 	var q request
 	tx.initRequest(&q, r.Policy, 0, limit.Peek, nil)
@@ -178,7 +180,8 @@ func (tx *Tx) dropReceipt(key, id []byte) bool {
 	return true
 }
 
-// dropReceiptNetwork removes the string of a receipt that is Elsewhere, and returns its weight.
+// dropReceiptNetwork removes the record that names the network counter of a receipt with the Elsewhere flag. It
+// returns the bytes freed.
 func (tx *Tx) dropReceiptNetwork(name *receipt.Name) int64 {
 	tx.findHidden(codec.Receipts, name.Network())
 	return tx.removeReceiptRecord(codec.Receipts, name.Network())

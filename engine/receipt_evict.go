@@ -5,38 +5,39 @@ import (
 	"github.com/stint-dev/stint/engine/internal/receipt"
 )
 
-// Receipts and reset marks are the only records that are ever evicted. Losing one can make a retry count twice or leave
-// an estimate charged, but gives nobody a unit. Whoever decides chooses the victims and deletes them as any key, so
-// replicas agree.
+// Receipts and reset markers are the only records that are ever evicted. An eviction can make a retry count twice
+// or leave an estimated cost charged, but never grants extra units. The leader chooses the victims and deletes them
+// with ordinary writes, so replicas agree.
 //
-// The bound applies to the sum of these weights and not to the pages, because a page is freed only with its last record.
-// Each is in bytes, with the record's share of the index and the dirty list.
+// These constants are the weights of the records, in bytes, including their share of the index and the dirty list.
+// The receipt memory limit applies to the sum of the weights rather than to pages, because a page is freed only
+// with its last record.
 const (
 	receiptBytes     = 80
-	networkBytes     = 240 // of the string that names a network's counter
-	resetMarkerBytes = 56  // without its key
-	limitBytes       = 48  // of each different limit in a table
+	networkBytes     = 240 // a record that names a network's counter
+	resetMarkerBytes = 56  // excluding the key
+	limitBytes       = 48  // per distinct limit in a table
 
-	// requestBytes is the most that one request adds.
+	// requestBytes is the maximum weight that one request adds.
 	requestBytes = receiptBytes + networkBytes + limitBytes
-	// minReceiptMemory leaves room for the receipts of the largest request.
+	// minReceiptMemory is the lowest receipt memory limit. It fits the receipts of the largest request.
 	minReceiptMemory = 1024 * receiptBytes
 )
 
-// recordWeight is the weight of a record in a database of receipts or resets.
+// recordWeight returns the bytes that a receipt or reset marker record counts towards the receipt memory limit.
 func recordWeight(db uint8, key []byte) int64 {
 	switch {
 	case db >= codec.Resets:
-		return int64(resetMarkerBytes + len(key) + len(key)/3) // the largest slots are a third larger than their smallest record
+		return int64(resetMarkerBytes + len(key) + len(key)/3) // rounding up to a table slot's size adds up to a third
 	case len(key) == receipt.KeyBytes:
 		return receiptBytes
 	case len(key) > receipt.KeyBytes:
 		return networkBytes
 	}
-	return 0 // floors cannot be evicted, and there is at most one for each hash slot
+	return 0 // a slot-wide reset marker (floor) cannot be evicted, and there is at most one per hash slot
 }
 
-// maxReceiptMemory is the bound in bytes, or 0 if there is none.
+// maxReceiptMemory returns the memory limit for receipts in bytes, or 0 if there is none.
 func (ks *Keyspace) maxReceiptMemory() int64 {
 	if maxMemory := ks.budget.Max(); maxMemory > 0 {
 		return max(maxMemory/8, minReceiptMemory)
@@ -44,23 +45,26 @@ func (ks *Keyspace) maxReceiptMemory() int64 {
 	return 0
 }
 
-// receiptsOverLimit reports whether the receipts exceed their bound, with those of the transaction.
+// receiptsOverLimit reports whether receipts, including this transaction's pending ones, exceed their memory limit.
 func (tx *Tx) receiptsOverLimit() bool { return tx.receiptsExceed(16) }
 
-// receiptsNearLimit reports whether a new record may soon be needed as a victim.
+// receiptsNearLimit reports whether receipts are so close to their memory limit that a new record may soon have to
+// be evicted.
 func (tx *Tx) receiptsNearLimit() bool { return tx.receiptsExceed(15) }
 
-// receiptsFarOverLimit reports whether eviction cannot wait for a better victim.
+// receiptsFarOverLimit reports whether receipts are so far above their memory limit that eviction cannot wait for a
+// better victim.
 func (tx *Tx) receiptsFarOverLimit() bool { return tx.receiptsExceed(17) }
 
-// receiptsExceed compares the receipts with so many sixteenths of their bound.
+// receiptsExceed reports whether receipts use more than sixteenths/16 of their memory limit.
 func (tx *Tx) receiptsExceed(sixteenths int64) bool {
 	n := tx.ks.receipts.weight.Load() + tx.pendingReceiptBytes()
 	maxBytes := tx.ks.maxReceiptMemory()
 	return maxBytes > 0 && n > maxBytes+(sixteenths-16)*(maxBytes/16)
 }
 
-// deferEviction is evictReceipts for a transaction that must keep its locks until End.
+// deferEviction postpones evictReceipts until End in a direct transaction, which must keep its locks. An overlay
+// evicts immediately.
 func (tx *Tx) deferEviction(added int64) {
 	if tx.writesDirectly() {
 		tx.unevicted += added
@@ -69,24 +73,24 @@ func (tx *Tx) deferEviction(added int64) {
 	}
 }
 
-// evictReceipts runs after a transaction has added up to so many bytes. It evicts up to twice as many, so that the
-// receipts also follow a bound that was lowered.
+// evictReceipts enforces the receipt memory limit after a transaction has stored at most added bytes. It evicts up
+// to twice that amount, so that usage also converges on a limit that was lowered.
 func (tx *Tx) evictReceipts(added int64) {
 	if tx.AbandonProbe() {
-		return // the victims are shared, and the probe would use them up
+		return // a probe never commits, so it must not consume the shared eviction queue
 	}
 	left := 2 * (added + tx.unevicted)
 	tx.unevicted = 0
 	if !tx.receiptsOverLimit() {
 		return
 	}
-	if tx.inAtomic() { // Atomic must not lock other stripes, or run this twice
+	if tx.inAtomic() { // evict after the commit: Atomic must not lock other stripes, and may retry
 		ks, now := tx.ks, tx.now
 		tx.After(func() { ks.Begin(now).evictReceipts(added) })
 		return
 	}
 	defer tx.Select(tx.db)
-	// Each search must follow some progress, or one that finds only stale victims would repeat for ever.
+	// Search again only after an eviction has succeeded. Otherwise, finding only stale victims would loop forever.
 	for search := true; left > 0 && tx.receiptsOverLimit() && !tx.isEvictionExhausted(); {
 		tx.b.releaseLocks()
 		v, ok := tx.ks.receipts.victims.next(tx, &search)
@@ -102,12 +106,13 @@ func (tx *Tx) evictReceipts(added int64) {
 	tx.b.releaseLocks()
 }
 
-// mayEvict reports whether a record is this shard's. Those of a slot that is moving in or has moved out are not.
+// mayEvict reports whether this shard owns the record. It does not own records in a slot that is migrating in or
+// has migrated out.
 func (tx *Tx) mayEvict(db uint8, key []byte) bool {
 	return tx.owns == nil || tx.owns.Slots.Has(SlotOf(db, key))
 }
 
-// evict returns the bytes that it has freed: 0 if the victim has gone or changed.
+// evict deletes a victim and returns the bytes freed, or 0 if the record has since been removed or changed.
 func (tx *Tx) evict(v victim) (freed int64) {
 	if v.key != nil {
 		if !tx.mayEvict(codec.Resets, v.key) {
@@ -115,7 +120,7 @@ func (tx *Tx) evict(v victim) (freed int64) {
 		}
 		return tx.evictResetMarker(v)
 	}
-	name := &tx.scratch().name // the backing would make v's escape
+	name := &tx.scratch().name // use a copy, so that v does not escape to the heap
 	*name = v.name
 	r, live := tx.findReceipt(name)
 	switch {
@@ -128,7 +133,7 @@ func (tx *Tx) evict(v victim) (freed int64) {
 		tx.ks.receipts.victims.lastOpen.Store(tx.Wall(tx.now))
 	}
 	freed = tx.removeReceiptRecord(codec.Receipts, name.Key())
-	if v.elsewhere && r.Flags&receipt.Settled == 0 { // Settle has dropped it
+	if v.elsewhere && r.Flags&receipt.Settled == 0 { // for a settled receipt, Settle has already removed the network record
 		freed += tx.dropReceiptNetwork(name)
 	}
 	return freed

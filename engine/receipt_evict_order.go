@@ -14,21 +14,23 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// victimClass orders records by the harm of losing them. A flood of one class never displaces a higher one.
+// victimClass ranks records by the harm of evicting them, lowest first. A flood of records in one class never
+// evicts a higher class.
 type victimClass uint8
 
 const (
 	classExpired     victimClass = iota
-	classSettled                 // or cancelled: it only stops a delayed attempt
-	classResetMarker             // its floor withholds refunds from counters, but no retry counts twice and no history changes
-	classUnbilled                // open, under a policy that is not billed
-	classJustSettled             // or cancelled, under a billed policy, for 30 s: it protects a bill, but only if an attempt still arrives
-	classBilled                  // open, under a billed policy
+	classSettled                 // settled or cancelled receipt; only guards against a delayed retry
+	classResetMarker             // eviction may suppress refunds, but causes no double charge and changes no history
+	classUnbilled                // unsettled receipt of a policy that is not billed
+	classJustSettled             // billed receipt settled or cancelled in the last 30 s; matters only if a retry still arrives
+	classBilled                  // unsettled receipt of a billed policy
 )
 
-// evictionRank is the order of eviction. Within a class, receipts go by their expiry. Marks go by their age, because the floor of
-// an older one affects fewer requests. So do settled receipts: otherwise, old ones with a long TTL would displace each one
-// that was just settled, and whose retries are still under way.
+// evictionRank orders records for eviction, by class and then by time. Unsettled receipts are ordered by expiry.
+// Reset markers are ordered by age, because evicting an older marker affects fewer requests. Settled receipts are
+// also ordered by age: otherwise old receipts with a long TTL would displace newly settled ones, whose retries are
+// still in flight.
 type evictionRank struct {
 	class victimClass
 	time  int64 // unix ns
@@ -38,15 +40,15 @@ func (r evictionRank) compare(other evictionRank) int {
 	return cmp.Or(cmp.Compare(r.class, other.class), cmp.Compare(r.time, other.time))
 }
 
-// victim is only a hint: the record is looked up again.
+// victim is a candidate for eviction. It may be stale, so evict looks the record up again.
 type victim struct {
 	evictionRank
-	at   int64  // of the request or the reset; 0 if it has expired
-	key  []byte // of a mark; nil for a receipt
+	at   int64  // time of the request or the reset; 0 if the record has expired
+	key  []byte // key of a reset marker; nil for a receipt
 	name receipt.Name
 	db   uint8
 
-	elsewhere bool // the receipt has that flag
+	elsewhere bool // the receipt has the flag receipt.Elsewhere
 }
 
 func compareVictims(a, b victim) int { return a.compare(b.evictionRank) }
@@ -59,7 +61,7 @@ func newReceiptVictim(db uint8, r *receipt.Receipt, now int64) victim {
 	class := classUnbilled
 	settled := r.Flags&receipt.Settled != 0
 	switch {
-	case settled && r.IsBilled() && now < r.At+settledTTL: // a frozen node may hold a copy of a request that was resent
+	case settled && r.IsBilled() && now < r.At+settledTTL: // a stalled node may still deliver a duplicate of the request
 		return victim{evictionRank: evictionRank{classJustSettled, r.At}, at: r.At, db: db}
 	case settled:
 		return victim{evictionRank: evictionRank{classSettled, r.At}, at: r.At, db: db}
@@ -71,7 +73,7 @@ func newReceiptVictim(db uint8, r *receipt.Receipt, now int64) victim {
 	return victim{evictionRank: evictionRank{class, r.Until}, at: r.At, db: db, elsewhere: r.Flags&receipt.Elsewhere != 0}
 }
 
-// newVictim ranks a record of a database of receipts or resets, and reports whether it can be a victim.
+// newVictim ranks a receipt or reset marker for eviction. ok is false if the record cannot be evicted.
 func newVictim(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
 	owner := (db - codec.Receipts) % Databases
 	var until int64
@@ -90,26 +92,27 @@ func newVictim(db uint8, value *limit.Value, now int64) (v victim, ok bool) {
 	return v, ok
 }
 
-// isCurrentMarker reports a mark of this instant. It cannot be evicted, because it orders the requests that follow in it.
+// isCurrentMarker reports whether v is a reset marker written at the current timestamp. Such a marker cannot be
+// evicted, because later requests with the same timestamp need it to be ordered after the reset.
 func (v *victim) isCurrentMarker(now int64) bool { return v.class == classResetMarker && v.at >= now }
 
 // A search for victims reads whole stripes until it has seen victimSample records, and keeps the first sixteenth in
-// the order of eviction. Stripes are chosen by a hash, so they are a fair sample.
+// the order of eviction. Keys are assigned to stripes by hash, so the sample is unbiased.
 const (
 	victimSample  = 1 << 15
 	victimShare   = 16
-	victimListTTL = secondNs // then they are searched again, because others have expired since
+	victimListTTL = secondNs // an older list is rebuilt, because more records will have expired
 )
 
-// evictionQueue are the next records to evict.
+// evictionQueue holds the next receipts and reset markers to evict.
 type evictionQueue struct {
-	mu     sync.Mutex // taken before the lock of a stripe
-	list   []victim   // of the last search; the next one last
-	found  int64      // when, unix ns
+	mu     sync.Mutex // lock order: before any stripe lock
+	list   []victim   // result of the last search, with the next victim at the end
+	found  int64      // time of the last search, unix ns
 	stripe int        // where the next search begins
 
-	// unscannedClass is the lowest class that the last search has seen, if it has left out some stripes. They probably have
-	// more of it. Otherwise it is the highest class.
+	// unscannedClass estimates the lowest class in the stripes that the last search skipped, as the lowest class
+	// that the search saw. If no stripe was skipped, it is the highest class.
 	unscannedClass victimClass
 
 	recent recentVictims
@@ -117,7 +120,8 @@ type evictionQueue struct {
 	lastOpen atomic.Int64 // when an open receipt was last evicted, unix ns of the wall clock
 }
 
-// next searches only if search is set, and then clears it. No stripe may be locked.
+// next returns the next victim. It may refill the queue only if *search is true, and then sets *search to false.
+// The caller must not hold a stripe lock.
 func (s *evictionQueue) next(tx *Tx, search *bool) (v victim, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,7 +150,8 @@ func (s *evictionQueue) next(tx *Tx, search *bool) (v victim, ok bool) {
 	return v, true
 }
 
-// needsRefill reports whether the list is used up or old, or would give up a bill that other stripes can probably spare.
+// needsRefill reports whether the list is empty or stale, or would evict a billed receipt although unscanned
+// stripes probably have better victims.
 func (s *evictionQueue) needsRefill(now int64) bool {
 	if len(s.list) == 0 || now-s.found > victimListTTL {
 		return true
@@ -209,11 +214,11 @@ func (s *evictionQueue) refill(tx *Tx) {
 // maxRecentVictims bounds recentVictims. At that size, the half that would be evicted last is forgotten.
 const maxRecentVictims = 2 * victimSample / victimShare
 
-// recentVictims are the records that were written near the bound. A search misses those that come after it or are not
-// committed yet, so without them a flood would use up the list, down to the billed receipts in it. With them, a new
-// record displaces nothing that ranks above itself.
+// recentVictims holds the records written while receipts were near their memory limit. A search misses uncommitted
+// and later records, so without this heap a flood would exhaust the search's list, including its billed receipts.
+// With the heap, a new record never displaces a record of higher rank.
 type recentVictims struct {
-	mu   sync.Mutex // no other lock is taken under it
+	mu   sync.Mutex // leaf lock: no other lock is taken while it is held
 	heap []victim   // a binary min-heap; container/heap would allocate each element
 }
 
@@ -237,7 +242,7 @@ func (r *recentVictims) hasBelow(bound evictionRank) bool {
 	return len(r.heap) > 0 && r.heap[0].compare(bound) < 0
 }
 
-// popIfBelow removes the first victim, if that ranks below bound.
+// popIfBelow removes and returns the lowest-ranked victim if its rank is below bound.
 func (r *recentVictims) popIfBelow(bound evictionRank) (v victim, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

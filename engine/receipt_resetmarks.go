@@ -10,22 +10,24 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A counter can lose the units of a request early: it is deleted, or converted to a limit that frees them sooner. Settle
-// would then take them off what other requests have used since. So either leaves a reset mark, and Settle gives nothing
-// back to requests before the mark.
+// A counter loses a request's units early if it is deleted, or converted to a limit that frees them sooner. A
+// refund by Settle would then be subtracted from the usage of later requests. Both events therefore store a reset
+// marker, and Settle refunds nothing for requests older than the marker.
 //
-// A mark is a number in a hidden database, under the counter's own key and so in its stripe. It lives until the units
-// would have been freed anyway, or until all receipts have expired. It counts against the bound of receipts. Evicting it
-// must not create units, so that raises the floor of its hash slot, which is a mark for all keys of the slot.
+// A marker is a timestamp in a hidden database, under the same key as the counter and so in the same stripe. It
+// lives until the units would have been freed anyway, or until all receipts have expired, and counts towards the
+// receipt memory limit. Evicting a marker must not allow a wrong refund, so eviction raises the "floor" of its hash
+// slot: a marker that applies to all keys in the slot.
 
-// markReset runs before the value that was found is deleted or overwritten. Afterwards that is found again.
+// markReset stores a reset marker, if one is needed, before the counter in tx.v is deleted or overwritten. It
+// leaves the transaction's cursor on the counter.
 func (tx *Tx) markReset(key []byte) {
 	if until := tx.refundableUntil(); until > 0 {
 		tx.putResetMarker(key, until)
 	}
 }
 
-// refundableUntil returns until when a receipt may take units off the value that was found, unix ns, or 0.
+// refundableUntil returns the latest time at which settling a receipt could refund units to tx.v, in unix ns, or 0.
 func (tx *Tx) refundableUntil() int64 {
 	switch tx.v.Kind {
 	case limit.None, limit.KindNumber, limit.KindData, limit.KindLeases, limit.KindLayers:
@@ -37,8 +39,9 @@ func (tx *Tx) refundableUntil() int64 {
 	return 0
 }
 
-// resetMarkerExpiry returns how long a mark must live if the value that was found gets another algorithm or limit, unix
-// ns, or 0 if it keeps all units for at least as long as before. ceiling is that of limit.Request.
+// resetMarkerExpiry returns the expiry, in unix ns, of the reset marker needed when tx.v is converted to another
+// algorithm or limit. It returns 0 if no marker is needed, as when the new limit keeps all used units at least as
+// long as the old one. ceiling is limit.Request.Ceiling.
 func (tx *Tx) resetMarkerExpiry(k limit.Kind, to limit.Params, ceiling int64) (until int64) {
 	until = tx.refundableUntil()
 	if until == 0 || tx.v.Kind.Algorithm() != k {
@@ -52,7 +55,7 @@ func (tx *Tx) resetMarkerExpiry(k limit.Kind, to limit.Params, ceiling int64) (u
 		keeps = view.End(to) >= min(until, view.End(from)) && limit.CalendarLimitOf(to).Convert(1, limit.CalendarLimitOf(from), tx.now) == 1
 	default:
 		keeps = limitconflict.Window(k, to) >= limitconflict.Window(k, from)
-		if ceiling > 0 { // the bucket keeps its tokens, and not their share
+		if ceiling > 0 { // a bucket with tiers preserves its token count, not its used fraction
 			keeps = view.Units(from) <= ceiling && !limit.BucketLimitOf(to).Faster(limit.BucketLimitOf(from))
 		}
 	}
@@ -62,10 +65,10 @@ func (tx *Tx) resetMarkerExpiry(k limit.Kind, to limit.Params, ceiling int64) (u
 	return until
 }
 
-// putResetMarker marks a counter as reset now, and finds it again.
+// putResetMarker records that the key's counter was reset now, and looks up the counter again.
 func (tx *Tx) putResetMarker(key []byte, until int64) {
 	last := tx.findResetMarker(codec.Resets, key)
-	mark := max(tx.now, last+1) // a batch may reset it several times in one instant
+	mark := max(tx.now, last+1) // a batch may reset a counter several times at one timestamp
 	tx.advanceResetMarker(codec.Resets, key, mark, until)
 	if tx.receiptsNearLimit() {
 		v := newMarkerVictim(tx.db, mark)
@@ -80,26 +83,29 @@ func (tx *Tx) putResetMarker(key []byte, until int64) {
 	tx.b.find(tx, key, true)
 }
 
-// findResetMarker returns a mark or a floor, about its time in unix ns, or 0.
+// findResetMarker returns the stamp of a key's or a slot's reset marker, or 0. The stamp is approximately the reset
+// time in unix ns.
 func (tx *Tx) findResetMarker(baseDB uint8, key []byte) int64 {
 	tx.findHidden(baseDB, key)
 	return view.MarkOf(&tx.v).At
 }
 
-// advanceResetMarker raises the mark or floor that findResetMarker has just looked for.
+// advanceResetMarker raises the stamp and the expiry of the marker that findResetMarker has just looked up.
 func (tx *Tx) advanceResetMarker(baseDB uint8, key []byte, mark, until int64) {
 	old := view.MarkOf(&tx.v)
 	tx.v = view.Mark{At: max(old.At, mark), Until: max(old.Until, until, mark+1, tx.now+1)}.Value()
 	tx.putHidden(baseDB, key)
 }
 
-// wasResetSince reports whether the counter of r may have lost the units of its receipt.
+// wasResetSince reports whether r's counter may have been reset since the receipt was created, and so may no longer
+// include the receipt's units.
 func (tx *Tx) wasResetSince(r *Request, was *receipt.Receipt) bool {
 	mark := max(tx.findResetMarker(codec.Resets, r.Key), tx.findResetMarker(codec.Receipts, r.receipt.Floor()))
 	return mark > 0 && mark >= was.Stamp()
 }
 
-// evictResetMarker replaces a mark with the floor of its slot, and returns the bytes that this frees.
+// evictResetMarker merges a key's reset marker into the marker for its whole hash slot, deletes it, and returns the
+// bytes freed.
 func (tx *Tx) evictResetMarker(v victim) int64 {
 	mark := tx.findResetMarker(codec.Resets, v.key)
 	if mark != v.at {
@@ -111,7 +117,7 @@ func (tx *Tx) evictResetMarker(v victim) int64 {
 		*floor = receipt.NameOf(v.key, nil)
 		tx.findResetMarker(codec.Receipts, floor.Floor())
 		tx.advanceResetMarker(codec.Receipts, floor.Floor(), mark, until)
-		if tx.findResetMarker(codec.Resets, v.key) != mark { // its stripe was unlocked
+		if tx.findResetMarker(codec.Resets, v.key) != mark { // check again, because the marker's stripe was unlocked meanwhile
 			return 0
 		}
 	}

@@ -12,16 +12,17 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Settle sets the final cost, 0 … limit.MaxUnits, of the request with that ID under key, once. It reports false if
-// there is no such receipt. It releases a lease with that ID, whatever the cost.
+// Settle sets the final cost, 0 … limit.MaxUnits, of the request with the given ID under key. A request can be
+// settled only once. Settle returns false if there is no such receipt. If the ID names a lease, the lease is
+// released regardless of the cost.
 //
-// A cancel may overtake its request. So a cost of 0 for an unknown ID, or any cost for an unknown lease, makes that
-// request ErrSettled for the next 30 s. The ID stays unknown to Settle.
+// A cancellation may arrive before its request. So after a cost of 0 for an unknown ID, or any cost for an unknown
+// lease, a request with that ID fails with ErrSettled for the next 30 s. Settle still reports the ID as unknown.
 //
-// A lower cost gives back what has not refilled already, as Refund does for a known request, and nothing if the counter
-// was deleted since, or converted to a limit that frees units sooner. A higher one is charged as with limit.Force. If
-// the request's window has ended, only the history changes, except that a lower cost returns kept units. The receipt has all
-// that this takes, so the policy may have been edited or deleted.
+// A lower cost refunds the units that have not already refilled, like Refund. Nothing is refunded if the counter
+// has since been deleted, or converted to a limit that frees units sooner. A higher cost is charged as with
+// limit.Force. If the request's window has ended, only the history changes, except that a lower cost returns kept
+// units. The receipt holds all the data needed, so Settle works even if the policy was edited or deleted.
 //
 // Errors: ErrFinalCost, ErrOOM, ErrKey, ErrLevel, ErrTooLarge, ErrWrongType. After an error nothing has changed.
 func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
@@ -49,14 +50,15 @@ func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
 	if !known {
 		tx.tallyReceipts(receiptTally{unknown: 1})
 	}
-	tx.evictReceipts(requestBytes) // that of a lease or a cancel is new
+	tx.evictReceipts(requestBytes) // settling a lease or cancelling an unknown ID adds a receipt
 	return known, nil
 }
 
 // errOtherCounter tells Settle that it has locked the wrong counter.
 var errOtherCounter = errors.New("the receipt is of another counter")
 
-// receiptCounterKey returns the key of the counter of a receipt that is Elsewhere, or nil if that has just been evicted.
+// receiptCounterKey returns the key of the network counter that a receipt with the Elsewhere flag was charged to,
+// or nil if the receipt has just been evicted.
 func (tx *Tx) receiptCounterKey(key []byte, name *receipt.Name) []byte {
 	db := tx.selectHiddenDB(codec.Receipts)
 	v, found, err := tx.Open(name.Network(), data.String)
@@ -95,7 +97,7 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 	case was.Flags&receipt.Elsewhere != 0 && r.Caller == nil:
 		return false, errOtherCounter
 	case was.Flags&receipt.Elsewhere == 0 && r.Caller != nil:
-		return false, nil // it was evicted between the two steps, and this is another request's
+		return false, nil // the receipt was evicted between Settle's two lookups, and this one belongs to another request
 	}
 	if err := tx.checkCanStoreReceipt(); err == ErrTooLarge {
 		return false, err
@@ -112,7 +114,7 @@ func (tx *Tx) settleReceipt(one []Request) (known bool, err error) {
 	return true, nil
 }
 
-// settleCounter gives the counter the final cost of a request, and returns what its history must get.
+// settleCounter applies a request's final cost to the counter, and returns the correction for the usage history.
 func (tx *Tx) settleCounter(r *Request, was *receipt.Receipt) (c usageDelta, err error) {
 	c = usageDelta{units: r.Cost - was.Granted(), settled: r.Cost, exempt: was.Flags&receipt.Exempt != 0}
 	more, ended := r.Cost-was.Taken, was.WindowEnded(tx.now)
@@ -133,7 +135,8 @@ func (tx *Tx) settleCounter(r *Request, was *receipt.Receipt) (c usageDelta, err
 	return c, err
 }
 
-// settleUnknownID stores a cancel, if r is one, for a request that may still arrive. A repeated one lasts anew.
+// settleUnknownID handles a settlement that has no receipt. If r is a cancellation, it stores a tombstone, because
+// the request may still arrive. Repeating the cancellation renews the tombstone's TTL.
 func (tx *Tx) settleUnknownID(r *Request, hasLeases bool) error {
 	p := tx.policyOfCounter(r.Key)
 	isLease := hasLeases || (p != nil && p.Kind == limit.KindLeases)
@@ -148,8 +151,8 @@ func (tx *Tx) settleUnknownID(r *Request, hasLeases bool) error {
 	return nil
 }
 
-// markSettled stores the receipt as settled at the cost of r. One that is billed keeps its TTL, because a network may deliver a
-// copy of the request long after its settlement.
+// markSettled stores the receipt as settled at r.Cost. A billed receipt keeps its original TTL, because the network
+// may deliver a duplicate of the request long after its settlement.
 func (tx *Tx) markSettled(r *Request, is *receipt.Receipt) {
 	if !is.IsBilled() {
 		is.Until = 0
@@ -162,8 +165,9 @@ func (tx *Tx) markSettled(r *Request, is *receipt.Receipt) {
 	tx.tallyReceipts(receiptTally{settled: 1})
 }
 
-// counterWindowCovers reports whether an edit has given the counter a window that covers a request whose own has ended. The
-// counter may have begun only after that end, so this does not show that it has the request's units to give back.
+// counterWindowCovers reports whether the counter's current window covers a request whose original window has
+// ended, which can happen after a policy edit. It does not justify a refund, because the counter may have been
+// created after the original window ended.
 func (tx *Tx) counterWindowCovers(key []byte, r receipt.Receipt) bool {
 	tx.b.find(tx, key, true)
 	old, oldKind := r.Limit, r.Kind
@@ -173,7 +177,7 @@ func (tx *Tx) counterWindowCovers(key []byte, r receipt.Receipt) bool {
 		return !r.WindowEnded(tx.now)
 	case limit.KindCalendar:
 		w := limit.CalendarLimitOf(r.Limit)
-		if oldKind == limit.KindCalendar { // a billing day carries the count into a month that begins after the request
+		if oldKind == limit.KindCalendar { // a new billing day can carry the count into a month that begins after the request
 			was := limit.CalendarLimitOf(old)
 			return tx.now < w.End && w.Start < was.End && w.Convert(1, was, was.End-1) == 1
 		}
@@ -182,8 +186,9 @@ func (tx *Tx) counterWindowCovers(key []byte, r receipt.Receipt) bool {
 	return false
 }
 
-// chargeExtraCost adds units to a request whose window has not ended. The counter keeps the limit that it has by now; one
-// that has expired comes back with that of the receipt. counted is set for a calendar window.
+// chargeExtraCost charges additional units for a request whose window has not ended. An existing counter keeps its
+// current limit, and an expired counter is recreated with the receipt's limit. *counted is set only for a calendar
+// window.
 func (tx *Tx) chargeExtraCost(key []byte, r *receipt.Receipt, units int64, counted *grants.Usage) error {
 	tx.b.find(tx, key, true)
 	v := &tx.v
@@ -192,8 +197,8 @@ func (tx *Tx) chargeExtraCost(key []byte, r *receipt.Receipt, units int64, count
 	case kind == limit.KindNumber || kind == limit.KindData:
 		return ErrWrongType
 	case kind == limit.KindLeases:
-		return nil // the policy limits concurrency by now, so no usage carries over
-	case kind == limit.None, kind == limit.KindCalendar && tx.now >= view.End(under): // a ban can keep an ended window
+		return nil // the policy has become a concurrency limit, so no usage carries over
+	case kind == limit.None, kind == limit.KindCalendar && tx.now >= view.End(under): // a ban can keep an ended window stored
 		kind, under = r.Kind, r.Limit
 	}
 	if r.Kind == limit.KindSliding && kind == r.Kind {
@@ -217,8 +222,8 @@ func (tx *Tx) chargeExtraCost(key []byte, r *receipt.Receipt, units int64, count
 	return err
 }
 
-// chargePreviousWindow adds units to the window before the current one, which began at start, of the sliding window that was
-// found. They fade with the rest of that window.
+// chargePreviousWindow adds units to the previous window of the sliding-window counter in tx.v. start is when the
+// previous window began. The units decay with the rest of that window's count.
 func (tx *Tx) chargePreviousWindow(key []byte, under limit.Params, start, units int64) error {
 	v := &tx.v
 	s := v.Sliding()
@@ -234,7 +239,8 @@ func (tx *Tx) chargePreviousWindow(key []byte, under limit.Params, start, units 
 	return tx.storeCounter(key, v.Kind, under)
 }
 
-// refundReceiptUnits takes units of a request off its counter, which has not been reset since, as far as they have not refilled.
+// refundReceiptUnits refunds a request's units to its counter, except for units that have already refilled. The
+// counter must not have been reset since the request.
 func (tx *Tx) refundReceiptUnits(key []byte, r *receipt.Receipt, units int64) error {
 	tx.b.find(tx, key, true)
 	is, of := tx.v.Limit, limit.Taken{Age: max(tx.now-r.At, 0), Units: r.Taken}
@@ -242,8 +248,8 @@ func (tx *Tx) refundReceiptUnits(key []byte, r *receipt.Receipt, units int64) er
 	case tx.v.Kind.Algorithm() != r.Kind:
 		return nil
 	case r.Kind <= limit.KindLeak && is != r.Limit:
-		// An edit keeps the used share of a bucket, so the units have shrunk with the capacity. That share has not
-		// refilled faster than under the old limit.
+		// Changing a bucket's limit preserves its used fraction, so the request's units have shrunk with the
+		// capacity. The old limit gives an upper bound on how fast that fraction has refilled.
 		old := limit.BucketLimitOf(r.Limit)
 		alone, _ := old.Decide(limit.Bucket{}, r.Taken, limit.Force, r.At)
 		left := max(old.Capacity-old.Look(alone, tx.now).Remaining-min(of.Age, 1), 0)
@@ -256,7 +262,7 @@ func (tx *Tx) refundReceiptUnits(key []byte, r *receipt.Receipt, units int64) er
 	return err
 }
 
-// scaleDown is units·to/from, rounded down, if to is lower.
+// scaleDown returns units*to/from, rounded down, but never more than units.
 func scaleDown(units, to, from int64) int64 {
 	if to >= from {
 		return units

@@ -9,13 +9,13 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// receiptTracker is what a keyspace knows of its receipts besides their tables.
+// receiptTracker holds the memory accounting, statistics and eviction queue for a keyspace's receipts.
 type receiptTracker struct {
-	budget *table.Budget // only counts; the bound applies to weight
+	budget *table.Budget // measures table memory but sets no limit; the limit applies to weight
 	weight atomic.Int64  // bytes: see recordWeight
 	byDB   [codec.Ledgers - codec.Receipts]struct{ weight, records atomic.Int64 }
 
-	until atomic.Int64 // no receipt lives longer, unix ns
+	until atomic.Int64 // upper bound on the expiry of all receipts, unix ns
 
 	repeats, settled, unknown, evictedOpen, evictedSettled atomic.Int64
 	lastEviction                                           atomic.Int64
@@ -23,7 +23,7 @@ type receiptTracker struct {
 	victims evictionQueue
 }
 
-// installTableHooks makes the table of a database of receipts or resets count here.
+// installTableHooks sets the options that make a table of receipts or reset markers report its size to r.
 func (r *receiptTracker) installTableHooks(db uint8, o *table.Options) {
 	o.Budget, o.Recycle = r.budget, true
 	o.CountLimits = func(n int32) { r.addWeight(db, int64(n)*limitBytes, 0) }
@@ -43,7 +43,8 @@ func (r *receiptTracker) addWeight(db uint8, weight, records int64) {
 	r.weight.Add(weight)
 }
 
-// recordCount counts those of the databases from first on: receipts or marks, with expired ones.
+// recordCount returns the number of receipts or reset markers, including expired ones. baseDB is codec.Receipts or
+// codec.Resets.
 func (r *receiptTracker) recordCount(baseDB int) (n int64) {
 	for db := range Databases {
 		n += r.byDB[baseDB-codec.Receipts+db].records.Load()
@@ -51,37 +52,39 @@ func (r *receiptTracker) recordCount(baseDB int) (n int64) {
 	return n
 }
 
-// resetDB forgets the records of a database. The caller holds all locks.
+// resetDB zeroes the counts of a flushed database. The caller must hold all stripe locks.
 func (r *receiptTracker) resetDB(db int) {
 	part := &r.byDB[db-codec.Receipts]
 	part.records.Store(0)
 	r.weight.Add(-part.weight.Swap(0))
 }
 
-// receiptTally is what a transaction has done with receipts.
+// receiptTally holds one transaction's changes to the receipt statistics.
 type receiptTally struct {
 	added int64 // bytes; negative after evictions
 
 	repeats, settled, unknown, evictedOpen, evictedSettled int64
 }
 
-// ReceiptStats has the counts of receipts. Events count in the process that has decided them, since its start.
+// ReceiptStats holds statistics about receipts. The event counts cover only the requests that this process has
+// decided since it started.
 type ReceiptStats struct {
-	Stored  int64 // with expired ones that are not swept yet
-	Size    int64 // bytes that count against MaxSize: 80 a receipt, and what goes with them
+	Stored  int64 // number of receipts, including expired ones not yet swept
+	Size    int64 // bytes that count against MaxSize: 80 per receipt, plus auxiliary records
 	MaxSize int64 // an eighth of Options.MaxMemory; 0: no bound
-	Memory  int64 // bytes of their tables, which are no part of Stats.Memory
+	Memory  int64 // bytes used by the receipt tables; not included in Stats.Memory
 
 	Repeats int64 // requests that were answered from their receipt
-	Settled int64 // costs that were made final, without retries
+	Settled int64 // settled requests, not counting retried settlements
 	Unknown int64 // calls of Settle for an ID that is unknown or expired
 
-	// Receipts that were evicted before their time, and when the last one was: unix ns of the wall clock, or 0.
+	// Numbers of unsettled and settled receipts evicted before they expired, and the time of the last eviction in
+	// wall-clock unix ns, or 0.
 	EvictedOpen, EvictedSettled int64
 	LastEviction                int64
 }
 
-// ReceiptStats takes no lock.
+// ReceiptStats returns the statistics about receipts. It takes no lock.
 func (ks *Keyspace) ReceiptStats() ReceiptStats {
 	r := &ks.receipts
 	return ReceiptStats{
@@ -107,7 +110,8 @@ func (r *receiptTracker) addTally(t *receiptTally, wall int64) {
 	}
 }
 
-// trackExpiry must see every value that is stored. The second that it adds keeps the shared word from being written often.
+// trackExpiry raises r.until to cover v if v is a receipt. It must be called for every stored value that may be a
+// receipt. It adds a second of slack, so that the shared atomic is rarely written.
 func (r *receiptTracker) trackExpiry(v *limit.Value) {
 	for v.Kind == limit.KindReceipt {
 		if was := r.until.Load(); v.Ban <= was || r.until.CompareAndSwap(was, min(v.Ban+secondNs, limit.MaxBan)) {
@@ -116,12 +120,14 @@ func (r *receiptTracker) trackExpiry(v *limit.Value) {
 	}
 }
 
-// settledSample is how many records of a database ReceiptPressure reads. Their keys are hashes, so it is a fair sample.
+// settledSample is the number of receipts per database that ReceiptPressure samples. Their keys are hashes, so the
+// sample is unbiased.
 const settledSample = 2048
 
-// ReceiptPressure tells a bound that is too low from one that settled receipts fill, as they do under a billed policy.
-// settled estimates the bytes of ReceiptStats.Size that are evicted before any open receipt. lastOpenEviction is unix ns of
-// the wall clock, or 0.
+// ReceiptPressure helps to tell whether the receipt memory limit is too low, or is merely filled by settled
+// receipts, which is normal under a billed policy. settled estimates the bytes of ReceiptStats.Size that would be
+// evicted before any unsettled receipt. lastOpenEviction is when an unsettled receipt was last evicted, in
+// wall-clock unix ns, or 0.
 func (ks *Keyspace) ReceiptPressure() (settled, lastOpenEviction int64) {
 	tx := ks.Begin(0)
 	defer tx.End()

@@ -5,12 +5,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// firstCellTime is the lowest number that is taken for a time of redis-cell: September 2001, in unix ns.
+// firstCellTime is the lowest number accepted as a redis-cell timestamp: September 2001, in unix ns.
 const firstCellTime = 1_000_000_000 * secondNs
 
-// AdoptCell turns the state that redis-cell keeps under a key, as stint import copies it, into a token bucket under l.
-// That state is a string with the time at which the bucket is full, and it expires at that time. The expiry is used,
-// because the string is by another server's clock.
+// AdoptCell converts a redis-cell key, as copied by stint import, into a token bucket with the limit l. redis-cell
+// stores the time at which the bucket is full (the GCRA theoretical arrival time) in a string that expires at the
+// same time. AdoptCell uses the key's expiry, because the stored timestamp comes from another server's clock.
 //
 // Errors: ErrWrongType if the key holds anything else, ErrOOM. After an error nothing has changed.
 func (tx *Tx) AdoptCell(key []byte, l limit.BucketLimit) error {

@@ -5,16 +5,17 @@ import "sync/atomic"
 const (
 	microsecondNs = 1000
 
-	// maxUniqueLead bounds how far UniqueNow runs ahead of the clock, ns. More than a million calls a second cannot all
-	// have their own microsecond, and a time that ran away would refill the buckets of scripts too fast.
+	// maxUniqueLead is the maximum that UniqueNow may run ahead of the clock, in ns. Above a million calls per
+	// second, unique microseconds would drift ahead without bound, and token buckets implemented in scripts would
+	// refill too fast.
 	maxUniqueLead = secondNs
 )
 
-// UniqueNow returns Now on the wall clock, or a microsecond after the keyspace's previous result if that is later.
-// Scripts use the time as the member of a sorted set, so two that read the same time would count as one request.
+// UniqueNow returns Now as wall-clock time, but at least a microsecond after the previous result in this keyspace.
+// Scripts use timestamps as members of sorted sets, so two requests with the same timestamp would count as one.
 //
-// The result is at most a second ahead of the latest Now of any caller, and repeats at that bound.
-// It steps back only with the wall clock, Reset and Replace.
+// The result is at most a second ahead of the latest Now of any caller; at that limit, values repeat. It moves
+// backwards only if the wall clock does, or after Reset or Replace.
 func (tx *Tx) UniqueNow() int64 {
 	s := &tx.shared
 	if tx.ks.unique.debugClock.Load() {
@@ -33,12 +34,12 @@ func (tx *Tx) UniqueNow() int64 {
 // transaction of an Overlay, so that the test reads the time that it has set.
 func (ks *Keyspace) SetDebugClock(stopped bool) { ks.unique.debugClock.Store(stopped) }
 
-// uniqueTimes issues the results of UniqueNow. It counts in the time of decisions, unix ns, so a wall clock that is set
-// back does not stall it. It is neither saved nor replicated.
+// uniqueTimes generates the timestamps for UniqueNow. It works in monotonic decision time (unix ns), so setting the
+// wall clock back does not stall it. It is neither persisted nor replicated.
 type uniqueTimes struct {
 	debugClock atomic.Bool
 	issued     atomic.Int64 // the latest result
-	clock      atomic.Int64 // the latest time of any caller; a delayed caller's own time would overstate the lead
+	clock      atomic.Int64 // latest time of any caller; maxUniqueLead is measured from here, since a caller's own time may be stale
 }
 
 func (u *uniqueTimes) nextTime(now int64) int64 {

@@ -92,11 +92,11 @@ func (tx *Tx) Save(key []byte) error {
 	return tx.storeData(key)
 }
 
-// writeLevel is the lowest FormatLevel with writes within long strings.
+// writeLevel is the lowest FormatLevel that can encode a partial write to a long string.
 const writeLevel = 5
 
-// SaveRange is Save for a string, after writing part at an offset, which must not be negative. A shorter string is
-// padded with zeros.
+// SaveRange writes part at offset into the string that Open returned last, and stores the result like Save. offset
+// must not be negative. A shorter string is padded with zeros.
 func (tx *Tx) SaveRange(key []byte, offset int, part []byte) error {
 	s := tx.scratchMem
 	if o, ok := tx.v.Object.(*data.Object); ok && tx.Level() >= writeLevel {
@@ -112,7 +112,8 @@ func (tx *Tx) SaveRange(key []byte, offset int, part []byte) error {
 	return tx.Save(key)
 }
 
-// Set stores a string under key until a time, whatever the key held. Errors: ErrOOM, ErrKey.
+// Set stores a string under key, replacing any existing value. It expires at until, in unix ns. Errors: ErrOOM,
+// ErrKey.
 func (tx *Tx) Set(key, text []byte, until int64) error {
 	tx.b.find(tx, key, true)
 	reset := prepareOverwrite(tx, key)
@@ -147,7 +148,7 @@ func (tx *Tx) storeNumber(key []byte, n, until int64) error {
 	})
 }
 
-// storeData applies the change in scratch to the last key that was found.
+// storeData applies the encoded change in scratch.change to the last key looked up.
 func (tx *Tx) storeData(key []byte) error {
 	defer tx.trimScratch()
 	return tx.retryOnOOM(key, func() error {
@@ -160,8 +161,8 @@ func (tx *Tx) storeData(key []byte) error {
 	})
 }
 
-// Add adds to the number under key, or to 0, and returns the sum. The key keeps its time to live. Errors:
-// ErrWrongType, ErrNotInteger, ErrOverflow, ErrOOM, ErrKey.
+// Add increments the integer under key, treating a missing key as 0, and returns the sum. The key keeps its time to
+// live. Errors: ErrWrongType, ErrNotInteger, ErrOverflow, ErrOOM, ErrKey.
 func (tx *Tx) Add(key []byte, by int64) (sum int64, err error) {
 	if d, ok := tx.b.(*directBacking); ok {
 		t := d.lockAndLocate(tx, key, true)
@@ -232,8 +233,8 @@ func (tx *Tx) Expire(key []byte, until int64) error {
 	return tx.storeData(key)
 }
 
-// Rename moves the value under from, which must exist, to the key to, and replaces what that held. Errors:
-// ErrWrongType for a limiter, ErrOOM, ErrKey. After an error nothing has changed.
+// Rename moves a value to another key, replacing any value there. The source key must exist. Errors: ErrWrongType
+// for a limiter, ErrOOM, ErrKey. After an error nothing has changed.
 func (tx *Tx) Rename(from, to []byte) (err error) {
 	t := tx.Type(from)
 	if t == 0 {

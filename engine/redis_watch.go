@@ -5,8 +5,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// digestLevel is the FormatLevel from which the mark of a large value is its digest. Below it, an older leader may
-// have to compare the mark after a failover.
+// digestLevel is the FormatLevel from which Mark returns the digest of a large value. Below this level Mark hashes
+// the whole value, because after a failover an older leader may have to compare the result.
 const digestLevel = 5
 
 // Mark returns a hash of what key holds, for WATCH, or 0 if it holds nothing. It is the same on every node.

@@ -7,11 +7,11 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// drainStep is how many records are encoded while a stripe is locked: some 20 µs, which a client cannot
-// distinguish from the network.
+// drainStep is the number of records encoded per lock acquisition. This takes about 20 µs, which is negligible
+// next to network latency.
 const drainStep = 128
 
-// stripeTable is one table of a Cut or Dump, with the stripe that locks it.
+// stripeTable is a table to be read by a checkpoint or snapshot, with the stripe whose lock protects it.
 type stripeTable struct {
 	st *stripe
 	t  *table.Table
@@ -21,21 +21,21 @@ type stripeTable struct {
 // encodeStats counts what a Cut, a Dump or a Frozen has encoded.
 type encodeStats struct{ n codec.Written }
 
-// Keys is how many changes were appended so far.
+// Keys returns the number of changes appended so far.
 func (w *encodeStats) Keys() int { return w.n.Keys }
 
-// Level is the FormatLevel that a program needs to read what was appended so far.
+// Level returns the FormatLevel needed to read the changes appended so far.
 func (w *encodeStats) Level() int { return max(w.n.Level, 1) }
 
-// Cut has the keys that have changed since the last Cut, all as they were at one instant. Draining it takes
-// several steps. If a key is written before its turn, its old value is saved first.
+// Cut is an incremental checkpoint: the keys changed since the previous Cut, as of one instant. Append drains it in
+// several steps. It is copy-on-write: if a key is written before it has been drained, its old value is saved first.
 type Cut struct {
 	ks       *Keyspace
 	latest   int64
 	flushed  [codec.Spaces]bool
-	policies *policy.Set // nil: unchanged
+	policies *policy.Set // nil if the policies are unchanged
 	tables   []stripeTable
-	at       int // tables before this are drained
+	at       int // index of the next table to drain
 	begun    bool
 	done     bool
 	encodeStats
@@ -44,8 +44,9 @@ type Cut struct {
 // Tracks reports whether the keyspace was made with Options.Track.
 func (ks *Keyspace) Tracks() bool { return ks.track }
 
-// TrackPatches lets later cuts hold the changes of a large value or a history (OpPatch) in place of all of it. Only Load
-// can apply them. It needs every cut in order, and nobody may decide or sweep before the last one is loaded.
+// TrackPatches lets later checkpoints store only the changes (OpPatch) to a large value or a usage history, instead
+// of the whole value. Only Load can apply patches. It must get every checkpoint in order, and no decision or Sweep
+// may run before the last one is loaded.
 func (ks *Keyspace) TrackPatches() {
 	ks.lockAll()
 	defer ks.unlockAll()
@@ -59,8 +60,8 @@ func (ks *Keyspace) TrackPatches() {
 	}
 }
 
-// Cut begins a drain. It locks all stripes for some microseconds. The keyspace must have Options.Track, and
-// the last cut must be completely drained. Otherwise Cut panics.
+// Cut starts a checkpoint. It locks all stripes for a few microseconds. It panics unless the keyspace has
+// Options.Track and the previous checkpoint is completely drained.
 func (ks *Keyspace) Cut() *Cut {
 	if !ks.track {
 		panic("engine: Cut of a keyspace that does not track changes")
@@ -92,14 +93,14 @@ func (ks *Keyspace) Cut() *Cut {
 	return c
 }
 
-// Latest is the latest time of any decision at the instant of the cut, unix ns.
+// Latest returns the time of the latest decision before the checkpoint, in unix ns.
 func (c *Cut) Latest() int64 { return c.latest }
 
-// Append appends encoded changes to dst until it is max bytes long. One large change may exceed that. It
-// returns false when the cut is drained. Then the next one may begin.
+// Append appends encoded changes to dst until dst is max bytes long; one large change may exceed max. It returns
+// false when the checkpoint is drained, after which the next checkpoint may start.
 func (c *Cut) Append(dst []byte, max int) (out []byte, more bool) {
 	if !c.begun {
-		// Flushes come first, because everything else in this cut was written after them.
+		// Flushes come first, because everything else in this checkpoint was written after them.
 		for db, f := range c.flushed {
 			if f {
 				dst = codec.AppendHead(dst, OpFlushDB, uint8(db), nil)
@@ -107,7 +108,7 @@ func (c *Cut) Append(dst []byte, max int) (out []byte, more bool) {
 			}
 		}
 		if c.policies != nil {
-			// All of them, because a Dump may have shown some that were deleted since.
+			// Replace the whole policy set, because a Dump may have written policies that were deleted since.
 			dst = codec.AppendHead(dst, OpClearPolicies, 0, nil)
 			c.n.Keys++
 			dst = c.n.Policies(dst, c.policies)
@@ -143,7 +144,7 @@ func (c *Cut) drainRecords(dst []byte, max int) []byte {
 		c.n.Count(p.db)
 	}
 	p.st.mu.Lock()
-	// One by one, because a sliding log can have 30 MB.
+	// Check the size after each record, because a sliding log can be 30 MB.
 	for range drainStep {
 		if !p.t.DrainSome(1, put, saved, del) {
 			c.tables[c.at] = stripeTable{} // a flushed table can now be collected
@@ -161,7 +162,7 @@ func (c *Cut) drainRecords(dst []byte, max int) []byte {
 	return dst
 }
 
-// Changed is the number of changes for the next Cut, roughly the changed and deleted keys and the flushed
+// Changed returns the approximate number of changes for the next checkpoint: changed and deleted keys, and flushed
 // databases. It is 0 only if there are none.
 func (ks *Keyspace) Changed() (n int64) {
 	for i := range ks.stripes {
@@ -180,8 +181,8 @@ func (ks *Keyspace) Changed() (n int64) {
 	return n
 }
 
-// nonKeyChanges is the number of databases that were flushed since the last cut, plus one if the policies have
-// changed. The caller has locked a stripe.
+// nonKeyChanges returns the number of databases flushed since the last checkpoint, plus one if the policies have
+// changed. The caller must hold a stripe lock.
 func (ks *Keyspace) nonKeyChanges() (n int64) {
 	if !ks.track {
 		return 0

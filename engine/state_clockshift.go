@@ -20,13 +20,16 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// ShiftChunk appends the changes of a chunk to dst for a keyspace with another clock: one that shows to when the
-// chunk's own shows from, both unix ns within 0 … limit.MaxTime. Each key keeps its usage and its remaining time. Fixed and
-// sliding windows are aligned to the clock, so their usage goes into the window that contains to. Keys that have expired
-// at from are deleted. Usage that a clock which was ahead has recorded in later periods returns to the running one, or
-// else the chunk gets a gap. That takes the place of the gaps which the server has stored for this usage.
+// ShiftChunk appends a chunk's changes to dst with their timestamps moved to another clock. from and to are the
+// same instant on the old and the new clock, in unix ns within 0 … limit.MaxTime.
 //
-// The chunk must have whole values, as those of Dump and Frozen have. Other errors are those of VisitChunk.
+// Each key keeps its usage and its remaining TTL, and expired keys are deleted. Fixed and sliding windows are
+// aligned to the clock, so their usage moves into the new clock's current window. Usage that a fast clock recorded
+// in future periods moves back to the current period. Where that is impossible, a gap is added to the chunk. Either
+// outcome replaces the gaps that the server stored for this usage.
+//
+// The chunk must contain whole values and no patches, like the chunks of Dump and Frozen. Other errors come from
+// VisitChunk.
 func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
 	s, misdated, inSlot := clockShift{from, to}, int64(Forever), uint16(0)
 	err := VisitChunk(chunk, func(c *Change) error {
@@ -64,7 +67,8 @@ type clockShift struct{ from, to int64 }
 
 func (s clockShift) shiftInstant(t int64) int64 { return shiftTime(t, s.to-s.from) }
 
-// shiftPolicyFile moves the time at which the policies file was read. A damaged record is left for the loader to refuse.
+// shiftPolicyFile shifts the time at which the policies file was read. A corrupt record is returned unchanged, for
+// the loader to reject.
 func (s clockShift) shiftPolicyFile(record []byte) []byte {
 	read, n := binary.Uvarint(record)
 	if n <= 0 || read == 0 || read > math.MaxInt64 {
@@ -73,7 +77,7 @@ func (s clockShift) shiftPolicyFile(record []byte) []byte {
 	return append(binary.AppendUvarint(nil, uint64(s.shiftInstant(int64(read)))), record[n:]...)
 }
 
-// shiftValue moves a value that has not expired.
+// shiftValue shifts the timestamps in an unexpired value.
 func (s clockShift) shiftValue(db uint8, v *limit.Value) {
 	if v.Ban > s.from {
 		v.Ban = s.shiftInstant(v.Ban)
@@ -99,11 +103,12 @@ func (s clockShift) shiftValue(db uint8, v *limit.Value) {
 		if view.End(v.Limit) <= s.from {
 			view.ClearUsage(v)
 		}
-		// The next decision aligns it with the calendar again.
+		// The next decision realigns the window with the calendar.
 		s.shiftWindow(&v.Limit)
 	case limit.KindNumber:
 		if db > codec.Overrides {
-			// Requests move with their windows, so a reset mark must cover all requests for all their lives.
+			// Receipt times shift with their windows, not by a fixed offset, so extend the reset marker to cover
+			// every receipt until it expires.
 			*v = view.Mark{At: max(s.shiftInstant(view.MarkOf(v).At), s.to), Until: s.to + MaxReceiptTTL}.Value()
 		} else {
 			n := view.NumberOf(v)
@@ -150,7 +155,7 @@ func (s clockShift) shiftValue(db uint8, v *limit.Value) {
 	}
 }
 
-// shiftRecord moves an override or the saved counts of a key.
+// shiftRecord shifts the timestamps in an encoded override or in a key's saved counts.
 func (s clockShift) shiftRecord(db uint8, text []byte) []byte {
 	if db == codec.Overrides {
 		return policy.ShiftOverride(text, s.shiftInstant)
@@ -164,13 +169,15 @@ func (s clockShift) shiftRecord(db uint8, text []byte) []byte {
 	return counts.Append(end.Append(nil))
 }
 
-// shiftHistory moves a history, and returns since when its usage is in the wrong period, unix ns, or Forever.
+// shiftHistory shifts a usage history. It returns the time from which usage remains in the wrong period, in unix
+// ns, or Forever if none does.
 func (s clockShift) shiftHistory(stored *usagehistory.Stored) int64 {
 	var l usagehistory.Ledger
 	stored.Unpack(&l)
 	expires := l.Expires
 	m, misdated := l.ResetClock(s.to, func(t int64) int64 { return min(s.shiftInstant(t), limit.MaxBan) })
-	// Its end may be from before the clock stepped. Histories.Review finds the right one.
+	// The expiry may have been set before the clock jumped, so retain the history for now. Histories.Review
+	// computes the correct expiry.
 	l.Retain(max(l.Expires, min(expires, s.to+maxGrace)))
 	stored.Pack(&l)
 	if !misdated {
@@ -179,8 +186,8 @@ func (s clockShift) shiftHistory(stored *usagehistory.Stored) int64 {
 	return m.Since
 }
 
-// appendGap appends the gap of usage that is misdated since a time, unix ns. Other chunks may have the same gap with another
-// beginning, so that is a part of its key.
+// appendGap appends a gap for usage recorded in the wrong period from the time since (unix ns) onwards. Other
+// chunks may add the same gap with a different start, so the start is part of the gap's key.
 func (s clockShift) appendGap(dst []byte, since int64, inSlot uint16) []byte {
 	const hour = 60 * minuteNs
 	g := gap.Gap{Cause: gap.Clock, From: since / hour * hour, To: s.to, DB: gap.AllDatabases}
@@ -188,8 +195,9 @@ func (s clockShift) appendGap(dst []byte, since int64, inSlot uint16) []byte {
 	return appendPutGap(dst, key, g)
 }
 
-// appendStoredGap deletes an open gap of misdated usage if all its periods are rewound, since each ledger then moves its
-// usage back or leaves a gap of its own. Otherwise that gap stays, without its future.
+// appendStoredGap copies a stored gap, and adjusts a clock gap that extends into the future. An unaccepted clock
+// gap is deleted if the shift rewinds all its periods, because each history then moves its usage back or adds its
+// own gap. Otherwise the gap is truncated to the new current time.
 func (s clockShift) appendStoredGap(dst []byte, c *Change) []byte {
 	var record data.Value
 	c.Value.Object.(*data.Object).Open(&record)
@@ -223,7 +231,7 @@ func (s clockShift) shiftWindow(l *limit.Params) {
 	*l = w.Params()
 }
 
-// shiftReceipt keeps a request in the current window if and only if it was there.
+// shiftReceipt shifts a receipt so that its request is in the current window if and only if it was before.
 func (s clockShift) shiftReceipt(r *receipt.Receipt) {
 	at := min(s.shiftInstant(r.At), limit.MaxTime)
 	switch r.Kind {
@@ -241,7 +249,8 @@ func (s clockShift) shiftReceipt(r *receipt.Receipt) {
 	r.At, r.Seq = at, 0
 }
 
-// shiftBucket keeps one that is full by now too, because the tokens of an expired loan refill from an earlier time on.
+// shiftBucket shifts a bucket's timestamp. It does so even for a bucket that is already full, because the tokens of
+// an expired loan start refilling at a time in the past.
 func (s clockShift) shiftBucket(b limit.Bucket) limit.Bucket {
 	if b.FullAt == 0 || s.shiftInstant(b.FullAt) == 0 {
 		return limit.Bucket{}

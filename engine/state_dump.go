@@ -9,9 +9,9 @@ import (
 // log of 30 MB, which is encoded before the size of the chunk is checked.
 const dumpStep = 4
 
-// Dump reads all keys, for a new file. It shows each key as it is when its turn comes, so the keys are from
-// different instants. To get the state of one instant, add all cuts from one that began after Dump was called
-// to one that began after the dump had ended. The result is the state at the last cut.
+// Dump reads all keys, to write a new state file. It is a fuzzy snapshot: each key is read at a different instant.
+// For a consistent state, apply all checkpoints (see Cut) on top, from one that began after Dump was called to one
+// that began after the dump ended. The result is the state at the last checkpoint.
 type Dump struct {
 	ks     *Keyspace
 	begun  bool
@@ -21,7 +21,8 @@ type Dump struct {
 	encodeStats
 }
 
-// Dump begins to read all keys. There may be several at once, beside decisions and cuts.
+// Dump starts reading all keys. Several dumps may run concurrently with each other, with decisions and with
+// checkpoints.
 func (ks *Keyspace) Dump() *Dump { return &Dump{ks: ks} }
 
 // Append appends encoded keys to dst until it is max bytes long. Large values may exceed that. It returns

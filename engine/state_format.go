@@ -4,18 +4,18 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 )
 
-// What Cut, Dump and Overlay write, and Load and Apply read: see package codec.
+// This file exposes the encoding that Cut, Dump and Overlay write, and that Load and Apply read: see package codec.
 
-// FormatLevel is the newest level of changes and effects that this program writes and reads.
+// FormatLevel is the newest version of the encoding of changes and write sets that this program writes and reads.
 const FormatLevel = codec.FormatLevel
 
 // Databases is the number of databases: 0 to Databases-1.
 const Databases = codec.Databases
 
-// MaxKey is the longest key, in bytes; the shortest has one.
+// MaxKey is the maximum key length in bytes. The minimum is 1.
 const MaxKey = codec.MaxKey
 
-// Errors of reading encoded bytes. ErrVersion: a newer program has written them.
+// Decoding errors. ErrDamaged means that the data is corrupt, and ErrVersion that a newer release wrote it.
 var (
 	ErrDamaged = codec.ErrDamaged
 	ErrVersion = codec.ErrVersion
@@ -26,7 +26,7 @@ type (
 	Change = codec.Change
 	// Op says what a Change does.
 	Op = codec.Op
-	// Effect is one effect of an Overlay, as VisitEffects shows it.
+	// Effect is one write in an Overlay's write set, as decoded by VisitEffects.
 	Effect = codec.Effect
 )
 
@@ -46,13 +46,14 @@ const (
 // returns an error. Its own errors wrap ErrDamaged or ErrVersion.
 func VisitChunk(chunk []byte, f func(*Change) error) error { return codec.VisitChunk(chunk, f) }
 
-// VisitEffects decodes the effects that an Overlay at time now, unix ns, has encoded. It calls f with them in
-// order, until f returns an error. f must not keep the Effect or its Key.
+// VisitEffects decodes a write set that an Overlay encoded at time now, in unix ns. It calls f for each write in
+// order, until f returns an error. f must not retain the Effect or its Key.
 func VisitEffects(now int64, effects []byte, f func(*Effect) error) error {
 	return codec.VisitEffects(now, effects, f)
 }
 
-// FilterChunk appends the changes of a chunk that keep wants to dst, byte for byte. Errors are those of VisitChunk.
+// FilterChunk appends to dst, byte for byte, the changes of a chunk for which keep returns true. It returns the
+// same errors as VisitChunk.
 func FilterChunk(dst, chunk []byte, keep func(*Change) bool) ([]byte, error) {
 	return codec.FilterChunk(dst, chunk, keep)
 }

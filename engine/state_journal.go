@@ -7,19 +7,19 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Journal receives the changes of a keyspace as they happen. The state of a Cut, plus Replay of any prefix of the
-// records after it, is consistent. Both methods are called under stripe locks: they must be quick and must not use the
-// keyspace.
+// Journal receives the changes of a keyspace as they happen. Loading a checkpoint (Cut) and replaying any prefix of
+// the later records gives a consistent state. Both methods are called under stripe locks: they must be quick and
+// must not use the keyspace.
 type Journal interface {
-	// Append takes the changes of a transaction before any other can see them. It is called concurrently, and must
-	// not keep record. Records are of FormatLevel.
+	// Append receives a transaction's changes before any other transaction can see them. It is called concurrently,
+	// and must not retain record. Records are encoded at FormatLevel.
 	Append(record []byte)
 	// Checkpoint is called at the instant of a Cut, which contains all records so far and no later one.
 	Checkpoint()
 }
 
-// SetJournal sends the changes of all later transactions to j; nil ends that. Load, Apply and Replay must not be used
-// meanwhile.
+// SetJournal sends the changes of all later transactions to j; nil turns journaling off. Load, Apply and Replay
+// must not be used while a journal is set.
 func (ks *Keyspace) SetJournal(j Journal) {
 	ks.editing.Lock()
 	defer ks.editing.Unlock()
@@ -28,8 +28,8 @@ func (ks *Keyspace) SetJournal(j Journal) {
 	ks.journal = j
 }
 
-// appendToJournal ends a record and appends it to the journal. It returns the memory for the next one. The caller has locked
-// the stripes of all its keys, so the records of a key are in order.
+// appendToJournal appends entries to the journal as one record, and returns a buffer to reuse for the next record.
+// The caller must hold the stripe locks of all keys in the record, which keeps each key's records in order.
 func (ks *Keyspace) appendToJournal(entries []byte) []byte {
 	record := codec.EndRecord(entries, ks.Latest())
 	ks.journal.Append(record)
@@ -39,17 +39,17 @@ func (ks *Keyspace) appendToJournal(entries []byte) []byte {
 	return record[:0]
 }
 
-// unjournaled is what a direct transaction has done under the locks that it holds. It becomes one record, which
-// makes LimitAll atomic and shares the journal's cost among the keys of Ahead.
+// unjournaled buffers the changes that a direct transaction has made under its current locks. They are journaled as
+// one record, which makes LimitAll atomic and amortizes the journal's cost over prefetched keys.
 type unjournaled struct {
 	entries []byte
-	decided int64 // time of the last decision. A denial changes no key, but time must not go back behind it
-	emitted int64 // decided, at the last record
+	decided int64 // time of the last decision; journaled even for a denial, so that time cannot go back after a restart
+	emitted int64 // value of decided when the last record was written
 }
 
-// flushJournal must be called before the locks are released.
+// flushJournal appends the buffered changes to the journal. It must be called before the stripe locks are released.
 func (d *directBacking) flushJournal() {
-	if d.ks.journal != nil { // this part is inlined
+	if d.ks.journal != nil { // split from journalPending so that this check is inlined
 		d.journalPending()
 	}
 }
@@ -65,7 +65,8 @@ func (d *directBacking) journalPut(tx *Tx, key []byte) {
 	d.pending.entries = codec.AppendPut(d.pending.entries, tx.db, key, &tx.v)
 }
 
-// onlyBanChanged reports whether tx.v has the stored object and limit, so that the journal needs no copy of them.
+// onlyBanChanged reports whether tx.v has the same object and limit as the stored record, so that only the ban
+// needs to be journaled.
 func (d *directBacking) onlyBanChanged(tx *Tx) bool {
 	if tx.v.Object == nil || d.ref == table.NoRef {
 		return false

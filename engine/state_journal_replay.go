@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Replay applies a record of a Journal, after Load and before anybody decides or sweeps. Its changes are part of the
+// Replay applies a record of a Journal, after Load and before any decision or Sweep. Its changes are part of the
 // next Cut, and may exceed Options.MaxMemory.
 //
 // Errors wrap ErrDamaged or ErrVersion. After an error the keyspace must not be used.
@@ -29,7 +29,7 @@ func (ks *Keyspace) Replay(record []byte) error {
 		case codec.EntryEffects:
 			old := ks.policies.Load()
 			err = ks.applyWriteSet(e.Now, e.Effects)
-			ks.startReapingOrphans(old, ks.policies.Load()) // after the keys, as Atomic does
+			ks.startReapingOrphans(old, ks.policies.Load()) // free orphaned overrides after writing the keys, as Atomic does
 		default:
 			err = ks.replayKey(e)
 		}
@@ -42,7 +42,8 @@ func (ks *Keyspace) Replay(record []byte) error {
 	return nil
 }
 
-// replayKey repeats a write of the direct backing. Expiry plays no part: the entry says if the old value counts.
+// replayKey applies a journal entry for a single key. It ignores expiry, because the entry itself says whether to
+// patch or replace the old value.
 func (ks *Keyspace) replayKey(e *codec.Entry) error {
 	hash := ks.hash(e.Key)
 	st := ks.stripeOf(hash)

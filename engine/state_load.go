@@ -7,11 +7,11 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Load applies a chunk of changes, to restore a keyspace before anybody decides on it. It skips values that
-// were full at the latest time, so set that first, with Advance. What it loads counts as unchanged, so the
-// next Cut does not contain it. It may exceed Options.MaxMemory.
+// Load applies a chunk of changes, to restore a keyspace before it serves decisions. It skips values that have
+// expired by Latest, so call Advance first. Loaded keys are not marked as changed, so the next checkpoint does not
+// contain them. Load may exceed Options.MaxMemory.
 //
-// Errors wrap ErrDamaged or ErrVersion. The changes before the error are then applied.
+// Errors wrap ErrDamaged or ErrVersion. The changes before the error remain applied.
 func (ks *Keyspace) Load(chunk []byte) error {
 	latest := ks.Latest()
 	return ks.loadChunk(chunk, func(c *Change) error { return ks.loadChange(c, latest) })
@@ -21,12 +21,12 @@ func (ks *Keyspace) Load(chunk []byte) error {
 func (ks *Keyspace) loadChunk(chunk []byte, load func(*Change) error) error {
 	ks.reaper.mu.Lock() // until the chunk's policies are in place, their overrides look like orphans
 	defer ks.reaper.mu.Unlock()
-	ks.reaper.restart() // the last process may have stopped before it had freed all
+	ks.reaper.restart() // the previous process may have stopped before freeing all orphans
 	defer ks.budget.Rebase()
-	var changed *policy.Set // nil: unchanged
+	var changed *policy.Set // nil if the policies are unchanged
 	defer func() {
 		if changed != nil {
-			ks.lockAll() // setPolicies would also delete overrides, but they have their own changes here
+			ks.lockAll() // avoid setPolicies, which also deletes overrides; the chunks contain those deletions
 			ks.setPoliciesLocked(changed)
 			ks.checkpointed = changed
 			ks.unlockAll()
@@ -65,8 +65,8 @@ func (ks *Keyspace) loadChange(c *Change, latest int64) error {
 	return nil
 }
 
-// Replace is Reset, Advance to latest, and LoadAll. The policies stay until the first chunk replaces
-// them in one step, because gateways read them and their attachments without a lock.
+// Replace replaces the whole state, like Reset followed by Advance(latest) and LoadAll. The old policies stay until
+// the first chunk replaces them atomically, because gateways read policies and their attachments without a lock.
 func (ks *Keyspace) Replace(latest int64, spawn func(func()), chunks func(load func(chunk []byte) error) error) error {
 	ks.historySweeper.markReplicated()
 	ks.lockAll()
@@ -88,13 +88,15 @@ func (ks *Keyspace) Replace(latest int64, spawn func(func()), chunks func(load f
 	})
 }
 
-// mayBePatched reports whether a later patch may extend the life of a value. If none does, Sweep frees it.
+// mayBePatched reports whether a later patch may extend v's TTL, so that v must be loaded even if it has expired.
+// If no patch does, Sweep frees it.
 func mayBePatched(v *limit.Value) bool {
 	_, large := v.Digest()
 	return large || codec.IsSeries(v.Kind)
 }
 
-// loadValue applies a put, a delete, or a tail with its Change.Oldest. The caller has locked the stripe.
+// loadValue applies a put, a delete, or a tail patch (the newest entries of a series), for which oldest is
+// Change.Oldest. The caller must hold the stripe's lock.
 func (st *stripe) loadValue(ks *Keyspace, hash uint64, op Op, db uint8, key []byte, v *limit.Value, oldest, latest int64) error {
 	t := st.tables[db]
 	if op == OpPut && (v.Expiry() > latest || mayBePatched(v)) {

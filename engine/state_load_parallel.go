@@ -12,19 +12,21 @@ import (
 )
 
 const (
-	// roundChanges is how many changes make a round: about a millisecond of work, so that starting helpers and waiting
-	// for them costs little. A uint16 must be able to number them.
+	// roundChanges is the number of changes per loading round. It is about a millisecond of work, which amortizes
+	// starting and joining the helper goroutines. The indexes must fit in a uint16.
 	roundChanges = 4096
-	// roundBytes ends a round sooner, after so many bytes of chunks, because large values wait in it too.
+	// roundBytes ends a round early after this many bytes of chunks, to bound the memory held by queued large
+	// values.
 	roundBytes = 1 << 20
-	// maxHelpers is as many as one goroutine can decode for.
+	// maxHelpers is the number of helper goroutines that one decoding goroutine can keep busy.
 	maxHelpers = 3
 	// loadPrefetch is how many keys are prefetched together.
 	loadPrefetch = 32
 )
 
-// LoadAll is Load of each of the chunks, but faster for a large state. chunks must stop at an error of load, and return
-// one. A chunk need only be valid during its call of load, and is applied by the time that LoadAll returns.
+// LoadAll is equivalent to calling Load for each chunk, but faster for a large state. If load fails, chunks must
+// stop and return an error. A chunk need only be valid during its call of load, and is applied by the time that
+// LoadAll returns.
 //
 // spawn runs a function on another goroutine, as sync.WaitGroup.Go does. LoadAll uses it if there are several
 // processors, and waits for all such functions.
@@ -33,39 +35,40 @@ func (ks *Keyspace) LoadAll(spawn func(func()), chunks func(load func(chunk []by
 	return ks.newLoader(spawn, helpers, roundChanges).run(chunks)
 }
 
-// loader loads in rounds. The caller's goroutine decodes a round and sorts its changes by stripe, while helpers apply the
-// round before. One goroutine applies all that a round has for a stripe, so each table sees its changes in the order of
-// the chunks and ends up as after Load. Whatever can make a chunk invalid is done within its call, so errors are the same too.
+// loader pipelines loading in rounds. The caller's goroutine decodes a round and groups its changes by stripe,
+// while helper goroutines apply the previous round. A single goroutine applies all of a round's changes to a given
+// stripe, so each table sees them in chunk order and the result is the same as with Load. Each chunk is fully
+// validated during its load call, so the errors are also the same.
 type loader struct {
 	ks       *Keyspace
 	latest   int64
 	spawn    func(func())
 	helpers  int
-	perRound int // changes
+	perRound int // number of changes per round
 
-	decoded  *round       // is being decoded
-	applying *round       // the one before
-	claimed  atomic.Int32 // how many of its stripes some goroutine has taken
+	decoded  *round       // the round being decoded
+	applying *round       // the previous round, which is being applied
+	claimed  atomic.Int32 // number of stripes that goroutines have claimed in the round being applied
 	helping  sync.WaitGroup
-	errs     []error       // the first of each stripe; only a table without any page number left has one
+	errs     []error       // first error per stripe; occurs only if a table runs out of page numbers
 	sink     atomic.Uint64 // see table.Prefetch
 }
 
-// round has puts, tails and deletes. They are stored in the order of the chunks, because writing them to a place for each stripe
-// would miss the cache each time.
+// round is a batch of decoded puts, tail patches and deletes. They are stored in one slice in chunk order, because
+// appending to a slice per stripe would cause a cache miss each time.
 type round struct {
 	changes  []queuedChange
 	keys     []byte
 	byStripe [][]uint16 // indexes of the changes that are not applied yet
-	bytes    int        // of its chunks
+	bytes    int        // total size of the round's chunks
 }
 
-// queuedChange is a Change that has outlived its chunk.
+// queuedChange is a copy of a Change that stays valid after its chunk is gone.
 type queuedChange struct {
 	value  limit.Value
 	oldest int64
 	hash   uint64
-	keyAt  uint32 // in round.keys
+	keyAt  uint32 // offset of the key in round.keys
 	keyLen uint16
 	op     Op
 	db     uint8
@@ -84,7 +87,7 @@ func (l *loader) run(chunks func(load func(chunk []byte) error) error) error {
 	l.drain()
 	l.ks.budget.Rebase()
 	l.ks.reaper.mu.Lock()
-	l.ks.reaper.restart() // it may have passed a stripe before the last overrides arrived
+	l.ks.reaper.restart() // the reaper may have scanned a stripe before its last overrides were loaded
 	l.ks.reaper.mu.Unlock()
 	return cmp.Or(err, cmp.Or(l.errs...))
 }
@@ -98,7 +101,8 @@ func (l *loader) load(chunk []byte) error {
 	return err
 }
 
-// add queues a put, a tail or a delete. It applies any other change at once, after those that it depends on.
+// add queues a put, a tail patch or a delete. Any other change is applied immediately, after the queued changes
+// that it depends on.
 func (l *loader) add(c *Change) error {
 	if c.Op == OpFlushDB {
 		l.drain()
@@ -120,11 +124,12 @@ func (l *loader) add(c *Change) error {
 	return nil
 }
 
-// startRound hands the decoded round to the helpers. The caller joins them when it has decoded the next.
+// startRound hands the decoded round to the helper goroutines. The calling goroutine helps them once it has decoded
+// the next round.
 func (l *loader) startRound() {
 	l.nextRound()
 	if l.helpers == 0 {
-		l.applyUnclaimedStripes() // while the round is in the cache
+		l.applyUnclaimedStripes() // apply now, while the round is still in the CPU cache
 	}
 	for range l.helpers {
 		l.helping.Add(1)
@@ -163,7 +168,7 @@ func (l *loader) applyUnclaimedStripes() {
 	}
 }
 
-// apply applies what a round has left for a stripe.
+// apply applies a round's remaining changes to one stripe.
 func (l *loader) apply(r *round, stripeIndex int) {
 	st, changes, keys := &l.ks.stripes[stripeIndex], r.changes, r.keys
 	st.mu.Lock()
@@ -174,7 +179,7 @@ func (l *loader) apply(r *round, stripeIndex int) {
 		for i, at := range group {
 			q := &changes[at]
 			probes[i] = table.Probe{Table: st.tables[q.db], Hash: q.hash}
-			sink += uint64(q.value.Kind) + uint64(keys[q.keyAt]) // another processor has written them
+			sink += uint64(q.value.Kind) + uint64(keys[q.keyAt]) // prefetch the change and its key, which another CPU wrote
 		}
 		sink += table.Prefetch(probes[:len(group)])
 		for _, at := range group {
@@ -183,7 +188,7 @@ func (l *loader) apply(r *round, stripeIndex int) {
 				l.errs[stripeIndex] = cmp.Or(l.errs[stripeIndex], err)
 			}
 			if q.value.Object != nil {
-				q.value.Object = nil // a later change may free it
+				q.value.Object = nil // drop the reference, so that the object can be collected if a later change deletes it
 			}
 		}
 	}

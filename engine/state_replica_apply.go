@@ -9,13 +9,12 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Apply applies the effects that an Overlay has encoded at time now, unix ns. It advances the latest time to
-// now and then writes each key. If a key has expired at now, its old value is removed first, so it does not
-// matter which node has swept what. Apply may exceed Options.MaxMemory, because the overlay has already
-// checked the memory.
+// Apply applies a write set (effects) that an Overlay encoded at time now, in unix ns. It advances Latest to now
+// and then writes each key. An expired old value is removed first, so the result does not depend on which keys this
+// node has swept. Apply may exceed Options.MaxMemory, because the overlay has already checked the memory.
 //
-// Only one goroutine at a time may call it. Reads, sweeps and views may go on. Errors wrap ErrDamaged or
-// ErrVersion. After an error, only some of the effects are applied, and the keyspace must not be used.
+// Only one goroutine at a time may call Apply, but reads, sweeps and snapshots may run concurrently. Errors wrap
+// ErrDamaged or ErrVersion. After an error the write set is partly applied, and the keyspace must not be used.
 func (ks *Keyspace) Apply(now int64, effects []byte) error {
 	if now < 0 || now > limit.MaxTime {
 		return codec.ErrApplied(now)
@@ -28,11 +27,11 @@ func (ks *Keyspace) Apply(now int64, effects []byte) error {
 func (ks *Keyspace) applyWriteSet(now int64, writeSet []byte) error {
 	r := codec.EffectReader{B: writeSet, Now: now}
 	var e codec.RawEffect
-	var changed *policy.Set // nil: unchanged
+	var changed *policy.Set // nil if the policies are unchanged
 	for {
 		ok, err := r.Next(&e)
 		if (e.Op != codec.EffectPolicy && changed != nil) || (!ok && changed != nil) {
-			// They come first, and are applied together.
+			// Policy changes come first in a write set, and are installed together.
 			ks.setPolicies(changed)
 			changed = nil
 		}
@@ -104,7 +103,7 @@ func (st *stripe) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect
 	return mapTableError(t.Put(hash, e.Key, ref, &e.V))
 }
 
-// applyBan sets the ban of an object to that of the effect.
+// applyBan copies the ban expiry from the write e to the stored value.
 func applyBan(t *table.Table, hash uint64, e *codec.RawEffect) error {
 	var v limit.Value
 	if ref := t.Get(hash, e.Key, &v); ref != table.NoRef && v.Ban != e.V.Ban {
@@ -114,7 +113,8 @@ func applyBan(t *table.Table, hash uint64, e *codec.RawEffect) error {
 	return nil
 }
 
-// applyChanges changes the object of v, which is at ref, or makes one.
+// applyChanges applies the deltas in e to the object of v, which is stored at ref. It creates the object if ref is
+// table.NoRef.
 func applyChanges(t *table.Table, hash uint64, ref table.Ref, v *limit.Value, now int64, e *codec.RawEffect) error {
 	k := e.V.Kind
 	if ref != table.NoRef && v.Kind != k {

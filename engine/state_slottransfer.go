@@ -9,7 +9,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// LevelOf returns the FormatLevel that another keyspace needs for a key as Walk shows it.
+// LevelOf returns the FormatLevel that another keyspace needs in order to receive a key. db and key are as given by
+// Walk.
 func (ks *Keyspace) LevelOf(db uint8, key []byte) int {
 	var w codec.Written
 	w.Count(db)
@@ -24,8 +25,8 @@ func (ks *Keyspace) LevelOf(db uint8, key []byte) int {
 	return max(w.Level, codec.LevelIn(db, &v))
 }
 
-// Walk calls f with the keys of all databases, with the hidden ones of overrides, receipts and ledgers. It shows each key
-// that is not written meanwhile. f runs under a lock, and must not keep key.
+// Walk calls f for the keys of all databases, including the hidden databases of overrides, receipts and histories.
+// It visits every key that is not written during the walk. f runs under a stripe lock, and must not retain key.
 func (ks *Keyspace) Walk(f func(db uint8, key []byte)) {
 	for db := range uint8(codec.Spaces) {
 		ks.walk(db, f)
@@ -49,7 +50,8 @@ func (ks *Keyspace) walk(db uint8, f func(db uint8, key []byte)) {
 	}
 }
 
-// Export appends the change that gives a key its whole committed value elsewhere, or deletes it if it has none.
+// Export appends a change that recreates a key's committed value in another keyspace, or a deletion if the key has
+// no value.
 func (ks *Keyspace) Export(dst []byte, db uint8, key []byte) []byte {
 	hash := ks.hash(key)
 	st := ks.stripeOf(hash)
@@ -75,8 +77,9 @@ func AppendDelete(dst []byte, db uint8, key []byte) []byte {
 	return codec.AppendHead(dst, OpDelete, db, key)
 }
 
-// Install applies what ExportPolicies, and after it Export and AppendDelete, have written, at time now, unix ns. It
-// is to Apply what whole values are to effects, and has the same rules. Unlike Load it may run beside a Frozen.
+// Install applies a chunk at time now, in unix ns. The chunk holds any output of ExportPolicies, followed by the
+// output of Export and AppendDelete. Install has the same rules as Apply, but takes whole values instead of a write
+// set. Unlike Load, it may run while a snapshot (Frozen) is open.
 func (ks *Keyspace) Install(now int64, chunk []byte) error {
 	ks.historySweeper.markReplicated()
 	ks.Advance(now)
@@ -85,7 +88,7 @@ func (ks *Keyspace) Install(now int64, chunk []byte) error {
 		if want == nil {
 			return nil
 		}
-		// As differences, so that the policies keep their counts.
+		// Apply only the differences, so that existing policies keep their statistics.
 		next := ks.policies.Load().Edit()
 		want.Differences(ks.policies.Load(), func(op uint8, body []byte) { err = errors.Join(err, codec.ChangePolicies(next, Op(op), body)) })
 		ks.setPolicies(next)

@@ -11,33 +11,33 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// ErrFrozen: another view is open.
+// ErrFrozen is returned by Freeze if another snapshot is open.
 var ErrFrozen = errors.New("engine: the keyspace is frozen already")
 
-// While a stripe is locked, a view reads frozenStep slots, or fewer once frozenBytes are encoded. That takes
-// some 5 µs. Only a large value, such as a sliding log, takes longer.
+// Per lock acquisition, a snapshot reads frozenStep slots, or fewer once frozenBytes are encoded. That takes some 5
+// µs. Only a large value, such as a sliding log, takes longer.
 const (
 	frozenStep  = 128
 	frozenBytes = 16 << 10
 )
 
-// Frozen is a view of all keys as they were at one instant, while decisions go on. The first change to a key
-// saves its old value for the view. One goroutine uses it, and must Close it or read it to the end. Until
-// then, the saved values take memory, and no other view can be opened.
+// Frozen is a copy-on-write snapshot of all keys at one instant. Decisions continue meanwhile, and the first change
+// to a key saves its old value for the snapshot. A single goroutine uses the snapshot, and must Close it or read it
+// to the end. Until then, the saved values take memory, and no other snapshot can be opened.
 type Frozen struct {
 	ks       *Keyspace
 	latest   int64
-	policies *policy.Set // nil after they were shown
-	owners   *policy.Set // the same, to the end
+	policies *policy.Set // nil once Append has written them
+	owners   *policy.Set // the snapshot's policies, kept to detect orphaned records
 	tables   []stripeTable
-	at       int // tables before this are done
+	at       int // index of the next table to read
 	closed   bool
 	encodeStats
 }
 
-// Freeze opens a view. It locks all stripes for some microseconds. Only one view can be open; otherwise the
-// error is ErrFrozen. If an Apply is running, the view may contain a part of it, so the caller must prevent
-// that if it matters.
+// Freeze opens a snapshot. It locks all stripes for a few microseconds, and returns ErrFrozen if a snapshot is
+// already open. The snapshot may contain part of a concurrent Apply, so a caller that needs consistency must not
+// run both at once.
 func (ks *Keyspace) Freeze() (*Frozen, error) {
 	if !ks.snapshotOpen.CompareAndSwap(false, true) {
 		return nil, ErrFrozen
@@ -59,12 +59,12 @@ func (ks *Keyspace) Freeze() (*Frozen, error) {
 	return f, nil
 }
 
-// Latest is the time of the latest decision at the instant of the view, unix ns. The view has no keys that
-// were full then.
+// Latest returns the time of the latest decision before the snapshot, in unix ns. The snapshot omits keys that had
+// expired by then.
 func (f *Frozen) Latest() int64 { return f.latest }
 
-// Append appends encoded keys of the view to dst, like a Dump, until it is max bytes long. One large value
-// may exceed that. It returns false at the end, and closes the view.
+// Append appends the snapshot's encoded keys to dst, like a Dump, until dst is max bytes long; one large value may
+// exceed max. At the end it closes the snapshot and returns false.
 func (f *Frozen) Append(dst []byte, max int) (out []byte, more bool) {
 	if f.policies != nil {
 		dst, f.policies = f.n.Policies(dst, f.policies), nil
@@ -77,8 +77,7 @@ func (f *Frozen) Append(dst []byte, max int) (out []byte, more bool) {
 	return dst, more
 }
 
-// walk shows keys until there are max bytes, and reports whether there are more. size returns the current
-// number of bytes.
+// walk passes keys to put or saved until size() reaches max bytes, and reports whether keys remain.
 func (f *Frozen) walk(max int, size func() int, put func(db uint8, key []byte, v *limit.Value), saved func(db uint8, key, value []byte)) (more bool) {
 	scratch := new(data.Value) // orphans are left out, because nodes free them at different times
 	for f.at < len(f.tables) {
@@ -119,14 +118,15 @@ func (f *Frozen) walk(max int, size func() int, put func(db uint8, key []byte, v
 	return false
 }
 
-// Close ends the view. If it was not read to the end, Close walks through the rest without showing it, and
-// locks a stripe for some microseconds at a time. It may be called again.
+// Close ends the snapshot. If the snapshot was not read to the end, Close skips through the remaining keys, locking
+// a stripe for a few microseconds at a time. Close is idempotent.
 func (f *Frozen) Close() {
 	if f.closed {
 		return
 	}
 	f.closed = true
-	// Before the next view, the flags of each table must be equal.
+	// Visit the remaining records, because all snapshot flags within a table must be equal before the next
+	// snapshot.
 	for ; f.at < len(f.tables); f.at++ {
 		p := &f.tables[f.at]
 		for more := true; more; {
@@ -139,9 +139,9 @@ func (f *Frozen) Close() {
 	f.ks.snapshotOpen.Store(false)
 }
 
-// Hash reads the rest of the view and returns a hash of its keys and values, the policies and Latest. Equal
-// states have the same hash on every machine, however they came about. It finds differences that a fault has
-// caused, but does not protect against an attacker.
+// Hash reads the rest of the snapshot and returns a hash of its keys and values, the policies and Latest. Equal
+// states have the same hash on every machine, regardless of how they were reached. The hash detects accidental
+// divergence, but is not cryptographic.
 func (f *Frozen) Hash() uint64 {
 	sum, hashed, buf := uint64(0), 0, []byte(nil)
 	take := func(db uint8, key, value []byte) {
@@ -150,7 +150,7 @@ func (f *Frozen) Hash() uint64 {
 		hashed += len(key) + len(value)
 	}
 	if f.policies != nil {
-		f.policies.All(func(op uint8, body []byte) { sum += statehash.Of(op<<4, body, nil) }) // no key has this database
+		f.policies.All(func(op uint8, body []byte) { sum += statehash.Of(op<<4, body, nil) }) // op<<4 takes the place of a database number
 	}
 	f.walk(math.MaxInt,
 		func() int { return hashed },

@@ -21,8 +21,8 @@ func (o *Overlay) policyCounts(p *Policy) *PolicyCounts { return o.counted.Of(p)
 
 func (o *Overlay) recordBanEvent(tx *Tx, p *Policy, key []byte) { o.counted.Ban(tx.db, key, p.Title()) }
 
-// AddCounts adds the decisions since Begin to Stats, PolicyStats, Top and Refusals, and to the refusals that
-// lead to bans. It also notes new bans. Call it once, when the decisions are known to be valid.
+// AddCounts adds the decisions since Begin to Stats, PolicyStats, Top and Refusals, and to the strike counts that
+// lead to bans. It also queues log events for new bans. Call it once, when the decisions are known to be valid.
 func (o *Overlay) AddCounts() {
 	t := &o.counted
 	for i := range t.Decisions {
@@ -34,7 +34,7 @@ func (o *Overlay) AddCounts() {
 		}
 		o.unlockStripe(st)
 	}
-	var anyKey uint64 // its stripe gets the counts of policies, which are added up over all stripes
+	var anyKey uint64 // picks the stripe for the policy counts; any stripe will do, because readers sum over all
 	for i := range t.Reports {
 		r := &t.Reports[i]
 		st := o.lockStripe(o.ks.stripeIndexOf(r.Hash))
@@ -77,8 +77,8 @@ func (o *Overlay) AddCounts() {
 	o.receipts = receiptTally{}
 }
 
-// countDecision counts a decision. If something else counts it too, such as its policy, it counts here only for the
-// busiest keys. The caller has locked the stripe.
+// countDecision counts a decision in the stripe's totals and top keys. With countedElsewhere, as for a decision
+// that its policy counts, it updates only the top keys. The caller must hold the stripe's lock.
 func (st *stripe) countDecision(now int64, db uint8, hash uint64, key []byte, allowed, countedElsewhere bool) {
 	switch {
 	case countedElsewhere:
@@ -98,8 +98,8 @@ func (st *stripe) countBorrowerReport(now int64, key []byte, r *txstats.Report) 
 	st.denials.AddMany(txstats.ID(r.Hash, r.DB), r.DB, key, now, r.Why, r.WaitMs, r.Refused)
 }
 
-// CountUndecided counts a limit that a failure mode has answered after an error such as ErrOOM. Refusals knows
-// of it too if the mode is closed.
+// CountUndecided counts a check that a failure mode answered after an error such as ErrOOM. If the mode is
+// fail-closed, the denial also appears in Refusals.
 func (tx *Tx) CountUndecided(key []byte, mode policy.FailMode, waitMs int64) {
 	if tx.AbandonProbe() {
 		return

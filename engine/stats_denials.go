@@ -8,14 +8,14 @@ import (
 	"github.com/stint-dev/stint/engine/internal/txstats"
 )
 
-// Refusals says how often and why a key was refused in one minute.
+// Refusals records how often and why a key was denied in one minute.
 type Refusals = deniallog.Run
 
-// Refusals returns the latest minutes in which a key was refused, the newest first, at most count. They
-// include refusals that a policy in SHADOW only counts. For a key under a policy see NamedKey.
+// Refusals returns a key's recent denials grouped by minute, newest first, up to count entries. They include
+// would-be denials in shadow mode. For a key under a policy, see NamedKey.
 //
-// No refusal after since, unix ns, is missing. That is the time of BeginRefusals, or a later one if older
-// refusals had to make room. They belong to this process and are not saved. Times are those of the wall clock.
+// The log is complete from since onwards, in unix ns. This is the time of BeginRefusals, or later if older denials
+// were evicted. The log is local to this process and is not persisted. All times are wall-clock times.
 func (tx *Tx) Refusals(key []byte, count int) (all []Refusals, since int64) {
 	hash := tx.ks.hash(key)
 	tx.End()
@@ -30,7 +30,7 @@ func (tx *Tx) Refusals(key []byte, count int) (all []Refusals, since int64) {
 	return all, tx.Wall(since)
 }
 
-// AddRefusal counts a refusal that the engine did not decide, for Top and Refusals.
+// AddRefusal records a denial made outside the engine, for Top and Refusals.
 func (tx *Tx) AddRefusal(key []byte, why Reason, waitMs int64) {
 	hash := tx.ks.hash(key)
 	tx.End()
@@ -41,15 +41,14 @@ func (tx *Tx) AddRefusal(key []byte, why Reason, waitMs int64) {
 	}
 }
 
-// Refused is a key that was refused, and the last minute in which it was.
+// Refused is a denied key, with its most recent minute of denials.
 type Refused struct {
 	Key []byte
 	Refusals
 }
 
-// FindRefused returns the keys of the selected database that contain part and were refused recently, the
-// latest first, at most count. Upper and lower case are the same for ASCII letters. No key that was refused
-// after since, unix ns, is missing.
+// FindRefused returns up to count recently denied keys of the selected database that contain part, most recent
+// first. Matching ignores ASCII case. The denial log is complete from since onwards, in unix ns.
 func (tx *Tx) FindRefused(part []byte, count int) (all []Refused, since int64) {
 	since = tx.ks.denialLogStart.Load()
 	tx.End()
@@ -73,14 +72,15 @@ func (tx *Tx) FindRefused(part []byte, count int) (all []Refused, since int64) {
 	return all[:min(len(all), count)], tx.Wall(min(since, tx.now))
 }
 
-// SortRefused sorts keys: the latest refusal first, and in the same minute the most refusals first.
+// SortRefused sorts keys by their latest denial, newest first, and within a minute by the number of denials,
+// highest first.
 func SortRefused(all []Refused) {
 	slices.SortFunc(all, func(a, b Refused) int {
 		return cmp.Or(cmp.Compare(b.Minute, a.Minute), cmp.Compare(b.Refused, a.Refused), slices.Compare(a.Key, b.Key))
 	})
 }
 
-// BeginRefusals forgets all refusals. From then on, Refusals returns now, unix ns, as since.
+// BeginRefusals clears the denial log, and records now, in unix ns, as the time from which the log is complete.
 func (ks *Keyspace) BeginRefusals(now int64) {
 	ks.denialLogStart.Store(now)
 	for i := range ks.stripes {

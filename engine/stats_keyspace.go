@@ -4,36 +4,36 @@ import (
 	"github.com/stint-dev/stint/engine/internal/codec"
 )
 
-// Stats has counts of a keyspace.
+// Stats holds the statistics of a keyspace.
 type Stats struct {
-	Keys      [Databases]int64 // keys that are not full
+	Keys      [Databases]int64 // unexpired keys per database
 	Memory    int64            // bytes of all tables
 	MaxMemory int64            // Options.MaxMemory
-	Forgotten int64            // units that FORCE requested beyond the limit of a key
-	Disputed  int64            // requests with a shorter window than other callers of their key keep sending
+	Forgotten int64            // units of FORCE charges that were dropped because they exceeded a counter's maximum debt
+	Disputed  int64            // limit conflicts: requests with a shorter window than other callers keep using for the key
 	Changed   int64            // as Keyspace.Changed
-	Allowed   int64            // decisions that allowed: see limit.Counts
-	Refused   int64            // decisions that refused, likewise
-	Unnamed   [2]int64         // those of Allowed and Refused without a policy
-	Expired   int64            // keys that were removed because they were full
+	Allowed   int64            // allowed decisions: see limit.Counts
+	Refused   int64            // denied decisions: see limit.Counts
+	Unnamed   [2]int64         // the parts of Allowed and Refused that used no policy
+	Expired   int64            // keys removed because they had expired or fully refilled
 	Ended     int64            // leases that expired without being released
 	Policies  int              // number of policies
-	Overrides int64            // number of exceptions for single keys
+	Overrides int64            // number of keys with overrides
 
-	Persistent [Databases]int64 // those of Keys without a TTL
+	Persistent [Databases]int64 // keys without a TTL, per database
 
-	Histories int64 // keys with a history of their usage, which outlives them
+	Histories int64 // keys with a usage history, even if their counter has expired
 	Granted   int64 // keys with grants, or with the IDs of past ones
-	OpenGaps  int64 // gaps that nobody has accepted, and that concern a policy with a History
+	OpenGaps  int64 // unaccepted usage gaps that affect a billed policy
 	Receipts  ReceiptStats
 
 	// HistoryGrowth estimates how many more bytes the keys with a history take once all periods of HISTORY are stored.
 	HistoryGrowth int64
 }
 
-// Stats counts at time now, unix ns, and does not change the latest time. If now is below 0, it leaves out
-// everything about keys, because counting them reads all of them. It locks one stripe after another, so the
-// sum is not exact while others decide.
+// Stats returns the statistics at time now, in unix ns, without advancing Latest. A negative now omits the
+// statistics about keys, which require reading every key. Stats locks one stripe at a time, so the totals are
+// approximate under concurrent decisions.
 func (ks *Keyspace) Stats(now int64) Stats {
 	s := Stats{
 		Memory:    ks.budget.Used(),

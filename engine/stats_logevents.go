@@ -5,14 +5,14 @@ import (
 	"sync/atomic"
 )
 
-// Notes are events that wait for their reader. Decisions never wait: there is room for a few notes, and when
-// it is full, further ones are only counted.
+// Notes is a small bounded queue of events to be logged. Adding never blocks: when the queue is full, further
+// events are dropped and counted.
 type Notes struct {
 	waiting chan Note
 	more    atomic.Int64
 }
 
-// Note is about one decision.
+// Note is a log event about one decision.
 type Note struct {
 	DB     uint8
 	Key    string // as stored: policy:key for a key under a policy
@@ -21,12 +21,12 @@ type Note struct {
 	Cost, Capacity int64 // for a request that costs too much
 }
 
-// newNotes makes Notes with room for so many.
+// newNotes returns a queue that holds up to capacity events.
 func newNotes(capacity int) *Notes { return &Notes{waiting: make(chan Note, capacity)} }
 
 // Take returns the notes since the last Take, and how many more did not fit.
 func (n *Notes) Take() (notes []Note, more int64) {
-	for range len(n.waiting) { // not until it is empty: under a flood, each note taken makes room for the next
+	for range len(n.waiting) { // do not drain until empty, which might never happen under a flood
 		select {
 		case note := <-n.waiting:
 			notes = append(notes, note)
@@ -38,7 +38,7 @@ func (n *Notes) Take() (notes []Note, more int64) {
 
 // Add adds an event. The key is copied.
 func (n *Notes) Add(db uint8, key []byte, policy string, cost, capacity int64) {
-	if len(n.waiting) < cap(n.waiting) { // otherwise there is no need to copy the key
+	if len(n.waiting) < cap(n.waiting) { // avoid copying the key if the queue is full
 		select {
 		case n.waiting <- Note{db, string(key), policy, cost, capacity}:
 			return
@@ -48,24 +48,24 @@ func (n *Notes) Add(db uint8, key []byte, policy string, cost, capacity int64) {
 	n.more.Add(1)
 }
 
-// How many notes there is room for. This limits the lines that each Take can add to a log.
+// Capacities of the event queues. They limit the log lines that each Take can produce.
 const (
 	maxBanNotes       = 8
 	maxTooCostlyNotes = 1
 	maxConflictNotes  = 1
 )
 
-// Bans has a note for each new ban, except under policies in SHADOW.
+// Bans returns the queue of events for new bans. Policies in shadow mode add none.
 func (ks *Keyspace) Bans() *Notes { return ks.bans }
 
-// Disputed has a note for each request that Stats.Disputed counts.
+// Disputed returns the queue of events for limit conflicts: see Stats.Disputed.
 func (ks *Keyspace) Disputed() *Notes { return ks.conflictNotes }
 
-// TooCostly has the notes of Tx.TooCostly.
+// TooCostly returns the queue of events recorded by Tx.TooCostly.
 func (ks *Keyspace) TooCostly() *Notes { return ks.tooCostly }
 
-// TooCostly notes that a request on key costs more than the capacity, so it can never pass. It is for
-// commands in which that is probably a mistake.
+// TooCostly queues a log event for a request whose cost exceeds the capacity, so that it can never be allowed.
+// Commands call it where such a cost is probably a mistake.
 func (tx *Tx) TooCostly(key []byte, cost, capacity int64) {
 	if tx.probe == noProbe {
 		tx.ks.tooCostly.Add(tx.db, key, "", cost, capacity)

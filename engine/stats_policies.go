@@ -11,7 +11,8 @@ import (
 // PolicyCounts counts the decisions of a policy. See limit.Counts.
 type PolicyCounts = policy.Counts
 
-// policyCounts returns the counts of a slot. The caller has locked the stripe.
+// policyCounts returns the stripe's counts for the policy with the given Slot. The caller must hold the stripe's
+// lock.
 func (st *stripe) policyCounts(slot uint32) *PolicyCounts {
 	if int(slot) >= len(st.counts) {
 		st.counts = append(st.counts, make([]PolicyCounts, int(slot)+1-len(st.counts))...)
@@ -25,11 +26,11 @@ type PolicyStats struct {
 	PolicyCounts
 }
 
-// PolicyStats returns the counts of all policies, sorted by name, and of the algorithms that were used
-// without one. They are those of this process since its start. It reads one stripe after another.
+// PolicyStats returns the counts of all policies, and of inline limits by algorithm, sorted by name. The counts
+// cover this process since it started. It locks one stripe at a time.
 func (ks *Keyspace) PolicyStats() []PolicyStats { return ks.Begin(0).PolicyStats() }
 
-// PolicyStats returns those of the keyspace, for the policies that the transaction sees.
+// PolicyStats is like Keyspace.PolicyStats, for the policies that the transaction sees.
 func (tx *Tx) PolicyStats() []PolicyStats {
 	var sums []PolicyCounts
 	tx.eachStripe(func(st *stripe) {
@@ -59,7 +60,8 @@ func (tx *Tx) PolicyStats() []PolicyStats {
 	return out
 }
 
-// countLoanReport counts what a borrower has decided since its last report. It finds the key again.
+// countLoanReport adds the decisions that a borrower has made since its last report to the statistics. It looks up
+// the key again.
 func (tx *Tx) countLoanReport(p *Policy, key []byte, g *Grant, more LoanTotals) {
 	c := PolicyCounts{
 		Allowed: min(more.Allowed, maxReported), Refused: min(more.Refused, maxReported), Banned: min(more.Banned, maxReported),

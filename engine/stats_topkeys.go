@@ -5,19 +5,17 @@ import (
 	"slices"
 )
 
-// Heavy is a key with many decisions.
+// Heavy is a heavy hitter: a key with many recent decisions.
 type Heavy struct {
-	Key []byte // its first 256 bytes
-	// Estimate is the number of recent decisions. Each counts half as much after a minute, a quarter after
-	// two, and so on. The error is at most Bound. For very busy keyspaces, where only a sample is counted,
-	// see package topk.
+	Key []byte // truncated to 256 bytes
+	// Estimate is the number of recent decisions, decayed with a half-life of one minute. Its error is at most
+	// Bound. Very busy keyspaces count only a sample: see package topk.
 	Estimate, Bound int64
 }
 
-// Top returns the keys of the selected database with the most decisions, the highest first, at most count.
-// With denied, it returns those with the most refusals; a policy in SHADOW counts what it would have refused.
-// This takes a few hundred KB, however many keys there are. The counts belong to this process and are not
-// saved.
+// Top returns up to count keys of the selected database with the most decisions, highest first. If denied is set,
+// it ranks by denials, including would-be denials in shadow mode. The tracking takes a few hundred KB regardless of
+// the number of keys. The counts are local to this process and are not persisted.
 func (tx *Tx) Top(denied bool, count int) []Heavy {
 	var all []Heavy
 	tx.eachStripe(func(st *stripe) {

@@ -5,33 +5,33 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// Tx is a transaction: reads, writes and decisions at one time, on keys of the selected database. Begin makes
-// one, and BeginInto reuses one without allocating. One goroutine uses it, and End releases its locks.
+// Tx is a transaction: reads, writes and decisions at one time, on keys of the selected database. Begin makes one,
+// and BeginInto reuses one without allocating. One goroutine uses it, and End releases its locks.
 //
-// A Tx reads and writes through a backing. The direct backing locks the stripe of the current key and writes
-// at once, which is enough for commands on single keys. For several keys it locks all their stripes. The other
-// backing is an Overlay, which keeps changes until others have agreed on them.
+// A Tx reads and writes through a backing. The direct backing locks the stripe of the current key and writes at
+// once, which is enough for commands on single keys. For several keys it locks all their stripes. The other backing
+// is an Overlay, which buffers changes until they are committed.
 type Tx struct {
 	b           backing
-	overlay     *Overlay // b, if that is an Overlay; else nil. Only the files tx*.go may use this field
+	overlay     *Overlay // same as b if b is an Overlay, else nil; only the files tx*.go may use this field
 	ks          *Keyspace
 	now         int64
-	clockOffset int64 // of the wall clock, ns: see SetAhead
+	clockOffset int64 // decision time minus wall-clock time, in ns: see SetAhead
 	db          uint8
 
-	foundDB      uint8 // the database of the key that was found last: see checkCursor
-	levelsBehind uint8 // of FormatLevel: see BeginRead
+	foundDB      uint8 // database of the last key looked up: see checkCursor
+	levelsBehind uint8 // FormatLevel minus the shard's level: see BeginRead
 
-	byPolicy bool // the policy counts the decision
+	byPolicy bool // count the decision in its policy's statistics, not in the stripe's totals
 
 	probe     probeState      // see Probe
 	preparing bool            // see Prepare
 	owns      *slot.Ownership // see Confine
 
-	// v is the last value that was found. It is here and not on a stack because a pointer to it is passed
-	// through an interface, so it would be allocated.
+	// v is the value of the last key looked up. It is a field because a local variable would escape to the heap
+	// when its address is passed through an interface.
 	v      limit.Value
-	change limit.Change // the change to an object; here for the same reason
+	change limit.Change // the change to apply to an object; a field to avoid allocation, like v
 
 	direct     directBacking
 	locked     lockedKeys
@@ -39,7 +39,7 @@ type Tx struct {
 	extra      extraHeadroom
 	shared     sharedCounters
 
-	unevicted int64 // bytes: see deferEviction
+	unevicted int64 // bytes added since receipt eviction was deferred: see deferEviction
 }
 
 // Begin starts a transaction on database 0 at time now, unix ns within 0 … limit.MaxTime, or at the latest
@@ -50,7 +50,8 @@ func (ks *Keyspace) Begin(now int64) *Tx {
 	return tx
 }
 
-// BeginRead is Begin for a read in a shard at that format level, which must reply as the shard's oldest node does.
+// BeginRead is like Begin, for a read in a shard that runs at the given format level. The read returns the same
+// results as on the shard's oldest node.
 func (ks *Keyspace) BeginRead(now int64, level int) *Tx {
 	tx := ks.Begin(now)
 	tx.levelsBehind = uint8(FormatLevel - level)
@@ -72,8 +73,8 @@ func (ks *Keyspace) BeginInto(tx *Tx, now int64) {
 // decided at a later time, except between consecutive calls on one Redis value.
 func (tx *Tx) Now() int64 { return tx.now }
 
-// CatchUp advances Now as the next key would, so that a TTL counts from its command and not from the start of a
-// pipeline. On an Overlay it does nothing.
+// CatchUp advances Now to the latest decision time, as the next key lookup would, so that a TTL counts from its
+// command and not from the start of a pipeline. On an Overlay it does nothing.
 func (tx *Tx) CatchUp() {
 	if tx.locksKeyByKey() {
 		tx.now = max(tx.now, tx.ks.latest.Load())
@@ -103,7 +104,7 @@ func (tx *Tx) eachStripe(f func(*stripe)) {
 	}
 }
 
-// dropExpired removes from tx.v what has expired at the time of the transaction.
+// dropExpired clears tx.v if it has expired, or clears only its ban if the ban has ended.
 func (tx *Tx) dropExpired() {
 	switch v := &tx.v; {
 	case v.Expiry() <= tx.now:
@@ -128,11 +129,11 @@ func (tx *Tx) storeCounter(key []byte, k limit.Kind, p limit.Params) error {
 	return tx.changeObject(key, k, p)
 }
 
-// changeObject applies tx.change to the object of a value of kind k, or makes one. The key must not hold
-// another kind.
+// changeObject applies tx.change to the key's object of kind k, creating the object if needed. The key must not
+// hold another kind.
 func (tx *Tx) changeObject(key []byte, k limit.Kind, p limit.Params) error {
 	err := tx.b.changeObject(tx, key, k, p, &tx.change)
-	tx.change.Lease.ID, tx.change.Data = nil, nil // they belong to the caller
+	tx.change.Lease.ID, tx.change.Data = nil, nil // do not retain the caller's slices
 	tx.change.Whole = false                       // otherwise the next change to leases would replace the earlier ones
 	return err
 }

@@ -9,18 +9,17 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Atomic runs f on several keys as if it were one command: everything happens at one time, nobody decides in
-// between, and others see all changes or none. If f returns false, nothing changes. Atomic returns the result
-// of f.
+// Atomic runs f as an isolated transaction on any number of keys: it uses one timestamp, no other decision runs in
+// between, and other transactions see all of its changes or none. If f returns false, nothing changes. Atomic
+// returns the result of f.
 //
-// f runs without locks. After that, Atomic compares what f has read. If somebody has changed it, f runs
-// again. After a few runs, Atomic locks the keys first, so that busy keys cannot hold it up forever. It also
-// does that if f has read a limit.Object or counted a refusal towards a ban. So f must do nothing except use
-// the transaction: only its last run counts, and earlier runs may have seen keys of different instants.
+// Atomic uses optimistic concurrency control. It runs f without locks, validates the values that f read, and runs f
+// again on a conflict. After a few conflicts it locks the keys first, so that hot keys cannot starve it. It also
+// locks if f has read a limit.Object or counted a denial towards a ban. f must therefore have no side effects
+// outside the transaction: only its last run counts, and earlier runs may see inconsistent data.
 //
-// Scan, Count, Top and PolicyStats do not show what f has written, and take all locks. The overlay is only
-// memory that the caller provides. It must not be in use, and the caller must not have another open
-// transaction.
+// Scan, Count, Top and PolicyStats do not see f's writes, and take all locks. o is only reusable working memory. It
+// must not be in use, and the caller must not have another open transaction.
 func (ks *Keyspace) Atomic(o *Overlay, now int64, f func(*Tx) bool) (kept bool) {
 	defer o.unlockStripes() // also if f panics
 	o.wanted, o.mustRetry = o.wanted[:0], false
@@ -45,8 +44,8 @@ func (ks *Keyspace) Atomic(o *Overlay, now int64, f func(*Tx) bool) (kept bool) 
 	}
 }
 
-// Exclusive reports whether others wait for this transaction, because it has locked its keys, or because all
-// wait for its batch. Long work should check it from time to time, and end soon if it is true.
+// Exclusive reports whether this transaction blocks others, because it holds locks or runs in a batch that all
+// requests wait for. Long-running work should check it periodically, and finish soon if it is true.
 func (tx *Tx) Exclusive() bool {
 	return tx.overlay == nil || tx.overlay.access != accessOptimistic
 }
@@ -57,29 +56,29 @@ func (tx *Tx) inAtomic() bool { return tx.overlay != nil && tx.overlay.access !=
 // optimisticTries is how often f runs without locks before Atomic locks its keys.
 const optimisticTries = 4
 
-// access says who else may change the keyspace while an overlay is in use.
+// access is the concurrency control mode of an overlay.
 type access uint8
 
 const (
-	accessExclusive  access = iota // nobody: only Apply changes it
-	accessOptimistic               // everybody, so commit compares what was read
-	accessLocked                   // nobody, in the stripes that are locked
+	accessExclusive  access = iota // no concurrent writers: only Apply changes the keyspace
+	accessOptimistic               // concurrent writers are allowed, so commit validates the read set
+	accessLocked                   // the overlay holds the locks of the stripes that it uses
 )
 
 // isolation is the part of an overlay that Atomic uses.
 type isolation struct {
 	access        access
 	wanted        stripeSet // stripes that any run has used
-	lockedStripes stripeSet // locked stripes, while access is locked
+	lockedStripes stripeSet // the stripes held in mode accessLocked
 	readSet       []readEntry
 	mustRetry     bool        // this run lacked a lock, so f must run again
-	base          *policy.Set // the policies from which the overlay's own were made
+	base          *policy.Set // the committed policy set that the overlay's edits are based on
 
 	effect codec.RawEffect // reused memory
 	bytes  []byte
 }
 
-// readEntry is a value that was read.
+// readEntry is a key in the read set, with the value that was read.
 type readEntry struct {
 	hash uint64
 	key  []byte
@@ -87,7 +86,7 @@ type readEntry struct {
 	v    limit.Value
 }
 
-// lockWantedStripes locks all wanted stripes, and leave releases them.
+// lockWantedStripes locks every stripe that the transaction has used so far. unlockStripes releases them.
 func (o *Overlay) lockWantedStripes() {
 	o.lockedStripes = append(o.lockedStripes[:0], o.wanted...)
 	o.ks.lockStripes(o.lockedStripes)
@@ -101,8 +100,8 @@ func (o *Overlay) unlockStripes() {
 	o.access = accessExclusive
 }
 
-// requireStripe records that the transaction uses a stripe. It returns false if this run needs its lock and does not
-// have it.
+// requireStripe records that the transaction uses stripe n. If this attempt runs under locks and has not locked n,
+// it schedules a retry and returns false.
 func (o *Overlay) requireStripe(n int) bool {
 	if o.access == accessExclusive {
 		return true
@@ -115,7 +114,7 @@ func (o *Overlay) requireStripe(n int) bool {
 	return true
 }
 
-// requireAllStripes is need for all stripes.
+// requireAllStripes calls requireStripe for every stripe.
 func (o *Overlay) requireAllStripes() {
 	for n := range o.ks.stripes {
 		o.requireStripe(n)
@@ -139,25 +138,25 @@ func (o *Overlay) unlockStripe(st *stripe) {
 	}
 }
 
-// keepLockIfObject keeps the stripe of the transaction's first key locked, if that key holds an Object. Objects are
-// not copied, so nobody may change it until the end. Most transactions use one key, and then need no second
-// run.
+// keepLockIfObject keeps the stripe of the transaction's first key locked if that key holds an Object. Reads do not
+// copy objects, so the object must not change until the transaction ends. Keeping the lock saves a retry in the
+// common case of a single key.
 func (o *Overlay) keepLockIfObject(tx *Tx) {
 	if o.access == accessOptimistic && tx.v.Object != nil && len(o.entries) == 0 && len(o.wanted) == 1 {
 		o.lockedStripes = append(o.lockedStripes[:0], o.wanted...)
 		o.access = accessLocked
-		tx.now = max(tx.now, o.ks.Latest()) // as if it had begun now
+		tx.now = max(tx.now, o.ks.Latest()) // as if the transaction had begun now
 	}
 }
 
-// maxReadSet bounds the memory for keys that are only read. With more, f runs again under locks, where nothing
-// has to be remembered.
+// maxReadSet is the maximum number of read-only keys in the read set. Beyond it, Atomic retries under locks, which
+// needs no read set.
 const maxReadSet = 1 << 17
 
-// addToReadSet keeps a value that was read, so that commit can compare it and the key is read only once.
+// addToReadSet records tx.v, so that commit can validate it and the key is read only once.
 func (o *Overlay) addToReadSet(tx *Tx, key []byte) {
 	if tx.v.Object != nil {
-		// The table will change this Object itself, so comparing it later is impossible.
+		// Objects are modified in place and cannot be validated later, so retry under locks.
 		tx.v, o.mustRetry = limit.Value{}, true
 		return
 	}
@@ -188,14 +187,14 @@ func (o *Overlay) commit(keep bool) bool {
 	}
 	ks := o.ks
 	if len(o.lockedStripes) == len(ks.stripes) && slices.ContainsFunc(ks.databaseRanges(), o.flushMissedRange) {
-		return false // the first receipt or grant came after the flush, and must go too
+		return false // retry: the first receipt or grant was written after f's flush, and must be flushed too
 	}
 	if !ks.budget.Fits(o.grow, o.headroom) {
-		return false // others have taken the memory
+		return false // retry: concurrent writes have used up the memory
 	}
 	if o.edited != nil {
 		if !ks.editing.TryLock() {
-			return false // whoever holds this lock may be waiting for our stripes
+			return false // retry to avoid deadlock: the lock's holder may be waiting for our stripes
 		}
 		defer ks.editing.Unlock()
 		if ks.policies.Load() != o.base {
@@ -222,7 +221,7 @@ func (o *Overlay) validateReadSet() bool {
 		tx.v = limit.Value{}
 		if t := o.ks.stripeOf(s.hash).tables[s.db]; t != nil {
 			if t.Get(s.hash, s.key, &tx.v) == table.NoRef && t.LastDelete() > tx.now {
-				return false // it may have existed at the time of the transaction
+				return false // the key may have been deleted after the transaction's timestamp
 			}
 			tx.dropExpired()
 		}
@@ -257,7 +256,7 @@ func (o *Overlay) applyWrites() {
 		case h.v.Kind == limit.None:
 			e.Op = codec.EffectDelete
 		case h.v.Kind == limit.KindData:
-			// Apply the changes and not the copy, as on another node.
+			// Apply the deltas, as a replica would, instead of storing the overlay's copy.
 			e.Op, e.V, e.Anew, e.Changes, e.Count = codec.EffectObject, limit.Value{Kind: limit.KindData}, h.replaces, h.delta, h.changes
 		case h.v.Object != nil:
 			clear(o.limits)
@@ -273,12 +272,13 @@ func (o *Overlay) applyWrites() {
 			err = st.apply(o.ks, hash, o.tx.now, e)
 		}
 		if err != nil {
-			panic(err) // it was encoded just now, so it is not damaged
+			panic(err) // unreachable: the data was just encoded, so it cannot be corrupt
 		}
 	}
 }
 
-// flushMissedRange reports whether a database was flushed without its counterpart in the range that begins at first.
+// flushMissedRange reports whether a database was flushed without its hidden database in the range that begins at
+// baseDB.
 func (o *Overlay) flushMissedRange(baseDB int) bool {
 	return !slices.Equal(o.flushed[:Databases], o.flushed[baseDB:baseDB+Databases])
 }

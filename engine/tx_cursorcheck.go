@@ -2,16 +2,19 @@ package engine
 
 import "fmt"
 
-// A transaction has a cursor: a backing writes to the record that it has found last, and does not look the key up again. A
-// lookup between the read and the write, such as of the key's grants, would send the write to the wrong record.
+// A transaction has an implicit cursor: a write goes to the record that was looked up last, without a new lookup.
+// Any other lookup between the read and the write, for example of the key's grants, would send the write to the
+// wrong record.
 
-// checkCursor, unless empty, makes such a write panic, at the cost of a second hash of the key. The tests of this package set
-// it, and make test and make sim have the linker set it for other packages, including the simulation.
+// checkCursor, if not empty, makes a write panic unless its key is the last one looked up. This costs a second hash
+// of the key. This package's tests set the variable directly. "make test" and "make sim" set it with a linker flag
+// for other packages, including the simulation.
 var checkCursor string
 
-// assertCursorAt precedes each write. foundHash is the hash of the key that the backing has found last.
+// assertCursorAt is called before each write, and checks that key is the last key looked up, whose hash is
+// foundHash.
 func (tx *Tx) assertCursorAt(key []byte, foundHash uint64) {
-	if checkCursor != "" { // this part is inlined
+	if checkCursor != "" { // split from compareCursor so that this check is inlined
 		tx.compareCursor(key, foundHash)
 	}
 }

@@ -2,8 +2,9 @@ package engine
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// A probe finds out whether requests are plain denials: denials that change nothing but statistics. Whatever else a
-// request would do abandons the probe instead, so a probe leaves no trace, and any number may run at once.
+// A probe is a dry run that finds out whether requests are "plain denials", which change nothing but statistics. A
+// request that would do anything else abandons the probe. Probes therefore have no side effects, and any number may
+// run concurrently.
 
 // probeState is the state of a transaction's probe.
 type probeState uint8
@@ -14,18 +15,20 @@ const (
 	probeAbandoned
 )
 
-// Probe runs requests on the committed state, to learn whether they are plain denials. It belongs to one goroutine.
-// Apply must not run from Begin until the last request has ended. An Overlay may be in use meanwhile.
+// Probe runs requests on the committed state, to learn whether they are plain denials, which change nothing but
+// statistics. It belongs to one goroutine. Apply must not run from Begin until the last request has ended. An
+// Overlay may be in use meanwhile.
 type Probe struct {
 	o      *Overlay
-	judged int // decisions that Denied has seen
+	judged int // number of decisions that Denied has already examined
 }
 
 // NewProbe makes a probe, which can be reused.
 func (ks *Keyspace) NewProbe() *Probe { return &Probe{o: ks.NewOverlay()} }
 
-// Begin forgets earlier requests, and starts a transaction as Overlay.Begin does. The levels are those of an Overlay.
-// Only Throttle, Leak, Window, Limit, LimitAll, Decide and DecideInline can be plain denials.
+// Begin forgets earlier requests, and starts a transaction as Overlay.Begin does. level and keyLevel set
+// Overlay.Level and Overlay.KeyLevel. Only Throttle, Leak, Window, Limit, LimitAll, Decide and DecideInline can be
+// plain denials.
 func (p *Probe) Begin(now int64, level, keyLevel int) *Tx {
 	p.o.Level, p.o.KeyLevel, p.judged = level, keyLevel, 0
 	tx := p.o.Begin(now)
@@ -33,8 +36,8 @@ func (p *Probe) Begin(now int64, level, keyLevel int) *Tx {
 	return tx
 }
 
-// Denied reports whether the request since the last call was a plain denial. If not, its answer means nothing, and it
-// must run again in another transaction.
+// Denied reports whether the request run since the previous call was denied without changing state. If not, the
+// caller must discard its result and run it again in a normal transaction.
 func (p *Probe) Denied() bool {
 	decisions := p.o.counted.Decisions[p.judged:]
 	p.judged += len(decisions)
@@ -46,14 +49,15 @@ func (p *Probe) Denied() bool {
 	return len(decisions) > 0 && p.o.tx.probe == probeOpen && p.o.writes == 0
 }
 
-// Count adds the denials since Begin to the statistics. Call it once, if all were plain and their answers are used.
+// Count adds the denials since Begin to the statistics. Call it once, and only if Denied was true for every request
+// and the results are used.
 func (p *Probe) Count() {
 	p.o.AddCounts()
 	p.o.RunAfter()
 }
 
-// AbandonProbe says that the current request is no plain denial. It reports whether the transaction is that of a Probe.
-// Then the caller must skip any effect outside of the transaction.
+// AbandonProbe declares that the current request does more than deny, so a Probe cannot answer it. It reports
+// whether tx belongs to a Probe, in which case the caller must skip any side effect outside the transaction.
 func (tx *Tx) AbandonProbe() bool {
 	if tx.probe == noProbe {
 		return false
@@ -62,8 +66,8 @@ func (tx *Tx) AbandonProbe() bool {
 	return true
 }
 
-// abandonProbeIfIneligible abandons a probe for requests that are never plain, and reports whether it has. It keeps probes away from
-// receipts, whose eviction is no part of a transaction.
+// abandonProbeIfIneligible abandons a probe if any request cannot be a read-only denial, and reports whether it
+// did. This also keeps probes away from receipts, whose eviction is not transactional.
 func (tx *Tx) abandonProbeIfIneligible(all []Request) bool {
 	if tx.probe == noProbe {
 		return false
@@ -76,6 +80,6 @@ func (tx *Tx) abandonProbeIfIneligible(all []Request) bool {
 	return false
 }
 
-// hasReadOnlyDenials reports whether a denial under p can be plain. One that counts towards a ban has consequences, and a
-// request for a lease has an ID.
+// hasReadOnlyDenials reports whether a Probe may answer denials under p. It may not if denials count towards a ban,
+// or if requests are for leases, which have IDs.
 func hasReadOnlyDenials(p *Policy) bool { return p.Ban.After == 0 && p.Kind != limit.KindLeases }

@@ -8,24 +8,24 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// directBacking is the backing for commands on single keys on a single node. It writes at once. It locks the stripe
-// of the last key, or those of the announced keys.
+// directBacking is the backing for single-key commands on a single node. It writes straight to the tables. It holds
+// the stripe lock of the last key looked up, or the locks of all prefetched keys.
 type directBacking struct {
 	ks       *Keyspace
-	st       *stripe // locked; nil: none
+	st       *stripe // the locked stripe, or nil
 	hash     uint64
 	ref      table.Ref
 	prefetch prefetchGroup
 
 	pending unjournaled
 
-	reserved bool  // memory was reserved, so the limit does not apply: see reserve
+	reserved bool  // memory was reserved, so the limit does not apply: see reserveMemory
 	exists   bool  // the last key that was read has a value
-	forNew   int64 // bytes for new keys: see reserve
+	forNew   int64 // bytes for new keys: see reserveMemory
 }
 
-// lockAndLocate locks the stripe of the key, updates the time of the transaction, and finds the record of the key. It
-// returns the table. If the stripe has none for the database, that is nil, and d.ref is table.NoRef.
+// lockAndLocate locks the key's stripe, updates the transaction's time, sets d.ref to the key's record, and returns
+// the table. If the stripe has no table for the database, it returns nil and sets d.ref to table.NoRef.
 func (d *directBacking) lockAndLocate(tx *Tx, key []byte, decide bool) *table.Table {
 	ks, held, last := d.ks, d.st, d.hash
 	if d.prefetch.lockCount == 0 || !d.usePrefetched(key) {
@@ -39,8 +39,8 @@ func (d *directBacking) lockAndLocate(tx *Tx, key []byte, decide bool) *table.Ta
 		}
 	}
 	st := d.st
-	// The latest time may have advanced since the transaction began. It must be read while the stripe is
-	// locked, because Sweep removes what is full by then.
+	// The latest decision time may have advanced since the transaction began. Read it under the stripe's lock,
+	// because Sweep removes the keys that have expired by that time.
 	if latest := ks.latest.Load(); latest > tx.now {
 		// A command may look up a Redis value several times, and it must not expire in between.
 		if again := held == st && last == d.hash; !again || (tx.v.Kind != limit.KindNumber && tx.v.Kind != limit.KindData) {
@@ -65,7 +65,7 @@ func (d *directBacking) find(tx *Tx, key []byte, decide bool) {
 	d.read(tx, d.lockAndLocate(tx, key, decide))
 }
 
-// read reads the record that locate has found into tx.v.
+// read decodes the record at d.ref into tx.v.
 func (d *directBacking) read(tx *Tx, t *table.Table) {
 	if d.ref == table.NoRef {
 		tx.v, d.exists = limit.Value{}, false
@@ -91,7 +91,7 @@ func (d *directBacking) put(tx *Tx, key []byte) error {
 
 func (d *directBacking) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params, c *limit.Change) error {
 	if tx.v.Kind == limit.None && d.ref != table.NoRef && d.st.tables[tx.db].Kind(d.ref) == k {
-		// The stored value has expired, so the change is to an empty one.
+		// The stored value has expired. Remove it, so that the change applies to an empty object.
 		d.remove(tx, key)
 	}
 	op := codec.EntryPatch

@@ -31,18 +31,21 @@ func (tx *Tx) shardSupportsLevel(level int) bool {
 	return o == nil || level <= max(o.Level, o.KeyLevel)
 }
 
-// isLevelActive is shardSupportsLevel for a feature that also changes the replies of reads: see BeginRead.
+// isLevelActive is like shardSupportsLevel, but also honours the level passed to BeginRead. Use it for features
+// that change the results of reads.
 func (tx *Tx) isLevelActive(level int) bool {
 	return FormatLevel-int(tx.levelsBehind) >= level && tx.shardSupportsLevel(level)
 }
 
-// isLevelUnconfirmed reports whether Level is below a format level only because some shards have not been heard from.
+// isLevelUnconfirmed reports whether tx.Level is below level only because some shards have not reported their
+// format level yet.
 func (tx *Tx) isLevelUnconfirmed(level int) bool {
 	o := tx.overlay
 	return o != nil && o.LevelUnsure && o.Level < level && o.KeyLevel >= level
 }
 
-// errLevelUnconfirmed is not ErrLevel, because after that an override replaces all others.
+// errLevelUnconfirmed is distinct from ErrLevel, because on ErrLevel Layers.Push falls back to replacing all of a
+// key's overrides.
 var errLevelUnconfirmed = errors.New("not every shard has answered since this leader started, so it may be too old for this: try again when all are up")
 
 // checkPlansLevel returns an error unless all nodes of all shards are known to have policy.PlansLevel.

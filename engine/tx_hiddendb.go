@@ -2,23 +2,24 @@ package engine
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// selectHiddenDB selects the hidden database that belongs to the selected database, in the range that begins at first, such as
-// codec.Grants. The caller must pass the result to Select afterwards.
+// selectHiddenDB switches from the selected database to its hidden counterpart in the range that begins at baseDB,
+// such as codec.Grants. The caller must pass the result to Select afterwards.
 func (tx *Tx) selectHiddenDB(baseDB uint8) (previous uint8) {
 	previous = tx.db
 	tx.db += baseDB
 	return previous
 }
 
-// findHidden is find in one of the hidden databases that go with the selected one. It is no decision, because reports
-// read them beside a cluster's log.
+// findHidden looks up key in a hidden counterpart of the selected database. The lookup does not advance the
+// keyspace's decision time, because reports read these databases without going through the Raft log.
 func (tx *Tx) findHidden(baseDB uint8, key []byte) {
 	db := tx.selectHiddenDB(baseDB)
 	tx.b.find(tx, key, false)
 	tx.Select(db)
 }
 
-// putHidden stores tx.v under the key that findHidden has just looked for. It needs no memory of the keys, and cannot fail.
+// putHidden stores tx.v under the key that findHidden has just looked up. The memory limit does not apply, and it
+// cannot fail.
 func (tx *Tx) putHidden(baseDB uint8, key []byte) {
 	db := tx.selectHiddenDB(baseDB)
 	_ = tx.b.put(tx, key)

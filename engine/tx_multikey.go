@@ -8,9 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine/internal/table"
 )
 
-// lockedKeys is the direct backing for a step on several records, as in LimitAll and Settle.
-// The stripes of all keys are locked, and the time of
-// the transaction does not change.
+// lockedKeys wraps the direct backing for an atomic operation on several records, as in LimitAll and Settle. It
+// holds the stripe locks of all the keys, and the transaction's time does not change.
 type lockedKeys struct {
 	*directBacking
 	stripes stripeSet
@@ -22,8 +21,8 @@ func (tx *Tx) locksKeyByKey() bool {
 	return isDirect
 }
 
-// lockTogether locks keys until unlockTogether, in a transaction that locksKeyByKey. It returns the keys, and drops the
-// duplicates of a long list: the same key a million times must not block its neighbours.
+// lockTogether locks keys until unlockTogether, and returns them. locksKeyByKey must be true. A long list is
+// deduplicated first, so that one key repeated a million times cannot block the other keys of its stripe.
 func (tx *Tx) lockTogether(keys [][]byte) [][]byte {
 	l := tx.direct.beginLocking(tx)
 	if len(keys) > scanStep {
@@ -36,7 +35,8 @@ func (tx *Tx) lockTogether(keys [][]byte) [][]byte {
 	return keys
 }
 
-// lockRecordsOf locks a key's counter, history and grants, and stops the transaction's time, until unlockTogether.
+// lockRecordsOf locks a key's counter, history and grants, and freezes the transaction's time, until
+// unlockTogether.
 func (tx *Tx) lockRecordsOf(key []byte) {
 	one := tx.scratch().one[:]
 	one[0] = Request{Key: key}
@@ -44,10 +44,11 @@ func (tx *Tx) lockRecordsOf(key []byte) {
 	one[0] = Request{}
 }
 
-// lockRequests locks the counters and the receipts of requests, and stops the transaction's time, until unlockTogether.
+// lockRequests locks the counters and the receipts of requests, and freezes the transaction's time, until
+// unlockTogether.
 func (tx *Tx) lockRequests(all []Request) { tx.b.lockKeys(tx, all) }
 
-// unlockTogether ends lockRequests, lockTogether or lockRecordsOf.
+// unlockTogether releases the locks taken by lockRequests, lockTogether or lockRecordsOf.
 func (tx *Tx) unlockTogether() { tx.b.unlockKeys(tx) }
 
 func (d *directBacking) lockKeys(tx *Tx, all []Request) {
@@ -62,7 +63,7 @@ func (d *directBacking) lockKeys(tx *Tx, all []Request) {
 		if r.Caller != nil {
 			l.add(r.receipt.Network())
 		}
-		if r.Policy == nil { // it is being settled
+		if r.Policy == nil { // a settlement, which also reads the hash slot's reset marker
 			l.add(r.receipt.Floor())
 		}
 	}
@@ -71,7 +72,8 @@ func (d *directBacking) lockKeys(tx *Tx, all []Request) {
 	d.pending.decided = tx.now
 }
 
-// beginLocking returns the backing for several keys. Add them, and then call lockAll.
+// beginLocking releases the current locks and returns an empty lockedKeys. Add the keys to it, and then call
+// lockAll.
 func (d *directBacking) beginLocking(tx *Tx) *lockedKeys {
 	d.releaseLocks()
 	d.forNew = 0
@@ -83,7 +85,7 @@ func (d *directBacking) beginLocking(tx *Tx) *lockedKeys {
 
 func (l *lockedKeys) add(key []byte) { l.stripes.add(l.ks.stripeIndexOf(l.ks.hash(key))) }
 
-// lockAll locks the stripes in ascending order, like everybody who needs several.
+// lockAll locks the stripes in ascending order, which prevents deadlock.
 func (l *lockedKeys) lockAll(tx *Tx) {
 	l.ks.lockStripes(l.stripes)
 	tx.now = max(tx.now, l.ks.latest.Load())
@@ -103,13 +105,13 @@ func (l *lockedKeys) find(tx *Tx, key []byte, decide bool) {
 	l.read(tx, l.locate(tx, key, decide))
 }
 
-// locate is that of direct, for a key whose stripe is locked.
+// locate is like directBacking.lockAndLocate, for a key whose stripe is already locked.
 func (l *lockedKeys) locate(tx *Tx, key []byte, decide bool) *table.Table {
 	d := l.directBacking
 	d.hash = d.ks.hash(key)
 	d.st = d.ks.stripeOf(d.hash)
 	if decide {
-		d.st.latest = tx.now // or an Atomic of an earlier time could mark a reset before this decision
+		d.st.latest = tx.now // otherwise an Atomic with an earlier timestamp could date a later reset before this decision
 	}
 	tx.foundDB = tx.db
 	t := d.st.tables[tx.db]

@@ -1,12 +1,13 @@
 package engine
 
-// reclaimExpired frees the memory of full keys in all tables after ErrOOM, and reports whether there were any. Then
-// the decision can be tried again. If there are none, it costs a lock and a comparison for each stripe.
+// reclaimExpired frees the expired keys in all tables after ErrOOM. It reports whether it freed memory, in which
+// case the caller can retry. If nothing has expired, it costs a lock and a comparison per stripe.
 func (tx *Tx) reclaimExpired() bool {
 	if _, locked := tx.b.(*lockedKeys); locked {
-		return false // it would unlock them; whoever has locked them reclaims afterwards
+		return false // reclaiming would release the locks; the caller that took them reclaims afterwards
 	}
-	// Not past its own time: the write set may have changes to an object that has expired since.
+	// Do not sweep past the transaction's own time: its write set may have changes to an object that has expired
+	// since.
 	budget, now := tx.ks.budget, min(tx.now, tx.ks.Latest())
 	before := budget.Used()
 	for more := true; more; {
@@ -16,8 +17,8 @@ func (tx *Tx) reclaimExpired() bool {
 	return budget.Used() < before
 }
 
-// reclaimLocked is one round of Tx.reclaim that keeps the transaction's locks. It skips busy stripes, because waiting
-// could deadlock.
+// reclaimLocked is one round of Tx.reclaimExpired that keeps the transaction's locks. It skips busy stripes,
+// because waiting could deadlock.
 func (d *directBacking) reclaimLocked(now int64) (more bool) {
 	now = min(now, d.ks.Latest())
 	for i := range d.ks.stripes {
@@ -32,8 +33,8 @@ func (d *directBacking) reclaimLocked(now int64) (more bool) {
 	return more
 }
 
-// reclaimExpired frees a page or a few of each table, and reports whether it found any. The caller has locked the
-// stripe.
+// reclaimExpired frees the expired keys in a page or a few of each table, and reports whether it found any. The
+// caller must hold the stripe's lock.
 func (st *stripe) reclaimExpired(now int64) (more bool) {
 	for _, t := range &st.tables {
 		if t == nil {
@@ -48,8 +49,8 @@ func (st *stripe) reclaimExpired(now int64) (more bool) {
 	return more
 }
 
-// retryOnOOM runs put. If that lacked memory and expired keys could be removed, it runs put again. What put stores was
-// computed from the value that was found, so neither that nor the time may change in between.
+// retryOnOOM runs put. On ErrOOM, it frees expired keys and runs put again. put stores a result computed from the
+// key's old value, so neither that value nor the transaction's time may change between attempts.
 func (tx *Tx) retryOnOOM(key []byte, put func() error) error {
 	err := put()
 	if err != ErrOOM {

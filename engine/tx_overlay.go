@@ -8,22 +8,23 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Overlay runs transactions whose changes do not count yet. It keeps them, and shows them to the same
-// transaction on top of the committed state. They can be encoded as effects, which Apply applies to this
-// keyspace and to others in the same state.
+// Overlay buffers a transaction's uncommitted writes. The transaction reads its own writes on top of the committed
+// state. Append encodes them as a write set (called effects in this API), which Apply applies to this keyspace and
+// to its replicas.
 //
-// An Overlay belongs to one goroutine. From Begin until its changes were used, nobody else may change the
-// keyspace, except by Sweep. Views and reads of the committed state may go on.
+// An Overlay belongs to one goroutine. From Begin until its writes are applied or discarded, nothing but Sweep may
+// change the keyspace. Snapshots and reads of the committed state may run concurrently.
 type Overlay struct {
-	// Level is the highest format level that everybody who applies the effects can read. Values that need a
-	// higher one are refused with ErrLevel.
+	// Level is the highest format level that all replicas can read. Writes that need a higher level fail with
+	// ErrLevel.
 	Level int
 
-	// KeyLevel, if it is higher, takes the place of Level for receipts and for the layers of keys. The first shard of a
-	// cluster holds its policies back for the other shards, which never read its keys.
+	// KeyLevel, if higher than Level, is used instead for receipts and for the override stacks of keys. The two can
+	// differ on a cluster's first shard, because the other shards must be able to read its policies but never read
+	// its keys.
 	KeyLevel int
 
-	// LevelUnsure says that Level is low only because some shards have not been heard from.
+	// LevelUnsure means that Level is low only because some shards have not reported their format level yet.
 	LevelUnsure bool
 
 	// MaxSize limits Size: a command that would exceed it gets ErrTooLarge. 0: no limit.
@@ -36,38 +37,38 @@ type Overlay struct {
 	isolation
 	save savepoint
 
-	keys keySet // the keys of held, in the same order
+	keys keySet // the key of each element of entries, in the same order
 
-	// The last key that was found: its position in held, or below 0; its hash; and whether it has a value,
-	// here or committed.
+	// The last key looked up: its index in entries (negative if absent), its hash, and whether it has a pending or
+	// committed value.
 	at    int
 	hash  uint64
 	found bool
 
-	exists bool // it has a value, or had one before the overlay deleted it
+	exists bool // the last key looked up has a value, or had one before the overlay deleted it
 
 	limits map[limit.Params]uint64 // used by Append; reused memory
-	copies copyPool                // of objects; reused memory
-	spare  [][]byte                // for held.done; reused memory
+	copies copyPool                // reusable copies of objects
+	spare  [][]byte                // reusable buffers for overlayEntry.delta
 
-	reserved bool  // memory for everything that follows was checked: see reserve
-	forNew   int64 // bytes for new keys: see reserve
+	reserved bool  // memory for the following writes is already reserved: see reserveMemory
+	forNew   int64 // bytes for new keys: see reserveMemory
 }
 
-// overlayState is what an overlay keeps, and what a Savepoint restores.
+// overlayState is the part of an overlay that a Savepoint rolls back.
 type overlayState struct {
 	entries []overlayEntry
 	flushed [codec.Spaces]bool
-	edited  *policy.Set // nil: unchanged
+	edited  *policy.Set // the edited policies; nil if unchanged
 	counted txstats.Tally
 
 	writes   uint64
-	written  int   // keys
-	size     int   // the most bytes that Append can write
+	written  int   // number of keys written
+	size     int   // upper bound on the bytes that Append writes
 	grow     int64 // bytes that Apply will need, roughly
-	headroom int64 // by how many bytes that may exceed the memory limit
+	headroom int64 // bytes by which grow may exceed the memory limit
 
-	changesGrants bool // other than by spending them
+	changesGrants bool // grants were changed other than by being spent
 
 	receipts  receiptTally
 	noVictims bool // see evictReceipts
@@ -76,30 +77,30 @@ type overlayState struct {
 	retained int      // see Tx.Retain
 }
 
-// overlayEntry is one key that was written, or in Atomic read.
+// overlayEntry is the overlay's copy of a key that was written or, under Atomic, read.
 type overlayEntry struct {
-	v        limit.Value // kind None: deleted. Its object is a copy of the committed one
-	replaces bool        // only for objects: the committed value does not count
-	written  bool        // and not flushed since, so it has an effect
-	existed  bool        // it had a value before it was deleted or emptied
-	saved    uint8       // depth of the innermost Savepoint that has saved it; 0: none
+	v        limit.Value // kind None means deleted; any object is a copy of the committed object
+	replaces bool        // the object replaces the committed value instead of patching it
+	written  bool        // the key is in the write set: written, and not flushed since
+	existed  bool        // the key had a value before it was deleted or emptied
+	saved    uint8       // depth of the innermost Savepoint that has saved this entry, or 0
 
-	delta   []byte // the changes to the object, encoded; a copy of a log knows its own
-	changes int    // how many changes these are
+	delta   []byte // encoded changes to the object; unused for a sliding log, which tracks its own
+	changes int    // number of changes in delta
 }
 
-// The most memory that a key needs with its record and its place in the index, besides the bytes of the key,
-// and the most bytes of an effect besides those. That also holds for a log: an overlay has one time, so a log
-// gets one new entry, and perhaps an old one that was reduced. Only a refund to an older entry writes more:
-// all entries after it again, with at most entryBytes each.
+// Upper bounds on sizes, excluding the key itself. recordBytes is the memory of a record and its index entry.
+// writeBytes is the size of one encoded write. It also covers a sliding log: an overlay has a single timestamp, so
+// a log gets one new entry and at most one reduced entry. Only a refund to an older entry writes more, because it
+// rewrites all later entries, at up to entryBytes each.
 const (
 	recordBytes = 64
 	writeBytes  = 64
 	entryBytes  = 20
 
-	receiptWriteBytes = 8 // by which the numbers of a receipt can exceed writeBytes
+	receiptWriteBytes = 8 // bytes by which an encoded receipt can exceed writeBytes
 
-	// The size of the effect of a policy, and of the one that names the policies file.
+	// The encoded size of a policy change, or of the record that names the policies file.
 	policyWriteBytes = 220 + calendar.MaxName
 )
 
@@ -126,7 +127,7 @@ func (o *Overlay) Writes() uint64 { return o.writes }
 // Decisions counts the decisions since Begin, without peeks.
 func (o *Overlay) Decisions() int { return len(o.counted.Decisions) }
 
-// Size is the most bytes that Append can write.
+// Size returns an upper bound on the bytes that Append writes.
 func (o *Overlay) Size() int { return o.size }
 
 // ChangesPolicies reports whether a policy, an override or a grant was changed since Begin.
@@ -139,7 +140,8 @@ func (o *Overlay) ChangesPolicies() bool {
 	return o.edited != nil || o.changesGrants
 }
 
-// How much an overlay keeps its memory for: maxPooledKeys keys, and maxPooledItems limits, changes and copies of up to maxPooledBytes.
+// Limits on the memory that an overlay retains for reuse: maxPooledKeys keys, and maxPooledItems each of limits,
+// delta buffers and object copies. Buffers and copies above maxPooledBytes are not retained.
 const (
 	maxPooledKeys  = 1 << 16
 	maxPooledItems = 1 << 10
@@ -159,7 +161,7 @@ func (o *Overlay) reset() {
 		o.limits = make(map[limit.Params]uint64)
 	}
 	if o.copies.reset() {
-		clear(o.entries) // they point to them
+		clear(o.entries) // drop the entries' references to the object copies
 	}
 	o.counted.Reset()
 	o.overlayState = overlayState{entries: o.entries[:0], counted: o.counted}
@@ -168,8 +170,8 @@ func (o *Overlay) reset() {
 	o.at, o.reserved = -1, false
 }
 
-// Append appends the effects of all changes to dst, in the order in which the keys were first written.
-// Without changes, it appends nothing.
+// Append appends the encoded write set to dst, in the order in which the keys were first written. Without changes,
+// it appends nothing.
 func (o *Overlay) Append(dst []byte) []byte {
 	clear(o.limits)
 	w := codec.EffectWriter{Dst: dst, Now: o.tx.now, Limits: o.limits}
@@ -196,7 +198,7 @@ func (o *Overlay) Append(dst []byte) []byte {
 	return w.Dst
 }
 
-// entryForWrite returns the held key of the last find, and adds it if necessary.
+// entryForWrite returns the entry for the last key looked up, creating it if needed, and marks it as written.
 func (o *Overlay) entryForWrite(tx *Tx, key []byte) *overlayEntry {
 	tx.assertCursorAt(key, o.hash)
 	o.writes++
@@ -213,13 +215,13 @@ func (o *Overlay) entryForWrite(tx *Tx, key []byte) *overlayEntry {
 	return h
 }
 
-// addEntry adds the key of the last find, without a value.
+// addEntry adds an empty entry for the last key looked up.
 func (o *Overlay) addEntry(tx *Tx, key []byte) {
 	o.at = o.keys.add(o.hash, tx.db, key)
 	o.entries = append(o.entries, overlayEntry{})
 }
 
-// The backing of Tx.
+// The following methods implement the backing interface.
 
 func (o *Overlay) find(tx *Tx, key []byte, decide bool) {
 	if decide && o.access != accessExclusive {
@@ -240,7 +242,7 @@ func (o *Overlay) find(tx *Tx, key []byte, decide bool) {
 	o.exists = o.found || (o.at >= 0 && o.entries[o.at].existed)
 }
 
-// readCommitted reads the committed value.
+// readCommitted reads the key's committed value into tx.v.
 func (o *Overlay) readCommitted(tx *Tx, key []byte) {
 	tx.v = limit.Value{}
 	if st := o.lockStripe(o.ks.stripeIndexOf(o.hash)); st != nil {
@@ -282,9 +284,9 @@ func (o *Overlay) changeObject(tx *Tx, key []byte, k limit.Kind, p limit.Params,
 		return err
 	}
 	h := o.entryForWrite(tx, key)
-	h.existed = o.exists // the change may leave it empty
+	h.existed = o.exists // the change may leave the object empty
 	if !o.found || h.v.Kind != k {
-		// The first change to it, or to something that has expired meanwhile.
+		// This is the overlay's first change to the object, or the old value has expired, so start a new copy.
 		h.replaces = !o.found
 		h.delta, h.changes = nil, 0
 		h.v = limit.Value{Kind: k, Object: o.copies.copy(k, tx.v.ObjectOf(k))}
@@ -360,7 +362,7 @@ func (o *Overlay) flushDatabases(_ *Tx, first, last int) {
 	}
 }
 
-// flushDBRange empties databases. Earlier writes no longer count.
+// flushDBRange empties the databases from first to last, and discards the pending writes to them.
 func (o *Overlay) flushDBRange(first, last int) {
 	o.writes++
 	for db := first; db <= last; db++ {
@@ -391,14 +393,15 @@ func (o *Overlay) EachWritten(f func(db uint8, key []byte)) {
 // EditsPolicies reports whether a policy was changed since Begin.
 func (o *Overlay) EditsPolicies() bool { return o.edited != nil }
 
-// On a cluster's leader, many scripts and transactions share one transaction of an Overlay. These counters keep
-// them from noticing. Overlay.Begin resets them.
+// sharedCounters helps to isolate the many scripts and transactions that share one Overlay transaction on a
+// cluster's leader. Overlay.Begin resets it.
 type sharedCounters struct {
 	walks int
 	ticks int64 // calls of UniqueNow under the debug clock
 
-	firstUnique, lastUnique int64 // other results of UniqueNow, in the time of decisions; 0: none
+	firstUnique, lastUnique int64 // first and last result of UniqueNow under the real clock, in decision time, or 0
 }
 
-// Walks counts the steps of Scan, Count and the like since Begin. Those miss the overlay's own writes.
+// Walks returns the number of steps of Scan, Count and similar calls since Begin. These calls do not see the
+// overlay's pending writes.
 func (o *Overlay) Walks() int { return o.tx.shared.walks }

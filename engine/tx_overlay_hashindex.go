@@ -3,14 +3,14 @@ package engine
 // keySet numbers the keys of an overlay from 0 in the order in which they are added, and finds the number of a key.
 // Make one with newKeySet. One goroutine uses it, and reusing it does not allocate.
 type keySet struct {
-	index []int32 // open addressing by hash: number + 1, 0 is empty
+	index []int32 // open-addressing hash table of key number + 1; 0 is an empty slot
 	all   []keyEntry
 	bytes []byte // the keys themselves, one after the other
 }
 
 type keyEntry struct {
 	hash     uint64
-	from, to int // in keySet.bytes
+	from, to int // offsets of the key in keySet.bytes
 	db       uint8
 }
 

@@ -7,11 +7,11 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// copyPool makes the copies of objects that an overlay changes in place of the committed ones. All copies since the
-// last reset may be in use at the same time. It reuses the memory of maxPooledItems copies of each kind, of up to maxPooledBytes.
+// copyPool allocates the private copies of objects that an overlay modifies. Every copy stays valid until reset.
+// The pool reuses up to maxPooledItems copies of each kind, of up to maxPooledBytes each.
 type copyPool []copiesOfKind
 
-// copiesOfKind are copies of one kind. The first ones are in use.
+// copiesOfKind holds the pooled objects of one kind. all[:used] are in use.
 type copiesOfKind struct {
 	all  []limit.Object
 	kind limit.Kind
@@ -49,9 +49,9 @@ func copyObject(to, from limit.Object) limit.Object {
 	return to
 }
 
-// isTooLargeToPool reports whether a copy is left to the garbage collector. Savepoints copy an object again and again, and
-// those copies must not pile up until reset. A copy of a log, a ledger or an account shares its entries,
-// so it is never large.
+// isTooLargeToPool reports whether a copy of o should be left to the garbage collector. Savepoints copy an object
+// repeatedly, and large copies must not pile up until reset. A copy of a sliding log, usage history or grant
+// account shares its entries with the original, so it is never large.
 func isTooLargeToPool(k limit.Kind, o limit.Object) bool {
 	if d, ok := o.(*data.Object); ok {
 		return d.CopyBytes() > maxPooledBytes
@@ -59,7 +59,7 @@ func isTooLargeToPool(k limit.Kind, o limit.Object) bool {
 	return k != limit.KindLog && k != limit.KindLedger && k != limit.KindGrants && o.Bytes() > maxPooledBytes
 }
 
-// change changes a copy, and lets go of it if it becomes large.
+// change applies a change to a copy, and removes the copy from the pool if it has become too large.
 func (c copyPool) change(k limit.Kind, copied limit.Object, change *limit.Change) {
 	was := isTooLargeToPool(k, copied)
 	copied.Change(change)
@@ -73,13 +73,13 @@ func (c copyPool) change(k limit.Kind, copied limit.Object, change *limit.Change
 	}
 }
 
-// reset takes all copies back, and reports whether there were any. They must not be used after it.
+// reset returns all copies to the pool, and reports whether any were in use. They must not be used afterwards.
 func (c copyPool) reset() (any bool) {
 	for i := range c {
 		o := &c[i]
 		any = any || o.used > 0
 		for ; o.used > 0; o.used-- {
-			// A copy must not keep a committed object in memory by sharing parts with it.
+			// Clear the copy, so that shared parts do not keep a committed object from being garbage collected.
 			old := o.all[o.used-1]
 			new(limit.Value).ObjectOf(o.kind).CopyTo(old)
 			if old.Bytes() > maxPooledBytes {

@@ -2,10 +2,11 @@ package engine
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// The writes of an Overlay are pending until they are committed, and the direct backing has no pending writes. This file
-// answers each question about pending writes for both, so that features need not know their backing.
+// An Overlay's writes are pending until they are committed, whereas the direct backing has no pending writes. The
+// helpers in this file hide the difference, so that feature code need not know which backing it runs on.
 
-// writesDirectly reports whether each write is final, under a lock that the transaction may hold until End.
+// writesDirectly reports whether writes take effect immediately instead of being buffered in an overlay. Such a
+// transaction may hold a stripe lock until End.
 func (tx *Tx) writesDirectly() bool { return tx.overlay == nil }
 
 // hasPendingCopy reports whether the transaction has its own copy of a key.
@@ -26,7 +27,7 @@ func (tx *Tx) visitPending(db uint8, f func(v *limit.Value) bool) {
 	}
 }
 
-// foundExistingKey reports whether the key that was found last has a value, or had a value before a pending deletion.
+// foundExistingKey reports whether the last key looked up has a value, or had a value before a pending deletion.
 func (tx *Tx) foundExistingKey() bool {
 	if o := tx.overlay; o != nil {
 		return o.exists
@@ -34,18 +35,18 @@ func (tx *Tx) foundExistingKey() bool {
 	return tx.direct.exists
 }
 
-// exceedsMaxWriteSet reports whether a write set of so many bytes is too large to replicate.
+// exceedsMaxWriteSet reports whether a write set of the given size is too large to replicate.
 func (tx *Tx) exceedsMaxWriteSet(bytes int) bool {
 	o := tx.overlay
 	return o != nil && o.MaxSize > 0 && bytes > o.MaxSize
 }
 
-// overflowsWriteSet reports whether the pending writes, with so many more bytes, are too large to replicate.
+// overflowsWriteSet reports whether adding more bytes would make the pending write set too large to replicate.
 func (tx *Tx) overflowsWriteSet(more int) bool {
 	return tx.overlay != nil && tx.exceedsMaxWriteSet(tx.overlay.size+more)
 }
 
-// fitsMemory reports whether need bytes fit beside the pending writes, with headroom bytes above the memory limit.
+// fitsMemory reports whether need bytes plus the pending writes fit within the memory limit plus headroom.
 func (tx *Tx) fitsMemory(need, headroom int64) bool {
 	if o := tx.overlay; o != nil {
 		need += o.grow
@@ -53,7 +54,8 @@ func (tx *Tx) fitsMemory(need, headroom int64) bool {
 	return tx.ks.budget.Fits(need, headroom)
 }
 
-// claimMemory is fitsMemory that also counts the bytes towards the pending writes. The error is ErrOOM.
+// claimMemory returns ErrOOM unless fitsMemory is true. In an overlay, it also adds need to the memory of the
+// pending writes.
 func (tx *Tx) claimMemory(need, headroom int64) error {
 	if o := tx.overlay; o != nil {
 		return o.claimMemory(need, headroom)
@@ -71,7 +73,8 @@ func (tx *Tx) noteGrantsChanged() {
 	}
 }
 
-// Retain counts bytes that the caller keeps for a function of After, and returns the sum for the transaction.
+// Retain accounts for memory that the caller holds for an After callback, and returns the transaction's total in
+// bytes.
 func (tx *Tx) Retain(bytes int) (sum int) {
 	if o := tx.overlay; o != nil {
 		o.retained += bytes
@@ -80,8 +83,9 @@ func (tx *Tx) Retain(bytes int) (sum int) {
 	return bytes
 }
 
-// After runs f when the transaction's changes are final, without any lock. It is for things that must not
-// happen twice, or for nothing. f must not use the transaction.
+// After runs f once the transaction's changes are committed: after an overlay has released its locks, or
+// immediately in a direct transaction. Use it for side effects that must not be repeated by a retry or survive a
+// rollback. f must not use the transaction.
 func (tx *Tx) After(f func()) {
 	if o := tx.overlay; o != nil {
 		o.after = append(o.after, f)
@@ -90,8 +94,7 @@ func (tx *Tx) After(f func()) {
 	f()
 }
 
-// RunAfter runs the functions of After since Begin. Whoever applies the overlay's effects calls it when they
-// are final.
+// RunAfter runs the callbacks registered with After since Begin. Call it once the overlay's write set is committed.
 func (o *Overlay) RunAfter() {
 	for _, f := range o.after {
 		f()
@@ -99,7 +102,7 @@ func (o *Overlay) RunAfter() {
 	o.after = nil
 }
 
-// tallyReceipts counts at once, or in an overlay when its changes are final.
+// tallyReceipts adds t to the receipt statistics. An overlay defers the update until it commits.
 func (tx *Tx) tallyReceipts(t receiptTally) {
 	o := tx.overlay
 	if o == nil {
@@ -115,7 +118,7 @@ func (tx *Tx) tallyReceipts(t receiptTally) {
 	sum.evictedSettled += t.evictedSettled
 }
 
-// pendingReceiptBytes returns what the pending writes add to the weight of all receipts.
+// pendingReceiptBytes returns the bytes that the pending writes add towards the receipt memory limit.
 func (tx *Tx) pendingReceiptBytes() int64 {
 	if o := tx.overlay; o != nil {
 		return o.receipts.added
@@ -123,14 +126,15 @@ func (tx *Tx) pendingReceiptBytes() int64 {
 	return 0
 }
 
-// addPendingReceiptBytes counts a new receipt until its table does.
+// addPendingReceiptBytes accounts for an uncommitted receipt. After the commit, the receipt's table accounts for
+// it.
 func (tx *Tx) addPendingReceiptBytes(bytes int64) {
 	if o := tx.overlay; o != nil {
 		o.receipts.added += bytes
 	}
 }
 
-// markEvictionExhausted ends the eviction of receipts until the commit, because only pending receipts are left.
+// markEvictionExhausted stops receipt eviction until the commit, because only uncommitted receipts are left.
 func (tx *Tx) markEvictionExhausted() {
 	if o := tx.overlay; o != nil {
 		o.noVictims = true

@@ -6,36 +6,36 @@ import (
 	"github.com/stint-dev/stint/engine/internal/table"
 )
 
-// MaxAhead is how many keys Ahead accepts. More would not be faster, because a processor waits for about ten
-// cache lines at a time.
+// MaxAhead is the maximum number of keys that Ahead prefetches. More would not be faster, because a CPU can have
+// only about ten cache misses outstanding.
 const MaxAhead = 8
 
-// prefetchGroup has the keys that Ahead has announced.
+// prefetchGroup holds the keys that Ahead has prefetched, and their locks.
 type prefetchGroup struct {
 	keys    [MaxAhead][]byte
 	hashes  [MaxAhead]uint64
 	stripes [MaxAhead]*stripe // the stripe of each key; all are locked
 	n       int               // number of keys
-	next    int               // the first one that is not used yet
+	next    int               // index of the first unused key
 
 	locked    [MaxAhead]*stripe
-	lockCount int // number of locks; above 0 while n is
+	lockCount int // number of stripes in locked; positive whenever n is
 
-	sink uint64 // the sum of what was read, so that the compiler keeps the reads
+	sink uint64 // sum of the prefetched words, so that the compiler does not eliminate the loads
 }
 
-// Ahead announces the keys of the next calls, in this order, in the selected database. Each call uses one
-// key; some may be left out. It returns how many keys it has accepted, at least one and at most MaxAhead.
+// Ahead prefetches the keys that the next calls will use, in this order, in the selected database. Each call uses
+// one key, and keys may be skipped. Ahead returns how many keys it has accepted: at least one and, in a direct
+// transaction, at most MaxAhead.
 //
-// A decision on a key that is in no cache mostly waits for memory, three times in a row. If several keys are
-// known, these waits can overlap: Ahead locks their stripes, fetches the first line of each, and then the
-// second. The decisions then find everything in the cache.
+// A decision on a cold key spends most of its time on three consecutive cache misses. Ahead overlaps the misses of
+// several keys: it locks their stripes, and fetches the first cache line for every key and then the second.
 //
-// The locks are held until all these keys were used, or until End. They are taken in any order, so only the
-// first one may wait. A key whose lock is taken ends the group.
+// The locks are held until all the keys have been used, or until End. They are taken in any order, so to avoid
+// deadlock Ahead waits only for the first lock, and stops at a later key whose lock is busy.
 func (tx *Tx) Ahead(keys [][]byte) int {
 	if !tx.locksKeyByKey() {
-		return len(keys) // it does not help other backings
+		return len(keys) // prefetching does not help other backings
 	}
 	d := &tx.direct
 	d.releaseLocks()
@@ -71,14 +71,15 @@ func (a *prefetchGroup) hasLocked(st *stripe) bool {
 	return false
 }
 
-// usePrefetched looks for a key among the announced ones, of which there are some, and sets d.st (locked) and d.hash. If it is not there,
-// their locks are released, except that of the last key: a command may be between its read and its write.
+// usePrefetched looks for key among the remaining prefetched keys, and on a hit sets d.st and d.hash. A prefetch
+// must be active. On a miss it releases the prefetch locks, except for the last key looked up, because a command
+// may have read that key and not yet written it.
 func (d *directBacking) usePrefetched(key []byte) bool {
 	a := &d.prefetch
 	for a.next < a.n {
 		i := a.next
 		a.next++
-		// The same bytes at the same address: it is the slice of the caller.
+		// Compare addresses rather than contents: the caller passes the same slice that it gave to Ahead.
 		if k := a.keys[i]; len(k) == len(key) && unsafe.SliceData(k) == unsafe.SliceData(key) {
 			d.hash, d.st = a.hashes[i], a.stripes[i]
 			return true
@@ -88,21 +89,21 @@ func (d *directBacking) usePrefetched(key []byte) bool {
 	return false
 }
 
-// reusePrefetchedKey lets the next lookup use the same key of Ahead as the last lookup.
+// reusePrefetchedKey steps back by one prefetched key, so that the next lookup can match the same key again.
 func (tx *Tx) reusePrefetchedKey() {
 	if a := &tx.direct.prefetch; a.lockCount > 0 {
 		a.next--
 	}
 }
 
-// endPrefetch releases the locks of Ahead, except the lock of the key that was found last.
+// endPrefetch releases the locks taken by Ahead, except the lock for the last key looked up.
 func (tx *Tx) endPrefetch() {
 	if d := &tx.direct; d.prefetch.lockCount > 0 {
 		d.unlockPrefetched(d.st)
 	}
 }
 
-// unlockPrefetched releases all locks but that of keep, which may be nil.
+// unlockPrefetched ends the prefetch and unlocks all its stripes except keep, which may be nil.
 func (d *directBacking) unlockPrefetched(keep *stripe) {
 	d.flushJournal()
 	a := &d.prefetch
@@ -111,7 +112,7 @@ func (d *directBacking) unlockPrefetched(keep *stripe) {
 			st.mu.Unlock()
 		}
 	}
-	clear(a.keys[:a.n]) // they belong to the caller
+	clear(a.keys[:a.n]) // do not retain the caller's slices
 	a.n, a.next, a.lockCount = 0, 0, 0
 	d.st = keep
 }

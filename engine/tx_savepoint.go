@@ -2,9 +2,8 @@ package engine
 
 import "github.com/stint-dev/stint/engine/policy"
 
-// Savepoint runs f and returns its result. If that is false, it undoes everything that f did with the
-// transaction; earlier writes stay. Only transactions of Atomic and of an Overlay have savepoints. f may use
-// more of them.
+// Savepoint runs f and returns its result. If f returns false, its changes are rolled back, and earlier writes are
+// kept. Savepoints can be nested. They are available only in Atomic and on an Overlay.
 func (tx *Tx) Savepoint(f func() bool) (kept bool) {
 	o := tx.overlay
 	if o == nil {
@@ -13,7 +12,7 @@ func (tx *Tx) Savepoint(f func() bool) (kept bool) {
 	was, db, outer := o.overlayState, tx.db, o.save
 	o.save = savepoint{depth: outer.depth + 1, entryCount: len(o.entries), edited: o.edited, readCount: len(o.readSet), mustRetry: o.mustRetry}
 	if outer.depth == 0 {
-		o.save.old = outer.old // reuse its memory
+		o.save.old = outer.old // reuse the slice's memory
 	}
 	o.counted.Save()
 	kept = f()
@@ -44,16 +43,17 @@ func (tx *Tx) Savepoint(f func() bool) (kept bool) {
 	return kept
 }
 
-// ForgetReads is for the f of a Savepoint that will return false and whose result does not depend on what it
-// has read. Atomic then does not run it again if that has changed.
+// ForgetReads removes the current Savepoint's reads from the read set when it rolls back, so that Atomic does not
+// retry if those keys change. Call it only if the Savepoint's function will return false and its result does not
+// depend on what it read.
 func (tx *Tx) ForgetReads() { tx.overlay.save.forget = true }
 
-// savepoint is what a Savepoint needs to undo f.
+// savepoint holds the state needed to roll back a Savepoint.
 type savepoint struct {
-	depth      uint8        // how many are running, one within another; 0: none
-	entryCount int          // how many keys were held before it
-	old        []savedEntry // earlier values of those that it has changed
-	edited     *policy.Set  // the policies before it
+	depth      uint8        // nesting depth; 0 outside any savepoint
+	entryCount int          // number of overlay entries when the savepoint began
+	old        []savedEntry // previous values of the entries changed since the savepoint began
+	edited     *policy.Set  // the edited policies when the savepoint began
 
 	forget    bool // see ForgetReads: restore the fields below
 	readCount int
@@ -70,7 +70,7 @@ func (s *savepoint) reset() {
 	*s = savepoint{old: s.old[:0]}
 }
 
-// saveForRollback saves a held key before a Savepoint changes it.
+// saveForRollback saves an entry before its first change within the current Savepoint.
 func (o *Overlay) saveForRollback(at int) {
 	h := &o.entries[at]
 	if at >= o.save.entryCount || h.saved == o.save.depth {

@@ -6,7 +6,7 @@ import (
 	"github.com/stint-dev/stint/engine/internal/savedcount"
 )
 
-// scratch is the memory that a transaction uses for Redis's values.
+// scratch holds a transaction's reusable buffers, which avoid allocations.
 type scratch struct {
 	value  data.Value // the last result of Open
 	text   data.Value // a string to store
@@ -14,24 +14,25 @@ type scratch struct {
 	change []byte
 
 	policy   Policy   // a policy changed by an override
-	policies []Policy // those that overrides or grants have changed, by the index of their request
-	network  []byte   // the key of the network's override that applies
-	lookup   []byte   // that of one which may
+	policies []Policy // policies adjusted by overrides or grants, indexed by request
+	network  []byte   // key of the network override in effect
+	lookup   []byte   // key of the network override being looked up
 
-	quota  quota   // of a reader, a settlement or a debt
-	quotas []quota // by the index of their request
+	quota  quota   // for reads, Settle and Owe
+	quotas []quota // indexed by request
 
 	conversion counterConversion
 	saved      savedcount.Counts
-	record     []byte // of saved counts
+	record     []byte // encoded saved counts
 
-	// changesCalendar says that a key is moving to the calendar of its new overrides, so no earlier undo explains its window.
+	// changesCalendar is set while an override edit moves a key to a new calendar, so that the key's outdated
+	// window is not mistaken for a pending calendar rollback.
 	changesCalendar bool
 
-	found, applied []Override // memory for the layers of one record, and of all that apply to a request
+	found, applied []Override // buffers for the overrides of one record, and for all overrides that apply to a request
 
-	one  [1]Request   // of Decide and Settle
-	name receipt.Name // of a receipt to evict
+	one  [1]Request   // the single request of Decide or Settle
+	name receipt.Name // name of a receipt to look up or evict
 }
 
 func (tx *Tx) scratch() *scratch {
@@ -43,7 +44,8 @@ func (tx *Tx) scratch() *scratch {
 	return tx.scratchMem
 }
 
-// copyPolicy returns a copy of p for one of n requests. It is valid until the next call that decides on other requests.
+// copyPolicy returns a scratch copy of p for the request with the given index, out of n. The copy is valid until
+// the next decision.
 func (s *scratch) copyPolicy(request, n int, p *Policy) *Policy {
 	if len(s.policies) < n {
 		s.policies = make([]Policy, n)
@@ -52,7 +54,7 @@ func (s *scratch) copyPolicy(request, n int, p *Policy) *Policy {
 	return &s.policies[request]
 }
 
-// quotaForRequest is policyOf for the memory of a quota.
+// quotaForRequest returns the scratch quota for the request with the given index, out of n.
 func (s *scratch) quotaForRequest(request, n int) *quota {
 	if len(s.quotas) < n {
 		s.quotas = make([]quota, n)
@@ -60,10 +62,10 @@ func (s *scratch) quotaForRequest(request, n int) *quota {
 	return &s.quotas[request]
 }
 
-// maxReusedScratch is how many bytes of a scratch the next transaction reuses.
+// maxReusedScratch is the largest scratch buffer, in bytes, that the next transaction reuses.
 const maxReusedScratch = 64 << 10
 
-// maxReusedPolicies take about as much.
+// maxReusedPolicies is the maximum number of scratch policies to reuse. They take about maxReusedScratch bytes.
 const maxReusedPolicies = 256
 
 // resetForReuse returns the scratch for the next transaction.
@@ -72,12 +74,13 @@ func (s *scratch) resetForReuse() *scratch {
 		return nil
 	}
 	if s.value.Size() > maxReusedScratch {
-		s.value.Open(data.List, nil) // it must not keep a deleted value in memory
+		s.value.Open(data.List, nil) // drop the reference, so that a deleted value can be garbage collected
 	}
 	return s
 }
 
-// maxScratch is the largest change, in bytes, whose memory a Tx keeps. It may be reused for ever.
+// maxScratch is the largest change buffer, in bytes, that a Tx retains. The bound is needed because a Tx may be
+// reused indefinitely.
 const maxScratch = 2 << 20
 
 func (tx *Tx) trimScratch() {
