@@ -9,7 +9,7 @@ var (
 	// ErrKey: the key is empty or longer than MaxKey.
 	ErrKey = errors.New("a key has 1 to 4096 bytes")
 	// ErrKind: the kind passed to Window is not a window.
-	ErrKind = errors.New("the kind is none of a window")
+	ErrKind = errors.New("invalid window kind: want KindFixed, KindSliding or KindLog")
 	// ErrLevel: the write needs a newer format level than some nodes can read. See Overlay.Level.
 	ErrLevel = errors.New("some nodes of the cluster cannot read this kind of value: upgrade them first")
 	// ErrTooLarge: the write set would exceed Overlay.MaxSize.

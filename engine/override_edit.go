@@ -81,7 +81,7 @@ func (l Layers) Push(o Override, keepBlock bool) error {
 	return l.replaceStack(&old, &next, tier)
 }
 
-var errInheritedBlock = errors.New("the address is in a blocked network, so it has no limit to raise: unblock that, or give it the whole limit")
+var errInheritedBlock = errors.New("the address is in a blocked network, so it has no limit to raise: unblock the network, or set an absolute limit for the address")
 
 // basePolicyForRaise returns the policy whose limit a raise is added to if the key has no limit override. An
 // address may inherit this limit from an enclosing network.

@@ -24,11 +24,11 @@ var (
 	ErrGrantAmount = errors.New("this ID was used for a grant of another amount: give each grant an ID of its own")
 
 	errGrantKind     = errors.New("only a calendar window has grants")
-	errGrantTerms    = errors.New("a grant has an ID of 1 to 128 bytes, and 1 to 9007199254740991 units or as many below 0")
+	errGrantTerms    = errors.New("a grant needs an ID of 1 to 128 bytes and a non-zero amount from -9007199254740991 to 9007199254740991")
 	errGrantOverflow = errors.New("the limit of the key with its grants would exceed 9007199254740991")
 	errGrantDebt     = errors.New("the kept units of the key would fall below -9007199254740991")
-	errGrantKeep     = fmt.Errorf("%w (kept units and those of one period are different amounts)", ErrGrantAmount)
-	errGrantIDs      = fmt.Errorf("the key has had %d grants within 32 days, which is the most: make fewer and larger ones", grants.MaxIDs)
+	errGrantKeep     = fmt.Errorf("%w (only one of the two grants has the KEEP option)", ErrGrantAmount)
+	errGrantIDs      = fmt.Errorf("the key has reached the maximum of %d grants within 32 days: make fewer, larger grants", grants.MaxIDs)
 )
 
 // Grants are the units that were added to the calendar quotas of a policy's keys.

@@ -26,7 +26,7 @@ var (
 
 // errTooManyReceipts aborts a script that would evict its own receipts. It is distinct from ErrOOM, on which a
 // policy may fail open.
-var errTooManyReceipts = errors.New("one script or transaction leaves more receipts than an eighth of the memory limit holds: split it")
+var errTooManyReceipts = errors.New("the receipts of this script or transaction exceed an eighth of the memory limit: split it into smaller ones")
 
 // removeReceiptRecord is like removeHidden, for a record that counts towards the receipt memory limit. It returns
 // the bytes freed.

@@ -55,7 +55,7 @@ func (tx *Tx) Settle(key, id []byte, cost int64) (known bool, err error) {
 }
 
 // errOtherCounter tells Settle that it has locked the wrong counter.
-var errOtherCounter = errors.New("the receipt is of another counter")
+var errOtherCounter = errors.New("the receipt belongs to another counter")
 
 // receiptCounterKey returns the key of the network counter that a receipt with the Elsewhere flag was charged to,
 // or nil if the receipt has just been evicted.

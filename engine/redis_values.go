@@ -18,7 +18,7 @@ const Forever = math.MaxInt64
 
 // Errors of Add.
 var (
-	ErrNotInteger = errors.New("the value is no whole number")
+	ErrNotInteger = errors.New("the value is not an integer")
 	ErrOverflow   = errors.New("the sum is too large")
 )
 

@@ -64,10 +64,10 @@ func (ks *Keyspace) TrackPatches() {
 // Options.Track and the previous checkpoint is completely drained.
 func (ks *Keyspace) Cut() *Cut {
 	if !ks.track {
-		panic("engine: Cut of a keyspace that does not track changes")
+		panic("engine: Cut called on a keyspace without Options.Track")
 	}
 	if !ks.checkpointOpen.CompareAndSwap(false, true) {
-		panic("engine: Cut before the last one was drained")
+		panic("engine: Cut called before the previous checkpoint was drained")
 	}
 	c := &Cut{ks: ks, tables: make([]stripeTable, 0, len(ks.stripes))}
 	ks.lockAll()

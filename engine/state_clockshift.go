@@ -35,7 +35,7 @@ func ShiftChunk(dst, chunk []byte, from, to int64) ([]byte, error) {
 	err := VisitChunk(chunk, func(c *Change) error {
 		switch {
 		case c.Op == OpPatch:
-			return errors.New("a patch cannot be moved to another clock: use a backup of a running server")
+			return errors.New("cannot shift timestamps in a state that contains incremental patches: use a backup of a running server")
 		case c.Op == codec.OpPolicyFile:
 			dst = codec.AppendHead(dst, c.Op, c.DB, s.shiftPolicyFile(c.Key))
 		case c.Op != OpPut:

@@ -76,5 +76,5 @@ func (ks *Keyspace) replayKey(e *codec.Entry) error {
 		}
 		return mapTableError(t.ChangeObject(hash, e.Key, ref, k, e.Value.Limit, &e.Patch))
 	}
-	return fmt.Errorf("%w: a change to an object where there is a value of kind %d", ErrDamaged, old.Kind)
+	return fmt.Errorf("%w: the journal entry does not apply to the stored value, which is of kind %d", ErrDamaged, old.Kind)
 }

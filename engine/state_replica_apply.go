@@ -97,7 +97,7 @@ func (st *stripe) apply(ks *Keyspace, hash uint64, now int64, e *codec.RawEffect
 		return applyBan(t, hash, e)
 	}
 	if e.V.Expiry() <= now {
-		return fmt.Errorf("%w: a value that has run out", ErrDamaged)
+		return fmt.Errorf("%w: the write set contains an expired value", ErrDamaged)
 	}
 	ks.receipts.trackExpiry(&e.V)
 	return mapTableError(t.Put(hash, e.Key, ref, &e.V))
@@ -118,7 +118,7 @@ func applyBan(t *table.Table, hash uint64, e *codec.RawEffect) error {
 func applyChanges(t *table.Table, hash uint64, ref table.Ref, v *limit.Value, now int64, e *codec.RawEffect) error {
 	k := e.V.Kind
 	if ref != table.NoRef && v.Kind != k {
-		return fmt.Errorf("%w: a change to a value of kind %d where there is one of kind %d", ErrDamaged, k, v.Kind)
+		return fmt.Errorf("%w: cannot apply a change for kind %d to a stored value of kind %d", ErrDamaged, k, v.Kind)
 	}
 	r := codec.EffectReader{B: e.Changes, Now: now}
 	if e.Change == nil {

@@ -105,7 +105,7 @@ func (ks *Keyspace) Install(now int64, chunk []byte) error {
 		case c.Op == OpPut, c.Op == OpDelete:
 			return errors.Join(replace(), ks.installKey(now, c))
 		}
-		return fmt.Errorf("%w: operation %d among whole values", ErrDamaged, c.Op)
+		return fmt.Errorf("%w: unexpected operation %d in a chunk of exported keys", ErrDamaged, c.Op)
 	})
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrFrozen is returned by Freeze if another snapshot is open.
-var ErrFrozen = errors.New("engine: the keyspace is frozen already")
+var ErrFrozen = errors.New("engine: another snapshot of the keyspace is already open")
 
 // Per lock acquisition, a snapshot reads frozenStep slots, or fewer once frozenBytes are encoded. That takes some 5
 // µs. Only a large value, such as a sliding log, takes longer.

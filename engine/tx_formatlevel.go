@@ -46,7 +46,7 @@ func (tx *Tx) isLevelUnconfirmed(level int) bool {
 
 // errLevelUnconfirmed is distinct from ErrLevel, because on ErrLevel Layers.Push falls back to replacing all of a
 // key's overrides.
-var errLevelUnconfirmed = errors.New("not every shard has answered since this leader started, so it may be too old for this: try again when all are up")
+var errLevelUnconfirmed = errors.New("some shards have not reported their version since this leader started, and may be too old for this command: try again when all shards are up")
 
 // checkPlansLevel returns an error unless all nodes of all shards are known to have policy.PlansLevel.
 func (tx *Tx) checkPlansLevel() error {

@@ -99,7 +99,7 @@ func (l *lockedKeys) unlockKeys(tx *Tx) {
 
 func (d *directBacking) unlockKeys(*Tx) {}
 
-func (l *lockedKeys) lockKeys(*Tx, []Request) { panic("engine: a LimitAll within another") }
+func (l *lockedKeys) lockKeys(*Tx, []Request) { panic("engine: nested multi-key lock") }
 
 func (l *lockedKeys) find(tx *Tx, key []byte, decide bool) {
 	l.read(tx, l.locate(tx, key, decide))

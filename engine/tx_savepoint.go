@@ -7,7 +7,7 @@ import "github.com/stint-dev/stint/engine/policy"
 func (tx *Tx) Savepoint(f func() bool) (kept bool) {
 	o := tx.overlay
 	if o == nil {
-		panic("engine: a Savepoint outside of an Overlay")
+		panic("engine: Savepoint called outside Atomic or an Overlay")
 	}
 	was, db, outer := o.overlayState, tx.db, o.save
 	o.save = savepoint{depth: outer.depth + 1, entryCount: len(o.entries), edited: o.edited, readCount: len(o.readSet), mustRetry: o.mustRetry}
