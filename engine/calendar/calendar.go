@@ -22,13 +22,13 @@ import (
 // Unit is the length of a span.
 type Unit uint8
 
-// The units.
+// The numUnits.
 const (
 	Day Unit = iota
 	Week
 	Month
 	Year
-	units
+	numUnits
 )
 
 // Span is the time from Start until just before End.
@@ -40,17 +40,17 @@ func (s Span) Has(now int64) bool { return s.Start <= now && now < s.End }
 // Zone is a time zone. The nil Zone is UTC. There is one for each name, so zones can be compared with ==.
 type Zone struct {
 	name   string
-	place  *time.Location               // nil: this program does not know the zone, and uses UTC
-	latest [units]atomic.Pointer[Span]  // the last results of At
-	months [MaxDay]atomic.Pointer[Span] // the last results of MonthFrom, by day
+	loc    *time.Location                 // nil: this program does not know the zone, and uses UTC
+	latest [numUnits]atomic.Pointer[Span] // the last results of At
+	months [MaxDay]atomic.Pointer[Span]   // the last results of MonthFrom, by day
 }
 
-var utc = Zone{name: "UTC", place: time.UTC}
+var utc = Zone{name: "UTC", loc: time.UTC}
 
 // zones are those in use, by name. The map never changes; a new one replaces it.
 var (
-	zones  atomic.Pointer[map[string]*Zone]
-	adding sync.Mutex
+	zones   atomic.Pointer[map[string]*Zone]
+	zonesMu sync.Mutex
 )
 
 func init() { zones.Store(&map[string]*Zone{utc.name: &utc}) }
@@ -67,7 +67,7 @@ func Find(name []byte) *Zone {
 		return nil
 	}
 	if z := (*zones.Load())[string(name)]; z != nil {
-		if z.place == nil {
+		if z.loc == nil {
 			return nil
 		}
 		return z
@@ -75,11 +75,11 @@ func Find(name []byte) *Zone {
 	if path.Clean(string(name)) != string(name) {
 		return nil // Europe//Berlin is the same file, but only on machines that have the files
 	}
-	place, err := time.LoadLocation(string(name))
+	loc, err := time.LoadLocation(string(name))
 	if err != nil {
 		return nil
 	}
-	return add(string(name), place)
+	return registerZone(string(name), loc)
 }
 
 // Stored returns the zone with a name that was found before, perhaps by another program. If this one does not
@@ -91,7 +91,7 @@ func Stored(name []byte) *Zone {
 	if z := Find(name); z != nil {
 		return z
 	}
-	return add(string(name), nil)
+	return registerZone(string(name), nil)
 }
 
 // Suggest returns the zone that somebody probably meant with a name that Find does not know: Europe/Berlin
@@ -100,32 +100,32 @@ func Suggest(name []byte) string {
 	if len(name) > MaxName {
 		return ""
 	}
-	written := bytes.ReplaceAll(bytes.ToLower(name), []byte(" "), []byte("_"))
-	for i, c := range written {
-		if 'a' <= c && c <= 'z' && (i == 0 || bytes.IndexByte([]byte("/_-"), written[i-1]) >= 0) {
-			written[i] = c - 'a' + 'A'
+	titled := bytes.ReplaceAll(bytes.ToLower(name), []byte(" "), []byte("_"))
+	for i, c := range titled {
+		if 'a' <= c && c <= 'z' && (i == 0 || bytes.IndexByte([]byte("/_-"), titled[i-1]) >= 0) {
+			titled[i] = c - 'a' + 'A'
 		}
 	}
 	for _, area := range [...]string{"", "Europe/", "America/", "Asia/", "Africa/", "Australia/", "Pacific/", "Atlantic/", "Indian/"} {
-		if z := Find(append([]byte(area), written...)); z != nil {
+		if z := Find(append([]byte(area), titled...)); z != nil {
 			return z.name
 		}
 	}
-	if z := Find(bytes.ToUpper(written)); z != nil {
+	if z := Find(bytes.ToUpper(titled)); z != nil {
 		return z.name
 	}
 	return ""
 }
 
-func add(name string, place *time.Location) *Zone {
-	adding.Lock()
-	defer adding.Unlock()
+func registerZone(name string, loc *time.Location) *Zone {
+	zonesMu.Lock()
+	defer zonesMu.Unlock()
 	all := *zones.Load()
 	if z := all[name]; z != nil {
 		return z
 	}
 	all = maps.Clone(all)
-	all[name] = &Zone{name: name, place: place}
+	all[name] = &Zone{name: name, loc: loc}
 	zones.Store(&all)
 	return all[name]
 }
@@ -147,7 +147,7 @@ func (z *Zone) At(u Unit, now int64) Span {
 	if s := z.latest[u].Load(); s != nil && s.Has(now) {
 		return *s
 	}
-	s := z.find(u, now)
+	s := z.computeSpan(u, now)
 	z.latest[u].Store(&s)
 	return s
 }
@@ -164,16 +164,16 @@ func (z *Zone) MonthFrom(day int, now int64) Span {
 	if s := z.months[day-1].Load(); s != nil && s.Has(now) {
 		return *s
 	}
-	s := z.findMonth(day, now)
+	s := z.computeMonthSpan(day, now)
 	z.months[day-1].Store(&s)
 	return s
 }
 
-func (z *Zone) findMonth(day int, now int64) Span {
+func (z *Zone) computeMonthSpan(day int, now int64) Span {
 	year, month, _ := time.Unix(0, now).In(z.location()).Date()
 	begin := func(m time.Month) int64 {
 		last := time.Date(year, m+1, 0, 0, 0, 0, 0, time.UTC).Day()
-		return z.begin(time.Date(year, m, min(day, last), 0, 0, 0, 0, time.UTC))
+		return z.startOfDay(time.Date(year, m, min(day, last), 0, 0, 0, 0, time.UTC))
 	}
 	// The span begins in the month before, in this one, or in the next if clocks went back past its first midnight.
 	for start := begin(month - 1); ; month++ {
@@ -216,15 +216,15 @@ func (z *Zone) Date(at int64) Date {
 }
 
 func (z *Zone) location() *time.Location {
-	if z.place == nil {
+	if z.loc == nil {
 		return time.UTC
 	}
-	return z.place
+	return z.loc
 }
 
-func (z *Zone) find(u Unit, now int64) Span {
+func (z *Zone) computeSpan(u Unit, now int64) Span {
 	year, month, day := time.Unix(0, now).In(z.location()).Date()
-	next := [units]struct{ years, months, days int }{Day: {days: 1}, Week: {days: 7}, Month: {months: 1}, Year: {years: 1}}[u]
+	next := [numUnits]struct{ years, months, days int }{Day: {days: 1}, Week: {days: 7}, Month: {months: 1}, Year: {years: 1}}[u]
 	switch u {
 	case Week:
 		day -= (int(time.Date(year, month, day, 0, 0, 0, 0, time.UTC).Weekday()) + 6) % 7
@@ -235,9 +235,9 @@ func (z *Zone) find(u Unit, now int64) Span {
 	}
 	// Dates are kept as times in UTC, which has every date once.
 	date := time.Date(year, month, day, 0, 0, 0, 0, time.UTC)
-	for start := z.begin(date); ; {
+	for start := z.startOfDay(date); ; {
 		date = date.AddDate(next.years, next.months, next.days)
-		end := z.begin(date)
+		end := z.startOfDay(date)
 		if now < end {
 			return Span{max(0, start), end}
 		}
@@ -246,9 +246,9 @@ func (z *Zone) find(u Unit, now int64) Span {
 	}
 }
 
-// begin returns the first instant at which clocks show a date, or a later one if the zone never had it. date
+// startOfDay returns the first instant at which clocks show a date, or a later one if the zone never had it. date
 // is its midnight in UTC.
-func (z *Zone) begin(date time.Time) int64 {
+func (z *Zone) startOfDay(date time.Time) int64 {
 	t := date.Add(-24 * time.Hour).In(z.location()) // no zone is that far from UTC
 	for {
 		_, offset := t.Zone()

@@ -79,7 +79,7 @@ func TestSpansAreThoseThatClocksShow(t *testing.T) {
 		}
 		z := Find([]byte(name))
 		for _, now := range instants {
-			for u := range units {
+			for u := range numUnits {
 				s := z.At(u, now)
 				here := period(u, reached(place, now))
 				if !s.Has(now) || period(u, reached(place, s.Start)) != here || period(u, reached(place, s.End-1)) != here ||

@@ -14,8 +14,8 @@ import (
 func ParseAddress(text string) (a netip.Addr, ok bool) {
 	// An error of netip allocates, so the form is told first.
 	if colon := strings.LastIndexByte(text, ':'); colon > 0 && (text[colon-1] == ']' || strings.IndexByte(text, ':') == colon) {
-		with, _ := netip.ParseAddrPort(text)
-		a = with.Addr()
+		addrPort, _ := netip.ParseAddrPort(text)
+		a = addrPort.Addr()
 	} else if text != "" {
 		a, _ = netip.ParseAddr(strings.Trim(text, "[]"))
 	}
@@ -96,15 +96,15 @@ func NamesAddress(name string) bool {
 		"forwarded-for", "forwarded_for", "external-address",
 	} {
 		if hasSuffixFold(name, end) {
-			return !namesDestination(name)
+			return !isDestinationName(name)
 		}
 	}
 	return strings.EqualFold(name, "ip")
 }
 
-// namesDestination reports whether a name is like dest_ip. If that counted as the caller's address, exempting the
+// isDestinationName reports whether a name is like dest_ip. If that counted as the caller's address, exempting the
 // internal network would exempt every request to it.
-func namesDestination(name string) bool {
+func isDestinationName(name string) bool {
 	for word := range strings.FieldsFuncSeq(name, func(c rune) bool { return c == '-' || c == '_' || c == '.' }) {
 		for _, other := range [...]string{"destination", "dest", "dst", "target", "server", "upstream", "backend", "local"} {
 			if strings.EqualFold(word, other) {
@@ -115,6 +115,6 @@ func namesDestination(name string) bool {
 	return false
 }
 
-func hasSuffixFold(s, end string) bool {
-	return len(s) >= len(end) && strings.EqualFold(s[len(s)-len(end):], end)
+func hasSuffixFold(s, suffix string) bool {
+	return len(s) >= len(suffix) && strings.EqualFold(s[len(s)-len(suffix):], suffix)
 }

@@ -8,7 +8,7 @@ func (p Prefix) AppendValue(dst []byte, name, value string) []byte {
 	if space := strings.IndexAny(value, " \t"); space > 0 {
 		// The scheme ignores case, and any number of spaces may follow it (RFC 9110, section 11).
 		if scheme := value[:space]; hasSuffixFold(name, "authorization") || strings.EqualFold(scheme, "Bearer") {
-			return append(append(appendScheme(dst, scheme), ' '), strings.TrimLeft(value[space:], " \t")...)
+			return append(append(appendAuthScheme(dst, scheme), ' '), strings.TrimLeft(value[space:], " \t")...)
 		}
 	} else if strings.ContainsAny(value, ".:") && NamesAddress(name) {
 		if a, ok := ParseAddress(value); ok {
@@ -18,9 +18,9 @@ func (p Prefix) AppendValue(dst []byte, name, value string) []byte {
 	return append(dst, value...)
 }
 
-// appendScheme spells a scheme as most clients do, so that their keys are what they send. The result is part of
+// appendAuthScheme spells a scheme as most clients do, so that their keys are what they send. The result is part of
 // stored keys: the list must not change.
-func appendScheme(dst []byte, scheme string) []byte {
+func appendAuthScheme(dst []byte, scheme string) []byte {
 	for _, usual := range [...]string{"Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPoP", "JWT", "NTLM", "OAuth"} {
 		if strings.EqualFold(scheme, usual) {
 			return append(dst, usual...)

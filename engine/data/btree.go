@@ -6,21 +6,21 @@ import (
 	"sync/atomic"
 )
 
-// rows is a sequence of rows in a counted, copy-on-write B+ tree. A copy shares the root, and its first change
+// rowTree is a sequence of rows in a counted, copy-on-write B+ tree. A copy shares the root, and its first change
 // to a page copies the path to it, so a transaction costs O(log n).
-type rows struct {
-	shape shape
-	tree         // without a node if there are no rows
-	size  int    // of all pages, in bytes
-	era   uint64 // of the nodes that this one alone has
+type rowTree struct {
+	layout  rowLayout
+	subtree        // without a node if there are no rows
+	size    int    // of all pages, in bytes
+	gen     uint64 // of the nodes that this one alone has
 
 	// Reused by open, so that small values need no allocation. single is never below another node.
 	single *node
 	spare  []byte
 }
 
-// tree is a node and the number of rows in or below it, which is never 0.
-type tree struct {
+// subtree is a node and the number of rows in or below it, which is never 0.
+type subtree struct {
 	*node
 	n int
 }
@@ -28,8 +28,8 @@ type tree struct {
 // node is a page of rows, or an inner node. All pages are at the same depth.
 type node struct {
 	b        []byte
-	children []tree // nil: it is a page
-	era      uint64
+	children []subtree // nil: it is a page
+	gen      uint64
 	digest   atomic.Uint64 // cached by readers, who may share the node; 0: unknown
 }
 
@@ -40,55 +40,55 @@ const (
 	fanout    = 12
 )
 
-// eras numbers those who may change a node. Nobody has era 0, so nobody changes bytes that were lent.
-var eras atomic.Uint64
+// lastGeneration numbers those who may change a node. Nobody has era 0, so nobody changes bytes that were lent.
+var lastGeneration atomic.Uint64
 
-// spot is a place between two rows. It is valid until they change.
-type spot struct {
+// position is a place between two rows. It is valid until they change.
+type position struct {
 	page []byte
 	at   int // bytes before it in the page
 	rank int // rows before it
 }
 
-// open makes r the rows in b, which it uses until it changes.
-func (r *rows) open(s shape, b []byte) {
+// initFromBytes makes r the rows in b, which it uses until it changes.
+func (r *rowTree) initFromBytes(s rowLayout, b []byte) {
 	if r.single == nil {
 		r.single, r.spare = new(node), make([]byte, 0, pageBytes)
 	}
 	*r.single = node{}
-	r.shape, r.tree, r.size = s, tree{}, len(b)
+	r.layout, r.subtree, r.size = s, subtree{}, len(b)
 	switch {
 	case len(b) > pageBytes:
-		r.fill(s, b)
+		r.copyFromBytes(s, b)
 	case len(b) > 0:
 		r.single.b = b
-		r.tree = tree{r.single, s.count(b)}
+		r.subtree = subtree{r.single, s.countRows(b)}
 	}
 }
 
-// fill makes r a copy of the rows in b, which must not be empty.
-func (r *rows) fill(s shape, b []byte) {
-	r.shape, r.size = s, len(b)
-	r.setRoot(r.split(b, true))
+// copyFromBytes makes r a copy of the rows in b, which must not be empty.
+func (r *rowTree) copyFromBytes(s rowLayout, b []byte) {
+	r.layout, r.size = s, len(b)
+	r.setRoot(r.splitIntoPages(b, true))
 }
 
-// borrow makes r equal to rows that do not change while it is used.
-func (r *rows) borrow(from *rows) {
-	r.shape, r.tree, r.size, r.era = from.shape, from.tree, from.size, 0
+// borrowFrom makes r equal to rows that do not change while it is used.
+func (r *rowTree) borrowFrom(from *rowTree) {
+	r.layout, r.subtree, r.size, r.gen = from.layout, from.subtree, from.size, 0
 }
 
-// share returns a copy. Both copy a node before they change it.
-func (r *rows) share() (c rows) {
-	c.borrow(r)
+// cloneShared returns a copy. Both copy a node before they change it.
+func (r *rowTree) cloneShared() (c rowTree) {
+	c.borrowFrom(r)
 	if r.node != nil && r.node == r.single {
 		c.node = &node{b: slices.Clone(r.b)}
 	}
-	r.era = 0
+	r.gen = 0
 	return c
 }
 
-// child returns the child with the row of a rank, or the last one for t.n, and the rank within it.
-func (t tree) child(rank int) (i, within int) {
+// childAtRank returns the child with the row of a rank, or the last one for t.n, and the rank within it.
+func (t subtree) childAtRank(rank int) (i, within int) {
 	if rank <= t.n/2 {
 		for ; rank >= t.children[i].n; i++ {
 			rank -= t.children[i].n
@@ -102,16 +102,16 @@ func (t tree) child(rank int) (i, within int) {
 	return i, rank
 }
 
-// page is child for the page below t.
-func (t tree) page(rank int) (page tree, within int) {
+// pageAtRank is child for the page below t.
+func (t subtree) pageAtRank(rank int) (page subtree, within int) {
 	for i := 0; t.children != nil; t = t.children[i] {
-		i, rank = t.child(rank)
+		i, rank = t.childAtRank(rank)
 	}
 	return t, rank
 }
 
-// pages calls f with the bytes of each page, in order.
-func (t tree) pages(f func([]byte)) {
+// forEachPage calls f with the bytes of each page, in order.
+func (t subtree) forEachPage(f func([]byte)) {
 	if t.node == nil {
 		return
 	}
@@ -119,40 +119,40 @@ func (t tree) pages(f func([]byte)) {
 		f(t.b)
 	}
 	for _, c := range t.children {
-		c.pages(f)
+		c.forEachPage(f)
 	}
 }
 
 // seek is the spot before the row of a rank; at the end for n.
-func (r *rows) seek(rank int) spot {
+func (r *rowTree) seek(rank int) position {
 	if r.node == nil {
-		return spot{}
+		return position{}
 	}
-	p, within := r.page(rank)
+	p, within := r.pageAtRank(rank)
 	if within == p.n {
-		return spot{p.b, len(p.b), rank}
+		return position{p.b, len(p.b), rank}
 	}
-	return spot{p.b, r.shape.skip(p.b, within), rank}
+	return position{p.b, r.layout.skipRows(p.b, within), rank}
 }
 
 // find is the spot of the first row that is not before want, and whether it is equal.
-func (r *rows) find(want *Row) (s spot, found bool) {
+func (r *rowTree) find(want *Row) (s position, found bool) {
 	if r.node == nil {
 		return s, false
 	}
 	page, rank := r.pageFor(want)
-	at, before, found := r.shape.search(page, want)
-	return spot{page, at, rank + before}, found
+	at, before, found := r.layout.search(page, want)
+	return position{page, at, rank + before}, found
 }
 
 // pageFor returns the last page that begins at or before want, or the first, and how many rows are before it.
-func (r *rows) pageFor(want *Row) (page []byte, rank int) {
-	if r.shape.order == byScore && r.children != nil { // a log is searched at its ends
-		if last, _ := r.page(r.n - 1); r.shape.compareAt(last.b, 0, want) <= 0 {
+func (r *rowTree) pageFor(want *Row) (page []byte, rank int) {
+	if r.layout.order == byScore && r.children != nil { // a log is searched at its ends
+		if last, _ := r.pageAtRank(r.n - 1); r.layout.compareAt(last.b, 0, want) <= 0 {
 			return last.b, r.n - last.n
 		}
-		first, _ := r.page(0)
-		if second, _ := r.page(first.n); r.shape.compareAt(second.b, 0, want) > 0 {
+		first, _ := r.pageAtRank(0)
+		if second, _ := r.pageAtRank(first.n); r.layout.compareAt(second.b, 0, want) > 0 {
 			return first.b, 0
 		}
 	}
@@ -165,56 +165,58 @@ func (r *rows) pageFor(want *Row) (page []byte, rank int) {
 			for first.children != nil {
 				first = first.children[0].node
 			}
-			if r.shape.compareAt(first.b, 0, want) <= 0 {
+			if r.layout.compareAt(first.b, 0, want) <= 0 {
 				low = middle
 			} else {
 				high = middle - 1
 			}
 		}
-		rank += total(p.children[:low])
+		rank += countRows(p.children[:low])
 		p = p.children[low].node
 	}
 	return p.b, rank
 }
 
-func total(trees []tree) (n int) {
+func countRows(trees []subtree) (n int) {
 	for _, t := range trees {
 		n += t.n
 	}
 	return n
 }
 
-// mine returns the era of new nodes.
-func (r *rows) mine() uint64 {
-	if r.era == 0 {
-		r.era = eras.Add(1)
+// generation returns the era of new nodes.
+func (r *rowTree) generation() uint64 {
+	if r.gen == 0 {
+		r.gen = lastGeneration.Add(1)
 	}
-	return r.era
+	return r.gen
 }
 
-// own prepares the node of t for a change. A page gets room for so many more bytes.
-func (r *rows) own(t *tree, room int) {
+// makeWritable prepares the node of t for a change. A page gets room for so many more bytes.
+func (r *rowTree) makeWritable(t *subtree, extra int) {
 	switch {
-	case t.era == r.mine():
+	case t.gen == r.generation():
 	case t.node == r.single:
-		t.b, t.era = append(r.spare[:0], t.b...), r.era
+		t.b, t.gen = append(r.spare[:0], t.b...), r.gen
 	case t.children != nil:
-		t.node = &node{children: slices.Clone(t.children), era: r.era}
+		t.node = &node{children: slices.Clone(t.children), gen: r.gen}
 	default:
-		t.node = &node{b: withRoom(t.b, room), era: r.era}
+		t.node = &node{b: cloneWithCapacity(t.b, extra), gen: r.gen}
 	}
-	if len(t.b)+room > cap(t.b) {
-		t.b = withRoom(t.b, room+pageBytes/16) // append would double it
+	if len(t.b)+extra > cap(t.b) {
+		t.b = cloneWithCapacity(t.b, extra+pageBytes/16) // append would double it
 	}
 	if t.digest.Load() != 0 {
 		t.digest.Store(0)
 	}
 }
 
-func withRoom(b []byte, room int) []byte { return append(slices.Grow([]byte(nil), len(b)+room), b...) }
+func cloneWithCapacity(b []byte, extra int) []byte {
+	return append(slices.Grow([]byte(nil), len(b)+extra), b...)
+}
 
 // insert puts n rows, as bytes, at a spot, so many times.
-func (r *rows) insert(s spot, n int, b []byte, times int) {
+func (r *rowTree) insert(s position, n int, b []byte, times int) {
 	if times > 1 && times*len(b) <= pageBytes {
 		n, b, times = n*times, bytes.Repeat(b, times), 1
 	}
@@ -226,7 +228,7 @@ func (r *rows) insert(s spot, n int, b []byte, times int) {
 		*r.node = node{}
 	}
 	r.size += times * len(b)
-	if parts := r.insertBelow(&r.tree, s.rank, &insertion{s.at, n, times, b, s.rank == r.n}); parts != nil {
+	if parts := r.insertIntoSubtree(&r.subtree, s.rank, &insertion{s.at, n, times, b, s.rank == r.n}); parts != nil {
 		r.setRoot(parts)
 	}
 }
@@ -237,18 +239,18 @@ type insertion struct {
 	last         bool // after all rows
 }
 
-// insertBelow changes t, or returns the trees that replace it.
-func (r *rows) insertBelow(t *tree, rank int, in *insertion) (parts []tree) {
+// insertIntoSubtree changes t, or returns the trees that replace it.
+func (r *rowTree) insertIntoSubtree(t *subtree, rank int, in *insertion) (parts []subtree) {
 	if t.children != nil {
-		i, within := t.child(rank)
-		r.own(t, 0)
+		i, within := t.childAtRank(rank)
+		r.makeWritable(t, 0)
 		t.n += in.n * in.times
-		parts = r.insertBelow(&t.children[i], within, in)
+		parts = r.insertIntoSubtree(&t.children[i], within, in)
 		if parts != nil {
 			t.children = slices.Replace(t.children, i, i+1, parts...)
 		}
 		if len(t.children) > 2*fanout {
-			return r.group(t.children)
+			return r.buildParents(t.children)
 		}
 		return nil
 	}
@@ -258,112 +260,112 @@ func (r *rows) insertBelow(t *tree, rank int, in *insertion) (parts []tree) {
 	}
 	switch {
 	case in.times > 1:
-		return slices.Concat(r.split(t.b[:at], true), run(in.b, in.times), r.split(t.b[at:], true))
+		return slices.Concat(r.splitIntoPages(t.b[:at], true), newRepeatedPages(in.b, in.times), r.splitIntoPages(t.b[at:], true))
 	case len(t.b)+len(in.b) > pageBytes:
-		return r.split(slices.Concat(t.b[:at], in.b, t.b[at:]), in.last)
+		return r.splitIntoPages(slices.Concat(t.b[:at], in.b, t.b[at:]), in.last)
 	}
-	r.own(t, len(in.b))
+	r.makeWritable(t, len(in.b))
 	t.b, t.n = slices.Insert(t.b, at, in.b...), t.n+in.n
 	return nil
 }
 
-// run makes pages of one repeated row. They share their bytes until one of them is changed.
-func run(row []byte, times int) []tree {
+// newRepeatedPages makes pages of one repeated row. They share their bytes until one of them is changed.
+func newRepeatedPages(row []byte, times int) []subtree {
 	each := max(1, pageBytes/len(row))
-	full := tree{&node{b: bytes.Repeat(row, each)}, each}
-	pages := slices.Repeat([]tree{full}, times/each)
+	full := subtree{&node{b: bytes.Repeat(row, each)}, each}
+	pages := slices.Repeat([]subtree{full}, times/each)
 	if n := times % each; n > 0 {
-		pages = append(pages, tree{&node{b: full.b[:n*len(row)]}, n})
+		pages = append(pages, subtree{&node{b: full.b[:n*len(row)]}, n})
 	}
 	return pages
 }
 
-// split copies rows to pages of at most pageBytes, or of one row. With full, all but the last are full, for rows
+// splitIntoPages copies rows to pages of at most pageBytes, or of one row. With full, all but the last are full, for rows
 // that grow at their end. Otherwise they are about equal.
-func (r *rows) split(b []byte, full bool) (pages []tree) {
-	enough := pageBytes
+func (r *rowTree) splitIntoPages(b []byte, full bool) (pages []subtree) {
+	targetBytes := pageBytes
 	if !full {
-		enough = len(b)/(len(b)/pageBytes+1) + 1
+		targetBytes = len(b)/(len(b)/pageBytes+1) + 1
 	}
-	pages = make([]tree, 0, len(b)/enough+1)
+	pages = make([]subtree, 0, len(b)/targetBytes+1)
 	for len(b) > 0 {
 		end, n := 0, 0
-		for ; end < min(len(b), enough); n++ {
-			size := r.shape.skip(b[end:], 1)
+		for ; end < min(len(b), targetBytes); n++ {
+			size := r.layout.skipRows(b[end:], 1)
 			if n > 0 && end+size > pageBytes {
 				break
 			}
 			end += size
 		}
-		pages, b = append(pages, tree{&node{b: slices.Clone(b[:end]), era: r.mine()}, n}), b[end:]
+		pages, b = append(pages, subtree{&node{b: slices.Clone(b[:end]), gen: r.generation()}, n}), b[end:]
 	}
 	return pages
 }
 
-// group distributes trees evenly over new parents.
-func (r *rows) group(trees []tree) []tree {
-	parents := make([]tree, max(1, len(trees)/fanout))
+// buildParents distributes trees evenly over new parents.
+func (r *rowTree) buildParents(trees []subtree) []subtree {
+	parents := make([]subtree, max(1, len(trees)/fanout))
 	for i := range parents {
 		n := len(trees) / (len(parents) - i)
-		parents[i], trees = tree{&node{children: slices.Clone(trees[:n]), era: r.mine()}, total(trees[:n])}, trees[n:]
+		parents[i], trees = subtree{&node{children: slices.Clone(trees[:n]), gen: r.generation()}, countRows(trees[:n])}, trees[n:]
 	}
 	return parents
 }
 
-func (r *rows) setRoot(trees []tree) {
+func (r *rowTree) setRoot(trees []subtree) {
 	for len(trees) > 1 {
-		trees = r.group(trees)
+		trees = r.buildParents(trees)
 	}
-	r.tree = trees[0]
+	r.subtree = trees[0]
 }
 
 // remove takes out n rows from a spot on.
-func (r *rows) remove(s spot, n int) {
+func (r *rowTree) remove(s position, n int) {
 	if n == r.n {
-		r.tree, r.size = tree{}, 0
+		r.subtree, r.size = subtree{}, 0
 		return
 	}
-	r.removeBelow(&r.tree, s.rank, s.at, n)
+	r.removeFromSubtree(&r.subtree, s.rank, s.at, n)
 	for len(r.children) == 1 {
-		r.tree = r.children[0]
+		r.subtree = r.children[0]
 	}
 }
 
-// removeBelow removes some, but not all rows of t. at is the offset of the first one in its page, unless it begins
+// removeFromSubtree removes some, but not all rows of t. at is the offset of the first one in its page, unless it begins
 // the page.
-func (r *rows) removeBelow(t *tree, rank, at, n int) {
-	r.own(t, 0)
+func (r *rowTree) removeFromSubtree(t *subtree, rank, at, n int) {
+	r.makeWritable(t, 0)
 	if t.children == nil {
 		if rank == 0 {
 			at = 0
 		}
-		size := r.shape.skip(t.b[at:], n)
+		size := r.layout.skipRows(t.b[at:], n)
 		t.b, t.n, r.size = append(t.b[:at], t.b[at+size:]...), t.n-n, r.size-size
 		if len(t.b) < cap(t.b)/2 && cap(t.b) > pageBytes/2 && t.node != r.single {
 			t.b = slices.Clone(t.b) // only the length is accounted for
 		}
 		return
 	}
-	first, rank := t.child(rank)
+	first, rank := t.childAtRank(rank)
 	t.n -= n
 	for i := first; n > 0; rank = 0 {
 		c := &t.children[i]
 		here := min(n, c.n-rank)
 		n -= here
 		if here == c.n {
-			c.pages(func(b []byte) { r.size -= len(b) })
+			c.forEachPage(func(b []byte) { r.size -= len(b) })
 			t.children = slices.Delete(t.children, i, i+1)
 		} else {
-			r.removeBelow(c, rank, at, here)
+			r.removeFromSubtree(c, rank, at, here)
 			i++
 		}
 	}
-	r.merge(t.node, first)
-	r.merge(t.node, first-1)
+	r.mergeSmallChildren(t.node, first)
+	r.mergeSmallChildren(t.node, first-1)
 }
 
-// merge joins a child and the next if they are small.
-func (r *rows) merge(parent *node, i int) {
+// mergeSmallChildren joins a child and the next if they are small.
+func (r *rowTree) mergeSmallChildren(parent *node, i int) {
 	if i < 0 || i+1 >= len(parent.children) {
 		return
 	}
@@ -371,7 +373,7 @@ func (r *rows) merge(parent *node, i int) {
 	if len(t.b)+len(next.b) > pageBytes/2 || len(t.children)+len(next.children) > fanout {
 		return
 	}
-	r.own(t, len(next.b))
+	r.makeWritable(t, len(next.b))
 	t.b, t.children, t.n = append(t.b, next.b...), append(t.children, next.children...), t.n+next.n
 	parent.children = slices.Delete(parent.children, i+1, i+2)
 }

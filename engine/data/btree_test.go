@@ -10,11 +10,11 @@ import (
 )
 
 // checkTree checks counts, sizes and balance, and returns the number of levels.
-func checkTree(t rapid.TB, r *rows) (levels int) {
+func checkTree(t rapid.TB, r *rowTree) (levels int) {
 	size := 0
-	var walk func(p tree, level int)
-	walk = func(p tree, level int) {
-		if p.n == 0 || p.n != total(p.children)+r.shape.count(p.b) || len(p.children) > 2*fanout || (p.n > 1 && len(p.b) > pageBytes) {
+	var walk func(p subtree, level int)
+	walk = func(p subtree, level int) {
+		if p.n == 0 || p.n != countRows(p.children)+r.layout.countRows(p.b) || len(p.children) > 2*fanout || (p.n > 1 && len(p.b) > pageBytes) {
 			t.Fatalf("a node of %d rows has %d children and %d bytes", p.n, len(p.children), len(p.b))
 		}
 		if p.children == nil {
@@ -28,7 +28,7 @@ func checkTree(t rapid.TB, r *rows) (levels int) {
 		}
 	}
 	if r.node != nil {
-		walk(r.tree, 1)
+		walk(r.subtree, 1)
 	}
 	if size != r.size {
 		t.Fatalf("%d bytes, counted as %d", size, r.size)

@@ -5,19 +5,19 @@ import (
 	"fmt"
 )
 
-// splice makes every change of rows. The spot gives the change its rank.
-func (v *Value) splice(s spot, c change) {
+// spliceRows makes every change of rows. The spot gives the change its rank.
+func (v *Value) spliceRows(s position, c change) {
 	c.rank = s.rank
-	v.note(c)
+	v.recordChange(c)
 	if v.defersChanges() {
 		v.deferChange(c)
 	} else {
-		v.change(s, c)
+		v.applyToPages(s, c)
 	}
 }
 
-// change changes the pages. No change may be pending.
-func (v *Value) change(s spot, c change) {
+// applyToPages changes the pages. No change may be pending.
+func (v *Value) applyToPages(s position, c change) {
 	v.borrowed = false
 	digest := v.rows.digestAfter(&c)
 	if c.remove > 0 {
@@ -43,13 +43,13 @@ func (v *Value) change(s spot, c change) {
 // RunsLevel is the lowest engine.FormatLevel with runs in changes.
 const RunsLevel = 3
 
-// maxRun is the most bytes of a run. Longer ones are written as single elements.
-const maxRun = 64 << 20
+// maxRunBytes is the most bytes of a run. Longer ones are written as single elements.
+const maxRunBytes = 64 << 20
 
-// note appends a change: the rank, how many rows to remove, the length of the new rows (all uvarints), and the new
+// recordChange appends a change: the rank, how many rows to remove, the length of the new rows (all uvarints), and the new
 // rows. If it would remove and add nothing, it is a run: the number of equal rows follows, then the length and the
 // bytes of one.
-func (v *Value) note(c change) {
+func (v *Value) recordChange(c change) {
 	if !v.Record {
 		return
 	}
@@ -64,10 +64,10 @@ func (v *Value) note(c change) {
 // Apply makes the changes that an equal value has recorded.
 func (v *Value) Apply(changes []byte) {
 	for len(changes) > 0 {
-		c, rest, _ := splitChange(changes)
-		c.n = v.rows.shape.count(c.b)
-		v.limitPending()
-		v.splice(v.seek(c.rank), c)
+		c, rest, _ := decodeChange(changes)
+		c.n = v.rows.layout.countRows(c.b)
+		v.applyPendingIfNeeded()
+		v.spliceRows(v.seek(c.rank), c)
 		changes = rest
 	}
 }
@@ -79,15 +79,15 @@ func (v *Value) CanApply(changes []byte) error {
 	}
 	have := v.Len()
 	for len(changes) > 0 {
-		c, rest, ok := splitChange(changes)
+		c, rest, ok := decodeChange(changes)
 		if !ok {
-			return errCut
+			return errTruncated
 		}
-		n, err := v.rows.shape.check(c.b)
+		n, err := v.rows.layout.validateRows(c.b)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
-		if c.times != 1 && (v.Type != List || n != 1 || c.times < 1 || c.times > maxRun/len(c.b)) {
+		if c.times != 1 && (v.Type != List || n != 1 || c.times < 1 || c.times > maxRunBytes/len(c.b)) {
 			return fmt.Errorf("%w: an impossible run", ErrDamaged)
 		}
 		if c.rank > have || c.remove > have-c.rank {
@@ -107,8 +107,8 @@ type change struct {
 	times        int    // how often they are inserted. Above 1 it is a run, which removes nothing
 }
 
-// splitChange splits off the first change that note has written. It does not count the new rows.
-func splitChange(changes []byte) (c change, rest []byte, ok bool) {
+// decodeChange splits off the first change that note has written. It does not count the new rows.
+func decodeChange(changes []byte) (c change, rest []byte, ok bool) {
 	var numbers [3]uint64
 	for i := range numbers {
 		numbers[i], changes, ok = uvarint(changes)

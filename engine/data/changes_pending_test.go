@@ -159,7 +159,7 @@ func (x *transactions) runCommand(to *version) {
 func (x *transactions) checkVersion(v version) {
 	var b []byte
 	for i := range v.rows {
-		b = shapes[x.typ].append(b, &v.rows[i])
+		b = layouts[x.typ].appendRow(b, &v.rows[i])
 	}
 	var loaded Object
 	loaded.set(Forever, x.typ, b)

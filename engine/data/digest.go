@@ -9,9 +9,9 @@ import (
 // The digest of rows is a polynomial modulo a prime, whose coefficients are the hashes of the rows. It depends on
 // their order but not on the shape of the tree, which differs between nodes of a cluster and after a restart.
 const (
-	prime = 1<<61 - 1
-	radix = 0x1d8e4e27c47d124f
-	known = 1 << 63 // set in a cached digest
+	prime       = 1<<61 - 1
+	radix       = 0x1d8e4e27c47d124f
+	digestValid = 1 << 63 // set in a cached digest
 )
 
 // Digest is for limit.Value's. It reads only what has changed since the last call.
@@ -23,28 +23,28 @@ func (o *Object) Digest() (digest uint64, large bool) {
 		digest = o.large.textDigest
 	case o.large.Len() > 0:
 		o.large.applyPending()
-		digest = o.large.rows.shape.digest(o.large.rows.node)
+		digest = o.large.rows.layout.digest(o.large.rows.node)
 	}
 	return statehash.Words(digest, int64(o.typ), int64(o.large.Len()), o.until), true
 }
 
-func (s shape) digest(p *node) (sum uint64) {
+func (s rowLayout) digest(p *node) (sum uint64) {
 	sum = p.digest.Load()
 	if sum != 0 {
-		return sum &^ known
+		return sum &^ digestValid
 	}
 	sum = s.extendDigest(0, p.b)
 	for _, c := range p.children {
-		sum = mulAdd(sum, power(c.n), s.digest(c.node))
+		sum = mulAdd(sum, radixPower(c.n), s.digest(c.node))
 	}
-	p.digest.Store(sum | known)
+	p.digest.Store(sum | digestValid)
 	return sum
 }
 
 // extendDigest returns the digest of rows with the digest sum, followed by those in b.
-func (s shape) extendDigest(sum uint64, b []byte) uint64 {
+func (s rowLayout) extendDigest(sum uint64, b []byte) uint64 {
 	for len(b) > 0 {
-		size := s.skip(b, 1)
+		size := s.skipRows(b, 1)
 		sum, b = mulAdd(sum, radix, statehash.Bytes(b[:size])>>3), b[size:]
 	}
 	return sum
@@ -53,27 +53,27 @@ func (s shape) extendDigest(sum uint64, b []byte) uint64 {
 // digestAfter returns what the root will cache after a change, or 0. A log loses its first rows and gains new last
 // ones, and the digest follows that without hashing both pages again. It does not follow rows into a new page: the
 // nodes below the root stay unknown, and too many of them would stall the change that needs their digests.
-func (r *rows) digestAfter(c *change) (cached uint64) {
+func (r *rowTree) digestAfter(c *change) (cached uint64) {
 	if r.node == nil || r.digest.Load() == 0 {
 		return 0
 	}
-	sum := r.digest.Load() &^ known
+	sum := r.digest.Load() &^ digestValid
 	if c.rank == r.n {
-		last, _ := r.page(r.n)
+		last, _ := r.pageAtRank(r.n)
 		if c.times > 1 || len(last.b)+len(c.b) > pageBytes {
 			return 0
 		}
-		return r.shape.extendDigest(sum, c.b) | known
+		return r.layout.extendDigest(sum, c.b) | digestValid
 	}
 	if c.rank > 0 || c.n > 0 {
 		return 0
 	}
-	first, _ := r.page(0)
+	first, _ := r.pageAtRank(0)
 	if c.remove > first.n || len(first.b) > pageBytes {
 		return 0
 	}
-	removed := r.shape.extendDigest(0, first.b[:r.shape.skip(first.b, c.remove)])
-	return mulAdd(prime-removed, power(r.n-c.remove), sum) | known
+	removed := r.layout.extendDigest(0, first.b[:r.layout.skipRows(first.b, c.remove)])
+	return mulAdd(prime-removed, radixPower(r.n-c.remove), sum) | digestValid
 }
 
 // mulAdd is (a·b + c) mod prime, for numbers up to prime.
@@ -100,7 +100,7 @@ var powers = func() (p [8][256]uint64) {
 	return p
 }()
 
-func power(n int) uint64 {
+func radixPower(n int) uint64 {
 	x := powers[0][byte(n)]
 	for i := 1; n > 255; i++ {
 		n >>= 8

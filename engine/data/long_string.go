@@ -25,8 +25,8 @@ func (o *Object) canWrite(offset uint64, part []byte) bool {
 	return o.typ == String && o.large != nil && offset <= maxText && offset+uint64(len(part)) <= maxText
 }
 
-// textRoom is the capacity of a long string after a write up to end.
-func (v *Value) textRoom(end int) int {
+// textCapacityFor is the capacity of a long string after a write up to end.
+func (v *Value) textCapacityFor(end int) int {
 	if end <= cap(v.text) {
 		return cap(v.text)
 	}
@@ -35,17 +35,17 @@ func (v *Value) textRoom(end int) int {
 
 func (v *Value) writeText(offset int, part []byte) {
 	from, end := min(offset, len(v.text)), offset+len(part)
-	v.textDigest -= v.blockDigests(from, end)
+	v.textDigest -= v.sumBlockHashes(from, end)
 	if v.borrowed || end > cap(v.text) {
-		v.text, v.borrowed = append(make([]byte, 0, v.textRoom(end)), v.text...), false
+		v.text, v.borrowed = append(make([]byte, 0, v.textCapacityFor(end)), v.text...), false
 	}
 	v.text = v.text[:max(len(v.text), end)] // it never shrinks, so the spare bytes are zeros
 	copy(v.text[offset:], part)
-	v.textDigest += v.blockDigests(from, end)
+	v.textDigest += v.sumBlockHashes(from, end)
 }
 
-// blockDigests sums the hashes of the blocks that overlap a range of a string.
-func (v *Value) blockDigests(from, to int) (sum uint64) {
+// sumBlockHashes sums the hashes of the blocks that overlap a range of a string.
+func (v *Value) sumBlockHashes(from, to int) (sum uint64) {
 	const block = 256
 	for at := from - from%block; at < min(to, len(v.text)); at += block {
 		sum += statehash.Words(statehash.Bytes(v.text[at:min(at+block, len(v.text))]), int64(at))

@@ -29,10 +29,10 @@ func init() { limit.Register(limit.KindData, "data", func() limit.Object { retur
 // (uvarint), its type (1 byte) and its bytes, life by the end only, and rows by what a Value
 // has recorded. Text is followed by an offset (uvarint) and the bytes to write there.
 const (
-	changeWhole = 1
-	changeLife  = 2
-	changeRows  = 3
-	changeText  = 4
+	changeWhole  = 1
+	changeExpiry = 2
+	changeRows   = 3
+	changeText   = 4
 )
 
 // AppendWhole appends the change that makes an Object hold v.
@@ -43,7 +43,7 @@ func AppendWhole(dst []byte, v *Value, until int64) []byte {
 
 // AppendLife appends the change of how long an Object lives.
 func AppendLife(dst []byte, until int64) []byte {
-	return binary.AppendUvarint(append(dst, changeLife), uint64(until))
+	return binary.AppendUvarint(append(dst, changeExpiry), uint64(until))
 }
 
 // AppendChange appends the change that makes an Object, which was opened as v, what v has
@@ -72,7 +72,7 @@ func (o *Object) Open(v *Value) {
 		v.Open(String, o.large.text)
 		return
 	}
-	v.borrow(o.large)
+	v.borrowFrom(o.large)
 }
 
 // The methods of limit.Object.
@@ -91,12 +91,12 @@ func (o *Object) Append(dst []byte) []byte {
 func (o *Object) Decode(b []byte) (rest []byte, err error) {
 	until, b, ok := uvarint(b)
 	if !ok || len(b) == 0 {
-		return nil, errCut
+		return nil, errTruncated
 	}
 	typ := Type(b[0])
 	size, b, ok := uvarint(b[1:])
 	if !ok || size > uint64(len(b)) {
-		return nil, errCut
+		return nil, errTruncated
 	}
 	if err := Check(typ, b[:size]); err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func (o *Object) Decode(b []byte) (rest []byte, err error) {
 	return b[size:], nil
 }
 
-var errCut = fmt.Errorf("%w: it is cut short", ErrDamaged)
+var errTruncated = fmt.Errorf("%w: it is cut short", ErrDamaged)
 
 func uvarint(b []byte) (n uint64, rest []byte, ok bool) {
 	if len(b) > 0 && b[0] < 0x80 { // most
@@ -141,15 +141,15 @@ func (o *Object) Bytes() int {
 		return objectBytes + cap(o.small)
 	}
 	if o.typ == String {
-		return pagedBytes(String, cap(o.large.text))
+		return pagedMemoryUsage(String, cap(o.large.text))
 	}
-	return pagedBytes(o.typ, o.large.Size())
+	return pagedMemoryUsage(o.typ, o.large.Size())
 }
 
-// pagedBytes is about the memory of an Object whose n bytes of rows lie in pages: these are not
+// pagedMemoryUsage is about the memory of an Object whose n bytes of rows lie in pages: these are not
 // full, and the index of a sorted set has all rows again. It is counted even for a set that has
 // none, so that the result depends on the content alone.
-func pagedBytes(t Type, n int) int {
+func pagedMemoryUsage(t Type, n int) int {
 	switch t {
 	case String:
 		return objectBytes + valueBytes + n
@@ -172,19 +172,19 @@ func (o *Object) GrowBy(c *limit.Change) int {
 		if t, n := Type(b[0]), len(b)-1; n <= pageBytes {
 			after = objectBytes + n
 		} else {
-			after = pagedBytes(t, n)
+			after = pagedMemoryUsage(t, n)
 		}
 	case changeRows:
 		n := o.large.Size()
 		for len(b) > 0 {
-			change, rest, _ := splitChange(b)
+			change, rest, _ := decodeChange(b)
 			n += len(change.b) * change.times
 			b = rest
 		}
-		after = pagedBytes(o.typ, n)
+		after = pagedMemoryUsage(o.typ, n)
 	case changeText:
 		offset, part, _ := uvarint(b)
-		after = pagedBytes(String, o.large.textRoom(int(offset)+len(part)))
+		after = pagedMemoryUsage(String, o.large.textCapacityFor(int(offset)+len(part)))
 	}
 	return max(0, after-o.Bytes())
 }
@@ -198,11 +198,11 @@ func (o *Object) Change(c *limit.Change) (ended int) {
 	case changeWhole:
 		until, b, _ := uvarint(b)
 		o.set(int64(until), Type(b[0]), b[1:])
-	case changeLife:
+	case changeExpiry:
 		until, _, _ := uvarint(b)
 		o.until = int64(until)
 	case changeRows:
-		o.large.changeRows(b)
+		o.large.applyRowChanges(b)
 	case changeText:
 		offset, part, _ := uvarint(b)
 		o.large.writeText(int(offset), part)
@@ -213,11 +213,11 @@ func (o *Object) Change(c *limit.Change) (ended int) {
 	return 0
 }
 
-// changeRows is Apply for the value of an Object. That of a copy records small changes, so that they stay pending.
-func (v *Value) changeRows(changes []byte) {
+// applyRowChanges is Apply for the value of an Object. That of a copy records small changes, so that they stay pending.
+func (v *Value) applyRowChanges(changes []byte) {
 	v.Record = v.borrowed && len(changes) <= maxPendingBytes
 	v.Apply(changes)
-	v.limitPending() // or each command that opens it would make them again
+	v.applyPendingIfNeeded() // or each command that opens it would make them again
 }
 
 func (o *Object) set(until int64, typ Type, b []byte) {
@@ -237,7 +237,7 @@ func (o *Object) set(until int64, typ Type, b []byte) {
 		return
 	}
 	o.large = &Value{Type: typ}
-	o.large.rows.fill(shapes[typ], b)
+	o.large.rows.copyFromBytes(layouts[typ], b)
 	o.large.buildIndex()
 }
 
@@ -250,12 +250,12 @@ func (o *Object) CanChange(c *limit.Change) error {
 	case changeWhole:
 		_, b, ok := uvarint(b)
 		if !ok || len(b) == 0 {
-			return errCut
+			return errTruncated
 		}
 		return Check(Type(b[0]), b[1:])
-	case changeLife:
+	case changeExpiry:
 		if _, rest, ok := uvarint(b); !ok || len(rest) > 0 || o.typ == 0 {
-			return errCut
+			return errTruncated
 		}
 		return nil
 	case changeRows:
@@ -288,7 +288,7 @@ func (o *Object) CopyTo(dst limit.Object) {
 	if o.large != nil {
 		d.large = spareValues.Get().(*Value)
 		d.large.Record = true
-		d.large.borrow(o.large)
+		d.large.borrowFrom(o.large)
 	}
 }
 
@@ -314,12 +314,12 @@ func (o *Object) Share() (limit.Object, bool) {
 	return &Object{until: o.until, typ: o.typ, large: o.large.Copy()}, true
 }
 
-// borrow makes v equal to a value of many rows that does not change meanwhile: the pages are
+// borrowFrom makes v equal to a value of many rows that does not change meanwhile: the pages are
 // shared until v changes them.
-func (v *Value) borrow(from *Value) {
+func (v *Value) borrowFrom(from *Value) {
 	v.Type, v.text, v.textDigest = from.Type, from.text, from.textDigest
 	v.Changes, v.borrowed, v.paged = v.Changes[:0], true, true
 	v.pending.copyFrom(&from.pending)
-	v.rows.borrow(&from.rows)
-	v.index.borrow(&from.index)
+	v.rows.borrowFrom(&from.rows)
+	v.index.borrowFrom(&from.index)
 }

@@ -8,7 +8,7 @@ import (
 	"math"
 )
 
-// shape says what a row has and by what rows are in order.
+// rowLayout says what a row has and by what rows are in order.
 //
 //	list        text                       order of insertion
 //	set         text                       text
@@ -16,7 +16,7 @@ import (
 //	sorted set  score of 8 bytes, text     score, then text; in the index: text
 //
 // A text is its length (uvarint) and its bytes.
-type shape struct {
+type rowLayout struct {
 	score, value bool
 	order        order
 }
@@ -24,7 +24,7 @@ type shape struct {
 type order uint8
 
 const (
-	byPlace order = iota
+	byPosition order = iota
 	byText
 	byScore
 )
@@ -37,21 +37,21 @@ type Row struct {
 	Text, Value []byte  // element, member or field; and the field's value
 }
 
-// next reads the row at the front of b.
-func (s shape) next(b []byte, r *Row) (rest []byte) {
+// decodeRow reads the row at the front of b.
+func (s rowLayout) decodeRow(b []byte, r *Row) (rest []byte) {
 	if s.score {
-		r.Score = scoreOf(b)
+		r.Score = decodeScore(b)
 		b = b[scoreBytes:]
 	}
-	r.Text, b = text(b)
+	r.Text, b = decodeText(b)
 	if s.value {
-		r.Value, b = text(b)
+		r.Value, b = decodeText(b)
 	}
 	return b
 }
 
-// append writes a row.
-func (s shape) append(b []byte, r *Row) []byte {
+// appendRow writes a row.
+func (s rowLayout) appendRow(b []byte, r *Row) []byte {
 	if s.score {
 		b = appendScore(b, r.Score)
 	}
@@ -63,7 +63,7 @@ func (s shape) append(b []byte, r *Row) []byte {
 }
 
 // compare is the order of two rows.
-func (s shape) compare(a, b *Row) int {
+func (s rowLayout) compare(a, b *Row) int {
 	if s.order == byScore && a.Score != b.Score {
 		if a.Score < b.Score {
 			return -1
@@ -74,9 +74,9 @@ func (s shape) compare(a, b *Row) int {
 }
 
 // compareAt is compare for the row at an offset of b.
-func (s shape) compareAt(b []byte, at int, want *Row) int {
+func (s rowLayout) compareAt(b []byte, at int, want *Row) int {
 	if s.order == byScore {
-		if score := scoreOf(b[at:]); score < want.Score {
+		if score := decodeScore(b[at:]); score < want.Score {
 			return -1
 		} else if score > want.Score {
 			return 1
@@ -85,7 +85,7 @@ func (s shape) compareAt(b []byte, at int, want *Row) int {
 	if s.score {
 		at += scoreBytes
 	}
-	from, to := textAt(b, at)
+	from, to := textBounds(b, at)
 	return bytes.Compare(b[from:to], want.Text)
 }
 
@@ -94,7 +94,7 @@ const searchStride = 8
 
 // search returns the offset of the first row of b that is not before want, how many rows are, and whether it is
 // equal.
-func (s shape) search(b []byte, want *Row) (at, before int, equal bool) {
+func (s rowLayout) search(b []byte, want *Row) (at, before int, equal bool) {
 	for {
 		ahead, n := s.skipUpTo(b, at, searchStride)
 		if ahead == len(b) || s.compareAt(b, ahead, want) > 0 {
@@ -111,8 +111,8 @@ func (s shape) search(b []byte, want *Row) (at, before int, equal bool) {
 	return at, before, false
 }
 
-// textAt returns the bounds of the text whose length is at an offset of b.
-func textAt(b []byte, at int) (from, to int) {
+// textBounds returns the bounds of the text whose length is at an offset of b.
+func textBounds(b []byte, at int) (from, to int) {
 	size := int(b[at])
 	for shift := uint(7); b[at] >= 0x80; shift += 7 { // with binary.Uvarint, this function would not be inlined
 		at++
@@ -121,8 +121,8 @@ func textAt(b []byte, at int) (from, to int) {
 	return at + 1, at + 1 + size
 }
 
-func text(b []byte) (s, rest []byte) {
-	from, to := textAt(b, 0)
+func decodeText(b []byte) (s, rest []byte) {
+	from, to := textBounds(b, 0)
 	return b[from:to], b[to:]
 }
 
@@ -130,28 +130,28 @@ func appendText(b, s []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-func scoreOf(b []byte) float64 { return math.Float64frombits(binary.LittleEndian.Uint64(b)) }
+func decodeScore(b []byte) float64 { return math.Float64frombits(binary.LittleEndian.Uint64(b)) }
 
 func appendScore(b []byte, f float64) []byte {
 	return binary.LittleEndian.AppendUint64(b, math.Float64bits(f))
 }
 
-// skip is how many bytes the first n rows of b have.
-func (s shape) skip(b []byte, n int) int {
+// skipRows is how many bytes the first n rows of b have.
+func (s rowLayout) skipRows(b []byte, n int) int {
 	end, _ := s.skipUpTo(b, 0, n)
 	return end
 }
 
 // skipUpTo skips most rows from an offset of b on, or all that are left. It returns the offset after them.
-func (s shape) skipUpTo(b []byte, at, most int) (end, n int) {
+func (s rowLayout) skipUpTo(b []byte, at, maxRows int) (end, n int) {
 	head := 0
 	if s.score {
 		head = scoreBytes
 	}
-	for ; n < most && at < len(b); n++ {
-		_, at = textAt(b, at+head)
+	for ; n < maxRows && at < len(b); n++ {
+		_, at = textBounds(b, at+head)
 		if s.value {
-			_, at = textAt(b, at)
+			_, at = textBounds(b, at)
 		}
 	}
 	return at, n
@@ -159,22 +159,22 @@ func (s shape) skipUpTo(b []byte, at, most int) (end, n int) {
 
 var errRows = errors.New("rows that nothing can have written")
 
-// count is how many rows b is.
-func (s shape) count(b []byte) (n int) {
+// countRows is how many rows b is.
+func (s rowLayout) countRows(b []byte) (n int) {
 	_, n = s.skipUpTo(b, 0, len(b))
 	return n
 }
 
-// check says whether bytes are rows that can have been written, and how many.
-func (s shape) check(b []byte) (n int, err error) {
+// validateRows says whether bytes are rows that can have been written, and how many.
+func (s rowLayout) validateRows(b []byte) (n int, err error) {
 	var last Row
 	for len(b) > 0 {
 		var row Row
 		if s.score {
-			if len(b) < 8 || math.IsNaN(scoreOf(b)) {
+			if len(b) < 8 || math.IsNaN(decodeScore(b)) {
 				return 0, fmt.Errorf("%w: a score", errRows)
 			}
-			row.Score, b = scoreOf(b), b[8:]
+			row.Score, b = decodeScore(b), b[8:]
 		}
 		for _, to := range []*[]byte{&row.Text, &row.Value} {
 			if to == &row.Value && !s.value {
@@ -186,7 +186,7 @@ func (s shape) check(b []byte) (n int, err error) {
 			}
 			*to, b = b[w:w+int(size)], b[w+int(size):]
 		}
-		if n > 0 && s.order != byPlace && s.compare(&last, &row) >= 0 {
+		if n > 0 && s.order != byPosition && s.compare(&last, &row) >= 0 {
 			return 0, fmt.Errorf("%w: not in order", errRows)
 		}
 		last = row
@@ -203,7 +203,7 @@ func Check(t Type, b []byte) error {
 	if t < String || t > Hash {
 		return fmt.Errorf("%w: type %d", ErrDamaged, t)
 	}
-	n, err := shapes[t].check(b)
+	n, err := layouts[t].validateRows(b)
 	if err == nil && n == 0 {
 		err = errors.New("no rows")
 	}
@@ -218,9 +218,9 @@ func (v *Value) Append(dst []byte) []byte {
 	if v.Type == String {
 		return append(dst, v.text...)
 	}
-	v.limitPending()
+	v.applyPendingIfNeeded()
 	if len(v.pending.changes) == 0 {
-		v.rows.pages(func(b []byte) { dst = append(dst, b...) })
+		v.rows.forEachPage(func(b []byte) { dst = append(dst, b...) })
 		return dst
 	}
 	for rank, end := 0, v.Len(); rank < end; {

@@ -10,11 +10,11 @@ const (
 
 // findMember returns the row of a member of a sorted set.
 func (v *Value) findMember(text []byte) (row Row, ok bool) {
-	b := v.latestRow(text)
+	b := v.latestMemberRow(text)
 	if b == nil {
 		return Row{}, false
 	}
-	v.rows.shape.next(b, &row)
+	v.rows.layout.decodeRow(b, &row)
 	if len(v.pending.changes) == 0 {
 		return row, true
 	}
@@ -24,16 +24,16 @@ func (v *Value) findMember(text []byte) (row Row, ok bool) {
 	return row, true
 }
 
-// latestRow returns bytes that begin with the row that a member got last, or nil. A pending change may have removed
+// latestMemberRow returns bytes that begin with the row that a member got last, or nil. A pending change may have removed
 // that row.
-func (v *Value) latestRow(text []byte) []byte {
+func (v *Value) latestMemberRow(text []byte) []byte {
 	for i := len(v.pending.changes) - 1; i >= 0; i-- {
-		if b := scanPage(v.pending.changes[i].b, text); b != nil {
+		if b := findMemberInPage(v.pending.changes[i].b, text); b != nil {
 			return b
 		}
 	}
 	if v.index.node == nil {
-		return scanTree(v.rows.node, text)
+		return findMemberInTree(v.rows.node, text)
 	}
 	if s, found := v.index.find(&Row{Text: text}); found {
 		return s.page[s.at:]
@@ -41,23 +41,23 @@ func (v *Value) latestRow(text []byte) []byte {
 	return nil
 }
 
-func scanTree(p *node, text []byte) []byte {
+func findMemberInTree(p *node, text []byte) []byte {
 	if p == nil {
 		return nil
 	}
 	for _, c := range p.children {
-		if b := scanTree(c.node, text); b != nil {
+		if b := findMemberInTree(c.node, text); b != nil {
 			return b
 		}
 	}
-	return scanPage(p.b, text)
+	return findMemberInPage(p.b, text)
 }
 
-// scanPage returns the rows of a sorted set from that of a member on, or nil.
-func scanPage(b, want []byte) []byte {
+// findMemberInPage returns the rows of a sorted set from that of a member on, or nil.
+func findMemberInPage(b, want []byte) []byte {
 	last := len(want) - 1
 	for at := 0; at < len(b); {
-		from, to := textAt(b, at+scoreBytes)
+		from, to := textBounds(b, at+scoreBytes)
 		// Members that are timestamps differ only at their end.
 		if to-from == len(want) && (last < 0 || b[to-1] == want[last]) && string(b[from:to]) == string(want) {
 			return b[at:]
@@ -70,15 +70,15 @@ func scanPage(b, want []byte) []byte {
 // buildIndex builds the index of a value that has none, if it needs one.
 func (v *Value) buildIndex() {
 	if v.Type == SortedSet && v.rows.n > indexAbove {
-		v.index = rows{shape: shape{score: true, order: byText}}
-		v.rows.pages(v.addToIndex)
+		v.index = rowTree{layout: rowLayout{score: true, order: byText}}
+		v.rows.forEachPage(v.addToIndex)
 	}
 }
 
 func (v *Value) addToIndex(b []byte) {
 	var row Row
 	for len(b) > 0 {
-		rest := v.rows.shape.next(b, &row)
+		rest := v.rows.layout.decodeRow(b, &row)
 		s, _ := v.index.find(&row)
 		v.index.insert(s, 1, b[:len(b)-len(rest)], 1)
 		b = rest
@@ -91,10 +91,10 @@ func (v *Value) removeFromIndex(rank, n int) {
 		return
 	}
 	if v.rows.n-n < keepIndexFrom {
-		v.index = rows{}
+		v.index = rowTree{}
 		return
 	}
-	v.each(rank, n, func(row *Row) {
+	v.forEachRow(rank, n, func(row *Row) {
 		if s, found := v.index.find(row); found {
 			v.index.remove(s, 1)
 		}

@@ -31,7 +31,7 @@ func (t Type) String() string {
 	return [...]string{"none", "string", "list", "set", "zset", "hash"}[t]
 }
 
-var shapes = [...]shape{
+var layouts = [...]rowLayout{
 	List:      {},
 	Set:       {order: byText},
 	SortedSet: {score: true, order: byScore},
@@ -43,18 +43,18 @@ var ErrDamaged = errors.New("a damaged value")
 
 // Value is one value. Call Open before you use it.
 type Value struct {
-	Type  Type
-	text  []byte // of a string
-	rows  rows
-	index rows // by member; only for a large sorted set
-	row   []byte
-	shown Row // to callbacks; on a stack it would be allocated
+	Type        Type
+	text        []byte // of a string
+	rows        rowTree
+	index       rowTree // by member; only for a large sorted set
+	rowBuf      []byte
+	callbackRow Row // to callbacks; on a stack it would be allocated
 
 	textDigest uint64 // of the long string of an Object
 
 	paged    bool // it was opened from an Object with pages
 	borrowed bool // it still has the Object's pages, unchanged; or it shares a long string
-	pending  pending
+	pending  pendingChanges
 
 	Record  bool   // append each change to Changes
 	Runs    bool   // write equal elements once: see RunsLevel
@@ -63,17 +63,17 @@ type Value struct {
 
 // Open makes v the value that Append has written as b, or an empty one if b is empty. v uses b until it is changed.
 func (v *Value) Open(t Type, b []byte) {
-	v.Type, v.Changes, v.shown = t, v.Changes[:0], Row{}
+	v.Type, v.Changes, v.callbackRow = t, v.Changes[:0], Row{}
 	v.pending.reset()
 	if v.paged || v.index.node != nil {
-		v.rows.tree, v.rows.size, v.index, v.paged, v.borrowed = tree{}, 0, rows{}, false, false
+		v.rows.subtree, v.rows.size, v.index, v.paged, v.borrowed = subtree{}, 0, rowTree{}, false, false
 	}
 	if t == String {
 		v.text = b
 		return
 	}
 	v.text = nil
-	v.rows.open(shapes[t], b)
+	v.rows.initFromBytes(layouts[t], b)
 	v.buildIndex()
 }
 
@@ -92,7 +92,7 @@ func (v *Value) Copy() *Value {
 	if v.Type == String {
 		return &Value{Type: String, text: slices.Clone(v.text)}
 	}
-	return &Value{Type: v.Type, rows: v.rows.share(), index: v.index.share()}
+	return &Value{Type: v.Type, rows: v.rows.cloneShared(), index: v.index.cloneShared()}
 }
 
 // Len returns the number of rows, or of bytes in a string. When a value has no rows left, the caller must delete the
@@ -112,41 +112,41 @@ func (v *Value) SetText(s []byte) { v.text = s }
 
 // Each calls f with count rows, beginning at a rank. With back, it goes towards the front.
 func (v *Value) Each(rank, count int, back bool, f func(*Row)) {
-	v.limitPending()
+	v.applyPendingIfNeeded()
 	switch {
 	case v.Type == String || rank < 0 || rank >= v.Len() || count <= 0:
 	case back:
-		v.eachBack(rank, count, f)
+		v.forEachRowBackward(rank, count, f)
 	default:
-		v.each(rank, count, f)
+		v.forEachRow(rank, count, f)
 	}
 }
 
 // At returns the row at a rank.
 func (v *Value) At(rank int) (row Row) {
-	v.limitPending()
+	v.applyPendingIfNeeded()
 	b, _ := v.readRows(rank, 1)
-	v.rows.shape.next(b, &row)
+	v.rows.layout.decodeRow(b, &row)
 	return row
 }
 
 // Pick calls f with the rows at some ranks, which must ascend.
 func (v *Value) Pick(ranks []int, f func(*Row)) {
-	v.limitPending()
+	v.applyPendingIfNeeded()
 	for _, rank := range ranks {
-		v.each(rank, 1, f)
+		v.forEachRow(rank, 1, f)
 	}
 }
 
 // Get finds a member or a field. It is not for lists.
 func (v *Value) Get(text []byte) (row Row, ok bool) {
-	v.limitPending()
+	v.applyPendingIfNeeded()
 	if v.Type == SortedSet {
 		return v.findMember(text)
 	}
 	s, found := v.find(&Row{Text: text})
 	if found {
-		v.rows.shape.next(s.page[s.at:], &row)
+		v.rows.layout.decodeRow(s.page[s.at:], &row)
 	}
 	return row, found
 }
@@ -163,7 +163,7 @@ func (v *Value) Rank(text []byte) (rank int, ok bool) {
 
 // Below returns how many rows of a sorted set have a lower score. With equal, an equal score counts too.
 func (v *Value) Below(score float64, equal bool) int {
-	v.limitPending()
+	v.applyPendingIfNeeded()
 	if !equal && math.IsInf(score, -1) {
 		return 0
 	}
@@ -179,7 +179,7 @@ func (v *Value) Below(score float64, equal bool) int {
 
 // BelowText is Below for texts. All scores of the sorted set must be equal.
 func (v *Value) BelowText(text []byte, equal bool) int {
-	v.limitPending()
+	v.applyPendingIfNeeded()
 	if v.Len() == 0 {
 		return 0
 	}
@@ -192,7 +192,7 @@ func (v *Value) BelowText(text []byte, equal bool) int {
 
 // Put adds a row to a set, hash or sorted set, or changes the row that has the same text.
 func (v *Value) Put(row *Row) (added bool) {
-	v.limitPending()
+	v.applyPendingIfNeeded()
 	if v.Type == SortedSet {
 		return v.putMember(row)
 	}
@@ -204,7 +204,7 @@ func (v *Value) Put(row *Row) (added bool) {
 	if found {
 		n = 1
 	}
-	v.insert(s, n, row)
+	v.replaceRows(s, n, row)
 	return !found
 }
 
@@ -215,72 +215,72 @@ func (v *Value) putMember(row *Row) (added bool) {
 	}
 	if found {
 		s, _ := v.find(&was)
-		v.splice(s, change{remove: 1, times: 1})
+		v.spliceRows(s, change{remove: 1, times: 1})
 	}
 	s, _ := v.find(row)
-	v.insert(s, 0, row)
+	v.replaceRows(s, 0, row)
 	return !found
 }
 
 // Insert adds an element to a list before the one at a rank. Len is the rank of the end.
 func (v *Value) Insert(rank int, text []byte) {
-	v.limitPending()
-	v.insert(v.seek(rank), 0, &Row{Text: text})
+	v.applyPendingIfNeeded()
+	v.replaceRows(v.seek(rank), 0, &Row{Text: text})
 }
 
 // Push adds elements one by one to the front or the end of a list.
 func (v *Value) Push(left bool, texts ...[]byte) {
 	if len(texts) == 0 {
-		return // splitChange would read an empty change as a run
+		return // decodeChange would read an empty change as a run
 	}
-	v.limitPending()
-	var s spot
+	v.applyPendingIfNeeded()
+	var s position
 	if !left {
 		s = v.seek(v.Len())
 	}
-	v.row = v.row[:0]
-	if v.Runs && len(texts) > 1 && isRun(texts) {
-		v.row = appendText(v.row, texts[0])
-		v.splice(s, change{b: v.row, n: 1, times: len(texts)})
+	v.rowBuf = v.rowBuf[:0]
+	if v.Runs && len(texts) > 1 && canEncodeAsRun(texts) {
+		v.rowBuf = appendText(v.rowBuf, texts[0])
+		v.spliceRows(s, change{b: v.rowBuf, n: 1, times: len(texts)})
 		return
 	}
 	for i, text := range texts {
 		if left {
 			text = texts[len(texts)-1-i]
 		}
-		v.row = appendText(v.row, text)
+		v.rowBuf = appendText(v.rowBuf, text)
 	}
-	v.splice(s, change{b: v.row, n: len(texts), times: 1})
+	v.spliceRows(s, change{b: v.rowBuf, n: len(texts), times: 1})
 }
 
-// isRun reports whether all texts are equal. That is common, because limiters push the same time once for each unit.
-func isRun(texts [][]byte) bool {
+// canEncodeAsRun reports whether all texts are equal. That is common, because limiters push the same time once for each unit.
+func canEncodeAsRun(texts [][]byte) bool {
 	for _, text := range texts[1:] {
 		if !bytes.Equal(text, texts[0]) {
 			return false
 		}
 	}
-	return len(texts)*(len(texts[0])+binary.MaxVarintLen64) <= maxRun
+	return len(texts)*(len(texts[0])+binary.MaxVarintLen64) <= maxRunBytes
 }
 
 // Replace changes an element of a list.
 func (v *Value) Replace(rank int, text []byte) {
-	v.limitPending()
-	v.insert(v.seek(rank), 1, &Row{Text: text})
+	v.applyPendingIfNeeded()
+	v.replaceRows(v.seek(rank), 1, &Row{Text: text})
 }
 
 // Remove removes n rows, beginning at a rank.
 func (v *Value) Remove(rank, n int) {
-	v.limitPending()
+	v.applyPendingIfNeeded()
 	if n > 0 {
-		v.splice(v.seek(rank), change{remove: n, times: 1})
+		v.spliceRows(v.seek(rank), change{remove: n, times: 1})
 	}
 }
 
 // RemoveAll removes the rows at some ranks, which must ascend. If they are more than an eighth, it writes the
 // remaining rows again, which is faster.
 func (v *Value) RemoveAll(ranks []int) {
-	v.limitPending()
+	v.applyPendingIfNeeded()
 	if len(ranks) <= v.Len()/8 {
 		for _, rank := range slices.Backward(ranks) {
 			v.Remove(rank, 1)
@@ -293,15 +293,15 @@ func (v *Value) RemoveAll(ranks []int) {
 		if len(ranks) > 0 && ranks[0] == rank {
 			ranks = ranks[1:]
 		} else {
-			rest = v.rows.shape.append(rest, row)
+			rest = v.rows.layout.appendRow(rest, row)
 		}
 		rank++
 	})
-	v.splice(spot{}, change{remove: v.Len(), b: rest, n: left, times: 1})
+	v.spliceRows(position{}, change{remove: v.Len(), b: rest, n: left, times: 1})
 }
 
-// insert replaces some rows with one.
-func (v *Value) insert(s spot, remove int, row *Row) {
-	v.row = v.rows.shape.append(v.row[:0], row)
-	v.splice(s, change{remove: remove, b: v.row, n: 1, times: 1})
+// replaceRows replaces some rows with one.
+func (v *Value) replaceRows(s position, remove int, row *Row) {
+	v.rowBuf = v.rows.layout.appendRow(v.rowBuf[:0], row)
+	v.spliceRows(s, change{remove: remove, b: v.rowBuf, n: 1, times: 1})
 }

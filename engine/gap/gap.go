@@ -143,16 +143,16 @@ func (g Gap) Append(dst []byte) []byte {
 
 // Decode reads what Append wrote. An unreadable record is a gap that covers everything, until it is accepted.
 func Decode(record []byte) Gap {
-	const longest = 4096
+	const maxLen = 4096
 	r := fields.Reader{Rest: record}
-	g := Gap{Cause: Cause(r.Text(longest))}
+	g := Gap{Cause: Cause(r.Text(maxLen))}
 	g.From = r.Number(math.MaxInt64)
 	g.To = r.Number(math.MaxInt64)
 	g.Unsettled = r.Number(math.MaxInt64)
 	g.DB = int(r.Number(math.MaxUint8)) + AllDatabases
 	g.Accepted = r.Number(math.MaxInt64)
-	g.Policy = string(r.Text(longest))
-	g.Note = string(r.Text(longest))
+	g.Policy = string(r.Text(maxLen))
+	g.Note = string(r.Text(maxLen))
 	if g.Cause == Clock {
 		g.Curable = r.Number(math.MaxInt64)
 	}

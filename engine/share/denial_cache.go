@@ -25,9 +25,9 @@ type Denials struct {
 
 // One blocked network has any number of addresses. Each kind of entry has its own table, so that they evict no other kind.
 const (
-	ofKeys        = iota
-	ofAddressKeys // keys that are an address or a network, and the blocks of keys together with their From
-	ofAddresses   // addresses that are blocked with any key
+	keyTable        = iota
+	addressKeyTable // keys that are an address or a network, and the blocks of keys together with their From
+	addressTable    // addresses that are blocked with any key
 	numTables
 )
 
@@ -67,34 +67,34 @@ type entryID struct {
 type entryIDs [5]entryID
 
 const (
-	keyFromHere = iota // the same as keyAnywhere without From
-	keyAnywhere
-	keyAsAddress // if the key is an address or a network
-	theAddress   // of UnlessBlocked
-	itsSubnet    // the /64 around that, which is known only if it was blocked as a key
+	keyWithFrom = iota // the same as keyAlone without From
+	keyAlone
+	keyAsAddress  // if the key is an address or a network
+	callerAddress // of UnlessBlocked
+	callerSubnet  // the /64 around that, which is known only if it was blocked as a key
 )
 
-func (c *Caller) locateEntries() (ids entryIDs) {
+func (c *Caller) cacheEntryIDs() (ids entryIDs) {
 	name, key, _ := bytes.Cut(c.Key, []byte(":"))
 	locateAddress := func(n netip.Prefix) entryID {
-		return entryID{ofAddresses, maphash.Bytes(seed, name) + uint64(c.DB) + hashNetwork(n)}
+		return entryID{addressTable, maphash.Bytes(seed, name) + uint64(c.DB) + hashNetwork(n)}
 	}
-	ids[keyAnywhere] = entryID{ofKeys, maphash.Bytes(seed, c.Key) + uint64(c.DB)}
+	ids[keyAlone] = entryID{keyTable, maphash.Bytes(seed, c.Key) + uint64(c.DB)}
 	network, isAddress := policy.ParseNetwork(key)
 	if isAddress {
-		ids[keyAnywhere].table = ofAddressKeys
+		ids[keyAlone].table = addressKeyTable
 	}
-	ids[keyFromHere] = ids[keyAnywhere]
+	ids[keyWithFrom] = ids[keyAlone]
 	if c.From.IsValid() {
-		ids[keyFromHere] = entryID{ofAddressKeys, ids[keyAnywhere].hash ^ hashNetwork(c.From)}
+		ids[keyWithFrom] = entryID{addressKeyTable, ids[keyAlone].hash ^ hashNetwork(c.From)}
 	} else if isAddress {
 		ids[keyAsAddress] = locateAddress(network)
 	}
 	if c.UnlessBlocked.IsValid() {
-		ids[theAddress] = locateAddress(c.UnlessBlocked)
+		ids[callerAddress] = locateAddress(c.UnlessBlocked)
 	}
 	if c.UnlessBlocked.Bits() > 64 {
-		ids[itsSubnet] = locateAddress(netip.PrefixFrom(c.UnlessBlocked.Addr(), 64).Masked())
+		ids[callerSubnet] = locateAddress(netip.PrefixFrom(c.UnlessBlocked.Addr(), 64).Masked())
 	}
 	return ids
 }
@@ -111,22 +111,22 @@ func (d *Denials) Empty() bool { return d.count.Load() == 0 }
 // Note takes the reason, limit and wait of the server's reply to a caller at now, unix ns. The request must not have
 // had FORCE, which passes blocks and bans. Reasons of failure modes and shadows say nothing of the caller.
 func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
-	ids := c.locateEntries()
+	ids := c.cacheEntryIDs()
 	until := int64(forever)
 	if waitMs >= 0 && waitMs < (forever-now)/1e6 {
 		until = now + waitMs*1e6
 	}
 	switch block := (denial{engine.ReasonBlocked, most, until}); reason {
 	case engine.ReasonBlocked.String(): // perhaps for its From, which others with this key do not have
-		d.add(ids[keyFromHere], block)
+		d.add(ids[keyWithFrom], block)
 		d.add(ids[keyAsAddress], block)
 	case reasonAddress:
-		if !d.get(ids[itsSubnet]).resembles(block) {
-			d.add(ids[theAddress], block)
+		if !d.get(ids[callerSubnet]).isNearlyEqual(block) {
+			d.add(ids[callerAddress], block)
 		}
 	case engine.ReasonBanned.String():
 		if waitMs >= 0 { // otherwise the cost exceeds the limit, and the reply does not say when the ban ends
-			d.add(ids[keyAnywhere], denial{engine.ReasonBanned, most, until})
+			d.add(ids[keyAlone], denial{engine.ReasonBanned, most, until})
 		}
 	case engine.ReasonOK.String(), engine.ReasonExempt.String(), engine.ReasonQuota.String(), engine.ReasonReduced.String():
 		// The address stays blocked as a key, because a node before 0.5 may have decided without UnlessBlocked.
@@ -134,8 +134,8 @@ func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
 	}
 }
 
-// resembles reports whether two denials have the same reason, and end within a second of each other.
-func (n denial) resembles(other denial) bool {
+// isNearlyEqual reports whether two denials have the same reason, and end within a second of each other.
+func (n denial) isNearlyEqual(other denial) bool {
 	return n.reason == other.reason && max(n.until-other.until, other.until-n.until) < 1e9
 }
 
@@ -146,7 +146,7 @@ func (d *Denials) get(id entryID) denial {
 }
 
 func (d *Denials) add(id entryID, n denial) {
-	if id == (entryID{}) || d.get(id).resembles(n) {
+	if id == (entryID{}) || d.get(id).isNearlyEqual(n) {
 		return // a flood of one blocked caller must not hold the lock against all others
 	}
 	d.mu.Lock()
@@ -196,13 +196,13 @@ func (d *Denials) countEntries() (n int32) {
 
 // Find returns the denial of a caller that still holds at now, unix ns. That of its key comes first.
 func (d *Denials) Find(now int64, c Caller) (engine.Decision, bool) {
-	ids := c.locateEntries()
+	ids := c.cacheEntryIDs()
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	for i, id := range ids {
 		if n := d.tables[id.table][id.hash]; n.until > now {
 			found := Denial(n.reason, n.limit, now, n.until)
-			found.ByAddress = i >= theAddress
+			found.ByAddress = i >= callerAddress
 			return found, true
 		}
 	}

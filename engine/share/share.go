@@ -20,9 +20,9 @@ import (
 
 // Share is one process's part of all limits. Any number of goroutines may use it.
 type Share struct {
-	Keys   *engine.Keyspace // decisions of this outage; sweep it if the outage may be long
-	agreed *engine.Keyspace // state from before the outage; nil: unknown
-	parts  int64
+	Keys      *engine.Keyspace // decisions of this outage; sweep it if the outage may be long
+	preOutage *engine.Keyspace // state from before the outage; nil: unknown
+	parts     int64
 }
 
 // New makes the share of one of several processes, parts in number, which uses at most maxMemory bytes. Keys
@@ -32,7 +32,7 @@ func New(parts, maxMemory int64, agreed *engine.Keyspace) *Share {
 	if err != nil {
 		panic(err) // maxMemory is negative
 	}
-	return &Share{Keys: keys, agreed: agreed, parts: max(1, parts)}
+	return &Share{Keys: keys, preOutage: agreed, parts: max(1, parts)}
 }
 
 // Tx decides like the engine.Tx in it, but with a part of each limit. Answers show the limit and the rest of
@@ -40,50 +40,50 @@ func New(parts, maxMemory int64, agreed *engine.Keyspace) *Share {
 // a second, because it can pass as soon as the outage is over.
 type Tx struct {
 	*engine.Tx
-	parts  int64
-	agreed *engine.Tx // nil: the state from before is unknown. Its locks come second: End it before using Tx
+	parts     int64
+	preOutage *engine.Tx // nil: the state from before is unknown. Its locks come second: End it before using Tx
 }
 
 // Begin starts a transaction on a database at now, unix ns. End releases its locks.
 func (s *Share) Begin(now int64, db uint8) *Tx {
-	if s.agreed != nil {
-		s.Keys.SetAhead(s.agreed.Ahead())
+	if s.preOutage != nil {
+		s.Keys.SetAhead(s.preOutage.Ahead())
 	}
 	tx := &Tx{Tx: s.Keys.Begin(now), parts: s.parts}
 	tx.Select(db)
-	if s.agreed != nil {
-		tx.agreed = s.agreed.Begin(tx.Now())
-		tx.agreed.Select(db)
+	if s.preOutage != nil {
+		tx.preOutage = s.preOutage.Begin(tx.Now())
+		tx.preOutage.Select(db)
 	}
 	return tx
 }
 
 // Throttle is engine.Tx.Throttle with a part of the limit.
 func (tx *Tx) Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (limit.Result, error) {
-	part := tx.part(key, policy.Policy{Kind: limit.KindBucket, Limit: l.Params()}, nil)
+	part := tx.prepareLocalLimit(key, policy.Policy{Kind: limit.KindBucket, Limit: l.Params()}, nil)
 	r, err := tx.Tx.Throttle(key, limit.BucketLimitOf(part), cost, m)
-	return notNever(r, cost, l.Capacity), err
+	return retryableIfWithinLimit(r, cost, l.Capacity), err
 }
 
 // Leak is engine.Tx.Leak with a part of the limit.
 func (tx *Tx) Leak(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (limit.Result, error) {
-	part := tx.part(key, policy.Policy{Kind: limit.KindLeak, Limit: l.Params()}, nil)
+	part := tx.prepareLocalLimit(key, policy.Policy{Kind: limit.KindLeak, Limit: l.Params()}, nil)
 	r, err := tx.Tx.Leak(key, limit.BucketLimitOf(part), cost, m)
-	return notNever(r, cost, l.Capacity), err
+	return retryableIfWithinLimit(r, cost, l.Capacity), err
 }
 
 // Window is engine.Tx.Window with a part of the limit.
 func (tx *Tx) Window(kind limit.Kind, key []byte, l limit.WindowLimit, cost int64, m limit.Mode) (limit.Result, error) {
-	part := tx.part(key, policy.Policy{Kind: kind, Limit: l.Params()}, nil)
+	part := tx.prepareLocalLimit(key, policy.Policy{Kind: kind, Limit: l.Params()}, nil)
 	r, err := tx.Tx.Window(kind, key, limit.WindowLimitOf(part), cost, m)
-	return notNever(r, cost, l.Limit), err
+	return retryableIfWithinLimit(r, cost, l.Limit), err
 }
 
 // Acquire is engine.Tx.Acquire with a part of the limit.
 func (tx *Tx) Acquire(key []byte, l limit.LeaseLimit, cost int64, m limit.Mode, id []byte) (limit.Result, error) {
-	part := tx.part(key, policy.Policy{Kind: limit.KindLeases, Limit: l.Params()}, id)
+	part := tx.prepareLocalLimit(key, policy.Policy{Kind: limit.KindLeases, Limit: l.Params()}, id)
 	r, err := tx.Tx.Acquire(key, limit.LeaseLimitOf(part), cost, m, id)
-	return notNever(r, cost, l.Limit), err
+	return retryableIfWithinLimit(r, cost, l.Limit), err
 }
 
 // Unknown replaces a policy that this process does not know, although others may. It allows everything.
@@ -96,9 +96,9 @@ func (tx *Tx) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode, id [
 	if p.Kind == limit.None { // Unknown, perhaps in SHADOW
 		return allowed, nil
 	}
-	whole := tx.findWhole(p, key)
-	d, err := tx.Tx.Limit(tx.policy(whole.policy, whole.key, id), whole.key, cost, m, id)
-	return whole.correctWait(d, cost), err
+	whole := tx.resolveFullLimit(p, key)
+	d, err := tx.Tx.Limit(tx.localPolicy(whole.policy, whole.key, id), whole.key, cost, m, id)
+	return whole.shortenRetryWait(d, cost), err
 }
 
 // Decide is engine.Tx.Decide with a part of the policy's limit. A receipt stays in this Share.
@@ -108,28 +108,28 @@ func (tx *Tx) Decide(r *engine.Request, m limit.Mode) error {
 		return nil
 	}
 	part := *r
-	whole := tx.findWhole(r.Policy, r.Key)
-	part.Policy = tx.policy(whole.policy, whole.key, r.ID)
+	whole := tx.resolveFullLimit(r.Policy, r.Key)
+	part.Policy = tx.localPolicy(whole.policy, whole.key, r.ID)
 	part.Key = whole.key
 	err := tx.Tx.Decide(&part, m)
-	r.Decision = whole.correctWait(part.Decision, r.Cost)
+	r.Decision = whole.shortenRetryWait(part.Decision, r.Cost)
 	return err
 }
 
 // LimitAll is engine.Tx.LimitAll with a part of each policy's limit.
 func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 	parts := slices.Clone(all)
-	wholes := make([]wholeLimit, len(all))
+	wholes := make([]fullLimit, len(all))
 	for i := range parts {
 		r := &parts[i]
-		wholes[i] = tx.findWhole(r.Policy, r.Key)
+		wholes[i] = tx.resolveFullLimit(r.Policy, r.Key)
 		r.Policy = wholes[i].policy
 		r.Key = wholes[i].key
 		all[i].Policy = r.Policy
 		if r.Policy.Kind == limit.None {
 			r.Policy, r.Cost = &anyLimit, 0 // every limit allows this
 		} else {
-			r.Policy = tx.policy(r.Policy, r.Key, r.ID)
+			r.Policy = tx.localPolicy(r.Policy, r.Key, r.ID)
 		}
 	}
 	refused, err = tx.Tx.LimitAll(parts)
@@ -139,7 +139,7 @@ func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 		if r.Policy.Kind == limit.None {
 			r.Decision = allowed
 		}
-		r.Decision = wholes[i].correctWait(r.Decision, r.Cost)
+		r.Decision = wholes[i].shortenRetryWait(r.Decision, r.Cost)
 	}
 	return refused, err
 }
@@ -149,58 +149,58 @@ var anyLimit = engine.NewPolicy(policy.Policy{Kind: limit.KindFixed, Limit: limi
 // retryMs is the wait of a request that may pass as soon as the outage is over.
 const retryMs = 1000
 
-// notNever turns the wait "never" into a second, if the cost is within the whole limit.
-func notNever(r limit.Result, cost, whole int64) limit.Result {
+// retryableIfWithinLimit turns the wait "never" into a second, if the cost is within the whole limit.
+func retryableIfWithinLimit(r limit.Result, cost, whole int64) limit.Result {
 	if r.WaitMs < 0 && cost <= whole {
 		r.WaitMs = retryMs
 	}
 	return r
 }
 
-// wholeLimit is what a share is a part of.
-type wholeLimit struct {
+// fullLimit is what a share is a part of.
+type fullLimit struct {
 	policy  *engine.Policy // without kept units: no share is charged to them, so each outage would give them away again
 	key     []byte
 	hasKept bool
 }
 
-// correctWait shortens the wait of a request that the whole limit may allow.
-func (w *wholeLimit) correctWait(d engine.Decision, cost int64) engine.Decision {
+// shortenRetryWait shortens the wait of a request that the whole limit may allow.
+func (w *fullLimit) shortenRetryWait(d engine.Decision, cost int64) engine.Decision {
 	p := w.policy
-	most := view.Units(p.Limit)
+	maxCost := view.Units(p.Limit)
 	if p.Kind == limit.KindCalendar && p.Name != "" && !policy.IsRule(p.Name) {
-		most = math.MaxInt64 // the key may have grants that this process does not know
+		maxCost = math.MaxInt64 // the key may have grants that this process does not know
 	}
-	d.Result = notNever(d.Result, cost, most)
+	d.Result = retryableIfWithinLimit(d.Result, cost, maxCost)
 	if w.hasKept && d.Reason == engine.ReasonQuota {
 		d.WaitMs = min(d.WaitMs, retryMs)
 	}
 	return d
 }
 
-// policy is p with a part of its limit, for a decision on key.
-func (tx *Tx) policy(p *engine.Policy, key, id []byte) *engine.Policy {
+// localPolicy is p with a part of its limit, for a decision on key.
+func (tx *Tx) localPolicy(p *engine.Policy, key, id []byte) *engine.Policy {
 	own := p.Policy
-	own.Limit = tx.part(key, own, id)
+	own.Limit = tx.prepareLocalLimit(key, own, id)
 	part := engine.NewPolicy(own)
 	part.Ceiling = p.Ceiling // which includes the key's raise, or a check under a lower tier would forget usage
 	return &part
 }
 
-// findWhole returns the policy and the counter that an override from before the outage gives to key.
-func (tx *Tx) findWhole(p *engine.Policy, key []byte) wholeLimit {
-	if tx.agreed == nil || p.Usual == nil {
-		return wholeLimit{policy: p, key: key}
+// resolveFullLimit returns the policy and the counter that an override from before the outage gives to key.
+func (tx *Tx) resolveFullLimit(p *engine.Policy, key []byte) fullLimit {
+	if tx.preOutage == nil || p.Usual == nil {
+		return fullLimit{policy: p, key: key}
 	}
-	defer tx.agreed.End()
-	key = tx.agreed.CounterFor(p, key)
-	grants := engine.GrantsOf(tx.agreed, p)
+	defer tx.preOutage.End()
+	key = tx.preOutage.CounterFor(p, key)
+	grants := engine.GrantsOf(tx.preOutage, p)
 	kept, _ := grants.Kept(key)
-	return wholeLimit{policy: grants.HoldingWithoutKept(key), key: key, hasKept: kept > 0}
+	return fullLimit{policy: grants.HoldingWithoutKept(key), key: key, hasKept: kept > 0}
 }
 
-// part is this process's part of p's limit, for a decision on key. id is that of a lease.
-func (tx *Tx) part(key []byte, p policy.Policy, id []byte) limit.Params {
+// prepareLocalLimit is this process's part of p's limit, for a decision on key. id is that of a lease.
+func (tx *Tx) prepareLocalLimit(key []byte, p policy.Policy, id []byte) limit.Params {
 	if p.IsLifetime() { // what a share allows is never charged to the balance, so each outage would give that away again
 		view.SetUnits(&p.Limit, 0)
 		return p.Limit
@@ -210,10 +210,10 @@ func (tx *Tx) part(key []byte, p policy.Policy, id []byte) limit.Params {
 	} else {
 		view.SetUnits(&p.Limit, limit.WindowLimitOf(p.Limit).Share(tx.parts).Limit)
 	}
-	if tx.agreed != nil && view.Units(p.Limit) > 0 {
+	if tx.preOutage != nil && view.Units(p.Limit) > 0 {
 		p.Scale, p.Shadow, p.Ban, p.History = 100, false, policy.Ban{}, 0
 		p.Overrides = 0
-		tx.carryOver(key, p, id)
+		tx.carryOverUsage(key, p, id)
 	}
 	return p.Limit
 }

@@ -15,10 +15,10 @@ const Count = 16384
 
 // Redis returns the slot that Redis Cluster and its clients give a key: by its hash tag, or else by all of it.
 func Redis(key []byte) uint16 {
-	if tag := tagOf(key); tag != nil {
+	if tag := hashTag(key); tag != nil {
 		key = tag
 	}
-	return crc(0, key) % Count
+	return updateCRC16(0, key) % Count
 }
 
 // Of returns the slot of a stored key, in any database. That is Redis's, with one exception: the counter that a
@@ -26,29 +26,29 @@ func Redis(key []byte) uint16 {
 // a request counts there. The result is stored and sent between nodes, so it never changes.
 func Of(key []byte) uint16 {
 	name := bytes.IndexByte(key, ':') + 1
-	if name == 0 || name == len(key) || key[name] != '(' || tagOf(key) != nil {
+	if name == 0 || name == len(key) || key[name] != '(' || hashTag(key) != nil {
 		return Redis(key)
 	}
 	rest := key[name:]
-	for n := networkLen(rest); n > 0; n = networkLen(rest) {
+	for n := leadingNetworkLen(rest); n > 0; n = leadingNetworkLen(rest) {
 		rest = rest[n:]
 	}
-	return crc(crc(0, key[:name]), rest) % Count
+	return updateCRC16(updateCRC16(0, key[:name]), rest) % Count
 }
 
 // OfNamed returns the slot of a key under a policy, which is stored as policy:key whatever its tier.
 func OfNamed(policy, key []byte) uint16 {
-	var room [256]byte
-	return Of(append(append(append(room[:0], withoutTier(policy)...), ':'), key...))
+	var buf [256]byte
+	return Of(append(append(append(buf[:0], withoutTier(policy)...), ':'), key...))
 }
 
-func withoutTier(word []byte) []byte {
-	name, _, _ := policy.CutTier(word)
+func withoutTier(policyAndTier []byte) []byte {
+	name, _, _ := policy.CutTier(policyAndTier)
 	return name
 }
 
-// tagOf returns what is between the first { and the next }, or nil if that is nothing.
-func tagOf(key []byte) []byte {
+// hashTag returns what is between the first { and the next }, or nil if that is nothing.
+func hashTag(key []byte) []byte {
 	if open := bytes.IndexByte(key, '{'); open >= 0 {
 		if n := bytes.IndexByte(key[open+1:], '}'); n > 0 {
 			return key[open+1 : open+1+n]
@@ -57,8 +57,8 @@ func tagOf(key []byte) []byte {
 	return nil
 }
 
-// networkLen returns the length of an address or a network in parentheses at the start of text, or 0.
-func networkLen(text []byte) int {
+// leadingNetworkLen returns the length of an address or a network in parentheses at the start of text, or 0.
+func leadingNetworkLen(text []byte) int {
 	if len(text) == 0 || text[0] != '(' {
 		return 0
 	}
@@ -76,8 +76,8 @@ func networkLen(text []byte) int {
 	return 0
 }
 
-// crc continues a CRC-16/XMODEM.
-func crc(sum uint16, data []byte) uint16 {
+// updateCRC16 continues a CRC-16/XMODEM.
+func updateCRC16(sum uint16, data []byte) uint16 {
 	for _, b := range data {
 		sum = sum<<8 ^ crcTable[byte(sum>>8)^b]
 	}

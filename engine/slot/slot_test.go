@@ -21,7 +21,7 @@ func TestWhatIsHashed(t *testing.T) {
 		"api:(10.0.0.0/8){alice}": "alice", "api:(beef)a": "api:(beef)a", "api:(10.0.0.0/8": "api:(10.0.0.0/8", "api:": "api:",
 		"a:b:(10.0.0.1)c": "a:b:(10.0.0.1)c",
 	} {
-		if got, want := Of([]byte(key)), crc(0, []byte(hashed))%Count; got != want {
+		if got, want := Of([]byte(key)), updateCRC16(0, []byte(hashed))%Count; got != want {
 			t.Errorf("%q: got %d, want %d, that of %q", key, got, want, hashed)
 		}
 	}

@@ -86,8 +86,8 @@ type Tally struct {
 
 // pending keeps apart what the store may have already, because that must be sent again unchanged.
 type pending struct {
-	sent, fresh Counts
-	seq         int64 // of sent; 0: there is none
+	sent, unsent Counts
+	seq          int64 // of sent; 0: there is none
 }
 
 // Add counts. known says that the node knows the policy. Only a new bucket may allocate.
@@ -104,7 +104,7 @@ func (t *Tally) Add(b Bucket, c Counts, known bool) {
 	if t.buckets == nil {
 		t.buckets = make(map[Bucket]pending)
 	}
-	p.fresh.Add(c)
+	p.unsent.Add(c)
 	t.buckets[b] = p
 	select {
 	case t.wake <- struct{}{}:
@@ -129,7 +129,7 @@ func (t *Tally) Deliveries() (all []Delivery) {
 	for b, p := range t.buckets {
 		if p.seq == 0 {
 			t.seq++
-			p = pending{sent: p.fresh, seq: t.seq}
+			p = pending{sent: p.unsent, seq: t.seq}
 			t.buckets[b] = p
 		}
 		all = append(all, Delivery{b, p.seq, p.sent})
@@ -142,10 +142,10 @@ func (t *Tally) Deliveries() (all []Delivery) {
 func (t *Tally) Confirm(b Bucket) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if fresh := t.buckets[b].fresh; fresh == (Counts{}) {
+	if unsent := t.buckets[b].unsent; unsent == (Counts{}) {
 		delete(t.buckets, b)
 	} else {
-		t.buckets[b] = pending{fresh: fresh}
+		t.buckets[b] = pending{unsent: unsent}
 	}
 }
 
@@ -156,7 +156,7 @@ func (t *Tally) Unsent(db uint8, policy string) map[int64]Counts {
 	unsent := map[int64]Counts{}
 	for b, p := range t.buckets {
 		if b.DB == db && b.Policy == policy {
-			unsent[b.At] = p.fresh
+			unsent[b.At] = p.unsent
 		}
 	}
 	return unsent
@@ -170,7 +170,7 @@ func (t *Tally) Pending() map[string]Counts {
 	for b, p := range t.buckets {
 		sum := sums[b.Policy]
 		sum.Add(p.sent)
-		sum.Add(p.fresh)
+		sum.Add(p.unsent)
 		sums[b.Policy] = sum
 	}
 	return sums

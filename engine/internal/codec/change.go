@@ -82,8 +82,8 @@ const (
 // OfPolicies reports whether an operation is about policies, which belong to no database.
 func (op Op) OfPolicies() bool { return op >= OpClearPolicies && op <= OpAttachment && op != OpPatch }
 
-// maxKey is the most bytes of the key of a change.
-func (op Op) maxKey() int {
+// maxKeyLen is the most bytes of the key of a change.
+func (op Op) maxKeyLen() int {
 	if op == OpAttachment {
 		return policy.MaxAttachment
 	}
@@ -136,7 +136,7 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 		return b, nil
 	}
 	n, w := binary.Uvarint(b)
-	if w <= 0 || (n < 1 && c.Op != OpClearPolicies) || n > uint64(c.Op.maxKey()) || n > uint64(len(b)-w) {
+	if w <= 0 || (n < 1 && c.Op != OpClearPolicies) || n > uint64(c.Op.maxKeyLen()) || n > uint64(len(b)-w) {
 		return nil, fmt.Errorf("%w: the length of a key", ErrDamaged)
 	}
 	c.Key, b = b[w:w+int(n)], b[w+int(n):]
@@ -157,15 +157,15 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 	}
 	v, rest, err := limit.DecodeValue(b)
 	if err != nil {
-		return nil, damagedValue(err)
+		return nil, corruptValueError(err)
 	}
 	c.Value = v
 	return rest, nil
 }
 
-// damagedValue is the error for a value that cannot be read: ErrVersion if a newer program has written it,
+// corruptValueError is the error for a value that cannot be read: ErrVersion if a newer program has written it,
 // else ErrDamaged.
-func damagedValue(err error) error {
+func corruptValueError(err error) error {
 	if errors.Is(err, ErrVersion) {
 		return err
 	}

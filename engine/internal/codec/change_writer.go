@@ -60,10 +60,10 @@ func (w *Written) Put(dst []byte, db uint8, key []byte, v *limit.Value) []byte {
 func (w *Written) Saved(dst []byte, db uint8, key, value []byte) []byte {
 	w.Count(db)
 	switch {
-	case isGuard(value):
+	case startsWithDigestGuard(value):
 		w.Level = max(w.Level, PatchLevel)
-	case isTail(value):
-		w.Level = max(w.Level, policy.InvoiceLevel, levelOfTail(value))
+	case isTailPatch(value):
+		w.Level = max(w.Level, policy.InvoiceLevel, tailFormatLevel(value))
 	default:
 		w.Level = max(w.Level, limit.LevelOf(value))
 		if db >= Saved {

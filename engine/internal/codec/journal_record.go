@@ -90,20 +90,20 @@ func SplitRecord(record []byte) (entries []byte, latest int64, err error) {
 // DecodeEntry reads the entry at the front of b into e. Errors wrap ErrDamaged or ErrVersion.
 func DecodeEntry(b []byte, e *Entry) (rest []byte, err error) {
 	r := EffectReader{B: b}
-	*e = Entry{Change: Change{Op: Op(r.byte())}}
+	*e = Entry{Change: Change{Op: Op(r.readByte())}}
 	switch e.Op {
 	case OpPut, OpDelete:
 		return decodeChange(b, &e.Change)
 	case EntryReset:
 	case EntryEffects:
-		e.Now = r.upTo(limit.MaxTime)
+		e.Now = r.readUintUpTo(limit.MaxTime)
 		e.Effects, r.B = r.B, nil
 	case EntryBan:
-		r.entryKey(e)
-		e.Value.Ban = r.upTo(limit.MaxBan)
+		r.readEntryKey(e)
+		e.Value.Ban = r.readUintUpTo(limit.MaxBan)
 	case EntryPatch, EntryCreate:
-		r.entryKey(e)
-		r.entryPatch(e)
+		r.readEntryKey(e)
+		r.readEntryPatch(e)
 	default:
 		return nil, fmt.Errorf("%w: unknown operation %d", ErrDamaged, e.Op)
 	}
@@ -113,14 +113,14 @@ func DecodeEntry(b []byte, e *Entry) (rest []byte, err error) {
 	return r.B, nil
 }
 
-func (r *EffectReader) upTo(most int64) int64 {
-	n := r.uint()
-	r.bad = r.bad || n > most
+func (r *EffectReader) readUintUpTo(maxValue int64) int64 {
+	n := r.readUvarint()
+	r.bad = r.bad || n > maxValue
 	return n
 }
 
-func (r *EffectReader) sized(most int) (b []byte) {
-	n := r.upTo(int64(most))
+func (r *EffectReader) readLengthPrefixed(maxLen int) (b []byte) {
+	n := r.readUintUpTo(int64(maxLen))
 	r.bad = r.bad || n > int64(len(r.B))
 	if !r.bad {
 		b, r.B = r.B[:n], r.B[n:]
@@ -128,24 +128,24 @@ func (r *EffectReader) sized(most int) (b []byte) {
 	return b
 }
 
-func (r *EffectReader) entryKey(e *Entry) {
-	e.DB, e.Key = r.byte(), r.sized(MaxKey)
+func (r *EffectReader) readEntryKey(e *Entry) {
+	e.DB, e.Key = r.readByte(), r.readLengthPrefixed(MaxKey)
 	r.bad = r.bad || e.DB >= Spaces || len(e.Key) == 0
 }
 
-func (r *EffectReader) entryPatch(e *Entry) {
+func (r *EffectReader) readEntryPatch(e *Entry) {
 	v := &e.Value
-	v.Kind, v.Limit = limit.Kind(r.byte()), limit.Params{A: r.uint(), B: r.uint(), C: r.uint()}
-	entries := func() int { return int(r.upTo(limit.MaxLogEntries)) }
+	v.Kind, v.Limit = limit.Kind(r.readByte()), limit.Params{A: r.readUvarint(), B: r.readUvarint(), C: r.readUvarint()}
+	entries := func() int { return int(r.readUintUpTo(limit.MaxLogEntries)) }
 	switch {
 	case v.Kind > limit.MaxKind || !v.Kind.HasObject() || v.Valid() != nil:
 		r.bad = true
 	case v.Kind == limit.KindLog:
-		e.Patch.Log = limit.LogChange{Drop: entries(), Keep: entries(), Pop: entries(), Trim: r.uint(), At: r.upTo(limit.MaxTime), Cost: r.upTo(limit.MaxLogSum)}
+		e.Patch.Log = limit.LogChange{Drop: entries(), Keep: entries(), Pop: entries(), Trim: r.readUvarint(), At: r.readUintUpTo(limit.MaxTime), Cost: r.readUintUpTo(limit.MaxLogSum)}
 	case v.Kind == limit.KindLeases:
-		e.Patch.Lease = limit.LeaseChange{Now: r.upTo(limit.MaxTime), Cost: r.uint(), Expiry: r.uint(), ID: r.sized(limit.MaxLeaseID)}
+		e.Patch.Lease = limit.LeaseChange{Now: r.readUintUpTo(limit.MaxTime), Cost: r.readUvarint(), Expiry: r.readUvarint(), ID: r.readLengthPrefixed(limit.MaxLeaseID)}
 	default:
-		e.Patch.Data = r.sized(len(r.B))
+		e.Patch.Data = r.readLengthPrefixed(len(r.B))
 	}
 }
 

@@ -28,17 +28,17 @@ func AppendGuard(dst []byte, digest uint64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, 0), digest)
 }
 
-// isGuard also tells a patch from an encoded value, which never begins with 0.
-func isGuard(b []byte) bool { return len(b) >= guardBytes && b[0] == 0 }
+// startsWithDigestGuard also tells a patch from an encoded value, which never begins with 0.
+func startsWithDigestGuard(b []byte) bool { return len(b) >= guardBytes && b[0] == 0 }
 
 // decodePatch splits off a patch, which follows its length, and checks what it can without the value.
 func decodePatch(b []byte, c *Change) (rest []byte, err error) {
 	r := EffectReader{B: b}
-	patch := r.sized(len(b))
-	if isTail(patch) {
-		return r.B, decodeTail(patch, c)
+	patch := r.readLengthPrefixed(len(b))
+	if isTailPatch(patch) {
+		return r.B, decodeTailPatch(patch, c)
 	}
-	if !isGuard(patch) {
+	if !startsWithDigestGuard(patch) {
 		return nil, errPatch
 	}
 	c.Steps = patch
@@ -51,12 +51,12 @@ func ApplyPatch(patch []byte, v *limit.Value, change func(limit.Params, *limit.C
 	var e Entry
 	matches := false
 	for r := (EffectReader{B: patch}); len(r.B) > 0; {
-		if isGuard(r.B) {
+		if startsWithDigestGuard(r.B) {
 			digest, large := v.Digest()
 			matches, r.B = large && digest == binary.LittleEndian.Uint64(r.B[1:]), r.B[guardBytes:]
 			continue
 		}
-		r.entryPatch(&e)
+		r.readEntryPatch(&e)
 		if r.bad || (matches && e.Value.Kind != v.Kind) {
 			return errPatch
 		}
@@ -114,20 +114,20 @@ func AppendTail(dst []byte, k limit.Kind, s Series, n int) ([]byte, bool) {
 	return s.AppendTail(append(dst, tailMark, byte(k)), n)
 }
 
-func isTail(b []byte) bool { return len(b) > 0 && b[0] == tailMark }
+func isTailPatch(b []byte) bool { return len(b) > 0 && b[0] == tailMark }
 
-// levelOfTail returns the format level of the stored form in a tail.
-func levelOfTail(patch []byte) int {
+// tailFormatLevel returns the format level of the stored form in a tail.
+func tailFormatLevel(patch []byte) int {
 	r := EffectReader{B: patch[1:]}
-	k := limit.Kind(r.byte())
-	r.uint() // the sort key
+	k := limit.Kind(r.readByte())
+	r.readUvarint() // the sort key
 	return new(limit.Value).ObjectOf(k).(Series).LevelOf(r.B)
 }
 
-// decodeTail sets the Value and Oldest of c.
-func decodeTail(patch []byte, c *Change) error {
+// decodeTailPatch sets the Value and Oldest of c.
+func decodeTailPatch(patch []byte, c *Change) error {
 	r := EffectReader{B: patch[1:]}
-	k, oldest := limit.Kind(r.byte()), r.upTo(limit.MaxBan)
+	k, oldest := limit.Kind(r.readByte()), r.readUintUpTo(limit.MaxBan)
 	if r.bad || !IsSeries(k) || !k.HasObject() {
 		return errTail
 	}

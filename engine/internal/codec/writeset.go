@@ -76,8 +76,8 @@ func (w *EffectWriter) Head(op, flags, db uint8, key []byte) {
 	}
 }
 
-// known returns the number of a limit. If it has none yet, it gets one, and the result is false.
-func (w *EffectWriter) known(p limit.Params) (uint64, bool) {
+// internLimit returns the number of a limit. If it has none yet, it gets one, and the result is false.
+func (w *EffectWriter) internLimit(p limit.Params) (uint64, bool) {
 	i, ok := w.Limits[p]
 	if !ok {
 		w.Limits[p] = uint64(len(w.Limits))
@@ -87,7 +87,7 @@ func (w *EffectWriter) known(p limit.Params) (uint64, bool) {
 
 // Value writes the value that a key holds now. For an object, these are its changes, encoded as done. anew
 // says that the old value is forgotten first.
-func (w *EffectWriter) Value(db uint8, key []byte, v *limit.Value, anew bool, changes int, done []byte) {
+func (w *EffectWriter) Value(db uint8, key []byte, v *limit.Value, replace bool, numChanges int, encodedChanges []byte) {
 	if v.Kind > limit.KindLeases && !v.Kind.HasObject() {
 		w.Head(EffectValue, 0, db, key)
 		w.Dst = limit.AppendValue(w.Dst, v)
@@ -102,55 +102,55 @@ func (w *EffectWriter) Value(db uint8, key []byte, v *limit.Value, anew bool, ch
 	case v.Kind.HasObject():
 		op = EffectObject
 	}
-	if op < EffectPut && anew {
+	if op < EffectPut && replace {
 		flags = HeadAnew
 	}
 	if v.Ban > 0 {
 		flags |= HeadBan
 	}
-	i, ok := w.known(v.Limit)
+	i, ok := w.internLimit(v.Limit)
 	if !ok {
 		flags |= HeadLimit
 	}
 	w.Head(op, flags, db, key)
 	if v.Ban > 0 {
-		w.uint(v.Ban - w.Now)
+		w.writeUvarint(v.Ban - w.Now)
 	}
 	if ok {
-		w.uint(int64(i))
+		w.writeUvarint(int64(i))
 	} else {
-		w.uint(v.Limit.A)
-		w.uint(v.Limit.B)
-		w.uint(v.Limit.C)
+		w.writeUvarint(v.Limit.A)
+		w.writeUvarint(v.Limit.B)
+		w.writeUvarint(v.Limit.C)
 	}
 	switch v.Kind {
 	case limit.KindBucket, limit.KindLeak:
-		w.int(v.W[0] - w.Now)
-		w.uint(v.W[1])
+		w.writeVarint(v.W[0] - w.Now)
+		w.writeUvarint(v.W[1])
 	case limit.KindFixed:
-		w.int(v.W[0]/v.Limit.C - w.Now/v.Limit.C)
-		w.uint(v.W[1])
+		w.writeVarint(v.W[0]/v.Limit.C - w.Now/v.Limit.C)
+		w.writeUvarint(v.W[1])
 	case limit.KindSliding:
-		w.int(v.W[0]/v.Limit.C - w.Now/v.Limit.C)
-		w.uint(v.W[1])
-		w.uint(v.W[2])
+		w.writeVarint(v.W[0]/v.Limit.C - w.Now/v.Limit.C)
+		w.writeUvarint(v.W[1])
+		w.writeUvarint(v.W[2])
 	case limit.KindLog:
 		g := v.Log()
 		drop, pop, kept := g.Changed()
-		w.uint(int64(drop))
-		w.uint(int64(pop))
-		w.uint(int64(g.Len() - kept))
+		w.writeUvarint(int64(drop))
+		w.writeUvarint(int64(pop))
+		w.writeUvarint(int64(g.Len() - kept))
 		for i := kept; i < g.Len(); i++ {
 			at, cost := g.At(i)
-			w.int(at - w.Now)
-			w.uint(cost)
+			w.writeVarint(at - w.Now)
+			w.writeUvarint(cost)
 		}
 	default:
 		if op == EffectObject {
 			w.Dst = append(w.Dst, byte(v.Kind))
 		}
-		w.uint(int64(changes))
-		w.Dst = append(w.Dst, done...)
+		w.writeUvarint(int64(numChanges))
+		w.Dst = append(w.Dst, encodedChanges...)
 	}
 }
 
@@ -175,8 +175,8 @@ func AppendChange(dst []byte, k limit.Kind, c *limit.Change, now int64) []byte {
 	return dst
 }
 
-func (w *EffectWriter) uint(x int64) { w.Dst = binary.AppendUvarint(w.Dst, uint64(x)) }
-func (w *EffectWriter) int(x int64)  { w.Dst = binary.AppendVarint(w.Dst, x) }
+func (w *EffectWriter) writeUvarint(x int64) { w.Dst = binary.AppendUvarint(w.Dst, uint64(x)) }
+func (w *EffectWriter) writeVarint(x int64)  { w.Dst = binary.AppendVarint(w.Dst, x) }
 
 // RawEffect is one decoded effect.
 type RawEffect struct {
@@ -203,7 +203,7 @@ type EffectReader struct {
 	bad    bool
 }
 
-func (r *EffectReader) byte() uint8 {
+func (r *EffectReader) readByte() uint8 {
 	if len(r.B) == 0 {
 		r.bad = true
 		return 0
@@ -213,7 +213,7 @@ func (r *EffectReader) byte() uint8 {
 	return c
 }
 
-func (r *EffectReader) uint() int64 {
+func (r *EffectReader) readUvarint() int64 {
 	x, n := binary.Uvarint(r.B)
 	if n <= 0 || x > 1<<63-1 {
 		r.bad, r.B = true, nil
@@ -223,8 +223,8 @@ func (r *EffectReader) uint() int64 {
 	return int64(x)
 }
 
-// near returns a number that is given as its distance from another, 0 or more.
-func (r *EffectReader) near(base int64) int64 {
+// readRelative returns a number that is given as its distance from another, 0 or more.
+func (r *EffectReader) readRelative(base int64) int64 {
 	d, n := binary.Varint(r.B)
 	x := base + d
 	if n <= 0 || x < 0 { // a sum that is too large is negative too
@@ -235,35 +235,35 @@ func (r *EffectReader) near(base int64) int64 {
 	return x
 }
 
-// later returns when something expires, given as its distance from now.
-func (r *EffectReader) later() int64 {
-	if d := r.uint(); d <= limit.MaxBan-r.Now {
+// readExpiry returns when something expires, given as its distance from now.
+func (r *EffectReader) readExpiry() int64 {
+	if d := r.readUvarint(); d <= limit.MaxBan-r.Now {
 		return r.Now + d
 	}
 	r.bad = true
 	return 0
 }
 
-func (r *EffectReader) limit(follows bool) limit.Params {
-	if !follows {
-		if i := r.uint(); i < int64(len(r.limits)) && !r.bad {
+func (r *EffectReader) readLimit(inline bool) limit.Params {
+	if !inline {
+		if i := r.readUvarint(); i < int64(len(r.limits)) && !r.bad {
 			return r.limits[i]
 		}
 		r.bad = true
 		return limit.Params{}
 	}
-	p := limit.Params{A: r.uint(), B: r.uint(), C: r.uint()}
+	p := limit.Params{A: r.readUvarint(), B: r.readUvarint(), C: r.readUvarint()}
 	r.limits = append(r.limits, p)
 	return p
 }
 
-// window returns the start of a window, given by its number.
-func (r *EffectReader) window(period int64) int64 {
+// readWindowStart returns the start of a window, given by its number.
+func (r *EffectReader) readWindowStart(period int64) int64 {
 	if period < 1 {
 		r.bad = true
 		return 0
 	}
-	n := r.near(r.Now / period)
+	n := r.readRelative(r.Now / period)
 	if n > limit.MaxTime/period {
 		r.bad = true
 		return 0
@@ -276,22 +276,22 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 	if len(r.B) == 0 {
 		return false, nil
 	}
-	head := r.byte()
+	head := r.readByte()
 	*e = RawEffect{Op: head & HeadOp, Anew: head&HeadAnew != 0, Change: e.Change}
 	object := e.Op == EffectLog || e.Op == EffectLeases || e.Op == EffectObject
 	if (e.Anew && !object) || (head&(HeadBan|HeadLimit) != 0 && !object && e.Op < EffectPut) {
 		return false, fmt.Errorf("%w: unknown flags of operation %d", ErrDamaged, e.Op)
 	}
 	if head&HeadDB != 0 {
-		r.db = r.byte()
+		r.db = r.readByte()
 		if r.db >= Spaces {
 			return false, fmt.Errorf("%w: database %d", ErrDamaged, r.db)
 		}
 	}
 	e.Db = r.db
 	if e.Op != EffectFlush {
-		n := r.uint()
-		if n < 1 || n > int64(len(r.B)) || (n > MaxKey && (e.Op != EffectPolicy || n > 1+int64(Op(r.B[0]).maxKey()))) {
+		n := r.readUvarint()
+		if n < 1 || n > int64(len(r.B)) || (n > MaxKey && (e.Op != EffectPolicy || n > 1+int64(Op(r.B[0]).maxKeyLen()))) {
 			return false, fmt.Errorf("%w: the length of a key", ErrDamaged)
 		}
 		e.Key, r.B = r.B[:n], r.B[n:]
@@ -305,27 +305,27 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 	case EffectValue:
 		v, rest, err := limit.DecodeValue(r.B)
 		if err != nil {
-			return false, damagedValue(err)
+			return false, corruptValueError(err)
 		}
 		e.V, r.B = v, rest
 		return true, nil
 	}
 	if head&HeadBan != 0 {
-		e.V.Ban = r.later()
+		e.V.Ban = r.readExpiry()
 		if e.V.Ban <= r.Now {
 			return false, fmt.Errorf("%w: a ban that is over", ErrDamaged)
 		}
 	}
-	e.V.Limit = r.limit(head&HeadLimit != 0)
+	e.V.Limit = r.readLimit(head&HeadLimit != 0)
 	switch e.Op {
 	case EffectPut + uint8(limit.KindBucket), EffectPut + uint8(limit.KindLeak):
-		e.V.W[0], e.V.W[1] = r.near(r.Now), r.uint()
+		e.V.W[0], e.V.W[1] = r.readRelative(r.Now), r.readUvarint()
 	case EffectPut + uint8(limit.KindFixed):
-		e.V.W[0], e.V.W[1] = r.window(e.V.Limit.C), r.uint()
+		e.V.W[0], e.V.W[1] = r.readWindowStart(e.V.Limit.C), r.readUvarint()
 	case EffectPut + uint8(limit.KindSliding):
-		e.V.W[0], e.V.W[1], e.V.W[2] = r.window(e.V.Limit.C), r.uint(), r.uint()
+		e.V.W[0], e.V.W[1], e.V.W[2] = r.readWindowStart(e.V.Limit.C), r.readUvarint(), r.readUvarint()
 	case EffectLog, EffectLeases, EffectObject:
-		return r.object(e)
+		return r.readObjectEffect(e)
 	default:
 		return false, fmt.Errorf("%w: unknown operation %d", ErrDamaged, e.Op)
 	}
@@ -334,19 +334,19 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 	}
 	e.V.Kind = limit.Kind(e.Op - EffectPut)
 	if err := e.V.Valid(); err != nil {
-		return false, damagedValue(err)
+		return false, corruptValueError(err)
 	}
 	return true, nil
 }
 
 var errEffect = fmt.Errorf("%w: an effect is cut short, or a number is too large", ErrDamaged)
 
-// object decodes the rest of an effect on an object, and checks what it can without the object.
-func (r *EffectReader) object(e *RawEffect) (ok bool, err error) {
+// readObjectEffect decodes the rest of an effect on an object, and checks what it can without the object.
+func (r *EffectReader) readObjectEffect(e *RawEffect) (ok bool, err error) {
 	switch e.Op {
 	case EffectLog:
 		e.V.Kind = limit.KindLog
-		drop, pop := r.uint(), r.uint()
+		drop, pop := r.readUvarint(), r.readUvarint()
 		if drop > limit.MaxLogEntries || pop > limit.MaxLogEntries {
 			r.bad = true
 		}
@@ -354,19 +354,19 @@ func (r *EffectReader) object(e *RawEffect) (ok bool, err error) {
 	case EffectLeases:
 		e.V.Kind = limit.KindLeases
 	default:
-		e.V.Kind = limit.Kind(r.byte())
+		e.V.Kind = limit.Kind(r.readByte())
 		if e.V.Kind <= limit.KindLeases {
 			r.bad = true
 		} else if !e.V.Kind.HasObject() {
 			return false, fmt.Errorf("a value of kind %d, which is unknown: %w", e.V.Kind, ErrVersion)
 		}
 	}
-	count := r.uint()
+	count := r.readUvarint()
 	if r.bad {
 		return false, errEffect
 	}
 	if err := e.V.Valid(); err != nil { // it has its limit only
-		return false, damagedValue(err)
+		return false, corruptValueError(err)
 	}
 	begin := r.B
 	for range count {
@@ -383,12 +383,12 @@ func (r *EffectReader) object(e *RawEffect) (ok bool, err error) {
 func (r *EffectReader) Change(k limit.Kind) (c limit.Change) {
 	switch k {
 	case limit.KindLog:
-		c.Log.At, c.Log.Cost = r.near(r.Now), r.uint()
+		c.Log.At, c.Log.Cost = r.readRelative(r.Now), r.readUvarint()
 		r.bad = r.bad || c.Log.At > limit.MaxTime || c.Log.Cost < 1
 	case limit.KindLeases:
-		c.Lease = r.lease()
+		c.Lease = r.readLeaseChange()
 	default:
-		n := r.uint()
+		n := r.readUvarint()
 		if r.bad || n < 1 || n > int64(len(r.B)) {
 			r.bad = true
 			return c
@@ -398,21 +398,21 @@ func (r *EffectReader) Change(k limit.Kind) (c limit.Change) {
 	return c
 }
 
-// lease decodes a change of a lease.
-func (r *EffectReader) lease() limit.LeaseChange {
+// readLeaseChange decodes a change of a lease.
+func (r *EffectReader) readLeaseChange() limit.LeaseChange {
 	c := limit.LeaseChange{Now: r.Now}
-	n := r.uint()
+	n := r.readUvarint()
 	if r.bad || n < 1 || n > limit.MaxLeaseID || n > int64(len(r.B)) {
 		r.bad = true
 		return c
 	}
 	c.ID, r.B = r.B[:n], r.B[n:]
-	c.Cost = r.uint()
+	c.Cost = r.readUvarint()
 	if c.Cost > limit.MaxUnits {
 		r.bad = true
 	}
 	if c.Cost > 0 {
-		c.Expiry = r.later()
+		c.Expiry = r.readExpiry()
 		if c.Expiry <= r.Now {
 			r.bad = true
 		}
@@ -445,20 +445,20 @@ func VisitEffects(now int64, effects []byte, f func(*Effect) error) error {
 		if !ok {
 			return err
 		}
-		shown := Effect{Anew: e.Anew, Drop: e.Drop, Pop: e.Pop, Added: e.Count}
-		shown.Change = Change{Op: OpPut, DB: e.Db, Key: e.Key, Value: e.V}
+		effect := Effect{Anew: e.Anew, Drop: e.Drop, Pop: e.Pop, Added: e.Count}
+		effect.Change = Change{Op: OpPut, DB: e.Db, Key: e.Key, Value: e.V}
 		switch e.Op {
 		case EffectFlush:
-			shown.Op = OpFlushDB
+			effect.Op = OpFlushDB
 		case EffectDelete:
-			shown.Op = OpDelete
+			effect.Op = OpDelete
 		case EffectPolicy:
-			shown.Op, shown.Key = Op(e.Key[0]), e.Key[1:]
-			if err := ChangePolicies(new(policy.Set).Edit(), shown.Op, shown.Key); err != nil {
+			effect.Op, effect.Key = Op(e.Key[0]), e.Key[1:]
+			if err := ChangePolicies(new(policy.Set).Edit(), effect.Op, effect.Key); err != nil {
 				return err
 			}
 		}
-		if err := f(&shown); err != nil {
+		if err := f(&effect); err != nil {
 			return err
 		}
 	}

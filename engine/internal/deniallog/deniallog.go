@@ -19,9 +19,9 @@ import (
 // All stripes of a keyspace together keep total runs, which take 17 MiB with their index, and 16 MiB of keys.
 // One stripe keeps at most maxRuns, so that a position fits into 16 bits.
 const (
-	total   = 1 << 19
-	maxRuns = 1 << 16
-	minRuns = 8
+	totalRuns = 1 << 19
+	maxRuns   = 1 << 16
+	minRuns   = 8
 )
 
 const minute = int64(time.Minute)
@@ -37,8 +37,8 @@ type Run struct {
 
 // Memory remembers the refusals of one stripe. The zero value remembers nothing; use New.
 type Memory struct {
-	most int   // runs, a power of two; 0: none
-	now  int64 // the latest time of a refusal
+	capacity int   // runs, a power of two; 0: none
+	now      int64 // the latest time of a refusal
 
 	// runs are in the order in which they began. When it is full, it is a ring, and next is the position of
 	// the oldest run.
@@ -50,102 +50,102 @@ type Memory struct {
 	// other ids, so a search finds nothing there and ends.
 	index []uint16
 
-	names names
+	keys  keyRing
 	since int64 // see Since
 }
 
 type run struct {
-	id      uint64
-	waitMs  int64
-	minute  uint32 // since the epoch
-	refused uint32
-	name    uint32 // where names has the key
-	back    uint16 // distance to the next run of its chain, which is older; 0: this is the last
-	reason  policy.Reason
-	db      uint8
+	id        uint64
+	waitMs    int64
+	minute    uint32 // since the epoch
+	denied    uint32
+	keyOffset uint32 // where names has the key
+	back      uint16 // distance to the next run of its chain, which is older; 0: this is the last
+	reason    policy.Reason
+	db        uint8
 }
 
 // New makes the Memory of one of several stripes, a power of two. It takes no space before the first refusal.
 func New(stripes int) Memory {
-	return Memory{most: min(total/stripes, maxRuns), names: names{most: totalNames / stripes}}
+	return Memory{capacity: min(totalRuns/stripes, maxRuns), keys: keyRing{capacity: totalKeyBytes / stripes}}
 }
 
 // Add remembers that a key of a database was refused at now. id is a hash of both that clients cannot guess,
 // and whose low bits differ within a stripe. If time runs backwards, the latest time counts.
-func (m *Memory) Add(id uint64, db uint8, key []byte, now int64, why policy.Reason, waitMs int64) {
-	m.AddMany(id, db, key, now, why, waitMs, 1)
+func (m *Memory) Add(id uint64, db uint8, key []byte, now int64, reason policy.Reason, waitMs int64) {
+	m.AddMany(id, db, key, now, reason, waitMs, 1)
 }
 
 // AddMany is Add for n refusals.
-func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, why policy.Reason, waitMs, n int64) {
-	if m.most == 0 || n == 0 {
+func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, reason policy.Reason, waitMs, n int64) {
+	if m.capacity == 0 || n == 0 {
 		return
 	}
 	m.now = max(m.now, now)
 	at := uint32(m.now / minute)
-	p := m.first(id)
+	p := m.chainHead(id)
 	for p >= 0 && m.runs[p].minute == at && m.runs[p].id != id {
-		p = m.before(p)
+		p = m.olderInChain(p)
 	}
 	if p < 0 || m.runs[p].minute != at {
-		p = m.begin(run{id: id, db: db, minute: at, name: m.names.add(key)})
+		p = m.addRun(run{id: id, db: db, minute: at, keyOffset: m.keys.add(key)})
 	}
 	r := &m.runs[p]
-	shadow, wasShadow := why == policy.ReasonShadow, r.reason == policy.ReasonShadow
+	shadow, wasShadow := reason == policy.ReasonShadow, r.reason == policy.ReasonShadow
 	switch {
-	case shadow && !wasShadow && r.refused > 0:
+	case shadow && !wasShadow && r.denied > 0:
 		return
 	case wasShadow && !shadow:
-		r.refused = 0
+		r.denied = 0
 	}
-	r.refused = uint32(min(int64(r.refused)+n, math.MaxUint32))
-	r.reason, r.waitMs = why, waitMs
+	r.denied = uint32(min(int64(r.denied)+n, math.MaxUint32))
+	r.reason, r.waitMs = reason, waitMs
 }
 
 // Of returns the runs of an id, the newest first, at most this many.
-func (m *Memory) Of(id uint64, most int) (all []Run) {
-	for p := m.first(id); p >= 0 && len(all) < most; p = m.before(p) {
+func (m *Memory) Of(id uint64, maxCount int) (all []Run) {
+	for p := m.chainHead(id); p >= 0 && len(all) < maxCount; p = m.olderInChain(p) {
 		if r := &m.runs[p]; r.id == id {
-			all = append(all, r.shown())
+			all = append(all, r.toRun())
 		}
 	}
 	return all
 }
 
-func (r *run) shown() Run {
-	return Run{int64(r.minute) * minute, int64(r.refused), r.reason, r.waitMs}
+func (r *run) toRun() Run {
+	return Run{int64(r.minute) * minute, int64(r.denied), r.reason, r.waitMs}
 }
 
 // Copy makes m a copy of from, in the memory of m. Find takes about a millisecond when a Memory is full,
 // which is too long for decisions to wait. Copying it takes 40 µs.
 func (m *Memory) Copy(from *Memory) {
-	runs, index, ring := append(m.runs[:0], from.runs...), append(m.index[:0], from.index...), append(m.names.ring[:0], from.names.ring...)
+	runs, index, ring := append(m.runs[:0], from.runs...), append(m.index[:0], from.index...), append(m.keys.ring[:0], from.keys.ring...)
 	*m = *from
-	m.runs, m.index, m.names.ring = runs, index, ring
+	m.runs, m.index, m.keys.ring = runs, index, ring
 }
 
 // Find calls f with the latest run of each key in a database that contains part, the newest first, until f
 // returns false. Upper and lower case are the same for ASCII letters. The key is valid only during the call.
 //
 // Long keys are forgotten sooner than their runs. No key that was refused after since is missing.
-func (m *Memory) Find(db uint8, part []byte, f func(key []byte, r Run) bool) (since int64) {
-	part = appendLower(nil, part)
+func (m *Memory) Find(db uint8, substr []byte, f func(key []byte, r Run) bool) (since int64) {
+	substr = appendLower(nil, substr)
 	var lower []byte
 	for age := range len(m.runs) {
-		p := m.newest() - age
+		p := m.newestPosition() - age
 		if p < 0 {
 			p += len(m.runs)
 		}
 		r := &m.runs[p]
-		key := m.names.get(r.name)
+		key := m.keys.get(r.keyOffset)
 		if key == nil {
 			return int64(r.minute+1) * minute
 		}
-		if r.db != db || len(key) < len(part) {
+		if r.db != db || len(key) < len(substr) {
 			continue
 		}
 		lower = appendLower(lower[:0], key)
-		if bytes.Contains(lower, part) && m.latest(r.id) == p && !f(key, r.shown()) {
+		if bytes.Contains(lower, substr) && m.newestRunOf(r.id) == p && !f(key, r.toRun()) {
 			break
 		}
 	}
@@ -163,11 +163,11 @@ func appendLower(dst, text []byte) []byte {
 	return dst
 }
 
-// latest returns the position of the newest run of an id. There must be one.
-func (m *Memory) latest(id uint64) int {
-	p := m.first(id)
+// newestRunOf returns the position of the newest run of an id. There must be one.
+func (m *Memory) newestRunOf(id uint64) int {
+	p := m.chainHead(id)
 	for m.runs[p].id != id {
-		p = m.before(p)
+		p = m.olderInChain(p)
 	}
 	return p
 }
@@ -176,28 +176,28 @@ func (m *Memory) latest(id uint64) int {
 func (m *Memory) Since() int64 { return m.since }
 
 // Reset forgets everything and frees the space.
-func (m *Memory) Reset() { *m = Memory{most: m.most, names: names{most: m.names.most}} }
+func (m *Memory) Reset() { *m = Memory{capacity: m.capacity, keys: keyRing{capacity: m.keys.capacity}} }
 
-// newest returns the position of the run that began last. There must be one.
-func (m *Memory) newest() int {
+// newestPosition returns the position of the run that began last. There must be one.
+func (m *Memory) newestPosition() int {
 	if m.next > 0 {
 		return m.next - 1
 	}
 	return len(m.runs) - 1
 }
 
-// first returns the position where the chain of an id begins, or −1.
-func (m *Memory) first(id uint64) int {
+// chainHead returns the position where the chain of an id begins, or −1.
+func (m *Memory) chainHead(id uint64) int {
 	if len(m.runs) == 0 {
 		return -1
 	}
-	return int(*m.link(id))
+	return int(*m.indexSlot(id))
 }
 
-// before returns the position of the next older run in the chain after p, or −1.
-func (m *Memory) before(p int) int {
+// olderInChain returns the position of the next older run in the chain after p, or −1.
+func (m *Memory) olderInChain(p int) int {
 	back := int(m.runs[p].back)
-	age := m.newest() - p
+	age := m.newestPosition() - p
 	if age < 0 {
 		age += len(m.runs)
 	}
@@ -211,11 +211,11 @@ func (m *Memory) before(p int) int {
 	return p
 }
 
-func (m *Memory) link(id uint64) *uint16 { return &m.index[id&uint64(len(m.index)-1)] }
+func (m *Memory) indexSlot(id uint64) *uint16 { return &m.index[id&uint64(len(m.index)-1)] }
 
-// begin adds r and returns its position. If all places are taken, it replaces the oldest run.
-func (m *Memory) begin(r run) (p int) {
-	if len(m.runs) < m.most {
+// addRun adds r and returns its position. If all places are taken, it replaces the oldest run.
+func (m *Memory) addRun(r run) (p int) {
+	if len(m.runs) < m.capacity {
 		if len(m.runs) == len(m.index) {
 			m.grow()
 		}
@@ -226,15 +226,15 @@ func (m *Memory) begin(r run) (p int) {
 		// Other runs of that minute may be gone too, or be the next to go.
 		m.since = min(int64(m.runs[p].minute+1)*minute, m.now)
 		m.runs[p] = r
-		m.next = (p + 1) & (m.most - 1)
+		m.next = (p + 1) & (m.capacity - 1)
 	}
-	m.enter(p)
+	m.linkIntoChain(p)
 	return p
 }
 
-// enter adds the run at p to its chain.
-func (m *Memory) enter(p int) {
-	l := m.link(m.runs[p].id)
+// linkIntoChain adds the run at p to its chain.
+func (m *Memory) linkIntoChain(p int) {
+	l := m.indexSlot(m.runs[p].id)
 	back := p - int(*l)
 	if back < 0 {
 		back += len(m.runs)
@@ -244,10 +244,10 @@ func (m *Memory) enter(p int) {
 
 // grow makes room for twice as many runs.
 func (m *Memory) grow() {
-	room := max(minRuns, 2*len(m.runs))
-	m.runs = append(make([]run, 0, room), m.runs...)
-	m.index = make([]uint16, room)
+	capacity := max(minRuns, 2*len(m.runs))
+	m.runs = append(make([]run, 0, capacity), m.runs...)
+	m.index = make([]uint16, capacity)
 	for p := range m.runs {
-		m.enter(p)
+		m.linkIntoChain(p)
 	}
 }

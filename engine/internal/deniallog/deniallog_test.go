@@ -50,7 +50,7 @@ func db(id int64) uint8 { return uint8(id >> 40 & 1) }
 // Nothing is missing that came after Since, and nothing is shown that was not refused.
 func TestWhatIsRememberedIsWhatWasRefused(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		m, now := &Memory{most: 1 << rapid.IntRange(3, 6).Draw(t, "most"), names: names{most: 1 << rapid.IntRange(6, 12).Draw(t, "names")}}, start
+		m, now := &Memory{capacity: 1 << rapid.IntRange(3, 6).Draw(t, "most"), keys: keyRing{capacity: 1 << rapid.IntRange(6, 12).Draw(t, "names")}}, start
 		latest := int64(0) // time of a refusal
 		var all []refusal
 		t.Repeat(map[string]func(*rapid.T){
@@ -129,7 +129,7 @@ func TestWhatIsRememberedIsWhatWasRefused(t *testing.T) {
 
 // bytes is the memory that m holds.
 func (m *Memory) bytes() int {
-	return cap(m.runs)*int(unsafe.Sizeof(run{})) + cap(m.index)*2 + cap(m.names.ring)
+	return cap(m.runs)*int(unsafe.Sizeof(run{})) + cap(m.index)*2 + cap(m.keys.ring)
 }
 
 func TestAFloodOfKeysStaysWithinTheBound(t *testing.T) {

@@ -27,13 +27,13 @@ type Reader struct {
 const maxNumberBytes = 9
 
 // Number reads a number from 0 to most. Each check with a history reads a dozen, and binary.Uvarint is slower.
-func (r *Reader) Number(most int64) int64 {
+func (r *Reader) Number(maxValue int64) int64 {
 	var x int64
 	weight := int64(1)
 	for i, b := range r.Rest {
 		x += int64(b&0x7f) * weight
 		if b < 0x80 {
-			if i >= maxNumberBytes || x > most {
+			if i >= maxNumberBytes || x > maxValue {
 				break
 			}
 			r.Rest = r.Rest[i+1:]
@@ -46,8 +46,8 @@ func (r *Reader) Number(most int64) int64 {
 }
 
 // Text reads a text of at most so many bytes. It shares the memory of Rest.
-func (r *Reader) Text(most int64) []byte {
-	n := r.Number(most)
+func (r *Reader) Text(maxLen int64) []byte {
+	n := r.Number(maxLen)
 	if n > int64(len(r.Rest)) {
 		r.Rest, r.Bad = nil, true
 		return nil

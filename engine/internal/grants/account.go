@@ -30,8 +30,8 @@ type Entry struct {
 // Account is the limit.Object of limit.KindGrants. It has these forms:
 //
 //	account  the head, the number of entries, and those
-//	change   the head, its time, and perhaps an entry; or 0, formOverage and the new Overage
-//	head     if it needs savedLevel: 0, formSaved and the Saved; if it needs spendingLevel: 0, formSpending and the Spending; then its other fields
+//	change   the head, its time, and perhaps an entry; or 0, tagOverage and the new Overage
+//	head     if it needs savedLevel: 0, tagSaved and the Saved; if it needs spendingLevel: 0, tagSpending and the Spending; then its other fields
 //	entry    the ID, its flags, the amount of its units, Until
 //
 // A change replaces the head, and forgets the entries that have expired or are of another mark.
@@ -53,8 +53,8 @@ func (a *Account) Remembered(now int64) []Entry {
 	return live
 }
 
-// changed returns the account after a change, and false if that is empty or damaged.
-func (a *Account) changed(data []byte) (next Account, ok bool) {
+// withChange returns the account after a change, and false if that is empty or damaged.
+func (a *Account) withChange(data []byte) (next Account, ok bool) {
 	r := fields.Reader{Rest: data}
 	next.Head = readHead(&r)
 	now := r.Number(limit.MaxTime)
@@ -81,7 +81,7 @@ func (a *Account) setEntries(all []Entry) {
 func (a *Account) Change(c *limit.Change) (ended int) {
 	if overage, ok := readOverage(c.Data); ok {
 		a.Overage = overage
-	} else if next, ok := a.changed(c.Data); ok {
+	} else if next, ok := a.withChange(c.Data); ok {
 		*a = next
 	}
 	return 0
@@ -92,8 +92,8 @@ func (a *Account) CanChange(c *limit.Change) error {
 	if _, ok := readOverage(c.Data); ok {
 		return nil
 	}
-	if _, ok := a.changed(c.Data); !ok && len(c.Data) > 0 {
-		return errDamaged
+	if _, ok := a.withChange(c.Data); !ok && len(c.Data) > 0 {
+		return errCorrupt
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (a *Account) CanChange(c *limit.Change) error {
 // Valid is that of limit.Object.
 func (a *Account) Valid(p limit.Params) error {
 	if p != (limit.Params{}) {
-		return errDamaged
+		return errCorrupt
 	}
 	return nil
 }

@@ -5,8 +5,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// lateSettlements is for how long after its end the requests of a period can be settled, ns: the longest TTL of a receipt.
-const lateSettlements = 24 * 3600 * 1_000_000_000
+// lateSettlementWindow is for how long after its end the requests of a period can be settled, ns: the longest TTL of a receipt.
+const lateSettlementWindow = 24 * 3600 * 1_000_000_000
 
 // Head is an account without its IDs.
 type Head struct {
@@ -48,10 +48,10 @@ func (h *Head) Total() int64 { return h.Units + max(h.Kept, 0) }
 func (h *Head) TracksOverage() bool { return h.Kept > 0 || (h.Saved.Until != 0 && h.Units > 0) }
 
 // KeptLeft is what Kept would be if the period ended now.
-func (h *Head) KeptLeft() int64 { return h.Kept - h.keptFor(h.Overage) }
+func (h *Head) KeptLeft() int64 { return h.Kept - h.keptUnitsSpentOn(h.Overage) }
 
-// keptFor returns how much of an overage kept units pay.
-func (h *Head) keptFor(overage int64) int64 { return max(min(overage-h.Units, h.Kept), 0) }
+// keptUnitsSpentOn returns how much of an overage kept units pay.
+func (h *Head) keptUnitsSpentOn(overage int64) int64 { return max(min(overage-h.Units, h.Kept), 0) }
 
 // Add adds a grant.
 func (h *Head) Add(e *Entry, r Running) {
@@ -65,16 +65,16 @@ func (h *Head) Add(e *Entry, r Running) {
 		h.Units = max(h.Units+e.Units, 0)
 		h.Count += counts
 	}
-	h.track(r)
+	h.setRunningAndNormalize(r)
 }
 
 // Reset takes an overage off the period's grants and then off the kept units, because its counter is deleted. since
 // is above the stamps of all earlier receipts.
 func (h *Head) Reset(overage, since int64) {
-	h.Kept -= h.keptFor(overage)
+	h.Kept -= h.keptUnitsSpentOn(overage)
 	h.Units = max(h.Units-overage, 0)
-	h.Saved.forgetSpent()
-	h.track(Running{Since: since})
+	h.Saved.dropSpentGrants()
+	h.setRunningAndNormalize(Running{Since: since})
 }
 
 // EndPeriod drops the period's grants, and takes the overage that they have not paid off the kept units. at is
@@ -84,8 +84,8 @@ func (h *Head) EndPeriod(at int64) {
 	if next.Kept < h.Kept {
 		next.Last = EndedPeriod{Since: h.Since, End: at, Spent: h.Kept - next.Kept, Debt: max(h.Overage-h.Total(), 0)}
 	}
-	*h = Head{Mark: h.Mark, Spending: next, Saved: h.savedAfter(at)}
-	h.track(Running{Since: at})
+	*h = Head{Mark: h.Mark, Spending: next, Saved: h.savedForNextPeriod(at)}
+	h.setRunningAndNormalize(Running{Since: at})
 }
 
 // RefundLast takes units off the overage of the last ended period, and returns the kept units that have paid for them.
@@ -96,11 +96,11 @@ func (h *Head) RefundLast(units int64, r Running) {
 	h.Last.Spent -= returned
 	h.Kept = min(h.Kept+returned, limit.MaxUnits)
 	h.KeptCount = max(h.KeptCount, 1)
-	h.track(r)
+	h.setRunningAndNormalize(r)
 }
 
-// track ends each change. It zeroes the fields that mean nothing any more, so that the account has the lowest format level.
-func (h *Head) track(r Running) {
+// setRunningAndNormalize ends each change. It zeroes the fields that mean nothing any more, so that the account has the lowest format level.
+func (h *Head) setRunningAndNormalize(r Running) {
 	if h.Units == 0 {
 		h.Count = 0
 	}
@@ -122,12 +122,12 @@ func (h *Head) expiry() (until int64) {
 	case h.KeptLeft() != 0:
 		return limit.MaxBan
 	case h.Kept > 0:
-		until = h.End + lateSettlements
+		until = h.End + lateSettlementWindow
 	case h.Units > 0:
 		until = h.End
 	}
 	if h.Last.Spent > 0 {
-		until = max(until, h.Last.End+lateSettlements)
+		until = max(until, h.Last.End+lateSettlementWindow)
 	}
 	return min(max(until, h.Saved.Until), limit.MaxBan)
 }

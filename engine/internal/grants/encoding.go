@@ -15,12 +15,12 @@ const (
 
 // The forms of those levels begin with a zero byte, which no Mark is, and one of these.
 const (
-	formSpending = 1
-	formOverage  = 2
-	formSaved    = 3
+	tagSpending = 1
+	tagOverage  = 2
+	tagSaved    = 3
 )
 
-func hasForm(b []byte, form byte) bool { return len(b) > 1 && b[0] == 0 && b[1] == form }
+func hasFormatTag(b []byte, tag byte) bool { return len(b) > 1 && b[0] == 0 && b[1] == tag }
 
 // Flags of a stored entry.
 const (
@@ -30,21 +30,21 @@ const (
 
 // AppendChange appends the Data of a limit.Change at now. added may be nil.
 func (h *Head) AppendChange(dst []byte, now int64, added *Entry) []byte {
-	dst = fields.Append(h.append(dst, added != nil && added.Keep), now)
+	dst = fields.Append(h.appendEncoded(dst, added != nil && added.Keep), now)
 	if added != nil {
-		dst = added.append(dst)
+		dst = added.appendEncoded(dst)
 	}
 	return dst
 }
 
 // AppendOverage appends the Data of a limit.Change that sets only the Overage, as each check that spends kept units does.
 func AppendOverage(dst []byte, overage int64) []byte {
-	return fields.Append(append(dst, 0, formOverage), overage)
+	return fields.Append(append(dst, 0, tagOverage), overage)
 }
 
 // readOverage reads what AppendOverage wrote. ok is false for any other change.
 func readOverage(data []byte) (overage int64, ok bool) {
-	if !hasForm(data, formOverage) {
+	if !hasFormatTag(data, tagOverage) {
 		return 0, false
 	}
 	r := fields.Reader{Rest: data[2:]}
@@ -52,21 +52,21 @@ func readOverage(data []byte) (overage int64, ok bool) {
 	return overage, !r.Bad && len(r.Rest) == 0
 }
 
-// append appends the head. anyKept says that a kept entry follows.
-func (h *Head) append(dst []byte, anyKept bool) []byte {
+// appendEncoded appends the head. anyKept says that a kept entry follows.
+func (h *Head) appendEncoded(dst []byte, anyKept bool) []byte {
 	if s := &h.Saved; s.Until != 0 {
-		dst = fields.Append(append(dst, 0, formSaved), s.Until, s.Restored)
+		dst = fields.Append(append(dst, 0, tagSaved), s.Until, s.Restored)
 		dst = fields.Append(dst, s.Ended.At, s.Ended.Units, s.Ended.Count, s.Ended.KeptSpent, s.Ended.Overage)
 	}
 	if anyKept || h.Spending != (Spending{}) {
-		dst = append(dst, 0, formSpending)
+		dst = append(dst, 0, tagSpending)
 		dst = fields.Append(dst, max(h.Kept, 0), max(-h.Kept, 0), h.KeptCount, h.Overage, h.Since)
 		dst = fields.Append(dst, h.Last.Since, h.Last.End, h.Last.Spent, h.Last.Debt)
 	}
 	return fields.Append(dst, h.Mark, h.Start, h.End, h.Units, h.Count)
 }
 
-func (e *Entry) append(dst []byte) []byte {
+func (e *Entry) appendEncoded(dst []byte) []byte {
 	var flags int64
 	if e.Units < 0 {
 		flags |= flagNegative
@@ -89,7 +89,7 @@ func readHead(r *fields.Reader) Head {
 }
 
 func readSaved(r *fields.Reader) Saved {
-	if !hasForm(r.Rest, formSaved) {
+	if !hasFormatTag(r.Rest, tagSaved) {
 		return Saved{}
 	}
 	r.Rest = r.Rest[2:]
@@ -103,7 +103,7 @@ func readSaved(r *fields.Reader) Saved {
 }
 
 func readSpending(r *fields.Reader) Spending {
-	if !hasForm(r.Rest, formSpending) {
+	if !hasFormatTag(r.Rest, tagSpending) {
 		return Spending{}
 	}
 	r.Rest = r.Rest[2:]
@@ -139,22 +139,22 @@ func (a *Account) Level() int {
 
 // LevelOf is the Level of what Append wrote.
 func (*Account) LevelOf(encoded []byte) int {
-	if hasForm(encoded, formSaved) {
+	if hasFormatTag(encoded, tagSaved) {
 		return savedLevel
 	}
-	if hasForm(encoded, formSpending) {
+	if hasFormatTag(encoded, tagSpending) {
 		return spendingLevel
 	}
 	return limit.KindGrants.Level()
 }
 
-var errDamaged = fmt.Errorf("%w: the grants of a key are cut short, or a number is out of range", limit.ErrDamaged)
+var errCorrupt = fmt.Errorf("%w: the grants of a key are cut short, or a number is out of range", limit.ErrDamaged)
 
 // Append is that of limit.Object.
 func (a *Account) Append(dst []byte) []byte {
-	dst = fields.Append(a.Head.append(dst, a.anyKept), int64(len(a.entries)))
+	dst = fields.Append(a.Head.appendEncoded(dst, a.anyKept), int64(len(a.entries)))
 	for i := range a.entries {
-		dst = a.entries[i].append(dst)
+		dst = a.entries[i].appendEncoded(dst)
 	}
 	return dst
 }
@@ -169,7 +169,7 @@ func (a *Account) Decode(b []byte) (rest []byte, err error) {
 		all[i] = readEntry(&r)
 	}
 	if r.Bad {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 	a.setEntries(all)
 	return r.Rest, nil

@@ -10,13 +10,13 @@ import (
 
 // An account is a codec.Series of its entries, sorted by Until.
 
-// leastShared is the number of entries that encode to about a KiB.
-const leastShared = 32
+// minEntriesToShare is the number of entries that encode to about a KiB.
+const minEntriesToShare = 32
 
 // ChangeTail is that of codec.Series.
 func (a *Account) ChangeTail(c *limit.Change, n int) int {
 	a.Change(c)
-	if hasForm(c.Data, formOverage) {
+	if hasFormatTag(c.Data, tagOverage) {
 		return n
 	}
 	return min(n+1, len(a.entries)) // a change adds at most one
@@ -53,7 +53,7 @@ func (a *Account) Splice(from limit.Object, oldest int64) {
 
 // Share is for limit.Value's.
 func (a *Account) Share() (limit.Object, bool) {
-	if len(a.entries) < leastShared {
+	if len(a.entries) < minEntriesToShare {
 		return nil, false
 	}
 	copied := *a

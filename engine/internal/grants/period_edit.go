@@ -40,11 +40,11 @@ func (h *Head) Save(end int64, r Running, now int64) {
 		h.Saved.Ended = Ended{}
 	}
 	h.Saved.Until = max(h.Saved.Until, end)
-	h.track(r)
+	h.setRunningAndNormalize(r)
 }
 
-// savedAfter returns the Saved of the next period, if the running one ends at that time.
-func (h *Head) savedAfter(at int64) Saved {
+// savedForNextPeriod returns the Saved of the next period, if the running one ends at that time.
+func (h *Head) savedForNextPeriod(at int64) Saved {
 	if at+clockSlack >= h.Saved.Until {
 		return Saved{}
 	}
@@ -54,10 +54,10 @@ func (h *Head) savedAfter(at int64) Saved {
 	}
 	return Saved{Until: h.Saved.Until, Ended: Ended{
 		At:        at,
-		Units:     addUnits(e.Units, h.Units),
-		Count:     addUnits(e.Count, h.Count),
-		KeptSpent: addUnits(e.KeptSpent, h.keptFor(h.Overage)),
-		Overage:   addUnits(e.Overage, min(h.Overage, h.Total())),
+		Units:     addUnitsSaturating(e.Units, h.Units),
+		Count:     addUnitsSaturating(e.Count, h.Count),
+		KeptSpent: addUnitsSaturating(e.KeptSpent, h.keptUnitsSpentOn(h.Overage)),
+		Overage:   addUnitsSaturating(e.Overage, min(h.Overage, h.Total())),
 	}}
 }
 
@@ -68,23 +68,23 @@ func (e *Ended) IsDuring(w Window) bool { return w.Start+clockSlack < e.At }
 func (h *Head) Restore(r Running) {
 	e := h.Saved.Ended
 	h.Saved.Ended = Ended{At: e.At}
-	h.Saved.Restored = addUnits(h.Saved.Restored, e.Overage)
-	h.Units = addUnits(h.Units, e.Units)
-	h.Count = addUnits(h.Count, e.Count)
-	h.Kept = addUnits(h.Kept, e.KeptSpent)
+	h.Saved.Restored = addUnitsSaturating(h.Saved.Restored, e.Overage)
+	h.Units = addUnitsSaturating(h.Units, e.Units)
+	h.Count = addUnitsSaturating(h.Count, e.Count)
+	h.Kept = addUnitsSaturating(h.Kept, e.KeptSpent)
 	h.KeptCount = max(h.KeptCount, 1)
 	r.Overage = min(r.Overage+e.Overage, maxUsed)
-	h.track(r)
+	h.setRunningAndNormalize(r)
 }
 
 // SpentEarlier returns the grants of Total that earlier periods of the history have spent.
 func (h *Head) SpentEarlier() int64 { return min(h.Saved.Restored, h.Overage, h.Total()) }
 
-// forgetSpent leaves only the grants that were not spent, for a reset.
-func (s *Saved) forgetSpent() {
+// dropSpentGrants leaves only the grants that were not spent, for a reset.
+func (s *Saved) dropSpentGrants() {
 	e := s.Ended
 	unspent := max(e.Units+e.KeptSpent-e.Overage, 0)
 	*s = Saved{Until: s.Until, Ended: Ended{At: e.At, Units: min(unspent, e.Units), Count: e.Count}}
 }
 
-func addUnits(a, b int64) int64 { return min(a+b, limit.MaxUnits) }
+func addUnitsSaturating(a, b int64) int64 { return min(a+b, limit.MaxUnits) }

@@ -58,12 +58,12 @@ func (u Usage) Add(units, allowance int64) Usage {
 //
 // While the request's allowance is not used up, the request has caused no overage, so the overage belongs to other requests.
 // After a downgrade, freeing allowance reduces the overage, as under a plain charge.
-func (u Usage) CoveredPart(units, then, now int64) int64 {
+func (u Usage) CoveredPart(units, requestAllowance, currentAllowance int64) int64 {
 	switch covered := u.Covered(); {
-	case covered >= then:
+	case covered >= requestAllowance:
 		return 0
-	case covered >= now:
-		return min(units, covered-now)
+	case covered >= currentAllowance:
+		return min(units, covered-currentAllowance)
 	default:
 		return min(units, covered)
 	}

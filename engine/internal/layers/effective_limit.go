@@ -29,7 +29,7 @@ func (s *Stack) Effect(kind limit.Kind, tier limit.Params) Effect {
 		case o.Rule == policy.OtherLimit:
 			e = Effect{Limit: o.Limit, Zone: o.Zone, Replaced: true}
 		case o.Rule.Raises():
-			e.raise(kind, o)
+			e.applyRaise(kind, o)
 		}
 	}
 	e.Zone = cmp.Or(s.Zone, e.Zone)
@@ -38,28 +38,28 @@ func (s *Stack) Effect(kind limit.Kind, tier limit.Params) Effect {
 
 func isBucket(k limit.Kind) bool { return k == limit.KindBucket || k == limit.KindLeak }
 
-// raise applies a factor to the capacity and the rate, or an addition to the capacity alone.
-func (e *Effect) raise(kind limit.Kind, by *policy.Override) {
+// applyRaise applies a factor to the capacity and the rate, or an addition to the capacity alone.
+func (e *Effect) applyRaise(kind limit.Kind, by *policy.Override) {
 	amount := view.Raise(by.Limit)
 	units := view.Units(e.Limit) + amount
 	if by.Rule == policy.Times {
-		units = product(view.Units(e.Limit), amount)
+		units = mulSaturating(view.Units(e.Limit), amount)
 	}
 	if by.Rule == policy.Times && isBucket(kind) {
 		rate := view.Rate(e.Limit)
-		rate.Count = e.clip(product(rate.Count, amount), limit.MaxUnits)
+		rate.Count = e.clamp(mulSaturating(rate.Count, amount), limit.MaxUnits)
 		view.SetRate(&e.Limit, rate)
 	}
-	view.SetUnits(&e.Limit, e.clip(units, highestLimit(kind, e.Limit)))
+	view.SetUnits(&e.Limit, e.clamp(units, highestLimit(kind, e.Limit)))
 }
 
-func (e *Effect) clip(n, most int64) int64 {
-	e.Clipped = e.Clipped || n > most
-	return min(n, most)
+func (e *Effect) clamp(n, maxValue int64) int64 {
+	e.Clipped = e.Clipped || n > maxValue
+	return min(n, maxValue)
 }
 
-// product is a·b, or more than limit.MaxUnits if that is.
-func product(a, b int64) int64 {
+// mulSaturating is a·b, or more than limit.MaxUnits if that is.
+func mulSaturating(a, b int64) int64 {
 	hi, lo := bits.Mul64(uint64(a), uint64(b))
 	if hi != 0 || lo > limit.MaxUnits {
 		return limit.MaxUnits + 1

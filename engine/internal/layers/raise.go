@@ -18,12 +18,12 @@ var errZeroFactor = errors.New("the key's limit is 0, and a factor does not mult
 // pushRaise stores a raise as such under a policy with tiers, and else as numbers. p has the limit that the key would
 // have without the stack.
 func (s *Stack) pushRaise(p *policy.Policy, o policy.Override) error {
-	lasting := s.lastingUntil(o.Until)
+	lasting := s.layersLastingUntil(o.Until)
 	if lasting.Effect(p.Kind, p.Limit).Exempt {
 		return ErrExempt
 	}
 	if !p.HasTiers() && !s.HasRaise() {
-		return s.pushNumbers(p, o)
+		return s.pushRaiseAsFixedLimits(p, o)
 	}
 	if o.Rule == policy.Plus {
 		s.pushAddition(o)
@@ -49,38 +49,38 @@ func (s *Stack) pushAddition(o policy.Override) {
 	for at >= 0 && isBlock(s.Layers[at]) {
 		at--
 	}
-	if at < 0 || s.Layers[at].Rule != policy.Plus || !isStanding(s.Layers[at]) || !isStanding(o) {
+	if at < 0 || s.Layers[at].Rule != policy.Plus || !isPermanent(s.Layers[at]) || !isPermanent(o) {
 		s.Layers = append(s.Layers, o)
 		return
 	}
 	view.SetRaise(&o.Limit, view.Raise(o.Limit)+view.Raise(s.Layers[at].Limit))
-	s.Layers[at] = keepNote(o, s.Layers[at])
+	s.Layers[at] = inheritNote(o, s.Layers[at])
 }
 
 // pushFactor only extends a factor that the key has already, so a runbook that is run twice gives ten times the limit and
 // not a hundred.
 func (s *Stack) pushFactor(o policy.Override) {
 	at := slices.IndexFunc(s.Layers, func(old policy.Override) bool {
-		return old.Rule == policy.Times && old.Limit == o.Limit && isStanding(old) == isStanding(o)
+		return old.Rule == policy.Times && old.Limit == o.Limit && isPermanent(old) == isPermanent(o)
 	})
 	if at < 0 {
 		s.Layers = append(s.Layers, o)
 		return
 	}
 	o.Until = max(o.Until, s.Layers[at].Until)
-	o = keepNote(o, s.Layers[at])
+	o = inheritNote(o, s.Layers[at])
 	s.Layers[at] = o
-	if covered := slices.ContainsFunc(s.Layers[at:], isLimit); covered {
+	if covered := slices.ContainsFunc(s.Layers[at:], isLimitOrExemption); covered {
 		s.Layers = append(slices.Delete(s.Layers, at, at+1), o)
 	}
 }
 
-// showsFactor reports whether the topmost limit is what pushNumbers makes of that temporary factor.
-func (s *Stack) showsFactor(p *policy.Policy, o policy.Override) bool {
+// topLimitIncludesFactor reports whether the topmost limit is what pushRaiseAsFixedLimits makes of that temporary factor.
+func (s *Stack) topLimitIncludesFactor(p *policy.Policy, o policy.Override) bool {
 	limits := s.Clone()
 	limits.EndBlocks()
 	top := len(limits.Layers) - 1
-	if o.Rule != policy.Times || isStanding(o) || top < 0 || isStanding(limits.Layers[top]) {
+	if o.Rule != policy.Times || isPermanent(o) || top < 0 || isPermanent(limits.Layers[top]) {
 		return false
 	}
 	shown := limits.Layers[top].Limit
@@ -88,40 +88,40 @@ func (s *Stack) showsFactor(p *policy.Policy, o policy.Override) bool {
 	return limits.Effect(p.Kind, p.Limit).Limit == shown
 }
 
-// lastingUntil returns the layers that do not end before t.
-func (s *Stack) lastingUntil(t int64) *Stack {
+// layersLastingUntil returns the layers that do not end before t.
+func (s *Stack) layersLastingUntil(t int64) *Stack {
 	return &Stack{Layers: slices.DeleteFunc(slices.Clone(s.Layers), func(o policy.Override) bool { return o.Until < t })}
 }
 
-func keepNote(o, old policy.Override) policy.Override {
+func inheritNote(o, old policy.Override) policy.Override {
 	if o.Note == "" {
 		o.Note = old.Note
 	}
 	return o
 }
 
-// countRaises counts the raises, and the temporary limits that pushNumbers has made of raises.
+// countRaises counts the raises, and the temporary limits that pushRaiseAsFixedLimits has made of raises.
 func (s *Stack) countRaises() (n int) {
 	temporary := 0
 	for _, o := range s.Layers {
 		if isRaise(o) {
 			n++
-		} else if isLimit(o) && !isStanding(o) {
+		} else if isLimitOrExemption(o) && !isPermanent(o) {
 			temporary++
 		}
 	}
 	return n + max(temporary-1, 0)
 }
 
-// pushNumbers gives the key the limits that it would have with the raise, now and after each of its layers has ended.
+// pushRaiseAsFixedLimits gives the key the limits that it would have with the raise, now and after each of its layers has ended.
 // It adds a layer that ends with the raise, and raises those that end sooner.
-func (s *Stack) pushNumbers(p *policy.Policy, raise policy.Override) error {
+func (s *Stack) pushRaiseAsFixedLimits(p *policy.Policy, raise policy.Override) error {
 	// raisedAt returns the limit with the raise while the layers last that do not end before t.
 	clipped := false
-	old := s.lastingUntil(0)
+	old := s.layersLastingUntil(0)
 	raisedAt := func(t int64) Effect {
-		lasting := old.lastingUntil(t)
-		if !lasting.showsFactor(p, raise) {
+		lasting := old.layersLastingUntil(t)
+		if !lasting.topLimitIncludesFactor(p, raise) {
 			lasting.Layers = append(lasting.Layers, raise)
 		}
 		e := lasting.Effect(p.Kind, p.Limit)
@@ -146,7 +146,7 @@ func (s *Stack) pushNumbers(p *policy.Policy, raise policy.Override) error {
 		return errZeroFactor
 	case endsAtZero: // only the layers that end sooner have a limit to multiply
 	case at > 0 && s.Layers[at-1].Until == raise.Until:
-		s.Layers[at-1] = keepNote(layer, s.Layers[at-1])
+		s.Layers[at-1] = inheritNote(layer, s.Layers[at-1])
 	default:
 		s.Layers = slices.Insert(s.Layers, at, layer)
 	}
@@ -165,8 +165,8 @@ func (s *Stack) dropRepeatedLimits() {
 	for i := len(s.Layers) - 1; i > 0; i-- {
 		o, beneath := s.Layers[i], s.Layers[i-1]
 		equal := o.Rule == policy.OtherLimit && beneath.Rule == o.Rule && beneath.Limit == o.Limit && beneath.Zone == o.Zone
-		if equal && !isStanding(beneath) && beneath.Until >= o.Until {
-			s.Layers[i-1] = keepNote(beneath, o)
+		if equal && !isPermanent(beneath) && beneath.Until >= o.Until {
+			s.Layers[i-1] = inheritNote(beneath, o)
 			s.Layers = slices.Delete(s.Layers, i, i+1)
 		}
 	}

@@ -45,8 +45,8 @@ type Stack struct {
 
 // Decode reads a record of one override into s, in the memory of room, and returns its note. expiry is that of the record.
 // It decodes in place, because copying an override costs a blocked request as much as reading it.
-func (s *Stack) Decode(record []byte, expiry int64, p *policy.Policy, room []policy.Override) (note []byte, ok bool) {
-	one := append(room[:0], policy.Override{})
+func (s *Stack) Decode(record []byte, expiry int64, p *policy.Policy, buf []policy.Override) (note []byte, ok bool) {
+	one := append(buf[:0], policy.Override{})
 	o := &one[0]
 	note, ok = o.Decode(record, p)
 	if !ok {
@@ -71,7 +71,7 @@ func (s *Stack) Empty() bool { return len(s.Layers) == 0 && s.Day == 0 }
 func (s *Stack) HasRule() bool { return len(s.Layers) > 0 && s.Layers[0].Rule != policy.SameLimit }
 
 // OnlyRaises reports whether the stack has rules, and all of them depend on what the key would get without it.
-func (s *Stack) OnlyRaises() bool { return s.HasRule() && s.deciding(0) < 0 }
+func (s *Stack) OnlyRaises() bool { return s.HasRule() && s.topNonRaiseIndex(0) < 0 }
 
 // HasRaise reports whether any layer is a factor or an addition.
 func (s *Stack) HasRaise() bool { return slices.ContainsFunc(s.Layers, isRaise) }
@@ -87,14 +87,14 @@ func (s *Stack) Single() bool { return len(s.Layers) <= 1 && !s.HasRaise() }
 // Top returns the layer that applies, with the billing day. The stack must not be Empty.
 func (s *Stack) Top() policy.Override {
 	if len(s.Layers) == 0 {
-		return s.withDay(policy.Override{Rule: policy.SameLimit, Until: forever})
+		return s.withBillingDay(policy.Override{Rule: policy.SameLimit, Until: forever})
 	}
-	return s.withDay(s.Layers[s.top()])
+	return s.withBillingDay(s.Layers[s.activeLayerIndex()])
 }
 
-// top is the index of Top. A raise neither lifts a block nor limits a key that is exempt.
-func (s *Stack) top() int {
-	if i := s.deciding(0); i >= 0 && s.Layers[i].Rule.Decides() {
+// activeLayerIndex is the index of Top. A raise neither lifts a block nor limits a key that is exempt.
+func (s *Stack) activeLayerIndex() int {
+	if i := s.topNonRaiseIndex(0); i >= 0 && s.Layers[i].Rule.Decides() {
 		return i
 	}
 	return len(s.Layers) - 1
@@ -107,22 +107,22 @@ func (s *Stack) Listed() []policy.Override {
 	}
 	all := []policy.Override{s.Top()}
 	for i, o := range slices.Backward(s.Layers) {
-		if i != s.top() {
-			all = append(all, s.withDay(o))
+		if i != s.activeLayerIndex() {
+			all = append(all, s.withBillingDay(o))
 		}
 	}
 	return all
 }
 
-func (s *Stack) withDay(o policy.Override) policy.Override {
+func (s *Stack) withBillingDay(o policy.Override) policy.Override {
 	if s.Day != 0 {
 		o.Day, o.Zone = s.Day, cmp.Or(s.Zone, o.Zone)
 	}
 	return o
 }
 
-// deciding returns the index of the topmost layer that is no raise and lasts beyond t, or −1.
-func (s *Stack) deciding(t int64) int {
+// topNonRaiseIndex returns the index of the topmost layer that is no raise and lasts beyond t, or −1.
+func (s *Stack) topNonRaiseIndex(t int64) int {
 	for i := len(s.Layers) - 1; i >= 0; i-- {
 		if o := &s.Layers[i]; !o.Rule.Raises() && o.Until > t {
 			return i
@@ -133,7 +133,7 @@ func (s *Stack) deciding(t int64) int {
 
 // BlockedUntil returns when the key stops being blocked, unix ns, or 0 if it is not.
 func (s *Stack) BlockedUntil() (until int64) {
-	for i := s.deciding(0); i >= 0 && s.Layers[i].Rule == policy.Block; i = s.deciding(until) {
+	for i := s.topNonRaiseIndex(0); i >= 0 && s.Layers[i].Rule == policy.Block; i = s.topNonRaiseIndex(until) {
 		until = s.Layers[i].Until
 	}
 	return until
@@ -155,14 +155,16 @@ func (s *Stack) Prune(p *policy.Policy, now int64) {
 	s.Layers = s.Layers[:n]
 }
 
-func isBlock(o policy.Override) bool    { return o.Rule == policy.Block }
-func isRaise(o policy.Override) bool    { return o.Rule.Raises() }
-func isLimit(o policy.Override) bool    { return o.Rule == policy.OtherLimit || o.Rule == policy.Open }
-func isStanding(o policy.Override) bool { return o.Until == forever }
+func isBlock(o policy.Override) bool { return o.Rule == policy.Block }
+func isRaise(o policy.Override) bool { return o.Rule.Raises() }
+func isLimitOrExemption(o policy.Override) bool {
+	return o.Rule == policy.OtherLimit || o.Rule == policy.Open
+}
+func isPermanent(o policy.Override) bool { return o.Until == forever }
 
-func (s *Stack) remove(which func(policy.Override) bool) (found bool) {
+func (s *Stack) removeIf(match func(policy.Override) bool) (found bool) {
 	had := len(s.Layers)
-	s.Layers = slices.DeleteFunc(s.Layers, which)
+	s.Layers = slices.DeleteFunc(s.Layers, match)
 	return len(s.Layers) < had
 }
 
@@ -173,7 +175,7 @@ func (s *Stack) Push(p *policy.Policy, o policy.Override, keepBlock bool) error 
 		s.Day, s.Zone = o.Day, o.Zone
 	}
 	if o.Rule == policy.SameLimit && s.HasRule() {
-		top := &s.Layers[s.top()]
+		top := &s.Layers[s.activeLayerIndex()]
 		top.Note = cmp.Or(o.Note, top.Note)
 	} else if err := s.pushRule(p, o, keepBlock); err != nil {
 		return err
@@ -190,36 +192,38 @@ func (s *Stack) pushRule(p *policy.Policy, o policy.Override, keepBlock bool) er
 	if o.Rule == policy.SameLimit && len(s.Layers) > 0 {
 		o.Note = cmp.Or(o.Note, s.Layers[0].Note)
 	}
-	s.remove(func(old policy.Override) bool { return old.Rule == policy.SameLimit })
+	s.removeIf(func(old policy.Override) bool { return old.Rule == policy.SameLimit })
 	switch {
 	case isRaise(o):
 		return s.pushRaise(p, o)
 	case isBlock(o):
-		s.remove(func(old policy.Override) bool { return isBlock(old) && old.Until <= o.Until })
-		s.makeRoom(isBlock)
-	case isStanding(o):
-		s.remove(func(old policy.Override) bool { return !keepBlock || !isBlock(old) })
+		s.removeIf(func(old policy.Override) bool { return isBlock(old) && old.Until <= o.Until })
+		s.dropNewestTemporaryIfFull(isBlock)
+	case isPermanent(o):
+		s.removeIf(func(old policy.Override) bool { return !keepBlock || !isBlock(old) })
 	default:
-		s.remove(func(old policy.Override) bool { return isLimit(old) && (old.Until <= o.Until || repeats(o, old)) })
-		s.makeRoom(isLimit)
+		s.removeIf(func(old policy.Override) bool {
+			return isLimitOrExemption(old) && (old.Until <= o.Until || repeatsTemporaryOverride(o, old))
+		})
+		s.dropNewestTemporaryIfFull(isLimitOrExemption)
 	}
 	s.Layers = append(s.Layers, o)
 	if keepBlock {
-		s.liftBlocks()
+		s.moveBlocksToTop()
 	}
 	return nil
 }
 
-// repeats reports whether o gives a temporary limit or exemption another end. An exemption must be easy to cut short.
-func repeats(o, old policy.Override) bool {
-	return !isStanding(old) && old.Rule == o.Rule && old.Limit == o.Limit
+// repeatsTemporaryOverride reports whether o gives a temporary limit or exemption another end. An exemption must be easy to cut short.
+func repeatsTemporaryOverride(o, old policy.Override) bool {
+	return !isPermanent(old) && old.Rule == o.Rule && old.Limit == o.Limit
 }
 
-// makeRoom removes the newest temporary layer of a sort if there are maxTemporary.
-func (s *Stack) makeRoom(ofSort func(policy.Override) bool) {
+// dropNewestTemporaryIfFull removes the newest temporary layer of a sort if there are maxTemporary.
+func (s *Stack) dropNewestTemporaryIfFull(isKind func(policy.Override) bool) {
 	n, newest := 0, 0
 	for i, o := range s.Layers {
-		if ofSort(o) && !isStanding(o) {
+		if isKind(o) && !isPermanent(o) {
 			n, newest = n+1, i
 		}
 	}
@@ -228,8 +232,8 @@ func (s *Stack) makeRoom(ofSort func(policy.Override) bool) {
 	}
 }
 
-// liftBlocks moves the blocks to the top, in their order.
-func (s *Stack) liftBlocks() {
+// moveBlocksToTop moves the blocks to the top, in their order.
+func (s *Stack) moveBlocksToTop() {
 	rank := func(o policy.Override) int {
 		if isBlock(o) {
 			return 1
@@ -240,11 +244,11 @@ func (s *Stack) liftBlocks() {
 }
 
 // EndBlocks removes all blocks, and reports whether there were any.
-func (s *Stack) EndBlocks() bool { return s.remove(isBlock) }
+func (s *Stack) EndBlocks() bool { return s.removeIf(isBlock) }
 
 // EndAll removes all layers, or all but the blocks, and reports whether there were any.
 func (s *Stack) EndAll(keepBlock bool) bool {
-	return s.HasRule() && s.remove(func(o policy.Override) bool { return !keepBlock || !isBlock(o) })
+	return s.HasRule() && s.removeIf(func(o policy.Override) bool { return !keepBlock || !isBlock(o) })
 }
 
 // EndTop removes Top, or with keepBlock what would be Top without the blocks. It reports whether there was such a layer.
@@ -256,7 +260,7 @@ func (s *Stack) EndTop(keepBlock bool) bool {
 	if !rest.HasRule() {
 		return false
 	}
-	top := rest.Layers[rest.top()]
+	top := rest.Layers[rest.activeLayerIndex()]
 	for i, o := range slices.Backward(s.Layers) {
 		if o == top {
 			s.Layers = slices.Delete(s.Layers, i, i+1)

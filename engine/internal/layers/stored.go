@@ -43,7 +43,7 @@ func appendZone(dst []byte, z *calendar.Zone) []byte {
 	return fields.AppendText(dst, z.String())
 }
 
-var errDamaged = fmt.Errorf("%w: the overrides of a key are cut short, or a number is out of range", limit.ErrDamaged)
+var errCorrupt = fmt.Errorf("%w: the overrides of a key are cut short, or a number is out of range", limit.ErrDamaged)
 
 // Decode is that of limit.Object.
 func (r *Record) Decode(b []byte) (rest []byte, err error) {
@@ -58,11 +58,11 @@ func (r *Record) Decode(b []byte) (rest []byte, err error) {
 		o.Zone, o.Note = readZone(&in), string(in.Text(policy.MaxNote))
 		known := o.Rule == policy.OtherLimit || o.Rule.Decides() || (o.Rule.Raises() && view.Raise(o.Limit) > 0)
 		if !known {
-			return nil, errDamaged
+			return nil, errCorrupt
 		}
 	}
 	if in.Bad {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 	return in.Rest, nil
 }
@@ -78,7 +78,7 @@ func readZone(in *fields.Reader) *calendar.Zone {
 // Valid is that of limit.Object. Whether a limit suits the policy is asked when it is used.
 func (r *Record) Valid(p limit.Params) error {
 	if p != (limit.Params{}) {
-		return errDamaged
+		return errCorrupt
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func (r *Record) Change(c *limit.Change) (ended int) {
 func (r *Record) CanChange(c *limit.Change) error {
 	rest, err := new(Record).Decode(c.Data)
 	if len(c.Data) > 0 && (err != nil || len(rest) > 0) {
-		return errDamaged
+		return errCorrupt
 	}
 	return nil
 }

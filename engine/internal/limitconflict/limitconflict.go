@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// patience is how often a limit is replaced before it holds, each time within its window of the time before. A
+	// replacementsBeforeHold is how often a limit is replaced before it holds, each time within its window of the time before. A
 	// caller may change its mind: the test vectors replace one limit of a key up to three times.
-	patience = 8
+	replacementsBeforeHold = 8
 
-	firstHold = 60_000_000_000 // ns that a limit holds after it was last sent, unless its window is shorter
-	stripes   = 64
-	perStripe = 256 // disputes, of about 200 bytes each
+	initialHold  = 60_000_000_000 // ns that a limit holds after it was last sent, unless its window is shorter
+	stripes      = 64
+	maxPerStripe = 256 // disputes, of about 200 bytes each
 )
 
 // Table holds the disputes of a keyspace. The zero value is ready, and safe for concurrent use. Keys are given as
@@ -34,18 +34,18 @@ type Table struct {
 }
 
 type stripe struct {
-	until atomic.Int64 // the end of the last hold, so that the keys of other stripes need no lock
-	mu    sync.Mutex
-	all   map[subject]dispute
+	until     atomic.Int64 // the end of the last hold, so that the keys of other stripes need no lock
+	mu        sync.Mutex
+	conflicts map[conflictKey]conflict
 }
 
-// subject is a key and the longer of its limits.
-type subject struct {
+// conflictKey is a key and the longer of its limits.
+type conflictKey struct {
 	key    uint64
 	longer limit.Params
 }
 
-type dispute struct {
+type conflict struct {
 	replaced int         // times, up to patience
 	hold     int64       // ns; it doubles each time that it was too short for a rare caller
 	seen     int64       // when the longer limit was last sent or replaced
@@ -71,54 +71,54 @@ func (t *Table) Sent(key uint64, p limit.Params, now int64) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if d := s.all[subject{key, p}]; d.hold > 0 {
-		t.put(s, subject{key, p}, d, now)
+	if c := s.conflicts[conflictKey{key, p}]; c.hold > 0 {
+		t.storeConflict(s, conflictKey{key, p}, c, now)
 	}
 }
 
 // Shorten is asked before a request with a shorter window converts a counter that has the limit longer. It reports
 // whether that limit holds instead, and whether it has been replaced before. Unless look is set, the request counts.
-func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, look bool, now int64) (holds, again bool) {
-	s, of, window := &t.stripes[key%stripes], subject{key, longer}, Window(k, longer)
+func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, peek bool, now int64) (holds, again bool) {
+	s, id, window := &t.stripes[key%stripes], conflictKey{key, longer}, Window(k, longer)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d, found := s.all[of]
-	holds = d.hold > 0 && now-d.seen < d.hold
-	if holds || look {
+	c, found := s.conflicts[id]
+	holds = c.hold > 0 && now-c.seen < c.hold
+	if holds || peek {
 		return holds, holds
 	}
 	// A sliding window counts for two periods, and a hold that was as long as the window must not be forgotten.
-	again = found && (now-d.seen)/2 < window
+	again = found && (now-c.seen)/2 < window
 	if !again {
-		d = dispute{}
+		c = conflict{}
 	}
-	d.replaced = min(d.replaced+1, patience)
-	if d.replaced == patience {
-		d.hold = min(max(firstHold, 2*min(d.hold, window/2+1)), window)
+	c.replaced = min(c.replaced+1, replacementsBeforeHold)
+	if c.replaced == replacementsBeforeHold {
+		c.hold = min(max(initialHold, 2*min(c.hold, window/2+1)), window)
 	}
 	if !found {
-		s.makeRoom()
+		s.evictIfFull()
 	}
-	t.put(s, of, d, now)
+	t.storeConflict(s, id, c, now)
 	return false, again
 }
 
 // Decide decides a request that longer holds against, on the counter of such requests. A log is counted as a sliding
 // window, which needs no memory for each request.
 func (t *Table) Decide(key uint64, longer limit.Params, q limit.Request, now int64) limit.Result {
-	s, of := &t.stripes[key%stripes], subject{key, longer}
+	s, id := &t.stripes[key%stripes], conflictKey{key, longer}
 	if q.Kind == limit.KindLog {
 		q.Kind = limit.KindSliding
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d, found := s.all[of]
-	if d.shorter.Kind != q.Kind {
-		d.shorter = limit.Value{}
+	c, found := s.conflicts[id]
+	if c.shorter.Kind != q.Kind {
+		c.shorter = limit.Value{}
 	}
-	r, store, _ := q.Decide(&d.shorter, nil, now) // only logs and leases have changes and errors
+	r, store, _ := q.Decide(&c.shorter, nil, now) // only logs and leases have changes and errors
 	if store && found {
-		s.all[of] = d
+		s.conflicts[id] = c
 	}
 	return r
 }
@@ -129,43 +129,43 @@ func (t *Table) Reset() {
 	for i := range t.stripes {
 		s := &t.stripes[i]
 		s.mu.Lock()
-		s.all = nil
+		s.conflicts = nil
 		s.until.Store(0)
 		s.mu.Unlock()
 	}
 }
 
-// put stores a dispute as seen now. The stripe is locked.
-func (t *Table) put(s *stripe, of subject, d dispute, now int64) {
-	d.seen = max(d.seen, now)
-	s.all[of] = d
-	if d.hold == 0 {
+// storeConflict stores a dispute as seen now. The stripe is locked.
+func (t *Table) storeConflict(s *stripe, id conflictKey, c conflict, now int64) {
+	c.seen = max(c.seen, now)
+	s.conflicts[id] = c
+	if c.hold == 0 {
 		return
 	}
-	until := d.seen + d.hold
+	until := c.seen + c.hold
 	s.until.Store(max(s.until.Load(), until))
 	for last := t.until.Load(); last < until && !t.until.CompareAndSwap(last, until); {
 		last = t.until.Load()
 	}
 }
 
-// makeRoom makes room for another dispute. Of a few at random, it drops the one that was seen longest ago.
-func (s *stripe) makeRoom() {
-	if s.all == nil {
-		s.all = map[subject]dispute{}
+// evictIfFull makes room for another dispute. Of a few at random, it drops the one that was seen longest ago.
+func (s *stripe) evictIfFull() {
+	if s.conflicts == nil {
+		s.conflicts = map[conflictKey]conflict{}
 	}
-	if len(s.all) < perStripe {
+	if len(s.conflicts) < maxPerStripe {
 		return
 	}
-	oldest, seen, n := subject{}, int64(1<<63-1), 0
-	for of, d := range s.all {
-		if d.seen < seen {
-			oldest, seen = of, d.seen
+	oldest, seen, n := conflictKey{}, int64(1<<63-1), 0
+	for id, c := range s.conflicts {
+		if c.seen < seen {
+			oldest, seen = id, c.seen
 		}
 		n++
 		if n == 4 {
 			break
 		}
 	}
-	delete(s.all, oldest)
+	delete(s.conflicts, oldest)
 }

@@ -28,7 +28,7 @@ func appendLoan[T string | []byte](dst []byte, id T, l *Loan) []byte {
 	return fields.Append(dst, l.Granted, l.Used, l.Back, l.Allowed, l.Refused, l.Banned, l.Expiry, l.Capacity)
 }
 
-func (c *change) append(dst []byte) []byte {
+func (c *change) appendEncoded(dst []byte) []byte {
 	dst = fields.Append(dst, c.now, c.used.FullAt, c.used.Rem)
 	if len(c.id) > 0 {
 		dst = appendLoan(dst, c.id, &c.loan)
@@ -48,11 +48,11 @@ func (b *Bucket) Append(dst []byte) []byte {
 // reader decodes the parts of a bucket with loans.
 type reader struct{ fields.Reader }
 
-func (r *reader) bucket() limit.Bucket {
+func (r *reader) readBucket() limit.Bucket {
 	return limit.Bucket{FullAt: r.Number(math.MaxInt64), Rem: r.Number(limit.MaxUnits)}
 }
 
-func (r *reader) loan() (id []byte, l Loan) {
+func (r *reader) readLoan() (id []byte, l Loan) {
 	id = r.Text(MaxID)
 	if len(id) == 0 {
 		r.Bad = true
@@ -69,9 +69,9 @@ func (r *reader) loan() (id []byte, l Loan) {
 // decodeChange returns false for no change, and for a damaged one.
 func decodeChange(data []byte) (c change, ok bool) {
 	r := reader{fields.Reader{Rest: data}}
-	c.now, c.used = r.Number(limit.MaxTime), r.bucket()
+	c.now, c.used = r.Number(limit.MaxTime), r.readBucket()
 	if len(r.Rest) > 0 {
-		c.id, c.loan = r.loan()
+		c.id, c.loan = r.readLoan()
 		r.Bad = r.Bad || c.loan.Expiry <= c.now
 	}
 	if r.Bad || len(r.Rest) > 0 {
@@ -86,21 +86,21 @@ var errLoans = fmt.Errorf("%w: the loans of a bucket", limit.ErrDamaged)
 func (b *Bucket) Decode(data []byte) (rest []byte, err error) {
 	const shortestLoan = 10
 	r := reader{fields.Reader{Rest: data}}
-	b.used = r.bucket()
+	b.used = r.readBucket()
 	n := int(r.Number(min(Max, int64(len(r.Rest)/shortestLoan))))
-	b.resize(n)
+	b.reallocLoans(n)
 	for i := range n {
-		id, l := r.loan()
+		id, l := r.readLoan()
 		l.ID = string(id)
-		if r.Bad || (i > 0 && compare(b.loans[i-1], l) >= 0) || l.Tokens() > limit.MaxUnits-b.lent {
+		if r.Bad || (i > 0 && compareByExpiry(b.loans[i-1], l) >= 0) || l.Tokens() > limit.MaxUnits-b.lent {
 			return nil, errLoans
 		}
-		b.add(l)
+		b.insertLoan(l)
 	}
 	if r.Bad {
 		return nil, errLoans
 	}
-	b.summarize()
+	b.updateCommonCapacity()
 	return r.Rest, nil
 }
 
@@ -128,7 +128,7 @@ func (b *Bucket) CanChange(c *limit.Change) error {
 		return nil
 	}
 	n, lent := 1, ch.loan.Tokens()
-	for i := b.expired(ch.now); i < len(b.loans); i++ {
+	for i := b.countExpiredLoans(ch.now); i < len(b.loans); i++ {
 		if l := &b.loans[i]; l.ID != string(ch.id) {
 			n, lent = n+1, lent+l.Tokens()
 		}

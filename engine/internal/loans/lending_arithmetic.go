@@ -20,7 +20,7 @@ type View struct {
 	fresh bool   // the loan of the change is not among live
 	dirty bool
 
-	tiered bool // loans count inTokens
+	tiered bool // loans count unscaled
 }
 
 // Open returns v, which is a token bucket or no value, at now under the limit p. An expired loan counts as used at its
@@ -32,16 +32,16 @@ func OpenUnder(v *limit.Value, p limit.Params, ceiling, now int64) View {
 	w := View{change: change{now: now, used: v.Bucket()}, limit: limit.BucketLimitOf(p), tiered: ceiling > 0}
 	old := limit.BucketLimitOf(v.Limit)
 	if b, ok := v.Object.(*Bucket); ok {
-		n := b.expired(now)
+		n := b.countExpiredLoans(now)
 		w.used, w.live, w.dirty = b.used, b.loans[n:], n > 0
 		if n == 0 {
-			w.lent = b.held(view.Units(p))
+			w.lent = b.lentTokens(view.Units(p))
 		} else {
-			w.lent = held(w.live, view.Units(p))
+			w.lent = sumLentTokens(w.live, view.Units(p))
 		}
 		for i := range n {
 			l := &b.loans[i]
-			w.used, _ = old.Decide(w.used, l.charge(l.Tokens(), old.Capacity), limit.Force, l.Expiry)
+			w.used, _ = old.Decide(w.used, l.scaleToCapacity(l.Tokens(), old.Capacity), limit.Force, l.Expiry)
 		}
 	}
 	if v.Kind != limit.None {
@@ -57,23 +57,23 @@ func (w *View) Lent() int64 { return w.lent }
 // Loans are those that have not expired, without the change. The first to expire comes first.
 func (w *View) Loans() []Loan { return w.live }
 
-// free is how many of admit tokens are neither used nor lent.
-func (w *View) free(admit int64) int64 {
+// availableTokens is how many of admit tokens are neither used nor lent.
+func (w *View) availableTokens(admit int64) int64 {
 	return w.limit.Look(w.used, w.now).Remaining - (w.limit.Capacity - admit) - w.lent
 }
 
 // Look is limit.BucketLimit.Look for a capacity of admit.
 func (w *View) Look(admit int64) limit.Result {
-	until := asNew(w.limit, w.used, w.live, w.lent)
+	until := latestRefillTime(w.limit, w.used, w.live, w.lent)
 	if len(w.id) > 0 {
-		until = max(until, asNew(w.limit, w.used, []Loan{w.loan}, w.lent))
+		until = max(until, latestRefillTime(w.limit, w.used, []Loan{w.loan}, w.lent))
 	}
-	return limit.Result{Allowed: 1, Limit: admit, Remaining: w.free(admit), ResetMs: millis(max(until-w.now, 0))}
+	return limit.Result{Allowed: 1, Limit: admit, Remaining: w.availableTokens(admit), ResetMs: ceilMillis(max(until-w.now, 0))}
 }
 
-func millis(ns int64) int64 { return ns/1_000_000 + min(ns%1_000_000, 1) }
+func ceilMillis(ns int64) int64 { return ns/1_000_000 + min(ns%1_000_000, 1) }
 
-func (w *View) use(tokens int64) (forgotten int64) {
+func (w *View) consumeTokens(tokens int64) (forgotten int64) {
 	if tokens == 0 {
 		return 0
 	}
@@ -103,10 +103,10 @@ func (w *View) waitMs(admit, cost int64) int64 {
 		if admit-lent >= cost {
 			ms := limit.BucketLimit{Capacity: admit - lent, Rate: w.limit.Rate}.WaitMs(used, cost, at)
 			if next == nil || ms <= (next.Expiry-at)/1_000_000 {
-				return millis(at-w.now) + ms
+				return ceilMillis(at-w.now) + ms
 			}
 		}
-		tokens := next.charge(next.Tokens(), w.limit.Capacity)
+		tokens := next.scaleToCapacity(next.Tokens(), w.limit.Capacity)
 		at, lent = next.Expiry, lent-tokens
 		used, _ = w.limit.Decide(used, tokens, limit.Force, at)
 	}
@@ -114,7 +114,7 @@ func (w *View) waitMs(admit, cost int64) int64 {
 
 // Decide is limit.Request.Decide, with the loans counted against the capacity.
 func (w *View) Decide(q *limit.Request) (r limit.Result, store bool) {
-	free := w.free(q.Admit)
+	free := w.availableTokens(q.Admit)
 	allowed, take, need := int64(1), q.Cost, q.Cost
 	if q.Mode == limit.AtMost {
 		take, need = min(q.Cost, max(free, 0)), min(q.Cost, 1)
@@ -123,13 +123,13 @@ func (w *View) Decide(q *limit.Request) (r limit.Result, store bool) {
 	if q.Mode != limit.Force && need > free {
 		r = w.Look(q.Admit)
 		r.Allowed, r.WaitMs = 0, w.waitMs(q.Admit, need)
-		q.Reduced = need <= w.free(w.limit.Capacity)
+		q.Reduced = need <= w.availableTokens(w.limit.Capacity)
 		return r, w.dirty && q.Mode != limit.Peek && (q.Cost > 0 || q.ByPolicy)
 	}
 	if q.Mode == limit.Peek {
 		take = 0
 	}
-	forgotten := w.use(take)
+	forgotten := w.consumeTokens(take)
 	r = w.Look(q.Admit)
 	r.Allowed, r.Forgotten = allowed, forgotten
 	return r, take > 0 || (w.dirty && q.CostFollows && q.Mode != limit.Peek)
@@ -146,7 +146,7 @@ func (w *View) Refund(units int64, of limit.Taken) (r limit.Result, store bool) 
 // change nothing. It returns false if they are not those of a loan that the key has. id must stay as it is.
 func (w *View) Report(id []byte, t Totals) (more Totals, ok bool) {
 	var l Loan
-	i := find(w.live, id)
+	i := findLoan(w.live, id)
 	if i >= 0 {
 		l = w.live[i]
 	}
@@ -156,16 +156,16 @@ func (w *View) Report(id []byte, t Totals) (more Totals, ok bool) {
 	}
 	more = Totals{all.Used - l.Used, all.Back - l.Back, all.Allowed - l.Allowed, all.Refused - l.Refused, all.Banned - l.Banned}
 	capacity := w.limit.Capacity
-	w.use(l.charge(more.Used, capacity))
-	if i >= 0 && (l.charge(l.Tokens(), capacity) != l.Tokens() || w.lent == limit.MaxUnits) { // the sum may have saturated
-		w.lent = min(held(w.live[:i], capacity)+held(w.live[i+1:], capacity), limit.MaxUnits)
+	w.consumeTokens(l.scaleToCapacity(more.Used, capacity))
+	if i >= 0 && (l.scaleToCapacity(l.Tokens(), capacity) != l.Tokens() || w.lent == limit.MaxUnits) { // the sum may have saturated
+		w.lent = min(sumLentTokens(w.live[:i], capacity)+sumLentTokens(w.live[i+1:], capacity), limit.MaxUnits)
 	} else {
 		w.lent -= l.Tokens()
 	}
 	// The borrower learns of this limit now, so what it still has counts in full.
 	l.Totals, l.Capacity = all, capacity
 	if w.tiered {
-		l.Capacity = inTokens
+		l.Capacity = unscaled
 	}
 	w.id, w.loan, w.fresh, w.lent = id, l, i < 0, w.lent+l.Tokens()
 	return more, true
@@ -190,7 +190,7 @@ func (w *View) Exhausted(want, admit int64) bool {
 
 // Lend tops up the loan of Report to want tokens, as far as they are free, and returns how many it has added.
 func (w *View) Lend(want, admit int64) (granted int64) {
-	granted = max(min(want-w.loan.Tokens(), w.free(admit)), 0)
+	granted = max(min(want-w.loan.Tokens(), w.availableTokens(admit)), 0)
 	w.loan.Granted += granted
 	w.lent += granted
 	return granted
@@ -218,4 +218,4 @@ func (w *View) Changed() bool { return w.dirty }
 func (w *View) Plain() (b limit.Bucket, ok bool) { return w.used, len(w.live) == 0 && len(w.id) == 0 }
 
 // AppendChange appends the Data of the limit.Change that stores the view.
-func (w *View) AppendChange(dst []byte) []byte { return w.append(dst) }
+func (w *View) AppendChange(dst []byte) []byte { return w.appendEncoded(dst) }

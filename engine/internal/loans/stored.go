@@ -36,21 +36,21 @@ type Loan struct {
 	Granted int64 // since the id began
 	Totals
 	Expiry   int64 // unix ns
-	Capacity int64 // of the bucket at the last report, or inTokens
+	Capacity int64 // of the bucket at the last report, or unscaled
 }
 
-// inTokens is the Capacity of a loan under a policy with tiers, whose tokens count in full under every limit.
-const inTokens = 0
+// unscaled is the Capacity of a loan under a policy with tiers, whose tokens count in full under every limit.
+const unscaled = 0
 
 // Tokens is how many tokens the borrower may still have.
 func (l *Loan) Tokens() int64 { return l.Granted - l.Used - l.Back }
 
-// charge is what tokens of the loan take from a bucket that has this capacity now. A key keeps its used share when its
+// scaleToCapacity is what tokens of the loan take from a bucket that has this capacity now. A key keeps its used share when its
 // limit changes, and so must a loan: a moment at a high limit could be hours of debt at a low one, and callers with
 // different limits may share a key.
-func (l *Loan) charge(tokens, capacity int64) int64 {
+func (l *Loan) scaleToCapacity(tokens, capacity int64) int64 {
 	switch {
-	case capacity == l.Capacity || l.Capacity == inTokens || tokens == 0:
+	case capacity == l.Capacity || l.Capacity == unscaled || tokens == 0:
 		return tokens
 	case tokens >= l.Capacity:
 		return capacity
@@ -60,15 +60,15 @@ func (l *Loan) charge(tokens, capacity int64) int64 {
 	return int64(quo + min(rem, 1))
 }
 
-// held is what loans take from a bucket of that capacity.
-func held(loans []Loan, capacity int64) (sum int64) {
+// sumLentTokens is what loans take from a bucket of that capacity.
+func sumLentTokens(loans []Loan, capacity int64) (sum int64) {
 	for i := range loans {
-		sum = min(sum+loans[i].charge(loans[i].Tokens(), capacity), limit.MaxUnits)
+		sum = min(sum+loans[i].scaleToCapacity(loans[i].Tokens(), capacity), limit.MaxUnits)
 	}
 	return sum
 }
 
-func compare(a, b Loan) int {
+func compareByExpiry(a, b Loan) int {
 	return cmp.Or(cmp.Compare(a.Expiry, b.Expiry), strings.Compare(a.ID, b.ID))
 }
 
@@ -83,15 +83,15 @@ type Bucket struct {
 
 func init() { limit.Register(limit.KindLoans, "bucket", func() limit.Object { return new(Bucket) }) }
 
-// expired returns how many loans have expired at now. They are the first.
-func (b *Bucket) expired(now int64) (n int) {
+// countExpiredLoans returns how many loans have expired at now. They are the first.
+func (b *Bucket) countExpiredLoans(now int64) (n int) {
 	for n < len(b.loans) && b.loans[n].Expiry <= now {
 		n++
 	}
 	return n
 }
 
-func find(loans []Loan, id []byte) int {
+func findLoan(loans []Loan, id []byte) int {
 	for i := range loans {
 		if loans[i].ID == string(id) {
 			return i
@@ -102,28 +102,28 @@ func find(loans []Loan, id []byte) int {
 
 // Until is that of limit.Object.
 func (b *Bucket) Until(p limit.Params) int64 {
-	return asNew(limit.BucketLimitOf(p), b.used, b.loans, b.held(view.Units(p)))
+	return latestRefillTime(limit.BucketLimitOf(p), b.used, b.loans, b.lentTokens(view.Units(p)))
 }
 
-// held is that of all loans. It walks them only after a change of the limit.
-func (b *Bucket) held(capacity int64) int64 {
-	if capacity == b.capacity || b.capacity == inTokens {
+// lentTokens is that of all loans. It walks them only after a change of the limit.
+func (b *Bucket) lentTokens(capacity int64) int64 {
+	if capacity == b.capacity || b.capacity == unscaled {
 		return b.lent
 	}
-	return held(b.loans, capacity)
+	return sumLentTokens(b.loans, capacity)
 }
 
-// summarize must follow a change of the loans.
-func (b *Bucket) summarize() {
+// updateCommonCapacity must follow a change of the loans.
+func (b *Bucket) updateCommonCapacity() {
 	b.capacity = -1
 	if len(b.loans) > 0 && !slices.ContainsFunc(b.loans, func(l Loan) bool { return l.Capacity != b.loans[0].Capacity }) {
 		b.capacity = b.loans[0].Capacity
 	}
 }
 
-// asNew is when all loans have expired and the bucket is full, at the latest. Every decision asks, so it is the bound
+// latestRefillTime is when all loans have expired and the bucket is full, at the latest. Every decision asks, so it is the bound
 // that needs no walk: as if all tokens were used when the last loan expires.
-func asNew(l limit.BucketLimit, used limit.Bucket, loans []Loan, lent int64) int64 {
+func latestRefillTime(l limit.BucketLimit, used limit.Bucket, loans []Loan, lent int64) int64 {
 	from := used.Expiry()
 	if len(loans) == 0 {
 		return from
@@ -144,17 +144,17 @@ const loanBytes = int(unsafe.Sizeof(Loan{}))
 // Bytes is that of limit.Object.
 func (b *Bucket) Bytes() int { return int(unsafe.Sizeof(*b)) + cap(b.loans)*loanBytes + b.idBytes }
 
-// grown is the room after n. It begins with one, which most keys have.
-func grown(n int) int { return min(n+n/2+1, Max) }
+// nextSliceCapacity is the room after n. It begins with one, which most keys have.
+func nextSliceCapacity(n int) int { return min(n+n/2+1, Max) }
 
 // GrowBy is that of limit.Object.
 func (b *Bucket) GrowBy(c *limit.Change) int {
 	ch, _ := decodeChange(c.Data)
 	switch n := len(b.loans); {
-	case len(ch.id) == 0 || find(b.loans, ch.id) >= 0:
+	case len(ch.id) == 0 || findLoan(b.loans, ch.id) >= 0:
 		return 0
 	case n == cap(b.loans):
-		return len(ch.id) + max(grown(n)-n, 0)*loanBytes
+		return len(ch.id) + max(nextSliceCapacity(n)-n, 0)*loanBytes
 	}
 	return len(ch.id)
 }
@@ -166,24 +166,24 @@ func (b *Bucket) Change(c *limit.Change) int {
 		return 0
 	}
 	b.used = ch.used
-	b.remove(0, b.expired(ch.now))
+	b.removeLoans(0, b.countExpiredLoans(ch.now))
 	if len(ch.id) > 0 {
-		if i := find(b.loans, ch.id); i >= 0 {
+		if i := findLoan(b.loans, ch.id); i >= 0 {
 			ch.loan.ID = b.loans[i].ID
-			b.remove(i, i+1)
+			b.removeLoans(i, i+1)
 		} else {
 			ch.loan.ID = string(ch.id)
 		}
-		b.add(ch.loan)
+		b.insertLoan(ch.loan)
 	}
 	if n := len(b.loans); cap(b.loans) > 8 && n < cap(b.loans)/4 {
-		b.resize(2 * n)
+		b.reallocLoans(2 * n)
 	}
-	b.summarize()
+	b.updateCommonCapacity()
 	return 0
 }
 
-func (b *Bucket) remove(from, to int) {
+func (b *Bucket) removeLoans(from, to int) {
 	for i := from; i < to; i++ {
 		b.lent -= b.loans[i].Tokens()
 		b.idBytes -= len(b.loans[i].ID)
@@ -191,28 +191,28 @@ func (b *Bucket) remove(from, to int) {
 	b.loans = slices.Delete(b.loans, from, to)
 }
 
-func (b *Bucket) add(l Loan) {
+func (b *Bucket) insertLoan(l Loan) {
 	if len(b.loans) == cap(b.loans) {
-		b.resize(grown(len(b.loans)))
+		b.reallocLoans(nextSliceCapacity(len(b.loans)))
 	}
-	i, _ := slices.BinarySearchFunc(b.loans, l, compare)
+	i, _ := slices.BinarySearchFunc(b.loans, l, compareByExpiry)
 	b.loans = slices.Insert(b.loans, i, l)
 	b.lent += l.Tokens()
 	b.idBytes += len(l.ID)
 }
 
-// resize allocates exactly, because GrowBy must know the result.
-func (b *Bucket) resize(room int) { b.loans = append(make([]Loan, 0, room), b.loans...) }
+// reallocLoans allocates exactly, because GrowBy must know the result.
+func (b *Bucket) reallocLoans(capacity int) { b.loans = append(make([]Loan, 0, capacity), b.loans...) }
 
 // CopyTo is that of limit.Object.
 func (b *Bucket) CopyTo(dst limit.Object) {
 	to := dst.(*Bucket)
-	room := to.loans[:0]
-	if cap(room) < cap(b.loans) {
-		room = make([]Loan, 0, cap(b.loans))
+	buf := to.loans[:0]
+	if cap(buf) < cap(b.loans) {
+		buf = make([]Loan, 0, cap(b.loans))
 	}
 	*to = *b
-	to.loans = append(room, b.loans...)
+	to.loans = append(buf, b.loans...)
 }
 
 // Shift moves the bucket and the ends of its loans to another clock.
@@ -221,5 +221,5 @@ func (b *Bucket) Shift(bucket func(limit.Bucket) limit.Bucket, at func(int64) in
 	for i := range b.loans {
 		b.loans[i].Expiry = at(b.loans[i].Expiry)
 	}
-	slices.SortFunc(b.loans, compare) // ends before 1970 have become equal
+	slices.SortFunc(b.loans, compareByExpiry) // ends before 1970 have become equal
 }

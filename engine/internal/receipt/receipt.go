@@ -22,8 +22,8 @@ const KeyBytes = 16
 
 // NameOf returns the name for an ID under a key.
 func NameOf(key, id []byte) (n Name) {
-	var room [256]byte
-	text := binary.BigEndian.AppendUint16(room[:0], uint16(len(key)))
+	var buf [256]byte
+	text := binary.BigEndian.AppendUint16(buf[:0], uint16(len(key)))
 	sum := sha256.Sum256(append(append(text, key...), id...))
 	binary.BigEndian.PutUint16(n[:], slot.Of(key))
 	copy(n[2:KeyBytes], sum[:])

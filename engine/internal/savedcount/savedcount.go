@@ -33,9 +33,9 @@ type Count struct {
 	Usage
 }
 
-// appliesIn reports whether a key in window w has returned. The billing day or the zone may have changed while it was
+// appliesToWindow reports whether a key in window w has returned. The billing day or the zone may have changed while it was
 // away. But a count that has already moved to another day or zone must not count there again.
-func (c *Count) appliesIn(w grants.Window, now int64) bool {
+func (c *Count) appliesToWindow(w grants.Window, now int64) bool {
 	return c.In.Matches(w) || (!c.In.HasPeriodOf(c.Next) && c.In.CarriesInto(w, now))
 }
 
@@ -107,7 +107,7 @@ func (all Counts) Add(c Count) Counts {
 // Find returns what a key in window w has used at least.
 func (all Counts) Find(w grants.Window, now int64) (u Usage, found bool) {
 	for _, c := range all {
-		if c.appliesIn(w, now) {
+		if c.appliesToWindow(w, now) {
 			u = Usage{Allowance: c.Allowance, Used: max(u.Used, c.Used), Covered: max(u.Covered, c.Covered), Debt: max(u.Debt, c.Debt)}
 			found = true
 		}
@@ -117,13 +117,13 @@ func (all Counts) Find(w grants.Window, now int64) (u Usage, found bool) {
 
 // ContinueIn reports whether a counter in the window from began with all the counts that Find has for w.
 func (all Counts) ContinueIn(from, w grants.Window, now int64) bool {
-	return !slices.ContainsFunc(all, func(c Count) bool { return c.appliesIn(w, now) && !c.Next.Matches(from) })
+	return !slices.ContainsFunc(all, func(c Count) bool { return c.appliesToWindow(w, now) && !c.Next.Matches(from) })
 }
 
 // HandOver says that the counter in window w now has what Find has returned, so that a refund can lower it again.
 func (all Counts) HandOver(w grants.Window, now int64) Counts {
 	for i := range all {
-		if all[i].appliesIn(w, now) {
+		if all[i].appliesToWindow(w, now) {
 			all[i].Next = w
 		}
 	}

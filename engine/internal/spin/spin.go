@@ -23,18 +23,18 @@ type Mutex struct {
 
 // States of a Mutex. Only the first sleeper sets the last two, and only Unlock ends them.
 const (
-	free     uint32 = iota
-	held            // and Unlock has nothing else to do
-	awaited         // held, and Unlock wakes the first sleeper
-	promised        // held, and Unlock hands it to the first sleeper
+	free        uint32 = iota
+	held               // and Unlock has nothing else to do
+	heldWake           // held, and Unlock wakes the first sleeper
+	heldHandOff        // held, and Unlock hands it to the first sleeper
 )
 
 // A waiter polls the lock about every 100 processor cycles. The bounds are counts, because the engine has no clock.
 const (
 	// maxPolls takes about 100 µs at 2 GHz. A holder that needs longer has probably lost its processor.
 	maxPolls = 2000
-	// briefPolls come before the look at GOMAXPROCS, which takes the scheduler's lock.
-	briefPolls = 64
+	// pollsBeforeProcsCheck come before the look at GOMAXPROCS, which takes the scheduler's lock.
+	pollsBeforeProcsCheck = 64
 )
 
 // Lock waits for the lock. The uncontended path is inlined.
@@ -55,23 +55,23 @@ func (m *Mutex) Unlock() {
 }
 
 func (m *Mutex) lockSlow() {
-	if m.spin() {
+	if m.spinForLock() {
 		return
 	}
 	m.queue.Lock()
 	defer m.queue.Unlock()
-	if m.sleep(awaited) {
+	if m.lockOrSleep(heldWake) {
 		return
 	}
-	if m.spin() {
+	if m.spinForLock() {
 		return
 	}
-	m.sleep(promised)
+	m.lockOrSleep(heldHandOff)
 }
 
-// spin polls the lock, and reports whether it has taken it. It only reads until the lock is free, because a write would
+// spinForLock polls the lock, and reports whether it has taken it. It only reads until the lock is free, because a write would
 // take the cache line from the holder.
-func (m *Mutex) spin() (locked bool) {
+func (m *Mutex) spinForLock() (locked bool) {
 	if runtime.NumCPU() == 1 {
 		return false // the holder cannot run meanwhile
 	}
@@ -81,31 +81,31 @@ func (m *Mutex) spin() (locked bool) {
 			if m.TryLock() {
 				return true
 			}
-		case awaited, promised:
+		case heldWake, heldHandOff:
 			return false // somebody has spun in vain for this holder already
 		}
-		if poll == briefPolls && runtime.GOMAXPROCS(0) == 1 {
+		if poll == pollsBeforeProcsCheck && runtime.GOMAXPROCS(0) == 1 {
 			return false
 		}
-		_ = delay(uint64(poll))
+		_ = busyWait(uint64(poll))
 	}
 	return false
 }
 
-// delay takes about 100 cycles. Each multiplication waits for the last, which leaves most of the core to a sibling
+// busyWait takes about 100 cycles. Each multiplication waits for the last, which leaves most of the core to a sibling
 // hyperthread. The PAUSE instruction would too, but takes from 10 to 160 cycles, depending on the processor.
 //
 //go:noinline
-func delay(x uint64) uint64 {
+func busyWait(x uint64) uint64 {
 	for range 32 {
 		x *= x
 	}
 	return x
 }
 
-// sleep takes the lock if it is free. Otherwise it puts it into a state, awaited or promised, and sleeps until Unlock.
+// lockOrSleep takes the lock if it is free. Otherwise it puts it into a state, awaited or promised, and sleeps until Unlock.
 // It reports whether the caller has the lock.
-func (m *Mutex) sleep(state uint32) (locked bool) {
+func (m *Mutex) lockOrSleep(state uint32) (locked bool) {
 	m.gate.Lock()
 	defer m.gate.Unlock()
 	for !m.state.CompareAndSwap(held, state) {
@@ -114,14 +114,14 @@ func (m *Mutex) sleep(state uint32) (locked bool) {
 		}
 	}
 	m.gate.Lock()
-	return state == promised
+	return state == heldHandOff
 }
 
 func (m *Mutex) unlockSlow() {
 	switch m.state.Load() {
-	case awaited:
+	case heldWake:
 		m.state.Store(free)
-	case promised:
+	case heldHandOff:
 		m.state.Store(held)
 	default:
 		panic("spin: unlock of an unlocked mutex")

@@ -50,11 +50,11 @@ func TestASleeperIsOvertakenOnlyOnce(t *testing.T) {
 		defer m.Unlock()
 		order = append(order, "sleeper")
 	})
-	awaitState(&m, awaited)
+	awaitState(&m, heldWake)
 	// As if another goroutine had taken the lock between Unlock and the sleeper's waking.
 	m.state.Store(held)
 	m.gate.Unlock()
-	awaitState(&m, promised)
+	awaitState(&m, heldHandOff)
 	m.Unlock()
 	m.Lock()
 	order = append(order, "runner")

@@ -28,17 +28,17 @@ func Words(h uint64, words ...int64) uint64 {
 // hashBytes adds bytes to a hash, eight at a time.
 func hashBytes(h uint64, b []byte) uint64 {
 	for ; len(b) >= 8; b = b[8:] {
-		h = step(h, binary.LittleEndian.Uint64(b))
+		h = hashWord(h, binary.LittleEndian.Uint64(b))
 	}
 	last := uint64(len(b)) << 56
 	for i, c := range b {
 		last |= uint64(c) << (8 * i)
 	}
-	return step(h, last)
+	return hashWord(h, last)
 }
 
-// step multiplies to 128 bits and folds them, so that every bit affects all others.
-func step(h, x uint64) uint64 {
+// hashWord multiplies to 128 bits and folds them, so that every bit affects all others.
+func hashWord(h, x uint64) uint64 {
 	hi, lo := bits.Mul64(h^0x9e3779b97f4a7c15, x^0xd6e8feb86659fd93)
 	return hi ^ lo ^ bits.RotateLeft64(h, 29) + x
 }

@@ -17,12 +17,12 @@ import "unsafe"
 // They take at most 216 KiB, and 13.5 MiB in 64 stripes.
 const MaxKeys = 4096
 
-// An Add checks steps entries and forgets those whose window is over. So after maxHeld/steps calls each was
-// checked. An entry is either newer than that, or was within its window then. So if maxHeld are held, more
+// An Add checks steps entries and forgets those whose window is over. So after maxEntries/steps calls each was
+// checked. An entry is either newer than that, or was within its window then. So if maxEntries are held, more
 // than MaxKeys were within their windows.
 const (
-	steps   = 8
-	maxHeld = MaxKeys + MaxKeys/4
+	sweepSteps = 8
+	maxEntries = MaxKeys + MaxKeys/4
 )
 
 const minBuckets = 8 // a power of two, as every number of buckets
@@ -46,12 +46,12 @@ type entry struct {
 // is a hash of the key that clients cannot know. Its low bits differ within a stripe. With another period than
 // before, a key starts again.
 func (c *Counts) Add(id uint64, now, period, n int64) int64 {
-	fewest := c.sweep(now)
+	fewest := c.sweepExpired(now)
 	end := now - now%period + period
 	i := c.find(id)
 	if i < 0 {
-		if len(c.entries) == maxHeld {
-			c.drop(fewest)
+		if len(c.entries) == maxEntries {
+			c.removeEntry(fewest)
 		}
 		i = c.insert(id)
 	}
@@ -79,7 +79,7 @@ func (c *Counts) Get(id uint64, now, period int64) int64 {
 // Forget removes the count of a key, if there is one.
 func (c *Counts) Forget(id uint64) {
 	if i := c.find(id); i >= 0 {
-		c.drop(i)
+		c.removeEntry(i)
 	}
 	if len(c.entries) == 0 {
 		c.Reset()
@@ -97,20 +97,20 @@ func (c *Counts) Bytes() int {
 	return cap(c.entries)*int(unsafe.Sizeof(entry{})) + cap(c.buckets)*2
 }
 
-// sweep checks a few entries and removes those whose window is over. If there is none, it returns the one
+// sweepExpired checks a few entries and removes those whose window is over. If there is none, it returns the one
 // with the fewest refusals among them.
 //
 // The hand moves down, because drop fills a gap with the last entry, which was already checked in this round.
-func (c *Counts) sweep(now int64) (fewest int) {
+func (c *Counts) sweepExpired(now int64) (fewest int) {
 	fewest = -1
-	for range min(steps, len(c.entries)) {
+	for range min(sweepSteps, len(c.entries)) {
 		if c.hand == 0 || c.hand > len(c.entries) {
 			c.hand = len(c.entries)
 		}
 		c.hand--
 		e := &c.entries[c.hand]
 		if e.end <= now {
-			c.drop(c.hand)
+			c.removeEntry(c.hand)
 			fewest = -1 // it may have moved
 		} else if fewest < 0 || e.n < c.entries[fewest].n {
 			fewest = c.hand

@@ -190,8 +190,8 @@ func TestAFloodDoesNotHideWhoIsRefusedOften(t *testing.T) {
 			}
 		}
 	}
-	if c.Len() != maxHeld {
-		t.Errorf("%d keys held, want %d", c.Len(), maxHeld)
+	if c.Len() != maxEntries {
+		t.Errorf("%d keys held, want %d", c.Len(), maxEntries)
 	}
 	if err := c.check(); err != nil {
 		t.Error(err)
@@ -204,7 +204,7 @@ func TestMemoryIsBoundedAndGivenBack(t *testing.T) {
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	for s := range stripes {
-		for i := range uint64(2 * maxHeld) {
+		for i := range uint64(2 * maxEntries) {
 			stripes[s].Add(i, start, second, 1)
 		}
 	}
@@ -222,7 +222,7 @@ func TestMemoryIsBoundedAndGivenBack(t *testing.T) {
 	}
 
 	c := &stripes[0]
-	for range 2 * maxHeld / steps {
+	for range 2 * maxEntries / sweepSteps {
 		c.Add(1, start+second, second, 1)
 	}
 	if c.Len() != 1 || c.Bytes() > 1024 {

@@ -2,64 +2,64 @@ package strikes
 
 // This is our own hash table, because a map never becomes smaller and does not tell its size.
 
-// bucket returns the start of the chain for an id.
-func (c *Counts) bucket(id uint64) *uint16 { return &c.buckets[id&uint64(len(c.buckets)-1)] }
+// chainHead returns the start of the chain for an id.
+func (c *Counts) chainHead(id uint64) *uint16 { return &c.buckets[id&uint64(len(c.buckets)-1)] }
 
 // find returns the entry of an id, or −1.
 func (c *Counts) find(id uint64) int {
 	if len(c.buckets) == 0 {
 		return -1
 	}
-	i := int(*c.bucket(id)) - 1
+	i := int(*c.chainHead(id)) - 1
 	for i >= 0 && c.entries[i].id != id {
 		i = int(c.entries[i].next) - 1
 	}
 	return i
 }
 
-// insert adds an empty entry for an id that has none. There must be fewer than maxHeld.
+// insert adds an empty entry for an id that has none. There must be fewer than maxEntries.
 func (c *Counts) insert(id uint64) int {
 	if len(c.entries) == cap(c.entries) {
 		c.resize(max(minBuckets, 2*len(c.buckets)))
 	}
 	c.entries = append(c.entries, entry{id: id})
 	i := len(c.entries) - 1
-	c.link(i)
+	c.linkIntoChain(i)
 	return i
 }
 
-// link puts an entry at the front of its chain.
-func (c *Counts) link(i int) {
-	b := c.bucket(c.entries[i].id)
+// linkIntoChain puts an entry at the front of its chain.
+func (c *Counts) linkIntoChain(i int) {
+	b := c.chainHead(c.entries[i].id)
 	c.entries[i].next = *b
 	*b = uint16(i + 1)
 }
 
-// drop removes an entry and moves the last one into its place.
-func (c *Counts) drop(i int) {
-	*c.linkTo(i) = c.entries[i].next
+// removeEntry removes an entry and moves the last one into its place.
+func (c *Counts) removeEntry(i int) {
+	*c.findLinkTo(i) = c.entries[i].next
 	last := len(c.entries) - 1
 	if i != last {
-		*c.linkTo(last) = uint16(i + 1)
+		*c.findLinkTo(last) = uint16(i + 1)
 		c.entries[i] = c.entries[last]
 	}
 	c.entries = c.entries[:last]
 }
 
-// linkTo returns the link to an entry, which is in its bucket or in the entry before it.
-func (c *Counts) linkTo(i int) *uint16 {
-	l := c.bucket(c.entries[i].id)
+// findLinkTo returns the link to an entry, which is in its bucket or in the entry before it.
+func (c *Counts) findLinkTo(i int) *uint16 {
+	l := c.chainHead(c.entries[i].id)
 	for int(*l) != i+1 {
 		l = &c.entries[*l-1].next
 	}
 	return l
 }
 
-// resize builds the table again, with room for as many entries as buckets, but at most maxHeld.
+// resize builds the table again, with room for as many entries as buckets, but at most maxEntries.
 func (c *Counts) resize(buckets int) {
-	c.entries = append(make([]entry, 0, min(buckets, maxHeld)), c.entries...)
+	c.entries = append(make([]entry, 0, min(buckets, maxEntries)), c.entries...)
 	c.buckets = make([]uint16, buckets)
 	for i := range c.entries {
-		c.link(i)
+		c.linkIntoChain(i)
 	}
 }

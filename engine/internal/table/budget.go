@@ -27,10 +27,10 @@ func (b *Budget) SetMax(max int64) {
 // limit would leave none of them.
 func (b *Budget) Rebase() { b.base.Store(b.used.Load()) }
 
-// shiftBase moves the beginning of the steps of Above by n bytes, while more than the limit is in use.
-func (b *Budget) shiftBase(n int64) {
-	for most := b.max.Load(); most > 0 && b.used.Load() > most; {
-		if base := b.base.Load(); b.base.CompareAndSwap(base, max(base, most)+n) {
+// shiftHeadroomBase moves the beginning of the steps of Above by n bytes, while more than the limit is in use.
+func (b *Budget) shiftHeadroomBase(n int64) {
+	for maxBytes := b.max.Load(); maxBytes > 0 && b.used.Load() > maxBytes; {
+		if base := b.base.Load(); b.base.CompareAndSwap(base, max(base, maxBytes)+n) {
 			return
 		}
 	}
@@ -43,19 +43,19 @@ func (b *Budget) Settle() {
 	}
 }
 
-// minStep is enough for a new table and its first pages in each of 64 stripes, bytes.
-const minStep = 512 << 10
+// minHeadroomStep is enough for a new table and its first pages in each of 64 stripes, bytes.
+const minHeadroomStep = 512 << 10
 
 // Above returns by how many bytes so many steps exceed the limit. A step is a sixteenth of it.
 func (b *Budget) Above(steps int64) int64 {
-	most := b.max.Load()
-	return max(0, b.base.Load()-most) + steps*max(most/16, minStep)
+	maxBytes := b.max.Load()
+	return max(0, b.base.Load()-maxBytes) + steps*max(maxBytes/16, minHeadroomStep)
 }
 
 // Fits reports whether n more bytes would exceed the limit by at most headroom. 0 bytes always fit.
 func (b *Budget) Fits(n, headroom int64) bool {
-	most := b.max.Load()
-	return n == 0 || most == 0 || n-headroom <= most-b.used.Load()
+	maxBytes := b.max.Load()
+	return n == 0 || maxBytes == 0 || n-headroom <= maxBytes-b.used.Load()
 }
 
 // Max is the limit in bytes, or 0.
@@ -90,58 +90,58 @@ func (b *Budget) Force(n int64) { b.used.Add(n) }
 // Release returns n bytes.
 func (b *Budget) Release(n int64) { b.used.Add(-n) }
 
-// account is the share of one table in a budget, so that a table can be closed as a whole. One goroutine at a
+// memAccount is the share of one table in a budget, so that a table can be closed as a whole. One goroutine at a
 // time uses it, like its table.
-type account struct {
-	budget   *Budget
-	bytes    int64
-	short    int64 // how many bytes the budget lacked at its last refusal
-	headroom int64 // how many bytes above the limit it may take
-	force    bool  // the limit does not apply
-	spares   bool  // Options.SparesReserve
-	closed   bool  // everything was returned, and nothing counts any more
+type memAccount struct {
+	budget        *Budget
+	bytes         int64
+	shortfall     int64 // how many bytes the budget lacked at its last refusal
+	headroom      int64 // how many bytes above the limit it may take
+	force         bool  // the limit does not apply
+	sparesReserve bool  // Options.SparesReserve
+	closed        bool  // everything was returned, and nothing counts any more
 }
 
-// take reserves n bytes if the budget has them.
-func (a *account) take(n int) bool {
+// tryReserve reserves n bytes if the budget has them.
+func (a *memAccount) tryReserve(n int) bool {
 	if a.force || a.closed {
-		a.must(n)
+		a.forceReserve(n)
 		return true
 	}
 	if !a.budget.reserve(int64(n), a.headroom) {
 		// Others may have returned something since.
-		a.short = max(1, int64(n)-a.headroom-(a.budget.Max()-a.budget.Used()))
+		a.shortfall = max(1, int64(n)-a.headroom-(a.budget.Max()-a.budget.Used()))
 		return false
 	}
 	a.bytes += int64(n)
 	return true
 }
 
-// must reserves n bytes, even above the limit.
-func (a *account) must(n int) {
+// forceReserve reserves n bytes, even above the limit.
+func (a *memAccount) forceReserve(n int) {
 	if a.closed || n == 0 { // each record without an object asks for 0, and all processors share the budget's cache line
 		return
 	}
 	a.budget.Force(int64(n))
-	if a.spares {
-		a.budget.shiftBase(int64(n))
+	if a.sparesReserve {
+		a.budget.shiftHeadroomBase(int64(n))
 	}
 	a.bytes += int64(n)
 }
 
-// give returns n bytes.
-func (a *account) give(n int) {
+// release returns n bytes.
+func (a *memAccount) release(n int) {
 	if a.closed {
 		return
 	}
-	if a.spares {
-		a.budget.shiftBase(-int64(n))
+	if a.sparesReserve {
+		a.budget.shiftHeadroomBase(-int64(n))
 	}
 	a.budget.Release(int64(n))
 	a.bytes -= int64(n)
 }
 
-func (a *account) close() {
-	a.give(int(a.bytes))
+func (a *memAccount) close() {
+	a.release(int(a.bytes))
 	a.closed = true
 }

@@ -22,12 +22,12 @@ func (t *Table) check() error {
 	}
 	var count [maxClasses]uint32
 	flagged := map[uint8]int{}
-	unlisted, all := map[uint8]map[Ref]bool{}, refs(&t.dirt.refs)
-	unlisted[t.dirt.cur], unlisted[t.dirt.old] = set(all), set(refs(&t.dirt.pending.refs))
-	if len(all) < t.dirt.prune {
-		return fmt.Errorf("%d refs to prune of %d", t.dirt.prune, len(all))
+	unlisted, all := map[uint8]map[Ref]bool{}, refs(&t.dirty.refs)
+	unlisted[t.dirty.cur], unlisted[t.dirty.old] = set(all), set(refs(&t.dirty.pending.refs))
+	if len(all) < t.dirty.prune {
+		return fmt.Errorf("%d refs to prune of %d", t.dirty.prune, len(all))
 	}
-	ahead, behind := set(all[:t.dirt.prune]), set(all[t.dirt.prune:])
+	ahead, behind := set(all[:t.dirty.prune]), set(all[t.dirty.prune:])
 	for i := 1; i < len(t.slab.pages); i++ {
 		p := &t.slab.pages[i]
 		if (p.data == nil) != unused[uint32(i)] {
@@ -38,11 +38,11 @@ func (t *Table) check() error {
 		}
 		bytes += len(p.data)
 		count[p.class]++
-		if t.slab.least > p.least {
-			return fmt.Errorf("page %d: least %d below the table's %d", i, p.least, t.slab.least)
+		if t.slab.minExpiry > p.minExpiry {
+			return fmt.Errorf("page %d: least %d below the table's %d", i, p.minExpiry, t.slab.minExpiry)
 		}
 		used := 0
-		for at := 0; at < int(p.carved)*p.size(); at += p.size() {
+		for at := 0; at < int(p.carved)*p.slotSize(); at += p.slotSize() {
 			rec, ref := p.data[at:], Ref(i<<refBits|at/slotUnit)
 			flagged[rec[offFlags]&3]++
 			for flag, listed := range unlisted {
@@ -50,7 +50,7 @@ func (t *Table) check() error {
 					return fmt.Errorf("%x is flagged %d and not listed", ref, flag)
 				}
 			}
-			if d := &t.dirt; rec[offFlags]&d.cur != 0 {
+			if d := &t.dirty; rec[offFlags]&d.cur != 0 {
 				if done := rec[offFlags]&flagRound == d.round; (done && !behind[ref]) || (!done && (behind[ref] || !ahead[ref])) {
 					return fmt.Errorf("%x stands on the wrong side of the round's end", ref)
 				}
@@ -62,18 +62,18 @@ func (t *Table) check() error {
 			if f := &t.frozen; rec[offFlags]&flagFrozen != f.seen && (!f.on || i < f.page || (i == f.page && at < f.slot)) {
 				return fmt.Errorf("%x is not seen, and no walk will come to it", ref)
 			}
-			users[limitOf(rec)]++
+			users[limitIDOf(rec)]++
 			var v limit.Value
-			t.read(rec, &v)
+			t.readValue(rec, &v)
 			if holdsObject(v.Kind) {
 				objects++
 				bytes += v.Object.Bytes()
 			}
-			if v.Expiry() < p.least {
-				return fmt.Errorf("page %d: a record expires at %d, before least %d", i, v.Expiry(), p.least)
+			if v.Expiry() < p.minExpiry {
+				return fmt.Errorf("page %d: a record expires at %d, before least %d", i, v.Expiry(), p.minExpiry)
 			}
 			f := uint32(t.hash(keyOf(rec)))
-			if !indexed[entry(f, ref)] {
+			if !indexed[packIndexEntry(f, ref)] {
 				return fmt.Errorf("record %x, key %q is not in the index", ref, keyOf(rec))
 			}
 		}
@@ -88,18 +88,18 @@ func (t *Table) check() error {
 	if count != t.slab.count {
 		return fmt.Errorf("pages by class: %v, counted %v", count, t.slab.count)
 	}
-	for c := range t.slab.room {
+	for c := range t.slab.partial {
 		prev, linked := uint32(0), 0
-		for i := t.slab.room[c]; i != 0; i = t.slab.pages[i].next {
+		for i := t.slab.partial[c]; i != 0; i = t.slab.pages[i].next {
 			p := &t.slab.pages[i]
-			if int(p.class) != c || !p.hasRoom() || (prev != 0 && p.prev != prev) {
+			if int(p.class) != c || !p.hasFreeSlot() || (prev != 0 && p.prev != prev) {
 				return fmt.Errorf("page %d is wrongly in the list of class %d", i, c)
 			}
 			prev = i
 			linked++
 		}
 		for i := range t.slab.pages {
-			if p := &t.slab.pages[i]; p.data != nil && int(p.class) == c && p.hasRoom() {
+			if p := &t.slab.pages[i]; p.data != nil && int(p.class) == c && p.hasFreeSlot() {
 				linked--
 			}
 		}
@@ -122,7 +122,7 @@ func (t *Table) check() error {
 		bytes += len(s)
 	}
 	listed := map[uint8]int{}
-	for flag, l := range map[uint8]*refList{t.dirt.cur: &t.dirt.refs, t.dirt.old: &t.dirt.pending.refs} {
+	for flag, l := range map[uint8]*refList{t.dirty.cur: &t.dirty.refs, t.dirty.old: &t.dirty.pending.refs} {
 		for c := l.head; c != nil; c = c.next {
 			bytes += refChunkBytes
 			listed[flag] += int(c.end - c.from)
@@ -134,9 +134,9 @@ func (t *Table) check() error {
 			return fmt.Errorf("%d slots flagged %d, but %d refs listed", f, flag, l.n)
 		}
 	}
-	for _, l := range []*recordLog{&t.dirt.dead, &t.dirt.pending.dead, &t.dirt.pending.saved, &t.frozen.saved} {
+	for _, l := range []*recordQueue{&t.dirty.dead, &t.dirty.pending.dead, &t.dirty.pending.saved, &t.frozen.saved} {
 		for c := l.head; c != nil; c = c.next {
-			bytes += cap(c.data) + logChunkBytes - logChunkRoom
+			bytes += cap(c.data) + logChunkBytes - logChunkCapacity
 		}
 	}
 	if int64(bytes) != t.acct.bytes {
@@ -161,16 +161,16 @@ func set(refs []Ref) map[Ref]bool {
 }
 
 // check compares with the users that the records make, and returns the bytes.
-func (l *limits) check(users map[uint32]uint32) (bytes int, err error) {
+func (l *limitInterner) check(users map[uint32]uint32) (bytes int, err error) {
 	gaps := map[uint32]bool{}
-	for _, n := range l.gaps {
+	for _, n := range l.freedChunks {
 		gaps[n] = true
 	}
-	if len(gaps) != len(l.gaps) {
-		return 0, fmt.Errorf("a chunk's number is free twice: %v", l.gaps)
+	if len(gaps) != len(l.freedChunks) {
+		return 0, fmt.Errorf("a chunk's number is free twice: %v", l.freedChunks)
 	}
 	room := map[uint32]bool{}
-	for n, prev := l.room, uint32(0); n != 0; prev, n = n, l.chunks[n-1].next {
+	for n, prev := l.partial, uint32(0); n != 0; prev, n = n, l.chunks[n-1].next {
 		if room[n] || l.chunks[n-1].prev != prev {
 			return 0, fmt.Errorf("chunk %d is wrongly in the list", n-1)
 		}
@@ -185,14 +185,14 @@ func (l *limits) check(users map[uint32]uint32) (bytes int, err error) {
 		}
 		bytes += chunkBytes
 		free, used := map[int]bool{}, 0
-		for j := int(c.free); j != 0; j = int(c.after[j-1]) {
+		for j := int(c.free); j != 0; j = int(c.nextFree[j-1]) {
 			if free[j-1] {
 				return 0, fmt.Errorf("chunk %d: its free places are a ring", i)
 			}
 			free[j-1] = true
 		}
-		for j, n := range c.users {
-			k := uint32(i*limitChunk + j)
+		for j, n := range c.refCounts {
+			k := uint32(i*limitsPerChunk + j)
 			if n != users[k] {
 				return 0, fmt.Errorf("limit %d has %d users, it says %d", k, users[k], n)
 			}
@@ -204,14 +204,14 @@ func (l *limits) check(users map[uint32]uint32) (bytes int, err error) {
 			}
 		}
 		n := uint32(i) + 1
-		if used != int(c.used) || (used == 0) != (l.empty == n) || room[n] != (used > 0 && used < limitChunk) {
+		if used != int(c.used) || (used == 0) != (l.empty == n) || room[n] != (used > 0 && used < limitsPerChunk) {
 			return 0, fmt.Errorf("chunk %d: %d used, it says %d; empty %d, in the list: %v", i, used, c.used, l.empty, room[n])
 		}
 	}
 	if len(users) != l.used {
 		return 0, fmt.Errorf("%d limits in use, counted %d", len(users), l.used)
 	}
-	if l.used > 0 && l.chunks[l.last/limitChunk] == nil {
+	if l.used > 0 && l.chunks[l.last/limitsPerChunk] == nil {
 		return 0, fmt.Errorf("the limit used last, %d, is not there", l.last)
 	}
 	if l.index != nil {
@@ -223,7 +223,7 @@ func (l *limits) check(users map[uint32]uint32) (bytes int, err error) {
 	} else if len(l.chunks) > 1 {
 		return 0, fmt.Errorf("%d chunks without an index", len(l.chunks))
 	}
-	return bytes + cap(l.chunks)*pointerBytes + cap(l.gaps)*4, nil
+	return bytes + cap(l.chunks)*pointerBytes + cap(l.freedChunks)*4, nil
 }
 
 // check returns all entries.
@@ -257,14 +257,14 @@ func (x *index) check() (map[uint64]bool, error) {
 			}
 			for l := range c.lines {
 				ended := false
-				for i, e := range c.line(l) {
+				for i, e := range c.lineAt(l) {
 					if e == 0 {
 						ended = true
 						continue
 					}
 					count++
 					at, place, ok := c.find(e)
-					if ended || !ok || at != l || place != i || all[e] || x.first(uint32(e>>32)) != s {
+					if ended || !ok || at != l || place != i || all[e] || x.segmentFor(uint32(e>>32)) != s {
 						return nil, fmt.Errorf("entry %x is lost", e)
 					}
 					all[e] = true

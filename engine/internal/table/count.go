@@ -10,22 +10,22 @@ import (
 // would hold the stripe's lock against decisions.
 func (t *Table) Persistent() int { return t.persistent }
 
-// countPersistent is called with -1 before a record's expiry changes or it is freed, and with +1 after it is
+// adjustPersistentCount is called with -1 before a record's expiry changes or it is freed, and with +1 after it is
 // written. It is small enough to be inlined, so limits pay only for the test of their kind.
-func (t *Table) countPersistent(rec []byte, delta int) {
+func (t *Table) adjustPersistentCount(rec []byte, delta int) {
 	if k := limit.Kind(rec[offKind]); k == limit.KindNumber || k == limit.KindData || k == limit.KindLayers {
-		t.countValue(rec, delta)
+		t.adjustValueCounts(rec, delta)
 	}
 }
 
-func (t *Table) countValue(rec []byte, delta int) {
+func (t *Table) adjustValueCounts(rec []byte, delta int) {
 	if t.countObject != nil && holdsObject(kindOf(rec)) {
 		t.countObject(keyOf(rec), t.objectOf(rec), int32(delta))
 	}
 	if kindOf(rec) == limit.KindLayers {
 		return
 	}
-	until := word(rec, 0)
+	until := stateWord(rec, 0)
 	if kindOf(rec) == limit.KindData {
 		until = t.objectOf(rec).Until(limit.Params{})
 	}
@@ -39,22 +39,22 @@ func (t *Table) countValue(rec []byte, delta int) {
 func (t *Table) CountLive(now int64) (live int) {
 	for i := range t.slab.pages {
 		p := &t.slab.pages[i]
-		if p.least > now {
+		if p.minExpiry > now {
 			live += int(p.used)
 			continue
 		}
-		least := int64(math.MaxInt64)
-		for at := 0; at < int(p.carved)*p.size(); at += p.size() {
+		minExpiry := int64(math.MaxInt64)
+		for at := 0; at < int(p.carved)*p.slotSize(); at += p.slotSize() {
 			if rec := p.data[at:]; kindOf(rec) != limit.None {
-				t.read(rec, &t.value)
+				t.readValue(rec, &t.value)
 				expiry := t.value.Expiry()
-				least = min(least, expiry)
+				minExpiry = min(minExpiry, expiry)
 				if expiry > now {
 					live++
 				}
 			}
 		}
-		p.least = least // never less than before, so that of the slab stays a lower bound
+		p.minExpiry = minExpiry // never less than before, so that of the slab stays a lower bound
 	}
 	t.value = limit.Value{}
 	return live
@@ -66,16 +66,16 @@ func (t *Table) NthLive(now int64, n int) []byte {
 	var v limit.Value
 	for i := range t.slab.pages {
 		p := &t.slab.pages[i]
-		if p.least > now && n >= int(p.used) {
+		if p.minExpiry > now && n >= int(p.used) {
 			n -= int(p.used)
 			continue
 		}
-		for at := 0; at < int(p.carved)*p.size(); at += p.size() {
+		for at := 0; at < int(p.carved)*p.slotSize(); at += p.slotSize() {
 			rec := p.data[at:]
 			if kindOf(rec) == limit.None {
 				continue
 			}
-			t.read(rec, &v)
+			t.readValue(rec, &v)
 			if v.Expiry() > now {
 				n--
 				if n < 0 {

@@ -32,22 +32,22 @@ const (
 	pruneSteps = 4
 )
 
-// dirt records the changes of a table.
-type dirt struct {
+// dirtyTracker records the changes of a table.
+type dirtyTracker struct {
 	track   bool
-	acct    *account
+	acct    *memAccount
 	cur     uint8 // the current parity's flag
 	old     uint8 // the pending parity's flag
 	refs    refList
-	round   uint8     // value of flagRound for slots that this round has passed, and for new ones; between rounds, for all slots in the list
-	prune   int       // refs at the front of the list that this round must still prune
-	dead    recordLog // tombstones: keys
+	round   uint8       // value of flagRound for slots that this round has passed, and for new ones; between rounds, for all slots in the list
+	prune   int         // refs at the front of the list that this round must still prune
+	dead    recordQueue // tombstones: keys
 	pending struct {
 		refs  refList
-		dead  recordLog
-		saved recordLog // pre-images: keys and values
-		page  uint32    // where the drain continues before it takes the next ref; 0: nowhere
-		slot  int       // … bytes
+		dead  recordQueue
+		saved recordQueue // pre-images: keys and values
+		page  uint32      // where the drain continues before it takes the next ref; 0: nowhere
+		slot  int         // … bytes
 
 		patches patches
 	}
@@ -57,15 +57,15 @@ type dirt struct {
 	patches  patches
 }
 
-func (d *dirt) init(a *account, track bool) {
-	*d = dirt{acct: a, track: track, cur: flagListed, old: flagListed << 1}
+func (d *dirtyTracker) init(a *memAccount, track bool) {
+	*d = dirtyTracker{acct: a, track: track, cur: flagListed, old: flagListed << 1}
 }
 
-// touch must be called before any change of a record.
-func (t *Table) touch(ref Ref, rec []byte) {
-	d := &t.dirt
+// beforeWrite must be called before any change of a record.
+func (t *Table) beforeWrite(ref Ref, rec []byte) {
+	d := &t.dirty
 	if t.frozen.on && rec[offFlags]&flagFrozen != t.frozen.seen {
-		t.keep(rec)
+		t.saveForSnapshot(rec)
 	}
 	flags := rec[offFlags]
 	switch {
@@ -75,7 +75,7 @@ func (t *Table) touch(ref Ref, rec []byte) {
 		rec[offFlags] = flags | flagPersisted
 		return
 	case flags&d.old != 0:
-		t.save(rec)
+		t.savePreImage(rec)
 		flags = rec[offFlags]
 	}
 	if flags&d.cur == 0 {
@@ -84,12 +84,12 @@ func (t *Table) touch(ref Ref, rec []byte) {
 	}
 }
 
-// prune takes a few refs from the front of the current list, if that is too long, and puts the useful ones
+// pruneDirtyList takes a few refs from the front of the current list, if that is too long, and puts the useful ones
 // back at its end. A round over the whole list takes many calls. flagRound of a slot says on which side of
 // the round's end its ref is, so that the first of two equal refs is dropped. A free slot loses its flag with
 // its ref.
-func (t *Table) prune() {
-	d := &t.dirt
+func (t *Table) pruneDirtyList() {
+	d := &t.dirty
 	if d.prune == 0 {
 		if d.refs.n <= 2*t.n+pruneSlack {
 			return
@@ -100,7 +100,7 @@ func (t *Table) prune() {
 	for range min(d.prune, pruneSteps) {
 		d.prune--
 		ref := d.refs.pop(d.acct)
-		rec, ok := t.slab.record(ref)
+		rec, ok := t.slab.slotIfValid(ref)
 		switch {
 		case !ok || rec[offFlags]&d.cur == 0 || rec[offFlags]&flagRound == d.round:
 			// Its page was freed, or the ref is in the list again.
@@ -113,49 +113,51 @@ func (t *Table) prune() {
 	}
 }
 
-// save saves the current value of a pending record for the drain.
-func (t *Table) save(rec []byte) {
-	d := &t.dirt
-	if patch := t.drainPatch(rec); patch != nil {
+// savePreImage saves the current value of a pending record for the drain.
+func (t *Table) savePreImage(rec []byte) {
+	d := &t.dirty
+	if patch := t.takePendingPatch(rec); patch != nil {
 		d.pending.saved.push(d.acct, keyOf(rec), patch)
 	} else {
 		var v limit.Value
-		t.read(rec, &v)
+		t.readValue(rec, &v)
 		d.buf = d.pending.saved.pushValue(d.acct, keyOf(rec), &v, d.buf)
 	}
 	rec[offFlags] = rec[offFlags]&^d.old | flagPersisted
 }
 
-// bury must be called before a record is freed. With tombstone, somebody who knows the record must hear of
+// beforeFree must be called before a record is freed. With tombstone, somebody who knows the record must hear of
 // it.
-func (t *Table) bury(rec []byte, tombstone bool) {
-	d := &t.dirt
+func (t *Table) beforeFree(rec []byte, tombstone bool) {
+	d := &t.dirty
 	if t.frozen.on && rec[offFlags]&flagFrozen != t.frozen.seen {
-		t.keep(rec)
+		t.saveForSnapshot(rec)
 	}
 	if !d.track {
 		return
 	}
 	if rec[offFlags]&d.old != 0 {
-		t.save(rec)
+		t.savePreImage(rec)
 	}
 	if tombstone && rec[offFlags]&flagPersisted != 0 {
 		d.dead.push(d.acct, keyOf(rec), nil)
 	}
 }
 
-// fresh returns the flags for a new record in a slot.
-func (t *Table) fresh(flags uint8) uint8 { return flags&(t.dirt.cur|flagRound) | t.frozen.seen }
+// newRecordFlags returns the flags for a new record in a slot.
+func (t *Table) newRecordFlags(flags uint8) uint8 {
+	return flags&(t.dirty.cur|flagRound) | t.frozen.seen
+}
 
 // Cut makes everything that has changed since the last Cut pending. The drain that follows shows it as it is
 // now. Cut takes the same short time however much there is. The last drain must have ended.
 func (t *Table) Cut() {
-	d := &t.dirt
+	d := &t.dirty
 	if d.pendingLen() > 0 {
 		panic("table: Cut before the last one was drained")
 	}
 	d.pending.refs, d.refs, d.prune = d.refs, refList{}, 0
-	d.pending.dead, d.dead = d.dead, recordLog{}
+	d.pending.dead, d.dead = d.dead, recordQueue{}
 	d.pending.patches, d.patches = d.patches, nil
 	d.pending.page = 0
 	d.cur, d.old = d.old, d.cur
@@ -163,12 +165,12 @@ func (t *Table) Cut() {
 
 // Dirty is the number of changes since the last Cut, roughly that of changed and deleted keys. It is 0 only
 // if there are none. Keys that have come and gone may count, but hardly more of them than there are records.
-func (t *Table) Dirty() int { return t.dirt.refs.n + t.dirt.dead.n }
+func (t *Table) Dirty() int { return t.dirty.refs.n + t.dirty.dead.n }
 
 // Pending is how many visits DrainSome must still make.
-func (t *Table) Pending() int { return t.dirt.pendingLen() }
+func (t *Table) Pending() int { return t.dirty.pendingLen() }
 
-func (d *dirt) pendingLen() int {
+func (d *dirtyTracker) pendingLen() int {
 	return d.pending.refs.n + d.pending.dead.n + d.pending.saved.n
 }
 
@@ -180,7 +182,7 @@ func (d *dirt) pendingLen() int {
 // A key may be passed to del and then to one of the others, if it has come back. put and saved get each key
 // at most once. Keys and values are valid only during the call, and the callbacks must not use the table.
 func (t *Table) DrainSome(n int, put func(key []byte, v *limit.Value), saved func(key, value []byte), del func(key []byte)) (more bool) {
-	d := &t.dirt
+	d := &t.dirty
 	p := &d.pending
 	v := &t.value
 	for ; n > 0; n-- {
@@ -188,12 +190,12 @@ func (t *Table) DrainSome(n int, put func(key []byte, v *limit.Value), saved fun
 		case p.dead.n > 0:
 			key, _ := p.dead.peek()
 			del(key)
-			p.dead.drop(d.acct)
+			p.dead.dropOldest(d.acct)
 		case p.saved.n > 0:
-			p.saved.show(put, saved)
-			p.saved.drop(d.acct)
+			p.saved.visitOldest(put, saved)
+			p.saved.dropOldest(d.acct)
 		case p.refs.n > 0:
-			rec := t.nextPending()
+			rec := t.nextPendingSlot()
 			if rec == nil {
 				continue
 			}
@@ -202,11 +204,11 @@ func (t *Table) DrainSome(n int, put func(key []byte, v *limit.Value), saved fun
 				continue
 			}
 			rec[offFlags] |= flagPersisted
-			if patch := t.drainPatch(rec); patch != nil {
+			if patch := t.takePendingPatch(rec); patch != nil {
 				saved(keyOf(rec), patch)
 				continue
 			}
-			t.read(rec, v)
+			t.readValue(rec, v)
 			put(keyOf(rec), v)
 		default:
 			*v = limit.Value{}
@@ -221,17 +223,17 @@ func (t *Table) DrainSome(n int, put func(key []byte, v *limit.Value), saved fun
 // instead.
 const drainGap = 8
 
-// nextPending returns the next pending slot, or nil if the next ref leads to none. From one slot it continues
+// nextPendingSlot returns the next pending slot, or nil if the next ref leads to none. From one slot it continues
 // with the following ones of the page. If many records have changed, this reads memory in order, whereas the
 // list is in order of time, and each ref would miss the cache. The refs of those slots come later and lead to
 // nothing. So when the list is empty, nothing is pending.
-func (t *Table) nextPending() []byte {
-	d := &t.dirt
+func (t *Table) nextPendingSlot() []byte {
+	d := &t.dirty
 	p := &d.pending
 	if p.page != 0 {
 		// The page may have been freed and reused for another size.
 		page := &t.slab.pages[p.page]
-		size := page.size()
+		size := page.slotSize()
 		at := (p.slot + size - 1) / size * size
 		for end := min(int(page.carved)*size, at+drainGap*size); at < end; at += size {
 			if page.data[at+offFlags]&d.old != 0 {
@@ -242,11 +244,11 @@ func (t *Table) nextPending() []byte {
 		p.page = 0
 	}
 	ref := p.refs.pop(d.acct)
-	rec, ok := t.slab.record(ref)
+	rec, ok := t.slab.slotIfValid(ref)
 	if !ok || rec[offFlags]&d.old == 0 {
 		return nil
 	}
 	p.page = uint32(ref >> refBits)
-	p.slot = int(ref&offsetMask)*slotUnit + t.slab.pages[p.page].size()
+	p.slot = int(ref&offsetMask)*slotUnit + t.slab.pages[p.page].slotSize()
 	return rec
 }

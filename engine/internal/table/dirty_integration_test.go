@@ -69,7 +69,7 @@ func TestPrunedListLosesNothing(t *testing.T) {
 		// for what is there.
 		steps := rnd.IntN(3000)
 		for i := range steps {
-			if tab.dirt.prune > 0 {
+			if tab.dirty.prune > 0 {
 				pruned++
 			}
 			k := key()
@@ -85,7 +85,7 @@ func TestPrunedListLosesNothing(t *testing.T) {
 			live[string(k)] = at
 		}
 		mustCheck(t, tab)
-		if tab.dirt.prune > 0 {
+		if tab.dirty.prune > 0 {
 			cutInRound++
 		}
 		tab.Cut()

@@ -24,12 +24,12 @@ const refChunkBytes = 1024 // a size of the allocator
 
 var refChunks = sync.Pool{New: func() any { return new(refChunk) }}
 
-func (l *refList) push(a *account, r Ref) {
+func (l *refList) push(a *memAccount, r Ref) {
 	c := l.tail
 	if c == nil || int(c.end) == len(c.refs) {
 		c = refChunks.Get().(*refChunk)
 		c.next, c.from, c.end = nil, 0, 0
-		a.must(refChunkBytes)
+		a.forceReserve(refChunkBytes)
 		if l.tail == nil {
 			l.head = c
 		} else {
@@ -42,7 +42,7 @@ func (l *refList) push(a *account, r Ref) {
 	l.n++
 }
 
-func (l *refList) pop(a *account) Ref {
+func (l *refList) pop(a *memAccount) Ref {
 	c := l.head
 	r := c.refs[c.from]
 	c.from++
@@ -53,14 +53,14 @@ func (l *refList) pop(a *account) Ref {
 			l.tail = nil
 		}
 		refChunks.Put(c)
-		a.give(refChunkBytes)
+		a.release(refChunkBytes)
 	}
 	return r
 }
 
-// recordLog is a queue of keys, each with a value, encoded in chunks: length of the key, key, length of the
+// recordQueue is a queue of keys, each with a value, encoded in chunks: length of the key, key, length of the
 // value, value.
-type recordLog struct {
+type recordQueue struct {
 	n          int
 	head, tail *logChunk
 }
@@ -73,34 +73,34 @@ type logChunk struct {
 }
 
 const (
-	logChunkRoom  = 4 << 10
-	logChunkBytes = logChunkRoom + int(unsafe.Sizeof(logChunk{}))
+	logChunkCapacity = 4 << 10
+	logChunkBytes    = logChunkCapacity + int(unsafe.Sizeof(logChunk{}))
 )
 
-var logChunks = sync.Pool{New: func() any { return &logChunk{data: make([]byte, 0, logChunkRoom)} }}
+var logChunks = sync.Pool{New: func() any { return &logChunk{data: make([]byte, 0, logChunkCapacity)} }}
 
-func (l *recordLog) push(a *account, key, value []byte) {
+func (l *recordQueue) push(a *memAccount, key, value []byte) {
 	need := len(key) + len(value) + 2*binary.MaxVarintLen32
 	c := l.tail
 	if c == nil || len(c.data)+need > cap(c.data) {
-		if need <= logChunkRoom {
+		if need <= logChunkCapacity {
 			c = logChunks.Get().(*logChunk)
 			c.next, c.from, c.data = nil, 0, c.data[:0]
 		} else {
 			c = &logChunk{data: make([]byte, 0, need)}
 		}
-		l.add(a, c)
+		l.appendChunk(a, c)
 	}
-	l.write(c, key, value)
+	l.writeEntry(c, key, value)
 }
 
 // pushValue adds a key with its current value. It uses buf, and returns it for reuse.
-func (l *recordLog) pushValue(a *account, key []byte, v *limit.Value, buf []byte) []byte {
+func (l *recordQueue) pushValue(a *memAccount, key []byte, v *limit.Value, buf []byte) []byte {
 	if shared, ok := v.Share(); ok {
 		c := &logChunk{data: make([]byte, 0, len(key)+2*binary.MaxVarintLen32), shared: new(limit.Value)} // no room for another key
 		*c.shared = shared
-		l.add(a, c)
-		l.write(c, key, nil)
+		l.appendChunk(a, c)
+		l.writeEntry(c, key, nil)
 		return buf
 	}
 	buf = limit.AppendValue(buf[:0], v)
@@ -111,8 +111,8 @@ func (l *recordLog) pushValue(a *account, key []byte, v *limit.Value, buf []byte
 	return buf
 }
 
-func (l *recordLog) add(a *account, c *logChunk) {
-	a.must(cap(c.data) + logChunkBytes - logChunkRoom)
+func (l *recordQueue) appendChunk(a *memAccount, c *logChunk) {
+	a.forceReserve(cap(c.data) + logChunkBytes - logChunkCapacity)
 	if l.tail == nil {
 		l.head = c
 	} else {
@@ -121,7 +121,7 @@ func (l *recordLog) add(a *account, c *logChunk) {
 	l.tail = c
 }
 
-func (l *recordLog) write(c *logChunk, key, value []byte) {
+func (l *recordQueue) writeEntry(c *logChunk, key, value []byte) {
 	c.data = binary.AppendUvarint(c.data, uint64(len(key)))
 	c.data = append(c.data, key...)
 	c.data = binary.AppendUvarint(c.data, uint64(len(value)))
@@ -130,14 +130,14 @@ func (l *recordLog) write(c *logChunk, key, value []byte) {
 }
 
 // peek returns the oldest entry. It is valid until drop.
-func (l *recordLog) peek() (key, value []byte) {
-	key, at := l.head.field(l.head.from)
-	value, _ = l.head.field(at)
+func (l *recordQueue) peek() (key, value []byte) {
+	key, at := l.head.readField(l.head.from)
+	value, _ = l.head.readField(at)
 	return key, value
 }
 
-// show passes the oldest entry to saved, or to put if its value is shared.
-func (l *recordLog) show(put func(key []byte, v *limit.Value), saved func(key, value []byte)) {
+// visitOldest passes the oldest entry to saved, or to put if its value is shared.
+func (l *recordQueue) visitOldest(put func(key []byte, v *limit.Value), saved func(key, value []byte)) {
 	key, value := l.peek()
 	if v := l.head.shared; v != nil {
 		put(key, v)
@@ -146,26 +146,26 @@ func (l *recordLog) show(put func(key []byte, v *limit.Value), saved func(key, v
 	saved(key, value)
 }
 
-// drop removes the oldest entry.
-func (l *recordLog) drop(a *account) {
+// dropOldest removes the oldest entry.
+func (l *recordQueue) dropOldest(a *memAccount) {
 	c := l.head
-	_, c.from = c.field(c.from)
-	_, c.from = c.field(c.from)
+	_, c.from = c.readField(c.from)
+	_, c.from = c.readField(c.from)
 	l.n--
 	if c.from == len(c.data) {
 		l.head = c.next
 		if l.head == nil {
 			l.tail = nil
 		}
-		a.give(cap(c.data) + logChunkBytes - logChunkRoom)
-		if cap(c.data) == logChunkRoom && c.shared == nil {
+		a.release(cap(c.data) + logChunkBytes - logChunkCapacity)
+		if cap(c.data) == logChunkCapacity && c.shared == nil {
 			logChunks.Put(c)
 		}
 	}
 }
 
-// field returns the bytes at an offset, and where they end.
-func (c *logChunk) field(at int) (b []byte, end int) {
+// readField returns the bytes at an offset, and where they end.
+func (c *logChunk) readField(at int) (b []byte, end int) {
 	n, w := binary.Uvarint(c.data[at:])
 	end = at + w + int(n)
 	return c.data[at+w : end], end

@@ -37,8 +37,8 @@ const (
 )
 
 type (
-	line  [lineWords]uint64
-	block [blockLines]line
+	indexLine [lineWords]uint64
+	block     [blockLines]indexLine
 )
 
 // Sizes in memory, rounded as the allocator does, bytes.
@@ -61,7 +61,7 @@ type segment struct {
 type index struct {
 	dir      []*segment // 2^(32−shift) of them
 	shift    uint8
-	acct     *account
+	acct     *memAccount
 	segments int // number of different ones in dir
 	deep     int // segments of full depth; at 0 the directory can be halved
 
@@ -75,8 +75,8 @@ type scratch [maxBlocks * blockWords]uint64
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
 
-func (x *index) init(a *account) {
-	a.must(segmentBytes + blockBytes + pointerBytes)
+func (x *index) init(a *memAccount) {
+	a.forceReserve(segmentBytes + blockBytes + pointerBytes)
 	x.acct = a
 	x.shift = 32
 	x.dir = []*segment{{lines: blockLines, blocks: [maxBlocks]*block{new(block)}}}
@@ -93,19 +93,19 @@ func (x *index) close() {
 			n += segmentBytes + s.numBlocks()*blockBytes
 		}
 	}
-	x.acct.give(n)
+	x.acct.release(n)
 	x.dir = nil
 }
 
-func entry(f uint32, ref Ref) uint64 { return uint64(f)<<32 | uint64(ref) }
+func packIndexEntry(hash uint32, ref Ref) uint64 { return uint64(hash)<<32 | uint64(ref) }
 
-// home returns the line where the search for a hash begins. All hashes of a segment have the same top bits,
+// homeLine returns the line where the search for a hash begins. All hashes of a segment have the same top bits,
 // so a multiplication first brings the lower ones up.
-func (s *segment) home(f uint32) uint32 {
-	return uint32(uint64(f*0x9E3779B1) * uint64(s.lines) >> 32)
+func (s *segment) homeLine(hash uint32) uint32 {
+	return uint32(uint64(hash*0x9E3779B1) * uint64(s.lines) >> 32)
 }
 
-func (s *segment) line(l uint32) *line {
+func (s *segment) lineAt(l uint32) *indexLine {
 	b := s.blocks[l/blockLines%maxBlocks]
 	if b == nil {
 		// Never true. The compiler's own nil check would read the start of the block: one more cache miss.
@@ -114,8 +114,8 @@ func (s *segment) line(l uint32) *line {
 	return &b[l%blockLines]
 }
 
-// following returns the line after l. The last one is followed by the first.
-func (s *segment) following(l uint32) uint32 {
+// nextLine returns the line after l. The last one is followed by the first.
+func (s *segment) nextLine(l uint32) uint32 {
 	l++
 	if l == s.lines {
 		return 0
@@ -123,8 +123,8 @@ func (s *segment) following(l uint32) uint32 {
 	return l
 }
 
-// distance returns how many steps forward lead from line a to b.
-func (s *segment) distance(a, b uint32) uint32 {
+// probeDistance returns how many steps forward lead from line a to b.
+func (s *segment) probeDistance(a, b uint32) uint32 {
 	if b < a {
 		b += s.lines
 	}
@@ -133,10 +133,10 @@ func (s *segment) distance(a, b uint32) uint32 {
 
 func (s *segment) numBlocks() int { return int(s.lines / blockLines) }
 
-func (s *segment) full() bool { return s.count >= s.lines/blockLines*blockFull }
+func (s *segment) isFull() bool { return s.count >= s.lines/blockLines*blockFull }
 
-// full reports whether a search continues after this line.
-func (l *line) full() bool { return l[lineWords-1] != 0 }
+// isFull reports whether a search continues after this line.
+func (l *indexLine) isFull() bool { return l[lineWords-1] != 0 }
 
 // shiftInMatch shifts m left, and sets its lowest bit if the top half of x is all ones. That takes two instructions: an
 // addition, and one with its carry.
@@ -146,10 +146,10 @@ func shiftInMatch(m, x uint64) uint64 {
 	return m
 }
 
-// match returns a bit for each entry with the hash f. If f is 0, it may also set the bits of empty entries,
+// matchHash returns a bit for each entry with the hash f. If f is 0, it may also set the bits of empty entries,
 // which are 0.
-func (l *line) match(f uint32) uint32 {
-	inverse := uint64(^f) << 32 // turns an equal hash into all ones
+func (l *indexLine) matchHash(hash uint32) uint32 {
+	inverse := uint64(^hash) << 32 // turns an equal hash into all ones
 	m := shiftInMatch(0, l[7]^inverse)
 	m = shiftInMatch(m, l[6]^inverse)
 	m = shiftInMatch(m, l[5]^inverse)
@@ -162,7 +162,7 @@ func (l *line) match(f uint32) uint32 {
 }
 
 // push adds an entry at the end of a line that is not full.
-func (l *line) push(e uint64) {
+func (l *indexLine) push(e uint64) {
 	for i := range l {
 		if l[i] == 0 {
 			l[i] = e
@@ -172,7 +172,7 @@ func (l *line) push(e uint64) {
 }
 
 // removeAt removes an entry and moves the last one of the line there.
-func (l *line) removeAt(i int) {
+func (l *indexLine) removeAt(i int) {
 	last := lineWords - 1
 	for l[last] == 0 {
 		last--
@@ -183,24 +183,24 @@ func (l *line) removeAt(i int) {
 
 // add places an entry; there must be room.
 func (s *segment) add(e uint64) {
-	l := s.home(uint32(e >> 32))
-	for s.line(l).full() {
-		l = s.following(l)
+	l := s.homeLine(uint32(e >> 32))
+	for s.lineAt(l).isFull() {
+		l = s.nextLine(l)
 	}
-	s.line(l).push(e)
+	s.lineAt(l).push(e)
 	s.count++
 }
 
 // find returns the line of an entry, and its position there.
 func (s *segment) find(e uint64) (l uint32, i int, ok bool) {
-	for l = s.home(uint32(e >> 32)); ; l = s.following(l) {
-		line := s.line(l)
+	for l = s.homeLine(uint32(e >> 32)); ; l = s.nextLine(l) {
+		line := s.lineAt(l)
 		for i := range line {
 			if line[i] == e {
 				return l, i, true
 			}
 		}
-		if !line.full() {
+		if !line.isFull() {
 			return 0, 0, false
 		}
 	}
@@ -210,15 +210,15 @@ func (s *segment) find(e uint64) (l uint32, i int, ok bool) {
 // them moves into the gap, and its own line is filled in the same way, so that no search ends too early.
 func (s *segment) removeAt(gap uint32, i int) {
 	s.count--
-	wasFull := s.line(gap).full()
-	s.line(gap).removeAt(i)
+	wasFull := s.lineAt(gap).isFull()
+	s.lineAt(gap).removeAt(i)
 	for l := gap; wasFull; {
-		l = s.following(l)
-		line := s.line(l)
-		wasFull = line.full()
+		l = s.nextLine(l)
+		line := s.lineAt(l)
+		wasFull = line.isFull()
 		for i, e := range line {
-			if e != 0 && s.distance(s.home(uint32(e>>32)), l) >= s.distance(gap, l) {
-				s.line(gap).push(e)
+			if e != 0 && s.probeDistance(s.homeLine(uint32(e>>32)), l) >= s.probeDistance(gap, l) {
+				s.lineAt(gap).push(e)
 				line.removeAt(i)
 				gap = l
 				break
@@ -227,10 +227,10 @@ func (s *segment) removeAt(gap uint32, i int) {
 	}
 }
 
-// gather moves all entries to the front of buf, which has room for one more, and returns their number. Like fill it has
+// moveEntriesTo moves all entries to the front of buf, which has room for one more, and returns their number. Like fill it has
 // no branch that depends on an entry: growth moves each one about seven times, and such a branch is mispredicted
 // for nearly every line.
-func (s *segment) gather(buf []uint64) (n int) {
+func (s *segment) moveEntriesTo(buf []uint64) (n int) {
 	for _, b := range s.blocks[:s.numBlocks()] {
 		for j := range b {
 			for _, e := range &b[j] {
@@ -244,61 +244,61 @@ func (s *segment) gather(buf []uint64) (n int) {
 	return n
 }
 
-// fill adds entries to an empty segment. It counts those of each line instead of searching for its end.
-func (s *segment) fill(entries []uint64) {
+// insertAll adds entries to an empty segment. It counts those of each line instead of searching for its end.
+func (s *segment) insertAll(entries []uint64) {
 	var used [maxBlocks * blockLines]uint8
 	for _, e := range entries {
-		l := s.home(uint32(e >> 32))
+		l := s.homeLine(uint32(e >> 32))
 		for used[l] == lineWords {
-			l = s.following(l)
+			l = s.nextLine(l)
 		}
-		s.line(l)[used[l]%lineWords] = e
+		s.lineAt(l)[used[l]%lineWords] = e
 		used[l]++
 	}
 	s.count = uint32(len(entries))
 }
 
-// first returns the first segment of a hash. next leads to the others.
-func (x *index) first(f uint32) *segment { return x.dir[f>>x.shift] }
+// segmentFor returns the first segment of a hash. next leads to the others.
+func (x *index) segmentFor(hash uint32) *segment { return x.dir[hash>>x.shift] }
 
-// reserve makes room for one more entry with this hash. If the budget is used up, it returns false, and all
+// reserveEntry makes room for one more entry with this hash. If the budget is used up, it returns false, and all
 // entries can still be found.
-func (x *index) reserve(f uint32) bool {
+func (x *index) reserveEntry(hash uint32) bool {
 	for {
-		s := x.first(f)
+		s := x.segmentFor(hash)
 		for ; s != nil; s = s.next {
-			if !s.full() {
+			if !s.isFull() {
 				return true
 			}
 			if s.numBlocks() < maxBlocks {
 				return x.grow(s)
 			}
 		}
-		s = x.first(f)
-		if s.next == nil && x.parts(s) {
-			if !x.split(f) {
+		s = x.segmentFor(hash)
+		if s.next == nil && x.canSplit(s) {
+			if !x.splitSegment(hash) {
 				return false
 			}
 			continue
 		}
-		return x.chain(s)
+		return x.addOverflowSegment(s)
 	}
 }
 
 // insert adds an entry after reserve.
-func (x *index) insert(f uint32, ref Ref) {
-	s := x.first(f)
-	for s.full() {
+func (x *index) insert(hash uint32, ref Ref) {
+	s := x.segmentFor(hash)
+	for s.isFull() {
 		s = s.next
 	}
-	s.add(entry(f, ref))
+	s.add(packIndexEntry(hash, ref))
 }
 
 // replace points the entry of one record to another.
-func (x *index) replace(f uint32, was, is Ref) {
-	for s := x.first(f); s != nil; s = s.next {
-		if l, i, ok := s.find(entry(f, was)); ok {
-			s.line(l)[i] = entry(f, is)
+func (x *index) replace(hash uint32, oldRef, newRef Ref) {
+	for s := x.segmentFor(hash); s != nil; s = s.next {
+		if l, i, ok := s.find(packIndexEntry(hash, oldRef)); ok {
+			s.lineAt(l)[i] = packIndexEntry(hash, newRef)
 			return
 		}
 	}
@@ -306,10 +306,10 @@ func (x *index) replace(f uint32, was, is Ref) {
 }
 
 // remove removes an entry and shrinks what has become sparse.
-func (x *index) remove(f uint32, ref Ref) {
+func (x *index) remove(hash uint32, ref Ref) {
 	before := (*segment)(nil)
-	for s := x.first(f); s != nil; before, s = s, s.next {
-		l, i, ok := s.find(entry(f, ref))
+	for s := x.segmentFor(hash); s != nil; before, s = s, s.next {
+		l, i, ok := s.find(packIndexEntry(hash, ref))
 		if !ok {
 			continue
 		}
@@ -319,10 +319,10 @@ func (x *index) remove(f uint32, ref Ref) {
 			x.shrink(s)
 		case before != nil && s.count == 0:
 			before.next = s.next
-			x.acct.give(segmentBytes + n*blockBytes)
+			x.acct.release(segmentBytes + n*blockBytes)
 		}
-		if x.first(f).count < mergeBelow/2 {
-			x.merge(f)
+		if x.segmentFor(hash).count < mergeBelow/2 {
+			x.mergeSparseSegments(hash)
 		}
 		return
 	}
@@ -331,7 +331,7 @@ func (x *index) remove(f uint32, ref Ref) {
 
 // grow adds a block to a segment.
 func (x *index) grow(s *segment) bool {
-	if !x.acct.take(blockBytes) {
+	if !x.acct.tryReserve(blockBytes) {
 		return false
 	}
 	x.rehash(s, s.numBlocks()+1)
@@ -340,16 +340,16 @@ func (x *index) grow(s *segment) bool {
 
 func (x *index) shrink(s *segment) {
 	x.rehash(s, s.numBlocks()-1)
-	x.acct.give(blockBytes)
+	x.acct.release(blockBytes)
 }
 
 // rehash gives a segment n blocks and distributes its entries again.
 func (x *index) rehash(s *segment, n int) {
 	buf := scratches.Get().(*scratch)
-	k := s.gather(buf[:])
+	k := s.moveEntriesTo(buf[:])
 	x.moved += k
 	s.resize(n)
-	s.fill(buf[:k])
+	s.insertAll(buf[:k])
 	scratches.Put(buf)
 }
 
@@ -366,18 +366,18 @@ func (s *segment) resize(n int) {
 	s.lines = uint32(n) * blockLines
 }
 
-// parts reports whether one more bit of the hash would separate the entries, and the directory may grow that
+// canSplit reports whether one more bit of the hash would separate the entries, and the directory may grow that
 // far. Uneven hashes, as in a test, must not make the directory explode.
-func (x *index) parts(s *segment) bool {
+func (x *index) canSplit(s *segment) bool {
 	if s.depth >= maxDepth || (uint8(32)-x.shift == s.depth && 2*len(x.dir) > 16*x.segments+64) {
 		return false
 	}
-	ones := s.ones()
+	ones := s.countWithSplitBit()
 	return ones != 0 && ones != int(s.count)
 }
 
-// ones counts the entries that have the bit of the hash by which a split separates them.
-func (s *segment) ones() (n int) {
+// countWithSplitBit counts the entries that have the bit of the hash by which a split separates them.
+func (s *segment) countWithSplitBit() (n int) {
 	shift := (63 - s.depth) % 64
 	for i := range s.numBlocks() {
 		for j := range s.blocks[i] {
@@ -392,26 +392,26 @@ func (s *segment) ones() (n int) {
 // blocksFor returns how many blocks n entries and one more need.
 func blocksFor(n int) int { return min(n/blockFull+1, maxBlocks) }
 
-// split separates the full segment of a hash by one more bit.
-func (x *index) split(f uint32) bool {
-	s := x.first(f)
-	ones := s.ones()
+// splitSegment separates the full segment of a hash by one more bit.
+func (x *index) splitSegment(hash uint32) bool {
+	s := x.segmentFor(hash)
+	ones := s.countWithSplitBit()
 	left, right := blocksFor(int(s.count)-ones), blocksFor(ones)
 	need := segmentBytes + (left+right-maxBlocks)*blockBytes
 	double := uint8(32)-x.shift == s.depth
 	if double {
 		need += len(x.dir) * pointerBytes
 	}
-	if !x.acct.take(need) {
+	if !x.acct.tryReserve(need) {
 		return false
 	}
 	if double {
-		x.double()
+		x.doubleDirectory()
 	}
 
 	buf := scratches.Get().(*scratch)
 	defer scratches.Put(buf)
-	n := s.gather(buf[:])
+	n := s.moveEntriesTo(buf[:])
 	x.moved += n
 	zeros := 0 // the entries without the bit come first
 	for i, e := range buf[:n] {
@@ -423,11 +423,11 @@ func (x *index) split(f uint32) bool {
 	copy(r.blocks[:right], s.blocks[min(left, maxBlocks):])
 	s.resize(left)
 	r.resize(right)
-	s.fill(buf[:zeros])
-	r.fill(buf[zeros:n])
+	s.insertAll(buf[:zeros])
+	r.insertAll(buf[zeros:n])
 
 	// The directory entries for s are consecutive. The second half now belongs to r.
-	lo, width := x.run(f, s.depth-1)
+	lo, width := x.directoryRange(hash, s.depth-1)
 	for i := lo + width/2; i < lo+width; i++ {
 		x.dir[i] = r
 	}
@@ -438,13 +438,13 @@ func (x *index) split(f uint32) bool {
 	return true
 }
 
-// run returns the directory entries for the hashes that share depth bits with f.
-func (x *index) run(f uint32, depth uint8) (lo, width int) {
+// directoryRange returns the directory entries for the hashes that share depth bits with f.
+func (x *index) directoryRange(hash uint32, depth uint8) (lo, width int) {
 	width = len(x.dir) >> depth
-	return int(f>>x.shift) &^ (width - 1), width
+	return int(hash>>x.shift) &^ (width - 1), width
 }
 
-func (x *index) double() {
+func (x *index) doubleDirectory() {
 	dir := make([]*segment, 2*len(x.dir))
 	for i, s := range x.dir {
 		dir[2*i], dir[2*i+1] = s, s
@@ -454,10 +454,10 @@ func (x *index) double() {
 	x.deep = 0
 }
 
-// chain adds a segment to one that cannot be split. Searches there take longer, but equal hashes allow
+// addOverflowSegment adds a segment to one that cannot be split. Searches there take longer, but equal hashes allow
 // nothing better.
-func (x *index) chain(s *segment) bool {
-	if !x.acct.take(segmentBytes + blockBytes) {
+func (x *index) addOverflowSegment(s *segment) bool {
+	if !x.acct.tryReserve(segmentBytes + blockBytes) {
 		return false
 	}
 	n := &segment{next: s.next, depth: s.depth}
@@ -466,45 +466,45 @@ func (x *index) chain(s *segment) bool {
 	return true
 }
 
-// merge joins the segment of a hash with its neighbour while both are sparse, and halves the directory if no
+// mergeSparseSegments joins the segment of a hash with its neighbour while both are sparse, and halves the directory if no
 // segment needs its last bit.
-func (x *index) merge(f uint32) {
+func (x *index) mergeSparseSegments(hash uint32) {
 	for {
-		s := x.first(f)
+		s := x.segmentFor(hash)
 		if s.depth == 0 {
 			return
 		}
-		lo, width := x.run(f, s.depth)
+		lo, width := x.directoryRange(hash, s.depth)
 		other := x.dir[lo^width]
 		if other.depth != s.depth || other.next != nil || s.count+other.count > mergeBelow {
 			return
 		}
 		buf := scratches.Get().(*scratch)
 		have := s.numBlocks() + other.numBlocks()
-		n := s.gather(buf[:])
-		n += other.gather(buf[n:])
+		n := s.moveEntriesTo(buf[:])
+		n += other.moveEntriesTo(buf[n:])
 		x.moved += n
 		s.resize(blocksFor(n))
-		s.fill(buf[:n])
+		s.insertAll(buf[:n])
 		scratches.Put(buf)
-		x.acct.give(segmentBytes + (have-s.numBlocks())*blockBytes)
+		x.acct.release(segmentBytes + (have-s.numBlocks())*blockBytes)
 
 		if s.depth == 32-x.shift {
 			x.deep -= 2
 		}
 		s.depth--
-		lo, width = x.run(f, s.depth)
+		lo, width = x.directoryRange(hash, s.depth)
 		for i := lo; i < lo+width; i++ {
 			x.dir[i] = s
 		}
 		x.segments--
 		for x.deep == 0 {
-			x.halve()
+			x.halveDirectory()
 		}
 	}
 }
 
-func (x *index) halve() {
+func (x *index) halveDirectory() {
 	n := len(x.dir) / 2
 	dir := make([]*segment, n)
 	x.shift++
@@ -515,20 +515,20 @@ func (x *index) halve() {
 		}
 	}
 	x.dir = dir
-	x.acct.give(n * pointerBytes)
+	x.acct.release(n * pointerBytes)
 }
 
 // lookup returns the ref of the entry with this hash that match accepts, or NoRef.
-func (x *index) lookup(f uint32, match func(Ref) bool) Ref {
-	for s := x.first(f); s != nil; s = s.next {
-		for l := s.home(f); ; l = s.following(l) {
-			line := s.line(l)
-			for m := line.match(f); m != 0; m &= m - 1 {
+func (x *index) lookup(hash uint32, match func(Ref) bool) Ref {
+	for s := x.segmentFor(hash); s != nil; s = s.next {
+		for l := s.homeLine(hash); ; l = s.nextLine(l) {
+			line := s.lineAt(l)
+			for m := line.matchHash(hash); m != 0; m &= m - 1 {
 				if ref := Ref(line[bits.TrailingZeros32(m)%lineWords]); ref != NoRef && match(ref) {
 					return ref
 				}
 			}
-			if !line.full() {
+			if !line.isFull() {
 				break
 			}
 		}

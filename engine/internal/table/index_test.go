@@ -12,7 +12,7 @@ import (
 // different ones, or alike in the bits that pick a segment.
 func TestIndexUnderAnyHashes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		acct := &account{budget: NewBudget(0)}
+		acct := &memAccount{budget: NewBudget(0)}
 		x := new(index)
 		x.init(acct)
 		empty := acct.bytes
@@ -30,11 +30,11 @@ func TestIndexUnderAnyHashes(t *testing.T) {
 				for range n {
 					f := rnd.Uint32()&mask | fixed
 					last++
-					if !x.reserve(f) {
+					if !x.reserveEntry(f) {
 						t.Fatal("refused without a bound")
 					}
 					x.insert(f, last)
-					all = append(all, entry(f, last))
+					all = append(all, packIndexEntry(f, last))
 				}
 			} else {
 				rnd.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
@@ -95,13 +95,13 @@ func sameEntries(x *index, want []uint64) error {
 // would be lost to the half that they do not hang on.
 func TestIndexChainIsNotSplit(t *testing.T) {
 	x := new(index)
-	x.init(&account{budget: NewBudget(0)})
+	x.init(&memAccount{budget: NewBudget(0)})
 	var all []uint64
 	add := func(f uint32) {
 		ref := Ref(len(all) + 1)
-		x.reserve(f)
+		x.reserveEntry(f)
 		x.insert(f, ref)
-		all = append(all, entry(f, ref))
+		all = append(all, packIndexEntry(f, ref))
 	}
 	for range segmentFull {
 		add(0)
@@ -127,11 +127,11 @@ func TestIndexDirectoryStaysSmall(t *testing.T) {
 		"lone":  func(r uint32) uint32 { return uint32(1<<(r/4%32)) &^ -(r % 4 & 1) },
 	} {
 		x := new(index)
-		x.init(&account{budget: NewBudget(0)})
+		x.init(&memAccount{budget: NewBudget(0)})
 		rnd := rand.New(rand.NewPCG(7, 8))
 		for i := range 8000 {
 			f := hash(rnd.Uint32())
-			x.reserve(f)
+			x.reserveEntry(f)
 			x.insert(f, Ref(i+1))
 			if len(x.dir) > 16*x.segments+64 || (name == "equal" && x.segments > 1) {
 				t.Fatalf("%s: a directory of %d for %d segments at %d entries", name, len(x.dir), x.segments, i+1)
@@ -143,7 +143,7 @@ func TestIndexDirectoryStaysSmall(t *testing.T) {
 // Growth in small steps keeps the load up at every count, and emptying gives
 // the memory back on the way, not only at the end.
 func TestIndexLoad(t *testing.T) {
-	acct := &account{budget: NewBudget(0)}
+	acct := &memAccount{budget: NewBudget(0)}
 	x := new(index)
 	x.init(acct)
 	rnd := rand.New(rand.NewPCG(5, 6))
@@ -151,7 +151,7 @@ func TestIndexLoad(t *testing.T) {
 	fs := make([]uint32, n)
 	for i := range fs {
 		fs[i] = rnd.Uint32()
-		x.reserve(fs[i])
+		x.reserveEntry(fs[i])
 		x.insert(fs[i], Ref(i+1))
 		if per := float64(acct.bytes) / float64(i+1); i > 5000 && per > 13 {
 			t.Fatalf("%.1f bytes an entry at %d", per, i+1)
@@ -170,12 +170,12 @@ func TestMatchFindsExactlyTheEqualHashesOfALine(t *testing.T) {
 	for _, hash := range []uint32{0, 1, 1 << 31, 0x9e3779b1, 1<<32 - 1} {
 		for _, ref := range []Ref{1, 1<<32 - 1} {
 			for want := range uint32(1 << lineWords) {
-				var l line
+				var l indexLine
 				for i := range uint32(lineWords) {
 					differs := ^want >> i & 1
-					l[i] = entry(hash^differs<<((want+i)%32), ref)
+					l[i] = packIndexEntry(hash^differs<<((want+i)%32), ref)
 				}
-				if got := l.match(hash); got != want {
+				if got := l.matchHash(hash); got != want {
 					t.Fatalf("hash %#x in %#x: got %08b, want %08b", hash, l, got, want)
 				}
 			}

@@ -14,12 +14,12 @@ func TestLimitsComeBackBesideOneThatStays(t *testing.T) { releaseAllLimitsButOne
 
 func releaseAllLimitsButOne(t *testing.T, n int) {
 	for _, stays := range []int{0, n / 2, n - 1} {
-		acct := &account{budget: NewBudget(0)}
-		l := &limits{acct: acct, hash: goodHash}
+		acct := &memAccount{budget: NewBudget(0)}
+		l := &limitInterner{acct: acct, hash: goodHash}
 		numbers := make([]uint32, n)
 		fill := func() {
 			for i := range numbers {
-				if i == stays && *l.users(numbers[i]) > 0 {
+				if i == stays && *l.refCount(numbers[i]) > 0 {
 					continue
 				}
 				var ok bool
@@ -100,12 +100,12 @@ func TestExpiredLimitsGiveTheirMemoryBack(t *testing.T) {
 
 // A limit that comes and goes makes no garbage at any count.
 func TestLimitThatComesAndGoesMakesNoGarbage(t *testing.T) {
-	l := &limits{acct: &account{budget: NewBudget(0)}, hash: goodHash}
-	for n := range int64(5 * limitChunk) {
+	l := &limitInterner{acct: &memAccount{budget: NewBudget(0)}, hash: goodHash}
+	for n := range int64(5 * limitsPerChunk) {
 		if a := allocs(100, func() {
 			i, _ := l.intern(limit.Params{A: -1})
 			l.release(i)
-		}); a > 0 && n != limitChunk {
+		}); a > 0 && n != limitsPerChunk {
 			t.Errorf("%v allocations beside %d limits", a, n)
 		}
 		l.intern(limit.Params{A: n + 1})
@@ -116,8 +116,8 @@ func TestLimitThatComesAndGoesMakesNoGarbage(t *testing.T) {
 func TestLimitsUnderRandomUse(t *testing.T) {
 	for _, hash := range []string{"good", "few"} {
 		rnd := rand.New(rand.NewPCG(3, 4))
-		acct := &account{budget: NewBudget(0)}
-		l := &limits{acct: acct, hash: hashes[hash]}
+		acct := &memAccount{budget: NewBudget(0)}
+		l := &limitInterner{acct: acct, hash: hashes[hash]}
 		users, number := map[uint32]uint32{}, map[int64]uint32{}
 		var held []int64
 		for step := range 20_000 {

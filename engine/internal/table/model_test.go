@@ -55,13 +55,13 @@ type model struct {
 }
 
 type state struct {
-	shape  shape
+	shape  recordLayout
 	value  string // encoded
 	expiry int64
 }
 
 func stateOf(v *limit.Value) state {
-	return state{shapeOf(v), string(limit.AppendValue(nil, v)), v.Expiry()}
+	return state{layoutForValue(v), string(limit.AppendValue(nil, v)), v.Expiry()}
 }
 
 func copyOf(value string) limit.Value {
@@ -191,7 +191,7 @@ func (m *model) stored(t *rapid.T, key string, v *limit.Value, err error) {
 		m.get(t, key)
 		return
 	}
-	if m.live[key].shape != shapeOf(v) {
+	if m.live[key].shape != layoutForValue(v) {
 		m.gone(key)
 	}
 	m.live[key] = stateOf(v)
@@ -201,7 +201,7 @@ func (m *model) put(t *rapid.T) {
 	key := drawKey(t)
 	v := m.drawValue(t)
 	ref := m.get(t, string(key))
-	same := ref != NoRef && m.live[string(key)].shape == shapeOf(&v) && !holdsObject(v.Kind)
+	same := ref != NoRef && m.live[string(key)].shape == layoutForValue(&v) && !holdsObject(v.Kind)
 	err := m.Put(m.hash(key), key, ref, &v)
 	if err != nil && same {
 		t.Fatal("a record that is there was refused:", err)
@@ -265,7 +265,7 @@ func (m *model) sweep(t *rapid.T) {
 
 func (m *model) sweepAll(t *rapid.T) {
 	m.freed(m.now)
-	for m.due(m.now) != 0 {
+	for m.nextPageToSweep(m.now) != 0 {
 		m.SweepPage(m.now)
 	}
 	maps.DeleteFunc(m.live, func(_ string, s state) bool { return s.expiry <= m.now })

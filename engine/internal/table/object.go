@@ -15,7 +15,7 @@ var noChange limit.Change
 func holdsObject(k limit.Kind) bool { return k > limit.KindSliding && k.HasObject() }
 
 // objectOf returns the object of a record that holds one.
-func (t *Table) objectOf(rec []byte) limit.Object { return t.objects[uint32(word(rec, 0))] }
+func (t *Table) objectOf(rec []byte) limit.Object { return t.objects[uint32(stateWord(rec, 0))] }
 
 // objectBytes is how much memory addObject needs. It is taken first, so that a refusal makes no garbage.
 func objectBytes(v *limit.Value, c *limit.Change) int {
@@ -38,7 +38,7 @@ func (t *Table) addObject(v *limit.Value, c *limit.Change) uint32 {
 		taken := objectBytes(v, c)
 		v.Object = v.Kind.NewObject()
 		v.Object.Change(c)
-		t.acct.give(taken - v.Object.Bytes()) // the estimate was an upper limit
+		t.acct.release(taken - v.Object.Bytes()) // the estimate was an upper limit
 	}
 	if k := len(t.freeObjects); k > 0 {
 		i := t.freeObjects[k-1]
@@ -48,7 +48,7 @@ func (t *Table) addObject(v *limit.Value, c *limit.Change) uint32 {
 	}
 	was := cap(t.objects)
 	t.objects = append(t.objects, v.Object)
-	t.acct.must((cap(t.objects) - was) * objectSlot)
+	t.acct.forceReserve((cap(t.objects) - was) * objectSlot)
 	return uint32(len(t.objects) - 1)
 }
 
@@ -57,13 +57,13 @@ func (t *Table) dropObject(rec []byte) {
 	if !holdsObject(kindOf(rec)) {
 		return
 	}
-	t.dirt.patches.take(&t.acct, rec)
-	i := uint32(word(rec, 0))
-	t.acct.give(t.objects[i].Bytes())
+	t.dirty.patches.take(&t.acct, rec)
+	i := uint32(stateWord(rec, 0))
+	t.acct.release(t.objects[i].Bytes())
 	t.objects[i] = nil
 	was := cap(t.freeObjects)
 	t.freeObjects = append(t.freeObjects, i)
-	t.acct.must((cap(t.freeObjects) - was) * 4)
+	t.acct.forceReserve((cap(t.freeObjects) - was) * 4)
 }
 
 // ChangeObject changes the object under a key, of a kind that has one, and stores its limit. It makes the
@@ -74,31 +74,31 @@ func (t *Table) ChangeObject(hash uint64, key []byte, ref Ref, kind limit.Kind, 
 		return t.insert(hash, key, &v, c)
 	}
 	if kindOf(t.slab.slot(ref)) != kind {
-		return t.change(hash, key, ref, &v, c)
+		return t.replaceValue(hash, key, ref, &v, c)
 	}
 	rec := t.slab.slot(ref)
 	v.Object = t.objectOf(rec)
 	grow := v.Object.GrowBy(c)
-	for !t.acct.take(grow) {
-		if !t.relieve(ref) {
+	for !t.acct.tryReserve(grow) {
+		if !t.reclaimMemory(ref) {
 			return ErrFull
 		}
 	}
 	before := v.Object.Bytes()
-	if t.dirt.patching {
-		t.notePatch(rec, p, c)
+	if t.dirty.patching {
+		t.addChangeToPatch(rec, p, c)
 	}
-	t.touch(ref, rec)
-	t.relimit(rec, p)
-	t.countPersistent(rec, -1)
+	t.beforeWrite(ref, rec)
+	t.setRecordLimit(rec, p)
+	t.adjustPersistentCount(rec, -1)
 	if codec.IsSeries(kind) {
 		t.changeSeries(rec, c)
 	} else {
 		t.ended += int64(v.Object.Change(c))
 	}
-	t.countPersistent(rec, +1)
-	t.acct.give(before + grow - v.Object.Bytes())
-	t.slab.lower(ref, v.Expiry())
+	t.adjustPersistentCount(rec, +1)
+	t.acct.release(before + grow - v.Object.Bytes())
+	t.slab.lowerMinExpiry(ref, v.Expiry())
 	return nil
 }
 

@@ -18,84 +18,84 @@ const (
 	// longer.
 	patchShare = 4
 	// No object with less memory is large.
-	leastPatched = 1 << 10
+	minPatchedBytes = 1 << 10
 )
 
 // TrackPatches lets DrainSome pass a patch to saved, in place of a large value.
-func (t *Table) TrackPatches() { t.dirt.patching = t.dirt.track }
+func (t *Table) TrackPatches() { t.dirty.patching = t.dirty.track }
 
-// patchable reports whether a drain may show the steps of a record.
-func (t *Table) patchable(rec []byte) bool {
+// isPatchable reports whether a drain may show the steps of a record.
+func (t *Table) isPatchable(rec []byte) bool {
 	k := kindOf(rec)
-	return t.dirt.patching && holdsObject(k) && !codec.IsSeries(k) && t.objectOf(rec).Bytes() > leastPatched
+	return t.dirty.patching && holdsObject(k) && !codec.IsSeries(k) && t.objectOf(rec).Bytes() > minPatchedBytes
 }
 
 // take removes the patch of a record, and returns it or nil.
-func (p patches) take(a *account, rec []byte) []byte {
+func (p patches) take(a *memAccount, rec []byte) []byte {
 	if len(p) == 0 || !holdsObject(kindOf(rec)) {
 		return nil
 	}
-	i := uint32(word(rec, 0))
+	i := uint32(stateWord(rec, 0))
 	patch, ok := p[i]
 	if ok {
 		delete(p, i)
-		a.give(patchSlot + cap(patch))
+		a.release(patchSlot + cap(patch))
 	}
 	return patch
 }
 
-// drainPatch returns the patch of a pending record, or nil if it must be shown whole.
-func (t *Table) drainPatch(rec []byte) []byte {
+// takePendingPatch returns the patch of a pending record, or nil if it must be shown whole.
+func (t *Table) takePendingPatch(rec []byte) []byte {
 	if codec.IsSeries(kindOf(rec)) {
-		return t.takeTail(rec)
+		return t.takeTailPatch(rec)
 	}
-	return t.dirt.pending.patches.take(&t.acct, rec)
+	return t.dirty.pending.patches.take(&t.acct, rec)
 }
 
-// keepPatch stores a patch that was taken, unless it is nil or the memory is full.
-func (t *Table) keepPatch(rec, patch []byte) {
+// storePatch stores a patch that was taken, unless it is nil or the memory is full.
+func (t *Table) storePatch(rec, patch []byte) {
 	if patch == nil || !t.acct.budget.Fits(int64(patchSlot+cap(patch)), 0) {
 		return
 	}
-	t.acct.must(patchSlot + cap(patch))
-	if t.dirt.patches == nil {
-		t.dirt.patches = patches{}
+	t.acct.forceReserve(patchSlot + cap(patch))
+	if t.dirty.patches == nil {
+		t.dirty.patches = patches{}
 	}
-	t.dirt.patches[uint32(word(rec, 0))] = patch
+	t.dirty.patches[uint32(stateWord(rec, 0))] = patch
 }
 
-// guard appends a guard for the record's value, or returns nil if that is not large.
-func (t *Table) guard(patch, rec []byte) []byte {
+// appendDigestGuard appends a guard for the record's value, or returns nil if that is not large.
+func (t *Table) appendDigestGuard(patch, rec []byte) []byte {
 	var v limit.Value
-	t.read(rec, &v)
+	t.readValue(rec, &v)
 	if digest, large := v.Digest(); large {
 		return codec.AppendGuard(patch, digest)
 	}
 	return nil
 }
 
-// notePatch must be called before touch and the change of an object.
-func (t *Table) notePatch(rec []byte, p limit.Params, c *limit.Change) {
-	d := &t.dirt
+// addChangeToPatch must be called before touch and the change of an object.
+func (t *Table) addChangeToPatch(rec []byte, p limit.Params, c *limit.Change) {
+	d := &t.dirty
 	patch := d.patches.take(d.acct, rec)
-	if t.loading || c.Whole || !t.patchable(rec) || len(patch)+len(c.Data) > t.objectOf(rec).Bytes()/patchShare {
+	if t.loading || c.Whole || !t.isPatchable(rec) || len(patch)+len(c.Data) > t.objectOf(rec).Bytes()/patchShare {
 		return
 	}
 	if rec[offFlags]&d.cur == 0 { // the value is the one that the last drain has shown, or will show
-		patch = t.guard(nil, rec)
+		patch = t.appendDigestGuard(nil, rec)
 	}
 	if patch != nil {
-		t.keepPatch(rec, codec.AppendObjectChange(patch, kindOf(rec), p, c))
+		t.storePatch(rec, codec.AppendObjectChange(patch, kindOf(rec), p, c))
 	}
 }
 
-// noteDump lets replay begin in the middle of a record's patch, with the value that a dump is showing.
-func (t *Table) noteDump(rec []byte) {
+// markDumpInPatch lets replay begin in the middle of a record's patch, with the value that a dump is showing.
+func (t *Table) markDumpInPatch(rec []byte) {
 	if codec.IsSeries(kindOf(rec)) && t.objectOf(rec).Until(limit.Params{}) <= t.now {
-		forgetTail(rec) // the dump leaves it out, but a transaction that began earlier may still extend its life
+		markSeriesFullyDirty(rec) // the dump leaves it out, but a transaction that began earlier may still extend its life
 	}
-	if patch := t.dirt.patches.take(&t.acct, rec); patch != nil {
-		t.keepPatch(rec, t.guard(patch, rec))
+	if patch := t.dirty.patches.take(&t.acct, rec); patch != nil {
+		t.storePatch(rec, t.appendDigestGuard(patch, rec))
 	}
 }
 
@@ -118,36 +118,36 @@ func (t *Table) LoadPatch(hash uint64, key, patch []byte) error {
 //	1 + n  the head and the last n entries, because a drain or Load has shown the others
 const offTail = headerBytes + 4
 
-// tailOf returns how many entries of a series have changed. ok is false if all of the record must be shown.
-func tailOf(rec []byte) (n int, ok bool) {
+// dirtyTailLen returns how many entries of a series have changed. ok is false if all of the record must be shown.
+func dirtyTailLen(rec []byte) (n int, ok bool) {
 	stored := binary.LittleEndian.Uint32(rec[offTail:])
 	return int(stored) - 1, stored > 0
 }
 
-func setTail(rec []byte, n int) { binary.LittleEndian.PutUint32(rec[offTail:], uint32(n+1)) }
+func setDirtyTailLen(rec []byte, n int) { binary.LittleEndian.PutUint32(rec[offTail:], uint32(n+1)) }
 
-func forgetTail(rec []byte) { binary.LittleEndian.PutUint32(rec[offTail:], 0) }
+func markSeriesFullyDirty(rec []byte) { binary.LittleEndian.PutUint32(rec[offTail:], 0) }
 
 // changeSeries changes the series of a record that was touched.
 func (t *Table) changeSeries(rec []byte, c *limit.Change) {
-	n, ok := tailOf(rec)
+	n, ok := dirtyTailLen(rec)
 	n = t.objectOf(rec).(codec.Series).ChangeTail(c, max(n, 0))
 	if ok {
-		setTail(rec, n)
+		setDirtyTailLen(rec, n)
 	}
 }
 
-// takeTail returns the patch of a series that is being drained, or nil if it must be shown whole. It is valid until
+// takeTailPatch returns the patch of a series that is being drained, or nil if it must be shown whole. It is valid until
 // the next use of the table.
-func (t *Table) takeTail(rec []byte) []byte {
-	d := &t.dirt
-	n, ok := tailOf(rec)
-	setTail(rec, 0)
+func (t *Table) takeTailPatch(rec []byte) []byte {
+	d := &t.dirty
+	n, ok := dirtyTailLen(rec)
+	setDirtyTailLen(rec, 0)
 	if !ok || !d.patching {
 		return nil
 	}
 	tail, ok := codec.AppendTail(d.buf[:0], kindOf(rec), t.objectOf(rec).(codec.Series), n)
-	if cap(tail) <= logChunkRoom {
+	if cap(tail) <= logChunkCapacity {
 		d.buf = tail
 	}
 	if !ok {
@@ -164,13 +164,13 @@ func (t *Table) LoadTail(hash uint64, key []byte, tail *limit.Value, oldest int6
 	}
 	rec := t.slab.slot(ref)
 	t.loading = true
-	t.touch(ref, rec)
+	t.beforeWrite(ref, rec)
 	t.loading = false
 	s := t.objectOf(rec).(codec.Series)
-	t.countPersistent(rec, -1)
-	t.acct.give(s.Bytes())
+	t.adjustPersistentCount(rec, -1)
+	t.acct.release(s.Bytes())
 	s.Splice(tail.Object, oldest)
-	t.acct.must(s.Bytes())
-	t.countPersistent(rec, +1)
-	t.slab.lower(ref, s.Until(limit.Params{}))
+	t.acct.forceReserve(s.Bytes())
+	t.adjustPersistentCount(rec, +1)
+	t.slab.lowerMinExpiry(ref, s.Until(limit.Params{}))
 }

@@ -7,7 +7,7 @@ type Probe struct {
 	Table *Table // may be nil
 	Hash  uint64
 
-	line        *line
+	line        *indexLine
 	first, last *byte // of the record's slot, which may span two cache lines
 }
 
@@ -23,9 +23,9 @@ func Prefetch(probes []Probe) (sum uint64) {
 		if p.line == nil {
 			continue
 		}
-		m := p.line.match(uint32(p.Hash))
+		m := p.line.matchHash(uint32(p.Hash))
 		if ref := Ref(p.line[bits.TrailingZeros32(m)%lineWords]); m != 0 && ref != NoRef {
-			rec, size := p.Table.slab.slot(ref), p.Table.slab.pages[ref>>refBits].size()
+			rec, size := p.Table.slab.slot(ref), p.Table.slab.pages[ref>>refBits].slotSize()
 			p.first, p.last = &rec[0], &rec[size-1]
 		}
 	}
@@ -44,8 +44,8 @@ func Prefetch(probes []Probe) (sum uint64) {
 func prefetchLines(probes []Probe) (sum uint64) {
 	for i := range probes {
 		if p := &probes[i]; p.Table != nil {
-			s := p.Table.index.first(uint32(p.Hash))
-			p.line = s.line(s.home(uint32(p.Hash)))
+			s := p.Table.index.segmentFor(uint32(p.Hash))
+			p.line = s.lineAt(s.homeLine(uint32(p.Hash)))
 		}
 	}
 	for i := range probes {

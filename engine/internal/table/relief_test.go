@@ -119,12 +119,12 @@ func TestRefusedInsertMakesNoGarbage(t *testing.T) {
 
 // Of the pages that are kept only as many go as are needed.
 func TestSparesGoByNeed(t *testing.T) {
-	s := &slab{acct: &account{budget: NewBudget(0)}}
+	s := &slab{acct: &memAccount{budget: NewBudget(0)}}
 	keep := func() {
 		for i := range s.spare {
 			if s.spare[i] == nil {
 				s.spare[i] = make([]byte, 1<<(minPageShift+i))
-				s.acct.must(1 << (minPageShift + i))
+				s.acct.forceReserve(1 << (minPageShift + i))
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func TestSparesGoByNeed(t *testing.T) {
 		{all - 1, 0, true}, {all, 0, true}, {all + 1, all, false}, {0, 0, true},
 	} {
 		keep()
-		if ok := s.dropSpares(c.need); ok != c.ok || s.acct.bytes != c.left {
+		if ok := s.freeSparePages(c.need); ok != c.ok || s.acct.bytes != c.left {
 			t.Errorf("for %d bytes: %v, %d are left of %d, want %d", c.need, ok, s.acct.bytes, int64(all), c.left)
 		}
 	}
@@ -181,7 +181,7 @@ func TestCountMakesMinimaExact(t *testing.T) {
 	write(9 * second)
 	stale := func(now int64) (n int) {
 		for i := range tab.slab.pages {
-			if tab.slab.pages[i].least <= now {
+			if tab.slab.pages[i].minExpiry <= now {
 				n++
 			}
 		}

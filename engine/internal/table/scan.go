@@ -10,17 +10,17 @@ import (
 // its kind meanwhile may be missed or shown twice. Cursors are below 2^32. Keys and values are valid only
 // during the call, and f must not use the table.
 func (t *Table) Scan(cursor uint64, slots int, f func(key []byte, v *limit.Value)) (next uint64, done bool) {
-	return t.walk(cursor, slots, 0, f)
+	return t.scanAndSetFlags(cursor, slots, 0, f)
 }
 
 // Dump is Scan for somebody outside who keeps the records. If one is deleted later, it needs a tombstone,
 // even if no drain has shown it.
 func (t *Table) Dump(cursor uint64, slots int, f func(key []byte, v *limit.Value)) (next uint64, done bool) {
-	return t.walk(cursor, slots, flagPersisted, f)
+	return t.scanAndSetFlags(cursor, slots, flagPersisted, f)
 }
 
-// walk is Scan, and sets flags on each record that it shows.
-func (t *Table) walk(cursor uint64, slots int, flags uint8, f func(key []byte, v *limit.Value)) (next uint64, done bool) {
+// scanAndSetFlags is Scan, and sets flags on each record that it shows.
+func (t *Table) scanAndSetFlags(cursor uint64, slots int, flags uint8, f func(key []byte, v *limit.Value)) (next uint64, done bool) {
 	n := max(int(cursor>>refBits), 1)
 	offset := int(cursor&offsetMask) * slotUnit
 	slots = max(slots, 1)
@@ -34,7 +34,7 @@ func (t *Table) walk(cursor uint64, slots int, flags uint8, f func(key []byte, v
 		if p.data == nil {
 			continue
 		}
-		size := p.size()
+		size := p.slotSize()
 		// The page may have been freed and reused for another size.
 		for at := (offset + size - 1) / size * size; at < int(p.carved)*size; at += size {
 			if slots < 0 {
@@ -45,9 +45,9 @@ func (t *Table) walk(cursor uint64, slots int, flags uint8, f func(key []byte, v
 			if rec := p.data[at:]; kindOf(rec) != limit.None {
 				rec[offFlags] |= flags
 				if flags&flagPersisted != 0 {
-					t.noteDump(rec)
+					t.markDumpInPatch(rec)
 				}
-				t.read(rec, &t.value)
+				t.readValue(rec, &t.value)
 				f(keyOf(rec), &t.value)
 			}
 		}
@@ -61,15 +61,15 @@ func (t *Table) walk(cursor uint64, slots int, flags uint8, f func(key []byte, v
 
 // RangeEnd returns the highest hash that KeysIn can read together with first. That is some 800 keys at most.
 func (t *Table) RangeEnd(first uint32) uint32 {
-	return first | ^uint32(0)>>t.index.first(first).depth
+	return first | ^uint32(0)>>t.index.segmentFor(first).depth
 }
 
 // KeysIn calls f with the keys whose hashes are from first to last, which must not be above RangeEnd(first). They may
 // have expired. f must not keep key or change the table.
 func (t *Table) KeysIn(first, last uint32, f func(key []byte)) {
-	for s := t.index.first(first); s != nil; s = s.next {
+	for s := t.index.segmentFor(first); s != nil; s = s.next {
 		for l := range s.lines {
-			for _, e := range s.line(l) {
+			for _, e := range s.lineAt(l) {
 				if hash := uint32(e >> 32); e != 0 && hash >= first && hash <= last {
 					f(keyOf(t.slab.slot(Ref(e))))
 				}

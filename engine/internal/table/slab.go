@@ -67,9 +67,9 @@ const maxClasses = 48
 type page struct {
 	data []byte // nil: the number is unused
 
-	// least is a lower bound for the expiry of the records, unix ns. Every write may lower it. Sweeping or
+	// minExpiry is a lower bound for the expiry of the records, unix ns. Every write may lower it. Sweeping or
 	// counting the page makes it exact.
-	least int64
+	minExpiry int64
 
 	next, prev uint32 // pages of the class that have room; 0: the end
 	used       uint16 // number of slots with a record
@@ -78,33 +78,33 @@ type page struct {
 	class      uint8
 }
 
-func (p *page) size() int { return slotSizes[p.class] }
+func (p *page) slotSize() int { return slotSizes[p.class] }
 
-// hasRoom reports whether a slot is free.
-func (p *page) hasRoom() bool {
-	return p.free != 0 || (int(p.carved)+1)*p.size() <= len(p.data)
+// hasFreeSlot reports whether a slot is free.
+func (p *page) hasFreeSlot() bool {
+	return p.free != 0 || (int(p.carved)+1)*p.slotSize() <= len(p.data)
 }
 
 // slab has all pages of a table.
 type slab struct {
-	pages  []page // number 0 is not used
-	least  int64  // lower bound of least in all pages
-	acct   *account
-	unused []uint32
-	room   [maxClasses]uint32 // for each class, the first page with room
-	count  [maxClasses]uint32 // pages
-	spare  [pageSizes][]byte  // one empty page of each size, so that a single key that comes and goes makes no garbage
-	hand   int                // the page that is swept next
+	pages     []page // number 0 is not used
+	minExpiry int64  // lower bound of least in all pages
+	acct      *memAccount
+	unused    []uint32
+	partial   [maxClasses]uint32 // for each class, the first page with room
+	count     [maxClasses]uint32 // pages
+	spare     [pageSizes][]byte  // one empty page of each size, so that a single key that comes and goes makes no garbage
+	hand      int                // the page that is swept next
 }
 
-func (s *slab) init(a *account) {
+func (s *slab) init(a *memAccount) {
 	s.acct = a
-	s.least = math.MaxInt64
+	s.minExpiry = math.MaxInt64
 	s.pages = make([]page, 1, 4)
-	a.must(cap(s.pages) * int(unsafe.Sizeof(page{})))
+	a.forceReserve(cap(s.pages) * int(unsafe.Sizeof(page{})))
 }
 
-func classFor(size int) uint8 { return classOf[(size+slotUnit-1)/slotUnit] }
+func sizeClassFor(size int) uint8 { return classOf[(size+slotUnit-1)/slotUnit] }
 
 // slot returns the bytes from the beginning of a record to the end of its page.
 func (s *slab) slot(ref Ref) []byte {
@@ -114,7 +114,7 @@ func (s *slab) slot(ref Ref) []byte {
 // alloc takes a slot of a class, or returns false if the budget is used up. Only the flags of the slot mean
 // anything.
 func (s *slab) alloc(class uint8) (Ref, bool) {
-	n := s.room[class]
+	n := s.partial[class]
 	if n == 0 {
 		n = s.newPage(class)
 		if n == 0 {
@@ -127,13 +127,13 @@ func (s *slab) alloc(class uint8) (Ref, bool) {
 		offset = int(p.free-1) * slotUnit
 		p.free = binary.LittleEndian.Uint16(p.data[offset:])
 	} else {
-		offset = int(p.carved) * p.size()
+		offset = int(p.carved) * p.slotSize()
 		p.carved++
 		p.data[offset+offFlags] = 0
 	}
 	p.used++
-	if !p.hasRoom() {
-		s.unlink(n)
+	if !p.hasFreeSlot() {
+		s.unlinkPartialPage(n)
 	}
 	return Ref(n<<refBits | uint32(offset/slotUnit)), true
 }
@@ -142,8 +142,8 @@ func (s *slab) alloc(class uint8) (Ref, bool) {
 func (s *slab) release(ref Ref) {
 	n := uint32(ref >> refBits)
 	p := &s.pages[n]
-	if !p.hasRoom() {
-		s.link(n)
+	if !p.hasFreeSlot() {
+		s.linkPartialPage(n)
 	}
 	slot := p.data[(ref&offsetMask)*slotUnit:]
 	slot[offKind] = uint8(limit.None)
@@ -155,18 +155,18 @@ func (s *slab) release(ref Ref) {
 	}
 }
 
-func (s *slab) link(n uint32) {
+func (s *slab) linkPartialPage(n uint32) {
 	p := &s.pages[n]
-	head := s.room[p.class]
+	head := s.partial[p.class]
 	p.next, p.prev = head, 0
 	s.pages[head].prev = n // for page 0, nobody reads it
-	s.room[p.class] = n
+	s.partial[p.class] = n
 }
 
-func (s *slab) unlink(n uint32) {
+func (s *slab) unlinkPartialPage(n uint32) {
 	p := &s.pages[n]
 	if p.prev == 0 {
-		s.room[p.class] = p.next
+		s.partial[p.class] = p.next
 	} else {
 		s.pages[p.prev].next = p.next
 	}
@@ -184,7 +184,7 @@ func (s *slab) newPage(class uint8) uint32 {
 	data := s.spare[shift]
 	if data == nil {
 		size := 1 << (minPageShift + shift)
-		if (len(s.unused) == 0 && len(s.pages) == maxPages) || !s.acct.take(size) {
+		if (len(s.unused) == 0 && len(s.pages) == maxPages) || !s.acct.tryReserve(size) {
 			return 0
 		}
 		data = make([]byte, size)
@@ -198,16 +198,16 @@ func (s *slab) newPage(class uint8) uint32 {
 		n = uint32(len(s.pages))
 		was := cap(s.pages)
 		s.pages = append(s.pages, page{})
-		s.acct.must((cap(s.pages) - was) * int(unsafe.Sizeof(page{})))
+		s.acct.forceReserve((cap(s.pages) - was) * int(unsafe.Sizeof(page{})))
 	}
-	s.pages[n] = page{data: data, least: math.MaxInt64, class: class}
+	s.pages[n] = page{data: data, minExpiry: math.MaxInt64, class: class}
 	s.count[class]++
-	s.link(n)
+	s.linkPartialPage(n)
 	return n
 }
 
 func (s *slab) releasePage(n uint32) {
-	s.unlink(n)
+	s.unlinkPartialPage(n)
 	p := &s.pages[n]
 	s.count[p.class]--
 	i := 0
@@ -217,17 +217,17 @@ func (s *slab) releasePage(n uint32) {
 	if s.spare[i] == nil {
 		s.spare[i] = p.data
 	} else {
-		s.acct.give(len(p.data))
+		s.acct.release(len(p.data))
 	}
-	*p = page{least: math.MaxInt64}
+	*p = page{minExpiry: math.MaxInt64}
 	was := cap(s.unused)
 	s.unused = append(s.unused, n)
-	s.acct.must((cap(s.unused) - was) * 4)
+	s.acct.forceReserve((cap(s.unused) - was) * 4)
 }
 
-// dropSpares frees empty pages, the small ones first, until need bytes are free. If all of them are not
+// freeSparePages frees empty pages, the small ones first, until need bytes are free. If all of them are not
 // enough, it frees none and returns false. For 0 it frees all.
-func (s *slab) dropSpares(need int64) bool {
+func (s *slab) freeSparePages(need int64) bool {
 	have := int64(0)
 	for _, d := range s.spare {
 		have += int64(len(d))
@@ -238,7 +238,7 @@ func (s *slab) dropSpares(need int64) bool {
 	given := int64(0)
 	for i, d := range s.spare {
 		if d != nil && (need == 0 || given < need) {
-			s.acct.give(len(d))
+			s.acct.release(len(d))
 			s.spare[i] = nil
 			given += int64(len(d))
 		}
@@ -246,23 +246,23 @@ func (s *slab) dropSpares(need int64) bool {
 	return true
 }
 
-// lower records that a record of this page expires at the given time.
-func (s *slab) lower(ref Ref, expiry int64) {
-	if p := &s.pages[ref>>refBits]; expiry < p.least {
-		p.least = expiry
-		s.least = min(s.least, expiry)
+// lowerMinExpiry records that a record of this page expires at the given time.
+func (s *slab) lowerMinExpiry(ref Ref, expiry int64) {
+	if p := &s.pages[ref>>refBits]; expiry < p.minExpiry {
+		p.minExpiry = expiry
+		s.minExpiry = min(s.minExpiry, expiry)
 	}
 }
 
-// record returns the slot of a ref that may be out of date, if there is one with that number, whether free or
+// slotIfValid returns the slot of a ref that may be out of date, if there is one with that number, whether free or
 // not. The page may have been freed, and its number reused for slots of another size.
-func (s *slab) record(ref Ref) ([]byte, bool) {
+func (s *slab) slotIfValid(ref Ref) ([]byte, bool) {
 	if int(ref>>refBits) >= len(s.pages) {
 		return nil, false
 	}
 	p := &s.pages[ref>>refBits]
 	offset := int(ref&offsetMask) * slotUnit
-	if offset%p.size() != 0 || offset >= int(p.carved)*p.size() {
+	if offset%p.slotSize() != 0 || offset >= int(p.carved)*p.slotSize() {
 		return nil, false
 	}
 	return p.data[offset:], true

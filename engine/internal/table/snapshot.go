@@ -6,17 +6,17 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A frozen view shows every record as it was when Freeze was called, while writes go on. The first change to
+// A snapshotState view shows every record as it was when Freeze was called, while writes go on. The first change to
 // a record that the walk has not reached saves a copy, as for a drain. It copies records and not pages,
 // because a thousand random keys are in a thousand pages.
 //
 // A flag of each slot says whether its record is done: saved, shown, or created since. The meaning of the
 // flag changes with every Freeze, so nothing must be reset. Between two views it is the same for all records.
-type frozen struct {
+type snapshotState struct {
 	on     bool
 	seen   uint8 // value of flagFrozen that means done
 	latest int64 // unix ns; records that had expired by then are not shown
-	saved  recordLog
+	saved  recordQueue
 	page   int // where the walk continues
 	slot   int // … bytes
 	buf    []byte
@@ -29,16 +29,16 @@ func (t *Table) Freeze(latest int64) {
 	if f.on {
 		panic("table: Freeze while a view is open")
 	}
-	*f = frozen{on: true, seen: f.seen ^ flagFrozen, latest: latest, page: 1}
+	*f = snapshotState{on: true, seen: f.seen ^ flagFrozen, latest: latest, page: 1}
 	t.watched = true
 }
 
-// keep saves the current value of a record that is about to change or go.
-func (t *Table) keep(rec []byte) {
+// saveForSnapshot saves the current value of a record that is about to change or go.
+func (t *Table) saveForSnapshot(rec []byte) {
 	f := &t.frozen
 	rec[offFlags] = rec[offFlags]&^flagFrozen | f.seen
 	var v limit.Value
-	t.read(rec, &v)
+	t.readValue(rec, &v)
 	if v.Expiry() <= f.latest {
 		return
 	}
@@ -61,15 +61,15 @@ func (t *Table) FrozenSome(n int, put func(key []byte, v *limit.Value), saved fu
 	for ; n > 0; n-- {
 		if f.saved.n > 0 {
 			if saved != nil {
-				f.saved.show(put, saved)
+				f.saved.visitOldest(put, saved)
 			}
-			f.saved.drop(&t.acct)
+			f.saved.dropOldest(&t.acct)
 			continue
 		}
-		rec := t.nextFrozen()
+		rec := t.nextSnapshotSlot()
 		switch {
 		case rec == nil:
-			t.thawed()
+			t.closeSnapshot()
 			return false
 		case kindOf(rec) == limit.None || rec[offFlags]&flagFrozen == f.seen:
 			continue
@@ -78,7 +78,7 @@ func (t *Table) FrozenSome(n int, put func(key []byte, v *limit.Value), saved fu
 		if put == nil {
 			continue
 		}
-		t.read(rec, &t.value)
+		t.readValue(rec, &t.value)
 		if t.value.Expiry() > f.latest {
 			put(keyOf(rec), &t.value)
 		}
@@ -87,8 +87,8 @@ func (t *Table) FrozenSome(n int, put func(key []byte, v *limit.Value), saved fu
 	return true
 }
 
-// nextFrozen returns the next slot of the walk, whatever it contains, or nil at the end.
-func (t *Table) nextFrozen() []byte {
+// nextSnapshotSlot returns the next slot of the walk, whatever it contains, or nil at the end.
+func (t *Table) nextSnapshotSlot() []byte {
 	f := &t.frozen
 	for ; f.page < len(t.slab.pages); f.page, f.slot = f.page+1, 0 {
 		p := &t.slab.pages[f.page]
@@ -96,7 +96,7 @@ func (t *Table) nextFrozen() []byte {
 			continue
 		}
 		// The page may have been freed and reused for another size. Then everything in it is new.
-		size := p.size()
+		size := p.slotSize()
 		at := (f.slot + size - 1) / size * size
 		if at < int(p.carved)*size {
 			f.slot = at + size
@@ -106,10 +106,10 @@ func (t *Table) nextFrozen() []byte {
 	return nil
 }
 
-// thawed ends the view when all records are done.
-func (t *Table) thawed() {
+// closeSnapshot ends the view when all records are done.
+func (t *Table) closeSnapshot() {
 	f := &t.frozen
-	*f = frozen{seen: f.seen}
-	t.watched = t.dirt.track
+	*f = snapshotState{seen: f.seen}
+	t.watched = t.dirty.track
 	t.value = limit.Value{}
 }

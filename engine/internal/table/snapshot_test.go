@@ -280,8 +280,8 @@ func TestAViewOfAPageThatTookAnotherSize(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if p := &tab.slab.pages[page]; p.size() <= 40 || int(p.carved)*p.size() <= tab.frozen.slot || tab.frozen.slot%p.size() == 0 {
-		t.Fatalf("the walk stands at %d of a page of %d slots of %d", tab.frozen.slot, p.carved, p.size())
+	if p := &tab.slab.pages[page]; p.slotSize() <= 40 || int(p.carved)*p.slotSize() <= tab.frozen.slot || tab.frozen.slot%p.slotSize() == 0 {
+		t.Fatalf("the walk stands at %d of a page of %d slots of %d", tab.frozen.slot, p.carved, p.slotSize())
 	}
 	for tab.FrozenSome(1, put, saved) {
 	}

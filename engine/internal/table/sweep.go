@@ -19,11 +19,11 @@ const staleChecks = 4
 func (t *Table) SweepPage(now int64) (freed int) {
 	t.now = max(t.now, now)
 	for range staleChecks {
-		n := t.due(now)
+		n := t.nextPageToSweep(now)
 		if n == 0 {
 			return 0
 		}
-		freed = t.sweep(n, now, NoRef)
+		freed = t.freeExpiredInPage(n, now, NoRef)
 		if freed > 0 {
 			return freed
 		}
@@ -35,88 +35,88 @@ func (t *Table) SweepPage(now int64) (freed int) {
 // would read a page for the one that has just expired.
 const recycleAfter = 200_000_000
 
-// recycle sweeps one page that SweepPage has not kept up with.
-func (t *Table) recycle() {
-	if n := t.due(t.now - recycleAfter); n != 0 {
-		t.sweep(n, t.now, NoRef)
+// sweepOverduePage sweeps one page that SweepPage has not kept up with.
+func (t *Table) sweepOverduePage() {
+	if n := t.nextPageToSweep(t.now - recycleAfter); n != 0 {
+		t.freeExpiredInPage(n, t.now, NoRef)
 	}
 }
 
 // DropSpares frees the empty pages that are kept for new records.
-func (t *Table) DropSpares() { t.slab.dropSpares(0) }
+func (t *Table) DropSpares() { t.slab.freeSparePages(0) }
 
-// relieve frees memory when the budget is used up, and reports whether it is worth trying again. The record
+// reclaimMemory frees memory when the budget is used up, and reports whether it is worth trying again. The record
 // keep stays.
 //
 // Empty pages are freed only if they are enough. Otherwise the next records would have to allocate them
 // again, after a refusal that could not be avoided.
-func (t *Table) relieve(keep Ref) bool {
-	short := t.acct.short
-	t.acct.short = 0
+func (t *Table) reclaimMemory(keep Ref) bool {
+	short := t.acct.shortfall
+	t.acct.shortfall = 0
 	// Each page once: the page of keep may still have an expired record.
 	for range t.slab.pages {
-		n := t.due(t.now)
+		n := t.nextPageToSweep(t.now)
 		if n == 0 {
 			break
 		}
-		if t.sweep(n, t.now, keep) > 0 {
+		if t.freeExpiredInPage(n, t.now, keep) > 0 {
 			return true
 		}
 	}
-	return short > 0 && t.slab.dropSpares(short)
+	return short > 0 && t.slab.freeSparePages(short)
 }
 
-// due returns the next page with a record that may have expired, or 0.
-func (t *Table) due(now int64) uint32 {
+// nextPageToSweep returns the next page with a record that may have expired, or 0.
+func (t *Table) nextPageToSweep(now int64) uint32 {
 	s := &t.slab
-	if now < s.least {
+	if now < s.minExpiry {
 		return 0
 	}
-	least := int64(math.MaxInt64)
+	minExpiry := int64(math.MaxInt64)
 	for range len(s.pages) {
 		s.hand++
 		if s.hand >= len(s.pages) {
 			s.hand = 0
 		}
 		if p := &s.pages[s.hand]; p.data != nil {
-			if p.least <= now {
+			if p.minExpiry <= now {
 				return uint32(s.hand)
 			}
-			least = min(least, p.least)
+			minExpiry = min(minExpiry, p.minExpiry)
 		}
 	}
-	s.least = least
+	s.minExpiry = minExpiry
 	return 0
 }
 
 // sweepBatch is how many records are removed together, so that the cache misses of their index lines overlap.
 const sweepBatch = 16
 
-// sweep frees the expired records of a page, except keep.
-func (t *Table) sweep(n uint32, now int64, keep Ref) (freed int) {
+// freeExpiredInPage frees the expired records of a page, except keep.
+func (t *Table) freeExpiredInPage(n uint32, now int64, keep Ref) (freed int) {
 	p := &t.slab.pages[n]
-	size, end := p.size(), int(p.carved)*p.size()
-	least := int64(math.MaxInt64)
+	size, end := p.slotSize(), int(p.carved)*p.slotSize()
+	minExpiry := int64(math.MaxInt64)
 	for at := 0; at < end && p.data != nil; { // a page goes with its last record
-		var room [sweepBatch]Ref
-		expired := room[:0]
+		var buf [sweepBatch]Ref
+		expired := buf[:0]
 		for ; at < end && len(expired) < sweepBatch; at += size {
 			rec := p.data[at:]
 			if kindOf(rec) == limit.None {
 				continue
 			}
-			t.read(rec, &t.value)
+			t.readValue(rec, &t.value)
 			ref := Ref(n<<refBits | uint32(at/slotUnit))
 			if expiry := t.value.Expiry(); expiry > now || ref == keep {
-				least = min(least, expiry)
+				minExpiry = min(minExpiry, expiry)
 			} else {
 				expired = append(expired, ref)
 			}
 		}
-		t.forget(expired)
+		t.deleteExpired(expired)
 		freed += len(expired)
 	}
-	p.least = least
+	p.minExpiry = minExpiry
 	t.value = limit.Value{}
 	t.swept += int64(freed)
 	return freed
@@ -125,10 +125,10 @@ func (t *Table) sweep(n uint32, now int64, keep Ref) (freed int) {
 // Swept is how many expired records were freed since the table was made.
 func (t *Table) Swept() int64 { return t.swept }
 
-// forget removes up to sweepBatch expired records. Whoever has the drained records removes expired ones too, so they
+// deleteExpired removes up to sweepBatch expired records. Whoever has the drained records removes expired ones too, so they
 // need no tombstones. There are two exceptions: an older value that was shown may expire later than the last one, and
 // replay keeps an expired large value in memory, in case a patch follows.
-func (t *Table) forget(expired []Ref) {
+func (t *Table) deleteExpired(expired []Ref) {
 	var probes [sweepBatch]Probe
 	for i, ref := range expired {
 		probes[i] = Probe{Table: t, Hash: t.hash(keyOf(t.slab.slot(ref)))}
@@ -136,6 +136,6 @@ func (t *Table) forget(expired []Ref) {
 	t.sink += prefetchLines(probes[:len(expired)])
 	for i, ref := range expired {
 		rec := t.slab.slot(ref)
-		t.Delete(probes[i].Hash, ref, rec[offFlags]&t.dirt.cur != 0 || t.patchable(rec))
+		t.Delete(probes[i].Hash, ref, rec[offFlags]&t.dirty.cur != 0 || t.isPatchable(rec))
 	}
 }

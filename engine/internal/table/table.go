@@ -66,13 +66,13 @@ type Table struct {
 	// The fields that every decision reads come first in each of these. There are many tables, and their
 	// cache lines should not displace those of the records.
 	index   index
-	limits  limits
+	limits  limitInterner
 	watched bool // touch has work to do: changes are recorded, or a view is open
-	dirt    dirt
+	dirty   dirtyTracker
 	slab    slab
-	frozen  frozen
+	frozen  snapshotState
 
-	acct        account
+	acct        memAccount
 	hash        func([]byte) uint64
 	count       func(key []byte, n int32)
 	countObject func(key []byte, o limit.Object, n int32)
@@ -98,12 +98,12 @@ func New(o Options) *Table {
 	if o.Budget == nil {
 		o.Budget = NewBudget(0)
 	}
-	t := &Table{acct: account{budget: o.Budget, spares: o.SparesReserve}, hash: o.Hash, count: o.Count, countObject: o.CountObject, recycles: o.Recycle}
-	t.acct.must(int(unsafe.Sizeof(*t)))
+	t := &Table{acct: memAccount{budget: o.Budget, sparesReserve: o.SparesReserve}, hash: o.Hash, count: o.Count, countObject: o.CountObject, recycles: o.Recycle}
+	t.acct.forceReserve(int(unsafe.Sizeof(*t)))
 	t.slab.init(&t.acct)
 	t.index.init(&t.acct)
 	t.limits.acct, t.limits.hash, t.limits.count = &t.acct, o.Hash, o.CountLimits
-	t.dirt.init(&t.acct, o.Track)
+	t.dirty.init(&t.acct, o.Track)
 	t.watched = o.Track
 	return t
 }
@@ -128,10 +128,10 @@ func (t *Table) SetHeadroom(headroom int64) { t.acct.headroom = headroom }
 // Find returns where the record of a key is, or NoRef. The Ref is valid until the next write.
 func (t *Table) Find(hash uint64, key []byte) Ref {
 	f := uint32(hash)
-	for s := t.index.first(f); s != nil; s = s.next {
-		for l := s.home(f); ; l = s.following(l) {
-			line := s.line(l)
-			for m := line.match(f); m != 0; m &= m - 1 {
+	for s := t.index.segmentFor(f); s != nil; s = s.next {
+		for l := s.homeLine(f); ; l = s.nextLine(l) {
+			line := s.lineAt(l)
+			for m := line.matchHash(f); m != 0; m &= m - 1 {
 				ref := Ref(line[bits.TrailingZeros32(m)%lineWords])
 				if ref == NoRef {
 					continue
@@ -140,7 +140,7 @@ func (t *Table) Find(hash uint64, key []byte) Ref {
 					return ref
 				}
 			}
-			if !line.full() {
+			if !line.isFull() {
 				break
 			}
 		}
@@ -155,18 +155,18 @@ func (t *Table) Read(ref Ref, v *limit.Value) {
 		*v = limit.Value{}
 		return
 	}
-	t.read(t.slab.slot(ref), v)
+	t.readValue(t.slab.slot(ref), v)
 }
 
 // Kind is the kind of the record that Find has found.
 func (t *Table) Kind(ref Ref) limit.Kind { return kindOf(t.slab.slot(ref)) }
 
 // HasRoom reports whether there are free slots for n new records of that kind, with keys of this many bytes.
-func (t *Table) HasRoom(k limit.Kind, key, n int) bool {
+func (t *Table) HasRoom(k limit.Kind, keyLen, n int) bool {
 	s := &t.slab
-	for i := s.room[classFor(recordSize(shape(k), key))]; i != 0 && n > 0; i = s.pages[i].next {
+	for i := s.partial[sizeClassFor(recordSize(recordLayout(k), keyLen))]; i != 0 && n > 0; i = s.pages[i].next {
 		p := &s.pages[i]
-		n -= len(p.data)/p.size() - int(p.used)
+		n -= len(p.data)/p.slotSize() - int(p.used)
 	}
 	return n <= 0
 }
@@ -183,20 +183,20 @@ func (t *Table) Get(hash uint64, key []byte, v *limit.Value) Ref {
 // limit and is not banned. That is the case for nearly all decisions, and they need only these two words.
 func (t *Table) Bucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bucket, ok bool) {
 	rec := t.slab.slot(ref)
-	if shapeIn(rec) != shape(k) || *t.limits.at(limitOf(rec)) != *p {
+	if layoutOfRecord(rec) != recordLayout(k) || *t.limits.at(limitIDOf(rec)) != *p {
 		return limit.Bucket{}, false
 	}
-	return limit.Bucket{FullAt: word(rec, 0), Rem: word(rec, 1)}, true
+	return limit.Bucket{FullAt: stateWord(rec, 0), Rem: stateWord(rec, 1)}, true
 }
 
 // BannedBucket is Bucket for a banned key, and returns the end of the ban. That is 0 if the key is not
 // banned, or has no bucket of this kind under this limit.
 func (t *Table) BannedBucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bucket, until int64) {
 	rec := t.slab.slot(ref)
-	if shapeIn(rec) != shape(k)|shapeBanned || *t.limits.at(limitOf(rec)) != *p {
+	if layoutOfRecord(rec) != recordLayout(k)|layoutBanned || *t.limits.at(limitIDOf(rec)) != *p {
 		return limit.Bucket{}, 0
 	}
-	return limit.Bucket{FullAt: word(rec, 0), Rem: word(rec, 1)}, word(rec, 2)
+	return limit.Bucket{FullAt: stateWord(rec, 0), Rem: stateWord(rec, 1)}, stateWord(rec, 2)
 }
 
 // PutBucket stores the new state of a bucket that Bucket has returned. More of it must be used than before,
@@ -204,28 +204,28 @@ func (t *Table) BannedBucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bu
 func (t *Table) PutBucket(ref Ref, b limit.Bucket) {
 	rec := t.slab.slot(ref)
 	if t.watched {
-		t.touch(ref, rec)
+		t.beforeWrite(ref, rec)
 	}
-	setWord(rec, 0, b.FullAt)
-	setWord(rec, 1, b.Rem)
+	setStateWord(rec, 0, b.FullAt)
+	setStateWord(rec, 1, b.Rem)
 }
 
 // Number returns the number that Find has found, and when it expires. ok is false if it is not a number.
 func (t *Table) Number(ref Ref) (until, n int64, ok bool) {
 	rec := t.slab.slot(ref)
-	if shapeIn(rec) != shape(limit.KindNumber) {
+	if layoutOfRecord(rec) != recordLayout(limit.KindNumber) {
 		return 0, 0, false
 	}
-	return word(rec, 0), word(rec, 1), true
+	return stateWord(rec, 0), stateWord(rec, 1), true
 }
 
 // PutNumber changes a number that Number has returned. It needs no memory.
 func (t *Table) PutNumber(ref Ref, n int64) {
 	rec := t.slab.slot(ref)
 	if t.watched {
-		t.touch(ref, rec)
+		t.beforeWrite(ref, rec)
 	}
-	setWord(rec, 1, n)
+	setStateWord(rec, 1, n)
 }
 
 // Put stores a value under a key. ref is what Get has returned for the key, without a write in between. An
@@ -237,31 +237,31 @@ func (t *Table) Put(hash uint64, key []byte, ref Ref, v *limit.Value) error {
 		return t.insert(hash, key, v, &noChange)
 	}
 	rec := t.slab.slot(ref)
-	if shapeIn(rec) != shapeOf(v) || holdsObject(v.Kind) {
-		return t.change(hash, key, ref, v, &noChange)
+	if layoutOfRecord(rec) != layoutForValue(v) || holdsObject(v.Kind) {
+		return t.replaceValue(hash, key, ref, v, &noChange)
 	}
-	t.touch(ref, rec)
-	t.relimit(rec, v.Limit)
-	t.countPersistent(rec, -1)
-	write(rec, v)
-	t.countPersistent(rec, +1)
-	t.slab.lower(ref, v.Expiry())
+	t.beforeWrite(ref, rec)
+	t.setRecordLimit(rec, v.Limit)
+	t.adjustPersistentCount(rec, -1)
+	writeState(rec, v)
+	t.adjustPersistentCount(rec, +1)
+	t.slab.lowerMinExpiry(ref, v.Expiry())
 	return nil
 }
 
-// relimit gives a record another limit. It cannot fail, because an existing record must be writable even if
+// setRecordLimit gives a record another limit. It cannot fail, because an existing record must be writable even if
 // the budget is used up.
-func (t *Table) relimit(rec []byte, p limit.Params) {
-	i := limitOf(rec)
+func (t *Table) setRecordLimit(rec []byte, p limit.Params) {
+	i := limitIDOf(rec)
 	if *t.limits.at(i) == p {
 		return
 	}
 	force := t.acct.force
 	t.acct.force = true
-	is, _ := t.limits.intern(p)
+	newID, _ := t.limits.intern(p)
 	t.acct.force = force
 	t.limits.release(i)
-	setLimit(rec, is)
+	setLimitID(rec, newID)
 }
 
 // insert stores a value under a new key. Here and below, if a value lacks its object, it gets one, with the
@@ -270,106 +270,106 @@ func (t *Table) insert(hash uint64, key []byte, v *limit.Value, c *limit.Change)
 	if len(key) < 1 || len(key) > MaxKey {
 		return ErrKey
 	}
-	if t.recycles && !t.loading && t.slab.room[classFor(recordSize(shapeOf(v), len(key)))] == 0 {
-		t.recycle()
+	if t.recycles && !t.loading && t.slab.partial[sizeClassFor(recordSize(layoutForValue(v), len(key)))] == 0 {
+		t.sweepOverduePage()
 	}
 	f := uint32(hash)
 	for {
-		if t.index.reserve(f) {
-			if ref, ok := t.place(key, v, c); ok {
+		if t.index.reserveEntry(f) {
+			if ref, ok := t.allocRecord(key, v, c); ok {
 				t.index.insert(f, ref)
 				rec := t.slab.slot(ref)
-				rec[offFlags] = t.fresh(rec[offFlags])
+				rec[offFlags] = t.newRecordFlags(rec[offFlags])
 				t.n++
 				if t.count != nil {
 					t.count(key, +1)
 				}
-				t.touch(ref, rec)
+				t.beforeWrite(ref, rec)
 				return nil
 			}
 		}
-		if !t.relieve(NoRef) {
+		if !t.reclaimMemory(NoRef) {
 			return ErrFull
 		}
 	}
 }
 
-// change replaces a value with one of another shape or with another object. Decisions refuse a key of another
+// replaceValue replaces a value with one of another shape or with another object. Decisions refuse a key of another
 // kind, so they come here only for records that have expired and are not swept yet. Load comes here for
 // objects.
-func (t *Table) change(hash uint64, key []byte, ref Ref, v *limit.Value, c *limit.Change) error {
-	if t.slab.pages[ref>>refBits].class < classFor(recordSize(shapeOf(v), len(key))) {
-		return t.move(hash, key, ref, v, c)
+func (t *Table) replaceValue(hash uint64, key []byte, ref Ref, v *limit.Value, c *limit.Change) error {
+	if t.slab.pages[ref>>refBits].class < sizeClassFor(recordSize(layoutForValue(v), len(key))) {
+		return t.moveToLargerSlot(hash, key, ref, v, c)
 	}
 	// The slot is large enough.
-	for !t.acct.take(objectBytes(v, c)) {
-		if !t.relieve(ref) {
+	for !t.acct.tryReserve(objectBytes(v, c)) {
+		if !t.reclaimMemory(ref) {
 			return ErrFull
 		}
 	}
 	rec := t.slab.slot(ref)
-	t.touch(ref, rec)
-	t.relimit(rec, v.Limit)
+	t.beforeWrite(ref, rec)
+	t.setRecordLimit(rec, v.Limit)
 	number := t.addObject(v, c)
-	t.countPersistent(rec, -1)
+	t.adjustPersistentCount(rec, -1)
 	t.dropObject(rec)
-	t.fill(rec, limitOf(rec), number, key, v)
-	t.slab.lower(ref, v.Expiry())
+	t.writeRecord(rec, limitIDOf(rec), number, key, v)
+	t.slab.lowerMinExpiry(ref, v.Expiry())
 	return nil
 }
 
-// move stores a value of another kind in another slot.
-func (t *Table) move(hash uint64, key []byte, ref Ref, v *limit.Value, c *limit.Change) error {
-	is, ok := t.place(key, v, c)
-	for ; !ok; is, ok = t.place(key, v, c) {
-		if !t.relieve(ref) {
+// moveToLargerSlot stores a value of another kind in another slot.
+func (t *Table) moveToLargerSlot(hash uint64, key []byte, ref Ref, v *limit.Value, c *limit.Change) error {
+	newRef, ok := t.allocRecord(key, v, c)
+	for ; !ok; newRef, ok = t.allocRecord(key, v, c) {
+		if !t.reclaimMemory(ref) {
 			return ErrFull
 		}
 	}
 	old := t.slab.slot(ref)
-	t.bury(old, false)
-	rec := t.slab.slot(is)
-	rec[offFlags] = t.fresh(rec[offFlags]) | old[offFlags]&flagPersisted
-	t.touch(is, rec)
-	t.index.replace(uint32(hash), ref, is)
-	t.free(ref)
+	t.beforeFree(old, false)
+	rec := t.slab.slot(newRef)
+	rec[offFlags] = t.newRecordFlags(rec[offFlags]) | old[offFlags]&flagPersisted
+	t.beforeWrite(newRef, rec)
+	t.index.replace(uint32(hash), ref, newRef)
+	t.freeRecord(ref)
 	return nil
 }
 
-// place puts a value and its key into a slot. It returns false and changes nothing if the budget is used up.
-func (t *Table) place(key []byte, v *limit.Value, c *limit.Change) (Ref, bool) {
+// allocRecord puts a value and its key into a slot. It returns false and changes nothing if the budget is used up.
+func (t *Table) allocRecord(key []byte, v *limit.Value, c *limit.Change) (Ref, bool) {
 	i, ok := t.limits.intern(v.Limit)
 	if !ok {
 		return NoRef, false
 	}
-	if object := objectBytes(v, c); t.acct.take(object) {
-		if ref, ok := t.slab.alloc(classFor(recordSize(shapeOf(v), len(key)))); ok {
-			t.fill(t.slab.slot(ref), i, t.addObject(v, c), key, v)
-			t.slab.lower(ref, v.Expiry())
+	if object := objectBytes(v, c); t.acct.tryReserve(object) {
+		if ref, ok := t.slab.alloc(sizeClassFor(recordSize(layoutForValue(v), len(key)))); ok {
+			t.writeRecord(t.slab.slot(ref), i, t.addObject(v, c), key, v)
+			t.slab.lowerMinExpiry(ref, v.Expiry())
 			return ref, true
 		}
-		t.acct.give(object)
+		t.acct.release(object)
 	}
 	t.limits.release(i)
 	return NoRef, false
 }
 
-// fill writes a record except its flags.
-func (t *Table) fill(rec []byte, lim, number uint32, key []byte, v *limit.Value) {
+// writeRecord writes a record except its flags.
+func (t *Table) writeRecord(rec []byte, limitID, objectID uint32, key []byte, v *limit.Value) {
 	binary.LittleEndian.PutUint16(rec, uint16(len(key)))
-	rec[offKind] = uint8(shapeOf(v))
-	setLimit(rec, lim)
+	rec[offKind] = uint8(layoutForValue(v))
+	setLimitID(rec, limitID)
 	if holdsObject(v.Kind) {
-		setWord(rec, 0, int64(number))
+		setStateWord(rec, 0, int64(objectID))
 		if t.loading && codec.IsSeries(v.Kind) {
-			setTail(rec, 0)
+			setDirtyTailLen(rec, 0)
 		}
 		writeBan(rec, v)
 	} else {
-		write(rec, v)
+		writeState(rec, v)
 	}
-	copy(rec[shapeOf(v).keyAt():], key)
-	t.countPersistent(rec, +1)
+	copy(rec[layoutForValue(v).keyOffset():], key)
+	t.adjustPersistentCount(rec, +1)
 }
 
 // Delete removes a record. With tombstone, a drain reports the deletion if an earlier drain, or Load, has
@@ -380,27 +380,27 @@ func (t *Table) Delete(hash uint64, ref Ref, tombstone bool) {
 		live, _ := g.Live(t.now)
 		t.ended += int64(g.Len() - live)
 	}
-	t.bury(t.slab.slot(ref), tombstone)
+	t.beforeFree(t.slab.slot(ref), tombstone)
 	t.index.remove(uint32(hash), ref)
 	t.n--
 	if t.count != nil {
 		t.count(keyOf(t.slab.slot(ref)), -1)
 	}
-	t.free(ref)
+	t.freeRecord(ref)
 	t.deleted = max(t.deleted, t.now)
 }
 
 // LastDelete is the latest time, of those passed to SetNow and SweepPage, at which a record was removed.
 func (t *Table) LastDelete() int64 { return t.deleted }
 
-// free frees the memory of a record that is no longer in the index.
-func (t *Table) free(ref Ref) {
+// freeRecord frees the memory of a record that is no longer in the index.
+func (t *Table) freeRecord(ref Ref) {
 	rec := t.slab.slot(ref)
-	t.countPersistent(rec, -1)
+	t.adjustPersistentCount(rec, -1)
 	t.dropObject(rec)
-	t.limits.release(limitOf(rec))
+	t.limits.release(limitIDOf(rec))
 	t.slab.release(ref)
-	t.prune()
+	t.pruneDirtyList()
 }
 
 // Load stores a value that was drained earlier, perhaps in another process. It counts as known outside and

@@ -163,7 +163,7 @@ func TestSlotSizes(t *testing.T) {
 		t.Fatalf("%d classes up to %d", n, slotSizes[n-1])
 	}
 	for size := 25; size <= largestSlot; size++ {
-		slot := slotSizes[classFor(size)]
+		slot := slotSizes[sizeClassFor(size)]
 		if slot < size || slot%slotUnit != 0 || slot > max(32, size*135/100+slotUnit) {
 			t.Errorf("a record of %d bytes has a slot of %d", size, slot)
 		}
@@ -171,7 +171,7 @@ func TestSlotSizes(t *testing.T) {
 			t.Errorf("slots of %d leave %d bytes of a page", slot, waste)
 		}
 	}
-	if s := slotSizes[classFor(recordSize(shape(limit.KindBucket), 14))]; s != 40 {
+	if s := slotSizes[sizeClassFor(recordSize(recordLayout(limit.KindBucket), 14))]; s != 40 {
 		t.Errorf("a bucket under 14 bytes has a slot of %d", s)
 	}
 }
@@ -195,7 +195,7 @@ func TestBudgetBound(t *testing.T) {
 	}
 	// What is there is decided on, also under another limit.
 	v := bucketAt(second)
-	for i := range 3 * limitChunk {
+	for i := range 3 * limitsPerChunk {
 		v.Limit.A++
 		if err := store(tab, fmt.Appendf(nil, "key-%d", i), v); err != nil {
 			t.Error("a record that is there is refused:", err)
@@ -282,13 +282,13 @@ func TestSweepRemembersWhenTheNextIsDue(t *testing.T) {
 	if err := store(tab, []byte("0"), bucketAt(5000*second)); err != nil {
 		t.Fatal(err)
 	}
-	for tab.due(10*second+1) != 0 {
+	for tab.nextPageToSweep(10*second+1) != 0 {
 		if n := tab.SweepPage(10*second + 1); n != 0 {
 			t.Fatal("swept what is not due")
 		}
 	}
-	if tab.slab.least != 11*second+1 {
-		t.Errorf("the next record is due at %d, want %d", tab.slab.least, 11*second+1)
+	if tab.slab.minExpiry != 11*second+1 {
+		t.Errorf("the next record is due at %d, want %d", tab.slab.minExpiry, 11*second+1)
 	}
 }
 
@@ -430,8 +430,8 @@ func TestLogGrowthIsBounded(t *testing.T) {
 	if drained != int(n) {
 		t.Errorf("%d entries drained, want %d", drained, n)
 	}
-	if tab.dirt.buf != nil {
-		t.Errorf("%d bytes kept", cap(tab.dirt.buf))
+	if tab.dirty.buf != nil {
+		t.Errorf("%d bytes kept", cap(tab.dirty.buf))
 	}
 }
 

@@ -21,9 +21,9 @@ type count struct {
 }
 
 type entry struct {
-	sure int64 // the part of the count that certainly belongs to this key
-	key  []byte
-	db   uint8
+	guaranteed int64 // the part of the count that certainly belongs to this key
+	key        []byte
+	db         uint8
 }
 
 // add adds n to the count of a key, in a sketch that keeps so many keys.
@@ -36,7 +36,7 @@ func (s *sketch) add(keys int, db uint8, hash uint64, key []byte, n int64) {
 		c := &s.counts[i]
 		if c.hash == hash && c.n > 0 && s.entries[i].db == db {
 			c.n += n
-			s.entries[i].sure += n
+			s.entries[i].guaranteed += n
 			return
 		}
 		if c.n < low {
@@ -45,13 +45,13 @@ func (s *sketch) add(keys int, db uint8, hash uint64, key []byte, n int64) {
 	}
 	s.counts[lowest] = count{hash: hash, n: low + n}
 	e := &s.entries[lowest]
-	e.sure, e.db = n, db
-	e.keep(key)
+	e.guaranteed, e.db = n, db
+	e.setKey(key)
 }
 
-// keep copies the key into the memory of the previous one. Memory is allocated in powers of two, so an entry
+// setKey copies the key into the memory of the previous one. Memory is allocated in powers of two, so an entry
 // soon has enough for all keys.
-func (e *entry) keep(key []byte) {
+func (e *entry) setKey(key []byte) {
 	key = key[:min(len(key), MaxKey)]
 	if len(key) > cap(e.key) {
 		e.key = make([]byte, 0, max(32, 1<<bits.Len(uint(len(key)-1))))
@@ -59,14 +59,14 @@ func (e *entry) keep(key []byte) {
 	e.key = append(e.key[:0], key...)
 }
 
-func (s *sketch) halve(times uint64) {
+func (s *sketch) halveCounts(times uint64) {
 	for i := range s.counts {
 		s.counts[i].n >>= times
-		s.entries[i].sure >>= times
+		s.entries[i].guaranteed >>= times
 	}
 }
 
-func (s *sketch) bytes() int {
+func (s *sketch) memoryUsage() int {
 	n := len(s.counts) * int(unsafe.Sizeof(count{})+unsafe.Sizeof(entry{}))
 	for i := range s.entries {
 		n += cap(s.entries[i].key)

@@ -46,14 +46,14 @@ func (e exact) add(name string, now int64) {
 	e[name][now/HalfLife] += unitAt(now)
 }
 
-func unitAt(now int64) int64 { return units[now%HalfLife/(1000*ms)] }
+func unitAt(now int64) int64 { return decayWeights[now%HalfLife/(1000*ms)] }
 
 // count is that of a key in units of 1/one, exact for 16 minutes.
 func (e exact) count(name string, now int64) (n int64) {
 	for minute, d := range e[name] {
-		n += d * one >> (now/HalfLife - minute)
+		n += d * fixedOne >> (now/HalfLife - minute)
 	}
-	return n / one * one / unitAt(now)
+	return n / fixedOne * fixedOne / unitAt(now)
 }
 
 func TestCountsDecayEverySecond(t *testing.T) {
@@ -104,10 +104,10 @@ func TestQuietShardIsCountedWithinTheBounds(t *testing.T) {
 				count := e.count(name, now)
 				s, ok := shown[name]
 				switch {
-				case !ok && count > total/minKeys && round(count) > 0:
+				case !ok && count > total/minKeys && roundFixedPoint(count) > 0:
 					t.Fatalf("%s is missing, with %d of %d", name, count, total)
-				case ok && (s.estimate < round(count) || s.estimate-s.bound > round(count)):
-					t.Fatalf("%s: %+v, but its count is %d", name, s, round(count))
+				case ok && (s.estimate < roundFixedPoint(count) || s.estimate-s.bound > roundFixedPoint(count)):
+					t.Fatalf("%s: %+v, but its count is %d", name, s, roundFixedPoint(count))
 				case ok && len(e) <= minKeys && s.bound != 0:
 					t.Fatalf("%s: %+v, but no key was pushed out", name, s)
 				}
@@ -126,8 +126,8 @@ func TestQuietShardIsCountedWithinTheBounds(t *testing.T) {
 // had, and the time after it.
 func stream(w *Watch, seed uint64, now int64, n int, pick func(i int) int) (map[int]int64, int64) {
 	counts, key := map[int]int64{}, make([]byte, 0, 32)
-	hash := tally{random: seed}
-	salt := hash.next()
+	hash := sampler{random: seed}
+	salt := hash.nextRandom()
 	for i := range n {
 		k := pick(i)
 		if k >= 0 {
@@ -136,7 +136,7 @@ func stream(w *Watch, seed uint64, now int64, n int, pick func(i int) int) (map[
 		if w.Tick() {
 			h := salt + uint64(k)
 			if k < 0 {
-				h = hash.next()
+				h = hash.nextRandom()
 			}
 			w.Observe(now, 0, h, fmt.Append(key, k), k%2 == 0)
 		}
@@ -149,10 +149,10 @@ func TestSampledCountsAreWithinTheBounds(t *testing.T) {
 	outside, looked := 0, 0
 	for seed := range uint64(40) {
 		w := New(16) // keeps 64 keys
-		r := tally{random: seed * 977}
+		r := sampler{random: seed * 977}
 		counts, now := stream(&w, seed, start, 100_000, func(int) int {
 			// Keys 0, 1, 2 … have 1/2, 1/4, 1/8 … of 3/4 of all.
-			n := r.next()
+			n := r.nextRandom()
 			if n>>62 == 0 {
 				return -1 - int(n>>32)
 			}
@@ -190,7 +190,7 @@ func TestSampledCountsAreWithinTheBounds(t *testing.T) {
 func TestShortBurstsAreWithinTheBoundsForCertain(t *testing.T) {
 	for seed := range uint64(5000) {
 		var w Watch
-		n := exactly + int(seed%50)
+		n := exactPerWindow + int(seed%50)
 		counts, now := stream(&w, seed, start, n, func(i int) int { return i % 2 })
 		all := top(t, &w, now, false)
 		for k, count := range counts {
@@ -228,12 +228,12 @@ func TestNoPatternHidesFromSampling(t *testing.T) {
 
 // The gaps are those of independent draws: of mean and deviation.
 func TestGapsAreIndependentDraws(t *testing.T) {
-	r, sum, squares := tally{random: 1}, 0.0, 0.0
+	r, sum, squares := sampler{random: 1}, 0.0, 0.0
 	const n = 1_000_000
-	var first [every]int
+	var first [sampleEvery]int
 	for range n {
-		g := r.gap()
-		if g < every {
+		g := r.randomSkipCount()
+		if g < sampleEvery {
 			first[g]++
 		}
 		sum += float64(g)
@@ -294,7 +294,7 @@ func TestTimeMayRunBackwards(t *testing.T) {
 	if s := top(t, &w, 0, false)["0/a"]; s != (shown{6, 0}) {
 		t.Errorf("%+v, want 6 and 0: nothing is halved", s)
 	}
-	for i := range 10 * int64(exactly) {
+	for i := range 10 * int64(exactPerWindow) {
 		if !w.Tick() {
 			t.Fatalf("decision %d of a quiet stripe was passed over: its spans have to begin anew", i)
 		}
@@ -335,7 +335,7 @@ func TestMemory(t *testing.T) {
 		for i := range uint64(1000) {
 			w.Observe(start, 0, i, bytes.Repeat([]byte{1}, int(i)+1), true)
 		}
-		if n := len(w.tally.busy.counts); n != c.keys {
+		if n := len(w.sampler.busy.counts); n != c.keys {
 			t.Errorf("%d stripes: %d keys, want %d", c.stripes, n, c.keys)
 		}
 		if w.Bytes() > c.most {
@@ -350,10 +350,10 @@ func TestMemory(t *testing.T) {
 
 func TestWatchingDoesNotAllocate(t *testing.T) {
 	for _, step := range []int64{100, 10 * ms} {
-		w, now, r, key := New(64), start, tally{}, make([]byte, 300)
+		w, now, r, key := New(64), start, sampler{}, make([]byte, 300)
 		watch := func() {
 			now += step
-			if h := r.next(); w.Tick() {
+			if h := r.nextRandom(); w.Tick() {
 				w.Observe(now, 0, h, key[:1+h%300], h>>63 == 0)
 			}
 		}
@@ -374,9 +374,9 @@ func BenchmarkWatch(b *testing.B) {
 		for _, keys := range []uint64{4, 1 << 30} {
 			b.Run(fmt.Sprintf("%s/keys=%d", load.name, keys), func(b *testing.B) {
 				w, now, key := New(64), start, []byte("user:0123456789")
-				hashes, r := make([]uint64, 1<<12), tally{}
+				hashes, r := make([]uint64, 1<<12), sampler{}
 				for i := range hashes {
-					hashes[i] = r.next() % keys
+					hashes[i] = r.nextRandom() % keys
 				}
 				for i := 0; b.Loop(); i++ {
 					now += load.step

@@ -87,19 +87,19 @@ func (t *Tally) Reset() {
 
 // Decide counts a decision on a key.
 func (t *Tally) Decide(d Decision, key []byte) {
-	d.key, d.end = t.keep(key)
+	d.key, d.end = t.storeKey(key)
 	t.Decisions = append(t.Decisions, d)
 }
 
 // Refuse says that the last decision was a refusal, with its reason and the wait in the reply.
-func (t *Tally) Refuse(why policy.Reason, waitMs int64) {
+func (t *Tally) Refuse(reason policy.Reason, waitMs int64) {
 	d := &t.Decisions[len(t.Decisions)-1]
-	d.Refused, d.WaitMs = why, waitMs
+	d.Refused, d.WaitMs = reason, waitMs
 }
 
 // Report counts the decisions of a borrower.
 func (t *Tally) Report(r Report, key []byte) {
-	r.key, r.end = t.keep(key)
+	r.key, r.end = t.storeKey(key)
 	t.Reports = append(t.Reports, r)
 }
 
@@ -108,11 +108,11 @@ func (t *Tally) KeyOfReport(r *Report) []byte { return t.keys[r.key:r.end] }
 
 // Ban records a new ban of a key.
 func (t *Tally) Ban(db uint8, key []byte, policy string) {
-	begin, end := t.keep(key)
+	begin, end := t.storeKey(key)
 	t.Bans = append(t.Bans, Ban{begin, end, db, policy})
 }
 
-func (t *Tally) keep(key []byte) (begin, end int) {
+func (t *Tally) storeKey(key []byte) (begin, end int) {
 	begin = len(t.keys)
 	t.keys = append(t.keys, key...)
 	return begin, len(t.keys)
@@ -124,12 +124,12 @@ func (t *Tally) KeyOf(d *Decision) []byte { return t.keys[d.key:d.end] }
 // KeyOfBan returns the key of a ban.
 func (t *Tally) KeyOfBan(b *Ban) []byte { return t.keys[b.key:b.end] }
 
-// recent is how many policies Of searches, the latest first, because a batch usually uses a few.
-const recent = 8
+// maxPoliciesSearched is how many policies Of searches, the latest first, because a batch usually uses a few.
+const maxPoliciesSearched = 8
 
 // Of returns the counts of a policy. Add to them before the next call.
 func (t *Tally) Of(p *policy.Named) *policy.Counts {
-	for i := len(t.Policies) - 1; i >= max(t.first, len(t.Policies)-recent); i-- {
+	for i := len(t.Policies) - 1; i >= max(t.first, len(t.Policies)-maxPoliciesSearched); i-- {
 		if n := &t.Policies[i]; n.Slot == p.Slot && n.Name == p.Name {
 			return &n.Counts
 		}
@@ -147,22 +147,22 @@ func (t *Tally) Strike(hash uint64, db uint8, period, n int64) Strikes {
 		s = Strikes{Hash: hash, DB: db, Period: period, Forgotten: s.Forgotten || s.Period != 0}
 	}
 	s.N += n
-	t.own()[id] = s
+	t.writableStrikes()[id] = s
 	return s
 }
 
 // Forget forgets the refusals of a key, also those before this batch.
 func (t *Tally) Forget(hash uint64, db uint8) {
-	t.own()[ID(hash, db)] = Strikes{Hash: hash, DB: db, Forgotten: true}
+	t.writableStrikes()[ID(hash, db)] = Strikes{Hash: hash, DB: db, Forgotten: true}
 }
 
 // Flush drops the refusals of all keys in the databases from first to last.
 func (t *Tally) Flush(first, last int) {
-	maps.DeleteFunc(t.own(), func(_ uint64, s Strikes) bool { return int(s.DB) >= first && int(s.DB) <= last })
+	maps.DeleteFunc(t.writableStrikes(), func(_ uint64, s Strikes) bool { return int(s.DB) >= first && int(s.DB) <= last })
 }
 
-// own returns the strikes for a change.
-func (t *Tally) own() map[uint64]Strikes {
+// writableStrikes returns the strikes for a change.
+func (t *Tally) writableStrikes() map[uint64]Strikes {
 	if t.shared {
 		t.Strikes, t.shared = maps.Clone(t.Strikes), false
 	}
@@ -177,7 +177,7 @@ func (t *Tally) own() map[uint64]Strikes {
 func (t *Tally) Save() { t.shared, t.first = true, len(t.Policies) }
 
 // Merge ends a Savepoint.
-func (t *Tally) Merge(was *Tally) { t.shared, t.first = t.shared && was.shared, was.first }
+func (t *Tally) Merge(saved *Tally) { t.shared, t.first = t.shared && saved.shared, saved.first }
 
 // ID distinguishes a key from those of all databases, by its hash.
 func ID(hash uint64, db uint8) uint64 { return hash ^ uint64(db)*0x9e3779b97f4a7c15 }

@@ -9,18 +9,18 @@ import (
 // A ledger does not expire by itself, or one forward step of the clock would delete them all. It is released first, by
 // a write, and expires some time after that. Releases that know nothing of this free it at Expires in either case.
 
-// released is the Epoch of a released ledger. No policy has it, so the next request takes the release back.
-const released = limit.MaxBan
+// releasedEpoch is the Epoch of a released ledger. No policy has it, so the next request takes the release back.
+const releasedEpoch = limit.MaxBan
 
 // Margin is by how much a period may begin after its first request without being misdated, ns. It covers clocks that
 // differ by the 5 s that a cluster tolerates, in either direction.
 const Margin = 10 * second
 
 // Released reports whether the ledger expires at Expires.
-func (h *Head) Released() bool { return h.Epoch == released }
+func (h *Head) Released() bool { return h.Epoch == releasedEpoch }
 
 // Release lets the ledger expire at a time, unix ns.
-func (h *Head) Release(at int64) { h.Epoch, h.Expires = released, at }
+func (h *Head) Release(at int64) { h.Epoch, h.Expires = releasedEpoch, at }
 
 // Retain takes back a release, and keeps the ledger from another until a time, unix ns.
 func (h *Head) Retain(until int64) {
@@ -105,7 +105,7 @@ func (p *Period) mergeUsage(from *Period) {
 func (l *Ledger) Shift(move func(int64) int64) {
 	l.Expires = move(l.Expires)
 	l.Opened = move(l.Opened)
-	l.past = makePast(l.past.len(), func(i int) entry {
+	l.past = newPastPeriods(l.past.len(), func(i int) packedPeriod {
 		e := l.past.entryAt(i)
 		e.opened = move(e.opened)
 		return e
@@ -124,5 +124,5 @@ func (l *Ledger) Rewind(t int64) {
 			l.Opened = l.past.entryAt(n).opened
 		}
 	}
-	l.past = makePast(n, l.past.entryAt)
+	l.past = newPastPeriods(n, l.past.entryAt)
 }

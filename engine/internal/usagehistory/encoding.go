@@ -9,9 +9,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// itemizedMark begins a ledger or a change that has an itemized period. It is an overlong varint, which no release
+// itemizedPrefix begins a ledger or a change that has an itemized period. It is an overlong varint, which no release
 // writes for a number. In that form each period has, after Exempt, a set of the flags below, and the numbers that they name.
-const itemizedMark = "\x80\x00"
+const itemizedPrefix = "\x80\x00"
 
 const (
 	isItemized = 1 << iota
@@ -21,8 +21,8 @@ const (
 	allFlags = isItemized | hasSettled | hasGrants | isForgiven
 )
 
-func hasMark(b []byte) bool {
-	return len(b) >= len(itemizedMark) && string(b[:len(itemizedMark)]) == itemizedMark
+func hasItemizedPrefix(b []byte) bool {
+	return len(b) >= len(itemizedPrefix) && string(b[:len(itemizedPrefix)]) == itemizedPrefix
 }
 
 func formatLevel(itemized bool) int {
@@ -32,27 +32,27 @@ func formatLevel(itemized bool) int {
 	return policy.ReceiptsLevel
 }
 
-func (s *Stored) isItemized() bool { return s.last.itemized() || s.past.itemized }
+func (s *Stored) isItemized() bool { return s.last.isItemized() || s.past.itemized }
 
 // Level returns the format level that a program needs to read the ledger.
 func (s *Stored) Level() int { return formatLevel(s.isItemized()) }
 
 // LevelOf is Level for what Append or AppendChange wrote.
-func (*Stored) LevelOf(encoded []byte) int { return formatLevel(hasMark(encoded)) }
+func (*Stored) LevelOf(encoded []byte) int { return formatLevel(hasItemizedPrefix(encoded)) }
 
 // AppendChange appends the Data of a limit.Change: the fields as unsigned varints, Start and End in seconds.
-func (h *Head) AppendChange(dst []byte) []byte { return h.append(dst, h.Period.Itemized) }
+func (h *Head) AppendChange(dst []byte) []byte { return h.appendEncoded(dst, h.Period.Itemized) }
 
-func (h *Head) append(dst []byte, marked bool) []byte {
-	if marked {
-		dst = append(dst, itemizedMark...)
+func (h *Head) appendEncoded(dst []byte, itemized bool) []byte {
+	if itemized {
+		dst = append(dst, itemizedPrefix...)
 	}
-	return h.Period.append(fields.Append(dst, h.Expires, h.Epoch, h.Opened, h.Keep), marked)
+	return h.Period.appendEncoded(fields.Append(dst, h.Expires, h.Epoch, h.Opened, h.Keep), itemized)
 }
 
-func (p *Period) append(dst []byte, marked bool) []byte {
+func (p *Period) appendEncoded(dst []byte, itemized bool) []byte {
 	dst = fields.Append(dst, p.Start/second, p.End/second, int64(p.Date), int64(p.LastDay), p.Limit, p.Used, p.Exempt)
-	if !marked {
+	if !itemized {
 		return dst
 	}
 	if !p.Itemized {
@@ -79,24 +79,24 @@ func (s *Stored) CanChange(c *limit.Change) error {
 	r := newReader(c.Data)
 	r.readHead(new(Head))
 	if len(c.Data) > 0 && (r.Bad || len(r.Rest) > 0) {
-		return errDamaged
+		return errCorrupt
 	}
 	return nil
 }
 
 // Append appends the head, the number of past periods, and those, each followed by when it was opened.
-func (s *Stored) Append(dst []byte) []byte { return s.appendFrom(dst, 0) }
+func (s *Stored) Append(dst []byte) []byte { return s.appendEncodedFrom(dst, 0) }
 
-// appendFrom is Append without the past periods before the index first.
-func (s *Stored) appendFrom(dst []byte, first int) []byte {
-	marked := s.isItemized()
+// appendEncodedFrom is Append without the past periods before the index first.
+func (s *Stored) appendEncodedFrom(dst []byte, first int) []byte {
+	itemized := s.isItemized()
 	h := s.Head()
-	dst = fields.Append(h.append(dst, marked), int64(s.past.len()-first))
+	dst = fields.Append(h.appendEncoded(dst, itemized), int64(s.past.len()-first))
 	var p Period
 	for i := first; i < s.past.len(); i++ {
 		e := s.past.entryAt(i)
 		e.unpack(&p)
-		dst = fields.Append(p.append(dst, marked), e.opened)
+		dst = fields.Append(p.appendEncoded(dst, itemized), e.opened)
 	}
 	return dst
 }
@@ -108,35 +108,35 @@ func (s *Stored) Decode(b []byte) (rest []byte, err error) {
 	r.readHead(&h)
 	s.packHead(&h)
 	n := r.Number(min(h.Keep, int64(len(r.Rest))))
-	s.past = makePast(int(n), func(int) (e entry) {
+	s.past = newPastPeriods(int(n), func(int) (e packedPeriod) {
 		var p Period
 		r.readPeriod(&p)
 		e.pack(&p, r.Number(limit.MaxBan))
 		return e
 	})
 	if r.Bad {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 	return r.Rest, nil
 }
 
-var errDamaged = fmt.Errorf("%w: a ledger is cut short, or a number is out of range", limit.ErrDamaged)
+var errCorrupt = fmt.Errorf("%w: a ledger is cut short, or a number is out of range", limit.ErrDamaged)
 
 // reader decodes the parts of a ledger.
 type reader struct {
 	fields.Reader
-	marked bool // see itemizedMark
+	itemized bool // see itemizedPrefix
 }
 
 func newReader(b []byte) reader {
-	marked := hasMark(b)
-	if marked {
-		b = b[len(itemizedMark):]
+	itemized := hasItemizedPrefix(b)
+	if itemized {
+		b = b[len(itemizedPrefix):]
 	}
-	return reader{fields.Reader{Rest: b}, marked}
+	return reader{fields.Reader{Rest: b}, itemized}
 }
 
-func (r *reader) date() calendar.Date { return calendar.Date(r.Number(int64(calendar.MaxDate))) }
+func (r *reader) readDate() calendar.Date { return calendar.Date(r.Number(int64(calendar.MaxDate))) }
 
 // readHead fills h, which must be zero.
 func (r *reader) readHead(h *Head) {
@@ -152,18 +152,18 @@ func (r *reader) readPeriod(p *Period) {
 	const last = limit.MaxBan / second
 	p.Start = r.Number(last) * second
 	p.End = r.Number(last) * second
-	p.Date = r.date()
-	p.LastDay = r.date()
+	p.Date = r.readDate()
+	p.LastDay = r.readDate()
 	p.Limit = r.Number(limit.MaxUnits)
 	p.Used = r.Number(MaxUsed)
 	p.Exempt = r.Number(MaxUsed)
-	if r.marked {
-		r.readItems(p)
+	if r.itemized {
+		r.readItemizedFields(p)
 	}
 	r.Bad = r.Bad || !p.valid()
 }
 
-func (r *reader) readItems(p *Period) {
+func (r *reader) readItemizedFields(p *Period) {
 	flags := r.Number(allFlags)
 	p.Itemized = flags != 0
 	p.Forgiven = flags&isForgiven != 0

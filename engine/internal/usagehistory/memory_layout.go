@@ -30,19 +30,19 @@ const (
 	sumsBytes   = int(unsafe.Sizeof(grantSums{}))
 )
 
-func (r *record) startsAt() int64 { return r.start >> dateBits * second }
-func (r *record) endsAt() int64   { return r.end >> dateBits * second }
-func (r *record) itemized() bool  { return r.end != 0 && r.settled != notItemized }
-func (r *record) tag() int        { return int(r.limit >> limitBits) }
-func (r *record) setTag(tag int)  { r.limit = r.limit&limit.MaxUnits | uint64(tag)<<limitBits }
+func (r *record) startsAt() int64  { return r.start >> dateBits * second }
+func (r *record) endsAt() int64    { return r.end >> dateBits * second }
+func (r *record) isItemized() bool { return r.end != 0 && r.settled != notItemized }
+func (r *record) tag() int         { return int(r.limit >> limitBits) }
+func (r *record) setTag(tag int)   { r.limit = r.limit&limit.MaxUnits | uint64(tag)<<limitBits }
 
-// entry is a whole Period, packed.
-type entry struct {
+// packedPeriod is a whole Period, packed.
+type packedPeriod struct {
 	record
 	grantSums
 }
 
-func (e *entry) pack(p *Period, opened int64) {
+func (e *packedPeriod) pack(p *Period, opened int64) {
 	e.start = p.Start/second<<dateBits | int64(p.Date)
 	e.end = p.End/second<<dateBits | int64(p.LastDay)
 	e.limit = uint64(p.Limit)
@@ -59,7 +59,7 @@ func (e *entry) pack(p *Period, opened int64) {
 	}
 }
 
-func (e *entry) unpack(p *Period) {
+func (e *packedPeriod) unpack(p *Period) {
 	p.Start = e.startsAt()
 	p.End = e.endsAt()
 	p.Date = calendar.Date(e.start & dateMask)
@@ -71,7 +71,7 @@ func (e *entry) unpack(p *Period) {
 	p.Overage = e.overage
 	p.Carried = e.carried &^ forgivenBit
 	p.Forgiven = e.carried&forgivenBit != 0
-	p.Itemized = e.itemized()
+	p.Itemized = e.isItemized()
 	p.Settled = 0
 	if p.Itemized {
 		p.Settled = e.settled
@@ -88,8 +88,8 @@ type pastPeriods struct {
 	itemized       bool // any of them is
 }
 
-// makePast returns a list of n entries, at most MaxKeep. It asks for each once, in their order.
-func makePast(n int, entryAt func(i int) entry) pastPeriods {
+// newPastPeriods returns a list of n entries, at most MaxKeep. It asks for each once, in their order.
+func newPastPeriods(n int, entryAt func(i int) packedPeriod) pastPeriods {
 	if n == 0 {
 		return pastPeriods{}
 	}
@@ -104,32 +104,32 @@ func makePast(n int, entryAt func(i int) entry) pastPeriods {
 			e.setTag(len(sums))
 		}
 		records[i] = e.record
-		l.itemized = l.itemized || e.itemized()
+		l.itemized = l.itemized || e.isItemized()
 	}
 	if len(sums) > 0 {
 		l.numSums = uint16(len(sums))
-		l.memory = unsafe.Pointer(&make([]int64, l.bytes()/8)[0])
+		l.memory = unsafe.Pointer(&make([]int64, l.memoryUsage()/8)[0])
 		copy(l.records(), records)
-		copy(l.sums(), sums)
+		copy(l.grantSums(), sums)
 	}
 	return l
 }
 
 func (l *pastPeriods) len() int          { return int(l.count) }
-func (l *pastPeriods) bytes() int        { return l.len()*periodBytes + int(l.numSums)*sumsBytes }
+func (l *pastPeriods) memoryUsage() int  { return l.len()*periodBytes + int(l.numSums)*sumsBytes }
 func (l *pastPeriods) records() []record { return unsafe.Slice((*record)(l.memory), l.count) }
 
-func (l *pastPeriods) sums() []grantSums {
+func (l *pastPeriods) grantSums() []grantSums {
 	if l.numSums == 0 {
 		return nil // a pointer must not pass the end of its allocation
 	}
 	return unsafe.Slice((*grantSums)(unsafe.Add(l.memory, l.len()*periodBytes)), l.numSums)
 }
 
-func (l *pastPeriods) entryAt(i int) entry {
-	e := entry{record: l.records()[i]}
+func (l *pastPeriods) entryAt(i int) packedPeriod {
+	e := packedPeriod{record: l.records()[i]}
 	if tag := e.tag(); tag > 0 {
-		e.grantSums = l.sums()[tag-1]
+		e.grantSums = l.grantSums()[tag-1]
 	}
 	return e
 }
@@ -141,10 +141,10 @@ func (l *pastPeriods) periodAt(i int) (p Period) {
 }
 
 // withEntry returns the last keep periods of the list in which e replaces the one at an index, or follows the last.
-func (l *pastPeriods) withEntry(at int, e entry, keep int) pastPeriods {
+func (l *pastPeriods) withEntry(at int, e packedPeriod, keep int) pastPeriods {
 	n := max(l.len(), at+1)
 	dropped := max(n-keep, 0)
-	return makePast(n-dropped, func(i int) entry {
+	return newPastPeriods(n-dropped, func(i int) packedPeriod {
 		if dropped+i == at {
 			return e
 		}

@@ -10,20 +10,20 @@ import (
 // A ledger is a codec.Series of its past periods, sorted by Start in seconds.
 
 const (
-	// leastOmitted is how many periods a tail must leave out. With fewer, a whole ledger and its counter take less than
+	// minOmittedPeriods is how many periods a tail must leave out. With fewer, a whole ledger and its counter take less than
 	// twice the bytes of new ones, and keep the file readable for releases that know no tails.
-	leastOmitted = 3
-	// leastShared is the number of past periods that encode to about a KiB.
-	leastShared = 32
+	minOmittedPeriods = 3
+	// minPeriodsToShare is the number of past periods that encode to about a KiB.
+	minPeriodsToShare = 32
 )
 
 // AppendTail is that of codec.Series.
 func (s *Stored) AppendTail(dst []byte, n int) ([]byte, bool) {
 	omitted := s.past.len() - n
-	if omitted < leastOmitted {
+	if omitted < minOmittedPeriods {
 		return dst, false
 	}
-	return s.appendFrom(fields.Append(dst, s.past.records()[0].startsAt()/second), omitted), true
+	return s.appendEncodedFrom(fields.Append(dst, s.past.records()[0].startsAt()/second), omitted), true
 }
 
 // Splice is that of codec.Series.
@@ -40,7 +40,7 @@ func (s *Stored) Splice(from limit.Object, oldest int64) {
 	first := sort.Search(end, func(i int) bool { return own[i].startsAt()/second >= oldest })
 	kept := min(end-first, tail.last.tag()-added)
 	if kept < len(own) || added > 0 { // most tails are only a head
-		past = makePast(kept+added, func(i int) entry {
+		past = newPastPeriods(kept+added, func(i int) packedPeriod {
 			if i < kept {
 				return s.past.entryAt(end - kept + i)
 			}
@@ -54,7 +54,7 @@ func (s *Stored) Splice(from limit.Object, oldest int64) {
 // Share is for limit.Value's. Without it, a snapshot or a backup would hold the stored form of each history that is
 // used before its turn, which can fill the memory.
 func (s *Stored) Share() (limit.Object, bool) {
-	if s.past.len() < leastShared {
+	if s.past.len() < minPeriodsToShare {
 		return nil, false
 	}
 	copied := *s

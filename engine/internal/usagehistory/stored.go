@@ -10,7 +10,7 @@ import (
 // Stored is a Ledger as a keyspace holds it, the limit.Object of limit.KindLedger.
 type Stored struct {
 	expires, epoch int64
-	last           entry // its tag is Keep
+	last           packedPeriod // its tag is Keep
 	past           pastPeriods
 }
 
@@ -74,11 +74,11 @@ func (s *Stored) ChangeTail(c *limit.Change, n int) int {
 		s.endLastPeriod(p.Start, int(h.Keep))
 		n++
 	default:
-		n = max(n, s.correctPast(*p))
+		n = max(n, s.replacePastPeriod(*p))
 		s.last.unpack(p)
 	}
 	if over := s.past.len() - int(h.Keep); over > 0 {
-		s.past = makePast(int(h.Keep), func(i int) entry { return s.past.entryAt(over + i) })
+		s.past = newPastPeriods(int(h.Keep), func(i int) packedPeriod { return s.past.entryAt(over + i) })
 	}
 	s.packHead(&h)
 	return min(n, s.past.len())
@@ -88,13 +88,13 @@ func (s *Stored) ChangeTail(c *limit.Change, n int) int {
 func (s *Stored) endLastPeriod(next int64, keep int) {
 	p := s.Head().Period
 	p.End = min(p.End, next)
-	var e entry
+	var e packedPeriod
 	e.pack(&p, s.last.opened)
 	s.past = s.past.withEntry(s.past.len(), e, keep)
 }
 
-// correctPast replaces the past period with the Start of p, and returns the length of the tail that begins with it, or 0.
-func (s *Stored) correctPast(p Period) (tail int) {
+// replacePastPeriod replaces the past period with the Start of p, and returns the length of the tail that begins with it, or 0.
+func (s *Stored) replacePastPeriod(p Period) (tail int) {
 	i := slices.IndexFunc(s.past.records(), func(old record) bool { return old.startsAt() == p.Start })
 	if i < 0 {
 		return 0
@@ -111,26 +111,26 @@ func (s *Stored) Valid(p limit.Params) error {
 	next := s.last.startsAt()
 	for _, old := range slices.Backward(s.past.records()) {
 		if old.end == 0 || old.endsAt() > next {
-			return errDamaged
+			return errCorrupt
 		}
 		next = old.startsAt()
 	}
 	if p != (limit.Params{}) {
-		return errDamaged
+		return errCorrupt
 	}
 	return nil
 }
 
 // Until is that of limit.Object. A ledger with usage lives until it is released.
 func (s *Stored) Until(limit.Params) int64 {
-	if s.last.end != 0 && s.epoch != released {
+	if s.last.end != 0 && s.epoch != releasedEpoch {
 		return limit.MaxBan
 	}
 	return s.expires
 }
 
 // Bytes is that of limit.Object.
-func (s *Stored) Bytes() int { return int(unsafe.Sizeof(*s)) + s.past.bytes() }
+func (s *Stored) Bytes() int { return int(unsafe.Sizeof(*s)) + s.past.memoryUsage() }
 
 // GrowBy is that of limit.Object: the last period may join the past. The correction of a past one takes less.
 func (s *Stored) GrowBy(*limit.Change) int {
