@@ -2,12 +2,12 @@
 //
 // Applications may import it, for the time zone of a policy.Policy.
 //
-// Its spans have no gaps and do not overlap. A span begins at the first instant of its first day, which need
-// not be midnight: in Havana, clocks go from 00:00 to 01:00 in spring, and show 00:00 twice in autumn. Weeks
+// Consecutive spans have no gaps and do not overlap. A span begins at the first instant of its first day, which
+// need not be midnight: in Havana, clocks go from 00:00 to 01:00 in spring, and show 00:00 twice in autumn. Weeks
 // begin on Mondays, and months on the 1st or on a billing day. Instants are unix time in nanoseconds.
 //
-// The machine provides the data of time zones, or else the program, if it imports time/tzdata. Any goroutine
-// may call anything.
+// Time zone data comes from the system, or else from the program if the program imports time/tzdata. All functions
+// and methods are safe for concurrent use.
 package calendar
 
 import (
@@ -22,7 +22,7 @@ import (
 // Unit is the length of a span.
 type Unit uint8
 
-// The numUnits.
+// The calendar units.
 const (
 	Day Unit = iota
 	Week
@@ -37,17 +37,17 @@ type Span struct{ Start, End int64 }
 // Has reports whether the span contains an instant.
 func (s Span) Has(now int64) bool { return s.Start <= now && now < s.End }
 
-// Zone is a time zone. The nil Zone is UTC. There is one for each name, so zones can be compared with ==.
+// Zone is a time zone. The nil Zone is UTC. Zones are interned by name, so *Zone values can be compared with ==.
 type Zone struct {
 	name   string
-	loc    *time.Location                 // nil: this program does not know the zone, and uses UTC
-	latest [numUnits]atomic.Pointer[Span] // the last results of At
-	months [MaxDay]atomic.Pointer[Span]   // the last results of MonthFrom, by day
+	loc    *time.Location                 // nil if the zone is unknown to this process, which then uses UTC
+	latest [numUnits]atomic.Pointer[Span] // caches the last result of At for each unit
+	months [MaxDay]atomic.Pointer[Span]   // caches the last result of MonthFrom for each start day
 }
 
 var utc = Zone{name: "UTC", loc: time.UTC}
 
-// zones are those in use, by name. The map never changes; a new one replaces it.
+// zones holds the interned zones by name. The map is copy-on-write, and zonesMu serializes the writers.
 var (
 	zones   atomic.Pointer[map[string]*Zone]
 	zonesMu sync.Mutex
@@ -55,14 +55,13 @@ var (
 
 func init() { zones.Store(&map[string]*Zone{utc.name: &utc}) }
 
-// MaxName is the longest name of a zone, bytes. The longest existing one has 32.
+// MaxName is the maximum length of a zone name in bytes. The longest existing name has 32.
 const MaxName = 64
 
-// Find returns the zone with a name of the IANA database, such as Europe/Berlin, or nil if this program does
-// not know it.
+// Find returns the zone with the given IANA name, such as Europe/Berlin, or nil if the name is unknown.
 func Find(name []byte) *Zone {
-	// The folder of a machine's zones has other files too, such as localtime. Their names begin with a
-	// small letter.
+	// The system's zoneinfo directory also holds files that are not IANA zones, such as localtime. Their names
+	// begin with a lowercase letter.
 	if len(name) == 0 || len(name) > MaxName || name[0] < 'A' || name[0] > 'Z' || string(name) == "Local" {
 		return nil
 	}
@@ -73,7 +72,7 @@ func Find(name []byte) *Zone {
 		return z
 	}
 	if path.Clean(string(name)) != string(name) {
-		return nil // Europe//Berlin is the same file, but only on machines that have the files
+		return nil // a name like Europe//Berlin would resolve only on machines that have zoneinfo files
 	}
 	loc, err := time.LoadLocation(string(name))
 	if err != nil {
@@ -82,8 +81,8 @@ func Find(name []byte) *Zone {
 	return registerZone(string(name), loc)
 }
 
-// Stored returns the zone with a name that was found before, perhaps by another program. If this one does not
-// know it, it uses UTC. The name must not be longer than MaxName.
+// Stored returns the zone for a stored name, which Find accepted earlier, possibly in another process. If the name
+// is unknown to this process, the returned zone behaves like UTC. The name must not be longer than MaxName.
 func Stored(name []byte) *Zone {
 	if z := (*zones.Load())[string(name)]; z != nil {
 		return z
@@ -94,8 +93,8 @@ func Stored(name []byte) *Zone {
 	return registerZone(string(name), nil)
 }
 
-// Suggest returns the zone that somebody probably meant with a name that Find does not know: Europe/Berlin
-// for berlin or EUROPE/BERLIN, UTC for utc. It is empty if there is none.
+// Suggest returns the likely correct spelling of a zone name that Find rejects: Europe/Berlin for berlin or
+// EUROPE/BERLIN, UTC for utc. It returns "" if it has no suggestion.
 func Suggest(name []byte) string {
 	if len(name) > MaxName {
 		return ""
@@ -130,7 +129,7 @@ func registerZone(name string, loc *time.Location) *Zone {
 	return all[name]
 }
 
-// String is the name.
+// String returns the zone's name.
 func (z *Zone) String() string {
 	if z == nil {
 		return utc.name
@@ -138,8 +137,8 @@ func (z *Zone) String() string {
 	return z.name
 }
 
-// At returns the span of a unit that contains now, not before 0. It computes a new span only if now is not in
-// the last one.
+// At returns the day, week, month or year that contains now. The span's start is clamped to 0. The last result for
+// each unit is cached.
 func (z *Zone) At(u Unit, now int64) Span {
 	if z == nil {
 		z = &utc
@@ -155,8 +154,8 @@ func (z *Zone) At(u Unit, now int64) Span {
 // MaxDay is the last day that a month can have.
 const MaxDay = 31
 
-// MonthFrom is At for months that begin on a day from 1 to MaxDay. In a month without that day they begin on its
-// last: those from the 31st begin on 31 January, 28 or 29 February, 31 March and 30 April.
+// MonthFrom is like At for months that begin on the given day, from 1 to MaxDay. If a month is too short, its last
+// day is used: with day 31, spans begin on 31 January, 28 or 29 February, 31 March and 30 April.
 func (z *Zone) MonthFrom(day int, now int64) Span {
 	if z == nil {
 		z = &utc
@@ -175,7 +174,8 @@ func (z *Zone) computeMonthSpan(day int, now int64) Span {
 		last := time.Date(year, m+1, 0, 0, 0, 0, 0, time.UTC).Day()
 		return z.startOfDay(time.Date(year, m, min(day, last), 0, 0, 0, 0, time.UTC))
 	}
-	// The span begins in the month before, in this one, or in the next if clocks went back past its first midnight.
+	// The span usually begins in the previous or the current calendar month. It begins in the next month if clocks
+	// were set back across the midnight at which that month began.
 	for start := begin(month - 1); ; month++ {
 		end := begin(month)
 		if now < end {
@@ -188,7 +188,7 @@ func (z *Zone) computeMonthSpan(day int, now int64) Span {
 // Date is a day without a time zone, as the number 20261101.
 type Date int32
 
-// MaxDate is the last date.
+// MaxDate is the largest Date.
 const MaxDate Date = 9999_12_31
 
 // String returns the date as 2026-11-01.
@@ -233,7 +233,7 @@ func (z *Zone) computeSpan(u Unit, now int64) Span {
 	case Year:
 		month, day = time.January, 1
 	}
-	// Dates are kept as times in UTC, which has every date once.
+	// Date arithmetic is done in UTC, where no date is skipped or repeated.
 	date := time.Date(year, month, day, 0, 0, 0, 0, time.UTC)
 	for start := z.startOfDay(date); ; {
 		date = date.AddDate(next.years, next.months, next.days)
@@ -241,25 +241,26 @@ func (z *Zone) computeSpan(u Unit, now int64) Span {
 		if now < end {
 			return Span{max(0, start), end}
 		}
-		// Clocks went back past midnight, so it is the day before once more. That day is over.
+		// Clocks were set back across midnight, so the local date is the previous day again. That day's span has
+		// already ended, so try the next span.
 		start = end
 	}
 }
 
-// startOfDay returns the first instant at which clocks show a date, or a later one if the zone never had it. date
-// is its midnight in UTC.
+// startOfDay returns the first instant of a local date, which is passed as midnight UTC. If the zone skipped that
+// date, it returns the first instant of the following date.
 func (z *Zone) startOfDay(date time.Time) int64 {
-	t := date.Add(-24 * time.Hour).In(z.location()) // no zone is that far from UTC
+	t := date.Add(-24 * time.Hour).In(z.location()) // before the day begins, because UTC offsets are under 24 hours
 	for {
 		_, offset := t.Zone()
 		first := date.Add(-time.Duration(offset) * time.Second)
 		_, change := t.ZoneBounds()
 		switch {
-		case !first.After(t): // the clocks were changed past midnight
+		case !first.After(t): // a zone transition at t moved the clocks to or past midnight
 			return t.UnixNano()
 		case !change.After(t) || first.Before(change):
-			// There may be no further change. On 31 December of leap years from 2038 on, ZoneBounds returns t
-			// itself.
+			// change is not after t if the zone has no further transition. Also, on 31 December of leap years from
+			// 2038 on, ZoneBounds returns t itself.
 			return first.UnixNano()
 		}
 		t = change

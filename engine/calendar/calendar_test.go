@@ -68,7 +68,7 @@ func TestSpansAreThoseThatClocksShow(t *testing.T) {
 				break
 			}
 			if !change.After(at) {
-				change = at.Add(48 * time.Hour) // see begin
+				change = at.Add(48 * time.Hour) // see startOfDay
 			}
 			at = change
 			near := []time.Duration{-1, 0, time.Duration(random.Int64N(int64(48*time.Hour))) - 24*time.Hour}

@@ -1,5 +1,5 @@
-// Package caller gives each caller of an HTTP service one spelling in keys, however it writes its address or its
-// credentials. Rules, Envoy's service, network overrides and the Go middleware share it.
+// Package caller canonicalizes IP addresses and credentials, so that a caller of an HTTP service gets the same key
+// however they are written. It is used by rules, the Envoy service, network overrides and the Go middleware.
 //
 // Applications should not import it.
 package caller
@@ -10,9 +10,10 @@ import (
 	"strings"
 )
 
-// ParseAddress reads an address, with a port or without, and drops its zone. IPv4 mapped into IPv6 is IPv4.
+// ParseAddress parses an IP address with an optional port. It drops the IPv6 zone, and converts an IPv4-mapped IPv6
+// address to IPv4.
 func ParseAddress(text string) (a netip.Addr, ok bool) {
-	// An error of netip allocates, so the form is told first.
+	// A failed netip parse allocates an error, so detect the port first instead of trying both parsers.
 	if colon := strings.LastIndexByte(text, ':'); colon > 0 && (text[colon-1] == ']' || strings.IndexByte(text, ':') == colon) {
 		addrPort, _ := netip.ParseAddrPort(text)
 		a = addrPort.Addr()
@@ -22,24 +23,25 @@ func ParseAddress(text string) (a netip.Addr, ok bool) {
 	return a.Unmap().WithZone(""), a.IsValid()
 }
 
-// The ranges whose addresses stand for IPv4 hosts.
+// IPv6 ranges whose addresses embed an IPv4 address.
 var (
-	nat64     = netip.MustParsePrefix("64:ff9b::/32") // the well-known prefix of RFC 6052, and those for local use of RFC 8215
+	nat64     = netip.MustParsePrefix("64:ff9b::/32") // covers the well-known prefix (RFC 6052) and the local-use prefixes (RFC 8215)
 	sixToFour = netip.MustParsePrefix("2002::/16")    // RFC 3056
 	teredo    = netip.MustParsePrefix("2001::/32")    // RFC 4380
 )
 
-// IPv4 returns the public IPv4 address that an address of NAT64, 6to4 or Teredo stands for, or zero. Networks around a
-// of at most shared bits say nothing about that host.
+// IPv4 returns the public IPv4 address embedded in a NAT64, 6to4 or Teredo address, or the zero Addr. shared is the
+// number of bits that precede the embedded address: a prefix of that length or shorter does not identify the host.
 //
-// A private address is not returned: it is not the host of that address here, whose exemptions it would get.
+// An embedded private address is not returned. It belongs to another network, and must not get the exemptions of
+// the local host with the same address.
 func IPv4(a netip.Addr) (host netip.Addr, shared int) {
 	switch b := a.As16(); {
 	case sixToFour.Contains(a):
 		host, shared = netip.AddrFrom4([4]byte(b[2:])), 16
 	case teredo.Contains(a):
 		host, shared = netip.AddrFrom4([4]byte{^b[12], ^b[13], ^b[14], ^b[15]}), 96
-	case nat64.Contains(a) && [4]byte(b[8:]) == [4]byte{}: // a /96; shorter prefixes put the host elsewhere
+	case nat64.Contains(a) && [4]byte(b[8:]) == [4]byte{}: // a /96 prefix; shorter ones embed the address at other offsets
 		host, shared = netip.AddrFrom4([4]byte(b[12:])), 96
 	}
 	if !host.IsGlobalUnicast() || host.IsPrivate() {
@@ -48,7 +50,7 @@ func IPv4(a netip.Addr) (host netip.Addr, shared int) {
 	return host, shared
 }
 
-// In reports whether an address, or the IPv4 host that it stands for, is in a network.
+// In reports whether network contains a, or the IPv4 address embedded in a.
 func In(network netip.Prefix, a netip.Addr) bool {
 	if network.Addr().Is4() && a.Is6() {
 		a, _ = IPv4(a)
@@ -56,11 +58,11 @@ func In(network netip.Prefix, a netip.Addr) bool {
 	return network.Contains(a)
 }
 
-// Prefix says how many bits of an address make a caller. Zero is the default: 32 for IPv4, and 64 for IPv6, because
-// every subscriber has all addresses of a /64.
+// Prefix holds the prefix lengths by which addresses are grouped into one caller. Zero selects the default: 32 for
+// IPv4, and 64 for IPv6, because every subscriber controls a whole /64.
 type Prefix struct{ IPv4, IPv6 int }
 
-// Of returns the network in which an address is counted.
+// Of returns the network whose addresses count as the same caller as a.
 func (p Prefix) Of(a netip.Addr) netip.Prefix {
 	if host, _ := IPv4(a); host.IsValid() {
 		a = host
@@ -69,14 +71,14 @@ func (p Prefix) Of(a netip.Addr) netip.Prefix {
 	switch {
 	case a.Is4():
 		bits = cmp.Or(p.IPv4, 32)
-	case nat64.Contains(a) || teredo.Contains(a): // the /64 is the translator's
+	case nat64.Contains(a) || teredo.Contains(a): // the /64 identifies the translator, not the caller
 		bits = 128
 	}
 	network, _ := a.Prefix(bits)
 	return network
 }
 
-// Append appends the network in which an address is counted, without a length if it has one address.
+// Append appends p.Of(a) in CIDR notation, or as a plain address if the network is a single IP.
 func (p Prefix) Append(dst []byte, a netip.Addr) []byte {
 	switch network := p.Of(a); {
 	case !network.IsValid():
@@ -88,8 +90,8 @@ func (p Prefix) Append(dst []byte, a netip.Addr) []byte {
 	}
 }
 
-// NamesAddress reports whether a header or a descriptor's entry of this name carries the caller's address, as
-// X-Real-Ip, client_ip and remote_address do. The value cannot tell: an API key may look like an address.
+// NamesAddress reports whether a header or Envoy descriptor entry with this name carries the caller's IP address,
+// as X-Real-Ip, client_ip and remote_address do. It goes by the name because an API key may look like an address.
 func NamesAddress(name string) bool {
 	for _, end := range [...]string{
 		"-ip", "_ip", "clientip", "-ipv6", "remote_address", "remote_addr", "remote-address", "remote-addr", "client-address", "client-addr",
@@ -102,8 +104,8 @@ func NamesAddress(name string) bool {
 	return strings.EqualFold(name, "ip")
 }
 
-// isDestinationName reports whether a name is like dest_ip. If that counted as the caller's address, exempting the
-// internal network would exempt every request to it.
+// isDestinationName reports whether name refers to a request's destination, as dest_ip does. If the destination
+// counted as the caller's address, exempting the internal network would exempt every request sent to that network.
 func isDestinationName(name string) bool {
 	for word := range strings.FieldsFuncSeq(name, func(c rune) bool { return c == '-' || c == '_' || c == '.' }) {
 		for _, other := range [...]string{"destination", "dest", "dst", "target", "server", "upstream", "backend", "local"} {

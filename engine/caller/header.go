@@ -2,8 +2,8 @@ package caller
 
 import "strings"
 
-// AppendValue appends the one spelling of the value of a header or a descriptor's entry: the network of an address,
-// credentials with the usual spelling of their scheme, and anything else as it is.
+// AppendValue appends the canonical form of the value of a header or Envoy descriptor entry. A caller's address
+// becomes its network, credentials get a canonical authentication scheme, and other values are unchanged.
 func (p Prefix) AppendValue(dst []byte, name, value string) []byte {
 	if space := strings.IndexAny(value, " \t"); space > 0 {
 		// The scheme ignores case, and any number of spaces may follow it (RFC 9110, section 11).
@@ -18,8 +18,8 @@ func (p Prefix) AppendValue(dst []byte, name, value string) []byte {
 	return append(dst, value...)
 }
 
-// appendAuthScheme spells a scheme as most clients do, so that their keys are what they send. The result is part of
-// stored keys: the list must not change.
+// appendAuthScheme appends an authentication scheme in the capitalization that most clients use, so that their keys
+// match the header they send. The result is part of stored keys, so the list must not change.
 func appendAuthScheme(dst []byte, scheme string) []byte {
 	for _, usual := range [...]string{"Bearer", "ApiKey", "Api-Key", "AWS4-HMAC-SHA256", "DPoP", "JWT", "NTLM", "OAuth"} {
 		if strings.EqualFold(scheme, usual) {
@@ -36,8 +36,9 @@ func appendAuthScheme(dst []byte, scheme string) []byte {
 	return dst
 }
 
-// Cookie returns the first cookie of a name in the lines of the Cookie header, and whether a later one differs.
-// Unlike net/http it takes every value, because browsers send JSON and UTF-8, and backends accept them.
+// Cookie returns the value of the first cookie called name in the Cookie header lines, and whether a later cookie
+// with that name has a different value. Unlike net/http it accepts any bytes in a value, because browsers send JSON
+// and UTF-8, and backends accept them.
 func Cookie(lines []string, name string) (value string, differs bool) {
 	const space = " \t\r\n"
 	found := false

@@ -6,20 +6,22 @@ import (
 	"sync/atomic"
 )
 
-// rowTree is a sequence of rows in a counted, copy-on-write B+ tree. A copy shares the root, and its first change
-// to a page copies the path to it, so a transaction costs O(log n).
+// rowTree is a sequence of rows in a counted, copy-on-write B+ tree, whose leaves are called pages. A copy shares
+// the root. The first write to a page copies only the path from the root to that page, so a transaction costs O(log
+// n).
 type rowTree struct {
 	layout  rowLayout
-	subtree        // without a node if there are no rows
-	size    int    // of all pages, in bytes
-	gen     uint64 // of the nodes that this one alone has
+	subtree        // the root; its node is nil if there are no rows
+	size    int    // total bytes in all pages
+	gen     uint64 // nodes of this generation are not shared, and may be modified in place
 
-	// Reused by open, so that small values need no allocation. single is never below another node.
+	// single and spare are a node and a buffer that initFromBytes reuses, so that small values need no allocation.
+	// single is never the child of another node.
 	single *node
 	spare  []byte
 }
 
-// subtree is a node and the number of rows in or below it, which is never 0.
+// subtree is a node together with its total row count, which is never 0.
 type subtree struct {
 	*node
 	n int
@@ -28,29 +30,30 @@ type subtree struct {
 // node is a page of rows, or an inner node. All pages are at the same depth.
 type node struct {
 	b        []byte
-	children []subtree // nil: it is a page
+	children []subtree // nil for a page (leaf)
 	gen      uint64
-	digest   atomic.Uint64 // cached by readers, who may share the node; 0: unknown
+	digest   atomic.Uint64 // cached digest, or 0; atomic because concurrent readers fill it in
 }
 
-// A page with several rows is split above pageBytes, an inner node above 2*fanout children. Neighbours are merged
-// when they fit into half of that.
+// A page with several rows is split when it exceeds pageBytes, and an inner node when it exceeds 2*fanout children.
+// Two siblings are merged when together they fit into half of these limits.
 const (
 	pageBytes = 1 << 10
 	fanout    = 12
 )
 
-// lastGeneration numbers those who may change a node. Nobody has era 0, so nobody changes bytes that were lent.
+// lastGeneration allocates copy-on-write generations. A tree modifies in place only the nodes of its own
+// generation. Generation 0 is never allocated, so nodes that alias borrowed bytes use it to stay read-only.
 var lastGeneration atomic.Uint64
 
-// position is a place between two rows. It is valid until they change.
+// position is a location between two rows. Any change to the rows invalidates it.
 type position struct {
 	page []byte
-	at   int // bytes before it in the page
-	rank int // rows before it
+	at   int // byte offset in page
+	rank int // number of preceding rows in the whole tree
 }
 
-// initFromBytes makes r the rows in b, which it uses until it changes.
+// initFromBytes sets r to the rows encoded in b. r may alias b until r is first modified.
 func (r *rowTree) initFromBytes(s rowLayout, b []byte) {
 	if r.single == nil {
 		r.single, r.spare = new(node), make([]byte, 0, pageBytes)
@@ -66,18 +69,19 @@ func (r *rowTree) initFromBytes(s rowLayout, b []byte) {
 	}
 }
 
-// copyFromBytes makes r a copy of the rows in b, which must not be empty.
+// copyFromBytes sets r to a copy of the rows encoded in b, which must not be empty.
 func (r *rowTree) copyFromBytes(s rowLayout, b []byte) {
 	r.layout, r.size = s, len(b)
 	r.setRoot(r.splitIntoPages(b, true))
 }
 
-// borrowFrom makes r equal to rows that do not change while it is used.
+// borrowFrom makes r a copy-on-write view of another tree, which must not change while r is in use.
 func (r *rowTree) borrowFrom(from *rowTree) {
 	r.layout, r.subtree, r.size, r.gen = from.layout, from.subtree, from.size, 0
 }
 
-// cloneShared returns a copy. Both copy a node before they change it.
+// cloneShared returns a copy that shares its nodes with r. From then on, both trees copy a node before modifying
+// it.
 func (r *rowTree) cloneShared() (c rowTree) {
 	c.borrowFrom(r)
 	if r.node != nil && r.node == r.single {
@@ -87,7 +91,8 @@ func (r *rowTree) cloneShared() (c rowTree) {
 	return c
 }
 
-// childAtRank returns the child with the row of a rank, or the last one for t.n, and the rank within it.
+// childAtRank returns the index of the child that holds the row at rank, and the row's rank within that child. For
+// rank t.n it returns the last child.
 func (t subtree) childAtRank(rank int) (i, within int) {
 	if rank <= t.n/2 {
 		for ; rank >= t.children[i].n; i++ {
@@ -102,7 +107,7 @@ func (t subtree) childAtRank(rank int) (i, within int) {
 	return i, rank
 }
 
-// pageAtRank is child for the page below t.
+// pageAtRank is like childAtRank, but descends all the way to a page.
 func (t subtree) pageAtRank(rank int) (page subtree, within int) {
 	for i := 0; t.children != nil; t = t.children[i] {
 		i, rank = t.childAtRank(rank)
@@ -123,7 +128,7 @@ func (t subtree) forEachPage(f func([]byte)) {
 	}
 }
 
-// seek is the spot before the row of a rank; at the end for n.
+// seek returns the position before the row at rank, or the end position if rank is r.n.
 func (r *rowTree) seek(rank int) position {
 	if r.node == nil {
 		return position{}
@@ -135,7 +140,7 @@ func (r *rowTree) seek(rank int) position {
 	return position{p.b, r.layout.skipRows(p.b, within), rank}
 }
 
-// find is the spot of the first row that is not before want, and whether it is equal.
+// find returns the position of the first row >= want, and whether that row equals want.
 func (r *rowTree) find(want *Row) (s position, found bool) {
 	if r.node == nil {
 		return s, false
@@ -145,9 +150,10 @@ func (r *rowTree) find(want *Row) (s position, found bool) {
 	return position{page, at, rank + before}, found
 }
 
-// pageFor returns the last page that begins at or before want, or the first, and how many rows are before it.
+// pageFor returns the last page whose first row is <= want, or else the first page. rank is the number of rows
+// before the page.
 func (r *rowTree) pageFor(want *Row) (page []byte, rank int) {
-	if r.layout.order == byScore && r.children != nil { // a log is searched at its ends
+	if r.layout.order == byScore && r.children != nil { // fast path: sorted sets used as logs are searched at their ends
 		if last, _ := r.pageAtRank(r.n - 1); r.layout.compareAt(last.b, 0, want) <= 0 {
 			return last.b, r.n - last.n
 		}
@@ -184,7 +190,7 @@ func countRows(trees []subtree) (n int) {
 	return n
 }
 
-// generation returns the era of new nodes.
+// generation returns the generation for r's new nodes, allocating one on first use.
 func (r *rowTree) generation() uint64 {
 	if r.gen == 0 {
 		r.gen = lastGeneration.Add(1)
@@ -192,7 +198,8 @@ func (r *rowTree) generation() uint64 {
 	return r.gen
 }
 
-// makeWritable prepares the node of t for a change. A page gets room for so many more bytes.
+// makeWritable copies t's node if it may be shared, and clears its cached digest. A page also gets spare capacity
+// for extra bytes.
 func (r *rowTree) makeWritable(t *subtree, extra int) {
 	switch {
 	case t.gen == r.generation():
@@ -204,7 +211,7 @@ func (r *rowTree) makeWritable(t *subtree, extra int) {
 		t.node = &node{b: cloneWithCapacity(t.b, extra), gen: r.gen}
 	}
 	if len(t.b)+extra > cap(t.b) {
-		t.b = cloneWithCapacity(t.b, extra+pageBytes/16) // append would double it
+		t.b = cloneWithCapacity(t.b, extra+pageBytes/16) // grow by a little; append would double the capacity
 	}
 	if t.digest.Load() != 0 {
 		t.digest.Store(0)
@@ -215,7 +222,7 @@ func cloneWithCapacity(b []byte, extra int) []byte {
 	return append(slices.Grow([]byte(nil), len(b)+extra), b...)
 }
 
-// insert puts n rows, as bytes, at a spot, so many times.
+// insert inserts b, which encodes n rows, at position s. times is the number of copies to insert.
 func (r *rowTree) insert(s position, n int, b []byte, times int) {
 	if times > 1 && times*len(b) <= pageBytes {
 		n, b, times = n*times, bytes.Repeat(b, times), 1
@@ -236,10 +243,11 @@ func (r *rowTree) insert(s position, n int, b []byte, times int) {
 type insertion struct {
 	at, n, times int
 	b            []byte
-	last         bool // after all rows
+	last         bool // the insertion is at the end of the tree
 }
 
-// insertIntoSubtree changes t, or returns the trees that replace it.
+// insertIntoSubtree inserts rows into t. If t has to be split, it returns the subtrees that replace t, and
+// otherwise nil.
 func (r *rowTree) insertIntoSubtree(t *subtree, rank int, in *insertion) (parts []subtree) {
 	if t.children != nil {
 		i, within := t.childAtRank(rank)
@@ -256,7 +264,7 @@ func (r *rowTree) insertIntoSubtree(t *subtree, rank int, in *insertion) (parts 
 	}
 	at := in.at
 	if rank == 0 {
-		at = 0 // the spot may be the end of the page before
+		at = 0 // in.at may refer to the end of the previous page
 	}
 	switch {
 	case in.times > 1:
@@ -269,7 +277,8 @@ func (r *rowTree) insertIntoSubtree(t *subtree, rank int, in *insertion) (parts 
 	return nil
 }
 
-// newRepeatedPages makes pages of one repeated row. They share their bytes until one of them is changed.
+// newRepeatedPages returns pages that together hold row the given number of times. The pages share their bytes,
+// copy-on-write.
 func newRepeatedPages(row []byte, times int) []subtree {
 	each := max(1, pageBytes/len(row))
 	full := subtree{&node{b: bytes.Repeat(row, each)}, each}
@@ -280,8 +289,9 @@ func newRepeatedPages(row []byte, times int) []subtree {
 	return pages
 }
 
-// splitIntoPages copies rows to pages of at most pageBytes, or of one row. With full, all but the last are full, for rows
-// that grow at their end. Otherwise they are about equal.
+// splitIntoPages copies the rows in b into pages of at most pageBytes; a larger row gets its own page. If full is
+// set, all pages but the last are filled, which suits values that grow by appending. Otherwise the pages are about
+// equal in size.
 func (r *rowTree) splitIntoPages(b []byte, full bool) (pages []subtree) {
 	targetBytes := pageBytes
 	if !full {
@@ -319,7 +329,7 @@ func (r *rowTree) setRoot(trees []subtree) {
 	r.subtree = trees[0]
 }
 
-// remove takes out n rows from a spot on.
+// remove removes n rows, starting at s.
 func (r *rowTree) remove(s position, n int) {
 	if n == r.n {
 		r.subtree, r.size = subtree{}, 0
@@ -331,8 +341,8 @@ func (r *rowTree) remove(s position, n int) {
 	}
 }
 
-// removeFromSubtree removes some, but not all rows of t. at is the offset of the first one in its page, unless it begins
-// the page.
+// removeFromSubtree removes n rows starting at rank, and must leave at least one row in t. at is the byte offset of
+// the first removed row in its page. It is ignored if that row begins the page.
 func (r *rowTree) removeFromSubtree(t *subtree, rank, at, n int) {
 	r.makeWritable(t, 0)
 	if t.children == nil {
@@ -342,7 +352,7 @@ func (r *rowTree) removeFromSubtree(t *subtree, rank, at, n int) {
 		size := r.layout.skipRows(t.b[at:], n)
 		t.b, t.n, r.size = append(t.b[:at], t.b[at+size:]...), t.n-n, r.size-size
 		if len(t.b) < cap(t.b)/2 && cap(t.b) > pageBytes/2 && t.node != r.single {
-			t.b = slices.Clone(t.b) // only the length is accounted for
+			t.b = slices.Clone(t.b) // free the spare capacity, which memory accounting does not count
 		}
 		return
 	}
@@ -364,7 +374,7 @@ func (r *rowTree) removeFromSubtree(t *subtree, rank, at, n int) {
 	r.mergeSmallChildren(t.node, first-1)
 }
 
-// mergeSmallChildren joins a child and the next if they are small.
+// mergeSmallChildren merges children i and i+1 of parent if the result is at most half full.
 func (r *rowTree) mergeSmallChildren(parent *node, i int) {
 	if i < 0 || i+1 >= len(parent.children) {
 		return

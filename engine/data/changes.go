@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// spliceRows makes every change of rows. The spot gives the change its rank.
+// spliceRows records change c at position s, and then applies or defers it. All row changes go through this method.
 func (v *Value) spliceRows(s position, c change) {
 	c.rank = s.rank
 	v.recordChange(c)
@@ -16,7 +16,7 @@ func (v *Value) spliceRows(s position, c change) {
 	}
 }
 
-// applyToPages changes the pages. No change may be pending.
+// applyToPages applies c to the tree and the index. No change may be pending.
 func (v *Value) applyToPages(s position, c change) {
 	v.borrowed = false
 	digest := v.rows.digestAfter(&c)
@@ -40,15 +40,15 @@ func (v *Value) applyToPages(s position, c change) {
 	}
 }
 
-// RunsLevel is the lowest engine.FormatLevel with runs in changes.
+// RunsLevel is the lowest engine.FormatLevel at which changes may be run-length encoded.
 const RunsLevel = 3
 
-// maxRunBytes is the most bytes of a run. Longer ones are written as single elements.
+// maxRunBytes is the maximum expanded size of a run of equal elements. Larger runs are written element by element.
 const maxRunBytes = 64 << 20
 
-// recordChange appends a change: the rank, how many rows to remove, the length of the new rows (all uvarints), and the new
-// rows. If it would remove and add nothing, it is a run: the number of equal rows follows, then the length and the
-// bytes of one.
+// recordChange appends c to v.Changes if v.Record is set. The encoding is the rank, the number of rows to remove
+// and the byte length of the new rows (all uvarints), then the new rows. If the last two numbers are both 0, a run
+// of equal rows follows instead: the repeat count, the length of the row, and the row.
 func (v *Value) recordChange(c change) {
 	if !v.Record {
 		return
@@ -61,7 +61,7 @@ func (v *Value) recordChange(c change) {
 	v.Changes = appendText(v.Changes, c.b)
 }
 
-// Apply makes the changes that an equal value has recorded.
+// Apply replays changes that were recorded on a value with the same contents as v.
 func (v *Value) Apply(changes []byte) {
 	for len(changes) > 0 {
 		c, rest, _ := decodeChange(changes)
@@ -72,7 +72,7 @@ func (v *Value) Apply(changes []byte) {
 	}
 }
 
-// CanApply reports whether Apply can make the changes. Errors wrap ErrDamaged.
+// CanApply returns nil if the changes are valid for Apply, and otherwise an error that wraps ErrDamaged.
 func (v *Value) CanApply(changes []byte) error {
 	if v.Type == String && len(changes) > 0 {
 		return fmt.Errorf("%w: a change of rows in a string", ErrDamaged)
@@ -103,11 +103,11 @@ func (v *Value) CanApply(changes []byte) error {
 type change struct {
 	rank, remove int
 	b            []byte // the new rows
-	n            int    // how many rows b is
-	times        int    // how often they are inserted. Above 1 it is a run, which removes nothing
+	n            int    // number of rows in b
+	times        int    // copies of b to insert; if above 1, the change is a run and remove is 0
 }
 
-// decodeChange splits off the first change that note has written. It does not count the new rows.
+// decodeChange decodes the first change in the output of recordChange. It does not set c.n.
 func decodeChange(changes []byte) (c change, rest []byte, ok bool) {
 	var numbers [3]uint64
 	for i := range numbers {

@@ -2,11 +2,12 @@ package data
 
 import "math"
 
-// pendingChanges are the changes of a Value with borrowed pages that were recorded, but not made. Reads translate ranks
-// through them, so a command or a short transaction copies no page, and only the commit changes the tree.
+// pendingChanges holds changes that a Value has recorded but not yet applied to its borrowed pages. Reads adjust
+// their ranks for these changes, so a command or a short transaction copies no page, and only the commit modifies
+// the tree.
 type pendingChanges struct {
-	changes []change // oldest first. Their bytes are in Changes, or in those of the Value that lent the pages
-	n, size int      // by how many rows and bytes the value differs from its pages
+	changes []change // oldest first; their bytes alias the Changes of this Value or of the Value it borrows from
+	n, size int      // net change in the number of rows and bytes
 	added   int      // bytes of all new rows
 	hasRun  bool
 }
@@ -32,8 +33,9 @@ func (v *Value) deferChange(c change) {
 	p.hasRun = p.hasRun || c.times > 1
 }
 
-// applyPendingIfNeeded must precede each use of the rows. It makes the pending changes if reads cannot see through them, or
-// only slowly. It does not follow a change, so that the last change of a command copies no page, however large it is.
+// applyPendingIfNeeded applies the pending changes if they would make reads slow, if they include a run (which
+// reads cannot handle), or if recording is off. Call it before each use of the rows. It runs before rather than
+// after a change, so that the last change of a command copies no page, however large the change is.
 func (v *Value) applyPendingIfNeeded() {
 	p := &v.pending
 	if len(p.changes) > maxPendingChanges || p.added > maxPendingBytes || p.hasRun || !v.Record {
@@ -41,7 +43,8 @@ func (v *Value) applyPendingIfNeeded() {
 	}
 }
 
-// applyPending makes the pending changes. Without any it writes nothing, because readers share committed values.
+// applyPending applies the pending changes to the pages. If there are none it must not write to v, because readers
+// share committed values.
 func (v *Value) applyPending() {
 	changes := v.pending.changes
 	if len(changes) == 0 {
@@ -54,7 +57,7 @@ func (v *Value) applyPending() {
 	clear(changes)
 }
 
-// copyFrom makes p equal to other, in its own memory.
+// copyFrom makes p a copy of other, reusing p's slice.
 func (p *pendingChanges) copyFrom(other *pendingChanges) {
 	p.reset()
 	p.changes = append(p.changes, other.changes...)
@@ -68,7 +71,7 @@ func (p *pendingChanges) reset() {
 	}
 }
 
-// seek is rows.seek for a change. One that becomes pending needs only the rank.
+// seek returns the position for a change at rank. If the change will be deferred, only the rank is filled in.
 func (v *Value) seek(rank int) position {
 	if v.defersChanges() {
 		return position{rank: rank}
@@ -76,7 +79,8 @@ func (v *Value) seek(rank int) position {
 	return v.rows.seek(rank)
 }
 
-// find is rows.find after the pending changes. If there are any, only the spot of an equal row has a valid page.
+// find is like rowTree.find, but takes the pending changes into account. With pending changes, s.page is valid only
+// if found is true.
 func (v *Value) find(want *Row) (s position, found bool) {
 	s, found = v.rows.find(want)
 	for i := range v.pending.changes {
@@ -95,16 +99,16 @@ func (v *Value) find(want *Row) (s position, found bool) {
 	return s, found
 }
 
-// rowRange is rows of one page, or of one pending change, that are also neighbours in the value.
+// rowRange is a range of rows that are contiguous both in the value and in one page or pending change.
 type rowRange struct {
-	b            []byte // the whole page
-	n            int    // its rows
-	first, limit int    // those from first up to, but without, limit
+	b            []byte // the whole page, or all new rows of the change
+	n            int    // number of rows in b
+	first, limit int    // the range is rows [first, limit) of b
 }
 
-// locateRow returns the stretch that has the row of a rank, and which row of its bytes that is.
+// locateRow returns the range that contains the row at rank, and the index of that row in s.b.
 func (v *Value) locateRow(rank int) (s rowRange, at int) {
-	before, from := math.MaxInt, math.MaxInt // how many rows before it, and from it on, no change separates from it
+	before, from := math.MaxInt, math.MaxInt // distances in rows to the nearest change on each side
 	for i := len(v.pending.changes) - 1; i >= 0; i-- {
 		switch c := &v.pending.changes[i]; {
 		case rank < c.rank:
@@ -121,7 +125,7 @@ func (v *Value) locateRow(rank int) (s rowRange, at int) {
 	return rowRange{page.b, page.n, at - min(before, at), at + min(from, page.n-at)}, at
 }
 
-// readRows returns the bytes of at least one and at most count rows, from a rank on.
+// readRows returns the bytes of n rows starting at rank, where 1 <= n <= count.
 func (v *Value) readRows(rank, count int) (b []byte, n int) {
 	s, at := v.locateRow(rank)
 	b = s.b[v.rows.layout.skipRows(s.b, at):]
@@ -132,7 +136,7 @@ func (v *Value) readRows(rank, count int) (b []byte, n int) {
 	return b, n
 }
 
-// sizeOfRows is how many bytes count rows have, from a rank on.
+// sizeOfRows returns the size in bytes of count rows starting at rank.
 func (v *Value) sizeOfRows(rank, count int) (size int) {
 	for end := rank + count; rank < end; {
 		b, n := v.readRows(rank, end-rank)
@@ -142,7 +146,7 @@ func (v *Value) sizeOfRows(rank, count int) (size int) {
 	return size
 }
 
-// forEachRow shows count rows from a rank on.
+// forEachRow calls f for up to count rows, starting at rank.
 func (v *Value) forEachRow(rank, count int, f func(*Row)) {
 	for end := rank + min(count, v.Len()-rank); rank < end; {
 		b, n := v.readRows(rank, end-rank)
@@ -154,7 +158,7 @@ func (v *Value) forEachRow(rank, count int, f func(*Row)) {
 	}
 }
 
-// forEachRowBackward shows count rows from a rank back to the front.
+// forEachRowBackward calls f for up to count rows in descending order, starting at rank.
 func (v *Value) forEachRowBackward(rank, count int, f func(*Row)) {
 	var starts [max(pageBytes, maxPendingBytes)]uint16
 	for end := rank - min(count, rank+1); rank > end; {

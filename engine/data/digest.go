@@ -11,10 +11,11 @@ import (
 const (
 	prime       = 1<<61 - 1
 	radix       = 0x1d8e4e27c47d124f
-	digestValid = 1 << 63 // set in a cached digest
+	digestValid = 1 << 63 // flag bit that is set in every cached digest
 )
 
-// Digest is for limit.Value's. It reads only what has changed since the last call.
+// Digest implements limit.Value.Digest for large objects. Hashes are cached, so it reads only the parts that
+// changed since the last call.
 func (o *Object) Digest() (digest uint64, large bool) {
 	switch {
 	case o.large == nil:
@@ -41,7 +42,7 @@ func (s rowLayout) digest(p *node) (sum uint64) {
 	return sum
 }
 
-// extendDigest returns the digest of rows with the digest sum, followed by those in b.
+// extendDigest adds the rows in b to the running digest sum, and returns the result.
 func (s rowLayout) extendDigest(sum uint64, b []byte) uint64 {
 	for len(b) > 0 {
 		size := s.skipRows(b, 1)
@@ -50,9 +51,10 @@ func (s rowLayout) extendDigest(sum uint64, b []byte) uint64 {
 	return sum
 }
 
-// digestAfter returns what the root will cache after a change, or 0. A log loses its first rows and gains new last
-// ones, and the digest follows that without hashing both pages again. It does not follow rows into a new page: the
-// nodes below the root stay unknown, and too many of them would stall the change that needs their digests.
+// digestAfter incrementally computes the root's cached digest after change c, or returns 0 if it cannot. It handles
+// the changes typical of a log, removing the first rows and appending new ones, without rehashing the first and
+// last pages. It gives up when an append needs a new page: only the root's digest is updated here, so unhashed
+// nodes would pile up and stall the change that finally needs their digests.
 func (r *rowTree) digestAfter(c *change) (cached uint64) {
 	if r.node == nil || r.digest.Load() == 0 {
 		return 0

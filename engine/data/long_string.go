@@ -6,13 +6,13 @@ import (
 	"github.com/stint-dev/stint/engine/internal/statehash"
 )
 
-// A long string is one slice. Copies share it until one of them writes.
+// A string longer than pageBytes is stored in a single slice, which copies of the value share copy-on-write.
 
 // maxText is the longest string that a write can make, as in Redis.
 const maxText = 512 << 20
 
-// AppendWrite appends the change that writes part at an offset of a long string, which is padded with zeros if it
-// ends before that. ok is false if the Object holds anything else, or the string would be too long. The change needs
+// AppendWrite appends an encoded change that writes part at offset in a long string, zero-padding the string if it
+// is shorter than offset. ok is false if o is not a long string, or the result would be too long. The change needs
 // format level 5.
 func (o *Object) AppendWrite(dst []byte, offset int, part []byte) (change []byte, ok bool) {
 	if !o.canWrite(uint64(offset), part) {
@@ -25,7 +25,7 @@ func (o *Object) canWrite(offset uint64, part []byte) bool {
 	return o.typ == String && o.large != nil && offset <= maxText && offset+uint64(len(part)) <= maxText
 }
 
-// textCapacityFor is the capacity of a long string after a write up to end.
+// textCapacityFor returns the capacity that a long string will have after a write that ends at offset end.
 func (v *Value) textCapacityFor(end int) int {
 	if end <= cap(v.text) {
 		return cap(v.text)
@@ -39,7 +39,7 @@ func (v *Value) writeText(offset int, part []byte) {
 	if v.borrowed || end > cap(v.text) {
 		v.text, v.borrowed = append(make([]byte, 0, v.textCapacityFor(end)), v.text...), false
 	}
-	v.text = v.text[:max(len(v.text), end)] // it never shrinks, so the spare bytes are zeros
+	v.text = v.text[:max(len(v.text), end)] // the string never shrinks, so its spare capacity is still zeroed
 	copy(v.text[offset:], part)
 	v.textDigest += v.sumBlockHashes(from, end)
 }

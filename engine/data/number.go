@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// ParseInt reads a whole number as Redis stores one: digits without zeros before them, and
-// before those nothing but a minus. So a text that is a number has one spelling.
+// ParseInt parses an integer in Redis's canonical form: an optional minus sign, then digits without leading zeros.
+// Each integer therefore has exactly one accepted representation.
 func ParseInt(b []byte) (n int64, ok bool) {
 	digits := b
 	if len(b) > 0 && b[0] == '-' {
@@ -29,5 +29,5 @@ func ParseInt(b []byte) (n int64, ok bool) {
 	return int64(u), u <= math.MaxInt64
 }
 
-// AppendInt appends a number in that form.
+// AppendInt appends n in the form that ParseInt accepts.
 func AppendInt(dst []byte, n int64) []byte { return strconv.AppendInt(dst, n, 10) }

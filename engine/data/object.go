@@ -10,24 +10,27 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Object is a Value as a table keeps it under a key, with its time to live. One of few rows
-// is its bytes alone; one of many lies in pages. For long strings, see long_string.go.
+// Object is the form in which a table stores a Value, together with its expiry time. A small value is a single byte
+// slice, and a large one is a tree of pages. For long strings, see long_string.go.
 type Object struct {
-	until int64 // unix ns; Forever
-	typ   Type  // 0: it is new
+	until int64 // expiry time in unix ns, or Forever
+	typ   Type  // 0 until a value is set
 
-	isCopy   bool // CopyTo has made it
-	diverged bool // it is a copy with pages or a text that the committed Object does not have
+	isCopy   bool // the Object was filled by CopyTo
+	diverged bool // this copy has pages or a string that it no longer shares with the committed Object
 
 	small []byte
-	large *Value // nil: it is small
+	large *Value // nil if the value is stored in small
 }
 
 func init() { limit.Register(limit.KindData, "data", func() limit.Object { return new(Object) }) }
 
-// A change begins with one of these. Whole is followed by the end of the value's life
-// (uvarint), its type (1 byte) and its bytes, life by the end only, and rows by what a Value
-// has recorded. Text is followed by an offset (uvarint) and the bytes to write there.
+// An encoded change begins with one of these tags, which determines the payload:
+//
+//	changeWhole   expiry time (uvarint), type (1 byte), encoded value
+//	changeExpiry  expiry time (uvarint)
+//	changeRows    the contents of Value.Changes
+//	changeText    offset (uvarint), bytes to write at that offset
 const (
 	changeWhole  = 1
 	changeExpiry = 2
@@ -35,19 +38,19 @@ const (
 	changeText   = 4
 )
 
-// AppendWhole appends the change that makes an Object hold v.
+// AppendWhole appends an encoded change that replaces an Object's whole value with v.
 func AppendWhole(dst []byte, v *Value, until int64) []byte {
 	dst = binary.AppendUvarint(append(dst, changeWhole), uint64(until))
 	return v.Append(append(dst, byte(v.Type)))
 }
 
-// AppendLife appends the change of how long an Object lives.
+// AppendLife appends an encoded change that sets an Object's expiry time.
 func AppendLife(dst []byte, until int64) []byte {
 	return binary.AppendUvarint(append(dst, changeExpiry), uint64(until))
 }
 
-// AppendChange appends the change that makes an Object, which was opened as v, what v has
-// become since.
+// AppendChange appends an encoded change that writes v's modifications back to the Object that v was opened from.
+// It holds either the recorded row changes or the whole value.
 func AppendChange(dst []byte, v *Value, until int64) []byte {
 	if !v.paged || v.Size() <= pageBytes || len(v.Changes) >= v.Size() {
 		return AppendWhole(dst, v, until)
@@ -55,14 +58,14 @@ func AppendChange(dst []byte, v *Value, until int64) []byte {
 	return append(append(dst, changeRows), v.Changes...)
 }
 
-// IsWhole says whether a change is one that AppendWhole has made.
+// IsWhole reports whether change was encoded by AppendWhole.
 func IsWhole(change []byte) bool { return change[0] == changeWhole }
 
-// Type is what it holds.
+// Type returns the type of the stored value.
 func (o *Object) Type() Type { return o.typ }
 
-// Open makes v its value. What is done to v does not change the Object, which must not
-// change as long as v is used.
+// Open initializes v as a copy-on-write view of o's value. Modifying v does not affect o, and o must not change
+// while v is in use.
 func (o *Object) Open(v *Value) {
 	if o.large == nil {
 		v.Open(o.typ, o.small)
@@ -77,7 +80,7 @@ func (o *Object) Open(v *Value) {
 
 // The methods of limit.Object.
 
-// Append writes the end of its life, its type, the length of its bytes, and these.
+// Append appends the encoding of o: the expiry time, the type, and the length-prefixed value.
 func (o *Object) Append(dst []byte) []byte {
 	dst = append(binary.AppendUvarint(dst, uint64(o.until)), byte(o.typ))
 	if o.large == nil {
@@ -108,7 +111,7 @@ func (o *Object) Decode(b []byte) (rest []byte, err error) {
 var errTruncated = fmt.Errorf("%w: it is cut short", ErrDamaged)
 
 func uvarint(b []byte) (n uint64, rest []byte, ok bool) {
-	if len(b) > 0 && b[0] < 0x80 { // most
+	if len(b) > 0 && b[0] < 0x80 { // fast path for one-byte numbers
 		return uint64(b[0]), b[1:], true
 	}
 	n, w := binary.Uvarint(b)
@@ -118,7 +121,7 @@ func uvarint(b []byte) (n uint64, rest []byte, ok bool) {
 	return n, b[w:], true
 }
 
-// Valid has nothing to say that Decode has not said: there is no limit beside it.
+// Valid checks that p is zero, because a Redis value has no rate limit. Decode has validated everything else.
 func (o *Object) Valid(p limit.Params) error {
 	if p != (limit.Params{}) {
 		return fmt.Errorf("%w: a limit beside it", ErrDamaged)
@@ -126,16 +129,16 @@ func (o *Object) Valid(p limit.Params) error {
 	return nil
 }
 
-// Until is when it runs out.
+// Until returns the expiry time in unix ns.
 func (o *Object) Until(limit.Params) int64 { return o.until }
 
-// objectBytes is the memory of an Object without its rows, and of a Value.
+// The fixed memory overhead of an Object and of a Value, excluding their rows.
 const (
 	objectBytes = 64
 	valueBytes  = 400
 )
 
-// Bytes is about its memory.
+// Bytes estimates the memory that o uses.
 func (o *Object) Bytes() int {
 	if o.large == nil {
 		return objectBytes + cap(o.small)
@@ -146,9 +149,9 @@ func (o *Object) Bytes() int {
 	return pagedMemoryUsage(o.typ, o.large.Size())
 }
 
-// pagedMemoryUsage is about the memory of an Object whose n bytes of rows lie in pages: these are not
-// full, and the index of a sorted set has all rows again. It is counted even for a set that has
-// none, so that the result depends on the content alone.
+// pagedMemoryUsage estimates the memory of a large Object with n bytes of content. It allows for partly filled
+// pages, and for a sorted set's index, which duplicates the rows. The index is counted even if the set has none, so
+// that the result depends only on the content.
 func pagedMemoryUsage(t Type, n int) int {
 	switch t {
 	case String:
@@ -159,8 +162,8 @@ func pagedMemoryUsage(t Type, n int) int {
 	return objectBytes + valueBytes + n + n/4
 }
 
-// GrowBy is how much that grows at most. It is 0 for a change that only removes: otherwise
-// nothing could be removed when the memory is full.
+// GrowBy returns an upper bound on how much c increases Bytes. It is 0 for a change that only removes data, so that
+// removals still work when memory is full.
 func (o *Object) GrowBy(c *limit.Change) int {
 	if len(c.Data) == 0 {
 		return 0
@@ -189,7 +192,7 @@ func (o *Object) GrowBy(c *limit.Change) int {
 	return max(0, after-o.Bytes())
 }
 
-// Change makes a change. Nothing of it runs out by itself.
+// Change applies c. It always returns 0, because rows do not expire individually.
 func (o *Object) Change(c *limit.Change) (ended int) {
 	if len(c.Data) == 0 {
 		return 0
@@ -213,11 +216,12 @@ func (o *Object) Change(c *limit.Change) (ended int) {
 	return 0
 }
 
-// applyRowChanges is Apply for the value of an Object. That of a copy records small changes, so that they stay pending.
+// applyRowChanges calls Apply on an Object's value. If the value still borrows its pages, small changes are
+// recorded and left pending, which avoids copying pages.
 func (v *Value) applyRowChanges(changes []byte) {
 	v.Record = v.borrowed && len(changes) <= maxPendingBytes
 	v.Apply(changes)
-	v.applyPendingIfNeeded() // or each command that opens it would make them again
+	v.applyPendingIfNeeded() // otherwise every command that opens the value would apply them again
 }
 
 func (o *Object) set(until int64, typ Type, b []byte) {
@@ -241,7 +245,7 @@ func (o *Object) set(until int64, typ Type, b []byte) {
 	o.large.buildIndex()
 }
 
-// CanChange checks a change that comes from outside.
+// CanChange validates an untrusted change before it is passed to Change.
 func (o *Object) CanChange(c *limit.Change) error {
 	if len(c.Data) == 0 {
 		return nil
@@ -272,10 +276,11 @@ func (o *Object) CanChange(c *limit.Change) error {
 	return fmt.Errorf("%w: an unknown change", ErrDamaged)
 }
 
-// spareValues are those of copies that are no longer used. A field for one would make every Object larger.
+// spareValues recycles the Values of discarded copies. Keeping a spare Value in a field would make every Object
+// larger.
 var spareValues = sync.Pool{New: func() any { return new(Value) }}
 
-// CopyTo makes dst a copy.
+// CopyTo makes dst a copy of o. A large value is borrowed from o, copy-on-write.
 func (o *Object) CopyTo(dst limit.Object) {
 	d := dst.(*Object)
 	if v := d.large; v != nil {
@@ -292,7 +297,7 @@ func (o *Object) CopyTo(dst limit.Object) {
 	}
 }
 
-// CopyBytes is about the memory that a copy keeps in use, besides that of the committed Object.
+// CopyBytes estimates the memory that a copy uses in addition to the committed Object.
 func (o *Object) CopyBytes() int {
 	if o.large == nil || o.diverged {
 		return o.Bytes()
@@ -300,7 +305,8 @@ func (o *Object) CopyBytes() int {
 	return objectBytes + valueBytes
 }
 
-// Share is for limit.Value's. Both share the pages until this one changes them.
+// Share implements limit.Value.Share. It returns a copy-on-write snapshot of a large object, or false for a small
+// one.
 func (o *Object) Share() (limit.Object, bool) {
 	if o.large == nil {
 		return nil, false
@@ -314,8 +320,7 @@ func (o *Object) Share() (limit.Object, bool) {
 	return &Object{until: o.until, typ: o.typ, large: o.large.Copy()}, true
 }
 
-// borrowFrom makes v equal to a value of many rows that does not change meanwhile: the pages are
-// shared until v changes them.
+// borrowFrom makes v a copy-on-write view of a large value, which must not change while v is in use.
 func (v *Value) borrowFrom(from *Value) {
 	v.Type, v.text, v.textDigest = from.Type, from.text, from.textDigest
 	v.Changes, v.borrowed, v.paged = v.Changes[:0], true, true

@@ -8,14 +8,15 @@ import (
 	"math"
 )
 
-// rowLayout says what a row has and by what rows are in order.
+// rowLayout describes the fields of a row and the sort order of rows.
 //
+//	type        fields                     order
 //	list        text                       order of insertion
 //	set         text                       text
 //	hash        text, value                text
 //	sorted set  score of 8 bytes, text     score, then text; in the index: text
 //
-// A text is its length (uvarint) and its bytes.
+// text and value are each encoded as a length (uvarint) followed by the bytes.
 type rowLayout struct {
 	score, value bool
 	order        order
@@ -31,10 +32,10 @@ const (
 
 const scoreBytes = 8
 
-// Row is one row of a value. Its texts are valid until the value changes.
+// Row is a list element, a set or sorted set member, or a hash field. Its slices are valid until the value changes.
 type Row struct {
-	Score       float64 // of a sorted set
-	Text, Value []byte  // element, member or field; and the field's value
+	Score       float64 // sorted sets only
+	Text, Value []byte  // Text is the element, member or field name; Value is for hashes only
 }
 
 // decodeRow reads the row at the front of b.
@@ -50,7 +51,7 @@ func (s rowLayout) decodeRow(b []byte, r *Row) (rest []byte) {
 	return b
 }
 
-// appendRow writes a row.
+// appendRow appends the encoding of r to b.
 func (s rowLayout) appendRow(b []byte, r *Row) []byte {
 	if s.score {
 		b = appendScore(b, r.Score)
@@ -62,7 +63,7 @@ func (s rowLayout) appendRow(b []byte, r *Row) []byte {
 	return b
 }
 
-// compare is the order of two rows.
+// compare returns -1, 0 or 1 if a sorts before, equal to or after b.
 func (s rowLayout) compare(a, b *Row) int {
 	if s.order == byScore && a.Score != b.Score {
 		if a.Score < b.Score {
@@ -73,7 +74,7 @@ func (s rowLayout) compare(a, b *Row) int {
 	return bytes.Compare(a.Text, b.Text)
 }
 
-// compareAt is compare for the row at an offset of b.
+// compareAt compares the encoded row at b[at:] with want.
 func (s rowLayout) compareAt(b []byte, at int, want *Row) int {
 	if s.order == byScore {
 		if score := decodeScore(b[at:]); score < want.Score {
@@ -92,8 +93,8 @@ func (s rowLayout) compareAt(b []byte, at int, want *Row) int {
 // searchStride is how many rows search skips between comparisons, which cost several times as much as skipping.
 const searchStride = 8
 
-// search returns the offset of the first row of b that is not before want, how many rows are, and whether it is
-// equal.
+// search returns the offset in b of the first row >= want, the number of rows before that row, and whether the row
+// equals want.
 func (s rowLayout) search(b []byte, want *Row) (at, before int, equal bool) {
 	for {
 		ahead, n := s.skipUpTo(b, at, searchStride)
@@ -111,12 +112,12 @@ func (s rowLayout) search(b []byte, want *Row) (at, before int, equal bool) {
 	return at, before, false
 }
 
-// textBounds returns the bounds of the text whose length is at an offset of b.
+// textBounds returns the start and end offsets of the length-prefixed string at b[at:].
 func textBounds(b []byte, at int) (from, to int) {
 	size := int(b[at])
 	for shift := uint(7); b[at] >= 0x80; shift += 7 { // with binary.Uvarint, this function would not be inlined
 		at++
-		size += (int(b[at]) - 1) << shift // the 1 takes off the continuation bit of the byte before
+		size += (int(b[at]) - 1) << shift // subtracting 1 cancels the previous byte's continuation bit
 	}
 	return at + 1, at + 1 + size
 }
@@ -136,13 +137,14 @@ func appendScore(b []byte, f float64) []byte {
 	return binary.LittleEndian.AppendUint64(b, math.Float64bits(f))
 }
 
-// skipRows is how many bytes the first n rows of b have.
+// skipRows returns the offset just past the first n rows of b.
 func (s rowLayout) skipRows(b []byte, n int) int {
 	end, _ := s.skipUpTo(b, 0, n)
 	return end
 }
 
-// skipUpTo skips most rows from an offset of b on, or all that are left. It returns the offset after them.
+// skipUpTo skips up to maxRows rows of b, starting at offset at. It returns the new offset and the number of rows
+// skipped.
 func (s rowLayout) skipUpTo(b []byte, at, maxRows int) (end, n int) {
 	head := 0
 	if s.score {
@@ -159,13 +161,13 @@ func (s rowLayout) skipUpTo(b []byte, at, maxRows int) (end, n int) {
 
 var errRows = errors.New("rows that nothing can have written")
 
-// countRows is how many rows b is.
+// countRows returns the number of rows encoded in b.
 func (s rowLayout) countRows(b []byte) (n int) {
 	_, n = s.skipUpTo(b, 0, len(b))
 	return n
 }
 
-// validateRows says whether bytes are rows that can have been written, and how many.
+// validateRows checks that b holds well-formed rows in the right order, and returns their number.
 func (s rowLayout) validateRows(b []byte) (n int, err error) {
 	var last Row
 	for len(b) > 0 {

@@ -1,10 +1,10 @@
 package data
 
-// A sorted set is in the order of its scores. A large one has all rows again in an index, in the order of its
-// members. In a smaller one, a scan for a member costs less than keeping the index up to date. The two bounds differ,
-// so that a set whose size hovers around one does not build its index again and again.
+// A sorted set is ordered by score. A large set also has an index: a second copy of all rows, ordered by member. In
+// a small set, scanning for a member costs less than maintaining the index. The two thresholds differ (hysteresis),
+// so that a set whose size hovers around a threshold does not keep rebuilding its index.
 const (
-	indexAbove    = 128 // members
+	indexAbove    = 128 // number of members
 	keepIndexFrom = 96
 )
 
@@ -24,8 +24,8 @@ func (v *Value) findMember(text []byte) (row Row, ok bool) {
 	return row, true
 }
 
-// latestMemberRow returns bytes that begin with the row that a member got last, or nil. A pending change may have removed
-// that row.
+// latestMemberRow returns a slice that begins with the most recently written row of a member, or nil. A pending
+// change may since have removed that row.
 func (v *Value) latestMemberRow(text []byte) []byte {
 	for i := len(v.pending.changes) - 1; i >= 0; i-- {
 		if b := findMemberInPage(v.pending.changes[i].b, text); b != nil {
@@ -53,12 +53,12 @@ func findMemberInTree(p *node, text []byte) []byte {
 	return findMemberInPage(p.b, text)
 }
 
-// findMemberInPage returns the rows of a sorted set from that of a member on, or nil.
+// findMemberInPage returns the suffix of b that begins with the row of member want, or nil.
 func findMemberInPage(b, want []byte) []byte {
 	last := len(want) - 1
 	for at := 0; at < len(b); {
 		from, to := textBounds(b, at+scoreBytes)
-		// Members that are timestamps differ only at their end.
+		// Compare the last byte first, because members that are timestamps differ only at the end.
 		if to-from == len(want) && (last < 0 || b[to-1] == want[last]) && string(b[from:to]) == string(want) {
 			return b[at:]
 		}
@@ -67,7 +67,7 @@ func findMemberInPage(b, want []byte) []byte {
 	return nil
 }
 
-// buildIndex builds the index of a value that has none, if it needs one.
+// buildIndex builds the member index if v is a large enough sorted set. v must not have an index yet.
 func (v *Value) buildIndex() {
 	if v.Type == SortedSet && v.rows.n > indexAbove {
 		v.index = rowTree{layout: rowLayout{score: true, order: byText}}
@@ -85,7 +85,8 @@ func (v *Value) addToIndex(b []byte) {
 	}
 }
 
-// removeFromIndex must precede the removal of n rows, from a rank on.
+// removeFromIndex removes n rows, starting at rank, from the member index. Call it before removing them from
+// v.rows.
 func (v *Value) removeFromIndex(rank, n int) {
 	if v.index.node == nil {
 		return

@@ -4,7 +4,8 @@
 // Applications should not import it: use package engine.
 //
 // A small value is one slice of bytes, which a table stores in its record. A large one is stored in pages: see
-// btree.go. A Value can record its changes. Replicas apply them to an equal value, so they need not run the command.
+// btree.go. A Value can record its changes. Replicas apply these changes to their own copy, so they need not run
+// the command.
 package data
 
 import (
@@ -38,30 +39,31 @@ var layouts = [...]rowLayout{
 	Hash:      {value: true, order: byText},
 }
 
-// ErrDamaged says that bytes are not a valid value or change.
+// ErrDamaged indicates a corrupt encoding of a value or change.
 var ErrDamaged = errors.New("a damaged value")
 
-// Value is one value. Call Open before you use it.
+// Value is a Redis value of any type. Call Open before using it.
 type Value struct {
 	Type        Type
-	text        []byte // of a string
+	text        []byte // the contents, if Type is String
 	rows        rowTree
-	index       rowTree // by member; only for a large sorted set
+	index       rowTree // the rows ordered by member; only for a large sorted set
 	rowBuf      []byte
-	callbackRow Row // to callbacks; on a stack it would be allocated
+	callbackRow Row // passed to callbacks; a local variable would escape to the heap
 
-	textDigest uint64 // of the long string of an Object
+	textDigest uint64 // digest of text; maintained only for an Object's long string
 
-	paged    bool // it was opened from an Object with pages
-	borrowed bool // it still has the Object's pages, unchanged; or it shares a long string
+	paged    bool // the value was opened from an Object with pages
+	borrowed bool // the pages or the long string are still shared and unmodified
 	pending  pendingChanges
 
 	Record  bool   // append each change to Changes
-	Runs    bool   // write equal elements once: see RunsLevel
-	Changes []byte // see Apply
+	Runs    bool   // run-length encode equal elements; see RunsLevel
+	Changes []byte // the recorded changes, in the form that Apply takes
 }
 
-// Open makes v the value that Append has written as b, or an empty one if b is empty. v uses b until it is changed.
+// Open initializes v from b, which was encoded by Append. An empty b gives an empty value. v may alias b until v is
+// first modified.
 func (v *Value) Open(t Type, b []byte) {
 	v.Type, v.Changes, v.callbackRow = t, v.Changes[:0], Row{}
 	v.pending.reset()
@@ -85,8 +87,8 @@ func (v *Value) Size() int {
 	return v.rows.size + v.pending.size
 }
 
-// Copy returns a copy, which stays valid when v's bytes do not. Large values are cheap to copy, because both share the
-// pages until one of them changes.
+// Copy returns a copy of v that does not alias the bytes passed to Open. Large values are cheap to copy, because
+// their pages are shared copy-on-write.
 func (v *Value) Copy() *Value {
 	v.applyPending()
 	if v.Type == String {
@@ -110,7 +112,7 @@ func (v *Value) Text() []byte { return v.text }
 // SetText changes a string.
 func (v *Value) SetText(s []byte) { v.text = s }
 
-// Each calls f with count rows, beginning at a rank. With back, it goes towards the front.
+// Each calls f for up to count rows, starting at rank. If back is set, it iterates in descending order.
 func (v *Value) Each(rank, count int, back bool, f func(*Row)) {
 	v.applyPendingIfNeeded()
 	switch {
@@ -151,7 +153,7 @@ func (v *Value) Get(text []byte) (row Row, ok bool) {
 	return row, found
 }
 
-// Rank returns how many rows are before the one with this text. It is not for lists.
+// Rank returns the zero-based position of the member or field text. It must not be called on a list.
 func (v *Value) Rank(text []byte) (rank int, ok bool) {
 	row, ok := v.Get(text)
 	if !ok {
@@ -161,7 +163,8 @@ func (v *Value) Rank(text []byte) (rank int, ok bool) {
 	return s.rank, true
 }
 
-// Below returns how many rows of a sorted set have a lower score. With equal, an equal score counts too.
+// Below returns the number of rows in a sorted set whose score is less than score, or less than or equal if equal
+// is set.
 func (v *Value) Below(score float64, equal bool) int {
 	v.applyPendingIfNeeded()
 	if !equal && math.IsInf(score, -1) {
@@ -177,14 +180,14 @@ func (v *Value) Below(score float64, equal bool) int {
 	return s.rank
 }
 
-// BelowText is Below for texts. All scores of the sorted set must be equal.
+// BelowText is like Below, but compares members lexicographically. All scores of the sorted set must be equal.
 func (v *Value) BelowText(text []byte, equal bool) int {
 	v.applyPendingIfNeeded()
 	if v.Len() == 0 {
 		return 0
 	}
 	if equal {
-		text = append(slices.Clip(text), 0) // the next possible text
+		text = append(slices.Clip(text), 0) // the smallest string greater than text
 	}
 	s, _ := v.find(&Row{Score: v.At(0).Score, Text: text})
 	return s.rank
@@ -222,7 +225,7 @@ func (v *Value) putMember(row *Row) (added bool) {
 	return !found
 }
 
-// Insert adds an element to a list before the one at a rank. Len is the rank of the end.
+// Insert inserts an element into a list at position rank. A rank of Len appends.
 func (v *Value) Insert(rank int, text []byte) {
 	v.applyPendingIfNeeded()
 	v.replaceRows(v.seek(rank), 0, &Row{Text: text})
@@ -253,7 +256,8 @@ func (v *Value) Push(left bool, texts ...[]byte) {
 	v.spliceRows(s, change{b: v.rowBuf, n: len(texts), times: 1})
 }
 
-// canEncodeAsRun reports whether all texts are equal. That is common, because limiters push the same time once for each unit.
+// canEncodeAsRun reports whether all texts are equal and together fit into maxRunBytes. Equal texts are common,
+// because rate limiters push the same timestamp once for each unit.
 func canEncodeAsRun(texts [][]byte) bool {
 	for _, text := range texts[1:] {
 		if !bytes.Equal(text, texts[0]) {
@@ -277,8 +281,8 @@ func (v *Value) Remove(rank, n int) {
 	}
 }
 
-// RemoveAll removes the rows at some ranks, which must ascend. If they are more than an eighth, it writes the
-// remaining rows again, which is faster.
+// RemoveAll removes the rows at the given ranks, which must be ascending. To remove more than an eighth of the rows
+// it rewrites the remaining ones, which is faster.
 func (v *Value) RemoveAll(ranks []int) {
 	v.applyPendingIfNeeded()
 	if len(ranks) <= v.Len()/8 {
@@ -300,7 +304,7 @@ func (v *Value) RemoveAll(ranks []int) {
 	v.spliceRows(position{}, change{remove: v.Len(), b: rest, n: left, times: 1})
 }
 
-// replaceRows replaces some rows with one.
+// replaceRows removes the given number of rows at s, possibly none, and inserts row there.
 func (v *Value) replaceRows(s position, remove int, row *Row) {
 	v.rowBuf = v.rows.layout.appendRow(v.rowBuf[:0], row)
 	v.spliceRows(s, change{remove: remove, b: v.rowBuf, n: 1, times: 1})

@@ -1,4 +1,4 @@
-// Package gap describes a time of which usage is known to be missing, so that an export can say so.
+// Package gap describes time ranges for which usage data is missing, so that a usage export can report them.
 //
 // Applications should not import it: it is a part of the server.
 package gap
@@ -12,10 +12,10 @@ import (
 	"github.com/stint-dev/stint/engine/internal/fields"
 )
 
-// Cause is why usage is missing. It is stored and replied as it is.
+// Cause is the reason why usage is missing. The string appears verbatim in stored records and in replies.
 type Cause string
 
-// The causes.
+// The causes of a gap. Explain describes each.
 const (
 	Restore   Cause = "restore"
 	Flush     Cause = "flush"
@@ -24,11 +24,11 @@ const (
 	Crash     Cause = "crash"
 	History   Cause = "history"
 	Clock     Cause = "clock"
-	Several   Cause = "several" // old gaps that were joined
+	Several   Cause = "several" // several old gaps were merged into one
 	Unknown   Cause = "unknown" // the record is unreadable
 )
 
-// Explain returns the cause as a clause.
+// Explain describes the cause in words that can follow "because".
 func (c Cause) Explain() string {
 	switch c {
 	case Restore:
@@ -51,33 +51,34 @@ func (c Cause) Explain() string {
 	return "the cause is unknown"
 }
 
-// AllDatabases is the DB of a gap that is not limited to one.
+// AllDatabases is the value of Gap.DB for a gap that affects every database.
 const AllDatabases = -1
 
-// MaxNote is the longest note of an acceptance, bytes.
+// MaxNote is the maximum length in bytes of the note that an operator gives when accepting a gap.
 const MaxNote = 256
 
-// Gap is a time of which usage may be missing. Its times are unix ns of the wall clock.
+// Gap is a time range for which usage may be missing. All times are wall-clock unix ns.
 type Gap struct {
 	Cause    Cause
-	From, To int64 // From is 0 if all that came before To is affected
+	From, To int64 // From is 0 if all usage before To is affected
 
-	// Unsettled is the time of the oldest request that could still be settled at From, or 0. Its final cost may be
-	// missing from its own period.
+	// Unsettled is the time of the oldest request that could still be settled at From, or 0. The final cost of such
+	// a request may be missing from the period in which the request was made.
 	Unsettled int64
 
-	// Curable is until when a reset of the clock finds all the usage of a Clock gap: the start of the earliest period
-	// that has too much. Otherwise it is 0.
+	// Curable is the deadline for repairing a Clock gap: until then, resetting the clock recovers all the misplaced
+	// usage. It is the start of the earliest period that was charged too much. It is 0 for other causes.
 	Curable int64
 
 	DB     int
-	Policy string // "": all
+	Policy string // empty if all policies are affected
 
-	Accepted int64 // when an operator has accepted it; 0: none has
+	Accepted int64 // when an operator accepted the gap; 0 if not accepted
 	Note     string
 }
 
-// ID names the gap to an operator. Shards that lose usage in the same second share it.
+// ID returns the identifier by which operators refer to the gap. Shards that lose usage in the same second produce
+// the same ID.
 func (g Gap) ID() string {
 	id := string(g.Cause) + "-" + time.Unix(0, g.To).UTC().Format("20060102T150405Z")
 	if g.DB > 0 {
@@ -102,16 +103,17 @@ func (g Gap) Concerns(db uint8, policy string) bool {
 	return (g.DB == AllDatabases || g.DB == int(db)) && (g.Policy == "" || g.Policy == policy)
 }
 
-// Overlaps reports whether the usage of a period may be wrong. The period does not include its end.
+// Overlaps reports whether the gap may affect usage in the period [start, end).
 func (g Gap) Overlaps(start, end int64) bool { return g.Earliest() < end && start <= g.To }
 
-// Replaces reports whether g says all that old does. An accepted gap stays, as a record.
+// Replaces reports whether g makes old redundant, by covering its time range with the same cause and scope. An
+// accepted gap is never replaced, so that the acceptance stays on record.
 func (g Gap) Replaces(old Gap) bool {
 	sameKind := g.Cause == old.Cause && g.DB == old.DB && g.Policy == old.Policy
 	return sameKind && old.Accepted == 0 && g.Earliest() <= old.Earliest() && g.To >= old.To
 }
 
-// Join returns a gap that covers both.
+// Join returns a gap that covers both g and other.
 func (g Gap) Join(other Gap) Gap {
 	return Gap{Cause: Several, From: min(g.Earliest(), other.Earliest()), To: max(g.To, other.To), DB: AllDatabases}
 }
@@ -130,7 +132,7 @@ func (g Gap) String() string {
 
 func formatTime(t int64) string { return time.Unix(0, t).UTC().Format(time.RFC3339) }
 
-// Append appends the stored form. Decode ignores what a later version adds after it.
+// Append appends the encoding of g. Decode ignores trailing bytes, so later versions can add fields.
 func (g Gap) Append(dst []byte) []byte {
 	dst = fields.AppendText(dst, string(g.Cause))
 	dst = fields.Append(dst, g.From, g.To, g.Unsettled, int64(g.DB-AllDatabases), g.Accepted)
@@ -141,7 +143,8 @@ func (g Gap) Append(dst []byte) []byte {
 	return dst
 }
 
-// Decode reads what Append wrote. An unreadable record is a gap that covers everything, until it is accepted.
+// Decode decodes a record written by Append. A corrupt record yields an Unknown gap that covers all times and
+// databases, and applies until an operator accepts it.
 func Decode(record []byte) Gap {
 	const maxLen = 4096
 	r := fields.Reader{Rest: record}

@@ -9,12 +9,12 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// carryOverUsage charges a key that this outage does not know yet with its part of what was used before. It also
-// makes the lease id known that was granted before, so that its holder can renew it. What fails here fails in
-// the decision that follows too, which reports it.
+// carryOverUsage charges a key that has no local state yet with this process's share of its pre-outage usage. It
+// also copies the lease with the given id, if one was granted before the outage, so that its holder can renew it.
+// Errors are ignored, because the decision that follows hits and reports the same error.
 func (tx *Tx) carryOverUsage(key []byte, part policy.Policy, id []byte) {
-	// Charging once is enough: the charge runs out here when the usage would have run out there, because a
-	// part of the limit refills at a part of the rate.
+	// Charging once is enough. Usage and refill rate are divided by the same number, so the local charge expires
+	// when the original usage would have.
 	if _, known := tx.Inspect(key); !known {
 		if i := tx.stateBeforeOutage(key); i.Kind == part.Kind && i.Used > 0 {
 			tx.chargeInitialUsage(key, part, (i.Used+tx.parts-1)/tx.parts)
@@ -29,7 +29,7 @@ func (tx *Tx) carryOverUsage(key []byte, part policy.Policy, id []byte) {
 	}
 }
 
-// stateBeforeOutage is what was known of a key before the outage.
+// stateBeforeOutage returns the key's last known state, or the zero Info if it is unknown.
 func (tx *Tx) stateBeforeOutage(key []byte) (i engine.Info) {
 	if tx.preOutage != nil {
 		i, _ = tx.preOutage.Inspect(key)
@@ -38,7 +38,8 @@ func (tx *Tx) stateBeforeOutage(key []byte) (i engine.Info) {
 	return i
 }
 
-// chargeInitialUsage takes units from a key without a state, or as many as its limit holds if it cannot owe any.
+// chargeInitialUsage charges units to a key that has no local state. Leaky buckets and leases cannot go into debt,
+// so their charge is capped at the limit.
 func (tx *Tx) chargeInitialUsage(key []byte, part policy.Policy, units int64) {
 	p := engine.NewPolicy(part)
 	if p.Kind == limit.KindLeak || p.Kind == limit.KindLeases {

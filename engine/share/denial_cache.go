@@ -13,37 +13,39 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Denials remembers the blocks and bans that a server has replied, for a sidecar or a client, which has no copy of
-// the server's state. Its failure modes then uphold them. The zero value is empty. Any goroutine may use it.
+// Denials caches the blocks and bans seen in a server's replies. A sidecar or client has no copy of the server's
+// state, and uses this cache to keep enforcing them during an outage. The zero value is empty. It is safe for
+// concurrent use.
 type Denials struct {
-	count atomic.Int32 // of all entries; while it is 0, replies need no lookup
+	count atomic.Int32 // total number of entries; while it is 0, replies need no lookup
 
 	mu     sync.RWMutex
-	tables [numTables]map[uint64]denial // by a hash, so that long keys cost no more
-	last   int64                        // when all have ended, unix ns
+	tables [numTables]map[uint64]denial // keyed by hash, so that long keys take no extra memory
+	last   int64                        // latest expiry of any entry, unix ns
 }
 
-// One blocked network has any number of addresses. Each kind of entry has its own table, so that they evict no other kind.
+// Each kind of entry has its own table, so that the many addresses of one blocked network cannot evict entries of
+// other kinds.
 const (
 	keyTable        = iota
-	addressKeyTable // keys that are an address or a network, and the blocks of keys together with their From
-	addressTable    // addresses that are blocked with any key
+	addressKeyTable // keys that are an address or a network, and blocks of a (key, From) pair
+	addressTable    // addresses that are blocked regardless of the key
 	numTables
 )
 
 // maxDenials bounds each table at about 1 MiB. Beyond it, a new denial replaces a random one.
 const maxDenials = 1 << 14
 
-// reasonAddress is the reason in a reply if only the address of UnlessBlocked is blocked.
+// reasonAddress is the reason in a reply when the UnlessBlocked address is blocked, but the key is not.
 const reasonAddress = "address"
 
-// Caller is whom a denial is about.
+// Caller identifies the subject of a block or ban.
 type Caller struct {
 	DB   uint8
-	Key  []byte       // as stored: api:alice
-	From netip.Prefix // may be zero
+	Key  []byte       // the stored key, such as api:alice
+	From netip.Prefix // the caller's address, for network overrides; may be zero
 
-	UnlessBlocked netip.Prefix // may be zero
+	UnlessBlocked netip.Prefix // an address that is checked only for blocks; may be zero
 }
 
 type denial struct {
@@ -52,26 +54,26 @@ type denial struct {
 	until  int64 // unix ns
 }
 
-// forever is the end of a block that has none.
+// forever is the expiry of a permanent block.
 const forever = math.MaxInt64
 
 var seed = maphash.MakeSeed()
 
-// entryID is the place of a denial. The zero value is that of none.
+// entryID identifies a cache entry. The zero value means no entry.
 type entryID struct {
 	table int
 	hash  uint64
 }
 
-// entryIDs are the places of all that may deny a caller, in their order of precedence.
+// entryIDs lists all cache entries that could deny a caller, in order of precedence.
 type entryIDs [5]entryID
 
 const (
-	keyWithFrom = iota // the same as keyAlone without From
+	keyWithFrom = iota // equals keyAlone if From is not set
 	keyAlone
-	keyAsAddress  // if the key is an address or a network
-	callerAddress // of UnlessBlocked
-	callerSubnet  // the /64 around that, which is known only if it was blocked as a key
+	keyAsAddress  // set if the key is an address or a network, and From is not set
+	callerAddress // the UnlessBlocked address
+	callerSubnet  // the /64 of UnlessBlocked; cached only if that subnet was blocked as a key
 )
 
 func (c *Caller) cacheEntryIDs() (ids entryIDs) {
@@ -105,11 +107,12 @@ func hashNetwork(n netip.Prefix) uint64 {
 	return maphash.Bytes(seed, text[:])
 }
 
-// Empty reports whether Note can be left out for a reply that is no block or ban.
+// Empty reports whether the cache is empty. If so, callers can skip Note for replies other than blocks and bans.
 func (d *Denials) Empty() bool { return d.count.Load() == 0 }
 
-// Note takes the reason, limit and wait of the server's reply to a caller at now, unix ns. The request must not have
-// had FORCE, which passes blocks and bans. Reasons of failure modes and shadows say nothing of the caller.
+// Note updates the cache from the server's reply to caller c at now (unix ns). most is the limit in the reply. The
+// request must not have used FORCE, which bypasses blocks and bans. Replies from failure modes and shadow mode are
+// ignored, because they say nothing about the caller.
 func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
 	ids := c.cacheEntryIDs()
 	until := int64(forever)
@@ -117,7 +120,7 @@ func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
 		until = now + waitMs*1e6
 	}
 	switch block := (denial{engine.ReasonBlocked, most, until}); reason {
-	case engine.ReasonBlocked.String(): // perhaps for its From, which others with this key do not have
+	case engine.ReasonBlocked.String(): // the block may be due to From, so it must not affect other addresses with this key
 		d.add(ids[keyWithFrom], block)
 		d.add(ids[keyAsAddress], block)
 	case reasonAddress:
@@ -129,7 +132,8 @@ func (d *Denials) Note(now int64, c Caller, reason string, most, waitMs int64) {
 			d.add(ids[keyAlone], denial{engine.ReasonBanned, most, until})
 		}
 	case engine.ReasonOK.String(), engine.ReasonExempt.String(), engine.ReasonQuota.String(), engine.ReasonReduced.String():
-		// The address stays blocked as a key, because a node before 0.5 may have decided without UnlessBlocked.
+		// An entry that has the UnlessBlocked address as its key is kept, because a node older than 0.5 may have
+		// ignored UnlessBlocked.
 		d.remove(now, &ids)
 	}
 }
@@ -147,7 +151,7 @@ func (d *Denials) get(id entryID) denial {
 
 func (d *Denials) add(id entryID, n denial) {
 	if id == (entryID{}) || d.get(id).isNearlyEqual(n) {
-		return // a flood of one blocked caller must not hold the lock against all others
+		return // skip the write lock, so that a flood from one blocked caller does not stall the others
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -194,7 +198,8 @@ func (d *Denials) countEntries() (n int32) {
 	return n
 }
 
-// Find returns the denial of a caller that still holds at now, unix ns. That of its key comes first.
+// Find returns the cached block or ban that applies to c at now (unix ns). An entry for the key takes precedence
+// over one for the address.
 func (d *Denials) Find(now int64, c Caller) (engine.Decision, bool) {
 	ids := c.cacheEntryIDs()
 	d.mu.RLock()
@@ -209,7 +214,8 @@ func (d *Denials) Find(now int64, c Caller) (engine.Decision, bool) {
 	return engine.Decision{}, false
 }
 
-// Denial is the decision at now on a caller who is blocked or banned until then, both in unix ns.
+// Denial builds the decision for a caller who is blocked or banned. why is the reason, most is the limit to report,
+// and until is the end of the block or ban. Times are unix ns.
 func Denial(why engine.Reason, most, now, until int64) engine.Decision {
 	waitMs := int64(-1)
 	if until < engine.Forever {

@@ -1,11 +1,12 @@
-// Package share implements the failure mode local, for a node that has lost its quorum or a client whose server is
-// unreachable. Each of n processes allows 1/n of every limit, so together they allow about the whole.
-// Of a lifetime quota and of kept grants they allow nothing.
+// Package share implements the "local" failure mode, for a node that has lost its quorum or a client whose server
+// is unreachable. Each of n processes allows 1/n of every limit, so together they allow about the full limit.
+// Lifetime quotas and kept grants get a share of zero.
 //
 // Applications should not import it: set the failure mode of the client or the server instead.
 //
-// A Share lasts for one outage. It keeps its decisions separate from the state before the outage, and only
-// reads that. Blocks, bans and exemptions from before it are the caller's to uphold. Like the engine, it has no clock, I/O or goroutines.
+// A Share lasts for one outage. It keeps its decisions separate from the state before the outage, which it only
+// reads. The caller must enforce blocks, bans and exemptions from before the outage. Like the engine, a Share has
+// no clock, I/O or goroutines.
 package share
 
 import (
@@ -18,15 +19,15 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Share is one process's part of all limits. Any number of goroutines may use it.
+// Share enforces one process's fraction of every limit during an outage. It is safe for concurrent use.
 type Share struct {
-	Keys      *engine.Keyspace // decisions of this outage; sweep it if the outage may be long
-	preOutage *engine.Keyspace // state from before the outage; nil: unknown
+	Keys      *engine.Keyspace // the counters for this outage; sweep expired keys if the outage may be long
+	preOutage *engine.Keyspace // state from before the outage; nil if unknown
 	parts     int64
 }
 
-// New makes the share of one of several processes, parts in number, which uses at most maxMemory bytes. Keys
-// that were used before, according to agreed, start with their part of that usage. agreed may be nil.
+// New returns a Share that allows 1/parts of each limit and uses at most maxMemory bytes. agreed is the state from
+// before the outage, or nil. Each key starts with 1/parts of its usage in agreed.
 func New(parts, maxMemory int64, agreed *engine.Keyspace) *Share {
 	keys, err := engine.New(engine.Options{Shards: 1, MaxMemory: maxMemory})
 	if err != nil {
@@ -35,13 +36,13 @@ func New(parts, maxMemory int64, agreed *engine.Keyspace) *Share {
 	return &Share{Keys: keys, preOutage: agreed, parts: max(1, parts)}
 }
 
-// Tx decides like the engine.Tx in it, but with a part of each limit. Answers show the limit and the rest of
-// that part. A request that costs more than the part, but not more than the limit, is told to try again after
-// a second, because it can pass as soon as the outage is over.
+// Tx wraps an engine.Tx, and decides with this process's share of each limit. Replies report the limit and
+// remaining units of that share. A request that costs more than the share, but not more than the full limit, is
+// told to retry in a second, because it can pass once the outage is over.
 type Tx struct {
 	*engine.Tx
 	parts     int64
-	preOutage *engine.Tx // nil: the state from before is unknown. Its locks come second: End it before using Tx
+	preOutage *engine.Tx // nil if unknown. It comes second in the lock order, so End it before using the embedded Tx
 }
 
 // Begin starts a transaction on a database at now, unix ns. End releases its locks.
@@ -58,42 +59,43 @@ func (s *Share) Begin(now int64, db uint8) *Tx {
 	return tx
 }
 
-// Throttle is engine.Tx.Throttle with a part of the limit.
+// Throttle is like engine.Tx.Throttle, but uses the local share of the limit.
 func (tx *Tx) Throttle(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (limit.Result, error) {
 	part := tx.prepareLocalLimit(key, policy.Policy{Kind: limit.KindBucket, Limit: l.Params()}, nil)
 	r, err := tx.Tx.Throttle(key, limit.BucketLimitOf(part), cost, m)
 	return retryableIfWithinLimit(r, cost, l.Capacity), err
 }
 
-// Leak is engine.Tx.Leak with a part of the limit.
+// Leak is like engine.Tx.Leak, but uses the local share of the limit.
 func (tx *Tx) Leak(key []byte, l limit.BucketLimit, cost int64, m limit.Mode) (limit.Result, error) {
 	part := tx.prepareLocalLimit(key, policy.Policy{Kind: limit.KindLeak, Limit: l.Params()}, nil)
 	r, err := tx.Tx.Leak(key, limit.BucketLimitOf(part), cost, m)
 	return retryableIfWithinLimit(r, cost, l.Capacity), err
 }
 
-// Window is engine.Tx.Window with a part of the limit.
+// Window is like engine.Tx.Window, but uses the local share of the limit.
 func (tx *Tx) Window(kind limit.Kind, key []byte, l limit.WindowLimit, cost int64, m limit.Mode) (limit.Result, error) {
 	part := tx.prepareLocalLimit(key, policy.Policy{Kind: kind, Limit: l.Params()}, nil)
 	r, err := tx.Tx.Window(kind, key, limit.WindowLimitOf(part), cost, m)
 	return retryableIfWithinLimit(r, cost, l.Limit), err
 }
 
-// Acquire is engine.Tx.Acquire with a part of the limit.
+// Acquire is like engine.Tx.Acquire, but uses the local share of the limit.
 func (tx *Tx) Acquire(key []byte, l limit.LeaseLimit, cost int64, m limit.Mode, id []byte) (limit.Result, error) {
 	part := tx.prepareLocalLimit(key, policy.Policy{Kind: limit.KindLeases, Limit: l.Params()}, id)
 	r, err := tx.Tx.Acquire(key, limit.LeaseLimitOf(part), cost, m, id)
 	return retryableIfWithinLimit(r, cost, l.Limit), err
 }
 
-// Unknown replaces a policy that this process does not know, although others may. It allows everything.
+// Unknown is the placeholder for a policy that this process does not know, although the policy may exist. It allows
+// every request.
 var Unknown = engine.NewPolicy(policy.Policy{Scale: 100})
 
 var allowed = engine.Decision{Result: limit.Result{Allowed: 1}}
 
-// Limit is engine.Tx.Limit with a part of the policy's limit.
+// Limit is like engine.Tx.Limit, but uses the local share of the policy's limit.
 func (tx *Tx) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode, id []byte) (engine.Decision, error) {
-	if p.Kind == limit.None { // Unknown, perhaps in SHADOW
+	if p.Kind == limit.None { // the Unknown policy, or a shadow-mode copy of it
 		return allowed, nil
 	}
 	whole := tx.resolveFullLimit(p, key)
@@ -101,7 +103,8 @@ func (tx *Tx) Limit(p *engine.Policy, key []byte, cost int64, m limit.Mode, id [
 	return whole.shortenRetryWait(d, cost), err
 }
 
-// Decide is engine.Tx.Decide with a part of the policy's limit. A receipt stays in this Share.
+// Decide is like engine.Tx.Decide, but uses the local share of the policy's limit. Receipts are stored only in this
+// Share.
 func (tx *Tx) Decide(r *engine.Request, m limit.Mode) error {
 	if r.Policy.Kind == limit.None {
 		r.Decision = allowed
@@ -116,7 +119,7 @@ func (tx *Tx) Decide(r *engine.Request, m limit.Mode) error {
 	return err
 }
 
-// LimitAll is engine.Tx.LimitAll with a part of each policy's limit.
+// LimitAll is like engine.Tx.LimitAll, but uses the local share of each policy's limit.
 func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 	parts := slices.Clone(all)
 	wholes := make([]fullLimit, len(all))
@@ -127,7 +130,7 @@ func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 		r.Key = wholes[i].key
 		all[i].Policy = r.Policy
 		if r.Policy.Kind == limit.None {
-			r.Policy, r.Cost = &anyLimit, 0 // every limit allows this
+			r.Policy, r.Cost = &anyLimit, 0 // a placeholder that always passes, because its cost is 0
 		} else {
 			r.Policy = tx.localPolicy(r.Policy, r.Key, r.ID)
 		}
@@ -146,10 +149,10 @@ func (tx *Tx) LimitAll(all []engine.Request) (refused int, err error) {
 
 var anyLimit = engine.NewPolicy(policy.Policy{Kind: limit.KindFixed, Limit: limit.WindowLimit{Limit: 1, Period: limit.MinPeriod}.Params(), Scale: 100})
 
-// retryMs is the wait of a request that may pass as soon as the outage is over.
+// retryMs is the retry delay for a request that may pass as soon as the outage is over.
 const retryMs = 1000
 
-// retryableIfWithinLimit turns the wait "never" into a second, if the cost is within the whole limit.
+// retryableIfWithinLimit replaces a wait of "never" with retryMs if cost is within the full limit, whole.
 func retryableIfWithinLimit(r limit.Result, cost, whole int64) limit.Result {
 	if r.WaitMs < 0 && cost <= whole {
 		r.WaitMs = retryMs
@@ -157,14 +160,14 @@ func retryableIfWithinLimit(r limit.Result, cost, whole int64) limit.Result {
 	return r
 }
 
-// fullLimit is what a share is a part of.
+// fullLimit is a key's limit before it is divided among the processes.
 type fullLimit struct {
-	policy  *engine.Policy // without kept units: no share is charged to them, so each outage would give them away again
+	policy  *engine.Policy // excludes kept grants: local usage is never deducted from them, so every outage would hand them out again
 	key     []byte
 	hasKept bool
 }
 
-// shortenRetryWait shortens the wait of a request that the whole limit may allow.
+// shortenRetryWait shortens the retry delay of a denied request that the full limit might allow.
 func (w *fullLimit) shortenRetryWait(d engine.Decision, cost int64) engine.Decision {
 	p := w.policy
 	maxCost := view.Units(p.Limit)
@@ -178,16 +181,17 @@ func (w *fullLimit) shortenRetryWait(d engine.Decision, cost int64) engine.Decis
 	return d
 }
 
-// localPolicy is p with a part of its limit, for a decision on key.
+// localPolicy returns a copy of p with the local share of its limit, for a decision on key.
 func (tx *Tx) localPolicy(p *engine.Policy, key, id []byte) *engine.Policy {
 	own := p.Policy
 	own.Limit = tx.prepareLocalLimit(key, own, id)
 	part := engine.NewPolicy(own)
-	part.Ceiling = p.Ceiling // which includes the key's raise, or a check under a lower tier would forget usage
+	part.Ceiling = p.Ceiling // the ceiling includes the key's raise; without it, a check under a lower tier would lose usage
 	return &part
 }
 
-// resolveFullLimit returns the policy and the counter that an override from before the outage gives to key.
+// resolveFullLimit returns the policy and the counter key that apply to key under the overrides from before the
+// outage.
 func (tx *Tx) resolveFullLimit(p *engine.Policy, key []byte) fullLimit {
 	if tx.preOutage == nil || p.Usual == nil {
 		return fullLimit{policy: p, key: key}
@@ -199,9 +203,10 @@ func (tx *Tx) resolveFullLimit(p *engine.Policy, key []byte) fullLimit {
 	return fullLimit{policy: grants.HoldingWithoutKept(key), key: key, hasKept: kept > 0}
 }
 
-// prepareLocalLimit is this process's part of p's limit, for a decision on key. id is that of a lease.
+// prepareLocalLimit returns this process's share of p's limit, and carries over the key's pre-outage usage. id is
+// the lease ID, if any.
 func (tx *Tx) prepareLocalLimit(key []byte, p policy.Policy, id []byte) limit.Params {
-	if p.IsLifetime() { // what a share allows is never charged to the balance, so each outage would give that away again
+	if p.IsLifetime() { // allow nothing: local usage is never deducted from the balance, so every outage would hand it out again
 		view.SetUnits(&p.Limit, 0)
 		return p.Limit
 	}

@@ -1,4 +1,4 @@
-// Package slot maps keys to the hash slots of Redis Cluster, by which shards divide them.
+// Package slot maps keys to the hash slots of Redis Cluster, which determine the shard that owns each key.
 //
 // Applications may import it, to find out whether keys share a slot.
 package slot
@@ -13,7 +13,8 @@ import (
 // Count is the number of slots.
 const Count = 16384
 
-// Redis returns the slot that Redis Cluster and its clients give a key: by its hash tag, or else by all of it.
+// Redis returns a key's slot as Redis Cluster computes it: from the hash tag if there is one, and otherwise from
+// the whole key.
 func Redis(key []byte) uint16 {
 	if tag := hashTag(key); tag != nil {
 		key = tag
@@ -21,9 +22,9 @@ func Redis(key []byte) uint16 {
 	return updateCRC16(0, key) % Count
 }
 
-// Of returns the slot of a stored key, in any database. That is Redis's, with one exception: the counter that a
-// network has for a key, api:(10.0.0.0/8)alice, is in the slot of api:alice. Only the shard that decides knows whether
-// a request counts there. The result is stored and sent between nodes, so it never changes.
+// Of returns the slot of a stored key in any database. It equals Redis(key), except that a per-network counter such
+// as api:(10.0.0.0/8)alice is in the slot of api:alice, because only the deciding shard knows which of the two a
+// request is charged to. Slots are stored and sent between nodes, so this mapping must never change.
 func Of(key []byte) uint16 {
 	name := bytes.IndexByte(key, ':') + 1
 	if name == 0 || name == len(key) || key[name] != '(' || hashTag(key) != nil {
@@ -36,7 +37,7 @@ func Of(key []byte) uint16 {
 	return updateCRC16(updateCRC16(0, key[:name]), rest) % Count
 }
 
-// OfNamed returns the slot of a key under a policy, which is stored as policy:key whatever its tier.
+// OfNamed returns the slot of the stored key policy:key. A tier in the policy's name is ignored.
 func OfNamed(policy, key []byte) uint16 {
 	var buf [256]byte
 	return Of(append(append(append(buf[:0], withoutTier(policy)...), ':'), key...))
@@ -47,7 +48,7 @@ func withoutTier(policyAndTier []byte) []byte {
 	return name
 }
 
-// hashTag returns what is between the first { and the next }, or nil if that is nothing.
+// hashTag returns the bytes between the first { and the next }, or nil if there are none.
 func hashTag(key []byte) []byte {
 	if open := bytes.IndexByte(key, '{'); open >= 0 {
 		if n := bytes.IndexByte(key[open+1:], '}'); n > 0 {
@@ -76,7 +77,7 @@ func leadingNetworkLen(text []byte) int {
 	return 0
 }
 
-// updateCRC16 continues a CRC-16/XMODEM.
+// updateCRC16 adds data to a running CRC-16/XMODEM checksum.
 func updateCRC16(sum uint16, data []byte) uint16 {
 	for _, b := range data {
 		sum = sum<<8 ^ crcTable[byte(sum>>8)^b]
@@ -111,9 +112,9 @@ func (s *Set) Len() (n int) {
 	return n
 }
 
-// Ownership is what one shard may decide on. It never changes once it is shared.
+// Ownership describes the slots that a shard owns. It must not be modified once it is shared.
 type Ownership struct {
 	Slots   Set
-	Catalog bool // policies and the overrides of networks are changed here, and copied to the other shards
+	Catalog bool // this shard accepts changes to policies and network overrides, which are copied to the other shards
 	Moving  bool // slots are being moved, so the keyspace may have keys of other slots
 }

@@ -1,4 +1,5 @@
-// Package unrecorded counts the usage that a history lacks although no state was lost, so that an export can report it.
+// Package unrecorded counts usage that never reached a usage history, such as requests allowed by a failure mode,
+// so that an export can report it.
 //
 // Applications should not import it: it is a part of the server.
 package unrecorded
@@ -12,11 +13,12 @@ import (
 	"github.com/stint-dev/stint/engine/internal/fields"
 )
 
-// Counts are those of one policy.
+// Counts holds the unrecorded usage of one policy.
 type Counts struct {
 	Allowed, AllowedUnits int64 // requests that a failure mode has allowed
 
-	// Offered are those of Allowed whose client was told to try another node, which may have decided or counted them too.
+	// Offered counts the requests in Allowed whose client was told to try another node. That node may have decided
+	// or counted them too.
 	Offered int64
 
 	Late, LateUnits int64 // settlements at a cost above 0 that found no receipt
@@ -27,7 +29,7 @@ func (c *Counts) Fields() [5]*int64 {
 	return [...]*int64{&c.Allowed, &c.AllowedUnits, &c.Offered, &c.Late, &c.LateUnits}
 }
 
-// Add adds counts that are not negative. The sums saturate.
+// Add adds more, whose fields must not be negative, to c. The sums saturate.
 func (c *Counts) Add(more Counts) {
 	from := more.Fields()
 	for i, n := range c.Fields() {
@@ -35,7 +37,7 @@ func (c *Counts) Add(more Counts) {
 	}
 }
 
-// Append appends the stored form. Decode ignores what a later version adds after it.
+// Append appends the encoding of c. Decode ignores trailing bytes, so later versions can add fields.
 func (c Counts) Append(dst []byte) []byte {
 	for _, n := range c.Fields() {
 		dst = fields.Append(dst, *n)
@@ -52,30 +54,33 @@ func Decode(record []byte) (c Counts) {
 	return c
 }
 
-// Bucket is what a node counts together.
+// Bucket is the key by which a node aggregates counts: a database, a policy and a time interval.
 type Bucket struct {
 	DB     uint8
 	Policy string
 	At     int64 // unix ns of the wall clock
 }
 
-// bucketLength is a quarter of an hour, in ns. Every zone's days begin at one, so a node need not know the policy's zone.
+// bucketLength is 15 minutes, in ns. Days begin on a quarter hour in every time zone, so a node need not know the
+// policy's zone.
 const bucketLength = 15 * 60e9
 
-// Delivery takes counts from a node to the store. One that is sent again has the same Seq, and counts once.
+// Delivery carries one bucket's counts from a node to the store. A retry has the same Seq, so it is counted only
+// once.
 type Delivery struct {
 	Bucket
-	Seq int64 // above that of the node's earlier deliveries
+	Seq int64 // increases with each new delivery from the node
 	Counts
 }
 
-// The bounds of a Tally, in buckets. Callers can make up the names of policies that a node does not know.
+// Limits on the number of buckets in a Tally. The limit for unknown policies is lower, because callers can invent
+// policy names.
 const (
 	maxBuckets        = 1 << 16
 	maxUnknownBuckets = 1 << 10
 )
 
-// Tally has the counts of a node that are not stored yet. Its zero value is ready, and any goroutine may use it.
+// Tally buffers a node's counts until they are stored. The zero value is ready, and safe for concurrent use.
 type Tally struct {
 	mu      sync.Mutex
 	buckets map[Bucket]pending
@@ -84,13 +89,14 @@ type Tally struct {
 	wake    chan struct{}
 }
 
-// pending keeps apart what the store may have already, because that must be sent again unchanged.
+// pending holds a bucket's unconfirmed counts. sent is kept separate because the store may already have it, so a
+// retry must resend it unchanged.
 type pending struct {
 	sent, unsent Counts
-	seq          int64 // of sent; 0: there is none
+	seq          int64 // sequence number of sent; 0 if nothing is in flight
 }
 
-// Add counts. known says that the node knows the policy. Only a new bucket may allocate.
+// Add adds c to bucket b. known says whether the node knows the policy. Add allocates only for a new bucket.
 func (t *Tally) Add(b Bucket, c Counts, known bool) {
 	b.At -= b.At % bucketLength
 	t.mu.Lock()
@@ -112,7 +118,8 @@ func (t *Tally) Add(b Bucket, c Counts, known bool) {
 	}
 }
 
-// Added returns a channel that receives after each later Add. It is for the one goroutine that delivers.
+// Added returns a channel that is signalled by later calls to Add. Only the single delivering goroutine may receive
+// from it.
 func (t *Tally) Added() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,7 +129,8 @@ func (t *Tally) Added() <-chan struct{} {
 	return t.wake
 }
 
-// Deliveries returns one for each bucket, by database. It stays the same until it is confirmed.
+// Deliveries returns one Delivery per bucket, sorted by database. A bucket's Delivery stays the same until Confirm
+// is called.
 func (t *Tally) Deliveries() (all []Delivery) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -138,7 +146,7 @@ func (t *Tally) Deliveries() (all []Delivery) {
 	return all
 }
 
-// Confirm forgets the delivery of a bucket, which the store has.
+// Confirm records that the store has received the delivery for bucket b.
 func (t *Tally) Confirm(b Bucket) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -149,7 +157,7 @@ func (t *Tally) Confirm(b Bucket) {
 	}
 }
 
-// Unsent returns the counts of a policy that the store cannot have yet, by the time of their bucket.
+// Unsent returns a policy's counts that have not been sent to the store yet, keyed by bucket time.
 func (t *Tally) Unsent(db uint8, policy string) map[int64]Counts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -162,7 +170,7 @@ func (t *Tally) Unsent(db uint8, policy string) map[int64]Counts {
 	return unsent
 }
 
-// Pending sums what is not confirmed, by policy.
+// Pending returns the total unconfirmed counts of each policy.
 func (t *Tally) Pending() map[string]Counts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -176,7 +184,8 @@ func (t *Tally) Pending() map[string]Counts {
 	return sums
 }
 
-// TakeDropped returns how many requests and settlements had no room since the last call.
+// TakeDropped returns the number of requests and settlements dropped since the last call because the Tally was
+// full.
 func (t *Tally) TakeDropped() (n int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

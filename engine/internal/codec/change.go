@@ -1,5 +1,5 @@
-// Package codec encodes changes of a keyspace: the changes in files and snapshots, and the effects in the log
-// of a cluster. It applies nothing.
+// Package codec encodes and decodes changes to a keyspace: the change records in files and snapshots, and the write
+// sets ("effects") in a cluster's Raft log. It does not modify the keyspace.
 package codec
 
 import (
@@ -14,66 +14,69 @@ import (
 // Databases is the number of databases: 0 to Databases-1.
 const Databases = 16
 
-// Databases that clients cannot select. Spaces is the number of all.
+// Hidden databases, which clients cannot select. Spaces is the total number of databases, including the hidden
+// ones.
 const (
 	Overrides = Databases            // the overrides of policies
-	Receipts  = Overrides + 1        // plus the number of a database: the receipts of requests on it
-	Resets    = Receipts + Databases // likewise: the reset marks of its counters
-	Ledgers   = Resets + Databases   // likewise: their histories
-	Grants    = Ledgers + Databases  // likewise: the grants of their calendar quotas
+	Receipts  = Overrides + 1        // Receipts+db holds the receipts of requests to database db
+	Resets    = Receipts + Databases // Resets+db holds the reset markers of database db
+	Ledgers   = Resets + Databases   // Ledgers+db holds the usage histories of database db
+	Grants    = Ledgers + Databases  // Grants+db holds the quota grants of database db
 
-	Gaps       = Grants + Databases // the times of which usage is known to be missing
-	Unrecorded = Gaps + 1           // counts of usage that no history has
+	Gaps       = Grants + Databases // time ranges for which usage is known to be missing
+	Unrecorded = Gaps + 1           // counts of usage that is in no usage history
 
-	Saved  = Unrecorded + 1 // plus the number of a database: the saved counts of its calendar quotas
+	Saved  = Unrecorded + 1 // Saved+db holds the saved counts of the calendar quotas in database db
 	Spaces = Saved + Databases
 )
 
-// MaxKey is the longest key, in bytes; the shortest has one.
+// MaxKey is the maximum key length in bytes. The minimum is 1.
 const MaxKey = 4096
 
-// FormatLevel is the newest level of changes and effects that this package writes and reads. It writes each
-// at the lowest possible level, so that older programs can read as many as possible:
+// FormatLevel is the newest format version of changes and write sets that this package supports. Each record is
+// written at the lowest level that can represent it, so that older releases can read as much as possible. The
+// levels add:
 //
 //	1  values up to limit.KindLeases
 //	2  values up to limit.KindData
-//	3  values of any kind, policies with calendar windows, runs in lists (data.RunsLevel)
-//	4  records of rules and overrides of networks (policy.RulesLevel)
+//	3  values of any kind, policies with calendar windows, run-length encoding in lists (data.RunsLevel)
+//	4  rule records and network overrides (policy.RulesLevel)
 //	5  loaded scripts in Raft entries and snapshots, forwarded batches of several scripts;
-//	   patches in checkpoints, writes within long strings, digests as the marks of WATCH
+//	   patches in checkpoints, writes within long strings, digests by which WATCH detects changes
 //	6  billing days of policies and overrides (policy.BillingLevel)
 //	7  buckets with loans, horizons of policies (policy.LoansLevel)
 //	8  shards (store.ShardsLevel)
 //	9  attachments and retired policies (policy.RevisionsLevel)
-//	10 receipts, reset marks, ledgers and their databases; histories of policies (policy.ReceiptsLevel)
-//	11 tiers, lifetime quotas, layers of overrides, grants and their databases (policy.PlansLevel)
-//	12 gaps, unrecorded usage and their databases; former histories of policies; tails of ledgers and grants (policy.InvoiceLevel)
-//	13 kept grants, the overage of counters, itemized periods of ledgers, a limit of 0 for any period (policy.OverageLevel)
+//	10 receipts, reset markers, usage histories and their databases; HISTORY in policies (policy.ReceiptsLevel)
+//	11 tiers, lifetime quotas, override layers, grants and their databases (policy.PlansLevel)
+//	12 gaps, unrecorded usage and their databases; former HISTORY settings of policies;
+//	   tail patches of usage histories and grants (policy.InvoiceLevel)
+//	13 kept grants, the overage of counters, itemized periods in usage histories, a limit of 0 for any period (policy.OverageLevel)
 //	14 saved counts and their databases, the saved part of grants (policy.SavedCountLevel)
-//	15 attachments that state a level (policy.LevelPrefix), for rules with computed rates or the key all;
-//	   calendar edits of policies, the end of an override among saved counts (policy.UndoLevel)
+//	15 attachments that state a level (policy.LevelPrefix), for rules with computed rates or the key "all";
+//	   calendar edits of policies, an override's end time in saved counts (policy.UndoLevel)
 const FormatLevel = 15
 
-// Errors of reading encoded bytes.
+// Decoding errors. ErrDamaged means that the data is corrupt.
 var (
 	ErrDamaged = errors.New("engine: damaged change record")
-	ErrVersion = limit.ErrVersion // a newer program has written them
+	ErrVersion = limit.ErrVersion // the data was written by a newer release
 )
 
 // Op says what a Change does. The numbers are stored in files.
 type Op uint8
 
 const (
-	OpPut     Op = 1 // the key's value is Value
-	OpDelete  Op = 2 // the key has no value
-	OpFlushDB Op = 3 // the database has no keys
+	OpPut     Op = 1 // sets the key to Value
+	OpDelete  Op = 2 // deletes the key
+	OpFlushDB Op = 3 // deletes all keys of the database
 
-	OpClearPolicies Op = policy.Clear      // there are no policies, and no policies file
-	OpPolicy        Op = policy.PutPolicy  // Key holds a policy, as policy.Policy encodes itself
-	OpDeletePolicy  Op = policy.DropPolicy // the policy with the name Key was deleted
+	OpClearPolicies Op = policy.Clear      // deletes all policies and the record of the policies file
+	OpPolicy        Op = policy.PutPolicy  // Key holds an encoded policy.Policy
+	OpDeletePolicy  Op = policy.DropPolicy // deletes the policy named Key
 	OpPolicyFile    Op = policy.SetFile    // Key identifies the policies file
 
-	OpPatch Op = 8 // Steps or a tail change the key's object; only in the cuts of a keyspace that tracks patches
+	OpPatch Op = 8 // updates the key's object incrementally; only in checkpoints of a keyspace that tracks patches
 
 	OpRetirePolicy Op = policy.RetirePolicy  // Key holds a retired policy
 	OpAttachment   Op = policy.SetAttachment // Key holds an attachment, and may be longer than MaxKey
@@ -82,7 +85,7 @@ const (
 // OfPolicies reports whether an operation is about policies, which belong to no database.
 func (op Op) OfPolicies() bool { return op >= OpClearPolicies && op <= OpAttachment && op != OpPatch }
 
-// maxKeyLen is the most bytes of the key of a change.
+// maxKeyLen returns the maximum length of Change.Key for op, in bytes.
 func (op Op) maxKeyLen() int {
 	if op == OpAttachment {
 		return policy.MaxAttachment
@@ -90,21 +93,21 @@ func (op Op) maxKeyLen() int {
 	return MaxKey
 }
 
-// Change is one change of the keyspace. It is absolute: applying it twice has the same effect as once, and
-// the last change of a key counts. For OpPatch, see ApplyPatch and Series.
+// Change is one change to the keyspace. Changes are idempotent, and the last change to a key wins. For OpPatch, see
+// ApplyPatch and Series.
 type Change struct {
 	Op    Op
 	DB    uint8
 	Key   []byte // shares the chunk's memory
 	Value limit.Value
-	Steps []byte // of OpPatch; shares the chunk's memory. If it is nil, Value is the tail of a Series
+	Steps []byte // for OpPatch; aliases the chunk. If nil, Value holds the tail of a Series
 
-	Oldest int64 // of a tail
+	Oldest int64 // for the tail of a Series: the sort key of the oldest entry to keep
 }
 
-// A change is encoded as op (1 byte) and database (1 byte). All except flushes then have the length of the
-// key (uvarint) and the key. Puts also have the value as limit.AppendValue writes it. Changes of policies
-// have their data in place of the key.
+// AppendHead appends the header of a change: op (1 byte), database (1 byte) and, except for a flush, the key's
+// length (uvarint) and the key. For a put, the value follows as encoded by limit.AppendValue. Policy changes carry
+// their payload in place of the key.
 
 func AppendHead(dst []byte, op Op, db uint8, key []byte) []byte {
 	dst = append(dst, byte(op), db)
@@ -140,13 +143,13 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 		return nil, fmt.Errorf("%w: the length of a key", ErrDamaged)
 	}
 	c.Key, b = b[w:w+int(n)], b[w+int(n):]
-	if c.Op == OpPolicy { // there may be ten thousand, and a Set for each would cost more than applying them
+	if c.Op == OpPolicy { // fast path: there may be 10,000 policies, and a trial Set for each costs more than applying it
 		if p, err := policy.Decode(c.Key); err == nil && p.Name != "" {
 			return b, nil
 		}
 	}
 	if c.Op.OfPolicies() {
-		// Check that it can be applied.
+		// Validate the change by applying it to an empty set.
 		return b, ChangePolicies(new(policy.Set).Edit(), c.Op, c.Key)
 	}
 	if c.Op == OpDelete {
@@ -163,8 +166,8 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 	return rest, nil
 }
 
-// corruptValueError is the error for a value that cannot be read: ErrVersion if a newer program has written it,
-// else ErrDamaged.
+// corruptValueError wraps a value's decoding error in ErrDamaged. ErrVersion, which means that a newer release
+// wrote the value, is returned unchanged.
 func corruptValueError(err error) error {
 	if errors.Is(err, ErrVersion) {
 		return err
@@ -172,8 +175,8 @@ func corruptValueError(err error) error {
 	return fmt.Errorf("%w: the value of a key: %w", ErrDamaged, err)
 }
 
-// VisitChunk decodes the changes of a chunk that Cut or Dump has made. It calls f with them in order, until f
-// returns an error. Its own errors wrap ErrDamaged or ErrVersion.
+// VisitChunk decodes a chunk of a checkpoint or dump, and calls f for each change in order until f returns an
+// error. Decoding errors wrap ErrDamaged or ErrVersion.
 func VisitChunk(chunk []byte, f func(*Change) error) error {
 	var c Change
 	for len(chunk) > 0 {
@@ -189,7 +192,7 @@ func VisitChunk(chunk []byte, f func(*Change) error) error {
 	return nil
 }
 
-// ChangePolicies applies a change of policies that was stored or sent. The error wraps ErrDamaged.
+// ChangePolicies applies an encoded policy change to s. Errors wrap ErrDamaged.
 func ChangePolicies(s *policy.Set, op Op, body []byte) error {
 	if err := s.Change(uint8(op), body); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -197,7 +200,8 @@ func ChangePolicies(s *policy.Set, op Op, body []byte) error {
 	return nil
 }
 
-// FilterChunk appends the changes of a chunk that keep wants to dst, byte for byte. Errors are those of VisitChunk.
+// FilterChunk appends to dst, byte for byte, the changes in chunk for which keep returns true. It returns the same
+// errors as VisitChunk.
 func FilterChunk(dst, chunk []byte, keep func(*Change) bool) ([]byte, error) {
 	var c Change
 	for len(chunk) > 0 {

@@ -9,13 +9,13 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Written encodes changes, and counts them.
+// Written encodes changes, and tracks their number and the format level that they need.
 type Written struct {
 	Keys  int
-	Level int // the FormatLevel that a program needs to read them; 0: any
+	Level int // lowest FormatLevel that can read all changes written; 0 means any
 }
 
-// Count counts a change in a database.
+// Count counts one change in database db, and raises Level to the level that introduced db.
 func (w *Written) Count(db uint8) {
 	w.Keys++
 	switch {
@@ -30,7 +30,8 @@ func (w *Written) Count(db uint8) {
 	}
 }
 
-// LevelIn is the Level of a value in a database. Saved counts are strings, whose level depends on their text.
+// LevelIn returns the format level needed to store v in database db. It differs from v.Level only for saved counts,
+// which are strings whose level depends on their contents.
 func LevelIn(db uint8, v *limit.Value) int {
 	if db >= Saved && hasOverrideEnd(v) {
 		return policy.UndoLevel
@@ -56,7 +57,7 @@ func (w *Written) Put(dst []byte, db uint8, key []byte, v *limit.Value) []byte {
 	return AppendPut(dst, db, key, v)
 }
 
-// Saved is Put for an encoded value, or a patch.
+// Saved is like Put, but takes an already encoded value or patch.
 func (w *Written) Saved(dst []byte, db uint8, key, value []byte) []byte {
 	w.Count(db)
 	switch {
@@ -85,14 +86,14 @@ func (w *Written) Policies(dst []byte, s *policy.Set) []byte {
 	return dst
 }
 
-// Large are large values that were found under a lock. They are encoded later without it, because that takes
-// long.
+// Large collects snapshots of large values while a lock is held, so that the slow encoding can happen after the
+// lock is released.
 type Large []struct {
 	Key   []byte
 	Value limit.Value
 }
 
-// Take reports whether it has taken a value.
+// Take adds a snapshot of v to l if v is large enough to be shared, and reports whether it did.
 func (l *Large) Take(key []byte, v *limit.Value) bool {
 	shared, ok := v.Share()
 	if ok {

@@ -7,31 +7,32 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A journal record is what one transaction has changed: entries, then the latest time (8 bytes, little endian).
-// Unlike a checkpoint it is not idempotent: it applies once, to the state that the record before it has left.
+// A journal record holds the changes of one transaction: a list of entries, then the latest time (8 bytes, little
+// endian). Unlike a checkpoint, a record is not idempotent: it must be applied once, to the state left by the
+// previous record.
 //
 // An entry is a Change (OpPut or OpDelete), or begins with one of the operations below. Numbers are unsigned
-// varints, and byte strings follow their length.
+// varints, and byte strings are length-prefixed.
 //
-//	patch, create  database, key, kind, limit (A, B, C), and by kind the fields of a limit.LogChange, those of a
-//	               limit.LeaseChange, or the Data of a limit.Change
+//	patch, create  database, key, kind, limit (A, B, C), and depending on the kind a limit.LogChange,
+//	               a limit.LeaseChange, or limit.Change.Data
 //	ban            database, key, the end of the ban
-//	effects        their time, and effects up to the end of the entries
+//	effects        the time of a write set, then the write set, which extends to the end of the entries
 //
-// The bytes contain no version. Whoever stores them must store it too.
+// The encoding has no version field, so the caller must store the version separately.
 const (
 	EntryPatch   Op = 0x40 // changes the key's object
-	EntryCreate  Op = 0x41 // the same, starting from an empty object
+	EntryCreate  Op = 0x41 // like EntryPatch, but starts from an empty object
 	EntryBan     Op = 0x42 // changes only the ban of a key with an object
 	EntryEffects Op = 0x43 // a write set
-	EntryReset   Op = 0x44 // there are no keys, and no latest time
+	EntryReset   Op = 0x44 // deletes all keys and clears the latest time
 )
 
 // Entry is a decoded entry. It shares the record's memory.
 type Entry struct {
-	Change               // of a patch, Value has kind and limit; of a ban, the ban
-	Patch   limit.Change // of EntryPatch and EntryCreate
-	Now     int64        // of EntryEffects
+	Change               // for a patch, Value holds only Kind and Limit; for a ban, only Ban
+	Patch   limit.Change // set for EntryPatch and EntryCreate
+	Now     int64        // time of the write set in an EntryEffects
 	Effects []byte
 }
 
@@ -47,7 +48,7 @@ func AppendPatchEntry(dst []byte, op Op, db uint8, key []byte, k limit.Kind, p l
 	return AppendObjectChange(AppendHead(dst, op, db, key), k, p, c)
 }
 
-// AppendObjectChange appends what follows the key in such an entry.
+// AppendObjectChange appends the part of an EntryPatch or EntryCreate that follows the key.
 func AppendObjectChange(dst []byte, k limit.Kind, p limit.Params, c *limit.Change) []byte {
 	dst = appendNumbers(append(dst, byte(k)), p.A, p.B, p.C)
 	switch k {
@@ -71,7 +72,7 @@ func BeginEffectsEntry(dst []byte, now int64) []byte {
 	return appendNumbers(append(dst, byte(EntryEffects)), now)
 }
 
-// EndRecord makes entries a record.
+// EndRecord completes a record by appending the latest time to its entries.
 func EndRecord(entries []byte, latest int64) []byte {
 	return binary.LittleEndian.AppendUint64(entries, uint64(latest))
 }
@@ -149,7 +150,7 @@ func (r *EffectReader) readEntryPatch(e *Entry) {
 	}
 }
 
-// CanPatch checks that the entry's patch fits o. The error wraps ErrDamaged.
+// CanPatch checks that the entry's patch can be applied to o. Errors wrap ErrDamaged.
 func (e *Entry) CanPatch(o limit.Object) error {
 	g, ok := o.(*limit.Log)
 	if !ok {
@@ -158,7 +159,8 @@ func (e *Entry) CanPatch(o limit.Object) error {
 		}
 		return nil
 	}
-	// Log.CanChange knows only the changes of write sets, which neither trim an entry nor add to one.
+	// Log.CanChange cannot be used here. It supports only the changes in write sets, which never alter the cost of
+	// an existing log entry.
 	c := &e.Patch.Log
 	end := g.Len() - c.Keep - c.Pop
 	fits := end >= c.Drop && (c.Trim == 0 || (end > c.Drop && c.Trim < g.Between(end-1, end)))

@@ -7,15 +7,15 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A patch is what has happened to a large object between two checkpoints. Unless it is the tail of a Series, it
-// is a sequence of steps:
+// A patch holds the changes to a large object between two checkpoints. It is either the tail of a Series, or a
+// sequence of steps of two kinds:
 //
-//	guard   0, and the limit.Value.Digest that the following changes were made to (8 bytes, little endian)
-//	change  as in the patch entry of a journal record, from the kind on
+//	guard   0, then the limit.Value.Digest of the value that the next changes apply to (8 bytes, little endian)
+//	change  as written by AppendObjectChange
 //
-// It begins with a guard, and has another wherever a dump has read the value. Replay skips the changes after a guard
-// that does not match, because the base already has them. So the patches of a key lead to its last value from any
-// state that a checkpoint or a dump has shown.
+// The first step is a guard, and there is another guard at each point where a dump read the value. Replay skips the
+// changes after a guard that does not match, because the base value already includes them. Replaying a key's
+// patches therefore yields its latest value, starting from any checkpoint or dump.
 const guardBytes = 9
 
 // PatchLevel is the lowest FormatLevel with OpPatch.
@@ -23,15 +23,17 @@ const PatchLevel = 5
 
 var errPatch = fmt.Errorf("%w: a patch is truncated, or does not fit its value", ErrDamaged)
 
-// AppendGuard appends a guard.
+// AppendGuard appends a guard step: the changes after it apply only to a value with this digest.
 func AppendGuard(dst []byte, digest uint64) []byte {
 	return binary.LittleEndian.AppendUint64(append(dst, 0), digest)
 }
 
-// startsWithDigestGuard also tells a patch from an encoded value, which never begins with 0.
+// startsWithDigestGuard reports whether b begins with a guard. This also distinguishes a patch from an encoded
+// value, which never begins with 0.
 func startsWithDigestGuard(b []byte) bool { return len(b) >= guardBytes && b[0] == 0 }
 
-// decodePatch splits off a patch, which follows its length, and checks what it can without the value.
+// decodePatch decodes a length-prefixed patch into c, and validates it as far as is possible without the target
+// value.
 func decodePatch(b []byte, c *Change) (rest []byte, err error) {
 	r := EffectReader{B: b}
 	patch := r.readLengthPrefixed(len(b))
@@ -45,8 +47,8 @@ func decodePatch(b []byte, c *Change) (rest []byte, err error) {
 	return r.B, ApplyPatch(patch, new(limit.Value), nil)
 }
 
-// ApplyPatch calls change with the changes that v lacks. change must make them to v.Object. Errors are those of
-// change, or wrap ErrDamaged.
+// ApplyPatch calls the change callback for each change in patch that v does not include yet. The callback must
+// apply it to v.Object. Errors come from the callback or wrap ErrDamaged.
 func ApplyPatch(patch []byte, v *limit.Value, change func(limit.Params, *limit.Change) error) error {
 	var e Entry
 	matches := false
@@ -74,36 +76,39 @@ func ApplyPatch(patch []byte, v *limit.Value, change func(limit.Params, *limit.C
 	return nil
 }
 
-// Series is an object that consists of a head and a sorted list, which grows and changes near its end and expires at
-// its front: a ledger, or an account of grants. A checkpoint holds only its tail, which is the other form of a patch:
+// Series is an object that consists of a header and a sorted list, such as a usage history or a grants account. The
+// list grows and changes near its end, and expires from the front. A checkpoint therefore needs only the tail of
+// the list, which it stores as a tail patch:
 //
-//	tailMark, the kind, the sort key of the oldest entry, and the stored form of an object with only the last entries
+//	tailMark, the kind, the sort key of the oldest entry, and an encoded object with only the last entries
 //
-// Unlike steps, a tail is absolute. It needs no guard and no memory between checkpoints, and its size does not depend
-// on the number of changes.
+// Unlike a patch of steps, a tail is idempotent. It needs no guard and no buffer between checkpoints, and its size
+// does not depend on the number of changes.
 //
-// Replay may begin with a dump that is newer than some tails. The first of those removes the entries that came after
-// it, and the tails in which they first appeared bring them back. If the dump shows a later object under the same key,
-// the result means nothing until the whole value of that object replaces it.
+// Replay may start from a dump that is newer than some tails. The first such tail removes the newer entries, and
+// later tails restore them. If the key was recreated before the dump, old tails are applied to the wrong object,
+// and the result is meaningless until replay reaches the full value of the new object.
 type Series interface {
 	limit.Object
 
-	// ChangeTail is Change. If at most the last n entries differed from some earlier state, it returns how many do now.
+	// ChangeTail applies c like Change, and tracks the dirty tail. If at most the last n entries were dirty before
+	// the call, it returns how many are dirty after it.
 	ChangeTail(c *limit.Change, n int) int
-	// AppendTail appends the sort key of the oldest entry, and the stored form with at least the last n entries. It
-	// reports false if that would save too little.
+	// AppendTail appends the sort key of the oldest entry, then the object's encoding with at least the last n
+	// entries. It returns false if this would save too little over the full encoding.
 	AppendTail(dst []byte, n int) ([]byte, bool)
-	// Splice takes the head and the entries of a decoded tail, and keeps its own earlier entries from oldest on. The
-	// result is valid whatever the two held.
+	// Splice applies a decoded tail. The receiver takes the tail's header and entries, and keeps its own earlier
+	// entries whose sort key is at least oldest. The result is valid even if the two objects are unrelated.
 	Splice(tail limit.Object, oldest int64)
-	// LevelOf returns the format level of a stored form.
+	// LevelOf returns the format level needed to read an encoded object.
 	LevelOf(encoded []byte) int
 }
 
 // IsSeries reports whether the objects of a kind are a Series.
 func IsSeries(k limit.Kind) bool { return k == limit.KindLedger || k == limit.KindGrants }
 
-// tailMark begins neither a guard nor an encoded value, where it would be a ban without a kind.
+// tailMark is the first byte of a tail patch. It is unambiguous: a guard begins with 0, and in an encoded value
+// this byte would mean a ban without a kind.
 const tailMark = 0x08
 
 var errTail = fmt.Errorf("%w: the tail of a history or of grants is truncated, or a number is out of range", ErrDamaged)
@@ -116,11 +121,11 @@ func AppendTail(dst []byte, k limit.Kind, s Series, n int) ([]byte, bool) {
 
 func isTailPatch(b []byte) bool { return len(b) > 0 && b[0] == tailMark }
 
-// tailFormatLevel returns the format level of the stored form in a tail.
+// tailFormatLevel returns the format level of the object encoded in a tail patch.
 func tailFormatLevel(patch []byte) int {
 	r := EffectReader{B: patch[1:]}
 	k := limit.Kind(r.readByte())
-	r.readUvarint() // the sort key
+	r.readUvarint() // skip the sort key
 	return new(limit.Value).ObjectOf(k).(Series).LevelOf(r.B)
 }
 

@@ -8,43 +8,42 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Effects are the changes of a batch of decisions as bytes: the new value of each written key, once, however
-// often it was decided on. Applied in the same order to the same state, they give the same state everywhere.
+// A write set encodes the changes of a batch of decisions as a sequence of effects. Each written key appears once,
+// with its final value. Applying the same write sets in order to the same state gives the same result on every
+// node.
 //
-//	effect:  head (1 byte), [database (1 byte)], then for all but flush:
-//	         length of the key, key, and what the operation needs
-//	head:    operation (low 4 bits); HeadDB: a database follows, else it is the
-//	         one of the effect before (0 at first); HeadLimit: the limit follows
-//	         and gets the next number, else a number follows; HeadAnew: what is
-//	         stored is forgotten first; HeadBan: the key is banned, and the end of
-//	         that − now comes first
+//	effect:  head (1 byte), [database (1 byte)], then, except for a flush:
+//	         key length, key, and the operation's payload
+//	head:    operation (low 4 bits) and flags:
+//	         HeadDB     a database follows; otherwise the previous effect's is used (initially 0)
+//	         HeadLimit  the limit is inline and gets the next index; otherwise its index is given
+//	         HeadAnew   the stored value is discarded first
+//	         HeadBan    the key is banned, and the payload begins with the ban's end − now
 //	limit:   A, B, C (see limit.Params)
 //	bucket, leak:  FullAt − now (signed), Rem
-//	fixed:   number of the window − that of now (signed), Count
-//	sliding: the same, Prev, Cur
-//	log:     oldest entries to drop, newest to drop, how many follow, and for
-//	         each: time − now (signed), cost
-//	value:   all of it as limit.AppendValue writes it, in place of limit and ban
-//	leases:  how many changes follow, and for each: length of the id, id, cost (0: it
-//	         is released), and but for those when it runs out − now
-//	object:  kind (1 byte), how many changes follow, and for each: its length, and what
-//	         limit.Change has as Data
-//	policy:  in place of the key: an Op of policies (1 byte) and what belongs to it
+//	fixed:   window number − current window number (signed), Count
+//	sliding: window as for fixed, Prev, Cur
+//	log:     numbers of oldest and of newest entries to drop, number of new entries,
+//	         and for each: time − now (signed), cost
+//	value:   the output of limit.AppendValue, with no separate limit or ban
+//	leases:  number of changes, and for each: ID length, ID, cost (0 releases the
+//	         lease), and, if the cost is not 0, expiry − now
+//	object:  kind (1 byte), number of changes, and for each: length, limit.Change.Data
+//	policy:  in place of the key: a policy Op (1 byte) and its payload
 //
-// Numbers are unsigned varints, unless it says otherwise. now is the time of the decisions, which the bytes
-// do not contain. The effect of a bucket takes some 10 bytes besides its key, and 9 more if its limit is new
-// in the batch.
+// Numbers are unsigned varints unless marked as signed. now is the time of the decisions, and is not encoded. A
+// bucket's effect takes about 10 bytes besides its key, and 9 more if its limit is new in the batch.
 //
-// The bytes contain no version. Whoever stores them must store it too.
+// The encoding has no version field, so the caller must store the version separately.
 const (
 	EffectDelete = 0
 	EffectFlush  = 1
 	EffectLog    = 2
 	EffectPolicy = 3
 	EffectLeases = 4
-	EffectValue  = 5 // of any kind above KindLeases that has no object
-	EffectObject = 6 // of any kind above KindLeases that has one
-	EffectPut    = 8 // + kind, up to KindSliding
+	EffectValue  = 5 // for kinds above KindLeases without an object
+	EffectObject = 6 // for kinds above KindLeases with an object
+	EffectPut    = 8 // the operation is EffectPut+kind, for kinds up to KindSliding
 
 	HeadOp    = 0x0f
 	HeadDB    = 0x10
@@ -53,7 +52,7 @@ const (
 	HeadBan   = 0x80
 )
 
-// EffectWriter encodes effects.
+// EffectWriter encodes a write set.
 type EffectWriter struct {
 	Dst    []byte
 	Now    int64
@@ -76,7 +75,7 @@ func (w *EffectWriter) Head(op, flags, db uint8, key []byte) {
 	}
 }
 
-// internLimit returns the number of a limit. If it has none yet, it gets one, and the result is false.
+// internLimit returns the index of p in the write set. If p is new, it assigns the next index and returns false.
 func (w *EffectWriter) internLimit(p limit.Params) (uint64, bool) {
 	i, ok := w.Limits[p]
 	if !ok {
@@ -85,8 +84,8 @@ func (w *EffectWriter) internLimit(p limit.Params) (uint64, bool) {
 	return i, ok
 }
 
-// Value writes the value that a key holds now. For an object, these are its changes, encoded as done. anew
-// says that the old value is forgotten first.
+// Value writes an effect with a key's new value. An object other than a log is written as the numChanges changes in
+// encodedChanges. If replace is set, the stored object is discarded before the changes are applied.
 func (w *EffectWriter) Value(db uint8, key []byte, v *limit.Value, replace bool, numChanges int, encodedChanges []byte) {
 	if v.Kind > limit.KindLeases && !v.Kind.HasObject() {
 		w.Head(EffectValue, 0, db, key)
@@ -154,8 +153,7 @@ func (w *EffectWriter) Value(db uint8, key []byte, v *limit.Value, replace bool,
 	}
 }
 
-// AppendChange encodes a change to leases, or to an object of a kind above them. If there is no change, it
-// writes nothing.
+// AppendChange encodes a change to an object of KindLeases or a higher kind. An empty change appends nothing.
 func AppendChange(dst []byte, k limit.Kind, c *limit.Change, now int64) []byte {
 	if k != limit.KindLeases {
 		if len(c.Data) == 0 {
@@ -178,23 +176,23 @@ func AppendChange(dst []byte, k limit.Kind, c *limit.Change, now int64) []byte {
 func (w *EffectWriter) writeUvarint(x int64) { w.Dst = binary.AppendUvarint(w.Dst, uint64(x)) }
 func (w *EffectWriter) writeVarint(x int64)  { w.Dst = binary.AppendVarint(w.Dst, x) }
 
-// RawEffect is one decoded effect.
+// RawEffect is one decoded entry of a write set.
 type RawEffect struct {
 	Op   uint8
 	Db   uint8
 	Key  []byte
 	Anew bool
-	V    limit.Value // of a put; for an object only kind, limit and ban
+	V    limit.Value // the new value; for an object, only Kind, Limit and Ban are set
 
-	Drop, Pop int    // entries of a log
-	Changes   []byte // of an object, still encoded
-	Count     int    // how many changes these are
+	Drop, Pop int    // number of oldest and of newest log entries to remove
+	Changes   []byte // the changes to an object, still encoded
+	Count     int    // number of changes in Changes
 
-	Found  limit.Value   // the value before; it is here because on a stack it would be allocated
-	Change *limit.Change // memory for one change, made for the first one
+	Found  limit.Value   // the key's previous value; a local variable would escape to the heap
+	Change *limit.Change // scratch space for one change, allocated on first use
 }
 
-// EffectReader decodes effects. bad says that something was missing.
+// EffectReader decodes a write set. Its read methods set bad if the input is truncated or out of range.
 type EffectReader struct {
 	B      []byte
 	Now    int64
@@ -223,11 +221,11 @@ func (r *EffectReader) readUvarint() int64 {
 	return int64(x)
 }
 
-// readRelative returns a number that is given as its distance from another, 0 or more.
+// readRelative reads a signed delta and returns base plus the delta. A negative result is invalid.
 func (r *EffectReader) readRelative(base int64) int64 {
 	d, n := binary.Varint(r.B)
 	x := base + d
-	if n <= 0 || x < 0 { // a sum that is too large is negative too
+	if n <= 0 || x < 0 { // also catches overflow, which makes the sum negative
 		r.bad, r.B = true, nil
 		return 0
 	}
@@ -235,7 +233,7 @@ func (r *EffectReader) readRelative(base int64) int64 {
 	return x
 }
 
-// readExpiry returns when something expires, given as its distance from now.
+// readExpiry reads an expiry time that is encoded relative to r.Now.
 func (r *EffectReader) readExpiry() int64 {
 	if d := r.readUvarint(); d <= limit.MaxBan-r.Now {
 		return r.Now + d
@@ -257,7 +255,7 @@ func (r *EffectReader) readLimit(inline bool) limit.Params {
 	return p
 }
 
-// readWindowStart returns the start of a window, given by its number.
+// readWindowStart reads a window number, relative to the current window, and returns the window's start time.
 func (r *EffectReader) readWindowStart(period int64) int64 {
 	if period < 1 {
 		r.bad = true
@@ -341,7 +339,8 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 
 var errEffect = fmt.Errorf("%w: an effect is cut short, or a number is too large", ErrDamaged)
 
-// readObjectEffect decodes the rest of an effect on an object, and checks what it can without the object.
+// readObjectEffect decodes the rest of an effect on an object, and validates it as far as is possible without the
+// object.
 func (r *EffectReader) readObjectEffect(e *RawEffect) (ok bool, err error) {
 	switch e.Op {
 	case EffectLog:
@@ -365,7 +364,7 @@ func (r *EffectReader) readObjectEffect(e *RawEffect) (ok bool, err error) {
 	if r.bad {
 		return false, errEffect
 	}
-	if err := e.V.Valid(); err != nil { // it has its limit only
+	if err := e.V.Valid(); err != nil { // e.V has no object yet, so this validates the limit
 		return false, corruptValueError(err)
 	}
 	begin := r.B
@@ -398,7 +397,6 @@ func (r *EffectReader) Change(k limit.Kind) (c limit.Change) {
 	return c
 }
 
-// readLeaseChange decodes a change of a lease.
 func (r *EffectReader) readLeaseChange() limit.LeaseChange {
 	c := limit.LeaseChange{Now: r.Now}
 	n := r.readUvarint()
@@ -420,20 +418,20 @@ func (r *EffectReader) readLeaseChange() limit.LeaseChange {
 	return c
 }
 
-// Effect is one effect as VisitEffects shows it.
+// Effect is one entry of a write set, as passed to the callback of VisitEffects.
 type Effect struct {
-	// Change says what happens to which key. If it has an Object, the Value has only kind, limit and ban, and
-	// the fields below say what happens to the object.
+	// Change holds the operation and the key. For kinds with an object, Value has only Kind, Limit and Ban set, and
+	// the fields below describe the change to the object.
 	Change
 
-	Anew      bool // the old value is forgotten first
+	Anew      bool // the old value is discarded first
 	Drop, Pop int  // how many of the oldest and newest entries of a log are removed
-	Added     int  // how many entries follow them; for others, how many changes there are
+	Added     int  // number of entries appended to a log, or of changes to another object
 }
 
-// VisitEffects decodes the effects that an Overlay at time now, unix ns, has encoded. It calls f with them in
-// order, until f returns an error, which it returns. It is for tools and tests. f must not keep the Effect or
-// its Key. The error for damaged bytes wraps ErrDamaged.
+// VisitEffects decodes a write set that an Overlay encoded at time now (unix ns), for tools and tests. It calls f
+// for each effect in order, and stops at f's first error, which it returns. f must not retain the Effect or its
+// Key. Errors for corrupt input wrap ErrDamaged.
 func VisitEffects(now int64, effects []byte, f func(*Effect) error) error {
 	if now < 0 || now > limit.MaxTime {
 		return ErrApplied(now)
@@ -464,7 +462,7 @@ func VisitEffects(now int64, effects []byte, f func(*Effect) error) error {
 	}
 }
 
-// ErrApplied is the error for a time that no overlay can have.
+// ErrApplied returns the error for a write set whose time is out of range.
 func ErrApplied(now int64) error {
 	return fmt.Errorf("%w: effects of time %d: it must be within 0 and %d", ErrDamaged, now, limit.MaxTime)
 }

@@ -1,11 +1,11 @@
 // Package deniallog keeps a bounded history of when each key was denied, for REFUSALS and `stint why`.
 //
-// It keeps one run for each key and minute, with a count. So a key that is refused a million times a minute
-// takes one place and displaces nobody. The memory is limited: when it is full, a new run replaces the
-// oldest. Since says from when on nothing is missing.
+// The denials of one key in one minute are counted in a single entry, called a run. A key that is denied a million
+// times a minute therefore does not evict other keys. When the log is full, a new run replaces the oldest, and
+// Since reports how far back the log is complete.
 //
-// Each stripe of a keyspace has a Memory. It is not safe for concurrent use: the caller holds the lock of the
-// stripe. Nothing here reads a clock. Times are unix ns.
+// Each stripe of a keyspace has its own log, of type Memory. It is not safe for concurrent use: the caller holds
+// the stripe's lock. Nothing here reads a clock. Times are unix ns.
 package deniallog
 
 import (
@@ -16,8 +16,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// All stripes of a keyspace together keep total runs, which take 17 MiB with their index, and 16 MiB of keys.
-// One stripe keeps at most maxRuns, so that a position fits into 16 bits.
+// totalRuns is the capacity of all stripes together. That many runs take 17 MiB with their index, plus 16 MiB for
+// keys. One stripe keeps at most maxRuns, so that a position fits into 16 bits.
 const (
 	totalRuns = 1 << 19
 	maxRuns   = 1 << 16
@@ -26,28 +26,27 @@ const (
 
 const minute = int64(time.Minute)
 
-// Run is how often a key was refused in one minute. Requests that passed in shadow mode count only in a minute
-// without a real denial, which they must not hide.
+// Run counts the denials of one key in one minute. Shadow-mode denials are counted only in a minute without real
+// denials, so that they cannot hide a real one.
 type Run struct {
-	Minute  int64 // its start
+	Minute  int64 // start of the minute, unix ns
 	Refused int64
-	Reason  policy.Reason // of the last refusal
-	WaitMs  int64         // the wait in the reply of the last refusal
+	Reason  policy.Reason // reason for the last denial
+	WaitMs  int64         // retry delay in the reply to the last denial
 }
 
-// Memory remembers the refusals of one stripe. The zero value remembers nothing; use New.
+// Memory is the denial log of one stripe. The zero value records nothing; use New.
 type Memory struct {
-	capacity int   // runs, a power of two; 0: none
-	now      int64 // the latest time of a refusal
+	capacity int   // maximum number of runs, a power of two; 0 disables the log
+	now      int64 // time of the latest denial
 
-	// runs are in the order in which they began. When it is full, it is a ring, and next is the position of
-	// the oldest run.
+	// runs is in order of creation. Once full it is a ring buffer, and next is the position of the oldest run.
 	runs []run
 	next int
 
-	// Runs whose ids end in the same bits are a chain. index has the position of the newest one, and run.back
-	// leads to the one before. If that was overwritten, the chain continues in another one. Its runs have
-	// other ids, so a search finds nothing there and ends.
+	// index is a chained hash table on the low bits of the ID. Each slot holds the position of its chain's newest
+	// run, and run.back links to the next older one. A link to an overwritten run may lead into another chain. That
+	// is harmless, because the IDs there do not match.
 	index []uint16
 
 	keys  keyRing
@@ -57,26 +56,27 @@ type Memory struct {
 type run struct {
 	id        uint64
 	waitMs    int64
-	minute    uint32 // since the epoch
+	minute    uint32 // minutes since the unix epoch
 	denied    uint32
-	keyOffset uint32 // where names has the key
-	back      uint16 // distance to the next run of its chain, which is older; 0: this is the last
+	keyOffset uint32 // offset of the key in Memory.keys
+	back      uint16 // distance to the next older run in the hash chain; 0 ends the chain
 	reason    policy.Reason
 	db        uint8
 }
 
-// New makes the Memory of one of several stripes, a power of two. It takes no space before the first refusal.
+// New returns the log for one stripe. stripes is the number of stripes, a power of two. Nothing is allocated before
+// the first denial.
 func New(stripes int) Memory {
 	return Memory{capacity: min(totalRuns/stripes, maxRuns), keys: keyRing{capacity: totalKeyBytes / stripes}}
 }
 
-// Add remembers that a key of a database was refused at now. id is a hash of both that clients cannot guess,
-// and whose low bits differ within a stripe. If time runs backwards, the latest time counts.
+// Add records that key in database db was denied at now. id must be a hash of db and key that clients cannot
+// predict, and whose low bits vary within a stripe. If now goes backwards, the latest time seen is used.
 func (m *Memory) Add(id uint64, db uint8, key []byte, now int64, reason policy.Reason, waitMs int64) {
 	m.AddMany(id, db, key, now, reason, waitMs, 1)
 }
 
-// AddMany is Add for n refusals.
+// AddMany is like Add, but records n denials.
 func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, reason policy.Reason, waitMs, n int64) {
 	if m.capacity == 0 || n == 0 {
 		return
@@ -102,7 +102,7 @@ func (m *Memory) AddMany(id uint64, db uint8, key []byte, now int64, reason poli
 	r.reason, r.waitMs = reason, waitMs
 }
 
-// Of returns the runs of an id, the newest first, at most this many.
+// Of returns up to maxCount runs for id, newest first.
 func (m *Memory) Of(id uint64, maxCount int) (all []Run) {
 	for p := m.chainHead(id); p >= 0 && len(all) < maxCount; p = m.olderInChain(p) {
 		if r := &m.runs[p]; r.id == id {
@@ -116,18 +116,19 @@ func (r *run) toRun() Run {
 	return Run{int64(r.minute) * minute, int64(r.denied), r.reason, r.waitMs}
 }
 
-// Copy makes m a copy of from, in the memory of m. Find takes about a millisecond when a Memory is full,
-// which is too long for decisions to wait. Copying it takes 40 µs.
+// Copy copies from into m, reusing m's buffers, so that Find can run without the stripe's lock. Searching a full
+// log takes about a millisecond, too long to block decisions, while copying it takes 40 µs.
 func (m *Memory) Copy(from *Memory) {
 	runs, index, ring := append(m.runs[:0], from.runs...), append(m.index[:0], from.index...), append(m.keys.ring[:0], from.keys.ring...)
 	*m = *from
 	m.runs, m.index, m.keys.ring = runs, index, ring
 }
 
-// Find calls f with the latest run of each key in a database that contains part, the newest first, until f
-// returns false. Upper and lower case are the same for ASCII letters. The key is valid only during the call.
+// Find searches database db for keys that contain substr, ignoring ASCII case. It calls f with the latest run of
+// each key, newest first, until f returns false. The key is valid only during the call.
 //
-// Long keys are forgotten sooner than their runs. No key that was refused after since is missing.
+// The result is complete for denials after since. With long keys, since can be later than Since, because the keys
+// are overwritten before their runs.
 func (m *Memory) Find(db uint8, substr []byte, f func(key []byte, r Run) bool) (since int64) {
 	substr = appendLower(nil, substr)
 	var lower []byte
@@ -172,13 +173,13 @@ func (m *Memory) newestRunOf(id uint64) int {
 	return p
 }
 
-// Since returns the time after which no refusal is missing. 0: none ever was.
+// Since returns the time after which the log is complete, or 0 if no run has been evicted.
 func (m *Memory) Since() int64 { return m.since }
 
 // Reset forgets everything and frees the space.
 func (m *Memory) Reset() { *m = Memory{capacity: m.capacity, keys: keyRing{capacity: m.keys.capacity}} }
 
-// newestPosition returns the position of the run that began last. There must be one.
+// newestPosition returns the position of the newest run. The log must not be empty.
 func (m *Memory) newestPosition() int {
 	if m.next > 0 {
 		return m.next - 1
@@ -202,7 +203,7 @@ func (m *Memory) olderInChain(p int) int {
 		age += len(m.runs)
 	}
 	if back == 0 || age+back >= len(m.runs) {
-		return -1 // overwritten
+		return -1 // the chain ends here, or the older run was overwritten
 	}
 	p -= back
 	if p < 0 {
@@ -213,7 +214,7 @@ func (m *Memory) olderInChain(p int) int {
 
 func (m *Memory) indexSlot(id uint64) *uint16 { return &m.index[id&uint64(len(m.index)-1)] }
 
-// addRun adds r and returns its position. If all places are taken, it replaces the oldest run.
+// addRun adds r and returns its position. If the log is full, r replaces the oldest run.
 func (m *Memory) addRun(r run) (p int) {
 	if len(m.runs) < m.capacity {
 		if len(m.runs) == len(m.index) {
@@ -223,7 +224,7 @@ func (m *Memory) addRun(r run) (p int) {
 		p = len(m.runs) - 1
 	} else {
 		p = m.next
-		// Other runs of that minute may be gone too, or be the next to go.
+		// The evicted run's whole minute counts as incomplete, because its other runs may be evicted too.
 		m.since = min(int64(m.runs[p].minute+1)*minute, m.now)
 		m.runs[p] = r
 		m.next = (p + 1) & (m.capacity - 1)
@@ -242,7 +243,7 @@ func (m *Memory) linkIntoChain(p int) {
 	m.runs[p].back, *l = uint16(back), uint16(p)
 }
 
-// grow makes room for twice as many runs.
+// grow doubles the space allocated for runs, and rebuilds the index.
 func (m *Memory) grow() {
 	capacity := max(minRuns, 2*len(m.runs))
 	m.runs = append(make([]run, 0, capacity), m.runs...)

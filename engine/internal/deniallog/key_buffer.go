@@ -2,28 +2,27 @@ package deniallog
 
 import "encoding/binary"
 
-// keyRing keeps the keys of the latest runs, for searches. They are written into a ring one after another, each
-// after its length.
+// keyRing is a ring buffer that holds the length-prefixed keys of the latest runs, for Find.
 type keyRing struct {
-	capacity int // bytes, a power of two
+	capacity int // maximum size of ring in bytes, a power of two
 	ring     []byte
 	end      uint32 // number of bytes ever written; it may overflow
 }
 
 const (
-	totalKeyBytes   = 16 << 20 // bytes, of all stripes together
+	totalKeyBytes   = 16 << 20 // for all stripes together
 	minKeyRingBytes = 256
-	lengthSize      = 2    // bytes
-	maxKeyLen       = 4096 // bytes of a key that are kept; no stored key is longer
+	lengthSize      = 2    // bytes in a key's length prefix
+	maxKeyLen       = 4096 // longer keys are truncated; no key in the keyspace is longer
 )
 
-// add keeps a key and returns its place. It overwrites the oldest keys.
+// add stores key, overwriting the oldest keys if necessary, and returns its offset.
 func (n *keyRing) add(key []byte) (at uint32) {
 	key = key[:min(len(key), maxKeyLen)]
 	size := lengthSize + len(key)
 	p := n.position(n.end)
 	if p+size > n.capacity {
-		n.end += uint32(n.capacity - p) // a key must be in one piece
+		n.end += uint32(n.capacity - p) // skip to the start of the ring, because a key must be contiguous
 		p = 0
 	}
 	if p+size > len(n.ring) {
@@ -40,7 +39,7 @@ func (n *keyRing) add(key []byte) (at uint32) {
 	return at
 }
 
-// get returns the key that add kept there, or nil if it was overwritten.
+// get returns the key at an offset returned by add, or nil if the key was overwritten.
 func (n *keyRing) get(at uint32) []byte {
 	if n.end-at > uint32(n.capacity) {
 		return nil

@@ -1,10 +1,10 @@
-// Package fields encodes and reads the records of hidden databases, which consist of unsigned varints, and of texts
-// that follow their length.
+// Package fields encodes and decodes the records in hidden databases, which consist of unsigned varints and
+// length-prefixed strings.
 package fields
 
 import "encoding/binary"
 
-// Append appends numbers, none below 0.
+// Append appends numbers as unsigned varints. They must not be negative.
 func Append(dst []byte, numbers ...int64) []byte {
 	for _, n := range numbers {
 		dst = binary.AppendUvarint(dst, uint64(n))
@@ -12,21 +12,23 @@ func Append(dst []byte, numbers ...int64) []byte {
 	return dst
 }
 
-// AppendText appends a text after its length.
+// AppendText appends a length-prefixed string.
 func AppendText[T string | []byte](dst []byte, text T) []byte {
 	return append(Append(dst, int64(len(text))), text...)
 }
 
-// Reader reads fields off Rest. After one that is missing or out of range it is Bad, and returns only zeros.
+// Reader consumes fields from Rest. After a truncated or out-of-range field, Bad is set and all reads return zero
+// values.
 type Reader struct {
 	Rest []byte
 	Bad  bool
 }
 
-// maxNumberBytes hold the 63 bits of a number.
+// maxNumberBytes is the length of the longest 63-bit varint.
 const maxNumberBytes = 9
 
-// Number reads a number from 0 to most. Each check with a history reads a dozen, and binary.Uvarint is slower.
+// Number reads a varint from 0 to maxValue. It avoids the slower binary.Uvarint, because each check that records
+// usage history reads a dozen numbers.
 func (r *Reader) Number(maxValue int64) int64 {
 	var x int64
 	weight := int64(1)
@@ -45,7 +47,7 @@ func (r *Reader) Number(maxValue int64) int64 {
 	return 0
 }
 
-// Text reads a text of at most so many bytes. It shares the memory of Rest.
+// Text reads a length-prefixed string of at most maxLen bytes. The result aliases Rest.
 func (r *Reader) Text(maxLen int64) []byte {
 	n := r.Number(maxLen)
 	if n > int64(len(r.Rest)) {

@@ -1,5 +1,6 @@
-// Package grants is what a keyspace remembers of the units that were added to the calendar quota of a key: their sum
-// for the running period, those that are kept beyond it, the overage that they pay for, and the IDs that make each count once.
+// Package grants stores the grants (top-ups) of a key's calendar quota. An Account holds the units granted for the
+// current period, the kept units that roll over into later periods, the overage charged against both, and the IDs
+// that make grants idempotent.
 package grants
 
 import (
@@ -10,36 +11,37 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Bounds of the IDs of one key.
+// Limits on the grant IDs of one key.
 const (
-	MaxID  = 128  // bytes; the shortest has one
-	MaxIDs = 1000 // that are remembered at a time
+	MaxID  = 128  // maximum ID length in bytes; the minimum is 1
+	MaxIDs = 1000 // maximum number of IDs remembered at a time
 
-	// Memory is how long an ID is remembered, ns. It is more than any month, so a payment provider's 30 days fit.
+	// Memory is how long a grant ID is remembered, in ns. It is longer than any month, so it covers a payment
+	// provider's 30 days.
 	Memory = 32 * 24 * 3600 * 1_000_000_000
 )
 
-// Entry is a grant whose ID is remembered.
+// Entry records a grant by its ID, for deduplication.
 type Entry struct {
 	ID    string
-	Units int64 // as it was asked for; below 0 if it takes some back
-	Until int64 // unix ns
+	Units int64 // the requested amount; negative to revoke units
+	Until int64 // when the entry expires, unix ns
 	Keep  bool
 }
 
-// Account is the limit.Object of limit.KindGrants. It has these forms:
+// Account holds the grants of one key. It is the limit.Object for limit.KindGrants, and has these encodings:
 //
-//	account  the head, the number of entries, and those
-//	change   the head, its time, and perhaps an entry; or 0, tagOverage and the new Overage
-//	head     if it needs savedLevel: 0, tagSaved and the Saved; if it needs spendingLevel: 0, tagSpending and the Spending; then its other fields
-//	entry    the ID, its flags, the amount of its units, Until
+//	account  head, number of entries, entries
+//	change   head, time of the change, optional entry; or 0, tagOverage, new Overage
+//	head     [0, tagSaved, Saved] if savedLevel is needed, [0, tagSpending, Spending] if spendingLevel is needed, the other fields
+//	entry    ID, flags, absolute value of Units, Until
 //
-// A change replaces the head, and forgets the entries that have expired or are of another mark.
+// A change replaces the head and drops expired entries. If it changes Mark, it drops all old entries.
 type Account struct {
 	Head
-	entries []Entry // the oldest first; copies share it, so it is replaced and never changed
+	entries []Entry // oldest first; shared between copies, so never modified in place
 	idBytes int32
-	anyKept bool // among the entries
+	anyKept bool // at least one entry has Keep set
 }
 
 func init() { limit.Register(limit.KindGrants, "grants", func() limit.Object { return new(Account) }) }
@@ -53,7 +55,7 @@ func (a *Account) Remembered(now int64) []Entry {
 	return live
 }
 
-// withChange returns the account after a change, and false if that is empty or damaged.
+// withChange returns a copy of a with an encoded change applied. ok is false if the change is empty or corrupt.
 func (a *Account) withChange(data []byte) (next Account, ok bool) {
 	r := fields.Reader{Rest: data}
 	next.Head = readHead(&r)
@@ -77,7 +79,7 @@ func (a *Account) setEntries(all []Entry) {
 	}
 }
 
-// Change is that of limit.Object.
+// Change implements limit.Object.
 func (a *Account) Change(c *limit.Change) (ended int) {
 	if overage, ok := readOverage(c.Data); ok {
 		a.Overage = overage
@@ -87,7 +89,7 @@ func (a *Account) Change(c *limit.Change) (ended int) {
 	return 0
 }
 
-// CanChange is that of limit.Object.
+// CanChange implements limit.Object.
 func (a *Account) CanChange(c *limit.Change) error {
 	if _, ok := readOverage(c.Data); ok {
 		return nil
@@ -98,7 +100,7 @@ func (a *Account) CanChange(c *limit.Change) error {
 	return nil
 }
 
-// Valid is that of limit.Object.
+// Valid implements limit.Object.
 func (a *Account) Valid(p limit.Params) error {
 	if p != (limit.Params{}) {
 		return errCorrupt
@@ -106,7 +108,7 @@ func (a *Account) Valid(p limit.Params) error {
 	return nil
 }
 
-// Until is that of limit.Object.
+// Until implements limit.Object.
 func (a *Account) Until(limit.Params) (until int64) {
 	until = a.expiry()
 	if n := len(a.entries); n > 0 {
@@ -117,18 +119,19 @@ func (a *Account) Until(limit.Params) (until int64) {
 
 const entryBytes = int(unsafe.Sizeof(Entry{}))
 
-// Bytes is that of limit.Object.
+// Bytes implements limit.Object.
 func (a *Account) Bytes() int {
 	return int(unsafe.Sizeof(*a)) + len(a.entries)*entryBytes + int(a.idBytes)
 }
 
-// GrowBy is that of limit.Object.
+// GrowBy implements limit.Object.
 func (a *Account) GrowBy(c *limit.Change) int { return entryBytes + len(c.Data) }
 
-// CopyTo is that of limit.Object.
+// CopyTo implements limit.Object.
 func (a *Account) CopyTo(dst limit.Object) { *dst.(*Account) = *a }
 
-// Shift moves the window and the ends of the entries to another clock.
+// Shift converts all times in the account to another clock. window converts a calendar window, and at converts an
+// instant.
 func (a *Account) Shift(window func(*limit.Params), at func(int64) int64) {
 	move := func(t int64) int64 { return min(at(t), limit.MaxBan) }
 	a.Window.Shift(window)

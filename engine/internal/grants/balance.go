@@ -5,52 +5,56 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// lateSettlementWindow is for how long after its end the requests of a period can be settled, ns: the longest TTL of a receipt.
+// lateSettlementWindow is how long after a period ends its requests can still be settled, in ns. It is the maximum
+// TTL of a receipt.
 const lateSettlementWindow = 24 * 3600 * 1_000_000_000
 
-// Head is an account without its IDs.
+// Head holds the balances of an Account, without the grant IDs.
 type Head struct {
-	Mark   int64 // the Overrides of the policy that it is for
-	Window       // the running period; zero from the end of one until the next is known
-	Units  int64 // the grants that end with that period: 0 … limit.MaxUnits
-	Count  int64 // of the grants that have added to Units; 0 if that is
+	Mark   int64 // policy generation (Policy.Overrides) that the account belongs to
+	Window       // the current period; zero after a period ends, until the next is known
+	Units  int64 // granted units that expire with the period, 0 to limit.MaxUnits
+	Count  int64 // number of grants that added to Units; 0 if Units is 0
 
 	Spending
 	Saved Saved
 }
 
-// Spending is the part of a Head that needs format level 13, unless it is zero.
+// Spending tracks the kept units, which roll over between periods, and the overage charged against grants. A
+// nonzero Spending needs format level 13.
 type Spending struct {
-	Kept      int64 // units that outlast the period, before its overage is taken off; below 0 after a refund
-	KeptCount int64 // of the grants that have added to Kept since it was last used up
+	Kept      int64 // units that roll over, before this period's overage is deducted; a refund can make it negative
+	KeptCount int64 // number of grants that added to Kept since Kept was last used up
 
-	// Running is zero unless the head TracksOverage. The counter has the overage too, but may have expired or been converted by
-	// the time that it is taken off.
+	// Running is zero unless Head.TracksOverage is true. It duplicates the counter's overage, because the counter
+	// may have expired or been converted by the time the overage is deducted from the grants.
 	Running
 
-	Last EndedPeriod // zero unless it has spent kept units
+	Last EndedPeriod // the previous period if it spent kept units, otherwise zero
 }
 
-// EndedPeriod is what a late settlement needs to know of a period.
+// EndedPeriod holds the data needed to settle a request after its period has ended.
 type EndedPeriod struct {
 	Since, End int64 // unix ns
-	Spent      int64 // kept units
-	Debt       int64 // overage that no grant has paid
+	Spent      int64 // kept units spent in the period
+	Debt       int64 // overage that no grant covered
 }
 
-// Running is the overage of the running period, and the stamp of a receipt from which on its request counts in that.
+// Running holds the overage of the current period. A request is included in Overage if its receipt's Stamp is at
+// least Since.
 type Running struct{ Overage, Since int64 }
 
-// Total is what the grants add to the limit.
+// Total returns the number of units that the grants add to the limit.
 func (h *Head) Total() int64 { return h.Units + max(h.Kept, 0) }
 
-// TracksOverage reports whether the grants may outlive the counter, so that Running has their overage.
+// TracksOverage reports whether the overage is recorded in h.Running, which is the case when the grants may outlive
+// the counter.
 func (h *Head) TracksOverage() bool { return h.Kept > 0 || (h.Saved.Until != 0 && h.Units > 0) }
 
-// KeptLeft is what Kept would be if the period ended now.
+// KeptLeft returns the kept units that would remain if the period ended now.
 func (h *Head) KeptLeft() int64 { return h.Kept - h.keptUnitsSpentOn(h.Overage) }
 
-// keptUnitsSpentOn returns how much of an overage kept units pay.
+// keptUnitsSpentOn returns how many kept units an overage consumes. The period's own grants are spent first.
 func (h *Head) keptUnitsSpentOn(overage int64) int64 { return max(min(overage-h.Units, h.Kept), 0) }
 
 // Add adds a grant.
@@ -60,7 +64,7 @@ func (h *Head) Add(e *Entry, r Running) {
 		h.Kept += e.Units
 		h.KeptCount += counts
 	} else {
-		missing := max(-e.Units-h.Units, 0) // a refund of a grant that has ended early
+		missing := max(-e.Units-h.Units, 0) // the part of a refund that exceeds Units comes off the grants that ended early
 		h.Saved.Ended.Units = max(h.Saved.Ended.Units-missing, 0)
 		h.Units = max(h.Units+e.Units, 0)
 		h.Count += counts
@@ -68,8 +72,8 @@ func (h *Head) Add(e *Entry, r Running) {
 	h.setRunningAndNormalize(r)
 }
 
-// Reset takes an overage off the period's grants and then off the kept units, because its counter is deleted. since
-// is above the stamps of all earlier receipts.
+// Reset is called when the key's counter is deleted. It deducts the counter's overage from the period's grants, and
+// then from the kept units. since must be greater than the Stamp of every earlier receipt.
 func (h *Head) Reset(overage, since int64) {
 	h.Kept -= h.keptUnitsSpentOn(overage)
 	h.Units = max(h.Units-overage, 0)
@@ -77,8 +81,8 @@ func (h *Head) Reset(overage, since int64) {
 	h.setRunningAndNormalize(Running{Since: since})
 }
 
-// EndPeriod drops the period's grants, and takes the overage that they have not paid off the kept units. at is
-// when the period has ended, unix ns.
+// EndPeriod closes the period at the given time (unix ns). It drops the period's grants, and deducts any overage
+// beyond them from the kept units.
 func (h *Head) EndPeriod(at int64) {
 	next := Spending{Kept: h.KeptLeft(), KeptCount: h.KeptCount}
 	if next.Kept < h.Kept {
@@ -88,7 +92,8 @@ func (h *Head) EndPeriod(at int64) {
 	h.setRunningAndNormalize(Running{Since: at})
 }
 
-// RefundLast takes units off the overage of the last ended period, and returns the kept units that have paid for them.
+// RefundLast refunds units of the previous period's overage. The refund first reduces that period's debt, and then
+// credits the spent kept units back to Kept.
 func (h *Head) RefundLast(units int64, r Running) {
 	forgiven := min(units, h.Last.Debt)
 	returned := min(units-forgiven, h.Last.Spent)
@@ -99,7 +104,8 @@ func (h *Head) RefundLast(units int64, r Running) {
 	h.setRunningAndNormalize(r)
 }
 
-// setRunningAndNormalize ends each change. It zeroes the fields that mean nothing any more, so that the account has the lowest format level.
+// setRunningAndNormalize is the last step of every change to h. It stores r, and zeroes the fields that no longer
+// matter, so that the account needs the lowest possible format level.
 func (h *Head) setRunningAndNormalize(r Running) {
 	if h.Units == 0 {
 		h.Count = 0
@@ -116,7 +122,7 @@ func (h *Head) setRunningAndNormalize(r Running) {
 	}
 }
 
-// expiry returns from when on the head has no effect, unix ns.
+// expiry returns the time, in unix ns, from which h has no effect.
 func (h *Head) expiry() (until int64) {
 	switch {
 	case h.KeptLeft() != 0:
@@ -132,17 +138,18 @@ func (h *Head) expiry() (until int64) {
 	return min(max(until, h.Saved.Until), limit.MaxBan)
 }
 
-// Supply is the Total of a head, with the length of its period in ns.
+// Supply holds the granted units (Head.Total) and the length in ns of the period that they are for.
 type Supply struct{ Units, Length int64 }
 
-// Supply returns that of h.
+// Supply returns the total granted units and the length of the current period.
 func (h *Head) Supply() Supply { return Supply{Units: h.Total(), Length: h.End - h.Start} }
 
-// PausesIn reports whether a calendar window is of a shorter period, as under a temporary override. It gets no grants,
-// because each such window would give them again. Any period has more than twice the length of a shorter one.
+// PausesIn reports whether the grants are suspended in window because its period is shorter than theirs, as under a
+// temporary override. Otherwise every short window would get the grants again. Comparing with half the length works
+// because each of day, week, month and year is more than twice as long as the one before.
 func (s Supply) PausesIn(window *limit.Params) bool { return view.Length(*window) < s.Length/2 }
 
-// In returns the units that the limit of a calendar window includes.
+// In returns the granted units that apply in a calendar window: all of them, or 0 if they are suspended.
 func (s Supply) In(window *limit.Params) int64 {
 	if s.PausesIn(window) {
 		return 0
@@ -150,7 +157,8 @@ func (s Supply) In(window *limit.Params) int64 {
 	return s.Units
 }
 
-// Allowance returns the rest of that limit. One below the grants cannot include them: version 0.5 has left it so.
+// Allowance returns the window's limit minus the granted units. A limit that is lower than the grants, as version
+// 0.5 could store, cannot include them and is returned unchanged.
 func (s Supply) Allowance(window *limit.Params) int64 {
 	granted := s.In(window)
 	units := view.Units(*window)

@@ -9,11 +9,12 @@ import (
 )
 
 const (
-	spendingLevel = 13 // policy.OverageLevel
-	savedLevel    = 14 // policy.SavedCountLevel
+	spendingLevel = 13 // equals policy.OverageLevel
+	savedLevel    = 14 // equals policy.SavedCountLevel
 )
 
-// The forms of those levels begin with a zero byte, which no Mark is, and one of these.
+// The sections added in format levels 13 and 14 begin with a zero byte and one of these tags. The older encoding
+// begins with Mark, which is never zero.
 const (
 	tagSpending = 1
 	tagOverage  = 2
@@ -28,7 +29,8 @@ const (
 	flagKeep     = 2
 )
 
-// AppendChange appends the Data of a limit.Change at now. added may be nil.
+// AppendChange encodes, for limit.Change.Data, a change at time now that replaces the head with h. It also adds the
+// entry added, unless that is nil.
 func (h *Head) AppendChange(dst []byte, now int64, added *Entry) []byte {
 	dst = fields.Append(h.appendEncoded(dst, added != nil && added.Keep), now)
 	if added != nil {
@@ -37,7 +39,8 @@ func (h *Head) AppendChange(dst []byte, now int64, added *Entry) []byte {
 	return dst
 }
 
-// AppendOverage appends the Data of a limit.Change that sets only the Overage, as each check that spends kept units does.
+// AppendOverage encodes, for limit.Change.Data, a change that sets only Overage. Every check that spends kept units
+// writes such a change.
 func AppendOverage(dst []byte, overage int64) []byte {
 	return fields.Append(append(dst, 0, tagOverage), overage)
 }
@@ -52,7 +55,7 @@ func readOverage(data []byte) (overage int64, ok bool) {
 	return overage, !r.Bad && len(r.Rest) == 0
 }
 
-// appendEncoded appends the head. anyKept says that a kept entry follows.
+// appendEncoded appends the encoding of h. anyKept must be true if an entry with Keep set will follow.
 func (h *Head) appendEncoded(dst []byte, anyKept bool) []byte {
 	if s := &h.Saved; s.Until != 0 {
 		dst = fields.Append(append(dst, 0, tagSaved), s.Until, s.Restored)
@@ -84,7 +87,7 @@ func readHead(r *fields.Reader) Head {
 		Mark: r.Number(math.MaxInt64), Window: Window{Start: r.Number(limit.MaxBan), End: r.Number(limit.MaxBan)},
 		Units: r.Number(limit.MaxUnits), Count: r.Number(limit.MaxUnits), Spending: spending, Saved: saved,
 	}
-	r.Bad = r.Bad || (h.Mark == 0 && h.Start != 0) // a form that is unknown
+	r.Bad = r.Bad || (h.Mark == 0 && h.Start != 0) // a zero byte followed by an unknown tag
 	return h
 }
 
@@ -126,7 +129,7 @@ func readEntry(r *fields.Reader) Entry {
 	return e
 }
 
-// Level is the format level that the stored form needs.
+// Level returns the format level needed to read the encoded account.
 func (a *Account) Level() int {
 	if a.Saved.Until != 0 {
 		return savedLevel
@@ -137,7 +140,7 @@ func (a *Account) Level() int {
 	return limit.KindGrants.Level()
 }
 
-// LevelOf is the Level of what Append wrote.
+// LevelOf is like Level, for an account already encoded by Append.
 func (*Account) LevelOf(encoded []byte) int {
 	if hasFormatTag(encoded, tagSaved) {
 		return savedLevel
@@ -150,7 +153,7 @@ func (*Account) LevelOf(encoded []byte) int {
 
 var errCorrupt = fmt.Errorf("%w: the grants of a key are cut short, or a number is out of range", limit.ErrDamaged)
 
-// Append is that of limit.Object.
+// Append implements limit.Object.
 func (a *Account) Append(dst []byte) []byte {
 	dst = fields.Append(a.Head.appendEncoded(dst, a.anyKept), int64(len(a.entries)))
 	for i := range a.entries {
@@ -159,7 +162,7 @@ func (a *Account) Append(dst []byte) []byte {
 	return dst
 }
 
-// Decode is that of limit.Object.
+// Decode implements limit.Object.
 func (a *Account) Decode(b []byte) (rest []byte, err error) {
 	const shortestEntry = 5
 	r := fields.Reader{Rest: b}

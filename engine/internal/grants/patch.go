@@ -8,22 +8,23 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// An account is a codec.Series of its entries, sorted by Until.
+// Account implements codec.Series. The list is its entries, and the sort key is Until.
 
-// minEntriesToShare is the number of entries that encode to about a KiB.
+// minEntriesToShare is the size from which Share treats an account as large. That many entries encode to about 1
+// KiB.
 const minEntriesToShare = 32
 
-// ChangeTail is that of codec.Series.
+// ChangeTail implements codec.Series.
 func (a *Account) ChangeTail(c *limit.Change, n int) int {
 	a.Change(c)
 	if hasFormatTag(c.Data, tagOverage) {
 		return n
 	}
-	return min(n+1, len(a.entries)) // a change adds at most one
+	return min(n+1, len(a.entries)) // a change adds at most one entry
 }
 
-// AppendTail is that of codec.Series. Splice finds the place of a tail by the Until of its first entry, so a tail is
-// never empty, and has all entries of that instant.
+// AppendTail implements codec.Series. Splice positions a tail by the Until of its first entry, so the tail must not
+// be empty, and must include every entry with that same Until.
 func (a *Account) AppendTail(dst []byte, n int) ([]byte, bool) {
 	omitted := len(a.entries) - max(n, 1)
 	for omitted > 0 && a.entries[omitted-1].Until == a.entries[omitted].Until {
@@ -37,7 +38,7 @@ func (a *Account) AppendTail(dst []byte, n int) ([]byte, bool) {
 	return tail.Append(fields.Append(dst, a.entries[0].Until)), true
 }
 
-// Splice is that of codec.Series.
+// Splice implements codec.Series.
 func (a *Account) Splice(from limit.Object, oldest int64) {
 	tail := from.(*Account)
 	all := make([]Entry, 0, len(a.entries)+len(tail.entries))
@@ -51,7 +52,7 @@ func (a *Account) Splice(from limit.Object, oldest int64) {
 	a.setEntries(all[max(len(all)-MaxIDs, 0):])
 }
 
-// Share is for limit.Value's.
+// Share implements limit.Value.Share. It returns a shallow copy of a large account, or false for a small one.
 func (a *Account) Share() (limit.Object, bool) {
 	if len(a.entries) < minEntriesToShare {
 		return nil, false

@@ -2,39 +2,43 @@ package grants
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// Grants follow an edit into a shorter period, and end with that. Until the period that they have left is over, the account
-// remembers what such early ends have taken from it, and undoes them if the key returns.
+// When an edit shortens a quota's period, for example from a month to a day, the key's grants end early, with the
+// shorter period. The account remembers these grants until the original period is over, and restores them if the
+// key returns to that period.
 
-// Saved is the part of a Head that needs format level 14, unless it is zero.
+// Saved holds the data needed to restore grants after a period edit is undone. A nonzero Saved needs format level
+// 14.
 type Saved struct {
-	// Until is the latest end of a period that the key has left early, unix ns. While it is set, the account has the overage
-	// even without kept units.
+	// Until is the latest end of any period that an edit moved the key out of, in unix ns. While Until is set, the
+	// account tracks the overage even if it has no kept units.
 	Until int64
 
 	Ended Ended
 
-	// Restored is the part of the running overage that Restore has brought back. The history has it in earlier periods.
+	// Restored is the part of the current overage that Restore added back. The usage history records these units in
+	// earlier periods.
 	Restored int64
 }
 
-// Ended sums up the periods that have ended before Saved.Until.
+// Ended holds the totals of the shorter periods that ended before Saved.Until.
 type Ended struct {
-	At           int64 // when the last of them did, unix ns
-	Units, Count int64 // their grants, spent or not
+	At           int64 // when the latest period ended, unix ns
+	Units, Count int64 // units and number of the periods' grants, spent or not
 	KeptSpent    int64
-	Overage      int64 // that either has paid for
+	Overage      int64 // overage that was covered by Units or by kept units
 }
 
 // HasEnded reports whether there are grants that Restore may still bring back.
 func (s *Saved) HasEnded(now int64) bool { return now < s.Until && s.Ended.Units+s.Ended.KeptSpent > 0 }
 
-// EndsWith reports whether w ends with the latest period that the key has left.
+// EndsWith reports whether w ends at s.Until, within clockSlack.
 func (s *Saved) EndsWith(w Window) bool { return w.Matches(Window{Start: w.Start, End: s.Until}) }
 
-// OutlastsAnyMonth reports whether that period went on for a whole month after the grants had ended.
+// OutlastsAnyMonth reports whether the saved period ends at least 31 days after the grants ended.
 func (s *Saved) OutlastsAnyMonth() bool { return s.Until-s.Ended.At >= longestMonth }
 
-// Save says that the key leaves a period with that end. From now on the account has the overage, which is r so far.
+// Save records that an edit moves the key out of a period that would have lasted until end. From now on the account
+// tracks the overage, starting from r.
 func (h *Head) Save(end int64, r Running, now int64) {
 	if now >= h.Saved.Until {
 		h.Saved.Ended = Ended{}
@@ -43,7 +47,7 @@ func (h *Head) Save(end int64, r Running, now int64) {
 	h.setRunningAndNormalize(r)
 }
 
-// savedForNextPeriod returns the Saved of the next period, if the running one ends at that time.
+// savedForNextPeriod returns the value that h.Saved takes when the current period ends at the given time.
 func (h *Head) savedForNextPeriod(at int64) Saved {
 	if at+clockSlack >= h.Saved.Until {
 		return Saved{}
@@ -61,10 +65,11 @@ func (h *Head) savedForNextPeriod(at int64) Saved {
 	}}
 }
 
-// IsDuring reports whether a window had begun when the grants ended, so that they would still count in it.
+// IsDuring reports whether the grants ended after w began, in which case they would still count in w.
 func (e *Ended) IsDuring(w Window) bool { return w.Start+clockSlack < e.At }
 
-// Restore brings the ended grants back together with the overage that they have paid for, so that it is paid once.
+// Restore reinstates the grants that ended early. It also adds back the overage that they covered, so that the
+// overage is deducted exactly once.
 func (h *Head) Restore(r Running) {
 	e := h.Saved.Ended
 	h.Saved.Ended = Ended{At: e.At}
@@ -77,10 +82,10 @@ func (h *Head) Restore(r Running) {
 	h.setRunningAndNormalize(r)
 }
 
-// SpentEarlier returns the grants of Total that earlier periods of the history have spent.
+// SpentEarlier returns how many units of Total were spent in earlier periods of the usage history.
 func (h *Head) SpentEarlier() int64 { return min(h.Saved.Restored, h.Overage, h.Total()) }
 
-// dropSpentGrants leaves only the grants that were not spent, for a reset.
+// dropSpentGrants keeps only the unspent part of the ended grants. It is called when the counter is reset.
 func (s *Saved) dropSpentGrants() {
 	e := s.Ended
 	unspent := max(e.Units+e.KeptSpent-e.Overage, 0)

@@ -8,10 +8,11 @@ import (
 // maxUsed is the highest count of a calendar window.
 const maxUsed = 2 * limit.MaxUnits
 
-// Usage is the count of a calendar quota. Overage is the part of it that the allowance did not cover when it was charged.
+// Usage is the usage of a calendar quota. Overage is the part of Used that exceeded the allowance at the time it
+// was charged.
 type Usage struct{ Used, Overage int64 }
 
-// UsageOf returns that of a calendar window whose stored limit has that allowance.
+// UsageOf returns the usage in the calendar counter v. allowance is v's stored limit without grants.
 func UsageOf(v *limit.Value, allowance int64) Usage {
 	counter := view.Quota(v)
 	if counter.StoresOverage() {
@@ -20,8 +21,8 @@ func UsageOf(v *limit.Value, allowance int64) Usage {
 	return Usage{Used: counter.Used(), Overage: max(counter.Used()-allowance, 0)}
 }
 
-// Store is the inverse of UsageOf. The overage takes a word only after a change of the allowance, so other counters keep
-// their size and their format level.
+// Store writes u to the counter v, as the inverse of UsageOf. The overage is stored only if it cannot be derived
+// from the count, which happens after the allowance changes. Other counters keep their size and format level.
 func (u Usage) Store(v *limit.Value, allowance int64) {
 	view.ClearUsage(v)
 	counter := view.Quota(v)
@@ -31,19 +32,20 @@ func (u Usage) Store(v *limit.Value, allowance int64) {
 	}
 }
 
-// Covered is the usage that an allowance has covered.
+// Covered returns the usage that was within the allowance.
 func (u Usage) Covered() int64 { return u.Used - u.Overage }
 
-// Covering returns u with a count that is high enough for so many covered units besides its overage.
+// Covering returns u with Used raised, if necessary, so that u.Covered() is at least covered.
 func (u Usage) Covering(covered int64) Usage {
 	return Usage{Used: min(max(u.Used, covered+u.Overage), maxUsed), Overage: u.Overage}
 }
 
-// Excess is the usage that a former, higher allowance has covered beyond this one. Grants do not pay for it.
+// Excess returns the usage above allowance that was covered by an earlier, higher allowance. It is not charged to
+// grants.
 func (u Usage) Excess(allowance int64) int64 { return max(u.Covered()-allowance, 0) }
 
-// Add returns the usage after a charge, which takes what is left of the allowance first. Units below 0 are a refund,
-// which comes off the overage first.
+// Add returns the usage after charging units, which consume the remaining allowance before they become overage.
+// Negative units are a refund, which reduces the overage first.
 func (u Usage) Add(units, allowance int64) Usage {
 	if units < 0 {
 		return Usage{Used: max(u.Used+units, 0), Overage: max(u.Overage+units, 0)}
@@ -53,11 +55,13 @@ func (u Usage) Add(units, allowance int64) Usage {
 	return Usage{Used: u.Used + units, Overage: u.Overage + max(units-left, 0)}
 }
 
-// CoveredPart returns how many units of a lower final cost come off the covered usage, before the overage. then is the
-// allowance of the request, and now the allowance of the key's last check.
+// CoveredPart splits the refund of a request that is settled at a lower cost. It returns how many of the units
+// reduce the covered usage before any overage is reduced. currentAllowance is the allowance at the key's last
+// check.
 //
-// While the request's allowance is not used up, the request has caused no overage, so the overage belongs to other requests.
-// After a downgrade, freeing allowance reduces the overage, as under a plain charge.
+// If requestAllowance is not used up, this request caused no overage, so any overage belongs to other requests.
+// After a downgrade, units that would free some of the current allowance reduce the overage instead, as with a
+// plain charge.
 func (u Usage) CoveredPart(units, requestAllowance, currentAllowance int64) int64 {
 	switch covered := u.Covered(); {
 	case covered >= requestAllowance:

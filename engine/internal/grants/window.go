@@ -5,14 +5,15 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// clockSlack is how far a window may move and still be the same one, ns. Windows follow the offset of the leader's clock,
-// and time zones differ by at least 15 minutes.
+// clockSlack is how much two windows' bounds may differ, in ns, for them to count as the same window. Bounds shift
+// with the leader's clock offset, whereas time zones differ by at least 15 minutes.
 const clockSlack = 10 * 60 * 1_000_000_000
 
-// Window is a calendar window without its limit, unix ns. The zero value stands for another algorithm.
+// Window holds the bounds of a calendar window in unix ns. The zero value means that the limit is not a calendar
+// quota.
 type Window struct{ Start, End int64 }
 
-// WindowOf returns that of a limit.
+// WindowOf returns the window of a calendar limit, or the zero Window for other kinds.
 func WindowOf(k limit.Kind, l *limit.Params) Window {
 	if k != limit.KindCalendar {
 		return Window{}
@@ -20,10 +21,11 @@ func WindowOf(k limit.Kind, l *limit.Params) Window {
 	return Window{Start: view.Start(*l), End: view.End(*l)}
 }
 
-// IsShorter reports whether w is of a shorter period. Any period has more than twice the length of a shorter one.
+// IsShorter reports whether w has a shorter period than other. Each of day, week, month and year is more than twice
+// as long as the one before.
 func (w Window) IsShorter(other Window) bool { return w.End-w.Start < (other.End-other.Start)/2 }
 
-// HasPeriodOf reports whether both are days, weeks, months or years.
+// HasPeriodOf reports whether w and other have the same period: day, week, month or year.
 func (w Window) HasPeriodOf(other Window) bool { return !w.IsShorter(other) && !other.IsShorter(w) }
 
 // longestMonth is the length of a month of 31 days without a change of daylight saving time, ns.
@@ -32,28 +34,29 @@ const longestMonth = 31 * 24 * 3600 * 1_000_000_000
 // IsMonth reports whether w is a month, from any billing day.
 func (w Window) IsMonth() bool { return w.HasPeriodOf(Window{End: longestMonth}) }
 
-// Outlasts reports whether w is another window, and ends no sooner.
+// Outlasts reports whether w differs from other and ends no earlier.
 func (w Window) Outlasts(other Window) bool { return w != other && w.End >= other.End }
 
-// Matches reports whether both are the same window, apart from the offset of the clock.
+// Matches reports whether w and other have the same bounds, within clockSlack.
 func (w Window) Matches(other Window) bool {
 	return max(w.Start-other.Start, other.Start-w.Start, w.End-other.End, other.End-w.End) <= clockSlack
 }
 
-// CarriesInto reports whether next is of the same period, and a conversion at now gives it the count of w.
+// CarriesInto reports whether next has the same period as w, and a counter converted from w to next at now would
+// keep its count.
 func (w Window) CarriesInto(next Window, now int64) bool {
 	from := limit.CalendarLimit{Start: w.Start, End: w.End}
 	to := limit.CalendarLimit{Start: next.Start, End: next.End}
 	return w.HasPeriodOf(next) && to.Convert(1, from, now) > 0
 }
 
-// IsLeftFor reports whether a conversion to next at now leaves w before its end. A window that ends later counts too,
-// because a second conversion would not know of w.
+// IsLeftFor reports whether converting a counter to window next at now abandons w before w ends. This is true even
+// if next ends later than w, because a second conversion would have no record of w.
 func (w Window) IsLeftFor(next Window, now int64) bool {
 	return now < w.End && w.End != limit.LifetimeEnd && !w.Matches(next)
 }
 
-// Shift moves the window to another clock.
+// Shift converts the window's bounds to another clock, using move.
 func (w *Window) Shift(move func(*limit.Params)) {
 	if w.End == 0 {
 		return

@@ -10,13 +10,13 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Effect is what a stack gives a key, apart from its blocks.
+// Effect is a key's effective limit after its overrides are applied, ignoring blocks.
 type Effect struct {
 	Limit    limit.Params
-	Zone     *calendar.Zone // nil: the policy's
+	Zone     *calendar.Zone // nil means the policy's time zone
 	Exempt   bool
-	Replaced bool // the limit does not depend on the tier
-	Clipped  bool // a raise has stopped at the highest limit of the algorithm
+	Replaced bool // an override replaced the limit, so the tier does not matter
+	Clipped  bool // a raise was clamped to the algorithm's maximum limit
 }
 
 // Effect applies the layers to the limit of a tier, from the lowest up.
@@ -38,7 +38,8 @@ func (s *Stack) Effect(kind limit.Kind, tier limit.Params) Effect {
 
 func isBucket(k limit.Kind) bool { return k == limit.KindBucket || k == limit.KindLeak }
 
-// applyRaise applies a factor to the capacity and the rate, or an addition to the capacity alone.
+// applyRaise raises e.Limit. A factor multiplies both the capacity and a bucket's rate. An addition increases only
+// the capacity.
 func (e *Effect) applyRaise(kind limit.Kind, by *policy.Override) {
 	amount := view.Raise(by.Limit)
 	units := view.Units(e.Limit) + amount
@@ -58,7 +59,7 @@ func (e *Effect) clamp(n, maxValue int64) int64 {
 	return min(n, maxValue)
 }
 
-// mulSaturating is a·b, or more than limit.MaxUnits if that is.
+// mulSaturating returns a*b, or limit.MaxUnits+1 if the product exceeds limit.MaxUnits.
 func mulSaturating(a, b int64) int64 {
 	hi, lo := bits.Mul64(uint64(a), uint64(b))
 	if hi != 0 || lo > limit.MaxUnits {

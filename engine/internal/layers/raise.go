@@ -8,15 +8,16 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// ErrExempt is the error for a raise of a key that is exempt for as long as that would last.
+// ErrExempt is returned for a raise if the key is exempt for the raise's whole duration.
 var ErrExempt = errors.New("the key is exempt, so it has no limit to raise: end the exemption, or give it the whole limit")
 
 var errOverflow = errors.New("the raised limit would be higher than its algorithm allows: use a smaller number, or exempt the key with OPEN")
 
 var errZeroFactor = errors.New("the key's limit is 0, and a factor does not multiply grants: add to it with +N, or use GRANT")
 
-// pushRaise stores a raise as such under a policy with tiers, and else as numbers. p has the limit that the key would
-// have without the stack.
+// pushRaise adds a factor or an addition to the stack. The raise stays relative if the policy has tiers or the
+// stack already has a relative raise. Otherwise it is converted to fixed limits. p.Limit is the limit that the key
+// would have without the stack.
 func (s *Stack) pushRaise(p *policy.Policy, o policy.Override) error {
 	lasting := s.layersLastingUntil(o.Until)
 	if lasting.Effect(p.Kind, p.Limit).Exempt {
@@ -43,7 +44,7 @@ func (s *Stack) pushRaise(p *policy.Policy, o policy.Override) error {
 	return nil
 }
 
-// pushAddition sums standing additions, unless a layer between them would treat them differently.
+// pushAddition adds a +N raise. Two permanent additions are merged into one layer if only blocks lie between them.
 func (s *Stack) pushAddition(o policy.Override) {
 	at := len(s.Layers) - 1
 	for at >= 0 && isBlock(s.Layers[at]) {
@@ -57,8 +58,8 @@ func (s *Stack) pushAddition(o policy.Override) {
 	s.Layers[at] = inheritNote(o, s.Layers[at])
 }
 
-// pushFactor only extends a factor that the key has already, so a runbook that is run twice gives ten times the limit and
-// not a hundred.
+// pushFactor adds an xN raise. If the key already has the same factor, only its expiry is extended, so running an
+// x10 runbook twice gives 10 times the limit and not 100.
 func (s *Stack) pushFactor(o policy.Override) {
 	at := slices.IndexFunc(s.Layers, func(old policy.Override) bool {
 		return old.Rule == policy.Times && old.Limit == o.Limit && isPermanent(old) == isPermanent(o)
@@ -75,7 +76,8 @@ func (s *Stack) pushFactor(o policy.Override) {
 	}
 }
 
-// topLimitIncludesFactor reports whether the topmost limit is what pushRaiseAsFixedLimits makes of that temporary factor.
+// topLimitIncludesFactor reports whether the temporary factor o has already been applied: whether the topmost limit
+// is temporary and equals o times the limit beneath it.
 func (s *Stack) topLimitIncludesFactor(p *policy.Policy, o policy.Override) bool {
 	limits := s.Clone()
 	limits.EndBlocks()
@@ -100,7 +102,8 @@ func inheritNote(o, old policy.Override) policy.Override {
 	return o
 }
 
-// countRaises counts the raises, and the temporary limits that pushRaiseAsFixedLimits has made of raises.
+// countRaises returns the number of raises, including those that pushRaiseAsFixedLimits converted to temporary
+// limits.
 func (s *Stack) countRaises() (n int) {
 	temporary := 0
 	for _, o := range s.Layers {
@@ -113,10 +116,11 @@ func (s *Stack) countRaises() (n int) {
 	return n + max(temporary-1, 0)
 }
 
-// pushRaiseAsFixedLimits gives the key the limits that it would have with the raise, now and after each of its layers has ended.
-// It adds a layer that ends with the raise, and raises those that end sooner.
+// pushRaiseAsFixedLimits stores a raise as absolute limits, which must stay correct as the existing layers expire.
+// It adds a layer that expires with the raise, and raises the limits of the layers that expire sooner.
 func (s *Stack) pushRaiseAsFixedLimits(p *policy.Policy, raise policy.Override) error {
-	// raisedAt returns the limit with the raise while the layers last that do not end before t.
+	// raisedAt applies the raise to the layers that last until at least t. clipped records whether any result was
+	// clamped.
 	clipped := false
 	old := s.layersLastingUntil(0)
 	raisedAt := func(t int64) Effect {
@@ -128,7 +132,7 @@ func (s *Stack) pushRaiseAsFixedLimits(p *policy.Policy, raise policy.Override) 
 		clipped = clipped || e.Clipped
 		return e
 	}
-	at := 0 // where the new layer belongs: above the limits that outlast it
+	at := 0 // index for the new layer: above the limits that last at least as long
 	for i := range s.Layers {
 		switch o := &s.Layers[i]; {
 		case isBlock(*o):
@@ -139,12 +143,12 @@ func (s *Stack) pushRaiseAsFixedLimits(p *policy.Policy, raise policy.Override) 
 		}
 	}
 	e := raisedAt(raise.Until)
-	endsAtZero := view.Units(e.Limit) == 0 && !p.IsLifetime() // under a lifetime quota, released commands must not fail
+	endsAtZero := view.Units(e.Limit) == 0 && !p.IsLifetime() // not for a lifetime quota, where earlier releases accept such a raise
 	layer := policy.Override{Rule: policy.OtherLimit, Limit: e.Limit, Zone: e.Zone, Note: raise.Note, Until: raise.Until}
 	switch {
 	case endsAtZero && view.Units(raisedAt(0).Limit) == 0:
 		return errZeroFactor
-	case endsAtZero: // only the layers that end sooner have a limit to multiply
+	case endsAtZero: // add no layer: only the layers that expire sooner have a nonzero limit to multiply
 	case at > 0 && s.Layers[at-1].Until == raise.Until:
 		s.Layers[at-1] = inheritNote(layer, s.Layers[at-1])
 	default:
@@ -160,7 +164,8 @@ func (s *Stack) pushRaiseAsFixedLimits(p *policy.Policy, raise policy.Override) 
 	return nil
 }
 
-// dropRepeatedLimits removes temporary limits that change nothing, because an equal one directly beneath outlasts them.
+// dropRepeatedLimits removes each redundant temporary limit: one that lies directly above an equal temporary limit
+// that lasts at least as long.
 func (s *Stack) dropRepeatedLimits() {
 	for i := len(s.Layers) - 1; i > 0; i-- {
 		o, beneath := s.Layers[i], s.Layers[i-1]

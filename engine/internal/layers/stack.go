@@ -1,8 +1,9 @@
-// Package layers is the overrides of one key, which cover one another. Each has its own end, and then what it covered
-// applies again.
+// Package layers implements the stack of overrides of one key. Each override is a layer with its own expiry. When
+// it expires, the layers beneath it apply again.
 //
-// A key has at most one standing limit or exemption and one standing block, and beside them temporary ones and raises.
-// The topmost layer that is no raise decides whether the key is blocked, exempt or limited.
+// A key has at most one permanent limit or exemption and one permanent block. It may also have temporary overrides,
+// and raises (xN or +N). The topmost layer that is not a raise decides whether the key is blocked, exempt or
+// limited.
 package layers
 
 import (
@@ -16,35 +17,37 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// MaxRaises is the most factors and additions that a key can have at once.
+// MaxRaises is the maximum number of raises (xN or +N) that a key can have at once.
 const MaxRaises = 12
 
-// maxTemporary is how many temporary limits, and how many timed blocks, can cover one another. One more replaces the
-// newest, because released commands must not fail.
+// maxTemporary is the maximum number of temporary limits in a stack, and separately of temporary blocks. A further
+// one replaces the newest instead of failing, because earlier releases accept such a command.
 const maxTemporary = 8
 
-// maxLayers is above the sum of all sorts.
+// maxLayers bounds a decoded stack. It exceeds the sum of the maximums for all kinds of layer.
 const maxLayers = 32
 
-// forever is the Until of a standing layer.
+// forever is the Until of a permanent layer.
 const forever = math.MaxInt64
 
-// ErrRaises is the error for one raise more than MaxRaises.
+// ErrRaises is returned when a key would have more than MaxRaises raises.
 var ErrRaises = fmt.Errorf("the key has %d raises, which is the most: end some of them, or give it the whole limit", MaxRaises)
 
-// Stack is the overrides of a key.
+// Stack holds the overrides of one key.
 type Stack struct {
-	// Layers has the lowest first. None has a Day. One with policy.SameLimit only holds the note of the billing day, and
-	// is the only one.
+	// Layers is ordered from bottom to top. Their Day fields are 0. A policy.SameLimit layer exists only to hold
+	// the note for a billing day, and is then the only layer.
 	Layers []policy.Override
 
-	// The billing day is a fact about the customer, so it is no layer. A key that has one has no other zone.
+	// Day and Zone give the key's billing day. It is a property of the customer, so it is not a layer. If Day is
+	// set, the layers have no zones of their own.
 	Day  uint8
 	Zone *calendar.Zone
 }
 
-// Decode reads a record of one override into s, in the memory of room, and returns its note. expiry is that of the record.
-// It decodes in place, because copying an override costs a blocked request as much as reading it.
+// Decode decodes a single-override record into s, using buf for s.Layers, and returns the override's note. expiry
+// is the record's expiry time. It decodes in place, because for a blocked request, copying the override would cost
+// as much as decoding it.
 func (s *Stack) Decode(record []byte, expiry int64, p *policy.Policy, buf []policy.Override) (note []byte, ok bool) {
 	one := append(buf[:0], policy.Override{})
 	o := &one[0]
@@ -61,16 +64,16 @@ func (s *Stack) Decode(record []byte, expiry int64, p *policy.Policy, buf []poli
 	return note, true
 }
 
-// Clone returns a stack that can be changed while s stays as it is.
+// Clone returns a copy that can be modified without affecting s.
 func (s *Stack) Clone() Stack { return Stack{Layers: slices.Clone(s.Layers), Day: s.Day, Zone: s.Zone} }
 
 // Empty reports whether there is nothing to store.
 func (s *Stack) Empty() bool { return len(s.Layers) == 0 && s.Day == 0 }
 
-// HasRule reports whether the key has more than a billing day.
+// HasRule reports whether the stack has an override other than a billing day.
 func (s *Stack) HasRule() bool { return len(s.Layers) > 0 && s.Layers[0].Rule != policy.SameLimit }
 
-// OnlyRaises reports whether the stack has rules, and all of them depend on what the key would get without it.
+// OnlyRaises reports whether the stack has at least one layer, and all its layers are raises.
 func (s *Stack) OnlyRaises() bool { return s.HasRule() && s.topNonRaiseIndex(0) < 0 }
 
 // HasRaise reports whether any layer is a factor or an addition.
@@ -81,7 +84,8 @@ func (s *Stack) HasZero() bool {
 	return slices.ContainsFunc(s.Layers, func(o policy.Override) bool { return o.Rule == policy.OtherLimit && view.Units(o.Limit) == 0 })
 }
 
-// Single reports whether Top is all there is, and has the form of override records before policy.PlansLevel.
+// Single reports whether the stack has at most one layer and no raise, so that it fits the single-override record
+// format that predates policy.PlansLevel.
 func (s *Stack) Single() bool { return len(s.Layers) <= 1 && !s.HasRaise() }
 
 // Top returns the layer that applies, with the billing day. The stack must not be Empty.
@@ -92,7 +96,8 @@ func (s *Stack) Top() policy.Override {
 	return s.withBillingDay(s.Layers[s.activeLayerIndex()])
 }
 
-// activeLayerIndex is the index of Top. A raise neither lifts a block nor limits a key that is exempt.
+// activeLayerIndex returns the index of the layer that Top returns. A block or exemption takes precedence over any
+// raises above it.
 func (s *Stack) activeLayerIndex() int {
 	if i := s.topNonRaiseIndex(0); i >= 0 && s.Layers[i].Rule.Decides() {
 		return i
@@ -100,7 +105,8 @@ func (s *Stack) activeLayerIndex() int {
 	return len(s.Layers) - 1
 }
 
-// Listed returns all layers with the billing day: Top, and then the others from the highest down.
+// Listed returns all layers, each with the billing day filled in. Top comes first, followed by the others from top
+// to bottom.
 func (s *Stack) Listed() []policy.Override {
 	if s.Empty() {
 		return nil
@@ -121,7 +127,7 @@ func (s *Stack) withBillingDay(o policy.Override) policy.Override {
 	return o
 }
 
-// topNonRaiseIndex returns the index of the topmost layer that is no raise and lasts beyond t, or −1.
+// topNonRaiseIndex returns the index of the topmost layer that is not a raise and expires after t, or -1.
 func (s *Stack) topNonRaiseIndex(t int64) int {
 	for i := len(s.Layers) - 1; i >= 0; i-- {
 		if o := &s.Layers[i]; !o.Rule.Raises() && o.Until > t {
@@ -139,7 +145,7 @@ func (s *Stack) BlockedUntil() (until int64) {
 	return until
 }
 
-// Prune removes the layers that have ended at now, and those that do not count under p.
+// Prune removes the layers that have expired at now or do not apply to p, such as a limit for another algorithm.
 func (s *Stack) Prune(p *policy.Policy, now int64) {
 	n := 0
 	for i := range s.Layers {
@@ -168,8 +174,8 @@ func (s *Stack) removeIf(match func(policy.Override) bool) (found bool) {
 	return len(s.Layers) < had
 }
 
-// Push sets an override of a key of p. With keepBlock it goes beneath the key's blocks, as a raise always does. After an
-// error the stack is of no use.
+// Push adds override o for a key of policy p. If keepBlock is set or o is a raise, the key's blocks stay in force.
+// After an error, the stack must be discarded.
 func (s *Stack) Push(p *policy.Policy, o policy.Override, keepBlock bool) error {
 	if o.Day != 0 {
 		s.Day, s.Zone = o.Day, o.Zone
@@ -214,12 +220,14 @@ func (s *Stack) pushRule(p *policy.Policy, o policy.Override, keepBlock bool) er
 	return nil
 }
 
-// repeatsTemporaryOverride reports whether o gives a temporary limit or exemption another end. An exemption must be easy to cut short.
+// repeatsTemporaryOverride reports whether old is temporary and has the same rule and limit as o. o then replaces
+// old even if o expires sooner, so that an exemption is easy to cut short.
 func repeatsTemporaryOverride(o, old policy.Override) bool {
 	return !isPermanent(old) && old.Rule == o.Rule && old.Limit == o.Limit
 }
 
-// dropNewestTemporaryIfFull removes the newest temporary layer of a sort if there are maxTemporary.
+// dropNewestTemporaryIfFull removes the newest temporary layer that matches isKind, if there are already
+// maxTemporary such layers.
 func (s *Stack) dropNewestTemporaryIfFull(isKind func(policy.Override) bool) {
 	n, newest := 0, 0
 	for i, o := range s.Layers {
@@ -251,7 +259,8 @@ func (s *Stack) EndAll(keepBlock bool) bool {
 	return s.HasRule() && s.removeIf(func(o policy.Override) bool { return !keepBlock || !isBlock(o) })
 }
 
-// EndTop removes Top, or with keepBlock what would be Top without the blocks. It reports whether there was such a layer.
+// EndTop removes the layer that Top returns, and reports whether there was one. If keepBlock is set, blocks are
+// ignored when choosing the layer.
 func (s *Stack) EndTop(keepBlock bool) bool {
 	rest := Stack{Layers: slices.Clone(s.Layers)}
 	if keepBlock {

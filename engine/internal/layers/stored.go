@@ -12,19 +12,19 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Record is the limit.Object of limit.KindLayers, for a stack that is not Single. It is stored, and changed as a whole,
-// in this form. Numbers are unsigned varints, and a text follows its length.
+// Record stores a stack for which Single is false. It is the limit.Object for limit.KindLayers. A change replaces
+// the whole record. In the encoding, numbers are unsigned varints and strings are length-prefixed:
 //
-//	record  mark, day, zone, the number of layers, and those
-//	layer   rule, Until, A, B, C, zone, note
+//	record  Mark, Day, Zone, number of layers, layers
+//	layer   Rule, Until, A, B, C, Zone, Note
 type Record struct {
-	Mark  int64 // the Overrides of the policy that it is for
-	Stack       // copies share its layers, so they are replaced and never changed
+	Mark  int64 // policy generation (Policy.Overrides) that the record belongs to
+	Stack       // Layers is shared between copies, so never modified in place
 }
 
 func init() { limit.Register(limit.KindLayers, "layers", func() limit.Object { return new(Record) }) }
 
-// Append is that of limit.Object.
+// Append implements limit.Object.
 func (r *Record) Append(dst []byte) []byte {
 	dst = appendZone(fields.Append(dst, r.Mark, int64(r.Day)), r.Zone)
 	dst = fields.Append(dst, int64(len(r.Layers)))
@@ -45,7 +45,7 @@ func appendZone(dst []byte, z *calendar.Zone) []byte {
 
 var errCorrupt = fmt.Errorf("%w: the overrides of a key are cut short, or a number is out of range", limit.ErrDamaged)
 
-// Decode is that of limit.Object.
+// Decode implements limit.Object.
 func (r *Record) Decode(b []byte) (rest []byte, err error) {
 	in := fields.Reader{Rest: b}
 	*r = Record{Mark: in.Number(forever)}
@@ -75,7 +75,7 @@ func readZone(in *fields.Reader) *calendar.Zone {
 	return calendar.Stored(name)
 }
 
-// Valid is that of limit.Object. Whether a limit suits the policy is asked when it is used.
+// Valid implements limit.Object. A layer's limit is checked against the policy later, when it is used.
 func (r *Record) Valid(p limit.Params) error {
 	if p != (limit.Params{}) {
 		return errCorrupt
@@ -83,7 +83,7 @@ func (r *Record) Valid(p limit.Params) error {
 	return nil
 }
 
-// Until is that of limit.Object.
+// Until implements limit.Object.
 func (r *Record) Until(limit.Params) (until int64) {
 	if r.Day != 0 {
 		return forever
@@ -94,7 +94,7 @@ func (r *Record) Until(limit.Params) (until int64) {
 	return until
 }
 
-// Bytes is that of limit.Object.
+// Bytes implements limit.Object.
 func (r *Record) Bytes() int {
 	n := int(unsafe.Sizeof(*r)) + len(r.Layers)*int(unsafe.Sizeof(policy.Override{}))
 	for i := range r.Layers {
@@ -103,14 +103,14 @@ func (r *Record) Bytes() int {
 	return n
 }
 
-// GrowBy is that of limit.Object.
+// GrowBy implements limit.Object.
 func (r *Record) GrowBy(c *limit.Change) int {
 	next := *r
 	next.Change(c)
 	return max(next.Bytes()-r.Bytes(), 0)
 }
 
-// Change is that of limit.Object. Its Data is what Append writes.
+// Change implements limit.Object. c.Data is a whole record, as encoded by Append.
 func (r *Record) Change(c *limit.Change) (ended int) {
 	var next Record
 	if _, err := next.Decode(c.Data); err == nil {
@@ -119,7 +119,7 @@ func (r *Record) Change(c *limit.Change) (ended int) {
 	return 0
 }
 
-// CanChange is that of limit.Object.
+// CanChange implements limit.Object.
 func (r *Record) CanChange(c *limit.Change) error {
 	rest, err := new(Record).Decode(c.Data)
 	if len(c.Data) > 0 && (err != nil || len(rest) > 0) {
@@ -128,10 +128,10 @@ func (r *Record) CanChange(c *limit.Change) error {
 	return nil
 }
 
-// CopyTo is that of limit.Object.
+// CopyTo implements limit.Object.
 func (r *Record) CopyTo(dst limit.Object) { *dst.(*Record) = *r }
 
-// Shift moves the ends of the layers to another clock.
+// Shift converts the layers' expiry times to another clock, using move.
 func (r *Record) Shift(move func(int64) int64) {
 	r.Layers = slices.Clone(r.Layers)
 	for i := range r.Layers {

@@ -1,11 +1,12 @@
-// Package limitconflict finds counters whose callers keep sending different inline limits.
+// Package limitconflict detects counters whose callers keep sending different inline limits.
 //
-// A counter is converted to the limit of each request, so that an edit applies at once. If callers alternate, it
-// refills at the pace of the shorter window and is spent at the size of the larger limit. So after a longer limit has
-// been replaced several times, it holds for as long as somebody sends it. Requests with a shorter window then need
-// room in the counter and in one of their own, which is kept here.
+// A counter is converted to the limit of each request, so that an edit applies at once. If two limits alternate,
+// the counter refills at the pace of the shorter window but admits up to the larger limit. To prevent this, a limit
+// with a longer window that has been replaced several times is held: it stays on the counter for as long as callers
+// keep sending it. Requests with a shorter window must then pass both that counter and a second counter, which this
+// package keeps.
 //
-// Nothing here is stored or replicated: after a restart or a failover, a dispute must be found again.
+// Nothing here is stored or replicated, so a conflict must be detected again after a restart or failover.
 package limitconflict
 
 import (
@@ -17,42 +18,43 @@ import (
 )
 
 const (
-	// replacementsBeforeHold is how often a limit is replaced before it holds, each time within its window of the time before. A
-	// caller may change its mind: the test vectors replace one limit of a key up to three times.
+	// replacementsBeforeHold is how many times a limit must be replaced, in close succession relative to its
+	// window, before it is held. A few changes are legitimate: the test vectors replace one key's limit up to three
+	// times.
 	replacementsBeforeHold = 8
 
-	initialHold  = 60_000_000_000 // ns that a limit holds after it was last sent, unless its window is shorter
+	initialHold  = 60_000_000_000 // how long a limit is held after it was last sent, in ns; capped at its window
 	stripes      = 64
-	maxPerStripe = 256 // disputes, of about 200 bytes each
+	maxPerStripe = 256 // conflicts per stripe, about 200 bytes each
 )
 
-// Table holds the disputes of a keyspace. The zero value is ready, and safe for concurrent use. Keys are given as
-// hashes that clients cannot know, and times are unix ns.
+// Table tracks the limit conflicts of a keyspace. The zero value is ready, and safe for concurrent use. Keys are
+// passed as hashes that clients cannot predict, and times are unix ns.
 type Table struct {
-	until   atomic.Int64 // the end of the last hold
+	until   atomic.Int64 // when the last hold in any stripe expires
 	stripes [stripes]stripe
 }
 
 type stripe struct {
-	until     atomic.Int64 // the end of the last hold, so that the keys of other stripes need no lock
+	until     atomic.Int64 // when this stripe's last hold expires; after that, Sent skips the lock
 	mu        sync.Mutex
 	conflicts map[conflictKey]conflict
 }
 
-// conflictKey is a key and the longer of its limits.
+// conflictKey identifies a conflict by the key's hash and the limit with the longer window.
 type conflictKey struct {
 	key    uint64
 	longer limit.Params
 }
 
 type conflict struct {
-	replaced int         // times, up to patience
-	hold     int64       // ns; it doubles each time that it was too short for a rare caller
+	replaced int         // how often the longer limit was replaced, up to replacementsBeforeHold
+	hold     int64       // hold duration in ns; doubles whenever it proves too short for an infrequent caller
 	seen     int64       // when the longer limit was last sent or replaced
-	shorter  limit.Value // the counter of the requests that it holds against
+	shorter  limit.Value // second counter, for the requests with a shorter window
 }
 
-// Window returns the time in which a limit of a bucket or a window refills, ns.
+// Window returns how long a bucket or window limit takes to refill completely, in ns.
 func Window(k limit.Kind, p limit.Params) int64 {
 	if k <= limit.KindLeak {
 		return limit.BucketLimitOf(p).FillNs()
@@ -60,10 +62,10 @@ func Window(k limit.Kind, p limit.Params) int64 {
 	return view.Period(p)
 }
 
-// Holding reports whether any limit may hold.
+// Holding reports whether any limit may be held at now.
 func (t *Table) Holding(now int64) bool { return t.until.Load() > now }
 
-// Sent notes a request under a limit. If that holds, it goes on holding.
+// Sent records a request with limit p. If p is held for the key, the hold is extended.
 func (t *Table) Sent(key uint64, p limit.Params, now int64) {
 	s := &t.stripes[key%stripes]
 	if s.until.Load() <= now {
@@ -76,8 +78,9 @@ func (t *Table) Sent(key uint64, p limit.Params, now int64) {
 	}
 }
 
-// Shorten is asked before a request with a shorter window converts a counter that has the limit longer. It reports
-// whether that limit holds instead, and whether it has been replaced before. Unless look is set, the request counts.
+// Shorten is called before a request with a shorter window replaces a counter's limit, longer. holds reports that
+// longer is held and must stay. again reports that longer has been replaced before. If peek is set, the replacement
+// is not recorded.
 func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, peek bool, now int64) (holds, again bool) {
 	s, id, window := &t.stripes[key%stripes], conflictKey{key, longer}, Window(k, longer)
 	s.mu.Lock()
@@ -87,7 +90,8 @@ func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, peek bool
 	if holds || peek {
 		return holds, holds
 	}
-	// A sliding window counts for two periods, and a hold that was as long as the window must not be forgotten.
+	// Remember a conflict for two windows: a sliding window counts usage for two periods, and the conflict must
+	// survive a hold that lasted a whole window.
 	again = found && (now-c.seen)/2 < window
 	if !again {
 		c = conflict{}
@@ -103,8 +107,8 @@ func (t *Table) Shorten(key uint64, k limit.Kind, longer limit.Params, peek bool
 	return false, again
 }
 
-// Decide decides a request that longer holds against, on the counter of such requests. A log is counted as a sliding
-// window, which needs no memory for each request.
+// Decide decides a request with a shorter window on the conflict's second counter, while the limit longer is held.
+// A sliding log is approximated by a sliding window, which needs no memory per request.
 func (t *Table) Decide(key uint64, longer limit.Params, q limit.Request, now int64) limit.Result {
 	s, id := &t.stripes[key%stripes], conflictKey{key, longer}
 	if q.Kind == limit.KindLog {
@@ -116,14 +120,14 @@ func (t *Table) Decide(key uint64, longer limit.Params, q limit.Request, now int
 	if c.shorter.Kind != q.Kind {
 		c.shorter = limit.Value{}
 	}
-	r, store, _ := q.Decide(&c.shorter, nil, now) // only logs and leases have changes and errors
+	r, store, _ := q.Decide(&c.shorter, nil, now) // only logs and leases use the change argument or return errors
 	if store && found {
 		s.conflicts[id] = c
 	}
 	return r
 }
 
-// Reset forgets all disputes.
+// Reset forgets all conflicts.
 func (t *Table) Reset() {
 	t.until.Store(0)
 	for i := range t.stripes {
@@ -135,7 +139,7 @@ func (t *Table) Reset() {
 	}
 }
 
-// storeConflict stores a dispute as seen now. The stripe is locked.
+// storeConflict stores c, marked as seen at now. The caller must hold s.mu.
 func (t *Table) storeConflict(s *stripe, id conflictKey, c conflict, now int64) {
 	c.seen = max(c.seen, now)
 	s.conflicts[id] = c
@@ -149,7 +153,8 @@ func (t *Table) storeConflict(s *stripe, id conflictKey, c conflict, now int64) 
 	}
 }
 
-// evictIfFull makes room for another dispute. Of a few at random, it drops the one that was seen longest ago.
+// evictIfFull prepares the map for a new conflict. If the stripe is full, it samples four conflicts and evicts the
+// least recently seen.
 func (s *stripe) evictIfFull() {
 	if s.conflicts == nil {
 		s.conflicts = map[conflictKey]conflict{}

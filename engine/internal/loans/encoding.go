@@ -8,19 +8,19 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Format level 7 has these encodings, in unsigned varints:
+// The encodings, introduced in format level 7. Numbers are unsigned varints.
 //
-//	bucket  FullAt, Rem, the number of loans, and the loans by expiry and id
-//	change  its time, FullAt, Rem, and perhaps a loan
-//	loan    the length of the id, the id, Granted, Used, Back, Allowed, Refused, Banned, Expiry, Capacity
+//	bucket  FullAt, Rem, number of loans, loans sorted by expiry and ID
+//	change  time, FullAt, Rem, optional loan
+//	loan    ID length, ID, Granted, Used, Back, Allowed, Refused, Banned, Expiry, Capacity
 
-// change removes the loans that have expired at now, and then stores the rest. It has results only, so that replicas
-// need no arithmetic.
+// change is an update to a Bucket. Applying it removes the loans that have expired at now, and then stores used and
+// loan. It holds final values, so replicas do no arithmetic.
 type change struct {
 	now  int64
-	used limit.Bucket // with the tokens of the expired loans
-	id   []byte       // empty: there is no loan
-	loan Loan         // without its ID
+	used limit.Bucket // new bucket state, already charged for the expired loans
+	id   []byte       // ID of loan; empty if the change has no loan
+	loan Loan         // the loan to store; its ID is in id
 }
 
 func appendLoan[T string | []byte](dst []byte, id T, l *Loan) []byte {
@@ -36,7 +36,7 @@ func (c *change) appendEncoded(dst []byte) []byte {
 	return dst
 }
 
-// Append is that of limit.Object.
+// Append implements limit.Object.
 func (b *Bucket) Append(dst []byte) []byte {
 	dst = fields.Append(dst, b.used.FullAt, b.used.Rem, int64(len(b.loans)))
 	for i := range b.loans {
@@ -66,7 +66,7 @@ func (r *reader) readLoan() (id []byte, l Loan) {
 	return id, l
 }
 
-// decodeChange returns false for no change, and for a damaged one.
+// decodeChange decodes a change. ok is false if data is empty or corrupt.
 func decodeChange(data []byte) (c change, ok bool) {
 	r := reader{fields.Reader{Rest: data}}
 	c.now, c.used = r.Number(limit.MaxTime), r.readBucket()
@@ -82,7 +82,7 @@ func decodeChange(data []byte) (c change, ok bool) {
 
 var errLoans = fmt.Errorf("%w: the loans of a bucket", limit.ErrDamaged)
 
-// Decode is that of limit.Object. It allocates at most 8 bytes for each that it is given.
+// Decode implements limit.Object. It allocates at most 8 bytes per byte of input.
 func (b *Bucket) Decode(data []byte) (rest []byte, err error) {
 	const shortestLoan = 10
 	r := reader{fields.Reader{Rest: data}}
@@ -104,7 +104,7 @@ func (b *Bucket) Decode(data []byte) (rest []byte, err error) {
 	return r.Rest, nil
 }
 
-// Valid is that of limit.Object. Decode and CanChange have checked each loan.
+// Valid implements limit.Object. Decode and CanChange have checked each loan.
 func (b *Bucket) Valid(p limit.Params) error {
 	plain := limit.Value{Kind: limit.KindBucket, Limit: p}
 	plain.SetBucket(b.used)
@@ -118,7 +118,7 @@ func (b *Bucket) Valid(p limit.Params) error {
 	return plain.Valid()
 }
 
-// CanChange is that of limit.Object.
+// CanChange implements limit.Object.
 func (b *Bucket) CanChange(c *limit.Change) error {
 	ch, ok := decodeChange(c.Data)
 	if !ok && len(c.Data) > 0 {

@@ -6,22 +6,24 @@ const (
 	minHorizonMs = 20
 	maxHorizonMs = 1000
 
-	// minCapacity is the lowest limit that lends. Below it, a few loans would hold most of the burst.
+	// minCapacity is the smallest bucket capacity that lends tokens by default. In a smaller bucket, a few loans
+	// would tie up most of the burst.
 	minCapacity = 100
 
-	// tokensPerRenewal is how many tokens should refill for each renewal, so that they stay under 4 % of the rate.
+	// tokensPerRenewal is how many tokens should refill per loan renewal, which keeps renewals under 4% of the
+	// limit's rate.
 	tokensPerRenewal = 25
 )
 
-// HorizonMs is how often the borrowers of a bucket with a capacity of admit are to report, or 0 if it is not worth
-// lending. A shorter horizon leaves fewer tokens idle in loans, and a longer one saves commands. chosen is the horizon
-// of the policy, ns, or 0.
+// HorizonMs returns the interval at which borrowers must report, for a bucket with capacity admit, or 0 if lending
+// is not worthwhile. A shorter horizon leaves fewer tokens idle in loans, and a longer one saves commands.
+// configured is the policy's horizon in ns, or 0 for automatic.
 func (w *View) HorizonMs(admit, configured int64) int64 {
 	fill := limit.BucketLimit{Capacity: admit, Rate: w.limit.Rate}.FillNs() / 1_000_000
-	if configured > 0 { // a bucket that fills between two reports would lose its rate
+	if configured > 0 { // cap it: a bucket that fills up between two reports wastes refill
 		return min(configured/1_000_000, max(fill/2, 1))
 	}
-	if admit < minCapacity || fill < 4*minHorizonMs { // loans do not refill, so they would hold down the rate
+	if admit < minCapacity || fill < 4*minHorizonMs { // lent tokens do not refill, so loans would reduce the effective rate
 		return 0
 	}
 	h := min(fill/10, maxHorizonMs)

@@ -7,27 +7,27 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// ErrFull is the error for one loan more than Max.
+// ErrFull is returned when a key would have more than Max loans.
 var ErrFull = errors.New("the key has 4096 loans, which is the most: use LIMIT, and keep one id for each borrower")
 
-// View is a token bucket at one instant, with or without loans, and what a command has done to it. The stored value
-// stays as it is.
+// View is a working copy of a token bucket, with or without loans, at one instant. It accumulates a command's
+// changes without modifying the stored value.
 type View struct {
 	change
 	limit limit.BucketLimit
-	live  []Loan // as stored
-	lent  int64  // what the loans take from the capacity, with the change
-	fresh bool   // the loan of the change is not among live
+	live  []Loan // the unexpired stored loans, without the pending change
+	lent  int64  // capacity taken up by loans, including the pending change
+	fresh bool   // the loan being changed is new, and so not in live
 	dirty bool
 
-	tiered bool // loans count unscaled
+	tiered bool // the policy has tiers, so loans are not scaled; see unscaled
 }
 
-// Open returns v, which is a token bucket or no value, at now under the limit p. An expired loan counts as used at its
-// expiry, because its borrower may have used it until then and not later.
+// Open returns a View of v at now under limit p. v must be a token bucket or empty. An expired loan's tokens are
+// charged at its expiry time, the latest moment at which the borrower could have used them.
 func Open(v *limit.Value, p limit.Params, now int64) View { return OpenUnder(v, p, 0, now) }
 
-// OpenUnder is Open for a limit that may be one of several tiers. ceiling is that of limit.BucketLimit.Carry.
+// OpenUnder is like Open for a policy that may have tiers. For ceiling, see limit.BucketLimit.Carry.
 func OpenUnder(v *limit.Value, p limit.Params, ceiling, now int64) View {
 	w := View{change: change{now: now, used: v.Bucket()}, limit: limit.BucketLimitOf(p), tiered: ceiling > 0}
 	old := limit.BucketLimitOf(v.Limit)
@@ -54,15 +54,16 @@ func OpenUnder(v *limit.Value, p limit.Params, ceiling, now int64) View {
 // Lent is how much of the capacity is on loan.
 func (w *View) Lent() int64 { return w.lent }
 
-// Loans are those that have not expired, without the change. The first to expire comes first.
+// Loans returns the unexpired stored loans in order of expiry. They do not reflect changes made through w.
 func (w *View) Loans() []Loan { return w.live }
 
-// availableTokens is how many of admit tokens are neither used nor lent.
+// availableTokens returns the tokens that are neither used nor lent, for an effective capacity of admit.
 func (w *View) availableTokens(admit int64) int64 {
 	return w.limit.Look(w.used, w.now).Remaining - (w.limit.Capacity - admit) - w.lent
 }
 
-// Look is limit.BucketLimit.Look for a capacity of admit.
+// Look returns the bucket's state without charging it, like limit.BucketLimit.Look. admit is the effective
+// capacity.
 func (w *View) Look(admit int64) limit.Result {
 	until := latestRefillTime(w.limit, w.used, w.live, w.lent)
 	if len(w.id) > 0 {
@@ -83,13 +84,14 @@ func (w *View) consumeTokens(tokens int64) (forgotten int64) {
 	return r.Forgotten
 }
 
-// waitMs is how long until cost tokens are free if all borrowers stay silent, or −1 if never. Reports only shorten it.
+// waitMs returns the time until cost tokens are available, or -1 for never. It assumes that no borrower reports, so
+// it is an upper bound.
 func (w *View) waitMs(admit, cost int64) int64 {
 	if cost > admit {
 		return -1
 	}
 	used, lent, at := w.used, w.lent, w.now
-	own := len(w.id) > 0 // the loan of the change has not expired yet
+	own := len(w.id) > 0 // true until the loop has simulated the expiry of w.loan
 	for live := w.live; ; {
 		if len(live) > 0 && live[0].ID == string(w.id) {
 			live = live[1:]
@@ -135,15 +137,16 @@ func (w *View) Decide(q *limit.Request) (r limit.Result, store bool) {
 	return r, take > 0 || (w.dirty && q.CostFollows && q.Mode != limit.Peek)
 }
 
-// Refund is limit.BucketLimit.Refund. It never gives back what is on loan.
+// Refund is like limit.BucketLimit.Refund. Tokens that are on loan are never refunded.
 func (w *View) Refund(units int64, of limit.Taken) (r limit.Result, store bool) {
 	was := w.used
 	w.used, _ = w.limit.Refund(w.used, units, of, w.now)
 	return w.Look(w.limit.Capacity), units > 0 && w.used != was
 }
 
-// Report takes a borrower's totals, and returns by how much they have grown. Lower ones are from a late message, and
-// change nothing. It returns false if they are not those of a loan that the key has. id must stay as it is.
+// Report applies a borrower's cumulative totals, and returns their increase since the last report. Totals below the
+// stored ones come from a delayed message and are ignored. ok is false if the totals exceed the tokens granted to
+// id. w retains id, so the caller must not modify it.
 func (w *View) Report(id []byte, t Totals) (more Totals, ok bool) {
 	var l Loan
 	i := findLoan(w.live, id)
@@ -157,12 +160,12 @@ func (w *View) Report(id []byte, t Totals) (more Totals, ok bool) {
 	more = Totals{all.Used - l.Used, all.Back - l.Back, all.Allowed - l.Allowed, all.Refused - l.Refused, all.Banned - l.Banned}
 	capacity := w.limit.Capacity
 	w.consumeTokens(l.scaleToCapacity(more.Used, capacity))
-	if i >= 0 && (l.scaleToCapacity(l.Tokens(), capacity) != l.Tokens() || w.lent == limit.MaxUnits) { // the sum may have saturated
+	if i >= 0 && (l.scaleToCapacity(l.Tokens(), capacity) != l.Tokens() || w.lent == limit.MaxUnits) { // recompute w.lent, which may have saturated
 		w.lent = min(sumLentTokens(w.live[:i], capacity)+sumLentTokens(w.live[i+1:], capacity), limit.MaxUnits)
 	} else {
 		w.lent -= l.Tokens()
 	}
-	// The borrower learns of this limit now, so what it still has counts in full.
+	// The reply tells the borrower the current limit, so its remaining tokens are no longer scaled.
 	l.Totals, l.Capacity = all, capacity
 	if w.tiered {
 		l.Capacity = unscaled
@@ -171,24 +174,26 @@ func (w *View) Report(id []byte, t Totals) (more Totals, ok bool) {
 	return more, true
 }
 
-// Fresh reports whether the key had no loan with the id of Report.
+// Fresh reports whether the ID passed to Report had no loan on this key.
 func (w *View) Fresh() bool { return w.fresh }
 
-// Remembers reports whether the totals of Report are stored, after Renew.
+// Remembers reports whether the totals passed to Report will be stored. Call it after Renew.
 func (w *View) Remembers() bool { return len(w.id) > 0 }
 
-// WriteOff returns the bucket with all loans used now.
+// WriteOff returns the bucket's state after charging all lent tokens as used now.
 func (w *View) WriteOff() limit.Bucket {
 	b, _ := w.limit.Decide(w.used, w.lent, limit.Force, w.now)
 	return b
 }
 
-// Exhausted reports whether the total of the loan would overflow if it had want tokens.
+// Exhausted reports whether topping up the loan to want tokens would push its cumulative total above
+// limit.MaxUnits.
 func (w *View) Exhausted(want, admit int64) bool {
 	return w.loan.Used+w.loan.Back+min(want, admit) > limit.MaxUnits
 }
 
-// Lend tops up the loan of Report to want tokens, as far as they are free, and returns how many it has added.
+// Lend tops up the loan selected by Report to want tokens, as far as tokens are available. It returns the number
+// added.
 func (w *View) Lend(want, admit int64) (granted int64) {
 	granted = max(min(want-w.loan.Tokens(), w.availableTokens(admit)), 0)
 	w.loan.Granted += granted
@@ -196,8 +201,8 @@ func (w *View) Lend(want, admit int64) (granted int64) {
 	return granted
 }
 
-// Renew makes the loan of Report last for at least ttl ns, and returns it. A new one with nothing to remember is not
-// kept, so ids that get no tokens take no memory.
+// Renew extends the loan selected by Report to last at least ttl ns, and returns it. A new, empty loan is not
+// stored, so borrowers that get no tokens use no memory.
 func (w *View) Renew(ttl int64) (Loan, error) {
 	w.loan.Expiry = max(w.loan.Expiry, w.now+ttl)
 	switch {
@@ -214,8 +219,9 @@ func (w *View) Renew(ttl int64) (Loan, error) {
 // Changed reports whether there is anything to store after Renew.
 func (w *View) Changed() bool { return w.dirty }
 
-// Plain returns the bucket if it has no loans, and so needs no object.
+// Plain returns the bucket's state. ok is true if there are no loans, so that it can be stored without a Bucket
+// object.
 func (w *View) Plain() (b limit.Bucket, ok bool) { return w.used, len(w.live) == 0 && len(w.id) == 0 }
 
-// AppendChange appends the Data of the limit.Change that stores the view.
+// AppendChange encodes the view's changes for limit.Change.Data.
 func (w *View) AppendChange(dst []byte) []byte { return w.appendEncoded(dst) }

@@ -1,7 +1,8 @@
-// Package loans is the state and the arithmetic of a token bucket that lends tokens.
+// Package loans implements a token bucket that lends tokens to clients.
 //
 // A lent token counts against the capacity, and begins to refill only when it is reported used or its loan expires.
-// Both are later than its use, so the bucket is never fuller than one that was charged at the instant of each use.
+// Both happen after the token's actual use, so the bucket is never fuller than one that was charged at the instant
+// of each use.
 package loans
 
 import (
@@ -16,38 +17,39 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Bounds of the loans of one key.
+// Limits on the loans of one key.
 const (
-	Max    = 4096 // a change moves up to 80 bytes for each
-	MaxID  = 128  // bytes; the shortest has one
+	Max    = 4096 // maximum number of loans; a change copies up to 80 bytes per loan
+	MaxID  = 128  // maximum ID length in bytes; the minimum is 1
 	MaxTTL = 3600 * 1_000_000_000
 )
 
-// Totals are what a borrower has reported since its id began, each 0 … limit.MaxUnits.
+// Totals are the cumulative counts that a borrower has reported under one loan ID, each from 0 to limit.MaxUnits.
 type Totals struct {
-	Used, Back       int64 // tokens
-	Allowed, Refused int64 // requests; the latter for lack of tokens
-	Banned           int64 // requests that were refused for a ban or a block, which must not lead to the next ban
+	Used, Back       int64 // tokens used, and tokens returned
+	Allowed, Refused int64 // requests allowed, and requests denied for lack of tokens
+	Banned           int64 // requests denied by a ban or block; these must not count towards another ban
 }
 
 // Loan is the account of one borrower.
 type Loan struct {
 	ID      string
-	Granted int64 // since the id began
+	Granted int64 // total tokens lent under this ID
 	Totals
 	Expiry   int64 // unix ns
-	Capacity int64 // of the bucket at the last report, or unscaled
+	Capacity int64 // the bucket's capacity at the last report, or unscaled
 }
 
-// unscaled is the Capacity of a loan under a policy with tiers, whose tokens count in full under every limit.
+// unscaled is the Loan.Capacity under a policy with tiers. The tokens of such a loan are not rescaled when the
+// limit changes.
 const unscaled = 0
 
 // Tokens is how many tokens the borrower may still have.
 func (l *Loan) Tokens() int64 { return l.Granted - l.Used - l.Back }
 
-// scaleToCapacity is what tokens of the loan take from a bucket that has this capacity now. A key keeps its used share when its
-// limit changes, and so must a loan: a moment at a high limit could be hours of debt at a low one, and callers with
-// different limits may share a key.
+// scaleToCapacity converts tokens lent at l.Capacity to the same fraction of capacity, rounding up. A key keeps its
+// used fraction when its limit changes, and a loan must too: otherwise a moment at a high limit could become hours
+// of debt at a low one. Callers with different limits may share a key.
 func (l *Loan) scaleToCapacity(tokens, capacity int64) int64 {
 	switch {
 	case capacity == l.Capacity || l.Capacity == unscaled || tokens == 0:
@@ -60,7 +62,7 @@ func (l *Loan) scaleToCapacity(tokens, capacity int64) int64 {
 	return int64(quo + min(rem, 1))
 }
 
-// sumLentTokens is what loans take from a bucket of that capacity.
+// sumLentTokens returns the outstanding tokens of loans, scaled to the given capacity.
 func sumLentTokens(loans []Loan, capacity int64) (sum int64) {
 	for i := range loans {
 		sum = min(sum+loans[i].scaleToCapacity(loans[i].Tokens(), capacity), limit.MaxUnits)
@@ -72,18 +74,18 @@ func compareByExpiry(a, b Loan) int {
 	return cmp.Or(cmp.Compare(a.Expiry, b.Expiry), strings.Compare(a.ID, b.ID))
 }
 
-// Bucket is the limit.Object of limit.KindLoans.
+// Bucket is a token bucket with its loans. It is the limit.Object for limit.KindLoans.
 type Bucket struct {
 	used     limit.Bucket
-	loans    []Loan // sorted by compare
-	lent     int64  // the sum of their Tokens
+	loans    []Loan // sorted by expiry, then ID
+	lent     int64  // sum of Tokens over all loans
 	idBytes  int
-	capacity int64 // that of all loans; −1: they differ
+	capacity int64 // the Capacity common to all loans; -1 if they differ or there are none
 }
 
 func init() { limit.Register(limit.KindLoans, "bucket", func() limit.Object { return new(Bucket) }) }
 
-// countExpiredLoans returns how many loans have expired at now. They are the first.
+// countExpiredLoans returns the number of loans that have expired at now. They are at the front of b.loans.
 func (b *Bucket) countExpiredLoans(now int64) (n int) {
 	for n < len(b.loans) && b.loans[n].Expiry <= now {
 		n++
@@ -100,12 +102,13 @@ func findLoan(loans []Loan, id []byte) int {
 	return -1
 }
 
-// Until is that of limit.Object.
+// Until implements limit.Object.
 func (b *Bucket) Until(p limit.Params) int64 {
 	return latestRefillTime(limit.BucketLimitOf(p), b.used, b.loans, b.lentTokens(view.Units(p)))
 }
 
-// lentTokens is that of all loans. It walks them only after a change of the limit.
+// lentTokens returns the outstanding tokens of all loans, scaled to capacity. It iterates over the loans only if
+// the limit has changed.
 func (b *Bucket) lentTokens(capacity int64) int64 {
 	if capacity == b.capacity || b.capacity == unscaled {
 		return b.lent
@@ -113,7 +116,7 @@ func (b *Bucket) lentTokens(capacity int64) int64 {
 	return sumLentTokens(b.loans, capacity)
 }
 
-// updateCommonCapacity must follow a change of the loans.
+// updateCommonCapacity recomputes b.capacity. Call it after every change to b.loans.
 func (b *Bucket) updateCommonCapacity() {
 	b.capacity = -1
 	if len(b.loans) > 0 && !slices.ContainsFunc(b.loans, func(l Loan) bool { return l.Capacity != b.loans[0].Capacity }) {
@@ -121,8 +124,9 @@ func (b *Bucket) updateCommonCapacity() {
 	}
 }
 
-// latestRefillTime is when all loans have expired and the bucket is full, at the latest. Every decision asks, so it is the bound
-// that needs no walk: as if all tokens were used when the last loan expires.
+// latestRefillTime returns an upper bound on when all loans will have expired and the bucket will be full. Every
+// decision calls it, so it avoids iterating over the loans, and assumes that all lent tokens are used when the last
+// loan expires.
 func latestRefillTime(l limit.BucketLimit, used limit.Bucket, loans []Loan, lent int64) int64 {
 	from := used.Expiry()
 	if len(loans) == 0 {
@@ -130,10 +134,10 @@ func latestRefillTime(l limit.BucketLimit, used limit.Bucket, loans []Loan, lent
 	}
 	from = max(from, loans[len(loans)-1].Expiry)
 	refill, _ := l.Decide(limit.Bucket{}, min(lent, limit.MaxUnits), limit.Force, 0)
-	return from + min(refill.Expiry(), math.MaxInt64-1-from) // the last instant means never
+	return from + min(refill.Expiry(), math.MaxInt64-1-from) // stay below MaxInt64, which means never
 }
 
-// Look is that of limit.Value.
+// Look implements limit.Value.Look for a bucket with loans.
 func (b *Bucket) Look(p limit.Params, now int64) limit.Result {
 	v := Open(&limit.Value{Kind: limit.KindLoans, Limit: p, Object: b}, p, now)
 	return v.Look(view.Units(p))
@@ -141,13 +145,14 @@ func (b *Bucket) Look(p limit.Params, now int64) limit.Result {
 
 const loanBytes = int(unsafe.Sizeof(Loan{}))
 
-// Bytes is that of limit.Object.
+// Bytes implements limit.Object.
 func (b *Bucket) Bytes() int { return int(unsafe.Sizeof(*b)) + cap(b.loans)*loanBytes + b.idBytes }
 
-// nextSliceCapacity is the room after n. It begins with one, which most keys have.
+// nextSliceCapacity returns the new capacity for a full slice of n loans. It starts at 1, because most keys have a
+// single loan.
 func nextSliceCapacity(n int) int { return min(n+n/2+1, Max) }
 
-// GrowBy is that of limit.Object.
+// GrowBy implements limit.Object.
 func (b *Bucket) GrowBy(c *limit.Change) int {
 	ch, _ := decodeChange(c.Data)
 	switch n := len(b.loans); {
@@ -159,7 +164,7 @@ func (b *Bucket) GrowBy(c *limit.Change) int {
 	return len(ch.id)
 }
 
-// Change is that of limit.Object. Its result is for leases alone.
+// Change implements limit.Object. It returns 0, because the result counts only expired leases.
 func (b *Bucket) Change(c *limit.Change) int {
 	ch, ok := decodeChange(c.Data)
 	if !ok {
@@ -201,10 +206,10 @@ func (b *Bucket) insertLoan(l Loan) {
 	b.idBytes += len(l.ID)
 }
 
-// reallocLoans allocates exactly, because GrowBy must know the result.
+// reallocLoans gives b.loans exactly the given capacity, so that GrowBy can predict the memory use.
 func (b *Bucket) reallocLoans(capacity int) { b.loans = append(make([]Loan, 0, capacity), b.loans...) }
 
-// CopyTo is that of limit.Object.
+// CopyTo implements limit.Object.
 func (b *Bucket) CopyTo(dst limit.Object) {
 	to := dst.(*Bucket)
 	buf := to.loans[:0]
@@ -215,11 +220,11 @@ func (b *Bucket) CopyTo(dst limit.Object) {
 	to.loans = append(buf, b.loans...)
 }
 
-// Shift moves the bucket and the ends of its loans to another clock.
+// Shift converts the bucket's state and the loans' expiry times to another clock.
 func (b *Bucket) Shift(bucket func(limit.Bucket) limit.Bucket, at func(int64) int64) {
 	b.used = bucket(b.used)
 	for i := range b.loans {
 		b.loans[i].Expiry = at(b.loans[i].Expiry)
 	}
-	slices.SortFunc(b.loans, compareByExpiry) // ends before 1970 have become equal
+	slices.SortFunc(b.loans, compareByExpiry) // expiry times before 1970 are now equal, which can change the order
 }

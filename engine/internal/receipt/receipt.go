@@ -1,7 +1,8 @@
-// Package receipt is the stored form of what a request with an ID leaves behind.
+// Package receipt encodes receipts: the records of requests with an ID, which make retries idempotent and allow
+// settlement.
 //
-// A receipt is a record of its own in a hidden database, so its cost depends neither on the length of key and ID nor on
-// how many receipts a key has.
+// Each receipt is a separate record in a hidden database, so its cost depends neither on the length of the key and
+// ID nor on how many receipts a key has.
 package receipt
 
 import (
@@ -13,14 +14,15 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// Name is the stored key of a receipt: the slot of the caller's key (2 bytes, big endian), and 14 bytes of the SHA-256
-// of key and ID. Callers choose both, so the hash must resist collisions. The last byte only belongs to Network.
+// Name is the stored key of a receipt: the slot of the caller's key (2 bytes, big endian), and 14 bytes of the
+// SHA-256 of key and ID. Callers choose both, so the hash must resist collisions. The extra last byte is used only
+// by Name.Network.
 type Name [KeyBytes + 1]byte
 
 // KeyBytes is the length of a Key.
 const KeyBytes = 16
 
-// NameOf returns the name for an ID under a key.
+// NameOf returns the name of the receipt for request ID id on key.
 func NameOf(key, id []byte) (n Name) {
 	var buf [256]byte
 	text := binary.BigEndian.AppendUint16(buf[:0], uint16(len(key)))
@@ -30,23 +32,24 @@ func NameOf(key, id []byte) (n Name) {
 	return n
 }
 
-// MemoOf returns a name in the slot of key that no request has.
+// MemoOf is like NameOf for an internal record. The name is in key's hash slot, but no request ID maps to it.
 func MemoOf(key, id []byte) Name {
 	n := NameOf(key, id)
 	n[KeyBytes-1] ^= 1
 	return n
 }
 
-// Key is the key of the receipt.
+// Key returns the key under which the receipt is stored.
 func (n *Name) Key() []byte { return n[:KeyBytes] }
 
-// Network is the key of a string, for a receipt that is Elsewhere: the part of the counter's key that the caller's lacks.
+// Network returns the key of the companion record of a receipt with the Elsewhere flag. That record holds the
+// network part of the counter's key, which the caller's key lacks.
 func (n *Name) Network() []byte { return n[:] }
 
-// Floor is the key of the reset mark for all counters of the slot.
+// Floor returns the key of the reset marker that applies to all counters in the receipt's hash slot.
 func (n *Name) Floor() []byte { return n[:2] }
 
-// Slot returns the slot of a Key, a Network or a Floor.
+// Slot returns the hash slot of a key returned by Name.Key, Name.Network or Name.Floor.
 func Slot(key []byte) uint16 {
 	if len(key) < 2 {
 		return 0
@@ -54,40 +57,43 @@ func Slot(key []byte) uint16 {
 	return binary.BigEndian.Uint16(key) % slot.Count
 }
 
-// Flags of a receipt. The numbers are stored.
+// Flags is the set of a receipt's flags. The values are persisted.
 type Flags uint8
 
-// The flags. Programs of format level 10 ignore the last two, and take a cancel for a request that was settled at 0.
-// So neither needs a higher level. There is no room for more.
+// Receipt flags. Releases at format level 10 ignore Cancelled and Unbilled, and treat a cancellation as a request
+// settled at cost 0, so neither flag needs a higher level. The encoding has no bits left for more flags.
 const (
-	Settled   Flags = 1 << iota // Cost is the final one
-	Waived                      // all of Cost was granted although less was taken, as in SHADOW
-	Exempt                      // by an override; also Waived
-	Elsewhere                   // the counter is not the caller's key
-	Cancelled                   // before its request had arrived; also Settled
-	Unbilled                    // of a calendar quota or a cancel: the policy is not billed
+	Settled   Flags = 1 << iota // Cost is the final cost
+	Waived                      // the full Cost was allowed although less was charged, as in shadow mode
+	Exempt                      // an override exempted the request; implies Waived
+	Elsewhere                   // the request was charged to a counter other than the caller's key
+	Cancelled                   // the ID was cancelled before its request arrived; implies Settled
+	Unbilled                    // the policy is not billed; only for calendar quotas and cancellations
 )
 
 // Receipt is the record of an allowed request.
 type Receipt struct {
-	At    int64 // when it was allowed, or once it is Settled when that was, unix ns
+	At    int64 // when the request was allowed or, if Settled, when it was settled; unix ns
 	Until int64 // when the receipt expires, unix ns
 
-	// The counter's algorithm and limit at that time. They outlast the counter and its policy.
+	// The counter's algorithm and limit at the time of the request. They remain available after the counter or its
+	// policy is gone.
 	Kind  limit.Kind
 	Limit limit.Params
 
-	Cost    int64 // what was requested
-	Taken   int64 // units that the counter was charged; of a leaky bucket, Cost or 0
-	DelayMs int64 // of a leaky bucket
+	Cost    int64 // units requested
+	Taken   int64 // units charged to the counter; for a leaky bucket, Cost or 0
+	DelayMs int64 // leaky buckets only
 
-	// Seq orders the request after resets of the counter at the same At: see Stamp. At most MaxSeq.
+	// Seq is a tie-breaker that orders the request after counter resets with the same timestamp; see Stamp. It is
+	// at most MaxSeq.
 	Seq int64
 
 	Flags Flags
 }
 
-// Cancel returns the record of a cancel for an unknown ID. Its limit means nothing, but a receipt must have one.
+// Cancel returns the receipt that records the cancellation of an unknown ID. Its limit is a placeholder, because
+// every receipt must have one.
 func Cancel(at, until int64, billed bool) Receipt {
 	anyLimit := limit.WindowLimit{Limit: 1, Period: limit.MinPeriod}
 	r := Receipt{At: at, Until: until, Kind: limit.KindFixed, Limit: anyLimit.Params(), Flags: Settled | Cancelled}
@@ -97,7 +103,8 @@ func Cancel(at, until int64, billed bool) Receipt {
 	return r
 }
 
-// IsBilled reports whether a bill may depend on the receipt. Those of calendar quotas that 0.4 has stored all may.
+// IsBilled reports whether an invoice may depend on the receipt. This is true of all calendar quota receipts stored
+// by version 0.4.
 func (r *Receipt) IsBilled() bool {
 	return r.Flags&Unbilled == 0 && (r.Kind == limit.KindCalendar || r.Flags&Cancelled != 0)
 }
@@ -105,7 +112,8 @@ func (r *Receipt) IsBilled() bool {
 // MaxSeq is the highest Seq.
 const MaxSeq = 1<<10 - 1
 
-// Stamp is above the mark of every reset of the counter before the request, and not above that of a later one.
+// Stamp orders the request relative to resets of its counter. It is greater than the marker of every earlier reset,
+// and at most the marker of any later reset.
 func (r *Receipt) Stamp() int64 { return r.At + r.Seq }
 
 // Granted is how many units the caller was allowed to use.
@@ -116,7 +124,7 @@ func (r *Receipt) Granted() int64 {
 	return r.Taken
 }
 
-// WindowEnded reports whether the units of the request have left their window at now. A bucket has none.
+// WindowEnded reports whether the request no longer counts in its window at now. It is always false for buckets.
 func (r *Receipt) WindowEnded(now int64) bool {
 	if r.Kind == limit.KindCalendar {
 		return now >= view.End(r.Limit)
@@ -133,15 +141,15 @@ func (r *Receipt) WindowEnded(now int64) bool {
 	return false
 }
 
-// unitBits is how many bits a number of units has. The rest of its word holds other fields.
+// unitBits is the width of a unit count. The remaining bits of the 64-bit word hold other fields.
 const unitBits = 53
 
-// Store makes v the value of the receipt:
+// Store packs the receipt into v:
 //
-//	Ban    Until, because a ban is the word that keeps a value of any kind alive
+//	Ban    Until, because Ban keeps a value of any kind from expiring
 //	W[0]   At
 //	W[1]   Cost, Kind (4 bits), Flags
-//	W[2]   Taken, or of a leaky bucket DelayMs; Seq
+//	W[2]   Taken (DelayMs for a leaky bucket), Seq
 func (r *Receipt) Store(v *limit.Value) {
 	third := r.Taken
 	if r.Kind == limit.KindLeak {

@@ -1,4 +1,5 @@
-// Package savedcount is the record of the counts that a key had in the calendar windows which it has left early.
+// Package savedcount stores a key's usage in calendar windows that an edit moved the key out of before they ended,
+// so that the usage can be restored if the key returns.
 package savedcount
 
 import (
@@ -11,38 +12,41 @@ import (
 )
 
 const (
-	version  = 1 // no digit, so a record is never stored as a number
+	version  = 1 // the first byte; not an ASCII digit, so a record is never stored as an integer
 	secondNs = 1_000_000_000
 
-	// maxCounts has room for the four periods, and for as many billing days or zones.
+	// maxCounts allows one count each for day, week, month and year, and four more for other billing days or zones.
 	maxCounts = 8
 )
 
-// Usage is what a counter held.
+// Usage is the saved state of a counter.
 type Usage struct {
-	Allowance int64 // of its last check
+	Allowance int64 // the allowance at the counter's last check
 	Used      int64
-	Covered   int64 // the part of Used that is no overage
-	Debt      int64 // the overage, unless the key's grants have taken that over
+	Covered   int64 // the part of Used that was within the allowance
+	Debt      int64 // the overage, unless the key's grants account tracks it
 }
 
 // Count is the usage in one window.
 type Count struct {
 	In   grants.Window
-	Next grants.Window // that it was converted to
+	Next grants.Window // the window that the counter was converted to
 	Usage
 }
 
-// appliesToWindow reports whether a key in window w has returned. The billing day or the zone may have changed while it was
-// away. But a count that has already moved to another day or zone must not count there again.
+// appliesToWindow reports whether c applies to a key that is now in window w. w may be c's own window, or the same
+// period with a billing day or zone that changed in the meantime. The second case excludes a count that was already
+// converted to another day or zone, which must not count twice.
 func (c *Count) appliesToWindow(w grants.Window, now int64) bool {
 	return c.In.Matches(w) || (!c.In.HasPeriodOf(c.Next) && c.In.CarriesInto(w, now))
 }
 
-// Counts are those of one key. The stored form is the version, and for each count its four bounds in seconds and its Usage.
+// Counts holds the saved counts of one key. It is encoded as the version, then for each count the bounds of In and
+// Next in seconds, and the Usage.
 type Counts []Count
 
-// Decode appends the counts of a record that have not ended at now, up to any damage.
+// Decode appends to dst the counts in record whose windows have not ended at now. It stops at the first corrupt
+// count.
 func Decode(dst Counts, record []byte, now int64) Counts {
 	const maxUsed = 2 * limit.MaxUnits
 	r := fields.Reader{Rest: record}
@@ -67,7 +71,7 @@ func readWindow(r *fields.Reader) grants.Window {
 	return grants.Window{Start: r.Number(latest) * secondNs, End: r.Number(latest) * secondNs}
 }
 
-// Append appends the stored form.
+// Append appends the encoded counts to dst.
 func (all Counts) Append(dst []byte) []byte {
 	dst = append(dst, version)
 	for _, c := range all {
@@ -85,7 +89,7 @@ func (all Counts) Until() (until int64) {
 	return until
 }
 
-// HighestBeyond returns the highest count of a longer period than that of w, or 0.
+// HighestBeyond returns the highest Used among the counts whose period is longer than w's, or 0.
 func (all Counts) HighestBeyond(w grants.Window) (used int64) {
 	for _, c := range all {
 		if w.IsShorter(c.In) {
@@ -95,7 +99,7 @@ func (all Counts) HighestBeyond(w grants.Window) (used int64) {
 	return used
 }
 
-// Add adds a count. If there are too many, the one that ends first makes room.
+// Add appends c. If there are already maxCounts counts, it drops the one that ends first.
 func (all Counts) Add(c Count) Counts {
 	if len(all) == maxCounts {
 		slices.SortStableFunc(all, func(a, b Count) int { return cmp.Compare(b.In.End, a.In.End) })
@@ -104,7 +108,7 @@ func (all Counts) Add(c Count) Counts {
 	return append(all, c)
 }
 
-// Find returns what a key in window w has used at least.
+// Find returns a lower bound on the key's usage in window w: the maximum of the saved counts that apply to w.
 func (all Counts) Find(w grants.Window, now int64) (u Usage, found bool) {
 	for _, c := range all {
 		if c.appliesToWindow(w, now) {
@@ -115,12 +119,13 @@ func (all Counts) Find(w grants.Window, now int64) (u Usage, found bool) {
 	return u, found
 }
 
-// ContinueIn reports whether a counter in the window from began with all the counts that Find has for w.
+// ContinueIn reports whether every saved count that applies to w was carried over into the counter for window from.
 func (all Counts) ContinueIn(from, w grants.Window, now int64) bool {
 	return !slices.ContainsFunc(all, func(c Count) bool { return c.appliesToWindow(w, now) && !c.Next.Matches(from) })
 }
 
-// HandOver says that the counter in window w now has what Find has returned, so that a refund can lower it again.
+// HandOver records that the counter for window w now includes the usage returned by Find. It drops the saved count
+// for w, so that a refund can lower the usage again.
 func (all Counts) HandOver(w grants.Window, now int64) Counts {
 	for i := range all {
 		if all[i].appliesToWindow(w, now) {
@@ -130,7 +135,7 @@ func (all Counts) HandOver(w grants.Window, now int64) Counts {
 	return slices.DeleteFunc(all, func(c Count) bool { return c.In.Matches(w) })
 }
 
-// Shift moves the windows to another clock.
+// Shift converts the windows' bounds to another clock, using move.
 func (all Counts) Shift(move func(*limit.Params)) {
 	for i := range all {
 		all[i].In.Shift(move)
@@ -138,16 +143,18 @@ func (all Counts) Shift(move func(*limit.Params)) {
 	}
 }
 
-// versionWithEnd begins a record that has an OverrideEnd. Its two times follow, and then a record of version 1.
+// versionWithEnd is the first byte of a record with an OverrideEnd. It is followed by At, Until and a version 1
+// record.
 const versionWithEnd = 2
 
-// OverrideEnd is the end of a temporary override with another calendar. The zero value is none.
+// OverrideEnd records the end of a temporary override that gave the key a different calendar. The zero value means
+// that there is no such override.
 type OverrideEnd struct {
 	At    int64 // the last instant of the override, unix ns
-	Until int64 // when the override's window of that instant ends, unix ns
+	Until int64 // end of the override's calendar window that contains At, unix ns
 }
 
-// Append appends the beginning of a record, which Counts.Append completes.
+// Append appends e as the prefix of a record, unless e is zero. Counts.Append must follow.
 func (e OverrideEnd) Append(dst []byte) []byte {
 	if e == (OverrideEnd{}) {
 		return dst
@@ -155,7 +162,8 @@ func (e OverrideEnd) Append(dst []byte) []byte {
 	return fields.Append(append(dst, versionWithEnd), e.At, e.Until)
 }
 
-// CutOverrideEnd returns the OverrideEnd of a record unless its window is over at now, and the rest for Decode.
+// CutOverrideEnd splits a record into its OverrideEnd and the counts to pass to Decode. end is zero if the record
+// has none, or if end.Until has passed at now.
 func CutOverrideEnd(record []byte, now int64) (end OverrideEnd, counts []byte) {
 	if len(record) == 0 || record[0] != versionWithEnd {
 		return OverrideEnd{}, record

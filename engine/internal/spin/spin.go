@@ -1,8 +1,9 @@
-// Package spin has a mutex for locks that are held for microseconds, by goroutines for which a sleep costs far more.
+// Package spin provides a spinning mutex, for locks that are held for microseconds by goroutines that are expensive
+// to put to sleep.
 //
-// An event loop is locked to its thread, so putting it to sleep and waking it takes two hand-overs between threads, and
-// all its connections wait meanwhile. sync.Mutex gives up after a few microseconds, which is less than a group of
-// decisions or a step of a flush holds a stripe.
+// An event loop is locked to its OS thread, so sleeping and waking takes two thread handoffs, during which all its
+// connections wait. sync.Mutex stops spinning after a few microseconds, but a group of decisions or a flush step
+// holds a stripe for longer.
 package spin
 
 import (
@@ -13,27 +14,29 @@ import (
 
 // Mutex is a lock whose waiters spin for a bounded time before they sleep. The zero value is unlocked.
 //
-// A running goroutine may overtake a sleeper, because the lock would be idle while the sleeper wakes up. But sleepers
-// queue, and the first of them is handed the lock if it has to sleep a second time. So none starves.
+// A running goroutine may overtake a sleeper, because the lock would be idle while the sleeper wakes up. To prevent
+// starvation, sleepers queue, and the lock is handed directly to the first sleeper if it has to sleep a second
+// time.
 type Mutex struct {
 	queue sync.Mutex // held by the first sleeper; the others wait for it
-	gate  sync.Mutex // the first sleeper locks it twice, and Unlock lets it through
+	gate  sync.Mutex // a semaphore: the first sleeper blocks by locking it twice, until Unlock releases it
 	state atomic.Uint32
 }
 
-// States of a Mutex. Only the first sleeper sets the last two, and only Unlock ends them.
+// States of a Mutex. Only the first sleeper sets heldWake and heldHandOff, and only Unlock clears them.
 const (
 	free        uint32 = iota
-	held               // and Unlock has nothing else to do
-	heldWake           // held, and Unlock wakes the first sleeper
-	heldHandOff        // held, and Unlock hands it to the first sleeper
+	held               // locked, with no sleeper to wake
+	heldWake           // locked; Unlock wakes the first sleeper
+	heldHandOff        // locked; Unlock hands the lock directly to the first sleeper
 )
 
-// A waiter polls the lock about every 100 processor cycles. The bounds are counts, because the engine has no clock.
+// A waiter polls the lock about every 100 processor cycles. Spinning is bounded by a number of polls rather than by
+// time, because the engine has no clock.
 const (
-	// maxPolls takes about 100 µs at 2 GHz. A holder that needs longer has probably lost its processor.
+	// maxPolls polls take about 100 µs at 2 GHz. A holder that needs longer has probably been descheduled.
 	maxPolls = 2000
-	// pollsBeforeProcsCheck come before the look at GOMAXPROCS, which takes the scheduler's lock.
+	// pollsBeforeProcsCheck delays the call to runtime.GOMAXPROCS, which takes the scheduler's lock.
 	pollsBeforeProcsCheck = 64
 )
 
@@ -69,11 +72,11 @@ func (m *Mutex) lockSlow() {
 	m.lockOrSleep(heldHandOff)
 }
 
-// spinForLock polls the lock, and reports whether it has taken it. It only reads until the lock is free, because a write would
-// take the cache line from the holder.
+// spinForLock polls the lock, and reports whether it was acquired. It uses test-and-test-and-set, because a write
+// would steal the cache line from the holder.
 func (m *Mutex) spinForLock() (locked bool) {
 	if runtime.NumCPU() == 1 {
-		return false // the holder cannot run meanwhile
+		return false // on one CPU, the holder cannot run while we spin
 	}
 	for poll := range maxPolls {
 		switch m.state.Load() {
@@ -82,7 +85,7 @@ func (m *Mutex) spinForLock() (locked bool) {
 				return true
 			}
 		case heldWake, heldHandOff:
-			return false // somebody has spun in vain for this holder already
+			return false // another waiter has already given up spinning for this holder
 		}
 		if poll == pollsBeforeProcsCheck && runtime.GOMAXPROCS(0) == 1 {
 			return false
@@ -92,7 +95,7 @@ func (m *Mutex) spinForLock() (locked bool) {
 	return false
 }
 
-// busyWait takes about 100 cycles. Each multiplication waits for the last, which leaves most of the core to a sibling
+// busyWait takes about 100 cycles. Each multiplication depends on the previous one, which leaves most of the core to a sibling
 // hyperthread. The PAUSE instruction would too, but takes from 10 to 160 cycles, depending on the processor.
 //
 //go:noinline
@@ -103,8 +106,8 @@ func busyWait(x uint64) uint64 {
 	return x
 }
 
-// lockOrSleep takes the lock if it is free. Otherwise it puts it into a state, awaited or promised, and sleeps until Unlock.
-// It reports whether the caller has the lock.
+// lockOrSleep acquires the lock if it is free. Otherwise it sets the given state, heldWake or heldHandOff, and
+// sleeps until Unlock. It reports whether the caller now holds the lock.
 func (m *Mutex) lockOrSleep(state uint32) (locked bool) {
 	m.gate.Lock()
 	defer m.gate.Unlock()

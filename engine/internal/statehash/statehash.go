@@ -1,6 +1,6 @@
-// Package statehash hashes the state of a keyspace, to notice differences that a fault has caused. It does
-// not protect against an attacker. The hash of a state is the sum over its keys, so their order does not
-// matter. Files hold digests that are made of these functions, so their results must never change.
+// Package statehash hashes the state of a keyspace, to detect accidental divergence. It does not protect against an
+// attacker. The hash of a state is the sum over its keys, so their order does not matter. Digests computed with
+// these functions are persisted, so the results must never change.
 package statehash
 
 import (
@@ -37,7 +37,7 @@ func hashBytes(h uint64, b []byte) uint64 {
 	return hashWord(h, last)
 }
 
-// hashWord multiplies to 128 bits and folds them, so that every bit affects all others.
+// hashWord mixes x into h with a folded 128-bit multiplication, so that every input bit affects every output bit.
 func hashWord(h, x uint64) uint64 {
 	hi, lo := bits.Mul64(h^0x9e3779b97f4a7c15, x^0xd6e8feb86659fd93)
 	return hi ^ lo ^ bits.RotateLeft64(h, 29) + x

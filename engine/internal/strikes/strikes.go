@@ -1,50 +1,49 @@
-// Package strikes counts how often keys were refused within a fixed window, for policies that ban a key after
-// so many refusals. Windows begin at multiples of their period since the unix epoch.
+// Package strikes counts each key's denials in a fixed window, for policies that ban a key after a number of
+// denials. Windows begin at multiples of their period since the unix epoch.
 //
-// Each stripe of a keyspace has one Counts. It is not safe for concurrent use: the caller holds the lock of
-// the stripe. Nothing here reads a clock. Times and periods are in ns, 0 … 2^62−1 and 1 … 2^61. Time must not
-// run backwards, because a finished window may be forgotten.
+// Each stripe of a keyspace has one Counts. It is not safe for concurrent use: the caller holds the stripe's lock.
+// Nothing here reads a clock. Times range from 0 to 2^62−1 ns, and periods from 1 to 2^61 ns. Time must not run
+// backwards, because a finished window may be forgotten.
 //
-// No call gets slower with the number of keys, except one that resizes the table. It moves at most 5,120
-// entries, and that is needed only after as many calls.
+// All calls take amortized constant time. A resize moves at most 5,120 entries.
 package strikes
 
 import "unsafe"
 
-// MaxKeys is how many keys of a stripe may be within a window for all counts to be exact. With more, new keys
-// displace keys with few refusals, so a key that is refused often still reaches its ban.
+// MaxKeys is the number of keys with an open window that a stripe counts exactly. Beyond it, new keys evict keys
+// with few denials, so a key that is denied often still gets banned.
 //
-// They take at most 216 KiB, and 13.5 MiB in 64 stripes.
+// The counts take at most 216 KiB per stripe, or 13.5 MiB for 64 stripes.
 const MaxKeys = 4096
 
-// An Add checks steps entries and forgets those whose window is over. So after maxEntries/steps calls each was
-// checked. An entry is either newer than that, or was within its window then. So if maxEntries are held, more
-// than MaxKeys were within their windows.
+// Each Add checks sweepSteps entries and removes the expired ones, so a full pass takes maxEntries/sweepSteps
+// calls. Every entry was either added during the last pass, or unexpired when that pass checked it. The table can
+// therefore reach maxEntries only if more than MaxKeys keys had open windows.
 const (
 	sweepSteps = 8
 	maxEntries = MaxKeys + MaxKeys/4
 )
 
-const minBuckets = 8 // a power of two, as every number of buckets
+const minBuckets = 8 // the number of buckets is always a power of two
 
-// Counts are the refusals of many keys. The zero value is ready and uses no memory.
+// Counts holds the denial count of each key. The zero value is ready and uses no memory.
 type Counts struct {
-	entries []entry  // without gaps
-	buckets []uint16 // by the low bits of the id: the first entry + 1, or 0
-	hand    int      // entries from here on were checked in this round
+	entries []entry  // densely packed
+	buckets []uint16 // hash chain heads, by the low bits of the ID: entry index + 1, or 0
+	hand    int      // sweep cursor; entries from this index on were checked in this pass
 }
 
 type entry struct {
 	id     uint64
 	period int64
-	end    int64 // of the window
+	end    int64 // end of the window, unix ns
 	n      int64
-	next   uint16 // in the same bucket: entry + 1, or 0
+	next   uint16 // next entry in the hash chain: index + 1, or 0
 }
 
-// Add counts n more refusals of a key, 1 or more, and returns how many there are in the window of now. The id
-// is a hash of the key that clients cannot know. Its low bits differ within a stripe. With another period than
-// before, a key starts again.
+// Add records n denials of a key, where n >= 1, and returns the key's total in the current window. id must be a
+// hash of the key that clients cannot predict, and whose low bits vary within a stripe. The count restarts if
+// period changes.
 func (c *Counts) Add(id uint64, now, period, n int64) int64 {
 	fewest := c.sweepExpired(now)
 	end := now - now%period + period
@@ -63,7 +62,7 @@ func (c *Counts) Add(id uint64, now, period, n int64) int64 {
 	return e.n
 }
 
-// Get returns the number of refusals of a key in the window of now.
+// Get returns the number of denials of a key in the window that contains now.
 func (c *Counts) Get(id uint64, now, period int64) int64 {
 	i := c.find(id)
 	if i < 0 {
@@ -89,18 +88,19 @@ func (c *Counts) Forget(id uint64) {
 // Reset forgets everything and frees the memory.
 func (c *Counts) Reset() { *c = Counts{} }
 
-// Len is how many keys are held, even if their window is over and no Add has checked them yet.
+// Len returns the number of entries, including expired ones that have not been swept yet.
 func (c *Counts) Len() int { return len(c.entries) }
 
-// Bytes is the memory of c besides its own size.
+// Bytes returns the heap memory that c uses, excluding the struct itself.
 func (c *Counts) Bytes() int {
 	return cap(c.entries)*int(unsafe.Sizeof(entry{})) + cap(c.buckets)*2
 }
 
-// sweepExpired checks a few entries and removes those whose window is over. If there is none, it returns the one
-// with the fewest refusals among them.
+// sweepExpired checks a few entries and removes the expired ones. If none had expired, it returns the index of the
+// checked entry with the fewest denials, as a candidate for eviction.
 //
-// The hand moves down, because drop fills a gap with the last entry, which was already checked in this round.
+// The cursor moves downwards, because removeEntry fills the hole with the last entry, which this pass has already
+// checked.
 func (c *Counts) sweepExpired(now int64) (fewest int) {
 	fewest = -1
 	for range min(sweepSteps, len(c.entries)) {
@@ -111,12 +111,12 @@ func (c *Counts) sweepExpired(now int64) (fewest int) {
 		e := &c.entries[c.hand]
 		if e.end <= now {
 			c.removeEntry(c.hand)
-			fewest = -1 // it may have moved
+			fewest = -1 // the removal may have moved the candidate
 		} else if fewest < 0 || e.n < c.entries[fewest].n {
 			fewest = c.hand
 		}
 	}
-	// Far below half, so that a table does not shrink and grow in turn.
+	// Shrink only when far below half full, so that the table does not alternate between shrinking and growing.
 	if n := len(c.buckets); n > minBuckets && len(c.entries) < n/16 {
 		c.resize(n / 2)
 	}

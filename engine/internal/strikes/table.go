@@ -1,6 +1,6 @@
 package strikes
 
-// This is our own hash table, because a map never becomes smaller and does not tell its size.
+// Counts uses its own hash table, because a Go map never shrinks and does not report its memory use.
 
 // chainHead returns the start of the chain for an id.
 func (c *Counts) chainHead(id uint64) *uint16 { return &c.buckets[id&uint64(len(c.buckets)-1)] }
@@ -17,7 +17,8 @@ func (c *Counts) find(id uint64) int {
 	return i
 }
 
-// insert adds an empty entry for an id that has none. There must be fewer than maxEntries.
+// insert adds an empty entry for a new id, and returns its index. The table must have fewer than maxEntries
+// entries.
 func (c *Counts) insert(id uint64) int {
 	if len(c.entries) == cap(c.entries) {
 		c.resize(max(minBuckets, 2*len(c.buckets)))
@@ -46,7 +47,7 @@ func (c *Counts) removeEntry(i int) {
 	c.entries = c.entries[:last]
 }
 
-// findLinkTo returns the link to an entry, which is in its bucket or in the entry before it.
+// findLinkTo returns the link that points to entry i: the chain's head, or the previous entry's next field.
 func (c *Counts) findLinkTo(i int) *uint16 {
 	l := c.chainHead(c.entries[i].id)
 	for int(*l) != i+1 {
@@ -55,7 +56,7 @@ func (c *Counts) findLinkTo(i int) *uint16 {
 	return l
 }
 
-// resize builds the table again, with room for as many entries as buckets, but at most maxEntries.
+// resize rebuilds the table with the given number of buckets, and capacity for as many entries, up to maxEntries.
 func (c *Counts) resize(buckets int) {
 	c.entries = append(make([]entry, 0, min(buckets, maxEntries)), c.entries...)
 	c.buckets = make([]uint16, buckets)

@@ -2,11 +2,11 @@ package table
 
 import "sync/atomic"
 
-// Budget is the memory that all tables of a keyspace share, in bytes. Several goroutines may use it.
+// Budget accounts for the memory of all tables of a keyspace, in bytes. It is safe for concurrent use.
 type Budget struct {
 	used atomic.Int64
 	max  atomic.Int64
-	base atomic.Int64 // the least that was in use since Rebase
+	base atomic.Int64 // lowest usage since Rebase; if it exceeds max, headroom is measured from here
 }
 
 // NewBudget makes a budget of max bytes; 0 means no limit.
@@ -23,11 +23,12 @@ func (b *Budget) SetMax(max int64) {
 	}
 }
 
-// Rebase makes the steps of Above begin at what is in use, if that is more than the limit. Otherwise a lower
-// limit would leave none of them.
+// Rebase makes Above measure headroom from the current usage, if the usage exceeds the limit. Otherwise, lowering
+// the limit could leave no headroom at all.
 func (b *Budget) Rebase() { b.base.Store(b.used.Load()) }
 
-// shiftHeadroomBase moves the beginning of the steps of Above by n bytes, while more than the limit is in use.
+// shiftHeadroomBase moves the level from which Above measures headroom by n bytes. It does nothing unless usage
+// exceeds the limit.
 func (b *Budget) shiftHeadroomBase(n int64) {
 	for maxBytes := b.max.Load(); maxBytes > 0 && b.used.Load() > maxBytes; {
 		if base := b.base.Load(); b.base.CompareAndSwap(base, max(base, maxBytes)+n) {
@@ -36,17 +37,19 @@ func (b *Budget) shiftHeadroomBase(n int64) {
 	}
 }
 
-// Settle takes back the headroom that Rebase has added, as far as memory was freed since.
+// Settle lowers the level set by Rebase to the current usage, if memory has been freed since.
 func (b *Budget) Settle() {
 	if base, used := b.base.Load(), b.used.Load(); used < base {
 		b.base.CompareAndSwap(base, used)
 	}
 }
 
-// minHeadroomStep is enough for a new table and its first pages in each of 64 stripes, bytes.
+// minHeadroomStep is the minimum size of a headroom step in bytes. It is enough for a new table and its first pages
+// in each of 64 stripes.
 const minHeadroomStep = 512 << 10
 
-// Above returns by how many bytes so many steps exceed the limit. A step is a sixteenth of it.
+// Above converts a number of headroom steps to bytes above the limit. A step is 1/16 of the limit, but at least
+// minHeadroomStep.
 func (b *Budget) Above(steps int64) int64 {
 	maxBytes := b.max.Load()
 	return max(0, b.base.Load()-maxBytes) + steps*max(maxBytes/16, minHeadroomStep)
@@ -87,19 +90,19 @@ func (b *Budget) reserve(n, headroom int64) bool {
 // Force takes n bytes even above the limit, for bookkeeping about existing records.
 func (b *Budget) Force(n int64) { b.used.Add(n) }
 
-// Release returns n bytes.
+// Release returns n bytes to the budget.
 func (b *Budget) Release(n int64) { b.used.Add(-n) }
 
-// memAccount is the share of one table in a budget, so that a table can be closed as a whole. One goroutine at a
-// time uses it, like its table.
+// memAccount tracks one table's use of a Budget, so that closing the table can release all its memory at once. It
+// is not safe for concurrent use.
 type memAccount struct {
 	budget        *Budget
 	bytes         int64
-	shortfall     int64 // how many bytes the budget lacked at its last refusal
-	headroom      int64 // how many bytes above the limit it may take
+	shortfall     int64 // bytes missing at the last failed reservation
+	headroom      int64 // bytes by which reservations may exceed the limit
 	force         bool  // the limit does not apply
-	sparesReserve bool  // Options.SparesReserve
-	closed        bool  // everything was returned, and nothing counts any more
+	sparesReserve bool  // see Options.SparesReserve
+	closed        bool  // all memory was released, and accounting has stopped
 }
 
 // tryReserve reserves n bytes if the budget has them.
@@ -109,7 +112,7 @@ func (a *memAccount) tryReserve(n int) bool {
 		return true
 	}
 	if !a.budget.reserve(int64(n), a.headroom) {
-		// Others may have returned something since.
+		// At least 1, because other tables may have released memory in the meantime.
 		a.shortfall = max(1, int64(n)-a.headroom-(a.budget.Max()-a.budget.Used()))
 		return false
 	}
@@ -119,7 +122,7 @@ func (a *memAccount) tryReserve(n int) bool {
 
 // forceReserve reserves n bytes, even above the limit.
 func (a *memAccount) forceReserve(n int) {
-	if a.closed || n == 0 { // each record without an object asks for 0, and all processors share the budget's cache line
+	if a.closed || n == 0 { // n is 0 for every record without an object; avoid writing the budget's contended cache line
 		return
 	}
 	a.budget.Force(int64(n))
@@ -129,7 +132,7 @@ func (a *memAccount) forceReserve(n int) {
 	a.bytes += int64(n)
 }
 
-// release returns n bytes.
+// release returns n bytes to the budget.
 func (a *memAccount) release(n int) {
 	if a.closed {
 		return

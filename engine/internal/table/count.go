@@ -6,12 +6,13 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Persistent returns how many Redis values have no TTL. Writes maintain the count, because a scan for INFO
-// would hold the stripe's lock against decisions.
+// Persistent returns how many Redis values have no TTL. Writes maintain the count, because a scan for INFO would
+// hold the stripe's lock and block decisions.
 func (t *Table) Persistent() int { return t.persistent }
 
-// adjustPersistentCount is called with -1 before a record's expiry changes or it is freed, and with +1 after it is
-// written. It is small enough to be inlined, so limits pay only for the test of their kind.
+// adjustPersistentCount maintains the count of values without a TTL. Call it with -1 before a record's expiry
+// changes or the record is freed, and with +1 after the record is written. It is inlined, so rate limit records pay
+// only for the kind check.
 func (t *Table) adjustPersistentCount(rec []byte, delta int) {
 	if k := limit.Kind(rec[offKind]); k == limit.KindNumber || k == limit.KindData || k == limit.KindLayers {
 		t.adjustValueCounts(rec, delta)
@@ -34,8 +35,8 @@ func (t *Table) adjustValueCounts(rec []byte, delta int) {
 	}
 }
 
-// CountLive returns how many records expire after now (unix ns). It reads only the pages that may have
-// expired records, and makes their minimum exact, so that the next count need not read them.
+// CountLive returns how many records expire after now (unix ns). It reads only the pages that may have expired
+// records, and recomputes their minExpiry, so that the next count need not read them.
 func (t *Table) CountLive(now int64) (live int) {
 	for i := range t.slab.pages {
 		p := &t.slab.pages[i]
@@ -54,13 +55,13 @@ func (t *Table) CountLive(now int64) (live int) {
 				}
 			}
 		}
-		p.minExpiry = minExpiry // never less than before, so that of the slab stays a lower bound
+		p.minExpiry = minExpiry // this never lowers it, so slab.minExpiry remains a lower bound
 	}
 	t.value = limit.Value{}
 	return live
 }
 
-// NthLive returns the key of record n, from 0, among those that CountLive counts, or nil if there are fewer. It
+// NthLive returns the key of the nth unexpired record, counting from 0, or nil if there are not that many. The key
 // is valid until the next write.
 func (t *Table) NthLive(now int64, n int) []byte {
 	var v limit.Value

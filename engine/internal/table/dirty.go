@@ -4,54 +4,54 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// The changes since the last cut are a list of refs and a list of deleted keys (tombstones). Cut makes both
-// pending and starts new ones. The pending ones are then drained in steps, while writes go on. A drain shows
-// every record as it was at the cut: the first write to a record that is still pending saves a copy (its
-// pre-image) for the drain.
+// The changes since the last checkpoint are tracked in a dirty list of refs and a list of deleted keys
+// (tombstones). Cut starts a checkpoint: it makes both lists pending and starts new ones. The pending lists are
+// then drained in steps, while writes continue. The drain emits every record as it was at the Cut, because the
+// first write to a pending record saves a copy (its pre-image).
 //
-// Two flags of a slot say whether its ref is in the current list and in the pending one. Which flag is which
-// depends on the parity of the cut, so a cut touches no record. The flags belong to the slot and stay when
-// the record goes. So a key that comes and goes is usually listed once. But when a page loses its last
-// record, its flags are lost. A set flag therefore means that the ref is in the list, but a ref may also be
-// there twice or without a flag. A drain skips refs without a flag, and pruning removes them.
+// Two flags in each slot say whether its ref is in the current list and in the pending list. Cut swaps the meanings
+// of the two flags, so it touches no record. The flags stay with the slot when its record is freed, so a key that
+// is repeatedly created and deleted is usually listed once. They are lost, however, when the page is freed. A set
+// flag therefore implies that the ref is in the list, but the list may also hold duplicates and refs without a
+// flag. A drain skips refs without a flag, and pruning removes them.
 //
-// A third flag says that the record was drained or loaded, so somebody outside knows it. Only then does a
+// flagPersisted says that the record was drained or loaded, so a copy exists outside the table. Only then does a
 // deletion need a tombstone.
 const (
-	flagListed    = 1 << 0 // for parity 0; parity 1 is the next bit
+	flagListed    = 1 << 0 // this bit and the next alternate as the current and the pending flag
 	flagPersisted = 1 << 2
-	flagRound     = 1 << 3 // of a slot in the current list; see prune
+	flagRound     = 1 << 3 // parity of the pruning pass; see pruneDirtyList
 	flagFrozen    = 1 << 4 // see snapshot.go
 )
 
-// The current list is pruned when it is longer than twice the number of records plus pruneSlack. Each freed
-// slot then removes pruneSteps refs. Only freeing a slot makes a ref useless, one at a time, and at least
-// half of a list of that length is useless. So it shrinks faster than it can grow, and no call takes long.
+// The dirty list is pruned when it is longer than twice the number of records plus pruneSlack. Each freed slot then
+// triggers a check of pruneSteps refs. Freeing a slot makes at most one ref stale, and at least half of such a long
+// list is stale. The list therefore shrinks faster than it can grow, and no call takes long.
 const (
 	pruneSlack = 64
 	pruneSteps = 4
 )
 
-// dirtyTracker records the changes of a table.
+// dirtyTracker records which keys of a table have changed, for checkpoints.
 type dirtyTracker struct {
 	track   bool
 	acct    *memAccount
-	cur     uint8 // the current parity's flag
-	old     uint8 // the pending parity's flag
+	cur     uint8 // flag bit of the slots in the current list
+	old     uint8 // flag bit of the slots in the pending list
 	refs    refList
-	round   uint8       // value of flagRound for slots that this round has passed, and for new ones; between rounds, for all slots in the list
-	prune   int         // refs at the front of the list that this round must still prune
+	round   uint8       // flagRound value of slots that are new or already pruned in this pass; between passes, of all listed slots
+	prune   int         // number of refs at the front of the list that this pruning pass has yet to check
 	dead    recordQueue // tombstones: keys
 	pending struct {
 		refs  refList
 		dead  recordQueue
 		saved recordQueue // pre-images: keys and values
-		page  uint32      // where the drain continues before it takes the next ref; 0: nowhere
-		slot  int         // … bytes
+		page  uint32      // page that the drain scans before it takes the next ref; 0 if none
+		slot  int         // byte offset in page at which the scan resumes
 
 		patches patches
 	}
-	buf []byte // encodes a pre-image or a tail
+	buf []byte // scratch buffer for encoding a pre-image or a tail patch
 
 	patching bool // see TrackPatches
 	patches  patches
@@ -61,7 +61,8 @@ func (d *dirtyTracker) init(a *memAccount, track bool) {
 	*d = dirtyTracker{acct: a, track: track, cur: flagListed, old: flagListed << 1}
 }
 
-// beforeWrite must be called before any change of a record.
+// beforeWrite must be called before any change to a record. It saves the old value if an open snapshot or a pending
+// checkpoint needs it, and marks the record dirty.
 func (t *Table) beforeWrite(ref Ref, rec []byte) {
 	d := &t.dirty
 	if t.frozen.on && rec[offFlags]&flagFrozen != t.frozen.seen {
@@ -84,10 +85,10 @@ func (t *Table) beforeWrite(ref Ref, rec []byte) {
 	}
 }
 
-// pruneDirtyList takes a few refs from the front of the current list, if that is too long, and puts the useful ones
-// back at its end. A round over the whole list takes many calls. flagRound of a slot says on which side of
-// the round's end its ref is, so that the first of two equal refs is dropped. A free slot loses its flag with
-// its ref.
+// pruneDirtyList incrementally removes stale refs from an overlong dirty list. Each call pops a few refs and pushes
+// the live ones back, so a pass over the whole list takes many calls. flagRound marks the slots whose ref has been
+// pushed during this pass, so that earlier duplicates are dropped. Dropping the ref of a free slot also clears the
+// slot's dirty flag.
 func (t *Table) pruneDirtyList() {
 	d := &t.dirty
 	if d.prune == 0 {
@@ -103,7 +104,7 @@ func (t *Table) pruneDirtyList() {
 		rec, ok := t.slab.slotIfValid(ref)
 		switch {
 		case !ok || rec[offFlags]&d.cur == 0 || rec[offFlags]&flagRound == d.round:
-			// Its page was freed, or the ref is in the list again.
+			// Drop the ref: its page was freed, or it is a duplicate.
 		case kindOf(rec) == limit.None:
 			rec[offFlags] &^= d.cur
 		default:
@@ -126,8 +127,8 @@ func (t *Table) savePreImage(rec []byte) {
 	rec[offFlags] = rec[offFlags]&^d.old | flagPersisted
 }
 
-// beforeFree must be called before a record is freed. With tombstone, somebody who knows the record must hear of
-// it.
+// beforeFree must be called before a record is freed. It saves the value if a snapshot or checkpoint needs it. If
+// tombstone is set and the record was persisted, it also queues a tombstone.
 func (t *Table) beforeFree(rec []byte, tombstone bool) {
 	d := &t.dirty
 	if t.frozen.on && rec[offFlags]&flagFrozen != t.frozen.seen {
@@ -149,8 +150,8 @@ func (t *Table) newRecordFlags(flags uint8) uint8 {
 	return flags&(t.dirty.cur|flagRound) | t.frozen.seen
 }
 
-// Cut makes everything that has changed since the last Cut pending. The drain that follows shows it as it is
-// now. Cut takes the same short time however much there is. The last drain must have ended.
+// Cut starts a checkpoint in constant time. All changes since the last Cut become pending, and DrainSome will emit
+// them with their values as of now. The previous checkpoint must be fully drained.
 func (t *Table) Cut() {
 	d := &t.dirty
 	if d.pendingLen() > 0 {
@@ -163,24 +164,25 @@ func (t *Table) Cut() {
 	d.cur, d.old = d.old, d.cur
 }
 
-// Dirty is the number of changes since the last Cut, roughly that of changed and deleted keys. It is 0 only
-// if there are none. Keys that have come and gone may count, but hardly more of them than there are records.
+// Dirty returns roughly the number of keys changed or deleted since the last Cut. It is 0 only if there are none.
+// Keys that were created and deleted again may be included, but pruning keeps their number to about the number of
+// records.
 func (t *Table) Dirty() int { return t.dirty.refs.n + t.dirty.dead.n }
 
-// Pending is how many visits DrainSome must still make.
+// Pending returns the number of entries that DrainSome has yet to process.
 func (t *Table) Pending() int { return t.dirty.pendingLen() }
 
 func (d *dirtyTracker) pendingLen() int {
 	return d.pending.refs.n + d.pending.dead.n + d.pending.saved.n
 }
 
-// DrainSome visits up to n pending changes and reports whether there are more: first the deleted keys, then
-// the records as they were at the Cut. If a record was written since then, saved gets it, with the value as
-// limit.AppendValue has written it. (Decoding a sliding log of 30 MB only to encode it again would take too
-// long under the caller's lock.) All others go to put, and so do values that could be shared.
+// DrainSome emits up to n pending changes, and reports whether more remain. Deleted keys go to del first, followed
+// by the records as they were at the Cut. A record that was written after the Cut goes to saved, encoded by
+// limit.AppendValue. (Decoding a 30 MB sliding log only to encode it again would hold the caller's lock too long.)
+// Other records go to put, as do pre-images taken with limit.Value.Share.
 //
-// A key may be passed to del and then to one of the others, if it has come back. put and saved get each key
-// at most once. Keys and values are valid only during the call, and the callbacks must not use the table.
+// A key that was deleted and recreated may go to del and then to put or saved. put and saved get each key at most
+// once. Keys and values are valid only during the call, and the callbacks must not use the table.
 func (t *Table) DrainSome(n int, put func(key []byte, v *limit.Value), saved func(key, value []byte), del func(key []byte)) (more bool) {
 	d := &t.dirty
 	p := &d.pending
@@ -219,14 +221,14 @@ func (t *Table) DrainSome(n int, put func(key []byte, v *limit.Value), saved fun
 	return d.pendingLen() > 0
 }
 
-// drainGap is how many slots in a row a drain skips, if they are not pending, before it takes the next ref
-// instead.
+// drainGap is how many consecutive non-pending slots a drain scans before it leaves the page and takes the next ref
+// from the list.
 const drainGap = 8
 
-// nextPendingSlot returns the next pending slot, or nil if the next ref leads to none. From one slot it continues
-// with the following ones of the page. If many records have changed, this reads memory in order, whereas the
-// list is in order of time, and each ref would miss the cache. The refs of those slots come later and lead to
-// nothing. So when the list is empty, nothing is pending.
+// nextPendingSlot returns the next pending slot, or nil if the next ref is stale. After each hit it scans the
+// following slots of the same page. If many records have changed, this reads memory sequentially, whereas following
+// the list would miss the cache on every ref. The refs of the scanned slots stay in the list and are skipped later,
+// so an empty list still means that nothing is pending.
 func (t *Table) nextPendingSlot() []byte {
 	d := &t.dirty
 	p := &d.pending

@@ -8,7 +8,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// refList is a queue of refs in chunks, so it grows without copying. All tables share the chunks.
+// refList is a queue of refs in chunks, so it grows without copying. The chunks come from a pool that all tables
+// share.
 type refList struct {
 	n          int
 	head, tail *refChunk
@@ -20,7 +21,7 @@ type refChunk struct {
 	refs      [250]Ref
 }
 
-const refChunkBytes = 1024 // a size of the allocator
+const refChunkBytes = 1024 // the Go allocator's size class for a refChunk
 
 var refChunks = sync.Pool{New: func() any { return new(refChunk) }}
 
@@ -69,7 +70,7 @@ type logChunk struct {
 	next   *logChunk
 	from   int
 	data   []byte
-	shared *limit.Value // the value of the only key in data, where its place is empty
+	shared *limit.Value // if set, data holds a single key, and this is its value
 }
 
 const (
@@ -97,7 +98,7 @@ func (l *recordQueue) push(a *memAccount, key, value []byte) {
 // pushValue adds a key with its current value. It uses buf, and returns it for reuse.
 func (l *recordQueue) pushValue(a *memAccount, key []byte, v *limit.Value, buf []byte) []byte {
 	if shared, ok := v.Share(); ok {
-		c := &logChunk{data: make([]byte, 0, len(key)+2*binary.MaxVarintLen32), shared: new(limit.Value)} // no room for another key
+		c := &logChunk{data: make([]byte, 0, len(key)+2*binary.MaxVarintLen32), shared: new(limit.Value)} // sized so that no second key fits
 		*c.shared = shared
 		l.appendChunk(a, c)
 		l.writeEntry(c, key, nil)
@@ -106,7 +107,7 @@ func (l *recordQueue) pushValue(a *memAccount, key []byte, v *limit.Value, buf [
 	buf = limit.AppendValue(buf[:0], v)
 	l.push(a, key, buf)
 	if cap(buf) > 64<<10 {
-		return nil // it has held a sliding log of up to 30 MB
+		return nil // do not retain a large buffer; a sliding log can take 30 MB
 	}
 	return buf
 }
@@ -129,14 +130,14 @@ func (l *recordQueue) writeEntry(c *logChunk, key, value []byte) {
 	l.n++
 }
 
-// peek returns the oldest entry. It is valid until drop.
+// peek returns the oldest entry. It is valid until dropOldest is called.
 func (l *recordQueue) peek() (key, value []byte) {
 	key, at := l.head.readField(l.head.from)
 	value, _ = l.head.readField(at)
 	return key, value
 }
 
-// visitOldest passes the oldest entry to saved, or to put if its value is shared.
+// visitOldest passes the oldest entry to saved if its value is encoded, or to put if it is a shared limit.Value.
 func (l *recordQueue) visitOldest(put func(key []byte, v *limit.Value), saved func(key, value []byte)) {
 	key, value := l.peek()
 	if v := l.head.shared; v != nil {
@@ -164,7 +165,7 @@ func (l *recordQueue) dropOldest(a *memAccount) {
 	}
 }
 
-// readField returns the bytes at an offset, and where they end.
+// readField returns the length-prefixed bytes at offset at, and the offset after them.
 func (c *logChunk) readField(at int) (b []byte, end int) {
 	n, w := binary.Uvarint(c.data[at:])
 	end = at + w + int(n)

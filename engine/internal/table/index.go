@@ -6,30 +6,30 @@ import (
 	"unsafe"
 )
 
-// The index finds a record by its hash, with extendible hashing. A directory maps the top bits of a 32-bit
-// hash to a segment, which is a small table of lines. An entry is a word: 32 bits of the hash and the 32-bit
-// ref. So moving an entry never touches its record.
+// The index finds a record by its hash, with extendible hashing. A directory maps the top bits of a 32-bit hash to
+// a segment, which is a small table of lines. An entry is a word: 32 bits of the hash and the 32-bit ref. So moving
+// an entry never touches its record.
 //
-// A line is a cache line of 8 entries, filled from the front. An entry is in its home line or, if that was
-// full, in the first line after it that was not. So a search continues only past full lines. The 8 hashes of
-// a line are compared without a branch. A branch for each would be mispredicted about every second time, and
-// the processor could not start the next cache miss meanwhile.
+// A line is a cache line of 8 entries, filled from the front. An entry is in its home line or, if that was full, in
+// the first line after it that was not. So a search continues only past full lines. The 8 hashes of a line are
+// compared without a branch. A branch for each would be mispredicted about every second time, and the processor
+// could not start the next cache miss meanwhile.
 //
-// A segment grows by one block at a time. When it has all its blocks, it splits in two, and they share the
-// blocks. All blocks have the same size, and growth never throws one away. That matters because hashes are
-// evenly distributed, so all segments grow at about the same time. Buffers that had become too small would
-// pile up until the next garbage collection.
+// A segment grows by one block at a time. When it has all its blocks, it splits in two, and the blocks are divided
+// between the halves. All blocks have the same size, and growth never throws one away. That matters because hashes
+// are evenly distributed, so all segments grow at about the same time. With reallocation, the outgrown buffers
+// would pile up until the next garbage collection.
 const (
 	lineWords   = 8
 	blockLines  = 16
 	blockWords  = blockLines * lineWords
 	maxBlocks   = 8
-	blockFull   = 104 // entries in a block, on average, when its segment is full: 81 %
-	blockSparse = 64  // a segment shrinks if one block less would have fewer entries than this in each
+	blockFull   = 104 // average entries per block at which a segment is full: a load factor of 81%
+	blockSparse = 64  // a segment gives up a block if the others would then average fewer entries than this
 	segmentFull = maxBlocks * blockFull
 
-	// mergeBelow is how many entries two neighbours may have together to become one: far fewer than would
-	// split it again.
+	// Two sibling segments are merged if together they have at most mergeBelow entries, which is far below the
+	// split threshold.
 	mergeBelow = 300
 
 	// maxDepth leaves enough of the 32 bits to find the line in a segment.
@@ -41,36 +41,36 @@ type (
 	block     [blockLines]indexLine
 )
 
-// Sizes in memory, rounded as the allocator does, bytes.
+// Memory sizes in bytes, rounded up to the allocator's size classes.
 const (
 	blockBytes   = int(unsafe.Sizeof(block{}))
 	segmentBytes = (int(unsafe.Sizeof(segment{})) + 15) &^ 15
 	pointerBytes = int(unsafe.Sizeof(uintptr(0)))
 )
 
-// segment is the part of the index for all hashes with the same top depth bits. At least one line is never
-// full, where every search ends.
+// segment is the part of the index for all hashes with the same top depth bits. It always has a line that is not
+// full, so every probe terminates.
 type segment struct {
-	lines  uint32 // of all its blocks
-	count  uint32 // entries
+	lines  uint32 // number of lines in all blocks
+	count  uint32 // number of entries
 	blocks [maxBlocks]*block
-	next   *segment // more entries, if a split cannot separate them because their hashes are equal
+	next   *segment // overflow segment, for colliding hashes that a split cannot separate
 	depth  uint8
 }
 
 type index struct {
-	dir      []*segment // 2^(32−shift) of them
+	dir      []*segment // the directory, of length 2^(32−shift)
 	shift    uint8
 	acct     *memAccount
-	segments int // number of different ones in dir
-	deep     int // segments of full depth; at 0 the directory can be halved
+	segments int // number of distinct segments in dir
+	deep     int // number of segments as deep as the directory; at 0 the directory can be halved
 
 	// moved counts the entries that were moved, so that a test can limit the work of a call.
 	moved int
 }
 
-// scratch has the entries of a segment while they are moved. It is too large for the stack of every
-// connection.
+// scratch holds a segment's entries during a rehash. It is pooled, because it would enlarge the stack of every
+// connection's goroutine.
 type scratch [maxBlocks * blockWords]uint64
 
 var scratches = sync.Pool{New: func() any { return new(scratch) }}
@@ -99,8 +99,8 @@ func (x *index) close() {
 
 func packIndexEntry(hash uint32, ref Ref) uint64 { return uint64(hash)<<32 | uint64(ref) }
 
-// homeLine returns the line where the search for a hash begins. All hashes of a segment have the same top bits,
-// so a multiplication first brings the lower ones up.
+// homeLine returns the line where the search for a hash begins. All hashes of a segment have the same top bits, so
+// a multiplication first mixes the low bits into the high bits.
 func (s *segment) homeLine(hash uint32) uint32 {
 	return uint32(uint64(hash*0x9E3779B1) * uint64(s.lines) >> 32)
 }
@@ -114,7 +114,7 @@ func (s *segment) lineAt(l uint32) *indexLine {
 	return &b[l%blockLines]
 }
 
-// nextLine returns the line after l. The last one is followed by the first.
+// nextLine returns the line after l, wrapping around at the end.
 func (s *segment) nextLine(l uint32) uint32 {
 	l++
 	if l == s.lines {
@@ -135,7 +135,7 @@ func (s *segment) numBlocks() int { return int(s.lines / blockLines) }
 
 func (s *segment) isFull() bool { return s.count >= s.lines/blockLines*blockFull }
 
-// isFull reports whether a search continues after this line.
+// isFull reports whether the line has no free entry, in which case a probe continues with the next line.
 func (l *indexLine) isFull() bool { return l[lineWords-1] != 0 }
 
 // shiftInMatch shifts m left, and sets its lowest bit if the top half of x is all ones. That takes two instructions: an
@@ -146,8 +146,7 @@ func shiftInMatch(m, x uint64) uint64 {
 	return m
 }
 
-// matchHash returns a bit for each entry with the hash f. If f is 0, it may also set the bits of empty entries,
-// which are 0.
+// matchHash returns a bitmask of the entries with the given hash. If hash is 0, empty entries match too.
 func (l *indexLine) matchHash(hash uint32) uint32 {
 	inverse := uint64(^hash) << 32 // turns an equal hash into all ones
 	m := shiftInMatch(0, l[7]^inverse)
@@ -181,7 +180,7 @@ func (l *indexLine) removeAt(i int) {
 	l[last] = 0
 }
 
-// add places an entry; there must be room.
+// add inserts an entry. The segment must not be full.
 func (s *segment) add(e uint64) {
 	l := s.homeLine(uint32(e >> 32))
 	for s.lineAt(l).isFull() {
@@ -206,8 +205,9 @@ func (s *segment) find(e uint64) (l uint32, i int, ok bool) {
 	}
 }
 
-// removeAt removes an entry. If its line was full, later lines may have entries that did not fit here. One of
-// them moves into the gap, and its own line is filled in the same way, so that no search ends too early.
+// removeAt removes entry i of line gap, using backward-shift deletion. If the line was full, entries may have
+// overflowed into later lines. One of them is moved back into the hole, and the process repeats for its line, so
+// that no probe ends too early.
 func (s *segment) removeAt(gap uint32, i int) {
 	s.count--
 	wasFull := s.lineAt(gap).isFull()
@@ -227,9 +227,9 @@ func (s *segment) removeAt(gap uint32, i int) {
 	}
 }
 
-// moveEntriesTo moves all entries to the front of buf, which has room for one more, and returns their number. Like fill it has
-// no branch that depends on an entry: growth moves each one about seven times, and such a branch is mispredicted
-// for nearly every line.
+// moveEntriesTo empties the segment into buf, and returns the number of entries. buf needs one spare element. Like
+// insertAll, it avoids branching on each entry: growth moves every entry about seven times, and such a branch is
+// mispredicted for nearly every line.
 func (s *segment) moveEntriesTo(buf []uint64) (n int) {
 	for _, b := range s.blocks[:s.numBlocks()] {
 		for j := range b {
@@ -244,7 +244,8 @@ func (s *segment) moveEntriesTo(buf []uint64) (n int) {
 	return n
 }
 
-// insertAll adds entries to an empty segment. It counts those of each line instead of searching for its end.
+// insertAll inserts entries into an empty segment. It tracks each line's length instead of searching for a free
+// position.
 func (s *segment) insertAll(entries []uint64) {
 	var used [maxBlocks * blockLines]uint8
 	for _, e := range entries {
@@ -258,11 +259,11 @@ func (s *segment) insertAll(entries []uint64) {
 	s.count = uint32(len(entries))
 }
 
-// segmentFor returns the first segment of a hash. next leads to the others.
+// segmentFor returns the segment for a hash. Overflow segments are linked through next.
 func (x *index) segmentFor(hash uint32) *segment { return x.dir[hash>>x.shift] }
 
-// reserveEntry makes room for one more entry with this hash. If the budget is used up, it returns false, and all
-// entries can still be found.
+// reserveEntry makes space for one more entry with this hash. If the budget is used up, it returns false and leaves
+// the index valid.
 func (x *index) reserveEntry(hash uint32) bool {
 	for {
 		s := x.segmentFor(hash)
@@ -285,7 +286,7 @@ func (x *index) reserveEntry(hash uint32) bool {
 	}
 }
 
-// insert adds an entry after reserve.
+// insert adds an entry. reserveEntry must have succeeded first.
 func (x *index) insert(hash uint32, ref Ref) {
 	s := x.segmentFor(hash)
 	for s.isFull() {
@@ -294,7 +295,7 @@ func (x *index) insert(hash uint32, ref Ref) {
 	s.add(packIndexEntry(hash, ref))
 }
 
-// replace points the entry of one record to another.
+// replace repoints an entry from oldRef to newRef.
 func (x *index) replace(hash uint32, oldRef, newRef Ref) {
 	for s := x.segmentFor(hash); s != nil; s = s.next {
 		if l, i, ok := s.find(packIndexEntry(hash, oldRef)); ok {
@@ -305,7 +306,7 @@ func (x *index) replace(hash uint32, oldRef, newRef Ref) {
 	panic("table: a record is not in the index")
 }
 
-// remove removes an entry and shrinks what has become sparse.
+// remove removes an entry, and shrinks or merges segments that have become sparse.
 func (x *index) remove(hash uint32, ref Ref) {
 	before := (*segment)(nil)
 	for s := x.segmentFor(hash); s != nil; before, s = s, s.next {
@@ -366,8 +367,8 @@ func (s *segment) resize(n int) {
 	s.lines = uint32(n) * blockLines
 }
 
-// canSplit reports whether one more bit of the hash would separate the entries, and the directory may grow that
-// far. Uneven hashes, as in a test, must not make the directory explode.
+// canSplit reports whether the next hash bit would separate the entries of s, and the directory may grow to that
+// depth. Growth is bounded so that skewed hashes, as in tests, cannot blow up the directory.
 func (x *index) canSplit(s *segment) bool {
 	if s.depth >= maxDepth || (uint8(32)-x.shift == s.depth && 2*len(x.dir) > 16*x.segments+64) {
 		return false
@@ -376,7 +377,7 @@ func (x *index) canSplit(s *segment) bool {
 	return ones != 0 && ones != int(s.count)
 }
 
-// countWithSplitBit counts the entries that have the bit of the hash by which a split separates them.
+// countWithSplitBit counts the entries in which the hash bit used by the next split is set.
 func (s *segment) countWithSplitBit() (n int) {
 	shift := (63 - s.depth) % 64
 	for i := range s.numBlocks() {
@@ -389,10 +390,11 @@ func (s *segment) countWithSplitBit() (n int) {
 	return n
 }
 
-// blocksFor returns how many blocks n entries and one more need.
+// blocksFor returns the number of blocks needed for n+1 entries.
 func blocksFor(n int) int { return min(n/blockFull+1, maxBlocks) }
 
-// splitSegment separates the full segment of a hash by one more bit.
+// splitSegment splits the full segment for hash in two, by the next hash bit. It returns false if the budget is
+// used up.
 func (x *index) splitSegment(hash uint32) bool {
 	s := x.segmentFor(hash)
 	ones := s.countWithSplitBit()
@@ -413,7 +415,7 @@ func (x *index) splitSegment(hash uint32) bool {
 	defer scratches.Put(buf)
 	n := s.moveEntriesTo(buf[:])
 	x.moved += n
-	zeros := 0 // the entries without the bit come first
+	zeros := 0 // partition buf: entries whose split bit is 0 come first
 	for i, e := range buf[:n] {
 		buf[i], buf[zeros] = buf[zeros], e
 		zeros += int(^e >> (63 - s.depth) & 1)
@@ -438,7 +440,7 @@ func (x *index) splitSegment(hash uint32) bool {
 	return true
 }
 
-// directoryRange returns the directory entries for the hashes that share depth bits with f.
+// directoryRange returns the range of directory entries for all hashes that share their top depth bits with hash.
 func (x *index) directoryRange(hash uint32, depth uint8) (lo, width int) {
 	width = len(x.dir) >> depth
 	return int(hash>>x.shift) &^ (width - 1), width
@@ -454,8 +456,8 @@ func (x *index) doubleDirectory() {
 	x.deep = 0
 }
 
-// addOverflowSegment adds a segment to one that cannot be split. Searches there take longer, but equal hashes allow
-// nothing better.
+// addOverflowSegment chains a new segment to s, which cannot be split. This slows lookups, but is unavoidable with
+// colliding hashes.
 func (x *index) addOverflowSegment(s *segment) bool {
 	if !x.acct.tryReserve(segmentBytes + blockBytes) {
 		return false
@@ -466,8 +468,8 @@ func (x *index) addOverflowSegment(s *segment) bool {
 	return true
 }
 
-// mergeSparseSegments joins the segment of a hash with its neighbour while both are sparse, and halves the directory if no
-// segment needs its last bit.
+// mergeSparseSegments merges the segment for hash with its sibling for as long as both are sparse. It halves the
+// directory when no segment needs the full depth.
 func (x *index) mergeSparseSegments(hash uint32) {
 	for {
 		s := x.segmentFor(hash)

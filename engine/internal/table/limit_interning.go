@@ -7,39 +7,40 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// limitsPerChunk is how many limits are stored together. A table with at most this many searches them one by one,
-// and otherwise uses an index.
+// limitsPerChunk is the number of limits in a chunk. A table with a single chunk searches it linearly, and a larger
+// one uses an index.
 const limitsPerChunk = 16
 
-// chunk has limits. Each chunk has its own list of free places, so no list leads into a chunk that was freed.
+// chunk is a block of interned limits. Each chunk has its own free list, so no free list can point into a freed
+// chunk.
 type chunk struct {
 	params    [limitsPerChunk]limit.Params
-	refCounts [limitsPerChunk]uint32 // number of records with this limit; 0: the place is free
-	nextFree  [limitsPerChunk]uint8  // for a free place: the next one + 1; 0: none
+	refCounts [limitsPerChunk]uint32 // number of records with this limit; 0 if the slot is free
+	nextFree  [limitsPerChunk]uint8  // free list links: next free slot + 1, or 0
 
-	next, prev uint32 // chunks with both free and used places, + 1; 0: the end
-	free       uint8  // a free place + 1; 0: none
-	used       uint8  // places with users
+	next, prev uint32 // links in the list of partly used chunks: chunk number + 1, or 0
+	free       uint8  // head of the free list: slot + 1, or 0
+	used       uint8  // number of slots in use
 }
 
 const chunkBytes = int(unsafe.Sizeof(chunk{}))
 
-// limitInterner stores each different limit of a table once and counts its users. So a record has 4 bytes instead of
-// 24: the number of the chunk times limitsPerChunk, plus the place there. Chunks are freed and their numbers
-// reused. If every key has its own limit, the memory follows the number of keys at the time. After a peak, 12
-// bytes remain for each former chunk until the last limit goes.
+// limitInterner stores each distinct limit of a table once, with a reference count. A record holds a 4-byte limit
+// ID instead of the 24-byte limit. The ID is the chunk number times limitsPerChunk, plus the slot in the chunk.
+// Empty chunks are freed and their numbers reused, so memory follows the current number of keys even if every key
+// has its own limit. After a peak, 12 bytes per freed chunk remain until the last limit is released.
 type limitInterner struct {
-	chunks      []*chunk // nil: freed
+	chunks      []*chunk // freed chunks are nil
 	acct        *memAccount
 	hash        func([]byte) uint64
 	freedChunks []uint32 // numbers of freed chunks
-	index       *index   // of numbers + 1; nil while one chunk is enough
-	partial     uint32   // first chunk with both free and used places, + 1
-	empty       uint32   // a chunk without users + 1, kept so that a limit that comes and goes makes no garbage; 0: none
-	used        int      // numbers with users
-	last        uint32   // the last one that was asked for, because the next one is usually the same; its chunk exists while used > 0
+	index       *index   // maps a limit's hash to its ID + 1; nil while one chunk is enough
+	partial     uint32   // head of the list of partly used chunks: chunk number + 1, or 0
+	empty       uint32   // number + 1 of a spare empty chunk, or 0; avoids garbage when a limit is repeatedly added and removed
+	used        int      // number of limits in use
+	last        uint32   // most recently interned ID, which find tries first; its chunk exists while used > 0
 	buf         [24]byte
-	count       func(n int32) // Options.CountLimits
+	count       func(n int32) // see Options.CountLimits
 }
 
 func (l *limitInterner) at(i uint32) *limit.Params {
@@ -50,7 +51,7 @@ func (l *limitInterner) refCount(i uint32) *uint32 {
 	return &l.chunks[i/limitsPerChunk].refCounts[i%limitsPerChunk]
 }
 
-// intern returns the number of a limit, with one more user. It returns false if the budget is used up.
+// intern returns the ID of p and increments its reference count. It returns false if the budget is used up.
 func (l *limitInterner) intern(p limit.Params) (uint32, bool) {
 	if i, ok := l.find(p); ok {
 		*l.refCount(i)++
@@ -96,7 +97,7 @@ func (l *limitInterner) find(p limit.Params) (uint32, bool) {
 	return 0, false
 }
 
-// addChunk adds an empty chunk, and with the second one the index.
+// addChunk adds an empty chunk. Adding the second chunk also builds the index.
 func (l *limitInterner) addChunk() bool {
 	if !l.acct.tryReserve(chunkBytes) {
 		return false
@@ -120,15 +121,15 @@ func (l *limitInterner) addChunk() bool {
 		l.index = new(index)
 		l.index.init(l.acct)
 		for i := range l.chunks[0].params {
-			// All places are used, or there would be no need to grow. One block has room for all of them,
-			// even if all hashes are equal.
+			// Every slot of the first chunk is in use, or no chunk would be added. No reserveEntry is needed,
+			// because one index block holds them all, even if all hashes collide.
 			l.index.insert(l.hashOf(l.chunks[0].params[i]), Ref(i+1))
 		}
 	}
 	return true
 }
 
-// allocSlot returns the number of a free place. There must be one.
+// allocSlot allocates a free slot and returns its ID. A free slot must exist.
 func (l *limitInterner) allocSlot() uint32 {
 	if l.partial == 0 {
 		l.linkPartialChunk(l.empty)
@@ -149,7 +150,7 @@ func (l *limitInterner) allocSlot() uint32 {
 	return (n-1)*limitsPerChunk + at
 }
 
-// release removes one user of a limit.
+// release decrements the reference count of limit i, and frees the limit at zero.
 func (l *limitInterner) release(i uint32) {
 	users := l.refCount(i)
 	*users--
@@ -176,7 +177,8 @@ func (l *limitInterner) release(i uint32) {
 	}
 }
 
-// releaseEmptyChunk keeps one chunk without users and frees any other.
+// releaseEmptyChunk keeps an empty chunk as the spare, or frees it if there is a spare already. n is the chunk
+// number + 1. When an interner with an index has no limits left, everything is freed.
 func (l *limitInterner) releaseEmptyChunk(n uint32) {
 	switch {
 	case l.used == 0 && l.index != nil:

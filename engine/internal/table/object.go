@@ -5,10 +5,10 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// objectSlot is the memory for one element of the list of objects.
+// objectSlot is the size in bytes of an element of Table.objects.
 const objectSlot = 2 * pointerBytes
 
-// noChange is for values that are stored as they are.
+// noChange is the empty change, passed when a value is stored unmodified.
 var noChange limit.Change
 
 // holdsObject is limit.Kind.HasObject, but faster for the most frequent kinds.
@@ -17,7 +17,8 @@ func holdsObject(k limit.Kind) bool { return k > limit.KindSliding && k.HasObjec
 // objectOf returns the object of a record that holds one.
 func (t *Table) objectOf(rec []byte) limit.Object { return t.objects[uint32(stateWord(rec, 0))] }
 
-// objectBytes is how much memory addObject needs. It is taken first, so that a refusal makes no garbage.
+// objectBytes returns the memory that addObject needs. Callers reserve it first, so that a rejected write allocates
+// nothing.
 func objectBytes(v *limit.Value, c *limit.Change) int {
 	switch {
 	case !holdsObject(v.Kind):
@@ -28,8 +29,8 @@ func objectBytes(v *limit.Value, c *limit.Change) int {
 	return v.Object.Bytes()
 }
 
-// addObject gives the object of a value a number. If the value has none, it does nothing. A new object is
-// made only here, when there is memory for it.
+// addObject stores v's object in t.objects and returns its index. It does nothing for kinds without an object. If
+// v.Object is nil, the object is created from c here, after its memory has been reserved.
 func (t *Table) addObject(v *limit.Value, c *limit.Change) uint32 {
 	if !holdsObject(v.Kind) {
 		return 0
@@ -38,7 +39,7 @@ func (t *Table) addObject(v *limit.Value, c *limit.Change) uint32 {
 		taken := objectBytes(v, c)
 		v.Object = v.Kind.NewObject()
 		v.Object.Change(c)
-		t.acct.release(taken - v.Object.Bytes()) // the estimate was an upper limit
+		t.acct.release(taken - v.Object.Bytes()) // the reservation was an upper bound
 	}
 	if k := len(t.freeObjects); k > 0 {
 		i := t.freeObjects[k-1]
@@ -66,8 +67,8 @@ func (t *Table) dropObject(rec []byte) {
 	t.acct.forceReserve((cap(t.freeObjects) - was) * 4)
 }
 
-// ChangeObject changes the object under a key, of a kind that has one, and stores its limit. It makes the
-// object if there is none. A ban of the key stays. For ref and errors see Put.
+// ChangeObject applies c to the object stored under key, creating the object if necessary, and sets the key's limit
+// to p. kind must be a kind with an object. The key's ban is preserved. For ref and the errors, see Put.
 func (t *Table) ChangeObject(hash uint64, key []byte, ref Ref, kind limit.Kind, p limit.Params, c *limit.Change) error {
 	v := limit.Value{Kind: kind, Limit: p}
 	if ref == NoRef {

@@ -7,24 +7,26 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// patches are the changes of large objects since they were drained or loaded, by the object's number: see
-// codec.ApplyPatch. A dirty record without a patch is drained whole, so dropping a patch is always safe.
+// patches holds the changes to large objects since they were last drained or loaded, by index in Table.objects; see
+// codec.ApplyPatch. A dirty record without a patch is drained in full, so dropping a patch is always safe.
 type patches map[uint32][]byte
 
 const (
-	// patchSlot is about the memory of an element of patches.
+	// patchSlot is the approximate overhead in bytes of an entry in patches.
 	patchSlot = 64
-	// A patch is dropped when it exceeds this fraction of its object's memory. The whole value is then not much
-	// longer.
+	// A patch is dropped when it exceeds 1/patchShare of its object's memory, because writing the whole value then
+	// costs little more.
 	patchShare = 4
-	// No object with less memory is large.
+	// Objects of up to minPatchedBytes are too small to be patched.
 	minPatchedBytes = 1 << 10
 )
 
-// TrackPatches lets DrainSome pass a patch to saved, in place of a large value.
+// TrackPatches enables patches: DrainSome may then pass a patch to its saved callback instead of emitting a whole
+// large value.
 func (t *Table) TrackPatches() { t.dirty.patching = t.dirty.track }
 
-// isPatchable reports whether a drain may show the steps of a record.
+// isPatchable reports whether a drain may emit the record as a list of changes. A codec.Series uses tail patches
+// instead.
 func (t *Table) isPatchable(rec []byte) bool {
 	k := kindOf(rec)
 	return t.dirty.patching && holdsObject(k) && !codec.IsSeries(k) && t.objectOf(rec).Bytes() > minPatchedBytes
@@ -44,7 +46,8 @@ func (p patches) take(a *memAccount, rec []byte) []byte {
 	return patch
 }
 
-// takePendingPatch returns the patch of a pending record, or nil if it must be shown whole.
+// takePendingPatch removes and returns the patch of a pending record. It returns nil if the full value must be
+// emitted.
 func (t *Table) takePendingPatch(rec []byte) []byte {
 	if codec.IsSeries(kindOf(rec)) {
 		return t.takeTailPatch(rec)
@@ -52,7 +55,7 @@ func (t *Table) takePendingPatch(rec []byte) []byte {
 	return t.dirty.pending.patches.take(&t.acct, rec)
 }
 
-// storePatch stores a patch that was taken, unless it is nil or the memory is full.
+// storePatch stores the patch of a record, unless patch is nil or the budget is used up.
 func (t *Table) storePatch(rec, patch []byte) {
 	if patch == nil || !t.acct.budget.Fits(int64(patchSlot+cap(patch)), 0) {
 		return
@@ -64,7 +67,8 @@ func (t *Table) storePatch(rec, patch []byte) {
 	t.dirty.patches[uint32(stateWord(rec, 0))] = patch
 }
 
-// appendDigestGuard appends a guard for the record's value, or returns nil if that is not large.
+// appendDigestGuard appends a guard with the digest of the record's value to patch. It returns nil if the value is
+// too small to have a digest.
 func (t *Table) appendDigestGuard(patch, rec []byte) []byte {
 	var v limit.Value
 	t.readValue(rec, &v)
@@ -74,14 +78,15 @@ func (t *Table) appendDigestGuard(patch, rec []byte) []byte {
 	return nil
 }
 
-// addChangeToPatch must be called before touch and the change of an object.
+// addChangeToPatch appends c to the record's patch, or drops the patch if the value should be written in full. Call
+// it before beforeWrite, and before applying c.
 func (t *Table) addChangeToPatch(rec []byte, p limit.Params, c *limit.Change) {
 	d := &t.dirty
 	patch := d.patches.take(d.acct, rec)
 	if t.loading || c.Whole || !t.isPatchable(rec) || len(patch)+len(c.Data) > t.objectOf(rec).Bytes()/patchShare {
 		return
 	}
-	if rec[offFlags]&d.cur == 0 { // the value is the one that the last drain has shown, or will show
+	if rec[offFlags]&d.cur == 0 { // first change since the last Cut: start a patch based on the checkpointed value
 		patch = t.appendDigestGuard(nil, rec)
 	}
 	if patch != nil {
@@ -89,17 +94,18 @@ func (t *Table) addChangeToPatch(rec []byte, p limit.Params, c *limit.Change) {
 	}
 }
 
-// markDumpInPatch lets replay begin in the middle of a record's patch, with the value that a dump is showing.
+// markDumpInPatch is called when a dump emits a record. It adds a guard to the record's patch, so that replay can
+// start at this point from the dumped value.
 func (t *Table) markDumpInPatch(rec []byte) {
 	if codec.IsSeries(kindOf(rec)) && t.objectOf(rec).Until(limit.Params{}) <= t.now {
-		markSeriesFullyDirty(rec) // the dump leaves it out, but a transaction that began earlier may still extend its life
+		markSeriesFullyDirty(rec) // the dump omits the expired series, but an earlier transaction may still extend its TTL
 	}
 	if patch := t.dirty.patches.take(&t.acct, rec); patch != nil {
 		t.storePatch(rec, t.appendDigestGuard(patch, rec))
 	}
 }
 
-// LoadPatch is Load for a patch. Errors wrap codec.ErrDamaged.
+// LoadPatch is like Load, but applies a patch to the key's value. Errors wrap codec.ErrDamaged.
 func (t *Table) LoadPatch(hash uint64, key, patch []byte) error {
 	var v limit.Value
 	ref, ended := t.Get(hash, key, &v), t.ended
@@ -111,14 +117,15 @@ func (t *Table) LoadPatch(hash uint64, key, patch []byte) error {
 	return err
 }
 
-// The record of a codec.Series says how much of it the next drain must show. That takes the unused half of the word with
-// the object's number, so it needs no memory:
+// offTail is the offset, in the record of a codec.Series, of a uint32 that says how much the next drain must emit.
+// It is the unused half of the word that holds the object's index, so it costs no memory:
 //
-//	0      all of it. Storing an object sets this
-//	1 + n  the head and the last n entries, because a drain or Load has shown the others
+//	0      the whole object; set whenever an object is stored
+//	1 + n  the header and the last n entries; the others were already drained or loaded
 const offTail = headerBytes + 4
 
-// dirtyTailLen returns how many entries of a series have changed. ok is false if all of the record must be shown.
+// dirtyTailLen returns how many trailing entries of a series have changed. ok is false if the whole series must be
+// emitted.
 func dirtyTailLen(rec []byte) (n int, ok bool) {
 	stored := binary.LittleEndian.Uint32(rec[offTail:])
 	return int(stored) - 1, stored > 0
@@ -128,7 +135,8 @@ func setDirtyTailLen(rec []byte, n int) { binary.LittleEndian.PutUint32(rec[offT
 
 func markSeriesFullyDirty(rec []byte) { binary.LittleEndian.PutUint32(rec[offTail:], 0) }
 
-// changeSeries changes the series of a record that was touched.
+// changeSeries applies c to the record's series and updates its dirty tail length. beforeWrite must have been
+// called.
 func (t *Table) changeSeries(rec []byte, c *limit.Change) {
 	n, ok := dirtyTailLen(rec)
 	n = t.objectOf(rec).(codec.Series).ChangeTail(c, max(n, 0))
@@ -137,8 +145,8 @@ func (t *Table) changeSeries(rec []byte, c *limit.Change) {
 	}
 }
 
-// takeTailPatch returns the patch of a series that is being drained, or nil if it must be shown whole. It is valid until
-// the next use of the table.
+// takeTailPatch returns the tail patch of a series that is being drained, or nil if the whole series must be
+// emitted. The patch is valid until the next use of the table.
 func (t *Table) takeTailPatch(rec []byte) []byte {
 	d := &t.dirty
 	n, ok := dirtyTailLen(rec)
@@ -156,7 +164,8 @@ func (t *Table) takeTailPatch(rec []byte) []byte {
 	return tail
 }
 
-// LoadTail is Load for the tail of a series. If the key has none, a later change deletes or replaces it.
+// LoadTail is like Load, but applies a tail patch. It does nothing if the key holds no such series, because a later
+// change will then delete or replace the key.
 func (t *Table) LoadTail(hash uint64, key []byte, tail *limit.Value, oldest int64) {
 	ref := t.Find(hash, key)
 	if ref == NoRef || t.Kind(ref) != tail.Kind {

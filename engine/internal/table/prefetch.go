@@ -2,13 +2,13 @@ package table
 
 import "math/bits"
 
-// Probe is a lookup that is about to happen.
+// Probe describes an upcoming lookup, for Prefetch.
 type Probe struct {
 	Table *Table // may be nil
 	Hash  uint64
 
 	line        *indexLine
-	first, last *byte // of the record's slot, which may span two cache lines
+	first, last *byte // first and last byte of the record's slot, which may span two cache lines
 }
 
 // Prefetch loads the index line, the likely record and the likely limit of each probe into the cache. The

@@ -6,15 +6,15 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A record in its slot, little-endian:
+// The layout of a record in its slot, little-endian:
 //
 //	0  uint16  length of the key
-//	2  uint8   limit.Kind, and layoutBanned; 0: the slot is free
+//	2  uint8   limit.Kind, and the layoutBanned bit; 0 if the slot is free
 //	3  uint8   flags
-//	4  uint32  number of its limit in the table's limits
-//	8  state   1 to 3 words of 8 bytes, by kind; where it is an object, the
-//	           number of that, as a uint32 (for the other half see offTail)
-//	…  ban     one word, with layoutBanned only: until when, unix ns
+//	4  uint32  ID of the record's limit in Table.limits
+//	8  state   1 to 3 words of 8 bytes, depending on the kind; for an object, its
+//	           index in Table.objects as a uint32 (for the other half see offTail)
+//	…  ban     one word, only with layoutBanned: the end of the ban, unix ns
 //	…  key
 const (
 	offKind     = 2
@@ -23,17 +23,18 @@ const (
 	headerBytes = 8
 )
 
-// recordLayout is the byte at offKind. A banned key has one more word, so that all others pay nothing for bans.
-// Decisions in place need not check for a ban, because the byte then differs from their kind.
+// recordLayout is the byte at offKind: the kind plus the layoutBanned bit. Only banned keys have the extra word for
+// the ban. The in-place fast paths need no separate ban check, because a banned record's byte does not equal the
+// kind that they expect.
 type recordLayout uint8
 
 const layoutBanned recordLayout = limit.MaxKind + 1
 
-// kindOverage is the kind of a record whose calendar window has a second word, so that all others pay nothing for that.
-// Package limit keeps the number free.
+// kindOverage is the stored kind of a calendar counter that has a second word for its overage, so that other
+// calendar counters need only one word. Package limit reserves this number.
 const kindOverage limit.Kind = 15
 
-// extraWords is how many words of state a kind has, besides the one that all have.
+// extraWords is the number of state words of each kind, beyond the first.
 var extraWords = [limit.MaxKind + 1]uint8{
 	limit.KindBucket:  1,
 	limit.KindLeak:    1,
@@ -42,11 +43,11 @@ var extraWords = [limit.MaxKind + 1]uint8{
 	limit.KindReceipt: 2,
 	kindOverage:       1,
 	limit.KindNumber:  1,
-	limit.KindData:    1, // unused, but a record that becomes a number, or stops being one, need not move
-	limit.KindLoans:   1, // likewise, for a bucket whose last loan ends while the memory is full
+	limit.KindData:    1, // padding, so that a record can change to or from KindNumber in place
+	limit.KindLoans:   1, // padding, so that a bucket whose last loan ends is converted in place even if memory is full
 }
 
-// layoutForValue returns the shape of a record with v.
+// layoutForValue returns the layout of a record that holds v.
 func layoutForValue(v *limit.Value) recordLayout {
 	s := recordLayout(v.Kind)
 	if v.Kind == limit.KindCalendar && v.W[1] != 0 {
@@ -83,7 +84,7 @@ func setStateWord(rec []byte, i int, w int64) {
 	binary.LittleEndian.PutUint64(rec[headerBytes+8*i:], uint64(w))
 }
 
-// keyOf returns the key, in the memory of the page.
+// keyOf returns the record's key, which aliases the page.
 func keyOf(rec []byte) []byte {
 	at := layoutOfRecord(rec).keyOffset()
 	return rec[at : at+int(binary.LittleEndian.Uint16(rec))]
@@ -120,7 +121,7 @@ func (t *Table) readValue(rec []byte, v *limit.Value) {
 	}
 }
 
-// writeState puts the words of v into a record of its shape that has no object.
+// writeState writes v's state words and ban to rec. rec must have v's layout, and the kind must have no object.
 func writeState(rec []byte, v *limit.Value) {
 	for i := range 1 + extraWords[kindOf(rec)] {
 		setStateWord(rec, int(i), v.W[i])
@@ -128,7 +129,7 @@ func writeState(rec []byte, v *limit.Value) {
 	writeBan(rec, v)
 }
 
-// writeBan puts the ban into a record with the shape of v.
+// writeBan writes v's ban, if any, to rec, which must have v's layout.
 func writeBan(rec []byte, v *limit.Value) {
 	if v.Ban > 0 {
 		setStateWord(rec, 1+int(extraWords[kindOf(rec)]), v.Ban)

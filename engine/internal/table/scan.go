@@ -4,22 +4,22 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Scan shows records in the order of their place in memory. It begins at a cursor: 0, or the result of the
-// previous call. It ends after looking at the given number of slots; done means that it has passed the last
-// one. A record that exists from the first call to the last is always shown. One that comes, goes, or changes
-// its kind meanwhile may be missed or shown twice. Cursors are below 2^32. Keys and values are valid only
-// during the call, and f must not use the table.
+// Scan calls f for records in memory order, starting at cursor, which is 0 or the result of the previous call. It
+// stops after examining the given number of slots, and done reports that the scan is complete. A record that exists
+// throughout the scan is always visited. A record that is created, is deleted or changes its kind meanwhile may be
+// missed or visited twice. Cursors are below 2^32. Keys and values are valid only during the call, and f must not
+// use the table.
 func (t *Table) Scan(cursor uint64, slots int, f func(key []byte, v *limit.Value)) (next uint64, done bool) {
 	return t.scanAndSetFlags(cursor, slots, 0, f)
 }
 
-// Dump is Scan for somebody outside who keeps the records. If one is deleted later, it needs a tombstone,
-// even if no drain has shown it.
+// Dump is like Scan, but marks the records as persisted. Deleting one later then produces a tombstone, even if no
+// drain has emitted it.
 func (t *Table) Dump(cursor uint64, slots int, f func(key []byte, v *limit.Value)) (next uint64, done bool) {
 	return t.scanAndSetFlags(cursor, slots, flagPersisted, f)
 }
 
-// scanAndSetFlags is Scan, and sets flags on each record that it shows.
+// scanAndSetFlags implements Scan and Dump. It sets flags on each record that it visits.
 func (t *Table) scanAndSetFlags(cursor uint64, slots int, flags uint8, f func(key []byte, v *limit.Value)) (next uint64, done bool) {
 	n := max(int(cursor>>refBits), 1)
 	offset := int(cursor&offsetMask) * slotUnit
@@ -30,7 +30,7 @@ func (t *Table) scanAndSetFlags(cursor uint64, slots int, flags uint8, f func(ke
 			t.value = limit.Value{}
 			return uint64(n)<<refBits | uint64(offset/slotUnit), false
 		}
-		slots-- // an empty page costs something too
+		slots-- // count each page as a slot, to bound the work spent on empty pages
 		if p.data == nil {
 			continue
 		}
@@ -56,16 +56,17 @@ func (t *Table) scanAndSetFlags(cursor uint64, slots int, flags uint8, f func(ke
 	return 0, true
 }
 
-// The keys of a table can be read in the order of the low 32 bits of their hashes. Unlike its place in memory, a key's
-// place in that order never changes, and is the same in all tables with one hash function.
+// RangeEnd and KeysIn iterate over keys by the low 32 bits of their hashes. Unlike memory order, hash order never
+// changes, and is the same in all tables that use the same hash function.
 
-// RangeEnd returns the highest hash that KeysIn can read together with first. That is some 800 keys at most.
+// RangeEnd returns the highest hash in the same index segment as first. The range up to it holds at most about 800
+// keys, and can be read by one call to KeysIn.
 func (t *Table) RangeEnd(first uint32) uint32 {
 	return first | ^uint32(0)>>t.index.segmentFor(first).depth
 }
 
-// KeysIn calls f with the keys whose hashes are from first to last, which must not be above RangeEnd(first). They may
-// have expired. f must not keep key or change the table.
+// KeysIn calls f for each key, expired or not, whose hash is in [first, last]. last must not exceed
+// RangeEnd(first). f must not retain key or modify the table.
 func (t *Table) KeysIn(first, last uint32, f func(key []byte)) {
 	for s := t.index.segmentFor(first); s != nil; s = s.next {
 		for l := range s.lines {

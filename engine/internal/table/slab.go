@@ -8,17 +8,17 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Ref is the place of a record: the number of its page (21 bits) and the offset in it, in units of 8 bytes
-// (11 bits). A record never moves while it exists.
+// Ref is the address of a record: the number of its page (21 bits) and the offset in it, in units of 8 bytes (11
+// bits). A record never moves while it exists.
 type Ref uint32
 
-// NoRef is no record. No page has the number 0.
+// NoRef is the null Ref. Page number 0 is never used.
 const NoRef Ref = 0
 
 const (
-	pageBytes  = 16 << 10 // of a page, at most
-	slotUnit   = 8        // slots are multiples of this, bytes
-	refBits    = 11       // of a Ref: the offset
+	pageBytes  = 16 << 10 // maximum page size
+	slotUnit   = 8        // slot sizes are multiples of this many bytes
+	refBits    = 11       // number of offset bits in a Ref
 	offsetMask = 1<<refBits - 1
 	maxPages   = 1 << (32 - refBits)
 
@@ -28,7 +28,7 @@ const (
 	// firstSlots is how many slots the first page of a class should have.
 	firstSlots = 8
 
-	largestSlot = headerBytes + 4*8 + MaxKey // for a sliding window that is banned
+	largestSlot = headerBytes + 4*8 + MaxKey // a banned sliding window with the longest key
 )
 
 // slotSizes are the sizes of slots, bytes, ascending: steps of 8 up to 128, then steps of about an eighth,
@@ -45,7 +45,7 @@ var slotSizes = func() (sizes []int) {
 	return sizes
 }()
 
-// classOf returns the class (index of slotSizes) for the size of a record in units of slotUnit, rounded up.
+// classOf maps a record's size, in slotUnits rounded up, to its size class: an index into slotSizes.
 var classOf = func() (class [largestSlot/slotUnit + 1]uint8) {
 	c := 0
 	for i := range class {
@@ -60,21 +60,22 @@ var classOf = func() (class [largestSlot/slotUnit + 1]uint8) {
 // maxClasses is at least len(slotSizes), so that data for each class can be an array.
 const maxClasses = 48
 
-// page has slots of one size. It is the only object with a pointer for some 400 records.
+// page holds slots of one size. Records contain no pointers, so the garbage collector sees one pointer per roughly
+// 400 records.
 //
-// A free slot has kind 0. Its first two bytes point to the next free slot of the page, like page.free. Its
-// flags are still in use, see dirty.go.
+// A free slot has kind 0, and its first two bytes link to the next free slot, encoded like page.free. Its flags
+// remain meaningful; see dirty.go.
 type page struct {
-	data []byte // nil: the number is unused
+	data []byte // nil if this page number is unused
 
 	// minExpiry is a lower bound for the expiry of the records, unix ns. Every write may lower it. Sweeping or
 	// counting the page makes it exact.
 	minExpiry int64
 
-	next, prev uint32 // pages of the class that have room; 0: the end
+	next, prev uint32 // links in the size class's list of pages with free slots; 0 ends the list
 	used       uint16 // number of slots with a record
-	carved     uint16 // number of slots ever used; the ones after them were never written
-	free       uint16 // offset/8 + 1 of a free slot below carved; 0: none
+	carved     uint16 // high-water mark: slots from this index on have never been used
+	free       uint16 // head of the free list: offset/8 + 1, or 0
 	class      uint8
 }
 
@@ -85,16 +86,16 @@ func (p *page) hasFreeSlot() bool {
 	return p.free != 0 || (int(p.carved)+1)*p.slotSize() <= len(p.data)
 }
 
-// slab has all pages of a table.
+// slab is the slab allocator for a table's records.
 type slab struct {
 	pages     []page // number 0 is not used
-	minExpiry int64  // lower bound of least in all pages
+	minExpiry int64  // lower bound on the minExpiry of all pages
 	acct      *memAccount
 	unused    []uint32
-	partial   [maxClasses]uint32 // for each class, the first page with room
-	count     [maxClasses]uint32 // pages
-	spare     [pageSizes][]byte  // one empty page of each size, so that a single key that comes and goes makes no garbage
-	hand      int                // the page that is swept next
+	partial   [maxClasses]uint32 // for each size class, the first page with a free slot
+	count     [maxClasses]uint32 // number of pages in each size class
+	spare     [pageSizes][]byte  // one empty page of each size; avoids garbage when a key is repeatedly created and deleted
+	hand      int                // page cursor of the expiry sweep
 }
 
 func (s *slab) init(a *memAccount) {
@@ -111,8 +112,8 @@ func (s *slab) slot(ref Ref) []byte {
 	return s.pages[ref>>refBits].data[(ref&offsetMask)*slotUnit:]
 }
 
-// alloc takes a slot of a class, or returns false if the budget is used up. Only the flags of the slot mean
-// anything.
+// alloc allocates a slot of a size class, or returns false if the budget is used up. The slot's contents are
+// undefined, except for its flags.
 func (s *slab) alloc(class uint8) (Ref, bool) {
 	n := s.partial[class]
 	if n == 0 {
@@ -159,7 +160,7 @@ func (s *slab) linkPartialPage(n uint32) {
 	p := &s.pages[n]
 	head := s.partial[p.class]
 	p.next, p.prev = head, 0
-	s.pages[head].prev = n // for page 0, nobody reads it
+	s.pages[head].prev = n // harmless if head is 0, because page 0 is a dummy
 	s.partial[p.class] = n
 }
 
@@ -173,8 +174,8 @@ func (s *slab) unlinkPartialPage(n uint32) {
 	s.pages[p.next].prev = p.prev
 }
 
-// newPage makes a page with room, or returns 0 if the budget is used up. The first pages of a class are
-// small, so that a table with few keys costs little.
+// newPage allocates an empty page and returns its number, or 0 if the budget is used up. The first pages of a class
+// are small, so that a table with few keys costs little.
 func (s *slab) newPage(class uint8) uint32 {
 	shift := 0
 	for shift < pageSizes-1 && 1<<(minPageShift+shift) < firstSlots*slotSizes[class] {
@@ -225,8 +226,8 @@ func (s *slab) releasePage(n uint32) {
 	s.acct.forceReserve((cap(s.unused) - was) * 4)
 }
 
-// freeSparePages frees empty pages, the small ones first, until need bytes are free. If all of them are not
-// enough, it frees none and returns false. For 0 it frees all.
+// freeSparePages frees spare pages, smallest first, until need bytes are released. If all spare pages together are
+// not enough, it frees none and returns false. A need of 0 frees them all.
 func (s *slab) freeSparePages(need int64) bool {
 	have := int64(0)
 	for _, d := range s.spare {
@@ -246,7 +247,7 @@ func (s *slab) freeSparePages(need int64) bool {
 	return true
 }
 
-// lowerMinExpiry records that a record of this page expires at the given time.
+// lowerMinExpiry updates the minExpiry of ref's page and of the slab for a record with the given expiry.
 func (s *slab) lowerMinExpiry(ref Ref, expiry int64) {
 	if p := &s.pages[ref>>refBits]; expiry < p.minExpiry {
 		p.minExpiry = expiry
@@ -254,8 +255,8 @@ func (s *slab) lowerMinExpiry(ref Ref, expiry int64) {
 	}
 }
 
-// slotIfValid returns the slot of a ref that may be out of date, if there is one with that number, whether free or
-// not. The page may have been freed, and its number reused for slots of another size.
+// slotIfValid returns the slot, free or not, for a possibly stale ref. It returns false if ref no longer points to
+// a slot, because its page was freed or reused for another size.
 func (s *slab) slotIfValid(ref Ref) ([]byte, bool) {
 	if int(ref>>refBits) >= len(s.pages) {
 		return nil, false

@@ -6,24 +6,24 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A snapshotState view shows every record as it was when Freeze was called, while writes go on. The first change to
-// a record that the walk has not reached saves a copy, as for a drain. It copies records and not pages,
-// because a thousand random keys are in a thousand pages.
+// snapshotState is a copy-on-write snapshot of the table as of the call to Freeze. The first write to a record that
+// the iteration has not reached saves a copy of the record. Records are copied rather than pages, because writes to
+// a thousand random keys touch a thousand pages.
 //
-// A flag of each slot says whether its record is done: saved, shown, or created since. The meaning of the
-// flag changes with every Freeze, so nothing must be reset. Between two views it is the same for all records.
+// flagFrozen says whether a record is done: saved, emitted, or created after Freeze. Each Freeze inverts the flag's
+// meaning, so the flags never need a reset. Between snapshots, all records have the same flag value.
 type snapshotState struct {
 	on     bool
-	seen   uint8 // value of flagFrozen that means done
-	latest int64 // unix ns; records that had expired by then are not shown
+	seen   uint8 // the flagFrozen value of records that the snapshot no longer needs
+	latest int64 // records that had expired by this time (unix ns) are omitted
 	saved  recordQueue
-	page   int // where the walk continues
-	slot   int // … bytes
+	page   int // page at which the iteration resumes
+	slot   int // byte offset in that page
 	buf    []byte
 }
 
-// Freeze opens a view of the table as it is now, without records that have expired at latest (unix ns). It
-// takes the same short time however much there is. The walk with FrozenSome must end before the next Freeze.
+// Freeze opens a snapshot of the table in constant time. The snapshot omits records that have expired at latest
+// (unix ns). It must be read to the end with FrozenSome before the next Freeze.
 func (t *Table) Freeze(latest int64) {
 	f := &t.frozen
 	if f.on {
@@ -33,7 +33,7 @@ func (t *Table) Freeze(latest int64) {
 	t.watched = true
 }
 
-// saveForSnapshot saves the current value of a record that is about to change or go.
+// saveForSnapshot saves the current value of a record that is about to be modified or deleted.
 func (t *Table) saveForSnapshot(rec []byte) {
 	f := &t.frozen
 	rec[offFlags] = rec[offFlags]&^flagFrozen | f.seen
@@ -45,18 +45,18 @@ func (t *Table) saveForSnapshot(rec []byte) {
 	f.buf = f.saved.pushValue(&t.acct, keyOf(rec), &v, f.buf)
 }
 
-// FrozenSome shows records of the open view. It looks at up to n slots and reports whether there are more. At
-// the end the view is closed. If a record has changed since then, saved gets it, with its value as
-// limit.AppendValue has written it. All others go to put, as in DrainSome. Each record is shown once. Nil for
-// both abandons the view, but the walk must still reach its end. Keys and values are valid only during the
-// call, and the callbacks must not use the table.
+// FrozenSome emits records of the open snapshot, each exactly once. It examines up to n slots, reports whether more
+// remain, and closes the snapshot at the end. As in DrainSome, records that changed after Freeze go to saved,
+// encoded by limit.AppendValue, and the others go to put. To abandon the snapshot, pass nil for both callbacks
+// until the result is false. Keys and values are valid only during the call, and the callbacks must not use the
+// table.
 func (t *Table) FrozenSome(n int, put func(key []byte, v *limit.Value), saved func(key, value []byte)) (more bool) {
 	f := &t.frozen
 	if !f.on {
 		return false
 	}
 	if put == nil {
-		f.latest = math.MaxInt64 // nothing more is saved
+		f.latest = math.MaxInt64 // treat every record as expired, so that no more copies are saved
 	}
 	for ; n > 0; n-- {
 		if f.saved.n > 0 {
@@ -87,7 +87,7 @@ func (t *Table) FrozenSome(n int, put func(key []byte, v *limit.Value), saved fu
 	return true
 }
 
-// nextSnapshotSlot returns the next slot of the walk, whatever it contains, or nil at the end.
+// nextSnapshotSlot returns the next slot of the iteration, free or not, or nil at the end.
 func (t *Table) nextSnapshotSlot() []byte {
 	f := &t.frozen
 	for ; f.page < len(t.slab.pages); f.page, f.slot = f.page+1, 0 {
@@ -95,7 +95,8 @@ func (t *Table) nextSnapshotSlot() []byte {
 		if p.data == nil {
 			continue
 		}
-		// The page may have been freed and reused for another size. Then everything in it is new.
+		// The page may have been freed and reused for another size. All its records are then newer than the
+		// snapshot.
 		size := p.slotSize()
 		at := (f.slot + size - 1) / size * size
 		if at < int(p.carved)*size {
@@ -106,7 +107,7 @@ func (t *Table) nextSnapshotSlot() []byte {
 	return nil
 }
 
-// closeSnapshot ends the view when all records are done.
+// closeSnapshot ends the snapshot after all records have been visited.
 func (t *Table) closeSnapshot() {
 	f := &t.frozen
 	*f = snapshotState{seen: f.seen}

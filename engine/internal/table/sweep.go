@@ -6,16 +6,16 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// staleChecks limits how many pages one SweepPage reads. It reads a page in vain if its records were written
-// again and now expire later than the minimum of the page says.
+// staleChecks is the maximum number of pages that one SweepPage call reads. A page may turn out to have no expired
+// records, because its minExpiry goes stale when writes extend their expiry.
 const staleChecks = 4
 
-// SweepPage frees the expired records of one page, those with Expiry at or before now (unix ns), and returns
-// how many there were. To find the page, it may read a few others in vain, staleChecks in all. If none of
-// them has any, it returns 0, and a later call continues after them. It also returns 0 if no page can have
-// any. That usually takes one comparison, and at worst a look at the minimum of every page.
+// SweepPage frees the records of one page that have expired at now (unix ns), and returns their number. It tries up
+// to staleChecks candidate pages. If none has expired records, it returns 0, and the next call continues after
+// them. It also returns 0 if there is no candidate, which usually takes one comparison, and at worst a check of
+// every page's minExpiry.
 //
-// Drains lose nothing that they need: see forget.
+// For how sweeping interacts with checkpoints, see deleteExpired.
 func (t *Table) SweepPage(now int64) (freed int) {
 	t.now = max(t.now, now)
 	for range staleChecks {
@@ -31,11 +31,11 @@ func (t *Table) SweepPage(now int64) (freed int) {
 	return 0
 }
 
-// recycleAfter is how long a record must have been expired to make recycle read its page, ns. Otherwise each new record
-// would read a page for the one that has just expired.
+// recycleAfter is how long a record must have been expired, in ns, before sweepOverduePage reads its page. Without
+// this delay, every insert would read a whole page to free a single record.
 const recycleAfter = 200_000_000
 
-// sweepOverduePage sweeps one page that SweepPage has not kept up with.
+// sweepOverduePage sweeps one page whose minExpiry is at least recycleAfter in the past, if there is such a page.
 func (t *Table) sweepOverduePage() {
 	if n := t.nextPageToSweep(t.now - recycleAfter); n != 0 {
 		t.freeExpiredInPage(n, t.now, NoRef)
@@ -45,15 +45,15 @@ func (t *Table) sweepOverduePage() {
 // DropSpares frees the empty pages that are kept for new records.
 func (t *Table) DropSpares() { t.slab.freeSparePages(0) }
 
-// reclaimMemory frees memory when the budget is used up, and reports whether it is worth trying again. The record
-// keep stays.
+// reclaimMemory frees expired records, except keep, or spare pages after a reservation has failed. It reports
+// whether a retry is worthwhile.
 //
-// Empty pages are freed only if they are enough. Otherwise the next records would have to allocate them
-// again, after a refusal that could not be avoided.
+// Spare pages are freed only if they cover the shortfall. Otherwise the write would fail anyway, and later writes
+// would have to allocate the pages again.
 func (t *Table) reclaimMemory(keep Ref) bool {
 	short := t.acct.shortfall
 	t.acct.shortfall = 0
-	// Each page once: the page of keep may still have an expired record.
+	// Bound the loop by the number of pages: if keep has expired, its page remains a candidate forever.
 	for range t.slab.pages {
 		n := t.nextPageToSweep(t.now)
 		if n == 0 {
@@ -97,7 +97,7 @@ func (t *Table) freeExpiredInPage(n uint32, now int64, keep Ref) (freed int) {
 	p := &t.slab.pages[n]
 	size, end := p.slotSize(), int(p.carved)*p.slotSize()
 	minExpiry := int64(math.MaxInt64)
-	for at := 0; at < end && p.data != nil; { // a page goes with its last record
+	for at := 0; at < end && p.data != nil; { // the page is freed along with its last record
 		var buf [sweepBatch]Ref
 		expired := buf[:0]
 		for ; at < end && len(expired) < sweepBatch; at += size {
@@ -125,9 +125,9 @@ func (t *Table) freeExpiredInPage(n uint32, now int64, keep Ref) (freed int) {
 // Swept is how many expired records were freed since the table was made.
 func (t *Table) Swept() int64 { return t.swept }
 
-// deleteExpired removes up to sweepBatch expired records. Whoever has the drained records removes expired ones too, so they
-// need no tombstones. There are two exceptions: an older value that was shown may expire later than the last one, and
-// replay keeps an expired large value in memory, in case a patch follows.
+// deleteExpired deletes up to sweepBatch expired records. They normally need no tombstones, because the consumer of
+// checkpoints drops expired records too. There are two exceptions. A dirty record's persisted value may expire
+// later than its current value. And replay keeps an expired large value in memory, in case a patch follows.
 func (t *Table) deleteExpired(expired []Ref) {
 	var probes [sweepBatch]Probe
 	for i, ref := range expired {

@@ -1,19 +1,18 @@
-// Package table is a hash table of limits: one database of one stripe of a keyspace. It is made for many small
-// records:
+// Package table implements the hash table that holds one database of one stripe of a keyspace. It is designed for
+// many small records:
 //
-//   - Records are in slabs: pages of up to 16 KiB with slots of one size, and no pointers. So the garbage
-//     collector looks only at the pages, which are 25,000 for ten million records. A record does not move
-//     while it exists.
-//   - The index is extendible hashing in blocks of 1 KiB. Nothing ever doubles: the longest step of growth
-//     moves some 800 words, and the load is always 65 to 81 %.
-//   - Equal limits are stored once: a record has a number of 4 bytes for its limit.
-//   - If asked to, a table records changes, for drains that show one instant.
+//   - Records live in slabs: pointer-free pages of up to 16 KiB with slots of one size. The garbage collector
+//     sees only the pages, 25,000 for ten million records. A record does not move while it exists.
+//   - The index uses extendible hashing in blocks of 1 KiB. It is never rehashed as a whole: the largest growth
+//     step moves about 800 words, and the load factor stays between 65 and 81%.
+//   - Limits are interned, so a record holds only a 4-byte ID for its limit.
+//   - A table can track changes, for incremental point-in-time checkpoints.
 //
-// A token bucket whose key has 14 bytes takes 40 bytes in a page and 10 to 12 in the index. A value without a
-// fixed size, such as a sliding log, is a limit.Object, and the record has its number.
+// A token bucket with a 14-byte key takes 40 bytes in a page and 10 to 12 in the index. A variable-size value, such
+// as a sliding log, is a limit.Object that the record refers to by index.
 //
-// A Table is not safe for concurrent use, not even for reading: the caller holds a lock. Only the Budget is
-// shared. Nothing here reads a clock. Only SweepPage and CountLive care whether a record has expired.
+// A Table is not safe for concurrent use, not even for reading: the caller holds a lock. Only the Budget is shared.
+// Nothing here reads a clock, and lookups return expired records too.
 package table
 
 import (
@@ -27,7 +26,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// MaxKey is the longest key, bytes; the shortest has one.
+// MaxKey is the maximum key length in bytes. The minimum is 1.
 const MaxKey = 4096
 
 // Errors of Put, ChangeObject and Load.
@@ -45,29 +44,31 @@ type Options struct {
 	Budget *Budget
 	// Track records changes, for Cut and DrainSome.
 	Track bool
-	// Hash makes the hashes that are passed to the methods. The table uses the low 32 bits. If keys are
-	// distributed over several tables, use the top bits for that.
+	// Hash is the function with which callers compute the hash arguments. The table uses the low 32 bits, so use
+	// the top bits to distribute keys over several tables.
 	Hash func([]byte) uint64
-	// Count, if not nil, is called with +1 for the key of each new record, and with −1 when that is removed.
+	// Count, if not nil, is called with +1 when a key is added, and with −1 when it is removed.
 	Count func(key []byte, n int32)
-	// CountObject, if not nil, is called with −1 before the object of a Redis value or of layers is changed or removed, and
-	// with +1 after it is written.
+	// CountObject, if not nil, is called for objects of limit.KindData and limit.KindLayers: with −1 before an
+	// object is changed or removed, and with +1 after it is written.
 	CountObject func(key []byte, o limit.Object, n int32)
-	// CountLimits, if not nil, is called likewise for each different limit.
+	// CountLimits, if not nil, is called with +1 or −1 when the number of distinct limits changes.
 	CountLimits func(n int32)
-	// Recycle makes the table sweep itself before it grows, for records that come faster than a caller could sweep them.
+	// Recycle makes inserts sweep expired records before allocating a page. It is for records that are created
+	// faster than the caller can sweep them.
 	Recycle bool
-	// SparesReserve keeps what the table is forced to take above the limit from using up the steps of Budget.Above.
+	// SparesReserve prevents this table's forced allocations above the memory limit from consuming the headroom
+	// given by Budget.Above.
 	SparesReserve bool
 }
 
 // Table is a hash table of records. Make one with New.
 type Table struct {
-	// The fields that every decision reads come first in each of these. There are many tables, and their
-	// cache lines should not displace those of the records.
+	// In each of these structs, the fields that every decision reads come first. There are many tables, and their
+	// metadata should not evict records from the CPU cache.
 	index   index
 	limits  limitInterner
-	watched bool // touch has work to do: changes are recorded, or a view is open
+	watched bool // writes must call beforeWrite, because changes are tracked or a snapshot is open
 	dirty   dirtyTracker
 	slab    slab
 	frozen  snapshotState
@@ -83,14 +84,14 @@ type Table struct {
 	loading     bool
 	recycles    bool
 
-	objects     []limit.Object // by number
+	objects     []limit.Object // records refer to their objects by index into this slice
 	freeObjects []uint32
 	ended       int64 // expired leases that were removed
 
 	persistent int // records without a TTL
 
-	value limit.Value // passed to callbacks; on a stack it would be allocated
-	sink  uint64      // see Prefetch
+	value limit.Value // passed to callbacks; a local variable would escape to the heap
+	sink  uint64      // receives prefetched values, so that the compiler keeps the loads
 }
 
 // New makes an empty table, which takes about 2 KiB.
@@ -111,18 +112,18 @@ func New(o Options) *Table {
 // Close returns all memory to the budget. A pending drain may continue; its memory is not counted any more.
 func (t *Table) Close() { t.acct.close() }
 
-// Len is the number of records, with expired ones.
+// Len returns the number of records, including expired ones.
 func (t *Table) Len() int { return t.n }
 
 // SetNow tells the table the latest time, unix ns. A Put may free records that have expired by then if the
 // budget is used up.
 func (t *Table) SetNow(now int64) { t.now = now }
 
-// Force makes the following calls take memory even if the budget is used up, until it is called with false.
-// Somebody else has decided to use it.
+// Force sets whether later calls may exceed the budget. It is for writes whose memory use was already approved
+// elsewhere.
 func (t *Table) Force(on bool) { t.acct.force = on }
 
-// SetHeadroom lets the following calls exceed the budget by so many bytes.
+// SetHeadroom lets later calls exceed the budget by up to headroom bytes.
 func (t *Table) SetHeadroom(headroom int64) { t.acct.headroom = headroom }
 
 // Find returns where the record of a key is, or NoRef. The Ref is valid until the next write.
@@ -158,10 +159,10 @@ func (t *Table) Read(ref Ref, v *limit.Value) {
 	t.readValue(t.slab.slot(ref), v)
 }
 
-// Kind is the kind of the record that Find has found.
+// Kind returns the kind of the record at ref.
 func (t *Table) Kind(ref Ref) limit.Kind { return kindOf(t.slab.slot(ref)) }
 
-// HasRoom reports whether there are free slots for n new records of that kind, with keys of this many bytes.
+// HasRoom reports whether there are free slots for n new records of kind k with keys of keyLen bytes.
 func (t *Table) HasRoom(k limit.Kind, keyLen, n int) bool {
 	s := &t.slab
 	for i := s.partial[sizeClassFor(recordSize(recordLayout(k), keyLen))]; i != 0 && n > 0; i = s.pages[i].next {
@@ -171,16 +172,15 @@ func (t *Table) HasRoom(k limit.Kind, keyLen, n int) bool {
 	return n <= 0
 }
 
-// Get is Find and Read: it fills v with the value of a key and returns its place, for a write that may
-// follow.
+// Get combines Find and Read. It fills v with the key's value, and returns the Ref for a subsequent write.
 func (t *Table) Get(hash uint64, key []byte, v *limit.Value) Ref {
 	ref := t.Find(hash, key)
 	t.Read(ref, v)
 	return ref
 }
 
-// Bucket returns the state of the token or leaky bucket that Find has found, if it has this kind and this
-// limit and is not banned. That is the case for nearly all decisions, and they need only these two words.
+// Bucket is the fast path for reading a token or leaky bucket. ok is true if the record at ref has kind k and limit
+// p and is not banned, as in nearly all decisions.
 func (t *Table) Bucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bucket, ok bool) {
 	rec := t.slab.slot(ref)
 	if layoutOfRecord(rec) != recordLayout(k) || *t.limits.at(limitIDOf(rec)) != *p {
@@ -189,8 +189,8 @@ func (t *Table) Bucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bucket, 
 	return limit.Bucket{FullAt: stateWord(rec, 0), Rem: stateWord(rec, 1)}, true
 }
 
-// BannedBucket is Bucket for a banned key, and returns the end of the ban. That is 0 if the key is not
-// banned, or has no bucket of this kind under this limit.
+// BannedBucket is like Bucket for a banned key, and also returns the end of the ban. until is 0 if the key is not
+// banned, or its kind or limit differs.
 func (t *Table) BannedBucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bucket, until int64) {
 	rec := t.slab.slot(ref)
 	if layoutOfRecord(rec) != recordLayout(k)|layoutBanned || *t.limits.at(limitIDOf(rec)) != *p {
@@ -199,8 +199,8 @@ func (t *Table) BannedBucket(ref Ref, k limit.Kind, p *limit.Params) (b limit.Bu
 	return limit.Bucket{FullAt: stateWord(rec, 0), Rem: stateWord(rec, 1)}, stateWord(rec, 2)
 }
 
-// PutBucket stores the new state of a bucket that Bucket has returned. More of it must be used than before,
-// so it does not expire earlier, and the minimum of its page stays right. It needs no memory.
+// PutBucket updates in place a bucket that Bucket returned. b must have more tokens used than before, so that it
+// expires no earlier and the page's minExpiry stays valid. PutBucket cannot fail for lack of memory.
 func (t *Table) PutBucket(ref Ref, b limit.Bucket) {
 	rec := t.slab.slot(ref)
 	if t.watched {
@@ -210,7 +210,7 @@ func (t *Table) PutBucket(ref Ref, b limit.Bucket) {
 	setStateWord(rec, 1, b.Rem)
 }
 
-// Number returns the number that Find has found, and when it expires. ok is false if it is not a number.
+// Number returns the expiry and the value of the integer at ref. ok is false if the record is not an integer.
 func (t *Table) Number(ref Ref) (until, n int64, ok bool) {
 	rec := t.slab.slot(ref)
 	if layoutOfRecord(rec) != recordLayout(limit.KindNumber) {
@@ -219,7 +219,7 @@ func (t *Table) Number(ref Ref) (until, n int64, ok bool) {
 	return stateWord(rec, 0), stateWord(rec, 1), true
 }
 
-// PutNumber changes a number that Number has returned. It needs no memory.
+// PutNumber updates in place an integer that Number returned. It cannot fail for lack of memory.
 func (t *Table) PutNumber(ref Ref, n int64) {
 	rec := t.slab.slot(ref)
 	if t.watched {
@@ -228,10 +228,9 @@ func (t *Table) PutNumber(ref Ref, n int64) {
 	setStateWord(rec, 1, n)
 }
 
-// Put stores a value under a key. ref is what Get has returned for the key, without a write in between. An
-// object in v then belongs to the table; use ChangeObject to change it. A record that gets another kind may
-// move. After ErrFull or ErrKey nothing has changed. If the shape stays the same and has no object, Put always
-// succeeds.
+// Put stores v under key. ref must be the result of Get for the key, with no write in between. The table takes
+// ownership of v's object; use ChangeObject to modify it. A record whose kind changes may move. After ErrFull or
+// ErrKey nothing has changed. Put always succeeds if the record keeps its layout and has no object.
 func (t *Table) Put(hash uint64, key []byte, ref Ref, v *limit.Value) error {
 	if ref == NoRef {
 		return t.insert(hash, key, v, &noChange)
@@ -264,8 +263,8 @@ func (t *Table) setRecordLimit(rec []byte, p limit.Params) {
 	setLimitID(rec, newID)
 }
 
-// insert stores a value under a new key. Here and below, if a value lacks its object, it gets one, with the
-// change applied.
+// insert stores v under a new key. If v's kind needs an object and v.Object is nil, a new object is created and c
+// is applied to it. The same holds for the functions below that take c.
 func (t *Table) insert(hash uint64, key []byte, v *limit.Value, c *limit.Change) error {
 	if len(key) < 1 || len(key) > MaxKey {
 		return ErrKey
@@ -294,9 +293,9 @@ func (t *Table) insert(hash uint64, key []byte, v *limit.Value, c *limit.Change)
 	}
 }
 
-// replaceValue replaces a value with one of another shape or with another object. Decisions refuse a key of another
-// kind, so they come here only for records that have expired and are not swept yet. Load comes here for
-// objects.
+// replaceValue replaces a record's value with one that has a different layout or object. Decisions reject a key of
+// another kind, so they change the kind only of records that have expired but are not swept yet. Load uses
+// replaceValue for objects.
 func (t *Table) replaceValue(hash uint64, key []byte, ref Ref, v *limit.Value, c *limit.Change) error {
 	if t.slab.pages[ref>>refBits].class < sizeClassFor(recordSize(layoutForValue(v), len(key))) {
 		return t.moveToLargerSlot(hash, key, ref, v, c)
@@ -318,7 +317,7 @@ func (t *Table) replaceValue(hash uint64, key []byte, ref Ref, v *limit.Value, c
 	return nil
 }
 
-// moveToLargerSlot stores a value of another kind in another slot.
+// moveToLargerSlot replaces a record whose slot is too small for v.
 func (t *Table) moveToLargerSlot(hash uint64, key []byte, ref Ref, v *limit.Value, c *limit.Change) error {
 	newRef, ok := t.allocRecord(key, v, c)
 	for ; !ok; newRef, ok = t.allocRecord(key, v, c) {
@@ -336,7 +335,8 @@ func (t *Table) moveToLargerSlot(hash uint64, key []byte, ref Ref, v *limit.Valu
 	return nil
 }
 
-// allocRecord puts a value and its key into a slot. It returns false and changes nothing if the budget is used up.
+// allocRecord allocates a slot and writes key and v to it. It returns false and changes nothing if the budget is
+// used up.
 func (t *Table) allocRecord(key []byte, v *limit.Value, c *limit.Change) (Ref, bool) {
 	i, ok := t.limits.intern(v.Limit)
 	if !ok {
@@ -372,8 +372,9 @@ func (t *Table) writeRecord(rec []byte, limitID, objectID uint32, key []byte, v 
 	t.adjustPersistentCount(rec, +1)
 }
 
-// Delete removes a record. With tombstone, a drain reports the deletion if an earlier drain, or Load, has
-// shown the key to somebody outside. Only deletions that come from outside themselves need no tombstone.
+// Delete removes a record. If tombstone is set and the key was ever drained or loaded, the next checkpoint reports
+// the deletion. Pass false only if the persisted state does not need to learn of the deletion, as when the deletion
+// is loaded from there.
 func (t *Table) Delete(hash uint64, ref Ref, tombstone bool) {
 	if rec := t.slab.slot(ref); kindOf(rec) == limit.KindLeases {
 		g := t.objectOf(rec).(*limit.Leases)
@@ -390,7 +391,7 @@ func (t *Table) Delete(hash uint64, ref Ref, tombstone bool) {
 	t.deleted = max(t.deleted, t.now)
 }
 
-// LastDelete is the latest time, of those passed to SetNow and SweepPage, at which a record was removed.
+// LastDelete returns when a record was last removed, according to the times passed to SetNow and SweepPage.
 func (t *Table) LastDelete() int64 { return t.deleted }
 
 // freeRecord frees the memory of a record that is no longer in the index.
@@ -403,8 +404,8 @@ func (t *Table) freeRecord(ref Ref) {
 	t.pruneDirtyList()
 }
 
-// Load stores a value that was drained earlier, perhaps in another process. It counts as known outside and
-// unchanged, and may exceed the budget. An object in v then belongs to the table. The only error is ErrKey.
+// Load stores a value that was drained earlier, possibly by another process. The record is marked as persisted
+// rather than dirty, and may exceed the budget. The table takes ownership of v's object. The only error is ErrKey.
 func (t *Table) Load(hash uint64, key []byte, v *limit.Value) error {
 	t.loading, t.acct.force = true, true
 	err := t.Put(hash, key, t.Find(hash, key), v)

@@ -1,17 +1,17 @@
-// Package topk finds heavy hitters in constant memory: the keys with most decisions and most denials. Each lock
-// stripe of a keyspace has a Watch, which is told of every decision and samples them.
+// Package topk finds heavy hitters in constant memory: the keys with the most decisions and the most denials. Each
+// lock stripe of a keyspace has a Watch, which samples its decisions.
 //
-// The *count* of a key is the number of its decisions (or refusals). It decays every second, with a half-life
-// of one minute. Top shows an estimate of the count and a bound for the error:
+// The count of a key is the number of its decisions (or denials). It decays every second, with a half-life of one
+// minute. Top reports an estimate of the count and an error bound:
 //
-//   - While a stripe is quiet, every decision is looked at, and estimate − bound ≤ count ≤ estimate always
+//   - While a stripe is quiet, every decision is counted, and estimate − bound ≤ count ≤ estimate always
 //     holds. The bound is 0 for a key that others have never displaced.
-//   - From 32 decisions in 100 ms on, one in 32 is looked at, at random, and counts 32. Then |estimate −
-//     count| ≤ bound, where the bound includes chance: four standard deviations, which one of some ten
-//     thousand keys exceeds. This part fades like the counts when the stripe is quiet again.
+//   - After 32 decisions in 100 ms, a random 1 in 32 is sampled, with weight 32. Then |estimate − count| ≤ bound,
+//     where the bound includes a sampling error of four standard deviations, which about one key in
+//     10,000 exceeds. The sampling error decays with the counts when the stripe is quiet again.
 //
-// A Watch that keeps k keys shows every key whose count is above 1/k of the total. With sampling, it may miss
-// a key that is only just above that.
+// A Watch that keeps k keys reports every key whose count is above 1/k of the total. With sampling, it may miss a
+// key that is only just above that threshold.
 //
 // A Watch is not safe for concurrent use: the caller holds the lock of its stripe. Nothing here reads a clock.
 // Times are unix ns.
@@ -25,20 +25,21 @@ import (
 )
 
 const (
-	// HalfLife is the time after which a decision counts half, ns.
+	// HalfLife is the half-life of the counts, in ns.
 	HalfLife = int64(time.Minute)
-	// MaxKey is how many bytes of a key are kept. Longer keys are counted separately, but are shown cut off.
+	// MaxKey is how many bytes of a key are kept. Longer keys are still counted separately, but are reported
+	// truncated.
 	MaxKey = 256
 )
 
-// How many decisions are looked at one by one, and how many after that.
+// The first decisions in each sampling window are counted exactly, and the rest are sampled.
 const (
 	samplingWindow = uint64(100 * time.Millisecond) // ns
-	exactPerWindow = 32                             // in each span
-	sampleEvery    = 32                             // one in so many after that
+	exactPerWindow = 32                             // decisions counted exactly in each window
+	sampleEvery    = 32                             // after those, 1 in sampleEvery is sampled
 )
 
-// Counts are in units of 1/one, so that halving loses nothing visible.
+// Counts are fixed-point numbers, so that halving loses no visible precision.
 const (
 	fractionBits = 16
 	fixedOne     = int64(1) << fractionBits
@@ -48,7 +49,7 @@ const (
 // instead (forward decay), and Top divides by the current weight. So a decision updates only its own key.
 const secondsPerHalfLife = HalfLife / int64(time.Second)
 
-// decayWeights has the weight of a decision in each second of a minute, from one to almost twice that.
+// decayWeights holds the fixed-point weight of a decision in each second of a minute, rising from 1 to almost 2.
 var decayWeights = func() (units [secondsPerHalfLife]int64) {
 	for i := range units {
 		units[i] = int64(math.Round(math.Exp2(fractionBits + float64(i)/float64(len(units)))))
@@ -56,48 +57,48 @@ var decayWeights = func() (units [secondsPerHalfLife]int64) {
 	return units
 }()
 
-// Watch counts the decisions of one stripe. The zero value is ready, as one of
-// 64 stripes or more.
+// Watch counts the decisions of one stripe. The zero value is ready to use, and sized for a keyspace with 64 or
+// more stripes.
 type Watch struct {
-	left    int32 // decisions to skip before the next one to look at
-	keys    int32 // how many a sketch keeps; 0: minKeys; none: the Watch is off
+	left    int32 // decisions to skip before the next sample
+	keys    int32 // keys per sketch; 0 means minKeys, and disabled turns the Watch off
 	sampler *sampler
 }
 
-// sampler is what a Watch has after its first decision.
+// sampler holds the state of a Watch. It is allocated on the first decision.
 type sampler struct {
-	second   int64 // of the epoch, to which counts have decayed
+	second   int64 // unix second up to which the counts have been decayed
 	unit     int64 // the weight of a decision in that second
-	since    int64 // when the span began, ns
-	seen     int32 // decisions looked at in the span
-	skipped  int32 // decisions skipped between the last one and the next
-	weight   int64 // of the next one: 1 or every
-	maxError int64 // how much sampling can have changed any count, at most
+	since    int64 // start of the sampling window, unix ns
+	seen     int32 // samples taken in this window
+	skipped  int32 // decisions skipped between the last sample and the next
+	weight   int64 // weight of the next sample: 1 or sampleEvery
+	maxError int64 // upper bound on the sampling error of any count
 	random   uint64
 	busy     sketch
 	denied   sketch
 }
 
-// All stripes of a keyspace together keep some totalKeys, if that is between minKeys and maxKeys for each.
+// totalKeys is divided among the stripes of a keyspace. Each stripe's share is clamped to [minKeys, maxKeys].
 const (
 	totalKeys = 1024
 	minKeys   = 16
 	maxKeys   = 64
 )
 
-// New makes the Watch of one of so many stripes, 1 or more.
+// New returns the Watch for one stripe. stripes is the number of stripes, at least 1.
 //
-// It takes 16 bytes until it is used. With 64 stripes, all of them together take 190 KB for keys of up to 32
-// bytes, and at most 650 KB.
+// It takes 16 bytes until it is used. With 64 stripes, all of them together take 190 KB for keys of up to 32 bytes,
+// and at most 650 KB.
 func New(stripes int) Watch {
 	return Watch{keys: int32(min(max(totalKeys/stripes, minKeys), maxKeys))}
 }
 
-// disabled is the number of keys of a Watch that is off.
+// disabled is the value of Watch.keys for a Watch that is turned off.
 const disabled = -1
 
-// Off makes a Watch that counts nothing and shows no keys. It is called for decisions like any other, and
-// looks at one in two billion.
+// Off returns a Watch that counts nothing and reports no keys. Callers use it like any other, and its Tick returns
+// true only once in two billion calls.
 func Off() Watch { return Watch{keys: disabled} }
 
 // Tick is called for each decision. If it returns true, call Observe with that decision.
@@ -106,11 +107,10 @@ func (w *Watch) Tick() bool {
 	return w.left < 0
 }
 
-// Observe counts the decision at now on a key, and whether it was a refusal. The hash must have 64 bits and
-// be unknown to clients, because two keys of one database with the same hash are counted as one. The key is
-// copied.
+// Observe counts a sampled decision on key at now. The hash must have 64 bits and be unpredictable to clients,
+// because two keys of one database with the same hash are counted as one. The key is copied.
 //
-// If time runs backwards, the latest time counts.
+// If time runs backwards, the latest time seen is used.
 func (w *Watch) Observe(now int64, db uint8, hash uint64, key []byte, denied bool) {
 	t := w.sampler
 	if t == nil {
@@ -122,7 +122,7 @@ func (w *Watch) Observe(now int64, db uint8, hash uint64, key []byte, denied boo
 		w.sampler = t
 	}
 	t.decay(now)
-	// The skipped decisions counted 0 instead of 1, and this one counts weight.
+	// Each skipped decision was undercounted by 1, and this one is overcounted by weight-1.
 	t.maxError += (int64(t.skipped) + t.weight - 1) * t.unit
 
 	keys := max(int(w.keys), minKeys)
@@ -143,7 +143,8 @@ func (w *Watch) Observe(now int64, db uint8, hash uint64, key []byte, denied boo
 	w.left = t.skipped
 }
 
-// Add counts n decisions on a key at once, of which denied were refusals. They are not sampled. See Observe.
+// Add counts n decisions on a key without sampling. denied is how many of them were denials. For the other
+// arguments, see Observe.
 func (w *Watch) Add(now int64, db uint8, hash uint64, key []byte, n, denied int64) {
 	if w.keys == disabled || n == 0 {
 		return
@@ -159,8 +160,9 @@ func (w *Watch) Add(now int64, db uint8, hash uint64, key []byte, n, denied int6
 	}
 }
 
-// Top calls f with every key that is kept, in no order: the refused ones, or all. The counts are at now, as
-// the package describes them. The key is valid only during the call.
+// Top calls f for every tracked key, in no particular order, with its count as of now. It reports denials if denied
+// is set, and otherwise all decisions. See the package comment for estimate and bound. The key is valid only during
+// the call.
 func (w *Watch) Top(now int64, denied bool, f func(db uint8, key []byte, estimate, bound int64)) {
 	t := w.sampler
 	if t == nil {
@@ -188,7 +190,7 @@ func (w *Watch) Top(now int64, denied bool, f func(db uint8, key []byte, estimat
 // Reset forgets everything and frees the memory.
 func (w *Watch) Reset() { *w = Watch{keys: w.keys} }
 
-// Bytes is the memory of the Watch besides its own size.
+// Bytes returns the heap memory that w uses, excluding the struct itself.
 func (w *Watch) Bytes() int {
 	if w.sampler == nil {
 		return 0
@@ -196,7 +198,8 @@ func (w *Watch) Bytes() int {
 	return int(unsafe.Sizeof(*w.sampler)) + w.sampler.busy.memoryUsage() + w.sampler.denied.memoryUsage()
 }
 
-// normalize converts a stored count to units of 1/one. It divides first to avoid an overflow.
+// normalize divides a stored count by the current decay weight, giving a fixed-point count. It divides before
+// multiplying, to avoid overflow.
 func (t *sampler) normalize(n int64) int64 { return n/t.unit*fixedOne + n%t.unit*fixedOne/t.unit }
 
 // decay ages all counts to the second of now. It is small enough to be inlined.
@@ -218,11 +221,12 @@ func (t *sampler) advanceTo(second int64) {
 	t.denied.halveCounts(times)
 }
 
-// randomSkipCount draws how many decisions to skip, so that each is looked at with a probability of 1/every, whatever the
-// others were. With other gaps, some pattern of requests would be seen more or less often.
+// randomSkipCount draws the number of decisions to skip from a geometric distribution, so that each decision is
+// sampled independently with probability 1/sampleEvery. Any other distribution would be biased for some request
+// pattern.
 func (t *sampler) randomSkipCount() int32 {
-	// A decision is looked at if its five random bits are zero. A number has twelve groups of five. The
-	// subtraction marks the top bit of the first such group, and of none before it.
+	// Each random number supplies twelve 5-bit groups, one per decision, and a decision is sampled if its group is
+	// zero. The subtraction sets the top bit of the first zero group, and of no earlier group.
 	const ones = 0x0084210842108421
 	for n := int32(0); ; n += 12 {
 		r := t.nextRandom()
@@ -241,19 +245,19 @@ func (t *sampler) nextRandom() uint64 {
 	return z ^ z>>31
 }
 
-// samplingErrorBound is how far a count may be from what sampling made of it, n, by four
-// standard deviations. Both are in units of 1/one.
+// samplingErrorBound returns how far the true count may be from the sampled count n, at four standard deviations.
+// Both n and the result are fixed-point.
 //
-// A sampled decision counts every or 0, with a mean of 1 and a variance of
-// v = every−1. So a count c has a deviation of √(v·c) at most, and n ≥ c − 4√(v·c)
-// solved for c is c ≤ n + 8v + 4√(v·n + 4v²).
+// Under sampling, a decision counts sampleEvery or 0, with mean 1 and variance v = sampleEvery−1. A count c
+// therefore has a standard deviation of at most √(v·c). Solving n ≥ c − 4√(v·c) for c gives c ≤ n + 8v
+// + 4√(v·n + 4v²).
 func samplingErrorBound(n int64) int64 {
 	const v = sampleEvery - 1
 	n = n>>fractionBits + 1
 	return (8*v + 4*sqrtUpperBound(v*n+4*v*v)) << fractionBits
 }
 
-// sqrtUpperBound returns the square root of x, which is 1 or more, rounded up, or 1 more than that.
+// sqrtUpperBound returns floor(√x) + 1. x must be at least 1.
 func sqrtUpperBound(x int64) int64 {
 	r := int64(1) << ((bits.Len64(uint64(x)) + 1) / 2)
 	for {
@@ -265,5 +269,5 @@ func sqrtUpperBound(x int64) int64 {
 	}
 }
 
-// roundFixedPoint returns a count in whole decisions.
+// roundFixedPoint rounds a fixed-point count to the nearest integer.
 func roundFixedPoint(n int64) int64 { return (n + fixedOne/2) >> fractionBits }

@@ -12,12 +12,12 @@ import (
 // Halving keeps this true, because it rounds all counts in the same way.
 type sketch struct {
 	counts  []count // separate from the entries, because each decision reads all of them
-	entries []entry // with the same index
+	entries []entry // parallel to counts
 }
 
 type count struct {
 	hash uint64
-	n    int64 // 0: free
+	n    int64 // 0 if the slot is free
 }
 
 type entry struct {
@@ -26,7 +26,7 @@ type entry struct {
 	db         uint8
 }
 
-// add adds n to the count of a key, in a sketch that keeps so many keys.
+// add adds n to the count of a key. keys is the sketch's capacity, which is allocated on first use.
 func (s *sketch) add(keys int, db uint8, hash uint64, key []byte, n int64) {
 	if s.counts == nil {
 		s.counts, s.entries = make([]count, keys), make([]entry, keys)
@@ -49,8 +49,7 @@ func (s *sketch) add(keys int, db uint8, hash uint64, key []byte, n int64) {
 	e.setKey(key)
 }
 
-// setKey copies the key into the memory of the previous one. Memory is allocated in powers of two, so an entry
-// soon has enough for all keys.
+// setKey copies key into the entry's buffer. The buffer grows in powers of two, so it is rarely reallocated.
 func (e *entry) setKey(key []byte) {
 	key = key[:min(len(key), MaxKey)]
 	if len(key) > cap(e.key) {

@@ -1,5 +1,5 @@
-// Package txstats buffers the statistics of an overlay's transactions until they commit. So a batch that runs twice,
-// because its entry was not applied, counts once.
+// Package txstats buffers the statistics of an overlay's transactions until they commit. A batch that is rerun
+// because its Raft entry was not applied is therefore counted only once.
 package txstats
 
 import (
@@ -8,33 +8,34 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Tally has the counts. The zero value is empty and ready.
+// Tally holds the buffered statistics. The zero value is empty and ready to use.
 type Tally struct {
 	Decisions []Decision
 	Reports   []Report
 	Policies  []Policy
-	Strikes   map[uint64]Strikes // refusals that lead to bans, by key
+	Strikes   map[uint64]Strikes // denials that count towards a ban, by the key's ID
 	Bans      []Ban
 
-	keys []byte // of the decisions and bans
+	keys []byte // the concatenated keys of the decisions, reports and bans
 
-	// During a Savepoint: how many of Policies are unchanged, and whether Strikes are.
+	// Copy-on-write state during a savepoint: Policies[:first] must not be modified, and if shared is set, Strikes
+	// must be cloned before a write.
 	first  int
 	shared bool
 }
 
-// Decision is one decision. Refused says why it refused, and is 0 if it allowed.
+// Decision records one decision. Refused is the reason for a denial, or 0 if the request was allowed.
 type Decision struct {
 	Hash     uint64
 	key, end int
-	WaitMs   int64 // the wait in the reply of a refusal
+	WaitMs   int64 // retry delay in the reply to a denial
 	DB       uint8
 	Allowed  bool
 	ByPolicy bool
 	Refused  policy.Reason
 }
 
-// Report is the decisions of a borrower on one key.
+// Report holds the decisions that a borrowing client made locally on one key.
 type Report struct {
 	Hash             uint64
 	key, end         int
@@ -44,29 +45,29 @@ type Report struct {
 	Why              policy.Reason
 }
 
-// Policy has the counts of a policy, by its name, or by its slot if it has none.
+// Policy holds the counts of one policy. The policy is identified by Name, or by Slot if it is unnamed.
 type Policy struct {
 	Name string
 	Slot uint32
 	policy.Counts
 }
 
-// Strikes are the refusals of one key, for a policy that bans.
+// Strikes counts one key's denials towards a ban.
 type Strikes struct {
 	Hash      uint64
 	DB        uint8
 	Period, N int64
-	Forgotten bool // refusals before this batch do not count
+	Forgotten bool // the key's denials from before this batch are discarded
 }
 
-// Ban is a ban that has begun.
+// Ban records a newly imposed ban.
 type Ban struct {
 	key, end int
 	DB       uint8
 	Policy   string
 }
 
-// How much memory a tally keeps: for so many decisions, with keys of so many bytes.
+// Reset keeps its buffers for reuse up to these capacities: a number of decisions, and total bytes of keys.
 const (
 	keptDecisions = 1 << 16
 	keptKeys      = keptDecisions * 64
@@ -91,7 +92,7 @@ func (t *Tally) Decide(d Decision, key []byte) {
 	t.Decisions = append(t.Decisions, d)
 }
 
-// Refuse says that the last decision was a refusal, with its reason and the wait in the reply.
+// Refuse marks the last decision as a denial, with its reason and retry delay.
 func (t *Tally) Refuse(reason policy.Reason, waitMs int64) {
 	d := &t.Decisions[len(t.Decisions)-1]
 	d.Refused, d.WaitMs = reason, waitMs
@@ -124,10 +125,11 @@ func (t *Tally) KeyOf(d *Decision) []byte { return t.keys[d.key:d.end] }
 // KeyOfBan returns the key of a ban.
 func (t *Tally) KeyOfBan(b *Ban) []byte { return t.keys[b.key:b.end] }
 
-// maxPoliciesSearched is how many policies Of searches, the latest first, because a batch usually uses a few.
+// maxPoliciesSearched is how many of the latest Policies entries Of searches before it appends a new one. A batch
+// usually uses only a few policies.
 const maxPoliciesSearched = 8
 
-// Of returns the counts of a policy. Add to them before the next call.
+// Of returns the counts for policy p. The pointer is valid until the next call.
 func (t *Tally) Of(p *policy.Named) *policy.Counts {
 	for i := len(t.Policies) - 1; i >= max(t.first, len(t.Policies)-maxPoliciesSearched); i-- {
 		if n := &t.Policies[i]; n.Slot == p.Slot && n.Name == p.Name {
@@ -138,12 +140,12 @@ func (t *Tally) Of(p *policy.Named) *policy.Counts {
 	return &t.Policies[len(t.Policies)-1].Counts
 }
 
-// Strike counts n refusals of a key within a period, and returns what this tally has counted for it.
+// Strike adds n denials towards a key's ban, and returns the key's strikes in this tally.
 func (t *Tally) Strike(hash uint64, db uint8, period, n int64) Strikes {
 	id := ID(hash, db)
 	s := t.Strikes[id]
 	if s.Period != period {
-		// With another period, a key starts again.
+		// The count restarts if the period changes.
 		s = Strikes{Hash: hash, DB: db, Period: period, Forgotten: s.Forgotten || s.Period != 0}
 	}
 	s.N += n
@@ -151,17 +153,17 @@ func (t *Tally) Strike(hash uint64, db uint8, period, n int64) Strikes {
 	return s
 }
 
-// Forget forgets the refusals of a key, also those before this batch.
+// Forget resets a key's strikes, including those from before this batch.
 func (t *Tally) Forget(hash uint64, db uint8) {
 	t.writableStrikes()[ID(hash, db)] = Strikes{Hash: hash, DB: db, Forgotten: true}
 }
 
-// Flush drops the refusals of all keys in the databases from first to last.
+// Flush drops the strikes of all keys in databases first to last, inclusive.
 func (t *Tally) Flush(first, last int) {
 	maps.DeleteFunc(t.writableStrikes(), func(_ uint64, s Strikes) bool { return int(s.DB) >= first && int(s.DB) <= last })
 }
 
-// writableStrikes returns the strikes for a change.
+// writableStrikes returns t.Strikes, after cloning the map if a savepoint shares it.
 func (t *Tally) writableStrikes() map[uint64]Strikes {
 	if t.shared {
 		t.Strikes, t.shared = maps.Clone(t.Strikes), false
@@ -172,12 +174,12 @@ func (t *Tally) writableStrikes() map[uint64]Strikes {
 	return t.Strikes
 }
 
-// Save begins a Savepoint. A copy of the tally from before it stays unchanged. If the new counts are kept,
-// Merge ends the Savepoint; was is that copy.
+// Save begins a savepoint: later updates do not affect a shallow copy of t made before the call. To keep the
+// updates, pass that copy to Merge.
 func (t *Tally) Save() { t.shared, t.first = true, len(t.Policies) }
 
-// Merge ends a Savepoint.
+// Merge ends a savepoint and keeps its updates. saved is the copy of t made before Save.
 func (t *Tally) Merge(saved *Tally) { t.shared, t.first = t.shared && saved.shared, saved.first }
 
-// ID distinguishes a key from those of all databases, by its hash.
+// ID combines a key's hash and its database into one identifier.
 func ID(hash uint64, db uint8) uint64 { return hash ^ uint64(db)*0x9e3779b97f4a7c15 }

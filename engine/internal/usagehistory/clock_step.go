@@ -6,23 +6,25 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A ledger does not expire by itself, or one forward step of the clock would delete them all. It is released first, by
-// a write, and expires some time after that. Releases that know nothing of this free it at Expires in either case.
+// A usage history does not expire on its own, because a single forward clock jump would then delete all histories.
+// An explicit write must first release the history, which expires some time later. Older versions of stint ignore
+// this, and free a history at Expires whether or not it was released.
 
-// releasedEpoch is the Epoch of a released ledger. No policy has it, so the next request takes the release back.
+// releasedEpoch is the Epoch of a history that is allowed to expire. No policy has this epoch, so the next request
+// cancels the release.
 const releasedEpoch = limit.MaxBan
 
-// Margin is by how much a period may begin after its first request without being misdated, ns. It covers clocks that
-// differ by the 5 s that a cluster tolerates, in either direction.
+// Margin is how long before a period's start its first request may occur without counting as misdated, in ns. It
+// covers the 5 s of clock skew that a cluster tolerates, in either direction.
 const Margin = 10 * second
 
-// Released reports whether the ledger expires at Expires.
+// Released reports whether the history has been released, and so will expire at Expires.
 func (h *Head) Released() bool { return h.Epoch == releasedEpoch }
 
-// Release lets the ledger expire at a time, unix ns.
+// Release lets the history expire at the given time, in unix ns.
 func (h *Head) Release(at int64) { h.Epoch, h.Expires = releasedEpoch, at }
 
-// Retain takes back a release, and keeps the ledger from another until a time, unix ns.
+// Retain cancels any release, and prevents a new one before until (unix ns).
 func (h *Head) Retain(until int64) {
 	if h.Released() {
 		h.Epoch = 0
@@ -30,8 +32,8 @@ func (h *Head) Retain(until int64) {
 	h.Expires = until
 }
 
-// SkipsBefore reports whether any time from the first period up to next, unix ns of the wall clock, is in none. Either
-// the key was idle, or the clock has stepped.
+// SkipsBefore reports whether the periods leave any time uncovered between the first period and next (wall-clock
+// unix ns). Such a hole means that the key was idle or the clock jumped.
 func (l *Ledger) SkipsBefore(next int64) bool {
 	if l.Period.End < next {
 		return l.Period.End != 0
@@ -46,15 +48,16 @@ func (l *Ledger) SkipsBefore(next int64) bool {
 	return false
 }
 
-// Misdating is usage that was recorded in periods that had not begun, under a clock that was ahead. Its times are unix ns
-// of the right clock.
+// Misdating describes usage that was recorded in future periods because the clock was ahead. Its times are unix ns
+// on the correct clock.
 type Misdating struct {
-	Since       int64 // of the first such request
-	First, Last int64 // the starts of the earliest and the latest such period
+	Since       int64 // time of the first misdated request
+	First, Last int64 // starts of the earliest and the latest period with misdated usage
 }
 
-// Misdated finds usage in the wrong period, until the right clock has reached the time at which it was recorded. now is
-// the right time, and correct converts a time of decisions to that clock; all are unix ns.
+// Misdated finds usage that was recorded in a future period. It can do so only until the correct time, now, catches
+// up with the time at which the period was opened. correct converts a time on the engine's clock to the correct
+// clock. All times are unix ns.
 func (l *Ledger) Misdated(now int64, correct func(int64) int64) (m Misdating, found bool) {
 	p, opened := l.Period, l.Opened
 	for i := l.past.len(); opened > now; p, opened = l.past.periodAt(i), l.past.entryAt(i).opened {
@@ -69,8 +72,9 @@ func (l *Ledger) Misdated(now int64, correct func(int64) int64) (m Misdating, fo
 	return m, found
 }
 
-// ResetClock is Shift and Rewind for a clock that shows now. The usage of the periods that Rewind forgets goes to the last
-// one that stays, if that is still running: then it is where it belongs. The results are those of Misdated for the rest.
+// ResetClock applies Rewind and Shift after the clock is set back to now. If the last remaining period contains
+// now, the usage of the dropped future periods belongs there and is merged into it. The results describe any usage
+// that is still misdated, as in Misdated.
 func (l *Ledger) ResetClock(now int64, move func(int64) int64) (m Misdating, misdated bool) {
 	m, misdated = l.Misdated(now, move)
 	all := append(l.AppendPast(nil), l.Period)
@@ -101,7 +105,8 @@ func (p *Period) mergeUsage(from *Period) {
 	}
 }
 
-// Shift moves the times of decisions, unix ns. The periods are those of the wall clock, and stay.
+// Shift converts the history's engine-clock times (unix ns) using move. Period bounds are wall-clock times and stay
+// unchanged.
 func (l *Ledger) Shift(move func(int64) int64) {
 	l.Expires = move(l.Expires)
 	l.Opened = move(l.Opened)
@@ -112,8 +117,9 @@ func (l *Ledger) Shift(move func(int64) int64) {
 	})
 }
 
-// Rewind forgets the periods that begin after t, unix ns of the wall clock, which a clock that was ahead has made.
-// Otherwise all usage would count in them until they end. What the counter holds is recorded again.
+// Rewind drops the periods that begin after t (wall-clock unix ns), which were created while the clock was ahead.
+// Otherwise all new usage would count in them until they end. The counter's current usage is recorded again
+// afterwards.
 func (l *Ledger) Rewind(t int64) {
 	n := l.past.len()
 	for l.Period.Start > t {

@@ -9,8 +9,9 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// itemizedPrefix begins a ledger or a change that has an itemized period. It is an overlong varint, which no release
-// writes for a number. In that form each period has, after Exempt, a set of the flags below, and the numbers that they name.
+// itemizedPrefix begins an encoded history or change that contains an itemized period. It is an overlong varint,
+// which no release writes for a number. In this format, each period's Exempt is followed by the flags below and the
+// fields that they announce.
 const itemizedPrefix = "\x80\x00"
 
 const (
@@ -34,13 +35,13 @@ func formatLevel(itemized bool) int {
 
 func (s *Stored) isItemized() bool { return s.last.isItemized() || s.past.itemized }
 
-// Level returns the format level that a program needs to read the ledger.
+// Level returns the format level needed to read the history.
 func (s *Stored) Level() int { return formatLevel(s.isItemized()) }
 
-// LevelOf is Level for what Append or AppendChange wrote.
+// LevelOf is like Level, for the output of Append or AppendChange.
 func (*Stored) LevelOf(encoded []byte) int { return formatLevel(hasItemizedPrefix(encoded)) }
 
-// AppendChange appends the Data of a limit.Change: the fields as unsigned varints, Start and End in seconds.
+// AppendChange encodes h for limit.Change.Data. The fields are unsigned varints, with Start and End in seconds.
 func (h *Head) AppendChange(dst []byte) []byte { return h.appendEncoded(dst, h.Period.Itemized) }
 
 func (h *Head) appendEncoded(dst []byte, itemized bool) []byte {
@@ -74,7 +75,7 @@ func (p *Period) appendEncoded(dst []byte, itemized bool) []byte {
 	return dst
 }
 
-// CanChange is that of limit.Object.
+// CanChange implements limit.Object.
 func (s *Stored) CanChange(c *limit.Change) error {
 	r := newReader(c.Data)
 	r.readHead(new(Head))
@@ -84,10 +85,10 @@ func (s *Stored) CanChange(c *limit.Change) error {
 	return nil
 }
 
-// Append appends the head, the number of past periods, and those, each followed by when it was opened.
+// Append appends the head, the number of past periods, and each past period followed by the time it was opened.
 func (s *Stored) Append(dst []byte) []byte { return s.appendEncodedFrom(dst, 0) }
 
-// appendEncodedFrom is Append without the past periods before the index first.
+// appendEncodedFrom is like Append, but omits the past periods before index first.
 func (s *Stored) appendEncodedFrom(dst []byte, first int) []byte {
 	itemized := s.isItemized()
 	h := s.Head()
@@ -101,7 +102,7 @@ func (s *Stored) appendEncodedFrom(dst []byte, first int) []byte {
 	return dst
 }
 
-// Decode is that of limit.Object.
+// Decode implements limit.Object.
 func (s *Stored) Decode(b []byte) (rest []byte, err error) {
 	r := newReader(b)
 	var h Head
@@ -122,10 +123,10 @@ func (s *Stored) Decode(b []byte) (rest []byte, err error) {
 
 var errCorrupt = fmt.Errorf("%w: a ledger is cut short, or a number is out of range", limit.ErrDamaged)
 
-// reader decodes the parts of a ledger.
+// reader decodes the parts of a usage history.
 type reader struct {
 	fields.Reader
-	itemized bool // see itemizedPrefix
+	itemized bool // the input began with itemizedPrefix
 }
 
 func newReader(b []byte) reader {

@@ -9,21 +9,21 @@ import (
 
 // record is a Period in memory, without its grantSums. Histories can be most of a server's memory, so it is packed.
 type record struct {
-	start, end            int64  // seconds, above the dateBits of Date and LastDay
-	limit                 uint64 // Limit, below a tag
+	start, end            int64  // unix seconds << dateBits, with Date (start) or LastDay (end) in the low bits
+	limit                 uint64 // Limit in the low limitBits, and a tag in the high bits
 	used, exempt, settled int64
 	opened                int64
 }
 
-// grantSums are the numbers of a Period that are 0 for most keys.
+// grantSums holds the grant and overage fields of a Period, which are 0 for most keys.
 type grantSums struct{ granted, overage, carried int64 }
 
 const (
 	dateBits    = 27
 	dateMask    = 1<<dateBits - 1
-	limitBits   = 53             // the other 11 hold a tag up to MaxKeep
-	notItemized = -2             // as record.settled
-	forgivenBit = 1 << limitBits // in grantSums.carried
+	limitBits   = 53             // the other 11 bits hold a tag of up to MaxKeep
+	notItemized = -2             // value of record.settled for a period that is not itemized
+	forgivenBit = 1 << limitBits // bit of grantSums.carried that holds Period.Forgiven
 
 	// periodBytes is the memory of a past period without grants or overage.
 	periodBytes = int(unsafe.Sizeof(record{}))
@@ -36,7 +36,7 @@ func (r *record) isItemized() bool { return r.end != 0 && r.settled != notItemiz
 func (r *record) tag() int         { return int(r.limit >> limitBits) }
 func (r *record) setTag(tag int)   { r.limit = r.limit&limit.MaxUnits | uint64(tag)<<limitBits }
 
-// packedPeriod is a whole Period, packed.
+// packedPeriod is a complete Period in packed form.
 type packedPeriod struct {
 	record
 	grantSums
@@ -78,17 +78,17 @@ func (e *packedPeriod) unpack(p *Period) {
 	}
 }
 
-// pastPeriods is a list of periods, the oldest first. Copies share its memory, so it is replaced and never changed.
+// pastPeriods is an immutable list of periods, oldest first. Copies share its memory.
 //
-// One allocation holds the records, and then the grantSums that are not zero. A record's tag is the position of its
-// sums, from 1. Two slices in its place would add 32 bytes to every history.
+// A single allocation holds the records, followed by the nonzero grantSums. A record's tag is the 1-based index of
+// its grantSums, or 0. Using two slices instead would add 32 bytes to every history.
 type pastPeriods struct {
 	memory         unsafe.Pointer
 	count, numSums uint16
-	itemized       bool // any of them is
+	itemized       bool // at least one period is itemized
 }
 
-// newPastPeriods returns a list of n entries, at most MaxKeep. It asks for each once, in their order.
+// newPastPeriods builds a list of n periods, where n <= MaxKeep. It calls entryAt once for each index, in order.
 func newPastPeriods(n int, entryAt func(i int) packedPeriod) pastPeriods {
 	if n == 0 {
 		return pastPeriods{}
@@ -140,7 +140,8 @@ func (l *pastPeriods) periodAt(i int) (p Period) {
 	return p
 }
 
-// withEntry returns the last keep periods of the list in which e replaces the one at an index, or follows the last.
+// withEntry returns a copy of the list with e at index at, which may be l.len() to append. Only the last keep
+// periods are retained.
 func (l *pastPeriods) withEntry(at int, e packedPeriod, keep int) pastPeriods {
 	n := max(l.len(), at+1)
 	dropped := max(n-keep, 0)

@@ -7,17 +7,19 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A ledger is a codec.Series of its past periods, sorted by Start in seconds.
+// Stored implements codec.Series. The list is its past periods, and the sort key is Start in seconds.
 
 const (
-	// minOmittedPeriods is how many periods a tail must leave out. With fewer, a whole ledger and its counter take less than
-	// twice the bytes of new ones, and keep the file readable for releases that know no tails.
+	// minOmittedPeriods is how many periods a tail patch must omit to be worthwhile. With fewer, the whole history
+	// and its counter take less than twice the bytes of new ones, and writing them in full keeps the file readable
+	// by releases without tail patches.
 	minOmittedPeriods = 3
-	// minPeriodsToShare is the number of past periods that encode to about a KiB.
+	// minPeriodsToShare is the size from which Share treats a history as large. That many past periods encode to
+	// about 1 KiB.
 	minPeriodsToShare = 32
 )
 
-// AppendTail is that of codec.Series.
+// AppendTail implements codec.Series.
 func (s *Stored) AppendTail(dst []byte, n int) ([]byte, bool) {
 	omitted := s.past.len() - n
 	if omitted < minOmittedPeriods {
@@ -26,7 +28,7 @@ func (s *Stored) AppendTail(dst []byte, n int) ([]byte, bool) {
 	return s.appendEncodedFrom(fields.Append(dst, s.past.records()[0].startsAt()/second), omitted), true
 }
 
-// Splice is that of codec.Series.
+// Splice implements codec.Series.
 func (s *Stored) Splice(from limit.Object, oldest int64) {
 	tail := from.(*Stored)
 	next := tail.last.startsAt()
@@ -39,7 +41,7 @@ func (s *Stored) Splice(from limit.Object, oldest int64) {
 	end := sort.Search(len(own), func(i int) bool { return own[i].endsAt() > next })
 	first := sort.Search(end, func(i int) bool { return own[i].startsAt()/second >= oldest })
 	kept := min(end-first, tail.last.tag()-added)
-	if kept < len(own) || added > 0 { // most tails are only a head
+	if kept < len(own) || added > 0 { // usually false, because most tails change only the head
 		past = newPastPeriods(kept+added, func(i int) packedPeriod {
 			if i < kept {
 				return s.past.entryAt(end - kept + i)
@@ -51,8 +53,8 @@ func (s *Stored) Splice(from limit.Object, oldest int64) {
 	s.past = past
 }
 
-// Share is for limit.Value's. Without it, a snapshot or a backup would hold the stored form of each history that is
-// used before its turn, which can fill the memory.
+// Share implements limit.Value.Share. Without it, a snapshot or backup would keep an encoded copy of every history
+// that is written before the snapshot reaches it, which can exhaust memory.
 func (s *Stored) Share() (limit.Object, bool) {
 	if s.past.len() < minPeriodsToShare {
 		return nil, false

@@ -1,4 +1,5 @@
-// Package usagehistory is what a keyspace remembers of a counter beyond its life: the usage of past periods.
+// Package usagehistory stores a key's usage per calendar period. This history, called a Ledger, outlives the key's
+// counter.
 package usagehistory
 
 import (
@@ -8,10 +9,10 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Bounds of a ledger.
+// Limits of a usage history.
 const (
-	MaxKeep = 2000    // past periods: edits of the calendar can add some to the 1000 of a policy
-	MaxUsed = 1 << 62 // units of a period; a sum stops there
+	MaxKeep = 2000    // maximum past periods: a policy keeps up to 1000, and calendar edits can add more
+	MaxUsed = 1 << 62 // a period's usage saturates at this many units
 )
 
 const second = 1_000_000_000
@@ -19,25 +20,26 @@ const second = 1_000_000_000
 // Period is the usage of a key in one calendar window.
 type Period struct {
 	Start, End int64         // unix ns of the wall clock, whole seconds; the periods of a key never overlap
-	Date       calendar.Date // of Start, in the zone that the key had then, so that no edit moves it to another invoice
-	LastDay    calendar.Date // by which it is invoiced, in the zone that the policy had; final once that day is over
-	Limit      int64         // at the last request
-	Used       int64         // units of all allowed requests, as they were settled
-	Exempt     int64         // those of Used that an exemption kept off the counter
+	Date       calendar.Date // date of Start in the key's zone at the time; stored so that no edit moves the period to another invoice
+	LastDay    calendar.Date // the day by which the period is invoiced, in the policy's zone at the time; final once that day is over
+	Limit      int64         // the limit at the last request
+	Used       int64         // units of all allowed requests, corrected by settlements
+	Exempt     int64         // part of Used that was exempt, and so not charged to the counter
 
-	Granted int64 // the period's grants and kept units, with those that were spent before a reset
-	Overage int64 // those of Used that were neither exempt nor within the allowance
-	Settled int64 // those of Used whose final cost came by a settlement; −1: unknown
-	Carried int64 // the kept units that the key had at Start, and so in the idle periods just before
+	Granted int64 // the period's grants and kept units, including those spent before a reset
+	Overage int64 // part of Used that was neither exempt nor within the allowance
+	Settled int64 // part of Used whose final cost came from a settlement; −1 if unknown
+	Carried int64 // the key's kept grant units at Start, and thus also in any idle periods just before
 
-	// Itemized says that those four were recorded, as they are from format level 13 on. Otherwise they are 0.
+	// Itemized is true if Granted, Overage, Settled and Carried were recorded, as they are from format level 13 on.
+	// Otherwise these fields are 0.
 	Itemized bool
-	// Forgiven says that a reset has cleared a debt from the counter, which Overage still has.
+	// Forgiven is true if a reset cleared a debt from the counter. Overage still includes that debt.
 	Forgiven bool
 }
 
-// Add adds units, which may be negative, to the exempt usage of p or to the rest. Neither falls below 0.
-// Overage and Settled change only if they would exceed the usage that they are part of.
+// Add adds units, which may be negative, to p's exempt or non-exempt usage. Neither falls below 0. Overage and
+// Settled are only clamped, so that they do not exceed the usage that they are part of.
 func Add(p *Period, units int64, exempt bool) {
 	units = min(units, MaxUsed-p.Used)
 	if exempt {
@@ -49,7 +51,7 @@ func Add(p *Period, units int64, exempt bool) {
 	p.Settled = min(p.Settled, p.Used)
 }
 
-// Remaining is what is left of the allowance, plus the grants, less the overage. Below 0 it is a debt.
+// Remaining returns the unused allowance plus the grants, minus the overage. A negative result is a debt.
 func (p *Period) Remaining() int64 {
 	used := p.Used - p.Exempt
 	if !p.Itemized {
@@ -59,17 +61,18 @@ func (p *Period) Remaining() int64 {
 	return max(0, allowance-(used-p.Overage)) + p.Granted - p.Overage
 }
 
-// Head is a ledger without its past, and also a change to one: it replaces the fields, and the period with the same
-// Start, or else adds a later one. So a change is absolute, and its size does not depend on the length of the history.
+// Head is a usage history without its past periods. It also serves as a change to a history: applying it overwrites
+// the header fields, and replaces the period with the same Start or appends a later one. A change is thus
+// idempotent, and its size does not depend on the length of the history.
 type Head struct {
-	Expires int64  // when its retention ends, unix ns: see Release
-	Epoch   int64  // the HistoryEpoch of the policy under which it has last recorded, or a later LastCalendarEdit
-	Opened  int64  // the time of decisions from which on requests count in the last period, unix ns
+	Expires int64  // end of the history's retention, unix ns; see Release
+	Epoch   int64  // the policy's HistoryEpoch when usage was last recorded, or its LastCalendarEdit if later
+	Opened  int64  // engine-clock time from which requests count in the latest period, unix ns
 	Keep    int64  // how many periods before the last one are kept
-	Period  Period // of a ledger, the last one; zero: none
+	Period  Period // in a history, the latest period; zero if there is none
 }
 
-// Ledger is the history of a key, unpacked from Stored.
+// Ledger is the usage history of a key, unpacked from Stored.
 type Ledger struct {
 	Head
 	past pastPeriods
@@ -95,8 +98,9 @@ func (l *Ledger) First() Period {
 	return l.past.periodAt(0)
 }
 
-// At returns the period in which a request has counted, by its time of decisions and its time on the wall clock, unix
-// ns. The second alone would mislead after the clock was set back or the zone has changed.
+// At returns the period in which a request was counted. decided is the request's time on the engine's clock, and
+// wall its wall-clock time, both in unix ns. wall alone would be ambiguous after the clock was set back or the zone
+// changed.
 func (l *Ledger) At(decided, wall int64) (p Period, ok bool) {
 	if decided >= l.Opened {
 		return l.Period, wall < l.Period.End
@@ -112,7 +116,7 @@ func (l *Ledger) At(decided, wall int64) (p Period, ok bool) {
 	return p, false
 }
 
-// After returns how many periods end after t, unix ns of the wall clock, and their usage that was not exempt.
+// After returns the number of periods that end after t (wall-clock unix ns), and their total non-exempt usage.
 func (l *Ledger) After(t int64) (periods, units int64) {
 	for i, p := l.past.len(), l.Period; p.End > max(t, 0); p = l.past.periodAt(i) {
 		periods, units = periods+1, units+min(p.Used-p.Exempt, MaxUsed-units)
@@ -124,9 +128,9 @@ func (l *Ledger) After(t int64) (periods, units int64) {
 	return periods, units
 }
 
-// Current returns the period in which a request counts at t, unix ns of the wall clock, when the calendar has the window
-// w. It is the last period if that is still running. After an edit of the zone, the period or the billing day, that
-// takes the end of w wherever the counter would keep its count. A period whose LastDay is before today may have been
+// Current returns the period for a request at t (wall-clock unix ns) in calendar window w, and whether that period
+// is new. The latest period is reused while it is running. After an edit of the zone, period or billing day, it is
+// adjusted to end with w if the counter would keep its count. A period whose LastDay is before today may have been
 // invoiced, so it takes no more requests.
 func (l *Ledger) Current(w limit.CalendarLimit, t int64, today calendar.Date) (p Period, fresh bool) {
 	p = l.Period

@@ -7,34 +7,34 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Stored is a Ledger as a keyspace holds it, the limit.Object of limit.KindLedger.
+// Stored is the packed form in which a keyspace holds a usage history. It is the limit.Object for limit.KindLedger.
 type Stored struct {
 	expires, epoch int64
-	last           packedPeriod // its tag is Keep
+	last           packedPeriod // the latest period; its tag holds Head.Keep
 	past           pastPeriods
 }
 
 func init() { limit.Register(limit.KindLedger, "ledger", func() limit.Object { return new(Stored) }) }
 
-// Unpack sets l to the ledger. It does not allocate.
+// Unpack unpacks s into l. It does not allocate.
 func (s *Stored) Unpack(l *Ledger) {
 	s.unpackHead(&l.Head)
 	l.past = s.past
 }
 
-// Pack replaces the ledger.
+// Pack replaces the contents of s with l.
 func (s *Stored) Pack(l *Ledger) {
 	s.packHead(&l.Head)
 	s.past = l.past
 }
 
-// Head returns that of the ledger.
+// Head returns the history without its past periods.
 func (s *Stored) Head() (h Head) {
 	s.unpackHead(&h)
 	return h
 }
 
-// Expires is that of Head.
+// Expires returns Head.Expires without unpacking the head.
 func (s *Stored) Expires() int64 { return s.expires }
 
 func (s *Stored) unpackHead(h *Head) {
@@ -52,13 +52,13 @@ func (s *Stored) packHead(h *Head) {
 	s.last.setTag(int(h.Keep))
 }
 
-// Change is that of limit.Object.
+// Change implements limit.Object.
 func (s *Stored) Change(c *limit.Change) (ended int) {
 	s.ChangeTail(c, 0)
 	return 0
 }
 
-// ChangeTail is that of codec.Series.
+// ChangeTail implements codec.Series.
 func (s *Stored) ChangeTail(c *limit.Change, n int) int {
 	if len(c.Data) == 0 {
 		return n
@@ -84,7 +84,8 @@ func (s *Stored) ChangeTail(c *limit.Change, n int) int {
 	return min(n, s.past.len())
 }
 
-// endLastPeriod adds the last period to the past. It ends at the latest when the next begins, unix ns.
+// endLastPeriod appends the latest period to the past periods. Its end is capped at next, the start of the next
+// period in unix ns.
 func (s *Stored) endLastPeriod(next int64, keep int) {
 	p := s.Head().Period
 	p.End = min(p.End, next)
@@ -93,7 +94,8 @@ func (s *Stored) endLastPeriod(next int64, keep int) {
 	s.past = s.past.withEntry(s.past.len(), e, keep)
 }
 
-// replacePastPeriod replaces the past period with the Start of p, and returns the length of the tail that begins with it, or 0.
+// replacePastPeriod replaces the past period that starts at p.Start. It returns the number of past periods from
+// that one to the end, or 0 if there is no match.
 func (s *Stored) replacePastPeriod(p Period) (tail int) {
 	i := slices.IndexFunc(s.past.records(), func(old record) bool { return old.startsAt() == p.Start })
 	if i < 0 {
@@ -106,7 +108,7 @@ func (s *Stored) replacePastPeriod(p Period) (tail int) {
 	return s.past.len() - i
 }
 
-// Valid is that of limit.Object.
+// Valid implements limit.Object.
 func (s *Stored) Valid(p limit.Params) error {
 	next := s.last.startsAt()
 	for _, old := range slices.Backward(s.past.records()) {
@@ -121,7 +123,7 @@ func (s *Stored) Valid(p limit.Params) error {
 	return nil
 }
 
-// Until is that of limit.Object. A ledger with usage lives until it is released.
+// Until implements limit.Object. A history that has a period does not expire until it is released.
 func (s *Stored) Until(limit.Params) int64 {
 	if s.last.end != 0 && s.epoch != releasedEpoch {
 		return limit.MaxBan
@@ -129,10 +131,11 @@ func (s *Stored) Until(limit.Params) int64 {
 	return s.expires
 }
 
-// Bytes is that of limit.Object.
+// Bytes implements limit.Object.
 func (s *Stored) Bytes() int { return int(unsafe.Sizeof(*s)) + s.past.memoryUsage() }
 
-// GrowBy is that of limit.Object: the last period may join the past. The correction of a past one takes less.
+// GrowBy implements limit.Object. It assumes the worst case, in which the latest period is appended to the past
+// periods.
 func (s *Stored) GrowBy(*limit.Change) int {
 	if s.last.grantSums == (grantSums{}) {
 		return periodBytes
@@ -140,5 +143,5 @@ func (s *Stored) GrowBy(*limit.Change) int {
 	return periodBytes + sumsBytes
 }
 
-// CopyTo is that of limit.Object.
+// CopyTo implements limit.Object.
 func (s *Stored) CopyTo(dst limit.Object) { *dst.(*Stored) = *s }

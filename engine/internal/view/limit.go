@@ -1,7 +1,8 @@
-// Package view names the numbers of the engine's records.
+// Package view provides named accessors for the integer fields of the engine's records.
 //
-// Every kind of limit is stored as the three integers of a limit.Params, and every small state as the three words of a
-// limit.Value. Only this package, package limit, the hash table and the codecs know which number means what. All functions are inlined.
+// Every kind of limit is stored as the three integers of a limit.Params, and every small state as the three words
+// of a limit.Value. Only this package, package limit, the hash table and the codecs know which number means what.
+// All functions are inlined.
 //
 //	record                       view
 //	a limit of any kind          Units
@@ -10,12 +11,13 @@
 //	the amount of a raise        Raise
 //	a calendar quota's counter   Quota
 //	a Redis integer              NumberOf
-//	a reset mark                 MarkOf
+//	a reset marker               MarkOf
 //	a bucket or another window   limit.Value.Bucket, Fixed and Sliding
 //	a receipt                    package receipt
 //
-// A calendar quota's limit has two forms. In a policy, a tier or an override, the limit has a Period. In a request, a counter
-// or a receipt, the limit is one window with a Start and an End. policy.Policy.At converts the first form to the second.
+// A calendar quota's limit has two forms. In a policy, a tier or an override, the limit has a Period. In a request,
+// a counter or a receipt, the limit is one window with a Start and an End. policy.Policy.At converts the first form
+// to the second.
 package view
 
 import "github.com/stint-dev/stint/engine/limit"
@@ -23,20 +25,20 @@ import "github.com/stint-dev/stint/engine/limit"
 // Units returns the capacity of a bucket, or the limit of any other algorithm.
 func Units(l limit.Params) int64 { return l.A }
 
-// SetUnits changes what Units returns.
+// SetUnits sets the capacity of a bucket, or the limit of any other algorithm.
 func SetUnits(l *limit.Params, units int64) { l.A = units }
 
 // Period returns the period of a window or of a bucket's rate, the TTL of a lease, or the usual length of a calendar policy's
 // windows, ns.
 func Period(l limit.Params) int64 { return l.C }
 
-// SetPeriod changes what Period returns.
+// SetPeriod sets the period in ns; see Period.
 func SetPeriod(l *limit.Params, period int64) { l.C = period }
 
-// Rate returns the refill rate of a bucket. The Count is 0 in any other policy.
+// Rate returns the refill rate of a bucket. Rate.Count is 0 for policies with other algorithms.
 func Rate(l limit.Params) limit.Rate { return limit.Rate{Count: l.B, Period: l.C} }
 
-// SetRate changes what Rate returns.
+// SetRate sets the refill rate of a bucket.
 func SetRate(l *limit.Params, rate limit.Rate) {
 	l.B = rate.Count
 	l.C = rate.Period
@@ -54,5 +56,5 @@ func Length(window limit.Params) int64 { return window.C - window.B }
 // Raise returns the factor, or the added units, of an override that raises a limit.
 func Raise(l limit.Params) int64 { return l.A }
 
-// SetRaise changes what Raise returns.
+// SetRaise sets the factor, or the added units, of an override that raises a limit.
 func SetRaise(l *limit.Params, amount int64) { l.A = amount }

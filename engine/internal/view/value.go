@@ -5,7 +5,7 @@ import "github.com/stint-dev/stint/engine/limit"
 // QuotaCounter is a view of a value of limit.KindCalendar. The counter's window is the value's Limit.
 type QuotaCounter struct{ v *limit.Value }
 
-// Quota returns the view of a calendar quota's counter. A missing value has used nothing.
+// Quota returns the view of a calendar quota's counter. An empty value reads as zero usage.
 func Quota(v *limit.Value) QuotaCounter { return QuotaCounter{v} }
 
 // NewQuota returns a counter without a stored overage.
@@ -16,13 +16,13 @@ func NewQuota(window limit.Params, used int64) limit.Value {
 // Used returns the units that were charged in the window, including the overage.
 func (c QuotaCounter) Used() int64 { return c.v.W[0] }
 
-// SetUsed changes the count, and leaves the stored overage.
+// SetUsed sets the count without changing the stored overage.
 func (c QuotaCounter) SetUsed(used int64) { c.v.W[0] = used }
 
 // StoresOverage reports whether the counter has an explicit overage. Otherwise the overage is the usage above the allowance.
 func (c QuotaCounter) StoresOverage() bool { return c.v.W[1] != 0 }
 
-// Overage returns the explicit overage of a counter that StoresOverage.
+// Overage returns the explicit overage. It is valid only if StoresOverage is true.
 func (c QuotaCounter) Overage() int64 { return c.v.W[1] - 1 }
 
 // SetOverage stores an explicit overage, which may be 0.
@@ -53,13 +53,14 @@ func (n Number) Value() limit.Value {
 	return limit.Value{Kind: limit.KindNumber, W: [3]int64{n.Until, n.Int}}
 }
 
-// Mark is the reset mark of a counter or of a hash slot. A mark is stored as a Number in a hidden database.
+// Mark is a reset marker, which records when a counter or a hash slot's counters were reset. It is stored as a
+// Number in a hidden database.
 type Mark struct {
 	At    int64 // roughly the time of the reset, unix ns
-	Until int64 // the mark's expiry, unix ns
+	Until int64 // the marker's expiry, unix ns
 }
 
-// MarkOf reads a reset mark. A missing value gives the zero Mark.
+// MarkOf reads a reset marker. A missing value gives the zero Mark.
 func MarkOf(v *limit.Value) Mark { return Mark{Until: v.W[0], At: v.W[1]} }
 
 // Value is the inverse of MarkOf.
