@@ -75,7 +75,7 @@ func (v *Value) Apply(changes []byte) {
 // CanApply returns nil if the changes are valid for Apply, and otherwise an error that wraps ErrDamaged.
 func (v *Value) CanApply(changes []byte) error {
 	if v.Type == String && len(changes) > 0 {
-		return fmt.Errorf("%w: a change of rows in a string", ErrDamaged)
+		return fmt.Errorf("%w: cannot apply a row change to a string", ErrDamaged)
 	}
 	have := v.Len()
 	for len(changes) > 0 {
@@ -88,10 +88,10 @@ func (v *Value) CanApply(changes []byte) error {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 		if c.times != 1 && (v.Type != List || n != 1 || c.times < 1 || c.times > maxRunBytes/len(c.b)) {
-			return fmt.Errorf("%w: an impossible run", ErrDamaged)
+			return fmt.Errorf("%w: invalid run-length encoded change (repeat count %d)", ErrDamaged, c.times)
 		}
 		if c.rank > have || c.remove > have-c.rank {
-			return fmt.Errorf("%w: a change of rows that are not there", ErrDamaged)
+			return fmt.Errorf("%w: change of %d rows at rank %d is out of range for a value of %d rows", ErrDamaged, c.remove, c.rank, have)
 		}
 		have += n*c.times - c.remove
 		changes = rest

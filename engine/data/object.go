@@ -108,7 +108,7 @@ func (o *Object) Decode(b []byte) (rest []byte, err error) {
 	return b[size:], nil
 }
 
-var errTruncated = fmt.Errorf("%w: it is cut short", ErrDamaged)
+var errTruncated = fmt.Errorf("%w: the encoding is truncated", ErrDamaged)
 
 func uvarint(b []byte) (n uint64, rest []byte, ok bool) {
 	if len(b) > 0 && b[0] < 0x80 { // fast path for one-byte numbers
@@ -124,7 +124,7 @@ func uvarint(b []byte) (n uint64, rest []byte, ok bool) {
 // Valid checks that p is zero, because a Redis value has no rate limit. Decode has validated everything else.
 func (o *Object) Valid(p limit.Params) error {
 	if p != (limit.Params{}) {
-		return fmt.Errorf("%w: a limit beside it", ErrDamaged)
+		return fmt.Errorf("%w: a Redis value must not have rate limit parameters", ErrDamaged)
 	}
 	return nil
 }
@@ -264,16 +264,16 @@ func (o *Object) CanChange(c *limit.Change) error {
 		return nil
 	case changeRows:
 		if o.large == nil || o.typ == String {
-			return fmt.Errorf("%w: a change of rows where there are none", ErrDamaged)
+			return fmt.Errorf("%w: cannot apply a row change to a string or a small value", ErrDamaged)
 		}
 		return o.large.CanApply(b)
 	case changeText:
 		if offset, part, ok := uvarint(b); !ok || !o.canWrite(offset, part) {
-			return fmt.Errorf("%w: a write outside of a long string", ErrDamaged)
+			return fmt.Errorf("%w: string write is out of range, or its target is not a long string", ErrDamaged)
 		}
 		return nil
 	}
-	return fmt.Errorf("%w: an unknown change", ErrDamaged)
+	return fmt.Errorf("%w: unknown change type %d", ErrDamaged, c.Data[0])
 }
 
 // spareValues recycles the Values of discarded copies. Keeping a spare Value in a field would make every Object

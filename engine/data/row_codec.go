@@ -159,7 +159,7 @@ func (s rowLayout) skipUpTo(b []byte, at, maxRows int) (end, n int) {
 	return at, n
 }
 
-var errRows = errors.New("rows that nothing can have written")
+var errRows = errors.New("invalid row encoding")
 
 // countRows returns the number of rows encoded in b.
 func (s rowLayout) countRows(b []byte) (n int) {
@@ -174,7 +174,7 @@ func (s rowLayout) validateRows(b []byte) (n int, err error) {
 		var row Row
 		if s.score {
 			if len(b) < 8 || math.IsNaN(decodeScore(b)) {
-				return 0, fmt.Errorf("%w: a score", errRows)
+				return 0, fmt.Errorf("%w: score is truncated or NaN", errRows)
 			}
 			row.Score, b = decodeScore(b), b[8:]
 		}
@@ -184,12 +184,12 @@ func (s rowLayout) validateRows(b []byte) (n int, err error) {
 			}
 			size, w := binary.Uvarint(b)
 			if w <= 0 || size > uint64(len(b)-w) || (w > 1 && size>>(7*(w-1)) == 0) {
-				return 0, fmt.Errorf("%w: the length of a text", errRows)
+				return 0, fmt.Errorf("%w: invalid string length", errRows)
 			}
 			*to, b = b[w:w+int(size)], b[w+int(size):]
 		}
 		if n > 0 && s.order != byPosition && s.compare(&last, &row) >= 0 {
-			return 0, fmt.Errorf("%w: not in order", errRows)
+			return 0, fmt.Errorf("%w: rows are not in ascending order", errRows)
 		}
 		last = row
 		n++
@@ -203,11 +203,11 @@ func Check(t Type, b []byte) error {
 		return nil
 	}
 	if t < String || t > Hash {
-		return fmt.Errorf("%w: type %d", ErrDamaged, t)
+		return fmt.Errorf("%w: unknown value type %d", ErrDamaged, t)
 	}
 	n, err := layouts[t].validateRows(b)
 	if err == nil && n == 0 {
-		err = errors.New("no rows")
+		err = errors.New("the collection has no elements")
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -40,7 +40,7 @@ var layouts = [...]rowLayout{
 }
 
 // ErrDamaged indicates a corrupt encoding of a value or change.
-var ErrDamaged = errors.New("a damaged value")
+var ErrDamaged = errors.New("corrupt value")
 
 // Value is a Redis value of any type. Call Open before using it.
 type Value struct {

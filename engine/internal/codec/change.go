@@ -59,7 +59,7 @@ const FormatLevel = 15
 
 // Decoding errors. ErrDamaged means that the data is corrupt.
 var (
-	ErrDamaged = errors.New("engine: damaged change record")
+	ErrDamaged = errors.New("engine: corrupt change record")
 	ErrVersion = limit.ErrVersion // the data was written by a newer release
 )
 
@@ -125,14 +125,14 @@ func AppendPut(dst []byte, db uint8, key []byte, v *limit.Value) []byte {
 // decodeChange reads the change at the front of b into c.
 func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 	if len(b) < 2 {
-		return nil, fmt.Errorf("%w: it ends within its first two bytes", ErrDamaged)
+		return nil, fmt.Errorf("%w: the two-byte header is truncated", ErrDamaged)
 	}
 	*c = Change{Op: Op(b[0]), DB: b[1]}
 	if c.Op < OpPut || c.Op > OpAttachment {
 		return nil, fmt.Errorf("%w: unknown operation %d", ErrDamaged, b[0])
 	}
 	if c.DB >= Spaces {
-		return nil, fmt.Errorf("%w: database %d", ErrDamaged, b[1])
+		return nil, fmt.Errorf("%w: database %d is out of range", ErrDamaged, b[1])
 	}
 	b = b[2:]
 	if c.Op == OpFlushDB {
@@ -140,7 +140,7 @@ func decodeChange(b []byte, c *Change) (rest []byte, err error) {
 	}
 	n, w := binary.Uvarint(b)
 	if w <= 0 || (n < 1 && c.Op != OpClearPolicies) || n > uint64(c.Op.maxKeyLen()) || n > uint64(len(b)-w) {
-		return nil, fmt.Errorf("%w: the length of a key", ErrDamaged)
+		return nil, fmt.Errorf("%w: invalid key length %d", ErrDamaged, n)
 	}
 	c.Key, b = b[w:w+int(n)], b[w+int(n):]
 	if c.Op == OpPolicy { // fast path: there may be 10,000 policies, and a trial Set for each costs more than applying it
@@ -172,7 +172,7 @@ func corruptValueError(err error) error {
 	if errors.Is(err, ErrVersion) {
 		return err
 	}
-	return fmt.Errorf("%w: the value of a key: %w", ErrDamaged, err)
+	return fmt.Errorf("%w: invalid value: %w", ErrDamaged, err)
 }
 
 // VisitChunk decodes a chunk of a checkpoint or dump, and calls f for each change in order until f returns an

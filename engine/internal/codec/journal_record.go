@@ -170,7 +170,7 @@ func (e *Entry) CanPatch(o limit.Object) error {
 		fits = (left-c.Pop < limit.MaxLogEntries || c.At <= last) && c.Cost <= limit.MaxLogSum-sum
 	}
 	if !fits {
-		return fmt.Errorf("%w: the change %+v to a log of %d entries", ErrDamaged, *c, g.Len())
+		return fmt.Errorf("%w: cannot apply change %+v to a sliding log of %d entries", ErrDamaged, *c, g.Len())
 	}
 	return nil
 }

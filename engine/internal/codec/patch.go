@@ -21,7 +21,7 @@ const guardBytes = 9
 // PatchLevel is the lowest FormatLevel with OpPatch.
 const PatchLevel = 5
 
-var errPatch = fmt.Errorf("%w: a patch is truncated, or does not fit its value", ErrDamaged)
+var errPatch = fmt.Errorf("%w: a patch is truncated, or does not match the value that it applies to", ErrDamaged)
 
 // AppendGuard appends a guard step: the changes after it apply only to a value with this digest.
 func AppendGuard(dst []byte, digest uint64) []byte {
@@ -111,7 +111,7 @@ func IsSeries(k limit.Kind) bool { return k == limit.KindLedger || k == limit.Ki
 // this byte would mean a ban without a kind.
 const tailMark = 0x08
 
-var errTail = fmt.Errorf("%w: the tail of a history or of grants is truncated, or a number is out of range", ErrDamaged)
+var errTail = fmt.Errorf("%w: a patch to a usage history or grants record is truncated, or has a number out of range", ErrDamaged)
 
 // AppendTail appends the patch of a series of kind k whose last n entries have changed. It reports false if the whole
 // value should be written instead.

@@ -278,19 +278,19 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 	*e = RawEffect{Op: head & HeadOp, Anew: head&HeadAnew != 0, Change: e.Change}
 	object := e.Op == EffectLog || e.Op == EffectLeases || e.Op == EffectObject
 	if (e.Anew && !object) || (head&(HeadBan|HeadLimit) != 0 && !object && e.Op < EffectPut) {
-		return false, fmt.Errorf("%w: unknown flags of operation %d", ErrDamaged, e.Op)
+		return false, fmt.Errorf("%w: invalid flags for operation %d", ErrDamaged, e.Op)
 	}
 	if head&HeadDB != 0 {
 		r.db = r.readByte()
 		if r.db >= Spaces {
-			return false, fmt.Errorf("%w: database %d", ErrDamaged, r.db)
+			return false, fmt.Errorf("%w: database %d is out of range", ErrDamaged, r.db)
 		}
 	}
 	e.Db = r.db
 	if e.Op != EffectFlush {
 		n := r.readUvarint()
 		if n < 1 || n > int64(len(r.B)) || (n > MaxKey && (e.Op != EffectPolicy || n > 1+int64(Op(r.B[0]).maxKeyLen()))) {
-			return false, fmt.Errorf("%w: the length of a key", ErrDamaged)
+			return false, fmt.Errorf("%w: invalid key length %d", ErrDamaged, n)
 		}
 		e.Key, r.B = r.B[:n], r.B[n:]
 	}
@@ -311,7 +311,7 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 	if head&HeadBan != 0 {
 		e.V.Ban = r.readExpiry()
 		if e.V.Ban <= r.Now {
-			return false, fmt.Errorf("%w: a ban that is over", ErrDamaged)
+			return false, fmt.Errorf("%w: the write set contains a ban that has already expired", ErrDamaged)
 		}
 	}
 	e.V.Limit = r.readLimit(head&HeadLimit != 0)
@@ -337,7 +337,7 @@ func (r *EffectReader) Next(e *RawEffect) (ok bool, err error) {
 	return true, nil
 }
 
-var errEffect = fmt.Errorf("%w: an effect is cut short, or a number is too large", ErrDamaged)
+var errEffect = fmt.Errorf("%w: a write set entry is truncated, or has a number out of range", ErrDamaged)
 
 // readObjectEffect decodes the rest of an effect on an object, and validates it as far as is possible without the
 // object.
@@ -357,7 +357,7 @@ func (r *EffectReader) readObjectEffect(e *RawEffect) (ok bool, err error) {
 		if e.V.Kind <= limit.KindLeases {
 			r.bad = true
 		} else if !e.V.Kind.HasObject() {
-			return false, fmt.Errorf("a value of kind %d, which is unknown: %w", e.V.Kind, ErrVersion)
+			return false, fmt.Errorf("unknown value kind %d: %w", e.V.Kind, ErrVersion)
 		}
 	}
 	count := r.readUvarint()
@@ -464,5 +464,5 @@ func VisitEffects(now int64, effects []byte, f func(*Effect) error) error {
 
 // ErrApplied returns the error for a write set whose time is out of range.
 func ErrApplied(now int64) error {
-	return fmt.Errorf("%w: effects of time %d: it must be within 0 and %d", ErrDamaged, now, limit.MaxTime)
+	return fmt.Errorf("%w: write set time %d must be between 0 and %d", ErrDamaged, now, limit.MaxTime)
 }

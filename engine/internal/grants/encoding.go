@@ -151,7 +151,7 @@ func (*Account) LevelOf(encoded []byte) int {
 	return limit.KindGrants.Level()
 }
 
-var errCorrupt = fmt.Errorf("%w: the grants of a key are cut short, or a number is out of range", limit.ErrDamaged)
+var errCorrupt = fmt.Errorf("%w: a key's grants record is truncated, or has a number out of range", limit.ErrDamaged)
 
 // Append implements limit.Object.
 func (a *Account) Append(dst []byte) []byte {

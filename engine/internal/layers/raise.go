@@ -9,11 +9,11 @@ import (
 )
 
 // ErrExempt is returned for a raise if the key is exempt for the raise's whole duration.
-var ErrExempt = errors.New("the key is exempt, so it has no limit to raise: end the exemption, or give it the whole limit")
+var ErrExempt = errors.New("the key is exempt, so it has no limit to raise: end the exemption, or set an absolute limit")
 
 var errOverflow = errors.New("the raised limit would be higher than its algorithm allows: use a smaller number, or exempt the key with OPEN")
 
-var errZeroFactor = errors.New("the key's limit is 0, and a factor does not multiply grants: add to it with +N, or use GRANT")
+var errZeroFactor = errors.New("the key's limit is 0, and a factor does not multiply grants: raise the limit with +N, or use GRANT")
 
 // pushRaise adds a factor or an addition to the stack. The raise stays relative if the policy has tiers or the
 // stack already has a relative raise. Otherwise it is converted to fixed limits. p.Limit is the limit that the key

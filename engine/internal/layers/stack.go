@@ -31,7 +31,7 @@ const maxLayers = 32
 const forever = math.MaxInt64
 
 // ErrRaises is returned when a key would have more than MaxRaises raises.
-var ErrRaises = fmt.Errorf("the key has %d raises, which is the most: end some of them, or give it the whole limit", MaxRaises)
+var ErrRaises = fmt.Errorf("the key has %d raises, which is the maximum: remove some of them, or set an absolute limit", MaxRaises)
 
 // Stack holds the overrides of one key.
 type Stack struct {

@@ -43,7 +43,7 @@ func appendZone(dst []byte, z *calendar.Zone) []byte {
 	return fields.AppendText(dst, z.String())
 }
 
-var errCorrupt = fmt.Errorf("%w: the overrides of a key are cut short, or a number is out of range", limit.ErrDamaged)
+var errCorrupt = fmt.Errorf("%w: a key's overrides record is truncated, or has a number out of range", limit.ErrDamaged)
 
 // Decode implements limit.Object.
 func (r *Record) Decode(b []byte) (rest []byte, err error) {

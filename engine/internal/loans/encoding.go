@@ -80,7 +80,7 @@ func decodeChange(data []byte) (c change, ok bool) {
 	return c, true
 }
 
-var errLoans = fmt.Errorf("%w: the loans of a bucket", limit.ErrDamaged)
+var errLoans = fmt.Errorf("%w: invalid loans in a token bucket", limit.ErrDamaged)
 
 // Decode implements limit.Object. It allocates at most 8 bytes per byte of input.
 func (b *Bucket) Decode(data []byte) (rest []byte, err error) {
@@ -113,7 +113,7 @@ func (b *Bucket) Valid(p limit.Params) error {
 		ids[b.loans[i].ID] = true
 	}
 	if len(ids) < len(b.loans) {
-		return fmt.Errorf("%w: two have one id", errLoans)
+		return fmt.Errorf("%w: duplicate loan ID", errLoans)
 	}
 	return plain.Valid()
 }
@@ -134,7 +134,7 @@ func (b *Bucket) CanChange(c *limit.Change) error {
 		}
 	}
 	if n > Max || lent > limit.MaxUnits {
-		return fmt.Errorf("%w: a change to %d loans of %d tokens", errLoans, n, lent)
+		return fmt.Errorf("%w: the change would result in %d loans with %d tokens in total, which exceeds the maximum", errLoans, n, lent)
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrFull is returned when a key would have more than Max loans.
-var ErrFull = errors.New("the key has 4096 loans, which is the most: use LIMIT, and keep one id for each borrower")
+var ErrFull = errors.New("the key has 4096 loans, which is the maximum: use LIMIT instead, and reuse one loan ID per borrower")
 
 // View is a working copy of a token bucket, with or without loans, at one instant. It accumulates a command's
 // changes without modifying the stored value.

@@ -155,7 +155,7 @@ func (t *Table) newRecordFlags(flags uint8) uint8 {
 func (t *Table) Cut() {
 	d := &t.dirty
 	if d.pendingLen() > 0 {
-		panic("table: Cut before the last one was drained")
+		panic("table: Cut called before the previous checkpoint was drained")
 	}
 	d.pending.refs, d.refs, d.prune = d.refs, refList{}, 0
 	d.pending.dead, d.dead = d.dead, recordQueue{}

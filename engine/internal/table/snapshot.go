@@ -27,7 +27,7 @@ type snapshotState struct {
 func (t *Table) Freeze(latest int64) {
 	f := &t.frozen
 	if f.on {
-		panic("table: Freeze while a view is open")
+		panic("table: Freeze called while a snapshot is still open")
 	}
 	*f = snapshotState{on: true, seen: f.seen ^ flagFrozen, latest: latest, page: 1}
 	t.watched = true

@@ -121,7 +121,7 @@ func (s *Stored) Decode(b []byte) (rest []byte, err error) {
 	return r.Rest, nil
 }
 
-var errCorrupt = fmt.Errorf("%w: a ledger is cut short, or a number is out of range", limit.ErrDamaged)
+var errCorrupt = fmt.Errorf("%w: a usage history record is truncated, or has a number out of range", limit.ErrDamaged)
 
 // reader decodes the parts of a usage history.
 type reader struct {
