@@ -26,8 +26,8 @@ func (g *Group) Backup() (io.ReadCloser, error) {
 		return nil, errNotReady
 	}
 	// With a leader, the usual snapshot has the entries of all dropped nodes and needs no second state in memory.
-	if g.superseded.why.Load() != nil && (g.leader() == route{} || g.state.Shard() != nil) {
-		return backUpDropped(g)
+	if g.dropped.reason.Load() != nil && (g.leader() == leaderRoute{} || g.state.Shard() != nil) {
+		return backUpDroppedNode(g)
 	}
 	if g.state.Shard() == nil {
 		r, _, err := g.openSnapshot()
@@ -41,7 +41,7 @@ func (g *Group) Backup() (io.ReadCloser, error) {
 
 // openSnapshot takes a snapshot with everything that this cluster has answered, and returns it and its size.
 func (g *Group) openSnapshot() (io.ReadCloser, int64, error) {
-	if err := g.catchUp(); err != nil {
+	if err := g.waitUntilCaughtUp(); err != nil {
 		return nil, 0, err
 	}
 	if err := g.Snapshot(); err != nil {
@@ -61,43 +61,43 @@ func (g *Group) openSnapshot() (io.ReadCloser, int64, error) {
 	return r, meta.Size, nil
 }
 
-// answeredIndex returns, on the leader, the index of the last entry in the state, after everything that was
+// appliedIndexAfterBarrier returns, on the leader, the index of the last entry in the state, after everything that was
 // answered. Raft's own AppliedIndex counts entries that it has only passed on.
-func (g *Group) answeredIndex() (uint64, error) {
+func (g *Group) appliedIndexAfterBarrier() (uint64, error) {
 	if g.term.Load() == 0 {
 		return 0, errNoLeader
 	}
 	// The gap of a restore begins at the backup's latest time, which in an idle cluster may be days ago.
-	if (shardHost{g}).LeaderNow() > g.cfg.Keyspace.Latest()+timeLag {
+	if (shardHost{g}).LeaderNow() > g.cfg.Keyspace.Latest()+maxLogTimeLag {
 		ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
 		defer cancel()
 		if err := g.propose(ctx, state.Effects, nil); err != nil {
 			return 0, err
 		}
 	}
-	if err := g.await(g.raft.Barrier(adminTimeout)); err != nil {
-		return 0, outcome(err)
+	if err := g.awaitFuture(g.raft.Barrier(adminTimeout)); err != nil {
+		return 0, toAdminError(err)
 	}
 	return g.state.Index(), nil
 }
 
-// catchUp waits until this node has applied everything that was answered before the call.
-func (g *Group) catchUp() error {
+// waitUntilCaughtUp waits until this node has applied everything that was answered before the call.
+func (g *Group) waitUntilCaughtUp() error {
 	if g.term.Load() != 0 {
-		_, err := g.answeredIndex()
+		_, err := g.appliedIndexAfterBarrier()
 		return err
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
 	defer cancel()
 	r := g.leader()
 	if r.peer == "" {
-		return &adminError{Text: g.whyNoLeader(), NoLead: true}
+		return &adminError{Text: g.noLeaderReason(), NoLead: true}
 	}
 	b, err := g.calls.Call(ctx, r.addr, string(r.peer), rpc.KindIndex, nil)
 	if err != nil || len(b) != 8 {
 		return &adminError{Text: "the leader does not say how far the log goes", NoLead: true}
 	}
-	ticker := time.NewTicker(leadPause)
+	ticker := time.NewTicker(retryPause)
 	defer ticker.Stop()
 	for want := binary.BigEndian.Uint64(b); g.state.Index() < want || g.state.Ahead(); {
 		select {

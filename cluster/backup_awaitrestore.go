@@ -15,7 +15,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-const whyAwaitsRestore = "the cluster waits for a backup: send one with stint restore FILE --to ADDR, or restart all nodes without --await-restore to begin empty"
+const reasonAwaitingRestore = "the cluster waits for a backup: send one with stint restore FILE --to ADDR, or restart all nodes without --await-restore to begin empty"
 
 // uploadPattern names a backup that is being received, in the data directory.
 const uploadPattern = ImportFile + ".*.new"
@@ -30,10 +30,10 @@ type restoreWait struct {
 }
 
 // begin starts the wait, unless the node is a member of a cluster whose state is in force.
-func (w *restoreWait) begin(g *Group, member bool) {
+func (w *restoreWait) begin(g *Group, isMember bool) {
 	w.g = g
 	imports := g.hasImport()
-	w.waiting.Store(g.cfg.Port != nil && g.cfg.Port.AwaitRestore && (!member || imports))
+	w.waiting.Store(g.cfg.Port != nil && g.cfg.Port.AwaitRestore && (!isMember || imports))
 	w.arrived.Store(imports)
 	entries, _ := os.ReadDir(g.cfg.Dir) // a leftover only takes space
 	for _, e := range entries {
@@ -46,9 +46,9 @@ func (w *restoreWait) begin(g *Group, member bool) {
 // end ends the wait. A node calls it when it has a leader, which decides nothing before its import.
 func (w *restoreWait) end() { w.waiting.Store(false) }
 
-// observe takes note of one round of the join loop. A cluster that has its state and no leader is in an outage, in
+// updateFromProbes takes note of one round of the join loop. A cluster that has its state and no leader is in an outage, in
 // which a replacement node follows its failure mode like any other.
-func (w *restoreWait) observe(found []peer.Info) {
+func (w *restoreWait) updateFromProbes(found []peer.Info) {
 	imports := slices.ContainsFunc(found, func(n peer.Info) bool { return n.Import })
 	exists := slices.ContainsFunc(found, func(n peer.Info) bool { return n.Member })
 	w.arrived.Store(imports || exists)
@@ -57,26 +57,26 @@ func (w *restoreWait) observe(found []peer.Info) {
 	}
 }
 
-// why says what the node waits for, or "" if it does not.
-func (w *restoreWait) why() string {
+// waitReason says what the node waits for, or "" if it does not.
+func (w *restoreWait) waitReason() string {
 	if !w.waiting.Load() {
 		return ""
 	}
-	arrived, trouble := w.arrived.Load() || w.claimed.Load(), w.g.trouble.Load()
-	troubled := trouble != nil && !strings.HasSuffix(*trouble, whyAwaitsRestore)
+	arrived, problem := w.arrived.Load() || w.claimed.Load(), w.g.problem.Load()
+	hasProblem := problem != nil && !strings.HasSuffix(*problem, reasonAwaitingRestore)
 	switch {
-	case arrived && troubled:
-		return *trouble
+	case arrived && hasProblem:
+		return *problem
 	case arrived:
 		return "this node is loading the state of its cluster"
-	case troubled:
-		return *trouble + ". If it is new, " + whyAwaitsRestore
+	case hasProblem:
+		return *problem + ". If it is new, " + reasonAwaitingRestore
 	}
-	return whyAwaitsRestore
+	return reasonAwaitingRestore
 }
 
-// awaitsRestore reports whether one of the nodes forbids an empty cluster.
-func awaitsRestore(nodes []peer.Info) bool {
+// anyAwaitsRestore reports whether one of the nodes forbids an empty cluster.
+func anyAwaitsRestore(nodes []peer.Info) bool {
 	return slices.ContainsFunc(nodes, func(n peer.Info) bool { return n.AwaitsRestore })
 }
 
@@ -84,14 +84,14 @@ func awaitsRestore(nodes []peer.Info) bool {
 // and commit verifies and installs it. upload must be closed, which discards it unless commit has succeeded. The errors
 // of BeginRestore and commit may wrap store.ErrNotAwaited or store.ErrRestoreLater.
 func (g *Group) BeginRestore() (upload io.WriteCloser, commit func() error, err error) {
-	if err := g.restoreWait.admit(); err != nil {
+	if err := g.restoreWait.checkRestoreAllowed(); err != nil {
 		return nil, nil, err
 	}
 	f, err := os.CreateTemp(g.cfg.Dir, uploadPattern)
 	if err != nil {
 		return nil, nil, fmt.Errorf("store the backup: %w", err)
 	}
-	return uploadFile{f}, func() error { return g.restoreWait.install(f) }, nil
+	return uploadFile{f}, func() error { return g.restoreWait.installBackup(f) }, nil
 }
 
 // uploadFile is removed when it is closed, unless it has been renamed.
@@ -103,14 +103,14 @@ func (f uploadFile) Close() error {
 	return nil
 }
 
-// admit checks that a backup would become the state of the cluster. Every node must answer, because a silent one may
+// checkRestoreAllowed checks that a backup would become the state of the cluster. Every node must answer, because a silent one may
 // be the survivor of a cluster, or have a backup of its own. A node announces its own restore before it probes the
 // others, so of two concurrent restores at most one is installed.
-func (w *restoreWait) admit() error {
-	own := w.g.describe()
+func (w *restoreWait) checkRestoreAllowed() error {
+	own := w.g.describeSelf()
 	found, missing := []peer.Info{own}, map[string]error(nil)
 	if own.Cluster == "" && !own.Import {
-		found, missing = w.g.probe(own.Join)
+		found, missing = w.g.probeAll(own.Join)
 	}
 	for _, n := range found {
 		switch {
@@ -120,7 +120,7 @@ func (w *restoreWait) admit() error {
 			return fmt.Errorf("%w: node %s has a state for the new cluster already", store.ErrNotAwaited, n.Node)
 		}
 	}
-	rival := slices.IndexFunc(found, func(n peer.Info) bool { return n.Restoring && n.ID != own.ID })
+	otherRestore := slices.IndexFunc(found, func(n peer.Info) bool { return n.Restoring && n.ID != own.ID })
 	switch {
 	case !own.AwaitsRestore:
 		return errors.New("this node was started without --await-restore")
@@ -128,14 +128,14 @@ func (w *restoreWait) admit() error {
 		return errors.New("this node only joins a cluster: start all nodes with --bootstrap-expect")
 	case len(missing) > 0:
 		return fmt.Errorf("%w: all nodes must be up, and these do not answer: %s", store.ErrRestoreLater, strings.Join(slices.Sorted(maps.Keys(missing)), ", "))
-	case rival >= 0:
-		return fmt.Errorf("%w: node %s is receiving a backup too; run one stint restore at a time", store.ErrRestoreLater, found[rival].Node)
+	case otherRestore >= 0:
+		return fmt.Errorf("%w: node %s is receiving a backup too; run one stint restore at a time", store.ErrRestoreLater, found[otherRestore].Node)
 	}
 	return nil
 }
 
-// install verifies an upload and makes it the ImportFile.
-func (w *restoreWait) install(f *os.File) error {
+// installBackup verifies an upload and makes it the ImportFile.
+func (w *restoreWait) installBackup(f *os.File) error {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (w *restoreWait) install(f *os.File) error {
 	if !w.claimed.CompareAndSwap(false, true) {
 		return fmt.Errorf("%w: this node has received another backup; run one stint restore at a time", store.ErrRestoreLater)
 	}
-	if err = w.admit(); err == nil {
+	if err = w.checkRestoreAllowed(); err == nil {
 		err = renameFile(w.g.cfg.Log, f.Name(), filepath.Join(w.g.cfg.Dir, ImportFile))
 	}
 	if err != nil {

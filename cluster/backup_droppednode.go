@@ -11,10 +11,10 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// backUpDropped returns the state of a node that a recovery has dropped, as a recovery on this node would have made it.
+// backUpDroppedNode returns the state of a node that a recovery has dropped, as a recovery on this node would have made it.
 // The node may have no leader, and its own state then lacks the end of its log. So the log is applied to a second state,
 // which takes as much memory again until the reader is closed.
-func backUpDropped(g *Group) (io.ReadCloser, error) {
+func backUpDroppedNode(g *Group) (io.ReadCloser, error) {
 	scratch, err := engine.New(engine.Options{})
 	if err != nil {
 		return nil, err

@@ -29,9 +29,9 @@ func (g *Group) hasImport() bool {
 	return err == nil
 }
 
-// checkImport refuses the state of shards that this node cannot begin with, before it writes its identity. Other
+// checkShardImport refuses the state of shards that this node cannot begin with, before it writes its identity. Other
 // faults are left to importState.
-func (g *Group) checkImport() error {
+func (g *Group) checkShardImport() error {
 	if !g.hasImport() {
 		return nil
 	}
@@ -60,41 +60,41 @@ func (g *Group) importState(p *proposer) error {
 	begun := time.Now()
 	in, err := os.Open(path)
 	if err != nil {
-		return g.badImport(path, err)
+		return g.failImport(path, err)
 	}
 	defer in.Close()
 	snapshot, size, err := g.state.Adopt(in)
 	if err != nil {
-		return g.badImport(path, err)
+		return g.failImport(path, err)
 	}
-	err = g.restore(snapshot, size)
+	err = g.restoreSnapshot(snapshot, size)
 	if isSnapshotFailure(err) {
-		return g.badImport(path, err)
+		return g.failImport(path, err)
 	}
 	if err != nil {
 		return fmt.Errorf("begin with the state of %s: %w", path, err)
 	}
-	p.logged = g.cfg.Keyspace.Latest()
-	g.clock.skipTo(p.clock, p.logged)
+	p.loggedTime = g.cfg.Keyspace.Latest()
+	g.clock.advanceLeaderClock(p.clock, p.loggedTime)
 	if err := renameFile(g.cfg.Log, path, path+".done"); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return g.badImport(path, err)
+		return g.failImport(path, err)
 	}
 	if err := g.cfg.Log.Set(keyImport, nil); err != nil {
-		return g.badImport(path, err)
+		return g.failImport(path, err)
 	}
 	g.log.Info("the cluster begins with the state of a file", "file", path, "bytes", size, "took", time.Since(begun).Round(time.Millisecond))
 	return nil
 }
 
-// badImport ends the node, because the cluster must not begin without the state that it was meant to have.
-func (g *Group) badImport(path string, err error) error {
+// failImport ends the node, because the cluster must not begin without the state that it was meant to have.
+func (g *Group) failImport(path string, err error) error {
 	err = fmt.Errorf("the state %s cannot be used: %w", path, err)
 	g.fatal(err)
 	return err
 }
 
-// restore replaces the state of the cluster. Raft panics if it is shut down meanwhile.
-func (g *Group) restore(snapshot io.Reader, size int64) error {
+// restoreSnapshot replaces the state of the cluster. Raft panics if it is shut down meanwhile.
+func (g *Group) restoreSnapshot(snapshot io.Reader, size int64) error {
 	g.restoring <- struct{}{}
 	defer func() { <-g.restoring }()
 	if err := g.ctx.Err(); err != nil {
@@ -115,9 +115,9 @@ func isSnapshotFailure(err error) bool {
 // keyImport is "begun" in the stable store from the bootstrap until the state of ImportFile is applied.
 var keyImport = []byte("stint/import")
 
-// checkImportMark compares the ImportFile with the mark keyImport, which stands from a cluster's bootstrap to the end of
+// checkImportMarker compares the ImportFile with the mark keyImport, which stands from a cluster's bootstrap to the end of
 // its import. It returns an error if the start would replace the node's state, or begin without the imported one.
-func checkImportMark(cfg *Config, member, hasFile bool) error {
+func checkImportMarker(cfg *Config, member, hasFile bool) error {
 	mark, err := identity.ReadString(cfg.Log, keyImport)
 	if err != nil {
 		return err

@@ -40,10 +40,10 @@ func (s bugSwitch) breaksCommits() bool { return s.Has(seeded.EarlyReply) || s.H
 
 // commitWithBug is commitEntry with seeded.EarlyReply or seeded.EarlyDrop.
 func (p *proposer) commitWithBug(data []byte, now int64) error {
-	tickets := slices.Clone(p.ran)
+	batches := slices.Clone(p.ran)
 	reply := func() {
-		for _, t := range tickets {
-			p.g.completeTicket(t, pending, store.Decided, noReason)
+		for _, pb := range batches {
+			p.g.completeBatch(pb, stateInFlight, store.Decided, noReason)
 		}
 	}
 	if p.g.bugs.Has(seeded.EarlyReply) {

@@ -20,10 +20,10 @@ func formatLevel() int {
 	return engine.FormatLevel
 }
 
-// reach stops the caller at a step of a slot move if a test has created a file with the step's name in the directory
+// pauseAtTestStep stops the caller at a step of a slot move if a test has created a file with the step's name in the directory
 // $STINT_TEST_STEPS/NODE. It renames the file to STEP.reached, which tells the test and stops only one caller, and goes on
 // when the test has removed that.
-func (g *Group) reach(step string) {
+func (g *Group) pauseAtTestStep(step string) {
 	dir := os.Getenv("STINT_TEST_STEPS")
 	if dir == "" {
 		return

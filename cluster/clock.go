@@ -51,7 +51,7 @@ type clusterClock struct {
 
 // clockHost is the node as its clusterClock sees it.
 type clockHost interface {
-	config() raft.Configuration
+	latestConfiguration() raft.Configuration
 	addressOf(raft.Server) string
 	peerCalls() Calls // nil: the node has no Raft port
 
@@ -82,36 +82,36 @@ func (c *clusterClock) estimateNow() int64 {
 
 func (c *clusterClock) wallNow() int64 { return c.local().UnixNano() - c.wallOffset.Load() }
 
-// reading is what a node tells a new leader about its clocks.
-type reading struct {
+// clockReading is what a node tells a new leader about its clocks.
+type clockReading struct {
 	Expected int64 `json:"expected"` // time of the latest applied entry, plus the monotonic time since then; unix ns
 	Agreed   bool  `json:"agreed"`   // its wall clock agreed when it applied that entry, so Expected is about right
 	Wall     int64 `json:"wall"`     // its wall clock
 }
 
-// sample is a voter's reading, taken between two instants of this node's monotonic clock.
-type sample struct {
-	reading
+// clockSample is a voter's reading, taken between two instants of this node's monotonic clock.
+type clockSample struct {
+	clockReading
 	sent, received time.Time
 }
 
 // readLocal returns what this node's clocks say.
-func (c *clusterClock) readLocal() reading {
+func (c *clusterClock) readLocal() clockReading {
 	applied := c.state.Clock()
 	now := c.local()
-	return reading{Expected: applied.Expected(now), Agreed: applied.Agreed, Wall: now.UnixNano()}
+	return clockReading{Expected: applied.Expected(now), Agreed: applied.Agreed, Wall: now.UnixNano()}
 }
 
 // sampleVoters asks the other voters for their readings, until enough of them have answered or it has taken too
 // long.
-func (c *clusterClock) sampleVoters(ctx context.Context, config raft.Configuration, enough int) (got []sample) {
+func (c *clusterClock) sampleVoters(ctx context.Context, config raft.Configuration, enough int) (got []clockSample) {
 	calls := c.host.peerCalls()
 	if enough == 0 || calls == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	answers := make(chan *sample, len(config.Servers))
+	replies := make(chan *clockSample, len(config.Servers))
 	asked := 0
 	sent := c.local()
 	for _, s := range config.Servers {
@@ -120,17 +120,17 @@ func (c *clusterClock) sampleVoters(ctx context.Context, config raft.Configurati
 		}
 		asked++
 		calls.Go(c.host.addressOf(s), string(s.ID), rpc.KindClock, nil, func(b []byte, err error) {
-			var r *reading
+			var r *clockReading
 			if err != nil || json.Unmarshal(b, &r) != nil || r == nil {
-				answers <- nil
+				replies <- nil
 				return
 			}
-			answers <- &sample{*r, sent, c.local()}
+			replies <- &clockSample{*r, sent, c.local()}
 		})
 	}
 	for ; asked > 0 && len(got) < enough; asked-- {
 		select {
-		case r := <-answers:
+		case r := <-replies:
 			if r != nil {
 				got = append(got, *r)
 			}

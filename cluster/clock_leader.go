@@ -23,10 +23,10 @@ type leaderClock struct {
 }
 
 // now returns the time, or latest if that is later.
-func (c *leaderClock) now(latest int64) int64 { return c.at(c.wall(), latest) }
+func (c *leaderClock) now(latest int64) int64 { return c.timeAt(c.wall(), latest) }
 
-// at is now for a reading of the monotonic clock.
-func (c *leaderClock) at(mono time.Time, latest int64) int64 {
+// timeAt is now for a reading of the monotonic clock.
+func (c *leaderClock) timeAt(mono time.Time, latest int64) int64 {
 	if at := c.frozen.Load(); at != notFrozen {
 		return max(at, latest)
 	}
@@ -47,7 +47,7 @@ func (c *leaderClock) reset() {
 // skewTolerance is how far a wall clock may be ahead of the expected time.
 const skewTolerance = 5 * time.Second
 
-// startTime returns the time at which a new leader starts. It uses its own reading and those of others, which
+// chooseStartTime returns the time at which a new leader starts. It uses its own reading and those of others, which
 // together are a majority.
 //
 // The log and the monotonic clocks say how late it is at least. If a node was running and has applied the
@@ -55,31 +55,31 @@ const skewTolerance = 5 * time.Second
 // than skewTolerance ahead. If no node was running, as after a full restart, the median of the wall clocks is
 // used. Of two it is the lower one, because a clock that is ahead gives units away, and one that is behind
 // does not. If the leader's wall clock was ignored, ahead is how far it was ahead.
-func startTime(own reading, others []reading) (now int64, ahead time.Duration) {
-	least, live := own.Expected, own.Agreed
+func chooseStartTime(own clockReading, others []clockReading) (now int64, ahead time.Duration) {
+	earliest, live := own.Expected, own.Agreed
 	walls := []int64{own.Wall}
 	for _, r := range others {
-		least = max(least, r.Expected)
+		earliest = max(earliest, r.Expected)
 		live = live || r.Agreed
 		walls = append(walls, r.Wall)
 	}
-	expected := least
+	expected := earliest
 	if !live {
 		slices.Sort(walls)
-		expected = max(least, walls[(len(walls)-1)/2])
+		expected = max(earliest, walls[(len(walls)-1)/2])
 	}
 	if own.Wall <= expected+int64(skewTolerance) {
-		return max(own.Wall, least), 0
+		return max(own.Wall, earliest), 0
 	}
 	return expected, time.Duration(own.Wall - expected)
 }
 
-// startLeading agrees with a majority on the time at which this leadership starts, and returns the new leader clock.
-func (c *clusterClock) startLeading(ctx context.Context, term uint64) (*leaderClock, error) {
+// startLeaderClock agrees with a majority on the time at which this leadership starts, and returns the new leader clock.
+func (c *clusterClock) startLeaderClock(ctx context.Context, term uint64) (*leaderClock, error) {
 	leader := &leaderClock{frozen: &c.frozen, wall: c.local}
-	config := c.host.config()
+	config := c.host.latestConfiguration()
 	need := len(peer.Voters(config))/2 + 1
-	var samples []sample
+	var samples []clockSample
 	for len(samples)+1 < need {
 		if ctx.Err() != nil || !c.host.isElectedIn(term) {
 			return nil, errDeposed
@@ -88,19 +88,19 @@ func (c *clusterClock) startLeading(ctx context.Context, term uint64) (*leaderCl
 		if len(samples)+1 < need {
 			select {
 			case <-ctx.Done():
-			case <-time.After(leadPause):
+			case <-time.After(retryPause):
 			}
 		}
 	}
-	var others []reading
+	var others []clockReading
 	for _, s := range samples {
-		others = append(others, s.reading)
+		others = append(others, s.clockReading)
 	}
-	at, ahead := startTime(c.readLocal(), others)
+	at, ahead := chooseStartTime(c.readLocal(), others)
 	leader.start = c.local()
 	leader.anchor = at
 	c.skew.Store(int64(ahead))
-	c.measureWall(config, samples, leader)
+	c.updateWallOffsets(config, samples, leader)
 	if ahead > 0 {
 		c.log.Error("the wall clock of this node is refused: it is ahead of the time of the cluster, which goes on without it",
 			"ahead", ahead.Round(time.Millisecond), "advice", "set the clock of this machine")
@@ -109,9 +109,9 @@ func (c *clusterClock) startLeading(ctx context.Context, term uint64) (*leaderCl
 	return leader, nil
 }
 
-// skipTo lets the leader's clock go on from the time of an imported state, if that is later. Otherwise time would stand
+// advanceLeaderClock lets the leader's clock go on from the time of an imported state, if that is later. Otherwise time would stand
 // still until the clock had caught up.
-func (c *clusterClock) skipTo(leader *leaderClock, latest int64) {
+func (c *clusterClock) advanceLeaderClock(leader *leaderClock, latest int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	skip := latest - leader.now(0)

@@ -10,23 +10,23 @@ func TestALeaderBeginsAtATimeThatTheMajorityKnows(t *testing.T) {
 	const s = int64(time.Second)
 	for _, c := range []struct {
 		name   string
-		own    reading
-		others []reading
+		own    clockReading
+		others []clockReading
 		now    int64
 		ahead  time.Duration
 	}{
-		{"alone", reading{Expected: 10 * s, Agreed: true, Wall: 12 * s}, nil, 12 * s, 0},
-		{"alone, after a long stop", reading{Expected: 10 * s, Wall: 5000 * s}, nil, 5000 * s, 0},
-		{"alone, set back", reading{Expected: 100 * s, Wall: 50 * s}, nil, 100 * s, 0},
-		{"all is well", reading{Expected: 99 * s, Agreed: true, Wall: 100 * s}, []reading{{Expected: 98 * s, Agreed: true, Wall: 101 * s}}, 100 * s, 0},
-		{"own clock ahead", reading{Expected: 99 * s, Wall: 3700 * s}, []reading{{Expected: 100 * s, Agreed: true, Wall: 100 * s}}, 100 * s, 3600 * time.Second},
-		{"own clock ahead, and nobody was up", reading{Expected: 9 * s, Wall: 3700 * s}, []reading{{Expected: 10 * s, Wall: 100 * s}}, 100 * s, 3600 * time.Second},
-		{"own clock behind", reading{Expected: 99 * s, Wall: 10 * s}, []reading{{Expected: 100 * s, Agreed: true, Wall: 100 * s}}, 100 * s, 0},
-		{"a full restart after an hour", reading{Expected: 10 * s, Wall: 3600 * s}, []reading{{Expected: 9 * s, Wall: 3601 * s}}, 3600 * s, 0},
-		{"the others' clocks are ahead", reading{Expected: 99 * s, Agreed: true, Wall: 100 * s}, []reading{{Expected: 100 * s, Wall: 9000 * s}, {Expected: 100 * s, Wall: 9000 * s}}, 100 * s, 0},
-		{"all clocks have jumped, and one was up", reading{Expected: 100 * s, Agreed: true, Wall: 9000 * s}, []reading{{Expected: 100 * s, Agreed: true, Wall: 9000 * s}}, 100 * s, 8900 * time.Second},
+		{"alone", clockReading{Expected: 10 * s, Agreed: true, Wall: 12 * s}, nil, 12 * s, 0},
+		{"alone, after a long stop", clockReading{Expected: 10 * s, Wall: 5000 * s}, nil, 5000 * s, 0},
+		{"alone, set back", clockReading{Expected: 100 * s, Wall: 50 * s}, nil, 100 * s, 0},
+		{"all is well", clockReading{Expected: 99 * s, Agreed: true, Wall: 100 * s}, []clockReading{{Expected: 98 * s, Agreed: true, Wall: 101 * s}}, 100 * s, 0},
+		{"own clock ahead", clockReading{Expected: 99 * s, Wall: 3700 * s}, []clockReading{{Expected: 100 * s, Agreed: true, Wall: 100 * s}}, 100 * s, 3600 * time.Second},
+		{"own clock ahead, and nobody was up", clockReading{Expected: 9 * s, Wall: 3700 * s}, []clockReading{{Expected: 10 * s, Wall: 100 * s}}, 100 * s, 3600 * time.Second},
+		{"own clock behind", clockReading{Expected: 99 * s, Wall: 10 * s}, []clockReading{{Expected: 100 * s, Agreed: true, Wall: 100 * s}}, 100 * s, 0},
+		{"a full restart after an hour", clockReading{Expected: 10 * s, Wall: 3600 * s}, []clockReading{{Expected: 9 * s, Wall: 3601 * s}}, 3600 * s, 0},
+		{"the others' clocks are ahead", clockReading{Expected: 99 * s, Agreed: true, Wall: 100 * s}, []clockReading{{Expected: 100 * s, Wall: 9000 * s}, {Expected: 100 * s, Wall: 9000 * s}}, 100 * s, 0},
+		{"all clocks have jumped, and one was up", clockReading{Expected: 100 * s, Agreed: true, Wall: 9000 * s}, []clockReading{{Expected: 100 * s, Agreed: true, Wall: 9000 * s}}, 100 * s, 8900 * time.Second},
 	} {
-		if now, ahead := startTime(c.own, c.others); now != c.now || ahead != c.ahead {
+		if now, ahead := chooseStartTime(c.own, c.others); now != c.now || ahead != c.ahead {
 			t.Errorf("%s: begins at %v, %v refused, want %v, %v", c.name, time.Duration(now), ahead, time.Duration(c.now), c.ahead)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // even if it includes the leader. Each node measures the clock for itself, and stores nothing.
 
 const (
-	wallEvery = time.Second // between two comparisons of the voters' clocks
+	wallCheckInterval = time.Second // between two comparisons of the voters' clocks
 
 	// wallTolerance is the error of an offset that is left alone. Clocks that NTP keeps differ by less, so their
 	// offsets are exactly 0.
@@ -25,8 +25,8 @@ const (
 // from, and one that it is not after to. The range is wide if too few have answered to outvote a wrong clock.
 type wallRange struct{ from, to int64 }
 
-// majorityWall returns the range at now. There must be at least quorum samples.
-func majorityWall(samples []sample, quorum int, now time.Time) wallRange {
+// majorityWallRange returns the range at now. There must be at least quorum samples.
+func majorityWallRange(samples []clockSample, quorum int, now time.Time) wallRange {
 	var from, to []int64
 	for _, s := range samples {
 		from, to = append(from, s.Wall+int64(now.Sub(s.received))), append(to, s.Wall+int64(now.Sub(s.sent)))
@@ -36,27 +36,27 @@ func majorityWall(samples []sample, quorum int, now time.Time) wallRange {
 	return wallRange{from[len(from)-quorum], to[quorum-1]}
 }
 
-// offset returns how far a clock that shows t is ahead of the range. That is held, the last result, unless a majority
+// estimateOffset returns how far a clock that shows t is ahead of the range. That is held, the last result, unless a majority
 // contradicts it.
-func (r wallRange) offset(t int64, held time.Duration) time.Duration {
-	least, most := time.Duration(t-r.to), time.Duration(t-r.from)
+func (r wallRange) estimateOffset(t int64, previous time.Duration) time.Duration {
+	minOffset, maxOffset := time.Duration(t-r.to), time.Duration(t-r.from)
 	switch {
-	case least >= -wallTolerance && most <= wallTolerance:
+	case minOffset >= -wallTolerance && maxOffset <= wallTolerance:
 		return 0
-	case held < least-wallTolerance:
-		held = least
-	case held > most+wallTolerance:
-		held = most
+	case previous < minOffset-wallTolerance:
+		previous = minOffset
+	case previous > maxOffset+wallTolerance:
+		previous = maxOffset
 	}
-	if held.Abs() <= wallTolerance {
+	if previous.Abs() <= wallTolerance {
 		return 0
 	}
-	return held
+	return previous
 }
 
-// measureWall updates the offsets from the readings of other voters, if they are a majority with this node. leader is
+// updateWallOffsets updates the offsets from the readings of other voters, if they are a majority with this node. leader is
 // this node's clock if it leads, and otherwise nil.
-func (c *clusterClock) measureWall(config raft.Configuration, samples []sample, leader *leaderClock) {
+func (c *clusterClock) updateWallOffsets(config raft.Configuration, samples []clockSample, leader *leaderClock) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	applied := c.state.Clock()
@@ -66,19 +66,19 @@ func (c *clusterClock) measureWall(config raft.Configuration, samples []sample, 
 		expected = max(expected, s.Expected+int64(now.Sub(s.received)))
 	}
 	if leader != nil {
-		expected = leader.at(now, c.keyspace.Latest())
+		expected = leader.timeAt(now, c.keyspace.Latest())
 	}
 	all := peer.Voters(config)
 	if slices.Contains(all, c.id) {
-		samples = append(samples, sample{reading{Wall: now.UnixNano()}, now, now})
+		samples = append(samples, clockSample{clockReading{Wall: now.UnixNano()}, now, now})
 	}
 	quorum := len(all)/2 + 1
 	if len(samples) < quorum {
 		return
 	}
-	wall := majorityWall(samples, quorum, now)
-	c.wallOffset.Store(int64(wall.offset(now.UnixNano(), time.Duration(c.wallOffset.Load()))))
-	ahead := wall.offset(expected, time.Duration(c.keyspace.Ahead()))
+	wall := majorityWallRange(samples, quorum, now)
+	c.wallOffset.Store(int64(wall.estimateOffset(now.UnixNano(), time.Duration(c.wallOffset.Load()))))
+	ahead := wall.estimateOffset(expected, time.Duration(c.keyspace.Ahead()))
 	if leader == nil {
 		// The log says only how late it is at least, so a follower cannot tell that the time of decisions is behind.
 		ahead = max(ahead, 0)
@@ -92,9 +92,9 @@ func (c *clusterClock) measureWall(config raft.Configuration, samples []sample, 
 	}
 }
 
-// watchWall is the goroutine that compares the clocks, until ctx ends.
-func (c *clusterClock) watchWall(ctx context.Context) {
-	ticker := time.NewTicker(wallEvery)
+// watchWallClocks is the goroutine that compares the clocks, until ctx ends.
+func (c *clusterClock) watchWallClocks(ctx context.Context) {
+	ticker := time.NewTicker(wallCheckInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -102,13 +102,13 @@ func (c *clusterClock) watchWall(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		config := c.host.config()
+		config := c.host.latestConfiguration()
 		samples := c.sampleVoters(ctx, config, len(config.Servers))
 		switch {
 		case c.host.Leads():
-			c.measureWall(config, samples, c.leader.Load())
+			c.updateWallOffsets(config, samples, c.leader.Load())
 		case !c.host.isElected(): // a new leader measures when it has its clock
-			c.measureWall(config, samples, nil)
+			c.updateWallOffsets(config, samples, nil)
 		}
 	}
 }

@@ -27,12 +27,12 @@ func TestOnlyAMajorityMovesTheOffsetFromTheWallClock(t *testing.T) {
 		{"the step was undone", []voter{{20 * ms, 0}, {30 * ms, 0}}, 8 * h, 0},
 		{"a small step was undone", []voter{{90 * ms, 0}, {90 * ms, 0}}, 150 * ms, 0},
 	} {
-		var samples []sample
+		var samples []clockSample
 		for _, v := range c.voters {
 			sent := now.Add(-v.trip)
-			samples = append(samples, sample{reading{Wall: sent.Add(-v.behind).UnixNano()}, sent, now})
+			samples = append(samples, clockSample{clockReading{Wall: sent.Add(-v.behind).UnixNano()}, sent, now})
 		}
-		if got := majorityWall(samples, 2, now).offset(now.UnixNano(), c.held); got != c.want {
+		if got := majorityWallRange(samples, 2, now).estimateOffset(now.UnixNano(), c.held); got != c.want {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}

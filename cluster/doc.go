@@ -103,8 +103,8 @@
 // These run as long as Raft does:
 //
 //	watchLeader         tracks the leader, and starts and stops leading
-//	keepInTouch         reports to the leader, or looks for peers
-//	clock.watchWall     compares the voters' wall clocks
+//	runReportLoop         reports to the leader, or looks for peers
+//	clock.watchWallClocks     compares the voters' wall clocks
 //	failover.Run        probes the leader and polls the voters
 //	removalWatch.watch  finds out whether this node was removed
 //	supersession.watch  finds out whether the cluster was recovered without this node
@@ -116,7 +116,7 @@
 // These run while the node leads:
 //
 //	lead                is the proposer
-//	tendMembers         promotes non-voters and removes departed nodes
+//	maintainMembership         promotes non-voters and removes departed nodes
 //	progress.watch      resigns if nothing is committed
 //
 // join runs until the node is a member, and splitBrain.Run looks for a second limiter from the start. Slow reads and slow

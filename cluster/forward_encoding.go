@@ -18,9 +18,9 @@ func appendBatch(dst []byte, b *store.Batch, level int) []byte {
 	for i := range b.Requests {
 		r := &b.Requests[i]
 		dst = append(dst, r.DB, r.Proto)
-		words := wordsOf(r, level)
-		dst = binary.AppendUvarint(dst, uint64(len(words)))
-		for _, a := range words {
+		args := argsWithCaller(r, level)
+		dst = binary.AppendUvarint(dst, uint64(len(args)))
+		for _, a := range args {
 			dst = binary.AppendUvarint(dst, uint64(len(a)))
 			dst = append(dst, a...)
 		}
@@ -77,10 +77,10 @@ func hasAtomic(b *store.Batch) bool {
 	return b.Atomic || slices.ContainsFunc(b.Requests, func(r store.Request) bool { return r.Atomic })
 }
 
-var errBatch = errors.New("a forwarded batch cannot be read")
+var errMalformedBatch = errors.New("a forwarded batch cannot be read")
 
-// unknownCommand refuses a forwarded batch for something that only a later release knows.
-func unknownCommand(what string) error {
+// unknownCommandError refuses a forwarded batch for something that only a later release knows.
+func unknownCommandError(what string) error {
 	return errors.New(store.CauseUnknownCommand.Reason(" " + what + ": do all nodes run the same version?").String())
 }
 
@@ -88,31 +88,31 @@ func unknownCommand(what string) error {
 func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 	n, w := binary.Uvarint(payload)
 	if w <= 0 || n > uint64(len(payload)) {
-		return nil, errBatch
+		return nil, errMalformedBatch
 	}
 	payload = payload[w:]
 	b := &store.Batch{Requests: make([]store.Request, 0, n)}
 	for range n {
 		if len(payload) < 2 {
-			return nil, errBatch
+			return nil, errMalformedBatch
 		}
 		r := store.Request{DB: payload[0], Proto: payload[1]}
 		payload = payload[2:]
-		words, w := binary.Uvarint(payload)
-		if w <= 0 || words < 1 || words > uint64(len(payload)) {
-			return nil, errBatch
+		argCount, w := binary.Uvarint(payload)
+		if w <= 0 || argCount < 1 || argCount > uint64(len(payload)) {
+			return nil, errMalformedBatch
 		}
 		payload = payload[w:]
-		r.Args = make([][]byte, 0, words)
-		for range words {
+		r.Args = make([][]byte, 0, argCount)
+		for range argCount {
 			size, w := binary.Uvarint(payload)
 			if w <= 0 || size > uint64(len(payload)-w) {
-				return nil, errBatch
+				return nil, errMalformedBatch
 			}
 			r.Args = append(r.Args, payload[w:w+int(size):w+int(size)])
 			payload = payload[w+int(size):]
 		}
-		if err := g.takeCaller(&r); err != nil {
+		if err := g.extractCaller(&r); err != nil {
 			return nil, err
 		}
 		var ok bool
@@ -121,7 +121,7 @@ func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 		} else {
 			r.Cmd, ok = g.cfg.Lookup(r.Args)
 			if !ok {
-				return nil, unknownCommand(fmt.Sprintf("%.64q", r.Args[0]))
+				return nil, unknownCommandError(fmt.Sprintf("%.64q", r.Args[0]))
 			}
 		}
 		b.Requests = append(b.Requests, r)
@@ -137,21 +137,21 @@ func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 			b.Requests[i].Atomic = flag != 0
 		}
 	default:
-		return nil, errBatch
+		return nil, errMalformedBatch
 	}
 	return b, nil
 }
 
-// A store.Caller travels as words before those of its request: callerWord, user, address, and rights, which are empty
+// A store.Caller travels as words before those of its request: callerMarker, user, address, and rights, which are empty
 // if it has all. An older leader takes them for an unknown command and refuses it, so no request runs without its rights.
 const (
-	callerWord  = "ACL"
-	callerWords = 4
+	callerMarker   = "ACL"
+	callerArgCount = 4
 )
 
-// wordsOf returns the words that are sent for a request. A caller with all rights is only there for the audit log, so it
+// argsWithCaller returns the words that are sent for a request. A caller with all rights is only there for the audit log, so it
 // is left out until every node understands it.
-func wordsOf(r *store.Request, level int) [][]byte {
+func argsWithCaller(r *store.Request, level int) [][]byte {
 	c, rights := r.Caller, ""
 	switch {
 	case c == nil, c.Rights == nil && level < store.CallersLevel:
@@ -159,21 +159,21 @@ func wordsOf(r *store.Request, level int) [][]byte {
 	case c.Rights != nil:
 		rights = c.Rights.String()
 	}
-	words := make([][]byte, 0, callerWords+len(r.Args))
-	return append(append(words, []byte(callerWord), []byte(c.User), []byte(c.Addr), []byte(rights)), r.Args...)
+	args := make([][]byte, 0, callerArgCount+len(r.Args))
+	return append(append(args, []byte(callerMarker), []byte(c.User), []byte(c.Addr), []byte(rights)), r.Args...)
 }
 
-// takeCaller moves the caller of a forwarded request, if it has one, out of its words.
-func (g *Group) takeCaller(r *store.Request) (err error) {
-	words := r.Args
-	if len(words) <= callerWords || string(words[0]) != callerWord || g.cfg.Rights == nil {
+// extractCaller moves the caller of a forwarded request, if it has one, out of its words.
+func (g *Group) extractCaller(r *store.Request) (err error) {
+	args := r.Args
+	if len(args) <= callerArgCount || string(args[0]) != callerMarker || g.cfg.Rights == nil {
 		return nil
 	}
-	r.Caller, r.Args = &store.Caller{User: string(words[1]), Addr: string(words[2])}, words[callerWords:]
-	if len(words[3]) > 0 {
-		r.Caller.Rights, err = g.cfg.Rights(r.Caller.User, string(words[3]))
+	r.Caller, r.Args = &store.Caller{User: string(args[1]), Addr: string(args[2])}, args[callerArgCount:]
+	if len(args[3]) > 0 {
+		r.Caller.Rights, err = g.cfg.Rights(r.Caller.User, string(args[3]))
 		if err != nil {
-			return unknownCommand(fmt.Sprintf("%q with these rules (%v)", callerWord, err))
+			return unknownCommandError(fmt.Sprintf("%q with these rules (%v)", callerMarker, err))
 		}
 	}
 	return nil

@@ -8,31 +8,31 @@ import (
 )
 
 // Version 9 of the node protocol allows words in forwarded requests that an older leader would reply an error to. A batch
-// with such words follows newWordsMark, which that leader reads as an unknown command. It then refuses the batch as a whole,
+// with such words follows newArgsMarker, which that leader reads as an unknown command. It then refuses the batch as a whole,
 // and gets it again without the words. The format level could not tell: it is unknown after a restart, and each shard has
 // its own.
 
-// newWordsMark is a batch with the one command V9.
-const newWordsMark = "\x01\x00\x00\x01\x02V9"
+// newArgsMarker is a batch with the one command V9.
+const newArgsMarker = "\x01\x00\x00\x01\x02V9"
 
-// adaptBatch returns the batch of a ticket as the node with that ID gets it, and what the payload begins with.
-func adaptBatch(cfg *Config, t *ticket, node string) (_ *store.Batch, payload []byte) {
-	hasNewWords := func(r *store.Request) bool { return r.Cmd != scriptCmd && cfg.HasNewWords(r) }
-	t.markedFor = ""
+// adaptBatchToPeerVersion returns the batch of a ticket as the node with that ID gets it, and what the payload begins with.
+func adaptBatchToPeerVersion(cfg *Config, pb *pendingBatch, node string) (_ *store.Batch, payload []byte) {
+	hasNewArgs := func(r *store.Request) bool { return r.Cmd != scriptCmd && cfg.HasNewWords(r) }
+	pb.markedFor = ""
 	found := false
-	for i := 0; cfg.HasNewWords != nil && !found && i < len(t.batch.Requests); i++ {
-		found = hasNewWords(&t.batch.Requests[i])
+	for i := 0; cfg.HasNewWords != nil && !found && i < len(pb.batch.Requests); i++ {
+		found = hasNewArgs(&pb.batch.Requests[i])
 	}
 	if !found {
-		return t.batch, nil
+		return pb.batch, nil
 	}
-	if node != t.olderNode {
-		t.markedFor = node
-		return t.batch, []byte(newWordsMark)
+	if node != pb.olderNode {
+		pb.markedFor = node
+		return pb.batch, []byte(newArgsMarker)
 	}
-	older := &store.Batch{Requests: slices.Clone(t.batch.Requests), Atomic: t.batch.Atomic, Prepare: t.batch.Prepare}
+	older := &store.Batch{Requests: slices.Clone(pb.batch.Requests), Atomic: pb.batch.Atomic, Prepare: pb.batch.Prepare}
 	for i := range older.Requests {
-		if r := &older.Requests[i]; hasNewWords(r) {
+		if r := &older.Requests[i]; hasNewArgs(r) {
 			r.Args = cfg.WithoutNewWords(r)
 		}
 	}
@@ -47,4 +47,6 @@ func (g *Group) warnOfOlderLeader(node string) {
 	}
 }
 
-func cutNewWordsMark(payload []byte) []byte { return bytes.TrimPrefix(payload, []byte(newWordsMark)) }
+func trimNewArgsMarker(payload []byte) []byte {
+	return bytes.TrimPrefix(payload, []byte(newArgsMarker))
+}

@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	joinEvery    = 250 * time.Millisecond // a node without a cluster looks for one this often
-	joinLogEvery = 10 * time.Second       // and logs this often why it has none
+	joinInterval    = 250 * time.Millisecond // a node without a cluster looks for one this often
+	joinLogInterval = 10 * time.Second       // and logs this often why it has none
 )
 
-// join is the goroutine of a node with an empty folder. The node takes part in Raft when it has founded a
+// runJoinLoop is the goroutine of a node with an empty folder. The node takes part in Raft when it has founded a
 // cluster, or a cluster has added it.
-func (g *Group) join() {
+func (g *Group) runJoinLoop() {
 	begun, logged := time.Now(), time.Time{}
 	for g.ctx.Err() == nil {
-		joined, why, err := g.tryToJoin()
+		joined, reason, err := g.tryToJoin()
 		if joined && err == nil {
-			g.trouble.Store(nil)
-			err = g.start()
+			g.problem.Store(nil)
+			err = g.startRaft()
 		}
 		if err != nil {
 			g.fatal(err)
@@ -34,40 +34,40 @@ func (g *Group) join() {
 		if joined || err != nil {
 			return
 		}
-		trouble := "this node is not yet part of a cluster: " + why
-		g.trouble.Store(&trouble)
-		if now := time.Now(); now.Sub(begun) > 2*time.Second && now.Sub(logged) > joinLogEvery {
+		problem := "this node is not yet part of a cluster: " + reason
+		g.problem.Store(&problem)
+		if now := time.Now(); now.Sub(begun) > 2*time.Second && now.Sub(logged) > joinLogInterval {
 			logged = now
-			g.log.Info("this node is not yet part of a cluster", "why", why)
+			g.log.Info("this node is not yet part of a cluster", "why", reason)
 		}
 		select {
 		case <-g.ctx.Done():
-		case <-time.After(joinEvery):
+		case <-time.After(joinInterval):
 		}
 	}
 }
 
 // tryToJoin looks for a cluster once. An error ends the node; why is the reason to wait.
-func (g *Group) tryToJoin() (joined bool, why string, err error) {
-	join, expect := g.cfg.Port.seeds()
-	found, missing := g.probe(join)
-	g.absence.note(found, missing, join, len(missing)) // one that is merely unreachable may serve, or be a single server
-	g.restoreWait.observe(found)
+func (g *Group) tryToJoin() (joined bool, reason string, err error) {
+	join, expect := g.cfg.Port.seedAddrs()
+	found, missing := g.probeAll(join)
+	g.stoppedPeers.recordProbes(found, missing, join, len(missing)) // one that is merely unreachable may serve, or be a single server
+	g.restoreWait.updateFromProbes(found)
 	members := slices.DeleteFunc(slices.Clone(found), func(n peer.Info) bool { return !n.Member })
 	for _, n := range members {
 		if n.HasMember(string(g.id)) && !g.hasImport() { // as the leader, it would replace the cluster's state with its own
-			return true, "", g.setCluster(n.Cluster)
+			return true, "", g.setClusterID(n.Cluster)
 		}
 	}
 	switch {
-	case g.cfg.Port.omits(g.addr()):
+	case g.cfg.Port.membersFileOmits(g.addr()):
 		return false, "its own address " + g.addr() + " is not in its members file", nil
 	case len(members) > 0 && g.hasImport():
-		why = fmt.Sprintf("this node brings a state along, but there is a cluster already at %s: to join it without that state, move this node's data directory away", members[0].Addr)
-		if g.cfg.Port.declared() != nil { // the file may change; until then the split-brain detector excludes the node
-			return false, why, nil
+		reason = fmt.Sprintf("this node brings a state along, but there is a cluster already at %s: to join it without that state, move this node's data directory away", members[0].Addr)
+		if g.cfg.Port.declaredMembers() != nil { // the file may change; until then the split-brain detector excludes the node
+			return false, reason, nil
 		}
-		return false, "", errors.New(why)
+		return false, "", errors.New(reason)
 	case len(members) > 0:
 		leader, addr := peer.FindLeader(members)
 		if leader == "" {
@@ -79,14 +79,14 @@ func (g *Group) tryToJoin() (joined bool, why string, err error) {
 			return false, "the leader has not taken it in: " + err.Error(), nil
 		}
 		return false, "the leader is taking it in", nil
-	case versionConflict(missing) != "":
-		return false, versionConflict(missing), nil
+	case versionConflictReason(missing) != "":
+		return false, versionConflictReason(missing), nil
 	case expect == 0:
 		return false, "no node of --join is part of a cluster; --bootstrap-expect founds a new one", nil
 	case len(missing) > 0:
 		return false, "to found a cluster all nodes of --join or --members must be there; missing: " + strings.Join(slices.Sorted(maps.Keys(missing)), ", "), nil
 	}
-	return g.foundCluster(found)
+	return g.tryToBootstrap(found)
 }
 
 // joinRequest asks the leader to add a node.
@@ -97,5 +97,5 @@ type joinRequest struct {
 }
 
 func (g *Group) askToJoin(ctx context.Context, addr, leader string) error {
-	return g.askLeader(ctx, addr, leader, rpc.KindJoin, joinRequest{string(g.id), g.cfg.NodeID, g.addr(), formatLevel(), "strict"})
+	return g.callLeader(ctx, addr, leader, rpc.KindJoin, joinRequest{string(g.id), g.cfg.NodeID, g.addr(), formatLevel(), "strict"})
 }

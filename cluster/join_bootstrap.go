@@ -12,14 +12,14 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-// foundCluster starts a cluster with the nodes that were found, if that is this node's task: it is the first
+// tryToBootstrap starts a cluster with the nodes that were found, if that is this node's task: it is the first
 // of --join, or has a state for the cluster.
-func (g *Group) foundCluster(found []peer.Info) (founded bool, why string, err error) {
-	own := g.describe()
+func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason string, err error) {
+	own := g.describeSelf()
 	if len(own.Join) != own.Expect {
 		return false, fmt.Sprintf("--join lists %d addresses, and --bootstrap-expect is %d", len(own.Join), own.Expect), nil
 	}
-	founder, imports, listed := found[0], 0, false
+	bootstrapper, imports, listed := found[0], 0, false
 	nodes := map[string]string{}
 	for _, n := range found {
 		if n.Cluster != "" {
@@ -36,24 +36,24 @@ func (g *Group) foundCluster(found []peer.Info) (founded bool, why string, err e
 		nodes[n.Node] = n.Addr
 		listed = listed || n.ID == own.ID
 		if n.Import {
-			founder = n
+			bootstrapper = n
 			imports++
 		}
 	}
 	switch {
 	case imports > 1:
 		return false, "more than one node brings a state along: a cluster can begin with only one, so decide whose to keep, and move the data directories of the others away", nil
-	case imports == 0 && awaitsRestore(found):
-		return false, whyAwaitsRestore, nil
+	case imports == 0 && anyAwaitsRestore(found):
+		return false, reasonAwaitingRestore, nil
 	case !listed:
 		return false, fmt.Sprintf("this node's own address %s is not in --join %s", own.Addr, strings.Join(own.Join, ",")), nil
-	case founder.ID != own.ID:
-		return false, fmt.Sprintf("node %s is about to found the cluster", founder.Node), nil
+	case bootstrapper.ID != own.ID:
+		return false, fmt.Sprintf("node %s is about to found the cluster", bootstrapper.Node), nil
 	}
 	var servers []raft.Server
-	g.foundingLevel = own.Level
+	g.bootstrapLevel = own.Level
 	for _, n := range found {
-		g.foundingLevel = min(g.foundingLevel, n.Level)
+		g.bootstrapLevel = min(g.bootstrapLevel, n.Level)
 		if own.Import && n.ID != own.ID {
 			// Any voter may become the first leader, but that must be the node with the state. The others are
 			// added after it.
@@ -64,7 +64,7 @@ func (g *Group) foundCluster(found []peer.Info) (founded bool, why string, err e
 	if err := g.bootstrap(servers); err != nil {
 		return false, "", err
 	}
-	g.log.Info("this node has founded a cluster", "cluster", g.cluster(), "nodes", strings.Join(own.Join, ", "))
+	g.log.Info("this node has founded a cluster", "cluster", g.currentClusterID(), "nodes", strings.Join(own.Join, ", "))
 	return true, "", nil
 }
 
@@ -79,18 +79,18 @@ func (g *Group) bootstrap(servers []raft.Server) error {
 	if err != nil {
 		return fmt.Errorf("found a cluster: %w", err)
 	}
-	return g.setCluster(identity.RandomID()) // last: resumeFounding relies on it
+	return g.setClusterID(identity.RandomID()) // last: resumeBootstrap relies on it
 }
 
-// resumeFounding continues a bootstrap that a crash has interrupted. It returns false if the members were not
+// resumeBootstrap continues a bootstrap that a crash has interrupted. It returns false if the members were not
 // written yet. The node then begins as if its folder were empty.
-func (g *Group) resumeFounding() (founded bool, err error) {
+func (g *Group) resumeBootstrap() (bootstrapped bool, err error) {
 	last, err := g.cfg.Log.LastIndex()
 	if err != nil {
 		return false, fmt.Errorf("read the log of Raft: %w", err)
 	}
 	if last > 0 {
-		return true, g.setCluster(identity.RandomID())
+		return true, g.setClusterID(identity.RandomID())
 	}
 	// BootstrapCluster writes the term first, and refuses a folder that has one.
 	if err := g.cfg.Log.SetUint64([]byte(keyTerm), 0); err != nil {
@@ -102,7 +102,7 @@ func (g *Group) resumeFounding() (founded bool, err error) {
 // CheckFounders returns nil if a node with a state could bootstrap a cluster with the nodes of p.Join: all of them
 // answer, are empty, and are not stopping. Of p it uses Join, ClientTLS and Dial.
 func CheckFounders(ctx context.Context, p PortConfig) error {
-	calls := openCaller(p.ClientTLS, p.Dial)
+	calls := openOutboundPort(p.ClientTLS, p.Dial)
 	defer calls.Close()
 	for _, addr := range p.Join {
 		switch n, err := peer.Probe(ctx, calls, addr, ""); {

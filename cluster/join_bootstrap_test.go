@@ -33,7 +33,7 @@ func TestACrashWhileFoundingIsSurvived(t *testing.T) {
 			if got, o := do(n.Group, "take k 1"); o != store.Decided {
 				t.Errorf("%s (%v)", got, o)
 			}
-			if n.cluster() == "" {
+			if n.currentClusterID() == "" {
 				t.Error("the cluster has no id")
 			}
 		})

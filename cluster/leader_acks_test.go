@@ -9,15 +9,15 @@ import (
 )
 
 func TestOnlyAnswersToWhatWasSentAfterwardsCount(t *testing.T) {
-	a := newAcks()
+	a := newAckTracker()
 	begun := time.Now()
 	ids := []raft.ServerID{"a", "b", "c"}
 	answer := func(id raft.ServerID, sent time.Time, term uint64, success bool) {
-		a.note(id, sent, &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: success})
+		a.recordResponse(id, sent, &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: success})
 	}
 	wants := func(want bool, when string) {
 		t.Helper()
-		if got, _ := a.majority(ids, "a", 7, begun); got != want {
+		if got, _ := a.hasQuorumSince(ids, "a", 7, begun); got != want {
 			t.Errorf("%s: %v", when, got)
 		}
 	}
@@ -32,20 +32,20 @@ func TestOnlyAnswersToWhatWasSentAfterwardsCount(t *testing.T) {
 	wants(false, "an answer of who has no vote")
 	answer("b", begun, 7, true)
 	wants(true, "an answer to a request sent at that moment")
-	if ok, _ := a.majority([]raft.ServerID{"b", "c"}, "a", 7, begun); ok {
+	if ok, _ := a.hasQuorumSince([]raft.ServerID{"b", "c"}, "a", 7, begun); ok {
 		t.Error("a leader without a vote counts itself")
 	}
 }
 
 func TestSilenceExcludesTheTermsOfOtherLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAcks()
-		a.noteLeading()
-		a.noteNew("peer")
+		a := newAckTracker()
+		a.recordLeadershipStart()
+		a.recordNewMember("peer")
 		time.Sleep(time.Hour) // the peer leads, and then dies
-		a.noteLeading()
+		a.recordLeadershipStart()
 		time.Sleep(48 * time.Second)
-		if got := a.silence("peer", time.Second); got != 48*time.Second {
+		if got := a.timeSinceResponse("peer", time.Second); got != 48*time.Second {
 			t.Errorf("the peer is silent for %v, want 48s", got)
 		}
 	})

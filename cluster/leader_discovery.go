@@ -17,20 +17,20 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// route says where batches are decided.
-type route struct {
+// leaderRoute says where batches are decided.
+type leaderRoute struct {
 	self bool          // here
 	peer raft.ServerID // by this node; empty if no leader is known
 	addr string        // of its Raft port
 }
 
-// mayLead reports whether this node decides, or is elected and about to.
-func (g *Group) mayLead(r route) bool {
+// isLeadingOrElected reports whether this node decides, or is elected and about to.
+func (g *Group) isLeadingOrElected(r leaderRoute) bool {
 	return r.self || (r.peer == "" && g.isReady() && g.raft.State() == raft.Leader)
 }
 
 // leader returns where batches are decided now.
-func (g *Group) leader() route {
+func (g *Group) leader() leaderRoute {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.route
@@ -38,10 +38,10 @@ func (g *Group) leader() route {
 
 // updateRoute finds out where batches are decided now, and sends waiting ones to a new leader.
 func (g *Group) updateRoute() {
-	defer g.dispatch()
+	defer g.dispatchWaiting()
 	defer g.signalChange() // even if the route stays: the members may have changed
 	g.mu.Lock()
-	r := route{self: g.term.Load() != 0}
+	r := leaderRoute{self: g.term.Load() != 0}
 	if addr, id := g.raft.LeaderWithID(); !r.self && id != g.id {
 		r.peer, r.addr = id, peer.TrimID(string(addr))
 	}
@@ -50,72 +50,72 @@ func (g *Group) updateRoute() {
 		return
 	}
 	g.route = r
-	g.trouble.Store(nil)
-	if r == (route{}) {
-		g.leaderless = time.Now()
+	g.problem.Store(nil)
+	if r == (leaderRoute{}) {
+		g.leaderlessSince = time.Now()
 	} else {
 		g.restoreWait.end()
 	}
 	if r.peer != "" {
-		g.moved.Clear() // the new leader's configuration counts
+		g.discoveredAddrs.Clear() // the new leader's configuration counts
 	}
 	g.mu.Unlock()
 }
 
-// findOthers asks at all known addresses which node is there. Raft uses the addresses it finds, so that a
+// rediscoverPeers asks at all known addresses which node is there. Raft uses the addresses it finds, so that a
 // cluster can elect a leader after all its nodes have moved. If there is a leader that does not reach this
 // node, it is told the new address.
-func (g *Group) findOthers() {
-	all, missing := g.probe(g.knownAddrs())
+func (g *Group) rediscoverPeers() {
+	all, missing := g.probeAll(g.knownAddrs())
 	found := slices.DeleteFunc(slices.Clone(all), func(n peer.Info) bool {
-		return !n.Member || n.Cluster != g.cluster() || n.ID == string(g.id)
+		return !n.Member || n.Cluster != g.currentClusterID() || n.ID == string(g.id)
 	})
 	for _, n := range found {
-		s, _ := g.member(n.ID)
+		s, _ := g.findMember(n.ID)
 		if slices.ContainsFunc(found, func(o peer.Info) bool { return o.ID == n.ID && o.ProbedAddr == string(s.Address) }) {
-			g.moved.Delete(s.ID) // anything else with its ID is a copy
+			g.discoveredAddrs.Delete(s.ID) // anything else with its ID is a copy
 		} else {
-			g.moved.Store(raft.ServerID(n.ID), n.ProbedAddr)
+			g.discoveredAddrs.Store(raft.ServerID(n.ID), n.ProbedAddr)
 		}
 	}
 	leader, addr := peer.FindLeader(found)
 	if leader == "" || leader == string(g.id) {
-		g.noteTrouble(cmp.Or(versionConflict(missing), g.noMajority(all, missing)))
+		g.recordProblem(cmp.Or(versionConflictReason(missing), g.explainMissingQuorum(all, missing)))
 		return
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
 	defer cancel()
 	var a reportReply
-	if err := g.ask(ctx, addr, leader, rpc.KindReport, g.self(), &a); err != nil || g.Serving() {
+	if err := g.callJSON(ctx, addr, leader, rpc.KindReport, g.ownMemberRecord(), &a); err != nil || g.Serving() {
 		return
 	}
 	if a.Refused == nil {
-		g.noteTrouble(fmt.Sprintf("the leader, %s, has not reached this node at %s yet: if that lasts, is the address right (--raft-advertise), and can %s connect to it?", identity.NodeName(leader), g.addr(), identity.NodeName(leader)))
-	} else if why := a.trouble(); why != "" {
-		g.noteTrouble(why)
+		g.recordProblem(fmt.Sprintf("the leader, %s, has not reached this node at %s yet: if that lasts, is the address right (--raft-advertise), and can %s connect to it?", identity.NodeName(leader), g.addr(), identity.NodeName(leader)))
+	} else if reason := a.permanentProblem(); reason != "" {
+		g.recordProblem(reason)
 	}
 }
 
-// noMajority names the missing voters if the others are too few to elect a leader. all are the nodes that
+// explainMissingQuorum names the missing voters if the others are too few to elect a leader. all are the nodes that
 // have answered; unanswered says why the others have not.
-func (g *Group) noMajority(all []peer.Info, unanswered map[string]error) string {
-	config := g.config()
+func (g *Group) explainMissingQuorum(all []peer.Info, unanswered map[string]error) string {
+	config := g.latestConfiguration()
 	var missing []string
 	for _, s := range config.Servers {
 		if s.Suffrage != raft.Voter || s.ID == g.id || slices.ContainsFunc(all, func(n peer.Info) bool { return n.ID == string(s.ID) }) {
 			continue
 		}
-		node, why := identity.NodeName(string(s.ID)), "does not answer"
+		node, reason := identity.NodeName(string(s.ID)), "does not answer"
 		refused := new(port.RefusedError)
 		switch {
 		case slices.ContainsFunc(all, func(n peer.Info) bool { return n.Node == node && !n.Member }):
-			why = "has lost its folder"
+			reason = "has lost its folder"
 		case errors.As(unanswered[g.addressOf(s)], &refused) && refused.Code == port.WrongCluster:
-			why = "is part of another cluster"
+			reason = "is part of another cluster"
 		case errors.As(unanswered[g.addressOf(s)], &refused) && refused.Code == port.SingleServer:
-			why = "runs as a single server"
+			reason = "runs as a single server"
 		}
-		missing = append(missing, fmt.Sprintf("%s at %s %s", node, g.addressOf(s), why))
+		missing = append(missing, fmt.Sprintf("%s at %s %s", node, g.addressOf(s), reason))
 	}
 	if n := len(peer.Voters(config)); n > 0 && 2*len(missing) >= n {
 		return fmt.Sprintf("no leader can be elected, because %d of %d voters are missing: %s", len(missing), n, strings.Join(missing, ", "))

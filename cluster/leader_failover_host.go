@@ -17,12 +17,12 @@ type failoverHost struct{ g *Group }
 // newFailureDetector needs the node's identity.
 func newFailureDetector(g *Group) *failover.Detector {
 	return failover.New(failoverHost{g}, failover.Config{
-		ID: g.id, ElectionTimeout: g.cfg.ElectionTimeout, ReportInterval: reportEvery, Logger: g.log,
+		ID: g.id, ElectionTimeout: g.cfg.ElectionTimeout, ReportInterval: reportInterval, Logger: g.log,
 	})
 }
 
 func (h failoverHost) CanVote() bool {
-	return h.g.isReady() && h.g.ctx.Err() == nil && !h.g.trans.silent()
+	return h.g.isReady() && h.g.ctx.Err() == nil && !h.g.trans.isMuted()
 }
 
 func (h failoverHost) StartElection() error {
@@ -37,11 +37,11 @@ func (h failoverHost) Leader() (id, addr string) {
 }
 
 func (h failoverHost) LastReportReply() (at time.Time, ok bool) {
-	news := h.g.news.Load()
-	if news == nil || news.leader != h.g.leader().peer {
+	reply := h.g.lastReportReply.Load()
+	if reply == nil || reply.leader != h.g.leader().peer {
 		return time.Time{}, false
 	}
-	return news.at, true
+	return reply.at, true
 }
 
 func (h failoverHost) Probe(ctx context.Context, addr, id string) ([]byte, error) {

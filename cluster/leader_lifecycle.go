@@ -24,13 +24,13 @@ func (g *Group) isElectedIn(term uint64) bool { return g.raft.CurrentTerm() == t
 // watchLeader is the goroutine that learns from Raft who leads, and starts and ends leading. Raft waits until
 // we have read notify, so leading runs in a goroutine of its own, which first waits for the end of the
 // previous leadership.
-func (g *Group) watchLeader(news <-chan raft.Observation, notify <-chan bool) {
+func (g *Group) watchLeader(observations <-chan raft.Observation, notify <-chan bool) {
 	stop, turn := func() {}, make(chan struct{}, 1)
 	for {
 		select {
 		case <-g.ctx.Done():
 			return
-		case <-news:
+		case <-observations:
 			g.updateRoute()
 			g.failover.NoteChange()
 		case leads := <-notify:
@@ -43,22 +43,22 @@ func (g *Group) watchLeader(news <-chan raft.Observation, notify <-chan bool) {
 			g.leads.Go(func() {
 				turn <- struct{}{}
 				defer func() { <-turn }()
-				g.lead(ctx)
+				g.runLeaderLoop(ctx)
 			})
 		}
 	}
 }
 
-// leadPause is the time before we try again to lead in the same leadership.
-const leadPause = 20 * time.Millisecond
+// retryPause is the time before we try again to lead in the same leadership.
+const retryPause = 20 * time.Millisecond
 
-// lead leads until ctx ends, or Raft says that another node leads. Whenever the outcome of an entry is
+// runLeaderLoop leads until ctx ends, or Raft says that another node leads. Whenever the outcome of an entry is
 // unknown, it starts again with a barrier. After a barrier, every entry has been applied or never will be.
-func (g *Group) lead(ctx context.Context) {
-	g.acks.noteLeading()
+func (g *Group) runLeaderLoop(ctx context.Context) {
+	g.acks.recordLeadershipStart()
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
-	g.readers.Go(func() { g.progress.watch(watching, g) })
+	g.readers.Go(func() { g.progress.watchForStall(watching, g) })
 	for ctx.Err() == nil && g.raft.State() == raft.Leader {
 		err := g.leadOnce(ctx)
 		g.term.Store(0)
@@ -68,7 +68,7 @@ func (g *Group) lead(ctx context.Context) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(leadPause):
+		case <-time.After(retryPause):
 		}
 	}
 }
@@ -77,13 +77,13 @@ func (g *Group) lead(ctx context.Context) {
 // barrier counts only if the term is the same before and after it.
 func (g *Group) leadOnce(ctx context.Context) error {
 	term := g.raft.CurrentTerm()
-	if err := g.await(g.raft.Barrier(enqueueTimeout)); err != nil {
+	if err := g.awaitFuture(g.raft.Barrier(enqueueTimeout)); err != nil {
 		return err
 	}
 	if !g.isElectedIn(term) {
 		return errDeposed
 	}
-	clock, err := g.clock.startLeading(ctx, term)
+	clock, err := g.clock.startLeaderClock(ctx, term)
 	if err != nil {
 		return err
 	}
@@ -93,20 +93,20 @@ func (g *Group) leadOnce(ctx context.Context) error {
 	last := g.state.View().Last
 	overlay := g.cfg.Keyspace.NewOverlay()
 	overlay.MaxSize = maxEntryBytes
-	p := &proposer{g: g, term: term, clock: clock, overlay: overlay, logged: g.cfg.Keyspace.Latest()}
+	p := &proposer{g: g, term: term, clock: clock, overlay: overlay, loggedTime: g.cfg.Keyspace.Latest()}
 	if last.Term == term {
 		p.n = last.N
 	}
-	if err := p.prepare(); err != nil {
+	if err := p.proposeInitialEntries(); err != nil {
 		return err
 	}
 	if g.cfg.Begin != nil && g.state.Shard().First() {
-		first := &ticket{batch: &store.Batch{Done: func(*store.Batch) {}}, run: g.cfg.Begin, arrived: time.Now()}
-		if _, err := p.runRound(ctx, []*ticket{first}); err != nil {
+		first := &pendingBatch{batch: &store.Batch{Done: func(*store.Batch) {}}, run: g.cfg.Begin, arrived: time.Now()}
+		if _, err := p.runRound(ctx, []*pendingBatch{first}); err != nil {
 			return err
 		}
 	}
-	if err := p.recordLoss(ctx); err != nil {
+	if err := p.recordUsageGap(ctx); err != nil {
 		return err
 	}
 	// The last leader may have been lost before it could add the entry that follows a change of policies.
@@ -120,7 +120,7 @@ func (g *Group) leadOnce(ctx context.Context) error {
 	g.updateRoute()
 	g.log.Info("this node is the leader", "term", term)
 	serving, cancel := context.WithCancel(ctx)
-	g.readers.Go(func() { g.tendMembers(serving) })
+	g.readers.Go(func() { g.maintainMembership(serving) })
 	if g.siblings != nil {
 		g.readers.Go(func() { g.shards.Lead(serving) })
 	}
@@ -130,28 +130,28 @@ func (g *Group) leadOnce(ctx context.Context) error {
 	return err
 }
 
-// stateChanged is called when a snapshot was restored, or the members have changed.
-func (g *Group) stateChanged() {
-	g.noteNewest()
+// onStateChanged is called when a snapshot was restored, or the members have changed.
+func (g *Group) onStateChanged() {
+	g.cacheNewestSnapshotMeta()
 	if g.isReady() {
 		g.updateRoute()
 	}
 }
 
-// prepare adds to the log what a new leader finds missing there: the settings of a new cluster, the state
+// proposeInitialEntries adds to the log what a new leader finds missing there: the settings of a new cluster, the state
 // that it begins with, and what this node says about itself.
-func (p *proposer) prepare() error {
+func (p *proposer) proposeInitialEntries() error {
 	g := p.g
 	v := g.state.View()
 	if v.Settings.ClusterID == "" {
-		if err := p.propose(state.SetSettings, state.Settings{ClusterID: g.cluster(), Level: max(g.foundingLevel, 1)}); err != nil {
+		if err := p.propose(state.SetSettings, state.Settings{ClusterID: g.currentClusterID(), Level: max(g.bootstrapLevel, 1)}); err != nil {
 			return err
 		}
 	}
 	if err := g.importState(p); err != nil {
 		return err
 	}
-	if self := g.self(); !reflect.DeepEqual(v.Members[string(g.id)], self) {
+	if self := g.ownMemberRecord(); !reflect.DeepEqual(v.Members[string(g.id)], self) {
 		return p.propose(state.SetMember, self)
 	}
 	return nil

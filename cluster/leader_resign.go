@@ -13,13 +13,13 @@ import (
 // which the heartbeats bypass. hashicorp/raft has no call to step down, so such a leader falls silent until the others
 // have elected another.
 
-// resignFor is for how many election timeouts a leader that resigns sends nothing. An election takes up to three.
-const resignFor = 3
+// resignTimeouts is for how many election timeouts a leader that resigns sends nothing. An election takes up to three.
+const resignTimeouts = 3
 
-const whyStuck = "the leader commits nothing although it answers: a majority is catching up, or does not get its entries"
+const reasonLeaderStuck = "the leader commits nothing although it answers: a majority is catching up, or does not get its entries"
 
-// progress watches whether a leader gets anywhere.
-type progress struct {
+// leaderProgress watches whether a leader gets anywhere.
+type leaderProgress struct {
 	stuck      atomic.Bool   // nothing was decided for longer than Group.patience
 	resigned   atomic.Bool   // nothing is sent
 	replicated atomic.Uint64 // requests with entries that followers have accepted
@@ -29,20 +29,20 @@ type progress struct {
 
 // beginRound and endRound enclose all that the proposer does for some requests. A leader whose log is wholly committed
 // is idle only between rounds. Within one, it may be unable to append or to apply.
-func (p *progress) beginRound() { p.rounds.Add(1) }
-func (p *progress) endRound()   { p.rounds.Add(1) }
+func (p *leaderProgress) beginRound() { p.rounds.Add(1) }
+func (p *leaderProgress) endRound()   { p.rounds.Add(1) }
 
-func (p *progress) inRound() bool { return p.rounds.Load()%2 == 1 }
+func (p *leaderProgress) inRound() bool { return p.rounds.Load()%2 == 1 }
 
-// isHeldUp reports whether the proposer is still in the round that an earlier look saw. Commands have time limits of
+// isProposerBlocked reports whether the proposer is still in the round that an earlier look saw. Commands have time limits of
 // their own, and an import rightly occupies Raft's main loop.
-func isHeldUp(g *Group, round, earlier uint64) bool {
+func isProposerBlocked(g *Group, round, earlier uint64) bool {
 	return round%2 == 1 && round == earlier && !g.deadlines.self.executing.Load() && !g.importing.Load()
 }
 
-// watch runs until ctx, which is that of one leadership, ends. A leader that brings a follower up to date or applies a
+// watchForStall runs until ctx, which is that of one leadership, ends. A leader that brings a follower up to date or applies a
 // backlog does not resign, because its successor would have to begin the same work again.
-func (p *progress) watch(ctx context.Context, g *Group) {
+func (p *leaderProgress) watchForStall(ctx context.Context, g *Group) {
 	defer p.stuck.Store(false)
 	ticker := time.NewTicker(g.cfg.ElectionTimeout / 4)
 	defer ticker.Stop()
@@ -55,7 +55,7 @@ func (p *progress) watch(ctx context.Context, g *Group) {
 		}
 		now, commit, step := time.Now(), g.raft.CommitIndex(), p.replicated.Load()+g.state.Index()
 		round := p.rounds.Load()
-		idle := commit >= g.raft.LastIndex() && !isHeldUp(g, round, rounds)
+		idle := commit >= g.raft.LastIndex() && !isProposerBlocked(g, round, rounds)
 		if g.term.Load() != 0 && (commit != committed || idle) {
 			decided, moved = now, now
 		}
@@ -63,13 +63,13 @@ func (p *progress) watch(ctx context.Context, g *Group) {
 			moved = now
 		}
 		committed, steps, rounds = commit, step, round
-		p.stuck.Store(now.Sub(decided) >= g.patience())
-		if now.Sub(moved) >= electionsWaited*g.cfg.ElectionTimeout && len(peer.Voters(g.config())) > 1 {
+		p.stuck.Store(now.Sub(decided) >= g.livenessTimeout())
+		if now.Sub(moved) >= leaderWaitTimeouts*g.cfg.ElectionTimeout && len(peer.Voters(g.latestConfiguration())) > 1 {
 			g.log.Error("this leader makes no progress and resigns, so that the others elect another", "for", now.Sub(moved).Round(time.Millisecond))
 			p.resigned.Store(true)
 			select {
 			case <-g.ctx.Done():
-			case <-time.After(resignFor * g.cfg.ElectionTimeout):
+			case <-time.After(resignTimeouts * g.cfg.ElectionTimeout):
 			}
 			p.resigned.Store(false)
 			moved = time.Now()
@@ -77,11 +77,11 @@ func (p *progress) watch(ctx context.Context, g *Group) {
 	}
 }
 
-// leaderStuck reports whether r leads to a leader that decides nothing, by its own word.
-func (g *Group) leaderStuck(r route) bool {
+// isLeaderStuck reports whether r leads to a leader that decides nothing, by its own word.
+func (g *Group) isLeaderStuck(r leaderRoute) bool {
 	if r.peer == "" {
-		return g.progress.stuck.Load() && g.mayLead(r)
+		return g.progress.stuck.Load() && g.isLeadingOrElected(r)
 	}
-	n := g.news.Load()
-	return n != nil && n.leader == r.peer && n.idle
+	n := g.lastReportReply.Load()
+	return n != nil && n.leader == r.peer && n.notLeading
 }

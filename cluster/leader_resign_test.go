@@ -48,7 +48,7 @@ func TestALeaderWhoseMainLoopIsBlockedResigns(t *testing.T) {
 		if s.node(leader).Serving() {
 			t.Error("the leader appends nothing while a request waits, and says that it serves")
 		}
-		soon(t, (electionsWaited+resignFor)*timeout, "another node leads", func() bool {
+		soon(t, (leaderWaitTimeouts+resignTimeouts)*timeout, "another node leads", func() bool {
 			return s.node(follower).term.Load() != 0 || s.node(s.after(follower)).term.Load() != 0
 		})
 		if reply, outcome := do(s.node(follower), "take k 1"); outcome != store.Decided {
@@ -64,7 +64,7 @@ func TestAnIdleLeaderDoesNotResign(t *testing.T) {
 		leader := s.node(s.leader())
 		do(leader, "take k 1")
 		term := leader.term.Load()
-		time.Sleep(4 * electionsWaited * leader.cfg.ElectionTimeout)
+		time.Sleep(4 * leaderWaitTimeouts * leader.cfg.ElectionTimeout)
 		if leader.term.Load() != term || !leader.Serving() {
 			t.Errorf("term %d after %d, serving %t", leader.term.Load(), term, leader.Serving())
 		}
@@ -82,7 +82,7 @@ func (h heartbeatsOnly) AppendEntries(id raft.ServerID, target raft.ServerAddres
 		time.Sleep(2 * time.Second)
 		return os.ErrDeadlineExceeded
 	}
-	return h.inner.AppendEntries(id, target, args, resp)
+	return h.baseTransport.AppendEntries(id, target, args, resp)
 }
 
 func TestALeaderThatCommitsNothingResigns(t *testing.T) {
@@ -90,7 +90,7 @@ func TestALeaderThatCommitsNothingResigns(t *testing.T) {
 		t.Run(when, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var lossy [3]atomic.Bool
-				s := newSim(t, 3, 0, func(i int, c *Config) { c.transport = heartbeatsOnly{distant{inner: c.transport}, &lossy[i]} })
+				s := newSim(t, 3, 0, func(i int, c *Config) { c.transport = heartbeatsOnly{distant{baseTransport: c.transport}, &lossy[i]} })
 				defer s.stop()
 				stuck := s.leader()
 				soon(t, 5*time.Second, "all are ready", func() bool { return isReady(s.node(0)) && isReady(s.node(1)) && isReady(s.node(2)) })

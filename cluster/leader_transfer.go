@@ -17,21 +17,21 @@ import (
 func (g *Group) HandOver(ctx context.Context) {
 	g.stopping.Store(true)
 	// A node that wins an election while Raft stops keeps the state Leader, and would never answer the request.
-	if ctx.Err() != nil || g.ctx.Err() != nil || g.failure() != nil || !g.isReady() || g.raft.State() != raft.Leader || len(peer.Voters(g.config())) < 2 {
+	if ctx.Err() != nil || g.ctx.Err() != nil || g.failure() != nil || !g.isReady() || g.raft.State() != raft.Leader || len(peer.Voters(g.latestConfiguration())) < 2 {
 		return
 	}
-	if err := g.transfer(ctx, ""); err != nil {
+	if err := g.transferLeadership(ctx, ""); err != nil {
 		g.log.Warn("the leadership could not be handed over: the others elect a leader when they miss this one", "error", err)
 	}
 }
 
-// transfer hands the leadership over. The proposer pauses meanwhile: an entry in flight would have an unknown outcome.
+// transferLeadership hands the leadership over. The proposer pauses meanwhile: an entry in flight would have an unknown outcome.
 //
 // Raft is asked only when the successor has every entry. Otherwise it would refuse all writes while it waits for
 // the node, and a second transfer behind that one can make it refuse them for good (hashicorp/raft issue 696).
-func (g *Group) transfer(ctx context.Context, node string) error {
+func (g *Group) transferLeadership(ctx context.Context, node string) error {
 	// Before the pause, so that asking for a node that is far behind delays no decision.
-	near := func(a ack) bool { return !g.catchingUp(a) && a.match+promoteWithin >= g.raft.LastIndex() }
+	near := func(a ack) bool { return !g.isCatchingUp(a) && a.match+promoteWithin >= g.raft.LastIndex() }
 	if to, err := g.awaitSuccessor(ctx, node, near); err != nil || to.ID == g.id {
 		return err
 	}
@@ -49,14 +49,14 @@ func (g *Group) transfer(ctx context.Context, node string) error {
 		err := g.raft.LeadershipTransferToServer(to.ID, to.Address).Error()
 		if err != nil && !isNotApplied(err) {
 			// Each attempt costs an election timeout without decisions, so the node is no successor until it responds.
-			g.acks.noteFailure(to.ID)
+			g.acks.recordFailure(to.ID)
 		}
 		done <- err
 	}()
 	select {
 	case err := <-done:
 		if err != nil {
-			return refuse("the leadership was not handed over: %v", err)
+			return adminErrorf("the leadership was not handed over: %v", err)
 		}
 		return nil
 	case <-ctx.Done():
@@ -74,21 +74,21 @@ func (g *Group) pauseProposer(ctx context.Context, resume <-chan struct{}) error
 			return nil
 		case <-ctx.Done():
 			return errTransferTimeout
-		case <-time.After(leadPause):
+		case <-time.After(retryPause):
 		}
 	}
-	return errNotDone
+	return errAdminDeposed
 }
 
 // awaitSuccessor waits a moment for a successor that fits.
-func (g *Group) awaitSuccessor(ctx context.Context, node string, fits func(ack) bool) (raft.Server, error) {
+func (g *Group) awaitSuccessor(ctx context.Context, node string, isCaughtUp func(ack) bool) (raft.Server, error) {
 	for end := time.Now().Add(g.cfg.ElectionTimeout / 4); ; {
-		to, err := g.successor(node)
-		if err != nil || to.ID == g.id || fits(g.acks.of(to.ID)) {
+		to, err := g.chooseSuccessor(node)
+		if err != nil || to.ID == g.id || isCaughtUp(g.acks.lastAck(to.ID)) {
 			return to, err
 		}
 		if !time.Now().Before(end) {
-			return to, refuse("the leadership was not handed over: %s is catching up; try again when stint status says healthy", identity.NodeName(string(to.ID)))
+			return to, adminErrorf("the leadership was not handed over: %s is catching up; try again when stint status says healthy", identity.NodeName(string(to.ID)))
 		}
 		select {
 		case <-ctx.Done():
@@ -98,29 +98,29 @@ func (g *Group) awaitSuccessor(ctx context.Context, node string, fits func(ack) 
 	}
 }
 
-// successor is the named voter, or the one with the most entries. It is never one that is unreachable.
-func (g *Group) successor(node string) (best raft.Server, err error) {
+// chooseSuccessor is the named voter, or the one with the most entries. It is never one that is unreachable.
+func (g *Group) chooseSuccessor(node string) (best raft.Server, err error) {
 	if node != "" {
-		best, err = g.member(node)
+		best, err = g.findMember(node)
 		switch {
 		case err != nil || best.ID == g.id:
 		case best.Suffrage != raft.Voter:
-			err = refuse("%s does not vote and cannot lead: see RAFT SERVER PROMOTE", node)
-		case g.acks.of(best.ID).lost:
-			err = refuse("the leadership was not handed over: %s is unreachable", node)
+			err = adminErrorf("%s does not vote and cannot lead: see RAFT SERVER PROMOTE", node)
+		case g.acks.lastAck(best.ID).unreachable:
+			err = adminErrorf("the leadership was not handed over: %s is unreachable", node)
 		}
 		return best, err
 	}
-	var most ack
-	for _, s := range g.config().Servers {
-		a := g.acks.of(s.ID)
-		better := best.ID == "" || cmp.Or(cmp.Compare(a.match, most.match), a.caughtUp.Compare(most.caughtUp)) > 0
-		if s.ID != g.id && s.Suffrage == raft.Voter && !a.lost && better {
-			best, most = s, a
+	var bestAck ack
+	for _, s := range g.latestConfiguration().Servers {
+		a := g.acks.lastAck(s.ID)
+		better := best.ID == "" || cmp.Or(cmp.Compare(a.match, bestAck.match), a.caughtUp.Compare(bestAck.caughtUp)) > 0
+		if s.ID != g.id && s.Suffrage == raft.Voter && !a.unreachable && better {
+			best, bestAck = s, a
 		}
 	}
 	if best.ID == "" {
-		err = refuse("the leadership was not handed over: no other voter is reachable")
+		err = adminErrorf("the leadership was not handed over: no other voter is reachable")
 	}
 	return best, err
 }

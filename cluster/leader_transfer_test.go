@@ -31,7 +31,7 @@ func TestATransferNeverWaitsForAnUnreachableNode(t *testing.T) {
 
 // blackHole lets replication to some nodes time out, as Raft's network transport does.
 type blackHole struct {
-	inner
+	baseTransport
 	ids *sync.Map
 }
 
@@ -40,7 +40,7 @@ func (b blackHole) AppendEntries(id raft.ServerID, target raft.ServerAddress, ar
 		time.Sleep(2 * time.Second)
 		return os.ErrDeadlineExceeded
 	}
-	return b.inner.AppendEntries(id, target, args, resp)
+	return b.baseTransport.AppendEntries(id, target, args, resp)
 }
 
 func (blackHole) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {

@@ -16,15 +16,15 @@ import (
 // that one append. A crash forgets both. It is enough, then, that nothing which outlives a crash relies on either:
 //
 //  1. The entry is not applied, and so gets no reply and enters no snapshot: see awaitDurable.
-//  2. Followers are not told that it is committed: see limitCommit.
+//  2. Followers are not told that it is committed: see capCommitIndex.
 //  3. No other change of the log overtakes it, which could leave a gap.
 //  4. A deposed leader acknowledges nothing to its successor: see SetUint64.
 type deferredLog struct {
 	*watchedLog
-	forks   *forkGuard
-	enabled bool
-	leads   func() bool // Raft runs, and this node is its leader
-	bugs    bugSwitch
+	divergence *divergenceGuard
+	enabled    bool
+	leads      func() bool // Raft runs, and this node is its leader
+	bugs       bugSwitch
 
 	writes  chan *deferredWrite           // to flush; capacity 1
 	pending atomic.Pointer[deferredWrite] // nil: the whole log is durable; a write that has failed stays
@@ -34,7 +34,7 @@ type deferredLog struct {
 func (g *Group) newDeferredLog() *deferredLog {
 	return &deferredLog{
 		watchedLog: g.disk,
-		forks:      &g.forks,
+		divergence: &g.divergence,
 		enabled:    g.calls != nil && g.logStoreName() == "wal",
 		leads:      func() bool { return g.isReady() && g.isElected() },
 		bugs:       g.bugs,
@@ -55,11 +55,11 @@ type deferredWrite struct {
 	done    chan struct{} // closed when they are durable, or the node has failed
 }
 
-func (w *deferredWrite) first() uint64 { return w.entries[0].Index }
+func (w *deferredWrite) firstIndex() uint64 { return w.entries[0].Index }
 
-// flush is the goroutine that does the deferred writes, under the disk's watchdog. It ends after the last write,
+// runFlushLoop is the goroutine that does the deferred writes, under the disk's watchdog. It ends after the last write,
 // once halted says that Raft has stopped.
-func (d *deferredLog) flush(halted <-chan struct{}) {
+func (d *deferredLog) runFlushLoop(halted <-chan struct{}) {
 	for {
 		select {
 		case w := <-d.writes:
@@ -80,7 +80,7 @@ func (d *deferredLog) StoreLog(e *raft.Log) error { return d.StoreLogs([]*raft.L
 // StoreLogs is called only by Raft's main loop, which also changes its state.
 func (d *deferredLog) StoreLogs(entries []*raft.Log) error {
 	if !d.bugs.Has(seeded.NoAppendWait) {
-		d.await()
+		d.awaitPendingWrite()
 	}
 	if !d.mayDefer(entries) {
 		return d.watchedLog.StoreLogs(entries)
@@ -98,29 +98,29 @@ func (d *deferredLog) mayDefer(entries []*raft.Log) bool {
 }
 
 func (d *deferredLog) GetLog(index uint64, e *raft.Log) error {
-	if w := d.pending.Load(); w != nil && index >= w.first() && index-w.first() < uint64(len(w.entries)) && d.failure() == nil {
-		*e = *w.entries[index-w.first()]
+	if w := d.pending.Load(); w != nil && index >= w.firstIndex() && index-w.firstIndex() < uint64(len(w.entries)) && d.failure() == nil {
+		*e = *w.entries[index-w.firstIndex()]
 		return nil
 	}
 	return d.watchedLog.GetLog(index, e)
 }
 
 func (d *deferredLog) DeleteRange(lo, hi uint64) error {
-	d.await()
-	return d.forks.deleteRange(lo, hi)
+	d.awaitPendingWrite()
+	return d.divergence.deleteRange(lo, hi)
 }
 
 // SetUint64 stores the term. Another leader has a later one, which Raft stores before it responds to that leader. It
 // would then acknowledge entries that it already holds without storing them again.
 func (d *deferredLog) SetUint64(key []byte, val uint64) error {
 	if !d.bugs.Has(seeded.NoTermWait) {
-		d.await()
+		d.awaitPendingWrite()
 	}
 	return d.watchedLog.SetUint64(key, val)
 }
 
-// await waits until what is in the log now is durable, or the node has failed.
-func (d *deferredLog) await() {
+// awaitPendingWrite waits until what is in the log now is durable, or the node has failed.
+func (d *deferredLog) awaitPendingWrite() {
 	if w := d.pending.Load(); w != nil {
 		<-w.done
 	}
@@ -128,14 +128,14 @@ func (d *deferredLog) await() {
 
 // awaitDurable waits until the entry at index is durable, or the node has failed.
 func (d *deferredLog) awaitDurable(index uint64) {
-	if w := d.pending.Load(); w != nil && index >= w.first() && !d.bugs.Has(seeded.NoApplyWait) {
+	if w := d.pending.Load(); w != nil && index >= w.firstIndex() && !d.bugs.Has(seeded.NoApplyWait) {
 		<-w.done
 	}
 }
 
-// limitCommit lowers the commit index of a request for a follower to what is durable here.
-func (d *deferredLog) limitCommit(req *raft.AppendEntriesRequest) {
+// capCommitIndex lowers the commit index of a request for a follower to what is durable here.
+func (d *deferredLog) capCommitIndex(req *raft.AppendEntriesRequest) {
 	if w := d.pending.Load(); w != nil && !d.bugs.Has(seeded.NoCommitWait) {
-		req.LeaderCommitIndex = min(req.LeaderCommitIndex, w.first()-1)
+		req.LeaderCommitIndex = min(req.LeaderCommitIndex, w.firstIndex()-1)
 	}
 }

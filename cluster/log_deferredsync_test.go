@@ -132,7 +132,7 @@ func TestNothingReliesOnAnEntryThatTheLeaderHasNotSynced(t *testing.T) {
 			if next.raft.State() != raft.Leader {
 				s.t.Fatal("the leader is not deposed")
 			}
-			if next.acks.of(old.id).match >= index && !s.synced(s.lead, index) {
+			if next.acks.lastAck(old.id).match >= index && !s.synced(s.lead, index) {
 				return "a crash would lose an entry that the node has acknowledged"
 			}
 			return ""
@@ -160,7 +160,7 @@ func TestHowManySyncsInARowACommitTakes(t *testing.T) {
 	}
 	barrier := func(g *Group) error { return g.raft.Barrier(0).Error() }
 	members := func(g *Group) error {
-		self := g.config().Servers[0]
+		self := g.latestConfiguration().Servers[0]
 		return g.raft.AddVoter(self.ID, self.Address, 0, 0).Error()
 	}
 	for _, c := range []struct {

@@ -42,39 +42,39 @@ type watchedLog struct {
 
 // watchdog times one write.
 type watchdog struct {
-	hangs, exits *time.Timer
-	muted        chan struct{}
+	hangTimer, exitTimer *time.Timer
+	muted                chan struct{}
 }
 
-// hangs reports whether a write hangs now. The transport then sends nothing.
-func (w *watchedLog) hangs() bool { return w.hungWrites.Load() > 0 }
+// isHung reports whether a write hangs now. The transport then sends nothing.
+func (w *watchedLog) isHung() bool { return w.hungWrites.Load() > 0 }
 
-func (w *watchedLog) arm() *watchdog {
+func (w *watchedLog) armWatchdog() *watchdog {
 	if d := w.idle.Swap(nil); d != nil {
-		d.hangs.Reset(w.hangAfter)
-		d.exits.Reset(exitAfter)
+		d.hangTimer.Reset(w.hangAfter)
+		d.exitTimer.Reset(exitAfter)
 		return d
 	}
 	d := &watchdog{muted: make(chan struct{})}
-	d.hangs = time.AfterFunc(w.hangAfter, func() {
+	d.hangTimer = time.AfterFunc(w.hangAfter, func() {
 		w.hungWrites.Add(1)
 		w.logger.Error("the disk hangs: nothing is sent to the other nodes, so that they elect another leader", "dir", w.dir, "for", w.hangAfter)
 		close(d.muted)
 	})
-	d.exits = time.AfterFunc(exitAfter, func() {
+	d.exitTimer = time.AfterFunc(exitAfter, func() {
 		w.fatal(fmt.Errorf("a write to the log in %s has not ended for %v: the disk hangs; the node ends so that nothing waits for it", w.dir, exitAfter))
 	})
 	return d
 }
 
-func (w *watchedLog) write(what string, f func() error) error {
+func (w *watchedLog) writeWithWatchdog(what string, f func() error) error {
 	if err := w.failure(); err != nil {
 		return err
 	}
-	begun, d := time.Now(), w.arm()
+	begun, d := time.Now(), w.armWatchdog()
 	err := f()
-	d.exits.Stop()
-	if d.hangs.Stop() {
+	d.exitTimer.Stop()
+	if d.hangTimer.Stop() {
 		w.idle.Store(d)
 	} else {
 		<-d.muted
@@ -88,11 +88,11 @@ func (w *watchedLog) write(what string, f func() error) error {
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}
-	why := fmt.Errorf("%s: %w", what, err)
+	cause := fmt.Errorf("%s: %w", what, err)
 	if errors.Is(err, syscall.ENOSPC) {
-		why = fmt.Errorf("the disk of %s is full: make room and start the node again: nothing that was answered is lost: %w", w.dir, why)
+		cause = fmt.Errorf("the disk of %s is full: make room and start the node again: nothing that was answered is lost: %w", w.dir, cause)
 	}
-	w.fatal(why)
+	w.fatal(cause)
 	return err
 }
 
@@ -105,18 +105,18 @@ func (w *watchedLog) IsMonotonic() bool {
 func (w *watchedLog) StoreLog(l *raft.Log) error { return w.StoreLogs([]*raft.Log{l}) }
 
 func (w *watchedLog) StoreLogs(ls []*raft.Log) error {
-	return w.write("write the log", func() error { return w.LogStore.StoreLogs(ls) })
+	return w.writeWithWatchdog("write the log", func() error { return w.LogStore.StoreLogs(ls) })
 }
 
 // Set writes a vote's term after its candidate. Raft writes the term first, so a crash would leave a vote in the new
 // term for the previous candidate, and Raft repeats a vote without comparing the logs. A crash in this order leaves a
 // vote in a past term, which no longer counts.
 func (w *watchedLog) Set(key, val []byte) error {
-	err := w.write("write a vote", func() error { return w.LogStore.Set(key, val) })
+	err := w.writeWithWatchdog("write a vote", func() error { return w.LogStore.Set(key, val) })
 	if err != nil || string(key) != keyVoteCandidate {
 		return err
 	}
-	return w.write("write a vote", func() error { return w.LogStore.SetUint64([]byte(keyVoteTerm), w.voteTerm) })
+	return w.writeWithWatchdog("write a vote", func() error { return w.LogStore.SetUint64([]byte(keyVoteTerm), w.voteTerm) })
 }
 
 // SetUint64 hides its error; see node_failstop.go. A vote also needs Set, which then fails.
@@ -128,7 +128,7 @@ func (w *watchedLog) SetUint64(key []byte, val uint64) error {
 	case keyTerm:
 		w.term.Store(val)
 	}
-	_ = w.write("write the term", func() error { return w.LogStore.SetUint64(key, val) })
+	_ = w.writeWithWatchdog("write the term", func() error { return w.LogStore.SetUint64(key, val) })
 	return nil
 }
 
@@ -154,5 +154,5 @@ func (w *watchedLog) GetLog(index uint64, e *raft.Log) error {
 }
 
 func (w *watchedLog) DeleteRange(lo, hi uint64) error {
-	return w.write("shorten the log", func() error { return w.LogStore.DeleteRange(lo, hi) })
+	return w.writeWithWatchdog("shorten the log", func() error { return w.LogStore.DeleteRange(lo, hi) })
 }

@@ -64,7 +64,7 @@ func TestALeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 		logs[old].hang.Store(&gate)
 		go do(s.nodes[old].Group, "take k 1") // hangs
 		time.Sleep(8 * time.Second)
-		if !s.nodes[old].trans.silent() {
+		if !s.nodes[old].trans.isMuted() {
 			t.Error("a node whose disk hangs still sends")
 		}
 		other := s.nodes[(old+1)%3]
@@ -74,7 +74,7 @@ func TestALeaderWhoseDiskHangsIsReplaced(t *testing.T) {
 		logs[old].hang.Store(nil)
 		close(gate)
 		time.Sleep(20 * time.Second)
-		if s.nodes[old].trans.silent() {
+		if s.nodes[old].trans.isMuted() {
 			t.Error("the node is silent though its disk answers again")
 		}
 		if got, o := do(s.nodes[old].Group, "take k 1"); o != store.Decided {
@@ -91,13 +91,13 @@ func TestANodeIsSilentUntilItsLastHungWriteEnds(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		n, gate := s.nodes[0], make(chan error)
 		for range 2 {
-			go n.disk.write("test", func() error { return <-gate })
+			go n.disk.writeWithWatchdog("test", func() error { return <-gate })
 		}
 		time.Sleep(2 * time.Second)
 		for _, want := range []bool{true, false} {
 			gate <- nil
 			synctest.Wait()
-			if n.trans.silent() != want {
+			if n.trans.isMuted() != want {
 				t.Errorf("silent is not %v", want)
 			}
 		}

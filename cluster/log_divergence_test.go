@@ -90,7 +90,7 @@ func TestAFollowerOfARestoredLeaderDoesNotKeepTheLostEntries(t *testing.T) {
 	}{
 		"in its log":          {lost: 50},
 		"in its snapshot":     {lost: 50, snapshot: true},
-		"compacted":           {lost: 2 * trailingLeast, snapshot: true},
+		"compacted":           {lost: 2 * minTrailingLogs, snapshot: true},
 		"under the same term": {lost: 50, sameTerm: true},
 	} {
 		t.Run(name, func(t *testing.T) {

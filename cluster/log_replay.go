@@ -8,10 +8,10 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// replay loads the newest snapshot and the entries after it that are certainly committed, before Raft starts. Raft
+// replayLog loads the newest snapshot and the entries after it that are certainly committed, before Raft starts. Raft
 // keeps no commit index on disk and applies nothing until a leader tells it one. A node that restarts without a
 // quorum would run its failure modes on the policies and overrides of its last snapshot, which may be months old.
-func (g *Group) replay() error {
+func (g *Group) replayLog() error {
 	from, err := loadSnapshot(g.state, g.cfg.Snapshots)
 	if err != nil {
 		return err
@@ -20,7 +20,7 @@ func (g *Group) replay() error {
 	if err := discardReplacedEntries(g.cfg.Log, g.snapshot.newestMeta()); err != nil {
 		return err
 	}
-	to, err := g.provenCommitted(from)
+	to, err := g.provenCommitIndex(from)
 	for index := from + 1; index <= to && err == nil; index++ {
 		var e raft.Log
 		if err = g.cfg.Log.GetLog(index, &e); err == nil {
@@ -50,8 +50,8 @@ func loadSnapshot(s *state.State, snapshots raft.SnapshotStore) (uint64, error) 
 	return list[0].Index, s.Restore(r)
 }
 
-// provenCommitted returns the index of the last proposal but one, if both come after the entry at index after.
-func (g *Group) provenCommitted(after uint64) (uint64, error) {
+// provenCommitIndex returns the index of the last proposal but one, if both come after the entry at index after.
+func (g *Group) provenCommitIndex(after uint64) (uint64, error) {
 	index, err := g.cfg.Log.LastIndex()
 	for proposals := 0; index > after && err == nil; index-- {
 		var e raft.Log

@@ -9,31 +9,31 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-// relocate records a member's new address. The member must answer there with its ID, which only its own
+// relocateMember records a member's new address. The member must answer there with its ID, which only its own
 // folder has. If it also answers at its old address, its folder was copied, and two nodes with one ID would
 // vote twice.
-func (g *Group) relocate(ctx context.Context, s raft.Server, addr string) error {
+func (g *Group) relocateMember(ctx context.Context, s raft.Server, addr string) error {
 	if string(s.Address) == addr {
-		g.moved.Delete(s.ID)
+		g.discoveredAddrs.Delete(s.ID)
 		return nil
 	}
 	node := identity.NodeName(string(s.ID))
 	if s.ID != g.id {
 		if _, err := g.probeNode(ctx, addr, s.ID); err != nil {
-			return refuse("the leader does not reach node %s at %s: is --raft-advertise right, and the port open? %v", node, addr, err)
+			return adminErrorf("the leader does not reach node %s at %s: is --raft-advertise right, and the port open? %v", node, addr, err)
 		}
 		n, err := g.probeNode(ctx, g.addressOf(s), s.ID)
-		if (err == nil && n.Addr != addr) || (err != nil && !g.silent(s.ID)) {
-			return refuse("node %s was alive at %s a moment ago: it cannot move to %s while it is; if its folder was copied, only one of the two may run", node, g.addressOf(s), addr)
+		if (err == nil && n.Addr != addr) || (err != nil && !g.isUnresponsive(s.ID)) {
+			return adminErrorf("node %s was alive at %s a moment ago: it cannot move to %s while it is; if its folder was copied, only one of the two may run", node, g.addressOf(s), addr)
 		}
 	}
 	// Raft allows each address only once, and nodes may have exchanged theirs.
-	for _, other := range g.config().Servers {
+	for _, other := range g.latestConfiguration().Servers {
 		if other.ID == s.ID || string(other.Address) != addr {
 			continue
 		}
-		if g.addressOf(other) == addr && !g.silent(other.ID) {
-			return refuse("the address %s belongs to node %s", addr, identity.NodeName(string(other.ID)))
+		if g.addressOf(other) == addr && !g.isUnresponsive(other.ID) {
+			return adminErrorf("the address %s belongs to node %s", addr, identity.NodeName(string(other.ID)))
 		}
 		if err := g.setAddress(other.ID, "unknown#"+string(other.ID)); err != nil { // until it reports its address
 			return err
@@ -42,16 +42,16 @@ func (g *Group) relocate(ctx context.Context, s raft.Server, addr string) error 
 	if err := g.setAddress(s.ID, addr); err != nil {
 		return err
 	}
-	g.moved.Delete(s.ID)
+	g.discoveredAddrs.Delete(s.ID)
 	g.log.Info("a node has another address", "node", node, "addr", addr, "before", peer.TrimID(string(s.Address)))
 	return nil
 }
 
 // setAddress changes the address of a member. If the node was removed meanwhile, it stays removed.
 func (g *Group) setAddress(id raft.ServerID, addr string) error {
-	config := g.config()
-	if _, err := g.member(string(id)); err != nil {
+	config := g.latestConfiguration()
+	if _, err := g.findMember(string(id)); err != nil {
 		return err
 	}
-	return g.change(config, raft.AddNonvoter, id, raft.ServerAddress(addr))
+	return g.changeMembership(config, raft.AddNonvoter, id, raft.ServerAddress(addr))
 }

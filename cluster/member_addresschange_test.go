@@ -75,13 +75,13 @@ func TestACopiedFolderIsNotLetIn(t *testing.T) {
 		}
 		// Where nobody leads, the copy is not asked for its vote in place of the member.
 		s.node(l).cfg.Port.Join = []string{string(s.addr(twin))}
-		s.node(l).findOthers()
+		s.node(l).rediscoverPeers()
 		if at := s.node(l).addressOf(raft.Server{ID: s.node(i).id, Address: s.addr(i)}); at != string(s.addr(i)) {
 			t.Errorf("the member is taken to be at %s", at)
 		}
 		// A member that is busy with a large snapshot does not answer Raft.
 		s.trans[l].Disconnect(s.addr(i))
-		soon(t, 5*time.Second, "the member is silent", func() bool { return s.node(l).silent(s.node(i).id) })
+		soon(t, 5*time.Second, "the member is silent", func() bool { return s.node(l).isUnresponsive(s.node(i).id) })
 		if err := s.node(l).Add(s.nodes[i].name, string(s.addr(twin))); err == nil {
 			t.Error("the copy is let in while the member is alive, but silent")
 		}
@@ -97,7 +97,7 @@ func TestAMoveDoesNotUndoARemoval(t *testing.T) {
 		s.halt(i)
 		s.move(i)
 		s.start(i)
-		soon(t, 5*time.Second, "it is silent", func() bool { return s.node(l).silent(s.node(i).id) })
+		soon(t, 5*time.Second, "it is silent", func() bool { return s.node(l).isUnresponsive(s.node(i).id) })
 		moved := make(chan error, 1)
 		go func() { moved <- s.node(l).Add(s.nodes[i].name, string(s.addr(i))) }()
 		time.Sleep(3 * time.Millisecond) // of the 4 that it takes to ask the node twice

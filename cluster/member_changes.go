@@ -16,18 +16,18 @@ import (
 // is added copies the state first. It gets its vote when it has been within promoteWithin
 // entries of the leader for promoteAfter: a voter that is far behind can only delay commits.
 const (
-	promoteWithin = 1000
-	promoteAfter  = 5 * time.Second
-	tendEvery     = 200 * time.Millisecond
+	promoteWithin    = 1000
+	promoteAfter     = 5 * time.Second
+	maintainInterval = 200 * time.Millisecond
 )
 
-// change changes the members, unless the configuration is no longer config. A decision on an old one could
+// changeMembership changes the members, unless the configuration is no longer config. A decision on an old one could
 // bring back a node that was just removed.
-func (g *Group) change(config raft.Configuration, to raft.ConfigurationChangeCommand, id raft.ServerID, addr raft.ServerAddress) error {
+func (g *Group) changeMembership(config raft.Configuration, to raft.ConfigurationChangeCommand, id raft.ServerID, addr raft.ServerAddress) error {
 	g.changing <- struct{}{}
 	defer func() { <-g.changing }()
-	if !slices.Equal(config.Servers, g.config().Servers) {
-		return errOvertaken
+	if !slices.Equal(config.Servers, g.latestConfiguration().Servers) {
+		return errConcurrentChange
 	}
 	var f raft.IndexFuture
 	switch to {
@@ -40,19 +40,19 @@ func (g *Group) change(config raft.Configuration, to raft.ConfigurationChangeCom
 	case raft.RemoveServer:
 		f = g.raft.RemoveServer(id, 0, adminTimeout)
 	}
-	return outcome(g.await(f))
+	return toAdminError(g.awaitFuture(f))
 }
 
-// canSpare returns an error if a member must keep its vote, because the other voters that are alive are not a
+// checkQuorumWithout returns an error if a member must keep its vote, because the other voters that are alive are not a
 // majority. Without it, nothing could be decided any more, not even to undo the change.
-func (g *Group) canSpare(s raft.Server, config raft.Configuration) error {
+func (g *Group) checkQuorumWithout(s raft.Server, config raft.Configuration) error {
 	alive, others := 0, 0
 	for _, id := range peer.Voters(config) {
 		if id == s.ID {
 			continue
 		}
 		others++
-		if id == g.id || (!g.silent(id) && !g.acks.of(id).lost) {
+		if id == g.id || (!g.isUnresponsive(id) && !g.acks.lastAck(id).unreachable) {
 			alive++
 		}
 	}
@@ -60,14 +60,14 @@ func (g *Group) canSpare(s raft.Server, config raft.Configuration) error {
 	case s.Suffrage != raft.Voter || 2*alive > others:
 		return nil
 	case others == 0:
-		return refuse("%s is the only voter: without it nothing can be decided", node)
+		return adminErrorf("%s is the only voter: without it nothing can be decided", node)
 	default:
-		return refuse("without %s there is no majority: %d of the %d other voters are alive; start the dead ones or remove them first", node, alive, others)
+		return adminErrorf("without %s there is no majority: %d of the %d other voters are alive; start the dead ones or remove them first", node, alive, others)
 	}
 }
 
-// hold records whether a member stays without a vote.
-func (g *Group) hold(ctx context.Context, id raft.ServerID, on bool) error {
+// setDemoted records whether a member stays without a vote.
+func (g *Group) setDemoted(ctx context.Context, id raft.ServerID, on bool) error {
 	m, ok := g.state.View().Members[string(id)]
 	if !ok {
 		m = state.Member{ID: string(id), Node: identity.NodeName(string(id)), MaxLevel: 1}
@@ -79,10 +79,10 @@ func (g *Group) hold(ctx context.Context, id raft.ServerID, on bool) error {
 	return g.propose(ctx, state.SetMember, m)
 }
 
-// tendMembers is the leader's goroutine that gives nodes their vote, forgets nodes that have left, and raises
+// maintainMembership is the leader's goroutine that gives nodes their vote, forgets nodes that have left, and raises
 // the format level.
-func (g *Group) tendMembers(ctx context.Context) {
-	ticker := time.NewTicker(tendEvery)
+func (g *Group) maintainMembership(ctx context.Context) {
+	ticker := time.NewTicker(maintainInterval)
 	defer ticker.Stop()
 	keptUp := map[raft.ServerID]time.Time{} // since when a node without a vote has kept up
 	for {
@@ -91,25 +91,25 @@ func (g *Group) tendMembers(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		if s, err := g.member(string(g.id)); err == nil {
-			_ = g.relocate(ctx, s, g.addr())
+		if s, err := g.findMember(string(g.id)); err == nil {
+			_ = g.relocateMember(ctx, s, g.addr())
 		}
 		// The next round repeats what fails.
-		g.shareExpiry(ctx)
-		g.shareClusterAddr(ctx)
-		config, v := g.config(), g.state.View()
-		if g.promote(config, v, keptUp) && g.forgetMembers(ctx, config, v) {
-			g.raiseLevel(ctx, config, v)
+		g.publishCertExpiry(ctx)
+		g.publishClusterAddr(ctx)
+		config, v := g.latestConfiguration(), g.state.View()
+		if g.promoteCaughtUpNode(config, v, keptUp) && g.forgetDepartedMembers(ctx, config, v) {
+			g.raiseFormatLevel(ctx, config, v)
 		}
 	}
 }
 
-// promote gives a node its vote, if one has kept up for long enough. It returns false if
+// promoteCaughtUpNode gives a node its vote, if one has kept up for long enough. It returns false if
 // config no longer counts.
-func (g *Group) promote(config raft.Configuration, v state.View, keptUp map[raft.ServerID]time.Time) bool {
+func (g *Group) promoteCaughtUpNode(config raft.Configuration, v state.View, keptUp map[raft.ServerID]time.Time) bool {
 	last := g.raft.LastIndex()
 	for _, s := range config.Servers {
-		a, since := g.acks.of(s.ID), keptUp[s.ID]
+		a, since := g.acks.lastAck(s.ID), keptUp[s.ID]
 		switch {
 		case s.Suffrage == raft.Voter, v.Members[string(s.ID)].Hold,
 			a.seen.IsZero(), time.Since(a.seen) > g.cfg.ElectionTimeout, a.lastLog+promoteWithin < last:
@@ -121,7 +121,7 @@ func (g *Group) promote(config raft.Configuration, v state.View, keptUp map[raft
 			if g.isLeaving(s) {
 				continue
 			}
-			if err := g.change(config, raft.AddVoter, s.ID, s.Address); err != nil {
+			if err := g.changeMembership(config, raft.AddVoter, s.ID, s.Address); err != nil {
 				g.log.Warn("a node that has caught up could not be made a voter; it is tried again", "node", identity.NodeName(string(s.ID)), "error", err)
 			} else {
 				g.log.Info("a node has caught up and votes from now on", "node", identity.NodeName(string(s.ID)))
@@ -135,16 +135,16 @@ func (g *Group) promote(config raft.Configuration, v state.View, keptUp map[raft
 // isLeaving reports whether a node of a declared cluster may be about to stop for good. Two that got their votes
 // in their last seconds would take the quorum with them.
 func (g *Group) isLeaving(s raft.Server) bool {
-	if g.cfg.Port.declared() == nil {
+	if g.cfg.Port.declaredMembers() == nil {
 		return false
 	}
 	n, err := g.probeNode(g.ctx, g.addressOf(s), s.ID)
 	return err != nil || n.Stopping
 }
 
-// forgetMembers forgets nodes that have left. One that has lost its folder is reported as missing until its
+// forgetDepartedMembers forgets nodes that have left. One that has lost its folder is reported as missing until its
 // replacement is a member.
-func (g *Group) forgetMembers(ctx context.Context, config raft.Configuration, v state.View) bool {
+func (g *Group) forgetDepartedMembers(ctx context.Context, config raft.Configuration, v state.View) bool {
 	present := map[string]bool{} // IDs and names
 	for _, s := range config.Servers {
 		present[string(s.ID)], present[identity.NodeName(string(s.ID))] = true, true
@@ -164,46 +164,46 @@ func (g *Group) addNode(ctx context.Context, r joinRequest) error {
 	}
 	v := g.state.View()
 	if r.Level < v.Settings.Level {
-		return refuse("this cluster writes at format level %d, and node %s knows up to %d: it needs a newer version of stint", v.Settings.Level, r.Node, r.Level)
+		return adminErrorf("this cluster writes at format level %d, and node %s knows up to %d: it needs a newer version of stint", v.Settings.Level, r.Node, r.Level)
 	}
-	if g.cfg.Port.omits(r.Addr) {
-		return refuse("the members file of the leader, %s, does not list %s", g.cfg.NodeID, r.Addr)
+	if g.cfg.Port.membersFileOmits(r.Addr) {
+		return adminErrorf("the members file of the leader, %s, does not list %s", g.cfg.NodeID, r.Addr)
 	}
-	config := g.config()
+	config := g.latestConfiguration()
 	var old *raft.Server
 	for _, s := range config.Servers {
 		switch {
 		case string(s.ID) == r.ID:
-			return g.relocate(ctx, s, r.Addr)
+			return g.relocateMember(ctx, s, r.Addr)
 		case identity.NodeName(string(s.ID)) == r.Node:
 			old = &s
 		case string(s.Address) == r.Addr:
-			return refuse("the address %s belongs to node %s", r.Addr, identity.NodeName(string(s.ID)))
+			return adminErrorf("the address %s belongs to node %s", r.Addr, identity.NodeName(string(s.ID)))
 		}
 	}
 	if old != nil {
-		if err := g.removeWiped(ctx, *old, v.Members[string(old.ID)]); err != nil {
+		if err := g.removeWipedNode(ctx, *old, v.Members[string(old.ID)]); err != nil {
 			return err
 		}
 		config.Servers = slices.DeleteFunc(slices.Clone(config.Servers), func(s raft.Server) bool { return s.ID == old.ID })
 	}
 	g.log.Info("a node is taken in; it copies the state and votes when it has caught up", "node", r.Node, "addr", r.Addr)
-	g.acks.noteNew(raft.ServerID(r.ID))
-	err := g.change(config, raft.AddNonvoter, raft.ServerID(r.ID), raft.ServerAddress(r.Addr))
+	g.acks.recordNewMember(raft.ServerID(r.ID))
+	err := g.changeMembership(config, raft.AddNonvoter, raft.ServerID(r.ID), raft.ServerAddress(r.Addr))
 	for _, before := range v.Members {
 		if err == nil && before.Node == r.Node && before.Hold {
-			return g.hold(ctx, raft.ServerID(r.ID), true) // it was demoted, and stays without a vote
+			return g.setDemoted(ctx, raft.ServerID(r.ID), true) // it was demoted, and stays without a vote
 		}
 	}
 	return err
 }
 
-// removeWiped removes a node that comes back with an empty folder. The new node does not know how the old one
+// removeWipedNode removes a node that comes back with an empty folder. The new node does not know how the old one
 // has voted, so the old one must leave first, and its vote with it.
-func (g *Group) removeWiped(ctx context.Context, s raft.Server, m state.Member) error {
-	node, config := identity.NodeName(string(s.ID)), g.config()
-	if !g.silent(s.ID) {
-		return refuse("there is a node %s already, at %s, and it is alive: give the new one another --node-id", node, s.Address)
+func (g *Group) removeWipedNode(ctx context.Context, s raft.Server, m state.Member) error {
+	node, config := identity.NodeName(string(s.ID)), g.latestConfiguration()
+	if !g.isUnresponsive(s.ID) {
+		return adminErrorf("there is a node %s already, at %s, and it is alive: give the new one another --node-id", node, s.Address)
 	}
 	// If this leader stops before the new node is a member, the old one is still reported as missing.
 	m.ID, m.Node, m.Addr, m.Replaced = string(s.ID), node, string(s.Address), true
@@ -211,5 +211,5 @@ func (g *Group) removeWiped(ctx context.Context, s raft.Server, m state.Member) 
 		return err
 	}
 	g.log.Warn("a node has come back with an empty folder: its old incarnation is removed, and it copies the state anew", "node", node)
-	return g.change(config, raft.RemoveServer, s.ID, "")
+	return g.changeMembership(config, raft.RemoveServer, s.ID, "")
 }

@@ -125,12 +125,12 @@ func TestANodeIsMissedBetweenLeavingAndComing(t *testing.T) {
 		l := s.leader()
 		lost := (l + 1) % 3
 		s.halt(lost)
-		old, err := s.node(l).member(s.nodes[lost].name)
+		old, err := s.node(l).findMember(s.nodes[lost].name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		soon(t, 5*time.Second, "it is taken for dead", func() bool { return s.node(l).silent(old.ID) })
-		if err := s.node(l).removeWiped(t.Context(), old, state.Member{}); err != nil {
+		soon(t, 5*time.Second, "it is taken for dead", func() bool { return s.node(l).isUnresponsive(old.ID) })
+		if err := s.node(l).removeWipedNode(t.Context(), old, state.Member{}); err != nil {
 			t.Fatal(err)
 		}
 		// The leader ends here; the next one has never heard of a replacement.
@@ -189,10 +189,10 @@ func TestALeaderThatIsGoneSpoilsNoNews(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		n := s.node(s.leader()) // which hears no news itself
 		for _, leader := range []raft.ServerID{"new", "gone"} {
-			n.news.Store(&leaderNews{leader: leader})
-			n.report(route{peer: "gone", addr: "sim9"})
+			n.lastReportReply.Store(&leaderReply{leader: leader})
+			n.reportToLeader(leaderRoute{peer: "gone", addr: "sim9"})
 			time.Sleep(5 * time.Millisecond)
-			if kept := n.news.Load() != nil; kept != (leader == "new") {
+			if kept := n.lastReportReply.Load() != nil; kept != (leader == "new") {
 				t.Errorf("what the %s leader has said is kept: %v", leader, kept)
 			}
 		}

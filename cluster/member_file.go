@@ -43,24 +43,24 @@ func ParseMembers(text []byte) (addrs []string, err error) {
 	return addrs, nil
 }
 
-// declared returns the sorted addresses of this node's members file, or nil if it has none.
-func (p *PortConfig) declared() []string {
+// declaredMembers returns the sorted addresses of this node's members file, or nil if it has none.
+func (p *PortConfig) declaredMembers() []string {
 	if p == nil || p.Members == nil {
 		return nil
 	}
 	return p.Members()
 }
 
-// seeds returns the addresses at which a cluster may be, and how many nodes bootstrap a new one.
-func (p *PortConfig) seeds() (join []string, expect int) {
-	if list := p.declared(); list != nil {
+// seedAddrs returns the addresses at which a cluster may be, and how many nodes bootstrap a new one.
+func (p *PortConfig) seedAddrs() (join []string, expect int) {
+	if list := p.declaredMembers(); list != nil {
 		return list, len(list)
 	}
 	return p.Join, p.Expect
 }
 
-// omits reports whether this node has a members file without addr.
-func (p *PortConfig) omits(addr string) bool {
-	list := p.declared()
+// membersFileOmits reports whether this node has a members file without addr.
+func (p *PortConfig) membersFileOmits(addr string) bool {
+	list := p.declaredMembers()
 	return list != nil && !slices.Contains(list, addr)
 }

@@ -13,9 +13,9 @@ import (
 // takes no lock.
 func (g *Group) FormatLevel() int { return g.state.Level() }
 
-// raiseLevel raises the format level that the cluster writes when every member knows a higher one, also those
+// raiseFormatLevel raises the format level that the cluster writes when every member knows a higher one, also those
 // without a vote.
-func (g *Group) raiseLevel(ctx context.Context, config raft.Configuration, v state.View) {
+func (g *Group) raiseFormatLevel(ctx context.Context, config raft.Configuration, v state.View) {
 	level := formatLevel()
 	for _, s := range config.Servers {
 		level = min(level, v.Members[string(s.ID)].MaxLevel)
@@ -33,10 +33,10 @@ func (g *Group) raiseLevel(ctx context.Context, config raft.Configuration, v sta
 	}
 }
 
-// writeLevel is the format level of the policies that a round may write. The catalog is copied to all shards, so the first
+// policyFormatLevel is the format level of the policies that a round may write. The catalog is copied to all shards, so the first
 // one waits for the others. They all read what it has already, whether or not this leader has heard from them. unsure
 // says that it has not, so the level may be higher.
-func (g *Group) writeLevel(s *state.Shard) (level int, unsure bool) {
+func (g *Group) policyFormatLevel(s *state.Shard) (level int, unsure bool) {
 	level = g.state.Level()
 	if s == nil || !s.First() {
 		return level, false

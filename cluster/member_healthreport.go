@@ -18,12 +18,12 @@ import (
 // while looks for the others instead, because addresses may have changed.
 
 const (
-	reportEvery = 250 * time.Millisecond
-	reportHolds = time.Second // after this time, what the leader said is forgotten
+	reportInterval = 250 * time.Millisecond
+	reportReplyTTL = time.Second // after this time, what the leader said is forgotten
 )
 
-// contact is what only the leader knows about a member.
-type contact struct {
+// memberHealth is what only the leader knows about a member.
+type memberHealth struct {
 	Silence time.Duration `json:"silence_ns"` // since its last answer; below 0: unknown
 	Alive   bool          `json:"alive"`
 	Behind  uint64        `json:"behind"` // entries that it does not have yet
@@ -33,32 +33,32 @@ type contact struct {
 
 // reportReply is the leader's answer to a report.
 type reportReply struct {
-	Refused *adminError        `json:"refused,omitempty"`
-	Members map[string]contact `json:"members,omitempty"` // by ID
-	Hints   []port.Hint        `json:"hints,omitempty"`   // since version 7 of the protocol
+	Refused *adminError             `json:"refused,omitempty"`
+	Members map[string]memberHealth `json:"members,omitempty"` // by ID
+	Hints   []port.Hint             `json:"hints,omitempty"`   // since version 7 of the protocol
 }
 
-// trouble says what is permanently wrong with the member according to the leader, or "".
-func (r reportReply) trouble() string {
+// permanentProblem says what is permanently wrong with the member according to the leader, or "".
+func (r reportReply) permanentProblem() string {
 	if r.Refused == nil || r.Refused.NoLead || r.Refused.Unclear {
 		return ""
 	}
 	return r.Refused.Text
 }
 
-// leaderNews is what the leader has said about the members.
-type leaderNews struct {
-	leader  raft.ServerID
-	at      time.Time
-	members map[string]contact
-	idle    bool // it has answered as a node that does not lead
+// leaderReply is what the leader has said about the members.
+type leaderReply struct {
+	leader     raft.ServerID
+	at         time.Time
+	members    map[string]memberHealth
+	notLeading bool // it has answered as a node that does not lead
 }
 
-// keepInTouch is the goroutine that reports to the leader, or looks for one. It also keeps the hints on disk.
-func (g *Group) keepInTouch() {
-	ticker := time.NewTicker(reportEvery)
+// runReportLoop is the goroutine that reports to the leader, or looks for one. It also keeps the hints on disk.
+func (g *Group) runReportLoop() {
+	ticker := time.NewTicker(reportInterval)
 	defer ticker.Stop()
-	var stored storedHints
+	var stored storedIPHints
 	stored.load(g)
 	defer stored.save(g)
 	for {
@@ -68,24 +68,24 @@ func (g *Group) keepInTouch() {
 		case <-ticker.C:
 		}
 		g.mu.Lock()
-		r, leaderless := g.route, g.leaderless
+		r, leaderless := g.route, g.leaderlessSince
 		g.mu.Unlock()
-		if r == (route{}) && time.Since(leaderless) >= g.patience() {
+		if r == (leaderRoute{}) && time.Since(leaderless) >= g.livenessTimeout() {
 			g.caughtUp.Store(false)
 		}
 		switch {
 		case r.peer != "":
-			g.report(r)
-		case !r.self && time.Since(leaderless) > electionsWaited*g.cfg.ElectionTimeout:
-			g.findOthers()
+			g.reportToLeader(r)
+		case !r.self && time.Since(leaderless) > leaderWaitTimeouts*g.cfg.ElectionTimeout:
+			g.rediscoverPeers()
 		}
 		stored.save(g)
 	}
 }
 
-// report reports to the leader and does not wait for its reply.
-func (g *Group) report(r route) {
-	b, err := json.Marshal(g.self())
+// reportToLeader reports to the leader and does not wait for its reply.
+func (g *Group) reportToLeader(r leaderRoute) {
+	b, err := json.Marshal(g.ownMemberRecord())
 	if err != nil {
 		return
 	}
@@ -93,28 +93,28 @@ func (g *Group) report(r route) {
 		var a reportReply
 		if err != nil || json.Unmarshal(reply, &a) != nil {
 			// Nothing is known until it answers again, or another leader does.
-			if n := g.news.Load(); n != nil && n.leader == r.peer {
-				g.news.CompareAndSwap(n, nil)
+			if n := g.lastReportReply.Load(); n != nil && n.leader == r.peer {
+				g.lastReportReply.CompareAndSwap(n, nil)
 			}
 			return
 		}
-		g.news.Store(&leaderNews{r.peer, time.Now(), a.Members, a.Members == nil && a.Refused != nil && a.Refused.NoLead})
-		g.noteProgress(a.Members)
-		g.learnHints(a.Hints)
-		if why := a.trouble(); why != "" {
-			g.noteTrouble(why)
+		g.lastReportReply.Store(&leaderReply{r.peer, time.Now(), a.Members, a.Members == nil && a.Refused != nil && a.Refused.NoLead})
+		g.updateCaughtUp(a.Members)
+		g.learnIPHints(a.Hints)
+		if reason := a.permanentProblem(); reason != "" {
+			g.recordProblem(reason)
 		}
 	})
 }
 
-// takeReport records, on the leader, what a member says about itself, and returns how the others are. A leader
+// handleMemberReport records, on the leader, what a member says about itself, and returns how the others are. A leader
 // that is stuck answers as if it were none, so that its followers are not ready.
-func (g *Group) takeReport(ctx context.Context, report []byte) (a reportReply) {
+func (g *Group) handleMemberReport(ctx context.Context, report []byte) (a reportReply) {
 	leads := g.isReady() && g.raft.State() == raft.Leader && !g.progress.stuck.Load()
 	err := errNoLeader
 	if leads {
 		err = rpc.Decode(report, func(m state.Member) error { return g.updateMember(ctx, m) })
-		a.Members, a.Hints = g.contacts(), g.recentHints()
+		a.Members, a.Hints = g.followerHealth(), g.recentIPHints()
 	}
 	if err != nil {
 		a.Refused = rpc.ErrorOf(err)
@@ -123,11 +123,11 @@ func (g *Group) takeReport(ctx context.Context, report []byte) (a reportReply) {
 }
 
 func (g *Group) updateMember(ctx context.Context, m state.Member) error {
-	s, err := g.member(m.ID)
+	s, err := g.findMember(m.ID)
 	if err != nil {
-		return refuse("%s", whyRemoved(m.Node, m.Addr))
+		return adminErrorf("%s", removedNodeReason(m.Node, m.Addr))
 	}
-	if err := g.relocate(ctx, s, m.Addr); err != nil {
+	if err := g.relocateMember(ctx, s, m.Addr); err != nil {
 		return err
 	}
 	known := g.state.View().Members[m.ID]
@@ -138,26 +138,26 @@ func (g *Group) updateMember(ctx context.Context, m state.Member) error {
 	return g.propose(ctx, state.SetMember, m)
 }
 
-// patience is how long a member may be silent before it counts as dead.
-func (g *Group) patience() time.Duration { return 2 * g.cfg.ElectionTimeout }
+// livenessTimeout is how long a member may be silent before it counts as dead.
+func (g *Group) livenessTimeout() time.Duration { return 2 * g.cfg.ElectionTimeout }
 
-// silent says whether a member has not answered this leader for so long that it counts
+// isUnresponsive says whether a member has not answered this leader for so long that it counts
 // as dead. It is false as long as a new leader cannot know.
-func (g *Group) silent(id raft.ServerID) bool {
-	return id != g.id && g.acks.silence(id, g.patience()) >= g.patience()
+func (g *Group) isUnresponsive(id raft.ServerID) bool {
+	return id != g.id && g.acks.timeSinceResponse(id, g.livenessTimeout()) >= g.livenessTimeout()
 }
 
-// contacts is what this node, as the leader, knows about the members.
-func (g *Group) contacts() map[string]contact {
-	all, last := map[string]contact{}, g.raft.LastIndex()
-	for _, s := range g.config().Servers {
+// followerHealth is what this node, as the leader, knows about the members.
+func (g *Group) followerHealth() map[string]memberHealth {
+	all, last := map[string]memberHealth{}, g.raft.LastIndex()
+	for _, s := range g.latestConfiguration().Servers {
 		if s.ID == g.id {
 			continue
 		}
-		c, a := contact{Silence: g.acks.silence(s.ID, g.patience())}, g.acks.of(s.ID)
+		c, a := memberHealth{Silence: g.acks.timeSinceResponse(s.ID, g.livenessTimeout())}, g.acks.lastAck(s.ID)
 		// An operator who replaces nodes one by one must see at once that one is gone.
-		c.Alive = c.Silence >= 0 && c.Silence < g.patience() && !a.lost
-		c.CatchingUp = new(g.catchingUp(a))
+		c.Alive = c.Silence >= 0 && c.Silence < g.livenessTimeout() && !a.unreachable
+		c.CatchingUp = new(g.isCatchingUp(a))
 		if !a.seen.IsZero() {
 			c.Behind = last - min(a.lastLog, last)
 		}
@@ -166,22 +166,22 @@ func (g *Group) contacts() map[string]contact {
 	return all
 }
 
-// catchingUp is the leader's verdict on a follower: it has not had all committed entries recently, or not since it
+// isCatchingUp is the leader's verdict on a follower: it has not had all committed entries recently, or not since it
 // was last unreachable.
-func (g *Group) catchingUp(a ack) bool { return time.Since(a.caughtUp) >= g.patience() }
+func (g *Group) isCatchingUp(a ack) bool { return time.Since(a.caughtUp) >= g.livenessTimeout() }
 
-// catchingUp is the verdict of the leader, or an estimate if that is too old to give one.
-func (c contact) catchingUp() bool {
+// isCatchingUp is the verdict of the leader, or an estimate if that is too old to give one.
+func (c memberHealth) isCatchingUp() bool {
 	if c.CatchingUp != nil {
 		return *c.CatchingUp
 	}
 	return c.Behind > farBehind
 }
 
-// noteProgress takes in what the leader says about this node. It holds through an election, or all followers would
+// updateCaughtUp takes in what the leader says about this node. It holds through an election, or all followers would
 // leave their load balancer at once. Raft's commit index is 0 until replication, as opposed to heartbeats, resumes.
-func (g *Group) noteProgress(members map[string]contact) {
+func (g *Group) updateCaughtUp(members map[string]memberHealth) {
 	if own, ok := members[string(g.id)]; ok && own.Silence >= 0 {
-		g.caughtUp.Store(!own.catchingUp() && g.raft.CommitIndex() > 0)
+		g.caughtUp.Store(!own.isCatchingUp() && g.raft.CommitIndex() > 0)
 	}
 }

@@ -10,24 +10,26 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-// config is the newest list of nodes that this one has, committed or not.
-func (g *Group) config() raft.Configuration { return g.raft.GetConfiguration().Configuration() }
+// latestConfiguration is the newest list of nodes that this one has, committed or not.
+func (g *Group) latestConfiguration() raft.Configuration {
+	return g.raft.GetConfiguration().Configuration()
+}
 
-// member finds a member by its name, or by its whole ID in Raft.
-func (g *Group) member(id string) (raft.Server, error) {
+// findMember finds a member by its name, or by its whole ID in Raft.
+func (g *Group) findMember(id string) (raft.Server, error) {
 	var names []string
-	for _, s := range g.config().Servers {
+	for _, s := range g.latestConfiguration().Servers {
 		if string(s.ID) == id || identity.NodeName(string(s.ID)) == id {
 			return s, nil
 		}
 		names = append(names, identity.NodeName(string(s.ID)))
 	}
-	return raft.Server{}, refuse("the cluster has no node %q: its nodes are %s", id, strings.Join(names, ", "))
+	return raft.Server{}, adminErrorf("the cluster has no node %q: its nodes are %s", id, strings.Join(names, ", "))
 }
 
 // addressOf is the address of a member's Raft port.
 func (g *Group) addressOf(s raft.Server) string {
-	if addr, ok := g.moved.Load(s.ID); ok {
+	if addr, ok := g.discoveredAddrs.Load(s.ID); ok {
 		return addr.(string)
 	}
 	return peer.TrimID(string(s.Address))
@@ -35,9 +37,9 @@ func (g *Group) addressOf(s raft.Server) string {
 
 // knownAddrs returns the addresses at which other nodes may be.
 func (g *Group) knownAddrs() []string {
-	join, _ := g.cfg.Port.seeds()
+	join, _ := g.cfg.Port.seedAddrs()
 	addrs := slices.Clone(join)
-	for _, s := range g.config().Servers {
+	for _, s := range g.latestConfiguration().Servers {
 		if s.ID != g.id {
 			addrs = append(addrs, string(s.Address))
 		}

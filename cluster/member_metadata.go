@@ -6,12 +6,12 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// self is what this node tells the others about itself.
-func (g *Group) self() state.Member {
+// ownMemberRecord is what this node tells the others about itself.
+func (g *Group) ownMemberRecord() state.Member {
 	return state.Member{
 		ID: string(g.id), Node: g.cfg.NodeID, Addr: g.addr(), Clients: g.cfg.Clients,
 		MaxLevel: formatLevel(), Version: g.cfg.Version, Hold: g.state.View().Members[string(g.id)].Hold,
-		CertificateExpiry: g.sharedExpiry(), ClusterAddr: g.sharedClusterAddr(),
+		CertificateExpiry: g.certExpiryToPublish(), ClusterAddr: g.clusterAddrToPublish(),
 	}
 }
 
@@ -32,18 +32,18 @@ func (g *Group) ownClusterAddr() string {
 	return ""
 }
 
-// sharedClusterAddr is empty while older nodes may be members: they would drop the field, and their state would differ.
-func (g *Group) sharedClusterAddr() string {
+// clusterAddrToPublish is empty while older nodes may be members: they would drop the field, and their state would differ.
+func (g *Group) clusterAddrToPublish() string {
 	if g.state.View().Settings.Level < clusterAddrLevel {
 		return ""
 	}
 	return g.ownClusterAddr()
 }
 
-// shareClusterAddr records the leader's address. Followers send theirs with each report.
-func (g *Group) shareClusterAddr(ctx context.Context) {
-	if g.sharedClusterAddr() != g.state.View().Members[string(g.id)].ClusterAddr {
-		_ = g.updateMember(ctx, g.self())
+// publishClusterAddr records the leader's address. Followers send theirs with each report.
+func (g *Group) publishClusterAddr(ctx context.Context) {
+	if g.clusterAddrToPublish() != g.state.View().Members[string(g.id)].ClusterAddr {
+		_ = g.updateMember(ctx, g.ownMemberRecord())
 	}
 }
 
@@ -61,17 +61,17 @@ func (g *Group) certificateExpiry() int64 {
 	return 0
 }
 
-// sharedExpiry is 0 while older nodes may be members: they would drop the field, and their state would differ.
-func (g *Group) sharedExpiry() int64 {
+// certExpiryToPublish is 0 while older nodes may be members: they would drop the field, and their state would differ.
+func (g *Group) certExpiryToPublish() int64 {
 	if g.state.View().Settings.Level < expiryLevel {
 		return 0
 	}
 	return g.certificateExpiry()
 }
 
-// shareExpiry records the leader's reload. Followers send theirs with each report.
-func (g *Group) shareExpiry(ctx context.Context) {
-	if g.sharedExpiry() != g.state.View().Members[string(g.id)].CertificateExpiry {
-		_ = g.updateMember(ctx, g.self())
+// publishCertExpiry records the leader's reload. Followers send theirs with each report.
+func (g *Group) publishCertExpiry(ctx context.Context) {
+	if g.certExpiryToPublish() != g.state.View().Members[string(g.id)].CertificateExpiry {
+		_ = g.updateMember(ctx, g.ownMemberRecord())
 	}
 }

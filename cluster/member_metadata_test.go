@@ -42,13 +42,13 @@ func TestClusterAddrsWaitForTheFormatLevel(t *testing.T) {
 		defer s.stop()
 		g, old := s.node(s.leader()), s.after(s.leader())
 		soon(t, 2*time.Second, "the level is raised", func() bool { return g.state.Level() >= store.ShardsLevel })
-		member := s.node(old).self()
+		member := s.node(old).ownMemberRecord()
 		s.halt(old)
 		member.MaxLevel = clusterAddrLevel - 1
 		if err := g.propose(t.Context(), state.SetMember, member); err != nil {
 			t.Fatal(err)
 		}
-		if err := g.propose(t.Context(), state.SetSettings, state.Settings{ClusterID: g.cluster(), Level: member.MaxLevel}); err != nil {
+		if err := g.propose(t.Context(), state.SetSettings, state.Settings{ClusterID: g.currentClusterID(), Level: member.MaxLevel}); err != nil {
 			t.Fatal(err)
 		}
 		g.SetClusterAddr("a:1")

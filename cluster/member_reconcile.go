@@ -18,9 +18,9 @@ const (
 	// driftAfter is how long the members may differ from the declared list before that is reported. Files reach the
 	// nodes at different times, and a kubelet takes up to 90 s.
 	driftAfter = 5 * time.Minute
-	// claimAfter is how long a node that finds itself demoted waits before it takes its vote back. Resize may have just
+	// reclaimVoteAfter is how long a node that finds itself demoted waits before it takes its vote back. Resize may have just
 	// demoted it, and then it is about to be stopped.
-	claimAfter = 30 * time.Second
+	reclaimVoteAfter = 30 * time.Second
 )
 
 // reconciler brings the members in line with the declared list. The leader removes those that the list omits. Nobody
@@ -30,23 +30,23 @@ type reconciler struct {
 	drift atomic.Pointer[string] // a difference that has lasted for driftAfter; nil: none
 
 	// Only run uses these.
-	claiming time.Time // when this node started or was listed again; zero once it has been seen not to be demoted
-	agreed   time.Time // when the members and the list were last the same
-	waiting  string    // why the last removal had to wait, as logged
+	reclaimingSince time.Time // when this node started or was listed again; zero once it has been seen not to be demoted
+	lastMatched     time.Time // when the members and the list were last the same
+	waitReason      string    // why the last removal had to wait, as logged
 }
 
 // run is the reconciler's goroutine, for as long as Raft runs.
 func (r *reconciler) run() {
-	ticker := time.NewTicker(reportEvery)
+	ticker := time.NewTicker(reportInterval)
 	defer ticker.Stop()
-	r.claiming, r.agreed = time.Now(), time.Now()
+	r.reclaimingSince, r.lastMatched = time.Now(), time.Now()
 	for {
 		select {
 		case <-r.g.ctx.Done():
 			return
 		case <-ticker.C:
 		}
-		if list := r.g.cfg.Port.declared(); list != nil {
+		if list := r.g.cfg.Port.declaredMembers(); list != nil {
 			ctx, cancel := context.WithTimeout(r.g.ctx, adminTimeout)
 			r.reconcile(ctx, list)
 			cancel()
@@ -58,25 +58,25 @@ func (r *reconciler) run() {
 func (r *reconciler) reconcile(ctx context.Context, list []string) {
 	g := r.g
 	if slices.Contains(list, g.addr()) {
-		r.claim(ctx)
+		r.reclaimMembership(ctx)
 	} else {
-		r.claiming = time.Now()
+		r.reclaimingSince = time.Now()
 	}
-	config := g.config()
-	absent, surplus := compare(list, config)
-	r.noteDrift(config, absent, surplus)
-	why := ""
+	config := g.latestConfiguration()
+	absent, surplus := diffMembers(list, config)
+	r.recordDrift(config, absent, surplus)
+	reason := ""
 	if len(surplus) > 0 && g.leader().self {
-		why = r.shrink(ctx, list, config, absent, surplus)
+		reason = r.removeSurplusMember(ctx, list, config, absent, surplus)
 	}
-	if why != "" && why != r.waiting {
-		g.log.Info("a node that the members file omits is not removed yet", "why", why)
+	if reason != "" && reason != r.waitReason {
+		g.log.Info("a node that the members file omits is not removed yet", "why", reason)
 	}
-	r.waiting = why
+	r.waitReason = reason
 }
 
-// compare returns the listed addresses that no member has, and the members that are not listed.
-func compare(list []string, config raft.Configuration) (absent []string, surplus []raft.Server) {
+// diffMembers returns the listed addresses that no member has, and the members that are not listed.
+func diffMembers(list []string, config raft.Configuration) (absent []string, surplus []raft.Server) {
 	absent = slices.Clone(list)
 	for _, s := range config.Servers {
 		if i := slices.Index(absent, string(s.Address)); i >= 0 {
@@ -88,39 +88,39 @@ func compare(list []string, config raft.Configuration) (absent []string, surplus
 	return absent, surplus
 }
 
-// claim gets a listed node its place back. A demotion is undone only once, after a start or a change of the list:
+// reclaimMembership gets a listed node its place back. A demotion is undone only once, after a start or a change of the list:
 // Resize demotes nodes before their files omit them.
-func (r *reconciler) claim(ctx context.Context) {
+func (r *reconciler) reclaimMembership(ctx context.Context) {
 	g := r.g
 	switch {
 	case g.stopping.Load():
 	case g.removal.removed.Load():
-		found, _ := g.probe(g.knownAddrs())
-		found = slices.DeleteFunc(found, func(n peer.Info) bool { return n.Cluster != g.cluster() || n.ID == string(g.id) })
+		found, _ := g.probeAll(g.knownAddrs())
+		found = slices.DeleteFunc(found, func(n peer.Info) bool { return n.Cluster != g.currentClusterID() || n.ID == string(g.id) })
 		if leader, addr := peer.FindLeader(found); leader != "" {
 			if err := g.askToJoin(ctx, addr, leader); err != nil {
-				g.noteTrouble("the leader has not taken it in again: " + err.Error())
+				g.recordProblem("the leader has not taken it in again: " + err.Error())
 			}
 		}
-	case r.claiming.IsZero() || !g.caughtUp.Load() || !g.Serving():
-	case !g.held():
-		r.claiming = time.Time{}
-	case time.Since(r.claiming) >= claimAfter && g.Promote(string(g.id)) == nil:
+	case r.reclaimingSince.IsZero() || !g.caughtUp.Load() || !g.Serving():
+	case !g.isDemoted():
+		r.reclaimingSince = time.Time{}
+	case time.Since(r.reclaimingSince) >= reclaimVoteAfter && g.Promote(string(g.id)) == nil:
 		g.log.Info("this node is in its members file, and votes again")
 	}
 }
 
-// held reports whether this node is demoted.
-func (g *Group) held() bool { return g.state.View().Members[string(g.id)].Hold }
+// isDemoted reports whether this node is demoted.
+func (g *Group) isDemoted() bool { return g.state.View().Members[string(g.id)].Hold }
 
-// shrink removes one surplus member, as the leader, or says why it must wait. A node is never removed for being down:
+// removeSurplusMember removes one surplus member, as the leader, or says why it must wait. A node is never removed for being down:
 // that only stands in for its consent, once a majority has declared that it is to go.
-func (r *reconciler) shrink(ctx context.Context, list []string, config raft.Configuration, absent []string, surplus []raft.Server) (why string) {
+func (r *reconciler) removeSurplusMember(ctx context.Context, list []string, config raft.Configuration, absent []string, surplus []raft.Server) (reason string) {
 	g := r.g
 	if len(absent) > 0 { // so a replacement comes first, and a misspelled address removes nobody
 		return "these listed nodes have not joined: " + strings.Join(absent, ", ")
 	}
-	agreeing := r.agreeing(list, config)
+	agreeing := r.membersWithSameList(list, config)
 	all := peer.Voters(config)
 	if n := len(slices.DeleteFunc(slices.Clone(all), func(id raft.ServerID) bool { return !agreeing[id] })); 2*n <= len(all) {
 		return fmt.Sprintf("only %d of the %d voters have the leader's list", n, len(all))
@@ -130,15 +130,15 @@ func (r *reconciler) shrink(ctx context.Context, list []string, config raft.Conf
 		node := identity.NodeName(string(s.ID))
 		var err error
 		switch {
-		case !agreeing[s.ID] && !g.silent(s.ID): // it may have the newer list, and clients
-			err = refuse("%s runs, and has another list", node)
+		case !agreeing[s.ID] && !g.isUnresponsive(s.ID): // it may have the newer list, and clients
+			err = adminErrorf("%s runs, and has another list", node)
 		case s.Suffrage == raft.Voter && joining >= 0:
-			err = refuse("%s has no vote yet", identity.NodeName(string(config.Servers[joining].ID)))
+			err = adminErrorf("%s has no vote yet", identity.NodeName(string(config.Servers[joining].ID)))
 		case s.ID == g.id:
-			err = r.handOver(ctx, config, surplus)
+			err = r.handOverLeadership(ctx, config, surplus)
 		default:
-			if err = g.canSpare(s, config); err == nil {
-				err = g.change(config, raft.RemoveServer, s.ID, "")
+			if err = g.checkQuorumWithout(s, config); err == nil {
+				err = g.changeMembership(config, raft.RemoveServer, s.ID, "")
 			}
 			if err == nil {
 				g.log.Info("a node is removed, because the members file omits it", "node", node)
@@ -147,20 +147,20 @@ func (r *reconciler) shrink(ctx context.Context, list []string, config raft.Conf
 		if err == nil {
 			return ""
 		}
-		why = err.Error()
+		reason = err.Error()
 	}
-	return why
+	return reason
 }
 
-// agreeing returns the members that have this list now. One outdated file must not shrink a cluster.
-func (r *reconciler) agreeing(list []string, config raft.Configuration) map[raft.ServerID]bool {
+// membersWithSameList returns the members that have this list now. One outdated file must not shrink a cluster.
+func (r *reconciler) membersWithSameList(list []string, config raft.Configuration) map[raft.ServerID]bool {
 	var addrs []string
 	for _, s := range config.Servers {
-		if !r.g.silent(s.ID) { // a probe would wait for it
+		if !r.g.isUnresponsive(s.ID) { // a probe would wait for it
 			addrs = append(addrs, r.g.addressOf(s))
 		}
 	}
-	found, _ := r.g.probe(addrs)
+	found, _ := r.g.probeAll(addrs)
 	agreeing := map[raft.ServerID]bool{}
 	for _, n := range found {
 		agreeing[raft.ServerID(n.ID)] = slices.Equal(n.Declared, list)
@@ -168,20 +168,20 @@ func (r *reconciler) agreeing(list []string, config raft.Configuration) map[raft
 	return agreeing
 }
 
-// handOver passes the leadership to a node that stays, which then removes this one.
-func (r *reconciler) handOver(ctx context.Context, config raft.Configuration, surplus []raft.Server) (err error) {
+// handOverLeadership passes the leadership to a node that stays, which then removes this one.
+func (r *reconciler) handOverLeadership(ctx context.Context, config raft.Configuration, surplus []raft.Server) (err error) {
 	for _, s := range config.Servers {
 		if slices.Contains(surplus, s) {
 			continue
 		}
-		if err = r.g.transfer(ctx, string(s.ID)); err == nil {
+		if err = r.g.transferLeadership(ctx, string(s.ID)); err == nil {
 			break
 		}
 	}
 	return err
 }
 
-func (r *reconciler) noteDrift(config raft.Configuration, absent []string, surplus []raft.Server) {
+func (r *reconciler) recordDrift(config raft.Configuration, absent []string, surplus []raft.Server) {
 	var differences []string
 	for _, addr := range absent {
 		differences = append(differences, addr+" is listed, but no member")
@@ -195,15 +195,15 @@ func (r *reconciler) noteDrift(config raft.Configuration, absent []string, surpl
 	}
 	switch text := strings.Join(differences, "; "); {
 	case text == "":
-		r.agreed = time.Now()
+		r.lastMatched = time.Now()
 		r.drift.Store(nil)
-	case time.Since(r.agreed) >= driftAfter && r.drift.Swap(&text) == nil:
+	case time.Since(r.lastMatched) >= driftAfter && r.drift.Swap(&text) == nil:
 		r.g.log.Warn("the members differ from this node's members file", "how", text)
 	}
 }
 
-// lastingDrift says how the members differ from the list, if they have for long.
-func (r *reconciler) lastingDrift() string {
+// driftDescription says how the members differ from the list, if they have for long.
+func (r *reconciler) driftDescription() string {
 	if text := r.drift.Load(); text != nil {
 		return *text
 	}

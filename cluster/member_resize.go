@@ -42,16 +42,16 @@ func Resize(ctx context.Context, cfg ResizeConfig) error {
 	if len(cfg.Members) == 0 {
 		return fmt.Errorf("%w: Members is required", ErrConfig)
 	}
-	p := openCaller(cfg.TLS, cfg.Dial)
+	p := openOutboundPort(cfg.TLS, cfg.Dial)
 	defer p.Close()
 	r := resizer{cfg, p}
 	var last error
 	for {
-		err := r.round(ctx)
+		err := r.tryResize(ctx)
 		if err == nil && ctx.Err() == nil {
 			return nil
 		}
-		if errors.Is(err, errDoubtfulList) && ctx.Err() == nil {
+		if errors.Is(err, errSuspectList) && ctx.Err() == nil {
 			return err
 		}
 		if ctx.Err() == nil { // otherwise it says only that
@@ -60,7 +60,7 @@ func Resize(ctx context.Context, cfg ResizeConfig) error {
 		select {
 		case <-ctx.Done():
 			return cmp.Or(last, err, ctx.Err())
-		case <-time.After(joinEvery):
+		case <-time.After(joinInterval):
 		}
 	}
 }
@@ -71,20 +71,20 @@ type resizer struct {
 }
 
 var (
-	errHandedOver   = errors.New("the leader was to leave, and its successor has not taken over yet")
-	errDoubtfulList = errors.New("nothing is changed")
+	errHandedOver  = errors.New("the leader was to leave, and its successor has not taken over yet")
+	errSuspectList = errors.New("nothing is changed")
 )
 
-// round looks at the cluster and makes the changes. Each is safe to repeat.
-func (r resizer) round(ctx context.Context) error {
-	found, failed := r.probe(ctx, slices.Concat(r.Members, r.Join))
+// tryResize looks at the cluster and makes the changes. Each is safe to repeat.
+func (r resizer) tryResize(ctx context.Context) error {
+	found, failed := r.probeAll(ctx, slices.Concat(r.Members, r.Join))
 	members := slices.DeleteFunc(slices.Clone(found), func(n peer.Info) bool { return !n.Member })
 	if len(members) == 0 {
 		// The port of a single server accepts connections and closes them. Beside one, a node that is down has no vote.
 		first := failed[r.Members[0]]
 		single := len(r.Members) == 1 && (errors.Is(first, io.EOF) || errors.Is(first, syscall.ECONNRESET))
 		for _, addr := range r.Join {
-			if err := failed[addr]; err != nil && !isUnresolved(err) && !r.stays(addr) && !(single && errors.Is(err, syscall.ECONNREFUSED)) {
+			if err := failed[addr]; err != nil && !isUnresolved(err) && !r.isListed(addr) && !(single && errors.Is(err, syscall.ECONNREFUSED)) {
 				return fmt.Errorf("%s may be a voter, and no node of the cluster responds: repair the cluster before you shrink it: %w", addr, err)
 			}
 		}
@@ -95,13 +95,13 @@ func (r resizer) round(ctx context.Context) error {
 		return nil
 	}
 	// A node that has left may remember old members, so those that stay count first.
-	if staying := slices.DeleteFunc(slices.Clone(members), func(n peer.Info) bool { return !r.stays(n.Addr) }); len(staying) > 0 {
+	if staying := slices.DeleteFunc(slices.Clone(members), func(n peer.Info) bool { return !r.isListed(n.Addr) }); len(staying) > 0 {
 		members = staying
 	}
-	leaves := func(s state.Server) bool { return s.Voter && !r.stays(s.Addr) }
+	leaves := func(s state.Server) bool { return s.Voter && !r.isListed(s.Addr) }
 	omitsVoter := slices.ContainsFunc(members, func(n peer.Info) bool { return slices.ContainsFunc(n.Servers, leaves) })
 	if i := slices.IndexFunc(members, func(n peer.Info) bool { return n.Cluster != members[0].Cluster }); i >= 0 && omitsVoter {
-		return fmt.Errorf("%w: %s and %s are in different clusters. Correct the list, or see stint status there", errDoubtfulList, members[0].ProbedAddr, members[i].ProbedAddr)
+		return fmt.Errorf("%w: %s and %s are in different clusters. Correct the list, or see stint status there", errSuspectList, members[0].ProbedAddr, members[i].ProbedAddr)
 	}
 	id, addr := peer.FindLeader(members)
 	leader, err := peer.Probe(ctx, r.calls, addr, id)
@@ -112,18 +112,18 @@ func (r resizer) round(ctx context.Context) error {
 		r.Report("the cluster has no leader, and no voter is to leave")
 		return nil
 	}
-	if err := r.checkList(ctx, leader, found); err != nil {
+	if err := r.checkListForTypos(ctx, leader, found); err != nil {
 		return err
 	}
 	var fit []state.Server // voters that stay and follow this leader
 	staying := 0
 	for _, s := range leader.Servers {
 		i := slices.IndexFunc(members, func(n peer.Info) bool { return n.ID == s.ID && n.Leader == leader.ID })
-		if !r.stays(s.Addr) || (!s.Voter && (i < 0 || !members[i].Demoted)) {
+		if !r.isListed(s.Addr) || (!s.Voter && (i < 0 || !members[i].Demoted)) {
 			continue
 		}
 		if !s.Voter {
-			if err := r.order(ctx, leader, "promote", s, "votes again"); err != nil {
+			if err := r.sendAdminCommand(ctx, leader, "promote", s, "votes again"); err != nil {
 				return err
 			}
 		}
@@ -136,9 +136,9 @@ func (r resizer) round(ctx context.Context) error {
 		return fmt.Errorf("only %d of the %d voters that are to stay respond, which is no quorum: start the others first. The list is %s",
 			len(fit), staying, strings.Join(r.Members, ", "))
 	}
-	if !r.stays(leader.Addr) {
+	if !r.isListed(leader.Addr) {
 		for _, s := range fit {
-			if err = r.order(ctx, leader, "transfer", s, "takes over the leadership"); err == nil {
+			if err = r.sendAdminCommand(ctx, leader, "transfer", s, "takes over the leadership"); err == nil {
 				break
 			}
 		}
@@ -146,16 +146,16 @@ func (r resizer) round(ctx context.Context) error {
 	}
 	var errs []error // a live voter may be needed until a dead one is demoted
 	for _, s := range leader.Servers {
-		if !r.stays(s.Addr) { // also without a vote, which it might be about to get
-			errs = append(errs, r.order(ctx, leader, "demote", s, "has no vote, and may stop"))
+		if !r.isListed(s.Addr) { // also without a vote, which it might be about to get
+			errs = append(errs, r.sendAdminCommand(ctx, leader, "demote", s, "has no vote, and may stop"))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// checkList returns an error if the list omits a member and has an address of no known node, which is what a misspelling
+// checkListForTypos returns an error if the list omits a member and has an address of no known node, which is what a misspelling
 // looks like. Either alone is an ordinary change of size, and so is a replacement that runs already.
-func (r resizer) checkList(ctx context.Context, leader peer.Info, found []peer.Info) error {
+func (r resizer) checkListForTypos(ctx context.Context, leader peer.Info, found []peer.Info) error {
 	var unknown []string
 	for _, addr := range r.Members {
 		i := slices.IndexFunc(found, func(n peer.Info) bool { return n.ProbedAddr == addr })
@@ -175,7 +175,7 @@ func (r resizer) checkList(ctx context.Context, leader peer.Info, found []peer.I
 	var omitted []string
 	for _, s := range leader.Servers {
 		// One without a vote that is down has left already.
-		if !r.stays(s.Addr) && (s.Voter || r.responds(ctx, s)) {
+		if !r.isListed(s.Addr) && (s.Voter || r.isReachable(ctx, s)) {
 			omitted = append(omitted, s.Name()+" at "+s.Addr)
 		}
 	}
@@ -183,33 +183,33 @@ func (r resizer) checkList(ctx context.Context, leader peer.Info, found []peer.I
 		return nil
 	}
 	return fmt.Errorf("%w: the list omits %s, but %s. Correct the address, or start the new node first",
-		errDoubtfulList, strings.Join(omitted, " and "), strings.Join(unknown, "; "))
+		errSuspectList, strings.Join(omitted, " and "), strings.Join(unknown, "; "))
 }
 
-func (r resizer) responds(ctx context.Context, s state.Server) bool {
+func (r resizer) isReachable(ctx context.Context, s state.Server) bool {
 	_, err := peer.Probe(ctx, r.calls, s.Addr, s.ID)
 	return err == nil
 }
 
-func (r resizer) stays(addr string) bool { return slices.Contains(r.Members, addr) }
+func (r resizer) isListed(addr string) bool { return slices.Contains(r.Members, addr) }
 
-// order sends the leader a command about a member.
-func (r resizer) order(ctx context.Context, leader peer.Info, do string, s state.Server, done string) error {
+// sendAdminCommand sends the leader a command about a member.
+func (r resizer) sendAdminCommand(ctx context.Context, leader peer.Info, action string, s state.Server, successText string) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	request, _ := json.Marshal(command{Do: do, ID: s.ID}) // strings cannot fail
+	request, _ := json.Marshal(adminCommand{Do: action, ID: s.ID}) // strings cannot fail
 	reply, err := r.calls.Call(ctx, leader.ProbedAddr, leader.ID, rpc.KindAdmin, request)
 	if err == nil && len(reply) > 0 {
-		refusal := new(adminError)
-		err = cmp.Or(json.Unmarshal(reply, refusal), error(refusal))
+		rejection := new(adminError)
+		err = cmp.Or(json.Unmarshal(reply, rejection), error(rejection))
 	}
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", do, s.Name(), err)
+		return fmt.Errorf("%s %s: %w", action, s.Name(), err)
 	}
-	r.Report(s.Name() + " " + done)
+	r.Report(s.Name() + " " + successText)
 	return nil
 }
 
-func (r resizer) probe(ctx context.Context, addrs []string) ([]peer.Info, map[string]error) {
+func (r resizer) probeAll(ctx context.Context, addrs []string) ([]peer.Info, map[string]error) {
 	return peer.ProbeAll(addrs, func(addr string) (peer.Info, error) { return peer.Probe(ctx, r.calls, addr, "") })
 }

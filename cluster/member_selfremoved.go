@@ -12,7 +12,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-func whyRemoved(node, addr string) string {
+func removedNodeReason(node, addr string) string {
 	return fmt.Sprintf("this node was removed from the cluster: RAFT SERVER ADD %s %s, sent to a member, takes it in again", node, addr)
 }
 
@@ -30,7 +30,7 @@ func (m *removalWatch) load(log raft.StableStore) error {
 
 // watch is the goroutine that asks the other nodes whenever there is a doubt.
 func (m *removalWatch) watch(g *Group) {
-	ticker := time.NewTicker(reportEvery)
+	ticker := time.NewTicker(reportInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -39,11 +39,11 @@ func (m *removalWatch) watch(g *Group) {
 		case <-ticker.C:
 		}
 		r, was := g.leader(), m.removed.Load()
-		if r != (route{}) && !was && g.trouble.Load() == nil { // a leader that refuses a report causes trouble
-			g.absence.forget()
+		if r != (leaderRoute{}) && !was && g.problem.Load() == nil { // a leader that refuses a report causes trouble
+			g.stoppedPeers.reset()
 			continue
 		}
-		if removed, known := m.verdict(g, r); known && removed != was {
+		if removed, known := m.checkRemoved(g, r); known && removed != was {
 			m.removed.Store(removed)
 			var value []byte
 			if removed {
@@ -55,9 +55,9 @@ func (m *removalWatch) watch(g *Group) {
 	}
 }
 
-// verdict takes the word of a leader, or else that of this node's own log. A follower only says where its leader is,
+// checkRemoved takes the word of a leader, or else that of this node's own log. A follower only says where its leader is,
 // because it may lag behind the entry that added this node.
-func (m *removalWatch) verdict(g *Group, r route) (removed, known bool) {
+func (m *removalWatch) checkRemoved(g *Group, r leaderRoute) (removed, known bool) {
 	if r.self {
 		return false, true
 	}
@@ -65,19 +65,19 @@ func (m *removalWatch) verdict(g *Group, r route) (removed, known bool) {
 	if r.addr != "" {
 		addrs = append(addrs, r.addr)
 	}
-	foreign := func(n peer.Info) bool { return n.Cluster != g.cluster() || n.ID == string(g.id) }
-	found, failed := g.probe(addrs)
+	foreign := func(n peer.Info) bool { return n.Cluster != g.currentClusterID() || n.ID == string(g.id) }
+	found, failed := g.probeAll(addrs)
 	found = slices.DeleteFunc(found, foreign)
 	var expected []string // no rollout brings back a voter that is not listed
-	config := g.config()
+	config := g.latestConfiguration()
 	for _, s := range config.Servers {
-		if s.Suffrage == raft.Voter && !g.cfg.Port.omits(string(s.Address)) {
+		if s.Suffrage == raft.Voter && !g.cfg.Port.membersFileOmits(string(s.Address)) {
 			expected = append(expected, string(s.Address))
 		}
 	}
-	g.absence.note(found, failed, expected, (len(peer.Voters(config))+1)/2)
+	g.stoppedPeers.recordProbes(found, failed, expected, (len(peer.Voters(config))+1)/2)
 	if _, addr := peer.FindLeader(found); addr != "" && !slices.Contains(addrs, addr) {
-		found, _ = g.probe([]string{addr})
+		found, _ = g.probeAll([]string{addr})
 	}
 	listsThis := func(n peer.Info) bool { return n.HasMember(string(g.id)) }
 	leaders := slices.DeleteFunc(found, func(n peer.Info) bool { return foreign(n) || n.Leader != n.ID || !n.HasMember(n.ID) })
@@ -85,5 +85,5 @@ func (m *removalWatch) verdict(g *Group, r route) (removed, known bool) {
 		return !slices.ContainsFunc(leaders, listsThis), true
 	}
 	_, wasMember := g.state.View().Members[string(g.id)]
-	return true, wasMember && !listsThis(g.describe())
+	return true, wasMember && !listsThis(g.describeSelf())
 }

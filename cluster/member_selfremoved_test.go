@@ -20,13 +20,13 @@ func (s starving) AppendEntries(id raft.ServerID, target raft.ServerAddress, arg
 	if s.follower.Load() == id && len(args.Entries) > 0 {
 		return os.ErrDeadlineExceeded
 	}
-	return s.inner.AppendEntries(id, target, args, resp)
+	return s.baseTransport.AppendEntries(id, target, args, resp)
 }
 
 func TestAFollowerThatLagsExcludesNoNewMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var starved atomic.Value
-		s := newSim(t, 5, 0, func(_ int, c *Config) { c.transport = starving{distant{inner: c.transport}, &starved} })
+		s := newSim(t, 5, 0, func(_ int, c *Config) { c.transport = starving{distant{baseTransport: c.transport}, &starved} })
 		defer s.stop()
 		leader := s.leader()
 		lagging, fresh := s.after(leader), s.after(s.after(leader))

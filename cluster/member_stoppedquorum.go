@@ -17,20 +17,20 @@ const (
 	refusedFor    = 10 * time.Second
 	unresolvedFor = 35 * time.Second
 
-	verdictHolds = 2 * peer.ProbeTimeout // a node without a leader probes the others more often
+	quorumStoppedTTL = 2 * peer.ProbeTimeout // a node without a leader probes the others more often
 )
 
-// absence finds out whether there is no quorum because other nodes do not run, as opposed to this node being unable to
+// stoppedPeerTracker finds out whether there is no quorum because other nodes do not run, as opposed to this node being unable to
 // work with them. Then a rollout must go on to those nodes. A timeout or a failed handshake proves nothing: it may be
 // the fault of this node's release, which would break the others too.
-type absence struct {
-	since   map[string]time.Time      // by address: the first of an unbroken series of such failures; for one goroutine at a time
-	decided atomic.Pointer[time.Time] // when too many were last found stopped
+type stoppedPeerTracker struct {
+	since      map[string]time.Time      // by address: the first of an unbroken series of such failures; for one goroutine at a time
+	detectedAt atomic.Pointer[time.Time] // when too many were last found stopped
 }
 
-// note takes in a round of probes of a node without a leader. There can be no quorum if at least fatal of the nodes at
+// recordProbes takes in a round of probes of a node without a leader. There can be no quorum if at least fatal of the nodes at
 // addrs are stopped.
-func (a *absence) note(found []peer.Info, failed map[string]error, addrs []string, fatal int) {
+func (a *stoppedPeerTracker) recordProbes(found []peer.Info, failed map[string]error, addrs []string, threshold int) {
 	now, since, stopped := time.Now(), map[string]time.Time{}, 0
 	for _, addr := range addrs {
 		wait := refusedFor
@@ -48,22 +48,22 @@ func (a *absence) note(found []peer.Info, failed map[string]error, addrs []strin
 		}
 	}
 	a.since = since
-	if stopped > 0 && stopped >= fatal && !slices.ContainsFunc(found, func(n peer.Info) bool { return n.Leader != "" }) {
-		a.decided.Store(&now)
+	if stopped > 0 && stopped >= threshold && !slices.ContainsFunc(found, func(n peer.Info) bool { return n.Leader != "" }) {
+		a.detectedAt.Store(&now)
 	} else {
-		a.decided.Store(nil)
+		a.detectedAt.Store(nil)
 	}
 }
 
-// forget ends the series: this node has a leader.
-func (a *absence) forget() {
+// reset ends the series: this node has a leader.
+func (a *stoppedPeerTracker) reset() {
 	a.since = nil
-	a.decided.Store(nil)
+	a.detectedAt.Store(nil)
 }
 
-func (a *absence) quorumStopped() bool {
-	at := a.decided.Load()
-	return at != nil && time.Since(*at) < verdictHolds
+func (a *stoppedPeerTracker) isQuorumStopped() bool {
+	at := a.detectedAt.Load()
+	return at != nil && time.Since(*at) < quorumStoppedTTL
 }
 
 // isUnresolved reports whether DNS has said that a name does not exist.

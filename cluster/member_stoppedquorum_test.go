@@ -25,11 +25,11 @@ func TestOnlyCertainFailuresMakeANodeCountAsStopped(t *testing.T) {
 		{syscall.ECONNRESET, never},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var a absence
+			var a stoppedPeerTracker
 			err, begun := fmt.Errorf("connect: %w", tc.err), time.Now()
 			for ; time.Since(begun) < never; time.Sleep(time.Second) {
-				a.note(nil, map[string]error{"a": err, "b": err}, []string{"a", "b", "c"}, 2)
-				if a.quorumStopped() {
+				a.recordProbes(nil, map[string]error{"a": err, "b": err}, []string{"a", "b", "c"}, 2)
+				if a.isQuorumStopped() {
 					break
 				}
 			}

@@ -17,13 +17,13 @@ const closeGrace = time.Second
 // not at all if the disk is known to hang. If the error wraps that of ctx, the rest goes on in the background,
 // and another Close waits for it.
 func (g *Group) Close(ctx context.Context) error {
-	g.stop(ctx)
+	g.beginShutdown(ctx)
 	select {
 	case <-g.stopped:
 		return g.stopErr
 	case <-ctx.Done():
 	}
-	if !g.isReady() || !g.disk.hangs() {
+	if !g.isReady() || !g.disk.isHung() {
 		select {
 		case <-g.stopped:
 			return g.stopErr
@@ -33,8 +33,8 @@ func (g *Group) Close(ctx context.Context) error {
 	return fmt.Errorf("the node has stopped deciding, but still waits for its disk in %s: %w", g.cfg.Dir, ctx.Err())
 }
 
-// stop starts the goroutine that shuts the node down, unless it was started before.
-func (g *Group) stop(ctx context.Context) {
+// beginShutdown starts the goroutine that shuts the node down, unless it was started before.
+func (g *Group) beginShutdown(ctx context.Context) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closing {
@@ -63,7 +63,7 @@ func (g *Group) shutDown(ctx context.Context) error {
 		// An import ends first, because an entry follows it. No other begins after cancel.
 		g.restoring <- struct{}{}
 		<-g.restoring
-		g.drain(ctx)
+		g.drainInFlightEntries(ctx)
 		err = g.raft.Shutdown().Error()
 	} else {
 		err = g.cfg.transport.Close()
@@ -73,15 +73,15 @@ func (g *Group) shutDown(ctx context.Context) error {
 	g.wg.Wait()
 	g.readers.Wait()
 	g.shards.Wait()
-	for _, t := range g.takeWaiting(nil) {
-		g.completeTicket(t, queued, store.NotApplied, whyStopped)
+	for _, pb := range g.takeWaiting(nil) {
+		g.completeBatch(pb, stateQueued, store.NotApplied, reasonStopping)
 	}
 	return errors.Join(err, g.cfg.Log.Close())
 }
 
-// drain lets the entries in flight end before Raft stops, which would forget their futures and so strand the
+// drainInFlightEntries lets the entries in flight end before Raft stops, which would forget their futures and so strand the
 // goroutines of await. They get a moment even after ctx has ended, and as long as a write of theirs hangs.
-func (g *Group) drain(ctx context.Context) {
+func (g *Group) drainInFlightEntries(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {
 		g.leads.Wait()
@@ -92,7 +92,7 @@ func (g *Group) drain(ctx context.Context) {
 	case <-ctx.Done():
 	}
 	for hangs := true; hangs; {
-		hangs = g.disk.hangs()
+		hangs = g.disk.isHung()
 		select {
 		case <-done:
 			return

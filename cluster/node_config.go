@@ -78,7 +78,7 @@ type Config struct {
 	Fatal func(error)
 
 	// For tests.
-	transport inner
+	transport baseTransport
 	calls     Calls
 	bug       seeded.Bug
 }

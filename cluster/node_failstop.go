@@ -30,14 +30,14 @@ func (f *failStop) failure() error {
 	return context.Cause(f.healthy)
 }
 
-// afterFailure stops a failed node and reports it. It has a goroutine of its own, because Fatal may block.
-func (g *Group) afterFailure() {
-	g.stop(g.healthy)
+// stopAfterFailure stops a failed node and reports it. It has a goroutine of its own, because Fatal may block.
+func (g *Group) stopAfterFailure() {
+	g.beginShutdown(g.healthy)
 	if g.cfg.Fatal != nil {
 		g.cfg.Fatal(g.failure())
 		return
 	}
-	g.log.Error(whyFailed.String(), "error", g.failure())
+	g.log.Error(reasonFailed.String(), "error", g.failure())
 }
 
 // guardedState is the state as Raft sees it.

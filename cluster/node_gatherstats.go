@@ -14,31 +14,31 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// countsWithin is how long a node may take to answer what it has counted, because operators wait for it.
-// After a longer time it is not asked again for countsPause, or a hundred questions in a row would take a
+// statsTimeout is how long a node may take to answer what it has counted, because operators wait for it.
+// After a longer time it is not asked again for statsBackoff, or a hundred questions in a row would take a
 // minute.
 const (
-	countsWithin = 500 * time.Millisecond
-	countsPause  = 5 * time.Second
+	statsTimeout = 500 * time.Millisecond
+	statsBackoff = 5 * time.Second
 )
 
-// countsReply is the answer to rpc.KindCounts. Nodes that do not know this call send an adminError, which has
+// statsReply is the answer to rpc.KindCounts. Nodes that do not know this call send an adminError, which has
 // no Counts.
-type countsReply struct{ Counts *store.NodeCounts }
+type statsReply struct{ Counts *store.NodeCounts }
 
-const whySilent = "it does not answer"
+const reasonNoReply = "it does not answer"
 
 // AskNodes asks all nodes of all shards at once what they have counted. If a node does not answer within
 // half a second, it is also in the list, with Err.
 func (g *Group) AskNodes(ctx context.Context, q store.Query) []store.NodeCounts {
 	switch {
 	case g.calls == nil:
-		return []store.NodeCounts{g.ownCounts(&q)}
+		return []store.NodeCounts{g.localStats(&q)}
 	case !g.isReady():
 		others := store.NodeCounts{Node: "the rest of the cluster", Err: errors.New("this node has not joined it yet")}
-		return []store.NodeCounts{g.ownCounts(&q), others}
+		return []store.NodeCounts{g.localStats(&q), others}
 	}
-	ctx, cancel := context.WithTimeout(ctx, countsWithin)
+	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
 	type other struct {
 		calls    Calls
@@ -50,52 +50,52 @@ func (g *Group) AskNodes(ctx context.Context, q store.Query) []store.NodeCounts 
 		self = m.Self
 	}
 	var others []other
-	for _, s := range g.config().Servers {
+	for _, s := range g.latestConfiguration().Servers {
 		if s.ID != g.id {
 			others = append(others, other{g.calls, self, string(s.ID), g.addressOf(s)})
 		}
 	}
-	g.eachSiblingNode(func(shard int, n *store.ClusterNode) {
+	g.forEachOtherShardNode(func(shard int, n *store.ClusterNode) {
 		others = append(others, other{g.siblings, shard, n.ServerID, n.Addr})
 	})
 	all := make([]store.NodeCounts, 1+len(others))
 	var asked sync.WaitGroup
 	for i, o := range others {
-		asked.Go(func() { all[1+i] = inShard(o.shard, g.countsOf(ctx, o.calls, o.id, o.addr, &q)) })
+		asked.Go(func() { all[1+i] = withShardPrefix(o.shard, g.fetchNodeStats(ctx, o.calls, o.id, o.addr, &q)) })
 	}
-	all[0] = inShard(self, g.ownCounts(&q))
+	all[0] = withShardPrefix(self, g.localStats(&q))
 	asked.Wait()
 	for i := 0; m != nil && i < len(m.Shards); i++ {
 		if s := &m.Shards[i]; len(s.Nodes) == 0 && s.ID != self {
-			all = append(all, inShard(s.ID, store.NodeCounts{Node: "*", Err: errors.New(s.Down)}))
+			all = append(all, withShardPrefix(s.ID, store.NodeCounts{Node: "*", Err: errors.New(s.Down)}))
 		}
 	}
 	return all
 }
 
-// inShard puts the ID of the shard, unless it is 0, before the name of a node, because shards may use the same names.
-func inShard(shard int, c store.NodeCounts) store.NodeCounts {
+// withShardPrefix puts the ID of the shard, unless it is 0, before the name of a node, because shards may use the same names.
+func withShardPrefix(shard int, c store.NodeCounts) store.NodeCounts {
 	if shard != 0 {
 		c.Node = strconv.Itoa(shard) + "/" + c.Node
 	}
 	return c
 }
 
-func (g *Group) ownCounts(q *store.Query) store.NodeCounts {
+func (g *Group) localStats(q *store.Query) store.NodeCounts {
 	c := q.Answer(g.cfg.Keyspace, g.Now())
 	c.Node = g.cfg.NodeID
 	return c
 }
 
-// countsOf asks another node.
-func (g *Group) countsOf(ctx context.Context, calls Calls, id, addr string, q *store.Query) store.NodeCounts {
-	missing := func(why string) store.NodeCounts {
-		return store.NodeCounts{Node: identity.NodeName(id), Err: errors.New(why)}
+// fetchNodeStats asks another node.
+func (g *Group) fetchNodeStats(ctx context.Context, calls Calls, id, addr string, q *store.Query) store.NodeCounts {
+	missing := func(reason string) store.NodeCounts {
+		return store.NodeCounts{Node: identity.NodeName(id), Err: errors.New(reason)}
 	}
-	if at, ok := g.unanswered.Load(raft.ServerID(id)); ok && time.Since(at.(time.Time)) < countsPause {
-		return missing(whySilent)
+	if at, ok := g.statsTimedOut.Load(raft.ServerID(id)); ok && time.Since(at.(time.Time)) < statsBackoff {
+		return missing(reasonNoReply)
 	}
-	var reply countsReply
+	var reply statsReply
 	err := rpc.CallJSON(ctx, calls, addr, id, rpc.KindCounts, q, &reply)
 	switch {
 	case err == nil && reply.Counts != nil:
@@ -103,8 +103,8 @@ func (g *Group) countsOf(ctx context.Context, calls Calls, id, addr string, q *s
 	case err == nil:
 		return missing("it runs an older version, which cannot be asked")
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		g.unanswered.Store(raft.ServerID(id), time.Now())
-		return missing(whySilent)
+		g.statsTimedOut.Store(raft.ServerID(id), time.Now())
+		return missing(reasonNoReply)
 	}
 	return missing("it cannot be reached")
 }

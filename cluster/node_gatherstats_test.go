@@ -85,11 +85,11 @@ func TestEveryNodeIsAskedWhatItHasCounted(t *testing.T) {
 				t.Errorf("with a node that hangs: %s, want %s", got, want)
 			}
 		}
-		if took := time.Since(begun); took > 2*countsWithin {
+		if took := time.Since(begun); took > 2*statsTimeout {
 			t.Errorf("a node that hangs was waited for %v", took)
 		}
 		hangs.Store(false)
-		time.Sleep(countsPause)
+		time.Sleep(statsBackoff)
 		s.halt(2)
 		if got, want := summary(t, s.node(0)), "map[n0:1 1 1 n1:2 2 2 n2:it cannot be reached]"; got != want {
 			t.Errorf("with a dead node: %s, want %s", got, want)

@@ -36,8 +36,8 @@ type Group struct {
 
 	dialProbe func(ctx context.Context, addr, id string) ([]byte, error) // sends rpc.KindProbe on a new connection
 
-	clusterID     atomic.Pointer[string] // empty: none yet
-	foundingLevel int                    // format level that all founders of a new cluster know; 0: another node founded it
+	clusterID      atomic.Pointer[string] // empty: none yet
+	bootstrapLevel int                    // format level that all founders of a new cluster know; 0: another node founded it
 
 	// Goroutines, in the order in which Close waits for them.
 	ctx     context.Context // ends with Close or a failure
@@ -56,19 +56,19 @@ type Group struct {
 	importing atomic.Bool   // Raft restores an import
 
 	// Where batches are decided, and which ones wait.
-	term       atomic.Uint64 // the term in which this node decides; 0: it does not
-	mu         sync.Mutex    // for the next five
-	closing    bool
-	route      route
-	leaderless time.Time // since when no leader is known; unused while there is one
-	waiting    []*ticket
-	retrying   bool                   // a timer will call dispatch
-	work       chan struct{}          // something waits for the proposer
-	proposals  chan proposal          // the same, for entries that do not come from a batch
-	pauses     chan (<-chan struct{}) // see pauseProposer
-	changes    chan struct{}          // see Changes
-	deadlines  deadlines
-	denials    *staleDenials // nil: the option is off
+	term            atomic.Uint64 // the term in which this node decides; 0: it does not
+	mu              sync.Mutex    // for the next five
+	closing         bool
+	route           leaderRoute
+	leaderlessSince time.Time // since when no leader is known; unused while there is one
+	waiting         []*pendingBatch
+	retrying        bool                   // a timer will call dispatch
+	work            chan struct{}          // something waits for the proposer
+	proposals       chan proposal          // the same, for entries that do not come from a batch
+	pauses          chan (<-chan struct{}) // see pauseProposer
+	changes         chan struct{}          // see Changes
+	deadlines       deadlines
+	denials         *staleDenials // nil: the option is off
 
 	warnedOfOlderLeader atomic.Bool
 	slowRead            chan struct{} // holds a value while a slow read runs
@@ -76,25 +76,25 @@ type Group struct {
 	clock clusterClock
 
 	// The other nodes.
-	acks        *acks
-	failover    *failover.Detector
-	progress    progress
-	inbox       inbox
-	forks       forkGuard
-	removal     removalWatch
-	reconciler  reconciler
-	absence     absence
-	superseded  supersession
-	splitBrain  splitbrain.Detector
-	stopping    atomic.Bool // see HandOver
-	restoreWait restoreWait
-	caughtUp    atomic.Bool                // see noteProgress
-	changing    chan struct{}              // a lock, held while the leader waits for a change of the membership
-	news        atomic.Pointer[leaderNews] // nil: none yet
-	moved       sync.Map                   // raft.ServerID to string: addresses that findOthers has found, and that may be newer than the configuration
-	unanswered  sync.Map                   // raft.ServerID to time.Time: when AskNodes last waited for a node in vain
-	trouble     atomic.Pointer[string]     // what is wrong between this node and its cluster; nil: nothing known
-	clusterAddr atomic.Pointer[string]     // see SetClusterAddr
+	acks            *ackTracker
+	failover        *failover.Detector
+	progress        leaderProgress
+	inbox           inbox
+	divergence      divergenceGuard
+	removal         removalWatch
+	reconciler      reconciler
+	stoppedPeers    stoppedPeerTracker
+	dropped         recoveryWatch
+	splitBrain      splitbrain.Detector
+	stopping        atomic.Bool // see HandOver
+	restoreWait     restoreWait
+	caughtUp        atomic.Bool                 // see noteProgress
+	changing        chan struct{}               // a lock, held while the leader waits for a change of the membership
+	lastReportReply atomic.Pointer[leaderReply] // nil: none yet
+	discoveredAddrs sync.Map                    // raft.ServerID to string: addresses that rediscoverPeers has found, and that may be newer than the configuration
+	statsTimedOut   sync.Map                    // raft.ServerID to time.Time: when AskNodes last waited for a node in vain
+	problem         atomic.Pointer[string]      // what is wrong between this node and its cluster; nil: nothing known
+	clusterAddr     atomic.Pointer[string]      // see SetClusterAddr
 
 	// The other shards.
 	siblings Calls // to their nodes; nil: this cluster can be no shard

@@ -9,8 +9,8 @@ import (
 // SoloNode is the name of a node that has no cluster.
 const SoloNode = identity.SoloNode
 
-// identify reads the ID of this node, or creates one for a new directory.
-func (g *Group) identify() error {
+// loadOrCreateIdentity reads the ID of this node, or creates one for a new directory.
+func (g *Group) loadOrCreateIdentity() error {
 	self, err := identity.LoadOrCreate(g.cfg.Log, g.cfg.Dir, g.cfg.NodeID)
 	if err != nil {
 		return err
@@ -20,8 +20,8 @@ func (g *Group) identify() error {
 	return nil
 }
 
-// setCluster records which cluster this node belongs to, before it takes part.
-func (g *Group) setCluster(id string) error {
+// setClusterID records which cluster this node belongs to, before it takes part.
+func (g *Group) setClusterID(id string) error {
 	if err := identity.StoreCluster(g.cfg.Log, id); err != nil {
 		return err
 	}
@@ -29,8 +29,8 @@ func (g *Group) setCluster(id string) error {
 	return nil
 }
 
-// cluster is the id of the cluster this node belongs to, empty if none yet.
-func (g *Group) cluster() string { return *g.clusterID.Load() }
+// currentClusterID is the id of the cluster this node belongs to, empty if none yet.
+func (g *Group) currentClusterID() string { return *g.clusterID.Load() }
 
 // addr is the address of this node's Raft port, for others.
 func (g *Group) addr() string {

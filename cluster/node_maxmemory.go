@@ -15,22 +15,22 @@ func (g *Group) ShareMaxMemory(bytes int64) error {
 	if g.calls == nil || !g.isReady() {
 		return nil
 	}
-	if _, why := g.Excluded(); why != "" {
-		return refuse("%s", why)
+	if _, reason := g.Excluded(); reason != "" {
+		return adminErrorf("%s", reason)
 	}
 	tell := func(addr, id string) error {
-		ctx, cancel := context.WithTimeout(g.ctx, countsWithin)
+		ctx, cancel := context.WithTimeout(g.ctx, statsTimeout)
 		defer cancel()
-		return g.askLeader(ctx, addr, id, rpc.KindMaxMemory, bytes)
+		return g.callLeader(ctx, addr, id, rpc.KindMaxMemory, bytes)
 	}
 	leader := g.leader()
 	if leader.peer != "" {
 		if err := tell(leader.addr, string(leader.peer)); err != nil {
-			return refuse("the leader, %s, enforces this limit and has not confirmed it: send the command there; RAFT LEADER has its address: %v", identity.NodeName(string(leader.peer)), err)
+			return adminErrorf("the leader, %s, enforces this limit and has not confirmed it: send the command there; RAFT LEADER has its address: %v", identity.NodeName(string(leader.peer)), err)
 		}
 	}
 	var told sync.WaitGroup
-	for _, s := range g.config().Servers {
+	for _, s := range g.latestConfiguration().Servers {
 		if s.ID == g.id || s.ID == leader.peer {
 			continue
 		}
@@ -44,10 +44,10 @@ func (g *Group) ShareMaxMemory(bytes int64) error {
 	return nil
 }
 
-// takeMaxMemory serves rpc.KindMaxMemory.
-func (g *Group) takeMaxMemory(bytes int64) error {
+// handleMaxMemory serves rpc.KindMaxMemory.
+func (g *Group) handleMaxMemory(bytes int64) error {
 	if bytes < 0 {
-		return refuse("%d is no memory limit", bytes)
+		return adminErrorf("%d is no memory limit", bytes)
 	}
 	g.cfg.Keyspace.SetMaxMemory(bytes)
 	g.log.Info("maxmemory was set through another node", "bytes", bytes)

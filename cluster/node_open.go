@@ -42,7 +42,7 @@ func Open(cfg Config) (g *Group, err error) {
 		cfg.Lookup = func([][]byte) (int32, bool) { return 0, false }
 	}
 	g = &Group{
-		cfg: cfg, log: cfg.Logger, bugs: newBugSwitch(cfg.bug), acks: newAcks(), leaderless: time.Now(),
+		cfg: cfg, log: cfg.Logger, bugs: newBugSwitch(cfg.bug), acks: newAckTracker(), leaderlessSince: time.Now(),
 		ready: make(chan struct{}), halted: make(chan struct{}), proposals: make(chan proposal),
 		work: make(chan struct{}, 1), slowRead: make(chan struct{}, 1), changes: make(chan struct{}, 1),
 		stopped: make(chan struct{}), restoring: make(chan struct{}, 1), changing: make(chan struct{}, 1), pauses: make(chan (<-chan struct{})),
@@ -53,10 +53,10 @@ func Open(cfg Config) (g *Group, err error) {
 	}
 	g.healthy, g.fatal = context.WithCancelCause(context.Background())
 	g.ctx, g.cancel = context.WithCancel(g.healthy)
-	if err := g.checkImport(); err != nil {
+	if err := g.checkShardImport(); err != nil {
 		return nil, err
 	}
-	if err := g.identify(); err != nil {
+	if err := g.loadOrCreateIdentity(); err != nil {
 		return nil, err
 	}
 	g.failover = newFailureDetector(g)
@@ -64,29 +64,29 @@ func Open(cfg Config) (g *Group, err error) {
 	g.disk = &watchedLog{
 		LogStore: cfg.Log, failStop: g.failStop, dir: cfg.Dir, hangAfter: max(cfg.ElectionTimeout, 200*time.Millisecond), logger: g.log,
 	}
-	g.forks = forkGuard{disk: g.disk, snapshots: cfg.Snapshots}
+	g.divergence = divergenceGuard{disk: g.disk, snapshots: cfg.Snapshots}
 	g.snapshot.writing = make(chan struct{}, 1)
 	g.state = state.New(g.stateOptions())
 	g.initClock()
 	g.shards = newCoordinator(g)
 	g.denials = newStaleDenials(g)
-	g.deadlines = deadlines{after: cfg.DecisionTimeout, end: g.overdue}
-	if err := g.begin(); err != nil {
+	g.deadlines = deadlines{timeout: cfg.DecisionTimeout, expire: g.timeOutBatch}
+	if err := g.startOrJoinCluster(); err != nil {
 		g.cancel()
 		return nil, errors.Join(err, g.cfg.transport.Close())
 	}
 	if p, ok := g.calls.(*port.Port); ok {
 		g.wg.Go(func() { g.splitBrain.Run(g.ctx, p, splitBrainHost{g}, cfg.ElectionTimeout, g.log) })
 	}
-	context.AfterFunc(g.healthy, g.afterFailure)
+	context.AfterFunc(g.healthy, g.stopAfterFailure)
 	return g, nil
 }
 
 func (g *Group) stateOptions() state.Options {
 	return state.Options{
-		Keyspace: g.cfg.Keyspace, Level: formatLevel(), Now: g.cfg.Now, Fatal: g.fatal, Changed: g.stateChanged,
+		Keyspace: g.cfg.Keyspace, Level: formatLevel(), Now: g.cfg.Now, Fatal: g.fatal, Changed: g.onStateChanged,
 		Fenced: func() { g.count.add(&g.count.Fenced, 1) }, Bugs: g.bugs.Switch, Scripts: g.cfg.Scripts,
-		Diverged: g.forks.condemn,
+		Diverged: g.divergence.failAsDiverged,
 	}
 }
 
@@ -101,21 +101,21 @@ func (g *Group) initClock() {
 	}
 }
 
-// begin takes part in Raft if this node is a member. Otherwise it starts a cluster of its own if it has no
+// startOrJoinCluster takes part in Raft if this node is a member. Otherwise it starts a cluster of its own if it has no
 // Raft port, and looks for other nodes if it has one.
-func (g *Group) begin() error {
+func (g *Group) startOrJoinCluster() error {
 	g.openPort()
 	has, err := raft.HasExistingState(g.cfg.Log, g.cfg.Log, g.cfg.Snapshots)
 	if err != nil {
 		return fmt.Errorf("look for the state of Raft in %s: %w", g.cfg.Dir, err)
 	}
-	if has && g.cluster() == "" {
-		if has, err = g.resumeFounding(); err != nil {
+	if has && g.currentClusterID() == "" {
+		if has, err = g.resumeBootstrap(); err != nil {
 			return err
 		}
 	}
-	member := has || g.cluster() != "" // a member without a state was added, and stopped before the leader sent it one
-	if err := checkImportMark(&g.cfg, member, g.hasImport()); err != nil {
+	member := has || g.currentClusterID() != "" // a member without a state was added, and stopped before the leader sent it one
+	if err := checkImportMarker(&g.cfg, member, g.hasImport()); err != nil {
 		return err
 	}
 	g.restoreWait.begin(g, member)
@@ -126,16 +126,16 @@ func (g *Group) begin() error {
 		}
 	case member:
 	case g.calls != nil:
-		g.joining.Go(g.join)
+		g.joining.Go(g.runJoinLoop)
 		return nil
 	default:
-		g.foundingLevel = formatLevel()
+		g.bootstrapLevel = formatLevel()
 		if err := g.bootstrap([]raft.Server{{Suffrage: raft.Voter, ID: g.id, Address: soloAddr}}); err != nil {
 			return err
 		}
 	}
-	if err := cmp.Or(g.forks.check(), g.removal.load(g.cfg.Log)); err != nil { // after a recovery, which ends both
+	if err := cmp.Or(g.divergence.checkDivergedMarker(), g.removal.load(g.cfg.Log)); err != nil { // after a recovery, which ends both
 		return err
 	}
-	return g.start()
+	return g.startRaft()
 }

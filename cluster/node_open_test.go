@@ -46,9 +46,9 @@ func TestASingleVoterDecidesAtOnceAndKeepsIt(t *testing.T) {
 func TestAReplyTooLargeToForward(t *testing.T) {
 	b := batchOf("peek k")
 	b.Done = func(*store.Batch) {}
-	sent := &ticket{batch: b, effects: true}
-	sent.state.Store(pending)
-	new(Group).handleLeaderReply(sent, route{}, nil, fmt.Errorf("%w: the reply is %w", port.ErrLost, port.ErrTooLarge))
+	sent := &pendingBatch{batch: b, mayHaveWritten: true}
+	sent.state.Store(stateInFlight)
+	new(Group).handleLeaderReply(sent, leaderRoute{}, nil, fmt.Errorf("%w: the reply is %w", port.ErrLost, port.ErrTooLarge))
 	if b.Outcome != store.Unknown || !strings.Contains(b.Why, "ask for less") {
 		t.Errorf("%v: %s", b.Outcome, b.Why)
 	}

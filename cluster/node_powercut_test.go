@@ -129,7 +129,7 @@ func TestAPowerCutInAForcedRecoveryKeepsTheIDOfTheOtherSurvivors(t *testing.T) {
 			n := newVolatileNode(t)
 			n.takeAndCut(1)
 			peers := fmt.Appendf(nil, `[{"id": %q, "address": %q}]`, n.id, soloAddr)
-			want := recovery.NextClusterID(n.cluster(), peers)
+			want := recovery.NextClusterID(n.currentClusterID(), peers)
 			n.putFile(recoverFile, peers)
 			cfg := n.cfg
 			cfg.Log = &cutLog{renamingLog{n.log, n.durable}, writes}
@@ -138,8 +138,8 @@ func TestAPowerCutInAForcedRecoveryKeepsTheIDOfTheOtherSurvivors(t *testing.T) {
 			}
 			n.takeAndCut(2)
 			n.takeAndCut(3)
-			if n.cluster() != want {
-				t.Errorf("after %d writes: the cluster is %s, want %s", writes, n.cluster(), want)
+			if n.currentClusterID() != want {
+				t.Errorf("after %d writes: the cluster is %s, want %s", writes, n.currentClusterID(), want)
 			}
 		})
 	}
@@ -160,15 +160,15 @@ func TestAnInvalidPeersFileLeavesNoRequest(t *testing.T) {
 func TestAPowerCutLeavesNoHalfIdentity(t *testing.T) {
 	log := newMemLog()
 	g := &Group{cfg: Config{NodeID: "n1", Log: &cutLog{renamingLog{memLog: log}, 1}}}
-	if err := g.identify(); !errors.Is(err, errPowerCut) {
+	if err := g.loadOrCreateIdentity(); !errors.Is(err, errPowerCut) {
 		t.Fatal(err)
 	}
 	g.cfg.Log = log
-	if err := g.identify(); err != nil {
+	if err := g.loadOrCreateIdentity(); err != nil {
 		t.Fatal(err)
 	}
 	g.cfg.NodeID = "n2"
-	if g.identify() == nil {
+	if g.loadOrCreateIdentity() == nil {
 		t.Error("another node may use the directory")
 	}
 }

@@ -14,9 +14,9 @@ type stateHash struct {
 	next  time.Time // when it may be computed again
 }
 
-// hashPause limits the processor time for hashing: after each hash, the next one waits for this many times as
+// hashPauseFactor limits the processor time for hashing: after each hash, the next one waits for this many times as
 // long as it took.
-const hashPause = 20
+const hashPauseFactor = 20
 
 // StateHash returns a hash of all keys and limits that still count, and the index of the entry after which it
 // was taken. Two nodes with the same index must have the same hash. It is computed again when something has
@@ -36,6 +36,6 @@ func (g *Group) StateHash() (hash string, index uint64) {
 	}
 	defer frozen.Close()
 	h.text, h.index = strconv.FormatUint(frozen.Hash(), 16), index
-	h.next = time.Now().Add(hashPause * time.Since(begun))
+	h.next = time.Now().Add(hashPauseFactor * time.Since(begun))
 	return h.text, h.index
 }

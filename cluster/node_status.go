@@ -45,31 +45,31 @@ func (c *counts) read() store.ClusterCounts {
 
 // Status describes this node and its cluster. It holds no lock for long.
 func (g *Group) Status() store.ClusterStatus {
-	s := g.status()
-	if kind, why := g.Excluded(); kind != "" {
-		s.Excluded, s.Serving, s.Why = kind, false, why
+	s := g.baseStatus()
+	if kind, reason := g.Excluded(); kind != "" {
+		s.Excluded, s.Serving, s.Why = kind, false, reason
 	}
 	if err := g.failure(); err != nil {
-		s.State, s.Serving, s.Why = "stopped", false, whyFailed.String()+": "+strings.Join(strings.Fields(err.Error()), " ")
+		s.State, s.Serving, s.Why = "stopped", false, reasonFailed.String()+": "+strings.Join(strings.Fields(err.Error()), " ")
 	}
 	return s
 }
 
-func (g *Group) status() store.ClusterStatus {
+func (g *Group) baseStatus() store.ClusterStatus {
 	v := g.state.View()
 	config := v.Config
 	snapshot := g.snapshot.newestMeta()
 	s := store.ClusterStatus{
-		NodeID: g.cfg.NodeID, ServerID: string(g.id), ClusterID: g.cluster(), State: "joining",
+		NodeID: g.cfg.NodeID, ServerID: string(g.id), ClusterID: g.currentClusterID(), State: "joining",
 		Voters: len(peer.Voters(config)), LogBytes: g.cfg.Log.Bytes(), FormatLevel: v.Settings.Level, LatestTime: g.cfg.Keyspace.Latest(),
 		SnapshotIndex: snapshot.Index, SnapshotBytes: snapshot.Size,
 		SnapshotsTaken: g.snapshot.taken.Load(), SnapshotsFailing: g.snapshot.failing.Load(),
 		StaleDenialsEnabled: g.denials != nil, LogStore: g.logStoreName(), ClockRefused: time.Duration(g.clock.skew.Load()), ClusterCounts: g.count.read(),
-		CertificateExpiry: g.certificateExpiry(), QuorumStopped: g.absence.quorumStopped(),
-		MembersDeclared: len(g.cfg.Port.declared()), MembersDrift: g.reconciler.lastingDrift(), SecondLimiter: g.splitBrain.Verdict().Text,
+		CertificateExpiry: g.certificateExpiry(), QuorumStopped: g.stoppedPeers.isQuorumStopped(),
+		MembersDeclared: len(g.cfg.Port.declaredMembers()), MembersDrift: g.reconciler.driftDescription(), SecondLimiter: g.splitBrain.Verdict().Text,
 	}
 	if p := g.cfg.Port; p != nil {
-		join, _ := p.seeds()
+		join, _ := p.seedAddrs()
 		s.LikelyVoters = len(join)
 		if !slices.Contains(join, p.Advertise) {
 			s.LikelyVoters++
@@ -82,17 +82,17 @@ func (g *Group) status() store.ClusterStatus {
 	s.Waiting = len(g.waiting)
 	switch {
 	case g.closing:
-		s.Why = whyStopped.String()
-	case g.leaderStuck(g.route):
-		s.Why = whyStuck
+		s.Why = reasonStopping.String()
+	case g.isLeaderStuck(g.route):
+		s.Why = reasonLeaderStuck
 	default:
-		s.Serving = g.route != route{}
+		s.Serving = g.route != leaderRoute{}
 	}
 	g.mu.Unlock()
 	if !g.isReady() {
 		s.Why = "this node is not yet part of a cluster"
-		if why := g.trouble.Load(); why != nil {
-			s.Why = *why
+		if reason := g.problem.Load(); reason != nil {
+			s.Why = *reason
 		}
 		return s
 	}
@@ -107,14 +107,14 @@ func (g *Group) status() store.ClusterStatus {
 		s.State = "stopped"
 	}
 	if !s.Serving && s.Why == "" {
-		s.Why = g.whyNoLeader()
+		s.Why = g.noLeaderReason()
 	}
 	s.Term, s.LastIndex, s.CommitIndex, s.AppliedIndex = g.raft.CurrentTerm(), g.raft.LastIndex(), g.raft.CommitIndex(), g.state.Index()
 	s.LogSlowest = time.Duration(g.disk.slowest.Load())
-	if latest := g.config(); len(latest.Servers) > 0 {
+	if latest := g.latestConfiguration(); len(latest.Servers) > 0 {
 		config, s.LikelyVoters = latest, len(peer.Voters(latest))
 	}
-	s.Nodes = g.nodes(v.Members, config, s.State == "leader")
+	s.Nodes = g.nodeStatuses(v.Members, config, s.State == "leader")
 	for i := range s.Nodes {
 		if s.Nodes[i].Leader {
 			s.Leader = &s.Nodes[i]
@@ -123,16 +123,16 @@ func (g *Group) status() store.ClusterStatus {
 	return s
 }
 
-// nodes lists the members of the cluster. It adds this node if it has not joined yet, and
+// nodeStatuses lists the members of the cluster. It adds this node if it has not joined yet, and
 // nodes that have lost their folder and are not back.
-func (g *Group) nodes(members map[string]state.Member, config raft.Configuration, leads bool) (all []store.ClusterNode) {
+func (g *Group) nodeStatuses(members map[string]state.Member, config raft.Configuration, leads bool) (all []store.ClusterNode) {
 	_, leader := g.raft.LeaderWithID()
-	var contacts map[string]contact
+	var health map[string]memberHealth
 	age := time.Duration(0)
 	if leads {
-		contacts = g.contacts()
-	} else if n := g.news.Load(); n != nil && n.leader == leader && time.Since(n.at) < reportHolds {
-		contacts, age = n.members, time.Since(n.at)
+		health = g.followerHealth()
+	} else if n := g.lastReportReply.Load(); n != nil && n.leader == leader && time.Since(n.at) < reportReplyTTL {
+		health, age = n.members, time.Since(n.at)
 	}
 	present := map[string]bool{} // IDs and names
 	add := func(c raft.Server) {
@@ -143,20 +143,20 @@ func (g *Group) nodes(members map[string]state.Member, config raft.Configuration
 			FormatLevel: member.MaxLevel, Version: member.Version, CertificateExpiry: member.CertificateExpiry,
 			ClusterAddr: member.ClusterAddr,
 		}
-		switch k, ok := contacts[v.ServerID]; {
+		switch k, ok := health[v.ServerID]; {
 		case c.ID == g.id:
 			v.Alive, v.Contact, v.CertificateExpiry = true, 0, g.certificateExpiry()
 			v.ClusterAddr = g.ownClusterAddr()
 			v.CatchingUp = !leads && !g.caughtUp.Load()
-		case c.ID == leader && contacts != nil:
+		case c.ID == leader && health != nil:
 			v.Contact = 0
 			if at := g.raft.LastContact(); !at.IsZero() {
 				v.Contact = time.Since(at)
 			}
-			v.Alive = v.Contact < g.patience()
+			v.Alive = v.Contact < g.livenessTimeout()
 		case ok && k.Silence >= 0:
 			v.Alive, v.Contact, v.Behind = k.Alive, k.Silence+age, k.Behind
-			v.CatchingUp = k.Alive && k.catchingUp()
+			v.CatchingUp = k.Alive && k.isCatchingUp()
 		}
 		present[v.ServerID], present[v.NodeID] = true, true
 		all = append(all, v)

@@ -18,27 +18,27 @@ var keyHints = []byte("stint/hints") // a mark, with the JSON of the hints
 // shareHintsFor outlasts the caches of DNS. Without a limit, the others would check the IP of a departed node for ever.
 const shareHintsFor = 5 * time.Minute
 
-// recentHints returns the hints to pass on.
-func (g *Group) recentHints() []port.Hint { return g.hints(time.Now().Add(-shareHintsFor)) }
+// recentIPHints returns the hints to pass on.
+func (g *Group) recentIPHints() []port.Hint { return g.ipHintsSince(time.Now().Add(-shareHintsFor)) }
 
-func (g *Group) hints(after time.Time) []port.Hint {
+func (g *Group) ipHintsSince(after time.Time) []port.Hint {
 	if p, ok := g.calls.(*port.Port); ok {
 		return p.Hints(after)
 	}
 	return nil
 }
 
-func (g *Group) learnHints(hints []port.Hint) {
+func (g *Group) learnIPHints(hints []port.Hint) {
 	if p, ok := g.calls.(*port.Port); ok {
 		p.Learn(hints)
 	}
 }
 
-// storedHints are the hints on disk.
-type storedHints []port.Hint
+// storedIPHints are the hints on disk.
+type storedIPHints []port.Hint
 
 // load passes the hints of the last run to the port. Without them, the node only has to wait for DNS.
-func (s *storedHints) load(g *Group) {
+func (s *storedIPHints) load(g *Group) {
 	text, err := identity.ReadMark(g.disk, keyHints)
 	if text != "" {
 		err = json.Unmarshal([]byte(text), s)
@@ -47,12 +47,12 @@ func (s *storedHints) load(g *Group) {
 		g.log.Warn("ignoring the stored IPs of the other nodes", "error", err)
 		*s = nil
 	}
-	g.learnHints(*s)
+	g.learnIPHints(*s)
 }
 
 // save writes the hints if one of them is new. One that has failed is not worth a write.
-func (s *storedHints) save(g *Group) {
-	hints := g.hints(time.Time{})
+func (s *storedIPHints) save(g *Group) {
+	hints := g.ipHintsSince(time.Time{})
 	if g.failure() != nil || !slices.ContainsFunc(hints, func(h port.Hint) bool { return !slices.Contains(*s, h) }) {
 		return
 	}

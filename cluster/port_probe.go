@@ -11,42 +11,42 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// describe returns what this node says about itself.
-func (g *Group) describe() peer.Info {
+// describeSelf returns what this node says about itself.
+func (g *Group) describeSelf() peer.Info {
 	n := peer.Info{
-		ID: string(g.id), Node: g.cfg.NodeID, Addr: g.addr(), Cluster: g.cluster(), Level: formatLevel(),
+		ID: string(g.id), Node: g.cfg.NodeID, Addr: g.addr(), Cluster: g.currentClusterID(), Level: formatLevel(),
 		Durability: "strict", Import: g.hasImport(), Stopping: g.stopping.Load(), Restoring: g.restoreWait.claimed.Load(),
 	}
 	if g.cfg.Port != nil {
-		join, expect := g.cfg.Port.seeds()
-		n.Join, n.Expect, n.Declared = peer.SortedSet(join), expect, g.cfg.Port.declared()
+		join, expect := g.cfg.Port.seedAddrs()
+		n.Join, n.Expect, n.Declared = peer.SortedSet(join), expect, g.cfg.Port.declaredMembers()
 	}
 	n.AwaitsRestore = g.cfg.Port != nil && g.cfg.Port.AwaitRestore && n.Cluster == ""
 	if g.isReady() {
-		n.Hints = g.recentHints() // only now: the port answers probes before g.calls is set
+		n.Hints = g.recentIPHints() // only now: the port answers probes before g.calls is set
 		addr, id := g.raft.LeaderWithID()
-		n.Member, n.Servers, n.Leader, n.LeaderAddr = true, state.Servers(g.config()), string(id), peer.TrimID(string(addr))
-		n.Demoted = g.caughtUp.Load() && g.held() && !n.Stopping
+		n.Member, n.Servers, n.Leader, n.LeaderAddr = true, state.Servers(g.latestConfiguration()), string(id), peer.TrimID(string(addr))
+		n.Demoted = g.caughtUp.Load() && g.isDemoted() && !n.Stopping
 	}
 	return n
 }
 
-// probe asks the nodes at all addresses who they are. missing says why an address did not answer.
-func (g *Group) probe(addrs []string) (found []peer.Info, missing map[string]error) {
+// probeAll asks the nodes at all addresses who they are. missing says why an address did not answer.
+func (g *Group) probeAll(addrs []string) (found []peer.Info, missing map[string]error) {
 	return peer.ProbeAll(addrs, func(addr string) (peer.Info, error) {
 		if addr == g.addr() {
-			return g.describe(), nil
+			return g.describeSelf(), nil
 		}
 		n, err := g.probeNode(g.ctx, addr, "")
 		if err == nil && n.Addr != addr { // a stale name may have led to another node, and that connection stays open
-			return g.probeAfresh(addr)
+			return g.probeOnNewConn(addr)
 		}
 		return n, err
 	})
 }
 
-// probeAfresh asks whichever node is at an address, on a new connection.
-func (g *Group) probeAfresh(addr string) (n peer.Info, err error) {
+// probeOnNewConn asks whichever node is at an address, on a new connection.
+func (g *Group) probeOnNewConn(addr string) (n peer.Info, err error) {
 	ctx, cancel := context.WithTimeout(g.ctx, peer.ProbeTimeout)
 	defer cancel()
 	reply, err := g.dialProbe(ctx, addr, "")
@@ -61,7 +61,7 @@ func (g *Group) probeAfresh(addr string) (n peer.Info, err error) {
 func (g *Group) probeNode(ctx context.Context, addr string, id raft.ServerID) (n peer.Info, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peer.ProbeTimeout)
 	defer cancel()
-	err = g.ask(ctx, addr, string(id), rpc.KindProbe, nil, &n)
-	g.learnHints(n.Hints)
+	err = g.callJSON(ctx, addr, string(id), rpc.KindProbe, nil, &n)
+	g.learnIPHints(n.Hints)
 	return n, err
 }

@@ -33,7 +33,7 @@ type Peers struct {
 	g *Group
 }
 
-func (p *Peers) users() []string {
+func (p *Peers) userDigests() []string {
 	if p == nil || p.Users == nil {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (p *Peers) serve(ctx context.Context, request []byte) []byte {
 	return p.Serve(ctx, request)
 }
 
-func (p *Peers) revision() uint64 {
+func (p *Peers) configRevision() uint64 {
 	if p == nil {
 		return 0
 	}
@@ -56,7 +56,7 @@ func (p *Peers) revision() uint64 {
 
 func (p *Peers) lacksPolicy(r *store.Request) bool { return p != nil && p.LacksPolicy(r) }
 
-func (p *Peers) matchedUnder(r *store.Request) uint64 {
+func (p *Peers) requestRevision(r *store.Request) uint64 {
 	if p == nil {
 		return 0
 	}
@@ -76,7 +76,7 @@ func (p *Peers) Shards() (all []store.Shard, self string) {
 		own.ID, all = m.Self, slices.DeleteFunc(slices.Clone(m.Shards), func(s store.Shard) bool { return s.ID == m.Self })
 	}
 	_, leader := g.raft.LeaderWithID()
-	for _, s := range g.config().Servers {
+	for _, s := range g.latestConfiguration().Servers {
 		id := string(s.ID)
 		own.Nodes = append(own.Nodes, store.ClusterNode{
 			NodeID: identity.NodeName(id), ServerID: id, Addr: g.addressOf(s), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader,
@@ -89,7 +89,7 @@ func (p *Peers) Shards() (all []store.Shard, self string) {
 // node of an earlier release replies a JSON object of its own.
 func (p *Peers) Call(ctx context.Context, to store.ClusterNode, request []byte) (reply []byte, sent bool, err error) {
 	calls := p.g.calls
-	if _, stranger := p.g.member(to.ServerID); stranger != nil {
+	if _, lookupErr := p.g.findMember(to.ServerID); lookupErr != nil {
 		calls = p.g.siblings
 	}
 	if calls == nil {

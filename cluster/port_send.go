@@ -16,27 +16,27 @@ func (g *Group) Tell(message []byte) {
 	if g.calls == nil || !g.isReady() {
 		return
 	}
-	for _, s := range g.config().Servers {
+	for _, s := range g.latestConfiguration().Servers {
 		if s.ID != g.id {
 			g.calls.Go(g.addressOf(s), string(s.ID), rpc.KindMessage, message, func([]byte, error) {})
 		}
 	}
-	g.eachSiblingNode(func(_ int, n *store.ClusterNode) {
+	g.forEachOtherShardNode(func(_ int, n *store.ClusterNode) {
 		g.siblings.Go(n.Addr, n.ServerID, rpc.KindMessage, message, func([]byte, error) {})
 	})
 }
 
-// ask calls another node and reads its answer. An empty answer leaves answer unchanged. to is the ID of the
+// callJSON calls another node and reads its answer. An empty answer leaves answer unchanged. to is the ID of the
 // node, or empty for any node at addr. If question is nil, there is no payload.
-func (g *Group) ask(ctx context.Context, addr, to string, kind uint8, question, answer any) error {
-	return rpc.CallJSON(ctx, g.calls, addr, to, kind, question, answer)
+func (g *Group) callJSON(ctx context.Context, addr, to string, kind uint8, request, reply any) error {
+	return rpc.CallJSON(ctx, g.calls, addr, to, kind, request, reply)
 }
 
-// askLeader asks a leader to do something. If it refuses, the error is an *adminError.
-func (g *Group) askLeader(ctx context.Context, addr, id string, kind uint8, question any) error {
-	var refusal *adminError
-	if err := g.ask(ctx, addr, id, kind, question, &refusal); err != nil || refusal == nil {
+// callLeader asks a leader to do something. If it refuses, the error is an *adminError.
+func (g *Group) callLeader(ctx context.Context, addr, id string, kind uint8, request any) error {
+	var rejection *adminError
+	if err := g.callJSON(ctx, addr, id, kind, request, &rejection); err != nil || rejection == nil {
 		return err
 	}
-	return refusal
+	return rejection
 }

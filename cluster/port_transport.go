@@ -16,9 +16,9 @@ import (
 
 const soloAddr = "local" // stands for the address of a node without a Raft port
 
-// mostForwarded limits a forwarded batch, and the replies to one, in bytes: about as much as a client may
+// maxForwardBytes limits a forwarded batch, and the replies to one, in bytes: about as much as a client may
 // ask for.
-const mostForwarded = 64 << 20
+const maxForwardBytes = 64 << 20
 
 // openPort opens the Raft port. It accepts only calls until the node is a member.
 func (g *Group) openPort() {
@@ -41,11 +41,11 @@ func (g *Group) openPort() {
 		Advertise: g.cfg.Port.Advertise,
 		ServerTLS: g.cfg.Port.ServerTLS,
 		ClientTLS: g.cfg.Port.ClientTLS,
-		Self:      func() port.Identity { return port.Identity{Cluster: g.cluster(), ID: string(g.id)} },
+		Self:      func() port.Identity { return port.Identity{Cluster: g.currentClusterID(), ID: string(g.id)} },
 		Serve:     g.serveCall,
 		Lost:      g.failover.Suspect,
-		Version1:  port.Version1{Probe: rpc.KindProbe, Check: checkVersion1, Locate: g.locate, Ambiguous: rpc.KindForward},
-		MaxFrame:  mostForwarded,
+		Version1:  port.Version1{Probe: rpc.KindProbe, Check: checkVersion1, Locate: g.lookupMemberAddr, Ambiguous: rpc.KindForward},
+		MaxFrame:  maxForwardBytes,
 		Log:       g.log,
 
 		Misdirected:  g.splitBrain.NoteCaller,
@@ -53,7 +53,7 @@ func (g *Group) openPort() {
 		Dial:         g.cfg.Port.Dial,
 	})
 	g.cfg.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		ServerAddressProvider: addresses{g},
+		ServerAddressProvider: addressProvider{g},
 		Logger:                newRaftLogger(g.log),
 		Stream:                p,
 		MaxPool:               maxPool,
@@ -68,15 +68,15 @@ func (g *Group) openPort() {
 	}
 }
 
-// addresses tells Raft's transport the address of a node, with the ID that the node there must have.
-type addresses struct{ g *Group }
+// addressProvider tells Raft's transport the address of a node, with the ID that the node there must have.
+type addressProvider struct{ g *Group }
 
-func (a addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+func (a addressProvider) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	if id == a.g.id {
 		return raft.ServerAddress(a.g.addr() + "#" + string(id)), nil
 	}
 	if a.g.isReady() {
-		for _, s := range a.g.config().Servers {
+		for _, s := range a.g.latestConfiguration().Servers {
 			if s.ID == id {
 				return raft.ServerAddress(a.g.addressOf(s) + "#" + string(id)), nil
 			}
@@ -85,10 +85,10 @@ func (a addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return "", fmt.Errorf("the cluster has no node %s", id)
 }
 
-// openCaller opens a port for a program that is no node, and only makes calls.
-func openCaller(config *tls.Config, dial func(ctx context.Context, network, addr string) (net.Conn, error)) *port.Port {
+// openOutboundPort opens a port for a program that is no node, and only makes calls.
+func openOutboundPort(config *tls.Config, dial func(ctx context.Context, network, addr string) (net.Conn, error)) *port.Port {
 	return port.Open(port.Options{
-		Listener: make(noListener), ClientTLS: config, Dial: dial, MaxFrame: mostForwarded, Log: slog.New(slog.DiscardHandler),
+		Listener: make(noListener), ClientTLS: config, Dial: dial, MaxFrame: maxForwardBytes, Log: slog.New(slog.DiscardHandler),
 		Self:     func() port.Identity { return port.Identity{ID: "operator"} },
 		Version1: port.Version1{Probe: rpc.KindProbe, Check: checkVersion1},
 	})

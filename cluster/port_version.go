@@ -26,21 +26,21 @@ func checkVersion1(reply []byte) error {
 		"node %s runs a release without rolling upgrades (2191c07): stop all nodes, replace the binary on each, then start them; their data is kept", n.Node)}
 }
 
-// locate returns the address of a member, or "".
-func (g *Group) locate(id string) (string, error) {
+// lookupMemberAddr returns the address of a member, or "".
+func (g *Group) lookupMemberAddr(id string) (string, error) {
 	switch {
 	case g.isReady():
-		if s, err := g.member(id); err == nil {
+		if s, err := g.findMember(id); err == nil {
 			return g.addressOf(s), nil
 		}
-	case g.cluster() != "": // the members are known once Raft has loaded its state
+	case g.currentClusterID() != "": // the members are known once Raft has loaded its state
 		return "", &port.RefusedError{Code: port.NotServing, Text: g.cfg.NodeID + " is starting"}
 	}
 	return "", nil
 }
 
-// versionConflict returns the upgrade step if a probe has failed on the protocol version, or "".
-func versionConflict(failed map[string]error) string {
+// versionConflictReason returns the upgrade step if a probe has failed on the protocol version, or "".
+func versionConflictReason(failed map[string]error) string {
 	for _, addr := range slices.Sorted(maps.Keys(failed)) {
 		if refused := new(port.RefusedError); errors.As(failed[addr], &refused) && refused.Code == port.WrongVersion {
 			return refused.Text

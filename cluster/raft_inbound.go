@@ -39,8 +39,8 @@ func (in *inbox) handleRequest(rpc raft.RPC) {
 			return
 		}
 		committed := max(in.g.state.Index(), in.g.raft.CommitIndex())
-		in.g.forks.inspect(req, committed, in.g.raft.CurrentTerm())
-		rpc.Command = in.correctAppend(req)
+		in.g.divergence.detectConflicts(req, committed, in.g.raft.CurrentTerm())
+		rpc.Command = in.fixAppendRequest(req)
 	case *raft.InstallSnapshotRequest:
 		in.receiveSnapshot(rpc, req)
 		return
@@ -48,9 +48,9 @@ func (in *inbox) handleRequest(rpc raft.RPC) {
 	in.sendToRaft(rpc)
 }
 
-// correctAppend returns the request that Raft is to see. A corrected request is a copy, because a transport in memory
+// fixAppendRequest returns the request that Raft is to see. A corrected request is a copy, because a transport in memory
 // shares the original with the sender.
-func (in *inbox) correctAppend(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+func (in *inbox) fixAppendRequest(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	verified := req.PrevLogEntry + uint64(len(req.Entries))
 	followsSnapshot := in.followsSnapshot(req)
 	if req.LeaderCommitIndex <= verified && !followsSnapshot {

@@ -48,7 +48,7 @@ func (p scriptedPeers) mustAppend(term uint64, previous position, count, commit 
 	p.t.Helper()
 	req := &raft.AppendEntriesRequest{RPCHeader: p.header(1), Term: term, PrevLogEntry: previous.Index, PrevLogTerm: previous.Term, LeaderCommitIndex: commit}
 	for i := range count {
-		req.Entries = append(req.Entries, &raft.Log{Index: previous.Index + 1 + i, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(p.node(0).config())})
+		req.Entries = append(req.Entries, &raft.Log{Index: previous.Index + 1 + i, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(p.node(0).latestConfiguration())})
 	}
 	var resp raft.AppendEntriesResponse
 	if err := p.dial().AppendEntries("", p.addr(0), req, &resp); err != nil || !resp.Success {
@@ -64,7 +64,7 @@ func (p scriptedPeers) mustAppend(term uint64, previous position, count, commit 
 func (p scriptedPeers) snapshotAt(last position) (*raft.InstallSnapshotRequest, io.Reader) {
 	keyspace, _ := engine.New(engine.Options{Shards: 1})
 	s := state.New(state.Options{Keyspace: keyspace, Changed: func() {}})
-	members := p.node(0).config()
+	members := p.node(0).latestConfiguration()
 	s.StoreConfiguration(last.Index, members)
 	frozen, _ := s.Snapshot()
 	defer frozen.Release()

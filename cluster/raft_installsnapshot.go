@@ -56,7 +56,7 @@ func (in *inbox) installSnapshot(req *raft.InstallSnapshotRequest, data io.Reade
 	}
 
 	// An append without entries has Raft check the term and the log, and commit what the snapshot holds.
-	probe := in.callRaft(in.correctAppend(&raft.AppendEntriesRequest{
+	probe := in.callRaft(in.fixAppendRequest(&raft.AppendEntriesRequest{
 		RPCHeader:         req.RPCHeader,
 		Term:              req.Term,
 		PrevLogEntry:      req.LastLogIndex,
@@ -70,13 +70,13 @@ func (in *inbox) installSnapshot(req *raft.InstallSnapshotRequest, data io.Reade
 	own := g.snapshot.newestMeta()
 	outdated := own.Index > req.LastLogIndex
 	if outdated && own.Term < req.LastLogTerm { // terms never fall along one log
-		g.forks.condemn(req.LastLogIndex)
+		g.divergence.failAsDiverged(req.LastLogIndex)
 	}
 	if matched.Success || outdated {
 		response := &raft.InstallSnapshotResponse{RPCHeader: matched.RPCHeader, Term: matched.Term, Success: matched.Success}
 		return raft.RPCResponse{Response: response}
 	}
-	g.forks.conflict.Store(0) // the snapshot replaces the state, so deleting committed entries is no fault
+	g.divergence.conflict.Store(0) // the snapshot replaces the state, so deleting committed entries is no fault
 	return in.callRaft(req, data)
 }
 

@@ -47,7 +47,7 @@ func (l raftLogger) log(level slog.Level, message string, args []any) {
 			level = slog.LevelDebug // this node has closed the connection, as in every graceful stop
 		}
 	}
-	if level > slog.LevelDebug && l.recent.repeats(message, args) {
+	if level > slog.LevelDebug && l.recent.isRepeat(message, args) {
 		level = slog.LevelDebug
 	}
 	l.to.Log(context.Background(), level, "raft: "+message, args...)
@@ -63,7 +63,7 @@ type recentLines struct {
 	lines []string
 }
 
-func (r *recentLines) repeats(message string, args []any) bool {
+func (r *recentLines) isRepeat(message string, args []any) bool {
 	if len(args) < 2 || (args[0] != "peer" && args[0] != "target") {
 		return false
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// inner is what a transport must be able to do for the wrapper below.
-type inner interface {
+// baseTransport is what a transport must be able to do for the wrapper below.
+type baseTransport interface {
 	raft.Transport
 	raft.WithPreVote
 	raft.WithClose
@@ -30,12 +30,12 @@ type inner interface {
 //   - A deposed leader replicates nothing: see checkMayReplicate.
 //   - A peer that has restarted is reached at once: see redial and awaitPeer.
 type transport struct {
-	inner
+	baseTransport
 	g *Group
 }
 
-func (t *transport) silent() bool {
-	return t.g.disk.hangs() || t.g.progress.resigned.Load() || t.g.failure() != nil
+func (t *transport) isMuted() bool {
+	return t.g.disk.isHung() || t.g.progress.resigned.Load() || t.g.failure() != nil
 }
 
 func (t *transport) Consumer() <-chan raft.RPC { return t.g.inbox.requests }
@@ -44,7 +44,7 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.g.inbox.requests }
 // goroutines outlive a leadership, and read the log while the next leader overwrites it, so a request could mix two
 // logs. The new term is stored before the log changes, so a request that was built before this check is consistent.
 func (t *transport) checkMayReplicate(term uint64) error {
-	if t.silent() {
+	if t.isMuted() {
 		return errMuted
 	}
 	if term < t.g.disk.term.Load() {
@@ -53,9 +53,9 @@ func (t *transport) checkMayReplicate(term uint64) error {
 	return nil
 }
 
-// note records a response to AppendEntries.
-func (t *transport) note(id raft.ServerID, sent time.Time, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
-	t.g.acks.note(id, sent, req, resp)
+// recordResponse records a response to AppendEntries.
+func (t *transport) recordResponse(id raft.ServerID, sent time.Time, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+	t.g.acks.recordResponse(id, sent, req, resp)
 	if resp.Success && len(req.Entries) > 0 {
 		t.g.progress.replicated.Add(1)
 	}
@@ -71,26 +71,26 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	if t.g.failure() != nil {
 		return errMuted // the term may not be on disk
 	}
-	return redial(func() error { return t.inner.RequestVote(id, target, args, resp) })
+	return retryOnStaleConn(func() error { return t.baseTransport.RequestVote(id, target, args, resp) })
 }
 
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if t.g.progress.resigned.Load() {
 		return errMuted // it has the longest log, and would win again
 	}
-	return redial(func() error { return t.inner.RequestPreVote(id, target, args, resp) })
+	return retryOnStaleConn(func() error { return t.baseTransport.RequestPreVote(id, target, args, resp) })
 }
 
 func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return redial(func() error { return t.inner.TimeoutNow(id, target, args, resp) })
+	return retryOnStaleConn(func() error { return t.baseTransport.TimeoutNow(id, target, args, resp) })
 }
 
 // maxPool is how many idle connections Raft's transport keeps to a peer.
 const maxPool = 3
 
-// redial repeats a request whose connection was dead. Raft's pool keeps connections to a peer that has restarted, and
+// retryOnStaleConn repeats a request whose connection was dead. Raft's pool keeps connections to a peer that has restarted, and
 // a vote that is lost in one costs an election timeout. Raft tolerates duplicates.
-func redial(send func() error) error {
+func retryOnStaleConn(send func() error) error {
 	err := send()
 	for i := 0; i < maxPool && port.IsStale(err); i++ {
 		err = send()
@@ -99,7 +99,7 @@ func redial(send func() error) error {
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	t.g.deferred.limitCommit(args)
+	t.g.deferred.capCommitIndex(args)
 	err := t.appendInParts(id, target, args, resp)
 	if err != nil && !isHeartbeat(args) {
 		t.awaitPeer(id, &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term})
@@ -107,19 +107,19 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-func (t *transport) append(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *transport) sendAppend(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if err := t.checkMayReplicate(args.Term); err != nil {
 		return err
 	}
 	sent := time.Now()
-	err := redial(func() error {
+	err := retryOnStaleConn(func() error {
 		*resp = raft.AppendEntriesResponse{} // Raft reuses it, and an answer leaves out fields that are zero
-		return t.inner.AppendEntries(id, target, args, resp)
+		return t.baseTransport.AppendEntries(id, target, args, resp)
 	})
 	if err == nil {
-		t.note(id, sent, args, resp)
+		t.recordResponse(id, sent, args, resp)
 	} else {
-		t.g.acks.noteFailure(id)
+		t.g.acks.recordFailure(id)
 	}
 	return err
 }
@@ -135,8 +135,8 @@ const (
 	farBehind = maxAppendEntries
 )
 
-// fitting is how many of the entries go into one request: at least one, if there is any.
-func fitting(entries []*raft.Log) int {
+// countEntriesThatFit is how many of the entries go into one request: at least one, if there is any.
+func countEntriesThatFit(entries []*raft.Log) int {
 	size := 0
 	for i, e := range entries {
 		size += len(e.Data)
@@ -151,13 +151,13 @@ func fitting(entries []*raft.Log) int {
 // rejection. Raft then starts over, and the follower skips the entries that it has.
 func (t *transport) appendInParts(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for {
-		n := fitting(args.Entries)
+		n := countEntriesThatFit(args.Entries)
 		if n == len(args.Entries) {
-			return t.append(id, target, args, resp)
+			return t.sendAppend(id, target, args, resp)
 		}
 		part, rest, last := *args, *args, args.Entries[n-1]
 		part.Entries = args.Entries[:n]
-		if err := t.append(id, target, &part, resp); err != nil || !resp.Success {
+		if err := t.sendAppend(id, target, &part, resp); err != nil || !resp.Success {
 			return err
 		}
 		rest.Entries, rest.PrevLogEntry, rest.PrevLogTerm = args.Entries[n:], last.Index, last.Term
@@ -171,8 +171,8 @@ func (t *transport) appendInParts(id raft.ServerID, target raft.ServerAddress, a
 func (t *transport) awaitPeer(id raft.ServerID, heartbeat *raft.AppendEntriesRequest) {
 	g := t.g
 	for g.ctx.Err() == nil && g.isReady() && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == heartbeat.Term {
-		follower, err := g.member(string(id))
-		if err != nil || t.append(id, follower.Address, heartbeat, new(raft.AppendEntriesResponse)) == nil {
+		follower, err := g.findMember(string(id))
+		if err != nil || t.sendAppend(id, follower.Address, heartbeat, new(raft.AppendEntriesResponse)) == nil {
 			return
 		}
 		select {
@@ -186,8 +186,8 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.PrevLogEntry == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }
 
-// lagAfter is how many committed entries a follower still lacks once it has accepted a request.
-func lagAfter(r *raft.AppendEntriesRequest) uint64 {
+// followerLagAfter is how many committed entries a follower still lacks once it has accepted a request.
+func followerLagAfter(r *raft.AppendEntriesRequest) uint64 {
 	return r.LeaderCommitIndex - min(r.LeaderCommitIndex, r.PrevLogEntry+uint64(len(r.Entries)))
 }
 
@@ -196,18 +196,18 @@ func lagAfter(r *raft.AppendEntriesRequest) uint64 {
 var errFarBehind = errors.New("the follower is far behind and catches up without a pipeline")
 
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	if t.silent() {
+	if t.isMuted() {
 		return nil, errMuted
 	}
-	if t.g.isReady() && t.g.acks.of(id).lastLog+farBehind < t.g.raft.LastIndex() {
+	if t.g.isReady() && t.g.acks.lastAck(id).lastLog+farBehind < t.g.raft.LastIndex() {
 		return nil, raft.ErrPipelineReplicationNotSupported // Raft asks again after its next request
 	}
-	in, err := t.inner.AppendEntriesPipeline(id, target)
+	in, err := t.baseTransport.AppendEntriesPipeline(id, target)
 	if err != nil {
 		return nil, err
 	}
 	p := &pipeline{AppendPipeline: in, t: t, id: id, out: make(chan raft.AppendFuture), done: make(chan struct{})}
-	go p.pass()
+	go p.relayResponses()
 	return p, nil
 }
 
@@ -226,10 +226,10 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	if err := p.t.checkMayReplicate(args.Term); err != nil {
 		return nil, err
 	}
-	if lagAfter(args) > farBehind || fitting(args.Entries) < len(args.Entries) {
+	if followerLagAfter(args) > farBehind || countEntriesThatFit(args.Entries) < len(args.Entries) {
 		return nil, errFarBehind
 	}
-	p.t.g.deferred.limitCommit(args)
+	p.t.g.deferred.capCommitIndex(args)
 	// The time that the future reports is taken before the request is sent.
 	return p.AppendPipeline.AppendEntries(args, resp)
 }
@@ -241,14 +241,14 @@ func (p *pipeline) Close() error {
 	return p.AppendPipeline.Close()
 }
 
-// pass passes answers on after recording each of them. It ends with the pipeline.
-func (p *pipeline) pass() {
+// relayResponses passes answers on after recording each of them. It ends with the pipeline.
+func (p *pipeline) relayResponses() {
 	in := p.AppendPipeline.Consumer()
 	for {
 		select {
 		case f := <-in:
 			if f.Error() == nil {
-				p.t.note(p.id, f.Start(), f.Request(), f.Response())
+				p.t.recordResponse(p.id, f.Start(), f.Request(), f.Response())
 			}
 			select {
 			case p.out <- f:
@@ -271,7 +271,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 		return err
 	}
 	t.g.progress.installing.Add(1)
-	err := t.inner.InstallSnapshot(id, target, args, resp, data)
+	err := t.baseTransport.InstallSnapshot(id, target, args, resp, data)
 	t.g.progress.installing.Add(-1)
 	if err == nil && !resp.Success && resp.Term == args.Term {
 		t.g.snapshot.wanted.Store(true) // the follower has a newer snapshot, and Raft would repeat this one

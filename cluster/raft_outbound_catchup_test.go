@@ -12,7 +12,7 @@ import (
 
 // distant delays replication to some nodes by a round trip. It has no pipeline, like a follower that is far behind.
 type distant struct {
-	inner
+	baseTransport
 	roundTrips *sync.Map // raft.ServerID to time.Duration
 }
 
@@ -20,7 +20,7 @@ func (d distant) AppendEntries(id raft.ServerID, target raft.ServerAddress, args
 	if delay, ok := d.roundTrips.Load(id); ok {
 		time.Sleep(delay.(time.Duration))
 	}
-	return d.inner.AppendEntries(id, target, args, resp)
+	return d.baseTransport.AppendEntries(id, target, args, resp)
 }
 
 func (distant) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
@@ -47,22 +47,22 @@ func TestTheLogKeptForFollowersCausesNoFurtherSnapshot(t *testing.T) {
 // A pipeline's answers are recorded on a goroutine of their own, which can run after the next request has failed.
 func TestALateAnswerDoesNotHideAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAcks()
+		a := newAckTracker()
 		answer := func(sent time.Time) ack {
-			a.note("n", sent, &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 5, LeaderCommitIndex: 5},
+			a.recordResponse("n", sent, &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 5, LeaderCommitIndex: 5},
 				&raft.AppendEntriesResponse{Term: 1, LastLog: 5, Success: true})
-			return a.of("n")
+			return a.lastAck("n")
 		}
 		earlier := time.Now()
 		time.Sleep(time.Millisecond)
-		a.noteFailure("n")
+		a.recordFailure("n")
 		for _, sent := range []time.Time{earlier, time.Now()} { // a coarse clock may not tell them apart
-			if got := answer(sent); !got.lost || !got.caughtUp.IsZero() || !got.sent.Equal(sent) {
+			if got := answer(sent); !got.unreachable || !got.caughtUp.IsZero() || !got.sent.Equal(sent) {
 				t.Errorf("after an answer to a request from before the failure: %+v", got)
 			}
 		}
 		time.Sleep(time.Millisecond)
-		if got := answer(time.Now()); got.lost || !got.caughtUp.Equal(time.Now()) {
+		if got := answer(time.Now()); got.unreachable || !got.caughtUp.Equal(time.Now()) {
 			t.Errorf("after an answer to a later request: %+v", got)
 		}
 	})

@@ -9,17 +9,17 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// start takes part in Raft.
-func (g *Group) start() error {
+// startRaft takes part in Raft.
+func (g *Group) startRaft() error {
 	if g.acceptRaft != nil {
 		g.acceptRaft()
 	}
 	g.deferred = g.newDeferredLog()
-	g.trans = &transport{inner: g.cfg.transport, g: g}
+	g.trans = &transport{baseTransport: g.cfg.transport, g: g}
 	notify := make(chan bool, 16)
 	conf := g.raftConfig(notify)
 	if g.calls != nil { // a single voter commits its log at once
-		if err := g.replay(); err != nil {
+		if err := g.replayLog(); err != nil {
 			return fmt.Errorf("start Raft: %w", err)
 		}
 		conf.NoSnapshotRestoreOnStart = true
@@ -35,26 +35,26 @@ func (g *Group) start() error {
 		return fmt.Errorf("start Raft: %w", err)
 	}
 	g.raft = r
-	news := make(chan raft.Observation, 16)
-	r.RegisterObserver(raft.NewObserver(news, false, func(o *raft.Observation) bool {
+	observations := make(chan raft.Observation, 16)
+	r.RegisterObserver(raft.NewObserver(observations, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState:
 			return true
 		}
 		return false
 	}))
-	g.electSolo()
-	g.leads.Go(func() { g.watchLeader(news, notify) })
-	g.wg.Go(func() { g.deferred.flush(g.halted) })
+	g.electSelfIfAlone()
+	g.leads.Go(func() { g.watchLeader(observations, notify) })
+	g.wg.Go(func() { g.deferred.runFlushLoop(g.halted) })
 	g.wg.Go(g.takeSnapshots)
 	g.wg.Go(func() { g.inbox.run(g.cfg.transport.Consumer()) })
-	g.wg.Go(func() { g.clock.watchWall(g.ctx) })
+	g.wg.Go(func() { g.clock.watchWallClocks(g.ctx) })
 	if g.calls != nil {
-		g.wg.Go(g.keepInTouch)
+		g.wg.Go(g.runReportLoop)
 		g.wg.Go(func() { g.failover.Run(g.ctx) })
 		g.wg.Go(func() { g.removal.watch(g) })
 		if p, ok := g.calls.(*port.Port); ok {
-			g.wg.Go(func() { g.superseded.watch(g, port.Foreign{Port: p}) })
+			g.wg.Go(func() { g.dropped.watch(g, port.Foreign{Port: p}) })
 		}
 		if g.cfg.Port != nil && g.cfg.Port.Members != nil {
 			g.reconciler.g = g
@@ -81,7 +81,7 @@ func (g *Group) raftConfig(notify chan<- bool) *raft.Config {
 	c.MaxAppendEntries = maxAppendEntries
 	c.SnapshotInterval = 365 * 24 * time.Hour
 	c.SnapshotThreshold = 1 << 62
-	c.TrailingLogs = trailingLeast
+	c.TrailingLogs = minTrailingLogs
 	c.ShutdownOnRemove = false // the node can be added again
 	c.NotifyCh = notify
 	c.Logger = newRaftLogger(g.log)
@@ -89,10 +89,10 @@ func (g *Group) raftConfig(notify chan<- bool) *raft.Config {
 	return c
 }
 
-// electSolo makes a node without others elect itself at once. Changing the time-out makes Raft look at its
+// electSelfIfAlone makes a node without others elect itself at once. Changing the time-out makes Raft look at its
 // clock.
-func (g *Group) electSolo() {
-	c := g.config()
+func (g *Group) electSelfIfAlone() {
+	c := g.latestConfiguration()
 	if len(c.Servers) != 1 || c.Servers[0].ID != g.id {
 		return
 	}

@@ -11,9 +11,9 @@ import (
 
 // Limits of the log that is kept after a snapshot, for nodes that come back.
 const (
-	trailingLeast = maxAppendEntries + 1 // a request that failed halfway is repeated from the entry before it
-	trailingBytes = 16 << 20
-	snapshotCheck = 200 * time.Millisecond // how often the length of the log is checked
+	minTrailingLogs       = maxAppendEntries + 1 // a request that failed halfway is repeated from the entry before it
+	trailingBytes         = 16 << 20
+	snapshotCheckInterval = 200 * time.Millisecond // how often the length of the log is checked
 )
 
 // snapshotState is what is known of snapshots.
@@ -40,7 +40,7 @@ func (s *snapshotState) newestMeta() raft.SnapshotMeta {
 // takeSnapshots is the goroutine that takes a snapshot when the log is half as long as the last snapshot. So
 // snapshots write at most a few times as much as the log itself.
 func (g *Group) takeSnapshots() {
-	ticker := time.NewTicker(snapshotCheck)
+	ticker := time.NewTicker(snapshotCheckInterval)
 	defer ticker.Stop()
 	var pause time.Time // after a failure: until then
 	for {
@@ -48,7 +48,7 @@ func (g *Group) takeSnapshots() {
 		case <-g.ctx.Done():
 			return
 		case now := <-ticker.C:
-			due := g.snapshot.wanted.Swap(false) || g.cfg.Log.Bytes() >= g.snapshotFrom()
+			due := g.snapshot.wanted.Swap(false) || g.cfg.Log.Bytes() >= g.snapshotThreshold()
 			if !due || now.Before(pause) {
 				continue
 			}
@@ -61,9 +61,9 @@ func (g *Group) takeSnapshots() {
 	}
 }
 
-// snapshotFrom is the length of the log at which the next snapshot is taken. With large entries, the log that a
+// snapshotThreshold is the length of the log at which the next snapshot is taken. With large entries, the log that a
 // snapshot leaves can be long enough by itself.
-func (g *Group) snapshotFrom() int64 {
+func (g *Group) snapshotThreshold() int64 {
 	return max(g.cfg.SnapshotBytes, g.snapshot.newestMeta().Size/2) + max(min(trailingBytes, g.cfg.SnapshotBytes/4), g.snapshot.kept.Load())
 }
 
@@ -86,7 +86,7 @@ func (g *Group) Snapshot() error {
 	if n := last - first + 1; last >= first && n > 0 {
 		each := max(g.cfg.Log.Bytes()/int64(n), 1)
 		rc := g.raft.ReloadableConfig()
-		rc.TrailingLogs = uint64(max(min(trailingBytes, g.cfg.SnapshotBytes/4)/each, trailingLeast))
+		rc.TrailingLogs = uint64(max(min(trailingBytes, g.cfg.SnapshotBytes/4)/each, minTrailingLogs))
 		if err := g.raft.ReloadConfig(rc); err != nil {
 			return fmt.Errorf("set how much of the log is kept: %w", err)
 		}
@@ -102,14 +102,14 @@ func (g *Group) Snapshot() error {
 	g.snapshot.failing.Store(0)
 	g.snapshot.taken.Add(1)
 	g.snapshot.kept.Store(g.cfg.Log.Bytes())
-	g.noteNewest()
+	g.cacheNewestSnapshotMeta()
 	newest := g.snapshot.newestMeta()
 	g.log.Info("a snapshot was taken", "index", newest.Index, "bytes", newest.Size, "took", time.Since(begun).Round(time.Millisecond))
 	return nil
 }
 
-// noteNewest records the newest snapshot, which this node has taken or the leader has sent.
-func (g *Group) noteNewest() {
+// cacheNewestSnapshotMeta records the newest snapshot, which this node has taken or the leader has sent.
+func (g *Group) cacheNewestSnapshotMeta() {
 	list, err := g.cfg.Snapshots.List()
 	if err != nil || len(list) == 0 {
 		return

@@ -10,9 +10,9 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/seeded"
 )
 
-// confirm waits until it is certain that this node was still the leader of term at since. Then it had
+// confirmLeadership waits until it is certain that this node was still the leader of term at since. Then it had
 // everything that was committed before. It returns false if another node may lead, or if ctx ends first.
-func (g *Group) confirm(ctx context.Context, term uint64, since time.Time) bool {
+func (g *Group) confirmLeadership(ctx context.Context, term uint64, since time.Time) bool {
 	asked := false
 	for {
 		if g.failure() != nil {
@@ -21,7 +21,7 @@ func (g *Group) confirm(ctx context.Context, term uint64, since time.Time) bool 
 		if g.bugs.Has(seeded.VerifyLeader) {
 			return g.raft.VerifyLeader().Error() == nil
 		}
-		ok, news := g.acks.majority(peer.Voters(g.config()), g.id, term, since)
+		ok, changed := g.acks.hasQuorumSince(peer.Voters(g.latestConfiguration()), g.id, term, since)
 		if ok {
 			return g.raft.CurrentTerm() == term
 		}
@@ -33,12 +33,12 @@ func (g *Group) confirm(ctx context.Context, term uint64, since time.Time) bool 
 			g.raft.VerifyLeader()
 			asked = true
 		}
-		timer := time.NewTimer(confirmAgain)
+		timer := time.NewTimer(confirmRetryInterval)
 		select {
 		case <-ctx.Done():
 			timer.Stop()
 			return false
-		case <-news:
+		case <-changed:
 		case <-timer.C:
 			asked = false
 		}
@@ -46,6 +46,6 @@ func (g *Group) confirm(ctx context.Context, term uint64, since time.Time) bool 
 	}
 }
 
-// confirmAgain is how long to wait before asking for heartbeats again, because a node that has not answered
+// confirmRetryInterval is how long to wait before asking for heartbeats again, because a node that has not answered
 // may have been unreachable only for a moment.
-const confirmAgain = 100 * time.Millisecond
+const confirmRetryInterval = 100 * time.Millisecond

@@ -25,7 +25,7 @@ func confirmsAlone(t *testing.T, bug seeded.Bug) (alone bool) {
 				}
 			}
 			// Raft itself notices after the lease of half a second.
-			alone = n.confirm(t.Context(), n.term.Load(), time.Now())
+			alone = n.confirmLeadership(t.Context(), n.term.Load(), time.Now())
 			return
 		}
 		t.Error("nobody leads")

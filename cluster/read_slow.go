@@ -7,12 +7,12 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// read runs a slow read beside the proposer, on the committed state. That may change meanwhile, but each key
+// runSlowRead runs a slow read beside the proposer, on the committed state. That may change meanwhile, but each key
 // is read as a whole. One runs at a time, because many would leave the proposer no processor.
-func (g *Group) read(t *ticket) {
+func (g *Group) runSlowRead(pb *pendingBatch) {
 	g.slowRead <- struct{}{}
 	term := g.term.Load()
-	if !t.claim() {
+	if !pb.claim() {
 		<-g.slowRead
 		return
 	}
@@ -23,33 +23,33 @@ func (g *Group) read(t *ticket) {
 		// Keys that are full by now are gone, even if nothing was written since.
 		tx := g.cfg.Keyspace.BeginRead(g.clock.leader.Load().now(g.cfg.Keyspace.Latest()), g.state.Level())
 		tx.Confine(shard.Ownership())
-		ok = g.runOne(tx, t, begun, nil)
+		ok = g.executeBatch(tx, pb, begun, nil)
 		tx.End()
 	}
 	<-g.slowRead
 	if after := g.state.Shard(); after != nil && ok {
-		if why := g.admitRead(shard, after, t); why != noReason {
-			g.completeTicket(t, running, store.NotApplied, why)
+		if reason := g.checkReadOwnership(shard, after, pb); reason != noReason {
+			g.completeBatch(pb, stateRunning, store.NotApplied, reason)
 			return
 		}
 	}
-	t.state.Store(pending)
+	pb.state.Store(stateInFlight)
 	if !ok && term != 0 {
-		g.giveUp(t, whyPanic)
+		g.abandonBatch(pb, reasonPanic)
 		return
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.DecisionTimeout)
 	defer cancel()
-	if ok && g.term.Load() == term && g.confirm(ctx, term, begun) {
-		g.completeTicket(t, pending, store.Decided, noReason)
+	if ok && g.term.Load() == term && g.confirmLeadership(ctx, term, begun) {
+		g.completeBatch(pb, stateInFlight, store.Decided, noReason)
 		return
 	}
-	if t.undo() {
-		g.retry(t, route{self: true})
+	if pb.resetToQueued() {
+		g.retryBatch(pb, leaderRoute{self: true})
 	}
 }
 
-// isSlow reports whether a batch is a read that may take long. Such a command is a batch of its own.
-func (g *Group) isSlow(b *store.Batch) bool {
+// isSlowRead reports whether a batch is a read that may take long. Such a command is a batch of its own.
+func (g *Group) isSlowRead(b *store.Batch) bool {
 	return !b.Atomic && len(b.Requests) == 1 && b.Requests[0].Cmd != scriptCmd && g.cfg.SlowRead != nil && g.cfg.SlowRead(b.Requests[0].Cmd)
 }

@@ -25,14 +25,14 @@ import (
 // earlier command of its connection.
 type staleDenials struct {
 	g      *Group
-	lease  atomic.Pointer[lease] // nil: none yet
-	probes sync.Pool             // of *denialProbe
+	lease  atomic.Pointer[leaderLease] // nil: none yet
+	probes sync.Pool                   // of *denialProbe
 	hints  denialHints
 }
 
-// lease says that no later term than term had a leader at the time since. Followers promise nothing, and may elect one
+// leaderLease says that no later term than term had a leader at the time since. Followers promise nothing, and may elect one
 // at any moment after it: the lease limits staleness, and does not prevent it.
-type lease struct {
+type leaderLease struct {
 	term  uint64
 	since time.Time
 }
@@ -44,9 +44,9 @@ type denialProbe struct {
 	owned []uint16 // memory for owns
 }
 
-// maxDenialWords bounds a batch to about 0.1 ms of work, for which the next entry waits to be applied, and other calls
+// maxDenialArgs bounds a batch to about 0.1 ms of work, for which the next entry waits to be applied, and other calls
 // wait on a follower's link. Deeper pipelines queue for the scheduler, where they cannot crowd out single checks.
-const maxDenialWords = 1024
+const maxDenialArgs = 1024
 
 // newStaleDenials returns nil without the option.
 func newStaleDenials(g *Group) *staleDenials {
@@ -58,43 +58,43 @@ func newStaleDenials(g *Group) *staleDenials {
 	return d
 }
 
-// answer reports whether it has decided the batch. If not, the batch is unchanged and nothing was counted. revision is as
+// tryDeny reports whether it has decided the batch. If not, the batch is unchanged and nothing was counted. revision is as
 // in ticket.
-func (d *staleDenials) answer(b *store.Batch, revision uint64) bool {
+func (d *staleDenials) tryDeny(b *store.Batch, revision uint64) bool {
 	if d == nil {
 		return false
 	}
 	// The term is set after the barrier, when the state has everything that earlier leaders acknowledged.
 	term := d.g.term.Load()
-	if term == 0 || !d.eligible(b) {
+	if term == 0 || !d.isEligible(b) {
 		return false
 	}
 	p, now := d.probes.Get().(*denialProbe), time.Now()
 	defer d.probes.Put(p)
-	if !d.hints.has(d.slotsOf(b, &p.slots), now) || !d.leads(term) || !d.leased(term, now) {
+	if !d.hints.hasAll(d.firstRequestSlots(b, &p.slots), now) || !d.isHealthyLeader(term) || !d.hasLeaderLease(term, now) {
 		return false
 	}
-	out, denied := d.run(p, b, revision)
+	out, denied := d.evaluateBatch(p, b, revision)
 	if !denied {
 		return false
 	}
 	p.Count()
-	d.hints.note(p.slots, now)
+	d.hints.record(p.slots, now)
 	d.g.count.addStaleDenials(len(b.Requests))
 	b.Out, b.Outcome = out, store.Decided
 	b.SetReason(noReason)
 	return true
 }
 
-// expect is told of a batch whose decisions have written nothing on the normal path. slots is memory to reuse.
-func (d *staleDenials) expect(b *store.Batch, slots *[]uint16) {
-	if d != nil && d.eligible(b) {
-		d.hints.note(d.slotsOf(b, slots), time.Now())
+// recordDenialHint is told of a batch whose decisions have written nothing on the normal path. slots is memory to reuse.
+func (d *staleDenials) recordDenialHint(b *store.Batch, slots *[]uint16) {
+	if d != nil && d.isEligible(b) {
+		d.hints.record(d.firstRequestSlots(b, slots), time.Now())
 	}
 }
 
-// slotsOf returns the slots of a batch's first request, which stands for the others.
-func (d *staleDenials) slotsOf(b *store.Batch, slots *[]uint16) []uint16 {
+// firstRequestSlots returns the slots of a batch's first request, which stands for the others.
+func (d *staleDenials) firstRequestSlots(b *store.Batch, slots *[]uint16) []uint16 {
 	*slots = (*slots)[:0]
 	if d.g.cfg.Slots != nil {
 		*slots, _ = d.g.cfg.Slots(&b.Requests[0], false, *slots)
@@ -102,70 +102,70 @@ func (d *staleDenials) slotsOf(b *store.Batch, slots *[]uint16) []uint16 {
 	return *slots
 }
 
-// eligible reports whether a batch is small and has only checks.
-func (d *staleDenials) eligible(b *store.Batch) bool {
+// isEligible reports whether a batch is small and has only checks.
+func (d *staleDenials) isEligible(b *store.Batch) bool {
 	if b.Atomic || b.Prepare || len(b.Requests) == 0 {
 		return false
 	}
-	words := 0
+	argCount := 0
 	for i := range b.Requests {
 		r := &b.Requests[i]
-		words += len(r.Args)
-		if words > maxDenialWords || r.Atomic || r.Cmd == scriptCmd || !d.g.cfg.StaleDenials(r.Cmd) {
+		argCount += len(r.Args)
+		if argCount > maxDenialArgs || r.Atomic || r.Cmd == scriptCmd || !d.g.cfg.StaleDenials(r.Cmd) {
 			return false
 		}
 	}
 	return true
 }
 
-// leads reports whether this node, as far as it knows, could also admit requests in term. Otherwise its denials would
+// isHealthyLeader reports whether this node, as far as it knows, could also admit requests in term. Otherwise its denials would
 // tell the front ends that an outage is over.
-func (d *staleDenials) leads(term uint64) bool {
+func (d *staleDenials) isHealthyLeader(term uint64) bool {
 	g := d.g
-	if g.raft.State() != raft.Leader || g.raft.CurrentTerm() != term || g.trans.silent() || g.deadlines.self.stalled.Load() || g.importing.Load() {
+	if g.raft.State() != raft.Leader || g.raft.CurrentTerm() != term || g.trans.isMuted() || g.deadlines.self.stalled.Load() || g.importing.Load() {
 		return false
 	}
 	excluded, _ := g.Excluded()
 	return excluded == ""
 }
 
-// leased reports whether a majority has acknowledged a request of term that was sent within the last quarter of an election
+// hasLeaderLease reports whether a majority has acknowledged a request of term that was sent within the last quarter of an election
 // timeout. Raft sends one at least every tenth. The time counts from the sending, so an answer that has waited in a socket
 // during a pause of the process renews nothing.
-func (d *staleDenials) leased(term uint64, now time.Time) bool {
+func (d *staleDenials) hasLeaderLease(term uint64, now time.Time) bool {
 	g, length := d.g, d.g.cfg.ElectionTimeout/4
-	if l := d.lease.Load(); l != nil && l.term == term && (l.holds(now, length) || g.bugs.Has(seeded.NoLease)) {
+	if l := d.lease.Load(); l != nil && l.term == term && (l.isValid(now, length) || g.bugs.Has(seeded.NoLease)) {
 		return true
 	}
-	l := lease{term, g.acks.majoritySince(peer.Voters(g.config()), g.id, term, now)}
-	if !l.holds(now, length) {
+	l := leaderLease{term, g.acks.lastQuorumTime(peer.Voters(g.latestConfiguration()), g.id, term, now)}
+	if !l.isValid(now, length) {
 		return false
 	}
 	d.lease.Store(new(l))
 	return true
 }
 
-// holds asks the wall clock too, because the monotonic one stands still while a machine is suspended.
-func (l *lease) holds(now time.Time, length time.Duration) bool {
+// isValid asks the wall clock too, because the monotonic one stands still while a machine is suspended.
+func (l *leaderLease) isValid(now time.Time, length time.Duration) bool {
 	return now.Sub(l.since) < length && now.Round(0).Sub(l.since) < length
 }
 
-// run appends the replies to b.Out, without changing its length, and stops at the first request that is no plain denial.
-func (d *staleDenials) run(p *denialProbe, b *store.Batch, revision uint64) (out []byte, denied bool) {
+// evaluateBatch appends the replies to b.Out, without changing its length, and stops at the first request that is no plain denial.
+func (d *staleDenials) evaluateBatch(p *denialProbe, b *store.Batch, revision uint64) (out []byte, denied bool) {
 	g := d.g
 	g.state.Applied.RLock()
 	defer g.state.Applied.RUnlock()
 	defer func() { _ = recover() }() // the proposer meets the same panic, and reports it
 	logged := g.cfg.Keyspace.Latest()
 	now := g.clock.leader.Load().now(logged)
-	if now > logged+timeLag {
+	if now > logged+maxLogTimeLag {
 		return nil, false // the proposer logs the time first, so that the next leader does not go back further
 	}
 	shard := g.state.Shard()
-	if shard != nil && !d.owns(shard, b, revision, &p.owned) {
+	if shard != nil && !d.ownsAllSlots(shard, b, revision, &p.owned) {
 		return nil, false
 	}
-	level, _ := g.writeLevel(shard)
+	level, _ := g.policyFormatLevel(shard)
 	tx := p.Begin(now, level, g.state.Level())
 	tx.Confine(shard.Ownership())
 	out = b.Out
@@ -178,10 +178,10 @@ func (d *staleDenials) run(p *denialProbe, b *store.Batch, revision uint64) (out
 	return out, true
 }
 
-// owns reports whether this shard decides all requests of a batch.
-func (d *staleDenials) owns(shard *state.Shard, b *store.Batch, revision uint64, slots *[]uint16) bool {
+// ownsAllSlots reports whether this shard decides all requests of a batch.
+func (d *staleDenials) ownsAllSlots(shard *state.Shard, b *store.Batch, revision uint64, slots *[]uint16) bool {
 	part := store.Batch{Requests: b.Requests} // admit may cut it
-	return d.g.cutAtForeignSlot(shard, &ticket{batch: &part, revision: revision}, slots) == noReason && len(part.Requests) == len(b.Requests)
+	return d.g.cutAtForeignSlot(shard, &pendingBatch{batch: &part, revision: revision}, slots) == noReason && len(part.Requests) == len(b.Requests)
 }
 
 // denialHints remembers in which hash slots the leader has denied lately. Only requests for those are probed, so most
@@ -194,11 +194,13 @@ type denialHints struct {
 
 const hintSeconds = 10
 
-func (h *denialHints) second(now time.Time) uint32 { return uint32(now.Sub(h.start) / time.Second) }
+func (h *denialHints) elapsedSeconds(now time.Time) uint32 {
+	return uint32(now.Sub(h.start) / time.Second)
+}
 
-// note records a denial of a request with these slots.
-func (h *denialHints) note(slots []uint16, now time.Time) {
-	until := h.second(now) + hintSeconds
+// record records a denial of a request with these slots.
+func (h *denialHints) record(slots []uint16, now time.Time) {
+	until := h.elapsedSeconds(now) + hintSeconds
 	for _, n := range slots {
 		if h.until[n].Load() != until { // a store would take the cache line from the other cores
 			h.until[n].Store(until)
@@ -206,9 +208,9 @@ func (h *denialHints) note(slots []uint16, now time.Time) {
 	}
 }
 
-// has reports whether all slots have a hint.
-func (h *denialHints) has(slots []uint16, now time.Time) bool {
-	second := h.second(now)
+// hasAll reports whether all slots have a hint.
+func (h *denialHints) hasAll(slots []uint16, now time.Time) bool {
+	second := h.elapsedSeconds(now)
 	for _, n := range slots {
 		if h.until[n].Load() <= second {
 			return false

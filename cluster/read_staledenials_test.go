@@ -52,7 +52,7 @@ func inDenialSim(t *testing.T, conf func(*Config), f func(t *testing.T, s *denia
 }
 
 // denies reports whether the first leader answers tooMuch alone.
-func (s *denialSim) denies() bool { return s.g.denials.answer(batchOf(tooMuch), 0) }
+func (s *denialSim) denies() bool { return s.g.denials.tryDeny(batchOf(tooMuch), 0) }
 
 // staleness replaces the leader behind its back, has the next one change k, and returns for how long after that the
 // old one denies by the old state. An old leader that hears nothing steps down after half an election timeout.
@@ -90,7 +90,7 @@ func TestLateAnswersRenewNoLease(t *testing.T) {
 		sent, term := time.Now(), s.g.term.Load()
 		time.Sleep(denialBound)
 		answer := func(sent time.Time) {
-			s.g.acks.note(s.node(s.after(s.old)).id, sent, &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: true})
+			s.g.acks.recordResponse(s.node(s.after(s.old)).id, sent, &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: true})
 		}
 		answer(sent)
 		if s.denies() {
@@ -111,7 +111,7 @@ func TestHeartbeatsKeepTheLeaseAndTheLogFollowsTheTime(t *testing.T) {
 			if got, _ := do(s.g, tooMuch); got != "0 1;" {
 				t.Fatalf("the reply is %q", got)
 			}
-			if lag := time.Now().UnixNano() - s.g.cfg.Keyspace.Latest(); lag > timeLag {
+			if lag := time.Now().UnixNano() - s.g.cfg.Keyspace.Latest(); lag > maxLogTimeLag {
 				t.Fatalf("the log is %v behind an answer", time.Duration(lag))
 			}
 		}
@@ -142,7 +142,7 @@ func TestNoStaleDenialsBeforeTheBarrier(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			for _, n := range others {
 				led = led || n.raft.State() == raft.Leader
-				if n.denials.answer(batchOf(tooMuch), 0) {
+				if n.denials.tryDeny(batchOf(tooMuch), 0) {
 					t.Fatalf("%s denies alone as a %v", n.name, n.raft.State())
 				}
 			}
@@ -196,10 +196,10 @@ func TestABatchThatFallsBackIsUnchanged(t *testing.T) {
 		for name, b := range map[string]*store.Batch{
 			"atomic": atomic, "prepare": prepare, "script": script,
 			"admission": batchOf(tooMuch, "take k 1"), "peek": batchOf(tooMuch, "peek k"), "panic": batchOf(tooMuch, "panic"),
-			"deep": batchOf(slices.Repeat([]string{tooMuch}, maxDenialWords/3+1)...),
+			"deep": batchOf(slices.Repeat([]string{tooMuch}, maxDenialArgs/3+1)...),
 		} {
 			requests, counts, stats := len(b.Requests), s.g.count.read(), s.g.cfg.Keyspace.Stats(0)
-			if s.g.denials.answer(b, 0) || len(b.Out) > 0 || len(b.Requests) != requests {
+			if s.g.denials.tryDeny(b, 0) || len(b.Out) > 0 || len(b.Requests) != requests {
 				t.Errorf("%s: it is answered with %q, or cut to %d requests", name, b.Out, len(b.Requests))
 			}
 			if counts != s.g.count.read() || stats.Refused != s.g.cfg.Keyspace.Stats(0).Refused {
@@ -222,7 +222,7 @@ func slotsByLength(c *Config) {
 func TestOnlySlotsWithARecentDenialAreProbed(t *testing.T) {
 	inDenialSim(t, slotsByLength, func(t *testing.T, s *denialSim) {
 		do(s.g, "take kk 999999")
-		if s.g.denials.answer(batchOf("take kk 2"), 0) {
+		if s.g.denials.tryDeny(batchOf("take kk 2"), 0) {
 			t.Error("a slot without a denial is probed")
 		}
 		for i, pause := range []time.Duration{hintSeconds - 1, hintSeconds - 1, hintSeconds} {
@@ -242,7 +242,7 @@ func TestStaleDenialsAreOnlyForOwnedSlots(t *testing.T) {
 			shard.Slots[1].Hold, shard.Slots[2].Hold = hold, state.Owned
 			for _, b := range []*store.Batch{batchOf(tooMuch), batchOf("take kk 2", tooMuch)} {
 				requests := len(b.Requests)
-				if got := s.g.denials.owns(shard, b, 0, new([]uint16)); got != (hold == state.Owned) || len(b.Requests) != requests {
+				if got := s.g.denials.ownsAllSlots(shard, b, 0, new([]uint16)); got != (hold == state.Owned) || len(b.Requests) != requests {
 					t.Errorf("with hold %d: %t, and %d of %d requests are left", hold, got, len(b.Requests), requests)
 				}
 			}

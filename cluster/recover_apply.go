@@ -26,7 +26,7 @@ func (g *Group) recoverQuorum() error {
 	if err := g.requestRecoveryByFile(); err != nil {
 		return err
 	}
-	return g.recoverByRequest()
+	return g.runRequestedRecovery()
 }
 
 // requestRecoveryByFile turns a peers file into a request that is past its checks. The file is put aside before the
@@ -40,7 +40,7 @@ func (g *Group) requestRecoveryByFile() error {
 	if err != nil {
 		return fmt.Errorf("read the peers file: %w", err)
 	}
-	request, err := recovery.ParsePeersFile(path, data, string(g.id), g.cluster())
+	request, err := recovery.ParsePeersFile(path, data, string(g.id), g.currentClusterID())
 	if err != nil {
 		return err
 	}
@@ -56,8 +56,8 @@ func (g *Group) requestRecoveryByFile() error {
 	return nil
 }
 
-// recoverByRequest carries out a request, or discards it.
-func (g *Group) recoverByRequest() error {
+// runRequestedRecovery carries out a request, or discards it.
+func (g *Group) runRequestedRecovery() error {
 	request, err := recovery.LoadRequest(g.cfg.Log)
 	if request == nil {
 		return err
@@ -72,7 +72,7 @@ func (g *Group) recoverByRequest() error {
 			return err
 		}
 	}
-	if err := g.cutDown(request.Keep, request.Cluster); err != nil {
+	if err := g.shrinkToSurvivors(request.Keep, request.Cluster); err != nil {
 		return fmt.Errorf("recover the cluster, which has begun and goes on at the next start: %w", err)
 	}
 	g.log.Warn("the cluster is recovered from the loss of its quorum: it lacks what only the dropped nodes had. If one returns, stint status on it says how to back it up and rejoin",
@@ -80,8 +80,8 @@ func (g *Group) recoverByRequest() error {
 	return recovery.DeleteRequest(g.cfg.Log)
 }
 
-// cutDown makes peers the whole cluster. It gets a new id, so that lost nodes are refused if they come back.
-func (g *Group) cutDown(peers []recovery.Survivor, id string) error {
+// shrinkToSurvivors makes peers the whole cluster. It gets a new id, so that lost nodes are refused if they come back.
+func (g *Group) shrinkToSurvivors(peers []recovery.Survivor, id string) error {
 	var config raft.Configuration
 	for _, p := range peers {
 		config.Servers = append(config.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.Address)})
@@ -102,7 +102,7 @@ func (g *Group) cutDown(peers []recovery.Survivor, id string) error {
 	if failed != nil {
 		return failed
 	}
-	if err := g.setCluster(id); err != nil {
+	if err := g.setClusterID(id); err != nil {
 		return err
 	}
 	return errors.Join(g.cfg.Log.Set(identity.KeyDiverged, nil), g.cfg.Log.Set(identity.KeyRemoved, nil))

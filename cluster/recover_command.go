@@ -30,7 +30,7 @@ func (g *Group) Recover(keep []string, confirmed bool) (plan []string, err error
 		if _, leader := g.raft.LeaderWithID(); leader != "" && !g.removal.removed.Load() {
 			return nil, recovery.HasLeaderError(string(leader))
 		}
-		planner.Members = g.config()
+		planner.Members = g.latestConfiguration()
 		for _, s := range planner.Members.Servers {
 			planner.Addrs = append(planner.Addrs, g.addressOf(s))
 		}
@@ -57,7 +57,7 @@ func RecoverStopped(ctx context.Context, cfg Config, keep []string, confirmed bo
 		return nil, recovery.ErrNoCluster
 	}
 	p := port.Open(port.Options{
-		Listener: make(noListener), Dial: cfg.Port.Dial, ClientTLS: cfg.Port.ClientTLS, MaxFrame: mostForwarded,
+		Listener: make(noListener), Dial: cfg.Port.Dial, ClientTLS: cfg.Port.ClientTLS, MaxFrame: maxForwardBytes,
 		Self: func() port.Identity { return port.Identity{Cluster: self.Cluster, ID: self.ServerID()} }, Log: slog.New(slog.DiscardHandler),
 	})
 	defer p.Close()
@@ -73,12 +73,12 @@ func RecoverStopped(ctx context.Context, cfg Config, keep []string, confirmed bo
 
 // recoveryPlanner returns a planner for this node, without Members.
 func (g *Group) recoveryPlanner() *recovery.Planner {
-	planner := &recovery.Planner{ID: string(g.id), Cluster: g.cluster(), Calls: g.calls, Log: g.cfg.Log, Snapshots: g.cfg.Snapshots, Now: g.cfg.Now}
+	planner := &recovery.Planner{ID: string(g.id), Cluster: g.currentClusterID(), Calls: g.calls, Log: g.cfg.Log, Snapshots: g.cfg.Snapshots, Now: g.cfg.Now}
 	if p, ok := g.calls.(*port.Port); ok {
 		planner.Calls = port.Foreign{Port: p} // a survivor that has recovered is in another cluster already
 	}
 	if g.cfg.Port != nil {
-		join, _ := g.cfg.Port.seeds()
+		join, _ := g.cfg.Port.seedAddrs()
 		planner.Addrs = peer.SortedSet(join)
 	}
 	return planner

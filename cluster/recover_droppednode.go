@@ -12,15 +12,15 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// supersession finds out whether one of this node's fellow voters has recovered the cluster without it. The dropped
+// recoveryWatch finds out whether one of this node's fellow voters has recovered the cluster without it. The dropped
 // nodes may be a quorum of the old cluster, and would then be a second limiter behind the same load balancer.
-type supersession struct {
-	why atomic.Pointer[string] // nil: no such voter was found
+type recoveryWatch struct {
+	reason atomic.Pointer[string] // nil: no such voter was found
 }
 
 // watch is the goroutine that asks the voters that are not known to be alive, until one has recovered. The first round
 // comes before any election. An ID stays with its directory, and only a recovery gives that another cluster.
-func (s *supersession) watch(g *Group, calls port.Foreign) {
+func (s *recoveryWatch) watch(g *Group, calls port.Foreign) {
 	select {
 	case <-g.ctx.Done():
 		return
@@ -29,17 +29,19 @@ func (s *supersession) watch(g *Group, calls port.Foreign) {
 	for {
 		ids := map[string]string{} // by address
 		var addrs []string
-		for _, n := range g.nodes(nil, g.config(), g.raft.State() == raft.Leader) {
+		for _, n := range g.nodeStatuses(nil, g.latestConfiguration(), g.raft.State() == raft.Leader) {
 			if n.Voter && !n.Alive {
 				ids[n.Addr], addrs = n.ServerID, append(addrs, n.Addr)
 			}
 		}
 		found, _ := peer.ProbeAll(addrs, func(addr string) (peer.Info, error) { return peer.Probe(g.ctx, calls, addr, ids[addr]) })
-		recovered := func(n peer.Info) bool { return n.Member && n.Cluster != g.cluster() && !n.HasMember(string(g.id)) }
+		recovered := func(n peer.Info) bool {
+			return n.Member && n.Cluster != g.currentClusterID() && !n.HasMember(string(g.id))
+		}
 		if i := slices.IndexFunc(found, recovered); i >= 0 {
-			why := whyDropped(found[i].Node, g.cfg.NodeID, g.cfg.Clients)
-			s.why.Store(&why)
-			g.log.Error("this node serves no clients any more", "why", why)
+			reason := droppedNodeReason(found[i].Node, g.cfg.NodeID, g.cfg.Clients)
+			s.reason.Store(&reason)
+			g.log.Error("this node serves no clients any more", "why", reason)
 			g.signalChange()
 			return
 		}
@@ -51,8 +53,8 @@ func (s *supersession) watch(g *Group, calls port.Foreign) {
 	}
 }
 
-// whyDropped puts the backup first: a survivor that has lagged lacks usage which only the dropped nodes have.
-func whyDropped(survivor, node string, clients []string) string {
+// droppedNodeReason puts the backup first: a survivor that has lagged lacks usage which only the dropped nodes have.
+func droppedNodeReason(survivor, node string, clients []string) string {
 	from := "ADDR"
 	if len(clients) > 0 {
 		from = clients[0]

@@ -100,16 +100,16 @@ func TestInterruptedRecoveryIsFinished(t *testing.T) {
 	testnet.Bubble(t, func(t *testing.T, network *testnet.Network) {
 		nodes := newCluster(t, network, 3, nil)
 		left := leaderOf(t, nodes)
-		old := left.cluster()
+		old := left.currentClusterID()
 		for _, n := range nodes {
 			n.stop()
 		}
 		request := recovery.Request{Keep: []recovery.Survivor{{ID: string(left.id), Address: left.addr}}, Cluster: "recovered", Begun: true}
-		if err := errors.Join(request.Store(left.log), left.cutDown(request.Keep, request.Cluster), left.setCluster(old)); err != nil {
+		if err := errors.Join(request.Store(left.log), left.shrinkToSurvivors(request.Keep, request.Cluster), left.setClusterID(old)); err != nil {
 			t.Fatal(err)
 		}
 		left.start()
-		if got := leaderOf(t, []*node{left}).cluster(); got != request.Cluster {
+		if got := leaderOf(t, []*node{left}).currentClusterID(); got != request.Cluster {
 			t.Errorf("the cluster is %q", got)
 		}
 	})

@@ -14,9 +14,9 @@ import (
 // A restore or a recovery happens before there is a leader, so it only notes its loss in the replicated settings.
 // Whichever node leads then stores the gap, and so no crash or failover in between can drop it.
 
-// recordLoss turns the loss in the settings into a gap, unless that must wait for an upgrade of the last node or for the
+// recordUsageGap turns the loss in the settings into a gap, unless that must wait for an upgrade of the last node or for the
 // verification of a recovered shard. An error ends the leadership.
-func (p *proposer) recordLoss(ctx context.Context) error {
+func (p *proposer) recordUsageGap(ctx context.Context) error {
 	g := p.g
 	settings, shard := g.state.View().Settings, g.state.Shard()
 	unverified := shard != nil && shard.Unverified
@@ -24,8 +24,8 @@ func (p *proposer) recordLoss(ctx context.Context) error {
 		return nil
 	}
 	add := func(tx *engine.Tx) { _ = engine.GapsOf(tx).AddLoss(settings.Loss) } // the level suffices
-	t := &ticket{batch: &store.Batch{Done: func(*store.Batch) {}}, run: add, onAnyShard: true, arrived: time.Now()}
-	if _, err := p.runRound(ctx, []*ticket{t}); err != nil {
+	pb := &pendingBatch{batch: &store.Batch{Done: func(*store.Batch) {}}, run: add, onAnyShard: true, arrived: time.Now()}
+	if _, err := p.runRound(ctx, []*pendingBatch{pb}); err != nil {
 		return err
 	}
 	g.log.Warn("usage may be missing, so exports of this time fail until the gap is accepted: see stint gaps", "cause", string(settings.Loss.Cause))

@@ -20,7 +20,7 @@ func (g *Group) ListShards(ctx context.Context) *store.ShardMap { return g.shard
 // voters than this cluster has, other users, and scripts that will be refused.
 func (g *Group) AddShard(raftAddr string, force bool) (id int, err error) {
 	if _, _, err := net.SplitHostPort(raftAddr); err != nil {
-		return 0, refuse("%q is not an address: want the host:port of a Raft port", raftAddr)
+		return 0, adminErrorf("%q is not an address: want the host:port of a Raft port", raftAddr)
 	}
 	return g.shards.Add(raftAddr, force)
 }
@@ -40,8 +40,8 @@ func (g *Group) MoveCounts() store.MoveCounts { return g.shards.MoveCounts() }
 // After an error the delivery goes on.
 func (g *Group) DeliverCatalog(ctx context.Context) error { return g.shards.DeliverCatalog(ctx) }
 
-// eachSiblingNode calls f with the nodes of all other shards.
-func (g *Group) eachSiblingNode(f func(shard int, n *store.ClusterNode)) {
+// forEachOtherShardNode calls f with the nodes of all other shards.
+func (g *Group) forEachOtherShardNode(f func(shard int, n *store.ClusterNode)) {
 	if m := g.Shards(); m != nil {
 		for _, s := range m.Shards {
 			for i := 0; s.ID != m.Self && i < len(s.Nodes); i++ {

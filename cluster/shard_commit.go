@@ -18,8 +18,8 @@ type shardStep struct {
 	done chan error
 }
 
-// step passes an edit to the proposer, and waits for its outcome.
-func (h shardHost) step(ctx context.Context, edit func(p *proposer, now int64) (*state.ShardEdit, error)) error {
+// runOnProposer passes an edit to the proposer, and waits for its outcome.
+func (h shardHost) runOnProposer(ctx context.Context, edit func(p *proposer, now int64) (*state.ShardEdit, error)) error {
 	if h.Term() == 0 {
 		return errNoLeader
 	}
@@ -37,19 +37,19 @@ func (h shardHost) step(ctx context.Context, edit func(p *proposer, now int64) (
 	}
 }
 
-// serveStep runs a step of the shard coordinator, which may be the verification that a loss has waited for.
-func (p *proposer) serveStep(ctx context.Context, step shardStep) error {
-	if err := p.runStep(step); err != nil {
+// handleShardStep runs a step of the shard coordinator, which may be the verification that a loss has waited for.
+func (p *proposer) handleShardStep(ctx context.Context, step shardStep) error {
+	if err := p.commitShardStep(step); err != nil {
 		return err
 	}
-	return p.recordLoss(ctx)
+	return p.recordUsageGap(ctx)
 }
 
-// runStep answers a step. An error ends the leadership.
-func (p *proposer) runStep(step shardStep) error {
+// commitShardStep answers a step. An error ends the leadership.
+func (p *proposer) commitShardStep(step shardStep) error {
 	g := p.g
 	if step.ctx.Err() != nil {
-		step.done <- errNotDone
+		step.done <- errAdminDeposed
 		return nil
 	}
 	now := p.clock.now(g.cfg.Keyspace.Latest())
@@ -62,25 +62,25 @@ func (p *proposer) runStep(step shardStep) error {
 	commit := func(data []byte) error {
 		err := p.commitEntry(data, now)
 		if err == nil { // steps go before requests, whose time must not run out behind a series of them
-			g.deadlines.self.noteProgress()
+			g.deadlines.self.recordProgress()
 		}
 		return err
 	}
-	if err = commit(p.shardEntry(e, now)); err == nil || errors.Is(err, errNotApplied) {
-		step.done <- outcome(err)
+	if err = commit(p.encodeShardEntry(e, now)); err == nil || errors.Is(err, errNotApplied) {
+		step.done <- toAdminError(err)
 	} else {
 		step.done <- &adminError{Text: "the leadership was lost before the change was committed", Unclear: true}
 	}
 	if err == nil && (e.Set != "" || e.Catalog != nil) {
 		// A node that restarts alone knows an entry to be committed only by the next one: see replay.
-		err = commit(p.entry(state.Effects, now, nil))
+		err = commit(p.appendEntryHeader(state.Effects, now, nil))
 	}
 	return err
 }
 
-// shardEntry makes an entry of an edit and p.scripts. Effects may follow.
-func (p *proposer) shardEntry(e *state.ShardEdit, now int64) []byte {
-	return p.scripts.Append(e.Append(p.entry(state.WithShard, now, nil)))
+// encodeShardEntry makes an entry of an edit and p.scripts. Effects may follow.
+func (p *proposer) encodeShardEntry(e *state.ShardEdit, now int64) []byte {
+	return p.scripts.Append(e.Append(p.appendEntryHeader(state.WithShard, now, nil)))
 }
 
 // catalogChange returns what this round changes in the catalog, or nil.

@@ -10,43 +10,43 @@ import (
 func (g *Group) RunOn(shard int, b *store.Batch, since time.Time) {
 	s := g.state.Shard()
 	own := s == nil || s.ID == shard
-	if own && g.denials.answer(b, 0) {
+	if own && g.denials.tryDeny(b, 0) {
 		b.Done(b)
 		return
 	}
-	t := g.newTicket(b)
-	t.arrived = since
+	pb := g.newPendingBatch(b)
+	pb.arrived = since
 	if own {
-		g.enter(t)
+		g.submitBatch(pb)
 		return
 	}
-	t.shard = shard
-	g.deadlines.add(t)
-	g.sendToShard(t)
+	pb.shard = shard
+	g.deadlines.add(pb)
+	g.sendToShard(pb)
 }
 
 // sendToShard is enter and forward for a queued ticket of another shard.
-func (g *Group) sendToShard(t *ticket) {
-	switch to := g.shards.PeerLeader(t.shard); {
+func (g *Group) sendToShard(pb *pendingBatch) {
+	switch to := g.shards.PeerLeader(pb.shard); {
 	case g.ctx.Err() != nil:
-		g.completeTicket(t, queued, store.NotApplied, whyStopped)
+		g.completeBatch(pb, stateQueued, store.NotApplied, reasonStopping)
 	case to.Unlisted: // the router chooses again, with a newer map
-		g.completeTicket(t, queued, store.NotApplied, store.CauseMoved.Reason(": "+to.Why))
+		g.completeBatch(pb, stateQueued, store.NotApplied, store.CauseMoved.Reason(": "+to.Why))
 	case to.Down:
-		g.completeTicket(t, queued, store.NotApplied, store.CauseOther.Reason(to.Why))
+		g.completeBatch(pb, stateQueued, store.NotApplied, store.CauseOther.Reason(to.Why))
 	case to.Why != "":
-		g.retry(t, route{})
-	case t.claim():
-		g.send(t, remote{g.siblings, to.Node.Addr, to.Node.ID}, route{})
+		g.retryBatch(pb, leaderRoute{})
+	case pb.claim():
+		g.sendBatch(pb, remoteNode{g.siblings, to.Node.Addr, to.Node.ID}, leaderRoute{})
 	}
 }
 
 // retryShard is retry for a ticket of another shard.
-func (g *Group) retryShard(t *ticket) {
-	g.shards.Suspect(t.shard)
-	time.AfterFunc(leadPause, func() {
-		if t.state.Load() == queued {
-			g.sendToShard(t)
+func (g *Group) retryShard(pb *pendingBatch) {
+	g.shards.Suspect(pb.shard)
+	time.AfterFunc(retryPause, func() {
+		if pb.state.Load() == stateQueued {
+			g.sendToShard(pb)
 		}
 	})
 }

@@ -12,20 +12,20 @@ import (
 // request's slots. Ownership changes in entries of its own, between two rounds, so no decision straddles a change.
 
 var (
-	whyNoCatalog  = store.CauseOther.Reason("policies are changed on the first shard, and this node has not yet heard that there are several")
-	whyUnverified = store.CauseOther.Reason(shard.WhyUnverified)
-	whyBehind     = store.CauseBehind.Reason("")
+	reasonNotFirstShard  = store.CauseOther.Reason("policies are changed on the first shard, and this node has not yet heard that there are several")
+	reasonUnverified     = store.CauseOther.Reason(shard.WhyUnverified)
+	reasonRevisionBehind = store.CauseBehind.Reason("")
 )
 
 // cutAtForeignSlot cuts a batch off before the first request that another shard must decide. If nothing is left, it returns why.
 // slots is memory to reuse.
-func (g *Group) cutAtForeignSlot(s *state.Shard, t *ticket, slots *[]uint16) (why store.Reason) {
-	b := t.batch
-	if t.run != nil && !t.onAnyShard && !s.First() {
-		return whyNoCatalog
+func (g *Group) cutAtForeignSlot(s *state.Shard, pb *pendingBatch, slots *[]uint16) (reason store.Reason) {
+	b := pb.batch
+	if pb.run != nil && !pb.onAnyShard && !s.First() {
+		return reasonNotFirstShard
 	}
-	revision := g.cfg.Peers.revision()
-	for i := 0; i < len(b.Requests) && why == noReason; i++ {
+	revision := g.cfg.Peers.configRevision()
+	for i := 0; i < len(b.Requests) && reason == noReason; i++ {
 		if b.Requests[i].Cmd == scriptCmd {
 			continue
 		}
@@ -33,42 +33,42 @@ func (g *Group) cutAtForeignSlot(s *state.Shard, t *ticket, slots *[]uint16) (wh
 		*slots, catalog = g.cfg.Slots(&b.Requests[i], b.Prepare, (*slots)[:0])
 		switch {
 		case s.Unverified:
-			why = whyUnverified
+			reason = reasonUnverified
 		case catalog && !s.First():
-			why = whyNoCatalog
-		case max(t.revision, g.cfg.Peers.matchedUnder(&b.Requests[i])) > revision && g.cfg.Peers.lacksPolicy(&b.Requests[i]) && !g.bugs.Has(seeded.NoRevisionWait):
-			why = whyBehind
+			reason = reasonNotFirstShard
+		case max(pb.revision, g.cfg.Peers.requestRevision(&b.Requests[i])) > revision && g.cfg.Peers.lacksPolicy(&b.Requests[i]) && !g.bugs.Has(seeded.NoRevisionWait):
+			reason = reasonRevisionBehind
 		}
 		for _, n := range *slots {
-			if is := s.Slots[n].Hold; why == noReason && is != state.Owned && (is != state.Sealed || !g.bugs.Has(seeded.NoSeal)) {
-				why = moved(&s.Slots, n)
+			if is := s.Slots[n].Hold; reason == noReason && is != state.Owned && (is != state.Sealed || !g.bugs.Has(seeded.NoSeal)) {
+				reason = slotMovedReason(&s.Slots, n)
 			}
 		}
-		if why != noReason && i > 0 && !b.Atomic {
+		if reason != noReason && i > 0 && !b.Atomic {
 			b.Requests = b.Requests[:i]
 			return noReason
 		}
 	}
-	return why
+	return reason
 }
 
-// admitRead is admit for a slow read that has run while the state went from before to after. Its slots must have been
+// checkReadOwnership is admit for a slow read that has run while the state went from before to after. Its slots must have been
 // this shard's all the time.
-func (g *Group) admitRead(before, after *state.Shard, t *ticket) (why store.Reason) {
+func (g *Group) checkReadOwnership(before, after *state.Shard, pb *pendingBatch) (reason store.Reason) {
 	var slots []uint16
-	if why := g.cutAtForeignSlot(after, t, &slots); why != noReason || before == nil {
-		return why
+	if reason := g.cutAtForeignSlot(after, pb, &slots); reason != noReason || before == nil {
+		return reason
 	}
 	for _, n := range slots {
 		if before.Slots[n] != after.Slots[n] {
-			return moved(&after.Slots, n)
+			return slotMovedReason(&after.Slots, n)
 		}
 	}
 	return noReason
 }
 
-// moved is the refusal for a slot. It tells of the neighbours too, which saves the router their refusals.
-func moved(t *state.Table, n uint16) store.Reason {
+// slotMovedReason is the refusal for a slot. It tells of the neighbours too, which saves the router their refusals.
+func slotMovedReason(t *state.Table, n uint16) store.Reason {
 	first, last := n, n
 	for first > 0 && t[first-1] == t[n] {
 		first--

@@ -31,11 +31,11 @@ func TestARefusalUpdatesTheRoutingMap(t *testing.T) {
 		movedTo2 := func(n uint16) store.Reason { return store.SlotRecord{First: n, Last: n, Epoch: 9, Shard: 2}.Reason() }
 		seen := uint16(0)
 		b := &store.Batch{Done: func(*store.Batch) { seen = g.Shards().Owner[7] }}
-		g.finish(&ticket{batch: b}, store.NotApplied, movedTo2(7))
+		g.deliverOutcome(&pendingBatch{batch: b}, store.NotApplied, movedTo2(7))
 		if seen != 2 {
 			t.Errorf("the router retries on shard %d", seen)
 		}
-		if !g.Moved(movedTo2(8).String()) || g.Shards().Owner[8] != 2 || g.Moved(whyStopped.String()) {
+		if !g.Moved(movedTo2(8).String()) || g.Shards().Owner[8] != 2 || g.Moved(reasonStopping.String()) {
 			t.Errorf("after Moved, shard %d has the slot", g.Shards().Owner[8])
 		}
 		if !g.Moved(store.CauseMoved.Reason(": without a record").String()) || g.Shards().Owner[0] != store.FirstShard {

@@ -15,17 +15,17 @@ type splitBrainHost struct{ g *Group }
 
 func (h splitBrainHost) Side() splitbrain.Side {
 	g := h.g
-	s := splitbrain.Side{Addr: g.addr(), Listed: g.cfg.Port.declared()}
+	s := splitbrain.Side{Addr: g.addr(), Listed: g.cfg.Port.declaredMembers()}
 	switch {
-	case g.superseded.why.Load() != nil: // it knows its rival, and has better advice
+	case g.dropped.reason.Load() != nil: // it knows its rival, and has better advice
 	case !g.isReady():
-		s.Waiting = g.cluster() == "" && g.hasImport()
+		s.Waiting = g.currentClusterID() == "" && g.hasImport()
 	default:
-		config := g.config()
+		config := g.latestConfiguration()
 		_, leader := g.raft.LeaderWithID()
-		s.Cluster = g.cluster()
+		s.Cluster = g.currentClusterID()
 		s.HasLeader = leader != ""
-		for _, n := range g.nodes(nil, config, g.raft.State() == raft.Leader)[:len(config.Servers)] {
+		for _, n := range g.nodeStatuses(nil, config, g.raft.State() == raft.Leader)[:len(config.Servers)] {
 			if n.ServerID == string(g.id) {
 				n.Addr = s.Addr // the configuration may have its former one
 			}

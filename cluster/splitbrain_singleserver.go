@@ -12,7 +12,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-const lookoutEvery = time.Second // between two rounds of probes
+const splitBrainProbeInterval = time.Second // between two rounds of probes
 
 // Lookout holds the Raft port of a single server whose members file has listed only itself. It finds out whether the
 // server is a second limiter beside a cluster, and tells that cluster's nodes the same.
@@ -34,11 +34,11 @@ func OpenLookout(node string, p PortConfig, log *slog.Logger) *Lookout {
 	l.port = port.Open(port.Options{
 		Listener: p.Listener, ServerTLS: p.ServerTLS, ClientTLS: p.ClientTLS, GetClientTLS: p.GetClientTLS, Dial: p.Dial,
 		Self: func() port.Identity { return self }, Single: true, Misdirected: l.splitBrain.NoteCaller,
-		Version1: port.Version1{Probe: rpc.KindProbe, Check: checkVersion1}, MaxFrame: mostForwarded, Log: slog.New(slog.DiscardHandler),
+		Version1: port.Version1{Probe: rpc.KindProbe, Check: checkVersion1}, MaxFrame: maxForwardBytes, Log: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel
-	l.watching.Go(func() { l.splitBrain.Run(ctx, l.port, singleServerHost{node, &p}, lookoutEvery, log) })
+	l.watching.Go(func() { l.splitBrain.Run(ctx, l.port, singleServerHost{node, &p}, splitBrainProbeInterval, log) })
 	return l
 }
 
@@ -65,5 +65,5 @@ type singleServerHost struct {
 // Side names no cluster, so that other single servers are rivals too.
 func (h singleServerHost) Side() splitbrain.Side {
 	self := state.Server{ID: h.node, Addr: h.port.Advertise}
-	return splitbrain.Side{Addr: self.Addr, Listed: h.port.declared(), HasLeader: true, Members: []state.Server{self}}
+	return splitbrain.Side{Addr: self.Addr, Listed: h.port.declaredMembers(), HasLeader: true, Members: []state.Server{self}}
 }

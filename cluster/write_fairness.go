@@ -15,10 +15,10 @@ import (
 // Half of the work goes to the smallest tickets, so a single check overtakes deep pipelines and slow scripts. The other
 // half goes to the oldest, so nobody waits for more than twice the work that was ahead. Work is counted in commands.
 type scheduler struct {
-	arrivals uint64                   // tickets seen so far
-	credit   int64                    // work that the smallest may have before it is the turn of the oldest
-	long     bool                     // a script or transaction of the last round took longer than runTime
-	slow     map[uint64]time.Duration // how long such scripts took, by ticket.script, until they are quick again
+	arrivals      uint64                   // tickets seen so far
+	credit        int64                    // work that the smallest may have before it is the turn of the oldest
+	sawSlowScript bool                     // a script or transaction of the last round took longer than maxRoundTime
+	slow          map[uint64]time.Duration // how long such scripts took, by ticket.script, until they are quick again
 }
 
 const (
@@ -27,35 +27,35 @@ const (
 	maxSlow     = 1024 // scripts that are remembered
 )
 
-// order returns the tickets for the next round, and those that must wait for a later one.
-func (s *scheduler) order(tasks []*ticket) (first, later []*ticket) {
+// planRound returns the tickets for the next round, and those that must wait for a later one.
+func (s *scheduler) planRound(batches []*pendingBatch) (first, later []*pendingBatch) {
 	backlog := false // an earlier round has left tickets waiting
-	for _, t := range tasks {
-		backlog = backlog || t.arrival != 0
-		if t.arrival == 0 {
+	for _, pb := range batches {
+		backlog = backlog || pb.arrival != 0
+		if pb.arrival == 0 {
 			s.arrivals++
-			t.arrival = s.arrivals
+			pb.arrival = s.arrivals
 		}
-		t.lane, t.work = noLane, int64(t.size)
-		if t.scripted {
-			t.work += int64(s.slow[t.script] / commandTime)
+		pb.lane, pb.work = noLane, int64(pb.size)
+		if pb.scripted {
+			pb.work += int64(s.slow[pb.script] / commandTime)
 		}
 	}
 	if !backlog && len(s.slow) == 0 {
-		return tasks, nil
+		return batches, nil
 	}
-	slices.SortFunc(tasks, func(a, b *ticket) int { return cmp.Compare(a.arrival, b.arrival) })
+	slices.SortFunc(batches, func(a, b *pendingBatch) int { return cmp.Compare(a.arrival, b.arrival) })
 	// After a slow script, all scripts let a round pass, because the next may be slow too under another text.
-	if s.long && slices.ContainsFunc(tasks, func(t *ticket) bool { return !t.scripted }) {
-		tasks = slices.DeleteFunc(tasks, func(t *ticket) bool {
-			if t.scripted {
-				later = append(later, t)
+	if s.sawSlowScript && slices.ContainsFunc(batches, func(pb *pendingBatch) bool { return !pb.scripted }) {
+		batches = slices.DeleteFunc(batches, func(pb *pendingBatch) bool {
+			if pb.scripted {
+				later = append(later, pb)
 			}
-			return t.scripted
+			return pb.scripted
 		})
 	}
-	s.long = false
-	all := s.interleave(tasks)
+	s.sawSlowScript = false
+	all := s.interleaveLanes(batches)
 	// Nobody is answered before the round ends, so a script that is known to be slow does not follow others.
 	end := 1
 	for end < len(all) && all[end].work == int64(all[end].size) {
@@ -73,30 +73,30 @@ const (
 	oldest
 )
 
-// interleave takes tickets from both lanes, as the credit will allow. byAge is in the order of arrival.
-func (s *scheduler) interleave(byAge []*ticket) []*ticket {
+// interleaveLanes takes tickets from both lanes, as the credit will allow. byAge is in the order of arrival.
+func (s *scheduler) interleaveLanes(byAge []*pendingBatch) []*pendingBatch {
 	bySize := slices.Clone(byAge)
-	slices.SortFunc(bySize, func(a, b *ticket) int {
+	slices.SortFunc(bySize, func(a, b *pendingBatch) int {
 		return cmp.Or(cmp.Compare(a.work, b.work), cmp.Compare(a.arrival, b.arrival))
 	})
-	all, credit := make([]*ticket, 0, len(byAge)), s.credit
+	all, credit := make([]*pendingBatch, 0, len(byAge)), s.credit
 	for len(all) < cap(all) {
-		from, why := &bySize, smallest
+		from, chosen := &bySize, smallest
 		if credit < 0 {
-			from, why = &byAge, oldest
+			from, chosen = &byAge, oldest
 		}
-		t := (*from)[0]
+		pb := (*from)[0]
 		*from = (*from)[1:]
-		if t.lane == noLane {
-			t.lane, all = why, append(all, t)
-			credit = why.charge(credit, t.work)
+		if pb.lane == noLane {
+			pb.lane, all = chosen, append(all, pb)
+			credit = chosen.creditAfter(credit, pb.work)
 		}
 	}
 	return all
 }
 
-// charge returns the credit after so much work in a lane.
-func (l lane) charge(credit, work int64) int64 {
+// creditAfter returns the credit after so much work in a lane.
+func (l lane) creditAfter(credit, work int64) int64 {
 	switch l {
 	case smallest:
 		return max(credit-work, -1) // no debt: the next check waits for one old ticket at most
@@ -106,21 +106,21 @@ func (l lane) charge(credit, work int64) int64 {
 	return credit
 }
 
-// ran records how long a ticket took, and reports whether that was a slow script.
-func (s *scheduler) ran(t *ticket, took time.Duration) (slow bool) {
-	slow = t.scripted && took > runTime
+// recordRunTime records how long a ticket took, and reports whether that was a slow script.
+func (s *scheduler) recordRunTime(pb *pendingBatch, took time.Duration) (slow bool) {
+	slow = pb.scripted && took > maxRoundTime
 	if !slow {
-		s.credit = t.lane.charge(s.credit, int64(t.ran))
-		if t.scripted {
-			delete(s.slow, t.script)
+		s.credit = pb.lane.creditAfter(s.credit, int64(pb.ran))
+		if pb.scripted {
+			delete(s.slow, pb.script)
 		}
 		return false
 	}
 	if s.slow == nil || len(s.slow) >= maxSlow {
 		s.slow = map[uint64]time.Duration{}
 	}
-	s.slow[t.script], s.long = took, true
-	s.credit = oldest.charge(s.credit, int64(took/commandTime)) // whichever its lane was, the others have waited
+	s.slow[pb.script], s.sawSlowScript = took, true
+	s.credit = oldest.creditAfter(s.credit, int64(took/commandTime)) // whichever its lane was, the others have waited
 	return true
 }
 

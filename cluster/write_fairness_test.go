@@ -68,7 +68,7 @@ func TestNoClientHoldsUpTheOthers(t *testing.T) {
 		clients.Add(1)
 		single.Done = func(b *store.Batch) {
 			defer clients.Done()
-			if waited := time.Duration(naps.Load()); string(b.Out) != "1 999997;" || waited > 5*runTime {
+			if waited := time.Duration(naps.Load()); string(b.Out) != "1 999997;" || waited > 5*maxRoundTime {
 				t.Errorf("the decision behind the pipeline is %q after %v", b.Out, waited)
 			}
 		}
@@ -150,34 +150,34 @@ func TestEntriesAreOfASizeThatNodesCanWrite(t *testing.T) {
 
 func TestFairOrder(t *testing.T) {
 	const slowScript, quickScript = 1, 2
-	pipeline := func(size int) *ticket { return &ticket{size: size, ran: size} }
-	script := func(hash uint64) *ticket { return &ticket{size: 1, ran: 1, scripted: true, script: hash} }
+	pipeline := func(size int) *pendingBatch { return &pendingBatch{size: size, ran: size} }
+	script := func(hash uint64) *pendingBatch { return &pendingBatch{size: 1, ran: 1, scripted: true, script: hash} }
 
 	t.Run("a check overtakes pipelines until the last of them", func(t *testing.T) {
 		var s scheduler
-		var queue []*ticket
+		var queue []*pendingBatch
 		for range 200 {
 			queue = append(queue, pipeline(64))
 		}
-		for queue, _ = s.order(queue); len(queue) > 0; queue = queue[2:] {
+		for queue, _ = s.planRound(queue); len(queue) > 0; queue = queue[2:] {
 			check := pipeline(1)
-			queue, _ = s.order(append(queue, check))
+			queue, _ = s.planRound(append(queue, check))
 			if !slices.Contains(queue[:2], check) {
 				t.Fatalf("it is number %d of %d", slices.Index(queue, check), len(queue))
 			}
-			s.ran(queue[0], 0)
-			s.ran(queue[1], 0)
+			s.recordRunTime(queue[0], 0)
+			s.recordRunTime(queue[1], 0)
 		}
 	})
 	t.Run("checks do not starve a pipeline", func(t *testing.T) {
 		var s scheduler
 		deep := pipeline(1000)
-		for queue, n := []*ticket{deep}, 0; slices.Contains(queue, deep); n++ {
+		for queue, n := []*pendingBatch{deep}, 0; slices.Contains(queue, deep); n++ {
 			for len(queue) < 100 {
 				queue = append(queue, pipeline(1))
 			}
-			queue, _ = s.order(queue)
-			s.ran(queue[0], 0)
+			queue, _ = s.planRound(queue)
+			s.recordRunTime(queue[0], 0)
 			if n > 3*1000 {
 				t.Fatal("it still waits")
 			}
@@ -186,14 +186,14 @@ func TestFairOrder(t *testing.T) {
 	})
 	t.Run("checks do not starve a slow script", func(t *testing.T) {
 		var s scheduler
-		s.ran(script(slowScript), 20*time.Millisecond)
+		s.recordRunTime(script(slowScript), 20*time.Millisecond)
 		slow := script(slowScript)
 		for n := 0; ; n++ {
-			first, _ := s.order([]*ticket{slow, pipeline(100)})
+			first, _ := s.planRound([]*pendingBatch{slow, pipeline(100)})
 			if first[0] == slow {
 				break
 			}
-			s.ran(first[0], 0)
+			s.recordRunTime(first[0], 0)
 			if n > 20_000/100 {
 				t.Fatal("it still waits after the others have had as much time as it took")
 			}
@@ -201,16 +201,16 @@ func TestFairOrder(t *testing.T) {
 	})
 	t.Run("a quick script overtakes slow ones, and does not share their round", func(t *testing.T) {
 		var s scheduler
-		s.ran(script(slowScript), 200*time.Millisecond)
-		slow, quick := []*ticket{script(slowScript), script(slowScript)}, script(quickScript)
-		if first, later := s.order(append(slices.Clone(slow), quick)); !slices.Equal(first, []*ticket{quick}) || !slices.Equal(later, slow) {
+		s.recordRunTime(script(slowScript), 200*time.Millisecond)
+		slow, quick := []*pendingBatch{script(slowScript), script(slowScript)}, script(quickScript)
+		if first, later := s.planRound(append(slices.Clone(slow), quick)); !slices.Equal(first, []*pendingBatch{quick}) || !slices.Equal(later, slow) {
 			t.Fatalf("%d first and %d later", len(first), len(later))
 		}
-		if first, _ := s.order(slices.Clone(slow)); !slices.Equal(first, slow[:1]) {
+		if first, _ := s.planRound(slices.Clone(slow)); !slices.Equal(first, slow[:1]) {
 			t.Errorf("%d slow scripts run when nothing else waits", len(first))
 		}
-		s.ran(slow[0], time.Microsecond)
-		if first, _ := s.order([]*ticket{quick, slow[1]}); len(first) != 2 {
+		s.recordRunTime(slow[0], time.Microsecond)
+		if first, _ := s.planRound([]*pendingBatch{quick, slow[1]}); len(first) != 2 {
 			t.Error("a script still counts as slow after a quick run")
 		}
 	})
@@ -237,7 +237,7 @@ func TestASlowScriptIsNoOutage(t *testing.T) {
 			})
 		}
 		time.Sleep(3 * g.cfg.DecisionTimeout)
-		g.deadlines.self.noteProgress()
+		g.deadlines.self.recordProgress()
 		close(resume)
 		clients.Wait()
 	})

@@ -27,11 +27,11 @@ type proposer struct {
 	scripts     state.ScriptEdit // committed together with the overlay
 	scriptsFull bool             // that was logged
 
-	logged int64     // latest time in the log, unix ns: the next leader does not start before it
-	taken  []*ticket // from the queue
-	ran    []*ticket // and not answered yet
-	fair   scheduler
-	room   int // bytes of effects that are enough for the next entry: see resize
+	loggedTime  int64           // latest time in the log, unix ns: the next leader does not start before it
+	taken       []*pendingBatch // from the queue
+	ran         []*pendingBatch // and not answered yet
+	fair        scheduler
+	targetBytes int // bytes of effects that are enough for the next entry: see resize
 
 	slots []uint16                   // memory for admit
 	track func(db uint8, key []byte) // is told of written keys; nil: no slots are about to move
@@ -46,7 +46,7 @@ func (p *proposer) serve(ctx context.Context) error {
 	for {
 		select {
 		case step := <-g.steps: // before other work, because requests may be paused for it
-			if err := p.serveStep(ctx, step); err != nil {
+			if err := p.handleShardStep(ctx, step); err != nil {
 				return err
 			}
 		default:
@@ -62,30 +62,30 @@ func (p *proposer) serve(ctx context.Context) error {
 		case pr := <-g.proposals:
 			err := p.propose(pr.kind, pr.value)
 			if err == nil && pr.kind == state.SetSettings {
-				err = p.recordLoss(ctx)
+				err = p.recordUsageGap(ctx)
 			}
 			pr.done <- err
 			if err != nil {
 				return err
 			}
 		case step := <-g.steps:
-			if err := p.serveStep(ctx, step); err != nil {
+			if err := p.handleShardStep(ctx, step); err != nil {
 				return err
 			}
 		case <-g.work:
-			p.taken = slices.DeleteFunc(g.takeWaiting(p.taken[:0]), func(t *ticket) bool {
-				t.waitFor(&g.deadlines.self)
-				if t.slow {
-					g.readers.Go(func() { g.read(t) })
+			p.taken = slices.DeleteFunc(g.takeWaiting(p.taken[:0]), func(pb *pendingBatch) bool {
+				pb.setMonitor(&g.deadlines.self)
+				if pb.slow {
+					g.readers.Go(func() { g.runSlowRead(pb) })
 				}
-				return t.slow
+				return pb.slow
 			})
 			if len(p.taken) == 0 {
 				continue
 			}
-			first, later := p.fair.order(p.taken)
+			first, later := p.fair.planRound(p.taken)
 			rest, err := p.runRound(ctx, first)
-			g.putBack(slices.Concat(rest, later))
+			g.requeueAtFront(slices.Concat(rest, later))
 			if err != nil {
 				return err
 			}
@@ -95,12 +95,12 @@ func (p *proposer) serve(ctx context.Context) error {
 
 // runRound runs tickets in order, commits their effects or confirms the leadership, and answers them. It returns
 // those that it did not reach, and those that were certainly not applied, for the next round.
-func (p *proposer) runRound(ctx context.Context, tasks []*ticket) (rest []*ticket, err error) {
+func (p *proposer) runRound(ctx context.Context, batches []*pendingBatch) (rest []*pendingBatch, err error) {
 	g := p.g
 	g.progress.beginRound()
 	defer g.progress.endRound()
 	begun := time.Now()
-	data, now, rest := p.runOnOverlay(tasks)
+	data, now, rest := p.runOnOverlay(batches)
 	defer func() {
 		clear(p.ran)
 		p.ran = p.ran[:0]
@@ -112,35 +112,35 @@ func (p *proposer) runRound(ctx context.Context, tasks []*ticket) (rest []*ticke
 	case data != nil:
 		ran := time.Now()
 		err = p.commitEntry(data, now)
-		p.resize(len(data), time.Since(ran))
-	case now > p.logged+timeLag:
+		p.adjustEntrySize(len(data), time.Since(ran))
+	case now > p.loggedTime+maxLogTimeLag:
 		// The next leader must not decide before what was answered here.
-		err = p.commitEntry(p.entry(state.Effects, now, nil), now)
+		err = p.commitEntry(p.appendEntryHeader(state.Effects, now, nil), now)
 	default:
-		if !g.confirm(ctx, p.term, begun) {
+		if !g.confirmLeadership(ctx, p.term, begun) {
 			err = errDeposed
 		}
 		g.count.add(&g.count.Confirmed, 1)
 	}
 	switch {
 	case err == nil:
-		g.deadlines.self.noteProgress()
+		g.deadlines.self.recordProgress()
 		p.overlay.AddCounts()
-		for _, t := range p.ran {
-			g.completeTicket(t, pending, store.Decided, noReason)
+		for _, pb := range p.ran {
+			g.completeBatch(pb, stateInFlight, store.Decided, noReason)
 		}
 		p.overlay.RunAfter()
 		if g.calls != nil && p.overlay.ChangesPolicies() {
 			// A node that restarts alone knows an entry to be committed only by the next one: see replay.
-			err = p.commitEntry(p.entry(state.Effects, now, nil), now)
+			err = p.commitEntry(p.appendEntryHeader(state.Effects, now, nil), now)
 		}
 	default:
-		again := make([]*ticket, 0, len(p.ran)+len(rest))
-		for _, t := range p.ran {
-			if t.effects && !errors.Is(err, errNotApplied) {
-				g.giveUp(t, whyDeposed)
-			} else if t.undo() {
-				again = append(again, t)
+		again := make([]*pendingBatch, 0, len(p.ran)+len(rest))
+		for _, pb := range p.ran {
+			if pb.mayHaveWritten && !errors.Is(err, errNotApplied) {
+				g.abandonBatch(pb, reasonDeposed)
+			} else if pb.resetToQueued() {
+				again = append(again, pb)
 			}
 		}
 		rest = append(again, rest...)
@@ -149,9 +149,9 @@ func (p *proposer) runRound(ctx context.Context, tasks []*ticket) (rest []*ticke
 }
 
 // runOnOverlay runs tickets on the overlay, all at the same time of the clock, until their effects fill an entry or
-// runTime is over. Afterwards p.ran has the tickets that were run, rest the others, and data the entry, or
+// maxRoundTime is over. Afterwards p.ran has the tickets that were run, rest the others, and data the entry, or
 // nil if there are no effects.
-func (p *proposer) runOnOverlay(tasks []*ticket) (data []byte, now int64, rest []*ticket) {
+func (p *proposer) runOnOverlay(batches []*pendingBatch) (data []byte, now int64, rest []*pendingBatch) {
 	g := p.g
 	g.state.Lock()
 	defer g.state.Unlock()
@@ -159,7 +159,7 @@ func (p *proposer) runOnOverlay(tasks []*ticket) (data []byte, now int64, rest [
 	defer g.deadlines.self.executing.Store(false)
 	now = p.clock.now(g.cfg.Keyspace.Latest())
 	shard := g.state.Shard()
-	p.overlay.Level, p.overlay.LevelUnsure = g.writeLevel(shard)
+	p.overlay.Level, p.overlay.LevelUnsure = g.policyFormatLevel(shard)
 	p.overlay.KeyLevel = g.state.Level()
 	for again := true; again; {
 		again = false
@@ -169,52 +169,52 @@ func (p *proposer) runOnOverlay(tasks []*ticket) (data []byte, now int64, rest [
 		p.scripts = g.state.EditScripts()
 		rest = nil
 		begun := g.cfg.Now()
-		end := begun.Add(runTime)
-		for i, t := range tasks {
-			if p.full(tx) || (i > 0 && !begun.Before(end)) {
-				rest = tasks[i:]
+		end := begun.Add(maxRoundTime)
+		for i, pb := range batches {
+			if p.isEntryFull(tx) || (i > 0 && !begun.Before(end)) {
+				rest = batches[i:]
 				break
 			}
-			if t == nil || (t.state.Load() != running && !t.claim()) {
+			if pb == nil || (pb.state.Load() != stateRunning && !pb.claim()) {
 				continue // its time was over
 			}
 			if shard != nil {
-				if why := g.cutAtForeignSlot(shard, t, &p.slots); why != noReason {
-					g.completeTicket(t, running, store.NotApplied, why)
-					tasks[i] = nil
+				if reason := g.cutAtForeignSlot(shard, pb, &p.slots); reason != noReason {
+					g.completeBatch(pb, stateRunning, store.NotApplied, reason)
+					batches[i] = nil
 					continue
 				}
 			}
-			writes, decisions := p.writes(), p.overlay.Decisions()
+			writes, decisions := p.writeCount(), p.overlay.Decisions()
 			p.overlay.MaxSize = maxEntryBytes - p.scripts.Size()
-			if !g.runOne(tx, t, end, p) {
+			if !g.executeBatch(tx, pb, end, p) {
 				// Nobody knows what a command has changed before it panicked. So the overlay is dropped, and
 				// the others run again.
-				g.completeTicket(t, running, store.NotApplied, whyPanic)
-				tasks[i] = nil
+				g.completeBatch(pb, stateRunning, store.NotApplied, reasonPanic)
+				batches[i] = nil
 				again = true
 				break
 			}
-			t.effects = p.writes() != writes
-			if !t.effects && p.overlay.Decisions() > decisions {
-				g.denials.expect(t.batch, &p.slots)
+			pb.mayHaveWritten = p.writeCount() != writes
+			if !pb.mayHaveWritten && p.overlay.Decisions() > decisions {
+				g.denials.recordDenialHint(pb.batch, &p.slots)
 			}
 			ended := g.cfg.Now()
-			if p.fair.ran(t, ended.Sub(begun)) {
-				g.deadlines.self.noteProgress() // the others still have their whole time for the commit
+			if p.fair.recordRunTime(pb, ended.Sub(begun)) {
+				g.deadlines.self.recordProgress() // the others still have their whole time for the commit
 			}
 			begun = ended
 		}
 	}
-	for _, t := range tasks[:len(tasks)-len(rest)] {
-		if t != nil && t.state.CompareAndSwap(running, pending) {
-			p.ran = append(p.ran, t)
+	for _, pb := range batches[:len(batches)-len(rest)] {
+		if pb != nil && pb.state.CompareAndSwap(stateRunning, stateInFlight) {
+			p.ran = append(p.ran, pb)
 		}
 	}
-	rest = slices.DeleteFunc(rest, func(t *ticket) bool { return t == nil })
-	for _, t := range rest {
-		if t.state.Load() == running {
-			t.undo()
+	rest = slices.DeleteFunc(rest, func(pb *pendingBatch) bool { return pb == nil })
+	for _, pb := range rest {
+		if pb.state.Load() == stateRunning {
+			pb.resetToQueued()
 		}
 	}
 	if p.track != nil {
@@ -222,73 +222,73 @@ func (p *proposer) runOnOverlay(tasks []*ticket) (data []byte, now int64, rest [
 	}
 	if shard != nil && shard.First() {
 		if change := p.catalogChange(); change != nil {
-			return p.overlay.Append(p.shardEntry(&state.ShardEdit{Change: change}, now)), now, rest
+			return p.overlay.Append(p.encodeShardEntry(&state.ShardEdit{Change: change}, now)), now, rest
 		}
 	}
 	if p.scripts.Writes > 0 {
-		return p.overlay.Append(p.scripts.Append(p.entry(state.WithScripts, now, nil))), now, rest
+		return p.overlay.Append(p.scripts.Append(p.appendEntryHeader(state.WithScripts, now, nil))), now, rest
 	}
 	if p.overlay.Writes() == 0 {
 		return nil, now, rest
 	}
-	return p.overlay.Append(p.entry(state.Effects, now, make([]byte, 0, p.overlay.Size()+64))), now, rest
+	return p.overlay.Append(p.appendEntryHeader(state.Effects, now, make([]byte, 0, p.overlay.Size()+64))), now, rest
 }
 
-// writes counts the changes of this round.
-func (p *proposer) writes() uint64 { return p.overlay.Writes() + uint64(p.scripts.Writes) }
+// writeCount counts the changes of this round.
+func (p *proposer) writeCount() uint64 { return p.overlay.Writes() + uint64(p.scripts.Writes) }
 
-// entry appends the head of the next entry.
-func (p *proposer) entry(kind state.Kind, now int64, dst []byte) []byte {
+// appendEntryHeader appends the head of the next entry.
+func (p *proposer) appendEntryHeader(kind state.Kind, now int64, dst []byte) []byte {
 	return state.AppendEntry(dst, kind, p.term, p.n+1, now)
 }
 
-// runOne runs the requests of a batch until the time end, or until it has enough replies or effects. If the
+// executeBatch runs the requests of a batch until the time end, or until it has enough replies or effects. If the
 // batch is Atomic, it runs all of them. p is nil if the batch only reads. It returns false if a command
 // has panicked.
-func (g *Group) runOne(tx *engine.Tx, t *ticket, end time.Time, p *proposer) (ok bool) {
-	b := t.batch
-	b.Out, t.ran = b.Out[:t.before], 0
+func (g *Group) executeBatch(tx *engine.Tx, pb *pendingBatch, end time.Time, p *proposer) (ok bool) {
+	b := pb.batch
+	b.Out, pb.ran = b.Out[:pb.outStart], 0
 	tx.Prepare(b.Prepare)
 	defer func() {
 		if v := recover(); v != nil {
 			g.log.Error("a command has panicked: this is a fault of the program; its connection gets an error", "panic", v, "stack", string(debug.Stack()))
-			b.Out = b.Out[:t.before]
+			b.Out = b.Out[:pb.outStart]
 		}
 	}()
-	if t.run != nil {
-		t.run(tx)
+	if pb.run != nil {
+		pb.run(tx)
 		return true
 	}
 	for more := len(b.Requests) > 0; more; {
-		step, ran := nextStep(b.Requests[t.ran:]), 1
+		step, ran := nextRequestChunk(b.Requests[pb.ran:]), 1
 		switch {
 		case step[0].Cmd == scriptCmd:
 			b.Out = p.runScriptOp(step[0].Args, b.Out)
-		case step[0].Atomic && t.ran > 0 && !b.Atomic:
-			b.Out, ran = p.runBehind(tx, step, b.Out)
+		case step[0].Atomic && pb.ran > 0 && !b.Atomic:
+			b.Out, ran = p.runWithSavepoint(tx, step, b.Out)
 		default:
 			b.Out, ran = g.cfg.Executor.Execute(tx, step, b.Out)
 		}
-		t.ran += ran
-		full := ran == 0 || (p != nil && p.full(tx))
-		more = t.ran < len(b.Requests) && (b.Atomic || (!full && len(b.Out)-t.before < store.ReplyBytes && g.cfg.Now().Before(end)))
+		pb.ran += ran
+		full := ran == 0 || (p != nil && p.isEntryFull(tx))
+		more = pb.ran < len(b.Requests) && (b.Atomic || (!full && len(b.Out)-pb.outStart < store.ReplyBytes && g.cfg.Now().Before(end)))
 	}
-	g.count.add(&g.count.Commands, t.ran)
+	g.count.add(&g.count.Commands, pb.ran)
 	return true
 }
 
-// runBehind runs a script or transaction that is not the first request of its batch. If sharing the entry would
+// runWithSavepoint runs a script or transaction that is not the first request of its batch. If sharing the entry would
 // change its result, it is undone and ran is 0, so that it begins the connection's next batch: when it does not fit
 // the rest of the entry, or when it has walked the keyspace, as KEYS does, and so missed the writes before it.
-func (p *proposer) runBehind(tx *engine.Tx, request []store.Request, out []byte) (reply []byte, ran int) {
+func (p *proposer) runWithSavepoint(tx *engine.Tx, request []store.Request, out []byte) (reply []byte, ran int) {
 	o := p.overlay
-	most, walks, clean := o.MaxSize, o.Walks(), o.Writes() == 0
+	maxSize, walks, clean := o.MaxSize, o.Walks(), o.Writes() == 0
 	o.MaxSize = o.Size() + maxEntryBytes
 	kept := tx.Savepoint(func() bool {
 		reply, ran = p.g.cfg.Executor.Execute(tx, request, out)
-		return o.Size() <= most && (clean || o.Walks() == walks)
+		return o.Size() <= maxSize && (clean || o.Walks() == walks)
 	})
-	o.MaxSize = most
+	o.MaxSize = maxSize
 	if !kept {
 		return out, 0
 	}
@@ -320,14 +320,14 @@ func (p *proposer) commitEntry(data []byte, now int64) error {
 		return errNotApplied
 	}
 	p.n++
-	p.logged = max(p.logged, now)
+	p.loggedTime = max(p.loggedTime, now)
 	g.count.add(&g.count.Entries, 1)
 	g.count.add(&g.count.EntryBytes, len(data))
 	return nil
 }
 
-// await waits for a future of Raft, but not forever, because some never end after Raft has stopped.
-func (g *Group) await(f raft.Future) error { return g.awaitCall(f.Error) }
+// awaitFuture waits for a future of Raft, but not forever, because some never end after Raft has stopped.
+func (g *Group) awaitFuture(f raft.Future) error { return g.awaitCall(f.Error) }
 
 func (g *Group) awaitCall(wait func() error) error {
 	done := make(chan error, 1)
@@ -364,7 +364,7 @@ func (g *Group) propose(ctx context.Context, kind state.Kind, value any) error {
 	select {
 	case err := <-pr.done:
 		if err == nil || errors.Is(err, errNotApplied) {
-			return outcome(err)
+			return toAdminError(err)
 		}
 		return &adminError{Text: "the leadership was lost before the change was committed", Unclear: true}
 	case <-ctx.Done():
@@ -388,9 +388,9 @@ func (p *proposer) propose(kind state.Kind, value any) (err error) {
 	p.g.state.Lock()
 	now := p.clock.now(p.g.cfg.Keyspace.Latest())
 	p.g.state.Unlock()
-	err = p.commitEntry(append(p.entry(kind, now, nil), payload...), now)
+	err = p.commitEntry(append(p.appendEntryHeader(kind, now, nil), payload...), now)
 	if kind == state.ResetAll && err == nil {
-		p.logged = 0
+		p.loggedTime = 0
 		p.clock.reset()
 	}
 	return err

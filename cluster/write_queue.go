@@ -11,19 +11,19 @@ import (
 
 var _ store.Store = (*Group)(nil)
 
-// ticket is a batch that waits for a decision. Its state says which goroutine may use the batch: the one that
+// pendingBatch is a batch that waits for a decision. Its state says which goroutine may use the batch: the one that
 // has set it to running, or to done.
-type ticket struct {
-	batch   *store.Batch
-	run     func(*engine.Tx) // run this instead of the batch's requests, if not nil
-	arrived time.Time
-	before  int  // length of batch.Out before the batch's own replies
-	ran     int  // how many requests were run
-	slow    bool // a read that may take long, so it runs beside the proposer
-	atomic  bool // a script or transaction, which runs to its end however long it takes
-	relayed bool // another node has sent it, so it is not forwarded again
-	alone   bool // forward only the first request
-	effects bool // it may have changed something; set before the state is pending
+type pendingBatch struct {
+	batch          *store.Batch
+	run            func(*engine.Tx) // run this instead of the batch's requests, if not nil
+	arrived        time.Time
+	outStart       int  // length of batch.Out before the batch's own replies
+	ran            int  // how many requests were run
+	slow           bool // a read that may take long, so it runs beside the proposer
+	atomic         bool // a script or transaction, which runs to its end however long it takes
+	relayed        bool // another node has sent it, so it is not forwarded again
+	firstOnly      bool // forward only the first request
+	mayHaveWritten bool // it may have changed something; set before the state is pending
 
 	onAnyShard bool // run changes no policy, so it does not need the first shard
 
@@ -38,8 +38,8 @@ type ticket struct {
 	state atomic.Int32
 
 	// See write_deadline.go.
-	decider atomic.Pointer[decider]   // nil: none yet
-	excused atomic.Pointer[time.Time] // the last progress of earlier deciders
+	monitor         atomic.Pointer[leaderMonitor] // nil: none yet
+	earlierProgress atomic.Pointer[time.Time]     // the last progress of earlier deciders
 
 	// See write_fairness.go. Unlike the batch, the proposer may read them before it has claimed the ticket.
 	size   int    // requests
@@ -52,94 +52,94 @@ type ticket struct {
 
 // States of a ticket.
 const (
-	queued  = int32(iota) // waits to be run or sent to the leader
-	running               // a goroutine works on the batch
-	pending               // was run or sent, and waits for its outcome
-	done
+	stateQueued   = int32(iota) // waits to be run or sent to the leader
+	stateRunning                // a goroutine works on the batch
+	stateInFlight               // was run or sent, and waits for its outcome
+	stateDone
 )
 
 // claim starts work on a queued ticket. It fails if the time for a decision is over.
-func (t *ticket) claim() bool { return t.state.CompareAndSwap(queued, running) }
+func (pb *pendingBatch) claim() bool { return pb.state.CompareAndSwap(stateQueued, stateRunning) }
 
-// undo puts a ticket back into the queue that was run, but certainly not applied. It fails if the time for a
+// resetToQueued puts a ticket back into the queue that was run, but certainly not applied. It fails if the time for a
 // decision is over.
-func (t *ticket) undo() bool {
-	if t.state.Load() != running && !t.state.CompareAndSwap(pending, running) {
+func (pb *pendingBatch) resetToQueued() bool {
+	if pb.state.Load() != stateRunning && !pb.state.CompareAndSwap(stateInFlight, stateRunning) {
 		return false
 	}
-	t.batch.Out = t.batch.Out[:t.before]
-	t.effects = false
-	t.state.Store(queued)
+	pb.batch.Out = pb.batch.Out[:pb.outStart]
+	pb.mayHaveWritten = false
+	pb.state.Store(stateQueued)
 	return true
 }
 
 // Reasons that a client may read.
 var (
-	whyTime      = store.CauseOther.Reason("the time for a decision is over")
-	whyCommit    = store.CauseOther.Reason("it was not confirmed by a majority in time")
-	whyLost      = store.CauseOther.Reason("the leader was lost before it had answered")
-	whyBusy      = store.CauseOther.Reason("too much waits for a decision")
-	whyTooLarge  = store.CauseOther.Reason("it is too large to be sent to the leader: ask the leader itself")
-	whyLongReply = store.CauseOther.Reason("it was run, but the reply has more than 64 MiB: ask for less at a time")
-	whyPanic     = store.CauseOther.Reason("the command has failed: this is a fault of the program")
-	whyDeposed   = store.CauseDeposed.Reason("")
-	whyStopped   = store.CauseStopping.Reason("")
-	whyFailed    = store.CauseFailed.Reason("")
-	whyForwarded = store.CauseNotLeader.Reason("")
+	reasonTimeout       = store.CauseOther.Reason("the time for a decision is over")
+	reasonCommitTimeout = store.CauseOther.Reason("it was not confirmed by a majority in time")
+	reasonLeaderLost    = store.CauseOther.Reason("the leader was lost before it had answered")
+	reasonQueueFull     = store.CauseOther.Reason("too much waits for a decision")
+	reasonTooLarge      = store.CauseOther.Reason("it is too large to be sent to the leader: ask the leader itself")
+	reasonReplyTooLarge = store.CauseOther.Reason("it was run, but the reply has more than 64 MiB: ask for less at a time")
+	reasonPanic         = store.CauseOther.Reason("the command has failed: this is a fault of the program")
+	reasonDeposed       = store.CauseDeposed.Reason("")
+	reasonStopping      = store.CauseStopping.Reason("")
+	reasonFailed        = store.CauseFailed.Reason("")
+	reasonNotLeader     = store.CauseNotLeader.Reason("")
 
 	noReason store.Reason
 )
 
-// completeTicket ends a ticket that is in state from. It returns false if it no longer is.
-func (g *Group) completeTicket(t *ticket, from int32, o store.Outcome, why store.Reason) bool {
-	if !t.state.CompareAndSwap(from, done) {
+// completeBatch ends a ticket that is in state from. It returns false if it no longer is.
+func (g *Group) completeBatch(pb *pendingBatch, from int32, o store.Outcome, reason store.Reason) bool {
+	if !pb.state.CompareAndSwap(from, stateDone) {
 		return false
 	}
-	g.finish(t, o, why)
+	g.deliverOutcome(pb, o, reason)
 	return true
 }
 
-// finish delivers the outcome of a ticket that the caller has set to done.
-func (g *Group) finish(t *ticket, o store.Outcome, why store.Reason) {
-	b := t.batch
+// deliverOutcome delivers the outcome of a ticket that the caller has set to done.
+func (g *Group) deliverOutcome(pb *pendingBatch, o store.Outcome, reason store.Reason) {
+	b := pb.batch
 	b.Outcome = o
-	b.SetReason(why)
+	b.SetReason(reason)
 	switch o {
 	case store.Decided:
-		b.Requests = b.Requests[:t.ran]
+		b.Requests = b.Requests[:pb.ran]
 	case store.NotApplied:
-		if why.Cause != store.CauseMoved {
+		if reason.Cause != store.CauseMoved {
 			g.count.add(&g.count.NotApplied, 1)
-		} else if !t.relayed {
-			g.shards.Hint(why.Slots) // before Done, because the router then retries with the map
+		} else if !pb.relayed {
+			g.shards.Hint(reason.Slots) // before Done, because the router then retries with the map
 		}
 	case store.Unknown:
 		g.count.add(&g.count.Indeterminate, 1)
 	}
 	if o != store.Decided {
-		b.Out = b.Out[:t.before]
+		b.Out = b.Out[:pb.outStart]
 	}
-	t.batch = nil
+	pb.batch = nil
 	b.Done(b)
 }
 
-// giveUp ends a pending ticket whose outcome is unknown. If it has changed nothing, nothing can have been
+// abandonBatch ends a pending ticket whose outcome is unknown. If it has changed nothing, nothing can have been
 // applied.
-func (g *Group) giveUp(t *ticket, why store.Reason) bool {
-	if !t.state.CompareAndSwap(pending, done) { // before effects is read: a retry clears it and sets it again
+func (g *Group) abandonBatch(pb *pendingBatch, reason store.Reason) bool {
+	if !pb.state.CompareAndSwap(stateInFlight, stateDone) { // before effects is read: a retry clears it and sets it again
 		return false
 	}
 	o := store.NotApplied
-	if t.effects {
+	if pb.mayHaveWritten {
 		o = store.Unknown
 	}
-	g.finish(t, o, why)
+	g.deliverOutcome(pb, o, reason)
 	return true
 }
 
 const (
-	// electionsWaited is how many election time-outs commands wait for a leader. An election takes about two.
-	electionsWaited = 5
+	// leaderWaitTimeouts is how many election time-outs commands wait for a leader. An election takes about two.
+	leaderWaitTimeouts = 5
 
 	maxWaiting = 1 << 20 // batches: each is a connection's only one
 )
@@ -147,20 +147,20 @@ const (
 // Run accepts a batch. It returns false and calls b.Done later: when the batch is decided, when it cannot be
 // decided, or when its leader has made no progress for DecisionTimeout. It returns true for stale denials.
 func (g *Group) Run(b *store.Batch) bool {
-	if g.denials.answer(b, 0) {
+	if g.denials.tryDeny(b, 0) {
 		return true
 	}
-	g.enter(g.newTicket(b))
+	g.submitBatch(g.newPendingBatch(b))
 	return false
 }
 
 // Enqueue is Run for one of several batches that have arrived together. It does not wake the proposer, which would begin
 // an entry with the first of them. StartCommit must follow the last.
 func (g *Group) Enqueue(b *store.Batch) bool {
-	if g.denials.answer(b, 0) {
+	if g.denials.tryDeny(b, 0) {
 		return true
 	}
-	g.enqueue(g.newTicket(b))
+	g.enqueue(g.newPendingBatch(b))
 	return false
 }
 
@@ -172,112 +172,112 @@ func (g *Group) StartCommit() (exclusive bool) {
 	return leads && idle && g.denials == nil
 }
 
-func (g *Group) newTicket(b *store.Batch) *ticket {
-	t := &ticket{batch: b, arrived: time.Now(), before: len(b.Out), slow: g.isSlow(b), atomic: b.Atomic, scripted: hasAtomic(b), size: len(b.Requests)}
-	if t.scripted {
-		t.script = scriptHash(b)
+func (g *Group) newPendingBatch(b *store.Batch) *pendingBatch {
+	pb := &pendingBatch{batch: b, arrived: time.Now(), outStart: len(b.Out), slow: g.isSlowRead(b), atomic: b.Atomic, scripted: hasAtomic(b), size: len(b.Requests)}
+	if pb.scripted {
+		pb.script = scriptHash(b)
 	}
-	return t
+	return pb
 }
 
-// enter decides a ticket here, sends it to the leader, or keeps it until there is a leader.
-func (g *Group) enter(t *ticket) {
-	if g.enqueue(t) {
+// submitBatch decides a ticket here, sends it to the leader, or keeps it until there is a leader.
+func (g *Group) submitBatch(pb *pendingBatch) {
+	if g.enqueue(pb) {
 		g.wakeProposer()
 	}
 }
 
 // enqueue is enter without waking the proposer. It reports whether the ticket waits on this node.
-func (g *Group) enqueue(t *ticket) (waits bool) {
+func (g *Group) enqueue(pb *pendingBatch) (waits bool) {
 	_, excluded := g.Excluded()
 	g.mu.Lock()
-	r, refused := g.route, noReason
+	r, rejection := g.route, noReason
 	switch {
 	case g.failure() != nil:
-		refused = whyFailed
+		rejection = reasonFailed
 	case g.closing:
-		refused = whyStopped
+		rejection = reasonStopping
 	case excluded != "":
-		refused = store.CauseOther.Reason(excluded)
+		rejection = store.CauseOther.Reason(excluded)
 	case len(g.waiting) >= maxWaiting:
-		refused = whyBusy
-	case t.relayed && !g.mayLead(r):
+		rejection = reasonQueueFull
+	case pb.relayed && !g.isLeadingOrElected(r):
 		// Two nodes that both believe the other one leads would send it back and forth.
-		refused = whyForwarded
-	case r == route{} && time.Since(g.leaderless) > electionsWaited*g.cfg.ElectionTimeout:
+		rejection = reasonNotLeader
+	case r == leaderRoute{} && time.Since(g.leaderlessSince) > leaderWaitTimeouts*g.cfg.ElectionTimeout:
 		// This is more than an election. The client gets an answer before its own time-out.
-		refused = store.CauseOther.Reason(g.whyNoLeader())
+		rejection = store.CauseOther.Reason(g.noLeaderReason())
 	case r.peer == "":
-		t.waitFor(&g.deadlines.self)
-		g.waiting = append(g.waiting, t)
+		pb.setMonitor(&g.deadlines.self)
+		g.waiting = append(g.waiting, pb)
 	}
 	g.mu.Unlock()
-	if refused != noReason {
-		g.completeTicket(t, queued, store.NotApplied, refused)
+	if rejection != noReason {
+		g.completeBatch(pb, stateQueued, store.NotApplied, rejection)
 		return false
 	}
-	g.deadlines.add(t)
+	g.deadlines.add(pb)
 	if r.peer != "" {
-		g.forwardToLeader(t, r)
+		g.forwardToLeader(pb, r)
 	}
 	return r.peer == ""
 }
 
 func (g *Group) wakeProposer() { signal(g.work) }
 
-// dispatch passes waiting tickets to the leader, if there is one. Those of other nodes go back to them unless it is
+// dispatchWaiting passes waiting tickets to the leader, if there is one. Those of other nodes go back to them unless it is
 // this node.
-func (g *Group) dispatch() {
+func (g *Group) dispatchWaiting() {
 	g.mu.Lock()
 	r := g.route
-	var leaving []*ticket
-	if !g.mayLead(r) {
-		g.waiting = slices.DeleteFunc(g.waiting, func(t *ticket) bool {
-			leaves := t.relayed || r.peer != ""
+	var leaving []*pendingBatch
+	if !g.isLeadingOrElected(r) {
+		g.waiting = slices.DeleteFunc(g.waiting, func(pb *pendingBatch) bool {
+			leaves := pb.relayed || r.peer != ""
 			if leaves {
-				leaving = append(leaving, t)
+				leaving = append(leaving, pb)
 			}
 			return leaves
 		})
 	}
 	g.mu.Unlock()
 	g.wakeProposer()
-	for _, t := range leaving {
-		if t.relayed {
-			g.completeTicket(t, queued, store.NotApplied, whyForwarded)
+	for _, pb := range leaving {
+		if pb.relayed {
+			g.completeBatch(pb, stateQueued, store.NotApplied, reasonNotLeader)
 		} else {
-			g.forwardToLeader(t, r)
+			g.forwardToLeader(pb, r)
 		}
 	}
 }
 
-// retry keeps a ticket that was certainly not applied by way of the route tried, until there is another route or a
+// retryBatch keeps a ticket that was certainly not applied by way of the route tried, until there is another route or a
 // pause is over. Its deadline still holds.
-func (g *Group) retry(t *ticket, tried route) {
-	if t.shard != 0 {
-		g.retryShard(t)
+func (g *Group) retryBatch(pb *pendingBatch, tried leaderRoute) {
+	if pb.shard != 0 {
+		g.retryShard(pb)
 		return
 	}
 	g.mu.Lock()
-	g.waiting = append(g.waiting, t)
+	g.waiting = append(g.waiting, pb)
 	changed := g.route != tried
 	if !changed && !g.retrying && g.ctx.Err() == nil {
 		g.retrying = true
-		time.AfterFunc(leadPause, func() {
+		time.AfterFunc(retryPause, func() {
 			g.mu.Lock()
 			g.retrying = false
 			g.mu.Unlock()
-			g.dispatch()
+			g.dispatchWaiting()
 		})
 	}
 	g.mu.Unlock()
 	if changed {
-		g.dispatch()
+		g.dispatchWaiting()
 	}
 }
 
 // takeWaiting appends all waiting tickets to into.
-func (g *Group) takeWaiting(into []*ticket) []*ticket {
+func (g *Group) takeWaiting(into []*pendingBatch) []*pendingBatch {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	into = append(into, g.waiting...)
@@ -286,13 +286,13 @@ func (g *Group) takeWaiting(into []*ticket) []*ticket {
 	return into
 }
 
-// putBack puts tickets at the front of the queue.
-func (g *Group) putBack(ts []*ticket) {
-	if len(ts) == 0 {
+// requeueAtFront puts tickets at the front of the queue.
+func (g *Group) requeueAtFront(batches []*pendingBatch) {
+	if len(batches) == 0 {
 		return
 	}
 	g.mu.Lock()
-	g.waiting = slices.Concat(ts, g.waiting)
+	g.waiting = slices.Concat(batches, g.waiting)
 	g.mu.Unlock()
 	g.wakeProposer()
 }

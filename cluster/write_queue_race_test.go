@@ -17,18 +17,18 @@ func TestADeadlineDuringARetryIsNeverNotApplied(t *testing.T) {
 	g := new(Group)
 	for range 1000 {
 		b := &store.Batch{Done: func(*store.Batch) {}}
-		tk := &ticket{batch: b}
+		tk := &pendingBatch{batch: b}
 		var retries sync.WaitGroup
 		retries.Go(func() {
 			for i := 0; tk.claim(); i++ {
-				tk.effects = true
-				tk.state.Store(pending)
-				if i == 1000 || !tk.undo() {
+				tk.mayHaveWritten = true
+				tk.state.Store(stateInFlight)
+				if i == 1000 || !tk.resetToQueued() {
 					return
 				}
 			}
 		})
-		for i := 1; !g.giveUp(tk, whyCommit); i++ {
+		for i := 1; !g.abandonBatch(tk, reasonCommitTimeout); i++ {
 			if i%2000 == 0 {
 				runtime.Gosched()
 			}
@@ -54,9 +54,9 @@ func TestARoundRunsOutOfTimeAfterAPanic(t *testing.T) {
 		var nap time.Duration
 		for _, run := range []func(*engine.Tx){
 			func(*engine.Tx) { naps.Add(int64(nap)) },
-			func(*engine.Tx) { nap = runTime; panic("a fault on purpose") },
+			func(*engine.Tx) { nap = maxRoundTime; panic("a fault on purpose") },
 		} {
-			g.enter(&ticket{batch: &store.Batch{Done: func(*store.Batch) {}}, run: run, arrived: time.Now()})
+			g.submitBatch(&pendingBatch{batch: &store.Batch{Done: func(*store.Batch) {}}, run: run, arrived: time.Now()})
 		}
 		close(resume)
 		if got, o := do(g, "take k 1"); o != store.Decided {

@@ -12,8 +12,8 @@ import (
 // A store.ScriptOp travels as a batch of one request, so it is forwarded, ordered, committed and timed out like
 // any command. The proposer runs it in place of the Executor.
 const (
-	scriptWord = "SCRIPT"
-	scriptCmd  = -1 // its Request.Cmd
+	scriptCmdName = "SCRIPT"
+	scriptCmd     = -1 // its Request.Cmd
 )
 
 // Script runs op on the leader and waits for the outcome. Below store.ScriptsLevel nothing is done, and the outcome
@@ -30,9 +30,9 @@ func (g *Group) Script(op store.ScriptOp, args ...[]byte) (result []byte, o stor
 	batches := make([]store.Batch, len(parts))
 	var running sync.WaitGroup
 	running.Add(len(parts))
-	for i, words := range parts {
+	for i, part := range parts {
 		b := &batches[i]
-		b.Requests = []store.Request{{Cmd: scriptCmd, Args: append([][]byte{[]byte(scriptWord), []byte(op)}, words...)}}
+		b.Requests = []store.Request{{Cmd: scriptCmd, Args: append([][]byte{[]byte(scriptCmdName), []byte(op)}, part...)}}
 		b.Done = func(*store.Batch) { running.Done() }
 		if shared {
 			g.RunOn(store.FirstShard, b, time.Now())
@@ -61,7 +61,7 @@ func (g *Group) Script(op store.ScriptOp, args ...[]byte) (result []byte, o stor
 
 // isScriptOp reports whether Script has made these words.
 func isScriptOp(args [][]byte) bool {
-	if len(args) < 2 || string(args[0]) != scriptWord {
+	if len(args) < 2 || string(args[0]) != scriptCmdName {
 		return false
 	}
 	op := store.ScriptOp(args[1])

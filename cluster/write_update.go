@@ -28,10 +28,10 @@ func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 			done <- fmt.Errorf("the outcome is unknown: %s", b.Why)
 		}
 	}}
-	guarded := &revocable{f: f}
+	guarded := &revocableFunc{f: f}
 	defer guarded.revoke()
 	// Marked as relayed, so that it is not forwarded.
-	g.enter(&ticket{batch: b, run: guarded.run, arrived: time.Now(), relayed: true})
+	g.submitBatch(&pendingBatch{batch: b, run: guarded.run, arrived: time.Now(), relayed: true})
 	select {
 	case err := <-done:
 		return err
@@ -40,13 +40,13 @@ func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 	}
 }
 
-// revocable is the function of an update, whose ticket stays queued when its caller gives up.
-type revocable struct {
+// revocableFunc is the function of an update, whose ticket stays queued when its caller gives up.
+type revocableFunc struct {
 	mu sync.Mutex
 	f  func(*engine.Tx) // nil once revoked
 }
 
-func (r *revocable) run(tx *engine.Tx) {
+func (r *revocableFunc) run(tx *engine.Tx) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.f != nil {
@@ -55,7 +55,7 @@ func (r *revocable) run(tx *engine.Tx) {
 }
 
 // revoke waits for a run in progress, and prevents later ones.
-func (r *revocable) revoke() {
+func (r *revocableFunc) revoke() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.f = nil
@@ -63,9 +63,9 @@ func (r *revocable) revoke() {
 
 // notAppliedError returns ErrNotLeader if the leadership has moved while the update waited, so that the caller
 // knows that nothing was written and can go to the new leader.
-func notAppliedError(why store.Reason) error {
-	if why.Cause == store.CauseNotLeader || why.Cause == store.CauseDeposed {
+func notAppliedError(reason store.Reason) error {
+	if reason.Cause == store.CauseNotLeader || reason.Cause == store.CauseDeposed {
 		return store.ErrNotLeader
 	}
-	return fmt.Errorf("it was not applied: %s", why)
+	return fmt.Errorf("it was not applied: %s", reason)
 }

@@ -17,7 +17,7 @@ type Ballot struct {
 	Eligible  bool          `json:"eligible"` // it would stand
 	Standing  bool          `json:"standing"` // a poll has made it a candidate for Term
 
-	late bool // Term has had no leader, so an election is under way
+	electionRunning bool // Term has had no leader, so an election is under way
 }
 
 // compareLog orders logs as Raft does for a vote.
@@ -29,20 +29,20 @@ func (b Ballot) outranks(o Ballot) bool {
 	return b.Eligible && cmp.Or(b.compareLog(o), cmp.Compare(o.ID, b.ID)) > 0
 }
 
-// supports reports whether b would vote for the candidate.
-func (b Ballot) supports(candidate Ballot) bool { return b.Misses && b.compareLog(candidate) <= 0 }
+// wouldVoteFor reports whether b would vote for the candidate.
+func (b Ballot) wouldVoteFor(candidate Ballot) bool { return b.Misses && b.compareLog(candidate) <= 0 }
 
-// wins reports whether b should stand, given the responses of other voters.
-func (b Ballot) wins(others []Ballot, quorum int) bool {
+// winsPoll reports whether b should stand, given the responses of other voters.
+func (b Ballot) winsPoll(others []Ballot, quorum int) bool {
 	// An election under way is left alone, unless this node had to refuse its candidate: the last entry of the lost
 	// leader can arrive after the poll.
 	votes := 1
-	open := !b.late
+	open := !b.electionRunning
 	for _, o := range others {
 		if o.Term > b.Term || o.outranks(b) {
 			return false
 		}
-		if o.supports(b) {
+		if o.wouldVoteFor(b) {
 			votes++
 			open = open || (o.Standing && o.Term == b.Term && o.compareLog(b) < 0)
 		}

@@ -28,7 +28,7 @@ func TestWhoWinsAPoll(t *testing.T) {
 		"its candidate can win":         {true, false, func(b *Ballot) { b.Standing = true }},
 		"its candidate lacks an entry":  {true, true, func(b *Ballot) { b.Standing, b.LastIndex = true, 9 }},
 	} {
-		if got := voter("b", func(b *Ballot) { b.late = c.late }).wins([]Ballot{voter("c", c.other)}, 2); got != c.wins {
+		if got := voter("b", func(b *Ballot) { b.electionRunning = c.late }).winsPoll([]Ballot{voter("c", c.other)}, 2); got != c.wins {
 			t.Errorf("%s: wins is %v", name, got)
 		}
 	}

@@ -21,11 +21,11 @@ type Detector struct {
 	changed   chan struct{} // Raft's state has changed, or another voter misses the leader
 	stalled   atomic.Uint64 // the term whose leader has stopped responding
 
-	mu      sync.Mutex
-	led     uint64    // the last term with a known leader
-	down    time.Time // when the last probe began that found the leader down
-	stood   uint64    // the last term for which a poll made this node a candidate
-	yielded bool      // a better candidate has polled this node during its own poll
+	mu             sync.Mutex
+	lastLeaderTerm uint64    // the last term with a known leader
+	leaderDownAt   time.Time // when the last probe began that found the leader down
+	campaignTerm   uint64    // the last term for which a poll made this node a candidate
+	yielded        bool      // a better candidate has polled this node during its own poll
 }
 
 // New returns a Detector, which abstains from polls until the host can vote.
@@ -70,8 +70,8 @@ func (d *Detector) Run(ctx context.Context) {
 			d.probeLeader(ctx)
 		}
 		pause = min(2*pause, idle)
-		d.noteStall()
-		d.standIfAgreed(ctx)
+		d.updateLeaderStalled()
+		d.maybeStartElection(ctx)
 	}
 }
 
@@ -89,14 +89,14 @@ func (d *Detector) probeLeader(ctx context.Context) {
 	steppedDown := err == nil && json.Unmarshal(reply, &info) == nil && info.Leader == ""
 	if steppedDown || errors.Is(err, port.ErrDown) {
 		d.mu.Lock()
-		d.down = begun
+		d.leaderDownAt = begun
 		d.mu.Unlock()
 	}
 }
 
-// noteStall records whether the leader sends neither heartbeats nor replies to reports. Heartbeats alone would not
+// updateLeaderStalled records whether the leader sends neither heartbeats nor replies to reports. Heartbeats alone would not
 // do: they also pause while this node waits for its own disk.
-func (d *Detector) noteStall() {
+func (d *Detector) updateLeaderStalled() {
 	r := d.host.Raft()
 	term := r.CurrentTerm()
 	limit := max(d.cfg.ElectionTimeout*2/5, d.cfg.ReportInterval*3/2)

@@ -17,10 +17,10 @@ import (
 // itself TimeoutNow, as a leader would in a transfer. That skips Raft's pre-vote, so the poll takes its place: a
 // minority never deposes a leader. A node stands once for each lost leader.
 
-// silenceLimit is longer than the leader's lease of half a timeout. A leader that a quorum has not heard for so long
+// leaderSilenceTimeout is longer than the leader's lease of half a timeout. A leader that a quorum has not heard for so long
 // steps down by itself, so the limit causes no additional elections. It is shorter than Raft's own, because a node
 // that Raft has made a candidate cannot be hurried.
-func (d *Detector) silenceLimit() time.Duration { return d.cfg.ElectionTimeout * 3 / 4 }
+func (d *Detector) leaderSilenceTimeout() time.Duration { return d.cfg.ElectionTimeout * 3 / 4 }
 
 // ownBallot returns this node's ballot, without the position of its log. d.mu must be held.
 func (d *Detector) ownBallot() Ballot {
@@ -32,14 +32,14 @@ func (d *Detector) ownBallot() Ballot {
 	r := d.host.Raft()
 	_, leader := r.LeaderWithID()
 	if leader != "" {
-		d.led = term
+		d.lastLeaderTerm = term
 	}
 	role := r.State()
 	heard := r.LastContact()
 	return Ballot{
-		ID: d.cfg.ID, Term: max(term, d.stood), Standing: d.stood >= term, late: term > d.led,
-		Misses:   role != raft.Leader && (leader == "" || d.down.After(heard) || time.Since(heard) >= d.silenceLimit()),
-		Eligible: role == raft.Follower && d.led > 0 && term <= d.led+1 && d.stood <= d.led,
+		ID: d.cfg.ID, Term: max(term, d.campaignTerm), Standing: d.campaignTerm >= term, electionRunning: term > d.lastLeaderTerm,
+		Misses:   role != raft.Leader && (leader == "" || d.leaderDownAt.After(heard) || time.Since(heard) >= d.leaderSilenceTimeout()),
+		Eligible: role == raft.Follower && d.lastLeaderTerm > 0 && term <= d.lastLeaderTerm+1 && d.campaignTerm <= d.lastLeaderTerm,
 	}
 }
 
@@ -73,8 +73,8 @@ func (d *Detector) ServePoll(request []byte) Ballot {
 	return own
 }
 
-// standIfAgreed starts an election if this node misses the leader and wins a poll.
-func (d *Detector) standIfAgreed(ctx context.Context) {
+// maybeStartElection starts an election if this node misses the leader and wins a poll.
+func (d *Detector) maybeStartElection(ctx context.Context) {
 	d.mu.Lock()
 	own := d.ownBallot()
 	d.yielded = false
@@ -85,7 +85,7 @@ func (d *Detector) standIfAgreed(ctx context.Context) {
 	d.mu.Lock()
 	stands := !d.yielded && d.ownBallot() == own
 	if stands {
-		d.stood = own.Term + 1
+		d.campaignTerm = own.Term + 1
 	}
 	d.mu.Unlock()
 	if !stands {
@@ -140,5 +140,5 @@ func (d *Detector) pollVoters(ctx context.Context, own Ballot) (won bool) {
 			return false
 		}
 	}
-	return own.wins(others, len(all)/2+1)
+	return own.winsPoll(others, len(all)/2+1)
 }

@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// accept is the goroutine that accepts connections. After an error it tries again, because a process may run
+// acceptLoop is the goroutine that accepts connections. After an error it tries again, because a process may run
 // out of file descriptors for a while.
-func (p *Port) accept() {
+func (p *Port) acceptLoop() {
 	for p.ctx.Err() == nil {
 		socket, err := p.o.Listener.Accept()
 		if err == nil {
-			p.admit(socket)
+			p.handleNewConn(socket)
 			continue
 		}
 		if p.ctx.Err() == nil {
-			p.logRarely(slog.LevelWarn, "accept", "accepting a connection on the Raft port failed, trying again", "error", err)
+			p.logRateLimited(slog.LevelWarn, "accept", "accepting a connection on the Raft port failed, trying again", "error", err)
 		}
 		select {
 		case <-time.After(acceptPause):
@@ -26,11 +26,11 @@ func (p *Port) accept() {
 	}
 }
 
-// admit starts the handshake of a new connection. If too many others have not finished theirs, it closes the
+// handleNewConn starts the handshake of a new connection. If too many others have not finished theirs, it closes the
 // oldest of them. A node finishes its handshake quickly, so nobody can lock it out by holding connections
 // open.
-func (p *Port) admit(socket net.Conn) {
-	c, err := p.track(socket)
+func (p *Port) handleNewConn(socket net.Conn) {
+	c, err := p.trackConn(socket)
 	if err != nil {
 		return
 	}
@@ -51,13 +51,13 @@ func (p *Port) admit(socket net.Conn) {
 		_ = oldest.Close()
 	}
 	p.wg.Go(func() {
-		h, err := p.welcome(c)
+		h, err := p.serverHandshake(c)
 		p.mu.Lock()
 		p.unidentified = slices.DeleteFunc(p.unidentified, func(s *conn) bool { return s == c })
 		p.mu.Unlock()
 		switch {
 		case err != nil:
-			p.logRefusal(c, h, err)
+			p.logRejectedConn(c, h, err)
 			_ = c.Close()
 		case h.Raft:
 			select {
@@ -66,7 +66,7 @@ func (p *Port) admit(socket net.Conn) {
 				_ = c.Close()
 			}
 		default:
-			p.serve(h, c)
+			p.serveCalls(h, c)
 		}
 	})
 }

@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	maxHeld      = 64 << 20        // bytes of calls to a node that wait to be written or answered, and of replies that wait to be written
-	silence      = 3 * time.Second // after this time without a byte, a connection for calls counts as dead
-	writeTimeout = 5 * time.Second // without progress
-	redialAfter  = 50 * time.Millisecond
+	maxQueuedBytes = 64 << 20        // bytes of calls to a node that wait to be written or answered, and of replies that wait to be written
+	idleTimeout    = 3 * time.Second // after this time without a byte, a connection for calls counts as dead
+	writeTimeout   = 5 * time.Second // without progress
+	redialAfter    = 50 * time.Millisecond
 )
 
 // Every failed call ends with one of the first two errors.
@@ -30,7 +30,7 @@ var (
 	ErrTooLarge = errors.New("too large for a frame")
 )
 
-var errFull = errors.New("too much waits for that node")
+var errQueueFull = errors.New("too much waits for that node")
 
 // Go calls the node with ID to, or any node if to is empty, at addr. kind is 1 to 239.
 // Go copies payload and does not block: it connects in the background.
@@ -39,17 +39,17 @@ var errFull = errors.New("too much waits for that node")
 // returns. Calls to one node reach it in the order they were made. The port sets no limit to
 // the time that a reply takes.
 func (p *Port) Go(addr, to string, kind uint8, payload []byte, done func(reply []byte, err error)) {
-	p.send(target{addr: addr, to: to}, kind, payload, done)
+	p.sendCall(target{addr: addr, to: to}, kind, payload, done)
 }
 
-func (p *Port) send(t target, kind uint8, payload []byte, done func(reply []byte, err error)) {
+func (p *Port) sendCall(t target, kind uint8, payload []byte, done func(reply []byte, err error)) {
 	if len(payload) > p.o.MaxFrame {
 		done(nil, fmt.Errorf("%w: it is %w: it has %d bytes, and %d is the most", ErrNotSent, ErrTooLarge, len(payload), p.o.MaxFrame))
 		return
 	}
-	l, err := p.link(t)
+	l, err := p.getOrOpenLink(t)
 	if err == nil {
-		err = l.call(kind, payload, done)
+		err = l.enqueueCall(kind, payload, done)
 	}
 	if err != nil {
 		done(nil, fmt.Errorf("%w: %w", ErrNotSent, err))
@@ -58,7 +58,7 @@ func (p *Port) send(t target, kind uint8, payload []byte, done func(reply []byte
 
 // Call is Go, and waits for the reply, but not longer than ctx.
 func (p *Port) Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error) {
-	return p.await(ctx, target{addr: addr, to: to}, kind, payload)
+	return p.callAndWait(ctx, target{addr: addr, to: to}, kind, payload)
 }
 
 // Foreign makes calls to the nodes of other clusters. It names no cluster in the handshake, as a node that is joining,
@@ -67,21 +67,21 @@ type Foreign struct{ Port *Port }
 
 // Go is that of the Port.
 func (f Foreign) Go(addr, to string, kind uint8, payload []byte, done func(reply []byte, err error)) {
-	f.Port.send(target{addr, to, true}, kind, payload, done)
+	f.Port.sendCall(target{addr, to, true}, kind, payload, done)
 }
 
 // Call is that of the Port.
 func (f Foreign) Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error) {
-	return f.Port.await(ctx, target{addr, to, true}, kind, payload)
+	return f.Port.callAndWait(ctx, target{addr, to, true}, kind, payload)
 }
 
-func (p *Port) await(ctx context.Context, t target, kind uint8, payload []byte) ([]byte, error) {
+func (p *Port) callAndWait(ctx context.Context, t target, kind uint8, payload []byte) ([]byte, error) {
 	type result struct {
 		reply []byte
 		err   error
 	}
 	ended := make(chan result, 1)
-	p.send(t, kind, payload, func(reply []byte, err error) { ended <- result{append([]byte(nil), reply...), err} })
+	p.sendCall(t, kind, payload, func(reply []byte, err error) { ended <- result{append([]byte(nil), reply...), err} })
 	select {
 	case r := <-ended:
 		return r.reply, r.err
@@ -100,17 +100,17 @@ type target struct {
 // error. The next call begins a new link.
 type link struct {
 	target
-	p     *Port
-	again bool // the link before this one has failed, and this one is not connected yet
-	out   *outbox
+	p            *Port
+	reconnecting bool // the link before this one has failed, and this one is not connected yet
+	out          *sendQueue
 
-	mu       sync.Mutex // the outbox's mutex may be locked under it
-	pending  map[uint64]pendingCall
-	held     int    // bytes of pending
-	last     uint64 // number of the last call
-	err      error  // why the link has ended
-	ended    time.Time
-	draining bool // the peer wants no more calls
+	mu           sync.Mutex // the outbox's mutex may be locked under it
+	pending      map[uint64]pendingCall
+	pendingBytes int    // bytes of pending
+	last         uint64 // number of the last call
+	err          error  // why the link has ended
+	ended        time.Time
+	draining     bool // the peer wants no more calls
 }
 
 type pendingCall struct {
@@ -118,31 +118,31 @@ type pendingCall struct {
 	size int
 }
 
-// link returns the link to a node. A link that has just failed stays for a moment, so that calls fail at once
+// getOrOpenLink returns the link to a node. A link that has just failed stays for a moment, so that calls fail at once
 // instead of dialing again.
-func (p *Port) link(t target) (*link, error) {
+func (p *Port) getOrOpenLink(t target) (*link, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ctx.Err() != nil {
 		return nil, errClosed
 	}
 	l := p.links[t]
-	if l == nil || l.replaceable() {
-		l = &link{target: t, p: p, again: l != nil, out: newOutbox(), pending: map[uint64]pendingCall{}}
+	if l == nil || l.canRedial() {
+		l = &link{target: t, p: p, reconnecting: l != nil, out: newSendQueue(), pending: map[uint64]pendingCall{}}
 		p.links[t] = l
 		p.wg.Go(l.run)
 	}
 	return l, nil
 }
 
-func (l *link) replaceable() bool {
+func (l *link) canRedial() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.err != nil && time.Since(l.ended) >= redialAfter
 }
 
-// call adds a call. After an error, done will not be called.
-func (l *link) call(kind uint8, payload []byte, done func([]byte, error)) error {
+// enqueueCall adds a call. After an error, done will not be called.
+func (l *link) enqueueCall(kind uint8, payload []byte, done func([]byte, error)) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -150,12 +150,12 @@ func (l *link) call(kind uint8, payload []byte, done func([]byte, error)) error 
 		return l.err
 	case l.draining:
 		return errDraining
-	case l.held > 0 && l.held+len(payload) > maxHeld:
-		return errFull
+	case l.pendingBytes > 0 && l.pendingBytes+len(payload) > maxQueuedBytes:
+		return errQueueFull
 	}
 	l.last++
 	l.pending[l.last] = pendingCall{done, len(payload)}
-	l.held += len(payload)
+	l.pendingBytes += len(payload)
 	l.out.add(l.last, kind, payload)
 	return nil
 }
@@ -166,31 +166,31 @@ func (l *link) run() {
 	c, err := l.p.connect(ctx, l.addr, hello{To: l.to, foreign: l.foreign})
 	cancel()
 	if err != nil {
-		l.end(err)
+		l.failPendingCalls(err)
 		return
 	}
-	if l.again {
-		l.again = false
+	if l.reconnecting {
+		l.reconnecting = false
 		l.p.o.Log.Info("another node can be reached again", "addr", l.addr, "node", l.to)
 	}
 	c.resetOnClose()
-	c.silence, c.stall = silence, writeTimeout
+	c.readTimeout, c.writeTimeout = idleTimeout, writeTimeout
 	written := make(chan error, 1)
 	l.p.wg.Go(func() {
-		written <- l.out.write(c)
+		written <- l.out.writeLoop(c)
 		_ = c.Close()
 	})
-	err = l.read(c)
+	err = l.readReplies(c)
 	_ = c.Close()
 	l.out.close()
 	if failed := <-written; failed != nil && errors.Is(err, net.ErrClosed) {
 		err = failed
 	}
-	l.end(err)
+	l.failPendingCalls(err)
 }
 
-// read takes replies until the connection ends.
-func (l *link) read(c *conn) error {
+// readReplies takes replies until the connection ends.
+func (l *link) readReplies(c *conn) error {
 	r := bufio.NewReaderSize(c, readBuffer)
 	var buf []byte
 	for {
@@ -199,7 +199,7 @@ func (l *link) read(c *conn) error {
 			return err
 		}
 		buf = f.payload
-		if cap(buf) > keepBuffer {
+		if cap(buf) > maxReusedBuffer {
 			buf = nil
 		}
 		if f.kind != kindReply && f.kind != kindTooLarge && f.kind != kindDrain {
@@ -208,7 +208,7 @@ func (l *link) read(c *conn) error {
 		l.mu.Lock()
 		call, ok := l.pending[f.id]
 		delete(l.pending, f.id)
-		l.held -= call.size
+		l.pendingBytes -= call.size
 		l.draining = l.draining || f.kind == kindDrain
 		drained := l.draining && len(l.pending) == 0
 		l.mu.Unlock()
@@ -225,8 +225,8 @@ func (l *link) read(c *conn) error {
 	}
 }
 
-// end ends all calls that have no reply.
-func (l *link) end(err error) {
+// failPendingCalls ends all calls that have no reply.
+func (l *link) failPendingCalls(err error) {
 	l.mu.Lock()
 	sent, pending := l.out.close(), l.pending
 	l.err, l.ended, l.pending = err, time.Now(), nil
@@ -235,8 +235,8 @@ func (l *link) end(err error) {
 		l.p.o.Lost(l.to)
 	}
 	refused := errors.As(err, new(*RefusedError)) // it was already logged
-	if !l.again && !refused && !errors.Is(err, net.ErrClosed) && l.p.ctx.Err() == nil {
-		l.p.logRarely(slog.LevelInfo, "lost "+l.addr+"#"+l.to, "another node cannot be reached", "addr", l.addr, "node", l.to, "error", err)
+	if !l.reconnecting && !refused && !errors.Is(err, net.ErrClosed) && l.p.ctx.Err() == nil {
+		l.p.logRateLimited(slog.LevelInfo, "lost "+l.addr+"#"+l.to, "another node cannot be reached", "addr", l.addr, "node", l.to, "error", err)
 	}
 	for id, call := range pending {
 		if id <= sent {

@@ -156,7 +156,7 @@ func TestWhatWaitsForANodeIsBounded(t *testing.T) {
 		for i := range 20 {
 			done := r.done(i)
 			a.Go("b", "b.2", 1, payload, func(b []byte, err error) {
-				if errors.Is(err, errFull) {
+				if errors.Is(err, errQueueFull) {
 					full++ // before Go returns: it does not wait
 				}
 				done(b, err)

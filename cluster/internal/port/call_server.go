@@ -9,14 +9,14 @@ import (
 	"net"
 )
 
-// serve reads the calls of one connection and gives them to Serve. A second goroutine
+// serveCalls reads the calls of one connection and gives them to Serve. A second goroutine
 // writes the replies.
-func (p *Port) serve(h hello, c *conn) {
-	c.silence, c.stall = 3*silence, writeTimeout
-	out := newOutbox()
-	defer p.addCaller(out)()
+func (p *Port) serveCalls(h hello, c *conn) {
+	c.readTimeout, c.writeTimeout = 3*idleTimeout, writeTimeout
+	out := newSendQueue()
+	defer p.registerForDrain(out)()
 	p.wg.Go(func() {
-		_ = out.write(c)
+		_ = out.writeLoop(c)
 		_ = c.Close()
 	})
 	defer func() {
@@ -36,8 +36,8 @@ func (p *Port) serve(h hello, c *conn) {
 			continue
 		}
 		if !c.verified && f.kind == p.o.Version1.Ambiguous {
-			if err := p.verifyCaller(c, h); err != nil {
-				p.logRarely(slog.LevelWarn, "unverified "+h.From, "dropping a call from a node that may run an incompatible release", "node", h.From, "error", err)
+			if err := p.verifyCallerVersion(c, h); err != nil {
+				p.logRateLimited(slog.LevelWarn, "unverified "+h.From, "dropping a call from a node that may run an incompatible release", "node", h.From, "error", err)
 				return
 			}
 		}
@@ -46,7 +46,7 @@ func (p *Port) serve(h hello, c *conn) {
 			if len(reply) > p.o.MaxFrame {
 				kind, reply = kindTooLarge, nil
 			}
-			if out.add(f.id, kind, reply) > maxHeld+p.o.MaxFrame {
+			if out.add(f.id, kind, reply) > maxQueuedBytes+p.o.MaxFrame {
 				_ = c.Close() // the caller does not read its replies
 			}
 		})
@@ -75,8 +75,8 @@ func (p *Port) Drain(ctx context.Context) {
 	}
 }
 
-// addCaller registers an incoming connection for Drain, until remove is called.
-func (p *Port) addCaller(out *outbox) (remove func()) {
+// registerForDrain registers an incoming connection for Drain, until remove is called.
+func (p *Port) registerForDrain(out *sendQueue) (remove func()) {
 	left := make(chan struct{})
 	p.mu.Lock()
 	defer p.mu.Unlock()

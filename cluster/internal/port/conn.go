@@ -15,12 +15,12 @@ type conn struct {
 	verified bool // of an incoming connection: the peer is known to be compatible, see Version1
 
 	// Limits of a connection for calls; 0: none. Raft sets deadlines itself.
-	silence time.Duration // how long the other side may send nothing
-	stall   time.Duration // how long it may read nothing
+	readTimeout  time.Duration // how long the other side may send nothing
+	writeTimeout time.Duration // how long it may read nothing
 }
 
-// track registers a socket, so that Close closes it.
-func (p *Port) track(socket net.Conn) (*conn, error) {
+// trackConn registers a socket, so that Close closes it.
+func (p *Port) trackConn(socket net.Conn) (*conn, error) {
 	c := &conn{Conn: socket, p: p, socket: socket}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -48,27 +48,27 @@ func (c *conn) Close() error {
 }
 
 func (c *conn) Read(b []byte) (int, error) {
-	if c.silence > 0 {
-		if err := c.SetReadDeadline(time.Now().Add(c.silence)); err != nil {
+	if c.readTimeout > 0 {
+		if err := c.SetReadDeadline(time.Now().Add(c.readTimeout)); err != nil {
 			return 0, err
 		}
 	}
 	return c.Conn.Read(b)
 }
 
-// writePiece is how many bytes must be sent within the time of stall.
-const writePiece = 256 << 10
+// writeChunkSize is how many bytes must be sent within the time of stall.
+const writeChunkSize = 256 << 10
 
 func (c *conn) Write(b []byte) (n int, err error) {
-	if c.stall == 0 {
+	if c.writeTimeout == 0 {
 		return c.Conn.Write(b)
 	}
 	for len(b) > 0 && err == nil {
-		if err := c.SetWriteDeadline(time.Now().Add(c.stall)); err != nil {
+		if err := c.SetWriteDeadline(time.Now().Add(c.writeTimeout)); err != nil {
 			return n, err
 		}
 		var w int
-		w, err = c.Conn.Write(b[:min(len(b), writePiece)])
+		w, err = c.Conn.Write(b[:min(len(b), writeChunkSize)])
 		n, b = n+w, b[w:]
 	}
 	return n, err

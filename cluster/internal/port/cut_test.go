@@ -68,11 +68,11 @@ func TestACutAtAnyByteIsToldTruthfully(t *testing.T) {
 				calls := rapid.IntRange(1, 60).Draw(rt, "calls")
 				sizes := rapid.SliceOfN(rapid.IntRange(4, 9000), calls, calls).Draw(rt, "sizes")
 				if rapid.IntRange(0, 3).Draw(rt, "large") == 0 {
-					sizes[calls/2] += writePiece
+					sizes[calls/2] += writeChunkSize
 				}
 				total := 200
 				for _, n := range sizes {
-					total += n + frameHead
+					total += n + frameHeaderSize
 				}
 				there := rapid.Bool().Draw(rt, "towards the server")
 				after := rapid.IntRange(0, rapid.SampledFrom([]int{200, total, 5 * total}).Draw(rt, "cut within")).Draw(rt, "cut after")

@@ -12,37 +12,37 @@ import (
 
 // connect opens a connection to a compatible node, by the deadline of ctx.
 func (p *Port) connect(ctx context.Context, addr string, h hello) (*conn, error) {
-	c, version, err := p.negotiate(ctx, addr, h)
+	c, version, err := p.dialAndHandshake(ctx, addr, h)
 	if err != nil || h.foreign {
 		return c, err
 	}
-	if err := p.verify(ctx, version, addr, h.To); err != nil {
+	if err := p.verifyPeerVersion(ctx, version, addr, h.To); err != nil {
 		_ = c.Close()
 		if refused := new(RefusedError); errors.As(err, &refused) {
-			p.logRarely(slog.LevelWarn, "incompatible "+addr, "another node runs an incompatible release", "addr", addr, "why", refused.Text)
+			p.logRateLimited(slog.LevelWarn, "incompatible "+addr, "another node runs an incompatible release", "addr", addr, "why", refused.Text)
 		}
 		return nil, err
 	}
 	return c, nil
 }
 
-// negotiate dials a node and does the handshake, by the deadline of ctx.
-func (p *Port) negotiate(ctx context.Context, addr string, h hello) (c *conn, version uint8, err error) {
-	var d dialed
-	if hasName(addr) {
-		d = p.dialName(ctx, addr, h)
+// dialAndHandshake dials a node and does the handshake, by the deadline of ctx.
+func (p *Port) dialAndHandshake(ctx context.Context, addr string, h hello) (c *conn, version uint8, err error) {
+	var d dialResult
+	if hasHostname(addr) {
+		d = p.dialHostname(ctx, addr, h)
 	} else {
 		d = p.dial(ctx, addr, addr, h)
 	}
 	if refused := new(RefusedError); errors.As(d.err, &refused) {
-		p.logRarely(slog.LevelWarn, "refused by "+addr+refused.Text, "another node refuses this one on its Raft port",
+		p.logRateLimited(slog.LevelWarn, "refused by "+addr+refused.Text, "another node refuses this one on its Raft port",
 			"addr", addr, "meant", h.To, "why", refused.Text)
 	}
 	return d.conn, d.version, d.err
 }
 
-// dialed is the outcome of one attempt to reach a node.
-type dialed struct {
+// dialResult is the outcome of one attempt to reach a node.
+type dialResult struct {
 	conn    *conn
 	version uint8
 	ip      netip.Addr // to which the attempt went, if that is known
@@ -50,7 +50,7 @@ type dialed struct {
 }
 
 // dial connects to endpoint, and greets the node that advertises addr. It ends with ctx.
-func (p *Port) dial(ctx context.Context, endpoint, addr string, h hello) (d dialed) {
+func (p *Port) dial(ctx context.Context, endpoint, addr string, h hello) (d dialResult) {
 	socket, err := p.o.Dial(ctx, "tcp", endpoint)
 	if err != nil {
 		if op, ok := errors.AsType[*net.OpError](err); ok {
@@ -60,13 +60,13 @@ func (p *Port) dial(ctx context.Context, endpoint, addr string, h hello) (d dial
 		return d
 	}
 	d.ip = ipOf(socket.RemoteAddr())
-	c, err := p.track(socket)
+	c, err := p.trackConn(socket)
 	if err != nil {
 		d.err = err
 		return d
 	}
 	stop := context.AfterFunc(ctx, func() { _ = socket.SetDeadline(time.Now()) })
-	d.version, d.err = p.greet(ctx, c, addr, h)
+	d.version, d.err = p.clientHandshake(ctx, c, addr, h)
 	if !stop() && d.err == nil {
 		d.err = fmt.Errorf("handshake with %s: %w", addr, ctx.Err())
 	}
@@ -95,12 +95,12 @@ type fallbackError struct {
 func (e *fallbackError) Error() string { return fmt.Sprintf("%v; at its last IP: %v", e.name, e.hint) }
 func (e *fallbackError) Unwrap() error { return e.name }
 
-// dialName dials a name. If that fails or is slow, it also dials the IP of the name's hint, and the first handshake wins.
+// dialHostname dials a name. If that fails or is slow, it also dials the IP of the name's hint, and the first handshake wins.
 // The certificate must show the name either way.
-func (p *Port) dialName(ctx context.Context, addr string, h hello) dialed {
+func (p *Port) dialHostname(ctx context.Context, addr string, h hello) dialResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var byName dialed
+	var byName dialResult
 	nameEnded := make(chan struct{})
 	go func() {
 		defer close(nameEnded)
@@ -117,7 +117,7 @@ func (p *Port) dialName(ctx context.Context, addr string, h hello) dialed {
 		case <-time.After(headStart):
 		}
 	}
-	byHint := p.dialHints(ctx, addr, h, nameEnded, &byName)
+	byHint := p.dialHintedIPs(ctx, addr, h, nameEnded, &byName)
 	cancel()
 	<-nameEnded
 	switch {
@@ -126,9 +126,9 @@ func (p *Port) dialName(ctx context.Context, addr string, h hello) dialed {
 			_ = byHint.conn.Close()
 		}
 		return byName
-	case byHint.answered():
+	case byHint.reachedTarget():
 		if !stale {
-			p.hints.noteWin(addr)
+			p.hints.markDNSStale(addr)
 		}
 		return byHint
 	case byHint.err != nil:
@@ -137,10 +137,10 @@ func (p *Port) dialName(ctx context.Context, addr string, h hello) dialed {
 	return byName
 }
 
-// dialHints returns when a hint has settled the dial, or when the name has ended and no hint is left. Until then it waits
+// dialHintedIPs returns when a hint has settled the dial, or when the name has ended and no hint is left. Until then it waits
 // for new hints: the old IP of a node may be silent until the dial times out, and the node may call meanwhile. It returns
 // the last attempt, if any. byName may be read once nameEnded is closed.
-func (p *Port) dialHints(ctx context.Context, addr string, h hello, nameEnded <-chan struct{}, byName *dialed) (last dialed) {
+func (p *Port) dialHintedIPs(ctx context.Context, addr string, h hello, nameEnded <-chan struct{}, byName *dialResult) (last dialResult) {
 	var tried time.Time // when the hint of the last attempt was verified
 	for ctx.Err() == nil {
 		k, changed := p.hints.lookup(addr)
@@ -165,10 +165,10 @@ func (p *Port) dialHints(ctx context.Context, addr string, h hello, nameEnded <-
 		attempt, cancel := context.WithTimeout(ctx, hintTimeout)
 		last = p.dial(attempt, k.endpoint(), addr, pinned)
 		cancel()
-		if last.answered() || ctx.Err() != nil {
+		if last.reachedTarget() || ctx.Err() != nil {
 			break
 		}
-		p.distrust(k.Hint)
+		p.markHintFailing(k.Hint)
 		if h.probe && isDown(last.err) {
 			break
 		}
@@ -177,8 +177,8 @@ func (p *Port) dialHints(ctx context.Context, addr string, h hello, nameEnded <-
 	return last
 }
 
-// answered reports whether the node that was meant has answered, if only with a refusal.
-func (d dialed) answered() bool {
+// reachedTarget reports whether the node that was meant has answered, if only with a refusal.
+func (d dialResult) reachedTarget() bool {
 	refused, ok := errors.AsType[*RefusedError](d.err)
 	return d.conn != nil || (ok && refused.Code != WrongReceiver)
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// outbox has the frames that wait to be written to one connection.
-type outbox struct {
+// sendQueue has the frames that wait to be written to one connection.
+type sendQueue struct {
 	wake chan struct{}
 
 	mu     sync.Mutex
@@ -17,10 +17,10 @@ type outbox struct {
 	closed bool
 }
 
-func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
+func newSendQueue() *sendQueue { return &sendQueue{wake: make(chan struct{}, 1)} }
 
 // add adds a frame and returns how many bytes wait.
-func (o *outbox) add(id uint64, kind uint8, payload []byte) (waiting int) {
+func (o *sendQueue) add(id uint64, kind uint8, payload []byte) (waiting int) {
 	o.mu.Lock()
 	if !o.closed {
 		o.buf = appendFrame(o.buf, id, kind, payload)
@@ -28,32 +28,32 @@ func (o *outbox) add(id uint64, kind uint8, payload []byte) (waiting int) {
 	}
 	waiting = len(o.buf)
 	o.mu.Unlock()
-	o.signal()
+	o.wakeWriter()
 	return waiting
 }
 
 // close ends write. Calls with a number above sent have not left this node.
-func (o *outbox) close() (sent uint64) {
+func (o *sendQueue) close() (sent uint64) {
 	o.mu.Lock()
 	o.closed, o.buf = true, nil
 	sent = o.sent
 	o.mu.Unlock()
-	o.signal()
+	o.wakeWriter()
 	return sent
 }
 
-func (o *outbox) signal() {
+func (o *sendQueue) wakeWriter() {
 	select {
 	case o.wake <- struct{}{}:
 	default:
 	}
 }
 
-// write writes all waiting frames at once, until close or an error. In between it sends a sign of life,
+// writeLoop writes all waiting frames at once, until close or an error. In between it sends a sign of life,
 // because a large frame takes a while, and the node that waits for the reply must not think that this one is
 // dead.
-func (o *outbox) write(c net.Conn) error {
-	beat := time.NewTicker(beatEvery)
+func (o *sendQueue) writeLoop(c net.Conn) error {
+	beat := time.NewTicker(heartbeatInterval)
 	defer beat.Stop()
 	var spare []byte
 	for {
@@ -66,7 +66,7 @@ func (o *outbox) write(c net.Conn) error {
 		o.buf, o.sent = spare[:0], o.last
 		o.mu.Unlock()
 		spare = b
-		if cap(spare) > keepBuffer {
+		if cap(spare) > maxReusedBuffer {
 			spare = nil
 		}
 		if len(b) > 0 {
@@ -78,7 +78,7 @@ func (o *outbox) write(c net.Conn) error {
 		select {
 		case <-o.wake:
 		case <-beat.C:
-			o.add(0, kindBeat, nil)
+			o.add(0, kindHeartbeat, nil)
 		}
 	}
 }

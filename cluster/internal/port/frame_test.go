@@ -38,7 +38,7 @@ func plain(b []byte, most int) (list []frame, err error) {
 			return list, io.ErrUnexpectedEOF
 		}
 		n := int(binary.LittleEndian.Uint32(b))
-		if len(b) < frameHead {
+		if len(b) < frameHeaderSize {
 			return list, io.ErrUnexpectedEOF
 		}
 		if n < 9 || n > 9+most {

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// greet does the handshake as the node that has dialed.
-func (p *Port) greet(ctx context.Context, c *conn, addr string, h hello) (version uint8, err error) {
+// clientHandshake does the handshake as the node that has dialed.
+func (p *Port) clientHandshake(ctx context.Context, c *conn, addr string, h hello) (version uint8, err error) {
 	config := p.o.ClientTLS
 	if p.o.GetClientTLS != nil {
 		config = p.o.GetClientTLS()
@@ -38,7 +38,7 @@ func (p *Port) greet(ctx context.Context, c *conn, addr string, h hello) (versio
 	if h.foreign {
 		h.Cluster = ""
 	}
-	if len(p.o.Advertise) <= nameMost {
+	if len(p.o.Advertise) <= maxNameLen {
 		h.Addr = p.o.Advertise
 	}
 	b, err := appendHello(nil, h)
@@ -46,7 +46,7 @@ func (p *Port) greet(ctx context.Context, c *conn, addr string, h hello) (versio
 		_, err = c.Write(b)
 	}
 	if err == nil {
-		version, err = readAnswer(c)
+		version, err = readHelloReply(c)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("handshake with %s: %w", addr, err)
@@ -54,15 +54,15 @@ func (p *Port) greet(ctx context.Context, c *conn, addr string, h hello) (versio
 	return version, nil
 }
 
-// welcome does the handshake with a node that has dialed this one.
-func (p *Port) welcome(c *conn) (h hello, err error) {
+// serverHandshake does the handshake with a node that has dialed this one.
+func (p *Port) serverHandshake(c *conn) (h hello, err error) {
 	_ = c.SetDeadline(time.Now().Add(helloTimeout))
 	if p.o.ServerTLS != nil {
 		t := tls.Server(c.socket, p.o.ServerTLS)
 		if err := t.HandshakeContext(p.ctx); err != nil {
 			if header := new(tls.RecordHeaderError); errors.As(err, header) && isHello(header.RecordHeader) {
 				err = errors.New("a node speaks to this one without TLS: it needs the same settings for TLS as this one")
-				_, _ = c.Write(appendAnswer(nil, 0, &RefusedError{NotServing, "TLS is needed here"}))
+				_, _ = c.Write(appendHelloReply(nil, 0, &RefusedError{NotServing, "TLS is needed here"}))
 			}
 			return h, fmt.Errorf("%w: %w", errTLS, err)
 		}
@@ -70,23 +70,23 @@ func (p *Port) welcome(c *conn) (h hello, err error) {
 	}
 	h, err = readHello(c)
 	if err == nil {
-		err = p.check(h)
+		err = p.checkHello(h)
 		p.reportMisdirected(h, err)
 	}
 	if err == nil {
 		// Without a verdict the peer is let in, unverified.
-		if verdict := p.verifyCaller(c, h); errors.As(verdict, new(*RefusedError)) {
+		if verdict := p.verifyCallerVersion(c, h); errors.As(verdict, new(*RefusedError)) {
 			err = verdict
 		}
 	}
 	if err != nil {
 		if refused := new(RefusedError); errors.As(err, &refused) {
-			_, _ = c.Write(appendAnswer(nil, 0, refused))
+			_, _ = c.Write(appendHelloReply(nil, 0, refused))
 		}
 		return h, err
 	}
-	p.noteCaller(Hint{Addr: h.Addr, ID: h.From, IP: ipOf(c.RemoteAddr())})
-	if _, err := c.Write(appendAnswer(nil, h.Version, nil)); err != nil {
+	p.learnCallerIP(Hint{Addr: h.Addr, ID: h.From, IP: ipOf(c.RemoteAddr())})
+	if _, err := c.Write(appendHelloReply(nil, h.Version, nil)); err != nil {
 		return h, err
 	}
 	return h, c.SetDeadline(time.Time{})
@@ -100,8 +100,8 @@ func (p *Port) reportMisdirected(h hello, err error) {
 	}
 }
 
-// check returns an error if a node must not be let in. It is a *RefusedError if the node is to be told why.
-func (p *Port) check(h hello) error {
+// checkHello returns an error if a node must not be let in. It is a *RefusedError if the node is to be told why.
+func (p *Port) checkHello(h hello) error {
 	p.mu.Lock()
 	raft := p.raft
 	p.mu.Unlock()
@@ -123,8 +123,8 @@ func (p *Port) check(h hello) error {
 	return nil
 }
 
-// logRefusal logs that a connection was not let in.
-func (p *Port) logRefusal(c *conn, h hello, err error) {
+// logRejectedConn logs that a connection was not let in.
+func (p *Port) logRejectedConn(c *conn, h hello, err error) {
 	level, key, message := slog.LevelInfo, "not stint", "something that is no node of stint speaks to the Raft port"
 	refused := new(RefusedError)
 	switch {
@@ -137,7 +137,7 @@ func (p *Port) logRefusal(c *conn, h hello, err error) {
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		level = slog.LevelDebug // health checks, scanners, and the slower one of two dials
 	}
-	p.logRarely(level, key, message, "remote", c.RemoteAddr(), "node", h.From, "error", err)
+	p.logRateLimited(level, key, message, "remote", c.RemoteAddr(), "node", h.From, "error", err)
 }
 
 // isHello reports whether the bytes that TLS has read as the head of a record are the start of our handshake.

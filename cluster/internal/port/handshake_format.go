@@ -39,14 +39,14 @@ const (
 	classRaft  = 'R'
 	classCalls = 'C'
 
-	magic        = "stint"
-	leastVersion = 1
-	mostVersion  = 9
-	addrVersion  = 7 // the first whose hello has an address
+	magic       = "stint"
+	minVersion  = 1
+	maxVersion  = 9
+	addrVersion = 7 // the first whose hello has an address
 
-	helloHead = 1 + len(magic) + 2 + 2
-	helloMost = 1024 // bytes behind the head
-	nameMost  = 255  // bytes of a cluster, an ID or an address
+	helloHeaderSize = 1 + len(magic) + 2 + 2
+	maxHelloBody    = 1024 // bytes behind the head
+	maxNameLen      = 255  // bytes of a cluster, an ID or an address
 
 	tlsHandshake = 22 // first byte of TLS
 )
@@ -100,11 +100,11 @@ func appendHello(dst []byte, h hello) ([]byte, error) {
 	}
 	size := 4 + len(h.Cluster) + len(h.From) + len(h.To) + len(h.Addr)
 	dst = append(append(dst, class), magic...)
-	dst = append(dst, leastVersion, mostVersion)
+	dst = append(dst, minVersion, maxVersion)
 	dst = binary.LittleEndian.AppendUint16(dst, uint16(size))
 	for _, s := range []string{h.Cluster, h.From, h.To, h.Addr} {
-		if len(s) > nameMost {
-			return nil, fmt.Errorf("the name %.20q… has %d bytes, and %d is the most", s, len(s), nameMost)
+		if len(s) > maxNameLen {
+			return nil, fmt.Errorf("the name %.20q… has %d bytes, and %d is the most", s, len(s), maxNameLen)
 		}
 		dst = append(append(dst, byte(len(s))), s...)
 	}
@@ -114,7 +114,7 @@ func appendHello(dst []byte, h hello) ([]byte, error) {
 // readHello reads a handshake and not a byte more. Anything else is noticed at its first byte, and not kept.
 // If the version is not supported, the error is a *RefusedError, and h still has the names.
 func readHello(r io.Reader) (h hello, err error) {
-	var head [helloHead]byte
+	var head [helloHeaderSize]byte
 	if _, err := io.ReadFull(r, head[:1]); err != nil {
 		return h, err
 	}
@@ -130,17 +130,17 @@ func readHello(r io.Reader) (h hello, err error) {
 		return h, err
 	}
 	rest := head[1:]
-	size := int(binary.LittleEndian.Uint16(head[helloHead-2:]))
-	if !bytes.HasPrefix(rest, []byte(magic)) || size > helloMost {
+	size := int(binary.LittleEndian.Uint16(head[helloHeaderSize-2:]))
+	if !bytes.HasPrefix(rest, []byte(magic)) || size > maxHelloBody {
 		return h, errNotStint
 	}
-	least, most := rest[len(magic)], rest[len(magic)+1]
+	peerMin, peerMax := rest[len(magic)], rest[len(magic)+1]
 	body := make([]byte, size)
 	if _, err := io.ReadFull(r, body); err != nil {
 		return h, err
 	}
 	fields := []*string{&h.Cluster, &h.From, &h.To}
-	if least <= mostVersion && most >= addrVersion {
+	if peerMin <= maxVersion && peerMax >= addrVersion {
 		fields = append(fields, &h.Addr)
 	}
 	for _, s := range fields {
@@ -150,19 +150,19 @@ func readHello(r io.Reader) (h hello, err error) {
 		end := 1 + int(body[0])
 		*s, body = string(body[1:end]), body[end:]
 	}
-	if h.From == "" || least > most {
+	if h.From == "" || peerMin > peerMax {
 		return h, errNotStint
 	}
-	if least > mostVersion || most < leastVersion {
+	if peerMin > maxVersion || peerMax < minVersion {
 		return h, &RefusedError{WrongVersion, fmt.Sprintf("versions %d to %d of the protocol are spoken here, and not %d to %d: update one node after the other, release by release",
-			leastVersion, mostVersion, least, most)}
+			minVersion, maxVersion, peerMin, peerMax)}
 	}
-	h.Version = min(most, mostVersion)
+	h.Version = min(peerMax, maxVersion)
 	return h, nil
 }
 
-// appendAnswer encodes the answer to a handshake; refused is nil for a welcome.
-func appendAnswer(dst []byte, version uint8, refused *RefusedError) []byte {
+// appendHelloReply encodes the answer to a handshake; refused is nil for a welcome.
+func appendHelloReply(dst []byte, version uint8, refused *RefusedError) []byte {
 	dst = append(dst, magic...)
 	if refused == nil {
 		return append(dst, 0, version, 0)
@@ -171,9 +171,9 @@ func appendAnswer(dst []byte, version uint8, refused *RefusedError) []byte {
 	return append(append(dst, byte(refused.Code), version, byte(len(text))), text...)
 }
 
-// readAnswer reads an answer and not a byte more. If the other side has refused, the error is a
+// readHelloReply reads an answer and not a byte more. If the other side has refused, the error is a
 // *RefusedError.
-func readAnswer(r io.Reader) (version uint8, err error) {
+func readHelloReply(r io.Reader) (version uint8, err error) {
 	var b [len(magic) + 3]byte
 	if _, err := io.ReadFull(r, b[:1]); err != nil {
 		return 0, err
@@ -195,7 +195,7 @@ func readAnswer(r io.Reader) (version uint8, err error) {
 	if code != 0 {
 		return 0, &RefusedError{Code(code), string(text)}
 	}
-	if version < leastVersion || version > mostVersion {
+	if version < minVersion || version > maxVersion {
 		return 0, errNotStint
 	}
 	return version, nil

@@ -12,9 +12,9 @@ import (
 
 func TestAHelloThatIsSentIsReadAndNotAByteMore(t *testing.T) {
 	for _, h := range []hello{
-		{Version: mostVersion, Cluster: "0123", From: "n1.00", To: "n2.00", Addr: "n1.nodes:7380"},
-		{Version: mostVersion, Raft: true, From: "x"},
-		{Version: mostVersion, Cluster: strings.Repeat("c", nameMost), From: strings.Repeat("f", nameMost), To: strings.Repeat("t", nameMost), Addr: strings.Repeat("a", nameMost)},
+		{Version: maxVersion, Cluster: "0123", From: "n1.00", To: "n2.00", Addr: "n1.nodes:7380"},
+		{Version: maxVersion, Raft: true, From: "x"},
+		{Version: maxVersion, Cluster: strings.Repeat("c", maxNameLen), From: strings.Repeat("f", maxNameLen), To: strings.Repeat("t", maxNameLen), Addr: strings.Repeat("a", maxNameLen)},
 	} {
 		b, err := appendHello(nil, h)
 		if err != nil {
@@ -32,7 +32,7 @@ func TestAHelloThatIsSentIsReadAndNotAByteMore(t *testing.T) {
 }
 
 func TestANameThatIsTooLongIsNoHello(t *testing.T) {
-	if _, err := appendHello(nil, hello{From: strings.Repeat("f", nameMost+1)}); err == nil {
+	if _, err := appendHello(nil, hello{From: strings.Repeat("f", maxNameLen+1)}); err == nil {
 		t.Error("a name cut short could be another node's")
 	}
 }
@@ -41,25 +41,25 @@ func TestANameThatIsTooLongIsNoHello(t *testing.T) {
 func versions(least, most byte, extra string) []byte {
 	b, _ := appendHello(nil, hello{Cluster: "c", From: "new.1", To: "a.1"})
 	b[1+len(magic)], b[2+len(magic)] = least, most
-	at := helloHead - 2
+	at := helloHeaderSize - 2
 	binary.LittleEndian.PutUint16(b[at:], binary.LittleEndian.Uint16(b[at:])+uint16(len(extra)))
 	return append(b, extra...)
 }
 
 func TestAVersionThatBothSpeakIsChosen(t *testing.T) {
-	h, err := readHello(bytes.NewReader(versions(1, mostVersion+1, "fields of a later version")))
-	if err != nil || h.Version != mostVersion || h.From != "new.1" || h.To != "a.1" {
+	h, err := readHello(bytes.NewReader(versions(1, maxVersion+1, "fields of a later version")))
+	if err != nil || h.Version != maxVersion || h.From != "new.1" || h.To != "a.1" {
 		t.Errorf("a later version that speaks ours too must be let in: %+v, %v", h, err)
 	}
-	for old := byte(leastVersion); old < mostVersion; old++ {
+	for old := byte(minVersion); old < maxVersion; old++ {
 		if h, err := readHello(bytes.NewReader(versions(1, old, ""))); err != nil || h.Version != old {
 			t.Errorf("a node of version %d dials: %+v, %v", old, h, err)
 		}
-		if got, err := readAnswer(bytes.NewReader(appendAnswer(nil, old, nil))); err != nil || got != old {
+		if got, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, old, nil))); err != nil || got != old {
 			t.Errorf("a node of version %d answers: %d, %v", old, got, err)
 		}
 	}
-	h, err = readHello(bytes.NewReader(versions(mostVersion+1, mostVersion+1, "")))
+	h, err = readHello(bytes.NewReader(versions(maxVersion+1, maxVersion+1, "")))
 	refused := new(RefusedError)
 	if !errors.As(err, &refused) || refused.Code != WrongVersion || h.From != "new.1" {
 		t.Errorf("a version without ours must be refused by its name: %+v, %v", h, err)
@@ -94,19 +94,19 @@ func TestWhatIsNoHelloIsSeenAtItsFirstByte(t *testing.T) {
 }
 
 func TestAnAnswerThatIsSentIsRead(t *testing.T) {
-	if v, err := readAnswer(bytes.NewReader(appendAnswer(nil, 1, nil))); v != 1 || err != nil {
+	if v, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, 1, nil))); v != 1 || err != nil {
 		t.Errorf("a welcome became version %d, %v", v, err)
 	}
 	long := &RefusedError{WrongReceiver, strings.Repeat("x", 300)}
-	_, err := readAnswer(bytes.NewReader(appendAnswer(nil, 0, long)))
+	_, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, 0, long)))
 	refused := new(RefusedError)
 	if !errors.As(err, &refused) || refused.Code != WrongReceiver || refused.Text != long.Text[:255] {
 		t.Errorf("a refusal became %v", err)
 	}
-	if _, err := readAnswer(strings.NewReader("HTTP/1.1 400 Bad Request\r\n")); !errors.Is(err, errNotStint) {
+	if _, err := readHelloReply(strings.NewReader("HTTP/1.1 400 Bad Request\r\n")); !errors.Is(err, errNotStint) {
 		t.Errorf("another protocol became %v", err)
 	}
-	if _, err := readAnswer(bytes.NewReader(appendAnswer(nil, mostVersion+1, nil))); err == nil {
+	if _, err := readHelloReply(bytes.NewReader(appendHelloReply(nil, maxVersion+1, nil))); err == nil {
 		t.Error("a version that was not offered must not be accepted")
 	}
 }
@@ -116,21 +116,21 @@ func FuzzHello(f *testing.F) {
 	f.Add(good)
 	f.Add(versions(2, 3, "more"))
 	f.Add([]byte(helloOfVersion4))
-	f.Add(versions(1, mostVersion+1, "more"))
+	f.Add(versions(1, maxVersion+1, "more"))
 	f.Add([]byte("CONNECT example.com:443 HTTP/1.1\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := bytes.NewReader(b)
 		h, err := readHello(r)
-		if read := len(b) - r.Len(); read > helloHead+helloMost {
+		if read := len(b) - r.Len(); read > helloHeaderSize+maxHelloBody {
 			t.Fatalf("%d bytes were read", read)
 		}
 		if err != nil {
 			return
 		}
-		if h.From == "" || h.Version < leastVersion || h.Version > mostVersion {
+		if h.From == "" || h.Version < minVersion || h.Version > maxVersion {
 			t.Fatalf("let in: %+v", h)
 		}
-		h.Version = mostVersion // appendHello offers every version
+		h.Version = maxVersion // appendHello offers every version
 		again, err := appendHello(nil, h)
 		if err != nil {
 			t.Fatal(err)
@@ -142,10 +142,10 @@ func FuzzHello(f *testing.F) {
 }
 
 func FuzzAnswer(f *testing.F) {
-	f.Add(appendAnswer(nil, 1, nil))
-	f.Add(appendAnswer(nil, 0, &RefusedError{NotServing, "not now"}))
+	f.Add(appendHelloReply(nil, 1, nil))
+	f.Add(appendHelloReply(nil, 0, &RefusedError{NotServing, "not now"}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		v, err := readAnswer(bytes.NewReader(b))
+		v, err := readHelloReply(bytes.NewReader(b))
 		if err == nil && (!bytes.HasPrefix(b, []byte(magic+"\x00")) || v != b[len(magic)+1]) {
 			t.Fatalf("%q was taken for a welcome", b)
 		}

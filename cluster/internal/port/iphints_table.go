@@ -36,7 +36,7 @@ type Hint struct {
 }
 
 func (h Hint) valid() bool {
-	return hasName(h.Addr) && len(h.Addr) <= nameMost && h.ID != "" && len(h.ID) <= nameMost &&
+	return hasHostname(h.Addr) && len(h.Addr) <= maxNameLen && h.ID != "" && len(h.ID) <= maxNameLen &&
 		h.IP.IsValid() && !h.IP.IsUnspecified() && !h.IP.IsMulticast()
 }
 
@@ -46,8 +46,8 @@ func (h Hint) endpoint() string {
 	return net.JoinHostPort(h.IP.String(), port)
 }
 
-// hasName reports whether addr is host:port with a host that must be resolved.
-func hasName(addr string) bool {
+// hasHostname reports whether addr is host:port with a host that must be resolved.
+func hasHostname(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil || host == "" {
 		return false
@@ -84,8 +84,8 @@ func (t *hintTable) lookup(addr string) (knownHint, <-chan struct{}) {
 	return t.known[addr], t.changed
 }
 
-// noteWin records that the hint for an address has answered and its name has not.
-func (t *hintTable) noteWin(addr string) {
+// markDNSStale records that the hint for an address has answered and its name has not.
+func (t *hintTable) markDNSStale(addr string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if k, ok := t.known[addr]; ok {
@@ -117,12 +117,12 @@ func (p *Port) Learn(hints []Hint) {
 	p.hints.mu.Lock()
 	defer p.hints.mu.Unlock()
 	for _, h := range hints[:min(len(hints), maxShared)] {
-		p.consider(h)
+		p.verifyHintIfNew(h)
 	}
 }
 
-// noteCaller takes what a welcomed node has shown of itself, and drops the hints that contradict it.
-func (p *Port) noteCaller(h Hint) {
+// learnCallerIP takes what a welcomed node has shown of itself, and drops the hints that contradict it.
+func (p *Port) learnCallerIP(h Hint) {
 	t := &p.hints
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -132,32 +132,32 @@ func (p *Port) noteCaller(h Hint) {
 			cancel()
 		}
 	}
-	p.consider(h)
+	p.verifyHintIfNew(h)
 }
 
-// distrust keeps a hint that has failed from being dialed until it has been verified again.
-func (p *Port) distrust(h Hint) {
+// markHintFailing keeps a hint that has failed from being dialed until it has been verified again.
+func (p *Port) markHintFailing(h Hint) {
 	t := &p.hints
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if k := t.known[h.Addr]; k.Hint == h {
 		k.failing = true
 		t.known[h.Addr] = k
-		if !p.startCheck(h) {
+		if !p.startHintCheck(h) {
 			delete(t.known, h.Addr)
 		}
 	}
 }
 
-// consider has a new hint verified. hints.mu must be held.
-func (p *Port) consider(h Hint) {
+// verifyHintIfNew has a new hint verified. hints.mu must be held.
+func (p *Port) verifyHintIfNew(h Hint) {
 	if h.valid() && h.Addr != p.o.Advertise && p.hints.known[h.Addr].Hint != h {
-		p.startCheck(h)
+		p.startHintCheck(h)
 	}
 }
 
-// startCheck reports whether a check of the hint is running now. hints.mu must be held.
-func (p *Port) startCheck(h Hint) bool {
+// startHintCheck reports whether a check of the hint is running now. hints.mu must be held.
+func (p *Port) startHintCheck(h Hint) bool {
 	t := &p.hints
 	if t.checks[h] != nil {
 		return true
@@ -171,7 +171,7 @@ func (p *Port) startCheck(h Hint) bool {
 	t.checks[h] = cancel
 	p.wg.Go(func() {
 		defer cancel()
-		works := p.answers(ctx, h)
+		works := p.isHintReachable(ctx, h)
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.finishCheck(h, works && ctx.Err() == nil)
@@ -179,8 +179,8 @@ func (p *Port) startCheck(h Hint) bool {
 	return true
 }
 
-// answers reports whether the node of a hint answers at its IP before ctx ends.
-func (p *Port) answers(ctx context.Context, h Hint) bool {
+// isHintReachable reports whether the node of a hint answers at its IP before ctx ends.
+func (p *Port) isHintReachable(ctx context.Context, h Hint) bool {
 	for pause := firstCheckPause; ; pause = min(2*pause, maxCheckPause) {
 		attempt, cancel := context.WithTimeout(ctx, dialTimeout)
 		d := p.dial(attempt, h.endpoint(), h.Addr, hello{To: h.ID, foreign: true}) // it may belong to another shard

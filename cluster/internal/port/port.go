@@ -24,7 +24,7 @@ const (
 	dialTimeout     = 2 * time.Second // for connecting, TLS and the handshake
 	maxUnidentified = 256             // incoming connections that have not finished the handshake
 	acceptPause     = 100 * time.Millisecond
-	logEvery        = 10 * time.Second // between two log lines about the same thing
+	logInterval     = 10 * time.Second // between two log lines about the same thing
 )
 
 // Options of a Port. All but TLS, Lost, Misdirected, Single and Dial are required.
@@ -80,7 +80,7 @@ type Port struct {
 	mu           sync.Mutex // a link's mutex may be locked under it
 	raft         bool       // connections for Raft are accepted
 	draining     bool
-	callers      map[*outbox]chan struct{} // incoming connections for calls; closed at their end
+	callers      map[*sendQueue]chan struct{} // incoming connections for calls; closed at their end
 	conns        map[*conn]struct{}
 	unidentified []*conn // of conns, those before their handshake, oldest first
 	links        map[target]*link
@@ -95,10 +95,10 @@ func Open(o Options) *Port {
 		o.Dial = new(net.Dialer).DialContext
 	}
 	p := &Port{o: o, streams: make(chan net.Conn), conns: map[*conn]struct{}{}, links: map[target]*link{}, logged: map[string]time.Time{}}
-	p.callers = map[*outbox]chan struct{}{}
+	p.callers = map[*sendQueue]chan struct{}{}
 	p.hints = hintTable{known: map[string]knownHint{}, checks: map[Hint]context.CancelFunc{}, changed: make(chan struct{})}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.wg.Go(p.accept)
+	p.wg.Go(p.acceptLoop)
 	return p
 }
 
@@ -126,12 +126,12 @@ func (p *Port) closeConns() {
 	}
 }
 
-// logRarely logs something that may happen many times a second. Lines with the same key are about the same
+// logRateLimited logs something that may happen many times a second. Lines with the same key are about the same
 // thing.
-func (p *Port) logRarely(level slog.Level, key, message string, args ...any) {
+func (p *Port) logRateLimited(level slog.Level, key, message string, args ...any) {
 	p.mu.Lock()
 	last, ok := p.logged[key]
-	silent := ok && time.Since(last) < logEvery
+	silent := ok && time.Since(last) < logInterval
 	if !silent {
 		if len(p.logged) >= 1000 {
 			clear(p.logged)

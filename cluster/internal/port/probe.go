@@ -39,7 +39,7 @@ func isDown(err error) bool {
 }
 
 func (p *Port) probe(ctx context.Context, addr, id string) (reply []byte, err error) {
-	c, _, err := p.negotiate(ctx, addr, hello{To: id, probe: true})
+	c, _, err := p.dialAndHandshake(ctx, addr, hello{To: id, probe: true})
 	if err != nil {
 		return nil, err
 	}

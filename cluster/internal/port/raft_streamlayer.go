@@ -65,7 +65,7 @@ func IsStale(err error) bool {
 // dialSelf stays within the process, because behind NAT a node may not reach the address that it advertises.
 func (p *Port) dialSelf(ctx context.Context) (net.Conn, error) {
 	near, far := net.Pipe()
-	c, err := p.track(far)
+	c, err := p.trackConn(far)
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ func welcomed(t *testing.T, at *place) net.Conn {
 	if _, err := readHello(c); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Write(appendAnswer(nil, mostVersion, nil)); err != nil {
+	if _, err := c.Write(appendHelloReply(nil, maxVersion, nil)); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -50,7 +50,7 @@ func TestANodeThatFallsSilentIsNoticedAfterThreeSeconds(t *testing.T) {
 		if got := r.wait()[1]; !errors.Is(got.err, ErrLost) {
 			t.Errorf("it was written: %+v", got)
 		}
-		if took := time.Since(start); took < silence || took > silence+time.Second {
+		if took := time.Since(start); took < idleTimeout || took > idleTimeout+time.Second {
 			t.Errorf("it took %v", took)
 		}
 		_ = c.Close()
@@ -72,7 +72,7 @@ func TestANodeThatTakesNothingIsNoticed(t *testing.T) {
 				case <-stop:
 					return
 				case <-time.After(time.Second):
-					_, _ = c.Write(appendFrame(nil, 0, kindBeat, nil))
+					_, _ = c.Write(appendFrame(nil, 0, kindHeartbeat, nil))
 				}
 			}
 		}()
@@ -96,17 +96,17 @@ func TestACallerThatFallsSilentIsForgotten(t *testing.T) {
 		}
 		hello, _ := appendHello(nil, hello{Cluster: "c", From: "a.1"})
 		_, _ = c.Write(hello)
-		if _, err := readAnswer(c); err != nil {
+		if _, err := readHelloReply(c); err != nil {
 			t.Fatal(err)
 		}
 		start := time.Now()
 		got, _ := io.Copy(io.Discard, c)
-		if took := time.Since(start); took != 3*silence {
+		if took := time.Since(start); took != 3*idleTimeout {
 			t.Errorf("it took %v", took)
 		}
 		// Until then b has said every second that it is alive itself.
-		if beats := got / frameHead; beats < int64(3*silence/beatEvery)-1 {
-			t.Errorf("%d beats in %v", beats, 3*silence)
+		if beats := got / frameHeaderSize; beats < int64(3*idleTimeout/heartbeatInterval)-1 {
+			t.Errorf("%d beats in %v", beats, 3*idleTimeout)
 		}
 		synctest.Wait()
 		if n := connections(b); n != 0 {

@@ -25,8 +25,8 @@ type Version1 struct {
 // probeTimeout leaves time to answer a handshake within the peer's dialTimeout.
 const probeTimeout = dialTimeout / 2
 
-// verify returns nil if the node at addr, with which version was negotiated, is compatible.
-func (p *Port) verify(ctx context.Context, version uint8, addr, id string) error {
+// verifyPeerVersion returns nil if the node at addr, with which version was negotiated, is compatible.
+func (p *Port) verifyPeerVersion(ctx context.Context, version uint8, addr, id string) error {
 	if version > 1 {
 		return nil
 	}
@@ -38,8 +38,8 @@ func (p *Port) verify(ctx context.Context, version uint8, addr, id string) error
 	return p.o.Version1.Check(reply)
 }
 
-// verifyCaller is verify for an incoming connection.
-func (p *Port) verifyCaller(c *conn, h hello) error {
+// verifyCallerVersion is verify for an incoming connection.
+func (p *Port) verifyCallerVersion(c *conn, h hello) error {
 	c.verified = h.Version > 1
 	if c.verified {
 		return nil
@@ -53,7 +53,7 @@ func (p *Port) verifyCaller(c *conn, h hello) error {
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, probeTimeout)
 	defer cancel()
-	err = p.verify(ctx, h.Version, addr, h.From)
+	err = p.verifyPeerVersion(ctx, h.Version, addr, h.From)
 	c.verified = err == nil
 	return err
 }

@@ -29,9 +29,9 @@ func oldPeer(t *testing.T, release string) (addr string) {
 				defer c.Close()
 				r := bufio.NewReader(c)
 				_, _ = readHello(r)
-				_, _ = c.Write(appendAnswer(nil, 1, nil))
+				_, _ = c.Write(appendHelloReply(nil, 1, nil))
 				for f, err := readFrame(r, 100, nil); err == nil; f, err = readFrame(r, 100, nil) {
-					_, _ = c.Write(appendFrame(appendFrame(nil, 0, kindBeat, nil), f.id, kindReply, []byte(release)))
+					_, _ = c.Write(appendFrame(appendFrame(nil, 0, kindHeartbeat, nil), f.id, kindReply, []byte(release)))
 				}
 			})
 		}
@@ -71,7 +71,7 @@ func TestPeersOfVersion1AreToldApart(t *testing.T) {
 		located.Store(atHandshake)
 		_, _ = c.Write(versions(1, 1, ""))
 		r := bufio.NewReader(c)
-		if _, err := readAnswer(r); err != nil {
+		if _, err := readHelloReply(r); err != nil {
 			return err.Error()
 		}
 		located.Store(later)

@@ -8,14 +8,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// position is the end of a log.
-type position struct {
+// logPosition is the end of a log.
+type logPosition struct {
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
 }
 
 // compare orders logs as Raft does for a vote.
-func (p position) compare(o position) int {
+func (p logPosition) compare(o logPosition) int {
 	return cmp.Or(cmp.Compare(p.Term, o.Term), cmp.Compare(p.Index, o.Index))
 }
 
@@ -28,16 +28,16 @@ func newestSnapshot(snapshots raft.SnapshotStore) (raft.SnapshotMeta, error) {
 	return *list[0], nil
 }
 
-// storedPosition returns the end of the log on disk.
-func storedPosition(log raft.LogStore, snapshots raft.SnapshotStore) (position, error) {
+// lastLogPosition returns the end of the log on disk.
+func lastLogPosition(log raft.LogStore, snapshots raft.SnapshotStore) (logPosition, error) {
 	snapshot, err1 := newestSnapshot(snapshots)
 	last, err2 := log.LastIndex()
 	if err := errors.Join(err1, err2); err != nil || last <= snapshot.Index {
-		return position{snapshot.Term, snapshot.Index}, err
+		return logPosition{snapshot.Term, snapshot.Index}, err
 	}
 	var e raft.Log
 	err := log.GetLog(last, &e)
-	return position{e.Term, e.Index}, err
+	return logPosition{e.Term, e.Index}, err
 }
 
 // StoredConfiguration returns the members with which Raft would start.

@@ -16,8 +16,8 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// requestHolds is how long a request waits for a start. The kubelet delays a restart by up to 5 minutes.
-const requestHolds = 15 * time.Minute
+// requestTTL is how long a request waits for a start. The kubelet delays a restart by up to 5 minutes.
+const requestTTL = 15 * time.Minute
 
 // ErrNoCluster rejects the recovery of a single server.
 var ErrNoCluster = rpc.Errorf("this server is no node of a cluster, so it has no quorum to lose")
@@ -60,8 +60,8 @@ func (p *Planner) Plan(ctx context.Context, keep []string, confirmed bool) ([]st
 
 // Recheck returns why a request must not be carried out any more. It reads Members from the log.
 func (p *Planner) Recheck(ctx context.Context, request *Request) (err error) {
-	if p.Now().Sub(request.At).Abs() > requestHolds {
-		return fmt.Errorf("it was made at %s, and holds for %v", request.At.Format(time.RFC3339), requestHolds)
+	if p.Now().Sub(request.At).Abs() > requestTTL {
+		return fmt.Errorf("it was made at %s, and holds for %v", request.At.Format(time.RFC3339), requestTTL)
 	}
 	p.Members, err = StoredConfiguration(p.Log, p.Snapshots)
 	if err != nil {
@@ -81,7 +81,7 @@ func (p *Planner) Recheck(ctx context.Context, request *Request) (err error) {
 // makePlan asks the other nodes, and returns the request that keeps the named ones, with a line for each member.
 func (p *Planner) makePlan(ctx context.Context, keep []string) (*Request, []string, error) {
 	others, unclear := p.surveyNodes(ctx)
-	if err := cmp.Or(p.checkMember(others), p.checkQuorumLost(others), unclear); err != nil {
+	if err := cmp.Or(p.checkSelfIsMember(others), p.checkQuorumLost(others), unclear); err != nil {
 		return nil, nil, err
 	}
 	request, err := p.newRequest(keep)
@@ -94,7 +94,7 @@ func (p *Planner) makePlan(ctx context.Context, keep []string) (*Request, []stri
 	var lines []string
 	for _, s := range p.Members.Servers {
 		verb := "drop"
-		if request.keeps(string(s.ID)) {
+		if request.keepsNode(string(s.ID)) {
 			verb = "keep"
 		}
 		lines = append(lines, fmt.Sprintf("%s %s at %s: %s", verb, identity.NodeName(string(s.ID)), peer.TrimID(string(s.Address)), p.describeMember(string(s.ID), request, others)))
@@ -120,12 +120,12 @@ func (p *Planner) newRequest(keep []string) (*Request, error) {
 		request.Keep = append(request.Keep, Survivor{string(s.ID), string(s.Address)})
 		ids = append(ids, string(s.ID))
 	}
-	if !request.keeps(p.ID) {
+	if !request.keepsNode(p.ID) {
 		return nil, rpc.Errorf("this node, %s, is not among those to keep: name it too, or run the command on those", self)
 	}
 	request.Cluster = NextClusterID(p.Cluster, []byte(strings.Join(ids, "\n"))) // survivors may know different addresses
 	var err error
-	request.Log, err = storedPosition(p.Log, p.Snapshots)
+	request.Log, err = lastLogPosition(p.Log, p.Snapshots)
 	return request, err
 }
 

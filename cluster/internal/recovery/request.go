@@ -17,11 +17,11 @@ var keyRecovery = []byte("stint/recovery") // a mark with the JSON of a Request
 
 // Request is a recovery that the next start carries out. Its JSON is stored on disk.
 type Request struct {
-	Keep    []Survivor `json:"keep"`
-	Cluster string     `json:"cluster"` // the cluster's ID afterwards
-	Log     position   `json:"log"`
-	At      time.Time  `json:"at"`
-	Begun   bool       `json:"begun"` // the log may be rewritten already, so there is no way back
+	Keep    []Survivor  `json:"keep"`
+	Cluster string      `json:"cluster"` // the cluster's ID afterwards
+	Log     logPosition `json:"log"`
+	At      time.Time   `json:"at"`
+	Begun   bool        `json:"begun"` // the log may be rewritten already, so there is no way back
 }
 
 // Survivor is a node that a recovery keeps.
@@ -36,7 +36,7 @@ func NextClusterID(cluster string, survivors []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-func (r *Request) keeps(id string) bool {
+func (r *Request) keepsNode(id string) bool {
 	return slices.ContainsFunc(r.Keep, func(kept Survivor) bool { return kept.ID == id })
 }
 

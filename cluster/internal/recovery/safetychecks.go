@@ -11,25 +11,25 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// checkMember refuses a node that is empty or was removed, and names the member with the longest log.
-func (p *Planner) checkMember(others []responder) error {
+// checkSelfIsMember refuses a node that is empty or was removed, and names the member with the longest log.
+func (p *Planner) checkSelfIsMember(others []responder) error {
 	removed, err := identity.ReadMark(p.Log, identity.KeyRemoved)
-	if member, _ := p.suffrage(p.ID); err != nil || (member && removed == "") {
+	if member, _ := p.membership(p.ID); err != nil || (member && removed == "") {
 		return err
 	}
-	why := "this node is no member of the cluster"
+	reason := "this node is no member of the cluster"
 	if len(p.Members.Servers) == 0 {
-		why = "this node has no data"
+		reason = "this node has no data"
 	}
 	members := slices.DeleteFunc(slices.Clone(others), func(n responder) bool { return !n.HasMember(n.ID) })
 	if len(members) == 0 {
-		return rpc.Errorf("%s, and no member responds: run stint recover on one that has its data, or restore a backup", why)
+		return rpc.Errorf("%s, and no member responds: run stint recover on one that has its data, or restore a backup", reason)
 	}
 	if i := slices.IndexFunc(members, func(n responder) bool { return n.Leader != "" }); i >= 0 {
 		return HasLeaderError(members[i].Leader)
 	}
 	best := slices.MaxFunc(members, func(a, b responder) int { return a.log.compare(b.log) })
-	return rpc.Errorf("%s: run stint recover on %s at %s, which has the data", why, best.Node, best.Addr)
+	return rpc.Errorf("%s: run stint recover on %s at %s, which has the data", reason, best.Node, best.Addr)
 }
 
 // checkQuorumLost refuses while the cluster has a leader or can elect one. This node counts, even if it is stopped,
@@ -40,7 +40,7 @@ func (p *Planner) checkQuorumLost(others []responder) error {
 		return err
 	}
 	var present []string
-	if _, voter := p.suffrage(p.ID); voter && diverged == "" {
+	if _, voter := p.membership(p.ID); voter && diverged == "" {
 		present = append(present, identity.NodeName(p.ID))
 	}
 	for _, n := range others {
@@ -50,7 +50,7 @@ func (p *Planner) checkQuorumLost(others []responder) error {
 		if n.Leader != "" {
 			return HasLeaderError(n.Leader)
 		}
-		if _, voter := p.suffrage(n.ID); voter {
+		if _, voter := p.membership(n.ID); voter {
 			present = append(present, n.Node)
 		}
 	}
@@ -70,14 +70,14 @@ func (p *Planner) checkSurvivors(request *Request, others []responder, named boo
 		survivors = append(survivors, identity.NodeName(kept.ID))
 	}
 	for _, n := range others {
-		member, _ := p.suffrage(n.ID)
+		member, _ := p.membership(n.ID)
 		namesake := slices.ContainsFunc(p.Members.Servers, func(s raft.Server) bool { return identity.NodeName(string(s.ID)) == n.Node })
 		switch {
 		case namesake && n.Cluster != "" && n.Cluster != p.Cluster && n.Cluster != request.Cluster:
 			return rpc.Errorf("%s is in another cluster, as after a recovery with other survivors: if this node was dropped, stint status on it says how to back it up and rejoin; otherwise name the same survivors, or stop %[1]s", n.Node)
 		case !member && slices.ContainsFunc(request.Keep, func(kept Survivor) bool { return identity.NodeName(kept.ID) == n.Node }):
 			return rpc.Errorf("%s has lost its data, so it cannot be kept: leave it out, and it joins afterwards", n.Node)
-		case member && !request.keeps(n.ID):
+		case member && !request.keepsNode(n.ID):
 			dropped = append(dropped, n)
 		}
 	}
@@ -97,8 +97,8 @@ func (p *Planner) checkSurvivors(request *Request, others []responder, named boo
 	return nil
 }
 
-// suffrage reports whether a node is in the configuration, and whether it votes.
-func (p *Planner) suffrage(id string) (member, voter bool) {
+// membership reports whether a node is in the configuration, and whether it votes.
+func (p *Planner) membership(id string) (member, voter bool) {
 	i := slices.IndexFunc(p.Members.Servers, func(s raft.Server) bool { return string(s.ID) == id })
 	return i >= 0, i >= 0 && p.Members.Servers[i].Suffrage == raft.Voter
 }

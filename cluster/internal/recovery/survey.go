@@ -23,7 +23,7 @@ const (
 // responder is another node that answers.
 type responder struct {
 	peer.Info
-	log position // zero while it starts
+	log logPosition // zero while it starts
 }
 
 // surveyNodes returns the nodes that answer. unclear is not nil if a node runs but cannot be contacted: it may have a quorum.
@@ -49,7 +49,7 @@ func (p *Planner) surveyNodes(ctx context.Context) (others []responder, unclear 
 	wg.Wait()
 	for i, n := range all {
 		switch {
-		case rejectsHandshake(errs[i]):
+		case isHandshakeRejection(errs[i]):
 			unclear = rpc.Errorf("a node runs at %s, but cannot be contacted: correct --raft-tls-cert, --raft-tls-key and --raft-tls-ca, or stop that node: %v", addrs[i], errs[i])
 		case n.ID != "" && n.ID != p.ID && !slices.ContainsFunc(others, func(o responder) bool { return o.ID == n.ID }):
 			others = append(others, n)
@@ -66,7 +66,7 @@ func (p *Planner) probeNode(ctx context.Context, addr string) (n responder, err 
 		if err = rpc.CallJSON(ctx, p.Calls, addr, "", rpc.KindProbe, nil, &n.Info); err == nil {
 			err = rpc.CallJSON(ctx, p.Calls, addr, "", rpc.KindPoll, failover.Ballot{}, &b)
 		}
-		n.log = position{b.LastTerm, b.LastIndex}
+		n.log = logPosition{b.LastTerm, b.LastIndex}
 		if err == nil || attempt == surveyAttempts {
 			return n, err
 		}
@@ -78,8 +78,8 @@ func (p *Planner) probeNode(ctx context.Context, addr string) (n responder, err 
 	}
 }
 
-// rejectsHandshake reports whether a call has failed although there is a node at the address.
-func rejectsHandshake(err error) bool {
+// isHandshakeRejection reports whether a call has failed although there is a node at the address.
+func isHandshakeRejection(err error) bool {
 	alert, _ := errors.AsType[*net.OpError](err)
 	return (alert != nil && alert.Op == "remote error") || errors.As(err, new(*port.RefusedError)) ||
 		errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError))

@@ -41,7 +41,7 @@ type Detector struct {
 	mu      sync.Mutex
 	callers []string // the addresses of those that were rejected since the last round
 
-	rivals []peer.Info // of the last round; only Run uses it
+	conflicts []peer.Info // of the last round; only Run uses it
 }
 
 // NoteCaller has the next round probe a caller whose handshake was meant for another cluster or node. It is for
@@ -54,7 +54,7 @@ func (d *Detector) NoteCaller(addr string) {
 	}
 }
 
-func (d *Detector) takeCallers() []string {
+func (d *Detector) takeRejectedCallers() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	callers := d.callers
@@ -73,7 +73,7 @@ func (d *Detector) Verdict() Verdict {
 // Run probes once an interval, until ctx ends.
 func (d *Detector) Run(ctx context.Context, p *port.Port, host Host, interval time.Duration, log *slog.Logger) {
 	for {
-		verdict := d.surveyRivals(ctx, p, host)
+		verdict := d.probeForConflicts(ctx, p, host)
 		if ctx.Err() != nil {
 			return
 		}
@@ -94,23 +94,23 @@ func (d *Detector) Run(ctx context.Context, p *port.Port, host Host, interval ti
 	}
 }
 
-// surveyRivals is one round of probes.
-func (d *Detector) surveyRivals(ctx context.Context, p *port.Port, host Host) Verdict {
+// probeForConflicts is one round of probes.
+func (d *Detector) probeForConflicts(ctx context.Context, p *port.Port, host Host) Verdict {
 	s := host.Side()
-	addrs := slices.Concat(d.takeCallers(), s.expected())
-	for _, n := range d.rivals { // its calls back off
+	addrs := slices.Concat(d.takeRejectedCallers(), s.expectedAddrs())
+	for _, n := range d.conflicts { // its calls back off
 		addrs = append(addrs, n.ProbedAddr)
 	}
 	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return !s.hasState() || addr == s.Addr || slices.Contains(s.Alive, addr) })
 	found, missing := peer.ProbeAll(addrs, func(addr string) (peer.Info, error) { return probeAnyCluster(ctx, p, addr) })
 	if d.Verdict().Outvoted { // a partition or an outage of the other side does not make this one right
-		found = append(found, slices.DeleteFunc(d.rivals, func(n peer.Info) bool { return missing[n.ProbedAddr] == nil })...)
+		found = append(found, slices.DeleteFunc(d.conflicts, func(n peer.Info) bool { return missing[n.ProbedAddr] == nil })...)
 		slices.SortFunc(found, func(a, b peer.Info) int { return cmp.Compare(a.ProbedAddr, b.ProbedAddr) })
 	}
 	s = host.Side() // this node may have founded or joined a cluster meanwhile
 	s.outvoted = d.Verdict().Outvoted
-	d.rivals = slices.DeleteFunc(found, func(n peer.Info) bool { return !s.isRival(n) })
-	return s.judgeRivals(d.rivals)
+	d.conflicts = slices.DeleteFunc(found, func(n peer.Info) bool { return !s.conflictsWith(n) })
+	return s.verdictForConflicts(d.conflicts)
 }
 
 // probeAnyCluster asks the node at an address who it is. It first names this node's cluster, because a single server

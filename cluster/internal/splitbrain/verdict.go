@@ -34,19 +34,19 @@ func (s Side) hasState() bool { return s.Waiting || len(s.Members) > 0 }
 
 func (s Side) memberAddrs() []string { return peer.Addrs(s.Members) }
 
-// isRival reports whether a node has another state, and one of the two sides expects the other as a member.
-func (s Side) isRival(n peer.Info) bool {
+// conflictsWith reports whether a node has another state, and one of the two sides expects the other as a member.
+func (s Side) conflictsWith(n peer.Info) bool {
 	if !s.hasState() || n.Addr != n.ProbedAddr { // a stale name has led to an unrelated node
 		return false
 	}
 	foreign := n.Cluster != "" && n.Cluster != s.Cluster
 	imports := n.Cluster == "" && n.Import && !s.Waiting
 	expectsThis := slices.Contains(n.Declared, s.Addr) || slices.Contains(peer.Addrs(n.Servers), s.Addr)
-	return (foreign || imports) && (slices.Contains(s.expected(), n.ProbedAddr) || expectsThis)
+	return (foreign || imports) && (slices.Contains(s.expectedAddrs(), n.ProbedAddr) || expectsThis)
 }
 
-// expected returns the addresses at which no other cluster may be. That of a former member may have been reused.
-func (s Side) expected() []string {
+// expectedAddrs returns the addresses at which no other cluster may be. That of a former member may have been reused.
+func (s Side) expectedAddrs() []string {
 	if s.ByJoin && !s.Waiting {
 		return s.memberAddrs()
 	}
@@ -78,28 +78,28 @@ func (s Side) isOutvotedBy(n peer.Info) bool {
 	return works && s.isMajority(others) && !s.sharesHistory(n)
 }
 
-// judgeRivals decides whether this side goes on. It does while it has a majority of the listed addresses. It also does
+// verdictForConflicts decides whether this side goes on. It does while it has a majority of the listed addresses. It also does
 // if no other side has one, as when a single server grows and one new node has a stale directory: otherwise nobody would
 // decide. Only a rival at a listed address can outvote it. The text advises emptying only the side without the majority.
-func (s Side) judgeRivals(rivals []peer.Info) Verdict {
-	if len(rivals) == 0 {
+func (s Side) verdictForConflicts(conflicts []peer.Info) Verdict {
+	if len(conflicts) == 0 {
 		return Verdict{}
 	}
 	held := slices.DeleteFunc(s.memberAddrs(), func(addr string) bool {
-		return slices.ContainsFunc(rivals, func(n peer.Info) bool { return n.ProbedAddr == addr })
+		return slices.ContainsFunc(conflicts, func(n peer.Info) bool { return n.ProbedAddr == addr })
 	})
 	hasMajority := s.isMajority(held)
-	listed := slices.DeleteFunc(slices.Clone(rivals), func(n peer.Info) bool { return !slices.Contains(s.Listed, n.ProbedAddr) })
+	listed := slices.DeleteFunc(slices.Clone(conflicts), func(n peer.Info) bool { return !slices.Contains(s.Listed, n.ProbedAddr) })
 	if !slices.Contains(s.Listed, s.Addr) { // such a list may be another cluster's, deployed here by mistake
 		listed = nil
 	}
 
-	who := describeRivals(rivals)
+	who := describeConflicts(conflicts)
 	switch {
 	case !hasMajority && slices.ContainsFunc(listed, s.isOutvotedBy):
 		return Verdict{Outvoted: true, Text: who + ". This node lacks a majority of the listed nodes, so it decides nothing. " +
 			"If the list is wrong, correct it. To join that cluster, stop this node, move its data directory away and start it again; its usage is not carried over"}
-	case slices.ContainsFunc(rivals, s.sharesHistory):
+	case slices.ContainsFunc(conflicts, s.sharesHistory):
 		return Verdict{Text: who + ". A quorum recovery has separated the two sides: run stint recover on each node that was to be kept. " +
 			"stint status on a dropped node says how to back it up"}
 	case hasMajority && s.HasLeader && len(listed) > 0:
@@ -113,10 +113,10 @@ func (s Side) judgeRivals(rivals []peer.Info) Verdict {
 		"correct the list, or back up all sides and decide whose data to keep"}
 }
 
-// describeRivals has a clause for each rival.
-func describeRivals(rivals []peer.Info) string {
+// describeConflicts has a clause for each rival.
+func describeConflicts(conflicts []peer.Info) string {
 	var clauses []string
-	for _, n := range rivals {
+	for _, n := range conflicts {
 		switch n.Cluster {
 		case SingleServerCluster:
 			clauses = append(clauses, fmt.Sprintf("the node at %s runs as a single server", n.ProbedAddr))

@@ -56,7 +56,7 @@ func TestWhichSideGoesOn(t *testing.T) {
 		"an empty node":                    {own("a", "a b c"), peer.Info{Addr: "b", ProbedAddr: "b"}, "", false},
 		"this node is empty":               {own("", "a b c"), other("b", "a b c"), "", false},
 	} {
-		v := c.side.judgeRivals(slices.DeleteFunc([]peer.Info{c.found}, func(n peer.Info) bool { return !c.side.isRival(n) }))
+		v := c.side.verdictForConflicts(slices.DeleteFunc([]peer.Info{c.found}, func(n peer.Info) bool { return !c.side.conflictsWith(n) }))
 		advisesEmptying := c.want == emptyThis || c.want == emptyThat
 		if v.Outvoted != c.outvoted || !strings.Contains(v.Text, c.want) || (v.Text == "") != (c.want == "") || strings.Contains(v.Text, "directory") != advisesEmptying {
 			t.Errorf("%s: %+v", name, v)
