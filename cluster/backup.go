@@ -13,19 +13,21 @@ import (
 	"github.com/stint-dev/stint/engine/gap"
 )
 
-// Backup returns the current state as a stream, which CheckBackup can check and a new cluster can begin with.
-// It contains everything that any node had answered before the call. It takes a snapshot; the reader must be
-// closed.
+// Backup takes a snapshot and returns it as a stream, which CheckBackup can verify and a new cluster can be
+// restored from. The backup contains every write that any node acknowledged before the call. The caller must close
+// the reader.
 //
-// With shards it has a snapshot of each, from different instants, and needs WriteRestored. If one of them fails
-// later, so does the reader.
+// In a sharded cluster, the backup holds one snapshot per shard, taken at different times, and must be converted
+// with WriteRestored. If a shard fails during the stream, the reader returns an error.
 //
-// A node that a recovery has dropped returns what it has itself, also without a leader, and of shards only its own.
+// A node that was dropped by a quorum recovery returns its local state, even without a leader. In a sharded
+// cluster, that covers only the node's own shard.
 func (g *Group) Backup() (io.ReadCloser, error) {
 	if !g.isReady() {
 		return nil, errNotReady
 	}
-	// With a leader, the usual snapshot has the entries of all dropped nodes and needs no second state in memory.
+	// If the dropped nodes still have a leader, prefer a normal snapshot: it includes the entries of all dropped
+	// nodes, and needs no second copy of the state in memory.
 	if g.dropped.reason.Load() != nil && (g.leader() == leaderRoute{} || g.state.Shard() != nil) {
 		return backUpDroppedNode(g)
 	}
@@ -34,12 +36,13 @@ func (g *Group) Backup() (io.ReadCloser, error) {
 		if err != nil || g.state.Shard() == nil {
 			return r, err
 		}
-		_ = r.Close() // this node has only now learned that it is of a shard
+		_ = r.Close() // while catching up, this node learned that it belongs to a shard
 	}
 	return g.shards.Backup()
 }
 
-// openSnapshot takes a snapshot with everything that this cluster has answered, and returns it and its size.
+// openSnapshot takes a snapshot that includes every write acknowledged by this Raft group, and returns a reader and
+// the size in bytes.
 func (g *Group) openSnapshot() (io.ReadCloser, int64, error) {
 	if err := g.waitUntilCaughtUp(); err != nil {
 		return nil, 0, err
@@ -61,13 +64,15 @@ func (g *Group) openSnapshot() (io.ReadCloser, int64, error) {
 	return r, meta.Size, nil
 }
 
-// appliedIndexAfterBarrier returns, on the leader, the index of the last entry in the state, after everything that was
-// answered. Raft's own AppliedIndex counts entries that it has only passed on.
+// appliedIndexAfterBarrier commits a barrier on the leader and returns the state machine's applied index, which
+// then covers every acknowledged write. Raft's AppliedIndex would not do: it also counts entries that are only
+// queued for the state machine.
 func (g *Group) appliedIndexAfterBarrier() (uint64, error) {
 	if g.term.Load() == 0 {
 		return 0, errNoLeader
 	}
-	// The gap of a restore begins at the backup's latest time, which in an idle cluster may be days ago.
+	// A restore reports usage as missing from the backup's latest timestamp on, which in an idle cluster may be
+	// days old. Commit an empty entry to advance that timestamp.
 	if (shardHost{g}).LeaderNow() > g.cfg.Keyspace.Latest()+maxLogTimeLag {
 		ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
 		defer cancel()
@@ -81,7 +86,8 @@ func (g *Group) appliedIndexAfterBarrier() (uint64, error) {
 	return g.state.Index(), nil
 }
 
-// waitUntilCaughtUp waits until this node has applied everything that was answered before the call.
+// waitUntilCaughtUp waits until this node has applied every write that was acknowledged before the call. A follower
+// asks the leader for a read index and waits to reach it.
 func (g *Group) waitUntilCaughtUp() error {
 	if g.term.Load() != 0 {
 		_, err := g.appliedIndexAfterBarrier()
@@ -109,40 +115,42 @@ func (g *Group) waitUntilCaughtUp() error {
 	return nil
 }
 
-// BackupMagic is what a backup begins with.
+// BackupMagic is the magic string at the start of a backup.
 const BackupMagic = state.StreamMagic
 
 // BackupInfo says what a backup contains.
 type BackupInfo = state.BackupInfo
 
-// SetInfo says what the backup of a set of shards contains.
+// SetInfo describes the backup of a sharded cluster.
 type SetInfo = state.SetInfo
 
-// CheckBackup reads a backup to its end and checks every byte. Of shards it checks that each slot has one owner.
+// CheckBackup reads a whole backup and verifies its integrity. For a sharded backup, it also checks that each hash
+// slot has exactly one owner.
 func CheckBackup(r io.Reader) (BackupInfo, error) { return state.CheckBackup(r) }
 
-// WriteImport writes a state that a new cluster can begin with. changes must call write with its chunks, as
-// package engine encodes them. If a key changes several times, the last change counts. latest is the latest
-// time of any decision in them, unix ns.
+// WriteImport writes an ImportFile, the initial state of a new cluster. The changes callback must call write once
+// per chunk of state, in package engine's encoding. If a key appears several times, the last change wins. latest is
+// the time of the newest decision in the chunks, in Unix nanoseconds.
 func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) error) error) error {
 	return state.WriteImport(w, latest, changes)
 }
 
-// WriteConverted is WriteImport for a state of which loss says all that it lacks. A cluster takes any other for a backup
-// that was made at its latest time.
+// WriteConverted is like WriteImport, but loss states exactly which usage is missing from the state. Without that
+// information, a cluster treats an imported state as a backup that was taken at the time latest.
 func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
 	return state.WriteConverted(w, latest, loss, changes)
 }
 
-// WriteRestored turns the backup of a set of shards into an ImportFile: that of the shard with this ID, or with 0
-// that of one cluster with the keys of all. Restored shards form a new set, and know no address of each other
-// until [Group.AddShard] connects them.
+// WriteRestored converts a sharded backup into an ImportFile for the shard with the given ID. If shard is 0, it
+// merges the keys of all shards into one unsharded state. Restored shards form a new shard set, and do not know
+// each other's addresses until [Group.AddShard] connects them.
 func WriteRestored(w io.Writer, backup io.ReadSeeker, shard int) error {
 	return state.WriteRestored(w, backup, shard)
 }
 
-// WriteRewound turns a backup, with or without shards, into an ImportFile whose time is not ahead of now, unix ns. The
-// keys keep their usage and their remaining times: see engine.ShiftChunk. shard is that of WriteRestored.
+// WriteRewound converts a backup, sharded or not, into an ImportFile whose clock is not ahead of now (Unix
+// nanoseconds). Keys keep their usage and their remaining lifetimes; see engine.ShiftChunk. shard has the same
+// meaning as in WriteRestored.
 func WriteRewound(w io.Writer, backup io.ReadSeeker, shard int, now int64) error {
 	return state.WriteRewound(w, backup, shard, now)
 }

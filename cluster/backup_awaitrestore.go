@@ -17,25 +17,27 @@ import (
 
 const reasonAwaitingRestore = "the cluster waits for a backup: send one with stint restore FILE --to ADDR, or restart all nodes without --await-restore to begin empty"
 
-// uploadPattern names a backup that is being received, in the data directory.
+// uploadPattern matches the temporary files in the data directory that hold backups during an upload.
 const uploadPattern = ImportFile + ".*.new"
 
-// restoreWait implements PortConfig.AwaitRestore. It keeps a new node excluded, and its cluster from being bootstrapped,
-// until one node has received a backup as its ImportFile. The join loop does the rest.
+// restoreWait implements PortConfig.AwaitRestore. It keeps a new node from serving clients, and the cluster from
+// bootstrapping, until some node has received a backup as its ImportFile. The join loop then bootstraps the
+// cluster.
 type restoreWait struct {
 	g       *Group
-	waiting atomic.Bool // the node is excluded; once cleared, it stays so
-	arrived atomic.Bool // some node has a state, so the operator has nothing more to send
+	waiting atomic.Bool // this node must not serve clients yet; never set again once cleared
+	arrived atomic.Bool // some node already has data, so the operator need not send a backup
 	claimed atomic.Bool // this node is about to install a backup, or has done so
 }
 
-// begin starts the wait, unless the node is a member of a cluster whose state is in force.
+// begin starts waiting if AwaitRestore is set, unless the node is already a member and has no import pending. It
+// also deletes leftover uploads.
 func (w *restoreWait) begin(g *Group, isMember bool) {
 	w.g = g
 	imports := g.hasImport()
 	w.waiting.Store(g.cfg.Port != nil && g.cfg.Port.AwaitRestore && (!isMember || imports))
 	w.arrived.Store(imports)
-	entries, _ := os.ReadDir(g.cfg.Dir) // a leftover only takes space
+	entries, _ := os.ReadDir(g.cfg.Dir) // best effort: a leftover upload only wastes space
 	for _, e := range entries {
 		if upload, _ := filepath.Match(uploadPattern, e.Name()); upload {
 			_ = os.Remove(filepath.Join(g.cfg.Dir, e.Name()))
@@ -43,11 +45,13 @@ func (w *restoreWait) begin(g *Group, isMember bool) {
 	}
 }
 
-// end ends the wait. A node calls it when it has a leader, which decides nothing before its import.
+// end stops waiting. It is safe to call as soon as a leader is known, because a leader finishes its import before
+// it serves requests.
 func (w *restoreWait) end() { w.waiting.Store(false) }
 
-// updateFromProbes takes note of one round of the join loop. A cluster that has its state and no leader is in an outage, in
-// which a replacement node follows its failure mode like any other.
+// updateFromProbes updates the wait from one round of the join loop's probes. If the cluster already exists but has
+// no leader, the wait ends: that is an ordinary outage, in which a replacement node applies failure modes like any
+// other node.
 func (w *restoreWait) updateFromProbes(found []peer.Info) {
 	imports := slices.ContainsFunc(found, func(n peer.Info) bool { return n.Import })
 	exists := slices.ContainsFunc(found, func(n peer.Info) bool { return n.Member })
@@ -57,7 +61,7 @@ func (w *restoreWait) updateFromProbes(found []peer.Info) {
 	}
 }
 
-// waitReason says what the node waits for, or "" if it does not.
+// waitReason describes what the node is waiting for, or returns "" if it is not waiting.
 func (w *restoreWait) waitReason() string {
 	if !w.waiting.Load() {
 		return ""
@@ -75,7 +79,8 @@ func (w *restoreWait) waitReason() string {
 	return reasonAwaitingRestore
 }
 
-// anyAwaitsRestore reports whether one of the nodes forbids an empty cluster.
+// anyAwaitsRestore reports whether any of the nodes is waiting for a backup, which forbids bootstrapping an empty
+// cluster.
 func anyAwaitsRestore(nodes []peer.Info) bool {
 	return slices.ContainsFunc(nodes, func(n peer.Info) bool { return n.AwaitsRestore })
 }
@@ -94,18 +99,18 @@ func (g *Group) BeginRestore() (upload io.WriteCloser, commit func() error, err 
 	return uploadFile{f}, func() error { return g.restoreWait.installBackup(f) }, nil
 }
 
-// uploadFile is removed when it is closed, unless it has been renamed.
+// uploadFile is a temporary file that Close deletes, unless it has been renamed.
 type uploadFile struct{ *os.File }
 
 func (f uploadFile) Close() error {
-	_ = f.File.Close() // install may have closed it
+	_ = f.File.Close() // installBackup may have closed the file already
 	_ = os.Remove(f.Name())
 	return nil
 }
 
-// checkRestoreAllowed checks that a backup would become the state of the cluster. Every node must answer, because a silent one may
-// be the survivor of a cluster, or have a backup of its own. A node announces its own restore before it probes the
-// others, so of two concurrent restores at most one is installed.
+// checkRestoreAllowed returns an error unless a backup installed on this node would become the cluster's state.
+// Every node must reply, because an unreachable node may belong to an existing cluster or hold another backup.
+// installBackup sets claimed before this check, so at most one of two concurrent restores succeeds.
 func (w *restoreWait) checkRestoreAllowed() error {
 	own := w.g.describeSelf()
 	found, missing := []peer.Info{own}, map[string]error(nil)
@@ -149,8 +154,8 @@ func (w *restoreWait) installBackup(f *os.File) error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return fmt.Errorf("store the backup: %w", err)
 	}
-	// The claim is visible before this node asks the others, and stays once it has succeeded. So of two nodes that
-	// install at once, at least one sees the other and backs off.
+	// claimed is visible to peers before this node probes them, and stays set after a successful install. So if two
+	// nodes install concurrently, at least one sees the other's flag and backs off.
 	if !w.claimed.CompareAndSwap(false, true) {
 		return fmt.Errorf("%w: this node has received another backup; run one stint restore at a time", store.ErrRestoreLater)
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// backUpDroppedNode returns the state of a node that a recovery has dropped, as a recovery on this node would have made it.
-// The node may have no leader, and its own state then lacks the end of its log. So the log is applied to a second state,
-// which takes as much memory again until the reader is closed.
+// backUpDroppedNode backs up a node that was dropped by a quorum recovery. The backup holds the state that a
+// recovery on this node would have produced. Without a leader, the live state lacks the last log entries, so the
+// whole log is applied to a scratch copy. That doubles the memory in use until the reader is closed.
 func backUpDroppedNode(g *Group) (io.ReadCloser, error) {
 	scratch, err := engine.New(engine.Options{})
 	if err != nil {
@@ -24,7 +24,7 @@ func backUpDroppedNode(g *Group) (io.ReadCloser, error) {
 		Keyspace: scratch, Level: formatLevel(), Now: g.cfg.Now, Changed: func() {}, Fenced: func() {},
 		Fatal: func(err error) { failed = errors.Join(failed, err) },
 	})
-	g.freeze.Lock() // a snapshot would shorten the log
+	g.freeze.Lock() // a concurrent snapshot would truncate the log
 	err = applyWholeLog(s, g.cfg.Log, g.cfg.Snapshots)
 	g.freeze.Unlock()
 	if err := errors.Join(err, failed); err != nil {
@@ -59,7 +59,7 @@ func applyWholeLog(s *state.State, log raft.LogStore, snapshots raft.SnapshotSto
 	return nil
 }
 
-// pipedBackup ends its writer when it is closed.
+// pipedBackup is a backup stream whose Close waits for the writer goroutine to exit.
 type pipedBackup struct {
 	*io.PipeReader
 	written <-chan struct{}

@@ -16,11 +16,11 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// ImportFile is the name of a state that a new cluster begins with. It is in the folder of the node that
-// founds the cluster. It is a backup, or what WriteImport has made of the state of a single node.
+// ImportFile is the name of the file that holds a new cluster's initial state, in the data directory of the node
+// that bootstraps the cluster. The file is either a backup, or a single node's state converted by WriteImport.
 const ImportFile = "import.stint"
 
-// hasImport reports whether this node has a state for the new cluster.
+// hasImport reports whether this node's data directory contains an ImportFile.
 func (g *Group) hasImport() bool {
 	if g.cfg.Dir == "" {
 		return false
@@ -29,8 +29,8 @@ func (g *Group) hasImport() bool {
 	return err == nil
 }
 
-// checkShardImport refuses the state of shards that this node cannot begin with, before it writes its identity. Other
-// faults are left to importState.
+// checkShardImport rejects a sharded ImportFile that this node cannot use. It runs before the node stores its
+// identity. importState reports all other problems with the file.
 func (g *Group) checkShardImport() error {
 	if !g.hasImport() {
 		return nil
@@ -50,8 +50,8 @@ func (g *Group) checkShardImport() error {
 	return nil
 }
 
-// importState makes the cluster begin with the state of the import file, if there is one: Raft replaces the
-// state of all nodes. The file is renamed when that is done.
+// importState loads the ImportFile, if there is one, by having Raft replace the state on all nodes. It then renames
+// the file.
 func (g *Group) importState(p *proposer) error {
 	if !g.hasImport() {
 		return nil
@@ -86,14 +86,15 @@ func (g *Group) importState(p *proposer) error {
 	return nil
 }
 
-// failImport ends the node, because the cluster must not begin without the state that it was meant to have.
+// failImport fail-stops the node, because the cluster must not start serving without its imported state.
 func (g *Group) failImport(path string, err error) error {
 	err = fmt.Errorf("the state %s cannot be used: %w", path, err)
 	g.fatal(err)
 	return err
 }
 
-// restoreSnapshot replaces the state of the cluster. Raft panics if it is shut down meanwhile.
+// restoreSnapshot replaces the cluster's state. It holds g.restoring, because Raft panics if it is shut down during
+// a restore.
 func (g *Group) restoreSnapshot(snapshot io.Reader, size int64) error {
 	g.restoring <- struct{}{}
 	defer func() { <-g.restoring }()
@@ -106,17 +107,19 @@ func (g *Group) restoreSnapshot(snapshot io.Reader, size int64) error {
 	return errors.Join(err, g.failure())
 }
 
-// isSnapshotFailure reports whether restore could not create, write or close its snapshot, as on a full disk.
-// Raft does not wrap these errors. Its others pass with time, or with the leadership.
+// isSnapshotFailure reports whether restoreSnapshot failed to create, write or close its snapshot, for example on a
+// full disk. It matches the text, because Raft does not wrap these errors. Raft's other errors are transient, or
+// mean that leadership was lost.
 func isSnapshotFailure(err error) bool {
 	return err != nil && strings.HasPrefix(err.Error(), "failed to ")
 }
 
-// keyImport is "begun" in the stable store from the bootstrap until the state of ImportFile is applied.
+// keyImport is the stable store key of the import marker. Its value is "begun" from the bootstrap until the
+// ImportFile has been applied.
 var keyImport = []byte("stint/import")
 
-// checkImportMarker compares the ImportFile with the mark keyImport, which stands from a cluster's bootstrap to the end of
-// its import. It returns an error if the start would replace the node's state, or begin without the imported one.
+// checkImportMarker checks at startup that the presence of an ImportFile agrees with the keyImport marker. It
+// returns an error if starting would overwrite the node's existing state, or would skip an unfinished import.
 func checkImportMarker(cfg *Config, member, hasFile bool) error {
 	mark, err := identity.ReadString(cfg.Log, keyImport)
 	if err != nil {
@@ -135,14 +138,16 @@ func checkImportMarker(cfg *Config, member, hasFile bool) error {
 	if !stored {
 		return fmt.Errorf("the directory %s lacks %s, whose import has not finished: put the file back, or start in another directory. To begin there with a backup, or with the state.db.imported of a conversion, use stint restore", cfg.Dir, ImportFile)
 	}
-	// A crash came after the file was put aside. With the mark left, a later file would replace the node's state.
+	// The node crashed after renaming the imported file. Clear the marker, or a later ImportFile would overwrite
+	// the node's state.
 	if err := cfg.Log.Set(keyImport, nil); err != nil {
 		return fmt.Errorf("finish the import of a state: %w", err)
 	}
 	return nil
 }
 
-// hasStoredState reports whether there is a snapshot, or a command besides the cluster's settings, which precede an import.
+// hasStoredState reports whether there is a snapshot, or more than one command in the log. The first command holds
+// the cluster's settings, and is written before an import.
 func hasStoredState(log raft.LogStore, snapshots raft.SnapshotStore) (bool, error) {
 	listed, err := snapshots.List()
 	if err != nil || len(listed) > 0 {

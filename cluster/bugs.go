@@ -12,7 +12,7 @@ import (
 // The override does not reach packages state and shard, so their bugs need the tag here.
 type bugSwitch struct{ seeded.Switch }
 
-// newBugSwitch turns on the bug of a test's Config, or else the bug that the environment names.
+// newBugSwitch enables bug, which a test sets in Config. If bug is seeded.None, the environment selects the bug.
 func newBugSwitch(bug seeded.Bug) bugSwitch {
 	if bug == seeded.None {
 		return bugSwitch{seeded.FromEnv()}
@@ -23,22 +23,22 @@ func newBugSwitch(bug seeded.Bug) bugSwitch {
 // SeededNoSync reports whether the log is deliberately not synced.
 func SeededNoSync() bool { return seeded.FromEnv().Has(seeded.NoSync) }
 
-// dropReceipts is seeded.NoReceipts, for database 0.
+// dropReceipts implements the seeded bug NoReceipts by deleting the receipts of database 0.
 func dropReceipts(ks *engine.Keyspace) {
-	const receipts = engine.Databases + 1 // the hidden database after that of the overrides
+	const receipts = engine.Databases + 1 // the hidden receipts database follows the overrides database
 	var deletes []byte
 	ks.Walk(func(db uint8, key []byte) {
 		if db == receipts {
 			deletes = engine.AppendDelete(deletes, db, key)
 		}
 	})
-	_ = ks.Install(ks.Latest(), deletes) // if it fails, the test finds no bug and says so
+	_ = ks.Install(ks.Latest(), deletes) // on an error the bug has no effect, which fails the test
 }
 
-// breaksCommits reports whether commitWithBug must commit the effects of a round.
+// breaksCommits reports whether the enabled bug requires commitWithBug in place of commitEntry.
 func (s bugSwitch) breaksCommits() bool { return s.Has(seeded.EarlyReply) || s.Has(seeded.EarlyDrop) }
 
-// commitWithBug is commitEntry with seeded.EarlyReply or seeded.EarlyDrop.
+// commitWithBug is a deliberately broken commitEntry that implements seeded.EarlyReply and seeded.EarlyDrop.
 func (p *proposer) commitWithBug(data []byte, now int64) error {
 	batches := slices.Clone(p.ran)
 	reply := func() {
@@ -50,7 +50,7 @@ func (p *proposer) commitWithBug(data []byte, now int64) error {
 		reply()
 		return p.commitEntry(data, now)
 	}
-	// The next round begins at once, and does not see the effects of this round.
+	// EarlyDrop: the next round starts immediately, and does not see this round's writes.
 	future := p.g.raft.Apply(data, enqueueTimeout)
 	p.ran = p.ran[:0]
 	p.n++

@@ -4,8 +4,9 @@ package cluster
 
 import "github.com/stint-dev/stint/engine"
 
-// formatLevel is the newest level of entries and snapshots that this program reads and writes.
+// formatLevel returns the newest format level of log entries and snapshots that this binary supports.
 func formatLevel() int { return engine.FormatLevel }
 
-// pauseAtTestStep marks a step of a slot move, at which tests can stop a program built with the tag stintbugs.
+// pauseAtTestStep is a no-op in this build. With the tag stintbugs, it lets tests pause a slot move at the named
+// step.
 func (g *Group) pauseAtTestStep(step string) {}

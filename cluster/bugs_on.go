@@ -20,9 +20,9 @@ func formatLevel() int {
 	return engine.FormatLevel
 }
 
-// pauseAtTestStep stops the caller at a step of a slot move if a test has created a file with the step's name in the directory
-// $STINT_TEST_STEPS/NODE. It renames the file to STEP.reached, which tells the test and stops only one caller, and goes on
-// when the test has removed that.
+// pauseAtTestStep pauses a slot move if a test has created the file $STINT_TEST_STEPS/NODE/STEP. It renames the
+// file to STEP.reached, which notifies the test and ensures that only one caller pauses. It returns when the test
+// removes the renamed file.
 func (g *Group) pauseAtTestStep(step string) {
 	dir := os.Getenv("STINT_TEST_STEPS")
 	if dir == "" {

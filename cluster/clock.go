@@ -15,41 +15,41 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// FreezeClock stops the clock of this node's decisions at ns, unix time, or at the latest time of the log if
-// that is later.
+// FreezeClock stops this node's decision clock at ns (Unix nanoseconds), or at the log's latest timestamp if that
+// is later.
 func (g *Group) FreezeClock(ns int64) { g.clock.freezeAt(ns) }
 
 // RunClock starts the clock again.
 func (g *Group) RunClock() { g.clock.unfreeze() }
 
-// Now returns the time of decisions, unix ns, without asking other nodes. It is not ahead of the leader's by
-// more than the monotonic clocks differ.
+// Now estimates the cluster's decision clock in Unix nanoseconds, without contacting other nodes. The result is
+// ahead of the leader's clock by no more than the drift between the nodes' monotonic clocks.
 func (g *Group) Now() int64 { return g.clock.estimateNow() }
 
-// Wall returns the wall clock of a majority of the voters, unix ns. After a step of this node's own clock it is wrong
-// until the next comparison.
+// Wall returns the wall time that a majority of the voters agree on, in Unix nanoseconds. If the local clock jumps,
+// the result is wrong until the clocks are next compared.
 func (g *Group) Wall() int64 { return g.clock.wallNow() }
 
-// clusterClock is one node's view of the cluster's two times: the time of decisions, which the leader keeps
-// (clock_leader.go), and the wall clock of a majority of the voters (clock_wall.go).
+// clusterClock is one node's view of the cluster's two clocks: the decision clock, which the leader uses to
+// timestamp rate limit decisions (clock_leader.go), and the wall clock of a majority of the voters (clock_wall.go).
 type clusterClock struct {
 	host     clockHost
-	id       raft.ServerID    // of this node
+	id       raft.ServerID    // this node's Raft ID
 	local    func() time.Time // this node's wall clock, with a monotonic reading
 	state    *state.State     // knows the time of the last applied entry
-	keyspace *engine.Keyspace // keeps the latest time, and how far decisions are ahead of the majority's wall clock
-	timeout  time.Duration    // for the readings of other voters
+	keyspace *engine.Keyspace // stores the latest timestamp, and the decision clock's offset from the majority's wall clock
+	timeout  time.Duration    // how long to wait for other voters' clock readings
 	log      *slog.Logger
 
-	leader atomic.Pointer[leaderClock] // of this node's last leadership; nil: it has never led
+	leader atomic.Pointer[leaderClock] // the clock of this node's latest term as leader; nil if it has never led
 	frozen atomic.Int64                // the test clock: notFrozen, or unix ns
-	skew   atomic.Int64                // ns by which the local clock was ahead when the cluster ignored it
+	skew   atomic.Int64                // how far the local wall clock was ahead when it was rejected as skewed, in ns
 
 	mu         sync.Mutex   // held while wallOffset or the keyspace's offset changes
-	wallOffset atomic.Int64 // ns by which the local clock is ahead of the majority's
+	wallOffset atomic.Int64 // local wall clock minus the majority's wall clock, in ns
 }
 
-// clockHost is the node as its clusterClock sees it.
+// clockHost is the part of Group that clusterClock depends on.
 type clockHost interface {
 	latestConfiguration() raft.Configuration
 	addressOf(raft.Server) string
@@ -57,7 +57,7 @@ type clockHost interface {
 
 	isElected() bool // Raft has made the node its leader
 	isElectedIn(term uint64) bool
-	Leads() bool // the node is elected, and has begun to decide
+	Leads() bool // the node is elected and has started serving requests
 }
 
 // notFrozen is the value of the test clock while the real clock runs.
@@ -82,28 +82,29 @@ func (c *clusterClock) estimateNow() int64 {
 
 func (c *clusterClock) wallNow() int64 { return c.local().UnixNano() - c.wallOffset.Load() }
 
-// clockReading is what a node tells a new leader about its clocks.
+// clockReading is a node's report of its clocks, the reply to rpc.KindClock.
 type clockReading struct {
 	Expected int64 `json:"expected"` // time of the latest applied entry, plus the monotonic time since then; unix ns
-	Agreed   bool  `json:"agreed"`   // its wall clock agreed when it applied that entry, so Expected is about right
-	Wall     int64 `json:"wall"`     // its wall clock
+	Agreed   bool  `json:"agreed"`   // the node's wall clock matched the latest entry's timestamp when applying it, so Expected is reliable
+	Wall     int64 `json:"wall"`     // the node's wall clock, Unix ns
 }
 
-// clockSample is a voter's reading, taken between two instants of this node's monotonic clock.
+// clockSample is a voter's clockReading, with the local times at which the request was sent and the reply was
+// received.
 type clockSample struct {
 	clockReading
 	sent, received time.Time
 }
 
-// readLocal returns what this node's clocks say.
+// readLocal returns this node's clockReading.
 func (c *clusterClock) readLocal() clockReading {
 	applied := c.state.Clock()
 	now := c.local()
 	return clockReading{Expected: applied.Expected(now), Agreed: applied.Agreed, Wall: now.UnixNano()}
 }
 
-// sampleVoters asks the other voters for their readings, until enough of them have answered or it has taken too
-// long.
+// sampleVoters requests clock readings from the other voters. It returns once it has enough samples, all calls have
+// finished, or c.timeout has passed.
 func (c *clusterClock) sampleVoters(ctx context.Context, config raft.Configuration, enough int) (got []clockSample) {
 	calls := c.host.peerCalls()
 	if enough == 0 || calls == nil {

@@ -11,21 +11,21 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// leaderClock is the time of decisions while this node leads. It starts at a time that a majority has agreed
-// on, and then follows the monotonic clock, even if the wall clock changes.
+// leaderClock is the decision clock while this node is the leader. It starts at a time derived from a majority's
+// clock readings and then follows the monotonic clock, so wall clock changes do not affect it.
 type leaderClock struct {
 	frozen *atomic.Int64 // notFrozen, or unix ns
 	wall   func() time.Time
 
 	mu     sync.Mutex
-	anchor int64     // unix ns
-	start  time.Time // the same moment on the monotonic clock
+	anchor int64     // the clock's value at start, Unix ns
+	start  time.Time // the monotonic reading that corresponds to anchor
 }
 
 // now returns the time, or latest if that is later.
 func (c *leaderClock) now(latest int64) int64 { return c.timeAt(c.wall(), latest) }
 
-// timeAt is now for a reading of the monotonic clock.
+// timeAt returns the clock's value at the monotonic reading mono, or latest if that is later.
 func (c *leaderClock) timeAt(mono time.Time, latest int64) int64 {
 	if at := c.frozen.Load(); at != notFrozen {
 		return max(at, latest)
@@ -47,14 +47,16 @@ func (c *leaderClock) reset() {
 // skewTolerance is how far a wall clock may be ahead of the expected time.
 const skewTolerance = 5 * time.Second
 
-// chooseStartTime returns the time at which a new leader starts. It uses its own reading and those of others, which
-// together are a majority.
+// chooseStartTime returns the initial value of a new leader's decision clock. own and others together are the
+// readings of a majority.
 //
-// The log and the monotonic clocks say how late it is at least. If a node was running and has applied the
-// last entry when that was new, this is about right. Then the leader's wall clock is used, unless it is more
-// than skewTolerance ahead. If no node was running, as after a full restart, the median of the wall clocks is
-// used. Of two it is the lower one, because a clock that is ahead gives units away, and one that is behind
-// does not. If the leader's wall clock was ignored, ahead is how far it was ahead.
+// The highest Expected reading is a lower bound on the current time. If some node applied its last entry live
+// (Agreed), that bound is also the estimate of the current time. Otherwise, as after a restart of all nodes, the
+// estimate is the median of the wall clocks. For an even count it is the lower median, because a fast clock would
+// refill limits early and a slow clock would not.
+//
+// The leader's own wall clock is used unless it is more than skewTolerance ahead of the estimate. In that case the
+// estimate is used, and ahead is the difference. The result is never below the lower bound.
 func chooseStartTime(own clockReading, others []clockReading) (now int64, ahead time.Duration) {
 	earliest, live := own.Expected, own.Agreed
 	walls := []int64{own.Wall}
@@ -74,7 +76,7 @@ func chooseStartTime(own clockReading, others []clockReading) (now int64, ahead 
 	return expected, time.Duration(own.Wall - expected)
 }
 
-// startLeaderClock agrees with a majority on the time at which this leadership starts, and returns the new leader clock.
+// startLeaderClock collects clock readings from a majority, and returns the decision clock for this term.
 func (c *clusterClock) startLeaderClock(ctx context.Context, term uint64) (*leaderClock, error) {
 	leader := &leaderClock{frozen: &c.frozen, wall: c.local}
 	config := c.host.latestConfiguration()
@@ -109,8 +111,8 @@ func (c *clusterClock) startLeaderClock(ctx context.Context, term uint64) (*lead
 	return leader, nil
 }
 
-// advanceLeaderClock lets the leader's clock go on from the time of an imported state, if that is later. Otherwise time would stand
-// still until the clock had caught up.
+// advanceLeaderClock moves the leader's clock forward to latest, the timestamp of an imported state. Otherwise
+// decision time would stand still until the clock reached that timestamp.
 func (c *clusterClock) advanceLeaderClock(leader *leaderClock, latest int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,18 +14,18 @@ import (
 // even if it includes the leader. Each node measures the clock for itself, and stores nothing.
 
 const (
-	wallCheckInterval = time.Second // between two comparisons of the voters' clocks
+	wallCheckInterval = time.Second // how often the voters' clocks are compared
 
-	// wallTolerance is the error of an offset that is left alone. Clocks that NTP keeps differ by less, so their
-	// offsets are exactly 0.
+	// wallTolerance is the largest error in a clock offset that is ignored. NTP-synchronized clocks differ by less,
+	// so their offsets are exactly 0.
 	wallTolerance = 100 * time.Millisecond
 )
 
-// wallRange is what a majority says of the wall clock at one instant, unix ns: one majority that it is not before
-// from, and one that it is not after to. The range is wide if too few have answered to outvote a wrong clock.
+// wallRange bounds the wall time at one instant, in Unix nanoseconds: a majority of the clocks read at least from,
+// and a majority read at most to. The range is wide if too few voters replied to outvote a wrong clock.
 type wallRange struct{ from, to int64 }
 
-// majorityWallRange returns the range at now. There must be at least quorum samples.
+// majorityWallRange computes the wallRange at the local time now. It requires at least quorum samples.
 func majorityWallRange(samples []clockSample, quorum int, now time.Time) wallRange {
 	var from, to []int64
 	for _, s := range samples {
@@ -36,8 +36,8 @@ func majorityWallRange(samples []clockSample, quorum int, now time.Time) wallRan
 	return wallRange{from[len(from)-quorum], to[quorum-1]}
 }
 
-// estimateOffset returns how far a clock that shows t is ahead of the range. That is held, the last result, unless a majority
-// contradicts it.
+// estimateOffset returns how far a clock that reads t is ahead of the majority's wall time. For stability it keeps
+// the previous estimate unless the range contradicts it. Offsets within wallTolerance become 0.
 func (r wallRange) estimateOffset(t int64, previous time.Duration) time.Duration {
 	minOffset, maxOffset := time.Duration(t-r.to), time.Duration(t-r.from)
 	switch {
@@ -54,8 +54,8 @@ func (r wallRange) estimateOffset(t int64, previous time.Duration) time.Duration
 	return previous
 }
 
-// updateWallOffsets updates the offsets from the readings of other voters, if they are a majority with this node. leader is
-// this node's clock if it leads, and otherwise nil.
+// updateWallOffsets recomputes how far the local wall clock and the decision clock are ahead of the majority's wall
+// clock. It does nothing unless the samples and this node form a quorum. leader is nil on a follower.
 func (c *clusterClock) updateWallOffsets(config raft.Configuration, samples []clockSample, leader *leaderClock) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,7 +80,8 @@ func (c *clusterClock) updateWallOffsets(config raft.Configuration, samples []cl
 	c.wallOffset.Store(int64(wall.estimateOffset(now.UnixNano(), time.Duration(c.wallOffset.Load()))))
 	ahead := wall.estimateOffset(expected, time.Duration(c.keyspace.Ahead()))
 	if leader == nil {
-		// The log says only how late it is at least, so a follower cannot tell that the time of decisions is behind.
+		// A follower knows only a lower bound on the decision clock, so it cannot conclude that the clock is
+		// behind.
 		ahead = max(ahead, 0)
 	}
 	if c.frozen.Load() != notFrozen {
@@ -88,7 +89,7 @@ func (c *clusterClock) updateWallOffsets(config raft.Configuration, samples []cl
 	}
 	c.keyspace.SetAhead(int64(ahead.Round(time.Millisecond)))
 	if now.UnixNano() <= expected+int64(skewTolerance) {
-		c.skew.Store(0) // the clock that was refused has been set
+		c.skew.Store(0) // the local clock is no longer skewed
 	}
 }
 
@@ -107,7 +108,7 @@ func (c *clusterClock) watchWallClocks(ctx context.Context) {
 		switch {
 		case c.host.Leads():
 			c.updateWallOffsets(config, samples, c.leader.Load())
-		case !c.host.isElected(): // a new leader measures when it has its clock
+		case !c.host.isElected(): // a newly elected leader updates the offsets in startLeaderClock
 			c.updateWallOffsets(config, samples, nil)
 		}
 	}

@@ -43,7 +43,7 @@ var ErrNotLeader = store.ErrNotLeader
 // Deprecated: Operators write this file: see docs/operate/clusters.md.
 const RecoverFile = recoverFile
 
-// ErrStream is wrapped by the errors for a damaged snapshot or backup.
+// ErrStream is wrapped by the errors for a corrupt snapshot or backup.
 //
 // Deprecated: Treat any error of [CheckBackup] as an unusable backup.
 var ErrStream = state.ErrStream
@@ -63,7 +63,7 @@ func (g *Group) NodeID() string { return g.cfg.NodeID }
 // Deprecated: Use Voters of [Group.Status].
 func (g *Group) Voters() int { return g.Status().Voters }
 
-// ClockAhead is how far this node's wall clock was ahead when the cluster ignored it.
+// ClockAhead returns how far this node's wall clock was ahead when it was rejected as skewed.
 //
 // Deprecated: Use ClockRefused of [Group.Status].
 func (g *Group) ClockAhead() time.Duration { return g.Status().ClockRefused }
@@ -73,10 +73,11 @@ func (g *Group) ClockAhead() time.Duration { return g.Status().ClockRefused }
 // Deprecated: Use State or Serving of [Group.Status].
 func (g *Group) Ready() <-chan struct{} { return g.ready }
 
-// Moved reports whether a batch was not applied because another shard has, or is getting, the slot of its first
-// request. Shards then has what the refusal told.
+// Moved reports whether a batch was rejected because the hash slot of its first request belongs to, or is moving
+// to, another shard. If so, it updates the map that Shards returns with the owner named in why.
 //
-// Deprecated: Compare the Cause of [store.Batch.Reason] with [store.CauseMoved]. Shards is updated before the batch is done.
+// Deprecated: Compare the Cause of [store.Batch.Reason] with [store.CauseMoved]. Shards is updated before the batch
+// is done.
 func (g *Group) Moved(why string) bool {
 	r := store.ParseReason(why)
 	if r.Cause == store.CauseMoved {

@@ -2,14 +2,14 @@
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
-// A Group is one node's part of it, and a store.Store. Every node accepts batches of commands, and the leader
+// A Group is one node's replica, and implements store.Store. Every node accepts batches of commands, and the leader
 // runs them. Their changes go into the log, and their replies go out when a majority of the nodes has the
-// changes on disk. A batch that changes nothing writes nothing, but waits until it is certain that this node
-// is still the leader.
+// changes on disk. A read-only batch writes no entry, but waits for a quorum to confirm that this node is still the
+// leader, as in Raft's read index protocol.
 //
 // docs/internals/invariants.md lists the rules that make this safe. There are no globals, so several Groups can live
-// in one process. A Group without a port is a cluster of one node, which is how a single server keeps every
-// decision.
+// in one process. A Group without a port is a cluster of one node, which is how a single server makes every
+// decision durable.
 //
 // The package knows no commands and talks to no clients: the store.Executor that it gets runs the commands.
 //
@@ -20,14 +20,14 @@
 //	read_        requests without a log entry: confirming the leadership, slow reads and stale denials
 //	forward      sending batches to the leader
 //	leader_      finding the leader, beginning to lead, the followers' acknowledgements, failover, resignation and transfer
-//	clock        the time of decisions, and the wall clock of the majority
+//	clock        the decision clock, and the wall clock of the majority
 //	raft_        running hashicorp/raft: its outgoing and incoming requests, snapshots and logger
 //	log_         guards around the Raft log, and its replay at a start
 //	port_        setting up the Raft port and its transport, and the calls on it that are not Raft's
 //	join         how a new node finds a cluster, or bootstraps one
 //	member_      adding, promoting and removing members; their reports; the --members file and its reconciler
-//	splitbrain_  a node and a single server as the split-brain detector sees them
-//	backup       taking a backup, and beginning a cluster with one
+//	splitbrain_  split-brain detection for a node and for a single server
+//	backup       taking a backup, and bootstrapping a cluster from one
 //	recover_     recovery from the loss of a quorum, and the gap that it leaves in usage
 //	shard_       this group's part in sharding
 //	bugs         seeded bugs and other hooks for tests
@@ -51,17 +51,18 @@
 //
 // Group.Run (write_queue.go) takes a batch, and a follower forwards it (forward.go). The leader's proposer
 // (write_proposer.go) runs all queued batches on an overlay of the committed state, and proposes the write set as one
-// entry.
+// entry (group commit).
 //
 //   - The leader syncs an entry while it replicates it, so a commit takes one sync and one round trip
 //     (log_deferredsync.go). Changes of the members, barriers and all entries of a bbolt log are synced before they are
 //     sent.
 //   - For denials the leader only confirms its leadership, and appends at most one entry a second to advance the time.
 //     It does not use Raft's VerifyLeader, which also counts responses to requests from before the batch arrived.
-//   - A run ends after 10 ms, and the rest goes into the next entry in a fair order (write_fairness.go), so that one client
+//   - A round ends after 10 ms, and the rest goes into the next entry in a fair order (write_fairness.go), so that one client
 //     cannot starve the others. Entries grow only while their commits are quick. Slow reads such as SCAN run
 //     concurrently.
-//   - A batch times out only if its leader makes no progress (write_deadline.go).
+//   - A batch times out only if its leader makes no progress (write_deadline.go). Overload causes backpressure
+//     instead, because each connection has only one batch in flight.
 //
 // A batch that is not decided has a store.Reason: a cause that programs branch on, and a text for people. Only the text
 // travels between nodes, and other releases match it. So package store alone formats and parses it.
@@ -77,9 +78,9 @@
 // unreachable. It gets up to 256 entries or 4 MiB for each round trip. A node so distant that the quorum commits more
 // in that time stays behind and is never ready; at 80 ms, that is 3,200 entries a second.
 //
-// At a restart, the node applies its log up to the last proposal but one (log_replay.go). A leader has one entry in flight,
+// At a restart, the node applies its log up to the second-to-last proposal (log_replay.go). A leader has one entry in flight,
 // so each proposal proves that its predecessor is committed. An empty entry follows each election and each change of a
-// policy or an override, so that such a change does not stay the last.
+// policy or an override, so that the replay includes that change.
 //
 // A leader that stops pauses its proposer between two entries, and transfers the leadership to a voter that has them
 // all (leader_transfer.go). Then it tells its peers to stop forwarding, and closes its port when they have all their
@@ -95,31 +96,31 @@
 // waits until that time is committed.
 //
 // Each node reads the voters' wall clocks every second, and a new leader does so before it decides. A node's offset
-// between the wall clock and the time of decisions changes only if a majority contradicts it. The offset converts unix
+// between the wall clock and the decision clock changes only if a majority contradicts it. The offset converts unix
 // times and calendar windows, and is not in the log.
 //
 // # Goroutines
 //
 // These run as long as Raft does:
 //
-//	watchLeader         tracks the leader, and starts and stops leading
-//	runReportLoop         reports to the leader, or looks for peers
+//	watchLeader               tracks the leader, and starts and stops leading
+//	runReportLoop             reports to the leader, or looks for peers
 //	clock.watchWallClocks     compares the voters' wall clocks
-//	failover.Run        probes the leader and polls the voters
-//	removalWatch.watch  finds out whether this node was removed
-//	supersession.watch  finds out whether the cluster was recovered without this node
-//	reconciler.run      brings the members in line with --members
-//	inbox.run           checks and corrects the requests of peers, and passes them to Raft
-//	deferredLog.flush   writes and syncs the leader's entries
-//	takeSnapshots       takes snapshots
+//	failover.Run              probes the leader and polls the voters
+//	removalWatch.watch        finds out whether this node was removed
+//	recoveryWatch.watch       finds out whether the cluster was recovered without this node
+//	reconciler.run            brings the members in line with --members
+//	inbox.run                 checks and corrects the requests of peers, and passes them to Raft
+//	deferredLog.runFlushLoop  writes and syncs the leader's entries
+//	takeSnapshots             takes snapshots
 //
 // These run while the node leads:
 //
-//	lead                is the proposer
-//	maintainMembership         promotes non-voters and removes departed nodes
-//	progress.watch      resigns if nothing is committed
+//	runLeaderLoop             runs the proposer
+//	maintainMembership        promotes non-voters and removes departed nodes
+//	progress.watchForStall    resigns if nothing is committed
 //
-// join runs until the node is a member, and splitBrain.Run looks for a second limiter from the start. Slow reads and slow
+// runJoinLoop runs until the node is a member, and splitBrain.Run checks for a split brain from the start. Slow reads and slow
 // responses to peers get a goroutine each. Raft, the transport and the shard coordinator have their own.
 //
 // # Locks
@@ -131,6 +132,6 @@
 //	state.Applied  the state, against stale denials          the engine's stripes, peers.mu
 //	peers.mu       the coordinator's polls and routing map   its spawnMu
 //	mu             the known leader and the queued batches   nothing
-//	failover.mu    what this node says in a poll             nothing
+//	failover.mu    this node's ballot in a poll              nothing
 //	changing       one change of the members at a time       nothing
 package cluster

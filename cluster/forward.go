@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// forwardToLeader sends a batch to the leader. It is sent again only if it was certainly not applied.
+// forwardToLeader sends a batch to the leader. The batch is retried only if it definitely was not applied.
 func (g *Group) forwardToLeader(pb *pendingBatch, leader leaderRoute) {
 	if g.failover.LeaderStalled() && pb.state.Load() == stateQueued {
 		g.retryBatch(pb, leader)
@@ -21,7 +21,7 @@ func (g *Group) forwardToLeader(pb *pendingBatch, leader leaderRoute) {
 	}
 }
 
-// sendBatch sends a ticket that the caller has claimed, and makes it pending.
+// sendBatch sends a batch to another node and moves it to stateInFlight. The caller must have claimed the batch.
 func (g *Group) sendBatch(pb *pendingBatch, to remoteNode, leader leaderRoute) {
 	d := g.deadlines.monitorFor(to)
 	pb.firstOnly = pb.firstOnly || len(pb.batch.Requests) == 1
@@ -35,7 +35,7 @@ func (g *Group) sendBatch(pb *pendingBatch, to remoteNode, leader leaderRoute) {
 	}
 	payload = appendBatch(payload, batch, g.FormatLevel())
 	pb.setMonitor(d)
-	pb.mayHaveWritten = true // we cannot know yet
+	pb.mayHaveWritten = true // assume so until the leader replies
 	pb.state.Store(stateInFlight)
 	to.calls.Go(to.addr, to.id, rpc.KindForward, payload, func(reply []byte, err error) {
 		if err != nil && shard != 0 {
@@ -47,17 +47,17 @@ func (g *Group) sendBatch(pb *pendingBatch, to remoteNode, leader leaderRoute) {
 	})
 }
 
-// replyHeaderSize is the number of bytes before the replies to a forwarded batch: the outcome, and how many
-// requests were run (4 bytes, big endian). After an outcome other than Decided, the reason follows directly.
+// replyHeaderSize is the size of the header of a reply to a forwarded batch: the outcome (1 byte) and the number of
+// requests that ran (4 bytes, big endian). If the outcome is not Decided, the reason text replaces the count.
 const replyHeaderSize = 5
 
-// handleLeaderReply handles the leader's answer to a batch.
+// handleLeaderReply completes or retries a forwarded batch, depending on the leader's reply or the transport error.
 func (g *Group) handleLeaderReply(pb *pendingBatch, leader leaderRoute, reply []byte, err error) {
 	switch {
 	case errors.Is(err, port.ErrNotSent) && errors.Is(err, port.ErrTooLarge):
 		g.completeBatch(pb, stateInFlight, store.NotApplied, reasonTooLarge)
 	case errors.Is(err, port.ErrNotSent):
-		// The leader was not reached. It may come back soon, or another one leads.
+		// The batch never reached the leader. Retry, because the leader may return or be replaced soon.
 		if pb.resetToQueued() {
 			g.retryBatch(pb, leader)
 		}
@@ -81,7 +81,7 @@ func (g *Group) handleLeaderReply(pb *pendingBatch, leader leaderRoute, reply []
 	}
 }
 
-// handleRejectedBatch handles a batch that the leader has refused.
+// handleRejectedBatch retries or fails a batch that the leader has reported as not applied.
 func (g *Group) handleRejectedBatch(pb *pendingBatch, leader leaderRoute, reason store.Reason) {
 	switch c := reason.Cause; {
 	case c == store.CauseNotLeader, c == store.CauseDeposed, c == store.CauseStopping, c == store.CauseFailed:
@@ -100,14 +100,15 @@ func (g *Group) handleRejectedBatch(pb *pendingBatch, leader leaderRoute, reason
 	case pb.firstOnly, pb.atomic, c != store.CauseUnknownCommand:
 		g.completeBatch(pb, stateInFlight, store.NotApplied, reason)
 	case pb.resetToQueued():
-		// An older leader refuses all of a batch for one command that it does not know. The failure mode would
-		// then answer the checks before that command, so they go one by one.
+		// An older leader rejects a whole batch if it contains one unknown command. Send the requests one at a
+		// time, so that the checks before that command are decided and do not fall back to their failure mode.
 		pb.firstOnly = true
 		resendBatch(g, pb)
 	}
 }
 
-// resendBatch sends a ticket that was refused and is queued again, without waiting for another leader.
+// resendBatch immediately resends a rejected batch that is back in stateQueued, without waiting for a leader
+// change.
 func resendBatch(g *Group, pb *pendingBatch) {
 	if pb.shard != 0 {
 		g.sendToShard(pb)

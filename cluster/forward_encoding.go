@@ -9,10 +9,10 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// appendBatch encodes the requests of a batch: how many there are, then for each the database, the version of
-// the protocol, the number of words, and each word with its length. An additional byte marks it as Atomic, so
-// that a leader that does not know such batches refuses it. Another such byte announces Request.Atomic, which
-// follows as one byte for each request. level is the format level of the cluster.
+// appendBatch encodes a batch for forwarding: the request count, then for each request the database, the protocol
+// version, the argument count and the length-prefixed arguments. An optional trailing byte marks the batch as
+// Atomic or Prepare, or introduces one Request.Atomic byte per request. A leader too old to know the trailing byte
+// rejects the batch. level is the cluster's format level.
 func appendBatch(dst []byte, b *store.Batch, level int) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(b.Requests)))
 	for i := range b.Requests {
@@ -40,8 +40,9 @@ func appendBatch(dst []byte, b *store.Batch, level int) []byte {
 	return dst
 }
 
-// appendRevision begins a batch for another shard with the revision that the sender has, if any: a zero, which is no
-// count of requests, and the number. All nodes know policy.RevisionsLevel before any has a revision.
+// appendRevision prefixes a batch for another shard with the sender's configuration revision, unless that is 0. The
+// prefix is a zero byte, which cannot be a request count, and the revision number. Older nodes never see it,
+// because revisions exist only once all nodes support policy.RevisionsLevel.
 func appendRevision(dst []byte, revision uint64) []byte {
 	if revision == 0 {
 		return dst
@@ -49,7 +50,7 @@ func appendRevision(dst []byte, revision uint64) []byte {
 	return binary.AppendUvarint(append(dst, 0), revision)
 }
 
-// cutRevision reads what appendRevision wrote.
+// cutRevision decodes and strips the optional prefix written by appendRevision.
 func cutRevision(payload []byte) (revision uint64, batch []byte) {
 	if len(payload) > 0 && payload[0] == 0 {
 		if revision, w := binary.Uvarint(payload[1:]); w > 0 {
@@ -61,8 +62,8 @@ func cutRevision(payload []byte) (revision uint64, batch []byte) {
 
 const (
 	batchAtomic  = 1
-	batchShared  = 2 // from store.ScriptsLevel on
-	batchPrepare = 3 // from store.ShardsLevel on; none of its requests is Atomic
+	batchShared  = 2 // per-request Atomic flags follow; requires store.ScriptsLevel
+	batchPrepare = 3 // a Prepare batch, which has no Atomic requests; requires store.ShardsLevel
 )
 
 func appendBool(dst []byte, v bool) []byte {
@@ -79,12 +80,12 @@ func hasAtomic(b *store.Batch) bool {
 
 var errMalformedBatch = errors.New("a forwarded batch cannot be read")
 
-// unknownCommandError refuses a forwarded batch for something that only a later release knows.
+// unknownCommandError returns the error for a forwarded batch that uses a command or feature of a newer release.
 func unknownCommandError(what string) error {
 	return errors.New(store.CauseUnknownCommand.Reason(" " + what + ": do all nodes run the same version?").String())
 }
 
-// parseBatch reads what appendBatch wrote. The words share payload's memory.
+// parseBatch decodes a batch encoded by appendBatch. The arguments alias payload.
 func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 	n, w := binary.Uvarint(payload)
 	if w <= 0 || n > uint64(len(payload)) {
@@ -142,15 +143,16 @@ func (g *Group) parseBatch(payload []byte) (*store.Batch, error) {
 	return b, nil
 }
 
-// A store.Caller travels as words before those of its request: callerMarker, user, address, and rights, which are empty
-// if it has all. An older leader takes them for an unknown command and refuses it, so no request runs without its rights.
+// A store.Caller is forwarded as four extra arguments in front of the request: callerMarker, the user, the address,
+// and the ACL rules (empty if unrestricted). An older leader rejects this as an unknown command, so a request never
+// runs without its ACL.
 const (
 	callerMarker   = "ACL"
 	callerArgCount = 4
 )
 
-// argsWithCaller returns the words that are sent for a request. A caller with all rights is only there for the audit log, so it
-// is left out until every node understands it.
+// argsWithCaller returns a request's arguments for forwarding, prefixed with its caller. An unrestricted caller
+// matters only to the audit log, so it is omitted until all nodes support store.CallersLevel.
 func argsWithCaller(r *store.Request, level int) [][]byte {
 	c, rights := r.Caller, ""
 	switch {
@@ -163,7 +165,7 @@ func argsWithCaller(r *store.Request, level int) [][]byte {
 	return append(append(args, []byte(callerMarker), []byte(c.User), []byte(c.Addr), []byte(rights)), r.Args...)
 }
 
-// extractCaller moves the caller of a forwarded request, if it has one, out of its words.
+// extractCaller strips the caller prefix, if any, from r.Args and stores it in r.Caller.
 func (g *Group) extractCaller(r *store.Request) (err error) {
 	args := r.Args
 	if len(args) <= callerArgCount || string(args[0]) != callerMarker || g.cfg.Rights == nil {

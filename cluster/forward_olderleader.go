@@ -7,15 +7,17 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Version 9 of the node protocol allows words in forwarded requests that an older leader would reply an error to. A batch
-// with such words follows newArgsMarker, which that leader reads as an unknown command. It then refuses the batch as a whole,
-// and gets it again without the words. The format level could not tell: it is unknown after a restart, and each shard has
-// its own.
+// Version 9 of the node protocol allows new arguments in forwarded requests, to which an older leader would reply
+// with an error. A batch that uses them is prefixed with newArgsMarker, which an older leader parses as an unknown
+// command. That leader rejects the whole batch, and the sender resends it without the new arguments. The format
+// level cannot be used to detect an older leader: it is unknown after a restart, and differs between shards.
 
-// newArgsMarker is a batch with the one command V9.
+// newArgsMarker is the encoding of a batch whose only command is "V9".
 const newArgsMarker = "\x01\x00\x00\x01\x02V9"
 
-// adaptBatchToPeerVersion returns the batch of a ticket as the node with that ID gets it, and what the payload begins with.
+// adaptBatchToPeerVersion returns the batch to send to the given node, and the prefix of the payload. A batch with
+// new arguments gets newArgsMarker as its prefix. If the node has already rejected the marker, the new arguments
+// are removed instead.
 func adaptBatchToPeerVersion(cfg *Config, pb *pendingBatch, node string) (_ *store.Batch, payload []byte) {
 	hasNewArgs := func(r *store.Request) bool { return r.Cmd != scriptCmd && cfg.HasNewWords(r) }
 	pb.markedFor = ""
@@ -39,7 +41,7 @@ func adaptBatchToPeerVersion(cfg *Config, pb *pendingBatch, node string) (_ *sto
 	return older, nil
 }
 
-// warnOfOlderLeader logs once that a leader gets checks without their new words.
+// warnOfOlderLeader logs, once, that new arguments are being removed from checks because the leader is too old.
 func (g *Group) warnOfOlderLeader(node string) {
 	warned := g.warnedOfOlderLeader.Swap(true)
 	if !warned {

@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	joinInterval    = 250 * time.Millisecond // a node without a cluster looks for one this often
-	joinLogInterval = 10 * time.Second       // and logs this often why it has none
+	joinInterval    = 250 * time.Millisecond // how often a new node looks for a cluster
+	joinLogInterval = 10 * time.Second       // how often a new node logs why it has not joined
 )
 
-// runJoinLoop is the goroutine of a node with an empty folder. The node takes part in Raft when it has founded a
-// cluster, or a cluster has added it.
+// runJoinLoop runs on a node with an empty data directory. It retries until the node has bootstrapped a cluster or
+// been added to one, and then starts Raft.
 func (g *Group) runJoinLoop() {
 	begun, logged := time.Now(), time.Time{}
 	for g.ctx.Err() == nil {
@@ -47,15 +47,16 @@ func (g *Group) runJoinLoop() {
 	}
 }
 
-// tryToJoin looks for a cluster once. An error ends the node; why is the reason to wait.
+// tryToJoin makes one attempt to join or bootstrap a cluster. reason explains why the node must keep waiting. An
+// error is fatal to the node.
 func (g *Group) tryToJoin() (joined bool, reason string, err error) {
 	join, expect := g.cfg.Port.seedAddrs()
 	found, missing := g.probeAll(join)
-	g.stoppedPeers.recordProbes(found, missing, join, len(missing)) // one that is merely unreachable may serve, or be a single server
+	g.stoppedPeers.recordProbes(found, missing, join, len(missing)) // all missing nodes must be stopped: an unreachable node may be serving, or be a single server
 	g.restoreWait.updateFromProbes(found)
 	members := slices.DeleteFunc(slices.Clone(found), func(n peer.Info) bool { return !n.Member })
 	for _, n := range members {
-		if n.HasMember(string(g.id)) && !g.hasImport() { // as the leader, it would replace the cluster's state with its own
+		if n.HasMember(string(g.id)) && !g.hasImport() { // a node with an ImportFile would overwrite the cluster's state on becoming leader
 			return true, "", g.setClusterID(n.Cluster)
 		}
 	}
@@ -64,7 +65,7 @@ func (g *Group) tryToJoin() (joined bool, reason string, err error) {
 		return false, "its own address " + g.addr() + " is not in its members file", nil
 	case len(members) > 0 && g.hasImport():
 		reason = fmt.Sprintf("this node brings a state along, but there is a cluster already at %s: to join it without that state, move this node's data directory away", members[0].Addr)
-		if g.cfg.Port.declaredMembers() != nil { // the file may change; until then the split-brain detector excludes the node
+		if g.cfg.Port.declaredMembers() != nil { // wait, because the members file may change; the split-brain detector keeps this node from serving
 			return false, reason, nil
 		}
 		return false, "", errors.New(reason)
@@ -93,7 +94,7 @@ func (g *Group) tryToJoin() (joined bool, reason string, err error) {
 type joinRequest struct {
 	ID, Node, Addr string
 	Level          int
-	Durability     string // strict: older versions ask for it
+	Durability     string // always "strict"; older releases require the field
 }
 
 func (g *Group) askToJoin(ctx context.Context, addr, leader string) error {

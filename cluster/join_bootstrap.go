@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-// tryToBootstrap starts a cluster with the nodes that were found, if that is this node's task: it is the first
-// of --join, or has a state for the cluster.
+// tryToBootstrap bootstraps a cluster from the probed nodes, if this node is the one to do so. That is the node
+// with an ImportFile, or else the node with the lowest --join address.
 func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason string, err error) {
 	own := g.describeSelf()
 	if len(own.Join) != own.Expect {
@@ -25,7 +25,8 @@ func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason str
 		if n.Cluster != "" {
 			return false, fmt.Sprintf("node %s at %s was part of a cluster before and is waiting for it", n.Node, n.Addr), nil
 		}
-		// Members files change one by one, and a node with a state bootstraps alone in any case.
+		// A node with an ImportFile and a members file tolerates differing lists: members files are updated one
+		// node at a time, and this node bootstraps alone anyway.
 		if (!slices.Equal(n.Join, own.Join) || n.Expect != own.Expect) && !(own.Import && own.Declared != nil) {
 			return false, fmt.Sprintf("node %s at %s has another list or number: --join %s --bootstrap-expect %d there, --join %s --bootstrap-expect %d here",
 				n.Node, n.Addr, strings.Join(n.Join, ","), n.Expect, strings.Join(own.Join, ","), own.Expect), nil
@@ -55,8 +56,8 @@ func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason str
 	for _, n := range found {
 		g.bootstrapLevel = min(g.bootstrapLevel, n.Level)
 		if own.Import && n.ID != own.ID {
-			// Any voter may become the first leader, but that must be the node with the state. The others are
-			// added after it.
+			// The node with the ImportFile must become the first leader, so it starts as the only voter. The other
+			// nodes join afterwards.
 			continue
 		}
 		servers = append(servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(n.ID), Address: raft.ServerAddress(n.Addr)})
@@ -68,7 +69,7 @@ func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason str
 	return true, "", nil
 }
 
-// bootstrap writes the first list of members of a new cluster.
+// bootstrap writes the initial Raft configuration of a new cluster, and assigns the cluster ID.
 func (g *Group) bootstrap(servers []raft.Server) error {
 	if g.hasImport() {
 		if err := g.cfg.Log.Set(keyImport, []byte("begun")); err != nil {
@@ -79,11 +80,11 @@ func (g *Group) bootstrap(servers []raft.Server) error {
 	if err != nil {
 		return fmt.Errorf("found a cluster: %w", err)
 	}
-	return g.setClusterID(identity.RandomID()) // last: resumeBootstrap relies on it
+	return g.setClusterID(identity.RandomID()) // must be the last write: a missing ID triggers resumeBootstrap
 }
 
-// resumeBootstrap continues a bootstrap that a crash has interrupted. It returns false if the members were not
-// written yet. The node then begins as if its folder were empty.
+// resumeBootstrap completes a bootstrap that was interrupted by a crash. It returns false if the initial
+// configuration had not been written, in which case the node starts as if its data directory were empty.
 func (g *Group) resumeBootstrap() (bootstrapped bool, err error) {
 	last, err := g.cfg.Log.LastIndex()
 	if err != nil {
@@ -92,15 +93,15 @@ func (g *Group) resumeBootstrap() (bootstrapped bool, err error) {
 	if last > 0 {
 		return true, g.setClusterID(identity.RandomID())
 	}
-	// BootstrapCluster writes the term first, and refuses a folder that has one.
+	// Reset the term: BootstrapCluster writes it first, and fails if a term is already stored.
 	if err := g.cfg.Log.SetUint64([]byte(keyTerm), 0); err != nil {
 		return false, fmt.Errorf("found a cluster: %w", err)
 	}
 	return false, nil
 }
 
-// CheckFounders returns nil if a node with a state could bootstrap a cluster with the nodes of p.Join: all of them
-// answer, are empty, and are not stopping. Of p it uses Join, ClientTLS and Dial.
+// CheckFounders returns nil if a node with existing data could bootstrap a cluster with the nodes in p.Join, which
+// must all be reachable, empty and not shutting down. It uses only p.Join, p.ClientTLS and p.Dial.
 func CheckFounders(ctx context.Context, p PortConfig) error {
 	calls := openOutboundPort(p.ClientTLS, p.Dial)
 	defer calls.Close()

@@ -7,38 +7,39 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ackTracker remembers when each node last answered this leader, and when the request was sent.
-// Raft's own VerifyLeader also counts answers to requests that were sent before it was
-// called, and those of nodes without a vote. Neither proves that this node leads now.
+// ackTracker records each follower's latest AppendEntries response, and when the request was sent. It provides the
+// quorum check of the read index protocol; see confirmLeadership. Raft's VerifyLeader is not enough: it also counts
+// responses to requests sent before the call, and responses from non-voters. Neither proves that this node is still
+// the leader.
 type ackTracker struct {
 	mu          sync.Mutex
 	last        map[raft.ServerID]ack
-	leaderSince time.Time     // when this node began to lead, the last time
-	changed     chan struct{} // closed when last changes
+	leaderSince time.Time     // when this node last became the leader
+	changed     chan struct{} // closed and replaced when a follower acknowledges a newer request
 }
 
 type ack struct {
 	term        uint64
-	sent        time.Time // of the request; with a monotonic reading
-	seen        time.Time // when the answer came
-	lastLog     uint64    // the node's last index, as it said
-	match       uint64    // the last index at which its log is known to equal this leader's
-	failed      time.Time // when a request last went unanswered
-	unreachable bool      // no request sent since then was answered
+	sent        time.Time // when the latest acknowledged request was sent; has a monotonic reading
+	seen        time.Time // when the latest response arrived
+	lastLog     uint64    // the last log index that the follower reported
+	match       uint64    // the highest index at which the follower's log is known to match the leader's
+	failed      time.Time // when a request last failed
+	unreachable bool      // no request sent after the last failure has had a response
 
-	caughtUp time.Time // when the last request was sent that left it with all committed entries; zero after a failure
+	caughtUp time.Time // send time of the last request after which the follower had all committed entries; zero after a failure
 }
 
 func newAckTracker() *ackTracker {
 	return &ackTracker{last: make(map[raft.ServerID]ack), changed: make(chan struct{})}
 }
 
-// recordResponse records an answer to AppendEntries.
+// recordResponse records a follower's response to AppendEntries.
 func (a *ackTracker) recordResponse(id raft.ServerID, sent time.Time, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	was := a.last[id]
-	back := sent.After(was.failed) // a pipeline's answer can be recorded after a later request has failed
+	back := sent.After(was.failed) // a pipelined response may be recorded after a later request has failed
 	was.unreachable = was.unreachable && !back
 	if resp.Term == req.Term {
 		was.seen, was.lastLog = time.Now(), resp.LastLog
@@ -63,7 +64,7 @@ func (a *ackTracker) recordResponse(id raft.ServerID, sent time.Time, req *raft.
 	a.last[id] = was
 }
 
-// recordFailure records that a request was not answered.
+// recordFailure marks a follower as unreachable after a failed request.
 func (a *ackTracker) recordFailure(id raft.ServerID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -72,15 +73,15 @@ func (a *ackTracker) recordFailure(id raft.ServerID) {
 	a.last[id] = was
 }
 
-// recordNewMember records a node that is being added. Raft has not reached it yet, but it is not dead, and no other
-// node with its name may replace it.
+// recordNewMember marks a node that is being added as just seen, although Raft has not contacted it yet. Otherwise
+// it would count as dead, and another node with the same name could replace it.
 func (a *ackTracker) recordNewMember(id raft.ServerID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.last[id] = ack{seen: time.Now()}
 }
 
-// lastAck returns what is known of a node.
+// lastAck returns the recorded replication status of a follower.
 func (a *ackTracker) lastAck(id raft.ServerID) ack {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -94,9 +95,9 @@ func (a *ackTracker) recordLeadershipStart() {
 	a.leaderSince = time.Now()
 }
 
-// timeSinceResponse returns how long ago a node last answered this leader. It is negative while that is unknown: after
-// an election, each node has the time patience for its first answer. For a node that has not replied since the
-// election, the result is a lower bound: the node may have replied to another leader until then.
+// timeSinceResponse returns how long ago a node last responded to this leader. If the node has not responded since
+// the election, the result is negative (unknown) during the grace period. After that it is the time since the
+// election, a lower bound, because the node may have responded to the previous leader until then.
 func (a *ackTracker) timeSinceResponse(id raft.ServerID, grace time.Duration) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -110,8 +111,8 @@ func (a *ackTracker) timeSinceResponse(id raft.ServerID, grace time.Duration) ti
 	return time.Since(seen)
 }
 
-// hasQuorumSince reports whether a majority of the voters, with this node, has answered in term a request that was
-// sent at or after since. news is closed when that may have changed.
+// hasQuorumSince reports whether a quorum of voters, including this node, has acknowledged a request of the given
+// term that was sent no earlier than since. The returned channel is closed when the result may have changed.
 func (a *ackTracker) hasQuorumSince(voters []raft.ServerID, self raft.ServerID, term uint64, since time.Time) (ok bool, changed <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -128,8 +129,8 @@ func (a *ackTracker) hasQuorumSince(voters []raft.ServerID, self raft.ServerID, 
 	return isVoter && n > len(voters)/2, a.changed
 }
 
-// lastQuorumTime returns the latest time for which majority is true, or the zero time. This node's own answer counts as
-// given now.
+// lastQuorumTime returns the latest time for which hasQuorumSince is true, or the zero time. This node counts as
+// having acknowledged at now.
 func (a *ackTracker) lastQuorumTime(voters []raft.ServerID, self raft.ServerID, term uint64, now time.Time) (latest time.Time) {
 	for _, id := range voters {
 		since := now

@@ -17,26 +17,26 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// leaderRoute says where batches are decided.
+// leaderRoute identifies the leader that batches are routed to. The zero value means that no leader is known.
 type leaderRoute struct {
-	self bool          // here
-	peer raft.ServerID // by this node; empty if no leader is known
-	addr string        // of its Raft port
+	self bool          // this node is the leader and is serving
+	peer raft.ServerID // the leader's ID, if another node leads
+	addr string        // the Raft address of peer
 }
 
-// isLeadingOrElected reports whether this node decides, or is elected and about to.
+// isLeadingOrElected reports whether this node is serving as the leader, or has been elected and is about to serve.
 func (g *Group) isLeadingOrElected(r leaderRoute) bool {
 	return r.self || (r.peer == "" && g.isReady() && g.raft.State() == raft.Leader)
 }
 
-// leader returns where batches are decided now.
+// leader returns the current route to the leader.
 func (g *Group) leader() leaderRoute {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.route
 }
 
-// updateRoute finds out where batches are decided now, and sends waiting ones to a new leader.
+// updateRoute refreshes the route to the leader from Raft's state, and dispatches the waiting batches.
 func (g *Group) updateRoute() {
 	defer g.dispatchWaiting()
 	defer g.signalChange() // even if the route stays: the members may have changed
@@ -57,14 +57,14 @@ func (g *Group) updateRoute() {
 		g.restoreWait.end()
 	}
 	if r.peer != "" {
-		g.discoveredAddrs.Clear() // the new leader's configuration counts
+		g.discoveredAddrs.Clear() // the addresses in the new leader's configuration take precedence
 	}
 	g.mu.Unlock()
 }
 
-// rediscoverPeers asks at all known addresses which node is there. Raft uses the addresses it finds, so that a
-// cluster can elect a leader after all its nodes have moved. If there is a leader that does not reach this
-// node, it is told the new address.
+// rediscoverPeers probes all known addresses to learn where each member is now. Raft dials the discovered
+// addresses, so a cluster can elect a leader even after all nodes have moved. If a leader exists but cannot reach
+// this node, rediscoverPeers reports this node's address to it.
 func (g *Group) rediscoverPeers() {
 	all, missing := g.probeAll(g.knownAddrs())
 	found := slices.DeleteFunc(slices.Clone(all), func(n peer.Info) bool {
@@ -73,7 +73,7 @@ func (g *Group) rediscoverPeers() {
 	for _, n := range found {
 		s, _ := g.findMember(n.ID)
 		if slices.ContainsFunc(found, func(o peer.Info) bool { return o.ID == n.ID && o.ProbedAddr == string(s.Address) }) {
-			g.discoveredAddrs.Delete(s.ID) // anything else with its ID is a copy
+			g.discoveredAddrs.Delete(s.ID) // the member is at its configured address, so any other node with this ID is a clone
 		} else {
 			g.discoveredAddrs.Store(raft.ServerID(n.ID), n.ProbedAddr)
 		}
@@ -96,8 +96,8 @@ func (g *Group) rediscoverPeers() {
 	}
 }
 
-// explainMissingQuorum names the missing voters if the others are too few to elect a leader. all are the nodes that
-// have answered; unanswered says why the others have not.
+// explainMissingQuorum returns a message that names the missing voters, or "" if enough voters replied to elect a
+// leader. all holds the successful probes, and unanswered holds the errors of the failed probes by address.
 func (g *Group) explainMissingQuorum(all []peer.Info, unanswered map[string]error) string {
 	config := g.latestConfiguration()
 	var missing []string

@@ -10,11 +10,11 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// failoverHost is a Group as its failure detector sees it. It is a type of its own so that its methods, which
-// [failover.Host] documents, are not part of the public API.
+// failoverHost implements [failover.Host] for a Group. It is a separate type to keep these methods out of Group's
+// public API.
 type failoverHost struct{ g *Group }
 
-// newFailureDetector needs the node's identity.
+// newFailureDetector must be called after loadOrCreateIdentity.
 func newFailureDetector(g *Group) *failover.Detector {
 	return failover.New(failoverHost{g}, failover.Config{
 		ID: g.id, ElectionTimeout: g.cfg.ElectionTimeout, ReportInterval: reportInterval, Logger: g.log,

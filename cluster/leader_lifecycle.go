@@ -13,17 +13,18 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Leads reports whether this node decides for its group. Unlike Status, it takes no lock.
+// Leads reports whether this node is the leader of its Raft group and is serving requests. Unlike Status, it takes
+// no lock.
 func (g *Group) Leads() bool { return g.term.Load() != 0 }
 
-// isElected reports whether Raft has made this node its leader. The node may not decide yet.
+// isElected reports whether this node is the Raft leader, even if it is not serving requests yet.
 func (g *Group) isElected() bool { return g.raft.State() == raft.Leader }
 
 func (g *Group) isElectedIn(term uint64) bool { return g.raft.CurrentTerm() == term && g.isElected() }
 
-// watchLeader is the goroutine that learns from Raft who leads, and starts and ends leading. Raft waits until
-// we have read notify, so leading runs in a goroutine of its own, which first waits for the end of the
-// previous leadership.
+// watchLeader is the goroutine that follows Raft's leadership changes, and starts and cancels runLeaderLoop. Raft
+// blocks until notify is read, so each runLeaderLoop gets its own goroutine, which first waits for the previous
+// loop to exit.
 func (g *Group) watchLeader(observations <-chan raft.Observation, notify <-chan bool) {
 	stop, turn := func() {}, make(chan struct{}, 1)
 	for {
@@ -49,11 +50,11 @@ func (g *Group) watchLeader(observations <-chan raft.Observation, notify <-chan 
 	}
 }
 
-// retryPause is the time before we try again to lead in the same leadership.
+// retryPause is the delay between retries or polls, for example before leadOnce runs again or a batch is resent.
 const retryPause = 20 * time.Millisecond
 
-// runLeaderLoop leads until ctx ends, or Raft says that another node leads. Whenever the outcome of an entry is
-// unknown, it starts again with a barrier. After a barrier, every entry has been applied or never will be.
+// runLeaderLoop acts as the leader until ctx is canceled or leadership is lost. Whenever an entry's outcome is
+// unknown, it starts over with a barrier, after which every earlier entry has either been applied or never will be.
 func (g *Group) runLeaderLoop(ctx context.Context) {
 	g.acks.recordLeadershipStart()
 	watching, stop := context.WithCancel(ctx)
@@ -73,8 +74,8 @@ func (g *Group) runLeaderLoop(ctx context.Context) {
 	}
 }
 
-// leadOnce prepares to lead, and decides until something goes wrong. A leadership lasts one term, so the
-// barrier counts only if the term is the same before and after it.
+// leadOnce commits a barrier, sets up the proposer, and serves batches until an error occurs. The barrier is valid
+// only if the term is the same before and after it.
 func (g *Group) leadOnce(ctx context.Context) error {
 	term := g.raft.CurrentTerm()
 	if err := g.awaitFuture(g.raft.Barrier(enqueueTimeout)); err != nil {
@@ -109,7 +110,8 @@ func (g *Group) leadOnce(ctx context.Context) error {
 	if err := p.recordUsageGap(ctx); err != nil {
 		return err
 	}
-	// The last leader may have been lost before it could add the entry that follows a change of policies.
+	// A policy change must be followed by another entry (see provenCommitIndex). The previous leader may have
+	// failed before appending that entry, so append an empty one.
 	if g.calls != nil {
 		if err := p.propose(state.Effects, nil); err != nil {
 			return err
@@ -138,8 +140,8 @@ func (g *Group) onStateChanged() {
 	}
 }
 
-// proposeInitialEntries adds to the log what a new leader finds missing there: the settings of a new cluster, the state
-// that it begins with, and what this node says about itself.
+// proposeInitialEntries commits whichever of these a new leader finds missing: the cluster's settings, the imported
+// state, and this node's member record.
 func (p *proposer) proposeInitialEntries() error {
 	g := p.g
 	v := g.state.View()

@@ -8,40 +8,42 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-// Raft keeps a leader as long as its heartbeats are answered, even if it can commit nothing: its barrier may be refused
-// for a transfer that never ends, its entries be lost on a path that drops large packets, or Raft's main loop be blocked,
-// which the heartbeats bypass. hashicorp/raft has no call to step down, so such a leader falls silent until the others
-// have elected another.
+// Raft keeps a leader as long as its heartbeats succeed, even if it cannot commit. That happens if a leadership
+// transfer never finishes and blocks the barrier, if the network drops large packets, or if Raft's main loop, which
+// heartbeats bypass, is blocked. hashicorp/raft has no API to step down, so a stuck leader resigns by muting its
+// transport while the other nodes elect a new leader.
 
-// resignTimeouts is for how many election timeouts a leader that resigns sends nothing. An election takes up to three.
+// resignTimeouts is how long a resigning leader stays muted, in election timeouts. An election takes up to three.
 const resignTimeouts = 3
 
 const reasonLeaderStuck = "the leader commits nothing although it answers: a majority is catching up, or does not get its entries"
 
-// leaderProgress watches whether a leader gets anywhere.
+// leaderProgress detects a leader that has stopped committing.
 type leaderProgress struct {
-	stuck      atomic.Bool   // nothing was decided for longer than Group.patience
-	resigned   atomic.Bool   // nothing is sent
-	replicated atomic.Uint64 // requests with entries that followers have accepted
-	installing atomic.Int32  // snapshots that are being sent
-	rounds     atomic.Uint64 // grows when the proposer begins a round and when it ends one: odd while requests wait for it
+	stuck      atomic.Bool   // the leader has had work but committed nothing for Group.livenessTimeout
+	resigned   atomic.Bool   // the leader is resigning, so the transport is muted
+	replicated atomic.Uint64 // number of non-empty AppendEntries requests that followers have accepted
+	installing atomic.Int32  // number of snapshots being sent
+	rounds     atomic.Uint64 // incremented at the start and end of each proposer round, so odd during a round
 }
 
-// beginRound and endRound enclose all that the proposer does for some requests. A leader whose log is wholly committed
-// is idle only between rounds. Within one, it may be unable to append or to apply.
+// beginRound and endRound bracket one round of the proposer. A fully committed log shows that the leader is idle
+// only between rounds. During a round, the leader may be blocked on appending or applying.
 func (p *leaderProgress) beginRound() { p.rounds.Add(1) }
 func (p *leaderProgress) endRound()   { p.rounds.Add(1) }
 
 func (p *leaderProgress) inRound() bool { return p.rounds.Load()%2 == 1 }
 
-// isProposerBlocked reports whether the proposer is still in the round that an earlier look saw. Commands have time limits of
-// their own, and an import rightly occupies Raft's main loop.
+// isProposerBlocked reports whether the proposer is still in the same round as at the previous check. Executing
+// commands does not count, because commands have their own time limits. Neither does an import, which legitimately
+// occupies Raft's main loop.
 func isProposerBlocked(g *Group, round, earlier uint64) bool {
 	return round%2 == 1 && round == earlier && !g.deadlines.self.executing.Load() && !g.importing.Load()
 }
 
-// watchForStall runs until ctx, which is that of one leadership, ends. A leader that brings a follower up to date or applies a
-// backlog does not resign, because its successor would have to begin the same work again.
+// watchForStall makes the leader resign if it stops making progress. It runs until ctx is canceled at the end of
+// the leadership. Catching up a follower or applying a backlog counts as progress, because a new leader would have
+// to restart that work.
 func (p *leaderProgress) watchForStall(ctx context.Context, g *Group) {
 	defer p.stuck.Store(false)
 	ticker := time.NewTicker(g.cfg.ElectionTimeout / 4)
@@ -77,7 +79,7 @@ func (p *leaderProgress) watchForStall(ctx context.Context, g *Group) {
 	}
 }
 
-// isLeaderStuck reports whether r leads to a leader that decides nothing, by its own word.
+// isLeaderStuck reports whether the leader identified by r has declared itself unable to commit.
 func (g *Group) isLeaderStuck(r leaderRoute) bool {
 	if r.peer == "" {
 		return g.progress.stuck.Load() && g.isLeadingOrElected(r)

@@ -11,12 +11,13 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-// HandOver passes the leadership to another voter, if this node leads and there is one, so that the others
-// need no election when this node stops. It waits until ctx ends at most. A node with a members file gets no
-// new vote afterwards.
+// HandOver prepares for a shutdown. If this node is the leader, it transfers leadership to another voter, so that
+// the cluster need not wait for an election. It returns at the latest when ctx is done. It also marks the node as
+// stopping, so that a cluster with a members file will not promote it to voter.
 func (g *Group) HandOver(ctx context.Context) {
 	g.stopping.Store(true)
-	// A node that wins an election while Raft stops keeps the state Leader, and would never answer the request.
+	// A node that wins an election during Raft's shutdown stays in state Leader, but a transfer request to it would
+	// hang.
 	if ctx.Err() != nil || g.ctx.Err() != nil || g.failure() != nil || !g.isReady() || g.raft.State() != raft.Leader || len(peer.Voters(g.latestConfiguration())) < 2 {
 		return
 	}
@@ -25,12 +26,14 @@ func (g *Group) HandOver(ctx context.Context) {
 	}
 }
 
-// transferLeadership hands the leadership over. The proposer pauses meanwhile: an entry in flight would have an unknown outcome.
+// transferLeadership transfers leadership to the named node, or to the most up-to-date voter if node is empty. It
+// pauses the proposer, because an entry in flight during the transfer would have an unknown outcome.
 //
-// Raft is asked only when the successor has every entry. Otherwise it would refuse all writes while it waits for
-// the node, and a second transfer behind that one can make it refuse them for good (hashicorp/raft issue 696).
+// The transfer starts only once the successor has every entry. Otherwise Raft would reject all writes while the
+// successor catches up, and a second, overlapping transfer can make Raft reject writes permanently (hashicorp/raft
+// issue 696).
 func (g *Group) transferLeadership(ctx context.Context, node string) error {
-	// Before the pause, so that asking for a node that is far behind delays no decision.
+	// Check the successor's lag before pausing the proposer, so that naming a lagging node does not delay requests.
 	near := func(a ack) bool { return !g.isCatchingUp(a) && a.match+promoteWithin >= g.raft.LastIndex() }
 	if to, err := g.awaitSuccessor(ctx, node, near); err != nil || to.ID == g.id {
 		return err
@@ -48,7 +51,8 @@ func (g *Group) transferLeadership(ctx context.Context, node string) error {
 	go func() {
 		err := g.raft.LeadershipTransferToServer(to.ID, to.Address).Error()
 		if err != nil && !isNotApplied(err) {
-			// Each attempt costs an election timeout without decisions, so the node is no successor until it responds.
+			// Each failed attempt blocks requests for an election timeout, so rule this node out until it responds
+			// again.
 			g.acks.recordFailure(to.ID)
 		}
 		done <- err
@@ -66,7 +70,7 @@ func (g *Group) transferLeadership(ctx context.Context, node string) error {
 
 var errTransferTimeout error = &adminError{Text: "the leadership was not handed over in time", Unclear: true}
 
-// pauseProposer returns when the proposer is between two entries, where it stays until resume is closed.
+// pauseProposer waits until the proposer has no entry in flight, and keeps it paused until resume is closed.
 func (g *Group) pauseProposer(ctx context.Context, resume <-chan struct{}) error {
 	for g.ctx.Err() == nil && g.raft.State() == raft.Leader {
 		select {
@@ -80,7 +84,7 @@ func (g *Group) pauseProposer(ctx context.Context, resume <-chan struct{}) error
 	return errAdminDeposed
 }
 
-// awaitSuccessor waits a moment for a successor that fits.
+// awaitSuccessor waits up to a quarter of an election timeout for the chosen successor to satisfy isCaughtUp.
 func (g *Group) awaitSuccessor(ctx context.Context, node string, isCaughtUp func(ack) bool) (raft.Server, error) {
 	for end := time.Now().Add(g.cfg.ElectionTimeout / 4); ; {
 		to, err := g.chooseSuccessor(node)
@@ -98,7 +102,8 @@ func (g *Group) awaitSuccessor(ctx context.Context, node string, isCaughtUp func
 	}
 }
 
-// chooseSuccessor is the named voter, or the one with the most entries. It is never one that is unreachable.
+// chooseSuccessor returns the named voter, or the reachable voter with the most entries if node is empty. Naming an
+// unreachable node is an error.
 func (g *Group) chooseSuccessor(node string) (best raft.Server, err error) {
 	if node != "" {
 		best, err = g.findMember(node)

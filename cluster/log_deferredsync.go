@@ -9,28 +9,31 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/seeded"
 )
 
-// deferredLog lets a leader write and sync an entry while it replicates it, so that a commit takes one sync and not two
-// in a row (section 10.2.1 of Ongaro's thesis on Raft). Until then the entry is served from memory.
+// deferredLog lets a leader write and fsync an entry in parallel with replicating it, so that a commit takes the
+// time of one fsync instead of two (section 10.2.1 of Ongaro's thesis on Raft). Until the entry is durable, it is
+// served from memory.
 //
-// hashicorp/raft counts the leader's copy as soon as StoreLogs returns, so its commit index may be ahead of the truth by
-// that one append. A crash forgets both. It is enough, then, that nothing which outlives a crash relies on either:
+// hashicorp/raft counts the leader's copy towards the quorum as soon as StoreLogs returns, so Raft's commit index
+// may be too high by one append. A crash loses both the entry and that commit index. This is safe as long as
+// nothing that survives a crash depends on them, so until the entry is durable:
 //
-//  1. The entry is not applied, and so gets no reply and enters no snapshot: see awaitDurable.
+//  1. It is not applied, and so is neither acknowledged to a client nor included in a snapshot: see awaitDurable.
 //  2. Followers are not told that it is committed: see capCommitIndex.
-//  3. No other change of the log overtakes it, which could leave a gap.
-//  4. A deposed leader acknowledges nothing to its successor: see SetUint64.
+//  3. Other changes to the log wait, because they could leave a gap.
+//  4. A deposed leader acknowledges nothing to the new leader: see SetUint64.
 type deferredLog struct {
 	*watchedLog
 	divergence *divergenceGuard
 	enabled    bool
-	leads      func() bool // Raft runs, and this node is its leader
+	leads      func() bool // reports whether Raft is running and this node is the leader
 	bugs       bugSwitch
 
-	writes  chan *deferredWrite           // to flush; capacity 1
-	pending atomic.Pointer[deferredWrite] // nil: the whole log is durable; a write that has failed stays
+	writes  chan *deferredWrite           // input of runFlushLoop; capacity 1
+	pending atomic.Pointer[deferredWrite] // the write in progress, or nil if the whole log is durable; stays set if the write fails
 }
 
-// newDeferredLog defers only writes to a WAL, and none on a node without peers, which has nothing to do meanwhile.
+// newDeferredLog enables deferred writes only if the log store is a WAL and the node has a Raft port. Without peers
+// there is no replication to overlap with the fsync.
 func (g *Group) newDeferredLog() *deferredLog {
 	return &deferredLog{
 		watchedLog: g.disk,
@@ -42,7 +45,7 @@ func (g *Group) newDeferredLog() *deferredLog {
 	}
 }
 
-// logStoreName returns the name of the log's store, or "" if it has none.
+// logStoreName returns the kind of log store, such as "wal", or "" if the store does not report one.
 func (g *Group) logStoreName() string {
 	if named, ok := g.cfg.Log.(interface{ Store() string }); ok {
 		return named.Store()
@@ -51,19 +54,19 @@ func (g *Group) logStoreName() string {
 }
 
 type deferredWrite struct {
-	entries []*raft.Log   // consecutive
-	done    chan struct{} // closed when they are durable, or the node has failed
+	entries []*raft.Log   // have consecutive indexes
+	done    chan struct{} // closed when the entries are durable, or the node has failed
 }
 
 func (w *deferredWrite) firstIndex() uint64 { return w.entries[0].Index }
 
-// runFlushLoop is the goroutine that does the deferred writes, under the disk's watchdog. It ends after the last write,
-// once halted says that Raft has stopped.
+// runFlushLoop is the goroutine that performs the deferred writes, under the disk watchdog. It exits once halted is
+// closed and no write is left.
 func (d *deferredLog) runFlushLoop(halted <-chan struct{}) {
 	for {
 		select {
 		case w := <-d.writes:
-			if d.watchedLog.StoreLogs(w.entries) == nil { // an error has failed the node
+			if d.watchedLog.StoreLogs(w.entries) == nil { // on an error, watchedLog has already fail-stopped the node
 				d.pending.CompareAndSwap(w, nil)
 			}
 			close(w.done)
@@ -77,7 +80,8 @@ func (d *deferredLog) runFlushLoop(halted <-chan struct{}) {
 
 func (d *deferredLog) StoreLog(e *raft.Log) error { return d.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs is called only by Raft's main loop, which also changes its state.
+// StoreLogs appends entries, in the background if possible. Only Raft's main loop calls it, so the node's Raft role
+// cannot change during the call.
 func (d *deferredLog) StoreLogs(entries []*raft.Log) error {
 	if !d.bugs.Has(seeded.NoAppendWait) {
 		d.awaitPendingWrite()
@@ -91,7 +95,8 @@ func (d *deferredLog) StoreLogs(entries []*raft.Log) error {
 	return nil
 }
 
-// mayDefer is true only of a leader's commands. Raft acts on other entries by itself, such as a change of the members.
+// mayDefer reports whether entries may be written in the background, which is allowed only for a leader's commands.
+// Raft acts directly on other entries, such as membership changes.
 func (d *deferredLog) mayDefer(entries []*raft.Log) bool {
 	return d.enabled && len(entries) > 0 && d.leads() && d.failure() == nil &&
 		!slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand })
@@ -110,8 +115,9 @@ func (d *deferredLog) DeleteRange(lo, hi uint64) error {
 	return d.divergence.deleteRange(lo, hi)
 }
 
-// SetUint64 stores the term. Another leader has a later one, which Raft stores before it responds to that leader. It
-// would then acknowledge entries that it already holds without storing them again.
+// SetUint64 waits for the pending write before storing a term. Raft stores a new leader's term before responding to
+// that leader, and then acknowledges entries that it already holds without rewriting them. Those entries must be
+// durable by then.
 func (d *deferredLog) SetUint64(key []byte, val uint64) error {
 	if !d.bugs.Has(seeded.NoTermWait) {
 		d.awaitPendingWrite()
@@ -119,7 +125,7 @@ func (d *deferredLog) SetUint64(key []byte, val uint64) error {
 	return d.watchedLog.SetUint64(key, val)
 }
 
-// awaitPendingWrite waits until what is in the log now is durable, or the node has failed.
+// awaitPendingWrite waits until all entries appended so far are durable, or the node has failed.
 func (d *deferredLog) awaitPendingWrite() {
 	if w := d.pending.Load(); w != nil {
 		<-w.done
@@ -133,7 +139,7 @@ func (d *deferredLog) awaitDurable(index uint64) {
 	}
 }
 
-// capCommitIndex lowers the commit index of a request for a follower to what is durable here.
+// capCommitIndex lowers the commit index in an outgoing request to the last entry that is durable on this node.
 func (d *deferredLog) capCommitIndex(req *raft.AppendEntriesRequest) {
 	if w := d.pending.Load(); w != nil && !d.bugs.Has(seeded.NoCommitWait) {
 		req.LeaderCommitIndex = min(req.LeaderCommitIndex, w.firstIndex()-1)

@@ -21,23 +21,23 @@ const (
 	keyVoteCandidate = "LastVoteCand"
 )
 
-// watchedLog watches the disk under Raft's log. A write that hangs does not cause an election, because the
-// leader's heartbeats go on, although it can decide nothing. So after hangAfter this node sends nothing to
-// the others, and they elect another leader. After exitAfter the node fails. After an error it fails at
-// once, because nobody knows what is on disk.
+// watchedLog wraps the Raft log with a watchdog for disk stalls. A hung write does not by itself cause an election,
+// because the leader keeps sending heartbeats although it cannot commit. So after hangAfter the transport is muted,
+// which makes the other nodes elect a new leader, and after exitAfter the node fail-stops. A write error fail-stops
+// the node immediately, because the contents of the disk are then unknown.
 type watchedLog struct {
 	LogStore
 	failStop
-	dir       string // for messages
+	dir       string // the data directory, for error messages
 	hangAfter time.Duration
 	logger    *slog.Logger
 
 	hungWrites atomic.Int32             // writes in progress that have taken longer than hangAfter
-	slowest    atomic.Int64             // write, ns
+	slowest    atomic.Int64             // duration of the slowest write, in ns
 	idle       atomic.Pointer[watchdog] // reused, so that an append allocates no timers
-	term       atomic.Uint64            // the newest term, from when its write begins; Raft reveals it only afterwards
+	term       atomic.Uint64            // the newest term, set before it is written to disk; Raft reports a term only after the write
 
-	voteTerm uint64 // of the vote that Raft's main loop is storing; see Set
+	voteTerm uint64 // term of the vote that Raft's main loop is storing; see Set
 }
 
 // watchdog times one write.
@@ -46,7 +46,7 @@ type watchdog struct {
 	muted                chan struct{}
 }
 
-// isHung reports whether a write hangs now. The transport then sends nothing.
+// isHung reports whether a write in progress has exceeded hangAfter. The transport is muted while this is true.
 func (w *watchedLog) isHung() bool { return w.hungWrites.Load() > 0 }
 
 func (w *watchedLog) armWatchdog() *watchdog {
@@ -96,7 +96,7 @@ func (w *watchedLog) writeWithWatchdog(what string, f func() error) error {
 	return err
 }
 
-// IsMonotonic passes on raft.MonotonicLogStore, which embedding the interface would hide.
+// IsMonotonic forwards the optional raft.MonotonicLogStore method, which embedding LogStore would otherwise hide.
 func (w *watchedLog) IsMonotonic() bool {
 	m, ok := w.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
@@ -108,9 +108,9 @@ func (w *watchedLog) StoreLogs(ls []*raft.Log) error {
 	return w.writeWithWatchdog("write the log", func() error { return w.LogStore.StoreLogs(ls) })
 }
 
-// Set writes a vote's term after its candidate. Raft writes the term first, so a crash would leave a vote in the new
-// term for the previous candidate, and Raft repeats a vote without comparing the logs. A crash in this order leaves a
-// vote in a past term, which no longer counts.
+// Set stores a key, and reorders the two writes of a vote: first the candidate, then the term. In Raft's order,
+// term first, a crash in between would leave a vote in the new term for the previous candidate, which Raft would
+// grant again without comparing logs. In this order, a crash leaves only a harmless vote in a past term.
 func (w *watchedLog) Set(key, val []byte) error {
 	err := w.writeWithWatchdog("write a vote", func() error { return w.LogStore.Set(key, val) })
 	if err != nil || string(key) != keyVoteCandidate {
@@ -119,7 +119,8 @@ func (w *watchedLog) Set(key, val []byte) error {
 	return w.writeWithWatchdog("write a vote", func() error { return w.LogStore.SetUint64([]byte(keyVoteTerm), w.voteTerm) })
 }
 
-// SetUint64 hides its error; see node_failstop.go. A vote also needs Set, which then fails.
+// SetUint64 always returns nil, because Raft panics if it cannot store a term; see node_failstop.go. A failed node
+// still cannot vote, because voting also calls Set, which returns the error.
 func (w *watchedLog) SetUint64(key []byte, val uint64) error {
 	switch string(key) {
 	case keyVoteTerm:
@@ -132,7 +133,7 @@ func (w *watchedLog) SetUint64(key []byte, val uint64) error {
 	return nil
 }
 
-// Get keeps a failed node from repeating a vote that may not be on disk.
+// Get returns an error once the node has failed, so that Raft cannot repeat a vote that may not be on disk.
 func (w *watchedLog) Get(key []byte) ([]byte, error) {
 	if err := w.failure(); err != nil {
 		return nil, err
@@ -140,7 +141,8 @@ func (w *watchedLog) Get(key []byte) ([]byte, error) {
 	return w.LogStore.Get(key)
 }
 
-// GetLog hides its error behind an entry that matches no term and does nothing; see node_failstop.go.
+// GetLog reads an entry. On a read error it fail-stops the node and returns a no-op entry with term 0, because Raft
+// could panic on the error; see node_failstop.go.
 func (w *watchedLog) GetLog(index uint64, e *raft.Log) error {
 	if w.failure() == nil {
 		err := w.LogStore.GetLog(index, e)

@@ -11,12 +11,14 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/identity"
 )
 
-// Raft assumes that no node forgets what it has acknowledged. A node that is restored from an image of its disk does,
-// and with a follower that lags it can form a quorum that writes other entries over committed ones. A node that has
-// applied those keeps them, and Raft skips their replacements. So such a node fails.
+// Raft assumes that a node never loses entries that it has acknowledged. A node restored from an old disk image
+// breaks that assumption: together with a lagging follower, it can form a quorum that overwrites committed entries.
+// A node that has already applied the original entries would never apply their replacements. Its state has
+// diverged, so it fail-stops.
 //
-// If only its memory is wrong, it lets Raft truncate the log first, and the next start rebuilds the state. If its disk
-// is wrong, it refuses to start. It does not wipe itself: a majority may have diverged, and have the only good copy.
+// If only the in-memory state has diverged, the node lets Raft truncate the log first, and a restart rebuilds the
+// state. If the data on disk has diverged, the node refuses to start. It does not wipe itself, because the diverged
+// nodes may be a majority and hold the only good copy.
 
 const (
 	causeDiverged = "the cluster has other entries than those that this node has applied, as after a node's disk was restored from an older image"
@@ -24,17 +26,18 @@ const (
 	adviceWipe    = "move its data away and start it with an empty data directory, so that it copies the leader's state"
 )
 
-// divergenceGuard compares the leader's entries with those that this node holds for committed.
+// divergenceGuard detects entries from the leader that conflict with entries this node considers committed.
 type divergenceGuard struct {
 	disk      *watchedLog
 	snapshots raft.SnapshotStore
 
 	conflict    atomic.Uint64 // the index from which Raft is about to truncate committed entries; 0: none
-	suspectTerm uint64        // the term of a leader whose entries contradict the snapshot; only inspect uses it
+	suspectTerm uint64        // the term of a leader whose entries contradict the local snapshot; used only by detectConflicts
 }
 
-// detectConflicts is called by the inbox, before Raft gets the request. The node's commit index must have been read before its
-// term: every leader of that term or a later one must have the committed entries.
+// detectConflicts compares an incoming request with the committed part of the local log, before Raft sees the
+// request. The caller must read committed before term, so that every leader of that term or later is guaranteed to
+// have the committed entries.
 func (f *divergenceGuard) detectConflicts(req *raft.AppendEntriesRequest, committed, term uint64) {
 	if len(req.Entries) == 0 || req.Entries[0].Index > committed || req.Term < term || f.disk.failure() != nil {
 		return
@@ -55,19 +58,20 @@ func (f *divergenceGuard) detectConflicts(req *raft.AppendEntriesRequest, commit
 			f.conflict.Store(e.Index)
 			break
 		}
-		if own.Type != e.Type || !bytes.Equal(own.Data, e.Data) { // the restored node has won the same term twice
+		if own.Type != e.Type || !bytes.Equal(own.Data, e.Data) { // same index and term but different contents: a restored node has won the same term twice
 			f.failAsDiverged(e.Index)
 			return
 		}
 	}
-	// A leader that finds no common entry sends its snapshot, which cures or condemns this node. A leader that is back
-	// at the first entry has no snapshot, and would try forever.
+	// A leader that finds no common entry normally sends its snapshot, which either repairs this node or proves
+	// that it has diverged. A leader that has backed up to the first entry has no snapshot, and would retry
+	// forever.
 	if f.suspectTerm == req.Term && req.PrevLogEntry == 0 {
 		f.failAsDiverged(snapshot.Index)
 	}
 }
 
-// newestSnapshot describes the newest snapshot. It is zero without one.
+// newestSnapshot returns the metadata of the newest snapshot, or the zero value if there is none.
 func (f *divergenceGuard) newestSnapshot() raft.SnapshotMeta {
 	if list, err := f.snapshots.List(); err == nil && len(list) > 0 {
 		return *list[0]
@@ -83,19 +87,20 @@ func (f *divergenceGuard) deleteRange(from, to uint64) error {
 	if from <= f.newestSnapshot().Index {
 		f.failAsDiverged(from)
 	}
-	err := f.disk.DeleteRange(from, to) // which a failed node refuses
+	err := f.disk.DeleteRange(from, to) // deletes nothing if the node has already failed
 	f.disk.fatal(fmt.Errorf("%s (entry %d): %s", causeDiverged, from, adviceRestart))
 	return err
 }
 
-// failAsDiverged fails a node whose disk is wrong, and keeps it from starting with that disk.
+// failAsDiverged fail-stops a node whose data on disk has diverged, and stores a marker that prevents a restart
+// with that data.
 func (f *divergenceGuard) failAsDiverged(index uint64) {
 	reason := fmt.Sprintf("%s (entry %d): %s", causeDiverged, index, adviceWipe)
-	_ = f.disk.Set(identity.KeyDiverged, identity.EncodeMark(reason)) // an error has failed the node
+	_ = f.disk.Set(identity.KeyDiverged, identity.EncodeMark(reason)) // on an error, Set has already fail-stopped the node
 	f.disk.fatal(errors.New(reason))
 }
 
-// checkDivergedMarker returns an error if the node was condemned in an earlier run.
+// checkDivergedMarker returns an error if failAsDiverged has marked this data directory in an earlier run.
 func (f *divergenceGuard) checkDivergedMarker() error {
 	reason, err := identity.ReadMark(f.disk.LogStore, identity.KeyDiverged)
 	if reason != "" {

@@ -8,9 +8,10 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// replayLog loads the newest snapshot and the entries after it that are certainly committed, before Raft starts. Raft
-// keeps no commit index on disk and applies nothing until a leader tells it one. A node that restarts without a
-// quorum would run its failure modes on the policies and overrides of its last snapshot, which may be months old.
+// replayLog loads the newest snapshot and applies the later entries that are known to be committed, before Raft
+// starts. Raft does not persist the commit index, and applies nothing until it hears from a leader. Without this
+// replay, a node that restarts without a quorum would base its failure modes on the policies and overrides of its
+// last snapshot, which may be months old.
 func (g *Group) replayLog() error {
 	from, err := loadSnapshot(g.state, g.cfg.Snapshots)
 	if err != nil {
@@ -36,7 +37,7 @@ func (g *Group) replayLog() error {
 	return nil
 }
 
-// loadSnapshot restores the snapshot that Raft starts from, and returns its index; 0: there is none.
+// loadSnapshot restores the newest snapshot into s and returns its index, or 0 if there is no snapshot.
 func loadSnapshot(s *state.State, snapshots raft.SnapshotStore) (uint64, error) {
 	list, err := snapshots.List()
 	if err != nil || len(list) == 0 {
@@ -50,7 +51,9 @@ func loadSnapshot(s *state.State, snapshots raft.SnapshotStore) (uint64, error) 
 	return list[0].Index, s.Restore(r)
 }
 
-// provenCommitIndex returns the index of the last proposal but one, if both come after the entry at index after.
+// provenCommitIndex returns the index of the second-to-last proposal in the log, or 0 if that index is not greater
+// than after. A leader has only one proposal in flight, so the last proposal proves that the previous one was
+// committed.
 func (g *Group) provenCommitIndex(after uint64) (uint64, error) {
 	index, err := g.cfg.Log.LastIndex()
 	for proposals := 0; index > after && err == nil; index-- {

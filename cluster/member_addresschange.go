@@ -9,9 +9,9 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-// relocateMember records a member's new address. The member must answer there with its ID, which only its own
-// folder has. If it also answers at its old address, its folder was copied, and two nodes with one ID would
-// vote twice.
+// relocateMember records a member's new address. The member must reply there with its Raft ID, which is unique to
+// its data directory. The change is rejected if the member is also alive at its old address: the directory must
+// have been copied, and two nodes with one ID could vote twice.
 func (g *Group) relocateMember(ctx context.Context, s raft.Server, addr string) error {
 	if string(s.Address) == addr {
 		g.discoveredAddrs.Delete(s.ID)
@@ -27,7 +27,8 @@ func (g *Group) relocateMember(ctx context.Context, s raft.Server, addr string) 
 			return adminErrorf("node %s was alive at %s a moment ago: it cannot move to %s while it is; if its folder was copied, only one of the two may run", node, g.addressOf(s), addr)
 		}
 	}
-	// Raft allows each address only once, and nodes may have exchanged theirs.
+	// Raft requires unique addresses. Nodes may have swapped addresses, so first release addr from its previous
+	// holder.
 	for _, other := range g.latestConfiguration().Servers {
 		if other.ID == s.ID || string(other.Address) != addr {
 			continue
@@ -35,7 +36,7 @@ func (g *Group) relocateMember(ctx context.Context, s raft.Server, addr string) 
 		if g.addressOf(other) == addr && !g.isUnresponsive(other.ID) {
 			return adminErrorf("the address %s belongs to node %s", addr, identity.NodeName(string(other.ID)))
 		}
-		if err := g.setAddress(other.ID, "unknown#"+string(other.ID)); err != nil { // until it reports its address
+		if err := g.setAddress(other.ID, "unknown#"+string(other.ID)); err != nil { // a placeholder until that node reports its new address
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 const adminTimeout = rpc.Timeout
 
-// adminError is an error for an operator. Nodes send it to each other.
+// adminError is an operator-facing error that can be sent between nodes.
 type adminError = rpc.Error
 
 var (
@@ -24,10 +24,10 @@ var (
 	errConcurrentChange error = &adminError{Text: "the nodes of the cluster have changed at the same moment: look at RAFT SERVER LIST, and try again", NoLead: true}
 )
 
-// adminErrorf makes an error for an operator, or for the log of another node.
+// adminErrorf formats an adminError, which is shown to an operator or logged by another node.
 func adminErrorf(format string, args ...any) error { return rpc.Errorf(format, args...) }
 
-// toAdminError words an error of Raft about a change of the members.
+// toAdminError converts a Raft error into an adminError that says whether the change may have been applied.
 func toAdminError(err error) error {
 	switch {
 	case err == nil:
@@ -43,12 +43,12 @@ func toAdminError(err error) error {
 // adminCommand is an operator's command to the leader.
 type adminCommand struct {
 	Do   string `json:"do"`
-	ID   string `json:"id,omitempty"` // name of a node, or its whole ID in Raft
+	ID   string `json:"id,omitempty"` // a node name or a full Raft ID
 	Addr string `json:"addr,omitempty"`
 }
 
-// Add adds a node without a vote: it copies the state, and gets its vote when it has caught
-// up. It must be running, at its Raft address, with an empty folder.
+// Add adds a node as a non-voter, which is promoted once it has caught up. The node must be running at the Raft
+// address addr, with an empty data directory.
 func (g *Group) Add(node, addr string) error {
 	return g.runAdminCommand(adminCommand{"add", node, addr})
 }
@@ -56,23 +56,23 @@ func (g *Group) Add(node, addr string) error {
 // Remove takes a node out of the cluster.
 func (g *Group) Remove(node string) error { return g.runAdminCommand(adminCommand{"remove", node, ""}) }
 
-// Promote lets a node vote.
+// Promote makes a node a voter.
 func (g *Group) Promote(node string) error {
 	return g.runAdminCommand(adminCommand{"promote", node, ""})
 }
 
-// Demote takes a node's vote. It goes on copying the state, and gets no vote until Promote.
+// Demote makes a node a non-voter. The node keeps replicating, and stays a non-voter until Promote is called.
 func (g *Group) Demote(node string) error { return g.runAdminCommand(adminCommand{"demote", node, ""}) }
 
-// Transfer hands the leadership over to a node; empty: to the most up to date.
+// Transfer transfers leadership to the named node, or to the most up-to-date voter if node is empty.
 func (g *Group) Transfer(node string) error {
 	return g.runAdminCommand(adminCommand{"transfer", node, ""})
 }
 
-// Reset empties the whole cluster and forgets the latest time seen.
+// Reset deletes all data in the cluster and resets its latest timestamp.
 func (g *Group) Reset() error { return g.runAdminCommand(adminCommand{Do: "reset"}) }
 
-// runAdminCommand has the leader execute a command.
+// runAdminCommand executes c on the leader, forwarding it if this node is a follower.
 func (g *Group) runAdminCommand(c adminCommand) error {
 	if !g.isReady() {
 		return errNotReady
@@ -114,7 +114,7 @@ func (g *Group) executeAdminCommand(ctx context.Context, c adminCommand) error {
 	if err != nil {
 		for id, m := range g.state.View().Members {
 			if c.Do == "remove" && m.Replaced && m.Node == c.ID {
-				return g.propose(ctx, state.ForgetMember, id) // it has lost its folder, and is no longer reported as missing
+				return g.propose(ctx, state.ForgetMember, id) // stop reporting a wiped node as missing
 			}
 		}
 		return err
@@ -142,7 +142,7 @@ func (g *Group) executeAdminCommand(ctx context.Context, c adminCommand) error {
 	return adminErrorf("the leader does not know how to %q: do all nodes run the same version?", c.Do)
 }
 
-// addNodeByName adds the node that answers at an address, if it has that name.
+// addNodeByName probes addr, checks that the node there has the expected name and no foreign data, and adds it.
 func (g *Group) addNodeByName(ctx context.Context, node, addr string) error {
 	n, err := g.probeNode(ctx, addr, "")
 	switch {

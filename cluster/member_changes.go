@@ -12,17 +12,16 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// The leader changes who is a member, who votes, and where a member is reached. A node that
-// is added copies the state first. It gets its vote when it has been within promoteWithin
-// entries of the leader for promoteAfter: a voter that is far behind can only delay commits.
+// A new node joins as a non-voter and replicates the state. The leader promotes it once it has stayed within
+// promoteWithin entries for promoteAfter, because a voter that lags far behind would only delay commits.
 const (
 	promoteWithin    = 1000
 	promoteAfter     = 5 * time.Second
 	maintainInterval = 200 * time.Millisecond
 )
 
-// changeMembership changes the members, unless the configuration is no longer config. A decision on an old one could
-// bring back a node that was just removed.
+// changeMembership applies a Raft configuration change, provided that the current configuration still equals
+// config. Acting on a stale configuration could re-add a node that was just removed.
 func (g *Group) changeMembership(config raft.Configuration, to raft.ConfigurationChangeCommand, id raft.ServerID, addr raft.ServerAddress) error {
 	g.changing <- struct{}{}
 	defer func() { <-g.changing }()
@@ -33,7 +32,7 @@ func (g *Group) changeMembership(config raft.Configuration, to raft.Configuratio
 	switch to {
 	case raft.AddVoter:
 		f = g.raft.AddVoter(id, addr, 0, adminTimeout)
-	case raft.AddNonvoter: // a voter keeps its vote
+	case raft.AddNonvoter: // for an existing voter, this only updates the address
 		f = g.raft.AddNonvoter(id, addr, 0, adminTimeout)
 	case raft.DemoteVoter:
 		f = g.raft.DemoteVoter(id, 0, adminTimeout)
@@ -43,8 +42,8 @@ func (g *Group) changeMembership(config raft.Configuration, to raft.Configuratio
 	return toAdminError(g.awaitFuture(f))
 }
 
-// checkQuorumWithout returns an error if a member must keep its vote, because the other voters that are alive are not a
-// majority. Without it, nothing could be decided any more, not even to undo the change.
+// checkQuorumWithout returns an error if removing or demoting s would leave too few live voters for a quorum. The
+// cluster could then commit nothing, not even the reverse change.
 func (g *Group) checkQuorumWithout(s raft.Server, config raft.Configuration) error {
 	alive, others := 0, 0
 	for _, id := range peer.Voters(config) {
@@ -66,7 +65,7 @@ func (g *Group) checkQuorumWithout(s raft.Server, config raft.Configuration) err
 	}
 }
 
-// setDemoted records whether a member stays without a vote.
+// setDemoted sets or clears a member's replicated Hold flag, which prevents automatic promotion to voter.
 func (g *Group) setDemoted(ctx context.Context, id raft.ServerID, on bool) error {
 	m, ok := g.state.View().Members[string(id)]
 	if !ok {
@@ -79,12 +78,12 @@ func (g *Group) setDemoted(ctx context.Context, id raft.ServerID, on bool) error
 	return g.propose(ctx, state.SetMember, m)
 }
 
-// maintainMembership is the leader's goroutine that gives nodes their vote, forgets nodes that have left, and raises
-// the format level.
+// maintainMembership is the leader's goroutine that promotes non-voters, deletes the records of departed nodes, and
+// raises the format level.
 func (g *Group) maintainMembership(ctx context.Context) {
 	ticker := time.NewTicker(maintainInterval)
 	defer ticker.Stop()
-	keptUp := map[raft.ServerID]time.Time{} // since when a node without a vote has kept up
+	keptUp := map[raft.ServerID]time.Time{} // for each non-voter, the time since which it has kept up
 	for {
 		select {
 		case <-ctx.Done():
@@ -94,7 +93,7 @@ func (g *Group) maintainMembership(ctx context.Context) {
 		if s, err := g.findMember(string(g.id)); err == nil {
 			_ = g.relocateMember(ctx, s, g.addr())
 		}
-		// The next round repeats what fails.
+		// Failed steps are retried on the next tick.
 		g.publishCertExpiry(ctx)
 		g.publishClusterAddr(ctx)
 		config, v := g.latestConfiguration(), g.state.View()
@@ -104,8 +103,8 @@ func (g *Group) maintainMembership(ctx context.Context) {
 	}
 }
 
-// promoteCaughtUpNode gives a node its vote, if one has kept up for long enough. It returns false if
-// config no longer counts.
+// promoteCaughtUpNode promotes at most one non-voter that has kept up for promoteAfter. It returns false if it
+// attempted a promotion, because config may then be stale.
 func (g *Group) promoteCaughtUpNode(config raft.Configuration, v state.View, keptUp map[raft.ServerID]time.Time) bool {
 	last := g.raft.LastIndex()
 	for _, s := range config.Servers {
@@ -132,8 +131,8 @@ func (g *Group) promoteCaughtUpNode(config raft.Configuration, v state.View, kep
 	return true
 }
 
-// isLeaving reports whether a node of a declared cluster may be about to stop for good. Two that got their votes
-// in their last seconds would take the quorum with them.
+// isLeaving reports whether a node may be about to shut down permanently. It is always false without a members
+// file. Promoting two such nodes just before they stop could cost the cluster its quorum.
 func (g *Group) isLeaving(s raft.Server) bool {
 	if g.cfg.Port.declaredMembers() == nil {
 		return false
@@ -142,10 +141,10 @@ func (g *Group) isLeaving(s raft.Server) bool {
 	return err != nil || n.Stopping
 }
 
-// forgetDepartedMembers forgets nodes that have left. One that has lost its folder is reported as missing until its
-// replacement is a member.
+// forgetDepartedMembers deletes the records of nodes that are no longer in config, and returns false if that fails.
+// The record of a wiped node is kept, so that the node is reported as missing until its replacement has joined.
 func (g *Group) forgetDepartedMembers(ctx context.Context, config raft.Configuration, v state.View) bool {
-	present := map[string]bool{} // IDs and names
+	present := map[string]bool{} // keyed by both Raft ID and node name
 	for _, s := range config.Servers {
 		present[string(s.ID)], present[identity.NodeName(string(s.ID))] = true, true
 	}
@@ -157,7 +156,7 @@ func (g *Group) forgetDepartedMembers(ctx context.Context, config raft.Configura
 	return true
 }
 
-// addNode adds a node without a vote.
+// addNode adds a node as a non-voter.
 func (g *Group) addNode(ctx context.Context, r joinRequest) error {
 	if g.term.Load() == 0 {
 		return errNoLeader
@@ -192,20 +191,21 @@ func (g *Group) addNode(ctx context.Context, r joinRequest) error {
 	err := g.changeMembership(config, raft.AddNonvoter, raft.ServerID(r.ID), raft.ServerAddress(r.Addr))
 	for _, before := range v.Members {
 		if err == nil && before.Node == r.Node && before.Hold {
-			return g.setDemoted(ctx, raft.ServerID(r.ID), true) // it was demoted, and stays without a vote
+			return g.setDemoted(ctx, raft.ServerID(r.ID), true) // the node that it replaces was demoted, so keep it a non-voter
 		}
 	}
 	return err
 }
 
-// removeWipedNode removes a node that comes back with an empty folder. The new node does not know how the old one
-// has voted, so the old one must leave first, and its vote with it.
+// removeWipedNode removes the old Raft ID of a node that has returned with an empty data directory. The node has
+// forgotten its earlier votes, so the old ID must leave the configuration before the new ID joins.
 func (g *Group) removeWipedNode(ctx context.Context, s raft.Server, m state.Member) error {
 	node, config := identity.NodeName(string(s.ID)), g.latestConfiguration()
 	if !g.isUnresponsive(s.ID) {
 		return adminErrorf("there is a node %s already, at %s, and it is alive: give the new one another --node-id", node, s.Address)
 	}
-	// If this leader stops before the new node is a member, the old one is still reported as missing.
+	// Mark the old record as replaced first, so that the node is still reported as missing if this leader fails
+	// before adding the new ID.
 	m.ID, m.Node, m.Addr, m.Replaced = string(s.ID), node, string(s.Address), true
 	if err := g.propose(ctx, state.SetMember, m); err != nil {
 		return err

@@ -11,7 +11,8 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-// maxDeclared bounds a members file: each address is probed, and a Raft group is slow long before that.
+// maxDeclared is the maximum number of addresses in a members file. Every address is probed, and a Raft group
+// becomes slow well below this size.
 const maxDeclared = 64
 
 // ParseMembers reads a members file in UTF-8: addresses of Raft ports, separated by lines, blanks or commas, and
@@ -21,7 +22,7 @@ func ParseMembers(text []byte) (addrs []string, err error) {
 	number := 0
 	for line := range bytes.Lines(text) {
 		number++
-		for part := range bytes.SplitSeq(line, []byte("\r")) { // which may end a comment
+		for part := range bytes.SplitSeq(line, []byte("\r")) { // a bare CR also ends a comment
 			part, _, _ = bytes.Cut(part, []byte("#"))
 			for addr := range strings.FieldsFuncSeq(string(part), separates) {
 				switch {
@@ -51,7 +52,8 @@ func (p *PortConfig) declaredMembers() []string {
 	return p.Members()
 }
 
-// seedAddrs returns the addresses at which a cluster may be, and how many nodes bootstrap a new one.
+// seedAddrs returns the addresses to probe for an existing cluster, and the number of nodes required to bootstrap a
+// new cluster.
 func (p *PortConfig) seedAddrs() (join []string, expect int) {
 	if list := p.declaredMembers(); list != nil {
 		return list, len(list)
@@ -59,7 +61,7 @@ func (p *PortConfig) seedAddrs() (join []string, expect int) {
 	return p.Join, p.Expect
 }
 
-// membersFileOmits reports whether this node has a members file without addr.
+// membersFileOmits reports whether this node has a members file that does not list addr.
 func (p *PortConfig) membersFileOmits(addr string) bool {
 	list := p.declaredMembers()
 	return list != nil && !slices.Contains(list, addr)

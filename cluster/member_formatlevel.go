@@ -9,12 +9,12 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// FormatLevel is the format level of the cluster as far as this node has applied the log; 0: not known yet. It
-// takes no lock.
+// FormatLevel returns the cluster's format level according to this node's applied state, or 0 if it is not known
+// yet. It takes no lock.
 func (g *Group) FormatLevel() int { return g.state.Level() }
 
-// raiseFormatLevel raises the format level that the cluster writes when every member knows a higher one, also those
-// without a vote.
+// raiseFormatLevel raises the cluster's format level to the highest level that all members, including non-voters,
+// support.
 func (g *Group) raiseFormatLevel(ctx context.Context, config raft.Configuration, v state.View) {
 	level := formatLevel()
 	for _, s := range config.Servers {
@@ -29,13 +29,14 @@ func (g *Group) raiseFormatLevel(ctx context.Context, config raft.Configuration,
 	}
 	g.log.Info("all nodes know a newer format, which is written from now on: an older version of stint can no longer join", "level", level)
 	if g.cfg.Begin != nil {
-		_ = g.Update(ctx, g.cfg.Begin) // if this fails, the next leader does it
+		_ = g.Update(ctx, g.cfg.Begin) // if this fails, the next leader runs Begin anyway
 	}
 }
 
-// policyFormatLevel is the format level of the policies that a round may write. The catalog is copied to all shards, so the first
-// one waits for the others. They all read what it has already, whether or not this leader has heard from them. unsure
-// says that it has not, so the level may be higher.
+// policyFormatLevel returns the highest format level at which policies may be written. The first shard copies its
+// catalog to all other shards, so it is limited to their lowest level. The level of the existing policies is safe
+// even without contact, because all shards can already read them. unsure is true if the other shards' levels are
+// unknown, so the true limit may be higher.
 func (g *Group) policyFormatLevel(s *state.Shard) (level int, unsure bool) {
 	level = g.state.Level()
 	if s == nil || !s.First() {

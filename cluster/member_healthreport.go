@@ -13,32 +13,33 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// Four times a second a member reports to its leader where it can be reached, and learns
-// what only the leader knows about the others. A member that has had no leader for a
-// while looks for the others instead, because addresses may have changed.
+// Four times a second, each follower reports its addresses to the leader, which replies with the health of the
+// members. A node that has had no leader for a while probes for its peers instead, because their addresses may have
+// changed.
 
 const (
 	reportInterval = 250 * time.Millisecond
-	reportReplyTTL = time.Second // after this time, what the leader said is forgotten
+	reportReplyTTL = time.Second // how long the member health in the leader's reply stays valid
 )
 
-// memberHealth is what only the leader knows about a member.
+// memberHealth is the leader's view of a follower's liveness and replication lag.
 type memberHealth struct {
-	Silence time.Duration `json:"silence_ns"` // since its last answer; below 0: unknown
+	Silence time.Duration `json:"silence_ns"` // time since the follower's last response; negative if unknown
 	Alive   bool          `json:"alive"`
-	Behind  uint64        `json:"behind"` // entries that it does not have yet
+	Behind  uint64        `json:"behind"` // replication lag, in entries
 
 	CatchingUp *bool `json:"catching_up,omitempty"` // since version 3 of the protocol
 }
 
-// reportReply is the leader's answer to a report.
+// reportReply is the leader's reply to a follower's periodic report.
 type reportReply struct {
 	Refused *adminError             `json:"refused,omitempty"`
-	Members map[string]memberHealth `json:"members,omitempty"` // by ID
+	Members map[string]memberHealth `json:"members,omitempty"` // keyed by Raft ID
 	Hints   []port.Hint             `json:"hints,omitempty"`   // since version 7 of the protocol
 }
 
-// permanentProblem says what is permanently wrong with the member according to the leader, or "".
+// permanentProblem returns the leader's reason for rejecting the report, or "" if the report was accepted or the
+// error is transient.
 func (r reportReply) permanentProblem() string {
 	if r.Refused == nil || r.Refused.NoLead || r.Refused.Unclear {
 		return ""
@@ -46,15 +47,16 @@ func (r reportReply) permanentProblem() string {
 	return r.Refused.Text
 }
 
-// leaderReply is what the leader has said about the members.
+// leaderReply is a follower's cached copy of the leader's latest reportReply.
 type leaderReply struct {
 	leader     raft.ServerID
 	at         time.Time
 	members    map[string]memberHealth
-	notLeading bool // it has answered as a node that does not lead
+	notLeading bool // the leader replied as a non-leader, because it is stuck or was deposed
 }
 
-// runReportLoop is the goroutine that reports to the leader, or looks for one. It also keeps the hints on disk.
+// runReportLoop is the goroutine that reports to the leader, or probes for peers if there is no leader. It also
+// persists the peers' IP hints.
 func (g *Group) runReportLoop() {
 	ticker := time.NewTicker(reportInterval)
 	defer ticker.Stop()
@@ -83,7 +85,7 @@ func (g *Group) runReportLoop() {
 	}
 }
 
-// reportToLeader reports to the leader and does not wait for its reply.
+// reportToLeader sends this node's member record to the leader, and handles the reply asynchronously.
 func (g *Group) reportToLeader(r leaderRoute) {
 	b, err := json.Marshal(g.ownMemberRecord())
 	if err != nil {
@@ -92,7 +94,7 @@ func (g *Group) reportToLeader(r leaderRoute) {
 	g.calls.Go(r.addr, string(r.peer), rpc.KindReport, b, func(reply []byte, err error) {
 		var a reportReply
 		if err != nil || json.Unmarshal(reply, &a) != nil {
-			// Nothing is known until it answers again, or another leader does.
+			// Drop the cached reply: member health is unknown until a leader replies again.
 			if n := g.lastReportReply.Load(); n != nil && n.leader == r.peer {
 				g.lastReportReply.CompareAndSwap(n, nil)
 			}
@@ -107,8 +109,8 @@ func (g *Group) reportToLeader(r leaderRoute) {
 	})
 }
 
-// handleMemberReport records, on the leader, what a member says about itself, and returns how the others are. A leader
-// that is stuck answers as if it were none, so that its followers are not ready.
+// handleMemberReport stores a follower's member record, and replies with the health of all followers. A stalled
+// leader replies as a non-leader, which fails its followers' readiness checks.
 func (g *Group) handleMemberReport(ctx context.Context, report []byte) (a reportReply) {
 	leads := g.isReady() && g.raft.State() == raft.Leader && !g.progress.stuck.Load()
 	err := errNoLeader
@@ -141,13 +143,13 @@ func (g *Group) updateMember(ctx context.Context, m state.Member) error {
 // livenessTimeout is how long a member may be silent before it counts as dead.
 func (g *Group) livenessTimeout() time.Duration { return 2 * g.cfg.ElectionTimeout }
 
-// isUnresponsive says whether a member has not answered this leader for so long that it counts
-// as dead. It is false as long as a new leader cannot know.
+// isUnresponsive reports whether a member has not responded to this leader for livenessTimeout. It is false just
+// after an election, when the leader cannot know yet.
 func (g *Group) isUnresponsive(id raft.ServerID) bool {
 	return id != g.id && g.acks.timeSinceResponse(id, g.livenessTimeout()) >= g.livenessTimeout()
 }
 
-// followerHealth is what this node, as the leader, knows about the members.
+// followerHealth returns the health of every other member, keyed by Raft ID. It is meaningful only on the leader.
 func (g *Group) followerHealth() map[string]memberHealth {
 	all, last := map[string]memberHealth{}, g.raft.LastIndex()
 	for _, s := range g.latestConfiguration().Servers {
@@ -155,7 +157,8 @@ func (g *Group) followerHealth() map[string]memberHealth {
 			continue
 		}
 		c, a := memberHealth{Silence: g.acks.timeSinceResponse(s.ID, g.livenessTimeout())}, g.acks.lastAck(s.ID)
-		// An operator who replaces nodes one by one must see at once that one is gone.
+		// A single failed request marks a node as not alive, so that an operator doing a rolling replacement sees
+		// the loss immediately.
 		c.Alive = c.Silence >= 0 && c.Silence < g.livenessTimeout() && !a.unreachable
 		c.CatchingUp = new(g.isCatchingUp(a))
 		if !a.seen.IsZero() {
@@ -166,11 +169,12 @@ func (g *Group) followerHealth() map[string]memberHealth {
 	return all
 }
 
-// isCatchingUp is the leader's verdict on a follower: it has not had all committed entries recently, or not since it
-// was last unreachable.
+// isCatchingUp reports whether a follower is lagging. A follower counts as caught up only if it had all committed
+// entries within the last livenessTimeout, and no request to it has failed since.
 func (g *Group) isCatchingUp(a ack) bool { return time.Since(a.caughtUp) >= g.livenessTimeout() }
 
-// isCatchingUp is the verdict of the leader, or an estimate if that is too old to give one.
+// isCatchingUp returns the CatchingUp flag. If the leader's release is too old to send the flag, it estimates from
+// the lag.
 func (c memberHealth) isCatchingUp() bool {
 	if c.CatchingUp != nil {
 		return *c.CatchingUp
@@ -178,8 +182,9 @@ func (c memberHealth) isCatchingUp() bool {
 	return c.Behind > farBehind
 }
 
-// updateCaughtUp takes in what the leader says about this node. It holds through an election, or all followers would
-// leave their load balancer at once. Raft's commit index is 0 until replication, as opposed to heartbeats, resumes.
+// updateCaughtUp sets g.caughtUp from the leader's view of this node. The value is kept during an election, because
+// otherwise all followers would drop out of the load balancer at once. A commit index of 0 means that this node has
+// so far received only heartbeats, not replication.
 func (g *Group) updateCaughtUp(members map[string]memberHealth) {
 	if own, ok := members[string(g.id)]; ok && own.Silence >= 0 {
 		g.caughtUp.Store(!own.isCatchingUp() && g.raft.CommitIndex() > 0)

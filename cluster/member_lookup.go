@@ -10,12 +10,12 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/peer"
 )
 
-// latestConfiguration is the newest list of nodes that this one has, committed or not.
+// latestConfiguration returns this node's latest Raft configuration, which may not be committed yet.
 func (g *Group) latestConfiguration() raft.Configuration {
 	return g.raft.GetConfiguration().Configuration()
 }
 
-// findMember finds a member by its name, or by its whole ID in Raft.
+// findMember looks up a member by node name or full Raft ID.
 func (g *Group) findMember(id string) (raft.Server, error) {
 	var names []string
 	for _, s := range g.latestConfiguration().Servers {

@@ -6,7 +6,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// ownMemberRecord is what this node tells the others about itself.
+// ownMemberRecord builds this node's record for the replicated member list.
 func (g *Group) ownMemberRecord() state.Member {
 	return state.Member{
 		ID: string(g.id), Node: g.cfg.NodeID, Addr: g.addr(), Clients: g.cfg.Clients,
@@ -32,7 +32,8 @@ func (g *Group) ownClusterAddr() string {
 	return ""
 }
 
-// clusterAddrToPublish is empty while older nodes may be members: they would drop the field, and their state would differ.
+// clusterAddrToPublish returns this node's Redis Cluster address, or "" below clusterAddrLevel. Older nodes would
+// drop the field, and their state would diverge.
 func (g *Group) clusterAddrToPublish() string {
 	if g.state.View().Settings.Level < clusterAddrLevel {
 		return ""
@@ -40,20 +41,21 @@ func (g *Group) clusterAddrToPublish() string {
 	return g.ownClusterAddr()
 }
 
-// publishClusterAddr records the leader's address. Followers send theirs with each report.
+// publishClusterAddr updates the leader's own member record if its Redis Cluster address has changed. Followers
+// send their address with each report.
 func (g *Group) publishClusterAddr(ctx context.Context) {
 	if g.clusterAddrToPublish() != g.state.View().Members[string(g.id)].ClusterAddr {
 		_ = g.updateMember(ctx, g.ownMemberRecord())
 	}
 }
 
-// Certificate expiry is part of the replicated membership, so every node can name an expired certificate, even when
-// that has cut its owner off or left the cluster without a leader.
+// Certificate expiry times are part of the replicated membership. Every node can therefore report an expired
+// certificate, even if the expiry has disconnected the affected node or left the cluster without a leader.
 
 // expiryLevel is the format level from which members have a CertificateExpiry.
 const expiryLevel = 5
 
-// certificateExpiry is that of this node in Unix seconds, or 0.
+// certificateExpiry returns when this node's certificate expires, in Unix seconds, or 0 if there is none.
 func (g *Group) certificateExpiry() int64 {
 	if p := g.cfg.Port; p != nil && p.CertificateExpiry != nil {
 		return p.CertificateExpiry().Unix()
@@ -61,7 +63,8 @@ func (g *Group) certificateExpiry() int64 {
 	return 0
 }
 
-// certExpiryToPublish is 0 while older nodes may be members: they would drop the field, and their state would differ.
+// certExpiryToPublish returns this node's certificate expiry, or 0 below expiryLevel. Older nodes would drop the
+// field, and their state would diverge.
 func (g *Group) certExpiryToPublish() int64 {
 	if g.state.View().Settings.Level < expiryLevel {
 		return 0
@@ -69,7 +72,8 @@ func (g *Group) certExpiryToPublish() int64 {
 	return g.certificateExpiry()
 }
 
-// publishCertExpiry records the leader's reload. Followers send theirs with each report.
+// publishCertExpiry updates the leader's own member record after a certificate reload. Followers send their expiry
+// with each report.
 func (g *Group) publishCertExpiry(ctx context.Context) {
 	if g.certExpiryToPublish() != g.state.View().Members[string(g.id)].CertificateExpiry {
 		_ = g.updateMember(ctx, g.ownMemberRecord())

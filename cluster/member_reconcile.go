@@ -15,24 +15,24 @@ import (
 )
 
 const (
-	// driftAfter is how long the members may differ from the declared list before that is reported. Files reach the
-	// nodes at different times, and a kubelet takes up to 90 s.
+	// driftAfter is how long the membership may differ from the members file before a warning. An updated file
+	// reaches the nodes at different times, and a kubelet takes up to 90 s.
 	driftAfter = 5 * time.Minute
-	// reclaimVoteAfter is how long a node that finds itself demoted waits before it takes its vote back. Resize may have just
-	// demoted it, and then it is about to be stopped.
+	// reclaimVoteAfter is how long a demoted node that is listed in its members file waits before asking to be
+	// promoted. Resize may have just demoted the node in order to stop it.
 	reclaimVoteAfter = 30 * time.Second
 )
 
-// reconciler brings the members in line with the declared list. The leader removes those that the list omits. Nobody
-// adds a node: one that is listed asks for its place itself, so a list cannot give a vote to a node that does not run.
+// reconciler makes the Raft membership match the members file. The leader removes members that the file omits.
+// Listed nodes must ask to join by themselves, so the file cannot make a voter of a node that is not running.
 type reconciler struct {
 	g     *Group
-	drift atomic.Pointer[string] // a difference that has lasted for driftAfter; nil: none
+	drift atomic.Pointer[string] // describes a mismatch that has lasted for driftAfter; nil if none
 
-	// Only run uses these.
-	reclaimingSince time.Time // when this node started or was listed again; zero once it has been seen not to be demoted
-	lastMatched     time.Time // when the members and the list were last the same
-	waitReason      string    // why the last removal had to wait, as logged
+	// The following fields are used only by the run goroutine.
+	reclaimingSince time.Time // when this node started or reappeared in the members file; zeroed once it is known not to be demoted
+	lastMatched     time.Time // when the membership last matched the members file
+	waitReason      string    // the last logged reason for postponing a removal
 }
 
 // run is the reconciler's goroutine, for as long as Raft runs.
@@ -54,7 +54,7 @@ func (r *reconciler) run() {
 	}
 }
 
-// reconcile takes at most one step. The next round repeats what fails.
+// reconcile moves the membership at most one step towards list. A failed step is retried on the next tick.
 func (r *reconciler) reconcile(ctx context.Context, list []string) {
 	g := r.g
 	if slices.Contains(list, g.addr()) {
@@ -88,8 +88,9 @@ func diffMembers(list []string, config raft.Configuration) (absent []string, sur
 	return absent, surplus
 }
 
-// reclaimMembership gets a listed node its place back. A demotion is undone only once, after a start or a change of the list:
-// Resize demotes nodes before their files omit them.
+// reclaimMembership rejoins or re-promotes this node, which is listed in its members file. A demotion is undone
+// only once after a start or after the node is listed again, because Resize demotes nodes while their files still
+// list them.
 func (r *reconciler) reclaimMembership(ctx context.Context) {
 	g := r.g
 	switch {
@@ -113,11 +114,12 @@ func (r *reconciler) reclaimMembership(ctx context.Context) {
 // isDemoted reports whether this node is demoted.
 func (g *Group) isDemoted() bool { return g.state.View().Members[string(g.id)].Hold }
 
-// removeSurplusMember removes one surplus member, as the leader, or says why it must wait. A node is never removed for being down:
-// that only stands in for its consent, once a majority has declared that it is to go.
+// removeSurplusMember runs on the leader, and removes one member that the members file omits, or returns the reason
+// to wait. A majority of the voters must have the same file, and so must the member itself unless it is down. Being
+// down is never by itself a reason for removal.
 func (r *reconciler) removeSurplusMember(ctx context.Context, list []string, config raft.Configuration, absent []string, surplus []raft.Server) (reason string) {
 	g := r.g
-	if len(absent) > 0 { // so a replacement comes first, and a misspelled address removes nobody
+	if len(absent) > 0 { // replacements must join first, and a misspelled address must not remove a member
 		return "these listed nodes have not joined: " + strings.Join(absent, ", ")
 	}
 	agreeing := r.membersWithSameList(list, config)
@@ -130,7 +132,7 @@ func (r *reconciler) removeSurplusMember(ctx context.Context, list []string, con
 		node := identity.NodeName(string(s.ID))
 		var err error
 		switch {
-		case !agreeing[s.ID] && !g.isUnresponsive(s.ID): // it may have the newer list, and clients
+		case !agreeing[s.ID] && !g.isUnresponsive(s.ID): // the node may have a newer members file, and may be serving clients
 			err = adminErrorf("%s runs, and has another list", node)
 		case s.Suffrage == raft.Voter && joining >= 0:
 			err = adminErrorf("%s has no vote yet", identity.NodeName(string(config.Servers[joining].ID)))
@@ -152,11 +154,12 @@ func (r *reconciler) removeSurplusMember(ctx context.Context, list []string, con
 	return reason
 }
 
-// membersWithSameList returns the members that have this list now. One outdated file must not shrink a cluster.
+// membersWithSameList probes the members and reports which of them have list as their members file. This keeps a
+// single outdated file from shrinking the cluster.
 func (r *reconciler) membersWithSameList(list []string, config raft.Configuration) map[raft.ServerID]bool {
 	var addrs []string
 	for _, s := range config.Servers {
-		if !r.g.isUnresponsive(s.ID) { // a probe would wait for it
+		if !r.g.isUnresponsive(s.ID) { // probing a dead node would block until the timeout
 			addrs = append(addrs, r.g.addressOf(s))
 		}
 	}
@@ -168,7 +171,7 @@ func (r *reconciler) membersWithSameList(list []string, config raft.Configuratio
 	return agreeing
 }
 
-// handOverLeadership passes the leadership to a node that stays, which then removes this one.
+// handOverLeadership transfers leadership to a listed member, which will then remove this node.
 func (r *reconciler) handOverLeadership(ctx context.Context, config raft.Configuration, surplus []raft.Server) (err error) {
 	for _, s := range config.Servers {
 		if slices.Contains(surplus, s) {
@@ -202,7 +205,8 @@ func (r *reconciler) recordDrift(config raft.Configuration, absent []string, sur
 	}
 }
 
-// driftDescription says how the members differ from the list, if they have for long.
+// driftDescription describes how the membership differs from the members file, or returns "" unless it has differed
+// for driftAfter.
 func (r *reconciler) driftDescription() string {
 	if text := r.drift.Load(); text != nil {
 		return *text

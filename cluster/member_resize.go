@@ -19,25 +19,26 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// ResizeConfig is what Resize needs.
+// ResizeConfig holds the parameters of Resize.
 type ResizeConfig struct {
-	Members []string // Raft addresses of the nodes that are to vote
-	// Join has addresses of nodes that may be about to leave. If no cluster answers, Resize succeeds only if none of
-	// them exists: its name does not resolve, or it has no state.
+	Members []string // Raft addresses of the desired voters
+	// Join lists the addresses of nodes that may be about to leave. If no cluster member responds, Resize succeeds
+	// only if each of these nodes has no data or has a hostname that does not resolve.
 	Join []string
 	// MustRespond makes Resize fail if no listed node responds, because all addresses may be misspelled.
 	MustRespond bool
 
-	TLS    *tls.Config                                                       // as PortConfig.ClientTLS
-	Dial   func(ctx context.Context, network, addr string) (net.Conn, error) // as PortConfig.Dial
-	Report func(step string)                                                 // is told of each change
+	TLS    *tls.Config                                                       // see PortConfig.ClientTLS
+	Dial   func(ctx context.Context, network, addr string) (net.Conn, error) // see PortConfig.Dial
+	Report func(step string)                                                 // called with a description of each step
 }
 
-// Resize prepares a running cluster for a new list of members, through its Raft ports. It demotes the members that the
-// list omits, so that they can stop all at once, and promotes listed ones that are demoted. Demoted nodes go on serving
-// clients. Resize retries until ctx ends. It needs no leader if no voter is to leave.
+// Resize prepares a running cluster for a new member list, through the Raft ports. It demotes the members that the
+// list omits, so that they can all stop at once, and promotes listed members that were demoted. Demoted nodes keep
+// serving clients. Resize retries until ctx is done. It needs a leader only if a voter is leaving.
 //
-// It fails immediately, and changes nothing, if a member is to leave while a listed address may be a misspelling of its own.
+// Resize fails immediately, without changes, if the list both omits a member and contains an unknown address, which
+// may be a typo.
 func Resize(ctx context.Context, cfg ResizeConfig) error {
 	if len(cfg.Members) == 0 {
 		return fmt.Errorf("%w: Members is required", ErrConfig)
@@ -54,7 +55,7 @@ func Resize(ctx context.Context, cfg ResizeConfig) error {
 		if errors.Is(err, errSuspectList) && ctx.Err() == nil {
 			return err
 		}
-		if ctx.Err() == nil { // otherwise it says only that
+		if ctx.Err() == nil { // keep the last real error, not the cancellation
 			last = err
 		}
 		select {
@@ -75,12 +76,13 @@ var (
 	errSuspectList = errors.New("nothing is changed")
 )
 
-// tryResize looks at the cluster and makes the changes. Each is safe to repeat.
+// tryResize probes the cluster and makes the required changes, all of which are idempotent.
 func (r resizer) tryResize(ctx context.Context) error {
 	found, failed := r.probeAll(ctx, slices.Concat(r.Members, r.Join))
 	members := slices.DeleteFunc(slices.Clone(found), func(n peer.Info) bool { return !n.Member })
 	if len(members) == 0 {
-		// The port of a single server accepts connections and closes them. Beside one, a node that is down has no vote.
+		// A single server is recognized by its Raft port accepting and then closing connections. In that case there
+		// is no cluster, so a node that is down cannot be a voter.
 		first := failed[r.Members[0]]
 		single := len(r.Members) == 1 && (errors.Is(first, io.EOF) || errors.Is(first, syscall.ECONNRESET))
 		for _, addr := range r.Join {
@@ -94,7 +96,7 @@ func (r resizer) tryResize(ctx context.Context) error {
 		r.Report("no cluster responds, and no node is to leave")
 		return nil
 	}
-	// A node that has left may remember old members, so those that stay count first.
+	// A departed node may have a stale configuration, so prefer the view of the listed nodes.
 	if staying := slices.DeleteFunc(slices.Clone(members), func(n peer.Info) bool { return !r.isListed(n.Addr) }); len(staying) > 0 {
 		members = staying
 	}
@@ -115,7 +117,7 @@ func (r resizer) tryResize(ctx context.Context) error {
 	if err := r.checkListForTypos(ctx, leader, found); err != nil {
 		return err
 	}
-	var fit []state.Server // voters that stay and follow this leader
+	var fit []state.Server // listed voters that follow this leader
 	staying := 0
 	for _, s := range leader.Servers {
 		i := slices.IndexFunc(members, func(n peer.Info) bool { return n.ID == s.ID && n.Leader == leader.ID })
@@ -144,17 +146,18 @@ func (r resizer) tryResize(ctx context.Context) error {
 		}
 		return cmp.Or(err, errHandedOver)
 	}
-	var errs []error // a live voter may be needed until a dead one is demoted
+	var errs []error // continue after an error: demoting a live voter may fail until a dead voter is demoted
 	for _, s := range leader.Servers {
-		if !r.isListed(s.Addr) { // also without a vote, which it might be about to get
+		if !r.isListed(s.Addr) { // includes non-voters, which could otherwise be promoted soon
 			errs = append(errs, r.sendAdminCommand(ctx, leader, "demote", s, "has no vote, and may stop"))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// checkListForTypos returns an error if the list omits a member and has an address of no known node, which is what a misspelling
-// looks like. Either alone is an ordinary change of size, and so is a replacement that runs already.
+// checkListForTypos returns an error if the list both omits a member and contains an unknown address, which
+// suggests a typo. Either condition alone is an ordinary resize. Replacing a member is also allowed if the new node
+// is already running.
 func (r resizer) checkListForTypos(ctx context.Context, leader peer.Info, found []peer.Info) error {
 	var unknown []string
 	for _, addr := range r.Members {
@@ -174,7 +177,7 @@ func (r resizer) checkListForTypos(ctx context.Context, leader peer.Info, found 
 	}
 	var omitted []string
 	for _, s := range leader.Servers {
-		// One without a vote that is down has left already.
+		// A non-voter that is down has effectively left already.
 		if !r.isListed(s.Addr) && (s.Voter || r.isReachable(ctx, s)) {
 			omitted = append(omitted, s.Name()+" at "+s.Addr)
 		}
@@ -197,7 +200,7 @@ func (r resizer) isListed(addr string) bool { return slices.Contains(r.Members, 
 func (r resizer) sendAdminCommand(ctx context.Context, leader peer.Info, action string, s state.Server, successText string) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	request, _ := json.Marshal(adminCommand{Do: action, ID: s.ID}) // strings cannot fail
+	request, _ := json.Marshal(adminCommand{Do: action, ID: s.ID}) // marshaling strings cannot fail
 	reply, err := r.calls.Call(ctx, leader.ProbedAddr, leader.ID, rpc.KindAdmin, request)
 	if err == nil && len(reply) > 0 {
 		rejection := new(adminError)

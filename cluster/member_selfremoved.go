@@ -16,10 +16,11 @@ func removedNodeReason(node, addr string) string {
 	return fmt.Sprintf("this node was removed from the cluster: RAFT SERVER ADD %s %s, sent to a member, takes it in again", node, addr)
 }
 
-// removalWatch finds out whether this node was removed. Its own log cannot tell: Raft stops sending entries to a removed
-// node, which may be down at the time, and a new node replays configurations from before it was added.
+// removalWatch detects that this node has been removed from the cluster. The local log is not reliable for this: a
+// removed node may never receive the entry that removes it, and a new node replays configurations from before it
+// was added.
 type removalWatch struct {
-	removed atomic.Bool // as on disk, so that it holds after a restart without contact
+	removed atomic.Bool // mirrors a marker on disk, which survives a restart without contact to peers
 }
 
 func (m *removalWatch) load(log raft.StableStore) error {
@@ -28,7 +29,8 @@ func (m *removalWatch) load(log raft.StableStore) error {
 	return err
 }
 
-// watch is the goroutine that asks the other nodes whenever there is a doubt.
+// watch is the goroutine that rechecks this node's membership with its peers while the node has no leader, has a
+// recorded problem, or is marked as removed.
 func (m *removalWatch) watch(g *Group) {
 	ticker := time.NewTicker(reportInterval)
 	defer ticker.Stop()
@@ -39,7 +41,7 @@ func (m *removalWatch) watch(g *Group) {
 		case <-ticker.C:
 		}
 		r, was := g.leader(), m.removed.Load()
-		if r != (leaderRoute{}) && !was && g.problem.Load() == nil { // a leader that refuses a report causes trouble
+		if r != (leaderRoute{}) && !was && g.problem.Load() == nil { // g.problem is set if the leader rejects this node's report
 			g.stoppedPeers.reset()
 			continue
 		}
@@ -49,14 +51,15 @@ func (m *removalWatch) watch(g *Group) {
 			if removed {
 				value = identity.EncodeMark("removed")
 			}
-			_ = g.disk.Set(identity.KeyRemoved, value) // an error has failed the node
+			_ = g.disk.Set(identity.KeyRemoved, value) // on an error, Set has already fail-stopped the node
 			g.signalChange()
 		}
 	}
 }
 
-// checkRemoved takes the word of a leader, or else that of this node's own log. A follower only says where its leader is,
-// because it may lag behind the entry that added this node.
+// checkRemoved reports whether this node was removed, according to the leader's configuration or, without a leader,
+// the local log. Followers are used only to locate the leader, because they may not yet have the entry that added
+// this node.
 func (m *removalWatch) checkRemoved(g *Group, r leaderRoute) (removed, known bool) {
 	if r.self {
 		return false, true
@@ -68,7 +71,7 @@ func (m *removalWatch) checkRemoved(g *Group, r leaderRoute) (removed, known boo
 	foreign := func(n peer.Info) bool { return n.Cluster != g.currentClusterID() || n.ID == string(g.id) }
 	found, failed := g.probeAll(addrs)
 	found = slices.DeleteFunc(found, foreign)
-	var expected []string // no rollout brings back a voter that is not listed
+	var expected []string // only listed voters, because a rollout will not restart unlisted ones
 	config := g.latestConfiguration()
 	for _, s := range config.Servers {
 		if s.Suffrage == raft.Voter && !g.cfg.Port.membersFileOmits(string(s.Address)) {

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	// A node counts as stopped when its port has refused for longer than a restart takes, or its name has been unknown
-	// for longer than the DNS of Kubernetes caches that answer.
+	// A peer counts as stopped if it has refused connections for longer than a restart takes, or if its hostname
+	// has failed to resolve for longer than Kubernetes DNS caches a negative result.
 	refusedFor    = 10 * time.Second
 	unresolvedFor = 35 * time.Second
 
-	quorumStoppedTTL = 2 * peer.ProbeTimeout // a node without a leader probes the others more often
+	quorumStoppedTTL = 2 * peer.ProbeTimeout // longer than the time between a leaderless node's probes
 )
 
-// stoppedPeerTracker finds out whether there is no quorum because other nodes do not run, as opposed to this node being unable to
-// work with them. Then a rollout must go on to those nodes. A timeout or a failed handshake proves nothing: it may be
-// the fault of this node's release, which would break the others too.
+// stoppedPeerTracker detects that the quorum is lost because peers are not running, rather than through a fault of
+// this node. A rolling update must then proceed to those peers. Timeouts and failed handshakes do not count: they
+// may be caused by this node's new release, which would break the peers too.
 type stoppedPeerTracker struct {
-	since      map[string]time.Time      // by address: the first of an unbroken series of such failures; for one goroutine at a time
-	detectedAt atomic.Pointer[time.Time] // when too many were last found stopped
+	since      map[string]time.Time      // by address, when the consecutive failures began; not safe for concurrent use
+	detectedAt atomic.Pointer[time.Time] // when too many peers were last found stopped; nil if the last round found otherwise
 }
 
-// recordProbes takes in a round of probes of a node without a leader. There can be no quorum if at least fatal of the nodes at
-// addrs are stopped.
+// recordProbes records one round of probes by a leaderless node. The quorum counts as stopped if at least threshold
+// of the nodes in addrs are stopped, and no responding node knows a leader.
 func (a *stoppedPeerTracker) recordProbes(found []peer.Info, failed map[string]error, addrs []string, threshold int) {
 	now, since, stopped := time.Now(), map[string]time.Time{}, 0
 	for _, addr := range addrs {
@@ -55,7 +55,7 @@ func (a *stoppedPeerTracker) recordProbes(found []peer.Info, failed map[string]e
 	}
 }
 
-// reset ends the series: this node has a leader.
+// reset clears the recorded failures. It is called when this node has a leader.
 func (a *stoppedPeerTracker) reset() {
 	a.since = nil
 	a.detectedAt.Store(nil)

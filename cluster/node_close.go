@@ -9,13 +9,14 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// closeGrace is how long Close waits for a working disk after its context has ended.
+// closeGrace is the extra time that Close waits for the shutdown after its context is done, unless the disk is
+// hung.
 const closeGrace = time.Second
 
-// Close stops the node. It accepts no new batches, hands the leadership over, and waits until ctx ends for
-// batches that were run. Then it stops Raft and closes the log, for which it waits one more second at most, and
-// not at all if the disk is known to hang. If the error wraps that of ctx, the rest goes on in the background,
-// and another Close waits for it.
+// Close stops the node. It rejects new batches, transfers leadership, and waits for in-flight batches until ctx is
+// done. It then stops Raft and closes the log, waiting at most one more second, or not at all if the disk is hung.
+// If the returned error wraps ctx.Err(), the shutdown continues in the background, and calling Close again waits
+// for it.
 func (g *Group) Close(ctx context.Context) error {
 	g.beginShutdown(ctx)
 	select {
@@ -60,7 +61,8 @@ func (g *Group) shutDown(ctx context.Context) error {
 	g.joining.Wait()
 	var err error
 	if g.isReady() {
-		// An import ends first, because an entry follows it. No other begins after cancel.
+		// Wait for a running import first, because it is followed by a log entry. No new import starts after
+		// g.cancel.
 		g.restoring <- struct{}{}
 		<-g.restoring
 		g.drainInFlightEntries(ctx)
@@ -79,8 +81,9 @@ func (g *Group) shutDown(ctx context.Context) error {
 	return errors.Join(err, g.cfg.Log.Close())
 }
 
-// drainInFlightEntries lets the entries in flight end before Raft stops, which would forget their futures and so strand the
-// goroutines of await. They get a moment even after ctx has ended, and as long as a write of theirs hangs.
+// drainInFlightEntries waits for in-flight entries before Raft is shut down. A shutdown drops their futures, which
+// would leak the goroutines started by awaitCall. After ctx is done it still waits briefly, and for as long as a
+// log write is hung.
 func (g *Group) drainInFlightEntries(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {

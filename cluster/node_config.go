@@ -18,63 +18,65 @@ import (
 // Config is everything that a Group needs.
 type Config struct {
 	NodeID string // [A-Za-z0-9_-]{1,64}
-	Dir    string // of the node; the caller holds its lock
+	Dir    string // the data directory, which the caller must have locked
 
-	// Port opens the Raft port; nil for a single voter, which has none.
+	// Port configures the Raft port. It is nil for a single node without peers.
 	Port *PortConfig
 
 	Keyspace  *engine.Keyspace // empty; the Group fills it
 	Executor  store.Executor
-	Begin     func(*engine.Tx) // run and committed when this node begins to lead, before its first decision, and when the format level rises; nil: nothing
+	Begin     func(*engine.Tx) // optional transaction, committed before a new leader serves requests and whenever the format level rises
 	Log       LogStore         // closed by Close
 	Snapshots raft.SnapshotStore
 
-	// Rights makes the rights of a forwarded request from its user and store.Rights.String; nil: such requests are refused.
+	// Rights rebuilds a forwarded request's ACL from the user name and the output of store.Rights.String. If it is
+	// nil, forwarded requests that carry a user are rejected.
 	Rights func(user, rules string) (store.Rights, error)
 
-	// Lookup finds the number of a command for the words that another node has sent. SlowRead reports whether
-	// a command only reads and may take long.
+	// Lookup returns the command number for the arguments of a forwarded request. SlowRead reports whether a
+	// command is read-only and may take a long time.
 	Lookup   func(args [][]byte) (cmd int32, ok bool)
 	SlowRead func(cmd int32) bool
 
-	// HasNewWords, if not nil, reports whether a request may have words that a leader before version 9 of the node protocol
-	// rejects. Such a leader gets the words that WithoutNewWords returns.
+	// HasNewWords, if not nil, reports whether a request may contain arguments that require version 9 of the node
+	// protocol. WithoutNewWords returns the arguments to send to an older leader instead.
 	HasNewWords     func(r *store.Request) bool
 	WithoutNewWords func(r *store.Request) [][]byte
 
-	// StaleDenials, if not nil, lets the leader answer plain denials from its applied state, and reports whether a command
-	// is a check that may be tried on an engine.Probe. A deposed leader may then deny for a quarter of ElectionTimeout.
+	// StaleDenials, if not nil, lets the leader deny requests from its applied state without a quorum round trip.
+	// The function reports whether a command is a check that may be evaluated on an engine.Probe. With this option,
+	// a deposed leader may keep denying for a quarter of ElectionTimeout.
 	StaleDenials func(cmd int32) bool
 
-	// Slots appends the hash slots of a request's keys, and reports whether it changes the catalog; prepare is that
-	// of its batch. CrossSlot describes a recent script or transaction on several slots, or returns "". A cluster
-	// without them can be no shard.
+	// Slots appends the hash slots of a request's keys to dst, and reports whether the request changes the catalog.
+	// prepare is the batch's Prepare flag. CrossSlot describes a recent script or transaction that used several
+	// slots, or returns "". Both functions are required for sharding.
 	Slots     func(r *store.Request, prepare bool, dst []uint16) (slots []uint16, catalog bool)
 	CrossSlot func() string
 
-	Peers *Peers // nil: the server has no revisions
+	Peers *Peers // nil if the server does not use configuration revisions
 
-	// Scripts, if not nil, is told of the scripts that [Group.Script] loads on any node.
+	// Scripts, if not nil, is notified of the scripts that [Group.Script] loads on any node.
 	Scripts store.ScriptCache
 
-	// Heard is called with messages that another node has sent by Tell. It must not wait. Nil: they are
-	// ignored.
+	// Heard, if not nil, receives the messages that other nodes broadcast with [Group.Tell]. It must not block.
 	Heard func(message []byte)
 
 	Clients []string // addresses at which clients reach this node
-	Version string   // of the program
+	Version string   // the release of this binary
 
 	DecisionTimeout time.Duration // how long a command may wait; 0: 500 ms
 	ElectionTimeout time.Duration // how long a node waits for the leader before an election; 0: 1 s
-	SnapshotBytes   int64         // least size of the log for a new snapshot; 0: 64 MiB
+	SnapshotBytes   int64         // minimum log size that triggers a snapshot; 0: 64 MiB
 
 	Now    func() time.Time // wall clock with a monotonic reading; nil: time.Now
-	Frozen *int64           // the test clock stands at this time from the start, unix ns
+	Frozen *int64           // if not nil, the clock starts frozen at this time (Unix ns), for tests
 	Logger *slog.Logger     // nil: nothing is logged
 
-	// Fatal is told why the node has failed, for example by a full disk. The node has then stopped deciding and
-	// voting for good, and Status says why; Close must still be called. Fatal runs at most once, in a goroutine
-	// that nothing waits for, and never if Open returns an error. Nil: the failure is logged.
+	// Fatal is called with the cause when the node fail-stops, for example on a full disk. The node has then
+	// permanently stopped serving and voting, and Status reports the cause, but Close must still be called. Fatal
+	// is called at most once, on a goroutine that Close does not wait for, and never if Open returns an error. If
+	// Fatal is nil, the failure is logged.
 	Fatal func(error)
 
 	// For tests.
@@ -83,55 +85,55 @@ type Config struct {
 	bug       seeded.Bug
 }
 
-// ErrConfig is wrapped by the error of Open for a Config that lacks a required field.
+// ErrConfig is wrapped by the error that Open returns if a required Config field is missing.
 var ErrConfig = errors.New("cluster: invalid configuration")
 
-// PortConfig is what a node needs to meet others.
+// PortConfig configures a node's Raft port and how the node finds its peers.
 type PortConfig struct {
 	Listener  net.Listener // closed by Close
-	Advertise string       // host:port at which other nodes reach it
-	ServerTLS *tls.Config  // both nil: without TLS
+	Advertise string       // host:port at which other nodes reach this node
+	ServerTLS *tls.Config  // leave ServerTLS and ClientTLS nil to disable TLS
 	ClientTLS *tls.Config
 
 	// Dial connects to the Raft ports of other nodes. If it is nil, a net.Dialer does.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	// GetClientTLS, if set, replaces ClientTLS at each dial, so that certificates and CAs can be reloaded. ServerTLS
-	// has GetConfigForClient for that.
+	// GetClientTLS, if set, replaces ClientTLS at each dial, so that certificates and CAs can be reloaded. On the
+	// server side, use ServerTLS.GetConfigForClient.
 	GetClientTLS func() *tls.Config
-	// CertificateExpiry, if set, returns when other nodes stop accepting this one's certificate. It must be quick.
+	// CertificateExpiry, if set, returns when this node's certificate expires. It must return quickly.
 	CertificateExpiry func() time.Time
 
-	// Join has addresses of Raft ports where a cluster may be; this node's own may be among them. Expect, if
-	// above 0, is how many nodes start a new cluster: exactly those of Join, when all of them answer and are
-	// empty.
+	// Join lists the Raft addresses to probe for an existing cluster, and may include this node's address. Expect,
+	// if positive, enables bootstrapping and must equal the number of Join addresses. A new cluster is bootstrapped
+	// once all those nodes are reachable and empty.
 	Join   []string
 	Expect int
 
-	// Members, if set, returns the sorted addresses of the nodes that the cluster is to have, or nil while they are
-	// unknown. They take the place of Join and Expect, and the leader removes other members. It must be quick.
+	// Members, if set, returns the sorted addresses of the desired members, or nil while they are unknown. The list
+	// replaces Join and Expect, and the leader removes unlisted members. Members must return quickly.
 	Members func() []string
 
-	// AwaitRestore keeps a new cluster from being bootstrapped without a state: see [Group.BeginRestore].
+	// AwaitRestore delays bootstrapping a new cluster until a backup has been uploaded; see [Group.BeginRestore].
 	AwaitRestore bool
 }
 
-// LogStore stores Raft's log, votes and terms on disk. When a method that changes something returns, the
-// change survives a crash of the machine. Its writes rely on renames in Config.Dir, so a log on disk should
-// also have the method RenameFile of persist.Log.
+// LogStore stores Raft's log, votes and terms. Every write must be durable when the method returns. Some writes
+// assume that an earlier rename in Config.Dir is durable, so an on-disk implementation should also provide
+// RenameFile, as persist.Log does.
 type LogStore interface {
 	raft.LogStore
 	raft.StableStore
-	Bytes() int64 // of all entries, roughly
+	Bytes() int64 // approximate total size of the entries
 	Close() error
 }
 
-// Calls is the part of the Raft port that a Group uses. *port.Port is one.
+// Calls sends RPCs to other nodes. *port.Port implements it.
 type Calls interface {
-	// Go asks the node with Raft ID to (empty: any) at addr; done is
-	// called once. It does not block. payload is copied.
+	// Go sends an RPC to addr without blocking, and calls done exactly once. to is the expected Raft ID of the
+	// receiver, or empty to accept any node. payload is copied.
 	Go(addr, to string, kind uint8, payload []byte, done func(reply []byte, err error))
-	// Call is Go, and waits.
+	// Call is like Go, but waits for the reply.
 	Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error)
 }
 

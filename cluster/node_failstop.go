@@ -12,17 +12,17 @@ import (
 )
 
 // hashicorp/raft panics in its own goroutines if it cannot save a term, read a committed entry or restore an
-// import. So these errors fail the node and are then hidden from Raft. That is safe because, from the moment
-// fatal returns, the node writes nothing to its log, grants no vote, sends no entry, applies none, begins no
-// snapshot and decides nothing. To the others it has crashed.
+// import. So these errors fail-stop the node and are hidden from Raft. That is safe because, once fatal returns,
+// the node no longer writes to its log, votes, sends or applies entries, starts snapshots or serves requests. To
+// its peers it appears to have crashed.
 
 // failStop records that a node has failed. All copies share one state.
 type failStop struct {
-	healthy context.Context // ends when the node fails
-	fatal   func(error)     // fails the node and never blocks; the first error counts
+	healthy context.Context // canceled when the node fails
+	fatal   func(error)     // fail-stops the node without blocking; only the first error is kept
 }
 
-// failure is why the node has failed, or nil.
+// failure returns the error that fail-stopped the node, or nil.
 func (f *failStop) failure() error {
 	if f.healthy.Err() == nil { // takes no lock
 		return nil
@@ -30,7 +30,8 @@ func (f *failStop) failure() error {
 	return context.Cause(f.healthy)
 }
 
-// stopAfterFailure stops a failed node and reports it. It has a goroutine of its own, because Fatal may block.
+// stopAfterFailure shuts a failed node down and reports the cause. It runs on its own goroutine, because
+// Config.Fatal may block.
 func (g *Group) stopAfterFailure() {
 	g.beginShutdown(g.healthy)
 	if g.cfg.Fatal != nil {
@@ -40,7 +41,8 @@ func (g *Group) stopAfterFailure() {
 	g.log.Error(reasonFailed.String(), "error", g.failure())
 }
 
-// guardedState is the state as Raft sees it.
+// guardedState is the raft.FSM. It applies an entry only once the entry is durable locally, and applies nothing
+// after the node has failed.
 type guardedState struct {
 	*state.State
 	g *Group
@@ -49,13 +51,13 @@ type guardedState struct {
 func (s guardedState) Apply(e *raft.Log) any {
 	s.g.deferred.awaitDurable(e.Index)
 	if s.g.failure() != nil {
-		return nil // await reports the failure
+		return nil // awaitCall reports the failure to the proposer
 	}
 	return s.State.Apply(e)
 }
 
 func (s guardedState) Restore(r io.ReadCloser) error {
-	err := s.State.Restore(r) // an error has failed the node
+	err := s.State.Restore(r) // on an error, Restore has already fail-stopped the node
 	if err == nil {
 		err = discardReplacedEntries(s.g.deferred, s.g.snapshot.newestMeta())
 	}
@@ -65,7 +67,8 @@ func (s guardedState) Restore(r io.ReadCloser) error {
 	return err
 }
 
-// guardedSnapshots is the snapshot store as Raft sees it.
+// guardedSnapshots wraps the snapshot store that Raft uses. It creates no snapshots after the node has failed, and
+// turns an Open error during an import into a fail-stop.
 type guardedSnapshots struct {
 	raft.SnapshotStore
 	g *Group
@@ -73,7 +76,7 @@ type guardedSnapshots struct {
 
 func (s guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	if err := s.g.failure(); err != nil {
-		return nil, err // the state may lack entries
+		return nil, err // a failed node may have skipped entries
 	}
 	return s.SnapshotStore.Create(v, index, term, c, cIndex, t)
 }

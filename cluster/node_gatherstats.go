@@ -14,22 +14,20 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// statsTimeout is how long a node may take to answer what it has counted, because operators wait for it.
-// After a longer time it is not asked again for statsBackoff, or a hundred questions in a row would take a
-// minute.
+// statsTimeout bounds a stats request to one node, because an operator is waiting. A node that times out is skipped
+// for statsBackoff. Otherwise a hundred consecutive queries would take about a minute.
 const (
 	statsTimeout = 500 * time.Millisecond
 	statsBackoff = 5 * time.Second
 )
 
-// statsReply is the answer to rpc.KindCounts. Nodes that do not know this call send an adminError, which has
-// no Counts.
+// statsReply is the reply to rpc.KindCounts. Older nodes reply with an adminError, which leaves Counts nil.
 type statsReply struct{ Counts *store.NodeCounts }
 
 const reasonNoReply = "it does not answer"
 
-// AskNodes asks all nodes of all shards at once what they have counted. If a node does not answer within
-// half a second, it is also in the list, with Err.
+// AskNodes queries the stats of all nodes in all shards concurrently. A node that does not reply within half a
+// second is listed with Err set.
 func (g *Group) AskNodes(ctx context.Context, q store.Query) []store.NodeCounts {
 	switch {
 	case g.calls == nil:
@@ -73,7 +71,8 @@ func (g *Group) AskNodes(ctx context.Context, q store.Query) []store.NodeCounts 
 	return all
 }
 
-// withShardPrefix puts the ID of the shard, unless it is 0, before the name of a node, because shards may use the same names.
+// withShardPrefix prefixes the node name with the shard ID, unless the ID is 0. Node names are unique only within a
+// shard.
 func withShardPrefix(shard int, c store.NodeCounts) store.NodeCounts {
 	if shard != 0 {
 		c.Node = strconv.Itoa(shard) + "/" + c.Node
@@ -87,7 +86,7 @@ func (g *Group) localStats(q *store.Query) store.NodeCounts {
 	return c
 }
 
-// fetchNodeStats asks another node.
+// fetchNodeStats requests another node's stats. A failure is reported in the result's Err field.
 func (g *Group) fetchNodeStats(ctx context.Context, calls Calls, id, addr string, q *store.Query) store.NodeCounts {
 	missing := func(reason string) store.NodeCounts {
 		return store.NodeCounts{Node: identity.NodeName(id), Err: errors.New(reason)}

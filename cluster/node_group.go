@@ -24,58 +24,58 @@ type Group struct {
 	bugs  bugSwitch
 	count counts
 
-	state      *state.State // its lock is the apply lock
+	state      *state.State // the replicated state machine; its mutex is called the apply lock
 	disk       *watchedLog
-	deferred   *deferredLog // disk, as Raft sees it
+	deferred   *deferredLog // wraps disk, and is the log store that Raft uses
 	trans      *transport
 	calls      Calls                 // nil: this node has no Raft port
 	acceptRaft func()                // makes the port accept connections for Raft; nil: there is no port
 	drainCalls func(context.Context) // see port.Drain; nil: there is no port
 	raft       *raft.Raft
-	ready      chan struct{} // closed when raft is there
+	ready      chan struct{} // closed once Raft has started and the raft field is set
 
 	dialProbe func(ctx context.Context, addr, id string) ([]byte, error) // sends rpc.KindProbe on a new connection
 
-	clusterID      atomic.Pointer[string] // empty: none yet
-	bootstrapLevel int                    // format level that all founders of a new cluster know; 0: another node founded it
+	clusterID      atomic.Pointer[string] // empty until the node has joined a cluster
+	bootstrapLevel int                    // highest format level that all initial members support; 0 unless this node bootstrapped the cluster
 
 	// Goroutines, in the order in which Close waits for them.
-	ctx     context.Context // ends with Close or a failure
+	ctx     context.Context // canceled by Close or a fail-stop
 	cancel  context.CancelFunc
 	joining sync.WaitGroup // the goroutine that looks for a cluster
-	leads   sync.WaitGroup // watchLeader, the goroutine that leads, and its successors that wait
+	leads   sync.WaitGroup // watchLeader and the runLeaderLoop goroutines
 	halted  chan struct{}  // closed when Raft has stopped
 	wg      sync.WaitGroup // goroutines that run as long as Raft does
-	readers sync.WaitGroup // slow reads, answers to other nodes, and the leader's work on the members
-	stopped chan struct{}  // closed when all have ended and the log is closed
-	stopErr error          // set before that
+	readers sync.WaitGroup // slow reads, RPC handlers, and the leader's background tasks
+	stopped chan struct{}  // closed when all goroutines have exited and the log is closed
+	stopErr error          // the result of the shutdown; set before stopped is closed
 
 	// See node_failstop.go.
 	failStop
-	restoring chan struct{} // holds a value while Raft restores an import
-	importing atomic.Bool   // Raft restores an import
+	restoring chan struct{} // a lock, held while Raft restores an import
+	importing atomic.Bool   // true while Raft restores an import
 
-	// Where batches are decided, and which ones wait.
-	term            atomic.Uint64 // the term in which this node decides; 0: it does not
-	mu              sync.Mutex    // for the next five
+	// The route to the leader, and the queue of pending batches.
+	term            atomic.Uint64 // the term in which this node is serving as leader, or 0
+	mu              sync.Mutex    // guards the next five fields
 	closing         bool
 	route           leaderRoute
-	leaderlessSince time.Time // since when no leader is known; unused while there is one
+	leaderlessSince time.Time // when the last leader was lost; meaningless while a leader is known
 	waiting         []*pendingBatch
-	retrying        bool                   // a timer will call dispatch
-	work            chan struct{}          // something waits for the proposer
-	proposals       chan proposal          // the same, for entries that do not come from a batch
+	retrying        bool                   // a timer will call dispatchWaiting
+	work            chan struct{}          // wakes the proposer when batches are waiting
+	proposals       chan proposal          // passes the proposer entries that do not come from a batch
 	pauses          chan (<-chan struct{}) // see pauseProposer
 	changes         chan struct{}          // see Changes
 	deadlines       deadlines
-	denials         *staleDenials // nil: the option is off
+	denials         *staleDenials // nil unless Config.StaleDenials is set
 
 	warnedOfOlderLeader atomic.Bool
-	slowRead            chan struct{} // holds a value while a slow read runs
+	slowRead            chan struct{} // a semaphore that allows one slow read at a time
 
 	clock clusterClock
 
-	// The other nodes.
+	// Membership and peer tracking.
 	acks            *ackTracker
 	failover        *failover.Detector
 	progress        leaderProgress
@@ -88,25 +88,25 @@ type Group struct {
 	splitBrain      splitbrain.Detector
 	stopping        atomic.Bool // see HandOver
 	restoreWait     restoreWait
-	caughtUp        atomic.Bool                 // see noteProgress
+	caughtUp        atomic.Bool                 // this node's log is up to date; see updateCaughtUp
 	changing        chan struct{}               // a lock, held while the leader waits for a change of the membership
-	lastReportReply atomic.Pointer[leaderReply] // nil: none yet
-	discoveredAddrs sync.Map                    // raft.ServerID to string: addresses that rediscoverPeers has found, and that may be newer than the configuration
-	statsTimedOut   sync.Map                    // raft.ServerID to time.Time: when AskNodes last waited for a node in vain
-	problem         atomic.Pointer[string]      // what is wrong between this node and its cluster; nil: nothing known
+	lastReportReply atomic.Pointer[leaderReply] // nil if the leader has not replied
+	discoveredAddrs sync.Map                    // raft.ServerID to string: addresses found by rediscoverPeers, which override the Raft configuration
+	statsTimedOut   sync.Map                    // raft.ServerID to time.Time: when a stats request to the node last timed out
+	problem         atomic.Pointer[string]      // why this node cannot join or work with its cluster; nil if no problem is known
 	clusterAddr     atomic.Pointer[string]      // see SetClusterAddr
 
-	// The other shards.
-	siblings Calls // to their nodes; nil: this cluster can be no shard
+	// Sharding.
+	siblings Calls // sends RPCs to the nodes of other shards; nil if sharding is unavailable
 	shards   *shard.Coordinator
-	steps    chan shardStep // from the coordinator to the proposer
+	steps    chan shardStep // work that the shard coordinator passes to the proposer
 
-	freeze   sync.Mutex // held while the keyspace is frozen; the apply lock is taken under it
+	freeze   sync.Mutex // held while the keyspace is frozen for a snapshot or hash; acquired before the apply lock
 	snapshot snapshotState
 	hash     stateHash
 }
 
-// isReady reports whether this node takes part in Raft.
+// isReady reports whether Raft has started on this node.
 func (g *Group) isReady() bool {
 	select {
 	case <-g.ready:
@@ -116,7 +116,7 @@ func (g *Group) isReady() bool {
 	}
 }
 
-// signal wakes the reader of a channel with room for one value.
+// signal does a non-blocking send on a wakeup channel of capacity 1.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

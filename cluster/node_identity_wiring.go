@@ -20,7 +20,7 @@ func (g *Group) loadOrCreateIdentity() error {
 	return nil
 }
 
-// setClusterID records which cluster this node belongs to, before it takes part.
+// setClusterID persists the ID of this node's cluster. It is called before Raft starts.
 func (g *Group) setClusterID(id string) error {
 	if err := identity.StoreCluster(g.cfg.Log, id); err != nil {
 		return err
@@ -32,7 +32,7 @@ func (g *Group) setClusterID(id string) error {
 // currentClusterID is the id of the cluster this node belongs to, empty if none yet.
 func (g *Group) currentClusterID() string { return *g.clusterID.Load() }
 
-// addr is the address of this node's Raft port, for others.
+// addr returns this node's advertised Raft address.
 func (g *Group) addr() string {
 	if g.cfg.Port == nil {
 		return soloAddr

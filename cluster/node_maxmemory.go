@@ -8,9 +8,10 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// ShareMaxMemory sets the memory limit of the other members, in bytes. Only the leader's limit refuses keys, and any
-// member may lead next. If the leader does not confirm it, no other member is asked. The limit is not replicated,
-// because it lasts only until a node restarts; a follower that does not respond keeps its own, which is logged.
+// ShareMaxMemory sets the memory limit, in bytes, on all other members. Only the leader's limit is enforced, but
+// any member may become the leader. The leader is updated first, and if that fails, the other members are left
+// unchanged. The limit is not stored in the Raft log, because it lasts only until a node restarts. An unreachable
+// follower keeps its old limit, and a warning is logged.
 func (g *Group) ShareMaxMemory(bytes int64) error {
 	if g.calls == nil || !g.isReady() {
 		return nil

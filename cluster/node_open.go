@@ -14,8 +14,8 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// Open starts a node with the content of its log and snapshots. If they are empty, it founds a cluster or
-// looks for one. It returns before there is a leader. After an error the caller closes Log and the Listener.
+// Open starts a node from its log and snapshots. If they are empty, the node bootstraps or joins a cluster. Open
+// does not wait for a leader. If it returns an error, the caller must close Log and the Listener.
 func Open(cfg Config) (g *Group, err error) {
 	if cfg.Keyspace == nil || cfg.Executor == nil || cfg.Log == nil || cfg.Snapshots == nil {
 		return nil, fmt.Errorf("%w: Keyspace, Executor, Log and Snapshots are required", ErrConfig)
@@ -90,7 +90,7 @@ func (g *Group) stateOptions() state.Options {
 	}
 }
 
-// initClock needs the node's identity and state.
+// initClock must be called after g.id and g.state are set.
 func (g *Group) initClock() {
 	g.clock = clusterClock{
 		host: g, id: g.id, local: g.cfg.Now, state: g.state, keyspace: g.cfg.Keyspace, timeout: g.cfg.ElectionTimeout, log: g.log,
@@ -101,8 +101,8 @@ func (g *Group) initClock() {
 	}
 }
 
-// startOrJoinCluster takes part in Raft if this node is a member. Otherwise it starts a cluster of its own if it has no
-// Raft port, and looks for other nodes if it has one.
+// startOrJoinCluster starts Raft if this node is already a member. Otherwise it starts the join loop or, if the
+// node has no Raft port, bootstraps a single-node cluster.
 func (g *Group) startOrJoinCluster() error {
 	g.openPort()
 	has, err := raft.HasExistingState(g.cfg.Log, g.cfg.Log, g.cfg.Snapshots)
@@ -114,7 +114,7 @@ func (g *Group) startOrJoinCluster() error {
 			return err
 		}
 	}
-	member := has || g.currentClusterID() != "" // a member without a state was added, and stopped before the leader sent it one
+	member := has || g.currentClusterID() != "" // a node has only a cluster ID if it was added but stopped before receiving any entries
 	if err := checkImportMarker(&g.cfg, member, g.hasImport()); err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (g *Group) startOrJoinCluster() error {
 			return err
 		}
 	}
-	if err := cmp.Or(g.divergence.checkDivergedMarker(), g.removal.load(g.cfg.Log)); err != nil { // after a recovery, which ends both
+	if err := cmp.Or(g.divergence.checkDivergedMarker(), g.removal.load(g.cfg.Log)); err != nil { // must follow recoverQuorum, which clears both markers
 		return err
 	}
 	return g.startRaft()

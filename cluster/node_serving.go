@@ -2,7 +2,7 @@ package cluster
 
 import "github.com/stint-dev/stint/engine/store"
 
-// Serving reports whether batches can be decided through this node now.
+// Serving reports whether this node can currently serve batches, either as the leader or by forwarding them.
 func (g *Group) Serving() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -10,8 +10,8 @@ func (g *Group) Serving() bool {
 	return !g.closing && g.failure() == nil && excluded == "" && g.route != leaderRoute{} && !g.isLeaderStuck(g.route)
 }
 
-// Excluded says why this node must serve no clients, although it runs. why is empty for a member, also for one that has
-// no quorum. It takes no lock.
+// Excluded returns the reason why this running node must not serve clients, such as its removal or a split brain.
+// The results are empty for a normal member, even if the cluster has lost its quorum. Excluded takes no lock.
 func (g *Group) Excluded() (kind store.Exclusion, why string) {
 	if g.removal.removed.Load() {
 		return store.ExcludedRemoved, removedNodeReason(g.cfg.NodeID, g.addr())
@@ -31,8 +31,8 @@ func (g *Group) Excluded() (kind store.Exclusion, why string) {
 	return "", ""
 }
 
-// recordProblem records what is wrong between this node and its cluster, and logs it if it is new. "" means
-// that all is well.
+// recordProblem records why this node cannot work with its cluster, and logs the reason if it has changed. An empty
+// reason clears the problem.
 func (g *Group) recordProblem(reason string) {
 	if reason == "" {
 		g.problem.Store(nil)
@@ -41,7 +41,7 @@ func (g *Group) recordProblem(reason string) {
 	}
 }
 
-// noLeaderReason says why nothing can be decided while no leader is known.
+// noLeaderReason returns the most specific known explanation of why this node has no leader.
 func (g *Group) noLeaderReason() string {
 	if _, reason := g.Excluded(); reason != "" {
 		return reason

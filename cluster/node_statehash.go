@@ -6,21 +6,20 @@ import (
 	"time"
 )
 
-// stateHash is the newest hash of the state, with the index it holds for.
+// stateHash caches the latest hash of the state, and the log index at which it was computed.
 type stateHash struct {
 	mu    sync.Mutex
 	index uint64
 	text  string
-	next  time.Time // when it may be computed again
+	next  time.Time // the earliest time to recompute the hash
 }
 
-// hashPauseFactor limits the processor time for hashing: after each hash, the next one waits for this many times as
-// long as it took.
+// hashPauseFactor limits the CPU spent on hashing: a hash that took time d is not recomputed for hashPauseFactor*d.
 const hashPauseFactor = 20
 
-// StateHash returns a hash of all keys and limits that still count, and the index of the entry after which it
-// was taken. Two nodes with the same index must have the same hash. It is computed again when something has
-// changed, but uses at most a twentieth of a processor.
+// StateHash returns a hash of all live keys and limits, and the log index at which it was computed. Two nodes with
+// the same index must have the same hash. The hash is cached, and recomputing it after changes uses at most 5% of
+// one CPU.
 func (g *Group) StateHash() (hash string, index uint64) {
 	h := &g.hash
 	h.mu.Lock()

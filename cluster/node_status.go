@@ -15,7 +15,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// counts are what the node has counted since its start.
+// counts holds the node's stats counters since startup.
 type counts struct {
 	mu sync.Mutex
 	store.ClusterCounts
@@ -123,8 +123,8 @@ func (g *Group) baseStatus() store.ClusterStatus {
 	return s
 }
 
-// nodeStatuses lists the members of the cluster. It adds this node if it has not joined yet, and
-// nodes that have lost their folder and are not back.
+// nodeStatuses returns the status of each member. It also lists this node if it has not joined yet, and wiped nodes
+// that have not rejoined.
 func (g *Group) nodeStatuses(members map[string]state.Member, config raft.Configuration, leads bool) (all []store.ClusterNode) {
 	_, leader := g.raft.LeaderWithID()
 	var health map[string]memberHealth
@@ -134,7 +134,7 @@ func (g *Group) nodeStatuses(members map[string]state.Member, config raft.Config
 	} else if n := g.lastReportReply.Load(); n != nil && n.leader == leader && time.Since(n.at) < reportReplyTTL {
 		health, age = n.members, time.Since(n.at)
 	}
-	present := map[string]bool{} // IDs and names
+	present := map[string]bool{} // keyed by both Raft ID and node name
 	add := func(c raft.Server) {
 		member := members[string(c.ID)]
 		v := store.ClusterNode{
@@ -175,8 +175,9 @@ func (g *Group) nodeStatuses(members map[string]state.Member, config raft.Config
 	return all
 }
 
-// Changes receives a value after the leader or the members in Status may have changed. Signals coalesce, and there
-// is one channel, so only one goroutine may read it: a server.Server does, for its Sentinel events.
+// Changes returns a channel that is signaled when the leader or the membership may have changed. Signals coalesce,
+// and all callers get the same channel, so only one goroutine may read it. A server.Server reads it to publish
+// Sentinel events.
 func (g *Group) Changes() <-chan struct{} { return g.changes }
 
 func (g *Group) signalChange() {

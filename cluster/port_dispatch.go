@@ -10,13 +10,13 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// serveCall answers another node. It must not wait.
+// serveCall dispatches an RPC from another node. It must not block.
 func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 	replyJSON := func(v any) {
 		b, _ := json.Marshal(v)
 		reply(b)
 	}
-	// later answers on its own goroutine.
+	// serveAsync runs a handler that may block on its own goroutine.
 	serveAsync := func(f func(context.Context)) {
 		g.readers.Go(func() {
 			ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
@@ -39,7 +39,7 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 	case rpc.KindPoll:
 		replyJSON(g.failover.ServePoll(payload))
 	case rpc.KindClock:
-		serveAsync(func(context.Context) { replyJSON(g.clock.readLocal()) }) // it waits for the apply lock
+		serveAsync(func(context.Context) { replyJSON(g.clock.readLocal()) }) // readLocal blocks on the apply lock
 	case rpc.KindJoin:
 		serveAsync(func(ctx context.Context) {
 			replyError(rpc.Decode(payload, func(r joinRequest) error { return g.addNode(ctx, r) }))
@@ -70,7 +70,7 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 			replyJSON(statsReply{&c})
 		})
 	case rpc.KindShard:
-		if g.cfg.Slots == nil || g.cfg.CrossSlot == nil { // not siblings, which is set after the port has opened
+		if g.cfg.Slots == nil || g.cfg.CrossSlot == nil { // do not test g.siblings, which is set only after the port has opened
 			replyJSON(shard.Response{Error: &adminError{Text: "this node cannot be a shard"}})
 			break
 		}

@@ -9,16 +9,18 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// The port falls back to the IPs of nodes whose names are stale: see port.Hint. Replies to reports and probes pass
-// them on, because two followers need not call each other until one of them leads. They are also stored, because the
-// last node of a rolling restart may find the names of all others stale, and they do not know its new IP.
+// When a peer's DNS record is stale, the port falls back to the peer's last known IP; see port.Hint. These hints
+// are gossiped in replies to reports and probes, because two followers may never connect until one becomes the
+// leader. Hints are also persisted: the last node of a rolling restart may find all its peers' DNS records stale,
+// while the peers do not know its new IP.
 
-var keyHints = []byte("stint/hints") // a mark, with the JSON of the hints
+var keyHints = []byte("stint/hints") // stable store key of the hints, which are JSON wrapped by identity.EncodeMark
 
-// shareHintsFor outlasts the caches of DNS. Without a limit, the others would check the IP of a departed node for ever.
+// shareHintsFor is how long a hint is gossiped, which is longer than DNS caches last. Without a limit, peers would
+// keep checking the IP of a departed node forever.
 const shareHintsFor = 5 * time.Minute
 
-// recentIPHints returns the hints to pass on.
+// recentIPHints returns the hints that are recent enough to share with peers.
 func (g *Group) recentIPHints() []port.Hint { return g.ipHintsSince(time.Now().Add(-shareHintsFor)) }
 
 func (g *Group) ipHintsSince(after time.Time) []port.Hint {
@@ -37,7 +39,8 @@ func (g *Group) learnIPHints(hints []port.Hint) {
 // storedIPHints are the hints on disk.
 type storedIPHints []port.Hint
 
-// load passes the hints of the last run to the port. Without them, the node only has to wait for DNS.
+// load passes the persisted hints to the port. An error is not fatal, because without hints the node only has to
+// wait for DNS.
 func (s *storedIPHints) load(g *Group) {
 	text, err := identity.ReadMark(g.disk, keyHints)
 	if text != "" {
@@ -50,13 +53,13 @@ func (s *storedIPHints) load(g *Group) {
 	g.learnIPHints(*s)
 }
 
-// save writes the hints if one of them is new. One that has failed is not worth a write.
+// save persists the port's hints if any of them is new. The removal of a failed hint is not worth a disk write.
 func (s *storedIPHints) save(g *Group) {
 	hints := g.ipHintsSince(time.Time{})
 	if g.failure() != nil || !slices.ContainsFunc(hints, func(h port.Hint) bool { return !slices.Contains(*s, h) }) {
 		return
 	}
 	text, _ := json.Marshal(hints)
-	_ = g.disk.Set(keyHints, identity.EncodeMark(string(text))) // an error has failed the node
+	_ = g.disk.Set(keyHints, identity.EncodeMark(string(text))) // on an error, Set has already fail-stopped the node
 	*s = hints
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// describeSelf returns what this node says about itself.
+// describeSelf returns this node's reply to a probe.
 func (g *Group) describeSelf() peer.Info {
 	n := peer.Info{
 		ID: string(g.id), Node: g.cfg.NodeID, Addr: g.addr(), Cluster: g.currentClusterID(), Level: formatLevel(),
@@ -23,7 +23,7 @@ func (g *Group) describeSelf() peer.Info {
 	}
 	n.AwaitsRestore = g.cfg.Port != nil && g.cfg.Port.AwaitRestore && n.Cluster == ""
 	if g.isReady() {
-		n.Hints = g.recentIPHints() // only now: the port answers probes before g.calls is set
+		n.Hints = g.recentIPHints() // safe only once ready, because the port serves probes before g.calls is set
 		addr, id := g.raft.LeaderWithID()
 		n.Member, n.Servers, n.Leader, n.LeaderAddr = true, state.Servers(g.latestConfiguration()), string(id), peer.TrimID(string(addr))
 		n.Demoted = g.caughtUp.Load() && g.isDemoted() && !n.Stopping
@@ -31,21 +31,22 @@ func (g *Group) describeSelf() peer.Info {
 	return n
 }
 
-// probeAll asks the nodes at all addresses who they are. missing says why an address did not answer.
+// probeAll requests the peer.Info of the node at each address. missing holds the error for each address that did
+// not reply.
 func (g *Group) probeAll(addrs []string) (found []peer.Info, missing map[string]error) {
 	return peer.ProbeAll(addrs, func(addr string) (peer.Info, error) {
 		if addr == g.addr() {
 			return g.describeSelf(), nil
 		}
 		n, err := g.probeNode(g.ctx, addr, "")
-		if err == nil && n.Addr != addr { // a stale name may have led to another node, and that connection stays open
+		if err == nil && n.Addr != addr { // stale DNS may have left the pooled connection pointing at another node
 			return g.probeOnNewConn(addr)
 		}
 		return n, err
 	})
 }
 
-// probeOnNewConn asks whichever node is at an address, on a new connection.
+// probeOnNewConn probes whichever node is at addr, bypassing the pooled connection.
 func (g *Group) probeOnNewConn(addr string) (n peer.Info, err error) {
 	ctx, cancel := context.WithTimeout(g.ctx, peer.ProbeTimeout)
 	defer cancel()
@@ -56,8 +57,8 @@ func (g *Group) probeOnNewConn(addr string) (n peer.Info, err error) {
 	return n, err
 }
 
-// probeNode asks the node at an address who it is. Only a node with this ID answers; if it is empty, any
-// does.
+// probeNode requests the peer.Info of the node at addr. If id is not empty, the probe fails unless the node has
+// that ID.
 func (g *Group) probeNode(ctx context.Context, addr string, id raft.ServerID) (n peer.Info, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peer.ProbeTimeout)
 	defer cancel()

@@ -14,20 +14,24 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Peers connects the server's revisions of its configuration to the other nodes of all shards. The cluster carries their
-// calls without reading them. Set all fields and pass it in Config; its methods work from the call of Open on.
+// Peers lets the server exchange messages about configuration revisions with the nodes of all shards. The messages
+// are opaque to this package. Set all fields and pass the value in Config. The methods may be used once Open has
+// been called.
 type Peers struct {
-	// Serve answers a Call, with at least one byte.
+	// Serve handles a request that another node sent with Call. The reply must not be empty.
 	Serve func(ctx context.Context, request []byte) []byte
-	// Revision returns the number of this node's revision, or 0. Requests take it to other shards.
+	// Revision returns this node's revision number, or 0. The number is attached to batches that are sent to other
+	// shards.
 	Revision func() uint64
-	// LacksPolicy reports whether a request names a policy that this node does not have. A shard with an earlier revision
-	// than the sender's makes such a request wait.
+	// LacksPolicy reports whether a request names a policy that this node does not have. Such a request has to wait
+	// if this shard's revision is older than the sender's.
 	LacksPolicy func(*store.Request) bool
-	// MatchedUnder returns the revision that a sidecar has named in a request, or 0. It counts as the sender's.
+	// MatchedUnder returns the revision that a sidecar has specified in a request, or 0. It is treated like the
+	// sending node's revision.
 	MatchedUnder func(*store.Request) uint64
-	// Users returns the different digests of the users of this cluster's nodes, that of most voters first. It may be nil.
-	// AddShard refuses a cluster that has any other than this one's first.
+	// Users, which may be nil, returns the distinct digests of the ACL users on this cluster's nodes. The digest
+	// shared by the most voters comes first. AddShard rejects a new shard that reports any digest other than that
+	// first one.
 	Users func() []string
 
 	g *Group
@@ -63,9 +67,9 @@ func (p *Peers) requestRevision(r *store.Request) uint64 {
 	return p.MatchedUnder(r)
 }
 
-// Shards lists the members of all shards, with the names, the address, Voter and Leader of each, and returns this node's
-// ID in Raft. A cluster without shards is the first one. It takes no lock of the state, so Config.Begin and the function
-// of Update may call it.
+// Shards lists the members of all shards, and returns this node's Raft ID. Each member has its IDs, address, Voter
+// and Leader set. An unsharded cluster is listed as the first shard. Shards does not take the apply lock, so it may
+// be called from Config.Begin and from a function passed to Update.
 func (p *Peers) Shards() (all []store.Shard, self string) {
 	g := p.g
 	if !g.isReady() {
@@ -85,8 +89,8 @@ func (p *Peers) Shards() (all []store.Shard, self string) {
 	return append(all, own), string(g.id)
 }
 
-// Call passes a request to Serve of another node. sent is false if that has certainly not received it. A
-// node of an earlier release replies a JSON object of its own.
+// Call sends a request to another node's Serve function. sent is false if the node definitely did not receive the
+// request. A node whose release predates this RPC replies with a JSON error object.
 func (p *Peers) Call(ctx context.Context, to store.ClusterNode, request []byte) (reply []byte, sent bool, err error) {
 	calls := p.g.calls
 	if _, lookupErr := p.g.findMember(to.ServerID); lookupErr != nil {
@@ -102,8 +106,8 @@ func (p *Peers) Call(ctx context.Context, to store.ClusterNode, request []byte) 
 // Level is the format level of this node's shard.
 func (p *Peers) Level() int { return p.g.FormatLevel() }
 
-// Update is that of the Group.
+// Update calls [Group.Update].
 func (p *Peers) Update(ctx context.Context, f func(*engine.Tx)) error { return p.g.Update(ctx, f) }
 
-// DeliverCatalog is that of the Group.
+// DeliverCatalog calls [Group.DeliverCatalog].
 func (p *Peers) DeliverCatalog(ctx context.Context) error { return p.g.DeliverCatalog(ctx) }

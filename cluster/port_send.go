@@ -7,11 +7,11 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// peerCalls returns nil if this node has no Raft port.
+// peerCalls returns the RPC client for peers, or nil if this node has no Raft port.
 func (g *Group) peerCalls() Calls { return g.calls }
 
-// Tell sends a message to all other nodes of all shards, which pass it to their Config.Heard. A node that cannot be reached
-// now never gets it.
+// Tell broadcasts a message to the Config.Heard callback of all other nodes in all shards. Delivery is best effort:
+// an unreachable node never gets the message.
 func (g *Group) Tell(message []byte) {
 	if g.calls == nil || !g.isReady() {
 		return
@@ -26,13 +26,14 @@ func (g *Group) Tell(message []byte) {
 	})
 }
 
-// callJSON calls another node and reads its answer. An empty answer leaves answer unchanged. to is the ID of the
-// node, or empty for any node at addr. If question is nil, there is no payload.
+// callJSON sends a JSON RPC to addr and decodes the response into reply; see rpc.CallJSON. to is the expected Raft
+// ID of the receiver, or empty to accept any node.
 func (g *Group) callJSON(ctx context.Context, addr, to string, kind uint8, request, reply any) error {
 	return rpc.CallJSON(ctx, g.calls, addr, to, kind, request, reply)
 }
 
-// callLeader asks a leader to do something. If it refuses, the error is an *adminError.
+// callLeader sends an RPC whose reply is empty on success. If the receiver rejects the request, the error is an
+// *adminError.
 func (g *Group) callLeader(ctx context.Context, addr, id string, kind uint8, request any) error {
 	var rejection *adminError
 	if err := g.callJSON(ctx, addr, id, kind, request, &rejection); err != nil || rejection == nil {

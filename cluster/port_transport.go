@@ -14,13 +14,13 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-const soloAddr = "local" // stands for the address of a node without a Raft port
+const soloAddr = "local" // placeholder address of a node without a Raft port
 
-// maxForwardBytes limits a forwarded batch, and the replies to one, in bytes: about as much as a client may
-// ask for.
+// maxForwardBytes is the maximum size of a forwarded batch, and of its reply. It roughly matches what a client may
+// request.
 const maxForwardBytes = 64 << 20
 
-// openPort opens the Raft port. It accepts only calls until the node is a member.
+// openPort opens the Raft port. Until the node is a member, the port accepts RPCs but no Raft traffic.
 func (g *Group) openPort() {
 	switch {
 	case g.cfg.transport != nil:
@@ -68,7 +68,8 @@ func (g *Group) openPort() {
 	}
 }
 
-// addressProvider tells Raft's transport the address of a node, with the ID that the node there must have.
+// addressProvider resolves Raft IDs for Raft's transport. It returns host:port#ID, so that the handshake can verify
+// the receiver's ID.
 type addressProvider struct{ g *Group }
 
 func (a addressProvider) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
@@ -85,7 +86,7 @@ func (a addressProvider) ServerAddr(id raft.ServerID) (raft.ServerAddress, error
 	return "", fmt.Errorf("the cluster has no node %s", id)
 }
 
-// openOutboundPort opens a port for a program that is no node, and only makes calls.
+// openOutboundPort opens a port without a listener, for tools that send RPCs but are not nodes.
 func openOutboundPort(config *tls.Config, dial func(ctx context.Context, network, addr string) (net.Conn, error)) *port.Port {
 	return port.Open(port.Options{
 		Listener: make(noListener), ClientTLS: config, Dial: dial, MaxFrame: maxForwardBytes, Log: slog.New(slog.DiscardHandler),
@@ -94,7 +95,7 @@ func openOutboundPort(config *tls.Config, dial func(ctx context.Context, network
 	})
 }
 
-// noListener is the listener of a port that only calls.
+// noListener is a net.Listener that never accepts a connection.
 type noListener chan struct{}
 
 func (l noListener) Accept() (net.Conn, error) { <-l; return nil, net.ErrClosed }

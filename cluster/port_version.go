@@ -11,8 +11,9 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// checkVersion1 judges a peer that speaks version 1 of the node protocol, by its reply to rpc.KindProbe. The reply
-// to rpc.KindForward got its count of requests shortly before format level 2, so the level tells the releases apart.
+// checkVersion1 checks from a probe reply whether a peer that speaks protocol version 1 is compatible. A compatible
+// release includes a request count in replies to rpc.KindForward. That count was added shortly before format level
+// 2, so the level distinguishes the releases.
 func checkVersion1(reply []byte) error {
 	var n peer.Info
 	if err := json.Unmarshal(reply, &n); err != nil {
@@ -21,7 +22,7 @@ func checkVersion1(reply []byte) error {
 	if n.Level >= 2 {
 		return nil
 	}
-	// A handshake carries 255 bytes of text, and a name may have 64.
+	// Keep this text short: a handshake reply holds 255 bytes, and the node name may take 64.
 	return &port.RefusedError{Code: port.WrongVersion, Text: fmt.Sprintf(
 		"node %s runs a release without rolling upgrades (2191c07): stop all nodes, replace the binary on each, then start them; their data is kept", n.Node)}
 }
@@ -39,7 +40,7 @@ func (g *Group) lookupMemberAddr(id string) (string, error) {
 	return "", nil
 }
 
-// versionConflictReason returns the upgrade step if a probe has failed on the protocol version, or "".
+// versionConflictReason returns upgrade advice if any probe failed because of a protocol version mismatch, or "".
 func versionConflictReason(failed map[string]error) string {
 	for _, addr := range slices.Sorted(maps.Keys(failed)) {
 		if refused := new(port.RefusedError); errors.As(failed[addr], &refused) && refused.Code == port.WrongVersion {

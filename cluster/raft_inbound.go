@@ -13,12 +13,12 @@ import (
 // paper, the inbox corrects the request. docs/internals/invariants.md lists the deviations.
 type inbox struct {
 	g        *Group
-	requests chan raft.RPC // for Raft's main loop
+	requests chan raft.RPC // read by Raft's main loop
 }
 
 var errNodeFailed = errors.New("the node has failed and is stopping")
 
-// run is the inbox's goroutine, which ends after Raft.
+// run is the inbox's goroutine. It exits after Raft has stopped.
 func (in *inbox) run(fromPeers <-chan raft.RPC) {
 	for {
 		select {
@@ -48,8 +48,8 @@ func (in *inbox) handleRequest(rpc raft.RPC) {
 	in.sendToRaft(rpc)
 }
 
-// fixAppendRequest returns the request that Raft is to see. A corrected request is a copy, because a transport in memory
-// shares the original with the sender.
+// fixAppendRequest adjusts an AppendEntries request to work around hashicorp/raft's deviations. It modifies a copy,
+// because an in-memory transport shares the original with the sender.
 func (in *inbox) fixAppendRequest(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	verified := req.PrevLogEntry + uint64(len(req.Entries))
 	followsSnapshot := in.followsSnapshot(req)
@@ -75,7 +75,7 @@ func (in *inbox) followsSnapshot(req *raft.AppendEntriesRequest) bool {
 	if snapshot.Index == 0 || snapshot.Index != req.PrevLogEntry || snapshot.Term != req.PrevLogTerm {
 		return false
 	}
-	return in.g.raft.AppliedIndex() >= snapshot.Index // a snapshot is stored before it is restored
+	return in.g.raft.AppliedIndex() >= snapshot.Index // the snapshot may be stored but not yet restored
 }
 
 func (in *inbox) sendToRaft(rpc raft.RPC) {

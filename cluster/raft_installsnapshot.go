@@ -15,7 +15,7 @@ const snapshotReadTimeout = 5 * time.Second
 
 var errSnapshotStalled = fmt.Errorf("the leader has sent no byte of the snapshot for %v", snapshotReadTimeout)
 
-// timedPipe fails a read that waits for snapshotReadTimeout.
+// timedPipe is a pipe whose reads time out after snapshotReadTimeout.
 type timedPipe struct {
 	reader *io.PipeReader
 	writer *io.PipeWriter
@@ -27,8 +27,9 @@ func (p timedPipe) Read(b []byte) (int, error) {
 	return p.reader.Read(b)
 }
 
-// receiveSnapshot returns when Raft is done with a snapshot. Another goroutine reads the connection, and responds
-// after the last byte, because the transport then reads the next request.
+// receiveSnapshot handles an InstallSnapshot request, and returns when Raft has finished with it. A separate
+// goroutine drains the connection before responding, because the transport reads the next request right after the
+// response.
 func (in *inbox) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	reader, writer := io.Pipe()
 	defer reader.Close()
@@ -36,7 +37,7 @@ func (in *inbox) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest)
 	in.g.wg.Go(func() {
 		_, err := io.Copy(writer, rpc.Reader)
 		_ = writer.CloseWithError(err)
-		_, _ = io.Copy(io.Discard, rpc.Reader) // what Raft has not read
+		_, _ = io.Copy(io.Discard, rpc.Reader) // discard any bytes that Raft did not read
 		rpc.RespChan <- <-responses
 	})
 	responses <- in.installSnapshot(req, timedPipe{reader, writer})
@@ -49,13 +50,14 @@ func (in *inbox) installSnapshot(req *raft.InstallSnapshotRequest, data io.Reade
 	select {
 	case g.snapshot.writing <- struct{}{}:
 		defer func() { <-g.snapshot.writing }()
-	case <-time.After(snapshotReadTimeout): // votes wait behind this request
+	case <-time.After(snapshotReadTimeout): // give up, because vote requests are queued behind this request
 		return raft.RPCResponse{Error: errors.New("the node is writing its own snapshot")}
 	case <-g.halted:
 		return raft.RPCResponse{Error: raft.ErrRaftShutdown}
 	}
 
-	// An append without entries has Raft check the term and the log, and commit what the snapshot holds.
+	// Send Raft an empty AppendEntries first. Raft checks the term and, if the log has the snapshot's last entry,
+	// commits up to it.
 	probe := in.callRaft(in.fixAppendRequest(&raft.AppendEntriesRequest{
 		RPCHeader:         req.RPCHeader,
 		Term:              req.Term,
@@ -69,20 +71,21 @@ func (in *inbox) installSnapshot(req *raft.InstallSnapshotRequest, data io.Reade
 	matched := probe.Response.(*raft.AppendEntriesResponse)
 	own := g.snapshot.newestMeta()
 	outdated := own.Index > req.LastLogIndex
-	if outdated && own.Term < req.LastLogTerm { // terms never fall along one log
+	if outdated && own.Term < req.LastLogTerm { // terms never decrease within a log, so the logs have diverged
 		g.divergence.failAsDiverged(req.LastLogIndex)
 	}
 	if matched.Success || outdated {
 		response := &raft.InstallSnapshotResponse{RPCHeader: matched.RPCHeader, Term: matched.Term, Success: matched.Success}
 		return raft.RPCResponse{Response: response}
 	}
-	g.divergence.conflict.Store(0) // the snapshot replaces the state, so deleting committed entries is no fault
+	g.divergence.conflict.Store(0) // the snapshot replaces the state, so deleting committed entries is safe
 	return in.callRaft(req, data)
 }
 
-// discardReplacedEntries deletes the entries up to a snapshot, unless the log has the snapshot's last entry. Raft keeps
-// them, although some may never have been committed, and as a leader would replicate them as committed entries.
-// Entries after the snapshot stay until the leader overwrites them, because Raft remembers their last index.
+// discardReplacedEntries deletes the log entries up to the snapshot's index, unless the log contains the snapshot's
+// last entry. Raft would keep those entries although some may never have been committed, and could later replicate
+// them as committed. Entries after the snapshot stay until the leader overwrites them, because Raft caches the last
+// index.
 func discardReplacedEntries(log raft.LogStore, snapshot raft.SnapshotMeta) error {
 	first, err := log.FirstIndex()
 	if err != nil || first == 0 || first > snapshot.Index {

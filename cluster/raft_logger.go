@@ -13,9 +13,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// raftLogger passes Raft's log lines on to log/slog. Raft reports at length what is normal while nodes come
-// and go, so its infos become debug lines. It also reports each failed attempt to reach another node as an
-// error; those become warnings. Raft uses only the methods of hclog.Logger that are below.
+// raftLogger adapts hclog to log/slog, and lowers Info, Warn and Error by one level each. Raft is verbose about
+// routine membership events, and logs every failed attempt to reach a peer as an error. Only the hclog.Logger
+// methods that Raft uses are implemented.
 type raftLogger struct {
 	hclog.Logger
 	to     *slog.Logger
@@ -53,10 +53,11 @@ func (l raftLogger) log(level slog.Level, message string, args []any) {
 	l.to.Log(context.Background(), level, "raft: "+message, args...)
 }
 
-// repeatAfter is how often a line about one peer is logged. Raft reports a dead peer several times a second.
+// repeatAfter is how long repeats of a message about one peer are demoted to debug level. Raft reports a dead peer
+// several times a second.
 const repeatAfter = 30 * time.Second
 
-// recentLines are the lines about peers that were logged since a time.
+// recentLines remembers recently logged messages about peers, in order to suppress repeats.
 type recentLines struct {
 	mu    sync.Mutex
 	since time.Time

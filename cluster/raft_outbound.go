@@ -11,24 +11,23 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// baseTransport is what a transport must be able to do for the wrapper below.
+// baseTransport is the underlying Raft transport that the transport type wraps.
 type baseTransport interface {
 	raft.Transport
 	raft.WithPreVote
 	raft.WithClose
 }
 
-// transport wraps Raft's transport:
+// transport wraps Raft's transport, with these changes:
 //
-//   - Heartbeats take no short cut. Raft would handle them beside its main loop, and change
-//     term and state from another goroutine, which is not safe.
-//   - Answers to AppendEntries are noted with the time at which the request was sent.
-//   - While this node's disk hangs, nothing is sent: heartbeats would keep the others from
-//     electing a leader that can decide. Nor is anything sent after a failure, or while a leader resigns.
-//   - The commit index that followers get leaves out what this node has not synced: see deferredLog.
-//   - Requests reach Raft through the inbox.
+//   - The heartbeat fast path is disabled. It would change Raft's term and state outside the main loop, which is unsafe.
+//   - Responses to AppendEntries are recorded, with the time at which the request was sent.
+//   - The transport is muted while the disk is hung, while the leader resigns, and after a fail-stop. Heartbeats would
+//     keep the other nodes from electing a working leader.
+//   - The commit index sent to followers excludes entries that this node has not fsynced: see deferredLog.
+//   - Incoming requests reach Raft through the inbox.
 //   - A deposed leader replicates nothing: see checkMayReplicate.
-//   - A peer that has restarted is reached at once: see redial and awaitPeer.
+//   - A restarted peer is reconnected without backoff: see retryOnStaleConn and awaitPeer.
 type transport struct {
 	baseTransport
 	g *Group
@@ -40,9 +39,10 @@ func (t *transport) isMuted() bool {
 
 func (t *transport) Consumer() <-chan raft.RPC { return t.g.inbox.requests }
 
-// checkMayReplicate returns an error if a request of the leader of this term must not be sent. Raft's replication
-// goroutines outlive a leadership, and read the log while the next leader overwrites it, so a request could mix two
-// logs. The new term is stored before the log changes, so a request that was built before this check is consistent.
+// checkMayReplicate returns an error if the transport is muted or term is outdated. Raft's replication goroutines
+// outlive a leadership, and may read the log while the next leader overwrites it, so a request could mix entries of
+// two logs. The new term is stored before the log changes, so a request that passes this check after being built is
+// consistent.
 func (t *transport) checkMayReplicate(term uint64) error {
 	if t.isMuted() {
 		return errMuted
@@ -63,8 +63,8 @@ func (t *transport) recordResponse(id raft.ServerID, sent time.Time, req *raft.A
 
 var errMuted = errors.New("nothing is sent while this node resigns, or its disk hangs or has failed")
 
-// SetHeartbeatHandler ignores the handler, so heartbeats go the way of all requests. On its fast path, Raft would
-// change its term and state outside its main loop.
+// SetHeartbeatHandler ignores the handler, so that heartbeats go through Raft's main loop like other requests. The
+// fast path would change Raft's term and state from another goroutine.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
@@ -76,7 +76,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if t.g.progress.resigned.Load() {
-		return errMuted // it has the longest log, and would win again
+		return errMuted // a resigning leader has the longest log, and would be re-elected
 	}
 	return retryOnStaleConn(func() error { return t.baseTransport.RequestPreVote(id, target, args, resp) })
 }
@@ -88,8 +88,9 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 // maxPool is how many idle connections Raft's transport keeps to a peer.
 const maxPool = 3
 
-// retryOnStaleConn repeats a request whose connection was dead. Raft's pool keeps connections to a peer that has restarted, and
-// a vote that is lost in one costs an election timeout. Raft tolerates duplicates.
+// retryOnStaleConn retries send if it failed on a dead pooled connection. Raft's pool keeps connections to a peer
+// that has restarted, and a vote request lost that way costs an election timeout. Raft tolerates duplicate
+// requests.
 func retryOnStaleConn(send func() error) error {
 	err := send()
 	for i := 0; i < maxPool && port.IsStale(err); i++ {
@@ -113,7 +114,7 @@ func (t *transport) sendAppend(id raft.ServerID, target raft.ServerAddress, args
 	}
 	sent := time.Now()
 	err := retryOnStaleConn(func() error {
-		*resp = raft.AppendEntriesResponse{} // Raft reuses it, and an answer leaves out fields that are zero
+		*resp = raft.AppendEntriesResponse{} // Raft reuses resp, and decoding does not overwrite omitted zero fields
 		return t.baseTransport.AppendEntries(id, target, args, resp)
 	})
 	if err == nil {
@@ -125,17 +126,19 @@ func (t *transport) sendAppend(id raft.ServerID, target raft.ServerAddress, args
 }
 
 const (
-	// A follower gets one request per round trip, so it keeps up only if a request holds the entries of that time.
-	// Raft counts entries alone. The bytes must arrive within the transport's timeout, and the follower handles no
-	// heartbeat while it writes them.
+	// Limits of one AppendEntries request. A follower gets one request per round trip, so a request must be able to
+	// hold all entries committed in that time. Raft limits only the entry count. The byte limit is needed because
+	// the request must arrive within the transport's timeout, and the follower handles no heartbeats while writing
+	// it.
 	maxAppendEntries = 256
 	maxAppendBytes   = 4 << 20
 
-	// farBehind is a lag, in entries, that is more than the noise of a loaded cluster.
+	// farBehind is the replication lag, in entries, that exceeds normal jitter under load.
 	farBehind = maxAppendEntries
 )
 
-// countEntriesThatFit is how many of the entries go into one request: at least one, if there is any.
+// countEntriesThatFit returns how many leading entries fit into maxAppendBytes. The first entry counts even if it
+// is larger.
 func countEntriesThatFit(entries []*raft.Log) int {
 	size := 0
 	for i, e := range entries {
@@ -147,8 +150,8 @@ func countEntriesThatFit(entries []*raft.Log) int {
 	return len(entries)
 }
 
-// appendInParts sends a request as several if it is too large. resp is the response to the last one, or the first
-// rejection. Raft then starts over, and the follower skips the entries that it has.
+// appendInParts splits an oversized AppendEntries request into several. resp receives the last response, or the
+// first rejection. After a rejection Raft resends the entries, and the follower skips those that it already has.
 func (t *transport) appendInParts(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for {
 		n := countEntriesThatFit(args.Entries)
@@ -165,9 +168,10 @@ func (t *transport) appendInParts(id raft.ServerID, target raft.ServerAddress, a
 	}
 }
 
-// awaitPeer delays the error of a replication request until the peer responds again, or this node need not reach it
-// any more. Raft doubles its pause after each error, up to 10 s, and cannot be woken; this way it sees one error
-// for each outage. heartbeat carries the header and term of the request.
+// awaitPeer polls an unreachable follower with heartbeats until it responds or is removed, or this node stops
+// leading. Callers use it to delay returning a replication error: Raft backs off exponentially after each error, up
+// to 10 s, and cannot be woken, so it should see only one error per outage. heartbeat carries the header and term
+// of the failed request.
 func (t *transport) awaitPeer(id raft.ServerID, heartbeat *raft.AppendEntriesRequest) {
 	g := t.g
 	for g.ctx.Err() == nil && g.isReady() && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == heartbeat.Term {
@@ -191,8 +195,8 @@ func followerLagAfter(r *raft.AppendEntriesRequest) uint64 {
 	return r.LeaderCommitIndex - min(r.LeaderCommitIndex, r.PrevLogEntry+uint64(len(r.Entries)))
 }
 
-// errFarBehind ends a pipeline. There Raft sends only one request for each new entry or commit timeout, and it
-// cannot be split. Outside, it sends until the follower has them all.
+// errFarBehind makes Raft leave pipeline mode. In that mode Raft sends only one request per new entry or commit
+// timeout, and requests cannot be split. Without a pipeline, Raft keeps sending until the follower has caught up.
 var errFarBehind = errors.New("the follower is far behind and catches up without a pipeline")
 
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
@@ -200,7 +204,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 		return nil, errMuted
 	}
 	if t.g.isReady() && t.g.acks.lastAck(id).lastLog+farBehind < t.g.raft.LastIndex() {
-		return nil, raft.ErrPipelineReplicationNotSupported // Raft asks again after its next request
+		return nil, raft.ErrPipelineReplicationNotSupported // Raft tries to open a pipeline again after its next request
 	}
 	in, err := t.baseTransport.AppendEntriesPipeline(id, target)
 	if err != nil {
@@ -211,8 +215,8 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	return p, nil
 }
 
-// pipeline records the answers that come through a pipeline of Raft's transport. Without pipelines, commits
-// take some percent longer, because a follower that is slow once would also get the next entry late.
+// pipeline wraps a raft.AppendPipeline to record its responses. Disabling pipelining instead would slow commits by
+// a few percent, because one slow response would also delay the follower's next entry.
 type pipeline struct {
 	raft.AppendPipeline
 	t    *transport
@@ -230,7 +234,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 		return nil, errFarBehind
 	}
 	p.t.g.deferred.capCommitIndex(args)
-	// The time that the future reports is taken before the request is sent.
+	// The future's Start time is taken before the request is sent, so it is a safe send time for ackTracker.
 	return p.AppendPipeline.AppendEntries(args, resp)
 }
 
@@ -241,7 +245,7 @@ func (p *pipeline) Close() error {
 	return p.AppendPipeline.Close()
 }
 
-// relayResponses passes answers on after recording each of them. It ends with the pipeline.
+// relayResponses records each response and passes it on to Raft, until the pipeline is closed.
 func (p *pipeline) relayResponses() {
 	in := p.AppendPipeline.Consumer()
 	for {
@@ -256,7 +260,8 @@ func (p *pipeline) relayResponses() {
 				return
 			}
 			if !f.Response().Success {
-				// Raft reads no more responses, so its next requests could block forever.
+				// Raft stops reading responses after a rejection. Close the pipeline, or Raft's next requests could
+				// block forever.
 				_ = p.Close()
 				return
 			}
@@ -274,11 +279,11 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	err := t.baseTransport.InstallSnapshot(id, target, args, resp, data)
 	t.g.progress.installing.Add(-1)
 	if err == nil && !resp.Success && resp.Term == args.Term {
-		t.g.snapshot.wanted.Store(true) // the follower has a newer snapshot, and Raft would repeat this one
+		t.g.snapshot.wanted.Store(true) // the follower has a newer snapshot; take a fresh one, or Raft keeps resending the old one
 	}
 	if err != nil {
 		if file, ok := data.(io.Closer); ok {
-			_ = file.Close() // or its disk space would be held for the whole outage
+			_ = file.Close() // an open snapshot would pin its disk space while awaitPeer blocks
 		}
 		t.awaitPeer(id, &raft.AppendEntriesRequest{RPCHeader: args.RPCHeader, Term: args.Term})
 	}

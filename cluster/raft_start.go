@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// startRaft takes part in Raft.
+// startRaft starts Raft and the node's background goroutines.
 func (g *Group) startRaft() error {
 	if g.acceptRaft != nil {
 		g.acceptRaft()
@@ -18,7 +18,7 @@ func (g *Group) startRaft() error {
 	g.trans = &transport{baseTransport: g.cfg.transport, g: g}
 	notify := make(chan bool, 16)
 	conf := g.raftConfig(notify)
-	if g.calls != nil { // a single voter commits its log at once
+	if g.calls != nil { // a node without peers needs no replay, because it commits its whole log immediately
 		if err := g.replayLog(); err != nil {
 			return fmt.Errorf("start Raft: %w", err)
 		}
@@ -63,14 +63,14 @@ func (g *Group) startRaft() error {
 	}
 	close(g.ready)
 	if g.siblings != nil {
-		g.shards.Start() // before the first batch
+		g.shards.Start() // must start before the first batch is dispatched
 	}
 	g.updateRoute()
 	return nil
 }
 
-// raftConfig is Raft's configuration. Raft takes no snapshots by itself, because it would count entries, and
-// takeSnapshots counts bytes.
+// raftConfig returns the settings for hashicorp/raft. Automatic snapshots are disabled, because Raft triggers them
+// by entry count. takeSnapshots triggers them by log size instead.
 func (g *Group) raftConfig(notify chan<- bool) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = g.id
@@ -89,8 +89,8 @@ func (g *Group) raftConfig(notify chan<- bool) *raft.Config {
 	return c
 }
 
-// electSelfIfAlone makes a node without others elect itself at once. Changing the time-out makes Raft look at its
-// clock.
+// electSelfIfAlone makes the only member of a cluster start an election immediately. Shortening the heartbeat
+// timeout makes Raft fire its heartbeat timer.
 func (g *Group) electSelfIfAlone() {
 	c := g.latestConfiguration()
 	if len(c.Servers) != 1 || c.Servers[0].ID != g.id {

@@ -9,24 +9,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Limits of the log that is kept after a snapshot, for nodes that come back.
+// Bounds on the log tail that is kept after a snapshot, from which returning followers catch up.
 const (
-	minTrailingLogs       = maxAppendEntries + 1 // a request that failed halfway is repeated from the entry before it
+	minTrailingLogs       = maxAppendEntries + 1 // resending a partly failed request needs all its entries and the preceding entry
 	trailingBytes         = 16 << 20
 	snapshotCheckInterval = 200 * time.Millisecond // how often the length of the log is checked
 )
 
-// snapshotState is what is known of snapshots.
+// snapshotState holds the snapshot lock, the newest snapshot's metadata, and snapshot stats.
 type snapshotState struct {
-	// writing holds a value while a snapshot is taken or installed. Raft regards whichever ends last as the newest.
+	// writing is a lock that serializes taking and installing snapshots, because Raft treats the last one to finish
+	// as the newest.
 	writing chan struct{}
 
 	newest  atomic.Pointer[raft.SnapshotMeta] // nil: there is none
 	wanted  atomic.Bool                       // a follower needs a newer snapshot, however short the log is
-	kept    atomic.Int64                      // bytes of the log that this node's last snapshot has left
-	at      atomic.Int64                      // when it was taken, unix ns
-	taken   atomic.Uint64                     // since the start
-	failing atomic.Uint64                     // failures since the last that succeeded
+	kept    atomic.Int64                      // size of the log right after this node's last snapshot, in bytes
+	at      atomic.Int64                      // when the newest snapshot was taken or loaded, Unix ns
+	taken   atomic.Uint64                     // snapshots taken since startup
+	failing atomic.Uint64                     // consecutive failed snapshots
 }
 
 // newestMeta describes the newest snapshot without reading the disk. The result is zero if there is none.
@@ -37,12 +38,12 @@ func (s *snapshotState) newestMeta() raft.SnapshotMeta {
 	return raft.SnapshotMeta{}
 }
 
-// takeSnapshots is the goroutine that takes a snapshot when the log is half as long as the last snapshot. So
-// snapshots write at most a few times as much as the log itself.
+// takeSnapshots is the goroutine that takes a snapshot whenever the log reaches snapshotThreshold. The threshold is
+// at least half the size of the last snapshot, which bounds write amplification to a small factor.
 func (g *Group) takeSnapshots() {
 	ticker := time.NewTicker(snapshotCheckInterval)
 	defer ticker.Stop()
-	var pause time.Time // after a failure: until then
+	var pause time.Time // end of the backoff after a failure
 	for {
 		select {
 		case <-g.ctx.Done():
@@ -61,13 +62,13 @@ func (g *Group) takeSnapshots() {
 	}
 }
 
-// snapshotThreshold is the length of the log at which the next snapshot is taken. With large entries, the log that a
-// snapshot leaves can be long enough by itself.
+// snapshotThreshold returns the log size, in bytes, that triggers the next snapshot. It adds the tail kept by the
+// last snapshot, because with large entries that tail alone could trigger another.
 func (g *Group) snapshotThreshold() int64 {
 	return max(g.cfg.SnapshotBytes, g.snapshot.newestMeta().Size/2) + max(min(trailingBytes, g.cfg.SnapshotBytes/4), g.snapshot.kept.Load())
 }
 
-// Snapshot takes a snapshot now and shortens the log.
+// Snapshot takes a snapshot now and truncates the log.
 func (g *Group) Snapshot() error {
 	if !g.isReady() {
 		return errNotReady
@@ -80,7 +81,7 @@ func (g *Group) Snapshot() error {
 	}
 	g.freeze.Lock()
 	defer g.freeze.Unlock()
-	// Raft wants the log that is kept in entries.
+	// Raft's TrailingLogs is an entry count, so convert the byte budget by the average entry size.
 	last, _ := g.cfg.Log.LastIndex()
 	first, _ := g.cfg.Log.FirstIndex()
 	if n := last - first + 1; last >= first && n > 0 {

@@ -10,8 +10,10 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/seeded"
 )
 
-// confirmLeadership waits until it is certain that this node was still the leader of term at since. Then it had
-// everything that was committed before. It returns false if another node may lead, or if ctx ends first.
+// confirmLeadership is the quorum check of Raft's read index protocol. It waits until a quorum has acknowledged a
+// request that was sent in term, no earlier than since. That proves that this node was still the leader at since,
+// and had every entry committed until then. It returns false if leadership may have been lost, or if ctx is done
+// first.
 func (g *Group) confirmLeadership(ctx context.Context, term uint64, since time.Time) bool {
 	asked := false
 	for {
@@ -29,7 +31,7 @@ func (g *Group) confirmLeadership(ctx context.Context, term uint64, since time.T
 			return false
 		}
 		if !asked {
-			// This makes Raft send heartbeats at once. Its own result is not used.
+			// VerifyLeader is called only to trigger immediate heartbeats. Its result is ignored; see ackTracker.
 			g.raft.VerifyLeader()
 			asked = true
 		}

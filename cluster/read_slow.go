@@ -7,8 +7,9 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// runSlowRead runs a slow read beside the proposer, on the committed state. That may change meanwhile, but each key
-// is read as a whole. One runs at a time, because many would leave the proposer no processor.
+// runSlowRead runs a slow read, such as SCAN, on the committed state, concurrently with the proposer. The state may
+// change during the read, but each key is read atomically. Slow reads run one at a time, so that they cannot starve
+// the proposer of CPU.
 func (g *Group) runSlowRead(pb *pendingBatch) {
 	g.slowRead <- struct{}{}
 	term := g.term.Load()
@@ -20,7 +21,8 @@ func (g *Group) runSlowRead(pb *pendingBatch) {
 	ok := term != 0
 	shard := g.state.Shard()
 	if ok {
-		// Keys that are full by now are gone, even if nothing was written since.
+		// Read at the current time, so that fully refilled limits count as expired even if nothing was written
+		// recently.
 		tx := g.cfg.Keyspace.BeginRead(g.clock.leader.Load().now(g.cfg.Keyspace.Latest()), g.state.Level())
 		tx.Confine(shard.Ownership())
 		ok = g.executeBatch(tx, pb, begun, nil)
@@ -49,7 +51,8 @@ func (g *Group) runSlowRead(pb *pendingBatch) {
 	}
 }
 
-// isSlowRead reports whether a batch is a read that may take long. Such a command is a batch of its own.
+// isSlowRead reports whether a batch is a single read-only command that may take a long time. Such commands arrive
+// in their own batch.
 func (g *Group) isSlowRead(b *store.Batch) bool {
 	return !b.Atomic && len(b.Requests) == 1 && b.Requests[0].Cmd != scriptCmd && g.cfg.SlowRead != nil && g.cfg.SlowRead(b.Requests[0].Cmd)
 }

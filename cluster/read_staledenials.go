@@ -15,40 +15,42 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// staleDenials answers batches of plain denials from the leader's applied state, on the caller's goroutine.
+// staleDenials is a fast path for batches in which every request is denied without a write. It replies from the
+// leader's applied state, on the caller's goroutine, under a leader lease instead of a read index round trip.
 //
-// It admits nothing and writes nothing, so admissions stay linearizable. The leader acknowledges a change only after it
-// has applied it, so no denial is stale with respect to those. It can miss only the changes of a successor, and the
-// lease bounds for how long.
+// It never allows a request and never writes, so allowed requests stay linearizable. The leader applies a write
+// before acknowledging it, so a denial reflects all writes that this leader has acknowledged. It can miss only a
+// newer leader's writes, and only until the lease expires.
 //
-// A connection has one batch at a time, and a batch is answered here as a whole or not at all. So no denial overtakes an
-// earlier command of its connection.
+// A connection has one batch in flight, and the fast path handles either a whole batch or none of it. So a denial
+// never overtakes an earlier command on the same connection.
 type staleDenials struct {
 	g      *Group
-	lease  atomic.Pointer[leaderLease] // nil: none yet
-	probes sync.Pool                   // of *denialProbe
+	lease  atomic.Pointer[leaderLease] // the cached lease; nil until first acquired
+	probes sync.Pool                   // holds *denialProbe values
 	hints  denialHints
 }
 
-// leaderLease says that no later term than term had a leader at the time since. Followers promise nothing, and may elect one
-// at any moment after it: the lease limits staleness, and does not prevent it.
+// leaderLease records that, at the time since, no newer leader had been elected. Followers may elect a new leader
+// at any moment afterwards, so the lease bounds staleness but does not prevent it.
 type leaderLease struct {
 	term  uint64
 	since time.Time
 }
 
-// denialProbe is the memory for one batch.
+// denialProbe holds the reusable scratch space for evaluating one batch.
 type denialProbe struct {
 	*engine.Probe
-	slots []uint16 // of the first request
-	owned []uint16 // memory for owns
+	slots []uint16 // hash slots of the batch's first request
+	owned []uint16 // scratch buffer for ownsAllSlots
 }
 
-// maxDenialArgs bounds a batch to about 0.1 ms of work, for which the next entry waits to be applied, and other calls
-// wait on a follower's link. Deeper pipelines queue for the scheduler, where they cannot crowd out single checks.
+// maxDenialArgs limits the total arguments of a fast path batch, to about 0.1 ms of work. That work delays applying
+// the next entry, and other RPCs from the same follower. Larger batches go through the scheduler, which keeps them
+// from starving single checks.
 const maxDenialArgs = 1024
 
-// newStaleDenials returns nil without the option.
+// newStaleDenials returns nil unless Config.StaleDenials is set.
 func newStaleDenials(g *Group) *staleDenials {
 	if g.cfg.StaleDenials == nil {
 		return nil
@@ -58,13 +60,14 @@ func newStaleDenials(g *Group) *staleDenials {
 	return d
 }
 
-// tryDeny reports whether it has decided the batch. If not, the batch is unchanged and nothing was counted. revision is as
-// in ticket.
+// tryDeny completes the batch and returns true if all its requests can be denied on the fast path. Otherwise it
+// leaves the batch and the stats unchanged. For revision, see pendingBatch.revision.
 func (d *staleDenials) tryDeny(b *store.Batch, revision uint64) bool {
 	if d == nil {
 		return false
 	}
-	// The term is set after the barrier, when the state has everything that earlier leaders acknowledged.
+	// g.term is set only after the new leader's barrier, so the state includes all writes acknowledged by earlier
+	// leaders.
 	term := d.g.term.Load()
 	if term == 0 || !d.isEligible(b) {
 		return false
@@ -86,14 +89,15 @@ func (d *staleDenials) tryDeny(b *store.Batch, revision uint64) bool {
 	return true
 }
 
-// recordDenialHint is told of a batch whose decisions have written nothing on the normal path. slots is memory to reuse.
+// recordDenialHint enables the fast path for a batch's hash slots, after the proposer has decided the batch without
+// writing. slots is a scratch buffer.
 func (d *staleDenials) recordDenialHint(b *store.Batch, slots *[]uint16) {
 	if d != nil && d.isEligible(b) {
 		d.hints.record(d.firstRequestSlots(b, slots), time.Now())
 	}
 }
 
-// firstRequestSlots returns the slots of a batch's first request, which stands for the others.
+// firstRequestSlots returns the hash slots of a batch's first request, which serve as the hint for the whole batch.
 func (d *staleDenials) firstRequestSlots(b *store.Batch, slots *[]uint16) []uint16 {
 	*slots = (*slots)[:0]
 	if d.g.cfg.Slots != nil {
@@ -118,8 +122,8 @@ func (d *staleDenials) isEligible(b *store.Batch) bool {
 	return true
 }
 
-// isHealthyLeader reports whether this node, as far as it knows, could also admit requests in term. Otherwise its denials would
-// tell the front ends that an outage is over.
+// isHealthyLeader reports whether this node, as far as it knows, could also commit allowed requests in term. An
+// unhealthy leader must not deny, because the front ends would take its replies as a sign that an outage is over.
 func (d *staleDenials) isHealthyLeader(term uint64) bool {
 	g := d.g
 	if g.raft.State() != raft.Leader || g.raft.CurrentTerm() != term || g.trans.isMuted() || g.deadlines.self.stalled.Load() || g.importing.Load() {
@@ -129,9 +133,9 @@ func (d *staleDenials) isHealthyLeader(term uint64) bool {
 	return excluded == ""
 }
 
-// hasLeaderLease reports whether a majority has acknowledged a request of term that was sent within the last quarter of an election
-// timeout. Raft sends one at least every tenth. The time counts from the sending, so an answer that has waited in a socket
-// during a pause of the process renews nothing.
+// hasLeaderLease reports whether a quorum has acknowledged a request that was sent in term within the last quarter
+// of an election timeout. Raft sends heartbeats more often than that. The lease starts at the send time, so a
+// response that sat in a socket buffer during a process pause cannot extend it.
 func (d *staleDenials) hasLeaderLease(term uint64, now time.Time) bool {
 	g, length := d.g, d.g.cfg.ElectionTimeout/4
 	if l := d.lease.Load(); l != nil && l.term == term && (l.isValid(now, length) || g.bugs.Has(seeded.NoLease)) {
@@ -145,21 +149,23 @@ func (d *staleDenials) hasLeaderLease(term uint64, now time.Time) bool {
 	return true
 }
 
-// isValid asks the wall clock too, because the monotonic one stands still while a machine is suspended.
+// isValid reports whether the lease is younger than length. It also checks the wall clock, because the monotonic
+// clock stops while the machine is suspended.
 func (l *leaderLease) isValid(now time.Time, length time.Duration) bool {
 	return now.Sub(l.since) < length && now.Round(0).Sub(l.since) < length
 }
 
-// evaluateBatch appends the replies to b.Out, without changing its length, and stops at the first request that is no plain denial.
+// evaluateBatch runs the batch without writing. If every request is a plain denial, it returns b.Out with the
+// replies appended. The length of b.Out itself is not changed.
 func (d *staleDenials) evaluateBatch(p *denialProbe, b *store.Batch, revision uint64) (out []byte, denied bool) {
 	g := d.g
 	g.state.Applied.RLock()
 	defer g.state.Applied.RUnlock()
-	defer func() { _ = recover() }() // the proposer meets the same panic, and reports it
+	defer func() { _ = recover() }() // fall back to the proposer, which will hit the same panic and log it
 	logged := g.cfg.Keyspace.Latest()
 	now := g.clock.leader.Load().now(logged)
 	if now > logged+maxLogTimeLag {
-		return nil, false // the proposer logs the time first, so that the next leader does not go back further
+		return nil, false // the proposer must commit a new timestamp first, to bound how far a failover can set the clock back
 	}
 	shard := g.state.Shard()
 	if shard != nil && !d.ownsAllSlots(shard, b, revision, &p.owned) {
@@ -178,18 +184,18 @@ func (d *staleDenials) evaluateBatch(p *denialProbe, b *store.Batch, revision ui
 	return out, true
 }
 
-// ownsAllSlots reports whether this shard decides all requests of a batch.
+// ownsAllSlots reports whether this shard may serve every request in the batch.
 func (d *staleDenials) ownsAllSlots(shard *state.Shard, b *store.Batch, revision uint64, slots *[]uint16) bool {
-	part := store.Batch{Requests: b.Requests} // admit may cut it
+	part := store.Batch{Requests: b.Requests} // a copy, because cutAtForeignSlot may truncate the batch
 	return d.g.cutAtForeignSlot(shard, &pendingBatch{batch: &part, revision: revision}, slots) == noReason && len(part.Requests) == len(b.Requests)
 }
 
-// denialHints remembers in which hash slots the leader has denied lately. Only requests for those are probed, so most
-// allowed ones run once. A wrong hint costs a probe, or a denial's wait for the quorum, and never changes an answer. A flood
-// with any number of keys fits: at worst, every slot has a hint.
+// denialHints remembers the hash slots that had recent denials. The fast path is tried only for those slots, so
+// most allowed requests are evaluated only once. A wrong hint costs an extra evaluation or a quorum round trip, but
+// never changes a reply. The size is fixed, however many keys are denied.
 type denialHints struct {
 	start time.Time
-	until [slot.Count]atomic.Uint32 // seconds since start
+	until [slot.Count]atomic.Uint32 // when each slot's hint expires, in seconds since start
 }
 
 const hintSeconds = 10
@@ -202,7 +208,7 @@ func (h *denialHints) elapsedSeconds(now time.Time) uint32 {
 func (h *denialHints) record(slots []uint16, now time.Time) {
 	until := h.elapsedSeconds(now) + hintSeconds
 	for _, n := range slots {
-		if h.until[n].Load() != until { // a store would take the cache line from the other cores
+		if h.until[n].Load() != until { // skip redundant stores, which would invalidate the cache line on other cores
 			h.until[n].Store(until)
 		}
 	}

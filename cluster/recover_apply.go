@@ -16,9 +16,10 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// recoverFile is the name of the peers file, which forces a recovery without the checks of stint recover. An operator
-// puts it into the folder of each remaining node: a JSON list of {"id": …, "address": …} with the nodes that are the
-// cluster from now on. The name is a warning: what only the lost nodes had is gone.
+// recoverFile is the name of the peers file, which forces a quorum recovery without the safety checks of stint
+// recover. An operator puts it into the data directory of each surviving node. It is a JSON list of {"id": …,
+// "address": …} objects that defines the new membership. The name is meant as a warning: writes that only the
+// lost nodes had are gone.
 const recoverFile = "RECOVER-LOST-QUORUM.json"
 
 // recoverQuorum runs before Raft starts. It carries out a recovery, if a request or a peers file asks for one.
@@ -29,8 +30,9 @@ func (g *Group) recoverQuorum() error {
 	return g.runRequestedRecovery()
 }
 
-// requestRecoveryByFile turns a peers file into a request that is past its checks. The file is put aside before the
-// cluster's id changes. Otherwise the start after a crash would derive a second id, which no other survivor has.
+// requestRecoveryByFile converts a peers file into a stored recovery request that skips the safety checks. The file
+// is renamed before the cluster ID changes. Otherwise a restart after a crash would derive yet another ID, which
+// the other survivors would not share.
 func (g *Group) requestRecoveryByFile() error {
 	path := filepath.Join(g.cfg.Dir, recoverFile)
 	data, err := os.ReadFile(path)
@@ -56,7 +58,8 @@ func (g *Group) requestRecoveryByFile() error {
 	return nil
 }
 
-// runRequestedRecovery carries out a request, or discards it.
+// runRequestedRecovery carries out the stored recovery request, if any. It discards a request that has expired or
+// no longer passes the safety checks.
 func (g *Group) runRequestedRecovery() error {
 	request, err := recovery.LoadRequest(g.cfg.Log)
 	if request == nil {
@@ -80,7 +83,8 @@ func (g *Group) runRequestedRecovery() error {
 	return recovery.DeleteRequest(g.cfg.Log)
 }
 
-// shrinkToSurvivors makes peers the whole cluster. It gets a new id, so that lost nodes are refused if they come back.
+// shrinkToSurvivors forces the Raft configuration to peers. It changes the cluster ID to id, so that dropped nodes
+// are rejected if they return.
 func (g *Group) shrinkToSurvivors(peers []recovery.Survivor, id string) error {
 	var config raft.Configuration
 	for _, p := range peers {
@@ -95,7 +99,7 @@ func (g *Group) shrinkToSurvivors(peers []recovery.Survivor, id string) error {
 	o := g.stateOptions()
 	o.Keyspace, o.Rename, o.Survivors, o.Changed = scratch, id, state.Servers(config), func() {}
 	o.Fatal = func(err error) { failed = errors.Join(failed, err) }
-	o.Diverged = nil // the operator has declared this node's state the cluster's
+	o.Diverged = nil // the operator has declared this node's state authoritative
 	if err := raft.RecoverCluster(g.raftConfig(nil), state.New(o), g.cfg.Log, g.cfg.Log, g.cfg.Snapshots, g.cfg.transport, config); err != nil {
 		return err
 	}

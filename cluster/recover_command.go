@@ -13,14 +13,15 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/recovery"
 )
 
-// restartAfter lets the caller finish: in a container, its process is killed when the server's ends.
+// restartAfter delays the server's exit so that stint recover can finish. In a container, that command is killed
+// when the server exits.
 const restartAfter = 2 * time.Second
 
 var errRestartToRecover = errors.New("a quorum recovery is requested, which the next start carries out: start this node again within 15 minutes")
 
-// Recover plans to cut a cluster that has lost its quorum down to the nodes named in keep, or without names to this
-// node. It returns a line for each member, or an error if that is not safe. If confirmed is true, the node then fails,
-// which Config.Fatal is told, and its next start carries the plan out.
+// Recover plans a quorum recovery that shrinks the cluster to the nodes named in keep, or to this node if keep is
+// empty. It returns one line of description per member, or an error if the recovery is unsafe. If confirmed is
+// true, the plan is stored and the node fail-stops, calling Config.Fatal. The next start carries out the plan.
 func (g *Group) Recover(keep []string, confirmed bool) (plan []string, err error) {
 	if g.calls == nil {
 		return nil, recovery.ErrNoCluster
@@ -42,8 +43,8 @@ func (g *Group) Recover(keep []string, confirmed bool) (plan []string, err error
 	return plan, err
 }
 
-// RecoverStopped is [Group.Recover] for a node that is not running. Of cfg it uses Log, Snapshots, Now, and Join, Dial
-// and ClientTLS of Port. The caller holds the lock of the directory, and closes Log.
+// RecoverStopped is like [Group.Recover], for a node that is not running. It uses only cfg.Log, Snapshots, Now,
+// Port.Join, Port.Dial and Port.ClientTLS. The caller must hold the data directory's lock, and must close Log.
 func RecoverStopped(ctx context.Context, cfg Config, keep []string, confirmed bool) (plan []string, err error) {
 	if cfg.Log == nil || cfg.Snapshots == nil || cfg.Port == nil {
 		return nil, fmt.Errorf("%w: Log, Snapshots and Port are required", ErrConfig)
@@ -71,11 +72,11 @@ func RecoverStopped(ctx context.Context, cfg Config, keep []string, confirmed bo
 	return planner.Plan(ctx, keep, confirmed)
 }
 
-// recoveryPlanner returns a planner for this node, without Members.
+// recoveryPlanner returns a planner for this node, with the Members field left unset.
 func (g *Group) recoveryPlanner() *recovery.Planner {
 	planner := &recovery.Planner{ID: string(g.id), Cluster: g.currentClusterID(), Calls: g.calls, Log: g.cfg.Log, Snapshots: g.cfg.Snapshots, Now: g.cfg.Now}
 	if p, ok := g.calls.(*port.Port); ok {
-		planner.Calls = port.Foreign{Port: p} // a survivor that has recovered is in another cluster already
+		planner.Calls = port.Foreign{Port: p} // a survivor that has already recovered has a different cluster ID
 	}
 	if g.cfg.Port != nil {
 		join, _ := g.cfg.Port.seedAddrs()

@@ -12,14 +12,15 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// recoveryWatch finds out whether one of this node's fellow voters has recovered the cluster without it. The dropped
-// nodes may be a quorum of the old cluster, and would then be a second limiter behind the same load balancer.
+// recoveryWatch detects that another voter has run a quorum recovery that dropped this node. This prevents a split
+// brain: the dropped nodes may still form a quorum of the old cluster, behind the same load balancer.
 type recoveryWatch struct {
-	reason atomic.Pointer[string] // nil: no such voter was found
+	reason atomic.Pointer[string] // why this node must not serve; nil unless it was dropped
 }
 
-// watch is the goroutine that asks the voters that are not known to be alive, until one has recovered. The first round
-// comes before any election. An ID stays with its directory, and only a recovery gives that another cluster.
+// watch is the goroutine that probes the voters not known to be alive, until it finds one that has recovered
+// without this node. The first round runs before any election. A known Raft ID with a different cluster ID proves a
+// recovery, because nothing else changes a data directory's cluster ID.
 func (s *recoveryWatch) watch(g *Group, calls port.Foreign) {
 	select {
 	case <-g.ctx.Done():
@@ -27,7 +28,7 @@ func (s *recoveryWatch) watch(g *Group, calls port.Foreign) {
 	case <-g.ready:
 	}
 	for {
-		ids := map[string]string{} // by address
+		ids := map[string]string{} // Raft IDs by address
 		var addrs []string
 		for _, n := range g.nodeStatuses(nil, g.latestConfiguration(), g.raft.State() == raft.Leader) {
 			if n.Voter && !n.Alive {
@@ -53,7 +54,8 @@ func (s *recoveryWatch) watch(g *Group, calls port.Foreign) {
 	}
 }
 
-// droppedNodeReason puts the backup first: a survivor that has lagged lacks usage which only the dropped nodes have.
+// droppedNodeReason returns the operator's instructions for a dropped node. They start with a backup, because a
+// lagging survivor may lack usage that only the dropped nodes have.
 func droppedNodeReason(survivor, node string, clients []string) string {
 	from := "ADDR"
 	if len(clients) > 0 {

@@ -11,11 +11,12 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// A restore or a recovery happens before there is a leader, so it only notes its loss in the replicated settings.
-// Whichever node leads then stores the gap, and so no crash or failover in between can drop it.
+// A restore or a quorum recovery may lose usage data. Both happen before there is a leader, so they only record the
+// loss in the replicated settings. The next leader turns that record into a usage gap, so a crash or failover in
+// between cannot lose it.
 
-// recordUsageGap turns the loss in the settings into a gap, unless that must wait for an upgrade of the last node or for the
-// verification of a recovered shard. An error ends the leadership.
+// recordUsageGap converts the data loss recorded in the settings, if any, into a usage gap. It does nothing until
+// all nodes support policy.InvoiceLevel, or while a recovered shard is unverified. An error stops the proposer.
 func (p *proposer) recordUsageGap(ctx context.Context) error {
 	g := p.g
 	settings, shard := g.state.View().Settings, g.state.Shard()
@@ -23,7 +24,7 @@ func (p *proposer) recordUsageGap(ctx context.Context) error {
 	if settings.Loss == (gap.Loss{}) || settings.Level < policy.InvoiceLevel || unverified {
 		return nil
 	}
-	add := func(tx *engine.Tx) { _ = engine.GapsOf(tx).AddLoss(settings.Loss) } // the level suffices
+	add := func(tx *engine.Tx) { _ = engine.GapsOf(tx).AddLoss(settings.Loss) } // the required format level was checked above
 	pb := &pendingBatch{batch: &store.Batch{Done: func(*store.Batch) {}}, run: add, onAnyShard: true, arrived: time.Now()}
 	if _, err := p.runRound(ctx, []*pendingBatch{pb}); err != nil {
 		return err
@@ -33,7 +34,7 @@ func (p *proposer) recordUsageGap(ctx context.Context) error {
 	return p.propose(state.SetSettings, settings)
 }
 
-// NoteLoss is that of shard.Host.
+// NoteLoss implements shard.Host.
 func (h shardHost) NoteLoss(ctx context.Context, loss gap.Loss) error {
 	if h.Term() == 0 {
 		return errNoLeader

@@ -9,15 +9,17 @@ import (
 
 // Sharding is the job of the coordinator in internal/shard. These methods delegate to it.
 
-// Shards returns where keys are decided, or nil if no shard was ever added. It is cheap enough for every request.
+// Shards returns the map from hash slots to shards, or nil if no shard was ever added. It is cheap enough to call
+// for every request.
 func (g *Group) Shards() *store.ShardMap { return g.shards.Map() }
 
-// ListShards is Shards after asking all shards now, with their keys counted.
+// ListShards is like Shards, but queries all shards first and includes their key counts.
 func (g *Group) ListShards(ctx context.Context) *store.ShardMap { return g.shards.List(ctx) }
 
-// AddShard makes an empty cluster a shard without slots, and returns its ID. raftAddr is that of any of its nodes. If
-// the cluster is a shard already that cannot be reached, as after a restore, it is reconnected. force accepts fewer
-// voters than this cluster has, other users, and scripts that will be refused.
+// AddShard adds an empty cluster as a shard with no slots, and returns the shard's ID. raftAddr is the Raft address
+// of any node in that cluster. If the cluster is already a shard but is unreachable, as after a restore, it is
+// reconnected. force skips the checks for fewer voters than this cluster has, for different ACL users, and for
+// scripts that sharding would reject.
 func (g *Group) AddShard(raftAddr string, force bool) (id int, err error) {
 	if _, _, err := net.SplitHostPort(raftAddr); err != nil {
 		return 0, adminErrorf("%q is not an address: want the host:port of a Raft port", raftAddr)
@@ -25,19 +27,20 @@ func (g *Group) AddShard(raftAddr string, force bool) (id int, err error) {
 	return g.shards.Add(raftAddr, force)
 }
 
-// Rebalance begins a rebalance, or reports the progress of the same one. It does not wait for the moves.
+// Rebalance starts a rebalance, or returns its progress if the same rebalance is already running. It does not wait
+// for the slots to move.
 func (g *Group) Rebalance(r store.Rebalance) (p store.Progress, err error) {
 	return g.shards.Rebalance(r)
 }
 
-// StopRebalance drops the plan. Slots that are sealed still arrive.
+// StopRebalance cancels the rest of a rebalance. Slots that are already sealed for a move still finish moving.
 func (g *Group) StopRebalance() error { return g.shards.StopRebalance() }
 
-// MoveCounts returns what this node has given away as a leader.
+// MoveCounts returns stats on the moves to other shards that this node has made as leader.
 func (g *Group) MoveCounts() store.MoveCounts { return g.shards.MoveCounts() }
 
-// DeliverCatalog returns when all shards have committed every change of the catalog that was answered before the call.
-// After an error the delivery goes on.
+// DeliverCatalog waits until all shards have committed every catalog change that was acknowledged before the call.
+// If it returns an error, delivery continues in the background.
 func (g *Group) DeliverCatalog(ctx context.Context) error { return g.shards.DeliverCatalog(ctx) }
 
 // forEachOtherShardNode calls f with the nodes of all other shards.

@@ -8,10 +8,10 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// This file commits changes of the slots and the catalog, on the proposer.
+// This file commits changes to slot ownership and to the catalog, on the proposer's goroutine.
 
-// shardStep is work of the shard coordinator that runs on the proposer, between two rounds. edit returns the change to
-// commit, or nil; the entry gets the time now.
+// shardStep is a task of the shard coordinator that the proposer runs between two rounds. edit returns the change
+// to commit, or nil. Its argument now is the timestamp that the log entry will have.
 type shardStep struct {
 	ctx  context.Context
 	edit func(p *proposer, now int64) (*state.ShardEdit, error)
@@ -37,7 +37,8 @@ func (h shardHost) runOnProposer(ctx context.Context, edit func(p *proposer, now
 	}
 }
 
-// handleShardStep runs a step of the shard coordinator, which may be the verification that a loss has waited for.
+// handleShardStep commits a step of the shard coordinator. The step may have verified a recovered shard, so any
+// postponed usage gap is recorded afterwards.
 func (p *proposer) handleShardStep(ctx context.Context, step shardStep) error {
 	if err := p.commitShardStep(step); err != nil {
 		return err
@@ -45,7 +46,8 @@ func (p *proposer) handleShardStep(ctx context.Context, step shardStep) error {
 	return p.recordUsageGap(ctx)
 }
 
-// commitShardStep answers a step. An error ends the leadership.
+// commitShardStep runs a step, commits its edit, and sends the result to step.done. A returned error stops the
+// proposer.
 func (p *proposer) commitShardStep(step shardStep) error {
 	g := p.g
 	if step.ctx.Err() != nil {
@@ -61,7 +63,7 @@ func (p *proposer) commitShardStep(step shardStep) error {
 	}
 	commit := func(data []byte) error {
 		err := p.commitEntry(data, now)
-		if err == nil { // steps go before requests, whose time must not run out behind a series of them
+		if err == nil { // steps take priority over requests, so count them as progress to keep waiting requests from timing out
 			g.deadlines.self.recordProgress()
 		}
 		return err
@@ -72,13 +74,14 @@ func (p *proposer) commitShardStep(step shardStep) error {
 		step.done <- &adminError{Text: "the leadership was lost before the change was committed", Unclear: true}
 	}
 	if err == nil && (e.Set != "" || e.Catalog != nil) {
-		// A node that restarts alone knows an entry to be committed only by the next one: see replay.
+		// Append an empty entry, so that a node restarting without a quorum can tell that the change was committed;
+		// see provenCommitIndex.
 		err = commit(p.appendEntryHeader(state.Effects, now, nil))
 	}
 	return err
 }
 
-// encodeShardEntry makes an entry of an edit and p.scripts. Effects may follow.
+// encodeShardEntry encodes a log entry that holds e and p.scripts. The caller may append a write set.
 func (p *proposer) encodeShardEntry(e *state.ShardEdit, now int64) []byte {
 	return p.scripts.Append(e.Append(p.appendEntryHeader(state.WithShard, now, nil)))
 }

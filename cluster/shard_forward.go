@@ -6,7 +6,8 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// RunOn is Run on the shard with that ID. Its time for a decision began at since.
+// RunOn is like Run, but runs the batch on the given shard and always calls b.Done. The decision timeout is
+// measured from since.
 func (g *Group) RunOn(shard int, b *store.Batch, since time.Time) {
 	s := g.state.Shard()
 	own := s == nil || s.ID == shard
@@ -25,12 +26,13 @@ func (g *Group) RunOn(shard int, b *store.Batch, since time.Time) {
 	g.sendToShard(pb)
 }
 
-// sendToShard is enter and forward for a queued ticket of another shard.
+// sendToShard forwards a queued batch to the leader of shard pb.shard. If that leader is unavailable, it retries or
+// fails the batch.
 func (g *Group) sendToShard(pb *pendingBatch) {
 	switch to := g.shards.PeerLeader(pb.shard); {
 	case g.ctx.Err() != nil:
 		g.completeBatch(pb, stateQueued, store.NotApplied, reasonStopping)
-	case to.Unlisted: // the router chooses again, with a newer map
+	case to.Unlisted: // the router will retry with a newer shard map
 		g.completeBatch(pb, stateQueued, store.NotApplied, store.CauseMoved.Reason(": "+to.Why))
 	case to.Down:
 		g.completeBatch(pb, stateQueued, store.NotApplied, store.CauseOther.Reason(to.Why))
@@ -41,7 +43,7 @@ func (g *Group) sendToShard(pb *pendingBatch) {
 	}
 }
 
-// retryShard is retry for a ticket of another shard.
+// retryShard resends a batch to another shard after retryPause.
 func (g *Group) retryShard(pb *pendingBatch) {
 	g.shards.Suspect(pb.shard)
 	time.AfterFunc(retryPause, func() {

@@ -10,11 +10,11 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// shardHost is a Group as its shard coordinator sees it. It is a type of its own so that its methods, which
-// [shard.Host] documents, are not part of the public API.
+// shardHost implements [shard.Host] for a Group. It is a separate type to keep these methods out of Group's public
+// API.
 type shardHost struct{ g *Group }
 
-// newCoordinator needs the node's identity and state.
+// newCoordinator must be called after g.id and g.state are set.
 func newCoordinator(g *Group) *shard.Coordinator {
 	return shard.New(g.ctx, shardHost{g}, shard.Config{
 		Self: state.Server{ID: string(g.id), Addr: g.addr()}, State: g.state, Keyspace: g.cfg.Keyspace, Logger: g.log,

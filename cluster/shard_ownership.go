@@ -8,8 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// This file is the ownership fence. The proposer runs a request only if the committed state gives this shard the
-// request's slots. Ownership changes in entries of its own, between two rounds, so no decision straddles a change.
+// This file enforces slot ownership. The proposer runs a request only if, in the committed state, this shard owns
+// the request's hash slots. Ownership changes are separate log entries between rounds, so ownership never changes
+// during a request.
 
 var (
 	reasonNotFirstShard  = store.CauseOther.Reason("policies are changed on the first shard, and this node has not yet heard that there are several")
@@ -17,8 +18,9 @@ var (
 	reasonRevisionBehind = store.CauseBehind.Reason("")
 )
 
-// cutAtForeignSlot cuts a batch off before the first request that another shard must decide. If nothing is left, it returns why.
-// slots is memory to reuse.
+// cutAtForeignSlot truncates a batch before the first request that this shard cannot serve. If that is the first
+// request, or the batch is atomic, it returns the reason to reject the whole batch instead. slots is a scratch
+// buffer.
 func (g *Group) cutAtForeignSlot(s *state.Shard, pb *pendingBatch, slots *[]uint16) (reason store.Reason) {
 	b := pb.batch
 	if pb.run != nil && !pb.onAnyShard && !s.First() {
@@ -52,8 +54,8 @@ func (g *Group) cutAtForeignSlot(s *state.Shard, pb *pendingBatch, slots *[]uint
 	return reason
 }
 
-// checkReadOwnership is admit for a slow read that has run while the state went from before to after. Its slots must have been
-// this shard's all the time.
+// checkReadOwnership returns a reason to reject a slow read unless this shard owned the read's slots throughout.
+// before and after are the shard's state at the start and at the end of the read.
 func (g *Group) checkReadOwnership(before, after *state.Shard, pb *pendingBatch) (reason store.Reason) {
 	var slots []uint16
 	if reason := g.cutAtForeignSlot(after, pb, &slots); reason != noReason || before == nil {
@@ -67,7 +69,8 @@ func (g *Group) checkReadOwnership(before, after *state.Shard, pb *pendingBatch)
 	return noReason
 }
 
-// slotMovedReason is the refusal for a slot. It tells of the neighbours too, which saves the router their refusals.
+// slotMovedReason returns the rejection for slot n, which this shard does not serve. It covers all adjacent slots
+// in the same state, so that the router learns the whole range from one rejection.
 func slotMovedReason(t *state.Table, n uint16) store.Reason {
 	first, last := n, n
 	for first > 0 && t[first-1] == t[n] {

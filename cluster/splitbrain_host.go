@@ -10,14 +10,14 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// splitBrainHost is a Group as its split-brain detector sees it.
+// splitBrainHost implements [splitbrain.Host] for a Group.
 type splitBrainHost struct{ g *Group }
 
 func (h splitBrainHost) Side() splitbrain.Side {
 	g := h.g
 	s := splitbrain.Side{Addr: g.addr(), Listed: g.cfg.Port.declaredMembers()}
 	switch {
-	case g.dropped.reason.Load() != nil: // it knows its rival, and has better advice
+	case g.dropped.reason.Load() != nil: // recoveryWatch already reports this split brain, with more specific advice
 	case !g.isReady():
 		s.Waiting = g.currentClusterID() == "" && g.hasImport()
 	default:
@@ -27,7 +27,7 @@ func (h splitBrainHost) Side() splitbrain.Side {
 		s.HasLeader = leader != ""
 		for _, n := range g.nodeStatuses(nil, config, g.raft.State() == raft.Leader)[:len(config.Servers)] {
 			if n.ServerID == string(g.id) {
-				n.Addr = s.Addr // the configuration may have its former one
+				n.Addr = s.Addr // the Raft configuration may still have this node's old address
 			}
 			s.Members = append(s.Members, state.Server{ID: n.ServerID, Addr: n.Addr})
 			if n.Alive {
@@ -36,7 +36,7 @@ func (h splitBrainHost) Side() splitbrain.Side {
 		}
 	}
 	s.ByJoin = s.Listed == nil
-	if s.ByJoin { // it may name only some nodes
+	if s.ByJoin { // --join may list only some of the members
 		s.Listed = peer.SortedSet(slices.Concat(g.cfg.Port.Join, peer.Addrs(s.Members), []string{s.Addr}))
 	}
 	return s

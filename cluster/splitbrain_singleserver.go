@@ -12,10 +12,11 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-const splitBrainProbeInterval = time.Second // between two rounds of probes
+const splitBrainProbeInterval = time.Second // how often a single server probes the listed nodes
 
-// Lookout holds the Raft port of a single server whose members file has listed only itself. It finds out whether the
-// server is a second limiter beside a cluster, and tells that cluster's nodes the same.
+// Lookout is the split-brain detector of a single server whose members file listed only that server. It listens on
+// the Raft port, detects a cluster that is running alongside the server, and lets that cluster's nodes detect the
+// server.
 type Lookout struct {
 	port       *port.Port
 	splitBrain splitbrain.Detector
@@ -23,8 +24,8 @@ type Lookout struct {
 	watching   sync.WaitGroup
 }
 
-// OpenLookout starts a Lookout for the node with this name. Of p it uses Listener, which may be nil, Advertise, Members,
-// Dial and the TLS settings.
+// OpenLookout starts the split-brain detector for the named node. It uses only p.Listener, which may be nil,
+// Advertise, Members, Dial and the TLS settings.
 func OpenLookout(node string, p PortConfig, log *slog.Logger) *Lookout {
 	if p.Listener == nil {
 		p.Listener = make(noListener)
@@ -42,8 +43,8 @@ func OpenLookout(node string, p PortConfig, log *slog.Logger) *Lookout {
 	return l
 }
 
-// SecondLimiter is ClusterStatus.SecondLimiter for the single server. It is outvoted if its members file now lists a
-// cluster that has the majority, and must then stop deciding.
+// SecondLimiter describes a detected split brain, like ClusterStatus.SecondLimiter. outvoted is true if another
+// cluster holds a majority of the addresses in the members file. The server must then stop serving.
 func (l *Lookout) SecondLimiter() (text string, outvoted bool) {
 	v := l.splitBrain.Verdict()
 	return v.Text, v.Outvoted
@@ -56,13 +57,13 @@ func (l *Lookout) Close() error {
 	return l.port.Close()
 }
 
-// singleServerHost is a single server as its split-brain detector sees it.
+// singleServerHost implements [splitbrain.Host] for a single server.
 type singleServerHost struct {
 	node string
 	port *PortConfig
 }
 
-// Side names no cluster, so that other single servers are rivals too.
+// Side leaves Cluster empty, so that another single server also counts as a split brain.
 func (h singleServerHost) Side() splitbrain.Side {
 	self := state.Server{ID: h.node, Addr: h.port.Advertise}
 	return splitbrain.Side{Addr: self.Addr, Listed: h.port.declaredMembers(), HasLeader: true, Members: []state.Server{self}}

@@ -7,29 +7,30 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Limits of what is run at a time.
+// Limits of one group commit.
 const (
-	entryBytes     = 1 << 20 // of effects, roughly; the rest goes into the next entry
+	entryBytes     = 1 << 20 // approximate write set size at which an entry is full
 	minTargetBytes = 128 << 10
-	// The nodes must be able to write an entry within the time for a decision. Otherwise they would repeat it
-	// forever.
+	// maxEntryBytes is the hard limit of an entry. Nodes must be able to write an entry within the decision
+	// timeout, or they would retry it forever.
 	maxEntryBytes = 4 << 20
-	maxLogTimeLag = int64(time.Second) // how far the log may be behind the time of an answer
+	maxLogTimeLag = int64(time.Second) // how far the log's latest timestamp may lag behind the time of a reply
 
-	// Nobody gets an answer while commands run. So after maxRoundTime, the rest of the batch and the batches
-	// behind it wait for the next entry. The clock is read once for every runStep commands.
+	// No replies are sent until a round ends, so after maxRoundTime the remaining requests wait for the next round.
+	// The clock is checked once every requestsPerStep requests.
 	maxRoundTime    = 10 * time.Millisecond
 	requestsPerStep = 16
 )
 
-// isEntryFull reports whether this round has enough for an entry. Published messages count, because their bound is
-// on the whole overlay too.
+// isEntryFull reports whether this round has reached the target entry size. Buffered pub/sub messages count too,
+// because their size limit also applies to the whole overlay.
 func (p *proposer) isEntryFull(tx *engine.Tx) bool {
 	return p.overlay.Size()+p.scripts.Size()+tx.Retain(0) >= max(p.targetBytes, minTargetBytes)
 }
 
-// adjustEntrySize lets entries grow only while their commits are quick, like TCP's slow start. Over a slow link or disk, the large
-// entries of a flood would otherwise take longer than the time for a decision.
+// adjustEntrySize sets the next entry's target size. Like TCP slow start, it doubles the size after a fast commit
+// and halves it after a slow one. On a slow link or disk, large entries under heavy load would otherwise exceed the
+// decision timeout.
 func (p *proposer) adjustEntrySize(committedBytes int, took time.Duration) {
 	p.targetBytes = committedBytes / 2
 	if took < p.g.cfg.DecisionTimeout/4 {
@@ -37,8 +38,9 @@ func (p *proposer) adjustEntrySize(committedBytes int, took time.Duration) {
 	}
 }
 
-// nextRequestChunk returns the first runStep requests, or fewer if they would fill an entry. A script or transaction is a
-// step of its own, because its words do not tell how long it runs or how much it writes.
+// nextRequestChunk returns the first requestsPerStep requests, or fewer if their arguments would fill an entry. A
+// script or transaction gets its own chunk, because its arguments do not show how long it runs or how much it
+// writes.
 func nextRequestChunk(requests []store.Request) []store.Request {
 	requests = requests[:min(requestsPerStep, len(requests))]
 	size := 0

@@ -14,21 +14,23 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Overload is no outage. A ticket's time runs only while the leader that it waits for makes no progress. Otherwise
-// one client's flood, or a slow script, would make failure modes answer for everybody.
+// A pending batch times out only if its leader makes no progress at all for the decision timeout. Overload
+// therefore causes backpressure, not timeouts. Otherwise one client's flood or slow script would trigger the
+// failure modes for all clients.
 
-// leaderMonitor is a node that tickets wait for: this one, or a leader that they were forwarded to.
+// leaderMonitor tracks the progress of a leader that batches are waiting for: either this node, or a node that they
+// were forwarded to.
 type leaderMonitor struct {
-	progress atomic.Pointer[time.Time] // when it was last known to work; nil: never
+	progress atomic.Pointer[time.Time] // when the leader last made progress; nil if never
 
-	executing atomic.Bool // this node runs commands, which have bounds of their own
-	stalled   atomic.Bool // a ticket has waited for a quarter of its time since the last progress
+	executing atomic.Bool // the local proposer is executing commands, which have their own time limits
+	stalled   atomic.Bool // a batch has waited a quarter of the timeout without any progress
 
 	remoteNode
-	probing atomic.Bool // a probe has no reply yet
+	probing atomic.Bool // a probe is in flight
 }
 
-// remoteNode is another node, and the way to it.
+// remoteNode identifies another node and the RPC client that reaches it.
 type remoteNode struct {
 	calls    Calls // nil: this node
 	addr, id string
@@ -39,8 +41,9 @@ func (d *leaderMonitor) recordProgress() {
 	d.stalled.Store(false)
 }
 
-// probe asks a silent node whether it still leads. If so, it ends the tickets that it cannot decide by its own
-// deadlines. The probe takes the same link as they did, so a reply also shows that the link works.
+// probe asks a silent remote leader whether it still leads, and counts a yes as progress. That is safe because a
+// live leader times out forwarded batches itself. The probe uses the same connection as the batches, so a reply
+// also shows that the connection works.
 func (d *leaderMonitor) probe() {
 	if d.calls == nil || !d.probing.CompareAndSwap(false, true) {
 		return
@@ -54,7 +57,8 @@ func (d *leaderMonitor) probe() {
 	})
 }
 
-// setMonitor makes a ticket's time depend on a decider. The time for which the previous one made progress stays excused.
+// setMonitor ties the batch's timeout to the progress of leader d. The batch keeps credit for the previous leader's
+// progress.
 func (pb *pendingBatch) setMonitor(d *leaderMonitor) {
 	if old := pb.monitor.Load(); old != d {
 		if at := pb.lastProgress(); at.After(pb.arrived) {
@@ -64,7 +68,8 @@ func (pb *pendingBatch) setMonitor(d *leaderMonitor) {
 	}
 }
 
-// lastProgress is when a ticket's time began to run.
+// lastProgress returns the start of the batch's timeout: its arrival or the latest progress of its leaders,
+// whichever is later.
 func (pb *pendingBatch) lastProgress() time.Time {
 	at := pb.arrived
 	advance := func(to *time.Time) {
@@ -72,26 +77,26 @@ func (pb *pendingBatch) lastProgress() time.Time {
 			at = *to
 		}
 	}
-	if d := pb.monitor.Load(); d != nil { // before excused, which setMonitor stores first
+	if d := pb.monitor.Load(); d != nil { // load monitor before earlierProgress, because setMonitor stores them in the opposite order
 		advance(d.progress.Load())
 	}
 	advance(pb.earlierProgress.Load())
 	return at
 }
 
-// deadlines ends tickets whose time is over. It checks all of them from time to time, because a timer for
-// each ticket would cost more than the ticket.
+// deadlines times out pending batches. It scans them periodically, because a timer per batch would cost more than
+// the batch itself.
 type deadlines struct {
 	timeout time.Duration
-	expire  func(*pendingBatch) // may fail, and is then called again
+	expire  func(*pendingBatch) // times a batch out; called again on the next scan if the batch was busy
 
 	self  leaderMonitor
-	peers sync.Map // remote to *decider
+	peers sync.Map // remoteNode to *leaderMonitor
 
 	mu       sync.Mutex
 	batches  []*pendingBatch
-	spare    []*pendingBatch // empty, to be used next
-	checking bool            // a timer runs, or check is running
+	spare    []*pendingBatch // an empty slice that checkAll swaps with batches
+	checking bool            // checkAll is scheduled or running
 }
 
 func (d *deadlines) monitorFor(p remoteNode) *leaderMonitor {
@@ -151,7 +156,7 @@ func (d *deadlines) expireIfOverdue(pb *pendingBatch, now time.Time) {
 	}
 }
 
-// timeOutBatch ends a ticket whose time is over, unless a goroutine is working on it.
+// timeOutBatch fails a batch that has timed out, unless a goroutine is working on it.
 func (g *Group) timeOutBatch(pb *pendingBatch) {
 	switch pb.state.Load() {
 	case stateQueued:
@@ -161,7 +166,7 @@ func (g *Group) timeOutBatch(pb *pendingBatch) {
 	}
 }
 
-// timeoutReason says why a ticket is still queued when its time is over.
+// timeoutReason explains why a batch was still queued when it timed out.
 func (g *Group) timeoutReason(pb *pendingBatch) store.Reason {
 	switch {
 	case pb.shard != 0:

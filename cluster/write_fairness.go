@@ -9,27 +9,28 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// scheduler chooses the order in which the proposer runs tickets. A connection has one batch at a time, so fairness among
-// tickets is fairness among connections, on whichever node they are.
+// scheduler chooses the order in which the proposer runs batches. A connection has one batch in flight, so fairness
+// among batches is fairness among connections, across all nodes.
 //
-// Half of the work goes to the smallest tickets, so a single check overtakes deep pipelines and slow scripts. The other
-// half goes to the oldest, so nobody waits for more than twice the work that was ahead. Work is counted in commands.
+// Half of the work goes to the smallest batches, so that a single check overtakes deep pipelines and slow scripts.
+// The other half goes to the oldest batches, so that no batch waits for more than twice the work that was ahead of
+// it. Work is measured in commands.
 type scheduler struct {
-	arrivals      uint64                   // tickets seen so far
-	credit        int64                    // work that the smallest may have before it is the turn of the oldest
-	sawSlowScript bool                     // a script or transaction of the last round took longer than maxRoundTime
-	slow          map[uint64]time.Duration // how long such scripts took, by ticket.script, until they are quick again
+	arrivals      uint64                   // number of batches seen so far
+	credit        int64                    // work that the smallest batches may use before the oldest batch gets a turn
+	sawSlowScript bool                     // a script or transaction in the last round exceeded maxRoundTime
+	slow          map[uint64]time.Duration // run times of slow scripts, by script hash; an entry is deleted after a fast run
 }
 
 const (
-	commandTime = time.Microsecond // converts a script's time to work
+	commandTime = time.Microsecond // script run time that counts as one unit of work
 	maxCredit   = int64(250 * time.Millisecond / commandTime)
-	maxSlow     = 1024 // scripts that are remembered
+	maxSlow     = 1024 // maximum size of scheduler.slow
 )
 
-// planRound returns the tickets for the next round, and those that must wait for a later one.
+// planRound returns the batches for the next round, in order, and the batches that must wait for a later round.
 func (s *scheduler) planRound(batches []*pendingBatch) (first, later []*pendingBatch) {
-	backlog := false // an earlier round has left tickets waiting
+	backlog := false // whether any batch is left over from an earlier round
 	for _, pb := range batches {
 		backlog = backlog || pb.arrival != 0
 		if pb.arrival == 0 {
@@ -45,7 +46,8 @@ func (s *scheduler) planRound(batches []*pendingBatch) (first, later []*pendingB
 		return batches, nil
 	}
 	slices.SortFunc(batches, func(a, b *pendingBatch) int { return cmp.Compare(a.arrival, b.arrival) })
-	// After a slow script, all scripts let a round pass, because the next may be slow too under another text.
+	// After a slow script, defer all scripts for one round: the next script may also be slow, but not yet known to
+	// be.
 	if s.sawSlowScript && slices.ContainsFunc(batches, func(pb *pendingBatch) bool { return !pb.scripted }) {
 		batches = slices.DeleteFunc(batches, func(pb *pendingBatch) bool {
 			if pb.scripted {
@@ -56,7 +58,8 @@ func (s *scheduler) planRound(batches []*pendingBatch) (first, later []*pendingB
 	}
 	s.sawSlowScript = false
 	all := s.interleaveLanes(batches)
-	// Nobody is answered before the round ends, so a script that is known to be slow does not follow others.
+	// Replies are sent only at the end of a round, so a known slow script may run only as the first batch of a
+	// round.
 	end := 1
 	for end < len(all) && all[end].work == int64(all[end].size) {
 		end++
@@ -64,7 +67,7 @@ func (s *scheduler) planRound(batches []*pendingBatch) (first, later []*pendingB
 	return all[:end], append(later, all[end:]...)
 }
 
-// lane says why a ticket was chosen.
+// lane is the queue from which the scheduler picked a batch: smallest first, or oldest first.
 type lane uint8
 
 const (
@@ -73,7 +76,8 @@ const (
 	oldest
 )
 
-// interleaveLanes takes tickets from both lanes, as the credit will allow. byAge is in the order of arrival.
+// interleaveLanes orders batches by picking the smallest while there is credit, and otherwise the oldest. byAge
+// must be sorted by arrival.
 func (s *scheduler) interleaveLanes(byAge []*pendingBatch) []*pendingBatch {
 	bySize := slices.Clone(byAge)
 	slices.SortFunc(bySize, func(a, b *pendingBatch) int {
@@ -95,18 +99,19 @@ func (s *scheduler) interleaveLanes(byAge []*pendingBatch) []*pendingBatch {
 	return all
 }
 
-// creditAfter returns the credit after so much work in a lane.
+// creditAfter returns the scheduler's credit after running work units in lane l. The smallest lane spends credit,
+// and the oldest lane earns it.
 func (l lane) creditAfter(credit, work int64) int64 {
 	switch l {
 	case smallest:
-		return max(credit-work, -1) // no debt: the next check waits for one old ticket at most
+		return max(credit-work, -1) // cap the debt, so that the next small batch waits for at most one old batch
 	case oldest:
 		return min(credit+work, maxCredit)
 	}
 	return credit
 }
 
-// recordRunTime records how long a ticket took, and reports whether that was a slow script.
+// recordRunTime updates the credit after a batch has run, and reports whether the batch was a slow script.
 func (s *scheduler) recordRunTime(pb *pendingBatch, took time.Duration) (slow bool) {
 	slow = pb.scripted && took > maxRoundTime
 	if !slow {
@@ -120,7 +125,7 @@ func (s *scheduler) recordRunTime(pb *pendingBatch, took time.Duration) (slow bo
 		s.slow = map[uint64]time.Duration{}
 	}
 	s.slow[pb.script], s.sawSlowScript = took, true
-	s.credit = oldest.creditAfter(s.credit, int64(took/commandTime)) // whichever its lane was, the others have waited
+	s.credit = oldest.creditAfter(s.credit, int64(took/commandTime)) // small batches had to wait, so they earn credit regardless of the script's lane
 	return true
 }
 

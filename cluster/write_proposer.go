@@ -15,37 +15,38 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// proposer decides batches while this node leads. One goroutine uses it. It has one entry in flight, and the
-// next batches collect meanwhile. So entries grow with the load, and no batch waits just to fill one.
+// proposer runs batches on the leader and implements group commit. In each round it runs the waiting batches and
+// commits their writes as one log entry. New batches queue up while that entry is in flight, so entries grow with
+// the load without any batching delay. A proposer is used by a single goroutine.
 type proposer struct {
 	g       *Group
 	term    uint64
-	n       uint64 // number of the last entry of this term that was applied
+	n       uint64 // sequence number of the last applied proposal in this term
 	clock   *leaderClock
 	overlay *engine.Overlay
 
 	scripts     state.ScriptEdit // committed together with the overlay
-	scriptsFull bool             // that was logged
+	scriptsFull bool             // the warning about a full script store has been logged
 
-	loggedTime  int64           // latest time in the log, unix ns: the next leader does not start before it
-	taken       []*pendingBatch // from the queue
-	ran         []*pendingBatch // and not answered yet
+	loggedTime  int64           // latest timestamp in the log (Unix ns), a lower bound for the next leader's clock
+	taken       []*pendingBatch // batches taken from the queue for this round
+	ran         []*pendingBatch // batches that have run in this round and await their reply
 	fair        scheduler
-	targetBytes int // bytes of effects that are enough for the next entry: see resize
+	targetBytes int // target size of the next entry; see adjustEntrySize
 
-	slots []uint16                   // memory for admit
-	track func(db uint8, key []byte) // is told of written keys; nil: no slots are about to move
+	slots []uint16                   // scratch buffer for hash slots
+	track func(db uint8, key []byte) // called for each written key while slots are about to move; otherwise nil
 }
 
-// errDeposed ends a leadership before Raft reports its end.
+// errDeposed reports a loss of leadership that was detected before Raft's notification.
 var errDeposed = errors.New("the leadership is over")
 
-// serve decides until the leadership ends or the outcome of an entry is unknown.
+// serve is the proposer's main loop. It returns when leadership ends or an entry fails to commit.
 func (p *proposer) serve(ctx context.Context) error {
 	g := p.g
 	for {
 		select {
-		case step := <-g.steps: // before other work, because requests may be paused for it
+		case step := <-g.steps: // shard steps take priority, because requests may be paused until they finish
 			if err := p.handleShardStep(ctx, step); err != nil {
 				return err
 			}
@@ -93,8 +94,9 @@ func (p *proposer) serve(ctx context.Context) error {
 	}
 }
 
-// runRound runs tickets in order, commits their effects or confirms the leadership, and answers them. It returns
-// those that it did not reach, and those that were certainly not applied, for the next round.
+// runRound performs one group commit: it runs batches in order, commits their write set, and replies. A round
+// without writes only confirms leadership, as in a read index. runRound returns the batches to retry, which either
+// did not run or definitely were not applied.
 func (p *proposer) runRound(ctx context.Context, batches []*pendingBatch) (rest []*pendingBatch, err error) {
 	g := p.g
 	g.progress.beginRound()
@@ -114,7 +116,7 @@ func (p *proposer) runRound(ctx context.Context, batches []*pendingBatch) (rest 
 		err = p.commitEntry(data, now)
 		p.adjustEntrySize(len(data), time.Since(ran))
 	case now > p.loggedTime+maxLogTimeLag:
-		// The next leader must not decide before what was answered here.
+		// Commit the current time, so that the next leader's clock cannot start before these replies.
 		err = p.commitEntry(p.appendEntryHeader(state.Effects, now, nil), now)
 	default:
 		if !g.confirmLeadership(ctx, p.term, begun) {
@@ -131,7 +133,8 @@ func (p *proposer) runRound(ctx context.Context, batches []*pendingBatch) (rest 
 		}
 		p.overlay.RunAfter()
 		if g.calls != nil && p.overlay.ChangesPolicies() {
-			// A node that restarts alone knows an entry to be committed only by the next one: see replay.
+			// Append an empty entry, so that a node restarting without a quorum can tell that the policy change was
+			// committed; see provenCommitIndex.
 			err = p.commitEntry(p.appendEntryHeader(state.Effects, now, nil), now)
 		}
 	default:
@@ -148,9 +151,9 @@ func (p *proposer) runRound(ctx context.Context, batches []*pendingBatch) (rest 
 	return rest, err
 }
 
-// runOnOverlay runs tickets on the overlay, all at the same time of the clock, until their effects fill an entry or
-// maxRoundTime is over. Afterwards p.ran has the tickets that were run, rest the others, and data the entry, or
-// nil if there are no effects.
+// runOnOverlay runs batches on the overlay, all with the same timestamp, until the entry is full or maxRoundTime
+// has passed. It appends the batches that ran to p.ran, and returns the others in rest. data is the encoded log
+// entry, or nil if nothing was written.
 func (p *proposer) runOnOverlay(batches []*pendingBatch) (data []byte, now int64, rest []*pendingBatch) {
 	g := p.g
 	g.state.Lock()
@@ -176,7 +179,7 @@ func (p *proposer) runOnOverlay(batches []*pendingBatch) (data []byte, now int64
 				break
 			}
 			if pb == nil || (pb.state.Load() != stateRunning && !pb.claim()) {
-				continue // its time was over
+				continue // the batch has timed out or already failed
 			}
 			if shard != nil {
 				if reason := g.cutAtForeignSlot(shard, pb, &p.slots); reason != noReason {
@@ -188,8 +191,8 @@ func (p *proposer) runOnOverlay(batches []*pendingBatch) (data []byte, now int64
 			writes, decisions := p.writeCount(), p.overlay.Decisions()
 			p.overlay.MaxSize = maxEntryBytes - p.scripts.Size()
 			if !g.executeBatch(tx, pb, end, p) {
-				// Nobody knows what a command has changed before it panicked. So the overlay is dropped, and
-				// the others run again.
+				// A command that panicked may have left partial writes. Discard the overlay and rerun the other
+				// batches.
 				g.completeBatch(pb, stateRunning, store.NotApplied, reasonPanic)
 				batches[i] = nil
 				again = true
@@ -201,7 +204,7 @@ func (p *proposer) runOnOverlay(batches []*pendingBatch) (data []byte, now int64
 			}
 			ended := g.cfg.Now()
 			if p.fair.recordRunTime(pb, ended.Sub(begun)) {
-				g.deadlines.self.recordProgress() // the others still have their whole time for the commit
+				g.deadlines.self.recordProgress() // restart the timeouts, so that a slow script does not use up the other batches' time
 			}
 			begun = ended
 		}
@@ -234,17 +237,16 @@ func (p *proposer) runOnOverlay(batches []*pendingBatch) (data []byte, now int64
 	return p.overlay.Append(p.appendEntryHeader(state.Effects, now, make([]byte, 0, p.overlay.Size()+64))), now, rest
 }
 
-// writeCount counts the changes of this round.
+// writeCount returns the number of writes so far in this round.
 func (p *proposer) writeCount() uint64 { return p.overlay.Writes() + uint64(p.scripts.Writes) }
 
-// appendEntryHeader appends the head of the next entry.
+// appendEntryHeader appends the header of the next log entry to dst.
 func (p *proposer) appendEntryHeader(kind state.Kind, now int64, dst []byte) []byte {
 	return state.AppendEntry(dst, kind, p.term, p.n+1, now)
 }
 
-// executeBatch runs the requests of a batch until the time end, or until it has enough replies or effects. If the
-// batch is Atomic, it runs all of them. p is nil if the batch only reads. It returns false if a command
-// has panicked.
+// executeBatch runs a batch's requests until the deadline end passes, or the reply buffer or the entry is full. An
+// Atomic batch always runs completely. p is nil for a slow read. executeBatch returns false if a command panicked.
 func (g *Group) executeBatch(tx *engine.Tx, pb *pendingBatch, end time.Time, p *proposer) (ok bool) {
 	b := pb.batch
 	b.Out, pb.ran = b.Out[:pb.outStart], 0
@@ -277,9 +279,10 @@ func (g *Group) executeBatch(tx *engine.Tx, pb *pendingBatch, end time.Time, p *
 	return true
 }
 
-// runWithSavepoint runs a script or transaction that is not the first request of its batch. If sharing the entry would
-// change its result, it is undone and ran is 0, so that it begins the connection's next batch: when it does not fit
-// the rest of the entry, or when it has walked the keyspace, as KEYS does, and so missed the writes before it.
+// runWithSavepoint runs a script or transaction that is not the first request of its batch. It rolls the request
+// back if sharing the log entry could change the result: either the writes do not fit into the entry, or the
+// request scanned the keyspace, as KEYS does, and so missed earlier writes in the overlay. After a rollback ran is
+// 0, and the request starts the connection's next batch.
 func (p *proposer) runWithSavepoint(tx *engine.Tx, request []store.Request, out []byte) (reply []byte, ran int) {
 	o := p.overlay
 	maxSize, walks, clean := o.MaxSize, o.Walks(), o.Writes() == 0
@@ -304,12 +307,13 @@ func isNotApplied(err error) bool {
 		errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout)
 }
 
-// commitEntry proposes an entry and waits until this node has applied it. After an error other than errNotApplied,
-// nobody knows whether it was applied or will be.
+// commitEntry proposes an entry and waits until this node has applied it. After any error other than errNotApplied,
+// the entry's outcome is unknown.
 func (p *proposer) commitEntry(data []byte, now int64) error {
 	g := p.g
-	// Go runs first the goroutine that was made runnable last. If that were await's, Raft would queue behind the
-	// connections that the last round has answered.
+	// Call Apply inside awaitCall's goroutine. Go's scheduler runs the most recently woken goroutine first, and
+	// that should be Raft's. Otherwise Raft would queue behind all the connections woken by the previous round's
+	// replies.
 	var f raft.ApplyFuture
 	if err := g.awaitCall(func() error { f = g.raft.Apply(data, enqueueTimeout); return f.Error() }); isNotApplied(err) {
 		return errNotApplied
@@ -326,7 +330,7 @@ func (p *proposer) commitEntry(data []byte, now int64) error {
 	return nil
 }
 
-// awaitFuture waits for a future of Raft, but not forever, because some never end after Raft has stopped.
+// awaitFuture waits until f completes or Raft has stopped. Some futures never complete after a shutdown.
 func (g *Group) awaitFuture(f raft.Future) error { return g.awaitCall(f.Error) }
 
 func (g *Group) awaitCall(wait func() error) error {
@@ -349,7 +353,7 @@ const enqueueTimeout = 5 * time.Second
 // proposal is an entry that does not come from a batch.
 type proposal struct {
 	kind  state.Kind
-	value any // a string, or a value to encode as JSON; nil: nothing
+	value any // the payload: a string, a value to encode as JSON, or nil for none
 	done  chan error
 }
 

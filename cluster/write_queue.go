@@ -11,46 +11,47 @@ import (
 
 var _ store.Store = (*Group)(nil)
 
-// pendingBatch is a batch that waits for a decision. Its state says which goroutine may use the batch: the one that
-// has set it to running, or to done.
+// pendingBatch tracks a batch from its submission to its outcome. The state field acts as a lock: only the
+// goroutine that set it to stateRunning or stateDone may access batch.
 type pendingBatch struct {
 	batch          *store.Batch
 	run            func(*engine.Tx) // run this instead of the batch's requests, if not nil
 	arrived        time.Time
 	outStart       int  // length of batch.Out before the batch's own replies
 	ran            int  // how many requests were run
-	slow           bool // a read that may take long, so it runs beside the proposer
+	slow           bool // a slow read, which runs concurrently with the proposer
 	atomic         bool // a script or transaction, which runs to its end however long it takes
-	relayed        bool // another node has sent it, so it is not forwarded again
+	relayed        bool // forwarded by another node, so it must not be forwarded again
 	firstOnly      bool // forward only the first request
-	mayHaveWritten bool // it may have changed something; set before the state is pending
+	mayHaveWritten bool // the batch may have changed the state; set before entering stateInFlight
 
-	onAnyShard bool // run changes no policy, so it does not need the first shard
+	onAnyShard bool // the run function changes no policy, so it is not restricted to the first shard
 
-	scripted bool // it is atomic, or some of its requests are
-	shard    int  // the other shard that it is sent to; 0: this one
+	scripted bool // the batch is or contains a script or transaction
+	shard    int  // ID of the destination shard; 0 for the local shard
 
-	revision uint64 // of the configuration, on the node of another shard that has sent it
+	revision uint64 // the sender's configuration revision, if the batch came from another shard
 
-	// See forward_olderleader.go. IDs of the node that it was last sent to with the mark, and of one that has refused that.
+	// markedFor is the ID of the node that this batch was last sent to with newArgsMarker. olderNode is the ID of a
+	// node that has rejected the marker. See forward_olderleader.go.
 	markedFor, olderNode string
 
 	state atomic.Int32
 
-	// See write_deadline.go.
-	monitor         atomic.Pointer[leaderMonitor] // nil: none yet
-	earlierProgress atomic.Pointer[time.Time]     // the last progress of earlier deciders
+	// Timeout tracking; see write_deadline.go.
+	monitor         atomic.Pointer[leaderMonitor] // the leader that the batch is waiting for; nil if none yet
+	earlierProgress atomic.Pointer[time.Time]     // the latest progress of leaders that the batch waited for earlier
 
-	// See write_fairness.go. Unlike the batch, the proposer may read them before it has claimed the ticket.
-	size   int    // requests
-	script uint64 // hash of its first script; 0: it has none
-	// Only the proposer uses these.
-	arrival uint64 // its number, from 1; 0: the proposer has not seen it yet
-	work    int64  // estimated
+	// Inputs of the scheduler (write_fairness.go). Unlike batch, these fields may be read without calling claim.
+	size   int    // number of requests
+	script uint64 // hash of the batch's first script, or 0
+	// Scheduler state, used only by the proposer's goroutine.
+	arrival uint64 // arrival sequence number, from 1; 0 until the scheduler sees the batch
+	work    int64  // estimated cost, in commands
 	lane    lane
 }
 
-// States of a ticket.
+// States of a pendingBatch.
 const (
 	stateQueued   = int32(iota) // waits to be run or sent to the leader
 	stateRunning                // a goroutine works on the batch
@@ -58,11 +59,12 @@ const (
 	stateDone
 )
 
-// claim starts work on a queued ticket. It fails if the time for a decision is over.
+// claim moves a queued batch to stateRunning, giving the caller exclusive access. It returns false if the batch has
+// timed out.
 func (pb *pendingBatch) claim() bool { return pb.state.CompareAndSwap(stateQueued, stateRunning) }
 
-// resetToQueued puts a ticket back into the queue that was run, but certainly not applied. It fails if the time for a
-// decision is over.
+// resetToQueued discards the replies of a batch that definitely was not applied, and moves it back to stateQueued.
+// It returns false if the batch has timed out.
 func (pb *pendingBatch) resetToQueued() bool {
 	if pb.state.Load() != stateRunning && !pb.state.CompareAndSwap(stateInFlight, stateRunning) {
 		return false
@@ -73,7 +75,7 @@ func (pb *pendingBatch) resetToQueued() bool {
 	return true
 }
 
-// Reasons that a client may read.
+// Reasons for a failed batch, which appear in error replies to clients.
 var (
 	reasonTimeout       = store.CauseOther.Reason("the time for a decision is over")
 	reasonCommitTimeout = store.CauseOther.Reason("it was not confirmed by a majority in time")
@@ -90,7 +92,8 @@ var (
 	noReason store.Reason
 )
 
-// completeBatch ends a ticket that is in state from. It returns false if it no longer is.
+// completeBatch moves a batch to stateDone and delivers its outcome. It does nothing and returns false if the
+// batch's state is not from.
 func (g *Group) completeBatch(pb *pendingBatch, from int32, o store.Outcome, reason store.Reason) bool {
 	if !pb.state.CompareAndSwap(from, stateDone) {
 		return false
@@ -99,7 +102,7 @@ func (g *Group) completeBatch(pb *pendingBatch, from int32, o store.Outcome, rea
 	return true
 }
 
-// deliverOutcome delivers the outcome of a ticket that the caller has set to done.
+// deliverOutcome stores the outcome in the batch and calls its Done callback. The caller must have set stateDone.
 func (g *Group) deliverOutcome(pb *pendingBatch, o store.Outcome, reason store.Reason) {
 	b := pb.batch
 	b.Outcome = o
@@ -111,7 +114,7 @@ func (g *Group) deliverOutcome(pb *pendingBatch, o store.Outcome, reason store.R
 		if reason.Cause != store.CauseMoved {
 			g.count.add(&g.count.NotApplied, 1)
 		} else if !pb.relayed {
-			g.shards.Hint(reason.Slots) // before Done, because the router then retries with the map
+			g.shards.Hint(reason.Slots) // update the shard map before Done, which makes the router retry
 		}
 	case store.Unknown:
 		g.count.add(&g.count.Indeterminate, 1)
@@ -123,10 +126,10 @@ func (g *Group) deliverOutcome(pb *pendingBatch, o store.Outcome, reason store.R
 	b.Done(b)
 }
 
-// abandonBatch ends a pending ticket whose outcome is unknown. If it has changed nothing, nothing can have been
-// applied.
+// abandonBatch stops waiting for an in-flight batch. The outcome is Unknown if the batch may have written, and
+// NotApplied otherwise.
 func (g *Group) abandonBatch(pb *pendingBatch, reason store.Reason) bool {
-	if !pb.state.CompareAndSwap(stateInFlight, stateDone) { // before effects is read: a retry clears it and sets it again
+	if !pb.state.CompareAndSwap(stateInFlight, stateDone) { // take ownership before reading mayHaveWritten, which a concurrent retry modifies
 		return false
 	}
 	o := store.NotApplied
@@ -138,14 +141,16 @@ func (g *Group) abandonBatch(pb *pendingBatch, reason store.Reason) bool {
 }
 
 const (
-	// leaderWaitTimeouts is how many election time-outs commands wait for a leader. An election takes about two.
+	// leaderWaitTimeouts is how long a node keeps queueing batches without a leader, in election timeouts. An
+	// election takes about two.
 	leaderWaitTimeouts = 5
 
-	maxWaiting = 1 << 20 // batches: each is a connection's only one
+	maxWaiting = 1 << 20 // maximum queued batches; backpressure already limits each connection to one
 )
 
-// Run accepts a batch. It returns false and calls b.Done later: when the batch is decided, when it cannot be
-// decided, or when its leader has made no progress for DecisionTimeout. It returns true for stale denials.
+// Run submits a batch. It normally returns false, and calls b.Done once the batch is decided, has failed, or has
+// timed out because the leader made no progress for DecisionTimeout. It returns true, without calling b.Done, if
+// the batch was denied immediately; see Config.StaleDenials.
 func (g *Group) Run(b *store.Batch) bool {
 	if g.denials.tryDeny(b, 0) {
 		return true
@@ -154,8 +159,8 @@ func (g *Group) Run(b *store.Batch) bool {
 	return false
 }
 
-// Enqueue is Run for one of several batches that have arrived together. It does not wake the proposer, which would begin
-// an entry with the first of them. StartCommit must follow the last.
+// Enqueue is like Run, but does not wake the proposer, so that batches that arrive together can share one group
+// commit. The caller must call StartCommit after the last batch.
 func (g *Group) Enqueue(b *store.Batch) bool {
 	if g.denials.tryDeny(b, 0) {
 		return true
@@ -164,8 +169,9 @@ func (g *Group) Enqueue(b *store.Batch) bool {
 	return false
 }
 
-// StartCommit wakes the proposer for the batches of Enqueue. It reports whether their entry begins now, and no later
-// batch could be answered before that is committed. The caller then loses nothing by waiting for it.
+// StartCommit wakes the proposer after calls to Enqueue. It returns true if the commit starts immediately and no
+// later batch could get a reply before it finishes. The caller can then block on the commit without delaying other
+// work.
 func (g *Group) StartCommit() (exclusive bool) {
 	leads, idle := g.term.Load() != 0, !g.progress.inRound()
 	g.wakeProposer()
@@ -180,14 +186,16 @@ func (g *Group) newPendingBatch(b *store.Batch) *pendingBatch {
 	return pb
 }
 
-// submitBatch decides a ticket here, sends it to the leader, or keeps it until there is a leader.
+// submitBatch queues a batch for the local proposer, forwards it to the leader, or holds it until a leader is
+// known.
 func (g *Group) submitBatch(pb *pendingBatch) {
 	if g.enqueue(pb) {
 		g.wakeProposer()
 	}
 }
 
-// enqueue is enter without waking the proposer. It reports whether the ticket waits on this node.
+// enqueue is like submitBatch, but does not wake the proposer. It reports whether the batch was queued on this
+// node.
 func (g *Group) enqueue(pb *pendingBatch) (waits bool) {
 	_, excluded := g.Excluded()
 	g.mu.Lock()
@@ -202,10 +210,12 @@ func (g *Group) enqueue(pb *pendingBatch) (waits bool) {
 	case len(g.waiting) >= maxWaiting:
 		rejection = reasonQueueFull
 	case pb.relayed && !g.isLeadingOrElected(r):
-		// Two nodes that both believe the other one leads would send it back and forth.
+		// Never forward twice: two nodes that each consider the other the leader would bounce the batch between
+		// them.
 		rejection = reasonNotLeader
 	case r == leaderRoute{} && time.Since(g.leaderlessSince) > leaderWaitTimeouts*g.cfg.ElectionTimeout:
-		// This is more than an election. The client gets an answer before its own time-out.
+		// The outage has lasted longer than an election. Fail fast, so that the client gets a reply before its own
+		// timeout.
 		rejection = store.CauseOther.Reason(g.noLeaderReason())
 	case r.peer == "":
 		pb.setMonitor(&g.deadlines.self)
@@ -225,8 +235,8 @@ func (g *Group) enqueue(pb *pendingBatch) (waits bool) {
 
 func (g *Group) wakeProposer() { signal(g.work) }
 
-// dispatchWaiting passes waiting tickets to the leader, if there is one. Those of other nodes go back to them unless it is
-// this node.
+// dispatchWaiting passes the queued batches to the leader, if one is known. If this node is not the leader, batches
+// that other nodes forwarded here are rejected, so that their senders retry.
 func (g *Group) dispatchWaiting() {
 	g.mu.Lock()
 	r := g.route
@@ -251,8 +261,8 @@ func (g *Group) dispatchWaiting() {
 	}
 }
 
-// retryBatch keeps a ticket that was certainly not applied by way of the route tried, until there is another route or a
-// pause is over. Its deadline still holds.
+// retryBatch requeues a batch that definitely was not applied. The batch is dispatched again as soon as the route
+// differs from tried, or after retryPause. Its timeout keeps running.
 func (g *Group) retryBatch(pb *pendingBatch, tried leaderRoute) {
 	if pb.shard != 0 {
 		g.retryShard(pb)
@@ -276,7 +286,7 @@ func (g *Group) retryBatch(pb *pendingBatch, tried leaderRoute) {
 	}
 }
 
-// takeWaiting appends all waiting tickets to into.
+// takeWaiting empties the queue and returns its batches, appended to into.
 func (g *Group) takeWaiting(into []*pendingBatch) []*pendingBatch {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -286,7 +296,7 @@ func (g *Group) takeWaiting(into []*pendingBatch) []*pendingBatch {
 	return into
 }
 
-// requeueAtFront puts tickets at the front of the queue.
+// requeueAtFront puts batches back at the front of the queue, and wakes the proposer.
 func (g *Group) requeueAtFront(batches []*pendingBatch) {
 	if len(batches) == 0 {
 		return

@@ -13,17 +13,18 @@ import (
 // any command. The proposer runs it in place of the Executor.
 const (
 	scriptCmdName = "SCRIPT"
-	scriptCmd     = -1 // its Request.Cmd
+	scriptCmd     = -1 // the Request.Cmd of a script operation
 )
 
-// Script runs op on the leader and waits for the outcome. Below store.ScriptsLevel nothing is done, and the outcome
-// is Decided with an empty result. The texts of a store.ScriptLoad are sent at once, so they share commits.
+// Script runs op on the leader and waits for the outcome. If the format level is below store.ScriptsLevel, it does
+// nothing and returns Decided with an empty result. The scripts of a store.ScriptLoad are submitted concurrently,
+// so that they can share a group commit.
 func (g *Group) Script(op store.ScriptOp, args ...[]byte) (result []byte, o store.Outcome, why string) {
 	if level := g.FormatLevel(); level > 0 && level < store.ScriptsLevel {
 		return nil, store.Decided, ""
 	}
 	parts := [][][]byte{args}
-	if op == store.ScriptLoad { // the node protocol has one text in a batch
+	if op == store.ScriptLoad { // the node protocol allows only one script per batch
 		parts = slices.Collect(slices.Chunk(args, 1))
 	}
 	shared := g.state.Shard() != nil && op != store.ScriptExists
@@ -59,7 +60,7 @@ func (g *Group) Script(op store.ScriptOp, args ...[]byte) (result []byte, o stor
 	return result, store.Decided, ""
 }
 
-// isScriptOp reports whether Script has made these words.
+// isScriptOp reports whether args is a request built by Group.Script.
 func isScriptOp(args [][]byte) bool {
 	if len(args) < 2 || string(args[0]) != scriptCmdName {
 		return false
@@ -68,7 +69,7 @@ func isScriptOp(args [][]byte) bool {
 	return (op == store.ScriptLoad && len(args) == 3) || op == store.ScriptExists || op == store.ScriptFlush
 }
 
-// runScriptOp appends the result of a request of Script to out.
+// runScriptOp executes a request built by Group.Script, and appends the result to out.
 func (p *proposer) runScriptOp(args [][]byte, out []byte) []byte {
 	if p.overlay.Level < store.ScriptsLevel {
 		return out

@@ -10,9 +10,9 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Update runs f like a batch, and returns when its changes are committed. With shards, only the leader of the
-// first one does, and f must leave the keys of others alone: see engine.Tx.Confine.
-// f never runs after Update has returned, so it may write to its caller's variables.
+// Update runs f as a transaction on the leader, and returns once its writes are committed. In a sharded cluster it
+// works only on the first shard's leader, and f must not touch keys of other shards; see engine.Tx.Confine. f never
+// runs after Update has returned, so it may write to the caller's variables.
 func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 	if g.term.Load() == 0 || !g.state.Shard().First() {
 		return store.ErrNotLeader
@@ -40,7 +40,8 @@ func (g *Group) Update(ctx context.Context, f func(*engine.Tx)) error {
 	}
 }
 
-// revocableFunc is the function of an update, whose ticket stays queued when its caller gives up.
+// revocableFunc wraps the function passed to Update so that it can be disabled. The batch stays queued even if
+// Update returns early.
 type revocableFunc struct {
 	mu sync.Mutex
 	f  func(*engine.Tx) // nil once revoked
@@ -54,7 +55,7 @@ func (r *revocableFunc) run(tx *engine.Tx) {
 	}
 }
 
-// revoke waits for a run in progress, and prevents later ones.
+// revoke waits for a running call of f to finish, and prevents further calls.
 func (r *revocableFunc) revoke() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

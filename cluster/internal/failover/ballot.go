@@ -6,21 +6,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Ballot is the request and the reply of a poll. The JSON is part of the node protocol. The zero value abstains, and is
-// what the error reply of a node before version 3 of the protocol decodes to.
+// Ballot is both the request and the reply of a poll, in which voters agree that the leader is lost and pick a
+// candidate. Its JSON is part of the node protocol. The zero value is an abstention. Nodes older than protocol
+// version 3 reply with an error, which decodes to the zero value.
 type Ballot struct {
 	ID        raft.ServerID `json:"id"`
 	Term      uint64        `json:"term"`
 	LastTerm  uint64        `json:"last_term"`
 	LastIndex uint64        `json:"last_index"`
-	Misses    bool          `json:"misses"`   // it has no leader, or one that is down or silent
-	Eligible  bool          `json:"eligible"` // it would stand
-	Standing  bool          `json:"standing"` // a poll has made it a candidate for Term
+	Misses    bool          `json:"misses"`   // the sender has no leader, or its leader is down or silent
+	Eligible  bool          `json:"eligible"` // the sender is able to become a candidate
+	Standing  bool          `json:"standing"` // the sender has won a poll and is a candidate for Term
 
-	electionRunning bool // Term has had no leader, so an election is under way
+	electionRunning bool // no leader has been seen in Term, so an election is under way
 }
 
-// compareLog orders logs as Raft does for a vote.
+// compareLog compares the two logs by Raft's up-to-date rule: last term first, then last index.
 func (b Ballot) compareLog(o Ballot) int {
 	return cmp.Or(cmp.Compare(b.LastTerm, o.LastTerm), cmp.Compare(b.LastIndex, o.LastIndex))
 }
@@ -32,10 +33,10 @@ func (b Ballot) outranks(o Ballot) bool {
 // wouldVoteFor reports whether b would vote for the candidate.
 func (b Ballot) wouldVoteFor(candidate Ballot) bool { return b.Misses && b.compareLog(candidate) <= 0 }
 
-// winsPoll reports whether b should stand, given the responses of other voters.
+// winsPoll reports whether b's node should start an election, given the ballots of the other voters.
 func (b Ballot) winsPoll(others []Ballot, quorum int) bool {
-	// An election under way is left alone, unless this node had to refuse its candidate: the last entry of the lost
-	// leader can arrive after the poll.
+	// Do not disturb a running election, unless its candidate's log is behind this node's log. That happens if the
+	// old leader's last entry arrives here after the poll.
 	votes := 1
 	open := !b.electionRunning
 	for _, o := range others {

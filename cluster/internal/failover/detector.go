@@ -17,15 +17,15 @@ type Detector struct {
 	host Host
 	cfg  Config
 
-	suspected chan struct{} // the leader should be probed
-	changed   chan struct{} // Raft's state has changed, or another voter misses the leader
+	suspected chan struct{} // signaled when the leader should be probed
+	changed   chan struct{} // signaled when Raft's state changes, or another voter has lost the leader
 	stalled   atomic.Uint64 // the term whose leader has stopped responding
 
 	mu             sync.Mutex
 	lastLeaderTerm uint64    // the last term with a known leader
-	leaderDownAt   time.Time // when the last probe began that found the leader down
+	leaderDownAt   time.Time // start time of the last probe that found the leader down
 	campaignTerm   uint64    // the last term for which a poll made this node a candidate
-	yielded        bool      // a better candidate has polled this node during its own poll
+	yielded        bool      // a better candidate's poll arrived while this node was polling
 }
 
 // New returns a Detector, which abstains from polls until the host can vote.
@@ -33,7 +33,8 @@ func New(host Host, cfg Config) *Detector {
 	return &Detector{host: host, cfg: cfg, suspected: make(chan struct{}, 1), changed: make(chan struct{}, 1)}
 }
 
-// Suspect has a node probed, if that node is the leader. Call it when a connection or a call to the node has failed.
+// Suspect triggers a probe if id is the current leader. Call it when a connection or an RPC to that node has
+// failed.
 func (d *Detector) Suspect(id string) {
 	if id == "" {
 		return
@@ -46,7 +47,8 @@ func (d *Detector) Suspect(id string) {
 // NoteChange wakes the detector after a change of Raft's leader or of this node's role.
 func (d *Detector) NoteChange() { signal(d.changed) }
 
-// firstProbePause is the pause after the first probe, and doubles. A dying process may close its listener last.
+// firstProbePause is the initial backoff between probes of a suspected leader. One probe is not enough, because a
+// dying process may close its listener after its connections.
 const firstProbePause = 2 * time.Millisecond
 
 // Run watches the leader until ctx ends. Raft must have started.
@@ -75,7 +77,7 @@ func (d *Detector) Run(ctx context.Context) {
 	}
 }
 
-// probeLeader notes a leader that is not running, or has restarted or stepped down.
+// probeLeader probes the leader, and records it as down if it is not running, has restarted or has stepped down.
 func (d *Detector) probeLeader(ctx context.Context) {
 	leader, addr := d.host.Leader()
 	if leader == "" {
@@ -94,8 +96,8 @@ func (d *Detector) probeLeader(ctx context.Context) {
 	}
 }
 
-// updateLeaderStalled records whether the leader sends neither heartbeats nor replies to reports. Heartbeats alone would not
-// do: they also pause while this node waits for its own disk.
+// updateLeaderStalled marks the leader as stalled if both its heartbeats and its replies to reports have stopped.
+// Missing heartbeats alone prove nothing, because this node does not process them while it waits for its own disk.
 func (d *Detector) updateLeaderStalled() {
 	r := d.host.Raft()
 	term := r.CurrentTerm()

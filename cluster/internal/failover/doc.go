@@ -1,8 +1,8 @@
 // Package failover is the failure detector: it notices that the leader is lost, and starts an election.
 //
-// Raft alone replaces a leader after two to three election timeouts: it looks for silence only now and then, and a
-// follower rejects pre-votes until it has looked. The detector is quicker. It only chooses when an election begins.
-// Safety is still Raft's, and Raft's timers are the fallback.
+// Raft alone replaces a leader after two to three election timeouts: a follower checks for missing heartbeats only
+// periodically, and rejects pre-votes until it has done so. The detector is faster, but only chooses when an
+// election begins. Raft still guarantees safety, and Raft's timers are the fallback.
 //
 //	host.go      what the detector needs from its node
 //	detector.go  probes a suspected leader, and notices a stalled one

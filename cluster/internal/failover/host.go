@@ -14,16 +14,18 @@ import (
 type Host interface {
 	// CanVote reports whether Raft has started, and the node is not stopping, muted or failed.
 	CanVote() bool
-	// Raft is called only after CanVote has returned true, or Run has begun.
+	// Raft returns the node's Raft instance. It is called only after CanVote has returned true, or Run has begun.
 	Raft() Raft
-	// NewestTerm returns the current term from the moment its write to disk begins. Raft reveals a term only afterwards.
+	// NewestTerm returns the current term, including one that is still being written to disk. Raft reports a term
+	// only after the write.
 	NewestTerm() uint64
 	// StartElection makes this node a candidate, without a pre-vote.
 	StartElection() error
 
-	// Leader returns the node that batches are forwarded to. id is empty on the leader, and without one.
+	// Leader returns the node that batches are forwarded to. id is empty if this node is the leader, or no leader
+	// is known.
 	Leader() (id, addr string)
-	// LastReportReply returns when that leader last replied to this node's periodic report.
+	// LastReportReply returns when the current leader last replied to this node's periodic report.
 	LastReportReply() (at time.Time, ok bool)
 
 	// AddressOf returns the current address of a member, which may be newer than the configuration.
@@ -46,8 +48,8 @@ type Raft interface {
 
 // Config has the settings of a Detector. All fields are required.
 type Config struct {
-	ID              raft.ServerID // of this node
+	ID              raft.ServerID // this node's Raft ID
 	ElectionTimeout time.Duration
-	ReportInterval  time.Duration // between two reports of this node to its leader
+	ReportInterval  time.Duration // how often this node reports to the leader
 	Logger          *slog.Logger
 }

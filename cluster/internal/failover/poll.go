@@ -13,13 +13,15 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// A voter that misses the leader polls the others. If a quorum misses it too, the one with the newest log sends
-// itself TimeoutNow, as a leader would in a transfer. That skips Raft's pre-vote, so the poll takes its place: a
-// minority never deposes a leader. A node stands once for each lost leader.
+// A voter that has lost contact with the leader polls the other voters. If a quorum has lost contact too, the voter
+// with the most up-to-date log sends itself TimeoutNow, as in a leadership transfer. TimeoutNow skips Raft's
+// pre-vote, so the poll serves as the pre-vote: a minority can never depose a leader. A node campaigns this way at
+// most once per lost leader.
 
-// leaderSilenceTimeout is longer than the leader's lease of half a timeout. A leader that a quorum has not heard for so long
-// steps down by itself, so the limit causes no additional elections. It is shorter than Raft's own, because a node
-// that Raft has made a candidate cannot be hurried.
+// leaderSilenceTimeout returns how long the leader may be silent before it counts as lost. The value exceeds the
+// leader lease (half an election timeout), after which an isolated leader steps down anyway, so it causes no extra
+// elections. It is below Raft's own timeout, because the detector cannot speed up a node that is already a
+// candidate.
 func (d *Detector) leaderSilenceTimeout() time.Duration { return d.cfg.ElectionTimeout * 3 / 4 }
 
 // ownBallot returns this node's ballot, without the position of its log. d.mu must be held.
@@ -27,7 +29,8 @@ func (d *Detector) ownBallot() Ballot {
 	if !d.host.CanVote() {
 		return Ballot{}
 	}
-	// Raft forgets the leader before it stores a candidate's term. With the old term, that would look like a lost leader.
+	// Use NewestTerm: Raft clears the leader before it stores a candidate's term, and no leader in the old term
+	// would look like a newly lost leader.
 	term := d.host.NewestTerm()
 	r := d.host.Raft()
 	_, leader := r.LeaderWithID()
@@ -43,7 +46,7 @@ func (d *Detector) ownBallot() Ballot {
 	}
 }
 
-// withLogPosition adds the position of the log, which Raft reveals only among its statistics.
+// withLogPosition sets the ballot's last log index and term, which Raft exposes together only through Stats.
 func (d *Detector) withLogPosition(b Ballot) Ballot {
 	stats := d.host.Raft().Stats()
 	for _, of := range []string{"last_snapshot", "last_log"} {
@@ -73,7 +76,7 @@ func (d *Detector) ServePoll(request []byte) Ballot {
 	return own
 }
 
-// maybeStartElection starts an election if this node misses the leader and wins a poll.
+// maybeStartElection starts an election if this node has lost contact with the leader and wins a poll.
 func (d *Detector) maybeStartElection(ctx context.Context) {
 	d.mu.Lock()
 	own := d.ownBallot()
@@ -97,8 +100,9 @@ func (d *Detector) maybeStartElection(ctx context.Context) {
 	}
 }
 
-// pollVoters asks the other voters. Even with a quorum it waits a moment for the rest, because two
-// candidates that have not heard of each other would split the vote.
+// pollVoters exchanges ballots with the other voters, and reports whether this node should campaign. After a quorum
+// has replied it waits briefly for the rest, because two candidates that are unaware of each other would split the
+// vote.
 func (d *Detector) pollVoters(ctx context.Context, own Ballot) (won bool) {
 	config := d.host.Raft().GetConfiguration().Configuration()
 	all := peer.Voters(config)

@@ -23,7 +23,7 @@ var (
 	keyCluster     = []byte("stint/cluster")
 )
 
-// Node is the identity in a data directory.
+// Node is the node identity that is stored in a data directory.
 type Node struct {
 	Name    string
 	Cluster string // the cluster's ID; empty until the node has bootstrapped or joined one
@@ -31,8 +31,9 @@ type Node struct {
 	incarnation string
 }
 
-// ServerID returns the node's ID in Raft. The random part is created with the data directory. A node that has lost its
-// directory is therefore a new node, which its earlier votes do not bind.
+// ServerID returns the node's Raft ID: its name and a random suffix that is generated with the data directory. A
+// node that loses its directory therefore becomes a new Raft server, and is not bound by the votes that it has
+// forgotten.
 func (n Node) ServerID() string { return n.Name + "." + n.incarnation }
 
 // NodeName returns the name in a Raft ID.
@@ -46,8 +47,8 @@ func Load(s raft.StableStore) (Node, error) {
 	return Node{Name: name, Cluster: cluster, incarnation: incarnation}, errors.Join(nameErr, incarnationErr, clusterErr)
 }
 
-// LoadOrCreate reads the identity of the named node, or stores one in a new directory. It rejects the directory of
-// another node. dir is only for error messages.
+// LoadOrCreate loads the node's identity, or creates one if the data directory is new. It fails if the directory
+// belongs to a node with a different name. dir is used only in error messages.
 func LoadOrCreate(s raft.StableStore, dir, name string) (Node, error) {
 	if err := checkOwner(s, dir, name); err != nil {
 		return Node{}, err
@@ -61,7 +62,7 @@ func LoadOrCreate(s raft.StableStore, dir, name string) (Node, error) {
 		if err := s.Set(keyNode, []byte(name)); err != nil {
 			return Node{}, fmt.Errorf("write the identity of the node: %w", err)
 		}
-		// Last, so that the start after a crash writes both again.
+		// Write the incarnation last, so that after a crash in between, the next start rewrites both keys.
 		if err := s.Set(keyIncarnation, []byte(incarnation)); err != nil {
 			return Node{}, fmt.Errorf("write the identity of the node: %w", err)
 		}
@@ -106,7 +107,7 @@ func RandomID() string {
 // ReadString reads a key of the stable store; "" if it is not there.
 func ReadString(s raft.StableStore, key []byte) (string, error) {
 	b, err := s.Get(key)
-	if err != nil && err.Error() != "not found" { // as Raft itself tells it
+	if err != nil && err.Error() != "not found" { // Raft itself detects a missing key by this text
 		return "", fmt.Errorf("read the identity of the node: %w", err)
 	}
 	return string(b), nil

@@ -6,20 +6,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Keys of the marks that keep a node from serving.
+// Stable store keys of the markers that keep a node from serving.
 var (
 	KeyRemoved  = []byte("stint/removed")  // set while the node knows that it is not a member
 	KeyDiverged = []byte("stint/diverged") // says why the node's state must not be used
 )
 
-// markVersion is the first byte of a mark: a verdict of a node on itself, in the stable store. Its text follows. An empty
-// value is no mark. Releases that do not know a mark's key ignore it, so it does not prevent a rollback.
+// markVersion is the first byte of a mark, and is followed by text. A mark is a marker that a node persists about
+// itself in the stable store, such as "removed". An empty value means that the mark is not set. Older releases
+// ignore unknown keys, so a new mark does not prevent a rollback.
 const markVersion = 1
 
-// EncodeMark returns the value to store for a mark.
+// EncodeMark encodes text as a versioned marker value for the stable store.
 func EncodeMark(text string) []byte { return append([]byte{markVersion}, text...) }
 
-// ReadMark returns the text of a mark; "" if there is none.
+// ReadMark returns the text of the marker stored under key, or "" if the marker is not set.
 func ReadMark(s raft.StableStore, key []byte) (string, error) {
 	value, err := ReadString(s, key)
 	if value == "" {

@@ -46,7 +46,7 @@ func Addrs(servers []state.Server) (addrs []string) {
 	return addrs
 }
 
-// Voters lists who votes in a configuration.
+// Voters returns the IDs of the voters in a Raft configuration.
 func Voters(c raft.Configuration) (ids []raft.ServerID) {
 	for _, s := range c.Servers {
 		if s.Suffrage == raft.Voter {

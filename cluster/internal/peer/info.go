@@ -13,24 +13,24 @@ import (
 type Info struct {
 	ID, Node, Addr string
 	Cluster        string
-	Member         bool     // it takes part in Raft
-	Join           []string // sorted
+	Member         bool     // the node has started Raft
+	Join           []string // the node's seed addresses, sorted
 	Expect         int
-	Level          int    // newest format level it knows
-	Durability     string // strict: older versions ask for it
+	Level          int    // the newest format level that the node supports
+	Durability     string // always "strict"; older releases require the field
 	Servers        []state.Server
-	Leader         string // ID
+	Leader         string // the leader's Raft ID; empty if unknown
 	LeaderAddr     string
-	Import         bool // it has a state for the new cluster
+	Import         bool // the node has an import file to bootstrap a cluster from
 
 	// Since version 7 of the protocol.
-	Declared []string    `json:",omitempty"` // the sorted addresses of its members file
-	Demoted  bool        `json:",omitempty"` // it has caught up, and gets no vote until it is promoted
-	Stopping bool        `json:",omitempty"` // it is in its shutdown delay, so it must not be given a vote
+	Declared []string    `json:",omitempty"` // the sorted addresses in the node's members file
+	Demoted  bool        `json:",omitempty"` // the node has caught up, but stays a non-voter until it is explicitly promoted
+	Stopping bool        `json:",omitempty"` // the node is shutting down, so it must not be promoted
 	Hints    []port.Hint `json:",omitempty"`
 
-	AwaitsRestore bool `json:",omitempty"` // it takes part in no new cluster without a state
-	Restoring     bool `json:",omitempty"` // it is about to install a backup, or has done so
+	AwaitsRestore bool `json:",omitempty"` // the node waits for a backup, and will not bootstrap an empty cluster
+	Restoring     bool `json:",omitempty"` // the node is about to install a backup, or has done so
 
 	ProbedAddr string `json:"-"` // the address at which the node replied; the caller sets it
 }
@@ -40,7 +40,8 @@ func (n Info) HasMember(id string) bool {
 	return slices.ContainsFunc(n.Servers, func(s state.Server) bool { return s.ID == id })
 }
 
-// FindLeader returns the leader that members name. The word of the leader itself counts most.
+// FindLeader returns the leader according to the given probe replies. A node that reports itself as the leader
+// takes precedence.
 func FindLeader(members []Info) (id, addr string) {
 	for _, n := range members {
 		switch n.Leader {

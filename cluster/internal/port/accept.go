@@ -26,9 +26,8 @@ func (p *Port) acceptLoop() {
 	}
 }
 
-// handleNewConn starts the handshake of a new connection. If too many others have not finished theirs, it closes the
-// oldest of them. A node finishes its handshake quickly, so nobody can lock it out by holding connections
-// open.
+// handleNewConn starts the handshake of an incoming connection. If maxUnidentified handshakes are already pending,
+// it closes the oldest. Real nodes finish the handshake quickly, so idle connections cannot lock them out.
 func (p *Port) handleNewConn(socket net.Conn) {
 	c, err := p.trackConn(socket)
 	if err != nil {

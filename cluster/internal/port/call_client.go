@@ -12,32 +12,31 @@ import (
 )
 
 const (
-	maxQueuedBytes = 64 << 20        // bytes of calls to a node that wait to be written or answered, and of replies that wait to be written
-	idleTimeout    = 3 * time.Second // after this time without a byte, a connection for calls counts as dead
-	writeTimeout   = 5 * time.Second // without progress
+	maxQueuedBytes = 64 << 20        // backpressure limit per connection, on outstanding calls or on unsent replies
+	idleTimeout    = 3 * time.Second // an RPC connection that receives nothing for this long is considered dead
+	writeTimeout   = 5 * time.Second // how long a write may make no progress
 	redialAfter    = 50 * time.Millisecond
 )
 
-// Every failed call ends with one of the first two errors.
+// The error of every failed call wraps either ErrNotSent or ErrLost.
 var (
 	// ErrNotSent: the other node has certainly not seen the call, and never will.
 	ErrNotSent = errors.New("the call was not sent")
 	// ErrLost: the other node may have seen the call; no reply has come.
 	ErrLost = errors.New("no reply to the call has come")
 
-	// ErrTooLarge is added to one of the others if the call or its reply does not fit into a frame. Calling
-	// again does not help.
+	// ErrTooLarge accompanies ErrNotSent or ErrLost if the request or the reply exceeds the frame limit. Retrying
+	// does not help.
 	ErrTooLarge = errors.New("too large for a frame")
 )
 
 var errQueueFull = errors.New("too much waits for that node")
 
-// Go calls the node with ID to, or any node if to is empty, at addr. kind is 1 to 239.
-// Go copies payload and does not block: it connects in the background.
+// Go sends an RPC to addr. to is the expected ID of the receiver, or empty to accept any node. kind must be 1 to
+// 239. Go copies payload and does not block: it connects in the background.
 //
-// done is called once, perhaps before Go returns, and must not wait. reply is valid until it
-// returns. Calls to one node reach it in the order they were made. The port sets no limit to
-// the time that a reply takes.
+// done is called exactly once, possibly before Go returns, and must not block. reply is valid only until done
+// returns. Calls to one node arrive in order. There is no timeout for the reply.
 func (p *Port) Go(addr, to string, kind uint8, payload []byte, done func(reply []byte, err error)) {
 	p.sendCall(target{addr: addr, to: to}, kind, payload, done)
 }
@@ -56,21 +55,21 @@ func (p *Port) sendCall(t target, kind uint8, payload []byte, done func(reply []
 	}
 }
 
-// Call is Go, and waits for the reply, but not longer than ctx.
+// Call is like Go, but waits until the reply arrives or ctx is done.
 func (p *Port) Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error) {
 	return p.callAndWait(ctx, target{addr: addr, to: to}, kind, payload)
 }
 
-// Foreign makes calls to the nodes of other clusters. It names no cluster in the handshake, as a node that is joining,
-// so Raft's traffic is never let in that way. The caller must cope with a node of any release.
+// Foreign sends RPCs to the nodes of other clusters. Like a joining node, it omits the cluster ID from the
+// handshake, so its connections are never accepted for Raft traffic. The receiver may run any release.
 type Foreign struct{ Port *Port }
 
-// Go is that of the Port.
+// Go is like [Port.Go], for a node of any cluster.
 func (f Foreign) Go(addr, to string, kind uint8, payload []byte, done func(reply []byte, err error)) {
 	f.Port.sendCall(target{addr, to, true}, kind, payload, done)
 }
 
-// Call is that of the Port.
+// Call is like [Port.Call], for a node of any cluster.
 func (f Foreign) Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error) {
 	return f.Port.callAndWait(ctx, target{addr, to, true}, kind, payload)
 }
@@ -90,24 +89,24 @@ func (p *Port) callAndWait(ctx context.Context, t target, kind uint8, payload []
 	}
 }
 
-// target is the node that a link leads to.
+// target identifies the destination of a link.
 type target struct {
 	addr, to string
 	foreign  bool
 }
 
-// link is one connection for calls to another node. It begins with the first call and ends with the first
-// error. The next call begins a new link.
+// link is an outgoing RPC connection to one node. It is opened by the first call and closed by the first error,
+// after which a later call opens a new link.
 type link struct {
 	target
 	p            *Port
-	reconnecting bool // the link before this one has failed, and this one is not connected yet
+	reconnecting bool // the previous link failed, and this link has not connected yet
 	out          *sendQueue
 
-	mu           sync.Mutex // the outbox's mutex may be locked under it
+	mu           sync.Mutex // acquired before sendQueue.mu
 	pending      map[uint64]pendingCall
-	pendingBytes int    // bytes of pending
-	last         uint64 // number of the last call
+	pendingBytes int    // total payload size of the pending calls
+	last         uint64 // ID of the latest call
 	err          error  // why the link has ended
 	ended        time.Time
 	draining     bool // the peer wants no more calls
@@ -118,8 +117,8 @@ type pendingCall struct {
 	size int
 }
 
-// getOrOpenLink returns the link to a node. A link that has just failed stays for a moment, so that calls fail at once
-// instead of dialing again.
+// getOrOpenLink returns the link to a node, opening it if needed. A failed link is kept for redialAfter, so that
+// calls fail fast instead of redialing.
 func (p *Port) getOrOpenLink(t target) (*link, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -141,7 +140,7 @@ func (l *link) canRedial() bool {
 	return l.err != nil && time.Since(l.ended) >= redialAfter
 }
 
-// enqueueCall adds a call. After an error, done will not be called.
+// enqueueCall queues a call for sending. If it returns an error, done is not called.
 func (l *link) enqueueCall(kind uint8, payload []byte, done func([]byte, error)) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -160,7 +159,7 @@ func (l *link) enqueueCall(kind uint8, payload []byte, done func([]byte, error))
 	return nil
 }
 
-// run is the goroutine that connects and then reads replies; a second one writes the calls.
+// run is the goroutine that connects and then reads replies. It starts a second goroutine to write the calls.
 func (l *link) run() {
 	ctx, cancel := context.WithTimeout(l.p.ctx, dialTimeout)
 	c, err := l.p.connect(ctx, l.addr, hello{To: l.to, foreign: l.foreign})
@@ -189,7 +188,7 @@ func (l *link) run() {
 	l.failPendingCalls(err)
 }
 
-// readReplies takes replies until the connection ends.
+// readReplies passes each reply to its call's callback, until the connection fails or is drained.
 func (l *link) readReplies(c *conn) error {
 	r := bufio.NewReaderSize(c, readBuffer)
 	var buf []byte
@@ -225,7 +224,8 @@ func (l *link) readReplies(c *conn) error {
 	}
 }
 
-// failPendingCalls ends all calls that have no reply.
+// failPendingCalls marks the link as failed. Pending calls fail with ErrLost if they may have been sent, and
+// otherwise with ErrNotSent.
 func (l *link) failPendingCalls(err error) {
 	l.mu.Lock()
 	sent, pending := l.out.close(), l.pending
@@ -234,7 +234,7 @@ func (l *link) failPendingCalls(err error) {
 	if l.p.o.Lost != nil && !l.foreign {
 		l.p.o.Lost(l.to)
 	}
-	refused := errors.As(err, new(*RefusedError)) // it was already logged
+	refused := errors.As(err, new(*RefusedError)) // a rejected handshake has already been logged
 	if !l.reconnecting && !refused && !errors.Is(err, net.ErrClosed) && l.p.ctx.Err() == nil {
 		l.p.logRateLimited(slog.LevelInfo, "lost "+l.addr+"#"+l.to, "another node cannot be reached", "addr", l.addr, "node", l.to, "error", err)
 	}

@@ -55,10 +55,11 @@ func (p *Port) serveCalls(h hello, c *conn) {
 
 var errDraining = errors.New("the node is stopping")
 
-// Drain prepares Close, which leaves the outcome of calls in flight unknown. It asks the peers to send no more calls
-// and to hang up once they have all replies, and waits for that until ctx ends. New connections are dropped.
+// Drain lets in-flight calls finish before Close, which would leave their outcome unknown. It asks the peers to
+// stop sending calls and to disconnect once they have all replies, and waits for them until ctx is done. New
+// connections are dropped.
 //
-// A peer before version 3 of the protocol ignores the request, and is served until ctx ends.
+// A peer older than protocol version 3 ignores the request, and is served until ctx is done.
 func (p *Port) Drain(ctx context.Context) {
 	p.mu.Lock()
 	p.draining = true

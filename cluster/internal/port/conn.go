@@ -5,21 +5,22 @@ import (
 	"time"
 )
 
-// conn is an incoming or outgoing connection of the port. It reads and writes through TLS, if there is any.
-// Close closes the socket itself, because TLS would wait until the other side has read its last message.
+// conn is an incoming or outgoing connection, optionally over TLS. Close closes the raw socket, because closing the
+// TLS connection could block on sending the final alert.
 type conn struct {
 	net.Conn
 	p      *Port
 	socket net.Conn
 
-	verified bool // of an incoming connection: the peer is known to be compatible, see Version1
+	verified bool // the peer of this incoming connection is known to be compatible; see Version1
 
-	// Limits of a connection for calls; 0: none. Raft sets deadlines itself.
-	readTimeout  time.Duration // how long the other side may send nothing
-	writeTimeout time.Duration // how long it may read nothing
+	// Timeouts of an RPC connection. They are 0 (disabled) on Raft connections, because Raft sets its own
+	// deadlines.
+	readTimeout  time.Duration // how long a read may wait for data
+	writeTimeout time.Duration // how long writing one chunk may take
 }
 
-// trackConn registers a socket, so that Close closes it.
+// trackConn wraps and registers a socket, so that Port.Close closes it.
 func (p *Port) trackConn(socket net.Conn) (*conn, error) {
 	c := &conn{Conn: socket, p: p, socket: socket}
 	p.mu.Lock()
@@ -32,8 +33,9 @@ func (p *Port) trackConn(socket net.Conn) (*conn, error) {
 	return c, nil
 }
 
-// resetOnClose makes the kernel discard what it has not delivered when the socket is closed or the process dies.
-// Otherwise it would deliver forwarded requests after a partition, when their callers have long given them up.
+// resetOnClose sets SO_LINGER to 0, so that the kernel discards unsent data when the socket is closed or the
+// process dies. Otherwise forwarded requests could arrive after a partition heals, long after their callers have
+// given up.
 func (c *conn) resetOnClose() {
 	if tcp, ok := c.socket.(interface{ SetLinger(seconds int) error }); ok {
 		_ = tcp.SetLinger(0) // it fails only on a broken socket
@@ -56,7 +58,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// writeChunkSize is how many bytes must be sent within the time of stall.
+// writeChunkSize is the number of bytes that must be written within each conn.writeTimeout.
 const writeChunkSize = 256 << 10
 
 func (c *conn) Write(b []byte) (n int, err error) {

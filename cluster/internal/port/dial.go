@@ -45,11 +45,12 @@ func (p *Port) dialAndHandshake(ctx context.Context, addr string, h hello) (c *c
 type dialResult struct {
 	conn    *conn
 	version uint8
-	ip      netip.Addr // to which the attempt went, if that is known
+	ip      netip.Addr // the IP that was dialed, if known
 	err     error
 }
 
-// dial connects to endpoint, and greets the node that advertises addr. It ends with ctx.
+// dial connects to endpoint and performs the handshake. addr is the node's advertised address, against which its
+// certificate is verified.
 func (p *Port) dial(ctx context.Context, endpoint, addr string, h hello) (d dialResult) {
 	socket, err := p.o.Dial(ctx, "tcp", endpoint)
 	if err != nil {
@@ -79,15 +80,17 @@ func (p *Port) dial(ctx context.Context, endpoint, addr string, h hello) (d dial
 }
 
 const (
-	headStart   = 50 * time.Millisecond  // of a name, before the IP of its hint is dialed too
-	hintTimeout = 500 * time.Millisecond // for connecting, TLS and the handshake at that IP
+	headStart   = 50 * time.Millisecond  // how long a hostname is dialed alone before the hinted IP is dialed too
+	hintTimeout = 500 * time.Millisecond // bounds connecting, TLS and the handshake at a hinted IP
 
-	// staleFor is how long a name gets no head start after it has lost to its hint: as long as DNS caches last. A new
-	// leader opens several connections in a row, while requests wait.
+	// staleFor is how long a hostname gets no head start after its hinted IP has won the race. It matches the
+	// lifetime of DNS caches. Skipping the delay matters to a new leader, which opens several connections in a row
+	// while requests wait.
 	staleFor = 30 * time.Second
 )
 
-// fallbackError says that a node has answered neither at its name nor at the IP of its hint. It wraps the error of the name.
+// fallbackError reports that dialing failed for both the hostname and the hinted IP. It unwraps to the hostname's
+// error.
 type fallbackError struct {
 	name, hint error
 }
@@ -95,8 +98,8 @@ type fallbackError struct {
 func (e *fallbackError) Error() string { return fmt.Sprintf("%v; at its last IP: %v", e.name, e.hint) }
 func (e *fallbackError) Unwrap() error { return e.name }
 
-// dialHostname dials a name. If that fails or is slow, it also dials the IP of the name's hint, and the first handshake wins.
-// The certificate must show the name either way.
+// dialHostname dials addr through DNS. If that fails or is slow, it also dials the hinted IP, and the first
+// successful handshake wins. Either way, the certificate is verified against the hostname.
 func (p *Port) dialHostname(ctx context.Context, addr string, h hello) dialResult {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -137,14 +140,15 @@ func (p *Port) dialHostname(ctx context.Context, addr string, h hello) dialResul
 	return byName
 }
 
-// dialHintedIPs returns when a hint has settled the dial, or when the name has ended and no hint is left. Until then it waits
-// for new hints: the old IP of a node may be silent until the dial times out, and the node may call meanwhile. It returns
-// the last attempt, if any. byName may be read once nameEnded is closed.
+// dialHintedIPs dials the hinted IP of addr while the hostname is being dialed, and returns the last attempt, if
+// any. It returns when an attempt is conclusive, or when the hostname dial has finished and no hint is left to try.
+// Until then it waits for new hints, because the node may connect from a new IP while the dial to its old IP hangs.
+// byName may be read only after nameEnded is closed.
 func (p *Port) dialHintedIPs(ctx context.Context, addr string, h hello, nameEnded <-chan struct{}, byName *dialResult) (last dialResult) {
 	var tried time.Time // when the hint of the last attempt was verified
 	for ctx.Err() == nil {
 		k, changed := p.hints.lookup(addr)
-		// A probe asks whether the node is down, which a hint that is failing may well show.
+		// A probe also tries a failing hint, because the failure may show that the node is down.
 		usable := k.verified.After(tried) && (h.To == "" || h.To == k.ID) && (!k.failing || h.probe)
 		select {
 		case <-nameEnded:
@@ -161,7 +165,7 @@ func (p *Port) dialHintedIPs(ctx context.Context, addr string, h hello, nameEnde
 			continue
 		}
 		pinned := h
-		pinned.To = k.ID // another node may have got the IP
+		pinned.To = k.ID // the IP may have been reassigned to another node
 		attempt, cancel := context.WithTimeout(ctx, hintTimeout)
 		last = p.dial(attempt, k.endpoint(), addr, pinned)
 		cancel()
@@ -177,7 +181,7 @@ func (p *Port) dialHintedIPs(ctx context.Context, addr string, h hello, nameEnde
 	return last
 }
 
-// reachedTarget reports whether the node that was meant has answered, if only with a refusal.
+// reachedTarget reports whether the intended node replied, even if it rejected the handshake.
 func (d dialResult) reachedTarget() bool {
 	refused, ok := errors.AsType[*RefusedError](d.err)
 	return d.conn != nil || (ok && refused.Code != WrongReceiver)

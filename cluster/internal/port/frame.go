@@ -8,22 +8,21 @@ import (
 	"time"
 )
 
-// After the handshake a connection for calls carries frames:
+// After the handshake, an RPC connection carries frames:
 //
-//	length of what follows (4 bytes, little endian), number (8), kind (1), payload
+//	length of the rest (4 bytes, little endian), call ID (8), kind (1), payload
 //
-// A call has a number, and a kind that its caller has chosen. The reply has the same number. The port uses
-// kind 0 and those from reservedKinds on itself. It ignores the ones that it does not know, because another
-// version may send them.
+// The caller chooses a request's kind, and the reply repeats the request's ID. Kind 0 and kinds from reservedKinds
+// up are reserved for this package. Unknown reserved kinds are ignored, because another release may send them.
 const (
 	frameHeaderSize = 4 + minFrameLength
-	minFrameLength  = 8 + 1 // the least length
+	minFrameLength  = 8 + 1 // the call ID and the kind
 
 	reservedKinds = 0xf0
 	kindReply     = 0xff
-	kindTooLarge  = 0xfe // instead of a reply that does not fit into a frame
-	kindHeartbeat = 0xfb // says only that its sender is alive
-	kindDrain     = 0xfa // its sender is stopping, see Drain; since version 3
+	kindTooLarge  = 0xfe // sent instead of a reply that exceeds the frame limit
+	kindHeartbeat = 0xfb // a keepalive without payload
+	kindDrain     = 0xfa // the sender is shutting down (see Drain); since protocol version 3
 )
 
 const (
@@ -44,8 +43,8 @@ func appendFrame(dst []byte, id uint64, kind uint8, payload []byte) []byte {
 	return append(append(dst, kind), payload...)
 }
 
-// readFrame reads a frame with a payload of at most max bytes. The payload is in buf if it
-// fits. The end of the stream within a frame is io.ErrUnexpectedEOF.
+// readFrame reads a frame with a payload of at most max bytes, reusing buf if it is large enough. A truncated frame
+// returns io.ErrUnexpectedEOF.
 func readFrame(r *bufio.Reader, max int, buf []byte) (f frame, err error) {
 	head, err := r.Peek(frameHeaderSize)
 	if err != nil {

@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// sendQueue has the frames that wait to be written to one connection.
+// sendQueue buffers the outgoing frames of one connection.
 type sendQueue struct {
 	wake chan struct{}
 
 	mu     sync.Mutex
 	buf    []byte
-	last   uint64 // number of the last call that was added
-	sent   uint64 // number of the last call that was given to the connection
+	last   uint64 // highest call ID queued
+	sent   uint64 // highest call ID handed to the connection for writing
 	closed bool
 }
 
 func newSendQueue() *sendQueue { return &sendQueue{wake: make(chan struct{}, 1)} }
 
-// add adds a frame and returns how many bytes wait.
+// add queues a frame and returns the size of the queue in bytes.
 func (o *sendQueue) add(id uint64, kind uint8, payload []byte) (waiting int) {
 	o.mu.Lock()
 	if !o.closed {
@@ -32,7 +32,7 @@ func (o *sendQueue) add(id uint64, kind uint8, payload []byte) (waiting int) {
 	return waiting
 }
 
-// close ends write. Calls with a number above sent have not left this node.
+// close stops writeLoop and discards the queue. Calls with an ID above sent have not left this node.
 func (o *sendQueue) close() (sent uint64) {
 	o.mu.Lock()
 	o.closed, o.buf = true, nil
@@ -49,9 +49,8 @@ func (o *sendQueue) wakeWriter() {
 	}
 }
 
-// writeLoop writes all waiting frames at once, until close or an error. In between it sends a sign of life,
-// because a large frame takes a while, and the node that waits for the reply must not think that this one is
-// dead.
+// writeLoop writes the queued frames in batches, until the queue is closed or a write fails. While idle it sends
+// heartbeats, so that a peer waiting for a slow reply, as to a large frame, does not consider this node dead.
 func (o *sendQueue) writeLoop(c net.Conn) error {
 	beat := time.NewTicker(heartbeatInterval)
 	defer beat.Stop()

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// clientHandshake does the handshake as the node that has dialed.
+// clientHandshake performs the TLS and protocol handshakes on an outgoing connection.
 func (p *Port) clientHandshake(ctx context.Context, c *conn, addr string, h hello) (version uint8, err error) {
 	config := p.o.ClientTLS
 	if p.o.GetClientTLS != nil {
@@ -33,7 +33,7 @@ func (p *Port) clientHandshake(ctx context.Context, c *conn, addr string, h hell
 		}
 		c.Conn = t
 	}
-	self := p.o.Self() // after track, because AcceptRaft closes connections with an old one
+	self := p.o.Self() // read after trackConn, so that AcceptRaft closes any connection that used an outdated identity
 	h.Cluster, h.From = self.Cluster, self.ID
 	if h.foreign {
 		h.Cluster = ""
@@ -54,7 +54,7 @@ func (p *Port) clientHandshake(ctx context.Context, c *conn, addr string, h hell
 	return version, nil
 }
 
-// serverHandshake does the handshake with a node that has dialed this one.
+// serverHandshake performs the TLS and protocol handshakes on an incoming connection.
 func (p *Port) serverHandshake(c *conn) (h hello, err error) {
 	_ = c.SetDeadline(time.Now().Add(helloTimeout))
 	if p.o.ServerTLS != nil {
@@ -74,7 +74,7 @@ func (p *Port) serverHandshake(c *conn) (h hello, err error) {
 		p.reportMisdirected(h, err)
 	}
 	if err == nil {
-		// Without a verdict the peer is let in, unverified.
+		// If the version check is inconclusive, accept the peer as unverified.
 		if verdict := p.verifyCallerVersion(c, h); errors.As(verdict, new(*RefusedError)) {
 			err = verdict
 		}
@@ -92,7 +92,7 @@ func (p *Port) serverHandshake(c *conn) (h hello, err error) {
 	return h, c.SetDeadline(time.Time{})
 }
 
-// reportMisdirected passes on a caller that check has found at the wrong node.
+// reportMisdirected calls Options.Misdirected if err shows that the caller expected a different node or cluster.
 func (p *Port) reportMisdirected(h hello, err error) {
 	refused, ok := errors.AsType[*RefusedError](err)
 	if ok && refused.Code != NotServing && p.o.Misdirected != nil {
@@ -100,7 +100,8 @@ func (p *Port) reportMisdirected(h hello, err error) {
 	}
 }
 
-// checkHello returns an error if a node must not be let in. It is a *RefusedError if the node is to be told why.
+// checkHello returns an error if the caller must be rejected. A *RefusedError is sent to the caller, and any other
+// error just closes the connection.
 func (p *Port) checkHello(h hello) error {
 	p.mu.Lock()
 	raft := p.raft
@@ -123,7 +124,7 @@ func (p *Port) checkHello(h hello) error {
 	return nil
 }
 
-// logRejectedConn logs that a connection was not let in.
+// logRejectedConn logs a failed incoming handshake.
 func (p *Port) logRejectedConn(c *conn, h hello, err error) {
 	level, key, message := slog.LevelInfo, "not stint", "something that is no node of stint speaks to the Raft port"
 	refused := new(RefusedError)
@@ -135,12 +136,12 @@ func (p *Port) logRejectedConn(c *conn, h hello, err error) {
 	case errors.Is(err, errTLS) && !errors.Is(err, io.EOF):
 		key, message = "tls", "TLS failed on the Raft port"
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		level = slog.LevelDebug // health checks, scanners, and the slower one of two dials
+		level = slog.LevelDebug // health checks, port scanners, and the loser of two racing dials
 	}
 	p.logRateLimited(level, key, message, "remote", c.RemoteAddr(), "node", h.From, "error", err)
 }
 
-// isHello reports whether the bytes that TLS has read as the head of a record are the start of our handshake.
+// isHello reports whether an invalid TLS record header is really the start of a plaintext hello.
 func isHello(head [5]byte) bool {
 	return (head[0] == classRaft || head[0] == classCalls) && string(head[1:]) == magic[:4]
 }

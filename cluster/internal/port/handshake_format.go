@@ -18,23 +18,23 @@ import (
 //
 // and is answered with
 //
-//	"stint", code (1 byte, 0: welcome), version chosen (1 byte), length (1 byte)
-//	and text of a sentence that says why it is refused
+//	"stint", code (1 byte, 0: accepted), version chosen (1 byte), length (1 byte)
+//	and text of the reason for a rejection
 //
 // Later versions may add fields at the end, which are skipped.
 //
 // The version covers the frames and the payloads of all calls. Any change that an older node would misread needs
-// a new one, and a line in docs/reference/compatibility.md. See Version1 for what happened without.
+// a new version, and a line in docs/reference/compatibility.md. Version1 works around a change that lacked one.
 //
-//	2  the encoding of forwarded replies that 0.2 has, under a number of its own
+//	2  the encoding of forwarded replies used by release 0.2
 //	3  polls, draining, and the status of a catch-up
 //	4  calls between shards, and rejections for moved slots
 //	5  a call that sets maxmemory
 //	6  calls about revisions, the revision in batches for other shards, digests of users, counts of used policies
 //	7  the caller's address in the hello, the peers' IPs in replies to reports and probes, and in replies to probes
 //	   the members file, a demotion, a stop and the wait for a backup
-//	8  the refusal by a single server, and the question whether a node has room to parse a revision
-//	9  the option UNLESSBLOCKED in forwarded batches, after a mark that makes older nodes refuse them
+//	8  rejection by a single server, and asking whether a node has the memory to parse a revision
+//	9  the option UNLESSBLOCKED in forwarded batches, after a marker that makes older nodes reject them
 const (
 	classRaft  = 'R'
 	classCalls = 'C'
@@ -42,29 +42,29 @@ const (
 	magic       = "stint"
 	minVersion  = 1
 	maxVersion  = 9
-	addrVersion = 7 // the first whose hello has an address
+	addrVersion = 7 // the first protocol version whose hello includes an address
 
 	helloHeaderSize = 1 + len(magic) + 2 + 2
-	maxHelloBody    = 1024 // bytes behind the head
-	maxNameLen      = 255  // bytes of a cluster, an ID or an address
+	maxHelloBody    = 1024 // maximum bytes after the header
+	maxNameLen      = 255  // maximum bytes in a cluster ID, node ID or address
 
-	tlsHandshake = 22 // first byte of TLS
+	tlsHandshake = 22 // the first byte of a TLS handshake record
 )
 
 // Identity identifies a node. Cluster is empty until it has joined one.
 type Identity struct{ Cluster, ID string }
 
-// hello is what a node says when it connects.
+// hello is the handshake message that the dialing node sends.
 type hello struct {
-	Raft    bool   // a stream for Raft, else calls
-	Version uint8  // of the protocol that is spoken from here on
-	Cluster string // its cluster; empty if it has none yet
-	From    string // its ID
-	To      string // ID of the node that it wants to reach; empty: any
-	Addr    string // the address that it advertises; empty before version 7
+	Raft    bool   // true for a Raft stream, false for an RPC connection
+	Version uint8  // the negotiated protocol version
+	Cluster string // the sender's cluster ID; empty if it has none yet
+	From    string // the sender's Raft ID
+	To      string // the expected receiver's Raft ID; empty to accept any node
+	Addr    string // the sender's advertised address; empty before version 7
 
-	foreign bool // see Foreign; it is not sent
-	probe   bool // see Probe; it is not sent
+	foreign bool // the dial is for a Foreign call; not sent on the wire
+	probe   bool // the dial is for Port.Probe; not sent on the wire
 }
 
 // Code says why a connection was refused. It is part of the protocol.
@@ -72,13 +72,13 @@ type Code uint8
 
 const (
 	WrongCluster  Code = 1 // the nodes belong to different clusters
-	WrongReceiver Code = 2 // another node answers here than the one that was meant
+	WrongReceiver Code = 2 // the receiver's ID is not the one that the caller expected
 	NotServing    Code = 3 // the node does not accept such connections (yet)
 	WrongVersion  Code = 4 // the nodes have no version of the protocol in common
-	SingleServer  Code = 5 // since version 8: a single server holds the port; to older nodes, it is a refusal like any other
+	SingleServer  Code = 5 // the receiver is a single server; nodes before version 8 treat this as a generic rejection
 )
 
-// RefusedError is a refusal by the other side, with a sentence for people.
+// RefusedError reports that a handshake was rejected, with a human-readable reason.
 type RefusedError struct {
 	Code Code
 	Text string
@@ -111,8 +111,8 @@ func appendHello(dst []byte, h hello) ([]byte, error) {
 	return dst, nil
 }
 
-// readHello reads a handshake and not a byte more. Anything else is noticed at its first byte, and not kept.
-// If the version is not supported, the error is a *RefusedError, and h still has the names.
+// readHello reads exactly one hello, without reading ahead. Other protocols are rejected at the first byte where
+// possible. If the version is unsupported, the error is a *RefusedError, and the IDs in h are still set.
 func readHello(r io.Reader) (h hello, err error) {
 	var head [helloHeaderSize]byte
 	if _, err := io.ReadFull(r, head[:1]); err != nil {
@@ -161,7 +161,7 @@ func readHello(r io.Reader) (h hello, err error) {
 	return h, nil
 }
 
-// appendHelloReply encodes the answer to a handshake; refused is nil for a welcome.
+// appendHelloReply encodes the reply to a hello. refused is nil if the connection is accepted.
 func appendHelloReply(dst []byte, version uint8, refused *RefusedError) []byte {
 	dst = append(dst, magic...)
 	if refused == nil {
@@ -171,8 +171,8 @@ func appendHelloReply(dst []byte, version uint8, refused *RefusedError) []byte {
 	return append(append(dst, byte(refused.Code), version, byte(len(text))), text...)
 }
 
-// readHelloReply reads an answer and not a byte more. If the other side has refused, the error is a
-// *RefusedError.
+// readHelloReply reads exactly one handshake reply, without reading ahead. If the peer rejected the connection, the
+// error is a *RefusedError.
 func readHelloReply(r io.Reader) (version uint8, err error) {
 	var b [len(magic) + 3]byte
 	if _, err := io.ReadFull(r, b[:1]); err != nil {

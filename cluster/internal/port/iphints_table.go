@@ -11,26 +11,28 @@ import (
 	"time"
 )
 
-// A node that restarts may get a new IP, while caches resolve its name to the old one, or to nothing. So the port
-// remembers the IP from which a node called, as a fallback for its name (dial.go).
+// A restarted node may get a new IP while DNS caches still return the old IP, or none. So the port remembers the
+// source IP of each incoming connection as a hint, and uses it as a fallback for the node's hostname (dial.go).
 //
-// Behind NAT or a mesh, that IP leads nowhere. So a hint is used only after a handshake at its IP has succeeded in the
-// background, and a useless one never delays a dial. That handshake also tells the other node this one's IP.
+// Behind NAT or a service mesh, the source IP is not reachable. So a hint is used only after a background handshake
+// has verified it, and a useless hint never delays a dial. That handshake also gives the peer a hint for this node.
 
 const (
-	maxHints  = 256 // verified ones; the oldest make room
-	maxChecks = 64  // hints that are being verified; further ones are dropped
-	maxShared = 32  // hints that Hints returns and Learn takes
+	maxHints  = 256 // maximum verified hints; the oldest is evicted
+	maxChecks = 64  // maximum concurrent verifications; further hints are dropped
+	maxShared = 32  // maximum hints that Hints returns and Learn accepts
 
-	// A check is repeated, because a network policy may admit a new IP late, and a process may come back.
+	// checkFor is how long the verification of a hint is retried. A network policy may be slow to allow a new IP,
+	// and a process may be restarting.
 	checkFor        = 30 * time.Second
-	firstCheckPause = 50 * time.Millisecond // doubles
+	firstCheckPause = 50 * time.Millisecond // the initial backoff, which doubles after each attempt
 	maxCheckPause   = time.Second
 )
 
-// Hint says at which IP a node has answered. Its JSON is part of the protocol since version 7, and is stored on disk.
+// Hint is a node's last known IP, a fallback for stale DNS. Its JSON is part of the protocol since version 7, and
+// is stored on disk.
 type Hint struct {
-	Addr string     `json:"addr"` // as the node advertises it; the host is a name
+	Addr string     `json:"addr"` // the node's advertised hostname:port
 	ID   string     `json:"id"`
 	IP   netip.Addr `json:"ip"`
 }
@@ -65,14 +67,14 @@ func ipOf(addr net.Addr) netip.Addr {
 type knownHint struct {
 	Hint
 	verified time.Time
-	won      time.Time // when it last beat its name in spite of the head start
-	failing  bool      // a dial has failed since, and a check is running
+	won      time.Time // when the hinted IP last won the dial race despite the hostname's head start
+	failing  bool      // a dial has failed, and the hint is being verified again
 }
 
-// hintTable has the hints of a port.
+// hintTable holds a port's verified IP hints and its running verifications.
 type hintTable struct {
-	mu      sync.Mutex           // the port's mutex may be locked under it
-	known   map[string]knownHint // by address
+	mu      sync.Mutex           // acquired before Port.mu
+	known   map[string]knownHint // keyed by advertised address
 	checks  map[Hint]context.CancelFunc
 	changed chan struct{} // closed and replaced when a hint has been verified
 }
@@ -84,7 +86,7 @@ func (t *hintTable) lookup(addr string) (knownHint, <-chan struct{}) {
 	return t.known[addr], t.changed
 }
 
-// markDNSStale records that the hint for an address has answered and its name has not.
+// markDNSStale records that the node was reached at its hinted IP, but not through its hostname.
 func (t *hintTable) markDNSStale(addr string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,13 +96,14 @@ func (t *hintTable) markDNSStale(addr string) {
 	}
 }
 
-// newestFirst needs t.mu.
+// newestFirst returns the hints, most recently verified first. t.mu must be held.
 func (t *hintTable) newestFirst() []knownHint {
 	return slices.SortedFunc(maps.Values(t.known), func(a, b knownHint) int { return b.verified.Compare(a.verified) })
 }
 
-// Hints returns the hints that were verified after a time and have not failed, for the Learn of another node or of this
-// one's next start. If there are too many, it returns the newest, whose names are most likely stale.
+// Hints returns the working hints that were verified after the given time, to be passed to Learn on another node or
+// after a restart. It returns at most maxShared, preferring the newest, whose DNS records are the most likely to be
+// stale.
 func (p *Port) Hints(after time.Time) (hints []Hint) {
 	p.hints.mu.Lock()
 	defer p.hints.mu.Unlock()
@@ -112,7 +115,8 @@ func (p *Port) Hints(after time.Time) (hints []Hint) {
 	return hints
 }
 
-// Learn takes hints at second hand, and does not block. One that is outdated fails its check and replaces nothing.
+// Learn verifies hints from a peer or from disk in the background. An outdated hint fails verification, so it never
+// replaces a working hint.
 func (p *Port) Learn(hints []Hint) {
 	p.hints.mu.Lock()
 	defer p.hints.mu.Unlock()
@@ -121,7 +125,8 @@ func (p *Port) Learn(hints []Hint) {
 	}
 }
 
-// learnCallerIP takes what a welcomed node has shown of itself, and drops the hints that contradict it.
+// learnCallerIP starts verifying the hint taken from an accepted connection, and drops the hints that contradict
+// it.
 func (p *Port) learnCallerIP(h Hint) {
 	t := &p.hints
 	t.mu.Lock()
@@ -149,20 +154,22 @@ func (p *Port) markHintFailing(h Hint) {
 	}
 }
 
-// verifyHintIfNew has a new hint verified. hints.mu must be held.
+// verifyHintIfNew starts verifying h, unless it is invalid, already known, or about this node. hints.mu must be
+// held.
 func (p *Port) verifyHintIfNew(h Hint) {
 	if h.valid() && h.Addr != p.o.Advertise && p.hints.known[h.Addr].Hint != h {
 		p.startHintCheck(h)
 	}
 }
 
-// startHintCheck reports whether a check of the hint is running now. hints.mu must be held.
+// startHintCheck starts verifying h in the background, unless that is already under way. It returns false if too
+// many checks are running or the port is closed. hints.mu must be held.
 func (p *Port) startHintCheck(h Hint) bool {
 	t := &p.hints
 	if t.checks[h] != nil {
 		return true
 	}
-	p.mu.Lock() // Close cancels under it, and then waits
+	p.mu.Lock() // Close cancels p.ctx under p.mu, so no goroutine starts after Close begins to wait
 	defer p.mu.Unlock()
 	if len(t.checks) >= maxChecks || p.ctx.Err() != nil {
 		return false
@@ -179,11 +186,12 @@ func (p *Port) startHintCheck(h Hint) bool {
 	return true
 }
 
-// isHintReachable reports whether the node of a hint answers at its IP before ctx ends.
+// isHintReachable reports whether a handshake at the hinted IP succeeds. It retries with backoff until ctx is done
+// or the peer rejects the handshake.
 func (p *Port) isHintReachable(ctx context.Context, h Hint) bool {
 	for pause := firstCheckPause; ; pause = min(2*pause, maxCheckPause) {
 		attempt, cancel := context.WithTimeout(ctx, dialTimeout)
-		d := p.dial(attempt, h.endpoint(), h.Addr, hello{To: h.ID, foreign: true}) // it may belong to another shard
+		d := p.dial(attempt, h.endpoint(), h.Addr, hello{To: h.ID, foreign: true}) // the node may belong to another shard
 		cancel()
 		if d.err == nil {
 			_ = d.conn.Close()
@@ -200,7 +208,7 @@ func (p *Port) isHintReachable(ctx context.Context, h Hint) bool {
 	}
 }
 
-// finishCheck needs t.mu.
+// finishCheck stores a hint that passed verification, or deletes one that failed. t.mu must be held.
 func (t *hintTable) finishCheck(h Hint, works bool) {
 	delete(t.checks, h)
 	if !works {

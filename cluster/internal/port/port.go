@@ -1,10 +1,10 @@
-// Package port connects the nodes of a cluster through one port. It has connections for Raft's transport, and
-// calls: a request and its reply. Every connection begins with a handshake that names the cluster, the caller
-// and the node that it wants to reach. So a replaced node, or one of another cluster, is refused before it
-// can do harm. With TLS, both sides need certificates. Without TLS, nothing else protects the port.
+// Package port multiplexes the traffic between nodes over one TCP port: streams for Raft's transport, and
+// request/reply RPCs, called calls. Every connection begins with a handshake that names the cluster, the caller and
+// the intended receiver, so a replaced node or a node of another cluster is rejected before it can do harm. TLS is
+// mutual. Without TLS, the port has no authentication.
 //
-// Only package cluster uses it. The port does not know what calls are about, and sends none twice. An error
-// says whether the other node may have received the call.
+// Only package cluster uses this package. Payloads are opaque, and each call is sent at most once. An error tells
+// whether the peer may have received the call.
 package port
 
 import (
@@ -22,74 +22,75 @@ import (
 const (
 	helloTimeout    = 2 * time.Second // for TLS and the handshake of an incoming connection
 	dialTimeout     = 2 * time.Second // for connecting, TLS and the handshake
-	maxUnidentified = 256             // incoming connections that have not finished the handshake
+	maxUnidentified = 256             // maximum incoming connections with a pending handshake
 	acceptPause     = 100 * time.Millisecond
-	logInterval     = 10 * time.Second // between two log lines about the same thing
+	logInterval     = 10 * time.Second // minimum time between log lines with the same key
 )
 
-// Options of a Port. All but TLS, Lost, Misdirected, Single and Dial are required.
+// Options configures a Port. All fields are required except the TLS settings, Lost, Misdirected, Single and Dial.
 type Options struct {
 	Listener  net.Listener // the Port closes it
 	Advertise string       // host:port at which other nodes reach this one
 
-	// ServerTLS and ClientTLS are both set or both nil. They say which certificates are
-	// required. Without a ServerName a certificate must show the host that was dialed.
+	// ServerTLS and ClientTLS must both be set or both be nil. If ClientTLS has no ServerName, the peer's
+	// certificate is verified against the dialed host.
 	ServerTLS, ClientTLS *tls.Config
 	GetClientTLS         func() *tls.Config // if set, replaces ClientTLS at each dial
 
-	// Self is asked at each handshake and must be quick. The cluster may change once,
-	// from none, before AcceptRaft is called.
+	// Self returns this node's identity. It is called for each handshake and must return quickly. The cluster ID
+	// may change once, from empty, before AcceptRaft is called.
 	Self func() Identity
 
-	// Serve answers the calls of other nodes. It gets those of one connection one after
-	// the other, in the order they were sent, so it must not wait. It may keep payload. It
-	// calls reply once, at any time and from any goroutine; reply copies its argument.
+	// Serve handles incoming calls. Calls on one connection are delivered sequentially and in order, so Serve must
+	// not block. It may retain payload. It must call reply exactly once, at any time and from any goroutine. reply
+	// copies its argument.
 	Serve func(kind uint8, payload []byte, reply func(payload []byte))
 
-	// Lost is told when a connection for calls to a node has ended or could not be made. It must not wait.
+	// Lost is called when an outgoing RPC connection closes or cannot be established. It must not block.
 	Lost func(id string)
 
-	// Misdirected is told the address that a caller advertises, if it has meant another node or cluster. It must not wait.
+	// Misdirected is called with the advertised address of a caller that expected a different node or cluster. It
+	// must not block.
 	Misdirected func(addr string)
 
-	// Single makes this the port of a single server, which lets nobody in and needs no Serve. A caller without a cluster
-	// gets no answer: new nodes and stint resize take a closed connection for a single server.
+	// Single marks the port of a single server, which rejects all connections and needs no Serve. A caller without
+	// a cluster ID is disconnected without a reply, which is how new nodes and stint resize recognize a single
+	// server.
 	Single bool
 
 	Version1 Version1
 
-	MaxFrame int // bytes of a call or a reply; the same on all nodes
+	MaxFrame int // maximum payload of a call or reply, in bytes; must be the same on all nodes
 	Log      *slog.Logger
 
-	Dial func(ctx context.Context, network, addr string) (net.Conn, error) // nil: that of the operating system
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error) // if nil, a net.Dialer is used
 }
 
-// Port is an open port. It is also the stream layer of Raft's transport, which closes it.
+// Port is a node's open Raft port. It also implements raft.StreamLayer, and is closed by Raft's transport.
 //
-// Its goroutines: one accepts; each connection that comes in has one until the handshake is
-// done and then, if it is for calls, two; each connection for calls that goes out has two.
-// A dial of a name has one, and so has the check of a hint. Close ends them and waits.
+// A Port runs one goroutine to accept connections, one per incoming handshake, two per RPC connection in either
+// direction, one per hostname dial, and one per hint verification. Close stops them all and waits for them.
 type Port struct {
 	o       Options
-	ctx     context.Context // ends with Close
+	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
-	streams chan net.Conn // for Raft, from other nodes
+	streams chan net.Conn // incoming Raft connections, returned by Accept
 	hints   hintTable
 
-	mu           sync.Mutex // a link's mutex may be locked under it
+	mu           sync.Mutex // acquired before link.mu
 	raft         bool       // connections for Raft are accepted
 	draining     bool
-	callers      map[*sendQueue]chan struct{} // incoming connections for calls; closed at their end
+	callers      map[*sendQueue]chan struct{} // incoming RPC connections; each channel is closed when its connection ends
 	conns        map[*conn]struct{}
-	unidentified []*conn // of conns, those before their handshake, oldest first
+	unidentified []*conn // incoming connections with a pending handshake, oldest first
 	links        map[target]*link
-	logged       map[string]time.Time // when something was last logged
+	logged       map[string]time.Time // when each logRateLimited key was last logged
 }
 
 var _ raft.StreamLayer = (*Port)(nil)
 
-// Open opens a port, for calls only until AcceptRaft.
+// Open starts accepting RPC connections. Raft connections are rejected until AcceptRaft is called.
 func Open(o Options) *Port {
 	if o.Dial == nil {
 		o.Dial = new(net.Dialer).DialContext
@@ -126,8 +127,7 @@ func (p *Port) closeConns() {
 	}
 }
 
-// logRateLimited logs something that may happen many times a second. Lines with the same key are about the same
-// thing.
+// logRateLimited logs a message at most once per logInterval for each key.
 func (p *Port) logRateLimited(level slog.Level, key, message string, args ...any) {
 	p.mu.Lock()
 	last, ok := p.logged[key]

@@ -13,12 +13,13 @@ import (
 // ErrDown means that a node is not running at its address, as opposed to being slow.
 var ErrDown = errors.New("the node is down")
 
-// Probe makes the call Version1.Probe on a new connection, so an error is never that of an earlier one.
+// Probe sends a probe RPC (Version1.Probe) on a new connection, so that an error never comes from a stale pooled
+// connection.
 func (p *Port) Probe(ctx context.Context, addr, id string) ([]byte, error) {
 	reply, err := p.probe(ctx, addr, id)
 	verdict := err
 	if both, ok := errors.AsType[*fallbackError](err); ok {
-		verdict = both.hint // the node has answered there, and its name may be stale
+		verdict = both.hint // trust the result at the node's last known IP, because DNS may be stale
 	}
 	if isDown(verdict) {
 		err = fmt.Errorf("%w: %w", ErrDown, err)

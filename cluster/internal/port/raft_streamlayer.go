@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// AcceptRaft accepts connections for Raft from now on. Before, this node was no member and had to promise
-// nothing. Self must now return its final answer. Existing connections used the old one, so they are closed.
+// AcceptRaft starts accepting Raft connections, once the node has become a member. Options.Self must not change
+// afterwards. Existing connections are closed, because their handshakes used the old identity.
 func (p *Port) AcceptRaft() {
 	p.mu.Lock()
 	p.raft = true
@@ -41,7 +41,7 @@ func (p *Port) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn
 	}
 	c, err := p.connect(ctx, addr, hello{Raft: true, To: id})
 	if err != nil {
-		return nil, dialError{err} // not c, which would be a net.Conn that is not nil
+		return nil, dialError{err} // returning the nil *conn would make a non-nil net.Conn
 	}
 	return c, nil
 }
@@ -55,14 +55,15 @@ func IsStale(err error) bool {
 	if err == nil || errors.As(err, new(dialError)) {
 		return false
 	}
-	// Raft's codec wraps errors in the style that preceded Unwrap.
+	// Raft's codec wraps errors with a Cause method instead of Unwrap.
 	if wrapped, ok := err.(interface{ Cause() error }); ok {
 		err = wrapped.Cause()
 	}
 	return isDown(err)
 }
 
-// dialSelf stays within the process, because behind NAT a node may not reach the address that it advertises.
+// dialSelf connects to this node through an in-memory pipe, because behind NAT a node may be unable to reach its
+// own advertised address.
 func (p *Port) dialSelf(ctx context.Context) (net.Conn, error) {
 	near, far := net.Pipe()
 	c, err := p.trackConn(far)

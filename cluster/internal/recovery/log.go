@@ -8,18 +8,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// logPosition is the end of a log.
+// logPosition is the term and index of a log's last entry.
 type logPosition struct {
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
 }
 
-// compare orders logs as Raft does for a vote.
+// compare applies Raft's up-to-date rule: term first, then index.
 func (p logPosition) compare(o logPosition) int {
 	return cmp.Or(cmp.Compare(p.Term, o.Term), cmp.Compare(p.Index, o.Index))
 }
 
-// newestSnapshot is zero if there is none.
+// newestSnapshot returns the metadata of the newest snapshot, or the zero value if there is none.
 func newestSnapshot(snapshots raft.SnapshotStore) (raft.SnapshotMeta, error) {
 	list, err := snapshots.List()
 	if err != nil || len(list) == 0 {
@@ -28,7 +28,7 @@ func newestSnapshot(snapshots raft.SnapshotStore) (raft.SnapshotMeta, error) {
 	return *list[0], nil
 }
 
-// lastLogPosition returns the end of the log on disk.
+// lastLogPosition returns the position of the last stored entry, in the log or the newest snapshot.
 func lastLogPosition(log raft.LogStore, snapshots raft.SnapshotStore) (logPosition, error) {
 	snapshot, err1 := newestSnapshot(snapshots)
 	last, err2 := log.LastIndex()

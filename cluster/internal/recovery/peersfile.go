@@ -10,8 +10,8 @@ import (
 // ErrPeersFile is wrapped by the errors of ParsePeersFile.
 var ErrPeersFile = errors.New("the peers file cannot be used")
 
-// ParsePeersFile turns a JSON list of survivors into a request that is past its checks. self and cluster are the IDs of
-// this node and its current cluster. path is only for error messages.
+// ParsePeersFile turns a JSON list of survivors into a recovery request that skips the safety checks. self and
+// cluster are the IDs of this node and its current cluster. path is only for error messages.
 func ParsePeersFile(path string, data []byte, self, cluster string) (*Request, error) {
 	var peers []Survivor
 	if err := json.Unmarshal(data, &peers); err != nil {
@@ -21,7 +21,7 @@ func ParsePeersFile(path string, data []byte, self, cluster string) (*Request, e
 		if p.ID == "" || p.Address == "" {
 			return nil, fmt.Errorf("%w: %s: entry %d lacks id or address", ErrPeersFile, path, i+1)
 		}
-		// Raft rejects this too, but only when the request can no longer be withdrawn.
+		// Raft also rejects duplicates, but only after the recovery has begun and can no longer be canceled.
 		if slices.ContainsFunc(peers[:i], func(earlier Survivor) bool { return earlier.ID == p.ID || earlier.Address == p.Address }) {
 			return nil, fmt.Errorf("%w: %s: entry %d repeats an id or address", ErrPeersFile, path, i+1)
 		}

@@ -16,13 +16,14 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// requestTTL is how long a request waits for a start. The kubelet delays a restart by up to 5 minutes.
+// requestTTL is how long a stored recovery request stays valid. The kubelet can delay a restart by up to 5 minutes.
 const requestTTL = 15 * time.Minute
 
-// ErrNoCluster rejects the recovery of a single server.
+// ErrNoCluster is returned for an attempt to recover a single server.
 var ErrNoCluster = rpc.Errorf("this server is no node of a cluster, so it has no quorum to lose")
 
-// HasLeaderError rejects the recovery of a cluster that the node with this ID leads.
+// HasLeaderError returns the error for an attempt to recover a cluster that still has a leader, whose Raft ID is
+// id.
 func HasLeaderError(id string) error {
 	return rpc.Errorf("the cluster has a leader, %s, so it needs no recovery: replace a lost node by starting it with an empty data directory", identity.NodeName(id))
 }
@@ -33,20 +34,21 @@ type Log interface {
 	raft.StableStore
 }
 
-// Planner decides whether a node may cut its cluster down. The fields are all that it knows of the node.
+// Planner checks whether a node can safely shrink its cluster to the surviving nodes. It accesses the node only
+// through these fields.
 type Planner struct {
-	ID        string             // of the node, in Raft
+	ID        string             // this node's Raft ID
 	Cluster   string             // the cluster's current ID
-	Members   raft.Configuration // the newest that the node has; empty if it has no data
-	Addrs     []string           // where other nodes may be, besides the addresses in Members
+	Members   raft.Configuration // the node's latest Raft configuration; empty if it has no data
+	Addrs     []string           // addresses to probe in addition to those in Members
 	Calls     rpc.Caller         // must also reach other clusters; nil: the node has no Raft port
 	Log       Log
 	Snapshots raft.SnapshotStore
 	Now       func() time.Time
 }
 
-// Plan checks a recovery that keeps the named nodes, or without names this node, and returns a line for each member.
-// If confirmed is true, it also stores the request for the next start.
+// Plan checks a recovery that keeps the nodes named in keep, or only this node if keep is empty. It returns one
+// line of description per member. If confirmed is true, it also stores the request for the next start.
 func (p *Planner) Plan(ctx context.Context, keep []string, confirmed bool) ([]string, error) {
 	request, lines, err := p.makePlan(ctx, keep)
 	if err == nil && confirmed {
@@ -58,7 +60,7 @@ func (p *Planner) Plan(ctx context.Context, keep []string, confirmed bool) ([]st
 	return lines, nil
 }
 
-// Recheck returns why a request must not be carried out any more. It reads Members from the log.
+// Recheck returns an error if a stored request has expired or is no longer safe. It reloads p.Members from the log.
 func (p *Planner) Recheck(ctx context.Context, request *Request) (err error) {
 	if p.Now().Sub(request.At).Abs() > requestTTL {
 		return fmt.Errorf("it was made at %s, and holds for %v", request.At.Format(time.RFC3339), requestTTL)
@@ -78,7 +80,8 @@ func (p *Planner) Recheck(ctx context.Context, request *Request) (err error) {
 	return err
 }
 
-// makePlan asks the other nodes, and returns the request that keeps the named ones, with a line for each member.
+// makePlan probes the other nodes and runs the safety checks. It returns the recovery request, and one line of
+// description per member.
 func (p *Planner) makePlan(ctx context.Context, keep []string) (*Request, []string, error) {
 	others, unclear := p.surveyNodes(ctx)
 	if err := cmp.Or(p.checkSelfIsMember(others), p.checkQuorumLost(others), unclear); err != nil {
@@ -103,7 +106,7 @@ func (p *Planner) makePlan(ctx context.Context, keep []string) (*Request, []stri
 	return request, lines, nil
 }
 
-// newRequest returns the request that keeps the named members; without names, this node.
+// newRequest builds a request that keeps the named members, or only this node if keep is empty.
 func (p *Planner) newRequest(keep []string) (*Request, error) {
 	self := identity.NodeName(p.ID)
 	if len(keep) == 0 {
@@ -123,13 +126,13 @@ func (p *Planner) newRequest(keep []string) (*Request, error) {
 	if !request.keepsNode(p.ID) {
 		return nil, rpc.Errorf("this node, %s, is not among those to keep: name it too, or run the command on those", self)
 	}
-	request.Cluster = NextClusterID(p.Cluster, []byte(strings.Join(ids, "\n"))) // survivors may know different addresses
+	request.Cluster = NextClusterID(p.Cluster, []byte(strings.Join(ids, "\n"))) // hash only the IDs, because survivors may disagree on addresses
 	var err error
 	request.Log, err = lastLogPosition(p.Log, p.Snapshots)
 	return request, err
 }
 
-// describeMember says what is known of a member.
+// describeMember returns a member's status for its line in the plan.
 func (p *Planner) describeMember(id string, request *Request, others []responder) string {
 	i := slices.IndexFunc(others, func(n responder) bool { return n.ID == id })
 	switch {

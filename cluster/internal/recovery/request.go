@@ -13,24 +13,25 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/identity"
 )
 
-var keyRecovery = []byte("stint/recovery") // a mark with the JSON of a Request
+var keyRecovery = []byte("stint/recovery") // stable store key of the Request, which is JSON wrapped by identity.EncodeMark
 
 // Request is a recovery that the next start carries out. Its JSON is stored on disk.
 type Request struct {
 	Keep    []Survivor  `json:"keep"`
-	Cluster string      `json:"cluster"` // the cluster's ID afterwards
+	Cluster string      `json:"cluster"` // the cluster's ID after the recovery
 	Log     logPosition `json:"log"`
 	At      time.Time   `json:"at"`
-	Begun   bool        `json:"begun"` // the log may be rewritten already, so there is no way back
+	Begun   bool        `json:"begun"` // the log may already be rewritten, so the recovery must be completed
 }
 
 // Survivor is a node that a recovery keeps.
 type Survivor struct {
-	ID      string `json:"id"`      // of Raft: RAFT SERVER LIST and the log show it
-	Address string `json:"address"` // of its Raft port
+	ID      string `json:"id"`      // the Raft ID, as shown by RAFT SERVER LIST and in the server's log
+	Address string `json:"address"` // the Raft address
 }
 
-// NextClusterID is the id of a cluster after a recovery. It is a hash, so that all survivors arrive at the same one.
+// NextClusterID derives the cluster's ID after a recovery. It is a hash, so that all survivors compute the same ID
+// independently.
 func NextClusterID(cluster string, survivors []byte) string {
 	sum := sha256.Sum256(append([]byte(cluster+"\n"), survivors...))
 	return hex.EncodeToString(sum[:8])

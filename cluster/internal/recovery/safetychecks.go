@@ -11,7 +11,8 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// checkSelfIsMember refuses a node that is empty or was removed, and names the member with the longest log.
+// checkSelfIsMember returns an error if this node has no data or was removed. The error suggests the member with
+// the most up-to-date log instead.
 func (p *Planner) checkSelfIsMember(others []responder) error {
 	removed, err := identity.ReadMark(p.Log, identity.KeyRemoved)
 	if member, _ := p.membership(p.ID); err != nil || (member && removed == "") {
@@ -32,8 +33,8 @@ func (p *Planner) checkSelfIsMember(others []responder) error {
 	return rpc.Errorf("%s: run stint recover on %s at %s, which has the data", reason, best.Node, best.Addr)
 }
 
-// checkQuorumLost refuses while the cluster has a leader or can elect one. This node counts, even if it is stopped,
-// unless it has diverged and so cannot start.
+// checkQuorumLost returns an error if the cluster has a leader or could elect one. This node counts towards the
+// quorum even if it is stopped, unless it has diverged and therefore cannot start.
 func (p *Planner) checkQuorumLost(others []responder) error {
 	diverged, err := identity.ReadMark(p.Log, identity.KeyDiverged)
 	if err != nil {
@@ -61,8 +62,9 @@ func (p *Planner) checkQuorumLost(others []responder) error {
 	return nil
 }
 
-// checkSurvivors refuses to start a second cluster, to keep a node that has lost its data, and to drop one that answers
-// with its data, unless the operator has named the survivors and its log is no longer than this node's.
+// checkSurvivors returns an error if the request would cause a split brain, keep a node that has lost its data, or
+// drop a reachable member. Dropping a reachable member is allowed if the operator named the survivors explicitly,
+// and the member's log is not ahead of this node's log.
 func (p *Planner) checkSurvivors(request *Request, others []responder, named bool) error {
 	var dropped []responder
 	var survivors []string

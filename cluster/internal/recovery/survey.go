@@ -20,13 +20,14 @@ const (
 	surveyPause    = 100 * time.Millisecond
 )
 
-// responder is another node that answers.
+// responder is a node that replied to a probe.
 type responder struct {
 	peer.Info
-	log logPosition // zero while it starts
+	log logPosition // zero while the node is starting
 }
 
-// surveyNodes returns the nodes that answer. unclear is not nil if a node runs but cannot be contacted: it may have a quorum.
+// surveyNodes probes all known addresses and returns the nodes that reply. unclear is set if a running node fails
+// the handshake, because that node might be part of a quorum.
 func (p *Planner) surveyNodes(ctx context.Context) (others []responder, unclear error) {
 	if p.Calls == nil {
 		return nil, ErrNoCluster
@@ -58,11 +59,11 @@ func (p *Planner) surveyNodes(ctx context.Context) (others []responder, unclear 
 	return others, unclear
 }
 
-// probeNode asks the node at an address who it is and where its log ends. It tries several times, because a node closes its
-// connections when it begins to take part in Raft, and a link that has failed is not dialed again at once.
+// probeNode requests the identity and the last log position of the node at addr. It retries, because a node closes
+// its connections when it starts Raft, and a failed link is not redialed immediately.
 func (p *Planner) probeNode(ctx context.Context, addr string) (n responder, err error) {
 	for attempt := 1; ; attempt++ {
-		var b failover.Ballot // an empty ballot commits nobody, and the response has the end of the log
+		var b failover.Ballot // polling with an empty ballot is harmless, and the reply has the log position
 		if err = rpc.CallJSON(ctx, p.Calls, addr, "", rpc.KindProbe, nil, &n.Info); err == nil {
 			err = rpc.CallJSON(ctx, p.Calls, addr, "", rpc.KindPoll, failover.Ballot{}, &b)
 		}
@@ -78,7 +79,8 @@ func (p *Planner) probeNode(ctx context.Context, addr string) (n responder, err 
 	}
 }
 
-// isHandshakeRejection reports whether a call has failed although there is a node at the address.
+// isHandshakeRejection reports whether err is a failed TLS or protocol handshake, which shows that a node is
+// running at the address.
 func isHandshakeRejection(err error) bool {
 	alert, _ := errors.AsType[*net.OpError](err)
 	return (alert != nil && alert.Op == "remote error") || errors.As(err, new(*port.RefusedError)) ||

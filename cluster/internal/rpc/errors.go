@@ -7,7 +7,8 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Error is an error for an operator, as a sentence, and says whether a retry is safe. Its JSON is part of the node protocol.
+// Error is an operator-facing error, with flags that say whether a retry is safe. Its JSON is part of the node
+// protocol.
 type Error struct {
 	Text    string `json:"text"`
 	NoLead  bool   `json:"no_leader,omitempty"`
@@ -22,17 +23,17 @@ func (e *Error) NotLeader() bool { return e.NoLead }
 // Unknown reports that the change may have happened, or may still happen.
 func (e *Error) Unknown() bool { return e.Unclear }
 
-// After these errors nothing was changed.
+// These errors guarantee that nothing was changed.
 var (
 	ErrNotReady error = &Error{Text: "this node does not take part in a cluster yet", NoLead: true}
 	ErrNoLeader error = &Error{Text: "no leader is known: the nodes that can be reached are no majority, or are about to elect one", NoLead: true}
 	ErrDeposed  error = &Error{Text: store.CauseDeposed.Reason("").String(), NoLead: true}
 )
 
-// Errorf returns a plain refusal: an Error without NoLead and Unclear.
+// Errorf formats an Error for a definite rejection, with neither NoLead nor Unclear set.
 func Errorf(format string, args ...any) error { return &Error{Text: fmt.Sprintf(format, args...)} }
 
-// ErrorOf returns the Error in err, or else one with its text.
+// ErrorOf returns the *Error in err's chain, or else a new Error with err's text.
 func ErrorOf(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e

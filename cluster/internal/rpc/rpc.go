@@ -17,11 +17,11 @@ const (
 	KindReport    = uint8(4)  // a member sends its record, and the leader replies with the health of all members
 	KindClock     = uint8(5)  // requests a reading of a node's clocks
 	KindAdmin     = uint8(6)  // an operator's command, for the leader
-	KindIndex     = uint8(7)  // requests the index of the last entry that the leader has acknowledged
+	KindIndex     = uint8(7)  // requests a read index from the leader, which covers all acknowledged writes
 	KindMessage   = uint8(8)  // a message for the clients of every node
 	KindCounts    = uint8(9)  // requests a node's statistics
 	KindPoll      = uint8(10) // exchanges a failover.Ballot; since version 3
-	KindShard     = uint8(11) // between shards, and about them; since version 4
+	KindShard     = uint8(11) // a request to the shard coordinator; since version 4
 	KindMaxMemory = uint8(12) // sets a node's memory limit; since version 5
 	KindPeer      = uint8(13) // for cluster.Peers.Serve; since version 6
 )

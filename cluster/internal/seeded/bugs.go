@@ -15,22 +15,22 @@ type Bug string
 // The seeded bugs.
 const (
 	None           Bug = ""
-	NoFence        Bug = "nofence"        // entries count in any term
+	NoFence        Bug = "nofence"        // entries are applied even if committed in a different term than they were computed in
 	VerifyLeader   Bug = "verifyleader"   // leadership is confirmed by Raft's VerifyLeader alone
 	EarlyDrop      Bug = "earlydrop"      // the overlay is dropped before its entry is applied
 	EarlyReply     Bug = "earlyreply"     // replies go out before the entry is committed
 	NoSync         Bug = "nosync"         // the log is not synced
-	NoSeal         Bug = "noseal"         // the source keeps deciding on slots that it copies
-	NoClockWait    Bug = "noclockwait"    // the target decides on slots before its clock has reached the source's
-	NoRevisionWait Bug = "norevisionwait" // a shard decides without a policy that the sender's revision has
+	NoSeal         Bug = "noseal"         // the source shard keeps serving slots while it copies them
+	NoClockWait    Bug = "noclockwait"    // the target shard serves moved slots before its clock has caught up with the source's clock
+	NoRevisionWait Bug = "norevisionwait" // a shard with an older revision than the sender does not wait for a missing policy
 	NoReceipts     Bug = "noreceipts"     // receipts are not replicated: a new leader has none
 	NoGrantMove    Bug = "nograntmove"    // grants do not move with their slot
 	NoLease        Bug = "nolease"        // the lease for stale denials never ends
 	NoCommitBound  Bug = "nocommitbound"  // a follower commits entries that the request has not verified
 
-	// The four waits of package cluster's deferredLog.
+	// Each of these bugs disables one of the four safeguards of package cluster's deferredLog.
 	NoApplyWait  Bug = "noapplywait"  // a leader applies an entry that is not on its disk yet
-	NoCommitWait Bug = "nocommitwait" // it tells followers that such an entry is committed
-	NoAppendWait Bug = "noappendwait" // its next append overtakes that entry
-	NoTermWait   Bug = "notermwait"   // it acknowledges that entry to its successor
+	NoCommitWait Bug = "nocommitwait" // a leader tells followers that an entry is committed before its own fsync
+	NoAppendWait Bug = "noappendwait" // a leader's next append does not wait for the previous fsync
+	NoTermWait   Bug = "notermwait"   // a deposed leader acknowledges an unsynced entry to the new leader
 )

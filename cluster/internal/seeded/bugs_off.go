@@ -5,5 +5,5 @@ package seeded
 // FromEnv ignores the environment in this build.
 func FromEnv() Switch { return Switch{} }
 
-// Has reports whether a bug is turned on, which is never so in this build.
+// Has always returns false in this build.
 func (Switch) Has(Bug) bool { return false }

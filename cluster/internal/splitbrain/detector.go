@@ -1,9 +1,11 @@
-// Package splitbrain finds a second limiter: another cluster or a single server that shares addresses with this node's
-// cluster. Behind one load balancer, each side would grant the full limit.
+// Package splitbrain detects a split brain, which messages call a second limiter: another cluster or a single
+// server that shares addresses with this node's cluster. Behind one load balancer, each side would allow the full
+// limit.
 //
-// A rival is a node with another state where this node expects a member of its own cluster, or a node whose cluster
-// expects this node as a member. The Detector probes for rivals (detector.go), and the Verdict says which side goes on
-// (verdict.go). A caller is never believed: its handshake only makes this node probe the address that it advertises.
+// A conflicting node has independent data, and either runs at an address where this node expects a member, or
+// expects this node as a member of its own cluster. The Detector probes for conflicting nodes (detector.go), and
+// the Verdict says which side keeps serving (verdict.go). An incoming handshake is never trusted as evidence: it
+// only triggers a probe of the caller's advertised address.
 package splitbrain
 
 import (
@@ -21,7 +23,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/port"
 )
 
-// SingleServerCluster stands for the cluster of a single server, which has none. Real clusters have hexadecimal IDs.
+// SingleServerCluster is the placeholder cluster ID of a single server. Real cluster IDs are hexadecimal.
 const SingleServerCluster = "single"
 
 // maxCallers bounds the rejected callers that are probed in one round.
@@ -33,18 +35,18 @@ type Host interface {
 	Side() Side
 }
 
-// Detector looks for rivals. While all listed nodes are members and alive, it probes nobody. The zero value is ready
-// to use.
+// Detector probes for a split brain. It sends no probes while all listed nodes are live members. The zero value is
+// ready to use.
 type Detector struct {
-	verdict atomic.Pointer[Verdict] // nil: there is no rival
+	verdict atomic.Pointer[Verdict] // nil until the first round has finished
 
 	mu      sync.Mutex
-	callers []string // the addresses of those that were rejected since the last round
+	callers []string // addresses of the callers rejected since the last round
 
-	conflicts []peer.Info // of the last round; only Run uses it
+	conflicts []peer.Info // conflicting nodes found in the last round; used only by Run
 }
 
-// NoteCaller has the next round probe a caller whose handshake was meant for another cluster or node. It is for
+// NoteCaller schedules a probe of a caller whose handshake was meant for another cluster or node. Use it as
 // port.Options.Misdirected.
 func (d *Detector) NoteCaller(addr string) {
 	d.mu.Lock()
@@ -94,27 +96,27 @@ func (d *Detector) Run(ctx context.Context, p *port.Port, host Host, interval ti
 	}
 }
 
-// probeForConflicts is one round of probes.
+// probeForConflicts runs one round of probes and returns the resulting verdict.
 func (d *Detector) probeForConflicts(ctx context.Context, p *port.Port, host Host) Verdict {
 	s := host.Side()
 	addrs := slices.Concat(d.takeRejectedCallers(), s.expectedAddrs())
-	for _, n := range d.conflicts { // its calls back off
+	for _, n := range d.conflicts { // keep probing known conflicts, because their calls to this node back off
 		addrs = append(addrs, n.ProbedAddr)
 	}
 	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return !s.hasState() || addr == s.Addr || slices.Contains(s.Alive, addr) })
 	found, missing := peer.ProbeAll(addrs, func(addr string) (peer.Info, error) { return probeAnyCluster(ctx, p, addr) })
-	if d.Verdict().Outvoted { // a partition or an outage of the other side does not make this one right
+	if d.Verdict().Outvoted { // stay outvoted while the other side is merely unreachable
 		found = append(found, slices.DeleteFunc(d.conflicts, func(n peer.Info) bool { return missing[n.ProbedAddr] == nil })...)
 		slices.SortFunc(found, func(a, b peer.Info) int { return cmp.Compare(a.ProbedAddr, b.ProbedAddr) })
 	}
-	s = host.Side() // this node may have founded or joined a cluster meanwhile
+	s = host.Side() // this node may have bootstrapped or joined a cluster meanwhile
 	s.outvoted = d.Verdict().Outvoted
 	d.conflicts = slices.DeleteFunc(found, func(n peer.Info) bool { return !s.conflictsWith(n) })
 	return s.verdictForConflicts(d.conflicts)
 }
 
-// probeAnyCluster asks the node at an address who it is. It first names this node's cluster, because a single server
-// identifies itself only to such a caller.
+// probeAnyCluster probes the node at addr, whichever cluster it belongs to. The first attempt includes this node's
+// cluster ID, because a single server identifies itself only to callers that have one.
 func probeAnyCluster(ctx context.Context, p *port.Port, addr string) (n peer.Info, err error) {
 	first, cancel := context.WithTimeout(ctx, peer.ProbeTimeout)
 	defer cancel()

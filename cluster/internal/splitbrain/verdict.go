@@ -9,34 +9,36 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// Side is one node's cluster, or a single server, as that node knows it.
+// Side describes the local side of a possible split brain: this node's cluster, or a single server.
 type Side struct {
-	Addr    string         // of this node
-	Listed  []string       // the addresses at which its cluster is to be
-	Cluster string         // empty: it has none
-	Members []state.Server // a single server is its own member
+	Addr    string         // this node's Raft address
+	Listed  []string       // the configured addresses of the cluster's nodes
+	Cluster string         // the cluster ID; empty if the node has none
+	Members []state.Server // the Raft members; a single server lists only itself
 	Alive   []string       // the addresses of the members that respond
-	Waiting bool           // it has no cluster yet, but a state for a new one
+	Waiting bool           // the node has an import file, and is waiting to bootstrap a cluster
 
 	ByJoin    bool // Listed includes --join, which may still name former members
-	HasLeader bool // its cluster has a leader, or it is a single server
-	outvoted  bool // by the last verdict; the Detector sets it
+	HasLeader bool // the cluster has a leader; always true for a single server
+	outvoted  bool // the previous verdict was Outvoted; set by the Detector
 }
 
-// Verdict is what a node makes of its rivals. The zero value means that it has none.
+// Verdict is the result of split-brain detection. The zero value means that no split brain was found.
 type Verdict struct {
-	Text     string // for operators
-	Outvoted bool   // this node must decide nothing
+	Text     string // a description and advice for operators
+	Outvoted bool   // the other side has the majority, so this node must stop serving
 }
 
-// hasState is false for an empty node, which joins any cluster.
+// hasState reports whether this side has data. An empty node cannot cause a split brain, because it joins any
+// cluster.
 func (s Side) hasState() bool { return s.Waiting || len(s.Members) > 0 }
 
 func (s Side) memberAddrs() []string { return peer.Addrs(s.Members) }
 
-// conflictsWith reports whether a node has another state, and one of the two sides expects the other as a member.
+// conflictsWith reports whether n is on the other side of a split brain: n has independent data, and one side
+// expects the other as a member.
 func (s Side) conflictsWith(n peer.Info) bool {
-	if !s.hasState() || n.Addr != n.ProbedAddr { // a stale name has led to an unrelated node
+	if !s.hasState() || n.Addr != n.ProbedAddr { // a differing address means that stale DNS led to an unrelated node
 		return false
 	}
 	foreign := n.Cluster != "" && n.Cluster != s.Cluster
@@ -45,7 +47,8 @@ func (s Side) conflictsWith(n peer.Info) bool {
 	return (foreign || imports) && (slices.Contains(s.expectedAddrs(), n.ProbedAddr) || expectsThis)
 }
 
-// expectedAddrs returns the addresses at which no other cluster may be. That of a former member may have been reused.
+// expectedAddrs returns the addresses that must not belong to another cluster. For a running cluster it ignores
+// --join, which may list former members whose addresses have been reused.
 func (s Side) expectedAddrs() []string {
 	if s.ByJoin && !s.Waiting {
 		return s.memberAddrs()
@@ -53,13 +56,14 @@ func (s Side) expectedAddrs() []string {
 	return slices.Concat(s.Listed, s.memberAddrs())
 }
 
-// sharesHistory reports whether a rival knows a member of this side by its ID. Only a recovery gives an ID another
-// cluster. The survivors are then a minority by design, and the dropped nodes exclude themselves.
+// sharesHistory reports whether n's configuration contains the Raft ID of a member of this side, which happens only
+// after a quorum recovery. The majority rule does not apply then: the survivors are a minority by design, and the
+// dropped nodes stop serving by themselves.
 func (s Side) sharesHistory(n peer.Info) bool {
 	return slices.ContainsFunc(s.Members, func(m state.Server) bool { return n.HasMember(m.ID) })
 }
 
-// isMajority reports whether addrs has most of the listed addresses.
+// isMajority reports whether addrs contains more than half of s.Listed.
 func (s Side) isMajority(addrs []string) bool {
 	count := 0
 	for _, addr := range s.Listed {
@@ -70,17 +74,19 @@ func (s Side) isMajority(addrs []string) bool {
 	return 2*count > len(s.Listed)
 }
 
-// isOutvotedBy reports whether a rival's cluster works, and has most of the listed addresses. A stale directory lists a
-// majority too, but gets no leader. An election on the other side does not reverse the verdict.
+// isOutvotedBy reports whether n's cluster has a leader and a majority of the listed addresses. A leader is
+// required, because a node with a stale data directory may also claim a majority. Once outvoted, this side stays
+// outvoted while the other side holds an election.
 func (s Side) isOutvotedBy(n peer.Info) bool {
 	works := n.Leader != "" || s.outvoted
 	others := slices.DeleteFunc(peer.Addrs(n.Servers), func(addr string) bool { return addr == s.Addr })
 	return works && s.isMajority(others) && !s.sharesHistory(n)
 }
 
-// verdictForConflicts decides whether this side goes on. It does while it has a majority of the listed addresses. It also does
-// if no other side has one, as when a single server grows and one new node has a stale directory: otherwise nobody would
-// decide. Only a rival at a listed address can outvote it. The text advises emptying only the side without the majority.
+// verdictForConflicts decides whether this side keeps serving. It stops only if it lacks a majority of the listed
+// addresses, and a conflicting node at a listed address belongs to a cluster that has the majority. If no side has
+// a majority, as when a single server grows and one new node has a stale directory, stopping would leave nobody
+// serving. The text advises wiping only the minority side.
 func (s Side) verdictForConflicts(conflicts []peer.Info) Verdict {
 	if len(conflicts) == 0 {
 		return Verdict{}
@@ -90,7 +96,7 @@ func (s Side) verdictForConflicts(conflicts []peer.Info) Verdict {
 	})
 	hasMajority := s.isMajority(held)
 	listed := slices.DeleteFunc(slices.Clone(conflicts), func(n peer.Info) bool { return !slices.Contains(s.Listed, n.ProbedAddr) })
-	if !slices.Contains(s.Listed, s.Addr) { // such a list may be another cluster's, deployed here by mistake
+	if !slices.Contains(s.Listed, s.Addr) { // a list that omits this node may belong to another cluster, and be deployed here by mistake
 		listed = nil
 	}
 
@@ -113,7 +119,7 @@ func (s Side) verdictForConflicts(conflicts []peer.Info) Verdict {
 		"correct the list, or back up all sides and decide whose data to keep"}
 }
 
-// describeConflicts has a clause for each rival.
+// describeConflicts describes each conflicting node for Verdict.Text.
 func describeConflicts(conflicts []peer.Info) string {
 	var clauses []string
 	for _, n := range conflicts {
