@@ -52,7 +52,7 @@ func (g *Group) openSnapshot() (io.ReadCloser, int64, error) {
 	}
 	list, err := g.cfg.Snapshots.List()
 	if err != nil {
-		return nil, 0, fmt.Errorf("look for the snapshot: %w", err)
+		return nil, 0, fmt.Errorf("list snapshots: %w", err)
 	}
 	if len(list) == 0 {
 		return nil, 0, errors.New("there is nothing to back up yet")
@@ -101,7 +101,7 @@ func (g *Group) waitUntilCaughtUp() error {
 	}
 	b, err := g.calls.Call(ctx, r.addr, string(r.peer), rpc.KindIndex, nil)
 	if err != nil || len(b) != 8 {
-		return &adminError{Text: "the leader does not say how far the log goes", NoLead: true}
+		return &adminError{Text: "could not get a read index from the leader", NoLead: true}
 	}
 	ticker := time.NewTicker(retryPause)
 	defer ticker.Stop()
@@ -109,7 +109,7 @@ func (g *Group) waitUntilCaughtUp() error {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
-			return &adminError{Text: "this node does not catch up with the leader: try another one"}
+			return &adminError{Text: "timed out waiting for this node to catch up with the leader: try another node"}
 		}
 	}
 	return nil

@@ -122,7 +122,7 @@ func (w *restoreWait) checkRestoreAllowed() error {
 		case n.Member || n.Cluster != "":
 			return fmt.Errorf("%w: node %s is part of a cluster already", store.ErrNotAwaited, n.Node)
 		case n.Import:
-			return fmt.Errorf("%w: node %s has a state for the new cluster already", store.ErrNotAwaited, n.Node)
+			return fmt.Errorf("%w: node %s already has data to bootstrap the cluster from", store.ErrNotAwaited, n.Node)
 		}
 	}
 	otherRestore := slices.IndexFunc(found, func(n peer.Info) bool { return n.Restoring && n.ID != own.ID })
@@ -130,7 +130,7 @@ func (w *restoreWait) checkRestoreAllowed() error {
 	case !own.AwaitsRestore:
 		return errors.New("this node was started without --await-restore")
 	case own.Expect == 0:
-		return errors.New("this node only joins a cluster: start all nodes with --bootstrap-expect")
+		return errors.New("this node is not configured to bootstrap a cluster: start all nodes with --bootstrap-expect")
 	case len(missing) > 0:
 		return fmt.Errorf("%w: all nodes must be up, and these do not answer: %s", store.ErrRestoreLater, strings.Join(slices.Sorted(maps.Keys(missing)), ", "))
 	case otherRestore >= 0:
@@ -149,7 +149,7 @@ func (w *restoreWait) installBackup(f *os.File) error {
 		return fmt.Errorf("the backup cannot be used: %w", err)
 	}
 	if info.Set != nil {
-		return errors.New("the backup has several shards: send it with stint restore, which merges them or takes one")
+		return errors.New("the backup has several shards: send it with stint restore, which merges the shards or extracts one")
 	}
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return fmt.Errorf("store the backup: %w", err)

@@ -72,7 +72,7 @@ func (g *Group) importState(p *proposer) error {
 		return g.failImport(path, err)
 	}
 	if err != nil {
-		return fmt.Errorf("begin with the state of %s: %w", path, err)
+		return fmt.Errorf("import %s: %w", path, err)
 	}
 	p.loggedTime = g.cfg.Keyspace.Latest()
 	g.clock.advanceLeaderClock(p.clock, p.loggedTime)
@@ -82,13 +82,13 @@ func (g *Group) importState(p *proposer) error {
 	if err := g.cfg.Log.Set(keyImport, nil); err != nil {
 		return g.failImport(path, err)
 	}
-	g.log.Info("the cluster begins with the state of a file", "file", path, "bytes", size, "took", time.Since(begun).Round(time.Millisecond))
+	g.log.Info("imported the cluster's initial state from a file", "file", path, "bytes", size, "took", time.Since(begun).Round(time.Millisecond))
 	return nil
 }
 
 // failImport fail-stops the node, because the cluster must not start serving without its imported state.
 func (g *Group) failImport(path string, err error) error {
-	err = fmt.Errorf("the state %s cannot be used: %w", path, err)
+	err = fmt.Errorf("the import file %s cannot be used: %w", path, err)
 	g.fatal(err)
 	return err
 }
@@ -126,7 +126,7 @@ func checkImportMarker(cfg *Config, member, hasFile bool) error {
 		return err
 	}
 	if hasFile && member && mark == "" {
-		return fmt.Errorf("the folder %s holds two states, a node's own and %s, which only a new cluster can begin with: move %[2]s away to keep the node's own, or restore into another directory", cfg.Dir, ImportFile)
+		return fmt.Errorf("the directory %s holds two states: existing node data, and %s, which only a new cluster can import. Move %[2]s away to keep the existing data, or restore into another directory", cfg.Dir, ImportFile)
 	}
 	if hasFile || mark == "" {
 		return nil
@@ -136,12 +136,12 @@ func checkImportMarker(cfg *Config, member, hasFile bool) error {
 		return fmt.Errorf("look for the imported state: %w", err)
 	}
 	if !stored {
-		return fmt.Errorf("the directory %s lacks %s, whose import has not finished: put the file back, or start in another directory. To begin there with a backup, or with the state.db.imported of a conversion, use stint restore", cfg.Dir, ImportFile)
+		return fmt.Errorf("the directory %s lacks %s, whose import has not finished: put the file back, or start in another directory. Use stint restore to fill that directory from a backup, or from the state.db.imported left by a conversion", cfg.Dir, ImportFile)
 	}
 	// The node crashed after renaming the imported file. Clear the marker, or a later ImportFile would overwrite
 	// the node's state.
 	if err := cfg.Log.Set(keyImport, nil); err != nil {
-		return fmt.Errorf("finish the import of a state: %w", err)
+		return fmt.Errorf("clear the import marker: %w", err)
 	}
 	return nil
 }

@@ -104,7 +104,7 @@ func (c *clusterClock) startLeaderClock(ctx context.Context, term uint64) (*lead
 	c.skew.Store(int64(ahead))
 	c.updateWallOffsets(config, samples, leader)
 	if ahead > 0 {
-		c.log.Error("the wall clock of this node is refused: it is ahead of the time of the cluster, which goes on without it",
+		c.log.Error("clock skew: ignoring this node's wall clock, which is ahead of the cluster's time",
 			"ahead", ahead.Round(time.Millisecond), "advice", "set the clock of this machine")
 	}
 	c.leader.Store(leader)

@@ -64,7 +64,7 @@ func (g *Group) tryToJoin() (joined bool, reason string, err error) {
 	case g.cfg.Port.membersFileOmits(g.addr()):
 		return false, "its own address " + g.addr() + " is not in its members file", nil
 	case len(members) > 0 && g.hasImport():
-		reason = fmt.Sprintf("this node brings a state along, but there is a cluster already at %s: to join it without that state, move this node's data directory away", members[0].Addr)
+		reason = fmt.Sprintf("this node has data to import, but there is a cluster already at %s: to join without that data, move this node's data directory away", members[0].Addr)
 		if g.cfg.Port.declaredMembers() != nil { // wait, because the members file may change; the split-brain detector keeps this node from serving
 			return false, reason, nil
 		}
@@ -77,15 +77,15 @@ func (g *Group) tryToJoin() (joined bool, reason string, err error) {
 		ctx, cancel := context.WithTimeout(g.ctx, adminTimeout)
 		defer cancel()
 		if err := g.askToJoin(ctx, addr, leader); err != nil {
-			return false, "the leader has not taken it in: " + err.Error(), nil
+			return false, "the join request to the leader failed: " + err.Error(), nil
 		}
-		return false, "the leader is taking it in", nil
+		return false, "the leader is adding this node", nil
 	case versionConflictReason(missing) != "":
 		return false, versionConflictReason(missing), nil
 	case expect == 0:
-		return false, "no node of --join is part of a cluster; --bootstrap-expect founds a new one", nil
+		return false, "no node in --join is part of a cluster; use --bootstrap-expect to bootstrap a new cluster", nil
 	case len(missing) > 0:
-		return false, "to found a cluster all nodes of --join or --members must be there; missing: " + strings.Join(slices.Sorted(maps.Keys(missing)), ", "), nil
+		return false, "bootstrapping requires all nodes in --join or --members to be reachable; missing: " + strings.Join(slices.Sorted(maps.Keys(missing)), ", "), nil
 	}
 	return g.tryToBootstrap(found)
 }

@@ -23,16 +23,16 @@ func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason str
 	nodes := map[string]string{}
 	for _, n := range found {
 		if n.Cluster != "" {
-			return false, fmt.Sprintf("node %s at %s was part of a cluster before and is waiting for it", n.Node, n.Addr), nil
+			return false, fmt.Sprintf("node %s at %s already belongs to a cluster and is waiting to rejoin it", n.Node, n.Addr), nil
 		}
 		// A node with an ImportFile and a members file tolerates differing lists: members files are updated one
 		// node at a time, and this node bootstraps alone anyway.
 		if (!slices.Equal(n.Join, own.Join) || n.Expect != own.Expect) && !(own.Import && own.Declared != nil) {
-			return false, fmt.Sprintf("node %s at %s has another list or number: --join %s --bootstrap-expect %d there, --join %s --bootstrap-expect %d here",
+			return false, fmt.Sprintf("node %s at %s has different bootstrap settings: --join %s --bootstrap-expect %d there, --join %s --bootstrap-expect %d here",
 				n.Node, n.Addr, strings.Join(n.Join, ","), n.Expect, strings.Join(own.Join, ","), own.Expect), nil
 		}
 		if other, twice := nodes[n.Node]; twice {
-			return false, fmt.Sprintf("two nodes are called %s: those at %s and %s; give one another --node-id", n.Node, other, n.Addr), nil
+			return false, fmt.Sprintf("two nodes are called %s: those at %s and %s; give each a unique --node-id", n.Node, other, n.Addr), nil
 		}
 		nodes[n.Node] = n.Addr
 		listed = listed || n.ID == own.ID
@@ -43,13 +43,13 @@ func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason str
 	}
 	switch {
 	case imports > 1:
-		return false, "more than one node brings a state along: a cluster can begin with only one, so decide whose to keep, and move the data directories of the others away", nil
+		return false, "more than one node has data to import: choose the node whose data to keep, and move the other nodes' data directories away", nil
 	case imports == 0 && anyAwaitsRestore(found):
 		return false, reasonAwaitingRestore, nil
 	case !listed:
 		return false, fmt.Sprintf("this node's own address %s is not in --join %s", own.Addr, strings.Join(own.Join, ",")), nil
 	case bootstrapper.ID != own.ID:
-		return false, fmt.Sprintf("node %s is about to found the cluster", bootstrapper.Node), nil
+		return false, fmt.Sprintf("node %s is about to bootstrap the cluster", bootstrapper.Node), nil
 	}
 	var servers []raft.Server
 	g.bootstrapLevel = own.Level
@@ -65,7 +65,7 @@ func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason str
 	if err := g.bootstrap(servers); err != nil {
 		return false, "", err
 	}
-	g.log.Info("this node has founded a cluster", "cluster", g.currentClusterID(), "nodes", strings.Join(own.Join, ", "))
+	g.log.Info("this node has bootstrapped a cluster", "cluster", g.currentClusterID(), "nodes", strings.Join(own.Join, ", "))
 	return true, "", nil
 }
 
@@ -73,12 +73,12 @@ func (g *Group) tryToBootstrap(found []peer.Info) (bootstrapped bool, reason str
 func (g *Group) bootstrap(servers []raft.Server) error {
 	if g.hasImport() {
 		if err := g.cfg.Log.Set(keyImport, []byte("begun")); err != nil {
-			return fmt.Errorf("found a cluster: %w", err)
+			return fmt.Errorf("bootstrap the cluster: %w", err)
 		}
 	}
 	err := raft.BootstrapCluster(g.raftConfig(nil), g.cfg.Log, g.cfg.Log, g.cfg.Snapshots, g.cfg.transport, raft.Configuration{Servers: servers})
 	if err != nil {
-		return fmt.Errorf("found a cluster: %w", err)
+		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
 	return g.setClusterID(identity.RandomID()) // must be the last write: a missing ID triggers resumeBootstrap
 }
@@ -88,14 +88,14 @@ func (g *Group) bootstrap(servers []raft.Server) error {
 func (g *Group) resumeBootstrap() (bootstrapped bool, err error) {
 	last, err := g.cfg.Log.LastIndex()
 	if err != nil {
-		return false, fmt.Errorf("read the log of Raft: %w", err)
+		return false, fmt.Errorf("read the Raft log: %w", err)
 	}
 	if last > 0 {
 		return true, g.setClusterID(identity.RandomID())
 	}
 	// Reset the term: BootstrapCluster writes it first, and fails if a term is already stored.
 	if err := g.cfg.Log.SetUint64([]byte(keyTerm), 0); err != nil {
-		return false, fmt.Errorf("found a cluster: %w", err)
+		return false, fmt.Errorf("bootstrap the cluster: %w", err)
 	}
 	return false, nil
 }

@@ -90,7 +90,7 @@ func (g *Group) rediscoverPeers() {
 		return
 	}
 	if a.Refused == nil {
-		g.recordProblem(fmt.Sprintf("the leader, %s, has not reached this node at %s yet: if that lasts, is the address right (--raft-advertise), and can %s connect to it?", identity.NodeName(leader), g.addr(), identity.NodeName(leader)))
+		g.recordProblem(fmt.Sprintf("the leader, %s, has not reached this node at %s yet: if this persists, check --raft-advertise, and that %s can connect to that address", identity.NodeName(leader), g.addr(), identity.NodeName(leader)))
 	} else if reason := a.permanentProblem(); reason != "" {
 		g.recordProblem(reason)
 	}
@@ -109,7 +109,7 @@ func (g *Group) explainMissingQuorum(all []peer.Info, unanswered map[string]erro
 		refused := new(port.RefusedError)
 		switch {
 		case slices.ContainsFunc(all, func(n peer.Info) bool { return n.Node == node && !n.Member }):
-			reason = "has lost its folder"
+			reason = "has lost its data directory"
 		case errors.As(unanswered[g.addressOf(s)], &refused) && refused.Code == port.WrongCluster:
 			reason = "is part of another cluster"
 		case errors.As(unanswered[g.addressOf(s)], &refused) && refused.Code == port.SingleServer:

@@ -65,7 +65,7 @@ func (g *Group) runLeaderLoop(ctx context.Context) {
 		g.term.Store(0)
 		g.updateRoute()
 		if err != nil && ctx.Err() == nil && !errors.Is(err, errDeposed) {
-			g.log.Debug("leading is interrupted", "error", err)
+			g.log.Debug("the leader loop was interrupted by an error", "error", err)
 		}
 		select {
 		case <-ctx.Done():

@@ -16,7 +16,7 @@ import (
 // resignTimeouts is how long a resigning leader stays muted, in election timeouts. An election takes up to three.
 const resignTimeouts = 3
 
-const reasonLeaderStuck = "the leader commits nothing although it answers: a majority is catching up, or does not get its entries"
+const reasonLeaderStuck = "the leader is reachable but cannot commit: a majority of the nodes is lagging or not receiving log entries"
 
 // leaderProgress detects a leader that has stopped committing.
 type leaderProgress struct {
@@ -67,7 +67,7 @@ func (p *leaderProgress) watchForStall(ctx context.Context, g *Group) {
 		committed, steps, rounds = commit, step, round
 		p.stuck.Store(now.Sub(decided) >= g.livenessTimeout())
 		if now.Sub(moved) >= leaderWaitTimeouts*g.cfg.ElectionTimeout && len(peer.Voters(g.latestConfiguration())) > 1 {
-			g.log.Error("this leader makes no progress and resigns, so that the others elect another", "for", now.Sub(moved).Round(time.Millisecond))
+			g.log.Error("this leader makes no progress and resigns, so that the other nodes elect a new leader", "for", now.Sub(moved).Round(time.Millisecond))
 			p.resigned.Store(true)
 			select {
 			case <-g.ctx.Done():

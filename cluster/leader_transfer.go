@@ -22,7 +22,7 @@ func (g *Group) HandOver(ctx context.Context) {
 		return
 	}
 	if err := g.transferLeadership(ctx, ""); err != nil {
-		g.log.Warn("the leadership could not be handed over: the others elect a leader when they miss this one", "error", err)
+		g.log.Warn("the leadership could not be handed over: the other nodes will hold an election after this node stops", "error", err)
 	}
 }
 

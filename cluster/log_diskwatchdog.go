@@ -58,11 +58,11 @@ func (w *watchedLog) armWatchdog() *watchdog {
 	d := &watchdog{muted: make(chan struct{})}
 	d.hangTimer = time.AfterFunc(w.hangAfter, func() {
 		w.hungWrites.Add(1)
-		w.logger.Error("the disk hangs: nothing is sent to the other nodes, so that they elect another leader", "dir", w.dir, "for", w.hangAfter)
+		w.logger.Error("the disk hangs: pausing Raft traffic, so that the other nodes elect a new leader", "dir", w.dir, "for", w.hangAfter)
 		close(d.muted)
 	})
 	d.exitTimer = time.AfterFunc(exitAfter, func() {
-		w.fatal(fmt.Errorf("a write to the log in %s has not ended for %v: the disk hangs; the node ends so that nothing waits for it", w.dir, exitAfter))
+		w.fatal(fmt.Errorf("a write to the log in %s has been blocked for %v: the disk hangs, so this node is shutting down", w.dir, exitAfter))
 	})
 	return d
 }
@@ -79,7 +79,7 @@ func (w *watchedLog) writeWithWatchdog(what string, f func() error) error {
 	} else {
 		<-d.muted
 		if w.hungWrites.Add(-1) == 0 {
-			w.logger.Warn("the disk answers again", "dir", w.dir)
+			w.logger.Warn("the disk is responding again", "dir", w.dir)
 		}
 	}
 	if took := int64(time.Since(begun)); took > w.slowest.Load() {
@@ -90,7 +90,7 @@ func (w *watchedLog) writeWithWatchdog(what string, f func() error) error {
 	}
 	cause := fmt.Errorf("%s: %w", what, err)
 	if errors.Is(err, syscall.ENOSPC) {
-		cause = fmt.Errorf("the disk of %s is full: make room and start the node again: nothing that was answered is lost: %w", w.dir, cause)
+		cause = fmt.Errorf("the disk of %s is full: free some space and restart the node; no acknowledged write is lost: %w", w.dir, cause)
 	}
 	w.fatal(cause)
 	return err
@@ -156,5 +156,5 @@ func (w *watchedLog) GetLog(index uint64, e *raft.Log) error {
 }
 
 func (w *watchedLog) DeleteRange(lo, hi uint64) error {
-	return w.writeWithWatchdog("shorten the log", func() error { return w.LogStore.DeleteRange(lo, hi) })
+	return w.writeWithWatchdog("truncate the log", func() error { return w.LogStore.DeleteRange(lo, hi) })
 }

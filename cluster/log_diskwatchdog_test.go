@@ -111,7 +111,7 @@ func TestADiskThatHangsForLongEndsTheNode(t *testing.T) {
 		want string
 	}{
 		"hangs": {nil, "the disk hangs"},
-		"full":  {fmt.Errorf("write: %w", syscall.ENOSPC), "is full: make room"},
+		"full":  {fmt.Errorf("write: %w", syscall.ENOSPC), "is full: free some space"},
 		"fails": {errors.New("input/output error"), "write the log: input/output error"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -24,7 +24,7 @@ func (g *Group) relocateMember(ctx context.Context, s raft.Server, addr string) 
 		}
 		n, err := g.probeNode(ctx, g.addressOf(s), s.ID)
 		if (err == nil && n.Addr != addr) || (err != nil && !g.isUnresponsive(s.ID)) {
-			return adminErrorf("node %s was alive at %s a moment ago: it cannot move to %s while it is; if its folder was copied, only one of the two may run", node, g.addressOf(s), addr)
+			return adminErrorf("node %s was alive at %s a moment ago, so its address cannot change to %s yet; if its data directory was copied, run only one copy", node, g.addressOf(s), addr)
 		}
 	}
 	// Raft requires unique addresses. Nodes may have swapped addresses, so first release addr from its previous
@@ -44,7 +44,7 @@ func (g *Group) relocateMember(ctx context.Context, s raft.Server, addr string) 
 		return err
 	}
 	g.discoveredAddrs.Delete(s.ID)
-	g.log.Info("a node has another address", "node", node, "addr", addr, "before", peer.TrimID(string(s.Address)))
+	g.log.Info("a node's address has changed", "node", node, "addr", addr, "before", peer.TrimID(string(s.Address)))
 	return nil
 }
 

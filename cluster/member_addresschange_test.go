@@ -66,7 +66,7 @@ func TestACopiedFolderIsNotLetIn(t *testing.T) {
 			func() string { time.Sleep(10 * time.Second); return s.node(twin).Status().Why },
 			func() string { return fmt.Sprint(s.node(l).Add(s.nodes[i].name, string(s.addr(twin)))) },
 		} {
-			if why := try(); !strings.Contains(why, "only one of the two may run") {
+			if why := try(); !strings.Contains(why, "run only one copy") {
 				t.Errorf("of the copy is said: %s", why)
 			}
 			if v := s.seen(l, i); v.Addr != string(s.addr(i)) || !v.Alive || s.node(twin).Serving() {

@@ -21,7 +21,7 @@ var (
 	errNoLeader     = rpc.ErrNoLeader
 	errAdminDeposed = rpc.ErrDeposed
 
-	errConcurrentChange error = &adminError{Text: "the nodes of the cluster have changed at the same moment: look at RAFT SERVER LIST, and try again", NoLead: true}
+	errConcurrentChange error = &adminError{Text: "the cluster's membership was changed concurrently: check RAFT SERVER LIST, and try again", NoLead: true}
 )
 
 // adminErrorf formats an adminError, which is shown to an operator or logged by another node.
@@ -139,7 +139,7 @@ func (g *Group) executeAdminCommand(ctx context.Context, c adminCommand) error {
 		}
 		return g.changeMembership(config, raft.DemoteVoter, s.ID, "")
 	}
-	return adminErrorf("the leader does not know how to %q: do all nodes run the same version?", c.Do)
+	return adminErrorf("the leader does not support the admin command %q: do all nodes run the same version?", c.Do)
 }
 
 // addNodeByName probes addr, checks that the node there has the expected name and no foreign data, and adds it.
@@ -147,13 +147,13 @@ func (g *Group) addNodeByName(ctx context.Context, node, addr string) error {
 	n, err := g.probeNode(ctx, addr, "")
 	switch {
 	case err != nil:
-		return adminErrorf("no node answers at %s: it must be running, and the address be that of its Raft port: %v", addr, err)
+		return adminErrorf("no node answers at %s: check that the node is running, and that this is its Raft address: %v", addr, err)
 	case n.Node != node:
 		return adminErrorf("the node at %s is %s, not %s", addr, n.Node, node)
 	case n.Cluster != "" && n.Cluster != g.currentClusterID():
 		return adminErrorf("node %s at %s is part of another cluster: check the address. Only a node without data can be added", node, addr)
 	case n.Import:
-		return adminErrorf("node %s at %s has a state of its own: check the address. Only a node without data can be added", node, addr)
+		return adminErrorf("node %s at %s already has data: check the address. Only a node without data can be added", node, addr)
 	}
 	return g.addNode(ctx, joinRequest{n.ID, n.Node, addr, n.Level, n.Durability})
 }

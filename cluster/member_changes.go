@@ -59,7 +59,7 @@ func (g *Group) checkQuorumWithout(s raft.Server, config raft.Configuration) err
 	case s.Suffrage != raft.Voter || 2*alive > others:
 		return nil
 	case others == 0:
-		return adminErrorf("%s is the only voter: without it nothing can be decided", node)
+		return adminErrorf("%s is the only voter: it cannot be removed or demoted", node)
 	default:
 		return adminErrorf("without %s there is no majority: %d of the %d other voters are alive; start the dead ones or remove them first", node, alive, others)
 	}
@@ -121,7 +121,7 @@ func (g *Group) promoteCaughtUpNode(config raft.Configuration, v state.View, kep
 				continue
 			}
 			if err := g.changeMembership(config, raft.AddVoter, s.ID, s.Address); err != nil {
-				g.log.Warn("a node that has caught up could not be made a voter; it is tried again", "node", identity.NodeName(string(s.ID)), "error", err)
+				g.log.Warn("a node that has caught up could not be made a voter; retrying", "node", identity.NodeName(string(s.ID)), "error", err)
 			} else {
 				g.log.Info("a node has caught up and votes from now on", "node", identity.NodeName(string(s.ID)))
 			}
@@ -163,7 +163,7 @@ func (g *Group) addNode(ctx context.Context, r joinRequest) error {
 	}
 	v := g.state.View()
 	if r.Level < v.Settings.Level {
-		return adminErrorf("this cluster writes at format level %d, and node %s knows up to %d: it needs a newer version of stint", v.Settings.Level, r.Node, r.Level)
+		return adminErrorf("this cluster writes at format level %d, and node %s supports only up to %d: it needs a newer version of stint", v.Settings.Level, r.Node, r.Level)
 	}
 	if g.cfg.Port.membersFileOmits(r.Addr) {
 		return adminErrorf("the members file of the leader, %s, does not list %s", g.cfg.NodeID, r.Addr)
@@ -186,7 +186,7 @@ func (g *Group) addNode(ctx context.Context, r joinRequest) error {
 		}
 		config.Servers = slices.DeleteFunc(slices.Clone(config.Servers), func(s raft.Server) bool { return s.ID == old.ID })
 	}
-	g.log.Info("a node is taken in; it copies the state and votes when it has caught up", "node", r.Node, "addr", r.Addr)
+	g.log.Info("adding a node as a non-voter; it will be promoted when it has caught up", "node", r.Node, "addr", r.Addr)
 	g.acks.recordNewMember(raft.ServerID(r.ID))
 	err := g.changeMembership(config, raft.AddNonvoter, raft.ServerID(r.ID), raft.ServerAddress(r.Addr))
 	for _, before := range v.Members {
@@ -210,6 +210,6 @@ func (g *Group) removeWipedNode(ctx context.Context, s raft.Server, m state.Memb
 	if err := g.propose(ctx, state.SetMember, m); err != nil {
 		return err
 	}
-	g.log.Warn("a node has come back with an empty folder: its old incarnation is removed, and it copies the state anew", "node", node)
+	g.log.Warn("a node has returned with an empty data directory: removing its old Raft ID and adding it as a new member", "node", node)
 	return g.changeMembership(config, raft.RemoveServer, s.ID, "")
 }

@@ -243,7 +243,7 @@ func TestARemovedNodeIsToldSo(t *testing.T) {
 				s.start(i)
 			}
 			soon(t, 15*time.Second, how+": it says why it has no leader", func() bool {
-				return strings.Contains(s.node(i).Status().Why, "removed from the cluster: RAFT SERVER ADD "+name)
+				return strings.Contains(s.node(i).Status().Why, "removed from the cluster: to add it again, send RAFT SERVER ADD "+name)
 			})
 			if got, o := do(s.node(i), "peek k"); o != store.NotApplied || !strings.Contains(got, "removed from the cluster") {
 				t.Errorf("%s: its clients are told %q (%v)", how, got, o)

@@ -38,7 +38,7 @@ func ParseMembers(text []byte) (addrs []string, err error) {
 		}
 	}
 	if len(addrs) == 0 {
-		return nil, errors.New("no node is listed: want one host:port a line")
+		return nil, errors.New("no node is listed: want one host:port per line")
 	}
 	slices.Sort(addrs)
 	return addrs, nil

@@ -27,7 +27,7 @@ func (g *Group) raiseFormatLevel(ctx context.Context, config raft.Configuration,
 	if g.propose(ctx, state.SetSettings, v.Settings) != nil {
 		return
 	}
-	g.log.Info("all nodes know a newer format, which is written from now on: an older version of stint can no longer join", "level", level)
+	g.log.Info("raised the format level, because all nodes support it: an older version of stint can no longer join", "level", level)
 	if g.cfg.Begin != nil {
 		_ = g.Update(ctx, g.cfg.Begin) // if this fails, the next leader runs Begin anyway
 	}

@@ -100,7 +100,7 @@ func (r *reconciler) reclaimMembership(ctx context.Context) {
 		found = slices.DeleteFunc(found, func(n peer.Info) bool { return n.Cluster != g.currentClusterID() || n.ID == string(g.id) })
 		if leader, addr := peer.FindLeader(found); leader != "" {
 			if err := g.askToJoin(ctx, addr, leader); err != nil {
-				g.recordProblem("the leader has not taken it in again: " + err.Error())
+				g.recordProblem("the request to rejoin the cluster failed: " + err.Error())
 			}
 		}
 	case r.reclaimingSince.IsZero() || !g.caughtUp.Load() || !g.Serving():
@@ -125,7 +125,7 @@ func (r *reconciler) removeSurplusMember(ctx context.Context, list []string, con
 	agreeing := r.membersWithSameList(list, config)
 	all := peer.Voters(config)
 	if n := len(slices.DeleteFunc(slices.Clone(all), func(id raft.ServerID) bool { return !agreeing[id] })); 2*n <= len(all) {
-		return fmt.Sprintf("only %d of the %d voters have the leader's list", n, len(all))
+		return fmt.Sprintf("only %d of the %d voters have the same members file as the leader", n, len(all))
 	}
 	joining := slices.IndexFunc(config.Servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter && !slices.Contains(surplus, s) })
 	for _, s := range surplus {
@@ -133,7 +133,7 @@ func (r *reconciler) removeSurplusMember(ctx context.Context, list []string, con
 		var err error
 		switch {
 		case !agreeing[s.ID] && !g.isUnresponsive(s.ID): // the node may have a newer members file, and may be serving clients
-			err = adminErrorf("%s runs, and has another list", node)
+			err = adminErrorf("%s is running with a different members file", node)
 		case s.Suffrage == raft.Voter && joining >= 0:
 			err = adminErrorf("%s has no vote yet", identity.NodeName(string(config.Servers[joining].ID)))
 		case s.ID == g.id:
@@ -187,7 +187,7 @@ func (r *reconciler) handOverLeadership(ctx context.Context, config raft.Configu
 func (r *reconciler) recordDrift(config raft.Configuration, absent []string, surplus []raft.Server) {
 	var differences []string
 	for _, addr := range absent {
-		differences = append(differences, addr+" is listed, but no member")
+		differences = append(differences, addr+" is listed, but is not a member")
 	}
 	for _, s := range config.Servers {
 		if node := identity.NodeName(string(s.ID)); slices.Contains(surplus, s) {

@@ -72,7 +72,7 @@ type resizer struct {
 }
 
 var (
-	errHandedOver  = errors.New("the leader was to leave, and its successor has not taken over yet")
+	errHandedOver  = errors.New("the leader is not in the new member list, and the leadership transfer has not finished")
 	errSuspectList = errors.New("nothing is changed")
 )
 
@@ -93,7 +93,7 @@ func (r resizer) tryResize(ctx context.Context) error {
 		if r.MustRespond && len(found) == 0 && !single {
 			return fmt.Errorf("no node responds at %s: check that these are Raft addresses, and that the nodes run: %w", strings.Join(r.Members, ", "), first)
 		}
-		r.Report("no cluster responds, and no node is to leave")
+		r.Report("no cluster responds, and no node needs to be removed")
 		return nil
 	}
 	// A departed node may have a stale configuration, so prefer the view of the listed nodes.
@@ -109,9 +109,9 @@ func (r resizer) tryResize(ctx context.Context) error {
 	leader, err := peer.Probe(ctx, r.calls, addr, id)
 	if err != nil || leader.Leader != leader.ID {
 		if omitsVoter {
-			return errors.New("voters are to leave, and the cluster has no leader: repair it before you shrink it")
+			return errors.New("cannot demote voters, because the cluster has no leader: repair it before you shrink it")
 		}
-		r.Report("the cluster has no leader, and no voter is to leave")
+		r.Report("the cluster has no leader, and no voter needs to be demoted")
 		return nil
 	}
 	if err := r.checkListForTypos(ctx, leader, found); err != nil {
@@ -135,7 +135,7 @@ func (r resizer) tryResize(ctx context.Context) error {
 		}
 	}
 	if slices.ContainsFunc(leader.Servers, leaves) && 2*len(fit) <= staying {
-		return fmt.Errorf("only %d of the %d voters that are to stay respond, which is no quorum: start the others first. The list is %s",
+		return fmt.Errorf("only %d of the %d remaining voters respond, which is not a quorum: start the others first. The list is %s",
 			len(fit), staying, strings.Join(r.Members, ", "))
 	}
 	if !r.isListed(leader.Addr) {
@@ -165,7 +165,7 @@ func (r resizer) checkListForTypos(ctx context.Context, leader peer.Info, found 
 		switch {
 		case slices.Contains(peer.Addrs(leader.Servers), addr):
 		case i < 0:
-			unknown = append(unknown, addr+" is no member, and no node responds there")
+			unknown = append(unknown, addr+" is not a member, and no node responds there")
 		case found[i].Addr != addr:
 			unknown = append(unknown, fmt.Sprintf("%s is node %s, which must be listed as %s", addr, found[i].Node, found[i].Addr))
 		case found[i].Import || (found[i].Cluster != "" && found[i].Cluster != leader.Cluster):

@@ -13,7 +13,7 @@ import (
 )
 
 func removedNodeReason(node, addr string) string {
-	return fmt.Sprintf("this node was removed from the cluster: RAFT SERVER ADD %s %s, sent to a member, takes it in again", node, addr)
+	return fmt.Sprintf("this node was removed from the cluster: to add it again, send RAFT SERVER ADD %s %s to a member", node, addr)
 }
 
 // removalWatch detects that this node has been removed from the cluster. The local log is not reliable for this: a

@@ -31,7 +31,7 @@ func (g *Group) Close(ctx context.Context) error {
 		case <-time.After(closeGrace):
 		}
 	}
-	return fmt.Errorf("the node has stopped deciding, but still waits for its disk in %s: %w", g.cfg.Dir, ctx.Err())
+	return fmt.Errorf("the node has stopped serving, but shutdown is blocked on disk I/O in %s: %w", g.cfg.Dir, ctx.Err())
 }
 
 // beginShutdown starts the goroutine that shuts the node down, unless it was started before.

@@ -100,7 +100,7 @@ func (g *Group) fetchNodeStats(ctx context.Context, calls Calls, id, addr string
 	case err == nil && reply.Counts != nil:
 		return *reply.Counts
 	case err == nil:
-		return missing("it runs an older version, which cannot be asked")
+		return missing("it runs an older version, which does not support stats queries")
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		g.statsTimedOut.Store(raft.ServerID(id), time.Now())
 		return missing(reasonNoReply)

@@ -74,7 +74,7 @@ func TestEveryNodeIsAskedWhatItHasCounted(t *testing.T) {
 		}
 
 		older.Store(true)
-		if got, want := summary(t, s.node(0)), "map[n0:1 1 1 n1:it runs an older version, which cannot be asked n2:3 3 3]"; got != want {
+		if got, want := summary(t, s.node(0)), "map[n0:1 1 1 n1:it runs an older version, which does not support stats queries n2:3 3 3]"; got != want {
 			t.Errorf("with an older node: %s, want %s", got, want)
 		}
 		older.Store(false)

@@ -37,7 +37,7 @@ func (g *Group) ShareMaxMemory(bytes int64) error {
 		}
 		told.Go(func() {
 			if err := tell(g.addressOf(s), string(s.ID)); err != nil {
-				g.log.Warn("a node has not confirmed the new maxmemory: set it there, or its own applies when it leads", "node", identity.NodeName(string(s.ID)), "error", err)
+				g.log.Warn("a node has not confirmed the new maxmemory: set it on that node, or the old limit applies if the node becomes the leader", "node", identity.NodeName(string(s.ID)), "error", err)
 			}
 		})
 	}
@@ -48,7 +48,7 @@ func (g *Group) ShareMaxMemory(bytes int64) error {
 // handleMaxMemory serves rpc.KindMaxMemory.
 func (g *Group) handleMaxMemory(bytes int64) error {
 	if bytes < 0 {
-		return adminErrorf("%d is no memory limit", bytes)
+		return adminErrorf("invalid memory limit %d: must not be negative", bytes)
 	}
 	g.cfg.Keyspace.SetMaxMemory(bytes)
 	g.log.Info("maxmemory was set through another node", "bytes", bytes)

@@ -107,7 +107,7 @@ func (g *Group) startOrJoinCluster() error {
 	g.openPort()
 	has, err := raft.HasExistingState(g.cfg.Log, g.cfg.Log, g.cfg.Snapshots)
 	if err != nil {
-		return fmt.Errorf("look for the state of Raft in %s: %w", g.cfg.Dir, err)
+		return fmt.Errorf("check for existing Raft state in %s: %w", g.cfg.Dir, err)
 	}
 	if has && g.currentClusterID() == "" {
 		if has, err = g.resumeBootstrap(); err != nil {

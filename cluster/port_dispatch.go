@@ -85,6 +85,6 @@ func (g *Group) serveCall(kind uint8, payload []byte, reply func([]byte)) {
 		}
 		reply(nil)
 	default:
-		replyError(&adminError{Text: "this node does not know what it is asked: do all nodes run the same version?"})
+		replyError(&adminError{Text: "this node does not support the requested RPC: do all nodes run the same version?"})
 	}
 }

@@ -13,7 +13,7 @@ import (
 // without a deadline, so a leader that freezes halfway would keep this node from voting for a successor.
 const snapshotReadTimeout = 5 * time.Second
 
-var errSnapshotStalled = fmt.Errorf("the leader has sent no byte of the snapshot for %v", snapshotReadTimeout)
+var errSnapshotStalled = fmt.Errorf("the leader has sent no snapshot data for %v", snapshotReadTimeout)
 
 // timedPipe is a pipe whose reads time out after snapshotReadTimeout.
 type timedPipe struct {

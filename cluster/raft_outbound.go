@@ -61,7 +61,7 @@ func (t *transport) recordResponse(id raft.ServerID, sent time.Time, req *raft.A
 	}
 }
 
-var errMuted = errors.New("nothing is sent while this node resigns, or its disk hangs or has failed")
+var errMuted = errors.New("outgoing Raft traffic is paused: this node is resigning as leader, has a hung disk, or has failed")
 
 // SetHeartbeatHandler ignores the handler, so that heartbeats go through Raft's main loop like other requests. The
 // fast path would change Raft's term and state from another goroutine.

@@ -99,6 +99,6 @@ func (g *Group) electSelfIfAlone() {
 	rc := g.raft.ReloadableConfig()
 	rc.HeartbeatTimeout -= time.Millisecond
 	if err := g.raft.ReloadConfig(rc); err != nil {
-		g.log.Debug("the election of a single node is not hurried", "error", err)
+		g.log.Debug("could not trigger an immediate election; waiting for the election timeout", "error", err)
 	}
 }

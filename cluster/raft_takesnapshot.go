@@ -56,7 +56,7 @@ func (g *Group) takeSnapshots() {
 			if err := g.Snapshot(); err != nil && g.ctx.Err() == nil {
 				n := g.snapshot.failing.Add(1)
 				pause = now.Add(min(time.Duration(n)*time.Second, time.Minute))
-				g.log.Error("a snapshot failed; it is tried again", "error", err, "failures", n)
+				g.log.Error("a snapshot failed; retrying", "error", err, "failures", n)
 			}
 		}
 	}
@@ -89,7 +89,7 @@ func (g *Group) Snapshot() error {
 		rc := g.raft.ReloadableConfig()
 		rc.TrailingLogs = uint64(max(min(trailingBytes, g.cfg.SnapshotBytes/4)/each, minTrailingLogs))
 		if err := g.raft.ReloadConfig(rc); err != nil {
-			return fmt.Errorf("set how much of the log is kept: %w", err)
+			return fmt.Errorf("configure Raft's trailing logs: %w", err)
 		}
 	}
 	begun := time.Now()

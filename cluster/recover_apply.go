@@ -51,9 +51,9 @@ func (g *Group) requestRecoveryByFile() error {
 	}
 	used := fmt.Sprintf("%s.used-%s", path, time.Now().UTC().Format("20060102T150405Z"))
 	if err := renameFile(g.cfg.Log, path, used); err != nil {
-		return fmt.Errorf("put the peers file aside: %w", err)
+		return fmt.Errorf("rename the used peers file: %w", err)
 	}
-	g.log.Warn("the cluster is being cut down to the nodes of a peers file: what only the others had is lost, and they must not come back with their folders",
+	g.log.Warn("shrinking the cluster to the nodes in the peers file: writes that only the dropped nodes had are lost, and those nodes must not restart with their old data",
 		"nodes", len(request.Keep), "cluster", request.Cluster, "file", used)
 	return nil
 }
@@ -76,9 +76,9 @@ func (g *Group) runRequestedRecovery() error {
 		}
 	}
 	if err := g.shrinkToSurvivors(request.Keep, request.Cluster); err != nil {
-		return fmt.Errorf("recover the cluster, which has begun and goes on at the next start: %w", err)
+		return fmt.Errorf("the quorum recovery failed partway, and will resume at the next start: %w", err)
 	}
-	g.log.Warn("the cluster is recovered from the loss of its quorum: it lacks what only the dropped nodes had. If one returns, stint status on it says how to back it up and rejoin",
+	g.log.Warn("the cluster is recovered from the loss of its quorum: writes that only the dropped nodes had are missing. If a dropped node returns, run stint status on it for backup and rejoin instructions",
 		"nodes", len(request.Keep), "cluster", request.Cluster)
 	return recovery.DeleteRequest(g.cfg.Log)
 }

@@ -80,7 +80,7 @@ func TestRequestRecoversADivergedNode(t *testing.T) {
 			t.Fatalf("a node that can start: %v", err)
 		}
 		_ = left.log.Set(identity.KeyRemoved, identity.EncodeMark("removed"))
-		if err := request(); err == nil || !strings.Contains(err.Error(), "no member of the cluster: run stint recover on n") {
+		if err := request(); err == nil || !strings.Contains(err.Error(), "not a member of the cluster: run stint recover on n") {
 			t.Fatalf("a removed node: %v", err)
 		}
 		_, _ = left.log.Set(identity.KeyRemoved, nil), left.log.Set(identity.KeyDiverged, identity.EncodeMark("it has diverged"))

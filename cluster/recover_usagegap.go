@@ -29,7 +29,7 @@ func (p *proposer) recordUsageGap(ctx context.Context) error {
 	if _, err := p.runRound(ctx, []*pendingBatch{pb}); err != nil {
 		return err
 	}
-	g.log.Warn("usage may be missing, so exports of this time fail until the gap is accepted: see stint gaps", "cause", string(settings.Loss.Cause))
+	g.log.Warn("usage may be missing, so exports that cover the affected period fail until the gap is accepted: see stint gaps", "cause", string(settings.Loss.Cause))
 	settings.Loss = gap.Loss{}
 	return p.propose(state.SetSettings, settings)
 }

@@ -13,7 +13,7 @@ import (
 // during a request.
 
 var (
-	reasonNotFirstShard  = store.CauseOther.Reason("policies are changed on the first shard, and this node has not yet heard that there are several")
+	reasonNotFirstShard  = store.CauseOther.Reason("policies can be changed only on the first shard, and this node has not yet learned that the cluster is sharded")
 	reasonUnverified     = store.CauseOther.Reason(shard.WhyUnverified)
 	reasonRevisionBehind = store.CauseBehind.Reason("")
 )

@@ -39,7 +39,7 @@ type proposer struct {
 }
 
 // errDeposed reports a loss of leadership that was detected before Raft's notification.
-var errDeposed = errors.New("the leadership is over")
+var errDeposed = errors.New("this node is no longer the leader")
 
 // serve is the proposer's main loop. It returns when leadership ends or an entry fails to commit.
 func (p *proposer) serve(ctx context.Context) error {
@@ -253,7 +253,7 @@ func (g *Group) executeBatch(tx *engine.Tx, pb *pendingBatch, end time.Time, p *
 	tx.Prepare(b.Prepare)
 	defer func() {
 		if v := recover(); v != nil {
-			g.log.Error("a command has panicked: this is a fault of the program; its connection gets an error", "panic", v, "stack", string(debug.Stack()))
+			g.log.Error("a command has panicked: this is a bug in stint; the client gets an error reply", "panic", v, "stack", string(debug.Stack()))
 			b.Out = b.Out[:pb.outStart]
 		}
 	}()

@@ -77,13 +77,13 @@ func (pb *pendingBatch) resetToQueued() bool {
 
 // Reasons for a failed batch, which appear in error replies to clients.
 var (
-	reasonTimeout       = store.CauseOther.Reason("the time for a decision is over")
-	reasonCommitTimeout = store.CauseOther.Reason("it was not confirmed by a majority in time")
+	reasonTimeout       = store.CauseOther.Reason("the request timed out in the queue")
+	reasonCommitTimeout = store.CauseOther.Reason("the request was not confirmed by a majority in time")
 	reasonLeaderLost    = store.CauseOther.Reason("the leader was lost before it had answered")
-	reasonQueueFull     = store.CauseOther.Reason("too much waits for a decision")
-	reasonTooLarge      = store.CauseOther.Reason("it is too large to be sent to the leader: ask the leader itself")
-	reasonReplyTooLarge = store.CauseOther.Reason("it was run, but the reply has more than 64 MiB: ask for less at a time")
-	reasonPanic         = store.CauseOther.Reason("the command has failed: this is a fault of the program")
+	reasonQueueFull     = store.CauseOther.Reason("the request queue is full")
+	reasonTooLarge      = store.CauseOther.Reason("the request is too large to forward: send it directly to the leader")
+	reasonReplyTooLarge = store.CauseOther.Reason("the request was executed, but the reply has more than 64 MiB: ask for less at a time")
+	reasonPanic         = store.CauseOther.Reason("the command has failed: this is a bug in stint")
 	reasonDeposed       = store.CauseDeposed.Reason("")
 	reasonStopping      = store.CauseStopping.Reason("")
 	reasonFailed        = store.CauseFailed.Reason("")

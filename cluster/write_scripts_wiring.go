@@ -79,7 +79,7 @@ func (p *proposer) runScriptOp(args [][]byte, out []byte) []byte {
 		fits := p.scripts.Load(args[2])
 		if !fits && !p.scriptsFull {
 			p.scriptsFull = true
-			p.g.log.Warn("no room to replicate a loaded script, so only the node that received it has it; SCRIPT FLUSH makes room", "bytes", len(args[2]))
+			p.g.log.Warn("the replicated script store is full, so the script is loaded only on the receiving node; SCRIPT FLUSH frees space", "bytes", len(args[2]))
 		}
 		return appendBool(out, fits)
 	case store.ScriptFlush:

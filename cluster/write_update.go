@@ -68,5 +68,5 @@ func notAppliedError(reason store.Reason) error {
 	if reason.Cause == store.CauseNotLeader || reason.Cause == store.CauseDeposed {
 		return store.ErrNotLeader
 	}
-	return fmt.Errorf("it was not applied: %s", reason)
+	return fmt.Errorf("the update was not applied: %s", reason)
 }

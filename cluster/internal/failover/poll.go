@@ -96,7 +96,7 @@ func (d *Detector) maybeStartElection(ctx context.Context) {
 	}
 	d.cfg.Logger.Warn("a quorum has lost the leader: starting an election", "term", own.Term+1)
 	if err := d.host.StartElection(); err != nil && ctx.Err() == nil {
-		d.cfg.Logger.Warn("the election waits for the timeout", "error", err)
+		d.cfg.Logger.Warn("could not start an early election; waiting for Raft's election timeout", "error", err)
 	}
 }
 

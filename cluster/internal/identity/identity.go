@@ -81,11 +81,11 @@ func checkOwner(s raft.StableStore, dir, name string) error {
 	case owner == "" || owner == name:
 		return nil
 	case owner == SoloNode:
-		return fmt.Errorf("the folder %s is that of a server without a cluster: to begin one with its state, start the server as before, copy the state with stint backup FILE --from ADDR, and stint restore FILE into an empty folder for node %q", dir, name)
+		return fmt.Errorf("the directory %s belongs to a server without a cluster: to create a cluster from its data, start the server as before, copy the state with stint backup FILE --from ADDR, and stint restore FILE into an empty directory for node %q", dir, name)
 	case name == SoloNode:
-		return fmt.Errorf("the folder %s is that of node %q of a cluster: start it with the --node-id, --raft-addr and --join that it had", dir, owner)
+		return fmt.Errorf("the directory %s belongs to node %q of a cluster: start it with its original --node-id, --raft-addr and --join", dir, owner)
 	default:
-		return fmt.Errorf("the folder %s belongs to node %q, and this node is %q: give it its own folder, or its name", dir, owner, name)
+		return fmt.Errorf("the directory %s belongs to node %q, and this node is %q: use a different directory, or correct --node-id", dir, owner, name)
 	}
 }
 

@@ -27,7 +27,7 @@ func ReadMark(s raft.StableStore, key []byte) (string, error) {
 		return "", err
 	}
 	if value[0] != markVersion {
-		return "", fmt.Errorf("%s in the log of Raft has version %d, and this stint reads version %d: start the newer stint that wrote it", key, value[0], markVersion)
+		return "", fmt.Errorf("%s in the Raft log has version %d, and this stint reads version %d: start the newer stint that wrote it", key, value[0], markVersion)
 	}
 	return value[1:], nil
 }

@@ -23,14 +23,14 @@ var (
 	// ErrNotSent: the other node has certainly not seen the call, and never will.
 	ErrNotSent = errors.New("the call was not sent")
 	// ErrLost: the other node may have seen the call; no reply has come.
-	ErrLost = errors.New("no reply to the call has come")
+	ErrLost = errors.New("no reply to the call was received")
 
 	// ErrTooLarge accompanies ErrNotSent or ErrLost if the request or the reply exceeds the frame limit. Retrying
 	// does not help.
 	ErrTooLarge = errors.New("too large for a frame")
 )
 
-var errQueueFull = errors.New("too much waits for that node")
+var errQueueFull = errors.New("the send queue for the peer is full")
 
 // Go sends an RPC to addr. to is the expected ID of the receiver, or empty to accept any node. kind must be 1 to
 // 239. Go copies payload and does not block: it connects in the background.
@@ -43,7 +43,7 @@ func (p *Port) Go(addr, to string, kind uint8, payload []byte, done func(reply [
 
 func (p *Port) sendCall(t target, kind uint8, payload []byte, done func(reply []byte, err error)) {
 	if len(payload) > p.o.MaxFrame {
-		done(nil, fmt.Errorf("%w: it is %w: it has %d bytes, and %d is the most", ErrNotSent, ErrTooLarge, len(payload), p.o.MaxFrame))
+		done(nil, fmt.Errorf("%w: the message is %w: %d bytes exceeds the limit of %d", ErrNotSent, ErrTooLarge, len(payload), p.o.MaxFrame))
 		return
 	}
 	l, err := p.getOrOpenLink(t)

@@ -35,7 +35,7 @@ func (p *Port) dialAndHandshake(ctx context.Context, addr string, h hello) (c *c
 		d = p.dial(ctx, addr, addr, h)
 	}
 	if refused := new(RefusedError); errors.As(d.err, &refused) {
-		p.logRateLimited(slog.LevelWarn, "refused by "+addr+refused.Text, "another node refuses this one on its Raft port",
+		p.logRateLimited(slog.LevelWarn, "refused by "+addr+refused.Text, "a peer rejected this node's handshake on the Raft port",
 			"addr", addr, "meant", h.To, "why", refused.Text)
 	}
 	return d.conn, d.version, d.err

@@ -55,7 +55,7 @@ func readFrame(r *bufio.Reader, max int, buf []byte) (f frame, err error) {
 	}
 	n := int(binary.LittleEndian.Uint32(head)) - minFrameLength
 	if n < 0 || n > max {
-		return f, fmt.Errorf("a frame with a payload of %d bytes, and %d is the most", n, max)
+		return f, fmt.Errorf("invalid frame payload length %d: the limit is %d bytes", n, max)
 	}
 	f.id, f.kind = binary.LittleEndian.Uint64(head[4:]), head[frameHeaderSize-1]
 	_, _ = r.Discard(frameHeaderSize)

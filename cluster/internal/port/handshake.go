@@ -61,7 +61,7 @@ func (p *Port) serverHandshake(c *conn) (h hello, err error) {
 		t := tls.Server(c.socket, p.o.ServerTLS)
 		if err := t.HandshakeContext(p.ctx); err != nil {
 			if header := new(tls.RecordHeaderError); errors.As(err, header) && isHello(header.RecordHeader) {
-				err = errors.New("a node speaks to this one without TLS: it needs the same settings for TLS as this one")
+				err = errors.New("a peer connected without TLS: all nodes need the same Raft TLS settings")
 				_, _ = c.Write(appendHelloReply(nil, 0, &RefusedError{NotServing, "TLS is needed here"}))
 			}
 			return h, fmt.Errorf("%w: %w", errTLS, err)
@@ -109,7 +109,7 @@ func (p *Port) checkHello(h hello) error {
 	self := p.o.Self()
 	switch {
 	case h.To != "" && h.To != self.ID:
-		return &RefusedError{WrongReceiver, fmt.Sprintf("%s is meant, and this is %s", h.To, self.ID)}
+		return &RefusedError{WrongReceiver, fmt.Sprintf("expected node %s, but reached %s", h.To, self.ID)}
 	case p.o.Single && h.Cluster == "":
 		return net.ErrClosed
 	case p.o.Single:
@@ -117,7 +117,7 @@ func (p *Port) checkHello(h hello) error {
 	case h.Cluster != "" && self.Cluster != "" && h.Cluster != self.Cluster:
 		return &RefusedError{WrongCluster, fmt.Sprintf("%s belongs to cluster %s, and this is cluster %s", h.From, h.Cluster, self.Cluster)}
 	case h.Raft && !raft:
-		return &RefusedError{NotServing, fmt.Sprintf("%s takes no part in Raft", self.ID)}
+		return &RefusedError{NotServing, fmt.Sprintf("%s is not accepting Raft connections yet", self.ID)}
 	case h.Raft && h.Cluster != self.Cluster:
 		return &RefusedError{WrongCluster, fmt.Sprintf("%s belongs to cluster %q, and this is cluster %q", h.From, h.Cluster, self.Cluster)}
 	}
@@ -126,7 +126,7 @@ func (p *Port) checkHello(h hello) error {
 
 // logRejectedConn logs a failed incoming handshake.
 func (p *Port) logRejectedConn(c *conn, h hello, err error) {
-	level, key, message := slog.LevelInfo, "not stint", "something that is no node of stint speaks to the Raft port"
+	level, key, message := slog.LevelInfo, "not stint", "rejected a connection on the Raft port that is not from a stint node"
 	refused := new(RefusedError)
 	switch {
 	case p.ctx.Err() != nil || errors.Is(err, net.ErrClosed):

@@ -87,7 +87,7 @@ type RefusedError struct {
 func (e *RefusedError) Error() string { return "refused: " + e.Text }
 
 var (
-	errNotStint = errors.New("this is no node of stint")
+	errNotStint = errors.New("the peer is not a stint node")
 	errTLS      = errors.New("the TLS handshake failed")
 	errNoTLS    = fmt.Errorf("%w: the other side speaks TLS, and this node does not", errTLS)
 )
@@ -104,7 +104,7 @@ func appendHello(dst []byte, h hello) ([]byte, error) {
 	dst = binary.LittleEndian.AppendUint16(dst, uint16(size))
 	for _, s := range []string{h.Cluster, h.From, h.To, h.Addr} {
 		if len(s) > maxNameLen {
-			return nil, fmt.Errorf("the name %.20q… has %d bytes, and %d is the most", s, len(s), maxNameLen)
+			return nil, fmt.Errorf("the name %.20q… has %d bytes, which exceeds the limit of %d", s, len(s), maxNameLen)
 		}
 		dst = append(append(dst, byte(len(s))), s...)
 	}
@@ -154,7 +154,7 @@ func readHello(r io.Reader) (h hello, err error) {
 		return h, errNotStint
 	}
 	if peerMin > maxVersion || peerMax < minVersion {
-		return h, &RefusedError{WrongVersion, fmt.Sprintf("versions %d to %d of the protocol are spoken here, and not %d to %d: update one node after the other, release by release",
+		return h, &RefusedError{WrongVersion, fmt.Sprintf("the receiver supports protocol versions %d to %d, but the caller needs %d to %d: upgrade one node at a time, without skipping releases",
 			minVersion, maxVersion, peerMin, peerMax)}
 	}
 	h.Version = min(peerMax, maxVersion)

@@ -129,7 +129,7 @@ func TestAStaleNameFallsBackToTheIPOfTheCaller(t *testing.T) {
 					t.Errorf("after %v: %v", took, err)
 				}
 				a.wantProbe(t, b, false, test.takes)
-				if _, err := a.reach(b, hello{To: b.ID, Raft: true}); !strings.Contains(fmt.Sprint(err), "takes no part in Raft") {
+				if _, err := a.reach(b, hello{To: b.ID, Raft: true}); !strings.Contains(fmt.Sprint(err), "is not accepting Raft connections yet") {
 					t.Errorf("the node's own refusal became %v", err)
 				}
 				a.wantHints(t, b.Hint)

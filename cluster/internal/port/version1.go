@@ -51,7 +51,7 @@ func (p *Port) verifyCallerVersion(c *conn, h hello) error {
 		return err
 	}
 	if addr == "" {
-		return errors.New("its address is unknown")
+		return errors.New("the peer's address is unknown")
 	}
 	ctx, cancel := context.WithTimeout(p.ctx, probeTimeout)
 	defer cancel()

@@ -52,7 +52,7 @@ func StoredConfiguration(log raft.LogStore, snapshots raft.SnapshotStore) (raft.
 		}
 	}
 	if err != nil {
-		return raft.Configuration{}, fmt.Errorf("read the members from the log of Raft: %w", err)
+		return raft.Configuration{}, fmt.Errorf("read the members from the Raft log: %w", err)
 	}
 	return snapshot.Configuration, nil
 }

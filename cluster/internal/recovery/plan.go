@@ -20,7 +20,7 @@ import (
 const requestTTL = 15 * time.Minute
 
 // ErrNoCluster is returned for an attempt to recover a single server.
-var ErrNoCluster = rpc.Errorf("this server is no node of a cluster, so it has no quorum to lose")
+var ErrNoCluster = rpc.Errorf("this server is not part of a cluster, so quorum recovery does not apply")
 
 // HasLeaderError returns the error for an attempt to recover a cluster that still has a leader, whose Raft ID is
 // id.
@@ -63,7 +63,7 @@ func (p *Planner) Plan(ctx context.Context, keep []string, confirmed bool) ([]st
 // Recheck returns an error if a stored request has expired or is no longer safe. It reloads p.Members from the log.
 func (p *Planner) Recheck(ctx context.Context, request *Request) (err error) {
 	if p.Now().Sub(request.At).Abs() > requestTTL {
-		return fmt.Errorf("it was made at %s, and holds for %v", request.At.Format(time.RFC3339), requestTTL)
+		return fmt.Errorf("the request has expired: it was made at %s, and is valid for %v", request.At.Format(time.RFC3339), requestTTL)
 	}
 	p.Members, err = StoredConfiguration(p.Log, p.Snapshots)
 	if err != nil {
@@ -75,7 +75,7 @@ func (p *Planner) Recheck(ctx context.Context, request *Request) (err error) {
 	}
 	now, _, err := p.makePlan(ctx, keep)
 	if err == nil && (now.Log.compare(request.Log) > 0 || now.Cluster != request.Cluster) {
-		return errors.New("the cluster has had a leader since")
+		return errors.New("the cluster has had a leader since the request was made")
 	}
 	return err
 }
@@ -124,7 +124,7 @@ func (p *Planner) newRequest(keep []string) (*Request, error) {
 		ids = append(ids, string(s.ID))
 	}
 	if !request.keepsNode(p.ID) {
-		return nil, rpc.Errorf("this node, %s, is not among those to keep: name it too, or run the command on those", self)
+		return nil, rpc.Errorf("this node, %s, is not among the nodes to keep: add it to the list, or run the command on the listed nodes", self)
 	}
 	request.Cluster = NextClusterID(p.Cluster, []byte(strings.Join(ids, "\n"))) // hash only the IDs, because survivors may disagree on addresses
 	var err error

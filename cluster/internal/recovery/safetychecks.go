@@ -18,13 +18,13 @@ func (p *Planner) checkSelfIsMember(others []responder) error {
 	if member, _ := p.membership(p.ID); err != nil || (member && removed == "") {
 		return err
 	}
-	reason := "this node is no member of the cluster"
+	reason := "this node is not a member of the cluster"
 	if len(p.Members.Servers) == 0 {
 		reason = "this node has no data"
 	}
 	members := slices.DeleteFunc(slices.Clone(others), func(n responder) bool { return !n.HasMember(n.ID) })
 	if len(members) == 0 {
-		return rpc.Errorf("%s, and no member responds: run stint recover on one that has its data, or restore a backup", reason)
+		return rpc.Errorf("%s, and no member responds: run stint recover on a member that still has its data, or restore a backup", reason)
 	}
 	if i := slices.IndexFunc(members, func(n responder) bool { return n.Leader != "" }); i >= 0 {
 		return HasLeaderError(members[i].Leader)
@@ -56,7 +56,7 @@ func (p *Planner) checkQuorumLost(others []responder) error {
 		}
 	}
 	if all := len(peer.Voters(p.Members)); 2*len(present) > all {
-		return rpc.Errorf("a quorum has its data, %d of %d voters (%s), so the cluster needs no recovery: they elect a leader when they run and reach each other",
+		return rpc.Errorf("%d of %d voters (%s) still have their data and form a quorum, so the cluster needs no recovery: they will elect a leader once they are running and connected",
 			len(present), all, strings.Join(peer.SortedSet(present), ", "))
 	}
 	return nil
@@ -76,7 +76,7 @@ func (p *Planner) checkSurvivors(request *Request, others []responder, named boo
 		namesake := slices.ContainsFunc(p.Members.Servers, func(s raft.Server) bool { return identity.NodeName(string(s.ID)) == n.Node })
 		switch {
 		case namesake && n.Cluster != "" && n.Cluster != p.Cluster && n.Cluster != request.Cluster:
-			return rpc.Errorf("%s is in another cluster, as after a recovery with other survivors: if this node was dropped, stint status on it says how to back it up and rejoin; otherwise name the same survivors, or stop %[1]s", n.Node)
+			return rpc.Errorf("%s is in another cluster, probably after a recovery with different survivors. If that recovery dropped this node, run stint status here for backup and rejoin instructions. Otherwise name the same survivors, or stop %[1]s", n.Node)
 		case !member && slices.ContainsFunc(request.Keep, func(kept Survivor) bool { return identity.NodeName(kept.ID) == n.Node }):
 			return rpc.Errorf("%s has lost its data, so it cannot be kept: leave it out, and it joins afterwards", n.Node)
 		case member && !request.keepsNode(n.ID):

@@ -26,7 +26,7 @@ func (e *Error) Unknown() bool { return e.Unclear }
 // These errors guarantee that nothing was changed.
 var (
 	ErrNotReady error = &Error{Text: "this node does not take part in a cluster yet", NoLead: true}
-	ErrNoLeader error = &Error{Text: "no leader is known: the nodes that can be reached are no majority, or are about to elect one", NoLead: true}
+	ErrNoLeader error = &Error{Text: "no leader is known: a quorum is unreachable, or an election is in progress", NoLead: true}
 	ErrDeposed  error = &Error{Text: store.CauseDeposed.Reason("").String(), NoLead: true}
 )
 

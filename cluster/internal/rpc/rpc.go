@@ -51,7 +51,7 @@ func CallJSON(ctx context.Context, calls Caller, addr, to string, kind uint8, re
 		return err
 	}
 	if err := json.Unmarshal(b, reply); err != nil {
-		return fmt.Errorf("the answer from %s cannot be read: %w", addr, err)
+		return fmt.Errorf("decode the reply from %s: %w", addr, err)
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (d *Detector) Run(ctx context.Context, p *port.Port, host Host, interval ti
 		switch {
 		case verdict == before:
 		case verdict.Text == "":
-			log.Info("this node reports no second limiter any more")
+			log.Info("this node no longer detects a split brain (second limiter)")
 		default:
 			log.Error("there is a second limiter", "why", verdict.Text)
 		}

@@ -115,7 +115,7 @@ func (s Side) verdictForConflicts(conflicts []peer.Info) Verdict {
 		return Verdict{Text: who + ". The two sides disagree about the members, and each grants the full limit: " +
 			"compare their lists, correct the wrong one, and run stint status again"}
 	}
-	return Verdict{Text: who + ". No side has a majority of the listed nodes running, and each that decides grants the full limit: " +
+	return Verdict{Text: who + ". No side has a majority of the listed nodes running, and each serving side grants the full limit: " +
 		"correct the list, or back up all sides and decide whose data to keep"}
 }
 
