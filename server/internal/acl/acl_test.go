@@ -344,7 +344,7 @@ func FuzzParse(f *testing.F) {
 
 func TestRulesForCommandsThatOnlyRedisHasLoad(t *testing.T) {
 	for _, rules := range []string{
-		"-blpop", "-BLPOP -xadd -pfadd -geoadd -fcall", "+blpop +shutdown", "-xgroup|create -client|tracking -cluster|reset -object|freq -script|debug",
+		"-blpop", "-BLPOP -xadd -VADD -pfadd -geoadd -fcall", "+blpop +shutdown", "-xgroup|create -client|tracking -cluster|reset -object|freq -script|debug",
 	} {
 		if _, err := acl.New(table, nil).Parse("user app on >example ~rl:* +@all -@dangerous " + rules); err != nil {
 			t.Errorf("%s: %v", rules, err)

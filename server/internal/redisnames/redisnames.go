@@ -17,7 +17,7 @@ func Has(name string) bool {
 
 // names is COMMAND LIST of Redis 7.0 and 8.8 without modules, and the commands that Valkey has added.
 const names = `
-VADD VCARD VDIM VEMB VGETATTR VINFO VISMEMBER VLINKS VRANDMEMBER VRANGE VREM VSETATTR VSIM acl acl|cat acl|deluser acl|dryrun
+acl acl|cat acl|deluser acl|dryrun
 acl|genpass acl|getuser acl|help acl|list acl|load acl|log acl|save acl|setuser acl|users acl|whoami append arcount ardel
 ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring arscan arseek arset asking
 auth bgrewriteaof bgsave bitcount bitfield bitfield_ro bitop bitpos blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin
@@ -47,7 +47,9 @@ replicaof reset restore restore-asking role rpop rpoplpush rpush rpushx sadd sav
 script|flush script|help script|kill script|load script|show sdiff sdiffstore select set setbit setex setnx setrange shutdown
 sinter sintercard sinterstore sismember slaveof slowlog slowlog|get slowlog|help slowlog|len slowlog|reset smembers smismember
 smove sort sort_ro spop spublish srandmember srem sscan ssubscribe strlen subscribe substr sunion sunionstore sunsubscribe swapdb
-sync time touch trimslots ttl type unlink unsubscribe unwatch wait waitaof watch xack xackdel xadd xautoclaim xcfgset xclaim xdel
+sync time touch trimslots ttl type unlink unsubscribe unwatch
+vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim wait
+waitaof watch xack xackdel xadd xautoclaim xcfgset xclaim xdel
 xdelex xgroup xgroup|create xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|help xgroup|setid xidmprecord xinfo
 xinfo|consumers xinfo|groups xinfo|help xinfo|stream xlen xnack xpending xrange xread xreadgroup xrevrange xsetid xtrim zadd zcard
 zcount zdiff zdiffstore zincrby zinter zintercard zinterstore zlexcount zmpop zmscore zpopmax zpopmin zrandmember zrange
