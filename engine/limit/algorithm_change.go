@@ -14,7 +14,7 @@ func (v *Value) As(k Kind, p Params, now int64) Value {
 	next := Value{Kind: k, Limit: p}
 	switch k {
 	case KindBucket, KindLeak:
-		next.SetBucket(BucketLimitOf(p).set(mul(used, p.C), now))
+		next.SetBucket(BucketLimitOf(p).bucketWithUsage(mul(used, p.C), now))
 	case KindFixed:
 		next.SetFixed(Fixed{Start: now - now%p.C, Count: used})
 	case KindSliding:
@@ -39,7 +39,7 @@ func (q *Request) Replace(v *Value, c *Change, now int64) (r Result, store bool,
 	}
 	r, store, err = q.Decide(v, c, now)
 	switch {
-	case err != nil || q.looks(&r):
+	case err != nil || q.isReadOnly(&r):
 		*v = Value{}
 		return r, false, err
 	case q.Kind == KindLog:

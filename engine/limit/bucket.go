@@ -20,7 +20,7 @@ func (l BucketLimit) Check() error {
 		return ErrCapacity
 	case l.Rate.Count < 1 || l.Rate.Count > MaxUnits || l.Rate.Period < 1:
 		return ErrRate
-	case mul(l.Capacity, l.Rate.Period).more(mul(MaxFill, l.Rate.Count)):
+	case mul(l.Capacity, l.Rate.Period).greaterThan(mul(MaxFill, l.Rate.Count)):
 		return ErrFill
 	}
 	return nil
@@ -60,28 +60,28 @@ func (b Bucket) Expiry() int64 {
 	return b.FullAt
 }
 
-// at is the bucket as of now, zero if full, with used·Period.
-func (l BucketLimit) at(b Bucket, now int64) (Bucket, wide) {
+// usageAt is the bucket as of now, zero if full, with used·Period.
+func (l BucketLimit) usageAt(b Bucket, now int64) (Bucket, uint128) {
 	left := b.FullAt - now
 	if left < 0 || left|b.Rem == 0 {
-		return Bucket{}, wide{}
+		return Bucket{}, uint128{}
 	}
 	x := mul(left, l.Rate.Count)
-	return b, x.plus(wide{0, uint64(b.Rem)})
+	return b, x.plus(uint128{0, uint64(b.Rem)})
 }
 
-// set is the bucket that has x = used·Period at now.
-func (l BucketLimit) set(x wide, now int64) Bucket {
-	if x.zero() {
+// bucketWithUsage is the bucket that has x = used·Period at now.
+func (l BucketLimit) bucketWithUsage(usage uint128, now int64) Bucket {
+	if usage.isZero() {
 		return Bucket{}
 	}
-	q, r := x.quo(l.Rate.Count)
+	q, r := usage.divSaturating(l.Rate.Count)
 	return Bucket{FullAt: now + min(q, 1<<63-1-now), Rem: r}
 }
 
-// resetNs is how long a bucket takes to be full, ns:
+// nsUntilFull is how long a bucket takes to be full, ns:
 // ⌈used·Period/Count⌉, which is FullAt − now and one more for any Rem.
-func resetNs(b Bucket, now int64) int64 {
+func nsUntilFull(b Bucket, now int64) int64 {
 	ns := b.FullAt - now
 	if ns < 0 {
 		return 0
@@ -92,13 +92,13 @@ func resetNs(b Bucket, now int64) int64 {
 	return ns
 }
 
-// bound is the most used·Period may be: Capacity + MaxUnits units, and not
+// maxUsage is the most used·Period may be: Capacity + MaxUnits units, and not
 // more than refills in MaxFill. Both keep every product of this file within
 // 118 bits and FullAt within an int64.
-func (l BucketLimit) bound() wide {
+func (l BucketLimit) maxUsage() uint128 {
 	units := mul(l.Capacity+MaxUnits, l.Rate.Period)
 	fill := mul(MaxFill, l.Rate.Count)
-	if units.more(fill) {
+	if units.greaterThan(fill) {
 		return fill
 	}
 	return units
@@ -125,15 +125,15 @@ func (l BucketLimit) Decide(b Bucket, cost int64, m Mode, now int64) (next Bucke
 // DecideInto is Decide with the answer put into res. A Result that is copied as soon as it
 // was written makes the processor wait, each time for as long as the division takes.
 func (l BucketLimit) DecideInto(res *Result, b Bucket, cost int64, m Mode, now int64) Bucket {
-	b, x := l.at(b, now)
-	remaining := l.Capacity - x.ceil(l.Rate.Period)
+	b, x := l.usageAt(b, now)
+	remaining := l.Capacity - x.divCeil(l.Rate.Period)
 	*res = Result{Limit: l.Capacity}
 	take := cost
 	switch {
 	case m == Force:
 		res.Allowed = 1
 		if cost > remaining {
-			b, *res = l.force(x, cost, now)
+			b, *res = l.forceOverCapacity(x, cost, now)
 			return b
 		}
 	case m == AtMost && cost > 0:
@@ -155,43 +155,43 @@ func (l BucketLimit) DecideInto(res *Result, b Bucket, cost int64, m Mode, now i
 	}
 	if take > 0 {
 		// used + cost is at most Capacity here, which fills within MaxFill.
-		q, r := mul(take, l.Rate.Period).plus(wide{0, uint64(b.Rem)}).quo(l.Rate.Count)
+		q, r := mul(take, l.Rate.Period).plus(uint128{0, uint64(b.Rem)}).divSaturating(l.Rate.Count)
 		b = Bucket{FullAt: max(b.FullAt, now) + q, Rem: r}
 		remaining -= take
 	}
 	res.Remaining = remaining
-	res.ResetMs = millis(resetNs(b, now))
+	res.ResetMs = ceilMillis(nsUntilFull(b, now))
 	return b
 }
 
-// force is Decide where Force goes past the capacity.
-func (l BucketLimit) force(x wide, cost, now int64) (Bucket, Result) {
+// forceOverCapacity is Decide where Force goes past the capacity.
+func (l BucketLimit) forceOverCapacity(usage uint128, cost, now int64) (Bucket, Result) {
 	res := Result{Allowed: 1, Limit: l.Capacity}
-	x = x.plus(mul(cost, l.Rate.Period))
-	if most := l.bound(); x.more(most) {
-		res.Forgotten = x.minus(most).ceil(l.Rate.Period)
-		x = most
+	usage = usage.plus(mul(cost, l.Rate.Period))
+	if maxUsage := l.maxUsage(); usage.greaterThan(maxUsage) {
+		res.Forgotten = usage.minus(maxUsage).divCeil(l.Rate.Period)
+		usage = maxUsage
 	}
-	b := l.set(x, now)
-	res.Remaining = l.Capacity - x.ceil(l.Rate.Period)
-	res.ResetMs = millis(resetNs(b, now))
+	b := l.bucketWithUsage(usage, now)
+	res.Remaining = l.Capacity - usage.divCeil(l.Rate.Period)
+	res.ResetMs = ceilMillis(nsUntilFull(b, now))
 	return b, res
 }
 
 // WaitMs is how long a request of cost units has to wait until it fits, ms rounded up: 0 if
 // it does now, -1 if it never will.
 func (l BucketLimit) WaitMs(b Bucket, cost, now int64) int64 {
-	_, x := l.at(b, now)
+	_, x := l.usageAt(b, now)
 	return l.waitMs(x, cost)
 }
 
 // waitMs is how long x = used·Period takes to leave room for cost units, or -1
 // when there never is.
-func (l BucketLimit) waitMs(x wide, cost int64) int64 {
+func (l BucketLimit) waitMs(usage uint128, cost int64) int64 {
 	if cost > l.Capacity {
 		return -1
 	}
-	return millis(x.minus(mul(l.Capacity-cost, l.Rate.Period)).ceil(l.Rate.Count))
+	return ceilMillis(usage.minus(mul(l.Capacity-cost, l.Rate.Period)).divCeil(l.Rate.Count))
 }
 
 // DecideLeak decides one request on a leaky bucket as a queue (a leaky bucket
@@ -206,10 +206,10 @@ func (l BucketLimit) DecideLeak(b Bucket, cost int64, m Mode, now int64) (next B
 
 // DecideLeakInto is to DecideLeak what DecideInto is to Decide.
 func (l BucketLimit) DecideLeakInto(res *Result, b Bucket, cost int64, m Mode, now int64) Bucket {
-	hold := resetNs(b, now)
+	hold := nsUntilFull(b, now)
 	b = l.DecideInto(res, b, cost, m, now)
 	if res.Allowed > 0 {
-		res.WaitMs = millis(hold)
+		res.WaitMs = ceilMillis(hold)
 	}
 	return b
 }
@@ -226,14 +226,14 @@ func (l BucketLimit) DecideLeakInto(res *Result, b Bucket, cost int64, m Mode, n
 // cut off, rounded up. It is an estimate only where a share would have needed
 // more than 2^54 units.
 func (l BucketLimit) Convert(b Bucket, old BucketLimit, now int64) (_ Bucket, forgotten int64) {
-	b, x := old.at(b, now)
-	if l == old || x.zero() {
+	b, x := old.usageAt(b, now)
+	if l == old || x.isZero() {
 		return b, 0
 	}
 	if l.Capacity != old.Capacity {
-		x = scale(x, l.Capacity, old.Capacity, mul(maxUsed, old.Rate.Period))
+		x = mulDivCeil(x, l.Capacity, old.Capacity, mul(maxUsed, old.Rate.Period))
 	}
-	return l.restate(x, old, now)
+	return l.rescaleUsage(x, old, now)
 }
 
 // Carry is Convert for limits that take turns on one key, as the tiers of a policy do. It keeps the units that are used
@@ -246,41 +246,41 @@ func (l BucketLimit) Carry(b Bucket, old BucketLimit, ceiling, now int64) (_ Buc
 	if ceiling == 0 || l == old {
 		return l.Convert(b, old, now)
 	}
-	b, x := old.at(b, now)
-	if x.zero() {
+	b, x := old.usageAt(b, now)
+	if x.isZero() {
 		return b, 0
 	}
-	if most := mul(ceiling, old.Rate.Period); old.Capacity > ceiling && x.more(most) {
+	if ceilingUsage := mul(ceiling, old.Rate.Period); old.Capacity > ceiling && x.greaterThan(ceilingUsage) {
 		debt := x.minus(mul(old.Capacity, old.Rate.Period))
-		x = most.plus(debt)
+		x = ceilingUsage.plus(debt)
 	}
-	return l.restate(x, old, now)
+	return l.rescaleUsage(x, old, now)
 }
 
-// restate returns the bucket under l that has x = used·old.Period at now.
-func (l BucketLimit) restate(x wide, old BucketLimit, now int64) (_ Bucket, forgotten int64) {
+// rescaleUsage returns the bucket under l that has x = used·old.Period at now.
+func (l BucketLimit) rescaleUsage(usage uint128, old BucketLimit, now int64) (_ Bucket, forgotten int64) {
 	if l.Rate.Period != old.Rate.Period {
-		x = scale(x, l.Rate.Period, old.Rate.Period, mul(maxUsed, l.Rate.Period))
+		usage = mulDivCeil(usage, l.Rate.Period, old.Rate.Period, mul(maxUsed, l.Rate.Period))
 	}
-	if most := l.bound(); x.more(most) {
-		forgotten = x.minus(most).ceil(l.Rate.Period)
-		x = most
+	if maxUsage := l.maxUsage(); usage.greaterThan(maxUsage) {
+		forgotten = usage.minus(maxUsage).divCeil(l.Rate.Period)
+		usage = maxUsage
 	}
-	return l.set(x, now), forgotten
+	return l.bucketWithUsage(usage, now), forgotten
 }
 
 // maxUsed is above the units any bucket may have used (Capacity + MaxUnits), so
 // a share that saturates here is cut to the bound all the same.
 const maxUsed = 1 << 54
 
-// scale is ⌈x·m/d⌉, at most sat. The product has up to 179 bits, so x is split
+// mulDivCeil is ⌈x·m/d⌉, at most sat. The product has up to 179 bits, so x is split
 // into q·d + r, and ⌈x·m/d⌉ = q·m + ⌈r·m/d⌉; the last term is at most m,
 // so below 2^63.
-func scale(x wide, m, d int64, sat wide) wide {
+func mulDivCeil(x uint128, m, d int64, maxResult uint128) uint128 {
 	q, r := x.div(d)
 	top := mul(int64(q.hi), m) // q.hi is below 2^54
-	if top.hi != 0 || top.lo > sat.hi {
-		return sat
+	if top.hi != 0 || top.lo > maxResult.hi {
+		return maxResult
 	}
 	hi, lo := bits.Mul64(q.lo, uint64(m)) // hi is below 2^63
 	// Both words are below 2^63 here, as sat.hi is below 2^53: no carry is lost.
@@ -288,9 +288,9 @@ func scale(x wide, m, d int64, sat wide) wide {
 	if r > 0 {
 		rest.lo++
 	}
-	y := wide{top.lo + hi, lo}.plus(rest)
-	if y.more(sat) {
-		return sat
+	y := uint128{top.lo + hi, lo}.plus(rest)
+	if y.greaterThan(maxResult) {
+		return maxResult
 	}
 	return y
 }
@@ -302,37 +302,37 @@ func scale(x wide, m, d int64, sat wide) wide {
 //
 //	min(units, of.Units − Count·Age/Period)
 func (l BucketLimit) Refund(b Bucket, units int64, of Taken, now int64) (Bucket, Result) {
-	_, x := l.at(b, now)
+	_, x := l.usageAt(b, now)
 	back := mul(units, l.Rate.Period)
 	if of.Age > 0 {
 		// Products of at most 116 and 114 bits.
-		if left := mul(of.Units, l.Rate.Period).minus(mul(l.Rate.Count, of.Age)); back.more(left) {
+		if left := mul(of.Units, l.Rate.Period).minus(mul(l.Rate.Count, of.Age)); back.greaterThan(left) {
 			back = left
 		}
 	}
-	b = l.set(x.minus(back), now)
+	b = l.bucketWithUsage(x.minus(back), now)
 	return b, l.Look(b, now)
 }
 
 // Look is the bucket as it is at now: allowed 1, the limit, what remains and
 // the time to full; wait is 0.
 func (l BucketLimit) Look(b Bucket, now int64) Result {
-	b, x := l.at(b, now)
+	b, x := l.usageAt(b, now)
 	return Result{
 		Allowed:   1,
 		Limit:     l.Capacity,
-		Remaining: l.Capacity - x.ceil(l.Rate.Period),
-		ResetMs:   millis(resetNs(b, now)),
+		Remaining: l.Capacity - x.divCeil(l.Rate.Period),
+		ResetMs:   ceilMillis(nsUntilFull(b, now)),
 	}
 }
 
 // Faster reports whether the rate of l is higher than that of other.
 func (l BucketLimit) Faster(other BucketLimit) bool {
-	return mul(l.Rate.Count, other.Rate.Period).more(mul(other.Rate.Count, l.Rate.Period))
+	return mul(l.Rate.Count, other.Rate.Period).greaterThan(mul(other.Rate.Count, l.Rate.Period))
 }
 
 // FillNs is how long an empty bucket takes to be full, ns: ⌈Capacity·Period/Count⌉.
-func (l BucketLimit) FillNs() int64 { return mul(l.Capacity, l.Rate.Period).ceil(l.Rate.Count) }
+func (l BucketLimit) FillNs() int64 { return mul(l.Capacity, l.Rate.Period).divCeil(l.Rate.Count) }
 
 // Share is what one of n nodes may admit by itself while they cannot agree: the
 // n-th part of the capacity, rounded down but at least 1, at the n-th part of the
@@ -371,54 +371,54 @@ func (l BucketLimit) Slowed(percent int64) BucketLimit {
 		s.Rate.Count = max(1, count/parts)
 	}
 	if s.Check() != nil { // it would take too long to fill
-		s.Rate = Rate{Count: mul(l.Capacity, l.Rate.Period).ceil(MaxFill), Period: l.Rate.Period}
+		s.Rate = Rate{Count: mul(l.Capacity, l.Rate.Period).divCeil(MaxFill), Period: l.Rate.Period}
 	}
 	return s
 }
 
-func (q *Request) bucket(v *Value, now int64) (Result, bool) {
+func (q *Request) decideBucket(v *Value, now int64) (Result, bool) {
 	l := BucketLimitOf(q.Limit)
 	was, forgotten := v.Bucket(), int64(0)
 	b := was
-	if q.converts(v) {
+	if q.changesLimit(v) {
 		b, forgotten = l.Carry(b, BucketLimitOf(v.Limit), q.Ceiling, now)
 	}
-	against := l
+	effective := l
 	if q.Mode != Force {
-		against.Capacity = q.Admit
+		effective.Capacity = q.Admit
 	}
 	before := b
 	var r Result
-	var late int64 // by how much the delay would exceed MaxWait, ns
+	var excessDelay int64 // by how much the delay would exceed MaxWait, ns
 	if q.Kind == KindLeak {
-		b, r = against.DecideLeak(b, q.Cost, q.Mode, now)
+		b, r = effective.DecideLeak(b, q.Cost, q.Mode, now)
 		if q.MaxWait != 0 && q.Mode != Force {
-			late = resetNs(before, now) - max(q.MaxWait, 0)
+			excessDelay = nsUntilFull(before, now) - max(q.MaxWait, 0)
 		}
-		if late > 0 {
-			wait := against.WaitMs(before, q.Cost, now)
-			b, r = before, against.Look(before, now)
-			r.Allowed, r.WaitMs = 0, max(wait, millis(late))
+		if excessDelay > 0 {
+			wait := effective.WaitMs(before, q.Cost, now)
+			b, r = before, effective.Look(before, now)
+			r.Allowed, r.WaitMs = 0, max(wait, ceilMillis(excessDelay))
 			if wait < 0 {
 				r.WaitMs = wait
 			}
 		}
 	} else {
-		b, r = against.Decide(b, q.Cost, q.Mode, now)
+		b, r = effective.Decide(b, q.Cost, q.Mode, now)
 	}
 	if q.Admit != l.Capacity {
 		if q.Mode == Force {
-			r = q.scaled(r)
-		} else if r.Refused() && late <= 0 {
+			r = q.withScaledLimit(r)
+		} else if r.Refused() && excessDelay <= 0 {
 			_, full := l.Decide(before, q.Cost, q.Mode, now)
 			q.Reduced = !full.Refused() // of cost 0, AtMost grants 0 units
 		}
 	}
-	if q.looks(&r) {
+	if q.isReadOnly(&r) {
 		return r, false
 	}
 	r.Forgotten += forgotten
-	if b == was && !q.converts(v) {
+	if b == was && !q.changesLimit(v) {
 		return r, false
 	}
 	v.Kind, v.Limit = q.Kind, q.Limit
@@ -426,7 +426,7 @@ func (q *Request) bucket(v *Value, now int64) (Result, bool) {
 	return r, true
 }
 
-func (v *Value) validBucket() error {
+func (v *Value) validateBucket() error {
 	l, b := BucketLimitOf(v.Limit), v.Bucket()
 	if err := l.Check(); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -36,7 +36,7 @@ func TestTheSharesTogetherAreNoMoreThanTheLimit(t *testing.T) {
 func TestAShareOfALongPeriodHasALowerCount(t *testing.T) {
 	rate, _ := ParseRate([]byte("1414.213562373095/d"))
 	share := BucketLimit{Capacity: 9, Rate: rate}.Share(9).Rate
-	perDay, _ := mul(share.Count, day).quo(share.Period)
+	perDay, _ := mul(share.Count, day).divSaturating(share.Period)
 	if share.Period != rate.Period || perDay != 157 {
 		t.Errorf("a ninth of %v is %v", rate, share)
 	}

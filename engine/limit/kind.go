@@ -52,8 +52,8 @@ const (
 	overageLevel = 13
 )
 
-// mayHaveNoUnits reports whether values of the kind can hold the limit of a calendar quota.
-func (k Kind) mayHaveNoUnits() bool { return k == KindCalendar || k == KindReceipt }
+// allowsZeroLimit reports whether values of the kind can hold the limit of a calendar quota.
+func (k Kind) allowsZeroLimit() bool { return k == KindCalendar || k == KindReceipt }
 
 // Algorithm is the kind of the policies that decide on values of this kind.
 func (k Kind) Algorithm() Kind {
@@ -63,8 +63,8 @@ func (k Kind) Algorithm() Kind {
 	return k
 }
 
-// known says whether this program has the kind.
-func (k Kind) known() bool {
+// isKnown says whether this program has the kind.
+func (k Kind) isKnown() bool {
 	return k > None && (k <= KindSliding || k == KindNumber || k == KindCalendar || k == KindReceipt || (k <= MaxKind && k.HasObject()))
 }
 

@@ -37,11 +37,11 @@ type Lease struct {
 // thousand bytes takes less than a microsecond, and there is no index to keep. All cells
 // are as wide as the longest id needs: mostly the ids of a key are of one length.
 type Leases struct {
-	mem   []byte
-	n     int32 // leases there are
-	room  int32 // cells
-	width int32 // bytes for the id in a cell
-	total int64 // all costs, those that have run out too; at most MaxUnits, see valid
+	mem      []byte
+	n        int32 // leases there are
+	capacity int32 // cells
+	idWidth  int32 // bytes for the id in a cell
+	total    int64 // all costs, those that have run out too; at most MaxUnits, see valid
 
 	digest uint64      // the sum of those of the cells
 	view   *leasesView // nil: mem is its own
@@ -49,15 +49,15 @@ type Leases struct {
 
 // Sizes in memory, bytes.
 const (
-	leasesBytes = int(unsafe.Sizeof(Leases{}))
-	leaseHead   = 8 + 8 + 1 // a cell without its id
-	leaseOrder  = 2
-	leaseTag    = 1
+	leasesBytes     = int(unsafe.Sizeof(Leases{}))
+	leaseHeaderSize = 8 + 8 + 1 // a cell without its id
+	leaseOrderSize  = 2
+	leaseTagSize    = 1
 )
 
-// leaseBlock is the size of a block with that room.
-func leaseBlock(room, width int) int {
-	return room * (leaseOrder + leaseTag + leaseHead + width)
+// leaseBlockSize is the size of a block with that room.
+func leaseBlockSize(capacity, width int) int {
+	return capacity * (leaseOrderSize + leaseTagSize + leaseHeaderSize + width)
 }
 
 // Len is how many leases are stored, run out or not.
@@ -71,23 +71,23 @@ func (g *Leases) Len() int {
 // At is lease i in the canonical order: by Expiry, then by ID, bytewise. It does
 // not depend on the order in which changes came.
 func (g *Leases) At(i int) Lease {
-	c := g.at(i)
+	c := g.cellAt(i)
 	return Lease{ID: string(c.id()), Cost: c.cost(), Expiry: c.expiry()}
 }
 
 // Find is the lease with that id, if it lives at now.
 func (g *Leases) Find(id []byte, now int64) (Lease, bool) {
-	s := g.findLive(id, now)
+	s := g.findLiveSlot(id, now)
 	if s < 0 {
 		return Lease{}, false
 	}
-	c := g.cell(s)
+	c := g.cellInSlot(s)
 	return Lease{ID: string(id), Cost: c.cost(), Expiry: c.expiry()}, true
 }
 
 // Live is how many leases live at now, and the units they hold.
 func (g *Leases) Live(now int64) (n int, units int64) {
-	first, units := g.live(now)
+	first, units := g.liveRange(now)
 	return g.Len() - first, units
 }
 
@@ -97,7 +97,7 @@ func (g *Leases) Expiry() int64 {
 	if g.Len() == 0 {
 		return 0
 	}
-	return g.at(g.Len() - 1).expiry()
+	return g.cellAt(g.Len() - 1).expiry()
 }
 
 // Bytes is the memory that the leases take, ids included.
@@ -136,7 +136,7 @@ type leaseCell []byte
 
 func (c leaseCell) expiry() int64 { return int64(binary.LittleEndian.Uint64(c)) }
 func (c leaseCell) cost() int64   { return int64(binary.LittleEndian.Uint64(c[8:])) }
-func (c leaseCell) id() []byte    { return c[leaseHead : leaseHead+int(c[leaseHead-1])] }
+func (c leaseCell) id() []byte    { return c[leaseHeaderSize : leaseHeaderSize+int(c[leaseHeaderSize-1])] }
 
 func (c leaseCell) set(cost, expiry int64) {
 	binary.LittleEndian.PutUint64(c, uint64(expiry))
@@ -144,80 +144,80 @@ func (c leaseCell) set(cost, expiry int64) {
 }
 
 func (c leaseCell) setID(id []byte) {
-	c[leaseHead-1] = byte(len(id))
-	copy(c[leaseHead:], id)
+	c[leaseHeaderSize-1] = byte(len(id))
+	copy(c[leaseHeaderSize:], id)
 }
 
-// leaseBefore is the canonical order: by expiry, then by id.
-func leaseBefore(expiry int64, id []byte, expiry2 int64, id2 []byte) bool {
+// leaseLess is the canonical order: by expiry, then by id.
+func leaseLess(expiry int64, id []byte, expiry2 int64, id2 []byte) bool {
 	return expiry < expiry2 || (expiry == expiry2 && bytes.Compare(id, id2) < 0)
 }
 
-func (g *Leases) cell(s int) leaseCell {
-	if s >= MaxLeases {
-		return g.view.cells[s-MaxLeases]
+func (g *Leases) cellInSlot(slot int) leaseCell {
+	if slot >= MaxLeases {
+		return g.view.cells[slot-MaxLeases]
 	}
-	size := leaseHead + int(g.width)
-	from := int(g.room)*(leaseOrder+leaseTag) + s*size
+	size := leaseHeaderSize + int(g.idWidth)
+	from := int(g.capacity)*(leaseOrderSize+leaseTagSize) + slot*size
 	return leaseCell(g.mem[from : from+size])
 }
 
-// slot is the cell of lease i in the canonical order.
-func (g *Leases) slot(i int) int {
+// slotAt is the cell of lease i in the canonical order.
+func (g *Leases) slotAt(i int) int {
 	if g.view != nil {
-		return g.view.slot(i)
+		return g.view.slotAt(i)
 	}
-	return int(binary.LittleEndian.Uint16(g.mem[i*leaseOrder:]))
+	return int(binary.LittleEndian.Uint16(g.mem[i*leaseOrderSize:]))
 }
 
-func (g *Leases) at(i int) leaseCell { return g.cell(g.slot(i)) }
+func (g *Leases) cellAt(i int) leaseCell { return g.cellInSlot(g.slotAt(i)) }
 
-func (g *Leases) tags() []byte {
-	room := int(g.room)
-	return g.mem[room*leaseOrder : room*(leaseOrder+leaseTag)]
+func (g *Leases) hashTags() []byte {
+	capacity := int(g.capacity)
+	return g.mem[capacity*leaseOrderSize : capacity*(leaseOrderSize+leaseTagSize)]
 }
 
 // leaseSeed keeps clients from choosing ids that all have one tag. Nothing that
 // can be seen depends on it.
 var leaseSeed = maphash.MakeSeed()
 
-func leaseTagOf(id []byte) byte { return byte(1 + maphash.Bytes(leaseSeed, id)%255) }
+func leaseHashTag(id []byte) byte { return byte(1 + maphash.Bytes(leaseSeed, id)%255) }
 
-// find is the cell of the lease with that id, run out or not; −1 if there is none.
-func (g *Leases) find(id []byte) int {
+// findSlot is the cell of the lease with that id, run out or not; −1 if there is none.
+func (g *Leases) findSlot(id []byte) int {
 	if g.Len() == 0 {
 		return -1
 	}
 	if g.view != nil {
-		return g.view.find(id)
+		return g.view.findSlot(id)
 	}
-	tag, tags := leaseTagOf(id), g.tags()
+	tag, tags := leaseHashTag(id), g.hashTags()
 	for from := 0; ; from++ {
 		i := bytes.IndexByte(tags[from:], tag)
 		if i < 0 {
 			return -1
 		}
 		from += i
-		if bytes.Equal(g.cell(from).id(), id) {
+		if bytes.Equal(g.cellInSlot(from).id(), id) {
 			return from
 		}
 	}
 }
 
-func (g *Leases) findLive(id []byte, now int64) int {
-	s := g.find(id)
-	if s >= 0 && g.cell(s).expiry() <= now {
+func (g *Leases) findLiveSlot(id []byte, now int64) int {
+	s := g.findSlot(id)
+	if s >= 0 && g.cellInSlot(s).expiry() <= now {
 		return -1
 	}
 	return s
 }
 
-// place is where in the canonical order a lease with that expiry and id is, or would be.
-func (g *Leases) place(expiry int64, id []byte) int {
+// searchOrder is where in the canonical order a lease with that expiry and id is, or would be.
+func (g *Leases) searchOrder(expiry int64, id []byte) int {
 	lo, hi := 0, int(g.n)
 	for lo < hi {
 		mid := (lo + hi) / 2
-		if c := g.at(mid); leaseBefore(c.expiry(), c.id(), expiry, id) {
+		if c := g.cellAt(mid); leaseLess(c.expiry(), c.id(), expiry, id) {
 			lo = mid + 1
 		} else {
 			hi = mid
@@ -226,15 +226,15 @@ func (g *Leases) place(expiry int64, id []byte) int {
 	return lo
 }
 
-// live is the first lease that lives at now, and the units of it and those
+// liveRange is the first lease that lives at now, and the units of it and those
 // after it.
-func (g *Leases) live(now int64) (first int, units int64) {
+func (g *Leases) liveRange(now int64) (first int, units int64) {
 	if g.Expiry() <= now {
 		return g.Len(), 0
 	}
 	units = g.total
 	for ; ; first++ {
-		c := g.at(first)
+		c := g.cellAt(first)
 		if c.expiry() > now {
 			return first, units
 		}

@@ -23,25 +23,25 @@ func (g *Leases) Apply(c LeaseChange) (expired int) {
 	if g.view != nil {
 		return g.applyToView(c)
 	}
-	expired = g.drop(c.Now)
+	expired = g.dropExpired(c.Now)
 	if len(c.ID) > 0 {
-		s := g.find(c.ID)
+		s := g.findSlot(c.ID)
 		if s >= 0 {
-			g.unlink(s)
+			g.removeFromOrder(s)
 		}
 		switch {
 		case c.Cost > 0:
 			if s < 0 {
-				s = g.add(c.ID)
+				s = g.allocSlot(c.ID)
 			}
-			g.cell(s).set(c.Cost, c.Expiry)
-			g.link(s)
+			g.cellInSlot(s).set(c.Cost, c.Expiry)
+			g.insertIntoOrder(s)
 		case s >= 0:
-			g.tags()[s] = 0
+			g.hashTags()[s] = 0
 		}
 	}
-	if g.room > keptLeases && g.n < g.room/4 {
-		g.resize(2*int(g.n), g.longest())
+	if g.capacity > leaseShrinkThreshold && g.n < g.capacity/4 {
+		g.resize(2*int(g.n), g.maxIDLength())
 	}
 	return expired
 }
@@ -57,112 +57,112 @@ func (g *Leases) GrowBytes(c LeaseChange) int {
 	case len(c.ID) == 0 || c.Cost == 0:
 		return 0
 	case g == nil:
-		return leasesBytes + leaseBlock(grownLeases(0), len(c.ID))
+		return leasesBytes + leaseBlockSize(nextLeaseCapacity(0), len(c.ID))
 	}
 	n := int(g.n)
-	if n > 0 && g.at(0).expiry() <= c.Now {
+	if n > 0 && g.cellAt(0).expiry() <= c.Now {
 		n-- // at least this one makes room
 	}
-	room, width := g.fit(n, c.ID)
-	if (room == int(g.room) && width == int(g.width)) || g.find(c.ID) >= 0 {
+	capacity, width := g.sizeForInsert(n, c.ID)
+	if (capacity == int(g.capacity) && width == int(g.idWidth)) || g.findSlot(c.ID) >= 0 {
 		return 0
 	}
-	return max(0, leaseBlock(room, width)-cap(g.mem))
+	return max(0, leaseBlockSize(capacity, width)-cap(g.mem))
 }
 
-// keptLeases is the room that is kept however little of it is used.
-const keptLeases = 8
+// leaseShrinkThreshold is the room that is kept however little of it is used.
+const leaseShrinkThreshold = 8
 
-// grownLeases is the room after one more growth: half as much again. It begins
+// nextLeaseCapacity is the room after one more growth: half as much again. It begins
 // with one, which is what most keys have.
-func grownLeases(room int) int { return min(room+room/2+1, MaxLeases) }
+func nextLeaseCapacity(capacity int) int { return min(capacity+capacity/2+1, MaxLeases) }
 
-// fit is the room and width for one more lease with that id beside n others.
-func (g *Leases) fit(n int, id []byte) (room, width int) {
-	room = int(g.room)
-	if n == room {
-		room = grownLeases(room)
+// sizeForInsert is the room and width for one more lease with that id beside n others.
+func (g *Leases) sizeForInsert(n int, id []byte) (capacity, width int) {
+	capacity = int(g.capacity)
+	if n == capacity {
+		capacity = nextLeaseCapacity(capacity)
 	}
-	return room, max(int(g.width), len(id))
+	return capacity, max(int(g.idWidth), len(id))
 }
 
-// drop removes what has run out by now.
-func (g *Leases) drop(now int64) int {
-	first, units := g.live(now)
+// dropExpired removes what has run out by now.
+func (g *Leases) dropExpired(now int64) int {
+	first, units := g.liveRange(now)
 	if first == 0 {
 		return 0
 	}
-	tags := g.tags()
+	tags := g.hashTags()
 	for i := range first {
-		tags[g.slot(i)] = 0
-		g.digest -= g.at(i).digest()
+		tags[g.slotAt(i)] = 0
+		g.digest -= g.cellAt(i).digest()
 	}
-	copy(g.mem, g.mem[first*leaseOrder:int(g.n)*leaseOrder])
+	copy(g.mem, g.mem[first*leaseOrderSize:int(g.n)*leaseOrderSize])
 	g.n -= int32(first)
 	g.total = units
 	return first
 }
 
-// add takes a free cell for the id. It is not in the order yet.
-func (g *Leases) add(id []byte) int {
-	room, width := g.fit(int(g.n), id)
-	if room != int(g.room) || width != int(g.width) {
-		g.resize(room, width)
+// allocSlot takes a free cell for the id. It is not in the order yet.
+func (g *Leases) allocSlot(id []byte) int {
+	capacity, width := g.sizeForInsert(int(g.n), id)
+	if capacity != int(g.capacity) || width != int(g.idWidth) {
+		g.resize(capacity, width)
 	}
-	s := bytes.IndexByte(g.tags(), 0)
-	g.tags()[s] = leaseTagOf(id)
-	g.cell(s).setID(id)
+	s := bytes.IndexByte(g.hashTags(), 0)
+	g.hashTags()[s] = leaseHashTag(id)
+	g.cellInSlot(s).setID(id)
 	return s
 }
 
-// link puts a cell where its expiry and id belong in the order.
-func (g *Leases) link(s int) {
-	c := g.cell(s)
-	i := g.place(c.expiry(), c.id()) * leaseOrder
-	end := int(g.n) * leaseOrder
-	copy(g.mem[i+leaseOrder:end+leaseOrder], g.mem[i:end])
-	binary.LittleEndian.PutUint16(g.mem[i:], uint16(s))
+// insertIntoOrder puts a cell where its expiry and id belong in the order.
+func (g *Leases) insertIntoOrder(slot int) {
+	c := g.cellInSlot(slot)
+	i := g.searchOrder(c.expiry(), c.id()) * leaseOrderSize
+	end := int(g.n) * leaseOrderSize
+	copy(g.mem[i+leaseOrderSize:end+leaseOrderSize], g.mem[i:end])
+	binary.LittleEndian.PutUint16(g.mem[i:], uint16(slot))
 	g.n++
 	g.digest += c.digest()
 	g.total += c.cost()
 }
 
-// unlink takes a cell out of the order.
-func (g *Leases) unlink(s int) {
-	c := g.cell(s)
-	i := g.place(c.expiry(), c.id()) * leaseOrder
-	copy(g.mem[i:], g.mem[i+leaseOrder:int(g.n)*leaseOrder])
+// removeFromOrder takes a cell out of the order.
+func (g *Leases) removeFromOrder(slot int) {
+	c := g.cellInSlot(slot)
+	i := g.searchOrder(c.expiry(), c.id()) * leaseOrderSize
+	copy(g.mem[i:], g.mem[i+leaseOrderSize:int(g.n)*leaseOrderSize])
 	g.n--
 	g.digest -= c.digest()
 	g.total -= c.cost()
 }
 
-// longest is the length of the longest id.
-func (g *Leases) longest() int {
-	most := 0
+// maxIDLength is the length of the longest id.
+func (g *Leases) maxIDLength() int {
+	longest := 0
 	for i := range g.Len() {
-		most = max(most, len(g.at(i).id()))
+		longest = max(longest, len(g.cellAt(i).id()))
 	}
-	return most
+	return longest
 }
 
 // resize moves all leases to a new block, their cells in canonical order.
-func (g *Leases) resize(room, width int) {
+func (g *Leases) resize(capacity, width int) {
 	old := *g
-	*g = Leases{mem: make([]byte, leaseBlock(room, width)), room: int32(room), width: int32(width)}
+	*g = Leases{mem: make([]byte, leaseBlockSize(capacity, width)), capacity: int32(capacity), idWidth: int32(width)}
 	for i := range old.Len() {
-		c := old.at(i)
-		g.push(c.id(), c.cost(), c.expiry())
+		c := old.cellAt(i)
+		g.appendLease(c.id(), c.cost(), c.expiry())
 	}
 }
 
-// push puts a lease after all others in the order. Of the cells the first n, and no
+// appendLease puts a lease after all others in the order. Of the cells the first n, and no
 // others, must be taken.
-func (g *Leases) push(id []byte, cost, expiry int64) {
+func (g *Leases) appendLease(id []byte, cost, expiry int64) {
 	s := int(g.n)
-	binary.LittleEndian.PutUint16(g.mem[s*leaseOrder:], uint16(s))
-	g.tags()[s] = leaseTagOf(id)
-	c := g.cell(s)
+	binary.LittleEndian.PutUint16(g.mem[s*leaseOrderSize:], uint16(s))
+	g.hashTags()[s] = leaseHashTag(id)
+	c := g.cellInSlot(s)
 	c.set(cost, expiry)
 	c.setID(id)
 	g.n++

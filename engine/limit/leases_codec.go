@@ -7,13 +7,13 @@ const maxLeaseExpiry = MaxTime + MaxPeriod
 // in canonical order, the time since the one before runs out (the first: unix ns),
 // its cost, the length of its id, and the id.
 func (g *Leases) Append(dst []byte) []byte {
-	dst = appendInt(dst, int64(g.Len()))
+	dst = appendUvarint(dst, int64(g.Len()))
 	before := int64(0)
 	for i := range g.Len() {
-		c := g.at(i)
-		dst = appendInt(dst, c.expiry()-before)
-		dst = appendInt(dst, c.cost())
-		dst = appendInt(dst, int64(len(c.id())))
+		c := g.cellAt(i)
+		dst = appendUvarint(dst, c.expiry()-before)
+		dst = appendUvarint(dst, c.cost())
+		dst = appendUvarint(dst, int64(len(c.id())))
 		dst = append(dst, c.id()...)
 		before = c.expiry()
 	}
@@ -25,18 +25,18 @@ func (g *Leases) Append(dst []byte) []byte {
 // bytes for each byte that it reads: many short ids beside a long one.
 func (g *Leases) Decode(b []byte) (rest []byte, err error) {
 	d := decoder{b: b}
-	n := d.int()
-	if d.bad || n > MaxLeases {
-		return nil, errShort
+	n := d.readUvarint()
+	if d.failed || n > MaxLeases {
+		return nil, errMalformed
 	}
 	// The first time through finds the longest id, and that there are so many
 	// leases as is said.
-	ahead, width := d, 0
+	firstPass, width := d, 0
 	expiry, id := int64(0), []byte(nil)
 	for range n {
-		e, _, next := ahead.lease(expiry)
-		if ahead.bad || !leaseBefore(expiry, id, e, next) {
-			return nil, errShort
+		e, _, next := firstPass.readLease(expiry)
+		if firstPass.failed || !leaseLess(expiry, id, e, next) {
+			return nil, errMalformed
 		}
 		expiry, id = e, next
 		width = max(width, len(id))
@@ -45,19 +45,19 @@ func (g *Leases) Decode(b []byte) (rest []byte, err error) {
 	expiry = 0
 	for range n {
 		var cost int64
-		expiry, cost, id = d.lease(expiry)
-		g.push(id, cost, expiry)
+		expiry, cost, id = d.readLease(expiry)
+		g.appendLease(id, cost, expiry)
 	}
-	return d.end()
+	return d.finish()
 }
 
-// lease reads one lease; the one before it runs out at before.
-func (d *decoder) lease(before int64) (expiry, cost int64, id []byte) {
-	step, cost, n := d.int(), d.int(), d.int()
-	if step > maxLeaseExpiry-before || n > MaxLeaseID || n > int64(len(d.b)) {
-		d.bad = true
+// readLease reads one lease; the one before it runs out at before.
+func (d *decoder) readLease(prevExpiry int64) (expiry, cost int64, id []byte) {
+	step, cost, n := d.readUvarint(), d.readUvarint(), d.readUvarint()
+	if step > maxLeaseExpiry-prevExpiry || n > MaxLeaseID || n > int64(len(d.b)) {
+		d.failed = true
 		return 0, 0, nil
 	}
 	id, d.b = d.b[:n], d.b[n:]
-	return before + step, cost, id
+	return prevExpiry + step, cost, id
 }

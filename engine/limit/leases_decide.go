@@ -55,25 +55,25 @@ func LeaseLimitOf(p Params) LeaseLimit { return LeaseLimit{Limit: p.A, TTL: p.C}
 // It takes time for the leases that have run out but are not dropped yet, and, if it is
 // refused, for those that have to run out or those that may stay, whichever hold less.
 func (l LeaseLimit) Acquire(g *Leases, id []byte, cost int64, m Mode, now int64) (LeaseChange, Result, error) {
-	first, units := g.live(now)
-	res := l.state(g, units, now)
+	first, units := g.liveRange(now)
+	res := l.baseResult(g, units, now)
 	held := -1
 	if cost > 0 {
-		held = g.findLive(id, now)
+		held = g.findLiveSlot(id, now)
 	}
 	switch {
 	case held >= 0:
-		if g.cell(held).cost() != cost {
+		if g.cellInSlot(held).cost() != cost {
 			return LeaseChange{}, Result{}, ErrLeaseCost
 		}
 	case cost > l.Limit:
 		res.WaitMs = -1
 		return LeaseChange{}, res, nil
 	case cost > res.Remaining:
-		res.WaitMs = millis(g.frees(first, units, l.Limit-cost) - now)
+		res.WaitMs = ceilMillis(g.timeWhenUnitsFallTo(first, units, l.Limit-cost) - now)
 		return LeaseChange{}, res, nil
 	case cost > 0 && g.Len()-first >= MaxLeases:
-		res.Remaining, res.WaitMs = 0, millis(g.at(first).expiry()-now)
+		res.Remaining, res.WaitMs = 0, ceilMillis(g.cellAt(first).expiry()-now)
 		return LeaseChange{}, res, nil
 	}
 	res.Allowed = 1
@@ -86,34 +86,34 @@ func (l LeaseLimit) Acquire(g *Leases, id []byte, cost int64, m Mode, now int64)
 	c := LeaseChange{Now: now, ID: id, Cost: cost, Expiry: now + l.TTL}
 	// The last to run out is this one or the last of the others.
 	end, last := c.Expiry, g.Len()-1
-	if last >= 0 && g.slot(last) == held {
+	if last >= 0 && g.slotAt(last) == held {
 		last--
 	}
 	if last >= 0 {
-		end = max(end, g.at(last).expiry())
+		end = max(end, g.cellAt(last).expiry())
 	}
-	res.ResetMs = millis(end - now)
+	res.ResetMs = ceilMillis(end - now)
 	return c, res, nil
 }
 
-// frees is when so many of the leases from first on have run out that the others
+// timeWhenUnitsFallTo is when so many of the leases from first on have run out that the others
 // hold at most room. They hold units now, which is more.
-func (g *Leases) frees(first int, units, room int64) int64 {
+func (g *Leases) timeWhenUnitsFallTo(first int, units, target int64) int64 {
 	// Mostly few have to run out. Where most have to, under a limit that was
 	// lowered, few stay.
-	if units-room <= room {
+	if units-target <= target {
 		for i := first; ; i++ {
-			c := g.at(i)
+			c := g.cellAt(i)
 			units -= c.cost()
-			if units <= room {
+			if units <= target {
 				return c.expiry()
 			}
 		}
 	}
 	for i := g.Len() - 1; ; i-- {
-		c := g.at(i)
-		room -= c.cost()
-		if room < 0 {
+		c := g.cellAt(i)
+		target -= c.cost()
+		if target < 0 {
 			return c.expiry()
 		}
 	}
@@ -123,18 +123,18 @@ func (g *Leases) frees(first int, units, room int64) int64 {
 // changes nothing, if there is none that lives. The leases are not changed and may
 // be nil; Apply the change that is returned, which shares the memory of id.
 func Renew(g *Leases, id []byte, ttl, now int64) (LeaseChange, bool) {
-	s := g.findLive(id, now)
+	s := g.findLiveSlot(id, now)
 	if s < 0 {
 		return LeaseChange{}, false
 	}
-	return LeaseChange{Now: now, ID: id, Cost: g.cell(s).cost(), Expiry: now + ttl}, true
+	return LeaseChange{Now: now, ID: id, Cost: g.cellInSlot(s).cost(), Expiry: now + ttl}, true
 }
 
 // Release ends the lease with that id. It is false, and changes nothing, if there
 // is none that lives. The leases are not changed and may be nil; Apply the change
 // that is returned, which shares the memory of id.
 func Release(g *Leases, id []byte, now int64) (LeaseChange, bool) {
-	if g.findLive(id, now) < 0 {
+	if g.findLiveSlot(id, now) < 0 {
 		return LeaseChange{}, false
 	}
 	return LeaseChange{Now: now, ID: id}, true
@@ -143,26 +143,26 @@ func Release(g *Leases, id []byte, now int64) (LeaseChange, bool) {
 // Look is the leases as they are at now: allowed 1, the limit, what remains and
 // the time until all have run out; wait is 0.
 func (l LeaseLimit) Look(g *Leases, now int64) Result {
-	_, units := g.live(now)
-	res := l.state(g, units, now)
+	_, units := g.liveRange(now)
+	res := l.baseResult(g, units, now)
 	res.Allowed = 1
 	return res
 }
 
-// state is the part of a reply that says how the leases are, which hold units now.
-func (l LeaseLimit) state(g *Leases, units, now int64) Result {
+// baseResult is the part of a reply that says how the leases are, which hold units now.
+func (l LeaseLimit) baseResult(g *Leases, units, now int64) Result {
 	res := Result{Limit: l.Limit, Remaining: l.Limit - units}
 	if units > 0 {
-		res.ResetMs = millis(g.Expiry() - now)
+		res.ResetMs = ceilMillis(g.Expiry() - now)
 	}
 	return res
 }
 
-func (q *Request) leases(v *Value, c *Change, now int64) (Result, bool, error) {
+func (q *Request) decideLeases(v *Value, c *Change, now int64) (Result, bool, error) {
 	l := LeaseLimitOf(q.Limit)
-	against := l
-	against.Limit = q.Admit
-	change, r, err := against.Acquire(v.Leases(), q.ID, q.Cost, q.Mode, now)
+	effective := l
+	effective.Limit = q.Admit
+	change, r, err := effective.Acquire(v.Leases(), q.ID, q.Cost, q.Mode, now)
 	if err != nil {
 		return r, false, err
 	}
@@ -170,7 +170,7 @@ func (q *Request) leases(v *Value, c *Change, now int64) (Result, bool, error) {
 		_, full, err := l.Acquire(v.Leases(), q.ID, q.Cost, Peek, now)
 		q.Reduced = err == nil && full.Allowed > 0
 	}
-	if q.looks(&r) || (r.Allowed == 0 && !q.converts(v)) {
+	if q.isReadOnly(&r) || (r.Allowed == 0 && !q.changesLimit(v)) {
 		return r, false, nil
 	}
 	c.Lease = change

@@ -22,7 +22,7 @@ func TestLeasesAreBounded(t *testing.T) {
 		}
 		g.Apply(c)
 	}
-	if err := g.valid(); err != nil || g.Len() != MaxLeases || g.Bytes() > 40*MaxLeases {
+	if err := g.validate(); err != nil || g.Len() != MaxLeases || g.Bytes() > 40*MaxLeases {
 		t.Fatalf("%d leases take %d bytes, %v", g.Len(), g.Bytes(), err)
 	}
 	const last = now + MaxLeases

@@ -99,7 +99,7 @@ func (m leaseModel) check(t *rapid.T, g *Leases) {
 	if got := leasesIn(g); !slices.Equal(got, want) {
 		t.Fatalf("leases are\n%+v, want\n%+v", got, want)
 	}
-	if err := g.valid(); err != nil {
+	if err := g.validate(); err != nil {
 		t.Fatal(err)
 	}
 	other := new(Leases)
@@ -112,7 +112,7 @@ func (m leaseModel) check(t *rapid.T, g *Leases) {
 	}
 	d := decoder{b: append(code, 1, 2)}
 	back := d.leases()
-	if d.bad || !bytes.Equal(d.b, []byte{1, 2}) || !slices.Equal(leasesIn(back), want) {
+	if d.failed || !bytes.Equal(d.b, []byte{1, 2}) || !slices.Equal(leasesIn(back), want) {
 		t.Fatalf("%+v is read as %+v, rest %x", want, leasesIn(back), d.b)
 	}
 	if back.Len() > 0 && back.Expiry() != want[len(want)-1].Expiry {
@@ -126,10 +126,10 @@ func applyLeases(t *rapid.T, g *Leases, c LeaseChange) int {
 	if err := g.Check(c); err != nil {
 		t.Fatalf("%+v: %v", c, err)
 	}
-	before, room, grows := g.Bytes(), g.room, g.GrowBytes(c)
+	before, room, grows := g.Bytes(), g.capacity, g.GrowBytes(c)
 	expired := g.Apply(c)
 	// Where there is less room afterwards, most of it stood empty.
-	if added := g.Bytes() - before; added > grows || (g.room >= room && max(added, 0) != grows) {
+	if added := g.Bytes() - before; added > grows || (g.capacity >= room && max(added, 0) != grows) {
 		t.Fatalf("%+v added %d bytes, GrowBytes said %d", c, added, grows)
 	}
 	clear(c.ID)
@@ -162,7 +162,7 @@ func TestLeasesEqualMap(t *testing.T) {
 			if got, want := applyLeases(t, g, c), m.put(e, now); got != want {
 				t.Fatalf("%d had run out at %d, want %d", got, now, want)
 			}
-			if room := int(g.room); room > max(keptLeases, 4*g.Len()+3) {
+			if room := int(g.capacity); room > max(leaseShrinkThreshold, 4*g.Len()+3) {
 				t.Fatalf("room for %d is kept for %d leases", room, g.Len())
 			}
 			n, units := g.Live(now)
@@ -262,17 +262,17 @@ func FuzzDecodeLeases(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte, cost, now int64) {
 		d := decoder{b: b}
 		g := d.leases()
-		if d.bad {
+		if d.failed {
 			return
 		}
 		if g.Bytes() > leasesBytes+37*len(b) {
 			t.Fatalf("%d bytes became %d", len(b), g.Bytes())
 		}
-		if g.valid() != nil {
+		if g.validate() != nil {
 			return
 		}
 		again := decoder{b: appendLeases(nil, g)}
-		if back := again.leases(); again.bad || len(again.b) != 0 || !slices.Equal(leasesIn(back), leasesIn(g)) {
+		if back := again.leases(); again.failed || len(again.b) != 0 || !slices.Equal(leasesIn(back), leasesIn(g)) {
 			t.Fatalf("%x is %+v, but comes back as %+v", b, leasesIn(g), leasesIn(back))
 		}
 		now &= MaxTime
@@ -281,13 +281,13 @@ func FuzzDecodeLeases(f *testing.F) {
 			l.Look(g, now)
 			c, _, _ := l.Acquire(g, []byte(id), cost&MaxUnits, Consume, now)
 			g.Apply(c)
-			if err := g.valid(); err != nil {
+			if err := g.validate(); err != nil {
 				t.Fatalf("%x, %+v left %+v: %v", b, c, leasesIn(g), err)
 			}
 		}
 		c, _ := Release(g, []byte("a"), now)
 		g.Apply(c)
-		if err := g.valid(); err != nil {
+		if err := g.validate(); err != nil {
 			t.Fatalf("%x, %+v left %+v: %v", b, c, leasesIn(g), err)
 		}
 	})

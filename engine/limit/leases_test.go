@@ -14,8 +14,8 @@ func appendLeases(dst []byte, g *Leases) []byte { return g.Append(dst) }
 func (d *decoder) leases() *Leases {
 	g := new(Leases)
 	rest, err := g.Decode(d.b)
-	d.b, d.bad = rest, err != nil
-	if d.bad {
+	d.b, d.failed = rest, err != nil
+	if d.failed {
 		return nil
 	}
 	return g
@@ -30,7 +30,7 @@ func leasesOf(all ...Lease) *Leases {
 	g := new(Leases)
 	g.resize(len(all), width)
 	for _, e := range all {
-		g.push([]byte(e.ID), e.Cost, e.Expiry)
+		g.appendLease([]byte(e.ID), e.Cost, e.Expiry)
 	}
 	return g
 }
@@ -210,7 +210,7 @@ func TestDamagedLeases(t *testing.T) {
 		"sum that overflows": leasesOf(Lease{"a", 1 << 62, 5}, Lease{"b", 1 << 62, 5}),
 		"too many":           {n: MaxLeases + 1},
 	} {
-		if err := g.valid(); !errors.Is(err, ErrDamaged) {
+		if err := g.validate(); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -225,13 +225,13 @@ func TestDamagedLeases(t *testing.T) {
 		"runs out after all":  {1, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x60, 1, 1, 'a'},
 		"times that overflow": {2, 5, 1, 1, 'a', 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f, 1, 1, 'b'},
 	} {
-		if d := (decoder{b: b}); d.leases() != nil || !d.bad {
+		if d := (decoder{b: b}); d.leases() != nil || !d.failed {
 			t.Errorf("%s: read", name)
 		}
 	}
 	largest := leasesOf(Lease{"a", MaxUnits - 1, 1}, Lease{long[1:], 1, maxLeaseExpiry})
 	d := decoder{b: appendLeases(nil, largest)}
-	if err := largest.valid(); err != nil || !slices.Equal(leasesIn(d.leases()), leasesIn(largest)) {
+	if err := largest.validate(); err != nil || !slices.Equal(leasesIn(d.leases()), leasesIn(largest)) {
 		t.Errorf("the largest: %v", err)
 	}
 }
@@ -340,7 +340,7 @@ func BenchmarkLeases(b *testing.B) {
 			code := appendLeases(nil, g)
 			for b.Loop() {
 				d := decoder{b: code}
-				if err := d.leases().valid(); err != nil {
+				if err := d.leases().validate(); err != nil {
 					b.Fatal(err)
 				}
 			}

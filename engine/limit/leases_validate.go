@@ -14,27 +14,27 @@ func (g *Leases) Valid(p Params) error {
 	if p.B != 0 {
 		return fmt.Errorf("%w: leases with a rate", ErrDamaged)
 	}
-	return g.valid()
+	return g.validate()
 }
 
-// valid says whether the leases are ones that decisions can have made. Their costs,
+// validate says whether the leases are ones that decisions can have made. Their costs,
 // also of those that have run out, are together at most MaxUnits: each was admitted
 // below a limit, after those that had run out were dropped. So no sum, and no
 // difference to a limit, leaves an int64. The errors wrap ErrDamaged.
-func (g *Leases) valid() error {
+func (g *Leases) validate() error {
 	n := g.Len()
 	if n > MaxLeases {
 		return fmt.Errorf("%w: %d leases", ErrDamaged, n)
 	}
 	sum, expiry, id := int64(0), int64(0), []byte(nil)
 	for i := range n {
-		c := g.at(i)
+		c := g.cellAt(i)
 		switch {
 		case len(c.id()) < 1 || len(c.id()) > MaxLeaseID:
 			return fmt.Errorf("%w: lease %d has an id of %d bytes", ErrDamaged, i, len(c.id()))
 		case c.expiry() < 1 || c.expiry() > maxLeaseExpiry:
 			return fmt.Errorf("%w: lease %d runs out at %d, which none can", ErrDamaged, i, c.expiry())
-		case i > 0 && !leaseBefore(expiry, id, c.expiry(), c.id()):
+		case i > 0 && !leaseLess(expiry, id, c.expiry(), c.id()):
 			return fmt.Errorf("%w: lease %d is out of order", ErrDamaged, i)
 		case c.cost() < 1 || c.cost() > MaxUnits-sum:
 			return fmt.Errorf("%w: lease %d brings their sum past what it can be", ErrDamaged, i)
@@ -42,7 +42,7 @@ func (g *Leases) valid() error {
 		sum += c.cost()
 		expiry, id = c.expiry(), c.id()
 	}
-	return g.validIDs()
+	return g.validateUniqueIDs()
 }
 
 // CanChange is that of Object.
@@ -52,11 +52,11 @@ func (g *Leases) CanChange(c *Change) error { return g.Check(c.Lease) }
 // so that Apply may have it: for changes that were read from somewhere. The errors
 // wrap ErrDamaged.
 func (g *Leases) Check(c LeaseChange) error {
-	first, units := g.live(c.Now)
+	first, units := g.liveRange(c.Now)
 	n := g.Len() - first
-	if s := g.findLive(c.ID, c.Now); s >= 0 {
+	if s := g.findLiveSlot(c.ID, c.Now); s >= 0 {
 		n--
-		units -= g.cell(s).cost()
+		units -= g.cellInSlot(s).cost()
 	}
 	switch {
 	case c.Now < 0 || c.Now > MaxTime:
@@ -77,14 +77,14 @@ func (g *Leases) Check(c LeaseChange) error {
 	return nil
 }
 
-// validIDs says whether each id is there once, by sorting them.
-func (g *Leases) validIDs() error {
+// validateUniqueIDs says whether each id is there once, by sorting them.
+func (g *Leases) validateUniqueIDs() error {
 	var few [32]int32 // enough for most keys without allocating
 	slots := few[:0]
 	for i := range g.Len() {
-		slots = append(slots, int32(g.slot(i)))
+		slots = append(slots, int32(g.slotAt(i)))
 	}
-	id := func(s int32) []byte { return g.cell(int(s)).id() }
+	id := func(s int32) []byte { return g.cellInSlot(int(s)).id() }
 	slices.SortFunc(slots, func(a, b int32) int { return bytes.Compare(id(a), id(b)) })
 	for i := 1; i < len(slots); i++ {
 		if bytes.Equal(id(slots[i-1]), id(slots[i])) {

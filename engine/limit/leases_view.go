@@ -7,7 +7,7 @@ import (
 
 // leasesView is how a view differs from the Leases whose block it shares.
 type leasesView struct {
-	of      *Leases
+	parent  *Leases
 	runs    []leaseRun    // all leases, in canonical order
 	cells   []leaseCell   // new leases, never written again; their slots begin at MaxLeases
 	changes []LeaseChange // that have made it
@@ -28,34 +28,34 @@ func (g *Leases) View(v *Leases) {
 		return
 	}
 	*v = *g
-	v.view = &leasesView{of: g, runs: []leaseRun{{0, g.Len()}}}
+	v.view = &leasesView{parent: g, runs: []leaseRun{{0, g.Len()}}}
 }
 
 func (w *leasesView) clone() *leasesView {
-	return &leasesView{w.of, slices.Clone(w.runs), slices.Clip(w.cells), slices.Clip(w.changes)}
+	return &leasesView{w.parent, slices.Clone(w.runs), slices.Clip(w.cells), slices.Clip(w.changes)}
 }
 
-// run returns the run with lease i, and the position within it.
-func (w *leasesView) run(i int) (r, within int) {
+// findRun returns the run with lease i, and the position within it.
+func (w *leasesView) findRun(i int) (r, within int) {
 	for ; r < len(w.runs) && i >= w.runs[r].n; r++ {
 		i -= w.runs[r].n
 	}
 	return r, i
 }
 
-func (w *leasesView) slot(i int) int {
-	r, within := w.run(i)
+func (w *leasesView) slotAt(i int) int {
+	r, within := w.findRun(i)
 	from := w.runs[r].from
 	if from >= MaxLeases {
 		return from
 	}
-	return w.of.slot(from + within)
+	return w.parent.slotAt(from + within)
 }
 
-func (w *leasesView) find(id []byte) int {
-	s, place := w.of.find(id), -1
+func (w *leasesView) findSlot(id []byte) int {
+	s, place := w.parent.findSlot(id), -1
 	if s >= 0 {
-		place = w.of.place(w.of.cell(s).expiry(), id)
+		place = w.parent.searchOrder(w.parent.cellInSlot(s).expiry(), id)
 	}
 	for _, r := range w.runs {
 		switch {
@@ -68,9 +68,9 @@ func (w *leasesView) find(id []byte) int {
 	return -1
 }
 
-// split makes a run begin at lease i, and returns it.
-func (w *leasesView) split(i int) int {
-	r, within := w.run(i)
+// splitRunAt makes a run begin at lease i, and returns it.
+func (w *leasesView) splitRunAt(i int) int {
+	r, within := w.findRun(i)
 	if within == 0 {
 		return r
 	}
@@ -82,27 +82,27 @@ func (w *leasesView) split(i int) int {
 // applyToView is Apply for a view.
 func (g *Leases) applyToView(c LeaseChange) (expired int) {
 	w := g.view
-	if len(w.changes) > w.of.Len()/leasesPerChange || g.GrowBytes(c) > 0 {
-		w.of.CopyTo(g)
+	if len(w.changes) > w.parent.Len()/leasesPerChange || g.GrowBytes(c) > 0 {
+		w.parent.CopyTo(g)
 		for _, earlier := range w.changes {
 			g.Apply(earlier)
 		}
 		return g.Apply(c)
 	}
-	cell := make(leaseCell, leaseHead+len(c.ID))
+	cell := make(leaseCell, leaseHeaderSize+len(c.ID))
 	cell.set(c.Cost, c.Expiry)
 	cell.setID(c.ID)
 	w.changes = append(w.changes, LeaseChange{c.Now, cell.id(), c.Cost, c.Expiry})
-	expired, _ = g.live(c.Now)
-	g.hide(0, expired)
+	expired, _ = g.liveRange(c.Now)
+	g.removeFromView(0, expired)
 	if len(c.ID) == 0 {
 		return expired
 	}
-	if s := g.find(c.ID); s >= 0 {
-		g.hide(g.place(g.cell(s).expiry(), c.ID), 1)
+	if s := g.findSlot(c.ID); s >= 0 {
+		g.removeFromView(g.searchOrder(g.cellInSlot(s).expiry(), c.ID), 1)
 	}
 	if c.Cost > 0 {
-		r := w.split(g.place(c.Expiry, c.ID))
+		r := w.splitRunAt(g.searchOrder(c.Expiry, c.ID))
 		w.runs = slices.Insert(w.runs, r, leaseRun{MaxLeases + len(w.cells), 1})
 		w.cells = append(w.cells, cell)
 		g.n, g.total, g.digest = g.n+1, g.total+c.Cost, g.digest+cell.digest()
@@ -110,13 +110,13 @@ func (g *Leases) applyToView(c LeaseChange) (expired int) {
 	return expired
 }
 
-// hide removes n leases from a view.
-func (g *Leases) hide(first, n int) {
+// removeFromView removes n leases from a view.
+func (g *Leases) removeFromView(first, n int) {
 	for i := range n {
-		c := g.at(first + i)
+		c := g.cellAt(first + i)
 		g.n, g.total, g.digest = g.n-1, g.total-c.cost(), g.digest-c.digest()
 	}
 	w := g.view
-	from, to := w.split(first), w.split(first+n)
+	from, to := w.splitRunAt(first), w.splitRunAt(first+n)
 	w.runs = slices.Delete(w.runs, from, to)
 }

@@ -34,7 +34,7 @@ func ParseRate(b []byte) (Rate, bool) {
 	if r, ok := ParseExactRate(b); ok {
 		return r, true
 	}
-	return parseComputedRate(b)
+	return parseFloatRate(b)
 }
 
 // ParseExactRate reads a rate `N` or `N/P` and never rounds. N may have up to nine decimals; each makes the period ten
@@ -42,7 +42,7 @@ func ParseRate(b []byte) (Rate, bool) {
 // ParsePeriod reads with a unit.
 // It does not allocate. It is false for anything else, and for a pair out of bounds.
 func ParseExactRate(b []byte) (Rate, bool) {
-	count, n := digits(b, MaxUnits)
+	count, n := parseLeadingDigits(b, MaxUnits)
 	if n <= 0 {
 		return Rate{}, false
 	}
@@ -67,9 +67,9 @@ func ParseExactRate(b []byte) (Rate, bool) {
 		}
 		b = b[f:]
 	}
-	period, ok := canonicalRatePeriod(b)
+	period, ok := parseCanonicalRatePeriod(b)
 	if !ok {
-		return spelledRate(text)
+		return parseLenientRate(text)
 	}
 	hi, period := bits.Mul64(period, scale)
 	if count == 0 || hi != 0 || period > 1<<63-1 {
@@ -78,10 +78,10 @@ func ParseExactRate(b []byte) (Rate, bool) {
 	return Rate{int64(count), int64(period)}, true
 }
 
-// canonicalRatePeriod reads what follows the count of a canonical rate: nothing, or `/P`.
-func canonicalRatePeriod(b []byte) (uint64, bool) {
+// parseCanonicalRatePeriod reads what follows the count of a canonical rate: nothing, or `/P`.
+func parseCanonicalRatePeriod(b []byte) (uint64, bool) {
 	if len(b) > 0 && b[0] == '/' {
-		return span(b[1:], 0)
+		return parseCanonicalPeriod(b[1:], 0)
 	}
 	return second, len(b) == 0
 }
@@ -92,9 +92,9 @@ func canonicalRatePeriod(b []byte) (uint64, bool) {
 // from MinPeriod to MaxPeriod, and false for anything else. It does not
 // allocate.
 func ParsePeriod(b []byte) (int64, bool) {
-	ns, ok := span(b, second)
+	ns, ok := parseCanonicalPeriod(b, second)
 	if !ok {
-		ns, ok = spelledPeriod(b)
+		ns, ok = parseLenientPeriod(b)
 	}
 	if !ok || ns < MinPeriod || ns > MaxPeriod {
 		return 0, false
@@ -105,7 +105,7 @@ func ParsePeriod(b []byte) (int64, bool) {
 // ParseUnits reads a cost, capacity or limit: decimal digits only, 0 to
 // MaxUnits. It does not allocate.
 func ParseUnits(b []byte) (int64, bool) {
-	v, n := digits(b, MaxUnits)
+	v, n := parseLeadingDigits(b, MaxUnits)
 	if n <= 0 || n != len(b) {
 		return 0, false
 	}
@@ -114,9 +114,9 @@ func ParseUnits(b []byte) (int64, bool) {
 
 func isDigit(c byte) bool { return c-'0' <= 9 }
 
-// digits reads the decimal digits that b begins with. n is how many there
+// parseLeadingDigits reads the decimal digits that b begins with. n is how many there
 // were, or -1 when their number is above max.
-func digits(b []byte, max uint64) (v uint64, n int) {
+func parseLeadingDigits(b []byte, max uint64) (v uint64, n int) {
 	for n < len(b) && isDigit(b[n]) {
 		d := uint64(b[n] - '0')
 		if v > (max-d)/10 {
@@ -128,16 +128,16 @@ func digits(b []byte, max uint64) (v uint64, n int) {
 	return v, n
 }
 
-// span reads a period: a number and a unit, ms, s, m, h, d or w, which may be
+// parseCanonicalPeriod reads a period: a number and a unit, ms, s, m, h, d or w, which may be
 // written out (sec, second, min, minute, hour, day, week). It returns ns, above 0
 // and below 2^63. Without a unit the number counts in bare ns; bare 0 says that a unit must be
 // there. Without a number it is 1.
-func span(b []byte, bare uint64) (uint64, bool) {
-	v, n := digits(b, 1<<63-1)
+func parseCanonicalPeriod(b []byte, defaultUnit uint64) (uint64, bool) {
+	v, n := parseLeadingDigits(b, 1<<63-1)
 	if n < 0 {
 		return 0, false
 	}
-	unit := bare
+	unit := defaultUnit
 	switch string(b[n:]) {
 	case "":
 		if n == 0 {
@@ -171,21 +171,21 @@ func span(b []byte, bare uint64) (uint64, bool) {
 // The rest reads the spellings of rates and durations that people bring from other tools. ParseRate and ParsePeriod
 // come here only after the canonical form has failed to parse. Nothing here allocates.
 
-// maxSpelling is the longest text that is read, bytes.
-const maxSpelling = 64
+// maxLenientLength is the longest text that is read, bytes.
+const maxLenientLength = 64
 
 // ParseDuration reads numbers with units, from the longest unit to the shortest: 1d, 1h30m, 1.5h, "2 Days". It returns
 // ns from 0 to 2^63−1 and never rounds. It is false for ambiguous text: 1M (minute or month), 3.600s. It does not
 // allocate.
 func ParseDuration(b []byte) (int64, bool) {
-	if len(b) > maxSpelling {
+	if len(b) > maxLenientLength {
 		return 0, false
 	}
 	sum, previous := uint64(0), uint64(1<<63)
 	for {
 		n, scale, rest, ok := cutDecimal(b)
 		word, rest := cutWord(skipSpaces(rest))
-		unit, _ := timeUnit(word)
+		unit, _ := parseTimeUnit(word)
 		if !ok || unit == 0 || unit >= previous {
 			return 0, false
 		}
@@ -205,10 +205,10 @@ func ParseDuration(b []byte) (int64, bool) {
 	}
 }
 
-// spelledPeriod reads a duration, or a unit alone. The result is whole milliseconds above 0, so that PeriodString has a
+// parseLenientPeriod reads a duration, or a unit alone. The result is whole milliseconds above 0, so that PeriodString has a
 // canonical form for it.
-func spelledPeriod(b []byte) (uint64, bool) {
-	ns, plural := timeUnit(b)
+func parseLenientPeriod(b []byte) (uint64, bool) {
+	ns, plural := parseTimeUnit(b)
 	if plural { // its number was taken for the previous argument, as in BAN 5 10 minutes
 		return 0, false
 	}
@@ -218,10 +218,10 @@ func spelledPeriod(b []byte) (uint64, bool) {
 	return ns, ns > 0 && ns%millisecond == 0
 }
 
-// spelledRate reads "100 per minute", 10r/s, 1k/s, "5 requests / 1h30m", 50rps.
-func spelledRate(b []byte) (Rate, bool) {
+// parseLenientRate reads "100 per minute", 10r/s, 1k/s, "5 requests / 1h30m", 50rps.
+func parseLenientRate(b []byte) (Rate, bool) {
 	count, scale, rest, ok := cutDecimal(b)
-	if !ok || len(b) > maxSpelling {
+	if !ok || len(b) > maxLenientLength {
 		return Rate{}, false
 	}
 	zeros, rest := cutMultiplier(rest)
@@ -232,7 +232,7 @@ func spelledRate(b []byte) (Rate, bool) {
 			count *= 10
 		}
 	}
-	period, ok := ratePeriod(skipSpaces(rest))
+	period, ok := parseLenientRatePeriod(skipSpaces(rest))
 	hi, period := bits.Mul64(period, scale)
 	if !ok || count == 0 || count > MaxUnits || hi != 0 || period > 1<<63-1 {
 		return Rate{}, false
@@ -253,8 +253,8 @@ func cutMultiplier(b []byte) (zeros int, rest []byte) {
 	return 0, b
 }
 
-// ratePeriod reads what follows the count of a rate.
-func ratePeriod(b []byte) (uint64, bool) {
+// parseLenientRatePeriod reads what follows the count of a rate.
+func parseLenientRatePeriod(b []byte) (uint64, bool) {
 	switch {
 	case isOneOf(b, "rps", "qps"):
 		return second, true
@@ -273,14 +273,14 @@ func ratePeriod(b []byte) (uint64, bool) {
 		return 0, false
 	}
 	rest = skipSpaces(rest)
-	if ns, plural := timeUnit(rest); plural {
+	if ns, plural := parseTimeUnit(rest); plural {
 		return ns, ns >= millisecond
 	}
-	return spelledPeriod(rest)
+	return parseLenientPeriod(rest)
 }
 
-// timeUnit returns the length of a unit in ns, or 0.
-func timeUnit(word []byte) (ns uint64, plural bool) {
+// parseTimeUnit returns the length of a unit in ns, or 0.
+func parseTimeUnit(word []byte) (ns uint64, plural bool) {
 	if string(word) == "M" { // a month in many tools
 		return 0, false
 	}
@@ -311,9 +311,9 @@ var timeUnits = []struct {
 }
 
 // cutDecimal reads the number n/scale that b begins with: n is at most MaxUnits, and there are up to nine decimals. It
-// is false for a number that looksGrouped.
+// is false for a number that mayHaveThousandsSeparator.
 func cutDecimal(b []byte) (n, scale uint64, rest []byte, ok bool) {
-	n, whole := digits(b, MaxUnits)
+	n, whole := parseLeadingDigits(b, MaxUnits)
 	if whole <= 0 {
 		return 0, 0, nil, false
 	}
@@ -327,11 +327,11 @@ func cutDecimal(b []byte) (n, scale uint64, rest []byte, ok bool) {
 			return 0, 0, nil, false
 		}
 	}
-	return n, scale, rest, scale > 1 && !looksGrouped(b[:len(b)-len(rest)])
+	return n, scale, rest, scale > 1 && !mayHaveThousandsSeparator(b[:len(b)-len(rest)])
 }
 
-// looksGrouped reports whether a valid number is like 1.000, whose point separates thousands in many countries.
-func looksGrouped(number []byte) bool {
+// mayHaveThousandsSeparator reports whether a valid number is like 1.000, whose point separates thousands in many countries.
+func mayHaveThousandsSeparator(number []byte) bool {
 	point := len(number) - len(".000")
 	return point >= 1 && point <= 3 && number[point] == '.' && number[0] != '0' && !bytes.ContainsAny(number, "eE")
 }

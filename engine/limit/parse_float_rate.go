@@ -21,25 +21,25 @@ const (
 
 var powersOfTen = [maxDigits + 1]int64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18}
 
-// parseComputedRate reads a rate whose count is any positive decimal number.
-func parseComputedRate(text []byte) (Rate, bool) {
+// parseFloatRate reads a rate whose count is any positive decimal number.
+func parseFloatRate(text []byte) (Rate, bool) {
 	count, rest, ok := cutScientific(text)
 	if !ok {
 		return Rate{}, false
 	}
-	period, ok := canonicalRatePeriod(rest)
+	period, ok := parseCanonicalRatePeriod(rest)
 	if !ok {
-		if len(rest) >= maxSpelling || looksGrouped(text[:len(text)-len(rest)]) {
+		if len(rest) >= maxLenientLength || mayHaveThousandsSeparator(text[:len(text)-len(rest)]) {
 			return Rate{}, false
 		}
-		zeros, words := cutMultiplier(rest)
+		zeros, suffix := cutMultiplier(rest)
 		count.exponent += int64(zeros)
-		period, ok = ratePeriod(skipSpaces(words))
+		period, ok = parseLenientRatePeriod(skipSpaces(suffix))
 		if !ok {
 			return Rate{}, false
 		}
 	}
-	num, den, ok := count.approximate(math.MaxInt64 / int64(period))
+	num, den, ok := count.toFraction(math.MaxInt64 / int64(period))
 	if !ok {
 		return Rate{}, false
 	}
@@ -51,11 +51,11 @@ type decimal struct{ mantissa, exponent int64 }
 
 // cutScientific reads the positive number that b begins with, such as 1.5, .5 or 1.5E-05.
 func cutScientific(b []byte) (d decimal, rest []byte, ok bool) {
-	mantissa, kept, n := appendDigits(0, b)
+	mantissa, kept, n := accumulateDigits(0, b)
 	d = decimal{mantissa, int64(n - kept)}
 	rest = b[n:]
 	if len(rest) > 1 && rest[0] == '.' && isDigit(rest[1]) {
-		d.mantissa, kept, n = appendDigits(mantissa, rest[1:])
+		d.mantissa, kept, n = accumulateDigits(mantissa, rest[1:])
 		d.exponent -= int64(kept)
 		rest = rest[1+n:]
 	}
@@ -72,13 +72,13 @@ func cutScientific(b []byte) (d decimal, rest []byte, ok bool) {
 	default:
 		rest = rest[1:]
 	}
-	exponent, _, n := appendDigits(0, rest) // an exponent that loses digits is still far out of bounds
+	exponent, _, n := accumulateDigits(0, rest) // an exponent that loses digits is still far out of bounds
 	d.exponent += sign * exponent
 	return d, rest[n:], d.mantissa > 0 && n > 0
 }
 
-// appendDigits continues the number v with the n digits that b begins with. Only the first kept of them fit maxDigits.
-func appendDigits(v int64, b []byte) (result int64, kept, n int) {
+// accumulateDigits continues the number v with the n digits that b begins with. Only the first kept of them fit maxDigits.
+func accumulateDigits(v int64, b []byte) (result int64, kept, n int) {
 	for kept < len(b) && isDigit(b[kept]) && v < 1e17 {
 		v = v*10 + int64(b[kept]-'0')
 		kept++
@@ -90,9 +90,9 @@ func appendDigits(v int64, b []byte) (result int64, kept, n int) {
 	return v, kept, n
 }
 
-// approximate returns the fraction with the smallest denominator within tolerance of d. If that fraction exceeds
+// toFraction returns the fraction with the smallest denominator within tolerance of d. If that fraction exceeds
 // MaxUnits or maxDen, the result is the nearest one that does not, provided that it is within boundedTolerance.
-func (d decimal) approximate(maxDen int64) (num, den int64, ok bool) {
+func (d decimal) toFraction(maxDen int64) (num, den int64, ok bool) {
 	for d.exponent > 0 && d.mantissa < 1e17 {
 		d.mantissa *= 10
 		d.exponent--
@@ -108,10 +108,10 @@ func (d decimal) approximate(maxDen int64) (num, den int64, ok bool) {
 		return num, 1, p-num*q <= p/boundedTolerance
 	}
 	infinity := fraction{num: 1, den: 0, residual: mul(q, powersOfTen[max(decimals-maxDigits, 0)])}
-	if infinity.residual.more(mul(p, 1e18)) { // below 10^−18, where a term would overflow
+	if infinity.residual.greaterThan(mul(p, 1e18)) { // below 10^−18, where a term would overflow
 		return 0, 0, false
 	}
-	floor := fraction{num: p / q, den: 1, residual: wide{lo: uint64(p % q)}}
+	floor := fraction{num: p / q, den: 1, residual: uint128{lo: uint64(p % q)}}
 	f, ok := simplestFraction(p, infinity, floor, maxDen)
 	return f.num, f.den, ok
 }
@@ -119,17 +119,17 @@ func (d decimal) approximate(maxDen int64) (num, den int64, ok bool) {
 // fraction approximates a number p/q. The residual is |num·q − den·p|, so the relative error is residual/(den·p).
 type fraction struct {
 	num, den int64
-	residual wide
+	residual uint128
 }
 
-// within reports whether the relative error is at most one in parts.
-func (f fraction) within(p, parts int64) bool {
+// isWithinTolerance reports whether the relative error is at most one in parts.
+func (f fraction) isWithinTolerance(p, parts int64) bool {
 	allowed, _ := mul(f.den, p).div(parts)
-	return !f.residual.more(allowed)
+	return !f.residual.greaterThan(allowed)
 }
 
-// advance returns the n-th semiconvergent after the convergents f and next.
-func (f fraction) advance(next fraction, n int64) fraction {
+// semiconvergent returns the n-th semiconvergent after the convergents f and next.
+func (f fraction) semiconvergent(next fraction, n int64) fraction {
 	return fraction{f.num + n*next.num, f.den + n*next.den, f.residual.minus(mul(n, int64(next.residual.lo)))}
 }
 
@@ -137,7 +137,7 @@ func (f fraction) advance(next fraction, n int64) fraction {
 // interval around a number is a convergent or a semiconvergent, and these come in the order of their denominators. The
 // residuals are the remainders of Euclid's algorithm, so only the first can exceed p.
 func simplestFraction(p int64, previous, current fraction, maxDen int64) (fraction, bool) {
-	if current.within(p, tolerance) {
+	if current.isWithinTolerance(p, tolerance) {
 		return current, true
 	}
 	for {
@@ -145,10 +145,10 @@ func simplestFraction(p int64, previous, current fraction, maxDen int64) (fracti
 		term := int64(quotient)
 		steps := min(term, (maxDen-previous.den)/current.den)
 		den := previous.den + steps*current.den
-		if steps < term || !mul(int64(remainder), tolerance).more(mul(den, p)) {
+		if steps < term || !mul(int64(remainder), tolerance).greaterThan(mul(den, p)) {
 			return chooseSemiconvergent(p, previous, current, steps)
 		}
-		next := fraction{previous.num + term*current.num, den, wide{lo: remainder}}
+		next := fraction{previous.num + term*current.num, den, uint128{lo: remainder}}
 		previous = current
 		current = next
 	}
@@ -157,28 +157,28 @@ func simplestFraction(p int64, previous, current fraction, maxDen int64) (fracti
 // chooseSemiconvergent returns the first semiconvergent within tolerance, after at most so many steps. If there is none,
 // the last step is the last that fits.
 func chooseSemiconvergent(p int64, previous, current fraction, steps int64) (fraction, bool) {
-	last := previous.advance(current, steps)
-	if !last.within(p, tolerance) {
+	last := previous.semiconvergent(current, steps)
+	if !last.isWithinTolerance(p, tolerance) {
 		return nearerFraction(p, current, last)
 	}
-	isWithin := func(n int) bool { return previous.advance(current, int64(n)).within(p, tolerance) }
+	isWithin := func(n int) bool { return previous.semiconvergent(current, int64(n)).isWithinTolerance(p, tolerance) }
 	if !isWithin(int(steps - 1)) { // a rounded quotient is a convergent, and needs no search
 		return last, true
 	}
-	return previous.advance(current, int64(sort.Search(int(steps), isWithin))), true
+	return previous.semiconvergent(current, int64(sort.Search(int(steps), isWithin))), true
 }
 
 // nearerFraction chooses between the neighbours of p/q among the fractions that fit. A tie goes to the convergent.
 func nearerFraction(p int64, convergent, semiconvergent fraction) (fraction, bool) {
-	if !semiconvergent.within(p, boundedTolerance) {
-		return convergent, convergent.within(p, boundedTolerance)
+	if !semiconvergent.isWithinTolerance(p, boundedTolerance) {
+		return convergent, convergent.isWithinTolerance(p, boundedTolerance)
 	}
 	if convergent.num == 0 { // only then can a residual exceed 64 bits
 		return semiconvergent, true
 	}
 	convergentError := mul(int64(convergent.residual.lo), semiconvergent.den)
 	semiconvergentError := mul(int64(semiconvergent.residual.lo), convergent.den)
-	if convergentError.more(semiconvergentError) {
+	if convergentError.greaterThan(semiconvergentError) {
 		return semiconvergent, true
 	}
 	return convergent, true

@@ -110,7 +110,7 @@ func tenTo(n int) *big.Int { return new(big.Int).Exp(big.NewInt(10), big.NewInt(
 
 // spelledPeriodOracle returns ns, or 0.
 func spelledPeriodOracle(text string, plural bool) int64 {
-	if len(text) > maxSpelling || notASCII.MatchString(text) {
+	if len(text) > maxLenientLength || notASCII.MatchString(text) {
 		return 0
 	}
 	if ns := unitOracle(text, plural); ns >= millisecond {
@@ -142,7 +142,7 @@ func spelledPeriodOracle(text string, plural bool) int64 {
 
 func spelledRateOracle(text string) (Rate, bool) {
 	m := spelledGrammar.FindStringSubmatch(text)
-	if m == nil || len(text) > maxSpelling || notASCII.MatchString(text) {
+	if m == nil || len(text) > maxLenientLength || notASCII.MatchString(text) {
 		return Rate{}, false
 	}
 	count, decimals := decimalOracle(m[1])

@@ -38,30 +38,30 @@ const NoWait = -1
 // as it was. Errors are those of the kind.
 func (q *Request) Decide(v *Value, c *Change, now int64) (r Result, store bool, err error) {
 	if q.Mode == AtMost && q.Kind > KindLeak {
-		return q.atMost(v, c, now)
+		return q.decideAtMost(v, c, now)
 	}
 	switch q.Kind {
 	case KindBucket, KindLeak:
-		r, store = q.bucket(v, now)
+		r, store = q.decideBucket(v, now)
 	case KindFixed, KindSliding:
-		r, store = q.window(v, now)
+		r, store = q.decideWindow(v, now)
 	case KindLog:
-		r, store, err = q.log(v, c, now)
+		r, store, err = q.decideLog(v, c, now)
 	case KindLeases:
-		r, store, err = q.leases(v, c, now)
+		r, store, err = q.decideLeases(v, c, now)
 	case KindCalendar:
-		r, store = q.calendar(v, now)
+		r, store = q.decideCalendar(v, now)
 	}
 	return r, store, err
 }
 
-// atMost is Decide for a window in mode AtMost: it consumes min(cost, what remains). If nothing does, the
+// decideAtMost is Decide for a window in mode AtMost: it consumes min(cost, what remains). If nothing does, the
 // request is refused, and the wait is that for 1 unit.
-func (q *Request) atMost(v *Value, c *Change, now int64) (r Result, store bool, err error) {
+func (q *Request) decideAtMost(v *Value, c *Change, now int64) (r Result, store bool, err error) {
 	look, take := *q, *q
 	look.Mode, look.Cost, look.CostFollows = Force, 0, false // only tells what remains
-	is, _, _ := look.Decide(v, c, now)
-	take.Mode, take.Cost = Consume, min(q.Cost, max(1, is.Remaining))
+	current, _, _ := look.Decide(v, c, now)
+	take.Mode, take.Cost = Consume, min(q.Cost, max(1, current.Remaining))
 	r, store, err = take.Decide(v, c, now)
 	if r.Allowed > 0 {
 		r.Allowed = take.Cost
@@ -70,18 +70,18 @@ func (q *Request) atMost(v *Value, c *Change, now int64) (r Result, store bool, 
 	return r, store, err
 }
 
-// looks reports whether the request, with the answer r, leaves the value as it is.
-func (q *Request) looks(r *Result) bool {
+// isReadOnly reports whether the request, with the answer r, leaves the value as it is.
+func (q *Request) isReadOnly(r *Result) bool {
 	return q.Mode == Peek || (q.Cost == 0 && !q.CostFollows && !(q.ByPolicy && r.Refused()))
 }
 
-// converts says whether v was decided on under another limit.
-func (q *Request) converts(v *Value) bool { return v.Kind != None && v.Limit != q.Limit }
+// changesLimit says whether v was decided on under another limit.
+func (q *Request) changesLimit(v *Value) bool { return v.Kind != None && v.Limit != q.Limit }
 
-// scaled is the answer to a decision against the full limit as one against Admit
+// withScaledLimit is the answer to a decision against the full limit as one against Admit
 // would be: what differs is what remains. Force is decided so, as it has to leave
 // the state that it would leave without a scale.
-func (q *Request) scaled(r Result) Result {
+func (q *Request) withScaledLimit(r Result) Result {
 	r.Remaining -= r.Limit - q.Admit
 	r.Limit = q.Admit
 	return r

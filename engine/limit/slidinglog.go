@@ -37,8 +37,8 @@ type Log struct {
 
 	// A view has the ring of another log, which it does not write: its newest
 	// entries are here. See View.
-	tail []LogEntry
-	of   *Log // nil: this is no view
+	tail   []LogEntry
+	parent *Log // nil: this is no view
 }
 
 // Len is how many entries there are.
@@ -52,7 +52,7 @@ func (g *Log) Len() int {
 // At is the time (unix ns) and cost of entry i, 0 being the oldest.
 func (g *Log) At(i int) (at, cost int64) {
 	e := g.entry(i)
-	return e.At, int64(e.Sum - g.before(i))
+	return e.At, int64(e.Sum - g.sumBefore(i))
 }
 
 // Total is the sum of all costs.
@@ -72,7 +72,7 @@ func (g *Log) Bytes() int {
 }
 
 func (g *Log) entry(i int) *LogEntry {
-	if t := i - (g.n - len(g.tail)); t >= 0 && g.of != nil {
+	if t := i - (g.n - len(g.tail)); t >= 0 && g.parent != nil {
 		return &g.tail[t]
 	}
 	i += g.head
@@ -82,8 +82,8 @@ func (g *Log) entry(i int) *LogEntry {
 	return &g.ring[i]
 }
 
-// before is the running sum before entry i.
-func (g *Log) before(i int) uint64 {
+// sumBefore is the running sum before entry i.
+func (g *Log) sumBefore(i int) uint64 {
 	if i == 0 {
 		return g.base
 	}
@@ -106,12 +106,12 @@ type LogChange struct {
 // Apply changes the log. It allocates only when the log has to grow, or
 // shrinks because most of its room stands empty.
 func (g *Log) Apply(c LogChange) {
-	if g.of != nil {
+	if g.parent != nil {
 		g.applyToView(c)
 		return
 	}
-	g.drop(c.Drop)
-	g.takeOut(c)
+	g.dropOldest(c.Drop)
+	g.popAndTrim(c)
 	if c.Cost > 0 {
 		g.append(c.At, c.Cost)
 	}
@@ -137,21 +137,21 @@ func (g *Log) GrowBytes(c LogChange) int {
 	if c.Cost == 0 || left < len(g.ring) || (left > 0 && g.entry(c.Drop+left-1).At >= c.At) {
 		return 0
 	}
-	return (grown(len(g.ring)) - len(g.ring)) * entryBytes
+	return (nextLogCapacity(len(g.ring)) - len(g.ring)) * entryBytes
 }
 
-// takeOut removes the Pop entries of a change, and Trim units of the one before them.
-func (g *Log) takeOut(c LogChange) {
+// popAndTrim removes the Pop entries of a change, and Trim units of the one before them.
+func (g *Log) popAndTrim(c LogChange) {
 	end := g.n - c.Keep
-	g.digest -= g.digestOf(end-c.Pop, end)
+	g.digest -= g.digestOfRange(end-c.Pop, end)
 	if c.Keep > 0 {
-		g.own(c.Keep)
+		g.makeTailWritable(c.Keep)
 		gone := uint64(g.Between(end-c.Pop, end) + c.Trim)
 		for i := end; i < g.n; i++ {
 			g.entry(i).Sum -= gone
 		}
 	}
-	if g.of != nil {
+	if g.parent != nil {
 		i := len(g.tail) - c.Keep
 		g.tail = slices.Delete(g.tail, max(0, i-c.Pop), i)
 	} else if c.Pop > 0 {
@@ -161,18 +161,18 @@ func (g *Log) takeOut(c LogChange) {
 	}
 	g.n -= c.Pop
 	if c.Trim > 0 {
-		g.own(c.Keep + 1)
+		g.makeTailWritable(c.Keep + 1)
 		e := g.entry(g.n - c.Keep - 1)
 		e.Sum -= uint64(c.Trim)
 		g.digest -= entryDigest(e.At, c.Trim)
 	}
 }
 
-func (g *Log) drop(k int) {
+func (g *Log) dropOldest(k int) {
 	if k == 0 {
 		return
 	}
-	g.digest -= g.digestOf(0, k)
+	g.digest -= g.digestOfRange(0, k)
 	g.base = g.entry(k - 1).Sum
 	g.n -= k
 	g.head += k
@@ -193,21 +193,21 @@ func (g *Log) append(at, cost int64) {
 		sum = last.Sum
 	}
 	if g.n == len(g.ring) {
-		g.resize(grown(len(g.ring)))
+		g.resize(nextLogCapacity(len(g.ring)))
 	}
 	g.n++
 	g.digest += entryDigest(at, cost)
 	*g.entry(g.n - 1) = LogEntry{At: at, Sum: sum + uint64(cost)}
 }
 
-// grown is the room after one more growth: half as much again, which copies an
+// nextLogCapacity is the room after one more growth: half as much again, which copies an
 // entry three times at most over the life of a log.
-func grown(room int) int {
-	return max(minEntries, min(room+room/2, MaxLogEntries))
+func nextLogCapacity(capacity int) int {
+	return max(minEntries, min(capacity+capacity/2, MaxLogEntries))
 }
 
-func (g *Log) resize(room int) {
-	ring := make([]LogEntry, room)
+func (g *Log) resize(capacity int) {
+	ring := make([]LogEntry, capacity)
 	k := copy(ring, g.ring[g.head:min(g.head+g.n, len(g.ring))])
 	copy(ring[k:], g.ring[:g.n-k])
 	g.ring, g.head = ring, 0
@@ -235,5 +235,5 @@ func (g *Log) Between(i, j int) int64 {
 	if i >= j {
 		return 0
 	}
-	return int64(g.entry(j-1).Sum - g.before(i))
+	return int64(g.entry(j-1).Sum - g.sumBefore(i))
 }

@@ -4,12 +4,12 @@ package limit
 // the one before (the first: unix ns) and its cost.
 func (g *Log) Append(dst []byte) []byte {
 	n := g.Len()
-	dst = appendInt(dst, int64(n))
+	dst = appendUvarint(dst, int64(n))
 	before := int64(0)
 	for i := range n {
 		at, cost := g.At(i)
-		dst = appendInt(dst, at-before)
-		dst = appendInt(dst, cost)
+		dst = appendUvarint(dst, at-before)
+		dst = appendUvarint(dst, cost)
 		before = at
 	}
 	return dst
@@ -18,23 +18,23 @@ func (g *Log) Append(dst []byte) []byte {
 // Decode reads what Append wrote into a new log.
 func (g *Log) Decode(b []byte) (rest []byte, err error) {
 	d := decoder{b: b}
-	n := d.int()
+	n := d.readUvarint()
 	// An entry takes two bytes at least, so that a few bytes cannot ask for
 	// much memory.
 	if n > MaxLogEntries || n > int64(len(d.b)/2) {
-		return nil, errShort
+		return nil, errMalformed
 	}
 	*g = Log{ring: make([]LogEntry, max(int(n), minEntries)), n: int(n)}
 	at, sum := int64(0), uint64(0)
 	for i := range g.n {
-		step, cost := d.int(), d.int()
-		if d.bad || step > MaxTime-at {
-			return nil, errShort
+		step, cost := d.readUvarint(), d.readUvarint()
+		if d.failed || step > MaxTime-at {
+			return nil, errMalformed
 		}
 		at += step
 		sum += uint64(cost)
 		g.digest += entryDigest(at, cost)
 		g.ring[i] = LogEntry{At: at, Sum: sum}
 	}
-	return d.end()
+	return d.finish()
 }

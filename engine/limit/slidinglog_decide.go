@@ -22,7 +22,7 @@ func (l WindowLimit) DecideLog(g *Log, cost int64, m Mode, now int64) (LogChange
 // counts from the log as it is, so it drops these entries too.
 func (l WindowLimit) DecideLogFrom(g *Log, skip int, cost int64, m Mode, now int64) (LogChange, Result, error) {
 	var c LogChange
-	first, sum := l.live(g, skip, now)
+	first, sum := l.liveLogRange(g, skip, now)
 	res := Result{Limit: l.Limit}
 	reset := int64(0)
 	if sum > 0 {
@@ -34,7 +34,7 @@ func (l WindowLimit) DecideLogFrom(g *Log, skip int, cost int64, m Mode, now int
 		if m == Peek {
 			break
 		}
-		total, lost := l.force(sum, cost)
+		total, lost := l.addCapped(sum, cost)
 		res.Forgotten = lost
 		if total == sum {
 			break
@@ -49,18 +49,18 @@ func (l WindowLimit) DecideLogFrom(g *Log, skip int, cost int64, m Mode, now int
 	default:
 		// The first entry whose leaving leaves at most limit − cost.
 		newest := g.entry(g.n - 1).Sum
-		room := uint64(l.Limit - cost)
-		i := g.search(first, func(e *LogEntry) bool { return newest-e.Sum <= room })
-		res.WaitMs = millis(g.entry(i).At + l.Period - now)
+		maxSum := uint64(l.Limit - cost)
+		i := g.search(first, func(e *LogEntry) bool { return newest-e.Sum <= maxSum })
+		res.WaitMs = ceilMillis(g.entry(i).At + l.Period - now)
 	}
 	res.Remaining = l.Limit - sum
-	res.ResetMs = millis(reset)
+	res.ResetMs = ceilMillis(reset)
 	return c, res, nil
 }
 
-// live is the first entry, not before skip, that still counts at now, and the
+// liveLogRange is the first entry, not before skip, that still counts at now, and the
 // sum of it and those after it.
-func (l WindowLimit) live(g *Log, skip int, now int64) (first int, sum int64) {
+func (l WindowLimit) liveLogRange(g *Log, skip int, now int64) (first int, sum int64) {
 	n := g.Len()
 	if skip >= n {
 		return n, 0
@@ -68,7 +68,7 @@ func (l WindowLimit) live(g *Log, skip int, now int64) (first int, sum int64) {
 	left := now - l.Period
 	first = g.search(skip, func(e *LogEntry) bool { return e.At > left })
 	if first < n {
-		sum = int64(g.entry(n-1).Sum - g.before(first))
+		sum = int64(g.entry(n-1).Sum - g.sumBefore(first))
 	}
 	return first, sum
 }
@@ -77,8 +77,8 @@ func (l WindowLimit) live(g *Log, skip int, now int64) (first int, sum int64) {
 // what has left under the old period is dropped, then what has under the new.
 // Another limit simply applies.
 func (l WindowLimit) ConvertLog(g *Log, old WindowLimit, now int64) LogChange {
-	first, _ := old.live(g, 0, now)
-	first, _ = l.live(g, first, now)
+	first, _ := old.liveLogRange(g, 0, now)
+	first, _ = l.liveLogRange(g, first, now)
 	return LogChange{Drop: first}
 }
 
@@ -91,28 +91,28 @@ func (l WindowLimit) ConvertLog(g *Log, old WindowLimit, now int64) LogChange {
 // refund. Nothing is given back if the entry may have left the window already, or if more than
 // maxLogMoved entries came after it.
 func (l WindowLimit) RefundLog(g *Log, units int64, of Taken, now int64) (LogChange, Result) {
-	first, sum := l.live(g, 0, now)
-	end, most := g.Len(), sum // units come from entries before end, which have most together
+	first, sum := l.liveLogRange(g, 0, now)
+	end, refundable := g.Len(), sum // units come from entries before end, which have most together
 	if of.Age > 0 && sum > 0 {
 		sent := now - of.Age
 		end = g.search(first, func(e *LogEntry) bool { return e.At >= sent })
 		if end < g.n && g.entry(end).At <= sent+maxDelay {
 			end++
 		}
-		most = g.Between(first, end)
+		refundable = g.Between(first, end)
 		units = min(units, of.Units)
 		if of.Age >= l.Period || g.n-end > maxLogMoved {
 			units = 0
 		}
 	}
-	units = min(units, most)
+	units = min(units, refundable)
 	c := LogChange{Drop: first}
-	if units == most {
+	if units == refundable {
 		c.Drop = end
 	} else if units > 0 {
 		// What is left of them ends with the first entry that brings the sum to this.
-		left := uint64(most - units)
-		base := g.before(first)
+		left := uint64(refundable - units)
+		base := g.sumBefore(first)
 		last := g.search(first, func(e *LogEntry) bool { return e.Sum-base >= left })
 		c.Pop = end - 1 - last
 		c.Trim = int64(g.entry(last).Sum - base - left)
@@ -123,7 +123,7 @@ func (l WindowLimit) RefundLog(g *Log, units int64, of Taken, now int64) (LogCha
 		if c.Keep == 0 {
 			newest -= c.Pop
 		}
-		res.ResetMs = millis(g.entry(newest).At + l.Period - now)
+		res.ResetMs = ceilMillis(g.entry(newest).At + l.Period - now)
 	}
 	return c, res
 }
@@ -137,7 +137,7 @@ func (l WindowLimit) LookLog(g *Log, now int64) Result {
 
 // LiveLog is how many entries count at now.
 func (l WindowLimit) LiveLog(g *Log, now int64) int {
-	first, _ := l.live(g, 0, now)
+	first, _ := l.liveLogRange(g, 0, now)
 	return g.Len() - first
 }
 
@@ -153,34 +153,34 @@ func (l WindowLimit) ExpiryLog(g *Log) int64 {
 	return g.entry(g.n-1).At + l.Period
 }
 
-func (q *Request) log(v *Value, c *Change, now int64) (Result, bool, error) {
+func (q *Request) decideLog(v *Value, c *Change, now int64) (Result, bool, error) {
 	l := WindowLimitOf(q.Limit)
 	var conversion LogChange
-	if q.converts(v) {
+	if q.changesLimit(v) {
 		conversion = l.ConvertLog(v.Log(), WindowLimitOf(v.Limit), now)
 	}
-	against := l
+	effective := l
 	if q.Mode != Force {
-		against.Limit = q.Admit
+		effective.Limit = q.Admit
 	}
-	change, r, err := against.DecideLogFrom(v.Log(), conversion.Drop, q.Cost, q.Mode, now)
+	change, r, err := effective.DecideLogFrom(v.Log(), conversion.Drop, q.Cost, q.Mode, now)
 	if err != nil {
 		return r, false, err
 	}
 	if q.Mode == Force {
-		r = q.scaled(r)
+		r = q.withScaledLimit(r)
 	} else if q.Admit != l.Limit && r.Refused() {
 		_, full, _ := l.DecideLogFrom(v.Log(), conversion.Drop, q.Cost, Peek, now)
 		q.Reduced = full.Allowed > 0
 	}
-	if q.looks(&r) {
+	if q.isReadOnly(&r) {
 		return r, false, nil
 	}
 	if change == (LogChange{}) {
 		change = conversion
 	}
 	c.Log = change
-	return r, change != (LogChange{}) || q.converts(v), nil
+	return r, change != (LogChange{}) || q.changesLimit(v), nil
 }
 
 // Bounds of a refund to a sliding log when the request is known.

@@ -7,34 +7,34 @@ package limit
 // that of a nil Log is empty.
 func (g *Log) View(v *Log) {
 	if g == nil {
-		g = &noLog
+		g = &emptyLog
 	}
 	tail := v.tail[:0]
-	if cap(tail) > keptTail {
+	if cap(tail) > maxReusedTail {
 		tail = nil
 	}
-	if g.of != nil {
+	if g.parent != nil {
 		*v = *g
 		v.tail = append(tail, g.tail...)
 		return
 	}
-	*v = Log{ring: g.ring, head: g.head, n: g.n, base: g.base, digest: g.digest, of: g, tail: tail}
+	*v = Log{ring: g.ring, head: g.head, n: g.n, base: g.base, digest: g.digest, parent: g, tail: tail}
 }
 
 // CopyTo makes dst, which is a Log, a view.
 func (g *Log) CopyTo(dst Object) { g.View(dst.(*Log)) }
 
-// keptTail is for how many new entries a view keeps its memory. Only a refund writes many.
-const keptTail = 16
+// maxReusedTail is for how many new entries a view keeps its memory. Only a refund writes many.
+const maxReusedTail = 16
 
-// noLog is what views of nil Logs are of. It is never written.
-var noLog Log
+// emptyLog is what views of nil Logs are of. It is never written.
+var emptyLog Log
 
 // applyToView is Apply for a view.
 func (g *Log) applyToView(c LogChange) {
 	if c.Drop > 0 {
 		shared := g.n - len(g.tail)
-		g.digest -= g.digestOf(0, c.Drop)
+		g.digest -= g.digestOfRange(0, c.Drop)
 		g.base = g.entry(c.Drop - 1).Sum
 		if c.Drop > shared {
 			g.tail = g.tail[c.Drop-shared:]
@@ -44,13 +44,13 @@ func (g *Log) applyToView(c LogChange) {
 		// no shared entry is more than one turn of the ring away.
 		g.head += c.Drop
 	}
-	g.takeOut(c)
+	g.popAndTrim(c)
 	if c.Cost > 0 {
 		sum := g.base
 		if g.n > 0 {
 			if last := g.entry(g.n - 1); last.At >= c.At {
 				g.digest += entryDigest(last.At, c.Cost)
-				g.own(1)
+				g.makeTailWritable(1)
 				g.entry(g.n - 1).Sum += uint64(c.Cost)
 				return
 			} else {
@@ -63,11 +63,11 @@ func (g *Log) applyToView(c LogChange) {
 	}
 }
 
-// own makes the newest k entries of a view, or more, ones that can be written: those
+// makeTailWritable makes the newest k entries of a view, or more, ones that can be written: those
 // that are shared are copied.
-func (g *Log) own(k int) {
+func (g *Log) makeTailWritable(k int) {
 	shared := k - len(g.tail)
-	if g.of == nil || shared <= 0 {
+	if g.parent == nil || shared <= 0 {
 		return
 	}
 	tail := append(g.tail, make([]LogEntry, shared)...)
@@ -85,8 +85,8 @@ func (g *Log) Changed() (drop, pop, kept int) {
 	kept = g.n - len(g.tail)
 	if kept == 0 {
 		// Which end they went from makes no difference.
-		return g.of.n, 0, 0
+		return g.parent.n, 0, 0
 	}
-	drop = g.head - g.of.head
-	return drop, g.of.n - drop - kept, kept
+	drop = g.head - g.parent.head
+	return drop, g.parent.n - drop - kept, kept
 }

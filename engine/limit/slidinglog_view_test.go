@@ -86,7 +86,7 @@ func TestAViewOfNoLogIsEmpty(t *testing.T) {
 	b.Apply(LogChange{At: 3, Cost: 7})
 	var c Log
 	none.View(&c)
-	if c.Len() != 0 || b.Total() != 7 || noLog.n != 0 {
+	if c.Len() != 0 || b.Total() != 7 || emptyLog.n != 0 {
 		t.Errorf("another view has %d entries, the first a total of %d", c.Len(), b.Total())
 	}
 	if drop, pop, kept := b.Changed(); drop != 0 || pop != 0 || kept != 0 {
@@ -98,13 +98,13 @@ func TestAViewOfNoLogIsEmpty(t *testing.T) {
 // had many entries written anew.
 func TestAViewForgetsALongTail(t *testing.T) {
 	var g, v Log
-	for at := range int64(2 * keptTail) {
+	for at := range int64(2 * maxReusedTail) {
 		g.Apply(LogChange{At: at, Cost: 2})
 	}
 	g.View(&v)
-	v.Apply(LogChange{Keep: 2*keptTail - 1, Trim: 1})
+	v.Apply(LogChange{Keep: 2*maxReusedTail - 1, Trim: 1})
 	g.View(&v)
-	if cap(v.tail) > keptTail {
+	if cap(v.tail) > maxReusedTail {
 		t.Errorf("room for %d entries is kept", cap(v.tail))
 	}
 }

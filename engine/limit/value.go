@@ -4,8 +4,8 @@ import (
 	"fmt"
 )
 
-// leveled is an Object with stored forms of several format levels.
-type leveled interface {
+// leveledObject is an Object with stored forms of several format levels.
+type leveledObject interface {
 	Level() int
 	LevelOf(encoded []byte) int
 }
@@ -15,14 +15,14 @@ func (v *Value) Level() int {
 	if v.Kind < KindCalendar {
 		return v.Kind.Level()
 	}
-	noUnits := v.Limit.A == 0 && v.Kind.mayHaveNoUnits()
+	zeroLimit := v.Limit.A == 0 && v.Kind.allowsZeroLimit()
 	switch {
-	case v.storedKind() == kindOverage, noUnits && v.Limit.C != LifetimeEnd:
+	case v.storedKind() == kindOverage, zeroLimit && v.Limit.C != LifetimeEnd:
 		return overageLevel
-	case noUnits:
+	case zeroLimit:
 		return plansLevel
 	}
-	if o, ok := v.Object.(leveled); ok {
+	if o, ok := v.Object.(leveledObject); ok {
 		return o.Level()
 	}
 	return v.Kind.Level()
@@ -146,16 +146,16 @@ func (v *Value) Valid() error {
 		return fmt.Errorf("%w: a ban until %d", ErrDamaged, v.Ban)
 	}
 	switch {
-	case !v.Kind.known():
+	case !v.Kind.isKnown():
 		return fmt.Errorf("%w: kind %d is none", ErrDamaged, v.Kind)
 	case v.Kind.HasObject():
-		return v.validObject()
+		return v.validateObject()
 	case v.Object != nil:
 		return fmt.Errorf("%w: kind %d with the state of another", ErrDamaged, v.Kind)
 	case v.Kind == KindBucket, v.Kind == KindLeak:
-		return v.validBucket()
+		return v.validateBucket()
 	case v.Kind == KindCalendar:
-		return v.validCalendar()
+		return v.validateCalendar()
 	case v.Kind == KindReceipt:
 		// It has the limit of a counter, whose kind is above the units of W[1].
 		of := Value{Kind: Kind(v.W[1] >> 53 & 15), Limit: v.Limit}
@@ -169,7 +169,7 @@ func (v *Value) Valid() error {
 		}
 		return nil
 	}
-	return v.validWindow()
+	return v.validateWindow()
 }
 
 // Taken describes the request that took the units of a refund. Units refill, or leave their window,

@@ -40,47 +40,47 @@ func LevelOf(value []byte) int {
 	}
 	d := decoder{b: value[2:]}
 	if value[0]&valueBanned != 0 {
-		d.int()
+		d.readUvarint()
 	}
-	k, units := Kind(value[1]), d.int()
+	k, units := Kind(value[1]), d.readUvarint()
 	switch {
 	case k < KindCalendar:
 	case k == kindOverage:
 		return overageLevel
-	case units == 0 && k.mayHaveNoUnits():
+	case units == 0 && k.allowsZeroLimit():
 		v, _, _ := DecodeValue(value)
 		return v.Level()
 	default:
-		if o, ok := objectKinds[k&MaxKind].empty.(leveled); ok {
-			d.int() // B
-			d.int() // C
+		if o, ok := objectKinds[k&MaxKind].empty.(leveledObject); ok {
+			d.readUvarint() // B
+			d.readUvarint() // C
 			return o.LevelOf(d.b)
 		}
 	}
 	return k.Level()
 }
 
-// kind reads what appendKind wrote. Errors wrap ErrDamaged or ErrVersion.
-func (d *decoder) kind() (k Kind, flags byte, err error) {
-	flags = d.byte()
+// readKind reads what appendKind wrote. Errors wrap ErrDamaged or ErrVersion.
+func (d *decoder) readKind() (k Kind, flags byte, err error) {
+	flags = d.readByte()
 	switch {
 	case flags >= 2*valueWide:
 		return 0, 0, fmt.Errorf("a value of format %d, which is unknown: %w", flags>>4, ErrVersion)
 	case flags&valueWide != 0:
-		k = Kind(d.byte())
+		k = Kind(d.readByte())
 		if k <= lastNarrowKind {
-			d.bad = true
+			d.failed = true
 		}
 	default:
 		k = Kind(flags &^ valueBanned)
 		if k == None || k > lastNarrowKind {
-			d.bad = true
+			d.failed = true
 		}
 	}
 	switch {
-	case d.bad:
-		return 0, 0, errShort
-	case !k.known() && k != kindOverage:
+	case d.failed:
+		return 0, 0, errMalformed
+	case !k.isKnown() && k != kindOverage:
 		return 0, 0, fmt.Errorf("a value of kind %d, which is unknown: %w", k, ErrVersion)
 	}
 	return k, flags, nil
@@ -91,51 +91,51 @@ func (d *decoder) kind() (k Kind, flags byte, err error) {
 // of a sliding log.
 func AppendValue(dst []byte, v *Value) []byte {
 	if v.Ban > 0 {
-		dst = appendInt(appendKind(dst, v.storedKind(), valueBanned), v.Ban)
+		dst = appendUvarint(appendKind(dst, v.storedKind(), valueBanned), v.Ban)
 	} else {
 		dst = appendKind(dst, v.storedKind(), 0)
 	}
-	dst = appendInt(dst, v.Limit.A)
+	dst = appendUvarint(dst, v.Limit.A)
 	switch v.Kind {
 	case KindBucket, KindLeak:
-		dst = appendInt(dst, v.Limit.B)
-		dst = appendInt(dst, v.Limit.C)
-		dst = appendInt(dst, v.W[0])
-		dst = appendInt(dst, v.W[1])
+		dst = appendUvarint(dst, v.Limit.B)
+		dst = appendUvarint(dst, v.Limit.C)
+		dst = appendUvarint(dst, v.W[0])
+		dst = appendUvarint(dst, v.W[1])
 	case KindFixed:
-		dst = appendInt(dst, v.Limit.C)
-		dst = appendInt(dst, v.W[0]/v.Limit.C)
-		dst = appendInt(dst, v.W[1])
+		dst = appendUvarint(dst, v.Limit.C)
+		dst = appendUvarint(dst, v.W[0]/v.Limit.C)
+		dst = appendUvarint(dst, v.W[1])
 	case KindSliding:
-		dst = appendInt(dst, v.Limit.C)
-		dst = appendInt(dst, v.W[0]/v.Limit.C)
-		dst = appendInt(dst, v.W[1])
-		dst = appendInt(dst, v.W[2])
+		dst = appendUvarint(dst, v.Limit.C)
+		dst = appendUvarint(dst, v.W[0]/v.Limit.C)
+		dst = appendUvarint(dst, v.W[1])
+		dst = appendUvarint(dst, v.W[2])
 	case KindNumber:
-		dst = binary.AppendVarint(appendInt(dst, v.W[0]), v.W[1])
+		dst = binary.AppendVarint(appendUvarint(dst, v.W[0]), v.W[1])
 	case KindReceipt:
-		dst = binary.AppendVarint(appendInt(appendInt(dst, v.Limit.B), v.Limit.C), v.W[0]-v.Ban)
-		dst = appendInt(appendInt(appendInt(dst, v.W[1]&MaxUnits), v.W[1]>>53), v.W[2])
+		dst = binary.AppendVarint(appendUvarint(appendUvarint(dst, v.Limit.B), v.Limit.C), v.W[0]-v.Ban)
+		dst = appendUvarint(appendUvarint(appendUvarint(dst, v.W[1]&MaxUnits), v.W[1]>>53), v.W[2])
 	case KindCalendar:
-		dst = appendInt(dst, v.Limit.B/calendarStep)
-		dst = appendInt(dst, (v.Limit.C-v.Limit.B)/calendarStep)
-		dst = appendInt(dst, v.W[0])
+		dst = appendUvarint(dst, v.Limit.B/calendarStep)
+		dst = appendUvarint(dst, (v.Limit.C-v.Limit.B)/calendarStep)
+		dst = appendUvarint(dst, v.W[0])
 		if v.W[1] != 0 {
-			dst = appendInt(dst, v.W[1])
+			dst = appendUvarint(dst, v.W[1])
 		}
 	default:
 		if v.Kind > lastNarrowKind {
-			dst = appendInt(dst, v.Limit.B)
+			dst = appendUvarint(dst, v.Limit.B)
 		}
-		dst = appendInt(dst, v.Limit.C)
+		dst = appendUvarint(dst, v.Limit.C)
 		dst = v.ObjectOf(v.Kind).Append(dst)
 	}
 	return dst
 }
 
-// appendInt is binary.AppendUvarint. Most words of a value are times, which that would append in up to nine steps. Here the
+// appendUvarint is binary.AppendUvarint. Most words of a value are times, which that would append in up to nine steps. Here the
 // groups of 7 bits are spread over the bytes of one word at once (SWAR).
-func appendInt(dst []byte, x int64) []byte {
+func appendUvarint(dst []byte, x int64) []byte {
 	const more = 0x80808080_80808080 // the bits that say that a byte follows
 	n := uint64(x)
 	switch {
@@ -161,58 +161,58 @@ func appendInt(dst []byte, x int64) []byte {
 // sliding log some eight bytes at most for each byte of its encoding.
 func DecodeValue(b []byte) (v Value, rest []byte, err error) {
 	d := decoder{b: b}
-	kind, flags, err := d.kind()
+	kind, flags, err := d.readKind()
 	if err != nil {
 		return Value{}, nil, err
 	}
 	v.Kind = kind
 	if flags&valueBanned != 0 {
-		v.Ban = d.int()
+		v.Ban = d.readUvarint()
 		if v.Ban == 0 {
-			d.bad = true
+			d.failed = true
 		}
 	}
-	v.Limit.A = d.int()
+	v.Limit.A = d.readUvarint()
 	switch v.Kind {
 	case KindBucket, KindLeak:
-		v.Limit.B, v.Limit.C = d.int(), d.int()
-		v.W[0], v.W[1] = d.int(), d.int()
+		v.Limit.B, v.Limit.C = d.readUvarint(), d.readUvarint()
+		v.W[0], v.W[1] = d.readUvarint(), d.readUvarint()
 	case KindFixed:
-		v.Limit.C = d.int()
-		v.W[0] = d.times(v.Limit.C)
-		v.W[1] = d.int()
+		v.Limit.C = d.readUvarint()
+		v.W[0] = d.readMultipleOf(v.Limit.C)
+		v.W[1] = d.readUvarint()
 	case KindSliding:
-		v.Limit.C = d.int()
-		v.W[0] = d.times(v.Limit.C)
-		v.W[1], v.W[2] = d.int(), d.int()
+		v.Limit.C = d.readUvarint()
+		v.W[0] = d.readMultipleOf(v.Limit.C)
+		v.W[1], v.W[2] = d.readUvarint(), d.readUvarint()
 	case KindNumber:
-		v.W[0], v.W[1] = d.int(), d.signed()
+		v.W[0], v.W[1] = d.readUvarint(), d.readVarint()
 	case KindReceipt:
-		v.Limit.B, v.Limit.C = d.int(), d.int()
-		v.W = [3]int64{v.Ban + d.signed(), d.int() | d.times(1<<53), d.int()}
+		v.Limit.B, v.Limit.C = d.readUvarint(), d.readUvarint()
+		v.W = [3]int64{v.Ban + d.readVarint(), d.readUvarint() | d.readMultipleOf(1<<53), d.readUvarint()}
 	case KindCalendar, kindOverage:
 		v.Kind = KindCalendar
-		v.Limit.B = d.times(calendarStep)
-		length := d.times(calendarStep)
+		v.Limit.B = d.readMultipleOf(calendarStep)
+		length := d.readMultipleOf(calendarStep)
 		v.Limit.C = v.Limit.B + min(length, 1<<63-1-v.Limit.B)
-		v.W[0] = d.int()
+		v.W[0] = d.readUvarint()
 		if kind == kindOverage {
-			v.W[1] = d.int()
-			d.bad = d.bad || v.W[1] == 0
+			v.W[1] = d.readUvarint()
+			d.failed = d.failed || v.W[1] == 0
 		}
 	default:
 		if kind > lastNarrowKind {
-			v.Limit.B = d.int()
+			v.Limit.B = d.readUvarint()
 		}
-		v.Limit.C = d.int()
+		v.Limit.C = d.readUvarint()
 		v.Object = kind.NewObject()
 		d.b, err = v.Object.Decode(d.b)
 		if err != nil {
 			return Value{}, nil, err
 		}
 	}
-	if d.bad {
-		return Value{}, nil, errShort
+	if d.failed {
+		return Value{}, nil, errMalformed
 	}
 	if err := v.Valid(); err != nil {
 		return Value{}, nil, err
@@ -220,17 +220,17 @@ func DecodeValue(b []byte) (v Value, rest []byte, err error) {
 	return v, d.b, nil
 }
 
-var errShort = fmt.Errorf("%w: it is cut short, or a number is too large", ErrDamaged)
+var errMalformed = fmt.Errorf("%w: it is cut short, or a number is too large", ErrDamaged)
 
 // decoder reads numbers off b; bad says that one was not there.
 type decoder struct {
-	b   []byte
-	bad bool
+	b      []byte
+	failed bool
 }
 
-func (d *decoder) byte() byte {
+func (d *decoder) readByte() byte {
 	if len(d.b) == 0 {
-		d.bad = true
+		d.failed = true
 		return 0
 	}
 	c := d.b[0]
@@ -238,9 +238,9 @@ func (d *decoder) byte() byte {
 	return c
 }
 
-// int reads a varint. Times and periods have six to nine bytes, and a loop over those took a tenth of a start, so it reads
+// readUvarint reads a varint. Times and periods have six to nine bytes, and a loop over those took a tenth of a start, so it reads
 // eight at once where it can.
-func (d *decoder) int() int64 {
+func (d *decoder) readUvarint() int64 {
 	if b := d.b; len(b) > 9 {
 		const more = 0x8080808080808080 // the bits that say that another byte follows
 		w := binary.LittleEndian.Uint64(b)
@@ -259,37 +259,37 @@ func (d *decoder) int() int64 {
 	}
 	x, n := binary.Uvarint(d.b)
 	if n <= 0 || x > 1<<63-1 {
-		d.bad, d.b = true, nil
+		d.failed, d.b = true, nil
 		return 0
 	}
 	d.b = d.b[n:]
 	return int64(x)
 }
 
-// signed reads a number that may be below 0.
-func (d *decoder) signed() int64 {
+// readVarint reads a number that may be below 0.
+func (d *decoder) readVarint() int64 {
 	x, n := binary.Varint(d.b)
 	if n <= 0 {
-		d.bad = true
+		d.failed = true
 		return 0
 	}
 	d.b = d.b[n:]
 	return x
 }
 
-// end is what Decode returns: the bytes that are left, unless something was not there.
-func (d *decoder) end() (rest []byte, err error) {
-	if d.bad {
-		return nil, errShort
+// finish is what Decode returns: the bytes that are left, unless something was not there.
+func (d *decoder) finish() (rest []byte, err error) {
+	if d.failed {
+		return nil, errMalformed
 	}
 	return d.b, nil
 }
 
-// times reads a multiple of unit.
-func (d *decoder) times(unit int64) int64 {
-	p := mul(d.int(), unit)
+// readMultipleOf reads a multiple of unit.
+func (d *decoder) readMultipleOf(unit int64) int64 {
+	p := mul(d.readUvarint(), unit)
 	if p.hi != 0 || p.lo > 1<<63-1 {
-		d.bad = true
+		d.failed = true
 		return 0
 	}
 	return int64(p.lo)

@@ -347,7 +347,7 @@ func FuzzAppendIntIsUvarint(f *testing.F) {
 		f.Add(int64(1)<<bit - 1)
 	}
 	f.Fuzz(func(t *testing.T, x int64) {
-		if got, want := appendInt([]byte{7}, x), binary.AppendUvarint([]byte{7}, uint64(x)); string(got) != string(want) {
+		if got, want := appendUvarint([]byte{7}, x), binary.AppendUvarint([]byte{7}, uint64(x)); string(got) != string(want) {
 			t.Errorf("%d is %x, want %x", x, got, want)
 		}
 	})

@@ -20,9 +20,9 @@ func TestDecoderReadsWhatUvarintDoes(t *testing.T) {
 		}
 		want, n := binary.Uvarint(b)
 		d := decoder{b: b}
-		got := d.int()
-		if bad := n <= 0 || want > math.MaxInt64; d.bad != bad || (!bad && (got != int64(want) || len(d.b) != len(b)-n)) {
-			t.Fatalf("%x is %d with %d bytes left (bad: %v), want %d of %d bytes", b, got, len(d.b), d.bad, want, n)
+		got := d.readUvarint()
+		if bad := n <= 0 || want > math.MaxInt64; d.failed != bad || (!bad && (got != int64(want) || len(d.b) != len(b)-n)) {
+			t.Fatalf("%x is %d with %d bytes left (bad: %v), want %d of %d bytes", b, got, len(d.b), d.failed, want, n)
 		}
 	}
 }

@@ -33,13 +33,13 @@ func (v *Value) Digest() (digest uint64, large bool) {
 		return 0, false
 	}
 	for _, w := range [...]int64{int64(v.Kind), v.Limit.A, v.Limit.B, v.Limit.C, v.Ban} {
-		digest = mix(digest) + uint64(w)
+		digest = mixHash(digest) + uint64(w)
 	}
-	return mix(digest), true
+	return mixHash(digest), true
 }
 
-// digestOf is the share of the entries from i up to j in the digest of a log.
-func (g *Log) digestOf(i, j int) (sum uint64) {
+// digestOfRange is the share of the entries from i up to j in the digest of a log.
+func (g *Log) digestOfRange(i, j int) (sum uint64) {
 	for ; i < j; i++ {
 		sum += entryDigest(g.At(i))
 	}
@@ -47,11 +47,11 @@ func (g *Log) digestOf(i, j int) (sum uint64) {
 }
 
 // entryDigest is linear in the cost, so units can be added to an entry or taken off without reading it.
-func entryDigest(at, cost int64) uint64 { return (mix(uint64(at)) | 1) * uint64(cost) }
+func entryDigest(at, cost int64) uint64 { return (mixHash(uint64(at)) | 1) * uint64(cost) }
 
 // digest equals statehash.Bytes, which this package must not import.
 func (c leaseCell) digest() uint64 {
-	b := c[:leaseHead+len(c.id())]
+	b := c[:leaseHeaderSize+len(c.id())]
 	h := uint64(len(b))
 	for n := 8; n == 8; b = b[n:] {
 		word := [8]byte{7: byte(len(b))}
@@ -60,11 +60,11 @@ func (c leaseCell) digest() uint64 {
 		hi, lo := bits.Mul64(h^0x9e3779b97f4a7c15, x^0xd6e8feb86659fd93)
 		h = hi ^ lo ^ bits.RotateLeft64(h, 29) + x
 	}
-	return mix(h)
+	return mixHash(h)
 }
 
-// mix is the finalizer of splitmix64, by Steele, Lea and Flood. Files hold digests, so it must never change.
-func mix(x uint64) uint64 {
+// mixHash is the finalizer of splitmix64, by Steele, Lea and Flood. Files hold digests, so it must never change.
+func mixHash(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31

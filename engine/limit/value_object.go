@@ -121,7 +121,7 @@ func (v *Value) Share() (copied Value, ok bool) {
 	return copied, ok
 }
 
-func (v *Value) validObject() error {
+func (v *Value) validateObject() error {
 	o := v.ObjectOf(v.Kind)
 	if v.W != [3]int64{} || reflect.TypeOf(o) != reflect.TypeOf(objectKinds[v.Kind].empty) {
 		return fmt.Errorf("%w: kind %d with the state of another", ErrDamaged, v.Kind)

@@ -31,13 +31,13 @@ func (l WindowLimit) Params() Params { return Params{A: l.Limit, C: l.Period} }
 // WindowLimitOf is the limit that Params stored.
 func WindowLimitOf(p Params) WindowLimit { return WindowLimit{Limit: p.A, Period: p.C} }
 
-// bound is the most Force may raise a count to.
-func (l WindowLimit) bound() int64 { return l.Limit + MaxUnits }
+// maxForcedCount is the most Force may raise a count to.
+func (l WindowLimit) maxForcedCount() int64 { return l.Limit + MaxUnits }
 
-// force is count + cost as Force has it: not above the bound, and not lowered
+// addCapped is count + cost as Force has it: not above the bound, and not lowered
 // where a limit that was larger let it get there. lost is what is not counted.
-func (l WindowLimit) force(count, cost int64) (sum, lost int64) {
-	sum = max(count, min(count+cost, l.bound()))
+func (l WindowLimit) addCapped(count, cost int64) (sum, lost int64) {
+	sum = max(count, min(count+cost, l.maxForcedCount()))
 	return sum, count + cost - sum
 }
 
@@ -49,50 +49,50 @@ func (l WindowLimit) Share(n int64) WindowLimit {
 	return l
 }
 
-func (q *Request) window(v *Value, now int64) (r Result, store bool) {
+func (q *Request) decideWindow(v *Value, now int64) (r Result, store bool) {
 	l, old := WindowLimitOf(q.Limit), WindowLimitOf(v.Limit)
-	against := l
+	effective := l
 	if q.Mode != Force {
-		against.Limit = q.Admit
+		effective.Limit = q.Admit
 	}
-	forgotten, is := int64(0), *v
+	forgotten, next := int64(0), *v
 	var full Result
 	if q.Kind == KindFixed {
 		w := v.Fixed()
-		if q.converts(v) {
+		if q.changesLimit(v) {
 			w = l.ConvertFixed(w, old, now)
 		}
 		before := w
-		w, r = against.DecideFixed(w, q.Cost, q.Mode, now)
-		is.SetFixed(w)
+		w, r = effective.DecideFixed(w, q.Cost, q.Mode, now)
+		next.SetFixed(w)
 		if q.Admit != l.Limit && r.Refused() {
 			_, full = l.DecideFixed(before, q.Cost, Peek, now)
 		}
 	} else {
 		s := v.Sliding()
-		if q.converts(v) {
+		if q.changesLimit(v) {
 			s, forgotten = l.ConvertSliding(s, old, now)
 		}
 		before := s
-		s, r = against.DecideSliding(s, q.Cost, q.Mode, now)
-		is.SetSliding(s)
+		s, r = effective.DecideSliding(s, q.Cost, q.Mode, now)
+		next.SetSliding(s)
 		if q.Admit != l.Limit && r.Refused() {
 			_, full = l.DecideSliding(before, q.Cost, Peek, now)
 		}
 	}
 	q.Reduced = full.Allowed > 0
 	if q.Mode == Force {
-		r = q.scaled(r)
+		r = q.withScaledLimit(r)
 	}
-	if q.looks(&r) {
+	if q.isReadOnly(&r) {
 		return r, false
 	}
 	r.Forgotten += forgotten
 	// A refused sliding window may have rolled on: that is not stored either.
-	if !q.converts(v) && (is.W == v.W || r.Allowed == 0) {
+	if !q.changesLimit(v) && (next.W == v.W || r.Allowed == 0) {
 		return r, false
 	}
-	*v = is
+	*v = next
 	v.Kind, v.Limit = q.Kind, q.Limit
 	return r, true
 }
@@ -101,7 +101,7 @@ func (q *Request) window(v *Value, now int64) (r Result, store bool) {
 // lower what FORCE counted under the largest.
 const maxCount = 2 * MaxUnits
 
-func (v *Value) validWindow() error {
+func (v *Value) validateWindow() error {
 	l := WindowLimitOf(v.Limit)
 	if err := l.Check(v.Kind); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -20,7 +20,7 @@ func CalendarLimitOf(p Params) CalendarLimit { return CalendarLimit{Limit: p.A, 
 // Decide decides on a request at time now, which must be in the window. It is allowed if count + cost ≤ Limit. Decide
 // returns the new count. Modes are Consume, Peek and Force.
 func (l CalendarLimit) Decide(count, cost int64, m Mode, now int64) (next int64, res Result) {
-	remaining, left := l.Limit-count, millis(l.End-now)
+	remaining, left := l.Limit-count, ceilMillis(l.End-now)
 	if l.End == LifetimeEnd {
 		left = -1
 	}
@@ -28,7 +28,7 @@ func (l CalendarLimit) Decide(count, cost int64, m Mode, now int64) (next int64,
 	switch {
 	case m == Force:
 		res.Allowed = 1
-		count, res.Forgotten = WindowLimit{Limit: l.Limit}.force(count, cost)
+		count, res.Forgotten = WindowLimit{Limit: l.Limit}.addCapped(count, cost)
 	case cost <= remaining:
 		res.Allowed = 1
 		if m != Peek {
@@ -78,23 +78,23 @@ const (
 	shortestMonth = 26 * 24 * 3600 * calendarStep
 )
 
-func (q *Request) calendar(v *Value, now int64) (Result, bool) {
+func (q *Request) decideCalendar(v *Value, now int64) (Result, bool) {
 	l, count := CalendarLimitOf(q.Limit), v.W[0]
-	if q.converts(v) && !q.SameWindow {
+	if q.changesLimit(v) && !q.SameWindow {
 		count = l.Convert(count, CalendarLimitOf(v.Limit), now)
 	}
-	against := l
+	effective := l
 	if q.Mode != Force {
-		against.Limit = q.Admit
+		effective.Limit = q.Admit
 	}
-	next, r := against.Decide(count, q.Cost, q.Mode, now)
+	next, r := effective.Decide(count, q.Cost, q.Mode, now)
 	if q.Mode == Force {
-		r = q.scaled(r)
+		r = q.withScaledLimit(r)
 	} else if q.Admit != l.Limit && r.Refused() {
 		_, full := l.Decide(count, q.Cost, q.Mode, now)
 		q.Reduced = !full.Refused()
 	}
-	if q.looks(&r) || (next == v.W[0] && !q.converts(v)) {
+	if q.isReadOnly(&r) || (next == v.W[0] && !q.changesLimit(v)) {
 		return r, false
 	}
 	v.Kind, v.Limit, v.W = q.Kind, q.Limit, [3]int64{next}
@@ -127,7 +127,7 @@ func (v *Value) lookCalendar(now int64) Result {
 	return r
 }
 
-func (v *Value) validCalendar() error {
+func (v *Value) validateCalendar() error {
 	l := CalendarLimitOf(v.Limit)
 	switch {
 	case l.Limit < 0 || l.Limit > MaxUnits:

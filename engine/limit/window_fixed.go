@@ -15,8 +15,8 @@ func (w Fixed) Expiry(l WindowLimit) int64 {
 	return w.Start + l.Period
 }
 
-// fixedAt is the window as of now, zero if it is over.
-func (l WindowLimit) fixedAt(w Fixed, now int64) Fixed {
+// advanceFixed is the window as of now, zero if it is over.
+func (l WindowLimit) advanceFixed(w Fixed, now int64) Fixed {
 	if w.Count == 0 || now-w.Start >= l.Period {
 		return Fixed{}
 	}
@@ -30,7 +30,7 @@ func (l WindowLimit) fixedAt(w Fixed, now int64) Fixed {
 //
 // The window must be one under l's period: see ConvertFixed.
 func (l WindowLimit) DecideFixed(w Fixed, cost int64, m Mode, now int64) (Fixed, Result) {
-	w = l.fixedAt(w, now)
+	w = l.advanceFixed(w, now)
 	start := now - now%l.Period
 	res := Result{Limit: l.Limit}
 	switch {
@@ -38,16 +38,16 @@ func (l WindowLimit) DecideFixed(w Fixed, cost int64, m Mode, now int64) (Fixed,
 		res.Allowed = 1
 		if m != Peek && cost > 0 {
 			w.Start = start
-			w.Count, res.Forgotten = l.force(w.Count, cost)
+			w.Count, res.Forgotten = l.addCapped(w.Count, cost)
 		}
 	case cost > l.Limit:
 		res.WaitMs = -1
 	default:
-		res.WaitMs = millis(start + l.Period - now)
+		res.WaitMs = ceilMillis(start + l.Period - now)
 	}
 	res.Remaining = l.Limit - w.Count
 	if w.Count > 0 {
-		res.ResetMs = millis(start + l.Period - now)
+		res.ResetMs = ceilMillis(start + l.Period - now)
 	}
 	return w, res
 }
@@ -57,7 +57,7 @@ func (l WindowLimit) DecideFixed(w Fixed, cost int64, m Mode, now int64) (Fixed,
 // window under the old one is kept, in the window that now is in, unless the
 // old one is over.
 func (l WindowLimit) ConvertFixed(w Fixed, old WindowLimit, now int64) Fixed {
-	w = old.fixedAt(w, now)
+	w = old.advanceFixed(w, now)
 	if w.Count > 0 && l.Period != old.Period {
 		w.Start = now - now%l.Period
 	}
@@ -67,7 +67,7 @@ func (l WindowLimit) ConvertFixed(w Fixed, old WindowLimit, now int64) Fixed {
 // RefundFixed takes units off the count, never below 0. If the request is known and was sent in an
 // earlier window, it takes none off. The reply is LookFixed's.
 func (l WindowLimit) RefundFixed(w Fixed, units int64, of Taken, now int64) (Fixed, Result) {
-	w = l.fixedAt(w, now)
+	w = l.advanceFixed(w, now)
 	if of.Age > 0 {
 		units = min(units, of.Units)
 		if now-of.Age < w.Start {

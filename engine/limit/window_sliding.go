@@ -18,8 +18,8 @@ func (s Sliding) Expiry(l WindowLimit) int64 {
 	return 0
 }
 
-// slidingAt is the state as of now: moved on to the window that now is in.
-func (l WindowLimit) slidingAt(s Sliding, now int64) Sliding {
+// advanceSliding is the state as of now: moved on to the window that now is in.
+func (l WindowLimit) advanceSliding(s Sliding, now int64) Sliding {
 	if s.Cur|s.Prev == 0 {
 		return Sliding{}
 	}
@@ -33,13 +33,13 @@ func (l WindowLimit) slidingAt(s Sliding, now int64) Sliding {
 	return Sliding{Start: s.Start + l.Period, Prev: s.Cur}
 }
 
-// fading is ⌈Prev·(Period − e)/Period⌉, what still counts of the window before
+// weightedPrevCount is ⌈Prev·(Period − e)/Period⌉, what still counts of the window before
 // the current one, for a state as of now.
-func (l WindowLimit) fading(s Sliding, now int64) int64 {
+func (l WindowLimit) weightedPrevCount(s Sliding, now int64) int64 {
 	if s.Prev == 0 {
 		return 0
 	}
-	return mul(s.Prev, s.Start+l.Period-now).ceil(l.Period)
+	return mul(s.Prev, s.Start+l.Period-now).divCeil(l.Period)
 }
 
 // DecideSliding decides one request of cost units in a sliding window at time
@@ -66,9 +66,9 @@ func (l WindowLimit) fading(s Sliding, now int64) int64 {
 // Consume, Peek and Force. The state must be one under l's period: see
 // ConvertSliding.
 func (l WindowLimit) DecideSliding(s Sliding, cost int64, m Mode, now int64) (Sliding, Result) {
-	s = l.slidingAt(s, now)
-	fading := l.fading(s, now)
-	remaining := l.Limit - s.Cur - fading
+	s = l.advanceSliding(s, now)
+	weightedPrev := l.weightedPrevCount(s, now)
+	remaining := l.Limit - s.Cur - weightedPrev
 	res := Result{Limit: l.Limit}
 	switch {
 	case m == Force || cost <= remaining:
@@ -77,21 +77,21 @@ func (l WindowLimit) DecideSliding(s Sliding, cost int64, m Mode, now int64) (Sl
 			if s.Prev|s.Cur == 0 {
 				s.Start = now - now%l.Period
 			}
-			s.Cur, res.Forgotten = l.force(s.Cur, cost)
-			remaining = l.Limit - s.Cur - fading
+			s.Cur, res.Forgotten = l.addCapped(s.Cur, cost)
+			remaining = l.Limit - s.Cur - weightedPrev
 		}
 	case cost > l.Limit:
 		res.WaitMs = -1
 	case s.Cur+cost <= l.Limit:
-		gone, _ := mul(l.Limit-s.Cur-cost, l.Period).quo(s.Prev)
-		res.WaitMs = millis(s.Start + l.Period - now - gone)
+		gone, _ := mul(l.Limit-s.Cur-cost, l.Period).divSaturating(s.Prev)
+		res.WaitMs = ceilMillis(s.Start + l.Period - now - gone)
 	default:
-		gone, _ := mul(l.Limit-cost, l.Period).quo(s.Cur)
-		res.WaitMs = millis(s.Start + 2*l.Period - now - gone)
+		gone, _ := mul(l.Limit-cost, l.Period).divSaturating(s.Cur)
+		res.WaitMs = ceilMillis(s.Start + 2*l.Period - now - gone)
 	}
 	res.Remaining = remaining
 	if end := s.Expiry(l); end > 0 {
-		res.ResetMs = millis(end - now)
+		res.ResetMs = ceilMillis(end - now)
 	}
 	return s, res
 }
@@ -101,12 +101,12 @@ func (l WindowLimit) DecideSliding(s Sliding, cost int64, m Mode, now int64) (Sl
 // up and cut to what Force may reach at most, becomes the count of the current
 // window; forgotten is the units cut off.
 func (l WindowLimit) ConvertSliding(s Sliding, old WindowLimit, now int64) (_ Sliding, forgotten int64) {
-	s = old.slidingAt(s, now)
+	s = old.advanceSliding(s, now)
 	if l.Period == old.Period || s.Prev|s.Cur == 0 {
 		return s, 0
 	}
-	estimate := s.Cur + old.fading(s, now)
-	count := min(estimate, l.bound())
+	estimate := s.Cur + old.weightedPrevCount(s, now)
+	count := min(estimate, l.maxForcedCount())
 	return Sliding{Start: now - now%l.Period, Cur: count}, estimate - count
 }
 
@@ -114,7 +114,7 @@ func (l WindowLimit) ConvertSliding(s Sliding, old WindowLimit, now int64) (_ Sl
 // request is known, it takes them off the count of the window in which that was sent, and no other.
 // The reply is LookSliding's.
 func (l WindowLimit) RefundSliding(s Sliding, units int64, of Taken, now int64) (Sliding, Result) {
-	s = l.slidingAt(s, now)
+	s = l.advanceSliding(s, now)
 	cur, prev := units, max(units-s.Cur, 0)
 	if of.Age > 0 {
 		cur, prev = min(units, of.Units), 0

@@ -17,40 +17,40 @@ import (
 // BillingLevel is the format level (see engine.FormatLevel) from which on policies and overrides have billing days.
 const BillingLevel = 6
 
-// monthly reports whether a limit is a calendar window of a month.
-func monthly(kind limit.Kind, l limit.Params) bool {
-	return kind == limit.KindCalendar && periodOf(view.Period(l)).unit == calendar.Month
+// isMonthly reports whether a limit is a calendar window of a month.
+func isMonthly(kind limit.Kind, l limit.Params) bool {
+	return kind == limit.KindCalendar && calendarPeriodOf(view.Period(l)).unit == calendar.Month
 }
 
 // BillingDay is the day on which the policy's months begin, 1 to 31, or 0 if it does not count by calendar months.
 func (p *Policy) BillingDay() int {
-	if !monthly(p.Kind, p.Limit) {
+	if !isMonthly(p.Kind, p.Limit) {
 		return 0
 	}
 	return max(1, int(p.Day))
 }
 
-// parseDay reads the argument of DAY for a policy. The 1st is the default, which older releases can read.
-func parseDay(p *Policy, args [][]byte) (err *Error) {
-	p.Day, err = dayFor(p.Kind, p.Limit, 0, args[0])
+// parseDayOption reads the argument of DAY for a policy. The 1st is the default, which older releases can read.
+func parseDayOption(p *Policy, args [][]byte) (err *Error) {
+	p.Day, err = parseBillingDay(p.Kind, p.Limit, 0, args[0])
 	if p.Day == 1 {
 		p.Day = 0
 	}
 	return err
 }
 
-// dayFor reads the billing day of a limit. index is the place of the argument, for the error.
-func dayFor(kind limit.Kind, l limit.Params, index int, arg []byte) (uint8, *Error) {
-	if !monthly(kind, l) {
-		is := (&Policy{Kind: kind}).Algorithm()
+// parseBillingDay reads the billing day of a limit. index is the place of the argument, for the error.
+func parseBillingDay(kind limit.Kind, l limit.Params, index int, arg []byte) (uint8, *Error) {
+	if !isMonthly(kind, l) {
+		subject := (&Policy{Kind: kind}).Algorithm()
 		if kind == limit.KindCalendar {
-			is = "the period " + Pace(kind, l)
+			subject = "the period " + Pace(kind, l)
 		}
-		return 0, &Error{Text: "DAY is for calendar-window with the period month only: " + is + " has no billing day", Index: index - 1}
+		return 0, &Error{Text: "DAY is for calendar-window with the period month only: " + subject + " has no billing day", Index: index - 1}
 	}
 	day, ok := limit.ParseUnits(arg)
 	if !ok || day < 1 || day > calendar.MaxDay {
-		return 0, invalid(index, "billing day", arg, wantDay)
+		return 0, invalidArgError(index, "billing day", arg, wantDay)
 	}
 	return uint8(day), nil
 }
@@ -59,7 +59,7 @@ func dayFor(kind limit.Kind, l limit.Params, index int, arg []byte) (uint8, *Err
 // Level, so older programs refuse the data instead of ignoring those overrides. It reports whether that is new.
 func (s *Set) MarkDays(name string) bool {
 	old := s.byName[name]
-	if old.mark() == 0 || old.days {
+	if old.generation() == 0 || old.days {
 		return false
 	}
 	p := old.Policy

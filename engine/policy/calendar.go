@@ -8,10 +8,10 @@ import (
 
 // calendarPeriod is a period of calendar windows.
 type calendarPeriod struct {
-	word  string
-	unit  calendar.Unit
-	usual int64 // its usual length, ns, which represents it in the Limit of a Policy
-	mean  int64 // its length on average, ns
+	word    string
+	unit    calendar.Unit
+	nominal int64 // its usual length, ns, which represents it in the Limit of a Policy
+	mean    int64 // its length on average, ns
 }
 
 var calendarPeriods = [...]calendarPeriod{
@@ -19,14 +19,14 @@ var calendarPeriods = [...]calendarPeriod{
 	{"week", calendar.Week, 7 * 24 * 3600e9, 7 * 24 * 3600e9},
 	{"month", calendar.Month, 30 * 24 * 3600e9, 365.2425 / 12 * 24 * 3600e9},
 	{"year", calendar.Year, 365 * 24 * 3600e9, 365.2425 * 24 * 3600e9},
-	{word: "lifetime", usual: lifetimeLength, mean: lifetimeLength},
+	{word: "lifetime", nominal: lifetimeLength, mean: lifetimeLength},
 }
 
-// periodOf returns the period of a calendar window with this length, ns. A day has 23 to 25 hours, and a month 28 to 31
+// calendarPeriodOf returns the period of a calendar window with this length, ns. A day has 23 to 25 hours, and a month 28 to 31
 // days.
-func periodOf(length int64) *calendarPeriod {
+func calendarPeriodOf(length int64) *calendarPeriod {
 	i := 0
-	for i < len(calendarPeriods)-1 && length > calendarPeriods[i].usual/4*5 {
+	for i < len(calendarPeriods)-1 && length > calendarPeriods[i].nominal/4*5 {
 		i++
 	}
 	return &calendarPeriods[i]
@@ -38,10 +38,10 @@ func (p *Policy) At(now int64) limit.Params {
 		return p.Limit
 	}
 	if view.Period(p.Limit) == lifetimeLength {
-		return limit.CalendarLimit{Limit: view.Units(p.Limit), Start: p.since * 1e9, End: limit.LifetimeEnd}.Params()
+		return limit.CalendarLimit{Limit: view.Units(p.Limit), Start: p.lifetimeStart * 1e9, End: limit.LifetimeEnd}.Params()
 	}
 	var s calendar.Span
-	if unit := periodOf(view.Period(p.Limit)).unit; unit == calendar.Month && p.Day > 1 {
+	if unit := calendarPeriodOf(view.Period(p.Limit)).unit; unit == calendar.Month && p.Day > 1 {
 		s = p.Zone.MonthFrom(int(p.Day), now)
 	} else {
 		s = p.Zone.At(unit, now)
@@ -73,7 +73,7 @@ func findZone(index int, name []byte) (*calendar.Zone, *Error) {
 	if like := calendar.Suggest(name); like != "" {
 		want = like
 	}
-	return nil, invalid(index, "time zone", name, want)
+	return nil, invalidArgError(index, "time zone", name, want)
 }
 
 // appendZone appends the length of the zone's name, and the name.
@@ -81,8 +81,8 @@ func appendZone(dst []byte, z *calendar.Zone) []byte {
 	return append(append(dst, byte(len(z.String()))), z.String()...)
 }
 
-// storedZone reads a zone that appendZone has written, and returns the bytes after it. Both are nil if it is damaged.
-func storedZone(b []byte) (z *calendar.Zone, rest []byte) {
+// decodeZone reads a zone that appendZone has written, and returns the bytes after it. Both are nil if it is damaged.
+func decodeZone(b []byte) (z *calendar.Zone, rest []byte) {
 	if len(b) == 0 || b[0] == 0 || b[0] > calendar.MaxName || len(b) <= int(b[0]) {
 		return nil, nil
 	}

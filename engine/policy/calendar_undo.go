@@ -10,8 +10,8 @@ import (
 // a key remembers the end of an override with another calendar.
 const UndoLevel = 15
 
-// undoTime is how long after an edit the next edit can undo it, ns. It is more than any month.
-const undoTime = 32 * dayNs
+// undoWindow is how long after an edit the next edit can undo it, ns. It is more than any month.
+const undoWindow = 32 * dayNs
 
 // calendarEdit is the last edit of a calendar quota's algorithm, period, billing day or time zone. The zero value is none.
 type calendarEdit struct {
@@ -27,16 +27,16 @@ const flagUndo = 1
 // calendarBit identifies the period and the billing day of p, or is 0 for another algorithm. The bits are stored.
 func (p *Policy) calendarBit() int64 {
 	switch {
-	case !p.hasPeriods():
+	case !p.hasCalendarPeriods():
 		return 0
 	case p.BillingDay() != 0:
 		return 1 << p.BillingDay()
 	}
-	return 1 << (calendar.MaxDay + 1 + int(periodOf(view.Period(p.Limit)).unit))
+	return 1 << (calendar.MaxDay + 1 + int(calendarPeriodOf(view.Period(p.Limit)).unit))
 }
 
-// calendarEditOf returns the calendarEdit of p when p replaces old, which may be nil. p has its recording already.
-func (s *Set) calendarEditOf(p *Policy, old *Named) calendarEdit {
+// nextCalendarEdit returns the calendarEdit of p when p replaces old, which may be nil. p has its recording already.
+func (s *Set) nextCalendarEdit(p *Policy, old *Named) calendarEdit {
 	if old == nil {
 		return calendarEdit{}
 	}
@@ -46,7 +46,7 @@ func (s *Set) calendarEditOf(p *Policy, old *Named) calendarEdit {
 		return last
 	}
 	var flags int64
-	if s.now-last.at <= undoTime {
+	if s.now-last.at <= undoWindow {
 		flags = last.flags &^ flagUndo
 	}
 	isUndo := flags&p.calendarBit() != 0
@@ -54,11 +54,11 @@ func (s *Set) calendarEditOf(p *Policy, old *Named) calendarEdit {
 		flags |= flagUndo
 	}
 	// Repeating an undone mistake is no undo. But an undo that moves idle keys to a later invoice must be reversible.
-	if !isUndo || (old.hasPeriods() && old.invoiceMonth(s.now) < p.invoiceMonth(s.now)) {
+	if !isUndo || (old.hasCalendarPeriods() && old.invoiceMonth(s.now) < p.invoiceMonth(s.now)) {
 		flags |= old.calendarBit()
 	}
 	// Histories are stamped with these times, so edits within one instant must differ.
-	at := max(s.now, last.at+1, p.recording.epoch+1)
+	at := max(s.now, last.at+1, p.coverage.epoch+1)
 	return calendarEdit{at: at, flags: flags}
 }
 

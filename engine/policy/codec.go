@@ -51,10 +51,10 @@ const format8 = 8
 const format9 = 9
 
 const (
-	flagShadow = 1
-	flagFile   = 2
-	flagMarked = 4
-	flagZone   = 8
+	flagShadow     = 1
+	flagFile       = 2
+	flagGeneration = 4
+	flagZone       = 8
 
 	flagMigrated = 16
 	flagDays     = 32
@@ -73,7 +73,7 @@ func (p *Policy) Append(dst []byte) []byte {
 		flags |= flagFile
 	}
 	if p.Overrides > 0 {
-		flags |= flagMarked
+		flags |= flagGeneration
 	}
 	if p.Zone != nil {
 		flags |= flagZone
@@ -129,19 +129,19 @@ func (p *Policy) Append(dst []byte) []byte {
 	}
 	if format >= format5 {
 		dst = binary.BigEndian.AppendUint16(dst, p.History)
-		dst = binary.AppendUvarint(dst, uint64(p.recording.epoch))
-		for _, date := range p.recording.dates() {
+		dst = binary.AppendUvarint(dst, uint64(p.coverage.epoch))
+		for _, date := range p.coverage.dateFields() {
 			dst = binary.AppendUvarint(dst, uint64(*date))
 		}
 	}
 	if format >= format6 {
-		dst = binary.AppendUvarint(dst, uint64(p.since))
+		dst = binary.AppendUvarint(dst, uint64(p.lifetimeStart))
 		dst = binary.AppendUvarint(dst, uint64(len(p.Tiers.packed)))
 		dst = append(dst, p.Tiers.packed...)
 	}
 	if format >= format7 {
-		dst = binary.AppendUvarint(dst, uint64(p.recording.lapse.until))
-		dst = binary.AppendUvarint(dst, uint64(p.recording.lapse.retention))
+		dst = binary.AppendUvarint(dst, uint64(p.coverage.former.graceEnd))
+		dst = binary.AppendUvarint(dst, uint64(p.coverage.former.retention))
 	}
 	if format >= format9 {
 		dst = binary.AppendUvarint(dst, uint64(p.calendarEdit.at))
@@ -169,7 +169,7 @@ func Decode(b []byte) (Policy, error) {
 	}
 	rest := b[7:]
 	numbers := []*int64{&p.Limit.A, &p.Limit.B, &p.Limit.C, &p.Ban.After, &p.Ban.Within, &p.Ban.For, &p.Overrides}
-	if b[4]&flagMarked == 0 {
+	if b[4]&flagGeneration == 0 {
 		numbers = numbers[:6]
 	}
 	for _, x := range numbers {
@@ -204,10 +204,10 @@ func Decode(b []byte) (Policy, error) {
 			return Policy{}, fmt.Errorf("%w: it ends before its history", ErrDamaged)
 		}
 		p.History, rest = binary.BigEndian.Uint16(rest), rest[2:]
-		p.recording.epoch, rest = number(rest)
-		for _, date := range p.recording.dates() {
+		p.coverage.epoch, rest = cutUvarint(rest)
+		for _, date := range p.coverage.dateFields() {
 			var n int64
-			n, rest = number(rest)
+			n, rest = cutUvarint(rest)
 			if rest == nil || n > int64(calendar.MaxDate) {
 				return Policy{}, fmt.Errorf("%w: the beginning of its history", ErrDamaged)
 			}
@@ -216,29 +216,29 @@ func Decode(b []byte) (Policy, error) {
 	}
 	if b[0] >= format6 {
 		var length int64
-		p.since, rest = number(rest)
-		length, rest = number(rest)
+		p.lifetimeStart, rest = cutUvarint(rest)
+		length, rest = cutUvarint(rest)
 		if rest == nil || length > int64(len(rest)) {
 			return Policy{}, fmt.Errorf("%w: it ends within its tiers", ErrDamaged)
 		}
 		p.Tiers.packed, rest = string(rest[:length]), rest[length:]
 	}
 	if b[0] >= format7 {
-		p.recording.lapse.until, rest = number(rest)
-		p.recording.lapse.retention, rest = number(rest)
+		p.coverage.former.graceEnd, rest = cutUvarint(rest)
+		p.coverage.former.retention, rest = cutUvarint(rest)
 		if rest == nil {
 			return Policy{}, fmt.Errorf("%w: it ends within its former history", ErrDamaged)
 		}
 	}
 	if b[0] >= format9 {
-		p.calendarEdit.at, rest = number(rest)
-		p.calendarEdit.flags, rest = number(rest)
+		p.calendarEdit.at, rest = cutUvarint(rest)
+		p.calendarEdit.flags, rest = cutUvarint(rest)
 		if rest == nil {
 			return Policy{}, fmt.Errorf("%w: it ends within its last calendar edit", ErrDamaged)
 		}
 	}
 	if b[4]&flagZone != 0 {
-		p.Zone, rest = storedZone(rest)
+		p.Zone, rest = decodeZone(rest)
 		if p.Zone == nil {
 			return Policy{}, fmt.Errorf("%w: the name of a time zone", ErrDamaged)
 		}
@@ -264,14 +264,14 @@ func appendLimit(dst []byte, l limit.Params) []byte {
 
 // decodeLimit is the inverse of appendLimit. It returns the bytes after the limit, or nil if b is corrupt.
 func decodeLimit(b []byte, l *limit.Params) []byte {
-	l.A, b = number(b)
-	l.B, b = number(b)
-	l.C, b = number(b)
+	l.A, b = cutUvarint(b)
+	l.B, b = cutUvarint(b)
+	l.C, b = cutUvarint(b)
 	return b
 }
 
-// number reads a number and returns the bytes after it, or nil if b does not begin with one.
-func number(b []byte) (int64, []byte) {
+// cutUvarint reads a number and returns the bytes after it, or nil if b does not begin with one.
+func cutUvarint(b []byte) (int64, []byte) {
 	x, n := binary.Uvarint(b)
 	if n <= 0 || x > 1<<63-1 {
 		return 0, nil

@@ -47,7 +47,7 @@ var anyPolicy = rapid.Custom(func(t *rapid.T) Policy {
 	case limit.KindLog:
 		p.Limit.A = min(p.Limit.A, 1_000_000)
 	case limit.KindCalendar:
-		p.Limit.C = rapid.SampledFrom(calendarPeriods[:]).Draw(t, "calendar period").usual
+		p.Limit.C = rapid.SampledFrom(calendarPeriods[:]).Draw(t, "calendar period").nominal
 		p.Limit.A = rapid.SampledFrom([]int64{p.Limit.A, 0}).Draw(t, "allowance")
 		if zone := rapid.SampledFrom([]string{"", "Europe/Berlin", "Etc/GMT+12"}).Draw(t, "zone"); zone != "" && !p.IsLifetime() {
 			p.Zone = calendar.Find([]byte(zone))

@@ -25,12 +25,12 @@ const (
 	ReasonRepeat // allowed before: the request has a receipt, and nothing was consumed
 )
 
-var reasonWords = [...]string{"ok", "exempt", "quota", "reduced", "banned", "blocked", "shadow", "closed", "local", "repeat"}
+var reasonNames = [...]string{"ok", "exempt", "quota", "reduced", "banned", "blocked", "shadow", "closed", "local", "repeat"}
 
 // String is the reason's word in replies. A newer node of a cluster may send one that is not known here.
 func (r Reason) String() string {
-	if int(r) < len(reasonWords) {
-		return reasonWords[r]
+	if int(r) < len(reasonNames) {
+		return reasonNames[r]
 	}
 	return "other"
 }

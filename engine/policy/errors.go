@@ -38,9 +38,9 @@ func (e *Error) Error() string {
 	return "invalid " + e.What + " " + Quote(e.Arg) + ": want " + e.Want
 }
 
-// invalid makes the Error for an argument. It copies what it keeps, as
+// invalidArgError makes the Error for an argument. It copies what it keeps, as
 // arguments lie in buffers that are used again.
-func invalid(index int, what string, arg []byte, want string) *Error {
+func invalidArgError(index int, what string, arg []byte, want string) *Error {
 	return &Error{What: what, Arg: bytes.Clone(arg[:min(len(arg), maxShown+1)]), Want: want, Index: index}
 }
 
@@ -88,8 +88,8 @@ func Quote(arg []byte) string {
 	return string(b) + "'"
 }
 
-// tooFew is the error for a word that lacks some of what has to follow it.
-func tooFew(index int, word string, params []string) *Error {
+// missingArgsError is the error for a word that lacks some of what has to follow it.
+func missingArgsError(index int, word string, params []string) *Error {
 	last := len(params) - 1
 	list := strings.TrimPrefix(strings.Join(params[:last], ", ")+" and "+params[last], " and ")
 	return &Error{Text: word + " must be followed by " + list, Index: index}

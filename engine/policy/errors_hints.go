@@ -25,13 +25,15 @@ const (
 )
 
 // WantRate says what to write instead of arg, which limit.ParseRate has refused. It follows "want" in an error.
-func WantRate(arg []byte) string { return wantRate + hint(arg) + endlessHint(arg, endlessQuota) }
+func WantRate(arg []byte) string {
+	return wantRate + notationHint(arg) + endlessHint(arg, endlessQuota)
+}
 
 // WantPeriod is WantRate for limit.ParsePeriod.
-func WantPeriod(arg []byte) string { return wantPeriodOr(arg, endlessTime) }
+func WantPeriod(arg []byte) string { return wantPeriodWithHints(arg, endlessTime) }
 
-func wantPeriodOr(arg []byte, ifEndless string) string {
-	return wantPeriod + hint(arg) + endlessHint(arg, ifEndless)
+func wantPeriodWithHints(arg []byte, ifEndless string) string {
+	return wantPeriod + notationHint(arg) + endlessHint(arg, ifEndless)
 }
 
 // Warning says why a valid limit may allow less than it states, or is "".
@@ -42,7 +44,7 @@ func (p *Policy) Warning() string {
 	return fmt.Sprintf("a key holds at most %d leases, so requests of cost 1 are denied before the limit of %d: lower it, or spread the leases over several keys", limit.MaxLeases, view.Units(p.Limit))
 }
 
-func hint(arg []byte) string {
+func notationHint(arg []byte) string {
 	if len(arg) > maxShown {
 		return ""
 	}

@@ -19,11 +19,11 @@ const (
 // FailModes are the modes that can be chosen.
 var FailModes = [...]FailMode{FailError, FailOpen, FailClosed, FailLocal}
 
-var failWords = [...]string{"default", "error", "open", "closed", "local"}
+var failModeNames = [...]string{"default", "error", "open", "closed", "local"}
 
 // String is the word of POLICY SET, and "default" for FailDefault, which is
 // said by leaving the option out.
-func (m FailMode) String() string { return wordOf(failWords[:], int(m)) }
+func (m FailMode) String() string { return enumName(failModeNames[:], int(m)) }
 
 // Result is the answer of mode open or closed to a request under a limit of most units, 0 if that is unknown.
 func (m FailMode) Result(most, cost int64, how limit.Mode) limit.Result {
@@ -41,7 +41,7 @@ func (m FailMode) Result(most, cost int64, how limit.Mode) limit.Result {
 // ParseFailMode reads the word of a mode that can be chosen, in any case.
 func ParseFailMode(word []byte) (m FailMode, ok bool) {
 	for _, m := range FailModes {
-		if isWord(word, m.String()) {
+		if matchesKeyword(word, m.String()) {
 			return m, true
 		}
 	}

@@ -49,14 +49,14 @@ func (s *Set) Level() int {
 	if s.level != nil {
 		return s.level()
 	}
-	return s.highestLevel()
+	return s.highestFormatLevel()
 }
 
-func (s *Set) highestLevel() (level int) {
+func (s *Set) highestFormatLevel() (level int) {
 	if s.attachments != nil || len(s.retired) > 0 {
 		level = RevisionsLevel
 	}
-	level = max(level, s.attachments.tombstoneLevel(), s.attachments.statedLevel())
+	level = max(level, s.attachments.tombstoneFormatLevel(), s.attachments.declaredFormatLevel())
 	for name := range s.retired {
 		level = max(level, s.Retired([]byte(name)).Level())
 	}

@@ -11,11 +11,11 @@ const (
 	maxTombstones   = 1000 // each edit of the attachments copies their index
 )
 
-// leaveTombstone returns the record in the tombstone, or that of old if it leaves none.
-func (s *Set) leaveTombstone(old *Named) Policy {
+// addTombstone returns the record in the tombstone, or that of old if it leaves none.
+func (s *Set) addTombstone(old *Named) Policy {
 	last := old.Policy
 	last.History = 0
-	last.recording = s.recordingOf(&last, old)
+	last.coverage = s.nextHistoryCoverage(&last, old)
 	if !last.HasLapsed() {
 		return old.Policy
 	}
@@ -53,7 +53,7 @@ func (s *Set) dropObsoleteTombstones() {
 			continue
 		}
 		last, err := Decode([]byte(record))
-		if err != nil || (last.recording.lapse.isObsolete(s.now) && s.kept(last.Name) == nil) {
+		if err != nil || (last.coverage.former.isObsolete(s.now) && s.activeOrRetired(last.Name) == nil) {
 			s.Attach(name, "")
 		}
 	}
@@ -62,8 +62,8 @@ func (s *Set) dropObsoleteTombstones() {
 // HasTombstones reports whether a policy with a History is gone, and could come back with it.
 func (s *Set) HasTombstones() bool { return s.attachments.countTombstones() > 0 }
 
-// tombstoneLevel is the format level that a program must know to read all tombstones, or 0 without any.
-func (a *Attachments) tombstoneLevel() (level int) {
+// tombstoneFormatLevel is the format level that a program must know to read all tombstones, or 0 without any.
+func (a *Attachments) tombstoneFormatLevel() (level int) {
 	if a == nil {
 		return 0
 	}

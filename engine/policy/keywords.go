@@ -37,39 +37,39 @@ type option struct {
 	syntax string   // of those in help; empty: params
 	// parse reads these; an error's Index counts from the first of them.
 	parse func(p *Policy, args [][]byte) *Error
-	// words are what parse reads, nil where the policy has the default.
-	words func(p *Policy) []string
+	// format are what parse reads, nil where the policy has the default.
+	format func(p *Policy) []string
 }
 
 // options is the one list of them, in the order in which Words writes them.
 var options = [...]option{
-	{word: "unit", params: []string{"unit"}, parse: parseUnit, words: func(p *Policy) []string {
-		return unless(p.Unit == Requests, p.Unit.String())
+	{word: "unit", params: []string{"unit"}, parse: parseUnit, format: func(p *Policy) []string {
+		return argsUnlessDefault(p.Unit == Requests, p.Unit.String())
 	}},
-	{word: "fail", params: []string{"mode"}, parse: parseFail, words: func(p *Policy) []string {
-		return unless(p.Fail == FailDefault, p.Fail.String())
+	{word: "fail", params: []string{"mode"}, parse: parseFail, format: func(p *Policy) []string {
+		return argsUnlessDefault(p.Fail == FailDefault, p.Fail.String())
 	}},
-	{word: "shadow", parse: parseShadow, words: func(p *Policy) []string {
-		return unless(!p.Shadow)
+	{word: "shadow", parse: parseShadow, format: func(p *Policy) []string {
+		return argsUnlessDefault(!p.Shadow)
 	}},
-	{word: "jitter", params: []string{"percent"}, parse: parseJitter, words: func(p *Policy) []string {
-		return unless(p.Jitter == 0, strconv.Itoa(int(p.Jitter)))
+	{word: "jitter", params: []string{"percent"}, parse: parseJitter, format: func(p *Policy) []string {
+		return argsUnlessDefault(p.Jitter == 0, strconv.Itoa(int(p.Jitter)))
 	}},
-	{word: "ban", params: []string{"denials", "period", "duration"}, keys: []string{"after", "within", "for"}, parse: parseBan, words: func(p *Policy) []string {
-		return unless(p.Ban == Ban{}, strconv.FormatInt(p.Ban.After, 10), limit.PeriodString(p.Ban.Within), limit.PeriodString(p.Ban.For))
+	{word: "ban", params: []string{"denials", "period", "duration"}, keys: []string{"after", "within", "for"}, parse: parseBan, format: func(p *Policy) []string {
+		return argsUnlessDefault(p.Ban == Ban{}, strconv.FormatInt(p.Ban.After, 10), limit.PeriodString(p.Ban.Within), limit.PeriodString(p.Ban.For))
 	}},
-	{word: "scale", params: []string{"percent"}, parse: parseScale, words: func(p *Policy) []string {
-		return unless(p.Scale == 100, strconv.Itoa(int(p.Scale)))
+	{word: "scale", params: []string{"percent"}, parse: parseScale, format: func(p *Policy) []string {
+		return argsUnlessDefault(p.Scale == 100, strconv.Itoa(int(p.Scale)))
 	}},
-	{word: "tz", params: []string{"zone"}, parse: parseZone, words: func(p *Policy) []string {
-		return unless(p.Zone == nil, p.Zone.String())
+	{word: "tz", params: []string{"zone"}, parse: parseZone, format: func(p *Policy) []string {
+		return argsUnlessDefault(p.Zone == nil, p.Zone.String())
 	}},
-	{word: "day", params: []string{"day"}, parse: parseDay, words: func(p *Policy) []string {
-		return unless(p.Day == 0, strconv.Itoa(int(p.Day)))
+	{word: "day", params: []string{"day"}, parse: parseDayOption, format: func(p *Policy) []string {
+		return argsUnlessDefault(p.Day == 0, strconv.Itoa(int(p.Day)))
 	}},
-	{word: "borrow", params: []string{"horizon"}, syntax: "<no | period>", parse: parseBorrow, words: borrowWords},
-	{word: "history", params: []string{"periods"}, parse: parseHistory, words: func(p *Policy) []string {
-		return unless(p.History == 0, strconv.Itoa(int(p.History)))
+	{word: "borrow", params: []string{"horizon"}, syntax: "<no | period>", parse: parseBorrow, format: formatBorrowArgs},
+	{word: "history", params: []string{"periods"}, parse: parseHistory, format: func(p *Policy) []string {
+		return argsUnlessDefault(p.History == 0, strconv.Itoa(int(p.History)))
 	}},
 }
 
@@ -138,11 +138,11 @@ func Syntax() string {
 
 // What errors offer instead of an unknown word.
 var (
-	wantAlgorithm = oneOf(Algorithms(), strings.ToLower)
-	wantOption    = oneOf(append(Options(), Keyword{Word: "tier"}), strings.ToUpper)
+	wantAlgorithm = formatAlternatives(Algorithms(), strings.ToLower)
+	wantOption    = formatAlternatives(append(Options(), Keyword{Word: "tier"}), strings.ToUpper)
 )
 
-func oneOf(all []Keyword, spell func(string) string) string {
+func formatAlternatives(all []Keyword, spell func(string) string) string {
 	words := make([]string, len(all))
 	for i, k := range all {
 		words[i] = spell(k.Word)
@@ -151,10 +151,10 @@ func oneOf(all []Keyword, spell func(string) string) string {
 	return strings.Join(words[:last], ", ") + " or " + words[last]
 }
 
-// unless is words, which are never nil, or nil for a default.
-func unless(isDefault bool, words ...string) []string {
+// argsUnlessDefault is words, which are never nil, or nil for a default.
+func argsUnlessDefault(isDefault bool, args ...string) []string {
 	if isDefault {
 		return nil
 	}
-	return append([]string{}, words...)
+	return append([]string{}, args...)
 }

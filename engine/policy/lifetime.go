@@ -36,21 +36,21 @@ func CheckEdit(old, next *Policy) *Error {
 	return &Error{Text: name + " renews, so its usage and grants cannot become the balances of a lifetime quota" + advice, Index: -1}
 }
 
-// beginningOf returns the since of p when it replaces old, which may be nil. Counters outlive their policy and grants do
+// lifetimeQuotaStart returns the since of p when it replaces old, which may be nil. Counters outlive their policy and grants do
 // not, so a new policy with the same name needs a window of its own: otherwise old usage would use up new grants.
-func (s *Set) beginningOf(p *Policy, old *Named) int64 {
+func (s *Set) lifetimeQuotaStart(p *Policy, old *Named) int64 {
 	switch {
 	case !p.IsLifetime():
 		return 0
 	case old != nil && old.IsLifetime():
-		return old.since
+		return old.lifetimeStart
 	}
-	return min(max(s.now/1e9, s.ended+1), limit.MaxTime/1_000_000_000)
+	return min(max(s.now/1e9, s.maxDeletedLifetimeStart+1), limit.MaxTime/1_000_000_000)
 }
 
 func (p *Policy) checkLifetime() error {
 	switch {
-	case p.since < 0 || p.since > limit.MaxTime/1_000_000_000, p.since != 0 && !p.IsLifetime():
+	case p.lifetimeStart < 0 || p.lifetimeStart > limit.MaxTime/1_000_000_000, p.lifetimeStart != 0 && !p.IsLifetime():
 		return errors.New("it begins at no possible time")
 	case !p.IsLifetime():
 		return nil

@@ -25,13 +25,13 @@ func ParseNetwork(text []byte) (n netip.Prefix, ok bool) {
 	if before, _, _ := bytes.Cut(text, []byte("%")); IsInline(before) {
 		text = before
 	}
-	if !likeAddress(text) {
+	if !looksLikeIPAddress(text) {
 		return n, false
 	}
 	a, err := netip.ParseAddr(unsafe.String(&text[0], len(text))) // without a zone, a keeps nothing of the text
 	size := a.BitLen()
 	if isNetwork {
-		size = prefixLength(length)
+		size = parsePrefixLength(length)
 	}
 	if err != nil || size < 0 {
 		return n, false
@@ -59,8 +59,8 @@ func beginsLikeAddress(text []byte) bool {
 
 func isHexDigit(c byte) bool { return c-'0' <= 9 || c|0x20-'a' <= 5 }
 
-// likeAddress spares ordinary keys the error of netip.ParseAddr, which allocates.
-func likeAddress(text []byte) bool {
+// looksLikeIPAddress spares ordinary keys the error of netip.ParseAddr, which allocates.
+func looksLikeIPAddress(text []byte) bool {
 	dots, colons := 0, 0
 	for _, c := range text {
 		switch {
@@ -75,8 +75,8 @@ func likeAddress(text []byte) bool {
 	return (dots == 3 && (colons == 0 || colons == 6)) || colons == 7 || (colons > 1 && bytes.Contains(text, []byte("::")))
 }
 
-// prefixLength reads one to three digits, or returns −1.
-func prefixLength(text []byte) (n int) {
+// parsePrefixLength reads one to three digits, or returns −1.
+func parsePrefixLength(text []byte) (n int) {
 	if len(text) < 1 || len(text) > 3 {
 		return -1
 	}
@@ -101,8 +101,8 @@ func AppendNetwork(dst []byte, n netip.Prefix) []byte {
 // for IPv6, then one for IPv4.
 type prefixLengths [3]uint64
 
-// firstBit is the bit for length 0 in the address family of n.
-func firstBit(n netip.Prefix) int {
+// addressFamilyOffset is the bit for length 0 in the address family of n.
+func addressFamilyOffset(n netip.Prefix) int {
 	if n.Addr().Is4() {
 		return 128
 	}
@@ -110,12 +110,12 @@ func firstBit(n netip.Prefix) int {
 }
 
 func (l *prefixLengths) add(n netip.Prefix) {
-	i := firstBit(n) + n.Bits()
+	i := addressFamilyOffset(n) + n.Bits()
 	l[i/64] |= 1 << (i % 64)
 }
 
-// below returns the highest bit under i that is set, or −1.
-func (l *prefixLengths) below(i int) int {
+// highestSetBitBelow returns the highest bit under i that is set, or −1.
+func (l *prefixLengths) highestSetBitBelow(i int) int {
 	for w, mask := i/64, uint64(1)<<(i%64)-1; w >= 0; w, mask = w-1, ^uint64(0) {
 		if set := l[w] & mask; set != 0 {
 			return 64*w + bits.Len64(set) - 1
@@ -131,17 +131,17 @@ func (p *Policy) Networks(n netip.Prefix) iter.Seq[netip.Prefix] {
 	return func(yield func(netip.Prefix) bool) {
 		host, shared := caller.IPv4(n.Addr())
 		if !host.IsValid() || !n.IsSingleIP() {
-			p.around(n, 0, n.Bits(), yield)
+			p.yieldEnclosingNetworks(n, 0, n.Bits(), yield)
 			return
 		}
-		_ = p.around(n, shared+1, 128, yield) && p.around(netip.PrefixFrom(host, 32), 0, 32, yield) && p.around(n, 0, shared, yield)
+		_ = p.yieldEnclosingNetworks(n, shared+1, 128, yield) && p.yieldEnclosingNetworks(netip.PrefixFrom(host, 32), 0, 32, yield) && p.yieldEnclosingNetworks(n, 0, shared, yield)
 	}
 }
 
-// around yields those of Networks that have from least to most bits. It returns false if yield does.
-func (p *Policy) around(n netip.Prefix, least, most int, yield func(netip.Prefix) bool) bool {
-	for first, i := firstBit(n), firstBit(n)+n.Bits(); i >= first+least; i = p.lengths.below(i) {
-		if i-first <= most && !yield(netip.PrefixFrom(n.Addr(), i-first).Masked()) {
+// yieldEnclosingNetworks yields those of Networks that have from least to most bits. It returns false if yield does.
+func (p *Policy) yieldEnclosingNetworks(n netip.Prefix, minBits, maxBits int, yield func(netip.Prefix) bool) bool {
+	for first, i := addressFamilyOffset(n), addressFamilyOffset(n)+n.Bits(); i >= first+minBits; i = p.lengths.highestSetBitBelow(i) {
+		if i-first <= maxBits && !yield(netip.PrefixFrom(n.Addr(), i-first).Masked()) {
 			return false
 		}
 	}
@@ -152,7 +152,7 @@ func (p *Policy) around(n netip.Prefix, least, most int, yield func(netip.Prefix
 // It reports whether that is new.
 func (s *Set) MarkNetwork(name string, n netip.Prefix) bool {
 	old := s.byName[name]
-	if old.mark() == 0 || n.IsSingleIP() {
+	if old.generation() == 0 || n.IsSingleIP() {
 		return false
 	}
 	p := old.Policy

@@ -79,14 +79,14 @@ func (o *Override) Words(p *Policy) []string {
 	case Plus:
 		return []string{"+" + strconv.FormatInt(view.Raise(o.Limit), 10)}
 	case SameLimit:
-		words := []string{"DAY", strconv.Itoa(int(o.Day))}
+		args := []string{"DAY", strconv.Itoa(int(o.Day))}
 		if o.Zone != nil {
-			words = append(words, "TZ", o.Zone.String())
+			args = append(args, "TZ", o.Zone.String())
 		}
-		return words
+		return args
 	}
 	own := Policy{Kind: p.Kind, Limit: o.Limit, Zone: o.Zone, Scale: 100}
-	if monthly(p.Kind, o.Limit) {
+	if isMonthly(p.Kind, o.Limit) {
 		own.Day = o.Day
 	}
 	return own.Words()[1:]

@@ -43,8 +43,8 @@ func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 	}
 	format := b[0]
 	*o = Override{Rule: Rule(b[1])}
-	mark, b := number(b[2:])
-	if mark != p.Overrides || b == nil {
+	generation, b := cutUvarint(b[2:])
+	if generation != p.Overrides || b == nil {
 		return nil, false
 	}
 	if format == overrideFormat2 {
@@ -57,7 +57,7 @@ func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 		b = decodeLimit(b, &o.Limit)
 		if o.Rule == otherZone {
 			o.Rule = OtherLimit
-			o.Zone, b = storedZone(b)
+			o.Zone, b = decodeZone(b)
 		}
 		return b, b != nil && o.Suits(p)
 	}
@@ -69,8 +69,8 @@ func (p *Policy) Owns(b []byte) bool {
 	if len(b) < 2 {
 		return false
 	}
-	mark, rest := number(b[2:])
-	return rest != nil && mark == p.Overrides
+	generation, rest := cutUvarint(b[2:])
+	return rest != nil && generation == p.Overrides
 }
 
 // overrideFormat2 takes the place of overrideFormat in overrides with a billing day. Their keys never expire, so the
@@ -80,9 +80,9 @@ func (p *Policy) Owns(b []byte) bool {
 //	zone's name and that, or 0 for the policy's, note to the end
 const overrideFormat2 = 2
 
-func (o *Override) appendWithDay(dst []byte, mark int64) []byte {
+func (o *Override) appendWithDay(dst []byte, generation int64) []byte {
 	dst = append(dst, overrideFormat2, byte(o.Rule))
-	for _, x := range [...]int64{mark, int64(o.Day), o.Until} {
+	for _, x := range [...]int64{generation, int64(o.Day), o.Until} {
 		dst = binary.AppendUvarint(dst, uint64(x))
 	}
 	if o.Rule == OtherLimit {
@@ -98,12 +98,12 @@ func (o *Override) appendWithDay(dst []byte, mark int64) []byte {
 
 // decodeWithDay reads what follows the mark. Under another algorithm the day has no effect, but an exemption or a block has.
 func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
-	day, b := number(b)
+	day, b := cutUvarint(b)
 	if day < 1 || day > calendar.MaxDay {
 		return nil, false
 	}
 	o.Day = uint8(day)
-	o.Until, b = number(b)
+	o.Until, b = cutUvarint(b)
 	switch o.Rule {
 	case Open, Block, SameLimit:
 	case OtherLimit:
@@ -120,7 +120,7 @@ func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
 	if len(b) > 0 && b[0] == 0 {
 		return b[1:], true
 	}
-	o.Zone, b = storedZone(b)
+	o.Zone, b = decodeZone(b)
 	return b, b != nil
 }
 
@@ -130,9 +130,9 @@ func ShiftOverride(record []byte, at func(int64) int64) []byte {
 	if len(record) < 2 || record[0] != overrideFormat2 {
 		return record
 	}
-	_, b := number(record[2:]) // the mark
-	_, b = number(b)           // the day
-	until, rest := number(b)
+	_, b := cutUvarint(record[2:]) // the mark
+	_, b = cutUvarint(b)           // the day
+	until, rest := cutUvarint(b)
 	if rest == nil {
 		return record
 	}

@@ -40,19 +40,19 @@ func ParseOverrideRequest(p *Policy, args [][]byte) (r OverrideRequest, err *Err
 	}
 	var seen [len(overrideOptions)]bool
 	for at < len(args) {
-		if isWord(args[at], "keepblock") {
+		if matchesKeyword(args[at], "keepblock") {
 			r.KeepBlock = true
 			at++
 			continue
 		}
-		i := slices.IndexFunc(options, func(o []string) bool { return isWord(args[at], strings.ToLower(o[0])) })
+		i := slices.IndexFunc(options, func(o []string) bool { return matchesKeyword(args[at], strings.ToLower(o[0])) })
 		switch {
 		case i < 0:
-			return r, invalid(at, "option", args[at], want)
+			return r, invalidArgError(at, "option", args[at], want)
 		case seen[i]:
 			return r, &Error{Text: "option " + options[i][0] + " is given twice", Index: at}
 		case at+1 == len(args):
-			return r, tooFew(at, options[i][0], options[i][1:])
+			return r, missingArgsError(at, options[i][0], options[i][1:])
 		}
 		seen[i] = true
 		if err := r.parseOption(p, options[i][0], at+1, args[at+1]); err != nil {
@@ -67,33 +67,33 @@ func ParseOverrideRequest(p *Policy, args [][]byte) (r OverrideRequest, err *Err
 func (o *Override) parseRule(p *Policy, args [][]byte) (n int, err *Error) {
 	a, word := findAlgorithm([]byte(p.Algorithm())), args[0]
 	switch {
-	case isWord(word, "open"):
+	case matchesKeyword(word, "open"):
 		o.Rule = Open
 		return 1, nil
-	case isWord(word, "block"):
+	case matchesKeyword(word, "block"):
 		o.Rule = Block
 		return 1, nil
-	case isWord(word, "day"):
+	case matchesKeyword(word, "day"):
 		o.Rule = SameLimit
 		return 0, nil
 	case len(word) > 1 && (word[0] == '+' || word[0]|0x20 == 'x') && word[1]-'0' <= 9:
 		return 1, o.parseRaise(word)
 	case len(word) > 0 && word[0] >= 'A':
-		words := "OPEN, BLOCK"
-		if monthly(p.Kind, p.Limit) {
-			words += ", DAY"
+		keywords := "OPEN, BLOCK"
+		if isMonthly(p.Kind, p.Limit) {
+			keywords += ", DAY"
 		}
-		return 0, invalid(0, "override", word, fmt.Sprintf("%s, xN, +N, or %s and %s as for %s", words, a.params[0], a.params[1], a.word))
+		return 0, invalidArgError(0, "override", word, fmt.Sprintf("%s, xN, +N, or %s and %s as for %s", keywords, a.params[0], a.params[1], a.word))
 	}
 	o.Rule = OtherLimit
-	o.Limit, n, err = a.parsePhrase(args)
+	o.Limit, n, err = a.parseLeadingLimit(args)
 	switch {
 	case err != nil:
 		return 0, err
 	case n == 0:
-		return 0, tooFew(0, a.params[0], a.params[1:])
+		return 0, missingArgsError(0, a.params[0], a.params[1:])
 	case isZeroQuota(p.Kind, o.Limit) && IsRule(p.Name):
-		return 0, invalid(0, a.params[0], word, "BLOCK or "+wantUnitsOrPolicy)
+		return 0, invalidArgError(0, a.params[0], word, "BLOCK or "+wantUnitsOrPolicy)
 	case p.IsLifetime() && !o.Suits(p):
 		return 0, &Error{Text: "the policy is a lifetime quota, and another period would renew its balance: give the override the period lifetime", Index: n - 1}
 	case !o.Suits(p):
@@ -110,7 +110,7 @@ func (o *Override) parseRaise(word []byte) *Error {
 	}
 	n, ok := limit.ParseUnits(word[1:])
 	if !ok || n == 0 {
-		return invalid(0, "raise", word, "x or + and "+wantUnits)
+		return invalidArgError(0, "raise", word, "x or + and "+wantUnits)
 	}
 	view.SetRaise(&o.Limit, n)
 	return nil
@@ -126,11 +126,11 @@ func (r *OverrideRequest) parseOption(p *Policy, option string, at int, value []
 		var ok bool
 		r.Length, ok = limit.ParsePeriod(value)
 		if !ok {
-			return invalid(at, "time after FOR", value, wantPeriodOr(value, endlessOverride))
+			return invalidArgError(at, "time after FOR", value, wantPeriodWithHints(value, endlessOverride))
 		}
 	case "NOTE":
 		if len(value) > MaxNote {
-			return invalid(at, "note", value, "at most "+strconv.Itoa(MaxNote)+" bytes")
+			return invalidArgError(at, "note", value, "at most "+strconv.Itoa(MaxNote)+" bytes")
 		}
 		r.Note = string(value)
 	case "TZ":
@@ -138,7 +138,7 @@ func (r *OverrideRequest) parseOption(p *Policy, option string, at int, value []
 	case "DAY":
 		by := *p
 		r.Apply(&by)
-		r.Day, err = dayFor(by.Kind, by.Limit, at, value)
+		r.Day, err = parseBillingDay(by.Kind, by.Limit, at, value)
 	}
 	return err
 }

@@ -19,7 +19,7 @@ func ParseInline(b []byte, p *Policy) *Error {
 	word, rest, _ := bytes.Cut(b, colon)
 	a := findAlgorithm(word)
 	if a == nil {
-		return invalid(-1, "algorithm", word, wantAlgorithm)
+		return invalidArgError(-1, "algorithm", word, wantAlgorithm)
 	}
 	first, second, ok := bytes.Cut(rest, colon)
 	if !ok || IsInline(second) {
@@ -27,9 +27,9 @@ func ParseInline(b []byte, p *Policy) *Error {
 		if a.kind == limit.KindCalendar {
 			want += ", which is in UTC; for another time zone make a policy with TZ"
 		}
-		return invalid(-1, "inline policy", b, want)
+		return invalidArgError(-1, "inline policy", b, want)
 	}
-	l, err := a.parse(first, second)
+	l, err := a.parseParams(first, second)
 	if err != nil {
 		err.Index = -1
 		return err
@@ -38,7 +38,7 @@ func ParseInline(b []byte, p *Policy) *Error {
 		return &Error{Text: "a lifetime quota cannot be written out: make a policy of it with POLICY SET", Index: -1}
 	}
 	if view.Units(l) == 0 {
-		return invalid(-1, a.params[0], first, wantUnitsOrPolicy)
+		return invalidArgError(-1, a.params[0], first, wantUnitsOrPolicy)
 	}
 	*p = Policy{Kind: a.kind, Limit: l, Scale: 100}
 	return nil
@@ -68,20 +68,20 @@ func ParseEdit(name []byte, args [][]byte, old *Policy) (Policy, *Error) {
 	case len(args[0]) > 0 && args[0][0] < 'A': // a number, perhaps with a sign
 		a, at = &algorithms[0], 0
 	default:
-		return Policy{}, invalid(0, "algorithm", args[0], wantAlgorithm)
+		return Policy{}, invalidArgError(0, "algorithm", args[0], wantAlgorithm)
 	}
-	l, n, err := a.parsePhrase(args[at:])
+	l, n, err := a.parseLeadingLimit(args[at:])
 	switch {
 	case err != nil:
 		err.Index += at
 		return Policy{}, err
 	case n == 0:
-		return Policy{}, tooFew(0, a.word, a.params[:])
+		return Policy{}, missingArgsError(0, a.word, a.params[:])
 	}
 	p := Policy{Name: string(name), Kind: a.kind, Limit: l, Scale: 100}
 	given, err := p.parseOptions(args, at+n)
 	if err == nil && old != nil {
-		err = p.inherit(old, given)
+		err = p.inheritHistoryAndTiers(old, given)
 	}
 	if err != nil {
 		return Policy{}, err
@@ -89,8 +89,8 @@ func ParseEdit(name []byte, args [][]byte, old *Policy) (Policy, *Error) {
 	return p, nil
 }
 
-// inherit gives p what it keeps of the policy that it replaces.
-func (p *Policy) inherit(old *Policy, given givenOptions) *Error {
+// inheritHistoryAndTiers gives p what it keeps of the policy that it replaces.
+func (p *Policy) inheritHistoryAndTiers(old *Policy, given givenOptions) *Error {
 	if err := CheckEdit(old, p); err != nil {
 		return err
 	}
@@ -105,15 +105,15 @@ func (p *Policy) inherit(old *Policy, given givenOptions) *Error {
 
 func findAlgorithm(word []byte) *algorithm {
 	for i := range algorithms {
-		if isWord(word, algorithms[i].word) {
+		if matchesKeyword(word, algorithms[i].word) {
 			return &algorithms[i]
 		}
 	}
 	return nil
 }
 
-// isWord says whether b is the word, which is in lower case, in any case.
-func isWord(b []byte, word string) bool {
+// matchesKeyword says whether b is the word, which is in lower case, in any case.
+func matchesKeyword(b []byte, word string) bool {
 	if len(b) != len(word) {
 		return false
 	}

@@ -19,7 +19,7 @@ const (
 	maxHorizon = 600_000 * limit.MinPeriod
 )
 
-func validHorizon(ns int64) bool {
+func isValidHorizon(ns int64) bool {
 	return ns >= minHorizon && ns <= maxHorizon && ns%limit.MinPeriod == 0
 }
 
@@ -27,19 +27,19 @@ func parseBorrow(p *Policy, args [][]byte) *Error {
 	if p.Kind != limit.KindBucket {
 		return &Error{Text: "only a token bucket lends tokens: leave out BORROW for " + p.Algorithm()}
 	}
-	if isWord(args[0], "no") {
+	if matchesKeyword(args[0], "no") {
 		p.Horizon = NoLoans
 		return nil
 	}
 	ns, ok := limit.ParsePeriod(args[0])
-	if !ok || !validHorizon(ns) {
-		return invalid(0, "horizon", args[0], "no, or a period from 10ms to 10m")
+	if !ok || !isValidHorizon(ns) {
+		return invalidArgError(0, "horizon", args[0], "no, or a period from 10ms to 10m")
 	}
 	p.Horizon = ns
 	return nil
 }
 
-func borrowWords(p *Policy) []string {
+func formatBorrowArgs(p *Policy) []string {
 	switch p.Horizon {
 	case 0:
 		return nil
@@ -54,7 +54,7 @@ func (p *Policy) checkHorizon() error {
 	case p.Horizon == 0:
 	case p.Kind != limit.KindBucket:
 		return errors.New("only a token bucket has a horizon")
-	case p.Horizon != NoLoans && !validHorizon(p.Horizon):
+	case p.Horizon != NoLoans && !isValidHorizon(p.Horizon):
 		return fmt.Errorf("a horizon must be whole milliseconds from 10 ms to 10 min, not %d ns", p.Horizon)
 	}
 	return nil

@@ -9,51 +9,51 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// maxPhrase is the most words of a limit: 20 100 requests per 1 hour 30 minutes.
-const maxPhrase = 8
+// maxLimitArgs is the most words of a limit: 20 100 requests per 1 hour 30 minutes.
+const maxLimitArgs = 8
 
-// maxPhraseWord is the longest word that is joined with others, bytes.
-const maxPhraseWord = 64
+// maxLimitArgLength is the longest word that is joined with others, bytes.
+const maxLimitArgLength = 64
 
-// parsePhrase reads the limit that args begin with, and returns how many words it has. That is two in the canonical
+// parseLeadingLimit reads the limit that args begin with, and returns how many words it has. That is two in the canonical
 // form, but a rate or period may be several (20 100 per minute), and a window may be written as a rate (100/m). An
 // error's Index is a place in args. With too few words, n is 0 and there is no error.
-func (a *algorithm) parsePhrase(args [][]byte) (l limit.Params, n int, err *Error) {
+func (a *algorithm) parseLeadingLimit(args [][]byte) (l limit.Params, n int, err *Error) {
 	end := 0
-	for end < min(len(args), maxPhrase) && len(args[end]) <= maxPhraseWord && !isOptionWord(args[end]) {
+	for end < min(len(args), maxLimitArgs) && len(args[end]) <= maxLimitArgLength && !isOptionKeyword(args[end]) {
 		end++
 	}
 	// The longest reading wins, because "20 100" is a limit too.
 	for n = end; n > 0; n-- {
-		if l, err = a.parseWords(args[:n]); err == nil {
+		if l, err = a.parseLimitArgs(args[:n]); err == nil {
 			break
 		}
 	}
 	switch {
-	case n > 0 && (n == end || !continues(args[n])):
+	case n > 0 && (n == end || !isPartOfRateOrPeriod(args[n])):
 		return l, n, nil
-	case slices.ContainsFunc(args[:end], continues):
+	case slices.ContainsFunc(args[:end], isPartOfRateOrPeriod):
 		n = end
 	case len(args) < 2:
 		return l, 0, nil
 	default:
 		n = 2
 	}
-	if l, err = a.parseWords(args[:n]); err != nil {
+	if l, err = a.parseLimitArgs(args[:n]); err != nil {
 		err.Index = min(err.Index, n) - 1
 	}
 	return l, n, err
 }
 
-// isOptionWord reports whether word begins an option of POLICY SET or OVERRIDE SET. DAY is a period too, as in
+// isOptionKeyword reports whether word begins an option of POLICY SET or OVERRIDE SET. DAY is a period too, as in
 // "100 per day", so it is the option only if the limit is complete without it.
-func isOptionWord(word []byte) bool {
-	return (findOption(word) >= 0 && !isWord(word, "day")) || isTierWord(word) ||
-		isWord(word, "for") || isWord(word, "note") || isWord(word, "keepblock")
+func isOptionKeyword(word []byte) bool {
+	return (findOption(word) >= 0 && !matchesKeyword(word, "day")) || isTierKeyword(word) ||
+		matchesKeyword(word, "for") || matchesKeyword(word, "note") || matchesKeyword(word, "keepblock")
 }
 
-// continues reports whether word was meant as a part of a rate or period, and not as an option.
-func continues(word []byte) bool { return perWord.Match(word) || calendarUnit.Match(word) }
+// isPartOfRateOrPeriod reports whether word was meant as a part of a rate or period, and not as an option.
+func isPartOfRateOrPeriod(word []byte) bool { return perWord.Match(word) || calendarUnit.Match(word) }
 
 var (
 	perWord = regexp.MustCompile(`(?i)/|\bper\b|[rq]p[sm]$`)
@@ -67,17 +67,17 @@ func isCountNoun(text []byte) bool {
 	return ok && r.Count == 1 && r.Period == 1e9
 }
 
-// parseWords reads all the words, at least one, as a limit. An error's Index is that of parse.
-func (a *algorithm) parseWords(words [][]byte) (limit.Params, *Error) {
-	if len(words) == 2 {
-		if l, err := a.parse(words[0], words[1]); err == nil || max(len(words[0]), len(words[1])) > maxPhraseWord {
+// parseLimitArgs reads all the words, at least one, as a limit. An error's Index is that of parse.
+func (a *algorithm) parseLimitArgs(args [][]byte) (limit.Params, *Error) {
+	if len(args) == 2 {
+		if l, err := a.parseParams(args[0], args[1]); err == nil || max(len(args[0]), len(args[1])) > maxLimitArgLength {
 			return l, err
 		}
 	}
-	text := bytes.Join(words, []byte(" "))
+	text := bytes.Join(args, []byte(" "))
 	m := asRate.FindSubmatch(text)
 	if m == nil || a.kind == limit.KindLeases {
-		return a.parse(words[0], text[min(len(words[0])+1, len(text)):])
+		return a.parseParams(args[0], text[min(len(args[0])+1, len(text)):])
 	}
 	if a.kind == limit.KindBucket || a.kind == limit.KindLeak {
 		if r, ok := limit.ParseRate(text); ok {
@@ -85,9 +85,9 @@ func (a *algorithm) parseWords(words [][]byte) (limit.Params, *Error) {
 			return limit.Params{}, &Error{Text: "rate " + Quote(text) + " needs a capacity (the burst) before it, like 20 " + r.String(), Index: 1}
 		}
 		if calendarUnit.Match(text) {
-			return limit.Params{}, invalid(1, a.params[1], text, WantRate(text))
+			return limit.Params{}, invalidArgError(1, a.params[1], text, WantRate(text))
 		}
-		return a.parse(words[0], text[min(len(words[0])+1, len(text)):])
+		return a.parseParams(args[0], text[min(len(args[0])+1, len(text)):])
 	}
 	count, period := m[1], slices.Concat(m[2], bytes.ToLower(m[3]))
 	if r, ok := limit.ParseExactRate(slices.Concat(count, []byte("/s"))); ok && r.Period == 1e9 { // a whole number, perhaps 10k
@@ -97,25 +97,25 @@ func (a *algorithm) parseWords(words [][]byte) (limit.Params, *Error) {
 		count = count[:1]
 	}
 	if _, bare := limit.ParseUnits(period); bare {
-		return limit.Params{}, invalid(2, a.params[1], period, "a unit after the number, like 60s")
+		return limit.Params{}, invalidArgError(2, a.params[1], period, "a unit after the number, like 60s")
 	}
-	return a.parse(count, period)
+	return a.parseParams(count, period)
 }
 
-// parse reads the two parameters, the second and third word of a policy.
-func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
+// parseParams reads the two parameters, the second and third word of a policy.
+func (a *algorithm) parseParams(first, second []byte) (limit.Params, *Error) {
 	units, ok := limit.ParseUnits(first)
 	mayBeZero := a.kind == limit.KindCalendar
 	if !ok && mayBeZero {
-		return limit.Params{}, invalid(1, a.params[0], first, wantQuota+commaHint(first))
+		return limit.Params{}, invalidArgError(1, a.params[0], first, wantQuota+commaHint(first))
 	}
 	if !ok || (units == 0 && !mayBeZero) {
-		return limit.Params{}, invalid(1, a.params[0], first, wantUnits+commaHint(first))
+		return limit.Params{}, invalidArgError(1, a.params[0], first, wantUnits+commaHint(first))
 	}
 	if a.kind == limit.KindBucket || a.kind == limit.KindLeak {
 		rate, ok := limit.ParseRate(second)
 		if !ok {
-			return limit.Params{}, invalid(2, a.params[1], second, WantRate(second))
+			return limit.Params{}, invalidArgError(2, a.params[1], second, WantRate(second))
 		}
 		l := limit.BucketLimit{Capacity: units, Rate: rate}
 		if l.Check() != nil {
@@ -125,22 +125,22 @@ func (a *algorithm) parse(first, second []byte) (limit.Params, *Error) {
 		return l.Params(), nil
 	}
 	if a.kind == limit.KindLog && units > limit.MaxLogLimit {
-		return limit.Params{}, invalid(1, a.params[0], first, wantLogLimit)
+		return limit.Params{}, invalidArgError(1, a.params[0], first, wantLogLimit)
 	}
 	if a.kind == limit.KindCalendar {
 		for _, p := range calendarPeriods {
-			if isWord(second, p.word) {
-				return limit.WindowLimit{Limit: units, Period: p.usual}.Params(), nil
+			if matchesKeyword(second, p.word) {
+				return limit.WindowLimit{Limit: units, Period: p.nominal}.Params(), nil
 			}
 		}
-		return limit.Params{}, invalid(2, a.params[1], second, wantCalendar+endlessHint(second, endlessQuota))
+		return limit.Params{}, invalidArgError(2, a.params[1], second, wantCalendar+endlessHint(second, endlessQuota))
 	}
 	period, ok := limit.ParsePeriod(second)
 	if !ok && a.kind == limit.KindLeases {
-		return limit.Params{}, invalid(2, a.params[1], second, WantPeriod(second))
+		return limit.Params{}, invalidArgError(2, a.params[1], second, WantPeriod(second))
 	}
 	if !ok {
-		return limit.Params{}, invalid(2, a.params[1], second, wantPeriodOr(second, endlessQuota))
+		return limit.Params{}, invalidArgError(2, a.params[1], second, wantPeriodWithHints(second, endlessQuota))
 	}
 	return limit.WindowLimit{Limit: units, Period: period}.Params(), nil
 }

@@ -14,7 +14,7 @@ func (p *Policy) parseOptions(args [][]byte, at int) (given givenOptions, err *E
 	var seen [len(options)]bool
 	var tiers tierParser
 	for at < len(args) {
-		if isTierWord(args[at]) {
+		if isTierKeyword(args[at]) {
 			at, err = tiers.parse(p, args, at)
 			if err != nil {
 				return given, err
@@ -24,7 +24,7 @@ func (p *Policy) parseOptions(args [][]byte, at int) (given givenOptions, err *E
 		}
 		i := findOption(args[at])
 		if i < 0 {
-			return given, invalid(at, "option", args[at], wantOption)
+			return given, invalidArgError(at, "option", args[at], wantOption)
 		}
 		o := &options[i]
 		name := strings.ToUpper(o.word)
@@ -36,7 +36,7 @@ func (p *Policy) parseOptions(args [][]byte, at int) (given givenOptions, err *E
 		first := at + 1
 		at = first + len(o.params)
 		if at > len(args) {
-			return given, tooFew(first-1, name, o.params)
+			return given, missingArgsError(first-1, name, o.params)
 		}
 		if err := o.parse(p, args[first:at]); err != nil {
 			err.Index += first
@@ -49,7 +49,7 @@ func (p *Policy) parseOptions(args [][]byte, at int) (given givenOptions, err *E
 
 func findOption(word []byte) int {
 	for i := range options {
-		if isWord(word, options[i].word) {
+		if matchesKeyword(word, options[i].word) {
 			return i
 		}
 	}
@@ -57,19 +57,19 @@ func findOption(word []byte) int {
 }
 
 func parseUnit(p *Policy, args [][]byte) *Error {
-	for i, w := range unitWords {
-		if isWord(args[0], w) {
+	for i, w := range unitNames {
+		if matchesKeyword(args[0], w) {
 			p.Unit = Unit(i)
 			return nil
 		}
 	}
-	return invalid(0, "unit", args[0], wantUnit)
+	return invalidArgError(0, "unit", args[0], wantUnit)
 }
 
 func parseFail(p *Policy, args [][]byte) *Error {
 	mode, ok := ParseFailMode(args[0])
 	if !ok {
-		return invalid(0, "failure mode", args[0], wantFail)
+		return invalidArgError(0, "failure mode", args[0], wantFail)
 	}
 	p.Fail = mode
 	return nil
@@ -83,7 +83,7 @@ func parseShadow(p *Policy, _ [][]byte) *Error {
 func parseJitter(p *Policy, args [][]byte) *Error {
 	v, ok := limit.ParseUnits(args[0])
 	if !ok || v > 100 {
-		return invalid(0, "jitter", args[0], wantJitter)
+		return invalidArgError(0, "jitter", args[0], wantJitter)
 	}
 	p.Jitter = uint8(v)
 	return nil
@@ -92,7 +92,7 @@ func parseJitter(p *Policy, args [][]byte) *Error {
 func parseScale(p *Policy, args [][]byte) *Error {
 	v, ok := limit.ParseUnits(args[0])
 	if !ok || v < 1 || v > 100 {
-		return invalid(0, "scale", args[0], wantScale)
+		return invalidArgError(0, "scale", args[0], wantScale)
 	}
 	p.Scale = uint8(v)
 	return nil
@@ -101,15 +101,15 @@ func parseScale(p *Policy, args [][]byte) *Error {
 func parseBan(p *Policy, args [][]byte) *Error {
 	after, ok := limit.ParseUnits(args[0])
 	if !ok || after == 0 {
-		return invalid(0, "ban denials", args[0], wantUnits)
+		return invalidArgError(0, "ban denials", args[0], wantUnits)
 	}
 	within, ok := limit.ParsePeriod(args[1])
 	if !ok {
-		return invalid(1, "ban period", args[1], WantPeriod(args[1]))
+		return invalidArgError(1, "ban period", args[1], WantPeriod(args[1]))
 	}
 	length, ok := limit.ParsePeriod(args[2])
 	if !ok {
-		return invalid(2, "ban duration", args[2], WantPeriod(args[2]))
+		return invalidArgError(2, "ban duration", args[2], WantPeriod(args[2]))
 	}
 	p.Ban = Ban{After: after, Within: within, For: length}
 	return nil

@@ -50,8 +50,8 @@ type Policy struct {
 	zeros     bool          // some of them may have the limit 0
 	grants    bool          // its keys may have grants, which have that mark too
 
-	recording recording // of its History; a Set gives it
-	since     int64     // when a lifetime quota began, unix seconds; a Set gives it
+	coverage      historyCoverage // of its History; a Set gives it
+	lifetimeStart int64           // when a lifetime quota began, unix seconds; a Set gives it
 
 	calendarEdit calendarEdit // a Set gives it
 
@@ -77,14 +77,14 @@ const (
 	ConcurrentRequests Unit = 2
 )
 
-var unitWords = [...]string{"requests", "content-bytes", "concurrent-requests"}
+var unitNames = [...]string{"requests", "content-bytes", "concurrent-requests"}
 
 // String is the word of POLICY SET.
-func (u Unit) String() string { return wordOf(unitWords[:], int(u)) }
+func (u Unit) String() string { return enumName(unitNames[:], int(u)) }
 
-func wordOf(words []string, i int) string {
-	if i < len(words) {
-		return words[i]
+func enumName(names []string, i int) string {
+	if i < len(names) {
+		return names[i]
 	}
 	return "unknown"
 }
@@ -116,13 +116,13 @@ func (p *Policy) Window(now int64) int64 {
 // defaults, and the tiers, always written alike. For a policy that Check accepts, Parse gives
 // it back, but for File.
 func (p *Policy) Words() []string {
-	words := []string{p.Algorithm(), strconv.FormatInt(view.Units(p.Limit), 10), Pace(p.Kind, p.Limit)}
+	args := []string{p.Algorithm(), strconv.FormatInt(view.Units(p.Limit), 10), Pace(p.Kind, p.Limit)}
 	for i := range options {
-		if w := options[i].words(p); w != nil {
-			words = append(append(words, strings.ToUpper(options[i].word)), w...)
+		if w := options[i].format(p); w != nil {
+			args = append(append(args, strings.ToUpper(options[i].word)), w...)
 		}
 	}
-	return append(words, p.TierWords()...)
+	return append(args, p.TierWords()...)
 }
 
 // Pace is the second parameter of an algorithm as POLICY SET has it: a rate, a period or a time to live. p is the limit
@@ -132,7 +132,7 @@ func Pace(k limit.Kind, p limit.Params) string {
 	case limit.KindBucket, limit.KindLeak:
 		return limit.BucketLimitOf(p).Rate.String()
 	case limit.KindCalendar:
-		return periodOf(view.Length(p)).word
+		return calendarPeriodOf(view.Length(p)).word
 	}
 	return limit.PeriodString(view.Period(p))
 }

@@ -43,14 +43,14 @@ type Named struct {
 
 // Inline makes a policy for decisions that no name stands for. All of an algorithm have
 // one slot.
-func Inline(p Policy) Named { return named(p, uint32(p.Kind)) }
+func Inline(p Policy) Named { return newNamed(p, uint32(p.Kind)) }
 
-func named(p Policy, slot uint32) Named {
-	n := Named{Policy: p, Slot: slot, Ceiling: p.ceiling()}
+func newNamed(p Policy, slot uint32) Named {
+	n := Named{Policy: p, Slot: slot, Ceiling: p.maxTierCapacity()}
 	if p.Overrides > 0 {
 		usual := p
-		usual.copyMarks(&Policy{})
-		u := named(usual, slot)
+		usual.copyOverrideMetadata(&Policy{})
+		u := newNamed(usual, slot)
 		n.Usual = &u
 		return n
 	}
@@ -64,13 +64,13 @@ const firstSlot = uint32(limit.KindCalendar) + 1
 // Set is the named limits of a keyspace at one time. It is changed while only its maker knows
 // it, a copy that Edit made; after that anybody may read it without a lock.
 type Set struct {
-	byName map[string]*Named
-	rules  int // how many of them are records of rules
-	file   File
-	mark   int64 // the highest Overrides, HistoryEpoch or LastCalendarEdit that a policy has had
-	ended  int64 // the latest beginning of a lifetime quota that was deleted, unix seconds
+	byName                  map[string]*Named
+	rules                   int // how many of them are records of rules
+	file                    File
+	maxGeneration           int64 // the highest Overrides, HistoryEpoch or LastCalendarEdit that a policy has had
+	maxDeletedLifetimeStart int64 // the latest beginning of a lifetime quota that was deleted, unix seconds
 
-	retired     map[string]retiree // no name is in both maps
+	retired     map[string]retiredPolicy // no name is in both maps
 	attachments *Attachments
 
 	listed func() []*Named // sorts once; nil until Finish
@@ -78,23 +78,23 @@ type Set struct {
 
 	// While it is changed: which slots are taken, from where on to look for a free one, and
 	// those that were found, whose counts are another policy's.
-	taken     []bool
-	from      int
-	fresh     []uint32
+	slotInUse []bool
+	nextSlot  int
+	newSlots  []uint32
 	edits     int
 	tierBytes int   // of the policies that edits counts
 	now       int64 // see SetNow
 
-	writeLevel int        // see SetLevel
-	lost       []lostTime // see TakeGaps
-	pruned     bool       // see dropObsoleteTombstones
+	writeLevel int            // see SetLevel
+	lost       []lostInterval // see TakeGaps
+	pruned     bool           // see dropObsoleteTombstones
 
 	ownRetired bool // retired is not shared with another Set
 }
 
 // Edit is a copy, to be changed.
 func (s *Set) Edit() *Set {
-	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, mark: s.mark, ended: s.ended, fresh: slices.Clone(s.fresh), retired: s.retired, attachments: s.attachments, now: s.now}
+	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, maxGeneration: s.maxGeneration, maxDeletedLifetimeStart: s.maxDeletedLifetimeStart, newSlots: slices.Clone(s.newSlots), retired: s.retired, attachments: s.attachments, now: s.now}
 	c.writeLevel = s.writeLevel
 	c.lost = slices.Clone(s.lost)
 	if c.byName == nil {
@@ -120,8 +120,8 @@ func (s *Set) Edited() bool { return s.edits > 0 }
 
 // Finish ends the changes. It returns the slots that were given to new policies.
 func (s *Set) Finish() (fresh []uint32) {
-	fresh, s.listed, s.level = s.fresh, sync.OnceValue(s.sorted), sync.OnceValue(s.highestLevel)
-	s.taken, s.from, s.fresh, s.edits, s.tierBytes, s.ownRetired = nil, 0, nil, 0, 0, false
+	fresh, s.listed, s.level = s.newSlots, sync.OnceValue(s.sortedPolicies), sync.OnceValue(s.highestFormatLevel)
+	s.slotInUse, s.nextSlot, s.newSlots, s.edits, s.tierBytes, s.ownRetired = nil, 0, nil, 0, 0, false
 	return fresh
 }
 
@@ -136,10 +136,10 @@ func (s *Set) List() []*Named {
 	if s.listed != nil {
 		return slices.Clone(s.listed())
 	}
-	return s.sorted()
+	return s.sortedPolicies()
 }
 
-func (s *Set) sorted() []*Named {
+func (s *Set) sortedPolicies() []*Named {
 	return slices.SortedFunc(maps.Values(s.byName), func(a, b *Named) int { return cmp.Compare(a.Name, b.Name) })
 }
 
@@ -148,7 +148,7 @@ func (s *Set) Put(p Policy) error {
 	if s.byName[p.Name] == nil && s.count(IsRule(p.Name)) >= MaxPolicies {
 		return ErrPolicies
 	}
-	s.replace(p)
+	s.putKeepingOverrides(p)
 	return nil
 }
 
@@ -160,22 +160,22 @@ func (s *Set) count(rules bool) int {
 	return len(s.byName) - s.rules
 }
 
-// replace is put, but that the overrides stay.
-func (s *Set) replace(p Policy) {
-	p.copyMarks(&Policy{})
-	if old := s.kept(p.Name); old != nil {
-		p.copyMarks(&old.Policy)
+// putKeepingOverrides is put, but that the overrides stay.
+func (s *Set) putKeepingOverrides(p Policy) {
+	p.copyOverrideMetadata(&Policy{})
+	if old := s.activeOrRetired(p.Name); old != nil {
+		p.copyOverrideMetadata(&old.Policy)
 		p.Migrated = p.Migrated || old.Migrated
 	}
-	former := cmp.Or(s.takeTombstone(p.Name), s.kept(p.Name))
-	p.recording = s.recordingOf(&p, former)
-	p.calendarEdit = s.calendarEditOf(&p, former)
-	p.since = s.beginningOf(&p, s.kept(p.Name))
+	former := cmp.Or(s.takeTombstone(p.Name), s.activeOrRetired(p.Name))
+	p.coverage = s.nextHistoryCoverage(&p, former)
+	p.calendarEdit = s.nextCalendarEdit(&p, former)
+	p.lifetimeStart = s.lifetimeQuotaStart(&p, s.activeOrRetired(p.Name))
 	s.put(p)
 }
 
-// copyMarks gives p what another policy has recorded about its overrides and grants.
-func (p *Policy) copyMarks(from *Policy) {
+// copyOverrideMetadata gives p what another policy has recorded about its overrides and grants.
+func (p *Policy) copyOverrideMetadata(from *Policy) {
 	p.Overrides = from.Overrides
 	p.lengths = from.lengths
 	p.days = from.days
@@ -188,10 +188,10 @@ func (p *Policy) copyMarks(from *Policy) {
 func (s *Set) Mark(name string, now int64) int64 {
 	old := s.byName[name]
 	if old == nil || old.Overrides > 0 {
-		return old.mark()
+		return old.generation()
 	}
 	p := old.Policy
-	p.Overrides = max(now, s.mark+1) // later than that of any policy before
+	p.Overrides = max(now, s.maxGeneration+1) // later than that of any policy before
 	s.put(p)
 	return p.Overrides
 }
@@ -200,7 +200,7 @@ func (s *Set) Mark(name string, now int64) int64 {
 // any, and its deletion count them on all shards. It reports whether that is new.
 func (s *Set) MarkGrants(name string) bool {
 	old := s.byName[name]
-	if old.mark() == 0 || old.grants {
+	if old.generation() == 0 || old.grants {
 		return false
 	}
 	p := old.Policy
@@ -212,7 +212,7 @@ func (s *Set) MarkGrants(name string) bool {
 // HasGrants reports whether MarkGrants has nothing to add.
 func (p *Policy) HasGrants() bool { return p.grants }
 
-func (n *Named) mark() int64 {
+func (n *Named) generation() int64 {
 	if n == nil {
 		return 0
 	}
@@ -222,12 +222,12 @@ func (n *Named) mark() int64 {
 // Unmarked says whether overrides of old do not count in s any more.
 func (s *Set) Unmarked(old *Set) bool {
 	for name, p := range old.byName {
-		if p.Overrides > 0 && s.kept(name).mark() != p.Overrides {
+		if p.Overrides > 0 && s.activeOrRetired(name).generation() != p.Overrides {
 			return true
 		}
 	}
 	for name, p := range old.retired {
-		if p.Overrides > 0 && s.kept(name).mark() != p.Overrides {
+		if p.Overrides > 0 && s.activeOrRetired(name).generation() != p.Overrides {
 			return true
 		}
 	}
@@ -238,35 +238,35 @@ func (s *Set) Unmarked(old *Set) bool {
 func (s *Set) put(p Policy) {
 	s.edits++
 	var slot uint32
-	if old := s.kept(p.Name); old != nil {
+	if old := s.activeOrRetired(p.Name); old != nil {
 		slot = old.Slot
-		s.forget(p.Name)
+		s.deleteRetired(p.Name)
 	} else {
-		slot = s.freeSlot()
+		slot = s.allocStatsSlot()
 	}
 	if s.byName[p.Name] == nil && IsRule(p.Name) {
 		s.rules++
 	}
-	s.mark = max(s.mark, p.Overrides, p.recording.epoch, p.calendarEdit.at)
+	s.maxGeneration = max(s.maxGeneration, p.Overrides, p.coverage.epoch, p.calendarEdit.at)
 	s.tierBytes += len(p.Tiers.packed)
 	if p.HasLapsed() || p.calendarEdit.at != 0 {
 		s.edits++ // its record may exceed editBytes
 	}
-	n := named(p, slot)
-	n.linkTiers()
+	n := newNamed(p, slot)
+	n.buildTierPolicies()
 	s.byName[p.Name] = &n
 }
 
-// freeSlot takes a slot that no policy has.
-func (s *Set) freeSlot() uint32 {
-	if s.taken == nil {
-		s.taken = make([]bool, len(s.byName)+1)
+// allocStatsSlot takes a slot that no policy has.
+func (s *Set) allocStatsSlot() uint32 {
+	if s.slotInUse == nil {
+		s.slotInUse = make([]bool, len(s.byName)+1)
 		take := func(o *Named) {
 			i := int(o.Slot - firstSlot)
-			for i >= len(s.taken) {
-				s.taken = append(s.taken, false)
+			for i >= len(s.slotInUse) {
+				s.slotInUse = append(s.slotInUse, false)
 			}
-			s.taken[i] = true
+			s.slotInUse[i] = true
 		}
 		for _, o := range s.byName {
 			take(o)
@@ -275,19 +275,19 @@ func (s *Set) freeSlot() uint32 {
 			take(o.Named)
 		}
 	}
-	for s.from < len(s.taken) && s.taken[s.from] {
-		s.from++
+	for s.nextSlot < len(s.slotInUse) && s.slotInUse[s.nextSlot] {
+		s.nextSlot++
 	}
-	slot := firstSlot + uint32(s.from)
-	s.from++
-	s.fresh = append(s.fresh, slot)
+	slot := firstSlot + uint32(s.nextSlot)
+	s.nextSlot++
+	s.newSlots = append(s.newSlots, slot)
 	return slot
 }
 
 // Delete forgets a policy and reports whether there was one.
 func (s *Set) Delete(name string) bool {
 	if old := s.byName[name]; old != nil {
-		s.leaveTombstone(old)
+		s.addTombstone(old)
 	}
 	return s.remove(name)
 }
@@ -298,7 +298,7 @@ func (s *Set) remove(name string) bool {
 		return false
 	}
 	s.edits++
-	s.ended = max(s.ended, s.byName[name].since)
+	s.maxDeletedLifetimeStart = max(s.maxDeletedLifetimeStart, s.byName[name].lifetimeStart)
 	delete(s.byName, name)
 	if IsRule(name) {
 		s.rules--

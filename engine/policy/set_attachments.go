@@ -50,8 +50,8 @@ func (a *Attachments) All() iter.Seq2[string, string] {
 	}
 }
 
-// statedLevel returns the highest level under LevelPrefix, or 0.
-func (a *Attachments) statedLevel() (highest int) {
+// declaredFormatLevel returns the highest level under LevelPrefix, or 0.
+func (a *Attachments) declaredFormatLevel() (highest int) {
 	if a == nil {
 		return 0
 	}
@@ -102,7 +102,7 @@ func (s *Set) WithoutPast() *Set {
 	return &c
 }
 
-func (a *Attachments) differences(old *Attachments, f func(op uint8, body []byte)) {
+func (a *Attachments) diff(old *Attachments, f func(op uint8, body []byte)) {
 	if a == old {
 		return
 	}
@@ -118,7 +118,7 @@ func (a *Attachments) differences(old *Attachments, f func(op uint8, body []byte
 	}
 }
 
-func (s *Set) changeAttachment(body []byte) error {
+func (s *Set) applySetAttachment(body []byte) error {
 	name, data, ok := bytes.Cut(body, []byte{0})
 	if !ok || len(name) == 0 {
 		return fmt.Errorf("%w: the name of an attachment", ErrDamaged)

@@ -34,7 +34,7 @@ func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
 		}
 	}
 	if kept < len(old.byName) {
-		dropped := slices.DeleteFunc(slices.Collect(maps.Keys(old.byName)), func(name string) bool { return s.kept(name) != nil })
+		dropped := slices.DeleteFunc(slices.Collect(maps.Keys(old.byName)), func(name string) bool { return s.activeOrRetired(name) != nil })
 		slices.Sort(dropped)
 		for _, name := range dropped {
 			f(DropPolicy, []byte(name))
@@ -47,8 +47,8 @@ func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
 	if s.file != old.file {
 		f(SetFile, append(binary.AppendUvarint(nil, uint64(s.file.Read)), s.file.Hash...))
 	}
-	s.retiredDifferences(old, f)
-	s.attachments.differences(old.attachments, f)
+	s.diffRetired(old, f)
+	s.attachments.diff(old.attachments, f)
 }
 
 // All gives f the changes that make an empty set into s.
@@ -68,15 +68,15 @@ func (s *Set) Change(op uint8, body []byte) error {
 		}
 		s.put(p)
 	case RetirePolicy:
-		return s.changeRetired(body)
+		return s.applyRetirePolicy(body)
 	case SetAttachment:
-		return s.changeAttachment(body)
+		return s.applySetAttachment(body)
 	case DropPolicy:
 		if len(body) > MaxName {
 			return fmt.Errorf("%w: the name of a policy has %d bytes", ErrDamaged, len(body))
 		}
 		s.remove(string(body))
-		s.forget(string(body))
+		s.deleteRetired(string(body))
 	case SetFile:
 		read, n := binary.Uvarint(body)
 		if n <= 0 || read > 1<<63-1 {

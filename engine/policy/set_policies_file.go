@@ -17,12 +17,12 @@ func (s *Set) Apply(all []Policy, from File) (applied bool, err error) {
 	if s.file.Hash == from.Hash || s.file.Read > from.Read {
 		return false, nil
 	}
-	err = s.replaceFile(all, from, func(p *Named) { s.Delete(p.Name) })
+	err = s.replaceFilePolicies(all, from, func(p *Named) { s.Delete(p.Name) })
 	return err == nil, err
 }
 
-// replaceFile calls drop with the policies of the earlier file that all lacks.
-func (s *Set) replaceFile(all []Policy, from File, drop func(*Named)) error {
+// replaceFilePolicies calls drop with the policies of the earlier file that all lacks.
+func (s *Set) replaceFilePolicies(all []Policy, from File, drop func(*Named)) error {
 	names := make(map[string]bool, len(all))
 	for _, p := range all {
 		names[p.Name] = true
@@ -43,7 +43,7 @@ func (s *Set) replaceFile(all []Policy, from File, drop func(*Named)) error {
 	}
 	for _, p := range all {
 		p.File = true
-		s.replace(p)
+		s.putKeepingOverrides(p)
 	}
 	s.file = from
 	s.edits++

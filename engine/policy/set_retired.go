@@ -11,16 +11,16 @@ import (
 // keeps the mark of its overrides, which a later policy of its name takes over, and it still decides for gateways that
 // have matched a request under an earlier revision.
 
-type retiree struct {
+type retiredPolicy struct {
 	*Named
-	by uint64 // the revision that has dropped it
+	revision uint64 // the revision that has dropped it
 }
 
 // Retired returns the retired policy with that name, or nil.
 func (s *Set) Retired(name []byte) *Named { return s.retired[string(name)].Named }
 
-// kept returns the policy with that name, retired or not.
-func (s *Set) kept(name string) *Named {
+// activeOrRetired returns the policy with that name, retired or not.
+func (s *Set) activeOrRetired(name string) *Named {
 	if p := s.byName[name]; p != nil {
 		return p
 	}
@@ -30,8 +30,8 @@ func (s *Set) kept(name string) *Named {
 // Revise is Apply for a revision, whose number is at least 1: it always counts, and it retires the policies that it
 // drops. hash is that of File. After ErrPolicies nothing has changed.
 func (s *Set) Revise(all []Policy, hash string, revision uint64) error {
-	return s.replaceFile(all, File{Hash: hash}, func(p *Named) {
-		last := s.leaveTombstone(p)
+	return s.replaceFilePolicies(all, File{Hash: hash}, func(p *Named) {
+		last := s.addTombstone(p)
 		if !p.HasLapsed() { // otherwise its shorter History could trim periods that the tombstone vouches for
 			last = p.Policy
 		}
@@ -42,7 +42,7 @@ func (s *Set) Revise(all []Policy, hash string, revision uint64) error {
 // RetiredSince counts the policies that this revision and later ones have retired.
 func (s *Set) RetiredSince(revision uint64) (n int) {
 	for _, r := range s.retired {
-		if r.by >= revision {
+		if r.revision >= revision {
 			n++
 		}
 	}
@@ -52,58 +52,58 @@ func (s *Set) RetiredSince(revision uint64) (n int) {
 // ForgetRetired deletes the policies that revisions before this one have retired, and so ends their overrides.
 func (s *Set) ForgetRetired(revision uint64) {
 	for name, r := range s.retired {
-		if r.by < revision {
-			s.forget(name)
+		if r.revision < revision {
+			s.deleteRetired(name)
 		}
 	}
 }
 
-func (s *Set) retire(p Policy, by uint64) {
+func (s *Set) retire(p Policy, revision uint64) {
 	s.put(p)
-	s.editRetired()[p.Name] = retiree{s.byName[p.Name], by}
+	s.mutableRetired()[p.Name] = retiredPolicy{s.byName[p.Name], revision}
 	s.remove(p.Name)
 }
 
-func (s *Set) forget(name string) {
+func (s *Set) deleteRetired(name string) {
 	if s.retired[name].Named != nil {
 		s.edits++
-		delete(s.editRetired(), name)
+		delete(s.mutableRetired(), name)
 	}
 }
 
-// editRetired copies the map at its first change, because most edits of a Set leave it alone.
-func (s *Set) editRetired() map[string]retiree {
+// mutableRetired copies the map at its first change, because most edits of a Set leave it alone.
+func (s *Set) mutableRetired() map[string]retiredPolicy {
 	if !s.ownRetired {
-		c := make(map[string]retiree, len(s.retired))
+		c := make(map[string]retiredPolicy, len(s.retired))
 		maps.Copy(c, s.retired)
 		s.retired, s.ownRetired = c, true
 	}
 	return s.retired
 }
 
-func (s *Set) retiredDifferences(old *Set, f func(op uint8, body []byte)) {
+func (s *Set) diffRetired(old *Set, f func(op uint8, body []byte)) {
 	var names []string
 	for name := range old.retired {
-		if s.kept(name) == nil {
+		if s.activeOrRetired(name) == nil {
 			names = append(names, name)
 		}
 	}
 	for name, r := range s.retired {
-		if o := old.retired[name]; o.Named != r.Named && (o.by != r.by || o.Policy != r.Policy) {
+		if o := old.retired[name]; o.Named != r.Named && (o.revision != r.revision || o.Policy != r.Policy) {
 			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
 	for _, name := range names {
 		if r, ok := s.retired[name]; ok {
-			f(RetirePolicy, r.Append(binary.AppendUvarint(nil, r.by)))
+			f(RetirePolicy, r.Append(binary.AppendUvarint(nil, r.revision)))
 		} else {
 			f(DropPolicy, []byte(name))
 		}
 	}
 }
 
-func (s *Set) changeRetired(body []byte) error {
+func (s *Set) applyRetirePolicy(body []byte) error {
 	by, n := binary.Uvarint(body)
 	if n <= 0 || by == 0 {
 		return fmt.Errorf("%w: the revision of a retired policy", ErrDamaged)

@@ -20,22 +20,22 @@ func (p *Policy) Finish(d *Decision, cost int64, m limit.Mode) {
 	}
 	if p.Jitter > 0 {
 		// One share for both: whoever takes the later for the earlier is not early.
-		share := rand.Int64N(int64(p.Jitter)*jitterSteps + 1)
-		d.WaitMs = jittered(d.WaitMs, share)
-		d.ResetMs = jittered(d.ResetMs, share)
+		basisPoints := rand.Int64N(int64(p.Jitter)*jitterSteps + 1)
+		d.WaitMs = addJitter(d.WaitMs, basisPoints)
+		d.ResetMs = addJitter(d.ResetMs, basisPoints)
 	}
 }
 
 // jitterSteps is into how many steps a percent is divided.
 const jitterSteps = 100
 
-// jittered is ms longer by a share, in steps of a percent; never is never.
-func jittered(ms, share int64) int64 {
+// addJitter is ms longer by a share, in steps of a percent; never is never.
+func addJitter(ms, basisPoints int64) int64 {
 	const whole = 100 * jitterSteps
 	if ms <= 0 {
 		return ms
 	}
-	return ms + ms/whole*share + ms%whole*share/whole
+	return ms + ms/whole*basisPoints + ms%whole*basisPoints/whole
 }
 
 // InShadow returns the policy as if it had the option SHADOW.

@@ -108,8 +108,8 @@ type tierPolicies struct {
 	byName map[string]*Named
 }
 
-// linkTiers prepares InTier, so that a check needs no copy of the policy.
-func (p *Named) linkTiers() {
+// buildTierPolicies prepares InTier, so that a check needs no copy of the policy.
+func (p *Named) buildTierPolicies() {
 	if !p.HasTiers() {
 		return
 	}
@@ -127,8 +127,8 @@ func (p *Named) linkTiers() {
 	}
 }
 
-// ceiling is the Ceiling of the policy for keys without an override.
-func (p *Policy) ceiling() int64 {
+// maxTierCapacity is the Ceiling of the policy for keys without an override.
+func (p *Policy) maxTierCapacity() int64 {
 	if !p.HasTiers() || !isBucket(p.Kind) {
 		return 0
 	}
@@ -137,11 +137,11 @@ func (p *Policy) ceiling() int64 {
 
 // HighestLimit is the highest capacity or limit of the policy and its tiers.
 func (p *Policy) HighestLimit() int64 {
-	most := view.Units(p.Limit)
+	highest := view.Units(p.Limit)
 	for _, t := range p.Tiers.All() {
-		most = max(most, view.Units(t.Limit))
+		highest = max(highest, view.Units(t.Limit))
 	}
-	return most
+	return highest
 }
 
 func isBucket(k limit.Kind) bool { return k == limit.KindBucket || k == limit.KindLeak }
@@ -157,7 +157,7 @@ func (p *Policy) checkTiers() error {
 		return errors.New("its tiers are cut short or out of order")
 	}
 	for i, t := range all {
-		if !validTierName([]byte(t.Name)) || (i > 0 && all[i-1].Name == t.Name) {
+		if !isValidTierName([]byte(t.Name)) || (i > 0 && all[i-1].Name == t.Name) {
 			return fmt.Errorf("the name of tier %s is invalid, or not the only one", Quote([]byte(t.Name)))
 		}
 		if err := p.checkTier(t); err != nil {
@@ -167,8 +167,8 @@ func (p *Policy) checkTiers() error {
 	return nil
 }
 
-func validTierName(name []byte) bool {
-	return len(name) >= 1 && len(name) <= MaxName && !slices.ContainsFunc(name, func(c byte) bool { return !nameByte(c) })
+func isValidTierName(name []byte) bool {
+	return len(name) >= 1 && len(name) <= MaxName && !slices.ContainsFunc(name, func(c byte) bool { return !isNameByte(c) })
 }
 
 // checkTier returns an error unless t is a limit of the policy's shape, and in no number below the policy's own. So a

@@ -8,7 +8,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-func isTierWord(word []byte) bool { return isWord(word, "tier") || isWord(word, "tiers") }
+func isTierKeyword(word []byte) bool {
+	return matchesKeyword(word, "tier") || matchesKeyword(word, "tiers")
+}
 
 // tierParser collects the tiers among the options of POLICY SET.
 type tierParser struct {
@@ -18,9 +20,9 @@ type tierParser struct {
 
 // parse reads the option that begins at a place in args, and returns the place after it.
 func (r *tierParser) parse(p *Policy, args [][]byte, at int) (next int, err *Error) {
-	removesAll := isWord(args[at], "tiers")
+	removesAll := matchesKeyword(args[at], "tiers")
 	switch {
-	case removesAll && (at+1 == len(args) || !isWord(args[at+1], "none")):
+	case removesAll && (at+1 == len(args) || !matchesKeyword(args[at+1], "none")):
 		return 0, &Error{Text: "TIERS must be followed by none, which removes them all: to define one, write TIER, its name and its limit", Index: at}
 	case r.none || (removesAll && len(r.all) > 0):
 		return 0, &Error{Text: "TIERS none removes all tiers, so it cannot go with TIER or be given twice", Index: at}
@@ -28,9 +30,9 @@ func (r *tierParser) parse(p *Policy, args [][]byte, at int) (next int, err *Err
 		r.none = true
 		return at + 2, nil
 	case at+1 == len(args):
-		return 0, tooFew(at, "TIER", []string{"a name"})
-	case !validTierName(args[at+1]):
-		return 0, invalid(at+1, "tier name", args[at+1], wantName)
+		return 0, missingArgsError(at, "TIER", []string{"a name"})
+	case !isValidTierName(args[at+1]):
+		return 0, invalidArgError(at+1, "tier name", args[at+1], wantName)
 	case slices.ContainsFunc(r.all, func(t Tier) bool { return t.Name == string(args[at+1]) }):
 		return 0, &Error{Text: "tier " + Quote(args[at+1]) + " is given twice", Index: at + 1}
 	case len(r.all) == MaxTiers:
@@ -52,7 +54,7 @@ func (r *tierParser) parse(p *Policy, args [][]byte, at int) (next int, err *Err
 // parseLimit reads the limit that args may begin with: none, its first number alone, or all of it. It returns how many
 // words that has.
 func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
-	endsLimit := func(i int) bool { return i == len(args) || isOptionWord(args[i]) || isBillingDay(args[i:]) }
+	endsLimit := func(i int) bool { return i == len(args) || isOptionKeyword(args[i]) || startsWithDayOption(args[i:]) }
 	if endsLimit(0) {
 		return 0, nil
 	}
@@ -63,42 +65,42 @@ func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 	units, isNumber := limit.ParseUnits(args[0])
 	if isNumber && endsLimit(1) {
 		if units == 0 && view.Units(p.Limit) > 0 {
-			return 0, p.refuseZeroTier(args[0])
+			return 0, p.zeroTierError(args[0])
 		}
 		view.SetUnits(&t.Limit, units)
 		return 1, nil
 	}
-	l, n, err := a.parsePhrase(args)
+	l, n, err := a.parseLeadingLimit(args)
 	switch {
 	case err != nil:
 		return 0, err
 	case n == 0:
-		return 0, invalid(0, a.params[0], args[0], wantUnits+commaHint(args[0]))
+		return 0, invalidArgError(0, a.params[0], args[0], wantUnits+commaHint(args[0]))
 	case isBucket(p.Kind):
 		t.Limit = l
 	case view.Period(l) != view.Period(p.Limit):
 		return 0, &Error{Text: "tier " + Quote([]byte(t.Name)) + " must have the " + a.params[1] + " of its policy, " + Pace(p.Kind, p.Limit) +
 			", because all tiers share a counter: give only its limit", Index: n - 1}
 	case view.Units(l) == 0 && view.Units(p.Limit) > 0:
-		return 0, p.refuseZeroTier(args[0])
+		return 0, p.zeroTierError(args[0])
 	default:
 		view.SetUnits(&t.Limit, view.Units(l))
 	}
 	return n, nil
 }
 
-// refuseZeroTier is the error for a tier with the limit 0 under a policy with a higher one.
-func (p *Policy) refuseZeroTier(arg []byte) *Error {
+// zeroTierError is the error for a tier with the limit 0 under a policy with a higher one.
+func (p *Policy) zeroTierError(arg []byte) *Error {
 	want := wantUnits
 	if p.Kind == limit.KindCalendar {
 		want = "at least the limit of the policy: for a tier of 0, give the policy the limit 0"
 	}
-	return invalid(0, AlgorithmOf(p.Kind).Params[0], arg, want)
+	return invalidArgError(0, AlgorithmOf(p.Kind).Params[0], arg, want)
 }
 
-// isBillingDay reports whether args begin with the option DAY, and not with the period.
-func isBillingDay(args [][]byte) bool {
-	if len(args) < 2 || !isWord(args[0], "day") {
+// startsWithDayOption reports whether args begin with the option DAY, and not with the period.
+func startsWithDayOption(args [][]byte) bool {
+	if len(args) < 2 || !matchesKeyword(args[0], "day") {
 		return false
 	}
 	_, isNumber := limit.ParseUnits(args[1])

@@ -90,8 +90,8 @@ func TestStoredFormOfPlans(t *testing.T) {
 	const stored = "\x06\x09\x00\x00\x00\x00\x64\x00\x00\x80\x94\x8d\x9a\xff\xff\xff\xff\x1f\x00\x00\x00" + "\x00\x00\x00\x00\x00" + "\x00\x00\x00\x00\x00\x00" +
 		"\x07\x07\x03pro\x05\x00\x00" + "p"
 	p, err := Decode([]byte(stored))
-	if got := strings.Join(p.Words(), " "); err != nil || p.since != 7 || got != "calendar-window 0 lifetime TIER pro 5" {
-		t.Errorf("%s since %d, %v", got, p.since, err)
+	if got := strings.Join(p.Words(), " "); err != nil || p.lifetimeStart != 7 || got != "calendar-window 0 lifetime TIER pro 5" {
+		t.Errorf("%s since %d, %v", got, p.lifetimeStart, err)
 	}
 }
 

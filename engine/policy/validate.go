@@ -24,9 +24,9 @@ func (p *Policy) Check() error {
 		return err
 	}
 	switch {
-	case int(p.Unit) >= len(unitWords):
+	case int(p.Unit) >= len(unitNames):
 		return fmt.Errorf("unknown unit %d", p.Unit)
-	case int(p.Fail) >= len(failWords):
+	case int(p.Fail) >= len(failModeNames):
 		return fmt.Errorf("unknown failure mode %d", p.Fail)
 	case p.Jitter > 100:
 		return fmt.Errorf("jitter must be 0 to 100 percent, not %d", p.Jitter)
@@ -40,7 +40,7 @@ func (p *Policy) Check() error {
 		return errors.New("only a rule has counters to migrate")
 	case p.Zone != nil && p.Kind != limit.KindCalendar:
 		return fmt.Errorf("%s has no time zone", p.Algorithm())
-	case p.Day != 0 && !monthly(p.Kind, p.Limit):
+	case p.Day != 0 && !isMonthly(p.Kind, p.Limit):
 		return errors.New("only a calendar window of a month has a billing day")
 	case p.Day == 1 || p.Day > calendar.MaxDay:
 		return fmt.Errorf("a billing day must be 2 to 31, or 0 for the 1st, not %d", p.Day)
@@ -66,7 +66,7 @@ func checkLimit(kind limit.Kind, p limit.Params) error {
 		// A lease's time to live has the bounds of a period.
 		return limit.WindowLimitOf(p).Check(kind)
 	case limit.KindCalendar:
-		if view.Rate(p).Count != 0 || view.Period(p) != periodOf(view.Period(p)).usual {
+		if view.Rate(p).Count != 0 || view.Period(p) != calendarPeriodOf(view.Period(p)).nominal {
 			return errors.New("a calendar window is a day, week, month, year or lifetime")
 		}
 		if view.Units(p) == 0 {
@@ -98,19 +98,19 @@ func (b Ban) check() error {
 // good one.
 func CheckName(name []byte) *Error {
 	if len(name) < 1 || len(name) > MaxName {
-		return invalid(-1, "policy name", name, wantName)
+		return invalidArgError(-1, "policy name", name, wantName)
 	}
 	for _, c := range name {
-		if !nameByte(c) {
-			return invalid(-1, "policy name", name, wantName)
+		if !isNameByte(c) {
+			return invalidArgError(-1, "policy name", name, wantName)
 		}
 	}
-	if isWord(name, "id") || findAlgorithm(name) != nil {
-		return invalid(-1, "policy name", name, wantOtherName)
+	if matchesKeyword(name, "id") || findAlgorithm(name) != nil {
+		return invalidArgError(-1, "policy name", name, wantOtherName)
 	}
 	return nil
 }
 
-func nameByte(c byte) bool {
+func isNameByte(c byte) bool {
 	return c-'0' <= 9 || c|0x20-'a' < 26 || c == '_' || c == '.' || c == '-'
 }

@@ -19,7 +19,7 @@ func isZeroQuota(kind limit.Kind, l limit.Params) bool {
 // so older programs refuse the data instead of ignoring those overrides. It reports whether that is new.
 func (s *Set) MarkZeros(name string) bool {
 	old := s.byName[name]
-	if old.mark() == 0 || old.AllowsZeros() {
+	if old.generation() == 0 || old.AllowsZeros() {
 		return false
 	}
 	p := old.Policy
