@@ -101,9 +101,9 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 		}
 		switch b[0] {
 		case '*':
-			v, err = g.first(b, l, authenticated)
+			v, err = g.scanArrayHeader(b, l, authenticated)
 			if v != Complete {
-				return g.done(v), v, err
+				return g.finishCommand(v), v, err
 			}
 		case '$':
 			// The parser would mistake it for the protocol of another database.
@@ -111,7 +111,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 		case tlsHandshake:
 			return 0, Bad, ErrTLS
 		default:
-			return g.line(b, l)
+			return g.scanInlineCommand(b, l)
 		}
 	}
 	maxArg, errLong := l.MaxArgument, errArg
@@ -126,7 +126,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 			if b[g.pos] != '$' {
 				return 0, Bad, &ProtocolError{"expected '$', got " + policy.Quote(b[g.pos:g.pos+1]), disconnect.Protocol}
 			}
-			size, end, v := number(b, g.pos+1, maxArg)
+			size, end, v := parseLength(b, g.pos+1, maxArg)
 			switch {
 			case v == More:
 				return 0, More, nil
@@ -135,7 +135,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 			case v == Bad:
 				return 0, Bad, errBulk
 			case end+size+2 > l.MaxCommand:
-				return 0, Bad, tooLong(l)
+				return 0, Bad, commandTooLongError(l)
 			}
 			g.pos, g.size = end, size
 		}
@@ -151,7 +151,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 		g.size = -1
 		g.left--
 	}
-	return g.done(Complete), Complete, nil
+	return g.finishCommand(Complete), Complete, nil
 }
 
 // maxShort is the most arguments, and the length of the longest one, that Short accepts.
@@ -165,13 +165,13 @@ func (g *Guard) Short(room [][]byte, b []byte, l *Limits) (args [][]byte, n int)
 		return nil, 0
 	}
 	b = b[:min(len(b), l.MaxCommand)]
-	count, at := shortNumber(b, '*')
+	count, at := parseShortLength(b, '*')
 	if count == 0 || count > l.MaxArguments || count > cap(room) {
 		return nil, 0
 	}
 	args = room[:count:count]
 	for i := range args {
-		size, head := shortNumber(b[at:], '$')
+		size, head := parseShortLength(b[at:], '$')
 		end := at + head + size
 		if size == 0 || end+2 > len(b) || string(b[end:end+2]) != "\r\n" {
 			return nil, 0
@@ -181,10 +181,10 @@ func (g *Guard) Short(room [][]byte, b []byte, l *Limits) (args [][]byte, n int)
 	return args, at
 }
 
-// shortNumber reads a line with the mark and a number from 1 to maxShort, and returns the length of the line too. n is 0
+// parseShortLength reads a line with the mark and a number from 1 to maxShort, and returns the length of the line too. n is 0
 // unless b begins with such a line and goes on after it.
-func shortNumber(b []byte, mark byte) (n, length int) {
-	if len(b) < 5 || b[0] != mark || b[1]-'1' > 8 {
+func parseShortLength(b []byte, prefix byte) (n, length int) {
+	if len(b) < 5 || b[0] != prefix || b[1]-'1' > 8 {
 		return 0, 0
 	}
 	if string(b[2:4]) == "\r\n" {
@@ -200,17 +200,17 @@ func shortNumber(b []byte, mark byte) (n, length int) {
 // AppendWords splits.
 func (g *Guard) Args() int { return g.args }
 
-// first checks the first line of a command: '*' and the number of arguments. Complete means that the line is
+// scanArrayHeader checks the first line of a command: '*' and the number of arguments. Complete means that the line is
 // there and the number positive.
-func (g *Guard) first(b []byte, l *Limits, authenticated bool) (Verdict, *ProtocolError) {
+func (g *Guard) scanArrayHeader(b []byte, l *Limits, authenticated bool) (Verdict, *ProtocolError) {
 	if len(b) > 1 && b[1] == '-' {
-		return g.negative(b)
+		return g.scanNegativeArrayHeader(b)
 	}
 	maxArgs, errMany := l.MaxArguments, errArgs
 	if !authenticated && l.MaxArgumentsBefore < maxArgs {
 		maxArgs, errMany = l.MaxArgumentsBefore, errArgsAuth
 	}
-	count, end, v := number(b, 1, maxArgs)
+	count, end, v := parseLength(b, 1, maxArgs)
 	switch {
 	case v == More:
 		return More, nil
@@ -226,14 +226,14 @@ func (g *Guard) first(b []byte, l *Limits, authenticated bool) (Verdict, *Protoc
 	return Complete, nil
 }
 
-// negative handles a command with -1 or fewer arguments. Like Redis, we skip it, and the parser never sees
+// scanNegativeArrayHeader handles a command with -1 or fewer arguments. Like Redis, we skip it, and the parser never sees
 // it.
-func (g *Guard) negative(b []byte) (Verdict, *ProtocolError) {
+func (g *Guard) scanNegativeArrayHeader(b []byte) (Verdict, *ProtocolError) {
 	if len(b) > 2 && b[2] == '0' {
 		return Bad, errMultibulk
 	}
-	const most = 1<<31 - 1 // any limit keeps the line short
-	_, end, v := number(b, 2, most)
+	const maxCount = 1<<31 - 1 // any limit keeps the line short
+	_, end, v := parseLength(b, 2, maxCount)
 	switch v {
 	case More:
 		return More, nil
@@ -244,9 +244,9 @@ func (g *Guard) negative(b []byte) (Verdict, *ProtocolError) {
 	return Bad, errMultibulk
 }
 
-// line finds the end of a command typed as one line. An empty line is Empty. AppendWords handles a line of
+// scanInlineCommand finds the end of a command typed as one line. An empty line is Empty. AppendWords handles a line of
 // blanks.
-func (g *Guard) line(b []byte, l *Limits) (int, Verdict, *ProtocolError) {
+func (g *Guard) scanInlineCommand(b []byte, l *Limits) (int, Verdict, *ProtocolError) {
 	at := bytes.IndexByte(b[g.pos:], '\n')
 	if at < 0 {
 		// The line may end with two bytes, and the first may already be here.
@@ -266,14 +266,14 @@ func (g *Guard) line(b []byte, l *Limits) (int, Verdict, *ProtocolError) {
 	}
 	g.pos, g.args = end+1, 0
 	if len(text) == 0 {
-		return g.done(Empty), Empty, nil
+		return g.finishCommand(Empty), Empty, nil
 	}
-	return g.done(Complete), Complete, nil
+	return g.finishCommand(Complete), Complete, nil
 }
 
-// done returns the length of the command and prepares the Guard for the next one, unless the verdict leaves
+// finishCommand returns the length of the command and prepares the Guard for the next one, unless the verdict leaves
 // it in the middle of this one.
-func (g *Guard) done(v Verdict) int {
+func (g *Guard) finishCommand(v Verdict) int {
 	if v == More || v == Bad {
 		return 0
 	}
@@ -285,11 +285,11 @@ func (g *Guard) done(v Verdict) int {
 // tooLarge is the verdict of number if the digits exceed the limit.
 const tooLarge = Bad + 1
 
-// number reads decimal digits from b[i:] up to the end of the line. It returns the number and where the next
+// parseLength reads decimal digits from b[i:] up to the end of the line. It returns the number and where the next
 // line begins. As in Redis, signs, blanks and leading zeros are not allowed. It fails at the first wrong
 // byte, so the answer does not depend on how the bytes arrive, and it never reads more digits again than max
 // has, which is at least 1.
-func number(b []byte, i, max int) (n, end int, v Verdict) {
+func parseLength(b []byte, i, max int) (n, end int, v Verdict) {
 	start := i
 	for ; i < len(b); i++ {
 		c := b[i]
@@ -318,7 +318,7 @@ func number(b []byte, i, max int) (n, end int, v Verdict) {
 	return n, i + 2, Complete
 }
 
-// tooLong is the error if a whole command exceeds its limit.
-func tooLong(l *Limits) *ProtocolError {
+// commandTooLongError is the error if a whole command exceeds its limit.
+func commandTooLongError(l *Limits) *ProtocolError {
 	return &ProtocolError{"a command of more than " + strconv.Itoa(l.MaxCommand) + " bytes", disconnect.Command}
 }

@@ -164,7 +164,7 @@ func TestNumberIsExactAtItsBound(t *testing.T) {
 	for _, max := range []int{1, 9, 10, 99, 100, 4096, math.MaxInt} {
 		for _, d := range []int{-1, 0, 1} {
 			text := fmt.Sprint(uint64(max) + uint64(d))
-			n, end, v := number([]byte(text+"\r\n"), 0, max)
+			n, end, v := parseLength([]byte(text+"\r\n"), 0, max)
 			if d > 0 {
 				if v != tooLarge {
 					t.Errorf("%s with bound %d: verdict %d, want too large", text, max, v)

@@ -64,7 +64,7 @@ func unquote(line []byte, i, w int, quote byte) (int, int) {
 				}
 				break
 			}
-			c = escaped(c)
+			c = unescapeByte(c)
 		case c == '\\' && i < len(line) && line[i] == '\'':
 			c = '\''
 			i++
@@ -75,8 +75,8 @@ func unquote(line []byte, i, w int, quote byte) (int, int) {
 	return -1, w
 }
 
-// escaped returns the byte that a backslash and c mean between double quotes.
-func escaped(c byte) byte {
+// unescapeByte returns the byte that a backslash and c mean between double quotes.
+func unescapeByte(c byte) byte {
 	switch c {
 	case 'n':
 		return '\n'

@@ -28,10 +28,10 @@ type Reply struct {
 }
 
 // Read reads one reply of RESP2 or RESP3.
-func Read(r *bufio.Reader) (Reply, error) { return read(r, 0) }
+func Read(r *bufio.Reader) (Reply, error) { return readReply(r, 0) }
 
-// read reads one value, which is within depth arrays.
-func read(r *bufio.Reader, depth int) (Reply, error) {
+// readReply reads one value, which is within depth arrays.
+func readReply(r *bufio.Reader, depth int) (Reply, error) {
 	line, err := r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
 		return Reply{}, ErrNoRedis
@@ -84,7 +84,7 @@ func read(r *bufio.Reader, depth int) (Reply, error) {
 		all.Items = make([]Reply, 0, min(n, 16))
 	}
 	for range n {
-		item, err := read(r, depth+1)
+		item, err := readReply(r, depth+1)
 		if err != nil {
 			return Reply{}, err
 		}

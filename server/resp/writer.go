@@ -111,13 +111,13 @@ func (w *Writer) NullArray() {
 }
 
 // Array begins an array of n elements, which the caller writes next.
-func (w *Writer) Array(n int) { w.header('*', n) }
+func (w *Writer) Array(n int) { w.writeHeader('*', n) }
 
 // Map begins a map of n pairs. The caller writes n times a key and its value. RESP2 gets an array of 2n
 // elements.
 func (w *Writer) Map(n int) {
 	if w.Proto == RESP3 {
-		w.header('%', n)
+		w.writeHeader('%', n)
 		return
 	}
 	w.Array(2 * n)
@@ -126,7 +126,7 @@ func (w *Writer) Map(n int) {
 // Set begins a set of n distinct elements. RESP2 gets an array.
 func (w *Writer) Set(n int) {
 	if w.Proto == RESP3 {
-		w.header('~', n)
+		w.writeHeader('~', n)
 		return
 	}
 	w.Array(n)
@@ -135,7 +135,7 @@ func (w *Writer) Set(n int) {
 // Push begins a message of n elements that answers no command. RESP2 gets an array.
 func (w *Writer) Push(n int) {
 	if w.Proto == RESP3 {
-		w.header('>', n)
+		w.writeHeader('>', n)
 		return
 	}
 	w.Array(n)
@@ -144,8 +144,8 @@ func (w *Writer) Push(n int) {
 // Double writes a number with the fewest digits that mean the same number, without an exponent if it has an
 // ordinary size. RESP2 gets a string.
 func (w *Writer) Double(f float64) {
-	var room [32]byte
-	w.DoubleText(appendDouble(room[:0], f))
+	var buf [32]byte
+	w.DoubleText(appendDouble(buf[:0], f))
 }
 
 // DoubleText is Double for a number that is already text.
@@ -161,8 +161,8 @@ func (w *Writer) DoubleText(text []byte) {
 
 // BulkDouble writes a number as a string in both versions.
 func (w *Writer) BulkDouble(f float64) {
-	var room [32]byte
-	w.Bulk(appendDouble(room[:0], f))
+	var buf [32]byte
+	w.Bulk(appendDouble(buf[:0], f))
 }
 
 // Pairs reports whether a list of pairs is a list of arrays with two elements, as in RESP3. In RESP2 the
@@ -200,12 +200,12 @@ func (w *Writer) Verbatim(format, text string) {
 		w.BulkString(text)
 		return
 	}
-	w.header('=', len(format)+len(":")+len(text))
+	w.writeHeader('=', len(format)+len(":")+len(text))
 	w.B = append(append(append(append(w.B, format...), ':'), text...), '\r', '\n')
 }
 
-// header writes the line that begins a value of the given kind and length.
-func (w *Writer) header(kind byte, n int) { w.B = appendHeader(w.B, kind, n) }
+// writeHeader writes the line that begins a value of the given kind and length.
+func (w *Writer) writeHeader(kind byte, n int) { w.B = appendHeader(w.B, kind, n) }
 
 // appendHeader appends the line with the length of a string or an aggregate.
 func appendHeader(dst []byte, kind byte, n int) []byte {

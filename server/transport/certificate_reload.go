@@ -62,7 +62,7 @@ func (c *Certificates) Reload() error {
 	if err == nil {
 		err = set.Damaged
 	}
-	if old, now := c.now(), time.Now(); err == nil && old != nil && old.set.ValidAt(now) == nil {
+	if old, now := c.active(), time.Now(); err == nil && old != nil && old.set.ValidAt(now) == nil {
 		err = cmp.Or(set.Truncated, set.ValidAt(now))
 	}
 	if err != nil {
@@ -73,16 +73,16 @@ func (c *Certificates) Reload() error {
 }
 
 // Info describes the certificate in use.
-func (c *Certificates) Info() CertificateInfo { return c.now().info }
+func (c *Certificates) Info() CertificateInfo { return c.active().info }
 
 // Files returns where the certificates come from.
 func (c *Certificates) Files() CertificateFiles { return c.files }
 
 // Config returns the settings for a connection that is accepted now. They must not be changed, and they are the same
 // until the next Reload.
-func (c *Certificates) Config() *tls.Config { return c.now().config }
+func (c *Certificates) Config() *tls.Config { return c.active().config }
 
-func (c *Certificates) now() *certificates { return c.current.Load() }
+func (c *Certificates) active() *certificates { return c.current.Load() }
 
 func newCertificates(set *certs.Set) *certificates {
 	next := &certificates{

@@ -175,7 +175,7 @@ func TestWhatIsWrongWithAFileIsSaid(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		before := running.now()
+		before := running.active()
 		if x.data == nil {
 			if err := os.Remove(paths[x.file]); err != nil {
 				t.Fatal(err)
@@ -191,7 +191,7 @@ func TestWhatIsWrongWithAFileIsSaid(t *testing.T) {
 		if err := running.Reload(); err == nil {
 			t.Errorf("%s: it is taken over by a reload", x.name)
 		}
-		if running.now() != before {
+		if running.active() != before {
 			t.Errorf("%s: the state from before is gone", x.name)
 		}
 	}

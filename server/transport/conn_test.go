@@ -53,7 +53,7 @@ func TestPipelineIsOneBatchAndOneWrite(t *testing.T) {
 	sess := &toy{open: true}
 	c := &conn{s: s, nc: nc, sess: sess, buf: make([]byte, bufSmall)}
 	c.w = copy(c.buf, in)
-	if c.w != len(in) || c.round() {
+	if c.w != len(in) || c.processInput() {
 		t.Fatal("the pipeline ends the connection")
 	}
 	if sess.flushes != 1 {
@@ -76,7 +76,7 @@ func TestBatchIsBounded(t *testing.T) {
 	c := &conn{s: s, nc: nc, sess: sess}
 	c.buf = []byte(strings.Repeat("PING\n", batchCommands+1))
 	c.w = len(c.buf)
-	c.round()
+	c.processInput()
 	if nc.writes != 1 {
 		t.Errorf("the replies are %d writes, want 1", nc.writes)
 	}
@@ -87,7 +87,7 @@ func TestBatchIsBounded(t *testing.T) {
 	sess = &toy{open: true}
 	c = &conn{s: s, nc: &memory{}, sess: sess, buf: []byte(strings.Repeat(large, 4))}
 	c.w = len(c.buf)
-	c.round()
+	c.processInput()
 	if sess.flushes != 2 {
 		t.Errorf("4 commands of 30 kB are %d batches, want 2", sess.flushes)
 	}
@@ -113,10 +113,10 @@ func TestCommandsDoNotAllocateOnTheirWay(t *testing.T) {
 	n := testing.AllocsPerRun(200, func() {
 		c.w += copy(c.buf[c.w:], in)
 		all := c.w
-		if c.round() {
+		if c.processInput() {
 			t.Fatal("the connection ends")
 		}
-		c.hear(all)
+		c.recordActivity(all)
 	})
 	if n != 0 {
 		t.Errorf("32 commands allocate %v times from read to write, want 0", n)
@@ -139,9 +139,9 @@ func (five) Closed()                            {}
 func TestNothingKeepsALargeBufferAlive(t *testing.T) {
 	s := newServer(t, Options{})
 	c := &conn{s: s, nc: &memory{}, sess: &toy{open: true}, buf: make([]byte, bufSmall)}
-	c.resize(4 * bufLarge)
+	c.resizeInputBuffer(4 * bufLarge)
 	c.w = copy(c.buf, "*2\r\n$4\r\nECHO\r\n$100000\r\n"+strings.Repeat("x", 100_000)+"\r\n")
-	if c.round() {
+	if c.processInput() {
 		t.Fatal("the connection ends")
 	}
 	if len(c.buf) != bufLarge || c.args != nil || c.out != nil {
@@ -156,11 +156,11 @@ func TestTheLastReplyIsGivenTime(t *testing.T) {
 	farewell := func(nc net.Conn) {
 		c := &conn{s: s, nc: nc, sess: &toy{open: true}, buf: make([]byte, bufLarge)}
 		c.w = copy(c.buf, "QUIT\r\n")
-		c.round()
+		c.processInput()
 	}
 	refusal := func(nc net.Conn) {
 		s.wg.Add(1)
-		s.turnAway(nc, "ERR no")
+		s.rejectConn(nc, "ERR no")
 		s.wg.Wait()
 	}
 	for name, end := range map[string]func(net.Conn){"farewell": farewell, "refusal": refusal} {

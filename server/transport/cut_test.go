@@ -37,7 +37,7 @@ func TestASessionLearnsThatAPipelineWasCut(t *testing.T) {
 		sess := &cuts{}
 		conn := &conn{s: newServer(t, Options{}), nc: &memory{}, sess: sess, buf: make([]byte, len(c.input)+c.room)}
 		conn.w = copy(conn.buf, c.input)
-		if conn.round() || !slices.Equal(sess.told, c.want) {
+		if conn.processInput() || !slices.Equal(sess.told, c.want) {
 			t.Errorf("%s: told %v, want %v", c.name, sess.told, c.want)
 		}
 	}

@@ -4,7 +4,7 @@ package transport
 //
 // Deprecated: Keep the ConnInfo that Options.NewSession receives.
 func (s *Server) Each(f func(ConnInfo) bool) {
-	for _, c := range s.all() {
+	for _, c := range s.openConns() {
 		if !f(c.info) {
 			return
 		}

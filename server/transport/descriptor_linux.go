@@ -11,9 +11,9 @@ import (
 // A connection changes between Go's poller and an event loop by way of a second file descriptor. If none is free, it must
 // go on nevertheless: it may be owed the replies to requests that were charged.
 
-// descriptor returns a file descriptor for the socket that stays open when the connection is closed. It is
+// dupSocketFD returns a file descriptor for the socket that stays open when the connection is closed. It is
 // above 0.
-func descriptor(sc syscall.Conn) (fd int, err error) {
+func dupSocketFD(sc syscall.Conn) (fd int, err error) {
 	raw, err := sc.SyscallConn()
 	if err != nil {
 		return 0, err
@@ -26,8 +26,8 @@ func descriptor(sc syscall.Conn) (fd int, err error) {
 	return fd, err
 }
 
-// connOf returns a connection for a non-blocking socket, and takes over the file descriptor.
-func connOf(fd int, info ConnInfo) net.Conn {
+// newConnFromFD returns a connection for a non-blocking socket, and takes over the file descriptor.
+func newConnFromFD(fd int, info ConnInfo) net.Conn {
 	file := os.NewFile(uintptr(fd), "connection")
 	nc, err := net.FileConn(file) // a duplicate
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 
 func TestAConnectionOutlastsALackOfFileDescriptors(t *testing.T) {
 	s := newServer(t, Options{})
-	s.o.Loops, s.back = 1, 1
+	s.o.Loops, s.minBackoff = 1, 1
 	c := onLoop(t, s, onLoopback(t, s))
 	var usual syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &usual); err != nil {

@@ -16,9 +16,9 @@ func onLoop(t *testing.T, s *Server, addr string) *client {
 	c := dial(t, addr)
 	testnet.Eventually(t, "the connection is on a loop", func() bool {
 		c.ping()
-		served := s.conn(1)
-		served.at.Lock()
-		defer served.at.Unlock()
+		served := s.connByID(1)
+		served.mu.Lock()
+		defer served.mu.Unlock()
 		return served.fd != 0
 	})
 	return c
@@ -37,11 +37,11 @@ func TestServeReturnsTheErrorOfAnEventLoop(t *testing.T) {
 	go func() { served <- s.Serve(inProcess) }()
 	overTCP := onLoop(t, s, tcp.Addr().String())
 	overPipe := inProcess.dial(t)
-	for range 2 * stayFirst {
+	for range 2 * initialGoroutineRounds {
 		overPipe.ping()
 	}
 
-	s.loops.each(func(l *loop) {
+	s.loops.postToAll(func(l *eventLoop) {
 		_ = unix.Close(l.epoll)
 		l.epoll = -1
 	})
@@ -60,7 +60,7 @@ func TestServeReturnsTheErrorOfAnEventLoop(t *testing.T) {
 	wantFailure()
 	go func() { served <- s.Serve(newPipes()) }()
 	wantFailure()
-	for range 2 * stayLeast {
+	for range 2 * minBackoffRounds {
 		overTCP.ping()
 		overPipe.ping()
 	}

@@ -11,62 +11,64 @@ import (
 // turns than processors, which leaves one for those with little. Meanwhile its socket is not read, and the client is
 // slowed down.
 const (
-	lightBytes = 256                   // input that needs no turn
-	turnLasts  = 10 * time.Millisecond // after this time without progress, those that have a turn are taken to be blocked
+	lightBytes         = 256                   // input that needs no turn
+	permitStallTimeout = 10 * time.Millisecond // after this time without progress, those that have a turn are taken to be blocked
 )
 
 // Connections that wait for a commit share waitingBytes of commands. The rest of their input is not parsed yet, so a flood
 // fills neither the heap nor the link to the leader.
 const waitingBytes = 4 << 20
 
-// share returns how many bytes of commands are enough for a batch that will wait.
-func (s *Server) share() int { return int(min(waitingBytes/(s.flushing.Load()+1)+1, batchBytes)) }
-
-// turns is a semaphore with fair queueing. Work is counted in bytes of input. A waiter is due when each of the others
-// could have had twice its work, or at the latest when all that waits could have been done twice.
-type turns struct {
-	size int
-
-	mu      sync.Mutex
-	taken   int
-	epoch   uint64 // rises when the turns that are taken no longer count
-	waiting waiters
-	backlog int64 // work of waiting
-	served  int64 // work that was admitted from there
-	watched bool  // a timer will call watch
+// fairShareBytes returns how many bytes of commands are enough for a batch that will wait.
+func (s *Server) fairShareBytes() int {
+	return int(min(waitingBytes/(s.flushing.Load()+1)+1, batchBytes))
 }
 
-type turn struct {
+// fairSemaphore is a semaphore with fair queueing. Work is counted in bytes of input. A waiter is due when each of the others
+// could have had twice its work, or at the latest when all that waits could have been done twice.
+type fairSemaphore struct {
+	size int
+
+	mu                  sync.Mutex
+	taken               int
+	epoch               uint64 // rises when the turns that are taken no longer count
+	waiting             waiterHeap
+	backlog             int64 // work of waiting
+	served              int64 // work that was admitted from there
+	stallCheckScheduled bool  // a timer will call watch
+}
+
+type permit struct {
 	held  bool
 	epoch uint64
 }
 
 type waiter struct {
 	work, due int64
-	admitted  chan turn
+	admitted  chan permit
 }
 
-// take waits for a turn, which the caller must give back.
-func (t *turns) take(work int) turn {
+// acquire waits for a turn, which the caller must give back.
+func (t *fairSemaphore) acquire(work int) permit {
 	t.mu.Lock()
 	if t.taken < t.size {
 		defer t.mu.Unlock()
 		t.taken++
-		return turn{true, t.epoch}
+		return permit{true, t.epoch}
 	}
-	w := &waiter{work: int64(work), admitted: make(chan turn, 1)}
+	w := &waiter{work: int64(work), admitted: make(chan permit, 1)}
 	t.backlog += w.work
 	w.due = t.served + 2*min(w.work*int64(len(t.waiting)+1), t.backlog)
 	heap.Push(&t.waiting, w)
-	if !t.watched {
-		t.watchLater()
+	if !t.stallCheckScheduled {
+		t.scheduleStallCheck()
 	}
 	t.mu.Unlock()
 	return <-w.admitted
 }
 
-// giveBack ends a turn, if it is held.
-func (t *turns) giveBack(taken *turn) {
+// release ends a turn, if it is held.
+func (t *fairSemaphore) release(taken *permit) {
 	if !taken.held {
 		return
 	}
@@ -75,56 +77,56 @@ func (t *turns) giveBack(taken *turn) {
 	defer t.mu.Unlock()
 	if taken.epoch == t.epoch {
 		t.taken--
-		t.admit()
+		t.admitWaiters()
 	}
 }
 
-func (t *turns) admit() {
+func (t *fairSemaphore) admitWaiters() {
 	for ; t.taken < t.size && len(t.waiting) > 0; t.taken++ {
 		w := heap.Pop(&t.waiting).(*waiter)
 		t.backlog -= w.work
 		t.served += w.work
-		w.admitted <- turn{true, t.epoch}
+		w.admitted <- permit{true, t.epoch}
 	}
 }
 
-// watchLater keeps a command that blocks, such as a failed login or a slow script, from holding up the waiters.
-func (t *turns) watchLater() {
+// scheduleStallCheck keeps a command that blocks, such as a failed login or a slow script, from holding up the waiters.
+func (t *fairSemaphore) scheduleStallCheck() {
 	served := t.served
-	t.watched = true
-	time.AfterFunc(turnLasts, func() {
+	t.stallCheckScheduled = true
+	time.AfterFunc(permitStallTimeout, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if t.served == served && len(t.waiting) > 0 {
 			t.epoch, t.taken = t.epoch+1, 0
-			t.admit()
+			t.admitWaiters()
 		}
-		t.watched = false
+		t.stallCheckScheduled = false
 		if len(t.waiting) > 0 {
-			t.watchLater()
+			t.scheduleStallCheck()
 		}
 	})
 }
 
-// crowded reports whether so much waits that an event loop, which gives no turns, must not take a deep pipeline.
-func (t *turns) crowded() bool {
+// isOverloaded reports whether so much waits that an event loop, which gives no turns, must not take a deep pipeline.
+func (t *fairSemaphore) isOverloaded() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.backlog > crowdBytes/2
+	return t.backlog > overloadBytes/2
 }
 
-// crowdBytes is the input that takes some 20 ms to serve.
-const crowdBytes = 2 << 20
+// overloadBytes is the input that takes some 20 ms to serve.
+const overloadBytes = 2 << 20
 
-// waiters is a heap with the first that is due on top.
-type waiters []*waiter
+// waiterHeap is a heap with the first that is due on top.
+type waiterHeap []*waiter
 
-func (w waiters) Len() int           { return len(w) }
-func (w waiters) Less(i, j int) bool { return w[i].due < w[j].due }
-func (w waiters) Swap(i, j int)      { w[i], w[j] = w[j], w[i] }
-func (w *waiters) Push(x any)        { *w = append(*w, x.(*waiter)) }
+func (w waiterHeap) Len() int           { return len(w) }
+func (w waiterHeap) Less(i, j int) bool { return w[i].due < w[j].due }
+func (w waiterHeap) Swap(i, j int)      { w[i], w[j] = w[j], w[i] }
+func (w *waiterHeap) Push(x any)        { *w = append(*w, x.(*waiter)) }
 
-func (w *waiters) Pop() any {
+func (w *waiterHeap) Pop() any {
 	last := len(*w) - 1
 	x := (*w)[last]
 	(*w)[last], *w = nil, (*w)[:last]

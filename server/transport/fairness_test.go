@@ -12,17 +12,17 @@ import (
 
 func TestLittleWorkOvertakesMuchButDoesNotStarveIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := turns{size: 1}
-		first := gate.take(1)
+		gate := fairSemaphore{size: 1}
+		first := gate.acquire(1)
 		var order []int // guarded by the turn
 		var clients sync.WaitGroup
 		client := func(work, times int) {
 			clients.Go(func() {
 				for range times {
-					mine := gate.take(work)
+					mine := gate.acquire(work)
 					order = append(order, work)
 					time.Sleep(time.Microsecond)
-					gate.giveBack(&mine)
+					gate.release(&mine)
 				}
 			})
 			synctest.Wait()
@@ -34,7 +34,7 @@ func TestLittleWorkOvertakesMuchButDoesNotStarveIt(t *testing.T) {
 		for range 3 {
 			client(11, 10_000)
 		}
-		gate.giveBack(&first)
+		gate.release(&first)
 		clients.Wait()
 		if at := slices.Index(order, 10); at > 1 {
 			t.Errorf("the small one is served after %d others", at)
@@ -47,17 +47,17 @@ func TestLittleWorkOvertakesMuchButDoesNotStarveIt(t *testing.T) {
 
 func TestABlockedCommandDoesNotKeepItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		gate := turns{size: 1}
-		blocked, begun := gate.take(1), time.Now()
-		next := gate.take(1)
-		if waited := time.Since(begun); waited != turnLasts {
+		gate := fairSemaphore{size: 1}
+		blocked, begun := gate.acquire(1), time.Now()
+		next := gate.acquire(1)
+		if waited := time.Since(begun); waited != permitStallTimeout {
 			t.Errorf("waited %v", waited)
 		}
-		gate.giveBack(&blocked)
+		gate.release(&blocked)
 		if gate.taken != 1 {
 			t.Errorf("%d turns are taken after a stale one was given back", gate.taken)
 		}
-		gate.giveBack(&next)
+		gate.release(&next)
 		if gate.taken != 0 {
 			t.Errorf("%d turns are taken at the end", gate.taken)
 		}
@@ -120,8 +120,8 @@ func TestConnectionsThatWaitShareTheirMemory(t *testing.T) {
 		s := newServer(t, Options{FlushWaits: true})
 		for waiting, want := range map[int64]int{0: batchBytes, 50: batchBytes, 4095: 1025, 1 << 30: 1} {
 			s.flushing.Store(waiting)
-			if s.share() != want {
-				t.Errorf("beside %d others a batch has %d bytes, want %d", waiting, s.share(), want)
+			if s.fairShareBytes() != want {
+				t.Errorf("beside %d others a batch has %d bytes, want %d", waiting, s.fairShareBytes(), want)
 			}
 		}
 	})

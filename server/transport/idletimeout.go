@@ -9,47 +9,47 @@ import (
 
 // Limits of silence.
 const (
-	quietAfter = 10 * time.Second // after this time, a connection frees its buffers
+	shrinkAfter = 10 * time.Second // after this time, a connection frees its buffers
 
 	// A connection that has sent a part of a command, of more than 4 KiB, must send the rest or 64 KiB more
 	// within this time, because it occupies memory that others may need. A smaller part costs no more than a
 	// silent connection, and may wait as long.
-	stallTimeout  = 30 * time.Second
-	leastProgress = 64 << 10
+	stallTimeout = 30 * time.Second
+	minProgress  = 64 << 10
 )
 
-// silence measures how long a client has sent nothing. The goroutine of the connection waits for input until
+// idleState measures how long a client has sent nothing. The goroutine of the connection waits for input until
 // a deadline, then calls silent, and waits again. Input does not move the deadline, so a busy connection sets
 // one only every ten seconds.
-type silence struct {
-	heard   time.Time // when the client last sent something
-	armed   bool      // the deadline is set
-	listens bool      // it waits for messages, so it may be silent
-	small   bool      // the buffers were freed
+type idleState struct {
+	lastInput   time.Time // when the client last sent something
+	deadlineSet bool      // the deadline is set
+	subscribed  bool      // it waits for messages, so it may be silent
+	shrunk      bool      // the buffers were freed
 
-	moved time.Time // when it last sent enough of an unfinished command
-	mark  int       // how many bytes of that had arrived by then
+	lastProgress  time.Time // when it last sent enough of an unfinished command
+	progressBytes int       // how many bytes of that had arrived by then
 }
 
-// hear records that the client has sent something. before is how much of the buffer was in use before its
+// recordActivity records that the client has sent something. before is how much of the buffer was in use before its
 // commands were decided.
-func (c *conn) hear(before int) {
-	c.heard = time.Now()
-	if c.small {
-		c.small, c.armed = false, false
+func (c *conn) recordActivity(before int) {
+	c.lastInput = time.Now()
+	if c.shrunk {
+		c.shrunk, c.deadlineSet = false, false
 	}
-	if c.w <= bufSmall || c.w < before || c.w-c.mark >= leastProgress {
-		c.moved, c.mark = c.heard, c.w
+	if c.w <= bufSmall || c.w < before || c.w-c.progressBytes >= minProgress {
+		c.lastProgress, c.progressBytes = c.lastInput, c.w
 	}
 }
 
-// silent sets the next deadline. It frees the buffers of a silent connection, and reports whether it has been
+// checkIdleTimeouts sets the next deadline. It frees the buffers of a silent connection, and reports whether it has been
 // silent for too long.
-func (c *conn) silent() (tooLong bool) {
+func (c *conn) checkIdleTimeouts() (tooLong bool) {
 	// SetIdleTimeout changes the limit and then wakes the connection. Both take the lock, so this either sees
 	// the new limit or is woken after it.
-	c.at.Lock()
-	defer c.at.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	now, next := time.Now(), time.Time{}
 	due := func(since time.Time, limit time.Duration) bool {
 		end := since.Add(limit)
@@ -59,41 +59,41 @@ func (c *conn) silent() (tooLong bool) {
 		return !now.Before(end)
 	}
 	// A client cannot see that an idle pipe was closed, so its next command would fail.
-	mayIdle := c.listens || c.info.Local.Network() == pipe.Network
-	if idle := time.Duration(c.s.idleTimeout.Load()); idle > 0 && !mayIdle && due(c.heard, idle) {
-		c.idle()
+	mayIdle := c.subscribed || c.info.Local.Network() == pipe.Network
+	if idle := time.Duration(c.s.idleTimeout.Load()); idle > 0 && !mayIdle && due(c.lastInput, idle) {
+		c.reportIdleTimeout()
 		return true
 	}
-	if c.w > bufSmall && due(c.moved, stallTimeout) {
+	if c.w > bufSmall && due(c.lastProgress, stallTimeout) {
 		c.s.idleClosed.Add(1)
-		c.report(disconnect.Stalled, "received_bytes", c.w, "timeout", stallTimeout)
+		c.reportDisconnect(disconnect.Stalled, "received_bytes", c.w, "timeout", stallTimeout)
 		return true
 	}
-	if !c.small && now.Sub(c.heard) >= quietAfter {
-		c.shrink()
-		c.small = true
-		c.rounds = 0 // a silent connection costs an event loop less
+	if !c.shrunk && now.Sub(c.lastInput) >= shrinkAfter {
+		c.shrinkBuffers()
+		c.shrunk = true
+		c.roundsLeft = 0 // a silent connection costs an event loop less
 	}
-	if !c.small {
-		due(c.heard, quietAfter)
+	if !c.shrunk {
+		due(c.lastInput, shrinkAfter)
 	}
 	_ = c.nc.SetReadDeadline(next)
-	c.armed = true
+	c.deadlineSet = true
 	return false
 }
 
-// idle counts a connection that is closed because it is silent.
-func (c *conn) idle() {
+// reportIdleTimeout counts a connection that is closed because it is silent.
+func (c *conn) reportIdleTimeout() {
 	c.s.idleClosed.Add(1)
-	c.report(disconnect.Idle)
+	c.reportDisconnect(disconnect.Idle)
 	c.s.o.Log.Debug("a client has sent nothing for too long, the connection is closed", "id", c.info.ID)
 }
 
-// wake interrupts a goroutine that waits for input. Before there is a session, it would make a TLS handshake
+// interruptRead interrupts a goroutine that waits for input. Before there is a session, it would make a TLS handshake
 // fail, so only a stop does that.
-func (c *conn) wake() {
-	c.at.Lock()
-	defer c.at.Unlock()
+func (c *conn) interruptRead() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.nc != nil && (c.sess != nil || c.s.draining.Load()) {
 		_ = c.nc.SetReadDeadline(longAgo)
 	}

@@ -139,7 +139,7 @@ func TestASilentConnectionKeepsLittle(t *testing.T) {
 			c.want(strings.Repeat("+PONG\r\n", 50_000))
 			c.send("*2\r\n$4\r\nECHO\r\n$3\r\na")
 			synctest.Wait()
-			for _, conn := range s.all() {
+			for _, conn := range s.openConns() {
 				conns[int(conn.info.ID)] = conn
 			}
 			return c
@@ -160,7 +160,7 @@ func TestASilentConnectionKeepsLittle(t *testing.T) {
 		}
 		work()
 		other := work()
-		pass(quietAfter + time.Second)
+		pass(shrinkAfter + time.Second)
 		if c := look(2); len(c.buf) != bufSmall || c.out != nil || c.args != nil {
 			t.Errorf("a silent connection keeps %d bytes for input, %d for output, %d for arguments", len(c.buf), cap(c.out), cap(c.args))
 		}
@@ -176,7 +176,7 @@ func TestASilentConnectionIsWokenOnce(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		nc := &reads{Conn: far}
-		s.welcome(nc, nil)
+		s.admitConn(nc, nil)
 		pass(100 * time.Second)
 		if n := nc.count.Load(); n != 2 {
 			t.Errorf("%d reads in 100 s of silence, want 2: one is ended to give memory back", n)

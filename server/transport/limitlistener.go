@@ -24,7 +24,7 @@ func LimitListener(l net.Listener, most int, full func()) net.Listener {
 
 // Accept waits for a slot, then for a connection.
 func (l *limitListener) Accept() (net.Conn, error) {
-	if !l.enter() {
+	if !l.acquireSlot() {
 		return nil, net.ErrClosed
 	}
 	c, err := l.Listener.Accept()
@@ -32,11 +32,11 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		<-l.slots
 		return nil, err
 	}
-	return &limitConn{Conn: c, leave: sync.OnceFunc(func() { <-l.slots })}, nil
+	return &limitConn{Conn: c, releaseSlot: sync.OnceFunc(func() { <-l.slots })}, nil
 }
 
-// enter takes a slot; false: the listener is closed.
-func (l *limitListener) enter() bool {
+// acquireSlot takes a slot; false: the listener is closed.
+func (l *limitListener) acquireSlot() bool {
 	for {
 		var again <-chan time.Time
 		if len(l.slots) == cap(l.slots) && l.full != nil {
@@ -61,10 +61,10 @@ func (l *limitListener) Close() error {
 // limitConn frees its slot when it is closed, which net/http may do twice.
 type limitConn struct {
 	net.Conn
-	leave func()
+	releaseSlot func()
 }
 
 func (c *limitConn) Close() error {
-	defer c.leave()
+	defer c.releaseSlot()
 	return c.Conn.Close()
 }

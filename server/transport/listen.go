@@ -43,7 +43,7 @@ func listenUnix(ctx context.Context, path string) (net.Listener, error) {
 	if path == "" {
 		return nil, errors.New("open the listener unix:: the path is missing, want unix:/path")
 	}
-	if err := removeStale(ctx, path); err != nil {
+	if err := removeStaleSocket(ctx, path); err != nil {
 		return nil, fmt.Errorf("open the listener unix:%s: %w", path, err)
 	}
 	var config net.ListenConfig
@@ -58,8 +58,8 @@ func listenUnix(ctx context.Context, path string) (net.Listener, error) {
 	return l, nil
 }
 
-// removeStale removes the socket at path if nobody listens on it.
-func removeStale(ctx context.Context, path string) error {
+// removeStaleSocket removes the socket at path if nobody listens on it.
+func removeStaleSocket(ctx context.Context, path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

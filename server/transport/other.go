@@ -5,19 +5,19 @@ package transport
 import "net"
 
 // There are no event loops on this system: a goroutine serves each connection.
-type loops struct{ s *Server }
+type eventLoops struct{ s *Server }
 
-type slot struct{}
+type pendingBatch struct{}
 
-func (*loops) stop()            {}
-func (*loops) adopt(*conn) bool { return false }
-func (*loops) drain()           {}
-func (c *conn) mayMove() bool   { return false }
-func hangUp(int)                {}
+func (*eventLoops) stop()                {}
+func (*eventLoops) adoptConn(*conn) bool { return false }
+func (*eventLoops) drain()               {}
+func (c *conn) canMoveToEventLoop() bool { return false }
+func shutdownSocket(int)                 {}
 
-const stayFirst, stayLeast = 0, 0
+const initialGoroutineRounds, minBackoffRounds = 0, 0
 
-// unacknowledged is unknown here.
-func unacknowledged(net.Conn) int { return 0 }
+// unackedBytes is unknown here.
+func unackedBytes(net.Conn) int { return 0 }
 
-func cork(net.Conn, int) {}
+func setTCPCork(net.Conn, int) {}

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// parker lets a goroutine wait for an epoll instance in Go's scheduler and not in a system call. The goroutines that it has
+// epollParker lets a goroutine wait for an epoll instance in Go's scheduler and not in a system call. The goroutines that it has
 // woken then run on its thread, and it continues on the thread of the one that wakes it. Waking another thread both ways
 // would add a quarter to the latency of a follower.
-type parker struct {
+type epollParker struct {
 	file *os.File // a duplicate of the epoll instance, which Go's poller watches
 	raw  syscall.RawConn
 	try  func(uintptr) bool // poll, allocated once
@@ -23,7 +23,7 @@ type parker struct {
 	err    error
 }
 
-func newParker(epoll int) (*parker, error) {
+func newEpollParker(epoll int) (*epollParker, error) {
 	if err := unix.SetNonblock(epoll, true); err != nil { // Go's poller takes no other files
 		return nil, os.NewSyscallError("fcntl", err)
 	}
@@ -31,7 +31,7 @@ func newParker(epoll int) (*parker, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("fcntl", err)
 	}
-	p := &parker{file: os.NewFile(uintptr(fd), "epoll"), epoll: epoll, events: make([]unix.EpollEvent, loopEvents)}
+	p := &epollParker{file: os.NewFile(uintptr(fd), "epoll"), epoll: epoll, events: make([]unix.EpollEvent, loopEvents)}
 	p.try = p.poll
 	p.raw, err = p.file.SyscallConn()
 	if err == nil {
@@ -44,10 +44,10 @@ func newParker(epoll int) (*parker, error) {
 	return p, nil
 }
 
-func (p *parker) close() { _ = p.file.Close() }
+func (p *epollParker) close() { _ = p.file.Close() }
 
 // wait returns the next events, or none after interrupt.
-func (p *parker) wait() ([]unix.EpollEvent, error) {
+func (p *epollParker) wait() ([]unix.EpollEvent, error) {
 	p.ready, p.err = 0, nil
 	err := p.raw.Read(p.try)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -60,10 +60,10 @@ func (p *parker) wait() ([]unix.EpollEvent, error) {
 }
 
 // interrupt ends the present wait, or else the next. Any goroutine may call it.
-func (p *parker) interrupt() { _ = p.file.SetReadDeadline(longAgo) }
+func (p *epollParker) interrupt() { _ = p.file.SetReadDeadline(longAgo) }
 
 // poll reports whether the wait is over. Without a time-out, epoll_wait is never interrupted by a signal.
-func (p *parker) poll(uintptr) bool {
+func (p *epollParker) poll(uintptr) bool {
 	p.ready, p.err = unix.EpollWait(p.epoll, p.events, 0)
 	p.ready = max(p.ready, 0)
 	return p.ready > 0 || p.err != nil

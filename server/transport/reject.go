@@ -13,11 +13,11 @@ import (
 // If a socket is closed while input is unread, TCP drops what the client has not received yet. So the server
 // closes its own side first, and for a moment discards whatever still arrives.
 const (
-	lingerFor     = 500 * time.Millisecond // as long as the client goes on sending
-	lingerLongest = 5 * time.Second        // as long as its system has not received all replies
-	lingerBytes   = 16 << 20               // limit of what is read meanwhile
-	lingerStop    = 20 * time.Millisecond  // when the server stops, for a silent client
-	lingerMost    = 16                     // refused clients that are closed this carefully at a time
+	lingerFor    = 500 * time.Millisecond // as long as the client goes on sending
+	maxLinger    = 5 * time.Second        // as long as its system has not received all replies
+	lingerBytes  = 16 << 20               // limit of what is read meanwhile
+	lingerStop   = 20 * time.Millisecond  // when the server stops, for a silent client
+	maxLingering = 16                     // refused clients that are closed this carefully at a time
 )
 
 // linger gives a client time to receive the last replies: until it closes its side, or has been silent for
@@ -45,21 +45,21 @@ func linger(nc net.Conn, buf []byte, quiet time.Duration) {
 			return
 		}
 		// What has reached the client's system can still be read.
-		if over && (unacknowledged(nc) == 0 || now.Sub(begin) >= lingerLongest) {
+		if over && (unackedBytes(nc) == 0 || now.Sub(begin) >= maxLinger) {
 			return
 		}
 	}
 }
 
-// turnAway tells a client why it is refused, and closes the connection. It does not block: only a few clients
+// rejectConn tells a client why it is refused, and closes the connection. It does not block: only a few clients
 // at a time get a goroutine and the time to read.
-func (s *Server) turnAway(nc net.Conn, refusal string) {
-	if s.turning.Add(1) <= lingerMost {
+func (s *Server) rejectConn(nc net.Conn, errorLine string) {
+	if s.rejecting.Add(1) <= maxLingering {
 		go func() {
 			defer s.wg.Done()
-			defer s.turning.Add(-1)
+			defer s.rejecting.Add(-1)
 			if t, ok := nc.(*tls.Conn); !ok || handshake(t, lingerFor) == nil {
-				refuse(nc, refusal)
+				writeErrorLine(nc, errorLine)
 				linger(nc, make([]byte, 512), lingerFor)
 			}
 			_ = nc.Close()
@@ -67,15 +67,15 @@ func (s *Server) turnAway(nc net.Conn, refusal string) {
 		return
 	}
 	defer s.wg.Done()
-	defer s.turning.Add(-1)
+	defer s.rejecting.Add(-1)
 	if _, ok := nc.(*tls.Conn); !ok {
-		refuse(nc, refusal)
+		writeErrorLine(nc, errorLine)
 	}
 	_ = nc.Close()
 }
 
-// refuse writes an error line. A new socket always has room for it.
-func refuse(nc net.Conn, line string) {
+// writeErrorLine writes an error line. A new socket always has room for it.
+func writeErrorLine(nc net.Conn, line string) {
 	w := resp.Writer{}
 	w.Error(line)
 	_ = nc.SetWriteDeadline(time.Now())

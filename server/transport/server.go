@@ -24,17 +24,17 @@ var ErrStopped = errors.New("transport: the server has been stopped")
 // for them, and for a moment one for each refused connection. Shutdown stops them all and waits. Any
 // goroutine may call its methods.
 type Server struct {
-	o     Options
-	loops loops
-	turns turns
-	done  chan struct{}  // closed when Shutdown begins
-	wg    sync.WaitGroup // goroutines, and connections until they have left
+	o       Options
+	loops   eventLoops
+	permits fairSemaphore
+	done    chan struct{}  // closed when Shutdown begins
+	wg      sync.WaitGroup // goroutines, and connections until they have left
 
 	// Constant, except in tests.
 	writeTimeout         time.Duration
 	maxInput, maxReplies int64
-	stay                 int // rounds before an event loop may have a new connection
-	back                 int // the same for one that an event loop had before, at least
+	initialRounds        int // rounds before an event loop may have a new connection
+	minBackoff           int // the same for one that an event loop had before, at least
 
 	maxClients  atomic.Int64
 	idleTimeout atomic.Int64 // ns
@@ -44,7 +44,7 @@ type Server struct {
 	held        atomic.Int64          // bytes of large input buffers
 	heldReplies atomic.Int64          // bytes of large output buffers
 	flushing    atomic.Int64          // connections that wait in Flush, if Options.FlushWaits
-	turning     atomic.Int64          // refused connections that are being closed carefully
+	rejecting   atomic.Int64          // refused connections that are being closed carefully
 
 	rejected, acceptErrors, protocolErrors, panics atomic.Uint64
 	idleClosed, slowClosed                         atomic.Uint64
@@ -53,11 +53,11 @@ type Server struct {
 
 	disconnects disconnect.Counter
 
-	mu        sync.Mutex // protects the fields below; never held while anything waits
-	lastID    uint64
-	conns     map[uint64]*conn
-	listeners map[net.Listener]struct{}
-	gone      tally // of connections that have ended
+	mu           sync.Mutex // protects the fields below; never held while anything waits
+	lastID       uint64
+	conns        map[uint64]*conn
+	listeners    map[net.Listener]struct{}
+	closedTotals trafficTotals // of connections that have ended
 }
 
 // New returns a Server that serves nothing yet.
@@ -73,17 +73,17 @@ func New(o Options) *Server {
 	}
 	held := min(maxHeld, memlimit.Limit()/heldShare)
 	s := &Server{
-		o:            o,
-		done:         make(chan struct{}),
-		writeTimeout: writeTimeout,
-		maxInput:     held,
-		maxReplies:   held,
-		stay:         stayFirst,
-		back:         stayLeast,
-		conns:        make(map[uint64]*conn),
-		listeners:    make(map[net.Listener]struct{}),
+		o:             o,
+		done:          make(chan struct{}),
+		writeTimeout:  writeTimeout,
+		maxInput:      held,
+		maxReplies:    held,
+		initialRounds: initialGoroutineRounds,
+		minBackoff:    minBackoffRounds,
+		conns:         make(map[uint64]*conn),
+		listeners:     make(map[net.Listener]struct{}),
 	}
-	s.loops.s, s.turns.size = s, o.Turns
+	s.loops.s, s.permits.size = s, o.Turns
 	s.maxClients.Store(int64(o.MaxClients))
 	s.idleTimeout.Store(int64(o.IdleTimeout))
 	return s
@@ -122,7 +122,7 @@ func (s *Server) Serve(l net.Listener) error {
 		switch {
 		case err == nil:
 			pause = 0
-			s.welcome(nc, l)
+			s.admitConn(nc, l)
 			continue
 		case s.failure.Load() != nil:
 			return *s.failure.Load()
@@ -153,15 +153,15 @@ func (s *Server) closeListeners() {
 	clear(s.listeners)
 }
 
-// welcome gives a new connection its goroutine, or refuses it. It does not wait, because others may be in the
+// admitConn gives a new connection its goroutine, or refuses it. It does not wait, because others may be in the
 // queue.
-func (s *Server) welcome(nc net.Conn, l net.Listener) {
+func (s *Server) admitConn(nc net.Conn, l net.Listener) {
 	if _, ok := nc.(*tls.Conn); !ok {
 		nc = s.newSocket(nc)
 	}
-	refusal, cause := "", disconnect.ProtectedMode
+	rejection, cause := "", disconnect.ProtectedMode
 	if s.o.Admit != nil {
-		refusal = s.o.Admit(nc)
+		rejection = s.o.Admit(nc)
 	}
 	s.mu.Lock()
 	if s.draining.Load() {
@@ -170,18 +170,18 @@ func (s *Server) welcome(nc net.Conn, l net.Listener) {
 		return
 	}
 	s.wg.Add(1)
-	if most := s.maxClients.Load(); refusal == "" && most >= 0 && int64(len(s.conns)) >= most {
-		refusal, cause = "ERR max number of clients reached", disconnect.MaxClients
+	if maxClients := s.maxClients.Load(); rejection == "" && maxClients >= 0 && int64(len(s.conns)) >= maxClients {
+		rejection, cause = "ERR max number of clients reached", disconnect.MaxClients
 	}
-	if refusal != "" {
+	if rejection != "" {
 		s.rejected.Add(1)
 		s.mu.Unlock()
 		s.disconnects.Report(s.o.Log, cause, "client", nc.RemoteAddr())
-		s.turnAway(nc, refusal)
+		s.rejectConn(nc, rejection)
 		return
 	}
 	s.lastID++
-	c := &conn{s: s, nc: nc, rounds: s.stay}
+	c := &conn{s: s, nc: nc, roundsLeft: s.initialRounds}
 	c.info = ConnInfo{ID: s.lastID, Remote: nc.RemoteAddr(), Local: nc.LocalAddr(), Listener: l, Kill: c.kill}
 	_, c.info.Unix = c.info.Local.(*net.UnixAddr)
 	_, c.info.TLS = nc.(*tls.Conn)
@@ -196,14 +196,14 @@ func (s *Server) SetMaxClients(n int) { s.maxClients.Store(int64(n)) }
 // SetIdleTimeout changes how long a connection may be silent; 0 is forever.
 func (s *Server) SetIdleTimeout(d time.Duration) {
 	s.idleTimeout.Store(int64(d))
-	for _, c := range s.all() {
-		c.wake()
+	for _, c := range s.openConns() {
+		c.interruptRead()
 	}
 }
 
 // Kill closes the connection with that ID and reports whether there was one.
 func (s *Server) Kill(id uint64) bool {
-	c := s.conn(id)
+	c := s.connByID(id)
 	if c != nil {
 		c.kill()
 	}
@@ -212,22 +212,22 @@ func (s *Server) Kill(id uint64) bool {
 
 // Wake makes the connection with that ID ask its session for messages, and reports whether there is one.
 func (s *Server) Wake(id uint64) bool {
-	c := s.conn(id)
+	c := s.connByID(id)
 	if c != nil {
-		c.wake()
+		c.interruptRead()
 	}
 	return c != nil
 }
 
-// conn returns the connection with that ID, or nil.
-func (s *Server) conn(id uint64) *conn {
+// connByID returns the connection with that ID, or nil.
+func (s *Server) connByID(id uint64) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.conns[id]
 }
 
-// all returns all open connections.
-func (s *Server) all() []*conn {
+// openConns returns all open connections.
+func (s *Server) openConns() []*conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	list := make([]*conn, 0, len(s.conns))
@@ -237,25 +237,25 @@ func (s *Server) all() []*conn {
 	return list
 }
 
-// hog returns the connection, other than c, with the most unread replies. It returns c if no other has many.
-func (s *Server) hog(c *conn) *conn {
+// connWithMostUnsentBytes returns the connection, other than c, with the most unread replies. It returns c if no other has many.
+func (s *Server) connWithMostUnsentBytes(c *conn) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	most := c
+	largest := c
 	for _, o := range s.conns {
-		if owed := o.owed.Load(); o != c && owed > 0 && (most == c || owed > most.owed.Load()) {
-			most = o
+		if unsent := o.heldReplies.Load(); o != c && unsent > 0 && (largest == c || unsent > largest.heldReplies.Load()) {
+			largest = o
 		}
 	}
-	return most
+	return largest
 }
 
-// leave removes a connection that has ended.
-func (s *Server) leave(c *conn) {
+// removeConn removes a connection that has ended.
+func (s *Server) removeConn(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.conns, c.info.ID)
-	s.gone.add(c) // under the same lock, so that Stats never goes backwards
+	s.closedTotals.add(c) // under the same lock, so that Stats never goes backwards
 }
 
 // graceAfterForce is how long Shutdown still waits for goroutines after it has closed their connections.
@@ -273,8 +273,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 	s.closeListeners()
 	s.mu.Unlock()
-	for _, c := range s.all() {
-		c.wake()
+	for _, c := range s.openConns() {
+		c.interruptRead()
 	}
 	s.loops.drain()
 	finished := make(chan struct{})
@@ -288,7 +288,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 	}
-	left := s.all()
+	left := s.openConns()
 	for _, c := range left {
 		c.kill()
 	}
@@ -296,6 +296,6 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	case <-finished:
 		return fmt.Errorf("transport: %d connections were closed before their commands were done: %w", len(left), ctx.Err())
 	case <-time.After(graceAfterForce):
-		return fmt.Errorf("transport: %d connections still wait for a decision: %w", len(s.all()), ctx.Err())
+		return fmt.Errorf("transport: %d connections still wait for a decision: %w", len(s.openConns()), ctx.Err())
 	}
 }

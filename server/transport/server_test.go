@@ -183,7 +183,7 @@ func TestConnectionsComingDuringShutdownAreClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	near, far := net.Pipe()
-	s.welcome(far, nil)
+	s.admitConn(far, nil)
 	if _, err := near.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("reading gives %v, want the end", err)
 	}
@@ -193,7 +193,7 @@ func TestConnectionsComingDuringShutdownAreClosed(t *testing.T) {
 // sending, misses replies to what was decided before the stop.
 func TestAStopLosesNoReply(t *testing.T) {
 	s := New(Options{NewSession: func(ConnInfo) Session { return new(count) }, Loops: present.loops})
-	s.stay, s.back = present.stay, present.stay
+	s.initialRounds, s.minBackoff = present.stay, present.stay
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

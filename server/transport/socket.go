@@ -15,14 +15,14 @@ import (
 // reading is closed.
 type socket struct {
 	net.Conn
-	writeTimeout time.Duration
-	until        time.Time // the deadline of writes
-	verifies     bool      // the TLS handshake requires a client certificate
+	writeTimeout  time.Duration
+	writeDeadline time.Time // the deadline of writes
+	verifies      bool      // the TLS handshake requires a client certificate
 }
 
 const (
-	writePiece = 64 << 10
-	lastLook   = 10 * time.Millisecond // for what a socket takes at once
+	writeChunkSize    = 64 << 10
+	finalWriteTimeout = 10 * time.Millisecond // for what a socket takes at once
 )
 
 // newSocket wraps a plain connection.
@@ -45,25 +45,25 @@ func socketOf(nc net.Conn) (s *socket, ok bool) {
 func (s *socket) Write(b []byte) (n int, err error) {
 	for n < len(b) && err == nil {
 		var taken int
-		taken, err = s.writePiece(b[n:min(n+writePiece, len(b))])
+		taken, err = s.writeChunk(b[n:min(n+writeChunkSize, len(b))])
 		n += taken
 	}
 	return n, err
 }
 
-func (s *socket) writePiece(b []byte) (n int, err error) {
+func (s *socket) writeChunk(b []byte) (n int, err error) {
 	// Setting a deadline costs more than sending a small reply, so one is used for a second.
-	if now := time.Now(); s.until.Sub(now) < s.writeTimeout {
-		s.until = now.Add(s.writeTimeout + min(s.writeTimeout, time.Second))
-		_ = s.Conn.SetWriteDeadline(s.until)
+	if now := time.Now(); s.writeDeadline.Sub(now) < s.writeTimeout {
+		s.writeDeadline = now.Add(s.writeTimeout + min(s.writeTimeout, time.Second))
+		_ = s.Conn.SetWriteDeadline(s.writeDeadline)
 	}
 	if n, err = s.Conn.Write(b); !errors.Is(err, os.ErrDeadlineExceeded) {
 		return n, err
 	}
 	// The system reports room only when there is a lot of it, so the client may have read some of the earlier
 	// bytes.
-	s.until = time.Time{}
-	_ = s.Conn.SetWriteDeadline(time.Now().Add(lastLook))
+	s.writeDeadline = time.Time{}
+	_ = s.Conn.SetWriteDeadline(time.Now().Add(finalWriteTimeout))
 	more, err := s.Conn.Write(b[n:])
 	return n + more, err
 }
@@ -71,7 +71,7 @@ func (s *socket) writePiece(b []byte) (n int, err error) {
 // SetWriteDeadline is for the last message on a connection, such as the alert with which a tls.Conn ends. It
 // ignores the deadline, because nobody waits until a client has read that.
 func (s *socket) SetWriteDeadline(time.Time) error {
-	s.writeTimeout, s.until = lastLook, time.Time{}
+	s.writeTimeout, s.writeDeadline = finalWriteTimeout, time.Time{}
 	return nil
 }
 

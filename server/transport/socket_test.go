@@ -84,11 +84,11 @@ func TestWhatASocketHasRoomForCountsAsTaken(t *testing.T) {
 		first, last int
 		ok          bool
 	}{
-		{0, writePiece, true}, {writePiece, 0, true}, {writePiece / 2, writePiece / 2, true},
-		{0, writePiece - 1, false}, {1, writePiece - 2, false}, {0, 3 * writePiece, true},
+		{0, writeChunkSize, true}, {writeChunkSize, 0, true}, {writeChunkSize / 2, writeChunkSize / 2, true},
+		{0, writeChunkSize - 1, false}, {1, writeChunkSize - 2, false}, {0, 3 * writeChunkSize, true},
 	} {
 		s := newServer(t, Options{})
-		c := &conn{s: s, out: make([]byte, 3*writePiece), nc: &socket{Conn: &lazy{takes: []int{x.first, x.last}}, writeTimeout: writeTimeout}}
+		c := &conn{s: s, out: make([]byte, 3*writeChunkSize), nc: &socket{Conn: &lazy{takes: []int{x.first, x.last}}, writeTimeout: writeTimeout}}
 		if got := c.flush(); got != x.ok {
 			t.Errorf("%d bytes in time and %d at the end: %v, want %v", x.first, x.last, got, x.ok)
 		}

@@ -29,7 +29,7 @@ type Stats struct {
 // Stats returns what has been counted so far.
 func (s *Server) Stats() Stats {
 	s.mu.Lock()
-	sum, current, accepted := s.gone, len(s.conns), s.lastID
+	sum, current, accepted := s.closedTotals, len(s.conns), s.lastID
 	for _, c := range s.conns {
 		sum.add(c)
 	}
@@ -56,10 +56,10 @@ func (s *Server) Stats() Stats {
 	}
 }
 
-// tally has the counts of connections.
-type tally struct{ bytesIn, bytesOut, commands uint64 }
+// trafficTotals has the counts of connections.
+type trafficTotals struct{ bytesIn, bytesOut, commands uint64 }
 
-func (t *tally) add(c *conn) {
+func (t *trafficTotals) add(c *conn) {
 	t.bytesIn += c.bytesIn.Load()
 	t.bytesOut += c.bytesOut.Load()
 	t.commands += c.commands.Load()
@@ -74,9 +74,9 @@ type Traffic struct {
 
 // Traffic returns the counts of the connection with that ID, and whether it exists.
 func (s *Server) Traffic(id uint64) (Traffic, bool) {
-	c := s.conn(id)
+	c := s.connByID(id)
 	if c == nil {
 		return Traffic{}, false
 	}
-	return Traffic{c.bytesIn.Load(), c.bytesOut.Load(), c.commands.Load(), c.owed.Load()}, true
+	return Traffic{c.bytesIn.Load(), c.bytesOut.Load(), c.commands.Load(), c.heldReplies.Load()}, true
 }

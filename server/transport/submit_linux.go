@@ -11,72 +11,72 @@ import "golang.org/x/sys/unix"
 // failure modes, resending and slow commands have no second implementation here.
 
 const (
-	// submittedBytes is how much input a loop has under way before it leaves pipelines to goroutines, which take turns.
-	submittedBytes = 128 << 10
-	spareSlots     = 256 // that a loop keeps
+	// maxInFlightBytes is how much input a loop has under way before it leaves pipelines to goroutines, which take turns.
+	maxInFlightBytes = 128 << 10
+	maxSpareBatches  = 256 // that a loop keeps
 )
 
-// slot has the memory of one batch, from reading it until its replies are collected.
-type slot struct {
-	c        *conn // nil: none, or it has left the loop and taken the memory along
-	in       []byte
-	args     [][]byte
-	answered func()
+// pendingBatch has the memory of one batch, from reading it until its replies are collected.
+type pendingBatch struct {
+	c          *conn // nil: none, or it has left the loop and taken the memory along
+	in         []byte
+	args       [][]byte
+	onComplete func()
 }
 
 // submissions are the batches that a loop has under way.
 type submissions struct {
-	parker  *parker
-	answers *answerQueue
-	read    []*slot // and not yet submitted
-	spare   []*slot
-	bytes   int // of input in all slots
+	parker      *epollParker
+	completions *completionQueue
+	read        []*pendingBatch // and not yet submitted
+	spare       []*pendingBatch
+	bytes       int // of input in all slots
 }
 
 func newSubmissions(epoll int) (*submissions, error) {
-	p, err := newParker(epoll)
+	p, err := newEpollParker(epoll)
 	if err != nil {
 		return nil, err
 	}
-	return &submissions{parker: p, answers: newAnswerQueue()}, nil
+	return &submissions{parker: p, completions: newCompletionQueue()}, nil
 }
 
-// maySubmit reports whether a loop could serve the connection. One whose pipelines do not fit a slot stays with its goroutine.
-func (c *conn) maySubmit() bool {
+// canSubmitAsync reports whether a loop could serve the connection. One whose pipelines do not fit a slot stays with its goroutine.
+func (c *conn) canSubmitAsync() bool {
 	sess, ok := c.sess.(Submitter)
 	return ok && len(c.buf) == bufSmall && c.w-c.r < bufSmall && sess.CanSubmit()
 }
 
-// runSubmitting is run for sessions that wait for commits.
-func (l *loop) runSubmitting() {
+// runWithAsyncCommits is run for sessions that wait for commits.
+func (l *eventLoop) runWithAsyncCommits() {
 	b := l.batches
 	interrupt := b.parker.interrupt
 	for !l.ended {
 		l.finishBatches()
-		if !b.answers.beginWait(interrupt) {
+		if !b.completions.beginWait(interrupt) {
 			continue
 		}
 		events, err := b.parker.wait()
-		b.answers.endWait()
+		b.completions.endWait()
 		if err != nil {
-			l.fail(err)
+			l.handleEpollFailure(err)
 			return
 		}
 		woken := l.readBatches(events)
 		exclusive := l.submitBatches()
 		if woken {
-			l.acceptWakeup()
+			l.handleWakeup()
 		}
 		// Requests that arrive now would wait for this commit anyway. Unread, they share the next one with those of
 		// the clients that this one answers.
 		if exclusive && len(events) < loopEvents {
-			b.answers.awaitCommit()
+			b.completions.awaitCommit()
 		}
 	}
 }
 
 // readBatches reads the connections that epoll has reported, and returns whether something was posted.
-func (l *loop) readBatches(events []unix.EpollEvent) (woken bool) {
+func (l *eventLoop) readBatches(events []unix.EpollEvent) (woken bool) {
 	for i := range events {
 		if fd := int(events[i].Fd); fd == l.wake {
 			woken = true
@@ -88,31 +88,31 @@ func (l *loop) readBatches(events []unix.EpollEvent) (woken bool) {
 }
 
 // readBatch reads what a client has sent into a slot.
-func (l *loop) readBatch(c *conn) {
-	if c.slot != nil {
+func (l *eventLoop) readBatch(c *conn) {
+	if c.pending != nil {
 		// It sends before it has its replies, or has hung up. epoll would report that again and again.
-		l.release(c, nil, nil, false)
+		l.handOffToGoroutine(c, nil, nil, false)
 		return
 	}
 	b := l.batches
-	s := b.newSlot()
-	in, n := l.receive(c, s.in[:bufSmall])
-	crowded := len(in) > lightBytes && b.bytes > submittedBytes
+	s := b.newPendingBatch()
+	in, n := l.readInput(c, s.in[:bufSmall])
+	overloaded := len(in) > lightBytes && b.bytes > maxInFlightBytes
 	switch {
 	case n == 0:
 		b.recycle(s)
-	case len(in) == bufSmall || crowded:
-		l.release(c, in, nil, false)
+	case len(in) == bufSmall || overloaded:
+		l.handOffToGoroutine(c, in, nil, false)
 		b.recycle(s)
 	default:
-		s.c, s.in, c.slot = c, in, s
+		s.c, s.in, c.pending = c, in, s
 		b.read, b.bytes = append(b.read, s), b.bytes+len(in)
 		l.s.flushing.Add(1)
 	}
 }
 
 // submitBatches submits all that was read, and returns what Options.StartCommit does.
-func (l *loop) submitBatches() (exclusive bool) {
+func (l *eventLoop) submitBatches() (exclusive bool) {
 	b, submitted := l.batches, false
 	for _, s := range b.read {
 		l.submitBatch(s)
@@ -124,87 +124,87 @@ func (l *loop) submitBatches() (exclusive bool) {
 }
 
 // submitBatch passes the commands in a slot to the store, or else the connection to a goroutine.
-func (l *loop) submitBatch(s *slot) {
+func (l *eventLoop) submitBatch(s *pendingBatch) {
 	c := s.c
 	defer l.closeOnPanic(c)
 	c.args = s.args[:0]
 	used, count, next, fault := c.collectCommands(s.in, batchBytes, true)
 	s.args, c.args = c.args, nil
-	l.keep(c, s.in[used:])
+	l.saveUnparsedInput(c, s.in[used:])
 	c.commands.Add(uint64(count))
-	if count == 0 && next == nothing {
-		l.detachSlot(c)
+	if count == 0 && next == needInput {
+		l.detachPendingBatch(c)
 		l.batches.recycle(s)
 		return
 	}
-	c.collected = collected{count: count, continued: used < len(s.in), fault: fault}
-	submitted := next == nothing && c.sess.(Submitter).Submit(c.collected.continued, s.answered)
+	c.collected = collectedBatch{count: count, continued: used < len(s.in), fault: fault}
+	submitted := next == needInput && c.sess.(Submitter).Submit(c.collected.continued, s.onComplete)
 	if !submitted {
-		l.release(c, nil, nil, false)
+		l.handOffToGoroutine(c, nil, nil, false)
 	}
 }
 
 // finishBatches writes the replies to the batches that the store has answered.
-func (l *loop) finishBatches() {
-	answered := l.batches.answers.take()
-	for _, s := range answered {
+func (l *eventLoop) finishBatches() {
+	completed := l.batches.completions.takeAll()
+	for _, s := range completed {
 		if s.c != nil {
 			l.finishBatch(s)
 		}
-		if len(l.out) >= payFrom {
+		if len(l.out) >= flushThreshold {
 			l.flushReplies()
 		}
 	}
-	clear(answered)
+	clear(completed)
 	l.flushReplies()
 }
 
-func (l *loop) finishBatch(s *slot) {
+func (l *eventLoop) finishBatch(s *pendingBatch) {
 	c := s.c
 	defer l.closeOnPanic(c)
 	if !c.sess.(Submitter).Concluded() {
-		l.release(c, nil, nil, false)
+		l.handOffToGoroutine(c, nil, nil, false)
 		return
 	}
 	// The session stops at resp.FlushBytes only between batches, so the replies to other connections do no harm.
 	out, _, end := c.sess.Flush(l.out, c.collected.continued)
-	c.collected = collected{}
-	l.detachSlot(c)
+	c.collected = collectedBatch{}
+	l.detachPendingBatch(c)
 	l.batches.recycle(s)
 	if end != nil {
-		c.ended(end)
-		l.release(c, nil, out[len(l.out):], true)
+		c.reportSessionEnd(end)
+		l.handOffToGoroutine(c, nil, out[len(l.out):], true)
 		return
 	}
 	l.out = out
-	l.owing = append(l.owing, owing{c, len(out)})
+	l.pendingWrites = append(l.pendingWrites, pendingWrite{c, len(out)})
 }
 
-// detachSlot ends the loop's part in the batch of a connection, if there is one.
-func (l *loop) detachSlot(c *conn) {
-	s := c.slot
+// detachPendingBatch ends the loop's part in the batch of a connection, if there is one.
+func (l *eventLoop) detachPendingBatch(c *conn) {
+	s := c.pending
 	if s == nil {
 		return
 	}
-	s.c, c.slot = nil, nil
+	s.c, c.pending = nil, nil
 	l.batches.bytes -= len(s.in)
 	l.s.flushing.Add(-1)
 }
 
-func (b *submissions) newSlot() *slot {
+func (b *submissions) newPendingBatch() *pendingBatch {
 	if last := len(b.spare) - 1; last >= 0 {
 		s := b.spare[last]
 		b.spare = b.spare[:last]
 		return s
 	}
-	s := &slot{in: make([]byte, 0, bufSmall)}
-	s.answered = func() { b.answers.add(s) }
+	s := &pendingBatch{in: make([]byte, 0, bufSmall)}
+	s.onComplete = func() { b.completions.add(s) }
 	return s
 }
 
 // recycle keeps a slot that neither a session nor the store uses any more.
-func (b *submissions) recycle(s *slot) {
-	if len(b.spare) < spareSlots {
+func (b *submissions) recycle(s *pendingBatch) {
+	if len(b.spare) < maxSpareBatches {
 		b.spare = append(b.spare, s)
 	}
 }

@@ -78,7 +78,7 @@ func newHeldStore(t *testing.T) *heldStore {
 			return true
 		},
 	})
-	h.server.o.Loops, h.server.stay, h.server.back = 1, 0, stayMost
+	h.server.o.Loops, h.server.initialRounds, h.server.minBackoff = 1, 0, maxBackoffRounds
 	h.addr = onLoopback(t, h.server)
 	return h
 }
@@ -89,15 +89,15 @@ func (h *heldStore) connect() (*client, *conn) {
 	c := dial(h.t, h.addr)
 	h.dialed++
 	testnet.Eventually(h.t, "the connection is on the loop", func() bool {
-		served := h.server.conn(h.dialed)
+		served := h.server.connByID(h.dialed)
 		return served != nil && isOnLoop(served)
 	})
-	return c, h.server.conn(h.dialed)
+	return c, h.server.connByID(h.dialed)
 }
 
 func isOnLoop(c *conn) bool {
-	c.at.Lock()
-	defer c.at.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	return c.fd != 0
 }
 
@@ -116,7 +116,7 @@ func (h *heldStore) next() *heldBatch {
 func (h *heldStore) whileLoopIsBusy(f func()) {
 	busy, free := make(chan struct{}), make(chan struct{})
 	defer close(free)
-	h.server.loops.each(func(*loop) {
+	h.server.loops.postToAll(func(*eventLoop) {
 		close(busy)
 		<-free
 	})
@@ -127,7 +127,7 @@ func (h *heldStore) whileLoopIsBusy(f func()) {
 // sendWhole returns when the server's socket has all the input.
 func sendWhole(c *client, input string) {
 	c.send(input)
-	testnet.Eventually(c.t, "the input has arrived", func() bool { return unacknowledged(c.Conn) == 0 })
+	testnet.Eventually(c.t, "the input has arrived", func() bool { return unackedBytes(c.Conn) == 0 })
 }
 
 func bulk(s string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(s), s) }
@@ -207,8 +207,8 @@ func TestAConnectionThatWaitsForACommitIsNotIdle(t *testing.T) {
 	batch := h.next()
 	h.server.SetIdleTimeout(time.Hour)
 	looked := make(chan struct{})
-	h.server.loops.each(func(l *loop) {
-		l.look(l.now.Add(2*time.Hour), 0)
+	h.server.loops.postToAll(func(l *eventLoop) {
+		l.sweepIdleConns(l.now.Add(2*time.Hour), 0)
 		close(looked)
 	})
 	<-looked
@@ -235,7 +235,7 @@ func TestALoopLeavesAFloodOfPipelinesToGoroutines(t *testing.T) {
 	h := newHeldStore(t)
 	word := strings.Repeat("x", bufSmall/2)
 	var flood []*client
-	for len(flood)*len("ECHO "+word+"\r\n") <= submittedBytes {
+	for len(flood)*len("ECHO "+word+"\r\n") <= maxInFlightBytes {
 		c, _ := h.connect()
 		flood = append(flood, c)
 	}

@@ -7,20 +7,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unacknowledged returns how many bytes the client's system has not received yet, or 0 if that is unknown.
+// unackedBytes returns how many bytes the client's system has not received yet, or 0 if that is unknown.
 // The end of the stream counts as a byte.
-func unacknowledged(nc net.Conn) (n int) {
-	control(nc, func(fd int) { n, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) })
+func unackedBytes(nc net.Conn) (n int) {
+	withSocketFD(nc, func(fd int) { n, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) })
 	return n
 }
 
-// cork makes the system collect what is written until it fills a packet (on is 1), or send it at once (0).
-func cork(nc net.Conn, on int) {
-	control(nc, func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_CORK, on) })
+// setTCPCork makes the system collect what is written until it fills a packet (on is 1), or send it at once (0).
+func setTCPCork(nc net.Conn, on int) {
+	withSocketFD(nc, func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_CORK, on) })
 }
 
-// control calls f with the file descriptor of a client's socket, if there is one.
-func control(nc net.Conn, f func(fd int)) {
+// withSocketFD calls f with the file descriptor of a client's socket, if there is one.
+func withSocketFD(nc net.Conn, f func(fd int)) {
 	sock, ok := socketOf(nc)
 	if !ok {
 		return

@@ -42,7 +42,7 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return tlsServer(nc, l.certs.now().config), nil
+	return newTLSServerConn(nc, l.certs.active().config), nil
 }
 
 // Addr returns the listener's address with "tls" as its network.
@@ -66,8 +66,8 @@ func Verifies(nc net.Conn) bool {
 	return ok && s.verifies
 }
 
-// tlsServer returns the server's side of a TLS connection over nc.
-func tlsServer(nc net.Conn, config *tls.Config) *tls.Conn {
+// newTLSServerConn returns the server's side of a TLS connection over nc.
+func newTLSServerConn(nc net.Conn, config *tls.Config) *tls.Conn {
 	verifies := config.ClientAuth == tls.RequireAndVerifyClientCert
 	return tls.Server(&socket{Conn: nc, writeTimeout: writeTimeout, verifies: verifies}, config)
 }

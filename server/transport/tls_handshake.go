@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/server/internal/disconnect"
 )
 
-// handshakeFor is how long the server waits for the TLS handshake of a client.
-const handshakeFor = 10 * time.Second
+// handshakeTimeout is how long the server waits for the TLS handshake of a client.
+const handshakeTimeout = 10 * time.Second
 
 // handshake does the server's part of a TLS handshake.
 func handshake(c *tls.Conn, within time.Duration) error {
@@ -24,14 +24,14 @@ func handshake(c *tls.Conn, within time.Duration) error {
 	return c.SetReadDeadline(time.Time{})
 }
 
-// secure does the handshake if this is a TLS connection. It returns false if the connection must be closed,
+// handshakeIfTLS does the handshake if this is a TLS connection. It returns false if the connection must be closed,
 // and has told the client and the operator why.
-func (c *conn) secure() bool {
+func (c *conn) handshakeIfTLS() bool {
 	t, ok := c.nc.(*tls.Conn)
 	if !ok {
 		return true
 	}
-	err := handshake(t, handshakeFor)
+	err := handshake(t, handshakeTimeout)
 	if err == nil {
 		return true
 	}
@@ -44,29 +44,29 @@ func (c *conn) secure() bool {
 		return false
 	}
 	n := c.s.tlsFailed.Add(1)
-	c.report(disconnect.TLSHandshake)
-	c.s.logRarely(&c.s.tlsFailedLogged, "a TLS handshake failed, the connection is closed: "+certs.WhyHandshake(err, handshakeFor),
+	c.reportDisconnect(disconnect.TLSHandshake)
+	c.s.logRateLimited(&c.s.tlsFailedLogged, "a TLS handshake failed, the connection is closed: "+certs.WhyHandshake(err, handshakeTimeout),
 		"id", c.info.ID, "client", c.info.Remote, "error", err, "failed_so_far", n)
 	sock := t.NetConn()
 	if plain := new(tls.RecordHeaderError); errors.As(err, plain) && plain.Conn != nil {
-		refuse(sock, "ERR this port speaks TLS, and the client does not: connect with TLS, as redis-cli --tls does")
+		writeErrorLine(sock, "ERR this port speaks TLS, and the client does not: connect with TLS, as redis-cli --tls does")
 	}
 	linger(sock, make([]byte, 512), lingerFor)
 	return false
 }
 
-// logRarely logs what a client with wrong settings may cause a thousand times a second: for operators once a
+// logRateLimited logs what a client with wrong settings may cause a thousand times a second: for operators once a
 // minute, otherwise only for debugging.
-func (s *Server) logRarely(logged *atomic.Int64, text string, args ...any) {
+func (s *Server) logRateLimited(logged *atomic.Int64, text string, args ...any) {
 	log := s.o.Log.Debug
-	if logDue(logged) {
+	if shouldLogNow(logged) {
 		log = s.o.Log.Info
 	}
 	log(text, args...)
 }
 
-// logDue reports whether logEvery has passed since logged, and if so sets it to now.
-func logDue(logged *atomic.Int64) bool {
+// shouldLogNow reports whether logEvery has passed since logged, and if so sets it to now.
+func shouldLogNow(logged *atomic.Int64) bool {
 	now, last := time.Now().UnixNano(), logged.Load()
 	return now-last >= int64(logEvery) && logged.CompareAndSwap(last, now)
 }

@@ -78,8 +78,8 @@ func TestOneWithoutTLSIsToldAndLoggedNowAndThen(t *testing.T) {
 // TestTheLastReplyIsGivenTime.
 func TestOneWithoutTLSIsGivenTimeToRead(t *testing.T) {
 	nc := &plain{chatty: chatty{left: 3000}, text: "PING\r\n"}
-	c := &conn{s: newServer(t, Options{}), nc: tlsServer(nc, newAuthority(t).load(nil).now().config)}
-	if c.secure() {
+	c := &conn{s: newServer(t, Options{}), nc: newTLSServerConn(nc, newAuthority(t).load(nil).active().config)}
+	if c.handshakeIfTLS() {
 		t.Error("it goes on without TLS")
 	}
 	if !nc.halfClosed || nc.left != 0 || nc.writes != 1 {
@@ -195,7 +195,7 @@ func TestWhoIsTurnedAwayOverTLSHoldsNobodyUp(t *testing.T) {
 		first := dial()
 		first.ping()
 		var silent []*client
-		for range 2 * lingerMost {
+		for range 2 * maxLingering {
 			silent = append(silent, l.dial(t))
 		}
 		pass(lingerFor + time.Millisecond)

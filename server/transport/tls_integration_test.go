@@ -61,7 +61,7 @@ func TestAWriteThatWasEndedGoesOnWithoutLoss(t *testing.T) {
 			}
 			got <- all
 		}()
-		c := tlsServer(cut, a.load(nil).now().config)
+		c := newTLSServerConn(cut, a.load(nil).active().config)
 		if err := handshake(c, patience); err != nil {
 			t.Fatal(err)
 		}

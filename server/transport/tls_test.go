@@ -153,7 +153,7 @@ func TestATLSConnectionSurvivesBeingWoken(t *testing.T) {
 		slow := &halves{Conn: l.dial(t).Conn}
 		c := wrap(t, tls.Client(slow, a.client(nil)))
 		c.ping()
-		slow.pause = 11 * time.Second // longer than quietAfter
+		slow.pause = 11 * time.Second // longer than shrinkAfter
 		for range 3 {
 			c.ping()
 			pass(11 * time.Second)
@@ -302,7 +302,7 @@ func TestAKillEndsAWriteOverTLS(t *testing.T) {
 			t.Fatal("there is no connection 1")
 		}
 		synctest.Wait()
-		if took := time.Since(began); took > lastLook || s.Stats().Current != 1 {
+		if took := time.Since(began); took > finalWriteTimeout || s.Stats().Current != 1 {
 			t.Errorf("after %v there are %d connections, want 1 at once", took, s.Stats().Current)
 		}
 		other.ping()

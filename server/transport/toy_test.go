@@ -162,7 +162,7 @@ func newServer(t testing.TB, o Options) *Server {
 	}
 	s := New(o)
 	if present.loops > 0 {
-		s.stay, s.back = present.stay, present.stay
+		s.initialRounds, s.minBackoff = present.stay, present.stay
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)

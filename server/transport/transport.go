@@ -128,9 +128,9 @@ const (
 
 	// At the latest after so many commands or bytes there is a Flush, so that neither the wait for the first
 	// reply nor the memory grows with the pipeline. The rest of the pipeline is the next batch.
-	batchCommands = 1024
-	batchBytes    = 64 << 10
-	wordsKept     = 8 * batchCommands // words for which memory is kept; most commands have fewer than 8
+	batchCommands   = 1024
+	batchBytes      = 64 << 10
+	maxRetainedArgs = 8 * batchCommands // words for which memory is kept; most commands have fewer than 8
 
 	writeTimeout = 10 * time.Second // for a client to read 64 KiB of its replies, or the rest of them
 
