@@ -1,9 +1,9 @@
 package limit
 
-// As returns a counter of another algorithm that has the usage of v at now, up to the whole limit p. The units count
-// as if they were taken now. Leases are held and not used, so nothing carries over from or to them, nor from or to a
-// lifetime quota. The result is no
-// value if nothing carries over, and has no ban.
+// As converts v to a counter of algorithm k with the limit p. The units that v has used at now carry over, capped
+// at the limit, and count as if they were consumed at now. Nothing carries over from or to leases, whose units are
+// held rather than consumed, nor from or to a lifetime quota. If nothing carries over, As returns the zero Value. A
+// ban is not copied.
 func (v *Value) As(k Kind, p Params, now int64) Value {
 	r := v.Look(now)
 	used := min(r.Limit-r.Remaining, p.A)
@@ -29,9 +29,9 @@ func (v *Value) As(k Kind, p Params, now int64) Value {
 	return next
 }
 
-// Replace is Decide for a counter of another algorithm, which it converts with As. A refusal stores the conversion
-// too, so that its wait is right. Afterwards v has no object, so c is a change to an empty one, and without store v
-// is no value.
+// Replace is like Decide for a counter of a different algorithm, which it first converts with As. The conversion is
+// stored even for a denied request, so that the reported wait is correct. On return v has no Object, so c applies
+// to an empty Object. If store is false, v is the zero Value.
 func (q *Request) Replace(v *Value, c *Change, now int64) (r Result, store bool, err error) {
 	*v = v.As(q.Kind, q.Limit, now)
 	if v.Kind == None {

@@ -5,15 +5,14 @@ import (
 	"math/bits"
 )
 
-// BucketLimit is the limit of a token or leaky bucket: it holds Capacity units
-// and Rate of them flow per time.
+// BucketLimit is the limit of a token or leaky bucket, which holds Capacity units and refills or drains at Rate.
 type BucketLimit struct {
 	Capacity int64
 	Rate     Rate
 }
 
-// Check says whether the limit is within the bounds for which decisions are
-// exact: ErrCapacity, ErrRate or ErrFill.
+// Check returns ErrCapacity, ErrRate or ErrFill if the limit is outside the bounds within which decisions are
+// exact.
 func (l BucketLimit) Check() error {
 	switch {
 	case l.Capacity < 1 || l.Capacity > MaxUnits:
@@ -31,28 +30,25 @@ func (l BucketLimit) Params() Params {
 	return Params{A: l.Capacity, B: l.Rate.Count, C: l.Rate.Period}
 }
 
-// BucketLimitOf is the limit that Params stored.
+// BucketLimitOf is the inverse of BucketLimit.Params.
 func BucketLimitOf(p Params) BucketLimit {
 	return BucketLimit{Capacity: p.A, Rate: Rate{Count: p.B, Period: p.C}}
 }
 
-// Bucket is the state of a token or leaky bucket under one limit. How much is
-// used follows from the time:
+// Bucket is the state of a token or leaky bucket, kept as in GCRA, the generic cell rate algorithm (ITU-T I.371,
+// virtual scheduling form). The number of used units is derived from the time, so refilling needs no writes:
 //
-//	used·Period = (FullAt − now)·Count + Rem     while that is above 0, else 0
+//	used·Period = max(0, (FullAt − now)·Count + Rem)
 //
-// with 0 ≤ Rem < Count. This is the virtual scheduling form of the generic
-// cell rate algorithm (ITU-T I.371), whose "theoretical arrival time" is
-// FullAt; Rem is the part of a nanosecond that it leaves out, which makes it
-// exact for every pair of count and period. Nothing has to be written while
-// units flow back. FullAt is unix ns, at most 2^63−1.
+// FullAt is GCRA's theoretical arrival time (TAT) in unix ns, at most 2^63−1. Rem/Count is the fraction of a
+// nanosecond that FullAt omits, with 0 ≤ Rem < Count, which makes the state exact for every count and period.
+// This file calls the product used·Period the usage.
 //
-// The zero Bucket is full, and a bucket that is full is always given back as
-// the zero Bucket.
+// The zero Bucket is full, and a full bucket is always returned as the zero Bucket.
 type Bucket struct{ FullAt, Rem int64 }
 
-// Expiry is the first instant (unix ns) from which on the bucket is full, that
-// is, equal to no bucket; 0 for the zero Bucket.
+// Expiry returns the time (unix ns) at which the bucket is full and so need not be stored. It returns 0 for the
+// zero Bucket.
 func (b Bucket) Expiry() int64 {
 	if b.Rem > 0 && b.FullAt < 1<<63-1 {
 		return b.FullAt + 1
@@ -60,7 +56,7 @@ func (b Bucket) Expiry() int64 {
 	return b.FullAt
 }
 
-// usageAt is the bucket as of now, zero if full, with used·Period.
+// usageAt returns b and its usage (used·Period) at now. Both are zero if the bucket is full.
 func (l BucketLimit) usageAt(b Bucket, now int64) (Bucket, uint128) {
 	left := b.FullAt - now
 	if left < 0 || left|b.Rem == 0 {
@@ -70,7 +66,7 @@ func (l BucketLimit) usageAt(b Bucket, now int64) (Bucket, uint128) {
 	return b, x.plus(uint128{0, uint64(b.Rem)})
 }
 
-// bucketWithUsage is the bucket that has x = used·Period at now.
+// bucketWithUsage returns the bucket that has the given usage (used·Period) at now.
 func (l BucketLimit) bucketWithUsage(usage uint128, now int64) Bucket {
 	if usage.isZero() {
 		return Bucket{}
@@ -79,8 +75,8 @@ func (l BucketLimit) bucketWithUsage(usage uint128, now int64) Bucket {
 	return Bucket{FullAt: now + min(q, 1<<63-1-now), Rem: r}
 }
 
-// nsUntilFull is how long a bucket takes to be full, ns:
-// ⌈used·Period/Count⌉, which is FullAt − now and one more for any Rem.
+// nsUntilFull returns the time in ns until b is full: ⌈used·Period/Count⌉, which is FullAt − now, plus 1 if
+// Rem > 0.
 func nsUntilFull(b Bucket, now int64) int64 {
 	ns := b.FullAt - now
 	if ns < 0 {
@@ -92,9 +88,8 @@ func nsUntilFull(b Bucket, now int64) int64 {
 	return ns
 }
 
-// maxUsage is the most used·Period may be: Capacity + MaxUnits units, and not
-// more than refills in MaxFill. Both keep every product of this file within
-// 118 bits and FullAt within an int64.
+// maxUsage returns the upper bound of used·Period. A bucket may use at most Capacity + MaxUnits units, and must
+// refill within MaxFill. These bounds keep every product in this file within 118 bits, and FullAt within an int64.
 func (l BucketLimit) maxUsage() uint128 {
 	units := mul(l.Capacity+MaxUnits, l.Rate.Period)
 	fill := mul(MaxFill, l.Rate.Count)
@@ -104,26 +99,24 @@ func (l BucketLimit) maxUsage() uint128 {
 	return units
 }
 
-// Decide decides one request of cost units on a token bucket under l at time
-// now.
+// Decide decides a request for cost units on the token bucket b at time now, using GCRA.
 //
-// used falls by Count per Period, never below 0. The request is allowed when
-// used + cost ≤ Capacity, and then used grows by cost. As cost is whole, that
-// is the same as cost ≤ ⌊Capacity − used⌋, so the reply's remaining decides
-// and no rounding can. The wait of a refused one is how long used takes to
-// fall to Capacity − cost:
+// The number of used units falls by Count per Period, down to 0. The request is allowed if used + cost ≤
+// Capacity, and then adds cost to used. Because cost is an integer, the condition equals cost ≤ ⌊Capacity −
+// used⌋, so rounding Remaining down cannot change the outcome. A denied request must wait until used has fallen
+// to Capacity − cost:
 //
 //	⌈(used − (Capacity − cost))·Period / Count⌉ ns
 //
-// The bucket must be one under l: see Convert. It is given back canonical
-// (zero when full) also where nothing was consumed.
+// If b was written under a different limit, call Convert first. A full bucket is returned as the zero Bucket, even
+// if nothing was consumed.
 func (l BucketLimit) Decide(b Bucket, cost int64, m Mode, now int64) (next Bucket, res Result) {
 	next = l.DecideInto(&res, b, cost, m, now)
 	return next, res
 }
 
-// DecideInto is Decide with the answer put into res. A Result that is copied as soon as it
-// was written makes the processor wait, each time for as long as the division takes.
+// DecideInto is like Decide but writes the result to res. This avoids copying a Result right after it is written,
+// which stalls the CPU for about as long as the division takes.
 func (l BucketLimit) DecideInto(res *Result, b Bucket, cost int64, m Mode, now int64) Bucket {
 	b, x := l.usageAt(b, now)
 	remaining := l.Capacity - x.divCeil(l.Rate.Period)
@@ -154,7 +147,8 @@ func (l BucketLimit) DecideInto(res *Result, b Bucket, cost int64, m Mode, now i
 		res.WaitMs = l.waitMs(x, cost)
 	}
 	if take > 0 {
-		// used + cost is at most Capacity here, which fills within MaxFill.
+		// Advance GCRA's theoretical arrival time. It cannot overflow: used + take is at most Capacity here, which
+		// refills within MaxFill.
 		q, r := mul(take, l.Rate.Period).plus(uint128{0, uint64(b.Rem)}).divSaturating(l.Rate.Count)
 		b = Bucket{FullAt: max(b.FullAt, now) + q, Rem: r}
 		remaining -= take
@@ -164,7 +158,7 @@ func (l BucketLimit) DecideInto(res *Result, b Bucket, cost int64, m Mode, now i
 	return b
 }
 
-// forceOverCapacity is Decide where Force goes past the capacity.
+// forceOverCapacity charges a request in mode Force whose cost exceeds the remaining units.
 func (l BucketLimit) forceOverCapacity(usage uint128, cost, now int64) (Bucket, Result) {
 	res := Result{Allowed: 1, Limit: l.Capacity}
 	usage = usage.plus(mul(cost, l.Rate.Period))
@@ -178,15 +172,15 @@ func (l BucketLimit) forceOverCapacity(usage uint128, cost, now int64) (Bucket, 
 	return b, res
 }
 
-// WaitMs is how long a request of cost units has to wait until it fits, ms rounded up: 0 if
-// it does now, -1 if it never will.
+// WaitMs returns how long a request for cost units must wait to be allowed, in ms rounded up. It returns 0 if the
+// request fits now, and -1 if it never will.
 func (l BucketLimit) WaitMs(b Bucket, cost, now int64) int64 {
 	_, x := l.usageAt(b, now)
 	return l.waitMs(x, cost)
 }
 
-// waitMs is how long x = used·Period takes to leave room for cost units, or -1
-// when there never is.
+// waitMs returns the time until usage (used·Period) has fallen enough to allow cost units, or -1 if cost exceeds
+// the capacity.
 func (l BucketLimit) waitMs(usage uint128, cost int64) int64 {
 	if cost > l.Capacity {
 		return -1
@@ -194,17 +188,16 @@ func (l BucketLimit) waitMs(usage uint128, cost int64) int64 {
 	return ceilMillis(usage.minus(mul(l.Capacity-cost, l.Rate.Period)).divCeil(l.Rate.Count))
 }
 
-// DecideLeak decides one request on a leaky bucket as a queue (a leaky bucket
-// "as a meter" would be the token bucket seen from below). The arithmetic is
-// Decide's. What differs is the wait of an allowed request: the time that what
-// was queued before it takes to drain, so that a caller who holds each request
-// back that long sends at a constant rate.
+// DecideLeak decides a request on a leaky bucket used as a queue. (A leaky bucket used as a meter is equivalent to
+// a token bucket.) It runs the same GCRA arithmetic as Decide, but an allowed request also gets a wait: the time
+// that the units queued ahead of it take to drain. A caller that delays each request by its wait sends at a
+// constant rate.
 func (l BucketLimit) DecideLeak(b Bucket, cost int64, m Mode, now int64) (next Bucket, res Result) {
 	next = l.DecideLeakInto(&res, b, cost, m, now)
 	return next, res
 }
 
-// DecideLeakInto is to DecideLeak what DecideInto is to Decide.
+// DecideLeakInto is like DecideLeak but writes the result to res. See DecideInto.
 func (l BucketLimit) DecideLeakInto(res *Result, b Bucket, cost int64, m Mode, now int64) Bucket {
 	hold := nsUntilFull(b, now)
 	b = l.DecideInto(res, b, cost, m, now)
@@ -214,17 +207,15 @@ func (l BucketLimit) DecideLeakInto(res *Result, b Bucket, cost int64, m Mode, n
 	return b
 }
 
-// Convert makes a bucket under the limit old into one under l at time now, so
-// that the share used stays as it is: two callers with different limits on one
-// key cannot mint units by taking turns.
+// Convert converts b from the limit old to the limit l at time now. It preserves the used fraction of the capacity,
+// so that two callers with different limits on one key cannot gain units by alternating.
 //
 //	used falls at the old rate up to now
 //	capacity differs: used·new/old, rounded up to a multiple of 1/old.Period
 //	rate differs:     rounded up to a multiple of 1/l.Period
 //
-// The result is cut to what Force may reach at most; forgotten is the units
-// cut off, rounded up. It is an estimate only where a share would have needed
-// more than 2^54 units.
+// The usage is capped at the maximum that Force can reach, and forgotten is the number of units above that cap,
+// rounded up. forgotten is exact unless the converted usage would exceed 2^54 units.
 func (l BucketLimit) Convert(b Bucket, old BucketLimit, now int64) (_ Bucket, forgotten int64) {
 	b, x := old.usageAt(b, now)
 	if l == old || x.isZero() {
@@ -236,12 +227,13 @@ func (l BucketLimit) Convert(b Bucket, old BucketLimit, now int64) (_ Bucket, fo
 	return l.rescaleUsage(x, old, now)
 }
 
-// Carry is Convert for limits that take turns on one key, as the tiers of a policy do. It keeps the units that are used
-// and not their share, or a moment under a limit that fills sooner would refill the others. A ceiling of 0 makes it
-// Convert.
+// Carry is like Convert for limits that alternate on one key, such as the tiers of a policy. It preserves the
+// number of used units instead of the used fraction. Otherwise a brief switch to a limit that refills faster would
+// refill the other limits too. With a ceiling of 0, Carry is the same as Convert.
 //
-// ceiling is the highest capacity among those limits. One above it has ended, and what was used of that excess is
-// dropped, so that the end of a raise does not leave days of debt.
+// ceiling is the highest capacity among the alternating limits. An old capacity above ceiling belongs to a limit
+// that no longer applies, so the usage between ceiling and that capacity is dropped. This keeps an expired raise
+// from leaving days of debt.
 func (l BucketLimit) Carry(b Bucket, old BucketLimit, ceiling, now int64) (_ Bucket, forgotten int64) {
 	if ceiling == 0 || l == old {
 		return l.Convert(b, old, now)
@@ -257,7 +249,8 @@ func (l BucketLimit) Carry(b Bucket, old BucketLimit, ceiling, now int64) (_ Buc
 	return l.rescaleUsage(x, old, now)
 }
 
-// rescaleUsage returns the bucket under l that has x = used·old.Period at now.
+// rescaleUsage converts usage from used·old.Period to used·l.Period, caps it at maxUsage, and returns the
+// resulting bucket at now.
 func (l BucketLimit) rescaleUsage(usage uint128, old BucketLimit, now int64) (_ Bucket, forgotten int64) {
 	if l.Rate.Period != old.Rate.Period {
 		usage = mulDivCeil(usage, l.Rate.Period, old.Rate.Period, mul(maxUsed, l.Rate.Period))
@@ -269,13 +262,12 @@ func (l BucketLimit) rescaleUsage(usage uint128, old BucketLimit, now int64) (_ 
 	return l.bucketWithUsage(usage, now), forgotten
 }
 
-// maxUsed is above the units any bucket may have used (Capacity + MaxUnits), so
-// a share that saturates here is cut to the bound all the same.
+// maxUsed is the number of units at which conversions saturate. It exceeds the maximum of any bucket (Capacity +
+// MaxUnits), so a saturated result is still capped by maxUsage afterwards.
 const maxUsed = 1 << 54
 
-// mulDivCeil is ⌈x·m/d⌉, at most sat. The product has up to 179 bits, so x is split
-// into q·d + r, and ⌈x·m/d⌉ = q·m + ⌈r·m/d⌉; the last term is at most m,
-// so below 2^63.
+// mulDivCeil returns ⌈x·m/d⌉, capped at maxResult. The product has up to 179 bits, so x is split into q·d +
+// r, and ⌈x·m/d⌉ = q·m + ⌈r·m/d⌉; the last term is at most m, so below 2^63.
 func mulDivCeil(x uint128, m, d int64, maxResult uint128) uint128 {
 	q, r := x.div(d)
 	top := mul(int64(q.hi), m) // q.hi is below 2^54
@@ -283,7 +275,7 @@ func mulDivCeil(x uint128, m, d int64, maxResult uint128) uint128 {
 		return maxResult
 	}
 	hi, lo := bits.Mul64(q.lo, uint64(m)) // hi is below 2^63
-	// Both words are below 2^63 here, as sat.hi is below 2^53: no carry is lost.
+	// No carry is lost below: top.lo and hi are both below 2^63, because maxResult.hi is below 2^53.
 	rest, r := mul(r, m).div(d)
 	if r > 0 {
 		rest.lo++
@@ -295,17 +287,18 @@ func mulDivCeil(x uint128, m, d int64, maxResult uint128) uint128 {
 	return y
 }
 
-// Refund gives units back, never beyond full. The reply is Look's.
+// Refund returns units to the bucket, at most until it is full. The Result is the same as from Look after the
+// refund.
 //
-// If the request is known, only what has not refilled since is given back. In Age, up to
-// Count·Age/Period units have:
+// If Taken describes the original request, units that may have refilled since that request are not refunded. Up to
+// Count·Age/Period units refill in of.Age, so the refund is:
 //
 //	min(units, of.Units − Count·Age/Period)
 func (l BucketLimit) Refund(b Bucket, units int64, of Taken, now int64) (Bucket, Result) {
 	_, x := l.usageAt(b, now)
 	back := mul(units, l.Rate.Period)
 	if of.Age > 0 {
-		// Products of at most 116 and 114 bits.
+		// The two products have at most 116 and 114 bits.
 		if left := mul(of.Units, l.Rate.Period).minus(mul(l.Rate.Count, of.Age)); back.greaterThan(left) {
 			back = left
 		}
@@ -314,8 +307,8 @@ func (l BucketLimit) Refund(b Bucket, units int64, of Taken, now int64) (Bucket,
 	return b, l.Look(b, now)
 }
 
-// Look is the bucket as it is at now: allowed 1, the limit, what remains and
-// the time to full; wait is 0.
+// Look returns the limit, the remaining units and the time until b is full, as of now. Allowed is always 1 and
+// WaitMs 0.
 func (l BucketLimit) Look(b Bucket, now int64) Result {
 	b, x := l.usageAt(b, now)
 	return Result{
@@ -326,18 +319,17 @@ func (l BucketLimit) Look(b Bucket, now int64) Result {
 	}
 }
 
-// Faster reports whether the rate of l is higher than that of other.
+// Faster reports whether l has a higher rate than other.
 func (l BucketLimit) Faster(other BucketLimit) bool {
 	return mul(l.Rate.Count, other.Rate.Period).greaterThan(mul(other.Rate.Count, l.Rate.Period))
 }
 
-// FillNs is how long an empty bucket takes to be full, ns: ⌈Capacity·Period/Count⌉.
+// FillNs returns the time in ns that an empty bucket takes to fill: ⌈Capacity·Period/Count⌉.
 func (l BucketLimit) FillNs() int64 { return mul(l.Capacity, l.Rate.Period).divCeil(l.Rate.Count) }
 
-// Share is what one of n nodes may admit by itself while they cannot agree: the
-// n-th part of the capacity, rounded down but at least 1, at the n-th part of the
-// rate. All n together admit at most max(Capacity, n), and the rate. l must have
-// passed Check; so does its share.
+// Share returns the limit that each of n nodes enforces locally while the nodes cannot coordinate: 1/n of the
+// capacity (rounded down, at least 1) at 1/n of the rate. Together the nodes allow a burst of at most max(Capacity,
+// n), at the rate of l. l must pass Check, and then the result does too.
 func (l BucketLimit) Share(n int64) BucketLimit {
 	if n <= 1 {
 		return l
@@ -345,18 +337,18 @@ func (l BucketLimit) Share(n int64) BucketLimit {
 	s := BucketLimit{Capacity: max(1, l.Capacity/n), Rate: l.Rate}
 	if l.Rate.Period <= (1<<63-1)/n {
 		s.Rate.Period *= n
-	} else { // a computed rate can have a period of centuries
+	} else { // Period·n would overflow: a rate parsed from a float can have a period of centuries
 		s.Rate.Count = max(1, l.Rate.Count/n)
 	}
 	if s.Check() != nil {
-		// It would take too long to fill: slower is not to be had.
+		// At the divided rate the bucket would take longer than MaxFill to fill, so keep the full rate.
 		s.Rate = l.Rate
 	}
 	return s
 }
 
-// Slowed is l at a percentage of its rate, 1 to 100. It is exact unless that is out of the bounds of Check, which l
-// must have passed.
+// Slowed returns l with its rate scaled to percent, which is 1 to 100. The new rate is exact unless the exact rate
+// would fail Check. l must pass Check.
 func (l BucketLimit) Slowed(percent int64) BucketLimit {
 	count, parts := l.Rate.Count*percent, int64(100)
 	for _, factor := range [...]int64{2, 2, 5, 5} {
@@ -370,7 +362,7 @@ func (l BucketLimit) Slowed(percent int64) BucketLimit {
 	} else {
 		s.Rate.Count = max(1, count/parts)
 	}
-	if s.Check() != nil { // it would take too long to fill
+	if s.Check() != nil { // filling would take longer than MaxFill, so use the slowest valid rate
 		s.Rate = Rate{Count: mul(l.Capacity, l.Rate.Period).divCeil(MaxFill), Period: l.Rate.Period}
 	}
 	return s
@@ -411,7 +403,7 @@ func (q *Request) decideBucket(v *Value, now int64) (Result, bool) {
 			r = q.withScaledLimit(r)
 		} else if r.Refused() && excessDelay <= 0 {
 			_, full := l.Decide(before, q.Cost, q.Mode, now)
-			q.Reduced = !full.Refused() // of cost 0, AtMost grants 0 units
+			q.Reduced = !full.Refused() // not Allowed > 0: AtMost allows a request of cost 0 with Allowed == 0
 		}
 	}
 	if q.isReadOnly(&r) {

@@ -2,9 +2,8 @@ package limit
 
 import "errors"
 
-// What is wrong with a limit. Each sentence names the argument and the range
-// that is allowed; none depends on the value given, so a check never
-// allocates.
+// Errors for an invalid limit. Each names the argument and its valid range. They omit the rejected value so that
+// validation never allocates.
 var (
 	ErrCapacity = errors.New("capacity must be 1 to 9007199254740991")
 	ErrRate     = errors.New("rate must have a count of 1 to 9007199254740991 and a period of 1 ns to 2^63-1 ns")
@@ -19,9 +18,9 @@ var (
 // Deprecated: nothing returns it, because a full log adds to its newest entry.
 var ErrLogFull = errors.New("the sliding log is full: 2000000 entries are the most it can hold")
 
-// What can be wrong with stored state.
+// Errors for stored state that cannot be read. ErrDamaged means that the state is corrupt.
 var (
 	ErrDamaged = errors.New("damaged value")
-	// ErrVersion says that a newer program has written it.
+	// ErrVersion means that the state was written by a newer release.
 	ErrVersion = errors.New("a newer version of stint is needed")
 )

@@ -1,35 +1,36 @@
 package limit
 
-// Kind says what a value is: which algorithm decides on it. The numbers, up to
-// MaxKind, are stored in files: never renumber.
+// Kind is the type of a value, such as the algorithm of a counter. The numbers, up to MaxKind, are stored in files:
+// never renumber.
 type Kind uint8
 
 const (
-	None        Kind = 0 // no value: as new
+	None        Kind = 0 // no value: the key is unused
 	KindBucket  Kind = 1 // token bucket (THROTTLE, CL.THROTTLE)
 	KindLeak    Kind = 2 // leaky bucket (LEAK)
 	KindFixed   Kind = 3 // fixed window
 	KindSliding Kind = 4 // sliding window of two counters
 	KindLog     Kind = 5 // sliding log
 	KindLeases  Kind = 6 // leases of a concurrency limit (ACQUIRE)
-	KindNumber  Kind = 7 // whole number, which INCR counts: a string of Redis
-	KindData    Kind = 8 // any other value of Redis, see engine/data
+	KindNumber  Kind = 7 // Redis string that holds an integer, as used by INCR
+	KindData    Kind = 8 // any other Redis value; see engine/data
 
 	KindCalendar Kind = 9  // calendar window
 	KindLoans    Kind = 10 // token bucket that has lent tokens (BORROW)
-	KindReceipt  Kind = 11 // what a request with an ID has taken; only in hidden databases of package engine
-	KindLedger   Kind = 12 // usage of past periods; likewise
-	KindLayers   Kind = 13 // the overrides of a key that has several, or a raise; likewise
-	KindGrants   Kind = 14 // units that were added to a calendar quota; likewise
+	KindReceipt  Kind = 11 // units charged to a request with an ID; only in the engine's hidden databases
+	KindLedger   Kind = 12 // usage history of past periods; only in hidden databases
+	KindLayers   Kind = 13 // a key's overrides, if it has several or a raise; only in hidden databases
+	KindGrants   Kind = 14 // units added to a calendar quota; only in hidden databases
 
-	// kindOverage stands for KindCalendar in the stored form of a value that has its overage. No Value has this kind.
+	// kindOverage replaces KindCalendar in the encoding of a value that stores its overage explicitly. A decoded
+	// Value never has this kind.
 	kindOverage Kind = 15
 
 	MaxKind = 127
 )
 
-// Level is the format level from which on there are values of the kind (see
-// engine.FormatLevel). Programs that know only a lower one cannot read them.
+// Level returns the format level that introduced the kind (see engine.FormatLevel). Releases with a lower level
+// cannot read values of this kind.
 func (k Kind) Level() int {
 	switch {
 	case k <= lastNarrowKind:
@@ -46,16 +47,16 @@ func (k Kind) Level() int {
 	return 2
 }
 
-// Those of package policy.
+// Copies of policy.PlansLevel and policy.OverageLevel.
 const (
 	plansLevel   = 11
 	overageLevel = 13
 )
 
-// allowsZeroLimit reports whether values of the kind can hold the limit of a calendar quota.
+// allowsZeroLimit reports whether values of the kind can hold the limit of a calendar quota, which may be 0.
 func (k Kind) allowsZeroLimit() bool { return k == KindCalendar || k == KindReceipt }
 
-// Algorithm is the kind of the policies that decide on values of this kind.
+// Algorithm returns the Kind of the policies that use values of kind k: KindBucket for KindLoans, and otherwise k.
 func (k Kind) Algorithm() Kind {
 	if k == KindLoans {
 		return KindBucket
@@ -63,12 +64,12 @@ func (k Kind) Algorithm() Kind {
 	return k
 }
 
-// isKnown says whether this program has the kind.
+// isKnown reports whether k is a built-in or registered kind.
 func (k Kind) isKnown() bool {
 	return k > None && (k <= KindSliding || k == KindNumber || k == KindCalendar || k == KindReceipt || (k <= MaxKind && k.HasObject()))
 }
 
-// String is the kind's name as the command TYPE replies it.
+// String returns the kind's name as reported by the TYPE command.
 func (k Kind) String() string {
 	switch k {
 	case None:

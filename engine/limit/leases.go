@@ -7,44 +7,41 @@ import (
 	"unsafe"
 )
 
-// Bounds of what a key may hold.
+// Bounds on a key's leases.
 const (
-	MaxLeases  = 1 << 16 // most leases a key may hold
-	MaxLeaseID = 128     // longest id, bytes; the shortest has one
+	MaxLeases  = 1 << 16 // maximum number of leases per key
+	MaxLeaseID = 128     // maximum length of a lease ID in bytes; the minimum is 1
 )
 
-// Lease is one holder's share of a limit. It lives while now < Expiry.
+// Lease is one holder's share of a concurrency limit. It is live while now < Expiry.
 type Lease struct {
 	ID     string // 1 to MaxLeaseID bytes
-	Cost   int64  // units it holds
+	Cost   int64  // units held by the lease
 	Expiry int64  // unix ns
 }
 
-// Leases are the leases under one key, each id once. The zero Leases is empty,
-// and a nil one may be read like an empty one. It is not safe for use from
-// several goroutines while one of them calls Apply or writes it with CopyTo.
+// Leases is the set of leases under one key, with unique IDs. The zero value is empty, and a nil *Leases reads as
+// empty. It is not safe for concurrent use while a goroutine calls Apply or overwrites it with CopyTo.
 //
-// All is in one block of memory without pointers, so a copy is one copy of
-// bytes and a key with one lease takes little. The block has room for a number of
-// leases, in three parts:
+// The leases are stored in one pointer-free block of memory, so copying is a single memmove and a key with one
+// lease is small. The block holds three arrays, each with capacity elements:
 //
-//	order  two bytes each: the cells of the leases in canonical order
-//	tags   one byte each: 0 where a cell is free, else one of 255 hashes of the id
-//	cells  expiry, cost, length of the id, the id
+//	order  two bytes each: the slots (cell indexes) of the leases, in canonical order
+//	tags   one byte each: 0 for a free cell, otherwise a hash of the ID from 1 to 255
+//	cells  expiry, cost, ID length, ID
 //
-// A cell stays where it is, so what moves when a lease comes or goes is two
-// bytes for each lease that runs out later. An id is found by its tag: looking through ten
-// thousand bytes takes less than a microsecond, and there is no index to keep. All cells
-// are as wide as the longest id needs: mostly the ids of a key are of one length.
+// Adding or removing a lease moves no cells, only the two order bytes of each lease that expires later. IDs are
+// looked up by scanning the tags, which takes under a microsecond for ten thousand leases and needs no index. Every
+// cell is sized for the longest ID, because a key's IDs usually have the same length.
 type Leases struct {
 	mem      []byte
-	n        int32 // leases there are
-	capacity int32 // cells
-	idWidth  int32 // bytes for the id in a cell
-	total    int64 // all costs, those that have run out too; at most MaxUnits, see valid
+	n        int32 // number of leases
+	capacity int32 // number of cells
+	idWidth  int32 // bytes reserved for the ID in each cell
+	total    int64 // sum of all costs, including expired leases; at most MaxUnits (see validate)
 
-	digest uint64      // the sum of those of the cells
-	view   *leasesView // nil: mem is its own
+	digest uint64      // sum of the cells' digests
+	view   *leasesView // non-nil if mem is shared with another Leases; see View
 }
 
 // Sizes in memory, bytes.
@@ -55,12 +52,12 @@ const (
 	leaseTagSize    = 1
 )
 
-// leaseBlockSize is the size of a block with that room.
+// leaseBlockSize returns the size in bytes of a block for capacity leases with IDs of up to width bytes.
 func leaseBlockSize(capacity, width int) int {
 	return capacity * (leaseOrderSize + leaseTagSize + leaseHeaderSize + width)
 }
 
-// Len is how many leases are stored, run out or not.
+// Len returns the number of stored leases, including expired ones.
 func (g *Leases) Len() int {
 	if g == nil {
 		return 0
@@ -68,14 +65,14 @@ func (g *Leases) Len() int {
 	return int(g.n)
 }
 
-// At is lease i in the canonical order: by Expiry, then by ID, bytewise. It does
-// not depend on the order in which changes came.
+// At returns lease i in canonical order: by Expiry, then bytewise by ID. This order does not depend on the order of
+// insertion.
 func (g *Leases) At(i int) Lease {
 	c := g.cellAt(i)
 	return Lease{ID: string(c.id()), Cost: c.cost(), Expiry: c.expiry()}
 }
 
-// Find is the lease with that id, if it lives at now.
+// Find returns the lease with the given ID, unless it has expired by now.
 func (g *Leases) Find(id []byte, now int64) (Lease, bool) {
 	s := g.findLiveSlot(id, now)
 	if s < 0 {
@@ -85,14 +82,13 @@ func (g *Leases) Find(id []byte, now int64) (Lease, bool) {
 	return Lease{ID: string(id), Cost: c.cost(), Expiry: c.expiry()}, true
 }
 
-// Live is how many leases live at now, and the units they hold.
+// Live returns the number of leases that have not expired by now, and the units they hold.
 func (g *Leases) Live(now int64) (n int, units int64) {
 	first, units := g.liveRange(now)
 	return g.Len() - first, units
 }
 
-// Expiry is the first instant (unix ns) at which all leases have run out; 0 if
-// there are none.
+// Expiry returns the time (unix ns) at which the last lease expires, or 0 if there are no leases.
 func (g *Leases) Expiry() int64 {
 	if g.Len() == 0 {
 		return 0
@@ -100,7 +96,7 @@ func (g *Leases) Expiry() int64 {
 	return g.cellAt(g.Len() - 1).expiry()
 }
 
-// Bytes is the memory that the leases take, ids included.
+// Bytes returns the memory used by the leases, including their IDs.
 func (g *Leases) Bytes() int {
 	if g == nil {
 		return 0
@@ -108,11 +104,11 @@ func (g *Leases) Bytes() int {
 	return leasesBytes + cap(g.mem)
 }
 
-// Until is that of Object.
+// Until implements Object.
 func (g *Leases) Until(Params) int64 { return g.Expiry() }
 
-// CopyTo makes to, which are Leases, an independent copy. It uses the memory that they have,
-// if that is enough. The copy of a View is another view.
+// CopyTo writes an independent copy of g to the destination, which must be a *Leases. It reuses the destination's
+// memory if that is large enough. Copying a view (see View) yields another view.
 func (g *Leases) CopyTo(to Object) {
 	dst := to.(*Leases)
 	mem := dst.mem[:0]
@@ -148,7 +144,7 @@ func (c leaseCell) setID(id []byte) {
 	copy(c[leaseHeaderSize:], id)
 }
 
-// leaseLess is the canonical order: by expiry, then by id.
+// leaseLess defines the canonical order of leases: by expiry, then by ID.
 func leaseLess(expiry int64, id []byte, expiry2 int64, id2 []byte) bool {
 	return expiry < expiry2 || (expiry == expiry2 && bytes.Compare(id, id2) < 0)
 }
@@ -162,7 +158,7 @@ func (g *Leases) cellInSlot(slot int) leaseCell {
 	return leaseCell(g.mem[from : from+size])
 }
 
-// slotAt is the cell of lease i in the canonical order.
+// slotAt returns the slot (cell index) of lease i in canonical order.
 func (g *Leases) slotAt(i int) int {
 	if g.view != nil {
 		return g.view.slotAt(i)
@@ -177,13 +173,13 @@ func (g *Leases) hashTags() []byte {
 	return g.mem[capacity*leaseOrderSize : capacity*(leaseOrderSize+leaseTagSize)]
 }
 
-// leaseSeed keeps clients from choosing ids that all have one tag. Nothing that
-// can be seen depends on it.
+// leaseSeed randomizes the hash tags, so that clients cannot choose IDs that all collide. No observable result
+// depends on the seed.
 var leaseSeed = maphash.MakeSeed()
 
 func leaseHashTag(id []byte) byte { return byte(1 + maphash.Bytes(leaseSeed, id)%255) }
 
-// findSlot is the cell of the lease with that id, run out or not; −1 if there is none.
+// findSlot returns the slot of the lease with the given ID, even if it has expired, or −1 if there is none.
 func (g *Leases) findSlot(id []byte) int {
 	if g.Len() == 0 {
 		return -1
@@ -212,7 +208,8 @@ func (g *Leases) findLiveSlot(id []byte, now int64) int {
 	return s
 }
 
-// searchOrder is where in the canonical order a lease with that expiry and id is, or would be.
+// searchOrder returns the position in canonical order at which a lease with the given expiry and ID is, or would be
+// inserted.
 func (g *Leases) searchOrder(expiry int64, id []byte) int {
 	lo, hi := 0, int(g.n)
 	for lo < hi {
@@ -226,8 +223,8 @@ func (g *Leases) searchOrder(expiry int64, id []byte) int {
 	return lo
 }
 
-// liveRange is the first lease that lives at now, and the units of it and those
-// after it.
+// liveRange returns the position of the first lease that has not expired by now, and the units held by all
+// unexpired leases.
 func (g *Leases) liveRange(now int64) (first int, units int64) {
 	if g.Expiry() <= now {
 		return g.Len(), 0

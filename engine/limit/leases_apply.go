@@ -5,20 +5,19 @@ import (
 	"encoding/binary"
 )
 
-// LeaseChange is what a decision does to leases. It is decided first and applied
-// later, so that whoever keeps them can see whether the memory is there, and
-// can log it: it has absolute values only, and the same changes in the same
-// order make equal Leases of equal ones. The zero LeaseChange changes nothing.
+// LeaseChange describes how a decision changes a set of leases. Deciding and applying are separate steps, so that
+// the caller can check its memory limit and log the change in between. A change holds only absolute values, so
+// replay is deterministic: the same changes applied to equal Leases give equal results. The zero LeaseChange
+// changes nothing.
 type LeaseChange struct {
-	Now    int64  // what has run out by then (unix ns) is dropped first
-	ID     []byte // the lease that is put or removed; empty: none. It is the caller's memory, Apply copies it
-	Cost   int64  // units the lease holds; 0: it is removed
-	Expiry int64  // when it runs out, unix ns
+	Now    int64  // leases that have expired by this time (unix ns) are dropped first
+	ID     []byte // lease to set or remove, or empty for none; owned by the caller, and copied by Apply
+	Cost   int64  // units held by the lease; 0 removes the lease
+	Expiry int64  // when the lease expires, unix ns
 }
 
-// Apply changes the leases and returns how many had run out and were dropped. It
-// allocates only when they need more room, or when most of their room stands empty.
-// The change must be one that was decided on equal Leases, or pass Check.
+// Apply applies c and returns the number of expired leases that it dropped. It allocates only to grow the block, or
+// to shrink a mostly empty block. c must come from a decision on equal Leases, or pass Check.
 func (g *Leases) Apply(c LeaseChange) (expired int) {
 	if g.view != nil {
 		return g.applyToView(c)
@@ -46,12 +45,12 @@ func (g *Leases) Apply(c LeaseChange) (expired int) {
 	return expired
 }
 
-// Change and GrowBy are those of Object.
+// Change and GrowBy implement Object.
 func (g *Leases) Change(c *Change) (ended int) { return g.Apply(c.Lease) }
 func (g *Leases) GrowBy(c *Change) int         { return g.GrowBytes(c.Lease) }
 
-// GrowBytes is by how much Apply would add to the memory that the leases take,
-// at most; 0 where it would not. For nil Leases it counts new ones.
+// GrowBytes returns an upper bound on the memory that Apply(c) would add, or 0 if it adds none. If g is nil, the
+// result includes a new Leases.
 func (g *Leases) GrowBytes(c LeaseChange) int {
 	switch {
 	case len(c.ID) == 0 || c.Cost == 0:
@@ -61,7 +60,7 @@ func (g *Leases) GrowBytes(c LeaseChange) int {
 	}
 	n := int(g.n)
 	if n > 0 && g.cellAt(0).expiry() <= c.Now {
-		n-- // at least this one makes room
+		n-- // Apply drops at least one expired lease, which frees a cell
 	}
 	capacity, width := g.sizeForInsert(n, c.ID)
 	if (capacity == int(g.capacity) && width == int(g.idWidth)) || g.findSlot(c.ID) >= 0 {
@@ -70,14 +69,13 @@ func (g *Leases) GrowBytes(c LeaseChange) int {
 	return max(0, leaseBlockSize(capacity, width)-cap(g.mem))
 }
 
-// leaseShrinkThreshold is the room that is kept however little of it is used.
+// leaseShrinkThreshold is the capacity up to which a block is never shrunk.
 const leaseShrinkThreshold = 8
 
-// nextLeaseCapacity is the room after one more growth: half as much again. It begins
-// with one, which is what most keys have.
+// nextLeaseCapacity grows capacity by about half. The first capacity is 1, because most keys have a single lease.
 func nextLeaseCapacity(capacity int) int { return min(capacity+capacity/2+1, MaxLeases) }
 
-// sizeForInsert is the room and width for one more lease with that id beside n others.
+// sizeForInsert returns the capacity and ID width needed to add a lease with the given ID to n existing leases.
 func (g *Leases) sizeForInsert(n int, id []byte) (capacity, width int) {
 	capacity = int(g.capacity)
 	if n == capacity {
@@ -86,7 +84,7 @@ func (g *Leases) sizeForInsert(n int, id []byte) (capacity, width int) {
 	return capacity, max(int(g.idWidth), len(id))
 }
 
-// dropExpired removes what has run out by now.
+// dropExpired removes the leases that have expired by now, and returns their number.
 func (g *Leases) dropExpired(now int64) int {
 	first, units := g.liveRange(now)
 	if first == 0 {
@@ -103,7 +101,7 @@ func (g *Leases) dropExpired(now int64) int {
 	return first
 }
 
-// allocSlot takes a free cell for the id. It is not in the order yet.
+// allocSlot assigns a free cell to id and returns its slot. The caller must then call insertIntoOrder.
 func (g *Leases) allocSlot(id []byte) int {
 	capacity, width := g.sizeForInsert(int(g.n), id)
 	if capacity != int(g.capacity) || width != int(g.idWidth) {
@@ -115,7 +113,7 @@ func (g *Leases) allocSlot(id []byte) int {
 	return s
 }
 
-// insertIntoOrder puts a cell where its expiry and id belong in the order.
+// insertIntoOrder adds slot to the order array, sorted by the expiry and ID in its cell, and updates the totals.
 func (g *Leases) insertIntoOrder(slot int) {
 	c := g.cellInSlot(slot)
 	i := g.searchOrder(c.expiry(), c.id()) * leaseOrderSize
@@ -127,7 +125,7 @@ func (g *Leases) insertIntoOrder(slot int) {
 	g.total += c.cost()
 }
 
-// removeFromOrder takes a cell out of the order.
+// removeFromOrder removes slot from the order array and updates the totals. It does not free the cell.
 func (g *Leases) removeFromOrder(slot int) {
 	c := g.cellInSlot(slot)
 	i := g.searchOrder(c.expiry(), c.id()) * leaseOrderSize
@@ -137,7 +135,6 @@ func (g *Leases) removeFromOrder(slot int) {
 	g.total -= c.cost()
 }
 
-// maxIDLength is the length of the longest id.
 func (g *Leases) maxIDLength() int {
 	longest := 0
 	for i := range g.Len() {
@@ -146,7 +143,7 @@ func (g *Leases) maxIDLength() int {
 	return longest
 }
 
-// resize moves all leases to a new block, their cells in canonical order.
+// resize copies all leases to a new block, and lays out their cells in canonical order.
 func (g *Leases) resize(capacity, width int) {
 	old := *g
 	*g = Leases{mem: make([]byte, leaseBlockSize(capacity, width)), capacity: int32(capacity), idWidth: int32(width)}
@@ -156,8 +153,7 @@ func (g *Leases) resize(capacity, width int) {
 	}
 }
 
-// appendLease puts a lease after all others in the order. Of the cells the first n, and no
-// others, must be taken.
+// appendLease adds a lease at the end of the order. Exactly the first g.n cells must be in use.
 func (g *Leases) appendLease(id []byte, cost, expiry int64) {
 	s := int(g.n)
 	binary.LittleEndian.PutUint16(g.mem[s*leaseOrderSize:], uint16(s))

@@ -1,11 +1,11 @@
 package limit
 
-// maxLeaseExpiry is the latest a lease can run out, unix ns.
+// maxLeaseExpiry is the latest possible expiry of a lease, in unix ns.
 const maxLeaseExpiry = MaxTime + MaxPeriod
 
-// Append appends the leases as varints: how many there are, then for each,
-// in canonical order, the time since the one before runs out (the first: unix ns),
-// its cost, the length of its id, and the id.
+// Append encodes the number of leases, followed by each lease in canonical order: its expiry as a delta from the
+// previous expiry (unix ns for the first lease), its cost, the length of its ID, and the ID. All numbers are
+// varints.
 func (g *Leases) Append(dst []byte) []byte {
 	dst = appendUvarint(dst, int64(g.Len()))
 	before := int64(0)
@@ -20,17 +20,16 @@ func (g *Leases) Append(dst []byte) []byte {
 	return dst
 }
 
-// Decode reads what Append wrote into new leases, and nothing that is not in canonical
-// order. Whether an id is there twice is left to Valid. It allocates at most 37
-// bytes for each byte that it reads: many short ids beside a long one.
+// Decode reads the output of Append into g, which must be new. It rejects leases that are not in canonical order,
+// but leaves the check for duplicate IDs to Valid. It allocates at most 37 bytes per input byte; the worst case is
+// many short IDs and one long ID.
 func (g *Leases) Decode(b []byte) (rest []byte, err error) {
 	d := decoder{b: b}
 	n := d.readUvarint()
 	if d.failed || n > MaxLeases {
 		return nil, errMalformed
 	}
-	// The first time through finds the longest id, and that there are so many
-	// leases as is said.
+	// The first pass finds the longest ID, and verifies that the input really holds n leases.
 	firstPass, width := d, 0
 	expiry, id := int64(0), []byte(nil)
 	for range n {
@@ -51,7 +50,7 @@ func (g *Leases) Decode(b []byte) (rest []byte, err error) {
 	return d.finish()
 }
 
-// readLease reads one lease; the one before it runs out at before.
+// readLease reads one lease, whose expiry is encoded as a delta from prevExpiry.
 func (d *decoder) readLease(prevExpiry int64) (expiry, cost int64, id []byte) {
 	step, cost, n := d.readUvarint(), d.readUvarint(), d.readUvarint()
 	if step > maxLeaseExpiry-prevExpiry || n > MaxLeaseID || n > int64(len(d.b)) {

@@ -4,24 +4,22 @@ import (
 	"errors"
 )
 
-// ErrTTL is what is wrong with a time that leases cannot live for.
+// ErrTTL reports a lease TTL that is out of range.
 var ErrTTL = errors.New("ttl must be 1 ms to 2^61 ns (about 73 years)")
 
-// What can stop an Acquire. Nothing was decided then.
+// Errors from Acquire. No decision is made when it returns an error.
 var (
-	// Deprecated: nothing returns ErrLeasesFull, because a lease beyond MaxLeases is refused.
+	// Deprecated: nothing returns ErrLeasesFull, because a lease beyond MaxLeases is denied.
 	ErrLeasesFull = errors.New("a key holds at most 65536 leases")
 
 	ErrLeaseCost = errors.New("the id has a lease of another cost")
 )
 
-// LeaseLimit is a limit on what is held at a time: Limit units, in leases that
-// run out after TTL (ns) unless they are renewed, so that a holder that crashed
-// frees its place.
+// LeaseLimit is a concurrency limit: leases may hold up to Limit units at a time. A lease expires after TTL (ns)
+// unless it is renewed, so the units of a crashed holder are freed.
 type LeaseLimit struct{ Limit, TTL int64 }
 
-// Check says whether the limit is within the bounds for which decisions are
-// exact: ErrLimit or ErrTTL.
+// Check returns ErrLimit or ErrTTL if the limit is outside the bounds within which decisions are exact.
 func (l LeaseLimit) Check() error {
 	switch {
 	case l.Limit < 1 || l.Limit > MaxUnits:
@@ -35,25 +33,22 @@ func (l LeaseLimit) Check() error {
 // Params is the limit in stored form.
 func (l LeaseLimit) Params() Params { return Params{A: l.Limit, C: l.TTL} }
 
-// LeaseLimitOf is the limit that Params stored.
+// LeaseLimitOf is the inverse of LeaseLimit.Params.
 func LeaseLimitOf(p Params) LeaseLimit { return LeaseLimit{Limit: p.A, TTL: p.C} }
 
-// Acquire decides one request for a lease of cost units at time now. It is
-// allowed when the costs of all that live and cost are at most the limit. The
-// wait of a refused one is the time until enough leases have run out, the reset
-// the time until all have.
+// Acquire decides a request for a lease of cost units at time now. The request is allowed if cost plus the units of
+// all live leases is at most the limit. For a denied request, WaitMs is the time until enough leases have expired.
+// ResetMs is the time until all have expired.
 //
-// With the id of a lease that lives it renews that: the lease then runs out TTL
-// from now, be that sooner or later than before. A lowered limit does not refuse
-// it. Another cost than the lease has is ErrLeaseCost.
+// If id names a live lease, Acquire renews it to expire TTL from now, even if that is sooner than before, and even
+// if the limit was lowered. If cost differs from that lease's cost, Acquire returns ErrLeaseCost.
 //
-// The leases are not changed and may be nil; Apply the change that is returned. It
-// shares the memory of id. Modes are Consume, for which id must have 1 to MaxLeaseID
-// bytes, and Peek. Peek and cost 0 change nothing; with cost 0 the id does not
-// matter. A key with MaxLeases leases refuses another, whatever the limit.
+// g is not modified and may be nil. Pass the returned change, which aliases id, to Apply. The supported modes are
+// Peek and Consume, which requires an id of 1 to MaxLeaseID bytes. Peek and cost 0 change nothing, and cost 0
+// ignores id. A key with MaxLeases leases is denied another, whatever the limit.
 //
-// It takes time for the leases that have run out but are not dropped yet, and, if it is
-// refused, for those that have to run out or those that may stay, whichever hold less.
+// Acquire scans the leases that have expired but are not yet dropped. A denial also scans either the leases that
+// must expire or the leases that may stay, whichever hold fewer units.
 func (l LeaseLimit) Acquire(g *Leases, id []byte, cost int64, m Mode, now int64) (LeaseChange, Result, error) {
 	first, units := g.liveRange(now)
 	res := l.baseResult(g, units, now)
@@ -84,7 +79,7 @@ func (l LeaseLimit) Acquire(g *Leases, id []byte, cost int64, m Mode, now int64)
 		res.Remaining -= cost
 	}
 	c := LeaseChange{Now: now, ID: id, Cost: cost, Expiry: now + l.TTL}
-	// The last to run out is this one or the last of the others.
+	// The limit resets when both this lease and the latest other lease have expired.
 	end, last := c.Expiry, g.Len()-1
 	if last >= 0 && g.slotAt(last) == held {
 		last--
@@ -96,11 +91,11 @@ func (l LeaseLimit) Acquire(g *Leases, id []byte, cost int64, m Mode, now int64)
 	return c, res, nil
 }
 
-// timeWhenUnitsFallTo is when so many of the leases from first on have run out that the others
-// hold at most room. They hold units now, which is more.
+// timeWhenUnitsFallTo returns the time at which enough leases have expired that the rest hold at most target units.
+// first and units are the results of liveRange, and units must exceed target.
 func (g *Leases) timeWhenUnitsFallTo(first int, units, target int64) int64 {
-	// Mostly few have to run out. Where most have to, under a limit that was
-	// lowered, few stay.
+	// Scan from the nearer end. Usually only a few leases must expire, but after the limit was lowered only a few
+	// may stay.
 	if units-target <= target {
 		for i := first; ; i++ {
 			c := g.cellAt(i)
@@ -119,9 +114,8 @@ func (g *Leases) timeWhenUnitsFallTo(first int, units, target int64) int64 {
 	}
 }
 
-// Renew lets the lease with that id run out ttl (ns) from now. It is false, and
-// changes nothing, if there is none that lives. The leases are not changed and may
-// be nil; Apply the change that is returned, which shares the memory of id.
+// Renew returns a change that makes the lease with the given ID expire ttl (ns) from now, or false if no such lease
+// is live. g is not modified and may be nil. Pass the change, which aliases id, to Apply.
 func Renew(g *Leases, id []byte, ttl, now int64) (LeaseChange, bool) {
 	s := g.findLiveSlot(id, now)
 	if s < 0 {
@@ -130,9 +124,8 @@ func Renew(g *Leases, id []byte, ttl, now int64) (LeaseChange, bool) {
 	return LeaseChange{Now: now, ID: id, Cost: g.cellInSlot(s).cost(), Expiry: now + ttl}, true
 }
 
-// Release ends the lease with that id. It is false, and changes nothing, if there
-// is none that lives. The leases are not changed and may be nil; Apply the change
-// that is returned, which shares the memory of id.
+// Release returns a change that removes the lease with the given ID, or false if no such lease is live. g is not
+// modified and may be nil. Pass the change, which aliases id, to Apply.
 func Release(g *Leases, id []byte, now int64) (LeaseChange, bool) {
 	if g.findLiveSlot(id, now) < 0 {
 		return LeaseChange{}, false
@@ -140,8 +133,8 @@ func Release(g *Leases, id []byte, now int64) (LeaseChange, bool) {
 	return LeaseChange{Now: now, ID: id}, true
 }
 
-// Look is the leases as they are at now: allowed 1, the limit, what remains and
-// the time until all have run out; wait is 0.
+// Look returns the limit, the remaining units and the time until all leases expire, as of now. Allowed is always 1
+// and WaitMs 0.
 func (l LeaseLimit) Look(g *Leases, now int64) Result {
 	_, units := g.liveRange(now)
 	res := l.baseResult(g, units, now)
@@ -149,7 +142,7 @@ func (l LeaseLimit) Look(g *Leases, now int64) Result {
 	return res
 }
 
-// baseResult is the part of a reply that says how the leases are, which hold units now.
+// baseResult returns a Result with Limit, Remaining and ResetMs set. units is the total held by live leases.
 func (l LeaseLimit) baseResult(g *Leases, units, now int64) Result {
 	res := Result{Limit: l.Limit, Remaining: l.Limit - units}
 	if units > 0 {

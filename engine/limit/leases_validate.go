@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Valid is that of Object.
+// Valid implements Object.
 func (g *Leases) Valid(p Params) error {
 	if err := LeaseLimitOf(p).Check(); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -17,10 +17,9 @@ func (g *Leases) Valid(p Params) error {
 	return g.validate()
 }
 
-// validate says whether the leases are ones that decisions can have made. Their costs,
-// also of those that have run out, are together at most MaxUnits: each was admitted
-// below a limit, after those that had run out were dropped. So no sum, and no
-// difference to a limit, leaves an int64. The errors wrap ErrDamaged.
+// validate returns an error wrapping ErrDamaged unless decisions could have produced the leases. The total cost,
+// including expired leases, must be at most MaxUnits, because each lease was allowed under a limit after the
+// expired ones were dropped. This bound keeps sums and differences from overflowing an int64.
 func (g *Leases) validate() error {
 	n := g.Len()
 	if n > MaxLeases {
@@ -45,12 +44,11 @@ func (g *Leases) validate() error {
 	return g.validateUniqueIDs()
 }
 
-// CanChange is that of Object.
+// CanChange implements Object.
 func (g *Leases) CanChange(c *Change) error { return g.Check(c.Lease) }
 
-// Check says whether the change is one that a decision on these leases can have made,
-// so that Apply may have it: for changes that were read from somewhere. The errors
-// wrap ErrDamaged.
+// Check validates a decoded change before it is passed to Apply. It returns an error wrapping ErrDamaged unless a
+// decision on g could have produced c.
 func (g *Leases) Check(c LeaseChange) error {
 	first, units := g.liveRange(c.Now)
 	n := g.Len() - first
@@ -77,7 +75,7 @@ func (g *Leases) Check(c LeaseChange) error {
 	return nil
 }
 
-// validateUniqueIDs says whether each id is there once, by sorting them.
+// validateUniqueIDs sorts the lease IDs to detect duplicates.
 func (g *Leases) validateUniqueIDs() error {
 	var few [32]int32 // enough for most keys without allocating
 	slots := few[:0]

@@ -5,23 +5,24 @@ import (
 	"slices"
 )
 
-// leasesView is how a view differs from the Leases whose block it shares.
+// leasesView holds the differences between a copy-on-write view and the parent Leases whose block it shares.
 type leasesView struct {
 	parent  *Leases
 	runs    []leaseRun    // all leases, in canonical order
-	cells   []leaseCell   // new leases, never written again; their slots begin at MaxLeases
-	changes []LeaseChange // that have made it
+	cells   []leaseCell   // leases added to the view; immutable, with slots numbered from MaxLeases
+	changes []LeaseChange // changes applied to the view so far
 }
 
-// leaseRun is n leases that follow each other in the viewed Leases, from a position on. From MaxLeases on, it is the
-// slot of one new lease.
+// leaseRun is n consecutive leases of the parent, starting at position from. If from ≥ MaxLeases, from is instead
+// the slot of a single lease that was added to the view.
 type leaseRun struct{ from, n int }
 
-// A view searches its runs one by one. So it becomes a copy after one change for each leasesPerChange leases, which
-// then share the cost of copying.
+// A view searches its runs linearly, so it is turned into a full copy once it has more than one change per
+// leasesPerChange leases. The cost of the copy is amortized over those changes.
 const leasesPerChange = 256
 
-// View is CopyTo at a cost that follows the changes to v, not the number of leases. g must not change while v is used.
+// View makes v a copy-on-write view of g. Unlike with CopyTo, the cost depends on the changes made to v, not on the
+// number of leases. g must not change while v is in use.
 func (g *Leases) View(v *Leases) {
 	if g.Len() < leasesPerChange || g.view != nil {
 		g.CopyTo(v)
@@ -35,7 +36,7 @@ func (w *leasesView) clone() *leasesView {
 	return &leasesView{w.parent, slices.Clone(w.runs), slices.Clip(w.cells), slices.Clip(w.changes)}
 }
 
-// findRun returns the run with lease i, and the position within it.
+// findRun returns the index of the run that contains lease i, and the lease's offset in that run.
 func (w *leasesView) findRun(i int) (r, within int) {
 	for ; r < len(w.runs) && i >= w.runs[r].n; r++ {
 		i -= w.runs[r].n
@@ -68,7 +69,7 @@ func (w *leasesView) findSlot(id []byte) int {
 	return -1
 }
 
-// splitRunAt makes a run begin at lease i, and returns it.
+// splitRunAt ensures that a run begins at lease i, and returns the index of that run.
 func (w *leasesView) splitRunAt(i int) int {
 	r, within := w.findRun(i)
 	if within == 0 {
@@ -110,7 +111,7 @@ func (g *Leases) applyToView(c LeaseChange) (expired int) {
 	return expired
 }
 
-// removeFromView removes n leases from a view.
+// removeFromView removes n leases from a view, starting at position first.
 func (g *Leases) removeFromView(first, n int) {
 	for i := range n {
 		c := g.cellAt(first + i)

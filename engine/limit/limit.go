@@ -1,23 +1,21 @@
-// Package limit implements the rate limiting algorithms in exact integer arithmetic: token bucket, leaky bucket,
-// fixed, sliding and calendar window, sliding log, and concurrency leases.
+// Package limit implements the rate limiting algorithms in exact integer arithmetic: token bucket and leaky bucket
+// (both as GCRA), fixed, sliding and calendar window, sliding log, and concurrency leases.
 //
-// Applications may import it, with package engine or to keep the state themselves.
+// Applications may import it, either together with package engine or to store the state themselves.
 //
-// Every function is pure: state, limit, cost and time in, state and result
-// out. Nothing here reads a clock, takes a lock, logs, or uses a float, so any
-// goroutine may call anything, and the same inputs give the same outputs on
-// every machine. Package engine stores the state and chooses the time.
+// Every function is pure: it takes a state, a limit, a cost and a time, and returns a state and a result. Nothing
+// here reads a clock, takes a lock, logs, or uses a float, so any goroutine may call anything, and the same inputs
+// give the same outputs on every machine. Package engine stores the state and chooses the time.
 //
-// Units: times and periods are nanoseconds (unix time for instants), costs and
-// capacities are whole units of whatever is limited.
+// Units: times and periods are nanoseconds (unix time for instants). Costs and capacities are whole units of the
+// limited resource.
 //
-// Files: bucket*, window*, slidinglog* and leases* each hold an algorithm, with its refunds and validation. value* and
-// request.go hold what all algorithms share. parse* and format.go read and write rates and periods.
+// Files: bucket*, window*, slidinglog* and leases* each hold an algorithm, with its refunds and validation. value*
+// and request.go hold the code that all algorithms share. parse* and format.go read and write rates and periods.
 package limit
 
-// Bounds of the parameters. Functions of this package are exact for every
-// value within them and do not check them; ParseRate, ParsePeriod and the
-// Check methods do.
+// Bounds of the parameters. The algorithms are exact within these bounds but do not check them. ParseRate,
+// ParsePeriod and the Check methods do.
 const (
 	MaxUnits      = 1<<53 - 1 // largest capacity, limit, cost and rate count
 	MaxTime       = 1<<62 - 1 // latest instant a decision can be made at, unix ns
@@ -25,25 +23,29 @@ const (
 	MinPeriod     = 1_000_000 // shortest window, ns (1 ms)
 	MaxPeriod     = 1 << 61   // longest window, ns
 	MaxLogLimit   = 1_000_000 // largest limit of a sliding log
-	MaxLogEntries = 2_000_000 // most entries a sliding log may hold
+	MaxLogEntries = 2_000_000 // maximum number of entries in a sliding log
 )
 
 // Mode says how a decision treats its cost.
 type Mode uint8
 
 const (
-	Consume Mode = iota // all of the cost or nothing
-	Peek                // answer as Consume would, change nothing
-	Force               // consume always, past the limit too
-	AtMost              // consume min(cost, what is there)
+	Consume Mode = iota // consume the whole cost, or deny and consume nothing
+	Peek                // decide as Consume would, but change nothing
+	Force               // always consume, even beyond the limit
+	AtMost              // consume min(cost, remaining units)
 )
 
-// Result is the answer to a decision.
+// Result is the outcome of a rate limit decision.
 type Result struct {
 	Allowed   int64 // 1 or 0; with AtMost the units that were granted
 	Limit     int64 // the capacity or limit that was applied
 	Remaining int64 // whole units left, rounded down; negative after Force or a lowered limit
-	WaitMs    int64 // ms until the same request would pass, rounded up; -1 never. Leaky bucket, allowed: how long to hold the request back
-	ResetMs   int64 // ms until the state is as new, rounded up; 0 when it is
-	Forgotten int64 // units that Force asked for beyond its bound, not recorded
+
+	// WaitMs is the time in ms until the same request would be allowed, rounded up, or -1 for never. If a leaky bucket
+	// allows the request, WaitMs is how long the caller should delay it.
+	WaitMs int64
+
+	ResetMs   int64 // ms until the full limit is available again, rounded up; 0 if it already is
+	Forgotten int64 // units that were not recorded because they exceed the maximum that Force can reach
 }

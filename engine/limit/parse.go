@@ -15,19 +15,19 @@ const (
 	week        = 7 * day
 )
 
-// Rate is Count units per Period nanoseconds. It is a pair, not a ratio:
-// 2 per 2 s and 1 per 1 s are different rates, because state is kept in parts
-// of 1/Period and a change of the pair rounds it.
+// Rate is Count units per Period nanoseconds. It is a pair, not a ratio: 2 per 2 s and 1 per 1 s are different
+// rates, because a bucket's usage is stored in multiples of 1/Period and is rounded when the pair changes.
 //
 // Count is 1 to MaxUnits, Period 1 to 2^63−1.
 type Rate struct{ Count, Period int64 }
 
-// ParseRate reads a rate: `N`, units per second, or `N/P`, units per period, like 100/m or 7/250ms. What
-// ParseExactRate accepts has the same value here.
+// ParseRate reads a rate: `N`, units per second, or `N/P`, units per period, like 100/m or 7/250ms. Input that
+// ParseExactRate accepts gives the same result here.
 //
-// N may also be any other positive decimal number, as programs print one: 1.6666666666666667 or 1.5e-05. Its first 18
-// significant digits are read as the simplest fraction within one part in 10^12, so the first example is 5 per 3 s. If
-// that pair is out of bounds, the result is the nearest one that fits, unless that is off by more than a thousandth.
+// N may also be any other positive decimal number, as programs print one: 1.6666666666666667 or 1.5e-05. Its first
+// 18 significant digits are read as the simplest fraction within one part in 10^12, so the first example is 5 per 3
+// s. If that pair is out of bounds, the result is the nearest one that fits, unless that is off by more than a
+// thousandth.
 //
 // It does not allocate.
 func ParseRate(b []byte) (Rate, bool) {
@@ -37,10 +37,10 @@ func ParseRate(b []byte) (Rate, bool) {
 	return parseFloatRate(b)
 }
 
-// ParseExactRate reads a rate `N` or `N/P` and never rounds. N may have up to nine decimals; each makes the period ten
-// times longer, so 0.1 is 1 per 10 s. It also reads "100 per minute", 10r/s, 50rps, 1k/s, 2M/d, and as P whatever
-// ParsePeriod reads with a unit.
-// It does not allocate. It is false for anything else, and for a pair out of bounds.
+// ParseExactRate reads a rate `N` or `N/P` and never rounds. N may have up to nine decimals; each makes the period
+// ten times longer, so 0.1 is 1 per 10 s. P is any period with a unit that ParsePeriod accepts. The forms "100 per
+// minute", 10r/s, 50rps, 1k/s and 2M/d are accepted too. It returns false for other input, and if the count or
+// period is out of bounds. It does not allocate.
 func ParseExactRate(b []byte) (Rate, bool) {
 	count, n := parseLeadingDigits(b, MaxUnits)
 	if n <= 0 {
@@ -55,7 +55,7 @@ func ParseExactRate(b []byte) (Rate, bool) {
 			if f == 9 {
 				return Rate{}, false
 			}
-			// count is below 2^53, so ten times it fits easily.
+			// count is below 2^53, so multiplying by 10 cannot overflow.
 			count = count*10 + uint64(b[f]-'0')
 			if count > MaxUnits {
 				return Rate{}, false
@@ -78,7 +78,7 @@ func ParseExactRate(b []byte) (Rate, bool) {
 	return Rate{int64(count), int64(period)}, true
 }
 
-// parseCanonicalRatePeriod reads what follows the count of a canonical rate: nothing, or `/P`.
+// parseCanonicalRatePeriod parses the text after a rate's count, which is `/P`, or empty for one second.
 func parseCanonicalRatePeriod(b []byte) (uint64, bool) {
 	if len(b) > 0 && b[0] == '/' {
 		return parseCanonicalPeriod(b[1:], 0)
@@ -86,11 +86,9 @@ func parseCanonicalRatePeriod(b []byte) (uint64, bool) {
 	return second, len(b) == 0
 }
 
-// ParsePeriod reads a period or time to live: `60` is seconds, otherwise with
-// a unit, 250ms, 30s, 1h, 1d, 1w; a unit alone is one of it. It also reads what
-// ParseDuration does, if that is whole milliseconds. It returns ns
-// from MinPeriod to MaxPeriod, and false for anything else. It does not
-// allocate.
+// ParsePeriod parses a period or TTL such as 250ms, 30s, 1h, 1d or 1w. A number without a unit means seconds, and a
+// unit without a number means one such unit. The forms of ParseDuration are accepted too if they amount to whole
+// milliseconds. It returns ns from MinPeriod to MaxPeriod, or false for any other input. It does not allocate.
 func ParsePeriod(b []byte) (int64, bool) {
 	ns, ok := parseCanonicalPeriod(b, second)
 	if !ok {
@@ -114,8 +112,8 @@ func ParseUnits(b []byte) (int64, bool) {
 
 func isDigit(c byte) bool { return c-'0' <= 9 }
 
-// parseLeadingDigits reads the decimal digits that b begins with. n is how many there
-// were, or -1 when their number is above max.
+// parseLeadingDigits parses the decimal digits at the start of b. n is the number of digits, or -1 if the value
+// exceeds max.
 func parseLeadingDigits(b []byte, max uint64) (v uint64, n int) {
 	for n < len(b) && isDigit(b[n]) {
 		d := uint64(b[n] - '0')
@@ -128,10 +126,9 @@ func parseLeadingDigits(b []byte, max uint64) (v uint64, n int) {
 	return v, n
 }
 
-// parseCanonicalPeriod reads a period: a number and a unit, ms, s, m, h, d or w, which may be
-// written out (sec, second, min, minute, hour, day, week). It returns ns, above 0
-// and below 2^63. Without a unit the number counts in bare ns; bare 0 says that a unit must be
-// there. Without a number it is 1.
+// parseCanonicalPeriod parses a number followed by ms, s, m, h, d or w, or by sec, second, min, minute, hour, day
+// or week. It returns ns, above 0 and below 2^63. A missing number means 1. A missing unit means defaultUnit (ns),
+// and is rejected if defaultUnit is 0.
 func parseCanonicalPeriod(b []byte, defaultUnit uint64) (uint64, bool) {
 	v, n := parseLeadingDigits(b, 1<<63-1)
 	if n < 0 {
@@ -168,15 +165,15 @@ func parseCanonicalPeriod(b []byte, defaultUnit uint64) (uint64, bool) {
 	return ns, true
 }
 
-// The rest reads the spellings of rates and durations that people bring from other tools. ParseRate and ParsePeriod
-// come here only after the canonical form has failed to parse. Nothing here allocates.
+// The rest of this file leniently parses the notations that other tools use for rates and durations. ParseRate and
+// ParsePeriod try them only after the canonical form has failed to parse. Nothing here allocates.
 
-// maxLenientLength is the longest text that is read, bytes.
+// maxLenientLength is the maximum input length for lenient parsing, in bytes.
 const maxLenientLength = 64
 
-// ParseDuration reads numbers with units, from the longest unit to the shortest: 1d, 1h30m, 1.5h, "2 Days". It returns
-// ns from 0 to 2^63−1 and never rounds. It is false for ambiguous text: 1M (minute or month), 3.600s. It does not
-// allocate.
+// ParseDuration reads numbers with units, from the longest unit to the shortest: 1d, 1h30m, 1.5h, "2 Days". It
+// returns ns from 0 to 2^63−1 and never rounds. It returns false for ambiguous text: 1M (minute or month),
+// 3.600s. It does not allocate.
 func ParseDuration(b []byte) (int64, bool) {
 	if len(b) > maxLenientLength {
 		return 0, false
@@ -205,11 +202,11 @@ func ParseDuration(b []byte) (int64, bool) {
 	}
 }
 
-// parseLenientPeriod reads a duration, or a unit alone. The result is whole milliseconds above 0, so that PeriodString has a
-// canonical form for it.
+// parseLenientPeriod parses a duration or a bare unit. It accepts only positive whole milliseconds, so that
+// PeriodString can format the result in canonical form.
 func parseLenientPeriod(b []byte) (uint64, bool) {
 	ns, plural := parseTimeUnit(b)
-	if plural { // its number was taken for the previous argument, as in BAN 5 10 minutes
+	if plural { // a bare plural means that the number went to the previous argument, as in BAN 5 10 minutes
 		return 0, false
 	}
 	if d, ok := ParseDuration(b); ok {
@@ -227,7 +224,7 @@ func parseLenientRate(b []byte) (Rate, bool) {
 	zeros, rest := cutMultiplier(rest)
 	for ; zeros > 0 && count <= MaxUnits; zeros-- {
 		if scale > 1 {
-			scale /= 10 // 1.5k/s is the pair 1500/s
+			scale /= 10 // so 1.5k/s becomes 1500 per 1 s, not 15000 per 10 s
 		} else {
 			count *= 10
 		}
@@ -240,7 +237,7 @@ func parseLenientRate(b []byte) (Rate, bool) {
 	return Rate{int64(count), int64(period)}, true
 }
 
-// cutMultiplier reads the k or M that b may begin with, as a number of zeros.
+// cutMultiplier removes a leading k or M from b, and returns its power of ten (3 or 6), or 0 if there is none.
 func cutMultiplier(b []byte) (zeros int, rest []byte) {
 	if len(b) > 0 {
 		switch b[0] {
@@ -253,7 +250,8 @@ func cutMultiplier(b []byte) (zeros int, rest []byte) {
 	return 0, b
 }
 
-// parseLenientRatePeriod reads what follows the count of a rate.
+// parseLenientRatePeriod parses the text after a rate's count, such as "rps" or "requests per minute", and returns
+// the period in ns.
 func parseLenientRatePeriod(b []byte) (uint64, bool) {
 	switch {
 	case isOneOf(b, "rps", "qps"):
@@ -281,7 +279,7 @@ func parseLenientRatePeriod(b []byte) (uint64, bool) {
 
 // parseTimeUnit returns the length of a unit in ns, or 0.
 func parseTimeUnit(word []byte) (ns uint64, plural bool) {
-	if string(word) == "M" { // a month in many tools
+	if string(word) == "M" { // ambiguous: M means month in many tools
 		return 0, false
 	}
 	for _, u := range timeUnits {
@@ -298,7 +296,7 @@ func parseTimeUnit(word []byte) (ns uint64, plural bool) {
 var timeUnits = []struct {
 	ns     uint64
 	symbol string
-	names  []string // these take a plural s
+	names  []string // long forms, also accepted with a plural s
 }{
 	{second, "s", []string{"sec", "second"}},
 	{minute, "m", []string{"min", "minute"}},
@@ -310,8 +308,8 @@ var timeUnits = []struct {
 	{1, "ns", []string{"nsec", "nanosecond"}},
 }
 
-// cutDecimal reads the number n/scale that b begins with: n is at most MaxUnits, and there are up to nine decimals. It
-// is false for a number that mayHaveThousandsSeparator.
+// cutDecimal parses the decimal number at the start of b as n/scale, with n at most MaxUnits and up to nine
+// decimals. It rejects an ambiguous number such as 1.000; see mayHaveThousandsSeparator.
 func cutDecimal(b []byte) (n, scale uint64, rest []byte, ok bool) {
 	n, whole := parseLeadingDigits(b, MaxUnits)
 	if whole <= 0 {

@@ -6,14 +6,16 @@ import (
 	"sort"
 )
 
-// This file reads a rate that a program has computed in floating point, and recovers the fraction that the program
-// has divided: 1.6666666666666667 is 5/3. Nothing here allocates.
+// This file parses rates that a client computed in floating point, and recovers the original fraction:
+// 1.6666666666666667 is 5/3. Nothing here allocates.
 
 const (
-	// tolerance is the relative error that counts as rounding: one part in 10^12. Lua, with 14 digits, rounds less than
-	// that, and the quotients of up to 100,000 units and 30 days of seconds lie further apart.
+	// tolerance is the relative error that is attributed to rounding: one part in 10^12. Lua prints 14 digits, so
+	// its rounding error is smaller. Distinct rates of up to 100,000 units per period of up to 30 days (in whole
+	// seconds) differ by more.
 	tolerance = 1e12
-	// boundedTolerance is the relative error allowed where no fraction within tolerance fits a Rate.
+	// boundedTolerance is the relative error, one part in 1000, that is accepted if no fraction within tolerance
+	// fits in a Rate.
 	boundedTolerance = 1000
 	// maxDigits is how many significant digits are read. A float64 needs 17.
 	maxDigits = 18
@@ -72,12 +74,13 @@ func cutScientific(b []byte) (d decimal, rest []byte, ok bool) {
 	default:
 		rest = rest[1:]
 	}
-	exponent, _, n := accumulateDigits(0, rest) // an exponent that loses digits is still far out of bounds
+	exponent, _, n := accumulateDigits(0, rest) // dropped digits do not matter: such a long exponent is out of bounds anyway
 	d.exponent += sign * exponent
 	return d, rest[n:], d.mantissa > 0 && n > 0
 }
 
-// accumulateDigits continues the number v with the n digits that b begins with. Only the first kept of them fit maxDigits.
+// accumulateDigits appends the n leading digits of b to the decimal number v. Digits beyond maxDigits are dropped,
+// and kept is the number that were used.
 func accumulateDigits(v int64, b []byte) (result int64, kept, n int) {
 	for kept < len(b) && isDigit(b[kept]) && v < 1e17 {
 		v = v*10 + int64(b[kept]-'0')
@@ -122,7 +125,7 @@ type fraction struct {
 	residual uint128
 }
 
-// isWithinTolerance reports whether the relative error is at most one in parts.
+// isWithinTolerance reports whether the relative error of f is at most 1/parts.
 func (f fraction) isWithinTolerance(p, parts int64) bool {
 	allowed, _ := mul(f.den, p).div(parts)
 	return !f.residual.greaterThan(allowed)
@@ -154,26 +157,28 @@ func simplestFraction(p int64, previous, current fraction, maxDen int64) (fracti
 	}
 }
 
-// chooseSemiconvergent returns the first semiconvergent within tolerance, after at most so many steps. If there is none,
-// the last step is the last that fits.
+// chooseSemiconvergent returns the first semiconvergent that is within tolerance, trying up to steps of them. If
+// there is none, the last one has the largest denominator that fits, and nearerFraction chooses between it and
+// current.
 func chooseSemiconvergent(p int64, previous, current fraction, steps int64) (fraction, bool) {
 	last := previous.semiconvergent(current, steps)
 	if !last.isWithinTolerance(p, tolerance) {
 		return nearerFraction(p, current, last)
 	}
 	isWithin := func(n int) bool { return previous.semiconvergent(current, int64(n)).isWithinTolerance(p, tolerance) }
-	if !isWithin(int(steps - 1)) { // a rounded quotient is a convergent, and needs no search
+	if !isWithin(int(steps - 1)) { // fast path: if the input is a rounded quotient, the result is a convergent, so skip the search
 		return last, true
 	}
 	return previous.semiconvergent(current, int64(sort.Search(int(steps), isWithin))), true
 }
 
-// nearerFraction chooses between the neighbours of p/q among the fractions that fit. A tie goes to the convergent.
+// nearerFraction returns whichever of two fractions is closer to p/q. They are the closest fractions on either side
+// of p/q that fit in a Rate. A tie goes to the convergent.
 func nearerFraction(p int64, convergent, semiconvergent fraction) (fraction, bool) {
 	if !semiconvergent.isWithinTolerance(p, boundedTolerance) {
 		return convergent, convergent.isWithinTolerance(p, boundedTolerance)
 	}
-	if convergent.num == 0 { // only then can a residual exceed 64 bits
+	if convergent.num == 0 { // the only case in which a residual can exceed 64 bits
 		return semiconvergent, true
 	}
 	convergentError := mul(int64(convergent.residual.lo), semiconvergent.den)

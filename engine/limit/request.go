@@ -1,41 +1,43 @@
 package limit
 
-// Request is a decision to be made on a value of any kind.
+// Request holds the parameters of a rate limit decision, for any algorithm.
 type Request struct {
 	Kind  Kind
-	Limit Params // what the key is to remember
-	Admit int64  // capacity or limit that is admitted against: at most Limit.A
+	Limit Params // the limit to store with the key
+	Admit int64  // the capacity or limit to enforce, after scaling; at most Limit.A
 	Cost  int64
 	Mode  Mode
-	ID    []byte // of a lease
+	ID    []byte // lease ID, for KindLeases
 
-	// MaxWait, ns, refuses a request that a leaky bucket would delay for longer; 0: no bound. See also NoWait.
+	// MaxWait is the longest delay, in ns, that a leaky bucket may impose. A request that would wait longer is
+	// denied. 0 means no bound; see also NoWait.
 	MaxWait int64
 
-	// Ceiling is that of BucketLimit.Carry, for a bucket that has another limit so far.
+	// Ceiling is passed to BucketLimit.Carry if the bucket was stored under a different limit.
 	Ceiling int64
 
-	// ByPolicy makes a refusal at cost 0 store another limit, as other refusals do. Otherwise the key would refill as
-	// the old limit says, and the wait in the reply would be wrong.
+	// ByPolicy makes a denied request of cost 0 store a changed limit, as denials with a cost do. Otherwise the key
+	// would keep refilling under the old limit, and the wait in the reply would be wrong.
 	ByPolicy bool
 
-	// CostFollows makes any request of cost 0 store another limit, because its cost will be charged under the stored one.
+	// CostFollows makes a request of cost 0 store a changed limit even if it is allowed, because the real cost will
+	// later be charged under the stored limit.
 	CostFollows bool
 
-	// SameWindow says that a calendar window is the stored one with other bounds, so that its count stays. It may begin
-	// after now.
+	// SameWindow means that Limit describes the stored calendar window with new bounds, so the count is kept. The
+	// new start may be later than now.
 	SameWindow bool
 
-	// Reduced is set by Decide when Admit has refused and Limit.A would have allowed.
+	// Reduced is set by Decide if the request was denied under Admit, but the full Limit.A would have allowed it.
 	Reduced bool
 }
 
 // NoWait is the MaxWait of a request that must not be delayed at all.
 const NoWait = -1
 
-// Decide decides on v at now, unix ns: a value of the request's kind, or none. With store the
-// value has changed: v is the new one, and of an object c says how. Without, v is
-// as it was. Errors are those of the kind.
+// Decide decides the request against v at now (unix ns). v must have the request's kind or be the zero Value. If
+// store is true, the caller must store the updated v or, for a kind with an Object, apply c. If store is false, v
+// is unchanged. The possible errors depend on the algorithm.
 func (q *Request) Decide(v *Value, c *Change, now int64) (r Result, store bool, err error) {
 	if q.Mode == AtMost && q.Kind > KindLeak {
 		return q.decideAtMost(v, c, now)
@@ -55,11 +57,11 @@ func (q *Request) Decide(v *Value, c *Change, now int64) (r Result, store bool, 
 	return r, store, err
 }
 
-// decideAtMost is Decide for a window in mode AtMost: it consumes min(cost, what remains). If nothing does, the
-// request is refused, and the wait is that for 1 unit.
+// decideAtMost implements mode AtMost for windows: it consumes min(cost, remaining units). If no units remain, the
+// request is denied, with the wait for 1 unit.
 func (q *Request) decideAtMost(v *Value, c *Change, now int64) (r Result, store bool, err error) {
 	look, take := *q, *q
-	look.Mode, look.Cost, look.CostFollows = Force, 0, false // only tells what remains
+	look.Mode, look.Cost, look.CostFollows = Force, 0, false // a read-only request for the remaining units
 	current, _, _ := look.Decide(v, c, now)
 	take.Mode, take.Cost = Consume, min(q.Cost, max(1, current.Remaining))
 	r, store, err = take.Decide(v, c, now)
@@ -70,26 +72,28 @@ func (q *Request) decideAtMost(v *Value, c *Change, now int64) (r Result, store 
 	return r, store, err
 }
 
-// isReadOnly reports whether the request, with the answer r, leaves the value as it is.
+// isReadOnly reports whether the request, given its result r, must leave the value unchanged.
 func (q *Request) isReadOnly(r *Result) bool {
 	return q.Mode == Peek || (q.Cost == 0 && !q.CostFollows && !(q.ByPolicy && r.Refused()))
 }
 
-// changesLimit says whether v was decided on under another limit.
+// changesLimit reports whether v is stored under a different limit than q.Limit.
 func (q *Request) changesLimit(v *Value) bool { return v.Kind != None && v.Limit != q.Limit }
 
-// withScaledLimit is the answer to a decision against the full limit as one against Admit
-// would be: what differs is what remains. Force is decided so, as it has to leave
-// the state that it would leave without a scale.
+// withScaledLimit rewrites Limit and Remaining in r, a result under the full limit, to be relative to q.Admit.
+// Requests in mode Force are decided under the full limit, because the state they leave must not depend on the
+// scale.
 func (q *Request) withScaledLimit(r Result) Result {
 	r.Remaining -= r.Limit - q.Admit
 	r.Limit = q.Admit
 	return r
 }
 
-// Refused says whether a decision refused: one of cost 0 may grant 0 units.
+// Refused reports whether the request was denied. Allowed == 0 alone does not imply that, because AtMost allows a
+// request of cost 0 with 0 units.
 func (r *Result) Refused() bool { return r.Allowed == 0 && r.WaitMs != 0 }
 
-// Counts reports whether a decision counts in statistics. Peek never does. Cost 0 does only if it is refused:
-// callers ask with it before they know what a request costs, and charge the cost later, which then counts.
+// Counts reports whether a decision is included in statistics. Peek never is. A request of cost 0 is included only
+// if it is denied: callers check with cost 0 before they know the real cost, and the later charge is counted
+// instead.
 func Counts(cost int64, m Mode, refused bool) bool { return m != Peek && (cost > 0 || refused) }

@@ -5,10 +5,9 @@ import (
 	"unsafe"
 )
 
-// LogEntry is one entry of a sliding log: what was admitted at At (unix ns).
-// Sum is the running sum of all costs up to and including this entry. It
-// wraps; only differences of it are used. It is there so that a wait is found
-// by binary search, and so that nothing has to add up to a million costs.
+// LogEntry records the units that a sliding log allowed at time At (unix ns). Sum is the prefix sum of all costs up
+// to and including this entry. It may wrap around, because only differences are used. Prefix sums let a binary
+// search find a request's wait, and avoid adding up as many as a million costs.
 type LogEntry struct {
 	At  int64
 	Sum uint64
@@ -20,28 +19,26 @@ const (
 	logBytes   = int(unsafe.Sizeof(Log{}))
 )
 
-// minEntries is the room a log begins with.
+// minEntries is the initial capacity of a log.
 const minEntries = 4
 
-// Log is the state of a sliding log: a ring of entries, oldest first, with
-// strictly rising times, 16 bytes each. The zero Log is empty. A nil Log may
-// be read like an empty one. It is not safe for use from several goroutines
-// while one of them calls Apply.
+// Log is the state of a sliding log: a ring buffer of 16-byte entries with strictly increasing times, oldest first.
+// The zero value is empty, and a nil *Log reads as empty. It is not safe for concurrent use while a goroutine calls
+// Apply.
 type Log struct {
-	ring []LogEntry // its length is the room there is
-	head int        // where the oldest entry is
-	n    int        // how many there are
-	base uint64     // Sum before the oldest entry
+	ring []LogEntry // ring buffer; len(ring) is the log's capacity
+	head int        // index of the oldest entry in ring
+	n    int        // number of entries
+	base uint64     // prefix sum before the oldest entry
 
-	digest uint64 // the sum of entryDigest
+	digest uint64 // sum of entryDigest over all entries
 
-	// A view has the ring of another log, which it does not write: its newest
-	// entries are here. See View.
+	// tail holds the newest entries of a view, which shares its parent's ring and must not write to it. See View.
 	tail   []LogEntry
-	parent *Log // nil: this is no view
+	parent *Log // nil unless this log is a view
 }
 
-// Len is how many entries there are.
+// Len returns the number of entries.
 func (g *Log) Len() int {
 	if g == nil {
 		return 0
@@ -63,7 +60,7 @@ func (g *Log) Total() int64 {
 	return int64(g.entry(g.n-1).Sum - g.base)
 }
 
-// Bytes is the memory that the log takes.
+// Bytes returns the memory used by the log.
 func (g *Log) Bytes() int {
 	if g == nil {
 		return 0
@@ -82,7 +79,7 @@ func (g *Log) entry(i int) *LogEntry {
 	return &g.ring[i]
 }
 
-// sumBefore is the running sum before entry i.
+// sumBefore returns the prefix sum before entry i.
 func (g *Log) sumBefore(i int) uint64 {
 	if i == 0 {
 		return g.base
@@ -90,21 +87,19 @@ func (g *Log) sumBefore(i int) uint64 {
 	return g.entry(i - 1).Sum
 }
 
-// LogChange is what a decision does to a log. It is decided first and applied
-// later, so that whoever keeps the log can see whether the memory is there.
-// The steps happen in the order of the fields. The zero LogChange changes
-// nothing.
+// LogChange describes how a decision changes a log. Deciding and applying are separate steps, so that the caller
+// can check its memory limit in between. The fields take effect in the order of their declaration. The zero
+// LogChange changes nothing.
 type LogChange struct {
-	Drop int   // this many of the oldest entries are removed
-	Keep int   // this many of the newest stay as they are: Pop and Trim are about older ones
-	Pop  int   // this many entries just before those are removed
-	Trim int64 // units taken off the entry before the removed ones, fewer than its cost
+	Drop int   // number of oldest entries to remove
+	Keep int   // number of newest entries that Pop and Trim skip
+	Pop  int   // number of entries to remove just before the Keep newest ones
+	Trim int64 // units to subtract from the entry before the popped ones; less than that entry's cost
 	At   int64 // when Cost was admitted, unix ns
-	Cost int64 // appended as an entry, or added to the newest if that is of the same time; 0: nothing
+	Cost int64 // units to append as a new entry, or to add to the newest entry if it has the same time; 0 for none
 }
 
-// Apply changes the log. It allocates only when the log has to grow, or
-// shrinks because most of its room stands empty.
+// Apply applies c to the log. It allocates only to grow the ring, or to shrink a mostly empty ring.
 func (g *Log) Apply(c LogChange) {
 	if g.parent != nil {
 		g.applyToView(c)
@@ -120,12 +115,12 @@ func (g *Log) Apply(c LogChange) {
 	}
 }
 
-// Change and GrowBy are those of Object.
+// Change and GrowBy implement Object.
 func (g *Log) Change(c *Change) (ended int) { g.Apply(c.Log); return 0 }
 func (g *Log) GrowBy(c *Change) int         { return g.GrowBytes(c.Log) }
 
-// GrowBytes is by how much Apply would add to the memory that the log takes; 0
-// where it would not. For a nil Log it counts a new one.
+// GrowBytes returns the memory that Apply(c) would add, or 0 if it adds none. If g is nil, the result includes a
+// new Log.
 func (g *Log) GrowBytes(c LogChange) int {
 	if g == nil {
 		if c.Cost > 0 {
@@ -140,7 +135,8 @@ func (g *Log) GrowBytes(c LogChange) int {
 	return (nextLogCapacity(len(g.ring)) - len(g.ring)) * entryBytes
 }
 
-// popAndTrim removes the Pop entries of a change, and Trim units of the one before them.
+// popAndTrim removes the c.Pop entries before the c.Keep newest ones, and subtracts c.Trim units from the preceding
+// entry.
 func (g *Log) popAndTrim(c LogChange) {
 	end := g.n - c.Keep
 	g.digest -= g.digestOfRange(end-c.Pop, end)
@@ -200,8 +196,8 @@ func (g *Log) append(at, cost int64) {
 	*g.entry(g.n - 1) = LogEntry{At: at, Sum: sum + uint64(cost)}
 }
 
-// nextLogCapacity is the room after one more growth: half as much again, which copies an
-// entry three times at most over the life of a log.
+// nextLogCapacity grows capacity by half, which keeps the amortized cost of growth to at most three copies per
+// entry.
 func nextLogCapacity(capacity int) int {
 	return max(minEntries, min(capacity+capacity/2, MaxLogEntries))
 }
@@ -213,9 +209,9 @@ func (g *Log) resize(capacity int) {
 	g.ring, g.head = ring, 0
 }
 
-// search is the first of the entries lo to n−1 at which found is true, or n;
-// found must be false up to some entry and true from there on. It looks at lo
-// first, because mostly nothing or little has left the window.
+// search returns the first index in [lo, g.n) whose entry satisfies found, or g.n if there is none. As with
+// sort.Search, found must be monotonic. It uses exponential search from lo, because usually few or no entries have
+// left the window.
 func (g *Log) search(lo int, found func(*LogEntry) bool) int {
 	hi, step := g.n, 1
 	for lo < hi {

@@ -1,7 +1,7 @@
 package limit
 
-// Append appends the log as varints: how many entries there are, then for each the time since
-// the one before (the first: unix ns) and its cost.
+// Append encodes the number of entries, followed by each entry's time, as a delta from the previous entry (unix ns
+// for the first), and its cost. All numbers are varints.
 func (g *Log) Append(dst []byte) []byte {
 	n := g.Len()
 	dst = appendUvarint(dst, int64(n))
@@ -15,12 +15,11 @@ func (g *Log) Append(dst []byte) []byte {
 	return dst
 }
 
-// Decode reads what Append wrote into a new log.
+// Decode reads the output of Append into g, which must be new.
 func (g *Log) Decode(b []byte) (rest []byte, err error) {
 	d := decoder{b: b}
 	n := d.readUvarint()
-	// An entry takes two bytes at least, so that a few bytes cannot ask for
-	// much memory.
+	// Each entry takes at least two bytes. Checking this keeps a short input from causing a large allocation.
 	if n > MaxLogEntries || n > int64(len(d.b)/2) {
 		return nil, errMalformed
 	}

@@ -1,25 +1,22 @@
 package limit
 
-// DecideLog decides one request of cost units in a sliding log at time now. It
-// is exact: every admitted (time, cost) counts while now < time + Period. The
-// request is allowed when their sum and cost are at most the limit. The wait
-// of a refused one is the time until enough of the oldest have left, the reset
-// the time until the newest has.
+// DecideLog decides a request for cost units on a sliding log at time now. The algorithm is exact: each entry
+// counts while now < its time + Period. The request is allowed if the sum of those entries plus cost is at most the
+// limit. For a denied request, WaitMs is the time until enough entries have expired. ResetMs is the time until all
+// have expired.
 //
-// The log is not changed and may be nil; Apply the change that is returned.
-// Entries that have left the window are dropped by an admission only. Modes
-// are Consume, Peek and Force. Only Force can fill a log to MaxLogEntries, and then
-// adds to the newest entry. The error is always nil. It takes O(log n).
+// g is not modified and may be nil; pass the returned change to Apply. Only an allowed request drops expired
+// entries. The supported modes are Consume, Peek and Force. Only Force can fill a log to MaxLogEntries, after which
+// costs are added to the newest entry. The error is always nil. It takes O(log n) time.
 //
-// The log must be one under l's period: see ConvertLog.
+// If g was written under a different period, call ConvertLog first.
 func (l WindowLimit) DecideLog(g *Log, cost int64, m Mode, now int64) (LogChange, Result, error) {
 	return l.DecideLogFrom(g, 0, cost, m, now)
 }
 
-// DecideLogFrom is DecideLog for a log of which the skip oldest entries are to
-// be seen as dropped already: the Drop of a ConvertLog that was not applied,
-// because the request turns out to change nothing. A change that is returned
-// counts from the log as it is, so it drops these entries too.
+// DecideLogFrom is like DecideLog but ignores the oldest skip entries. skip is the Drop of a ConvertLog change that
+// has not been applied, since the request may turn out to change nothing. A returned change is relative to the
+// unmodified log, so it also drops the skipped entries.
 func (l WindowLimit) DecideLogFrom(g *Log, skip int, cost int64, m Mode, now int64) (LogChange, Result, error) {
 	var c LogChange
 	first, sum := l.liveLogRange(g, skip, now)
@@ -47,7 +44,7 @@ func (l WindowLimit) DecideLogFrom(g *Log, skip int, cost int64, m Mode, now int
 	case cost > l.Limit:
 		res.WaitMs = -1
 	default:
-		// The first entry whose leaving leaves at most limit − cost.
+		// Find the first entry whose expiry brings the sum down to limit − cost or less.
 		newest := g.entry(g.n - 1).Sum
 		maxSum := uint64(l.Limit - cost)
 		i := g.search(first, func(e *LogEntry) bool { return newest-e.Sum <= maxSum })
@@ -58,8 +55,8 @@ func (l WindowLimit) DecideLogFrom(g *Log, skip int, cost int64, m Mode, now int
 	return c, res, nil
 }
 
-// liveLogRange is the first entry, not before skip, that still counts at now, and the
-// sum of it and those after it.
+// liveLogRange returns the index of the first unexpired entry at or after skip, and the total cost of the entries
+// from that index on.
 func (l WindowLimit) liveLogRange(g *Log, skip int, now int64) (first int, sum int64) {
 	n := g.Len()
 	if skip >= n {
@@ -73,26 +70,24 @@ func (l WindowLimit) liveLogRange(g *Log, skip int, now int64) (first int, sum i
 	return first, sum
 }
 
-// ConvertLog makes a log under the limit old into one under l at time now:
-// what has left under the old period is dropped, then what has under the new.
-// Another limit simply applies.
+// ConvertLog returns the change that converts g from the limit old to l at time now: it drops the entries that have
+// expired under either period. A different Limit needs no conversion.
 func (l WindowLimit) ConvertLog(g *Log, old WindowLimit, now int64) LogChange {
 	first, _ := old.liveLogRange(g, 0, now)
 	first, _ = l.liveLogRange(g, first, now)
 	return LogChange{Drop: first}
 }
 
-// RefundLog takes units off the newest entries, never below 0. The log is not
-// changed and may be nil; Apply the change that is returned. The reply is as
-// LookLog will be after it.
+// RefundLog subtracts units from the newest entries, down to an empty log. g is not modified and may be nil; pass
+// the returned change to Apply. The Result is the same as from LookLog after the change.
 //
-// If the request is known, units are taken off its entry and then off older ones. Its entry is the
-// first one from when it was sent on: a younger one stays in the window for longer, and so would the
-// refund. Nothing is given back if the entry may have left the window already, or if more than
-// maxLogMoved entries came after it.
+// If Taken describes the original request, the units are subtracted from that request's entry and then from older
+// entries. The request's entry is taken to be the first one at or after the time it was sent. Refunding a newer
+// entry, which expires later, would free the units for too long. Nothing is refunded if the entry may already have
+// expired, or if more than maxLogMoved entries follow it.
 func (l WindowLimit) RefundLog(g *Log, units int64, of Taken, now int64) (LogChange, Result) {
 	first, sum := l.liveLogRange(g, 0, now)
-	end, refundable := g.Len(), sum // units come from entries before end, which have most together
+	end, refundable := g.Len(), sum // the refund comes from the entries before end, whose costs add up to refundable
 	if of.Age > 0 && sum > 0 {
 		sent := now - of.Age
 		end = g.search(first, func(e *LogEntry) bool { return e.At >= sent })
@@ -110,7 +105,7 @@ func (l WindowLimit) RefundLog(g *Log, units int64, of Taken, now int64) (LogCha
 	if units == refundable {
 		c.Drop = end
 	} else if units > 0 {
-		// What is left of them ends with the first entry that brings the sum to this.
+		// Find the last entry that survives the refund: the first at which the costs add up to left or more.
 		left := uint64(refundable - units)
 		base := g.sumBefore(first)
 		last := g.search(first, func(e *LogEntry) bool { return e.Sum-base >= left })
@@ -128,24 +123,23 @@ func (l WindowLimit) RefundLog(g *Log, units int64, of Taken, now int64) (LogCha
 	return c, res
 }
 
-// LookLog is the log as it is at now: allowed 1, the limit, what remains and
-// the time until it is empty; wait is 0.
+// LookLog returns the limit, the remaining units and the time until the log is empty, as of now. Allowed is always
+// 1 and WaitMs 0.
 func (l WindowLimit) LookLog(g *Log, now int64) Result {
 	_, res, _ := l.DecideLog(g, 0, Force, now)
 	return res
 }
 
-// LiveLog is how many entries count at now.
+// LiveLog returns the number of entries that have not expired by now.
 func (l WindowLimit) LiveLog(g *Log, now int64) int {
 	first, _ := l.liveLogRange(g, 0, now)
 	return g.Len() - first
 }
 
-// Until is that of Object.
+// Until implements Object.
 func (g *Log) Until(p Params) int64 { return WindowLimitOf(p).ExpiryLog(g) }
 
-// ExpiryLog is the first instant (unix ns) from which on a log under l is
-// empty; 0 if it is.
+// ExpiryLog returns the time (unix ns) at which the last entry of g expires under l, or 0 if g is empty.
 func (l WindowLimit) ExpiryLog(g *Log) int64 {
 	if g.Len() == 0 {
 		return 0
@@ -183,11 +177,11 @@ func (q *Request) decideLog(v *Value, c *Change, now int64) (Result, bool, error
 	return r, change != (LogChange{}) || q.changesLimit(v), nil
 }
 
-// Bounds of a refund to a sliding log when the request is known.
+// Bounds for refunding a specific request (see Taken) to a sliding log.
 const (
-	// The log has the time of the decision, which is up to this much later than the request was
-	// sent, ns.
+	// maxDelay is the longest assumed time, in ns, from sending a request to its decision, whose time the log
+	// records.
 	maxDelay = 1_000_000_000
-	// All entries after the request's are written again, so there may be this many of them.
+	// maxLogMoved is the maximum number of entries after the refunded one, because a refund rewrites them all.
 	maxLogMoved = 10_000
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 )
 
-// Valid is that of Object.
+// Valid implements Object.
 func (g *Log) Valid(p Params) error {
 	if err := WindowLimitOf(p).Check(KindLog); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -31,7 +31,7 @@ func (g *Log) Valid(p Params) error {
 	return nil
 }
 
-// CanChange is that of Object. It knows changes that drop entries and add one.
+// CanChange implements Object. It only validates changes that remove entries and append one.
 func (g *Log) CanChange(c *Change) error {
 	l := &c.Log
 	n := g.n - l.Drop - l.Pop
@@ -52,7 +52,6 @@ func (g *Log) CanChange(c *Change) error {
 	return nil
 }
 
-// MaxLogSum is the largest sum of a sliding log that is not all expired: FORCE
-// goes to the limit and MaxUnits, and expired entries are dropped before one
-// is added.
+// MaxLogSum is the largest possible total cost of a sliding log. Force can exceed the limit by at most MaxUnits,
+// and expired entries are dropped before an entry is added.
 const MaxLogSum = MaxLogLimit + MaxUnits

@@ -1,10 +1,8 @@
 package limit
 
-// View makes of v, which is new or an older view, a view of the log: the log as it
-// is now, to be changed without changing this one. It shares the ring, and keeps
-// what is new to itself, so that it costs the changes made to it, not the size of
-// the log. The log must not change while v is used. The view of a view is a copy of it,
-// that of a nil Log is empty.
+// View makes v a copy-on-write view of g. v must be new or an earlier view. The view shares g's ring and stores new
+// entries separately, so its cost depends on the changes made to it, not on the size of the log. g must not change
+// while v is in use. If g is itself a view, v becomes a copy of that view. If g is nil, v is empty.
 func (g *Log) View(v *Log) {
 	if g == nil {
 		g = &emptyLog
@@ -21,13 +19,13 @@ func (g *Log) View(v *Log) {
 	*v = Log{ring: g.ring, head: g.head, n: g.n, base: g.base, digest: g.digest, parent: g, tail: tail}
 }
 
-// CopyTo makes dst, which is a Log, a view.
+// CopyTo makes dst, which must be a *Log, a copy-on-write view of g.
 func (g *Log) CopyTo(dst Object) { g.View(dst.(*Log)) }
 
-// maxReusedTail is for how many new entries a view keeps its memory. Only a refund writes many.
+// maxReusedTail is the largest tail buffer, in entries, that View reuses. Only refunds write many entries.
 const maxReusedTail = 16
 
-// emptyLog is what views of nil Logs are of. It is never written.
+// emptyLog is the parent of every view of a nil *Log. It is never modified.
 var emptyLog Log
 
 // applyToView is Apply for a view.
@@ -40,8 +38,8 @@ func (g *Log) applyToView(c LogChange) {
 			g.tail = g.tail[c.Drop-shared:]
 		}
 		g.n -= c.Drop
-		// Without going around: from the difference Changed knows what has gone, and
-		// no shared entry is more than one turn of the ring away.
+		// Do not wrap head around, because Changed derives the number of dropped entries from it. The single wrap
+		// in entry still suffices, since no shared entry is more than one lap away.
 		g.head += c.Drop
 	}
 	g.popAndTrim(c)
@@ -63,8 +61,7 @@ func (g *Log) applyToView(c LogChange) {
 	}
 }
 
-// makeTailWritable makes the newest k entries of a view, or more, ones that can be written: those
-// that are shared are copied.
+// makeTailWritable makes at least the newest k entries of a view writable, by copying shared entries into g.tail.
 func (g *Log) makeTailWritable(k int) {
 	shared := k - len(g.tail)
 	if g.parent == nil || shared <= 0 {
@@ -78,13 +75,12 @@ func (g *Log) makeTailWritable(k int) {
 	g.tail = tail
 }
 
-// Changed is what was done to the log that this is a view of: of its n entries
-// the oldest drop and the newest pop are gone, and the view's entries from kept on
-// are new.
+// Changed returns how the view g differs from its parent log. drop and pop are the numbers of entries removed from
+// the parent's oldest and newest end. The view's entries from index kept on are new.
 func (g *Log) Changed() (drop, pop, kept int) {
 	kept = g.n - len(g.tail)
 	if kept == 0 {
-		// Which end they went from makes no difference.
+		// All of the parent's entries are gone, so it does not matter from which end they were removed.
 		return g.parent.n, 0, 0
 	}
 	drop = g.head - g.parent.head

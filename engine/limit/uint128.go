@@ -2,25 +2,24 @@ package limit
 
 import "math/bits"
 
-// uint128 is an unsigned number of 128 bits. Buckets are kept as used·period,
-// which needs 116 of them for the largest legal parameters.
+// uint128 is an unsigned 128-bit integer. A bucket's usage, used·period, needs 116 bits for the largest valid
+// parameters.
 type uint128 struct{ hi, lo uint64 }
 
-// mul is the full product of two numbers that are not negative.
+// mul returns the 128-bit product of two non-negative numbers.
 func mul(a, b int64) uint128 {
 	hi, lo := bits.Mul64(uint64(a), uint64(b))
 	return uint128{hi, lo}
 }
 
-// plus is w + v. The widest sums of this package have 118 bits, so nothing is
-// lost.
+// plus returns w + v. The largest sums in this package have 118 bits, so it does not overflow.
 func (w uint128) plus(v uint128) uint128 {
 	lo, carry := bits.Add64(w.lo, v.lo, 0)
 	hi, _ := bits.Add64(w.hi, v.hi, carry)
 	return uint128{hi, lo}
 }
 
-// minus is w − v, and 0 where v is the larger.
+// minus returns w − v, or 0 if v > w.
 func (w uint128) minus(v uint128) uint128 {
 	lo, borrow := bits.Sub64(w.lo, v.lo, 0)
 	hi, borrow := bits.Sub64(w.hi, v.hi, borrow)
@@ -36,11 +35,11 @@ func (w uint128) greaterThan(v uint128) bool {
 
 func (w uint128) isZero() bool { return w.hi|w.lo == 0 }
 
-// div is ⌊w/d⌋ and the rest, for d above 0.
+// div returns ⌊w/d⌋ and the remainder. d must be positive.
 func (w uint128) div(d int64) (quo uint128, rem int64) {
 	u := uint64(d)
 	if w.hi == 0 {
-		// Most buckets stay below 2^64, where one machine division does.
+		// Fast path: most values are below 2^64 and need only one hardware division.
 		q := w.lo / u
 		return uint128{0, q}, int64(w.lo - q*u)
 	}
@@ -50,9 +49,8 @@ func (w uint128) div(d int64) (quo uint128, rem int64) {
 	return uint128{hi, lo}, int64(r)
 }
 
-// divSaturating is ⌊w/d⌋ and the rest where the quotient is known to stay below 2^63
-// for legal state; a quotient beyond it, which only damaged state can give,
-// becomes most (and rest 0) instead of a panic or a wrapped number.
+// divSaturating returns ⌊w/d⌋ and the remainder as int64s. A quotient above maxQuotient, which only corrupt
+// state can produce, yields (maxQuotient, 0) instead of a panic or an overflow.
 func (w uint128) divSaturating(d int64) (quo, rem int64) {
 	q, r := w.div(d)
 	if q.hi != 0 || q.lo > maxQuotient {
@@ -61,7 +59,7 @@ func (w uint128) divSaturating(d int64) (quo, rem int64) {
 	return int64(q.lo), r
 }
 
-// divCeil is ⌈w/d⌉, saturating as quo does.
+// divCeil returns ⌈w/d⌉, saturating like divSaturating.
 func (w uint128) divCeil(d int64) int64 {
 	q, r := w.divSaturating(d)
 	if r > 0 {
@@ -70,8 +68,8 @@ func (w uint128) divCeil(d int64) int64 {
 	return q
 }
 
-// maxQuotient is where quotients saturate: far above every legal one, and low enough
-// that one more and a difference to any capacity stay within an int64.
+// maxQuotient is the value at which quotients saturate. It is far above any valid quotient, yet low enough that
+// adding 1 or subtracting it from a capacity cannot overflow an int64.
 const maxQuotient = 1<<63 - 1<<55
 
 // ceilMillis turns nanoseconds into milliseconds, rounded up.

@@ -4,13 +4,14 @@ import (
 	"fmt"
 )
 
-// leveledObject is an Object with stored forms of several format levels.
+// leveledObject is an Object whose format level depends on its content.
 type leveledObject interface {
 	Level() int
 	LevelOf(encoded []byte) int
 }
 
-// Level is the format level that a program needs to read the value. Older ones take a limit of 0 for damage.
+// Level returns the format level required to read the value. A limit of 0 needs a higher level, because older
+// releases reject it as corrupt.
 func (v *Value) Level() int {
 	if v.Kind < KindCalendar {
 		return v.Kind.Level()
@@ -43,26 +44,26 @@ func (v *Value) storedKind() Kind {
 //	calendar:             A limit,    B start,      C end of the window (unix ns)
 type Params struct{ A, B, C int64 }
 
-// Value is the state under one key, with the limit of its last decision.
-// W holds the numbers of the kind:
+// Value is the state of one key, together with the limit used in its last decision. The meaning of W depends on
+// Kind:
 //
 //	bucket, leak:  FullAt, Rem, 0
 //	fixed:         Start, Count, 0
 //	sliding:       Start, Prev, Cur
-//	calendar:      Count, 1 + the overage or 0 if the limit implies that, 0
-//	receipt:       see engine/internal/receipt; it lives until Ban
+//	calendar:      Count, overage + 1 (0 if the overage follows from the limit), 0
+//	receipt:       see engine/internal/receipt; Ban holds the receipt's expiry
 //	any other:     unused; the state is in Object
 //
-// The zero Value is no value. A Value read from an engine shares its Object with
-// the engine: that is read only, and valid until the transaction goes on.
+// The zero Value represents a missing key. A Value read from an engine shares its Object with the engine, so the
+// Object is read-only, and valid only until the transaction's next operation.
 type Value struct {
 	Kind   Kind
 	Limit  Params
 	W      [3]int64
-	Object Object // nil: none, or an empty one
+	Object Object // nil if the kind has no Object; may be nil if the Object is empty
 
-	// Ban is until when the key is refused whatever its state is, unix ns, by
-	// policies that ban; 0: it is not.
+	// Ban is the end of the key's ban in unix ns, or 0 if there is none. Until then, policies with a ban option
+	// deny the key regardless of its usage.
 	Ban int64
 }
 
@@ -87,8 +88,8 @@ func (v *Value) Sliding() Sliding { return Sliding{Start: v.W[0], Prev: v.W[1], 
 // SetSliding stores the state of a sliding window.
 func (v *Value) SetSliding(s Sliding) { v.W = [3]int64{s.Start, s.Prev, s.Cur} }
 
-// Expiry is the first instant (unix ns) from which on the value is as new, so
-// equal to no value; 0 if it always was. One that is banned is not.
+// Expiry returns the time (unix ns) from which the value is equivalent to a missing key, or 0 if it always was. A
+// value does not expire before its ban ends.
 func (v *Value) Expiry() int64 { return max(v.stateExpiry(), v.Ban) }
 
 func (v *Value) stateExpiry() int64 {
@@ -113,9 +114,8 @@ func (v *Value) stateExpiry() int64 {
 	return v.Object.Until(v.Limit)
 }
 
-// Look is the value as it is at now, under its own limit: allowed 1, the
-// limit, what remains and the time until it is as new; wait is 0. For no
-// value it is the zero Result but for Allowed.
+// Look returns the value's stored limit, its remaining units and the time until it resets, as of now. Allowed is
+// always 1 and WaitMs 0. For the zero Value, all fields except Allowed are 0.
 func (v *Value) Look(now int64) Result {
 	switch v.Kind {
 	case KindBucket, KindLeak:
@@ -137,10 +137,9 @@ func (v *Value) Look(now int64) Result {
 	return Result{Allowed: 1}
 }
 
-// Valid says whether the value is one that decisions can have made, as far as
-// that can be told without the time: its limit and all its numbers are within
-// the bounds for which the functions of this package are exact. The errors
-// wrap ErrDamaged.
+// Valid returns an error wrapping ErrDamaged if the value is corrupt, meaning that no decision could have produced
+// it. It checks that the limit and the state are within the bounds for which this package is exact, as far as
+// possible without the current time.
 func (v *Value) Valid() error {
 	if v.Ban < 0 || v.Ban > MaxBan {
 		return fmt.Errorf("%w: a ban until %d", ErrDamaged, v.Ban)
@@ -157,7 +156,8 @@ func (v *Value) Valid() error {
 	case v.Kind == KindCalendar:
 		return v.validateCalendar()
 	case v.Kind == KindReceipt:
-		// It has the limit of a counter, whose kind is above the units of W[1].
+		// A receipt stores the limit of the counter that it charged. The counter's kind is in W[1], above the 53
+		// bits of units.
 		of := Value{Kind: Kind(v.W[1] >> 53 & 15), Limit: v.Limit}
 		if v.Ban == 0 || v.W[0] > MaxTime || v.W[0]|v.W[1]|v.W[2] < 0 || (of.Kind > KindLeases && of.Kind != KindCalendar) {
 			return fmt.Errorf("%w: a receipt of %v", ErrDamaged, v.W)
@@ -172,17 +172,16 @@ func (v *Value) Valid() error {
 	return v.validateWindow()
 }
 
-// Taken describes the request that took the units of a refund. Units refill, or leave their window,
-// by themselves; a late refund that does not know the request, with the zero Taken, gives them back a
-// second time. One that knows it never lets a limiter admit more than if the request had taken fewer
-// units to begin with.
+// Taken describes the original request of a refund. Used units become available again over time, so a late refund
+// with the zero Taken can return the same units a second time. With Taken set, a refund never lets a limiter allow
+// more than if the request had cost less in the first place.
 type Taken struct {
 	Age   int64 // how long ago the request was sent, ns: 1 … MaxPeriod; 0: the request is not known
-	Units int64 // how many units it took
+	Units int64 // units charged to the request
 }
 
-// Refund gives units back to any limiter but leases, under its own limit. With store v has
-// changed: as Request.Decide has it.
+// Refund returns units to a counter of any algorithm except leases, under the counter's stored limit. store and c
+// have the same meaning as in Request.Decide.
 func (v *Value) Refund(units int64, of Taken, c *Change, now int64) (r Result, store bool) {
 	l, was := WindowLimitOf(v.Limit), v.W
 	switch v.Kind {

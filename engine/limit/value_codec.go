@@ -6,19 +6,18 @@ import (
 	"math/bits"
 )
 
-// A stored value begins with its kind. Kinds up to lastNarrowKind are the low
-// bits of the first byte; any other follows valueWide as a byte of its own. With
-// valueBanned the end of a ban comes next. Then, all numbers unsigned varints
-// (encoding/binary):
+// An encoded value begins with its kind. A kind up to lastNarrowKind is stored in the low bits of the first byte.
+// For other kinds, the first byte has valueWide set and the second byte holds the kind. If valueBanned is set, the
+// end of the ban comes next. The fields below follow, as unsigned varints (encoding/binary):
 //
 //	bucket, leak  A, B, C, FullAt, Rem
 //	fixed         A, C, Start/C, Count
 //	sliding       A, C, Start/C, Prev, Cur
-//	log, leases   A, C, what their Object appends
-//	number        0, until when it lives, the number (signed)
-//	calendar      A, B/10^9, (C − B)/10^9, Count, and after kindOverage W[1]
+//	log, leases   A, C, the output of Object.Append
+//	number        0, the expiry, the number (signed)
+//	calendar      A, B/10^9, (C − B)/10^9, Count, and for kindOverage also W[1]
 //	receipt       A, B, C, W[0] − Ban (signed), the low 53 bits of W[1], its other bits, W[2]
-//	any other     A, B, C, what its Object appends
+//	any other     A, B, C, the output of Object.Append
 const (
 	valueBanned = 0x08
 	valueWide   = 0x10
@@ -33,7 +32,7 @@ func appendKind(dst []byte, k Kind, flags byte) []byte {
 	return append(dst, flags|valueWide, byte(k))
 }
 
-// LevelOf is the Value.Level of a value that AppendValue wrote.
+// LevelOf returns the format level (see Value.Level) of a value encoded by AppendValue.
 func LevelOf(value []byte) int {
 	if value[0]&valueWide == 0 {
 		return 1
@@ -52,15 +51,15 @@ func LevelOf(value []byte) int {
 		return v.Level()
 	default:
 		if o, ok := objectKinds[k&MaxKind].empty.(leveledObject); ok {
-			d.readUvarint() // B
-			d.readUvarint() // C
+			d.readUvarint() // skip Limit.B
+			d.readUvarint() // skip Limit.C
 			return o.LevelOf(d.b)
 		}
 	}
 	return k.Level()
 }
 
-// readKind reads what appendKind wrote. Errors wrap ErrDamaged or ErrVersion.
+// readKind is the inverse of appendKind. Errors wrap ErrDamaged or ErrVersion.
 func (d *decoder) readKind() (k Kind, flags byte, err error) {
 	flags = d.readByte()
 	switch {
@@ -86,9 +85,8 @@ func (d *decoder) readKind() (k Kind, flags byte, err error) {
 	return k, flags, nil
 }
 
-// AppendValue appends the value, which must be Valid, in a form that
-// DecodeValue reads: 12 to 30 bytes mostly, and about 5 more for each entry
-// of a sliding log.
+// AppendValue appends the encoding of v, which must be valid, for DecodeValue to read. It usually takes 12 to 30
+// bytes, plus about 5 per entry of a sliding log.
 func AppendValue(dst []byte, v *Value) []byte {
 	if v.Ban > 0 {
 		dst = appendUvarint(appendKind(dst, v.storedKind(), valueBanned), v.Ban)
@@ -133,10 +131,10 @@ func AppendValue(dst []byte, v *Value) []byte {
 	return dst
 }
 
-// appendUvarint is binary.AppendUvarint. Most words of a value are times, which that would append in up to nine steps. Here the
-// groups of 7 bits are spread over the bytes of one word at once (SWAR).
+// appendUvarint is a faster binary.AppendUvarint. Most fields of a value are times, for which the standard loop
+// takes up to nine iterations. This version spreads all 7-bit groups over the bytes of one word at once (SWAR).
 func appendUvarint(dst []byte, x int64) []byte {
-	const more = 0x80808080_80808080 // the bits that say that a byte follows
+	const more = 0x80808080_80808080 // varint continuation bits
 	n := uint64(x)
 	switch {
 	case n < 1<<7:
@@ -150,15 +148,14 @@ func appendUvarint(dst []byte, x int64) []byte {
 	if n >= 1<<56 {
 		return append(binary.LittleEndian.AppendUint64(dst, groups|more), byte(n>>56))
 	}
-	unusedBits := bits.LeadingZeros64(groups) & 56 // whole bytes; the mask also saves the shift a range check
+	unusedBits := bits.LeadingZeros64(groups) & 56 // rounded down to whole bytes; the mask also lets the compiler omit the shift's range check
 	dst = binary.LittleEndian.AppendUint64(dst, groups|more>>8>>unusedBits)
 	return dst[:len(dst)-unusedBits/8]
 }
 
-// DecodeValue reads a value that AppendValue wrote and returns the bytes after
-// it. It accepts nothing that is not Valid, so that no decision on it can
-// fail: errors wrap ErrDamaged or ErrVersion. Only an Object allocates: that of a
-// sliding log some eight bytes at most for each byte of its encoding.
+// DecodeValue decodes a value written by AppendValue and returns the remaining bytes. It rejects a value that fails
+// Valid, so that later decisions on it cannot fail. Errors wrap ErrDamaged or ErrVersion. Only decoding an Object
+// allocates; a sliding log allocates at most about eight bytes per encoded byte.
 func DecodeValue(b []byte) (v Value, rest []byte, err error) {
 	d := decoder{b: b}
 	kind, flags, err := d.readKind()
@@ -222,7 +219,7 @@ func DecodeValue(b []byte) (v Value, rest []byte, err error) {
 
 var errMalformed = fmt.Errorf("%w: it is cut short, or a number is too large", ErrDamaged)
 
-// decoder reads numbers off b; bad says that one was not there.
+// decoder reads numbers from b. failed is set once a number is missing or invalid.
 type decoder struct {
 	b      []byte
 	failed bool
@@ -238,15 +235,15 @@ func (d *decoder) readByte() byte {
 	return c
 }
 
-// readUvarint reads a varint. Times and periods have six to nine bytes, and a loop over those took a tenth of a start, so it reads
-// eight at once where it can.
+// readUvarint reads an unsigned varint, eight bytes at a time where possible. Times and periods take six to nine
+// bytes, and decoding them byte by byte would cost a tenth of the startup time.
 func (d *decoder) readUvarint() int64 {
 	if b := d.b; len(b) > 9 {
-		const more = 0x8080808080808080 // the bits that say that another byte follows
+		const more = 0x8080808080808080 // varint continuation bits
 		w := binary.LittleEndian.Uint64(b)
 		ends := ^w & more
 		if ends != 0 || b[8] < 0x80 {
-			w &= ends ^ (ends - 1) // drop the bytes after the first end, then close the gaps
+			w &= ends ^ (ends - 1) // mask off the bytes after the varint; the next lines pack its 7-bit groups together
 			w = w&0x007f007f007f007f | w&0x7f007f007f007f00>>1
 			w = w&0x00003fff00003fff | w&0x3fff00003fff0000>>2
 			w = w&0x000000000fffffff | w&0x0fffffff00000000>>4
@@ -266,7 +263,7 @@ func (d *decoder) readUvarint() int64 {
 	return int64(x)
 }
 
-// readVarint reads a number that may be below 0.
+// readVarint reads a signed varint.
 func (d *decoder) readVarint() int64 {
 	x, n := binary.Varint(d.b)
 	if n <= 0 {
@@ -277,7 +274,7 @@ func (d *decoder) readVarint() int64 {
 	return x
 }
 
-// finish is what Decode returns: the bytes that are left, unless something was not there.
+// finish returns the unread bytes, or errMalformed if any read failed.
 func (d *decoder) finish() (rest []byte, err error) {
 	if d.failed {
 		return nil, errMalformed
@@ -285,7 +282,7 @@ func (d *decoder) finish() (rest []byte, err error) {
 	return d.b, nil
 }
 
-// readMultipleOf reads a multiple of unit.
+// readMultipleOf reads an unsigned varint and multiplies it by unit. Overflow counts as a failed read.
 func (d *decoder) readMultipleOf(unit int64) int64 {
 	p := mul(d.readUvarint(), unit)
 	if p.hi != 0 || p.lo > 1<<63-1 {

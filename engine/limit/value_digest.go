@@ -5,15 +5,17 @@ import (
 	"math/bits"
 )
 
-// A log or leases are large above this length, at which they encode to about a KiB.
+// The numbers of log entries and leases above which Digest treats a value as large. At these sizes the encoding
+// takes about 1 KiB.
 const (
 	largeLog    = 256
 	largeLeases = 64
 )
 
-// Digest hashes a value whose Object is large, at a cost that follows its changes and not its size. Both results
-// depend on the content alone, so they are the same on every node and after a restart. Digests are stored in files:
-// never change how they are computed, or which values are large.
+// Digest hashes a value whose Object is large. The hash is maintained incrementally, so its cost depends on the
+// changes to the Object, not on its size. Both results depend only on the content, so they are the same on every
+// node and after a restart. Digests are stored in files: never change how they are computed, or which values are
+// large.
 func (v *Value) Digest() (digest uint64, large bool) {
 	switch o := v.Object.(type) {
 	case *Log:
@@ -38,7 +40,7 @@ func (v *Value) Digest() (digest uint64, large bool) {
 	return mixHash(digest), true
 }
 
-// digestOfRange is the share of the entries from i up to j in the digest of a log.
+// digestOfRange returns the contribution of the entries in [i, j) to the log's digest.
 func (g *Log) digestOfRange(i, j int) (sum uint64) {
 	for ; i < j; i++ {
 		sum += entryDigest(g.At(i))
@@ -46,10 +48,11 @@ func (g *Log) digestOfRange(i, j int) (sum uint64) {
 	return sum
 }
 
-// entryDigest is linear in the cost, so units can be added to an entry or taken off without reading it.
+// entryDigest hashes a log entry. The hash is linear in cost, so the log's digest can be updated for added or
+// removed units without reading the entry's old cost.
 func entryDigest(at, cost int64) uint64 { return (mixHash(uint64(at)) | 1) * uint64(cost) }
 
-// digest equals statehash.Bytes, which this package must not import.
+// digest hashes the lease. It duplicates statehash.Bytes, which this package must not import.
 func (c leaseCell) digest() uint64 {
 	b := c[:leaseHeaderSize+len(c.id())]
 	h := uint64(len(b))

@@ -5,57 +5,55 @@ import (
 	"reflect"
 )
 
-// Object is the state under a key that no fixed number of words can hold: the entries of a
-// sliding log, leases, a string. Package table keeps it beside its records. Whatever stores,
-// copies and replicates values does it by these methods, and need not know the kind.
+// Object is variable-size state under a key, such as a sliding log, leases or a string. Package table stores it
+// separately from the fixed-size records. Code that stores, copies or replicates values uses only these methods,
+// and need not know the kind.
 type Object interface {
-	// Append appends the stored form. Decode makes a new Object what Append wrote, and
-	// returns the bytes after that.
+	// Append appends the Object's encoding. Decode reads that encoding into a new Object, and returns the remaining
+	// bytes.
 	Append(dst []byte) []byte
 	Decode(b []byte) (rest []byte, err error)
-	// Valid says whether changes can have made it, under the limit beside it. Errors, as
-	// those of Decode and CanChange, wrap ErrDamaged.
+	// Valid returns an error unless a series of changes could have produced the Object under the limit p. Errors
+	// from Valid, Decode and CanChange wrap ErrDamaged.
 	Valid(p Params) error
 
-	// Until is the first instant, unix ns, from which on the key is as new: 0 if it always
-	// was, math.MaxInt64 if that never comes.
+	// Until returns the expiry: the time (unix ns) from which the Object is equivalent to a missing key. It returns
+	// 0 if the Object always was, and math.MaxInt64 if it never expires.
 	Until(p Params) int64
 
-	// Bytes is the memory that it takes, and GrowBy how much more it takes after a change,
-	// at most.
+	// Bytes returns the memory used by the Object. GrowBy returns an upper bound on the memory that c would add.
 	Bytes() int
 	GrowBy(c *Change) int
 
-	// Change changes it, and returns how many leases had run out and were dropped. CanChange
-	// says whether a change that comes from outside may be made.
+	// Change applies c, and returns the number of expired leases that it dropped. CanChange validates a change from
+	// an external source before it is applied.
 	Change(c *Change) (ended int)
 	CanChange(c *Change) error
 
-	// CopyTo makes dst, which is new or an older copy, one that can be changed while this
-	// one stays as it is. It may share memory with this one: when this one changes, the copy
-	// is of no use any more.
+	// CopyTo makes dst a copy that can be modified without affecting the receiver. dst must be new or an earlier
+	// copy. The copy may share memory with the receiver, and becomes invalid when the receiver changes.
 	CopyTo(dst Object)
 }
 
-// Change is what happens to an Object. It is decided first and made later, so that others
-// can see whether the memory is there, and log it. The zero Change changes nothing.
+// Change describes a modification of an Object. Deciding and applying are separate steps, so that the caller can
+// check its memory limit and log the change in between. The zero Change changes nothing.
 type Change struct {
 	Log   LogChange
 	Lease LeaseChange
 
-	// Data is what happens to an Object of any other kind, in a form of its own. It makes
-	// equal Objects of equal ones, everywhere and at any time. Change copies what it keeps.
+	// Data is the change for any other kind of Object, in that kind's own encoding. Applying it must be
+	// deterministic, on any node and at any time. Object.Change copies any bytes that it retains.
 	Data []byte
 
-	// Whole says that Data makes the same Object of any: changes before it do not matter.
+	// Whole means that Data replaces the entire Object, so earlier changes do not matter.
 	Whole bool
 }
 
-// objectKind is what there is to know of a kind whose values have an Object.
+// objectKind describes a kind whose values have an Object.
 type objectKind struct {
 	name  string
 	make  func() Object
-	empty Object // never changed
+	empty Object // shared empty instance; never modified
 }
 
 var objectKinds = [MaxKind + 1]objectKind{
@@ -63,8 +61,8 @@ var objectKinds = [MaxKind + 1]objectKind{
 	KindLeases: {"leases", func() Object { return new(Leases) }, new(Leases)},
 }
 
-// Register makes known a kind whose values have an Object, of which make makes an empty one.
-// The name is what the command TYPE replies. Call it from an init function.
+// Register registers a kind whose values have an Object. make returns an empty Object, and name is reported by the
+// TYPE command. Call Register from an init function.
 func Register(k Kind, name string, make func() Object) {
 	if k <= lastNarrowKind || k > MaxKind || k.HasObject() {
 		panic(fmt.Sprintf("limit: kind %d is taken, or none that there can be", k))
@@ -78,8 +76,8 @@ func (k Kind) HasObject() bool { return objectKinds[k&MaxKind].make != nil }
 // NewObject makes an empty Object of the kind.
 func (k Kind) NewObject() Object { return objectKinds[k].make() }
 
-// ObjectOf is the value's Object, or an empty one, which must not be changed, if the value is
-// not of that kind or has none yet.
+// ObjectOf returns v's Object. If v is not of kind k or has no Object yet, it returns a shared empty Object, which
+// must not be modified.
 func (v *Value) ObjectOf(k Kind) Object {
 	if v.Kind == k && v.Object != nil {
 		return v.Object
@@ -87,8 +85,8 @@ func (v *Value) ObjectOf(k Kind) Object {
 	return objectKinds[k].empty
 }
 
-// GrowBy is how much memory a change to the value's Object of that kind takes at most, also
-// when it has none yet.
+// GrowBy returns an upper bound on the memory needed to apply c to v's Object of kind k, including a new Object if
+// v has none yet.
 func (v *Value) GrowBy(k Kind, c *Change) int {
 	o := v.ObjectOf(k)
 	if o == objectKinds[k].empty {
@@ -109,8 +107,8 @@ func (v *Value) Leases() *Leases {
 	return g
 }
 
-// Share copies a value whose Object is large. The copy costs little and stays as it is when the Object
-// changes, so that it can be encoded without a lock. ok is false if the value is not large.
+// Share returns a cheap snapshot of a value whose Object is large. Later changes to the Object do not affect the
+// snapshot, so it can be encoded without a lock. ok is false if the value is not large.
 func (v *Value) Share() (copied Value, ok bool) {
 	o, ok := v.Object.(interface{ Share() (Object, bool) })
 	if !ok {

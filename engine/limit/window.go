@@ -11,8 +11,8 @@ import (
 // to find them (windows of a week begin on Thursdays, UTC).
 type WindowLimit struct{ Limit, Period int64 }
 
-// Check says whether the limit is within the bounds for which decisions of
-// that kind are exact: ErrLimit, ErrLogLimit or ErrPeriod.
+// Check returns ErrLimit, ErrLogLimit or ErrPeriod if the limit is outside the bounds within which algorithm k is
+// exact.
 func (l WindowLimit) Check(k Kind) error {
 	switch {
 	case k == KindLog && (l.Limit < 1 || l.Limit > MaxLogLimit):
@@ -28,20 +28,20 @@ func (l WindowLimit) Check(k Kind) error {
 // Params is the limit in stored form.
 func (l WindowLimit) Params() Params { return Params{A: l.Limit, C: l.Period} }
 
-// WindowLimitOf is the limit that Params stored.
+// WindowLimitOf is the inverse of WindowLimit.Params.
 func WindowLimitOf(p Params) WindowLimit { return WindowLimit{Limit: p.A, Period: p.C} }
 
-// maxForcedCount is the most Force may raise a count to.
+// maxForcedCount returns the highest count that mode Force can reach.
 func (l WindowLimit) maxForcedCount() int64 { return l.Limit + MaxUnits }
 
-// addCapped is count + cost as Force has it: not above the bound, and not lowered
-// where a limit that was larger let it get there. lost is what is not counted.
+// addCapped returns count + cost, capped at maxForcedCount. A count that already exceeds the cap, from an earlier
+// and higher limit, is not lowered. lost is the part of cost that was not added.
 func (l WindowLimit) addCapped(count, cost int64) (sum, lost int64) {
 	sum = max(count, min(count+cost, l.maxForcedCount()))
 	return sum, count + cost - sum
 }
 
-// Share is what one of n nodes may admit by itself: see BucketLimit.Share.
+// Share returns the limit that each of n nodes enforces locally. See BucketLimit.Share.
 func (l WindowLimit) Share(n int64) WindowLimit {
 	if n > 1 {
 		l.Limit = max(min(l.Limit, 1), l.Limit/n)
@@ -88,7 +88,7 @@ func (q *Request) decideWindow(v *Value, now int64) (r Result, store bool) {
 		return r, false
 	}
 	r.Forgotten += forgotten
-	// A refused sliding window may have rolled on: that is not stored either.
+	// A denial under an unchanged limit stores nothing, even if a sliding window has advanced to the next period.
 	if !q.changesLimit(v) && (next.W == v.W || r.Allowed == 0) {
 		return r, false
 	}
@@ -97,8 +97,8 @@ func (q *Request) decideWindow(v *Value, now int64) (r Result, store bool) {
 	return r, true
 }
 
-// maxCount is the largest count a window can have: lowering a limit does not
-// lower what FORCE counted under the largest.
+// maxCount is the largest valid count of a window, whatever its current limit. Force can reach it under the highest
+// limit, and lowering the limit keeps the count.
 const maxCount = 2 * MaxUnits
 
 func (v *Value) validateWindow() error {

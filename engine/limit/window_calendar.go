@@ -8,7 +8,7 @@ import "fmt"
 // The state is one number: the units that were used in the window.
 type CalendarLimit struct{ Limit, Start, End int64 }
 
-// LifetimeEnd is the End of a window that never renews, unix ns. No decision is that late.
+// LifetimeEnd is the End of a window that never renews, unix ns. It is later than MaxTime.
 const LifetimeEnd = MaxBan / calendarStep * calendarStep
 
 // Params is the limit in stored form.
@@ -46,16 +46,16 @@ func (l CalendarLimit) Decide(count, cost int64, m Mode, now int64) (next int64,
 	return count, res
 }
 
-// Convert returns the count for the window of l, which contains now, if there was count in the window of old.
+// Convert converts a count from the window old to the window l, which contains now.
 //
-// If old is over, that is 0. Otherwise the policy has got another time zone, period or billing day, and the count
-// stays, so that nobody gets a second quota. There is one exception: in the new time zone, the next month may already
-// have begun, and it must begin with 0. So a window that begins in the second half of old and ends after it counts as
-// the next one. Between months or years it must also begin less than a day before old ends: more is another billing day.
-// A window of another period is never the next one.
+// If old has ended, the result is 0. Otherwise the policy's time zone, period or billing day has changed, and the
+// count is kept so that nobody gets a second quota. There is one exception: in the new time zone the next period
+// may already have begun, and it must start at 0. l counts as the next period if it begins in the second half of
+// old and ends after old. For months and years, l must also begin less than a day before old ends, since a larger
+// shift means a different billing day. A window with a different period never counts as the next period.
 //
-// No edit makes or ends a window that never renews. So the other one is that of another policy with the same name, and
-// nothing carries over.
+// A policy cannot be edited to or from a lifetime quota. So if the windows differ and either is a lifetime window,
+// old belongs to an earlier policy with the same name, and nothing carries over.
 func (l CalendarLimit) Convert(count int64, old CalendarLimit, now int64) int64 {
 	if (old.End == LifetimeEnd || l.End == LifetimeEnd) && (l.End != old.End || l.Start != old.Start) {
 		return 0
@@ -72,7 +72,8 @@ func (l CalendarLimit) Convert(count int64, old CalendarLimit, now int64) int64 
 	return count
 }
 
-// Lower bounds of local days and months, ns. Clocks go forward by up to two hours, and zones have skipped a day.
+// Lower bounds on the length of a local day and month, in ns. Daylight saving time advances clocks by up to two
+// hours, and some zones have skipped a whole day.
 const (
 	shortestDay   = 22 * 3600 * calendarStep
 	shortestMonth = 26 * 24 * 3600 * calendarStep
@@ -110,7 +111,7 @@ func (v *Value) refundCalendar(units int64, of Taken, now int64) Result {
 			units = 0
 		}
 	}
-	if now >= l.End { // the window is over, but a ban has kept the value
+	if now >= l.End { // the window has ended, and the value only still exists because of a ban
 		units = v.W[0]
 	}
 	v.W[0] = max(0, v.W[0]-units)
@@ -140,6 +141,6 @@ func (v *Value) validateCalendar() error {
 	return nil
 }
 
-// calendarStep divides the beginning and the end of each calendar window, ns. Local times differ from UTC by whole
-// seconds.
+// calendarStep is one second in ns. Every calendar window starts and ends on a multiple of it, because time zone
+// offsets are whole seconds.
 const calendarStep = 1_000_000_000

@@ -1,13 +1,11 @@
 package limit
 
-// Fixed is the state of a fixed window: Count units in the window that began
-// at Start (unix ns). Its period is that of the limit it was decided under.
-// The zero Fixed is as new, and one that is as new is always given back as
-// zero.
+// Fixed is the state of a fixed window: Count units were used in the window that began at Start (unix ns). The
+// period comes from the WindowLimit of the last decision. The zero Fixed is an unused window, and an unused window
+// is always returned as the zero Fixed.
 type Fixed struct{ Start, Count int64 }
 
-// Expiry is the first instant (unix ns) from which on the window, under its
-// limit l, is as new; 0 for the zero Fixed.
+// Expiry returns the time (unix ns) at which the window resets under its limit l, or 0 for the zero Fixed.
 func (w Fixed) Expiry(l WindowLimit) int64 {
 	if w.Count == 0 {
 		return 0
@@ -15,7 +13,7 @@ func (w Fixed) Expiry(l WindowLimit) int64 {
 	return w.Start + l.Period
 }
 
-// advanceFixed is the window as of now, zero if it is over.
+// advanceFixed returns w, or the zero Fixed if w is unused or has ended by now.
 func (l WindowLimit) advanceFixed(w Fixed, now int64) Fixed {
 	if w.Count == 0 || now-w.Start >= l.Period {
 		return Fixed{}
@@ -23,12 +21,11 @@ func (l WindowLimit) advanceFixed(w Fixed, now int64) Fixed {
 	return w
 }
 
-// DecideFixed decides one request of cost units in a fixed window at time now:
-// allowed when what this window has counted, and cost, are at most the limit.
-// Twice the limit can pass around the end of a window; that is what a fixed
-// window is. Modes are Consume, Peek and Force.
+// DecideFixed decides a request for cost units on a fixed window at time now. The request is allowed if the
+// window's count plus cost is at most the limit. As with any fixed window, up to twice the limit can pass around a
+// window boundary. The supported modes are Consume, Peek and Force.
 //
-// The window must be one under l's period: see ConvertFixed.
+// If w was written under a different period, call ConvertFixed first.
 func (l WindowLimit) DecideFixed(w Fixed, cost int64, m Mode, now int64) (Fixed, Result) {
 	w = l.advanceFixed(w, now)
 	start := now - now%l.Period
@@ -52,10 +49,8 @@ func (l WindowLimit) DecideFixed(w Fixed, cost int64, m Mode, now int64) (Fixed,
 	return w, res
 }
 
-// ConvertFixed makes a window under the limit old into one under l at time
-// now. Another limit simply applies. With another period the count of the
-// window under the old one is kept, in the window that now is in, unless the
-// old one is over.
+// ConvertFixed converts w from the limit old to l at time now. A different Limit needs no conversion. If the period
+// differs and the old window has not ended, its count moves to the new window that contains now.
 func (l WindowLimit) ConvertFixed(w Fixed, old WindowLimit, now int64) Fixed {
 	w = old.advanceFixed(w, now)
 	if w.Count > 0 && l.Period != old.Period {
@@ -64,8 +59,8 @@ func (l WindowLimit) ConvertFixed(w Fixed, old WindowLimit, now int64) Fixed {
 	return w
 }
 
-// RefundFixed takes units off the count, never below 0. If the request is known and was sent in an
-// earlier window, it takes none off. The reply is LookFixed's.
+// RefundFixed subtracts units from the count, down to 0. Nothing is refunded if Taken describes a request sent in
+// an earlier window. The Result is the same as from LookFixed after the refund.
 func (l WindowLimit) RefundFixed(w Fixed, units int64, of Taken, now int64) (Fixed, Result) {
 	w = l.advanceFixed(w, now)
 	if of.Age > 0 {
@@ -82,8 +77,8 @@ func (l WindowLimit) RefundFixed(w Fixed, units int64, of Taken, now int64) (Fix
 	return w, l.LookFixed(w, now)
 }
 
-// LookFixed is the window as it is at now: allowed 1, the limit, what remains
-// and the time to the end; wait is 0.
+// LookFixed returns the limit, the remaining units and the time until the window resets, as of now. Allowed is
+// always 1 and WaitMs 0.
 func (l WindowLimit) LookFixed(w Fixed, now int64) Result {
 	_, res := l.DecideFixed(w, 0, Force, now)
 	return res

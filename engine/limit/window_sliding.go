@@ -1,16 +1,15 @@
 package limit
 
-// Sliding is the state of a sliding window of two counters: Cur units in the
-// window that began at Start (unix ns) and Prev in the one before it. The zero
-// Sliding is as new, and one that is as new is always given back as zero.
+// Sliding is the state of a sliding window counter: Cur units were used in the window that began at Start (unix
+// ns), and Prev units in the previous window. The zero Sliding is an unused window, and an unused window is always
+// returned as the zero Sliding.
 type Sliding struct{ Start, Prev, Cur int64 }
 
-// Expiry is the first instant (unix ns) from which on the window, under its
-// limit l, is as new; 0 for the zero Sliding.
+// Expiry returns the time (unix ns) at which both counts have expired under the limit l, or 0 for the zero Sliding.
 func (s Sliding) Expiry(l WindowLimit) int64 {
 	switch {
 	case s.Cur > 0:
-		// At most 2^62−1 + 2·2^61, which is the largest int64.
+		// No overflow: the sum is at most 2^62−1 + 2·2^61, which is the largest int64.
 		return s.Start + 2*l.Period
 	case s.Prev > 0:
 		return s.Start + l.Period
@@ -18,7 +17,7 @@ func (s Sliding) Expiry(l WindowLimit) int64 {
 	return 0
 }
 
-// advanceSliding is the state as of now: moved on to the window that now is in.
+// advanceSliding returns s advanced to the window that contains now.
 func (l WindowLimit) advanceSliding(s Sliding, now int64) Sliding {
 	if s.Cur|s.Prev == 0 {
 		return Sliding{}
@@ -33,8 +32,8 @@ func (l WindowLimit) advanceSliding(s Sliding, now int64) Sliding {
 	return Sliding{Start: s.Start + l.Period, Prev: s.Cur}
 }
 
-// weightedPrevCount is ⌈Prev·(Period − e)/Period⌉, what still counts of the window before
-// the current one, for a state as of now.
+// weightedPrevCount returns the part of the previous window's count that still applies: ⌈Prev·(Period −
+// e)/Period⌉, where e = now − Start. s must already be advanced to now.
 func (l WindowLimit) weightedPrevCount(s Sliding, now int64) int64 {
 	if s.Prev == 0 {
 		return 0
@@ -42,29 +41,27 @@ func (l WindowLimit) weightedPrevCount(s Sliding, now int64) int64 {
 	return mul(s.Prev, s.Start+l.Period-now).divCeil(l.Period)
 }
 
-// DecideSliding decides one request of cost units in a sliding window at time
-// now. The count of the last Period is approximated from two counters, as if
-// the requests of the window before had been spread evenly over it:
+// DecideSliding decides a request for cost units at time now with the sliding window counter algorithm, as
+// described by Cloudflare in 2017. It estimates the usage in the last Period from two counters, assuming that the
+// previous window's requests were evenly spread:
 //
 //	estimate = Prev·(Period − e)/Period + Cur     e = now − Start
 //
-// (the sliding window counter, in the form Cloudflare made known in 2017). It
-// is allowed when estimate + cost ≤ limit. As cost is whole, that is the same
-// as cost ≤ ⌊limit − estimate⌋, the reply's remaining.
+// The request is allowed if estimate + cost ≤ limit. Because cost is an integer, this equals cost ≤ ⌊limit
+// − estimate⌋, the remaining units.
 //
-// The wait of a refused one is the time until the estimate has fallen to
-// limit − cost: in this window, while Cur leaves room for it,
+// A denied request must wait until the estimate has fallen to limit − cost. If Cur + cost ≤ limit, that happens
+// in the current window, after
 //
 //	(Period − e) − ⌊(limit − Cur − cost)·Period/Prev⌋
 //
-// else in the next, where Cur fades,
+// Otherwise it happens in the next window, as the weight of Cur falls, after
 //
 //	2·Period − e − ⌊(limit − cost)·Period/Cur⌋
 //
-// The estimate is continuous at both ends, so the first formula holds also
-// where rounding to milliseconds leads past the end of the window. Modes are
-// Consume, Peek and Force. The state must be one under l's period: see
-// ConvertSliding.
+// The estimate is continuous across window boundaries, so the first formula holds even if rounding to milliseconds
+// passes the end of the window. The supported modes are Consume, Peek and Force. If s was written under a different
+// period, call ConvertSliding first.
 func (l WindowLimit) DecideSliding(s Sliding, cost int64, m Mode, now int64) (Sliding, Result) {
 	s = l.advanceSliding(s, now)
 	weightedPrev := l.weightedPrevCount(s, now)
@@ -96,10 +93,9 @@ func (l WindowLimit) DecideSliding(s Sliding, cost int64, m Mode, now int64) (Sl
 	return s, res
 }
 
-// ConvertSliding makes a state under the limit old into one under l at time
-// now. Another limit simply applies. With another period the estimate, rounded
-// up and cut to what Force may reach at most, becomes the count of the current
-// window; forgotten is the units cut off.
+// ConvertSliding converts s from the limit old to l at time now. A different Limit needs no conversion. If the
+// period differs, the estimated usage, rounded up, becomes the count of the current window. That count is capped at
+// the maximum that Force can reach, and forgotten is the number of units above the cap.
 func (l WindowLimit) ConvertSliding(s Sliding, old WindowLimit, now int64) (_ Sliding, forgotten int64) {
 	s = old.advanceSliding(s, now)
 	if l.Period == old.Period || s.Prev|s.Cur == 0 {
@@ -110,9 +106,9 @@ func (l WindowLimit) ConvertSliding(s Sliding, old WindowLimit, now int64) (_ Sl
 	return Sliding{Start: now - now%l.Period, Cur: count}, estimate - count
 }
 
-// RefundSliding takes units off the current count, then off the one before, never below 0. If the
-// request is known, it takes them off the count of the window in which that was sent, and no other.
-// The reply is LookSliding's.
+// RefundSliding subtracts units from the current count and then from the previous count, down to 0. If Taken
+// describes the original request, only the window in which that request was sent is refunded. The Result is the
+// same as from LookSliding after the refund.
 func (l WindowLimit) RefundSliding(s Sliding, units int64, of Taken, now int64) (Sliding, Result) {
 	s = l.advanceSliding(s, now)
 	cur, prev := units, max(units-s.Cur, 0)
@@ -132,8 +128,8 @@ func (l WindowLimit) RefundSliding(s Sliding, units int64, of Taken, now int64) 
 	return s, l.LookSliding(s, now)
 }
 
-// LookSliding is the window as it is at now: allowed 1, the limit, what
-// remains and the time until it is as new; wait is 0.
+// LookSliding returns the limit, the remaining units and the time until both counts have expired, as of now.
+// Allowed is always 1 and WaitMs 0.
 func (l WindowLimit) LookSliding(s Sliding, now int64) Result {
 	_, res := l.DecideSliding(s, 0, Force, now)
 	return res

@@ -10,11 +10,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// A billing day is the day of the month on which a monthly calendar window begins. A policy can have one, and so
-// can a key, in its override. A key's day is a fact about the customer and not a measure against them, so it
-// outlasts the limit, exemption or block that shares its record.
+// A billing day is the day of the month on which a monthly calendar window begins. It can be set for a policy, or
+// for one key in an override. A key's billing day is a lasting property of the customer, so it remains after the
+// limit, exemption or block in the same record has expired.
 
-// BillingLevel is the format level (see engine.FormatLevel) from which on policies and overrides have billing days.
+// BillingLevel is the format level (see engine.FormatLevel) that introduced billing days for policies and
+// overrides.
 const BillingLevel = 6
 
 // isMonthly reports whether a limit is a calendar window of a month.
@@ -30,7 +31,8 @@ func (p *Policy) BillingDay() int {
 	return max(1, int(p.Day))
 }
 
-// parseDayOption reads the argument of DAY for a policy. The 1st is the default, which older releases can read.
+// parseDayOption parses a policy's DAY option. The 1st is the default and is stored as 0, so that older releases
+// can read the policy.
 func parseDayOption(p *Policy, args [][]byte) (err *Error) {
 	p.Day, err = parseBillingDay(p.Kind, p.Limit, 0, args[0])
 	if p.Day == 1 {
@@ -39,7 +41,7 @@ func parseDayOption(p *Policy, args [][]byte) (err *Error) {
 	return err
 }
 
-// parseBillingDay reads the billing day of a limit. index is the place of the argument, for the error.
+// parseBillingDay parses arg as a billing day for the given limit. index is the argument's position, for the error.
 func parseBillingDay(kind limit.Kind, l limit.Params, index int, arg []byte) (uint8, *Error) {
 	if !isMonthly(kind, l) {
 		subject := (&Policy{Kind: kind}).Algorithm()
@@ -55,8 +57,9 @@ func parseBillingDay(kind limit.Kind, l limit.Params, index int, arg []byte) (ui
 	return uint8(day), nil
 }
 
-// MarkDays records that a policy, which Mark has marked, may have overrides with a billing day. That raises its
-// Level, so older programs refuse the data instead of ignoring those overrides. It reports whether that is new.
+// MarkDays records that the named policy may have overrides with a billing day, and reports whether the policy
+// changed. Call Mark first. The flag raises the policy's format level, so older releases reject the data instead of
+// ignoring those overrides.
 func (s *Set) MarkDays(name string) bool {
 	old := s.byName[name]
 	if old.generation() == 0 || old.days {
@@ -68,17 +71,17 @@ func (s *Set) MarkDays(name string) bool {
 	return true
 }
 
-// HasDays reports whether MarkDays has nothing to add.
+// HasDays reports whether the policy may have overrides with a billing day. See Set.MarkDays.
 func (p *Policy) HasDays() bool { return p.days }
 
-// OnlyDay is what is left of an override with a billing day when its rule has ended.
+// OnlyDay returns the override that remains when the rule of o expires: its billing day and time zone.
 func (o *Override) OnlyDay() Override {
 	return Override{Rule: SameLimit, Day: o.Day, Zone: o.Zone, Until: math.MaxInt64}
 }
 
-// After returns what a key has when o is set and it had old, or the zero Override. A billing day and a rule are set
-// apart from each other: a day alone keeps the rule with its end and, unless o has one, its note; a rule alone keeps
-// the day with its zone.
+// After returns the override that results from setting o on a key whose current override is old (the zero Override
+// if it has none). The billing day and the rule are set independently. Setting only a day keeps the old rule and
+// its expiry, and the old note unless o has one. Setting only a rule keeps the old day and its time zone.
 func (o *Override) After(old Override) Override {
 	next := *o
 	switch {
@@ -90,8 +93,8 @@ func (o *Override) After(old Override) Override {
 	return next
 }
 
-// CheckZone returns an error if After would take its time zone from a limit for a key of p. A key has one zone, and
-// that of a billing day comes first.
+// CheckZone returns an error if merging o and old with After would discard the time zone of the key's own limit. A
+// key has only one time zone, and the billing day's zone takes precedence.
 func (o *Override) CheckZone(old Override, p *Policy) *Error {
 	zone := cmp.Or(o.After(old).Zone, p.Zone).String()
 	switch {

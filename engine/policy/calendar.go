@@ -6,12 +6,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// calendarPeriod is a period of calendar windows.
+// calendarPeriod describes a period that a calendar window can have, such as a month.
 type calendarPeriod struct {
 	word    string
 	unit    calendar.Unit
-	nominal int64 // its usual length, ns, which represents it in the Limit of a Policy
-	mean    int64 // its length on average, ns
+	nominal int64 // nominal length in ns, which identifies the period in Policy.Limit
+	mean    int64 // average length in ns
 }
 
 var calendarPeriods = [...]calendarPeriod{
@@ -22,8 +22,8 @@ var calendarPeriods = [...]calendarPeriod{
 	{word: "lifetime", nominal: lifetimeLength, mean: lifetimeLength},
 }
 
-// calendarPeriodOf returns the period of a calendar window with this length, ns. A day has 23 to 25 hours, and a month 28 to 31
-// days.
+// calendarPeriodOf returns the period of a calendar window that is length ns long. The match is approximate,
+// because a day has 23 to 25 hours and a month 28 to 31 days.
 func calendarPeriodOf(length int64) *calendarPeriod {
 	i := 0
 	for i < len(calendarPeriods)-1 && length > calendarPeriods[i].nominal/4*5 {
@@ -32,7 +32,8 @@ func calendarPeriodOf(length int64) *calendarPeriod {
 	return &calendarPeriods[i]
 }
 
-// At returns the limit at now, unix ns. For a calendar window, it contains the beginning and the end of the current one.
+// At returns the limit at now (unix ns). For a calendar window, the result includes the start and end of the
+// current period.
 func (p *Policy) At(now int64) limit.Params {
 	if p.Kind != limit.KindCalendar {
 		return p.Limit
@@ -64,7 +65,7 @@ func parseZone(p *Policy, args [][]byte) (err *Error) {
 	return err
 }
 
-// findZone returns the zone with a name. index is the place of the argument, for the error.
+// findZone looks up a time zone by name. index is the argument's position, for the error.
 func findZone(index int, name []byte) (*calendar.Zone, *Error) {
 	if z := calendar.Find(name); z != nil {
 		return z, nil
@@ -81,7 +82,8 @@ func appendZone(dst []byte, z *calendar.Zone) []byte {
 	return append(append(dst, byte(len(z.String()))), z.String()...)
 }
 
-// decodeZone reads a zone that appendZone has written, and returns the bytes after it. Both are nil if it is damaged.
+// decodeZone is the inverse of appendZone, and also returns the remaining bytes. Both results are nil if b is
+// corrupt.
 func decodeZone(b []byte) (z *calendar.Zone, rest []byte) {
 	if len(b) == 0 || b[0] == 0 || b[0] > calendar.MaxName || len(b) <= int(b[0]) {
 		return nil, nil

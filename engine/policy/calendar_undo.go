@@ -6,25 +6,29 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// UndoLevel is the format level (see engine.FormatLevel) from which on a policy remembers the edits of its calendar, and
-// a key remembers the end of an override with another calendar.
+// UndoLevel is the format level (see engine.FormatLevel) that introduced the undo of calendar edits. From this
+// level, a policy records its last calendar edit, and a key records when an override with a different calendar
+// ended.
 const UndoLevel = 15
 
-// undoWindow is how long after an edit the next edit can undo it, ns. It is more than any month.
+// undoWindow is how long a calendar edit can be undone by the next edit, in ns. It is longer than any month.
 const undoWindow = 32 * dayNs
 
-// calendarEdit is the last edit of a calendar quota's algorithm, period, billing day or time zone. The zero value is none.
+// calendarEdit is the last edit of a calendar quota's algorithm, period, billing day or time zone. The zero value
+// means no edit.
 type calendarEdit struct {
-	at int64 // unix ns of the wall clock
+	at int64 // wall-clock time of the edit, unix ns
 
-	// flags has the calendarBit of each calendar that this series of edits can return to, and flagUndo.
+	// flags is a bit set. It holds flagUndo, and the calendarBit of each recently replaced calendar whose return
+	// would count as an undo.
 	flags int64
 }
 
-// flagUndo says that the edit has brought back such a calendar.
+// flagUndo is set if the edit restored a recently replaced calendar.
 const flagUndo = 1
 
-// calendarBit identifies the period and the billing day of p, or is 0 for another algorithm. The bits are stored.
+// calendarBit returns a bit that identifies p's period and billing day, or 0 if p has no calendar periods. These
+// bits are stored, so they must not change.
 func (p *Policy) calendarBit() int64 {
 	switch {
 	case !p.hasCalendarPeriods():
@@ -35,7 +39,8 @@ func (p *Policy) calendarBit() int64 {
 	return 1 << (calendar.MaxDay + 1 + int(calendarPeriodOf(view.Period(p.Limit)).unit))
 }
 
-// nextCalendarEdit returns the calendarEdit of p when p replaces old, which may be nil. p has its recording already.
+// nextCalendarEdit returns the calendarEdit to store when p replaces old, which may be nil. p.coverage must already
+// be set.
 func (s *Set) nextCalendarEdit(p *Policy, old *Named) calendarEdit {
 	if old == nil {
 		return calendarEdit{}
@@ -53,22 +58,26 @@ func (s *Set) nextCalendarEdit(p *Policy, old *Named) calendarEdit {
 	if isUndo {
 		flags |= flagUndo
 	}
-	// Repeating an undone mistake is no undo. But an undo that moves idle keys to a later invoice must be reversible.
+	// Remember the old calendar as a target for undo, unless this edit is itself an undo: repeating the mistake
+	// must not count as one. The exception is an undo that moves idle keys to a later invoice, which must be
+	// reversible.
 	if !isUndo || (old.hasCalendarPeriods() && old.invoiceMonth(s.now) < p.invoiceMonth(s.now)) {
 		flags |= old.calendarBit()
 	}
-	// Histories are stamped with these times, so edits within one instant must differ.
+	// Usage histories are stamped with the edit time, so two edits at the same instant must get different times.
 	at := max(s.now, last.at+1, p.coverage.epoch+1)
 	return calendarEdit{at: at, flags: flags}
 }
 
-// invoiceMonth returns the month in which the period of now ends, as the number 202611. now is unix ns of the wall clock.
+// invoiceMonth returns the month in which the current period ends, as a number like 202611. now is wall-clock time
+// in unix ns.
 func (p *Policy) invoiceMonth(now int64) calendar.Date {
 	return p.Zone.Date(limit.CalendarLimitOf(p.At(now)).End-1) / 100
 }
 
-// LastCalendarEdit returns when the policy last got another calendar, unix ns of the wall clock, or 0. isUndo says that this
-// edit has brought back a calendar that recent edits had replaced, and is no repeat of a mistake.
+// LastCalendarEdit returns the wall-clock time (unix ns) at which the policy's calendar last changed, or 0. isUndo
+// reports whether that edit restored a recently replaced calendar. Repeating an edit that was undone does not
+// normally count as an undo.
 func (p *Policy) LastCalendarEdit() (at int64, isUndo bool) {
 	return p.calendarEdit.at, p.calendarEdit.flags&flagUndo != 0
 }

@@ -9,45 +9,46 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Format is the first byte of what Append writes.
+// Format is the first version of the policy encoding. Append writes the version as the first byte. Format 1
+// consists of:
 //
-// Format 1, single bytes, then numbers as unsigned varints (encoding/binary):
-//
-//	format, kind, unit, fail, flags (1 shadow, 2 file), jitter, scale,
-//	A, B, C, ban's refusals, period, duration, with flag 4 Overrides, with flag 8 the length
-//	of the time zone's name and that, name to the end
+//	one byte each     format, kind, unit, fail, flags (1 shadow, 2 file), jitter, scale
+//	unsigned varints  A, B, C, Ban.After, Ban.Within, Ban.For
+//	if flag 4 is set  Overrides, as an unsigned varint
+//	if flag 8 is set  the length of the time zone's name, and the name
+//	remaining bytes   the policy's name
 const Format = 1
 
-// format2 takes the place of Format in policies of RulesLevel. It adds flag 16 (migrated), names of rules, and
-// after Overrides three numbers with a bit for each prefix length.
+// format2 is the encoding of policies at RulesLevel. It adds flag 16 (migrated), allows rule names, and stores the
+// three words of the prefixLengths bit set after Overrides.
 const format2 = 2
 
-// format3 takes the place of format2 in policies of BillingLevel. It adds flag 32 (overrides may have billing
-// days), and after the prefix lengths a byte with the billing day.
+// format3 is the encoding of policies at BillingLevel. It adds flag 32 (overrides may have billing days), and one
+// byte for the billing day after the prefix lengths.
 const format3 = 3
 
-// format4 takes the place of format3 in policies of LoansLevel. After the billing day it adds the horizon, as a
-// signed varint.
+// format4 is the encoding of policies at LoansLevel. It adds Horizon, as a signed varint, after the billing day.
 const format4 = 4
 
-// format5 takes the place of format4 in policies of ReceiptsLevel. After the horizon it adds the history, in two bytes,
-// big endian, and the epoch and the three dates of its recording, as unsigned varints.
+// format5 is the encoding of policies at ReceiptsLevel. After Horizon it adds History as a big-endian uint16, and
+// then the epoch and the three dates of historyCoverage as unsigned varints.
 const format5 = 5
 
-// format6 takes the place of format5 in policies of PlansLevel. It adds flag 64 (keys may have grants), and after the
-// recording the beginning of a lifetime quota in seconds and the length of the tiers, as unsigned varints, and the tiers.
+// format6 is the encoding of policies at PlansLevel. It adds flag 64 (keys may have grants), and three fields after
+// the history coverage: the start of a lifetime quota in seconds and the byte length of the tiers, both as unsigned
+// varints, and the tiers.
 const format6 = 6
 
-// format7 takes the place of format6 in policies of InvoiceLevel. After the tiers it adds the end of the grace period and
-// the retention of a former history, as unsigned varints.
+// format7 is the encoding of policies at InvoiceLevel. After the tiers it adds the two fields of formerHistory, as
+// unsigned varints.
 const format7 = 7
 
-// format8 takes the place of format7 in policies of OverageLevel. It adds flag 128 (overrides may have the limit 0), and
-// A may be 0 under any calendar period.
+// format8 is the encoding of policies at OverageLevel. It adds flag 128 (overrides may have the limit 0), and
+// allows Limit.A to be 0 for any calendar period.
 const format8 = 8
 
-// format9 takes the place of format8 in policies of UndoLevel. After the former history it adds the time and the flags of
-// the last calendar edit, as unsigned varints.
+// format9 is the encoding of policies at UndoLevel. After formerHistory it adds the time and the flags of the last
+// calendar edit, as unsigned varints.
 const format9 = 9
 
 const (
@@ -153,8 +154,8 @@ func (p *Policy) Append(dst []byte) []byte {
 	return append(dst, p.Name...)
 }
 
-// Decode reads what Append wrote, all of b. It accepts only what Append can
-// write for a policy that passes Check. Errors wrap ErrDamaged.
+// Decode is the inverse of Append, and consumes all of b. It accepts only the canonical encoding of a policy that
+// passes Check. Errors wrap ErrDamaged.
 func Decode(b []byte) (Policy, error) {
 	if len(b) < 7 {
 		return Policy{}, fmt.Errorf("%w: it is cut short", ErrDamaged)
@@ -247,7 +248,7 @@ func Decode(b []byte) (Policy, error) {
 	if err := p.Check(); err != nil {
 		return Policy{}, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	// What is left are unknown flags and numbers written longer than needed.
+	// Re-encode the policy to detect unknown flags and overlong varints.
 	if !bytes.Equal(p.Append(nil), b) {
 		return Policy{}, fmt.Errorf("%w: it is not as it would be written", ErrDamaged)
 	}
@@ -270,7 +271,8 @@ func decodeLimit(b []byte, l *limit.Params) []byte {
 	return b
 }
 
-// cutUvarint reads a number and returns the bytes after it, or nil if b does not begin with one.
+// cutUvarint reads an unsigned varint that fits in an int64, and returns the remaining bytes, or nil if b does not
+// begin with such a varint.
 func cutUvarint(b []byte) (int64, []byte) {
 	x, n := binary.Uvarint(b)
 	if n <= 0 || x > 1<<63-1 {

@@ -5,29 +5,30 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Reason says why a decision under a policy is what it is.
+// Reason says why a policy allowed or denied a request.
 type Reason uint8
 
-// The reasons that there are.
+// The values of Reason.
 const (
-	ReasonOK      Reason = iota // it was allowed
+	ReasonOK      Reason = iota // allowed
 	ReasonExempt                // allowed because of an override, and nothing was consumed
-	ReasonQuota                 // refused for the limit itself
-	ReasonReduced               // refused, and the policy's full limit would have allowed
-	ReasonBanned                // refused because the key is banned
-	ReasonBlocked               // refused because of an override
-	ReasonShadow                // allowed because the policy only watches: it would have been refused
+	ReasonQuota                 // denied: the limit is exceeded
+	ReasonReduced               // denied by the scaled-down limit; the full limit would have allowed the request
+	ReasonBanned                // denied because the key is banned
+	ReasonBlocked               // denied by an override that blocks the key
+	ReasonShadow                // allowed in shadow mode; would otherwise have been denied
 
-	// No decision could be made, and a failure mode refused.
+	// ReasonClosed means that no decision was possible, and the request was denied by failing closed.
 	ReasonClosed
-	ReasonLocal // by this node's share of the limit
+	ReasonLocal // denied by this node's share of the limit, in failure mode local
 
-	ReasonRepeat // allowed before: the request has a receipt, and nothing was consumed
+	ReasonRepeat // retry of an allowed request, answered from its receipt; nothing was consumed
 )
 
 var reasonNames = [...]string{"ok", "exempt", "quota", "reduced", "banned", "blocked", "shadow", "closed", "local", "repeat"}
 
-// String is the reason's word in replies. A newer node of a cluster may send one that is not known here.
+// String returns the reason as it appears in replies. It returns "other" for an unknown reason, which a newer node
+// may send.
 func (r Reason) String() string {
 	if int(r) < len(reasonNames) {
 		return reasonNames[r]
@@ -35,16 +36,16 @@ func (r Reason) String() string {
 	return "other"
 }
 
-// Refuses says whether it is a reason to refuse.
+// Refuses reports whether r is a denial. That includes ReasonShadow, a denial that was not enforced.
 func (r Reason) Refuses() bool { return r > ReasonExempt && r != ReasonRepeat }
 
-// Decision is the answer to a decision under a policy. The policy's jitter is in WaitMs
-// and ResetMs already.
+// Decision is the result of checking a request against a policy. WaitMs and ResetMs already include the policy's
+// jitter.
 type Decision struct {
 	limit.Result
 	Reason Reason
 
-	// ByAddress says of ReasonBlocked that the address of UnlessBlocked is blocked, and the key is not.
+	// ByAddress qualifies ReasonBlocked: the block is on the address in Named.UnlessBlocked, not on the key.
 	ByAddress bool
 }
 
@@ -56,7 +57,7 @@ func (p *Policy) Title() string {
 	return p.Name
 }
 
-// Admits is the limit that is admitted against: Scale percent of it, but at least 1 of a limit above 0.
+// Admits returns the effective limit: Scale percent of the configured limit, and at least 1 unless that limit is 0.
 func (p *Policy) Admits() int64 {
 	units := view.Units(p.Limit)
 	if p.Scale == 100 {
@@ -65,5 +66,5 @@ func (p *Policy) Admits() int64 {
 	return max(min(units, 1), units/100*int64(p.Scale)+units%100*int64(p.Scale)/100)
 }
 
-// Bans says whether a ban stands in the way of a request under the policy.
+// Bans reports whether the policy enforces bans on requests in mode m.
 func (p *Policy) Bans(m limit.Mode) bool { return p.Ban.After > 0 && m != limit.Force }

@@ -2,28 +2,28 @@ package policy
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// Counts counts what a policy has decided: see limit.Counts. Each decision is in one of
-// Allowed, Refused, Reduced, Banned and Shadowed.
+// Counts holds a policy's decision statistics. limit.Counts says which decisions are included. Each of them adds to
+// exactly one of Allowed, Refused, Reduced, Banned and Shadowed.
 type Counts struct {
-	Allowed  int64 // decisions that allowed
-	Refused  int64 // … that refused, for the limit itself
-	Reduced  int64 // … because of a scale: the full limit would have allowed
-	Banned   int64 // … because the key is banned or blocked
-	Shadowed int64 // … that would have, and were answered as allowed
-	Units    int64 // that were granted
-	Near     int64 // of Allowed, those after which less than a fifth of the limit was left
+	Allowed  int64 // allowed requests
+	Refused  int64 // requests denied for exceeding the limit
+	Reduced  int64 // requests denied only because the limit was scaled down
+	Banned   int64 // requests denied because the key is banned or blocked
+	Shadowed int64 // requests that would have been denied, but were allowed in shadow mode
+	Units    int64 // total cost of the allowed requests
+	Near     int64 // allowed requests that left less than a fifth of the limit
 	Bans     int64 // keys that were banned
 
-	// Of loans. Tokens that were lent and neither spent nor returned are on loan, or were when it expired.
-	Borrows  int64 `json:",omitempty"` // reports of borrowers
-	Lost     int64 `json:",omitempty"` // … for a loan that had expired or was forgotten
-	Local    int64 `json:",omitempty"` // of all decisions, those that borrowers made
-	Lent     int64 `json:",omitempty"` // tokens
-	Spent    int64 `json:",omitempty"` // … that were reported used, which are a part of Units
-	Returned int64 `json:",omitempty"` // … that were given back
+	// Loan statistics. Lent − Spent − Returned is the number of tokens in outstanding or expired loans.
+	Borrows  int64 `json:",omitempty"` // reports received from borrowers
+	Lost     int64 `json:",omitempty"` // reports for a loan that had expired or was no longer known
+	Local    int64 `json:",omitempty"` // decisions that borrowers made locally; included in the counts above
+	Lent     int64 `json:",omitempty"` // tokens lent
+	Spent    int64 `json:",omitempty"` // lent tokens reported as used; included in Units
+	Returned int64 `json:",omitempty"` // lent tokens that were returned
 }
 
-// Add adds other counts.
+// Add adds o to c.
 func (c *Counts) Add(o *Counts) {
 	c.Allowed += o.Allowed
 	c.Refused += o.Refused
@@ -41,7 +41,7 @@ func (c *Counts) Add(o *Counts) {
 	c.Returned += o.Returned
 }
 
-// Count counts a decision of p, as it was before Finish.
+// Count records a decision under p. Call it before Policy.Finish modifies d.
 func (c *Counts) Count(p *Policy, d *Decision, cost int64, m limit.Mode) {
 	switch {
 	case !d.Reason.Refuses():

@@ -7,30 +7,30 @@ import (
 	"strings"
 )
 
-// ErrDamaged is what the errors of Decode wrap.
+// ErrDamaged means that an encoded policy is corrupt. All errors from Decode wrap it.
 var ErrDamaged = errors.New("damaged policy")
 
-// maxShown is how much of an argument an error shows, bytes as escaped.
+// maxShown is the maximum length of an argument in an error message, in bytes after escaping.
 const maxShown = 64
 
-// Error says what is wrong with words that were to be a policy. Either Text is
-// the whole sentence, or What names an argument, Arg is what was given (its
-// first 65 bytes, which is more than is shown) and Want is what is allowed.
+// Error describes invalid arguments in a policy definition. If Text is set, it is the whole message. Otherwise What
+// names the argument, Arg holds the first 65 bytes of its value (more than is shown), and Want describes the valid
+// values.
 //
-// Functions return *Error and not error: a nil one must not be put into an
-// error variable, which would then not be nil.
+// Functions return *Error rather than error. Do not assign a nil *Error to an error variable, which would then be
+// non-nil.
 type Error struct {
 	What string
 	Arg  []byte
 	Want string
 	Text string
 
-	// Index is the place in Parse's args of the word that is wrong, −1 where
-	// it is the name, or no single one.
+	// Index is the position of the invalid argument in the args of Parse. It is −1 if the policy's name is
+	// invalid, or if no single argument is at fault.
 	Index int
 }
 
-// Error is the sentence: invalid rate '5/x': want N or N/P with P like 30s, m, 1h.
+// Error returns a message such as "invalid rate '5/x': want N or N/P with P like 30s, m, 1h".
 func (e *Error) Error() string {
 	if e.Text != "" {
 		return e.Text
@@ -38,13 +38,12 @@ func (e *Error) Error() string {
 	return "invalid " + e.What + " " + Quote(e.Arg) + ": want " + e.Want
 }
 
-// invalidArgError makes the Error for an argument. It copies what it keeps, as
-// arguments lie in buffers that are used again.
+// invalidArgError returns the Error for an invalid argument. It copies arg, which points into a reused buffer.
 func invalidArgError(index int, what string, arg []byte, want string) *Error {
 	return &Error{What: what, Arg: bytes.Clone(arg[:min(len(arg), maxShown+1)]), Want: want, Index: index}
 }
 
-// What arguments allow.
+// Descriptions of valid arguments, for Error.Want.
 const (
 	wantName      = "1 to 64 characters of A-Z a-z 0-9 _ . -"
 	wantOtherName = "a name other than ID and the algorithms"
@@ -62,8 +61,8 @@ const (
 	wantScale     = "a percentage from 1 to 100, without %"
 )
 
-// Quote puts what a client sent between quotes for an error or a log. It is escaped, so that it can neither
-// break a line nor be taken for something else. Of more than 64 bytes the rest is left out, which three dots say.
+// Quote puts client input in single quotes for an error or log message. The input is escaped, so that it cannot
+// break the line or pass for other text. Output beyond 64 bytes is truncated and marked with "...".
 func Quote(arg []byte) string {
 	b := []byte{'\''}
 	for _, c := range arg {
@@ -88,7 +87,7 @@ func Quote(arg []byte) string {
 	return string(b) + "'"
 }
 
-// missingArgsError is the error for a word that lacks some of what has to follow it.
+// missingArgsError returns the Error for a keyword that is not followed by all of its parameters.
 func missingArgsError(index int, word string, params []string) *Error {
 	last := len(params) - 1
 	list := strings.TrimPrefix(strings.Join(params[:last], ", ")+" and "+params[last], " and ")

@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Spellings that are refused for a reason which the general form does not explain.
+// Patterns of invalid input that get a specific hint, because the generic error would not explain the problem.
 var (
 	calendarUnit = regexp.MustCompile(`(?i)(^|[0-9/ ])(mo|mon|months?|monthly|y|yrs?|years?|yearly)$`)
 	endless      = regexp.MustCompile(`(?i)(^|[/ ])(forever|never|lifetime|permanent(ly)?|indefinite(ly)?|infinit[ey]|\.?inf|unlimited|none|once|total)$`)
@@ -17,26 +17,27 @@ var (
 	separator    = regexp.MustCompile(`[0-9][,_' ][0-9]|(^|[^0-9])[1-9][0-9]{0,2}\.[0-9]{3}($|[^0-9])`)
 )
 
-// What to write instead of a period such as "forever", which depends on what is to last.
+// Hints for a period such as "forever": one each for a quota, an override and any other duration.
 const (
 	endlessQuota    = "; a quota that never renews is a policy like calendar-window 100 lifetime"
 	endlessOverride = "; an override without FOR lasts until it is deleted"
 	endlessTime     = "; it cannot be endless: write a long time, like 3650d"
 )
 
-// WantRate says what to write instead of arg, which limit.ParseRate has refused. It follows "want" in an error.
+// WantRate describes valid rates, with a hint for arg, which limit.ParseRate has rejected. The text follows "want"
+// in an error.
 func WantRate(arg []byte) string {
 	return wantRate + notationHint(arg) + endlessHint(arg, endlessQuota)
 }
 
-// WantPeriod is WantRate for limit.ParsePeriod.
+// WantPeriod is like WantRate for an argument that limit.ParsePeriod has rejected.
 func WantPeriod(arg []byte) string { return wantPeriodWithHints(arg, endlessTime) }
 
 func wantPeriodWithHints(arg []byte, ifEndless string) string {
 	return wantPeriod + notationHint(arg) + endlessHint(arg, ifEndless)
 }
 
-// Warning says why a valid limit may allow less than it states, or is "".
+// Warning returns a message if the policy is valid but may allow less than its configured limit, and otherwise "".
 func (p *Policy) Warning() string {
 	if p.Kind != limit.KindLeases || view.Units(p.Limit) <= limit.MaxLeases {
 		return ""
@@ -64,14 +65,15 @@ func endlessHint(arg []byte, advice string) string {
 	if len(arg) > maxShown {
 		return ""
 	}
-	text := string(arg) // a copy, as in hint
+	text := string(arg) // a copy, so that arg does not escape to the heap
 	if endless.MatchString(text) {
 		return advice
 	}
 	return ""
 }
 
-// commaHint follows what a whole number allows, which 100,000 would seem to meet.
+// commaHint returns a suffix for "want a whole number" errors if arg contains a comma, since 100,000 looks like a
+// whole number.
 func commaHint(arg []byte) string {
 	if bytes.IndexByte(arg, ',') > 0 {
 		return ", without commas"

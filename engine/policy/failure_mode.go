@@ -9,11 +9,11 @@ type FailMode uint8
 
 // The numbers are stored in files: never renumber.
 const (
-	FailDefault FailMode = 0 // of a policy: as the server's --fail says
-	FailError   FailMode = 1 // with an error
-	FailOpen    FailMode = 2 // allowed
-	FailClosed  FailMode = 3 // refused, with a wait of a second
-	FailLocal   FailMode = 4 // by this process's share of the limit, in its own memory
+	FailDefault FailMode = 0 // the policy uses the server's --fail setting
+	FailError   FailMode = 1 // reply with an error
+	FailOpen    FailMode = 2 // allow the request
+	FailClosed  FailMode = 3 // deny the request, with a wait of one second
+	FailLocal   FailMode = 4 // enforce this process's share of the limit, in local memory
 )
 
 // FailModes are the modes that can be chosen.
@@ -21,11 +21,12 @@ var FailModes = [...]FailMode{FailError, FailOpen, FailClosed, FailLocal}
 
 var failModeNames = [...]string{"default", "error", "open", "closed", "local"}
 
-// String is the word of POLICY SET, and "default" for FailDefault, which is
-// said by leaving the option out.
+// String returns the mode's name in POLICY SET. FailDefault, which is selected by omitting the option, returns
+// "default".
 func (m FailMode) String() string { return enumName(failModeNames[:], int(m)) }
 
-// Result is the answer of mode open or closed to a request under a limit of most units, 0 if that is unknown.
+// Result returns the fallback result of FailOpen or FailClosed. The parameter most is the policy's limit, or 0 if
+// that is unknown.
 func (m FailMode) Result(most, cost int64, how limit.Mode) limit.Result {
 	switch {
 	case m == FailClosed:
@@ -38,7 +39,7 @@ func (m FailMode) Result(most, cost int64, how limit.Mode) limit.Result {
 	return limit.Result{Limit: most, Allowed: cost}
 }
 
-// ParseFailMode reads the word of a mode that can be chosen, in any case.
+// ParseFailMode parses the name of one of FailModes, ignoring case.
 func ParseFailMode(word []byte) (m FailMode, ok bool) {
 	for _, m := range FailModes {
 		if matchesKeyword(word, m.String()) {

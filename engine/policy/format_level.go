@@ -1,21 +1,22 @@
 package policy
 
-// ReceiptsLevel is the format level (see engine.FormatLevel) from which on there are receipts, ledgers, and policies
-// with a History.
+// ReceiptsLevel is the format level (see engine.FormatLevel) that introduced receipts, usage histories and
+// Policy.History.
 const ReceiptsLevel = 10
 
-// InvoiceLevel is the format level from which on gaps and unrecorded usage are stored, a dropped history has a grace
-// period, and only the tails of ledgers and grants are saved.
+// InvoiceLevel is the format level that introduced stored gaps and unrecorded usage, the grace period for a dropped
+// history, and saving only the tail of a key's usage history and grants.
 const InvoiceLevel = 12
 
-// OverageLevel is the format level from which on grants pay for overage and may be kept, histories have the overage and
-// the settled usage, and any calendar quota may have a limit of 0.
+// OverageLevel is the format level that introduced grants that pay for overage or are kept, overage and settled
+// usage in usage histories, and a limit of 0 for any calendar quota.
 const OverageLevel = 13
 
-// SavedCountLevel is the format level from which on the count of a calendar quota outlives a conversion.
+// SavedCountLevel is the format level that introduced saving a calendar quota's count when its counter is
+// converted.
 const SavedCountLevel = 14
 
-// Level is the format level that a program must know to read the policy.
+// Level returns the format level required to read the policy.
 func (p *Policy) Level() int {
 	if p.calendarEdit.at != 0 {
 		return UndoLevel
@@ -44,7 +45,7 @@ func (p *Policy) Level() int {
 	return p.Kind.Level()
 }
 
-// Level is the format level (see engine.FormatLevel) that a program must know to read the policies.
+// Level returns the format level (see engine.FormatLevel) required to read the set.
 func (s *Set) Level() int {
 	if s.level != nil {
 		return s.level()

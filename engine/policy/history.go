@@ -15,7 +15,7 @@ func (p *Policy) IsBilled() bool {
 	return p.Kind == limit.KindCalendar && (p.History > 0 || p.grants || p.IsLifetime())
 }
 
-// maxHistory is the highest History.
+// maxHistory is the maximum value of Policy.History.
 const maxHistory = 1000
 
 func parseHistory(p *Policy, args [][]byte) *Error {
@@ -33,28 +33,30 @@ func parseHistory(p *Policy, args [][]byte) *Error {
 	return nil
 }
 
-// historyCoverage says which periods a policy's History covers, so that one without usage can be told from one that nobody
-// has recorded. It has dates and not instants, because an edit of the calendar must not change what they mean.
+// historyCoverage records which periods a policy's usage history covers, to distinguish a period with no usage from
+// a period that was not recorded. It stores dates rather than instants, so that a calendar edit does not change
+// their meaning.
 type historyCoverage struct {
 	epoch  int64         // see HistoryEpoch
-	gap    historyGap    // up to the last edit
+	gap    historyGap    // periods that were missing as of the last edit
 	edited calendar.Date // see CalendarEdited
 	former formerHistory
 }
 
-// dateFields are in the order in which they are stored.
+// dateFields returns pointers to the dates, in encoding order.
 func (r *historyCoverage) dateFields() [3]*calendar.Date {
 	return [...]*calendar.Date{&r.gap.began, &r.gap.ended, &r.edited}
 }
 
-// historyGap stands for periods that are lost or incomplete: those that began by one day, and those that ended by another.
+// historyGap identifies the periods whose usage is missing or incomplete: every period that started on or before
+// the date began, or finished on or before the date ended.
 type historyGap struct{ began, ended calendar.Date }
 
 func (g historyGap) union(h historyGap) historyGap {
 	return historyGap{max(g.began, h.began), max(g.ended, h.ended)}
 }
 
-// historyGapUntil returns the gap of the periods that had ended by t, unix ns of the wall clock.
+// historyGapUntil returns a gap that covers all periods that had ended by t (wall clock, unix ns).
 func (p *Policy) historyGapUntil(t int64) historyGap {
 	start := limit.CalendarLimitOf(p.At(t)).Start
 	if start <= 0 {
@@ -63,7 +65,8 @@ func (p *Policy) historyGapUntil(t int64) historyGap {
 	return historyGap{p.Zone.Date(limit.CalendarLimitOf(p.At(start - 1)).Start), p.Zone.Date(start - 1)}
 }
 
-// historyGapForAllBillingDays is historyGapUntil for all billing days that keys may have.
+// historyGapForAllBillingDays returns the union of historyGapUntil(t) over every billing day that p's keys may
+// have.
 func (p *Policy) historyGapForAllBillingDays(t int64) historyGap {
 	g := p.historyGapUntil(t)
 	if !p.HasDays() || p.BillingDay() == 0 {
@@ -73,17 +76,17 @@ func (p *Policy) historyGapForAllBillingDays(t int64) historyGap {
 	for by.Day = 1; by.Day <= calendar.MaxDay; by.Day++ {
 		g = g.union(by.historyGapUntil(t))
 	}
-	return g.union(historyGap{ended: p.Zone.Date(t - 1)}) // in a key's own zone, a month can end at any hour
+	return g.union(historyGap{ended: p.Zone.Date(t - 1)}) // a key may have its own time zone, so its month can end at any hour
 }
 
 // backfillTime is how long the server is given to bring the histories of idle keys up to date after an edit, ns. A period
 // that ends sooner after HISTORY was set does not count as recorded.
 const backfillTime = 60e9
 
-// SetNow gives the time of the edits that follow, unix ns of the wall clock.
+// SetNow sets the wall-clock time (unix ns) for subsequent edits.
 func (s *Set) SetNow(now int64) { s.now = now }
 
-// nextHistoryCoverage returns the recording of p when it replaces old, which may be nil.
+// nextHistoryCoverage returns the coverage to store when p replaces old, which may be nil.
 func (s *Set) nextHistoryCoverage(p *Policy, old *Named) historyCoverage {
 	switch epoch := max(s.now, s.maxGeneration+1); {
 	case s.writeLevel >= InvoiceLevel && old != nil && (old.History > 0 || !old.coverage.former.isObsolete(s.now)):
@@ -92,21 +95,22 @@ func (s *Set) nextHistoryCoverage(p *Policy, old *Named) historyCoverage {
 		return historyCoverage{}
 	case old == nil:
 		return historyCoverage{epoch: epoch, gap: p.historyGapUntil(s.now)}
-	case old.Kind != p.Kind: // its counters do not tell the usage of the running period
+	case old.Kind != p.Kind: // the old algorithm's counters do not give the usage of the current period
 		return historyCoverage{epoch: epoch, gap: p.historyGapForAllBillingDays(min(limit.CalendarLimitOf(p.At(s.now)).End, limit.MaxTime))}
-	case old.History == 0: // its counters reach back to the start of the old calendar's period
+	case old.History == 0: // the existing counters cover the current period of the old calendar
 		since := min(s.now+backfillTime, limit.MaxTime)
 		return historyCoverage{epoch: epoch, gap: p.historyGapForAllBillingDays(since).union(old.historyGapForAllBillingDays(since))}
 	}
 	r := old.coverageAfterCalendarEdit(p, s.now)
 	r.former = formerHistory{}
-	if old.Retention() != p.Retention() { // a longer history brings nothing back
+	if old.Retention() != p.Retention() { // a longer history does not restore periods that were already dropped
 		r.gap = r.gap.union(old.historyGapUntil(old.HistoryStart(s.now)))
 	}
 	return r
 }
 
-// coverageAfterCalendarEdit returns the recording of p, with today's date if next has another calendar.
+// coverageAfterCalendarEdit returns p.coverage, with the edit date set to today if next has a different period,
+// billing day or time zone.
 func (p *Policy) coverageAfterCalendarEdit(next *Policy, now int64) historyCoverage {
 	r := p.coverage
 	edited := view.Period(p.Limit) != view.Period(next.Limit) || p.Day != next.Day || p.Zone != next.Zone
@@ -116,12 +120,13 @@ func (p *Policy) coverageAfterCalendarEdit(next *Policy, now int64) historyCover
 	return r
 }
 
-// HistoryEpoch changes whenever the policy begins to record usage. A key's history of another epoch has missed requests.
+// HistoryEpoch returns a number that changes whenever the policy starts recording usage. A key's usage history with
+// a different epoch has missed requests.
 func (p *Policy) HistoryEpoch() int64 { return p.coverage.epoch }
 
-// HistoryGap says which periods of a calendar window may be missing or incomplete at now, unix ns of the wall clock:
-// those that began on or before one date, and those that ended on or before another. aged says that the last of them
-// were recorded, but are older than History.
+// HistoryGap returns which periods may be missing or incomplete at now (wall clock, unix ns): every period that
+// started on or before the date began, or finished on or before the date ended. aged reports that the newest of
+// these periods were recorded, but have since aged out of History.
 func (p *Policy) HistoryGap(now int64) (began, ended calendar.Date, aged bool) {
 	unrecorded, dropped := p.coverage.gap, p.historyGapUntil(p.HistoryStart(now))
 	if p.History == 0 {
@@ -131,15 +136,16 @@ func (p *Policy) HistoryGap(now int64) (began, ended calendar.Date, aged bool) {
 	return all.began, all.ended, dropped.began > unrecorded.began
 }
 
-// CalendarEdited returns the last day on which a policy with a History got another period, billing day or zone, or 0.
+// CalendarEdited returns the date on which the period, billing day or time zone of a policy with a History last
+// changed, or 0.
 func (p *Policy) CalendarEdited() calendar.Date { return p.coverage.edited }
 
-// Today returns the policy's date at now, unix ns of the wall clock. Earlier days may have been invoiced, so an edit of
-// the zone does not set it back.
+// Today returns the date at now (wall clock, unix ns) in the policy's time zone. Changing the zone never moves the
+// date backwards, because earlier days may already have been invoiced.
 func (p *Policy) Today(now int64) calendar.Date { return max(p.Zone.Date(now), p.coverage.edited) }
 
-// HistoryStart returns the beginning of the oldest period that a calendar window keeps at now, both unix ns of the wall
-// clock. Without History that is the current one.
+// HistoryStart returns the start of the oldest period that the policy retains at now. Without History, that is the
+// current period. Both times are wall-clock unix ns.
 func (p *Policy) HistoryStart(now int64) int64 {
 	w := limit.CalendarLimitOf(p.At(now))
 	mean := calendarPeriodOf(view.Period(p.Limit)).mean
@@ -166,9 +172,9 @@ func (p *Policy) checkHistory() error {
 	return nil
 }
 
-// Retention is how long History stores a period after its end, ns, or 0 without one. It is a period and two days more than
-// History asks for, because the policy's calendar says what can be exported, and a key's billing day and zone may be
-// ahead of that.
+// Retention returns how long a period's usage is stored after the period ends, in ns, or 0 if History is 0. It
+// includes a margin of one period and two days, because exports follow the policy's calendar, and a key's own
+// billing day and time zone may be ahead of that calendar.
 func (p *Policy) Retention() int64 {
 	if p.History == 0 {
 		return 0

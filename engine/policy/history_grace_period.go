@@ -5,20 +5,22 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// An edit that drops or shortens a History is often a mistake, and counters cannot repair it: they lack exempt and
-// shadowed requests and what was used before a reset, and no shard knows whether another has had any. So such an edit
-// has a grace period, in which usage is recorded and kept as before. An edit that undoes it in time has lost nothing,
-// and a later one reports a gap.
+// An edit that drops or shortens a History is often a mistake. The lost usage cannot be rebuilt from the counters:
+// they omit exempt and shadowed requests and usage before a reset, and no shard knows whether another shard had
+// such usage. So the edit starts a grace period, during which usage is still recorded and retained. Undoing the
+// edit within the grace period loses nothing. Undoing it later reports a gap.
 
-// formerHistory is what a policy remembers of a longer History that it has had. The zero value is none.
+// formerHistory describes the longer History that a policy had before an edit dropped or shortened it. The zero
+// value means that there was none.
 type formerHistory struct {
 	graceEnd  int64 // the end of the grace period, unix ns of the wall clock
-	retention int64 // of that History, ns
+	retention int64 // Retention of the former History, ns
 }
 
 const dayNs = 24 * 3600e9
 
-// Bounds of a grace period, ns. Within them, it ends with the running period.
+// Minimum and maximum length of a grace period, in ns. Within these bounds, it lasts until the current calendar
+// period ends.
 const (
 	minGrace = dayNs
 	maxGrace = 31 * dayNs
@@ -28,14 +30,15 @@ func (p *Policy) gracePeriodEnd(now int64) int64 {
 	return min(max(limit.CalendarLimitOf(p.At(now)).End, now+minGrace), now+maxGrace)
 }
 
-// isObsolete reports whether the former History would have dropped all that it has recorded by now, and no running period
-// of any calendar reaches back to it.
+// isObsolete reports whether l can be forgotten: everything that the former History recorded has aged out, and no
+// current period of any calendar overlaps the grace period.
 func (l formerHistory) isObsolete(now int64) bool {
 	const longestPeriod = 367 * dayNs
 	return l.retention == 0 || now-max(l.retention, longestPeriod) > l.graceEnd
 }
 
-// expiredGap returns the gap of the periods that the former History has dropped by now. The day covers all time zones.
+// expiredGap returns the periods that have aged out of the former History by now. It adds one day to cover all time
+// zones.
 func (l formerHistory) expiredGap(now int64) historyGap {
 	if now <= l.retention {
 		return historyGap{}
@@ -47,16 +50,18 @@ func (l formerHistory) expiredGap(now int64) historyGap {
 
 func (p *Policy) hasCalendarPeriods() bool { return p.Kind == limit.KindCalendar && !p.IsLifetime() }
 
-// HasLapsed reports whether an edit has dropped or shortened the policy's History, and none has restored it.
+// HasLapsed reports whether an edit has dropped or shortened the policy's History, and no later edit has restored
+// it.
 func (p *Policy) HasLapsed() bool { return p.coverage.former.retention > 0 }
 
-// Records reports whether usage is recorded at now, unix ns of the wall clock. That goes on for a grace period after
-// History was dropped.
+// Records reports whether usage is recorded at now, unix ns of the wall clock. Recording continues for a grace
+// period after History was dropped.
 func (p *Policy) Records(now int64) bool {
 	return p.History > 0 || (now < p.coverage.former.graceEnd && p.hasCalendarPeriods())
 }
 
-// RetentionAt is Retention, or in a grace period that of the former History. now is unix ns of the wall clock.
+// RetentionAt returns the retention in effect at now (wall clock, unix ns): the former History's during a grace
+// period, and otherwise Retention.
 func (p *Policy) RetentionAt(now int64) int64 {
 	if l := p.coverage.former; now < l.graceEnd {
 		return l.retention
@@ -64,21 +69,21 @@ func (p *Policy) RetentionAt(now int64) int64 {
 	return p.Retention()
 }
 
-// SetLevel gives the format level that the edits that follow may write. Below InvoiceLevel they have no grace period,
-// and a History that comes back begins anew.
+// SetLevel sets the highest format level that subsequent edits may write. Below InvoiceLevel there is no grace
+// period, so a restored History starts empty.
 func (s *Set) SetLevel(level int) { s.writeLevel = level }
 
-// continueHistoryCoverage is nextHistoryCoverage for an old policy that has a History or a lapse.
+// continueHistoryCoverage handles the case of nextHistoryCoverage in which old has a History or a formerHistory.
 func (s *Set) continueHistoryCoverage(p, old *Policy) historyCoverage {
 	r, had, has := old.coverageAfterCalendarEdit(p, s.now), old.Retention(), p.Retention()
-	switch inGrace := s.now+backfillTime <= r.former.graceEnd; { // the margin is for shards that get the edit late
+	switch inGrace := s.now+backfillTime <= r.former.graceEnd; { // backfillTime is a margin for shards that receive the edit late
 	case inGrace && has != had:
 		r.gap = r.gap.union(r.former.expiredGap(s.now))
 		if has < had {
 			r.former.graceEnd = max(r.former.graceEnd, old.gracePeriodEnd(s.now))
 		}
 	case has == had:
-	case has < had || r.former.isObsolete(s.now): // a longer history brings nothing back
+	case has < had || r.former.isObsolete(s.now): // a longer history does not restore periods that were already dropped
 		r.gap = r.gap.union(old.historyGapUntil(old.HistoryStart(s.now)))
 		r.former = formerHistory{old.gracePeriodEnd(s.now), had}
 	default:
@@ -102,14 +107,14 @@ func (s *Set) continueHistoryCoverage(p, old *Policy) historyCoverage {
 	return r
 }
 
-// lostInterval is a time of which a policy's usage may be missing, unix ns of the wall clock.
+// lostInterval is a time range (wall clock, unix ns) in which a policy's usage may be missing.
 type lostInterval struct {
 	policy   string
 	from, to int64
 }
 
-// TakeGaps calls f for each History that was restored after its grace period, since it was asked for last. Usage may be
-// missing between the two times, unix ns of the wall clock.
+// TakeGaps calls f for each pending gap and then clears them. A gap arises when a History is restored after its
+// grace period: usage may be missing between from and to (wall clock, unix ns).
 func (s *Set) TakeGaps(f func(policy string, from, to int64)) {
 	for _, lost := range s.lost {
 		f(lost.policy, lost.from, lost.to)

@@ -4,14 +4,16 @@ import (
 	"strings"
 )
 
-// Histories outlive their policy, so one that is deleted or retired leaves a tombstone for the next of its name: an
-// attachment with the record that it would have if only its History had been dropped.
+// Usage histories outlive their policy, so a deleted or retired policy leaves a tombstone for the next policy with
+// the same name. The tombstone is an attachment that holds the encoded policy, as if an edit had set its History to
+// 0.
 const (
 	tombstonePrefix = "tombstone/"
-	maxTombstones   = 1000 // each edit of the attachments copies their index
+	maxTombstones   = 1000 // bounded because every edit of the attachments copies their map
 )
 
-// addTombstone returns the record in the tombstone, or that of old if it leaves none.
+// addTombstone stores a tombstone for old, and returns the policy in it. If no tombstone is needed or maxTombstones
+// is reached, it returns old.Policy.
 func (s *Set) addTombstone(old *Named) Policy {
 	last := old.Policy
 	last.History = 0
@@ -27,7 +29,7 @@ func (s *Set) addTombstone(old *Named) Policy {
 	return last
 }
 
-// takeTombstone removes the tombstone of a name, and returns its record or nil.
+// takeTombstone removes the tombstone for name, and returns the policy in it, or nil.
 func (s *Set) takeTombstone(name string) *Named {
 	s.dropObsoleteTombstones()
 	record := s.attachments.Get(tombstonePrefix + name)
@@ -37,12 +39,13 @@ func (s *Set) takeTombstone(name string) *Named {
 	s.Attach(tombstonePrefix+name, "")
 	last, err := Decode([]byte(record))
 	if err != nil {
-		return nil // the History begins anew
+		return nil // treat a corrupt tombstone as missing, so the history starts empty
 	}
 	return &Named{Policy: last}
 }
 
-// dropObsoleteTombstones looks once in each edit. That of a retired policy stays, or its History would seem unbroken.
+// dropObsoleteTombstones deletes obsolete and corrupt tombstones, at most once per Edit. A retired policy keeps an
+// obsolete tombstone, because its history would otherwise appear to have no gap.
 func (s *Set) dropObsoleteTombstones() {
 	if s.pruned || s.attachments == nil {
 		return
@@ -59,10 +62,11 @@ func (s *Set) dropObsoleteTombstones() {
 	}
 }
 
-// HasTombstones reports whether a policy with a History is gone, and could come back with it.
+// HasTombstones reports whether any deleted or retired policy has a usage history that a new policy of the same
+// name would continue.
 func (s *Set) HasTombstones() bool { return s.attachments.countTombstones() > 0 }
 
-// tombstoneFormatLevel is the format level that a program must know to read all tombstones, or 0 without any.
+// tombstoneFormatLevel returns the format level required to read all tombstones, or 0 if there are none.
 func (a *Attachments) tombstoneFormatLevel() (level int) {
 	if a == nil {
 		return 0

@@ -7,15 +7,16 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// algorithm is one that a policy may have, with the names of its parameters.
+// algorithm describes a rate limiting algorithm: its keyword, its kind and the names of its parameters.
 type algorithm struct {
 	word   string
 	kind   limit.Kind
 	params [2]string
 }
 
-// algorithms is the one list of them. Parsers, errors, help and the policies file follow from it, and tests name
-// the places that need more, such as a sentence for operators. The first is the default of POLICY SET.
+// algorithms is the single list of algorithms, from which the parsers, errors, help and the policies file's syntax
+// are derived. Tests point out the other places that a new entry needs, such as a description for operators. The
+// first entry is the default of POLICY SET.
 var algorithms = [...]algorithm{
 	{"token-bucket", limit.KindBucket, [2]string{"capacity", "rate"}},
 	{"leaky-bucket", limit.KindLeak, [2]string{"capacity", "rate"}},
@@ -26,22 +27,22 @@ var algorithms = [...]algorithm{
 	{"calendar-window", limit.KindCalendar, [2]string{"limit", "period"}},
 }
 
-// noAlgorithm stands in for the algorithm of a kind that has none.
+// noAlgorithm is the placeholder for a kind that is not an algorithm.
 var noAlgorithm = algorithm{"unknown", limit.None, [2]string{"limit", "period"}}
 
-// option is one of POLICY SET.
+// option describes an option of POLICY SET.
 type option struct {
-	word   string   // in lower case
-	params []string // names of the words that follow
-	keys   []string // names of those in a policies file; nil: params
-	syntax string   // of those in help; empty: params
-	// parse reads these; an error's Index counts from the first of them.
+	word   string   // keyword, in lower case
+	params []string // names of the option's arguments
+	keys   []string // argument names in a policies file; nil means params
+	syntax string   // argument syntax in help; empty means params
+	// parse parses the option's arguments into p. An error's Index is relative to args.
 	parse func(p *Policy, args [][]byte) *Error
-	// format are what parse reads, nil where the policy has the default.
+	// format is the inverse of parse. It returns nil if p has the option's default value.
 	format func(p *Policy) []string
 }
 
-// options is the one list of them, in the order in which Words writes them.
+// options is the single list of policy options, in the order in which Policy.Words writes them.
 var options = [...]option{
 	{word: "unit", params: []string{"unit"}, parse: parseUnit, format: func(p *Policy) []string {
 		return argsUnlessDefault(p.Unit == Requests, p.Unit.String())
@@ -75,17 +76,17 @@ var options = [...]option{
 
 // Keyword is an algorithm or an option of a policy.
 type Keyword struct {
-	Word string     // in lower case
-	Kind limit.Kind // of the state that an algorithm keeps; limit.None for an option
+	Word string     // the keyword, in lower case
+	Kind limit.Kind // the algorithm's kind of state; limit.None for an option
 
-	// Params name the values that follow the word, as a policies file does. An algorithm has two. Callers must not
-	// change them.
+	// Params holds the names of the keyword's arguments, as used in a policies file. An algorithm has two. Callers
+	// must not modify the slice.
 	Params []string
 }
 
 func (a *algorithm) keyword() Keyword { return Keyword{a.word, a.kind, a.params[:]} }
 
-// Algorithms returns all algorithms. The first is that of a policy which names none.
+// Algorithms returns all algorithms. The first is the default.
 func Algorithms() []Keyword {
 	all := make([]Keyword, len(algorithms))
 	for i := range algorithms {
@@ -94,8 +95,7 @@ func Algorithms() []Keyword {
 	return all
 }
 
-// AlgorithmOf returns the algorithm that keeps state of a kind. If there is none, its word is "unknown". It does
-// not allocate.
+// AlgorithmOf returns the algorithm for kind k. If there is none, Word is "unknown". It does not allocate.
 func AlgorithmOf(k limit.Kind) Keyword {
 	for i := range algorithms {
 		if algorithms[i].kind == k {
@@ -136,7 +136,7 @@ func Syntax() string {
 	return syntax + " [TIER name [limit] ... | TIERS none]"
 }
 
-// What errors offer instead of an unknown word.
+// The valid keywords, as listed in the error for an unknown one.
 var (
 	wantAlgorithm = formatAlternatives(Algorithms(), strings.ToLower)
 	wantOption    = formatAlternatives(append(Options(), Keyword{Word: "tier"}), strings.ToUpper)
@@ -151,7 +151,7 @@ func formatAlternatives(all []Keyword, spell func(string) string) string {
 	return strings.Join(words[:last], ", ") + " or " + words[last]
 }
 
-// argsUnlessDefault is words, which are never nil, or nil for a default.
+// argsUnlessDefault returns nil if isDefault is true, and otherwise a non-nil copy of args.
 func argsUnlessDefault(isDefault bool, args ...string) []string {
 	if isDefault {
 		return nil

@@ -10,7 +10,7 @@ import (
 // A lifetime quota is a calendar window that never renews. With grants it is a prepaid balance, so nothing may make
 // it renew by accident.
 
-// lifetimeLength stands for the period lifetime in the Limit of a Policy, ns.
+// lifetimeLength is the sentinel period, in ns, that marks a lifetime quota in Policy.Limit.
 const lifetimeLength = limit.MaxPeriod / 1_000_000_000 * 1_000_000_000
 
 const errLifetimeHistory = "a lifetime quota has no past periods, so it cannot have a HISTORY"
@@ -22,8 +22,9 @@ func isLifetime(kind limit.Kind, l limit.Params) bool {
 // IsLifetime reports whether the policy is a calendar window that never renews.
 func (p *Policy) IsLifetime() bool { return isLifetime(p.Kind, p.Limit) }
 
-// CheckEdit returns an error if next must not replace old. No edit ends a lifetime quota, and none makes one: the counters
-// and grants of idle keys would expire with their former period.
+// CheckEdit returns an error if next must not replace old. A policy cannot be changed from or to a lifetime quota.
+// The first would end its balances. With the second, the counters and grants of idle keys would still expire with
+// their old period.
 func CheckEdit(old, next *Policy) *Error {
 	const advice = ": use another name, or delete the policy first"
 	name := "policy " + Quote([]byte(old.Name))
@@ -36,8 +37,9 @@ func CheckEdit(old, next *Policy) *Error {
 	return &Error{Text: name + " renews, so its usage and grants cannot become the balances of a lifetime quota" + advice, Index: -1}
 }
 
-// lifetimeQuotaStart returns the since of p when it replaces old, which may be nil. Counters outlive their policy and grants do
-// not, so a new policy with the same name needs a window of its own: otherwise old usage would use up new grants.
+// lifetimeQuotaStart returns p.lifetimeStart for when p replaces old, which may be nil. Deleting a policy removes
+// its grants but not its counters, so a new policy with the same name needs a different window start. Otherwise old
+// usage would consume new grants.
 func (s *Set) lifetimeQuotaStart(p *Policy, old *Named) int64 {
 	switch {
 	case !p.IsLifetime():

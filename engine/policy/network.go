@@ -10,9 +10,9 @@ import (
 	"github.com/stint-dev/stint/engine/caller"
 )
 
-// ParseNetwork reads an IP address or a network in CIDR notation, also in brackets or after "ip=" as in the
-// keys of rules. An address is the network of its full length. Host bits and zones are dropped, and IPv4
-// mapped into IPv6 is IPv4.
+// ParseNetwork parses an IP address or a network in CIDR notation. The address may be in brackets, or follow "ip="
+// as in the keys of rules. A single address yields a full-length prefix. Host bits and zones are dropped, and
+// IPv4-mapped IPv6 addresses are converted to IPv4.
 func ParseNetwork(text []byte) (n netip.Prefix, ok bool) {
 	text = bytes.TrimPrefix(text, []byte("ip="))
 	if !beginsLikeAddress(text) {
@@ -28,7 +28,7 @@ func ParseNetwork(text []byte) (n netip.Prefix, ok bool) {
 	if !looksLikeIPAddress(text) {
 		return n, false
 	}
-	a, err := netip.ParseAddr(unsafe.String(&text[0], len(text))) // without a zone, a keeps nothing of the text
+	a, err := netip.ParseAddr(unsafe.String(&text[0], len(text))) // safe: an Addr without a zone holds no reference to text
 	size := a.BitLen()
 	if isNetwork {
 		size = parsePrefixLength(length)
@@ -59,7 +59,7 @@ func beginsLikeAddress(text []byte) bool {
 
 func isHexDigit(c byte) bool { return c-'0' <= 9 || c|0x20-'a' <= 5 }
 
-// looksLikeIPAddress spares ordinary keys the error of netip.ParseAddr, which allocates.
+// looksLikeIPAddress is a cheap filter that keeps ordinary keys away from netip.ParseAddr, whose errors allocate.
 func looksLikeIPAddress(text []byte) bool {
 	dots, colons := 0, 0
 	for _, c := range text {
@@ -89,7 +89,7 @@ func parsePrefixLength(text []byte) (n int) {
 	return n
 }
 
-// AppendNetwork appends the spelling under which the override of a network or an address is stored.
+// AppendNetwork appends the canonical form of a network or address, which is the key of its override.
 func AppendNetwork(dst []byte, n netip.Prefix) []byte {
 	if n.IsSingleIP() {
 		return n.Addr().AppendTo(dst)
@@ -97,11 +97,11 @@ func AppendNetwork(dst []byte, n netip.Prefix) []byte {
 	return n.AppendTo(dst)
 }
 
-// prefixLengths is a set with a bit for each length that a network of several addresses can have: two words
-// for IPv6, then one for IPv4.
+// prefixLengths is a bit set of network prefix lengths: two words for IPv6, then one for IPv4. Single addresses
+// (/128 and /32) have no bit.
 type prefixLengths [3]uint64
 
-// addressFamilyOffset is the bit for length 0 in the address family of n.
+// addressFamilyOffset returns the index in prefixLengths of the bit for /0 in n's address family.
 func addressFamilyOffset(n netip.Prefix) int {
 	if n.Addr().Is4() {
 		return 128
@@ -124,9 +124,9 @@ func (l *prefixLengths) highestSetBitBelow(i int) int {
 	return -1
 }
 
-// Networks yields n and the networks around it that may have an override under the policy, longest prefix
-// first. If n is an address that stands for an IPv4 host, as behind NAT64, the host's networks come before those that
-// all such addresses share.
+// Networks yields n and the enclosing networks that may have an override under the policy, longest prefix first. If
+// n is an IPv6 address that embeds an IPv4 host, as with NAT64, the host's IPv4 networks come before the IPv6
+// prefixes that all such addresses share.
 func (p *Policy) Networks(n netip.Prefix) iter.Seq[netip.Prefix] {
 	return func(yield func(netip.Prefix) bool) {
 		host, shared := caller.IPv4(n.Addr())
@@ -138,7 +138,8 @@ func (p *Policy) Networks(n netip.Prefix) iter.Seq[netip.Prefix] {
 	}
 }
 
-// yieldEnclosingNetworks yields those of Networks that have from least to most bits. It returns false if yield does.
+// yieldEnclosingNetworks yields n and the enclosing networks that may have an override, limited to prefix lengths
+// from minBits to maxBits. It returns false if yield does.
 func (p *Policy) yieldEnclosingNetworks(n netip.Prefix, minBits, maxBits int, yield func(netip.Prefix) bool) bool {
 	for first, i := addressFamilyOffset(n), addressFamilyOffset(n)+n.Bits(); i >= first+minBits; i = p.lengths.highestSetBitBelow(i) {
 		if i-first <= maxBits && !yield(netip.PrefixFrom(n.Addr(), i-first).Masked()) {
@@ -148,8 +149,8 @@ func (p *Policy) yieldEnclosingNetworks(n netip.Prefix, minBits, maxBits int, yi
 	return true
 }
 
-// MarkNetwork records that a policy, which Mark has marked, may have overrides for networks of the size of n.
-// It reports whether that is new.
+// MarkNetwork records that the named policy may have overrides for networks with n's prefix length, and reports
+// whether the policy changed. Call Mark first.
 func (s *Set) MarkNetwork(name string, n netip.Prefix) bool {
 	old := s.byName[name]
 	if old.generation() == 0 || n.IsSingleIP() {
@@ -164,7 +165,8 @@ func (s *Set) MarkNetwork(name string, n netip.Prefix) bool {
 	return true
 }
 
-// HasNetworks reports whether MarkNetwork has nothing to add for n.
+// HasNetworks reports whether Set.MarkNetwork has already recorded n's prefix length. It is always true for a
+// single address.
 func (p *Policy) HasNetworks(n netip.Prefix) bool {
 	with := p.lengths
 	if !n.IsSingleIP() {
@@ -173,8 +175,9 @@ func (p *Policy) HasNetworks(n netip.Prefix) bool {
 	return with == p.lengths
 }
 
-// SharedNetwork returns the address or network for whose callers an override of this key holds. It is invalid if the
-// override is for the key alone, as is that of what a rule counts by: ip= with an IPv4 address or an IPv6 /64.
+// SharedNetwork returns the address or network whose callers are all covered by an override on key. It returns an
+// invalid Prefix if the override applies to that key only. This includes the keys that rules count by: "ip="
+// followed by an IPv4 address or an IPv6 /64.
 func SharedNetwork(key []byte) netip.Prefix {
 	n, _ := ParseNetwork(key)
 	if counted := (n.Addr().Is4() && n.IsSingleIP()) || n.Bits() == 64; counted && string(key) == "ip="+string(AppendNetwork(nil, n)) {

@@ -8,38 +8,39 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Override is an exception for one key of a policy.
+// Override changes a policy for one key.
 type Override struct {
 	Rule  Rule
-	Limit limit.Params   // with OtherLimit: holds in place of the policy's; with Times and Plus: A is the number
-	Zone  *calendar.Zone // of that limit, or of Day; nil: the policy's
-	Note  string         // for people, up to MaxNote bytes
-	Until int64          // when it ends, unix ns; math.MaxInt64: never. Day and its Zone do not end
+	Limit limit.Params   // for OtherLimit, replaces the policy's limit; for Times and Plus, A is the factor or the added units
+	Zone  *calendar.Zone // time zone for Limit or Day; nil means the policy's zone
+	Note  string         // free-form comment, up to MaxNote bytes
+	Until int64          // expiry in unix ns, or math.MaxInt64 for never; Day and its Zone do not expire
 	Day   uint8          // billing day under a monthly calendar window, 1 to 31; 0: the policy's
 }
 
-// Rule says what holds for the key.
+// Rule is the type of an override.
 type Rule uint8
 
 // The numbers are stored in files: never renumber.
 const (
-	OtherLimit Rule = 1 // a limit of its own
-	Open       Rule = 2 // it is always allowed, and nothing is consumed
-	Block      Rule = 3 // it is always refused
-	SameLimit  Rule = 5 // the policy's limit, from a billing day of its own
-	Times      Rule = 6 // a multiple of the limit that it would otherwise have
-	Plus       Rule = 7 // that limit and some more units
+	OtherLimit Rule = 1 // the key has its own limit
+	Open       Rule = 2 // the key is exempt: always allowed, and nothing is consumed
+	Block      Rule = 3 // the key is always denied
+	SameLimit  Rule = 5 // the key has the policy's limit, but its own billing day
+	Times      Rule = 6 // the key's limit is multiplied by a factor
+	Plus       Rule = 7 // the key's limit is raised by a number of units
 
-	otherZone Rule = 4 // only stored: OtherLimit with a Zone
+	otherZone Rule = 4 // encodes OtherLimit with a Zone; appears only in stored records
 )
 
-// Decides reports whether the rule answers requests without a limit.
+// Decides reports whether the rule allows or denies requests outright, without checking a limit.
 func (r Rule) Decides() bool { return r == Open || r == Block }
 
 // Raises reports whether the rule depends on the limit that the key would otherwise have.
 func (r Rule) Raises() bool { return r == Times || r == Plus }
 
-// Suits reports whether the override counts under p. A limit does not after p has got another algorithm.
+// Suits reports whether the override is valid under p. A key's own limit may become invalid when p's algorithm
+// changes.
 func (o *Override) Suits(p *Policy) bool {
 	if o.Rule != OtherLimit {
 		return true
@@ -53,7 +54,7 @@ func (o *Override) Suits(p *Policy) bool {
 // MaxNote is the longest note of an override, bytes.
 const MaxNote = 256
 
-// Apply gives p the limit, the time zone and the billing day of the override, as far as it has them.
+// Apply copies the override's limit, time zone and billing day to p, skipping any that are not set.
 func (o *Override) Apply(p *Policy) {
 	if o.Rule == OtherLimit {
 		p.Limit = o.Limit
@@ -66,8 +67,8 @@ func (o *Override) Apply(p *Policy) {
 	}
 }
 
-// Words are the arguments of OVERRIDE SET that say what holds for a key of p. OPEN and BLOCK stand alone, also
-// if the key has a billing day.
+// Words formats the override as arguments of OVERRIDE SET for a key of p, without FOR and NOTE. For OPEN, BLOCK and
+// raises, it omits the key's billing day.
 func (o *Override) Words(p *Policy) []string {
 	switch o.Rule {
 	case Open:

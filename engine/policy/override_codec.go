@@ -7,16 +7,19 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// overrideFormat is the first byte of what Append writes. No number begins like it.
+// overrideFormat is the first byte of an encoded override. No decimal number starts with this byte.
 const overrideFormat = 1
 
-// Append appends the override, but for its end, in a form that Decode reads:
+// Append appends the encoding of the override, without its expiry, for Decode to read:
 //
-//	format, rule, mark (uvarint), with a limit A, B, C (uvarints), with otherZone the
-//	length of the zone's name and that, note to the end
+//	one byte each    format, rule
+//	uvarint          mark
+//	for a limit      A, B, C as uvarints
+//	for otherZone    the length of the zone's name, and the name
+//	remaining bytes  note
 //
-// mark is the Overrides of the policy that it is for. With a billing day, the form is overrideFormat2. A raise has
-// no such form.
+// mark is the policy's generation (Policy.Overrides). An override with a billing day uses overrideFormat2 instead.
+// Raises (Times and Plus) cannot be encoded with Append.
 func (o *Override) Append(dst []byte, mark int64) []byte {
 	if o.Day != 0 {
 		return o.appendWithDay(dst, mark)
@@ -35,8 +38,9 @@ func (o *Override) Append(dst []byte, mark int64) []byte {
 	return append(dst, o.Note...)
 }
 
-// Decode reads what Append wrote for a key of p, but for the note, which it returns. It is
-// false for an override that does not count: p was deleted since, or its limit is none of p's algorithm.
+// Decode decodes the output of Append for a key of p. It returns the note instead of setting o.Note. ok is false if
+// the record is corrupt or no longer applies, because it belongs to a deleted policy or its limit is invalid for
+// p's algorithm.
 func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 	if len(b) < 2 || (b[0] != overrideFormat && b[0] != overrideFormat2) {
 		return nil, false
@@ -64,7 +68,7 @@ func (o *Override) Decode(b []byte, p *Policy) (note []byte, ok bool) {
 	return nil, false
 }
 
-// Owns reports whether b, which Override.Append wrote, has the mark of the policy.
+// Owns reports whether the encoded override b belongs to p's generation (Policy.Overrides).
 func (p *Policy) Owns(b []byte) bool {
 	if len(b) < 2 {
 		return false
@@ -73,11 +77,14 @@ func (p *Policy) Owns(b []byte) bool {
 	return rest != nil && generation == p.Overrides
 }
 
-// overrideFormat2 takes the place of overrideFormat in overrides with a billing day. Their keys never expire, so the
-// record has the end of the rule:
+// overrideFormat2 is the encoding of overrides with a billing day. Such a record never expires, so it stores the
+// rule's expiry itself:
 //
-//	format, rule, mark, day, Until (uvarints), with a limit A, B, C (uvarints), the length of the
-//	zone's name and that, or 0 for the policy's, note to the end
+//	one byte each    format, rule
+//	uvarints         generation, day, Until
+//	for a limit      A, B, C as uvarints
+//	zone             the length of its name (0 for the policy's zone), and the name
+//	remaining bytes  note
 const overrideFormat2 = 2
 
 func (o *Override) appendWithDay(dst []byte, generation int64) []byte {
@@ -96,7 +103,8 @@ func (o *Override) appendWithDay(dst []byte, generation int64) []byte {
 	return append(dst, o.Note...)
 }
 
-// decodeWithDay reads what follows the mark. Under another algorithm the day has no effect, but an exemption or a block has.
+// decodeWithDay decodes the fields of overrideFormat2 that follow the generation. If p is no longer a calendar
+// window, the day has no effect, but an exemption or a block still applies.
 func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
 	day, b := cutUvarint(b)
 	if day < 1 || day > calendar.MaxDay {
@@ -124,14 +132,14 @@ func (o *Override) decodeWithDay(b []byte, p *Policy) (note []byte, ok bool) {
 	return b, b != nil
 }
 
-// ShiftOverride returns what Override.Append has written, with the end that it holds moved by at. Only the record of
-// an override with a billing day holds one.
+// ShiftOverride returns the encoded override with its expiry t replaced by at(t). Only overrides with a billing day
+// encode an expiry, so other records are returned unchanged.
 func ShiftOverride(record []byte, at func(int64) int64) []byte {
 	if len(record) < 2 || record[0] != overrideFormat2 {
 		return record
 	}
-	_, b := cutUvarint(record[2:]) // the mark
-	_, b = cutUvarint(b)           // the day
+	_, b := cutUvarint(record[2:]) // skip the generation
+	_, b = cutUvarint(b)           // skip the billing day
 	until, rest := cutUvarint(b)
 	if rest == nil {
 		return record

@@ -10,11 +10,11 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// OverrideRequest is what the words of OVERRIDE SET ask for.
+// OverrideRequest holds the parsed arguments of OVERRIDE SET.
 type OverrideRequest struct {
-	Override        // without its end
-	Length    int64 // how long it holds, ns; 0: until it is deleted
-	KeepBlock bool  // it goes beneath a block that the key has
+	Override        // Until is not set; see Length
+	Length    int64 // duration in ns; 0 means until the override is deleted
+	KeepBlock bool  // keep an existing block on the key, and store the override beneath it
 }
 
 // ParseOverride is ParseOverrideRequest for callers that have no use for KEEPBLOCK.
@@ -23,11 +23,11 @@ func ParseOverride(p *Policy, args [][]byte) (o Override, length int64, err *Err
 	return r.Override, r.Length, err
 }
 
-// overrideOptions are those that have a value. Only a calendar window takes the last two.
+// overrideOptions lists the options of OVERRIDE SET that take a value. TZ and DAY are for calendar windows only.
 var overrideOptions = [...][]string{{"FOR", "period"}, {"NOTE", "text"}, {"TZ", "zone"}, {"DAY", "day"}}
 
-// ParseOverrideRequest reads the arguments of OVERRIDE SET after the key, at least one: what holds for a key of p, and
-// options.
+// ParseOverrideRequest parses the arguments of OVERRIDE SET that follow the key: the rule, and then options. args
+// must not be empty.
 func ParseOverrideRequest(p *Policy, args [][]byte) (r OverrideRequest, err *Error) {
 	at, err := r.parseRule(p, args)
 	if err != nil {
@@ -63,7 +63,7 @@ func ParseOverrideRequest(p *Policy, args [][]byte) (r OverrideRequest, err *Err
 	return r, nil
 }
 
-// parseRule reads what holds for the key, and returns how many words that has.
+// parseRule parses the override's rule at the start of args, and returns the number of arguments consumed.
 func (o *Override) parseRule(p *Policy, args [][]byte) (n int, err *Error) {
 	a, word := findAlgorithm([]byte(p.Algorithm())), args[0]
 	switch {
@@ -116,7 +116,7 @@ func (o *Override) parseRaise(word []byte) *Error {
 	return nil
 }
 
-// parseOption reads the value of an option, which is at that place among the words.
+// parseOption parses the value of an option. at is the value's position in the arguments, for errors.
 func (r *OverrideRequest) parseOption(p *Policy, option string, at int, value []byte) (err *Error) {
 	switch option {
 	case "FOR":

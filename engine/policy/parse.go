@@ -8,13 +8,12 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// IsInline says whether an argument is to be read by ParseInline and not a
-// name: names have no colon.
+// IsInline reports whether b is an inline limit (see ParseInline) rather than a policy name, which cannot contain a
+// colon.
 func IsInline(b []byte) bool { return bytes.IndexByte(b, ':') >= 0 }
 
-// ParseInline reads an algorithm with its parameters, as in
-// token-bucket:20:100/m, into p. It does not allocate if b is right, and
-// leaves p alone if it is not.
+// ParseInline parses an inline limit, such as token-bucket:20:100/m, into p. It does not allocate on success, and
+// leaves p unchanged on error.
 func ParseInline(b []byte, p *Policy) *Error {
 	word, rest, _ := bytes.Cut(b, colon)
 	a := findAlgorithm(word)
@@ -46,15 +45,15 @@ func ParseInline(b []byte, p *Policy) *Error {
 
 var colon = []byte{':'}
 
-// Parse reads the arguments of POLICY SET: the name, and in args an algorithm,
-// its two parameters and options. Without an algorithm's word the parameters are
-// a token bucket's. Words are taken in any case, options in any order, each once.
-// A rate or period may be several words (20 100 per minute), and a window may be
-// written as a rate (fixed-window 100/m).
+// Parse parses the arguments of POLICY SET. args holds an algorithm, its two parameters, and options. The algorithm
+// defaults to token-bucket. Keywords are case-insensitive, and each option may appear once, in any order. A rate or
+// period may span several arguments (20 100 per minute), and a window may be written as a rate (fixed-window
+// 100/m).
 func Parse(name []byte, args [][]byte) (Policy, *Error) { return ParseEdit(name, args, nil) }
 
-// ParseEdit is Parse for a policy that replaces old, which may be nil. It keeps the HISTORY and the tiers of that,
-// unless args name them: raising a quota must neither stop its invoices nor put every customer on the lowest plan.
+// ParseEdit is like Parse for a policy that replaces old, which may be nil. The new policy inherits old's HISTORY
+// and tiers unless args set them. Otherwise raising a quota would stop recording usage for invoices, and put every
+// customer on the lowest plan.
 func ParseEdit(name []byte, args [][]byte, old *Policy) (Policy, *Error) {
 	if err := CheckName(name); err != nil {
 		return Policy{}, err
@@ -89,7 +88,8 @@ func ParseEdit(name []byte, args [][]byte, old *Policy) (Policy, *Error) {
 	return p, nil
 }
 
-// inheritHistoryAndTiers gives p what it keeps of the policy that it replaces.
+// inheritHistoryAndTiers checks that p may replace old, and copies old's History and tiers unless they were given
+// explicitly.
 func (p *Policy) inheritHistoryAndTiers(old *Policy, given givenOptions) *Error {
 	if err := CheckEdit(old, p); err != nil {
 		return err
@@ -112,7 +112,7 @@ func findAlgorithm(word []byte) *algorithm {
 	return nil
 }
 
-// matchesKeyword says whether b is the word, which is in lower case, in any case.
+// matchesKeyword reports whether b equals word, ignoring ASCII case. word must be in lower case.
 func matchesKeyword(b []byte, word string) bool {
 	if len(b) != len(word) {
 		return false

@@ -7,13 +7,13 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// LoansLevel is the format level (see engine.FormatLevel) from which on buckets have loans, and policies a Horizon.
+// LoansLevel is the format level (see engine.FormatLevel) that introduced loans and Policy.Horizon.
 const LoansLevel = 7
 
 // NoLoans is the Horizon of a policy that lends nothing.
 const NoLoans = -1
 
-// Bounds of any other Horizon, ns. Three of the longest fit into the longest loan.
+// Bounds of a positive Horizon, in ns. Three times maxHorizon fits within the maximum duration of a loan.
 const (
 	minHorizon = 10 * limit.MinPeriod
 	maxHorizon = 600_000 * limit.MinPeriod

@@ -9,21 +9,22 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// maxLimitArgs is the most words of a limit: 20 100 requests per 1 hour 30 minutes.
+// maxLimitArgs is the maximum number of arguments that one limit can span, as in "20 100 requests per 1 hour 30
+// minutes".
 const maxLimitArgs = 8
 
-// maxLimitArgLength is the longest word that is joined with others, bytes.
+// maxLimitArgLength is the maximum length in bytes of an argument that is joined with others to form a limit.
 const maxLimitArgLength = 64
 
-// parseLeadingLimit reads the limit that args begin with, and returns how many words it has. That is two in the canonical
-// form, but a rate or period may be several (20 100 per minute), and a window may be written as a rate (100/m). An
-// error's Index is a place in args. With too few words, n is 0 and there is no error.
+// parseLeadingLimit parses the limit at the start of args, and returns the number of arguments consumed. The
+// canonical form has two, but a rate or period may span several (20 100 per minute), and a window may be written as
+// a rate (100/m). An error's Index is relative to args. If there are too few arguments, n is 0 and err is nil.
 func (a *algorithm) parseLeadingLimit(args [][]byte) (l limit.Params, n int, err *Error) {
 	end := 0
 	for end < min(len(args), maxLimitArgs) && len(args[end]) <= maxLimitArgLength && !isOptionKeyword(args[end]) {
 		end++
 	}
-	// The longest reading wins, because "20 100" is a limit too.
+	// Try the longest match first, because a prefix such as "20 100" of "20 100 per minute" is also a valid limit.
 	for n = end; n > 0; n-- {
 		if l, err = a.parseLimitArgs(args[:n]); err == nil {
 			break
@@ -67,7 +68,8 @@ func isCountNoun(text []byte) bool {
 	return ok && r.Count == 1 && r.Period == 1e9
 }
 
-// parseLimitArgs reads all the words, at least one, as a limit. An error's Index is that of parse.
+// parseLimitArgs parses all of args, which must not be empty, as one limit. An error's Index is 1 or 2, as in
+// parseParams.
 func (a *algorithm) parseLimitArgs(args [][]byte) (limit.Params, *Error) {
 	if len(args) == 2 {
 		if l, err := a.parseParams(args[0], args[1]); err == nil || max(len(args[0]), len(args[1])) > maxLimitArgLength {
@@ -102,7 +104,8 @@ func (a *algorithm) parseLimitArgs(args [][]byte) (limit.Params, *Error) {
 	return a.parseParams(count, period)
 }
 
-// parseParams reads the two parameters, the second and third word of a policy.
+// parseParams parses the algorithm's two parameters. An error's Index is 1 for the first parameter and 2 for the
+// second.
 func (a *algorithm) parseParams(first, second []byte) (limit.Params, *Error) {
 	units, ok := limit.ParseUnits(first)
 	mayBeZero := a.kind == limit.KindCalendar

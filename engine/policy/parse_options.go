@@ -6,10 +6,10 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// givenOptions tells which of the options that an edit keeps were among the words.
+// givenOptions records which of the inheritable options (see ParseEdit) were given explicitly.
 type givenOptions struct{ history, tiers bool }
 
-// parseOptions reads args from the place at on.
+// parseOptions parses the options in args[at:] into p.
 func (p *Policy) parseOptions(args [][]byte, at int) (given givenOptions, err *Error) {
 	var seen [len(options)]bool
 	var tiers tierParser

@@ -23,48 +23,47 @@ import (
 // MaxName is the longest name of a policy, bytes.
 const MaxName = 64
 
-// Policy is a limit with all that is to be known to apply it. It can be
-// compared with ==.
+// Policy is a limit together with its options. Policies can be compared with ==.
 type Policy struct {
-	Name    string       // 1 to MaxName of [A-Za-z0-9_.-]; empty for an inline one
-	Kind    limit.Kind   // of the state under its keys; says the algorithm
-	Limit   limit.Params // in the form of the kind; of leases: A limit, B 0, C time to live (ns); of calendar windows: A limit, B 0, C usual length (ns)
+	Name    string       // 1 to MaxName characters of [A-Za-z0-9_.-]; empty for an inline limit
+	Kind    limit.Kind   // the algorithm
+	Limit   limit.Params // see limit.Params; for a calendar window, B is 0 and C is the period's nominal length in ns
 	Unit    Unit
 	Fail    FailMode
-	Shadow  bool   // decide, count, and let everybody pass
-	Jitter  uint8  // percent that waits are lengthened by at most, 0 to 100
-	Scale   uint8  // percent of the limit that is admitted, 1 to 100; 100 where nothing is said
+	Shadow  bool   // shadow mode: decide and count as usual, but allow every request
+	Jitter  uint8  // maximum random increase of waits, in percent from 0 to 100
+	Scale   uint8  // percentage of the limit that is allowed, 1 to 100; the parsers default to 100
 	Day     uint8  // billing day of a monthly calendar window, 2 to 31; 0: the 1st
 	History uint16 // how many past periods of a calendar window are kept for each key, up to 1000
 	Ban     Ban
-	Zone    *calendar.Zone // of a calendar window; nil: UTC
-	Horizon int64          // of the loans of a token bucket, ns; 0: the server chooses; NoLoans: it lends nothing
+	Zone    *calendar.Zone // time zone of a calendar window; nil means UTC
+	Horizon int64          // loan horizon of a token bucket in ns; 0 lets the server choose, and NoLoans disables borrowing
 	Tiers   Tiers          // higher limits that a check can name
-	File    bool           // it comes from the policies file: POLICY SET must not change it
+	File    bool           // defined in the policies file, so POLICY SET must not change it
 
-	// Overrides is the mark of the overrides that count for its keys; 0: it never had one.
-	// Those with another mark belong to a policy that was here before. A Set gives it.
+	// Overrides is the policy's generation, which Set.Mark assigns, or 0 if the policy never had an override. Each
+	// override stores this number. Overrides with a different generation belong to an earlier policy of the same
+	// name, and are ignored.
 	Overrides int64
-	lengths   prefixLengths // of the networks among them
-	days      bool          // some of them may have a billing day
-	zeros     bool          // some of them may have the limit 0
-	grants    bool          // its keys may have grants, which have that mark too
+	lengths   prefixLengths // prefix lengths of the networks that may have overrides
+	days      bool          // some overrides may have a billing day
+	zeros     bool          // some overrides may have the limit 0
+	grants    bool          // keys may have grants, which also store the generation
 
-	coverage      historyCoverage // of its History; a Set gives it
-	lifetimeStart int64           // when a lifetime quota began, unix seconds; a Set gives it
+	coverage      historyCoverage // periods that the usage history covers; assigned by Set
+	lifetimeStart int64           // start of a lifetime quota, unix seconds; assigned by Set
 
-	calendarEdit calendarEdit // a Set gives it
+	calendarEdit calendarEdit // assigned by Set
 
-	// Migrated, in the record of a rule, says that none of its counters is left under a former key.
+	// Migrated is set in a rule's record once none of the rule's counters remains under a legacy key.
 	Migrated bool
 }
 
-// Ban refuses a key for some time after it was refused too often. The zero Ban
-// is none.
+// Ban configures the temporary banning of keys that are denied too often. The zero Ban disables bans.
 type Ban struct {
-	After  int64 // refusals that lead to it, 1 to limit.MaxUnits; 0: no ban
-	Within int64 // length of the fixed window in which they count, ns, as a window's period
-	For    int64 // how long it lasts, ns, in the same bounds
+	After  int64 // number of denials that trigger a ban, 1 to limit.MaxUnits; 0 disables bans
+	Within int64 // length in ns of the fixed window in which denials are counted, limit.MinPeriod to limit.MaxPeriod
+	For    int64 // duration of the ban in ns, with the same bounds as Within
 }
 
 // Unit says what a limit counts, for headers and metrics.
@@ -79,7 +78,7 @@ const (
 
 var unitNames = [...]string{"requests", "content-bytes", "concurrent-requests"}
 
-// String is the word of POLICY SET.
+// String returns the unit's name in POLICY SET.
 func (u Unit) String() string { return enumName(unitNames[:], int(u)) }
 
 func enumName(names []string, i int) string {
@@ -89,12 +88,11 @@ func enumName(names []string, i int) string {
 	return "unknown"
 }
 
-// Algorithm is the word of the policy's algorithm, "unknown" if its kind has
-// none.
+// Algorithm returns the name of the policy's algorithm, or "unknown" if Kind is not an algorithm.
 func (p *Policy) Algorithm() string { return AlgorithmOf(p.Kind).Word }
 
-// Window is the time in which the whole limit can be used once, ns: a period, that of a calendar window at now
-// (unix ns), or how long a bucket takes to fill. Leases and lifetime quotas have none, which is 0.
+// Window returns the time span that the limit applies to, in ns: a window's period, the length of the calendar
+// period at now (unix ns), or the time a bucket takes to fill. It returns 0 for leases and lifetime quotas.
 func (p *Policy) Window(now int64) int64 {
 	switch p.Kind {
 	case limit.KindBucket, limit.KindLeak:
@@ -111,10 +109,9 @@ func (p *Policy) Window(now int64) int64 {
 	return 0
 }
 
-// Words are the arguments of POLICY SET after the name that make this policy:
-// the algorithm, its parameters, the options that differ from the
-// defaults, and the tiers, always written alike. For a policy that Check accepts, Parse gives
-// it back, but for File.
+// Words formats the policy as the canonical arguments of POLICY SET after the name: the algorithm, its parameters,
+// the non-default options and the tiers. If p passes Check, Parse restores these settings from the result. File is
+// not included.
 func (p *Policy) Words() []string {
 	args := []string{p.Algorithm(), strconv.FormatInt(view.Units(p.Limit), 10), Pace(p.Kind, p.Limit)}
 	for i := range options {
@@ -125,8 +122,8 @@ func (p *Policy) Words() []string {
 	return append(args, p.TierWords()...)
 }
 
-// Pace is the second parameter of an algorithm as POLICY SET has it: a rate, a period or a time to live. p is the limit
-// of a policy, or of a key.
+// Pace formats an algorithm's second parameter (a rate, a period or a TTL) as in POLICY SET. p may be a policy's
+// limit or the limit stored with a key.
 func Pace(k limit.Kind, p limit.Params) string {
 	switch k {
 	case limit.KindBucket, limit.KindLeak:

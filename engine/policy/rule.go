@@ -5,16 +5,18 @@ import (
 	"slices"
 )
 
-// A rule of a gateway can have an inline limit. Its counters and overrides are stored under the rule's name
-// with @ in front, which no policy can have. Its numbers come with each request, from the file of the node
-// that was asked. A Set has a record under that name for what all nodes must agree on: the mark of the
-// overrides, and whether counters are left under their former keys, which contained the numbers.
+// A gateway rule can have an inline limit. The rule's counters and overrides are stored under its name prefixed
+// with @, which is not valid in a policy name. The limit itself arrives with each request, from the rules file of
+// the receiving node. A Set keeps a record under the @ name with the state that all nodes must agree on: the
+// generation of the overrides, and whether any counters remain under legacy keys, which included the limit's
+// numbers.
 
-// RulesLevel is the format level (see engine.FormatLevel) from which on there are records of rules, counters
-// under their names, and overrides for networks.
+// RulesLevel is the format level (see engine.FormatLevel) that introduced rule records, counters keyed by rule
+// name, and overrides for networks.
 const RulesLevel = 4
 
-// IsRule reports whether a name, or a stored key that begins with it, is that of a rule.
+// IsRule reports whether name belongs to a rule rather than a policy. It also accepts a stored key that begins with
+// the name.
 func IsRule[T string | []byte](name T) bool { return len(name) > 1 && name[0] == '@' }
 
 // Rules returns the records of rules, sorted by name.
@@ -28,7 +30,8 @@ func (s *Set) Rules() (all []*Named) {
 	return all
 }
 
-// ForRule is Inline with the overrides of a rule. record is nil if the rule has none.
+// ForRule is like Inline, but the overrides of the rule with the given record apply. record is nil if the rule has
+// no record.
 func ForRule(p Policy, record *Named) Named {
 	if record != nil {
 		p.Overrides, p.lengths, p.days = record.Overrides, record.lengths, record.days

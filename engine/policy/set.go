@@ -11,38 +11,41 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// MaxPolicies is the most policies that a Set can have.
+// MaxPolicies is the maximum number of policies in a Set.
 const MaxPolicies = 10_000
 
-// ErrPolicies: there are MaxPolicies policies already. Nothing was changed.
+// ErrPolicies is returned if an edit would exceed MaxPolicies. The Set is left unchanged.
 var ErrPolicies = errors.New("there can be at most 10000 policies")
 
-// Named is a policy of a Set, or one made by Inline. It never changes: what changes a
-// policy puts another in its place.
+// Named is a policy that is ready for decisions, either from a Set or from Inline. It is immutable: editing a
+// policy replaces its Named.
 type Named struct {
 	Policy
-	Slot  uint32 // of its counts; no other policy of the set has it
-	Plain bool   // a decision is one on a bucket, but for bans and the jitter; no key has an override
+	Slot  uint32 // index of the policy's statistics, unique within the Set
+	Plain bool   // eligible for the fast path: a bucket without shadow mode, scaling or overrides
 
-	// Usual is the policy for keys without an override; nil: no key has one, and this is it.
+	// Usual is the policy to use for keys without an override. It is nil if no key has an override; then use the
+	// Named itself.
 	Usual *Named
 
-	// From is the caller's address, in a copy for one request. Overrides of networks that contain it apply.
+	// From is the caller's address, set only in a per-request copy. Overrides on networks that contain the address
+	// apply to the request.
 	From netip.Prefix
-	// UnlessBlocked is an address too, in such a copy. If it is blocked, so is the request, whatever overrides its key has.
-	// Unlike From, it never exempts a request or gives it another limit or counter.
+	// UnlessBlocked is an address to check for blocks, set only in a per-request copy. If the address is blocked,
+	// the request is denied regardless of the key's overrides. Unlike From, it never exempts a request or selects a
+	// different limit or counter.
 	UnlessBlocked netip.Prefix
 
-	// Tier is the name of the tier whose Limit it has, in a policy that InTier has returned.
+	// Tier is the name of the selected tier, in a policy returned by InTier.
 	Tier string
-	// Ceiling is the highest capacity that a key of a bucket with tiers can have, or else 0: see limit.BucketLimit.Carry.
+	// Ceiling is the highest capacity that a key can have under a bucket policy with tiers, and 0 for other
+	// policies. See limit.BucketLimit.Carry.
 	Ceiling int64
 
-	tiers *tierPolicies // nil unless it has tiers and is in a Set
+	tiers *tierPolicies // nil unless the policy has tiers and belongs to a Set
 }
 
-// Inline makes a policy for decisions that no name stands for. All of an algorithm have
-// one slot.
+// Inline returns a Named for an inline limit. All inline limits with the same algorithm share one statistics slot.
 func Inline(p Policy) Named { return newNamed(p, uint32(p.Kind)) }
 
 func newNamed(p Policy, slot uint32) Named {
@@ -58,31 +61,31 @@ func newNamed(p Policy, slot uint32) Named {
 	return n
 }
 
-// firstSlot is the first slot of a policy with a name: below are those of Inline.
+// firstSlot is the lowest statistics slot for named policies. Lower slots are reserved for inline limits.
 const firstSlot = uint32(limit.KindCalendar) + 1
 
-// Set is the named limits of a keyspace at one time. It is changed while only its maker knows
-// it, a copy that Edit made; after that anybody may read it without a lock.
+// Set is a copy-on-write snapshot of a keyspace's policies. Only a private copy from Edit may be modified. Once
+// that copy is published, any goroutine may read it without a lock.
 type Set struct {
 	byName                  map[string]*Named
-	rules                   int // how many of them are records of rules
+	rules                   int // number of rule records in byName
 	file                    File
 	maxGeneration           int64 // the highest Overrides, HistoryEpoch or LastCalendarEdit that a policy has had
-	maxDeletedLifetimeStart int64 // the latest beginning of a lifetime quota that was deleted, unix seconds
+	maxDeletedLifetimeStart int64 // highest lifetimeStart of any deleted policy, unix seconds
 
-	retired     map[string]retiredPolicy // no name is in both maps
+	retired     map[string]retiredPolicy // disjoint from byName
 	attachments *Attachments
 
-	listed func() []*Named // sorts once; nil until Finish
-	level  func() int      // likewise
+	listed func() []*Named // memoized sortedPolicies; nil until Finish
+	level  func() int      // memoized highestFormatLevel; nil until Finish
 
-	// While it is changed: which slots are taken, from where on to look for a free one, and
-	// those that were found, whose counts are another policy's.
+	// State of the edit in progress. allocStatsSlot searches slotInUse from nextSlot on. newSlots lists the slots
+	// that it has allocated, which may still hold an earlier policy's statistics.
 	slotInUse []bool
 	nextSlot  int
 	newSlots  []uint32
 	edits     int
-	tierBytes int   // of the policies that edits counts
+	tierBytes int   // see TierBytes
 	now       int64 // see SetNow
 
 	writeLevel int            // see SetLevel
@@ -92,7 +95,7 @@ type Set struct {
 	ownRetired bool // retired is not shared with another Set
 }
 
-// Edit is a copy, to be changed.
+// Edit returns a copy of s that may be modified.
 func (s *Set) Edit() *Set {
 	c := &Set{byName: maps.Clone(s.byName), rules: s.rules, file: s.file, maxGeneration: s.maxGeneration, maxDeletedLifetimeStart: s.maxDeletedLifetimeStart, newSlots: slices.Clone(s.newSlots), retired: s.retired, attachments: s.attachments, now: s.now}
 	c.writeLevel = s.writeLevel
@@ -103,13 +106,14 @@ func (s *Set) Edit() *Set {
 	return c
 }
 
-// Edits is how often a policy was put or deleted since it was asked for last.
+// Edits returns the number of changes since the last call. A change that may exceed editBytes counts more than
+// once.
 func (s *Set) Edits() (n int) {
 	n, s.edits = s.edits, 0
 	return n
 }
 
-// TierBytes is how many bytes the tiers of the policies have that were put since it was asked for last.
+// TierBytes returns the encoded size of the tiers of all policies stored since the last call.
 func (s *Set) TierBytes() (n int) {
 	n, s.tierBytes = s.tierBytes, 0
 	return n
@@ -118,7 +122,7 @@ func (s *Set) TierBytes() (n int) {
 // Edited reports whether Edits would return more than 0.
 func (s *Set) Edited() bool { return s.edits > 0 }
 
-// Finish ends the changes. It returns the slots that were given to new policies.
+// Finish ends the edit, and returns the statistics slots that were allocated to new policies.
 func (s *Set) Finish() (fresh []uint32) {
 	fresh, s.listed, s.level = s.newSlots, sync.OnceValue(s.sortedPolicies), sync.OnceValue(s.highestFormatLevel)
 	s.slotInUse, s.nextSlot, s.newSlots, s.edits, s.tierBytes, s.ownRetired = nil, 0, nil, 0, 0, false
@@ -128,10 +132,10 @@ func (s *Set) Finish() (fresh []uint32) {
 // Get is the policy with that name, nil if there is none.
 func (s *Set) Get(name []byte) *Named { return s.byName[string(name)] }
 
-// Len is how many policies there are.
+// Len returns the number of policies, excluding rule records.
 func (s *Set) Len() int { return s.count(false) }
 
-// List is all policies by name.
+// List returns all policies and rule records, sorted by name.
 func (s *Set) List() []*Named {
 	if s.listed != nil {
 		return slices.Clone(s.listed())
@@ -143,7 +147,7 @@ func (s *Set) sortedPolicies() []*Named {
 	return slices.SortedFunc(maps.Values(s.byName), func(a, b *Named) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// Put adds a policy or replaces the one of its name. The only error is ErrPolicies.
+// Put adds p, or replaces the policy with the same name. The only error is ErrPolicies.
 func (s *Set) Put(p Policy) error {
 	if s.byName[p.Name] == nil && s.count(IsRule(p.Name)) >= MaxPolicies {
 		return ErrPolicies
@@ -152,7 +156,8 @@ func (s *Set) Put(p Policy) error {
 	return nil
 }
 
-// count returns the number of records of rules, or of policies. Neither takes room from the other.
+// count returns the number of rule records if rules is true, and otherwise the number of policies. MaxPolicies
+// applies to each separately.
 func (s *Set) count(rules bool) int {
 	if rules {
 		return s.rules
@@ -160,7 +165,8 @@ func (s *Set) count(rules bool) int {
 	return len(s.byName) - s.rules
 }
 
-// putKeepingOverrides is put, but that the overrides stay.
+// putKeepingOverrides is like put, but p inherits the overrides, grants and history coverage of the policy that it
+// replaces.
 func (s *Set) putKeepingOverrides(p Policy) {
 	p.copyOverrideMetadata(&Policy{})
 	if old := s.activeOrRetired(p.Name); old != nil {
@@ -174,7 +180,8 @@ func (s *Set) putKeepingOverrides(p Policy) {
 	s.put(p)
 }
 
-// copyOverrideMetadata gives p what another policy has recorded about its overrides and grants.
+// copyOverrideMetadata copies the generation, and the fields that summarize overrides and grants, from another
+// policy to p.
 func (p *Policy) copyOverrideMetadata(from *Policy) {
 	p.Overrides = from.Overrides
 	p.lengths = from.lengths
@@ -183,21 +190,23 @@ func (p *Policy) copyOverrideMetadata(from *Policy) {
 	p.grants = from.grants
 }
 
-// Mark makes the policy with that name one that may have overrides, at now, unix ns, if it is not.
-// It returns the mark that they must have; 0 if there is no such policy.
+// Mark enables overrides for the named policy by assigning it a generation (Policy.Overrides) based on now (unix
+// ns), unless it already has one. It returns the generation, which each override must store, or 0 if there is no
+// such policy.
 func (s *Set) Mark(name string, now int64) int64 {
 	old := s.byName[name]
 	if old == nil || old.Overrides > 0 {
 		return old.generation()
 	}
 	p := old.Policy
-	p.Overrides = max(now, s.maxGeneration+1) // later than that of any policy before
+	p.Overrides = max(now, s.maxGeneration+1) // higher than any earlier generation
 	s.put(p)
 	return p.Overrides
 }
 
-// MarkGrants records that the keys of a policy, which Mark has marked, may have grants. Only then must checks look for
-// any, and its deletion count them on all shards. It reports whether that is new.
+// MarkGrants records that the named policy's keys may have grants, and reports whether the policy changed. Call
+// Mark first. Without this flag, checks need not look up grants, and deleting the policy need not count grants on
+// all shards.
 func (s *Set) MarkGrants(name string) bool {
 	old := s.byName[name]
 	if old.generation() == 0 || old.grants {
@@ -209,7 +218,7 @@ func (s *Set) MarkGrants(name string) bool {
 	return true
 }
 
-// HasGrants reports whether MarkGrants has nothing to add.
+// HasGrants reports whether the policy's keys may have grants. See Set.MarkGrants.
 func (p *Policy) HasGrants() bool { return p.grants }
 
 func (n *Named) generation() int64 {
@@ -219,7 +228,8 @@ func (n *Named) generation() int64 {
 	return n.Overrides
 }
 
-// Unmarked says whether overrides of old do not count in s any more.
+// Unmarked reports whether any policy generation in old is missing from s, which makes that generation's overrides
+// obsolete.
 func (s *Set) Unmarked(old *Set) bool {
 	for name, p := range old.byName {
 		if p.Overrides > 0 && s.activeOrRetired(name).generation() != p.Overrides {
@@ -234,7 +244,7 @@ func (s *Set) Unmarked(old *Set) bool {
 	return false
 }
 
-// put adds a policy or replaces the one of its name, whose counts go on.
+// put adds p, or replaces the policy with the same name and keeps its statistics slot.
 func (s *Set) put(p Policy) {
 	s.edits++
 	var slot uint32
@@ -250,14 +260,14 @@ func (s *Set) put(p Policy) {
 	s.maxGeneration = max(s.maxGeneration, p.Overrides, p.coverage.epoch, p.calendarEdit.at)
 	s.tierBytes += len(p.Tiers.packed)
 	if p.HasLapsed() || p.calendarEdit.at != 0 {
-		s.edits++ // its record may exceed editBytes
+		s.edits++ // count twice, because the encoded policy may exceed editBytes
 	}
 	n := newNamed(p, slot)
 	n.buildTierPolicies()
 	s.byName[p.Name] = &n
 }
 
-// allocStatsSlot takes a slot that no policy has.
+// allocStatsSlot allocates a statistics slot that no active or retired policy uses.
 func (s *Set) allocStatsSlot() uint32 {
 	if s.slotInUse == nil {
 		s.slotInUse = make([]bool, len(s.byName)+1)
@@ -284,7 +294,7 @@ func (s *Set) allocStatsSlot() uint32 {
 	return slot
 }
 
-// Delete forgets a policy and reports whether there was one.
+// Delete removes the named policy and reports whether it existed.
 func (s *Set) Delete(name string) bool {
 	if old := s.byName[name]; old != nil {
 		s.addTombstone(old)

@@ -10,22 +10,22 @@ import (
 	"strings"
 )
 
-// RevisionsLevel is the format level (see engine.FormatLevel) from which on a Set has attachments and retired policies.
+// RevisionsLevel is the format level (see engine.FormatLevel) that introduced attachments and retired policies.
 const RevisionsLevel = 9
 
-// MaxAttachment is the most bytes of an attachment with its name.
+// MaxAttachment bounds the combined size of an attachment's name and data, in bytes.
 const MaxAttachment = 8 << 20
 
-// PastPrefix begins the names of attachments that only the first shard keeps.
+// PastPrefix is the name prefix of attachments that only the first shard keeps.
 const PastPrefix = "past/"
 
-// LevelPrefix begins the names of attachments that hold a format level, in decimal. The Set then needs that level,
-// because older programs cannot read the text of another attachment.
+// LevelPrefix is the name prefix of attachments that declare a minimum format level for the Set, in decimal. They
+// are used when older releases could not read the content of another attachment.
 const LevelPrefix = "level/"
 
-// Attachments are named data that are stored and replicated with a Set, and change in one step with its policies. The
-// server keeps the revisions of its configuration in them. They never change, so the pointer identifies them; nil is
-// none.
+// Attachments are named blobs that are stored and replicated with a Set, and updated atomically with its policies.
+// The server keeps its configuration revisions in them. An Attachments value is immutable, so equal pointers imply
+// equal content. nil means no attachments.
 type Attachments struct{ byName map[string]string }
 
 // Get returns an attachment, or "".
@@ -57,14 +57,14 @@ func (a *Attachments) declaredFormatLevel() (highest int) {
 	}
 	for name, data := range a.byName {
 		if strings.HasPrefix(name, LevelPrefix) {
-			level, _ := strconv.Atoi(data) // other data states no level
+			level, _ := strconv.Atoi(data) // non-numeric data counts as level 0
 			highest = max(highest, level)
 		}
 	}
 	return highest
 }
 
-// Attachments returns those of the set.
+// Attachments returns the set's attachments, or nil if it has none.
 func (s *Set) Attachments() *Attachments { return s.attachments }
 
 // Attach sets an attachment, or deletes it if data is empty. The name must not be empty or contain NUL, and both
@@ -88,10 +88,11 @@ func (s *Set) Attach(name, data string) {
 	s.edits += 2 + (len(name)+len(data))/editBytes
 }
 
-// editBytes is at most what the caller of Edits reserves for the change of one policy.
+// editBytes is the encoded size that counts as one change in Edits. The caller of Edits must reserve at least this
+// many bytes per change.
 const editBytes = 200
 
-// WithoutPast returns the set as other shards get it.
+// WithoutPast returns a copy of the set without the attachments under PastPrefix, for sending to other shards.
 func (s *Set) WithoutPast() *Set {
 	c := *s
 	for name := range s.attachments.All() {

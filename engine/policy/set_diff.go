@@ -7,20 +7,19 @@ import (
 	"slices"
 )
 
-// What a change of a Set does, for those who store or send it. The numbers are stored in
-// files: never renumber.
+// Operation codes for storing and replicating changes to a Set. The numbers are stored in files: never renumber.
 const (
-	Clear      = 4 // there are no policies, and none are from a file
+	Clear      = 4 // removes all policies, attachments and the record of the policies file
 	PutPolicy  = 5 // the body is a policy, as Append writes it
-	DropPolicy = 6 // the body is the name of a policy that there is not
-	SetFile    = 7 // the body says which file policies come from
+	DropPolicy = 6 // the body is the name of the policy to delete
+	SetFile    = 7 // the body is File.Read as an unsigned varint, followed by File.Hash
 
-	// From RevisionsLevel on.
-	RetirePolicy  = 9  // the body is the revision that has dropped a policy, as an unsigned varint, and that policy
-	SetAttachment = 10 // the body is a name, NUL and the data; no data deletes it
+	// The following operations require RevisionsLevel.
+	RetirePolicy  = 9  // the body is the retiring revision as an unsigned varint, followed by the encoded policy
+	SetAttachment = 10 // the body is a name, NUL and the data; empty data deletes the attachment
 )
 
-// Differences gives f the changes that make the set old into s.
+// Differences calls f with each change needed to turn old into s.
 func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
 	var put []string // only the names that differ are sorted, because most edits change one
 	kept := 0
@@ -51,10 +50,10 @@ func (s *Set) Differences(old *Set, f func(op uint8, body []byte)) {
 	s.attachments.diff(old.attachments, f)
 }
 
-// All gives f the changes that make an empty set into s.
+// All calls f with each change needed to build s from an empty set.
 func (s *Set) All(f func(op uint8, body []byte)) { s.Differences(new(Set), f) }
 
-// Change makes one of the changes that Differences gives, or Clear. Errors wrap ErrDamaged.
+// Change applies a change produced by Differences, or Clear. Errors wrap ErrDamaged.
 func (s *Set) Change(op uint8, body []byte) error {
 	switch op {
 	case Clear:

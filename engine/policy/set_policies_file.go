@@ -1,18 +1,18 @@
 package policy
 
-// File says which file the policies come from that have File set.
+// File identifies the policies file that defined the policies with Policy.File set.
 type File struct {
-	Hash string // of its meaning; empty: none was applied
-	Read int64  // when the node that applied it had read it, unix ns by its own clock
+	Hash string // hash of the parsed content; empty if no file was applied
+	Read int64  // when the file was read, in unix ns on the clock of the node that applied it
 }
 
 // File says which file was applied last.
 func (s *Set) File() File { return s.file }
 
-// Apply makes all, each with a name of its own, the policies that come from a file, in place
-// of those of an earlier file and of others with the same names. It does nothing, and reports
-// so, if a file with the same meaning was applied last, or one that was read later: of several
-// nodes with different files the newest counts. The error is ErrPolicies.
+// Apply installs the policies of a policies file, which must have unique names. They replace the previous file's
+// policies, and any other policies with the same names. Apply does nothing and returns false if the last applied
+// file has the same hash or was read later, so the newest file wins when nodes have different files. The only error
+// is ErrPolicies.
 func (s *Set) Apply(all []Policy, from File) (applied bool, err error) {
 	if s.file.Hash == from.Hash || s.file.Read > from.Read {
 		return false, nil
@@ -21,7 +21,8 @@ func (s *Set) Apply(all []Policy, from File) (applied bool, err error) {
 	return err == nil, err
 }
 
-// replaceFilePolicies calls drop with the policies of the earlier file that all lacks.
+// replaceFilePolicies stores the given policies, and calls drop for each policy of the previous file that is not
+// among them.
 func (s *Set) replaceFilePolicies(all []Policy, from File, drop func(*Named)) error {
 	names := make(map[string]bool, len(all))
 	for _, p := range all {
@@ -50,8 +51,8 @@ func (s *Set) replaceFilePolicies(all []Policy, from File, drop func(*Named)) er
 	return nil
 }
 
-// Release makes policies that came from a file ones like all others, for when there is no
-// file any more. It reports whether there was one.
+// Release turns the policies from the policies file into ordinary policies, for when the file is no longer used. It
+// reports whether a file had been applied.
 func (s *Set) Release() (released bool) {
 	released = s.file != (File{})
 	for _, p := range s.byName {

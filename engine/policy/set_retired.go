@@ -7,13 +7,13 @@ import (
 	"slices"
 )
 
-// A policy that a revision of the configuration drops is retired instead of deleted. Commands no longer find it, but it
-// keeps the mark of its overrides, which a later policy of its name takes over, and it still decides for gateways that
-// have matched a request under an earlier revision.
+// retiredPolicy is a policy that a configuration revision has dropped. Commands no longer find it, but it is kept
+// for two reasons. A later policy with the same name inherits its generation, and so its overrides. And it still
+// decides requests that a gateway matched under an earlier revision.
 
 type retiredPolicy struct {
 	*Named
-	revision uint64 // the revision that has dropped it
+	revision uint64 // the revision that dropped the policy
 }
 
 // Retired returns the retired policy with that name, or nil.
@@ -27,12 +27,14 @@ func (s *Set) activeOrRetired(name string) *Named {
 	return s.retired[name].Named
 }
 
-// Revise is Apply for a revision, whose number is at least 1: it always counts, and it retires the policies that it
-// drops. hash is that of File. After ErrPolicies nothing has changed.
+// Revise is like Apply for a configuration revision, numbered from 1. It is never skipped, and it retires dropped
+// policies instead of deleting them. hash becomes File.Hash. If it returns ErrPolicies, s is unchanged.
 func (s *Set) Revise(all []Policy, hash string, revision uint64) error {
 	return s.replaceFilePolicies(all, File{Hash: hash}, func(p *Named) {
 		last := s.addTombstone(p)
-		if !p.HasLapsed() { // otherwise its shorter History could trim periods that the tombstone vouches for
+		// If an earlier edit shortened the History, retire the policy as it is in the tombstone. The shortened
+		// History could otherwise trim periods that the tombstone reports as recorded.
+		if !p.HasLapsed() {
 			last = p.Policy
 		}
 		s.retire(last, revision)
@@ -71,7 +73,8 @@ func (s *Set) deleteRetired(name string) {
 	}
 }
 
-// mutableRetired copies the map at its first change, because most edits of a Set leave it alone.
+// mutableRetired returns s.retired for writing. The map is copied on the first write, because most edits do not
+// touch it.
 func (s *Set) mutableRetired() map[string]retiredPolicy {
 	if !s.ownRetired {
 		c := make(map[string]retiredPolicy, len(s.retired))

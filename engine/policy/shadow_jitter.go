@@ -6,8 +6,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Finish makes of a decision the answer that the policy wants: in its shadow nobody is
-// refused or delayed, and nobody gets less than was asked for.
+// Finish applies the policy's shadow mode and jitter to d. In shadow mode, no request is denied, delayed or granted
+// less than its cost.
 func (p *Policy) Finish(d *Decision, cost int64, m limit.Mode) {
 	switch {
 	case !p.Shadow:
@@ -19,17 +19,18 @@ func (p *Policy) Finish(d *Decision, cost int64, m limit.Mode) {
 		d.WaitMs = 0
 	}
 	if p.Jitter > 0 {
-		// One share for both: whoever takes the later for the earlier is not early.
+		// Use the same factor for WaitMs and ResetMs to keep their order, so that a client that waits for the later
+		// one does not retry early.
 		basisPoints := rand.Int64N(int64(p.Jitter)*jitterSteps + 1)
 		d.WaitMs = addJitter(d.WaitMs, basisPoints)
 		d.ResetMs = addJitter(d.ResetMs, basisPoints)
 	}
 }
 
-// jitterSteps is into how many steps a percent is divided.
+// jitterSteps is the number of basis points in one percent.
 const jitterSteps = 100
 
-// addJitter is ms longer by a share, in steps of a percent; never is never.
+// addJitter lengthens ms by basisPoints hundredths of a percent. It leaves 0 and -1 (never) unchanged.
 func addJitter(ms, basisPoints int64) int64 {
 	const whole = 100 * jitterSteps
 	if ms <= 0 {

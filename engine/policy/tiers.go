@@ -15,27 +15,28 @@ import (
 // A tier is a higher limit of a policy that a check names as policy@tier. All tiers share the policy's counters,
 // overrides and statistics, so nothing is stored about the tier of a key.
 
-// PlansLevel is the format level (see engine.FormatLevel) from which on there are tiers, lifetime quotas, grants, and
-// keys with several overrides.
+// PlansLevel is the format level (see engine.FormatLevel) that introduced tiers, lifetime quotas, grants, and keys
+// with several overrides.
 const PlansLevel = 11
 
-// MaxTiers is the most tiers that a policy can have.
+// MaxTiers is the maximum number of tiers per policy.
 const MaxTiers = 32
 
 // Tier is one of the tiers of a policy.
 type Tier struct {
-	Name string // as that of a policy, in which case matters
+	Name string // case-sensitive, with the same characters and maximum length as a policy name
 
-	// Limit has A, and of a bucket perhaps the rate. What is 0 is the policy's own, also after an edit of that.
+	// Limit holds the tier's limit or capacity in A and, for a bucket, optionally a rate. Fields that are 0 are
+	// inherited from the policy, and follow later edits of the policy.
 	Limit limit.Params
 }
 
-// Tiers are those of a policy. They can be compared with ==, and the zero value is none.
+// Tiers is the set of a policy's tiers. It can be compared with ==, and the zero value is empty.
 type Tiers struct {
-	packed string // by name: its length in a byte, the name, and A, B and C as unsigned varints
+	packed string // for each tier, sorted by name: a length byte, the name, and A, B and C as unsigned varints
 }
 
-// packTiers sorts all.
+// packTiers encodes the given tiers. It sorts the slice in place.
 func packTiers(all []Tier) Tiers {
 	slices.SortFunc(all, func(a, b Tier) int { return cmp.Compare(a.Name, b.Name) })
 	var b []byte
@@ -57,12 +58,12 @@ func (t Tiers) All() (all []Tier) {
 	return all
 }
 
-// HasTiers reports whether the policy has any.
+// HasTiers reports whether the policy has any tiers.
 func (p *Policy) HasTiers() bool { return p.Tiers.packed != "" }
 
-// LimitOf returns the whole limit of one of the policy's tiers.
+// LimitOf returns the limit of tier t, with unset fields filled in from the policy.
 func (p *Policy) LimitOf(t Tier) limit.Params {
-	l := limit.BucketLimitOf(t.Limit) // a bucket has every number that any policy has
+	l := limit.BucketLimitOf(t.Limit) // works for every algorithm, because BucketLimit covers all three fields of Params
 	base := limit.BucketLimitOf(p.Limit)
 	l.Capacity = cmp.Or(l.Capacity, base.Capacity)
 	l.Rate.Count = cmp.Or(l.Rate.Count, base.Rate.Count)
@@ -70,8 +71,8 @@ func (p *Policy) LimitOf(t Tier) limit.Params {
 	return l.Params()
 }
 
-// CutTier splits the word with which a check names a policy, such as quota@pro. found is false for a word without a
-// tier, for the name of a rule and for an inline limit. The tier may be any text, because an unknown one is no error.
+// CutTier splits a policy reference such as quota@pro into name and tier. found is false if there is no tier, and
+// for rule names and inline limits. The tier is not validated, because an unknown tier is not an error.
 func CutTier(word []byte) (name, tier []byte, found bool) {
 	at := bytes.IndexByte(word, '@')
 	if at <= 0 || IsInline(word[:at]) {
@@ -80,7 +81,7 @@ func CutTier(word []byte) (name, tier []byte, found bool) {
 	return word[:at], word[at+1:], true
 }
 
-// InTier returns the policy with the limit of one of its tiers. For a tier that it lacks, that is its own limit.
+// InTier returns the policy with the given tier's limit. For an unknown tier, it returns the base policy and false.
 func (p *Named) InTier(tier []byte) (in *Named, known bool) {
 	if p.tiers == nil {
 		return p, false
@@ -89,7 +90,7 @@ func (p *Named) InTier(tier []byte) (in *Named, known bool) {
 	return cmp.Or(in, p.tiers.own), in != nil
 }
 
-// EachTier yields what InTier returns for each tier, by name.
+// EachTier yields the result of InTier for each tier, sorted by name.
 func (p *Named) EachTier(yield func(*Named) bool) {
 	if p.tiers == nil {
 		return
@@ -101,14 +102,14 @@ func (p *Named) EachTier(yield func(*Named) bool) {
 	}
 }
 
-// tierPolicies is a policy of a Set under each of its tiers.
+// tierPolicies holds a precomputed Named for each tier of a policy.
 type tierPolicies struct {
 	own    *Named
 	sorted []*Named
 	byName map[string]*Named
 }
 
-// buildTierPolicies prepares InTier, so that a check needs no copy of the policy.
+// buildTierPolicies precomputes the results of InTier, so that a check need not copy the policy.
 func (p *Named) buildTierPolicies() {
 	if !p.HasTiers() {
 		return
@@ -127,7 +128,7 @@ func (p *Named) buildTierPolicies() {
 	}
 }
 
-// maxTierCapacity is the Ceiling of the policy for keys without an override.
+// maxTierCapacity returns Named.Ceiling for keys without an override. It is 0 unless p is a bucket with tiers.
 func (p *Policy) maxTierCapacity() int64 {
 	if !p.HasTiers() || !isBucket(p.Kind) {
 		return 0
@@ -171,8 +172,8 @@ func isValidTierName(name []byte) bool {
 	return len(name) >= 1 && len(name) <= MaxName && !slices.ContainsFunc(name, func(c byte) bool { return !isNameByte(c) })
 }
 
-// checkTier returns an error unless t is a limit of the policy's shape, and in no number below the policy's own. So a
-// misspelt tier never gets more than the one that was meant.
+// checkTier returns an error if t is invalid for the policy's algorithm, or has a lower limit or rate than the
+// policy. A misspelt tier gets the policy's limit, so this ensures that it never gets more than the intended tier.
 func (p *Policy) checkTier(t Tier) error {
 	name, l := "tier "+Quote([]byte(t.Name)), p.LimitOf(t)
 	rate := view.Rate(t.Limit)
@@ -193,7 +194,7 @@ func (p *Policy) checkTier(t Tier) error {
 	return nil
 }
 
-// TierWords are those of Words that define the tiers, such as TIER free TIER pro 100 10/s.
+// TierWords formats the tiers as arguments of POLICY SET, such as TIER free TIER pro 100 10/s.
 func (p *Policy) TierWords() (words []string) {
 	for _, t := range p.Tiers.All() {
 		words = append(words, "TIER", t.Name)

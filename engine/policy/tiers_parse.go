@@ -18,7 +18,7 @@ type tierParser struct {
 	none bool // TIERS none was given
 }
 
-// parse reads the option that begins at a place in args, and returns the place after it.
+// parse parses the TIER or TIERS option at args[at], and returns the index of the next argument.
 func (r *tierParser) parse(p *Policy, args [][]byte, at int) (next int, err *Error) {
 	removesAll := matchesKeyword(args[at], "tiers")
 	switch {
@@ -51,8 +51,8 @@ func (r *tierParser) parse(p *Policy, args [][]byte, at int) (next int, err *Err
 	return first + n, nil
 }
 
-// parseLimit reads the limit that args may begin with: none, its first number alone, or all of it. It returns how many
-// words that has.
+// parseLimit parses a tier's optional limit at the start of args, which is either the first number alone or a
+// complete limit. It returns the number of arguments consumed.
 func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 	endsLimit := func(i int) bool { return i == len(args) || isOptionKeyword(args[i]) || startsWithDayOption(args[i:]) }
 	if endsLimit(0) {
@@ -89,7 +89,7 @@ func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 	return n, nil
 }
 
-// zeroTierError is the error for a tier with the limit 0 under a policy with a higher one.
+// zeroTierError returns the error for a tier with the limit 0 under a policy whose limit is positive.
 func (p *Policy) zeroTierError(arg []byte) *Error {
 	want := wantUnits
 	if p.Kind == limit.KindCalendar {
@@ -98,7 +98,7 @@ func (p *Policy) zeroTierError(arg []byte) *Error {
 	return invalidArgError(0, AlgorithmOf(p.Kind).Params[0], arg, want)
 }
 
-// startsWithDayOption reports whether args begin with the option DAY, and not with the period.
+// startsWithDayOption reports whether args begin with the option DAY and a number, as opposed to the period "day".
 func startsWithDayOption(args [][]byte) bool {
 	if len(args) < 2 || !matchesKeyword(args[0], "day") {
 		return false
@@ -107,7 +107,8 @@ func startsWithDayOption(args [][]byte) bool {
 	return isNumber
 }
 
-// inheritTiers gives p the tiers of old, if their numbers mean the same under it.
+// inheritTiers copies old's tiers to p. It fails if the algorithm or the window's period has changed, or if a tier
+// is invalid under p.
 func (p *Policy) inheritTiers(old *Policy) *Error {
 	const advice = "repeat them with TIER, or remove them with TIERS none"
 	hasPeriod := !isBucket(p.Kind) && p.Kind != limit.KindLeases

@@ -11,9 +11,8 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Check says whether everything is in bounds, for a policy that a program made
-// or that was stored. It accepts what the parsers here can return and nothing
-// else: so all times are whole milliseconds, as commands can give no others.
+// Check validates a policy that was built in code or decoded from storage. It accepts only settings that the
+// parsers can produce. In particular, all durations must be whole milliseconds.
 func (p *Policy) Check() error {
 	if p.Name != "" {
 		if err := CheckName([]byte(strings.TrimPrefix(p.Name, "@"))); err != nil {
@@ -63,7 +62,7 @@ func checkLimit(kind limit.Kind, p limit.Params) error {
 		if view.Rate(p).Count != 0 {
 			return fmt.Errorf("%s has no rate", (&Policy{Kind: kind}).Algorithm())
 		}
-		// A lease's time to live has the bounds of a period.
+		// A lease TTL has the same bounds as a window's period.
 		return limit.WindowLimitOf(p).Check(kind)
 	case limit.KindCalendar:
 		if view.Rate(p).Count != 0 || view.Period(p) != calendarPeriodOf(view.Period(p)).nominal {
@@ -92,10 +91,9 @@ func (b Ban) check() error {
 	return nil
 }
 
-// CheckName says whether a policy can have the name: 1 to MaxName of
-// [A-Za-z0-9_.-], and in no case of its letters an algorithm's word or ID,
-// which LIMITALL could not tell from its option. It does not allocate for a
-// good one.
+// CheckName validates a policy name: 1 to MaxName characters of [A-Za-z0-9_.-]. The names of the algorithms and ID
+// are reserved, ignoring case. (LIMITALL could not tell a policy named ID from its ID option.) It does not allocate
+// for a valid name.
 func CheckName(name []byte) *Error {
 	if len(name) < 1 || len(name) > MaxName {
 		return invalidArgError(-1, "policy name", name, wantName)

@@ -10,13 +10,14 @@ import (
 
 const wantUnitsOrPolicy = wantUnits + ", because only a named policy has grants, which a limit of 0 needs"
 
-// isZeroQuota reports whether a limit is 0 and renews, which needs OverageLevel.
+// isZeroQuota reports whether l is a renewing calendar quota with the limit 0, which requires OverageLevel.
 func isZeroQuota(kind limit.Kind, l limit.Params) bool {
 	return kind == limit.KindCalendar && view.Units(l) == 0 && !isLifetime(kind, l)
 }
 
-// MarkZeros records that a policy, which Mark has marked, may have overrides with the limit 0. That raises its Level,
-// so older programs refuse the data instead of ignoring those overrides. It reports whether that is new.
+// MarkZeros records that the named policy may have overrides with the limit 0, and reports whether the policy
+// changed. Call Mark first. The flag raises the policy's format level, so older releases reject the data instead of
+// ignoring those overrides.
 func (s *Set) MarkZeros(name string) bool {
 	old := s.byName[name]
 	if old.generation() == 0 || old.AllowsZeros() {
@@ -28,6 +29,6 @@ func (s *Set) MarkZeros(name string) bool {
 	return true
 }
 
-// AllowsZeros reports whether MarkZeros has nothing to add. Every program that reads a lifetime quota reads its
-// overrides of 0.
+// AllowsZeros reports whether the policy may have overrides with the limit 0 (see Set.MarkZeros). A lifetime quota
+// always may, because every release that supports lifetime quotas can read such overrides.
 func (p *Policy) AllowsZeros() bool { return p.zeros || p.IsLifetime() }

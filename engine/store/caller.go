@@ -3,17 +3,17 @@ package store
 // CallersLevel is the engine.FormatLevel from which every node of a cluster understands a forwarded Caller.
 const CallersLevel = 6
 
-// Caller is the client behind a request. Only commands that find out what they do while they run get one, such as
-// scripts and SCAN.
+// Caller identifies the client that sent a request. It is set only for commands whose accesses are not known until
+// they run, such as scripts and SCAN.
 type Caller struct {
 	User, Addr string
-	Rights     Rights // nil: it may do everything
+	Rights     Rights // nil means unrestricted
 }
 
-// Rights limit what a Caller may do. They never change.
+// Rights are a Caller's ACL permissions. They are immutable.
 type Rights interface {
 	MayRead(key []byte) bool
 	MayWrite(key []byte) bool
-	// String returns the rules, from which another node can make the same Rights.
+	// String returns the ACL rules, from which another node can rebuild the same Rights.
 	String() string
 }

@@ -8,32 +8,34 @@ import (
 // ClusterStatus describes a node that has a Raft log, and its cluster as that node
 // sees it. INFO, RAFT and the metrics are made from it.
 type ClusterStatus struct {
-	NodeID    string // the name that its operator gave the node
-	ServerID  string // its ID in Raft: the name and a random part
+	NodeID    string // node name, chosen by the operator
+	ServerID  string // Raft server ID: the node name plus a random part
 	ClusterID string
 	State     string // leader, follower, candidate, joining or stopped
 
 	Serving bool   // decisions can be made through this node
-	Why     string // why it is not serving
+	Why     string // the reason, if Serving is false
 
-	Excluded Exclusion // if it is not empty, Why has the cure
+	Excluded Exclusion // if set, Why tells the operator how to fix it
 
 	// QuorumStopped: no leader can be elected, because too many other nodes are certainly not running.
 	QuorumStopped bool
-	// MembersDeclared is how many nodes this node's members file lists; 0: it has none.
+	// MembersDeclared is the number of nodes in this node's members file, or 0 if there is no such file.
 	MembersDeclared int
-	// MembersDrift says how the members have differed from this node's members file for minutes; empty: they have not.
+	// MembersDrift describes a difference between the cluster's members and this node's members file that has
+	// lasted for minutes. It is empty if there is none.
 	MembersDrift string
-	// SecondLimiter describes the nodes with another state that this node lists, or that list it; empty: there are none.
+	// SecondLimiter describes a split brain: nodes that this node lists, or that list this node, but that hold a
+	// separate state. It is empty if there are none.
 	SecondLimiter string
 
 	Term, LastIndex, CommitIndex, AppliedIndex uint64
 
-	StaleDenialsEnabled bool // this node has the option, whether it leads or not
+	StaleDenialsEnabled bool // --stale-denials is set on this node, whether or not it is the leader
 
 	LogStore   string // "bolt" or "wal"
 	LogBytes   int64
-	LogSlowest time.Duration // longest write of the log since the start
+	LogSlowest time.Duration // slowest Raft log write since startup
 
 	SnapshotIndex    uint64
 	SnapshotBytes    int64
@@ -41,15 +43,15 @@ type ClusterStatus struct {
 	SnapshotsTaken   uint64
 	SnapshotsFailing uint64 // failures since the last success
 
-	FormatLevel  int           // of the log and the snapshots that the cluster writes
-	LatestTime   int64         // latest time in the log that was applied here, unix ns
-	ClockRefused time.Duration // how far this node's wall clock was ahead when the cluster ignored it; 0: it was not
+	FormatLevel  int           // format level in which the cluster writes its log and snapshots
+	LatestTime   int64         // latest timestamp in the log entries that this node has applied, unix ns
+	ClockRefused time.Duration // how far ahead this node's wall clock was when the cluster ignored it, or 0
 
-	CertificateExpiry int64 // of the Raft certificate, its chain or its CA, whichever is first; Unix seconds; 0: no TLS
+	CertificateExpiry int64 // earliest expiry of the Raft certificate, its chain and its CA, in Unix seconds; 0 without TLS
 
-	Voters int // in the last committed configuration
-	// LikelyVoters are those of the newest configuration in the log, or without one the nodes to join. Unlike Voters,
-	// they are known on a node that has started without a quorum.
+	Voters int // number of voters in the last committed configuration
+	// LikelyVoters is the number of voters in the newest configuration in the log or, if there is none, the number
+	// of nodes to join. Unlike Voters, it is known on a node that started without a quorum.
 	LikelyVoters int
 	Nodes        []ClusterNode
 	Leader       *ClusterNode // nil: no leader is known
@@ -58,64 +60,65 @@ type ClusterStatus struct {
 	ClusterCounts
 }
 
-// Exclusion is why a running node is no part of its deployment. Unlike a node without a quorum, it knows that others
-// decide without it, so it fails every probe and no failure mode allows a request. The zero value is none.
+// Exclusion is the reason why a running node is not part of its deployment. Unlike a node that has lost its quorum,
+// an excluded node knows that other nodes decide without it. It therefore fails every probe, and no failure mode
+// allows a request. The zero value means not excluded.
 type Exclusion string
 
-// The exclusions.
+// The values of Exclusion.
 const (
-	ExcludedRemoved Exclusion = "removed" // it is no longer a member of its Raft group
-	ExcludedWiped   Exclusion = "wiped"   // it is where other shards expect one, and lacks that shard's state
-	ExcludedRestore Exclusion = "restore" // it waits for the backup that its cluster is to begin with
+	ExcludedRemoved Exclusion = "removed" // the node is no longer a member of its Raft group
+	ExcludedWiped   Exclusion = "wiped"   // other shards expect a shard at this node's address, but the node lacks that shard's state
+	ExcludedRestore Exclusion = "restore" // the node is waiting for the backup from which its cluster will be restored
 
-	ExcludedOutvoted Exclusion = "outvoted" // another cluster has the majority of the nodes that it lists
+	ExcludedOutvoted Exclusion = "outvoted" // split brain: a majority of the nodes that this node lists belong to another cluster
 )
 
-// Why a node refuses a backup.
+// Errors with which a node rejects a backup to restore.
 var (
-	ErrNotAwaited   = errors.New("no backup is awaited")           // the deployment has its state
+	ErrNotAwaited   = errors.New("no backup is awaited")           // the deployment already has a state
 	ErrRestoreLater = errors.New("the backup cannot be taken yet") // the same request may succeed later
 )
 
-// ClusterCounts are the counts of a node since its start.
+// ClusterCounts holds a node's counters since startup.
 type ClusterCounts struct {
-	Batches    uint64 // run here as the leader
-	Commands   uint64 // in those batches
-	Entries    uint64 // committed by this node as the leader
+	Batches    uint64 // batches that this node ran as the leader
+	Commands   uint64 // commands in the batches that this node ran
+	Entries    uint64 // log entries that this node committed as the leader
 	EntryBytes uint64
-	Confirmed  uint64 // how often the leadership was confirmed for batches that wrote nothing
+	Confirmed  uint64 // leadership confirmations (as for a read index) for batches that wrote nothing
 	Fenced     uint64 // entries of former leaders that were ignored
 
 	Forwarded    uint64 // batches sent to the leader
-	ForwardsLost uint64 // of those, batches without an answer
+	ForwardsLost uint64 // forwarded batches that got no reply
 	Relayed      uint64 // batches that other nodes forwarded to this one
 
 	NotApplied    uint64 // batches that were certainly not applied
 	Indeterminate uint64 // batches whose outcome is unknown
 
-	StaleDenials uint64 // of Commands, the denials that were answered from the applied state, without a quorum
+	StaleDenials uint64 // commands denied from the applied state, without a quorum; included in Commands
 }
 
 // ClusterNode is one member of a cluster.
 type ClusterNode struct {
 	NodeID, ServerID string
-	Addr             string   // of its Raft port
-	Clients          []string // addresses at which it serves clients, if it has reported them
-	ClusterAddr      string   // where it serves Redis Cluster clients, like Clients; empty: nowhere, or not known
+	Addr             string   // address of the node's Raft port
+	Clients          []string // the node's client addresses, if it has reported them
+	ClusterAddr      string   // the node's address for Redis Cluster clients; empty if it has none or has not reported one
 	Voter            bool
-	Held             bool // it gets no vote until an operator promotes it
+	Held             bool // the node stays a non-voter until an operator promotes it
 	Leader           bool
 
-	Contact time.Duration // since it last answered the leader; below 0: not known here, and neither are Alive and Behind
+	Contact time.Duration // time since the node last replied to the leader; negative if Contact, Alive and Behind are unknown here
 	Alive   bool
-	Behind  uint64 // entries that it does not have yet
-	// CatchingUp: it is alive, but lacks committed entries, so it does not help a quorum yet.
+	Behind  uint64 // number of log entries that the node still lacks
+	// CatchingUp means that the node is alive but lacks committed entries, so it cannot help form a quorum yet.
 	CatchingUp bool
 
-	FormatLevel int // the newest one that it can read
+	FormatLevel int // highest format level that the node can read
 	Version     string
 
-	CertificateExpiry int64 // as in ClusterStatus, when it last reported; 0: no TLS, or not known
+	CertificateExpiry int64 // the node's last reported ClusterStatus.CertificateExpiry; 0 if unknown or without TLS
 }
 
 // RoleJoining is the role of a node that gets its vote once it has caught up.
@@ -134,8 +137,8 @@ func (n *ClusterNode) Role() string {
 	return RoleJoining
 }
 
-// Ready reports whether operators can rely on this node, and if not, why. A node without its vote, or one
-// that is behind, is not ready: if another node stopped now, there might be no majority.
+// Ready reports whether operators can rely on this node, and if not, why. A node that is still joining or catching
+// up is not ready: if another node stopped now, there might be no majority.
 func (s *ClusterStatus) Ready() (ok bool, why string) {
 	if !s.Serving {
 		return false, s.Why

@@ -11,36 +11,38 @@ import (
 // Reasons travel as text, between nodes and in error replies. This file is the only one that formats and parses that
 // text. Released nodes, sidecars and clients match it, so it never changes.
 
-// Cause classifies a Reason. Only reasons that a program acts on have one. The numbers are neither stored nor sent.
+// Cause classifies a Reason. Only reasons that code acts on have their own Cause. The numbers are neither stored
+// nor sent.
 type Cause uint8
 
 const (
-	// CauseOther is any reason that is only for people.
+	// CauseOther is any reason that is only displayed, and that no code acts on.
 	CauseOther Cause = iota
 	// CauseMoved means that another shard has, or is getting, the slot of the first request. A router retries there.
 	CauseMoved
 	// CauseUnknownCommand means that the leader runs an older release, which lacks a command of the batch.
 	CauseUnknownCommand
-	// CauseSomeKeys means that other shards still decide, so a client must not give the server up.
+	// CauseSomeKeys means that other shards are still available, so a client must not treat the whole server as
+	// down.
 	CauseSomeKeys
 
-	// With these four, the node has refused a batch that another leader may accept.
+	// The next four causes mean that the node rejected a batch that another leader may accept.
 	CauseNotLeader // the batch was forwarded to a node that does not lead
 	CauseDeposed   // the node lost its leadership while it had the batch
 	CauseStopping  // the node is shutting down
 	CauseFailed    // the node has fail-stopped
 
-	// These three refuse a Rebalance.
+	// The next three causes reject a Rebalance request.
 	CauseShardsBusy       // another change of the shards holds the lock; a retry may succeed
-	CauseRebalanceBusy    // another token watches the rebalance; a retry succeeds once it has expired
-	CauseRebalanceStopped // an operator has dropped the plan; a retry would begin a new one
+	CauseRebalanceBusy    // a different Rebalance.Token holds the rebalance; a retry succeeds once that hold expires
+	CauseRebalanceStopped // an operator has stopped the rebalance; a retry would start a new one
 
 	// CauseBehind means that the shard lacks a policy of the sender's revision of the configuration. A retry may succeed.
 	CauseBehind
 )
 
-// SomeKeys begins Batch.Why, and so follows CLUSTERDOWN or INDETERMINATE in an error, if other shards still decide.
-// It is the text of CauseSomeKeys.
+// SomeKeys is the text of CauseSomeKeys. It is the prefix of Batch.Why when other shards are still available, so in
+// an error reply it follows CLUSTERDOWN or INDETERMINATE.
 const SomeKeys = "only some keys are affected: "
 
 var causes = [...]struct {
@@ -61,19 +63,20 @@ var causes = [...]struct {
 	CauseBehind:           {"the key's shard has not yet got the newest revision of the configuration", false},
 }
 
-// Reason says what prevented a decision. The zero value is no reason.
+// Reason explains why no decision was possible. The zero value means that there was no failure.
 type Reason struct {
 	Cause Cause
-	Slots SlotRecord // with CauseMoved, if the shard knows where the slot is; otherwise zero
+	Slots SlotRecord // set for CauseMoved if the shard knows the slot's owner; otherwise zero
 
 	text string
 }
 
-// String returns the text for people and for the wire.
+// String returns the human-readable text, which is also the wire format.
 func (r Reason) String() string { return r.text }
 
-// Reason returns the cause's text with detail appended as it is. Only CauseOther, CauseMoved, CauseUnknownCommand and
-// CauseSomeKeys take a detail: with one, the others are CauseOther, here as on the receiving node.
+// Reason returns a Reason with the cause's text followed by detail. Only CauseOther, CauseMoved,
+// CauseUnknownCommand and CauseSomeKeys take a detail. Adding a detail to any other cause yields CauseOther, which
+// is also how the receiving node would parse the text.
 func (c Cause) Reason(detail string) Reason {
 	text := causes[c].text + detail
 	if detail != "" && !causes[c].prefix {
@@ -82,12 +85,12 @@ func (c Cause) Reason(detail string) Reason {
 	return Reason{Cause: c, text: text}
 }
 
-// SlotRecord is what a shard knows of the slots from First to Last, inclusive.
+// SlotRecord is a shard's ownership record for the hash slots from First to Last, inclusive.
 type SlotRecord struct {
 	First, Last uint16
-	Epoch       uint32 // rises with each move
+	Epoch       uint32 // increases each time the slots move
 	Shard       uint16 // the ID of the owner, or of the target of a move
-	State       uint8  // in the refusing shard: 0 absent, 1 owned, 2 sealed, 3 incoming
+	State       uint8  // state of the slots in the rejecting shard: 0 absent, 1 owned, 2 sealed, 3 incoming
 }
 
 // Reason returns the CauseMoved reason that carries the record.
@@ -119,7 +122,7 @@ func parseSlotRecord(detail string) SlotRecord {
 	return s
 }
 
-// ParseReason classifies the text of a Reason, which it keeps. Unknown text is CauseOther.
+// ParseReason returns a Reason with the given text and the matching Cause, or CauseOther if the text is unknown.
 func ParseReason(text string) Reason {
 	for c := CauseOther + 1; int(c) < len(causes); c++ {
 		if detail, ok := strings.CutPrefix(text, causes[c].text); ok && (causes[c].prefix || detail == "") {
@@ -133,11 +136,12 @@ func ParseReason(text string) Reason {
 	return Reason{text: text}
 }
 
-// ParseReply finds the Reason in an error reply, given without its leading minus sign. Without one, it returns the whole
-// reply as CauseOther.
+// ParseReply finds the Reason in an error reply, given without its leading minus sign. If no known reason is found,
+// it returns the whole reply as CauseOther.
 //
-// After ERR the reason must follow at once, because such replies also quote a client's arguments. After other codes, such
-// as CLUSTERDOWN, it may begin at any word, because a sidecar wraps the reply of its upstream in its own.
+// After ERR the reason must follow at once, because such replies also quote a client's arguments. After other
+// codes, such as CLUSTERDOWN, it may begin at any word, because a sidecar wraps the reply of its upstream in its
+// own.
 func ParseReply(reply string) Reason {
 	code, rest, more := strings.Cut(reply, " ")
 	for ; more; _, rest, more = strings.Cut(rest, " ") {
@@ -154,8 +158,8 @@ func ParseReply(reply string) Reason {
 // SetReason sets Why, and keeps its typed form for Reason.
 func (b *Batch) SetReason(r Reason) { b.Why, b.reason = r.text, r }
 
-// Reason returns Why in its typed form. Why has the last word: if it was assigned directly, as by a Store that does not
-// call SetReason or by a caller that resets the batch, it is parsed.
+// Reason returns Why as a typed Reason. Why is authoritative, so it is parsed again if it was assigned directly,
+// for example by a Store that does not call SetReason or by a caller that resets the batch.
 func (b *Batch) Reason() Reason {
 	if b.reason.text == b.Why {
 		return b.reason

@@ -4,26 +4,26 @@ import "time"
 
 // SaveStatus describes the flushes of a keyspace. INFO and the metrics use it.
 type SaveStatus struct {
-	Interval     time.Duration // between two flushes
+	Interval     time.Duration // time between flushes
 	Saving       bool          // a flush is running
-	Compacting   bool          // the whole state is being written again: a new base
-	LastSave     time.Time     // when everything before was known to be on disk; at first, that of the loaded file
-	LastDuration time.Duration // of the last flush that wrote something
-	LastKeys     int64         // changes in it
-	LastBytes    int64         // bytes in it
+	Compacting   bool          // the whole state is being rewritten as a new base
+	LastSave     time.Time     // time of the last successful flush; initially the save time of the loaded file
+	LastDuration time.Duration // duration of the last non-empty flush
+	LastKeys     int64         // changes written by the last non-empty flush
+	LastBytes    int64         // bytes written by the last non-empty flush
 	Flushes      int64         // flushes that wrote something
-	Failures     int64         // flushes, and parts of a new base, that failed
-	Failing      int64         // failures since the last success; 0: all is well. A new base that fails counts until a part of it is written
-	LastError    string        // of the last failure
-	Compactions  int64         // bases written
-	Changed      int64         // changes that are not on disk, roughly
-	BaseBytes    int64         // chunks of the base
-	DeltaBytes   int64         // chunks to replay on the base
+	Failures     int64         // failed flushes and failed compaction steps
+	Failing      int64         // failures since the last success; a failed compaction counts until a compaction step succeeds
+	LastError    string        // error of the last failure
+	Compactions  int64         // completed compactions
+	Changed      int64         // approximate number of changes not yet on disk
+	BaseBytes    int64         // size of the base, which the last compaction wrote
+	DeltaBytes   int64         // size of the chunks to replay on top of the base
 	FileBytes    int64         // size of the state file
 
 	Journal         bool   // the journal is switched on
-	JournalFailing  bool   // it has stopped, so a crash loses the changes since LastSave
-	JournalFailures int64  // how often it has stopped
-	JournalError    string // why it stopped last
-	JournalBytes    int64  // size of its file
+	JournalFailing  bool   // the journal has stopped, so a crash loses the changes since LastSave
+	JournalFailures int64  // number of times the journal has stopped
+	JournalError    string // error that last stopped the journal
+	JournalBytes    int64  // size of the journal file
 }

@@ -13,20 +13,20 @@ const ShardsLevel = 8
 // and the list of shards. It is the cluster to which the others were added. IDs are not reused.
 const FirstShard = 1
 
-// ShardMap says where keys are decided, as one node has last heard. It never changes.
+// ShardMap is one node's last known mapping of hash slots to shards. It is immutable.
 type ShardMap struct {
-	Self   int     // the ID of this node's shard, which is not among Shards once it has been removed
+	Self   int     // ID of this node's shard; absent from Shards if the shard has been removed
 	Shards []Shard // sorted by ID
 	*SlotOwners
-	Rebalancing bool // there is a plan, and some slots are not yet where it wants them
+	Rebalancing bool // a rebalance is planned, and some slots have yet to move
 	// LacksCatalog is set from when this shard gets its ID until it has copied the first shard's policies and rules.
 	LacksCatalog bool
 }
 
 // SlotOwners says which shard has each slot.
 type SlotOwners struct {
-	Owner [slot.Count]uint16 // the ID of the shard; that of the target as soon as a slot is sealed
-	// Unsettled are the slots that their Owner is not yet known to decide on.
+	Owner [slot.Count]uint16 // owning shard's ID; for a moving slot, the target's ID as soon as the slot is sealed
+	// Unsettled holds the slots whose Owner is not yet known to serve them.
 	Unsettled slot.Set
 }
 
@@ -34,18 +34,18 @@ type SlotOwners struct {
 type Shard struct {
 	ID        int
 	ClusterID string
-	Nodes     []ClusterNode // as last heard; at most one has Leader
-	Down      string        // why nothing can be decided there now; empty: it serves
-	Leaving   bool          // it is removed when it has no more slots
+	Nodes     []ClusterNode // last known members; at most one has Leader set
+	Down      string        // why the shard is unavailable; empty if it is serving
+	Leaving   bool          // the shard will be removed once it owns no slots
 
-	Slots   int // that it has now
-	Planned int // that it has when the rebalance is over; without one, the same as Slots
+	Slots   int // number of slots that the shard owns
+	Planned int // number of slots after the rebalance; equal to Slots if none is running
 
-	Memory, MaxMemory int64  // bytes, of the node that has answered; MaxMemory 0: no limit
+	Memory, MaxMemory int64  // in bytes, on the node that replied; a MaxMemory of 0 means no limit
 	HistoryGrowth     int64  // see engine.Stats
-	Keys              int64  // in all databases; only counted for a listing, and otherwise -1
-	Stalled           string // why its slots do not move although they should; empty: nothing is wrong
-	Behind            bool   // it lacks a change of the catalog
+	Keys              int64  // keys in all databases; counted only for a listing, and otherwise -1
+	Stalled           string // why the shard's planned slot moves are stuck; empty if they are not
+	Behind            bool   // the shard's copy of the catalog is out of date
 }
 
 // Find returns the shard with that ID, or nil.
@@ -58,24 +58,26 @@ func (m *ShardMap) Find(id int) *Shard {
 
 // Rebalance asks to spread the slots evenly.
 type Rebalance struct {
-	// Token identifies the operator. Repeating a request reports its progress, and keeps others out for three
-	// seconds. After that, anybody may take over with the same request. The moves go on without any.
+	// Token identifies the operator. Repeating a request returns the progress, and locks out other tokens for three
+	// seconds. After that, another operator may take over with the same request. Slots keep moving even if nobody
+	// polls.
 	Token  string
 	Remove int // the ID of a shard that gives up all its slots and then leaves; 0: none
-	// Lost removes that shard although it does not answer. Its keys are lost, and its slots start empty elsewhere.
+	// Lost removes the shard in Remove even though it is unreachable. Its keys are lost, and its slots start empty
+	// on other shards.
 	Lost bool
 }
 
 // Progress is how far a rebalance has come.
 type Progress struct {
-	Moved, Total int    // slots
-	Done         bool   // also if there was nothing to do
-	Stalled      string // why it does not advance now, such as a shard that is down or full; it keeps trying
+	Moved, Total int    // numbers of slots
+	Done         bool   // also true if there was nothing to move
+	Stalled      string // why the rebalance is stuck, such as a shard that is down or full; it keeps retrying
 }
 
-// MoveCounts are what one node has counted since its start, as the leader of a shard that gives slots away.
+// MoveCounts counts the slot moves that a node has made since startup, as the leader of the source shard.
 type MoveCounts struct {
 	Slots, Keys uint64
-	Pauses      uint64 // groups of slots, each paused once
-	PauseNanos  uint64 // from their seal until the target has confirmed that it decides, in all
+	Pauses      uint64 // number of slot groups paused for a move; each group is paused once
+	PauseNanos  uint64 // total pause time, from sealing a group until the target confirms that it serves the group
 }

@@ -6,36 +6,36 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// Query asks what nodes have counted since they started. Empty fields ask for nothing. Nodes send it to each
-// other as JSON, and NodeCounts back. If a field is renamed, older nodes do not know it.
+// Query selects the statistics, counted since startup, that a node should return. Zero fields select nothing. Nodes
+// exchange Query and NodeCounts as JSON, so older nodes would not recognize a renamed field.
 type Query struct {
-	Policies bool // NodeCounts.Policies and Unnamed
+	Policies bool // return NodeCounts.Policies and NodeCounts.Unnamed
 
-	// The rest is about one database.
+	// DB is the database that Top and Refusals refer to.
 	DB       uint8
-	Top      int  // so many keys that are asked for most
-	Denied   bool // in Top, those that are refused most instead
-	Refusals int  // so many of the latest minutes in which Key was refused, or keys that were and contain Part
+	Top      int  // number of most requested keys to return
+	Denied   bool // rank Top by denials instead of requests
+	Refusals int  // maximum number of results: recent minutes in which Key was denied, or denied keys that contain Part
 	Key      []byte
 	Part     []byte
 
-	Used bool `json:",omitempty"` // of Policies, only those that have counted something; older nodes send all
+	Used bool `json:",omitempty"` // omit policies whose counts are all zero; older nodes ignore this field
 }
 
-// NodeCounts is what one node has counted, or why it has not answered.
+// NodeCounts holds one node's statistics, or the error that prevented its reply.
 type NodeCounts struct {
-	Node string // the name its operator gave it; empty for a server without a cluster
-	Err  error  `json:"-"` // why nothing else is known of the node, as "it cannot be reached"
+	Node string // node name, chosen by the operator; empty for a server without a cluster
+	Err  error  `json:"-"` // why the node's statistics are missing, for example because it is unreachable
 
 	Policies []engine.PolicyStats
-	Unnamed  [2]int64 // decisions under no policy that allowed, and that refused
+	Unnamed  [2]int64 // allowed and denied requests that used no policy
 	Top      []engine.Heavy
-	Refusals []engine.Refusals // of Query.Key
-	Found    []engine.Refused  // by Query.Part
-	Since    int64             // no refusal after this time is missing in these, unix ns
+	Refusals []engine.Refusals // recent denials of Query.Key
+	Found    []engine.Refused  // denied keys that contain Query.Part
+	Since    int64             // Refusals and Found are complete after this time, unix ns
 }
 
-// Answer answers the query from what this process has counted. now is the time of decisions, unix ns.
+// Answer returns this process's statistics for the query. now is in unix ns, on the clock that decisions use.
 func (q *Query) Answer(ks *engine.Keyspace, now int64) (c NodeCounts) {
 	tx := ks.Begin(now)
 	defer tx.End()

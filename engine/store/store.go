@@ -23,16 +23,16 @@ type Request struct {
 	Cmd   int32    // index of the command in the server's table
 	DB    uint8    // database the connection has selected, 0 to 15
 	Proto uint8    // RESP version the reply is written in, 2 or 3
-	Brief bool     // give up if it would take long; then nothing is changed, and there is no reply
+	Brief bool     // non-blocking: abort a slow command, with no changes and no reply
 
-	// Atomic marks a script, transaction or the like among the requests of a batch that is not Atomic as a whole.
-	// Only a cluster at ScriptsLevel takes such batches.
+	// Atomic marks a single request, such as a script or a transaction, as atomic within a batch that is not Atomic
+	// as a whole. Only a cluster at ScriptsLevel or later accepts such batches.
 	Atomic bool
 
-	Caller *Caller // nil: the command does not need it
+	Caller *Caller // nil if the command does not need to know its caller
 }
 
-// Outcome says what became of a batch.
+// Outcome says whether a batch was applied.
 type Outcome uint8
 
 const (
@@ -41,31 +41,31 @@ const (
 	// NotApplied: no decision was possible. Nothing of the batch was applied, and nothing ever will be. Out
 	// is unchanged.
 	NotApplied
-	// Unknown: the whole batch may have been applied, may still be, or never. Out is unchanged.
+	// Unknown: the batch as a whole may have been applied, or may be applied later or never. Out is unchanged.
 	Unknown
 )
 
 // Batch is the part of a connection's pipeline that has arrived, in order. It is reused, so a Store must not
 // keep any of it after Done.
 type Batch struct {
-	// Requests are the commands to decide, at least one. If the batch is Decided, the Store leaves only those
-	// that were run: the first ones, and at least one unless the first is Brief.
+	// Requests are the commands to run, at least one. If the batch is Decided, the Store truncates the slice to the
+	// requests that ran. At least one runs, unless the first is Brief.
 	Requests []Request
 	Out      []byte       // replies, appended in the order of the requests
 	Done     func(*Batch) // called once, on any goroutine, if Run returned false
 
-	// Atomic makes one command of all requests. They run at one time, nobody decides in between, and others
-	// see the changes of all of them or none. All are run, however long their replies are, even after an
-	// error. Executor.Execute may be called several times for each; only the last run counts. Within it,
-	// Tx.Savepoint can undo a part.
+	// Atomic runs all requests as one transaction: they share one timestamp, no other request runs in between, and
+	// their changes become visible together. Every request runs, regardless of reply size or earlier errors.
+	// Executor.Execute may be called several times for each request, and only the last run takes effect.
+	// Tx.Savepoint can roll back part of a run.
 	Atomic bool
 
 	// OwnShard limits DBSIZE, SCAN, FLUSHALL and the like to the shard of this node. Cluster clients ask each shard
 	// themselves.
 	OwnShard bool
 
-	// Unrelated says that the requests are those of different callers, as on a sidecar's connection. With shards, those of
-	// gateways then run in any order, and each is told its own outcome if only some shards are down.
+	// Unrelated means that the requests come from different callers, as on a sidecar's connection. With shards,
+	// gateway requests may then run in any order, and each gets its own outcome if only some shards are down.
 	Unrelated bool
 
 	// Continued says that more of the pipeline follows this batch.
@@ -77,23 +77,22 @@ type Batch struct {
 	// Prepare runs the requests with engine.Tx.Prepare. Only a router sets it.
 	Prepare bool
 
-	// Modes has, for a router, the failure modes that the caller chose for the policies of each request. It may be empty.
+	// Modes tells a router which failure mode the caller chose for each policy of each request. It may be empty.
 	Modes [][]policy.FailMode
 
-	// Outcome is set by the Store, if it is not Decided. Why says for people, in a few words, what prevented
-	// a decision. Programs read it with Reason, and a Store may set it with SetReason.
+	// The Store sets Outcome if the batch is not Decided. Why is a short human-readable explanation. Code should
+	// read it with Reason, and a Store may set it with SetReason.
 	Outcome Outcome
 	Why     string
 	reason  Reason
 }
 
-// ReplyBytes is how many bytes of replies are enough for one batch.
+// ReplyBytes is the total size of replies at which a batch is ended early.
 const ReplyBytes = 64 << 10
 
-// Executor runs requests on a transaction, in order, and appends their replies to out. It returns how many it
-// has run. These are not all if the replies have reached ReplyBytes before the last, and none only if the
-// first was Brief and has given up. The server's command table is the Executor. It must not keep any of the
-// requests, or tx.
+// Executor runs requests in order on a transaction, appends their replies to out, and returns how many requests
+// ran. It stops early once the replies reach ReplyBytes. It returns 0 only if the first request was Brief and
+// aborted. Execute must not retain the requests or tx. The server's command table implements Executor.
 type Executor interface {
 	Execute(tx *engine.Tx, requests []Request, out []byte) (reply []byte, ran int)
 }
@@ -104,11 +103,11 @@ type Store interface {
 	// called when they are.
 	Run(b *Batch) bool
 
-	// Update runs f where batches are decided, and returns when its changes are as safe as theirs. f may run
-	// several times; only its last run counts. After ErrNotLeader nothing was written. After another error,
-	// something may have been.
+	// Update runs f in a transaction on the state that batches use, and returns once its changes are as durable as
+	// a batch's. f may run several times, and only the last run takes effect. ErrNotLeader means that nothing was
+	// written. After any other error, the changes may or may not have been written.
 	Update(ctx context.Context, f func(*engine.Tx)) error
 }
 
-// ErrNotLeader means that another node of the cluster decides, or none.
+// ErrNotLeader means that another node is the leader, or that there is no leader.
 var ErrNotLeader = errors.New("this node is not the leader")

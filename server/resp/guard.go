@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/server/internal/disconnect"
 )
 
-// Limits limits what one command may ask for. All numbers are at least 1.
+// Limits bounds the size of one command. All fields must be at least 1.
 type Limits struct {
 	MaxArguments int // arguments of a command, its name included
 	MaxArgument  int // bytes of one argument
@@ -18,12 +18,12 @@ type Limits struct {
 	// Limits for a client that has not authenticated itself: enough for AUTH and HELLO, too little to occupy
 	// memory. MaxCommand and MaxInline stay the same.
 	MaxArgumentsBefore int
-	MaxArgumentBefore  int // bytes
+	MaxArgumentBefore  int // bytes of one argument before authentication
 }
 
-// DefaultLimits returns the limits of a server without settings. An argument may have as much as a cluster writes at
-// a time. A whole command may have 32 MiB: many times the largest command of a real client, and little enough that a
-// few of them do no harm. Lines are short, because people type them, and they may come before authentication.
+// DefaultLimits returns the server's default limits. MaxArgument matches the most that a cluster writes at a time.
+// MaxCommand, 32 MiB, is many times the largest command of a real client, yet a few such commands do no harm.
+// MaxInline is small, because inline commands are typed by hand and may arrive before authentication.
 func DefaultLimits() Limits {
 	return Limits{
 		MaxArguments:       1 << 20,
@@ -35,29 +35,29 @@ func DefaultLimits() Limits {
 	}
 }
 
-// Verdict is the Guard's judgement of the bytes it was shown.
+// Verdict is the result of Guard.Next.
 type Verdict uint8
 
 const (
-	More     Verdict = iota // the command is not complete: show it again with more bytes
+	More     Verdict = iota // incomplete command: call Next again with more bytes
 	Complete                // a whole command, which the parser may read
-	Empty                   // a whole command without a name: skip it without an answer
-	Bad                     // not the protocol, or over a limit: close the connection
+	Empty                   // empty command: skip it without a reply
+	Bad                     // invalid RESP, or over a limit: close the connection
 )
 
-// ProtocolError says why bytes are not a command, in the words of Redis if it has any.
+// ProtocolError describes invalid client input. It uses Redis's message where Redis has one.
 type ProtocolError struct {
 	reason string
 	cause  disconnect.Cause
 }
 
-// Cause tells a bound that is exceeded from invalid input, which the words of Redis do not.
+// Cause classifies the error. Unlike Redis's messages, it distinguishes an exceeded limit from malformed input.
 func (e *ProtocolError) Cause() disconnect.Cause { return e.cause }
 
 // Error returns one line without line breaks, to be sent after "ERR ".
 func (e *ProtocolError) Error() string { return "Protocol error: " + e.reason }
 
-// These have no details, so they are shared, and refusing costs nothing.
+// These errors have fixed messages, so they are shared, and rejecting input does not allocate.
 var (
 	errMultibulk = &ProtocolError{"invalid multibulk length", disconnect.Protocol}
 	errBulk      = &ProtocolError{"invalid bulk length", disconnect.Protocol}
@@ -78,14 +78,14 @@ var ErrTLS = &ProtocolError{"this is a TLS handshake, and the port speaks the Re
 // tlsHandshake is the first byte of a TLS connection. No command begins with it.
 const tlsHandshake = 0x16
 
-// Guard finds where commands end, and checks every length in them before the parser reads a byte. The
-// parser trusts lengths, so a few bytes could make it panic.
+// Guard finds command boundaries, and validates every length in a command before the parser reads it. The parser
+// trusts lengths, so a few invalid bytes could make it panic.
 //
-// It remembers where it stopped. However small the pieces of a command are, each byte of an argument or a
-// line is read once. (The digits of a length, at most 20, are read again if they were cut.)
+// Guard scans incrementally: however a command is fragmented, each byte of an argument or inline command is read
+// once. Only the digits of a length, at most 20, are read again if they were split across reads.
 type Guard struct {
-	pos  int // bytes of the command that are checked
-	args int // arguments of the command
+	pos  int // bytes of the current command validated so far
+	args int // number of arguments in the current command
 	left int // arguments that are still missing; 0 before the first line is complete
 	size int // length of the next argument, or -1 while it is unknown
 }
@@ -106,7 +106,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 				return g.finishCommand(v), v, err
 			}
 		case '$':
-			// The parser would mistake it for the protocol of another database.
+			// The parser would mistake a leading '$' for another database's protocol.
 			return 0, Bad, errDollar
 		case tlsHandshake:
 			return 0, Bad, ErrTLS
@@ -139,7 +139,7 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 			}
 			g.pos, g.size = end, size
 		}
-		// Differences of lengths that were checked, so nothing can overflow.
+		// All lengths were validated above, so this arithmetic cannot overflow.
 		rest := b[g.pos:]
 		if (len(rest) > g.size && rest[g.size] != '\r') || (len(rest) > g.size+1 && rest[g.size+1] != '\n') {
 			return 0, Bad, errNoCRLF
@@ -154,14 +154,15 @@ func (g *Guard) Next(b []byte, l *Limits, authenticated bool) (n int, v Verdict,
 	return g.finishCommand(Complete), Complete, nil
 }
 
-// maxShort is the most arguments, and the length of the longest one, that Short accepts.
+// maxShort is the maximum argument count, and the maximum argument length, that Short accepts.
 const maxShort = 99
 
-// Short is the fast path of Next and the parser together, for an authenticated client. It accepts a whole, valid
-// command whose numbers have one or two digits, which is nearly every command, and returns its length. Its arguments
-// are written to room. For anything else, or if they exceed the capacity of room, n is 0, and Next judges the command.
+// Short is a fast path that validates and parses a command in one pass, for an authenticated client. It accepts a
+// complete, valid command whose count and lengths have one or two digits, as nearly all do. It returns the
+// arguments, stored in the buffer room, and the command's length. For other input, or if room is too small, n is 0
+// and the caller must use Next.
 func (g *Guard) Short(room [][]byte, b []byte, l *Limits) (args [][]byte, n int) {
-	if g.pos > 0 || l.MaxArgument < maxShort { // Next has begun, so a command that trickles in is not read again and again
+	if g.pos > 0 || l.MaxArgument < maxShort { // once Next has started on a command, do not rescan it for every fragment
 		return nil, 0
 	}
 	b = b[:min(len(b), l.MaxCommand)]
@@ -181,8 +182,8 @@ func (g *Guard) Short(room [][]byte, b []byte, l *Limits) (args [][]byte, n int)
 	return args, at
 }
 
-// parseShortLength reads a line with the mark and a number from 1 to maxShort, and returns the length of the line too. n is 0
-// unless b begins with such a line and goes on after it.
+// parseShortLength parses a line that consists of prefix and a number from 1 to maxShort. It returns the number and
+// the line's length, or zeros if b does not begin with such a line or is shorter than 5 bytes.
 func parseShortLength(b []byte, prefix byte) (n, length int) {
 	if len(b) < 5 || b[0] != prefix || b[1]-'1' > 8 {
 		return 0, 0
@@ -196,12 +197,12 @@ func parseShortLength(b []byte, prefix byte) (n, length int) {
 	return int(10*(b[1]-'0') + b[2] - '0'), 5
 }
 
-// Args returns how many arguments the command has that Next last called Complete. It is 0 for a line, which
-// AppendWords splits.
+// Args returns the argument count of the last command for which Next returned Complete. It is 0 for an inline
+// command, which must be split with AppendWords.
 func (g *Guard) Args() int { return g.args }
 
-// scanArrayHeader checks the first line of a command: '*' and the number of arguments. Complete means that the line is
-// there and the number positive.
+// scanArrayHeader validates the first line of a command: '*' and the argument count. It returns Complete if the
+// whole line has arrived and the count is positive.
 func (g *Guard) scanArrayHeader(b []byte, l *Limits, authenticated bool) (Verdict, *ProtocolError) {
 	if len(b) > 1 && b[1] == '-' {
 		return g.scanNegativeArrayHeader(b)
@@ -226,13 +227,13 @@ func (g *Guard) scanArrayHeader(b []byte, l *Limits, authenticated bool) (Verdic
 	return Complete, nil
 }
 
-// scanNegativeArrayHeader handles a command with -1 or fewer arguments. Like Redis, we skip it, and the parser never sees
-// it.
+// scanNegativeArrayHeader handles a negative argument count. As in Redis, the command is skipped, so the parser
+// never sees it.
 func (g *Guard) scanNegativeArrayHeader(b []byte) (Verdict, *ProtocolError) {
 	if len(b) > 2 && b[2] == '0' {
 		return Bad, errMultibulk
 	}
-	const maxCount = 1<<31 - 1 // any limit keeps the line short
+	const maxCount = 1<<31 - 1 // arbitrary; it only bounds the length of the line
 	_, end, v := parseLength(b, 2, maxCount)
 	switch v {
 	case More:
@@ -244,12 +245,12 @@ func (g *Guard) scanNegativeArrayHeader(b []byte) (Verdict, *ProtocolError) {
 	return Bad, errMultibulk
 }
 
-// scanInlineCommand finds the end of a command typed as one line. An empty line is Empty. AppendWords handles a line of
-// blanks.
+// scanInlineCommand finds the end of an inline command. It returns Empty for an empty line. A line of only
+// whitespace is left to AppendWords.
 func (g *Guard) scanInlineCommand(b []byte, l *Limits) (int, Verdict, *ProtocolError) {
 	at := bytes.IndexByte(b[g.pos:], '\n')
 	if at < 0 {
-		// The line may end with two bytes, and the first may already be here.
+		// The limit excludes the line ending, whose '\r' may have arrived without the '\n'.
 		if len(b) > l.MaxInline+1 || (len(b) == l.MaxInline+1 && b[l.MaxInline] != '\r') {
 			return 0, Bad, errInline
 		}
@@ -271,8 +272,8 @@ func (g *Guard) scanInlineCommand(b []byte, l *Limits) (int, Verdict, *ProtocolE
 	return g.finishCommand(Complete), Complete, nil
 }
 
-// finishCommand returns the length of the command and prepares the Guard for the next one, unless the verdict leaves
-// it in the middle of this one.
+// finishCommand returns the command's length and resets the Guard for the next command. For More and Bad, it does
+// nothing and returns 0.
 func (g *Guard) finishCommand(v Verdict) int {
 	if v == More || v == Bad {
 		return 0
@@ -282,13 +283,13 @@ func (g *Guard) finishCommand(v Verdict) int {
 	return n
 }
 
-// tooLarge is the verdict of number if the digits exceed the limit.
+// tooLarge is the Verdict that parseLength returns for a number above its limit.
 const tooLarge = Bad + 1
 
-// parseLength reads decimal digits from b[i:] up to the end of the line. It returns the number and where the next
-// line begins. As in Redis, signs, blanks and leading zeros are not allowed. It fails at the first wrong
-// byte, so the answer does not depend on how the bytes arrive, and it never reads more digits again than max
-// has, which is at least 1.
+// parseLength parses the decimal number from b[i] to the end of the line, and returns it with the offset of the
+// next line. As in Redis, signs, blanks and leading zeros are invalid. It fails at the first invalid byte, so the
+// result does not depend on how the input is fragmented, and a retry rescans no more digits than max has. max must
+// be at least 1.
 func parseLength(b []byte, i, max int) (n, end int, v Verdict) {
 	start := i
 	for ; i < len(b); i++ {
@@ -318,7 +319,6 @@ func parseLength(b []byte, i, max int) (n, end int, v Verdict) {
 	return n, i + 2, Complete
 }
 
-// commandTooLongError is the error if a whole command exceeds its limit.
 func commandTooLongError(l *Limits) *ProtocolError {
 	return &ProtocolError{"a command of more than " + strconv.Itoa(l.MaxCommand) + " bytes", disconnect.Command}
 }

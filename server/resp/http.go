@@ -7,11 +7,11 @@ import (
 	"github.com/stint-dev/stint/server/internal/disconnect"
 )
 
-// ErrHTTP means that a client speaks HTTP: a person with a browser or curl, a health check, or a browser that
-// a foreign web page has made to send a request.
+// ErrHTTP means that a client sent an HTTP request: a user with a browser or curl, a health check, or a cross-site
+// request from a web page.
 var ErrHTTP = &ProtocolError{"this is an HTTP request, and the port speaks the Redis protocol", disconnect.HTTP}
 
-// httpText is what a person reads.
+// httpText is the body of the response to an HTTP request.
 const httpText = "This port speaks the Redis protocol, not HTTP: use redis-cli, a Redis client or `stint call`. " +
 	"Decisions are served over HTTP at --http-addr, health and metrics at --admin-addr.\n"
 
@@ -22,8 +22,9 @@ func AppendHTTP(dst []byte) []byte {
 	return append(dst, "\r\n\r\n"+httpText...)
 }
 
-// isHTTP reports whether a line is the first of an HTTP request, or one that a web page can make a browser
-// send here. Its next lines could be commands, so the connection must end at the first one.
+// isHTTP reports whether line is an HTTP request line or a Host header. A web page can make a browser send a
+// request whose later lines are valid commands (cross-protocol scripting), so the connection must be closed at
+// once.
 func isHTTP(line []byte) bool {
 	const n, version = len("POST "), len(" HTTP/1.1")
 	if len(line) < n {
@@ -43,8 +44,8 @@ func isHTTP(line []byte) bool {
 	return false
 }
 
-// httpMethods are the first words of HTTP requests, without POST. PRI begins HTTP/2. None of them is a
-// command here.
+// httpMethods lists the HTTP methods other than POST, which isHTTP checks separately. PRI begins the HTTP/2
+// preface.
 var httpMethods = [][]byte{
 	[]byte("GET "), []byte("HEAD "), []byte("PUT "), []byte("PATCH "), []byte("DELETE "),
 	[]byte("OPTIONS "), []byte("CONNECT "), []byte("TRACE "), []byte("PRI "),

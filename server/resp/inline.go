@@ -38,12 +38,12 @@ func AppendWords(dst [][]byte, line []byte) ([][]byte, *ProtocolError) {
 	}
 }
 
-// MaxWords is the most words that a line of n bytes can have.
+// MaxWords returns the maximum number of arguments in an inline command of n bytes.
 func MaxWords(n int) int { return (n + 1) / 2 }
 
-// unquote copies the text between quotes to line[w:]. i is the position after the first quote. It returns the
-// position after the second one, which a blank or the end must follow, and where the copy ends. If that
-// fails, i is -1.
+// unquote unescapes the quoted string whose content starts at line[i], and writes it to line[w:]. It returns the
+// new read and write positions. The read position is -1 if the closing quote is missing, or is not followed by a
+// blank or the end of the line.
 func unquote(line []byte, i, w int, quote byte) (int, int) {
 	for i < len(line) {
 		c := line[i]

@@ -8,19 +8,17 @@ import (
 	"strings"
 )
 
-// Limits of a reply, because any program may answer.
+// Limits on a reply, because the peer may not be a well-behaved server.
 const (
 	maxString = 512 << 20 // bytes, as in Redis
-	maxDepth  = 32        // arrays within arrays
+	maxDepth  = 32        // nesting depth of arrays
 )
 
-// ErrNoRedis means that the reply is not of the Redis protocol, or has a line longer than the reader's
-// buffer.
+// ErrNoRedis means that the reply is not valid RESP, or has a line longer than the reader's buffer.
 var ErrNoRedis = errors.New("what answers does not speak the Redis protocol")
 
-// Reply is a server's reply. Kind is the first byte of one of the protocol's types, one for each that matters
-// to people: '$' a string, ':' a number, '-' an error, '_' nil, '*' an array, '%' a map, whose items are keys
-// and values in turn.
+// Reply is a decoded server reply. Kind is a RESP type byte, with similar types merged: '$' string, ':' number, '-'
+// error, '_' nil, '*' array, and '%' map, whose Items alternate between keys and values.
 type Reply struct {
 	Kind  byte
 	Text  string
@@ -30,7 +28,7 @@ type Reply struct {
 // Read reads one reply of RESP2 or RESP3.
 func Read(r *bufio.Reader) (Reply, error) { return readReply(r, 0) }
 
-// readReply reads one value, which is within depth arrays.
+// readReply reads one value at the given nesting depth.
 func readReply(r *bufio.Reader, depth int) (Reply, error) {
 	line, err := r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
@@ -48,7 +46,7 @@ func readReply(r *bufio.Reader, depth int) (Reply, error) {
 		return Reply{Kind: '$', Text: text}, nil
 	case '-', ':', '_':
 		return Reply{Kind: kind, Text: text}, nil
-	case ',', '(', '#': // a fraction, a large number, t or f
+	case ',', '(', '#': // double, big number, boolean
 		return Reply{Kind: ':', Text: text}, nil
 	}
 	n, err := strconv.Atoi(text)
@@ -69,7 +67,7 @@ func readReply(r *bufio.Reader, depth int) (Reply, error) {
 			return Reply{}, ErrNoRedis
 		}
 		if kind == '=' {
-			_, text, _ = strings.Cut(text, ":") // after the format: txt
+			_, text, _ = strings.Cut(text, ":") // strip the verbatim string's format prefix, such as "txt:"
 		}
 		return Reply{Kind: '$', Text: text}, nil
 	case '*', '~', '>':
@@ -93,8 +91,8 @@ func readReply(r *bufio.Reader, depth int) (Reply, error) {
 	return all, nil
 }
 
-// readBytes returns n bytes, which are valid until the next read. Memory is taken for what arrives, not for what a
-// length announces.
+// readBytes returns n bytes, which are valid until the next read. It allocates as data arrives, so a bogus length
+// cannot cause a large allocation.
 func readBytes(r *bufio.Reader, n int) ([]byte, error) {
 	if n <= r.Buffered() {
 		body, _ := r.Peek(n)

@@ -13,5 +13,6 @@ const (
 	RESP3 = 3
 )
 
-// FlushBytes is how many bytes of replies are enough for one write. Send them before you collect more.
+// FlushBytes is the flush threshold: once this many bytes of replies are buffered, write them before collecting
+// more.
 const FlushBytes = 64 << 10

@@ -2,10 +2,10 @@ package resp
 
 import "fmt"
 
-// Map is a map for Writer.Value: keys and values in turn.
+// Map is a map for Writer.Value, given as alternating keys and values.
 type Map []any
 
-// Words is a set of status lines for Writer.Value.
+// Words is a list of strings that Writer.Value writes as a RESP set of simple strings.
 type Words []string
 
 // Value writes a reply that consists of strings, whole numbers and nil, and of lists ([]any) and maps (Map)

@@ -9,18 +9,17 @@ import (
 	"github.com/stint-dev/stint/server/internal/format"
 )
 
-// Writer appends replies to B in the version of the protocol that Proto names. Everything except RESP3 (also
-// the zero value) means RESP2. If RESP2 lacks a type, the comment of the method says what is written instead,
-// as Redis does.
+// Writer appends replies to B. It uses RESP3 if Proto is RESP3, and otherwise RESP2. For types that RESP2 lacks, it
+// writes the same substitute as Redis, which each method documents.
 //
-// A Writer is a plain value: you may copy it, and take B away. No method fails, and none allocates except to
-// enlarge B.
+// A Writer is a plain value: callers may copy it and take ownership of B. No method fails, and none allocates
+// except to grow B.
 type Writer struct {
 	B     []byte
 	Proto uint8
 
-	// Max limits the memory of a reply that is too long to be sent: once B has more bytes, Bulk leaves out
-	// its argument. Whoever sets Max must drop such a B. 0: no limit.
+	// Max bounds the memory used by an oversized reply: once len(B) exceeds Max, Bulk writes nothing. B is then
+	// incomplete, and the caller must discard it. 0 means no limit.
 	Max int
 }
 
@@ -64,7 +63,7 @@ func (w *Writer) Bulk(s []byte) {
 		if len(w.B) > w.Max {
 			return
 		}
-		s = s[:min(len(s), w.Max)] // B then exceeds Max all the same
+		s = s[:min(len(s), w.Max)] // if s is truncated, B still exceeds Max and will be discarded
 	}
 	w.B = append(append(appendHeader(w.B, '$', len(s)), s...), '\r', '\n')
 }
@@ -74,7 +73,7 @@ func (w *Writer) BulkString(s string) {
 	w.B = append(append(appendHeader(w.B, '$', len(s)), s...), '\r', '\n')
 }
 
-// BulkInt writes an integer as a string, where Redis does that.
+// BulkInt writes an integer as a bulk string, for replies in which Redis does so.
 func (w *Writer) BulkInt(n int64) {
 	var digits [20]byte
 	w.Bulk(strconv.AppendInt(digits[:0], n, 10))
@@ -87,8 +86,8 @@ func (w *Writer) Simple(s string) { w.B = redcon.AppendString(w.B, s) }
 // OK writes the status line OK.
 func (w *Writer) OK() { w.B = redcon.AppendOK(w.B) }
 
-// Error writes an error. The line begins with the word of the error, as in "ERR syntax error". A line break
-// in it becomes a space.
+// Error writes an error reply. line must begin with the error code, as in "ERR syntax error". Line breaks become
+// spaces.
 func (w *Writer) Error(line string) { w.B = redcon.AppendError(w.B, line) }
 
 // Null writes a missing value. In RESP2 that is a string of length -1.
@@ -113,7 +112,7 @@ func (w *Writer) NullArray() {
 // Array begins an array of n elements, which the caller writes next.
 func (w *Writer) Array(n int) { w.writeHeader('*', n) }
 
-// Map begins a map of n pairs. The caller writes n times a key and its value. RESP2 gets an array of 2n
+// Map begins a map of n pairs. The caller then writes each key followed by its value. RESP2 gets an array of 2n
 // elements.
 func (w *Writer) Map(n int) {
 	if w.Proto == RESP3 {
@@ -132,7 +131,7 @@ func (w *Writer) Set(n int) {
 	w.Array(n)
 }
 
-// Push begins a message of n elements that answers no command. RESP2 gets an array.
+// Push begins an out-of-band push message of n elements. RESP2 gets an array.
 func (w *Writer) Push(n int) {
 	if w.Proto == RESP3 {
 		w.writeHeader('>', n)
@@ -141,8 +140,8 @@ func (w *Writer) Push(n int) {
 	w.Array(n)
 }
 
-// Double writes a number with the fewest digits that mean the same number, without an exponent if it has an
-// ordinary size. RESP2 gets a string.
+// Double writes f in the shortest form that round-trips, with an exponent only if f is very large or very small.
+// RESP2 gets a string.
 func (w *Writer) Double(f float64) {
 	var buf [32]byte
 	w.DoubleText(appendDouble(buf[:0], f))
@@ -159,14 +158,14 @@ func (w *Writer) DoubleText(text []byte) {
 	w.Bulk(text)
 }
 
-// BulkDouble writes a number as a string in both versions.
+// BulkDouble writes f as a bulk string in both RESP2 and RESP3.
 func (w *Writer) BulkDouble(f float64) {
 	var buf [32]byte
 	w.Bulk(appendDouble(buf[:0], f))
 }
 
-// Pairs reports whether a list of pairs is a list of arrays with two elements, as in RESP3. In RESP2 the
-// elements follow each other.
+// Pairs reports whether pairs in a list should be written as two-element arrays (RESP3) instead of flattened
+// (RESP2).
 func (w *Writer) Pairs() bool { return w.Proto == RESP3 }
 
 // Bool writes a truth value. RESP2 gets the integers 1 and 0.
@@ -193,8 +192,8 @@ func (w *Writer) BigNumber(digits string) {
 	w.B = append(append(append(w.B, '('), digits...), '\r', '\n')
 }
 
-// Verbatim writes a text for people. format has three letters, "txt" or "mkd". RESP2 gets a string without
-// the format.
+// Verbatim writes a verbatim string, which is human-readable text. format has three letters, "txt" or "mkd". RESP2
+// gets a string without the format.
 func (w *Writer) Verbatim(format, text string) {
 	if w.Proto != RESP3 {
 		w.BulkString(text)
@@ -228,7 +227,7 @@ func appendDouble(dst []byte, f float64) []byte {
 		return append(dst, "inf"...)
 	case math.IsInf(f, -1):
 		return append(dst, "-inf"...)
-	case f != 0 && f == math.Trunc(f) && math.Abs(f) <= 1<<62: // -0 keeps its sign below
+	case f != 0 && f == math.Trunc(f) && math.Abs(f) <= 1<<62: // zero is left to AppendFloat, which preserves the sign of -0
 		return strconv.AppendInt(dst, int64(f), 10)
 	}
 	form := byte('f')

@@ -7,15 +7,14 @@ import (
 	"strings"
 )
 
-// CheckAddr accepts host:port with a numeric port, the same after tls:, and
-// unix:/path.
+// CheckAddr accepts host:port, tls:host:port and unix:/path. The port must be numeric.
 func CheckAddr(a string) error {
 	if path, ok := strings.CutPrefix(a, "unix:"); ok {
 		if path == "" {
 			return fmt.Errorf("%q has no path: want unix:/path", a)
 		}
-		// The kernel cuts longer names off on some systems and refuses
-		// them on others; 103 is the least of the limits.
+		// Some kernels truncate a longer socket path and others reject it. 103 bytes is the lowest limit across
+		// systems.
 		if len(path) > 103 {
 			return fmt.Errorf("the path of %q is longer than a socket's name may be, 103 bytes", a)
 		}

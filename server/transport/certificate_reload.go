@@ -12,35 +12,34 @@ import (
 // CertificateFiles are the PEM files of TLS listeners.
 type CertificateFiles struct {
 	Cert string // the server's certificate, followed by the intermediate ones
-	Key  string // the private key of the first
-	CA   string // authorities that sign clients' certificates; "": clients need none
+	Key  string // the private key of the server's certificate
+	CA   string // CAs that sign client certificates; if empty, clients need no certificate
 }
 
-// Certificates are the server's certificate and the authorities of its clients. Any number of goroutines may
-// use one. Reload affects connections that are accepted later.
+// Certificates holds the server's certificate and the client CAs. It is safe for concurrent use. Reload affects
+// only connections that are accepted later.
 type Certificates struct {
 	files   CertificateFiles
 	current atomic.Pointer[certificates]
 }
 
-// certificates are one state of the files. Each gets a new config, so that no old ticket can resume a
-// session: its client's certificate may have been revoked.
+// certificates is one loaded version of the files. Each version gets a new tls.Config, so that old session tickets
+// cannot resume a session whose client certificate may have been revoked.
 type certificates struct {
 	set    *certs.Set
 	config *tls.Config
 	info   CertificateInfo
 }
 
-// CertificateInfo describes the certificate in use, for people.
+// CertificateInfo describes the certificate in use, for display.
 type CertificateInfo struct {
-	Names     []string // hosts and addresses that it is for, or else its subject
+	Names     []string // the certificate's host names and IP addresses, or its subject if it has none
 	NotBefore time.Time
-	NotAfter  time.Time // the earliest of the chain
-	ClientCAs int       // authorities that sign clients' certificates; 0: clients need none
+	NotAfter  time.Time // earliest expiry in the chain
+	ClientCAs int       // number of client CAs; if 0, clients need no certificate
 }
 
-// CertificateError says which file cannot be used and why. Its text is a sentence that contains nothing from
-// the file.
+// CertificateError says which file cannot be used and why. The message never includes the file's contents.
 type CertificateError struct {
 	File string // "cert", "key" or "ca"
 	Err  error
@@ -55,8 +54,8 @@ func LoadCertificates(files CertificateFiles) (*Certificates, error) {
 	return c, c.Reload()
 }
 
-// Reload reads the files again. It returns an error and changes nothing if one is damaged, or if a valid certificate
-// would give way to one that has expired or is not valid yet.
+// Reload reads the files again. It returns an error and changes nothing if a file is corrupt, or if a valid
+// certificate would be replaced by one that is truncated, expired or not yet valid.
 func (c *Certificates) Reload() error {
 	set, err := certs.Files(c.files).Read()
 	if err == nil {
@@ -78,8 +77,8 @@ func (c *Certificates) Info() CertificateInfo { return c.active().info }
 // Files returns where the certificates come from.
 func (c *Certificates) Files() CertificateFiles { return c.files }
 
-// Config returns the settings for a connection that is accepted now. They must not be changed, and they are the same
-// until the next Reload.
+// Config returns the TLS configuration for new connections, which stays the same until the next Reload. Callers
+// must not modify it.
 func (c *Certificates) Config() *tls.Config { return c.active().config }
 
 func (c *Certificates) active() *certificates { return c.current.Load() }
@@ -89,7 +88,7 @@ func newCertificates(set *certs.Set) *certificates {
 		set: set,
 		config: &tls.Config{
 			MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{set.Pair},
-			DynamicRecordSizingDisabled: true, // small first records help browsers and cost a system call each
+			DynamicRecordSizingDisabled: true, // small initial TLS records only help browsers, and each costs a system call
 		},
 		info: CertificateInfo{Names: set.Names(), ClientCAs: len(set.CAs)},
 	}

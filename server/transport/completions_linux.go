@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// maxCommitWait bounds awaitCommit, because a request's time for a decision only begins when it is read.
+// maxCommitWait bounds awaitCommit. The loop reads no requests while it waits, and a request's timeout only starts
+// once it is read.
 const maxCommitWait = 10 * time.Millisecond
 
-// completionQueue passes the batches that the store has answered to a loop. Any goroutine may call add; the other methods are
-// the loop's.
+// completionQueue passes completed batches from the store to an event loop. Any goroutine may call add. Only the
+// loop calls the other methods.
 type completionQueue struct {
 	mu      sync.Mutex
 	batches []*pendingBatch
-	wake    func() // ends the loop's present wait; nil: it does not wait
+	wake    func() // interrupts the loop's current wait; nil if the loop is not waiting
 
-	taken      []*pendingBatch // memory for slots
+	taken      []*pendingBatch // last result of takeAll, reused as the next buffer for batches
 	committed  chan struct{}
 	noteCommit func() // sends to committed
 	timer      *time.Timer
@@ -45,7 +46,8 @@ func (q *completionQueue) takeAll() []*pendingBatch {
 	return q.taken
 }
 
-// beginWait has the next answer call wake, until endWait. It returns false if there is an answer already.
+// beginWait arranges for the next add to call wake, unless endWait is called first. It returns false if the queue
+// is not empty.
 func (q *completionQueue) beginWait(wake func()) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -62,7 +64,7 @@ func (q *completionQueue) endWait() {
 	q.wake = nil
 }
 
-// awaitCommit waits until there is an answer, or for maxCommitWait.
+// awaitCommit blocks until a batch completes, for at most maxCommitWait.
 func (q *completionQueue) awaitCommit() {
 	if !q.beginWait(q.noteCommit) {
 		return

@@ -17,52 +17,53 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// conn is one connection. Its own goroutine or an event loop (loop_linux.go) serves it. Nobody else uses it,
-// except for the atomics and the fields that at protects.
+// conn is a client connection, served either by its own goroutine or by an event loop (loop_linux.go). Other
+// goroutines may only access the atomics and the fields that mu protects.
 //
-// Replies keep their order. Input stays unread until everything before it was decided and the system has the
-// replies. So a client cannot send faster than it is served.
+// Replies are sent in request order. No more input is read until all earlier commands have run and their replies
+// are written to the socket. This backpressure keeps a client from sending faster than it is served.
 type conn struct {
 	s    *Server
-	nc   net.Conn // nil while an event loop has it; changed with at held
+	nc   net.Conn // nil while on an event loop; written with mu held
 	info ConnInfo
 	sess Session
 
-	mu     sync.Mutex // locked to close or wake the connection from outside
-	fd     int        // file descriptor while an event loop has it, else 0; changed with at held
-	killed bool       // killed
+	mu     sync.Mutex // held to close or wake the connection from another goroutine
+	fd     int        // file descriptor while on an event loop, otherwise 0; written with mu held
+	killed bool       // set by kill
 
-	roundsLeft      int  // rounds that are left before an event loop may have the connection
-	backoffRounds   int  // how many rounds it had to stay the last time
-	closeAfterFlush bool // only write what is in out, and then end
+	roundsLeft      int  // reads left before the connection may move to an event loop
+	backoffRounds   int  // initial roundsLeft after the last handoff from an event loop
+	closeAfterFlush bool // write the replies in out, and then close the connection
 
-	servedAt int64 // loop.served when an event loop last read from it
+	servedAt int64 // value of eventLoop.served when the loop last read from this connection
 
-	pending   *pendingBatch  // has its batch on an event loop; nil: none
-	collected collectedBatch // by an event loop, and not flushed
+	pending   *pendingBatch  // batch in flight on an event loop, or nil
+	collected collectedBatch // commands that an event loop has passed to the session but not flushed
 
 	guard       resp.Guard
-	buf         []byte // input; its length is its capacity
-	r, w        int    // buf[r:w] has arrived and is not passed on yet
+	buf         []byte // input buffer; on an event loop, only the unparsed input
+	r, w        int    // buf[r:w] is input not yet passed to the session
 	args        [][]byte
-	line        []byte       // commands with quotes, while an event loop runs them
+	line        []byte       // scratch copies of quoted inline commands, while an event loop runs them
 	out         []byte       // replies not yet written
-	held        int64        // bytes of buf that Server.held counts
-	heldReplies atomic.Int64 // bytes of out that wait for the client, if there are many; Server.heldReplies counts them
+	held        int64        // size of buf if it exceeds bufLarge; included in Server.held
+	heldReplies atomic.Int64 // capacity of out during a write, if it exceeds bufLarge; included in Server.heldReplies
 
 	bytesIn, bytesOut, commands atomic.Uint64
 
 	idleState
 }
 
-// collectedBatch describes commands that the session has got.
+// collectedBatch describes commands that were passed to the session but not yet flushed.
 type collectedBatch struct {
 	count     int
-	continued bool  // more of the pipeline may follow: the argument cut of Session.Flush
-	fault     error // what follows them is no command
+	continued bool  // more of the pipeline may follow; passed to Session.Flush as cut
+	fault     error // protocol error in the input after these commands, or nil
 }
 
-// serve is the goroutine of the connection. It starts a new one, or takes it over from an event loop.
+// serve is the connection's goroutine. It runs for a new connection, and again after each handoff from an event
+// loop.
 func (c *conn) serve() {
 	moved := false
 	defer func() {
@@ -73,7 +74,7 @@ func (c *conn) serve() {
 	moved = c.serveUntilHandoff()
 }
 
-// serveUntilHandoff serves the connection until its end, or until an event loop has taken it, and reports which.
+// serveUntilHandoff serves the connection until it ends (false) or moves to an event loop (true).
 func (c *conn) serveUntilHandoff() (moved bool) {
 	if c.sess == nil {
 		if !c.handshakeIfTLS() {
@@ -142,7 +143,8 @@ func (c *conn) serveUntilHandoff() (moved bool) {
 	}
 }
 
-// teardown ends the connection. v is the value of a panic, or nil. A panic ends only this connection.
+// teardown closes the connection and its session, and unregisters the connection. panicValue is a recovered panic,
+// or nil. A panic ends only this connection.
 func (c *conn) teardown(panicValue any) {
 	defer c.s.wg.Done()
 	if panicValue != nil {
@@ -171,8 +173,8 @@ func (c *conn) reportPanic(msg string, v any) {
 	c.s.o.Log.Error(msg, "id", c.info.ID, "panic", v, "stack", string(debug.Stack()))
 }
 
-// processInput handles everything that has arrived, batch after batch. All replies are sent in one write, unless
-// they are large. It reports whether the connection must be closed.
+// processInput runs all buffered commands, batch by batch. The replies are sent in one write unless they are large.
+// It reports whether the connection must be closed.
 func (c *conn) processInput() (end bool) {
 	for {
 		more, ok, fault := c.runNextBatch()
@@ -194,7 +196,8 @@ func (c *conn) processInput() (end bool) {
 	}
 }
 
-// runCollectedBatch decides the batch that an event loop has left. It reports whether the connection must be closed.
+// runCollectedBatch runs the batch that an event loop collected before it handed the connection off. It reports
+// whether the connection must be closed.
 func (c *conn) runCollectedBatch() (end bool) {
 	left := c.collected
 	c.collected = collectedBatch{}
@@ -210,14 +213,16 @@ func (c *conn) runCollectedBatch() (end bool) {
 	return left.fault != nil
 }
 
-// wouldBlockOnDisk reports whether the collected commands would block while they hold a turn that others need.
+// wouldBlockOnDisk reports whether the collected commands will wait for disk I/O. They must not hold a fairness
+// permit while they do.
 func (c *conn) wouldBlockOnDisk() bool {
 	sess, ok := c.sess.(interface{ WaitsForDisk() bool })
 	return ok && sess.WaitsForDisk()
 }
 
-// runNextBatch decides the next commands of the input, when it is this connection's turn. more says that others may follow,
-// and fault that what follows is no command. Without ok, the connection must be closed.
+// runNextBatch runs the next batch of buffered commands, first waiting for a fairness permit if the input is large.
+// more reports that further commands may be buffered. fault is the protocol error, if any, in the input after the
+// batch. If ok is false, the connection must be closed.
 func (c *conn) runNextBatch() (more, ok bool, fault error) {
 	var mine permit
 	defer c.s.permits.release(&mine)
@@ -237,14 +242,15 @@ func (c *conn) runNextBatch() (more, ok bool, fault error) {
 		c.s.permits.release(&mine)
 	}
 	c.r += used
-	// If the buffer is full, there may be more. And a client never sends a part of a command alone.
+	// More of the pipeline may follow if the buffer was full, or if input is left over, since a client does not
+	// stop in the middle of a command.
 	continued := c.r < c.w || c.w == len(c.buf)
 	c.commands.Add(uint64(count))
 	return next == batchFull, count == 0 || c.runQueuedCommands(continued), fault
 }
 
-// runQueuedCommands flushes the commands that the session has got, and writes the replies whenever there are enough.
-// It returns false if the connection must be closed.
+// runQueuedCommands flushes the commands queued in the session, and writes the replies whenever they reach the
+// flush threshold. It returns false if the connection must be closed.
 func (c *conn) runQueuedCommands(continued bool) bool {
 	for {
 		out, more, end := c.sess.Flush(c.out, continued)
@@ -264,7 +270,8 @@ func (c *conn) runQueuedCommands(continued bool) bool {
 	}
 }
 
-// reportSessionEnd counts and logs an end that the client did not ask for.
+// reportSessionEnd counts and logs a session that ended because of an HTTP request or an oversized reply. For HTTP,
+// it also appends the response.
 func (c *conn) reportSessionEnd(end error) {
 	if errors.Is(end, resp.ErrHTTP) {
 		c.handleProtocolError(end)
@@ -276,7 +283,7 @@ func (c *conn) reportSessionEnd(end error) {
 	}
 }
 
-// handleProtocolError counts input that is not a command, and appends the error, which is the last reply.
+// handleProtocolError counts and logs invalid input, and appends the error as the connection's last reply.
 func (c *conn) handleProtocolError(fault error) {
 	c.s.protocolErrors.Add(1)
 	c.reportProtocolError(fault)
@@ -299,19 +306,19 @@ func (c *conn) handleProtocolError(fault error) {
 	c.out = w.B
 }
 
-// stopReason is what collect has found after the commands that it has passed on.
+// stopReason says why collectCommands stopped.
 type stopReason uint8
 
 const (
-	needInput       stopReason = iota // nothing, or a part of a command
-	batchFull                         // perhaps more commands, after a Flush
-	blockingCommand                   // a command that the session accepts only where it may wait
-	invalidInput                      // not a command
+	needInput       stopReason = iota // no input is left, or only an incomplete command
+	batchFull                         // the batch must be flushed; more commands may follow
+	blockingCommand                   // the next command may block, and the caller did not allow that
+	invalidInput                      // protocol error
 )
 
-// collectCommands passes commands to the session until they have enough bytes for a Flush. It returns how many bytes of in
-// and how many commands these were, and what follows. fault says why that is garbage. wait allows commands that
-// take long.
+// collectCommands passes commands from in to the session until the batch reaches maxBytes or batchCommands. It
+// returns the numbers of bytes and commands consumed, and why it stopped. For invalidInput, fault is the protocol
+// error. wait allows commands that may block.
 func (c *conn) collectCommands(in []byte, maxBytes int, wait bool) (used, count int, n stopReason, fault error) {
 	authenticated := c.sess.Authenticated()
 	for count < batchCommands && used < maxBytes {
@@ -331,7 +338,7 @@ func (c *conn) collectCommands(in []byte, maxBytes int, wait bool) (used, count 
 		used += size
 		count++
 		if !authenticated {
-			// If this command is the password, the next one may be larger.
+			// Flush now: if this command authenticates the client, higher size limits apply to the next one.
 			break
 		}
 	}
@@ -358,9 +365,9 @@ func (c *conn) nextCommand(in []byte, authenticated, wait bool) (args [][]byte, 
 	return args, size, fault
 }
 
-// parseCommand splits a command that the guard has called complete. All commands of a batch keep their arguments in
-// one slice. If it is too short, it is replaced and not moved, because the session still uses the earlier
-// ones.
+// parseCommand splits a command that the guard has validated. The arguments of all commands in a batch share
+// c.args. If c.args is too small, a new slice replaces it without copying, and the session keeps using the old one
+// for earlier commands.
 func (c *conn) parseCommand(command []byte, wait bool) (args [][]byte, fault error) {
 	need := c.guard.Args()
 	if need == 0 {
@@ -372,7 +379,7 @@ func (c *conn) parseCommand(command []byte, wait bool) (args [][]byte, fault err
 	}
 	buf := c.args[used:used:cap(c.args)]
 	if !wait && c.guard.Args() == 0 && bytes.ContainsAny(command, `'"`) {
-		// AppendWords removes the quotes, and the command may be parsed again.
+		// Work on a copy: AppendWords unquotes in place, and the command may be parsed again after a handoff.
 		begin := len(c.line)
 		c.line = append(c.line, command...)
 		command = c.line[begin:]
@@ -380,7 +387,7 @@ func (c *conn) parseCommand(command []byte, wait bool) (args [][]byte, fault err
 	if c.guard.Args() > 0 {
 		_, args, _, _, fault = redcon.ReadNextCommand(command, buf)
 	} else if inlineArgs, err := resp.AppendWords(buf, command); err != nil {
-		fault = err // not assigned directly: a nil pointer would be an error that is not nil
+		fault = err // assigned only here, because a nil *ProtocolError would make fault non-nil
 	} else {
 		args = inlineArgs
 	}
@@ -391,10 +398,10 @@ func (c *conn) parseCommand(command []byte, wait bool) (args [][]byte, fault err
 	return args[:len(args):len(args)], nil
 }
 
-// compactBuffers prepares the buffer for the next round: the rest of the input moves to the front, and memory that only
-// something large needed is freed.
+// compactBuffers moves the unconsumed input to the front of the buffer for the next read. It also frees oversized
+// buffers, and grows an input buffer that a pipeline has filled.
 func (c *conn) compactBuffers() {
-	more := c.w == len(c.buf) && c.r > 0 // the buffer was full, and not with a single command
+	more := c.w == len(c.buf) && c.r > 0 // a pipeline filled the buffer, rather than one incomplete command
 	c.w = copy(c.buf, c.buf[c.r:c.w])
 	c.r = 0
 	if cap(c.out) > bufLarge {
@@ -412,20 +419,21 @@ func (c *conn) compactBuffers() {
 	}
 }
 
-// growInputBuffer enlarges a buffer that is full with one unfinished command. If all clients together use too much
-// memory, or too little is free, it adds an error to the replies and returns false. The buffer grows only as bytes arrive,
-// never because a length announces them. The guard limits its size.
+// growInputBuffer doubles a buffer that one incomplete command has filled. If all clients together use too much
+// memory, or too little is free, it appends an error reply and returns false. The buffer grows only as bytes
+// arrive, never based on a declared length. The guard bounds the size of a command.
 func (c *conn) growInputBuffer() bool {
 	size, bound := 2*len(c.buf), c.s.maxInput
 	if !c.sess.Authenticated() {
 		bound /= anonymousShare
 	}
-	// The memory is reserved first, or many connections could allocate before any of them sees the sum.
+	// Reserve the memory before allocating it. Otherwise many connections could pass the check at the same time.
 	more := int64(size) - c.held
 	sum := c.s.held.Add(more)
 	alone := sum == int64(size)
 	withinShare := size <= bufLarge || sum <= bound || alone
-	// The buffers of a long command are too large for the margin above the memory limit, which keys and rules may have reached.
+	// Also check the free memory. Keys and rules may already have reached the memory limit, and a large buffer does
+	// not fit in the headroom above it.
 	if withinShare && (size < memlimit.Small || memlimit.Fits(int64(size))) {
 		c.held += more
 		c.resizeInputBuffer(size)
@@ -449,7 +457,7 @@ func (c *conn) resizeInputBuffer(size int) {
 	old := c.buf[:c.w]
 	c.buf = make([]byte, size)
 	copy(c.buf, old)
-	c.args = nil // its slices would keep the old buffer alive
+	c.args = nil // the slices in args would keep the old buffer alive
 	held := int64(0)
 	if size > bufLarge {
 		held = int64(size)
@@ -458,7 +466,7 @@ func (c *conn) resizeInputBuffer(size int) {
 	c.held = held
 }
 
-// shrinkBuffers frees what a silent connection does not need.
+// shrinkBuffers frees the memory that an idle connection does not need.
 func (c *conn) shrinkBuffers() {
 	if len(c.buf) > bufSmall && c.w < bufSmall {
 		c.resizeInputBuffer(bufSmall)
@@ -473,8 +481,8 @@ func (c *conn) flushAndLinger() {
 	}
 }
 
-// lingerBeforeClose ends the connection so that the client can still read its last replies. When the server stops,
-// it does not wait for clients that have nothing under way.
+// lingerBeforeClose half-closes the connection and gives the client time to read its last replies. During shutdown,
+// it waits only briefly for an idle client.
 func (c *conn) lingerBeforeClose() {
 	quiet := lingerFor
 	if c.s.draining.Load() {
@@ -495,8 +503,8 @@ func (c *conn) flush() bool {
 		}
 	}
 	if c.info.TLS && len(c.out) > tlsRecord {
-		// A tls.Conn writes record by record. If the client's receive buffer is smaller than a record, the
-		// system would pause before each of them.
+		// A tls.Conn writes one record at a time. Without TCP_CORK, the kernel would pause before each record if
+		// the client's receive buffer is smaller than a record.
 		setTCPCork(c.nc, 1)
 		defer setTCPCork(c.nc, 0)
 	}
@@ -513,12 +521,13 @@ func (c *conn) flush() bool {
 	return err == nil
 }
 
-// reserveReplyMemory counts the memory of replies that the client has not read yet. If all clients together use too much,
-// the one with the most is closed. If that is this one, owe returns false.
+// reserveReplyMemory accounts for a large buffer of unsent replies. If the total for all clients exceeds
+// maxReplies, it closes the other connection with the largest such buffer. If there is no such connection, it
+// returns false, and c must be closed.
 func (c *conn) reserveReplyMemory(bytes int64) bool {
 	sum := c.s.heldReplies.Add(bytes)
 	c.heldReplies.Store(bytes)
-	if sum <= c.s.maxReplies || sum == bytes { // --max-output bounds one that is alone
+	if sum <= c.s.maxReplies || sum == bytes { // a single connection may exceed maxReplies, because --max-output bounds it
 		return true
 	}
 	victim := c.s.connWithMostUnsentBytes(c)
@@ -530,7 +539,7 @@ func (c *conn) reserveReplyMemory(bytes int64) bool {
 	return victim != c
 }
 
-// kill ends the connection from any goroutine: every wait fails from now on.
+// kill closes the connection, which makes pending and future I/O fail. Any goroutine may call it.
 func (c *conn) kill() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

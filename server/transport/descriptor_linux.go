@@ -8,11 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A connection changes between Go's poller and an event loop by way of a second file descriptor. If none is free, it must
-// go on nevertheless: it may be owed the replies to requests that were charged.
+// Moving a connection between Go's poller and an event loop duplicates its file descriptor. The connection must
+// survive even if no descriptor is free, because the client may be waiting for replies to requests that were
+// already charged.
 
-// dupSocketFD returns a file descriptor for the socket that stays open when the connection is closed. It is
-// above 0.
+// dupSocketFD duplicates the socket's file descriptor. The duplicate is greater than 0, and stays open when sc is
+// closed.
 func dupSocketFD(sc syscall.Conn) (fd int, err error) {
 	raw, err := sc.SyscallConn()
 	if err != nil {
@@ -29,7 +30,7 @@ func dupSocketFD(sc syscall.Conn) (fd int, err error) {
 // newConnFromFD returns a connection for a non-blocking socket, and takes over the file descriptor.
 func newConnFromFD(fd int, info ConnInfo) net.Conn {
 	file := os.NewFile(uintptr(fd), "connection")
-	nc, err := net.FileConn(file) // a duplicate
+	nc, err := net.FileConn(file) // duplicates the descriptor, which fails if none is free
 	if err != nil {
 		return &fileConn{file, info.Local, info.Remote}
 	}
@@ -37,7 +38,7 @@ func newConnFromFD(fd int, info ConnInfo) net.Conn {
 	return nc
 }
 
-// fileConn is a socket that package os serves, which needs no further descriptor.
+// fileConn is a net.Conn backed by an os.File. Unlike net.FileConn, it needs no second file descriptor.
 type fileConn struct {
 	*os.File
 	local, remote net.Addr

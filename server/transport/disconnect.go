@@ -12,8 +12,8 @@ func (c *conn) reportDisconnect(cause disconnect.Cause, attrs ...any) {
 	c.s.disconnects.Report(c.s.o.Log, cause, append([]any{"id", c.info.ID, "client", c.info.Remote}, attrs...)...)
 }
 
-// reportProtocolError reports input that is not a command, with the bound that it exceeds. The error itself is not logged,
-// because it may quote the client.
+// reportProtocolError counts and logs a disconnect for invalid input, with the exceeded limit if there is one. The
+// error itself is not logged, because it may quote client data.
 func (c *conn) reportProtocolError(fault error) {
 	cause := disconnect.Protocol
 	if known, ok := errors.AsType[*resp.ProtocolError](fault); ok {
@@ -35,7 +35,7 @@ func (c *conn) reportProtocolError(fault error) {
 	}
 }
 
-// Disconnect is Kill for a fault that another package has found, which it counts and logs.
+// Disconnect is like Kill, but also counts and logs the cause. It is for errors that other packages detect.
 func (s *Server) Disconnect(id uint64, cause disconnect.Cause) bool {
 	c := s.connByID(id)
 	if c != nil {

@@ -6,36 +6,38 @@ import (
 	"time"
 )
 
-// Go's scheduler and epoll serve connections in the order in which they became ready. Behind thousands of deep
-// pipelines, a single command would wait for seconds. So a connection with much input waits for a turn. There are fewer
-// turns than processors, which leaves one for those with little. Meanwhile its socket is not read, and the client is
-// slowed down.
+// Go's scheduler and epoll serve connections in the order in which they became ready, so a single command could
+// wait for seconds behind thousands of deep pipelines. To prevent that, a connection with much input must acquire a
+// permit from a fairSemaphore. There are fewer permits than processors, which leaves a processor for connections
+// with little input. A waiting connection's socket is not read, which applies backpressure to the client.
 const (
-	lightBytes         = 256                   // input that needs no turn
-	permitStallTimeout = 10 * time.Millisecond // after this time without progress, those that have a turn are taken to be blocked
+	lightBytes         = 256                   // input of up to this size needs no permit
+	permitStallTimeout = 10 * time.Millisecond // after this long without progress, the permit holders are assumed to be blocked
 )
 
-// Connections that wait for a commit share waitingBytes of commands. The rest of their input is not parsed yet, so a flood
-// fills neither the heap nor the link to the leader.
+// waitingBytes is the budget for commands that wait for a commit, shared by all connections. Further input stays
+// unparsed. This backpressure keeps a flood from filling the heap or the link to the leader.
 const waitingBytes = 4 << 20
 
-// fairShareBytes returns how many bytes of commands are enough for a batch that will wait.
+// fairShareBytes returns the size limit for a batch that will wait for a commit: one connection's share of
+// waitingBytes.
 func (s *Server) fairShareBytes() int {
 	return int(min(waitingBytes/(s.flushing.Load()+1)+1, batchBytes))
 }
 
-// fairSemaphore is a semaphore with fair queueing. Work is counted in bytes of input. A waiter is due when each of the others
-// could have had twice its work, or at the latest when all that waits could have been done twice.
+// fairSemaphore is a semaphore with fair queueing, where work is measured in bytes of input. Waiters are admitted
+// in the order of a virtual deadline, which is the work served so far plus 2·min(own work × number of waiters,
+// total waiting work). So small batches overtake large ones, but cannot starve them.
 type fairSemaphore struct {
 	size int
 
 	mu                  sync.Mutex
 	taken               int
-	epoch               uint64 // rises when the turns that are taken no longer count
+	epoch               uint64 // incremented to invalidate all outstanding permits
 	waiting             waiterHeap
-	backlog             int64 // work of waiting
-	served              int64 // work that was admitted from there
-	stallCheckScheduled bool  // a timer will call watch
+	backlog             int64 // total work of the waiters
+	served              int64 // total work of the waiters admitted so far
+	stallCheckScheduled bool  // the timer of scheduleStallCheck is pending
 }
 
 type permit struct {
@@ -48,7 +50,7 @@ type waiter struct {
 	admitted  chan permit
 }
 
-// acquire waits for a turn, which the caller must give back.
+// acquire waits for a permit, which the caller must release.
 func (t *fairSemaphore) acquire(work int) permit {
 	t.mu.Lock()
 	if t.taken < t.size {
@@ -67,7 +69,7 @@ func (t *fairSemaphore) acquire(work int) permit {
 	return <-w.admitted
 }
 
-// release ends a turn, if it is held.
+// release returns a permit. It does nothing if the permit is not held.
 func (t *fairSemaphore) release(taken *permit) {
 	if !taken.held {
 		return
@@ -90,7 +92,8 @@ func (t *fairSemaphore) admitWaiters() {
 	}
 }
 
-// scheduleStallCheck keeps a command that blocks, such as a failed login or a slow script, from holding up the waiters.
+// scheduleStallCheck invalidates the outstanding permits if no waiter is admitted within permitStallTimeout. This
+// keeps a blocking command, such as a failed login or a slow script, from holding up the waiters.
 func (t *fairSemaphore) scheduleStallCheck() {
 	served := t.served
 	t.stallCheckScheduled = true
@@ -108,17 +111,18 @@ func (t *fairSemaphore) scheduleStallCheck() {
 	})
 }
 
-// isOverloaded reports whether so much waits that an event loop, which gives no turns, must not take a deep pipeline.
+// isOverloaded reports whether the backlog is so large that connections must not move to event loops, which bypass
+// the semaphore.
 func (t *fairSemaphore) isOverloaded() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.backlog > overloadBytes/2
 }
 
-// overloadBytes is the input that takes some 20 ms to serve.
+// overloadBytes is the amount of input that takes about 20 ms to serve.
 const overloadBytes = 2 << 20
 
-// waiterHeap is a heap with the first that is due on top.
+// waiterHeap is a min-heap ordered by waiter.due.
 type waiterHeap []*waiter
 
 func (w waiterHeap) Len() int           { return len(w) }

@@ -7,32 +7,32 @@ import (
 	"github.com/stint-dev/stint/server/internal/pipe"
 )
 
-// Limits of silence.
+// Timeouts for idle and stalled connections.
 const (
-	shrinkAfter = 10 * time.Second // after this time, a connection frees its buffers
+	shrinkAfter = 10 * time.Second // idle time after which a connection frees its buffers
 
-	// A connection that has sent a part of a command, of more than 4 KiB, must send the rest or 64 KiB more
-	// within this time, because it occupies memory that others may need. A smaller part costs no more than a
-	// silent connection, and may wait as long.
+	// A connection with more than 4 KiB of an incomplete command must complete it, or send minProgress more bytes,
+	// within stallTimeout, because it holds memory that other clients may need. A smaller fragment costs no more
+	// than an idle connection, so only the idle timeout applies.
 	stallTimeout = 30 * time.Second
 	minProgress  = 64 << 10
 )
 
-// idleState measures how long a client has sent nothing. The goroutine of the connection waits for input until
-// a deadline, then calls silent, and waits again. Input does not move the deadline, so a busy connection sets
-// one only every ten seconds.
+// idleState tracks how long a client has been idle. The connection's goroutine reads with a deadline, calls
+// checkIdleTimeouts when the deadline expires, and reads again. Input does not extend the deadline, so a busy
+// connection sets one only every ten seconds.
 type idleState struct {
 	lastInput   time.Time // when the client last sent something
-	deadlineSet bool      // the deadline is set
-	subscribed  bool      // it waits for messages, so it may be silent
+	deadlineSet bool      // the read deadline is set
+	subscribed  bool      // the client waits for pushed messages, so the idle timeout does not apply
 	shrunk      bool      // the buffers were freed
 
-	lastProgress  time.Time // when it last sent enough of an unfinished command
-	progressBytes int       // how many bytes of that had arrived by then
+	lastProgress  time.Time // when an incomplete command last made enough progress; see stallTimeout
+	progressBytes int       // bytes of the incomplete command that had arrived at lastProgress
 }
 
-// recordActivity records that the client has sent something. before is how much of the buffer was in use before its
-// commands were decided.
+// recordActivity updates the idle and stall timers after a read. before is the number of buffered bytes before the
+// commands were run.
 func (c *conn) recordActivity(before int) {
 	c.lastInput = time.Now()
 	if c.shrunk {
@@ -43,11 +43,11 @@ func (c *conn) recordActivity(before int) {
 	}
 }
 
-// checkIdleTimeouts sets the next deadline. It frees the buffers of a silent connection, and reports whether it has been
-// silent for too long.
+// checkIdleTimeouts reports whether the connection must be closed because it is idle or stalled. Otherwise it frees
+// the buffers of an idle connection and sets the next read deadline.
 func (c *conn) checkIdleTimeouts() (tooLong bool) {
-	// SetIdleTimeout changes the limit and then wakes the connection. Both take the lock, so this either sees
-	// the new limit or is woken after it.
+	// SetIdleTimeout stores the new timeout and then calls interruptRead, which also locks mu. So this function
+	// either sees the new timeout, or has its deadline overridden afterwards.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now, next := time.Now(), time.Time{}
@@ -58,7 +58,7 @@ func (c *conn) checkIdleTimeouts() (tooLong bool) {
 		}
 		return !now.Before(end)
 	}
-	// A client cannot see that an idle pipe was closed, so its next command would fail.
+	// In-process pipes never time out: the client would not notice the close, so its next command would fail.
 	mayIdle := c.subscribed || c.info.Local.Network() == pipe.Network
 	if idle := time.Duration(c.s.idleTimeout.Load()); idle > 0 && !mayIdle && due(c.lastInput, idle) {
 		c.reportIdleTimeout()
@@ -72,7 +72,7 @@ func (c *conn) checkIdleTimeouts() (tooLong bool) {
 	if !c.shrunk && now.Sub(c.lastInput) >= shrinkAfter {
 		c.shrinkBuffers()
 		c.shrunk = true
-		c.roundsLeft = 0 // a silent connection costs an event loop less
+		c.roundsLeft = 0 // move to an event loop, where an idle connection is cheaper
 	}
 	if !c.shrunk {
 		due(c.lastInput, shrinkAfter)
@@ -82,15 +82,15 @@ func (c *conn) checkIdleTimeouts() (tooLong bool) {
 	return false
 }
 
-// reportIdleTimeout counts a connection that is closed because it is silent.
+// reportIdleTimeout counts and logs a connection that is closed for being idle.
 func (c *conn) reportIdleTimeout() {
 	c.s.idleClosed.Add(1)
 	c.reportDisconnect(disconnect.Idle)
 	c.s.o.Log.Debug("a client has sent nothing for too long, the connection is closed", "id", c.info.ID)
 }
 
-// interruptRead interrupts a goroutine that waits for input. Before there is a session, it would make a TLS handshake
-// fail, so only a stop does that.
+// interruptRead wakes the connection's goroutine from a blocked read. Before the session exists, that would abort a
+// TLS handshake, so it then interrupts only during shutdown.
 func (c *conn) interruptRead() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// limitListener accepts only as many connections as it has slots. The next one waits in the system's queue
-// until another is closed.
+// limitListener limits the number of open connections. Further connections wait in the kernel's accept backlog
+// until one is closed.
 type limitListener struct {
 	net.Listener
-	slots chan struct{} // one element for each open connection, and one for the next
+	slots chan struct{} // semaphore with one element per open connection, and one for a pending Accept
 	full  func()
 	done  chan struct{} // closed by Close: Accept stops waiting for a slot
 	once  sync.Once
 }
 
-// LimitListener limits l to most open connections. full, if not nil, is called repeatedly while the next one
-// has to wait.
+// LimitListener returns a listener that keeps no more than the given number of connections open. full, if not nil,
+// is called about once a second while Accept is blocked by the limit.
 func LimitListener(l net.Listener, most int, full func()) net.Listener {
 	return &limitListener{Listener: l, slots: make(chan struct{}, most), full: full, done: make(chan struct{})}
 }
@@ -35,7 +35,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 	return &limitConn{Conn: c, releaseSlot: sync.OnceFunc(func() { <-l.slots })}, nil
 }
 
-// acquireSlot takes a slot; false: the listener is closed.
+// acquireSlot waits for a free slot. It returns false if the listener is closed.
 func (l *limitListener) acquireSlot() bool {
 	for {
 		var again <-chan time.Time

@@ -20,14 +20,13 @@ const unixPrefix = "unix:"
 // IsUnix reports whether addr names a unix socket.
 func IsUnix(addr string) bool { return strings.HasPrefix(addr, unixPrefix) }
 
-// Listen opens a listener: host:port for TCP, unix:/path for a unix socket. TCP connections get keepalive
-// probes after a minute of silence, so that clients that have disappeared are found, and send small replies
-// at once.
+// Listen opens a listener: host:port for TCP, unix:/path for a unix socket. TCP connections use TCP_NODELAY, and
+// send keepalive probes after an idle minute to detect dead clients.
 //
-// The file of a unix socket gets mode 0700, so only the user that runs the server can connect, whatever the
-// umask is. (If the umask lets others write, they can connect before the mode changes.) A file that a killed
-// server has left behind is removed. If somebody listens on it, or it is not a socket, that is an error.
-// Closing the listener removes the file.
+// A unix socket's file gets mode 0700 regardless of the umask, so only the server's user can connect. (With a
+// permissive umask, others can connect until the mode is changed.) A stale socket file from a killed server is
+// removed. Listen fails if another process listens on the path, or if the file is not a socket. Closing the
+// listener removes the file.
 func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	if IsUnix(addr) {
 		return listenUnix(ctx, strings.TrimPrefix(addr, unixPrefix))

@@ -15,20 +15,20 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// A goroutine for each connection costs the scheduler twice for each pipeline: to put it to sleep and to wake
-// it. Without pipelining, that is more than the command itself. An event loop waits for many connections at
-// once (epoll) and serves one after another, on one goroutine, with one set of buffers.
+// With a goroutine per connection, the scheduler parks and wakes the goroutine once per pipeline. Without
+// pipelining, that costs more than the command itself. An event loop instead waits for many connections with epoll
+// and serves them in sequence, on one goroutine with one set of buffers.
 //
-// It must never wait for anything else. So it serves only commands that are decided at once and whose replies
-// fit into the socket. A connection gets a goroutine if it needs more: for a command that may take long or
-// arrives in large pieces, for a client that does not read, and for the last reply. Scripts are tried here;
-// one that takes long is undone, and the goroutine runs it again. After a while without trouble the
-// connection returns. So both have the same limits and time-outs, and the loops only make the usual case
-// fast. A loop that falls behind also hands deep pipelines to goroutines, which take turns.
+// A loop must never block on anything else, so it serves only commands that complete at once and whose replies fit
+// in the socket buffer. It hands a connection to a goroutine for a command that is slow or large, for a client that
+// does not read, and for the last reply before a close. Scripts are tried on the loop; a slow script is rolled back
+// and run again on the goroutine. The connection returns to a loop after a backoff. Loops are thus only a fast
+// path, with the same limits and timeouts as goroutines. An overloaded loop also hands deep pipelines to
+// goroutines, which apply fair queueing and backpressure (fairness.go).
 //
-// A loop gives up the processor only where it blocks in epoll_wait. Yielding before that would wake another
-// thread each time, which finds nothing to do. That costs futex calls and twice the epoll waits, and is why this is not gnet.
-// gnet also stops when file descriptors run out, and its buffers have no bound.
+// A loop gives up the processor only by blocking in epoll_wait. Yielding before that would wake another thread each
+// time, which finds no work. That costs futex calls and doubles the epoll waits, and is why this package does not
+// use gnet. gnet also stops when file descriptors run out, and its buffers are unbounded.
 
 // canMoveToEventLoop reports whether an event loop may take the connection now.
 func (c *conn) canMoveToEventLoop() bool {
@@ -40,14 +40,14 @@ func (c *conn) canMoveToEventLoop() bool {
 	}
 	sock, plain := c.nc.(*socket)
 	if !plain {
-		return false // TLS would need its own handling
+		return false // event loops do not support TLS
 	}
 	_, ok := sock.Conn.(syscall.Conn)
 	return ok && c.s.failure.Load() == nil && !c.s.permits.isOverloaded() && c.s.loops.start()
 }
 
-// adoptConn moves a connection from its goroutine, which calls it, to a loop. If that fails, the connection stays as it is for
-// a long while.
+// adoptConn moves c to the least loaded event loop. It must be called on c's goroutine. If it fails, c stays on the
+// goroutine for maxBackoffRounds.
 func (ls *eventLoops) adoptConn(c *conn) bool {
 	fd, err := dupSocketFD(c.nc.(*socket).Conn.(syscall.Conn))
 	if err != nil {
@@ -72,7 +72,7 @@ func (ls *eventLoops) adoptConn(c *conn) bool {
 	return true
 }
 
-// addConn starts serving a connection.
+// addConn starts serving c on this loop.
 func (l *eventLoop) addConn(c *conn, fd int) {
 	if missing := fd + 1 - len(l.conns); missing > 0 {
 		l.conns = append(l.conns, make([]*conn, missing)...)
@@ -92,7 +92,7 @@ func (l *eventLoop) addConn(c *conn, fd int) {
 	}
 }
 
-// closeConn closes a connection.
+// closeConn removes c from the loop and closes it. err, if not nil, is logged.
 func (l *eventLoop) closeConn(c *conn, err error) {
 	if err != nil {
 		c.s.o.Log.Debug("serving a client failed", "id", c.info.ID, "error", err)
@@ -112,7 +112,7 @@ func (l *eventLoop) removeConn(c *conn) (fd int) {
 	return fd
 }
 
-// drain gives every connection a goroutine, which notices that the server stops.
+// drain hands every connection to a goroutine, which then handles the shutdown.
 func (ls *eventLoops) drain() { ls.postToAll((*eventLoop).handOffAllConns) }
 
 func (l *eventLoop) handOffAllConns() {
@@ -123,14 +123,14 @@ func (l *eventLoop) handOffAllConns() {
 	}
 }
 
-// handleReadable reads and serves what a client has sent. A panic ends its connection.
+// handleReadable reads and serves a client's input. A panic closes only that connection.
 func (l *eventLoop) handleReadable(c *conn) {
 	defer l.closeOnPanic(c)
 	in, n := l.readInput(c, l.in)
 	if n == 0 {
 		return
 	}
-	// The loop has served at most this much while the input waited.
+	// An upper bound on the bytes that the loop served while this input was waiting.
 	servedWhileWaiting := l.served - max(c.servedAt, l.caughtUp)
 	if n > lightBytes && servedWhileWaiting > overloadBytes && l.s.permits.size > 0 {
 		l.handOffToGoroutine(c, in, nil, false)
@@ -141,8 +141,8 @@ func (l *eventLoop) handleReadable(c *conn) {
 	l.serveInput(c, in)
 }
 
-// readInput puts the stored part of a command into room, followed by n new bytes. If there are none, the connection may
-// have ended.
+// readInput copies c's saved incomplete command into buf, and reads n more bytes after it. If n is 0, the
+// connection may have been closed.
 func (l *eventLoop) readInput(c *conn, buf []byte) (in []byte, n int) {
 	kept := copy(buf, c.buf)
 	n, err := rawsock.Recv(c.fd, buf[kept:])
@@ -158,13 +158,14 @@ func (l *eventLoop) readInput(c *conn, buf []byte) (in []byte, n int) {
 	return buf[:kept+n], n
 }
 
-// closeOnPanic must be deferred. It ends the connection that was being served.
+// closeOnPanic recovers from a panic and closes c. It must be deferred.
 func (l *eventLoop) closeOnPanic(c *conn) {
 	v := recover()
 	if v == nil {
 		return
 	}
-	// Something may still use the buffers of the connection. The replies to the others, in l.out, are intact.
+	// Replace the input buffers, which may still be referenced. The replies to other connections, in l.out, are
+	// intact.
 	l.in, l.args = make([]byte, len(l.in)), nil
 	c.reportPanic("handling a connection panicked, it is closed", v)
 	if c.fd != 0 {
@@ -172,8 +173,8 @@ func (l *eventLoop) closeOnPanic(c *conn) {
 	}
 }
 
-// serveInput decides what has arrived, batch after batch. The replies are written after all ready connections
-// have been served. So clients are woken together and send together, and the next wait finds more work.
+// serveInput runs the commands in the input, batch by batch. The replies are written only after all ready
+// connections have been served, so clients wake up and send together, and the next epoll_wait finds more work.
 func (l *eventLoop) serveInput(c *conn, in []byte) {
 	start := len(l.out) // replies to earlier connections end here
 	c.args, c.out = l.args[:0], l.out
@@ -227,7 +228,7 @@ func (c *conn) skipCommands(batch []byte, n int) []byte {
 	for n > 0 {
 		size, v, _ := c.guard.Next(batch, &c.s.o.Limits, true)
 		if v == resp.Complete {
-			if args, _ := c.parseCommand(batch[:size], false); len(args) > 0 { // otherwise it is a line of blanks
+			if args, _ := c.parseCommand(batch[:size], false); len(args) > 0 { // blank lines do not count as commands
 				n--
 			}
 		}
@@ -236,7 +237,8 @@ func (c *conn) skipCommands(batch []byte, n int) []byte {
 	return batch
 }
 
-// pendingWrite is a connection whose replies in loop.out are not written yet. They end at end.
+// pendingWrite records a connection's unwritten replies in eventLoop.out, which run from the previous entry's end
+// up to end.
 type pendingWrite struct {
 	c   *conn
 	end int
@@ -261,7 +263,7 @@ func (l *eventLoop) flushReplies() {
 	}
 }
 
-// write writes replies and returns those that do not fit into the socket.
+// write writes out without blocking, and returns the bytes that did not fit in the socket buffer.
 func (l *eventLoop) write(c *conn, out []byte) (rest []byte, err error) {
 	for len(out) > 0 {
 		n, err := rawsock.Send(c.fd, out)
@@ -302,8 +304,9 @@ func (l *eventLoop) saveUnparsedInput(c *conn, rest []byte) {
 	c.buf = append(c.buf[:0], rest...)
 }
 
-// handOffToGoroutine gives a connection a goroutine. It writes the replies in out and continues with the input in rest,
-// or ends the connection if last is set. If rest is nil, the input is what keep has stored.
+// handOffToGoroutine moves c from the loop to its own goroutine. The goroutine writes the replies in out, and then
+// closes the connection if closeAfterFlush is set, or else continues with the input in rest. A nil rest means the
+// input stored by saveUnparsedInput.
 func (l *eventLoop) handOffToGoroutine(c *conn, rest, out []byte, closeAfterFlush bool) {
 	if rest == nil && !closeAfterFlush {
 		rest = c.buf
@@ -317,7 +320,7 @@ func (l *eventLoop) handOffToGoroutine(c *conn, rest, out []byte, closeAfterFlus
 	c.buf, c.out, c.closeAfterFlush = buf, append([]byte(nil), out...), closeAfterFlush
 
 	fd := l.removeConn(c)
-	// Otherwise the loop would watch it for as long as the socket exists.
+	// Deregister explicitly: closing fd does not remove it from epoll while a duplicate keeps the socket open.
 	_ = unix.EpollCtl(l.epoll, unix.EPOLL_CTL_DEL, fd, nil)
 	nc := newConnFromFD(fd, c.info)
 	c.mu.Lock()
@@ -333,8 +336,8 @@ func (l *eventLoop) handOffToGoroutine(c *conn, rest, out []byte, closeAfterFlus
 	go c.serve()
 }
 
-// sweepIdleConns closes connections that have been silent for too long, and frees the buffers of silent ones, beginning
-// with file descriptor from.
+// sweepIdleConns closes connections that have exceeded the idle timeout, and frees the buffers of idle ones. It
+// checks idleSweepBatch file descriptors starting at from, and posts itself to continue with the rest.
 func (l *eventLoop) sweepIdleConns(now time.Time, from int) {
 	l.now = now
 	idle := time.Duration(l.s.idleTimeout.Load())
@@ -343,7 +346,7 @@ func (l *eventLoop) sweepIdleConns(now time.Time, from int) {
 		if c == nil || c.pending != nil {
 			continue
 		}
-		silent := now.Sub(c.lastInput) - idleSweepInterval // it may have sent something that much later
+		silent := now.Sub(c.lastInput) - idleSweepInterval // lastInput comes from the coarse clock l.now, so it may be one interval too early
 		if silent >= shrinkAfter && len(c.buf) == 0 {
 			c.buf = nil
 		}

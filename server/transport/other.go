@@ -17,7 +17,7 @@ func shutdownSocket(int)                 {}
 
 const initialGoroutineRounds, minBackoffRounds = 0, 0
 
-// unackedBytes is unknown here.
+// unackedBytes returns 0, because the count is only available on Linux.
 func unackedBytes(net.Conn) int { return 0 }
 
 func setTCPCork(net.Conn, int) {}

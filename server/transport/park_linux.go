@@ -9,13 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// epollParker lets a goroutine wait for an epoll instance in Go's scheduler and not in a system call. The goroutines that it has
-// woken then run on its thread, and it continues on the thread of the one that wakes it. Waking another thread both ways
-// would add a quarter to the latency of a follower.
+// epollParker lets an event loop wait for epoll events by parking in Go's scheduler instead of blocking in a system
+// call. Goroutines that the loop wakes can then run on the loop's thread, and the loop resumes on its waker's
+// thread. Waking another thread in both directions would add a quarter to a follower's latency.
 type epollParker struct {
 	file *os.File // a duplicate of the epoll instance, which Go's poller watches
 	raw  syscall.RawConn
-	try  func(uintptr) bool // poll, allocated once
+	try  func(uintptr) bool // the method value p.poll, cached to avoid an allocation
 
 	epoll  int
 	events []unix.EpollEvent
@@ -24,7 +24,7 @@ type epollParker struct {
 }
 
 func newEpollParker(epoll int) (*epollParker, error) {
-	if err := unix.SetNonblock(epoll, true); err != nil { // Go's poller takes no other files
+	if err := unix.SetNonblock(epoll, true); err != nil { // Go's poller only accepts non-blocking files
 		return nil, os.NewSyscallError("fcntl", err)
 	}
 	fd, err := unix.FcntlInt(uintptr(epoll), unix.F_DUPFD_CLOEXEC, 1)
@@ -35,7 +35,7 @@ func newEpollParker(epoll int) (*epollParker, error) {
 	p.try = p.poll
 	p.raw, err = p.file.SyscallConn()
 	if err == nil {
-		err = p.file.SetReadDeadline(time.Time{}) // fails if the poller has not taken it
+		err = p.file.SetReadDeadline(time.Time{}) // fails if the file was not registered with Go's poller
 	}
 	if err != nil {
 		p.close()
@@ -59,10 +59,11 @@ func (p *epollParker) wait() ([]unix.EpollEvent, error) {
 	return p.events[:p.ready], p.err
 }
 
-// interrupt ends the present wait, or else the next. Any goroutine may call it.
+// interrupt makes the current or next call of wait return. Any goroutine may call it.
 func (p *epollParker) interrupt() { _ = p.file.SetReadDeadline(longAgo) }
 
-// poll reports whether the wait is over. Without a time-out, epoll_wait is never interrupted by a signal.
+// poll checks for events without blocking, and reports whether wait should return. With a timeout of 0, epoll_wait
+// never fails with EINTR.
 func (p *epollParker) poll(uintptr) bool {
 	p.ready, p.err = unix.EpollWait(p.epoll, p.events, 0)
 	p.ready = max(p.ready, 0)

@@ -10,14 +10,15 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// If a socket is closed while input is unread, TCP drops what the client has not received yet. So the server
-// closes its own side first, and for a moment discards whatever still arrives.
+// Closing a socket with unread input resets the TCP connection, which drops replies that the client has not
+// received yet. So the server does a lingering close: it shuts down its write side, and briefly discards further
+// input.
 const (
-	lingerFor    = 500 * time.Millisecond // as long as the client goes on sending
-	maxLinger    = 5 * time.Second        // as long as its system has not received all replies
-	lingerBytes  = 16 << 20               // limit of what is read meanwhile
-	lingerStop   = 20 * time.Millisecond  // when the server stops, for a silent client
-	maxLingering = 16                     // refused clients that are closed this carefully at a time
+	lingerFor    = 500 * time.Millisecond // how long to linger while the client keeps sending
+	maxLinger    = 5 * time.Second        // how long to linger while replies remain unacknowledged
+	lingerBytes  = 16 << 20               // bytes of discarded input at which lingering ends early
+	lingerStop   = 20 * time.Millisecond  // how long to wait for an idle client during shutdown
+	maxLingering = 16                     // maximum number of rejected connections that linger at a time
 )
 
 // linger gives a client time to receive the last replies: until it closes its side, or has been silent for
@@ -27,7 +28,7 @@ func linger(nc net.Conn, buf []byte, quiet time.Duration) {
 	if !ok {
 		return
 	}
-	// Over TLS, the client may not have room for the end of the stream yet.
+	// A timeout is not fatal: with TLS, the close_notify alert may not fit in the socket buffer yet.
 	if err := half.CloseWrite(); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		return
 	}
@@ -40,19 +41,20 @@ func linger(nc net.Conn, buf []byte, quiet time.Duration) {
 		now := time.Now()
 		over := now.Sub(begin) >= lingerFor || total >= lingerBytes
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			over = over || !now.Before(until) // otherwise Shutdown has woken the connection
+			over = over || !now.Before(until) // an earlier timeout only means that Shutdown interrupted the read
 		} else if err != nil {
 			return
 		}
-		// What has reached the client's system can still be read.
+		// The client can still read acknowledged data after the close.
 		if over && (unackedBytes(nc) == 0 || now.Sub(begin) >= maxLinger) {
 			return
 		}
 	}
 }
 
-// rejectConn tells a client why it is refused, and closes the connection. It does not block: only a few clients
-// at a time get a goroutine and the time to read.
+// rejectConn sends errorLine and closes the connection, without blocking. Up to maxLingering connections at a time
+// get a goroutine for a lingering close. The rest are closed at once, and get the error only if they do not use
+// TLS.
 func (s *Server) rejectConn(nc net.Conn, errorLine string) {
 	if s.rejecting.Add(1) <= maxLingering {
 		go func() {
@@ -74,7 +76,7 @@ func (s *Server) rejectConn(nc net.Conn, errorLine string) {
 	_ = nc.Close()
 }
 
-// writeErrorLine writes an error line. A new socket always has room for it.
+// writeErrorLine writes a RESP error, which always fits in a new socket's send buffer.
 func writeErrorLine(nc net.Conn, line string) {
 	w := resp.Writer{}
 	w.Error(line)

@@ -19,37 +19,36 @@ import (
 // ErrStopped is returned by Serve when the Server was stopped before.
 var ErrStopped = errors.New("transport: the server has been stopped")
 
-// Server serves connections over net.Conn and event loops. Its goroutines are: one for each running Serve,
-// one for each connection that no event loop has, one for each event loop, one that finds silent connections
-// for them, and for a moment one for each refused connection. Shutdown stops them all and waits. Any
-// goroutine may call its methods.
+// Server serves connections on goroutines and event loops. It uses one goroutine per call of Serve, per event loop
+// and per connection that is not on a loop, one for the loops' idle sweeps, and short-lived ones for rejected
+// connections. Shutdown stops them all and waits. All methods are safe for concurrent use.
 type Server struct {
 	o       Options
 	loops   eventLoops
 	permits fairSemaphore
 	done    chan struct{}  // closed when Shutdown begins
-	wg      sync.WaitGroup // goroutines, and connections until they have left
+	wg      sync.WaitGroup // counts goroutines and open connections
 
 	// Constant, except in tests.
 	writeTimeout         time.Duration
 	maxInput, maxReplies int64
-	initialRounds        int // rounds before an event loop may have a new connection
-	minBackoff           int // the same for one that an event loop had before, at least
+	initialRounds        int // round trips before a new connection may move to an event loop
+	minBackoff           int // minimum round trips before a connection may return to an event loop
 
 	maxClients  atomic.Int64
 	idleTimeout atomic.Int64 // ns
 
 	draining    atomic.Bool           // set with mu held, before done is closed
-	failure     atomic.Pointer[error] // of the first event loop that failed; set with mu held
+	failure     atomic.Pointer[error] // error of the first event loop that failed; set with mu held
 	held        atomic.Int64          // bytes of large input buffers
 	heldReplies atomic.Int64          // bytes of large output buffers
-	flushing    atomic.Int64          // connections that wait in Flush, if Options.FlushWaits
-	rejecting   atomic.Int64          // refused connections that are being closed carefully
+	flushing    atomic.Int64          // number of connections waiting in Flush, with Options.FlushWaits
+	rejecting   atomic.Int64          // number of rejected connections that are being closed
 
 	rejected, acceptErrors, protocolErrors, panics atomic.Uint64
 	idleClosed, slowClosed                         atomic.Uint64
 	tlsClosed, httpClosed, tlsFailed               atomic.Uint64
-	tlsClosedLogged, tlsFailedLogged, httpLogged   atomic.Int64 // when it was last logged, Unix time in ns
+	tlsClosedLogged, tlsFailedLogged, httpLogged   atomic.Int64 // when each message was last logged, unix ns
 
 	disconnects disconnect.Counter
 
@@ -57,7 +56,7 @@ type Server struct {
 	lastID       uint64
 	conns        map[uint64]*conn
 	listeners    map[net.Listener]struct{}
-	closedTotals trafficTotals // of connections that have ended
+	closedTotals trafficTotals // traffic of closed connections
 }
 
 // New returns a Server that serves nothing yet.
@@ -153,8 +152,8 @@ func (s *Server) closeListeners() {
 	clear(s.listeners)
 }
 
-// admitConn gives a new connection its goroutine, or refuses it. It does not wait, because others may be in the
-// queue.
+// admitConn starts a goroutine for a new connection, or rejects the connection. It must not block, because it runs
+// in the accept loop.
 func (s *Server) admitConn(nc net.Conn, l net.Listener) {
 	if _, ok := nc.(*tls.Conn); !ok {
 		nc = s.newSocket(nc)
@@ -190,10 +189,11 @@ func (s *Server) admitConn(nc net.Conn, l net.Listener) {
 	go c.serve()
 }
 
-// SetMaxClients changes how many connections may be open; below 0 is no limit. Open ones stay.
+// SetMaxClients sets the maximum number of open connections; a negative n means no limit. Existing connections are
+// not closed.
 func (s *Server) SetMaxClients(n int) { s.maxClients.Store(int64(n)) }
 
-// SetIdleTimeout changes how long a connection may be silent; 0 is forever.
+// SetIdleTimeout sets how long a connection may be idle; 0 disables the timeout.
 func (s *Server) SetIdleTimeout(d time.Duration) {
 	s.idleTimeout.Store(int64(d))
 	for _, c := range s.openConns() {
@@ -201,7 +201,7 @@ func (s *Server) SetIdleTimeout(d time.Duration) {
 	}
 }
 
-// Kill closes the connection with that ID and reports whether there was one.
+// Kill closes the connection with the given ID, and reports whether it existed.
 func (s *Server) Kill(id uint64) bool {
 	c := s.connByID(id)
 	if c != nil {
@@ -210,7 +210,7 @@ func (s *Server) Kill(id uint64) bool {
 	return c != nil
 }
 
-// Wake makes the connection with that ID ask its session for messages, and reports whether there is one.
+// Wake makes the connection with the given ID call Session.Messages, and reports whether the connection exists.
 func (s *Server) Wake(id uint64) bool {
 	c := s.connByID(id)
 	if c != nil {
@@ -226,7 +226,6 @@ func (s *Server) connByID(id uint64) *conn {
 	return s.conns[id]
 }
 
-// openConns returns all open connections.
 func (s *Server) openConns() []*conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -237,7 +236,8 @@ func (s *Server) openConns() []*conn {
 	return list
 }
 
-// connWithMostUnsentBytes returns the connection, other than c, with the most unread replies. It returns c if no other has many.
+// connWithMostUnsentBytes returns the connection other than c with the largest heldReplies, or c if no other
+// connection holds any.
 func (s *Server) connWithMostUnsentBytes(c *conn) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -261,10 +261,10 @@ func (s *Server) removeConn(c *conn) {
 // graceAfterForce is how long Shutdown still waits for goroutines after it has closed their connections.
 const graceAfterForce = time.Second
 
-// Shutdown stops the Server. First it closes the listeners. Then each connection ends after the commands that
-// it has read are decided and their replies written. If ctx ends before that, the remaining connections are
-// closed at once, and the error says so. After that no goroutine of the Server is left, unless the Flush of a
-// Session takes more than another second. The error then counts them. A second call waits like the first.
+// Shutdown stops the Server gracefully. It closes the listeners, and each connection closes once it has replied to
+// the commands that it has read. If ctx ends first, Shutdown closes the remaining connections and returns an error.
+// On return, all of the Server's goroutines have exited, unless a Session.Flush is still blocked a second later;
+// the error then gives the number of such connections. A second call waits like the first.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	if !s.draining.Load() {

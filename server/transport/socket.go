@@ -10,24 +10,24 @@ import (
 	"github.com/stint-dev/stint/server/internal/rawsock"
 )
 
-// socket is a client's connection, below TLS if there is any. It limits writes: each piece of 64 KiB, or the
-// rest of the replies, has its own time-out. So a client that reads slowly is served, and one that stops
-// reading is closed.
+// socket wraps a client's connection, beneath TLS if that is used, to enforce the write timeout. The timeout
+// applies to each chunk of up to 64 KiB, so a slow reader is still served, but a client that stops reading is
+// disconnected.
 type socket struct {
 	net.Conn
 	writeTimeout  time.Duration
-	writeDeadline time.Time // the deadline of writes
+	writeDeadline time.Time // deadline currently set on Conn
 	verifies      bool      // the TLS handshake requires a client certificate
 }
 
 const (
 	writeChunkSize    = 64 << 10
-	finalWriteTimeout = 10 * time.Millisecond // for what a socket takes at once
+	finalWriteTimeout = 10 * time.Millisecond // just long enough to write the bytes that fit in the send buffer
 )
 
 // newSocket wraps a plain connection.
 func (s *Server) newSocket(nc net.Conn) *socket {
-	if s.o.Loops == 0 || s.o.FlushWaits { // it may stay with its goroutine
+	if s.o.Loops == 0 || s.o.FlushWaits { // the connection may never move to an event loop
 		nc = rawsock.Conn(nc)
 	}
 	return &socket{Conn: nc, writeTimeout: s.writeTimeout}
@@ -52,7 +52,7 @@ func (s *socket) Write(b []byte) (n int, err error) {
 }
 
 func (s *socket) writeChunk(b []byte) (n int, err error) {
-	// Setting a deadline costs more than sending a small reply, so one is used for a second.
+	// Setting a deadline costs more than sending a small reply, so each deadline is reused for up to a second.
 	if now := time.Now(); s.writeDeadline.Sub(now) < s.writeTimeout {
 		s.writeDeadline = now.Add(s.writeTimeout + min(s.writeTimeout, time.Second))
 		_ = s.Conn.SetWriteDeadline(s.writeDeadline)
@@ -60,16 +60,16 @@ func (s *socket) writeChunk(b []byte) (n int, err error) {
 	if n, err = s.Conn.Write(b); !errors.Is(err, os.ErrDeadlineExceeded) {
 		return n, err
 	}
-	// The system reports room only when there is a lot of it, so the client may have read some of the earlier
-	// bytes.
+	// Try once more. The kernel reports a socket as writable only when much of its buffer is free, so the client
+	// may have read some data despite the timeout.
 	s.writeDeadline = time.Time{}
 	_ = s.Conn.SetWriteDeadline(time.Now().Add(finalWriteTimeout))
 	more, err := s.Conn.Write(b[n:])
 	return n + more, err
 }
 
-// SetWriteDeadline is for the last message on a connection, such as the alert with which a tls.Conn ends. It
-// ignores the deadline, because nobody waits until a client has read that.
+// SetWriteDeadline ignores its argument and switches to finalWriteTimeout. It is meant for the last message on a
+// connection, such as TLS's close_notify alert, which is not worth waiting for.
 func (s *socket) SetWriteDeadline(time.Time) error {
 	s.writeTimeout, s.writeDeadline = finalWriteTimeout, time.Time{}
 	return nil

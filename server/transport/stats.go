@@ -2,28 +2,28 @@ package transport
 
 import "github.com/stint-dev/stint/server/internal/disconnect"
 
-// Stats has what a Server has counted since it was made. Bytes are counted as they pass between the process
-// and the system, without those of refused connections.
+// Stats holds a Server's counters since its creation. Bytes are counted as they are read from and written to
+// connections, excluding rejected connections.
 type Stats struct {
-	Current        int    // open now
-	MaxClients     int64  // the limit; below 0: none
+	Current        int    // open connections
+	MaxClients     int64  // connection limit; negative if there is none
 	Accepted       uint64 // connections that were accepted
-	Rejected       uint64 // connections that were refused
+	Rejected       uint64 // connections that were rejected
 	AcceptErrors   uint64 // accepts that failed, for example without free file descriptors
 	BytesIn        uint64
 	BytesOut       uint64
-	Commands       uint64 // passed to sessions
-	ProtocolErrors uint64 // connections closed because of what they sent
+	Commands       uint64 // commands passed to sessions
+	ProtocolErrors uint64 // connections closed for invalid input
 	Panics         uint64 // connections closed because their handler panicked
-	IdleClosed     uint64 // closed because nothing arrived for too long, or too little of a large command
-	SlowClosed     uint64 // closed because the client did not read its replies, or memory had reached its limit
+	IdleClosed     uint64 // connections closed for being idle, or for stalling within a large command
+	SlowClosed     uint64 // connections closed because the client did not read its replies, or a memory limit was reached
 	TLSClosed      uint64 // protocol errors that were TLS handshakes
 	HTTPClosed     uint64 // protocol errors that were HTTP requests
 	TLSFailed      uint64 // connections closed because their TLS handshake failed
 	Held           int64  // bytes in use for commands too large for the ordinary buffer
-	HeldReplies    int64  // the same of replies
+	HeldReplies    int64  // bytes in use for replies too large for the ordinary buffer
 
-	Disconnects disconnect.Counts // all connections that were closed or refused, each with one cause
+	Disconnects disconnect.Counts // connections that the server closed or rejected, by cause
 }
 
 // Stats returns what has been counted so far.
@@ -56,7 +56,7 @@ func (s *Server) Stats() Stats {
 	}
 }
 
-// trafficTotals has the counts of connections.
+// trafficTotals sums the traffic counters of several connections.
 type trafficTotals struct{ bytesIn, bytesOut, commands uint64 }
 
 func (t *trafficTotals) add(c *conn) {
@@ -68,7 +68,7 @@ func (t *trafficTotals) add(c *conn) {
 // Traffic is what one connection has sent and received so far.
 type Traffic struct {
 	BytesIn, BytesOut uint64
-	Commands          uint64 // passed to its session
+	Commands          uint64 // commands passed to the session
 	Held              int64  // bytes of unread replies, if they are over 64 KiB; else 0
 }
 

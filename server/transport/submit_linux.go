@@ -2,35 +2,36 @@ package transport
 
 import "golang.org/x/sys/unix"
 
-// Where decisions wait for a commit, a goroutine for each connection is woken twice for each request, and reads its socket
-// once in vain. A loop instead reads all ready connections and submits their batches in one go, so that they share a commit.
-// It writes the replies when the store has answered.
+// When decisions wait for a commit, a goroutine per connection costs two wakeups and one empty read per request. An
+// event loop instead reads all ready connections and submits their batches together, for a group commit. It writes
+// the replies when the store has completed the batches.
 //
-// Each connection still has a batch of its own, so the store's fair order and deadlines apply as they do to goroutines.
-// The loop finishes only batches that were decided in whole. It hands any other to a goroutine, in whatever state it is:
-// failure modes, resending and slow commands have no second implementation here.
+// Each connection still has its own batch, so the store's fair queueing and deadlines apply as they do to
+// goroutines. The loop finishes only fully decided batches. It hands any other batch to a goroutine, so that
+// failure modes, resending and slow commands need no second implementation here.
 
 const (
-	// maxInFlightBytes is how much input a loop has under way before it leaves pipelines to goroutines, which take turns.
+	// maxInFlightBytes is the amount of in-flight input above which a loop hands pipelines to goroutines, which
+	// apply backpressure (fairness.go).
 	maxInFlightBytes = 128 << 10
-	maxSpareBatches  = 256 // that a loop keeps
+	maxSpareBatches  = 256 // size limit of a loop's free list of pendingBatch values
 )
 
-// pendingBatch has the memory of one batch, from reading it until its replies are collected.
+// pendingBatch holds the buffers of one batch, from reading the input until collecting the replies.
 type pendingBatch struct {
-	c          *conn // nil: none, or it has left the loop and taken the memory along
+	c          *conn // nil if unused, or if the connection has left the loop and now owns the buffers
 	in         []byte
 	args       [][]byte
 	onComplete func()
 }
 
-// submissions are the batches that a loop has under way.
+// submissions tracks an event loop's in-flight batches.
 type submissions struct {
 	parker      *epollParker
 	completions *completionQueue
-	read        []*pendingBatch // and not yet submitted
+	read        []*pendingBatch // batches that were read but not yet submitted
 	spare       []*pendingBatch
-	bytes       int // of input in all slots
+	bytes       int // total input of all pending batches
 }
 
 func newSubmissions(epoll int) (*submissions, error) {
@@ -41,13 +42,14 @@ func newSubmissions(epoll int) (*submissions, error) {
 	return &submissions{parker: p, completions: newCompletionQueue()}, nil
 }
 
-// canSubmitAsync reports whether a loop could serve the connection. One whose pipelines do not fit a slot stays with its goroutine.
+// canSubmitAsync reports whether an event loop could submit the connection's batches. A connection whose pipelines
+// do not fit in a pendingBatch stays on its goroutine.
 func (c *conn) canSubmitAsync() bool {
 	sess, ok := c.sess.(Submitter)
 	return ok && len(c.buf) == bufSmall && c.w-c.r < bufSmall && sess.CanSubmit()
 }
 
-// runWithAsyncCommits is run for sessions that wait for commits.
+// runWithAsyncCommits is the main loop when sessions wait for commits (Options.FlushWaits).
 func (l *eventLoop) runWithAsyncCommits() {
 	b := l.batches
 	interrupt := b.parker.interrupt
@@ -67,30 +69,32 @@ func (l *eventLoop) runWithAsyncCommits() {
 		if woken {
 			l.handleWakeup()
 		}
-		// Requests that arrive now would wait for this commit anyway. Unread, they share the next one with those of
-		// the clients that this one answers.
+		// Requests that arrive now would have to wait for the current commit anyway. Leaving them unread lets them
+		// share the next group commit with the follow-up requests of the clients that are waiting now.
 		if exclusive && len(events) < loopEvents {
 			b.completions.awaitCommit()
 		}
 	}
 }
 
-// readBatches reads the connections that epoll has reported, and returns whether something was posted.
+// readBatches reads from the connections that epoll has reported, and reports whether the wake eventfd was among
+// the events.
 func (l *eventLoop) readBatches(events []unix.EpollEvent) (woken bool) {
 	for i := range events {
 		if fd := int(events[i].Fd); fd == l.wake {
 			woken = true
-		} else if c := l.conns[fd]; c != nil { // nil: it has left since
+		} else if c := l.conns[fd]; c != nil { // nil if the connection has left the loop since epoll_wait returned
 			l.readBatch(c)
 		}
 	}
 	return woken
 }
 
-// readBatch reads what a client has sent into a slot.
+// readBatch reads a client's input into a pendingBatch.
 func (l *eventLoop) readBatch(c *conn) {
 	if c.pending != nil {
-		// It sends before it has its replies, or has hung up. epoll would report that again and again.
+		// The client sent more input, or hung up, while its batch is pending. Hand it off, because level-triggered
+		// epoll would keep reporting the event.
 		l.handOffToGoroutine(c, nil, nil, false)
 		return
 	}
@@ -111,7 +115,8 @@ func (l *eventLoop) readBatch(c *conn) {
 	}
 }
 
-// submitBatches submits all that was read, and returns what Options.StartCommit does.
+// submitBatches submits the batches that were read. It returns the result of Options.StartCommit, or false if
+// nothing was submitted.
 func (l *eventLoop) submitBatches() (exclusive bool) {
 	b, submitted := l.batches, false
 	for _, s := range b.read {
@@ -123,7 +128,8 @@ func (l *eventLoop) submitBatches() (exclusive bool) {
 	return submitted && l.s.o.StartCommit()
 }
 
-// submitBatch passes the commands in a slot to the store, or else the connection to a goroutine.
+// submitBatch submits the commands in s to the store. If that is not possible, it hands the connection to a
+// goroutine.
 func (l *eventLoop) submitBatch(s *pendingBatch) {
 	c := s.c
 	defer l.closeOnPanic(c)
@@ -144,7 +150,7 @@ func (l *eventLoop) submitBatch(s *pendingBatch) {
 	}
 }
 
-// finishBatches writes the replies to the batches that the store has answered.
+// finishBatches writes the replies for the batches that the store has completed.
 func (l *eventLoop) finishBatches() {
 	completed := l.batches.completions.takeAll()
 	for _, s := range completed {
@@ -166,7 +172,8 @@ func (l *eventLoop) finishBatch(s *pendingBatch) {
 		l.handOffToGoroutine(c, nil, nil, false)
 		return
 	}
-	// The session stops at resp.FlushBytes only between batches, so the replies to other connections do no harm.
+	// l.out may already hold replies to other connections. They cannot make Flush stop early, because the session
+	// checks resp.FlushBytes only between batches.
 	out, _, end := c.sess.Flush(l.out, c.collected.continued)
 	c.collected = collectedBatch{}
 	l.detachPendingBatch(c)
@@ -180,7 +187,7 @@ func (l *eventLoop) finishBatch(s *pendingBatch) {
 	l.pendingWrites = append(l.pendingWrites, pendingWrite{c, len(out)})
 }
 
-// detachPendingBatch ends the loop's part in the batch of a connection, if there is one.
+// detachPendingBatch unlinks c from its pending batch, if any, and removes the batch from the in-flight totals.
 func (l *eventLoop) detachPendingBatch(c *conn) {
 	s := c.pending
 	if s == nil {
@@ -202,7 +209,7 @@ func (b *submissions) newPendingBatch() *pendingBatch {
 	return s
 }
 
-// recycle keeps a slot that neither a session nor the store uses any more.
+// recycle adds s to the free list. Neither a session nor the store may still be using s.
 func (b *submissions) recycle(s *pendingBatch) {
 	if len(b.spare) < maxSpareBatches {
 		b.spare = append(b.spare, s)

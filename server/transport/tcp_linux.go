@@ -7,14 +7,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unackedBytes returns how many bytes the client's system has not received yet, or 0 if that is unknown.
-// The end of the stream counts as a byte.
+// unackedBytes returns the number of written bytes that the peer has not acknowledged, or 0 if that is unknown. A
+// FIN counts as one byte.
 func unackedBytes(nc net.Conn) (n int) {
 	withSocketFD(nc, func(fd int) { n, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) })
 	return n
 }
 
-// setTCPCork makes the system collect what is written until it fills a packet (on is 1), or send it at once (0).
+// setTCPCork sets TCP_CORK. With 1, the kernel holds back data until it fills a packet. With 0, it sends the data
+// at once.
 func setTCPCork(nc net.Conn, on int) {
 	withSocketFD(nc, func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_CORK, on) })
 }

@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	tlsPrefix = "tls:"   // begins the address of a TLS listener
-	tlsRecord = 16 << 10 // the most bytes of a record
+	tlsPrefix = "tls:"   // address prefix of a TLS listener
+	tlsRecord = 16 << 10 // maximum payload of a TLS record, bytes
 )
 
 // IsTLS reports whether addr names a TLS listener.
 func IsTLS(addr string) bool { return strings.HasPrefix(addr, tlsPrefix) }
 
-// ListenTLS opens the listener tls:host:port. A connection gets the certificate that certs has when it is
-// accepted. Its own goroutine does the handshake (tls_handshake.go).
+// ListenTLS opens a listener on tls:host:port. Each connection uses the certificate that is current when the
+// connection is accepted. The handshake runs on the connection's goroutine (tls_handshake.go).
 func ListenTLS(ctx context.Context, addr string, certs *Certificates) (net.Listener, error) {
 	if certs == nil {
 		return nil, errors.New("open the listener " + addr + ": there is no certificate")

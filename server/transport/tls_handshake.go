@@ -36,10 +36,10 @@ func (c *conn) handshakeIfTLS() bool {
 		return true
 	}
 	if c.s.draining.Load() {
-		return false // the server stops
+		return false // the server is shutting down
 	}
 	if t.ConnectionState().Version == 0 && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)) {
-		// A load balancer's probe connects and leaves.
+		// Not counted as a failure: load balancer health checks connect and disconnect without a handshake.
 		c.s.o.Log.Debug("a client left before its TLS handshake", "id", c.info.ID, "error", err)
 		return false
 	}
@@ -55,8 +55,8 @@ func (c *conn) handshakeIfTLS() bool {
 	return false
 }
 
-// logRateLimited logs what a client with wrong settings may cause a thousand times a second: for operators once a
-// minute, otherwise only for debugging.
+// logRateLimited logs at Info level at most once a minute, and otherwise at Debug level. It is for events that a
+// misconfigured client can cause a thousand times a second.
 func (s *Server) logRateLimited(logged *atomic.Int64, text string, args ...any) {
 	log := s.o.Log.Debug
 	if shouldLogNow(logged) {
@@ -65,7 +65,8 @@ func (s *Server) logRateLimited(logged *atomic.Int64, text string, args ...any) 
 	log(text, args...)
 }
 
-// shouldLogNow reports whether logEvery has passed since logged, and if so sets it to now.
+// shouldLogNow reports whether logEvery has passed since the time in logged, and if so stores the current time
+// there.
 func shouldLogNow(logged *atomic.Int64) bool {
 	now, last := time.Now().UnixNano(), logged.Load()
 	return now-last >= int64(logEvery) && logged.CompareAndSwap(last, now)

@@ -3,14 +3,14 @@
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
-// It knows no commands and decides nothing. It protects the process: it limits the number of clients, the
-// memory that each can use, and how long one may block or be silent. A fault in one connection ends only that
+// It knows no commands and decides nothing. It protects the process: it limits the number of clients, the memory
+// that each can use, and how long a client may block or be idle. A fault in one connection ends only that
 // connection.
 //
-// server.go accepts connections. conn.go serves each on a goroutine, on every system and for every
-// net.Listener. On Linux, loop_linux.go serves plain connections on a few event loops, as long as they need
-// not wait; submit_linux.go does that where they wait for commits. fairness.go keeps a
-// flood from delaying other clients.
+// server.go accepts connections. conn.go serves each on a goroutine, on every system and for every net.Listener. On
+// Linux, loop_linux.go serves plain connections on a few event loops, as long as their commands do not block;
+// submit_linux.go extends the loops to commands that wait for a commit. fairness.go uses fair queueing and
+// backpressure to keep a flood from delaying other clients.
 //
 // The package holds no lock while it calls a Session or blocks.
 package transport
@@ -23,30 +23,31 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// Session is the protocol of one connection, without I/O. Only one goroutine at a time calls its methods.
+// Session handles the commands of one connection, and does no network I/O. Only one goroutine at a time calls its
+// methods.
 type Session interface {
-	// Command adds a command to the pipeline: its name and arguments, at least one word. They are valid until
-	// the last Flush of the batch returns. After that their memory changes.
+	// Command queues a command. args holds the name and the arguments, and is never empty. Its memory is reused
+	// after the batch's last Flush returns.
 	//
-	// wait allows a command that may take long or have a large reply. Without it, Command returns false for
-	// such a command, and is called again with wait.
+	// wait allows a command that may be slow or have a large reply. If wait is false, Command returns false for
+	// such a command, and is called again with wait set.
 	Command(args [][]byte, wait bool) (taken bool)
 
-	// Flush decides what was collected, in order, and appends the replies to out. It may wait, and does not
-	// keep out. cut says that the client may have sent more at once than was collected. It is the same in all
-	// calls for a batch.
+	// Flush runs the queued commands in order and appends their replies to out. It may block, and does not retain
+	// out. cut means that the client's pipeline may continue beyond this batch; it has the same value in all calls
+	// for a batch.
 	//
-	// Once out has resp.FlushBytes, Flush stops after the current command and returns more. The transport
-	// then writes, and calls again without new commands. So a client that reads its replies may ask for any
-	// number, and a client that does not read gets no more decisions.
+	// Once out reaches resp.FlushBytes, Flush stops after the current command and sets more. The transport then
+	// writes the replies and calls Flush again without new commands. This provides backpressure: a client that
+	// reads its replies may pipeline any number of commands, and a client that stops reading gets no more
+	// decisions.
 	//
-	// If end is not nil, the connection must be closed after the replies. It says why. Whatever the client
-	// sent after that command is ignored. If end has a method OverOutput that returns true, a reply was too
-	// large.
+	// A non-nil end is the reason why the connection must be closed after the replies. Later input is ignored. If
+	// end has an OverOutput method that returns true, a reply was too large.
 	//
-	// If end has a method Late, the connection stays open. A command that was added without wait would take
-	// long. Late returns how many commands of the batch were run before it. That command and all after it
-	// must be added again, with wait.
+	// If end has a Late method, the connection stays open: a command queued without wait would block. Late returns
+	// the number of commands in the batch that ran before that command. The remaining commands must be queued
+	// again, with wait set.
 	Flush(out []byte, cut bool) (reply []byte, more bool, end error)
 
 	// Messages appends messages from other clients, and reports whether more may come. It is called before
@@ -61,29 +62,31 @@ type Session interface {
 	Closed()
 }
 
-// Submitter is a Session that an event loop can serve although its Flush waits.
+// Submitter is implemented by a Session whose Flush blocks, but which can submit a batch asynchronously for an
+// event loop.
 type Submitter interface {
 	// CanSubmit reports whether Submit is worth trying.
 	CanSubmit() bool
 
-	// Submit begins the next Flush, which must get the same cut, and returns without waiting. If it returns true,
-	// answered is called once, on any goroutine and perhaps before Submit returns. If not, it has done nothing.
-	// Flush or Closed may be called at any time after it.
+	// Submit starts the work of the next Flush without blocking. That Flush must be passed the same value of cut.
+	// If Submit returns true, answered is called once, on any goroutine and possibly before Submit returns. If it
+	// returns false, it has done nothing. Flush or Closed may be called at any time afterwards.
 	Submit(cut bool, answered func()) bool
 
-	// Concluded is called after answered. It reports whether one call of Flush will finish the batch, without waiting.
+	// Concluded reports whether a single call of Flush will finish the batch without blocking. It is called after
+	// the callback of Submit has run.
 	Concluded() bool
 }
 
-// ConnInfo is what a Session may know of its connection.
+// ConnInfo describes a connection to its Session.
 type ConnInfo struct {
 	ID     uint64 // 1 for the first connection, never reused
 	Remote net.Addr
 	Local  net.Addr
-	Unix   bool // a unix socket: the mode of its file decides who may connect
+	Unix   bool // true for a unix socket, whose file mode controls who may connect
 	TLS    bool // over TLS; the handshake is done
 
-	Listener net.Listener // that has accepted it
+	Listener net.Listener // the listener that accepted the connection
 
 	// Kill closes the connection at once, even in the middle of a reply. Any goroutine may call it, any
 	// number of times.
@@ -95,49 +98,51 @@ type Options struct {
 	// NewSession makes the Session of a new connection, on the goroutine of the connection.
 	NewSession func(ConnInfo) Session
 
-	// Admit returns the error line that refuses a new connection, such as "DENIED …", or "" to accept it. It
-	// runs on the accepting goroutine and must not wait or panic. Nil accepts everyone.
+	// Admit returns the error line that rejects a new connection, such as "DENIED …", or "" to accept it. It runs
+	// on the accepting goroutine and must not wait or panic. Nil accepts everyone.
 	Admit func(net.Conn) string
 
-	Limits resp.Limits // of one command; zero: resp.DefaultLimits
+	Limits resp.Limits // size limits for one command; the zero value means resp.DefaultLimits
 
-	// Loops is how many event loops serve plain connections that need not wait. With 0, and on systems other
-	// than Linux, each connection has a goroutine. Sessions must decide at once what they accept without
-	// wait. With FlushWaits, loops serve only those that are Submitters.
+	// Loops is the number of event loops for plaintext connections. With 0, and on systems other than Linux, each
+	// connection has a goroutine. A Session must not block on commands that it accepts with wait set to false. With
+	// FlushWaits, loops serve only sessions that implement Submitter.
 	Loops int
 
-	// Turns is how many goroutines may work on deep pipelines at a time; the others wait in a fair queue. It should be
-	// less than the number of processors. 0: any number.
+	// Turns is the number of fairness permits: how many goroutines may work on deep pipelines at a time while the
+	// others wait in a fair queue. It should be less than the number of processors. 0 means no limit.
 	Turns int
-	// FlushWaits says that Flush waits in a fair queue of its own, as for a commit. A turn then ends before it.
+	// FlushWaits means that Session.Flush blocks in its own fair queue, for example to wait for a commit. A
+	// connection then releases its permit (see Turns) before it calls Flush.
 	FlushWaits bool
 	// StartCommit is called by an event loop after it has submitted the batches of all ready connections. It returns true
 	// if no later batch could be decided before these. It is required if sessions can submit.
 	StartCommit func() (exclusive bool)
 
 	MaxClients  int           // open connections at a time; 0: 10,000; below 0: no limit
-	IdleTimeout time.Duration // a connection that is silent for longer is closed; 0: never
+	IdleTimeout time.Duration // connections that are idle for longer are closed; 0 disables the timeout
 
 	Log *slog.Logger // nil: nothing is logged
 }
 
-// Limits that are not settings.
+// Limits that are not configurable.
 const (
-	bufSmall = 4 << 10  // input buffer of a new or silent connection
-	bufLarge = 64 << 10 // the largest input buffer between commands
+	bufSmall = 4 << 10  // input buffer size of a new or idle connection
+	bufLarge = 64 << 10 // largest input buffer that is retained between commands
 
-	// At the latest after so many commands or bytes there is a Flush, so that neither the wait for the first
-	// reply nor the memory grows with the pipeline. The rest of the pipeline is the next batch.
+	// A batch is flushed once it has this many commands or bytes, so that neither the latency of the first reply
+	// nor memory use grows with the pipeline. The rest of the pipeline goes into later batches.
 	batchCommands   = 1024
 	batchBytes      = 64 << 10
-	maxRetainedArgs = 8 * batchCommands // words for which memory is kept; most commands have fewer than 8
+	maxRetainedArgs = 8 * batchCommands // largest argument slice that is kept for reuse; most commands have fewer than 8 arguments
 
-	writeTimeout = 10 * time.Second // for a client to read 64 KiB of its replies, or the rest of them
+	writeTimeout = 10 * time.Second // time that a client has to read each chunk of up to 64 KiB of replies
 
-	// How much memory all connections together may use, in bytes, for commands too large for the ordinary
-	// buffer, and as much for unread replies. It is at most one part in heldShare of the memory limit.
+	// The oversized input buffers of all connections may total maxHeld bytes, or 1/heldShare of the memory limit if
+	// that is less. Unsent replies have a separate budget of the same size.
 	maxHeld   = 1 << 30
 	heldShare = 4
-	// Clients that have not logged in get one part in anonymousShare of that, so they cannot keep the others out.
+	// Unauthenticated clients may fill only 1/anonymousShare of the input budget, so they cannot starve other
+	// clients.
 	anonymousShare = 4
 )

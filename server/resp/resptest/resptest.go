@@ -8,9 +8,8 @@ import (
 	"testing"
 )
 
-// Text takes one RESP value off b and writes it for people: maps in braces,
-// sets in angle brackets, arrays in brackets. It fails on what no client could
-// read.
+// Text parses the first RESP value in b and formats it readably: maps in braces, sets in angle brackets, arrays in
+// brackets. It fails the test if the value is malformed.
 func Text(t testing.TB, b []byte) (text string, rest []byte) {
 	t.Helper()
 	line, rest, ok := bytes.Cut(b, []byte("\r\n"))
