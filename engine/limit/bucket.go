@@ -425,13 +425,13 @@ func (v *Value) validateBucket() error {
 	}
 	switch {
 	case b.FullAt < 0:
-		return fmt.Errorf("%w: a bucket is full at %d, before time began", ErrDamaged, b.FullAt)
+		return fmt.Errorf("%w: bucket refill time %d is negative", ErrDamaged, b.FullAt)
 	case b.Rem < 0 || b.Rem >= l.Rate.Count:
-		return fmt.Errorf("%w: a bucket's remainder is %d under a rate count of %d", ErrDamaged, b.Rem, l.Rate.Count)
+		return fmt.Errorf("%w: bucket remainder %d is out of range for a rate count of %d", ErrDamaged, b.Rem, l.Rate.Count)
 	case b.FullAt-MaxTime > MaxFill-1 && b.Rem > 0:
-		return fmt.Errorf("%w: a bucket is full later than any can be", ErrDamaged)
+		return fmt.Errorf("%w: bucket refill time %d is too far in the future", ErrDamaged, b.FullAt)
 	case v.W[2] != 0:
-		return fmt.Errorf("%w: a bucket with more than a bucket's numbers", ErrDamaged)
+		return fmt.Errorf("%w: unused field of a bucket is %d, want 0", ErrDamaged, v.W[2])
 	}
 	return nil
 }

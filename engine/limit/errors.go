@@ -16,11 +16,11 @@ var (
 // ErrLogFull said that a sliding log already holds MaxLogEntries entries.
 //
 // Deprecated: nothing returns it, because a full log adds to its newest entry.
-var ErrLogFull = errors.New("the sliding log is full: 2000000 entries are the most it can hold")
+var ErrLogFull = errors.New("the sliding log is full: it holds at most 2000000 entries")
 
 // Errors for stored state that cannot be read. ErrDamaged means that the state is corrupt.
 var (
-	ErrDamaged = errors.New("damaged value")
+	ErrDamaged = errors.New("corrupt value")
 	// ErrVersion means that the state was written by a newer release.
 	ErrVersion = errors.New("a newer version of stint is needed")
 )

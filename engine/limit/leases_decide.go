@@ -12,7 +12,7 @@ var (
 	// Deprecated: nothing returns ErrLeasesFull, because a lease beyond MaxLeases is denied.
 	ErrLeasesFull = errors.New("a key holds at most 65536 leases")
 
-	ErrLeaseCost = errors.New("the id has a lease of another cost")
+	ErrLeaseCost = errors.New("a lease with this ID already exists with a different cost")
 )
 
 // LeaseLimit is a concurrency limit: leases may hold up to Limit units at a time. A lease expires after TTL (ns)

@@ -12,7 +12,7 @@ func (g *Leases) Valid(p Params) error {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if p.B != 0 {
-		return fmt.Errorf("%w: leases with a rate", ErrDamaged)
+		return fmt.Errorf("%w: concurrency limit has a rate count of %d, want 0", ErrDamaged, p.B)
 	}
 	return g.validate()
 }
@@ -23,20 +23,20 @@ func (g *Leases) Valid(p Params) error {
 func (g *Leases) validate() error {
 	n := g.Len()
 	if n > MaxLeases {
-		return fmt.Errorf("%w: %d leases", ErrDamaged, n)
+		return fmt.Errorf("%w: %d leases exceed the maximum of %d per key", ErrDamaged, n, MaxLeases)
 	}
 	sum, expiry, id := int64(0), int64(0), []byte(nil)
 	for i := range n {
 		c := g.cellAt(i)
 		switch {
 		case len(c.id()) < 1 || len(c.id()) > MaxLeaseID:
-			return fmt.Errorf("%w: lease %d has an id of %d bytes", ErrDamaged, i, len(c.id()))
+			return fmt.Errorf("%w: lease %d has an ID of %d bytes, want 1 to %d", ErrDamaged, i, len(c.id()), MaxLeaseID)
 		case c.expiry() < 1 || c.expiry() > maxLeaseExpiry:
-			return fmt.Errorf("%w: lease %d runs out at %d, which none can", ErrDamaged, i, c.expiry())
+			return fmt.Errorf("%w: lease %d has an out-of-range expiry time %d", ErrDamaged, i, c.expiry())
 		case i > 0 && !leaseLess(expiry, id, c.expiry(), c.id()):
 			return fmt.Errorf("%w: lease %d is out of order", ErrDamaged, i)
 		case c.cost() < 1 || c.cost() > MaxUnits-sum:
-			return fmt.Errorf("%w: lease %d brings their sum past what it can be", ErrDamaged, i)
+			return fmt.Errorf("%w: lease %d has cost %d, want 1 to %d", ErrDamaged, i, c.cost(), MaxUnits-sum)
 		}
 		sum += c.cost()
 		expiry, id = c.expiry(), c.id()
@@ -58,19 +58,19 @@ func (g *Leases) Check(c LeaseChange) error {
 	}
 	switch {
 	case c.Now < 0 || c.Now > MaxTime:
-		return fmt.Errorf("%w: leases change at %d, when nothing can", ErrDamaged, c.Now)
+		return fmt.Errorf("%w: lease change has an out-of-range timestamp %d", ErrDamaged, c.Now)
 	case len(c.ID) > MaxLeaseID:
-		return fmt.Errorf("%w: a lease with an id of %d bytes", ErrDamaged, len(c.ID))
+		return fmt.Errorf("%w: lease ID of %d bytes exceeds the maximum of %d", ErrDamaged, len(c.ID), MaxLeaseID)
 	case c.Cost == 0 && c.Expiry == 0:
 		return nil
 	case len(c.ID) == 0:
-		return fmt.Errorf("%w: a lease without an id", ErrDamaged)
+		return fmt.Errorf("%w: lease has no ID", ErrDamaged)
 	case c.Cost < 1 || c.Cost > MaxUnits-units:
-		return fmt.Errorf("%w: a lease brings the sum past what it can be", ErrDamaged)
+		return fmt.Errorf("%w: lease has cost %d, want 1 to %d", ErrDamaged, c.Cost, MaxUnits-units)
 	case c.Expiry <= c.Now || c.Expiry > maxLeaseExpiry:
-		return fmt.Errorf("%w: a lease of %d runs out at %d", ErrDamaged, c.Now, c.Expiry)
+		return fmt.Errorf("%w: lease set at time %d has an out-of-range expiry time %d", ErrDamaged, c.Now, c.Expiry)
 	case n >= MaxLeases:
-		return fmt.Errorf("%w: more than %d leases", ErrDamaged, MaxLeases)
+		return fmt.Errorf("%w: key would have more than %d leases", ErrDamaged, MaxLeases)
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (g *Leases) validateUniqueIDs() error {
 	slices.SortFunc(slots, func(a, b int32) int { return bytes.Compare(id(a), id(b)) })
 	for i := 1; i < len(slots); i++ {
 		if bytes.Equal(id(slots[i-1]), id(slots[i])) {
-			return fmt.Errorf("%w: two leases have one id", ErrDamaged)
+			return fmt.Errorf("%w: duplicate lease ID", ErrDamaged)
 		}
 	}
 	return nil

@@ -10,20 +10,20 @@ func (g *Log) Valid(p Params) error {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if p.B != 0 {
-		return fmt.Errorf("%w: a sliding log with a rate", ErrDamaged)
+		return fmt.Errorf("%w: sliding log has a rate count of %d, want 0", ErrDamaged, p.B)
 	}
 	n := g.Len()
 	if n > MaxLogEntries {
-		return fmt.Errorf("%w: a sliding log of %d entries", ErrDamaged, n)
+		return fmt.Errorf("%w: sliding log of %d entries exceeds the maximum of %d", ErrDamaged, n, MaxLogEntries)
 	}
 	sum, before := int64(0), int64(-1)
 	for i := range n {
 		at, cost := g.At(i)
 		switch {
 		case at <= before || at > MaxTime:
-			return fmt.Errorf("%w: entry %d of a sliding log is at %d, after one at %d", ErrDamaged, i, at, before)
+			return fmt.Errorf("%w: sliding log entry %d is out of order or out of range (time %d, previous time %d)", ErrDamaged, i, at, before)
 		case cost < 1 || cost > MaxLogSum-sum:
-			return fmt.Errorf("%w: entry %d of a sliding log brings its sum past what it can be", ErrDamaged, i)
+			return fmt.Errorf("%w: sliding log entry %d has cost %d, want 1 to %d", ErrDamaged, i, cost, MaxLogSum-sum)
 		}
 		sum += cost
 		before = at
@@ -36,7 +36,7 @@ func (g *Log) CanChange(c *Change) error {
 	l := &c.Log
 	n := g.n - l.Drop - l.Pop
 	if l.Drop < 0 || l.Pop < 0 || n < 0 {
-		return fmt.Errorf("%w: a change to a log of %d entries that drops %d and %d", ErrDamaged, g.n, l.Drop, l.Pop)
+		return fmt.Errorf("%w: cannot remove the %d oldest and %d newest entries from a sliding log of %d entries", ErrDamaged, l.Drop, l.Pop, g.n)
 	}
 	if l.Cost == 0 {
 		return nil
@@ -47,7 +47,7 @@ func (g *Log) CanChange(c *Change) error {
 		sum = g.Between(l.Drop, l.Drop+n)
 	}
 	if n >= MaxLogEntries || l.At <= last || l.At > MaxTime || l.Cost < 0 || l.Cost > MaxLogSum-sum {
-		return fmt.Errorf("%w: an entry of a log", ErrDamaged)
+		return fmt.Errorf("%w: invalid new entry (time %d, cost %d) for a sliding log of %d entries", ErrDamaged, l.At, l.Cost, n)
 	}
 	return nil
 }

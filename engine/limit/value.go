@@ -142,15 +142,15 @@ func (v *Value) Look(now int64) Result {
 // possible without the current time.
 func (v *Value) Valid() error {
 	if v.Ban < 0 || v.Ban > MaxBan {
-		return fmt.Errorf("%w: a ban until %d", ErrDamaged, v.Ban)
+		return fmt.Errorf("%w: ban expiry time %d is out of range", ErrDamaged, v.Ban)
 	}
 	switch {
 	case !v.Kind.isKnown():
-		return fmt.Errorf("%w: kind %d is none", ErrDamaged, v.Kind)
+		return fmt.Errorf("%w: unknown value kind %d", ErrDamaged, v.Kind)
 	case v.Kind.HasObject():
 		return v.validateObject()
 	case v.Object != nil:
-		return fmt.Errorf("%w: kind %d with the state of another", ErrDamaged, v.Kind)
+		return fmt.Errorf("%w: value of kind %d holds the state of a different kind", ErrDamaged, v.Kind)
 	case v.Kind == KindBucket, v.Kind == KindLeak:
 		return v.validateBucket()
 	case v.Kind == KindCalendar:
@@ -160,12 +160,12 @@ func (v *Value) Valid() error {
 		// bits of units.
 		of := Value{Kind: Kind(v.W[1] >> 53 & 15), Limit: v.Limit}
 		if v.Ban == 0 || v.W[0] > MaxTime || v.W[0]|v.W[1]|v.W[2] < 0 || (of.Kind > KindLeases && of.Kind != KindCalendar) {
-			return fmt.Errorf("%w: a receipt of %v", ErrDamaged, v.W)
+			return fmt.Errorf("%w: receipt has no expiry or has invalid fields %v", ErrDamaged, v.W)
 		}
 		return of.Valid()
 	case v.Kind == KindNumber:
 		if v.Limit != (Params{}) || v.Ban != 0 || v.W[0] < 1 || v.W[2] != 0 {
-			return fmt.Errorf("%w: a number with more than a number and a time", ErrDamaged)
+			return fmt.Errorf("%w: integer value has an invalid expiry or unexpected fields", ErrDamaged)
 		}
 		return nil
 	}

@@ -64,7 +64,7 @@ func (d *decoder) readKind() (k Kind, flags byte, err error) {
 	flags = d.readByte()
 	switch {
 	case flags >= 2*valueWide:
-		return 0, 0, fmt.Errorf("a value of format %d, which is unknown: %w", flags>>4, ErrVersion)
+		return 0, 0, fmt.Errorf("cannot read a value in format %d: %w", flags>>4, ErrVersion)
 	case flags&valueWide != 0:
 		k = Kind(d.readByte())
 		if k <= lastNarrowKind {
@@ -80,7 +80,7 @@ func (d *decoder) readKind() (k Kind, flags byte, err error) {
 	case d.failed:
 		return 0, 0, errMalformed
 	case !k.isKnown() && k != kindOverage:
-		return 0, 0, fmt.Errorf("a value of kind %d, which is unknown: %w", k, ErrVersion)
+		return 0, 0, fmt.Errorf("cannot read a value of kind %d: %w", k, ErrVersion)
 	}
 	return k, flags, nil
 }
@@ -217,7 +217,7 @@ func DecodeValue(b []byte) (v Value, rest []byte, err error) {
 	return v, d.b, nil
 }
 
-var errMalformed = fmt.Errorf("%w: it is cut short, or a number is too large", ErrDamaged)
+var errMalformed = fmt.Errorf("%w: encoding is truncated or malformed", ErrDamaged)
 
 // decoder reads numbers from b. failed is set once a number is missing or invalid.
 type decoder struct {

@@ -65,7 +65,7 @@ var objectKinds = [MaxKind + 1]objectKind{
 // TYPE command. Call Register from an init function.
 func Register(k Kind, name string, make func() Object) {
 	if k <= lastNarrowKind || k > MaxKind || k.HasObject() {
-		panic(fmt.Sprintf("limit: kind %d is taken, or none that there can be", k))
+		panic(fmt.Sprintf("limit: kind %d is already registered or out of range", k))
 	}
 	objectKinds[k] = objectKind{name, make, make()}
 }
@@ -122,7 +122,7 @@ func (v *Value) Share() (copied Value, ok bool) {
 func (v *Value) validateObject() error {
 	o := v.ObjectOf(v.Kind)
 	if v.W != [3]int64{} || reflect.TypeOf(o) != reflect.TypeOf(objectKinds[v.Kind].empty) {
-		return fmt.Errorf("%w: kind %d with the state of another", ErrDamaged, v.Kind)
+		return fmt.Errorf("%w: value of kind %d holds the state of a different kind", ErrDamaged, v.Kind)
 	}
 	return o.Valid(v.Limit)
 }

@@ -108,13 +108,13 @@ func (v *Value) validateWindow() error {
 	}
 	switch {
 	case v.Limit.B != 0:
-		return fmt.Errorf("%w: a window with a rate", ErrDamaged)
+		return fmt.Errorf("%w: window has a rate count of %d, want 0", ErrDamaged, v.Limit.B)
 	case v.W[0] < 0 || v.W[0] > MaxTime || v.W[0]%l.Period != 0:
-		return fmt.Errorf("%w: a window begins at %d, where none of its period of %d ns does", ErrDamaged, v.W[0], l.Period)
+		return fmt.Errorf("%w: window start %d is out of range or not a multiple of the period of %d ns", ErrDamaged, v.W[0], l.Period)
 	case v.W[1] < 0 || v.W[1] > maxCount || v.W[2] < 0 || v.W[2] > maxCount:
-		return fmt.Errorf("%w: a window has counted %d and %d", ErrDamaged, v.W[1], v.W[2])
+		return fmt.Errorf("%w: window count is out of range (counts %d and %d)", ErrDamaged, v.W[1], v.W[2])
 	case v.Kind == KindFixed && v.W[2] != 0:
-		return fmt.Errorf("%w: a fixed window with two counts", ErrDamaged)
+		return fmt.Errorf("%w: fixed window has an unexpected second count", ErrDamaged)
 	}
 	return nil
 }

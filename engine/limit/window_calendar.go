@@ -134,9 +134,9 @@ func (v *Value) validateCalendar() error {
 	case l.Limit < 0 || l.Limit > MaxUnits:
 		return fmt.Errorf("%w: %w", ErrDamaged, ErrLimit)
 	case l.Start < 0 || l.Start > MaxTime || l.End <= l.Start || l.End > MaxBan || l.Start%calendarStep != 0 || l.End%calendarStep != 0:
-		return fmt.Errorf("%w: a calendar window from %d to %d", ErrDamaged, l.Start, l.End)
+		return fmt.Errorf("%w: calendar window has invalid bounds (start %d, end %d)", ErrDamaged, l.Start, l.End)
 	case v.W[0] < 0 || v.W[0] > maxCount || v.W[1] < 0 || v.W[1] > v.W[0]+1 || v.W[2] != 0:
-		return fmt.Errorf("%w: a calendar window has counted %v", ErrDamaged, v.W)
+		return fmt.Errorf("%w: calendar window has invalid counts %v", ErrDamaged, v.W)
 	}
 	return nil
 }

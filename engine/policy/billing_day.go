@@ -100,10 +100,10 @@ func (o *Override) CheckZone(old Override, p *Policy) *Error {
 	switch {
 	case o.Day == 0 && o.Zone != nil && o.Zone.String() != zone:
 		return &Error{Text: "TZ " + o.Zone.String() + " differs from " + zone + ", the time zone of the key's billing day: leave TZ out, or add DAY " +
-			strconv.Itoa(int(old.Day)) + " to move the day there for good"}
+			strconv.Itoa(int(old.Day)) + " to change the billing day's time zone permanently"}
 	case o.Rule == SameLimit && o.Zone == nil && old.Day == 0 && old.Zone != nil && old.Zone.String() != zone:
-		return &Error{Text: "the key's limit has the time zone " + old.Zone.String() + " and its policy " + zone +
-			": add TZ to say which holds for the billing day and that limit"}
+		return &Error{Text: "the key's limit has the time zone " + old.Zone.String() + ", but its policy has " + zone +
+			": add TZ to choose one zone for both the billing day and the limit"}
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func (p *Policy) At(now int64) limit.Params {
 // parseZone reads the argument of TZ.
 func parseZone(p *Policy, args [][]byte) (err *Error) {
 	if p.Kind != limit.KindCalendar {
-		return &Error{Text: "TZ is for calendar-window only: " + p.Algorithm() + " does not begin with a local day", Index: -1}
+		return &Error{Text: "TZ is for calendar-window only: " + p.Algorithm() + " does not use a time zone", Index: -1}
 	}
 	if p.IsLifetime() {
 		return &Error{Text: "a lifetime quota never renews, so it has no time zone: leave out TZ", Index: -1}

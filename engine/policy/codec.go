@@ -158,10 +158,10 @@ func (p *Policy) Append(dst []byte) []byte {
 // passes Check. Errors wrap ErrDamaged.
 func Decode(b []byte) (Policy, error) {
 	if len(b) < 7 {
-		return Policy{}, fmt.Errorf("%w: it is cut short", ErrDamaged)
+		return Policy{}, fmt.Errorf("%w: record header is truncated", ErrDamaged)
 	}
 	if b[0] < Format || b[0] > format9 {
-		return Policy{}, fmt.Errorf("%w: unknown format %d, known are up to %d", ErrDamaged, b[0], format9)
+		return Policy{}, fmt.Errorf("%w: unknown format %d (this release reads formats up to %d)", ErrDamaged, b[0], format9)
 	}
 	p := Policy{
 		Kind: limit.Kind(b[1]), Unit: Unit(b[2]), Fail: FailMode(b[3]),
@@ -176,33 +176,33 @@ func Decode(b []byte) (Policy, error) {
 	for _, x := range numbers {
 		v, n := binary.Uvarint(rest)
 		if n <= 0 {
-			return Policy{}, fmt.Errorf("%w: it is cut short, or a number is too large", ErrDamaged)
+			return Policy{}, fmt.Errorf("%w: record is truncated, or a number is too large", ErrDamaged)
 		}
 		*x, rest = int64(v), rest[n:]
 	}
 	for i := 0; b[0] >= format2 && i < len(p.lengths); i++ {
 		v, n := binary.Uvarint(rest)
 		if n <= 0 {
-			return Policy{}, fmt.Errorf("%w: the prefix lengths of its overrides", ErrDamaged)
+			return Policy{}, fmt.Errorf("%w: cannot decode the prefix lengths of network overrides", ErrDamaged)
 		}
 		p.lengths[i], rest = v, rest[n:]
 	}
 	if b[0] >= format3 {
 		if len(rest) == 0 {
-			return Policy{}, fmt.Errorf("%w: it ends before its billing day", ErrDamaged)
+			return Policy{}, fmt.Errorf("%w: record is truncated before the billing day", ErrDamaged)
 		}
 		p.Day, rest = rest[0], rest[1:]
 	}
 	if b[0] >= format4 {
 		v, n := binary.Varint(rest)
 		if n <= 0 {
-			return Policy{}, fmt.Errorf("%w: the horizon of its loans", ErrDamaged)
+			return Policy{}, fmt.Errorf("%w: cannot decode the loan horizon", ErrDamaged)
 		}
 		p.Horizon, rest = v, rest[n:]
 	}
 	if b[0] >= format5 {
 		if len(rest) < 2 {
-			return Policy{}, fmt.Errorf("%w: it ends before its history", ErrDamaged)
+			return Policy{}, fmt.Errorf("%w: record is truncated before the history length", ErrDamaged)
 		}
 		p.History, rest = binary.BigEndian.Uint16(rest), rest[2:]
 		p.coverage.epoch, rest = cutUvarint(rest)
@@ -210,7 +210,7 @@ func Decode(b []byte) (Policy, error) {
 			var n int64
 			n, rest = cutUvarint(rest)
 			if rest == nil || n > int64(calendar.MaxDate) {
-				return Policy{}, fmt.Errorf("%w: the beginning of its history", ErrDamaged)
+				return Policy{}, fmt.Errorf("%w: cannot decode the start of the usage history", ErrDamaged)
 			}
 			*date = calendar.Date(n)
 		}
@@ -220,7 +220,7 @@ func Decode(b []byte) (Policy, error) {
 		p.lifetimeStart, rest = cutUvarint(rest)
 		length, rest = cutUvarint(rest)
 		if rest == nil || length > int64(len(rest)) {
-			return Policy{}, fmt.Errorf("%w: it ends within its tiers", ErrDamaged)
+			return Policy{}, fmt.Errorf("%w: record is truncated in the tiers", ErrDamaged)
 		}
 		p.Tiers.packed, rest = string(rest[:length]), rest[length:]
 	}
@@ -228,20 +228,20 @@ func Decode(b []byte) (Policy, error) {
 		p.coverage.former.graceEnd, rest = cutUvarint(rest)
 		p.coverage.former.retention, rest = cutUvarint(rest)
 		if rest == nil {
-			return Policy{}, fmt.Errorf("%w: it ends within its former history", ErrDamaged)
+			return Policy{}, fmt.Errorf("%w: cannot decode the grace period of the usage history", ErrDamaged)
 		}
 	}
 	if b[0] >= format9 {
 		p.calendarEdit.at, rest = cutUvarint(rest)
 		p.calendarEdit.flags, rest = cutUvarint(rest)
 		if rest == nil {
-			return Policy{}, fmt.Errorf("%w: it ends within its last calendar edit", ErrDamaged)
+			return Policy{}, fmt.Errorf("%w: cannot decode the last calendar edit", ErrDamaged)
 		}
 	}
 	if b[4]&flagZone != 0 {
 		p.Zone, rest = decodeZone(rest)
 		if p.Zone == nil {
-			return Policy{}, fmt.Errorf("%w: the name of a time zone", ErrDamaged)
+			return Policy{}, fmt.Errorf("%w: cannot decode the time zone name", ErrDamaged)
 		}
 	}
 	p.Name = string(rest)
@@ -250,7 +250,7 @@ func Decode(b []byte) (Policy, error) {
 	}
 	// Re-encode the policy to detect unknown flags and overlong varints.
 	if !bytes.Equal(p.Append(nil), b) {
-		return Policy{}, fmt.Errorf("%w: it is not as it would be written", ErrDamaged)
+		return Policy{}, fmt.Errorf("%w: record is not in canonical encoding", ErrDamaged)
 	}
 	return p, nil
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrDamaged means that an encoded policy is corrupt. All errors from Decode wrap it.
-var ErrDamaged = errors.New("damaged policy")
+var ErrDamaged = errors.New("corrupt policy")
 
 // maxShown is the maximum length of an argument in an error message, in bytes after escaping.
 const maxShown = 64

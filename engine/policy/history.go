@@ -161,11 +161,11 @@ func (p *Policy) checkHistory() error {
 	case p.History > 0 && p.Kind != limit.KindCalendar:
 		return errors.New("only a calendar window has a history")
 	case p.coverage.epoch > limit.MaxBan:
-		return errors.New("its history begins at no possible time")
+		return fmt.Errorf("usage history start time %d is out of range", p.coverage.epoch)
 	case p.coverage.former.graceEnd > limit.MaxBan, p.coverage.former.retention > limit.MaxBan:
-		return errors.New("its former history ends at no possible time")
+		return errors.New("grace period or retention of the former usage history is out of range")
 	case p.calendarEdit.at >= limit.MaxBan:
-		return errors.New("the time of its last calendar edit is out of range")
+		return fmt.Errorf("last calendar edit time %d is out of range", p.calendarEdit.at)
 	case p.History > maxHistory:
 		return fmt.Errorf("a history has at most %d periods, not %d", maxHistory, p.History)
 	}

@@ -32,7 +32,7 @@ func CheckEdit(old, next *Policy) *Error {
 	case old.IsLifetime() == next.IsLifetime():
 		return nil
 	case old.IsLifetime():
-		return &Error{Text: name + " is a lifetime quota, and another period or algorithm would end its balances" + advice, Index: -1}
+		return &Error{Text: name + " is a lifetime quota, and changing its period or algorithm would discard its balances" + advice, Index: -1}
 	}
 	return &Error{Text: name + " renews, so its usage and grants cannot become the balances of a lifetime quota" + advice, Index: -1}
 }
@@ -53,7 +53,7 @@ func (s *Set) lifetimeQuotaStart(p *Policy, old *Named) int64 {
 func (p *Policy) checkLifetime() error {
 	switch {
 	case p.lifetimeStart < 0 || p.lifetimeStart > limit.MaxTime/1_000_000_000, p.lifetimeStart != 0 && !p.IsLifetime():
-		return errors.New("it begins at no possible time")
+		return errors.New("lifetime quota start time is out of range, or is set on another type of policy")
 	case !p.IsLifetime():
 		return nil
 	case p.History > 0:

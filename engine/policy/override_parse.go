@@ -97,7 +97,7 @@ func (o *Override) parseRule(p *Policy, args [][]byte) (n int, err *Error) {
 	case p.IsLifetime() && !o.Suits(p):
 		return 0, &Error{Text: "the policy is a lifetime quota, and another period would renew its balance: give the override the period lifetime", Index: n - 1}
 	case !o.Suits(p):
-		return 0, &Error{Text: "only a policy with the period lifetime can have such an override: to add units once, use GRANT", Index: n - 1}
+		return 0, &Error{Text: "only a policy with the period lifetime can have a lifetime override: to add units once, use GRANT", Index: n - 1}
 	}
 	return n, nil
 }
@@ -121,7 +121,7 @@ func (r *OverrideRequest) parseOption(p *Policy, option string, at int, value []
 	switch option {
 	case "FOR":
 		if r.Rule == SameLimit {
-			return &Error{Text: "FOR ends a limit, OPEN or BLOCK, but not a billing day: that lasts until OVERRIDE DEL", Index: at - 1}
+			return &Error{Text: "FOR can expire a limit, OPEN or BLOCK, but not a billing day, which lasts until OVERRIDE DEL", Index: at - 1}
 		}
 		var ok bool
 		r.Length, ok = limit.ParsePeriod(value)

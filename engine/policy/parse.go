@@ -34,7 +34,7 @@ func ParseInline(b []byte, p *Policy) *Error {
 		return err
 	}
 	if isLifetime(a.kind, l) {
-		return &Error{Text: "a lifetime quota cannot be written out: make a policy of it with POLICY SET", Index: -1}
+		return &Error{Text: "a lifetime quota cannot be an inline limit: create a policy with POLICY SET", Index: -1}
 	}
 	if view.Units(l) == 0 {
 		return invalidArgError(-1, a.params[0], first, wantUnitsOrPolicy)

@@ -109,7 +109,7 @@ func TestParseErrors(t *testing.T) {
 		{"p", "calendar-window 5 day TZ", 3, "TZ must be followed by zone"},
 		{"p", "calendar-window 5 day TZ CEST", 4, "invalid time zone 'CEST': want a name of the IANA time zone database, such as Europe/Berlin or UTC"},
 		{"p", "calendar-window 5 day TZ berlin", 4, "invalid time zone 'berlin': want Europe/Berlin"},
-		{"p", "fixed-window 5 1d TZ Asia/Tokyo", 3, "TZ is for calendar-window only: fixed-window does not begin with a local day"},
+		{"p", "fixed-window 5 1d TZ Asia/Tokyo", 3, "TZ is for calendar-window only: fixed-window does not use a time zone"},
 		{"p", "concurrency 1 1 ", 3, "invalid option '': want UNIT, FAIL, SHADOW, JITTER, BAN, SCALE, TZ, DAY, BORROW, HISTORY or TIER"},
 	} {
 		_, err := Parse([]byte(c.name), bytesOf(strings.Split(c.args, " ")))

@@ -122,7 +122,7 @@ func (a *Attachments) diff(old *Attachments, f func(op uint8, body []byte)) {
 func (s *Set) applySetAttachment(body []byte) error {
 	name, data, ok := bytes.Cut(body, []byte{0})
 	if !ok || len(name) == 0 {
-		return fmt.Errorf("%w: the name of an attachment", ErrDamaged)
+		return fmt.Errorf("%w: attachment name is empty or unterminated", ErrDamaged)
 	}
 	s.Attach(string(name), string(data))
 	return nil

@@ -72,18 +72,18 @@ func (s *Set) Change(op uint8, body []byte) error {
 		return s.applySetAttachment(body)
 	case DropPolicy:
 		if len(body) > MaxName {
-			return fmt.Errorf("%w: the name of a policy has %d bytes", ErrDamaged, len(body))
+			return fmt.Errorf("%w: policy name of %d bytes exceeds the maximum of %d", ErrDamaged, len(body), MaxName)
 		}
 		s.remove(string(body))
 		s.deleteRetired(string(body))
 	case SetFile:
 		read, n := binary.Uvarint(body)
 		if n <= 0 || read > 1<<63-1 {
-			return fmt.Errorf("%w: the time of a policies file", ErrDamaged)
+			return fmt.Errorf("%w: cannot decode the timestamp of the policies file", ErrDamaged)
 		}
 		s.file = File{Hash: string(body[n:]), Read: int64(read)}
 	default:
-		return fmt.Errorf("%w: operation %d is none of a policy", ErrDamaged, op)
+		return fmt.Errorf("%w: unknown policy operation %d", ErrDamaged, op)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (s *Set) Change(op uint8, body []byte) error {
 func decodeNamed(b []byte) (Policy, error) {
 	p, err := Decode(b)
 	if err == nil && p.Name == "" {
-		err = fmt.Errorf("%w: a policy without a name", ErrDamaged)
+		err = fmt.Errorf("%w: stored policy has no name", ErrDamaged)
 	}
 	return p, err
 }

@@ -109,7 +109,7 @@ func (s *Set) diffRetired(old *Set, f func(op uint8, body []byte)) {
 func (s *Set) applyRetirePolicy(body []byte) error {
 	by, n := binary.Uvarint(body)
 	if n <= 0 || by == 0 {
-		return fmt.Errorf("%w: the revision of a retired policy", ErrDamaged)
+		return fmt.Errorf("%w: retired policy has an invalid revision number", ErrDamaged)
 	}
 	p, err := decodeNamed(body[n:])
 	if err == nil {

@@ -155,11 +155,11 @@ func (p *Policy) checkTiers() error {
 	case len(all) > 0 && (p.Name == "" || IsRule(p.Name)):
 		return errors.New("only a policy with a name can have tiers")
 	case packTiers(all) != p.Tiers:
-		return errors.New("its tiers are cut short or out of order")
+		return errors.New("encoded tiers are truncated or out of order")
 	}
 	for i, t := range all {
 		if !isValidTierName([]byte(t.Name)) || (i > 0 && all[i-1].Name == t.Name) {
-			return fmt.Errorf("the name of tier %s is invalid, or not the only one", Quote([]byte(t.Name)))
+			return fmt.Errorf("tier name %s is invalid or a duplicate", Quote([]byte(t.Name)))
 		}
 		if err := p.checkTier(t); err != nil {
 			return err
@@ -179,12 +179,12 @@ func (p *Policy) checkTier(t Tier) error {
 	rate := view.Rate(t.Limit)
 	hasRate := rate != limit.Rate{}
 	if hasRate && (!isBucket(p.Kind) || view.Units(t.Limit) == 0 || rate.Count == 0 || rate.Period == 0) {
-		return fmt.Errorf("%s has other numbers than a %s", name, p.Algorithm())
+		return fmt.Errorf("%s has parameters that are invalid for %s", name, p.Algorithm())
 	}
 	if err := checkLimit(p.Kind, l); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	const advice = ": give the policy the lowest limit, because an unknown tier gets that"
+	const advice = ": give the policy the lowest limit, because unknown tiers fall back to it"
 	if view.Units(l) < view.Units(p.Limit) {
 		return fmt.Errorf("%s has a lower %s than its policy, %d against %d"+advice, name, AlgorithmOf(p.Kind).Params[0], view.Units(l), view.Units(p.Limit))
 	}

@@ -60,7 +60,7 @@ func (t *Tier) parseLimit(p *Policy, args [][]byte) (n int, err *Error) {
 	}
 	a := findAlgorithm([]byte(p.Algorithm()))
 	if findAlgorithm(args[0]) != nil {
-		return 0, &Error{Text: "tier " + Quote([]byte(t.Name)) + " has the algorithm of its policy: give only its numbers"}
+		return 0, &Error{Text: "tier " + Quote([]byte(t.Name)) + " cannot set an algorithm, because it uses the policy's: give only its numbers"}
 	}
 	units, isNumber := limit.ParseUnits(args[0])
 	if isNumber && endsLimit(1) {
@@ -113,7 +113,7 @@ func (p *Policy) inheritTiers(old *Policy) *Error {
 	const advice = "repeat them with TIER, or remove them with TIERS none"
 	hasPeriod := !isBucket(p.Kind) && p.Kind != limit.KindLeases
 	if old.Kind != p.Kind || (hasPeriod && view.Period(old.Limit) != view.Period(p.Limit)) {
-		return &Error{Text: "the policy has tiers, whose numbers are for its former algorithm or period: " + advice, Index: -1}
+		return &Error{Text: "the policy has tiers that were defined for its previous algorithm or period: " + advice, Index: -1}
 	}
 	for _, t := range old.Tiers.All() {
 		if err := p.checkTier(t); err != nil {

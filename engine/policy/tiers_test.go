@@ -41,7 +41,7 @@ func TestTiersInWords(t *testing.T) {
 
 		{[]string{month + " TIER pro 100 day"}, "tier 'pro' must have the period of its policy, month"},
 		{[]string{month + " TIER pro 100 10/s"}, "invalid period '10/s'"},
-		{[]string{month + " TIER pro fixed-window 100 1h"}, "tier 'pro' has the algorithm of its policy"},
+		{[]string{month + " TIER pro fixed-window 100 1h"}, "tier 'pro' cannot set an algorithm, because it uses the policy's"},
 		{[]string{month + " TIER pro 9"}, "tier 'pro' has a lower limit than its policy, 9 against 10"},
 		{[]string{month + " TIER pro 0"}, "invalid limit '0'"},
 		{[]string{month + " TIER pro lots"}, "invalid limit 'lots'"},
@@ -61,7 +61,7 @@ func TestTiersInWords(t *testing.T) {
 		{[]string{tiered + " HISTORY 3", month + " TIER history"}, month + " HISTORY 3 TIER history"},
 		{[]string{tiered, month + " TIERS none SHADOW"}, month + " SHADOW"},
 		{[]string{tiered, "calendar-window 200 month"}, "tier 'pro' has a lower limit than its policy, 100 against 200"},
-		{[]string{tiered, "calendar-window 10 day"}, "the policy has tiers, whose numbers are for its former algorithm or period"},
+		{[]string{tiered, "calendar-window 10 day"}, "the policy has tiers that were defined for its previous algorithm or period"},
 		{[]string{month + " HISTORY 3", "calendar-window 10 lifetime"}, "policy 'p' renews"},
 		{[]string{"calendar-window 0 lifetime", month}, "policy 'p' is a lifetime quota"},
 	} {

@@ -32,11 +32,11 @@ func (p *Policy) Check() error {
 	case p.Scale < 1 || p.Scale > 100:
 		return fmt.Errorf("scale must be 1 to 100 percent, not %d", p.Scale)
 	case p.Overrides < 0:
-		return fmt.Errorf("the mark of overrides must not be below 0, as %d is", p.Overrides)
+		return fmt.Errorf("override generation %d is negative", p.Overrides)
 	case p.lengths != prefixLengths{} && p.Overrides == 0, p.lengths[2]>>32 != 0:
-		return errors.New("the prefix lengths of overrides are none that it can have")
+		return errors.New("prefix lengths of network overrides are out of range, or are set without an override generation")
 	case p.Migrated && !IsRule(p.Name):
-		return errors.New("only a rule has counters to migrate")
+		return errors.New("the Migrated flag is only valid for a rule")
 	case p.Zone != nil && p.Kind != limit.KindCalendar:
 		return fmt.Errorf("%s has no time zone", p.Algorithm())
 	case p.Day != 0 && !isMonthly(p.Kind, p.Limit):
@@ -44,7 +44,7 @@ func (p *Policy) Check() error {
 	case p.Day == 1 || p.Day > calendar.MaxDay:
 		return fmt.Errorf("a billing day must be 2 to 31, or 0 for the 1st, not %d", p.Day)
 	case (p.days || p.zeros || p.grants) && p.Overrides == 0:
-		return errors.New("it has grants or overrides with a billing day or the limit 0, but no mark of overrides")
+		return errors.New("policy is flagged as having grants or overrides, but has no override generation")
 	case isZeroQuota(p.Kind, p.Limit) && (p.Name == "" || IsRule(p.Name)):
 		return errors.New("only a policy with a name can have the limit 0")
 	}
@@ -73,7 +73,7 @@ func checkLimit(kind limit.Kind, p limit.Params) error {
 		}
 		return limit.WindowLimitOf(p).Check(kind)
 	}
-	return fmt.Errorf("no algorithm has kind %d", kind)
+	return fmt.Errorf("unknown algorithm kind %d", kind)
 }
 
 func (b Ban) check() error {
@@ -81,7 +81,7 @@ func (b Ban) check() error {
 		return nil
 	}
 	if b.After < 1 || b.After > limit.MaxUnits {
-		return errors.New("a ban must come after 1 to 9007199254740991 refusals")
+		return errors.New("a ban must come after 1 to 9007199254740991 denials")
 	}
 	for _, ns := range [...]int64{b.Within, b.For} {
 		if ns < limit.MinPeriod || ns > limit.MaxPeriod || ns%limit.MinPeriod != 0 {

@@ -8,7 +8,7 @@ import (
 // A calendar quota with the limit 0 allows only what was granted. Inline limits and rules have no grants, so they cannot
 // have that limit.
 
-const wantUnitsOrPolicy = wantUnits + ", because only a named policy has grants, which a limit of 0 needs"
+const wantUnitsOrPolicy = wantUnits + ", because a limit of 0 needs grants, and only a named policy has grants"
 
 // isZeroQuota reports whether l is a renewing calendar quota with the limit 0, which requires OverageLevel.
 func isZeroQuota(kind limit.Kind, l limit.Params) bool {

@@ -76,8 +76,8 @@ const (
 
 // Errors with which a node rejects a backup to restore.
 var (
-	ErrNotAwaited   = errors.New("no backup is awaited")           // the deployment already has a state
-	ErrRestoreLater = errors.New("the backup cannot be taken yet") // the same request may succeed later
+	ErrNotAwaited   = errors.New("the server is not waiting for a restore") // the deployment already has a state
+	ErrRestoreLater = errors.New("the backup cannot be restored yet")       // the same request may succeed later
 )
 
 // ClusterCounts holds a node's counters since startup.

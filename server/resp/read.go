@@ -15,7 +15,7 @@ const (
 )
 
 // ErrNoRedis means that the reply is not valid RESP, or has a line longer than the reader's buffer.
-var ErrNoRedis = errors.New("what answers does not speak the Redis protocol")
+var ErrNoRedis = errors.New("the server does not speak the Redis protocol")
 
 // Reply is a decoded server reply. Kind is a RESP type byte, with similar types merged: '$' string, ':' number, '-'
 // error, '_' nil, '*' array, and '%' map, whose Items alternate between keys and values.

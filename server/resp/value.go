@@ -38,6 +38,6 @@ func (w *Writer) Value(v any) {
 			w.Value(item)
 		}
 	default:
-		panic(fmt.Sprintf("resp: a %T is no value", v))
+		panic(fmt.Sprintf("resp: unsupported value type %T", v))
 	}
 }

@@ -16,7 +16,7 @@ func CheckAddr(a string) error {
 		// Some kernels truncate a longer socket path and others reject it. 103 bytes is the lowest limit across
 		// systems.
 		if len(path) > 103 {
-			return fmt.Errorf("the path of %q is longer than a socket's name may be, 103 bytes", a)
+			return fmt.Errorf("the path of %q is longer than the unix socket limit of 103 bytes", a)
 		}
 		return nil
 	}

@@ -291,7 +291,7 @@ func (c *conn) handleProtocolError(fault error) {
 	switch {
 	case errors.Is(fault, resp.ErrTLS):
 		n := c.s.tlsClosed.Add(1)
-		c.s.logRateLimited(&c.s.tlsClosedLogged, "a client speaks TLS, which this address does not: it has to connect without, or to an address that was given as tls:host:port; the connection is closed",
+		c.s.logRateLimited(&c.s.tlsClosedLogged, "a client speaks TLS to a plaintext port: connect without TLS, or to a tls:host:port listener; the connection is closed",
 			"id", c.info.ID, "client", c.info.Remote, "closed_so_far", n)
 	case errors.Is(fault, resp.ErrHTTP):
 		if n := c.s.httpClosed.Add(1); shouldLogNow(&c.s.httpLogged) {

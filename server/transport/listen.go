@@ -76,7 +76,7 @@ func removeStaleSocket(ctx context.Context, path string) error {
 		return errors.New("another process listens there")
 	}
 	if !errors.Is(err, syscall.ECONNREFUSED) {
-		return fmt.Errorf("find out whether another process listens there: %w", err)
+		return fmt.Errorf("check whether the socket is in use: %w", err)
 	}
 	return os.Remove(path)
 }

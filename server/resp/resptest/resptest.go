@@ -14,7 +14,7 @@ func Text(t testing.TB, b []byte) (text string, rest []byte) {
 	t.Helper()
 	line, rest, ok := bytes.Cut(b, []byte("\r\n"))
 	if !ok || len(line) == 0 || bytes.ContainsAny(line, "\r\n") {
-		t.Fatalf("no RESP: %q", b)
+		t.Fatalf("invalid RESP line: %q", b)
 	}
 	switch line[0] {
 	case '+', ':', '-', ',', '#', '_':
@@ -22,7 +22,7 @@ func Text(t testing.TB, b []byte) (text string, rest []byte) {
 	}
 	n, err := strconv.Atoi(string(line[1:]))
 	if err != nil {
-		t.Fatalf("no length: %q", line)
+		t.Fatalf("invalid RESP length: %q", line)
 	}
 	switch line[0] {
 	case '$', '=':
@@ -30,7 +30,7 @@ func Text(t testing.TB, b []byte) (text string, rest []byte) {
 			return "nil", rest
 		}
 		if len(rest) < n+2 || string(rest[n:n+2]) != "\r\n" {
-			t.Fatalf("a string is not closed: %q", b)
+			t.Fatalf("unterminated bulk string: %q", b)
 		}
 		return string(rest[:n]), rest[n+2:]
 	case '*', '~', '%':
@@ -53,6 +53,6 @@ func Text(t testing.TB, b []byte) (text string, rest []byte) {
 		}
 		return open + strings.Join(parts, " ") + end, rest
 	}
-	t.Fatalf("unknown kind: %q", line)
+	t.Fatalf("unknown RESP type: %q", line)
 	return "", nil
 }
