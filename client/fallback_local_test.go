@@ -126,7 +126,7 @@ func TestLocalFaults(t *testing.T) {
 			"limit does not have":    func() (Result, error) { return c.Leak(ctx, "k", 10, "5", AtMost()) },
 			"an option that this":    func() (Result, error) { return c.Acquire(ctx, "k", 10, time.Second, Force()) },
 			"invalid algorithm 'x'":  func() (Result, error) { return c.Limit(ctx, "x:1:1", "k") },
-			"has a lease of another c": func() (Result, error) {
+			"already exists with a different cost": func() (Result, error) {
 				c.Acquire(ctx, "k", 9, time.Second, ID("a"))
 				return c.Acquire(ctx, "k", 9, time.Second, ID("a"), Cost(2))
 			},

@@ -21,7 +21,7 @@ func TestTheEnginesInternalsStayInTheirFiles(t *testing.T) {
 		{"engine", re(`\.[ABCW]\b|Params\{[ABC]:| W: `), codecs, "package view"},
 		{"server", re(`Limit\.[ABC]\b`), codecs, "package limitview"},
 		{"engine", re(`\.\(\*Overlay\)|\.overlay\b`), re(`^engine/tx[_.]`), "a method in tx_pending.go or tx_formatlevel.go"},
-		{"engine", re(`tx\.db [-+]=`), re(`^engine/tx_hiddendb.go`), "selectHidden"},
+		{"engine", re(`tx\.db [-+]=`), re(`^engine/tx_hiddendb.go`), "selectHiddenDB"},
 	}
 	for _, rule := range rules {
 		err := fs.WalkDir(os.DirFS(root), rule.within, func(path string, _ fs.DirEntry, err error) error {

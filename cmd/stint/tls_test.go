@@ -14,7 +14,7 @@ func TestOptionsOfTLSBelongTogether(t *testing.T) {
 		{"--addr tls:127.0.0.1:1", "--tls-cert: a certificate is needed for tls:127.0.0.1:1"},
 		{"--addr tls:127.0.0.1:1 --tls-key k", "--tls-cert: a certificate is needed"},
 		{"--addr tls:127.0.0.1:1 --tls-ca a", "--tls-cert: a certificate is needed"},
-		{"--addr tls:127.0.0.1:1 --tls-cert c", "--tls-key: the file of the key"},
+		{"--addr tls:127.0.0.1:1 --tls-cert c", "--tls-key: the private key file"},
 		{"--tls-cert c", "--tls-cert: no address has TLS"},
 		{"--tls-key k", "--tls-key: no address has TLS"},
 		{"--tls-ca a", "--tls-ca: no address has TLS"},

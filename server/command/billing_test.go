@@ -71,7 +71,7 @@ func TestALimitAndADayAgreeOnTheZone(t *testing.T) {
 	billingSteps(t, [][2]string{
 		{"OVERRIDE SET b z DAY 20 TZ America/New_York", "OK"},
 		{"OVERRIDE SET b z 500 month TZ Asia/Tokyo FOR 1h",
-			"ERR TZ Asia/Tokyo differs from America/New_York, the time zone of the key's billing day: leave TZ out, or add DAY 20 to move the day there for good"},
+			"ERR TZ Asia/Tokyo differs from America/New_York, the time zone of the key's billing day: leave TZ out, or add DAY 20 to change the billing day's time zone permanently"},
 		{"OVERRIDE GET b z", "DAY 20 TZ America/New_York"},
 		{"OVERRIDE SET b z 500 month TZ America/New_York FOR 1h", "OK"},
 		{"OVERRIDE SET b z 500 month TZ Asia/Tokyo DAY 20", "OK"},
@@ -81,7 +81,7 @@ func TestALimitAndADayAgreeOnTheZone(t *testing.T) {
 		{"OVERRIDE SET b y 5 month TZ UTC", "OK"},
 		{"OVERRIDE GET b y", "5 month DAY 20"},
 		{"OVERRIDE SET b x 500 month TZ Asia/Tokyo FOR 1h", "OK"},
-		{"OVERRIDE SET b x DAY 20", "ERR the key's limit has the time zone Asia/Tokyo and its policy UTC: add TZ to say which holds for the billing day and that limit"},
+		{"OVERRIDE SET b x DAY 20", "ERR the key's limit has the time zone Asia/Tokyo, but its policy has UTC: add TZ to choose one zone for both the billing day and the limit"},
 		{"OVERRIDE SET b x DAY 20 TZ Asia/Tokyo", "OK"},
 		{"OVERRIDE GET b x", "500 month TZ Asia/Tokyo DAY 20"},
 	})

@@ -102,7 +102,7 @@ func TestBadPlansAreRejected(t *testing.T) {
 		{"OVERRIDE DEL b k BLOCK KEEPBLOCK", "-ERR BLOCK ends all blocks"},
 		{"OVERRIDE SET credit k 5 month", "-ERR the policy is a lifetime quota"},
 		{"POLICY SET credit calendar-window 5 month", "-ERR policy 'credit' is a lifetime quota"},
-		{"LIMIT calendar-window:5:lifetime k", "-ERR a lifetime quota cannot be written out"},
+		{"LIMIT calendar-window:5:lifetime k", "-ERR a lifetime quota cannot be an inline limit"},
 		{"LIMIT nope@pro k", "-ERR unknown policy 'nope'"},
 		{"LIMIT b k 0", ":105 :105 "},
 		{"GRANT b k -9 ID b", ":1"},

@@ -113,12 +113,12 @@ func TestAStateIsUsedOrRefusedNeverIgnored(t *testing.T) {
 	}{
 		{holds: ""},
 		{"file", "file", "file", "file"},
-		{"log", strict, "log", "is that of a server without a cluster"},
+		{"log", strict, "log", "belongs to a server without a cluster"},
 		{"restored", strict, "restored", "restored"},
 		{"snapshot", notItsLog, notItsLog, notItsLog},
 		{"file log", twoStates, twoStates, twoStates},
 		{"file restored", twoStates, twoStates, twoStates},
-		{"log restored", strict, twoStates, "is that of a server without a cluster"},
+		{"log restored", strict, twoStates, "belongs to a server without a cluster"},
 	} {
 		for start, want := range map[string]string{"none": "", "interval": row.interval, "strict": row.strict, "cluster": row.cluster} {
 			t.Run(row.holds+" with "+start, func(t *testing.T) {

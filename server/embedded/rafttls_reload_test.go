@@ -177,7 +177,7 @@ func TestReloadChecksCertificates(t *testing.T) {
 			{"empty", pemFiles{"", leaf.key, ca.cert}, "Raft.TLSCert: ", first, first, false},
 			{"old key", pemFiles{leaf.cert, first.key, ca.cert}, "does not match", first, first, false},
 			{"half a key", pemFiles{leaf.cert, leaf.key[:60], ca.cert}, "Raft.TLSKey: ", first, first, false},
-			{"half a chain", chained(middle, middle.cert[:200]), "of 2 only 1", first, first, true},
+			{"half a chain", chained(middle, middle.cert[:200]), "of 2 certificates, only 1", first, first, true},
 			{"half a second CA", leaf.trusting(ca.cert + other.cert[:200]), "Raft.TLSCA: ", first, first, true},
 			{"half a BEGIN line", leaf.trusting(ca.cert + other.cert[:9]), "truncated", first, first, true},
 			{"expired", issue(t, ca, inDays(-1)).trusting(ca.cert), "expired", first, first, true},

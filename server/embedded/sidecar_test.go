@@ -360,7 +360,7 @@ func TestSidecarLogsInAndShowsDenials(t *testing.T) {
 		if i := infoOf(narrow); i["failed_decisions_closed"] != "2" || i["upstream_connects"] != "1" {
 			t.Error(i)
 		}
-		wantIn(t, log.String(), "the upstream refuses a command")
+		wantIn(t, log.String(), "the upstream rejected a command")
 
 		u.TLSCA = newPKI(t).files.TLSCA
 		awaitDown(t, startSidecar(t, sim, Config{Upstream: u}, "tls:"+addrOf(up)), "certificate")

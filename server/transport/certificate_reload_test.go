@@ -160,13 +160,13 @@ func TestWhatIsWrongWithAFileIsSaid(t *testing.T) {
 		{"an empty authorities file", "ca", []byte{}, "ca", "holds no certificate in PEM form", false},
 		{"a key as the certificate", "cert", keys, "cert", "holds a key and no certificate: are two files mixed up?", false},
 		{"a certificate as the key", "key", certs, "key", "holds a certificate and no key: are two files mixed up?", false},
-		{"a certificate whose base64 is damaged", "cert", damaged, "cert", "or a damaged one", false},
-		{"a chain with a damaged end", "cert", append(append([]byte(nil), certs...), damaged...), "cert", "of 2 only 1 can be read", false},
-		{"an authority that is damaged", "ca", append(append([]byte(nil), certs...), damaged...), "ca", "of 2 only 1 can be read", false},
+		{"a certificate whose base64 is damaged", "cert", damaged, "cert", "or the certificate is corrupt", false},
+		{"a chain with a damaged end", "cert", append(append([]byte(nil), certs...), damaged...), "cert", "of 2 certificates, only 1 can be parsed", false},
+		{"an authority that is damaged", "ca", append(append([]byte(nil), certs...), damaged...), "ca", "of 2 certificates, only 1 can be parsed", false},
 		{"a certificate that is no certificate", "cert", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("x")}), "cert", "certificate 1 of ", false},
 		{"a key that is no key", "key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: []byte("x")}), "key", "cannot be used with the certificate", false},
 		{"another certificate's key", "key", keys, "key", "private key does not match public key", false},
-		{"an encrypted key", "key", pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("x")}), "key", "is encrypted, and nobody is asked for the password", false},
+		{"an encrypted key", "key", pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("x")}), "key", "is encrypted, which is not supported", false},
 		{"an encrypted key of old", "key", pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED", "DEK-Info": "AES-128-CBC,00"}, Bytes: []byte("x")}), "key", "is encrypted", false},
 	} {
 		files := a.newFiles(a)

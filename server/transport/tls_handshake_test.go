@@ -30,7 +30,7 @@ func TestAnUnfinishedHandshakeEndsAndHoldsNobodyUp(t *testing.T) {
 			t.Errorf("%d clients, %d failed handshakes after 11 s; want 1 and 1", got.Current, got.TLSFailed)
 		}
 		other.ping()
-		if !strings.Contains(logged.String(), "the client did not finish it in 10s") {
+		if !strings.Contains(logged.String(), "the client did not finish the handshake in 10s") {
 			t.Errorf("the log says\n%s", logged.String())
 		}
 	})
@@ -120,8 +120,8 @@ func TestOnlyClientsWithACertificateAreServed(t *testing.T) {
 		alert string
 		why   string
 	}{
-		{nil, "certificate required", "the client shows no certificate, and --tls-ca demands one"},
-		{strangers, "tls: ", "the client's certificate is none that --tls-ca accepts"},
+		{nil, "certificate required", "the client sent no certificate, but --tls-ca requires one"},
+		{strangers, "tls: ", "the client's certificate failed verification against --tls-ca"},
 	} {
 		nc, err := tls.Dial("tcp", addr, a.client(x.who))
 		if err == nil {

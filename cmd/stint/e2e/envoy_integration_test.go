@@ -61,7 +61,7 @@ func TestEnvoy(t *testing.T) {
 		t.Errorf("after a fault in the rules: %s", got)
 	}
 	write("shop.yaml", fmt.Sprintf(rules, "many"))
-	s.hangup("SIGHUP: the rules are read again and count")
+	s.hangup("SIGHUP: the rules are read again and in force")
 	if got := ask("secret"); got != "OK" {
 		t.Errorf("with new rules: %s", got)
 	}

@@ -92,7 +92,7 @@ func TestTheHTTPTokenIsReadAgain(t *testing.T) {
 	ask("one", 401)
 	ask("two", 200)
 	write("")
-	s.hangup("SIGHUP: the HTTP token is not taken over")
+	s.hangup("SIGHUP: the HTTP token file is rejected")
 	ask("two", 200)
 }
 

@@ -145,7 +145,7 @@ func TestAServiceManagerThatIsNotThereStopsNothing(t *testing.T) {
 		s := managed(t, name)
 		s.awaitListening()
 		expect(t, s.Dial().Do("PING"), "PONG")
-		s.hangup("SIGHUP: there is nothing to read again")
+		s.hangup("SIGHUP: nothing to reload")
 		// The log line precedes the reload's READY=1, which a stop would suppress.
 		testnet.Eventually(t, "the end of the reload is told", func() bool { return strings.Count(s.Log(), `message="READY=1"`) == 2 })
 		s.Stop()

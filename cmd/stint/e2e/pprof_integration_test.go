@@ -96,7 +96,7 @@ func TestProfilesAreServedToThisMachine(t *testing.T) {
 	})
 	testnet.Eventually(t, "the profile has begun", func() bool {
 		_, body := get(t, base+"goroutine?debug=1", "")
-		return strings.Contains(body, "admin.record+")
+		return strings.Contains(body, "admin.serveTimedProfile+")
 	})
 	s.Stop()
 	request.Wait()

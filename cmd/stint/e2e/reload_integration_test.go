@@ -32,9 +32,9 @@ func served(t *testing.T, addr string, config *tls.Config) string {
 func TestHangupWithNothingToRead(t *testing.T) {
 	t.Parallel()
 	s := start(t)
-	s.hangup("SIGHUP: there is nothing to read again")
+	s.hangup("SIGHUP: nothing to reload")
 	expect(t, s.Dial().Do("PING"), "PONG")
-	s.hangup("SIGHUP: there is nothing to read again")
+	s.hangup("SIGHUP: nothing to reload")
 	s.Stop()
 }
 
@@ -134,7 +134,7 @@ func TestWhatIsWrongIsNotTakenOver(t *testing.T) {
 		if err := os.WriteFile(x.file, []byte(x.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		s.hangup("SIGHUP: the TLS files are not taken over, the ones from before stay in use")
+		s.hangup("SIGHUP: the TLS files are not taken over: the reload failed, and the previous ones stay in use")
 		if !strings.Contains(s.Log(), x.want) {
 			t.Errorf("the log does not say %q:\n%s", x.want, s.Log())
 		}

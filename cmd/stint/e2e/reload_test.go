@@ -36,7 +36,7 @@ func TestThePasswordIsReadAgain(t *testing.T) {
 	s.hangup("SIGHUP: the password is the same")
 
 	set("second-word\n")
-	s.hangup("SIGHUP: the password is another one now")
+	s.hangup("SIGHUP: the password has changed")
 	expect(t, in.Do("PING"), "PONG")
 	c := s.Dial()
 	expectError(t, c.Do("AUTH", "first-word"), "WRONGPASS")
@@ -45,7 +45,7 @@ func TestThePasswordIsReadAgain(t *testing.T) {
 	// A file that is empty, while an editor writes it, opens nothing.
 	for _, text := range []string{"", "\n", strings.Repeat("x", 5000)} {
 		set(text)
-		s.hangup("SIGHUP: the password is not taken over, the one from before stays in use")
+		s.hangup("SIGHUP: the password file is rejected, the previous password stays in use")
 		c := s.Dial()
 		expectError(t, c.Do("PING"), "NOAUTH")
 		expect(t, c.Do("AUTH", "second-word"), "OK")

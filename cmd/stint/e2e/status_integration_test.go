@@ -131,7 +131,7 @@ func TestStatusOfAServerWithAProblem(t *testing.T) {
 	a := newAuthority(t)
 	cert, key := a.Issue("server", time.Now().Add(5*24*time.Hour), "stint.test")
 	s = start(t, "--addr", "127.0.0.1:0", "--addr", "tls:127.0.0.1:0", "--tls-cert", cert, "--tls-key", key)
-	statusOf(t, 1, "--addr", s.Addr).problem(t, "certificate", "The TLS certificate expires soon: it ends on ")
+	statusOf(t, 1, "--addr", s.Addr).problem(t, "certificate", "The TLS certificate expires soon: it expires on ")
 }
 
 // TestStatusSaysThatFlushesFail lets a limit on the size of files stand in for a

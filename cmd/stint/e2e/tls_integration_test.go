@@ -199,7 +199,7 @@ func TestPlainClientsOnATLSPortAndTheOtherWayRound(t *testing.T) {
 		nc.Close()
 		t.Error("a plain port speaks TLS")
 	}
-	s.AwaitLog("a client speaks TLS, which this address does not")
+	s.AwaitLog("a client speaks TLS to a plaintext port")
 	expect(t, dialTLS(t, addr, a.Client(nil)).Do("PING"), "PONG")
 }
 

@@ -85,9 +85,9 @@ func TestResizeChangesNothingAfterAMisspelling(t *testing.T) {
 		}
 		n0, n1, n2 := g.RaftAddrs()[0], g.RaftAddrs()[1], g.RaftAddrs()[2]
 		for want, addrs := range map[string][]string{
-			fmt.Sprintf("omits n2 at %s, but %s is no member", n2, misspelled): {n0, n1, misspelled},
-			"no node responds at " + misspelled:                                {misspelled},
-			stranger.RaftAddrs()[0] + " are in different clusters":             {n0, n1, stranger.RaftAddrs()[0]},
+			fmt.Sprintf("omits n2 at %s, but %s is not a member", n2, misspelled): {n0, n1, misspelled},
+			"no node responds at " + misspelled:                                   {misspelled},
+			stranger.RaftAddrs()[0] + " are in different clusters":                {n0, n1, stranger.RaftAddrs()[0]},
 		} {
 			steps := resizeTo(1, want, addrs...)
 			if steps != "" || roles(g[2]) != "n0 n1 n2" || g.Leader() != g[2] {

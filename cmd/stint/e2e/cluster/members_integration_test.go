@@ -241,7 +241,7 @@ func TestALastingDifferenceFromTheListIsAProblem(t *testing.T) {
 			t.Errorf("while files may still be on their way: %s", problems())
 		}
 		time.Sleep(time.Minute + time.Second)
-		if !strings.Contains(problems(), all[1:].RaftAddrs()[0]+" is listed, but no member") {
+		if !strings.Contains(problems(), all[1:].RaftAddrs()[0]+" is listed, but is not a member") {
 			t.Errorf("later: %s", problems())
 		}
 		all[1].Start()
@@ -280,7 +280,7 @@ func TestResizeRefusesWhatWouldCostTheQuorum(t *testing.T) {
 		}
 		g[0].Kill()
 		g[1:].AwaitServing()
-		refuses("only 0 of the 1 voters that are to stay respond")
+		refuses("only 0 of the 1 remaining voters respond")
 		keepsRoles(c, g[1], "n0 n1 n2")
 		g[2].Kill()
 		c.Eventually("the leader is gone", func() bool { return g[1].Info("RAFT", "INFO")["leader_id"] == "" })

@@ -100,7 +100,7 @@ func TestRecoverOnARunningSurvivor(t *testing.T) {
 		wiped.Start()
 		o.recover(wiped, "--yes", "", 1, "this node has no data: run stint recover on n3")
 		o.recover(survivor, "n1 n3 --yes", "", 1, "n1 has lost its data")
-		o.recover(survivor, "n2 --yes", "", 1, "is not among those to keep")
+		o.recover(survivor, "n2 --yes", "", 1, "is not among the nodes to keep")
 		o.recover(survivor, "n3 n9 --yes", "", 1, `no node "n9"`)
 		o.recover(survivor, "", "", 1, "keep n3", "drop n1", "it has lost its data", "drop n2", "it does not respond", "give --yes")
 		o.recover(survivor, "", "n\n", 1, "nothing is changed")
@@ -175,7 +175,7 @@ func TestRecoverKeepsSeveralSurvivors(t *testing.T) {
 
 func TestARequestForRecoveryDoesNotLinger(t *testing.T) {
 	for why, meanwhile := range map[string]func(outage){
-		"holds for 15m": func(outage) { <-time.After(16 * time.Minute) },
+		"valid for 15m": func(outage) { <-time.After(16 * time.Minute) },
 		"has a leader":  func(o outage) { o.g[1:].Start(); o.g.AwaitLeader() },
 		"2 of 3 voters": func(o outage) { o.g[1].Start() },
 	} {

@@ -285,7 +285,7 @@ func TestAwaitRestoreNeedsACluster(t *testing.T) {
 	simulate(t, func(t *testing.T, b *testbed) {
 		n := b.Add("single")
 		n.Config.Raft.AwaitRestore = true
-		if err := n.TryStart(); err == nil || !strings.Contains(err.Error(), "in a cluster only") {
+		if err := n.TryStart(); err == nil || !strings.Contains(err.Error(), "only to a cluster") {
 			t.Errorf("a single server that awaits a backup: %v", err)
 		}
 	})

@@ -85,7 +85,7 @@ func TestASingleServerAtAMembersAddressIsReported(t *testing.T) {
 	if reply, err := stray.Do("LIMIT", "token-bucket:1:1/d", "other"); harness.OutcomeOf(err) != harness.NotApplied {
 		t.Errorf("the stray decides: %v, %v", reply, err)
 	}
-	if _, err := leader.Do("RAFT", "SERVER", "ADD", stray.Name, stray.Config.Raft.Advertise); err == nil || !strings.Contains(err.Error(), "a state of its own") {
+	if _, err := leader.Do("RAFT", "SERVER", "ADD", stray.Name, stray.Config.Raft.Advertise); err == nil || !strings.Contains(err.Error(), "already has data") {
 		t.Errorf("adding it with its state: %v", err)
 	}
 

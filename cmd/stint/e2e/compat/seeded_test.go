@@ -18,7 +18,7 @@ func TestSeededBreaks(t *testing.T) {
 		{"config key", "server/embedded/config.go", `name:"http-headers"`, `name:"headers"`, "ConfigKeys", "f81e6cd: lost config keys: http-headers"},
 		{"forwarded reply", "cluster/forward_encoding.go", "DB: payload[0], Proto: payload[1]", "DB: payload[0], Proto: 2", "Upgrade/f81e6cd/rolling", "wrong reply from n1 (f81e6cd) in RESP3"},
 		// Nodes of one build still understand each other, so no other test notices.
-		{"forwarded reply header", "cluster/forward.go", "const replyHead = 5", "const replyHead = 6", "Upgrade/f81e6cd/rolling", "n3 (current): EXISTS settled: redigo: unexpected response"},
+		{"forwarded reply header", "cluster/forward.go", "const replyHeaderSize = 5", "const replyHeaderSize = 6", "Upgrade/f81e6cd/rolling", "n3 (current): EXISTS settled: redigo: unexpected response"},
 		{"handshake", "cluster/port_version.go", "n.Level >= 2", "n.Level >= 1", "Upgrade/2191c07", "want CLUSTERDOWN"},
 		{"stored value", "engine/limit/value_codec.go", "valueBanned = 0x08", "valueBanned = 0x20", "Data/2191c07/single", "single (current) has exited"},
 		{"metric", "server/admin/clustermetrics.go", `"raft_format_level"`, `"raft_level"`, "Names/cluster", "lost metrics of n1: stint_raft_format_level"},

@@ -53,7 +53,7 @@ func reportUntilCallersStop(t *testing.T, r *route, frontEnd planFrontEnd) {
 			reporting = append(reporting, r.d.nodes.Leader())
 		}
 		for _, node := range reporting {
-			if got := unknownPolicyProblem(node); !strings.Contains(got, "missed 'gone', so") {
+			if got := unknownPolicyProblem(node); !strings.Contains(got, "they named 'gone', so") {
 				t.Errorf("after %s at the %s, the status at %s says %q", frontEnd.name, r.name, node.Addr(), got)
 			}
 		}
@@ -85,7 +85,7 @@ func reportUntilCreated(t *testing.T, r *route) {
 	says := func(names string) {
 		r.d.cluster.Eventually("the status names "+names, func() bool {
 			checkAll()
-			return strings.Contains(unknownPolicyProblem(r.node), "missed "+names+", so")
+			return strings.Contains(unknownPolicyProblem(r.node), "they named "+names+", so")
 		})
 	}
 	says("'p0', 'p1', 'p2', 'p3', 'p4' and perhaps others")
