@@ -23,20 +23,20 @@ type addRequest struct {
 
 // Add makes the empty cluster at raftAddr a shard without slots, or reconnects it, and returns its ID.
 func (co *Coordinator) Add(raftAddr string, force bool) (id int, err error) {
-	err = co.callFirst(opAdd, addRequest{raftAddr, force}, &id)
+	err = co.callFirstShard(opAdd, addRequest{raftAddr, force}, &id)
 	if err == nil {
-		co.peers.refresh()
+		co.peers.syncWithCatalog()
 	}
 	return id, err
 }
 
-func (co *Coordinator) serveAdd(ctx context.Context, q addRequest) (id int, err error) {
+func (co *Coordinator) serveAddShard(ctx context.Context, q addRequest) (id int, err error) {
 	release, err := co.lockAdmin(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer release()
-	target, leader, err := co.findTarget(ctx, q.Addr)
+	target, leader, err := co.findClusterLeader(ctx, q.Addr)
 	if err == nil {
 		id, err = co.addMember(ctx, &target, leader, q.Force)
 	}
@@ -44,18 +44,18 @@ func (co *Coordinator) serveAdd(ctx context.Context, q addRequest) (id int, err 
 		// Not NoLead, whatever the target has said: it was this cluster's leader that has responded.
 		return 0, &rpc.Error{Text: "the cluster at " + q.Addr + " is not added: " + err.Error(), Unclear: rpc.ErrorOf(err).Unclear && leader.Addr != ""}
 	}
-	co.operator = operator{}
+	co.watcher = rebalanceWatcher{}
 	co.log.Info("a shard is added", "shard", id, "cluster", target.Cluster, "addr", q.Addr)
 	c := co.state.Shard().Catalog
 	_, _ = co.peers.pollAll(ctx, c.Members, false)
-	brief, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
+	deliverCtx, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
 	defer cancel()
-	_ = co.deliver(brief, c.Members, c.Version) // it goes on, and no slot moves without it
+	_ = co.deliverCatalogVersion(deliverCtx, c.Members, c.Version) // it goes on, and no slot moves without it
 	return id, nil
 }
 
-// findTarget finds the leader of the cluster at addr. That may have just started, so an election is awaited.
-func (co *Coordinator) findTarget(ctx context.Context, addr string) (r report, leader state.Server, err error) {
+// findClusterLeader finds the leader of the cluster at addr. That may have just started, so an election is awaited.
+func (co *Coordinator) findClusterLeader(ctx context.Context, addr string) (r report, leader state.Server, err error) {
 	c := request{Op: opReport}
 	if err = co.callNode(ctx, state.Server{Addr: addr}, c, reportRequest{}, &r); errors.Is(err, errOldRelease) {
 		return r, leader, rpc.Errorf("it is too old: %v; upgrade it first", err)
@@ -98,7 +98,7 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 		return 0, rpc.Errorf("it is shard %d already", target.ID)
 	case known.Cluster == "" || known.Cluster == target.Cluster:
 		// It is listed but unreachable, as after a restore. Only its addresses change, so it keeps its ID and slots.
-		if err := co.checkLevel(target); err != nil {
+		if err := co.checkFormatLevel(target); err != nil {
 			return 0, err
 		}
 		return target.ID, co.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
@@ -128,8 +128,8 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 	}
 	member.ID = first.Catalog.LastID
 	adopt.Check, adopt.ID, adopt.Catalog = false, member.ID, &state.Catalog{Members: append(slices.Clone(first.Catalog.Members), member)}
-	for n, is := range *co.initialSlots() {
-		adopt.Slots.Add(uint16(n), is)
+	for n, rec := range *co.initialSlots() {
+		adopt.Slots.Add(uint16(n), rec)
 	}
 	if err := co.callNode(ctx, leader, request{Op: opAdopt}, adopt, nil); err != nil {
 		return 0, err
@@ -138,7 +138,7 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 		if c.LastID != member.ID {
 			return false, rpc.Errorf("another shard was added at the same moment: try again")
 		}
-		if err := co.checkLevel(target); err != nil { // the first revision may have come since
+		if err := co.checkFormatLevel(target); err != nil { // the first revision may have come since
 			return false, err
 		}
 		c.Members = append(c.Members, member)
@@ -159,8 +159,8 @@ func (co *Coordinator) initialSlots() *state.Table {
 	return t
 }
 
-// checkLevel returns an error if the target could not read the catalog.
-func (co *Coordinator) checkLevel(target *report) error {
+// checkFormatLevel returns an error if the target could not read the catalog.
+func (co *Coordinator) checkFormatLevel(target *report) error {
 	need := max(store.ShardsLevel, co.cfg.Keyspace.Begin(0).PolicySet().Level())
 	if target.Level < need {
 		return rpc.Errorf("it is too old: it writes format level %d, and shards need %d; upgrade all its nodes first", target.Level, need)
@@ -173,7 +173,7 @@ func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, l
 	voters := func(r *report) int {
 		return len(slices.DeleteFunc(r.servers(), func(s state.Server) bool { return !s.Voter }))
 	}
-	if err := co.checkLevel(target); err != nil {
+	if err := co.checkFormatLevel(target); err != nil {
 		return err
 	}
 	switch {
@@ -192,7 +192,7 @@ func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, l
 	}
 	used := own.Memory
 	for _, m := range c.Members[1:] {
-		used += co.peers.reportOf(m.ID).Memory
+		used += co.peers.lastReport(m.ID).Memory
 	}
 	return co.checkPreflight(used/int64(len(c.Members)+1), func(f *preflight) error { return co.callNode(ctx, leader, request{Op: opCheck}, 0, f) })
 }
@@ -202,8 +202,8 @@ type adoptRequest struct {
 	Check bool `json:"check,omitempty"` // only say whether it would be refused
 }
 
-// serveAdopt makes this cluster a shard, if it has nothing to lose.
-func (co *Coordinator) serveAdopt(ctx context.Context, q adoptRequest) (none, error) {
+// serveBecomeShard makes this cluster a shard, if it has nothing to lose.
+func (co *Coordinator) serveBecomeShard(ctx context.Context, q adoptRequest) (none, error) {
 	if q.Check { // not on the proposer, because a cluster in use may have many keys
 		return none{}, co.checkEmpty(co.state.Shard(), q.Set)
 	}
@@ -214,7 +214,7 @@ func (co *Coordinator) serveAdopt(ctx context.Context, q adoptRequest) (none, er
 
 // checkEmpty returns an error if becoming a shard of set would lose slots, keys or policies.
 func (co *Coordinator) checkEmpty(s *state.Shard, set string) error {
-	if s != nil && (s.Set != set || slices.ContainsFunc(s.Slots[:], func(is state.Slot) bool { return is.Hold != state.Absent })) {
+	if s != nil && (s.Set != set || slices.ContainsFunc(s.Slots[:], func(rec state.Slot) bool { return rec.Hold != state.Absent })) {
 		return rpc.Errorf("it is not empty: it has slots as shard %d. Check the address: a new shard needs empty directories", s.ID)
 	}
 	keys := 0

@@ -25,7 +25,7 @@ func (co *Coordinator) Backup() (io.ReadCloser, error) {
 	for attempt := 1; ; attempt++ {
 		b := &backup{co: co}
 		b.ctx, b.cancel = context.WithCancel(co.ctx)
-		err := b.take()
+		err := b.takeSnapshots()
 		if err == nil {
 			return b, nil
 		}
@@ -43,14 +43,14 @@ type backup struct {
 	sources []*backupSource // sorted by ID
 	taken   atomic.Bool     // all snapshots exist, so slots may move again
 
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	keeping sync.WaitGroup
+	ctx        context.Context // ends with Close
+	cancel     context.CancelFunc
+	keepAlives sync.WaitGroup
 }
 
-func (b *backup) take() (err error) {
+func (b *backup) takeSnapshots() (err error) {
 	var members []state.ShardMember
-	if err := b.call(store.FirstShard, opHold, none{}, &members); err != nil {
+	if err := b.callLeader(store.FirstShard, opHold, none{}, &members); err != nil {
 		return err
 	}
 	if len(members) == 0 || members[0].ID != store.FirstShard {
@@ -59,17 +59,17 @@ func (b *backup) take() (err error) {
 	for _, m := range members {
 		s := &backupSource{b: b, shard: m.ID, token: rand.Text()}
 		b.sources = append(b.sources, s)
-		b.keeping.Go(s.keepAlive)
+		b.keepAlives.Go(s.keepAlive)
 	}
-	if err := eachShard(members, func(_, id int) error { return b.call(id, opHold, none{}, nil) }); err != nil {
+	if err := forEachShard(members, func(_, id int) error { return b.callLeader(id, opHold, none{}, nil) }); err != nil {
 		return err
 	}
 	// The first shard comes last, so that its catalog is at least as new as all others. An override counts only with
 	// the mark of its policy, which an older catalog may lack.
-	if err := eachShard(members[1:], func(i, _ int) error { return b.sources[1+i].snapshot() }); err != nil {
+	if err := forEachShard(members[1:], func(i, _ int) error { return b.sources[1+i].takeSnapshot() }); err != nil {
 		return err
 	}
-	if err := eachShard(members[:1], func(int, int) error { return b.sources[0].snapshot() }); err != nil {
+	if err := forEachShard(members[:1], func(int, int) error { return b.sources[0].takeSnapshot() }); err != nil {
 		return err
 	}
 	b.taken.Store(true)
@@ -81,7 +81,7 @@ func (b *backup) take() (err error) {
 	return err
 }
 
-func (b *backup) call(shard int, op string, req, resp any) error {
+func (b *backup) callLeader(shard int, op string, req, resp any) error {
 	ctx, cancel := context.WithTimeout(b.ctx, rpc.Timeout)
 	defer cancel()
 	return b.co.callLeader(ctx, shard, op, req, resp)
@@ -90,7 +90,7 @@ func (b *backup) call(shard int, op string, req, resp any) error {
 // Close lets go of the snapshots. A node that does not hear of it does so after ExportIdle.
 func (b *backup) Close() error {
 	b.cancel()
-	b.keeping.Wait()
+	b.keepAlives.Wait()
 	return nil
 }
 
@@ -105,11 +105,11 @@ type backupSource struct {
 	rest   []byte // fetched, and not yet read
 }
 
-// snapshot waits until the shard's leader has taken a snapshot, however long that takes.
-func (s *backupSource) snapshot() error {
+// takeSnapshot waits until the shard's leader has taken a snapshot, however long that takes.
+func (s *backupSource) takeSnapshot() error {
 	for {
 		status := new(exportStatus)
-		if err := s.b.call(s.shard, opExport, s.token, status); err != nil {
+		if err := s.b.callLeader(s.shard, opExport, s.token, status); err != nil {
 			return err
 		}
 		s.export.Store(status)
@@ -125,17 +125,17 @@ func (s *backupSource) keepAlive() {
 	for sleep(b.ctx, co.cfg.ElectionTimeout/2) {
 		// What fails here is noticed by the check of the owners, or by Read.
 		if !b.taken.Load() {
-			_ = b.call(s.shard, opHold, none{}, nil)
+			_ = b.callLeader(s.shard, opHold, none{}, nil)
 		}
-		_, _ = s.fetch(b.ctx, fetchRequest{})
+		_, _ = s.fetchPart(b.ctx, fetchRequest{})
 	}
 	ctx, cancel := context.WithTimeout(co.ctx, co.cfg.ElectionTimeout)
 	defer cancel()
-	_, _ = s.fetch(ctx, fetchRequest{End: true})
+	_, _ = s.fetchPart(ctx, fetchRequest{End: true})
 }
 
-// fetch calls the node that has the snapshot, which need not lead any more.
-func (s *backupSource) fetch(ctx context.Context, q fetchRequest) (part []byte, err error) {
+// fetchPart calls the node that has the snapshot, which need not lead any more.
+func (s *backupSource) fetchPart(ctx context.Context, q fetchRequest) (part []byte, err error) {
 	status, co := s.export.Load(), s.b.co
 	if status == nil {
 		return nil, nil
@@ -158,7 +158,7 @@ func (s *backupSource) Read(p []byte) (n int, err error) {
 		if want == 0 {
 			return 0, io.EOF
 		}
-		part, err := s.fetch(s.b.ctx, fetchRequest{Offset: s.offset, Bytes: want})
+		part, err := s.fetchPart(s.b.ctx, fetchRequest{Offset: s.offset, Bytes: want})
 		if err != nil {
 			return 0, rpc.Errorf("the snapshot of shard %d cannot be fetched: %v", s.shard, err)
 		}

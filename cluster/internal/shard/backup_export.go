@@ -27,13 +27,13 @@ const (
 	pauseLease = 2
 )
 
-// serveHold pauses the moves from this shard, and lists the shards.
-func (co *Coordinator) serveHold(ctx context.Context, _ none) ([]state.ShardMember, error) {
+// servePauseMoves pauses the moves from this shard, and lists the shards.
+func (co *Coordinator) servePauseMoves(ctx context.Context, _ none) ([]state.ShardMember, error) {
 	return co.state.Shard().Catalog.Members, co.PauseMoves(ctx, pauseLease*co.cfg.ElectionTimeout)
 }
 
-// export is a snapshot that this node holds open for a backup.
-type export struct {
+// snapshotExport is a snapshot that this node holds open for a backup.
+type snapshotExport struct {
 	taken chan struct{} // closed when size or err is set
 	size  int64
 	err   error
@@ -51,8 +51,8 @@ type exportStatus struct {
 	Bytes int64        `json:"bytes"` // 0: the snapshot is still being taken
 }
 
-// serveExport begins the snapshot with that token unless it has, and waits for it for a part of the time of a call.
-func (co *Coordinator) serveExport(ctx context.Context, token string) (exportStatus, error) {
+// serveExportSnapshot begins the snapshot with that token unless it has, and waits for it for a part of the time of a call.
+func (co *Coordinator) serveExportSnapshot(ctx context.Context, token string) (exportStatus, error) {
 	status := exportStatus{Node: co.cfg.Self}
 	e, err := co.beginExport(token)
 	if err != nil {
@@ -71,15 +71,15 @@ func (co *Coordinator) serveExport(ctx context.Context, token string) (exportSta
 }
 
 // beginExport returns the export with that token, and begins it unless it exists. So a retry takes no second snapshot.
-func (co *Coordinator) beginExport(token string) (*export, error) {
+func (co *Coordinator) beginExport(token string) (*snapshotExport, error) {
 	if co.host.Closing() {
 		return nil, rpc.ErrNoLeader
 	}
 	ctx, end := context.WithCancel(co.ctx)
-	e := &export{taken: make(chan struct{}), used: make(chan struct{}, 1), end: end}
+	e := &snapshotExport{taken: make(chan struct{}), used: make(chan struct{}, 1), end: end}
 	if running, ok := co.exports.LoadOrStore(token, e); ok {
 		end()
-		return running.(*export), nil
+		return running.(*snapshotExport), nil
 	}
 	forget := func() {
 		co.exports.Delete(token)
@@ -93,9 +93,9 @@ func (co *Coordinator) beginExport(token string) (*export, error) {
 }
 
 // runExport is the goroutine that takes a snapshot, and closes it when it is no longer wanted.
-func (co *Coordinator) runExport(ctx context.Context, e *export) {
+func (co *Coordinator) runExport(ctx context.Context, e *snapshotExport) {
 	var stream io.ReadCloser
-	e.err = co.awaitSettled(ctx)
+	e.err = co.awaitMovesFinished(ctx)
 	if e.err == nil {
 		stream, e.size, e.err = co.host.OpenSnapshot()
 	}
@@ -113,7 +113,7 @@ func (co *Coordinator) runExport(ctx context.Context, e *export) {
 	}
 }
 
-func (e *export) setStream(stream io.ReadCloser) {
+func (e *snapshotExport) setStream(stream io.ReadCloser) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.stream != nil {
@@ -122,8 +122,8 @@ func (e *export) setStream(stream io.ReadCloser) {
 	e.stream = stream
 }
 
-// awaitSettled waits for the moves that a pause does not cover: those that a former leader has sealed.
-func (co *Coordinator) awaitSettled(ctx context.Context) error {
+// awaitMovesFinished waits for the moves that a pause does not cover: those that a former leader has sealed.
+func (co *Coordinator) awaitMovesFinished(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
 	for {
@@ -145,14 +145,14 @@ type fetchRequest struct {
 	End    bool   `json:"end,omitempty"`
 }
 
-// serveFetch returns the next part of a snapshot.
-func (co *Coordinator) serveFetch(_ context.Context, q fetchRequest) ([]byte, error) {
+// serveFetchSnapshot returns the next part of a snapshot.
+func (co *Coordinator) serveFetchSnapshot(_ context.Context, q fetchRequest) ([]byte, error) {
 	gone := rpc.Errorf("node %s no longer has it, as after a restart: take the backup again", co.cfg.Self.Name())
 	found, ok := co.exports.Load(q.Token)
 	if !ok {
 		return nil, gone
 	}
-	e := found.(*export)
+	e := found.(*snapshotExport)
 	signal(e.used)
 	if q.End {
 		e.end()

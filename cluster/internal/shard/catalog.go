@@ -31,7 +31,7 @@ func (co *Coordinator) LowestLevel() int {
 	s, level := co.state.Shard(), engine.FormatLevel
 	for _, m := range s.Catalog.Members {
 		if m.ID != s.ID {
-			level = min(level, co.peers.reportOf(m.ID).Level)
+			level = min(level, co.peers.lastReport(m.ID).Level)
 		}
 	}
 	return level
@@ -53,23 +53,23 @@ func (co *Coordinator) deliveryTimeout() time.Duration {
 	return max(2*co.cfg.ElectionTimeout, co.cfg.DecisionTimeout)
 }
 
-func (co *Coordinator) serveDeliver(ctx context.Context, _ none) (none, error) {
+func (co *Coordinator) serveDeliverCatalog(ctx context.Context, _ none) (none, error) {
 	ctx, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
 	defer cancel()
 	if err := co.host.ConfirmLead(ctx); err != nil {
 		return none{}, err
 	}
 	c := co.state.Shard().Catalog
-	return none{}, co.deliver(ctx, c.Members, c.Version)
+	return none{}, co.deliverCatalogVersion(ctx, c.Members, c.Version)
 }
 
-// deliver waits until shards have a version of the catalog.
-func (co *Coordinator) deliver(ctx context.Context, to []state.ShardMember, version uint64) error {
-	return eachShard(to, func(_, id int) error {
-		if id == store.FirstShard || co.peers.reportOf(id).Version >= version {
+// deliverCatalogVersion waits until shards have a version of the catalog.
+func (co *Coordinator) deliverCatalogVersion(ctx context.Context, to []state.ShardMember, version uint64) error {
+	return forEachShard(to, func(_, id int) error {
+		if id == store.FirstShard || co.peers.lastReport(id).Version >= version {
 			return nil
 		}
-		defer co.peers.suspect(id)
+		defer co.peers.triggerPoll(id)
 		return co.callLeader(ctx, id, opPull, version, nil)
 	})
 }
@@ -78,7 +78,7 @@ func (co *Coordinator) serveCatalog(_ context.Context, since uint64) (state.Cata
 	return co.state.CatalogSince(since), nil
 }
 
-func (co *Coordinator) servePull(ctx context.Context, version uint64) (none, error) {
+func (co *Coordinator) servePullCatalog(ctx context.Context, version uint64) (none, error) {
 	return none{}, co.pullCatalog(ctx, version)
 }
 
@@ -105,7 +105,7 @@ func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
 	if c.Catalog.Version < version {
 		return rpc.ErrNoLeader // a former leader has responded
 	}
-	if err := co.shiftOverrides(ctx, c.Overrides); err != nil {
+	if err := co.shiftOverrideExpiries(ctx, c.Overrides); err != nil {
 		return rpc.Errorf("the catalog cannot be fetched: %v", err)
 	}
 	for _, edit := range co.catalogEdits(&had, &c) {
@@ -122,9 +122,9 @@ func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
 	return nil
 }
 
-// shiftOverrides moves the ends of overrides from the first shard's clock to this one's. A shard that is ahead would
+// shiftOverrideExpiries moves the ends of overrides from the first shard's clock to this one's. A shard that is ahead would
 // otherwise drop the block of a network at once.
-func (co *Coordinator) shiftOverrides(ctx context.Context, parts state.Parts) (err error) {
+func (co *Coordinator) shiftOverrideExpiries(ctx context.Context, parts state.Parts) (err error) {
 	if len(parts) == 0 {
 		return nil
 	}
@@ -169,7 +169,7 @@ func (co *Coordinator) catalogEdits(had *state.Catalog, c *state.CatalogCopy) (e
 	}
 	parts := c.Overrides
 	if c.Whole {
-		parts = append(parts, co.surplusOverrides(parts)...)
+		parts = append(parts, co.staleOverrideDeletes(parts)...)
 	}
 	if len(parts) == 0 {
 		parts = [][]byte{nil}
@@ -185,8 +185,8 @@ func (co *Coordinator) catalogEdits(had *state.Catalog, c *state.CatalogCopy) (e
 	return edits
 }
 
-// surplusOverrides returns parts that delete the overrides of networks that all does not have.
-func (co *Coordinator) surplusOverrides(all [][]byte) [][]byte {
+// staleOverrideDeletes returns parts that delete the overrides of networks that all does not have.
+func (co *Coordinator) staleOverrideDeletes(all [][]byte) [][]byte {
 	wanted := map[string]bool{}
 	for _, part := range all {
 		_ = engine.VisitChunk(part, func(c *engine.Change) error { // Install reports damage

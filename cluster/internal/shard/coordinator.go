@@ -102,16 +102,16 @@ type Coordinator struct {
 	// These two are semaphores, so that a wait for them can end with its context.
 	pullLock  chan struct{} // held while the catalog is copied
 	adminLock chan struct{} // held while an operator changes the shards; it protects operator
-	operator  operator
+	watcher   rebalanceWatcher
 
-	expected atomic.Pointer[expectation] // nil: no other shard has taken this node for one while it was none
+	wiped atomic.Pointer[wipeEvidence] // nil: no other shard has taken this node for one while it was none
 }
 
 // New returns a coordinator that works until ctx ends. It calls no method of host and starts no goroutine.
 func New(ctx context.Context, host Host, cfg Config) *Coordinator {
 	co := &Coordinator{
 		host: host, cfg: cfg, state: cfg.State, log: cfg.Logger, ctx: ctx,
-		mover: mover{turn: make(chan struct{}, 1)}, pullLock: make(chan struct{}, 1), adminLock: make(chan struct{}, 1),
+		mover: mover{moveLock: make(chan struct{}, 1)}, pullLock: make(chan struct{}, 1), adminLock: make(chan struct{}, 1),
 	}
 	co.peers = peers{co: co, changed: make(chan struct{}, 1), byID: map[int]*peer{}}
 	return co
@@ -120,7 +120,7 @@ func New(ctx context.Context, host Host, cfg Config) *Coordinator {
 // Start begins to poll the other shards. It publishes the first routing map before it returns, so that no batch of a
 // restarted shard is taken for one of an unsharded cluster.
 func (co *Coordinator) Start() {
-	co.peers.refresh()
+	co.peers.syncWithCatalog()
 	co.spawn(co.supervisePollers)
 }
 

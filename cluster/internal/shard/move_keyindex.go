@@ -46,7 +46,7 @@ func (x *keyIndex) add(db uint8, key []byte) {
 	x.keys[n][string(rune(db))+string(key)] = none{} // db is below 128, so it is one byte
 }
 
-func (x *keyIndex) of(n uint16) (keys [][]byte) {
+func (x *keyIndex) keysInSlot(n uint16) (keys [][]byte) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for key := range x.keys[n] {
@@ -55,7 +55,7 @@ func (x *keyIndex) of(n uint16) (keys [][]byte) {
 	return keys
 }
 
-func (x *keyIndex) forget(slots state.Runs) {
+func (x *keyIndex) removeSlots(slots state.Runs) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for n := range slots.All {

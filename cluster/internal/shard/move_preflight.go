@@ -18,8 +18,8 @@ type preflight struct {
 	MaxMemory int64 `json:"max_memory"`
 }
 
-// serveCheck responds only if this node leads and has that version of the catalog.
-func (co *Coordinator) serveCheck(ctx context.Context, version uint64) (preflight, error) {
+// servePreflight responds only if this node leads and has that version of the catalog.
+func (co *Coordinator) servePreflight(ctx context.Context, version uint64) (preflight, error) {
 	if version > 0 {
 		if err := co.pullCatalog(ctx, version); err != nil {
 			return preflight{}, err
@@ -53,8 +53,8 @@ func (co *Coordinator) checkPreflight(need int64, fetch func(*preflight) error) 
 	return nil
 }
 
-// checkTarget is checkPreflight for a shard.
-func (co *Coordinator) checkTarget(ctx context.Context, id int, need int64) error {
+// checkMoveTarget is checkPreflight for a shard.
+func (co *Coordinator) checkMoveTarget(ctx context.Context, id int, need int64) error {
 	ctx, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
 	defer cancel()
 	err := co.checkPreflight(need, func(f *preflight) error { return co.callLeader(ctx, id, opCheck, co.state.Shard().Catalog.Version, f) })

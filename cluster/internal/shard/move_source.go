@@ -29,7 +29,7 @@ const (
 
 // mover is the state that the move loop shares with reports and backups.
 type mover struct {
-	turn        chan struct{}          // holds a value while slots are moving
+	moveLock    chan struct{}          // holds a value while slots are moving
 	pausedUntil atomic.Int64           // no move begins before this time, unix ns
 	stalled     atomic.Pointer[string] // the last error, until slots move again
 
@@ -49,8 +49,8 @@ func (co *Coordinator) MoveCounts() store.MoveCounts {
 func (co *Coordinator) PauseMoves(ctx context.Context, d time.Duration) error {
 	co.mover.pausedUntil.Store(time.Now().Add(d).UnixNano())
 	select {
-	case co.mover.turn <- struct{}{}:
-		<-co.mover.turn
+	case co.mover.moveLock <- struct{}{}:
+		<-co.mover.moveLock
 		return nil
 	case <-ctx.Done():
 		return rpc.Errorf("a move of slots does not end")
@@ -67,7 +67,7 @@ func (co *Coordinator) moveLoop(ctx context.Context) {
 			co.mover.stalled.Store(nil)
 			continue
 		}
-		moved, err := co.moveSome(ctx, s)
+		moved, err := co.movePendingSlots(ctx, s)
 		switch {
 		case moved:
 			wait = 0
@@ -82,12 +82,12 @@ func (co *Coordinator) moveLoop(ctx context.Context) {
 	}
 }
 
-// moveSome finishes sealed slots, or else moves some of those that the plan wants elsewhere.
-func (co *Coordinator) moveSome(ctx context.Context, s *state.Shard) (moved bool, err error) {
+// movePendingSlots finishes sealed slots, or else moves some of those that the plan wants elsewhere.
+func (co *Coordinator) movePendingSlots(ctx context.Context, s *state.Shard) (moved bool, err error) {
 	sealed, planned := map[uint16][]uint16{}, map[uint16][]uint16{} // by target
-	for n, is := range s.Slots {
-		if is.Hold == state.Sealed {
-			sealed[is.Owner] = append(sealed[is.Owner], uint16(n))
+	for n, rec := range s.Slots {
+		if rec.Hold == state.Sealed {
+			sealed[rec.Owner] = append(sealed[rec.Owner], uint16(n))
 		}
 	}
 	for n, want := range s.Catalog.Plan.All {
@@ -96,10 +96,10 @@ func (co *Coordinator) moveSome(ctx context.Context, s *state.Shard) (moved bool
 		}
 	}
 	for to, slots := range sealed {
-		if why := co.leaderOf(int(to)).Why; why != "" {
-			return false, rpc.Errorf("%d slots wait for their target: %s", len(slots), why)
+		if reason := co.leaderOf(int(to)).Why; reason != "" {
+			return false, rpc.Errorf("%d slots wait for their target: %s", len(slots), reason)
 		}
-		err = co.withKeyIndex(ctx, slots, func(keys *keyIndex) error { return co.handOff(ctx, int(to), slots, keys, time.Now()) })
+		err = co.withKeyIndex(ctx, slots, func(keys *keyIndex) error { return co.transferSealedSlots(ctx, int(to), slots, keys, time.Now()) })
 		return err == nil, err
 	}
 	for _, to := range slices.Sorted(maps.Keys(planned)) {
@@ -107,7 +107,7 @@ func (co *Coordinator) moveSome(ctx context.Context, s *state.Shard) (moved bool
 			if time.Now().UnixNano() < co.mover.pausedUntil.Load() {
 				return moved, nil
 			}
-			if failed := co.checkTarget(ctx, int(to), 2*moveBytes); failed != nil {
+			if failed := co.checkMoveTarget(ctx, int(to), 2*moveBytes); failed != nil {
 				err = failed
 				break // before the walk, and on to the next target
 			}
@@ -116,11 +116,11 @@ func (co *Coordinator) moveSome(ctx context.Context, s *state.Shard) (moved bool
 				for len(slots) > 0 {
 					var group []uint16
 					var bytes int
-					group, slots, bytes = co.nextGroup(slots, keys, &skipped)
+					group, slots, bytes = co.nextSlotGroup(slots, keys, &skipped)
 					if len(group) == 0 {
 						continue
 					}
-					if done, err := co.move(ctx, int(to), group, keys, bytes); !done {
+					if done, err := co.moveSlots(ctx, int(to), group, keys, bytes); !done {
 						return err
 					}
 					moved = true
@@ -138,13 +138,13 @@ func (co *Coordinator) moveSome(ctx context.Context, s *state.Shard) (moved bool
 	return moved, err
 }
 
-// nextGroup takes slots with about moveBytes from the front. It leaves out those with a value that fits no entry.
-func (co *Coordinator) nextGroup(slots []uint16, keys *keyIndex, skipped *error) (group, rest []uint16, bytes int) {
+// nextSlotGroup takes slots with about moveBytes from the front. It leaves out those with a value that fits no entry.
+func (co *Coordinator) nextSlotGroup(slots []uint16, keys *keyIndex, skipped *error) (group, rest []uint16, bytes int) {
 	var value []byte
 next:
 	for ; len(slots) > 0 && bytes < moveBytes; slots = slots[1:] {
 		size := 0
-		for _, key := range keys.of(slots[0]) {
+		for _, key := range keys.keysInSlot(slots[0]) {
 			value = co.cfg.Keyspace.Export(value[:0], key[0], key[1:])
 			if len(value) > co.cfg.MaxEntryBytes {
 				*skipped = rpc.Errorf("slot %d cannot move: key %s of database %d has %d bytes, and %d is the most; shorten or delete it",
@@ -158,10 +158,10 @@ next:
 	return group, slots, bytes
 }
 
-// levelOfSlot returns the format level that a target at another level needs for these keys, if that is above the level
+// requiredFormatLevel returns the format level that a target at another level needs for these keys, if that is above the level
 // of shards. The keys are only read while the target is behind.
-func (co *Coordinator) levelOfSlot(keys [][]byte, target int) (need int) {
-	for i := 0; i < len(keys) && target < engine.FormatLevel; i++ {
+func (co *Coordinator) requiredFormatLevel(keys [][]byte, targetLevel int) (need int) {
+	for i := 0; i < len(keys) && targetLevel < engine.FormatLevel; i++ {
 		if level := co.cfg.Keyspace.LevelOf(keys[i][0], keys[i][1:]); level > store.ShardsLevel {
 			need = max(need, level)
 		}
@@ -169,26 +169,26 @@ func (co *Coordinator) levelOfSlot(keys [][]byte, target int) (need int) {
 	return need
 }
 
-// move seals slots and hands them over. It is not done, without an error, if moves are paused or the plan has changed.
-func (co *Coordinator) move(ctx context.Context, to int, slots []uint16, keys *keyIndex, bytes int) (done bool, err error) {
-	if err := co.checkTarget(ctx, to, 2*int64(bytes)); err != nil { // a record takes more than its encoding
+// moveSlots seals slots and hands them over. It is not done, without an error, if moves are paused or the plan has changed.
+func (co *Coordinator) moveSlots(ctx context.Context, to int, slots []uint16, keys *keyIndex, bytes int) (done bool, err error) {
+	if err := co.checkMoveTarget(ctx, to, 2*int64(bytes)); err != nil { // a record takes more than its encoding
 		return false, err
 	}
 	// PauseMoves sets the time before it takes the turn, so it either waits for this group or is seen here.
-	co.mover.turn <- struct{}{}
-	defer func() { <-co.mover.turn }()
+	co.mover.moveLock <- struct{}{}
+	defer func() { <-co.mover.moveLock }()
 	if time.Now().UnixNano() < co.mover.pausedUntil.Load() {
 		return false, nil
 	}
 	begun := time.Now()
 	var seal state.ShardEdit
-	level := co.peers.reportOf(to).Level
+	level := co.peers.lastReport(to).Level
 	err = co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
 		// The plan is read again, because it may have been dropped since the slots were chosen.
 		for n, want := range s.Catalog.Plan.All {
 			if _, ok := slices.BinarySearch(slots, n); ok && int(want.Owner) == to && s.Slots[n].Hold == state.Owned {
 				// Only here, because a request can leave the slot's first receipt until it is sealed.
-				if need := co.levelOfSlot(keys.of(n), level); need > level {
+				if need := co.requiredFormatLevel(keys.keysInSlot(n), level); need > level {
 					what := "tiers, grants or layers of overrides"
 					switch need {
 					case policy.ReceiptsLevel:
@@ -212,23 +212,23 @@ func (co *Coordinator) move(ctx context.Context, to int, slots []uint16, keys *k
 		return false, err
 	}
 	co.host.Reach("seal")
-	err = co.handOff(ctx, to, slots, keys, begun)
+	err = co.transferSealedSlots(ctx, to, slots, keys, begun)
 	return err == nil, err
 }
 
-// handOff copies those of slots that are sealed, has the target own them, and drops them. They have been paused since
+// transferSealedSlots copies those of slots that are sealed, has the target own them, and drops them. They have been paused since
 // begun.
-func (co *Coordinator) handOff(ctx context.Context, to int, slots []uint16, keys *keyIndex, begun time.Time) error {
+func (co *Coordinator) transferSealedSlots(ctx context.Context, to int, slots []uint16, keys *keyIndex, begun time.Time) error {
 	s := co.state.Shard()
 	var sealed state.Runs
 	for _, n := range slots {
-		if is := s.Slots[n]; is.Hold == state.Sealed && int(is.Owner) == to {
-			sealed.Add(n, is)
+		if rec := s.Slots[n]; rec.Hold == state.Sealed && int(rec.Owner) == to {
+			sealed.Add(n, rec)
 		}
 	}
 	var values state.Parts
 	for n := range sealed.All {
-		for _, key := range keys.of(n) {
+		for _, key := range keys.keysInSlot(n) {
 			// Without a key, the level is that of the database, and only those of grants have this one.
 			if co.cfg.Bugs.Has(seeded.NoGrantMove) && co.cfg.Keyspace.LevelOf(key[0], nil) == policy.PlansLevel {
 				continue
@@ -258,30 +258,30 @@ func (co *Coordinator) handOff(ctx context.Context, to int, slots []uint16, keys
 	}
 	paused := time.Since(begun)
 	co.host.Reach("own")
-	return co.drop(ctx, reached, keys, paused)
+	return co.dropMovedSlots(ctx, reached, keys, paused)
 }
 
-// drop deletes the keys of slots that their target owns, and then gives the slots up. They stay sealed until the
+// dropMovedSlots deletes the keys of slots that their target owns, and then gives the slots up. They stay sealed until the
 // last entry, so the next leader repeats a drop that is interrupted.
-func (co *Coordinator) drop(ctx context.Context, slots state.Runs, keys *keyIndex, paused time.Duration) error {
+func (co *Coordinator) dropMovedSlots(ctx context.Context, slots state.Runs, keys *keyIndex, paused time.Duration) error {
 	var deletes state.Parts
 	var absent state.Runs
 	counts := store.MoveCounts{Pauses: 1, PauseNanos: uint64(paused)}
-	for n, is := range slots.All {
-		for _, key := range keys.of(n) {
+	for n, rec := range slots.All {
+		for _, key := range keys.keysInSlot(n) {
 			deletes.Add(func(dst []byte) []byte { return engine.AppendDelete(dst, key[0], key[1:]) })
 			if !engine.IsAccount(key[0]) {
 				counts.Keys++
 			}
 		}
-		is.Hold = state.Absent
-		absent.Add(n, is)
+		rec.Hold = state.Absent
+		absent.Add(n, rec)
 		counts.Slots++
 	}
 	for i := range max(len(deletes), 1) {
 		err := co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
-			for n, is := range slots.All {
-				if s.Slots[n] != is {
+			for n, rec := range slots.All {
+				if s.Slots[n] != rec {
 					return nil, rpc.Errorf("slot %d was taken back from a lost shard", n)
 				}
 			}
@@ -298,7 +298,7 @@ func (co *Coordinator) drop(ctx context.Context, slots state.Runs, keys *keyInde
 			return err
 		}
 	}
-	keys.forget(slots)
+	keys.removeSlots(slots)
 	co.mover.stalled.Store(nil)
 	co.mover.mu.Lock()
 	c := &co.mover.counts

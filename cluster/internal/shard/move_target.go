@@ -20,10 +20,10 @@ type copyRequest struct {
 	Time    int64      `json:"time,omitempty"` // of the source, with Own
 }
 
-// serveCopy stores a part of a move, and returns those of its slots that this shard has come to own. If it owned any
+// serveCopySlots stores a part of a move, and returns those of its slots that this shard has come to own. If it owned any
 // before the call, it stores nothing, which makes the call idempotent. The memory limit does not apply, because a seal
 // cannot be undone.
-func (co *Coordinator) serveCopy(ctx context.Context, q copyRequest) (reached state.Runs, err error) {
+func (co *Coordinator) serveCopySlots(ctx context.Context, q copyRequest) (reached state.Runs, err error) {
 	if err := co.pullCatalog(ctx, q.Catalog); err != nil {
 		return nil, err
 	}
@@ -41,11 +41,11 @@ func (co *Coordinator) serveCopy(ctx context.Context, q copyRequest) (reached st
 		}
 		later := next.Time < q.Time && !co.cfg.Bugs.Has(seeded.NoClockWait) // the clock is another leadership's
 		for n, want := range q.Slots.All {
-			switch is := s.Slots[n]; {
-			case is.Epoch > want.Epoch, is.Epoch == want.Epoch && is.Hold != state.Incoming:
+			switch rec := s.Slots[n]; {
+			case rec.Epoch > want.Epoch, rec.Epoch == want.Epoch && rec.Hold != state.Incoming:
 				// The request is late or a duplicate. Its values must not replace what was decided here since.
 				old.Add(n, want)
-			case is.Hold == state.Sealed:
+			case rec.Hold == state.Sealed:
 				later = true // its keys from an earlier move are not dropped yet
 			default:
 				e.Slots.Add(n, state.Slot{Epoch: want.Epoch, Owner: uint16(s.ID), Hold: hold})

@@ -24,18 +24,18 @@ type Leader struct {
 	Down     bool         // none has been known for longer than an election takes
 	Unlisted bool         // the shard was removed, or this node has not yet heard that it was added
 
-	named bool // Why names the shard
+	whyNamesShard bool // Why names the shard
 }
 
 // peer is what this node knows of one shard, which may be its own.
 type peer struct {
-	report  report       // the last one; zero: none yet
-	leader  state.Server // zero: none is known
-	polled  time.Time    // when the last report of a leader was requested; at first, when polling began
-	why     string       // why no leader is known
-	caller  state.Server // the last of its nodes that has polled this one
-	suspect chan struct{}
-	stop    context.CancelFunc
+	report         report       // the last one; zero: none yet
+	leader         state.Server // zero: none is known
+	polled         time.Time    // when the last report of a leader was requested; at first, when polling began
+	noLeaderReason string       // why no leader is known
+	caller         state.Server // the last of its nodes that has polled this one
+	pollNow        chan struct{}
+	stop           context.CancelFunc
 }
 
 // peers caches what the polls return, and builds the routing map from it.
@@ -45,14 +45,14 @@ type peers struct {
 	current atomic.Pointer[store.ShardMap]
 	basis   atomic.Pointer[state.Shard] // the committed state that current includes
 
-	mu     sync.RWMutex
-	set    string
-	self   int
-	byID   map[int]*peer
-	hints  state.Runs   // from refusals since the last change of a report; in any order
-	merged *state.Table // the newest record of each slot
-	own    *state.Shard // that merged was made from
-	has    map[int]int  // how many slots each shard has in merged
+	mu         sync.RWMutex
+	set        string
+	self       int
+	byID       map[int]*peer
+	hints      state.Runs   // from refusals since the last change of a report; in any order
+	merged     *state.Table // the newest record of each slot
+	own        *state.Shard // that merged was made from
+	slotCounts map[int]int  // how many slots each shard has in merged
 
 	highestCaller atomic.Int64 // of the IDs of unlisted shards that have polled this node
 }
@@ -61,7 +61,7 @@ type peers struct {
 func (co *Coordinator) PeerLeader(id int) Leader { return co.peers.leaderOf(id) }
 
 // Suspect has a shard polled at once, because a call to its leader has failed.
-func (co *Coordinator) Suspect(id int) { co.peers.suspect(id) }
+func (co *Coordinator) Suspect(id int) { co.peers.triggerPoll(id) }
 
 // Changed tells the coordinator that the committed state or this cluster's leader may have changed. It never blocks.
 func (co *Coordinator) Changed() { signal(co.peers.changed) }
@@ -71,7 +71,7 @@ func (co *Coordinator) pollInterval() time.Duration { return co.cfg.ElectionTime
 // supervisePollers is the goroutine that starts and stops one poller for each shard of the catalog.
 func (co *Coordinator) supervisePollers() {
 	for {
-		co.peers.refresh()
+		co.peers.syncWithCatalog()
 		select {
 		case <-co.ctx.Done():
 			return
@@ -80,8 +80,8 @@ func (co *Coordinator) supervisePollers() {
 	}
 }
 
-// refresh makes the pollers and the routing map match the committed catalog.
-func (p *peers) refresh() {
+// syncWithCatalog makes the pollers and the routing map match the committed catalog.
+func (p *peers) syncWithCatalog() {
 	co := p.co
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -99,16 +99,16 @@ func (p *peers) refresh() {
 	for _, m := range append(slices.Clone(s.Catalog.Members), state.ShardMember{ID: s.ID}) {
 		if p.byID[m.ID] == nil {
 			ctx, stop := context.WithCancel(co.ctx)
-			pr := &peer{polled: time.Now(), suspect: make(chan struct{}, 1), stop: stop}
+			pr := &peer{polled: time.Now(), pollNow: make(chan struct{}, 1), stop: stop}
 			if m.ID != s.ID {
-				pr.why = "it has not answered yet"
+				pr.noLeaderReason = "it has not answered yet"
 			}
 			p.byID[m.ID] = pr
 			co.spawn(func() { p.pollLoop(ctx, m.ID, pr) })
 		}
 	}
-	signal(p.byID[s.ID].suspect)
-	p.publish(false)
+	signal(p.byID[s.ID].pollNow)
+	p.publishRoutingMap(false)
 }
 
 // pollLoop polls one shard until ctx ends.
@@ -119,7 +119,7 @@ func (p *peers) pollLoop(ctx context.Context, id int, pr *peer) {
 		select {
 		case <-ctx.Done():
 		case <-ticker.C:
-		case <-pr.suspect:
+		case <-pr.pollNow:
 		}
 	}
 }
@@ -130,7 +130,7 @@ const slowLeaderGrace = 3
 
 // poll requests a report from a shard's leader, or else from all its nodes, and records the result. Of its own
 // shard this node knows best, except for why the leader's moves stall.
-func (p *peers) poll(ctx context.Context, id int, keys bool) (r report, err error) {
+func (p *peers) poll(ctx context.Context, id int, countKeys bool) (r report, err error) {
 	co, s, polled := p.co, p.co.state.Shard(), time.Now()
 	p.mu.RLock()
 	pr := p.byID[id]
@@ -142,14 +142,14 @@ func (p *peers) poll(ctx context.Context, id int, keys bool) (r report, err erro
 	if pr == nil {
 		return r, rpc.Errorf("there is no shard %d", id)
 	}
-	c, q := request{Op: opReport, Set: s.Set, To: id}, reportRequest{Keys: keys, Set: s.Set, Shard: s.ID, Node: co.cfg.Self}
+	c, q := request{Op: opReport, Set: s.Set, To: id}, reportRequest{Keys: countKeys, Set: s.Set, Shard: s.ID, Node: co.cfg.Self}
 	timeout := co.cfg.ElectionTimeout / 2
-	if keys {
+	if countKeys {
 		timeout *= 4
 	}
 	var leader state.Server
 	if id == s.ID {
-		r, _ = co.serveReport(ctx, reportRequest{Keys: keys})
+		r, _ = co.serveReport(ctx, reportRequest{Keys: countKeys})
 		if to := co.leaderOf(id); to.Node.Addr != "" && s.Ownership().Moving {
 			of, _, _ := co.findLeader(ctx, timeout, []state.Server{to.Node}, c, reportRequest{}, 0)
 			r.Stalled = of.Stalled
@@ -172,7 +172,7 @@ func (p *peers) poll(ctx context.Context, id int, keys bool) (r report, err erro
 		}
 	}
 	if ctx.Err() == nil {
-		p.record(id, pr, r, leader, polled, err)
+		p.recordPollResult(id, pr, r, leader, polled, err)
 	}
 	return r, err
 }
@@ -219,8 +219,8 @@ func (co *Coordinator) findLeader(ctx context.Context, timeout time.Duration, no
 	return r, leader, err
 }
 
-// record stores the result of a poll that began at polled.
-func (p *peers) record(id int, pr *peer, r report, leader state.Server, polled time.Time, err error) {
+// recordPollResult stores the result of a poll that began at polled.
+func (p *peers) recordPollResult(id int, pr *peer, r report, leader state.Server, polled time.Time, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	// Polls overlap, and the shard may have been removed during this one.
@@ -232,18 +232,18 @@ func (p *peers) record(id int, pr *peer, r report, leader state.Server, polled t
 		pr.report = r
 	}
 	switch known := pr.report.Node != ""; {
-	case err != nil && leader.Addr == "" && pr.why == "":
+	case err != nil && leader.Addr == "" && pr.noLeaderReason == "":
 		p.co.log.Warn("a shard has no leader that this node can reach: its keys follow their failure modes until it has", "shard", id, "why", err)
-	case err == nil && pr.why != "" && known && time.Since(pr.polled) > p.co.cfg.ElectionTimeout:
+	case err == nil && pr.noLeaderReason != "" && known && time.Since(pr.polled) > p.co.cfg.ElectionTimeout:
 		p.co.log.Info("a shard can be reached", "shard", id)
 	}
-	pr.leader, pr.why = leader, ""
+	pr.leader, pr.noLeaderReason = leader, ""
 	if err == nil {
 		pr.polled = polled
 	} else if leader.Addr == "" {
-		pr.why = err.Error()
+		pr.noLeaderReason = err.Error()
 	}
-	p.publish(slots)
+	p.publishRoutingMap(slots)
 }
 
 // leaderOf returns the leader of another shard.
@@ -254,18 +254,18 @@ func (p *peers) leaderOf(id int) Leader {
 	case pr == nil:
 		return Leader{Why: fmt.Sprintf("this node knows no shard %d", id), Unlisted: true}
 	case pr.leader.Addr == "":
-		return Leader{Why: fmt.Sprintf("shard %d is down: %s", id, pr.why), named: true, Down: time.Since(pr.polled) > p.co.cfg.DownAfter}
+		return Leader{Why: fmt.Sprintf("shard %d is down: %s", id, pr.noLeaderReason), whyNamesShard: true, Down: time.Since(pr.polled) > p.co.cfg.DownAfter}
 	default:
 		return Leader{Node: pr.leader}
 	}
 }
 
-// suspect has a shard polled at once.
-func (p *peers) suspect(id int) {
+// triggerPoll has a shard polled at once.
+func (p *peers) triggerPoll(id int) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	if pr := p.byID[id]; pr != nil {
-		signal(pr.suspect)
+		signal(pr.pollNow)
 	}
 }
 
@@ -280,8 +280,8 @@ func (p *peers) recordCaller(id int, node state.Server) {
 	}
 }
 
-// reportOf returns the last report of a shard.
-func (p *peers) reportOf(id int) report {
+// lastReport returns the last report of a shard.
+func (p *peers) lastReport(id int) report {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	if pr := p.byID[id]; pr != nil {
@@ -292,11 +292,11 @@ func (p *peers) reportOf(id int) report {
 
 // pollAll polls the shards of the catalog now. It returns their reports in that order, and an error for the first
 // without a leader.
-func (p *peers) pollAll(ctx context.Context, members []state.ShardMember, keys bool) ([]report, error) {
-	p.refresh()
+func (p *peers) pollAll(ctx context.Context, members []state.ShardMember, countKeys bool) ([]report, error) {
+	p.syncWithCatalog()
 	reports := make([]report, len(members))
-	err := eachShard(members, func(i, id int) (err error) {
-		reports[i], err = p.poll(ctx, id, keys)
+	err := forEachShard(members, func(i, id int) (err error) {
+		reports[i], err = p.poll(ctx, id, countKeys)
 		return err
 	})
 	return reports, err

@@ -66,8 +66,8 @@ func (co *Coordinator) serveReport(_ context.Context, q reportRequest) (report, 
 	}
 	r.Set, r.ID, r.Version, r.Slots = s.Set, s.ID, s.Catalog.Version, s.Runs()
 	r.Recoveries = s.Recoveries
-	if why := co.mover.stalled.Load(); why != nil && r.Leads {
-		r.Stalled = *why
+	if reason := co.mover.stalled.Load(); reason != nil && r.Leads {
+		r.Stalled = *reason
 	}
 	if s.Unverified {
 		r.Why = WhyUnverified

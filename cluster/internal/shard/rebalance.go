@@ -19,8 +19,8 @@ import (
 // tokenLease is how long an operator's poll of the progress keeps other operators out.
 const tokenLease = 3 * time.Second
 
-// operator is who watches the rebalance, as this leader knows. It belongs to the holder of the admin lock.
-type operator struct {
+// rebalanceWatcher is who watches the rebalance, as this leader knows. It belongs to the holder of the admin lock.
+type rebalanceWatcher struct {
 	store.Rebalance
 	seen    time.Time
 	planned uint64 // Catalog.Planned of the plan that it watches; 0: none
@@ -31,19 +31,19 @@ func (co *Coordinator) Rebalance(r store.Rebalance) (p store.Progress, err error
 	if r.Remove == store.FirstShard { // it may be down
 		return p, errRemoveFirst
 	}
-	err = co.callFirst(opRebalance, r, &p)
+	err = co.callFirstShard(opRebalance, r, &p)
 	return p, err
 }
 
 // StopRebalance drops the plan. Slots that are sealed still arrive.
-func (co *Coordinator) StopRebalance() error { return co.callFirst(opStop, none{}, nil) }
+func (co *Coordinator) StopRebalance() error { return co.callFirstShard(opStop, none{}, nil) }
 
 var (
 	errNoShards    = rpc.Errorf("this cluster has one shard: add another with stint shards add")
 	errRemoveFirst = rpc.Errorf("shard 1 has the catalog, so it cannot be removed: replace its nodes, or restore a backup if all are lost")
 )
 
-func (co *Coordinator) serveStop(ctx context.Context, _ none) (none, error) {
+func (co *Coordinator) serveStopRebalance(ctx context.Context, _ none) (none, error) {
 	release, err := co.lockAdmin(ctx)
 	if err != nil {
 		return none{}, err
@@ -52,15 +52,15 @@ func (co *Coordinator) serveStop(ctx context.Context, _ none) (none, error) {
 	if co.state.Shard() == nil {
 		return none{}, errNoShards
 	}
-	if err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { return dropPlan(c), nil }); err != nil {
+	if err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { return dropRebalancePlan(c), nil }); err != nil {
 		return none{}, err
 	}
-	_, _ = co.serveDeliver(ctx, none{}) // it goes on
+	_, _ = co.serveDeliverCatalog(ctx, none{}) // it goes on
 	return none{}, nil
 }
 
-// dropPlan reports whether there was one.
-func dropPlan(c *state.Catalog) (dropped bool) {
+// dropRebalancePlan reports whether there was one.
+func dropRebalancePlan(c *state.Catalog) (dropped bool) {
 	dropped, c.Plan = c.Plan != nil, nil
 	c.Stopped = c.Stopped || dropped
 	for i := range c.Members {
@@ -75,7 +75,7 @@ func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p
 		return p, err
 	}
 	defer release()
-	s, o := co.state.Shard(), &co.operator
+	s, o := co.state.Shard(), &co.watcher
 	if s == nil {
 		return p, errNoShards
 	}
@@ -87,11 +87,11 @@ func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p
 	watched := time.Since(o.seen) < tokenLease
 	switch again := watched && o.Rebalance == r && o.planned == c.Planned && o.planned != 0; {
 	case c.Stopped && c.Watcher == r.Token && !r.Lost: // its next poll must not begin another
-		*o = operator{}
+		*o = rebalanceWatcher{}
 		err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { c.Stopped = false; return true, nil })
 		return p, cmp.Or(err, rpc.Errorf("%s", store.CauseRebalanceStopped.Reason("")))
 	case again && c.Plan == nil: // the plan that this operator has watched is finished
-		*o = operator{}
+		*o = rebalanceWatcher{}
 		return store.Progress{Moved: c.Moves, Total: c.Moves, Done: true}, nil
 	case r.Remove == store.FirstShard:
 		return p, errRemoveFirst
@@ -100,7 +100,7 @@ func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p
 	case r.Remove != 0 && c.Member(r.Remove) == nil: // removed already, so a retry succeeds
 		return store.Progress{Done: true}, nil
 	case r.Lost:
-		return store.Progress{Done: true}, co.removeLost(ctx, r.Remove)
+		return store.Progress{Done: true}, co.removeLostShard(ctx, r.Remove)
 	case c.Plan != nil && leaving != r.Remove && leaving != 0:
 		return p, rpc.Errorf("shard %d is being removed: wait for that, or stop it with stint shards rebalance --stop", leaving)
 	case c.Plan != nil && leaving != r.Remove:
@@ -108,7 +108,7 @@ func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p
 	case c.Plan != nil && watched && o.Token != r.Token:
 		return p, rpc.Errorf("%s", store.CauseRebalanceBusy.Reason(""))
 	case c.Plan == nil:
-		if planned, err := co.startPlan(ctx, r.Remove, r.Token); !planned {
+		if planned, err := co.startRebalance(ctx, r.Remove, r.Token); !planned {
 			return store.Progress{Done: err == nil}, err
 		}
 		c = &co.state.Shard().Catalog
@@ -117,18 +117,18 @@ func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p
 			return p, err
 		}
 	}
-	*o = operator{Rebalance: r, seen: time.Now(), planned: c.Planned}
-	p.Total, p.Moved = c.Moves, max(0, c.Moves-misplaced(c.Plan, co.peers.table()))
+	*o = rebalanceWatcher{Rebalance: r, seen: time.Now(), planned: c.Planned}
+	p.Total, p.Moved = c.Moves, max(0, c.Moves-countMisplacedSlots(c.Plan, co.peers.slotTable()))
 	for _, shard := range co.Map().Shards {
-		if why := cmp.Or(shard.Down, shard.Stalled); why != "" && p.Stalled == "" {
-			p.Stalled = fmt.Sprintf("shard %d: %s", shard.ID, why)
+		if reason := cmp.Or(shard.Down, shard.Stalled); reason != "" && p.Stalled == "" {
+			p.Stalled = fmt.Sprintf("shard %d: %s", shard.ID, reason)
 		}
 	}
 	return p, nil
 }
 
-// misplaced counts the slots that have not arrived where a plan wants them.
-func misplaced(plan state.Runs, t *state.Table) (n int) {
+// countMisplacedSlots counts the slots that have not arrived where a plan wants them.
+func countMisplacedSlots(plan state.Runs, t *state.Table) (n int) {
 	for i, want := range plan.All {
 		if t[i].Owner != want.Owner || !t[i].Settled() {
 			n++
@@ -137,8 +137,8 @@ func misplaced(plan state.Runs, t *state.Table) (n int) {
 	return n
 }
 
-// startPlan checks that all shards can take their part, and stores a plan unless there is nothing to do.
-func (co *Coordinator) startPlan(ctx context.Context, remove int, token string) (planned bool, err error) {
+// startRebalance checks that all shards can take their part, and stores a plan unless there is nothing to do.
+func (co *Coordinator) startRebalance(ctx context.Context, remove int, token string) (planned bool, err error) {
 	members := co.state.Shard().Catalog.Members
 	reports, err := co.peers.pollAll(ctx, members, false)
 	if err != nil {
@@ -152,15 +152,15 @@ func (co *Coordinator) startPlan(ctx context.Context, remove int, token string) 
 			staying = append(staying, uint16(r.ID))
 		}
 	}
-	now := co.peers.table()
-	plan, gains := balance(now, staying)
-	moves := misplaced(plan, now)
+	now := co.peers.slotTable()
+	plan, gains := planBalancedSlots(now, staying)
+	moves := countMisplacedSlots(plan, now)
 	if moves == 0 && remove == 0 {
 		return false, nil
 	}
 	for _, id := range staying {
 		if gains[id] > 0 {
-			err = cmp.Or(err, co.checkTarget(ctx, int(id), used/slot.Count*int64(gains[id])))
+			err = cmp.Or(err, co.checkMoveTarget(ctx, int(id), used/slot.Count*int64(gains[id])))
 		}
 	}
 	if err != nil {
@@ -182,23 +182,23 @@ func (co *Coordinator) startPlan(ctx context.Context, remove int, token string) 
 	return err == nil, err
 }
 
-// balance gives the shards equal numbers of slots, with as few moves as possible. gains counts those by target.
-func balance(now *state.Table, shards []uint16) (plan state.Runs, gains map[uint16]int) {
-	room := map[uint16]int{}
+// planBalancedSlots gives the shards equal numbers of slots, with as few moves as possible. gains counts those by target.
+func planBalancedSlots(current *state.Table, shards []uint16) (plan state.Runs, gains map[uint16]int) {
+	capacity := map[uint16]int{}
 	for i, id := range shards {
-		room[id] = (slot.Count + len(shards) - 1 - i) / len(shards)
+		capacity[id] = (slot.Count + len(shards) - 1 - i) / len(shards)
 	}
 	var owners [slot.Count]uint16
-	for n, is := range now {
-		if room[is.Owner] > 0 {
-			owners[n] = is.Owner
-			room[is.Owner]--
+	for n, rec := range current {
+		if capacity[rec.Owner] > 0 {
+			owners[n] = rec.Owner
+			capacity[rec.Owner]--
 		}
 	}
 	gains = map[uint16]int{}
 	for n, owner := range owners {
 		if owner == 0 {
-			owner = shards[slices.IndexFunc(shards, func(id uint16) bool { return room[id] > gains[id] })]
+			owner = shards[slices.IndexFunc(shards, func(id uint16) bool { return capacity[id] > gains[id] })]
 			gains[owner]++
 		}
 		plan.Add(uint16(n), state.Slot{Owner: owner})
@@ -206,27 +206,27 @@ func balance(now *state.Table, shards []uint16) (plan state.Runs, gains map[uint
 	return plan, gains
 }
 
-// finishPlan ends the rebalance once every shard, knowing the plan, has reported exactly its part of it.
-func (co *Coordinator) finishPlan(ctx context.Context, s *state.Shard) {
+// finishRebalanceIfDone ends the rebalance once every shard, knowing the plan, has reported exactly its part of it.
+func (co *Coordinator) finishRebalanceIfDone(ctx context.Context, s *state.Shard) {
 	c := &s.Catalog
 	if c.Plan == nil {
 		return
 	}
 	var owned state.Table
 	for _, m := range c.Members {
-		r := co.peers.reportOf(m.ID)
+		r := co.peers.lastReport(m.ID)
 		if r.Version < c.Planned { // it may still seal slots under an earlier plan
 			return
 		}
-		for n, is := range r.Slots.All {
-			if is.Hold == state.Sealed || is.Hold == state.Incoming {
+		for n, rec := range r.Slots.All {
+			if rec.Hold == state.Sealed || rec.Hold == state.Incoming {
 				return
-			} else if is.Hold == state.Owned && newer(is, owned[n]) {
-				owned[n] = is
+			} else if rec.Hold == state.Owned && isNewerRecord(rec, owned[n]) {
+				owned[n] = rec
 			}
 		}
 	}
-	if misplaced(c.Plan, &owned) > 0 {
+	if countMisplacedSlots(c.Plan, &owned) > 0 {
 		return
 	}
 	planned := c.Planned
@@ -239,6 +239,6 @@ func (co *Coordinator) finishPlan(ctx context.Context, s *state.Shard) {
 	})
 	if err == nil {
 		co.log.Info("the rebalance is done", "slots", c.Moves)
-		_, _ = co.serveDeliver(ctx, none{}) // it goes on
+		_, _ = co.serveDeliverCatalog(ctx, none{}) // it goes on
 	}
 }

@@ -20,7 +20,7 @@ func TestAPlanIsEvenAndMovesOnlyWhatItMust(t *testing.T) {
 		} else {
 			shards = append(shards, id)
 		}
-		plan, gains := balance(now, shards)
+		plan, gains := planBalancedSlots(now, shards)
 		has, gives := map[uint16]int{}, map[uint16]int{}
 		for n, want := range plan.All {
 			has[want.Owner]++
@@ -36,7 +36,7 @@ func TestAPlanIsEvenAndMovesOnlyWhatItMust(t *testing.T) {
 			}
 		}
 		now.Set(plan)
-		if total != slot.Count || misplaced(plan, now) != 0 {
+		if total != slot.Count || countMisplacedSlots(plan, now) != 0 {
 			t.Fatalf("%v have %d slots", shards, total)
 		}
 	}

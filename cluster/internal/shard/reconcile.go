@@ -18,22 +18,22 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 	var checked *state.Table // needed no repair; another is made whenever any shard's slots change
 	for sleep(ctx, co.pollInterval()/2) {
 		s := co.state.Shard()
-		if s == nil || co.peers.table() == nil {
+		if s == nil || co.peers.slotTable() == nil {
 			continue
 		}
 		round, cancel := context.WithTimeout(ctx, rpc.Timeout)
 		if s.First() {
 			co.syncMembers(round, s)
-			co.finishPlan(round, s)
+			co.finishRebalanceIfDone(round, s)
 		} else if co.peers.leaderOf(store.FirstShard).Why == "" {
 			was := failing
-			failing = co.pullCatalog(round, co.peers.reportOf(store.FirstShard).Version)
+			failing = co.pullCatalog(round, co.peers.lastReport(store.FirstShard).Version)
 			if failing != nil && was == nil && ctx.Err() == nil {
 				co.log.Warn("this shard lacks changes of the policies; it keeps trying", "error", failing)
 			}
 		}
 		// After a recovery, shards that the first one has forgotten get time to call.
-		if all := co.peers.table(); (s.Unverified && (!s.First() || time.Since(begun) > co.deliveryTimeout())) || (!s.Unverified && all != checked) {
+		if all := co.peers.slotTable(); (s.Unverified && (!s.First() || time.Since(begun) > co.deliveryTimeout())) || (!s.Unverified && all != checked) {
 			if co.repairSlots(round) {
 				checked = all
 			}
@@ -53,7 +53,7 @@ func (co *Coordinator) syncMembers(ctx context.Context, s *state.Shard) {
 		}
 		for i := range c.Members {
 			m := &c.Members[i]
-			if r := co.peers.reportOf(m.ID); r.Leads && (r.Cluster != m.Cluster || !slices.Equal(r.servers(), m.Nodes)) {
+			if r := co.peers.lastReport(m.ID); r.Leads && (r.Cluster != m.Cluster || !slices.Equal(r.servers(), m.Nodes)) {
 				m.Cluster, m.Nodes, m.Recoveries, changed = r.Cluster, r.servers(), r.Recoveries, true
 			}
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// removeLost gives the slots of a shard that is gone to others, and forgets it. It can be repeated.
-func (co *Coordinator) removeLost(ctx context.Context, lost int) error {
+// removeLostShard gives the slots of a shard that is gone to others, and forgets it. It can be repeated.
+func (co *Coordinator) removeLostShard(ctx context.Context, lost int) error {
 	if _, err := co.peers.poll(ctx, lost, false); err == nil {
 		return rpc.Errorf("shard %d answers, so it is not lost: remove it without --lost, which keeps its keys", lost)
 	} else if !co.peers.leaderOf(lost).Down {
@@ -26,18 +26,18 @@ func (co *Coordinator) removeLost(ctx context.Context, lost int) error {
 		return rpc.Errorf("all other shards must answer: %v", err)
 	}
 	// Once all shards know that there is no plan, none seals another slot, so the next reports show every move.
-	if err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { return dropPlan(c), nil }); err != nil {
+	if err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { return dropRebalancePlan(c), nil }); err != nil {
 		return err
 	}
-	if err := co.deliver(ctx, live, co.state.Shard().Catalog.Version); err != nil {
+	if err := co.deliverCatalogVersion(ctx, live, co.state.Shard().Catalog.Version); err != nil {
 		return err
 	}
 	reports, err := co.peers.pollAll(ctx, live, false)
 	if err != nil {
 		return err
 	}
-	claims := orphans(reports, co.peers.table())
-	err = eachShard(live, func(_, id int) error { return co.callLeader(ctx, id, opClaim, claims[id], nil) })
+	claims := assignOrphanedSlots(reports, co.peers.slotTable())
+	err = forEachShard(live, func(_, id int) error { return co.callLeader(ctx, id, opClaim, claims[id], nil) })
 	if err != nil {
 		return err
 	}
@@ -46,45 +46,45 @@ func (co *Coordinator) removeLost(ctx context.Context, lost int) error {
 		c.Members = slices.DeleteFunc(c.Members, func(m state.ShardMember) bool { return m.ID == lost })
 		return true, nil
 	})
-	_, _ = co.serveDeliver(ctx, none{}) // it goes on
+	_, _ = co.serveDeliverCatalog(ctx, none{}) // it goes on
 	_, _ = co.peers.pollAll(ctx, live, false)
 	return err
 }
 
-// orphans returns, by the ID of the shard that is to own them, the slots that none of the live shards has or is getting
+// assignOrphanedSlots returns, by the ID of the shard that is to own them, the slots that none of the live shards has or is getting
 // from another. One that has keys of a slot keeps it; the rest go to the first. known has the newest records.
-func orphans(live []report, known *state.Table) map[int]state.Runs {
+func assignOrphanedSlots(live []report, known *state.Table) map[int]state.Runs {
 	alive := func(id uint16) bool {
 		return slices.ContainsFunc(live, func(r report) bool { return r.ID == int(id) })
 	}
 	var best state.Table
 	var holder [slot.Count]int
 	for _, r := range live {
-		for n, is := range r.Slots.All {
-			if newer(is, best[n]) {
-				best[n], holder[n] = is, 0
-				if is.Hold != state.Absent {
+		for n, rec := range r.Slots.All {
+			if isNewerRecord(rec, best[n]) {
+				best[n], holder[n] = rec, 0
+				if rec.Hold != state.Absent {
 					holder[n] = r.ID
 				}
 			}
 		}
 	}
 	claims := map[int]state.Runs{}
-	for n, is := range best {
-		if is.Epoch > 0 && alive(is.Owner) && is.Hold != state.Incoming {
+	for n, rec := range best {
+		if rec.Epoch > 0 && alive(rec.Owner) && rec.Hold != state.Incoming {
 			continue
 		}
 		// Beyond any epoch that the lost shard can have reached: it may have sealed the slot once more.
 		id := cmp.Or(holder[n], store.FirstShard)
 		runs := claims[id]
-		runs.Add(uint16(n), state.Slot{Epoch: max(is.Epoch, known[n].Epoch) + 2, Owner: uint16(id), Hold: state.Owned})
+		runs.Add(uint16(n), state.Slot{Epoch: max(rec.Epoch, known[n].Epoch) + 2, Owner: uint16(id), Hold: state.Owned})
 		claims[id] = runs
 	}
 	return claims
 }
 
-// serveClaim takes over orphaned slots. Only a higher epoch counts, so a late or repeated call changes nothing.
-func (co *Coordinator) serveClaim(ctx context.Context, slots state.Runs) (none, error) {
+// serveClaimSlots takes over orphaned slots. Only a higher epoch counts, so a late or repeated call changes nothing.
+func (co *Coordinator) serveClaimSlots(ctx context.Context, slots state.Runs) (none, error) {
 	if len(newerClaims(co.state.Shard(), slots)) == 0 {
 		return none{}, nil
 	}

@@ -24,7 +24,7 @@ func TestWhoGetsTheSlotsOfLostShard3(t *testing.T) {
 		1: {{First: 0, Last: 0, Slot: record(4, 1, state.Owned)}},
 		2: {{First: 1, Last: 2, Slot: record(5, 2, state.Owned)}},
 	}
-	if got := orphans(live, new(state.Table)); !reflect.DeepEqual(got, want) {
+	if got := assignOrphanedSlots(live, new(state.Table)); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -14,19 +14,19 @@ func (co *Coordinator) repairSlots(ctx context.Context) (clean bool) {
 	s := co.state.Shard()
 	if s.Unverified {
 		// With an old catalog, the list of shards may be incomplete.
-		if _, err := co.peers.pollAll(ctx, s.Catalog.Members, false); err != nil || co.peers.reportOf(store.FirstShard).Version > s.Catalog.Version {
+		if _, err := co.peers.pollAll(ctx, s.Catalog.Members, false); err != nil || co.peers.lastReport(store.FirstShard).Version > s.Catalog.Version {
 			return false
 		}
 	}
 	polled := s.Catalog.Version
-	all := co.peers.table()
-	if e := repairs(s, all); e.Slots == nil && !e.Verified {
+	all := co.peers.slotTable()
+	if e := planSlotRepairs(s, all); e.Slots == nil && !e.Verified {
 		return !s.Unverified
 	}
 	var e state.ShardEdit
 	err := co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
 		// A newer catalog may list shards that were not polled, so it voids the verification.
-		e = repairs(s, all)
+		e = planSlotRepairs(s, all)
 		if (e.Slots == nil && !e.Verified) || (s.Unverified && s.Catalog.Version != polled) {
 			e = state.ShardEdit{}
 			return nil, nil
@@ -40,34 +40,34 @@ func (co *Coordinator) repairSlots(ctx context.Context) (clean bool) {
 	return false
 }
 
-// repairs compares a shard's slots with the newest records of all shards, which must have been read before s.
-func repairs(s *state.Shard, all *state.Table) (e state.ShardEdit) {
+// planSlotRepairs compares a shard's slots with the newest records of all shards, which must have been read before s.
+func planSlotRepairs(s *state.Shard, all *state.Table) (e state.ShardEdit) {
 	e.Verified = s.Unverified
 	// Only a shard that is being verified has heard from all others.
 	verifying := s.Unverified && s.Catalog.Member(s.ID) != nil
 	removed := func(id uint16) bool {
 		return verifying && int(id) <= s.Catalog.LastID && s.Catalog.Member(int(id)) == nil
 	}
-	for n, is := range s.Slots {
+	for n, rec := range s.Slots {
 		best := all[n]
 		mine := int(best.Owner) == s.ID
 		switch {
-		case removed(best.Owner) && (best.Settled() || best == is), verifying && best == is && is.Hold == state.Incoming:
+		case removed(best.Owner) && (best.Settled() || best == rec), verifying && best == rec && rec.Hold == state.Incoming:
 			// The only other shard that knew of the last move has been removed. All live shards have reported, and none
 			// has a newer record, so none decides on the slot and it can be claimed. The epoch skips one that the
 			// removed shard may have sealed, and the ID breaks a tie between two shards that were recovered.
 			e.Slots.Add(uint16(n), state.Slot{Epoch: best.Epoch + 2 + uint32(s.ID), Owner: uint16(s.ID), Hold: state.Owned})
-		case is.Hold == state.Sealed && !removed(is.Owner):
+		case rec.Hold == state.Sealed && !removed(rec.Owner):
 			// Nothing is decided on a sealed slot, and the move loop finishes it.
-		case best.Epoch < is.Epoch, best.Epoch == is.Epoch && is.Hold != state.Incoming:
+		case best.Epoch < rec.Epoch, best.Epoch == rec.Epoch && rec.Hold != state.Incoming:
 			// This shard has its part of the newest move, so it has forgotten nothing.
 		case mine && best.Hold == state.Absent:
 			// The source has dropped the slot, which it does only after this shard has confirmed that it owns it.
 			best.Hold = state.Owned
 			e.Slots.Add(uint16(n), best)
-		case is.Hold == state.Absent, mine && is.Hold == state.Incoming:
+		case rec.Hold == state.Absent, mine && rec.Hold == state.Incoming:
 			// This shard does not decide on the slot. If it is the target, the source still has the keys and repeats the copy.
-		case !mine && (best.Settled() || (best.Hold == state.Incoming && is.Hold == state.Owned && best.Epoch == is.Epoch+1)):
+		case !mine && (best.Settled() || (best.Hold == state.Incoming && rec.Hold == state.Owned && best.Epoch == rec.Epoch+1)):
 			// This shard has forgotten a seal: another one owns the slot, or is receiving it from here. Sealing again
 			// stops the decisions here. The move loop does the rest, and a target that decides already ignores the copy.
 			best.Hold = state.Sealed

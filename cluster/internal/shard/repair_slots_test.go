@@ -32,7 +32,7 @@ func TestWhatShard2RepairsAfterARecovery(t *testing.T) {
 		s, all := &state.Shard{ID: 2, Unverified: true, Catalog: state.Catalog{LastID: 4, Members: []state.ShardMember{{ID: 1}, {ID: 2}, {ID: 3}}}}, new(state.Table)
 		all.Set(state.Runs{{Last: slot.Count - 1, Slot: record(1, 1, state.Owned)}})
 		s.Slots[7], all[7] = c.own, c.newest
-		e, got := repairs(s, all), new(state.Table)
+		e, got := planSlotRepairs(s, all), new(state.Table)
 		got.Set(e.Slots)
 		if got[7] != c.want || e.Verified == c.waits {
 			t.Errorf("%s: got %+v", name, e)

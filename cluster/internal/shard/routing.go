@@ -19,25 +19,25 @@ func (co *Coordinator) Map() *store.ShardMap {
 	if basis := p.basis.Load(); basis != nil && basis != co.state.Shard() {
 		p.mu.Lock()
 		if p.basis.Load() != co.state.Shard() {
-			p.publish(false)
+			p.publishRoutingMap(false)
 		}
 		p.mu.Unlock()
 	}
 	return p.current.Load()
 }
 
-// progress orders the records of one epoch.
-var progress = [...]int{state.Incoming: 0, state.Sealed: 1, state.Owned: 2, state.Absent: 3}
+// moveStage orders the records of one epoch.
+var moveStage = [...]int{state.Incoming: 0, state.Sealed: 1, state.Owned: 2, state.Absent: 3}
 
-// newer reports whether a is a later record of a slot than b.
-func newer(a, b state.Slot) bool {
-	return a.Epoch > b.Epoch || (a.Epoch == b.Epoch && progress[a.Hold] > progress[b.Hold])
+// isNewerRecord reports whether a is a later record of a slot than b.
+func isNewerRecord(a, b state.Slot) bool {
+	return a.Epoch > b.Epoch || (a.Epoch == b.Epoch && moveStage[a.Hold] > moveStage[b.Hold])
 }
 
-// merge keeps the later record of each slot in t.
-func merge(t *state.Table, runs state.Runs) {
+// mergeNewerRecords keeps the later record of each slot in t.
+func mergeNewerRecords(t *state.Table, runs state.Runs) {
 	for n, s := range runs.All {
-		if newer(s, t[n]) {
+		if isNewerRecord(s, t[n]) {
 			t[n] = s
 		}
 	}
@@ -49,70 +49,70 @@ func (co *Coordinator) Hint(told store.SlotRecord) {
 	r := state.Run{First: told.First, Last: told.Last, Slot: state.Slot{Epoch: told.Epoch, Owner: told.Shard, Hold: state.Hold(told.State)}}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.merged == nil || r.Hold > state.Incoming || (!newer(r.Slot, p.merged[r.First]) && !newer(r.Slot, p.merged[r.Last])) {
+	if p.merged == nil || r.Hold > state.Incoming || (!isNewerRecord(r.Slot, p.merged[r.First]) && !isNewerRecord(r.Slot, p.merged[r.Last])) {
 		return
 	}
 	p.hints, p.own = append(p.hints, r), nil
-	p.publish(false)
+	p.publishRoutingMap(false)
 }
 
-// table returns the newest record of each slot.
-func (p *peers) table() *state.Table {
+// slotTable returns the newest record of each slot.
+func (p *peers) slotTable() *state.Table {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return p.merged
 }
 
-// publish makes a new map. reported says that a shard has reported other slots. The table is made anew each time and
+// publishRoutingMap makes a new map. reported says that a shard has reported other slots. The table is made anew each time and
 // not accumulated, because a quorum recovery can take a record back. The caller holds mu.
-func (p *peers) publish(reported bool) {
+func (p *peers) publishRoutingMap(slotsChanged bool) {
 	s, m := p.co.state.Shard(), &store.ShardMap{Self: p.self}
 	if s == nil || s.ID != p.self {
 		return // refresh follows
 	}
-	if reported {
+	if slotsChanged {
 		p.hints = nil
 	}
-	if reported || s != p.own {
+	if slotsChanged || s != p.own {
 		p.own, p.merged, m.SlotOwners = s, new(s.Slots), new(store.SlotOwners)
 		for id, pr := range p.byID {
 			if id != s.ID {
-				merge(p.merged, pr.report.Slots)
+				mergeNewerRecords(p.merged, pr.report.Slots)
 			}
 		}
-		merge(p.merged, p.hints)
-		for n, is := range p.merged {
-			m.Owner[n] = cmp.Or(is.Owner, store.FirstShard)
-			if !is.Settled() {
+		mergeNewerRecords(p.merged, p.hints)
+		for n, rec := range p.merged {
+			m.Owner[n] = cmp.Or(rec.Owner, store.FirstShard)
+			if !rec.Settled() {
 				m.Unsettled.Add(uint16(n))
 			}
 			if p.co.cfg.Bugs.Has(seeded.NoSeal) && s.Slots[n].Hold == state.Sealed {
 				m.Owner[n] = uint16(s.ID)
 			}
 		}
-		p.has = slotsOf(&m.Owner)
+		p.slotCounts = countSlotsByShard(&m.Owner)
 	} else {
 		m.SlotOwners = p.current.Load().SlotOwners
 	}
 	m.Rebalancing = s.Catalog.Plan != nil
 	m.LacksCatalog = s.Catalog.Version == 0
-	has, planned := p.has, map[int]int{}
+	slotCounts, planned := p.slotCounts, map[int]int{}
 	for _, r := range s.Catalog.Plan {
 		planned[int(r.Owner)] += int(r.Last-r.First) + 1
 	}
 	if !m.Rebalancing {
-		planned = has
+		planned = slotCounts
 	}
 	var newest uint64
 	if first := p.byID[store.FirstShard]; first != nil {
 		newest = first.report.Version
 	}
 	for _, member := range s.Catalog.Members {
-		pr := cmp.Or(p.byID[member.ID], &peer{why: "it has not answered yet"})
+		pr := cmp.Or(p.byID[member.ID], &peer{noLeaderReason: "it has not answered yet"})
 		r := &pr.report
 		m.Shards = append(m.Shards, store.Shard{
-			ID: member.ID, ClusterID: cmp.Or(r.Cluster, member.Cluster), Nodes: pr.nodes(member), Down: cmp.Or(pr.why, r.Why),
-			Leaving: member.Leaving, Slots: has[member.ID], Planned: planned[member.ID],
+			ID: member.ID, ClusterID: cmp.Or(r.Cluster, member.Cluster), Nodes: pr.nodes(member), Down: cmp.Or(pr.noLeaderReason, r.Why),
+			Leaving: member.Leaving, Slots: slotCounts[member.ID], Planned: planned[member.ID],
 			Memory: r.Memory, MaxMemory: r.MaxMemory, HistoryGrowth: r.HistoryGrowth, Keys: -1, Stalled: r.Stalled, Behind: r.Version < newest,
 		})
 	}
@@ -120,20 +120,20 @@ func (p *peers) publish(reported bool) {
 	p.basis.Store(s)
 }
 
-// slotsOf counts the slots of each shard.
-func slotsOf(owners *[slot.Count]uint16) map[int]int {
-	has := map[int]int{}
+// countSlotsByShard counts the slots of each shard.
+func countSlotsByShard(owners *[slot.Count]uint16) map[int]int {
+	counts := map[int]int{}
 	for first, end := 0, 0; first < len(owners); first = end {
 		for end = first + 1; end < len(owners) && owners[end] == owners[first]; end++ {
 		}
-		has[int(owners[first])] += end - first
+		counts[int(owners[first])] += end - first
 	}
-	return has
+	return counts
 }
 
 // nodes returns the nodes as last reported, or else as the catalog has them.
 func (pr *peer) nodes(m state.ShardMember) []store.ClusterNode {
-	if pr.why == "" && pr.report.Node != "" {
+	if pr.noLeaderReason == "" && pr.report.Node != "" {
 		return pr.report.Nodes
 	}
 	nodes := slices.Clone(pr.report.Nodes)

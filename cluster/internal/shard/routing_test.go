@@ -27,7 +27,7 @@ func TestTheMapIsNeverBehindTheCommittedSlots(t *testing.T) {
 	}
 	commit(state.ShardEdit{Set: "s", ID: 2, Catalog: &state.Catalog{LastID: 3, Members: []state.ShardMember{{ID: 1}, {ID: 2}, {ID: 3}}}})
 	co.peers.set, co.peers.self = "s", 2
-	co.peers.publish(false)
+	co.peers.publishRoutingMap(false)
 
 	const moving = 8520
 	for _, step := range []struct {

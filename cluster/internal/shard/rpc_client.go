@@ -61,10 +61,10 @@ func (co *Coordinator) callLeader(ctx context.Context, id int, op string, req, r
 			if err = co.callNode(ctx, to.Node, c, req, resp); err == nil || !rpc.ErrorOf(err).NoLead {
 				return err
 			}
-		} else if to.named {
+		} else if to.whyNamesShard {
 			err = downError{err, id}
 		}
-		co.peers.suspect(id)
+		co.peers.triggerPoll(id)
 		if to.Down || !sleep(ctx, retryDelay) {
 			return err
 		}
@@ -79,8 +79,8 @@ func (co *Coordinator) leaderOf(id int) Leader {
 	return co.host.Leader()
 }
 
-// callFirst passes an operator's command to the leader of the first shard.
-func (co *Coordinator) callFirst(op string, req, resp any) error {
+// callFirstShard passes an operator's command to the leader of the first shard.
+func (co *Coordinator) callFirstShard(op string, req, resp any) error {
 	switch level := co.state.Level(); {
 	case co.host.Peers() == nil:
 		return rpc.Errorf("shards reach each other through their Raft ports, and this node has none: start it with --raft-addr")
@@ -102,8 +102,8 @@ type downError struct {
 
 func (e downError) Unwrap() error { return e.error }
 
-// eachShard calls f for all members at once, and returns the first error with the shard's name.
-func eachShard(members []state.ShardMember, f func(i, id int) error) error {
+// forEachShard calls f for all members at once, and returns the first error with the shard's name.
+func forEachShard(members []state.ShardMember, f func(i, id int) error) error {
 	errs := make([]error, len(members))
 	var all sync.WaitGroup
 	for i, m := range members {

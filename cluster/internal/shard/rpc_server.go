@@ -42,33 +42,33 @@ const (
 func opByName(name string) opFunc {
 	switch name {
 	case opReport:
-		return handler((*Coordinator).serveReport)
+		return newOpHandler((*Coordinator).serveReport)
 	case opCheck:
-		return handler((*Coordinator).serveCheck)
+		return newOpHandler((*Coordinator).servePreflight)
 	case opAdopt:
-		return handler((*Coordinator).serveAdopt)
+		return newOpHandler((*Coordinator).serveBecomeShard)
 	case opCopy:
-		return handler((*Coordinator).serveCopy)
+		return newOpHandler((*Coordinator).serveCopySlots)
 	case opClaim:
-		return handler((*Coordinator).serveClaim)
+		return newOpHandler((*Coordinator).serveClaimSlots)
 	case opCatalog:
-		return handler((*Coordinator).serveCatalog)
+		return newOpHandler((*Coordinator).serveCatalog)
 	case opPull:
-		return handler((*Coordinator).servePull)
+		return newOpHandler((*Coordinator).servePullCatalog)
 	case opDeliver:
-		return handler((*Coordinator).serveDeliver)
+		return newOpHandler((*Coordinator).serveDeliverCatalog)
 	case opAdd:
-		return handler((*Coordinator).serveAdd)
+		return newOpHandler((*Coordinator).serveAddShard)
 	case opRebalance:
-		return handler((*Coordinator).serveRebalance)
+		return newOpHandler((*Coordinator).serveRebalance)
 	case opStop:
-		return handler((*Coordinator).serveStop)
+		return newOpHandler((*Coordinator).serveStopRebalance)
 	case opHold:
-		return handler((*Coordinator).serveHold)
+		return newOpHandler((*Coordinator).servePauseMoves)
 	case opExport:
-		return handler((*Coordinator).serveExport)
+		return newOpHandler((*Coordinator).serveExportSnapshot)
 	case opFetch:
-		return handler((*Coordinator).serveFetch)
+		return newOpHandler((*Coordinator).serveFetchSnapshot)
 	}
 	return nil
 }
@@ -76,7 +76,7 @@ func opByName(name string) opFunc {
 // none is the request or response of a call that has none.
 type none struct{}
 
-func handler[Q, A any](f func(*Coordinator, context.Context, Q) (A, error)) opFunc {
+func newOpHandler[Q, A any](f func(*Coordinator, context.Context, Q) (A, error)) opFunc {
 	return func(co *Coordinator, ctx context.Context, body []byte) (resp any, err error) {
 		err = rpc.Decode(body, func(q Q) (err error) {
 			resp, err = f(co, ctx, q)
@@ -91,7 +91,7 @@ func (co *Coordinator) Serve(ctx context.Context, payload []byte) (r Response) {
 	err := rpc.Decode(payload, func(c request) error {
 		serve, s := opByName(c.Op), co.state.Shard()
 		if c.Set != "" && s == nil {
-			co.noteExpected(c.To)
+			co.markWiped(c.To)
 		}
 		switch {
 		case serve == nil:
@@ -99,7 +99,7 @@ func (co *Coordinator) Serve(ctx context.Context, payload []byte) (r Response) {
 		case !co.host.Ready():
 			return rpc.ErrNotReady
 		case c.Set != "" && (s == nil || s.Set != c.Set || s.ID != c.To):
-			return co.wrongShard()
+			return co.wrongShardError()
 		case c.Op != opReport && c.Op != opFetch && co.host.Term() == 0:
 			return rpc.ErrNoLeader
 		}

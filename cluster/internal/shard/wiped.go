@@ -12,16 +12,16 @@ import (
 
 const wipedAdvice = "if its data is lost, remove the shard with stint shards remove --lost, or for shard 1 restore a backup"
 
-// expectation is the first call for a shard that has reached this node while it was none.
-type expectation struct {
-	since time.Time
-	why   string
+// wipeEvidence is the first call for a shard that has reached this node while it was none.
+type wipeEvidence struct {
+	since  time.Time
+	reason string
 }
 
-func (co *Coordinator) noteExpected(shard int) {
-	if co.expected.Load() == nil {
-		why := fmt.Sprintf("other shards expect a shard at this address, number %d, and this node has none of its data; %s", shard, wipedAdvice)
-		co.expected.CompareAndSwap(nil, &expectation{time.Now(), why})
+func (co *Coordinator) markWiped(shard int) {
+	if co.wiped.Load() == nil {
+		reason := fmt.Sprintf("other shards expect a shard at this address, number %d, and this node has none of its data; %s", shard, wipedAdvice)
+		co.wiped.CompareAndSwap(nil, &wipeEvidence{time.Now(), reason})
 	}
 }
 
@@ -30,16 +30,16 @@ func (co *Coordinator) noteExpected(shard int) {
 // That holds until the cluster becomes a shard or the node restarts. It does not end with the polls, because the cluster
 // is still a second limiter after the others have removed the lost shard.
 func (co *Coordinator) Wiped() string {
-	e := co.expected.Load()
+	e := co.wiped.Load()
 	// A follower of a shard that was just added may be polled before it has applied that.
 	if e == nil || co.state.Shard() != nil || (co.host.Term() == 0 && time.Since(e.since) < co.cfg.ElectionTimeout) {
 		return ""
 	}
-	return e.why
+	return e.reason
 }
 
-// wrongShard refuses a call that is meant for another cluster.
-func (co *Coordinator) wrongShard() error {
+// wrongShardError refuses a call that is meant for another cluster.
+func (co *Coordinator) wrongShardError() error {
 	text := fmt.Sprintf("node %s at %s belongs to another cluster, as after a start with empty directories; %s", co.cfg.Self.Name(), co.cfg.Self.Addr, wipedAdvice)
 	return &rpc.Error{Text: text, NoLead: true}
 }

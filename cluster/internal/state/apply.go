@@ -14,7 +14,7 @@ type Fenced struct{}
 
 // Apply applies one entry of the log.
 func (s *State) Apply(log *raft.Log) any {
-	if s.hasAhead(log.Index) {
+	if s.skipAlreadyApplied(log.Index) {
 		return nil
 	}
 	e, err := parseEntry(log.Data)
@@ -24,7 +24,7 @@ func (s *State) Apply(log *raft.Log) any {
 	}
 	s.Lock()
 	s.index.Store(log.Index)
-	if !s.fence.admits(&e, log.Term) && !(bugSwitch{s.o.Bugs}).Has(seeded.NoFence) {
+	if !s.fence.acceptsEntry(&e, log.Term) && !(bugSwitch{s.o.Bugs}).Has(seeded.NoFence) {
 		diverged := s.lacksPredecessor(&e)
 		s.fenced = Fence{e.term, e.n}
 		s.Unlock()
@@ -58,7 +58,7 @@ func (s *State) lacksPredecessor(e *entry) bool {
 func (s *State) apply(e *entry) error {
 	s.Applied.Lock()
 	defer s.Applied.Unlock()
-	defer s.setClock()
+	defer s.recordApplyTime()
 	switch e.kind {
 	case Effects:
 		return s.o.Keyspace.Apply(e.time, e.payload)
@@ -87,7 +87,7 @@ func (s *State) apply(e *entry) error {
 		if err := json.Unmarshal(e.payload, &to); err != nil {
 			return fmt.Errorf("%w: the settings: %w", errEntry, err)
 		}
-		if err := s.canRead(to.Level); err != nil {
+		if err := s.checkFormatLevel(to.Level); err != nil {
 			return err
 		}
 		s.meta.Settings = to
@@ -99,7 +99,7 @@ func (s *State) apply(e *entry) error {
 	return nil
 }
 
-func (s *State) canRead(level int) error {
+func (s *State) checkFormatLevel(level int) error {
 	if level > s.o.Level {
 		return fmt.Errorf("the cluster writes at format level %d, and this program reads up to level %d: a newer version of stint is needed", level, s.o.Level)
 	}
@@ -109,7 +109,7 @@ func (s *State) canRead(level int) error {
 // StoreConfiguration receives each committed change of Raft's configuration. Without this method, Raft could
 // not take a snapshot after a change that no write follows.
 func (s *State) StoreConfiguration(index uint64, c raft.Configuration) {
-	if s.hasAhead(index) {
+	if s.skipAlreadyApplied(index) {
 		return
 	}
 	s.Lock()
@@ -146,8 +146,8 @@ func (s *State) ApplyAhead(log *raft.Log) {
 // Ahead reports whether the state has entries that Raft has not passed yet.
 func (s *State) Ahead() bool { return s.ahead.Load() != 0 }
 
-// hasAhead reports whether ApplyAhead has applied the entry that Raft passes.
-func (s *State) hasAhead(index uint64) bool {
+// skipAlreadyApplied reports whether ApplyAhead has applied the entry that Raft passes.
+func (s *State) skipAlreadyApplied(index uint64) bool {
 	ahead := s.ahead.Load()
 	if ahead == 0 {
 		return false

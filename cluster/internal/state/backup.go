@@ -39,13 +39,13 @@ type BackupInfo struct {
 	loss gap.Loss // of a cluster that begins with it
 }
 
-// info returns what a head says of its stream.
-func (h *head) info() BackupInfo {
+// backupInfo returns what a head says of its stream.
+func (h *streamHeader) backupInfo() BackupInfo {
 	info := BackupInfo{Cluster: h.Meta.Settings.ClusterID, Latest: h.Latest, Index: h.Index, FormatLevel: h.Encoding, loss: h.importLoss()}
 	if h.Shard != nil {
 		info.Shard = h.Shard.ID
-		for _, is := range h.Shard.Slots {
-			if is.Hold == Owned {
+		for _, rec := range h.Shard.Slots {
+			if rec.Hold == Owned {
 				info.Slots++
 			}
 		}
@@ -53,8 +53,8 @@ func (h *head) info() BackupInfo {
 	return info
 }
 
-// count counts a record by its kind, and reports whether it is one of Keys.
-func (info *BackupInfo) count(c *engine.Change) (isKey bool) {
+// countRecord counts a record by its kind, and reports whether it is one of Keys.
+func (info *BackupInfo) countRecord(c *engine.Change) (isKey bool) {
 	switch {
 	case c.Op != engine.OpPut:
 	case c.Value.Kind == limit.KindLoans:
@@ -78,26 +78,26 @@ const readAhead = 64 << 10
 // CheckBackup reads a backup to its end and checks every byte. Of shards it checks that each slot has one owner.
 func CheckBackup(r io.Reader) (BackupInfo, error) {
 	buffered := bufio.NewReaderSize(r, readAhead)
-	if isSet(buffered) {
-		_, _, info, err := checkSet(buffered)
+	if isShardedBackup(buffered) {
+		_, _, info, err := checkShardedBackup(buffered)
 		return info, err
 	}
 	s, err := openBackup(buffered)
 	if err != nil {
 		return BackupInfo{}, err
 	}
-	info := s.head.info()
+	info := s.header.backupInfo()
 	var attached policy.Set
 	hidden := 0
 	count := func(c *engine.Change) error {
 		collectAttachments(&attached, c)
-		if !info.count(c) {
+		if !info.countRecord(c) {
 			hidden++
 		}
 		return nil
 	}
-	err = s.each(func(b []byte) error { return engine.VisitChunk(b, count) })
-	info.Keys, info.Bytes, info.Attachments = s.tail.Keys-hidden, s.tail.Bytes, attached.Attachments()
+	err = s.forEachChunk(func(b []byte) error { return engine.VisitChunk(b, count) })
+	info.Keys, info.Bytes, info.Attachments = s.trailer.Keys-hidden, s.trailer.Bytes, attached.Attachments()
 	return info, err
 }
 
@@ -114,12 +114,12 @@ var ErrUnrestored = errors.New("no cluster can begin with this file")
 // openBackup is openStream for a state that a cluster can begin with. The snapshot of a running shard is none: it has
 // only some of the keys, and the addresses of the other shards. What WriteRestored makes has no cluster.
 func openBackup(r *bufio.Reader) (*streamReader, error) {
-	if isSet(r) {
+	if isShardedBackup(r) {
 		return nil, fmt.Errorf("%w: it is the backup of all shards, which stint restore merges, and of which stint restore --shard takes one", ErrUnrestored)
 	}
 	s, err := openStream(r)
-	if err == nil && s.head.Shard != nil && s.head.Meta.Settings.ClusterID != "" {
-		return nil, fmt.Errorf("%w: it is a snapshot of shard %d alone. Copy all shards with stint backup FILE --from ADDR, and give that file to stint restore", ErrUnrestored, s.head.Shard.ID)
+	if err == nil && s.header.Shard != nil && s.header.Meta.Settings.ClusterID != "" {
+		return nil, fmt.Errorf("%w: it is a snapshot of shard %d alone. Copy all shards with stint backup FILE --from ADDR, and give that file to stint restore", ErrUnrestored, s.header.Shard.ID)
 	}
 	return s, err
 }
@@ -131,22 +131,22 @@ func ImportedShard(r io.Reader) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return s.head.info().Shard, nil
+	return s.header.backupInfo().Shard, nil
 }
 
 // WriteImport writes a state that a new cluster can begin with. changes must call write with its chunks, as
 // package engine encodes them. If a key changes several times, the last change counts. latest is the latest
 // time of any decision in them, unix ns.
 func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) error) error) error {
-	return writeChanges(w, head{Latest: latest}, changes)
+	return writeChanges(w, streamHeader{Latest: latest}, changes)
 }
 
 // WriteConverted is WriteImport for a state of which loss says all that it lacks.
 func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
-	return writeChanges(w, head{Latest: latest, Meta: meta{Settings: Settings{Loss: loss}}, Converted: true}, changes)
+	return writeChanges(w, streamHeader{Latest: latest, Meta: meta{Settings: Settings{Loss: loss}}, Converted: true}, changes)
 }
 
-func writeChanges(w io.Writer, h head, changes func(write func([]byte) error) error) error {
+func writeChanges(w io.Writer, h streamHeader, changes func(write func([]byte) error) error) error {
 	h.Encoding = engine.FormatLevel
 	return writeStream(w, h, func(write func([]byte) error) (int, error) { return 0, changes(write) })
 }
@@ -154,7 +154,7 @@ func writeChanges(w io.Writer, h head, changes func(write func([]byte) error) er
 // WriteBackup writes the state as the backup of a cluster without shards. Of a shard, that has only its own keys.
 func (s *State) WriteBackup(w io.Writer) error {
 	s.Lock()
-	h := s.head()
+	h := s.snapshotHeader()
 	frozen, err := s.o.Keyspace.Freeze()
 	s.Unlock()
 	if err != nil {
@@ -194,10 +194,10 @@ func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err
 		return nil, 0, err
 	}
 	s.Lock()
-	h := s.head()
+	h := s.snapshotHeader()
 	s.Unlock()
-	h.Latest, h.Encoding = max(from.head.Latest, h.Latest), from.head.Encoding
-	h.Scripts, h.Shard = from.head.Scripts, from.head.Shard
+	h.Latest, h.Encoding = max(from.header.Latest, h.Latest), from.header.Encoding
+	h.Scripts, h.Shard = from.header.Scripts, from.header.Shard
 	h.Meta.Settings.Loss = info.loss
 	if level := h.Meta.Settings.Level; h.Shard != nil && level < store.ShardsLevel {
 		return nil, 0, fmt.Errorf("it is shard %d, which needs format level %d, and the new cluster has level %d: upgrade all its nodes, and restore into an empty directory again", h.Shard.ID, store.ShardsLevel, level)
@@ -205,7 +205,7 @@ func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err
 	// The other founders are added afterwards, so one that cannot read these values is refused.
 	h.Meta.Settings.Level = max(h.Meta.Settings.Level, min(h.Encoding, s.o.Level))
 	var head bytes.Buffer
-	if err := writeHead(&head, h); err != nil {
+	if err := writeHeader(&head, h); err != nil {
 		return nil, 0, err
 	}
 	return io.MultiReader(&head, backup), int64(head.Len()) + end - begin, nil

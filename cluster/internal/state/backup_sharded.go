@@ -30,11 +30,11 @@ const setFormat = 2
 type manifest struct {
 	// ID is random, and the Set of the shards that are restored from this backup. So they recognize each other, and
 	// not the originals.
-	ID     string `json:"id"`
-	Shards []part `json:"shards"` // sorted by ID, beginning with the first shard
+	ID     string          `json:"id"`
+	Shards []manifestEntry `json:"shards"` // sorted by ID, beginning with the first shard
 }
 
-type part struct {
+type manifestEntry struct {
 	ID    int   `json:"id"`
 	Bytes int64 `json:"bytes"`
 }
@@ -42,9 +42,9 @@ type part struct {
 // ErrOwners means that the snapshots of shards do not fit together, as when a slot has moved between them.
 var ErrOwners = errors.New("the snapshots of the shards do not fit together")
 
-// census checks that snapshots are those of all shards of a set, with exactly one owner for each slot.
-type census struct {
-	first   *head // of the first shard
+// shardSetChecker checks that snapshots are those of all shards of a set, with exactly one owner for each slot.
+type shardSetChecker struct {
+	first   *streamHeader // of the first shard
 	ids     []int
 	slots   Table  // the Owner of each slot, and the highest Epoch
 	version uint64 // the highest of the catalog
@@ -54,13 +54,13 @@ type census struct {
 }
 
 // add takes the snapshots in the order of a manifest.
-func (c *census) add(id int, h *head) error {
+func (c *shardSetChecker) add(id int, h *streamHeader) error {
 	if h.Shard == nil || h.Shard.ID != id || id > MaxShardID {
 		return fmt.Errorf("%w: the one for shard %d is not of that shard", ErrOwners, id)
 	}
 	if c.first == nil {
 		if id != store.FirstShard {
-			return errMissing(store.FirstShard)
+			return missingShardError(store.FirstShard)
 		}
 		c.first = h
 	} else if last := c.ids[len(c.ids)-1]; id <= last {
@@ -69,31 +69,31 @@ func (c *census) add(id int, h *head) error {
 	if h.Shard.Set != c.first.Shard.Set || c.first.Shard.Catalog.Member(id) == nil {
 		return fmt.Errorf("%w: shard %d does not belong to the first shard", ErrOwners, id)
 	}
-	for n, is := range h.Shard.Slots {
+	for n, rec := range h.Shard.Slots {
 		all := &c.slots[n]
 		switch {
-		case !is.Settled():
+		case !rec.Settled():
 			return fmt.Errorf("%w: slot %d is being moved on shard %d", ErrOwners, n, id)
-		case is.Hold == Owned && all.Owner != 0:
+		case rec.Hold == Owned && all.Owner != 0:
 			return fmt.Errorf("%w: shards %d and %d both own slot %d", ErrOwners, all.Owner, id, n)
-		case is.Hold == Owned:
+		case rec.Hold == Owned:
 			all.Owner = uint16(id)
 		}
-		all.Epoch = max(all.Epoch, is.Epoch)
+		all.Epoch = max(all.Epoch, rec.Epoch)
 	}
 	c.ids, c.loss = append(c.ids, id), c.loss.Join(h.importLoss())
 	c.version, c.latest, c.level = max(c.version, h.Shard.Catalog.Version), max(c.latest, h.Latest), max(c.level, h.Encoding)
 	return nil
 }
 
-// complete returns an error if something is missing after the last add.
-func (c *census) complete() error {
+// checkComplete returns an error if something is missing after the last add.
+func (c *shardSetChecker) checkComplete() error {
 	if c.first == nil {
-		return errMissing(store.FirstShard)
+		return missingShardError(store.FirstShard)
 	}
 	for _, m := range c.first.Shard.Catalog.Members {
 		if _, found := slices.BinarySearch(c.ids, m.ID); !found {
-			return errMissing(m.ID)
+			return missingShardError(m.ID)
 		}
 	}
 	if n := slices.IndexFunc(c.slots[:], func(s Slot) bool { return s.Owner == 0 }); n >= 0 {
@@ -102,7 +102,7 @@ func (c *census) complete() error {
 	return nil
 }
 
-func errMissing(id int) error { return fmt.Errorf("%w: shard %d is missing", ErrOwners, id) }
+func missingShardError(id int) error { return fmt.Errorf("%w: shard %d is missing", ErrOwners, id) }
 
 // ShardSnapshot is the stream of one shard, for JoinShards.
 type ShardSnapshot struct {
@@ -115,19 +115,19 @@ type ShardSnapshot struct {
 // it returns, and checks that they fit together; if not, the error wraps ErrOwners.
 func JoinShards(snapshots []ShardSnapshot) (io.Reader, error) {
 	var begin bytes.Buffer
-	m, c, all := manifest{ID: rand.Text()}, new(census), []io.Reader{&begin}
+	m, c, all := manifest{ID: rand.Text()}, new(shardSetChecker), []io.Reader{&begin}
 	for _, from := range snapshots {
 		read := new(bytes.Buffer)
 		s, err := openStream(io.TeeReader(from, read))
 		if err != nil {
 			return nil, err
 		}
-		if err := c.add(from.ID, &s.head); err != nil {
+		if err := c.add(from.ID, &s.header); err != nil {
 			return nil, err
 		}
-		m.Shards, all = append(m.Shards, part{from.ID, from.Bytes}), append(all, read, from)
+		m.Shards, all = append(m.Shards, manifestEntry{from.ID, from.Bytes}), append(all, read, from)
 	}
-	if err := c.complete(); err != nil {
+	if err := c.checkComplete(); err != nil {
 		return nil, err
 	}
 	return io.MultiReader(all...), writeManifest(&begin, m)
@@ -144,26 +144,26 @@ func writeManifest(w io.Writer, m manifest) error {
 	return writeFrame(w, frameHead, b)
 }
 
-// isSet reports whether a container follows.
-func isSet(r *bufio.Reader) bool {
+// isShardedBackup reports whether a container follows.
+func isShardedBackup(r *bufio.Reader) bool {
 	begin, _ := r.Peek(len(StreamMagic) + 1) // an error comes again
 	return bytes.Equal(begin, append([]byte(StreamMagic), setFormat))
 }
 
-// readSet reads a container to its end. visit must read each snapshot to its end.
-func readSet(r *bufio.Reader, visit func(*streamReader) error) (m manifest, c *census, err error) {
-	if !isSet(r) {
+// readShardedBackup reads a container to its end. visit must read each snapshot to its end.
+func readShardedBackup(r *bufio.Reader, visit func(*streamReader) error) (m manifest, c *shardSetChecker, err error) {
+	if !isShardedBackup(r) {
 		return m, nil, errors.New("it is no backup of shards")
 	}
 	_, _ = r.Discard(len(StreamMagic) + 1) // they are in the buffer
-	kind, data, err := (&streamReader{r: r}).frame()
+	kind, data, err := (&streamReader{r: r}).readFrame()
 	if err != nil {
 		return m, nil, err
 	}
 	if kind != frameHead || json.Unmarshal(data, &m) != nil || m.ID == "" {
 		return m, nil, fmt.Errorf("%w: it has no list of shards", ErrStream)
 	}
-	c = new(census)
+	c = new(shardSetChecker)
 	for _, p := range m.Shards {
 		if _, err := r.Peek(1); err == io.EOF {
 			return m, nil, fmt.Errorf("%w: it is cut short, and shard %d is missing", ErrStream, p.ID)
@@ -171,13 +171,13 @@ func readSet(r *bufio.Reader, visit func(*streamReader) error) (m manifest, c *c
 		rest := &io.LimitedReader{R: r, N: p.Bytes}
 		s, err := openStream(rest)
 		if err == nil {
-			if err := c.add(p.ID, &s.head); err != nil {
+			if err := c.add(p.ID, &s.header); err != nil {
 				return m, nil, err
 			}
 			err = visit(s)
 		}
 		if err == nil && rest.N > 0 {
-			err = cutShort(io.EOF)
+			err = wrapEOFAsTruncated(io.EOF)
 		}
 		if err != nil {
 			return m, nil, fmt.Errorf("shard %d: %w", p.ID, err)
@@ -188,15 +188,17 @@ func readSet(r *bufio.Reader, visit func(*streamReader) error) (m manifest, c *c
 	} else if err != io.EOF {
 		return m, nil, err
 	}
-	return m, c, c.complete()
+	return m, c, c.checkComplete()
 }
 
-// inCatalog reports whether a change is of what the first shard has for all.
-func inCatalog(c *engine.Change) bool { return c.Op.OfPolicies() || engine.InCatalog(c.DB, c.Key) }
+// isCatalogChange reports whether a change is of what the first shard has for all.
+func isCatalogChange(c *engine.Change) bool {
+	return c.Op.OfPolicies() || engine.InCatalog(c.DB, c.Key)
+}
 
-// decides reports whether a change in the snapshot of a shard is the one that counts, and not a copy.
-func (s *Shard) decides(c *engine.Change) bool {
-	if inCatalog(c) {
+// isAuthoritativeFor reports whether a change in the snapshot of a shard is the one that counts, and not a copy.
+func (s *Shard) isAuthoritativeFor(c *engine.Change) bool {
+	if isCatalogChange(c) {
 		return s.First()
 	}
 	return s.Slots[engine.SlotOf(c.DB, c.Key)].Hold == Owned
@@ -207,24 +209,24 @@ type SetInfo struct {
 	Shards []BackupInfo // sorted by Shard; policies and the overrides of networks count for the first one
 }
 
-// checkSet is CheckBackup for a container.
-func checkSet(r *bufio.Reader) (m manifest, c *census, all BackupInfo, err error) {
+// checkShardedBackup is CheckBackup for a container.
+func checkShardedBackup(r *bufio.Reader) (m manifest, c *shardSetChecker, all BackupInfo, err error) {
 	all.Set = new(SetInfo)
 	var kept []byte
 	var attached policy.Set
-	m, c, err = readSet(r, func(s *streamReader) error {
-		info := s.head.info()
+	m, c, err = readShardedBackup(r, func(s *streamReader) error {
+		info := s.header.backupInfo()
 		count := func(c *engine.Change) bool {
-			if !s.head.Shard.decides(c) {
+			if !s.header.Shard.isAuthoritativeFor(c) {
 				return false
 			}
 			collectAttachments(&attached, c)
-			if info.count(c) {
+			if info.countRecord(c) {
 				info.Keys++
 			}
 			return true
 		}
-		err := s.each(func(chunk []byte) (err error) {
+		err := s.forEachChunk(func(chunk []byte) (err error) {
 			kept, err = engine.FilterChunk(kept[:0], chunk, count)
 			info.Bytes += int64(len(kept))
 			return err
@@ -252,17 +254,17 @@ func WriteRestored(w io.Writer, backup io.ReadSeeker, id int) error {
 // writeRestored also moves the times of shards back that are later than now: see WriteRewound.
 func writeRestored(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	r := bufio.NewReaderSize(backup, readAhead)
-	m, c, _, err := checkSet(r)
+	m, c, _, err := checkShardedBackup(r)
 	if err != nil {
 		return err
 	}
-	h := head{Latest: min(c.latest, now), Encoding: c.level, Scripts: c.first.Scripts}
+	h := streamHeader{Latest: min(c.latest, now), Encoding: c.level, Scripts: c.first.Scripts}
 	h.Meta.Settings.Loss = c.loss
 	if id != 0 {
 		if !slices.Contains(c.ids, id) {
 			return fmt.Errorf("the backup has no shard %d, only %v", id, c.ids)
 		}
-		h.Shard = c.restored(m.ID, id)
+		h.Shard = c.restoredShard(m.ID, id)
 	}
 	if _, err := backup.Seek(0, io.SeekStart); err != nil {
 		return err
@@ -271,16 +273,16 @@ func writeRestored(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	return writeStream(w, h, func(write func([]byte) error) (keys int, err error) {
 		var kept []byte
 		var failed error // of w, which each would take for damage
-		_, _, err = readSet(r, func(s *streamReader) error {
-			from := s.head.Shard
+		_, _, err = readShardedBackup(r, func(s *streamReader) error {
+			from := s.header.Shard
 			keep := func(c *engine.Change) bool {
-				wanted := from.decides(c) && (id == 0 || from.ID == id || inCatalog(c))
+				wanted := from.isAuthoritativeFor(c) && (id == 0 || from.ID == id || isCatalogChange(c))
 				if wanted {
 					keys++
 				}
 				return wanted
 			}
-			return s.each(func(chunk []byte) (err error) {
+			return s.forEachChunk(func(chunk []byte) (err error) {
 				if kept, err = engine.FilterChunk(kept[:0], chunk, keep); err != nil {
 					return err
 				}
@@ -295,9 +297,9 @@ func writeRestored(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	})
 }
 
-// restored returns a shard of a new set. It knows the others by their IDs alone, so it never calls the originals,
+// restoredShard returns a shard of a new set. It knows the others by their IDs alone, so it never calls the originals,
 // and has no plan.
-func (c *census) restored(set string, id int) *Shard {
+func (c *shardSetChecker) restoredShard(set string, id int) *Shard {
 	s := &Shard{Set: set, ID: id, Slots: c.slots, Catalog: Catalog{Version: c.version, LastID: c.first.Shard.Catalog.LastID}}
 	if s.First() {
 		s.Catalog.Version++ // beyond every copy, so that each is fetched whole

@@ -195,7 +195,7 @@ func unchecked(t testing.TB, shards []*State) []byte {
 	m, streams := manifest{ID: "new"}, []byte(nil)
 	for _, s := range shards {
 		stream := streamOf(t, s)
-		m.Shards, streams = append(m.Shards, part{s.Shard().ID, int64(len(stream))}), append(streams, stream...)
+		m.Shards, streams = append(m.Shards, manifestEntry{s.Shard().ID, int64(len(stream))}), append(streams, stream...)
 	}
 	if err := writeManifest(&b, m); err != nil {
 		t.Fatal(err)

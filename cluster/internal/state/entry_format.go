@@ -78,10 +78,10 @@ type Fence struct {
 	N    uint64 `json:"n"`
 }
 
-// admits reports whether an entry counts that the log has in logTerm. The log may have it in a later term
+// acceptsEntry reports whether an entry counts that the log has in logTerm. The log may have it in a later term
 // than it was decided in, if a leader lost and regained the leadership while the entry waited. The state may
 // have changed in between.
-func (f Fence) admits(e *entry, logTerm uint64) bool {
+func (f Fence) acceptsEntry(e *entry, logTerm uint64) bool {
 	switch {
 	case e.term != logTerm:
 		return false

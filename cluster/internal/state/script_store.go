@@ -136,7 +136,7 @@ func (s *State) applyScripts(b []byte) (rest []byte, err error) {
 }
 
 // restoreScripts takes the scripts of a snapshot. What only this node has cached stays, unless it has missed a flush.
-func (s *State) restoreScripts(h *head) {
+func (s *State) restoreScripts(h *streamHeader) {
 	if h.ScriptFlushes != s.scriptFlushes {
 		s.flushScripts(h.ScriptFlushes)
 	}

@@ -28,7 +28,7 @@ func TestScriptsReachANodeBySnapshotAndBackup(t *testing.T) {
 	late.o.Scripts = cache
 	stream := func() *bytes.Reader {
 		var b bytes.Buffer
-		if err := writeStream(&b, leader.head(), func(func([]byte) error) (int, error) { return 0, nil }); err != nil {
+		if err := writeStream(&b, leader.snapshotHeader(), func(func([]byte) error) (int, error) { return 0, nil }); err != nil {
 			t.Fatal(err)
 		}
 		return bytes.NewReader(b.Bytes())

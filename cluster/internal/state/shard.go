@@ -50,19 +50,19 @@ func (s *State) setShard(sh *Shard) {
 	if sh != nil {
 		sh.runs = sh.Slots.Runs()
 		sh.owns = slot.Ownership{Catalog: sh.First() && !sh.Unverified, Moving: sh.Catalog.Plan != nil}
-		for n, is := range sh.runs.All {
-			if is.Hold == Owned && !sh.Unverified {
+		for n, rec := range sh.runs.All {
+			if rec.Hold == Owned && !sh.Unverified {
 				sh.owns.Slots.Add(n)
 			}
-			sh.owns.Moving = sh.owns.Moving || !is.Settled()
+			sh.owns.Moving = sh.owns.Moving || !rec.Settled()
 		}
 	}
 	s.shard.Store(sh)
 }
 
-// recovered returns the shard as a quorum recovery leaves it. The first one may have forgotten versions of the
+// afterQuorumRecovery returns the shard as a quorum recovery leaves it. The first one may have forgotten versions of the
 // catalog that others have, so it skips far beyond them.
-func (s *Shard) recovered() *Shard {
+func (s *Shard) afterQuorumRecovery() *Shard {
 	next := *s
 	next.Recoveries++
 	next.Unverified = true

@@ -33,12 +33,12 @@ func (s *State) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("freeze the state: %w", err)
 	}
-	return &snapshot{s.head(), frozen}, nil
+	return &snapshot{s.snapshotHeader(), frozen}, nil
 }
 
-// head returns the head for a stream of the current state. The caller holds the lock.
-func (s *State) head() head {
-	h := head{
+// snapshotHeader returns the head for a stream of the current state. The caller holds the lock.
+func (s *State) snapshotHeader() streamHeader {
+	h := streamHeader{
 		Latest: s.o.Keyspace.Latest(), Index: s.Index(), Fence: s.fence, Servers: Servers(s.config),
 		Meta:     meta{s.meta.Settings, maps.Clone(s.meta.Members)},
 		Encoding: min(max(s.Level(), 1), engine.FormatLevel),
@@ -52,7 +52,7 @@ func (s *State) head() head {
 	// A recovery that is redone after a crash counts once, or this survivor would differ from the others.
 	recovers := s.o.Rename != "" && s.o.Rename != s.meta.Settings.ClusterID
 	if h.Shard != nil && recovers {
-		h.Shard = h.Shard.recovered()
+		h.Shard = h.Shard.afterQuorumRecovery()
 	}
 	return h
 }
@@ -68,12 +68,12 @@ func (s *State) recoveryLoss() gap.Loss {
 
 // snapshot is a snapshot that is being taken.
 type snapshot struct {
-	head   head
+	header streamHeader
 	frozen *engine.Frozen
 }
 
 func (s *snapshot) write(w io.Writer) error {
-	return writeStream(w, s.head, func(write func([]byte) error) (int, error) {
+	return writeStream(w, s.header, func(write func([]byte) error) (int, error) {
 		var buf []byte
 		for more := true; more; {
 			buf, more = s.frozen.Append(buf[:0], streamChunk)
@@ -127,15 +127,15 @@ func (s *State) restore(r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	h := from.head
-	if err := s.canRead(h.Meta.Settings.Level); err != nil {
+	h := from.header
+	if err := s.checkFormatLevel(h.Meta.Settings.Level); err != nil {
 		return err
 	}
 	s.ahead.Store(0)
 	s.fenced = Fence{}
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
-	if err := s.o.Keyspace.Replace(h.Latest, helpers.Go, from.each); err != nil {
+	if err := s.o.Keyspace.Replace(h.Latest, helpers.Go, from.forEachChunk); err != nil {
 		return err
 	}
 	s.fence, s.meta, s.config = h.Fence, h.Meta, h.configuration()
@@ -147,6 +147,6 @@ func (s *State) restore(r io.Reader) error {
 	s.setShard(h.Shard)
 	s.level.Store(int64(h.Meta.Settings.Level))
 	s.index.Store(h.Index)
-	s.setClock()
+	s.recordApplyTime()
 	return nil
 }

@@ -24,10 +24,10 @@ import (
 // engine encodes them; the last frame is the tail, with the number of bytes of
 // chunks. Nothing follows it.
 const (
-	StreamMagic  = "stintsnp"
-	streamFormat = 1
-	streamChunk  = 256 << 10 // roughly
-	streamMost   = 1 << 30   // bytes of the largest frame, which holds at least one whole value
+	StreamMagic   = "stintsnp"
+	streamFormat  = 1
+	streamChunk   = 256 << 10 // roughly
+	maxFrameBytes = 1 << 30   // bytes of the largest frame, which holds at least one whole value
 )
 
 const (
@@ -41,8 +41,8 @@ var ErrStream = errors.New("the snapshot is damaged")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// head is the state without its keys.
-type head struct {
+// streamHeader is the state without its keys.
+type streamHeader struct {
 	Latest   int64    `json:"latest"` // unix ns
 	Index    uint64   `json:"index"`
 	Fence    Fence    `json:"fence"`
@@ -60,7 +60,7 @@ type head struct {
 }
 
 // importLoss returns what a cluster lacks that begins with this state.
-func (h *head) importLoss() gap.Loss {
+func (h *streamHeader) importLoss() gap.Loss {
 	if h.Converted {
 		return h.Meta.Settings.Loss
 	}
@@ -72,7 +72,7 @@ type meta struct {
 	Members  map[string]Member `json:"members"` // by ID
 }
 
-func (h head) configuration() (c raft.Configuration) {
+func (h streamHeader) configuration() (c raft.Configuration) {
 	for _, s := range h.Servers {
 		suffrage := raft.Nonvoter
 		if s.Voter {
@@ -83,17 +83,17 @@ func (h head) configuration() (c raft.Configuration) {
 	return c
 }
 
-type tail struct {
+type streamTrailer struct {
 	Bytes int64 `json:"bytes"`
 	Keys  int   `json:"keys"`
 }
 
 // writeStream writes a stream. chunks writes the changes, and returns how many keys there are.
-func writeStream(w io.Writer, h head, chunks func(write func(changes []byte) error) (keys int, err error)) error {
-	if err := writeHead(w, h); err != nil {
+func writeStream(w io.Writer, h streamHeader, chunks func(write func(changes []byte) error) (keys int, err error)) error {
+	if err := writeHeader(w, h); err != nil {
 		return err
 	}
-	var t tail
+	var t streamTrailer
 	var err error
 	t.Keys, err = chunks(func(changes []byte) error {
 		if len(changes) == 0 {
@@ -112,7 +112,7 @@ func writeStream(w io.Writer, h head, chunks func(write func(changes []byte) err
 	return writeFrame(w, frameTail, b)
 }
 
-func writeHead(w io.Writer, h head) error {
+func writeHeader(w io.Writer, h streamHeader) error {
 	if _, err := w.Write(append([]byte(StreamMagic), streamFormat)); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func writeHead(w io.Writer, h head) error {
 }
 
 func writeFrame(w io.Writer, kind byte, data []byte) error {
-	if len(data) > streamMost {
+	if len(data) > maxFrameBytes {
 		return fmt.Errorf("a value of %d bytes does not fit into a snapshot", len(data))
 	}
 	b := [9]byte{8: kind}
@@ -139,10 +139,10 @@ func writeFrame(w io.Writer, kind byte, data []byte) error {
 
 // streamReader reads a stream.
 type streamReader struct {
-	r    io.Reader
-	head head
-	tail tail // after each
-	buf  bytes.Buffer
+	r       io.Reader
+	header  streamHeader
+	trailer streamTrailer // after each
+	buf     bytes.Buffer
 }
 
 // openStream reads the head. Errors wrap ErrStream, or are the reader's.
@@ -150,7 +150,7 @@ func openStream(r io.Reader) (*streamReader, error) {
 	s := &streamReader{r: r}
 	var magic [len(StreamMagic) + 1]byte
 	if _, err := io.ReadFull(r, magic[:]); err != nil {
-		return nil, cutShort(err)
+		return nil, wrapEOFAsTruncated(err)
 	}
 	if string(magic[:len(StreamMagic)]) != StreamMagic {
 		return nil, fmt.Errorf("%w: it does not begin like one", ErrStream)
@@ -158,27 +158,27 @@ func openStream(r io.Reader) (*streamReader, error) {
 	if magic[len(StreamMagic)] != streamFormat {
 		return nil, fmt.Errorf("the snapshot is of format %d, and this program reads format %d: a newer version of stint is needed", magic[len(StreamMagic)], streamFormat)
 	}
-	kind, data, err := s.frame()
+	kind, data, err := s.readFrame()
 	if err != nil {
 		return nil, err
 	}
 	if kind != frameHead {
 		return nil, fmt.Errorf("%w: it has no head", ErrStream)
 	}
-	if err := json.Unmarshal(data, &s.head); err != nil {
+	if err := json.Unmarshal(data, &s.header); err != nil {
 		return nil, fmt.Errorf("%w: its head: %w", ErrStream, err)
 	}
-	if s.head.Encoding < 1 || s.head.Encoding > engine.FormatLevel {
-		return nil, fmt.Errorf("the snapshot holds values of format level %d, and this program reads up to level %d: a newer version of stint is needed", s.head.Encoding, engine.FormatLevel)
+	if s.header.Encoding < 1 || s.header.Encoding > engine.FormatLevel {
+		return nil, fmt.Errorf("the snapshot holds values of format level %d, and this program reads up to level %d: a newer version of stint is needed", s.header.Encoding, engine.FormatLevel)
 	}
 	return s, nil
 }
 
-// each calls f with the chunks in order, until the end of the stream. A chunk is valid during the call only.
-func (s *streamReader) each(f func(changes []byte) error) error {
+// forEachChunk calls f with the chunks in order, until the end of the stream. A chunk is valid during the call only.
+func (s *streamReader) forEachChunk(f func(changes []byte) error) error {
 	size := int64(0)
 	for {
-		kind, data, err := s.frame()
+		kind, data, err := s.readFrame()
 		if err != nil {
 			return err
 		}
@@ -191,11 +191,11 @@ func (s *streamReader) each(f func(changes []byte) error) error {
 				return fmt.Errorf("%w: %w", ErrStream, err)
 			}
 		case frameTail:
-			if err := json.Unmarshal(data, &s.tail); err != nil {
+			if err := json.Unmarshal(data, &s.trailer); err != nil {
 				return fmt.Errorf("%w: its end: %w", ErrStream, err)
 			}
-			if s.tail.Bytes != size {
-				return fmt.Errorf("%w: it has %d bytes of keys where %d were written", ErrStream, size, s.tail.Bytes)
+			if s.trailer.Bytes != size {
+				return fmt.Errorf("%w: it has %d bytes of keys where %d were written", ErrStream, size, s.trailer.Bytes)
 			}
 			if n, err := s.r.Read(make([]byte, 1)); n > 0 || (err != nil && err != io.EOF) {
 				return fmt.Errorf("%w: something follows its end", ErrStream)
@@ -207,19 +207,19 @@ func (s *streamReader) each(f func(changes []byte) error) error {
 	}
 }
 
-func (s *streamReader) frame() (kind byte, data []byte, err error) {
+func (s *streamReader) readFrame() (kind byte, data []byte, err error) {
 	var h [9]byte
 	if _, err := io.ReadFull(s.r, h[:]); err != nil {
-		return 0, nil, cutShort(err)
+		return 0, nil, wrapEOFAsTruncated(err)
 	}
 	n := binary.LittleEndian.Uint32(h[:])
-	if n > streamMost {
+	if n > maxFrameBytes {
 		return 0, nil, fmt.Errorf("%w: a frame of %d bytes", ErrStream, n)
 	}
 	// The buffer grows as it is filled, so a damaged length cannot ask for memory.
 	s.buf.Reset()
 	if _, err := io.CopyN(&s.buf, s.r, int64(n)); err != nil {
-		return 0, nil, cutShort(err)
+		return 0, nil, wrapEOFAsTruncated(err)
 	}
 	data = s.buf.Bytes()
 	if crc32.Update(crc32.Checksum(h[8:], castagnoli), castagnoli, data) != binary.LittleEndian.Uint32(h[4:]) {
@@ -228,8 +228,8 @@ func (s *streamReader) frame() (kind byte, data []byte, err error) {
 	return h[8], data, nil
 }
 
-// cutShort makes an error say that the stream ends too early.
-func cutShort(err error) error {
+// wrapEOFAsTruncated makes an error say that the stream ends too early.
+func wrapEOFAsTruncated(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it is cut short", ErrStream)
 	}

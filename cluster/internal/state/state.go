@@ -111,8 +111,8 @@ func (s *State) Clock() Clock {
 // that the entry was only just decided.
 const clockTolerance = 5 * time.Second
 
-// setClock records that the latest entry has just been applied.
-func (s *State) setClock() {
+// recordApplyTime records that the latest entry has just been applied.
+func (s *State) recordApplyTime() {
 	now, latest := s.o.Now(), s.o.Keyspace.Latest()
 	s.clock = Clock{latest, time.Duration(now.UnixNano()-latest).Abs() < clockTolerance, now}
 }
