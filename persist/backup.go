@@ -38,19 +38,19 @@ func Backup(source, dest string) (BackupInfo, error) {
 }
 
 func backup(source, dest string, disk durable.Disk) (BackupInfo, error) {
-	return backupUntil(source, dest, disk, limit.MaxTime)
+	return backupWithMaxTime(source, dest, disk, limit.MaxTime)
 }
 
-// backupUntil rewinds a state that is later than now, unix ns.
-func backupUntil(source, dest string, disk durable.Disk, now int64) (info BackupInfo, err error) {
-	path, err := stateFile(source)
+// backupWithMaxTime rewinds a state that is later than now, unix ns.
+func backupWithMaxTime(source, dest string, disk durable.Disk, now int64) (info BackupInfo, err error) {
+	path, err := resolveStateFile(source)
 	if err != nil {
 		return info, err
 	}
 	if _, err := os.Lstat(dest); err == nil {
-		return info, worded{fmt.Sprintf("there is a file or folder %s already, and it is not replaced", dest), fs.ErrExist}
+		return info, messageError{fmt.Sprintf("there is a file or folder %s already, and it is not replaced", dest), fs.ErrExist}
 	}
-	lock, err := lockFolder(filepath.Dir(path), false)
+	lock, err := lockDataDir(filepath.Dir(path), false)
 	if err != nil {
 		return info, err
 	}
@@ -60,11 +60,11 @@ func backupUntil(source, dest string, disk durable.Disk, now int64) (info Backup
 		return info, err
 	}
 	defer r.Close()
-	if err := r.merge(); err != nil {
+	if err := r.mergeJournalAndPatches(); err != nil {
 		return info, err
 	}
 	if r.Latest() > now {
-		if err := r.rewind(now); err != nil {
+		if err := r.shiftTimesBack(now); err != nil {
 			return info, err
 		}
 	}
@@ -82,7 +82,7 @@ func backupUntil(source, dest string, disk durable.Disk, now int64) (info Backup
 		return info, fmt.Errorf("write the backup: %w", err)
 	}
 	if info, err = finishBackup(out, dest, disk); errors.Is(err, ErrDamaged) || errors.Is(err, ErrForeign) {
-		err = r.blame(err)
+		err = r.diagnoseCorruptCopy(err)
 	}
 	info.Source = path
 	return info, err
@@ -126,32 +126,32 @@ func BackupRunningWith(ks *engine.Keyspace, dir string, o Options) (io.ReadClose
 		return nil, fmt.Errorf("another backup is being written, try again when it is done: %w", err)
 	}
 	defer view.Close()
-	o = Options{Version: o.Version, ForceGC: o.ForceGC, now: o.BackupClock, disk: &durable.Disk{NoSync: true}}.defaults()
-	path := backupName(dir)
+	o = Options{Version: o.Version, ForceGC: o.ForceGC, now: o.BackupClock, disk: &durable.Disk{NoSync: true}}.withDefaults()
+	path := tempBackupPath(dir)
 	st, err := writeFile(path, o, view, view.Latest(), durable.Pause)
 	if err != nil {
 		return nil, fmt.Errorf("write the backup: %w", err)
 	}
 	_ = os.Remove(path) // a crash then leaves nothing; on Windows, Close removes it
-	return temporary{st.pin}, nil
+	return tempFile{st.pin}, nil
 }
 
-// backupName is a path for an incomplete backup in dir.
-func backupName(dir string) string {
+// tempBackupPath is a path for an incomplete backup in dir.
+func tempBackupPath(dir string) string {
 	return filepath.Join(dir, fmt.Sprintf("backup-%016x%s", rand.Uint64(), datadir.TempSuffix))
 }
 
-// temporary is a file that is removed when it is closed.
-type temporary struct{ *os.File }
+// tempFile is a file that is removed when it is closed.
+type tempFile struct{ *os.File }
 
-func (t temporary) Close() error {
+func (t tempFile) Close() error {
 	err := t.File.Close()
 	_ = os.Remove(t.Name())
 	return err
 }
 
-// blame finds out whether a copy is bad because its source is, and words the error accordingly.
-func (r *StateReader) blame(err error) error {
+// diagnoseCorruptCopy finds out whether a copy is bad because its source is, and words the error accordingly.
+func (r *StateReader) diagnoseCorruptCopy(err error) error {
 	if _, bad := r.verify(); bad != nil {
 		return bad
 	}
@@ -160,8 +160,8 @@ func (r *StateReader) blame(err error) error {
 
 // backupMerged is Backup after merge. The copy names no journal.
 func (r *StateReader) backupMerged(dest string, disk durable.Disk) (BackupInfo, error) {
-	o := Options{Version: r.hdr.writtenBy, created: r.hdr.created, now: r.backupTime, disk: &durable.Disk{NoSync: true}}.defaults()
-	path := backupName(filepath.Dir(dest))
+	o := Options{Version: r.hdr.writtenBy, created: r.hdr.created, now: r.backupTime, disk: &durable.Disk{NoSync: true}}.withDefaults()
+	path := tempBackupPath(filepath.Dir(dest))
 	st, err := writeFile(path, o, r.merged.Dump(), r.merged.Latest(), nil)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("write the backup: %w", err)

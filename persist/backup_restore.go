@@ -25,11 +25,11 @@ func restoreBackup(source, dir, version string, now int64, disk durable.Disk) (B
 		}
 		return disk.Place(tmp, dest)
 	}
-	return backupUntil(source, filepath.Join(dir, FileName), marking, now)
+	return backupWithMaxTime(source, filepath.Join(dir, FileName), marking, now)
 }
 
-// rewind replaces what the reader reads by a state whose latest decision is at now.
-func (r *StateReader) rewind(now int64) error {
+// shiftTimesBack replaces what the reader reads by a state whose latest decision is at now.
+func (r *StateReader) shiftTimesBack(now int64) error {
 	ks, err := engine.New(engine.Options{Unwatched: true})
 	if err != nil {
 		return err

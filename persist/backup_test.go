@@ -69,7 +69,7 @@ func TestBackupOfADamagedFileLeavesNothing(t *testing.T) {
 	}
 	// A byte within the payload of a chunk that counts.
 	var marker []byte
-	if err := r.chunks(func(payload []byte) error { marker = bytes.Clone(payload); return nil }); err != nil {
+	if err := r.forEachChunk(func(payload []byte) error { marker = bytes.Clone(payload); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	r.Close()

@@ -61,7 +61,7 @@ func ReadState(source string, head func(latest int64) error, changes func(chunk 
 //
 // Deprecated: Use [Restore].
 func BackupRewound(source, dest string, now int64) (BackupInfo, error) {
-	info, err := backupUntil(source, dest, durable.Default, now)
+	info, err := backupWithMaxTime(source, dest, durable.Default, now)
 	return info, fileerr.ForTool(err)
 }
 

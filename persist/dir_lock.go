@@ -21,8 +21,8 @@ const lockName = "lock"
 
 // DirLock keeps other processes out of a state folder.
 type DirLock struct {
-	file   *os.File
-	signed bool // it has this process's number
+	file     *os.File
+	wrotePid bool // it has this process's number
 }
 
 // LockDir locks the folder of a cluster's node until Release or the end of the process, and creates it if it
@@ -31,15 +31,15 @@ func LockDir(dir string) (*DirLock, error) {
 	if err := datadir.Create(dir, &durable.Default); err != nil {
 		return nil, err
 	}
-	return lockFolder(dir, true)
+	return lockDataDir(dir, true)
 }
 
-// lockFolder locks a folder, or returns ErrLocked at once. Without create, a folder that has no lock file is
+// lockDataDir locks a folder, or returns ErrLocked at once. Without create, a folder that has no lock file is
 // not in use, and the returned lock is nil. The folder may then also be read-only: a shared lock keeps servers out too.
 //
 // If somebody removes the lock file, a second process can lock a new one. It still cannot use the folder,
 // because bbolt locks the state file and the log.
-func lockFolder(dir string, create bool) (*DirLock, error) {
+func lockDataDir(dir string, create bool) (*DirLock, error) {
 	path := filepath.Join(dir, lockName)
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, &fileerr.Error{
@@ -82,20 +82,20 @@ func lockFolder(dir string, create bool) (*DirLock, error) {
 	}
 	l := &DirLock{file: f}
 	if writable {
-		l.sign()
+		l.writePid()
 	}
 	return l, nil
 }
 
-// sign writes the number of this process into the lock file, for people and for the error above. If the file
+// writePid writes the number of this process into the lock file, for people and for the error above. If the file
 // contains anything else, it stays as it is.
-func (l *DirLock) sign() {
+func (l *DirLock) writePid() {
 	if info, err := l.file.Stat(); err != nil || (info.Size() > 0 && readPid(l.file) <= 0) {
 		return
 	}
 	if err := l.file.Truncate(0); err == nil {
 		_, _ = l.file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
-		l.signed = true
+		l.wrotePid = true
 	}
 }
 
@@ -104,7 +104,7 @@ func (l *DirLock) Release() error {
 	if l == nil || l.file == nil {
 		return nil
 	}
-	if l.signed {
+	if l.wrotePid {
 		_ = l.file.Truncate(0)
 	}
 	err := l.file.Close() // which unlocks

@@ -29,15 +29,15 @@ var stateKind = fileerr.Kind{
 	IfDamaged: "restore a backup, or move the file away, with its journal if it has one, to begin with no state",
 }
 
-// rejectState words an error of reading a state file.
-func rejectState(path string, err error) error { return stateKind.Reject(path, err) }
+// stateFileError words an error of reading a state file.
+func stateFileError(path string, err error) error { return stateKind.Reject(path, err) }
 
-// worded is an error whose sentence is complete.
-type worded struct {
-	sentence string
-	err      error
+// messageError is an error whose sentence is complete.
+type messageError struct {
+	message string
+	err     error
 }
 
-func (e worded) Error() string { return e.sentence }
+func (e messageError) Error() string { return e.message }
 
-func (e worded) Unwrap() error { return e.err }
+func (e messageError) Unwrap() error { return e.err }

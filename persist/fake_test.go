@@ -62,7 +62,7 @@ func (k *fake) Latest() int64 {
 
 func (k *fake) Advance(latest int64) { k.latest = max(k.latest, latest) }
 
-func (k *fake) Cut() cut {
+func (k *fake) Cut() checkpoint {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.open {

@@ -15,15 +15,15 @@ const (
 	batchBytes = 2 << 20
 )
 
-// batch holds the chunks of one transaction. Its memory is reused.
-type batch struct {
+// chunkBatch holds the chunks of one transaction. Its memory is reused.
+type chunkBatch struct {
 	bufs [][]byte
 	n    int // in use
 }
 
-func (b *batch) chunks() [][]byte { return b.bufs[:b.n] }
+func (b *chunkBatch) chunks() [][]byte { return b.bufs[:b.n] }
 
-func (b *batch) reset() {
+func (b *chunkBatch) reset() {
 	for i, buf := range b.bufs[:b.n] {
 		if cap(buf) > 4*chunkBytes {
 			b.bufs[i] = nil // one large value should not occupy memory forever
@@ -34,7 +34,7 @@ func (b *batch) reset() {
 
 // fill takes chunks from a cut or dump until the batch is full or nothing is left. The first one belongs at
 // p. pace, if not nil, is called after each chunk.
-func (b *batch) fill(from dump, p chunkPlace, sequence uint64, o *Options, pace func(worked time.Duration)) (more bool) {
+func (b *chunkBatch) fill(from dump, p chunkPosition, sequence uint64, o *Options, pace func(worked time.Duration)) (more bool) {
 	var blank [chunkHeader]byte
 	for size := 0; size < o.batch; {
 		if b.n == len(b.bufs) {
@@ -48,7 +48,7 @@ func (b *batch) fill(from dump, p chunkPlace, sequence uint64, o *Options, pace 
 		}
 		b.bufs[b.n] = buf
 		if len(buf) > chunkHeader {
-			sealChunk(buf, p, sequence, from.Level())
+			writeChunkHeader(buf, p, sequence, from.Level())
 			p.index++
 			size += len(buf)
 			b.n++
@@ -63,28 +63,28 @@ func (b *batch) fill(from dump, p chunkPlace, sequence uint64, o *Options, pace 
 	return true
 }
 
-// drain moves changes from a keyspace to the state file. One goroutine uses it. If a step fails, the next
+// checkpointWriter moves changes from a keyspace to the state file. One goroutine uses it. If a step fails, the next
 // flush repeats it, because everything that was taken from the keyspace is kept here until it is written.
-type drain struct {
+type checkpointWriter struct {
 	st *State
 	ks keyspace
 
 	journal *journaler
 
-	cut  cut   // being written; nil between flushes
-	more bool  // the cut has more
-	work batch // taken from the cut, not written
-	era  group // the header's last era, with the chunks of the unfinished cut
+	checkpoint checkpoint // being written; nil between flushes
+	more       bool       // the cut has more
+	work       chunkBatch // taken from the cut, not written
+	delta      chunkGroup // the header's last era, with the chunks of the unfinished cut
 
-	dump     dump   // a new base that is being written, or nil
-	dumpMore bool   // the dump has more
-	dumpWork batch  // taken from the dump, not written
-	base     group  // the part of it that is written
-	baseDue  uint64 // bytes that must be written before the next cut: see dumpLead
-	cutBytes uint64 // of the last cut
+	dump            dump       // a new base that is being written, or nil
+	dumpMore        bool       // the dump has more
+	dumpWork        chunkBatch // taken from the dump, not written
+	base            chunkGroup // the part of it that is written
+	baseDue         uint64     // bytes that must be written before the next cut: see dumpLead
+	checkpointBytes uint64     // of the last cut
 
-	garbage garbage
-	drop    bool // delete the buckets that the header no longer refers to
+	gc   gcTrigger
+	drop bool // delete the buckets that the header no longer refers to
 
 	wrote       uint64        // bytes of chunks since the flush began
 	idle        bool          // the flush had nothing to write
@@ -97,14 +97,14 @@ type drain struct {
 	taken atomic.Int64
 }
 
-func newDrain(st *State, ks keyspace) *drain {
+func newCheckpointWriter(st *State, ks keyspace) *checkpointWriter {
 	j := &journaler{st: st, wanted: st.o.Journal, due: make(chan struct{}, 1)}
-	return &drain{st: st, ks: ks, journal: j, era: *st.hdr.era(), garbage: garbage{force: st.o.ForceGC}}
+	return &checkpointWriter{st: st, ks: ks, journal: j, delta: *st.hdr.currentDelta(), gc: gcTrigger{force: st.o.ForceGC}}
 }
 
 // flush writes what is left of the last cut, and then a new one. pace, if not nil, is called after each
 // chunk.
-func (d *drain) flush(pace func(worked time.Duration)) (err error) {
+func (d *checkpointWriter) flush(pace func(worked time.Duration)) (err error) {
 	defer func() {
 		if errors.Is(err, errRemoved) || errors.Is(err, ErrReplaced) {
 			d.taken.Store(d.ks.Count()) // a restart would find none of them
@@ -113,23 +113,23 @@ func (d *drain) flush(pace func(worked time.Duration)) (err error) {
 	begin := d.st.o.now()
 	d.wrote, d.idle = 0, true
 	keys := 0
-	if err = d.st.check(); errors.Is(err, errRemoved) {
-		keys, err = d.renew()
+	if err = d.st.checkNotReplaced(); errors.Is(err, errRemoved) {
+		keys, err = d.recreateStateFile()
 	}
 	if err != nil {
 		return err
 	}
-	if d.cut != nil {
-		c := d.cut
-		if err := d.writeCut(pace); err != nil {
+	if d.checkpoint != nil {
+		c := d.checkpoint
+		if err := d.writeCheckpoint(pace); err != nil {
 			return err
 		}
 		keys += c.Keys()
 	}
 	d.taken.Add(d.ks.Changed())
 	c := d.ks.Cut()
-	d.cut, d.more, d.era = c, true, *d.st.hdr.era()
-	if err := d.writeCut(pace); err != nil {
+	d.checkpoint, d.more, d.delta = c, true, *d.st.hdr.currentDelta()
+	if err := d.writeCheckpoint(pace); err != nil {
 		return err
 	}
 	if d.wrote > 0 {
@@ -138,47 +138,49 @@ func (d *drain) flush(pace func(worked time.Duration)) (err error) {
 	if err := d.compact(); err != nil {
 		return err
 	}
-	return d.st.check() // only what a restart would find is saved
+	return d.st.checkNotReplaced() // only what a restart would find is saved
 }
 
-// next is the place of the next chunk of a cut.
-func (d *drain) next() chunkPlace { return chunkPlace{deltaChunk, d.era.id, d.era.chunks} }
+// nextChunkPosition is the place of the next chunk of a cut.
+func (d *checkpointWriter) nextChunkPosition() chunkPosition {
+	return chunkPosition{deltaChunk, d.delta.id, d.delta.chunks}
+}
 
-// writeCut writes the cut. Its chunks do not count until the last transaction writes the header.
-func (d *drain) writeCut(pace func(worked time.Duration)) error {
+// writeCheckpoint writes the cut. Its chunks do not count until the last transaction writes the header.
+func (d *checkpointWriter) writeCheckpoint(pace func(worked time.Duration)) error {
 	before := d.st.hdr
 	for last := false; !last; {
 		if d.work.n == 0 && d.more {
-			d.more = d.work.fill(d.cut, d.next(), before.sequence+1, &d.st.o, pace)
+			d.more = d.work.fill(d.checkpoint, d.nextChunkPosition(), before.sequence+1, &d.st.o, pace)
 		}
-		hdr, era := before, d.era
+		hdr, delta := before, d.delta
 		for _, c := range d.work.chunks() {
-			era.add(c)
+			delta.add(c)
 		}
 		last = !d.more
 		if last {
 			hdr = before.clone()
-			*hdr.era() = era
+			*hdr.currentDelta() = delta
 			hdr.sequence++
-			hdr.latest, hdr.journal = d.cut.Latest(), d.journal.mark
+			hdr.latest, hdr.journal = d.checkpoint.Latest(), d.journal.mark
 			hdr.saved = d.st.o.now().UnixNano()
-			d.changeBase(hdr)
+			d.promoteDumpToBase(hdr)
 		}
-		changed := era.chunks != before.era().chunks || hdr.latest != before.latest || hdr.base != before.base || hdr.journal != before.journal
+		changed := delta.chunks != before.currentDelta().chunks || hdr.latest != before.latest || hdr.base != before.base || hdr.journal != before.journal
 		if !last || changed || before.looksLikeBackup() {
-			if err := d.st.write(hdr, change{place: d.next(), chunks: d.work.chunks()}); err != nil {
+			if err := d.st.write(hdr, change{place: d.nextChunkPosition(), chunks: d.work.chunks()}); err != nil {
 				return err
 			}
 			d.idle = false
 			d.st.hdr = hdr
 		}
 		d.work.reset()
-		d.garbage.add(int64(era.bytes - d.era.bytes))
-		d.wrote += era.bytes - d.era.bytes
-		d.era = era
+		d.gc.addWritten(int64(delta.bytes - d.delta.bytes))
+		d.wrote += delta.bytes - d.delta.bytes
+		d.delta = delta
 	}
-	d.cut, d.cutBytes = nil, d.era.bytes-before.era().bytes
-	d.baseDue += dumpLead * d.cutBytes
+	d.checkpoint, d.checkpointBytes = nil, d.delta.bytes-before.currentDelta().bytes
+	d.baseDue += dumpLead * d.checkpointBytes
 	d.taken.Store(0)
 	if hdr := d.st.hdr; hdr.base != before.base {
 		d.dump, d.drop = nil, true
@@ -198,10 +200,10 @@ func (f *Flusher) checkpoint(pace func(worked time.Duration)) error {
 	j.orphan = errors.Is(err, errRemoved) || errors.Is(err, ErrReplaced)
 	if err != nil {
 		f.checkJournal()
-		j.yield(err)
+		j.discardIfDiskFull(err)
 		return err
 	}
-	f.st.marker.flushed(f.st)
+	f.st.marker.recordFlush(f.st)
 	switch at := f.st.hdr.journal; {
 	case at.Stream != 0:
 		j.writer.Load().Release(at)

@@ -17,11 +17,11 @@ const (
 	dumpLead = 2
 )
 
-// dumping says whether dumpStep has work.
-func (d *drain) dumping() bool { return d.dump != nil && (d.dumpMore || d.dumpWork.n > 0) }
+// isDumping says whether writeDumpBatch has work.
+func (d *checkpointWriter) isDumping() bool { return d.dump != nil && (d.dumpMore || d.dumpWork.n > 0) }
 
-// dumpBehind says whether the next cut must wait for dumpStep.
-func (d *drain) dumpBehind() bool { return d.dumping() && d.base.bytes < d.baseDue }
+// isDumpBehind says whether the next cut must wait for writeDumpBatch.
+func (d *checkpointWriter) isDumpBehind() bool { return d.isDumping() && d.base.bytes < d.baseDue }
 
 // compact deletes what a new base has replaced, or starts a new base when another cut like the last would make
 // the deltas outgrow the old one.
@@ -30,27 +30,27 @@ func (d *drain) dumpBehind() bool { return d.dumping() && d.base.bytes < d.baseD
 // a new era starts with it. The era has everything that changes from then on, and replaying it corrects what
 // the dump has read too early. This works because a change is the new value, or a patch that names the
 // value it applies to.
-func (d *drain) compact() error {
+func (d *checkpointWriter) compact() error {
 	if d.drop {
 		if err := d.st.write(d.st.hdr, change{drop: true}); err != nil {
 			return err
 		}
 		d.drop = false
 	}
-	if d.dump == nil && d.st.hdr.deltaBytes()+d.cutBytes > max(d.st.o.compact, d.st.hdr.base.bytes) {
+	if d.dump == nil && d.st.hdr.deltaBytes()+d.checkpointBytes > max(d.st.o.compact, d.st.hdr.base.bytes) {
 		hdr := d.st.hdr.clone()
-		hdr.eras = append(hdr.eras, group{id: hdr.era().id + 1})
+		hdr.deltas = append(hdr.deltas, chunkGroup{id: hdr.currentDelta().id + 1})
 		d.st.hdr = hdr
-		d.base, d.baseDue = group{id: hdr.base.id + 1}, dumpLead*d.cutBytes
+		d.base, d.baseDue = chunkGroup{id: hdr.base.id + 1}, dumpLead*d.checkpointBytes
 		d.dump, d.dumpMore = d.ks.Dump(), true
 	}
 	return nil
 }
 
-// dumpStep writes the next part of the dump in one transaction. It does not count until the header refers to
+// writeDumpBatch writes the next part of the dump in one transaction. It does not count until the header refers to
 // it.
-func (d *drain) dumpStep() error {
-	place := chunkPlace{baseChunk, d.base.id, d.base.chunks}
+func (d *checkpointWriter) writeDumpBatch() error {
+	place := chunkPosition{baseChunk, d.base.id, d.base.chunks}
 	if d.dumpWork.n == 0 {
 		d.dumpMore = d.dumpWork.fill(d.dump, place, d.st.hdr.sequence, &d.st.o, durable.Pause)
 	}
@@ -64,18 +64,18 @@ func (d *drain) dumpStep() error {
 		}
 	}
 	d.dumpWork.reset()
-	d.garbage.add(int64(base.bytes - d.base.bytes))
+	d.gc.addWritten(int64(base.bytes - d.base.bytes))
 	d.base = base
 	return nil
 }
 
-// changeBase makes a finished dump the base, in the header that ends a cut. The cut must have been taken
+// promoteDumpToBase makes a finished dump the base, in the header that ends a cut. The cut must have been taken
 // after the end of the dump. The dump may contain values that are newer than any earlier cut, and only then
 // are all of them in the eras that are replayed on it.
-func (d *drain) changeBase(hdr *header) {
-	if d.dump != nil && !d.dumping() {
+func (d *checkpointWriter) promoteDumpToBase(hdr *header) {
+	if d.dump != nil && !d.isDumping() {
 		hdr.base = d.base
-		hdr.eras = hdr.eras[len(hdr.eras)-1:] // it started with the dump
+		hdr.deltas = hdr.deltas[len(hdr.deltas)-1:] // it started with the dump
 	}
 }
 
@@ -83,19 +83,19 @@ func (d *drain) changeBase(hdr *header) {
 // otherwise leave it no time, and the file would grow without bound. Only the next flush waits for this: the keyspace
 // merges the changes of a key meanwhile.
 func (f *Flusher) catchUpDump() {
-	for f.job.dumpBehind() && !f.writeFails && !f.stopping() {
-		f.dumpStep()
+	for f.job.isDumpBehind() && !f.writeFails && !f.isStopping() {
+		f.writeDumpBatch()
 	}
 }
 
-// dumpStep writes a part of a new base.
-func (f *Flusher) dumpStep() {
-	if err := f.job.dumpStep(); err != nil {
+// writeDumpBatch writes a part of a new base.
+func (f *Flusher) writeDumpBatch() {
+	if err := f.job.writeDumpBatch(); err != nil {
 		f.dumpFails = true
-		f.failed(fmt.Errorf("write a new base: %w", err))
+		f.recordFailure(fmt.Errorf("write a new base: %w", err))
 	} else if f.dumpFails {
 		f.dumpFails = false
-		f.recovered()
+		f.clearFailure()
 	}
-	f.figures()
+	f.publishStats()
 }

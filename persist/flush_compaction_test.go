@@ -20,7 +20,7 @@ type busyFake struct {
 	keys, perCut, next int
 }
 
-func (k *busyFake) Cut() cut {
+func (k *busyFake) Cut() checkpoint {
 	for range k.perCut {
 		k.next++
 		k.set(fmt.Sprintf("key%04d", k.next%k.keys), uint64(k.next))
@@ -41,8 +41,8 @@ func TestCompactionKeepsUpWithFlushesThatNeverPause(t *testing.T) {
 				time.Sleep(time.Second)
 				if f := f.Load(); f != nil {
 					stored := f.st.hdr.base.bytes + f.st.hdr.deltaBytes()
-					if f.job.cut != nil {
-						stored += f.job.era.bytes - f.st.hdr.era().bytes
+					if f.job.checkpoint != nil {
+						stored += f.job.delta.bytes - f.st.hdr.currentDelta().bytes
 					}
 					if f.job.dump != nil {
 						stored += f.job.base.bytes

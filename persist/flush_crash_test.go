@@ -21,7 +21,7 @@ type recorder struct {
 	change func()
 }
 
-func (r *recorder) Cut() cut {
+func (r *recorder) Cut() checkpoint {
 	r.cuts = append(r.cuts, content(r.Keyspace))
 	return r.engineKeyspace.Cut()
 }

@@ -24,7 +24,7 @@ func TestCollectionsAreForcedOnlyOnRequest(t *testing.T) {
 		f, ks := begin(t, t.TempDir(), Options{tick: still().tick, ForceGC: force})
 		tx := ks.Begin(t0)
 		for i := range 128 {
-			must(t, tx.Set([]byte{byte(i)}, make([]byte, leastGarbage/64), engine.Forever))
+			must(t, tx.Set([]byte{byte(i)}, make([]byte, minGarbageBytes/64), engine.Forever))
 		}
 		tx.End()
 		forces("a flush", func() { closed(t, f) })

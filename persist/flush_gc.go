@@ -6,50 +6,50 @@ import (
 	"runtime/metrics"
 )
 
-// leastGarbage is how many bytes of garbage justify a collection.
-const leastGarbage = 4 << 20
+// minGarbageBytes is how many bytes of garbage justify a collection.
+const minGarbageBytes = 4 << 20
 
-// garbage runs the garbage collector when enough was written. bbolt copies every value that it writes and
+// gcTrigger runs the garbage collector when enough was written. bbolt copies every value that it writes and
 // drops the copy. Go itself would only collect when the heap has doubled, and the heap is mostly the engine's
 // tables, so a process of one gigabyte would grow to two. We collect when a sixteenth of the live heap was
 // written. The tables have few pointers, so this takes some milliseconds, and only the goroutine that writes
 // waits for it.
-type garbage struct {
-	force bool  // Options.ForceGC; without it, bytes are only counted
-	young int64 // bytes since the last collection
-	all   int64 // bytes since memory was last returned to the system
+type gcTrigger struct {
+	force     bool  // Options.ForceGC; without it, bytes are only counted
+	sinceGC   int64 // bytes since the last collection
+	sinceFree int64 // bytes since memory was last returned to the system
 
 	sample [1]metrics.Sample
 }
 
-// most is how many bytes of garbage are tolerated.
-func (g *garbage) most() int64 {
+// thresholdBytes is how many bytes of garbage are tolerated.
+func (g *gcTrigger) thresholdBytes() int64 {
 	g.sample[0].Name = "/gc/heap/live:bytes"
 	metrics.Read(g.sample[:])
 	live := int64(0)
 	if v := g.sample[0].Value; v.Kind() == metrics.KindUint64 {
 		live = int64(v.Uint64())
 	}
-	return max(leastGarbage, live/16)
+	return max(minGarbageBytes, live/16)
 }
 
-// add counts bytes that were written.
-func (g *garbage) add(n int64) {
-	g.young += n
-	g.all += n
-	if g.force && g.young >= leastGarbage && g.young >= g.most() {
-		g.young = 0
+// addWritten counts bytes that were written.
+func (g *gcTrigger) addWritten(n int64) {
+	g.sinceGC += n
+	g.sinceFree += n
+	if g.force && g.sinceGC >= minGarbageBytes && g.sinceGC >= g.thresholdBytes() {
+		g.sinceGC = 0
 		runtime.GC()
 	}
 }
 
-// giveBack reports whether much was written since the last time. If so, and with force, it returns unused
+// maybeFreeOSMemory reports whether much was written since the last time. If so, and with force, it returns unused
 // memory to the system.
-func (g *garbage) giveBack() bool {
-	if g.all < leastGarbage || g.all < g.most() {
+func (g *gcTrigger) maybeFreeOSMemory() bool {
+	if g.sinceFree < minGarbageBytes || g.sinceFree < g.thresholdBytes() {
 		return false
 	}
-	g.young, g.all = 0, 0
+	g.sinceGC, g.sinceFree = 0, 0
 	if g.force {
 		debug.FreeOSMemory()
 	}
@@ -57,14 +57,14 @@ func (g *garbage) giveBack() bool {
 }
 
 // freeMemory returns memory to the system after large writes. It is called between flushes.
-func (d *drain) freeMemory() {
-	if d.work.n+d.dumpWork.n > 0 || d.dumping() {
+func (d *checkpointWriter) freeMemory() {
+	if d.work.n+d.dumpWork.n > 0 || d.isDumping() {
 		return // there is more to write
 	}
-	if d.garbage.all >= leastGarbage {
-		d.work, d.dumpWork = batch{}, batch{}
+	if d.gc.sinceFree >= minGarbageBytes {
+		d.work, d.dumpWork = chunkBatch{}, chunkBatch{}
 	}
-	if d.garbage.giveBack() {
+	if d.gc.maybeFreeOSMemory() {
 		d.st.db.ReleasePages()
 	}
 }

@@ -15,25 +15,25 @@ func TestGarbageIsCollectedByHowMuchIsWritten(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return m.NumGC
 	}
-	g := garbage{force: true}
-	most := g.most()
-	if most < leastGarbage {
+	g := gcTrigger{force: true}
+	most := g.thresholdBytes()
+	if most < minGarbageBytes {
 		t.Fatalf("a limit of %d bytes", most)
 	}
-	g.add(most - 1)
-	if g.giveBack() {
+	g.addWritten(most - 1)
+	if g.maybeFreeOSMemory() {
 		t.Error("memory was given back after little was written")
 	}
 	// The limit follows what is live, so more than it was before.
 	before := collections()
-	g.add(most)
+	g.addWritten(most)
 	if collections() == before {
 		t.Error("nothing was collected after much was written")
 	}
-	if !g.giveBack() {
+	if !g.maybeFreeOSMemory() {
 		t.Error("no memory was given back after much was written")
 	}
-	if g.giveBack() {
+	if g.maybeFreeOSMemory() {
 		t.Error("memory was given back twice")
 	}
 }

@@ -17,11 +17,11 @@ const (
 	logEvery = 10 * time.Second
 	// retryClose is the pause between attempts of the last flush.
 	retryClose = 50 * time.Millisecond
-	// lastWrite is how much longer Close waits for a write that has already started. A busy machine can delay
+	// closeGracePeriod is how much longer Close waits for a write that has already started. A busy machine can delay
 	// even a write that fails at once, and its error says more than "time is up".
-	lastWrite = time.Second
-	// mostRest limits the pause after a part of a dump, so that a slow disk is not made slower.
-	mostRest = 20 * time.Millisecond
+	closeGracePeriod = time.Second
+	// maxDumpPause limits the pause after a part of a dump, so that a slow disk is not made slower.
+	maxDumpPause = 20 * time.Millisecond
 )
 
 // Flusher writes changes to the state file, each interval and on request. One goroutine does all of it, from
@@ -29,7 +29,7 @@ const (
 type Flusher struct {
 	st  *State
 	ks  keyspace
-	job *drain // used by the goroutine only, except what is atomic
+	job *checkpointWriter // used by the goroutine only, except what is atomic
 
 	grants grantCounts
 
@@ -45,11 +45,11 @@ type Flusher struct {
 	err     error // of the last flush, for Close
 
 	// Used by the goroutine only:
-	failing    time.Time // since when something fails; zero: all is well
-	dumpFails  bool      // the last part of a dump failed, which a flush cannot repair
-	writeFails bool      // the last write failed: dumps wait
-	logged     time.Time // when a failure was logged last
-	reported   bool      // this failure was logged
+	failingSince time.Time // since when something fails; zero: all is well
+	dumpFails    bool      // the last part of a dump failed, which a flush cannot repair
+	writeFails   bool      // the last write failed: dumps wait
+	logged       time.Time // when a failure was logged last
+	reported     bool      // this failure was logged
 }
 
 // Start opens the file for writing, deletes what an interrupted write has left, and starts flushing. The
@@ -61,28 +61,28 @@ func (st *State) Start() (*Flusher, error) {
 	if ks, ok := st.ks.(engineKeyspace); ok && !ks.Tracks() {
 		return nil, errors.New("persist: the keyspace does not track changes: make it with engine.Options.Track")
 	}
-	st.marker.begin(st, st.loss)
+	st.marker.recordStart(st, st.loss)
 	// It is better to notice a read-only or full disk now than with the first decisions.
 	if err := st.write(st.hdr, change{drop: true}); err != nil {
-		return nil, fmt.Errorf("write to the state file: %w", rejectState(st.path, err))
+		return nil, fmt.Errorf("write to the state file: %w", stateFileError(st.path, err))
 	}
 	if ks, ok := st.ks.(engineKeyspace); ok {
 		ks.TrackPatches()
 	}
 	f := &Flusher{
-		st: st, ks: st.ks, job: newDrain(st, st.ks),
+		st: st, ks: st.ks, job: newCheckpointWriter(st, st.ks),
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 		info: store.SaveStatus{Interval: st.o.Interval, LastSave: time.Unix(0, st.hdr.saved), Journal: st.o.Journal},
 	}
 	f.startJournal()
-	f.figures()
+	f.publishStats()
 	go f.run()
 	return f, nil
 }
 
 func (f *Flusher) run() {
 	defer close(f.done)
-	defer f.end()
+	defer f.shutdown()
 	tick := f.st.o.tick
 	if tick == nil {
 		t := time.NewTicker(f.st.o.Interval)
@@ -99,15 +99,15 @@ func (f *Flusher) run() {
 	defer rest.Stop()
 	for {
 		f.catchUpDump()
-		if f.stopping() { // a select might prefer flushes that are due
-			f.last()
+		if f.isStopping() { // a select might prefer flushes that are due
+			f.finalFlush()
 			return
 		}
 		// Between flushes a dump continues, one transaction at a time. After each it pauses for as long as
 		// that took, because nobody waits for a dump and decisions need the processor. After a failure it
 		// waits for a successful flush, so that it does not run in a tight loop when the disk fails.
 		var dump <-chan time.Time
-		if f.job.dumping() && !f.writeFails {
+		if f.job.isDumping() && !f.writeFails {
 			dump = rest.C
 		}
 		select {
@@ -120,19 +120,19 @@ func (f *Flusher) run() {
 			_ = f.flush(nil)
 		case <-check:
 			// The journal is of no use without the state file, and grows until a flush succeeds.
-			if f.checkJournal() || f.writeFails || f.st.check() != nil {
+			if f.checkJournal() || f.writeFails || f.st.checkNotReplaced() != nil {
 				_ = f.flush(durable.Pause)
 			}
 		case <-dump:
 			begin := time.Now()
-			f.dumpStep()
-			rest.Reset(min(time.Since(begin), mostRest))
+			f.writeDumpBatch()
+			rest.Reset(min(time.Since(begin), maxDumpPause))
 		}
 	}
 }
 
-// stopping reports whether Close was called.
-func (f *Flusher) stopping() bool {
+// isStopping reports whether Close was called.
+func (f *Flusher) isStopping() bool {
 	select {
 	case <-f.stop:
 		return true
@@ -153,12 +153,12 @@ func (f *Flusher) flush(pace func(worked time.Duration)) error {
 	grants := f.grants.noted.Load()
 	err := f.checkpoint(pace)
 	if err != nil {
-		f.failed(err)
+		f.recordFailure(err)
 	} else {
 		f.grants.flushed.Store(grants)
-		f.flushed()
+		f.recordSuccess()
 	}
-	f.figures()
+	f.publishStats()
 	for _, w := range waiters {
 		w <- err
 	}
@@ -166,8 +166,8 @@ func (f *Flusher) flush(pace func(worked time.Duration)) error {
 	return err
 }
 
-// last is the flush of a clean stop. It is repeated until it succeeds or the time of Close is over.
-func (f *Flusher) last() {
+// finalFlush is the flush of a clean stop. It is repeated until it succeeds or the time of Close is over.
+func (f *Flusher) finalFlush() {
 	f.job.journal.wanted = false
 	for f.flush(nil) != nil {
 		select {
@@ -178,12 +178,12 @@ func (f *Flusher) last() {
 	}
 }
 
-// end unlocks the folder and leaves the result for Close.
-func (f *Flusher) end() {
-	kept := f.job.journal.check() == nil
+// shutdown unlocks the folder and leaves the result for Close.
+func (f *Flusher) shutdown() {
+	kept := f.job.journal.checkReplayable() == nil
 	f.job.journal.close()
 	f.st.marker.setJournaled(func() bool { return kept })
-	f.st.marker.end(f.st, f.err == nil)
+	f.st.marker.recordStop(f.st, f.err == nil)
 	err := f.st.Close()
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -203,17 +203,17 @@ func (f *Flusher) end() {
 // attempt.
 func (f *Flusher) Save() error {
 	w := make(chan error, 1)
-	if err := f.ask(w); err != nil {
+	if err := f.requestFlush(w); err != nil {
 		return err
 	}
 	return <-w
 }
 
 // BackgroundSave starts a Save and returns. Info shows the result.
-func (f *Flusher) BackgroundSave() error { return f.ask() }
+func (f *Flusher) BackgroundSave() error { return f.requestFlush() }
 
-// ask requests a flush, which answers the waiters.
-func (f *Flusher) ask(waiters ...chan error) error {
+// requestFlush requests a flush, which answers the waiters.
+func (f *Flusher) requestFlush(waiters ...chan error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
@@ -243,7 +243,7 @@ func (f *Flusher) Close(ctx context.Context) error {
 		// The goroutine ends when the write that hangs returns, which may be soon.
 		select {
 		case <-f.done:
-		case <-time.After(lastWrite):
+		case <-time.After(closeGracePeriod):
 			return fmt.Errorf("the last changes may be lost: the state file %s is still being written: %w", f.st.path, ctx.Err())
 		}
 	}

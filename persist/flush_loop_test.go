@@ -329,7 +329,7 @@ func strays(t *testing.T, dir string) int {
 	defer r.Close()
 	found := map[string]bool{}
 	err = r.bolt.Scan(func(bucket, _ []byte, _ boltfile.Value) error {
-		if string(bucket) != headerBucket && r.hdr.runs()[string(bucket)] == nil {
+		if string(bucket) != headerBucket && r.hdr.groupsByBucket()[string(bucket)] == nil {
 			found[string(bucket)] = true
 		}
 		return nil

@@ -7,11 +7,11 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// failed records a failure, and logs it unless one was logged just before.
-func (f *Flusher) failed(err error) {
+// recordFailure records a failure, and logs it unless one was logged just before.
+func (f *Flusher) recordFailure(err error) {
 	now := f.st.o.now()
-	if f.failing.IsZero() {
-		f.failing = now
+	if f.failingSince.IsZero() {
+		f.failingSince = now
 	}
 	f.writeFails = true
 	f.mu.Lock()
@@ -23,12 +23,12 @@ func (f *Flusher) failed(err error) {
 	if now.Sub(f.logged) >= logEvery {
 		f.logged, f.reported = now, true
 		f.st.o.Logger.Error("the state could not be written: decisions go on, and a crash now loses them",
-			"error", err, "file", f.st.path, "failures", n, "since", f.failing)
+			"error", err, "file", f.st.path, "failures", n, "since", f.failingSince)
 	}
 }
 
-// flushed records a successful flush.
-func (f *Flusher) flushed() {
+// recordSuccess records a successful flush.
+func (f *Flusher) recordSuccess() {
 	f.mu.Lock()
 	if !f.job.idle {
 		f.info.Flushes++
@@ -36,26 +36,26 @@ func (f *Flusher) flushed() {
 	f.info.LastSave, f.err = f.st.o.now(), nil
 	f.mu.Unlock()
 	f.writeFails = false
-	f.dumpFails = f.dumpFails && f.job.dumping()
+	f.dumpFails = f.dumpFails && f.job.isDumping()
 	if !f.dumpFails {
-		f.recovered()
+		f.clearFailure()
 	}
 }
 
-// recovered records that flushes and dumps succeed again.
-func (f *Flusher) recovered() {
+// clearFailure records that flushes and dumps succeed again.
+func (f *Flusher) clearFailure() {
 	f.mu.Lock()
 	n := f.info.Failing
 	f.info.Failing = 0
 	f.mu.Unlock()
 	if f.reported {
-		f.st.o.Logger.Info("the state is written again", "file", f.st.path, "failures", n, "after", f.st.o.now().Sub(f.failing))
+		f.st.o.Logger.Info("the state is written again", "file", f.st.path, "failures", n, "after", f.st.o.now().Sub(f.failingSince))
 	}
-	f.reported, f.failing = false, time.Time{}
+	f.reported, f.failingSince = false, time.Time{}
 }
 
-// figures copies the goroutine's figures to where Info can read them.
-func (f *Flusher) figures() {
+// publishStats copies the goroutine's figures to where Info can read them.
+func (f *Flusher) publishStats() {
 	var size int64
 	if info, err := os.Stat(f.st.path); err == nil {
 		size = info.Size()
@@ -73,7 +73,7 @@ func (f *Flusher) Info() store.SaveStatus {
 	f.mu.Lock()
 	i := f.info
 	f.mu.Unlock() // before the engine takes locks of its own
-	f.job.journal.describe(&i)
+	f.job.journal.fillStatus(&i)
 	// In this order, because a cut counts its changes before the keyspace forgets them.
 	i.Changed = f.ks.Changed()
 	i.Changed += f.job.taken.Load()

@@ -38,7 +38,7 @@ func Inspect(path string, w io.Writer, o InspectOptions) error {
 }
 
 func inspect(path string, w io.Writer, o InspectOptions) error {
-	path, err := stateFile(path)
+	path, err := resolveStateFile(path)
 	if err != nil {
 		return err
 	}
@@ -64,15 +64,15 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 	line("file", "%s", r.path)
 	line("size", "%d bytes, %d in use", r.size, r.bolt.Used())
 	line("format", "%d", h.format)
-	line("created", "%s by stint %s", when(h.created), version(h.createdBy))
-	line("last flush", "%s by stint %s, number %d", when(h.saved), version(h.writtenBy), h.sequence)
-	line("latest decision", "%s", when(h.latest))
+	line("created", "%s by stint %s", formatTime(h.created), describeVersion(h.createdBy))
+	line("last flush", "%s by stint %s, number %d", formatTime(h.saved), describeVersion(h.writtenBy), h.sequence)
+	line("latest decision", "%s", formatTime(h.latest))
 	line("base", "generation %d, %d chunks, %d bytes", h.base.id, h.base.chunks, h.base.bytes)
 	chunks := uint64(0)
-	for _, e := range h.eras {
+	for _, e := range h.deltas {
 		chunks += e.chunks
 	}
-	line("deltas", "%d chunks, %d bytes (eras: %d)", chunks, h.deltaBytes(), len(h.eras))
+	line("deltas", "%d chunks, %d bytes (eras: %d)", chunks, h.deltaBytes(), len(h.deltas))
 
 	ks, err := engine.New(engine.Options{})
 	if err != nil {
@@ -80,17 +80,17 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 	}
 	if err := r.load(engineKeyspace{ks}); err != nil {
 		line("verified", "no: it would not load")
-		return rejectState(r.path, err)
+		return stateFileError(r.path, err)
 	}
 	line("format level", "%d", max(r.level, 1))
-	switch done, err := r.replay(ks); {
+	switch done, err := r.replayJournal(ks); {
 	case err != nil:
 		line("verified", "no: its journal would not replay")
 		return err
 	case done.missing:
 		line("journal", "missing or empty, and the last stop was not clean")
 	case h.journal.Stream != 0:
-		line("journal", "%d records to replay, up to %s; included below", done.records, when(ks.Latest()))
+		line("journal", "%d records to replay, up to %s; included below", done.records, formatTime(ks.Latest()))
 	}
 	line("verified", "yes: every checksum and every record")
 
@@ -154,7 +154,7 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 		fmt.Fprintf(w, "policy %s %s\n", p.Name, strings.Join(p.Words(), " "))
 		for _, key := range overrides[p.Name] {
 			for _, o := range engine.LayersOf(tx, p, key).List() {
-				fmt.Fprintf(w, "override %s %q %s%s\n", p.Name, key[len(p.Name)+1:], strings.Join(o.Words(&p.Policy), " "), describeEnd(&o))
+				fmt.Fprintf(w, "override %s %q %s%s\n", p.Name, key[len(p.Name)+1:], strings.Join(o.Words(&p.Policy), " "), describeExpiryAndNote(&o))
 			}
 		}
 	}
@@ -167,7 +167,7 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 			if i, ok := tx.Inspect([]byte(key)); ok {
 				fmt.Fprintf(w, "db%d %q %s\n", db, key, describeKey(i))
 				for _, l := range tx.Loans([]byte(key), i.Loans) {
-					fmt.Fprintf(w, "db%d %q loan %q tokens=%d granted=%d used=%d back=%d until=%s\n", db, key, l.ID, l.Tokens(), l.Granted, l.Used, l.Back, when(l.Expiry))
+					fmt.Fprintf(w, "db%d %q loan %q tokens=%d granted=%d used=%d back=%d until=%s\n", db, key, l.ID, l.Tokens(), l.Granted, l.Used, l.Back, formatTime(l.Expiry))
 				}
 			} else if name := tx.TypeName([]byte(key)); name != "none" { // a value of Redis
 				fmt.Fprintf(w, "db%d %q %s\n", db, key, name)
@@ -228,10 +228,10 @@ func describeKey(i engine.Info) string {
 	return text
 }
 
-// describeEnd says until when an override holds, and its note.
-func describeEnd(o *engine.Override) (text string) {
+// describeExpiryAndNote says until when an override holds, and its note.
+func describeExpiryAndNote(o *engine.Override) (text string) {
 	if o.Until < engine.Forever {
-		text = " until=" + when(o.Until)
+		text = " until=" + formatTime(o.Until)
 	}
 	if o.Note != "" {
 		text += fmt.Sprintf(" note=%q", o.Note)
@@ -239,14 +239,14 @@ func describeEnd(o *engine.Override) (text string) {
 	return text
 }
 
-func when(ns int64) string {
+func formatTime(ns int64) string {
 	if ns == 0 {
 		return "never"
 	}
 	return time.Unix(0, ns).UTC().Format(time.RFC3339Nano)
 }
 
-func version(v string) string {
+func describeVersion(v string) string {
 	if v == "" {
 		return "of no version"
 	}

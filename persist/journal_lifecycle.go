@@ -60,8 +60,8 @@ func (j *journaler) Checkpoint() {
 
 func (j *journaler) path() string { return j.st.path + JournalSuffix }
 
-// check returns an error unless a restart would replay every change so far.
-func (j *journaler) check() error {
+// checkReplayable returns an error unless a restart would replay every change so far.
+func (j *journaler) checkReplayable() error {
 	if w := j.writer.Load(); w != nil {
 		if err := w.Check(); err != nil || (!j.orphan && w.Stream() == j.st.hdr.journal.Stream) {
 			return err
@@ -70,8 +70,8 @@ func (j *journaler) check() error {
 	return errJournalWaits
 }
 
-// replace removes the file, which the header must not name, and starts a new one if that is wanted.
-func (j *journaler) replace() error {
+// recreateFile removes the file, which the header must not name, and starts a new one if that is wanted.
+func (j *journaler) recreateFile() error {
 	j.close()
 	if err := os.Remove(j.path()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -106,9 +106,9 @@ func (j *journaler) close() {
 	}
 }
 
-// yield empties a stopped journal that may hold the disk space for which a flush has failed. Otherwise each would wait
+// discardIfDiskFull empties a stopped journal that may hold the disk space for which a flush has failed. Otherwise each would wait
 // for the other for ever.
-func (j *journaler) yield(flushErr error) {
+func (j *journaler) discardIfDiskFull(flushErr error) {
 	if w := j.writer.Load(); w != nil && (errors.Is(w.Err(), journal.ErrGrow) || errors.Is(flushErr, syscall.ENOSPC)) {
 		w.Discard()
 	}
@@ -129,10 +129,10 @@ func (f *Flusher) startJournal() {
 		err = f.checkpoint(nil) // stores its gap
 	}
 	if err == nil {
-		f.st.marker.flushed(f.st)
+		f.st.marker.recordFlush(f.st)
 	}
 	if err != nil {
-		f.failed(err)
+		f.recordFailure(err)
 		f.checkJournal()
 	}
 }
@@ -143,12 +143,12 @@ func (f *Flusher) restartJournal() error {
 	if j.writer.Load() != nil {
 		f.checkJournal() // it may have stopped during the flush
 	}
-	err := j.replace()
+	err := j.recreateFile()
 	if !j.wanted {
 		return nil // a file that cannot be removed is never replayed
 	}
 	if err != nil {
-		f.journalStatus(err)
+		f.recordJournalStatus(err)
 		return nil
 	}
 	err = f.job.flush(nil)
@@ -161,13 +161,13 @@ func (f *Flusher) checkJournal() (stopped bool) {
 	if !f.job.journal.wanted {
 		return false
 	}
-	err := f.job.journal.check()
-	f.journalStatus(err)
+	err := f.job.journal.checkReplayable()
+	f.recordJournalStatus(err)
 	return err != nil
 }
 
-// journalStatus records and logs why the journal is stopped; nil: it works.
-func (f *Flusher) journalStatus(err error) {
+// recordJournalStatus records and logs why the journal is stopped; nil: it works.
+func (f *Flusher) recordJournalStatus(err error) {
 	f.st.marker.setJournaled(func() bool { return err == nil && f.job.journal.isWriting() })
 	f.mu.Lock()
 	setJournalStatus(&f.info, err)
@@ -193,8 +193,8 @@ func setJournalStatus(i *store.SaveStatus, err error) {
 	i.JournalFailing = err != nil
 }
 
-// describe adds what the Flusher's goroutine, which may be busy, has not noticed yet. Any goroutine may call it.
-func (j *journaler) describe(i *store.SaveStatus) {
+// fillStatus adds what the Flusher's goroutine, which may be busy, has not noticed yet. Any goroutine may call it.
+func (j *journaler) fillStatus(i *store.SaveStatus) {
 	if w := j.writer.Load(); w != nil {
 		i.JournalBytes = w.Size()
 		if err := w.Err(); err != nil && err != os.ErrClosed {

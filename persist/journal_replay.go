@@ -18,14 +18,14 @@ var journalKind = fileerr.Kind{
 	IfDamaged: "move it away to begin with the last flush",
 }
 
-// replayed says what became of a journal.
-type replayed struct {
+// replayResult says what became of a journal.
+type replayResult struct {
 	records int64
 	missing bool // the state file names one that is not there, or was emptied
 }
 
-// report warns of what the crash may have cost.
-func (done replayed) report(ks *engine.Keyspace, warn func(message string, args ...any)) {
+// warnOfLoss warns of what the crash may have cost.
+func (done replayResult) warnOfLoss(ks *engine.Keyspace, warn func(message string, args ...any)) {
 	if done.missing {
 		warn("the last stop was not clean and the journal is missing or empty: changes after the last flush are lost")
 		return
@@ -35,8 +35,8 @@ func (done replayed) report(ks *engine.Keyspace, warn func(message string, args 
 		"records", done.records, "latest", time.Unix(0, ks.Latest()).UTC())
 }
 
-// replay applies the journal that the state file names, if any, to a keyspace that has loaded the file.
-func (r *StateReader) replay(ks *engine.Keyspace) (done replayed, err error) {
+// replayJournal applies the journal that the state file names, if any, to a keyspace that has loaded the file.
+func (r *StateReader) replayJournal(ks *engine.Keyspace) (done replayResult, err error) {
 	if r.hdr.journal.Stream == 0 {
 		return done, nil
 	}
@@ -44,7 +44,7 @@ func (r *StateReader) replay(ks *engine.Keyspace) (done replayed, err error) {
 	path := r.path + JournalSuffix
 	f, err := fileerr.OpenRegular(path)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrForeign) {
-		return replayed{missing: true}, nil
+		return replayResult{missing: true}, nil
 	}
 	if err != nil {
 		return done, journalKind.Reject(path, err)
@@ -68,14 +68,14 @@ func (r *StateReader) replay(ks *engine.Keyspace) (done replayed, err error) {
 	return done, journalKind.Reject(path, err)
 }
 
-// replay is StateReader.replay for a server that starts.
-func (st *State) replay(r *StateReader, ks *engine.Keyspace) error {
-	done, err := r.replay(ks)
+// replayJournal is StateReader.replay for a server that starts.
+func (st *State) replayJournal(r *StateReader, ks *engine.Keyspace) error {
+	done, err := r.replayJournal(ks)
 	switch path, log := st.path+JournalSuffix, st.o.Logger; {
 	case err != nil:
 		return err
 	case r.hdr.journal.Stream != 0:
-		done.report(ks, log.With("file", path).Warn)
+		done.warnOfLoss(ks, log.With("file", path).Warn)
 	default:
 		if _, err := os.Lstat(path); err == nil {
 			log.Warn("the journal does not continue this state file and is discarded", "file", path)

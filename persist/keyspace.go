@@ -6,7 +6,7 @@ import (
 
 // keyspace is what persist needs of an engine.Keyspace. Tests use others.
 type keyspace interface {
-	Cut() cut
+	Cut() checkpoint
 	Dump() dump
 	LoadAll(spawn func(func()), chunks func(load func(chunk []byte) error) error) error
 	Latest() int64
@@ -15,7 +15,7 @@ type keyspace interface {
 	Count() int64 // keys, about
 }
 
-type cut interface {
+type checkpoint interface {
 	dump
 	Latest() int64
 }
@@ -29,7 +29,7 @@ type dump interface {
 // engineKeyspace makes an engine.Keyspace a keyspace.
 type engineKeyspace struct{ *engine.Keyspace }
 
-func (k engineKeyspace) Cut() cut { return k.Keyspace.Cut() }
+func (k engineKeyspace) Cut() checkpoint { return k.Keyspace.Cut() }
 
 func (k engineKeyspace) Dump() dump { return k.Keyspace.Dump() }
 

@@ -169,8 +169,8 @@ type runMarker struct {
 	warned  bool     // of a failed write
 }
 
-// begin writes the marker of a start. loss stays in it until flushed is called.
-func (m *runMarker) begin(st *State, loss gap.Loss) {
+// recordStart writes the marker of a start. loss stays in it until flushed is called.
+func (m *runMarker) recordStart(st *State, loss gap.Loss) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.content = marker{Running: true, Boot: bootID(), Writer: st.o.Version, Tx: st.hdr.tx, Created: st.hdr.created, At: st.o.now().UnixNano(), Loss: loss}
@@ -180,8 +180,8 @@ func (m *runMarker) begin(st *State, loss gap.Loss) {
 	m.rewrite(st)
 }
 
-// flushed follows a successful flush, which has stored the gap of an earlier loss. It also replaces a marker that has gone, or whose state file has.
-func (m *runMarker) flushed(st *State) {
+// recordFlush follows a successful flush, which has stored the gap of an earlier loss. It also replaces a marker that has gone, or whose state file has.
+func (m *runMarker) recordFlush(st *State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, err := os.Lstat(st.path + MarkerSuffix)
@@ -221,8 +221,8 @@ func (m *runMarker) setJournaled(complete func() bool) {
 	m.content.Journaled = journaled
 }
 
-// end removes the marker if everything is flushed.
-func (m *runMarker) end(st *State, flushed bool) {
+// recordStop removes the marker if everything is flushed.
+func (m *runMarker) recordStop(st *State, flushed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.closeFile()

@@ -42,7 +42,7 @@ type Options struct {
 	journalMax int64            // likewise
 }
 
-func (o Options) defaults() Options {
+func (o Options) withDefaults() Options {
 	if o.Interval <= 0 {
 		o.Interval = time.Second
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
-// create writes a new state file with everything that from dumps, which may be nil, and the latest time of
+// createFile writes a new state file with everything that from dumps, which may be nil, and the latest time of
 // any decision (unix ns). The file gets its name when it is complete and on disk, and replaces nothing. After
 // an error, the State is unchanged.
-func (st *State) create(from dump, latest int64) error {
+func (st *State) createFile(from dump, latest int64) error {
 	path := st.path + datadir.TempSuffix
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove an incomplete state file: %w", err)
@@ -46,13 +46,13 @@ func (st *State) create(from dump, latest int64) error {
 func writeFile(path string, o Options, from dump, latest int64, pace func(worked time.Duration)) (*State, error) {
 	now := o.now().UnixNano()
 	n := &State{path: path, o: o, hdr: &header{
-		format: FormatVersion, latest: latest, created: cmp.Or(o.created, now), saved: now, eras: []group{{id: 1}},
+		format: FormatVersion, latest: latest, created: cmp.Or(o.created, now), saved: now, deltas: []chunkGroup{{id: 1}},
 		createdBy: o.Version, writtenBy: o.Version,
 	}}
 	if err := n.open(path, os.O_CREATE|os.O_EXCL); err != nil {
 		return nil, err
 	}
-	err := errors.Join(n.fill(from, pace), n.db.Close())
+	err := errors.Join(n.writeBase(from, pace), n.db.Close())
 	if err == nil {
 		n.pin, err = os.Open(path)
 	}
@@ -62,17 +62,17 @@ func writeFile(path string, o Options, from dump, latest int64, pace func(worked
 	return n, nil
 }
 
-// fill writes what from dumps as the base of a new file. The header comes last, so the file contains
+// writeBase writes what from dumps as the base of a new file. The header comes last, so the file contains
 // everything or nothing.
-func (st *State) fill(from dump, pace func(worked time.Duration)) error {
+func (st *State) writeBase(from dump, pace func(worked time.Duration)) error {
 	if from == nil {
 		return st.write(st.hdr, change{})
 	}
-	base := group{id: 1}
-	var work batch
-	litter := garbage{force: st.o.ForceGC}
+	base := chunkGroup{id: 1}
+	var work chunkBatch
+	gc := gcTrigger{force: st.o.ForceGC}
 	for more := true; more; work.reset() {
-		place := chunkPlace{baseChunk, base.id, base.chunks}
+		place := chunkPosition{baseChunk, base.id, base.chunks}
 		more = work.fill(from, place, 0, &st.o, pace)
 		before := base.bytes
 		for _, c := range work.chunks() {
@@ -84,8 +84,8 @@ func (st *State) fill(from dump, pace func(worked time.Duration)) error {
 		if err := st.write(st.hdr, change{place: place, chunks: work.chunks()}); err != nil {
 			return err
 		}
-		litter.add(int64(base.bytes - before))
+		gc.addWritten(int64(base.bytes - before))
 	}
-	litter.giveBack()
+	gc.maybeFreeOSMemory()
 	return nil
 }

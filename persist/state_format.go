@@ -34,8 +34,8 @@ const (
 	deltaPrefix  = "delta-"
 )
 
-// group is a run of chunks: a base or a delta era.
-type group struct {
+// chunkGroup is a run of chunks: a base or a delta era.
+type chunkGroup struct {
 	id     uint64 // generation or era; 0: none
 	chunks uint64
 	bytes  uint64 // of all chunks, their headers included
@@ -43,13 +43,13 @@ type group struct {
 }
 
 // add adds a chunk to the count and the checksum.
-func (g *group) add(chunk []byte) {
+func (g *chunkGroup) add(chunk []byte) {
 	g.chunks++
 	g.bytes += uint64(len(chunk))
 	g.sum = codec.UpdateChecksum(g.sum, chunk[:4])
 }
 
-func (g group) append(dst []byte) []byte {
+func (g chunkGroup) append(dst []byte) []byte {
 	dst = codec.Order.AppendUint64(dst, g.id)
 	dst = codec.Order.AppendUint64(dst, g.chunks)
 	dst = codec.Order.AppendUint64(dst, g.bytes)
@@ -58,8 +58,8 @@ func (g group) append(dst []byte) []byte {
 
 const groupSize = 28
 
-func parseGroup(b []byte) group {
-	return group{codec.Order.Uint64(b), codec.Order.Uint64(b[8:]), codec.Order.Uint64(b[16:]), codec.Order.Uint32(b[24:])}
+func parseGroup(b []byte) chunkGroup {
+	return chunkGroup{codec.Order.Uint64(b), codec.Order.Uint64(b[8:]), codec.Order.Uint64(b[16:]), codec.Order.Uint32(b[24:])}
 }
 
 // header is the commit record: the state is exactly what it refers to.
@@ -70,9 +70,9 @@ type header struct {
 	latest    int64  // latest time of any decision, unix ns
 	created   int64  // wall clock, unix ns
 	saved     int64  // wall clock of the last flush, unix ns
-	base      group
-	eras      []group // oldest first; never empty
-	createdBy string  // versions of stint
+	base      chunkGroup
+	deltas    []chunkGroup // oldest first; never empty
+	createdBy string       // versions of stint
 	writtenBy string
 
 	journal journal.Position // of the first record after this state; zero: no journal continues it
@@ -99,8 +99,8 @@ func (h *header) append(dst []byte) []byte {
 		dst = codec.Order.AppendUint64(dst, uint64(t))
 	}
 	dst = h.base.append(dst)
-	dst = codec.Order.AppendUint32(dst, uint32(len(h.eras)))
-	for _, e := range h.eras {
+	dst = codec.Order.AppendUint32(dst, uint32(len(h.deltas)))
+	for _, e := range h.deltas {
 		dst = e.append(dst)
 	}
 	if h.journal.Stream != 0 {
@@ -147,7 +147,7 @@ func parseHeader(b []byte) (*header, error) {
 		return nil, fileerr.Damaged("its header has the wrong length")
 	}
 	for ; len(b) > 0; b = b[groupSize:] {
-		h.eras = append(h.eras, parseGroup(b))
+		h.deltas = append(h.deltas, parseGroup(b))
 	}
 	return h, nil
 }
@@ -155,38 +155,38 @@ func parseHeader(b []byte) (*header, error) {
 // clone copies the header with room for one more era.
 func (h *header) clone() *header {
 	c := *h
-	c.eras = slices.Clone(h.eras)
+	c.deltas = slices.Clone(h.deltas)
 	return &c
 }
 
-// era is the era that is being written.
-func (h *header) era() *group { return &h.eras[len(h.eras)-1] }
+// currentDelta is the era that is being written.
+func (h *header) currentDelta() *chunkGroup { return &h.deltas[len(h.deltas)-1] }
 
 // deltaBytes is how much must be replayed on the base.
 func (h *header) deltaBytes() (n uint64) {
-	for _, e := range h.eras {
+	for _, e := range h.deltas {
 		n += e.bytes
 	}
 	return n
 }
 
-// run is the reading of one group of chunks, which is a bucket.
-type run struct {
-	place      chunkPlace // of the last chunk that was read
-	want, seen group      // as the header says, and as read so far
+// groupProgress is the reading of one group of chunks, which is a bucket.
+type groupProgress struct {
+	place      chunkPosition // of the last chunk that was read
+	want, seen chunkGroup    // as the header says, and as read so far
 }
 
-// runs returns the groups that the header refers to, by the names of their buckets.
-func (h *header) runs() map[string]*run {
-	runs := map[string]*run{}
-	add := func(kind chunkKind, g group) {
-		p := chunkPlace{kind, g.id, 0}
-		runs[p.bucket()] = &run{place: p, want: g}
+// groupsByBucket returns the groups that the header refers to, by the names of their buckets.
+func (h *header) groupsByBucket() map[string]*groupProgress {
+	runs := map[string]*groupProgress{}
+	add := func(kind chunkKind, g chunkGroup) {
+		p := chunkPosition{kind, g.id, 0}
+		runs[p.bucket()] = &groupProgress{place: p, want: g}
 	}
 	if h.base.id != 0 {
 		add(baseChunk, h.base)
 	}
-	for _, e := range h.eras {
+	for _, e := range h.deltas {
 		add(deltaChunk, e)
 	}
 	return runs
@@ -205,16 +205,16 @@ const (
 // contains its own place, so a chunk in the wrong place is noticed.
 const chunkHeader = 40
 
-// chunkPlace is where a chunk belongs.
-type chunkPlace struct {
+// chunkPosition is where a chunk belongs.
+type chunkPosition struct {
 	kind  chunkKind
 	group uint64
 	index uint64
 }
 
-// sealChunk fills in the header of b, which has chunkHeader arbitrary bytes and then the payload, of that
+// writeChunkHeader fills in the header of b, which has chunkHeader arbitrary bytes and then the payload, of that
 // level.
-func sealChunk(b []byte, p chunkPlace, sequence uint64, level int) {
+func writeChunkHeader(b []byte, p chunkPosition, sequence uint64, level int) {
 	codec.Order.PutUint32(b[4:], uint32(len(b)-chunkHeader))
 	b[8], b[9] = byte(p.kind), 0
 	codec.Order.PutUint16(b[10:], uint16(level))
@@ -225,15 +225,15 @@ func sealChunk(b []byte, p chunkPlace, sequence uint64, level int) {
 	codec.Order.PutUint32(b, codec.Checksum(b[4:]))
 }
 
-// openChunk checks a chunk that was found at p and returns its payload, which shares the memory of b.
-func openChunk(b []byte, p chunkPlace) ([]byte, error) {
+// verifyChunk checks a chunk that was found at p and returns its payload, which shares the memory of b.
+func verifyChunk(b []byte, p chunkPosition) ([]byte, error) {
 	if len(b) < chunkHeader || uint64(codec.Order.Uint32(b[4:])) != uint64(len(b)-chunkHeader) {
 		return nil, fileerr.Damaged("chunk %d of %s has the wrong length", p.index, p)
 	}
 	if codec.Checksum(b[4:]) != codec.Order.Uint32(b) {
 		return nil, fileerr.Damaged("the checksum of chunk %d of %s is wrong", p.index, p)
 	}
-	if got := (chunkPlace{chunkKind(b[8]), codec.Order.Uint64(b[16:]), codec.Order.Uint64(b[24:])}); got != p {
+	if got := (chunkPosition{chunkKind(b[8]), codec.Order.Uint64(b[16:]), codec.Order.Uint64(b[24:])}); got != p {
 		return nil, fileerr.Damaged("chunk %d of %s was found where chunk %d of %s belongs", got.index, got, p.index, p)
 	}
 	if v := chunkLevel(b); v == 0 || v > engine.FormatLevel {
@@ -246,7 +246,7 @@ func openChunk(b []byte, p chunkPlace) ([]byte, error) {
 func chunkLevel(b []byte) int { return int(codec.Order.Uint16(b[10:])) }
 
 // bucket is the name of the bucket that holds the chunk.
-func (p chunkPlace) bucket() string {
+func (p chunkPosition) bucket() string {
 	prefix := deltaPrefix
 	if p.kind == baseChunk {
 		prefix = basePrefix
@@ -254,7 +254,7 @@ func (p chunkPlace) bucket() string {
 	return fmt.Sprintf("%s%016x", prefix, p.group)
 }
 
-func (p chunkPlace) String() string {
+func (p chunkPosition) String() string {
 	if p.kind == baseChunk {
 		return fmt.Sprintf("base %d", p.group)
 	}

@@ -11,30 +11,30 @@ import (
 )
 
 func TestAChunkInAnotherPlaceIsNoticed(t *testing.T) {
-	p := chunkPlace{baseChunk, 3, 7}
+	p := chunkPosition{baseChunk, 3, 7}
 	b := append(make([]byte, chunkHeader), "payload"...)
-	sealChunk(b, p, 5, 1)
-	if got, err := openChunk(b, p); err != nil || string(got) != "payload" {
+	writeChunkHeader(b, p, 5, 1)
+	if got, err := verifyChunk(b, p); err != nil || string(got) != "payload" {
 		t.Fatalf("%q, %v", got, err)
 	}
-	for _, other := range []chunkPlace{{deltaChunk, 3, 7}, {baseChunk, 4, 7}, {baseChunk, 3, 8}} {
-		if _, err := openChunk(b, other); !errors.Is(err, ErrDamaged) {
+	for _, other := range []chunkPosition{{deltaChunk, 3, 7}, {baseChunk, 4, 7}, {baseChunk, 3, 8}} {
+		if _, err := verifyChunk(b, other); !errors.Is(err, ErrDamaged) {
 			t.Errorf("%+v found at %+v: %v", p, other, err)
 		}
 	}
 }
 
 func FuzzChunk(f *testing.F) {
-	place := chunkPlace{deltaChunk, 3, 7}
+	place := chunkPosition{deltaChunk, 3, 7}
 	dir, _ := sample(f)
 	r, err := openReader(filepath.Join(dir, FileName), false)
 	if err != nil {
 		f.Fatal(err)
 	}
 	defer r.Close()
-	_ = r.chunks(func(payload []byte) error {
+	_ = r.forEachChunk(func(payload []byte) error {
 		b := append(make([]byte, chunkHeader), payload...)
-		sealChunk(b, place, 5, 1)
+		writeChunkHeader(b, place, 5, 1)
 		f.Add(b, false)
 		return nil
 	})
@@ -42,9 +42,9 @@ func FuzzChunk(f *testing.F) {
 	f.Add(make([]byte, chunkHeader), true)
 	f.Fuzz(func(t *testing.T, b []byte, seal bool) {
 		if seal && len(b) >= chunkHeader {
-			sealChunk(b, place, 5, 1) // to come past the checksum
+			writeChunkHeader(b, place, 5, 1) // to come past the checksum
 		}
-		payload, err := openChunk(b, place)
+		payload, err := verifyChunk(b, place)
 		if err != nil {
 			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrFormat) {
 				t.Fatal(err)
@@ -61,8 +61,8 @@ func FuzzChunk(f *testing.F) {
 }
 
 func FuzzHeader(f *testing.F) {
-	h := &header{format: FormatVersion, tx: 3, sequence: 9, latest: t0, created: 1, saved: 2, base: group{1, 2, 3, 4},
-		eras: []group{{5, 6, 7, 8}, {9, 10, 11, 12}}, createdBy: "1.0.0", writtenBy: "1.1.0"}
+	h := &header{format: FormatVersion, tx: 3, sequence: 9, latest: t0, created: 1, saved: 2, base: chunkGroup{1, 2, 3, 4},
+		deltas: []chunkGroup{{5, 6, 7, 8}, {9, 10, 11, 12}}, createdBy: "1.0.0", writtenBy: "1.1.0"}
 	whole := h.append(nil)
 	f.Add(whole[12:])
 	f.Add([]byte{})

@@ -34,14 +34,14 @@ func (st *State) load(ks keyspace) (LoadInfo, error) {
 		return LoadInfo{}, err
 	}
 	defer r.Close()
-	if err := st.recognize(r); err != nil {
+	if err := st.checkSameFile(r); err != nil {
 		return LoadInfo{}, err
 	}
 	if err := r.load(ks); err != nil {
-		return LoadInfo{}, rejectState(st.path, err)
+		return LoadInfo{}, stateFileError(st.path, err)
 	}
 	if ks, ok := ks.(engineKeyspace); ok {
-		if err := st.replay(r, ks.Keyspace); err != nil {
+		if err := st.replayJournal(r, ks.Keyspace); err != nil {
 			return LoadInfo{}, err
 		}
 	}

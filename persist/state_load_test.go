@@ -218,7 +218,7 @@ func loads(t testing.TB, path string) (string, error) {
 	}
 	defer r.Close()
 	ks := newKeyspace(t)
-	if err := rejectState(path, r.load(engineKeyspace{ks})); err != nil {
+	if err := stateFileError(path, r.load(engineKeyspace{ks})); err != nil {
 		return "", err
 	}
 	return content(ks), nil

@@ -45,14 +45,14 @@ type State struct {
 //
 // Errors wrap ErrLocked, ErrForeign, ErrDamaged or ErrFormat, or come from the system.
 func Open(dir string, o Options) (_ *State, err error) {
-	st := &State{dir: dir, path: filepath.Join(dir, FileName), o: o.defaults()}
+	st := &State{dir: dir, path: filepath.Join(dir, FileName), o: o.withDefaults()}
 	if err := datadir.RejectRaftState(dir); err != nil {
 		return nil, err
 	}
 	if err := datadir.Create(dir, st.o.disk); err != nil {
 		return nil, err
 	}
-	st.lock, err = lockFolder(dir, true)
+	st.lock, err = lockDataDir(dir, true)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func Open(dir string, o Options) (_ *State, err error) {
 		if err := datadir.RejectOrphanJournal(st.path); err != nil {
 			return nil, err
 		}
-		if err := st.create(nil, 0); err != nil {
+		if err := st.createFile(nil, 0); err != nil {
 			return nil, fmt.Errorf("create the state file: %w", err)
 		}
 	} else if err != nil {
@@ -79,11 +79,11 @@ func Open(dir string, o Options) (_ *State, err error) {
 	if st.pin == nil {
 		st.pin, err = fileerr.OpenRegular(st.path)
 		if err != nil {
-			return nil, rejectState(st.path, err)
+			return nil, stateFileError(st.path, err)
 		}
 		st.known = r.hdr.append(nil)
 	}
-	if err := st.recognize(r); err != nil {
+	if err := st.checkSameFile(r); err != nil {
 		return nil, err
 	}
 	st.hdr = r.hdr

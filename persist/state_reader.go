@@ -41,7 +41,7 @@ type StateReader struct {
 // ErrLocked. Close must be called. After a crash it includes the journal, and needs the memory of a server for that,
 // as it does for a file with patches of large values.
 func OpenState(source string) (*StateReader, error) {
-	path, err := stateFile(source)
+	path, err := resolveStateFile(source)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func OpenState(source string) (*StateReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.merge(); err != nil {
+	if err := r.mergeJournalAndPatches(); err != nil {
 		r.Close()
 		return nil, err
 	}
@@ -58,10 +58,10 @@ func OpenState(source string) (*StateReader, error) {
 
 // openReader opens a state file, checks its structure (not the chunks yet) and reads its header. If shared,
 // the error is ErrLocked when another process has it open for writing.
-func openReader(path string, shared bool) (r *StateReader, err error) {
+func openReader(path string, takeSharedLock bool) (r *StateReader, err error) {
 	f, err := fileerr.OpenRegular(path)
 	if errors.Is(err, ErrForeign) {
-		return nil, rejectState(path, err)
+		return nil, stateFileError(path, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open the state file: %w", err)
@@ -69,10 +69,10 @@ func openReader(path string, shared bool) (r *StateReader, err error) {
 	defer func() {
 		if err != nil {
 			f.Close()
-			err = rejectState(path, err)
+			err = stateFileError(path, err)
 		}
 	}()
-	if shared {
+	if takeSharedLock {
 		if err := lockFile(f, false); err != nil {
 			if errors.Is(err, ErrLocked) {
 				return nil, &fileerr.Error{
@@ -153,10 +153,10 @@ func (r *StateReader) readHeader() error {
 	return nil
 }
 
-// chunks calls visit with the changes in all chunks that count, the base first, and checks that none is
+// forEachChunk calls visit with the changes in all chunks that count, the base first, and checks that none is
 // missing or damaged. The changes are valid during the call.
-func (r *StateReader) chunks(visit func(changes []byte) error) error {
-	runs := r.hdr.runs()
+func (r *StateReader) forEachChunk(visit func(changes []byte) error) error {
+	runs := r.hdr.groupsByBucket()
 	var buf []byte
 	// The scan follows the order of names: the base, then the eras, the oldest first.
 	err := r.bolt.Scan(func(bucket, key []byte, v boltfile.Value) error {
@@ -178,7 +178,7 @@ func (r *StateReader) chunks(visit func(changes []byte) error) error {
 			return err
 		}
 		g.place.index = index
-		changes, err := openChunk(buf, g.place)
+		changes, err := verifyChunk(buf, g.place)
 		if err != nil {
 			return err
 		}
@@ -212,15 +212,15 @@ func (r *StateReader) load(ks keyspace) error {
 	ks.Advance(r.hdr.latest)
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
-	return ks.LoadAll(helpers.Go, r.chunks)
+	return ks.LoadAll(helpers.Go, r.forEachChunk)
 }
 
 // verify reads everything that counts, as a restart would, and returns the number of changes.
 func (r *StateReader) verify() (changes int64, err error) {
-	err = r.chunks(func(chunk []byte) error {
+	err = r.forEachChunk(func(chunk []byte) error {
 		return engine.VisitChunk(chunk, func(*engine.Change) error { changes++; return nil })
 	})
-	return changes, rejectState(r.path, err)
+	return changes, stateFileError(r.path, err)
 }
 
 // Latest is the latest time of any decision in the file, unix ns.
@@ -236,28 +236,28 @@ func (r *StateReader) Latest() int64 {
 // changes before it must not be used either. An error of use is returned unchanged.
 func (r *StateReader) Each(use func(changes []byte) error) error {
 	if r.merged != nil {
-		return r.eachMerged(use)
+		return r.forEachMergedChunk(use)
 	}
-	var theirs error // an error of use, which does not blame the file
-	err := r.chunks(func(chunk []byte) error {
+	var useErr error // an error of use, which does not blame the file
+	err := r.forEachChunk(func(chunk []byte) error {
 		if err := engine.VisitChunk(chunk, func(*engine.Change) error { return nil }); err != nil {
 			return err
 		}
-		theirs = use(chunk)
-		return theirs
+		useErr = use(chunk)
+		return useErr
 	})
-	if theirs != nil {
-		return theirs
+	if useErr != nil {
+		return useErr
 	}
-	return rejectState(r.path, err)
+	return stateFileError(r.path, err)
 }
 
-// stateFile returns the state file that a path means: the path itself, or the file in that folder.
-func stateFile(path string) (string, error) {
+// resolveStateFile returns the state file that a path means: the path itself, or the file in that folder.
+func resolveStateFile(path string) (string, error) {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return "", cmp.Or(fileerr.ForTool(datadir.RejectOrphanJournal(path)), error(worded{"there is no file or folder " + path, fs.ErrNotExist}))
+		return "", cmp.Or(fileerr.ForTool(datadir.RejectOrphanJournal(path)), error(messageError{"there is no file or folder " + path, fs.ErrNotExist}))
 	case err != nil:
 		return "", fmt.Errorf("look for the state: %w", err)
 	case !info.IsDir():
@@ -268,7 +268,7 @@ func stateFile(path string) (string, error) {
 		if err := datadir.RejectOrphanJournal(file); err != nil {
 			return "", fileerr.ForTool(err)
 		}
-		return "", worded{fmt.Sprintf("the folder %s holds no %s: no server has kept its state there", path, FileName), fs.ErrNotExist}
+		return "", messageError{fmt.Sprintf("the folder %s holds no %s: no server has kept its state there", path, FileName), fs.ErrNotExist}
 	}
 	return file, nil
 }

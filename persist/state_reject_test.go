@@ -63,7 +63,7 @@ func putHeader(change func(h *header)) func(tx *bolt.Tx) error {
 		if err != nil {
 			return err
 		}
-		h := &header{format: FormatVersion, tx: uint64(tx.ID()), eras: []group{{id: 1}}, writtenBy: "9.9.9"}
+		h := &header{format: FormatVersion, tx: uint64(tx.ID()), deltas: []chunkGroup{{id: 1}}, writtenBy: "9.9.9"}
 		change(h)
 		return b.Put([]byte(headerKey), h.append(nil))
 	}
@@ -108,7 +108,7 @@ func TestOtherFilesAreRefusedAndNotTouched(t *testing.T) {
 			})
 		}, ErrDamaged, `"other"`},
 		"a missing base": {func(t *testing.T, path string) {
-			disktest.UpdateBolt(t, path, putHeader(func(h *header) { h.base = group{id: 1, chunks: 1} }))
+			disktest.UpdateBolt(t, path, putHeader(func(h *header) { h.base = chunkGroup{id: 1, chunks: 1} }))
 		}, ErrDamaged, "base 1 has 0 chunks of 1"},
 	}
 	for name, c := range cases {
@@ -160,9 +160,9 @@ func TestAChunkThatIsNotTheLastOneWrittenIsRefused(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		place := chunkPlace{deltaChunk, h.era().id, 0}
+		place := chunkPosition{deltaChunk, h.currentDelta().id, 0}
 		old := bytes.Clone(tx.Bucket([]byte(place.bucket())).Get(boltdb.Key(0)))
-		sealChunk(old, place, 1<<40, 1)
+		writeChunkHeader(old, place, 1<<40, 1)
 		h.tx = uint64(tx.ID())
 		return errors.Join(tx.Bucket([]byte(place.bucket())).Put(boltdb.Key(0), old), b.Put([]byte(headerKey), h.append(nil)))
 	})

@@ -22,7 +22,7 @@ var ErrReplaced = errors.New("replaced by another file")
 // errRemoved: there is no file at the path. The next flush creates one.
 var errRemoved = errors.New("the state file was removed while in use")
 
-func replaced(path string) error {
+func replacedError(path string) error {
 	return &fileerr.Error{
 		Fact:     fmt.Sprintf("what is at %s is not the state file that this server has written: it was replaced or changed while in use, and is left as it is", path),
 		Advice:   "move it away, and the server writes all that it has in memory to a new file",
@@ -30,11 +30,11 @@ func replaced(path string) error {
 	}
 }
 
-// check returns an error unless the file at the path is the one that this process has written, with its last
+// checkNotReplaced returns an error unless the file at the path is the one that this process has written, with its last
 // transaction. It costs a few system calls, or more after a failed write, when the file must be opened again.
 //
 // Errors wrap errRemoved or ErrReplaced, or come from the system.
-func (st *State) check() error {
+func (st *State) checkNotReplaced() error {
 	if _, err := os.Lstat(st.path); errors.Is(err, fs.ErrNotExist) {
 		return errRemoved
 	}
@@ -47,7 +47,7 @@ func (st *State) check() error {
 		return fmt.Errorf("look at the state file: %w", err)
 	}
 	if !os.SameFile(there, ours) {
-		return replaced(st.path)
+		return replacedError(st.path)
 	}
 	if st.db.Bolt == nil {
 		return st.reopen()
@@ -55,16 +55,16 @@ func (st *State) check() error {
 	// Somebody may have copied a backup over the content of the file.
 	f, err := boltfile.Open(st.pin, ours.Size())
 	if errors.Is(err, boltfile.ErrNotBolt) || errors.Is(err, boltfile.ErrDamaged) || (err == nil && f.Transaction() != st.tx) {
-		return replaced(st.path)
+		return replacedError(st.path)
 	}
 	return err
 }
 
-// recognize returns an error unless r reads our file, as the last write or a failed one has left it.
-func (st *State) recognize(r *StateReader) error {
+// checkSameFile returns an error unless r reads our file, as the last write or a failed one has left it.
+func (st *State) checkSameFile(r *StateReader) error {
 	found := r.hdr.append(nil)
 	if !sameFile(r.file, st.pin) || (!bytes.Equal(found, st.known) && !bytes.Equal(found, st.tried)) {
-		return replaced(st.path)
+		return replacedError(st.path)
 	}
 	st.known, st.tried, st.tx = found, nil, r.hdr.tx
 	return nil
@@ -76,22 +76,22 @@ func sameFile(a, b *os.File) bool {
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
-// renew writes everything in memory to a new file, because the old one was removed. Nothing else changes
+// recreateStateFile writes everything in memory to a new file, because the old one was removed. Nothing else changes
 // until that succeeds, because the old file may come back.
-func (d *drain) renew() (keys int, err error) {
+func (d *checkpointWriter) recreateStateFile() (keys int, err error) {
 	all := d.ks.Dump()
 	if err = datadir.Create(d.st.dir, d.st.o.disk); err == nil {
-		err = d.st.create(all, d.ks.Latest())
+		err = d.st.createFile(all, d.ks.Latest())
 	}
 	if err != nil {
 		return 0, fmt.Errorf("%w, and a new one cannot be made: %w", errRemoved, err)
 	}
 	d.st.o.Logger.Error("the state file was removed while in use: all that is in memory was written to a new one", "file", d.st.path)
 	// The new file already has the rest of the last cut, or newer values.
-	for d.work.reset(); d.cut != nil && d.more; d.work.reset() {
-		d.more = d.work.fill(d.cut, d.next(), 0, &d.st.o, nil)
+	for d.work.reset(); d.checkpoint != nil && d.more; d.work.reset() {
+		d.more = d.work.fill(d.checkpoint, d.nextChunkPosition(), 0, &d.st.o, nil)
 	}
-	d.cut, d.dump, d.drop = nil, nil, false
+	d.checkpoint, d.dump, d.drop = nil, nil, false
 	d.dumpWork.reset()
 	d.wrote, d.idle = d.st.hdr.base.bytes, false
 	return all.Keys(), nil

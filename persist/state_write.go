@@ -18,7 +18,7 @@ func (st *State) reopen() error {
 		return err
 	}
 	defer r.Close()
-	if err := st.recognize(r); err != nil {
+	if err := st.checkSameFile(r); err != nil {
 		return err
 	}
 	return st.open(st.path, 0)
@@ -30,7 +30,7 @@ func (st *State) open(path string, flags int) error {
 	// header, to a file that has no list of free pages.
 	err := st.db.Open(path, flags, bolt.Options{NoFreelistSync: true}, func(f *os.File) error {
 		if st.pin != nil && !sameFile(f, st.pin) {
-			return replaced(st.path)
+			return replacedError(st.path)
 		}
 		return nil
 	})
@@ -47,9 +47,9 @@ func (st *State) open(path string, flags int) error {
 
 // change is what a transaction does in addition to writing the header.
 type change struct {
-	place  chunkPlace // of the first chunk
-	chunks [][]byte   // sealed
-	drop   bool       // delete everything that the header does not refer to
+	place  chunkPosition // of the first chunk
+	chunks [][]byte      // sealed
+	drop   bool          // delete everything that the header does not refer to
 }
 
 // write runs one transaction, which makes next the header. After an error the change may or may not be on
@@ -64,7 +64,7 @@ func (st *State) write(next *header, c change) error {
 
 func (st *State) transact(next *header, c change) error {
 	if st.pin != nil {
-		if err := st.check(); err != nil {
+		if err := st.checkNotReplaced(); err != nil {
 			return err
 		}
 	}
@@ -73,7 +73,7 @@ func (st *State) transact(next *header, c change) error {
 			st.o.during()
 		}
 		if c.drop {
-			if err := drop(tx, next); err != nil {
+			if err := deleteUnusedBuckets(tx, next); err != nil {
 				return err
 			}
 		}
@@ -98,7 +98,7 @@ func (st *State) transact(next *header, c change) error {
 		if err := b.Put([]byte(headerKey), st.tried); err != nil {
 			return err
 		}
-		return st.listed()
+		return st.checkFreelist()
 	})
 	if err == nil {
 		st.known, st.tried, st.tx = st.tried, nil, next.tx
@@ -106,9 +106,9 @@ func (st *State) transact(next *header, c change) error {
 	return err
 }
 
-// listed checks the first page of the list of free pages, because a commit trusts it. If it was overwritten,
+// checkFreelist checks the first page of the list of free pages, because a commit trusts it. If it was overwritten,
 // bbolt may try to free four thousand million pages and use up all memory.
-func (st *State) listed() error {
+func (st *State) checkFreelist() error {
 	info, err := st.db.File.Stat()
 	if err != nil {
 		return err
@@ -117,12 +117,12 @@ func (st *State) listed() error {
 	return err
 }
 
-// drop deletes the buckets that the header does not refer to. The work depends on the number of chunks, not
+// deleteUnusedBuckets deletes the buckets that the header does not refer to. The work depends on the number of chunks, not
 // on their size, so one transaction is short enough. Chunks that an unfinished flush left in the newest era
 // stay, because the next flush overwrites them.
-func drop(tx *bolt.Tx, h *header) error {
+func deleteUnusedBuckets(tx *bolt.Tx, h *header) error {
 	var names []string
-	runs := h.runs()
+	runs := h.groupsByBucket()
 	err := tx.ForEach(func(name []byte, _ *bolt.Bucket) error {
 		if string(name) != headerBucket && runs[string(name)] == nil {
 			names = append(names, string(name))

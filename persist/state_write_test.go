@@ -21,7 +21,7 @@ func TestAPanicOfBoltLeavesNothingLocked(t *testing.T) {
 	defer f.Close()
 	_, err = f.WriteAt([]byte{0xff}, at+8) // the page's type
 	must(t, err)
-	st := State{path: path, o: still().defaults()}
+	st := State{path: path, o: still().withDefaults()}
 	if err := st.open(path, 0); err == nil || !strings.Contains(err.Error(), "broke down") {
 		t.Fatalf("opened a file that breaks bbolt: %v", err)
 	}

@@ -150,6 +150,6 @@ func (d *DB) ReleasePages() {
 	defer RecoverPanic(&err)
 	err = d.Bolt.View(func(tx *bolt.Tx) error {
 		// The database stays mapped during a transaction. The file may be longer than the map.
-		return unmap(d.Bolt, tx.Size())
+		return dropResidentPages(d.Bolt, tx.Size())
 	})
 }

@@ -4,5 +4,5 @@ package boltdb
 
 import bolt "go.etcd.io/bbolt"
 
-// unmap does nothing here: the system drops pages that were read when it needs the memory.
-func unmap(*bolt.DB, int64) error { return nil }
+// dropResidentPages does nothing here: the system drops pages that were read when it needs the memory.
+func dropResidentPages(*bolt.DB, int64) error { return nil }

@@ -110,7 +110,7 @@ func (b *Builder) writeMetas(root uint64) error {
 		for _, v := range []uint64{root, 0, noFreelist, b.next, slot} { // the second: the root bucket's sequence
 			p = native.AppendUint64(p, v)
 		}
-		p = native.AppendUint64(p, metaSum(p[headerSize:]))
+		p = native.AppendUint64(p, metaChecksum(p[headerSize:]))
 		if _, err := b.writePage(slot, p); err != nil {
 			return err
 		}
@@ -135,11 +135,11 @@ func (b *Builder) appendPage(p []byte) (page uint64, err error) {
 }
 
 // writePage pads p to a run of whole pages, writes it, and returns how many they are.
-func (b *Builder) writePage(id uint64, p []byte) (run uint64, err error) {
+func (b *Builder) writePage(id uint64, p []byte) (pageCount uint64, err error) {
 	var zeros [defaultPageSize]byte
-	run = uint64(len(p)+defaultPageSize-1) / defaultPageSize
-	b.buf = append(p, zeros[:int(run)*defaultPageSize-len(p)]...)
-	native.PutUint32(b.buf[12:], uint32(run-1))
+	pageCount = uint64(len(p)+defaultPageSize-1) / defaultPageSize
+	b.buf = append(p, zeros[:int(pageCount)*defaultPageSize-len(p)]...)
+	native.PutUint32(b.buf[12:], uint32(pageCount-1))
 	_, err = b.w.WriteAt(b.buf, int64(id)*defaultPageSize)
-	return run, err
+	return pageCount, err
 }

@@ -31,22 +31,22 @@ func (f *File) openFreelist() (freelist, error) {
 	case l.run > f.pages-id:
 		return freelist{}, fmt.Errorf("%w: the list of free pages runs past the end", ErrDamaged)
 	}
-	room := (l.run*uint64(f.pageSize) - headerSize) / idSize
+	capacity := (l.run*uint64(f.pageSize) - headerSize) / idSize
 	l.count = uint64(native.Uint16(h[10:]))
 	if l.count == longList {
 		l.count = native.Uint64(h[headerSize:])
 		l.off += idSize
-		room--
+		capacity--
 	}
-	if l.count > room {
-		return freelist{}, fmt.Errorf("%w: the list of free pages has %d numbers, and room for %d", ErrDamaged, l.count, room)
+	if l.count > capacity {
+		return freelist{}, fmt.Errorf("%w: the list of free pages has %d numbers, and room for %d", ErrDamaged, l.count, capacity)
 	}
 	return l, nil
 }
 
-// freePages checks the numbers on the list after all reachable pages were marked. Each must be a page of the
+// checkFreelist checks the numbers on the list after all reachable pages were marked. Each must be a page of the
 // file that nothing refers to, and the numbers must ascend, so none is listed twice.
-func (s *scan) freePages() error {
+func (s *scanner) checkFreelist() error {
 	last := uint64(1) // the meta pages are never free
 	buf := make([]byte, min(s.f.free.count*idSize, wholePage))
 	for at := uint64(0); at < s.f.free.count*idSize; at += uint64(len(buf)) {
@@ -61,7 +61,7 @@ func (s *scan) freePages() error {
 				return fmt.Errorf("%w: the list of free pages is out of order: page %d after %d", ErrDamaged, id, last)
 			case id >= s.f.pages:
 				return fmt.Errorf("%w: page %d of %d is on the list of free pages", ErrDamaged, id, s.f.pages)
-			case s.uses(id):
+			case s.isUsed(id):
 				return fmt.Errorf("%w: page %d is in use and on the list of free pages", ErrDamaged, id)
 			}
 			last = id

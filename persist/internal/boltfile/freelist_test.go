@@ -77,5 +77,5 @@ func replaceID(ids []byte, n int, id uint64) {
 // seal gives a meta page the checksum of what is in it.
 func seal(page []byte) {
 	b := page[headerSize : headerSize+metaSize]
-	native.PutUint64(b[metaSize-8:], metaSum(b))
+	native.PutUint64(b[metaSize-8:], metaChecksum(b))
 }

@@ -86,9 +86,9 @@ func Open(r io.ReaderAt, size int64) (_ *File, err error) {
 	case errA != nil && errB != nil && errors.Is(errA, ErrNotBolt) && errors.Is(errB, ErrNotBolt):
 		return nil, ErrNotBolt
 	case errA != nil:
-		return nil, fmt.Errorf("%w: the first meta page: %s", ErrDamaged, detail(errA))
+		return nil, fmt.Errorf("%w: the first meta page: %s", ErrDamaged, metaErrorText(errA))
 	case errB != nil:
-		return nil, fmt.Errorf("%w: the second meta page: %s", ErrDamaged, detail(errB))
+		return nil, fmt.Errorf("%w: the second meta page: %s", ErrDamaged, metaErrorText(errB))
 	case a.pageSize != b.pageSize:
 		return nil, fmt.Errorf("%w: the meta pages disagree on the page size", ErrDamaged)
 	}
@@ -112,7 +112,7 @@ func Open(r io.ReaderAt, size int64) (_ *File, err error) {
 	return f, nil
 }
 
-func detail(err error) string {
+func metaErrorText(err error) string {
 	if errors.Is(err, ErrNotBolt) {
 		return "not a meta page"
 	}
@@ -131,7 +131,7 @@ func readMeta(r io.ReaderAt, size, off int64, slot uint64) (meta, error) {
 	if native.Uint32(b) != magic {
 		return meta{}, ErrNotBolt
 	}
-	if metaSum(b) != native.Uint64(b[metaSize-8:]) {
+	if metaChecksum(b) != native.Uint64(b[metaSize-8:]) {
 		return meta{}, errors.New("its checksum is wrong")
 	}
 	m := meta{
@@ -162,8 +162,8 @@ func (f *File) FreeList() int64 {
 	return int64(f.freelist) * f.pageSize
 }
 
-// metaSum is the checksum of a meta page, which begins after the page header.
-func metaSum(b []byte) uint64 {
+// metaChecksum is the checksum of a meta page, which begins after the page header.
+func metaChecksum(b []byte) uint64 {
 	h := fnv.New64a()
 	h.Write(b[:metaSize-8])
 	return h.Sum64()

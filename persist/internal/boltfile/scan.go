@@ -20,21 +20,21 @@ const (
 // the way. Buckets within buckets, and names or keys of more than 64 bytes, count as damage. The bytes passed
 // to visit are valid during the call only. An error of visit ends the scan and is returned unchanged.
 func (f *File) Scan(visit func(bucket, key []byte, v Value) error) error {
-	s := scan{f: f, used: make([]uint64, f.pages/64+1), visit: visit}
+	s := scanner{f: f, used: make([]uint64, f.pages/64+1), visit: visit}
 	if f.ListsFree() {
 		// First the pages of the list itself: a tree that reaches into them is damaged.
-		if err := s.take(f.freelist, f.free.run); err != nil {
+		if err := s.markUsed(f.freelist, f.free.run); err != nil {
 			return err
 		}
 	}
-	if err := s.tree(f.root, 0); err != nil {
+	if err := s.walkTree(f.root, 0); err != nil {
 		return err
 	}
-	return s.freePages()
+	return s.checkFreelist()
 }
 
-// scan is one pass over the file.
-type scan struct {
+// scanner is one pass over the file.
+type scanner struct {
 	f      *File
 	used   []uint64 // one bit for each page
 	visit  func(bucket, key []byte, v Value) error
@@ -57,11 +57,11 @@ type page struct {
 	head   []byte // its first bytes, with at least all elements
 }
 
-func (s *scan) tree(id uint64, depth int) error {
+func (s *scanner) walkTree(id uint64, depth int) error {
 	if depth >= len(s.bufs) {
 		return fmt.Errorf("%w: page %d: the tree is too deep", ErrDamaged, id)
 	}
-	p, err := s.load(id, depth)
+	p, err := s.loadPage(id, depth)
 	if err != nil {
 		return err
 	}
@@ -70,22 +70,22 @@ func (s *scan) tree(id uint64, depth int) error {
 		return fmt.Errorf("%w: %s has no elements", ErrDamaged, p.name)
 	}
 	if !p.branch {
-		return s.leaves(p, depth)
+		return s.walkLeaf(p, depth)
 	}
 	for i := range p.count {
-		child, err := s.branchElement(p, i)
+		child, err := s.readBranchElement(p, i)
 		if err != nil {
 			return err
 		}
-		if err := s.tree(child, depth+1); err != nil {
+		if err := s.walkTree(child, depth+1); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// load reads and checks a page, and marks its run as used.
-func (s *scan) load(id uint64, depth int) (page, error) {
+// loadPage reads and checks a page, and marks its run as used.
+func (s *scanner) loadPage(id uint64, depth int) (page, error) {
 	f := s.f
 	if id < 2 || id >= f.pages {
 		return page{}, fmt.Errorf("%w: page %d of %d is referred to", ErrDamaged, id, f.pages)
@@ -102,16 +102,16 @@ func (s *scan) load(id uint64, depth int) (page, error) {
 	if run > f.pages-id {
 		return page{}, fmt.Errorf("%w: page %d runs past the end", ErrDamaged, id)
 	}
-	if err := s.take(id, run); err != nil {
+	if err := s.markUsed(id, run); err != nil {
 		return page{}, err
 	}
-	return s.open(fmt.Sprintf("page %d", id), h, off, int64(run)*f.pageSize, depth)
+	return s.readElements(fmt.Sprintf("page %d", id), h, off, int64(run)*f.pageSize, depth)
 }
 
-// take marks a run of pages as used.
-func (s *scan) take(id, run uint64) error {
-	for i := id; i < id+run; i++ {
-		if s.uses(i) {
+// markUsed marks a run of pages as used.
+func (s *scanner) markUsed(id, pageCount uint64) error {
+	for i := id; i < id+pageCount; i++ {
+		if s.isUsed(i) {
 			return fmt.Errorf("%w: page %d is referred to twice", ErrDamaged, i)
 		}
 		s.used[i/64] |= 1 << (i % 64)
@@ -119,10 +119,10 @@ func (s *scan) take(id, run uint64) error {
 	return nil
 }
 
-func (s *scan) uses(id uint64) bool { return s.used[id/64]&(1<<(id%64)) != 0 }
+func (s *scanner) isUsed(id uint64) bool { return s.used[id/64]&(1<<(id%64)) != 0 }
 
-// open reads the elements of a page whose header is h.
-func (s *scan) open(name string, h [headerSize]byte, off, size int64, depth int) (page, error) {
+// readElements reads the elements of a page whose header is h.
+func (s *scanner) readElements(name string, h [headerSize]byte, off, size int64, depth int) (page, error) {
 	p := page{name: name, off: off, size: size, count: int(native.Uint16(h[10:]))}
 	switch flags := native.Uint16(h[8:]); flags {
 	case flagBranch:
@@ -148,28 +148,28 @@ func (s *scan) open(name string, h [headerSize]byte, off, size int64, depth int)
 	return p, nil
 }
 
-func (s *scan) branchElement(p page, i int) (child uint64, err error) {
+func (s *scanner) readBranchElement(p page, i int) (child uint64, err error) {
 	at := headerSize + i*elementSize
 	e := p.head[at:]
 	pos := int64(at) + int64(native.Uint32(e))
-	if i == 0 && pos != p.content() {
+	if i == 0 && pos != p.dataOffset() {
 		return 0, fmt.Errorf("%w: %s: its number of elements is wrong", ErrDamaged, p.name)
 	}
-	return native.Uint64(e[8:]), s.key(p, pos, native.Uint32(e[4:]), 0, false)
+	return native.Uint64(e[8:]), s.readKey(p, pos, native.Uint32(e[4:]), 0, false)
 }
 
-// content is where the keys and values of a page begin: right after the elements. If the count is wrong, so
+// dataOffset is where the keys and values of a page begin: right after the elements. If the count is wrong, so
 // that the last elements would be lost, they do not begin there.
-func (p page) content() int64 { return int64(headerSize + p.count*elementSize) }
+func (p page) dataOffset() int64 { return int64(headerSize + p.count*elementSize) }
 
-// key reads the key at pos of the page into last. It checks that the key and a value of vsize bytes lie
+// readKey reads the key at pos of the page into last. It checks that the key and a value of vsize bytes lie
 // between the elements and the end of the page, and that keys ascend. The key of a branch element is also the
 // lowest that the pages below it may have.
-func (s *scan) key(p page, pos int64, ksize, vsize uint32, leaf bool) error {
+func (s *scanner) readKey(p page, pos int64, ksize, vsize uint32, leaf bool) error {
 	if ksize == 0 || ksize > maxKey {
 		return fmt.Errorf("%w: %s: a key of %d bytes", ErrDamaged, p.name, ksize)
 	}
-	if pos < p.content() || pos+int64(ksize)+int64(vsize) > p.size {
+	if pos < p.dataOffset() || pos+int64(ksize)+int64(vsize) > p.size {
 		return fmt.Errorf("%w: %s: an element lies outside", ErrDamaged, p.name)
 	}
 	key := s.buf[:ksize]
@@ -185,8 +185,8 @@ func (s *scan) key(p page, pos int64, ksize, vsize uint32, leaf bool) error {
 	return nil
 }
 
-func (s *scan) leaves(p page, depth int) error {
-	next := p.content()
+func (s *scanner) walkLeaf(p page, depth int) error {
+	next := p.dataOffset()
 	for i := range p.count {
 		at := headerSize + i*elementSize
 		e := p.head[at:]
@@ -196,7 +196,7 @@ func (s *scan) leaves(p page, depth int) error {
 			return fmt.Errorf("%w: %s: element %d of %d is not where the one before ends", ErrDamaged, p.name, i, p.count)
 		}
 		next += int64(ksize) + int64(vsize)
-		err := s.key(p, pos, ksize, vsize, true)
+		err := s.readKey(p, pos, ksize, vsize, true)
 		if err != nil {
 			return err
 		}
@@ -205,7 +205,7 @@ func (s *scan) leaves(p page, depth int) error {
 		case s.bucket != nil && flags == 0:
 			err = s.visit(s.bucket, s.last, v)
 		case s.bucket == nil && flags == flagBucket:
-			err = s.inside(p, v, depth)
+			err = s.walkBucket(p, v, depth)
 		default:
 			err = fmt.Errorf("%w: %s: an element of type %d is out of place", ErrDamaged, p.name, flags)
 		}
@@ -216,9 +216,9 @@ func (s *scan) leaves(p page, depth int) error {
 	return nil
 }
 
-// inside scans the bucket whose name was read last. The value has the number of its root page, or 0 if the
+// walkBucket scans the bucket whose name was read last. The value has the number of its root page, or 0 if the
 // page itself follows.
-func (s *scan) inside(p page, v Value, depth int) error {
+func (s *scanner) walkBucket(p page, v Value, depth int) error {
 	if v.Size < bucketSize {
 		return fmt.Errorf("%w: %s: a bucket of %d bytes", ErrDamaged, p.name, v.Size)
 	}
@@ -229,18 +229,18 @@ func (s *scan) inside(p page, v Value, depth int) error {
 	s.bucket, s.last, s.leaf = s.last, nil, false
 	defer func() { s.bucket, s.last, s.leaf = nil, s.bucket, true }()
 	if root := native.Uint64(b[:]); root != 0 {
-		return s.tree(root, depth+1)
+		return s.walkTree(root, depth+1)
 	}
 	if v.Size < len(b) {
 		return fmt.Errorf("%w: %s: a bucket of %d bytes", ErrDamaged, p.name, v.Size)
 	}
 	h := [headerSize]byte(b[bucketSize:])
-	in, err := s.open("a bucket within "+p.name, h, v.Offset+bucketSize, int64(v.Size-bucketSize), depth+1)
+	in, err := s.readElements("a bucket within "+p.name, h, v.Offset+bucketSize, int64(v.Size-bucketSize), depth+1)
 	if err != nil {
 		return err
 	}
 	if in.branch {
 		return fmt.Errorf("%w: %s: a branch within a bucket's value", ErrDamaged, p.name)
 	}
-	return s.leaves(in, depth+1)
+	return s.walkLeaf(in, depth+1)
 }

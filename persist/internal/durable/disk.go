@@ -18,11 +18,11 @@ type Disk struct {
 
 var (
 	// Synced uses the system's calls.
-	Synced = Disk{Sync: (*os.File).Sync, Place: place, SyncDir: syncDir}
+	Synced = Disk{Sync: (*os.File).Sync, Place: renameNoReplace, SyncDir: syncDir}
 	// Unsynced is for tests, which cannot cut the power and would spend most of their time in syncs.
 	Unsynced = Disk{
 		Sync:    func(*os.File) error { return nil },
-		Place:   place,
+		Place:   renameNoReplace,
 		SyncDir: func(string) error { return nil },
 		NoSync:  true,
 	}
@@ -43,17 +43,17 @@ func chooseDisk() Disk {
 
 // MakeDir is os.MkdirAll with mode 0700, and syncs the parent of each new directory.
 func (d *Disk) MakeDir(dir string) error {
-	var above []string // folders that get a new name in them
+	var parents []string // folders that get a new name in them
 	for at := filepath.Clean(dir); ; at = filepath.Dir(at) {
 		if _, err := os.Lstat(at); !errors.Is(err, fs.ErrNotExist) || at == filepath.Dir(at) {
 			break
 		}
-		above = append(above, filepath.Dir(at))
+		parents = append(parents, filepath.Dir(at))
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	for _, at := range above {
+	for _, at := range parents {
 		if err := d.SyncDir(at); err != nil && !IsUnsyncable(err) {
 			return err
 		}

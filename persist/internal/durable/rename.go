@@ -20,7 +20,7 @@ func (d *Disk) Rename(source, dest string) error {
 	if err := os.Rename(source, dest); err != nil {
 		return err
 	}
-	return d.syncName(dest)
+	return d.syncParentDir(dest)
 }
 
 // Publish is Rename by d.Place, which replaces nothing.
@@ -28,7 +28,7 @@ func (d *Disk) Publish(tmp, dest string) error {
 	if err := d.Place(tmp, dest); err != nil {
 		return err
 	}
-	return d.syncName(dest)
+	return d.syncParentDir(dest)
 }
 
 // PublishBackup is Publish, but accepts a directory that cannot be synced.
@@ -40,7 +40,7 @@ func (d *Disk) PublishBackup(tmp, dest string) error {
 	return err
 }
 
-func (d *Disk) syncName(path string) error {
+func (d *Disk) syncParentDir(path string) error {
 	if err := d.SyncDir(filepath.Dir(path)); err != nil {
 		return fmt.Errorf("%w: %w", ErrNameNotSynced, err)
 	}
@@ -52,9 +52,9 @@ func IsUnsyncable(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL)
 }
 
-// place gives a file its name, unless the name is taken. A link does both in one step. Where the file system
+// renameNoReplace gives a file its name, unless the name is taken. A link does both in one step. Where the file system
 // has no links, place looks first.
-func place(tmp, dest string) error {
+func renameNoReplace(tmp, dest string) error {
 	err := os.Link(tmp, dest)
 	if err == nil || errors.Is(err, fs.ErrExist) {
 		return err

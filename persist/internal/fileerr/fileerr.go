@@ -87,14 +87,14 @@ func (k *Kind) Reject(path string, err error) error {
 		e.ToolAdvice = "use that version"
 		e.Fact = fmt.Sprintf("the %s %s %s", k.Name, path, Reason(err))
 	case k.Expected != "" && (other || errors.Is(err, ErrForeign)):
-		why := Reason(err)
+		reason := Reason(err)
 		if other {
-			why = "its first bytes are those of something else"
+			reason = "its first bytes are those of something else"
 		}
 		e.Sentinel = ErrForeign
 		e.Advice = "choose another folder with --dir, or move the file away"
 		e.ToolAdvice = NameStateFile
-		e.Fact = fmt.Sprintf("%s is not %s: %s; it was not touched", path, k.Expected, why)
+		e.Fact = fmt.Sprintf("%s is not %s: %s; it was not touched", path, k.Expected, reason)
 	case other, errors.Is(err, ErrDamaged), errors.Is(err, boltfile.ErrDamaged), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		// EOF: the file has become shorter, which must not look like its end.
 		e.Sentinel = ErrDamaged

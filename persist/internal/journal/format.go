@@ -45,7 +45,7 @@ type header struct {
 	stream, number uint64
 }
 
-func (h header) put(b []byte) {
+func (h header) encode(b []byte) {
 	copy(b, magic)
 	order.PutUint16(b[12:], h.version)
 	order.PutUint16(b[14:], h.level)

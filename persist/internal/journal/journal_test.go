@@ -106,7 +106,7 @@ func TestTheFileIsBoundedAndShrinks(t *testing.T) {
 func TestANewerJournalIsRefused(t *testing.T) {
 	for _, h := range []header{{version + 1, 3, 1, 0}, {version, 4, 1, 0}} {
 		file := make([]byte, 100)
-		h.put(file)
+		h.encode(file)
 		if err := Read(bytes.NewReader(file), 100, Position{Stream: 1}, 3, nil); !errors.Is(err, ErrVersion) {
 			t.Errorf("%+v: %v", h, err)
 		}

@@ -2,5 +2,5 @@ package journal
 
 import "golang.org/x/sys/unix"
 
-// populate takes the page faults of a new block now, so that no append has to. Before Linux 5.14 it does nothing.
-func (b block) populate() { _ = unix.Madvise(b, unix.MADV_POPULATE_WRITE) }
+// prefault takes the page faults of a new block now, so that no append has to. Before Linux 5.14 it does nothing.
+func (b block) prefault() { _ = unix.Madvise(b, unix.MADV_POPULATE_WRITE) }

@@ -2,4 +2,4 @@
 
 package journal
 
-func (b block) populate() {}
+func (b block) prefault() {}

@@ -11,15 +11,15 @@ import (
 
 var zeros [BlockSize]byte
 
-// growAhead starts to make the spare block, unless the file is being resized. The caller holds mu. A failure is left to
+// growInBackground starts to make the spare block, unless the file is being resized. The caller holds mu. A failure is left to
 // addSlot, because the block may never be needed.
-func (w *Writer) growAhead() {
+func (w *Writer) growInBackground() {
 	if !w.resizing.TryLock() {
 		return
 	}
 	go func() {
 		defer w.resizing.Unlock()
-		_ = w.makeSpare()
+		_ = w.allocateSpareBlock()
 	}()
 }
 
@@ -27,14 +27,14 @@ func (w *Writer) growAhead() {
 func (w *Writer) addSlot() error {
 	w.resizing.Lock()
 	defer w.resizing.Unlock()
-	err := w.makeSpare()
-	w.adoptSpare()
+	err := w.allocateSpareBlock()
+	w.addSpareToSlots()
 	return err
 }
 
-// makeSpare adds a block to the file, unless there is a spare one. It writes zeros, so that a full disk is an error now
+// allocateSpareBlock adds a block to the file, unless there is a spare one. It writes zeros, so that a full disk is an error now
 // and not a fault later. The caller holds resizing.
-func (w *Writer) makeSpare() error {
+func (w *Writer) allocateSpareBlock() error {
 	if w.spare != nil {
 		return nil
 	}
@@ -53,14 +53,14 @@ func (w *Writer) makeSpare() error {
 	if err != nil {
 		return err
 	}
-	b.populate()
+	b.prefault()
 	w.spare = &b
 	w.size.Add(BlockSize)
 	return nil
 }
 
-// adoptSpare makes the spare block, if any, a free slot. The caller holds both locks.
-func (w *Writer) adoptSpare() {
+// addSpareToSlots makes the spare block, if any, a free slot. The caller holds both locks.
+func (w *Writer) addSpareToSlots() {
 	if w.spare != nil {
 		w.slots = append(w.slots, slot{*w.spare, free})
 		w.spare = nil
@@ -71,7 +71,7 @@ func (w *Writer) adoptSpare() {
 func (w *Writer) finishGrowth() {
 	w.resizing.Lock()
 	defer w.resizing.Unlock()
-	w.adoptSpare()
+	w.addSpareToSlots()
 }
 
 // stat fails if the file was truncated. It precedes every resize, which would hide that.
@@ -84,13 +84,13 @@ func (w *Writer) stat() (os.FileInfo, error) {
 	return info, err
 }
 
-// dropLast shortens a file of more than keep blocks by one.
-func (w *Writer) dropLast(keep int) (dropped bool) {
-	last, ok := w.detachLast(keep)
+// dropLastBlock shortens a file of more than keep blocks by one.
+func (w *Writer) dropLastBlock(keep int) (dropped bool) {
+	last, ok := w.detachLastSlot(keep)
 	if !ok {
 		return false
 	}
-	err := w.truncateLast(last)
+	err := w.truncateLastBlock(last)
 	if err != nil {
 		w.mu.Lock() // so that no append is skipped before Options.Stopped has returned
 		defer w.mu.Unlock()
@@ -99,8 +99,8 @@ func (w *Writer) dropLast(keep int) (dropped bool) {
 	return err == nil
 }
 
-// truncateLast cuts the block of detachLast off the file, and releases resizing.
-func (w *Writer) truncateLast(last slot) error {
+// truncateLastBlock cuts the block of detachLastSlot off the file, and releases resizing.
+func (w *Writer) truncateLastBlock(last slot) error {
 	defer w.resizing.Unlock()
 	last.close()
 	if _, err := w.stat(); err != nil {
@@ -109,11 +109,11 @@ func (w *Writer) truncateLast(last slot) error {
 	return w.file.Truncate(w.size.Add(-BlockSize))
 }
 
-// detachLast removes the last slot, if there are more than keep, and moves its records to a free one. If ok is true, the
-// caller holds resizing and must call truncateLast.
-func (w *Writer) detachLast(keep int) (last slot, ok bool) {
+// detachLastSlot removes the last slot, if there are more than keep, and moves its records to a free one. If ok is true, the
+// caller holds resizing and must call truncateLastBlock.
+func (w *Writer) detachLastSlot(keep int) (last slot, ok bool) {
 	defer w.unlock(w.lock())
-	to := w.firstFree()
+	to := w.firstFreeSlot()
 	if w.Size() <= int64(keep)*BlockSize || to < 0 {
 		return last, false
 	}
@@ -125,7 +125,7 @@ func (w *Writer) detachLast(keep int) (last slot, ok bool) {
 		// old one loses its header before that.
 		err := w.slots[to].copyData(last.block)
 		if err == nil {
-			err = w.assign(to, last.number)
+			err = w.assignSlot(to, last.number)
 		}
 		if err == nil {
 			err = last.invalidate()

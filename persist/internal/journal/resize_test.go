@@ -40,14 +40,14 @@ func TestACrashBeforeATruncationLosesNothing(t *testing.T) {
 	w.Append(make([]byte, 7*BlockSize))
 	from, want := w.Mark(), [][]byte{[]byte("before"), []byte("after")}
 	w.Append(want[0])
-	w.freeBefore(from)
-	last, ok := w.detachLast(4)
+	w.freeSlotsBefore(from)
+	last, ok := w.detachLastSlot(4)
 	if !ok || last.number == free {
 		t.Fatal("the current block was not moved")
 	}
 	w.Append(want[1])
 	crashed := image(t, w)
-	must(t, w.truncateLast(last))
+	must(t, w.truncateLastBlock(last))
 	if n := prefix(t, crashed, from, want); n != len(want) {
 		t.Errorf("%d of %d records", n, len(want))
 	}

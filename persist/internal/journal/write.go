@@ -39,7 +39,7 @@ type Options struct {
 type Writer struct {
 	o     Options
 	file  *os.File
-	polls int // maxPolls, or 0 with one processor
+	spins int // maxSpins, or 0 with one processor
 	err   atomic.Pointer[error]
 	size  atomic.Int64
 
@@ -69,9 +69,9 @@ const free = math.MaxUint64
 // invalidate clears the header, so that Read ignores the block.
 func (s *slot) invalidate() error { return s.write(0, zeros[:blockHeader]) }
 
-// maxPolls is how often a waiter reads the mutex before it sleeps, which takes some 50 µs. A sleep costs an event loop
+// maxSpins is how often a waiter reads the mutex before it sleeps, which takes some 50 µs. A sleep costs an event loop
 // more than that, and sync.Mutex does not even spin for as long as a page fault may take.
-const maxPolls = 1 << 16
+const maxSpins = 1 << 16
 
 // Create starts a new stream in a new file.
 func Create(path string, o Options) (*Writer, error) {
@@ -81,7 +81,7 @@ func Create(path string, o Options) (*Writer, error) {
 	}
 	w := &Writer{o: o, file: f, end: Position{Stream: rand.Uint64() | 1}, at: BlockSize, due: o.DueAfter}
 	if min(runtime.NumCPU(), runtime.GOMAXPROCS(0)) > 1 {
-		w.polls = maxPolls
+		w.spins = maxSpins
 	}
 	if err := w.addSlot(); err != nil {
 		w.Close()
@@ -116,24 +116,24 @@ func (w *Writer) Stream() uint64 { return w.end.Stream }
 func (w *Writer) Size() int64 { return w.size.Load() }
 
 // lock and a deferred unlock surround every access to a block, and turn its SIGBUS into errFault.
-func (w *Writer) lock() (panicked bool) {
-	panicked = debug.SetPanicOnFault(true)
-	for range w.polls {
+func (w *Writer) lock() (oldPanicOnFault bool) {
+	oldPanicOnFault = debug.SetPanicOnFault(true)
+	for range w.spins {
 		if w.mu.TryLock() { // it only reads a held mutex, and fails while a sleeper is starving
-			return panicked
+			return oldPanicOnFault
 		}
 	}
 	w.mu.Lock()
-	return panicked
+	return oldPanicOnFault
 }
 
-func (w *Writer) unlock(panicked bool) {
+func (w *Writer) unlock(oldPanicOnFault bool) {
 	p := recover()
 	if p != nil {
 		w.stop(errFault)
 	}
 	w.mu.Unlock()
-	debug.SetPanicOnFault(panicked)
+	debug.SetPanicOnFault(oldPanicOnFault)
 	if _, fault := p.(interface{ Addr() uintptr }); p != nil && !fault {
 		panic(p)
 	}
@@ -179,12 +179,12 @@ func (w *Writer) write(p []byte) error {
 	return nil
 }
 
-func (w *Writer) firstFree() int {
+func (w *Writer) firstFreeSlot() int {
 	return slices.IndexFunc(w.slots, func(s slot) bool { return s.number == free })
 }
 
 func (w *Writer) nextBlock() error {
-	i := w.firstFree()
+	i := w.firstFreeSlot()
 	if i < 0 {
 		if err := w.addSlot(); err != nil {
 			return err
@@ -193,19 +193,19 @@ func (w *Writer) nextBlock() error {
 	}
 	w.current, w.at = w.slots[i].block, blockHeader
 	number := w.end.Offset / blockData
-	if err := w.assign(i, number); err != nil {
+	if err := w.assignSlot(i, number); err != nil {
 		return err
 	}
-	if number > 0 && w.firstFree() < 0 { // an idle server needs no second block
-		w.growAhead()
+	if number > 0 && w.firstFreeSlot() < 0 { // an idle server needs no second block
+		w.growInBackground()
 	}
 	return nil
 }
 
-// assign makes a slot the stream's block of that number.
-func (w *Writer) assign(i int, number uint64) error {
+// assignSlot makes a slot the stream's block of that number.
+func (w *Writer) assignSlot(i int, number uint64) error {
 	w.slots[i].number = number
-	header{version, w.o.Level, w.end.Stream, number}.put(w.head[:])
+	header{version, w.o.Level, w.end.Stream, number}.encode(w.head[:])
 	return w.slots[i].write(0, w.head[:])
 }
 
@@ -235,13 +235,13 @@ func (w *Writer) Mark() Position {
 
 // Release frees the blocks before p for reuse, and shrinks the file if most of it was not needed since the last call.
 func (w *Writer) Release(p Position) {
-	keep := 2*w.freeBefore(p) + 2
-	for w.dropLast(keep) {
+	keep := 2*w.freeSlotsBefore(p) + 2
+	for w.dropLastBlock(keep) {
 	}
 }
 
-// freeBefore returns how many blocks were in use. It locks for each, because writing to one may take a page fault.
-func (w *Writer) freeBefore(p Position) (used int) {
+// freeSlotsBefore returns how many blocks were in use. It locks for each, because writing to one may take a page fault.
+func (w *Writer) freeSlotsBefore(p Position) (used int) {
 	for i := range int(w.Size() / BlockSize) {
 		if w.freeSlotBefore(i, p) {
 			used++

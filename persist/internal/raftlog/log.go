@@ -36,7 +36,7 @@ type Options struct {
 	segmentSize uint64
 }
 
-func (o *Options) before(step string) error {
+func (o *Options) runStepHook(step string) error {
 	if o.step == nil {
 		return nil
 	}
@@ -66,11 +66,11 @@ type Log struct {
 
 	deleting sync.Mutex // held while entries may list some that have left the file
 
-	mu      sync.Mutex // guards what follows
-	entries []logEntry // those in the file, in order
-	bytes   int64      // of them
-	failed  error      // of the first write that failed, or broken
-	broken  error      // of a panic of bbolt
+	mu      sync.Mutex  // guards what follows
+	entries []entryMeta // those in the file, in order
+	bytes   int64       // of them
+	failed  error       // of the first write that failed, or broken
+	broken  error       // of a panic of bbolt
 }
 
 var (
@@ -78,8 +78,8 @@ var (
 	_ raft.StableStore = (*Log)(nil)
 )
 
-// logEntry is what we keep in memory of an entry.
-type logEntry struct {
+// entryMeta is what we keep in memory of an entry.
+type entryMeta struct {
 	index uint64
 	size  uint32 // bytes in the file, roughly
 }
@@ -126,12 +126,12 @@ func (l *Log) HasRange(from, to uint64) bool {
 	if to < from {
 		return true // there are none to have
 	}
-	a, b := l.at(from), l.at(to)
+	a, b := l.searchEntries(from), l.searchEntries(to)
 	return b < len(l.entries) && l.entries[a].index == from && l.entries[b].index == to && uint64(b-a) == to-from
 }
 
-// at returns the position of the first entry whose index is at least this. The caller holds the lock.
-func (l *Log) at(index uint64) int {
+// searchEntries returns the position of the first entry whose index is at least this. The caller holds the lock.
+func (l *Log) searchEntries(index uint64) int {
 	return sort.Search(len(l.entries), func(i int) bool { return l.entries[i].index >= index })
 }
 
@@ -154,9 +154,9 @@ func (l *Log) IsMonotonic() bool { return false }
 
 // GetLog reads an entry into e, or returns raft.ErrLogNotFound.
 func (l *Log) GetLog(index uint64, e *raft.Log) error {
-	err := l.entry(index, e)
+	err := l.readEntry(index, e)
 	if err == raft.ErrLogNotFound && l.HasRange(index, index) {
-		err = l.recheck(index, e)
+		err = l.rereadMissingEntry(index, e)
 	}
 	if err == nil || err == raft.ErrLogNotFound { // raft compares this one with ==
 		return err
@@ -164,29 +164,29 @@ func (l *Log) GetLog(index uint64, e *raft.Log) error {
 	return fmt.Errorf("read entry %d of the log %s: %w", index, l.path, err)
 }
 
-// recheck tells an entry that was just being stored or deleted from one that the file has lost.
-func (l *Log) recheck(index uint64, e *raft.Log) error {
+// rereadMissingEntry tells an entry that was just being stored or deleted from one that the file has lost.
+func (l *Log) rereadMissingEntry(index uint64, e *raft.Log) error {
 	l.deleting.Lock()
 	defer l.deleting.Unlock()
 	if !l.HasRange(index, index) {
 		return raft.ErrLogNotFound
 	}
-	if err := l.entry(index, e); err != raft.ErrLogNotFound {
+	if err := l.readEntry(index, e); err != raft.ErrLogNotFound {
 		return err
 	}
 	return fileerr.Damaged("it was stored and is missing")
 }
 
-// entry reads an entry and checks it.
-func (l *Log) entry(index uint64, e *raft.Log) error {
+// readEntry reads an entry and checks it.
+func (l *Log) readEntry(index uint64, e *raft.Log) error {
 	if l.wal != nil {
 		return l.wal.get(index, e)
 	}
 	*e = raft.Log{} // fields that are not in the file would keep their old value
-	if err := l.look(func() error { return l.store.GetLog(index, e) }); err != nil {
+	if err := l.runRecoveringPanics(func() error { return l.store.GetLog(index, e) }); err != nil {
 		return err
 	}
-	return unseal(index, e)
+	return verifyAndStripChecksum(index, e)
 }
 
 // StoreLog stores one entry.
@@ -194,13 +194,13 @@ func (l *Log) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
 // StoreLogs stores entries, all or none.
 func (l *Log) StoreLogs(es []*raft.Log) error {
-	if err := l.change(func() error { return l.append(es) }); err != nil {
+	if err := l.runWrite(func() error { return l.append(es) }); err != nil {
 		return fmt.Errorf("write to the log %s: %w", l.path, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range es {
-		l.noteEntry(e)
+		l.trackEntry(e)
 	}
 	return nil
 }
@@ -213,18 +213,18 @@ func (l *Log) append(es []*raft.Log) error {
 	sealed := make([]*raft.Log, len(es))
 	for i, e := range es {
 		copies[i] = *e
-		sealed[i] = seal(&copies[i])
+		sealed[i] = addChecksum(&copies[i])
 	}
 	return l.store.StoreLogs(sealed)
 }
 
-func (l *Log) noteEntry(e *raft.Log) {
-	l.note(logEntry{e.Index, uint32(len(e.Data) + len(e.Extensions) + entryOverhead)})
+func (l *Log) trackEntry(e *raft.Log) {
+	l.insertEntryMeta(entryMeta{e.Index, uint32(len(e.Data) + len(e.Extensions) + entryOverhead)})
 }
 
-// note records an entry that is in the file. The caller holds the lock.
-func (l *Log) note(e logEntry) {
-	i := l.at(e.index)
+// insertEntryMeta records an entry that is in the file. The caller holds the lock.
+func (l *Log) insertEntryMeta(e entryMeta) {
+	i := l.searchEntries(e.index)
 	if i < len(l.entries) && l.entries[i].index == e.index {
 		l.bytes -= int64(l.entries[i].size)
 		l.entries[i] = e
@@ -241,38 +241,38 @@ func (l *Log) DeleteRange(lo, hi uint64) error {
 	_, last := l.Bounds()
 	fromTop := hi >= last
 	for hi = min(hi, last); ; {
-		from, to, some := l.next(lo, hi, fromTop)
-		if !some {
+		from, to, ok := l.nextDeleteBatch(lo, hi, fromTop)
+		if !ok {
 			return nil
 		}
-		if err := l.remove(from, to); err != nil {
+		if err := l.deleteBatch(from, to); err != nil {
 			return fmt.Errorf("delete entries %d to %d of the log %s: %w", from, to, l.path, err)
 		}
 	}
 }
 
-// remove deletes entries in one transaction.
-func (l *Log) remove(from, to uint64) error {
+// deleteBatch deletes entries in one transaction.
+func (l *Log) deleteBatch(from, to uint64) error {
 	l.deleting.Lock()
 	defer l.deleting.Unlock()
-	err := l.change(func() error {
+	err := l.runWrite(func() error {
 		if l.wal != nil {
 			return l.wal.deleteRange(from, to)
 		}
 		return l.store.DeleteRange(from, to)
 	})
 	if err == nil {
-		l.forget(from, to)
+		l.untrackEntries(from, to)
 	}
 	return err
 }
 
-// next returns the part of lo to hi that the next transaction deletes.
-func (l *Log) next(lo, hi uint64, fromTop bool) (from, to uint64, some bool) {
+// nextDeleteBatch returns the part of lo to hi that the next transaction deletes.
+func (l *Log) nextDeleteBatch(lo, hi uint64, fromTop bool) (from, to uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	end := l.at(hi + 1)
-	part := l.entries[min(l.at(lo), end):end]
+	end := l.searchEntries(hi + 1)
+	part := l.entries[min(l.searchEntries(lo), end):end]
 	n, size := 0, uint32(0)
 	if l.wal != nil {
 		n = len(part)
@@ -294,11 +294,11 @@ func (l *Log) next(lo, hi uint64, fromTop bool) (from, to uint64, some bool) {
 	return part[0].index, part[n-1].index, true
 }
 
-// forget removes entries from memory. A concurrent compaction may have removed some already.
-func (l *Log) forget(from, to uint64) {
+// untrackEntries removes entries from memory. A concurrent compaction may have removed some already.
+func (l *Log) untrackEntries(from, to uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	a, b := l.at(from), l.at(to+1)
+	a, b := l.searchEntries(from), l.searchEntries(to+1)
 	for _, e := range l.entries[a:b] {
 		l.bytes -= int64(e.size)
 	}

@@ -12,8 +12,8 @@ import (
 // The checksum of an entry is the last four bytes of its Extensions, which Raft leaves to us. It does not
 // cover AppendedAt: nothing depends on that time, and reading it back changes it slightly.
 
-// entrySum returns the checksum of an entry that has none yet.
-func entrySum(e *raft.Log) uint32 {
+// entryChecksum returns the checksum of an entry that has none yet.
+func entryChecksum(e *raft.Log) uint32 {
 	var b [25]byte
 	codec.Order.PutUint64(b[:], e.Index)
 	codec.Order.PutUint64(b[8:], e.Term)
@@ -23,14 +23,14 @@ func entrySum(e *raft.Log) uint32 {
 	return codec.UpdateChecksum(sum, e.Extensions)
 }
 
-// seal adds the checksum.
-func seal(e *raft.Log) *raft.Log {
-	e.Extensions = codec.Order.AppendUint32(slices.Clone(e.Extensions), entrySum(e))
+// addChecksum adds the checksum.
+func addChecksum(e *raft.Log) *raft.Log {
+	e.Extensions = codec.Order.AppendUint32(slices.Clone(e.Extensions), entryChecksum(e))
 	return e
 }
 
-// unseal checks an entry that was read and removes the checksum.
-func unseal(index uint64, e *raft.Log) error {
+// verifyAndStripChecksum checks an entry that was read and removes the checksum.
+func verifyAndStripChecksum(index uint64, e *raft.Log) error {
 	n := len(e.Extensions) - 4
 	if n < 0 {
 		return fileerr.Damaged("it has no checksum")
@@ -40,7 +40,7 @@ func unseal(index uint64, e *raft.Log) error {
 	if n == 0 {
 		e.Extensions = nil
 	}
-	if e.Index != index || entrySum(e) != sum {
+	if e.Index != index || entryChecksum(e) != sum {
 		return fileerr.Damaged("its checksum is wrong")
 	}
 	return nil

@@ -17,9 +17,9 @@ import (
 // convertBytes is how much a conversion copies per append, roughly.
 const convertBytes = 1 << 20
 
-// convert copies the log to the other store and closes it. The copy has a raft.db of its own, whose rename is
+// convertStore copies the log to the other store and closes it. The copy has a raft.db of its own, whose rename is
 // the commit point: before it the old log is whole, and after it the new one.
-func (l *Log) convert(o Options) error {
+func (l *Log) convertStore(o Options) error {
 	tmp := l.path + datadir.TempSuffix
 	defer os.Remove(tmp)
 	err := l.copyTo(tmp, o)
@@ -29,7 +29,7 @@ func (l *Log) convert(o Options) error {
 	if err := errors.Join(err, l.Close()); err != nil {
 		return err
 	}
-	if err := o.before("rename"); err != nil {
+	if err := o.runStepHook("rename"); err != nil {
 		return err
 	}
 	return durable.Default.Rename(tmp, l.path)
@@ -37,7 +37,7 @@ func (l *Log) convert(o Options) error {
 
 // copyTo writes the copy and verifies it.
 func (l *Log) copyTo(path string, o Options) error {
-	n, err := emptyLog(path, l.walDir, o)
+	n, err := newEmptyLog(path, l.walDir, o)
 	if err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (l *Log) copyTo(path string, o Options) error {
 		onBolt = n
 	}
 	if err = onBolt.Set(convertingKey, []byte{1}); err == nil {
-		err = l.copyValues(n)
+		err = l.copyStableStore(n)
 	}
 	if err == nil {
 		err = l.copyEntries(n)
@@ -63,7 +63,7 @@ func (l *Log) copyTo(path string, o Options) error {
 	return errors.Join(err, n.Close())
 }
 
-func (l *Log) copyValues(to *Log) error {
+func (l *Log) copyStableStore(to *Log) error {
 	for _, key := range l.keys {
 		if slices.ContainsFunc([][]byte{logFormatKey, manifestKey, convertingKey}, func(k []byte) bool { return bytes.Equal(k, key) }) {
 			continue
@@ -98,15 +98,15 @@ func (l *Log) copyEntries(to *Log) error {
 	return nil
 }
 
-// converting reports whether segments beside this bolt log are a conversion's. Any others may be the real log.
-func (l *Log) converting() bool {
-	b, _ := l.value(convertingKey) // verified already; may be missing
+// isConverting reports whether segments beside this bolt log are a conversion's. Any others may be the real log.
+func (l *Log) isConverting() bool {
+	b, _ := l.readStableValue(convertingKey) // verified already; may be missing
 	return len(b) > 0
 }
 
 // dropSegments deletes the segments that a finished or interrupted conversion has left beside a bolt log.
 func (l *Log) dropSegments(o Options) error {
-	if !l.converting() {
+	if !l.isConverting() {
 		return nil
 	}
 	names, err := datadir.ListSegments(l.walDir)

@@ -29,9 +29,9 @@ func (l *Log) closeStore() (err error) {
 	return l.store.Close()
 }
 
-// look calls f, which uses bbolt. If the disk fails under bbolt's memory map, this returns an error and the
+// runRecoveringPanics calls f, which uses bbolt. If the disk fails under bbolt's memory map, this returns an error and the
 // process goes on. Nothing is read after that, because bbolt may hold a lock forever.
-func (l *Log) look(f func() error) (err error) {
+func (l *Log) runRecoveringPanics(f func() error) (err error) {
 	l.mu.Lock()
 	broken := l.broken
 	l.mu.Unlock()
@@ -56,14 +56,14 @@ func (l *Log) look(f func() error) (err error) {
 	return f()
 }
 
-// change calls f, which writes, unless an earlier write has failed. After a failure, the system may have
+// runWrite calls f, which writes, unless an earlier write has failed. After a failure, the system may have
 // dropped the data, and the next sync would still succeed.
-func (l *Log) change(f func() error) error {
+func (l *Log) runWrite(f func() error) error {
 	err := l.failure()
 	if err != nil {
 		return err
 	}
-	if err = fullDisk(l.commit(func() error { return l.look(f) })); err != nil {
+	if err = wrapENOSPC(l.commit(func() error { return l.runRecoveringPanics(f) })); err != nil {
 		l.mu.Lock()
 		if l.failed == nil {
 			l.failed = err
@@ -73,17 +73,17 @@ func (l *Log) change(f func() error) error {
 	return err
 }
 
-// fullDisk makes the error of a full disk wrap syscall.ENOSPC, because bbolt sometimes keeps only the text.
-func fullDisk(err error) error {
+// wrapENOSPC makes the error of a full disk wrap syscall.ENOSPC, because bbolt sometimes keeps only the text.
+func wrapENOSPC(err error) error {
 	if err == nil || errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
 		return err
 	}
-	return noSpace{err}
+	return noSpaceError{err}
 }
 
-type noSpace struct{ error }
+type noSpaceError struct{ error }
 
-func (e noSpace) Unwrap() []error { return []error{e.error, syscall.ENOSPC} }
+func (e noSpaceError) Unwrap() []error { return []error{e.error, syscall.ENOSPC} }
 
 // boltLogger logs a failed write at once. After one, bbolt searches for free pages in the whole file, in its
 // own goroutine. A broken disk would end the process there. A Log writes nothing after a failure and needs

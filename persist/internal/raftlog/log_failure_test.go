@@ -62,7 +62,7 @@ func TestNothingIsWrittenAfterAFailure(t *testing.T) {
 func TestAFailedWriteIsToldBeforeTheFileIsReadAgain(t *testing.T) {
 	var out bytes.Buffer
 	lg := boltLogger{log: slog.New(slog.NewTextHandler(&out, nil)), path: "dir/raft.db"}
-	if err := new(Log).look(func() error { lg.Errorf("writing data failed: %v", syscall.EIO); return nil }); err != syscall.EIO {
+	if err := new(Log).runRecoveringPanics(func() error { lg.Errorf("writing data failed: %v", syscall.EIO); return nil }); err != syscall.EIO {
 		t.Errorf("the commit goes on: %v", err)
 	}
 	for _, want := range []string{"level=ERROR", "could not be written", "dir/raft.db", syscall.EIO.Error()} {

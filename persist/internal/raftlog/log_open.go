@@ -66,7 +66,7 @@ func Open(path string, o Options) (*Log, error) {
 		if err := datadir.RejectStateFile(filepath.Dir(path)); err != nil {
 			return nil, err
 		}
-		if err := rejectSegments(datadir.WALDir(path), "it is missing"); err != nil {
+		if err := checkNoSegments(datadir.WALDir(path), "it is missing"); err != nil {
 			return nil, logKind.Reject(path, err)
 		}
 		if err := createLog(path, o); err != nil {
@@ -75,11 +75,11 @@ func Open(path string, o Options) (*Log, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("look at the log: %w", err)
 	}
-	l, err := resumeLog(path, o)
+	l, err := openAndRecover(path, o)
 	if err != nil || o.Store == "" || o.Store == l.Store() {
 		return l, err
 	}
-	if err := l.convert(o); err != nil {
+	if err := l.convertStore(o); err != nil {
 		if errors.Is(err, durable.ErrNameNotSynced) {
 			return nil, fmt.Errorf("convert the log %s to %s: %w", path, o.Store, err)
 		}
@@ -88,20 +88,20 @@ func Open(path string, o Options) (*Log, error) {
 	if o.Logger != nil {
 		o.Logger.Info("the Raft log was converted", "from", l.Store(), "to", o.Store, "entries", len(l.entries))
 	}
-	return resumeLog(path, o)
+	return openAndRecover(path, o)
 }
 
-// rejectSegments returns an error if dir has segments, which would be ignored.
-func rejectSegments(dir, why string) error {
+// checkNoSegments returns an error if dir has segments, which would be ignored.
+func checkNoSegments(dir, reason string) error {
 	names, err := datadir.ListSegments(dir)
 	if len(names) > 0 {
-		return fileerr.Damaged("%s, although %s holds entries", why, dir)
+		return fileerr.Damaged("%s, although %s holds entries", reason, dir)
 	}
 	return err
 }
 
-// resumeLog opens an existing log and cleans up after a crash.
-func resumeLog(path string, o Options) (*Log, error) {
+// openAndRecover opens an existing log and cleans up after a crash.
+func openAndRecover(path string, o Options) (*Log, error) {
 	l, err := loadLog(path, datadir.WALDir(path), o)
 	if err != nil {
 		return nil, err
@@ -109,7 +109,7 @@ func resumeLog(path string, o Options) (*Log, error) {
 	// A process may have been killed between a rename and its sync. That rename must be durable before the log changes.
 	if err = durable.Default.SyncDir(filepath.Dir(path)); err == nil {
 		if l.wal != nil {
-			err = l.change(l.wal.resume)
+			err = l.runWrite(l.wal.finishRecovery)
 		} else {
 			err = l.dropSegments(o)
 		}
@@ -123,7 +123,7 @@ func resumeLog(path string, o Options) (*Log, error) {
 // loadLog checks an existing log and opens it.
 func loadLog(path, walDir string, o Options) (_ *Log, err error) {
 	l := &Log{path: path, walDir: walDir, commit: o.commit}
-	l.keys, err = l.examine()
+	l.keys, err = l.scanFile()
 	if err == nil {
 		err = l.open(true, 0, o)
 	}
@@ -146,7 +146,7 @@ func loadLog(path, walDir string, o Options) (_ *Log, err error) {
 // log has lost its content, and with it the votes of the node.
 func createLog(path string, o Options) error {
 	defer os.Remove(path + datadir.TempSuffix)
-	n, err := emptyLog(path+datadir.TempSuffix, datadir.WALDir(path), o)
+	n, err := newEmptyLog(path+datadir.TempSuffix, datadir.WALDir(path), o)
 	if err != nil {
 		return err
 	}
@@ -156,8 +156,8 @@ func createLog(path string, o Options) error {
 	return durable.Default.Publish(n.path, path)
 }
 
-// emptyLog creates a log of o.Store under a temporary name. It is complete after Close.
-func emptyLog(path, walDir string, o Options) (*Log, error) {
+// newEmptyLog creates a log of o.Store under a temporary name. It is complete after Close.
+func newEmptyLog(path, walDir string, o Options) (*Log, error) {
 	l, format := &Log{path: path, walDir: walDir, commit: o.commit}, uint64(boltFormat)
 	if o.Store == WAL {
 		l.wal, format = newWAL(walDir, o, l.saveManifest), walFormat
@@ -178,7 +178,7 @@ func (l *Log) open(readOnly bool, flags int, o Options) error {
 	if lg.log == nil {
 		lg.log = slog.New(slog.DiscardHandler)
 	}
-	err := l.look(func() (err error) {
+	err := l.runRecoveringPanics(func() (err error) {
 		l.store, err = raftboltdb.New(raftboltdb.Options{
 			Path: l.path,
 			BoltOptions: &bolt.Options{

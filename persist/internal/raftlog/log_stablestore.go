@@ -16,7 +16,7 @@ import (
 func (l *Log) Set(key, value []byte) error {
 	sum := codec.UpdateChecksum(codec.Checksum(key), value)
 	sealed := codec.Order.AppendUint32(slices.Clone(value), sum)
-	if err := l.change(func() error { return l.store.Set(key, sealed) }); err != nil {
+	if err := l.runWrite(func() error { return l.store.Set(key, sealed) }); err != nil {
 		return fmt.Errorf("write %q to the log %s: %w", key, l.path, err)
 	}
 	return nil
@@ -25,16 +25,16 @@ func (l *Log) Set(key, value []byte) error {
 // Get returns the value under a key. If there is none, the text of the error is "not found", which raft
 // expects.
 func (l *Log) Get(key []byte) ([]byte, error) {
-	value, err := l.value(key)
+	value, err := l.readStableValue(key)
 	if err == nil || errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return value, err
 	}
 	return nil, fmt.Errorf("read %q of the log %s: %w", key, l.path, err)
 }
 
-// value reads a value and checks it.
-func (l *Log) value(key []byte) (b []byte, err error) {
-	err = l.look(func() (err error) {
+// readStableValue reads a value and checks it.
+func (l *Log) readStableValue(key []byte) (b []byte, err error) {
+	err = l.runRecoveringPanics(func() (err error) {
 		b, err = l.store.Get(key)
 		return err
 	})

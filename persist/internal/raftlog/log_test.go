@@ -271,9 +271,9 @@ func TestOverlappingCompactions(t *testing.T) {
 			}
 		}
 		ok(l.StoreLogs(want.add(disktest.Entries(1, 30, 1, 10)...)))
-		from, to, _ := l.next(1, 10, false)
+		from, to, _ := l.nextDeleteBatch(1, 10, false)
 		ok(l.DeleteRange(want.drop(1, 10)))
-		ok(l.remove(from, to))
+		ok(l.deleteBatch(from, to))
 		ok(l.DeleteRange(want.drop(11, 20)))
 		want.check(t, l)
 	})

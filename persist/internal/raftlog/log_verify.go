@@ -13,9 +13,9 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// examine checks the structure of the file, records its entries, and returns the keys of the StableStore. It
+// scanFile checks the structure of the file, records its entries, and returns the keys of the StableStore. It
 // only reads, and does not map the file.
-func (l *Log) examine() (keys [][]byte, err error) {
+func (l *Log) scanFile() (keys [][]byte, err error) {
 	f, b, err := boltdb.OpenUnmapped(l.path)
 	if err != nil {
 		return nil, err
@@ -28,7 +28,7 @@ func (l *Log) examine() (keys [][]byte, err error) {
 			if err != nil {
 				return fileerr.Damaged("an entry has a key of %d bytes", len(key))
 			}
-			l.entries = append(l.entries, logEntry{index, uint32(v.Size)})
+			l.entries = append(l.entries, entryMeta{index, uint32(v.Size)})
 			l.bytes += int64(v.Size)
 		case StableBucket:
 			keys = append(keys, append([]byte(nil), key...))
@@ -42,7 +42,7 @@ func (l *Log) examine() (keys [][]byte, err error) {
 
 // verify reads and checks everything in the files.
 func (l *Log) verify(o Options) error {
-	b, err := l.value(logFormatKey)
+	b, err := l.readStableValue(logFormatKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return fileerr.Foreign("it is the log of another program")
 	}
@@ -57,26 +57,26 @@ func (l *Log) verify(o Options) error {
 		return fmt.Errorf("%w: %w", fileerr.ErrFormat, fmt.Errorf("is of format %d, and this program reads up to format %d", format, logFormat))
 	}
 	for _, key := range l.keys {
-		if _, err := l.value(key); err != nil {
+		if _, err := l.readStableValue(key); err != nil {
 			return fileerr.Damaged("the value %q: %s", key, fileerr.Reason(err))
 		}
 	}
 	if format == walFormat {
-		manifest, err := l.value(manifestKey)
+		manifest, err := l.readStableValue(manifestKey)
 		if err != nil || len(l.entries) > 0 {
 			return fileerr.Damaged("it has entries of its own, or no list of segments")
 		}
 		l.wal = newWAL(l.walDir, o, l.saveManifest)
-		return l.wal.load(manifest, l.noteEntry)
+		return l.wal.load(manifest, l.trackEntry)
 	}
-	if !l.converting() {
-		if err := rejectSegments(l.walDir, "it names no segments"); err != nil {
+	if !l.isConverting() {
+		if err := checkNoSegments(l.walDir, "it names no segments"); err != nil {
 			return err
 		}
 	}
 	var e raft.Log
 	for _, have := range l.entries {
-		if err := l.entry(have.index, &e); err != nil {
+		if err := l.readEntry(have.index, &e); err != nil {
 			return fileerr.Damaged("entry %d: %s", have.index, fileerr.Reason(err))
 		}
 	}

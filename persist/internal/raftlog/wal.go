@@ -56,7 +56,7 @@ type walSegment struct {
 	reader types.SegmentReader
 }
 
-func (w *wal) last() *walSegment { return &w.segments[len(w.segments)-1] }
+func (w *wal) lastSegment() *walSegment { return &w.segments[len(w.segments)-1] }
 
 // get reads an entry and checks it. Its data may be shared with other readers.
 func (w *wal) get(index uint64, e *raft.Log) error {
@@ -92,8 +92,8 @@ func (w *wal) append(es []*raft.Log) error {
 
 func (w *wal) write(es []*raft.Log) error {
 	first := es[0].Index
-	if len(w.segments) > 0 && first <= w.last().Last {
-		return fmt.Errorf("entry %d does not come after entry %d", first, w.last().Last)
+	if len(w.segments) > 0 && first <= w.lastSegment().Last {
+		return fmt.Errorf("entry %d does not come after entry %d", first, w.lastSegment().Last)
 	}
 	w.batch = w.batch[:0]
 	for _, e := range es {
@@ -102,7 +102,7 @@ func (w *wal) write(es []*raft.Log) error {
 		}
 		w.batch = append(w.batch, types.LogEntry{Index: e.Index, Data: encodeRecord(w.id, first, e)})
 	}
-	if w.tail == nil || first != w.last().Last+1 {
+	if w.tail == nil || first != w.lastSegment().Last+1 {
 		if err := w.rotate(first, w.files.nextSegmentSize(0)); err != nil {
 			return err
 		}
@@ -111,29 +111,29 @@ func (w *wal) write(es []*raft.Log) error {
 		return err
 	}
 	w.mu.Lock()
-	w.last().Last = w.tail.LastIndex()
+	w.lastSegment().Last = w.tail.LastIndex()
 	w.recent.add(w.batch)
 	w.mu.Unlock()
 	if sealed, indexStart, err := w.tail.Sealed(); err != nil || !sealed {
 		return err
-	} else if err := w.seal(indexStart); err != nil {
+	} else if err := w.sealTail(indexStart); err != nil {
 		return err
 	}
 	// This append has extended the file. The manifest must count it before it is acknowledged, or a truncated
 	// file would pass for a torn write.
-	return w.rotate(w.last().Last+1, w.files.nextSegmentSize(w.last().Size))
+	return w.rotate(w.lastSegment().Last+1, w.files.nextSegmentSize(w.lastSegment().Size))
 }
 
-// seal reopens the full tail for reading, which frees the writer's buffers.
-func (w *wal) seal(indexStart uint64) (err error) {
-	s := *w.last()
+// sealTail reopens the full tail for reading, which frees the writer's buffers.
+func (w *wal) sealTail(indexStart uint64) (err error) {
+	s := *w.lastSegment()
 	s.IndexStart = indexStart
 	s.reader, err = w.openSegment(s.segmentMeta)
 	if err != nil {
 		return err
 	}
 	w.mu.Lock()
-	*w.last() = s
+	*w.lastSegment() = s
 	w.mu.Unlock()
 	return w.tail.Close()
 }
@@ -148,10 +148,10 @@ func (w *wal) rotate(base, size uint64) error {
 	w.nextID++
 	w.mu.Lock()
 	w.tail = nil
-	empty := w.takeEmpty()
+	empty := w.removeEmptySegments()
 	w.tail, w.segments = tail, append(w.segments, walSegment{meta, tail})
 	w.mu.Unlock()
-	return w.discard(empty, w.commit())
+	return w.deleteSegments(empty, w.commitManifest())
 }
 
 // deleteRange deletes a prefix or a suffix, atomically.
@@ -164,11 +164,11 @@ func (w *wal) deleteRange(lo, hi uint64) error {
 			empty, w.failed = w.trim(lo, hi)
 		}
 		if w.failed == nil {
-			w.failed = w.commit()
+			w.failed = w.commitManifest()
 		}
 		return w.failed
 	}()
-	return w.discard(empty, err) // appends do not wait for this
+	return w.deleteSegments(empty, err) // appends do not wait for this
 }
 
 // trim deletes entries in memory and returns the segments that this has emptied.
@@ -186,14 +186,14 @@ func (w *wal) trim(lo, hi uint64) ([]walSegment, error) {
 			return nil, errors.New("they are in the middle of a segment")
 		}
 	}
-	if w.tail != nil && hi >= w.last().Last {
+	if w.tail != nil && hi >= w.lastSegment().Last {
 		w.tail = nil // nothing in a segment is ever overwritten
 	}
-	return w.takeEmpty(), nil
+	return w.removeEmptySegments(), nil
 }
 
-// takeEmpty removes the segments without entries, except the tail, from the list.
-func (w *wal) takeEmpty() (empty []walSegment) {
+// removeEmptySegments removes the segments without entries, except the tail, from the list.
+func (w *wal) removeEmptySegments() (empty []walSegment) {
 	w.segments = slices.DeleteFunc(w.segments, func(s walSegment) bool {
 		if s.First <= s.Last || s.reader == w.tail {
 			return false
@@ -204,8 +204,8 @@ func (w *wal) takeEmpty() (empty []walSegment) {
 	return empty
 }
 
-// discard closes segments, and deletes their files unless the commit that dropped them has failed.
-func (w *wal) discard(segments []walSegment, err error) error {
+// deleteSegments closes segments, and deletes their files unless the commit that dropped them has failed.
+func (w *wal) deleteSegments(segments []walSegment, err error) error {
 	for _, s := range segments {
 		_ = s.reader.Close() // all was synced
 		if err == nil {
@@ -215,13 +215,13 @@ func (w *wal) discard(segments []walSegment, err error) error {
 	return err
 }
 
-// commit saves the manifest if it has changed.
-func (w *wal) commit() error {
-	b := w.manifest()
+// commitManifest saves the manifest if it has changed.
+func (w *wal) commitManifest() error {
+	b := w.encodeManifest()
 	if bytes.Equal(b, w.saved) {
 		return nil
 	}
-	if err := w.files.o.before("manifest"); err != nil {
+	if err := w.files.o.runStepHook("manifest"); err != nil {
 		return err
 	}
 	w.saved = b
@@ -233,9 +233,9 @@ func (w *wal) commit() error {
 func (w *wal) close(clean bool) (err error) {
 	w.writing.Lock()
 	defer w.writing.Unlock()
-	w.files.dropSpare()
+	w.files.deleteSpareSegment()
 	if clean && w.failed == nil {
-		err = w.commit()
+		err = w.commitManifest()
 	}
 	w.failed = os.ErrClosed
 	for _, s := range w.segments {

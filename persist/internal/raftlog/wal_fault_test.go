@@ -140,7 +140,7 @@ func sampleWAL(t *testing.T) (early, crashed, closed logImage, want logModel) {
 		for _, e := range want.add(disktest.Entries(from, to, term, 75)...) {
 			must(t, l.StoreLog(e))
 		}
-		l.wal.files.dropSpare()
+		l.wal.files.deleteSpareSegment()
 		return readLogImage(t, path)
 	}
 	early = fill(1, 12, 1)

@@ -45,14 +45,14 @@ func (v *walFiles) sync(f *os.File) error {
 	return syncData(f)
 }
 
-// prepare starts to fill the spare file. Create or dropSpare waits for that.
-func (v *walFiles) prepare(size uint64) {
+// preallocateInBackground starts to fill the spare file. Create or deleteSpareSegment waits for that.
+func (v *walFiles) preallocateInBackground(size uint64) {
 	done := make(chan error, 1)
 	v.spare, v.spareSize = done, size
-	go func() { done <- v.fill(size) }()
+	go func() { done <- v.zeroFillSpare(size) }()
 }
 
-func (v *walFiles) fill(size uint64) error {
+func (v *walFiles) zeroFillSpare(size uint64) error {
 	f, err := os.OpenFile(filepath.Join(v.dir, spareName), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -72,28 +72,28 @@ func (v *walFiles) fill(size uint64) error {
 	return err
 }
 
-// takeSpare reports whether the spare file is complete.
-func (v *walFiles) takeSpare() bool {
+// awaitSpareSegment reports whether the spare file is complete.
+func (v *walFiles) awaitSpareSegment() bool {
 	done := v.spare
 	v.spare = nil
 	return done != nil && <-done == nil
 }
 
-func (v *walFiles) dropSpare() {
-	if v.takeSpare() {
+func (v *walFiles) deleteSpareSegment() {
+	if v.awaitSpareSegment() {
 		_ = os.Remove(filepath.Join(v.dir, spareName)) // else the next start does
 	}
 }
 
 func (v *walFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	if err := v.o.before("create"); err != nil {
+	if err := v.o.runStepHook("create"); err != nil {
 		return nil, err
 	}
-	if !v.takeSpare() || v.spareSize != size {
+	if !v.awaitSpareSegment() || v.spareSize != size {
 		if err := datadir.Create(dir, &durable.Default); err != nil {
 			return nil, err
 		}
-		if err := v.fill(size); err != nil {
+		if err := v.zeroFillSpare(size); err != nil {
 			return nil, err
 		}
 	}
@@ -105,7 +105,7 @@ func (v *walFiles) Create(dir, name string, size uint64) (types.WritableFile, er
 
 // Delete does not sync the directory: a file that comes back is not in the manifest, and is deleted again.
 func (v *walFiles) Delete(dir, name string) error {
-	if err := v.o.before("delete"); err != nil {
+	if err := v.o.runStepHook("delete"); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
@@ -141,17 +141,17 @@ type segmentFile struct {
 
 func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 	v := f.files
-	if err := v.o.before("write"); err != nil {
+	if err := v.o.runStepHook("write"); err != nil {
 		return 0, err
 	}
 	if v.spare == nil && at+int64(len(b)) > f.size/2 {
-		v.prepare(v.nextSegmentSize(uint64(f.size)))
+		v.preallocateInBackground(v.nextSegmentSize(uint64(f.size)))
 	}
 	return f.File.WriteAt(b, at)
 }
 
 func (f *segmentFile) Sync() error {
-	if err := f.files.o.before("sync"); err != nil {
+	if err := f.files.o.runStepHook("sync"); err != nil {
 		return err
 	}
 	return f.files.sync(f.File)
@@ -162,7 +162,7 @@ func (f *segmentFile) Sync() error {
 func (f *segmentFile) ReadAt(b []byte, at int64) (int, error) {
 	const readAhead, enough = 64 << 10, 2 << 10
 	if len(b) == readAhead && !f.files.scanning {
-		if n, err := f.File.ReadAt(b[:enough], at); err != nil || (frameSize(b) <= enough && !marked(b)) {
+		if n, err := f.File.ReadAt(b[:enough], at); err != nil || (frameSize(b) <= enough && !hasRecordMarker(b)) {
 			return n, cmp.Or(err, io.EOF)
 		}
 	}

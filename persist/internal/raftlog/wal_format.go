@@ -21,9 +21,9 @@ import (
 //	16  checksum of the above         40  appended at   53  extensions, then data
 //	20  checksum of the rest
 const (
-	recordMark   = 20
-	recordHeader = 53
-	recordCodec  = 1 << 16 // the first id that raft-wal leaves to its users
+	recordMarkerSize = 20
+	recordHeader     = 53
+	recordCodec      = 1 << 16 // the first id that raft-wal leaves to its users
 )
 
 // frameHeader is the size of the header of a raft-wal frame, and the alignment of frames.
@@ -51,13 +51,13 @@ func encodeRecord(id, first uint64, e *raft.Log) []byte {
 	return b
 }
 
-func marked(b []byte) bool {
-	return len(b) >= recordMark && codec.Order.Uint32(b[16:]) == codec.Checksum(b[:16])
+func hasRecordMarker(b []byte) bool {
+	return len(b) >= recordMarkerSize && codec.Order.Uint32(b[16:]) == codec.Checksum(b[:16])
 }
 
 // decodeRecord checks a record and makes e point into it.
 func decodeRecord(b []byte, id, index uint64, e *raft.Log) error {
-	if len(b) < recordHeader || !marked(b) || codec.Order.Uint32(b[20:]) != codec.Checksum(b[24:]) {
+	if len(b) < recordHeader || !hasRecordMarker(b) || codec.Order.Uint32(b[20:]) != codec.Checksum(b[24:]) {
 		return fileerr.Damaged("its checksum is wrong")
 	}
 	rest, n := b[recordHeader:len(b):len(b)], uint64(codec.Order.Uint32(b[48:]))
@@ -74,15 +74,15 @@ func decodeRecord(b []byte, id, index uint64, e *raft.Log) error {
 	return nil
 }
 
-// latestAppend returns the first index of the latest append that has left a mark in b, or 0.
-func latestAppend(b []byte, id uint64) (first uint64) {
+// latestAppendIndex returns the first index of the latest append that has left a mark in b, or 0.
+func latestAppendIndex(b []byte, id uint64) (first uint64) {
 	for mark := codec.Order.AppendUint64(nil, id); ; b = b[1:] {
 		at := bytes.Index(b, mark)
 		if at < 0 {
 			return first
 		}
 		b = b[at:]
-		if marked(b) {
+		if hasRecordMarker(b) {
 			first = max(first, codec.Order.Uint64(b[8:]))
 		}
 	}
@@ -107,7 +107,7 @@ func (m segmentMeta) info() types.SegmentInfo {
 
 func (m segmentMeta) name() string { return segment.FileName(m.info()) }
 
-func (w *wal) manifest() []byte {
+func (w *wal) encodeManifest() []byte {
 	b, _ := binary.Append(nil, codec.Order, manifestHeader{w.id, w.nextID, w.tail != nil}) // fixed sizes cannot fail
 	for _, s := range w.segments {
 		b, _ = binary.Append(b, codec.Order, s.segmentMeta)

@@ -36,7 +36,7 @@ func (w *wal) load(manifest []byte, each func(*raft.Log)) error {
 			return logKind.Reject(w.path(segments[i].segmentMeta), err)
 		}
 	}
-	orphans, err := w.orphans()
+	orphans, err := w.orphanedSegments()
 	for _, m := range orphans {
 		if m.ID < w.nextID {
 			continue // its deletion was interrupted
@@ -54,8 +54,8 @@ func (w *wal) load(manifest []byte, each func(*raft.Log)) error {
 
 func (w *wal) path(m segmentMeta) string { return filepath.Join(w.files.dir, m.name()) }
 
-// orphans returns the segment files that the manifest does not name.
-func (w *wal) orphans() (orphans []segmentMeta, err error) {
+// orphanedSegments returns the segment files that the manifest does not name.
+func (w *wal) orphanedSegments() (orphans []segmentMeta, err error) {
 	found, err := w.filer.List()
 	if errors.Is(err, types.ErrCorrupt) {
 		return nil, fileerr.Foreign("%s holds a %s file that is no segment", w.files.dir, datadir.WALSuffix)
@@ -133,7 +133,7 @@ func (w *wal) loadTail(s *walSegment, tail *segment.Writer) error {
 	if end > int64(len(b)) || allZero(b[:len(unusedMagic)]) {
 		return fileerr.Damaged("it was wiped")
 	}
-	if last < s.Last || latestAppend(b, w.id) > last+1 {
+	if last < s.Last || latestAppendIndex(b, w.id) > last+1 {
 		return fileerr.Damaged("entry %d was stored and cannot be read", last+1)
 	}
 	s.Last = last
@@ -151,13 +151,13 @@ func (w *wal) loadTail(s *walSegment, tail *segment.Writer) error {
 
 func allZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
 
-// resume commits what load has found, and deletes what a crash has left.
-func (w *wal) resume() error {
-	empty := w.takeEmpty()
-	if err := w.discard(empty, w.commit()); err != nil {
+// finishRecovery commits what load has found, and deletes what a crash has left.
+func (w *wal) finishRecovery() error {
+	empty := w.removeEmptySegments()
+	if err := w.deleteSegments(empty, w.commitManifest()); err != nil {
 		return err
 	}
-	orphans, err := w.orphans()
+	orphans, err := w.orphanedSegments()
 	for _, m := range orphans {
 		err = errors.Join(err, w.filer.Delete(m.Base, m.ID))
 	}

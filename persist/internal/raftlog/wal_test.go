@@ -167,7 +167,7 @@ func TestWALBounds(t *testing.T) {
 	l := newLog(t, filepath.Join(t.TempDir(), datadir.LogFile), Options{Store: WAL})
 	defer l.Close()
 	used := func() (n int64) {
-		l.wal.files.dropSpare()
+		l.wal.files.deleteSpareSegment()
 		for _, name := range disktest.ListDir(t, l.walDir) {
 			info, err := os.Stat(filepath.Join(l.walDir, name))
 			must(t, err)
@@ -231,10 +231,10 @@ func TestWALConcurrentUse(t *testing.T) {
 
 func FuzzWALFormat(f *testing.F) {
 	f.Add(encodeRecord(7, 1, disktest.Entry(1, 1, 10)))
-	f.Add((&wal{segments: make([]walSegment, 2)}).manifest())
+	f.Add((&wal{segments: make([]walSegment, 2)}).encodeManifest())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, _, _ = parseManifest(b)
-		latestAppend(b, 7)
+		latestAppendIndex(b, 7)
 		b = bytes.Clone(b)
 		if len(b) >= recordHeader {
 			codec.Order.PutUint32(b[20:], codec.Checksum(b[24:]))

@@ -14,7 +14,7 @@ import (
 // A snapshot file is a bbolt database with one bucket, "snapshot":
 //
 //	index (8 bytes, big endian)    a chunk, from index 0 on
-//	"meta"                         the fileHead: the last key in the order
+//	"meta"                         the fileHeader: the last key in the order
 //
 // Keys are added in order and never change, so boltfile.Builder can write the pages one after another. Chunks may have
 // any size. The head is written last, and without it the file does not count.
@@ -28,8 +28,8 @@ const (
 	formatVersion = 1
 )
 
-// fileHead is what a file says about its snapshot.
-type fileHead struct {
+// fileHeader is what a file says about its snapshot.
+type fileHeader struct {
 	name    fileName
 	version uint32 // raft.SnapshotVersion
 	conf    raft.Configuration
@@ -43,7 +43,7 @@ type fileHead struct {
 var headMagic = [8]byte{'s', 't', 'i', 'n', 't', 'S', 'N', 0}
 
 // Every format keeps the first 16 bytes: magic, CRC-32C of everything after it, format version.
-func (h *fileHead) append(dst []byte) []byte {
+func (h *fileHeader) append(dst []byte) []byte {
 	start := len(dst)
 	dst = append(dst, headMagic[:]...)
 	dst = codec.Order.AppendUint32(dst, 0)
@@ -60,8 +60,8 @@ func (h *fileHead) append(dst []byte) []byte {
 	return dst
 }
 
-// fits returns an error if append would cut off a part of the configuration.
-func (h *fileHead) fits() error {
+// checkFieldLengths returns an error if append would cut off a part of the configuration.
+func (h *fileHeader) checkFieldLengths() error {
 	for _, s := range h.conf.Servers {
 		if len(s.ID) > 255 || len(s.Address) > 255 {
 			return fmt.Errorf("the ID or the address of node %.40q has more than 255 bytes", s.ID)
@@ -70,7 +70,7 @@ func (h *fileHead) fits() error {
 	return nil
 }
 
-func parseHead(b []byte) (*fileHead, error) {
+func parseHeader(b []byte) (*fileHeader, error) {
 	const fixed = 16 + 9*8
 	if len(b) < 16 || [8]byte(b[:8]) != headMagic {
 		return nil, fileerr.Damaged("its head is missing or no head")
@@ -88,7 +88,7 @@ func parseHead(b []byte) (*fileHead, error) {
 	if v(3) > math.MaxUint32 || v(6) > math.MaxInt64 || v(7) > math.MaxUint32 {
 		return nil, fileerr.Damaged("a number in its head is too large")
 	}
-	h := &fileHead{
+	h := &fileHeader{
 		name:    fileName{index: v(0), term: v(1), random: v(2)},
 		version: uint32(v(3)), confAt: v(4), chunks: v(5), size: int64(v(6)), sum: uint32(v(7)),
 	}
@@ -115,7 +115,7 @@ func parseHead(b []byte) (*fileHead, error) {
 	return h, nil
 }
 
-func (h *fileHead) meta() *raft.SnapshotMeta {
+func (h *fileHeader) meta() *raft.SnapshotMeta {
 	return &raft.SnapshotMeta{
 		Version: raft.SnapshotVersion(h.version), ID: h.name.String(),
 		Index: h.name.index, Term: h.name.term,
@@ -144,17 +144,17 @@ func parseName(s string) (n fileName, err error) {
 // each), the random number of the snapshot, index (8 each). So a chunk in the wrong place or file is noticed.
 const chunkHeader = 24
 
-// sealChunk fills in the header of b, which has chunkHeader arbitrary bytes and then the
+// writeChunkHeader fills in the header of b, which has chunkHeader arbitrary bytes and then the
 // payload.
-func sealChunk(b []byte, random, index uint64) {
+func writeChunkHeader(b []byte, random, index uint64) {
 	codec.Order.PutUint32(b[4:], uint32(len(b)-chunkHeader))
 	codec.Order.PutUint64(b[8:], random)
 	codec.Order.PutUint64(b[16:], index)
 	codec.Order.PutUint32(b, codec.Checksum(b[4:]))
 }
 
-// openChunk checks a chunk and returns its payload, which shares the memory of b.
-func openChunk(b []byte, random, index uint64) ([]byte, error) {
+// verifyChunk checks a chunk and returns its payload, which shares the memory of b.
+func verifyChunk(b []byte, random, index uint64) ([]byte, error) {
 	switch {
 	case len(b) < chunkHeader || uint64(codec.Order.Uint32(b[4:])) != uint64(len(b)-chunkHeader):
 		return nil, fileerr.Damaged("chunk %d has the wrong length", index)

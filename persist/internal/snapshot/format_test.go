@@ -15,26 +15,26 @@ import (
 )
 
 func TestAHeadIsReadAsItWasWrittenOrRefused(t *testing.T) {
-	h := fileHead{name: fileName{1, 2, 3}, conf: disktest.Nodes}
+	h := fileHeader{name: fileName{1, 2, 3}, conf: disktest.Nodes}
 	b := h.append(nil)
-	if got, err := parseHead(b); err != nil || fmt.Sprint(*got) != fmt.Sprint(h) {
+	if got, err := parseHeader(b); err != nil || fmt.Sprint(*got) != fmt.Sprint(h) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	for i := range b {
 		for _, wrong := range []byte{b[i] ^ 1, b[i] ^ 0x80} {
 			c := bytes.Clone(b)
 			c[i] = wrong
-			if _, err := parseHead(c); !errors.Is(err, fileerr.ErrDamaged) {
+			if _, err := parseHeader(c); !errors.Is(err, fileerr.ErrDamaged) {
 				t.Errorf("byte %d is wrong: %v", i, err)
 			}
 		}
-		if _, err := parseHead(b[:i]); !errors.Is(err, fileerr.ErrDamaged) {
+		if _, err := parseHeader(b[:i]); !errors.Is(err, fileerr.ErrDamaged) {
 			t.Errorf("cut to %d bytes: %v", i, err)
 		}
 	}
 	codec.Order.PutUint32(b[12:], formatVersion+1)
 	codec.Order.PutUint32(b[8:], codec.Checksum(b[12:]))
-	_, err := parseHead(b)
+	_, err := parseHeader(b)
 	if err = snapshotKind.Reject("x", err); !errors.Is(err, fileerr.ErrFormat) || errors.Is(err, fileerr.ErrDamaged) || !strings.Contains(err.Error(), "use the version") {
 		t.Error(err)
 	}
@@ -45,7 +45,7 @@ func TestAHeadIsReadAsItWasWrittenOrRefused(t *testing.T) {
 }
 
 func FuzzSnapshotHead(f *testing.F) {
-	h := fileHead{name: fileName{1, 2, 3}, conf: disktest.Nodes}
+	h := fileHeader{name: fileName{1, 2, 3}, conf: disktest.Nodes}
 	f.Add(h.append(nil))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -53,7 +53,7 @@ func FuzzSnapshotHead(f *testing.F) {
 			copy(b, headMagic[:])
 			codec.Order.PutUint32(b[8:], codec.Checksum(b[12:])) // so that all comes to be parsed
 		}
-		if h, err := parseHead(b); err == nil && !bytes.Equal(h.append(nil), b) {
+		if h, err := parseHeader(b); err == nil && !bytes.Equal(h.append(nil), b) {
 			t.Fatalf("%x is read as %+v", b, h)
 		}
 	})

@@ -22,7 +22,7 @@ type fileReader struct {
 	path   string
 	file   *os.File
 	bolt   *boltfile.File
-	head   *fileHead
+	head   *fileHeader
 	values []boltfile.Value // of the chunks
 
 	release func() // called by Close; may be nil
@@ -72,7 +72,7 @@ func openFile(path string, name fileName) (_ *fileReader, err error) {
 	if err != nil {
 		return nil, err
 	}
-	r.head, err = parseHead(b)
+	r.head, err = parseHeader(b)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (r *fileReader) Read(b []byte) (int, error) {
 		if r.next == len(r.values) {
 			return 0, io.EOF
 		}
-		if err := r.chunk(); err != nil {
+		if err := r.readNextChunk(); err != nil {
 			r.err = snapshotKind.Reject(r.path, err)
 		}
 	}
@@ -104,12 +104,12 @@ func (r *fileReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func (r *fileReader) chunk() (err error) {
+func (r *fileReader) readNextChunk() (err error) {
 	r.buf, err = r.bolt.Read(r.values[r.next], r.buf)
 	if err != nil {
 		return err
 	}
-	payload, err := openChunk(r.buf, r.head.name.random, uint64(r.next))
+	payload, err := verifyChunk(r.buf, r.head.name.random, uint64(r.next))
 	if err != nil {
 		return err
 	}

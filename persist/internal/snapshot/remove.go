@@ -59,19 +59,19 @@ func (c *readerCounts) has(path string) bool {
 	return c.byPath[path] > 0
 }
 
-// reap removes all snapshots that are older than the newest usable ones, but not stored, which was just completed.
+// removeOldSnapshots removes all snapshots that are older than the newest usable ones, but not stored, which was just completed.
 // If a leader has sent it, Raft opens it next, and the follower may have newer ones from an earlier leader.
-func (s *Store) reap(stored fileName) {
-	names, err := s.names()
+func (s *Store) removeOldSnapshots(stored fileName) {
+	names, err := s.listNames()
 	if err != nil {
 		s.o.Logger.Warn("old snapshots could not be removed", "error", err)
 		return
 	}
-	s.reaps.Add(1)
+	s.cleanups.Add(1)
 	kept := 0
 	for _, n := range names {
 		if kept < s.o.Retain {
-			if s.head(n) != nil {
+			if s.readHeader(n) != nil {
 				kept++
 			}
 		} else if n == stored {

@@ -39,9 +39,9 @@ type Store struct {
 	dir string
 	o   Options
 
-	told  sync.Map      // names of damaged ones that were logged
-	least atomic.Uint64 // index of the oldest one that may be used; see Check
-	reaps atomic.Uint64 // rises before old ones are removed
+	logged   sync.Map      // names of damaged ones that were logged
+	minIndex atomic.Uint64 // index of the oldest one that may be used; see Check
+	cleanups atomic.Uint64 // rises before old ones are removed
 
 	readers readerCounts
 }
@@ -96,7 +96,7 @@ func (s *Store) path(n fileName) string {
 // Create begins a snapshot, which exists once its sink was closed without an error. The sink has an open file,
 // so Close or Cancel must be called.
 func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
-	k, err := newFileSink(s, fileHead{
+	k, err := newFileSink(s, fileHeader{
 		name:    fileName{index: index, term: term, random: rand.Uint64()},
 		version: uint32(version), conf: configuration.Clone(), confAt: configurationIndex,
 	})
@@ -106,8 +106,8 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, configu
 	return k, nil
 }
 
-// names lists the snapshots in the folder, newest first, damaged ones included.
-func (s *Store) names() ([]fileName, error) {
+// listNames lists the snapshots in the folder, newest first, damaged ones included.
+func (s *Store) listNames() ([]fileName, error) {
 	files, err := os.ReadDir(s.dir)
 	if err != nil {
 		return nil, fmt.Errorf("list the snapshots: %w", err)
@@ -134,8 +134,8 @@ func (s *Store) open(n fileName) (*fileReader, error) {
 	return r, nil
 }
 
-// head is the head of a snapshot, or nil if it cannot be read. That is logged once.
-func (s *Store) head(n fileName) *fileHead {
+// readHeader is the head of a snapshot, or nil if it cannot be read. That is logged once.
+func (s *Store) readHeader(n fileName) *fileHeader {
 	r, err := s.open(n)
 	if err == nil {
 		_ = r.Close() // it was only read, so nothing is lost
@@ -144,7 +144,7 @@ func (s *Store) head(n fileName) *fileHead {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // removed meanwhile
 	}
-	if _, told := s.told.LoadOrStore(n, true); !told {
+	if _, logged := s.logged.LoadOrStore(n, true); !logged {
 		s.o.Logger.Error("a snapshot cannot be used", "error", err)
 	}
 	return nil
@@ -154,21 +154,21 @@ func (s *Store) head(n fileName) *fileHead {
 func (s *Store) List() (list []*raft.SnapshotMeta, err error) {
 	// Newer snapshots may replace all that were in the directory before they are opened.
 	for {
-		reaps := s.reaps.Load()
+		cleanups := s.cleanups.Load()
 		list, err = s.list()
-		if s.reaps.Load() == reaps {
+		if s.cleanups.Load() == cleanups {
 			return list, err
 		}
 	}
 }
 
 func (s *Store) list() (list []*raft.SnapshotMeta, err error) {
-	names, err := s.names()
+	names, err := s.listNames()
 	for _, n := range names {
-		if len(list) == s.o.Retain || n.index < s.least.Load() {
+		if len(list) == s.o.Retain || n.index < s.minIndex.Load() {
 			break
 		}
-		if h := s.head(n); h != nil {
+		if h := s.readHeader(n); h != nil {
 			list = append(list, h.meta())
 		}
 	}
@@ -201,7 +201,7 @@ type Log interface {
 // entries that it acknowledged, and would vote as if it had never had them. So an older snapshot is listed
 // only if the log has every entry since then. If there is nothing to start with, the error says what to do.
 func (s *Store) Check(log Log) error {
-	names, err := s.names()
+	names, err := s.listNames()
 	if err != nil {
 		return err
 	}
@@ -214,14 +214,14 @@ func (s *Store) Check(log Log) error {
 	}
 	found := false
 	for _, n := range names {
-		if s.head(n) == nil {
+		if s.readHeader(n) == nil {
 			continue
 		}
 		if !log.HasRange(n.index+1, max(last, names[0].index)) {
 			break // the log does not reach back to the older ones either
 		}
 		found = true
-		s.least.Store(n.index)
+		s.minIndex.Store(n.index)
 	}
 	if !found {
 		return fmt.Errorf("the snapshot %s cannot be used, or the log does not go on from it (it has entries %d to %d), nor does it reach back to an older one: %s", s.path(names[0]), first, last, fileerr.ReplaceNode)

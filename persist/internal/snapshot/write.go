@@ -31,7 +31,7 @@ var errCancelled = errors.New("cancelled")
 type fileSink struct {
 	s         *Store
 	path, tmp string
-	head      fileHead
+	head      fileHeader
 	file      *os.File
 	builder   *boltfile.Builder
 	chunk     []byte    // room for the header, and the payload so far
@@ -41,8 +41,8 @@ type fileSink struct {
 	result error // of Close
 }
 
-func newFileSink(s *Store, head fileHead) (*fileSink, error) {
-	if err := head.fits(); err != nil {
+func newFileSink(s *Store, head fileHeader) (*fileSink, error) {
+	if err := head.checkFieldLengths(); err != nil {
 		return nil, err
 	}
 	path := s.path(head.name)
@@ -91,7 +91,7 @@ func (k *fileSink) writeChunk() error {
 	k.head.sum = codec.UpdateChecksum(k.head.sum, payload)
 	k.head.size += int64(len(payload))
 	k.head.chunks++
-	sealChunk(chunk, k.head.name.random, index)
+	writeChunkHeader(chunk, k.head.name.random, index)
 	return k.s.o.write(func() error { return k.builder.Add(boltdb.Key(index), chunk) })
 }
 
@@ -104,11 +104,11 @@ func (k *fileSink) Close() error {
 	if err := k.finishFile(); err != nil {
 		return k.abort(err)
 	}
-	if err := k.nameFile(); err != nil {
+	if err := k.verifyAndRename(); err != nil {
 		return k.abort(err)
 	}
 	k.ended = true
-	k.s.reap(k.head.name)
+	k.s.removeOldSnapshots(k.head.name)
 	return nil
 }
 
@@ -134,8 +134,8 @@ func (k *fileSink) finishFile() error {
 	return k.file.Close()
 }
 
-// nameFile gives the file its name, if its structure is whole: Raft deletes the log that the snapshot replaces.
-func (k *fileSink) nameFile() error {
+// verifyAndRename gives the file its name, if its structure is whole: Raft deletes the log that the snapshot replaces.
+func (k *fileSink) verifyAndRename() error {
 	r, err := openFile(k.tmp, k.head.name)
 	if err != nil {
 		return fmt.Errorf("it does not read as it was written: %w", err)
