@@ -13,7 +13,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// maxShards bounds the polls, of which every node makes one for each shard.
+// maxShards limits the number of shards, because every node polls every shard.
 const maxShards = 128
 
 type addRequest struct {
@@ -21,7 +21,8 @@ type addRequest struct {
 	Force bool   `json:"force,omitempty"`
 }
 
-// Add makes the empty cluster at raftAddr a shard without slots, or reconnects it, and returns its ID.
+// Add adds the empty cluster at raftAddr as a shard without slots, and returns the shard ID. If the cluster is
+// already listed as a shard but is unreachable, Add updates its addresses instead.
 func (co *Coordinator) Add(raftAddr string, force bool) (id int, err error) {
 	err = co.callFirstShard(opAdd, addRequest{raftAddr, force}, &id)
 	if err == nil {
@@ -41,7 +42,7 @@ func (co *Coordinator) serveAddShard(ctx context.Context, q addRequest) (id int,
 		id, err = co.addMember(ctx, &target, leader, q.Force)
 	}
 	if err != nil {
-		// Not NoLead, whatever the target has said: it was this cluster's leader that has responded.
+		// Do not pass on the target's NoLead flag: the caller did reach this cluster's leader.
 		return 0, &rpc.Error{Text: "the cluster at " + q.Addr + " is not added: " + err.Error(), Unclear: rpc.ErrorOf(err).Unclear && leader.Addr != ""}
 	}
 	co.watcher = rebalanceWatcher{}
@@ -50,11 +51,12 @@ func (co *Coordinator) serveAddShard(ctx context.Context, q addRequest) (id int,
 	_, _ = co.peers.pollAll(ctx, c.Members, false)
 	deliverCtx, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
 	defer cancel()
-	_ = co.deliverCatalogVersion(deliverCtx, c.Members, c.Version) // it goes on, and no slot moves without it
+	_ = co.deliverCatalogVersion(deliverCtx, c.Members, c.Version) // on failure, delivery continues in the background; no slot moves before it completes
 	return id, nil
 }
 
-// findClusterLeader finds the leader of the cluster at addr. That may have just started, so an election is awaited.
+// findClusterLeader finds the leader of the cluster at addr. The cluster may have just started, so it waits for an
+// election.
 func (co *Coordinator) findClusterLeader(ctx context.Context, addr string) (r report, leader state.Server, err error) {
 	c := request{Op: opReport}
 	if err = co.callNode(ctx, state.Server{Addr: addr}, c, reportRequest{}, &r); errors.Is(err, errOldRelease) {
@@ -63,7 +65,7 @@ func (co *Coordinator) findClusterLeader(ctx context.Context, addr string) (r re
 		return r, leader, err
 	}
 	for end := time.Now().Add(rpc.Timeout / 2); ; {
-		// A new node learns of the others from its first leader.
+		// Use the node list of the latest report, because a new node learns its peers only from its first leader.
 		r, leader, err = co.findLeader(ctx, co.deliveryTimeout(), r.servers(), c, reportRequest{Users: true}, 0)
 		if err == nil || r.Node == "" || time.Now().After(end) || !sleep(ctx, retryDelay) {
 			return r, leader, err
@@ -71,8 +73,9 @@ func (co *Coordinator) findClusterLeader(ctx context.Context, addr string) (r re
 	}
 }
 
-// addMember checks everything, and only then reserves an ID, gives that to the target, and lists it. An ID is never given
-// twice: a target that has got one in vain would take itself for the owner of another's slots.
+// addMember validates the target cluster, reserves a shard ID, assigns the ID to the target, and lists the target
+// in the catalog. IDs are never reused: a cluster that kept its ID from a failed attempt would otherwise claim
+// another shard's slots.
 func (co *Coordinator) addMember(ctx context.Context, target *report, leader state.Server, force bool) (id int, err error) {
 	own, _ := co.serveReport(ctx, reportRequest{Users: true})
 	first := &state.ShardEdit{Change: new(state.CatalogChange)}
@@ -93,11 +96,12 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 	case target.Set != "" && target.Set != set:
 		return 0, rpc.Errorf("it is shard %d of another cluster: check the address. A new shard needs empty directories", target.ID)
 	case target.Set == "" || known == nil:
-		// It is new, or has an ID that was never listed or was removed. It gets a new one if it is empty.
+		// The target is new, or its shard ID was never listed or was removed. An empty target gets a new ID.
 	case co.peers.leaderOf(target.ID).Why == "" && known.Cluster == target.Cluster:
 		return 0, rpc.Errorf("it is shard %d already", target.ID)
 	case known.Cluster == "" || known.Cluster == target.Cluster:
-		// It is listed but unreachable, as after a restore. Only its addresses change, so it keeps its ID and slots.
+		// The target is listed but unreachable, as after a restore. Only its addresses change, so it keeps its ID
+		// and slots.
 		if err := co.checkFormatLevel(target); err != nil {
 			return 0, err
 		}
@@ -138,7 +142,7 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 		if c.LastID != member.ID {
 			return false, rpc.Errorf("another shard was added at the same moment: try again")
 		}
-		if err := co.checkFormatLevel(target); err != nil { // the first revision may have come since
+		if err := co.checkFormatLevel(target); err != nil { // the first revision may have raised the required level meanwhile
 			return false, err
 		}
 		c.Members = append(c.Members, member)
@@ -146,8 +150,8 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 	})
 }
 
-// initialSlots returns records for a new shard, which can route with them from the start. They have epoch 0, so they never
-// outrank what a shard knows at first hand.
+// initialSlots returns the slot records with which a new shard routes requests at first. The records have epoch 0,
+// so they never take precedence over a shard's own records.
 func (co *Coordinator) initialSlots() *state.Table {
 	t, m := new(state.Table), co.Map()
 	for n := range t {
@@ -159,7 +163,7 @@ func (co *Coordinator) initialSlots() *state.Table {
 	return t
 }
 
-// checkFormatLevel returns an error if the target could not read the catalog.
+// checkFormatLevel returns an error if the target's format level is too low to read the catalog.
 func (co *Coordinator) checkFormatLevel(target *report) error {
 	need := max(store.ShardsLevel, co.cfg.Keyspace.Begin(0).PolicySet().Level())
 	if target.Level < need {
@@ -168,7 +172,8 @@ func (co *Coordinator) checkFormatLevel(target *report) error {
 	return nil
 }
 
-// checkNewShard returns an error if the target is too old or too small, has other users, or the shards cannot take another now.
+// checkNewShard returns an error if the target cluster is too old, is too small or has different ACL users, or if
+// no shard can be added right now.
 func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, leader state.Server, c *state.Catalog, force bool) error {
 	voters := func(r *report) int {
 		return len(slices.DeleteFunc(r.servers(), func(s state.Server) bool { return !s.Voter }))
@@ -199,12 +204,12 @@ func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, l
 
 type adoptRequest struct {
 	state.ShardEdit
-	Check bool `json:"check,omitempty"` // only say whether it would be refused
+	Check bool `json:"check,omitempty"` // dry run: validate the request without applying it
 }
 
-// serveBecomeShard makes this cluster a shard, if it has nothing to lose.
+// serveBecomeShard turns this cluster into a shard, provided that the cluster is empty.
 func (co *Coordinator) serveBecomeShard(ctx context.Context, q adoptRequest) (none, error) {
-	if q.Check { // not on the proposer, because a cluster in use may have many keys
+	if q.Check { // runs outside the proposer, because a cluster in use may have many keys to walk
 		return none{}, co.checkEmpty(co.state.Shard(), q.Set)
 	}
 	return none{}, co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {

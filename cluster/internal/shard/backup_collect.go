@@ -13,11 +13,12 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// The node that takes a backup pauses all moves, has each shard's leader take a snapshot, and then fetches the
-// snapshots part by part as the backup is read. The pause is only a lease, which a new leader does not know of. What
-// makes a backup right is the check that its snapshots have one owner for each slot. backup_export.go has the leaders' side.
+// The node that takes a backup pauses all slot moves, asks each shard's leader for a snapshot, and then fetches the
+// snapshots in parts as the backup is read. The pause is only a lease, and is lost when a leader changes.
+// Consistency therefore rests on a check that the snapshots have exactly one owner for each slot. See
+// backup_export.go for the leaders' side.
 
-// backupAttempts is how often snapshots are taken before a backup fails because they do not fit together.
+// backupAttempts is the maximum number of attempts to get a consistent set of shard snapshots.
 const backupAttempts = 3
 
 // Backup returns a stream with a snapshot of each shard. The caller must close it.
@@ -43,7 +44,7 @@ type backup struct {
 	sources []*backupSource // sorted by ID
 	taken   atomic.Bool     // all snapshots exist, so slots may move again
 
-	ctx        context.Context // ends with Close
+	ctx        context.Context // cancelled by Close
 	cancel     context.CancelFunc
 	keepAlives sync.WaitGroup
 }
@@ -64,8 +65,8 @@ func (b *backup) takeSnapshots() (err error) {
 	if err := forEachShard(members, func(_, id int) error { return b.callLeader(id, opHold, none{}, nil) }); err != nil {
 		return err
 	}
-	// The first shard comes last, so that its catalog is at least as new as all others. An override counts only with
-	// the mark of its policy, which an older catalog may lack.
+	// Snapshot the first shard last, so that its catalog is at least as new as every copy. An override is valid
+	// only with the matching policy generation, which an older catalog may lack.
 	if err := forEachShard(members[1:], func(i, _ int) error { return b.sources[1+i].takeSnapshot() }); err != nil {
 		return err
 	}
@@ -87,7 +88,7 @@ func (b *backup) callLeader(shard int, op string, req, resp any) error {
 	return b.co.callLeader(ctx, shard, op, req, resp)
 }
 
-// Close lets go of the snapshots. A node that does not hear of it does so after ExportIdle.
+// Close releases the shards' snapshots. A node that misses the call releases its snapshot after ExportIdle.
 func (b *backup) Close() error {
 	b.cancel()
 	b.keepAlives.Wait()
@@ -99,9 +100,9 @@ type backupSource struct {
 	b      *backup
 	shard  int
 	token  string
-	export atomic.Pointer[exportStatus] // nil: no node has begun
+	export atomic.Pointer[exportStatus] // nil until a node has started the export
 
-	offset int64  // of what is fetched next
+	offset int64  // snapshot offset of the next fetch
 	rest   []byte // fetched, and not yet read
 }
 
@@ -119,11 +120,12 @@ func (s *backupSource) takeSnapshot() error {
 	}
 }
 
-// keepAlive is the goroutine that renews the pause of moves, keeps the snapshot open, and in the end closes it.
+// keepAlive is the goroutine that renews the lease that pauses slot moves, and keeps the shard's snapshot open. It
+// releases the snapshot when the backup is closed.
 func (s *backupSource) keepAlive() {
 	b, co := s.b, s.b.co
 	for sleep(b.ctx, co.cfg.ElectionTimeout/2) {
-		// What fails here is noticed by the check of the owners, or by Read.
+		// Errors are ignored here: the slot ownership check or Read detects their consequences.
 		if !b.taken.Load() {
 			_ = b.callLeader(s.shard, opHold, none{}, nil)
 		}
@@ -134,7 +136,7 @@ func (s *backupSource) keepAlive() {
 	_, _ = s.fetchPart(ctx, fetchRequest{End: true})
 }
 
-// fetchPart calls the node that has the snapshot, which need not lead any more.
+// fetchPart sends q to the node that holds the snapshot, which may no longer be the leader.
 func (s *backupSource) fetchPart(ctx context.Context, q fetchRequest) (part []byte, err error) {
 	status, co := s.export.Load(), s.b.co
 	if status == nil {
@@ -151,7 +153,8 @@ func (s *backupSource) fetchPart(ctx context.Context, q fetchRequest) (part []by
 	return part, err
 }
 
-// Read returns io.EOF only after the last byte. No other error wraps it, so a part cannot pass for the whole.
+// Read returns io.EOF only after the last byte. No other error wraps io.EOF, so a truncated snapshot cannot be
+// mistaken for a complete one.
 func (s *backupSource) Read(p []byte) (n int, err error) {
 	if len(s.rest) == 0 {
 		want := int(min(s.export.Load().Bytes-s.offset, fetchBytes))

@@ -11,19 +11,21 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/state"
 )
 
-// The calls of a backup. Their names are part of the node protocol.
+// The RPCs used for backups. Their names are part of the node protocol.
 const (
 	opHold   = "hold"
 	opExport = "export"
-	opFetch  = "fetch" // on any node
+	opFetch  = "fetch" // served by followers too
 )
 
 const (
-	// fetchBytes of a snapshot are sent at a time. Decisions share the connection, and wait behind them.
+	// fetchBytes is the maximum size of one fetched part of a snapshot. Rate limit requests share the connection,
+	// and queue behind each part.
 	fetchBytes = 256 << 10
-	// ExportIdle is how long a snapshot stays open for a node that has gone silent. It keeps its disk space meanwhile.
+	// ExportIdle is how long an exported snapshot stays open without a call from the node that takes the backup. An
+	// open snapshot keeps its disk space.
 	ExportIdle = time.Minute
-	// pauseLease is the lease on a pause of moves, in election timeouts.
+	// pauseLease is how long slot moves stay paused without a renewal, in election timeouts.
 	pauseLease = 2
 )
 
@@ -51,7 +53,8 @@ type exportStatus struct {
 	Bytes int64        `json:"bytes"` // 0: the snapshot is still being taken
 }
 
-// serveExportSnapshot begins the snapshot with that token unless it has, and waits for it for a part of the time of a call.
+// serveExportSnapshot starts the export identified by token, unless it is already running, and waits up to a
+// quarter of the RPC timeout for the snapshot.
 func (co *Coordinator) serveExportSnapshot(ctx context.Context, token string) (exportStatus, error) {
 	status := exportStatus{Node: co.cfg.Self}
 	e, err := co.beginExport(token)
@@ -70,7 +73,8 @@ func (co *Coordinator) serveExportSnapshot(ctx context.Context, token string) (e
 	}
 }
 
-// beginExport returns the export with that token, and begins it unless it exists. So a retry takes no second snapshot.
+// beginExport returns the export identified by token, starting it if necessary. It is idempotent, so a retry takes
+// no second snapshot.
 func (co *Coordinator) beginExport(token string) (*snapshotExport, error) {
 	if co.host.Closing() {
 		return nil, rpc.ErrNoLeader
@@ -117,12 +121,13 @@ func (e *snapshotExport) setStream(stream io.ReadCloser) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.stream != nil {
-		_ = e.stream.Close() // it was only read
+		_ = e.stream.Close() // read-only, so a close error loses nothing
 	}
 	e.stream = stream
 }
 
-// awaitMovesFinished waits for the moves that a pause does not cover: those that a former leader has sealed.
+// awaitMovesFinished waits until no slot of this shard is being moved. Pausing moves is not enough, because a
+// former leader may have left sealed slots.
 func (co *Coordinator) awaitMovesFinished(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
@@ -137,7 +142,8 @@ func (co *Coordinator) awaitMovesFinished(ctx context.Context) error {
 	}
 }
 
-// fetchRequest without Bytes only keeps the snapshot open, or ends that.
+// fetchRequest asks for a part of an exported snapshot. With Bytes 0, it only keeps the snapshot open, or releases
+// the snapshot if End is set.
 type fetchRequest struct {
 	Token  string `json:"token"`
 	Offset int64  `json:"offset,omitempty"`

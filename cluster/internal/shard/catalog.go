@@ -11,11 +11,12 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// The first shard changes the catalog. The leader of each other shard pulls what it lacks into its own log: at once
-// when the first one calls it, and otherwise when a poll shows a newer version.
+// Only the first shard changes the catalog. The leader of each other shard pulls the missing changes into its own
+// Raft log, either when the first shard asks it to or when a poll shows a newer version.
 
-// editCatalog commits a change of the list of shards or of the plan, on the first shard. change gets a copy of the
-// committed catalog, so it must check again whatever its caller has read before.
+// editCatalog commits a change to the shard list or the rebalance plan. It runs on the first shard. The change
+// function gets a fresh copy of the committed catalog, and must recheck any condition that the caller tested
+// earlier.
 func (co *Coordinator) editCatalog(ctx context.Context, change func(c *state.Catalog) (changed bool, err error)) error {
 	return co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
 		c := s.Catalog.Clone()
@@ -26,7 +27,8 @@ func (co *Coordinator) editCatalog(ctx context.Context, change func(c *state.Cat
 	})
 }
 
-// LowestLevel is the lowest format level among the other shards, as last heard; 0 if one has not been heard from.
+// LowestLevel returns the lowest format level in the other shards' latest reports, or 0 if a shard has not reported
+// yet.
 func (co *Coordinator) LowestLevel() int {
 	s, level := co.state.Shard(), engine.FormatLevel
 	for _, m := range s.Catalog.Members {
@@ -37,8 +39,8 @@ func (co *Coordinator) LowestLevel() int {
 	return level
 }
 
-// DeliverCatalog returns when all shards have committed every change of the catalog that was acknowledged before the call.
-// After an error the delivery goes on.
+// DeliverCatalog returns when all shards have committed every change of the catalog that was acknowledged before
+// the call. After an error, delivery continues in the background.
 func (co *Coordinator) DeliverCatalog(ctx context.Context) error {
 	if co.state.Shard() == nil {
 		return nil
@@ -48,7 +50,7 @@ func (co *Coordinator) DeliverCatalog(ctx context.Context) error {
 	return co.callLeader(ctx, store.FirstShard, opDeliver, none{}, nil)
 }
 
-// deliveryTimeout outlasts an election.
+// deliveryTimeout returns the timeout for delivering the catalog, which is long enough to cover a leader election.
 func (co *Coordinator) deliveryTimeout() time.Duration {
 	return max(2*co.cfg.ElectionTimeout, co.cfg.DecisionTimeout)
 }
@@ -63,7 +65,8 @@ func (co *Coordinator) serveDeliverCatalog(ctx context.Context, _ none) (none, e
 	return none{}, co.deliverCatalogVersion(ctx, c.Members, c.Version)
 }
 
-// deliverCatalogVersion waits until shards have a version of the catalog.
+// deliverCatalogVersion asks the given shards to pull at least the given catalog version, and waits until they have
+// it.
 func (co *Coordinator) deliverCatalogVersion(ctx context.Context, to []state.ShardMember, version uint64) error {
 	return forEachShard(to, func(_, id int) error {
 		if id == store.FirstShard || co.peers.lastReport(id).Version >= version {
@@ -82,7 +85,7 @@ func (co *Coordinator) servePullCatalog(ctx context.Context, version uint64) (no
 	return none{}, co.pullCatalog(ctx, version)
 }
 
-// pullCatalog brings this shard to at least that version. It is for the leader.
+// pullCatalog updates this shard's catalog to at least the given version. Only the leader may call it.
 func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
 	if co.state.Shard().Catalog.Version >= version {
 		return nil
@@ -103,7 +106,7 @@ func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
 		return rpc.Errorf("the catalog cannot be fetched: %v", err)
 	}
 	if c.Catalog.Version < version {
-		return rpc.ErrNoLeader // a former leader has responded
+		return rpc.ErrNoLeader // the reply came from a deposed leader
 	}
 	if err := co.shiftOverrideExpiries(ctx, c.Overrides); err != nil {
 		return rpc.Errorf("the catalog cannot be fetched: %v", err)
@@ -122,8 +125,8 @@ func (co *Coordinator) pullCatalog(ctx context.Context, version uint64) error {
 	return nil
 }
 
-// shiftOverrideExpiries moves the ends of overrides from the first shard's clock to this one's. A shard that is ahead would
-// otherwise drop the block of a network at once.
+// shiftOverrideExpiries converts the expiry times of overrides from the first shard's clock to this shard's clock.
+// Otherwise a shard whose clock is ahead would expire a network block immediately.
 func (co *Coordinator) shiftOverrideExpiries(ctx context.Context, parts state.Parts) (err error) {
 	if len(parts) == 0 {
 		return nil
@@ -143,7 +146,8 @@ func (co *Coordinator) shiftOverrideExpiries(ctx context.Context, parts state.Pa
 	return err
 }
 
-// catalogEdits divides a copy into entries. The version comes last, so an interrupted copy is repeated.
+// catalogEdits splits a catalog copy into edits of one log entry each. Only the last edit sets the new version, so
+// an interrupted copy is repeated.
 func (co *Coordinator) catalogEdits(had *state.Catalog, c *state.CatalogCopy) (edits []Editor) {
 	if c.Scripts != nil {
 		flush := had.Version == 0 || had.ScriptFlushes != c.Catalog.ScriptFlushes
@@ -161,7 +165,7 @@ func (co *Coordinator) catalogEdits(had *state.Catalog, c *state.CatalogCopy) (e
 					next.Scripts.Flush()
 				}
 				for _, text := range part {
-					next.Scripts.Load(text) // there is as much room as on the first shard
+					next.Scripts.Load(text) // cannot fail: the first shard has the same size limit
 				}
 				return new(state.ShardEdit), nil
 			})
@@ -174,7 +178,7 @@ func (co *Coordinator) catalogEdits(had *state.Catalog, c *state.CatalogCopy) (e
 	if len(parts) == 0 {
 		parts = [][]byte{nil}
 	}
-	parts[0] = slices.Concat(c.Policies, parts[0]) // before the overrides that carry their marks
+	parts[0] = slices.Concat(c.Policies, parts[0]) // policies first, because overrides refer to policy generations
 	for i, part := range parts {
 		e := &state.ShardEdit{Values: part}
 		if i == len(parts)-1 {
@@ -185,11 +189,12 @@ func (co *Coordinator) catalogEdits(had *state.Catalog, c *state.CatalogCopy) (e
 	return edits
 }
 
-// staleOverrideDeletes returns parts that delete the overrides of networks that all does not have.
+// staleOverrideDeletes returns encoded deletes for this shard's network overrides that are missing from all, the
+// first shard's complete list.
 func (co *Coordinator) staleOverrideDeletes(all [][]byte) [][]byte {
 	wanted := map[string]bool{}
 	for _, part := range all {
-		_ = engine.VisitChunk(part, func(c *engine.Change) error { // Install reports damage
+		_ = engine.VisitChunk(part, func(c *engine.Change) error { // Install reports corrupt data later
 			wanted[string(c.Key)] = true
 			return nil
 		})

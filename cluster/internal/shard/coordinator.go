@@ -18,34 +18,35 @@ import (
 
 // Host is the Raft group of the coordinator's node. Its methods are safe for concurrent use.
 type Host interface {
-	// EditShard runs edit on the leader's proposer, and returns when its result is committed. An edit whose ctx has ended
-	// is not begun, so a goroutine of one leadership never acts in the next.
+	// EditShard runs edit on the leader's proposer, and returns when the result is committed. The edit is not
+	// started if ctx is done, so a goroutine from one leader term never acts in the next.
 	EditShard(ctx context.Context, edit Editor) error
 	// TrackWrites has the proposer call f with each key that it writes, until the leadership ends or f is replaced. f may be nil.
 	TrackWrites(ctx context.Context, f func(db uint8, key []byte)) error
-	// NoteLoss returns when the leader has stored the gap of a loss, or has noted it for after an upgrade.
+	// NoteLoss records lost usage as a gap in the usage history. It returns when the leader has stored the gap, or
+	// has saved the loss to be stored after an upgrade.
 	NoteLoss(ctx context.Context, loss gap.Loss) error
 	// ConfirmLead returns nil if this node was the leader at some time during the call.
 	ConfirmLead(ctx context.Context) error
 	// OpenSnapshot takes a snapshot with everything that the group has acknowledged, and returns it with its size in bytes.
 	OpenSnapshot() (io.ReadCloser, int64, error)
 
-	Term() uint64     // in which this node decides; 0: it does not
-	Leader() Leader   // of this group
-	LeaderNow() int64 // the time of decisions, unix ns; only on a node that leads or has led
-	Now() int64       // an estimate of that time on any node
+	Term() uint64     // the Raft term in which this node serves as leader, or 0
+	Leader() Leader   // the leader of this Raft group
+	LeaderNow() int64 // the clock used for decisions, unix ns; valid only on a current or former leader
+	Now() int64       // an estimate of LeaderNow, valid on any node
 
 	Ready() bool   // this node takes part in Raft
-	Closing() bool // it has begun to shut down
+	Closing() bool // this node is shutting down
 	Status() store.ClusterStatus
 
-	// Peers returns the transport to other shards, or nil if this group can be no shard.
+	// Peers returns the transport to other shards, or nil if this group cannot become a shard.
 	Peers() Transport
 	// Reach marks a step of a slot move, at which fault tests can stop the caller.
 	Reach(step string)
 }
 
-// Transport calls the node with the Raft ID to, or any node if that is empty, at addr.
+// Transport sends an RPC to the node at addr. The argument to is the expected Raft ID, or empty to accept any node.
 type Transport interface {
 	Call(ctx context.Context, addr, to string, kind uint8, payload []byte) ([]byte, error)
 }
@@ -61,21 +62,21 @@ type Entry struct {
 	Scripts *state.ScriptEdit // committed with the edit
 }
 
-// Config is what a Coordinator needs of its node and never changes.
+// Config holds a Coordinator's dependencies and settings. It is immutable.
 type Config struct {
 	Self      state.Server // the Raft ID and address of this node
 	State     *state.State
 	Keyspace  *engine.Keyspace
 	Logger    *slog.Logger
 	CrossSlot func() string   // describes a recent script or transaction on several slots, or returns ""
-	Users     func() []string // see cluster.Peers.Users; it returns nil if they are not known
+	Users     func() []string // returns digests of the ACL users, or nil if unknown; see cluster.Peers.Users
 
 	ElectionTimeout time.Duration
 	DecisionTimeout time.Duration
-	DownAfter       time.Duration // a shard without a leader for so long is down, and callers stop waiting for it
+	DownAfter       time.Duration // time without a leader after which a shard counts as down and callers stop waiting
 
 	EntryBytes    int // the usual size of a full log entry
-	MaxEntryBytes int // the largest value that can move
+	MaxEntryBytes int // size limit for a value that moves to another shard
 
 	Bugs seeded.Switch
 }
@@ -83,7 +84,7 @@ type Config struct {
 // retryDelay is the time between two attempts while an election or a move is awaited.
 const retryDelay = 20 * time.Millisecond
 
-// Coordinator is one node's part in sharding. It is safe for concurrent use.
+// Coordinator runs the sharding logic on one node. It is safe for concurrent use.
 type Coordinator struct {
 	host  Host
 	cfg   Config
@@ -91,20 +92,20 @@ type Coordinator struct {
 	log   *slog.Logger
 
 	ctx     context.Context // ends when the node stops or fails
-	wg      sync.WaitGroup  // pollers and exports
-	spawnMu sync.Mutex      // for stopped
+	wg      sync.WaitGroup  // tracks the poller and export goroutines
+	spawnMu sync.Mutex      // guards stopped
 	stopped bool            // Wait was called, so wg must not grow
 
 	peers   peers
 	mover   mover
 	exports sync.Map // token to *export: snapshots that are open for backups
 
-	// These two are semaphores, so that a wait for them can end with its context.
+	// These locks are channels, so that a context can cancel the wait.
 	pullLock  chan struct{} // held while the catalog is copied
-	adminLock chan struct{} // held while an operator changes the shards; it protects operator
+	adminLock chan struct{} // held while an operator changes the shards; guards watcher
 	watcher   rebalanceWatcher
 
-	wiped atomic.Pointer[wipeEvidence] // nil: no other shard has taken this node for one while it was none
+	wiped atomic.Pointer[wipeEvidence] // non-nil once this node was called as a shard while it had no shard state
 }
 
 // New returns a coordinator that works until ctx ends. It calls no method of host and starts no goroutine.
@@ -117,14 +118,15 @@ func New(ctx context.Context, host Host, cfg Config) *Coordinator {
 	return co
 }
 
-// Start begins to poll the other shards. It publishes the first routing map before it returns, so that no batch of a
-// restarted shard is taken for one of an unsharded cluster.
+// Start begins polling the other shards. It publishes the first routing map before it returns, so that a restarted
+// shard never handles a batch as if the cluster were unsharded.
 func (co *Coordinator) Start() {
 	co.peers.syncWithCatalog()
 	co.spawn(co.supervisePollers)
 }
 
-// Lead runs the loops of a leader, and returns when ctx, which is that of one leadership, has ended.
+// Lead runs the leader's background loops until ctx is done. The caller cancels ctx when this node loses the
+// leadership.
 func (co *Coordinator) Lead(ctx context.Context) {
 	var moving sync.WaitGroup
 	moving.Go(func() { co.moveLoop(ctx) })
@@ -159,7 +161,7 @@ func (co *Coordinator) lockAdmin(ctx context.Context) (release func(), err error
 		return nil, rpc.Errorf("%s", store.CauseShardsBusy.Reason(""))
 	}
 	if err = co.host.ConfirmLead(ctx); err == nil && !co.state.Shard().First() {
-		err = rpc.ErrNoLeader // the caller has not heard yet that this is not the first shard
+		err = rpc.ErrNoLeader // the caller's view is stale: this is not the first shard
 	}
 	if err != nil {
 		<-co.adminLock
@@ -168,7 +170,7 @@ func (co *Coordinator) lockAdmin(ctx context.Context) (release func(), err error
 	return func() { <-co.adminLock }, nil
 }
 
-// sleep waits for d, and reports whether ctx still runs.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

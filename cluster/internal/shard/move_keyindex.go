@@ -9,16 +9,16 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// keyIndex lists the keys of some slots. It may have more than exist.
+// keyIndex lists the keys in a set of slots. It may include keys that no longer exist.
 type keyIndex struct {
 	slots slot.Set // never changes
 
 	mu   sync.Mutex
-	keys map[uint16]map[string]none // each after the byte of its database
+	keys map[uint16]map[string]none // by slot; each key is prefixed with its database byte
 }
 
-// withKeyIndex lists the keys of slots, and keeps the list complete while f runs. The keyspace has no index by slot: that
-// would cost memory and time in every cluster, for the rare moves of a few.
+// withKeyIndex builds an index of the keys in slots, and keeps it up to date while f runs. The keyspace has no
+// permanent index by slot, because moves are rare and every cluster would pay for the index in memory and time.
 func (co *Coordinator) withKeyIndex(ctx context.Context, slots []uint16, f func(*keyIndex) error) error {
 	keys := &keyIndex{keys: map[uint16]map[string]none{}}
 	for _, n := range slots {

@@ -7,18 +7,19 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// maxSkew is how far the clocks of two shards may differ. A target that is behind pauses moved keys by that much, and
-// one that is ahead refills them early by that much.
+// maxSkew is the maximum clock skew between two shards. If the target's clock is behind, moved keys are paused for
+// the skew. If it is ahead, they refill early by the skew.
 const maxSkew = 100 * time.Millisecond
 
-// preflight is what a leader reports before it gets slots.
+// preflight holds the clock and memory usage that a shard's leader reports before it receives slots.
 type preflight struct {
-	Time      int64 `json:"time"` // of its decisions
+	Time      int64 `json:"time"` // the leader's decision clock, unix ns
 	Memory    int64 `json:"memory"`
 	MaxMemory int64 `json:"max_memory"`
 }
 
-// servePreflight responds only if this node leads and has that version of the catalog.
+// servePreflight reports this shard's clock and memory usage. It succeeds only on the leader, after pulling the
+// given catalog version.
 func (co *Coordinator) servePreflight(ctx context.Context, version uint64) (preflight, error) {
 	if version > 0 {
 		if err := co.pullCatalog(ctx, version); err != nil {
@@ -34,7 +35,8 @@ func (co *Coordinator) servePreflight(ctx context.Context, version uint64) (pref
 	return preflight{co.host.LeaderNow(), co.cfg.Keyspace.UsedMemory(), co.cfg.Keyspace.MaxMemory()}, err
 }
 
-// checkPreflight calls fetch, and returns an error unless the target has room for so many bytes and its clock agrees.
+// checkPreflight calls fetch, and returns an error unless the target has need bytes of free memory and a clock
+// within maxSkew of this shard's clock.
 func (co *Coordinator) checkPreflight(need int64, fetch func(*preflight) error) error {
 	var f preflight
 	before := co.host.LeaderNow()
@@ -53,7 +55,7 @@ func (co *Coordinator) checkPreflight(need int64, fetch func(*preflight) error) 
 	return nil
 }
 
-// checkMoveTarget is checkPreflight for a shard.
+// checkMoveTarget runs checkPreflight against the leader of shard id.
 func (co *Coordinator) checkMoveTarget(ctx context.Context, id int, need int64) error {
 	ctx, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
 	defer cancel()

@@ -16,20 +16,22 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// The leader of a shard gives away the slots that the plan wants elsewhere, a few at a time: seal, copy, own, drop.
-// Each step is committed, and all but the first can be repeated, so the next leader goes on from the copy. A seal is
-// never undone, because the target may be deciding already. move_target.go has the target's side.
+// A shard's leader moves the slots that the rebalance plan assigns to other shards, a few at a time, in four steps:
+// seal, copy, own, drop. Each step is committed, and all but the seal are idempotent, so a new leader resumes at
+// the copy. A seal is never undone, because the target may already be serving the slot. See move_target.go for the
+// target's side.
 
 const (
-	// moveBytes of values are paused together.
+	// moveBytes is the approximate size of the values in one group of slots, which is paused and moved together.
 	moveBytes = 16 << 10
-	// indexedSlots have their keys listed by one walk, which bounds the memory for the names.
+	// indexedSlots is the number of slots that one walk of the keyspace indexes. It bounds the memory of the
+	// keyIndex.
 	indexedSlots = 1024
 )
 
 // mover is the state that the move loop shares with reports and backups.
 type mover struct {
-	moveLock    chan struct{}          // holds a value while slots are moving
+	moveLock    chan struct{}          // semaphore, held while a group of slots is moving
 	pausedUntil atomic.Int64           // no move begins before this time, unix ns
 	stalled     atomic.Pointer[string] // the last error, until slots move again
 
@@ -37,15 +39,15 @@ type mover struct {
 	counts store.MoveCounts
 }
 
-// MoveCounts returns what this node has given away as a leader.
+// MoveCounts returns stats on the slots and keys that this node has moved to other shards as leader.
 func (co *Coordinator) MoveCounts() store.MoveCounts {
 	co.mover.mu.Lock()
 	defer co.mover.mu.Unlock()
 	return co.mover.counts
 }
 
-// PauseMoves keeps this leader from sealing slots for d from now on, and waits for the group that is in flight. It replaces
-// any earlier pause.
+// PauseMoves stops this leader from starting slot moves for the duration d, and waits for the move in flight. It
+// replaces any earlier pause.
 func (co *Coordinator) PauseMoves(ctx context.Context, d time.Duration) error {
 	co.mover.pausedUntil.Store(time.Now().Add(d).UnixNano())
 	select {
@@ -82,9 +84,10 @@ func (co *Coordinator) moveLoop(ctx context.Context) {
 	}
 }
 
-// movePendingSlots finishes sealed slots, or else moves some of those that the plan wants elsewhere.
+// movePendingSlots finishes moving sealed slots, if there are any. Otherwise it moves slots that the plan assigns
+// to other shards.
 func (co *Coordinator) movePendingSlots(ctx context.Context, s *state.Shard) (moved bool, err error) {
-	sealed, planned := map[uint16][]uint16{}, map[uint16][]uint16{} // by target
+	sealed, planned := map[uint16][]uint16{}, map[uint16][]uint16{} // keyed by target shard
 	for n, rec := range s.Slots {
 		if rec.Hold == state.Sealed {
 			sealed[rec.Owner] = append(sealed[rec.Owner], uint16(n))
@@ -109,7 +112,7 @@ func (co *Coordinator) movePendingSlots(ctx context.Context, s *state.Shard) (mo
 			}
 			if failed := co.checkMoveTarget(ctx, int(to), 2*moveBytes); failed != nil {
 				err = failed
-				break // before the walk, and on to the next target
+				break // skip this target without walking the keyspace
 			}
 			var skipped error
 			failed := co.withKeyIndex(ctx, slots, func(keys *keyIndex) error {
@@ -128,7 +131,7 @@ func (co *Coordinator) movePendingSlots(ctx context.Context, s *state.Shard) (mo
 				return nil
 			})
 			if failed != nil {
-				return moved, failed // slots may be sealed
+				return moved, failed // stop, because the failed move may have left sealed slots
 			}
 			if skipped != nil {
 				err = skipped
@@ -138,7 +141,8 @@ func (co *Coordinator) movePendingSlots(ctx context.Context, s *state.Shard) (mo
 	return moved, err
 }
 
-// nextSlotGroup takes slots with about moveBytes from the front. It leaves out those with a value that fits no entry.
+// nextSlotGroup takes slots from the front of slots until their values total about moveBytes. It skips any slot
+// with a value too large for a log entry, and reports that in *skipped.
 func (co *Coordinator) nextSlotGroup(slots []uint16, keys *keyIndex, skipped *error) (group, rest []uint16, bytes int) {
 	var value []byte
 next:
@@ -158,8 +162,8 @@ next:
 	return group, slots, bytes
 }
 
-// requiredFormatLevel returns the format level that a target at another level needs for these keys, if that is above the level
-// of shards. The keys are only read while the target is behind.
+// requiredFormatLevel returns the format level needed to store keys, or 0 if store.ShardsLevel is enough. It also
+// returns 0, without reading the keys, if targetLevel is at least this program's level.
 func (co *Coordinator) requiredFormatLevel(keys [][]byte, targetLevel int) (need int) {
 	for i := 0; i < len(keys) && targetLevel < engine.FormatLevel; i++ {
 		if level := co.cfg.Keyspace.LevelOf(keys[i][0], keys[i][1:]); level > store.ShardsLevel {
@@ -169,12 +173,14 @@ func (co *Coordinator) requiredFormatLevel(keys [][]byte, targetLevel int) (need
 	return need
 }
 
-// moveSlots seals slots and hands them over. It is not done, without an error, if moves are paused or the plan has changed.
+// moveSlots seals slots and transfers them to the target shard. It returns false and no error if moves are paused
+// or the plan has changed.
 func (co *Coordinator) moveSlots(ctx context.Context, to int, slots []uint16, keys *keyIndex, bytes int) (done bool, err error) {
-	if err := co.checkMoveTarget(ctx, to, 2*int64(bytes)); err != nil { // a record takes more than its encoding
+	if err := co.checkMoveTarget(ctx, to, 2*int64(bytes)); err != nil { // doubled, because a record is larger in memory than encoded
 		return false, err
 	}
-	// PauseMoves sets the time before it takes the turn, so it either waits for this group or is seen here.
+	// PauseMoves sets pausedUntil before it takes moveLock. So either PauseMoves waits for this move, or the check
+	// below sees the pause.
 	co.mover.moveLock <- struct{}{}
 	defer func() { <-co.mover.moveLock }()
 	if time.Now().UnixNano() < co.mover.pausedUntil.Load() {
@@ -187,7 +193,8 @@ func (co *Coordinator) moveSlots(ctx context.Context, to int, slots []uint16, ke
 		// The plan is read again, because it may have been dropped since the slots were chosen.
 		for n, want := range s.Catalog.Plan.All {
 			if _, ok := slices.BinarySearch(slots, n); ok && int(want.Owner) == to && s.Slots[n].Hold == state.Owned {
-				// Only here, because a request can leave the slot's first receipt until it is sealed.
+				// The level must be checked while sealing: until then, a request can still store the slot's first
+				// receipt, which needs a higher level.
 				if need := co.requiredFormatLevel(keys.keysInSlot(n), level); need > level {
 					what := "tiers, grants or layers of overrides"
 					switch need {
@@ -216,8 +223,8 @@ func (co *Coordinator) moveSlots(ctx context.Context, to int, slots []uint16, ke
 	return err == nil, err
 }
 
-// transferSealedSlots copies those of slots that are sealed, has the target own them, and drops them. They have been paused since
-// begun.
+// transferSealedSlots copies the sealed slots among slots to the target, makes the target their owner, and drops
+// them locally. begun is the time when requests for these slots were paused.
 func (co *Coordinator) transferSealedSlots(ctx context.Context, to int, slots []uint16, keys *keyIndex, begun time.Time) error {
 	s := co.state.Shard()
 	var sealed state.Runs
@@ -229,7 +236,8 @@ func (co *Coordinator) transferSealedSlots(ctx context.Context, to int, slots []
 	var values state.Parts
 	for n := range sealed.All {
 		for _, key := range keys.keysInSlot(n) {
-			// Without a key, the level is that of the database, and only those of grants have this one.
+			// Seeded bug: skip grants. With a nil key, LevelOf returns the database's level, and only the grant
+			// databases have PlansLevel.
 			if co.cfg.Bugs.Has(seeded.NoGrantMove) && co.cfg.Keyspace.LevelOf(key[0], nil) == policy.PlansLevel {
 				continue
 			}
@@ -238,13 +246,13 @@ func (co *Coordinator) transferSealedSlots(ctx context.Context, to int, slots []
 	}
 	var reached state.Runs
 	for i := 0; reached == nil && sealed != nil; i++ {
-		// Own goes with the last part, which saves the pause a commit.
+		// Sending Own with the last part shortens the pause by one commit.
 		q := copyRequest{Slots: sealed, Catalog: s.Catalog.Version, Own: i >= len(values)-1}
 		if i < len(values) {
 			q.Values = values[i]
 		}
 		if q.Own {
-			q.Time = co.host.LeaderNow() // not that of the seal: sealed keys still expire
+			q.Time = co.host.LeaderNow() // the current time, not the seal time: sealed keys still expire
 		}
 		call, cancel := context.WithTimeout(ctx, rpc.Timeout)
 		err := co.callLeader(call, to, opCopy, q, &reached)
@@ -261,8 +269,8 @@ func (co *Coordinator) transferSealedSlots(ctx context.Context, to int, slots []
 	return co.dropMovedSlots(ctx, reached, keys, paused)
 }
 
-// dropMovedSlots deletes the keys of slots that their target owns, and then gives the slots up. They stay sealed until the
-// last entry, so the next leader repeats a drop that is interrupted.
+// dropMovedSlots deletes the keys of slots that the target now owns, and then marks the slots Absent. The slots
+// stay sealed until the last log entry, so a new leader repeats an interrupted drop.
 func (co *Coordinator) dropMovedSlots(ctx context.Context, slots state.Runs, keys *keyIndex, paused time.Duration) error {
 	var deletes state.Parts
 	var absent state.Runs

@@ -11,23 +11,23 @@ import (
 
 // This file is the target's side of a move.
 
-// copyRequest is a Copy, an Own or both. It may arrive late, or twice.
+// copyRequest carries the Copy step of a slot move, the Own step, or both. It may be delayed or duplicated.
 type copyRequest struct {
-	Slots   state.Runs `json:"slots"`   // as they are sealed
-	Catalog uint64     `json:"catalog"` // the version under which their keys were last decided
+	Slots   state.Runs `json:"slots"`   // the source's records of the sealed slots
+	Catalog uint64     `json:"catalog"` // catalog version under which the source last served these keys
 	Values  []byte     `json:"values,omitempty"`
-	Own     bool       `json:"own,omitempty"`  // all earlier parts are confirmed
-	Time    int64      `json:"time,omitempty"` // of the source, with Own
+	Own     bool       `json:"own,omitempty"`  // take ownership; all earlier parts were acknowledged
+	Time    int64      `json:"time,omitempty"` // the source's clock, unix ns; set only with Own
 }
 
-// serveCopySlots stores a part of a move, and returns those of its slots that this shard has come to own. If it owned any
-// before the call, it stores nothing, which makes the call idempotent. The memory limit does not apply, because a seal
-// cannot be undone.
+// serveCopySlots stores one part of a slot move, and returns the slots whose ownership has passed to this shard. If
+// any had passed before the call, it stores nothing, which makes the call idempotent. The memory limit does not
+// apply, because a seal cannot be undone.
 func (co *Coordinator) serveCopySlots(ctx context.Context, q copyRequest) (reached state.Runs, err error) {
 	if err := co.pullCatalog(ctx, q.Catalog); err != nil {
 		return nil, err
 	}
-	// A clock that is behind the source's would grant a window twice.
+	// Wait for this shard's clock to catch up with the source's. Otherwise a key could use the same window twice.
 	for !co.cfg.Bugs.Has(seeded.NoClockWait) && co.host.LeaderNow() < q.Time {
 		if behind := time.Duration(q.Time - co.host.LeaderNow()); behind > co.cfg.ElectionTimeout || !sleep(ctx, behind) {
 			return nil, rpc.Errorf("its clock is %v behind, and a key's time must not go back", behind.Round(time.Millisecond))
@@ -39,14 +39,15 @@ func (co *Coordinator) serveCopySlots(ctx context.Context, q copyRequest) (reach
 		if q.Own {
 			hold = state.Owned
 		}
-		later := next.Time < q.Time && !co.cfg.Bugs.Has(seeded.NoClockWait) // the clock is another leadership's
+		later := next.Time < q.Time && !co.cfg.Bugs.Has(seeded.NoClockWait) // possible if the leader term changed after the wait
 		for n, want := range q.Slots.All {
 			switch rec := s.Slots[n]; {
 			case rec.Epoch > want.Epoch, rec.Epoch == want.Epoch && rec.Hold != state.Incoming:
-				// The request is late or a duplicate. Its values must not replace what was decided here since.
+				// The request is delayed or duplicated. Its stale values must not overwrite this shard's newer
+				// writes.
 				old.Add(n, want)
 			case rec.Hold == state.Sealed:
-				later = true // its keys from an earlier move are not dropped yet
+				later = true // an earlier move away from this shard has not dropped the keys yet
 			default:
 				e.Slots.Add(n, state.Slot{Epoch: want.Epoch, Owner: uint16(s.ID), Hold: hold})
 			}

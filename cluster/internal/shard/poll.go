@@ -14,26 +14,26 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Every node polls every other shard for its leader and its slots. The result is only a cache: a shard refuses what it
-// does not own, and says who does.
+// Every node polls every other shard for its leader and its slots. The result is only a cache: a shard rejects
+// requests for slots that it does not own, and names the owner.
 
-// Leader is where the calls and batches for a shard go.
+// Leader identifies the node that receives a shard's RPCs and batches.
 type Leader struct {
-	Node     state.Server // without an address: this node
+	Node     state.Server // an empty address means this node
 	Why      string       // why no leader is known; empty: Node is valid
-	Down     bool         // none has been known for longer than an election takes
+	Down     bool         // no leader has been known for longer than an election takes
 	Unlisted bool         // the shard was removed, or this node has not yet heard that it was added
 
-	whyNamesShard bool // Why names the shard
+	whyNamesShard bool // the text of Why already includes the shard ID
 }
 
-// peer is what this node knows of one shard, which may be its own.
+// peer is this node's cached view of one shard, possibly its own.
 type peer struct {
-	report         report       // the last one; zero: none yet
-	leader         state.Server // zero: none is known
-	polled         time.Time    // when the last report of a leader was requested; at first, when polling began
-	noLeaderReason string       // why no leader is known
-	caller         state.Server // the last of its nodes that has polled this one
+	report         report       // the latest report; zero before the first
+	leader         state.Server // zero if no leader is known
+	polled         time.Time    // start of the last poll that reached a leader; initially, when polling began
+	noLeaderReason string
+	caller         state.Server // the node of this shard that most recently polled us
 	pollNow        chan struct{}
 	stop           context.CancelFunc
 }
@@ -41,26 +41,26 @@ type peer struct {
 // peers caches what the polls return, and builds the routing map from it.
 type peers struct {
 	co      *Coordinator
-	changed chan struct{} // this node's own state
+	changed chan struct{} // signalled when this node's committed state or leader may have changed
 	current atomic.Pointer[store.ShardMap]
-	basis   atomic.Pointer[state.Shard] // the committed state that current includes
+	basis   atomic.Pointer[state.Shard] // the committed state from which current was built
 
 	mu         sync.RWMutex
 	set        string
 	self       int
 	byID       map[int]*peer
-	hints      state.Runs   // from refusals since the last change of a report; in any order
+	hints      state.Runs   // slot records from rejected batches, unsorted; cleared when a shard reports new slots
 	merged     *state.Table // the newest record of each slot
-	own        *state.Shard // that merged was made from
+	own        *state.Shard // the local state from which merged was built
 	slotCounts map[int]int  // how many slots each shard has in merged
 
-	highestCaller atomic.Int64 // of the IDs of unlisted shards that have polled this node
+	highestCaller atomic.Int64 // highest ID of a shard that has polled this node but is not in the catalog
 }
 
 // PeerLeader returns the leader of another shard, as of the last poll.
 func (co *Coordinator) PeerLeader(id int) Leader { return co.peers.leaderOf(id) }
 
-// Suspect has a shard polled at once, because a call to its leader has failed.
+// Suspect triggers an immediate poll of shard id. Call it after an RPC to the shard's leader has failed.
 func (co *Coordinator) Suspect(id int) { co.peers.triggerPoll(id) }
 
 // Changed tells the coordinator that the committed state or this cluster's leader may have changed. It never blocks.
@@ -124,12 +124,13 @@ func (p *peers) pollLoop(ctx context.Context, id int, pr *peer) {
 	}
 }
 
-// slowLeaderGrace is for how many election timeouts a leader that is late with its report still gets requests, if its
-// followers name it as their leader. Otherwise a busy shard would count as down, and failure modes would apply.
+// slowLeaderGrace is how long, in election timeouts, a leader that is slow to report keeps receiving requests,
+// provided that its followers still name it as leader. Otherwise a busy shard would count as down, and failure
+// modes would apply.
 const slowLeaderGrace = 3
 
-// poll requests a report from a shard's leader, or else from all its nodes, and records the result. Of its own
-// shard this node knows best, except for why the leader's moves stall.
+// poll requests a report from a shard's leader, falling back to all the shard's nodes, and records the result. For
+// this node's own shard, the report is built locally, and only Stalled comes from the leader.
 func (p *peers) poll(ctx context.Context, id int, countKeys bool) (r report, err error) {
 	co, s, polled := p.co, p.co.state.Shard(), time.Now()
 	p.mu.RLock()
@@ -177,8 +178,9 @@ func (p *peers) poll(ctx context.Context, id int, countKeys bool) (r report, err
 	return r, err
 }
 
-// findLeader polls nodes concurrently. It returns the report of the first that leads, or else any report and an error.
-// Nodes from before the last of so many quorum recoveries do not count.
+// findLeader polls nodes concurrently, and returns the report of the first node that replies as leader. Without a
+// leader, it returns an error and any report that it got. A node that reports fewer quorum recoveries than
+// recoveries is stale, and is ignored.
 func (co *Coordinator) findLeader(ctx context.Context, timeout time.Duration, nodes []state.Server, c request, q reportRequest, recoveries int) (r report, leader state.Server, err error) {
 	type result struct {
 		report
@@ -191,7 +193,8 @@ func (co *Coordinator) findLeader(ctx context.Context, timeout time.Duration, no
 	defer cancel()
 	results, polled := make(chan result, len(nodes)), map[state.Server]bool{{}: true}
 	for _, n := range nodes {
-		// Whichever node is there: the call says which shard is meant, and one that was wiped should hear of it.
+		// Call by address only. The request names the intended shard, and a wiped node should receive it so that it
+		// detects the wipe.
 		n = (state.Server{Addr: n.Addr})
 		if !polled[n] {
 			polled[n] = true
@@ -260,7 +263,7 @@ func (p *peers) leaderOf(id int) Leader {
 	}
 }
 
-// triggerPoll has a shard polled at once.
+// triggerPoll wakes the poller of shard id without waiting for the result.
 func (p *peers) triggerPoll(id int) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -290,8 +293,8 @@ func (p *peers) lastReport(id int) report {
 	return report{}
 }
 
-// pollAll polls the shards of the catalog now. It returns their reports in that order, and an error for the first
-// without a leader.
+// pollAll polls members immediately. It returns their reports in the same order, and an error for the first shard
+// that has no leader.
 func (p *peers) pollAll(ctx context.Context, members []state.ShardMember, countKeys bool) ([]report, error) {
 	p.syncWithCatalog()
 	reports := make([]report, len(members))

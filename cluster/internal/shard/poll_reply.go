@@ -7,20 +7,20 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// WhyUnverified is why a shard decides nothing after a quorum recovery.
+// WhyUnverified is the reason reported while a shard serves no requests after a quorum recovery.
 const WhyUnverified = "its shard was recovered from a quorum loss, and decides again when it has compared its slots with all other shards"
 
-// report is what a node says about its shard.
+// report is a node's reply to a poll: the status of its shard.
 type report struct {
-	Set     string              `json:"set"` // empty: it is no shard
+	Set     string              `json:"set"` // empty if the cluster is not a shard
 	ID      int                 `json:"id"`
 	Cluster string              `json:"cluster"`
 	Level   int                 `json:"level"`
-	Node    string              `json:"node"` // the ID of the one that reports
+	Node    string              `json:"node"` // Raft ID of the reporting node
 	Leads   bool                `json:"leads"`
-	Why     string              `json:"why,omitempty"` // why the shard decides nothing
+	Why     string              `json:"why,omitempty"` // why the shard is not serving requests
 	Nodes   []store.ClusterNode `json:"nodes"`
-	Version uint64              `json:"version"` // of the catalog
+	Version uint64              `json:"version"` // catalog version
 	Slots   state.Runs          `json:"slots"`
 	Stalled string              `json:"stalled,omitempty"`
 
@@ -32,12 +32,13 @@ type report struct {
 
 	HistoryGrowth int64 `json:"history_growth,omitempty"` // see engine.Stats; older versions leave it out
 
-	Users []string `json:"users,omitempty"` // those of Config.Users, if they were asked for
+	Users []string `json:"users,omitempty"` // result of Config.Users, if requested
 }
 
-// reportRequest introduces the caller, so that a shard is found again after all its addresses have changed.
+// reportRequest asks for a report. It identifies the caller, so that the caller's shard can be found again after
+// all its addresses have changed.
 type reportRequest struct {
-	Keys  bool         `json:"keys,omitempty"` // count them, which reads all
+	Keys  bool         `json:"keys,omitempty"` // count the keys, which scans the whole keyspace
 	Users bool         `json:"users,omitempty"`
 	Set   string       `json:"set,omitempty"`
 	Shard int          `json:"shard,omitempty"`
@@ -46,7 +47,7 @@ type reportRequest struct {
 
 func (co *Coordinator) serveReport(_ context.Context, q reportRequest) (report, error) {
 	status, ks, s := co.host.Status(), co.cfg.Keyspace, co.state.Shard()
-	serves := status.Serving || status.Excluded == store.ExcludedWiped // it can be added as a new shard
+	serves := status.Serving || status.Excluded == store.ExcludedWiped // a wiped cluster can still be added as a new shard
 	r := report{
 		Cluster: status.ClusterID, Level: status.FormatLevel, Node: status.ServerID, Leads: serves && co.host.Term() != 0,
 		Why: status.Why, Nodes: status.Nodes, Memory: ks.UsedMemory(), MaxMemory: ks.MaxMemory(), Keys: -1,

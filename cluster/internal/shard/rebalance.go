@@ -13,29 +13,31 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// A rebalance is a plan in the catalog: an owner for each slot. Each shard's leader moves its own slots towards it,
-// and the first shard's ends it when all have arrived.
+// A rebalance is driven by a plan in the catalog, which assigns an owner to each slot. Each shard's leader moves
+// its own slots as planned. The first shard's leader ends the rebalance when all slots have moved.
 
-// tokenLease is how long an operator's poll of the progress keeps other operators out.
+// tokenLease is how long an operator keeps exclusive control of a rebalance after polling its progress.
 const tokenLease = 3 * time.Second
 
-// rebalanceWatcher is who watches the rebalance, as this leader knows. It belongs to the holder of the admin lock.
+// rebalanceWatcher is this leader's record of the operator who is polling the rebalance. It is guarded by
+// adminLock.
 type rebalanceWatcher struct {
 	store.Rebalance
 	seen    time.Time
-	planned uint64 // Catalog.Planned of the plan that it watches; 0: none
+	planned uint64 // Catalog.Planned of the watched plan, or 0
 }
 
-// Rebalance begins a rebalance, or reports the progress of the same one. It does not wait for the moves.
+// Rebalance starts the rebalance r, or reports its progress if it is already running. It does not wait for the
+// moves.
 func (co *Coordinator) Rebalance(r store.Rebalance) (p store.Progress, err error) {
-	if r.Remove == store.FirstShard { // it may be down
+	if r.Remove == store.FirstShard { // checked locally, because the first shard may be down
 		return p, errRemoveFirst
 	}
 	err = co.callFirstShard(opRebalance, r, &p)
 	return p, err
 }
 
-// StopRebalance drops the plan. Slots that are sealed still arrive.
+// StopRebalance drops the rebalance plan. Slots that are already sealed still finish moving.
 func (co *Coordinator) StopRebalance() error { return co.callFirstShard(opStop, none{}, nil) }
 
 var (
@@ -55,11 +57,11 @@ func (co *Coordinator) serveStopRebalance(ctx context.Context, _ none) (none, er
 	if err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { return dropRebalancePlan(c), nil }); err != nil {
 		return none{}, err
 	}
-	_, _ = co.serveDeliverCatalog(ctx, none{}) // it goes on
+	_, _ = co.serveDeliverCatalog(ctx, none{}) // on failure, delivery continues in the background
 	return none{}, nil
 }
 
-// dropRebalancePlan reports whether there was one.
+// dropRebalancePlan removes the plan from c, and reports whether c had a plan.
 func dropRebalancePlan(c *state.Catalog) (dropped bool) {
 	dropped, c.Plan = c.Plan != nil, nil
 	c.Stopped = c.Stopped || dropped
@@ -86,7 +88,7 @@ func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p
 	}
 	watched := time.Since(o.seen) < tokenLease
 	switch again := watched && o.Rebalance == r && o.planned == c.Planned && o.planned != 0; {
-	case c.Stopped && c.Watcher == r.Token && !r.Lost: // its next poll must not begin another
+	case c.Stopped && c.Watcher == r.Token && !r.Lost: // report the stop, or the operator's poll would start a new rebalance
 		*o = rebalanceWatcher{}
 		err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { c.Stopped = false; return true, nil })
 		return p, cmp.Or(err, rpc.Errorf("%s", store.CauseRebalanceStopped.Reason("")))
@@ -127,7 +129,7 @@ func (co *Coordinator) serveRebalance(ctx context.Context, r store.Rebalance) (p
 	return p, nil
 }
 
-// countMisplacedSlots counts the slots that have not arrived where a plan wants them.
+// countMisplacedSlots counts the slots that have not finished moving to their planned owner.
 func countMisplacedSlots(plan state.Runs, t *state.Table) (n int) {
 	for i, want := range plan.All {
 		if t[i].Owner != want.Owner || !t[i].Settled() {
@@ -137,7 +139,8 @@ func countMisplacedSlots(plan state.Runs, t *state.Table) (n int) {
 	return n
 }
 
-// startRebalance checks that all shards can take their part, and stores a plan unless there is nothing to do.
+// startRebalance checks that every shard can accept its share of the slots, and commits a plan unless there is
+// nothing to do.
 func (co *Coordinator) startRebalance(ctx context.Context, remove int, token string) (planned bool, err error) {
 	members := co.state.Shard().Catalog.Members
 	reports, err := co.peers.pollAll(ctx, members, false)
@@ -182,7 +185,8 @@ func (co *Coordinator) startRebalance(ctx context.Context, remove int, token str
 	return err == nil, err
 }
 
-// planBalancedSlots gives the shards equal numbers of slots, with as few moves as possible. gains counts those by target.
+// planBalancedSlots distributes the slots evenly over shards, with as few moves as possible. gains is the number of
+// slots that each shard receives.
 func planBalancedSlots(current *state.Table, shards []uint16) (plan state.Runs, gains map[uint16]int) {
 	capacity := map[uint16]int{}
 	for i, id := range shards {
@@ -206,7 +210,8 @@ func planBalancedSlots(current *state.Table, shards []uint16) (plan state.Runs, 
 	return plan, gains
 }
 
-// finishRebalanceIfDone ends the rebalance once every shard, knowing the plan, has reported exactly its part of it.
+// finishRebalanceIfDone ends the rebalance once every shard has received the plan and reports exactly its planned
+// slots.
 func (co *Coordinator) finishRebalanceIfDone(ctx context.Context, s *state.Shard) {
 	c := &s.Catalog
 	if c.Plan == nil {
@@ -215,7 +220,7 @@ func (co *Coordinator) finishRebalanceIfDone(ctx context.Context, s *state.Shard
 	var owned state.Table
 	for _, m := range c.Members {
 		r := co.peers.lastReport(m.ID)
-		if r.Version < c.Planned { // it may still seal slots under an earlier plan
+		if r.Version < c.Planned { // the shard may still seal slots under an earlier plan
 			return
 		}
 		for n, rec := range r.Slots.All {
@@ -239,6 +244,6 @@ func (co *Coordinator) finishRebalanceIfDone(ctx context.Context, s *state.Shard
 	})
 	if err == nil {
 		co.log.Info("the rebalance is done", "slots", c.Moves)
-		_, _ = co.serveDeliverCatalog(ctx, none{}) // it goes on
+		_, _ = co.serveDeliverCatalog(ctx, none{}) // on failure, delivery continues in the background
 	}
 }

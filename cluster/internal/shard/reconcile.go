@@ -10,12 +10,13 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// reconcile is the leader's control loop. On the first shard it updates the list of shards and ends the plan; on the others
-// it pulls the catalog. Each round starts from the committed state, so the next one retries what fails.
+// reconcile is the leader's control loop. On the first shard it updates the list of shards and ends the plan; on
+// the others it pulls the catalog. Each round starts from the committed state, so a failed step is retried in the
+// next round.
 func (co *Coordinator) reconcile(ctx context.Context) {
 	begun := time.Now()
 	var failing error
-	var checked *state.Table // needed no repair; another is made whenever any shard's slots change
+	var checked *state.Table // the last table that needed no repair; any change of slots creates a new table
 	for sleep(ctx, co.pollInterval()/2) {
 		s := co.state.Shard()
 		if s == nil || co.peers.slotTable() == nil {
@@ -32,7 +33,8 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 				co.log.Warn("this shard lacks changes of the policies; it keeps trying", "error", failing)
 			}
 		}
-		// After a recovery, shards that the first one has forgotten get time to call.
+		// After a quorum recovery, the first shard delays the repair, so that shards missing from its catalog have
+		// time to poll it.
 		if all := co.peers.slotTable(); (s.Unverified && (!s.First() || time.Since(begun) > co.deliveryTimeout())) || (!s.Unverified && all != checked) {
 			if co.repairSlots(round) {
 				checked = all
@@ -42,12 +44,12 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 	}
 }
 
-// syncMembers keeps the nodes of all shards in the catalog, for nodes that restart. It also lists shards again that a
-// quorum recovery has lost; polls then find their nodes.
+// syncMembers stores each shard's current nodes in the catalog, so that a restarted node can find them. It also
+// re-adds shards that the catalog lost in a quorum recovery; polling then finds their nodes.
 func (co *Coordinator) syncMembers(ctx context.Context, s *state.Shard) {
 	called := int(co.peers.highestCaller.Load())
 	update := func(c *state.Catalog) (changed bool, _ error) {
-		for ; c.LastID < called; changed = true { // those before the caller may be down
+		for ; c.LastID < called; changed = true { // re-add lower IDs too: those shards may be down and unable to poll
 			c.LastID++
 			c.Members = append(c.Members, state.ShardMember{ID: c.LastID})
 		}

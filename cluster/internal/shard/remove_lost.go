@@ -13,7 +13,8 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// removeLostShard gives the slots of a shard that is gone to others, and forgets it. It can be repeated.
+// removeLostShard reassigns the slots of a permanently lost shard, and removes the shard from the catalog. It is
+// safe to retry.
 func (co *Coordinator) removeLostShard(ctx context.Context, lost int) error {
 	if _, err := co.peers.poll(ctx, lost, false); err == nil {
 		return rpc.Errorf("shard %d answers, so it is not lost: remove it without --lost, which keeps its keys", lost)
@@ -21,11 +22,12 @@ func (co *Coordinator) removeLostShard(ctx context.Context, lost int) error {
 		return &rpc.Error{Text: fmt.Sprintf("shard %d may only be electing a leader", lost), NoLead: true}
 	}
 	live := slices.DeleteFunc(slices.Clone(co.state.Shard().Catalog.Members), func(m state.ShardMember) bool { return m.ID == lost })
-	// Another shard that is down may have any of the slots.
+	// All other shards must reply, because an unreachable shard could own any of the slots.
 	if _, err := co.peers.pollAll(ctx, live, false); err != nil {
 		return rpc.Errorf("all other shards must answer: %v", err)
 	}
-	// Once all shards know that there is no plan, none seals another slot, so the next reports show every move.
+	// Drop the plan on all shards first. No new move starts after that, so the next reports show every move in
+	// progress.
 	if err := co.editCatalog(ctx, func(c *state.Catalog) (bool, error) { return dropRebalancePlan(c), nil }); err != nil {
 		return err
 	}
@@ -46,13 +48,14 @@ func (co *Coordinator) removeLostShard(ctx context.Context, lost int) error {
 		c.Members = slices.DeleteFunc(c.Members, func(m state.ShardMember) bool { return m.ID == lost })
 		return true, nil
 	})
-	_, _ = co.serveDeliverCatalog(ctx, none{}) // it goes on
+	_, _ = co.serveDeliverCatalog(ctx, none{}) // on failure, delivery continues in the background
 	_, _ = co.peers.pollAll(ctx, live, false)
 	return err
 }
 
-// assignOrphanedSlots returns, by the ID of the shard that is to own them, the slots that none of the live shards has or is getting
-// from another. One that has keys of a slot keeps it; the rest go to the first. known has the newest records.
+// assignOrphanedSlots finds the slots that no live shard owns or is receiving from another live shard, and returns
+// them keyed by their new owner. A slot goes to the shard that has its keys, if any, and otherwise to the first
+// shard. known holds the newest record of each slot.
 func assignOrphanedSlots(live []report, known *state.Table) map[int]state.Runs {
 	alive := func(id uint16) bool {
 		return slices.ContainsFunc(live, func(r report) bool { return r.ID == int(id) })
@@ -74,7 +77,7 @@ func assignOrphanedSlots(live []report, known *state.Table) map[int]state.Runs {
 		if rec.Epoch > 0 && alive(rec.Owner) && rec.Hold != state.Incoming {
 			continue
 		}
-		// Beyond any epoch that the lost shard can have reached: it may have sealed the slot once more.
+		// Raise the epoch by 2 to exceed any epoch of the lost shard, which may have sealed the slot one more time.
 		id := cmp.Or(holder[n], store.FirstShard)
 		runs := claims[id]
 		runs.Add(uint16(n), state.Slot{Epoch: max(rec.Epoch, known[n].Epoch) + 2, Owner: uint16(id), Hold: state.Owned})
@@ -83,12 +86,14 @@ func assignOrphanedSlots(live []report, known *state.Table) map[int]state.Runs {
 	return claims
 }
 
-// serveClaimSlots takes over orphaned slots. Only a higher epoch counts, so a late or repeated call changes nothing.
+// serveClaimSlots takes over orphaned slots. A claim applies only if it raises the slot's epoch, so a late or
+// repeated call changes nothing.
 func (co *Coordinator) serveClaimSlots(ctx context.Context, slots state.Runs) (none, error) {
 	if len(newerClaims(co.state.Shard(), slots)) == 0 {
 		return none{}, nil
 	}
-	// The gap comes first, because a repeated call claims nothing. A shard without slots can store it only afterwards.
+	// Record the usage gap before claiming, because a retry after the claim returns early. Record it again
+	// afterwards, because a shard without slots cannot store a gap.
 	loss := gap.Loss{Cause: gap.LostShard}
 	if err := co.host.NoteLoss(ctx, loss); err != nil {
 		return none{}, err

@@ -7,9 +7,9 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// repairSlots repairs this shard's slots if other shards know of moves that it does not. That happens only after a
-// quorum recovery, or to a shard that comes back after it was removed as lost. It reports whether the shard is verified and
-// needed no repair.
+// repairSlots repairs this shard's slots if other shards report moves that this shard has no record of. That
+// happens only after a quorum recovery, or to a shard that comes back after it was removed as lost. It reports
+// whether the shard is verified and needed no repair.
 func (co *Coordinator) repairSlots(ctx context.Context) (clean bool) {
 	s := co.state.Shard()
 	if s.Unverified {
@@ -40,10 +40,11 @@ func (co *Coordinator) repairSlots(ctx context.Context) (clean bool) {
 	return false
 }
 
-// planSlotRepairs compares a shard's slots with the newest records of all shards, which must have been read before s.
+// planSlotRepairs compares the slots of s with all, the newest records from all shards, and returns the edit that
+// repairs s. The table must have been read before s.
 func planSlotRepairs(s *state.Shard, all *state.Table) (e state.ShardEdit) {
 	e.Verified = s.Unverified
-	// Only a shard that is being verified has heard from all others.
+	// Only during verification is this shard known to have a report from every other shard.
 	verifying := s.Unverified && s.Catalog.Member(s.ID) != nil
 	removed := func(id uint16) bool {
 		return verifying && int(id) <= s.Catalog.LastID && s.Catalog.Member(int(id)) == nil
@@ -53,27 +54,31 @@ func planSlotRepairs(s *state.Shard, all *state.Table) (e state.ShardEdit) {
 		mine := int(best.Owner) == s.ID
 		switch {
 		case removed(best.Owner) && (best.Settled() || best == rec), verifying && best == rec && rec.Hold == state.Incoming:
-			// The only other shard that knew of the last move has been removed. All live shards have reported, and none
-			// has a newer record, so none decides on the slot and it can be claimed. The epoch skips one that the
-			// removed shard may have sealed, and the ID breaks a tie between two shards that were recovered.
+			// The only other shard that knew of the last move has been removed. All live shards have reported, and
+			// none has a newer record, so nobody serves the slot and this shard can claim it. Adding 2 skips an
+			// epoch that the removed shard may have sealed, and adding the shard ID breaks a tie between two
+			// recovered shards.
 			e.Slots.Add(uint16(n), state.Slot{Epoch: best.Epoch + 2 + uint32(s.ID), Owner: uint16(s.ID), Hold: state.Owned})
 		case rec.Hold == state.Sealed && !removed(rec.Owner):
-			// Nothing is decided on a sealed slot, and the move loop finishes it.
+			// A sealed slot serves no requests, and moveLoop will finish moving it.
 		case best.Epoch < rec.Epoch, best.Epoch == rec.Epoch && rec.Hold != state.Incoming:
-			// This shard has its part of the newest move, so it has forgotten nothing.
+			// This shard's record reflects the latest move, so it needs no repair.
 		case mine && best.Hold == state.Absent:
-			// The source has dropped the slot, which it does only after this shard has confirmed that it owns it.
+			// The source has dropped the slot, which proves that this shard had confirmed ownership.
 			best.Hold = state.Owned
 			e.Slots.Add(uint16(n), best)
 		case rec.Hold == state.Absent, mine && rec.Hold == state.Incoming:
-			// This shard does not decide on the slot. If it is the target, the source still has the keys and repeats the copy.
+			// This shard does not serve the slot. If this shard is the target, the source still has the keys and
+			// will repeat the copy.
 		case !mine && (best.Settled() || (best.Hold == state.Incoming && rec.Hold == state.Owned && best.Epoch == rec.Epoch+1)):
-			// This shard has forgotten a seal: another one owns the slot, or is receiving it from here. Sealing again
-			// stops the decisions here. The move loop does the rest, and a target that decides already ignores the copy.
+			// This shard has lost the record of a seal: another shard owns the slot, or is receiving it from here.
+			// Seal the slot again to stop serving it. moveLoop then finishes the move, and a target that already
+			// owns the slot ignores the copy.
 			best.Hold = state.Sealed
 			e.Slots.Add(uint16(n), best)
 		default:
-			// The slot is in a move between other shards, or on its way back. Its owner is known when that has ended.
+			// The slot is moving between other shards, or back to this shard. Its owner is unknown until the move
+			// ends.
 			e.Verified = false
 		}
 	}

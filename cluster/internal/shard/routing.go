@@ -11,9 +11,9 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// Map returns the routing map, or nil if no shard was ever added. It takes a lock only just after this shard's state has
-// changed. The map is never behind that state: a target that did not yet know its new slots would redirect clients to
-// the source, which redirects them back until they give up.
+// Map returns the routing map, or nil if no shard was ever added. It takes a lock only just after this shard's
+// state has changed. The map is never older than the committed state. Otherwise a target that did not yet know its
+// new slots would redirect clients to the source, which redirects them back until they give up.
 func (co *Coordinator) Map() *store.ShardMap {
 	p := &co.peers
 	if basis := p.basis.Load(); basis != nil && basis != co.state.Shard() {
@@ -26,7 +26,7 @@ func (co *Coordinator) Map() *store.ShardMap {
 	return p.current.Load()
 }
 
-// moveStage orders the records of one epoch.
+// moveStage ranks slot records of the same epoch by how far the move has progressed.
 var moveStage = [...]int{state.Incoming: 0, state.Sealed: 1, state.Owned: 2, state.Absent: 3}
 
 // isNewerRecord reports whether a is a later record of a slot than b.
@@ -43,7 +43,7 @@ func mergeNewerRecords(t *state.Table, runs state.Runs) {
 	}
 }
 
-// Hint merges the record of a refusal into the routing map. The zero record is never newer, so it changes nothing.
+// Hint merges the slot record from a rejected batch into the routing map. The zero record changes nothing.
 func (co *Coordinator) Hint(told store.SlotRecord) {
 	p := &co.peers
 	r := state.Run{First: told.First, Last: told.Last, Slot: state.Slot{Epoch: told.Epoch, Owner: told.Shard, Hold: state.Hold(told.State)}}
@@ -63,12 +63,13 @@ func (p *peers) slotTable() *state.Table {
 	return p.merged
 }
 
-// publishRoutingMap makes a new map. reported says that a shard has reported other slots. The table is made anew each time and
-// not accumulated, because a quorum recovery can take a record back. The caller holds mu.
+// publishRoutingMap builds and publishes a new routing map. slotsChanged means that a shard has reported different
+// slots. The slot table is rebuilt, not updated incrementally, because a quorum recovery can roll a record back.
+// The caller holds mu.
 func (p *peers) publishRoutingMap(slotsChanged bool) {
 	s, m := p.co.state.Shard(), &store.ShardMap{Self: p.self}
 	if s == nil || s.ID != p.self {
-		return // refresh follows
+		return // syncWithCatalog will publish the map
 	}
 	if slotsChanged {
 		p.hints = nil
@@ -131,7 +132,7 @@ func countSlotsByShard(owners *[slot.Count]uint16) map[int]int {
 	return counts
 }
 
-// nodes returns the nodes as last reported, or else as the catalog has them.
+// nodes returns the shard's nodes from its latest report, or from the catalog if there is no report.
 func (pr *peer) nodes(m state.ShardMember) []store.ClusterNode {
 	if pr.noLeaderReason == "" && pr.report.Node != "" {
 		return pr.report.Nodes
@@ -147,13 +148,13 @@ func (pr *peer) nodes(m state.ShardMember) []store.ClusterNode {
 	return nodes
 }
 
-// List is Map after polling all shards now, with their keys counted.
+// List polls all shards, and returns the routing map with each shard's key count.
 func (co *Coordinator) List(ctx context.Context) *store.ShardMap {
 	s := co.state.Shard()
 	if s == nil || !co.host.Ready() {
 		return co.Map()
 	}
-	reports, _ := co.peers.pollAll(ctx, s.Catalog.Members, true) // errors are in the map
+	reports, _ := co.peers.pollAll(ctx, s.Catalog.Members, true) // the routing map reports unreachable shards
 	if co.Map() == nil {
 		return nil
 	}

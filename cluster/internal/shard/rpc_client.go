@@ -16,7 +16,7 @@ import (
 
 var errOldRelease = errors.New("it runs a release without shards")
 
-// callNode makes a call to one node of any cluster. One without an address is this node.
+// callNode sends an RPC to a node of any cluster. If node has no address, the call is served locally.
 func (co *Coordinator) callNode(ctx context.Context, node state.Server, c request, req, resp any) (err error) {
 	c.Body, err = json.Marshal(req)
 	if err != nil {
@@ -46,8 +46,8 @@ func (co *Coordinator) callNode(ctx context.Context, node state.Server, c reques
 	return json.Unmarshal(r.Body, resp)
 }
 
-// callLeader makes a call to the leader of a shard, or without shards to that of this cluster. It waits for an election,
-// but not for a shard that has been down for longer. resp may be nil.
+// callLeader sends an RPC to the leader of shard id, or to this cluster's leader if the cluster is unsharded. It
+// retries during an election, and gives up once the shard counts as down. resp may be nil.
 func (co *Coordinator) callLeader(ctx context.Context, id int, op string, req, resp any) error {
 	for {
 		c := request{Op: op}
@@ -71,7 +71,7 @@ func (co *Coordinator) callLeader(ctx context.Context, id int, op string, req, r
 	}
 }
 
-// leaderOf returns the leader of any shard, or without shards that of this cluster.
+// leaderOf returns the leader of shard id, or this cluster's leader if the cluster is unsharded.
 func (co *Coordinator) leaderOf(id int) Leader {
 	if s := co.state.Shard(); s != nil && s.ID != id {
 		return co.peers.leaderOf(id)
@@ -102,7 +102,7 @@ type downError struct {
 
 func (e downError) Unwrap() error { return e.error }
 
-// forEachShard calls f for all members at once, and returns the first error with the shard's name.
+// forEachShard calls f for all members concurrently, and returns the first error, labelled with the shard ID.
 func forEachShard(members []state.ShardMember, f func(i, id int) error) error {
 	errs := make([]error, len(members))
 	var all sync.WaitGroup
@@ -112,7 +112,7 @@ func forEachShard(members []state.ShardMember, f func(i, id int) error) error {
 				if down, ok := errors.AsType[downError](err); !ok || down.shard != m.ID {
 					err = fmt.Errorf("shard %d: %w", m.ID, err)
 				}
-				errs[i] = rpc.Errorf("%v", err) // without the flags of err, because this node has responded and may have acted
+				errs[i] = rpc.Errorf("%v", err) // drops the retry flags of err, because this node was reached and may have acted
 			}
 		})
 	}

@@ -10,7 +10,7 @@ import (
 // request is the envelope of a call between shards.
 type request struct {
 	Op   string          `json:"op"`
-	Set  string          `json:"set,omitempty"` // with To, the shard that is meant; empty: whichever cluster is there
+	Set  string          `json:"set,omitempty"` // Set and To identify the intended shard; empty accepts any cluster
 	To   int             `json:"to,omitempty"`
 	Body json.RawMessage `json:"body,omitempty"`
 }
@@ -21,10 +21,10 @@ type Response struct {
 	Body  json.RawMessage `json:"body,omitempty"`
 }
 
-// opFunc serves a call. All but opReport and opFetch run on a leader.
+// opFunc handles an RPC. All operations except opReport and opFetch require the leader.
 type opFunc func(co *Coordinator, ctx context.Context, body []byte) (any, error)
 
-// The names are part of the node protocol.
+// RPC names. They are part of the node protocol.
 const (
 	opReport    = "report"
 	opCheck     = "check"
@@ -73,7 +73,7 @@ func opByName(name string) opFunc {
 	return nil
 }
 
-// none is the request or response of a call that has none.
+// none is an empty request or response body.
 type none struct{}
 
 func newOpHandler[Q, A any](f func(*Coordinator, context.Context, Q) (A, error)) opFunc {

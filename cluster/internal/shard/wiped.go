@@ -7,12 +7,12 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/rpc"
 )
 
-// A shard whose nodes all start with empty directories founds a new cluster, which would look healthy to its clients and
-// give each a fresh limit. It learns what it was from the polls of the other shards.
+// If all nodes of a shard restart with empty directories, they bootstrap a new cluster. That cluster would look
+// healthy and give every client a fresh limit. It detects the wipe when the other shards poll it as a shard.
 
 const wipedAdvice = "if its data is lost, remove the shard with stint shards remove --lost, or for shard 1 restore a backup"
 
-// wipeEvidence is the first call for a shard that has reached this node while it was none.
+// wipeEvidence records the first RPC that addressed this node as a shard while the node had no shard state.
 type wipeEvidence struct {
 	since  time.Time
 	reason string
@@ -25,20 +25,21 @@ func (co *Coordinator) markWiped(shard int) {
 	}
 }
 
-// Wiped says why this node is not the shard that others take it for, or "". It takes no lock.
+// Wiped returns an explanation if other shards expect a shard at this node's address but the node has no shard
+// state. Otherwise it returns "". It takes no lock.
 //
-// That holds until the cluster becomes a shard or the node restarts. It does not end with the polls, because the cluster
-// is still a second limiter after the others have removed the lost shard.
+// The condition lasts until the cluster becomes a shard or the node restarts. It outlasts the polls, because the
+// wiped cluster is still a second, independent limiter (split brain) after the others have removed the lost shard.
 func (co *Coordinator) Wiped() string {
 	e := co.wiped.Load()
-	// A follower of a shard that was just added may be polled before it has applied that.
+	// A follower of a newly added shard may be polled before it has applied the entry that makes it a shard.
 	if e == nil || co.state.Shard() != nil || (co.host.Term() == 0 && time.Since(e.since) < co.cfg.ElectionTimeout) {
 		return ""
 	}
 	return e.reason
 }
 
-// wrongShardError refuses a call that is meant for another cluster.
+// wrongShardError returns the error for an RPC that was meant for another cluster.
 func (co *Coordinator) wrongShardError() error {
 	text := fmt.Sprintf("node %s at %s belongs to another cluster, as after a start with empty directories; %s", co.cfg.Self.Name(), co.cfg.Self.Addr, wipedAdvice)
 	return &rpc.Error{Text: text, NoLead: true}

@@ -9,7 +9,7 @@ import (
 	"github.com/stint-dev/stint/cluster/internal/seeded"
 )
 
-// Fenced is what Apply returns for an ignored entry.
+// Fenced is the result of Apply for an entry that was ignored as stale or out of sequence. See Fence.
 type Fenced struct{}
 
 // Apply applies one entry of the log.
@@ -46,8 +46,8 @@ func (s *State) Apply(log *raft.Log) any {
 	return nil
 }
 
-// lacksPredecessor reports whether this node has ignored or missed the entry before e in its term. A leader proposes an
-// entry only after it has applied that one.
+// lacksPredecessor reports whether this node has ignored or missed the entry that precedes e in the same term. The
+// leader must have applied that predecessor before it proposed e.
 func (s *State) lacksPredecessor(e *entry) bool {
 	if e.term == s.fence.Term && e.n <= s.fence.N {
 		return s.fenced == Fence{e.term, e.n - 1}
@@ -119,8 +119,9 @@ func (s *State) StoreConfiguration(index uint64, c raft.Configuration) {
 	s.o.Changed()
 }
 
-// IsProposal reports whether an entry was proposed in the term in which the log has it. A leader proposes only after
-// a barrier or its last proposal was applied, so a proposal proves that the one before it in the log is committed.
+// IsProposal reports whether log is a command that was proposed and appended in the same term. A leader proposes
+// only after applying a barrier or its previous proposal, so such an entry proves that the preceding entry is
+// committed.
 func IsProposal(log *raft.Log) bool {
 	if log.Type != raft.LogCommand {
 		return false
@@ -129,8 +130,9 @@ func IsProposal(log *raft.Log) bool {
 	return err == nil && e.term == log.Term
 }
 
-// ApplyAhead applies the next entry before Raft has started. It must be committed. When Raft passes the entry, it is
-// skipped, and until then there is no snapshot, because Raft would store it under an earlier index.
+// ApplyAhead applies the next entry, which must be committed, before Raft has started. The entry is skipped when
+// Raft delivers it again. Until then no snapshot is taken, because Raft would store the snapshot under an earlier
+// index.
 func (s *State) ApplyAhead(log *raft.Log) {
 	switch log.Type {
 	case raft.LogCommand:
@@ -138,15 +140,16 @@ func (s *State) ApplyAhead(log *raft.Log) {
 	case raft.LogConfiguration:
 		s.StoreConfiguration(log.Index, raft.DecodeConfiguration(log.Data))
 	default:
-		return // Raft does not pass it on
+		return // Raft never delivers other types to the state machine
 	}
 	s.ahead.Store(log.Index)
 }
 
-// Ahead reports whether the state has entries that Raft has not passed yet.
+// Ahead reports whether ApplyAhead has applied entries that Raft has not delivered yet.
 func (s *State) Ahead() bool { return s.ahead.Load() != 0 }
 
-// skipAlreadyApplied reports whether ApplyAhead has applied the entry that Raft passes.
+// skipAlreadyApplied reports whether ApplyAhead has already applied the entry at index. It clears s.ahead once Raft
+// has caught up.
 func (s *State) skipAlreadyApplied(index uint64) bool {
 	ahead := s.ahead.Load()
 	if ahead == 0 {

@@ -14,32 +14,32 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// BackupInfo says what a backup holds.
+// BackupInfo describes the contents of a backup.
 type BackupInfo struct {
 	Cluster string
-	Latest  int64  // latest time of any decision in it, unix ns
-	Index   uint64 // of the last entry in it
+	Latest  int64  // time of the latest decision, unix ns
+	Index   uint64 // Raft index of the last included entry
 	Keys    int
-	Bytes   int64 // of keys and their state
+	Bytes   int64 // total size of the keys and their state
 
-	FormatLevel int // that a program needs to read it
+	FormatLevel int // format level needed to read the backup
 	LoanKeys    int // token buckets with loans, which may have expired
 
-	Receipts, Histories int // of request IDs and of usage; they are no part of Keys
-	Granted             int // keys with grants, or with the IDs of past ones
+	Receipts, Histories int // numbers of request ID receipts and usage histories; not included in Keys
+	Granted             int // number of keys with grants, or with IDs of past grants
 
-	Attachments *policy.Attachments // of the policies, with the server's revisions; nil for one shard in a Set
+	Attachments *policy.Attachments // data attached to the policies, including the server's revisions; nil for a shard within a Set
 
-	// Set is not nil for the backup of a set of shards. Cluster and Index are then those of the first shard, and the
-	// other fields cover all.
+	// Set is non-nil for a sharded backup. Cluster and Index then describe the first shard, and the other fields
+	// cover all shards.
 	Set *SetInfo
 
-	Shard, Slots int // of one shard in a Set, or restored from one: its ID, and how many slots it owns; else 0
+	Shard, Slots int // shard ID and number of owned slots, for a shard in a Set or restored from a Set; otherwise 0
 
-	loss gap.Loss // of a cluster that begins with it
+	loss gap.Loss // usage that a cluster restored from this backup would lack
 }
 
-// backupInfo returns what a head says of its stream.
+// backupInfo returns the BackupInfo fields that the header alone determines.
 func (h *streamHeader) backupInfo() BackupInfo {
 	info := BackupInfo{Cluster: h.Meta.Settings.ClusterID, Latest: h.Latest, Index: h.Index, FormatLevel: h.Encoding, loss: h.importLoss()}
 	if h.Shard != nil {
@@ -53,7 +53,7 @@ func (h *streamHeader) backupInfo() BackupInfo {
 	return info
 }
 
-// countRecord counts a record by its kind, and reports whether it is one of Keys.
+// countRecord increments the counter for the record's kind, and reports whether the record counts towards Keys.
 func (info *BackupInfo) countRecord(c *engine.Change) (isKey bool) {
 	switch {
 	case c.Op != engine.OpPut:
@@ -75,7 +75,8 @@ func (info *BackupInfo) countRecord(c *engine.Change) (isKey bool) {
 // readAhead is the size of the buffer for reading a backup, in bytes.
 const readAhead = 64 << 10
 
-// CheckBackup reads a backup to its end and checks every byte. Of shards it checks that each slot has one owner.
+// CheckBackup reads and verifies a whole backup. For a sharded backup, it also checks that each slot has exactly
+// one owner.
 func CheckBackup(r io.Reader) (BackupInfo, error) {
 	buffered := bufio.NewReaderSize(r, readAhead)
 	if isShardedBackup(buffered) {
@@ -104,15 +105,17 @@ func CheckBackup(r io.Reader) (BackupInfo, error) {
 // collectAttachments applies a change to a set if it affects attachments.
 func collectAttachments(to *policy.Set, c *engine.Change) {
 	if c.Op == policy.SetAttachment || c.Op == engine.OpClearPolicies {
-		_ = to.Change(uint8(c.Op), c.Key) // they are only shown, and a restore reports one that is damaged
+		_ = to.Change(uint8(c.Op), c.Key) // for display only; a restore reports corrupt attachments
 	}
 }
 
-// ErrUnrestored means that the state of shards has not passed through WriteRestored.
+// ErrUnrestored means that a cluster cannot start from a file of sharded state, because WriteRestored has not
+// converted it.
 var ErrUnrestored = errors.New("no cluster can begin with this file")
 
-// openBackup is openStream for a state that a cluster can begin with. The snapshot of a running shard is none: it has
-// only some of the keys, and the addresses of the other shards. What WriteRestored makes has no cluster.
+// openBackup is like openStream, but accepts only a state from which a new cluster can start. It rejects the
+// snapshot of a running shard, which has only some of the keys and holds the addresses of the other shards. The
+// output of WriteRestored is recognized by its empty cluster ID.
 func openBackup(r *bufio.Reader) (*streamReader, error) {
 	if isShardedBackup(r) {
 		return nil, fmt.Errorf("%w: it is the backup of all shards, which stint restore merges, and of which stint restore --shard takes one", ErrUnrestored)
@@ -124,8 +127,8 @@ func openBackup(r *bufio.Reader) (*streamReader, error) {
 	return s, err
 }
 
-// ImportedShard reads the head of a state that a cluster is to begin with, and returns the ID of the shard that the
-// cluster becomes; 0: none.
+// ImportedShard reads the header of an import file, and returns the shard ID that the importing cluster will have,
+// or 0 if the cluster will be unsharded.
 func ImportedShard(r io.Reader) (int, error) {
 	s, err := openBackup(bufio.NewReader(r))
 	if err != nil {
@@ -134,14 +137,15 @@ func ImportedShard(r io.Reader) (int, error) {
 	return s.header.backupInfo().Shard, nil
 }
 
-// WriteImport writes a state that a new cluster can begin with. changes must call write with its chunks, as
-// package engine encodes them. If a key changes several times, the last change counts. latest is the latest
-// time of any decision in them, unix ns.
+// WriteImport writes an initial state for a new cluster. The changes function must call write with each chunk, in
+// the engine's encoding. If a key changes several times, the last change wins. latest is the time of the latest
+// decision, unix ns.
 func WriteImport(w io.Writer, latest int64, changes func(write func([]byte) error) error) error {
 	return writeChanges(w, streamHeader{Latest: latest}, changes)
 }
 
-// WriteConverted is WriteImport for a state of which loss says all that it lacks.
+// WriteConverted is like WriteImport, but for a converted state rather than a backup: the import records only loss
+// as lost usage.
 func WriteConverted(w io.Writer, latest int64, loss gap.Loss, changes func(write func([]byte) error) error) error {
 	return writeChanges(w, streamHeader{Latest: latest, Meta: meta{Settings: Settings{Loss: loss}}, Converted: true}, changes)
 }
@@ -151,7 +155,8 @@ func writeChanges(w io.Writer, h streamHeader, changes func(write func([]byte) e
 	return writeStream(w, h, func(write func([]byte) error) (int, error) { return 0, changes(write) })
 }
 
-// WriteBackup writes the state as the backup of a cluster without shards. Of a shard, that has only its own keys.
+// WriteBackup writes the state as the backup of an unsharded cluster. On a shard, the backup contains only that
+// shard's keys.
 func (s *State) WriteBackup(w io.Writer) error {
 	s.Lock()
 	h := s.snapshotHeader()
@@ -165,8 +170,8 @@ func (s *State) WriteBackup(w io.Writer) error {
 	return (&snapshot{h, frozen}).write(w)
 }
 
-// Adopt turns a backup into a snapshot of this cluster, which needs a different head. It returns the snapshot
-// and its size.
+// Adopt turns a backup into a snapshot of this cluster by replacing its header. It returns the snapshot and its
+// size in bytes.
 func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err error) {
 	if _, err := ImportedShard(backup); err != nil {
 		return nil, 0, err
@@ -189,7 +194,7 @@ func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err
 	if err != nil {
 		return nil, 0, err
 	}
-	begin, err := backup.Seek(0, io.SeekCurrent) // of the chunks
+	begin, err := backup.Seek(0, io.SeekCurrent) // offset of the first chunk
 	if err != nil {
 		return nil, 0, err
 	}
@@ -202,7 +207,8 @@ func (s *State) Adopt(backup io.ReadSeeker) (snapshot io.Reader, size int64, err
 	if level := h.Meta.Settings.Level; h.Shard != nil && level < store.ShardsLevel {
 		return nil, 0, fmt.Errorf("it is shard %d, which needs format level %d, and the new cluster has level %d: upgrade all its nodes, and restore into an empty directory again", h.Shard.ID, store.ShardsLevel, level)
 	}
-	// The other founders are added afterwards, so one that cannot read these values is refused.
+	// Raise the cluster's format level to the backup's. The other initial nodes join later, and are rejected if
+	// they cannot read this level.
 	h.Meta.Settings.Level = max(h.Meta.Settings.Level, min(h.Encoding, s.o.Level))
 	var head bytes.Buffer
 	if err := writeHeader(&head, h); err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// WriteRewound turns any backup into a state that a new cluster can begin with, as WriteRestored does for shards. The
-// times of each shard whose latest decision is after now, unix ns, are moved back so that it is at now.
+// WriteRewound converts a backup, sharded or not, into an initial state for a new cluster; see WriteRestored. If a
+// shard's latest decision is after now (unix ns), all the shard's timestamps are shifted back by the difference.
 func WriteRewound(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	r := bufio.NewReaderSize(backup, readAhead)
 	if isShardedBackup(r) {
@@ -24,7 +24,7 @@ func WriteRewound(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	h := s.header
 	h.Latest = min(h.Latest, now)
 	return writeStream(w, h, func(write func([]byte) error) (int, error) {
-		var failed error // of w or a patch, which each would take for damage
+		var failed error // error from w or from a patch; forEachChunk would report it as corruption
 		err := s.forEachChunk(func(chunk []byte) error {
 			failed = s.writeRewound(write, chunk, now)
 			return failed
@@ -36,7 +36,7 @@ func WriteRewound(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	})
 }
 
-// writeRewound writes a chunk of the stream, with its times moved back if the stream is later than now.
+// writeRewound writes a chunk, shifting its timestamps back if the stream's latest decision is after now.
 func (s *streamReader) writeRewound(write func([]byte) error, chunk []byte, now int64) (err error) {
 	if s.header.Latest > now {
 		if chunk, err = engine.ShiftChunk(nil, chunk, s.header.Latest, now); err != nil {

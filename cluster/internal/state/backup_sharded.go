@@ -20,16 +20,16 @@ import (
 // The backup of a set of shards is a container of streams:
 //
 //	"stintsnp", format 2 (1 byte)
-//	a head frame with a manifest in JSON
+//	a header frame with a manifest in JSON
 //	the snapshot of each shard as a stream, in the order of the manifest
 //
-// It shares the magic with streams, so that a program without shards asks for a newer version.
+// The container has the same magic number as a stream, so that a release without sharding asks for a newer version.
 const setFormat = 2
 
-// manifest lists the snapshots of a container.
+// manifest lists the snapshots in a sharded backup.
 type manifest struct {
-	// ID is random, and the Set of the shards that are restored from this backup. So they recognize each other, and
-	// not the originals.
+	// ID is random. It becomes the Shard.Set of all shards restored from this backup, so that they recognize each
+	// other but not the original shards.
 	ID     string          `json:"id"`
 	Shards []manifestEntry `json:"shards"` // sorted by ID, beginning with the first shard
 }
@@ -39,21 +39,22 @@ type manifestEntry struct {
 	Bytes int64 `json:"bytes"`
 }
 
-// ErrOwners means that the snapshots of shards do not fit together, as when a slot has moved between them.
+// ErrOwners means that the shards' snapshots are inconsistent, for example because a slot moved while they were
+// taken.
 var ErrOwners = errors.New("the snapshots of the shards do not fit together")
 
-// shardSetChecker checks that snapshots are those of all shards of a set, with exactly one owner for each slot.
+// shardSetChecker verifies that snapshots cover all shards of a deployment, with exactly one owner for each slot.
 type shardSetChecker struct {
-	first   *streamHeader // of the first shard
+	first   *streamHeader // the first shard's header
 	ids     []int
 	slots   Table  // the Owner of each slot, and the highest Epoch
-	version uint64 // the highest of the catalog
+	version uint64 // highest catalog version
 	latest  int64
 	level   int
-	loss    gap.Loss // of a restore; the snapshots are of different instants
+	loss    gap.Loss // usage lost by a restore, joined over all snapshots because their times differ
 }
 
-// add takes the snapshots in the order of a manifest.
+// add checks and records the snapshot header of shard id. Shards must be added in manifest order.
 func (c *shardSetChecker) add(id int, h *streamHeader) error {
 	if h.Shard == nil || h.Shard.ID != id || id > MaxShardID {
 		return fmt.Errorf("%w: the one for shard %d is not of that shard", ErrOwners, id)
@@ -86,7 +87,7 @@ func (c *shardSetChecker) add(id int, h *streamHeader) error {
 	return nil
 }
 
-// checkComplete returns an error if something is missing after the last add.
+// checkComplete returns an error if a shard is missing or a slot has no owner. Call it after the last add.
 func (c *shardSetChecker) checkComplete() error {
 	if c.first == nil {
 		return missingShardError(store.FirstShard)
@@ -111,8 +112,8 @@ type ShardSnapshot struct {
 	io.Reader
 }
 
-// JoinShards returns the backup that consists of snapshots, which are sorted by ID. It reads only their heads before
-// it returns, and checks that they fit together; if not, the error wraps ErrOwners.
+// JoinShards combines snapshots, which must be sorted by ID, into one sharded backup. It reads only their headers
+// before it returns. If the headers are inconsistent, the error wraps ErrOwners.
 func JoinShards(snapshots []ShardSnapshot) (io.Reader, error) {
 	var begin bytes.Buffer
 	m, c, all := manifest{ID: rand.Text()}, new(shardSetChecker), []io.Reader{&begin}
@@ -144,18 +145,18 @@ func writeManifest(w io.Writer, m manifest) error {
 	return writeFrame(w, frameHead, b)
 }
 
-// isShardedBackup reports whether a container follows.
+// isShardedBackup reports whether r starts with a sharded backup. It consumes no input.
 func isShardedBackup(r *bufio.Reader) bool {
-	begin, _ := r.Peek(len(StreamMagic) + 1) // an error comes again
+	begin, _ := r.Peek(len(StreamMagic) + 1) // the next read reports any error
 	return bytes.Equal(begin, append([]byte(StreamMagic), setFormat))
 }
 
-// readShardedBackup reads a container to its end. visit must read each snapshot to its end.
+// readShardedBackup reads a sharded backup to its end. visit must read each snapshot to its end.
 func readShardedBackup(r *bufio.Reader, visit func(*streamReader) error) (m manifest, c *shardSetChecker, err error) {
 	if !isShardedBackup(r) {
 		return m, nil, errors.New("it is no backup of shards")
 	}
-	_, _ = r.Discard(len(StreamMagic) + 1) // they are in the buffer
+	_, _ = r.Discard(len(StreamMagic) + 1) // cannot fail: the bytes were just peeked
 	kind, data, err := (&streamReader{r: r}).readFrame()
 	if err != nil {
 		return m, nil, err
@@ -191,12 +192,12 @@ func readShardedBackup(r *bufio.Reader, visit func(*streamReader) error) (m mani
 	return m, c, c.checkComplete()
 }
 
-// isCatalogChange reports whether a change is of what the first shard has for all.
+// isCatalogChange reports whether c affects the catalog, which the first shard maintains for all shards.
 func isCatalogChange(c *engine.Change) bool {
 	return c.Op.OfPolicies() || engine.InCatalog(c.DB, c.Key)
 }
 
-// isAuthoritativeFor reports whether a change in the snapshot of a shard is the one that counts, and not a copy.
+// isAuthoritativeFor reports whether this shard owns the record c in its snapshot, rather than holding a copy.
 func (s *Shard) isAuthoritativeFor(c *engine.Change) bool {
 	if isCatalogChange(c) {
 		return s.First()
@@ -204,12 +205,12 @@ func (s *Shard) isAuthoritativeFor(c *engine.Change) bool {
 	return s.Slots[engine.SlotOf(c.DB, c.Key)].Hold == Owned
 }
 
-// SetInfo says what the backup of a set of shards holds.
+// SetInfo describes the contents of a sharded backup.
 type SetInfo struct {
-	Shards []BackupInfo // sorted by Shard; policies and the overrides of networks count for the first one
+	Shards []BackupInfo // sorted by Shard; policies and network overrides are counted under the first shard
 }
 
-// checkShardedBackup is CheckBackup for a container.
+// checkShardedBackup implements CheckBackup for a sharded backup.
 func checkShardedBackup(r *bufio.Reader) (m manifest, c *shardSetChecker, all BackupInfo, err error) {
 	all.Set = new(SetInfo)
 	var kept []byte
@@ -245,13 +246,13 @@ func checkShardedBackup(r *bufio.Reader) (m manifest, c *shardSetChecker, all Ba
 	return m, c, all, nil
 }
 
-// WriteRestored turns the backup of a set of shards into a state that a new cluster can begin with: that of the
-// shard with this ID, or with 0 that of one cluster with the keys of all. Either has the first shard's catalog.
+// WriteRestored converts a sharded backup into an initial state for a new cluster. It extracts shard id, or merges
+// all shards into one unsharded state if id is 0. In both cases the catalog comes from the first shard.
 func WriteRestored(w io.Writer, backup io.ReadSeeker, id int) error {
 	return writeRestored(w, backup, id, limit.MaxTime)
 }
 
-// writeRestored also moves the times of shards back that are later than now: see WriteRewound.
+// writeRestored implements WriteRestored, and also shifts timestamps back as WriteRewound describes.
 func writeRestored(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	r := bufio.NewReaderSize(backup, readAhead)
 	m, c, _, err := checkShardedBackup(r)
@@ -272,7 +273,7 @@ func writeRestored(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	r.Reset(backup)
 	return writeStream(w, h, func(write func([]byte) error) (keys int, err error) {
 		var kept []byte
-		var failed error // of w, which each would take for damage
+		var failed error // error from w; forEachChunk would report it as corruption
 		_, _, err = readShardedBackup(r, func(s *streamReader) error {
 			from := s.header.Shard
 			keep := func(c *engine.Change) bool {
@@ -297,12 +298,12 @@ func writeRestored(w io.Writer, backup io.ReadSeeker, id int, now int64) error {
 	})
 }
 
-// restoredShard returns a shard of a new set. It knows the others by their IDs alone, so it never calls the originals,
-// and has no plan.
+// restoredShard returns the state of shard id in a newly restored deployment. Its catalog has no rebalance plan,
+// and lists the other shards without addresses, so that it never calls the original shards.
 func (c *shardSetChecker) restoredShard(set string, id int) *Shard {
 	s := &Shard{Set: set, ID: id, Slots: c.slots, Catalog: Catalog{Version: c.version, LastID: c.first.Shard.Catalog.LastID}}
 	if s.First() {
-		s.Catalog.Version++ // beyond every copy, so that each is fetched whole
+		s.Catalog.Version++ // newer than every copy, so that the other shards fetch the whole catalog
 	}
 	for _, id := range c.ids {
 		s.Catalog.Members = append(s.Catalog.Members, ShardMember{ID: id})

@@ -18,17 +18,17 @@ const entryFormat = 1
 type Kind uint8
 
 const (
-	Effects      Kind = 1 // effects of the engine; none: the entry only tells the time
-	SetMember    Kind = 2 // JSON of a Member: replaces the one of the same ID
+	Effects      Kind = 1 // the engine's write set; if empty, the entry only advances the time
+	SetMember    Kind = 2 // a Member as JSON, which replaces any Member with the same ID
 	SetSettings  Kind = 3 // JSON of the Settings
-	ResetAll     Kind = 4 // everything is forgotten, the time too: DEBUG RESET
+	ResetAll     Kind = 4 // DEBUG RESET: clears the keyspace and its clock
 	ForgetMember Kind = 5 // the ID of a Member that has left
-	WithScripts  Kind = 6 // a ScriptEdit, then Effects; from store.ScriptsLevel on
-	WithShard    Kind = 7 // a ShardEdit, then as WithScripts; from store.ShardsLevel on
+	WithScripts  Kind = 6 // a ScriptEdit, then a write set; requires store.ScriptsLevel
+	WithShard    Kind = 7 // a ShardEdit, then a WithScripts payload; requires store.ShardsLevel
 )
 
-// errEntry means that this program cannot read an entry. The node must stop, because its state would differ
-// from that of the others.
+// errEntry means that this program cannot read an entry. The node must stop, because its state would diverge from
+// the other replicas.
 var errEntry = errors.New("an entry of the log cannot be read")
 
 type entry struct {
@@ -38,7 +38,7 @@ type entry struct {
 	payload []byte
 }
 
-// AppendEntry appends an entry, up to its payload.
+// AppendEntry appends an entry's header to dst. The caller appends the payload.
 func AppendEntry(dst []byte, kind Kind, term, n uint64, time int64) []byte {
 	dst = append(dst, entryFormat, byte(kind))
 	dst = binary.AppendUvarint(dst, term)
@@ -71,15 +71,15 @@ func parseEntry(b []byte) (e entry, err error) {
 	return e, nil
 }
 
-// Fence is the last entry that counted. Only the next one of its term may follow, or the first one of a later
-// term.
+// Fence is a fencing token: the term and sequence number of the last accepted entry. The next entry must have the
+// next number in the same term, or be the first of a later term.
 type Fence struct {
 	Term uint64 `json:"term"`
 	N    uint64 `json:"n"`
 }
 
-// acceptsEntry reports whether an entry counts that the log has in logTerm. The log may have it in a later term
-// than it was decided in, if a leader lost and regained the leadership while the entry waited. The state may
+// acceptsEntry reports whether e, which Raft appended in logTerm, may be applied. logTerm is later than e.term if
+// the leader lost and regained the leadership while e was queued. Such an entry is rejected, because the state may
 // have changed in between.
 func (f Fence) acceptsEntry(e *entry, logTerm uint64) bool {
 	switch {

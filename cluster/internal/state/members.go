@@ -8,34 +8,35 @@ import (
 	"github.com/stint-dev/stint/engine/gap"
 )
 
-// Settings are what all members of a cluster have to agree on.
+// Settings are the replicated, cluster-wide settings.
 type Settings struct {
 	ClusterID string `json:"cluster_id"`
-	Level     int    `json:"level"` // of entries and snapshots
+	Level     int    `json:"level"` // format level of entries and snapshots
 
-	// Loss is what a restore, a recovery or a lost shard has cost, until a leader has stored its gap. Older versions ignore it.
+	// Loss describes usage lost in a restore, in a quorum recovery or with a lost shard. It is kept here until a
+	// leader has stored it as a gap in the usage history. Older versions ignore it.
 	Loss gap.Loss `json:"loss,omitzero"`
 }
 
-// Member is what a node tells the others about itself, so that each of them can tell
-// clients where the leader is.
+// Member is the replicated metadata of one node. It lets every node tell clients where the leader is.
 type Member struct {
-	ID       string   `json:"id"`      // of Raft: the name and a random part
-	Node     string   `json:"node"`    // the name its operator gave it
-	Addr     string   `json:"addr"`    // of its Raft port
-	Clients  []string `json:"clients"` // where it serves clients
+	ID       string   `json:"id"`      // Raft ID: the node name and a random suffix
+	Node     string   `json:"node"`    // node name, chosen by the operator
+	Addr     string   `json:"addr"`    // Raft address
+	Clients  []string `json:"clients"` // addresses for client connections
 	MaxLevel int      `json:"max_level"`
-	Version  string   `json:"version"`        // of the program
-	Hold     bool     `json:"hold,omitempty"` // it gets no vote until an operator says so
+	Version  string   `json:"version"`        // stint version
+	Hold     bool     `json:"hold,omitempty"` // the node stays a non-voter until an operator promotes it
 
-	// Replaced: this node has lost its folder and was removed. It stays in the list
-	// until the node that takes its place is a member.
+	// Replaced means that the node lost its data directory and was removed. It stays listed until its replacement
+	// has joined.
 	Replaced bool `json:"replaced,omitempty"`
 
-	// CertificateExpiry is that of its Raft certificate, in Unix seconds; 0: none. From format level 5.
+	// CertificateExpiry is when the node's Raft certificate expires, in Unix seconds, or 0 without a certificate.
+	// It requires format level 5.
 	CertificateExpiry int64 `json:"certificate_expiry,omitempty"`
 
-	// ClusterAddr is where it serves Redis Cluster clients; empty: nowhere. From format level 8.
+	// ClusterAddr is the node's address for Redis Cluster clients, if any. It requires format level 8.
 	ClusterAddr string `json:"cluster_addr,omitempty"`
 }
 

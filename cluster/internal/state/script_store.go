@@ -9,10 +9,10 @@ import (
 	"slices"
 )
 
-// Bounds of the replicated scripts, in bytes. The leader enforces them; Apply never refuses.
+// Size limits for replicated scripts, in bytes. The leader enforces them; Apply does not check them.
 const (
 	maxScripts     = 8 << 20
-	maxScript      = 2 << 20 // so that it fits an entry
+	maxScript      = 2 << 20 // one script must fit in a log entry
 	scriptOverhead = 256
 )
 
@@ -51,19 +51,19 @@ func (s *scriptSet) list() (texts [][]byte) {
 	return texts
 }
 
-// ScriptEdit is to scripts what an engine.Overlay is to keys: the uncommitted changes of one entry. The State's
-// lock must be held while it is used.
+// ScriptEdit buffers the uncommitted script changes of one log entry, as engine.Overlay does for keys. The caller
+// must hold the State's lock while using it.
 type ScriptEdit struct {
 	s       *State
 	flushed bool
-	added   scriptSet // after the flush
+	added   scriptSet // scripts added by this edit since its last Flush
 	Writes  int       // counts the changes
 }
 
 // EditScripts begins an empty edit.
 func (s *State) EditScripts() ScriptEdit { return ScriptEdit{s: s} }
 
-// Load adds a script unless it is there. It returns false if there is no room.
+// Load adds a script unless it is already loaded. It returns false if a size limit would be exceeded.
 func (e *ScriptEdit) Load(text []byte) bool {
 	if len(text) > maxScript {
 		return false
@@ -83,7 +83,8 @@ func (e *ScriptEdit) Load(text []byte) bool {
 	return true
 }
 
-// Flush removes all scripts. It is a change even if there are none, because it also empties each node's cache.
+// Flush removes all scripts. It counts as a write even if no script is loaded, because it also empties each node's
+// cache.
 func (e *ScriptEdit) Flush() {
 	e.flushed, e.added = true, scriptSet{}
 	e.Writes++
@@ -98,8 +99,8 @@ func (e *ScriptEdit) Has(sha string) bool {
 // Size is roughly how many bytes Append writes.
 func (e *ScriptEdit) Size() int { return e.added.bytes }
 
-// Append encodes the edit in unsigned varints: twice the number of texts, plus one after a flush; then each
-// text with its length.
+// Append encodes the edit. A uvarint holds the number of scripts shifted left by one, with the low bit set for a
+// flush. Each script follows, prefixed with its length as a uvarint.
 func (e *ScriptEdit) Append(dst []byte) []byte {
 	head := uint64(len(e.added.texts)) << 1
 	if e.flushed {
@@ -135,7 +136,8 @@ func (s *State) applyScripts(b []byte) (rest []byte, err error) {
 	return b, nil
 }
 
-// restoreScripts takes the scripts of a snapshot. What only this node has cached stays, unless it has missed a flush.
+// restoreScripts replaces the replicated scripts with the snapshot's. Scripts that are only cached locally are
+// kept, unless this node has missed a SCRIPT FLUSH.
 func (s *State) restoreScripts(h *streamHeader) {
 	if h.ScriptFlushes != s.scriptFlushes {
 		s.flushScripts(h.ScriptFlushes)

@@ -12,27 +12,29 @@ import (
 // MaxShardID is the highest ID of a shard.
 const MaxShardID = 1<<16 - 1
 
-// Shard makes a cluster one of several, from store.ShardsLevel on. It never changes: an edit replaces it.
+// Shard is the replicated sharding state of one Raft group, and requires store.ShardsLevel. It is immutable: an
+// edit replaces the whole value.
 type Shard struct {
-	Set     string  `json:"set"` // the same in all shards that belong together
+	Set     string  `json:"set"` // ID shared by all shards of one deployment
 	ID      int     `json:"id"`
 	Catalog Catalog `json:"catalog"`
 	Slots   Table   `json:"slots"`
-	// Unverified: a quorum recovery may have lost moves. The shard decides nothing until it has compared its slots
-	// with all others.
+	// Unverified is set by a quorum recovery, which may have lost slot moves. The shard serves no requests until it
+	// has compared its slots with all other shards.
 	Unverified bool `json:"unverified,omitempty"`
-	// Recoveries counts those recoveries. It tells the shard from its lost nodes, should they come back.
+	// Recoveries counts the quorum recoveries. Lost nodes that come back are recognized by their lower count.
 	Recoveries int `json:"recoveries,omitempty"`
 
-	// Made from Slots, which is too large to be read at each poll.
+	// Derived from Slots, which is too large to scan at each poll.
 	owns slot.Ownership
 	runs Runs
 }
 
-// First reports whether the catalog is changed here. That is also true without shards, when s is nil.
+// First reports whether this is the first shard, which owns the catalog. It is also true for a nil s (an unsharded
+// cluster).
 func (s *Shard) First() bool { return s == nil || s.ID == store.FirstShard }
 
-// Ownership is what the shard decides on, or nil without shards.
+// Ownership returns the slots that this shard serves, or nil if the cluster is unsharded.
 func (s *Shard) Ownership() *slot.Ownership {
 	if s == nil {
 		return nil
@@ -40,10 +42,11 @@ func (s *Shard) Ownership() *slot.Ownership {
 	return &s.owns
 }
 
-// Runs is Slots.Runs of a State's Shard, for reading only.
+// Runs returns the cached result of Slots.Runs, which the caller must not modify. It is valid only for a Shard
+// returned by State.Shard.
 func (s *Shard) Runs() Runs { return s.runs }
 
-// Shard returns this cluster's part among shards, or nil. It takes no lock.
+// Shard returns this cluster's sharding state, or nil if the cluster is unsharded. It takes no lock.
 func (s *State) Shard() *Shard { return s.shard.Load() }
 
 func (s *State) setShard(sh *Shard) {
@@ -60,8 +63,8 @@ func (s *State) setShard(sh *Shard) {
 	s.shard.Store(sh)
 }
 
-// afterQuorumRecovery returns the shard as a quorum recovery leaves it. The first one may have forgotten versions of the
-// catalog that others have, so it skips far beyond them.
+// afterQuorumRecovery returns a copy of s that is marked as recovered and unverified. The first shard may have lost
+// catalog versions that other shards already have, so its version jumps far ahead.
 func (s *Shard) afterQuorumRecovery() *Shard {
 	next := *s
 	next.Recoveries++
@@ -74,19 +77,20 @@ func (s *Shard) afterQuorumRecovery() *Shard {
 
 // ShardEdit is a change of the Shard. Empty fields change nothing.
 type ShardEdit struct {
-	Set      string   `json:"set,omitempty"` // with ID: the cluster becomes this shard
+	Set      string   `json:"set,omitempty"` // if set, the cluster becomes shard ID of this deployment
 	ID       int      `json:"id,omitempty"`
 	Catalog  *Catalog `json:"catalog,omitempty"`
 	Slots    Runs     `json:"slots,omitempty"`
 	Verified bool     `json:"verified,omitempty"`
-	// Change is a new version of the catalog on the first shard. The rest of the entry makes the change.
+	// Change, if set, increments the catalog version on the first shard. It only describes the change, which the
+	// rest of the entry applies.
 	Change *CatalogChange `json:"change,omitempty"`
-	Values []byte         `json:"-"` // for engine.Keyspace.Install
+	Values []byte         `json:"-"` // encoded changes for engine.Keyspace.Install
 }
 
-// Append encodes the edit: its JSON and its Values, each after its length as an unsigned varint.
+// Append encodes the edit as JSON followed by Values, each prefixed with its length as a uvarint.
 func (e *ShardEdit) Append(dst []byte) []byte {
-	head, _ := json.Marshal(e) // all its types can be encoded
+	head, _ := json.Marshal(e) // cannot fail for these field types
 	dst = append(binary.AppendUvarint(dst, uint64(len(head))), head...)
 	return append(binary.AppendUvarint(dst, uint64(len(e.Values))), e.Values...)
 }
@@ -138,17 +142,17 @@ func (s *State) applyShard(now int64, payload []byte) error {
 	if err := s.o.Keyspace.Install(now, e.Values); err != nil {
 		return err
 	}
-	// After the values, because slow reads do not take the apply lock.
+	// Publish the new shard state only after the values are stored, because slow reads do not take the apply lock.
 	defer s.setShard(next)
 	return s.o.Keyspace.Apply(now, rest)
 }
 
-// Parts are changes for Install, divided so that each part fits an entry.
+// Parts holds encoded changes for Keyspace.Install, split so that each part fits in a log entry.
 type Parts [][]byte
 
 const partBytes = 512 << 10
 
-// Add adds the change that write appends.
+// Add calls write to append one change to the last part, starting a new part if the last is full.
 func (p *Parts) Add(write func(dst []byte) []byte) {
 	if len(*p) == 0 || len((*p)[len(*p)-1]) >= partBytes {
 		*p = append(*p, nil)

@@ -4,21 +4,23 @@ import (
 	"slices"
 )
 
-// Catalog is what the first shard changes, and the others copy. The policies, the overrides of networks and the
-// loaded scripts belong to it too, but stay where a cluster without shards has them.
+// Catalog is the deployment-wide metadata, which the first shard owns and the other shards copy. Policies, network
+// overrides and loaded scripts are replicated with the catalog, but are stored in the same place as in an unsharded
+// cluster.
 type Catalog struct {
 	Version uint64        `json:"version"` // rises with each change
 	Members []ShardMember `json:"members"` // sorted by ID
 	LastID  int           `json:"last_id"`
-	// Plan has the Owner that each slot is to get; nil: no rebalance runs. Moves is how many had another at first, and
-	// Planned the version that brought the plan.
+	// Plan holds the planned Owner of each slot, or is nil if no rebalance is running. Moves is the total number of
+	// slots to move, and Planned is the catalog version that introduced the plan.
 	Plan    Runs   `json:"plan,omitempty"`
 	Moves   int    `json:"moves,omitempty"`
 	Planned uint64 `json:"planned,omitempty"`
-	// Watcher is the token that has last asked for the plan. Stopped: the plan was dropped, and it has not been told yet.
+	// Watcher is the token of the operator who last polled the rebalance. Stopped means that the plan was dropped
+	// and this operator has not been told yet.
 	Watcher string `json:"watcher,omitempty"`
 	Stopped bool   `json:"stopped,omitempty"`
-	// ScriptFlushes is, in a copy, how often the first shard had flushed its scripts.
+	// ScriptFlushes is the first shard's count of script flushes. It is set only in copies of the catalog.
 	ScriptFlushes uint64 `json:"script_flushes,omitempty"`
 }
 
@@ -29,7 +31,7 @@ type ShardMember struct {
 	Nodes   []Server `json:"nodes,omitempty"`
 	Leaving bool     `json:"leaving,omitempty"`
 
-	Recoveries int `json:"recoveries,omitempty"` // the most that it has reported
+	Recoveries int `json:"recoveries,omitempty"` // highest count of quorum recoveries that the shard has reported
 }
 
 // Member returns the shard with that ID, or nil.
@@ -50,14 +52,14 @@ func (c Catalog) Clone() *Catalog {
 type CatalogChange struct {
 	Policies bool     `json:"policies,omitempty"`
 	Scripts  bool     `json:"scripts,omitempty"`
-	Keys     [][]byte `json:"keys,omitempty"` // of overrides, each after the byte of its database
+	Keys     [][]byte `json:"keys,omitempty"` // keys of changed overrides, each prefixed with its database byte
 }
 
-// recentChanges are those that have led to the present version of the catalog, oldest first. They are only in memory:
-// a shard that is further behind fetches everything.
+// recentChanges is a bounded in-memory list of the latest catalog changes, oldest first. A shard that is further
+// behind fetches the whole catalog.
 type recentChanges struct {
 	all  []CatalogChange
-	size int // changes and their keys
+	size int // number of changes plus number of keys
 }
 
 const maxRecent = 16384
@@ -70,17 +72,19 @@ func (r *recentChanges) add(c CatalogChange) {
 	}
 }
 
-// CatalogCopy is what brings a shard to a version of the catalog.
+// CatalogCopy holds the data that a shard needs to update its copy of the catalog.
 type CatalogCopy struct {
 	Catalog  Catalog   `json:"catalog"`
-	Policies []byte    `json:"policies,omitempty"` // for Install
-	Scripts  *[][]byte `json:"scripts,omitempty"`  // all; nil: unchanged
-	// Overrides are parts for Install. With Whole, no others exist. They may be of a later version, which repeats them.
+	Policies []byte    `json:"policies,omitempty"` // encoded for Keyspace.Install
+	Scripts  *[][]byte `json:"scripts,omitempty"`  // all scripts, or nil if they are unchanged
+	// Overrides are encoded for Keyspace.Install. If Whole is set, the list is complete. The values may be newer
+	// than Catalog.Version, in which case the next update sends them again.
 	Overrides Parts `json:"overrides,omitempty"`
 	Whole     bool  `json:"whole,omitempty"`
 }
 
-// CatalogSince returns, on the first shard, what a copy of that version lacks.
+// CatalogSince returns the update for a shard whose catalog is at the given version. It is called on the first
+// shard.
 func (s *State) CatalogSince(version uint64) (c CatalogCopy) {
 	ks := s.o.Keyspace
 	var keys [][]byte

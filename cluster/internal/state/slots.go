@@ -7,28 +7,28 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// Hold says what a shard has of a slot. The numbers are stored.
+// Hold is a shard's ownership state for one slot. The numeric values are persisted.
 type Hold uint8
 
-// A move takes the source from Owned by Sealed to Absent, and the target from Absent by Incoming to Owned.
+// During a move, the source goes from Owned to Sealed to Absent, and the target from Absent to Incoming to Owned.
 const (
 	Absent   Hold = 0 // no keys; Owner had the slot at Epoch
-	Owned    Hold = 1 // it decides
-	Sealed   Hold = 2 // its keys no longer change, and go to Owner
-	Incoming Hold = 3 // it has some of the keys
+	Owned    Hold = 1 // this shard serves the slot
+	Sealed   Hold = 2 // the keys are frozen and are being copied to Owner
+	Incoming Hold = 3 // this shard has received some of the slot's keys
 )
 
-// Slot is what one shard knows of a slot. Each move raises the Epoch, so of two records the higher one is right.
+// Slot is one shard's record of a hash slot. Each move raises the Epoch, so the record with the higher Epoch wins.
 type Slot struct {
 	Epoch uint32
 	Owner uint16 // the ID of a shard
 	Hold  Hold
 }
 
-// Settled reports whether Owner has begun to decide.
+// Settled reports whether the record shows no move in progress, so that Owner serves the slot.
 func (s Slot) Settled() bool { return s.Hold == Absent || s.Hold == Owned }
 
-// Run gives neighbouring slots the same record.
+// Run is a range of consecutive slots with the same record.
 type Run struct {
 	First, Last uint16
 	Slot
@@ -37,7 +37,7 @@ type Run struct {
 // Runs are sorted and do not overlap.
 type Runs []Run
 
-// Add adds a slot after all others.
+// Add appends slot n, which must be higher than all slots in r.
 func (r *Runs) Add(n uint16, s Slot) {
 	if all := *r; len(all) > 0 && all[len(all)-1].Last+1 == n && all[len(all)-1].Slot == s {
 		all[len(all)-1].Last = n
@@ -86,7 +86,7 @@ func (r *Runs) UnmarshalJSON(b []byte) error {
 // Table has a record for each slot.
 type Table [slot.Count]Slot
 
-// Set replaces records.
+// Set overwrites the records of the slots in runs.
 func (t *Table) Set(runs Runs) {
 	for n, s := range runs.All {
 		t[n] = s

@@ -13,7 +13,8 @@ import (
 	"github.com/stint-dev/stint/engine/gap"
 )
 
-// Freeze opens a view of the keyspace between two entries, and returns the index of the first one.
+// Freeze opens a point-in-time view of the keyspace, and returns the index of the last log entry that the view
+// includes.
 func (s *State) Freeze() (frozen *engine.Frozen, index uint64, err error) {
 	s.Lock()
 	defer s.Unlock()
@@ -36,7 +37,7 @@ func (s *State) Snapshot() (raft.FSMSnapshot, error) {
 	return &snapshot{s.snapshotHeader(), frozen}, nil
 }
 
-// snapshotHeader returns the head for a stream of the current state. The caller holds the lock.
+// snapshotHeader returns the stream header for the current state. The caller holds the lock.
 func (s *State) snapshotHeader() streamHeader {
 	h := streamHeader{
 		Latest: s.o.Keyspace.Latest(), Index: s.Index(), Fence: s.fence, Servers: Servers(s.config),
@@ -49,7 +50,8 @@ func (s *State) snapshotHeader() streamHeader {
 		h.Meta.Settings.Loss = h.Meta.Settings.Loss.Join(s.recoveryLoss())
 	}
 	h.Shard = s.Shard()
-	// A recovery that is redone after a crash counts once, or this survivor would differ from the others.
+	// A quorum recovery that is repeated after a crash must be counted only once, or this node would diverge from
+	// the other survivors.
 	recovers := s.o.Rename != "" && s.o.Rename != s.meta.Settings.ClusterID
 	if h.Shard != nil && recovers {
 		h.Shard = h.Shard.afterQuorumRecovery()
@@ -57,7 +59,8 @@ func (s *State) snapshotHeader() streamHeader {
 	return h
 }
 
-// recoveryLoss is what a recovery costs. It depends only on the log, so survivors with the same one agree on it.
+// recoveryLoss returns the usage that a quorum recovery may lose. The result depends only on the Raft log, so
+// survivors with equal logs agree.
 func (s *State) recoveryLoss() gap.Loss {
 	loss := gap.Loss{Cause: gap.Recovery, From: s.o.Keyspace.Latest()}
 	tx := s.o.Keyspace.Begin(0)
@@ -81,7 +84,7 @@ func (s *snapshot) write(w io.Writer) error {
 				return 0, err
 			}
 			if cap(buf) > 4*streamChunk {
-				buf = nil // a large sliding log has made it grow
+				buf = nil // release a buffer that a large sliding log has grown
 			}
 		}
 		return s.frozen.Keys(), nil
@@ -105,8 +108,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 // Release ends the view of the keyspace.
 func (s *snapshot) Release() { s.frozen.Close() }
 
-// Restore replaces the state with that of a snapshot. If there is an error, only a part of it is there, so
-// the node must end.
+// Restore replaces the state with a snapshot. After an error the state is incomplete, so the node must stop.
 func (s *State) Restore(r io.ReadCloser) error {
 	s.Lock()
 	err := s.restore(r)

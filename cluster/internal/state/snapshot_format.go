@@ -15,19 +15,18 @@ import (
 	"github.com/stint-dev/stint/engine/gap"
 )
 
-// A stream is the whole state as bytes: what snapshots hold, and backups.
+// A stream is the serialized state, as stored in snapshots and backups.
 //
 //	"stintsnp", format (1 byte)
 //	frames: length (4 bytes, little endian), CRC-32C of kind and data, kind (1 byte), data
 //
-// The first frame is the head, in JSON; then come chunks of changes as package
-// engine encodes them; the last frame is the tail, with the number of bytes of
-// chunks. Nothing follows it.
+// The first frame is the header, in JSON; then come chunks of changes as package engine encodes them; the last
+// frame is the trailer, with the total size of the chunks. Nothing follows it.
 const (
 	StreamMagic   = "stintsnp"
 	streamFormat  = 1
-	streamChunk   = 256 << 10 // roughly
-	maxFrameBytes = 1 << 30   // bytes of the largest frame, which holds at least one whole value
+	streamChunk   = 256 << 10 // approximate chunk size in bytes
+	maxFrameBytes = 1 << 30   // a frame must hold at least one whole value
 )
 
 const (
@@ -36,12 +35,12 @@ const (
 	frameTail  = 3
 )
 
-// ErrStream means that bytes are not a complete, unchanged state.
+// ErrStream means that a snapshot or backup is truncated or corrupt.
 var ErrStream = errors.New("the snapshot is damaged")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// streamHeader is the state without its keys.
+// streamHeader is the first frame of a stream. It holds all state except the keyspace.
 type streamHeader struct {
 	Latest   int64    `json:"latest"` // unix ns
 	Index    uint64   `json:"index"`
@@ -50,16 +49,16 @@ type streamHeader struct {
 	Servers  []Server `json:"servers"`
 	Encoding int      `json:"encoding"` // format level of the chunks
 
-	// From store.ScriptsLevel on.
+	// These fields require store.ScriptsLevel.
 	Scripts       [][]byte `json:"scripts,omitempty"`
 	ScriptFlushes uint64   `json:"script_flushes,omitempty"`
 
-	Shard *Shard `json:"shard,omitempty"` // from store.ShardsLevel on
+	Shard *Shard `json:"shard,omitempty"` // requires store.ShardsLevel
 
-	Converted bool `json:"converted,omitempty"` // it is no backup, so it lacks only the Loss of its settings
+	Converted bool `json:"converted,omitempty"` // a converted state, not a backup: the only lost usage is Settings.Loss
 }
 
-// importLoss returns what a cluster lacks that begins with this state.
+// importLoss returns the usage that a cluster would lack if it started from this state.
 func (h *streamHeader) importLoss() gap.Loss {
 	if h.Converted {
 		return h.Meta.Settings.Loss
@@ -141,11 +140,11 @@ func writeFrame(w io.Writer, kind byte, data []byte) error {
 type streamReader struct {
 	r       io.Reader
 	header  streamHeader
-	trailer streamTrailer // after each
+	trailer streamTrailer // valid once forEachChunk has succeeded
 	buf     bytes.Buffer
 }
 
-// openStream reads the head. Errors wrap ErrStream, or are the reader's.
+// openStream reads the stream's header. Errors for corrupt data wrap ErrStream, and errors from r are passed on.
 func openStream(r io.Reader) (*streamReader, error) {
 	s := &streamReader{r: r}
 	var magic [len(StreamMagic) + 1]byte
@@ -216,7 +215,7 @@ func (s *streamReader) readFrame() (kind byte, data []byte, err error) {
 	if n > maxFrameBytes {
 		return 0, nil, fmt.Errorf("%w: a frame of %d bytes", ErrStream, n)
 	}
-	// The buffer grows as it is filled, so a damaged length cannot ask for memory.
+	// The buffer grows only as data arrives, so a corrupt length cannot cause a huge allocation.
 	s.buf.Reset()
 	if _, err := io.CopyN(&s.buf, s.r, int64(n)); err != nil {
 		return 0, nil, wrapEOFAsTruncated(err)
@@ -228,7 +227,7 @@ func (s *streamReader) readFrame() (kind byte, data []byte, err error) {
 	return h[8], data, nil
 }
 
-// wrapEOFAsTruncated makes an error say that the stream ends too early.
+// wrapEOFAsTruncated converts an EOF into an ErrStream for a truncated stream. It returns other errors unchanged.
 func wrapEOFAsTruncated(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it is cut short", ErrStream)

@@ -1,6 +1,6 @@
 // Package state is the replicated state machine (Raft's FSM): the keyspace, the members and their settings. It
-// applies log entries in order, and takes and restores snapshots. An entry that was decided on a different state
-// than the one that it would change is ignored.
+// applies log entries in order, and takes and restores snapshots. An entry that was computed from a stale state is
+// ignored; see Fence.
 //
 // Only package cluster uses it.
 package state
@@ -20,47 +20,48 @@ import (
 
 // Options of a State. All but Diverged, Scripts, Rename, Survivors and Bugs are required.
 type Options struct {
-	Keyspace *engine.Keyspace // empty
+	Keyspace *engine.Keyspace // must be empty
 	Level    int              // newest format level that can be read
 	Now      func() time.Time // wall clock with a monotonic reading
-	Fatal    func(error)      // called when the node must not go on
+	Fatal    func(error)      // called when the node must stop
 	Changed  func()           // called after a snapshot was restored, or the members, settings or shard have changed
 	Fenced   func()           // called when an entry was ignored
 
-	// Diverged is called when an ignored entry proves that the leader has applied one that this node has not.
+	// Diverged is called when an ignored entry proves that this node has missed an entry that the leader applied.
 	Diverged func(index uint64)
 
-	Scripts   store.ScriptCache // is told of loaded scripts
-	Rename    string            // the cluster's id in snapshots from now on; empty: as it is
-	Survivors []Server          // with Rename, the cluster's nodes in those snapshots
+	Scripts   store.ScriptCache // notified of loaded and flushed scripts
+	Rename    string            // if not empty, the new cluster ID to write in snapshots
+	Survivors []Server          // the node list to write in snapshots if Rename is set
 	Bugs      seeded.Switch
 }
 
-// State is Raft's state machine. Its lock is the apply lock: Raft holds it while it applies an entry. Whoever
-// reads or runs commands holds it too, and so never sees half an entry.
+// State is Raft's state machine. The embedded mutex is the apply lock, which is held while an entry is applied.
+// Readers and commands hold it too, so they never see a partly applied entry.
 type State struct {
 	sync.Mutex
 
-	// Applied is also held, inside the apply lock, while an entry or a snapshot changes the state. Holding it for reading
-	// keeps the keyspace and the shard between two entries, without waiting for the commands that the proposer runs.
+	// Applied is write-locked, inside the apply lock, while an entry or a snapshot changes the state. A read lock
+	// gives a consistent view of the keyspace and the shard, without waiting for the commands that the proposer
+	// runs.
 	Applied sync.RWMutex
 
 	o      Options
 	meta   meta
 	fence  Fence
 	fenced Fence              // the last entry that was ignored
-	config raft.Configuration // the last that was committed
+	config raft.Configuration // the latest committed configuration
 	clock  Clock
 
 	scripts       scriptSet
-	scriptFlushes uint64 // since the cluster began
+	scriptFlushes uint64 // number of script flushes since the cluster was created
 
 	shard  atomic.Pointer[Shard] // nil: no shard was ever added
 	recent recentChanges
 
 	index atomic.Uint64
-	ahead atomic.Uint64 // the last entry of ApplyAhead until Raft has reached it, and then 0
-	level atomic.Int64  // of meta.Settings
+	ahead atomic.Uint64 // last index applied by ApplyAhead; reset to 0 when Raft catches up
+	level atomic.Int64  // copy of meta.Settings.Level for lock-free reads
 }
 
 var (
@@ -76,7 +77,7 @@ type View struct {
 	Settings Settings
 	Members  map[string]Member // by ID
 	Config   raft.Configuration
-	Last     Fence // the last entry that counted
+	Last     Fence // the last accepted entry
 	Clock    Clock
 }
 
@@ -93,14 +94,14 @@ func (s *State) Index() uint64 { return s.index.Load() }
 // Level is the format level at which the cluster writes.
 func (s *State) Level() int { return int(s.level.Load()) }
 
-// Clock connects the latest time of the log with this node's own clocks.
+// Clock relates the latest timestamp in the Raft log to this node's wall and monotonic clocks.
 type Clock struct {
-	Latest int64     // of the entries that were applied, unix ns
-	Agreed bool      // the wall clock said about the same when the last entry was applied
-	at     time.Time // when that was, by the monotonic clock
+	Latest int64     // latest timestamp of any applied entry, unix ns
+	Agreed bool      // the wall clock was within clockTolerance of Latest when the last entry was applied
+	at     time.Time // monotonic time when the last entry was applied
 }
 
-// Clock returns how late it was when the latest entry was applied.
+// Clock returns the clock readings taken when the latest entry was applied.
 func (s *State) Clock() Clock {
 	s.Lock()
 	defer s.Unlock()
@@ -117,8 +118,8 @@ func (s *State) recordApplyTime() {
 	s.clock = Clock{latest, time.Duration(now.UnixNano()-latest).Abs() < clockTolerance, now}
 }
 
-// Expected returns the time according to the log and the monotonic clock, unix ns. It is not later than the
-// real time, and about right if Agreed.
+// Expected estimates the current time, unix ns, as Latest plus the monotonic time elapsed since the last entry was
+// applied. The estimate is not later than the real time, and is close to it if Agreed is set.
 func (c Clock) Expected(now time.Time) int64 {
 	if c.at.IsZero() {
 		return c.Latest
