@@ -17,19 +17,19 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// BackupInfo says what a backup holds.
+// BackupInfo describes the contents of a backup.
 type BackupInfo struct {
 	Source  string    // the file that was copied
-	Bytes   int64     // of the copy
-	Changes int64     // records in it; a key counts as often as it was written
-	Saved   time.Time // wall clock of the last flush in it
-	Latest  int64     // latest time of any decision in it, unix ns
+	Bytes   int64     // size of the backup file
+	Changes int64     // number of records; a key has one record for each time it was written
+	Saved   time.Time // wall-clock time of the last included flush
+	Latest  int64     // time of the latest decision, unix ns
 	Warning string    // see StateReader.Warning
 }
 
-// Backup copies the state file of a folder that no server is using to dest, and checks the copy as a restart
-// would: every checksum and every record. The source may be a folder or a state file. The copy gets its name
-// when it is complete and on disk, and replaces nothing. After a crash it includes the journal.
+// Backup copies a state file to dest, and verifies every checksum and record of the copy. source is a state file or
+// a data directory, and no server may be using it. The copy is renamed to dest only after an fsync, and never
+// replaces an existing file. If the server had crashed, the backup includes the changes in the journal.
 //
 // Errors wrap ErrLocked, ErrForeign, ErrDamaged, ErrFormat or fs.ErrExist, or come from the system.
 func Backup(source, dest string) (BackupInfo, error) {
@@ -41,7 +41,8 @@ func backup(source, dest string, disk durable.Disk) (BackupInfo, error) {
 	return backupWithMaxTime(source, dest, disk, limit.MaxTime)
 }
 
-// backupWithMaxTime rewinds a state that is later than now, unix ns.
+// backupWithMaxTime implements Backup. If the latest decision is after now (unix ns), it shifts all timestamps in
+// the copy back by the difference.
 func backupWithMaxTime(source, dest string, disk durable.Disk, now int64) (info BackupInfo, err error) {
 	path, err := resolveStateFile(source)
 	if err != nil {
@@ -72,7 +73,7 @@ func backupWithMaxTime(source, dest string, disk durable.Disk, now int64) (info 
 		return r.backupMerged(dest, disk)
 	}
 
-	out, err := os.CreateTemp(filepath.Dir(dest), filepath.Base(dest)+".*"+datadir.TempSuffix) // of mode 0600
+	out, err := os.CreateTemp(filepath.Dir(dest), filepath.Base(dest)+".*"+datadir.TempSuffix) // created with mode 0600
 	if err != nil {
 		return info, fmt.Errorf("create the backup: %w", err)
 	}
@@ -88,8 +89,8 @@ func backupWithMaxTime(source, dest string, disk durable.Disk, now int64) (info 
 	return info, err
 }
 
-// FinishBackup turns f, which contains a copy of a state file, into a backup at dest. It checks the copy as a
-// restart would, and names it when it is on disk.
+// FinishBackup turns f, which contains a copy of a state file, into a backup. It fsyncs f, verifies it as a restart
+// would, and publishes it as dest.
 func FinishBackup(f *os.File, dest string) (BackupInfo, error) {
 	return finishBackup(f, dest, durable.Default)
 }
@@ -113,8 +114,8 @@ func finishBackup(f *os.File, dest string, disk durable.Disk) (info BackupInfo, 
 	return BackupInfo{Bytes: c.size, Changes: changes, Saved: time.Unix(0, c.hdr.saved), Latest: c.hdr.latest}, nil
 }
 
-// BackupRunning copies everything in a keyspace as it is at this instant, while decisions go on. The copy is
-// a temporary state file in dir, which Close removes.
+// BackupRunning takes a point-in-time copy of a keyspace while requests continue. The copy is a temporary state
+// file in dir, which Close removes.
 func BackupRunning(ks *engine.Keyspace, dir, version string) (io.ReadCloser, error) {
 	return BackupRunningWith(ks, dir, Options{Version: version})
 }
@@ -132,7 +133,7 @@ func BackupRunningWith(ks *engine.Keyspace, dir string, o Options) (io.ReadClose
 	if err != nil {
 		return nil, fmt.Errorf("write the backup: %w", err)
 	}
-	_ = os.Remove(path) // a crash then leaves nothing; on Windows, Close removes it
+	_ = os.Remove(path) // unlink now, so that a crash leaves no file; on Windows, Close removes it
 	return tempFile{st.pin}, nil
 }
 
@@ -150,7 +151,8 @@ func (t tempFile) Close() error {
 	return err
 }
 
-// diagnoseCorruptCopy finds out whether a copy is bad because its source is, and words the error accordingly.
+// diagnoseCorruptCopy is called when a copy fails verification with err. It returns the source file's own error if
+// the source is corrupt too, and otherwise wraps err.
 func (r *StateReader) diagnoseCorruptCopy(err error) error {
 	if _, bad := r.verify(); bad != nil {
 		return bad
@@ -158,7 +160,7 @@ func (r *StateReader) diagnoseCorruptCopy(err error) error {
 	return fmt.Errorf("the copy does not read as it was written, though its source does: %w", err)
 }
 
-// backupMerged is Backup after merge. The copy names no journal.
+// backupMerged writes a backup from r.merged instead of copying the file. The backup needs no journal.
 func (r *StateReader) backupMerged(dest string, disk durable.Disk) (BackupInfo, error) {
 	o := Options{Version: r.hdr.writtenBy, created: r.hdr.created, now: r.backupTime, disk: &durable.Disk{NoSync: true}}.withDefaults()
 	path := tempBackupPath(filepath.Dir(dest))
@@ -178,7 +180,7 @@ func (r *StateReader) backupMerged(dest string, disk durable.Disk) (BackupInfo, 
 	return info, err
 }
 
-// backupTime is the time up to which a copy of a merged state is complete. A backup keeps it as that of its last flush.
+// backupTime returns the time up to which r.merged is complete. The backup stores it as its last flush time.
 func (r *StateReader) backupTime() time.Time {
 	until := max(r.hdr.saved, r.merged.Latest())
 	return time.Unix(0, min(until, time.Now().UnixNano()))

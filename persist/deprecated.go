@@ -56,8 +56,8 @@ func ReadState(source string, head func(latest int64) error, changes func(chunk 
 	return r.Each(changes)
 }
 
-// BackupRewound is Backup, but if the latest decision is after now, unix ns, all times in the copy are moved back so
-// that it is at now. See engine.ShiftChunk.
+// BackupRewound is Backup, but if the latest decision is after now, unix ns, all timestamps in the copy are shifted
+// back by the difference. See engine.ShiftChunk.
 //
 // Deprecated: Use [Restore].
 func BackupRewound(source, dest string, now int64) (BackupInfo, error) {
@@ -65,9 +65,10 @@ func BackupRewound(source, dest string, now int64) (BackupInfo, error) {
 	return info, fileerr.ForTool(err)
 }
 
-// MarkRestored notes that the state file in dir is a backup, so that the next start of this version stores a gap.
+// MarkRestored notes that the state file in dir is a backup, so that the next start of this version records a usage
+// gap.
 //
-// Deprecated: Use [Restore], which no crash leaves with an unmarked file.
+// Deprecated: Use [Restore], which marks the file in a crash-safe order.
 func MarkRestored(dir, version string) error {
 	path := filepath.Join(dir, FileName)
 	return markRestored(path, path, version, &durable.Default)

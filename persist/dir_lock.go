@@ -15,18 +15,18 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// lockName is the lock file in a state folder. The file stays when the process ends. The lock itself belongs
-// to the system and ends with the process.
+// lockName is the lock file in a data directory. When the process exits, the OS releases the lock, but the file
+// stays.
 const lockName = "lock"
 
-// DirLock keeps other processes out of a state folder.
+// DirLock keeps other processes out of a data directory.
 type DirLock struct {
 	file     *os.File
-	wrotePid bool // it has this process's number
+	wrotePid bool // the lock file contains this process's PID
 }
 
-// LockDir locks the folder of a cluster's node until Release or the end of the process, and creates it if it
-// is missing. If another process uses the folder, the error wraps ErrLocked.
+// LockDir locks a cluster node's data directory, creating it if necessary. The lock is held until Release or
+// process exit. If another process holds the lock, the error wraps ErrLocked.
 func LockDir(dir string) (*DirLock, error) {
 	if err := datadir.Create(dir, &durable.Default); err != nil {
 		return nil, err
@@ -34,11 +34,12 @@ func LockDir(dir string) (*DirLock, error) {
 	return lockDataDir(dir, true)
 }
 
-// lockDataDir locks a folder, or returns ErrLocked at once. Without create, a folder that has no lock file is
-// not in use, and the returned lock is nil. The folder may then also be read-only: a shared lock keeps servers out too.
+// lockDataDir locks dir without blocking, or returns ErrLocked. If create is false, a directory without a lock file
+// counts as unused, and the returned lock is nil. A read-only directory is then accepted too, because a shared lock
+// also keeps servers out.
 //
-// If somebody removes the lock file, a second process can lock a new one. It still cannot use the folder,
-// because bbolt locks the state file and the log.
+// If the lock file is deleted, a second process can lock a new file. That process still cannot use the directory,
+// because bbolt locks the state file and the Raft log.
 func lockDataDir(dir string, create bool) (*DirLock, error) {
 	path := filepath.Join(dir, lockName)
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
@@ -87,8 +88,8 @@ func lockDataDir(dir string, create bool) (*DirLock, error) {
 	return l, nil
 }
 
-// writePid writes the number of this process into the lock file, for people and for the error above. If the file
-// contains anything else, it stays as it is.
+// writePid writes this process's PID to the lock file, for operators and for the "in use" error. A file that
+// contains anything other than a PID is left unchanged.
 func (l *DirLock) writePid() {
 	if info, err := l.file.Stat(); err != nil || (info.Size() > 0 && readPid(l.file) <= 0) {
 		return
@@ -99,7 +100,7 @@ func (l *DirLock) writePid() {
 	}
 }
 
-// Release unlocks the folder.
+// Release unlocks the directory.
 func (l *DirLock) Release() error {
 	if l == nil || l.file == nil {
 		return nil
@@ -107,12 +108,12 @@ func (l *DirLock) Release() error {
 	if l.wrotePid {
 		_ = l.file.Truncate(0)
 	}
-	err := l.file.Close() // which unlocks
+	err := l.file.Close() // closing releases the lock
 	l.file = nil
 	return err
 }
 
-// readPid is the process number in a lock file, 0 if there is none.
+// readPid returns the PID in a lock file, or 0 if there is none.
 func readPid(f *os.File) int {
 	b := make([]byte, 32)
 	n, err := f.ReadAt(b, 0)

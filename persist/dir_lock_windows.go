@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// lockByte is past everything that is read. Windows also locks bytes against reading, and the number in the
-// lock file must stay readable.
+// lockByte is the offset of the locked byte, far beyond the file's content. A Windows lock also blocks reads, and
+// the PID must stay readable.
 const lockByte = 1 << 30
 
 // lockFile locks an open file without waiting, exclusively or shared with others. The error is ErrLocked if

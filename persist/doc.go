@@ -3,16 +3,16 @@
 //
 // Applications should not import it: it is a part of the server, which package embedded runs.
 //
-// The engine remembers which keys have changed. Each interval, a Flusher takes one consistent cut of them and
-// writes it to a bbolt file in a few large chunks. A key that was decided on a million times is written once,
-// and ten million keys take some thousands of sequential writes. A restart loads the last dump of all keys
-// (the base) and the cuts since then (the deltas). When the deltas outgrow the base, a new base is written
-// while flushing goes on, at twice its pace or more. docs/internals/formats.md gives an overview of the files.
+// The engine remembers which keys have changed. Each interval, a Flusher takes one consistent checkpoint of them
+// and writes it to a bbolt file in a few large chunks. A key that was decided on a million times is written once,
+// and ten million keys take some thousands of sequential writes. A restart loads the last dump of all keys (the
+// base) and the checkpoints since then (the deltas). When the deltas outgrow the base, a new base is written while
+// flushing goes on, at twice its pace or more. docs/internals/formats.md gives an overview of the files.
 //
 // A power loss costs at most the last interval and the time of one flush, and so does a crash of the process
-// without Options.Journal. A clean Close loses nothing. A damaged file is rejected with a sentence that says
-// what to do, and is not changed. So is a journal without its state file. A state file without its journal is loaded with
-// a warning, because the journal is never synced and a power loss may take it.
+// without Options.Journal. A clean Close loses nothing. A corrupt file is rejected with an error that says what to
+// do, and is not changed. So is a journal without its state file. A state file without its journal is loaded with a
+// warning, because the journal is never fsynced and may not survive a power loss.
 //
 // Use it in this order:
 //
@@ -22,11 +22,11 @@
 //	…
 //	err = fl.Close(ctx)
 //
-// A State belongs to one goroutine; Start passes it to that of the Flusher. Any goroutine may call the
-// methods of a Flusher. Backup and Inspect are for files that no server is using.
+// A State belongs to one goroutine; Start passes it to the Flusher's goroutine. Any goroutine may call the methods
+// of a Flusher. Backup and Inspect are for files that no server is using.
 //
-// A node of a cluster uses Log and Snapshots, which are for Raft, and LockDir for their folder. They do not
-// know what they contain.
+// A node of a cluster uses Log and Snapshots, which are for Raft, and LockDir for their directory. Both stores
+// treat their contents as opaque.
 //
 // # Files
 //
@@ -40,39 +40,39 @@
 //   - options.go, keyspace.go: the options of a State, and the interface to the engine
 //   - wrappers.go, errors.go: the public names for internal/raftlog, snapshot, durable, datadir and fileerr
 //
-// Under internal, the stores are journal, raftlog and snapshot. Below them are durable (syncs and renames), datadir (file
-// names), fileerr (why a file is rejected), codec (checksums), boltdb (opening bbolt) and boltfile (bbolt's file format).
-// disktest has the helpers that their tests share.
+// Under internal, the stores are journal, raftlog and snapshot. Below them are durable (syncs and renames), datadir
+// (file names), fileerr (why a file is rejected), codec (checksums), boltdb (opening bbolt) and boltfile (bbolt's
+// file format). disktest has the helpers that their tests share.
 //
 // # Why bbolt
 //
 // bbolt offers atomic transactions in one file, a stable format and well-known behaviour in a crash. It has no
-// checksums of the data and panics on a corrupt file, so this package adds checksums, verifies the structure first and
-// turns panics into errors. Chunks instead of one bbolt key for each change keep the I/O sequential, at the price of
-// compaction.
+// checksums of the data and panics on a corrupt file, so this package adds checksums, verifies the structure first
+// and turns panics into errors. Chunks instead of one bbolt key for each change keep the I/O sequential, at the
+// price of compaction.
 //
 // # Flushes
 //
 // A flush writes its chunks in transactions of 2 MiB, which bounds its memory, and the last transaction writes the
-// header. After a failed write, the changes are kept and retried before the next checkpoint. Checks never wait for the
-// state file, and go on if the disk fails.
+// header. After a failed write, the changes are kept and retried before the next checkpoint. Concurrent calls of
+// Save share one flush (group commit). Checks never wait for the state file, and go on if the disk fails.
 //
-// Before each transaction, state_replaced.go checks that the path still names the open file, so that flushes cannot go to an
-// unlinked one. A missing file is rewritten in full. A foreign file is left alone, and flushes fail until it is moved
-// away.
+// Before each transaction, state_replaced.go checks that the path still names the open file, so that flushes cannot
+// go to an unlinked one. A missing file is rewritten in full. A foreign file is left alone, and flushes fail until
+// it is moved away.
 //
 // The Flusher's goroutine does all I/O on the state file. Its mutex guards only the statistics and the callers that
-// wait for a save, and is never held during I/O or a call of the engine. It pauses between chunks, but runs at normal
-// priority: it takes locks that decisions need, so at a lower priority it would delay them on a busy host.
+// wait for a save, and is never held during I/O or a call of the engine. It pauses between chunks, but runs at
+// normal priority: it takes locks that decisions need, so at a lower priority it would delay them on a busy host.
 //
 // # The journal
 //
-// Records are encoded and checksummed concurrently, and one mutex covers the copy into the file. Its waiters hold stripes
-// of the keyspace, so they spin before they sleep, and the file is resized outside it: a goroutine adds the next block
-// while the last one fills. Blocks are reused after a flush, and the file shrinks when the load falls. Without
-// Options.Journal, the journal that a crash has left is still replayed.
+// Records are encoded and checksummed concurrently, and one mutex covers the copy into the file. Its waiters hold
+// stripes of the keyspace, so they spin before they sleep, and the file is resized outside it: a goroutine adds the
+// next block while the last one fills. Blocks are reused after a flush, and the file shrinks when the load falls.
+// Without Options.Journal, the journal that a crash has left is still replayed.
 //
 // The journal stops if the disk is full or fails, if it reaches its limit, or if its file is deleted or truncated.
-// Decisions go on. A flush is then tried every second, and its success starts a new journal. If flushes fail for lack
-// of space too, the stopped journal is emptied to make room.
+// Decisions go on. A flush is then tried every second, and its success starts a new journal. If flushes fail for
+// lack of space too, the stopped journal is emptied to make room.
 package persist

@@ -9,16 +9,16 @@ import (
 const (
 	// chunkBytes is the size at which a chunk is closed. One large value may exceed it.
 	chunkBytes = 256 << 10
-	// batchBytes is how much one transaction writes. A larger cut takes several transactions and counts only
-	// with the last one, so memory stays small however many keys have changed. Larger batches would need
-	// fewer syncs, but work longer at a time beside the decisions.
+	// batchBytes is how much one transaction writes. A larger checkpoint takes several transactions and is
+	// committed by the last, so memory stays bounded however many keys have changed. Larger batches would need
+	// fewer fsyncs, but would compete with requests for longer at a time.
 	batchBytes = 2 << 20
 )
 
 // chunkBatch holds the chunks of one transaction. Its memory is reused.
 type chunkBatch struct {
 	bufs [][]byte
-	n    int // in use
+	n    int // number of bufs in use
 }
 
 func (b *chunkBatch) chunks() [][]byte { return b.bufs[:b.n] }
@@ -32,13 +32,13 @@ func (b *chunkBatch) reset() {
 	b.n = 0
 }
 
-// fill takes chunks from a cut or dump until the batch is full or nothing is left. The first one belongs at
-// p. pace, if not nil, is called after each chunk.
+// fill reads chunks from a checkpoint or dump until the batch is full or the source is exhausted. p is the position
+// of the first chunk. pace, if not nil, is called after each chunk.
 func (b *chunkBatch) fill(from dump, p chunkPosition, sequence uint64, o *Options, pace func(worked time.Duration)) (more bool) {
 	var blank [chunkHeader]byte
 	for size := 0; size < o.batch; {
 		if b.n == len(b.bufs) {
-			// A little more than a chunk, because a chunk ends with the change that fills it.
+			// Allocate extra capacity, because the last change in a chunk may exceed the chunk size.
 			b.bufs = append(b.bufs, make([]byte, 0, chunkHeader+o.chunk+o.chunk/16))
 		}
 		begin := time.Now()
@@ -63,37 +63,36 @@ func (b *chunkBatch) fill(from dump, p chunkPosition, sequence uint64, o *Option
 	return true
 }
 
-// checkpointWriter moves changes from a keyspace to the state file. One goroutine uses it. If a step fails, the next
-// flush repeats it, because everything that was taken from the keyspace is kept here until it is written.
+// checkpointWriter writes a keyspace's changes to the state file. It is used by one goroutine. Changes taken from
+// the keyspace stay buffered here until they are written, so the next flush can retry a failed step.
 type checkpointWriter struct {
 	st *State
 	ks keyspace
 
 	journal *journaler
 
-	checkpoint checkpoint // being written; nil between flushes
-	more       bool       // the cut has more
-	work       chunkBatch // taken from the cut, not written
-	delta      chunkGroup // the header's last era, with the chunks of the unfinished cut
+	checkpoint checkpoint // the checkpoint being written; nil between flushes
+	more       bool       // the checkpoint has unread changes
+	work       chunkBatch // chunks read from the checkpoint but not yet written
+	delta      chunkGroup // the current delta generation, including chunks of the unfinished checkpoint
 
 	dump            dump       // a new base that is being written, or nil
-	dumpMore        bool       // the dump has more
-	dumpWork        chunkBatch // taken from the dump, not written
-	base            chunkGroup // the part of it that is written
-	baseDue         uint64     // bytes that must be written before the next cut: see dumpLead
-	checkpointBytes uint64     // of the last cut
+	dumpMore        bool       // the dump has unread keys
+	dumpWork        chunkBatch // chunks read from the dump but not yet written
+	base            chunkGroup // the part of the new base written so far
+	baseDue         uint64     // size that the new base must reach before the next checkpoint; see dumpLead
+	checkpointBytes uint64     // size of the last checkpoint
 
 	gc   gcTrigger
 	drop bool // delete the buckets that the header no longer refers to
 
 	wrote       uint64        // bytes of chunks since the flush began
 	idle        bool          // the flush had nothing to write
-	took        time.Duration // of the last flush that wrote something
-	keys, bytes int64         // written by that flush
+	took        time.Duration // duration of the last non-empty flush
+	keys, bytes int64         // totals of the last non-empty flush
 	compactions int64
 
-	// taken counts changes that are not on disk and that the keyspace no longer counts. Other goroutines read
-	// it.
+	// taken counts the changes that were taken from the keyspace but are not on disk yet. Other goroutines read it.
 	taken atomic.Int64
 }
 
@@ -102,12 +101,12 @@ func newCheckpointWriter(st *State, ks keyspace) *checkpointWriter {
 	return &checkpointWriter{st: st, ks: ks, journal: j, delta: *st.hdr.currentDelta(), gc: gcTrigger{force: st.o.ForceGC}}
 }
 
-// flush writes what is left of the last cut, and then a new one. pace, if not nil, is called after each
-// chunk.
+// flush finishes any interrupted checkpoint, and then writes a new checkpoint. pace, if not nil, is called after
+// each chunk.
 func (d *checkpointWriter) flush(pace func(worked time.Duration)) (err error) {
 	defer func() {
 		if errors.Is(err, errRemoved) || errors.Is(err, ErrReplaced) {
-			d.taken.Store(d.ks.Count()) // a restart would find none of them
+			d.taken.Store(d.ks.Count()) // the file is gone, so every key is unsaved
 		}
 	}()
 	begin := d.st.o.now()
@@ -138,15 +137,16 @@ func (d *checkpointWriter) flush(pace func(worked time.Duration)) (err error) {
 	if err := d.compact(); err != nil {
 		return err
 	}
-	return d.st.checkNotReplaced() // only what a restart would find is saved
+	return d.st.checkNotReplaced() // report success only if a restart would find this file
 }
 
-// nextChunkPosition is the place of the next chunk of a cut.
+// nextChunkPosition returns the position of the checkpoint's next chunk.
 func (d *checkpointWriter) nextChunkPosition() chunkPosition {
 	return chunkPosition{deltaChunk, d.delta.id, d.delta.chunks}
 }
 
-// writeCheckpoint writes the cut. Its chunks do not count until the last transaction writes the header.
+// writeCheckpoint writes d.checkpoint to the state file. The last transaction commits all the chunks by adding them
+// to the header.
 func (d *checkpointWriter) writeCheckpoint(pace func(worked time.Duration)) error {
 	before := d.st.hdr
 	for last := false; !last; {
@@ -191,8 +191,8 @@ func (d *checkpointWriter) writeCheckpoint(pace func(worked time.Duration)) erro
 	return nil
 }
 
-// checkpoint writes all changes so far, and then frees, restarts or removes the journal. The error is that of the
-// state file.
+// checkpoint writes all changes so far, and then trims, restarts or removes the journal. It returns only state file
+// errors, not journal errors.
 func (f *Flusher) checkpoint(pace func(worked time.Duration)) error {
 	j, named := f.job.journal, f.st.hdr.journal.Stream != 0
 	f.checkJournal()

@@ -7,29 +7,30 @@ import (
 )
 
 const (
-	// compactFrom is how many bytes of deltas justify a new base, even if the base is smaller. Replaying them
-	// takes at most about two seconds. If a million keys all change each second, there is a new base every
-	// three or four seconds.
+	// compactFrom is the minimum size of the deltas, in bytes, that triggers a compaction, however small the base
+	// is. Replaying that much takes at most about two seconds. If a million keys all change each second, a new base
+	// is written every three or four seconds.
 	compactFrom = 128 << 20
-	// dumpLead is how many bytes of a new base must be written for each byte of a cut, before the next cut. So
-	// under any load, the deltas that arrive during a dump are at most half of the state, rounded up to whole cuts.
-	// With the two bases and the old deltas, a file holds at most four times the state, or three times and compactFrom.
+	// dumpLead is how many bytes of a new base must be written per byte of a checkpoint before the next checkpoint
+	// may start. This backpressure limits the deltas written during a compaction to half the size of the state,
+	// rounded up to whole checkpoints. With both bases and the old deltas, the file holds at most four times the
+	// state, or three times the state plus compactFrom.
 	dumpLead = 2
 )
 
-// isDumping says whether writeDumpBatch has work.
+// isDumping reports whether a new base still has chunks to write.
 func (d *checkpointWriter) isDumping() bool { return d.dump != nil && (d.dumpMore || d.dumpWork.n > 0) }
 
-// isDumpBehind says whether the next cut must wait for writeDumpBatch.
+// isDumpBehind reports whether more of the new base must be written before the next checkpoint. See dumpLead.
 func (d *checkpointWriter) isDumpBehind() bool { return d.isDumping() && d.base.bytes < d.baseDue }
 
-// compact deletes what a new base has replaced, or starts a new base when another cut like the last would make
-// the deltas outgrow the old one.
+// compact deletes the buckets that a new base has replaced. It starts a new base if one more checkpoint of the same
+// size would make the deltas larger than the current base.
 //
-// A base is a dump of all keys that runs beside the cuts, so it shows keys at different instants. That is why
-// a new era starts with it. The era has everything that changes from then on, and replaying it corrects what
-// the dump has read too early. This works because a change is the new value, or a patch that names the
-// value it applies to.
+// A base is a dump of all keys that is interleaved with checkpoints, so it is not a point-in-time view. A new delta
+// generation therefore starts with each dump, and records every change from then on. Replaying that generation
+// updates the keys that changed after the dump read them. This is safe because each change is either a whole value,
+// or a patch that identifies the value it applies to.
 func (d *checkpointWriter) compact() error {
 	if d.drop {
 		if err := d.st.write(d.st.hdr, change{drop: true}); err != nil {
@@ -47,8 +48,8 @@ func (d *checkpointWriter) compact() error {
 	return nil
 }
 
-// writeDumpBatch writes the next part of the dump in one transaction. It does not count until the header refers to
-// it.
+// writeDumpBatch writes the next part of the new base in one transaction. Readers ignore the new base until the
+// header refers to it.
 func (d *checkpointWriter) writeDumpBatch() error {
 	place := chunkPosition{baseChunk, d.base.id, d.base.chunks}
 	if d.dumpWork.n == 0 {
@@ -69,19 +70,19 @@ func (d *checkpointWriter) writeDumpBatch() error {
 	return nil
 }
 
-// promoteDumpToBase makes a finished dump the base, in the header that ends a cut. The cut must have been taken
-// after the end of the dump. The dump may contain values that are newer than any earlier cut, and only then
-// are all of them in the eras that are replayed on it.
+// promoteDumpToBase makes a finished dump the base in hdr, the header that commits a checkpoint. The checkpoint
+// must have been taken after the dump finished: the dump may contain values newer than any earlier checkpoint, and
+// the deltas replayed on the base must include all those values.
 func (d *checkpointWriter) promoteDumpToBase(hdr *header) {
 	if d.dump != nil && !d.isDumping() {
 		hdr.base = d.base
-		hdr.deltas = hdr.deltas[len(hdr.deltas)-1:] // it started with the dump
+		hdr.deltas = hdr.deltas[len(hdr.deltas)-1:] // keep only the generation that started with the dump
 	}
 }
 
-// catchUpDump writes as much of a new base as the last flush requires. If flushes take their whole interval, they would
-// otherwise leave it no time, and the file would grow without bound. Only the next flush waits for this: the keyspace
-// merges the changes of a key meanwhile.
+// catchUpDump writes as much of the new base as dumpLead requires. Otherwise flushes that take their whole interval
+// would starve the compaction, and the file would grow without bound. This delays only the next flush; meanwhile
+// the keyspace coalesces the changes to each key.
 func (f *Flusher) catchUpDump() {
 	for f.job.isDumpBehind() && !f.writeFails && !f.isStopping() {
 		f.writeDumpBatch()

@@ -6,14 +6,13 @@ import (
 	"runtime/metrics"
 )
 
-// minGarbageBytes is how many bytes of garbage justify a collection.
+// minGarbageBytes is the minimum amount of garbage that triggers a forced collection.
 const minGarbageBytes = 4 << 20
 
-// gcTrigger runs the garbage collector when enough was written. bbolt copies every value that it writes and
-// drops the copy. Go itself would only collect when the heap has doubled, and the heap is mostly the engine's
-// tables, so a process of one gigabyte would grow to two. We collect when a sixteenth of the live heap was
-// written. The tables have few pointers, so this takes some milliseconds, and only the goroutine that writes
-// waits for it.
+// gcTrigger runs the garbage collector after large writes. bbolt copies every value that it writes and drops the
+// copy. Go itself would only collect when the heap has doubled, and the heap is mostly the engine's tables, so a
+// process of one gigabyte would grow to two. We collect when a sixteenth of the live heap was written. The tables
+// have few pointers, so this takes some milliseconds, and only the goroutine that writes waits for it.
 type gcTrigger struct {
 	force     bool  // Options.ForceGC; without it, bytes are only counted
 	sinceGC   int64 // bytes since the last collection
@@ -22,7 +21,7 @@ type gcTrigger struct {
 	sample [1]metrics.Sample
 }
 
-// thresholdBytes is how many bytes of garbage are tolerated.
+// thresholdBytes returns the amount of garbage that triggers a collection.
 func (g *gcTrigger) thresholdBytes() int64 {
 	g.sample[0].Name = "/gc/heap/live:bytes"
 	metrics.Read(g.sample[:])
@@ -33,7 +32,7 @@ func (g *gcTrigger) thresholdBytes() int64 {
 	return max(minGarbageBytes, live/16)
 }
 
-// addWritten counts bytes that were written.
+// addWritten counts n written bytes. If force is set, it runs the garbage collector at the threshold.
 func (g *gcTrigger) addWritten(n int64) {
 	g.sinceGC += n
 	g.sinceFree += n
@@ -43,8 +42,8 @@ func (g *gcTrigger) addWritten(n int64) {
 	}
 }
 
-// maybeFreeOSMemory reports whether much was written since the last time. If so, and with force, it returns unused
-// memory to the system.
+// maybeFreeOSMemory reports whether sinceFree has reached the threshold. If so, it resets the counters and, if
+// force is set, returns unused memory to the OS.
 func (g *gcTrigger) maybeFreeOSMemory() bool {
 	if g.sinceFree < minGarbageBytes || g.sinceFree < g.thresholdBytes() {
 		return false

@@ -17,43 +17,43 @@ const (
 	logEvery = 10 * time.Second
 	// retryClose is the pause between attempts of the last flush.
 	retryClose = 50 * time.Millisecond
-	// closeGracePeriod is how much longer Close waits for a write that has already started. A busy machine can delay
-	// even a write that fails at once, and its error says more than "time is up".
+	// closeGracePeriod is how long Close keeps waiting for a write in progress after its context is done. A busy
+	// machine can delay even a write that fails immediately, and the write's error is more useful than a timeout.
 	closeGracePeriod = time.Second
-	// maxDumpPause limits the pause after a part of a dump, so that a slow disk is not made slower.
+	// maxDumpPause limits the pause between two batches of a compaction, so that a slow disk is not made slower.
 	maxDumpPause = 20 * time.Millisecond
 )
 
-// Flusher writes changes to the state file, each interval and on request. One goroutine does all of it, from
+// Flusher writes changes to the state file, each interval and on request. One goroutine does all the writing, from
 // Start to Close.
 type Flusher struct {
 	st  *State
 	ks  keyspace
-	job *checkpointWriter // used by the goroutine only, except what is atomic
+	job *checkpointWriter // owned by the flush goroutine, except for its atomic fields
 
 	grants grantCounts
 
-	wake chan struct{}   // a flush was requested; holds one
+	wake chan struct{}   // signals a requested flush; capacity 1
 	stop chan struct{}   // closed by Close
-	done chan struct{}   // the goroutine has ended
-	ctx  context.Context // of Close; written before stop is closed
+	done chan struct{}   // closed when the flush goroutine exits
+	ctx  context.Context // the context passed to Close; set before stop is closed
 
 	mu      sync.Mutex
-	waiters []chan error // of Save; one flush answers all
+	waiters []chan error // pending Save calls, which share one flush (group commit)
 	closed  bool
 	info    store.SaveStatus
-	err     error // of the last flush, for Close
+	err     error // result of the last flush, returned by Close
 
-	// Used by the goroutine only:
-	failingSince time.Time // since when something fails; zero: all is well
-	dumpFails    bool      // the last part of a dump failed, which a flush cannot repair
-	writeFails   bool      // the last write failed: dumps wait
+	// Owned by the flush goroutine:
+	failingSince time.Time // start of the current run of failures; zero if healthy
+	dumpFails    bool      // the last write of a new base failed; a successful flush does not clear this
+	writeFails   bool      // the last write failed, so compaction is paused
 	logged       time.Time // when a failure was logged last
-	reported     bool      // this failure was logged
+	reported     bool      // the current failure has been logged
 }
 
-// Start opens the file for writing, deletes what an interrupted write has left, and starts flushing. The
-// State then belongs to the Flusher. After an error, the State must still be closed.
+// Start opens the file for writing, deletes the leftovers of an interrupted write, and starts flushing. The State
+// then belongs to the Flusher. After an error, the State must still be closed.
 func (st *State) Start() (*Flusher, error) {
 	if st.ks == nil {
 		return nil, errors.New("persist: Start before a successful Load")
@@ -62,7 +62,7 @@ func (st *State) Start() (*Flusher, error) {
 		return nil, errors.New("persist: the keyspace does not track changes: make it with engine.Options.Track")
 	}
 	st.marker.recordStart(st, st.loss)
-	// It is better to notice a read-only or full disk now than with the first decisions.
+	// Write now, to detect a read-only or full disk before serving requests.
 	if err := st.write(st.hdr, change{drop: true}); err != nil {
 		return nil, fmt.Errorf("write to the state file: %w", stateFileError(st.path, err))
 	}
@@ -99,13 +99,13 @@ func (f *Flusher) run() {
 	defer rest.Stop()
 	for {
 		f.catchUpDump()
-		if f.isStopping() { // a select might prefer flushes that are due
+		if f.isStopping() { // checked first, because the select below might keep choosing due flushes
 			f.finalFlush()
 			return
 		}
-		// Between flushes a dump continues, one transaction at a time. After each it pauses for as long as
-		// that took, because nobody waits for a dump and decisions need the processor. After a failure it
-		// waits for a successful flush, so that it does not run in a tight loop when the disk fails.
+		// A compaction continues between flushes, one transaction at a time. Each transaction is followed by an
+		// equally long pause, up to maxDumpPause, which leaves the CPU to requests. After a failure, compaction
+		// waits for a successful flush, so that it does not spin on a failing disk.
 		var dump <-chan time.Time
 		if f.job.isDumping() && !f.writeFails {
 			dump = rest.C
@@ -119,7 +119,8 @@ func (f *Flusher) run() {
 		case <-f.job.journal.due:
 			_ = f.flush(nil)
 		case <-check:
-			// The journal is of no use without the state file, and grows until a flush succeeds.
+			// Retry without waiting for the interval: the journal is useless without the state file, and grows
+			// until a flush succeeds.
 			if f.checkJournal() || f.writeFails || f.st.checkNotReplaced() != nil {
 				_ = f.flush(durable.Pause)
 			}
@@ -141,8 +142,8 @@ func (f *Flusher) isStopping() bool {
 	}
 }
 
-// flush writes all changes so far and answers everybody who waits for it. pace, if not nil, is called after
-// each chunk.
+// flush writes all changes so far, and sends the result to all pending Save calls (group commit). pace, if not nil,
+// is called after each chunk.
 func (f *Flusher) flush(pace func(worked time.Duration)) error {
 	f.mu.Lock()
 	waiters := f.waiters
@@ -166,7 +167,7 @@ func (f *Flusher) flush(pace func(worked time.Duration)) error {
 	return err
 }
 
-// finalFlush is the flush of a clean stop. It is repeated until it succeeds or the time of Close is over.
+// finalFlush flushes during a clean shutdown. It retries until it succeeds or the context of Close is done.
 func (f *Flusher) finalFlush() {
 	f.job.journal.wanted = false
 	for f.flush(nil) != nil {
@@ -178,7 +179,7 @@ func (f *Flusher) finalFlush() {
 	}
 }
 
-// shutdown unlocks the folder and leaves the result for Close.
+// shutdown closes the files, unlocks the directory, and stores the result for Close in f.err.
 func (f *Flusher) shutdown() {
 	kept := f.job.journal.checkReplayable() == nil
 	f.job.journal.close()
@@ -199,8 +200,8 @@ func (f *Flusher) shutdown() {
 	f.err = errors.Join(f.err, err)
 }
 
-// Save writes everything decided before the call. It returns when that is on disk, or with the error of the
-// attempt.
+// Save flushes all changes made before the call, and returns once they are fsynced or the flush has failed.
+// Concurrent calls share one flush (group commit).
 func (f *Flusher) Save() error {
 	w := make(chan error, 1)
 	if err := f.requestFlush(w); err != nil {
@@ -212,7 +213,7 @@ func (f *Flusher) Save() error {
 // BackgroundSave starts a Save and returns. Info shows the result.
 func (f *Flusher) BackgroundSave() error { return f.requestFlush() }
 
-// requestFlush requests a flush, which answers the waiters.
+// requestFlush wakes the flush goroutine. The result of the next flush is sent to waiters.
 func (f *Flusher) requestFlush(waiters ...chan error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -222,14 +223,14 @@ func (f *Flusher) requestFlush(waiters ...chan error) error {
 	f.waiters = append(f.waiters, waiters...)
 	select {
 	case f.wake <- struct{}{}:
-	default: // a requested flush has not started yet: it will do
+	default: // a flush is already pending, and will cover this request
 	}
 	return nil
 }
 
-// Close flushes for the last time, closes the file and unlocks the folder. Decisions after the last cut are
-// lost, so they must have stopped. If the file cannot be written, the flush is repeated until ctx ends, and
-// the error says what is lost. Later calls return the same.
+// Close flushes for the last time, closes the file and unlocks the directory. The caller must stop all decisions
+// first, because changes after the final checkpoint are lost. A failed flush is retried until ctx is done, and the
+// error then says which changes are lost. Later calls return the same result.
 func (f *Flusher) Close(ctx context.Context) error {
 	f.mu.Lock()
 	if !f.closed {
@@ -240,7 +241,7 @@ func (f *Flusher) Close(ctx context.Context) error {
 	select {
 	case <-f.done:
 	case <-ctx.Done():
-		// The goroutine ends when the write that hangs returns, which may be soon.
+		// The goroutine exits as soon as its current write returns, so wait a little longer.
 		select {
 		case <-f.done:
 		case <-time.After(closeGracePeriod):

@@ -7,7 +7,7 @@ import (
 	"github.com/stint-dev/stint/engine/store"
 )
 
-// recordFailure records a failure, and logs it unless one was logged just before.
+// recordFailure records a failed write, and logs at most one failure per logEvery.
 func (f *Flusher) recordFailure(err error) {
 	now := f.st.o.now()
 	if f.failingSince.IsZero() {
@@ -54,7 +54,7 @@ func (f *Flusher) clearFailure() {
 	f.reported, f.failingSince = false, time.Time{}
 }
 
-// publishStats copies the goroutine's figures to where Info can read them.
+// publishStats copies the flush goroutine's stats to f.info, where Info reads them.
 func (f *Flusher) publishStats() {
 	var size int64
 	if info, err := os.Stat(f.st.path); err == nil {
@@ -68,13 +68,14 @@ func (f *Flusher) publishStats() {
 	i.BaseBytes, i.DeltaBytes, i.FileBytes = int64(hdr.base.bytes), int64(hdr.deltaBytes()), size
 }
 
-// Info describes the state of saving.
+// Info returns the status of flushes, compaction and the journal.
 func (f *Flusher) Info() store.SaveStatus {
 	f.mu.Lock()
 	i := f.info
-	f.mu.Unlock() // before the engine takes locks of its own
+	f.mu.Unlock() // unlock before calling the engine, which takes its own locks
 	f.job.journal.fillStatus(&i)
-	// In this order, because a cut counts its changes before the keyspace forgets them.
+	// Read in this order so that no change is missed: a flush adds changes to taken before the keyspace stops
+	// counting them.
 	i.Changed = f.ks.Changed()
 	i.Changed += f.job.taken.Load()
 	return i

@@ -20,17 +20,17 @@ import (
 type InspectOptions struct {
 	Keys bool // every key with its limit and state, sorted by database and key
 
-	// Revision, if not nil, describes the server's revision in the attachments of the policies, or returns "". It is no
-	// function, because the options must stay comparable.
+	// Revision, if not nil, describes the configuration revision stored in the policies' attachments, or returns
+	// "". It is an interface rather than a func, so that InspectOptions stays comparable.
 	Revision interface {
 		Describe(*policy.Attachments) string
 	}
 }
 
-// Inspect describes a state file, or the one in a folder, for people: when and by which version it was
-// written, what it contains, and whether it would load. It needs as much memory as a server with this state,
-// and with Keys also the names of all keys of one database, to sort them. No server may have the file open.
-// If there is an error, everything found before it was already written.
+// Inspect writes a human-readable description of a state file: when and by which version it was written, what it
+// contains, and whether it would load. path is the file or its data directory, and no server may have the file
+// open. Inspect needs as much memory as a server with this state. With Keys, it also holds all key names of one
+// database, to sort them. On an error, the findings so far have been written to w.
 //
 // Errors wrap ErrLocked, ErrForeign, ErrDamaged or ErrFormat, or come from the system.
 func Inspect(path string, w io.Writer, o InspectOptions) error {
@@ -55,7 +55,7 @@ func inspect(path string, w io.Writer, o InspectOptions) error {
 	return err
 }
 
-// describe ignores errors of writing to w, because w keeps the first one.
+// describe writes the output of Inspect. It ignores write errors, because w.Flush reports them.
 func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 	h := r.hdr
 	line := func(name, format string, args ...any) {
@@ -169,7 +169,7 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 				for _, l := range tx.Loans([]byte(key), i.Loans) {
 					fmt.Fprintf(w, "db%d %q loan %q tokens=%d granted=%d used=%d back=%d until=%s\n", db, key, l.ID, l.Tokens(), l.Granted, l.Used, l.Back, formatTime(l.Expiry))
 				}
-			} else if name := tx.TypeName([]byte(key)); name != "none" { // a value of Redis
+			} else if name := tx.TypeName([]byte(key)); name != "none" { // a Redis data type
 				fmt.Fprintf(w, "db%d %q %s\n", db, key, name)
 			}
 		}
@@ -179,8 +179,8 @@ func (r *StateReader) describe(w *bufio.Writer, o InspectOptions) error {
 
 const scanCount = 256
 
-// eachKey calls f with every key of the selected database. Nobody writes here, so a scan shows each key once. A step of
-// the scan holds a lock, so f is called after it, and may use tx.
+// eachKey calls f with every key of the selected database. There are no concurrent writers, so each key is visited
+// once. f runs between scan steps, when no lock is held, so it may use tx.
 func eachKey(tx *engine.Tx, f func([]byte, string)) {
 	var keys [][]byte
 	var typeNames []string
@@ -201,14 +201,14 @@ func eachKey(tx *engine.Tx, f func([]byte, string)) {
 // loanTotals adds up the loans of keys.
 type loanTotals struct {
 	keys, loans int
-	tokens      float64 // each key can have 2^53
+	tokens      float64 // a float to avoid overflow: each key can lend 2^53 tokens
 }
 
 func (t *loanTotals) add(i engine.Info, _ bool) {
 	t.keys, t.loans, t.tokens = t.keys+min(i.Loans, 1), t.loans+i.Loans, t.tokens+float64(i.Lent)
 }
 
-// describeKey writes a key's limit as the commands read it, and its state.
+// describeKey formats a key's limit, in command syntax, and its state.
 func describeKey(i engine.Info) string {
 	pace := policy.AlgorithmOf(i.Kind).Params[1]
 	text := fmt.Sprintf("%s limit=%d %s=%s used=%d remaining=%d reset_ms=%d",
@@ -228,7 +228,7 @@ func describeKey(i engine.Info) string {
 	return text
 }
 
-// describeExpiryAndNote says until when an override holds, and its note.
+// describeExpiryAndNote formats an override's expiry time and note, if any.
 func describeExpiryAndNote(o *engine.Override) (text string) {
 	if o.Until < engine.Forever {
 		text = " until=" + formatTime(o.Until)

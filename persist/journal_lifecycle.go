@@ -15,36 +15,40 @@ import (
 	"github.com/stint-dev/stint/persist/internal/journal"
 )
 
-// JournalSuffix, ".journal", makes the name of a state file that of its journal. After a crash the two belong together.
+// JournalSuffix, ".journal", is appended to a state file's name to form the name of its journal. After a crash, the
+// two files must be kept together.
 const JournalSuffix = datadir.JournalSuffix
 
 const (
-	// journalDue is how many bytes of records cause a flush before the interval is over. They replay in about a second.
+	// journalDue is the number of journal bytes that triggers an early flush. Replaying that much takes about a
+	// second.
 	journalDue = 64 << 20
-	// journalMax limits the file, bytes. The rest is for the records that arrive during slow or failing flushes.
+	// journalMax is the maximum size of the journal file in bytes. The space beyond journalDue absorbs records
+	// during slow or failing flushes.
 	journalMax = 512 << 20
-	// journalCheck is how often the file is checked, and a stopped journal restarted, however long the interval is.
+	// journalCheck is how often the journal file is checked and a stopped journal is restarted, regardless of the
+	// flush interval.
 	journalCheck = time.Second
 )
 
 var errJournalWaits = errors.New("the journal cannot start until a flush succeeds")
 
-// journaler ties the journal to the checkpoints. The header of each names the position at which the journal continues
-// it, so a journal applies to nothing else. It belongs to the Flusher's goroutine.
+// journaler coordinates the journal with checkpoints. Each checkpoint's header stores the journal position at which
+// replay starts, so a journal is never applied to the wrong state. The Flusher's goroutine owns the journaler.
 //
-// A journal starts, and restarts after a failure, with two checkpoints. The first names no journal, which makes the old
-// file obsolete. The second names the new one.
+// Starting a journal, or restarting it after a failure, takes two checkpoints. The first refers to no journal,
+// which makes the old file obsolete. The second refers to the new journal.
 type journaler struct {
 	st     *State
-	wanted bool // Options.Journal, until the last flush
+	wanted bool // Options.Journal; cleared before the final flush
 	due    chan struct{}
 
-	writer atomic.Pointer[journal.Writer] // nil: none. Info reads it too
-	mark   journal.Position               // of the last cut
+	writer atomic.Pointer[journal.Writer] // nil without a journal; also read by Flusher.Info
+	mark   journal.Position               // journal position of the last checkpoint
 	orphan bool                           // the last flush found the state file removed or replaced
 
 	logged   time.Time // when a failure was logged last
-	reported bool      // this failure was logged
+	reported bool      // the current failure has been logged
 }
 
 // Append implements engine.Journal.
@@ -70,7 +74,8 @@ func (j *journaler) checkReplayable() error {
 	return errJournalWaits
 }
 
-// recreateFile removes the file, which the header must not name, and starts a new one if that is wanted.
+// recreateFile deletes the journal file, and creates a new journal if j.wanted is set. The state file's header must
+// no longer refer to the old journal.
 func (j *journaler) recreateFile() error {
 	j.close()
 	if err := os.Remove(j.path()); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -88,7 +93,8 @@ func (j *journaler) recreateFile() error {
 	return err
 }
 
-// markStopped runs before the first change that the journal lacks is acknowledged.
+// markStopped records in the marker file that the journal is incomplete. It runs before any unjournaled change is
+// acknowledged.
 func (j *journaler) markStopped() { j.st.marker.setJournaled(func() bool { return false }) }
 
 // isWriting reports whether there is a journal that has not stopped.
@@ -106,15 +112,16 @@ func (j *journaler) close() {
 	}
 }
 
-// discardIfDiskFull empties a stopped journal that may hold the disk space for which a flush has failed. Otherwise each would wait
-// for the other for ever.
+// discardIfDiskFull truncates a stopped journal to free disk space for a failed flush. Otherwise the flush would
+// wait forever for space, and the journal for a successful flush.
 func (j *journaler) discardIfDiskFull(flushErr error) {
 	if w := j.writer.Load(); w != nil && (errors.Is(w.Err(), journal.ErrGrow) || errors.Is(flushErr, syscall.ENOSPC)) {
 		w.Discard()
 	}
 }
 
-// startJournal checkpoints what Load has replayed and starts the journal. If that fails, later flushes repeat it.
+// startJournal checkpoints the changes that Load has replayed, and starts the journal. If that fails, later flushes
+// retry.
 func (f *Flusher) startJournal() {
 	var err error
 	if f.st.hdr.journal.Stream != 0 {
@@ -123,10 +130,10 @@ func (f *Flusher) startJournal() {
 	if err == nil {
 		err = f.restartJournal()
 	} else {
-		f.NoteGrant() // the journal may have had one
+		f.NoteGrant() // the replayed journal may have contained a grant
 	}
 	if err == nil && f.st.loss != (gap.Loss{}) {
-		err = f.checkpoint(nil) // stores its gap
+		err = f.checkpoint(nil) // persists the usage gap for the loss
 	}
 	if err == nil {
 		f.st.marker.recordFlush(f.st)
@@ -137,15 +144,16 @@ func (f *Flusher) startJournal() {
 	}
 }
 
-// restartJournal follows a checkpoint that names no journal. The error is that of the state file.
+// restartJournal replaces the journal file. It must follow a checkpoint that refers to no journal. It returns only
+// state file errors, not journal errors.
 func (f *Flusher) restartJournal() error {
 	j := f.job.journal
 	if j.writer.Load() != nil {
-		f.checkJournal() // it may have stopped during the flush
+		f.checkJournal() // the journal may have stopped during the flush
 	}
 	err := j.recreateFile()
 	if !j.wanted {
-		return nil // a file that cannot be removed is never replayed
+		return nil // ignore err: a leftover journal file is never replayed
 	}
 	if err != nil {
 		f.recordJournalStatus(err)
@@ -166,7 +174,8 @@ func (f *Flusher) checkJournal() (stopped bool) {
 	return err != nil
 }
 
-// recordJournalStatus records and logs why the journal is stopped; nil: it works.
+// recordJournalStatus records and logs the journal's health. err is why the journal has stopped, or nil if it
+// works.
 func (f *Flusher) recordJournalStatus(err error) {
 	f.st.marker.setJournaled(func() bool { return err == nil && f.job.journal.isWriting() })
 	f.mu.Lock()
@@ -187,13 +196,14 @@ func setJournalStatus(i *store.SaveStatus, err error) {
 	if err != nil && !i.JournalFailing {
 		i.JournalFailures++
 	}
-	if err != nil && (err != errJournalWaits || !i.JournalFailing) { // the cause says more
+	if err != nil && (err != errJournalWaits || !i.JournalFailing) { // do not overwrite the root cause with errJournalWaits
 		i.JournalError = err.Error()
 	}
 	i.JournalFailing = err != nil
 }
 
-// fillStatus adds what the Flusher's goroutine, which may be busy, has not noticed yet. Any goroutine may call it.
+// fillStatus adds the journal's current size and error to i, because the flush goroutine may be too busy to have
+// noticed a failure. Any goroutine may call it.
 func (j *journaler) fillStatus(i *store.SaveStatus) {
 	if w := j.writer.Load(); w != nil {
 		i.JournalBytes = w.Size()

@@ -18,24 +18,25 @@ var journalKind = fileerr.Kind{
 	IfDamaged: "move it away to begin with the last flush",
 }
 
-// replayResult says what became of a journal.
+// replayResult is the outcome of replaying a journal.
 type replayResult struct {
 	records int64
-	missing bool // the state file names one that is not there, or was emptied
+	missing bool // the state file refers to a journal that is missing or empty
 }
 
-// warnOfLoss warns of what the crash may have cost.
+// warnOfLoss warns about the changes that the crash may have lost.
 func (done replayResult) warnOfLoss(ks *engine.Keyspace, warn func(message string, args ...any)) {
 	if done.missing {
 		warn("the last stop was not clean and the journal is missing or empty: changes after the last flush are lost")
 		return
 	}
-	// Damage looks like the journal's end, so only the operator can tell whether this is the time of the crash.
+	// Corruption is indistinguishable from a torn write at the journal's end. Log the latest replayed time, so that
+	// the operator can compare it with the time of the crash.
 	warn("the last stop was not clean: the journal is replayed up to its last intact record; after a power loss or disk damage, later changes are missing",
 		"records", done.records, "latest", time.Unix(0, ks.Latest()).UTC())
 }
 
-// replayJournal applies the journal that the state file names, if any, to a keyspace that has loaded the file.
+// replayJournal applies the state file's journal, if any, to ks. The state file must already be loaded into ks.
 func (r *StateReader) replayJournal(ks *engine.Keyspace) (done replayResult, err error) {
 	if r.hdr.journal.Stream == 0 {
 		return done, nil
@@ -62,13 +63,13 @@ func (r *StateReader) replayJournal(ks *engine.Keyspace) (done replayResult, err
 	case errors.Is(err, journal.ErrVersion):
 		err = fmt.Errorf("%w: %w", ErrFormat, err)
 	case errors.Is(err, engine.ErrDamaged), errors.Is(err, engine.ErrVersion):
-		// Its checksum is right, so no crash has caused this.
+		// The record's checksum is valid, so this is not a torn write.
 		err = fileerr.Damaged("record %d: %w", done.records, err)
 	}
 	return done, journalKind.Reject(path, err)
 }
 
-// replayJournal is StateReader.replay for a server that starts.
+// replayJournal replays the journal at server startup, and logs any warnings.
 func (st *State) replayJournal(r *StateReader, ks *engine.Keyspace) error {
 	done, err := r.replayJournal(ks)
 	switch path, log := st.path+JournalSuffix, st.o.Logger; {

@@ -4,7 +4,7 @@ import (
 	"github.com/stint-dev/stint/engine"
 )
 
-// keyspace is what persist needs of an engine.Keyspace. Tests use others.
+// keyspace is the part of engine.Keyspace that this package uses. Tests substitute fakes.
 type keyspace interface {
 	Cut() checkpoint
 	Dump() dump
@@ -12,7 +12,7 @@ type keyspace interface {
 	Latest() int64
 	Advance(latest int64)
 	Changed() int64
-	Count() int64 // keys, about
+	Count() int64 // approximate number of keys
 }
 
 type checkpoint interface {
@@ -23,10 +23,10 @@ type checkpoint interface {
 type dump interface {
 	Append(dst []byte, max int) (out []byte, more bool)
 	Keys() int
-	Level() int // engine.FormatLevel of what was appended so far
+	Level() int // format level needed for the changes appended so far
 }
 
-// engineKeyspace makes an engine.Keyspace a keyspace.
+// engineKeyspace adapts an engine.Keyspace to the keyspace interface.
 type engineKeyspace struct{ *engine.Keyspace }
 
 func (k engineKeyspace) Cut() checkpoint { return k.Keyspace.Cut() }

@@ -2,7 +2,7 @@ package persist
 
 import "syscall"
 
-// bootID identifies this run of the kernel, or is empty.
+// bootID returns the kernel's boot ID, or "" if it is unknown.
 func bootID() string {
 	id, _ := syscall.Sysctl("kern.bootsessionuuid")
 	return id

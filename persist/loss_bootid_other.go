@@ -2,5 +2,5 @@
 
 package persist
 
-// bootID is unknown here, so every crash may have been that of the host.
+// bootID returns "" on this platform, so every crash is treated as a possible host crash.
 func bootID() string { return "" }

@@ -18,36 +18,40 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// The state file alone cannot tell whether usage was lost after its last flush. So a marker lies beside it from a start
-// until a clean stop, and from a restore until the next start. Older versions ignore it.
+// The state file alone cannot show whether usage was lost after the last flush. A marker file therefore exists next
+// to it from startup until a clean shutdown, and from a restore until the next start. Older versions ignore the
+// marker.
 
-// MarkerSuffix makes the name of a state file that of its marker.
+// MarkerSuffix is appended to a state file's name to form the name of its marker file.
 const MarkerSuffix = ".marker"
 
 const (
 	markerVersion  = 1
 	maxMarkerBytes = 4096
-	// rollbackTime is how soon after its last flush the backup of a rollback is restored.
+	// rollbackTime is the maximum age of a backup's last flush for a restore to count as a version rollback. See
+	// markRestored.
 	rollbackTime = time.Hour
-	// journaledAt is the offset of the digit of marker.Journaled. It is overwritten in place, which a full disk allows.
+	// journaledAt is the file offset of the value of marker.Journaled. The digit is overwritten in place, which
+	// works even on a full disk.
 	journaledAt = int64(len(`{"journaled":`))
 )
 
-// marker is the content of that file, as JSON.
+// marker is the JSON content of the marker file.
 type marker struct {
 	Journaled int      `json:"journaled"` // 1: the journal has every change since the last flush; 0: it may not
 	Version   int      `json:"version"`
 	Running   bool     `json:"running"`       // a server has started, and has not stopped cleanly
-	Boot      string   `json:"boot"`          // of that server's host, whose page cache holds the journal; "": unknown
-	Writer    string   `json:"writer"`        // that server's Options.Version
-	Tx        uint64   `json:"tx"`            // of the state file when the marker was written
-	Created   int64    `json:"created"`       // of that file
+	Boot      string   `json:"boot"`          // boot ID of the host, whose page cache holds the journal; "" if unknown
+	Writer    string   `json:"writer"`        // Options.Version of the server that wrote the marker
+	Tx        uint64   `json:"tx"`            // the state file's transaction ID when the marker was written
+	Created   int64    `json:"created"`       // the state file's creation time, unix ns
 	At        int64    `json:"at"`            // when the server has started or the backup was restored, unix ns
-	Rollback  bool     `json:"rollback"`      // the backup lacks nothing if an older version starts on it: see markRestored
-	Loss      gap.Loss `json:"loss,omitzero"` // that the state file has no gap for yet
+	Rollback  bool     `json:"rollback"`      // no usage is lost if an older version starts from this backup; see markRestored
+	Loss      gap.Loss `json:"loss,omitzero"` // lost usage that the state file does not record as a gap yet
 }
 
-// readMarker returns the marker of a state file, or the zero one. An unreadable one has no journal to vouch for.
+// readMarker returns the marker of the state file at path, or the zero value if there is none. An unreadable marker
+// is treated as a crash with an incomplete journal.
 func readMarker(path string, hdr *header) (m marker) {
 	f, err := fileerr.OpenRegular(path + MarkerSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -61,7 +65,7 @@ func readMarker(path string, hdr *header) (m marker) {
 		return marker{Version: markerVersion, Running: true}
 	}
 	switch {
-	case hdr.created != m.Created || hdr.tx < m.Tx: // another file was put in its place
+	case hdr.created != m.Created || hdr.tx < m.Tx: // the state file was replaced
 		return marker{Loss: gap.Loss{Cause: gap.Restore, From: hdr.saved}}
 	case hdr.tx != m.Tx && (!m.Running || hdr.writtenBy != m.Writer):
 		return marker{Loss: m.lossBeforeOtherVersion()}
@@ -69,8 +73,8 @@ func readMarker(path string, hdr *header) (m marker) {
 	return m
 }
 
-// lossBeforeOtherVersion returns what was lost before a version that ignores markers ran. Neither the time of a crash nor
-// that of the next start is known any more.
+// lossBeforeOtherVersion returns the usage that was lost before a version without marker support ran on this state
+// file. The times of the crash and of the following start are no longer known.
 func (m marker) lossBeforeOtherVersion() (loss gap.Loss) {
 	if m.Loss != (gap.Loss{}) && !m.Rollback {
 		loss = m.Loss
@@ -82,10 +86,10 @@ func (m marker) lossBeforeOtherVersion() (loss gap.Loss) {
 	return loss
 }
 
-// write replaces the marker of the state file at path, and returns it open.
+// write atomically replaces the marker of the state file at path, and returns the open marker file.
 func (m marker) write(path string, disk *durable.Disk) (*os.File, error) {
 	m.Version = markerVersion
-	text, _ := json.Marshal(m) // it has only numbers and texts
+	text, _ := json.Marshal(m) // cannot fail for numbers and strings
 	f, err := os.OpenFile(path+MarkerSuffix+datadir.TempSuffix, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
@@ -97,7 +101,8 @@ func (m marker) write(path string, disk *durable.Disk) (*os.File, error) {
 	if err == nil {
 		err = disk.Rename(f.Name(), path+MarkerSuffix)
 	}
-	// A server's marker that has its name is in force, synced or not, so setJournaled needs the file.
+	// Once renamed, a running server's marker takes effect even if the directory fsync failed. Return the file, so
+	// that setJournaled can update it.
 	if errors.Is(err, durable.ErrNameNotSynced) && (m.Running || durable.IsUnsyncable(err)) {
 		return f, nil
 	}
@@ -107,8 +112,8 @@ func (m marker) write(path string, disk *durable.Disk) (*os.File, error) {
 	return f, nil
 }
 
-// Loss returns what the state may lack: because it is a backup, or because its server stopped with changes that neither
-// a flush nor the journal has kept.
+// Loss returns the usage that may be missing from the state, either because the file is a backup or because the
+// server stopped with changes that were neither flushed nor journaled.
 func (r *StateReader) Loss() gap.Loss {
 	m, h := readMarker(r.path, r.hdr), r.hdr
 	loss := m.Loss
@@ -117,26 +122,27 @@ func (r *StateReader) Loss() gap.Loss {
 	}
 	covered := m.Journaled == 1 && m.Boot != "" && m.Boot == bootID()
 	if (m.Running && !covered) || r.journalMissing {
-		// The last flush began at its latest decision, and ended a little later.
+		// The last flush covers changes only up to its latest decision, which is slightly earlier than h.saved.
 		loss = loss.Join(gap.Loss{Cause: gap.Crash, From: min(h.saved, cmp.Or(h.latest, h.saved))})
 	}
 	return loss
 }
 
-// looksLikeBackup reports whether the file has keys without ever having had a flush, as the backup of a running server has
-// if it was copied into place by hand.
+// looksLikeBackup reports whether the file has keys but was never flushed. This detects a running server's backup
+// that was copied into place by hand.
 func (h *header) looksLikeBackup() bool { return h.sequence == 0 && h.base.chunks > 0 }
 
-// RestoreLoss returns what the state lacks if it is restored as a backup.
+// RestoreLoss returns the usage that would be missing if this file were restored as a backup.
 func (r *StateReader) RestoreLoss() gap.Loss {
 	return r.Loss().Join(gap.Loss{Cause: gap.Restore, From: r.hdr.saved})
 }
 
-// markRestored notes that the state file at path, whose name will be dest, is a backup, so that
-// the next start of this version stores a gap.
+// markRestored writes a marker saying that the state file at path, to be renamed to dest, is a backup. The next
+// start of this version then records a usage gap.
 //
-// A rollback lowers the format level by stopping the server, backing it up and restoring that for the older version,
-// which loses nothing. So a backup that version has just made of a stopped server leaves no gap if another starts on it.
+// A version rollback is the exception. It lowers the format level by stopping the server, backing it up and
+// restoring the backup for the older version, which loses nothing. So if this version has just backed up a stopped
+// server, and a different version starts from the backup, no gap is recorded.
 func markRestored(path, dest, version string, disk *durable.Disk) error {
 	r, err := openReader(path, true)
 	if err != nil {
@@ -154,40 +160,41 @@ func markRestored(path, dest, version string, disk *durable.Disk) error {
 	return f.Close()
 }
 
-// releaseOf cuts the commit off a version.
+// releaseOf returns version without its "+commit" suffix.
 func releaseOf(version string) string {
 	release, _, _ := strings.Cut(version, "+")
 	return release
 }
 
-// runMarker keeps the marker of a running server.
+// runMarker maintains the marker file of a running server.
 type runMarker struct {
-	mu      sync.Mutex // the journal stops on any goroutine
+	mu      sync.Mutex // needed because any goroutine may stop the journal
 	content marker
-	file    *os.File // nil: it could not be written
-	current bool     // it was written after this start's first transactions
-	warned  bool     // of a failed write
+	file    *os.File // nil if the marker could not be written
+	current bool     // the marker has been rewritten since the startup transactions
+	warned  bool     // a failed write has been logged
 }
 
-// recordStart writes the marker of a start. loss stays in it until flushed is called.
+// recordStart writes the marker at startup. The marker holds loss until recordFlush is called.
 func (m *runMarker) recordStart(st *State, loss gap.Loss) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.content = marker{Running: true, Boot: bootID(), Writer: st.o.Version, Tx: st.hdr.tx, Created: st.hdr.created, At: st.o.now().UnixNano(), Loss: loss}
 	if st.o.Journal {
-		m.content.Journaled = 1 // nothing is decided before the journal has started or failed
+		m.content.Journaled = 1 // safe: no request is served until the journal has started or failed
 	}
 	m.rewrite(st)
 }
 
-// recordFlush follows a successful flush, which has stored the gap of an earlier loss. It also replaces a marker that has gone, or whose state file has.
+// recordFlush is called after a successful flush. It clears the marker's loss, which the flush has stored as a gap.
+// It also rewrites the marker if the marker was deleted or the state file was recreated.
 func (m *runMarker) recordFlush(st *State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, err := os.Lstat(st.path + MarkerSuffix)
 	if !m.current || err != nil || m.content.Created != st.hdr.created {
 		m.content.Loss, m.content.Created = gap.Loss{}, st.hdr.created
-		m.content.Tx = st.hdr.tx // so that a copy from before this start is known as older
+		m.content.Tx = st.hdr.tx // lets readMarker detect a copy of the state file from before this start
 		m.current = m.rewrite(st)
 	}
 }
@@ -206,8 +213,8 @@ func (m *runMarker) rewrite(st *State) (written bool) {
 	return true
 }
 
-// setJournaled records whether the journal has every change since the last flush. It asks under the lock, so that a
-// journal that stops meanwhile has the last word.
+// setJournaled records whether the journal has every change since the last flush. It calls complete under the lock,
+// so that a concurrent journal failure is never overwritten by a stale result.
 func (m *runMarker) setJournaled(complete func() bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -216,18 +223,18 @@ func (m *runMarker) setJournaled(complete func() bool) {
 		journaled = 1
 	}
 	if journaled != m.content.Journaled && m.file != nil {
-		_, _ = m.file.WriteAt([]byte{'0' + byte(journaled)}, journaledAt) // a disk that fails here can record nothing
+		_, _ = m.file.WriteAt([]byte{'0' + byte(journaled)}, journaledAt) // if even this write fails, nothing can be recorded
 	}
 	m.content.Journaled = journaled
 }
 
-// recordStop removes the marker if everything is flushed.
+// recordStop closes the marker file, and deletes it if all changes were flushed.
 func (m *runMarker) recordStop(st *State, flushed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.closeFile()
 	if flushed && os.Remove(st.path+MarkerSuffix) == nil {
-		_ = st.o.disk.SyncDir(st.dir) // at worst, a power loss leaves a gap without need
+		_ = st.o.disk.SyncDir(st.dir) // on failure, a power loss causes at worst a spurious usage gap
 	}
 }
 

@@ -10,36 +10,37 @@ import (
 
 // Options of a State.
 type Options struct {
-	Interval time.Duration // between two flushes; 0: a second
-	Logger   *slog.Logger  // for failures, recoveries and compactions; nil: none
-	Version  string        // of the program, stored in the file; up to 255 bytes
+	Interval time.Duration // time between flushes; 0 means one second
+	Logger   *slog.Logger  // logs failures, recoveries and compactions; may be nil
+	Version  string        // program version to store in the file; up to 255 bytes
 
 	// ForceGC runs the garbage collector during large writes and returns memory to the system after them, which
 	// keeps the heap from doubling. It affects the whole process, so it suits a program that runs nothing else.
 	ForceGC bool
 
-	// Journal appends each change to a second file, without fsync, so that a crash of the process loses nothing. Load
-	// replays the journal of a crash in any case.
+	// Journal appends each change to a second file, without fsync, so that a crash of the process loses nothing.
+	// Load replays a journal left by a crash even if Journal is false.
 	Journal bool
 
-	// BackupClock dates the backup of a running server, where the gap of its restore begins; nil: time.Now.
+	// BackupClock timestamps the backup of a running server. After a restore, the usage gap starts at that time.
+	// nil means time.Now.
 	BackupClock func() time.Time
 
-	created int64 // of the file that a backup copies, unix ns; 0: now
+	created int64 // creation time to preserve in a backup, unix ns; 0 means now
 
 	// For tests.
 	now     func() time.Time         // wall clock
-	tick    <-chan time.Time         // instead of a ticker
-	compact uint64                   // instead of compactFrom, bytes
-	batch   int                      // instead of batchBytes
-	chunk   int                      // instead of chunkBytes
-	commit  func(func() error) error // around every transaction
-	disk    *durable.Disk            // instead of durable.Default
-	during  func()                   // within every transaction, before it does anything
+	tick    <-chan time.Time         // replaces the flush ticker
+	compact uint64                   // overrides compactFrom
+	batch   int                      // overrides batchBytes
+	chunk   int                      // overrides chunkBytes
+	commit  func(func() error) error // wraps every transaction
+	disk    *durable.Disk            // overrides durable.Default
+	during  func()                   // called at the start of every transaction
 
-	check      <-chan time.Time // instead of a ticker of journalCheck
-	journalDue uint64           // instead of the constant
-	journalMax int64            // likewise
+	check      <-chan time.Time // replaces the journalCheck ticker
+	journalDue uint64           // overrides the constant journalDue
+	journalMax int64            // overrides the constant journalMax
 }
 
 func (o Options) withDefaults() Options {

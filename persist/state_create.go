@@ -12,9 +12,9 @@ import (
 	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
-// createFile writes a new state file with everything that from dumps, which may be nil, and the latest time of
-// any decision (unix ns). The file gets its name when it is complete and on disk, and replaces nothing. After
-// an error, the State is unchanged.
+// createFile writes a new state file with the keys of the dump from, which may be nil. latest is the time of the
+// latest decision, unix ns. The file is renamed into place only after an fsync, and never replaces an existing
+// file. After an error, the State is unchanged.
 func (st *State) createFile(from dump, latest int64) error {
 	path := st.path + datadir.TempSuffix
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -41,8 +41,8 @@ func (st *State) createFile(from dump, latest int64) error {
 	return nil
 }
 
-// writeFile is create for any path where no file exists. It returns a State that only reads the file. After
-// an error there is no file.
+// writeFile writes a new state file at path, which must not exist. The returned State has the file open read-only.
+// After an error, no file is left.
 func writeFile(path string, o Options, from dump, latest int64, pace func(worked time.Duration)) (*State, error) {
 	now := o.now().UnixNano()
 	n := &State{path: path, o: o, hdr: &header{
@@ -62,8 +62,8 @@ func writeFile(path string, o Options, from dump, latest int64, pace func(worked
 	return n, nil
 }
 
-// writeBase writes what from dumps as the base of a new file. The header comes last, so the file contains
-// everything or nothing.
+// writeBase writes a dump as the base of a new file. Only the last transaction adds the base to the header, so the
+// write is atomic.
 func (st *State) writeBase(from dump, pace func(worked time.Duration)) error {
 	if from == nil {
 		return st.write(st.hdr, change{})

@@ -14,19 +14,19 @@ import (
 // the newest that it reads.
 const FormatVersion = 1
 
-// journaled is added to the stored version while the header names a journal. A program that would ignore the journal
-// then refuses the file, and reads it again after a clean stop.
+// journaled is added to the stored format version while the header refers to a journal. A release without journal
+// support then rejects the file instead of ignoring the journal. A clean shutdown restores the plain version.
 const journaled = 100
 
 // The state file is a bbolt database with these buckets:
 //
 //	base-G    the chunks of base generation G (a dump of all keys)
-//	delta-E   the chunks of delta era E (changed keys, cut by cut)
+//	delta-E   the chunks of delta generation E (the changed keys of each checkpoint)
 //	stint     one key, "state": the header
 //
-// G and E are 16 hex digits. The key of a chunk is its index, from 0, as 8 bytes big endian. The header names
-// the base and the eras that count, in order, with the number of their chunks and a checksum over them.
-// Everything else in the file was left by an interrupted write.
+// G and E are 16 hex digits. The key of a chunk is its index, from 0, as 8 bytes big endian. The header lists the
+// committed base and delta generations in order, each with its chunk count and checksum. Everything else in the
+// file was left by an interrupted write.
 const (
 	headerBucket = "stint"
 	headerKey    = "state"
@@ -34,11 +34,11 @@ const (
 	deltaPrefix  = "delta-"
 )
 
-// chunkGroup is a run of chunks: a base or a delta era.
+// chunkGroup summarizes the chunks of one base or delta generation.
 type chunkGroup struct {
-	id     uint64 // generation or era; 0: none
+	id     uint64 // generation number; 0 means none
 	chunks uint64
-	bytes  uint64 // of all chunks, their headers included
+	bytes  uint64 // total size of the chunks, including their headers
 	sum    uint32 // CRC-32C over the chunks' checksums, in order
 }
 
@@ -62,10 +62,10 @@ func parseGroup(b []byte) chunkGroup {
 	return chunkGroup{codec.Order.Uint64(b), codec.Order.Uint64(b[8:]), codec.Order.Uint64(b[16:]), codec.Order.Uint32(b[24:])}
 }
 
-// header is the commit record: the state is exactly what it refers to.
+// header is the commit record of the state file. Only the chunks that it refers to are part of the state.
 type header struct {
 	format    uint32
-	tx        uint64 // of the bbolt transaction that wrote it: every one does
+	tx        uint64 // ID of the last bbolt transaction; every transaction rewrites the header
 	sequence  uint64 // number of the last flush
 	latest    int64  // latest time of any decision, unix ns
 	created   int64  // wall clock, unix ns
@@ -75,13 +75,13 @@ type header struct {
 	createdBy string       // versions of stint
 	writtenBy string
 
-	journal journal.Position // of the first record after this state; zero: no journal continues it
+	journal journal.Position // where journal replay starts; zero if there is no journal
 }
 
 var headerMagic = [8]byte{'s', 't', 'i', 'n', 't', 'D', 'B', 0}
 
-// Every format keeps the first 16 bytes: magic, CRC-32C of everything after it, format version. It also keeps
-// the version of the writer, which follows: one byte with its length, and the text.
+// append encodes the header. Every format version must keep the same prefix: the magic, a CRC-32C of the rest and
+// the format version (16 bytes in all), then the writer's version as a length byte and text.
 func (h *header) append(dst []byte) []byte {
 	start := len(dst)
 	dst = append(dst, headerMagic[:]...)
@@ -152,17 +152,17 @@ func parseHeader(b []byte) (*header, error) {
 	return h, nil
 }
 
-// clone copies the header with room for one more era.
+// clone returns a deep copy of the header.
 func (h *header) clone() *header {
 	c := *h
 	c.deltas = slices.Clone(h.deltas)
 	return &c
 }
 
-// currentDelta is the era that is being written.
+// currentDelta returns the delta generation that is being written.
 func (h *header) currentDelta() *chunkGroup { return &h.deltas[len(h.deltas)-1] }
 
-// deltaBytes is how much must be replayed on the base.
+// deltaBytes returns the total size of the deltas that a restart replays on top of the base.
 func (h *header) deltaBytes() (n uint64) {
 	for _, e := range h.deltas {
 		n += e.bytes
@@ -170,10 +170,10 @@ func (h *header) deltaBytes() (n uint64) {
 	return n
 }
 
-// groupProgress is the reading of one group of chunks, which is a bucket.
+// groupProgress tracks the reading of one chunk group, which is one bbolt bucket.
 type groupProgress struct {
-	place      chunkPosition // of the last chunk that was read
-	want, seen chunkGroup    // as the header says, and as read so far
+	place      chunkPosition // position of the last chunk read
+	want, seen chunkGroup    // totals expected by the header, and totals read so far
 }
 
 // groupsByBucket returns the groups that the header refers to, by the names of their buckets.
@@ -192,7 +192,7 @@ func (h *header) groupsByBucket() map[string]*groupProgress {
 	return runs
 }
 
-// chunkKind is the kind of a chunk. The numbers are stored.
+// chunkKind tells base chunks from delta chunks. The numeric values are persisted.
 type chunkKind uint8
 
 const (
@@ -200,20 +200,20 @@ const (
 	deltaChunk chunkKind = 2
 )
 
-// A chunk begins with chunkHeader bytes: CRC-32C of everything after it, payload length (4 bytes each), kind,
-// 0, the engine.FormatLevel it needs (2), 0 (4), generation or era, index, sequence of the flush (8 each). It
-// contains its own place, so a chunk in the wrong place is noticed.
+// chunkHeader is the size of a chunk's header. Its fields, with sizes in bytes, are: CRC-32C of the rest of the
+// chunk (4), payload length (4), kind (1), zero (1), required format level (2), zero (4), generation (8), index
+// (8), flush sequence number (8). Storing the position lets a reader detect a misplaced chunk.
 const chunkHeader = 40
 
-// chunkPosition is where a chunk belongs.
+// chunkPosition identifies a chunk within the state file.
 type chunkPosition struct {
 	kind  chunkKind
 	group uint64
 	index uint64
 }
 
-// writeChunkHeader fills in the header of b, which has chunkHeader arbitrary bytes and then the payload, of that
-// level.
+// writeChunkHeader fills in the first chunkHeader bytes of b. The rest of b is the payload, and level is the
+// payload's format level.
 func writeChunkHeader(b []byte, p chunkPosition, sequence uint64, level int) {
 	codec.Order.PutUint32(b[4:], uint32(len(b)-chunkHeader))
 	b[8], b[9] = byte(p.kind), 0

@@ -12,10 +12,11 @@ type LoadInfo struct {
 	Created bool          // there was no file, so one was created
 	Saved   time.Time     // wall clock of the last flush
 	Latest  int64         // latest time of any decision, unix ns
-	Bytes   int64         // of all chunks
-	Took    time.Duration // for loading
+	Bytes   int64         // total size of the loaded chunks
+	Took    time.Duration // duration of the load
 
-	// Loss is what the state may lack. The caller must add its gap to the keyspace before Start.
+	// Loss describes usage that may be missing from the state. The caller must add it to the keyspace as a gap
+	// before Start.
 	Loss gap.Loss
 }
 
@@ -47,7 +48,7 @@ func (st *State) load(ks keyspace) (LoadInfo, error) {
 	}
 	st.ks, st.loss = ks, r.Loss()
 	if st.created && st.loss != (gap.Loss{}) {
-		st.loss = gap.Loss{Cause: gap.Crash} // only the marker is left
+		st.loss = gap.Loss{Cause: gap.Crash} // the state file was lost, and only its marker is left
 	}
 	return LoadInfo{
 		Created: st.created,

@@ -2,8 +2,8 @@ package persist
 
 import "github.com/stint-dev/stint/engine"
 
-// hasPatches reports whether the file is intact and holds patches. They must not leave this package: only a keyspace
-// that is not being swept can replay them, and older releases cannot read them.
+// hasPatches reports whether the file is intact and holds patches (partial updates of large values). Patches must
+// not leave this package: they cannot be replayed during an expiry sweep, and older releases cannot read them.
 func (r *StateReader) hasPatches() (found bool) {
 	err := r.forEachChunk(func(chunk []byte) error {
 		return engine.VisitChunk(chunk, func(c *engine.Change) error {
@@ -14,8 +14,8 @@ func (r *StateReader) hasPatches() (found bool) {
 	return found && err == nil
 }
 
-// mergeJournalAndPatches loads the file and its journal into r.merged, if it names one or holds patches. Unlike whole values,
-// neither can be passed on.
+// mergeJournalAndPatches loads the state into r.merged if the file has a journal or holds patches. Callers can be
+// given only whole values, not journal records or patches.
 func (r *StateReader) mergeJournalAndPatches() error {
 	if r.hdr.journal.Stream == 0 && !r.hasPatches() {
 		return nil
@@ -35,7 +35,7 @@ func (r *StateReader) mergeJournalAndPatches() error {
 	return err
 }
 
-// forEachMergedChunk is Each after merge.
+// forEachMergedChunk implements Each by dumping r.merged.
 func (r *StateReader) forEachMergedChunk(use func(changes []byte) error) (err error) {
 	var chunk []byte
 	for all, more := r.merged.Dump(), true; more && err == nil; {

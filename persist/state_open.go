@@ -16,32 +16,31 @@ import (
 // FileName, "state.db", is the name of the state file within its directory.
 const FileName = datadir.StateFile
 
-// State is a state folder that this process uses.
+// State is a locked data directory with its state file.
 type State struct {
 	dir  string
 	path string
 	o    Options
 	lock *DirLock
 
-	hdr     *header // as the next transaction will write it
+	hdr     *header // the header that the next transaction will write
 	created bool
-	ks      keyspace // that was loaded; nil before
-	loss    gap.Loss // that Load has found
+	ks      keyspace // the loaded keyspace; nil before Load
+	loss    gap.Loss // lost usage detected by Load
 	marker  runMarker
 
 	db boltdb.DB // opened by the first write
 
-	// The file at the path must still be the one that was opened or created, with the last transaction in it.
-	// See check.
+	// These fields detect whether the state file was replaced or overwritten. See checkNotReplaced.
 	pin   *os.File // the file, open for reading; nil while it is being created
-	known []byte   // its header
+	known []byte   // the last encoded header known to be in the file
 	tried []byte   // the header of a failed write, which may be in the file nevertheless
-	tx    uint64   // number of its last transaction
+	tx    uint64   // ID of the file's last transaction
 }
 
-// Open locks the folder, creates it and its state file if they are missing, and checks the structure of the
-// file. Load checks the content. Until Start, an existing file is only read. The directory of a Raft node
-// is refused, and so is a journal without its state file.
+// Open locks the directory, creates it and its state file if they are missing, and checks the structure of the
+// file. Load checks the content. Until Start, an existing file is only read. The directory of a Raft node is
+// rejected, and so is a journal without its state file.
 //
 // Errors wrap ErrLocked, ErrForeign, ErrDamaged or ErrFormat, or come from the system.
 func Open(dir string, o Options) (_ *State, err error) {
@@ -91,7 +90,7 @@ func Open(dir string, o Options) (_ *State, err error) {
 	return st, nil
 }
 
-// Close unlocks the folder and writes nothing. It is for a State that was not started; after Start, close the
+// Close unlocks the directory and writes nothing. It is for a State that was not started; after Start, close the
 // Flusher.
 func (st *State) Close() error {
 	err := st.db.Close()

@@ -19,9 +19,9 @@ import (
 	"github.com/stint-dev/stint/persist/internal/snapshot"
 )
 
-// StateReader reads a state file and never writes. It does not map the file into memory. So a damaged or
-// disappearing file causes an error and not a fault, and reading ten million buckets does not enlarge the
-// resident set.
+// StateReader reads a state file and never writes. It does not map the file into memory. So a corrupt or
+// disappearing file causes an error and not a fault, and reading ten million buckets does not enlarge the resident
+// set.
 type StateReader struct {
 	path string
 	file *os.File
@@ -31,15 +31,15 @@ type StateReader struct {
 
 	level int // the highest format level of the chunks that were read
 
-	merged  *engine.Keyspace // the file with its journal and patches applied; nil: it has neither
+	merged  *engine.Keyspace // the state with the journal and patches applied; nil if the file has neither
 	warning string
 
-	journalMissing bool // the header names a journal that replay has not found
+	journalMissing bool // the header refers to a journal that is missing or empty
 }
 
-// OpenState opens a state file that no server is using, or the one in a folder. Errors are those of Load, or
-// ErrLocked. Close must be called. After a crash it includes the journal, and needs the memory of a server for that,
-// as it does for a file with patches of large values.
+// OpenState opens a state file that no server is using. source is the file or its data directory. It returns the
+// same errors as Load, or ErrLocked. The caller must call Close. If the file has a journal from a crash, or patches
+// of large values, OpenState applies them in memory, and needs as much memory as a server.
 func OpenState(source string) (*StateReader, error) {
 	path, err := resolveStateFile(source)
 	if err != nil {
@@ -56,8 +56,8 @@ func OpenState(source string) (*StateReader, error) {
 	return r, nil
 }
 
-// openReader opens a state file, checks its structure (not the chunks yet) and reads its header. If shared,
-// the error is ErrLocked when another process has it open for writing.
+// openReader opens a state file, checks its structure (not the chunks yet) and reads its header. If takeSharedLock
+// is set, the error is ErrLocked when another process has it open for writing.
 func openReader(path string, takeSharedLock bool) (r *StateReader, err error) {
 	f, err := fileerr.OpenRegular(path)
 	if errors.Is(err, ErrForeign) {
@@ -90,7 +90,7 @@ func openReader(path string, takeSharedLock bool) (r *StateReader, err error) {
 	}
 	r = &StateReader{path: path, file: f, size: info.Size()}
 	if r.size == 0 {
-		// A state file gets its name when it is complete, so stint never leaves an empty one.
+		// A state file is renamed into place only when complete, so stint never leaves an empty file.
 		return nil, fileerr.Foreign("it is empty")
 	}
 	r.bolt, err = boltfile.Open(f, r.size)
@@ -121,7 +121,7 @@ func (r *StateReader) readHeader() error {
 			raw, err = r.bolt.Read(v, nil)
 			return err
 		case strings.HasPrefix(string(bucket), basePrefix), strings.HasPrefix(string(bucket), deltaPrefix):
-			// a part of the state, or left by an interrupted write
+			// chunks, either committed or left by an interrupted write
 		default:
 			others = true
 			stray = string(bucket)
@@ -153,12 +153,12 @@ func (r *StateReader) readHeader() error {
 	return nil
 }
 
-// forEachChunk calls visit with the changes in all chunks that count, the base first, and checks that none is
-// missing or damaged. The changes are valid during the call.
+// forEachChunk calls visit with the payload of each committed chunk, starting with the base, and checks that no
+// chunk is missing or corrupt. The payload is valid only during the call.
 func (r *StateReader) forEachChunk(visit func(changes []byte) error) error {
 	runs := r.hdr.groupsByBucket()
 	var buf []byte
-	// The scan follows the order of names: the base, then the eras, the oldest first.
+	// Buckets are scanned in name order: the base, then the deltas from oldest to newest.
 	err := r.bolt.Scan(func(bucket, key []byte, v boltfile.Value) error {
 		g := runs[string(bucket)]
 		if g == nil {
@@ -207,7 +207,8 @@ func (r *StateReader) forEachChunk(visit func(changes []byte) error) error {
 	return nil
 }
 
-// load loads all changes into ks. The time comes first, so that the keyspace can skip what is full again.
+// load loads all changes into ks. It advances the clock first, so that the keyspace can skip limits that have
+// refilled.
 func (r *StateReader) load(ks keyspace) error {
 	ks.Advance(r.hdr.latest)
 	var helpers sync.WaitGroup
@@ -215,7 +216,7 @@ func (r *StateReader) load(ks keyspace) error {
 	return ks.LoadAll(helpers.Go, r.forEachChunk)
 }
 
-// verify reads everything that counts, as a restart would, and returns the number of changes.
+// verify decodes all committed chunks, as a restart would, and returns the number of changes.
 func (r *StateReader) verify() (changes int64, err error) {
 	err = r.forEachChunk(func(chunk []byte) error {
 		return engine.VisitChunk(chunk, func(*engine.Change) error { changes++; return nil })
@@ -231,14 +232,14 @@ func (r *StateReader) Latest() int64 {
 	return r.hdr.latest
 }
 
-// Each calls use with the changes in the file, in order, as package engine encodes them. A keyspace that
-// loads all of them has the state. They are checked first, and are valid during the call. After an error, the
-// changes before it must not be used either. An error of use is returned unchanged.
+// Each calls use with each chunk of changes, in order and in the engine's encoding. Loading all chunks into a
+// keyspace reproduces the state. A chunk is verified first, and is valid only during the call. If Each fails, the
+// caller must discard the earlier chunks too. An error from use is returned unchanged.
 func (r *StateReader) Each(use func(changes []byte) error) error {
 	if r.merged != nil {
 		return r.forEachMergedChunk(use)
 	}
-	var useErr error // an error of use, which does not blame the file
+	var useErr error // kept apart, so that it is not reported as file corruption
 	err := r.forEachChunk(func(chunk []byte) error {
 		if err := engine.VisitChunk(chunk, func(*engine.Change) error { return nil }); err != nil {
 			return err
@@ -252,7 +253,7 @@ func (r *StateReader) Each(use func(changes []byte) error) error {
 	return stateFileError(r.path, err)
 }
 
-// resolveStateFile returns the state file that a path means: the path itself, or the file in that folder.
+// resolveStateFile returns path if it is a file, or the state file in path if it is a directory.
 func resolveStateFile(path string) (string, error) {
 	info, err := os.Stat(path)
 	switch {

@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// A process can go on writing to a file that was removed or replaced, and a restart would find none of it. So
-// the file is checked before each transaction, and again before a flush reports success.
+// A process can go on writing to a file that was removed or replaced, and a restart would find none of those
+// writes. So the file is checked before each transaction, and again before a flush reports success.
 
 // ErrReplaced is the error of a flush when another file is at the path. That file is not changed. When it is
 // moved away, the next flush writes the whole state to a new file.
@@ -30,8 +30,8 @@ func replacedError(path string) error {
 	}
 }
 
-// checkNotReplaced returns an error unless the file at the path is the one that this process has written, with its last
-// transaction. It costs a few system calls, or more after a failed write, when the file must be opened again.
+// checkNotReplaced returns an error unless st.path is still the file that this process wrote, and contains the last
+// transaction. It costs a few system calls, or more after a failed write, when the file must be reopened.
 //
 // Errors wrap errRemoved or ErrReplaced, or come from the system.
 func (st *State) checkNotReplaced() error {
@@ -39,7 +39,7 @@ func (st *State) checkNotReplaced() error {
 		return errRemoved
 	}
 	there, err := os.Stat(st.path)
-	if err != nil { // also if a link is broken: only its owner knows where the file belongs
+	if err != nil { // includes a dangling symlink: only the operator knows where the file belongs
 		return fmt.Errorf("look at the state file: %w", err)
 	}
 	ours, err := st.pin.Stat()
@@ -60,7 +60,8 @@ func (st *State) checkNotReplaced() error {
 	return err
 }
 
-// checkSameFile returns an error unless r reads our file, as the last write or a failed one has left it.
+// checkSameFile returns an error unless r reads this State's file, and finds the header of the last successful or
+// attempted write.
 func (st *State) checkSameFile(r *StateReader) error {
 	found := r.hdr.append(nil)
 	if !sameFile(r.file, st.pin) || (!bytes.Equal(found, st.known) && !bytes.Equal(found, st.tried)) {
@@ -76,8 +77,8 @@ func sameFile(a, b *os.File) bool {
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
 
-// recreateStateFile writes everything in memory to a new file, because the old one was removed. Nothing else changes
-// until that succeeds, because the old file may come back.
+// recreateStateFile writes everything in memory to a new file, because the state file was removed. Nothing else
+// changes until that succeeds, because the old file may come back.
 func (d *checkpointWriter) recreateStateFile() (keys int, err error) {
 	all := d.ks.Dump()
 	if err = datadir.Create(d.st.dir, d.st.o.disk); err == nil {
@@ -87,7 +88,7 @@ func (d *checkpointWriter) recreateStateFile() (keys int, err error) {
 		return 0, fmt.Errorf("%w, and a new one cannot be made: %w", errRemoved, err)
 	}
 	d.st.o.Logger.Error("the state file was removed while in use: all that is in memory was written to a new one", "file", d.st.path)
-	// The new file already has the rest of the last cut, or newer values.
+	// Discard the rest of the unfinished checkpoint: the new file already has those values, or newer ones.
 	for d.work.reset(); d.checkpoint != nil && d.more; d.work.reset() {
 		d.more = d.work.fill(d.checkpoint, d.nextChunkPosition(), 0, &d.st.o, nil)
 	}

@@ -26,8 +26,8 @@ func (st *State) reopen() error {
 
 // open opens the file at path for writing. After an error nothing is open or locked.
 func (st *State) open(path string, flags int) error {
-	// NoFreelistSync is only for opening. Without it, bbolt would add a transaction of its own, without our
-	// header, to a file that has no list of free pages.
+	// NoFreelistSync is only for opening. Without it, bbolt would add a transaction of its own, without our header,
+	// to a file that has no freelist.
 	err := st.db.Open(path, flags, bolt.Options{NoFreelistSync: true}, func(f *os.File) error {
 		if st.pin != nil && !sameFile(f, st.pin) {
 			return replacedError(st.path)
@@ -37,27 +37,27 @@ func (st *State) open(path string, flags int) error {
 	if err != nil {
 		return err
 	}
-	// Every transaction must write the list of free pages. Otherwise each failed write makes bbolt look for
-	// them in all pages, in its own goroutine, where a damaged page ends the process.
+	// Every transaction must write the freelist. Otherwise bbolt rebuilds it after a failed write by scanning all
+	// pages on a separate goroutine, where a corrupt page would crash the process.
 	st.db.Bolt.NoFreelistSync = false
 	st.db.Bolt.NoSync = st.o.disk.NoSync
 	st.db.Bolt.NoGrowSync = st.o.disk.NoSync
 	return nil
 }
 
-// change is what a transaction does in addition to writing the header.
+// change describes the work of one transaction, apart from writing the header.
 type change struct {
-	place  chunkPosition // of the first chunk
-	chunks [][]byte      // sealed
+	place  chunkPosition // position of the first chunk
+	chunks [][]byte      // with their headers filled in
 	drop   bool          // delete everything that the header does not refer to
 }
 
-// write runs one transaction, which makes next the header. After an error the change may or may not be on
-// disk, and it is safe to repeat it.
+// write applies c and stores the header next in one transaction. After an error the change may or may not be on
+// disk, and it is safe to retry.
 func (st *State) write(next *header, c change) error {
 	err := st.o.commit(func() error { return st.transact(next, c) })
 	if err != nil {
-		st.db.Abandon() // bbolt forgets what it knows of the file
+		st.db.Abandon() // discard bbolt's in-memory state; the next write reopens the file
 	}
 	return err
 }
@@ -106,8 +106,8 @@ func (st *State) transact(next *header, c change) error {
 	return err
 }
 
-// checkFreelist checks the first page of the list of free pages, because a commit trusts it. If it was overwritten,
-// bbolt may try to free four thousand million pages and use up all memory.
+// checkFreelist validates the first page of the freelist, which bbolt trusts when it commits. If that page was
+// overwritten, bbolt may try to free four billion pages and run out of memory.
 func (st *State) checkFreelist() error {
 	info, err := st.db.File.Stat()
 	if err != nil {
@@ -117,9 +117,9 @@ func (st *State) checkFreelist() error {
 	return err
 }
 
-// deleteUnusedBuckets deletes the buckets that the header does not refer to. The work depends on the number of chunks, not
-// on their size, so one transaction is short enough. Chunks that an unfinished flush left in the newest era
-// stay, because the next flush overwrites them.
+// deleteUnusedBuckets deletes the buckets that the header does not refer to. The work depends on the number of
+// chunks, not on their size, so one transaction is short enough. Chunks that an unfinished flush left in the newest
+// delta generation stay, because the next flush overwrites them.
 func deleteUnusedBuckets(tx *bolt.Tx, h *header) error {
 	var names []string
 	runs := h.groupsByBucket()

@@ -16,15 +16,15 @@ import (
 // 16 or 64 KiB on some.
 const PageSize = 4096
 
-// LockTimeout limits the wait for bbolt's own lock on a file, which a program that does not lock the folder
-// may hold.
+// LockTimeout limits the wait for bbolt's own file lock. A program that ignores the directory lock may be holding
+// it.
 const LockTimeout = time.Second
 
-// DB is a bbolt database that is open for writing. bbolt maps its file into memory, and panics or
-// faults when the disk fails or the file is damaged. Here these become errors.
+// DB is a bbolt database that is open for writing. bbolt maps its file into memory, and panics or faults when the
+// disk fails or the file is corrupt. DB turns both into errors.
 type DB struct {
 	Bolt *bolt.DB // nil: not open
-	File *os.File // under Bolt
+	File *os.File // the file that Bolt has open
 }
 
 // Open opens a database. accept, if not nil, may reject the file before bbolt reads it. After an error
@@ -39,13 +39,13 @@ func (d *DB) Open(path string, flags int, o bolt.Options, accept func(*os.File) 
 		}
 	}()
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer RecoverPanic(&err) // runs before the one above
+	defer RecoverPanic(&err) // runs before the deferred cleanup, which needs err
 	o.Timeout = LockTimeout
 	o.PageSize = PageSize
 	o.FreelistType = bolt.FreelistMapType
 	o.NoStatistics = true
 	o.OpenFile = func(name string, flag int, perm os.FileMode) (*os.File, error) {
-		// bbolt would create the file if it has disappeared.
+		// Clear O_CREATE, or bbolt would recreate a file that has disappeared.
 		f, err := os.OpenFile(name, flag&^os.O_CREATE|flags, perm)
 		if err != nil {
 			return nil, err
@@ -139,14 +139,14 @@ func OpenUnmapped(path string) (*os.File, *boltfile.File, error) {
 	return f, b, nil
 }
 
-// ReleasePages removes the pages that bbolt has read from the resident set. bbolt deletes a base by reading all
-// its pages, and those of ten million buckets are some 360 MB.
+// ReleasePages removes the pages that bbolt has read from the resident set. bbolt deletes a base by reading all its
+// pages, which is about 360 MB for ten million token buckets.
 func (d *DB) ReleasePages() {
 	if d.Bolt == nil {
 		return
 	}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	var err error // a failure only makes a figure larger
+	var err error // ignored: a failure only leaves the resident set larger
 	defer RecoverPanic(&err)
 	err = d.Bolt.View(func(tx *bolt.Tx) error {
 		// The database stays mapped during a transaction. The file may be longer than the map.

@@ -6,9 +6,9 @@ import (
 	bolt "go.etcd.io/bbolt"
 )
 
-// dropResidentPages removes the pages of the first size bytes of the file, which must be mapped, from the resident set of
-// this process. They stay in the system's cache, and reading one again costs a page fault. bbolt only reads
-// through its map, so nothing is lost.
+// dropResidentPages removes the first size bytes of bbolt's memory map from the resident set, with MADV_DONTNEED.
+// That range must be mapped. The pages stay in the page cache, and the next read costs a page fault. bbolt never
+// writes through the map, so no data is lost.
 func dropResidentPages(db *bolt.DB, size int64) error {
 	at := db.Info().Data
 	n := uintptr(size) &^ (uintptr(syscall.Getpagesize()) - 1)

@@ -4,5 +4,5 @@ package boltdb
 
 import bolt "go.etcd.io/bbolt"
 
-// dropResidentPages does nothing here: the system drops pages that were read when it needs the memory.
+// dropResidentPages is a no-op on this platform. The OS evicts clean pages when it needs memory.
 func dropResidentPages(*bolt.DB, int64) error { return nil }

@@ -11,24 +11,26 @@ const (
 	// LeafOverhead is how many bytes a Builder adds to a key and its value, before it rounds up to whole pages.
 	LeafOverhead = headerSize + elementSize
 
-	// fanout is how many elements fit into a branch page, whatever their keys.
+	// fanout is the number of elements that fit in a branch page, even with keys of the maximum length.
 	fanout = (defaultPageSize - headerSize) / (elementSize + maxKey)
 )
 
-// Builder writes a new database with one bucket of large values, from front to back. bbolt itself would allocate the
-// pages of each transaction anew, and write the last values again in the next one. A Builder reuses one buffer.
+// Builder writes a new database with one bucket of large values, from front to back. bbolt itself would allocate
+// the pages of each transaction anew, and write the last values again in the next transaction. A Builder reuses one
+// buffer.
 //
-// Each value gets a leaf of its own. The file is no database until Finish has returned nil, and is not synced.
+// Each value gets a leaf of its own. The file is not a valid database until Finish has returned nil, and is not
+// fsynced.
 type Builder struct {
 	w      io.WriterAt
-	next   uint64 // the first page that is not written
+	next   uint64 // ID of the next page to write
 	leaves []child
 	buf    []byte
 }
 
 // child is an element of a branch page.
 type child struct {
-	key  []byte // the lowest below it
+	key  []byte // lowest key in the child's subtree
 	page uint64
 }
 
@@ -48,7 +50,8 @@ func (b *Builder) Add(key, value []byte) error {
 	return err
 }
 
-// Finish puts the values, of which there must be at least one, into a bucket of that name.
+// Finish completes the database, with all added values in the named bucket. At least one value must have been
+// added.
 func (b *Builder) Finish(bucket string) error {
 	level := b.leaves
 	if len(level) == 0 {
@@ -77,7 +80,7 @@ func (b *Builder) Finish(bucket string) error {
 func (b *Builder) writeLeaf(flags uint32, key, value []byte) (page uint64, err error) {
 	p := b.beginPage(b.next, flagLeaf, 1)
 	p = native.AppendUint32(p, flags)
-	p = native.AppendUint32(p, elementSize) // from the element to its key
+	p = native.AppendUint32(p, elementSize) // offset from the element to its key
 	p = native.AppendUint32(p, uint32(len(key)))
 	p = native.AppendUint32(p, uint32(len(value)))
 	p = append(p, key...)
@@ -104,10 +107,10 @@ func (b *Builder) writeBranch(children []child) (page uint64, err error) {
 func (b *Builder) writeMetas(root uint64) error {
 	for slot := range uint64(2) {
 		p := b.beginPage(slot, flagMeta, 0)
-		for _, v := range []uint32{magic, version, defaultPageSize, 0} { // the last: flags
+		for _, v := range []uint32{magic, version, defaultPageSize, 0} { // 0 is the flags field
 			p = native.AppendUint32(p, v)
 		}
-		for _, v := range []uint64{root, 0, noFreelist, b.next, slot} { // the second: the root bucket's sequence
+		for _, v := range []uint64{root, 0, noFreelist, b.next, slot} { // 0 is the root bucket's sequence
 			p = native.AppendUint64(p, v)
 		}
 		p = native.AppendUint64(p, metaChecksum(p[headerSize:]))
@@ -118,7 +121,7 @@ func (b *Builder) writeMetas(root uint64) error {
 	return nil
 }
 
-// beginPage returns the buffer with a page header, whose overflow writePage fills in.
+// beginPage resets the buffer and appends a page header. writePage fills in the overflow count later.
 func (b *Builder) beginPage(id uint64, flags uint16, count int) []byte {
 	p := native.AppendUint64(b.buf[:0], id)
 	p = native.AppendUint16(p, flags)
@@ -134,7 +137,7 @@ func (b *Builder) appendPage(p []byte) (page uint64, err error) {
 	return page, err
 }
 
-// writePage pads p to a run of whole pages, writes it, and returns how many they are.
+// writePage pads p to a multiple of the page size, writes it at page id, and returns the number of pages written.
 func (b *Builder) writePage(id uint64, p []byte) (pageCount uint64, err error) {
 	var zeros [defaultPageSize]byte
 	pageCount = uint64(len(p)+defaultPageSize-1) / defaultPageSize

@@ -2,16 +2,16 @@ package boltfile
 
 import "fmt"
 
-// freelist says where the numbers of the free pages are. bbolt trusts them: if a page in use is on the list,
-// the next transaction overwrites it.
+// freelist locates the list of free page IDs in the file. bbolt trusts the list: if it includes a page in use, the
+// next transaction overwrites that page.
 type freelist struct {
-	run   uint64 // pages it takes
-	off   int64  // of the first number in the file
-	count uint64 // of numbers
+	run   uint64 // number of pages that the list occupies
+	off   int64  // file offset of the first page ID
+	count uint64 // number of page IDs
 }
 
-// openFreelist reads and checks the start of the list: bbolt must recognize it, and its numbers must lie
-// within its pages.
+// openFreelist reads the freelist's page header. It checks the page's ID and type, and that the list fits in its
+// pages.
 func (f *File) openFreelist() (freelist, error) {
 	id := f.freelist
 	if id < 2 || id >= f.pages {
@@ -44,8 +44,8 @@ func (f *File) openFreelist() (freelist, error) {
 	return l, nil
 }
 
-// checkFreelist checks the numbers on the list after all reachable pages were marked. Each must be a page of the
-// file that nothing refers to, and the numbers must ascend, so none is listed twice.
+// checkFreelist validates the free page IDs, after all reachable pages have been marked. Each ID must be an unused
+// page within the file, and the IDs must strictly ascend, which rules out duplicates.
 func (s *scanner) checkFreelist() error {
 	last := uint64(1) // the meta pages are never free
 	buf := make([]byte, min(s.f.free.count*idSize, wholePage))

@@ -1,13 +1,13 @@
-// Package boltfile reads a bbolt database without trusting it, and writes a new one without garbage.
+// Package boltfile reads a possibly corrupt bbolt database safely, and writes a new database with few allocations.
 //
-// bbolt maps its file into memory and trusts the pages. A damaged page makes it panic, read past the end of
-// the file (which kills the process), or loop forever. But a server with a damaged state file must say so in
-// a sentence. So everything that reads a state file uses this package, and bbolt opens a file for writing
-// only after a Scan has passed.
+// bbolt maps its file into memory and trusts the pages. A corrupt page makes it panic, read past the end of the
+// file (which kills the process), or loop forever. A server must instead report a corrupt state file with a clear
+// error. So everything that reads a state file uses this package, and bbolt opens a file for writing only after a
+// Scan has passed.
 //
-// It checks both meta pages with their checksums, the type, number, length, place and order of every
-// reachable page and element, that no page is reached twice (which also limits the time), and that the list
-// of free pages names none that is in use. It does not check values. One goroutine at a time may use a File.
+// The package checks both meta pages with their checksums, and the type, ID, length, position and order of every
+// reachable page and element. It also checks that no page is reached twice (which bounds the running time), and
+// that the freelist includes no page in use. It does not check values. A File is not safe for concurrent use.
 package boltfile
 
 import (
@@ -22,7 +22,7 @@ import (
 var (
 	// ErrNotBolt: the file has no meta page of bbolt.
 	ErrNotBolt = errors.New("not a bbolt database")
-	// ErrDamaged: the structure of a bbolt database is broken.
+	// ErrDamaged: the structure of a bbolt database is corrupt.
 	ErrDamaged = errors.New("damaged bbolt database")
 )
 
@@ -41,11 +41,11 @@ const (
 	flagMeta   = 0x04
 	flagFree   = 0x10
 
-	flagBucket = 0x01 // of a leaf element
+	flagBucket = 0x01 // flag of a leaf element, not of a page
 
-	noFreelist = ^uint64(0) // in place of a page number: free pages are not listed
-	longList   = 0xFFFF     // in place of a count: the first number of the list is the count
-	idSize     = 8          // a page number
+	noFreelist = ^uint64(0) // freelist page ID meaning that no freelist is stored
+	longList   = 0xFFFF     // count meaning that the real count is the freelist's first element
+	idSize     = 8          // size of a page ID in bytes
 
 	minPageSize     = 512
 	maxPageSize     = 1 << 16
@@ -62,19 +62,19 @@ type meta struct {
 	txid     uint64
 }
 
-// File is an open database, as the newest transaction has left it.
+// File is a read-only view of a database as of its newest transaction.
 type File struct {
 	r io.ReaderAt
 	meta
 	free freelist
 }
 
-// Open reads the two meta pages of a file of the given size in bytes, and the start of its list of free
-// pages. That takes three small reads.
+// Open reads the two meta pages and the freelist header of a file of the given size in bytes. That takes three
+// small reads.
 //
-// bbolt accepts one valid meta page and goes on from the transaction before. Here both must be valid. A meta
-// page fits into a sector, so it is never half written and a broken one is damage. The transaction before it
-// would be an older state that looks like the newest.
+// If one meta page is invalid, bbolt falls back to the other, which may silently roll back the last transaction.
+// Open requires both to be valid. A meta page fits in one sector, so an invalid one means corruption, not a torn
+// write.
 func Open(r io.ReaderAt, size int64) (_ *File, err error) {
 	a, errA := readMeta(r, size, 0, 0)
 	second := int64(defaultPageSize)
@@ -162,14 +162,14 @@ func (f *File) FreeList() int64 {
 	return int64(f.freelist) * f.pageSize
 }
 
-// metaChecksum is the checksum of a meta page, which begins after the page header.
+// metaChecksum returns the checksum of a meta page. b starts after the page header.
 func metaChecksum(b []byte) uint64 {
 	h := fnv.New64a()
 	h.Write(b[:metaSize-8])
 	return h.Sum64()
 }
 
-// ListsFree reports whether the file has a list of its free pages. Otherwise bbolt searches for them.
+// ListsFree reports whether the file stores a freelist. Without one, bbolt scans the file for free pages.
 func (f *File) ListsFree() bool { return f.freelist != noFreelist }
 
 // Transaction is the number of the newest transaction.
@@ -178,7 +178,7 @@ func (f *File) Transaction() uint64 { return f.txid }
 // Used is how many bytes from the beginning of the file are in use. The rest was reserved and never written.
 func (f *File) Used() int64 { return int64(f.pages) * f.pageSize }
 
-// Value is the place of a value in the file.
+// Value is the location of a value in the file.
 type Value struct {
 	Offset int64
 	Size   int

@@ -11,18 +11,18 @@ const (
 	maxDepth = 32
 	// maxKey is the longest name or key that we expect, in bytes.
 	maxKey = 64
-	// wholePage: pages up to this many bytes are read at once. Longer ones have large values, and only their
-	// elements and keys are read.
+	// wholePage is the largest page size, in bytes, that is read in one call. Larger pages hold large values, so
+	// only their elements and keys are read.
 	wholePage = 64 << 10
 )
 
-// Scan visits every key of every bucket, in the order of bucket names and then keys, and checks everything on
-// the way. Buckets within buckets, and names or keys of more than 64 bytes, count as damage. The bytes passed
-// to visit are valid during the call only. An error of visit ends the scan and is returned unchanged.
+// Scan visits every key of every bucket, in the order of bucket names and then keys, and checks everything on the
+// way. Buckets within buckets, and names or keys of more than 64 bytes, count as corruption. The bytes passed to
+// visit are valid during the call only. An error of visit ends the scan and is returned unchanged.
 func (f *File) Scan(visit func(bucket, key []byte, v Value) error) error {
 	s := scanner{f: f, used: make([]uint64, f.pages/64+1), visit: visit}
 	if f.ListsFree() {
-		// First the pages of the list itself: a tree that reaches into them is damaged.
+		// Mark the freelist's own pages first, so that a tree that refers to them is reported as corrupt.
 		if err := s.markUsed(f.freelist, f.free.run); err != nil {
 			return err
 		}
@@ -33,7 +33,7 @@ func (f *File) Scan(visit func(bucket, key []byte, v Value) error) error {
 	return s.checkFreelist()
 }
 
-// scanner is one pass over the file.
+// scanner holds the state of one Scan.
 type scanner struct {
 	f      *File
 	used   []uint64 // one bit for each page
@@ -47,14 +47,14 @@ type scanner struct {
 	buf  [maxKey]byte
 }
 
-// page is a run of pages, or a page within a bucket's value.
+// page is a page with its overflow pages, or an inline page within a bucket's value.
 type page struct {
-	name   string // for errors
-	off    int64  // where it begins in the file
+	name   string // used in error messages
+	off    int64  // file offset
 	size   int64  // bytes
 	branch bool
 	count  int
-	head   []byte // its first bytes, with at least all elements
+	head   []byte // the start of the page, including at least all element headers
 }
 
 func (s *scanner) walkTree(id uint64, depth int) error {
@@ -84,7 +84,7 @@ func (s *scanner) walkTree(id uint64, depth int) error {
 	return nil
 }
 
-// loadPage reads and checks a page, and marks its run as used.
+// loadPage reads and checks a page, and marks it and its overflow pages as used.
 func (s *scanner) loadPage(id uint64, depth int) (page, error) {
 	f := s.f
 	if id < 2 || id >= f.pages {
@@ -108,7 +108,7 @@ func (s *scanner) loadPage(id uint64, depth int) (page, error) {
 	return s.readElements(fmt.Sprintf("page %d", id), h, off, int64(run)*f.pageSize, depth)
 }
 
-// markUsed marks a run of pages as used.
+// markUsed marks pageCount pages, starting at id, as used. It fails if a page is already marked.
 func (s *scanner) markUsed(id, pageCount uint64) error {
 	for i := id; i < id+pageCount; i++ {
 		if s.isUsed(i) {
@@ -158,13 +158,13 @@ func (s *scanner) readBranchElement(p page, i int) (child uint64, err error) {
 	return native.Uint64(e[8:]), s.readKey(p, pos, native.Uint32(e[4:]), 0, false)
 }
 
-// dataOffset is where the keys and values of a page begin: right after the elements. If the count is wrong, so
-// that the last elements would be lost, they do not begin there.
+// dataOffset returns the offset at which a page's keys and values begin, right after the elements. Comparing it
+// with the first key's position detects a corrupt element count.
 func (p page) dataOffset() int64 { return int64(headerSize + p.count*elementSize) }
 
-// readKey reads the key at pos of the page into last. It checks that the key and a value of vsize bytes lie
-// between the elements and the end of the page, and that keys ascend. The key of a branch element is also the
-// lowest that the pages below it may have.
+// readKey reads the key at pos of the page into s.last. It checks that the key and a value of vsize bytes lie
+// between the elements and the end of the page, and that keys ascend. The key of a branch element is also the lower
+// bound for the keys in its subtree.
 func (s *scanner) readKey(p page, pos int64, ksize, vsize uint32, leaf bool) error {
 	if ksize == 0 || ksize > maxKey {
 		return fmt.Errorf("%w: %s: a key of %d bytes", ErrDamaged, p.name, ksize)
@@ -216,8 +216,8 @@ func (s *scanner) walkLeaf(p page, depth int) error {
 	return nil
 }
 
-// walkBucket scans the bucket whose name was read last. The value has the number of its root page, or 0 if the
-// page itself follows.
+// walkBucket scans the bucket named s.last. v holds the ID of the bucket's root page, or 0 followed by an inline
+// page.
 func (s *scanner) walkBucket(p page, v Value, depth int) error {
 	if v.Size < bucketSize {
 		return fmt.Errorf("%w: %s: a bucket of %d bytes", ErrDamaged, p.name, v.Size)

@@ -12,15 +12,15 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// Contents says which states a data directory holds. A server can start with one of them.
+// Contents lists the kinds of state in a data directory. A server can start from only one kind.
 type Contents struct {
-	State     bool // state.db: of a server with durability interval
-	RaftLog   bool // raft.db or segments in raft.wal: of a node with durability strict
-	Snapshots bool // they belong to the log
-	Import    bool // import.stint: the restored backup of a cluster, which no node has started with yet
+	State     bool // state.db, written with --durability interval
+	RaftLog   bool // raft.db or segments in raft.wal, written with --durability strict
+	Snapshots bool // Raft snapshots, which go with the Raft log
+	Import    bool // import.stint, a restored cluster backup that no node has imported yet
 }
 
-// Scan looks into a data directory. One that does not exist holds nothing.
+// Scan reports the contents of a data directory. A missing directory counts as empty.
 func Scan(dir string) (c Contents, err error) {
 	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
 		return c, &fs.PathError{Op: "open", Path: dir, Err: syscall.ENOTDIR}
@@ -45,9 +45,10 @@ func Scan(dir string) (c Contents, err error) {
 	return c, nil
 }
 
-// RejectRaftState returns an error if dir has state of a Raft node, beside which a single server would start empty.
+// RejectRaftState returns an error if dir holds a Raft node's state. A single server would ignore that state and
+// start empty.
 func RejectRaftState(dir string) error {
-	holds, _ := Scan(dir) // an error comes again when the directory is used
+	holds, _ := Scan(dir) // any error recurs when the directory is used
 	there := []bool{holds.RaftLog, holds.Snapshots, holds.Import}
 	for i, name := range []string{LogFile, SnapshotDir, ImportFile} {
 		if there[i] {
@@ -61,13 +62,14 @@ func RejectRaftState(dir string) error {
 	return nil
 }
 
-// RejectOrphanJournal returns an error if the missing state file at path has left its journal. No crash does that: a
-// journal is created after its state file is on disk, and the conversion to a cluster's state writes ImportFile first.
+// RejectOrphanJournal returns an error if a journal exists for the missing state file at path. A crash cannot cause
+// this: a journal is created only after its state file is durable, and the conversion to a cluster writes
+// ImportFile first.
 func RejectOrphanJournal(path string) error {
 	journal := path + JournalSuffix
 	info, err := os.Lstat(journal)
 	if err != nil || info.IsDir() {
-		return nil // any other fault shows when the journal is created
+		return nil // other problems are reported when the journal is created
 	}
 	return &fileerr.Error{
 		Fact:       fmt.Sprintf("the state file %s is missing, although its journal %s is there, which has only the last changes; it was not touched", path, journal),
@@ -77,7 +79,8 @@ func RejectOrphanJournal(path string) error {
 	}
 }
 
-// RejectStateFile returns an error if dir has a state file or has lost one, so that a new Raft log would start empty.
+// RejectStateFile returns an error if dir holds a single server's state file or an orphaned journal. A new Raft log
+// would ignore that state and start empty.
 func RejectStateFile(dir string) error {
 	holds, _ := Scan(dir)
 	if !holds.State && holds.Import {

@@ -9,12 +9,12 @@ import (
 
 // The names in a data directory that tell which kind of state it holds.
 const (
-	StateFile     = "state.db" // of a single server
-	JournalSuffix = ".journal" // follows the name of the state file
+	StateFile     = "state.db" // a single server's state
+	JournalSuffix = ".journal" // appended to the state file's name
 	LogFile       = "raft.db"
-	WALSuffix     = ".wal" // of the WAL's directory, and of each segment in it
+	WALSuffix     = ".wal" // suffix of the WAL directory and of each segment file
 	SnapshotDir   = "snapshots"
-	ImportFile    = "import.stint" // cluster.ImportFile, which persist may not import
+	ImportFile    = "import.stint" // duplicates cluster.ImportFile, because persist must not import cluster
 )
 
 // TempSuffix marks an incomplete file. Such files found at startup were left by a crash and are removed.

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// ChildEnv names the fault that this process, a child of a test, is to survive.
+// ChildEnv is the environment variable that tells a test's child process which fault it must survive.
 const ChildEnv = "STINT_PERSIST_TEST_FAULT"
 
-// LimitMemory ends the process if it takes much memory, before the system does: one
-// number in a ruined page may ask for all there is.
+// LimitMemory exits the process once it uses more than 1 GiB, before the OOM killer steps in. A single number in a
+// corrupt page can cause a huge allocation.
 func LimitMemory() {
 	for range time.Tick(5 * time.Millisecond) {
 		var m runtime.MemStats

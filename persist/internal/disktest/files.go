@@ -21,7 +21,7 @@ type T interface {
 	Fatalf(string, ...any)
 }
 
-// RandomBytes are the same for the same seed.
+// RandomBytes returns size pseudo-random bytes, determined by seed.
 func RandomBytes(seed uint64, size int) []byte {
 	var key [32]byte
 	codec.Order.PutUint64(key[:], seed)
@@ -51,7 +51,7 @@ func FileSize(t *testing.T, path string) int64 {
 	return info.Size()
 }
 
-// Must fails the test on the error of a step that is not what it is about.
+// Must fails the test if err is not nil. It is meant for setup steps.
 func Must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -59,7 +59,7 @@ func Must(t *testing.T, err error) {
 	}
 }
 
-// CopyFile copies a file that is in use.
+// CopyFile copies a file, which may be in use, to a temporary directory and returns the new path.
 func CopyFile(t *testing.T, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -81,7 +81,7 @@ func UpdateBolt(t *testing.T, path string, f func(tx *bolt.Tx) error) {
 	}
 }
 
-// IsRejection reports whether err rejects the content of a file, in one line that names path.
+// IsRejection reports whether err is a one-line ErrDamaged, ErrForeign or ErrFormat that mentions path.
 func IsRejection(err error, path string) bool {
 	return (errors.Is(err, fileerr.ErrDamaged) || errors.Is(err, fileerr.ErrForeign) || errors.Is(err, fileerr.ErrFormat)) &&
 		strings.Contains(err.Error(), path) && !strings.Contains(err.Error(), "\n")

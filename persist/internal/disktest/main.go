@@ -3,7 +3,7 @@
 //   - main.go, tempdir_linux.go: the setup of a test binary
 //   - files.go: making and examining files
 //   - raft.go: log entries and snapshots with reproducible content
-//   - child.go: child processes, for faults that may crash one
+//   - child.go: child processes, for faults that may crash the process
 package disktest
 
 import (
@@ -17,10 +17,10 @@ import (
 	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
-// Main runs a package's tests and fails if they leak a goroutine. It turns syncs off, because no test cuts the power and
-// syncs would take most of the time. Tests of the order of syncs record the calls.
+// Main runs a package's tests and fails if they leak a goroutine. It disables fsync, which would dominate the run
+// time and matters only in a power loss. Tests of fsync ordering record the calls instead.
 func Main(m *testing.M) {
-	// Each sequence of a property writes files, so there are fewer than rapid's 100.
+	// Each run of a property test writes files, so use fewer runs than rapid's default of 100.
 	if flag.Lookup("rapid.checks") != nil {
 		if err := flag.Set("rapid.checks", cmp.Or(os.Getenv("RAPID_CHECKS"), "10")); err != nil {
 			panic(err)

@@ -10,12 +10,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Entry is an entry that depends on its index and term only.
+// Entry returns a log entry with size bytes of data, determined by index and term.
 func Entry(index, term uint64, size int) *raft.Log {
 	return &raft.Log{Index: index, Term: term, Type: raft.LogCommand, Data: RandomBytes(index<<8|term, size)}
 }
 
-// Entries are entries of one term, one after the other.
+// Entries returns consecutive entries of one term, with indexes in [from, to].
 func Entries(from, to, term uint64, size int) (es []*raft.Log) {
 	for i := from; i <= to; i++ {
 		es = append(es, Entry(i, term, size))
@@ -29,7 +29,7 @@ var Nodes = raft.Configuration{Servers: []raft.Server{
 	{Suffrage: raft.Nonvoter, ID: "n2.00000000000000bb", Address: "node-2.example:7401"},
 }}
 
-// WriteInPieces writes content to a sink in writes of all sizes.
+// WriteInPieces writes content to a sink in writes of random sizes.
 func WriteInPieces(sink raft.SnapshotSink, seed uint64, content []byte) error {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	for len(content) > 0 {
@@ -75,8 +75,8 @@ func ReadSnapshot(s raft.SnapshotStore, id string) (*raft.SnapshotMeta, []byte, 
 	return meta, b, err
 }
 
-// VerifySnapshots returns the indexes of the snapshots, each of which must be as it was
-// written, of its size.
+// VerifySnapshots checks that each listed snapshot has the size, content and metadata that WriteSnapshot gave it,
+// and returns their indexes.
 func VerifySnapshots(t T, s raft.SnapshotStore, size func(index uint64) int) (indexes []uint64) {
 	t.Helper()
 	list, err := s.List()

@@ -7,19 +7,20 @@ import (
 	"path/filepath"
 )
 
-// Disk makes a new file survive a crash of the machine. The order matters: first the content goes to disk,
-// then the name, then the folder. Tests record it.
+// Disk holds the operations that make a new file durable. Their order matters: fsync the file, rename it, and then
+// fsync the directory. Tests replace the functions to record the order.
 type Disk struct {
 	Sync    func(f *os.File) error
-	Place   func(tmp, dest string) error // names a file, unless the name is taken
+	Place   func(tmp, dest string) error // gives tmp the name dest; fails if dest exists
 	SyncDir func(dir string) error
-	NoSync  bool // also turns off the syncs that bypass Sync, such as those of bbolt
+	NoSync  bool // disables the fsyncs that bypass Sync, such as bbolt's
 }
 
 var (
-	// Synced uses the system's calls.
+	// Synced performs real fsyncs.
 	Synced = Disk{Sync: (*os.File).Sync, Place: renameNoReplace, SyncDir: syncDir}
-	// Unsynced is for tests, which cannot cut the power and would spend most of their time in syncs.
+	// Unsynced skips fsync. It is for tests, which cannot cut the power and would spend most of their time in
+	// fsync.
 	Unsynced = Disk{
 		Sync:    func(*os.File) error { return nil },
 		Place:   renameNoReplace,
@@ -30,8 +31,8 @@ var (
 	Default = chooseDisk()
 )
 
-// skipSyncs is set by the linker, and only in the test binaries of make test and the control of .ci/power-cuts.
-// No option or variable turns it on in a server.
+// skipSyncs disables fsync if it is not empty. The linker sets it, only for the binaries of "make test" and for the
+// control run of .ci/power-cuts. No flag or environment variable can set it in a server.
 var skipSyncs string
 
 func chooseDisk() Disk {
@@ -41,9 +42,9 @@ func chooseDisk() Disk {
 	return Synced
 }
 
-// MakeDir is os.MkdirAll with mode 0700, and syncs the parent of each new directory.
+// MakeDir is os.MkdirAll with mode 0700, and fsyncs the parent of each new directory.
 func (d *Disk) MakeDir(dir string) error {
-	var parents []string // folders that get a new name in them
+	var parents []string // directories that gain a new entry
 	for at := filepath.Clean(dir); ; at = filepath.Dir(at) {
 		if _, err := os.Lstat(at); !errors.Is(err, fs.ErrNotExist) || at == filepath.Dir(at) {
 			break

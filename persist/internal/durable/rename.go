@@ -9,13 +9,14 @@ import (
 	"syscall"
 )
 
-// A power loss may undo a rename and keep later writes to other files, until the directory is synced. So all renames of
-// the program are in this file, and a test keeps them here.
+// Until the directory is fsynced, a power loss may undo a rename while keeping later writes to other files. All
+// renames in the program therefore go through this file, which a test enforces.
 
-// ErrNameNotSynced means that a file has its new name, which a power loss may still undo.
+// ErrNameNotSynced means that a rename succeeded but the directory fsync failed, so a power loss may still undo the
+// rename.
 var ErrNameNotSynced = errors.New("the new name may not be on disk")
 
-// Rename renames a file, replacing dest, and syncs the directory.
+// Rename renames a file, replacing dest, and fsyncs the directory.
 func (d *Disk) Rename(source, dest string) error {
 	if err := os.Rename(source, dest); err != nil {
 		return err
@@ -23,7 +24,7 @@ func (d *Disk) Rename(source, dest string) error {
 	return d.syncParentDir(dest)
 }
 
-// Publish is Rename by d.Place, which replaces nothing.
+// Publish is like Rename, but uses d.Place, which does not replace an existing dest.
 func (d *Disk) Publish(tmp, dest string) error {
 	if err := d.Place(tmp, dest); err != nil {
 		return err
@@ -47,13 +48,14 @@ func (d *Disk) syncParentDir(path string) error {
 	return nil
 }
 
-// IsUnsyncable reports whether the sync of a directory failed because it is write-only, or its file system has no such call.
+// IsUnsyncable reports whether a directory fsync failed because the directory is write-only or the file system does
+// not support the call.
 func IsUnsyncable(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL)
 }
 
-// renameNoReplace gives a file its name, unless the name is taken. A link does both in one step. Where the file system
-// has no links, place looks first.
+// renameNoReplace gives tmp the name dest, and fails if dest exists. It uses a hard link, which is atomic and
+// leaves tmp for the caller to remove. Without hard links, it checks for dest and then renames.
 func renameNoReplace(tmp, dest string) error {
 	err := os.Link(tmp, dest)
 	if err == nil || errors.Is(err, fs.ErrExist) {
@@ -65,5 +67,6 @@ func renameNoReplace(tmp, dest string) error {
 	return os.Rename(tmp, dest)
 }
 
-// PlaceUnique is a Disk.Place for a name that cannot be taken. It leaves no second link.
+// PlaceUnique is a Disk.Place for a dest that is known to be unique. It is a plain rename, so tmp does not remain
+// as a second link.
 func PlaceUnique(tmp, dest string) error { return os.Rename(tmp, dest) }

@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// syncDir makes names created or renamed in a folder durable.
+// syncDir fsyncs a directory, which makes its new and renamed entries durable.
 func syncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

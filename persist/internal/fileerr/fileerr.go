@@ -16,11 +16,11 @@ import (
 
 // The reasons for a rejection. Package persist exports these values.
 var (
-	// ErrLocked: another process uses the folder or the file.
+	// ErrLocked: another process uses the directory or the file.
 	ErrLocked = errors.New("in use by another process")
 	// ErrForeign: the file is not of the expected kind.
 	ErrForeign = errors.New("not a state file of stint")
-	// ErrDamaged: the file is of the expected kind, but its content has changed.
+	// ErrDamaged: the file is of the expected kind, but is corrupt.
 	ErrDamaged = errors.New("damaged")
 	// ErrFormat: the file was written by a newer program.
 	ErrFormat = errors.New("of a newer format")
@@ -36,11 +36,11 @@ func Foreign(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrForeign, fmt.Errorf(format, args...))
 }
 
-// Error rejects a file or directory. It says why, and what to do.
+// Error explains why a file or directory was rejected, and what the operator can do.
 type Error struct {
 	Fact       string
-	Advice     string // for a server that starts
-	ToolAdvice string // for Backup and Inspect; "": the same
+	Advice     string // shown at server startup
+	ToolAdvice string // shown by Backup and Inspect; defaults to Advice
 	Sentinel   error  // such as ErrDamaged
 	Cause      error
 }
@@ -48,7 +48,8 @@ type Error struct {
 func (e *Error) Error() string   { return e.Fact + ": " + e.Advice }
 func (e *Error) Unwrap() []error { return []error{e.Sentinel, e.Cause} }
 
-// ForTool words an error for Backup and Inspect: they start no server and cannot choose another folder.
+// ForTool replaces an Error's Advice with its ToolAdvice, if any. Backup and Inspect use it, because advice about
+// starting a server does not apply to them.
 func ForTool(err error) error {
 	if e, ok := err.(*Error); ok && e.ToolAdvice != "" {
 		other := *e
@@ -58,21 +59,22 @@ func ForTool(err error) error {
 	return err
 }
 
-// Kind describes a kind of file, in the words of its errors.
+// Kind holds the text for error messages about one kind of file.
 type Kind struct {
-	Name      string // the … FILE is damaged
-	Expected  string // FILE is not …; "": any other file counts as damaged
-	IfNewer   string // what to do if a newer version has written it
-	IfDamaged string // what to do if it is damaged
+	Name      string // as in "the <Name> FILE is damaged"
+	Expected  string // as in "FILE is not <Expected>"; if empty, a non-bbolt file is reported as corrupt
+	IfNewer   string // advice for a file written by a newer version
+	IfDamaged string // advice for a corrupt file
 }
 
-// ReplaceNode is the way out when Raft's files are damaged.
+// ReplaceNode is the advice for corrupt Raft files.
 const ReplaceNode = "remove the node from the cluster, move its directory away and let it join again; without other nodes, restore a backup"
 
-// NameStateFile is the advice of a tool that was given another file.
+// NameStateFile is the advice when a tool is given something other than a state file.
 const NameStateFile = "name the state.db of a server's folder, the folder, or a backup"
 
-// Reject words an error of reading path as a sentence with advice.
+// Reject adds the path to an error from reading a file. For a known cause, it returns an *Error with advice for the
+// operator.
 func (k *Kind) Reject(path string, err error) error {
 	var done *Error
 	if err == nil || errors.As(err, &done) {
@@ -96,7 +98,8 @@ func (k *Kind) Reject(path string, err error) error {
 		e.ToolAdvice = NameStateFile
 		e.Fact = fmt.Sprintf("%s is not %s: %s; it was not touched", path, k.Expected, reason)
 	case other, errors.Is(err, ErrDamaged), errors.Is(err, boltfile.ErrDamaged), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		// EOF: the file has become shorter, which must not look like its end.
+		// EOF here means a truncated file. Do not wrap it, or callers could mistake it for the normal end of the
+		// data.
 		e.Sentinel = ErrDamaged
 		e.Advice = k.IfDamaged
 		e.Cause = errors.New(Reason(err))
@@ -111,7 +114,7 @@ func (k *Kind) Reject(path string, err error) error {
 	return e
 }
 
-// Reason is an error without the sentinel in front of it, which the sentence already contains.
+// Reason returns the text of err without the leading sentinel, such as ErrDamaged.
 func Reason(err error) string {
 	if w, ok := err.(interface{ Unwrap() []error }); ok {
 		if in := w.Unwrap(); len(in) == 2 {

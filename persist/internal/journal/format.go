@@ -1,5 +1,5 @@
-// Package journal keeps a stream of records in a file that is never synced. A record survives the process as soon as
-// Append returns. After a power loss, Read returns a prefix of the stream.
+// Package journal keeps a stream of records in a file that is never fsynced. A record survives a process crash as
+// soon as Append returns. After a power loss, Read returns a prefix of the stream.
 //
 // The file is an array of blocks, which are reused in any order. Numbers are little endian.
 //
@@ -8,7 +8,7 @@
 //	stream: frames, which may span blocks
 //	frame:  length of the record (4), its CRC-32C xor a hash of stream ID and offset (4), the record
 //
-// The hash invalidates what a block held before its reuse. Every version must keep the block size and header.
+// The hash invalidates stale frames in a reused block. Every version must keep the block size and header.
 package journal
 
 import (
@@ -32,9 +32,9 @@ var (
 	order      = binary.LittleEndian
 )
 
-// Position is a place between two records. The zero Position is in no stream.
+// Position is a record boundary in a stream. The zero value refers to no stream.
 type Position struct {
-	Stream uint64 // random; a stream is never continued by another Writer
+	Stream uint64 // random ID; each Writer starts a new stream
 	Offset uint64 // bytes
 }
 

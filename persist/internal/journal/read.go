@@ -12,8 +12,8 @@ import (
 // ErrVersion means that a newer program has written the journal.
 var ErrVersion = errors.New("is of a newer format")
 
-// Read calls use with the records from a position on, up to the first that is missing or torn, which is no error.
-// level is the highest that use understands. A record is valid during the call.
+// Read calls use with each record, starting at from. It stops without an error at the first missing record or torn
+// write. level is the highest format level that use understands. A record is valid only during the call.
 func Read(file io.ReaderAt, size int64, from Position, level uint16, use func(record []byte) error) error {
 	blocks, err := findBlocks(file, size, from.Stream, level)
 	if err != nil {
@@ -59,7 +59,7 @@ func Read(file io.ReaderAt, size int64, from Position, level uint16, use func(re
 	return nil
 }
 
-// findBlocks returns where the data of a stream's blocks begins, by their number.
+// findBlocks maps each block number of a stream to the file offset of the block's data.
 func findBlocks(file io.ReaderAt, size int64, stream uint64, level uint16) (map[uint64]int64, error) {
 	blocks := map[uint64]int64{}
 	var b [blockHeader]byte

@@ -5,14 +5,14 @@ import (
 	"os"
 )
 
-// The system calls that resize the file take hundreds of microseconds, or much longer on a busy disk. Whoever waits for
-// Writer.mu holds stripes of the keyspace, so these calls run under Writer.resizing instead. An append waits for them
-// only if it has used up all blocks.
+// The system calls that resize the file take hundreds of microseconds, or much longer on a busy disk. A goroutine
+// that waits for Writer.mu holds stripes of the keyspace, so these calls run under Writer.resizing instead. An
+// append waits for them only if it has used up all blocks.
 
 var zeros [BlockSize]byte
 
-// growInBackground starts to make the spare block, unless the file is being resized. The caller holds mu. A failure is left to
-// addSlot, because the block may never be needed.
+// growInBackground starts allocating the spare block, unless the file is being resized. The caller holds mu. Errors
+// are ignored: addSlot retries if the block is ever needed.
 func (w *Writer) growInBackground() {
 	if !w.resizing.TryLock() {
 		return
@@ -32,8 +32,8 @@ func (w *Writer) addSlot() error {
 	return err
 }
 
-// allocateSpareBlock adds a block to the file, unless there is a spare one. It writes zeros, so that a full disk is an error now
-// and not a fault later. The caller holds resizing.
+// allocateSpareBlock adds a block to the file, unless a spare block exists. It writes zeros, so that a full disk is
+// an error now and not a SIGBUS later. The caller holds resizing.
 func (w *Writer) allocateSpareBlock() error {
 	if w.spare != nil {
 		return nil
@@ -67,14 +67,16 @@ func (w *Writer) addSpareToSlots() {
 	}
 }
 
-// finishGrowth waits until every block of the file is a slot. That lasts for as long as the caller holds mu.
+// finishGrowth waits for any background growth, and adds the spare block to w.slots. w.slots then covers the whole
+// file for as long as the caller holds mu.
 func (w *Writer) finishGrowth() {
 	w.resizing.Lock()
 	defer w.resizing.Unlock()
 	w.addSpareToSlots()
 }
 
-// stat fails if the file was truncated. It precedes every resize, which would hide that.
+// stat returns the file's info, or errGone if the file was truncated externally. Call it before every resize,
+// because resizing would hide the truncation.
 func (w *Writer) stat() (os.FileInfo, error) {
 	size := w.Size()
 	info, err := w.file.Stat()
@@ -84,7 +86,7 @@ func (w *Writer) stat() (os.FileInfo, error) {
 	return info, err
 }
 
-// dropLastBlock shortens a file of more than keep blocks by one.
+// dropLastBlock shrinks the file by one block if it has more than keep blocks and a free slot.
 func (w *Writer) dropLastBlock(keep int) (dropped bool) {
 	last, ok := w.detachLastSlot(keep)
 	if !ok {
@@ -99,7 +101,7 @@ func (w *Writer) dropLastBlock(keep int) (dropped bool) {
 	return err == nil
 }
 
-// truncateLastBlock cuts the block of detachLastSlot off the file, and releases resizing.
+// truncateLastBlock removes the block returned by detachLastSlot from the file, and unlocks w.resizing.
 func (w *Writer) truncateLastBlock(last slot) error {
 	defer w.resizing.Unlock()
 	last.close()
@@ -109,8 +111,8 @@ func (w *Writer) truncateLastBlock(last slot) error {
 	return w.file.Truncate(w.size.Add(-BlockSize))
 }
 
-// detachLastSlot removes the last slot, if there are more than keep, and moves its records to a free one. If ok is true, the
-// caller holds resizing and must call truncateLastBlock.
+// detachLastSlot removes the last slot, if there are more than keep slots, and moves its records to a free slot. If
+// ok is true, the caller holds resizing and must call truncateLastBlock.
 func (w *Writer) detachLastSlot(keep int) (last slot, ok bool) {
 	defer w.unlock(w.lock())
 	to := w.firstFreeSlot()
@@ -121,8 +123,8 @@ func (w *Writer) detachLastSlot(keep int) (last slot, ok bool) {
 	n := len(w.slots) - 1
 	last = w.slots[n]
 	if last.number != free {
-		// A crash from here on finds the block once or twice. The two differ as soon as there is another append, so the
-		// old one loses its header before that.
+		// After a crash during this move, replay finds one copy of the block or two identical copies. The next
+		// append would make them differ, so invalidate the old copy first.
 		err := w.slots[to].copyData(last.block)
 		if err == nil {
 			err = w.assignSlot(to, last.number)
@@ -143,7 +145,7 @@ func (w *Writer) detachLastSlot(keep int) (last slot, ok bool) {
 	return last, true
 }
 
-// Discard gives the disk space of a stopped Writer back. Its records are lost.
+// Discard truncates the file of a stopped Writer to free disk space. All records are lost.
 func (w *Writer) Discard() {
 	w.resizing.Lock()
 	defer w.resizing.Unlock()

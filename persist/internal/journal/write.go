@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 )
 
-// Reasons for a Writer to stop, besides errors of the system.
+// Errors that stop a Writer, in addition to OS errors.
 var (
 	ErrLimit = errors.New("the journal has reached its size limit, because checkpoints fail or cannot keep up")
 	ErrGrow  = errors.New("grow the journal")
@@ -23,19 +23,20 @@ var (
 
 // Options of a Writer.
 type Options struct {
-	Level   uint16 // of the records; see Read
-	MaxSize int64  // of the file, bytes; below 4 GiB
+	Level   uint16 // format level of the records; see Read
+	MaxSize int64  // maximum file size in bytes; must be below 4 GiB
 
-	// Due gets a value, if it has room, when DueAfter bytes were appended since the last Mark.
+	// Due receives a non-blocking send once DueAfter bytes have been appended since the last Mark.
 	Due      chan<- struct{}
 	DueAfter uint64
 
-	// Stopped, if not nil, is called after a failure, by the goroutine that has met it. It must not use the Writer.
+	// Stopped, if not nil, is called on the goroutine that hits the first failure. It must not use the Writer.
 	Stopped func()
 }
 
-// Writer writes one stream. Its first failure stops it for good, because a record is of no use without the ones
-// before it. Any goroutine may call Append, Err and Size; the other methods belong to one.
+// Writer writes one stream of records. It stops permanently at the first failure, because a record is useless
+// without its predecessors. Append, Err and Size are safe for concurrent use. The other methods must be called from
+// a single goroutine.
 type Writer struct {
 	o     Options
 	file  *os.File
@@ -43,16 +44,17 @@ type Writer struct {
 	err   atomic.Pointer[error]
 	size  atomic.Int64
 
-	// resizing is held while the size of the file changes. It is taken after mu, and may be kept for longer.
+	// resizing is held while the file size changes. It is locked after mu, and may stay locked after mu is
+	// released.
 	resizing sync.Mutex
-	spare    *block // the last of the file, which is no slot yet; nil: none
+	spare    *block // preallocated last block of the file, not yet in slots; may be nil
 
-	_ [64]byte // each append reads what is above, and writes what is below
+	_ [64]byte // cache line padding: appends read the fields above and write the fields below
 
 	// mu is held while a record is copied. Without it, a crash could leave a gap before an acknowledged record.
 	mu      sync.Mutex
 	end     Position
-	at      int    // in current; BlockSize: the next byte needs a new block
+	at      int    // write offset in current; BlockSize if a new block is needed
 	due     uint64 // offset at which Options.Due is signalled
 	current block
 	slots   []slot // the blocks of the file
@@ -61,7 +63,7 @@ type Writer struct {
 
 type slot struct {
 	block
-	number uint64 // in the stream, or free
+	number uint64 // block number in the stream, or the constant free
 }
 
 const free = math.MaxUint64
@@ -69,8 +71,8 @@ const free = math.MaxUint64
 // invalidate clears the header, so that Read ignores the block.
 func (s *slot) invalidate() error { return s.write(0, zeros[:blockHeader]) }
 
-// maxSpins is how often a waiter reads the mutex before it sleeps, which takes some 50 µs. A sleep costs an event loop
-// more than that, and sync.Mutex does not even spin for as long as a page fault may take.
+// maxSpins is how many times a waiter tries the mutex before it sleeps, about 50 µs in total. Sleeping costs an
+// event loop more than that, and sync.Mutex's own spinning is too short to outlast a page fault.
 const maxSpins = 1 << 16
 
 // Create starts a new stream in a new file.
@@ -103,23 +105,24 @@ func (w *Writer) stop(err error) {
 	if err == nil {
 		return
 	}
-	first := err // allocated only here
+	first := err // copied, so that the nil path does not allocate
 	if w.err.CompareAndSwap(nil, &first) && err != os.ErrClosed && w.o.Stopped != nil {
 		w.o.Stopped()
 	}
 }
 
-// Stream is that of all its positions.
+// Stream returns the ID of the Writer's stream.
 func (w *Writer) Stream() uint64 { return w.end.Stream }
 
-// Size is that of the file, bytes.
+// Size returns the file size in bytes.
 func (w *Writer) Size() int64 { return w.size.Load() }
 
-// lock and a deferred unlock surround every access to a block, and turn its SIGBUS into errFault.
+// lock acquires mu. Every access to a mapped block must be under "defer w.unlock(w.lock())", which turns a SIGBUS
+// into errFault.
 func (w *Writer) lock() (oldPanicOnFault bool) {
 	oldPanicOnFault = debug.SetPanicOnFault(true)
 	for range w.spins {
-		if w.mu.TryLock() { // it only reads a held mutex, and fails while a sleeper is starving
+		if w.mu.TryLock() { // TryLock does not write to a held mutex, and fails in starvation mode
 			return oldPanicOnFault
 		}
 	}
@@ -202,14 +205,14 @@ func (w *Writer) nextBlock() error {
 	return nil
 }
 
-// assignSlot makes a slot the stream's block of that number.
+// assignSlot assigns a block number to slot i, and writes the block header.
 func (w *Writer) assignSlot(i int, number uint64) error {
 	w.slots[i].number = number
 	header{version, w.o.Level, w.end.Stream, number}.encode(w.head[:])
 	return w.slots[i].write(0, w.head[:])
 }
 
-// Check stops the Writer if a restart would not find its file whole, and returns Err.
+// Check stops the Writer if its file was removed, replaced or truncated, and returns Err.
 func (w *Writer) Check() error {
 	ours, err := w.stat()
 	if err == nil {
@@ -240,7 +243,8 @@ func (w *Writer) Release(p Position) {
 	}
 }
 
-// freeSlotsBefore returns how many blocks were in use. It locks for each, because writing to one may take a page fault.
+// freeSlotsBefore frees the blocks before p, and returns how many blocks were in use beforehand. It locks
+// separately for each block, because clearing a header may cause a page fault.
 func (w *Writer) freeSlotsBefore(p Position) (used int) {
 	for i := range int(w.Size() / BlockSize) {
 		if w.freeSlotBefore(i, p) {
@@ -262,7 +266,7 @@ func (w *Writer) freeSlotBefore(i int, p Position) (wasUsed bool) {
 	return true
 }
 
-// Close stops the Writer and leaves the file.
+// Close stops the Writer and closes the file without deleting it.
 func (w *Writer) Close() {
 	w.stop(os.ErrClosed)
 	w.mu.Lock()

@@ -1,5 +1,5 @@
-// Package raftlog stores Raft's entries and votes. Votes are in the bbolt file raft.db, and entries are there too or in a
-// write-ahead log (WAL). persist.Log is its public wrapper.
+// Package raftlog stores Raft's entries and votes. Votes are in the bbolt file raft.db, and entries are there too
+// or in a write-ahead log (WAL). persist.Log is its public wrapper.
 //
 //   - log.go: appending, reading and deleting entries, in either store
 //   - log_*.go: opening, verifying, votes (the stable store), checksums in raft.db, failed writes, and conversion between the stores
@@ -19,19 +19,20 @@
 //
 // # The WAL
 //
-// An append to the WAL is one pwrite and one fdatasync. Segments are zero-filled in the background, so the sync writes
-// no metadata. They grow from 256 KiB to 4 MiB and are deleted whole, so the first, the last and the next segment add
-// up to 12 MiB to the log. Rotation and truncation are one update of the manifest, and entries are never overwritten.
+// An append to the WAL is one pwrite and one fdatasync, however many entries it has (group commit). Segments are
+// zero-filled in the background, so the sync writes no metadata. They grow from 256 KiB to 4 MiB and are deleted
+// whole, so the first, the last and the next segment add up to 12 MiB to the log. Rotation and truncation are one
+// update of the manifest, and entries are never overwritten.
 //
 // Open drops an incomplete last append as a torn write. It rejects a WAL in these cases:
 //
 //   - A segment is missing, empty, truncated, zeroed or of another log.
 //   - There are segments without raft.db, or a written segment is newer than the manifest.
-//   - A bad entry is one that the manifest counts. After a clean shutdown, that is every entry.
+//   - A bad entry lies within the range that the manifest records. After a clean shutdown, that is every entry.
 //   - A bad entry is followed by the header of a later append.
 //
-// Telling corruption within the last append from a torn write would take a second sync for each append.
+// Telling corruption within the last append from a torn write would take a second fsync for each append.
 //
-// A conversion between the two stores writes and verifies a copy, and then renames the copy's raft.db over the old one.
-// The next start deletes the remains of the other log.
+// A conversion between the two stores writes and verifies a copy, and then renames the copy's raft.db over the old
+// one. The next start deletes the remains of the other log.
 package raftlog

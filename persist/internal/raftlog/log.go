@@ -17,22 +17,23 @@ import (
 
 // The stores for a Log's entries.
 const (
-	Bolt = "bolt" // in the log's bbolt file: two syncs per append
-	WAL  = "wal"  // in segment files beside it: one sync per append
+	Bolt = "bolt" // entries are in the bbolt file; two fsyncs per append
+	WAL  = "wal"  // entries are in segment files; one fsync per append
 )
 
 // Options of a Log.
 type Options struct {
-	// Store is Bolt or WAL; an existing log is converted to it. "": that of the existing log, else Bolt.
+	// Store is Bolt or WAL. An existing log is converted if necessary. If Store is empty, an existing log keeps its
+	// store and a new log uses Bolt.
 	Store string
-	// NoSync does not wait for the disk. It exists only to prove that tests notice it.
+	// NoSync skips fsync. It exists only to prove that tests detect a missing fsync.
 	NoSync bool
 	// Logger logs failed writes; nil: none. See boltLogger.
 	Logger *slog.Logger
 
 	// For tests.
-	commit      func(func() error) error // around every transaction
-	step        func(name string) error  // before each step that changes a WAL or converts a log
+	commit      func(func() error) error // wraps every transaction
+	step        func(name string) error  // called before each step that changes a WAL or converts a log
 	segmentSize uint64
 }
 
@@ -43,34 +44,34 @@ func (o *Options) runStepHook(step string) error {
 	return o.step(step)
 }
 
-// Log stores Raft's votes in a bbolt file, and its entries there or in a write-ahead log (WAL). A WAL does what
-// Raft needs and no more: it appends consecutive entries after the last one, and deletes a prefix or a suffix.
+// Log stores Raft's votes in a bbolt file, and Raft's entries in the same file or in a write-ahead log (WAL). The
+// WAL supports only the operations that Raft needs: appending consecutive entries, and deleting a prefix or a
+// suffix.
 //
-// Log is a raft.LogStore and a raft.StableStore. When a
-// method returns, what it has stored is on disk. After an error nobody knows what is on disk, so every later
-// write fails with the same error, and the node must end. The error of a full disk wraps syscall.ENOSPC. Any
-// goroutine may call the methods.
+// Log implements raft.LogStore and raft.StableStore, and is safe for concurrent use. Every write is fsynced before
+// it returns. After a write error the state on disk is unknown, so every later write fails with the same error, and
+// the node must stop. The error for a full disk wraps syscall.ENOSPC.
 //
-// bbolt does not check its data. So each entry has a checksum with its index, term and type, and so has each
-// value of the StableStore. The error of a damaged one wraps fileerr.ErrDamaged.
+// bbolt has no data checksums, so Log adds a checksum to each StableStore value and to each entry, including the
+// entry's index, term and type. The error for a corrupt entry or value wraps fileerr.ErrDamaged.
 type Log struct {
 	path  string
 	store *raftboltdb.BoltStore
-	file  *os.File // under it
-	keys  [][]byte // of the StableStore, when it was opened
+	file  *os.File // the file that store has open
+	keys  [][]byte // the StableStore's keys when the log was opened
 
 	wal    *wal // nil: the entries are in store
 	walDir string
 
-	commit func(func() error) error // around every transaction
+	commit func(func() error) error // wraps every transaction
 
-	deleting sync.Mutex // held while entries may list some that have left the file
+	deleting sync.Mutex // held during a deletion, while l.entries may list entries already deleted on disk
 
 	mu      sync.Mutex  // guards what follows
-	entries []entryMeta // those in the file, in order
-	bytes   int64       // of them
-	failed  error       // of the first write that failed, or broken
-	broken  error       // of a panic of bbolt
+	entries []entryMeta // the stored entries, in index order
+	bytes   int64       // total size of the entries
+	failed  error       // the first write error or bbolt panic; fails all later writes
+	broken  error       // set after a bbolt panic; fails all later bbolt calls
 }
 
 var (
@@ -78,7 +79,7 @@ var (
 	_ raft.StableStore = (*Log)(nil)
 )
 
-// entryMeta is what we keep in memory of an entry.
+// entryMeta is the in-memory metadata of a stored entry.
 type entryMeta struct {
 	index uint64
 	size  uint32 // bytes in the file, roughly
@@ -88,7 +89,7 @@ type entryMeta struct {
 // fields, numbers and the checksum.
 const entryOverhead = 90
 
-// Limits of what one transaction deletes. New entries wait for it.
+// Limits on how much one transaction deletes, because a deletion blocks appends.
 const (
 	deleteEntries = 256
 	deleteBytes   = 1 << 20
@@ -119,18 +120,18 @@ func (l *Log) Bounds() (first, last uint64) {
 	return first, last
 }
 
-// HasRange reports whether the log has all entries from one index to another.
+// HasRange reports whether the log has every entry in [from, to].
 func (l *Log) HasRange(from, to uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if to < from {
-		return true // there are none to have
+		return true // the range is empty
 	}
 	a, b := l.searchEntries(from), l.searchEntries(to)
 	return b < len(l.entries) && l.entries[a].index == from && l.entries[b].index == to && uint64(b-a) == to-from
 }
 
-// searchEntries returns the position of the first entry whose index is at least this. The caller holds the lock.
+// searchEntries returns the position in l.entries of the first entry at or after index. The caller holds mu.
 func (l *Log) searchEntries(index uint64) int {
 	return sort.Search(len(l.entries), func(i int) bool { return l.entries[i].index >= index })
 }
@@ -147,9 +148,9 @@ func (l *Log) LastIndex() (uint64, error) {
 	return last, nil
 }
 
-// IsMonotonic is false, because a stored entry need not follow the last one, for example after a snapshot
-// from another node. Raft empties a monotonic store when it installs a snapshot, even of acknowledged entries
-// after that snapshot.
+// IsMonotonic returns false, because the log may have gaps, for example after a snapshot from another node. If it
+// returned true, Raft would empty the log when it installs a snapshot, and lose acknowledged entries after that
+// snapshot.
 func (l *Log) IsMonotonic() bool { return false }
 
 // GetLog reads an entry into e, or returns raft.ErrLogNotFound.
@@ -158,13 +159,14 @@ func (l *Log) GetLog(index uint64, e *raft.Log) error {
 	if err == raft.ErrLogNotFound && l.HasRange(index, index) {
 		err = l.rereadMissingEntry(index, e)
 	}
-	if err == nil || err == raft.ErrLogNotFound { // raft compares this one with ==
+	if err == nil || err == raft.ErrLogNotFound { // not wrapped, because raft compares it with ==
 		return err
 	}
 	return fmt.Errorf("read entry %d of the log %s: %w", index, l.path, err)
 }
 
-// rereadMissingEntry tells an entry that was just being stored or deleted from one that the file has lost.
+// rereadMissingEntry retries a read with deletions locked out. This distinguishes a lost entry from a race with an
+// append or a deletion.
 func (l *Log) rereadMissingEntry(index uint64, e *raft.Log) error {
 	l.deleting.Lock()
 	defer l.deleting.Unlock()
@@ -182,7 +184,7 @@ func (l *Log) readEntry(index uint64, e *raft.Log) error {
 	if l.wal != nil {
 		return l.wal.get(index, e)
 	}
-	*e = raft.Log{} // fields that are not in the file would keep their old value
+	*e = raft.Log{} // reset, because decoding leaves absent fields unchanged
 	if err := l.runRecoveringPanics(func() error { return l.store.GetLog(index, e) }); err != nil {
 		return err
 	}
@@ -192,7 +194,7 @@ func (l *Log) readEntry(index uint64, e *raft.Log) error {
 // StoreLog stores one entry.
 func (l *Log) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs stores entries, all or none.
+// StoreLogs stores entries atomically. The whole batch is written and fsynced together (group commit).
 func (l *Log) StoreLogs(es []*raft.Log) error {
 	if err := l.runWrite(func() error { return l.append(es) }); err != nil {
 		return fmt.Errorf("write to the log %s: %w", l.path, err)
@@ -209,7 +211,7 @@ func (l *Log) append(es []*raft.Log) error {
 	if l.wal != nil {
 		return l.wal.append(es)
 	}
-	copies := make([]raft.Log, len(es)) // raft is still sending the entries
+	copies := make([]raft.Log, len(es)) // add checksums to copies, because raft is still sending the originals
 	sealed := make([]*raft.Log, len(es))
 	for i, e := range es {
 		copies[i] = *e
@@ -222,7 +224,7 @@ func (l *Log) trackEntry(e *raft.Log) {
 	l.insertEntryMeta(entryMeta{e.Index, uint32(len(e.Data) + len(e.Extensions) + entryOverhead)})
 }
 
-// insertEntryMeta records an entry that is in the file. The caller holds the lock.
+// insertEntryMeta adds e to l.entries, replacing any entry with the same index. The caller holds mu.
 func (l *Log) insertEntryMeta(e entryMeta) {
 	i := l.searchEntries(e.index)
 	if i < len(l.entries) && l.entries[i].index == e.index {
@@ -234,9 +236,9 @@ func (l *Log) insertEntryMeta(e entryMeta) {
 	l.bytes += int64(e.size)
 }
 
-// DeleteRange deletes the entries from lo to hi in small steps, so that new entries do not wait long. Raft
-// deletes old entries from the low end, and entries that another leader has decided differently from the high
-// end. We keep that order, so a crash leaves no gap. A WAL needs only one step.
+// DeleteRange deletes the entries in [lo, hi]. With bbolt it deletes in small batches, so that appends do not wait
+// long; a WAL needs only one step. Raft deletes either a prefix (old entries) or a suffix (entries that conflict
+// with a new leader's). Batches start at that end of the log, so a crash leaves no gap.
 func (l *Log) DeleteRange(lo, hi uint64) error {
 	_, last := l.Bounds()
 	fromTop := hi >= last
@@ -267,7 +269,7 @@ func (l *Log) deleteBatch(from, to uint64) error {
 	return err
 }
 
-// nextDeleteBatch returns the part of lo to hi that the next transaction deletes.
+// nextDeleteBatch returns the subrange of [lo, hi] that the next transaction deletes.
 func (l *Log) nextDeleteBatch(lo, hi uint64, fromTop bool) (from, to uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -303,7 +305,7 @@ func (l *Log) untrackEntries(from, to uint64) {
 		l.bytes -= int64(e.size)
 	}
 	if a == 0 {
-		l.entries = l.entries[b:] // append frees the rest when it grows the slice
+		l.entries = l.entries[b:] // the dropped prefix is freed when the slice next grows
 	} else {
 		l.entries = slices.Delete(l.entries, a, b)
 	}

@@ -12,7 +12,7 @@ import (
 // The checksum of an entry is the last four bytes of its Extensions, which Raft leaves to us. It does not
 // cover AppendedAt: nothing depends on that time, and reading it back changes it slightly.
 
-// entryChecksum returns the checksum of an entry that has none yet.
+// entryChecksum computes the checksum of e, whose Extensions must not include a checksum.
 func entryChecksum(e *raft.Log) uint32 {
 	var b [25]byte
 	codec.Order.PutUint64(b[:], e.Index)
@@ -23,7 +23,7 @@ func entryChecksum(e *raft.Log) uint32 {
 	return codec.UpdateChecksum(sum, e.Extensions)
 }
 
-// addChecksum adds the checksum.
+// addChecksum appends the entry's checksum to e.Extensions, and returns e.
 func addChecksum(e *raft.Log) *raft.Log {
 	e.Extensions = codec.Order.AppendUint32(slices.Clone(e.Extensions), entryChecksum(e))
 	return e

@@ -17,14 +17,14 @@ import (
 // convertBytes is how much a conversion copies per append, roughly.
 const convertBytes = 1 << 20
 
-// convertStore copies the log to the other store and closes it. The copy has a raft.db of its own, whose rename is
-// the commit point: before it the old log is whole, and after it the new one.
+// convertStore copies the log from bbolt to a WAL or the reverse, and closes l. Renaming the copy's raft.db into
+// place is the commit point: a crash leaves either the complete old log or the complete new log.
 func (l *Log) convertStore(o Options) error {
 	tmp := l.path + datadir.TempSuffix
 	defer os.Remove(tmp)
 	err := l.copyTo(tmp, o)
 	if err != nil && l.wal == nil {
-		_ = l.dropSegments(o) // frees a full disk; else the next start does
+		_ = l.dropSegments(o) // frees space on a full disk; on failure, the next start retries
 	}
 	if err := errors.Join(err, l.Close()); err != nil {
 		return err
@@ -35,7 +35,7 @@ func (l *Log) convertStore(o Options) error {
 	return durable.Default.Rename(tmp, l.path)
 }
 
-// copyTo writes the copy and verifies it.
+// copyTo copies the log to a new log at path, and verifies the copy.
 func (l *Log) copyTo(path string, o Options) error {
 	n, err := newEmptyLog(path, l.walDir, o)
 	if err != nil {
@@ -98,9 +98,10 @@ func (l *Log) copyEntries(to *Log) error {
 	return nil
 }
 
-// isConverting reports whether segments beside this bolt log are a conversion's. Any others may be the real log.
+// isConverting reports whether this bbolt log is marked as part of a conversion, so that any WAL segments are
+// leftovers. Without the mark, segments may be the real log.
 func (l *Log) isConverting() bool {
-	b, _ := l.readStableValue(convertingKey) // verified already; may be missing
+	b, _ := l.readStableValue(convertingKey) // the value was already verified, and may be absent
 	return len(b) > 0
 }
 

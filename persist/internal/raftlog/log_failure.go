@@ -29,8 +29,8 @@ func (l *Log) closeStore() (err error) {
 	return l.store.Close()
 }
 
-// runRecoveringPanics calls f, which uses bbolt. If the disk fails under bbolt's memory map, this returns an error and the
-// process goes on. Nothing is read after that, because bbolt may hold a lock forever.
+// runRecoveringPanics calls f, which uses bbolt, and turns a panic or a fault in the memory map into an error.
+// After an unexpected panic all later calls fail, because bbolt may still hold a lock.
 func (l *Log) runRecoveringPanics(f func() error) (err error) {
 	l.mu.Lock()
 	broken := l.broken
@@ -56,8 +56,8 @@ func (l *Log) runRecoveringPanics(f func() error) (err error) {
 	return f()
 }
 
-// runWrite calls f, which writes, unless an earlier write has failed. After a failure, the system may have
-// dropped the data, and the next sync would still succeed.
+// runWrite runs the write f, unless an earlier write has failed. Failures are permanent, because the OS may have
+// dropped the dirty pages, and the next fsync would still succeed.
 func (l *Log) runWrite(f func() error) error {
 	err := l.failure()
 	if err != nil {
@@ -85,18 +85,18 @@ type noSpaceError struct{ error }
 
 func (e noSpaceError) Unwrap() []error { return []error{e.error, syscall.ENOSPC} }
 
-// boltLogger logs a failed write at once. After one, bbolt searches for free pages in the whole file, in its
-// own goroutine. A broken disk would end the process there. A Log writes nothing after a failure and needs
-// no free pages, so the logger, which is bbolt's only hook before that search, leaves the commit by a panic.
-// raft-boltdb then rolls back in memory, and Log.look returns the error. If the commit was that of
-// raftboltdb.New, the file is closed but stays mapped.
+// boltLogger logs a failed write immediately, and aborts the commit. After a failed write, bbolt would scan the
+// whole file for free pages on a separate goroutine, where a broken disk would crash the process. A Log never
+// writes after a failure, so it does not need that scan. The logger is bbolt's only hook before the scan, so it
+// panics out of the commit. raft-boltdb then rolls back in memory, and Log.runRecoveringPanics returns the error.
+// If the commit was inside raftboltdb.New, the file is closed but stays mapped.
 type boltLogger struct {
-	bolt.Logger // everything else
+	bolt.Logger // provides the other methods
 	log         *slog.Logger
 	path        string
 }
 
-// failedCommit is the value of that panic.
+// failedCommit is the panic value with which boltLogger aborts a commit.
 type failedCommit struct{ err error }
 
 func (l boltLogger) Error(v ...any) {

@@ -20,8 +20,8 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// The versions of the file, stored under logFormatKey. A program that knows no WAL refuses walFormat, in
-// which it would see an empty log.
+// File format versions, stored under logFormatKey. A release without WAL support rejects walFormat, instead of
+// seeing an empty log.
 const (
 	boltFormat = 1
 	walFormat  = 2
@@ -40,18 +40,19 @@ const (
 	StableBucket = "conf"
 )
 
-// logKind words the errors of raft.db and the segments.
+// logKind holds the text for error messages about raft.db and the WAL segments.
 var logKind = fileerr.Kind{
 	Name: "log", Expected: "the log of a stint",
 	IfNewer:   "use the version of stint that wrote it",
 	IfDamaged: fileerr.ReplaceNode,
 }
 
-// Open opens the log at path and creates it if it is missing. An existing log is read and checked
-// completely, which is as much as was written since the last snapshots. The caller has locked the folder of
-// the node. No log is created beside a state file.
+// Open opens the Raft log at path, creating it if necessary. It reads and verifies all of an existing log, which
+// holds the entries since the last snapshots. The caller must have locked the data directory. No log is created in
+// a directory that has a state file.
 //
-// Errors are sentences that wrap fileerr.ErrLocked, fileerr.ErrForeign, fileerr.ErrDamaged or fileerr.ErrFormat, or come from the system.
+// Errors wrap fileerr.ErrLocked, fileerr.ErrForeign, fileerr.ErrDamaged or fileerr.ErrFormat, or come from the
+// system.
 func Open(path string, o Options) (*Log, error) {
 	if o.Store != "" && o.Store != Bolt && o.Store != WAL {
 		return nil, fmt.Errorf("%q is no log store: want %s or %s", o.Store, Bolt, WAL)
@@ -91,7 +92,7 @@ func Open(path string, o Options) (*Log, error) {
 	return openAndRecover(path, o)
 }
 
-// checkNoSegments returns an error if dir has segments, which would be ignored.
+// checkNoSegments returns an error if dir holds WAL segments, whose entries would otherwise be silently ignored.
 func checkNoSegments(dir, reason string) error {
 	names, err := datadir.ListSegments(dir)
 	if len(names) > 0 {
@@ -106,7 +107,8 @@ func openAndRecover(path string, o Options) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A process may have been killed between a rename and its sync. That rename must be durable before the log changes.
+	// A process may have been killed between a rename and the directory fsync. That rename must be durable before
+	// the log changes.
 	if err = durable.Default.SyncDir(filepath.Dir(path)); err == nil {
 		if l.wal != nil {
 			err = l.runWrite(l.wal.finishRecovery)
@@ -130,7 +132,7 @@ func loadLog(path, walDir string, o Options) (_ *Log, err error) {
 	if err == nil {
 		err = cmp.Or(l.verify(o), l.closeStore())
 	}
-	if err == nil { // opening it for writing changes it, so that comes last
+	if err == nil { // open for writing only after verification, because that modifies the file
 		err = l.open(false, 0, o)
 	}
 	if err != nil {
@@ -142,8 +144,8 @@ func loadLog(path, walDir string, o Options) (_ *Log, err error) {
 	return l, nil
 }
 
-// createLog creates an empty log. It gets its name when it is complete and on disk. So an empty or missing
-// log has lost its content, and with it the votes of the node.
+// createLog creates a log without entries, and renames it into place only after an fsync. An empty or missing log
+// file therefore means data loss, including the node's votes.
 func createLog(path string, o Options) error {
 	defer os.Remove(path + datadir.TempSuffix)
 	n, err := newEmptyLog(path+datadir.TempSuffix, datadir.WALDir(path), o)
@@ -183,15 +185,15 @@ func (l *Log) open(readOnly bool, flags int, o Options) error {
 			Path: l.path,
 			BoltOptions: &bolt.Options{
 				Timeout: boltdb.LockTimeout, PageSize: boltdb.PageSize, FreelistType: bolt.FreelistMapType, NoStatistics: true,
-				// We do not write the list of free pages with each entry, because after a snapshot most of
-				// the file is free, and the list is larger than an entry. bbolt finds the free pages when it
-				// opens the file, and after a failed write; see boltLogger. Beside a WAL the list is tiny.
+				// Do not write the freelist with each entry: after a snapshot most of the file is free, and the
+				// freelist is larger than an entry. bbolt rebuilds it when it opens the file, and after a failed
+				// write; see boltLogger. With a WAL, the freelist is tiny and is written.
 				NoFreelistSync: l.wal == nil,
 				NoGrowSync:     durable.Default.NoSync,
 				ReadOnly:       readOnly,
 				Logger:         lg,
 				OpenFile: func(name string, flag int, perm os.FileMode) (*os.File, error) {
-					// bbolt would create the file if it has disappeared.
+					// Clear O_CREATE, or bbolt would recreate a file that has disappeared.
 					f, err := os.OpenFile(name, flag&^os.O_CREATE|flags, perm)
 					l.file = f
 					return f, err

@@ -32,7 +32,7 @@ func (l *Log) Get(key []byte) ([]byte, error) {
 	return nil, fmt.Errorf("read %q of the log %s: %w", key, l.path, err)
 }
 
-// readStableValue reads a value and checks it.
+// readStableValue reads a value from the StableStore and verifies its checksum.
 func (l *Log) readStableValue(key []byte) (b []byte, err error) {
 	err = l.runRecoveringPanics(func() (err error) {
 		b, err = l.store.Get(key)
@@ -53,7 +53,7 @@ func (l *Log) SetUint64(key []byte, value uint64) error {
 	return l.Set(key, binary.BigEndian.AppendUint64(nil, value))
 }
 
-// GetUint64 returns the number under a key. Errors are those of Get.
+// GetUint64 returns the number stored under key. It returns the same errors as Get.
 func (l *Log) GetUint64(key []byte) (uint64, error) {
 	b, err := l.Get(key)
 	if err != nil {

@@ -14,16 +14,16 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// Each segment is twice as large as the one before, so a quiet node stays small.
+// Segment sizes double from minSegment up to maxSegment, so that an idle node uses little disk space.
 const (
 	minSegment = 256 << 10
 	maxSegment = 4 << 20
 )
 
-// wal stores Raft entries in the segment files of hashicorp/raft-wal, with one write and one sync per append.
-// The manifest in raft.db says which entries of which files are the log.
+// wal stores Raft entries in the segment files of hashicorp/raft-wal, with one write and one fsync per append. The
+// manifest in raft.db says which entries of which files are the log.
 //
-// This type stands in for the root package of raft-wal v0.4.0, which:
+// This type replaces the root package of raft-wal v0.4.0, which:
 //
 //   - imports coreos/pkg/capnslog, and so redirects the standard log of every program that embeds stint;
 //   - cannot read the rest of a segment after a suffix truncation and a restart;
@@ -34,19 +34,19 @@ const (
 //
 // After a failed write, memory may be ahead of the disk, so nothing more is written.
 type wal struct {
-	id    uint64 // random; marks the records of this log
+	id    uint64 // random ID of this log, stored in each record
 	files *walFiles
 	filer *segment.Filer
 	save  func(manifest []byte) error
 
 	writing sync.Mutex // taken before mu; guards what follows
 	failed  error
-	tail    types.SegmentWriter // of the last segment; nil: the next append starts a segment
+	tail    types.SegmentWriter // writer of the last segment; nil if the next append must start a segment
 	nextID  uint64
 	saved   []byte // the manifest on disk
 	batch   []types.LogEntry
 
-	mu       sync.RWMutex // changing what follows takes both locks; never held during a write
+	mu       sync.RWMutex // changing the fields below requires both locks; mu is never held during a disk write
 	segments []walSegment
 	recent   recordCache
 }
@@ -73,7 +73,7 @@ func (w *wal) get(index uint64, e *raft.Log) error {
 			return segmentError(err)
 		}
 		record = bytes.Clone(buf.Bs)
-		_ = buf.Close() // returns it to a pool
+		_ = buf.Close() // returns the buffer to a pool
 	}
 	return decodeRecord(record, w.id, index, e)
 }
@@ -98,7 +98,7 @@ func (w *wal) write(es []*raft.Log) error {
 	w.batch = w.batch[:0]
 	for _, e := range es {
 		if recordHeader+len(e.Data)+len(e.Extensions) > segment.MaxEntrySize {
-			return segment.ErrTooBig // raft-wal would write it, and refuse to read it
+			return segment.ErrTooBig // raft-wal would write the entry, but fail to read it back
 		}
 		w.batch = append(w.batch, types.LogEntry{Index: e.Index, Data: encodeRecord(w.id, first, e)})
 	}
@@ -119,12 +119,12 @@ func (w *wal) write(es []*raft.Log) error {
 	} else if err := w.sealTail(indexStart); err != nil {
 		return err
 	}
-	// This append has extended the file. The manifest must count it before it is acknowledged, or a truncated
-	// file would pass for a torn write.
+	// This append has extended the file. The manifest must include the append before it is acknowledged, or a
+	// truncated file would be mistaken for a torn write.
 	return w.rotate(w.lastSegment().Last+1, w.files.nextSegmentSize(w.lastSegment().Size))
 }
 
-// sealTail reopens the full tail for reading, which frees the writer's buffers.
+// sealTail reopens the full last segment for reading, which frees the writer's buffers.
 func (w *wal) sealTail(indexStart uint64) (err error) {
 	s := *w.lastSegment()
 	s.IndexStart = indexStart
@@ -138,7 +138,8 @@ func (w *wal) sealTail(indexStart uint64) (err error) {
 	return w.tail.Close()
 }
 
-// rotate starts a segment. Its file is durable before the manifest names it, so a missing file is always damage.
+// rotate starts a new segment. The file is durable before the manifest lists it, so a missing segment file always
+// means corruption.
 func (w *wal) rotate(base, size uint64) error {
 	meta := segmentMeta{ID: w.nextID, Base: base, First: base, Last: base - 1, Size: size}
 	tail, err := w.filer.Create(meta.info())
@@ -168,7 +169,7 @@ func (w *wal) deleteRange(lo, hi uint64) error {
 		}
 		return w.failed
 	}()
-	return w.deleteSegments(empty, err) // appends do not wait for this
+	return w.deleteSegments(empty, err) // outside the lock, so that appends do not wait
 }
 
 // trim deletes entries in memory and returns the segments that this has emptied.
@@ -187,7 +188,7 @@ func (w *wal) trim(lo, hi uint64) ([]walSegment, error) {
 		}
 	}
 	if w.tail != nil && hi >= w.lastSegment().Last {
-		w.tail = nil // nothing in a segment is ever overwritten
+		w.tail = nil // segments are append-only, so the next append starts a new segment
 	}
 	return w.removeEmptySegments(), nil
 }
@@ -204,10 +205,11 @@ func (w *wal) removeEmptySegments() (empty []walSegment) {
 	return empty
 }
 
-// deleteSegments closes segments, and deletes their files unless the commit that dropped them has failed.
+// deleteSegments closes segments and deletes their files. err is the result of committing the manifest without
+// them; if it is not nil, the files are kept.
 func (w *wal) deleteSegments(segments []walSegment, err error) error {
 	for _, s := range segments {
-		_ = s.reader.Close() // all was synced
+		_ = s.reader.Close() // all data was already fsynced
 		if err == nil {
 			err = w.filer.Delete(s.Base, s.ID)
 		}
@@ -228,8 +230,8 @@ func (w *wal) commitManifest() error {
 	return w.save(b)
 }
 
-// close closes the files. If clean, it first records the last index, so that damage to the last append is not
-// taken for a torn write.
+// close closes the files. If clean, it first records the last index, so that corruption in the last append is not
+// mistaken for a torn write.
 func (w *wal) close(clean bool) (err error) {
 	w.writing.Lock()
 	defer w.writing.Unlock()
@@ -240,7 +242,7 @@ func (w *wal) close(clean bool) (err error) {
 	w.failed = os.ErrClosed
 	for _, s := range w.segments {
 		if s.reader != nil {
-			_ = s.reader.Close() // all was synced
+			_ = s.reader.Close() // all data was already fsynced
 		}
 	}
 	return err

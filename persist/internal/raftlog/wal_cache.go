@@ -4,8 +4,8 @@ import "github.com/hashicorp/raft-wal/types"
 
 const cacheBytes = 4 << 20
 
-// recordCache holds the newest records, which Raft reads back at once to replicate and apply them.
-// raft.LogCache is bounded in entries, and one of ours can have megabytes.
+// recordCache holds the newest records, which Raft reads back at once to replicate and apply them. It is bounded in
+// bytes, unlike raft.LogCache, because a single entry can take megabytes.
 type recordCache struct {
 	first   uint64 // index of records[0]
 	records [][]byte
@@ -19,7 +19,8 @@ func (c *recordCache) get(index uint64) []byte {
 	return nil
 }
 
-// add takes consecutive records. Unless they follow the last one, as after a truncation, they replace all.
+// add caches a batch of consecutive records. If the batch does not follow the last cached record, as after a
+// truncation, the cache is cleared first.
 func (c *recordCache) add(batch []types.LogEntry) {
 	if first := batch[0].Index; first != c.first+uint64(len(c.records)) {
 		*c = recordCache{first: first}

@@ -16,12 +16,13 @@ import (
 
 const (
 	spareName = "spare"
-	// unusedMagic begins a segment until its first append, so a segment of only zeros has been wiped.
+	// unusedMagic is at the start of a segment until the first append. It distinguishes an unused segment from one
+	// that was wiped with zeros.
 	unusedMagic = "stintwal"
 )
 
-// walFiles is the file system under raft-wal, a types.VFS. It fills segments with zeros in advance: an append
-// then changes no metadata, and its fdatasync needs no journal commit, as it would after fallocate.
+// walFiles implements raft-wal's types.VFS. It preallocates segments by writing zeros, so that an append changes no
+// file metadata and fdatasync needs no file system journal commit. fallocate would not avoid that commit.
 type walFiles struct {
 	dir string
 	o   Options
@@ -30,10 +31,10 @@ type walFiles struct {
 	spare     chan error // result of the goroutine that fills the next segment; nil: none
 	spareSize uint64
 	scanning  bool         // raft-wal is recovering a segment; only at startup
-	opened    *segmentFile // the latest, which raft-wal does not close if it rejects it
+	opened    *segmentFile // the last file opened, which raft-wal leaves open if it rejects the segment
 }
 
-// nextSegmentSize returns the size of the segment after a full one of this size.
+// nextSegmentSize returns the size of the next segment, given the size of the segment that has filled up.
 func (v *walFiles) nextSegmentSize(size uint64) uint64 {
 	return cmp.Or(v.o.segmentSize, min(max(2*size, minSegment), maxSegment))
 }
@@ -45,7 +46,8 @@ func (v *walFiles) sync(f *os.File) error {
 	return syncData(f)
 }
 
-// preallocateInBackground starts to fill the spare file. Create or deleteSpareSegment waits for that.
+// preallocateInBackground starts zero-filling the spare file, which becomes the next segment. Create and
+// deleteSpareSegment wait for it.
 func (v *walFiles) preallocateInBackground(size uint64) {
 	done := make(chan error, 1)
 	v.spare, v.spareSize = done, size
@@ -57,7 +59,7 @@ func (v *walFiles) zeroFillSpare(size uint64) error {
 	if err != nil {
 		return err
 	}
-	chunk := make([]byte, 32<<10) // larger writes make large folios, which cost every sync more
+	chunk := make([]byte, 32<<10) // larger writes create large page cache folios, which slow down every fsync
 	copy(chunk, unusedMagic)
 	for n := 0; size > 0 && err == nil; size -= uint64(n) {
 		n, err = f.Write(chunk[:min(size, uint64(len(chunk)))])
@@ -67,12 +69,13 @@ func (v *walFiles) zeroFillSpare(size uint64) error {
 		err = v.sync(f)
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		_ = os.Remove(f.Name()) // on a full disk, raft.db needs the room
+		_ = os.Remove(f.Name()) // on a full disk, raft.db needs the space
 	}
 	return err
 }
 
-// awaitSpareSegment reports whether the spare file is complete.
+// awaitSpareSegment waits for any background preallocation, and reports whether it has produced a complete spare
+// file.
 func (v *walFiles) awaitSpareSegment() bool {
 	done := v.spare
 	v.spare = nil
@@ -81,7 +84,7 @@ func (v *walFiles) awaitSpareSegment() bool {
 
 func (v *walFiles) deleteSpareSegment() {
 	if v.awaitSpareSegment() {
-		_ = os.Remove(filepath.Join(v.dir, spareName)) // else the next start does
+		_ = os.Remove(filepath.Join(v.dir, spareName)) // on failure, the next start removes the file
 	}
 }
 
@@ -103,7 +106,8 @@ func (v *walFiles) Create(dir, name string, size uint64) (types.WritableFile, er
 	return v.OpenWriter(dir, name)
 }
 
-// Delete does not sync the directory: a file that comes back is not in the manifest, and is deleted again.
+// Delete removes a file without a directory fsync. A file that reappears after a crash is not in the manifest, and
+// is deleted again.
 func (v *walFiles) Delete(dir, name string) error {
 	if err := v.o.runStepHook("delete"); err != nil {
 		return err
@@ -136,7 +140,7 @@ func (v *walFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 type segmentFile struct {
 	*os.File
 	files *walFiles
-	size  int64 // when it was opened
+	size  int64 // file size when opened
 }
 
 func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
@@ -157,8 +161,8 @@ func (f *segmentFile) Sync() error {
 	return f.files.sync(f.File)
 }
 
-// ReadAt cuts short the 64 KiB that raft-wal reads ahead for every entry, which would dominate a replay. A read
-// of that size may also be for a record, or for a whole append during recovery.
+// ReadAt shortens raft-wal's 64 KiB read-ahead for a small entry, because the read-ahead would dominate the replay
+// time. A 64 KiB read of an actual record, or of a whole append during recovery, is not shortened.
 func (f *segmentFile) ReadAt(b []byte, at int64) (int, error) {
 	const readAhead, enough = 64 << 10, 2 << 10
 	if len(b) == readAhead && !f.files.scanning {

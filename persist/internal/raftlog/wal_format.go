@@ -13,8 +13,9 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// A record is one entry, the payload of a raft-wal frame. Its first three fields are the mark, which can be
-// found and trusted without the frames around it. Clients never see the log's id, so their data holds no mark.
+// A record is one entry, the payload of a raft-wal frame. Its first three fields are the record marker, which can
+// be found and verified without the frames around it. Clients never see the log's id, so their data cannot contain
+// a valid marker.
 //
 //	 0  id of the log                 24  index         48  length of the extensions
 //	 8  first index of the append     32  term          52  type
@@ -23,7 +24,7 @@ import (
 const (
 	recordMarkerSize = 20
 	recordHeader     = 53
-	recordCodec      = 1 << 16 // the first id that raft-wal leaves to its users
+	recordCodec      = 1 << 16 // the first codec ID that raft-wal does not reserve
 )
 
 // frameHeader is the size of the header of a raft-wal frame, and the alignment of frames.
@@ -55,7 +56,7 @@ func hasRecordMarker(b []byte) bool {
 	return len(b) >= recordMarkerSize && codec.Order.Uint32(b[16:]) == codec.Checksum(b[:16])
 }
 
-// decodeRecord checks a record and makes e point into it.
+// decodeRecord verifies the record b and decodes it into e, which then shares b's memory.
 func decodeRecord(b []byte, id, index uint64, e *raft.Log) error {
 	if len(b) < recordHeader || !hasRecordMarker(b) || codec.Order.Uint32(b[20:]) != codec.Checksum(b[24:]) {
 		return fileerr.Damaged("its checksum is wrong")
@@ -74,7 +75,8 @@ func decodeRecord(b []byte, id, index uint64, e *raft.Log) error {
 	return nil
 }
 
-// latestAppendIndex returns the first index of the latest append that has left a mark in b, or 0.
+// latestAppendIndex scans b for record markers of the log id. It returns the first entry index of the latest append
+// found, or 0.
 func latestAppendIndex(b []byte, id uint64) (first uint64) {
 	for mark := codec.Order.AppendUint64(nil, id); ; b = b[1:] {
 		at := bytes.Index(b, mark)
@@ -96,7 +98,7 @@ type manifestHeader struct {
 
 type segmentMeta struct {
 	ID, Base    uint64 // Base: index of the first entry in the file
-	First, Last uint64 // the entries that belong to the log
+	First, Last uint64 // range of live entries in the segment
 	Size        uint64 // preallocated bytes
 	IndexStart  uint64 // offset of raft-wal's index; 0: the segment was never filled
 }
@@ -108,7 +110,7 @@ func (m segmentMeta) info() types.SegmentInfo {
 func (m segmentMeta) name() string { return segment.FileName(m.info()) }
 
 func (w *wal) encodeManifest() []byte {
-	b, _ := binary.Append(nil, codec.Order, manifestHeader{w.id, w.nextID, w.tail != nil}) // fixed sizes cannot fail
+	b, _ := binary.Append(nil, codec.Order, manifestHeader{w.id, w.nextID, w.tail != nil}) // encoding a fixed-size value cannot fail
 	for _, s := range w.segments {
 		b, _ = binary.Append(b, codec.Order, s.segmentMeta)
 	}

@@ -24,7 +24,7 @@ func newWAL(dir string, o Options, save func([]byte) error) *wal {
 	return &wal{id: rand.Uint64(), files: files, filer: segment.NewFiler(dir, files), save: save}
 }
 
-// load opens the segments of a manifest, checks every entry and passes it to each. It writes nothing.
+// load opens the segments of a manifest, checks every entry and passes it to the callback each. It writes nothing.
 func (w *wal) load(manifest []byte, each func(*raft.Log)) error {
 	h, segments, err := parseManifest(manifest)
 	if err != nil {
@@ -39,7 +39,7 @@ func (w *wal) load(manifest []byte, each func(*raft.Log)) error {
 	orphans, err := w.orphanedSegments()
 	for _, m := range orphans {
 		if m.ID < w.nextID {
-			continue // its deletion was interrupted
+			continue // an old segment whose deletion was interrupted
 		}
 		b, err := os.ReadFile(w.path(m))
 		if err != nil {
@@ -100,7 +100,7 @@ func (w *wal) loadSegment(s *walSegment, tail bool, each func(*raft.Log)) error 
 	return nil
 }
 
-// openSegment opens a full segment by its index, and any other by a scan.
+// openSegment opens a sealed segment using its stored index, and an unsealed segment by scanning it.
 func (w *wal) openSegment(m segmentMeta) (r types.SegmentReader, err error) {
 	w.files.opened = nil
 	if m.IndexStart != 0 {
@@ -119,8 +119,9 @@ func (w *wal) openSegment(m segmentMeta) (r types.SegmentReader, err error) {
 	return nil, segmentError(err)
 }
 
-// loadTail finds the end of the log. raft-wal takes the first frame that it cannot read for a torn write.
-// But only the last append can be torn: a trace of a later one proves that this one was acknowledged.
+// loadTail finds the end of the log. raft-wal treats the first unreadable frame as a torn write, but only the last
+// append can be torn. If a later append has left a record marker, the unreadable append was acknowledged, and the
+// segment is corrupt.
 func (w *wal) loadTail(s *walSegment, tail *segment.Writer) error {
 	b, err := os.ReadFile(w.path(s.segmentMeta))
 	if err != nil {
@@ -128,7 +129,7 @@ func (w *wal) loadTail(s *walSegment, tail *segment.Writer) error {
 	}
 	last, end := s.Base-1, int64(len(unusedMagic))
 	if at, err := tail.OffsetForFrame(tail.LastIndex()); err == nil && int64(at)+frameHeader <= int64(len(b)) {
-		last, end = tail.LastIndex(), int64(at)+frameSize(b[at:])+frameHeader // with the commit frame
+		last, end = tail.LastIndex(), int64(at)+frameSize(b[at:])+frameHeader // including the commit frame
 	}
 	if end > int64(len(b)) || allZero(b[:len(unusedMagic)]) {
 		return fileerr.Damaged("it was wiped")
@@ -137,9 +138,9 @@ func (w *wal) loadTail(s *walSegment, tail *segment.Writer) error {
 		return fileerr.Damaged("entry %d was stored and cannot be read", last+1)
 	}
 	s.Last = last
-	// Appending over the remains of a torn write could join them to new frames, so they end the segment.
+	// Do not append to a segment that ends in a torn write: the leftover bytes could combine with new frames.
 	if sealed, _, _ := tail.Sealed(); !sealed && allZero(b[end:]) {
-		if s.First <= last { // an empty one may lie beyond the next index
+		if s.First <= last { // do not reuse an empty segment, whose base may be beyond the next index
 			w.tail = tail
 		}
 	} else if log := w.files.o.Logger; log != nil {
@@ -151,7 +152,7 @@ func (w *wal) loadTail(s *walSegment, tail *segment.Writer) error {
 
 func allZero(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
 
-// finishRecovery commits what load has found, and deletes what a crash has left.
+// finishRecovery commits the manifest as recovered by load, and deletes files left by a crash.
 func (w *wal) finishRecovery() error {
 	empty := w.removeEmptySegments()
 	if err := w.deleteSegments(empty, w.commitManifest()); err != nil {
@@ -164,7 +165,8 @@ func (w *wal) finishRecovery() error {
 	return errors.Join(err, w.files.Delete(w.files.dir, spareName))
 }
 
-// segmentError tells damage from a failure of the system, for an error of raft-wal about data that must exist.
+// segmentError classifies a raft-wal error from reading data that must exist. Missing or corrupt data becomes
+// ErrDamaged, and other errors are returned unchanged.
 func segmentError(err error) error {
 	if errors.Is(err, types.ErrNotFound) || errors.Is(err, io.EOF) {
 		return fileerr.Damaged("it was stored and is missing")

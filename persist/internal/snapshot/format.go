@@ -16,8 +16,8 @@ import (
 //	index (8 bytes, big endian)    a chunk, from index 0 on
 //	"meta"                         the fileHeader: the last key in the order
 //
-// Keys are added in order and never change, so boltfile.Builder can write the pages one after another. Chunks may have
-// any size. The head is written last, and without it the file does not count.
+// Keys are added in order and never change, so boltfile.Builder can write the pages one after another. Chunks may
+// have any size. The header is written last, and a file without it is invalid.
 const (
 	Bucket     = "snapshot"
 	headKey    = "meta"
@@ -28,7 +28,7 @@ const (
 	formatVersion = 1
 )
 
-// fileHeader is what a file says about its snapshot.
+// fileHeader is the metadata of a snapshot file.
 type fileHeader struct {
 	name    fileName
 	version uint32 // raft.SnapshotVersion
@@ -36,13 +36,14 @@ type fileHeader struct {
 	confAt  uint64 // index of the entry with the configuration
 
 	chunks uint64
-	size   int64  // bytes of all chunks: what Open reads
-	sum    uint32 // CRC-32C over all of them
+	size   int64  // total payload size in bytes
+	sum    uint32 // CRC-32C over all payloads
 }
 
 var headMagic = [8]byte{'s', 't', 'i', 'n', 't', 'S', 'N', 0}
 
-// Every format keeps the first 16 bytes: magic, CRC-32C of everything after it, format version.
+// append encodes the header. Every format version must keep the first 16 bytes: the magic, a CRC-32C of the rest,
+// and the format version.
 func (h *fileHeader) append(dst []byte) []byte {
 	start := len(dst)
 	dst = append(dst, headMagic[:]...)
@@ -60,7 +61,7 @@ func (h *fileHeader) append(dst []byte) []byte {
 	return dst
 }
 
-// checkFieldLengths returns an error if append would cut off a part of the configuration.
+// checkFieldLengths returns an error if a server's ID or address is too long to encode.
 func (h *fileHeader) checkFieldLengths() error {
 	for _, s := range h.conf.Servers {
 		if len(s.ID) > 255 || len(s.Address) > 255 {
@@ -123,8 +124,8 @@ func (h *fileHeader) meta() *raft.SnapshotMeta {
 	}
 }
 
-// fileName distinguishes a snapshot from all others. As text it is the name of the file and the ID that
-// raft uses. The texts sort like the indexes.
+// fileName uniquely identifies a snapshot. Its string form is both the file's base name and Raft's snapshot ID, and
+// sorts by index.
 type fileName struct{ index, term, random uint64 }
 
 func (n fileName) String() string {
@@ -140,12 +141,12 @@ func parseName(s string) (n fileName, err error) {
 	return n, nil
 }
 
-// A chunk begins with chunkHeader bytes: CRC-32C of everything after it, payload length (4 bytes
-// each), the random number of the snapshot, index (8 each). So a chunk in the wrong place or file is noticed.
+// chunkHeader is the size of a chunk's header. Its fields, with sizes in bytes, are: CRC-32C of the rest of the
+// chunk (4), payload length (4), the snapshot's random number (8), chunk index (8). The last two detect a chunk in
+// the wrong file or position.
 const chunkHeader = 24
 
-// writeChunkHeader fills in the header of b, which has chunkHeader arbitrary bytes and then the
-// payload.
+// writeChunkHeader fills in the first chunkHeader bytes of b. The rest of b is the payload.
 func writeChunkHeader(b []byte, random, index uint64) {
 	codec.Order.PutUint32(b[4:], uint32(len(b)-chunkHeader))
 	codec.Order.PutUint64(b[8:], random)

@@ -10,7 +10,7 @@ import (
 	"github.com/stint-dev/stint/persist/internal/fileerr"
 )
 
-// snapshotKind words the errors of a snapshot.
+// snapshotKind holds the text for error messages about a snapshot.
 var snapshotKind = fileerr.Kind{
 	Name:      "snapshot",
 	IfNewer:   "use the version of stint that wrote it",
@@ -23,19 +23,19 @@ type fileReader struct {
 	file   *os.File
 	bolt   *boltfile.File
 	head   *fileHeader
-	values []boltfile.Value // of the chunks
+	values []boltfile.Value // locations of the chunks
 
 	release func() // called by Close; may be nil
 
-	next int    // chunk to be read
+	next int    // index of the next chunk to read
 	buf  []byte // the current chunk
-	rest []byte // the part of it that Read has not returned yet
-	sum  uint32 // over everything read so far
-	err  error  // of a chunk that could not be read
+	rest []byte // the part of buf that Read has not returned yet
+	sum  uint32 // checksum of the payloads read so far
+	err  error  // sticky error from reading a chunk
 }
 
-// openFile opens a snapshot file. It checks its structure, its head, and that no chunk is missing. Read
-// checks the chunks.
+// openFile opens a snapshot file. It checks the structure, the header, and that no chunk is missing. Read checks
+// the chunks.
 func openFile(path string, name fileName) (_ *fileReader, err error) {
 	r := &fileReader{path: path}
 	defer func() {
@@ -85,8 +85,8 @@ func openFile(path string, name fileName) (_ *fileReader, err error) {
 	return r, nil
 }
 
-// Read returns what was written to the snapshot. It checks each chunk before returning it, and the checksum
-// of the whole before the last one.
+// Read reads the snapshot's content. It verifies each chunk before returning its data, and verifies the overall
+// checksum before returning the last chunk.
 func (r *fileReader) Read(b []byte) (int, error) {
 	for len(r.rest) == 0 {
 		if r.err != nil {

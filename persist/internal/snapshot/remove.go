@@ -8,7 +8,7 @@ import (
 	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
-// remove deletes a file of the folder, which may be missing. A large one is freed step by step, unless it is still read.
+// remove deletes the file at path, if it exists. A large file is freed in steps, unless a reader still has it open.
 func (s *Store) remove(path string) error {
 	orphan, size, err := unlinkFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -18,11 +18,11 @@ func (s *Store) remove(path string) error {
 		return err
 	}
 	defer orphan.Close()
-	// Readers are counted before they open the file, so none can come after this check.
+	// Readers register before they open the file, and the file is now unlinked, so this check misses no reader.
 	if s.readers.has(path) {
 		return nil
 	}
-	// Without the sync, a power loss could bring the name back with a part of the file.
+	// Fsync the directory before truncating. Otherwise a power loss could bring back a truncated snapshot.
 	if s.o.disk.SyncDir(s.dir) == nil && !isOpenElsewhere(orphan) {
 		durable.Shrink(orphan, size, s.o.truncate)
 	}
@@ -35,7 +35,7 @@ type readerCounts struct {
 	byPath map[string]int
 }
 
-// add counts a reader until release is called, which may happen more than once.
+// add registers a reader of path until release is called. release is idempotent.
 func (c *readerCounts) add(path string) (release func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,8 +59,9 @@ func (c *readerCounts) has(path string) bool {
 	return c.byPath[path] > 0
 }
 
-// removeOldSnapshots removes all snapshots that are older than the newest usable ones, but not stored, which was just completed.
-// If a leader has sent it, Raft opens it next, and the follower may have newer ones from an earlier leader.
+// removeOldSnapshots deletes the snapshots older than the newest Retain usable ones. It always keeps stored, the
+// snapshot just completed: if the leader sent it, Raft opens it next, even if this follower has newer snapshots
+// from an earlier leader.
 func (s *Store) removeOldSnapshots(stored fileName) {
 	names, err := s.listNames()
 	if err != nil {

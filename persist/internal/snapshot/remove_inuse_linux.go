@@ -7,12 +7,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isOpenElsewhere reports whether any process has the file open through another descriptor, as a copy in progress does.
-// The kernel grants a write lease only if none has. It is false where leases are not supported.
+// isOpenElsewhere reports whether any process has the file open through another descriptor, as a copy in progress
+// does. The kernel grants a write lease only if no other descriptor is open. The result is false where leases are
+// not supported.
 func isOpenElsewhere(f *os.File) bool {
 	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK)
 	if err == nil {
-		_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // or else closing f ends it
+		_, _ = unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) // on failure, closing f releases the lease
 	}
 	return errors.Is(err, unix.EAGAIN)
 }

@@ -4,5 +4,5 @@ package snapshot
 
 import "os"
 
-// isOpenElsewhere is unknown on this system.
+// isOpenElsewhere returns false, because the check is not implemented on this platform.
 func isOpenElsewhere(*os.File) bool { return false }

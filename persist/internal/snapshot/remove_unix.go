@@ -9,8 +9,8 @@ import (
 	"github.com/stint-dev/stint/persist/internal/durable"
 )
 
-// unlinkFile deletes a name. If that was the only one of a large file, it returns the file, whose blocks stay allocated
-// until it is truncated or closed, and its size.
+// unlinkFile unlinks path. If path was the last link to a large file, it returns the open file and its size. The
+// file's blocks stay allocated until it is truncated or closed.
 func unlinkFile(path string) (orphan *os.File, size int64, err error) {
 	info, err := os.Lstat(path)
 	if err != nil || !info.Mode().IsRegular() || info.Size() <= durable.FreeBytes {

@@ -23,33 +23,32 @@ import (
 
 // Options of a Store.
 type Options struct {
-	Retain int          // how many are kept; 0: 2
-	Logger *slog.Logger // for snapshots that cannot be used; nil: none
+	Retain int          // number of snapshots to keep; 0 means 2
+	Logger *slog.Logger // logs unusable snapshots; may be nil
 
 	// For tests.
-	write    func(func() error) error    // around the write of every chunk, and of the head
-	truncate func(*os.File, int64) error // instead of the system's
-	disk     *durable.Disk               // instead of the system's
+	write    func(func() error) error    // wraps the write of each chunk and of the header
+	truncate func(*os.File, int64) error // overrides os.File.Truncate
+	disk     *durable.Disk               // overrides durable.Default
 }
 
-// Store is a raft.SnapshotStore: a folder with a file for each snapshot. Any goroutine may call its
-// methods, even while snapshots are written and read. A snapshot that is removed while it is read can be read
-// to its end.
+// Store is a raft.SnapshotStore: a directory with a file for each snapshot. Any goroutine may call its methods,
+// even while snapshots are written and read. A snapshot that is removed while it is read can be read to its end.
 type Store struct {
 	dir string
 	o   Options
 
-	logged   sync.Map      // names of damaged ones that were logged
-	minIndex atomic.Uint64 // index of the oldest one that may be used; see Check
-	cleanups atomic.Uint64 // rises before old ones are removed
+	logged   sync.Map      // names of unreadable snapshots that were already logged
+	minIndex atomic.Uint64 // index of the oldest usable snapshot; see Check
+	cleanups atomic.Uint64 // incremented before old snapshots are removed
 
 	readers readerCounts
 }
 
 var _ raft.SnapshotStore = (*Store)(nil)
 
-// Open opens the folder of snapshots, creates it if it is missing, and removes what a crash has left
-// unfinished. The caller has locked the folder of the node; see persist.LockDir.
+// Open opens the snapshot directory, creating it if necessary, and deletes incomplete snapshots left by a crash.
+// The caller must have locked the data directory; see persist.LockDir.
 func Open(dir string, o Options) (*Store, error) {
 	if o.Retain <= 0 {
 		o.Retain = 2
@@ -80,7 +79,7 @@ func Open(dir string, o Options) (*Store, error) {
 		if id, ok := strings.CutSuffix(f.Name(), fileSuffix+datadir.TempSuffix); !ok {
 			continue
 		} else if _, err := parseName(id); err != nil {
-			continue // it is not ours
+			continue // not a snapshot file
 		}
 		if err := os.Remove(filepath.Join(dir, f.Name())); err != nil {
 			return nil, fmt.Errorf("remove an unfinished snapshot: %w", err)
@@ -106,7 +105,7 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, configu
 	return k, nil
 }
 
-// listNames lists the snapshots in the folder, newest first, damaged ones included.
+// listNames lists the snapshots in the directory, newest first, including corrupt snapshots.
 func (s *Store) listNames() ([]fileName, error) {
 	files, err := os.ReadDir(s.dir)
 	if err != nil {
@@ -122,7 +121,7 @@ func (s *Store) listNames() ([]fileName, error) {
 	return list, nil
 }
 
-// open opens a snapshot, which stays whole until it is closed.
+// open opens a snapshot, and protects it from truncation until it is closed.
 func (s *Store) open(n fileName) (*fileReader, error) {
 	release := s.readers.add(s.path(n))
 	r, err := openFile(s.path(n), n)
@@ -134,11 +133,12 @@ func (s *Store) open(n fileName) (*fileReader, error) {
 	return r, nil
 }
 
-// readHeader is the head of a snapshot, or nil if it cannot be read. That is logged once.
+// readHeader returns a snapshot's header, or nil if the snapshot is unreadable. Each unreadable snapshot is logged
+// once.
 func (s *Store) readHeader(n fileName) *fileHeader {
 	r, err := s.open(n)
 	if err == nil {
-		_ = r.Close() // it was only read, so nothing is lost
+		_ = r.Close() // read-only, so a close error loses nothing
 		return r.head
 	}
 	if errors.Is(err, fs.ErrNotExist) {
@@ -152,7 +152,7 @@ func (s *Store) readHeader(n fileName) *fileHeader {
 
 // List describes the newest snapshots that can be read, the newest first.
 func (s *Store) List() (list []*raft.SnapshotMeta, err error) {
-	// Newer snapshots may replace all that were in the directory before they are opened.
+	// Retry after a concurrent cleanup, which may have removed every listed snapshot before it was opened.
 	for {
 		cleanups := s.cleanups.Load()
 		list, err = s.list()
@@ -175,8 +175,8 @@ func (s *Store) list() (list []*raft.SnapshotMeta, err error) {
 	return list, err
 }
 
-// Open opens a snapshot for reading: exactly Size bytes, which are checked on the way. The error of a damaged
-// snapshot wraps fileerr.ErrDamaged and names the file.
+// Open opens a snapshot for reading. The reader returns exactly Size bytes, and verifies them as it goes. The error
+// for a corrupt snapshot wraps fileerr.ErrDamaged and names the file.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	n, err := parseName(id)
 	if err != nil {
@@ -189,7 +189,7 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return r.head.meta(), r, nil
 }
 
-// Log is what Check needs to know of the Raft log.
+// Log is the part of the Raft log that Check uses.
 type Log interface {
 	// Bounds returns the indexes of the first and last entry, or 0 and 0 if the log is empty.
 	Bounds() (first, last uint64)
@@ -197,9 +197,10 @@ type Log interface {
 	HasRange(from, to uint64) bool
 }
 
-// Check must be called before Raft starts with log. If a node loses its newest snapshot, it has forgotten
-// entries that it acknowledged, and would vote as if it had never had them. So an older snapshot is listed
-// only if the log has every entry since then. If there is nothing to start with, the error says what to do.
+// Check verifies that the snapshots and log together have no gap, and must be called before Raft starts. A node
+// that lost its newest snapshot could forget acknowledged entries, and vote as if it never had them. So List offers
+// an older snapshot only if the log has every later entry. If there is no usable starting point, the error tells
+// the operator what to do.
 func (s *Store) Check(log Log) error {
 	names, err := s.listNames()
 	if err != nil {
@@ -218,7 +219,7 @@ func (s *Store) Check(log Log) error {
 			continue
 		}
 		if !log.HasRange(n.index+1, max(last, names[0].index)) {
-			break // the log does not reach back to the older ones either
+			break // the log does not reach back to older snapshots either
 		}
 		found = true
 		s.minIndex.Store(n.index)

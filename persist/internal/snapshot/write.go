@@ -17,28 +17,29 @@ import (
 // chunkBytes is the size of a full chunk in the file, a multiple of the page size.
 const chunkBytes = 256 << 10
 
-// chunkPayload is how many bytes a chunk has, except the last. With its header and its key, it fills whole pages.
+// chunkPayload is the payload size of every chunk except the last. It is chosen so that a chunk with its header and
+// key fills whole pages.
 const chunkPayload = chunkBytes - boltfile.LeafOverhead - boltdb.KeySize - chunkHeader
 
 // errCancelled is the result of a cancelled snapshot.
 var errCancelled = errors.New("cancelled")
 
-// fileSink is a snapshot that is being written, by Raft on this node or as it arrives from the leader. One goroutine
-// calls its methods.
+// fileSink is a snapshot that is being written, by Raft on this node or as it arrives from the leader. One
+// goroutine calls its methods.
 //
-// Commits go on meanwhile, and must not wait for it. So it syncs in small steps, pauses between chunks, and makes no
-// garbage that a collection would have to remove.
+// Raft commits continue meanwhile, and must not be delayed. So the sink fsyncs in small steps, pauses between
+// chunks, and creates no work for the garbage collector.
 type fileSink struct {
 	s         *Store
 	path, tmp string
 	head      fileHeader
 	file      *os.File
 	builder   *boltfile.Builder
-	chunk     []byte    // room for the header, and the payload so far
+	chunk     []byte    // space for the header, and the payload so far
 	resumed   time.Time // when the last pause ended
 
-	ended  bool  // by Close, Cancel or a failed Write
-	result error // of Close
+	ended  bool  // set by Close, Cancel or a failed Write
+	result error // returned by Close
 }
 
 func newFileSink(s *Store, head fileHeader) (*fileSink, error) {
@@ -61,7 +62,7 @@ func newFileSink(s *Store, head fileHeader) (*fileSink, error) {
 // ID is the ID of the snapshot.
 func (k *fileSink) ID() string { return k.head.name.String() }
 
-// Write adds to the snapshot. After an error, nothing of the snapshot is left.
+// Write appends b to the snapshot. After an error, the incomplete snapshot is deleted.
 func (k *fileSink) Write(b []byte) (n int, err error) {
 	if k.ended {
 		return 0, errors.Join(fmt.Errorf("write to the snapshot %s: %w", k.path, fs.ErrClosed), k.result)
@@ -73,8 +74,8 @@ func (k *fileSink) Write(b []byte) (n int, err error) {
 		if len(k.chunk) < cap(k.chunk) {
 			break
 		}
-		// The caller has spent this time to produce the chunk. The wait for the disk does not count, so that a slow
-		// disk is not made slower.
+		// Pause for as long as the caller took to produce the chunk. Time spent waiting for the disk is excluded,
+		// so that a slow disk is not made slower.
 		durable.Pause(time.Since(k.resumed))
 		if err := k.writeChunk(); err != nil {
 			return n, k.abort(err)
@@ -95,8 +96,8 @@ func (k *fileSink) writeChunk() error {
 	return k.s.o.write(func() error { return k.builder.Add(boltdb.Key(index), chunk) })
 }
 
-// Close completes the snapshot. If it returns nil, the snapshot survives a crash of the machine, and older
-// ones may be deleted. Otherwise nothing of it is left. Later calls return the same.
+// Close completes the snapshot. On success, the snapshot is durable and older snapshots may be deleted. On failure,
+// the snapshot is deleted. Later calls return the same result.
 func (k *fileSink) Close() error {
 	if k.ended {
 		return k.result
@@ -112,7 +113,7 @@ func (k *fileSink) Close() error {
 	return nil
 }
 
-// finishFile writes the last chunk and the head, and syncs and closes the file.
+// finishFile writes the last chunk and the header, and fsyncs and closes the file.
 func (k *fileSink) finishFile() error {
 	if len(k.chunk) > chunkHeader {
 		if err := k.writeChunk(); err != nil {
@@ -134,20 +135,21 @@ func (k *fileSink) finishFile() error {
 	return k.file.Close()
 }
 
-// verifyAndRename gives the file its name, if its structure is whole: Raft deletes the log that the snapshot replaces.
+// verifyAndRename checks the file's structure, and renames it into place. The check matters because Raft then
+// deletes the log entries that the snapshot covers.
 func (k *fileSink) verifyAndRename() error {
 	r, err := openFile(k.tmp, k.head.name)
 	if err != nil {
 		return fmt.Errorf("it does not read as it was written: %w", err)
 	}
-	_ = r.Close() // it was only read
+	_ = r.Close() // read-only, so a close error loses nothing
 	return k.s.o.disk.Publish(k.tmp, k.path)
 }
 
 // Cancel deletes the unfinished snapshot. After Close it does nothing.
 func (k *fileSink) Cancel() error {
 	if !k.ended {
-		_ = k.abort(errCancelled) // for Close
+		_ = k.abort(errCancelled) // a later Close returns the error
 	}
 	return nil
 }
