@@ -46,7 +46,7 @@ func (co *Coordinator) serveAddShard(ctx context.Context, q addRequest) (id int,
 		return 0, &rpc.Error{Text: "the cluster at " + q.Addr + " is not added: " + err.Error(), Unclear: rpc.ErrorOf(err).Unclear && leader.Addr != ""}
 	}
 	co.watcher = rebalanceWatcher{}
-	co.log.Info("a shard is added", "shard", id, "cluster", target.Cluster, "addr", q.Addr)
+	co.log.Info("a shard was added", "shard", id, "cluster", target.Cluster, "addr", q.Addr)
 	c := co.state.Shard().Catalog
 	_, _ = co.peers.pollAll(ctx, c.Members, false)
 	deliverCtx, cancel := context.WithTimeout(ctx, co.deliveryTimeout())
@@ -92,7 +92,7 @@ func (co *Coordinator) addMember(ctx context.Context, target *report, leader sta
 	known := c.Member(target.ID)
 	switch {
 	case target.Cluster == own.Cluster:
-		return 0, rpc.Errorf("it is this cluster")
+		return 0, rpc.Errorf("it is this cluster itself: give the address of a new, empty cluster")
 	case target.Set != "" && target.Set != set:
 		return 0, rpc.Errorf("it is shard %d of another cluster: check the address. A new shard needs empty directories", target.ID)
 	case target.Set == "" || known == nil:
@@ -183,14 +183,14 @@ func (co *Coordinator) checkNewShard(ctx context.Context, own, target *report, l
 	}
 	switch {
 	case len(c.Members) >= maxShards || c.LastID >= state.MaxShardID:
-		return rpc.Errorf("there are %d shards, which is the most", len(c.Members))
+		return rpc.Errorf("the limit on shards or shard IDs is reached (%d shards)", len(c.Members))
 	case c.Plan != nil:
 		return rpc.Errorf("a rebalance is running: wait for it, or stop it")
 	case !force && voters(target) < min(voters(own), 3):
-		return rpc.Errorf("it is too small: it has %d voters and the first shard %d, so its keys would not survive the same failures; force it if that is meant", voters(target), voters(own))
+		return rpc.Errorf("it is too small: it has %d voters and the first shard has %d, so its keys would not survive the same failures; use --force to add it anyway", voters(target), voters(own))
 	case !force && len(own.Users) > 0 && slices.ContainsFunc(target.Users, func(digest string) bool { return digest != own.Users[0] }):
-		return rpc.Errorf("it has other users than the first shard, so a command that one shard denies could be allowed through another, on all keys: " +
-			"give all its nodes the same --aclfile, or none if the first shard has none; force it if that is meant")
+		return rpc.Errorf("its ACL users differ from the first shard's, so a command that one shard denies could be allowed through another, on all keys: " +
+			"give all its nodes the same --aclfile, or none if the first shard has none; use --force to add it anyway")
 	}
 	if example := co.cfg.CrossSlot(); example != "" && !force && own.Set == "" {
 		return rpc.Errorf("%s, which shards refuse with CROSSSLOT: give such keys one hash tag, as in {alice}:a and {alice}:b, or force it", example)

@@ -55,7 +55,7 @@ func (b *backup) takeSnapshots() (err error) {
 		return err
 	}
 	if len(members) == 0 || members[0].ID != store.FirstShard {
-		return rpc.Errorf("shard 1 does not list itself")
+		return rpc.Errorf("shard 1 is missing from its own catalog")
 	}
 	for _, m := range members {
 		s := &backupSource{b: b, shard: m.ID, token: rand.Text()}
@@ -166,7 +166,7 @@ func (s *backupSource) Read(p []byte) (n int, err error) {
 			return 0, rpc.Errorf("the snapshot of shard %d cannot be fetched: %v", s.shard, err)
 		}
 		if len(part) != want {
-			return 0, rpc.Errorf("shard %d has sent %d of %d bytes", s.shard, len(part), want)
+			return 0, rpc.Errorf("short read of the snapshot of shard %d: got %d of %d bytes", s.shard, len(part), want)
 		}
 		s.rest, s.offset = part, s.offset+int64(want)
 	}

@@ -137,7 +137,7 @@ func (co *Coordinator) awaitMovesFinished(ctx context.Context) error {
 			return nil
 		}
 		if !sleep(ctx, retryDelay) {
-			return rpc.Errorf("the move of slot %d does not end: stint shards list says why", n)
+			return rpc.Errorf("timed out waiting for the move of slot %d: see stint shards list for the cause", n)
 		}
 	}
 }
@@ -153,7 +153,7 @@ type fetchRequest struct {
 
 // serveFetchSnapshot returns the next part of a snapshot.
 func (co *Coordinator) serveFetchSnapshot(_ context.Context, q fetchRequest) ([]byte, error) {
-	gone := rpc.Errorf("node %s no longer has it, as after a restart: take the backup again", co.cfg.Self.Name())
+	gone := rpc.Errorf("node %s no longer has the snapshot, possibly after a restart: take the backup again", co.cfg.Self.Name())
 	found, ok := co.exports.Load(q.Token)
 	if !ok {
 		return nil, gone

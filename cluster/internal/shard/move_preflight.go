@@ -28,7 +28,7 @@ func (co *Coordinator) servePreflight(ctx context.Context, version uint64) (pref
 		if s := co.state.Shard(); s.Unverified {
 			return preflight{}, rpc.Errorf("%s", WhyUnverified)
 		} else if m := s.Catalog.Member(s.ID); m == nil || m.Leaving {
-			return preflight{}, rpc.Errorf("it is being removed")
+			return preflight{}, rpc.Errorf("the shard is being removed")
 		}
 	}
 	err := co.host.ConfirmLead(ctx)
@@ -43,12 +43,12 @@ func (co *Coordinator) checkPreflight(need int64, fetch func(*preflight) error) 
 	if err := fetch(&f); err != nil {
 		return err
 	}
-	const advice = "synchronise the clocks, then do what stint status says on the leader whose clock was wrong"
+	const advice = "synchronise the clocks, then run stint status on the leader whose clock was wrong, and follow its advice"
 	switch behind, ahead := time.Duration(before-f.Time), time.Duration(f.Time-co.host.LeaderNow()); {
 	case behind > maxSkew:
-		return rpc.Errorf("its clock is %v behind, and %v is the most: %s", behind.Round(time.Millisecond), maxSkew, advice)
+		return rpc.Errorf("its clock is %v behind, and the maximum skew is %v: %s", behind.Round(time.Millisecond), maxSkew, advice)
 	case ahead > maxSkew:
-		return rpc.Errorf("its clock is %v ahead, and %v is the most: %s", ahead.Round(time.Millisecond), maxSkew, advice)
+		return rpc.Errorf("its clock is %v ahead, and the maximum skew is %v: %s", ahead.Round(time.Millisecond), maxSkew, advice)
 	case f.MaxMemory > 0 && f.Memory+need > f.MaxMemory:
 		return rpc.Errorf("it is too small: it uses %d bytes, would get about %d more, and has a --max-memory of %d", f.Memory, need, f.MaxMemory)
 	}

@@ -55,7 +55,7 @@ func (co *Coordinator) PauseMoves(ctx context.Context, d time.Duration) error {
 		<-co.mover.moveLock
 		return nil
 	case <-ctx.Done():
-		return rpc.Errorf("a move of slots does not end")
+		return rpc.Errorf("timed out waiting for a slot move to finish")
 	}
 }
 
@@ -77,7 +77,7 @@ func (co *Coordinator) moveLoop(ctx context.Context) {
 			co.mover.stalled.Store(nil)
 		case ctx.Err() == nil:
 			if was := co.mover.stalled.Swap(new(err.Error())); was == nil {
-				co.log.Warn("slots cannot be moved now; it is tried again", "why", err)
+				co.log.Warn("slots cannot be moved now; retrying", "why", err)
 			}
 			wait = co.cfg.ElectionTimeout / 2
 		}
@@ -100,7 +100,7 @@ func (co *Coordinator) movePendingSlots(ctx context.Context, s *state.Shard) (mo
 	}
 	for to, slots := range sealed {
 		if reason := co.leaderOf(int(to)).Why; reason != "" {
-			return false, rpc.Errorf("%d slots wait for their target: %s", len(slots), reason)
+			return false, rpc.Errorf("%d slots are waiting for their target shard: %s", len(slots), reason)
 		}
 		err = co.withKeyIndex(ctx, slots, func(keys *keyIndex) error { return co.transferSealedSlots(ctx, int(to), slots, keys, time.Now()) })
 		return err == nil, err
@@ -151,7 +151,7 @@ next:
 		for _, key := range keys.keysInSlot(slots[0]) {
 			value = co.cfg.Keyspace.Export(value[:0], key[0], key[1:])
 			if len(value) > co.cfg.MaxEntryBytes {
-				*skipped = rpc.Errorf("slot %d cannot move: key %s of database %d has %d bytes, and %d is the most; shorten or delete it",
+				*skipped = rpc.Errorf("slot %d cannot move: key %s of database %d has %d bytes, which exceeds the limit of %d; shorten or delete it",
 					slots[0], policy.Quote(key[1:]), key[0], len(value), co.cfg.MaxEntryBytes)
 				continue next
 			}
@@ -258,7 +258,7 @@ func (co *Coordinator) transferSealedSlots(ctx context.Context, to int, slots []
 		err := co.callLeader(call, to, opCopy, q, &reached)
 		cancel()
 		if err != nil {
-			return rpc.Errorf("slots %d to %d wait for shard %d: %v", sealed[0].First, sealed[len(sealed)-1].Last, to, err)
+			return rpc.Errorf("slots %d to %d could not be copied to shard %d: %v", sealed[0].First, sealed[len(sealed)-1].Last, to, err)
 		}
 		if !q.Own {
 			co.host.Reach("copy")
@@ -290,7 +290,7 @@ func (co *Coordinator) dropMovedSlots(ctx context.Context, slots state.Runs, key
 		err := co.host.EditShard(ctx, func(s *state.Shard, _ Entry) (*state.ShardEdit, error) {
 			for n, rec := range slots.All {
 				if s.Slots[n] != rec {
-					return nil, rpc.Errorf("slot %d was taken back from a lost shard", n)
+					return nil, rpc.Errorf("cannot finish moving slot %d: it was reclaimed from a lost shard", n)
 				}
 			}
 			e := new(state.ShardEdit)

@@ -30,7 +30,7 @@ func (co *Coordinator) serveCopySlots(ctx context.Context, q copyRequest) (reach
 	// Wait for this shard's clock to catch up with the source's. Otherwise a key could use the same window twice.
 	for !co.cfg.Bugs.Has(seeded.NoClockWait) && co.host.LeaderNow() < q.Time {
 		if behind := time.Duration(q.Time - co.host.LeaderNow()); behind > co.cfg.ElectionTimeout || !sleep(ctx, behind) {
-			return nil, rpc.Errorf("its clock is %v behind, and a key's time must not go back", behind.Round(time.Millisecond))
+			return nil, rpc.Errorf("the target shard's clock is %v behind the source's, so time would go backwards for the moved keys", behind.Round(time.Millisecond))
 		}
 	}
 	var old state.Runs
@@ -56,7 +56,7 @@ func (co *Coordinator) serveCopySlots(ctx context.Context, q copyRequest) (reach
 		case old != nil:
 			return nil, nil
 		case later:
-			return nil, &rpc.Error{Text: "it is still giving these slots away", NoLead: true}
+			return nil, &rpc.Error{Text: "the target shard has not finished an earlier move of these slots", NoLead: true}
 		}
 		return e, nil
 	})

@@ -236,7 +236,7 @@ func (p *peers) recordPollResult(id int, pr *peer, r report, leader state.Server
 	}
 	switch known := pr.report.Node != ""; {
 	case err != nil && leader.Addr == "" && pr.noLeaderReason == "":
-		p.co.log.Warn("a shard has no leader that this node can reach: its keys follow their failure modes until it has", "shard", id, "why", err)
+		p.co.log.Warn("a shard has no leader that this node can reach: its keys follow their failure modes until a leader is reachable", "shard", id, "why", err)
 	case err == nil && pr.noLeaderReason != "" && known && time.Since(pr.polled) > p.co.cfg.ElectionTimeout:
 		p.co.log.Info("a shard can be reached", "shard", id)
 	}

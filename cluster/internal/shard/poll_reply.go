@@ -8,7 +8,7 @@ import (
 )
 
 // WhyUnverified is the reason reported while a shard serves no requests after a quorum recovery.
-const WhyUnverified = "its shard was recovered from a quorum loss, and decides again when it has compared its slots with all other shards"
+const WhyUnverified = "the shard was recovered from a quorum loss, and serves no requests until it has compared its slots with all other shards"
 
 // report is a node's reply to a poll: the status of its shard.
 type report struct {

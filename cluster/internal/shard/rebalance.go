@@ -171,7 +171,7 @@ func (co *Coordinator) startRebalance(ctx context.Context, remove int, token str
 	}
 	err = co.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
 		if c.Plan != nil || len(c.Members) != len(members) {
-			return false, rpc.Errorf("the shards have changed at the same moment: try again")
+			return false, rpc.Errorf("the shard list or rebalance plan was changed concurrently: try again")
 		}
 		c.Plan, c.Moves, c.Planned, c.Watcher, c.Stopped = plan, moves, c.Version+1, token, false
 		if m := c.Member(remove); m != nil {

@@ -30,7 +30,7 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 			was := failing
 			failing = co.pullCatalog(round, co.peers.lastReport(store.FirstShard).Version)
 			if failing != nil && was == nil && ctx.Err() == nil {
-				co.log.Warn("this shard lacks changes of the policies; it keeps trying", "error", failing)
+				co.log.Warn("this shard could not copy policy changes from shard 1; retrying", "error", failing)
 			}
 		}
 		// After a quorum recovery, the first shard delays the repair, so that shards missing from its catalog have

@@ -19,7 +19,7 @@ func (co *Coordinator) removeLostShard(ctx context.Context, lost int) error {
 	if _, err := co.peers.poll(ctx, lost, false); err == nil {
 		return rpc.Errorf("shard %d answers, so it is not lost: remove it without --lost, which keeps its keys", lost)
 	} else if !co.peers.leaderOf(lost).Down {
-		return &rpc.Error{Text: fmt.Sprintf("shard %d may only be electing a leader", lost), NoLead: true}
+		return &rpc.Error{Text: fmt.Sprintf("shard %d may not be lost: it could still be electing a leader", lost), NoLead: true}
 	}
 	live := slices.DeleteFunc(slices.Clone(co.state.Shard().Catalog.Members), func(m state.ShardMember) bool { return m.ID == lost })
 	// All other shards must reply, because an unreachable shard could own any of the slots.
@@ -43,7 +43,7 @@ func (co *Coordinator) removeLostShard(ctx context.Context, lost int) error {
 	if err != nil {
 		return err
 	}
-	co.log.Error("a lost shard is removed: the limits, bans and overrides of its keys start anew", "shard", lost)
+	co.log.Error("a lost shard is removed: the counters, bans and overrides of its keys are reset", "shard", lost)
 	err = co.editCatalog(ctx, func(c *state.Catalog) (bool, error) {
 		c.Members = slices.DeleteFunc(c.Members, func(m state.ShardMember) bool { return m.ID == lost })
 		return true, nil

@@ -34,7 +34,7 @@ func (co *Coordinator) repairSlots(ctx context.Context) (clean bool) {
 		return &e, nil
 	})
 	if err == nil && e.Slots != nil {
-		co.log.Error("this shard had forgotten moves of slots: it gives up those that others have, and those that nobody has start with what is left of their keys",
+		co.log.Error("this shard's slot ownership was stale: it releases slots that other shards own, and claims unowned slots with any keys that remain",
 			"first", e.Slots[0].First, "last", e.Slots[len(e.Slots)-1].Last)
 	}
 	return false

@@ -33,7 +33,7 @@ func (co *Coordinator) callNode(ctx context.Context, node state.Server, c reques
 		sent := !errors.Is(err, port.ErrNotSent)
 		return &rpc.Error{Text: fmt.Sprintf("%s does not answer: %v", node.Addr, err), NoLead: !sent, Unclear: sent}
 	} else if err := json.Unmarshal(reply, &r); err != nil {
-		return fmt.Errorf("the answer from %s cannot be read: %w", node.Addr, err)
+		return fmt.Errorf("the reply from %s cannot be decoded: %w", node.Addr, err)
 	}
 	switch {
 	case r.Error != nil:

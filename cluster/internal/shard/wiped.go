@@ -41,6 +41,6 @@ func (co *Coordinator) Wiped() string {
 
 // wrongShardError returns the error for an RPC that was meant for another cluster.
 func (co *Coordinator) wrongShardError() error {
-	text := fmt.Sprintf("node %s at %s belongs to another cluster, as after a start with empty directories; %s", co.cfg.Self.Name(), co.cfg.Self.Addr, wipedAdvice)
+	text := fmt.Sprintf("node %s at %s belongs to another cluster, possibly because it was restarted with empty directories; %s", co.cfg.Self.Name(), co.cfg.Self.Addr, wipedAdvice)
 	return &rpc.Error{Text: text, NoLead: true}
 }

@@ -77,7 +77,7 @@ func (s *State) apply(e *entry) error {
 	case SetMember:
 		var m Member
 		if err := json.Unmarshal(e.payload, &m); err != nil {
-			return fmt.Errorf("%w: a member: %w", errEntry, err)
+			return fmt.Errorf("%w: invalid member record: %w", errEntry, err)
 		}
 		s.meta.Members[m.ID] = m
 	case ForgetMember:
@@ -85,7 +85,7 @@ func (s *State) apply(e *entry) error {
 	case SetSettings:
 		var to Settings
 		if err := json.Unmarshal(e.payload, &to); err != nil {
-			return fmt.Errorf("%w: the settings: %w", errEntry, err)
+			return fmt.Errorf("%w: invalid cluster settings: %w", errEntry, err)
 		}
 		if err := s.checkFormatLevel(to.Level); err != nil {
 			return err

@@ -111,14 +111,14 @@ func collectAttachments(to *policy.Set, c *engine.Change) {
 
 // ErrUnrestored means that a cluster cannot start from a file of sharded state, because WriteRestored has not
 // converted it.
-var ErrUnrestored = errors.New("no cluster can begin with this file")
+var ErrUnrestored = errors.New("a cluster cannot start from this file")
 
 // openBackup is like openStream, but accepts only a state from which a new cluster can start. It rejects the
 // snapshot of a running shard, which has only some of the keys and holds the addresses of the other shards. The
 // output of WriteRestored is recognized by its empty cluster ID.
 func openBackup(r *bufio.Reader) (*streamReader, error) {
 	if isShardedBackup(r) {
-		return nil, fmt.Errorf("%w: it is the backup of all shards, which stint restore merges, and of which stint restore --shard takes one", ErrUnrestored)
+		return nil, fmt.Errorf("%w: it is the backup of all shards: merge them with stint restore, or extract one with stint restore --shard", ErrUnrestored)
 	}
 	s, err := openStream(r)
 	if err == nil && s.header.Shard != nil && s.header.Meta.Settings.ClusterID != "" {

@@ -41,7 +41,7 @@ type manifestEntry struct {
 
 // ErrOwners means that the shards' snapshots are inconsistent, for example because a slot moved while they were
 // taken.
-var ErrOwners = errors.New("the snapshots of the shards do not fit together")
+var ErrOwners = errors.New("the shards' snapshots are inconsistent")
 
 // shardSetChecker verifies that snapshots cover all shards of a deployment, with exactly one owner for each slot.
 type shardSetChecker struct {
@@ -57,7 +57,7 @@ type shardSetChecker struct {
 // add checks and records the snapshot header of shard id. Shards must be added in manifest order.
 func (c *shardSetChecker) add(id int, h *streamHeader) error {
 	if h.Shard == nil || h.Shard.ID != id || id > MaxShardID {
-		return fmt.Errorf("%w: the one for shard %d is not of that shard", ErrOwners, id)
+		return fmt.Errorf("%w: the snapshot listed for shard %d does not belong to that shard", ErrOwners, id)
 	}
 	if c.first == nil {
 		if id != store.FirstShard {
@@ -65,10 +65,10 @@ func (c *shardSetChecker) add(id int, h *streamHeader) error {
 		}
 		c.first = h
 	} else if last := c.ids[len(c.ids)-1]; id <= last {
-		return fmt.Errorf("%w: shard %d follows shard %d", ErrOwners, id, last)
+		return fmt.Errorf("%w: shard %d is out of order, after shard %d", ErrOwners, id, last)
 	}
 	if h.Shard.Set != c.first.Shard.Set || c.first.Shard.Catalog.Member(id) == nil {
-		return fmt.Errorf("%w: shard %d does not belong to the first shard", ErrOwners, id)
+		return fmt.Errorf("%w: shard %d does not belong to the first shard's deployment", ErrOwners, id)
 	}
 	for n, rec := range h.Shard.Slots {
 		all := &c.slots[n]
@@ -154,7 +154,7 @@ func isShardedBackup(r *bufio.Reader) bool {
 // readShardedBackup reads a sharded backup to its end. visit must read each snapshot to its end.
 func readShardedBackup(r *bufio.Reader, visit func(*streamReader) error) (m manifest, c *shardSetChecker, err error) {
 	if !isShardedBackup(r) {
-		return m, nil, errors.New("it is no backup of shards")
+		return m, nil, errors.New("the file is not a sharded backup")
 	}
 	_, _ = r.Discard(len(StreamMagic) + 1) // cannot fail: the bytes were just peeked
 	kind, data, err := (&streamReader{r: r}).readFrame()
@@ -167,7 +167,7 @@ func readShardedBackup(r *bufio.Reader, visit func(*streamReader) error) (m mani
 	c = new(shardSetChecker)
 	for _, p := range m.Shards {
 		if _, err := r.Peek(1); err == io.EOF {
-			return m, nil, fmt.Errorf("%w: it is cut short, and shard %d is missing", ErrStream, p.ID)
+			return m, nil, fmt.Errorf("%w: it is truncated, and shard %d is missing", ErrStream, p.ID)
 		}
 		rest := &io.LimitedReader{R: r, N: p.Bytes}
 		s, err := openStream(rest)
@@ -185,7 +185,7 @@ func readShardedBackup(r *bufio.Reader, visit func(*streamReader) error) (m mani
 		}
 	}
 	if _, err := r.Peek(1); err == nil {
-		return m, nil, fmt.Errorf("%w: something follows its end", ErrStream)
+		return m, nil, fmt.Errorf("%w: unexpected trailing data", ErrStream)
 	} else if err != io.EOF {
 		return m, nil, err
 	}

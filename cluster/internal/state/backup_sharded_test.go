@@ -208,15 +208,15 @@ func TestSnapshotsThatDoNotFitAreNoBackup(t *testing.T) {
 		return func(all []*State) []*State { change(all[2].Shard()); return all }
 	}
 	for want, spoil := range map[string]func([]*State) []*State{
-		"shard 1 is missing":                  func(all []*State) []*State { return all[1:] },
-		"shard 2 is missing":                  func(all []*State) []*State { return []*State{all[0], all[2]} },
-		"shard 4 follows shard 4":             func(all []*State) []*State { return append(all, all[2]) },
-		"shard 4 does not belong":             last(func(s *Shard) { s.Set = "another" }),
-		"shard 3 does not belong":             last(func(s *Shard) { s.ID = 3 }),
-		"shards 1 and 4 both own slot 7":      last(func(s *Shard) { s.Slots[7].Hold = Owned }),
-		"no shard owns slot 16383":            last(func(s *Shard) { s.Slots[16383].Hold = Absent }),
-		"slot 7 is being moved on shard 4":    last(func(s *Shard) { s.Slots[7].Hold = Incoming }),
-		"slot 16383 is being moved on shard ": last(func(s *Shard) { s.Slots[16383].Hold = Sealed }),
+		"shard 1 is missing":                     func(all []*State) []*State { return all[1:] },
+		"shard 2 is missing":                     func(all []*State) []*State { return []*State{all[0], all[2]} },
+		"shard 4 is out of order, after shard 4": func(all []*State) []*State { return append(all, all[2]) },
+		"shard 4 does not belong":                last(func(s *Shard) { s.Set = "another" }),
+		"shard 3 does not belong":                last(func(s *Shard) { s.ID = 3 }),
+		"shards 1 and 4 both own slot 7":         last(func(s *Shard) { s.Slots[7].Hold = Owned }),
+		"no shard owns slot 16383":               last(func(s *Shard) { s.Slots[16383].Hold = Absent }),
+		"slot 7 is being moved on shard 4":       last(func(s *Shard) { s.Slots[7].Hold = Incoming }),
+		"slot 16383 is being moved on shard ":    last(func(s *Shard) { s.Slots[16383].Hold = Sealed }),
 	} {
 		shards := spoil(shardsToBackUp(t))
 		file, out := unchecked(t, shards), new(bytes.Buffer)
@@ -250,9 +250,9 @@ func TestDamageToABackupOfShardsIsFound(t *testing.T) {
 		}
 	}
 	for want, file := range map[string][]byte{
-		"cut short, and shard 4 is missing":                 whole[:bytes.LastIndex(whole, []byte(StreamMagic))],
-		"shard 4: the snapshot is damaged: it is cut short": whole[:len(whole)-1],
-		"something follows its end":                         append(bytes.Clone(whole), '\n'),
+		"truncated, and shard 4 is missing":                 whole[:bytes.LastIndex(whole, []byte(StreamMagic))],
+		"shard 4: the snapshot is corrupt: it is truncated": whole[:len(whole)-1],
+		"unexpected trailing data":                          append(bytes.Clone(whole), '\n'),
 	} {
 		if _, err := CheckBackup(bytes.NewReader(file)); !errors.Is(err, ErrStream) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)

@@ -29,7 +29,7 @@ const (
 
 // errEntry means that this program cannot read an entry. The node must stop, because its state would diverge from
 // the other replicas.
-var errEntry = errors.New("an entry of the log cannot be read")
+var errEntry = errors.New("a Raft log entry cannot be decoded")
 
 type entry struct {
 	kind    Kind
@@ -49,7 +49,7 @@ func AppendEntry(dst []byte, kind Kind, term, n uint64, time int64) []byte {
 // parseEntry reads an entry. Its payload shares b's memory.
 func parseEntry(b []byte) (e entry, err error) {
 	if len(b) < 2 {
-		return e, fmt.Errorf("%w: it has %d bytes", errEntry, len(b))
+		return e, fmt.Errorf("%w: it is too short (%d bytes)", errEntry, len(b))
 	}
 	if b[0] != entryFormat {
 		return e, fmt.Errorf("%w: it is of format %d, and this program reads format %d: a newer version of stint is needed", errEntry, b[0], entryFormat)
@@ -60,12 +60,12 @@ func parseEntry(b []byte) (e entry, err error) {
 	for i := range numbers {
 		x, w := binary.Uvarint(b)
 		if w <= 0 {
-			return e, fmt.Errorf("%w: it is cut short", errEntry)
+			return e, fmt.Errorf("%w: it is truncated", errEntry)
 		}
 		numbers[i], b = x, b[w:]
 	}
 	if numbers[2] > 1<<63-1 {
-		return e, fmt.Errorf("%w: it has no valid time", errEntry)
+		return e, fmt.Errorf("%w: its timestamp is out of range", errEntry)
 	}
 	e.term, e.n, e.time, e.payload = numbers[0], numbers[1], int64(numbers[2]), b
 	return e, nil

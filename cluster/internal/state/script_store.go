@@ -113,7 +113,7 @@ func (e *ScriptEdit) Append(dst []byte) []byte {
 	return dst
 }
 
-var errScripts = fmt.Errorf("%w: its scripts are cut short", errEntry)
+var errScripts = fmt.Errorf("%w: its scripts are truncated", errEntry)
 
 // applyScripts applies the ScriptEdit at the beginning of b.
 func (s *State) applyScripts(b []byte) (rest []byte, err error) {

@@ -101,12 +101,12 @@ func parseShardEdit(b []byte) (e ShardEdit, rest []byte, err error) {
 	for i := range parts {
 		size, w := binary.Uvarint(b)
 		if w <= 0 || size > uint64(len(b)-w) {
-			return e, nil, fmt.Errorf("%w: its change of the shard is truncated", errEntry)
+			return e, nil, fmt.Errorf("%w: its shard edit is truncated", errEntry)
 		}
 		parts[i], b = b[w:w+int(size)], b[w+int(size):]
 	}
 	if err := json.Unmarshal(parts[0], &e); err != nil {
-		return e, nil, fmt.Errorf("%w: its change of the shard: %w", errEntry, err)
+		return e, nil, fmt.Errorf("%w: invalid shard edit: %w", errEntry, err)
 	}
 	e.Values = parts[1]
 	return e, b, nil
@@ -122,7 +122,7 @@ func (s *State) applyShard(now int64, payload []byte) error {
 	if old := s.Shard(); old != nil {
 		*next = *old
 	} else if e.Set == "" {
-		return fmt.Errorf("%w: it changes a shard, and this cluster is none", errEntry)
+		return fmt.Errorf("%w: it changes a shard, but this cluster is not sharded", errEntry)
 	}
 	if e.Set != "" {
 		next.Set, next.ID = e.Set, e.ID

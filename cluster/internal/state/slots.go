@@ -76,7 +76,7 @@ func (r *Runs) UnmarshalJSON(b []byte) error {
 	next := uint32(0)
 	for _, w := range rows {
 		if w[0] < next || w[1] < w[0] || w[1] >= slot.Count || w[3] > MaxShardID || w[4] > uint32(Incoming) {
-			return fmt.Errorf("%v is no run of slots", w)
+			return fmt.Errorf("invalid slot range %v", w)
 		}
 		*r, next = append(*r, Run{uint16(w[0]), uint16(w[1]), Slot{w[2], uint16(w[3]), Hold(w[4])}}), w[1]+1
 	}

@@ -36,7 +36,7 @@ const (
 )
 
 // ErrStream means that a snapshot or backup is truncated or corrupt.
-var ErrStream = errors.New("the snapshot is damaged")
+var ErrStream = errors.New("the snapshot is corrupt")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -152,7 +152,7 @@ func openStream(r io.Reader) (*streamReader, error) {
 		return nil, wrapEOFAsTruncated(err)
 	}
 	if string(magic[:len(StreamMagic)]) != StreamMagic {
-		return nil, fmt.Errorf("%w: it does not begin like one", ErrStream)
+		return nil, fmt.Errorf("%w: wrong magic number", ErrStream)
 	}
 	if magic[len(StreamMagic)] != streamFormat {
 		return nil, fmt.Errorf("the snapshot is of format %d, and this program reads format %d: a newer version of stint is needed", magic[len(StreamMagic)], streamFormat)
@@ -162,10 +162,10 @@ func openStream(r io.Reader) (*streamReader, error) {
 		return nil, err
 	}
 	if kind != frameHead {
-		return nil, fmt.Errorf("%w: it has no head", ErrStream)
+		return nil, fmt.Errorf("%w: the header frame is missing", ErrStream)
 	}
 	if err := json.Unmarshal(data, &s.header); err != nil {
-		return nil, fmt.Errorf("%w: its head: %w", ErrStream, err)
+		return nil, fmt.Errorf("%w: invalid header: %w", ErrStream, err)
 	}
 	if s.header.Encoding < 1 || s.header.Encoding > engine.FormatLevel {
 		return nil, fmt.Errorf("the snapshot holds values of format level %d, and this program reads up to level %d: a newer version of stint is needed", s.header.Encoding, engine.FormatLevel)
@@ -191,17 +191,17 @@ func (s *streamReader) forEachChunk(f func(changes []byte) error) error {
 			}
 		case frameTail:
 			if err := json.Unmarshal(data, &s.trailer); err != nil {
-				return fmt.Errorf("%w: its end: %w", ErrStream, err)
+				return fmt.Errorf("%w: invalid trailer: %w", ErrStream, err)
 			}
 			if s.trailer.Bytes != size {
 				return fmt.Errorf("%w: it has %d bytes of keys where %d were written", ErrStream, size, s.trailer.Bytes)
 			}
 			if n, err := s.r.Read(make([]byte, 1)); n > 0 || (err != nil && err != io.EOF) {
-				return fmt.Errorf("%w: something follows its end", ErrStream)
+				return fmt.Errorf("%w: unexpected trailing data", ErrStream)
 			}
 			return nil
 		default:
-			return fmt.Errorf("%w: a frame of kind %d", ErrStream, kind)
+			return fmt.Errorf("%w: unexpected frame kind %d", ErrStream, kind)
 		}
 	}
 }
@@ -213,7 +213,7 @@ func (s *streamReader) readFrame() (kind byte, data []byte, err error) {
 	}
 	n := binary.LittleEndian.Uint32(h[:])
 	if n > maxFrameBytes {
-		return 0, nil, fmt.Errorf("%w: a frame of %d bytes", ErrStream, n)
+		return 0, nil, fmt.Errorf("%w: a frame of %d bytes exceeds the size limit", ErrStream, n)
 	}
 	// The buffer grows only as data arrives, so a corrupt length cannot cause a huge allocation.
 	s.buf.Reset()
@@ -230,7 +230,7 @@ func (s *streamReader) readFrame() (kind byte, data []byte, err error) {
 // wrapEOFAsTruncated converts an EOF into an ErrStream for a truncated stream. It returns other errors unchanged.
 func wrapEOFAsTruncated(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: it is cut short", ErrStream)
+		return fmt.Errorf("%w: it is truncated", ErrStream)
 	}
 	return err
 }
