@@ -49,7 +49,7 @@ func backupWithMaxTime(source, dest string, disk durable.Disk, now int64) (info 
 		return info, err
 	}
 	if _, err := os.Lstat(dest); err == nil {
-		return info, messageError{fmt.Sprintf("there is a file or folder %s already, and it is not replaced", dest), fs.ErrExist}
+		return info, messageError{fmt.Sprintf("there is a file or directory %s already, and it is not replaced", dest), fs.ErrExist}
 	}
 	lock, err := lockDataDir(filepath.Dir(path), false)
 	if err != nil {
@@ -109,7 +109,7 @@ func finishBackup(f *os.File, dest string, disk durable.Disk) (info BackupInfo, 
 		return info, err
 	}
 	if err := disk.PublishBackup(f.Name(), dest); err != nil {
-		return info, fmt.Errorf("name the backup: %w", err)
+		return info, fmt.Errorf("rename the backup into place: %w", err)
 	}
 	return BackupInfo{Bytes: c.size, Changes: changes, Saved: time.Unix(0, c.hdr.saved), Latest: c.hdr.latest}, nil
 }
@@ -157,7 +157,7 @@ func (r *StateReader) diagnoseCorruptCopy(err error) error {
 	if _, bad := r.verify(); bad != nil {
 		return bad
 	}
-	return fmt.Errorf("the copy does not read as it was written, though its source does: %w", err)
+	return fmt.Errorf("the copy failed verification, although the source is intact: %w", err)
 }
 
 // backupMerged writes a backup from r.merged instead of copying the file. The backup needs no journal.

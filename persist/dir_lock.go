@@ -44,8 +44,8 @@ func lockDataDir(dir string, create bool) (*DirLock, error) {
 	path := filepath.Join(dir, lockName)
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, &fileerr.Error{
-			Fact:       fmt.Sprintf("%s is not a lock file of stint: it is no regular file; it was not touched", path),
-			Advice:     "choose another folder with --dir, or move it away",
+			Fact:       fmt.Sprintf("%s is not a lock file of stint: it is not a regular file; it was not touched", path),
+			Advice:     "choose another directory with --dir, or move it away",
 			ToolAdvice: fileerr.NameStateFile,
 			Sentinel:   ErrForeign, Cause: fs.ErrInvalid,
 		}
@@ -63,20 +63,20 @@ func lockDataDir(dir string, create bool) (*DirLock, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open the lock of the state folder: %w", err)
+		return nil, fmt.Errorf("open the lock of the data directory: %w", err)
 	}
 	if err := lockFile(f, writable); err != nil { // over NFS, an exclusive lock needs a writable file
 		defer f.Close()
 		if !errors.Is(err, ErrLocked) {
-			return nil, fmt.Errorf("lock the state folder %s: %w", dir, err)
+			return nil, fmt.Errorf("lock the data directory %s: %w", dir, err)
 		}
 		user := "another process"
 		if pid := readPid(f); pid > 0 {
 			user = fmt.Sprintf("process %d", pid)
 		}
 		return nil, &fileerr.Error{
-			Fact:       fmt.Sprintf("the state folder %s is in use by %s", dir, user),
-			Advice:     "stop that one, or choose another folder with --dir",
+			Fact:       fmt.Sprintf("the data directory %s is in use by %s", dir, user),
+			Advice:     "stop that process, or choose another directory with --dir",
 			ToolAdvice: "the state of a running server is changing; stop it first",
 			Sentinel:   ErrLocked, Cause: err,
 		}

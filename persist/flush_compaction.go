@@ -93,7 +93,7 @@ func (f *Flusher) catchUpDump() {
 func (f *Flusher) writeDumpBatch() {
 	if err := f.job.writeDumpBatch(); err != nil {
 		f.dumpFails = true
-		f.recordFailure(fmt.Errorf("write a new base: %w", err))
+		f.recordFailure(fmt.Errorf("compact the state file: %w", err))
 	} else if f.dumpFails {
 		f.dumpFails = false
 		f.clearFailure()

@@ -193,7 +193,7 @@ func (f *Flusher) shutdown() {
 	case kept:
 		f.err = fmt.Errorf("the changes since %s are only in the journal, which the next start replays: the state file %s could not be written: %w", f.info.LastSave.Format(time.RFC3339), f.st.path, f.err)
 	case errors.Is(f.err, errRemoved):
-		f.err = fmt.Errorf("the state is lost: the state file %s could not be written anew: %w", f.st.path, f.err)
+		f.err = fmt.Errorf("the state is lost: the state file %s could not be recreated: %w", f.st.path, f.err)
 	default:
 		f.err = fmt.Errorf("the changes since %s are lost: the state file %s could not be written: %w", f.info.LastSave.Format(time.RFC3339), f.st.path, f.err)
 	}

@@ -73,7 +73,7 @@ func TestABaseThatFailsIsFailing(t *testing.T) {
 	until(t, f, "a dump fails", func(i store.SaveStatus) bool { return i.Failing > 0 })
 	seen, asked := f.Info().Failures, int64(0)
 	until(t, f, "it fails again and again", func(i store.SaveStatus) bool {
-		if i.Failing != i.Failures || !strings.Contains(i.LastError, "new base") {
+		if i.Failing != i.Failures || !strings.Contains(i.LastError, "compact the state file") {
 			t.Fatalf("well, but for the base: %+v", i)
 		}
 		// It is tried once after each flush, and not all the time.

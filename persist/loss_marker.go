@@ -204,7 +204,7 @@ func (m *runMarker) rewrite(st *State) (written bool) {
 	if err != nil {
 		if !m.warned {
 			m.warned = true
-			st.o.Logger.Warn("the marker of a running server cannot be written, so a crash may leave no gap for exports", "error", err)
+			st.o.Logger.Warn("the crash marker file cannot be written, so usage exports may not report the usage lost in a crash", "error", err)
 		}
 		return false
 	}

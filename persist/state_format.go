@@ -112,7 +112,7 @@ func (h *header) append(dst []byte) []byte {
 
 func parseHeader(b []byte) (*header, error) {
 	if len(b) < 16 || [8]byte(b[:8]) != headerMagic {
-		return nil, fileerr.Damaged("its header is not one")
+		return nil, fileerr.Damaged("its header has no valid magic number")
 	}
 	if codec.Checksum(b[12:]) != codec.Order.Uint32(b[8:]) {
 		return nil, fileerr.Damaged("the checksum of its header is wrong")
@@ -120,13 +120,13 @@ func parseHeader(b []byte) (*header, error) {
 	h := &header{format: codec.Order.Uint32(b[12:])}
 	writer, b, ok := codec.ParseText(b[16:])
 	if !ok {
-		return nil, fileerr.Damaged("its header is cut short")
+		return nil, fileerr.Damaged("its header is truncated")
 	}
 	h.writtenBy = writer
 	if h.format > journaled && h.format <= journaled+FormatVersion {
 		n := len(b) - 16
 		if n < 0 || codec.Order.Uint64(b[n:]) == 0 {
-			return nil, fileerr.Damaged("its header names no journal")
+			return nil, fileerr.Damaged("its header has the journal flag but no journal position")
 		}
 		h.format -= journaled
 		h.journal, b = journal.Position{Stream: codec.Order.Uint64(b[n:]), Offset: codec.Order.Uint64(b[n+8:])}, b[:n]
@@ -136,7 +136,7 @@ func parseHeader(b []byte) (*header, error) {
 	}
 	h.createdBy, b, ok = codec.ParseText(b)
 	if !ok || len(b) < 40+groupSize+4 {
-		return nil, fileerr.Damaged("its header is cut short")
+		return nil, fileerr.Damaged("its header is truncated")
 	}
 	h.tx, h.sequence = codec.Order.Uint64(b), codec.Order.Uint64(b[8:])
 	h.latest, h.created, h.saved = int64(codec.Order.Uint64(b[16:])), int64(codec.Order.Uint64(b[24:])), int64(codec.Order.Uint64(b[32:]))
@@ -258,5 +258,5 @@ func (p chunkPosition) String() string {
 	if p.kind == baseChunk {
 		return fmt.Sprintf("base %d", p.group)
 	}
-	return fmt.Sprintf("era %d", p.group)
+	return fmt.Sprintf("delta generation %d", p.group)
 }

@@ -68,7 +68,7 @@ func Open(dir string, o Options) (_ *State, err error) {
 			return nil, fmt.Errorf("create the state file: %w", err)
 		}
 	} else if err != nil {
-		return nil, fmt.Errorf("look at the state file: %w", err)
+		return nil, fmt.Errorf("stat the state file: %w", err)
 	}
 	r, err := openReader(st.path, true)
 	if err != nil {

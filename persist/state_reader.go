@@ -141,14 +141,14 @@ func (r *StateReader) readHeader() error {
 		return fileerr.Foreign("it is a bbolt database of another program")
 	}
 	if others {
-		return fileerr.Damaged("it holds a bucket %q, which no stint wrote", stray)
+		return fileerr.Damaged("it contains the unknown bucket %q", stray)
 	}
 	r.hdr, err = parseHeader(raw)
 	if err != nil {
 		return err
 	}
 	if r.hdr.tx != r.bolt.Transaction() {
-		return fileerr.Damaged("its header is of transaction %d, and the last was %d", r.hdr.tx, r.bolt.Transaction())
+		return fileerr.Damaged("its header was written by transaction %d, but the last transaction is %d", r.hdr.tx, r.bolt.Transaction())
 	}
 	return nil
 }
@@ -199,9 +199,9 @@ func (r *StateReader) forEachChunk(visit func(changes []byte) error) error {
 	for _, g := range runs {
 		switch {
 		case g.seen.chunks < g.want.chunks:
-			return fileerr.Damaged("%s has %d chunks of %d", g.place, g.seen.chunks, g.want.chunks)
+			return fileerr.Damaged("%s has only %d of %d chunks", g.place, g.seen.chunks, g.want.chunks)
 		case g.seen.sum != g.want.sum || g.seen.bytes != g.want.bytes:
-			return fileerr.Damaged("the chunks of %s are not those that were written last", g.place)
+			return fileerr.Damaged("the chunks of %s do not match the checksum or size in the header", g.place)
 		}
 	}
 	return nil
@@ -258,7 +258,7 @@ func resolveStateFile(path string) (string, error) {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return "", cmp.Or(fileerr.ForTool(datadir.RejectOrphanJournal(path)), error(messageError{"there is no file or folder " + path, fs.ErrNotExist}))
+		return "", cmp.Or(fileerr.ForTool(datadir.RejectOrphanJournal(path)), error(messageError{"there is no file or directory " + path, fs.ErrNotExist}))
 	case err != nil:
 		return "", fmt.Errorf("look for the state: %w", err)
 	case !info.IsDir():
@@ -269,7 +269,7 @@ func resolveStateFile(path string) (string, error) {
 		if err := datadir.RejectOrphanJournal(file); err != nil {
 			return "", fileerr.ForTool(err)
 		}
-		return "", messageError{fmt.Sprintf("the folder %s holds no %s: no server has kept its state there", path, FileName), fs.ErrNotExist}
+		return "", messageError{fmt.Sprintf("the directory %s holds no %s: no server has kept its state there", path, FileName), fs.ErrNotExist}
 	}
 	return file, nil
 }

@@ -78,9 +78,9 @@ func TestOtherFilesAreRefusedAndNotTouched(t *testing.T) {
 		"empty": {func(t *testing.T, path string) { os.WriteFile(path, nil, 0o600) }, ErrForeign, "it is empty"},
 		"text": {func(t *testing.T, path string) {
 			os.WriteFile(path, bytes.Repeat([]byte("some text\n"), 10_000), 0o600)
-		}, ErrForeign, "something else"},
-		"zeros":  {func(t *testing.T, path string) { os.WriteFile(path, make([]byte, 65536), 0o600) }, ErrForeign, "something else"},
-		"folder": {func(t *testing.T, path string) { os.Mkdir(path, 0o700) }, ErrForeign, "no regular file"},
+		}, ErrForeign, "not a bbolt database"},
+		"zeros":  {func(t *testing.T, path string) { os.WriteFile(path, make([]byte, 65536), 0o600) }, ErrForeign, "not a bbolt database"},
+		"folder": {func(t *testing.T, path string) { os.Mkdir(path, 0o700) }, ErrForeign, "not a regular file"},
 		"another program's database": {func(t *testing.T, path string) {
 			disktest.UpdateBolt(t, path, func(tx *bolt.Tx) error {
 				b, err := tx.CreateBucket([]byte("users"))
@@ -109,7 +109,7 @@ func TestOtherFilesAreRefusedAndNotTouched(t *testing.T) {
 		}, ErrDamaged, `"other"`},
 		"a missing base": {func(t *testing.T, path string) {
 			disktest.UpdateBolt(t, path, putHeader(func(h *header) { h.base = chunkGroup{id: 1, chunks: 1} }))
-		}, ErrDamaged, "base 1 has 0 chunks of 1"},
+		}, ErrDamaged, "base 1 has only 0 of 1 chunks"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestAChunkThatIsNotTheLastOneWrittenIsRefused(t *testing.T) {
 		h.tx = uint64(tx.ID())
 		return errors.Join(tx.Bucket([]byte(place.bucket())).Put(boltdb.Key(0), old), b.Put([]byte(headerKey), h.append(nil)))
 	})
-	if _, err := loads(t, path); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "written last") {
+	if _, err := loads(t, path); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "do not match the checksum") {
 		t.Fatalf("a chunk of another time: %v", err)
 	}
 }
@@ -204,7 +204,7 @@ func TestAdviceFitsWhoAsked(t *testing.T) {
 	look := func(path string) error { return Inspect(path, io.Discard, InspectOptions{}) }
 	copied := func(path string) error { return second(Backup(path, filepath.Join(t.TempDir(), "b"))) }
 	opened := func(path string) error { return second(Open(path, still())) }
-	const server, readable = "choose another folder with --dir", "name the state.db of a server's folder"
+	const server, readable = "choose another directory with --dir", "specify a data directory, its state.db"
 	for _, c := range []struct {
 		name string
 		err  error
@@ -217,7 +217,7 @@ func TestAdviceFitsWhoAsked(t *testing.T) {
 		{"start with another file", opened(filepath.Dir(other)), ErrForeign, server},
 		{"backup of another file", copied(other), ErrForeign, readable},
 		{"inspect another file", look(other), ErrForeign, readable},
-		{"inspect nothing", look(filepath.Join(free, "none")), fs.ErrNotExist, "there is no file or folder " + filepath.Join(free, "none")},
+		{"inspect nothing", look(filepath.Join(free, "none")), fs.ErrNotExist, "there is no file or directory " + filepath.Join(free, "none")},
 		{"inspect an empty folder", look(free), fs.ErrNotExist, free + " holds no state.db"},
 		{"backup of an empty folder", copied(free), fs.ErrNotExist, free + " holds no state.db"},
 	} {
@@ -225,7 +225,7 @@ func TestAdviceFitsWhoAsked(t *testing.T) {
 			t.Errorf("%s: %v; want %q", c.name, c.err, c.want)
 			continue
 		}
-		if c.want != server && strings.Contains(c.err.Error(), "another folder") {
+		if c.want != server && strings.Contains(c.err.Error(), "another directory") {
 			t.Errorf("%s: %v; that is advice for who starts a server", c.name, c.err)
 		}
 	}

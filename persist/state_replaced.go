@@ -24,8 +24,8 @@ var errRemoved = errors.New("the state file was removed while in use")
 
 func replacedError(path string) error {
 	return &fileerr.Error{
-		Fact:     fmt.Sprintf("what is at %s is not the state file that this server has written: it was replaced or changed while in use, and is left as it is", path),
-		Advice:   "move it away, and the server writes all that it has in memory to a new file",
+		Fact:     fmt.Sprintf("the file %s is not the state file that this server has written: it was replaced or changed while in use, and is left as it is", path),
+		Advice:   "move it away, and the server writes its in-memory state to a new file",
 		Sentinel: ErrReplaced, Cause: fs.ErrExist,
 	}
 }
@@ -40,11 +40,11 @@ func (st *State) checkNotReplaced() error {
 	}
 	there, err := os.Stat(st.path)
 	if err != nil { // includes a dangling symlink: only the operator knows where the file belongs
-		return fmt.Errorf("look at the state file: %w", err)
+		return fmt.Errorf("stat the state file: %w", err)
 	}
 	ours, err := st.pin.Stat()
 	if err != nil {
-		return fmt.Errorf("look at the state file: %w", err)
+		return fmt.Errorf("stat the state file: %w", err)
 	}
 	if !os.SameFile(there, ours) {
 		return replacedError(st.path)
@@ -87,7 +87,7 @@ func (d *checkpointWriter) recreateStateFile() (keys int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("%w, and a new one cannot be made: %w", errRemoved, err)
 	}
-	d.st.o.Logger.Error("the state file was removed while in use: all that is in memory was written to a new one", "file", d.st.path)
+	d.st.o.Logger.Error("the state file was removed while in use: the in-memory state was written to a new file", "file", d.st.path)
 	// Discard the rest of the unfinished checkpoint: the new file already has those values, or newer ones.
 	for d.work.reset(); d.checkpoint != nil && d.more; d.work.reset() {
 		d.more = d.work.fill(d.checkpoint, d.nextChunkPosition(), 0, &d.st.o, nil)

@@ -32,7 +32,7 @@ func TestWhatIsNoFileIsRefusedAtOnce(t *testing.T) {
 			refused := func(what string, f func() error) {
 				t.Helper()
 				within(t, what, func() {
-					if err := f(); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "no regular file") {
+					if err := f(); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), path) || !strings.Contains(err.Error(), "not a regular file") {
 						t.Errorf("%s: %v", what, err)
 					}
 				})

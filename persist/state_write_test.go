@@ -22,7 +22,7 @@ func TestAPanicOfBoltLeavesNothingLocked(t *testing.T) {
 	_, err = f.WriteAt([]byte{0xff}, at+8) // the page's type
 	must(t, err)
 	st := State{path: path, o: still().withDefaults()}
-	if err := st.open(path, 0); err == nil || !strings.Contains(err.Error(), "broke down") {
+	if err := st.open(path, 0); err == nil || !strings.Contains(err.Error(), "bbolt panicked") {
 		t.Fatalf("opened a file that breaks bbolt: %v", err)
 	}
 	if st.db.Bolt != nil || st.db.File != nil {

@@ -114,7 +114,7 @@ func Abandon(closeDB func() error, file *os.File) {
 // RecoverPanic turns a panic of bbolt into an error. It must be deferred directly.
 func RecoverPanic(err *error) {
 	if p := recover(); p != nil {
-		*err = fmt.Errorf("bbolt broke down: %v", p)
+		*err = fmt.Errorf("bbolt panicked: %v", p)
 	}
 }
 

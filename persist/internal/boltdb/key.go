@@ -14,7 +14,7 @@ const KeySize = 8
 // ParseKey decodes a Key.
 func ParseKey(b []byte) (uint64, error) {
 	if len(b) != KeySize {
-		return 0, fmt.Errorf("a key of %d bytes", len(b))
+		return 0, fmt.Errorf("invalid key length of %d bytes", len(b))
 	}
 	return binary.BigEndian.Uint64(b), nil
 }

@@ -15,7 +15,7 @@ type freelist struct {
 func (f *File) openFreelist() (freelist, error) {
 	id := f.freelist
 	if id < 2 || id >= f.pages {
-		return freelist{}, fmt.Errorf("%w: the list of free pages is page %d of %d", ErrDamaged, id, f.pages)
+		return freelist{}, fmt.Errorf("%w: freelist page %d is out of range (%d pages)", ErrDamaged, id, f.pages)
 	}
 	l := freelist{off: int64(id)*f.pageSize + headerSize}
 	var h [headerSize + idSize]byte
@@ -25,11 +25,11 @@ func (f *File) openFreelist() (freelist, error) {
 	l.run = uint64(native.Uint32(h[12:])) + 1
 	switch flags := native.Uint16(h[8:]); {
 	case native.Uint64(h[:]) != id:
-		return freelist{}, fmt.Errorf("%w: page %d, the list of free pages, calls itself %d", ErrDamaged, id, native.Uint64(h[:]))
+		return freelist{}, fmt.Errorf("%w: freelist page %d has the wrong page ID %d in its header", ErrDamaged, id, native.Uint64(h[:]))
 	case flags != flagFree:
 		return freelist{}, fmt.Errorf("%w: page %d is of type %#x where the list of free pages is expected", ErrDamaged, id, flags)
 	case l.run > f.pages-id:
-		return freelist{}, fmt.Errorf("%w: the list of free pages runs past the end", ErrDamaged)
+		return freelist{}, fmt.Errorf("%w: the list of free pages extends past the end of the database", ErrDamaged)
 	}
 	capacity := (l.run*uint64(f.pageSize) - headerSize) / idSize
 	l.count = uint64(native.Uint16(h[10:]))
@@ -39,7 +39,7 @@ func (f *File) openFreelist() (freelist, error) {
 		capacity--
 	}
 	if l.count > capacity {
-		return freelist{}, fmt.Errorf("%w: the list of free pages has %d numbers, and room for %d", ErrDamaged, l.count, capacity)
+		return freelist{}, fmt.Errorf("%w: the list of free pages has %d entries, but space for only %d", ErrDamaged, l.count, capacity)
 	}
 	return l, nil
 }
@@ -60,7 +60,7 @@ func (s *scanner) checkFreelist() error {
 			case id <= last:
 				return fmt.Errorf("%w: the list of free pages is out of order: page %d after %d", ErrDamaged, id, last)
 			case id >= s.f.pages:
-				return fmt.Errorf("%w: page %d of %d is on the list of free pages", ErrDamaged, id, s.f.pages)
+				return fmt.Errorf("%w: free page %d is out of range (%d pages)", ErrDamaged, id, s.f.pages)
 			case s.isUsed(id):
 				return fmt.Errorf("%w: page %d is in use and on the list of free pages", ErrDamaged, id)
 			}

@@ -23,7 +23,7 @@ var (
 	// ErrNotBolt: the file has no meta page of bbolt.
 	ErrNotBolt = errors.New("not a bbolt database")
 	// ErrDamaged: the structure of a bbolt database is corrupt.
-	ErrDamaged = errors.New("damaged bbolt database")
+	ErrDamaged = errors.New("corrupt bbolt database")
 )
 
 // The layout of a bbolt file, version 2. Numbers are in the byte order of the machine.
@@ -98,9 +98,9 @@ func Open(r io.ReaderAt, size int64) (_ *File, err error) {
 	}
 	switch {
 	case m.pages < 3 || m.pages > uint64(size/m.pageSize):
-		return nil, fmt.Errorf("%w: %d pages of %d bytes are in use, the file has %d bytes: it was cut short", ErrDamaged, m.pages, m.pageSize, size)
+		return nil, fmt.Errorf("%w: %d pages of %d bytes are in use, the file has %d bytes: it was truncated", ErrDamaged, m.pages, m.pageSize, size)
 	case m.root < 2 || m.root >= m.pages:
-		return nil, fmt.Errorf("%w: the root is page %d of %d", ErrDamaged, m.root, m.pages)
+		return nil, fmt.Errorf("%w: root page %d is out of range (%d pages)", ErrDamaged, m.root, m.pages)
 	}
 	f := &File{r: r, meta: m}
 	if m.freelist != noFreelist {
@@ -147,9 +147,9 @@ func readMeta(r io.ReaderAt, size, off int64, slot uint64) (meta, error) {
 	case native.Uint64(buf[:]) != slot || native.Uint16(buf[8:]) != flagMeta:
 		return meta{}, errors.New("its page header is wrong")
 	case m.txid%2 != slot:
-		return meta{}, errors.New("it belongs to the other page")
+		return meta{}, errors.New("its transaction ID belongs to the other meta page")
 	case m.pageSize < minPageSize || m.pageSize > maxPageSize || m.pageSize&(m.pageSize-1) != 0:
-		return meta{}, fmt.Errorf("pages of %d bytes", m.pageSize)
+		return meta{}, fmt.Errorf("invalid page size of %d bytes", m.pageSize)
 	}
 	return m, nil
 }

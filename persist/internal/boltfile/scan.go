@@ -88,7 +88,7 @@ func (s *scanner) walkTree(id uint64, depth int) error {
 func (s *scanner) loadPage(id uint64, depth int) (page, error) {
 	f := s.f
 	if id < 2 || id >= f.pages {
-		return page{}, fmt.Errorf("%w: page %d of %d is referred to", ErrDamaged, id, f.pages)
+		return page{}, fmt.Errorf("%w: referenced page %d is out of range (%d pages)", ErrDamaged, id, f.pages)
 	}
 	off := int64(id) * f.pageSize
 	var h [headerSize]byte
@@ -96,11 +96,11 @@ func (s *scanner) loadPage(id uint64, depth int) (page, error) {
 		return page{}, fmt.Errorf("read page %d: %w", id, err)
 	}
 	if got := native.Uint64(h[:]); got != id {
-		return page{}, fmt.Errorf("%w: page %d calls itself %d", ErrDamaged, id, got)
+		return page{}, fmt.Errorf("%w: page %d has the wrong page ID %d in its header", ErrDamaged, id, got)
 	}
 	run := uint64(native.Uint32(h[12:])) + 1
 	if run > f.pages-id {
-		return page{}, fmt.Errorf("%w: page %d runs past the end", ErrDamaged, id)
+		return page{}, fmt.Errorf("%w: page %d extends past the end of the database", ErrDamaged, id)
 	}
 	if err := s.markUsed(id, run); err != nil {
 		return page{}, err
@@ -133,7 +133,7 @@ func (s *scanner) readElements(name string, h [headerSize]byte, off, size int64,
 	}
 	want := int64(headerSize + p.count*elementSize)
 	if want > size {
-		return page{}, fmt.Errorf("%w: %s: %d elements do not fit", ErrDamaged, name, p.count)
+		return page{}, fmt.Errorf("%w: %s: %d elements do not fit in the page", ErrDamaged, name, p.count)
 	}
 	if size <= wholePage {
 		want = size
@@ -167,10 +167,10 @@ func (p page) dataOffset() int64 { return int64(headerSize + p.count*elementSize
 // bound for the keys in its subtree.
 func (s *scanner) readKey(p page, pos int64, ksize, vsize uint32, leaf bool) error {
 	if ksize == 0 || ksize > maxKey {
-		return fmt.Errorf("%w: %s: a key of %d bytes", ErrDamaged, p.name, ksize)
+		return fmt.Errorf("%w: %s: invalid key length of %d bytes", ErrDamaged, p.name, ksize)
 	}
 	if pos < p.dataOffset() || pos+int64(ksize)+int64(vsize) > p.size {
-		return fmt.Errorf("%w: %s: an element lies outside", ErrDamaged, p.name)
+		return fmt.Errorf("%w: %s: an element lies outside the page's data area", ErrDamaged, p.name)
 	}
 	key := s.buf[:ksize]
 	if pos+int64(ksize) <= int64(len(p.head)) {
@@ -193,7 +193,7 @@ func (s *scanner) walkLeaf(p page, depth int) error {
 		flags, ksize, vsize := native.Uint32(e), native.Uint32(e[8:]), native.Uint32(e[12:])
 		pos := int64(at) + int64(native.Uint32(e[4:]))
 		if pos != next {
-			return fmt.Errorf("%w: %s: element %d of %d is not where the one before ends", ErrDamaged, p.name, i, p.count)
+			return fmt.Errorf("%w: %s: element %d of %d does not start where the previous element ends", ErrDamaged, p.name, i, p.count)
 		}
 		next += int64(ksize) + int64(vsize)
 		err := s.readKey(p, pos, ksize, vsize, true)
@@ -207,7 +207,7 @@ func (s *scanner) walkLeaf(p page, depth int) error {
 		case s.bucket == nil && flags == flagBucket:
 			err = s.walkBucket(p, v, depth)
 		default:
-			err = fmt.Errorf("%w: %s: an element of type %d is out of place", ErrDamaged, p.name, flags)
+			err = fmt.Errorf("%w: %s: unexpected element type %d", ErrDamaged, p.name, flags)
 		}
 		if err != nil {
 			return err
@@ -220,7 +220,7 @@ func (s *scanner) walkLeaf(p page, depth int) error {
 // page.
 func (s *scanner) walkBucket(p page, v Value, depth int) error {
 	if v.Size < bucketSize {
-		return fmt.Errorf("%w: %s: a bucket of %d bytes", ErrDamaged, p.name, v.Size)
+		return fmt.Errorf("%w: %s: a bucket value of %d bytes is too short", ErrDamaged, p.name, v.Size)
 	}
 	var b [bucketSize + headerSize]byte
 	if _, err := s.f.r.ReadAt(b[:min(v.Size, len(b))], v.Offset); err != nil {
@@ -232,7 +232,7 @@ func (s *scanner) walkBucket(p page, v Value, depth int) error {
 		return s.walkTree(root, depth+1)
 	}
 	if v.Size < len(b) {
-		return fmt.Errorf("%w: %s: a bucket of %d bytes", ErrDamaged, p.name, v.Size)
+		return fmt.Errorf("%w: %s: a bucket value of %d bytes is too short", ErrDamaged, p.name, v.Size)
 	}
 	h := [headerSize]byte(b[bucketSize:])
 	in, err := s.readElements("a bucket within "+p.name, h, v.Offset+bucketSize, int64(v.Size-bucketSize), depth+1)
@@ -240,7 +240,7 @@ func (s *scanner) walkBucket(p page, v Value, depth int) error {
 		return err
 	}
 	if in.branch {
-		return fmt.Errorf("%w: %s: a branch within a bucket's value", ErrDamaged, p.name)
+		return fmt.Errorf("%w: %s: an inline bucket contains a branch page", ErrDamaged, p.name)
 	}
 	return s.walkLeaf(in, depth+1)
 }

@@ -72,7 +72,7 @@ func RejectOrphanJournal(path string) error {
 		return nil // other problems are reported when the journal is created
 	}
 	return &fileerr.Error{
-		Fact:       fmt.Sprintf("the state file %s is missing, although its journal %s is there, which has only the last changes; it was not touched", path, journal),
+		Fact:       fmt.Sprintf("the state file %s is missing, although its journal %s exists; the journal holds only the latest changes; it was not touched", path, journal),
 		Advice:     "put the file back, restore a backup with stint restore, or move the journal away to begin with no state",
 		ToolAdvice: "put the file back, or use a backup",
 		Sentinel:   fileerr.ErrDamaged, Cause: fs.ErrNotExist,
@@ -99,7 +99,7 @@ func RejectStateFile(dir string) error {
 // Create creates a directory and its parents, if they are missing.
 func Create(dir string, disk *durable.Disk) error {
 	if err := disk.MakeDir(dir); err != nil {
-		return fmt.Errorf("create the state folder: %w", err)
+		return fmt.Errorf("create the data directory: %w", err)
 	}
 	return nil
 }

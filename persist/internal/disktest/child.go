@@ -17,7 +17,7 @@ func LimitMemory() {
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		if m.Sys > 1<<30 {
-			fmt.Println("too much memory is taken:", m.Sys)
+			fmt.Println("memory limit exceeded, bytes in use:", m.Sys)
 			os.Exit(1)
 		}
 	}

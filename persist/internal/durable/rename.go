@@ -14,7 +14,7 @@ import (
 
 // ErrNameNotSynced means that a rename succeeded but the directory fsync failed, so a power loss may still undo the
 // rename.
-var ErrNameNotSynced = errors.New("the new name may not be on disk")
+var ErrNameNotSynced = errors.New("the directory fsync failed, so the rename may not be durable")
 
 // Rename renames a file, replacing dest, and fsyncs the directory.
 func (d *Disk) Rename(source, dest string) error {

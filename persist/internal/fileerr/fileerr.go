@@ -23,7 +23,7 @@ var (
 	// ErrDamaged: the file is of the expected kind, but is corrupt.
 	ErrDamaged = errors.New("damaged")
 	// ErrFormat: the file was written by a newer program.
-	ErrFormat = errors.New("of a newer format")
+	ErrFormat = errors.New("written in a newer format")
 )
 
 // Damaged returns ErrDamaged with a reason. Kind.Reject adds the path.
@@ -71,7 +71,7 @@ type Kind struct {
 const ReplaceNode = "remove the node from the cluster, move its directory away and let it join again; without other nodes, restore a backup"
 
 // NameStateFile is the advice when a tool is given something other than a state file.
-const NameStateFile = "name the state.db of a server's folder, the folder, or a backup"
+const NameStateFile = "specify a data directory, its state.db, or a backup"
 
 // Reject adds the path to an error from reading a file. For a known cause, it returns an *Error with advice for the
 // operator.
@@ -91,10 +91,10 @@ func (k *Kind) Reject(path string, err error) error {
 	case k.Expected != "" && (other || errors.Is(err, ErrForeign)):
 		reason := Reason(err)
 		if other {
-			reason = "its first bytes are those of something else"
+			reason = "it is not a bbolt database"
 		}
 		e.Sentinel = ErrForeign
-		e.Advice = "choose another folder with --dir, or move the file away"
+		e.Advice = "choose another directory with --dir, or move the file away"
 		e.ToolAdvice = NameStateFile
 		e.Fact = fmt.Sprintf("%s is not %s: %s; it was not touched", path, k.Expected, reason)
 	case other, errors.Is(err, ErrDamaged), errors.Is(err, boltfile.ErrDamaged), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
@@ -106,7 +106,7 @@ func (k *Kind) Reject(path string, err error) error {
 		e.Fact = fmt.Sprintf("the %s %s is damaged: %s; it was not touched", k.Name, path, Reason(err))
 	case errors.Is(err, bolterrors.ErrTimeout):
 		e.Sentinel = ErrLocked
-		e.Advice = "stop that one, or choose another folder with --dir"
+		e.Advice = "stop that process, or choose another directory with --dir"
 		e.Fact = fmt.Sprintf("the %s %s is in use by another process", k.Name, path)
 	default:
 		return fmt.Errorf("read the %s %s: %w", k.Name, path, err)

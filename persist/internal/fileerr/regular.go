@@ -10,7 +10,7 @@ func OpenRegular(path string) (*os.File, error) {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, Foreign("it is no regular file")
+		return nil, Foreign("it is not a regular file")
 	}
 	return os.Open(path)
 }

@@ -176,7 +176,7 @@ func (l *Log) rereadMissingEntry(index uint64, e *raft.Log) error {
 	if err := l.readEntry(index, e); err != raft.ErrLogNotFound {
 		return err
 	}
-	return fileerr.Damaged("it was stored and is missing")
+	return fileerr.Damaged("previously stored data is missing")
 }
 
 // readEntry reads an entry and checks it.

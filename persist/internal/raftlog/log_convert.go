@@ -58,7 +58,7 @@ func (l *Log) copyTo(path string, o Options) error {
 		return err
 	}
 	if len(n.entries) != len(l.entries) {
-		err = fileerr.Damaged("the copy has %d entries of %d", len(n.entries), len(l.entries))
+		err = fileerr.Damaged("the copy has %d entries, expected %d", len(n.entries), len(l.entries))
 	}
 	return errors.Join(err, n.Close())
 }

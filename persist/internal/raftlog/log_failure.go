@@ -44,7 +44,7 @@ func (l *Log) runRecoveringPanics(f func() error) (err error) {
 		if commit, ok := p.(failedCommit); ok {
 			err = commit.err
 		} else if p != nil {
-			err = fmt.Errorf("bbolt broke down: %v", p)
+			err = fmt.Errorf("bbolt panicked: %v", p)
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			l.broken = err

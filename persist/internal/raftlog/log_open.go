@@ -42,7 +42,7 @@ const (
 
 // logKind holds the text for error messages about raft.db and the WAL segments.
 var logKind = fileerr.Kind{
-	Name: "log", Expected: "the log of a stint",
+	Name: "log", Expected: "a Raft log of stint",
 	IfNewer:   "use the version of stint that wrote it",
 	IfDamaged: fileerr.ReplaceNode,
 }
@@ -55,7 +55,7 @@ var logKind = fileerr.Kind{
 // system.
 func Open(path string, o Options) (*Log, error) {
 	if o.Store != "" && o.Store != Bolt && o.Store != WAL {
-		return nil, fmt.Errorf("%q is no log store: want %s or %s", o.Store, Bolt, WAL)
+		return nil, fmt.Errorf("unknown log store %q: want %s or %s", o.Store, Bolt, WAL)
 	}
 	if o.commit == nil {
 		o.commit = func(f func() error) error { return f() }
@@ -74,7 +74,7 @@ func Open(path string, o Options) (*Log, error) {
 			return nil, fmt.Errorf("create the log %s: %w", path, err)
 		}
 	} else if err != nil {
-		return nil, fmt.Errorf("look at the log: %w", err)
+		return nil, fmt.Errorf("stat the log: %w", err)
 	}
 	l, err := openAndRecover(path, o)
 	if err != nil || o.Store == "" || o.Store == l.Store() {

@@ -60,7 +60,7 @@ func (l *Log) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(b) != 8 {
-		return 0, fmt.Errorf("read %q of the log %s: it is no number", key, l.path)
+		return 0, fmt.Errorf("read %q of the log %s: the value is not an 8-byte integer", key, l.path)
 	}
 	return binary.BigEndian.Uint64(b), nil
 }

@@ -26,14 +26,14 @@ func (l *Log) scanFile() (keys [][]byte, err error) {
 		case EntryBucket:
 			index, err := boltdb.ParseKey(key)
 			if err != nil {
-				return fileerr.Damaged("an entry has a key of %d bytes", len(key))
+				return fileerr.Damaged("an entry has an invalid key length of %d bytes", len(key))
 			}
 			l.entries = append(l.entries, entryMeta{index, uint32(v.Size)})
 			l.bytes += int64(v.Size)
 		case StableBucket:
 			keys = append(keys, append([]byte(nil), key...))
 		default:
-			return fileerr.Foreign("it holds a bucket %q", bucket)
+			return fileerr.Foreign("it contains the unknown bucket %q", bucket)
 		}
 		return nil
 	})
@@ -50,7 +50,7 @@ func (l *Log) verify(o Options) error {
 		return err
 	}
 	if len(b) != 8 {
-		return fileerr.Damaged("its format is no number")
+		return fileerr.Damaged("its format version is not an 8-byte integer")
 	}
 	format := binary.BigEndian.Uint64(b)
 	if format == 0 || format > logFormat {
@@ -64,13 +64,13 @@ func (l *Log) verify(o Options) error {
 	if format == walFormat {
 		manifest, err := l.readStableValue(manifestKey)
 		if err != nil || len(l.entries) > 0 {
-			return fileerr.Damaged("it has entries of its own, or no list of segments")
+			return fileerr.Damaged("it uses a WAL, but has entries in bbolt or lacks the WAL manifest")
 		}
 		l.wal = newWAL(l.walDir, o, l.saveManifest)
 		return l.wal.load(manifest, l.trackEntry)
 	}
 	if !l.isConverting() {
-		if err := checkNoSegments(l.walDir, "it names no segments"); err != nil {
+		if err := checkNoSegments(l.walDir, "it lists no WAL segments"); err != nil {
 			return err
 		}
 	}

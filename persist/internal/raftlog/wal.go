@@ -184,7 +184,7 @@ func (w *wal) trim(lo, hi uint64) ([]walSegment, error) {
 		case hi >= s.Last:
 			s.Last = lo - 1
 		default:
-			return nil, errors.New("they are in the middle of a segment")
+			return nil, errors.New("cannot delete entries from the middle of a WAL segment")
 		}
 	}
 	if w.tail != nil && hi >= w.lastSegment().Last {

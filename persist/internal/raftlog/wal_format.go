@@ -125,7 +125,7 @@ func parseManifest(b []byte) (h manifestHeader, segments []walSegment, err error
 		segments = append(segments, s)
 	}
 	if err != nil {
-		return h, nil, fileerr.Damaged("its list of segments is incomplete")
+		return h, nil, fileerr.Damaged("its WAL manifest is truncated")
 	}
 	return h, segments, nil
 }

@@ -46,7 +46,7 @@ func (w *wal) load(manifest []byte, each func(*raft.Log)) error {
 			return err
 		}
 		if !bytes.HasPrefix(b, []byte(unusedMagic)) {
-			return fileerr.Damaged("it is older than the segment %s", w.path(m))
+			return fileerr.Damaged("its WAL manifest is older than the segment %s", w.path(m))
 		}
 	}
 	return err
@@ -58,7 +58,7 @@ func (w *wal) path(m segmentMeta) string { return filepath.Join(w.files.dir, m.n
 func (w *wal) orphanedSegments() (orphans []segmentMeta, err error) {
 	found, err := w.filer.List()
 	if errors.Is(err, types.ErrCorrupt) {
-		return nil, fileerr.Foreign("%s holds a %s file that is no segment", w.files.dir, datadir.WALSuffix)
+		return nil, fileerr.Foreign("%s holds a %s file that is not a WAL segment", w.files.dir, datadir.WALSuffix)
 	}
 	for _, s := range w.segments {
 		delete(found, s.ID)
@@ -77,7 +77,7 @@ func (w *wal) loadSegment(s *walSegment, tail bool, each func(*raft.Log)) error 
 	case err != nil:
 		return err
 	case !info.Mode().IsRegular() || uint64(info.Size()) < s.Size:
-		return fileerr.Damaged("it has %d bytes of %d", info.Size(), s.Size)
+		return fileerr.Damaged("it has %d bytes, expected at least %d", info.Size(), s.Size)
 	}
 	s.reader, err = w.openSegment(s.segmentMeta)
 	if err != nil {
@@ -132,10 +132,10 @@ func (w *wal) loadTail(s *walSegment, tail *segment.Writer) error {
 		last, end = tail.LastIndex(), int64(at)+frameSize(b[at:])+frameHeader // including the commit frame
 	}
 	if end > int64(len(b)) || allZero(b[:len(unusedMagic)]) {
-		return fileerr.Damaged("it was wiped")
+		return fileerr.Damaged("the segment was zeroed or truncated")
 	}
 	if last < s.Last || latestAppendIndex(b, w.id) > last+1 {
-		return fileerr.Damaged("entry %d was stored and cannot be read", last+1)
+		return fileerr.Damaged("entry %d was stored but cannot be read", last+1)
 	}
 	s.Last = last
 	// Do not append to a segment that ends in a torn write: the leftover bytes could combine with new frames.
@@ -144,7 +144,7 @@ func (w *wal) loadTail(s *walSegment, tail *segment.Writer) error {
 			w.tail = tail
 		}
 	} else if log := w.files.o.Logger; log != nil {
-		log.Warn("the last append to the Raft log was interrupted", "file", w.path(s.segmentMeta), "last_index", last)
+		log.Warn("the last append to the Raft log was interrupted (torn write)", "file", w.path(s.segmentMeta), "last_index", last)
 	}
 	// After a crash of the process, the last append may be only in the page cache.
 	return w.files.opened.Sync()
@@ -169,7 +169,7 @@ func (w *wal) finishRecovery() error {
 // ErrDamaged, and other errors are returned unchanged.
 func segmentError(err error) error {
 	if errors.Is(err, types.ErrNotFound) || errors.Is(err, io.EOF) {
-		return fileerr.Damaged("it was stored and is missing")
+		return fileerr.Damaged("previously stored data is missing")
 	}
 	if errors.Is(err, types.ErrCorrupt) {
 		return fmt.Errorf("%w: %w", fileerr.ErrDamaged, err)

@@ -74,20 +74,20 @@ func (h *fileHeader) checkFieldLengths() error {
 func parseHeader(b []byte) (*fileHeader, error) {
 	const fixed = 16 + 9*8
 	if len(b) < 16 || [8]byte(b[:8]) != headMagic {
-		return nil, fileerr.Damaged("its head is missing or no head")
+		return nil, fileerr.Damaged("its header is missing or has the wrong magic number")
 	}
 	if codec.Checksum(b[12:]) != codec.Order.Uint32(b[8:]) {
-		return nil, fileerr.Damaged("the checksum of its head is wrong")
+		return nil, fileerr.Damaged("the checksum of its header is wrong")
 	}
 	if v := codec.Order.Uint32(b[12:]); v == 0 || v > formatVersion {
 		return nil, fmt.Errorf("%w: %w", fileerr.ErrFormat, fmt.Errorf("is of format %d, and this program reads up to format %d", v, formatVersion))
 	}
 	if len(b) < fixed {
-		return nil, fileerr.Damaged("its head is cut short")
+		return nil, fileerr.Damaged("its header is truncated")
 	}
 	v := func(i int) uint64 { return codec.Order.Uint64(b[16+8*i:]) }
 	if v(3) > math.MaxUint32 || v(6) > math.MaxInt64 || v(7) > math.MaxUint32 {
-		return nil, fileerr.Damaged("a number in its head is too large")
+		return nil, fileerr.Damaged("a number in its header is too large")
 	}
 	h := &fileHeader{
 		name:    fileName{index: v(0), term: v(1), random: v(2)},
@@ -96,22 +96,22 @@ func parseHeader(b []byte) (*fileHeader, error) {
 	n := v(8)
 	for b = b[fixed:]; n > 0; n-- {
 		if len(b) == 0 {
-			return nil, fileerr.Damaged("its head is cut short")
+			return nil, fileerr.Damaged("its header is truncated")
 		}
 		suffrage := raft.ServerSuffrage(b[0])
 		id, rest, ok := codec.ParseText(b[1:])
 		if !ok {
-			return nil, fileerr.Damaged("its head is cut short")
+			return nil, fileerr.Damaged("its header is truncated")
 		}
 		addr, rest, ok := codec.ParseText(rest)
 		if !ok {
-			return nil, fileerr.Damaged("its head is cut short")
+			return nil, fileerr.Damaged("its header is truncated")
 		}
 		h.conf.Servers = append(h.conf.Servers, raft.Server{Suffrage: suffrage, ID: raft.ServerID(id), Address: raft.ServerAddress(addr)})
 		b = rest
 	}
 	if len(b) > 0 {
-		return nil, fileerr.Damaged("its head has the wrong length")
+		return nil, fileerr.Damaged("its header has the wrong length")
 	}
 	return h, nil
 }

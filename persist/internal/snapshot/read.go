@@ -52,7 +52,7 @@ func openFile(path string, name fileName) (_ *fileReader, err error) {
 	size := int64(0)
 	err = r.bolt.Scan(func(bucket, key []byte, v boltfile.Value) error {
 		if string(bucket) != Bucket {
-			return fileerr.Damaged("it holds a bucket %q, which no stint wrote", bucket)
+			return fileerr.Damaged("it contains the unknown bucket %q", bucket)
 		}
 		if string(key) == headKey {
 			meta = v
@@ -78,7 +78,7 @@ func openFile(path string, name fileName) (_ *fileReader, err error) {
 	}
 	switch {
 	case r.head.name != name:
-		return nil, fileerr.Damaged("it is snapshot %s under another name", r.head.name)
+		return nil, fileerr.Damaged("its file name does not match the snapshot ID %s in its header", r.head.name)
 	case r.head.chunks != uint64(len(r.values)) || r.head.size != size:
 		return nil, fileerr.Damaged("it has %d of %d chunks and %d of %d bytes", len(r.values), r.head.chunks, size, r.head.size)
 	}
@@ -116,7 +116,7 @@ func (r *fileReader) readNextChunk() (err error) {
 	r.next++
 	r.sum = codec.UpdateChecksum(r.sum, payload)
 	if r.next == len(r.values) && r.sum != r.head.sum {
-		return fileerr.Damaged("the chunks are not those that were written")
+		return fileerr.Damaged("the chunks do not match the checksum in the header")
 	}
 	r.rest = payload
 	return nil

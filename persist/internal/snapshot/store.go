@@ -209,7 +209,7 @@ func (s *Store) Check(log Log) error {
 	first, last := log.Bounds()
 	if len(names) == 0 {
 		if !log.HasRange(1, last) {
-			return fmt.Errorf("the folder %s holds no snapshot, and the log begins with entry %d or has a gap: %s", s.dir, first, fileerr.ReplaceNode)
+			return fmt.Errorf("the directory %s holds no snapshot, and the log begins with entry %d or has a gap: %s", s.dir, first, fileerr.ReplaceNode)
 		}
 		return nil
 	}
@@ -225,7 +225,7 @@ func (s *Store) Check(log Log) error {
 		s.minIndex.Store(n.index)
 	}
 	if !found {
-		return fmt.Errorf("the snapshot %s cannot be used, or the log does not go on from it (it has entries %d to %d), nor does it reach back to an older one: %s", s.path(names[0]), first, last, fileerr.ReplaceNode)
+		return fmt.Errorf("the snapshot %s is unreadable or the Raft log (entries %d to %d) does not continue from it, and no older snapshot can be used instead: %s", s.path(names[0]), first, last, fileerr.ReplaceNode)
 	}
 	return nil
 }

@@ -140,7 +140,7 @@ func (k *fileSink) finishFile() error {
 func (k *fileSink) verifyAndRename() error {
 	r, err := openFile(k.tmp, k.head.name)
 	if err != nil {
-		return fmt.Errorf("it does not read as it was written: %w", err)
+		return fmt.Errorf("the written file failed verification: %w", err)
 	}
 	_ = r.Close() // read-only, so a close error loses nothing
 	return k.s.o.disk.Publish(k.tmp, k.path)
