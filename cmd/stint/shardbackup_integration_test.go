@@ -187,7 +187,7 @@ func TestBackupAndRestoreOfShards(t *testing.T) {
 		t.Fatal(err)
 	}
 	last := bytes.LastIndex(whole, []byte(cluster.BackupMagic))
-	for want, b := range map[string][]byte{"shard 3 is missing": whole[:last], "cut short": whole[:len(whole)-1], "snapshot of shard 3 alone": whole[last:]} {
+	for want, b := range map[string][]byte{"shard 3 is missing": whole[:last], "truncated": whole[:len(whole)-1], "snapshot of shard 3 alone": whole[last:]} {
 		if err := os.WriteFile(path("bad"), b, 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -144,7 +144,7 @@ func TestToolsSayWhatIsWrongAndLeaveNothing(t *testing.T) {
 	before := files(t, top)
 	const fresh = "made" // by no command that fails
 	for _, x := range []struct{ command, from, to, want string }{
-		{"inspect", "none", "", "there is no file or folder"},
+		{"inspect", "none", "", "there is no file or directory"},
 		{"inspect", "bare", "", "holds no state.db"},
 		{"inspect", "empty", "", "it is empty"},
 		{"inspect", "text", "", "is not a state file of stint"},
@@ -152,7 +152,7 @@ func TestToolsSayWhatIsWrongAndLeaveNothing(t *testing.T) {
 		{"inspect", "strict", "", "stint backup FILE --from ADDR"},
 		{"inspect", "strict/raft.db", "", "is the log of a node with durability strict"},
 		{"inspect", "used", "", "stop it first"},
-		{"backup", "none", fresh, "there is no file or folder"},
+		{"backup", "none", fresh, "there is no file or directory"},
 		{"backup", "bare", fresh, "holds no state.db"},
 		{"backup", "text", fresh, "is not a state file of stint"},
 		{"backup", "strict", fresh, "stint backup FILE --from ADDR"},
@@ -161,7 +161,7 @@ func TestToolsSayWhatIsWrongAndLeaveNothing(t *testing.T) {
 		{"backup", "single", "text", "is not replaced"},
 		{"backup", "single", "bare", "is not replaced"},
 		{"backup", "single", "none/x", "no such file or directory"},
-		{"restore", "none", fresh, "there is no file or folder"},
+		{"restore", "none", fresh, "there is no file or directory"},
 		{"restore", "single", fresh, "is no regular file"},
 		{"restore", "empty", fresh, "it is empty"},
 		{"restore", "text", fresh, "is not a state file of stint"},

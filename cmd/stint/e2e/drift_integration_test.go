@@ -141,7 +141,7 @@ func TestAShardWithOtherUsersIsAddedOnlyByForce(t *testing.T) {
 		load(driftUsers)
 		load(driftOtherUsers)
 		for _, g := range []harness.Group{mixed, none} {
-			if _, err := first.Do("SHARDS", "ADD", g.RaftAddrs()[0]); err == nil || !strings.Contains(err.Error(), "it has other users") {
+			if _, err := first.Do("SHARDS", "ADD", g.RaftAddrs()[0]); err == nil || !strings.Contains(err.Error(), "its ACL users differ") {
 				t.Errorf("%s: %v", g.Names(), err)
 			}
 		}

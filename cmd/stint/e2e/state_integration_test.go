@@ -334,9 +334,9 @@ func TestAPipeInTheStatesPlaceIsRefused(t *testing.T) {
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refuses(t, 2, dir, path, "no regular file")
+	refuses(t, 2, dir, path, "not a regular file")
 	for _, args := range [][]string{{"inspect", path}, {"inspect", dir}, {"backup", "--dir", dir, filepath.Join(t.TempDir(), "b.db")}} {
-		if code, _, stderr := tool(t, args...); code != 1 || !strings.Contains(stderr, path) || !strings.Contains(stderr, "no regular file") {
+		if code, _, stderr := tool(t, args...); code != 1 || !strings.Contains(stderr, path) || !strings.Contains(stderr, "not a regular file") {
 			t.Errorf("%v: exit code %d, %s", args, code, stderr)
 		}
 	}

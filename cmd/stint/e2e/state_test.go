@@ -101,7 +101,7 @@ func TestALockedFolderIsRefused(t *testing.T) {
 	refuses(t, 1, dir, dir)
 	expect(t, c.Do("PING"), "PONG")
 	if code, _, stderr := tool(t, "backup", "--dir", dir, filepath.Join(t.TempDir(), "b.db")); code != 1 || !strings.Contains(stderr, dir) ||
-		!strings.Contains(stderr, "stop it first") || strings.Contains(stderr, "another folder") {
+		!strings.Contains(stderr, "stop it first") || strings.Contains(stderr, "another directory") {
 		t.Errorf("a backup of a running server: exit code %d, %s", code, stderr)
 	}
 	if code, _, stderr := tool(t, "inspect", dir); code != 1 || !strings.Contains(stderr, dir) || !strings.Contains(stderr, "stop it first") {
