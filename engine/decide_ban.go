@@ -48,9 +48,9 @@ func (tx *Tx) countTowardsBan(p *Policy, key []byte, d *Decision, n int64) {
 func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	tx.b.find(tx, key, false)
 	v := &tx.v
-	var leaving *counterConversion
+	var conversion *counterConversion
 	if v.Kind.Algorithm() != p.Kind {
-		leaving = beginConversion(tx, p.Kind, &p.Limit)
+		conversion = beginConversion(tx, p.Kind, &p.Limit)
 		if v.Kind != limit.None {
 			tx.markReset(key)
 			tx.b.discardFoundValue()
@@ -59,8 +59,8 @@ func (tx *Tx) Ban(p *Policy, key []byte, length int64) error {
 	}
 	v.Ban = tx.now + length
 	err := tx.withMemoryReserve(func() error { return tx.b.put(tx, key) })
-	if err == nil && leaving != nil {
-		leaving.saveCount(tx, key, nil)
+	if err == nil && conversion != nil {
+		conversion.saveCount(tx, key, nil)
 	}
 	return err
 }

@@ -99,7 +99,7 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 	}
 	tx.keepRateForLongDebt(&one)
 	markerUntil := tx.resetMarkerExpiry(limit.KindBucket, one.Limit, one.Ceiling)
-	leaving := beginConversion(tx, limit.KindBucket, &one.Limit)
+	conversion := beginConversion(tx, limit.KindBucket, &one.Limit)
 	if v.Kind != limit.None && v.Kind.Algorithm() != limit.KindBucket {
 		ban := v.Ban
 		*v = v.As(limit.KindBucket, one.Limit, tx.now)
@@ -141,8 +141,8 @@ func (tx *Tx) borrow(p *Policy, key []byte, q *Borrowing) (g Grant, err error) {
 		if err := tx.storeLoans(key, &w, under); err != nil {
 			return Grant{}, err
 		}
-		if leaving != nil {
-			leaving.saveCount(tx, key, nil)
+		if conversion != nil {
+			conversion.saveCount(tx, key, nil)
 		}
 		if markerUntil > 0 {
 			tx.putResetMarker(key, markerUntil)

@@ -59,11 +59,11 @@ func (tx *Tx) decideSlowPath(key []byte, q *request) (r limit.Result, err error)
 	}
 	q.ByPolicy = tx.byPolicy
 	store, markerUntil := false, int64(0)
-	var leaving *counterConversion
+	var conversion *counterConversion
 	if v.Kind != limit.None && (v.Kind != q.Kind || v.Limit != q.Limit) && !q.SameWindow {
 		tx.keepRateForLongDebt(q)
 		markerUntil = tx.resetMarkerExpiry(q.Kind, q.Limit, q.Ceiling)
-		leaving = beginConversion(tx, q.Kind, &q.Limit)
+		conversion = beginConversion(tx, q.Kind, &q.Limit)
 	}
 	if q.Kind == limit.KindCalendar && needsOverageAccounting(tx, q) {
 		r, err = decideQuota(tx, key, q)
@@ -77,8 +77,8 @@ func (tx *Tx) decideSlowPath(key []byte, q *request) (r limit.Result, err error)
 	if err != nil {
 		return limit.Result{}, err
 	}
-	if leaving != nil && q.Mode != limit.Peek {
-		leaving.saveCount(tx, key, q.quota)
+	if conversion != nil && q.Mode != limit.Peek {
+		conversion.saveCount(tx, key, q.quota)
 	}
 	if markerUntil > 0 && q.Mode != limit.Peek && (q.Cost > 0 || q.CostFollows || r.Refused()) {
 		tx.putResetMarker(key, markerUntil)
@@ -126,7 +126,7 @@ func (tx *Tx) convertAndDecide(key []byte, q *request) (limit.Result, error) {
 func (tx *Tx) chargeCounter(key []byte, q *request) (err error) {
 	var r limit.Result
 	store, markerUntil := false, tx.resetMarkerExpiry(q.Kind, q.Limit, q.Ceiling)
-	leaving := beginConversion(tx, q.Kind, &q.Limit)
+	conversion := beginConversion(tx, q.Kind, &q.Limit)
 	v := &tx.v
 	if q.Kind == limit.KindCalendar && needsOverageAccounting(tx, q) {
 		r, err = decideQuota(tx, key, q)
@@ -137,8 +137,8 @@ func (tx *Tx) chargeCounter(key []byte, q *request) (err error) {
 	} else if r, store, err = q.Decide(v, &tx.change, tx.now); err == nil && store {
 		err = tx.storeCounter(key, q.Kind, q.Limit)
 	}
-	if err == nil && leaving != nil && !q.SameWindow {
-		leaving.saveCount(tx, key, q.quota)
+	if err == nil && conversion != nil && !q.SameWindow {
+		conversion.saveCount(tx, key, q.quota)
 	}
 	if err == nil && markerUntil > 0 && !q.SameWindow {
 		tx.putResetMarker(key, markerUntil)

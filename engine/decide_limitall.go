@@ -69,7 +69,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	first, need := -1, int64(0)
 	for i := range all {
 		r := &all[i]
-		if err = tx.peek(r); err != nil {
+		if err = tx.peekRequest(r); err != nil {
 			return i, err
 		}
 		if r.Reason.Refuses() && !r.Policy.Shadow && first < 0 {
@@ -167,8 +167,8 @@ func (r *Request) finishPeek() {
 	}
 }
 
-// peek decides a request without charging it. It returns the same errors as a real charge, except ErrOOM.
-func (tx *Tx) peek(r *Request) (err error) {
+// peekRequest decides a request without charging it. It returns the same errors as a real charge, except ErrOOM.
+func (tx *Tx) peekRequest(r *Request) (err error) {
 	if len(r.Key) < 1 || len(r.Key) > MaxKey {
 		return ErrKey
 	}

@@ -20,7 +20,7 @@ func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, err
 	if k.findCounter(true) {
 		r, refunded.counted, err = k.refund(units, 0, of)
 	} else {
-		r, err = tx.refund(key, units, of)
+		r, err = tx.refundCounter(key, units, of)
 	}
 	if err != nil {
 		return r, err
@@ -33,7 +33,7 @@ func (tx *Tx) Refund(key []byte, units int64, of limit.Taken) (limit.Result, err
 	return r, nil
 }
 
-func (tx *Tx) refund(key []byte, units int64, of limit.Taken) (limit.Result, error) {
+func (tx *Tx) refundCounter(key []byte, units int64, of limit.Taken) (limit.Result, error) {
 	v := &tx.v
 	switch {
 	case v.Kind == limit.None:

@@ -90,7 +90,7 @@ type historySweeper struct {
 
 // step reviews the next few histories.
 func (r *historySweeper) step(ks *Keyspace) {
-	if !ks.usesAccounts.Load() || r.replicated.Load() || !r.mu.TryLock() {
+	if !ks.usesReceiptsOrHistory.Load() || r.replicated.Load() || !r.mu.TryLock() {
 		return
 	}
 	defer r.mu.Unlock()

@@ -32,7 +32,7 @@ const unprovenPeriods = 31
 
 // historyGrowth computes Stats.HistoryGrowth. The caller must not hold a stripe lock.
 func (ks *Keyspace) historyGrowth() int64 {
-	if !ks.usesAccounts.Load() {
+	if !ks.usesReceiptsOrHistory.Load() {
 		return 0
 	}
 	next := growthForecast{at: max(ks.Latest()-max(ks.Ahead(), 0), 0), used: ks.budget.Used(), policies: ks.policies.Load()}

@@ -66,9 +66,9 @@ func (g Gaps) hasQuotaPolicy() bool {
 // Errors are ignored, because a cluster with an older node cannot store gaps but must still be able to flush.
 func (g Gaps) addFlushGaps(first, last int) {
 	countersMatter := g.hasQuotaPolicy() || g.tx.PolicySet().HasTombstones()
-	hasAccounts := g.tx.ks.usesAccounts.Load() || g.tx.ks.usesSavedCounts.Load()
+	usesBillingDBs := g.tx.ks.usesReceiptsOrHistory.Load() || g.tx.ks.usesSavedCounts.Load()
 	for db := uint8(first); db <= uint8(last); db++ {
-		if (hasAccounts && g.mayHoldBillingRecords(db)) || (countersMatter && g.mayHoldUsage(db)) {
+		if (usesBillingDBs && g.mayHoldBillingRecords(db)) || (countersMatter && g.mayHoldUsage(db)) {
 			_ = g.Add(gap.Gap{Cause: gap.Flush, To: g.tx.Wall(g.tx.now), DB: int(db)})
 		}
 	}

@@ -20,7 +20,7 @@ type Period = usagehistory.Period
 
 // readHistory returns a key's unpacked usage history, or the zero value if it has none.
 func (tx *Tx) readHistory(key []byte) (l usagehistory.Ledger) {
-	if !tx.ks.usesAccounts.Load() {
+	if !tx.ks.usesReceiptsOrHistory.Load() {
 		return l
 	}
 	if stored := tx.findHistory(key); stored != nil {
@@ -42,7 +42,7 @@ func (tx *Tx) findHistory(key []byte) *usagehistory.Stored {
 // putHistory writes h to a key's usage history, creating the history if needed. It cannot fail: see
 // reserveHistoryMemory.
 func (tx *Tx) putHistory(key []byte, h *usagehistory.Head) {
-	tx.ks.markAccountsUsed()
+	tx.ks.markReceiptsOrHistoryUsed()
 	if tx.findHistory(key) == nil {
 		tx.v = limit.Value{}
 		tx.b.discardFoundValue()

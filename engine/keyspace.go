@@ -81,11 +81,11 @@ type Keyspace struct {
 	checkpointOpen atomic.Bool        // a Cut is not finished
 	flushed        [codec.Spaces]bool // databases flushed since the last checkpoint; written under all stripe locks
 
-	receipts        receiptTracker
-	unrecorded      unrecorded.Tally
-	usesAccounts    atomic.Bool // receipts or histories may exist; until set, their databases appear in no file
-	usesGrants      atomic.Bool // like usesAccounts, for grants
-	usesSavedCounts atomic.Bool // like usesAccounts, for saved counts
+	receipts              receiptTracker
+	unrecorded            unrecorded.Tally
+	usesReceiptsOrHistory atomic.Bool // receipts or histories may exist; until set, their databases appear in no file
+	usesGrants            atomic.Bool // like usesReceiptsOrHistory, for grants
+	usesSavedCounts       atomic.Bool // like usesReceiptsOrHistory, for saved counts
 
 	addressOverrides [4096]addressCounts // see countAddressOverride
 }

@@ -12,7 +12,7 @@ func (ks *Keyspace) newTable(db uint8) *table.Table {
 		o.Count, o.CountObject = ks.countAddressOverride, ks.countAddressBlock
 	}
 	if db > codec.Overrides && db < codec.Gaps {
-		ks.markAccountsUsed()
+		ks.markReceiptsOrHistoryUsed()
 	}
 	if isGrantDB(int(db)) {
 		ks.markGrantsUsed()
@@ -48,7 +48,7 @@ func (ks *Keyspace) databaseRanges() []int {
 		return all
 	case ks.usesGrants.Load():
 		return all[:5]
-	case ks.usesAccounts.Load():
+	case ks.usesReceiptsOrHistory.Load():
 		return all[:4]
 	}
 	return all[:1]
@@ -64,16 +64,16 @@ func (ks *Keyspace) hasTable(db int) bool {
 	return false
 }
 
-// markAccountsUsed must be called before a receipt or a usage history is written.
-func (ks *Keyspace) markAccountsUsed() {
-	if !ks.usesAccounts.Load() {
-		ks.usesAccounts.Store(true)
+// markReceiptsOrHistoryUsed must be called before a receipt or a usage history is written.
+func (ks *Keyspace) markReceiptsOrHistoryUsed() {
+	if !ks.usesReceiptsOrHistory.Load() {
+		ks.usesReceiptsOrHistory.Store(true)
 	}
 }
 
 // markGrantsUsed must run before a grant is written.
 func (ks *Keyspace) markGrantsUsed() {
-	ks.markAccountsUsed()
+	ks.markReceiptsOrHistoryUsed()
 	if !ks.usesGrants.Load() {
 		ks.usesGrants.Store(true)
 	}

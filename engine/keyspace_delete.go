@@ -103,7 +103,7 @@ func (ks *Keyspace) Reset() {
 // resetKeys is Reset without the policies. The caller holds all locks.
 func (ks *Keyspace) resetKeys() {
 	ks.flushDBRange(0, codec.Overrides)
-	if ks.usesAccounts.Swap(false) {
+	if ks.usesReceiptsOrHistory.Swap(false) {
 		ks.flushDBRange(codec.Receipts, codec.Grants-1)
 	}
 	if ks.usesGrants.Swap(false) {

@@ -178,9 +178,9 @@ func (k *quota) overage() int64 {
 	return k.counterUsage().Overage
 }
 
-// runningOverage returns the grant account's overage state. If the account does not track overage yet, it returns
+// overageState returns the grant account's overage state. If the account does not track overage yet, it returns
 // the state to start from, given the counter's overage.
-func (k *quota) runningOverage(overage int64) grants.Running {
+func (k *quota) overageState(overage int64) grants.Running {
 	if k.head.TracksOverage() {
 		return k.head.Running
 	}
@@ -235,37 +235,37 @@ func (k *quota) storeOverage(overage int64, window *limit.Params) {
 	counter := k.tx.v
 	k.head.Overage = overage
 	if k.dirty {
-		k.storeHead(nil)
+		k.storeGrantAccount(nil)
 	} else {
 		s := k.tx.scratch()
 		s.change = grants.AppendOverage(s.change[:0], overage)
-		k.changeAccount(s.change)
+		k.changeGrantAccount(s.change)
 	}
 	k.tx.v = counter
 }
 
-// storeHead writes k.head to the grant account. If added is not nil, it also records that grant's ID.
-func (k *quota) storeHead(added *grants.Entry) {
+// storeGrantAccount writes k.head to the grant account. If added is not nil, it also records that grant's ID.
+func (k *quota) storeGrantAccount(added *grants.Entry) {
 	tx := k.tx
 	tx.ks.markGrantsUsed()
 	tx.noteGrantsChanged()
 	s := tx.scratch()
 	s.change = k.head.AppendChange(s.change[:0], tx.now, added)
-	k.changeAccount(s.change)
+	k.changeGrantAccount(s.change)
 	k.dirty = false
 }
 
-// changeAccount applies an encoded change to the grant account. It cannot fail: see Grants.reserveMemory.
-func (k *quota) changeAccount(change []byte) {
+// changeGrantAccount applies an encoded change to the grant account. It cannot fail: see Grants.reserveMemory.
+func (k *quota) changeGrantAccount(change []byte) {
 	tx := k.tx
 	tx.findHidden(codec.Grants, k.key)
 	tx.changeHidden(codec.Grants, k.key, limit.KindGrants, change)
 }
 
-// storeGrants calls storeHead, and updates the counter's limit to include the new grants. The allowance and usage
+// storeGrantsAndLimit calls storeGrantAccount, and updates the counter's limit to include the new grants. The allowance and usage
 // are unchanged.
-func (k *quota) storeGrants(added *grants.Entry) {
-	k.storeHead(added)
+func (k *quota) storeGrantsAndLimit(added *grants.Entry) {
+	k.storeGrantAccount(added)
 	if supportsOverage(k.tx) && k.findCounter(true) {
 		window := &k.tx.v.Limit
 		k.setCounterLimit(unitsWithGrants(k.inCounter.Allowance(window), k.head.Supply().In(window)))

@@ -27,7 +27,7 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 	k.load(tx, p, key)
 	if k.hasActiveGrants() && supportsSavedCounts(tx) { // move the grants first, so that a restored count is matched with the same month's grants
 		k.moveToCurrentPeriod(p, newDay)
-		k.storeGrants(nil)
+		k.storeGrantsAndLimit(nil)
 	}
 	tx.b.find(tx, key, true)
 	v := &tx.v
@@ -50,7 +50,7 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 		view.SetUnits(&window, unitsWithGrants(k.inCounter.Allowance(&v.Limit), k.inCounter.In(&window)))
 	}
 	markerUntil := tx.resetMarkerExpiry(v.Kind, window, 0)
-	leaving := beginConversion(tx, v.Kind, &window)
+	conversion := beginConversion(tx, v.Kind, &window)
 	var carried grants.Usage
 	if (newDay && tx.now < old.End) || month.Convert(1, old, tx.now) > 0 {
 		carried = k.counterUsage()
@@ -64,8 +64,8 @@ func (tx *Tx) applyNewBillingDay(p *Policy, key []byte, oldDay uint8, s *layers.
 	if restore.isNeeded() {
 		k.finishCountRestore(restore)
 	}
-	if leaving != nil {
-		leaving.saveCount(tx, key, &k)
+	if conversion != nil {
+		conversion.saveCount(tx, key, &k)
 	}
 	if markerUntil > 0 {
 		tx.putResetMarker(key, markerUntil)

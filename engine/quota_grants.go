@@ -202,10 +202,10 @@ func (g Grants) store(key []byte, e *grants.Entry, last *Policy) (added bool, er
 		tx.addUsage(last, key, usageDelta{}) // create the history period, so that the grant is reported even without usage
 	}
 	u, _ := k.usage(last)
-	running := k.takeOverSavedDebt(k.runningOverage(u.Overage))
+	running := k.trackSavedOverage(k.overageState(u.Overage))
 	k.head.Add(e, running)
 	e.Until = tx.now + grants.Memory
-	k.storeGrants(e)
+	k.storeGrantsAndLimit(e)
 	k.addGrantsToHistory(more)
 	k.moveCounterToCurrentPeriod(p)
 	return true, nil

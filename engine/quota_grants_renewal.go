@@ -21,7 +21,7 @@ func (k *quota) loadCurrentPeriod(tx *Tx, p *Policy, key []byte, m limit.Mode) (
 	}
 	length = k.moveToCurrentPeriod(p, false)
 	if k.dirty && m != limit.Peek {
-		k.storeGrants(nil)
+		k.storeGrantsAndLimit(nil)
 		k.moveCounterToCurrentPeriod(p)
 	}
 	return length
@@ -37,9 +37,9 @@ func (k *quota) hasActiveGrants() bool {
 func withPermanentOverrides(tx *Tx, p *Policy, key []byte) Policy {
 	s, _ := tx.findOverrides(p, key, false)
 	s.Prune(&p.Policy, Forever-1)
-	standing := *p
-	applyOverrides(&standing, &s)
-	return standing
+	permanent := *p
+	applyOverrides(&permanent, &s)
+	return permanent
 }
 
 // moveToCurrentPeriod moves k.head to the key's current period, and returns the period's nominal length in ns.
@@ -48,26 +48,26 @@ func withPermanentOverrides(tx *Tx, p *Policy, key []byte) Policy {
 // changed, in which case all grants carry over.
 func (k *quota) moveToCurrentPeriod(p *Policy, newDay bool) (length int64) {
 	tx, h := k.tx, &k.head
-	standing := p
+	permanent := p
 	if s, _ := tx.findOverrides(p, k.key, false); !s.Empty() {
 		s.Prune(&p.Policy, Forever-1)
 		own := *p
 		applyOverrides(&own, &s)
-		standing = &own
+		permanent = &own
 	}
 	old := limit.CalendarLimit{Start: h.Start, End: h.End}
 	tx.v = view.NewQuota(old.Params(), h.Total())
 	var q request
-	tx.initRequest(&q, standing, 0, limit.Peek, nil)
+	tx.initRequest(&q, permanent, 0, limit.Peek, nil)
 	w := limit.CalendarLimitOf(q.Limit)
 	if w.Start == old.Start && w.End == old.End {
-		return view.Period(standing.Limit)
+		return view.Period(permanent.Limit)
 	}
-	carries := old.End == 0 || q.SameWindow || (newDay && standing.BillingDay() > 0) || w.Convert(1, old, tx.now) > 0
+	carries := old.End == 0 || q.SameWindow || (newDay && permanent.BillingDay() > 0) || w.Convert(1, old, tx.now) > 0
 	next := grants.Window{Start: w.Start, End: w.End}
 	restores := !q.SameWindow && h.Saved.HasEnded(tx.now) && k.shouldRestoreGrants(p, next)
 	if !q.SameWindow && h.IsLeftFor(next, tx.now) && supportsSavedCounts(tx) {
-		h.Save(old.End, k.runningOverage(k.overage()), tx.now)
+		h.Save(old.End, k.overageState(k.overage()), tx.now)
 	}
 	if !carries {
 		h.EndPeriod(tx.now)
@@ -77,10 +77,10 @@ func (k *quota) moveToCurrentPeriod(p *Policy, newDay bool) (length int64) {
 	h.Mark = p.Overrides
 	h.Window = next
 	if restores {
-		h.Restore(k.runningOverage(0))
+		h.Restore(k.overageState(0))
 	}
 	k.dirty = true
-	return view.Period(standing.Limit)
+	return view.Period(permanent.Limit)
 }
 
 // moveCounterToCurrentPeriod moves a key's counter into the period that its grants have just moved to, as the next
@@ -124,7 +124,7 @@ func realignGrants(tx *Tx, p *Policy, key []byte, newDay bool) {
 	}
 	if k.hasActiveGrants() {
 		k.moveToCurrentPeriod(p, true)
-		k.storeGrants(nil)
+		k.storeGrantsAndLimit(nil)
 	}
 	k.loadCurrentPeriod(tx, p, key, limit.Consume)
 }

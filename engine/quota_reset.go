@@ -36,7 +36,7 @@ func (k *quota) stampAfterReset() int64 {
 // finishReset stores the changes made by prepareReset, and deletes the saved counts.
 func (k *quota) finishReset() {
 	if k.dirty {
-		k.storeHead(nil)
+		k.storeGrantAccount(nil)
 	}
 	if len(k.findSavedCounts()) > 0 {
 		k.storeSavedCounts(nil)

@@ -68,7 +68,7 @@ func (c *counterConversion) saveCount(tx *Tx, key []byte, k *quota) {
 			u.Overage = max(u.Overage, k.counterUsage().Overage) // include the request that caused the conversion
 		}
 		k.head.Save(k.head.End, grants.Running{Overage: u.Overage, Since: k.minReceiptStamp()}, tx.now)
-		k.storeHead(nil)
+		k.storeGrantAccount(nil)
 	}
 	if !tx.ks.isAtMemoryCap() {
 		k.storeSavedCounts(k.findSavedCounts().Add(count))
@@ -136,10 +136,10 @@ func (k *quota) storeSavedRecord(all savedcount.Counts, end savedcount.OverrideE
 	tx.Select(db)
 }
 
-// takeOverSavedDebt is called when a key receives a grant. It makes the grant account track the overage of the
+// trackSavedOverage is called when a key receives a grant. It makes the grant account track the overage of the
 // key's saved counts, including a count that has yet to be saved. It returns r raised to the saved overage of the
 // account's period, which the new grant pays for.
-func (k *quota) takeOverSavedDebt(r grants.Running) grants.Running {
+func (k *quota) trackSavedOverage(r grants.Running) grants.Running {
 	tx := k.tx
 	k.findCounter(false)
 	unconverted := grants.WindowOf(tx.v.Kind, &tx.v.Limit)

@@ -89,7 +89,7 @@ func (k *quota) finishCountRestore(r countRestore) {
 	}
 	k.storeSavedCounts(k.findSavedCounts().HandOver(r.to, tx.now))
 	if k.dirty {
-		k.storeHead(nil)
+		k.storeGrantAccount(nil)
 	}
 	if r.onlySaved {
 		k.resumeHistory(r.to)

@@ -52,8 +52,8 @@ func (s settlement) refundUnits(units int64) (change grants.Usage, err error) {
 	switch {
 	case inLastPeriod:
 		before := s.head.Total()
-		s.head.RefundLast(units-covered, s.runningOverage(s.overage()))
-		s.storeGrants(nil)
+		s.head.RefundLast(units-covered, s.overageState(s.overage()))
+		s.storeGrantsAndLimit(nil)
 		s.addGrantsToHistory(s.head.Total() - before)
 	case !s.isTrackedByAccount():
 	case s.findCounterUsingGrants():

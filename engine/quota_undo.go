@@ -89,9 +89,9 @@ func (k *quota) pendingGrantsUndo(p *Policy) (at int64, period grants.Window) {
 		return 0, period
 	}
 	at += tx.calendarShift()
-	standing := withPermanentOverrides(tx, p, k.key)
-	period = windowAt(tx, &standing, at)
-	if view.Period(standing.Limit) != view.Period(p.Limit) || k.head.Matches(period) {
+	permanent := withPermanentOverrides(tx, p, k.key)
+	period = windowAt(tx, &permanent, at)
+	if view.Period(permanent.Limit) != view.Period(p.Limit) || k.head.Matches(period) {
 		return 0, period
 	}
 	return at, period
@@ -103,7 +103,7 @@ func (k *quota) replayUndo(at int64, period grants.Window) {
 	if at >= h.End {
 		h.EndPeriod(h.End)
 	} else if k.tx.now < h.End { // remember the period, in case the rollback is itself rolled back
-		h.Save(h.End, k.runningOverage(k.overage()), at)
+		h.Save(h.End, k.overageState(k.overage()), at)
 	}
 	if h.Saved.HasEnded(at) && h.Saved.Ended.IsDuring(period) {
 		h.Restore(h.Running)

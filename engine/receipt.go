@@ -62,7 +62,7 @@ func (tx *Tx) putReceipt(name *receipt.Name, r *receipt.Receipt) {
 	if tx.v.Kind == limit.None {
 		tx.addPendingReceiptBytes(receiptBytes)
 	}
-	tx.ks.markAccountsUsed()
+	tx.ks.markReceiptsOrHistoryUsed()
 	r.Store(&tx.v)
 	tx.ks.receipts.trackExpiry(&tx.v)
 	tx.putHidden(codec.Receipts, name.Key())

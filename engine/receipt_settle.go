@@ -258,7 +258,7 @@ func (tx *Tx) refundReceiptUnits(key []byte, r *receipt.Receipt, units int64) er
 			units = scaleDown(units, view.Units(is), old.Capacity)
 		}
 	}
-	_, err := tx.refund(key, units, of)
+	_, err := tx.refundCounter(key, units, of)
 	return err
 }
 

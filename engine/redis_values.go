@@ -241,7 +241,7 @@ func (tx *Tx) Rename(from, to []byte) (err error) {
 		return ErrWrongType
 	}
 	var reset *quota
-	if tx.ks.usesAccounts.Load() || tx.ks.usesSavedCounts.Load() {
+	if tx.ks.usesReceiptsOrHistory.Load() || tx.ks.usesSavedCounts.Load() {
 		tx.b.find(tx, to, true)
 		reset = prepareOverwrite(tx, to)
 		tx.markReset(to)

@@ -186,7 +186,7 @@ func (o *Overlay) commit(keep bool) bool {
 		return true
 	}
 	ks := o.ks
-	if len(o.lockedStripes) == len(ks.stripes) && slices.ContainsFunc(ks.databaseRanges(), o.flushMissedRange) {
+	if len(o.lockedStripes) == len(ks.stripes) && slices.ContainsFunc(ks.databaseRanges(), o.isFlushIncomplete) {
 		return false // retry: the first receipt or grant was written after f's flush, and must be flushed too
 	}
 	if !ks.budget.Fits(o.grow, o.headroom) {
@@ -277,8 +277,8 @@ func (o *Overlay) applyWrites() {
 	}
 }
 
-// flushMissedRange reports whether a database was flushed without its hidden database in the range that begins at
+// isFlushIncomplete reports whether a database was flushed without its hidden database in the range that begins at
 // baseDB.
-func (o *Overlay) flushMissedRange(baseDB int) bool {
+func (o *Overlay) isFlushIncomplete(baseDB int) bool {
 	return !slices.Equal(o.flushed[:Databases], o.flushed[baseDB:baseDB+Databases])
 }

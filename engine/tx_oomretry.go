@@ -17,9 +17,9 @@ func (tx *Tx) reclaimExpired() bool {
 	return budget.Used() < before
 }
 
-// reclaimLocked is one round of Tx.reclaimExpired that keeps the transaction's locks. It skips busy stripes,
+// reclaimKeepingLocks is one round of Tx.reclaimExpired that keeps the transaction's locks. It skips busy stripes,
 // because waiting could deadlock.
-func (d *directBacking) reclaimLocked(now int64) (more bool) {
+func (d *directBacking) reclaimKeepingLocks(now int64) (more bool) {
 	now = min(now, d.ks.Latest())
 	for i := range d.ks.stripes {
 		switch st := &d.ks.stripes[i]; {
@@ -64,7 +64,7 @@ func (tx *Tx) retryOnOOM(key []byte, put func() error) error {
 		return put()
 	}
 	for d, more := &tx.direct, true; more && err == ErrOOM; err = put() {
-		more = d.reclaimLocked(tx.now)
+		more = d.reclaimKeepingLocks(tx.now)
 		t := d.st.tables[tx.db]
 		if t != nil {
 			d.ref = t.Find(d.hash, key)
