@@ -4,5 +4,5 @@ package engine
 
 import "os"
 
-// hasBug reports whether the environment asks for a fault.
+// hasBug reports whether the environment variable STINT_TEST_BUG enables the given seeded bug.
 func hasBug(bug seededBug) bool { return os.Getenv("STINT_TEST_BUG") == string(bug) }

@@ -82,7 +82,7 @@ func (tx *Tx) Unban(key []byte) (bool, error) {
 	return true, tx.withMemoryReserve(func() error { return tx.b.put(tx, key) })
 }
 
-// countBan counts a ban of the policy.
+// countBan adds one ban to p's statistics.
 func (tx *Tx) countBan(p *Policy) {
 	if !tx.ks.statsOff {
 		tx.b.policyCounts(p).Bans++
@@ -156,8 +156,8 @@ func strikeID(hash uint64, shadow bool) uint64 {
 	return hash
 }
 
-// addStrikes adds n strikes to a key at time now, and returns the key's total within the last period ns. The caller
-// must hold the stripe's lock.
+// addStrikes adds n strikes to a key at time now, and returns the key's total in the current fixed window of period
+// ns. The caller must hold the stripe's lock.
 func (st *stripe) addStrikes(hash uint64, db uint8, now, period, n int64) int64 {
 	if st.strikes == nil {
 		st.strikes = new([codec.Spaces]strikes.Counts)

@@ -4,7 +4,7 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// request is a request for a decision on a key.
+// request is a limit.Request with the engine's own options and outputs for one decision.
 type request struct {
 	limit.Request
 	replace bool // convert state of another kind, instead of returning ErrWrongType

@@ -125,7 +125,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 		case r.Cost > 0:
 			taken.Overage, err = tx.chargeAllowed(r)
 			if err != nil {
-				// Unreachable: peek allowed the request at the same timestamp, and the memory is reserved.
+				// Unreachable: peekRequest allowed the request at the same timestamp, and the memory is reserved.
 				return i, err
 			}
 			taken.Used = r.Cost
@@ -144,7 +144,7 @@ func (tx *Tx) limitAll(all []Request) (at int, err error) {
 	return -1, nil
 }
 
-// chargeAllowed charges a request that peek has allowed, and returns the part of the cost that is overage.
+// chargeAllowed charges a request that peekRequest has allowed, and returns the part of the cost that is overage.
 func (tx *Tx) chargeAllowed(r *Request) (overage int64, err error) {
 	if p := r.Policy; r.inPlace {
 		return 0, tx.decideBucket(&r.Result, p.Kind, r.Key, limit.BucketLimitOf(p.Limit), r.Cost, limit.Consume, nil)

@@ -74,7 +74,8 @@ func (g Gaps) addFlushGaps(first, last int) {
 	}
 }
 
-// flushSample is how many keys are searched for a calendar counter before a flush assumes that there is one.
+// flushSample is the number of keys that a flush searches for quota usage. A database with more keys is assumed to
+// hold some.
 const flushSample = 1 << 16
 
 // mayHoldBillingRecords reports whether a key of a database may have a history, grants or a saved count.

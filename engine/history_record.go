@@ -106,7 +106,7 @@ func (tx *Tx) advanceHistory(p *Policy, key []byte, l *usagehistory.Ledger, take
 	}
 	if fresh {
 		kept, _ := l.After(wall - by.RetentionAt(wall))
-		kept = max(kept, int64(by.History)) // or an edit from months to days would drop all months at once
+		kept = max(kept, int64(by.History)) // otherwise changing the period from months to days would drop all months at once
 		if l.SkipsBefore(h.Period.Start) {
 			kept = max(kept, int64(by.History)+spareHistory)
 		}
@@ -123,7 +123,7 @@ func (tx *Tx) advanceHistory(p *Policy, key []byte, l *usagehistory.Ledger, take
 		case own.HasGrants() || h.Period.Granted > 0:
 			var k quota
 			k.load(tx, own, key)
-			if k.head.Saved.HasEnded(tx.now) { // if the key is back in its earlier period, p's limit includes the restored grants
+			if k.head.Saved.HasEnded(tx.now) { // p's limit includes the saved grants if the key has returned to their period
 				k.moveToCurrentPeriod(own, false)
 			}
 			k.setPeriodGrants(&h.Period, false, missed.Used > 0)

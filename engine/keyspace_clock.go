@@ -7,9 +7,9 @@ import (
 	"github.com/stint-dev/stint/engine/limit"
 )
 
-// Decision time is the engine's monotonic clock. It never runs backwards, so it stays ahead of a wall clock that
-// was set back. Stored timestamps are in decision time. This file converts between decision time and the wall-clock
-// times that clients send and expect.
+// Decision time is the engine's own time, in unix ns. It never runs backwards, so it stays ahead of a wall clock
+// that was set back. Stored timestamps are in decision time. This file converts between decision time and the
+// wall-clock times that clients send and expect.
 
 const (
 	millisecondNs = 1_000_000

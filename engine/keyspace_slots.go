@@ -11,7 +11,7 @@ import (
 	"github.com/stint-dev/stint/engine/slot"
 )
 
-// This file is for a keyspace that has only some of the hash slots of a cluster.
+// This file supports sharding, in which a keyspace owns only some of a cluster's hash slots.
 
 // ErrCatalog: the operation needs to change the policies, and only the shard that owns the policy catalog may do
 // so. Nothing was changed.
@@ -81,8 +81,8 @@ func (tx *Tx) scanIfSlotsMoving(f func(key []byte, typeName string)) bool {
 	return moving
 }
 
-// InCatalog reports whether a stored key is the override of an address or a network. Those apply to the keys of all
-// slots, so every shard has them.
+// InCatalog reports whether a stored key holds the overrides of an address or a network. Such overrides apply to
+// keys in all hash slots, so every shard has a copy.
 func InCatalog(db uint8, key []byte) bool {
 	if db != codec.Overrides {
 		return false

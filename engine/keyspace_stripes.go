@@ -16,7 +16,7 @@ import (
 // other, and an almost empty keyspace is still small.
 const DefaultShards = 64
 
-// maxStripes is small enough that a cursor of SCAN (stripe, page, slot) has 63 bits, and that stripes and tables
+// maxStripes is small enough that a SCAN cursor (stripe, page, slot) fits in 63 bits, and that stripes and tables
 // use different bits of a hash.
 const maxStripes = 1024
 

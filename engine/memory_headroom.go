@@ -15,13 +15,13 @@ const (
 	stepsToOverride = 4
 )
 
-// unlimitedHeadroom is more than any write needs, bytes.
+// unlimitedHeadroom is a number of bytes so large that the memory limit never applies.
 const unlimitedHeadroom = 1 << 60
 
 // extraHeadroom lets writes exceed the memory limit even for a new key.
 type extraHeadroom struct {
 	steps int64
-	moved int64 // bytes that count twice until the original of a copy is freed
+	moved int64 // size of an object being copied, in bytes, which counts twice until the original is freed
 }
 
 // withMemoryReserve runs write with access to a bounded reserve above the memory limit, which bans and grants

@@ -15,9 +15,9 @@ import (
 //
 // Whether a key is known is checked only when memory is full, so ordinary writes pay nothing for this.
 
-// overdraft is the memory that the counters of known keys have taken above the limit.
+// overdraft tracks the memory that the counters of known keys (see isKnownKey) use above the memory limit.
 type overdraft struct {
-	bytes atomic.Int64 // the sum of the stripes
+	bytes atomic.Int64 // total over all stripes
 	limit atomic.Int64 // see SetMemoryCap
 }
 

@@ -30,7 +30,7 @@ func NetworkLayersOf(tx *Tx, p *Policy, n netip.Prefix) Layers {
 	return Layers{tx: tx, p: p, key: policy.AppendNetwork([]byte(p.Name+":"), n), network: n}
 }
 
-// List returns the overrides from the top of the stack down, starting with the override in effect.
+// List returns the override in effect, followed by the other overrides from the top of the stack down.
 func (l Layers) List() []Override {
 	s := l.tx.copyOverrides(l.p, l.key, false)
 	return s.Listed()
@@ -165,7 +165,7 @@ func (l Layers) preparePolicy(s *layers.Stack) (marked *Policy, edited bool, err
 // Ending selects the overrides that End removes. The zero value selects all of them, and the billing day.
 type Ending struct {
 	OnlyBlocks bool
-	OnlyTop    bool // only the top override; with KeepBlock, the highest that is not a block
+	OnlyTop    bool // only the override in effect; with KeepBlock, the first in List that is not a block
 	KeepBlock  bool
 	KeepDay    bool // keep the billing day; implied by OnlyBlocks and OnlyTop
 }

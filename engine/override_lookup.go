@@ -24,7 +24,7 @@ import (
 // Override changes a policy for one key: it replaces or raises the limit, or exempts or blocks the key.
 type Override = policy.Override
 
-// Override returns the top override of a key of p, and whether there is one.
+// Override returns the override in effect among those stored under a key of p, and whether there is one.
 func (tx *Tx) Override(p *Policy, key []byte) (Override, bool) {
 	s := tx.copyOverrides(p, key, false)
 	if s.Empty() {

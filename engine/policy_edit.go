@@ -179,7 +179,7 @@ func (tx *Tx) enableOverrides(p *Policy, edit func(*policy.Set) bool) (*Policy, 
 	if stored == nil || !policy.IsRule(p.Name) {
 		return stored, nil
 	}
-	marked := policy.ForRule(p.Policy, stored) // the limit of a rule may depend on the key
+	marked := policy.ForRule(p.Policy, stored) // keep p's limit, because a rule's limit may depend on the key
 	return &marked, nil
 }
 

@@ -4,8 +4,8 @@ import (
 	"github.com/stint-dev/stint/engine/policy"
 )
 
-// Rules returns the records of rules with an inline limit, sorted by name: see policy.IsRule. Policy, SetPolicy
-// and DeletePolicy work on them too.
+// Rules returns the policy records that represent rules with an inline limit, sorted by name: see policy.IsRule.
+// Policy, SetPolicy and DeletePolicy also accept these records.
 func (tx *Tx) Rules() []*Policy { return tx.b.policies().Rules() }
 
 // EditRules deletes the rules named in gone and then stores the rules in put, stopping at the first error. The

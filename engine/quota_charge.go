@@ -96,8 +96,8 @@ func (k *quota) convertAndDecide(q *request, u grants.Usage, allowance int64) (l
 	return k.decideWindow(q, u, allowance)
 }
 
-// fitsNextPeriod returns false if waiting for the next period cannot help a denied request, because its cost needs
-// granted units, which do not renew.
+// fitsNextPeriod returns false if a denied request would also be denied in the next period, so that waiting cannot
+// help. It checks only keys that have no allowance or are spending kept grants, and returns true for all others.
 func (k *quota) fitsNextPeriod(q *request, allowance int64) bool {
 	spendsKept := k.head.Kept > 0 && k.tracksOverageIn(&q.Limit)
 	if allowance > 0 && !spendsKept {

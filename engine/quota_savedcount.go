@@ -34,7 +34,7 @@ func beginConversion(tx *Tx, k limit.Kind, to *limit.Params) *counterConversion 
 	if !grants.WindowOf(v.Kind, &v.Limit).IsLeftFor(next, tx.now) || view.Quota(v).Used() == 0 || !supportsSavedCounts(tx) {
 		return nil
 	}
-	tx.endPrefetch() // otherwise a later lookup would end it, and journal the conversion and the saved count separately
+	tx.endPrefetch() // or a later lookup would end the prefetch, and journal the conversion and the saved count separately
 	c := &tx.scratch().conversion
 	*c = counterConversion{counter: *v, next: next}
 	return c

@@ -39,8 +39,8 @@ func (s settlement) refundUnits(units int64) (change grants.Usage, err error) {
 	tx, last := s.tx, s.head.Last
 	paused := s.head.Supply().PausesIn(&s.was.Limit)
 	inLastPeriod := !paused && s.was.Stamp() >= last.Since && s.was.At < last.End
-	// The counter still includes the request even if a policy edit or a clock change has moved the request's
-	// window.
+	// A policy edit or a clock change may have moved the request's window, but that alone does not remove the
+	// request from the counter.
 	inCounter := !inLastPeriod && !s.was.WindowEnded(tx.now) && !tx.wasResetSince(s.request, &s.was)
 	covered := s.unitsCoveredByAllowance(units, inCounter)
 	overage := min(units-covered, s.head.Overage)

@@ -31,8 +31,8 @@ func policyUndoneAt(tx *Tx, p *Policy) int64 {
 	return at
 }
 
-// pendingUndoTime returns the time of a calendar rollback that has not yet been applied to the counter in tx.v, in
-// wall-clock unix ns, or 0. window is the key's current calendar window.
+// pendingUndoTime returns the time of an undo (a calendar rollback or the end of an override) that has not yet been
+// applied to the counter in tx.v, in wall-clock unix ns, or 0. window is the key's current calendar window.
 func (k *quota) pendingUndoTime(window *limit.Params) int64 {
 	tx := k.tx
 	stored := grants.WindowOf(tx.v.Kind, &tx.v.Limit)
@@ -58,8 +58,8 @@ func (k *quota) pendingUndoTime(window *limit.Params) int64 {
 	return at
 }
 
-// hasMissedRenewal reports whether the count in tx.v is obsolete, because its calendar was rolled back before the
-// given window began.
+// hasMissedRenewal reports whether the count in tx.v is obsolete, because its calendar was rolled back, or its
+// override ended, before the given window began.
 func (k *quota) hasMissedRenewal(window *limit.Params) bool {
 	at := k.pendingUndoTime(window)
 	return at > 0 && at+k.tx.calendarShift() < view.Start(*window)
@@ -142,8 +142,8 @@ func applyUndoToHistory(tx *Tx, p *Policy, l *usagehistory.Ledger) bool {
 	return true
 }
 
-// mayHavePendingUndo reports whether a calendar rollback may still have to be applied to the key. p may be nil. It
-// preserves tx.v.
+// mayHavePendingUndo reports whether a calendar rollback or the end of an override may still have to be applied to
+// the key. p may be nil. It preserves tx.v.
 func (k *quota) mayHavePendingUndo(p *Policy) bool {
 	if p == nil || p.Kind != limit.KindCalendar {
 		return false

@@ -2,16 +2,18 @@ package engine
 
 import "github.com/stint-dev/stint/engine/limit"
 
-// This file writes the effects of a calendar rollback, which quota_undo.go computes, to a key's records.
+// This file updates a key's records after an undo: a calendar rollback or the end of an override. quota_undo.go
+// computes the new values.
 
-// pendingUndo says which of a key's records have not yet been updated for a calendar rollback.
+// pendingUndo says which of a key's records have not yet been updated for a calendar rollback or the end of an
+// override.
 type pendingUndo struct {
 	history bool
 	quota   bool // the counter or the grants
 }
 
-// findPendingUndo determines which of a key's records a calendar rollback has yet to update. After a rollback it
-// runs for every settlement, so it must not allocate.
+// findPendingUndo determines which of a key's records still need updating for a calendar rollback or the end of an
+// override. After either event it runs for every settlement, so it must not allocate.
 func findPendingUndo(tx *Tx, p *Policy, key []byte) (pending pendingUndo) {
 	overrides, _ := tx.effectiveOverrides(p, key, false)
 	by := new(*p)
@@ -45,8 +47,8 @@ func (k *quota) findConvertibleCounter() bool {
 	return k.findCounter(false) || k.tx.v.Kind == limit.None
 }
 
-// applyCalendarUndo writes any pending calendar rollback to the records of a key of p. p may be nil. It must not
-// run under a multi-key lock, because network overrides are in other stripes.
+// applyCalendarUndo updates the records of a key of p for any pending calendar rollback or ended override. p may be
+// nil. It must not run under a multi-key lock, because network overrides are in other stripes.
 func applyCalendarUndo(tx *Tx, p *Policy, key []byte) {
 	k := quota{tx: tx, key: key}
 	if tx.preparing || !tx.ownsKey(key) || !k.mayHavePendingUndo(p) {

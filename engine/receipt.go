@@ -82,7 +82,7 @@ func (tx *Tx) replyFromReceipt(r *Request, m limit.Mode) (bool, error) {
 	}
 	was, ok := tx.findReceipt(&r.receipt)
 	if !r.needsReceipt() && (!ok || was.Flags&receipt.Settled == 0) {
-		return false, nil // a lease heeds only a settled receipt, which stops a delayed retry from leaking a lease
+		return false, nil // lease requests check only for a settled receipt, so that a delayed retry cannot leak a lease
 	}
 	if !ok {
 		if r.Caller != nil && networkInCounterKey(r.Key, r.Caller) == nil {

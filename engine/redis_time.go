@@ -61,8 +61,8 @@ func (u *uniqueTimes) reset() {
 	u.clock.Store(0)
 }
 
-// hasWritesAfter reports whether the stripe may hold a value from a later time than tx has seen, by Now or by UniqueNow.
-// Reading that value would make time run backwards for its key. The caller has locked the stripe.
+// hasWritesAfter reports whether the stripe may hold a value written later than tx's Now or its first UniqueNow.
+// Reading such a value would make time run backwards for its key. The caller must hold the stripe's lock.
 func (st *stripe) hasWritesAfter(tx *Tx) bool {
 	first := tx.shared.firstUnique
 	return st.latest > tx.now || (first != 0 && st.latestUnique > first)

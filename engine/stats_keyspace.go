@@ -27,7 +27,8 @@ type Stats struct {
 	OpenGaps  int64 // unaccepted usage gaps that affect a billed policy
 	Receipts  ReceiptStats
 
-	// HistoryGrowth estimates how many more bytes the keys with a history take once all periods of HISTORY are stored.
+	// HistoryGrowth estimates the additional bytes that the existing usage histories will need once they hold all
+	// the periods that HISTORY retains.
 	HistoryGrowth int64
 }
 

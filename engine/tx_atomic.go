@@ -26,7 +26,7 @@ func (ks *Keyspace) Atomic(o *Overlay, now int64, f func(*Tx) bool) (kept bool) 
 	for try := 1; ; try++ {
 		o.access = accessOptimistic
 		if try > optimisticTries+2 {
-			o.requireAllStripes() // f uses different keys in each run
+			o.requireAllStripes() // f probably uses different keys in each attempt, so lock everything
 		}
 		if o.mustRetry || try > optimisticTries {
 			o.lockWantedStripes()
@@ -53,7 +53,7 @@ func (tx *Tx) Exclusive() bool {
 // inAtomic reports whether Atomic runs the transaction, and so may run it again.
 func (tx *Tx) inAtomic() bool { return tx.overlay != nil && tx.overlay.access != accessExclusive }
 
-// optimisticTries is how often f runs without locks before Atomic locks its keys.
+// optimisticTries is the number of attempts that Atomic makes without locks before it locks the transaction's keys.
 const optimisticTries = 4
 
 // access is the concurrency control mode of an overlay.
@@ -248,7 +248,7 @@ func (o *Overlay) applyWrites() {
 			continue
 		}
 		change := e.Change
-		*e = codec.RawEffect{} // a literal with values would be built on the stack and copied
+		*e = codec.RawEffect{} // assign field by field, because a composite literal would be built on the stack and copied
 		e.Op, e.Db, e.Key, e.Change = codec.EffectValue, o.keys.db(i), o.keys.key(i), change
 		e.V = h.v
 		var err error

@@ -64,8 +64,8 @@ type decisionCounters interface {
 	countBorrowerReport(tx *Tx, key []byte, allowed, refused int64, why Reason, waitMs int64)
 	// policyCounts returns a policy's counts for updating. The pointer is valid until the next call.
 	policyCounts(p *Policy) *PolicyCounts
-	// addStrikes counts n denials towards a ban, and returns the total within the last period ns. See strikeID for
-	// shadow.
+	// addStrikes counts n denials towards a ban, and returns the total in the current fixed window of period ns. If
+	// shadow is set, they go to a separate count: see strikeID.
 	addStrikes(tx *Tx, shadow bool, period, n int64) int64
 	resetStrikes(tx *Tx, shadow bool)
 	// recordBanEvent records that a ban has begun.

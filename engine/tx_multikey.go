@@ -15,7 +15,7 @@ type lockedKeys struct {
 	stripes stripeSet
 }
 
-// locksKeyByKey reports whether the transaction may release one key's lock when it finds the next key.
+// locksKeyByKey reports whether the transaction may release one key's lock when it looks up the next key.
 func (tx *Tx) locksKeyByKey() bool {
 	_, isDirect := tx.b.(*directBacking)
 	return isDirect

@@ -19,9 +19,9 @@ type Overlay struct {
 	// ErrLevel.
 	Level int
 
-	// KeyLevel, if higher than Level, is used instead for receipts and for the override stacks of keys. The two can
-	// differ on a cluster's first shard, because the other shards must be able to read its policies but never read
-	// its keys.
+	// KeyLevel, if higher than Level, is used instead for records that stay on this shard, such as receipts and the
+	// override stacks of keys. The two can differ on a cluster's first shard, because the other shards must be able
+	// to read its policies but never read its keys.
 	KeyLevel int
 
 	// LevelUnsure means that Level is low only because some shards have not reported their format level yet.

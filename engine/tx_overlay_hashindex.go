@@ -1,7 +1,7 @@
 package engine
 
-// keySet numbers the keys of an overlay from 0 in the order in which they are added, and finds the number of a key.
-// Make one with newKeySet. One goroutine uses it, and reusing it does not allocate.
+// keySet is a hash index of an overlay's keys. It numbers them from 0 in insertion order. Make one with newKeySet.
+// It is not safe for concurrent use, and reusing it does not allocate.
 type keySet struct {
 	index []int32 // open-addressing hash table of key number + 1; 0 is an empty slot
 	all   []keyEntry
@@ -29,7 +29,7 @@ func (s *keySet) reset() {
 	s.all, s.bytes = s.all[:0], s.bytes[:0]
 }
 
-// key returns the key with that number. It is valid until reset, even if truncate has forgotten it.
+// key returns the key with number n. The slice stays valid until reset, even if truncate removes the key.
 func (s *keySet) key(n int) []byte { return s.bytes[s.all[n].from:s.all[n].to] }
 
 // hash returns the hash that the key was added with.

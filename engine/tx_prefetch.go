@@ -72,8 +72,8 @@ func (a *prefetchGroup) hasLocked(st *stripe) bool {
 }
 
 // usePrefetched looks for key among the remaining prefetched keys, and on a hit sets d.st and d.hash. A prefetch
-// must be active. On a miss it releases the prefetch locks, except for the last key looked up, because a command
-// may have read that key and not yet written it.
+// must be active. On a miss it releases the prefetch locks, except the lock for the last key looked up, because a
+// command may have read that key and not yet written it.
 func (d *directBacking) usePrefetched(key []byte) bool {
 	a := &d.prefetch
 	for a.next < a.n {
