@@ -7,7 +7,7 @@ import (
 // Errors of a decision.
 var (
 	// ErrKey: the key is empty or longer than MaxKey.
-	ErrKey = errors.New("a key has 1 to 4096 bytes")
+	ErrKey = errors.New("a key has 1 to 4096 bytes, but the given key is empty or too long")
 	// ErrKind: the kind passed to Window is not a window.
 	ErrKind = errors.New("invalid window kind: want KindFixed, KindSliding or KindLog")
 	// ErrLevel: the write needs a newer format level than some nodes can read. See Overlay.Level.

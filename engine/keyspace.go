@@ -103,7 +103,7 @@ func New(o Options) (*Keyspace, error) {
 		return nil, fmt.Errorf("%w: Shards is %d: want a power of two from 1 to %d", ErrOptions, o.Shards, maxStripes)
 	}
 	if o.MaxMemory < 0 {
-		return nil, fmt.Errorf("%w: MaxMemory is %d: want bytes, or 0 for no bound", ErrOptions, o.MaxMemory)
+		return nil, fmt.Errorf("%w: MaxMemory is %d: want a positive number of bytes, or 0 for no limit", ErrOptions, o.MaxMemory)
 	}
 	ks := &Keyspace{
 		seed:         maphash.MakeSeed(),

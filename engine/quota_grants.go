@@ -23,7 +23,7 @@ const MaxGrantID = grants.MaxID
 var (
 	ErrGrantAmount = errors.New("this ID was used for a grant of another amount: give each grant an ID of its own")
 
-	errGrantKind     = errors.New("only a calendar window has grants")
+	errGrantKind     = errors.New("grants require a calendar-window policy")
 	errGrantTerms    = errors.New("a grant needs an ID of 1 to 128 bytes and a non-zero amount from -9007199254740991 to 9007199254740991")
 	errGrantOverflow = errors.New("the limit of the key with its grants would exceed 9007199254740991")
 	errGrantDebt     = errors.New("the kept units of the key would fall below -9007199254740991")

@@ -19,7 +19,7 @@ const Forever = math.MaxInt64
 // Errors of Add.
 var (
 	ErrNotInteger = errors.New("the value is not an integer")
-	ErrOverflow   = errors.New("the sum is too large")
+	ErrOverflow   = errors.New("the increment would overflow a 64-bit integer")
 )
 
 // Open returns the value of type t under key. If there is none, the value is empty and found is false. It
