@@ -262,8 +262,8 @@ func (k *quota) changeGrantAccount(change []byte) {
 	tx.changeHidden(codec.Grants, k.key, limit.KindGrants, change)
 }
 
-// storeGrantsAndLimit calls storeGrantAccount, and updates the counter's limit to include the new grants. The allowance and usage
-// are unchanged.
+// storeGrantsAndLimit calls storeGrantAccount, and updates the counter's limit to include the new grants.
+// The allowance and usage are unchanged.
 func (k *quota) storeGrantsAndLimit(added *grants.Entry) {
 	k.storeGrantAccount(added)
 	if supportsOverage(k.tx) && k.findCounter(true) {
