@@ -26,23 +26,23 @@ func (s *Server) clientCommands() []command.Command {
 			{
 				Name: "info", Summary: "Replies a line about the connection", Arity: 2, Flags: command.Fast,
 				Conn: func(c *command.ConnCtx) {
-					c.W.Verbatim("txt", s.describe(c, func(client *Client) bool { return client.id == c.Conn.ID }))
+					c.W.Verbatim("txt", s.formatClientList(c, func(client *Client) bool { return client.id == c.Conn.ID }))
 				},
 			},
 			{
 				Name: "list", Syntax: "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB> | ID client-id [client-id ...]]",
-				Summary: "Replies a line about each connection, the oldest first", Arity: -2, Flags: command.Admin, Conn: s.clientList,
+				Summary: "Replies a line about each connection, the oldest first", Arity: -2, Flags: command.Admin, Conn: s.runClientList,
 				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name: "kill", Syntax: "<ip:port | filter value [filter value ...]>",
 				Summary: "Closes the connection with an address, or those that match all filters: ID, ADDR, LADDR, TYPE, USER, MAXAGE, SKIPME",
-				Arity:   -3, Flags: command.Admin, Conn: s.clientKill,
+				Arity:   -3, Flags: command.Admin, Conn: s.runClientKill,
 				Traits: traits.Set{Audit: traits.Audited},
 			},
 			{
 				Name: "setname", Syntax: "name",
-				Summary: "Names the connection", Arity: 3, Flags: command.Fast, Conn: clientSetName,
+				Summary: "Names the connection", Arity: 3, Flags: command.Fast, Conn: runClientSetName,
 			},
 			{
 				Name: "getname", Summary: "Replies the name of the connection", Arity: 2, Flags: command.Fast,
@@ -56,33 +56,33 @@ func (s *Server) clientCommands() []command.Command {
 			},
 			{
 				Name: "setinfo", Syntax: "<LIB-NAME | LIB-VER> value",
-				Summary: "Tells which library the client uses", Arity: 4, Flags: command.Fast, Conn: clientSetInfo,
+				Summary: "Tells which library the client uses", Arity: 4, Flags: command.Fast, Conn: runClientSetInfo,
 			},
 			{
 				Name: "no-evict", Syntax: "<ON | OFF>",
 				Summary: "Accepted for compatibility: no client is ever evicted", Arity: 3, Flags: command.Fast,
 				Traits: traits.Set{Categories: traits.Admin},
-				Conn:   func(c *command.ConnCtx) { onOff(c, &c.Conn.NoEvict) },
+				Conn:   func(c *command.ConnCtx) { setOnOffFlag(c, &c.Conn.NoEvict) },
 			},
 			{
 				Name: "no-touch", Syntax: "<ON | OFF>",
 				Summary: "Accepted for compatibility: reading a key changes nothing", Arity: 3, Flags: command.Fast,
-				Conn: func(c *command.ConnCtx) { onOff(c, &c.Conn.NoTouch) },
+				Conn: func(c *command.ConnCtx) { setOnOffFlag(c, &c.Conn.NoTouch) },
 			},
 			{
 				Name: "tracking", Syntax: "<ON | OFF> [OPTIN] [NOLOOP]",
-				Summary: "Accepted with OPTIN: keys are never announced as changed, so nothing may be cached", Arity: -3, Flags: command.Fast, Conn: clientTracking,
+				Summary: "Accepted with OPTIN: keys are never announced as changed, so nothing may be cached", Arity: -3, Flags: command.Fast, Conn: runClientTracking,
 			},
 			{
-				Name: "trackinginfo", Summary: "Shows the tracking options of the connection", Arity: 2, Flags: command.Fast, Conn: clientTrackingInfo,
+				Name: "trackinginfo", Summary: "Shows the tracking options of the connection", Arity: 2, Flags: command.Fast, Conn: runClientTrackingInfo,
 			},
 			{
 				Name: "getredir", Summary: "Replies 0 while tracking is on, otherwise -1: nothing is redirected", Arity: 2, Flags: command.Fast,
-				Conn: func(c *command.ConnCtx) { c.W.Int(redirect(c.Conn.Tracking)) },
+				Conn: func(c *command.ConnCtx) { c.W.Int(trackingRedirectID(c.Conn.Tracking)) },
 			},
 			{
 				Name: "caching", Syntax: "<YES | NO>",
-				Summary: "Rejects YES, because the replies of a limiter must not be cached", Arity: 3, Flags: command.Fast, Conn: clientCaching,
+				Summary: "Rejects YES, because the replies of a limiter must not be cached", Arity: 3, Flags: command.Fast, Conn: runClientCaching,
 			},
 		},
 	}}
@@ -92,8 +92,8 @@ func (s *Server) clientCommands() []command.Command {
 // long as the connection.
 const maxConnName = 1024
 
-// checkName returns an error line if a name cannot be shown in a list, or "". what begins the sentence.
-func checkName(what string, name []byte) string {
+// validateClientName returns an error line if a name cannot be shown in a list, or "". what begins the sentence.
+func validateClientName(what string, name []byte) string {
 	if len(name) > maxConnName {
 		return "ERR " + what + " cannot be longer than " + strconv.Itoa(maxConnName) + " bytes"
 	}
@@ -105,16 +105,16 @@ func checkName(what string, name []byte) string {
 	return ""
 }
 
-func clientSetName(c *command.ConnCtx) {
-	if line := checkName("Client names", c.Args[2]); line != "" {
-		c.W.Error(line)
+func runClientSetName(c *command.ConnCtx) {
+	if errLine := validateClientName("Client names", c.Args[2]); errLine != "" {
+		c.W.Error(errLine)
 		return
 	}
 	c.Conn.Name = string(c.Args[2])
 	c.W.OK()
 }
 
-func clientSetInfo(c *command.ConnCtx) {
+func runClientSetInfo(c *command.ConnCtx) {
 	var field *string
 	switch {
 	case command.EqualFold(c.Args[2], "LIB-NAME"):
@@ -125,49 +125,49 @@ func clientSetInfo(c *command.ConnCtx) {
 		c.W.Error("ERR Unrecognized option " + policy.Quote(c.Args[2]))
 		return
 	}
-	if line := checkName(strings.ToLower(string(c.Args[2])), c.Args[3]); line != "" {
-		c.W.Error(line)
+	if errLine := validateClientName(strings.ToLower(string(c.Args[2])), c.Args[3]); errLine != "" {
+		c.W.Error(errLine)
 		return
 	}
 	*field = string(c.Args[3])
 	c.W.OK()
 }
 
-func (s *Server) clientList(c *command.ConnCtx) {
-	f, line := listFilter(c.Args[2:])
-	if line != "" {
-		c.W.Error(line)
+func (s *Server) runClientList(c *command.ConnCtx) {
+	f, errLine := parseClientListFilter(c.Args[2:])
+	if errLine != "" {
+		c.W.Error(errLine)
 		return
 	}
-	c.W.Verbatim("txt", s.describe(c, f.matcher(c.Conn, s.Now())))
+	c.W.Verbatim("txt", s.formatClientList(c, f.matcher(c.Conn, s.Now())))
 }
 
-// clientKill closes connections at once, even in the middle of a pipeline. What was decided stays decided.
+// runClientKill closes connections at once, even in the middle of a pipeline. What was decided stays decided.
 // The caller's own connection is closed after the reply, and only by its bare address or with SKIPME no.
-func (s *Server) clientKill(c *command.ConnCtx) {
-	words := c.Args[2:]
-	if len(words) == 1 {
-		if s.kill(c, func(client *Client) bool { return client.shown.Load().Addr == string(words[0]) }) == 0 {
+func (s *Server) runClientKill(c *command.ConnCtx) {
+	args := c.Args[2:]
+	if len(args) == 1 {
+		if s.killClients(c, func(client *Client) bool { return client.snapshot.Load().Addr == string(args[0]) }) == 0 {
 			c.W.Error("ERR No such client")
 			return
 		}
 		c.W.OK()
 		return
 	}
-	f, line := killFilter(words, s.Users.Current())
-	if line != "" {
-		c.W.Error(line)
+	f, errLine := parseClientKillFilter(args, s.Users.Current())
+	if errLine != "" {
+		c.W.Error(errLine)
 		return
 	}
-	c.W.Int(s.kill(c, f.matcher(c.Conn, s.Now())))
+	c.W.Int(s.killClients(c, f.matcher(c.Conn, s.Now())))
 }
 
-// killedWords bounds the arguments of CLIENT KILL that are logged: enough for each filter once.
-const killedWords = 14
+// maxLoggedKillArgs bounds the arguments of CLIENT KILL that are logged: enough for each filter once.
+const maxLoggedKillArgs = 14
 
-// kill closes the matching connections and returns their number. It does not count those that an earlier call
+// killClients closes the matching connections and returns their number. It does not count those that an earlier call
 // is still closing.
-func (s *Server) kill(c *command.ConnCtx, match func(*Client) bool) (n int64) {
+func (s *Server) killClients(c *command.ConnCtx, match func(*Client) bool) (n int64) {
 	for _, client := range s.clients.list() {
 		switch {
 		case !match(client):
@@ -179,13 +179,13 @@ func (s *Server) kill(c *command.ConnCtx, match func(*Client) bool) (n int64) {
 		}
 	}
 	if n > 0 && s.Killed != nil {
-		s.Killed(n, policy.Quote(bytes.Join(c.Args[2:min(len(c.Args), 2+killedWords)], []byte{' '})), c.Conn.Addr)
+		s.Killed(n, policy.Quote(bytes.Join(c.Args[2:min(len(c.Args), 2+maxLoggedKillArgs)], []byte{' '})), c.Conn.Addr)
 	}
 	return n
 }
 
-// onOff sets the field from ON or OFF, replies, and reports whether the argument was valid.
-func onOff(c *command.ConnCtx, field *bool) bool {
+// setOnOffFlag sets the field from ON or OFF, replies, and reports whether the argument was valid.
+func setOnOffFlag(c *command.ConnCtx, field *bool) bool {
 	switch {
 	case command.EqualFold(c.Args[2], "ON"):
 		*field = true
@@ -206,7 +206,7 @@ const (
 	errCaching  = "ERR CLIENT CACHING YES is refused: the replies of a limiter must not be cached"
 )
 
-func clientTracking(c *command.ConnCtx) {
+func runClientTracking(c *command.ConnCtx) {
 	optIn, noLoop := false, false
 	for _, arg := range c.Args[3:] {
 		if command.EqualFold(arg, "OPTIN") {
@@ -222,12 +222,12 @@ func clientTracking(c *command.ConnCtx) {
 		c.W.Error(errTracking)
 		return
 	}
-	if onOff(c, &c.Conn.Tracking) {
+	if setOnOffFlag(c, &c.Conn.Tracking) {
 		c.Conn.NoLoop = c.Conn.Tracking && noLoop
 	}
 }
 
-func clientTrackingInfo(c *command.ConnCtx) {
+func runClientTrackingInfo(c *command.ConnCtx) {
 	flags := []string{"off"}
 	if c.Conn.Tracking {
 		flags = []string{"on", "optin"}
@@ -242,20 +242,20 @@ func clientTrackingInfo(c *command.ConnCtx) {
 		c.W.BulkString(flag)
 	}
 	c.W.BulkString("redirect")
-	c.W.Int(redirect(c.Conn.Tracking))
+	c.W.Int(trackingRedirectID(c.Conn.Tracking))
 	c.W.BulkString("prefixes")
 	c.W.Array(0)
 }
 
-// redirect is the client ID that invalidations would go to: 0 for this connection, -1 without tracking.
-func redirect(tracking bool) int64 {
+// trackingRedirectID is the client ID that invalidations would go to: 0 for this connection, -1 without tracking.
+func trackingRedirectID(tracking bool) int64 {
 	if tracking {
 		return 0
 	}
 	return -1
 }
 
-func clientCaching(c *command.ConnCtx) {
+func runClientCaching(c *command.ConnCtx) {
 	switch {
 	case command.EqualFold(c.Args[2], "YES"):
 		c.W.Error(errCaching)

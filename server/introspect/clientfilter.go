@@ -17,20 +17,20 @@ type clientFilter struct {
 	minAge      time.Duration   // MAXAGE selects the connections that have reached it; 0: any
 	subscribed  bool
 	skipMe      bool
-	nobody      bool // a condition that no connection can meet
+	matchesNone bool // a condition that no connection can meet
 }
 
 // matcher returns the filter as a predicate. me is the calling connection.
 func (f *clientFilter) matcher(me *command.Conn, now time.Time) func(*Client) bool {
 	return func(client *Client) bool {
-		switch conn := client.shown.Load(); {
-		case f.nobody,
+		switch conn := client.snapshot.Load(); {
+		case f.matchesNone,
 			f.ids != nil && !f.ids[conn.ID],
 			f.user != "" && f.user != acl.ClientOf(&conn.Conn).User,
 			f.addr != "" && f.addr != conn.Addr,
 			f.laddr != "" && f.laddr != conn.LocalAddr,
 			f.minAge > 0 && now.Sub(conn.Created) < f.minAge,
-			f.subscribed && !conn.subscribed(),
+			f.subscribed && !conn.isSubscribed(),
 			f.skipMe && conn.ID == me.ID:
 			return false
 		}
@@ -47,19 +47,19 @@ func (f *clientFilter) setType(arg []byte) string {
 	case command.EqualFold(arg, "pubsub"):
 		f.subscribed = true
 	case command.EqualFold(arg, "master"), command.EqualFold(arg, "replica"), command.EqualFold(arg, "slave"):
-		f.nobody = true
+		f.matchesNone = true
 	default:
 		return "ERR Unknown client type " + policy.Quote(arg)
 	}
 	return ""
 }
 
-// listFilter reads the arguments of CLIENT LIST.
-func listFilter(args [][]byte) (f clientFilter, line string) {
+// parseClientListFilter reads the arguments of CLIENT LIST.
+func parseClientListFilter(args [][]byte) (f clientFilter, errLine string) {
 	switch {
 	case len(args) == 0:
 	case len(args) == 2 && command.EqualFold(args[0], "TYPE"):
-		line = f.setType(args[1])
+		errLine = f.setType(args[1])
 	case len(args) >= 2 && command.EqualFold(args[0], "ID"):
 		f.ids = make(map[uint64]bool, len(args)-1)
 		for _, arg := range args[1:] {
@@ -70,13 +70,13 @@ func listFilter(args [][]byte) (f clientFilter, line string) {
 			f.ids[id] = true
 		}
 	default:
-		line = command.ErrSyntax
+		errLine = command.ErrSyntax
 	}
-	return f, line
+	return f, errLine
 }
 
-// killFilter reads the arguments of CLIENT KILL, in the form with filters.
-func killFilter(args [][]byte, users *acl.Set) (f clientFilter, line string) {
+// parseClientKillFilter reads the arguments of CLIENT KILL, in the form with filters.
+func parseClientKillFilter(args [][]byte, users *acl.Set) (f clientFilter, errLine string) {
 	f.skipMe = true
 	if len(args)%2 != 0 {
 		return f, command.ErrSyntax
@@ -91,13 +91,13 @@ func killFilter(args [][]byte, users *acl.Set) (f clientFilter, line string) {
 			}
 			f.ids = map[uint64]bool{id: true}
 		case command.EqualFold(name, "TYPE"):
-			if line := f.setType(arg); line != "" {
-				return f, line
+			if errLine := f.setType(arg); errLine != "" {
+				return f, errLine
 			}
 		case command.EqualFold(name, "ADDR"):
-			f.addr, f.nobody = string(arg), f.nobody || len(arg) == 0
+			f.addr, f.matchesNone = string(arg), f.matchesNone || len(arg) == 0
 		case command.EqualFold(name, "LADDR"):
-			f.laddr, f.nobody = string(arg), f.nobody || len(arg) == 0
+			f.laddr, f.matchesNone = string(arg), f.matchesNone || len(arg) == 0
 		case command.EqualFold(name, "USER"):
 			f.user = string(arg)
 			if f.user == "" || users.Find(f.user) == nil {

@@ -18,10 +18,10 @@ import (
 // Client is what other connections may know of one. Only the goroutine of a connection may read its state, so
 // a copy is published whenever it has changed. What changes with each batch fits into one word.
 type Client struct {
-	id     uint64
-	shown  atomic.Pointer[connState] // the copy
-	last   atomic.Uint64             // ms of Ticks when its last command began, and the index of that command plus 1; 0: none yet
-	killed atomic.Bool               // by CLIENT KILL, and about to end
+	id       uint64
+	snapshot atomic.Pointer[connState] // the copy
+	last     atomic.Uint64             // ms of Ticks when its last command began, and the index of that command plus 1; 0: none yet
+	killed   atomic.Bool               // by CLIENT KILL, and about to end
 }
 
 // connState is a copy of a connection's state that any goroutine may read.
@@ -30,8 +30,8 @@ type connState struct {
 	channels, patterns int // subscriptions
 }
 
-// stateOf copies the state of conn, on its own goroutine.
-func stateOf(conn *command.Conn) connState {
+// snapshotConn copies the state of conn, on its own goroutine.
+func snapshotConn(conn *command.Conn) connState {
 	state := connState{Conn: *conn}
 	if sub, ok := conn.Inbox.(*pubsub.Subscriber); ok {
 		state.channels, state.patterns = sub.Counts()
@@ -39,7 +39,7 @@ func stateOf(conn *command.Conn) connState {
 	return state
 }
 
-func (c *connState) subscribed() bool { return c.channels+c.patterns > 0 }
+func (c *connState) isSubscribed() bool { return c.channels+c.patterns > 0 }
 
 // flags returns Redis's letters for the connection.
 func (c *connState) flags() string {
@@ -47,7 +47,7 @@ func (c *connState) flags() string {
 	for _, f := range []struct {
 		set    bool
 		letter string
-	}{{c.subscribed(), "P"}, {c.Tracking, "t"}, {c.NoEvict, "e"}, {c.NoTouch, "T"}, {c.Unix, "U"}} {
+	}{{c.isSubscribed(), "P"}, {c.Tracking, "t"}, {c.NoEvict, "e"}, {c.NoTouch, "T"}, {c.Unix, "U"}} {
 		if f.set {
 			flags += f.letter
 		}
@@ -55,12 +55,12 @@ func (c *connState) flags() string {
 	return cmp.Or(flags, "N")
 }
 
-// lastBits is how many bits of Client.last the index of a command takes.
-const lastBits = 16
+// commandIndexBits is how many bits of Client.last the index of a command takes.
+const commandIndexBits = 16
 
-// clients are the connections that have a session. The zero value is ready. Any number of goroutines may use
+// clientRegistry are the connections that have a session. The zero value is ready. Any number of goroutines may use
 // one.
-type clients struct {
+type clientRegistry struct {
 	mu  sync.Mutex
 	all map[uint64]*Client
 }
@@ -68,7 +68,7 @@ type clients struct {
 // Join adds a new connection to the list of clients.
 func (s *Server) Join(c *command.Conn) *Client {
 	client := &Client{id: c.ID}
-	client.publish(c)
+	client.publishSnapshot(c)
 	s.clients.mu.Lock()
 	defer s.clients.mu.Unlock()
 	if s.clients.all == nil {
@@ -81,7 +81,7 @@ func (s *Server) Join(c *command.Conn) *Client {
 // Leave removes a connection from the list. It may be called if it is not in the list.
 func (s *Server) Leave(c *Client) {
 	s.endBackup(c.id)
-	s.endUpload(c.id)
+	s.endRestoreUpload(c.id)
 	s.clients.mu.Lock()
 	defer s.clients.mu.Unlock()
 	if s.clients.all[c.id] == c {
@@ -90,7 +90,7 @@ func (s *Server) Leave(c *Client) {
 }
 
 // list returns the current connections, the oldest first.
-func (l *clients) list() []*Client {
+func (l *clientRegistry) list() []*Client {
 	l.mu.Lock()
 	list := slices.Collect(maps.Values(l.all))
 	l.mu.Unlock()
@@ -105,58 +105,58 @@ func (s *Server) ClientIDs() []uint64 {
 	return slices.Collect(maps.Keys(s.clients.all))
 }
 
-// killRevoked closes the connections that a reload of the ACL file no longer allows. Their sessions would notice it
+// killRevokedClients closes the connections that a reload of the ACL file no longer allows. Their sessions would notice it
 // too, but only at the next command.
-func (s *Server) killRevoked(old *acl.Set) {
+func (s *Server) killRevokedClients(old *acl.Set) {
 	now := s.Users.Current()
 	for _, client := range s.clients.list() {
-		conn := client.shown.Load()
-		if was := old.Find(conn.User); conn.Authenticated && was != nil && s.Kill != nil && !now.Find(conn.User).Succeeds(was, conn.subscribed()) {
+		conn := client.snapshot.Load()
+		if was := old.Find(conn.User); conn.Authenticated && was != nil && s.Kill != nil && !now.Find(conn.User).Succeeds(was, conn.isSubscribed()) {
 			client.killed.Store(true)
 			s.Kill(client.id)
 		}
 	}
 }
 
-// publish shows the state of the connection to others, if it has changed.
-func (c *Client) publish(conn *command.Conn) {
-	if shown, state := c.shown.Load(), stateOf(conn); shown == nil || *shown != state {
+// publishSnapshot shows the state of the connection to others, if it has changed.
+func (c *Client) publishSnapshot(conn *command.Conn) {
+	if shown, state := c.snapshot.Load(), snapshotConn(conn); shown == nil || *shown != state {
 		now := state // escapes, so only a change allocates
-		c.shown.Store(&now)
+		c.snapshot.Store(&now)
 	}
 }
 
 // Begin records for CLIENT LIST that the connection starts the command with that index at the time at
 // (Ticks). For a batch it is the last command. It costs one atomic store.
 func (c *Client) Begin(cmd int32, at int64) {
-	c.last.Store(uint64(at/1e6)<<lastBits | uint64(cmd+1))
+	c.last.Store(uint64(at/1e6)<<commandIndexBits | uint64(cmd+1))
 }
 
-// describe returns a line for each matching connection.
-func (s *Server) describe(c *command.ConnCtx, match func(*Client) bool) string {
+// formatClientList returns a line for each matching connection.
+func (s *Server) formatClientList(c *command.ConnCtx, match func(*Client) bool) string {
 	var b strings.Builder
 	for _, client := range s.clients.list() {
 		if match(client) {
-			b.WriteString(s.line(client, c.Conn))
+			b.WriteString(s.formatClientLine(client, c.Conn))
 		}
 	}
 	return b.String()
 }
 
-// line describes a connection for CLIENT LIST and CLIENT INFO, or returns "" if it has just ended. me is the
+// formatClientLine describes a connection for CLIENT LIST and CLIENT INFO, or returns "" if it has just ended. me is the
 // connection that asks, which sees its own latest changes. Times are in whole seconds. Fields of Redis that
 // have no value here are left out.
-func (s *Server) line(c *Client, me *command.Conn) string {
-	conn := *c.shown.Load()
+func (s *Server) formatClientLine(c *Client, me *command.Conn) string {
+	conn := *c.snapshot.Load()
 	if c.id == me.ID {
-		conn = stateOf(me)
+		conn = snapshotConn(me)
 	}
 	now := s.Now()
 	age := max(0, now.Sub(conn.Created))
 	last, idle := "NULL", age
 	if n := c.last.Load(); n != 0 {
-		last = s.Commands.All[n&(1<<lastBits-1)-1].FullName()
-		idle = time.Duration(max(0, Ticks()-int64(n)>>lastBits*1e6))
+		last = s.Commands.All[n&(1<<commandIndexBits-1)-1].FullName()
+		idle = time.Duration(max(0, Ticks()-int64(n)>>commandIndexBits*1e6))
 	}
 	held, moved := "", ""
 	if s.ConnTraffic != nil {
@@ -169,5 +169,5 @@ func (s *Server) line(c *Client, me *command.Conn) string {
 	}
 	return fmt.Sprintf("id=%d addr=%s laddr=%s name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=0 multi=-1%s cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s%s\n",
 		c.id, conn.Addr, conn.LocalAddr, conn.Name, int64(age.Seconds()), int64(idle.Seconds()), conn.flags(), conn.DB,
-		conn.channels, conn.patterns, held, last, acl.ClientOf(&conn.Conn).User, redirect(conn.Tracking), conn.Proto, conn.LibName, conn.LibVer, moved)
+		conn.channels, conn.patterns, held, last, acl.ClientOf(&conn.Conn).User, trackingRedirectID(conn.Tracking), conn.Proto, conn.LibName, conn.LibVer, moved)
 }

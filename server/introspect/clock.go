@@ -47,7 +47,7 @@ func (s *Server) clockCommands() []command.Command {
 				{
 					Name: "clock", Syntax: "<ns | REAL>",
 					Summary: "Stops the clock at a time in Unix nanoseconds, or lets it run again; for tests, with --enable-debug-command",
-					Arity:   3, Flags: command.Admin, Conn: s.debugClock,
+					Arity:   3, Flags: command.Admin, Conn: s.runDebugClock,
 					Traits: traits.Set{Access: traits.ReadWrite, Scope: traits.EveryKey, Audit: traits.Audited},
 				},
 				{
@@ -73,7 +73,7 @@ func (s *Server) clockCommands() []command.Command {
 							c.W.Error(command.ErrNoDebug)
 							return
 						}
-						done(c, s.Debug.Reset())
+						replyOKOrError(c, s.Debug.Reset())
 					},
 				},
 			},
@@ -81,9 +81,9 @@ func (s *Server) clockCommands() []command.Command {
 	}
 }
 
-// debugClock changes the clock between two batches, so that the next command already uses it, even in the
+// runDebugClock changes the clock between two batches, so that the next command already uses it, even in the
 // same pipeline.
-func (s *Server) debugClock(c *command.ConnCtx) {
+func (s *Server) runDebugClock(c *command.ConnCtx) {
 	if s.Debug == nil {
 		c.W.Error(command.ErrNoDebug)
 		return

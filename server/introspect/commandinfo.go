@@ -10,15 +10,15 @@ import (
 	"github.com/stint-dev/stint/server/resp"
 )
 
-// describeCommands is COMMAND: the table, in the form that clients read.
-func (s *Server) describeCommands() []command.Command {
+// commandInfoCommands is COMMAND: the table, in the form that clients read.
+func (s *Server) commandInfoCommands() []command.Command {
 	return []command.Command{{
 		Name: "command", Group: "server", Since: "0.1.0",
 		Syntax:  "[subcommand [argument ...]]",
 		Summary: "Describes the commands",
 		Arity:   -1,
 		Traits:  traits.Set{FamilyCategories: "+@connection -@fast +@slow", Sidecar: true},
-		Conn:    func(c *command.ConnCtx) { c.W.Value(describeAll(s.Commands.Top, c.Conn.Cluster)) },
+		Conn:    func(c *command.ConnCtx) { c.W.Value(commandInfoReplies(s.Commands.Top, c.Conn.Cluster)) },
 		Sub: []command.Command{
 			{
 				Name: "count", Summary: "Counts the commands", Arity: 2, Flags: command.Fast,
@@ -26,35 +26,35 @@ func (s *Server) describeCommands() []command.Command {
 			},
 			{
 				Name: "info", Syntax: "[command-name ...]",
-				Summary: "Shows the properties of commands", Arity: -2, Conn: s.commandInfo,
+				Summary: "Shows the properties of commands", Arity: -2, Conn: s.runCommandInfo,
 			},
 			{
 				Name: "docs", Syntax: "[command-name ...]",
-				Summary: "Explains commands and their arguments", Arity: -2, Conn: s.commandDocs,
+				Summary: "Explains commands and their arguments", Arity: -2, Conn: s.runCommandDocs,
 			},
 			{
 				Name: "list", Syntax: "[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
-				Summary: "Lists the names of commands", Arity: -2, Conn: s.commandList,
+				Summary: "Lists the names of commands", Arity: -2, Conn: s.runCommandList,
 			},
 			{
 				Name: "getkeys", Syntax: "command [argument ...]",
-				Summary: "Shows which arguments of a command are keys", Arity: -3, Conn: s.commandGetKeys,
+				Summary: "Shows which arguments of a command are keys", Arity: -3, Conn: s.runCommandGetKeys,
 			},
 		},
 	}}
 }
 
-func describeAll(commands []*command.Command, clusterPort bool) []any {
+func commandInfoReplies(commands []*command.Command, clusterPort bool) []any {
 	all := make([]any, len(commands))
 	for i, c := range commands {
-		all[i] = describe(c, clusterPort)
+		all[i] = commandInfoReply(c, clusterPort)
 	}
 	return all
 }
 
-// describe returns the ten fields of a command: name, arity, flags, first key, last key, step, ACL categories,
+// commandInfoReply returns the ten fields of a command: name, arity, flags, first key, last key, step, ACL categories,
 // tips (none), key specifications, subcommands.
-func describe(c *command.Command, clusterPort bool) []any {
+func commandInfoReply(c *command.Command, clusterPort bool) []any {
 	if clusterPort && c.Group == "limits" && c.LastKey != c.FirstKey {
 		// Cluster clients refuse a command whose keys are in several slots. The server routes each limit itself.
 		first := *c
@@ -63,7 +63,7 @@ func describe(c *command.Command, clusterPort bool) []any {
 	}
 	subs := make([]any, len(c.Sub))
 	for i := range c.Sub {
-		subs[i] = describe(&c.Sub[i], clusterPort)
+		subs[i] = commandInfoReply(&c.Sub[i], clusterPort)
 	}
 	flags := resp.Words(c.Flags.Names())
 	if c.Keys != nil {
@@ -75,8 +75,8 @@ func describe(c *command.Command, clusterPort bool) []any {
 // maxNames limits how many commands one call may ask about, because a few bytes ask for kilobytes.
 const maxNames = 1024
 
-// tooMany replies an error if there are more than maxNames.
-func tooMany(c *command.ConnCtx, names [][]byte) bool {
+// rejectTooManyNames replies an error if there are more than maxNames.
+func rejectTooManyNames(c *command.ConnCtx, names [][]byte) bool {
 	if len(names) > maxNames {
 		c.W.Error("ERR too many command names: want at most " + strconv.Itoa(maxNames))
 		return true
@@ -84,28 +84,28 @@ func tooMany(c *command.ConnCtx, names [][]byte) bool {
 	return false
 }
 
-func (s *Server) commandInfo(c *command.ConnCtx) {
+func (s *Server) runCommandInfo(c *command.ConnCtx) {
 	names := c.Args[2:]
-	if tooMany(c, names) {
+	if rejectTooManyNames(c, names) {
 		return
 	}
 	if len(names) == 0 {
-		c.W.Value(describeAll(s.Commands.Top, c.Conn.Cluster))
+		c.W.Value(commandInfoReplies(s.Commands.Top, c.Conn.Cluster))
 		return
 	}
 	c.W.Array(len(names))
 	for _, name := range names {
 		if found := s.Commands.Named(name); found != nil {
-			c.W.Value(describe(found, c.Conn.Cluster))
+			c.W.Value(commandInfoReply(found, c.Conn.Cluster))
 		} else {
 			c.W.NullArray()
 		}
 	}
 }
 
-func (s *Server) commandDocs(c *command.ConnCtx) {
+func (s *Server) runCommandDocs(c *command.ConnCtx) {
 	names := c.Args[2:]
-	if tooMany(c, names) {
+	if rejectTooManyNames(c, names) {
 		return
 	}
 	list := s.Commands.Top
@@ -119,29 +119,29 @@ func (s *Server) commandDocs(c *command.ConnCtx) {
 	}
 	docs := resp.Map{}
 	for _, found := range list {
-		docs = append(docs, found.FullName(), document(found))
+		docs = append(docs, found.FullName(), commandDocsReply(found))
 	}
 	c.W.Value(docs)
 }
 
-// document returns the documentation of a command, as COMMAND DOCS replies it.
-func document(c *command.Command) resp.Map {
+// commandDocsReply returns the documentation of a command, as COMMAND DOCS replies it.
+func commandDocsReply(c *command.Command) resp.Map {
 	doc := resp.Map{"summary", c.Summary, "since", c.Since, "group", c.Group}
 	if c.Syntax != "" && c.Sub == nil {
-		doc = append(doc, "arguments", documentArguments(parseSyntax(c.Syntax), hasKeys(c)))
+		doc = append(doc, "arguments", argumentDocsReply(parseSyntax(c.Syntax), hasKeys(c)))
 	}
 	if len(c.Sub) > 0 {
 		subs := resp.Map{}
 		for i := range c.Sub {
-			subs = append(subs, c.Sub[i].FullName(), document(&c.Sub[i]))
+			subs = append(subs, c.Sub[i].FullName(), commandDocsReply(&c.Sub[i]))
 		}
 		doc = append(doc, "subcommands", subs)
 	}
 	return doc
 }
 
-// commandList lists subcommands only with a filter, so that the plain list has COMMAND COUNT names.
-func (s *Server) commandList(c *command.ConnCtx) {
+// runCommandList lists subcommands only with a filter, so that the plain list has COMMAND COUNT names.
+func (s *Server) runCommandList(c *command.ConnCtx) {
 	args := c.Args[2:]
 	keep := func(*command.Command) bool { return true }
 	switch {

@@ -19,7 +19,7 @@ type Usage struct {
 // Usage returns each command that was called or refused, by its name.
 func (s *Server) Usage() iter.Seq2[string, *Usage] {
 	return func(yield func(string, *Usage) bool) {
-		s.gatherUsage()
+		s.mergeUsageStripes()
 		for i := range s.usage {
 			if u := &s.usage[i]; u.Calls()+u.Rejected.Load() > 0 && !yield(s.Commands.All[i].FullName(), u) {
 				return
@@ -28,10 +28,10 @@ func (s *Server) Usage() iter.Seq2[string, *Usage] {
 	}
 }
 
-// add counts n calls that took share ns each.
-func (u *Usage) add(n, share int64) {
-	u.times[timeBucket(share)].Add(n)
-	u.Time.Add(n * share)
+// recordCalls counts n calls that took share ns each.
+func (u *Usage) recordCalls(n, nsPerCall int64) {
+	u.times[latencyBucketIndex(nsPerCall)].Add(n)
+	u.Time.Add(n * nsPerCall)
 }
 
 // reset forgets everything. Calls at the same moment may be lost.
@@ -50,7 +50,7 @@ func (u *Usage) Calls() int64 { return u.Within(1<<63 - 1) }
 // Within counts the calls that took at most this long. It may miss some that took only a little less.
 func (u *Usage) Within(limit time.Duration) (n int64) {
 	for b := range u.times {
-		if bucketEnd(b) <= int64(limit) {
+		if bucketUpperBound(b) <= int64(limit) {
 			n += u.times[b].Load()
 		}
 	}
@@ -60,32 +60,32 @@ func (u *Usage) Within(limit time.Duration) (n int64) {
 // Times are counted in buckets of 1, 2, 4, 8 … ns, each divided into eight. So a time is known to an eighth
 // of itself. The last bucket has all times from two minutes on.
 const (
-	timeSub     = 8
-	timeBuckets = 34*timeSub + timeSub
+	subBuckets  = 8
+	timeBuckets = 34*subBuckets + subBuckets
 )
 
-// timeBucket returns the bucket of a time in ns, from 0.
-func timeBucket(ns int64) int {
+// latencyBucketIndex returns the bucket of a time in ns, from 0.
+func latencyBucketIndex(ns int64) int {
 	v := uint64(max(ns, 0))
-	if v < 2*timeSub {
+	if v < 2*subBuckets {
 		return int(v)
 	}
 	e := bits.Len64(v) - 4 // v>>e is 8 to 15
-	return min(e*timeSub+int(v>>e), timeBuckets-1)
+	return min(e*subBuckets+int(v>>e), timeBuckets-1)
 }
 
-// bucketEnd returns the longest time in ns of the bucket. The last one also has longer times.
-func bucketEnd(bucket int) int64 {
-	if bucket < 2*timeSub {
+// bucketUpperBound returns the longest time in ns of the bucket. The last one also has longer times.
+func bucketUpperBound(bucket int) int64 {
+	if bucket < 2*subBuckets {
 		return int64(bucket)
 	}
-	e := bucket/timeSub - 1
-	return int64(bucket%timeSub+timeSub+1)<<e - 1
+	e := bucket/subBuckets - 1
+	return int64(bucket%subBuckets+subBuckets+1)<<e - 1
 }
 
-// quantile returns a time in ns that the fraction q of all calls, 0 to 1, did not exceed. It is the end of a
+// latencyQuantile returns a time in ns that the fraction q of all calls, 0 to 1, did not exceed. It is the end of a
 // bucket, so it may be an eighth too long, but never too short.
-func (u *Usage) quantile(q float64) int64 {
+func (u *Usage) latencyQuantile(q float64) int64 {
 	var t Times
 	t.add(u)
 	return t.Quantile(q)
@@ -96,7 +96,7 @@ type Times [timeBuckets]int64
 
 // DecisionTimes returns those of all decisions since the start, by commands and over HTTP.
 func (s *Server) DecisionTimes() (t Times) {
-	s.gatherUsage()
+	s.mergeUsageStripes()
 	for i := range s.usage {
 		if s.Commands.All[i].Policies != nil {
 			t.add(&s.usage[i])
@@ -130,7 +130,7 @@ func (t *Times) Quantile(q float64) int64 {
 	for b, n := range t {
 		rank -= n
 		if n > 0 && rank <= 0 {
-			return bucketEnd(b)
+			return bucketUpperBound(b)
 		}
 	}
 	return 0

@@ -10,22 +10,22 @@ import (
 
 func TestTimeBucketsAreAnEighthWide(t *testing.T) {
 	for b := range timeBuckets - 1 {
-		end := bucketEnd(b)
-		if timeBucket(end) != b || timeBucket(end+1) != b+1 {
-			t.Fatalf("bucket %d ends at %d: %d is in %d, the next in %d", b, end, end, timeBucket(end), timeBucket(end+1))
+		end := bucketUpperBound(b)
+		if latencyBucketIndex(end) != b || latencyBucketIndex(end+1) != b+1 {
+			t.Fatalf("bucket %d ends at %d: %d is in %d, the next in %d", b, end, end, latencyBucketIndex(end), latencyBucketIndex(end+1))
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		ns := rapid.Int64Range(0, bucketEnd(timeBuckets-1)).Draw(t, "ns")
-		end := bucketEnd(timeBucket(ns))
-		if end < ns || end-ns > ns/timeSub {
+		ns := rapid.Int64Range(0, bucketUpperBound(timeBuckets-1)).Draw(t, "ns")
+		end := bucketUpperBound(latencyBucketIndex(ns))
+		if end < ns || end-ns > ns/subBuckets {
 			t.Fatalf("%d is said to be %d", ns, end)
 		}
 	})
-	if timeBucket(1<<62) != timeBuckets-1 || timeBucket(-1) != 0 {
+	if latencyBucketIndex(1<<62) != timeBuckets-1 || latencyBucketIndex(-1) != 0 {
 		t.Error("what is out of range is not in the outer buckets")
 	}
-	if end := bucketEnd(timeBuckets - 2); end < 120e9 {
+	if end := bucketUpperBound(timeBuckets - 2); end < 120e9 {
 		t.Errorf("the last bucket begins at %d ns, want two minutes or more", end+1)
 	}
 }
@@ -36,9 +36,9 @@ func TestQuantileIsNeverBelowTheTruth(t *testing.T) {
 		q := rapid.SampledFrom([]float64{0.5, 0.99, 0.999}).Draw(t, "q")
 		var u Usage
 		for _, ns := range times {
-			u.add(1, ns)
+			u.recordCalls(1, ns)
 		}
-		got := u.quantile(q)
+		got := u.latencyQuantile(q)
 		within := 0
 		for _, ns := range times {
 			if ns <= got {
@@ -62,7 +62,7 @@ func TestCountsOfManyConnectionsAddUp(t *testing.T) {
 				s.Observe(&conn, r, 0, 2000)
 				s.AddCommands(len(r))
 				if i == 50 {
-					s.gatherUsage()
+					s.mergeUsageStripes()
 				}
 				if total := s.TotalCommands(); total < 2*(i+1) {
 					t.Errorf("%d commands in all, after %d of one connection", total, 2*(i+1))

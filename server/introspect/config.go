@@ -24,8 +24,8 @@ type Param struct {
 	Share func(value string) error
 }
 
-// findParam returns the setting with that name, in any case, or nil.
-func (s *Server) findParam(name []byte) *Param {
+// findConfigParam returns the setting with that name, in any case, or nil.
+func (s *Server) findConfigParam(name []byte) *Param {
 	for i := range s.Config {
 		if command.EqualFold(name, s.Config[i].Name) {
 			return &s.Config[i]
@@ -45,31 +45,31 @@ func (s *Server) configCommands() []command.Command {
 		Sub: []command.Command{
 			{
 				Name: "get", Syntax: "pattern [pattern ...]",
-				Summary: "Shows the settings that match", Arity: -3, Flags: command.Admin, Conn: s.configGet,
+				Summary: "Shows the settings that match", Arity: -3, Flags: command.Admin, Conn: s.runConfigGet,
 				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name: "set", Syntax: "parameter value [parameter value ...]",
-				Summary: "Changes settings until the next start", Arity: -4, Flags: command.Admin, Conn: s.configSet,
+				Summary: "Changes settings until the next start", Arity: -4, Flags: command.Admin, Conn: s.runConfigSet,
 				// An unknown name may be a mistyped requirepass, or the password itself.
 				Secret: func(args [][]byte, i int) bool {
 					if i < 2 {
 						return false
 					}
-					p := s.findParam(args[i-i%2])
+					p := s.findConfigParam(args[i-i%2])
 					return p == nil || (p.Secret && i%2 == 1)
 				},
 				Traits: traits.Set{Audit: traits.Audited},
 			},
 			{
-				Name: "resetstat", Summary: "Sets the counters of INFO to 0", Arity: 2, Flags: command.Admin, Conn: s.resetStat,
+				Name: "resetstat", Summary: "Sets the counters of INFO to 0", Arity: 2, Flags: command.Admin, Conn: s.runConfigResetStat,
 				Traits: traits.Set{Audit: traits.Audited},
 			},
 		},
 	}}
 }
 
-func (s *Server) configGet(c *command.ConnCtx) {
+func (s *Server) runConfigGet(c *command.ConnCtx) {
 	left := command.MaxPattern
 	for _, pattern := range c.Args[2:] {
 		left -= max(len(pattern), 1)
@@ -87,20 +87,20 @@ func (s *Server) configGet(c *command.ConnCtx) {
 	c.W.Value(found)
 }
 
-// configSet checks every value before it applies the first one.
-func (s *Server) configSet(c *command.ConnCtx) {
+// runConfigSet checks every value before it applies the first one.
+func (s *Server) runConfigSet(c *command.ConnCtx) {
 	pairs := c.Args[2:]
 	if len(pairs)%2 != 0 {
 		c.W.Error(command.ErrArity(c.Cmd))
 		return
 	}
-	failed := func(name, why string) {
-		c.W.Error("ERR CONFIG SET failed (possibly related to argument '" + name + "') - " + why)
+	failed := func(name, reason string) {
+		c.W.Error("ERR CONFIG SET failed (possibly related to argument '" + name + "') - " + reason)
 	}
 	seen := map[string]bool{}
 	var apply []func()
 	for ; len(pairs) > 0; pairs = pairs[2:] {
-		p := s.findParam(pairs[0])
+		p := s.findConfigParam(pairs[0])
 		switch {
 		case p == nil:
 			c.W.Error("ERR Unknown option or number of arguments for CONFIG SET - " + policy.Quote(pairs[0]))
@@ -124,7 +124,7 @@ func (s *Server) configSet(c *command.ConnCtx) {
 		apply = append(apply, f)
 	}
 	for pair := range slices.Chunk(c.Args[2:], 2) {
-		if p := s.findParam(pair[0]); p.Share != nil {
+		if p := s.findConfigParam(pair[0]); p.Share != nil {
 			if err := p.Share(string(pair[1])); err != nil {
 				failed(p.Name, err.Error())
 				return
@@ -137,13 +137,13 @@ func (s *Server) configSet(c *command.ConnCtx) {
 	c.W.OK()
 }
 
-func (s *Server) resetStat(c *command.ConnCtx) {
+func (s *Server) runConfigResetStat(c *command.ConnCtx) {
 	s.TotalCommands() // empties the lanes
 	s.Counters.Commands.Store(0)
 	s.Counters.AuthFailures.Store(0)
 	s.Users.Log.ResetCounts()
 	s.errors.reset()
-	s.gatherUsage()
+	s.mergeUsageStripes()
 	for i := range s.usage {
 		s.usage[i].reset()
 	}

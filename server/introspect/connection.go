@@ -19,26 +19,26 @@ func (s *Server) connectionCommands() []command.Command {
 			Name: "hello", Group: "connection", Since: "0.1.0",
 			Syntax:  "[protover [AUTH username password] [SETNAME clientname] [FALLBACK]]",
 			Summary: "Chooses the version of the protocol, and can give the password and a name. With FALLBACK, the reply of a failure mode comes in an array after the text of its CLUSTERDOWN error",
-			Arity:   -1, Flags: command.Fast | command.NoAuth, Conn: s.hello, Secret: helloSecret,
+			Arity:   -1, Flags: command.Fast | command.NoAuth, Conn: s.runHello, Secret: isSecretHelloArg,
 		},
 		{
 			Name: "auth", Group: "connection", Since: "0.1.0",
 			Syntax:  "[username] password",
 			Summary: "Logs in as a user, or as default",
-			Arity:   -2, Flags: command.Fast | command.NoAuth, Conn: s.auth,
+			Arity:   -2, Flags: command.Fast | command.NoAuth, Conn: s.runAuth,
 			Secret: func([][]byte, int) bool { return true },
 		},
 		{
 			Name: "select", Group: "connection", Since: "0.1.0",
 			Syntax:  "index",
 			Summary: "Changes the database of the connection, 0 to 15",
-			Arity:   2, Flags: command.Fast, Conn: selectDB,
+			Arity:   2, Flags: command.Fast, Conn: runSelect,
 		},
 		{
 			Name: "ping", Group: "connection", Since: "0.1.0",
 			Syntax:  "[message]",
 			Summary: "Replies PONG, or the message",
-			Arity:   -1, Flags: command.Fast, Conn: s.ping,
+			Arity:   -1, Flags: command.Fast, Conn: s.runPing,
 		},
 		{
 			Name: "echo", Group: "connection", Since: "0.1.0",
@@ -101,9 +101,9 @@ func (s *Server) authenticate(c *command.ConnCtx, name, password []byte) bool {
 	return true
 }
 
-// hello checks everything before it changes anything. A refused HELLO leaves the connection as it was, except
+// runHello checks everything before it changes anything. A refused HELLO leaves the connection as it was, except
 // that a correct AUTH counts.
-func (s *Server) hello(c *command.ConnCtx) {
+func (s *Server) runHello(c *command.ConnCtx) {
 	proto := c.Conn.Proto
 	args := c.Args[1:]
 	if len(args) > 0 {
@@ -136,8 +136,8 @@ func (s *Server) hello(c *command.ConnCtx) {
 			return
 		}
 	}
-	if line := checkName("Client names", name); line != "" {
-		c.W.Error(line)
+	if errLine := validateClientName("Client names", name); errLine != "" {
+		c.W.Error(errLine)
 		return
 	}
 	if hasAuth && !s.authenticate(c, user, password) {
@@ -166,15 +166,15 @@ func redisMode(cluster bool) string {
 	return "standalone"
 }
 
-// helloSecret reports whether word i may be a password. Only the version and the names of options cannot be a
+// isSecretHelloArg reports whether word i may be a password. Only the version and the names of options cannot be a
 // misplaced one, unless they follow AUTH.
-func helloSecret(args [][]byte, i int) bool {
+func isSecretHelloArg(args [][]byte, i int) bool {
 	isAuth := func(arg []byte) bool { return command.EqualFold(arg, "AUTH") }
 	version := i == 1 && len(args[i]) == 1
 	return (!version && !isAuth(args[i]) && !command.EqualFold(args[i], "SETNAME")) || slices.ContainsFunc(args[1:i], isAuth)
 }
 
-func (s *Server) auth(c *command.ConnCtx) {
+func (s *Server) runAuth(c *command.ConnCtx) {
 	if len(c.Args) > 3 {
 		c.W.Error(command.ErrSyntax)
 		return
@@ -192,7 +192,7 @@ func (s *Server) auth(c *command.ConnCtx) {
 	}
 }
 
-func selectDB(c *command.ConnCtx) {
+func runSelect(c *command.ConnCtx) {
 	digits, negative := bytes.CutPrefix(c.Args[1], []byte("-"))
 	n, ok := command.ParseNumber(digits, math.MaxInt64)
 	switch {
@@ -206,7 +206,7 @@ func selectDB(c *command.ConnCtx) {
 	}
 }
 
-func (s *Server) ping(c *command.ConnCtx) {
+func (s *Server) runPing(c *command.ConnCtx) {
 	c.NotApplied = s.Asker.Exclusion()
 	if c.NotApplied != "" {
 		return

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// advice is what LATENCY DOCTOR says about each event.
-var advice = map[string]string{
+// latencyAdvice is what LATENCY DOCTOR says about each event.
+var latencyAdvice = map[string]string{
 	"command": "A command or pipeline was slow: SLOWLOG GET shows which. Send shorter pipelines. If pause is listed too, the machine is the cause.",
 	"flush":   "Writing the state file was slow. Decisions do not wait for it, but a crash loses more. A small flush_last_bytes in INFO points to a slow or shared disk.",
 	"sweep":   "Removing expired keys is bounded work, so the process was short of CPU time or its memory was swapped. Check both.",
 	"pause":   "The process did not run. Look for CPU throttling (nr_throttled in cpu.stat), steal time, swapping or a suspended machine.",
 }
 
-// doctor returns the text of LATENCY DOCTOR.
-func (s *Server) doctor() string {
+// latencyDoctorReport returns the text of LATENCY DOCTOR.
+func (s *Server) latencyDoctorReport() string {
 	var b strings.Builder
 	threshold, events := s.Latency.From.Load(), s.Latency.list()
 	switch {
@@ -31,7 +31,7 @@ func (s *Server) doctor() string {
 			sum += at.ms
 		}
 		ago := time.Duration(max(now-e.latest().unix, 0)) * time.Second
-		fmt.Fprintf(&b, "%d. %s: %d ms on average, %d ms at worst, last seen %v ago (samples: %d).\n   %s\n", i+1, e.name, sum/n, e.worst, ago, n, advice[e.name])
+		fmt.Fprintf(&b, "%d. %s: %d ms on average, %d ms at worst, last seen %v ago (samples: %d).\n   %s\n", i+1, e.name, sum/n, e.worst, ago, n, latencyAdvice[e.name])
 	}
 	return b.String()
 }

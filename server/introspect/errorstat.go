@@ -10,18 +10,18 @@ import (
 // mean that an error begins with a client's text.
 const maxErrorKinds = 64
 
-// errorKinds counts the errors that were replied, by their first word. The zero value is ready. Any number of
+// errorCounts counts the errors that were replied, by their first word. The zero value is ready. Any number of
 // goroutines may use one.
-type errorKinds struct {
+type errorCounts struct {
 	mu    sync.Mutex
 	kinds map[string]int64
 }
 
 // add counts an error; line is the reply without its sign.
-func (e *errorKinds) add(line string) {
-	word := line
-	if i := strings.IndexAny(line, " \r\n"); i >= 0 {
-		word = line[:i]
+func (e *errorCounts) add(errLine string) {
+	word := errLine
+	if i := strings.IndexAny(errLine, " \r\n"); i >= 0 {
+		word = errLine[:i]
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -40,7 +40,7 @@ func (s *Server) Errors() map[string]int64 {
 	return maps.Clone(s.errors.kinds)
 }
 
-func (e *errorKinds) reset() {
+func (e *errorCounts) reset() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	clear(e.kinds)

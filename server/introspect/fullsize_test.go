@@ -22,7 +22,7 @@ func TestTheLongestSlowLogIsAReplyThatIsSent(t *testing.T) {
 	}
 	exists, _ := commands.Find(args[:2])
 	for range MaxSlowLog {
-		s.noteSlow(&conn, exists.Index(), args, 1, 1)
+		s.recordSlowCommands(&conn, exists.Index(), args, 1, 1)
 	}
 	if n := len(call(t, s, &conn, "SLOWLOG", "GET", "-1")); n > 64<<20 || n < 50<<20 {
 		t.Errorf("the reply has %d bytes", n)

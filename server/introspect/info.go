@@ -26,7 +26,7 @@ func (s *Server) infoCommands() []command.Command {
 		Name: "info", Group: "server", Since: "0.1.0",
 		Syntax:  "[section ...]",
 		Summary: "Shows what the server is doing",
-		Arity:   -1, Conn: func(c *command.ConnCtx) { c.W.Verbatim("txt", s.info(c.Args[1:], c.Conn.Cluster)) },
+		Arity:   -1, Conn: func(c *command.ConnCtx) { c.W.Verbatim("txt", s.formatInfo(c.Args[1:], c.Conn.Cluster)) },
 		Traits: traits.Set{Categories: "+@dangerous", Sidecar: true},
 	}}
 }
@@ -35,23 +35,23 @@ func (s *Server) infoCommands() []command.Command {
 // only if they are named, or with all.
 var infoSections = []struct {
 	title string
-	asked bool
+	optIn bool
 	write func(*infoWriter, *Server)
 }{
-	{"Server", false, infoServer},
-	{"Clients", false, infoClients},
-	{"Memory", false, infoMemory},
-	{"Persistence", false, infoPersistence},
-	{"Stats", false, infoStats},
-	{"Replication", false, infoReplication},
-	{"CPU", false, infoCPU},
-	{"TLS", false, infoTLS},
-	{"Errorstats", false, infoErrorstats},
-	{"Commandstats", true, infoCommandstats},
-	{"Latencystats", true, infoLatencystats},
-	{"Cluster", false, infoCluster},
-	{"Revision", false, infoRevision},
-	{"Keyspace", false, infoKeyspace},
+	{"Server", false, writeServerInfo},
+	{"Clients", false, writeClientsInfo},
+	{"Memory", false, writeMemoryInfo},
+	{"Persistence", false, writePersistenceInfo},
+	{"Stats", false, writeStatsInfo},
+	{"Replication", false, writeReplicationInfo},
+	{"CPU", false, writeCPUInfo},
+	{"TLS", false, writeTLSInfo},
+	{"Errorstats", false, writeErrorStats},
+	{"Commandstats", true, writeCommandStats},
+	{"Latencystats", true, writeLatencyStats},
+	{"Cluster", false, writeClusterInfo},
+	{"Revision", false, writeRevisionInfo},
+	{"Keyspace", false, writeKeyspaceInfo},
 }
 
 // infoWriter collects the lines of INFO.
@@ -62,8 +62,8 @@ type infoWriter struct {
 	clusterPort bool
 }
 
-// keyspace counts the keyspace once for all sections, because that reads every stripe.
-func (w *infoWriter) keyspace(s *Server) engine.Stats {
+// keyspaceStats counts the keyspace once for all sections, because that reads every stripe.
+func (w *infoWriter) keyspaceStats(s *Server) engine.Stats {
 	if w.stats == nil {
 		stats := s.Keyspace()
 		w.stats = &stats
@@ -71,15 +71,15 @@ func (w *infoWriter) keyspace(s *Server) engine.Stats {
 	return *w.stats
 }
 
-func (s *Server) receiptPressure() (settled, lastOpenEviction int64) {
+func (s *Server) receiptEvictionStats() (settled, lastOpenEviction int64) {
 	if s.Asker.State == nil {
 		return 0, 0
 	}
 	return s.Asker.State.ReceiptPressure()
 }
 
-// line writes name:value. A value cannot break the line. Truth values are 1 and 0.
-func (w *infoWriter) line(name string, value any) {
+// writeField writes name:value. A value cannot break the line. Truth values are 1 and 0.
+func (w *infoWriter) writeField(name string, value any) {
 	switch value {
 	case true:
 		value = 1
@@ -92,9 +92,9 @@ func (w *infoWriter) line(name string, value any) {
 
 // Info returns the text of INFO for these sections, in any case. all and everything mean all of them.
 // default, or no name, means all except those with a line for each command.
-func (s *Server) Info(sections [][]byte) string { return s.info(sections, false) }
+func (s *Server) Info(sections [][]byte) string { return s.formatInfo(sections, false) }
 
-func (s *Server) info(sections [][]byte, clusterPort bool) string {
+func (s *Server) formatInfo(sections [][]byte, clusterPort bool) string {
 	usual, all := len(sections) == 0, false
 	for _, name := range sections {
 		usual = usual || command.EqualFold(name, "default")
@@ -102,7 +102,7 @@ func (s *Server) info(sections [][]byte, clusterPort bool) string {
 	}
 	w := infoWriter{clusterPort: clusterPort}
 	for _, section := range infoSections {
-		wanted := all || (usual && !section.asked)
+		wanted := all || (usual && !section.optIn)
 		for i := 0; !wanted && i < len(sections); i++ {
 			wanted = command.EqualFold(sections[i], section.title)
 		}
@@ -118,31 +118,31 @@ func (s *Server) info(sections [][]byte, clusterPort bool) string {
 	return w.String()
 }
 
-func infoServer(w *infoWriter, s *Server) {
+func writeServerInfo(w *infoWriter, s *Server) {
 	now := s.Now()
 	up := int64(max(0, now.Sub(s.Started)).Seconds())
-	w.line("redis_version", RedisVersion)
-	w.line("redis_mode", redisMode(w.clusterPort))
-	w.line("stint_version", s.Version)
-	w.line("go_version", runtime.Version())
-	w.line("os", runtime.GOOS+" "+runtime.GOARCH)
-	w.line("arch_bits", 32<<(^uint(0)>>63))
-	w.line("process_id", os.Getpid())
-	w.line("run_id", s.RunID)
-	w.line("tcp_port", s.Port)
-	w.line("server_time_usec", now.UnixMicro())
-	w.line("clock_ns", s.Clock())
+	w.writeField("redis_version", RedisVersion)
+	w.writeField("redis_mode", redisMode(w.clusterPort))
+	w.writeField("stint_version", s.Version)
+	w.writeField("go_version", runtime.Version())
+	w.writeField("os", runtime.GOOS+" "+runtime.GOARCH)
+	w.writeField("arch_bits", 32<<(^uint(0)>>63))
+	w.writeField("process_id", os.Getpid())
+	w.writeField("run_id", s.RunID)
+	w.writeField("tcp_port", s.Port)
+	w.writeField("server_time_usec", now.UnixMicro())
+	w.writeField("clock_ns", s.Clock())
 	if s.ClockAhead != nil {
-		w.line("clock_ahead_ms", s.ClockAhead().Milliseconds())
+		w.writeField("clock_ahead_ms", s.ClockAhead().Milliseconds())
 	}
-	w.line("uptime_in_seconds", up)
-	w.line("uptime_in_days", up/(24*60*60))
-	w.line("reload_failing", strings.Join(failingFiles(s), ","))
-	w.line("policies_mismatch", s.PolicyMismatch != nil && s.PolicyMismatch())
+	w.writeField("uptime_in_seconds", up)
+	w.writeField("uptime_in_days", up/(24*60*60))
+	w.writeField("reload_failing", strings.Join(optionsWithFailedReload(s), ","))
+	w.writeField("policies_mismatch", s.PolicyMismatch != nil && s.PolicyMismatch())
 }
 
-// failingFiles returns the options whose files have failed to reload, sorted.
-func failingFiles(s *Server) (options []string) {
+// optionsWithFailedReload returns the options whose files have failed to reload, sorted.
+func optionsWithFailedReload(s *Server) (options []string) {
 	add := func(option string, state func() (time.Time, bool)) {
 		if _, failing := state(); failing {
 			options = append(options, option)
@@ -158,13 +158,13 @@ func failingFiles(s *Server) (options []string) {
 	return options
 }
 
-func infoClients(w *infoWriter, s *Server) {
+func writeClientsInfo(w *infoWriter, s *Server) {
 	t := s.Traffic()
-	w.line("connected_clients", t.Current)
-	w.line("maxclients", t.MaxClients)
-	w.line("blocked_clients", 0)
-	w.line("clients_input_bytes", t.Held)
-	w.line("clients_output_bytes", t.HeldReplies)
+	w.writeField("connected_clients", t.Current)
+	w.writeField("maxclients", t.MaxClients)
+	w.writeField("blocked_clients", 0)
+	w.writeField("clients_input_bytes", t.Held)
+	w.writeField("clients_output_bytes", t.HeldReplies)
 }
 
 // Names of the runtime's metrics, in bytes.
@@ -174,11 +174,11 @@ const (
 	metricObjects  = "/memory/classes/heap/objects:bytes"
 )
 
-// infoMemory distinguishes two figures: used_memory is the tables of keys, which maxmemory limits, and
+// writeMemoryInfo distinguishes two figures: used_memory is the tables of keys, which maxmemory limits, and
 // used_memory_rss is the memory of the whole process. If the system does not tell that, it is roughly what
 // the runtime has.
-func infoMemory(w *infoWriter, s *Server) {
-	stats := w.keyspace(s)
+func writeMemoryInfo(w *infoWriter, s *Server) {
+	stats := w.keyspaceStats(s)
 	samples := []metrics.Sample{{Name: metricTotal}, {Name: metricReleased}, {Name: metricObjects}}
 	metrics.Read(samples)
 	bytes := func(i int) uint64 {
@@ -187,29 +187,29 @@ func infoMemory(w *infoWriter, s *Server) {
 		}
 		return samples[i].Value.Uint64()
 	}
-	w.line("used_memory", stats.Memory)
-	w.line("used_memory_human", humanBytes(stats.Memory))
+	w.writeField("used_memory", stats.Memory)
+	w.writeField("used_memory_human", humanBytes(stats.Memory))
 	rss := residentBytes()
 	if rss == 0 {
 		rss = int64(bytes(0) - bytes(1))
 	}
-	w.line("used_memory_rss", rss)
+	w.writeField("used_memory_rss", rss)
 	if stats.Memory > 0 {
-		w.line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(rss)/float64(stats.Memory)))
+		w.writeField("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(rss)/float64(stats.Memory)))
 	}
-	w.line("used_memory_forecast", stats.Memory+stats.HistoryGrowth)
-	w.line("used_memory_heap", bytes(2))
+	w.writeField("used_memory_forecast", stats.Memory+stats.HistoryGrowth)
+	w.writeField("used_memory_heap", bytes(2))
 	scripts, scriptBytes := s.Scripts.Usage()
-	w.line("used_memory_scripts", scriptBytes)
-	w.line("number_of_cached_scripts", scripts)
-	w.line("used_memory_receipts", stats.Receipts.Size)
-	settled, _ := s.receiptPressure()
-	w.line("used_memory_receipts_settled", settled)
-	w.line("maxmemory_receipts", stats.Receipts.MaxSize)
-	w.line("maxmemory", stats.MaxMemory)
-	w.line("maxmemory_human", humanBytes(stats.MaxMemory))
-	w.line("maxmemory_policy", "noeviction")
-	infoRuntime(w)
+	w.writeField("used_memory_scripts", scriptBytes)
+	w.writeField("number_of_cached_scripts", scripts)
+	w.writeField("used_memory_receipts", stats.Receipts.Size)
+	settled, _ := s.receiptEvictionStats()
+	w.writeField("used_memory_receipts_settled", settled)
+	w.writeField("maxmemory_receipts", stats.Receipts.MaxSize)
+	w.writeField("maxmemory", stats.MaxMemory)
+	w.writeField("maxmemory_human", humanBytes(stats.MaxMemory))
+	w.writeField("maxmemory_policy", "noeviction")
+	writeRuntimeInfo(w)
 }
 
 // humanBytes writes a size for people, in Redis's units.
@@ -226,9 +226,9 @@ func humanBytes(n int64) string {
 	return fmt.Sprintf("%.2f%c", f, units[u])
 }
 
-// infoPersistence uses Redis's names for the state file where they fit: the state file stands for the RDB
+// writePersistenceInfo uses Redis's names for the state file where they fit: the state file stands for the RDB
 // file, and there is no append-only file.
-func infoPersistence(w *infoWriter, s *Server) {
+func writePersistenceInfo(w *infoWriter, s *Server) {
 	var p store.SaveStatus
 	durability := "none"
 	if s.Persist != nil {
@@ -240,206 +240,206 @@ func infoPersistence(w *infoWriter, s *Server) {
 	if p.Failing > 0 {
 		status = "err"
 	}
-	w.line("loading", 0)
-	w.line("async_loading", 0)
-	w.line("rdb_changes_since_last_save", p.Changed)
-	w.line("rdb_bgsave_in_progress", p.Saving)
-	w.line("rdb_last_save_time", s.lastSave())
-	w.line("rdb_last_bgsave_status", status)
-	w.line("rdb_last_bgsave_time_sec", lastSeconds(p))
-	w.line("rdb_current_bgsave_time_sec", -1)
-	w.line("rdb_saves", p.Flushes)
-	w.line("aof_enabled", 0)
-	w.line("aof_rewrite_in_progress", 0)
-	w.line("durability", durability)
-	w.line("flush_interval_ms", p.Interval.Milliseconds())
-	w.line("flush_last_duration_us", p.LastDuration.Microseconds())
-	w.line("flush_last_keys", p.LastKeys)
-	w.line("flush_last_bytes", p.LastBytes)
-	w.line("flush_count", p.Flushes)
-	w.line("flush_failures", p.Failures)
-	w.line("flush_failing", p.Failing)
-	w.line("flush_last_error", p.LastError)
-	w.line("journal_enabled", p.Journal)
-	w.line("journal_failing", p.JournalFailing)
-	w.line("journal_failures", p.JournalFailures)
-	w.line("journal_last_error", p.JournalError)
-	w.line("journal_file_bytes", p.JournalBytes)
-	w.line("state_file_bytes", p.FileBytes)
-	w.line("compacting", p.Compacting)
-	w.line("compactions", p.Compactions)
+	w.writeField("loading", 0)
+	w.writeField("async_loading", 0)
+	w.writeField("rdb_changes_since_last_save", p.Changed)
+	w.writeField("rdb_bgsave_in_progress", p.Saving)
+	w.writeField("rdb_last_save_time", s.lastSaveUnix())
+	w.writeField("rdb_last_bgsave_status", status)
+	w.writeField("rdb_last_bgsave_time_sec", lastSaveDurationSeconds(p))
+	w.writeField("rdb_current_bgsave_time_sec", -1)
+	w.writeField("rdb_saves", p.Flushes)
+	w.writeField("aof_enabled", 0)
+	w.writeField("aof_rewrite_in_progress", 0)
+	w.writeField("durability", durability)
+	w.writeField("flush_interval_ms", p.Interval.Milliseconds())
+	w.writeField("flush_last_duration_us", p.LastDuration.Microseconds())
+	w.writeField("flush_last_keys", p.LastKeys)
+	w.writeField("flush_last_bytes", p.LastBytes)
+	w.writeField("flush_count", p.Flushes)
+	w.writeField("flush_failures", p.Failures)
+	w.writeField("flush_failing", p.Failing)
+	w.writeField("flush_last_error", p.LastError)
+	w.writeField("journal_enabled", p.Journal)
+	w.writeField("journal_failing", p.JournalFailing)
+	w.writeField("journal_failures", p.JournalFailures)
+	w.writeField("journal_last_error", p.JournalError)
+	w.writeField("journal_file_bytes", p.JournalBytes)
+	w.writeField("state_file_bytes", p.FileBytes)
+	w.writeField("compacting", p.Compacting)
+	w.writeField("compactions", p.Compactions)
 }
 
-// lastSeconds returns how many whole seconds the last save took, or -1 before the first one.
-func lastSeconds(p store.SaveStatus) int64 {
+// lastSaveDurationSeconds returns how many whole seconds the last save took, or -1 before the first one.
+func lastSaveDurationSeconds(p store.SaveStatus) int64 {
 	if p.Flushes == 0 {
 		return -1
 	}
 	return int64(p.LastDuration / time.Second)
 }
 
-func infoStats(w *infoWriter, s *Server) {
+func writeStatsInfo(w *infoWriter, s *Server) {
 	t := s.Traffic()
-	w.line("total_connections_received", t.Accepted)
-	w.line("total_commands_processed", s.TotalCommands())
-	w.line("instantaneous_ops_per_sec", s.perSecond.Load())
-	w.line("total_net_input_bytes", t.BytesIn)
-	w.line("total_net_output_bytes", t.BytesOut)
-	w.line("rejected_connections", t.Rejected)
-	w.line("expired_keys", w.keyspace(s).Expired)
-	w.line("evicted_keys", 0)
-	w.line("decisions_allowed", w.keyspace(s).Allowed)
-	w.line("decisions_refused", w.keyspace(s).Refused)
+	w.writeField("total_connections_received", t.Accepted)
+	w.writeField("total_commands_processed", s.TotalCommands())
+	w.writeField("instantaneous_ops_per_sec", s.perSecond.Load())
+	w.writeField("total_net_input_bytes", t.BytesIn)
+	w.writeField("total_net_output_bytes", t.BytesOut)
+	w.writeField("rejected_connections", t.Rejected)
+	w.writeField("expired_keys", w.keyspaceStats(s).Expired)
+	w.writeField("evicted_keys", 0)
+	w.writeField("decisions_allowed", w.keyspaceStats(s).Allowed)
+	w.writeField("decisions_refused", w.keyspaceStats(s).Refused)
 	channels, patterns := s.Messages.Counts()
-	w.line("pubsub_channels", channels)
-	w.line("pubsub_patterns", patterns)
-	w.line("acl_access_denied_auth", s.Counters.AuthFailures.Load())
-	w.line("acl_access_denied_cmd", s.Users.Log.Count(acl.NoCommand))
-	w.line("acl_access_denied_key", s.Users.Log.Count(acl.NoKey))
-	w.line("acl_access_denied_channel", s.Users.Log.Count(acl.NoChannel))
-	w.line("client_output_buffer_limit_disconnections", t.SlowClosed)
-	w.line("protocol_errors", t.ProtocolErrors)
-	w.line("tls_on_plain_port_closed", t.TLSClosed)
-	w.line("idle_connections_closed", t.IdleClosed)
-	w.line("accept_errors", t.AcceptErrors)
+	w.writeField("pubsub_channels", channels)
+	w.writeField("pubsub_patterns", patterns)
+	w.writeField("acl_access_denied_auth", s.Counters.AuthFailures.Load())
+	w.writeField("acl_access_denied_cmd", s.Users.Log.Count(acl.NoCommand))
+	w.writeField("acl_access_denied_key", s.Users.Log.Count(acl.NoKey))
+	w.writeField("acl_access_denied_channel", s.Users.Log.Count(acl.NoChannel))
+	w.writeField("client_output_buffer_limit_disconnections", t.SlowClosed)
+	w.writeField("protocol_errors", t.ProtocolErrors)
+	w.writeField("tls_on_plain_port_closed", t.TLSClosed)
+	w.writeField("idle_connections_closed", t.IdleClosed)
+	w.writeField("accept_errors", t.AcceptErrors)
 	total := int64(0)
 	for _, n := range s.Errors() {
 		total += n
 	}
-	w.line("total_error_replies", total)
-	w.line("log_lines_dropped", s.Audit.DroppedLines())
-	w.line("slowlog_len", s.Slowlog.len())
-	w.line("latency_events", len(s.Latency.list()))
-	w.line("http_connections_closed", t.HTTPClosed)
-	w.line("connection_panics", t.Panics)
-	w.line("disconnects", joinCounts(t.Disconnects.All()))
-	w.line("gateway_errors", joinCounts(s.Asker.Wiring.All()))
-	w.line("envoy_dropped_cost_recent", s.Asker.Wiring.DescribeDroppedCosts())
-	w.line("unknown_policy_recent", s.Asker.Errors.UnknownPolicies.Describe(s.Asker.State))
-	w.line("unknown_tiers", s.Asker.UnknownTiers.Count())
-	w.line("unknown_tier_recent", s.Asker.UnknownTiers.Describe(s.Asker.State))
-	w.line("tier_in_key_recent", s.Asker.UnknownTiers.DescribeInKey())
-	w.line("forgotten_units", w.keyspace(s).Forgotten)
-	w.line("expired_leases", w.keyspace(s).Ended)
-	receipts := w.keyspace(s).Receipts
-	w.line("receipts", receipts.Stored)
-	w.line("receipts_repeats", receipts.Repeats)
-	w.line("receipts_settled", receipts.Settled)
-	w.line("receipts_unknown", receipts.Unknown)
-	w.line("receipts_evicted_open", receipts.EvictedOpen)
-	w.line("receipts_evicted_settled", receipts.EvictedSettled)
-	w.line("receipts_last_eviction_time", receipts.LastEviction/int64(time.Second))
-	_, lastOpenEviction := s.receiptPressure()
-	w.line("receipts_last_open_eviction_time", lastOpenEviction/int64(time.Second))
-	w.line("usage_histories", w.keyspace(s).Histories)
-	w.line("usage_gaps", w.keyspace(s).OpenGaps)
-	w.line("policies", w.keyspace(s).Policies)
+	w.writeField("total_error_replies", total)
+	w.writeField("log_lines_dropped", s.Audit.DroppedLines())
+	w.writeField("slowlog_len", s.Slowlog.len())
+	w.writeField("latency_events", len(s.Latency.list()))
+	w.writeField("http_connections_closed", t.HTTPClosed)
+	w.writeField("connection_panics", t.Panics)
+	w.writeField("disconnects", joinCounts(t.Disconnects.All()))
+	w.writeField("gateway_errors", joinCounts(s.Asker.Wiring.All()))
+	w.writeField("envoy_dropped_cost_recent", s.Asker.Wiring.DescribeDroppedCosts())
+	w.writeField("unknown_policy_recent", s.Asker.Errors.UnknownPolicies.Describe(s.Asker.State))
+	w.writeField("unknown_tiers", s.Asker.UnknownTiers.Count())
+	w.writeField("unknown_tier_recent", s.Asker.UnknownTiers.Describe(s.Asker.State))
+	w.writeField("tier_in_key_recent", s.Asker.UnknownTiers.DescribeInKey())
+	w.writeField("forgotten_units", w.keyspaceStats(s).Forgotten)
+	w.writeField("expired_leases", w.keyspaceStats(s).Ended)
+	receipts := w.keyspaceStats(s).Receipts
+	w.writeField("receipts", receipts.Stored)
+	w.writeField("receipts_repeats", receipts.Repeats)
+	w.writeField("receipts_settled", receipts.Settled)
+	w.writeField("receipts_unknown", receipts.Unknown)
+	w.writeField("receipts_evicted_open", receipts.EvictedOpen)
+	w.writeField("receipts_evicted_settled", receipts.EvictedSettled)
+	w.writeField("receipts_last_eviction_time", receipts.LastEviction/int64(time.Second))
+	_, lastOpenEviction := s.receiptEvictionStats()
+	w.writeField("receipts_last_open_eviction_time", lastOpenEviction/int64(time.Second))
+	w.writeField("usage_histories", w.keyspaceStats(s).Histories)
+	w.writeField("usage_gaps", w.keyspaceStats(s).OpenGaps)
+	w.writeField("policies", w.keyspaceStats(s).Policies)
 	failing := false
 	if s.PolicyFile != nil {
 		_, failing = s.PolicyFile()
 	}
-	w.line("policies_failing", failing)
+	w.writeField("policies_failing", failing)
 }
 
-func infoReplication(w *infoWriter, _ *Server) {
+func writeReplicationInfo(w *infoWriter, _ *Server) {
 	// Clients look for a master and send it all commands. Every node accepts them.
-	w.line("role", "master")
-	w.line("connected_slaves", 0)
-	w.line("master_repl_offset", 0)
+	w.writeField("role", "master")
+	w.writeField("connected_slaves", 0)
+	w.writeField("master_repl_offset", 0)
 }
 
-func infoCPU(w *infoWriter, _ *Server) {
+func writeCPUInfo(w *infoWriter, _ *Server) {
 	sys, user := cpuTime()
-	w.line("used_cpu_sys", fmt.Sprintf("%.6f", sys.Seconds()))
-	w.line("used_cpu_user", fmt.Sprintf("%.6f", user.Seconds()))
+	w.writeField("used_cpu_sys", fmt.Sprintf("%.6f", sys.Seconds()))
+	w.writeField("used_cpu_user", fmt.Sprintf("%.6f", user.Seconds()))
 }
 
-func infoCluster(w *infoWriter, s *Server) {
-	w.line("cluster_enabled", w.clusterPort) // Redis Cluster
-	w.sidecar(s)
-	w.secondLimiter(s)
+func writeClusterInfo(w *infoWriter, s *Server) {
+	w.writeField("cluster_enabled", w.clusterPort) // Redis Cluster
+	w.writeSidecarFields(s)
+	w.writeSplitBrainField(s)
 	if s.Cluster == nil {
 		return
 	}
-	w.line("fail_mode", s.Asker.Mode)
-	w.line("fail_mode_active", s.Asker.Outage())
-	w.line("fail_mode_recent", s.Asker.Failing())
+	w.writeField("fail_mode", s.Asker.Mode)
+	w.writeField("fail_mode_active", s.Asker.Outage())
+	w.writeField("fail_mode_recent", s.Asker.Failing())
 	for _, mode := range policy.FailModes {
-		w.line("failed_decisions_"+mode.String(), s.Asker.Answered[mode].Load())
+		w.writeField("failed_decisions_"+mode.String(), s.Asker.Answered[mode].Load())
 	}
-	w.line("commands_not_decided", s.Asker.NotDecided())
-	w.line("commands_indeterminate", s.Asker.Unknown.Load())
-	w.line("commands_resent", s.Asker.Resent.Load())
-	w.cluster("raft_", s.Cluster.Status())
-	w.shards(s)
+	w.writeField("commands_not_decided", s.Asker.NotDecided())
+	w.writeField("commands_indeterminate", s.Asker.Unknown.Load())
+	w.writeField("commands_resent", s.Asker.Resent.Load())
+	w.writeClusterStatus("raft_", s.Cluster.Status())
+	w.writeShardFields(s)
 }
 
-// infoKeyspace counts the keys that are not full. Limits always expire, Redis values only with a TTL.
-func infoKeyspace(w *infoWriter, s *Server) {
-	w.keysElsewhere(s)
-	for db, n := range w.keyspace(s).Keys {
+// writeKeyspaceInfo counts the keys that are not full. Limits always expire, Redis values only with a TTL.
+func writeKeyspaceInfo(w *infoWriter, s *Server) {
+	w.writeSidecarKeyspaceNote(s)
+	for db, n := range w.keyspaceStats(s).Keys {
 		if n > 0 {
-			w.line(fmt.Sprintf("db%d", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", n, n-w.keyspace(s).Persistent[db]))
+			w.writeField(fmt.Sprintf("db%d", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=0", n, n-w.keyspaceStats(s).Persistent[db]))
 		}
 	}
 }
 
-// infoErrorstats counts the errors that were replied, by their first word.
-func infoErrorstats(w *infoWriter, s *Server) {
+// writeErrorStats counts the errors that were replied, by their first word.
+func writeErrorStats(w *infoWriter, s *Server) {
 	counts := s.Errors()
 	for _, word := range slices.Sorted(maps.Keys(counts)) {
-		w.line("errorstat_"+word, fmt.Sprintf("count=%d", counts[word]))
+		w.writeField("errorstat_"+word, fmt.Sprintf("count=%d", counts[word]))
 	}
 }
 
-// infoCommandstats shows how often each command was called or refused, and its share of the time of its
+// writeCommandStats shows how often each command was called or refused, and its share of the time of its
 // batches.
-func infoCommandstats(w *infoWriter, s *Server) {
+func writeCommandStats(w *infoWriter, s *Server) {
 	for name, u := range s.Usage() {
 		calls, ns := u.Calls(), u.Time.Load()
-		w.line("cmdstat_"+name, fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
+		w.writeField("cmdstat_"+name, fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
 			calls, ns/1e3, float64(ns)/1e3/float64(max(calls, 1)), u.Rejected.Load(), u.Failed.Load()))
 	}
 }
 
-// infoLatencystats shows for each command the microseconds that half of the calls, 99 % and 99.9 % did not
+// writeLatencyStats shows for each command the microseconds that half of the calls, 99 % and 99.9 % did not
 // exceed.
-func infoLatencystats(w *infoWriter, s *Server) {
+func writeLatencyStats(w *infoWriter, s *Server) {
 	for name, u := range s.Usage() {
 		if u.Calls() > 0 {
-			us := func(q float64) float64 { return float64(u.quantile(q)) / 1e3 }
-			w.line("latency_percentiles_usec_"+name, fmt.Sprintf("p50=%.3f,p99=%.3f,p99.9=%.3f", us(0.5), us(0.99), us(0.999)))
+			us := func(q float64) float64 { return float64(u.latencyQuantile(q)) / 1e3 }
+			w.writeField("latency_percentiles_usec_"+name, fmt.Sprintf("p50=%.3f,p99=%.3f,p99.9=%.3f", us(0.5), us(0.99), us(0.999)))
 		}
 	}
 }
 
-// infoRuntime shows the cost of Go's runtime: its collector sometimes stops everything else.
-func infoRuntime(w *infoWriter) {
+// writeRuntimeInfo shows the cost of Go's runtime: its collector sometimes stops everything else.
+func writeRuntimeInfo(w *infoWriter) {
 	var gc debug.GCStats
 	debug.ReadGCStats(&gc)
 	worst := time.Duration(0)
 	for _, pause := range gc.Pause {
 		worst = max(worst, pause)
 	}
-	w.line("gc_runs", gc.NumGC)
-	w.line("gc_pause_total_us", gc.PauseTotal.Microseconds())
-	w.line("gc_pause_max_us", worst.Microseconds()) // of the last 256, which Go remembers
-	w.line("goroutines", runtime.NumGoroutine())
+	w.writeField("gc_runs", gc.NumGC)
+	w.writeField("gc_pause_total_us", gc.PauseTotal.Microseconds())
+	w.writeField("gc_pause_max_us", worst.Microseconds()) // of the last 256, which Go remembers
+	w.writeField("goroutines", runtime.NumGoroutine())
 }
 
-// infoTLS shows what a monitor must know of the certificate: when it expires. Without TLS all fields are 0.
-func infoTLS(w *infoWriter, s *Server) {
+// writeTLSInfo shows what a monitor must know of the certificate: when it expires. Without TLS all fields are 0.
+func writeTLSInfo(w *infoWriter, s *Server) {
 	var from, until int64
 	var i transport.CertificateInfo
 	if s.TLS != nil {
 		i = s.TLS()
 		from, until = i.NotBefore.Unix(), i.NotAfter.Unix()
 	}
-	w.line("tls_enabled", s.TLS != nil)
-	w.line("tls_certificate_valid_from", from)
-	w.line("tls_certificate_valid_until", until)
-	w.line("tls_client_certificates", i.ClientCAs > 0)
-	w.line("tls_handshakes_failed", s.Traffic().TLSFailed)
+	w.writeField("tls_enabled", s.TLS != nil)
+	w.writeField("tls_certificate_valid_from", from)
+	w.writeField("tls_certificate_valid_until", until)
+	w.writeField("tls_client_certificates", i.ClientCAs > 0)
+	w.writeField("tls_handshakes_failed", s.Traffic().TLSFailed)
 }
 
 // joinCounts returns counts as the value of one field: a=1,b=0.

@@ -33,8 +33,8 @@ func keySpecs(c *command.Command) []any {
 	return []any{resp.Map{"flags", flags, "begin_search", begin, "find_keys", find}}
 }
 
-// commandGetKeys is COMMAND GETKEYS. Its errors are those of Redis, which clients match.
-func (s *Server) commandGetKeys(c *command.ConnCtx) {
+// runCommandGetKeys is COMMAND GETKEYS. Its errors are those of Redis, which clients match.
+func (s *Server) runCommandGetKeys(c *command.ConnCtx) {
 	args := c.Args[2:]
 	switch cmd := s.Commands.Called(args); {
 	case cmd == nil:
@@ -44,7 +44,7 @@ func (s *Server) commandGetKeys(c *command.ConnCtx) {
 	case !cmd.Takes(len(args)):
 		c.W.Error("ERR Invalid number of arguments specified for command")
 	default:
-		keys := keysOf(cmd, args)
+		keys := extractKeys(cmd, args)
 		if keys == nil {
 			c.W.Error("ERR Invalid arguments specified for command")
 			return
@@ -56,8 +56,8 @@ func (s *Server) commandGetKeys(c *command.ConnCtx) {
 	}
 }
 
-// keysOf is Command.Keys for any command that has keys.
-func keysOf(c *command.Command, args [][]byte) (keys [][]byte) {
+// extractKeys is Command.Keys for any command that has keys.
+func extractKeys(c *command.Command, args [][]byte) (keys [][]byte) {
 	if c.Keys != nil {
 		return c.Keys(args)
 	}

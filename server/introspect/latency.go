@@ -36,22 +36,22 @@ func (s *Server) latencyCommands() []command.Command {
 			},
 			{
 				Name: "history", Syntax: "event", Summary: "Shows the latest 160 samples of an event, at most one a second",
-				Rows: "time ms", Arity: 3, Flags: command.Admin, Conn: s.latencyHistory,
+				Rows: "time ms", Arity: 3, Flags: command.Admin, Conn: s.runLatencyHistory,
 				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
-				Name: "graph", Syntax: "event", Summary: "Draws the history of an event", Arity: 3, Flags: command.Admin, Conn: s.latencyGraph,
+				Name: "graph", Syntax: "event", Summary: "Draws the history of an event", Arity: 3, Flags: command.Admin, Conn: s.runLatencyGraph,
 				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name: "doctor", Summary: "Explains the events and what to do about them", Arity: 2, Flags: command.Admin,
 				Traits: traits.Set{Audit: traits.NotAudited},
-				Conn:   func(c *command.ConnCtx) { c.W.Verbatim("txt", s.doctor()) },
+				Conn:   func(c *command.ConnCtx) { c.W.Verbatim("txt", s.latencyDoctorReport()) },
 			},
 			{
 				Name: "histogram", Syntax: "[command-name ...]",
 				Summary: "Counts the calls of commands that took at most 1, 2, 4 ... microseconds",
-				Arity:   -2, Flags: command.Admin, Conn: s.latencyHistogram,
+				Arity:   -2, Flags: command.Admin, Conn: s.runLatencyHistogram,
 				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
@@ -63,7 +63,7 @@ func (s *Server) latencyCommands() []command.Command {
 	}}
 }
 
-func (s *Server) latencyHistory(c *command.ConnCtx) {
+func (s *Server) runLatencyHistory(c *command.ConnCtx) {
 	rows := []any{}
 	for _, at := range s.Latency.find(c.Args[2]).samples {
 		rows = append(rows, []any{at.unix, at.ms})
@@ -74,9 +74,9 @@ func (s *Server) latencyHistory(c *command.ConnCtx) {
 // graphWidth is the longest bar of a graph, in characters.
 const graphWidth = 50
 
-// latencyGraph draws a bar for each sample, the latest first: lines are easier
+// runLatencyGraph draws a bar for each sample, the latest first: lines are easier
 // to read, and to read out, than Redis's columns of a character.
-func (s *Server) latencyGraph(c *command.ConnCtx) {
+func (s *Server) runLatencyGraph(c *command.ConnCtx) {
 	e := s.Latency.find(c.Args[2])
 	if len(e.samples) == 0 {
 		c.W.Error("ERR No samples available for event " + policy.Quote(c.Args[2]))
@@ -98,11 +98,11 @@ func (s *Server) latencyGraph(c *command.ConnCtx) {
 	c.W.Verbatim("txt", b.String())
 }
 
-// latencyHistogram omits unknown commands and those without calls, as Redis does. A container stands for its
+// runLatencyHistogram omits unknown commands and those without calls, as Redis does. A container stands for its
 // subcommands too.
-func (s *Server) latencyHistogram(c *command.ConnCtx) {
+func (s *Server) runLatencyHistogram(c *command.ConnCtx) {
 	names := c.Args[2:]
-	if tooMany(c, names) {
+	if rejectTooManyNames(c, names) {
 		return
 	}
 	wanted := map[string]bool{}
@@ -116,19 +116,19 @@ func (s *Server) latencyHistogram(c *command.ConnCtx) {
 		if container, _, _ := strings.Cut(name, "|"); len(names) > 0 && !wanted[name] && !wanted[container] {
 			continue
 		}
-		if calls, buckets := u.histogram(); calls > 0 {
+		if calls, buckets := u.latencyHistogram(); calls > 0 {
 			rows = append(rows, name, resp.Map{"calls", calls, "histogram_usec", buckets})
 		}
 	}
 	c.W.Value(rows)
 }
 
-// histogram returns the cumulative calls up to 1, 2, 4 … µs, of 1,024 ns each as in Redis. It omits buckets
+// latencyHistogram returns the cumulative calls up to 1, 2, 4 … µs, of 1,024 ns each as in Redis. It omits buckets
 // that add no call.
-func (u *Usage) histogram() (calls int64, buckets resp.Map) {
+func (u *Usage) latencyHistogram() (calls int64, buckets resp.Map) {
 	for b, us := 0, int64(1); b < timeBuckets; us *= 2 {
 		before := calls
-		for ; b < timeBuckets && bucketEnd(b) < us<<10; b++ {
+		for ; b < timeBuckets && bucketUpperBound(b) < us<<10; b++ {
 			calls += u.times[b].Load()
 		}
 		if calls > before {

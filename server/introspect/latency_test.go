@@ -71,19 +71,19 @@ func TestLatencyHistogram(t *testing.T) {
 
 func TestDoctorSaysWhatToDo(t *testing.T) {
 	s := newServer()
-	if got := s.doctor(); !strings.Contains(got, "CONFIG SET latency-monitor-threshold 100") {
+	if got := s.latencyDoctorReport(); !strings.Contains(got, "CONFIG SET latency-monitor-threshold 100") {
 		t.Errorf("off: %q", got)
 	}
 	s.Latency.From.Store(100)
-	if got := s.doctor(); !strings.Contains(got, "All is well: nothing took 100 ms or longer") {
+	if got := s.latencyDoctorReport(); !strings.Contains(got, "All is well: nothing took 100 ms or longer") {
 		t.Errorf("well: %q", got)
 	}
-	for event := range advice {
+	for event := range latencyAdvice {
 		s.NoteEvent(event, 100*time.Millisecond)
 		s.NoteEvent(event, 300*time.Millisecond)
 	}
-	got := s.doctor()
-	for event, a := range advice {
+	got := s.latencyDoctorReport()
+	for event, a := range latencyAdvice {
 		if !strings.Contains(got, ". "+event+": 300 ms on average, 300 ms at worst, last seen 0s ago (samples: 1).\n   "+a+"\n") {
 			t.Errorf("%s is not told of:\n%s", event, got)
 		}

@@ -24,16 +24,16 @@ func Ticks() int64 { return int64(time.Since(epoch)) }
 // Observe records that the store decided the requests of c, at least one, between start and end (Ticks).
 func (s *Server) Observe(c *command.Conn, requests []store.Request, start, end int64) {
 	took := end - start
-	share, lane := took/int64(len(requests)), s.lanes.pick()
+	nsPerCall, stripe := took/int64(len(requests)), s.stripes.stripeForGoroutine()
 	for i := 0; i < len(requests); {
 		// Neighbours with the same name are counted together, because a pipeline usually repeats one command.
 		cmd, from := requests[i].Cmd, i
 		for i++; i < len(requests) && requests[i].Cmd == cmd; i++ {
 		}
-		lane.usageOf(cmd).add(int64(i-from), share)
+		stripe.commandUsage(cmd).recordCalls(int64(i-from), nsPerCall)
 	}
 	if s.isSlow(took) {
-		s.noteSlow(c, requests[0].Cmd, requests[0].Args, len(requests), took)
+		s.recordSlowCommands(c, requests[0].Cmd, requests[0].Args, len(requests), took)
 	}
 }
 
@@ -54,7 +54,7 @@ func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
 		if remote && reply[0] == '-' && !bytes.HasPrefix(reply, []byte("-CLUSTERDOWN ")) && !bytes.HasPrefix(reply, []byte("-INDETERMINATE ")) {
 			s.Failed(cmd, reply)
 		}
-		if reply[0] == '-' && s.failsByReply(cmd) {
+		if reply[0] == '-' && s.countsFailuresFromReply(cmd) {
 			s.usage[cmd].Failed.Add(1)
 		}
 		s.Asker.Errors.Reply(s.Commands.All[cmd], reply, c.Addr)
@@ -65,28 +65,28 @@ func (s *Server) Replied(c *command.Conn, b *store.Batch, from int) {
 // this reply. It also publishes what the command has changed about the connection.
 func (s *Server) ObserveConn(client *Client, c *command.ConnCtx, reply []byte, start, end int64) {
 	took, cmd := end-start, c.Cmd.Index()
-	client.publish(c.Conn)
-	s.usage[cmd].add(1, took)
+	client.publishSnapshot(c.Conn)
+	s.usage[cmd].recordCalls(1, took)
 	if len(reply) > 0 && reply[0] == '-' {
 		s.Failed(cmd, reply)
 		s.Asker.Errors.Reply(c.Cmd, reply, c.Conn.Addr)
 	}
 	if s.isSlow(took) {
-		s.noteSlow(c.Conn, cmd, c.Args, 1, took)
+		s.recordSlowCommands(c.Conn, cmd, c.Args, 1, took)
 	}
 }
 
 // Failed counts a command that has replied an error. reply begins with the sign of an error.
 func (s *Server) Failed(cmd int32, reply []byte) {
 	s.errors.add(string(reply[1:]))
-	if uint(cmd) < uint(len(s.usage)) && !s.failsByReply(cmd) {
+	if uint(cmd) < uint(len(s.usage)) && !s.countsFailuresFromReply(cmd) {
 		s.usage[cmd].Failed.Add(1)
 	}
 }
 
-// failsByReply reports whether Replied counts the failed calls of a command instead of Failed. A store gets CHECK as
+// countsFailuresFromReply reports whether Replied counts the failed calls of a command instead of Failed. A store gets CHECK as
 // LIMITALL, so it cannot tell which of them has failed.
-func (s *Server) failsByReply(cmd int32) bool {
+func (s *Server) countsFailuresFromReply(cmd int32) bool {
 	name := s.Commands.All[cmd].Name
 	return name == "check" || name == "limitall"
 }
@@ -101,15 +101,17 @@ func (s *Server) Refused(args [][]byte, line string) {
 }
 
 // isSlow reports whether something that took so many ns belongs into SLOWLOG or LATENCY.
-func (s *Server) isSlow(took int64) bool { return s.Slowlog.takes(took) || s.Latency.takes(took) }
+func (s *Server) isSlow(took int64) bool {
+	return s.Slowlog.meetsThreshold(took) || s.Latency.meetsThreshold(took)
+}
 
-// noteSlow adds n commands that ran together to SLOWLOG and LATENCY, if they took long enough. cmd and args
+// recordSlowCommands adds n commands that ran together to SLOWLOG and LATENCY, if they took long enough. cmd and args
 // are the first of them. took is in ns.
-func (s *Server) noteSlow(c *command.Conn, cmd int32, args [][]byte, n int, took int64) {
-	if s.Slowlog.takes(took) {
+func (s *Server) recordSlowCommands(c *command.Conn, cmd int32, args [][]byte, n int, took int64) {
+	if s.Slowlog.meetsThreshold(took) {
 		s.Slowlog.add(slowEntry{
 			unix: s.Now().Unix(), us: took / 1e3, addr: c.Addr, name: c.Name,
-			args: slowArgs(s.Commands.All[cmd], args, n),
+			args: formatSlowlogArgs(s.Commands.All[cmd], args, n),
 		})
 	}
 	s.NoteEvent("command", time.Duration(took))
@@ -117,7 +119,7 @@ func (s *Server) noteSlow(c *command.Conn, cmd int32, args [][]byte, n int, took
 
 // NoteEvent records an event, such as a sweep, if it took as long as LATENCY asks for.
 func (s *Server) NoteEvent(event string, took time.Duration) {
-	if s.Latency.takes(int64(took)) {
+	if s.Latency.meetsThreshold(int64(took)) {
 		s.Latency.add(event, s.Now().Unix(), took.Milliseconds())
 	}
 }

@@ -28,6 +28,6 @@ func (p *Password) Check(plain []byte) bool {
 	if p.secrets().Accepts(plain) {
 		return true
 	}
-	line, ok := input.UTF16Line(plain)
-	return ok && p.secrets().Accepts(line)
+	errLine, ok := input.UTF16Line(plain)
+	return ok && p.secrets().Accepts(errLine)
 }

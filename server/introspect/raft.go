@@ -41,27 +41,27 @@ func (s *Server) raftCommands() []command.Command {
 			{
 				Name:    "leader",
 				Summary: "Shows the leader, or nil if there is none",
-				Arity:   2, Flags: command.Fast, Conn: s.raft(s.raftLeader),
+				Arity:   2, Flags: command.Fast, Conn: s.requireCluster(s.runRaftLeader),
 				// Applications use it to find the leader.
 				Traits: traits.Set{Categories: "+@connection"},
 			},
 			{
 				Name:    "info",
 				Summary: "Shows the state of this node",
-				Arity:   2, Flags: command.Admin | command.Slow, Conn: s.raft(s.raftInfo),
+				Arity:   2, Flags: command.Admin | command.Slow, Conn: s.requireCluster(s.runRaftInfo),
 				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
 				Name:    "server",
 				Syntax:  "<LIST | ADD | REMOVE | PROMOTE | DEMOTE> [node] [raft-addr]",
 				Summary: "Lists the nodes, or changes them",
-				Arity:   -3, Flags: command.Admin | command.Slow, Conn: s.raft(s.raftServer),
+				Arity:   -3, Flags: command.Admin | command.Slow, Conn: s.requireCluster(s.runRaftServer),
 				Traits: traits.Set{Audit: traits.Audited, AuditIf: func(args [][]byte) bool { return !command.EqualFold(args[2], "LIST") }},
 			},
 			{
 				Name: "transfer", Syntax: "[node]",
 				Summary: "Makes another node the leader",
-				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.raft(s.raftTransfer),
+				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.requireCluster(s.runRaftTransfer),
 				Traits: traits.Set{Audit: traits.Audited},
 			},
 			{
@@ -69,12 +69,12 @@ func (s *Server) raftCommands() []command.Command {
 				Summary: "Writes a snapshot on this node, and shortens its log",
 				Arity:   2, Flags: command.Admin | command.Slow,
 				Traits: traits.Set{Audit: traits.Audited},
-				Conn:   s.raft(func(c *command.ConnCtx) { done(c, s.Cluster.Snapshot()) }),
+				Conn:   s.requireCluster(func(c *command.ConnCtx) { replyOKOrError(c, s.Cluster.Snapshot()) }),
 			},
 			{
 				Name: "backup", Syntax: "[READ | END]",
 				Summary: "Sends a backup in parts, as stint backup needs it",
-				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.raftBackup,
+				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.runRaftBackup,
 				// A backup changes nothing, but is audited because it copies everything.
 				Traits: traits.Set{
 					Access: traits.Read, Scope: traits.EveryKey,
@@ -84,7 +84,7 @@ func (s *Server) raftCommands() []command.Command {
 			{
 				Name: "restore", Since: "0.4.0", Syntax: "[WRITE part [part ...] | COMMIT]",
 				Summary: "Receives a backup in parts on a node with --await-restore, as stint restore sends it",
-				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.raftRestore,
+				Arity:   -2, Flags: command.Admin | command.Slow, Conn: s.runRaftRestore,
 				Secret: func(_ [][]byte, i int) bool { return i > 2 },
 				Traits: traits.Set{
 					Access: traits.Read, Scope: traits.EveryKey,
@@ -94,7 +94,7 @@ func (s *Server) raftCommands() []command.Command {
 			{
 				Name: "recover", Since: "0.4.0", Syntax: "<PLAN | CONFIRM> [node ...]",
 				Summary: "Cuts a cluster that has lost its quorum down to the survivors, as stint recover needs it",
-				Arity:   -3, Flags: command.Admin | command.Slow, Conn: s.raft(s.raftRecover),
+				Arity:   -3, Flags: command.Admin | command.Slow, Conn: s.requireCluster(s.runRaftRecover),
 				// A recovery can give up any key.
 				Traits: traits.Set{
 					Access: traits.Read, Scope: traits.EveryKey,
@@ -105,8 +105,8 @@ func (s *Server) raftCommands() []command.Command {
 	}}
 }
 
-// raft runs f if there is a cluster.
-func (s *Server) raft(f func(*command.ConnCtx)) func(*command.ConnCtx) {
+// requireCluster runs f if there is a cluster.
+func (s *Server) requireCluster(f func(*command.ConnCtx)) func(*command.ConnCtx) {
 	return func(c *command.ConnCtx) {
 		if s.Cluster == nil {
 			c.W.Error(errNoRaft)
@@ -116,8 +116,8 @@ func (s *Server) raft(f func(*command.ConnCtx)) func(*command.ConnCtx) {
 	}
 }
 
-// done replies OK, or what went wrong.
-func done(c *command.ConnCtx, err error) {
+// replyOKOrError replies OK, or what went wrong.
+func replyOKOrError(c *command.ConnCtx, err error) {
 	var down interface{ NotLeader() bool }
 	var unclear interface{ Unknown() bool }
 	switch {
@@ -132,7 +132,7 @@ func done(c *command.ConnCtx, err error) {
 	}
 }
 
-func (s *Server) raftLeader(c *command.ConnCtx) {
+func (s *Server) runRaftLeader(c *command.ConnCtx) {
 	if l := s.Cluster.Status().Leader; l != nil {
 		c.W.Value([]any{l.NodeID, l.Addr, strings.Join(l.Clients, ",")})
 		return
@@ -140,17 +140,17 @@ func (s *Server) raftLeader(c *command.ConnCtx) {
 	c.W.Null()
 }
 
-func (s *Server) raftInfo(c *command.ConnCtx) {
+func (s *Server) runRaftInfo(c *command.ConnCtx) {
 	var w infoWriter
-	w.cluster("", s.Cluster.Status())
+	w.writeClusterStatus("", s.Cluster.Status())
 	hash, at := s.Cluster.StateHash()
-	w.line("state_hash", hash)
-	w.line("state_hash_index", at)
+	w.writeField("state_hash", hash)
+	w.writeField("state_hash_index", at)
 	c.W.BulkString(w.String())
 }
 
-// cluster writes the lines of RAFT INFO and a line for each node. In INFO, the prefix is raft_.
-func (w *infoWriter) cluster(prefix string, s store.ClusterStatus) {
+// writeClusterStatus writes the lines of RAFT INFO and a line for each node. In INFO, the prefix is raft_.
+func (w *infoWriter) writeClusterStatus(prefix string, s store.ClusterStatus) {
 	var leader store.ClusterNode
 	if s.Leader != nil {
 		leader = *s.Leader
@@ -172,28 +172,28 @@ func (w *infoWriter) cluster(prefix string, s store.ClusterStatus) {
 		"not_applied", s.NotApplied, "indeterminate", s.Indeterminate, "fenced_entries", s.Fenced,
 		"tls_certificate_valid_until", s.CertificateExpiry,
 	}, 2) {
-		w.line(prefix+pair[0].(string), pair[1])
+		w.writeField(prefix+pair[0].(string), pair[1])
 	}
-	w.nodes(prefix, s.Nodes)
+	w.writeNodes(prefix, s.Nodes)
 }
 
-// secondLimiter writes the one line of RAFT INFO that a single server with a members file has too.
-func (w *infoWriter) secondLimiter(s *Server) {
+// writeSplitBrainField writes the one line of RAFT INFO that a single server with a members file has too.
+func (w *infoWriter) writeSplitBrainField(s *Server) {
 	if s.Cluster == nil && s.SecondLimiter != nil {
-		w.line("raft_second_limiter", s.SecondLimiter())
+		w.writeField("raft_second_limiter", s.SecondLimiter())
 	}
 }
 
-// nodes writes a line for each node.
-func (w *infoWriter) nodes(prefix string, nodes []store.ClusterNode) {
+// writeNodes writes a line for each node.
+func (w *infoWriter) writeNodes(prefix string, nodes []store.ClusterNode) {
 	for i, n := range nodes {
-		w.line(fmt.Sprint(prefix, "server", i), fmt.Sprintf("node=%s,raft=%s,clients=%s,role=%s,alive=%s,contact_ms=%d,behind=%d,version=%s,certificate_valid_until=%d,catching_up=%s",
-			n.NodeID, n.Addr, strings.Join(n.Clients, " "), n.Role(), nodeAlive(n), nodeContact(n), n.Behind, n.Version, n.CertificateExpiry, nodeCatchingUp(n)))
+		w.writeField(fmt.Sprint(prefix, "server", i), fmt.Sprintf("node=%s,raft=%s,clients=%s,role=%s,alive=%s,contact_ms=%d,behind=%d,version=%s,certificate_valid_until=%d,catching_up=%s",
+			n.NodeID, n.Addr, strings.Join(n.Clients, " "), n.Role(), formatNodeAlive(n), lastContactMs(n), n.Behind, n.Version, n.CertificateExpiry, formatNodeCatchingUp(n)))
 	}
 }
 
-// nodeAlive returns 1 or 0, or "unknown" if this node cannot know.
-func nodeAlive(n store.ClusterNode) string {
+// formatNodeAlive returns 1 or 0, or "unknown" if this node cannot know.
+func formatNodeAlive(n store.ClusterNode) string {
 	if n.Contact < 0 {
 		return "unknown"
 	}
@@ -203,22 +203,22 @@ func nodeAlive(n store.ClusterNode) string {
 	return "0"
 }
 
-func nodeCatchingUp(n store.ClusterNode) string {
+func formatNodeCatchingUp(n store.ClusterNode) string {
 	if n.CatchingUp {
 		return "1"
 	}
 	return "0"
 }
 
-// nodeContact returns how long ago the node last answered the leader, ms, or -1 if this node cannot know.
-func nodeContact(n store.ClusterNode) int64 {
+// lastContactMs returns how long ago the node last answered the leader, ms, or -1 if this node cannot know.
+func lastContactMs(n store.ClusterNode) int64 {
 	if n.Contact < 0 {
 		return -1
 	}
 	return n.Contact.Milliseconds()
 }
 
-func (s *Server) raftServer(c *command.ConnCtx) {
+func (s *Server) runRaftServer(c *command.ConnCtx) {
 	args := c.Args[3:]
 	word := strings.ToLower(string(c.Args[2]))
 	want, ok := map[string]int{"list": 0, "add": 2, "remove": 1, "promote": 1, "demote": 1}[word]
@@ -233,30 +233,30 @@ func (s *Server) raftServer(c *command.ConnCtx) {
 	g := s.Cluster
 	switch word {
 	case "list":
-		raftList(c, g.Status().Nodes)
+		replyNodeList(c, g.Status().Nodes)
 	case "add":
-		done(c, g.Add(string(args[0]), string(args[1])))
+		replyOKOrError(c, g.Add(string(args[0]), string(args[1])))
 	case "remove":
-		done(c, g.Remove(string(args[0])))
+		replyOKOrError(c, g.Remove(string(args[0])))
 	case "promote":
-		done(c, g.Promote(string(args[0])))
+		replyOKOrError(c, g.Promote(string(args[0])))
 	case "demote":
-		done(c, g.Demote(string(args[0])))
+		replyOKOrError(c, g.Demote(string(args[0])))
 	}
 }
 
-func raftList(c *command.ConnCtx, nodes []store.ClusterNode) {
+func replyNodeList(c *command.ConnCtx, nodes []store.ClusterNode) {
 	c.W.Array(len(nodes))
 	for _, n := range nodes {
 		c.W.Value(resp.Map{
 			"node", n.NodeID, "id", n.ServerID, "raft-addr", n.Addr, "client-addr", strings.Join(n.Clients, ","), "role", n.Role(),
-			"alive", nodeAlive(n), "last-contact-ms", strconv.FormatInt(nodeContact(n), 10), "behind", strconv.FormatUint(n.Behind, 10),
+			"alive", formatNodeAlive(n), "last-contact-ms", strconv.FormatInt(lastContactMs(n), 10), "behind", strconv.FormatUint(n.Behind, 10),
 			"version", n.Version, "format-level", strconv.Itoa(n.FormatLevel),
 		})
 	}
 }
 
-func (s *Server) raftTransfer(c *command.ConnCtx) {
+func (s *Server) runRaftTransfer(c *command.ConnCtx) {
 	node := ""
 	switch len(c.Args) {
 	case 2:
@@ -266,7 +266,7 @@ func (s *Server) raftTransfer(c *command.ConnCtx) {
 		c.W.Error(command.ErrArity(c.Cmd))
 		return
 	}
-	done(c, s.Cluster.Transfer(node))
+	replyOKOrError(c, s.Cluster.Transfer(node))
 }
 
 // recoverer is a Cluster that can recover from the loss of its quorum.
@@ -274,8 +274,8 @@ type recoverer interface {
 	Recover(keep []string, confirmed bool) (plan []string, err error)
 }
 
-// raftRecover replies the plan, a line for each member.
-func (s *Server) raftRecover(c *command.ConnCtx) {
+// runRaftRecover replies the plan, a line for each member.
+func (s *Server) runRaftRecover(c *command.ConnCtx) {
 	g, ok := s.Cluster.(recoverer)
 	confirmed := command.EqualFold(c.Args[2], "CONFIRM")
 	switch {
@@ -292,7 +292,7 @@ func (s *Server) raftRecover(c *command.ConnCtx) {
 	}
 	plan, err := g.Recover(keep, confirmed)
 	if err != nil {
-		done(c, err)
+		replyOKOrError(c, err)
 		return
 	}
 	c.W.Array(len(plan))
@@ -301,12 +301,12 @@ func (s *Server) raftRecover(c *command.ConnCtx) {
 	}
 }
 
-// backupPart is how many bytes RAFT BACKUP READ replies at a time.
-const backupPart = 512 << 10
+// backupChunkSize is how many bytes RAFT BACKUP READ replies at a time.
+const backupChunkSize = 512 << 10
 
-// raftBackup replies the state in parts, because it can be larger than any reply. The backup belongs to the
+// runRaftBackup replies the state in parts, because it can be larger than any reply. The backup belongs to the
 // connection, and ends with it.
-func (s *Server) raftBackup(c *command.ConnCtx) {
+func (s *Server) runRaftBackup(c *command.ConnCtx) {
 	word := ""
 	if len(c.Args) > 2 {
 		word = strings.ToLower(string(c.Args[2]))
@@ -324,7 +324,7 @@ func (s *Server) raftBackup(c *command.ConnCtx) {
 		if err == nil {
 			s.backups.Store(id, r)
 		}
-		done(c, err)
+		replyOKOrError(c, err)
 	case word == "end":
 		s.endBackup(id)
 		c.W.OK()
@@ -333,7 +333,7 @@ func (s *Server) raftBackup(c *command.ConnCtx) {
 	case backup == nil:
 		c.W.Error("ERR there is no backup to read: begin one with RAFT BACKUP")
 	default:
-		part := make([]byte, backupPart)
+		part := make([]byte, backupChunkSize)
 		n, err := io.ReadFull(backup.(io.Reader), part)
 		switch {
 		case n > 0 && (err == nil || errors.Is(err, io.ErrUnexpectedEOF)):

@@ -26,7 +26,7 @@ func TestANodeWithoutItsVoteIsNotReady(t *testing.T) {
 		x.node.ServerID = "n1.a"
 		s := store.ClusterStatus{ServerID: "n1.a", Serving: true, Nodes: []store.ClusterNode{{ServerID: "n2.b"}, x.node}}
 		var w infoWriter
-		w.cluster("", s)
+		w.writeClusterStatus("", s)
 		if got := w.String(); !strings.Contains(got, x.line) {
 			t.Errorf("%+v is told as %s, want %s", x.node, got, x.line)
 		}

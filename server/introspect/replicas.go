@@ -11,9 +11,9 @@ import (
 // discovery.Client answers instead.
 func replicaCommands() []command.Command {
 	ok := func(c *command.ConnCtx) { c.W.OK() }
-	refuse := func(c *command.ConnCtx) { c.W.Error(command.ErrNoCluster) }
-	refused := func(name, syntax, summary string, arity int) command.Command {
-		return command.Command{Name: name, Syntax: syntax, Summary: summary, Arity: arity, Flags: command.Fast, Conn: refuse}
+	reject := func(c *command.ConnCtx) { c.W.Error(command.ErrNoCluster) }
+	rejected := func(name, syntax, summary string, arity int) command.Command {
+		return command.Command{Name: name, Syntax: syntax, Summary: summary, Arity: arity, Flags: command.Fast, Conn: reject}
 	}
 	return []command.Command{
 		{
@@ -29,7 +29,7 @@ func replicaCommands() []command.Command {
 		{
 			Name: "asking", Group: "connection", Since: "0.3.0",
 			Summary: "Replies OK on the Cluster port: there are no ASK redirects",
-			Arity:   1, Flags: command.Fast, Conn: refuse,
+			Arity:   1, Flags: command.Fast, Conn: reject,
 		},
 		{
 			Name: "role", Group: "server", Since: "0.1.0",
@@ -61,15 +61,15 @@ func replicaCommands() []command.Command {
 			Summary: "Describes the shards to Redis Cluster clients on the port of --cluster-addr, and replies an error on others",
 			Arity:   -2, Flags: command.Fast,
 			Traits: traits.Set{FamilyCategories: traits.SlowInRedis, Sidecar: true},
-			Conn:   refuse,
+			Conn:   reject,
 			Sub: []command.Command{
-				refused("info", "", "Counts slots, nodes and masters", 2),
-				refused("slots", "", "Lists the ranges of slots with their nodes, the master first", 2),
-				refused("shards", "", "Lists the shards with their slots and nodes", 2),
-				refused("nodes", "", "Lists the nodes, one on each line", 2),
-				refused("myid", "", "Replies the ID of this node in those lists", 2),
-				refused("myshardid", "", "Replies an ID that the nodes of this shard share", 2),
-				refused("keyslot", "key", "Replies the hash slot that clients compute for a key", 3),
+				rejected("info", "", "Counts slots, nodes and masters", 2),
+				rejected("slots", "", "Lists the ranges of slots with their nodes, the master first", 2),
+				rejected("shards", "", "Lists the shards with their slots and nodes", 2),
+				rejected("nodes", "", "Lists the nodes, one on each line", 2),
+				rejected("myid", "", "Replies the ID of this node in those lists", 2),
+				rejected("myshardid", "", "Replies an ID that the nodes of this shard share", 2),
+				rejected("keyslot", "key", "Replies the hash slot that clients compute for a key", 3),
 			},
 		},
 	}

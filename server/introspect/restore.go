@@ -21,9 +21,9 @@ type upload struct {
 	commit func() error
 }
 
-// raftRestore receives a backup in parts, because it can be larger than any command. The upload belongs to the
+// runRaftRestore receives a backup in parts, because it can be larger than any command. The upload belongs to the
 // connection, and is discarded with it or after any error.
-func (s *Server) raftRestore(c *command.ConnCtx) {
+func (s *Server) runRaftRestore(c *command.ConnCtx) {
 	word := ""
 	if len(c.Args) > 2 {
 		word = strings.ToLower(string(c.Args[2]))
@@ -32,8 +32,8 @@ func (s *Server) raftRestore(c *command.ConnCtx) {
 	stored, _ := s.uploads.Load(id)
 	switch u, begun := stored.(upload); {
 	case len(c.Args) == 2:
-		s.endUpload(id)
-		restoreDone(c, s.beginUpload(id))
+		s.endRestoreUpload(id)
+		replyRestoreResult(c, s.beginRestoreUpload(id))
 	case word != "write" && word != "commit":
 		c.W.Error(command.ErrInvalid("action", c.Args[2], "WRITE, COMMIT or nothing"))
 	case (word == "write") != (len(c.Args) > 3):
@@ -41,12 +41,12 @@ func (s *Server) raftRestore(c *command.ConnCtx) {
 	case !begun:
 		c.W.Error("ERR no backup is being sent: begin with RAFT RESTORE")
 	case word == "commit":
-		restoreDone(c, u.commit())
-		s.endUpload(id)
+		replyRestoreResult(c, u.commit())
+		s.endRestoreUpload(id)
 	default:
 		for _, part := range c.Args[3:] {
 			if _, err := u.Write(part); err != nil {
-				s.endUpload(id)
+				s.endRestoreUpload(id)
 				c.W.Error("ERR the backup cannot be stored: " + err.Error())
 				return
 			}
@@ -55,7 +55,7 @@ func (s *Server) raftRestore(c *command.ConnCtx) {
 	}
 }
 
-func (s *Server) beginUpload(id uint64) error {
+func (s *Server) beginRestoreUpload(id uint64) error {
 	group, ok := s.Cluster.(restorer)
 	if !ok {
 		return fmt.Errorf("%w: this is a single server; stop it and use stint restore --dir", store.ErrNotAwaited)
@@ -67,21 +67,21 @@ func (s *Server) beginUpload(id uint64) error {
 	return err
 }
 
-// endUpload discards the backup that a connection is sending.
-func (s *Server) endUpload(id uint64) {
+// endRestoreUpload discards the backup that a connection is sending.
+func (s *Server) endRestoreUpload(id uint64) {
 	if u, there := s.uploads.LoadAndDelete(id); there {
 		_ = u.(upload).Close()
 	}
 }
 
-// restoreDone is done, with the codes that stint restore acts on.
-func restoreDone(c *command.ConnCtx, err error) {
+// replyRestoreResult is done, with the codes that stint restore acts on.
+func replyRestoreResult(c *command.ConnCtx, err error) {
 	switch {
 	case errors.Is(err, store.ErrNotAwaited):
 		c.W.Error("NOTAWAITED " + err.Error())
 	case errors.Is(err, store.ErrRestoreLater):
 		c.W.Error("NOTYET " + err.Error())
 	default:
-		done(c, err)
+		replyOKOrError(c, err)
 	}
 }

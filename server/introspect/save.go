@@ -14,7 +14,7 @@ func (s *Server) saveCommands() []command.Command {
 			Arity:   1, Flags: command.Admin | command.Slow,
 			Traits: traits.Set{Audit: traits.Audited},
 			Conn: func(c *command.ConnCtx) {
-				if s.save(c, Persister.Save) {
+				if s.saveOrReplyError(c, Persister.Save) {
 					c.W.OK()
 				}
 			},
@@ -30,7 +30,7 @@ func (s *Server) saveCommands() []command.Command {
 					c.W.Error(command.ErrSyntax)
 					return
 				}
-				if s.save(c, Persister.BackgroundSave) {
+				if s.saveOrReplyError(c, Persister.BackgroundSave) {
 					c.W.Simple("Background saving started")
 				}
 			},
@@ -40,13 +40,13 @@ func (s *Server) saveCommands() []command.Command {
 			Summary: "Shows when the state file was last complete, in Unix seconds",
 			Arity:   1, Flags: command.Fast,
 			Traits: traits.Set{Categories: traits.Admin},
-			Conn:   func(c *command.ConnCtx) { c.W.Int(s.lastSave()) },
+			Conn:   func(c *command.ConnCtx) { c.W.Int(s.lastSaveUnix()) },
 		},
 	}
 }
 
-// save runs f if there is a state file. If there is none, or f fails, it replies the reason.
-func (s *Server) save(c *command.ConnCtx, f func(Persister) error) bool {
+// saveOrReplyError runs f if there is a state file. If there is none, or f fails, it replies the reason.
+func (s *Server) saveOrReplyError(c *command.ConnCtx, f func(Persister) error) bool {
 	switch {
 	case s.Persist != nil:
 		if err := f(s.Persist); err != nil {
@@ -62,8 +62,8 @@ func (s *Server) save(c *command.ConnCtx, f func(Persister) error) bool {
 	return false
 }
 
-// lastSave returns the unix time of the last save in seconds, or of the start if there was none.
-func (s *Server) lastSave() int64 {
+// lastSaveUnix returns the unix time of the last save in seconds, or of the start if there was none.
+func (s *Server) lastSaveUnix() int64 {
 	if s.Persist != nil {
 		if t := s.Persist.Info().LastSave; !t.IsZero() {
 			return t.Unix()

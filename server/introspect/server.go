@@ -124,12 +124,12 @@ type Server struct {
 	// ResetTraffic sets the transports' counters to 0 for CONFIG RESETSTAT.
 	ResetTraffic func()
 
-	clients clients
+	clients clientRegistry
 	backups sync.Map // by the ID of the connection that reads one: io.ReadCloser
 	uploads sync.Map // by the ID of the connection that sends a backup: upload
-	usage   []Usage  // by the command's index; see gatherUsage
-	lanes   lanes
-	errors  errorKinds
+	usage   []Usage  // by the command's index; see mergeUsageStripes
+	stripes statsStripes
+	errors  errorCounts
 
 	perSecond atomic.Int64                          // commands a second
 	sampled   struct{ at, commands, flushes int64 } // when Sample was last called
@@ -160,8 +160,8 @@ func NewTable(s *Server) (t *command.Table) {
 		s.Scripts, s.Messages, s.Sentinel, users = library, messages, sentinel, s.Users
 	}
 	return command.NewTable(append(slices.Concat(command.StoreCommands(), values.Commands(), [][]command.Command{library.Commands(), messages.Commands()}),
-		s.connectionCommands(), s.clientCommands(), s.describeCommands(), s.infoCommands(), s.configCommands(),
-		s.slowlogCommands(), s.latencyCommands(), s.saveCommands(), s.countCommands(), s.clockCommands(), replicaCommands(), s.raftCommands(),
+		s.connectionCommands(), s.clientCommands(), s.commandInfoCommands(), s.infoCommands(), s.configCommands(),
+		s.slowlogCommands(), s.latencyCommands(), s.saveCommands(), s.statsCommands(), s.clockCommands(), replicaCommands(), s.raftCommands(),
 		s.shardCommands(), respapi.Commands(func() *control.Controller { return s.Revisions }), sentinel.Commands(), users.Commands())...)
 }
 
@@ -194,16 +194,16 @@ func (s *Server) Init() {
 	if s.Users == nil {
 		s.Users = acl.New(NewTable(nil), nil)
 	}
-	s.Users.Password, s.Users.Replaced = &s.Password, s.killRevoked
+	s.Users.Password, s.Users.Replaced = &s.Password, s.killRevokedClients
 	s.Commands = NewTable(s)
 	if flusher, ok := s.Persist.(grantflush.Flusher); ok {
 		s.Grants = grantflush.New(s.Commands, flusher, s.Failed)
 	}
 	s.Asker.Table, s.Asker.Failed = s.Commands, s.Failed
-	s.Asker.Took = func(d time.Duration) { s.HTTP.add(1, int64(d)) }
+	s.Asker.Took = func(d time.Duration) { s.HTTP.recordCalls(1, int64(d)) }
 	s.usage = make([]Usage, len(s.Commands.All))
-	for i := range s.lanes.all {
-		s.lanes.all[i].usage = make([]atomic.Pointer[Usage], len(s.usage))
+	for i := range s.stripes.all {
+		s.stripes.all[i].usage = make([]atomic.Pointer[Usage], len(s.usage))
 	}
 	s.Slowlog.From.Store(-1)
 }

@@ -13,11 +13,11 @@ import (
 )
 
 func (s *Server) shardCommands() []command.Command {
-	return router.Node{Router: func() *router.Router { return s.Router }, Alone: s.onlyShard, Done: done}.Commands()
+	return router.Node{Router: func() *router.Router { return s.Router }, Alone: s.describeAsSingleShard, Done: replyOKOrError}.Commands()
 }
 
-// onlyShard describes a cluster to which no shard was ever added.
-func (s *Server) onlyShard() store.Shard {
+// describeAsSingleShard describes a cluster to which no shard was ever added.
+func (s *Server) describeAsSingleShard() store.Shard {
 	status, stats := s.Cluster.Status(), s.Keyspace()
 	shard := store.Shard{
 		ID: store.FirstShard, ClusterID: status.ClusterID, Nodes: status.Nodes,
@@ -50,10 +50,10 @@ func (s *Server) Awaited() bool {
 	return m == nil || m.LacksCatalog
 }
 
-// shards writes the fields that only a node of a shard has. It asks no other node.
-func (w *infoWriter) shards(s *Server) {
+// writeShardFields writes the fields that only a node of a shard has. It asks no other node.
+func (w *infoWriter) writeShardFields(s *Server) {
 	if s.Awaited() {
-		w.line("shard_awaited", true)
+		w.writeField("shard_awaited", true)
 	}
 	m := s.Shards()
 	if m == nil {
@@ -71,18 +71,18 @@ func (w *infoWriter) shards(s *Server) {
 		"shard_spanning_requests", counts.Spanning.Load(), "shard_kept_requests", counts.Kept.Load(), "shard_crossslot_commands", counts.CrossSlot.Load(),
 		"shard_moved_slots", moves.Slots, "shard_moved_keys", moves.Keys,
 	}, 2) {
-		w.line(pair[0].(string), pair[1])
+		w.writeField(pair[0].(string), pair[1])
 	}
 	ranges, bit := slotRanges(m.SlotOwners), map[bool]int{true: 1}
 	for _, shard := range m.Shards {
 		name := fmt.Sprint("shard", shard.ID)
-		w.line(name, fmt.Sprintf("up=%d,slots=%d,planned=%d,used_memory=%d,maxmemory=%d,behind=%d,leaving=%d,used_memory_forecast=%d",
+		w.writeField(name, fmt.Sprintf("up=%d,slots=%d,planned=%d,used_memory=%d,maxmemory=%d,behind=%d,leaving=%d,used_memory_forecast=%d",
 			bit[shard.Down == ""], shard.Slots, shard.Planned, shard.Memory, shard.MaxMemory, bit[shard.Behind], bit[shard.Leaving],
 			shard.Memory+shard.HistoryGrowth))
-		w.line(name+"_why_down", shard.Down)
-		w.line(name+"_why_stalled", shard.Stalled)
-		w.line(name+"_slots", strings.Join(ranges[shard.ID], ","))
-		w.nodes(name+"_", shard.Nodes)
+		w.writeField(name+"_why_down", shard.Down)
+		w.writeField(name+"_why_stalled", shard.Stalled)
+		w.writeField(name+"_slots", strings.Join(ranges[shard.ID], ","))
+		w.writeNodes(name+"_", shard.Nodes)
 	}
 }
 

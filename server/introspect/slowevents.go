@@ -31,8 +31,8 @@ const maxSamples = 160
 
 func (e *slowEvent) latest() sample { return e.samples[len(e.samples)-1] }
 
-// takes reports whether an event that took so many ns is recorded.
-func (s *SlowEvents) takes(ns int64) bool {
+// meetsThreshold reports whether an event that took so many ns is recorded.
+func (s *SlowEvents) meetsThreshold(ns int64) bool {
 	from := s.From.Load()
 	return from > 0 && ns/1e6 >= from
 }

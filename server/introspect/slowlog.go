@@ -24,7 +24,7 @@ func (s *Server) slowlogCommands() []command.Command {
 				Name: "get", Syntax: "[count]",
 				Summary: "Shows the latest 10 slow commands, or as many as you say, or all with -1",
 				Rows:    "number time microseconds words client name",
-				Arity:   -2, Flags: command.Admin, Conn: s.slowlogGet,
+				Arity:   -2, Flags: command.Admin, Conn: s.runSlowlogGet,
 				Traits: traits.Set{Audit: traits.NotAudited},
 			},
 			{
@@ -66,8 +66,8 @@ type slowEntry struct {
 	addr, name   string
 }
 
-// takes reports whether a command that took so many ns is slow.
-func (l *SlowLog) takes(ns int64) bool {
+// meetsThreshold reports whether a command that took so many ns is slow.
+func (l *SlowLog) meetsThreshold(ns int64) bool {
 	from := l.From.Load()
 	return from >= 0 && ns/1e3 >= from
 }
@@ -78,11 +78,11 @@ func (l *SlowLog) add(e slowEntry) {
 	e.id = l.id
 	l.id++
 	l.entries = append(l.entries, e)
-	l.cut()
+	l.trimToMaxLen()
 }
 
-// cut removes the oldest entries if there are too many. The caller holds mu.
-func (l *SlowLog) cut() {
+// trimToMaxLen removes the oldest entries if there are too many. The caller holds mu.
+func (l *SlowLog) trimToMaxLen() {
 	extra := max(0, len(l.entries)-int(l.MaxLen.Load()))
 	clear(l.entries[:extra])
 	l.entries = l.entries[extra:]
@@ -97,7 +97,7 @@ func (l *SlowLog) reset() {
 func (l *SlowLog) len() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cut()
+	l.trimToMaxLen()
 	return len(l.entries)
 }
 
@@ -105,13 +105,13 @@ func (l *SlowLog) len() int {
 func (l *SlowLog) latest(n int) []slowEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cut()
+	l.trimToMaxLen()
 	latest := slices.Clone(l.entries[max(0, len(l.entries)-n):])
 	slices.Reverse(latest)
 	return latest
 }
 
-func (s *Server) slowlogGet(c *command.ConnCtx) {
+func (s *Server) runSlowlogGet(c *command.ConnCtx) {
 	n := uint64(10)
 	switch {
 	case len(c.Args) > 3:
@@ -147,16 +147,16 @@ const (
 	maxSlowArg  = 128 // bytes of a word
 )
 
-// slowArgs returns the words of a command for SLOWLOG: shortened, and without secrets. If n is above 1, it is
+// formatSlowlogArgs returns the words of a command for SLOWLOG: shortened, and without secrets. If n is above 1, it is
 // the first of so many that ran together, and the last word says so.
-func slowArgs(cmd *command.Command, args [][]byte, n int) []string {
-	room := maxSlowArgs
+func formatSlowlogArgs(cmd *command.Command, args [][]byte, n int) []string {
+	maxArgs := maxSlowArgs
 	if n > 1 {
-		room--
+		maxArgs--
 	}
 	out := make([]string, 0, min(len(args)+1, maxSlowArgs))
 	for i, arg := range args {
-		if i == room-1 && len(args) > room {
+		if i == maxArgs-1 && len(args) > maxArgs {
 			out = append(out, "... ("+strconv.Itoa(len(args)-i)+" more arguments)")
 			break
 		}

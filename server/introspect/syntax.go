@@ -21,7 +21,7 @@ type argument struct {
 // <a | b>, [a | b] and A|B are choices; "a b [a b ...]" and [a ...] repeat.
 func parseSyntax(syntax string) []argument {
 	p := syntaxParser{strings.Fields(spaceBrackets.Replace(syntax))}
-	return p.list("")
+	return p.parseList("")
 }
 
 var spaceBrackets = strings.NewReplacer("[", " [ ", "]", " ] ", "<", " < ", ">", " > ")
@@ -37,34 +37,34 @@ func (p *syntaxParser) next() (word string) {
 	return word
 }
 
-// list parses arguments up to and including the closing bracket end.
-func (p *syntaxParser) list(end string) []argument {
+// parseList parses arguments up to and including the closing bracket end.
+func (p *syntaxParser) parseList(end string) []argument {
 	var args, choices []argument
 	for word := p.next(); word != "" && word != end; word = p.next() {
 		switch word {
 		case "|":
-			choices, args = append(choices, choiceOf(args)), nil
+			choices, args = append(choices, newAlternative(args)), nil
 		case "[":
-			args = appendOptional(args, p.list("]"))
+			args = appendOptional(args, p.parseList("]"))
 		case "<":
-			args = append(args, group("block", p.list(">")))
+			args = append(args, groupArguments("block", p.parseList(">")))
 		default:
-			args = append(args, p.argument(word))
+			args = append(args, p.parseArgument(word))
 		}
 	}
 	if choices == nil {
 		return args
 	}
-	return []argument{group("oneof", append(choices, choiceOf(args)))}
+	return []argument{groupArguments("oneof", append(choices, newAlternative(args)))}
 }
 
-// choiceOf makes one choice of its arguments. It repeats if they end with "...".
-func choiceOf(args []argument) argument {
+// newAlternative makes one choice of its arguments. It repeats if they end with "...".
+func newAlternative(args []argument) argument {
 	last := len(args) - 1
 	if last < 1 || args[last].name != "..." {
-		return group("block", args)
+		return groupArguments("block", args)
 	}
-	a := group("block", args[:last])
+	a := groupArguments("block", args[:last])
 	a.multiple = true
 	return a
 }
@@ -76,31 +76,31 @@ func appendOptional(args, inner []argument) []argument {
 		inner = inner[:len(inner)-1]
 		from := len(args) - len(inner)
 		if from >= 0 && slices.EqualFunc(args[from:], inner, func(a, b argument) bool { return a.name == b.name }) {
-			a := group("block", slices.Clone(args[from:]))
+			a := groupArguments("block", slices.Clone(args[from:]))
 			a.multiple = true
 			return append(args[:from], a)
 		}
 	}
-	a := group("block", inner)
+	a := groupArguments("block", inner)
 	a.optional, a.multiple = true, a.multiple || repeats
 	return append(args, a)
 }
 
-// argument parses a word, and the value after it if the word is a token.
-func (p *syntaxParser) argument(word string) argument {
+// parseArgument parses a word, and the value after it if the word is a token.
+func (p *syntaxParser) parseArgument(word string) argument {
 	isValue := func(word string) bool { return word != strings.ToUpper(word) }
 	switch {
 	case strings.Contains(word, "|"):
-		return group("block", parseSyntax(strings.ReplaceAll(word, "|", " | ")))
+		return groupArguments("block", parseSyntax(strings.ReplaceAll(word, "|", " | ")))
 	case isValue(word):
-		return valueArgument("", word)
+		return newValueArgument("", word)
 	case len(p.words) > 0 && isValue(p.words[0]):
-		return valueArgument(word, p.next())
+		return newValueArgument(word, p.next())
 	}
 	return argument{name: strings.ToLower(word), kind: "pure-token", token: word}
 }
 
-func valueArgument(token, name string) argument {
+func newValueArgument(token, name string) argument {
 	kind := "string"
 	switch name {
 	case "key", "newkey":
@@ -111,17 +111,17 @@ func valueArgument(token, name string) argument {
 	return argument{name: name, kind: kind, token: token}
 }
 
-// group wraps several arguments in one. A single one needs no wrapper.
-func group(kind string, inner []argument) argument {
+// groupArguments wraps several arguments in one. A single one needs no wrapper.
+func groupArguments(kind string, inner []argument) argument {
 	if len(inner) == 1 {
 		return inner[0]
 	}
 	return argument{name: kind, kind: kind, inner: inner}
 }
 
-// documentArguments returns args as COMMAND DOCS replies them. keySpec says whether the command has a key
+// argumentDocsReply returns args as COMMAND DOCS replies them. keySpec says whether the command has a key
 // specification that its keys can refer to.
-func documentArguments(args []argument, keySpec bool) []any {
+func argumentDocsReply(args []argument, keySpec bool) []any {
 	docs := make([]any, len(args))
 	for i, a := range args {
 		doc := resp.Map{"name", a.name, "type", a.kind, "display_text", a.name}
@@ -140,7 +140,7 @@ func documentArguments(args []argument, keySpec bool) []any {
 		}
 		doc = append(doc, "flags", flags)
 		if a.inner != nil {
-			doc = append(doc, "arguments", documentArguments(a.inner, keySpec))
+			doc = append(doc, "arguments", argumentDocsReply(a.inner, keySpec))
 		}
 		docs[i] = doc
 	}

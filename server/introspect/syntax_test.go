@@ -81,5 +81,5 @@ func FuzzParseSyntax(f *testing.F) {
 	for _, seed := range []string{"key [ID id] [key [ID id] ...]", "<A|B | c> [...]", "[<|", "]>"} {
 		f.Add(seed)
 	}
-	f.Fuzz(func(_ *testing.T, syntax string) { documentArguments(parseSyntax(syntax), true) })
+	f.Fuzz(func(_ *testing.T, syntax string) { argumentDocsReply(parseSyntax(syntax), true) })
 }

@@ -20,8 +20,8 @@ import (
 // leader decides. So all nodes are asked and their answers merged; otherwise a change of the leader would
 // hide something. If a node does not answer, the reply names it, without changing its structure.
 
-// countCommands show what was requested of keys and policies.
-func (s *Server) countCommands() []command.Command {
+// statsCommands show what was requested of keys and policies.
+func (s *Server) statsCommands() []command.Command {
 	return []command.Command{
 		{
 			Name: "top", Group: "policies", Since: "0.1.0", Arity: -2, Flags: command.ReadOnly | command.Slow,
@@ -29,14 +29,14 @@ func (s *Server) countCommands() []command.Command {
 			Summary: "Shows the most denied or the hottest keys of the last minutes",
 			Rows:    "key estimate bound",
 			Traits:  traits.Set{Scope: traits.NoKeys},
-			Conn:    s.top,
+			Conn:    s.runTop,
 		},
 		{
 			Name: "stats", Group: "policies", Since: "0.1.0", Arity: -1, Flags: command.ReadOnly | command.Slow,
 			Syntax:  "[policy]",
 			Summary: "Shows how many requests each policy has allowed and denied since the server started",
 			Traits:  traits.Set{Scope: traits.NoKeys},
-			Conn:    s.stats,
+			Conn:    s.runStats,
 		},
 		{
 			Name: "refusals", Group: "policies", Since: "0.2.0", Arity: -2, Flags: command.ReadOnly | command.Slow,
@@ -44,7 +44,7 @@ func (s *Server) countCommands() []command.Command {
 			Summary: "Shows a key's denials by minute, or finds recently denied keys that contain part",
 			Reply:   "since minutes missing",
 			Traits:  traits.Set{Access: traits.Read, Scope: traits.KeyUnlessFind},
-			Conn:    s.refusals,
+			Conn:    s.runRefusals,
 		},
 	}
 }
@@ -55,8 +55,8 @@ func (s *Server) Everywhere(ctx context.Context) []store.NodeCounts {
 	return s.AskNodes(ctx, store.Query{Policies: true, Used: true})
 }
 
-// ask asks all nodes. It returns the answers, and a sentence about each node that has not answered.
-func (s *Server) ask(q store.Query) (all []store.NodeCounts, missing []any) {
+// queryAllNodes asks all nodes. It returns the answers, and a sentence about each node that has not answered.
+func (s *Server) queryAllNodes(q store.Query) (all []store.NodeCounts, missing []any) {
 	missing = []any{}
 	for _, n := range s.AskNodes(context.Background(), q) {
 		if n.Err != nil {
@@ -68,30 +68,30 @@ func (s *Server) ask(q store.Query) (all []store.NodeCounts, missing []any) {
 	return all, missing
 }
 
-// seenBy returns which keys the user of a connection may learn of.
-func (s *Server) seenBy(c *command.Conn) func(key []byte) bool {
+// readableKeyFilter returns which keys the user of a connection may learn of.
+func (s *Server) readableKeyFilter(c *command.Conn) func(key []byte) bool {
 	user := s.Users.Current().Find(c.User)
 	return func(key []byte) bool { return user != nil && user.MayRead(key) }
 }
 
 // Limits of the count of TOP.
 const (
-	topDefault = 10
-	topMost    = 1000
+	defaultTopCount = 10
+	maxTopCount     = 1000
 )
 
-func (s *Server) top(c *command.ConnCtx) {
+func (s *Server) runTop(c *command.ConnCtx) {
 	denied := command.EqualFold(c.Args[1], "DENIED")
 	if !denied && !command.EqualFold(c.Args[1], "BUSY") {
 		c.W.Error(command.ErrOption(c.Args[1], "DENIED or BUSY"))
 		return
 	}
-	count := uint64(topDefault)
+	count := uint64(defaultTopCount)
 	switch len(c.Args) {
 	case 2:
 	case 3:
 		var ok bool
-		if count, ok = command.ParseNumber(c.Args[2], topMost); !ok || count == 0 {
+		if count, ok = command.ParseNumber(c.Args[2], maxTopCount); !ok || count == 0 {
 			c.W.Error(command.ErrInvalid("count", c.Args[2], "a whole number from 1 to 1000"))
 			return
 		}
@@ -100,9 +100,9 @@ func (s *Server) top(c *command.ConnCtx) {
 		return
 	}
 	// A key may be among the first few in total, but not on any single node.
-	nodes, missing := s.ask(store.Query{DB: c.Conn.DB, Top: topMost, Denied: denied})
-	sees := s.seenBy(c.Conn)
-	all := slices.DeleteFunc(mergeTop(nodes), func(k engine.Heavy) bool { return !sees(k.Key) })
+	nodes, missing := s.queryAllNodes(store.Query{DB: c.Conn.DB, Top: maxTopCount, Denied: denied})
+	canRead := s.readableKeyFilter(c.Conn)
+	all := slices.DeleteFunc(mergeTopKeys(nodes), func(k engine.Heavy) bool { return !canRead(k.Key) })
 	rows := []any{}
 	for _, k := range all[:min(len(all), int(count))] {
 		rows = append(rows, []any{string(k.Key), k.Estimate, k.Bound})
@@ -113,7 +113,7 @@ func (s *Server) top(c *command.ConnCtx) {
 	c.W.Value(rows)
 }
 
-func mergeTop(nodes []store.NodeCounts) []engine.Heavy {
+func mergeTopKeys(nodes []store.NodeCounts) []engine.Heavy {
 	if len(nodes) == 1 {
 		return nodes[0].Top
 	}
@@ -129,12 +129,12 @@ func mergeTop(nodes []store.NodeCounts) []engine.Heavy {
 	})
 }
 
-func (s *Server) stats(c *command.ConnCtx) {
+func (s *Server) runStats(c *command.ConnCtx) {
 	if len(c.Args) > 2 {
 		c.W.Error(command.ErrArity(c.Cmd))
 		return
 	}
-	nodes, missing := s.ask(store.Query{Policies: true})
+	nodes, missing := s.queryAllNodes(store.Query{Policies: true})
 	sums := map[string]engine.PolicyCounts{}
 	for _, n := range nodes {
 		for _, p := range n.Policies {
@@ -146,10 +146,10 @@ func (s *Server) stats(c *command.ConnCtx) {
 	if len(c.Args) == 1 {
 		all := resp.Map{}
 		for _, name := range slices.Sorted(maps.Keys(sums)) {
-			all = append(all, name, countsOf(sums[name]))
+			all = append(all, name, policyCountsReply(sums[name]))
 		}
 		for _, node := range missing {
-			all = append(all, node, countsOf(engine.PolicyCounts{}))
+			all = append(all, node, policyCountsReply(engine.PolicyCounts{}))
 		}
 		c.W.Value(all)
 		return
@@ -159,14 +159,14 @@ func (s *Server) stats(c *command.ConnCtx) {
 		c.W.Null()
 		return
 	}
-	counts := countsOf(sum)
+	counts := policyCountsReply(sum)
 	for _, node := range missing {
 		counts = append(counts, node, 0)
 	}
 	c.W.Value(counts)
 }
 
-func countsOf(n engine.PolicyCounts) resp.Map {
+func policyCountsReply(n engine.PolicyCounts) resp.Map {
 	all := resp.Map{
 		"allowed", n.Allowed, "refused", n.Refused, "reduced", n.Reduced, "banned", n.Banned,
 		"shadow", n.Shadowed, "units", n.Units, "near_limit", n.Near, "bans", n.Bans,
@@ -179,14 +179,14 @@ func countsOf(n engine.PolicyCounts) resp.Map {
 
 // REFUSALS shows this many minutes or keys, unless COUNT asks for more minutes, up to a week.
 const (
-	maxRefusals  = 100
-	mostRefusals = 7 * 24 * 60
+	defaultDenialRows = 100
+	maxDenialRows     = 7 * 24 * 60
 )
 
 const second = int64(time.Second)
 
-func (s *Server) refusals(c *command.ConnCtx) {
-	what, text, q := "key", c.Args[1], store.Query{DB: c.Conn.DB, Refusals: maxRefusals}
+func (s *Server) runRefusals(c *command.ConnCtx) {
+	what, text, q := "key", c.Args[1], store.Query{DB: c.Conn.DB, Refusals: defaultDenialRows}
 	switch {
 	case len(c.Args) == 2:
 		q.Key = text
@@ -195,9 +195,9 @@ func (s *Server) refusals(c *command.ConnCtx) {
 		q.Part = text
 	case len(c.Args) == 4 && command.EqualFold(c.Args[2], "COUNT"):
 		q.Key = text
-		count, ok := command.ParseNumber(c.Args[3], mostRefusals)
+		count, ok := command.ParseNumber(c.Args[3], maxDenialRows)
 		if !ok || count == 0 {
-			c.W.Error(command.ErrInvalid("count", c.Args[3], "a whole number from 1 to "+strconv.Itoa(mostRefusals)))
+			c.W.Error(command.ErrInvalid("count", c.Args[3], "a whole number from 1 to "+strconv.Itoa(maxDenialRows)))
 			return
 		}
 		q.Refusals = int(count)
@@ -209,42 +209,42 @@ func (s *Server) refusals(c *command.ConnCtx) {
 		c.W.Error(command.ErrInvalid(what, text, "1 to 4096 bytes"))
 		return
 	}
-	nodes, missing := s.ask(q)
+	nodes, missing := s.queryAllNodes(q)
 	since, rows := int64(0), []any{}
 	for _, n := range nodes {
 		since = max(since, n.Since)
 	}
-	for _, r := range mergeRefusals(nodes) {
+	for _, r := range mergeDenialHistories(nodes) {
 		if len(rows) == q.Refusals-1 {
 			since = max(since, r.Minute) // this is the last row
 		}
-		rows = append(rows, refusalsOf(r))
+		rows = append(rows, denialsReply(r))
 	}
-	sees := s.seenBy(c.Conn)
-	for _, r := range mergeFound(nodes) {
-		if !sees(r.Key) {
+	canRead := s.readableKeyFilter(c.Conn)
+	for _, r := range mergeDeniedKeys(nodes) {
+		if !canRead(r.Key) {
 			continue
 		}
 		if len(rows) == q.Refusals-1 {
 			since = max(since, r.Minute+60*second) // other keys of this minute may follow
 		}
-		rows = append(rows, append(resp.Map{"key", string(r.Key)}, refusalsOf(r.Refusals)...))
+		rows = append(rows, append(resp.Map{"key", string(r.Key)}, denialsReply(r.Refusals)...))
 	}
 	c.W.Value([]any{(since + second - 1) / second, rows[:min(len(rows), q.Refusals)], missing})
 }
 
-func refusalsOf(r engine.Refusals) resp.Map {
+func denialsReply(r engine.Refusals) resp.Map {
 	return resp.Map{"minute", r.Minute / second, "refused", r.Refused, "reason", r.Reason.String(), "wait_ms", r.WaitMs}
 }
 
-// mergeFound returns each key once, with its last minute.
-func mergeFound(nodes []store.NodeCounts) (all []engine.Refused) {
+// mergeDeniedKeys returns each key once, with its last minute.
+func mergeDeniedKeys(nodes []store.NodeCounts) (all []engine.Refused) {
 	last := map[string]engine.Refused{}
 	for _, n := range nodes {
 		for _, r := range n.Found {
 			seen := last[string(r.Key)]
 			if r.Minute == seen.Minute {
-				r.Refusals = joinMinute(r.Refusals, seen.Refusals)
+				r.Refusals = mergeDenialMinute(r.Refusals, seen.Refusals)
 			}
 			if r.Minute >= seen.Minute {
 				last[string(r.Key)] = r
@@ -256,8 +256,8 @@ func mergeFound(nodes []store.NodeCounts) (all []engine.Refused) {
 	return all
 }
 
-// mergeRefusals adds up the minutes of all nodes, the latest first.
-func mergeRefusals(nodes []store.NodeCounts) (all []engine.Refusals) {
+// mergeDenialHistories adds up the minutes of all nodes, the latest first.
+func mergeDenialHistories(nodes []store.NodeCounts) (all []engine.Refusals) {
 	for _, n := range nodes {
 		all = append(all, n.Refusals...)
 	}
@@ -266,7 +266,7 @@ func mergeRefusals(nodes []store.NodeCounts) (all []engine.Refusals) {
 	for _, r := range all {
 		if last := len(merged) - 1; last >= 0 && merged[last].Minute == r.Minute {
 			// The leader has changed in this minute.
-			merged[last] = joinMinute(merged[last], r)
+			merged[last] = mergeDenialMinute(merged[last], r)
 		} else {
 			merged = append(merged, r)
 		}
@@ -274,8 +274,8 @@ func mergeRefusals(nodes []store.NodeCounts) (all []engine.Refusals) {
 	return merged
 }
 
-// joinMinute adds up what two nodes have of one minute. As on a single node, real denials prevail over shadow mode.
-func joinMinute(a, b engine.Refusals) engine.Refusals {
+// mergeDenialMinute adds up what two nodes have of one minute. As on a single node, real denials prevail over shadow mode.
+func mergeDenialMinute(a, b engine.Refusals) engine.Refusals {
 	aShadow, bShadow := a.Reason == engine.ReasonShadow, b.Reason == engine.ReasonShadow
 	switch {
 	case aShadow == bShadow:

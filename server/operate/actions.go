@@ -17,38 +17,38 @@ type Rule struct {
 	KeepBlock bool // it goes beneath a block that the key has, as a raise always does
 }
 
-// raise is parseRaise of the rule's words.
-func (r Rule) raise() (sign byte, n int64) {
+// parseRaise is parseRaise of the rule's words.
+func (r Rule) parseRaise() (sign byte, n int64) {
 	return parseRaise(strings.TrimSpace(strings.Join(r.Words, " ")))
 }
 
-// actions says what an operator can do about the key. It offers nothing that would have no effect, and marks the remedies.
-func (k *look) actions() {
-	grantable := k.checkGrantable() == nil && k.futile() == nil
+// offerActions says what an operator can do about the key. It offers nothing that would have no effect, and marks the remedies.
+func (k *keyInspector) offerActions() {
+	grantable := k.checkGrantable() == nil && k.checkOverrideHasEffect() == nil
 	// Far above its limit, a key is likelier to be checked under the wrong tier than to be owed units.
-	wrongTier := len(k.findFittingTiers()) > 0 && k.debt > k.Limit/10
-	grantFirst := grantable && !wrongTier && (k.verdict.spent() || (k.isPrepaid() && k.Allowed))
+	wrongTier := len(k.findTiersCoveringUsage()) > 0 && k.debt > k.Limit/10
+	grantFirst := grantable && !wrongTier && (k.verdict.isOverLimit() || (k.isPrepaid() && k.Allowed))
 	if grantFirst {
-		k.Actions = append(k.Actions, k.grantActions()...)
+		k.Actions = append(k.Actions, k.newGrantActions()...)
 	}
 	if !wrongTier {
 		k.offerReset()
 	}
-	k.offerEnd()
-	if k.Policy == "" || k.futile() != nil {
+	k.offerEndOverride()
+	if k.Policy == "" || k.checkOverrideHasEffect() != nil {
 		return
 	}
 	who := "this key"
-	if k.wide() {
+	if k.isMultiCallerNetwork() {
 		who = "this network"
 	}
-	if k.Reason != "exempt" && k.liftable() {
+	if k.Reason != "exempt" && k.canSupersedeOverride() {
 		k.offerRaise()
 		k.offerExemption(who)
 	}
-	k.offerSuspension(who)
+	k.offerTemporaryUnblock(who)
 	if grantable && !grantFirst {
-		k.Actions = append(k.Actions, k.grantActions()...)
+		k.Actions = append(k.Actions, k.newGrantActions()...)
 	}
 	if wrongTier {
 		k.offerReset()
@@ -56,166 +56,166 @@ func (k *look) actions() {
 	if k.Reason != "blocked" || slices.ContainsFunc(k.Counters, func(c Counter) bool { return c.Allowed }) {
 		k.Actions = append(k.Actions, Action{
 			ID: "block", Label: "Block …", Danger: true, Effect: "Denies every request of " + who + " until somebody ends the block.",
-			Command: "stint block " + shell(k.id), do: k.overrideStep("BLOCK", ""),
+			Command: "stint block " + shellQuoteKey(k.id), do: k.newOverrideAction("BLOCK", ""),
 		})
 	}
 }
 
-func (k *look) overrideStep(word, length string) step {
+func (k *keyInspector) newOverrideAction(word, length string) actionFunc {
 	return func(ctx context.Context, s Server) error {
-		return k.except(ctx, s, Rule{Words: []string{word}, For: length, KeepBlock: word != "BLOCK"})
+		return k.applyOverride(ctx, s, Rule{Words: []string{word}, For: length, KeepBlock: word != "BLOCK"})
 	}
 }
 
-// ownsBlock reports whether the key has a block of its own, even one that is covered.
-func (k *look) ownsBlock() bool { return hasBlock(k.override) && !k.inherited() }
+// hasOwnBlock reports whether the key has a block of its own, even one that is covered.
+func (k *keyInspector) hasOwnBlock() bool { return hasBlock(k.override) && !k.isOverrideInherited() }
 
-// blockStays ends the effect of an action on a key with a block.
-func (k *look) blockStays() string {
-	if k.ownsBlock() {
+// blockStaysNote ends the effect of an action on a key with a block.
+func (k *keyInspector) blockStaysNote() string {
+	if k.hasOwnBlock() {
 		return " The block stays."
 	}
 	return ""
 }
 
 // keepBlockFlag ends the command of such an action.
-func (k *look) keepBlockFlag() string {
-	if k.ownsBlock() {
+func (k *keyInspector) keepBlockFlag() string {
+	if k.hasOwnBlock() {
 		return " --keep-block"
 	}
 	return ""
 }
 
-func (k *look) offerReset() {
-	reset := Action{ID: "reset", Label: "Reset", Effect: "Forgets what this key has used.", Command: "stint unblock " + shell(k.id), do: k.resetStep}
-	after := k.unblockedProspect(false)
+func (k *keyInspector) offerReset() {
+	reset := Action{ID: "reset", Label: "Reset", Effect: "Forgets what this key has used.", Command: "stint unblock " + shellQuoteKey(k.id), do: k.runReset}
+	after := k.stateAfterUnblock(false)
 	switch {
-	case k.blocked && k.inherited():
-		under := Escape(k.under)
+	case k.blocked && k.isOverrideInherited():
+		under := Escape(k.overrideKey)
 		reset = Action{
-			ID: "unblock:" + under, Label: "Unblock " + Escape(k.rest(k.under)), Command: "stint unblock " + Word(under),
+			ID: "unblock:" + under, Label: "Unblock " + Escape(k.trimPolicy(k.overrideKey)), Command: "stint unblock " + Word(under),
 			Effect: "Ends the block of " + under + ". All usage stays.",
 			do:     func(ctx context.Context, s Server) error { return Unblock(ctx, s, under) },
 		}
-	case k.ownsBlock():
-		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the block. Its usage and its other overrides stay.", k.unblockStep
+	case k.hasOwnBlock():
+		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the block. Its usage and its other overrides stay.", k.runUnblock
 	case k.Reason == "banned":
 		usage := "If the limit is used up, the usage is reset too."
-		if k.keepsBalance() {
+		if k.isResetIneffective() {
 			usage = "Its balance stays."
 		}
-		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usage+" If the caller goes on like this, it is banned again.", k.unblockStep
-		after.reset = !k.keepsBalance() && !k.passesUnder(after, k.verdict.tier)
-		if after.reset && k.holdsQuota() {
+		reset.Label, reset.Effect, reset.do = "Unblock", "Ends the ban. "+usage+" If the caller goes on like this, it is banned again.", k.runUnblock
+		after.reset = !k.isResetIneffective() && !k.wouldAllow(after, k.verdict.tier)
+		if after.reset && k.hasCalendarQuota() {
 			reset.Effect = "Ends the ban, and forgets what this key has used."
 			reset.Command += " --reset"
-			reset.do = k.resetStep
+			reset.do = k.runReset
 		}
-	case k.keepsBalance():
+	case k.isResetIneffective():
 		return
 	default:
 		if k.Algorithm == "concurrency" {
 			reset.Effect = "Releases all leases, including those of jobs that are still running."
 		}
-		if k.held.number("overage") > 0 {
+		if k.state.number("overage") > 0 {
 			reset.Effect = "Gives this key its allowance back. The granted units that it has spent stay spent."
 		}
 		reset.Command += " --reset"
 		after.reset = true
 	}
 	if saved := k.stored.number("saved"); after.reset && saved > 0 {
-		reset.Effect += " That also resets the calendar quota that it had before, of which it has used " + number(saved) + "."
+		reset.Effect += " That also resets the calendar quota that it had before, of which it has used " + formatNumber(saved) + "."
 	}
-	k.Actions = append(k.Actions, k.judgeAction(reset, after))
-	if k.isDeniedBeneathBlock() && !k.keepsBalance() {
+	k.Actions = append(k.Actions, k.markIfRemedy(reset, after))
+	if k.isDeniedBeneathBlock() && !k.isResetIneffective() {
 		k.offerUnblockWithReset()
 	}
 }
 
 // isDeniedBeneathBlock reports whether the key has a block of its own, and ending that may not let it pass.
-func (k *look) isDeniedBeneathBlock() bool {
-	p := k.unblockedProspect(false)
-	return !k.Allowed && k.ownsBlock() && len(k.findPassingTiers(p)) < len(p.tiers)
+func (k *keyInspector) isDeniedBeneathBlock() bool {
+	p := k.stateAfterUnblock(false)
+	return !k.Allowed && k.hasOwnBlock() && len(k.findPassingTiers(p)) < len(p.tiers)
 }
 
 // offerUnblockWithReset is for a key whose limit denies it beneath its block.
-func (k *look) offerUnblockWithReset() {
-	both := k.judgeAction(Action{
-		ID: "unblock-reset", Label: "Unblock and reset", Command: "stint unblock " + shell(k.id) + " --reset", do: k.resetStep,
+func (k *keyInspector) offerUnblockWithReset() {
+	both := k.markIfRemedy(Action{
+		ID: "unblock-reset", Label: "Unblock and reset", Command: "stint unblock " + shellQuoteKey(k.id) + " --reset", do: k.runReset,
 		Effect: "Ends the block, and forgets what this key has used. Without --reset, only the block ends, and its usage still counts against its limit.",
-	}, k.unblockedProspect(true))
+	}, k.stateAfterUnblock(true))
 	if both.Remedy {
 		k.Actions = append(k.Actions, both)
 	}
 }
 
-// offerSuspension offers an exemption on top of the key's own block, if ending that is not enough.
-func (k *look) offerSuspension(who string) {
+// offerTemporaryUnblock offers an exemption on top of the key's own block, if ending that is not enough.
+func (k *keyInspector) offerTemporaryUnblock(who string) {
 	if !k.isDeniedBeneathBlock() {
 		return
 	}
 	k.Actions = append(k.Actions, Action{
-		ID: "suspend", Label: "Unblock for 1 h", Command: "stint override " + shell(k.id) + " open --for 1h", Remedy: true,
+		ID: "suspend", Label: "Unblock for 1 h", Command: "stint override " + shellQuoteKey(k.id) + " open --for 1h", Remedy: true,
 		Effect: "Lets every request of " + who + " pass for an hour, in spite of its block and its limit. stint unblock would end only its own block.",
 		do: func(ctx context.Context, s Server) error {
-			return k.except(ctx, s, Rule{Words: []string{"OPEN"}, For: "1h"})
+			return k.applyOverride(ctx, s, Rule{Words: []string{"OPEN"}, For: "1h"})
 		},
 	})
 }
 
-// offerEnd offers to end the highest layer that is no block.
-func (k *look) offerEnd() {
-	layers := layersOf(k.override)
+// offerEndOverride offers to end the highest layer that is no block.
+func (k *keyInspector) offerEndOverride() {
+	layers := overrideLayers(k.override)
 	i := slices.IndexFunc(layers, func(layer fields) bool { return !isBlock(layer) })
-	if i < 0 || k.inherited() {
+	if i < 0 || k.isOverrideInherited() {
 		return
 	}
-	after := k.currentProspect()
+	after := k.currentState()
 	after.layers = slices.Delete(after.layers, i, i+1)
-	k.Actions = append(k.Actions, k.judgeAction(Action{
-		ID: "end", Label: "End the override", Command: "stint override " + shell(k.id) + " --end" + k.keepBlockFlag(),
-		Effect: "Ends the override (" + exceptionText(k.own, layers[i]) + "). Then " + k.describeUncovered(layers[i+1:]) + "." + k.blockStays(),
-		do:     func(ctx context.Context, s Server) error { return k.end(ctx, s, true) },
+	k.Actions = append(k.Actions, k.markIfRemedy(Action{
+		ID: "end", Label: "End the override", Command: "stint override " + shellQuoteKey(k.id) + " --end" + k.keepBlockFlag(),
+		Effect: "Ends the override (" + describeOverride(k.policyLimit, layers[i]) + "). Then " + k.describeRemainingLayers(layers[i+1:]) + "." + k.blockStaysNote(),
+		do:     func(ctx context.Context, s Server) error { return k.endOverride(ctx, s, true) },
 	}, after))
 }
 
-func (k *look) offerRaise() {
-	if k.isPrepaid() || (k.blocked && k.inherited()) { // a balance is raised by grants, and a raise lifts no block
+func (k *keyInspector) offerRaise() {
+	if k.isPrepaid() || (k.blocked && k.isOverrideInherited()) { // a balance is raised by grants, and a raise lifts no block
 		return
 	}
-	factor, suffices := k.chooseFactor()
+	factor, suffices := k.chooseRaiseFactor()
 	word := fmt.Sprint("x", factor)
-	each, more, also := "this key alone", k.spec.less(k.Granted).raised(factor).text(), k.blockStays()
-	if k.wide() {
+	each, more, also := "this key alone", k.spec.loweredBy(k.Granted).multipliedBy(factor).describe(), k.blockStaysNote()
+	if k.isMultiCallerNetwork() {
 		each = "each caller in this network"
 	}
-	switch changes := limitChangesIn(k.override); {
+	switch changes := msUntilLimitChange(k.override); {
 	case k.hasTemporaryFactor(factor):
 		more = "the tenfold limit that it has already"
 	case k.TierUnknown, changes > 0 && changes < 12*hourMs:
-		more = number(factor) + " times its limit"
-	case also == "" && suffices && !k.onLoan:
+		more = formatNumber(factor) + " times its limit"
+	case also == "" && suffices && !k.deniedByLoans:
 		also = " It keeps its usage, and may go on immediately."
 	}
 	raise := Action{
 		ID: "raise", Label: "Raise …", Limit: word, Effect: fmt.Sprintf("Gives %s %s, for 12 hours.%s", each, more, also),
-		Command: "stint override " + shell(k.id) + " " + word + " --for 12h" + k.keepBlockFlag(), do: k.overrideStep(word, "12h"),
+		Command: "stint override " + shellQuoteKey(k.id) + " " + word + " --for 12h" + k.keepBlockFlag(), do: k.newOverrideAction(word, "12h"),
 	}
 	if suffices {
-		raise = k.judgeAction(raise, k.raisedProspect(word))
+		raise = k.markIfRemedy(raise, k.stateAfterRaise(word))
 	}
 	k.Actions = append(k.Actions, raise)
 }
 
-// chooseFactor returns the lowest of the usual factors that lets a denied key pass, or else 10.
-func (k *look) chooseFactor() (factor int64, suffices bool) {
+// chooseRaiseFactor returns the lowest of the usual factors that lets a denied key pass, or else 10.
+func (k *keyInspector) chooseRaiseFactor() (factor int64, suffices bool) {
 	// The server rejects a raise that would outlast a limit above an exemption, or above the block of a network.
-	mayBeRejected := isBlock(findDecidingLayer(k.outerLayers)) || slices.ContainsFunc(slices.Concat(layersOf(k.override), k.outerLayers), isExemption)
+	mayBeRejected := isBlock(findDecidingLayer(k.outerLayers)) || slices.ContainsFunc(slices.Concat(overrideLayers(k.override), k.outerLayers), isExemption)
 	if k.Allowed || mayBeRejected {
 		return 10, false
 	}
 	for _, n := range []int64{10, 100, 1000} {
-		if !k.hasTemporaryFactor(n) && k.passesUnder(k.raisedProspect(fmt.Sprint("x", n)), k.verdict.tier) {
+		if !k.hasTemporaryFactor(n) && k.wouldAllow(k.stateAfterRaise(fmt.Sprint("x", n)), k.verdict.tier) {
 			return n, true
 		}
 	}
@@ -223,38 +223,38 @@ func (k *look) chooseFactor() (factor int64, suffices bool) {
 }
 
 // hasTemporaryFactor reports whether the server would only extend that factor. Without tiers it has stored the product.
-func (k *look) hasTemporaryFactor(n int64) bool {
-	layers := slices.DeleteFunc(layersOf(k.override), isBlock)
+func (k *keyInspector) hasTemporaryFactor(n int64) bool {
+	layers := slices.DeleteFunc(overrideLayers(k.override), isBlock)
 	switch {
-	case len(layers) == 0 || k.inherited():
+	case len(layers) == 0 || k.isOverrideInherited():
 		return false
 	case k.tiers == nil:
-		return isTimed(layers[0]) && k.own.under(layers) == k.own.billedBy(k.override).under(layers[1:]).raised(n)
+		return isTemporary(layers[0]) && k.policyLimit.withLayers(layers) == k.policyLimit.withBillingDay(k.override).withLayers(layers[1:]).multipliedBy(n)
 	}
 	return slices.ContainsFunc(limitingLayers(layers), func(layer fields) bool {
-		return isTimed(layer) && layer.text("override") == "x"+strconv.FormatInt(n, 10)
+		return isTemporary(layer) && layer.text("override") == "x"+strconv.FormatInt(n, 10)
 	})
 }
 
-func (k *look) offerExemption(who string) {
+func (k *keyInspector) offerExemption(who string) {
 	effect := "Lets every request of " + who + " pass for an hour. They show in the statistics, but use none of the limit."
-	if k.ownsBlock() {
+	if k.hasOwnBlock() {
 		effect = "Exempts " + who + " from its limit for an hour. The block stays, and denies every request until it ends."
 	} else if k.blocked {
-		effect += " The block of " + Escape(k.under) + " stays for all others."
+		effect += " The block of " + Escape(k.overrideKey) + " stays for all others."
 	}
-	for _, layer := range layersOf(k.override) {
-		if isTimed(layer) && isWholeLimit(layer) && layer.number("override_ms") <= hourMs && !k.inherited() {
-			effect += " It replaces the temporary limit (" + exceptionText(k.own, layer) + "), which would end sooner."
+	for _, layer := range overrideLayers(k.override) {
+		if isTemporary(layer) && isAbsoluteLimit(layer) && layer.number("override_ms") <= hourMs && !k.isOverrideInherited() {
+			effect += " It replaces the temporary limit (" + describeOverride(k.policyLimit, layer) + "), which would end sooner."
 		}
 	}
-	left, _ := layersAfter(k.override, hourMs)
+	left, _ := layersRemainingAfter(k.override, hourMs)
 	if limiting := limitingLayers(left); len(limiting) > 0 {
-		effect += " Afterwards its override applies again: " + exceptionText(k.own, limiting[0]) + "."
+		effect += " Afterwards its override applies again: " + describeOverride(k.policyLimit, limiting[0]) + "."
 	}
 	k.Actions = append(k.Actions, Action{
-		ID: "exempt", Label: "Exempt for 1 h", Effect: effect, Remedy: !k.Allowed && !k.ownsBlock(),
-		Command: "stint override " + shell(k.id) + " open --for 1h" + k.keepBlockFlag(), do: k.overrideStep("OPEN", "1h"),
+		ID: "exempt", Label: "Exempt for 1 h", Effect: effect, Remedy: !k.Allowed && !k.hasOwnBlock(),
+		Command: "stint override " + shellQuoteKey(k.id) + " open --for 1h" + k.keepBlockFlag(), do: k.newOverrideAction("OPEN", "1h"),
 	})
 }
 
@@ -266,22 +266,22 @@ func (k *Key) Raise(ctx context.Context, s Server, to, period string) error {
 	if strings.IndexAny(to, "0123456789xX+") != 0 { // OPEN, BLOCK and DAY are no raise
 		return fmt.Errorf("%.40q is no limit: want a factor like x3, an addition like +500, or the new limit", to)
 	}
-	return k.look.except(ctx, s, Rule{Words: []string{to}, For: period, KeepBlock: true})
+	return k.inspector.applyOverride(ctx, s, Rule{Words: []string{to}, For: period, KeepBlock: true})
 }
 
-// words are the limit as OVERRIDE SET has it. They leave out a billing day, and the time zone that goes with the
+// overrideArgs are the limit as OVERRIDE SET has it. They leave out a billing day, and the time zone that goes with the
 // key's: the server keeps both.
-func (s spec) words() []string {
-	words := append([]string{s.first}, strings.Fields(s.second)...)
+func (s limitSpec) overrideArgs() []string {
+	args := append([]string{s.first}, strings.Fields(s.second)...)
 	if s.zone != "" && !s.ownDay {
-		words = append(words, "TZ", s.zone)
+		args = append(args, "TZ", s.zone)
 	}
-	return words
+	return args
 }
 
-// expand turns what people write into the words of OVERRIDE SET: after a number alone, the rest is as in the
+// expandOverrideArgs turns what people write into the words of OVERRIDE SET: after a number alone, the rest is as in the
 // policy. Whatever is wrong, the server says.
-func (s spec) expand(given []string) []string {
+func (s limitSpec) expandOverrideArgs(given []string) []string {
 	given = strings.Fields(strings.Join(given, " "))
 	if len(given) != 1 {
 		return given
@@ -292,7 +292,7 @@ func (s spec) expand(given []string) []string {
 	}
 	if _, err := strconv.ParseUint(word, 10, 63); err == nil {
 		s.first = word
-		return s.words()
+		return s.overrideArgs()
 	}
 	return given
 }

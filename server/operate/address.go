@@ -28,41 +28,41 @@ func parseAddress(typed string) (netip.Prefix, error) {
 	if m := withPort.FindStringSubmatch(text); m != nil {
 		text = m[1]
 	}
-	if n := network(text); n.IsValid() {
+	if n := parseNetwork(text); n.IsValid() {
 		return n, nil
 	}
-	if advice := misspelled(text); advice != "" {
+	if advice := suggestAddressFix(text); advice != "" {
 		return netip.Prefix{}, fmt.Errorf("%w %s: %s", ErrAddress, Escape(typed), advice)
 	}
 	return netip.Prefix{}, nil
 }
 
-// network is the address or network that the server takes a key for, or zero.
-func network(text string) netip.Prefix {
+// parseNetwork is the address or network that the server takes a key for, or zero.
+func parseNetwork(text string) netip.Prefix {
 	n, _ := policy.ParseNetwork([]byte(text))
 	return n
 }
 
-func spell(n netip.Prefix) string { return string(policy.AppendNetwork(nil, n)) }
+func formatNetwork(n netip.Prefix) string { return string(policy.AppendNetwork(nil, n)) }
 
-// within reports whether all of inner is in outer.
-func within(inner, outer netip.Prefix) bool {
+// isSubnet reports whether all of inner is in outer.
+func isSubnet(inner, outer netip.Prefix) bool {
 	return outer.Contains(inner.Addr()) && inner.Bits() >= outer.Bits()
 }
 
-// misspelled returns the right spelling of what was meant as an address, or "" if it was not.
-func misspelled(text string) string {
+// suggestAddressFix returns the right spelling of what was meant as an address, or "" if it was not.
+func suggestAddressFix(text string) string {
 	if m := wildcardIPv4.FindStringSubmatch(text); m != nil && (strings.Count(text, ".") == 3 || strings.HasSuffix(text, "*")) {
-		return suggest(fmt.Sprintf("%s/%d", padded(m[1]), 8+8*strings.Count(m[1], ".")))
+		return formatAddressHint(fmt.Sprintf("%s/%d", padIPv4(m[1]), 8+8*strings.Count(m[1], ".")))
 	}
 	if m := wildcardIPv6.FindStringSubmatch(text); m != nil {
-		return suggest(fmt.Sprintf("%s::/%d", m[1], 16+16*strings.Count(m[1], ":")))
+		return formatAddressHint(fmt.Sprintf("%s::/%d", m[1], 16+16*strings.Count(m[1], ":")))
 	}
 	if i := strings.IndexAny(text, "-,"); i > 0 {
-		return misspelledPair(strings.TrimSpace(text[:i]), text[i], strings.TrimSpace(text[i+1:]))
+		return suggestRangeOrListFix(strings.TrimSpace(text[:i]), text[i], strings.TrimSpace(text[i+1:]))
 	}
 	host, length, isNetwork := strings.Cut(text, "/")
-	switch a := network(host); {
+	switch a := parseNetwork(host); {
 	case !likeIPv4.MatchString(text) && !likeIPv6.MatchString(text):
 		return ""
 	case a.IsValid():
@@ -72,49 +72,49 @@ func misspelled(text string) string {
 		}
 		for bits := range 33 {
 			if mask, _ := netip.AddrFrom4([4]byte{255, 255, 255, 255}).Prefix(bits); mask.Addr().String() == length {
-				return suggest(fmt.Sprintf("%s/%d", host, bits))
+				return formatAddressHint(fmt.Sprintf("%s/%d", host, bits))
 			}
 		}
 		return fmt.Sprintf("the prefix length is 0 to %d, as in %s", a.Bits(), netip.PrefixFrom(a.Addr(), usual).Masked())
 	case strings.Contains(host, ":"):
-		return suggest(host + "::/" + length)
+		return formatAddressHint(host + "::/" + length)
 	case isNetwork:
-		text = padded(host) + "/" + length
+		text = padIPv4(host) + "/" + length
 	}
-	return suggest(leadingZeros.ReplaceAllString(text, "$1"))
+	return formatAddressHint(leadingZeros.ReplaceAllString(text, "$1"))
 }
 
-// misspelledPair is misspelled for a range or a list.
-func misspelledPair(from string, separator byte, to string) string {
+// suggestRangeOrListFix is misspelled for a range or a list.
+func suggestRangeOrListFix(from string, separator byte, to string) string {
 	to, _, _ = strings.Cut(to, ",")
-	first, last := network(from), network(to)
+	first, last := parseNetwork(from), parseNetwork(to)
 	if !last.IsValid() && separator == '-' { // 198.51.100.1-20
-		last = network(from[:strings.LastIndexAny(from, ".:")+1] + to)
+		last = parseNetwork(from[:strings.LastIndexAny(from, ".:")+1] + to)
 	}
 	if !first.IsValid() || !last.IsValid() {
 		return ""
 	}
 	for bits := first.Bits(); bits >= 0 && separator == '-'; bits-- {
-		if n, _ := first.Addr().Prefix(bits); within(last, n) {
-			return "write a network; the smallest that covers this range is " + spell(n)
+		if n, _ := first.Addr().Prefix(bits); isSubnet(last, n) {
+			return "write a network; the smallest that covers this range is " + formatNetwork(n)
 		}
 	}
-	return "give one address or network at a time, such as " + spell(first)
+	return "give one address or network at a time, such as " + formatNetwork(first)
 }
 
-// padded completes the first bytes of an IPv4 address with zeros.
-func padded(start string) string { return start + strings.Repeat(".0", 3-strings.Count(start, ".")) }
+// padIPv4 completes the first bytes of an IPv4 address with zeros.
+func padIPv4(start string) string { return start + strings.Repeat(".0", 3-strings.Count(start, ".")) }
 
-func suggest(text string) string {
-	if n := network(text); n.IsValid() {
-		return "write " + spell(n)
+func formatAddressHint(text string) string {
+	if n := parseNetwork(text); n.IsValid() {
+		return "write " + formatNetwork(n)
 	}
 	return "write one like 203.0.113.9, 198.51.100.0/24 or 2001:db8::/48"
 }
 
-// bareAddress reports whether a key is an address without a name before it. A name such as "db" is also a
+// isBareAddress reports whether a key is an address without a name before it. A name such as "db" is also a
 // group of IPv6, so db:2001:db8::1 can be read both ways: the reading that is in an assigned range wins.
-func bareAddress(key string) bool {
+func isBareAddress(key string) bool {
 	assigned := func(n netip.Prefix) bool {
 		a := n.Addr()
 		return a.Is4() || a.As16()[0]>>5 == 1 || a.IsPrivate() || a.IsLinkLocalUnicast()

@@ -26,7 +26,7 @@ var misspellings = map[string]string{
 
 func TestParseAddress(t *testing.T) {
 	for typed, want := range spellings {
-		if n, err := parseAddress(typed); err != nil || n.IsValid() != (want != "") || (n.IsValid() && spell(n) != want) {
+		if n, err := parseAddress(typed); err != nil || n.IsValid() != (want != "") || (n.IsValid() && formatNetwork(n) != want) {
 			t.Errorf("%q: %v, %v; want %q", typed, n, err, want)
 		}
 	}
@@ -44,9 +44,9 @@ func FuzzTypedKey(f *testing.F) {
 	f.Add("ip(8)=10.0.0.1 path=/", "ip=* path=*")
 	f.Add("shop,remote_address=::1,1h", "shop,remote_address=*")
 	f.Fuzz(func(t *testing.T, typed, form string) {
-		bareAddress(typed)
-		forms{parseForm(form)}.address(typed)
-		if n, err := parseAddress(typed); n.IsValid() && (err != nil || network(spell(n)) != n) {
+		isBareAddress(typed)
+		keyForms{parseKeyForm(form)}.extractAddress(typed)
+		if n, err := parseAddress(typed); n.IsValid() && (err != nil || parseNetwork(formatNetwork(n)) != n) {
 			t.Errorf("%q is %v, %v", typed, n, err)
 		}
 	})

@@ -7,34 +7,34 @@ import (
 	"strings"
 )
 
-// overriddenBy returns the limit of a key under s. f has the fields of its override, as in INSPECT or OVERRIDE GET.
-func (s spec) overriddenBy(f fields) spec {
-	if words := strings.Fields(f.text("override")); len(words) > 1 && !onlyDay(f) {
-		limit, _, _ := strings.Cut(strings.Join(words[1:], " "), " DAY ")
+// withOverride returns the limit of a key under s. f has the fields of its override, as in INSPECT or OVERRIDE GET.
+func (s limitSpec) withOverride(f fields) limitSpec {
+	if args := strings.Fields(f.text("override")); len(args) > 1 && !isBillingDayOnly(f) {
+		limit, _, _ := strings.Cut(strings.Join(args[1:], " "), " DAY ")
 		second, zone, _ := strings.Cut(limit, " TZ ")
-		s.first, s.second, s.zone = words[0], second, cmp.Or(zone, s.zone)
+		s.first, s.second, s.zone = args[0], second, cmp.Or(zone, s.zone)
 	}
-	return s.billedBy(f)
+	return s.withBillingDay(f)
 }
 
-// billedBy is overriddenBy for the billing day alone, which is what stays when the override's rule ends.
-func (s spec) billedBy(f fields) spec {
+// withBillingDay is withOverride for the billing day alone, which is what stays when the override's rule ends.
+func (s limitSpec) withBillingDay(f fields) limitSpec {
 	if day := f.number("override_day"); day > 0 {
 		s.day, s.zone, s.ownDay = day, cmp.Or(f.text("override_tz"), s.zone), true
 	}
 	return s
 }
 
-// onlyDay reports whether an override gives a billing day and nothing else.
-func onlyDay(f fields) bool { return strings.HasPrefix(f.text("override"), "DAY ") }
+// isBillingDayOnly reports whether an override gives a billing day and nothing else.
+func isBillingDayOnly(f fields) bool { return strings.HasPrefix(f.text("override"), "DAY ") }
 
 // dayOption finds the option DAY in the words of a calendar window. The period day is followed by no number.
 var dayOption = regexp.MustCompile(`(?i)(^| )day [0-9]`)
 
-// endOverride returns the command that ends the override f of a key. A billing day outlasts a limit, an exemption or a
+// deleteOverrideCommand returns the command that ends the override f of a key. A billing day outlasts a limit, an exemption or a
 // block. Servers without billing days do not know KEEPDAY.
-func endOverride(name, key string, f fields) []string {
-	if f.number("override_day") == 0 || onlyDay(f) {
+func deleteOverrideCommand(name, key string, f fields) []string {
+	if f.number("override_day") == 0 || isBillingDayOnly(f) {
 		return []string{"OVERRIDE", "DEL", name, key}
 	}
 	return []string{"OVERRIDE", "DEL", name, key, "KEEPDAY"}
@@ -42,20 +42,20 @@ func endOverride(name, key string, f fields) []string {
 
 // OnlyDay reports whether the rule gives a billing day and nothing else, which leaves all other exceptions as they are.
 func (r Rule) OnlyDay() bool {
-	words := strings.Fields(strings.Join(r.Words, " "))
-	return len(words) > 0 && strings.EqualFold(words[0], "DAY")
+	args := strings.Fields(strings.Join(r.Words, " "))
+	return len(args) > 0 && strings.EqualFold(args[0], "DAY")
 }
 
 // billingDay is the day on which the limit's months begin, or 0 if that is the 1st or it has no months.
-func (s spec) billingDay() int64 {
+func (s limitSpec) billingDay() int64 {
 	if s.second != "month" || s.day < 2 {
 		return 0
 	}
 	return s.day
 }
 
-// begins says when a calendar window begins, as "on the 15th at midnight in Asia/Tokyo". It is empty for the default.
-func (s spec) begins() string {
+// describePeriodStart says when a calendar window begins, as "on the 15th at midnight in Asia/Tokyo". It is empty for the default.
+func (s limitSpec) describePeriodStart() string {
 	var words []string
 	if day := s.billingDay(); day > 28 {
 		words = append(words, "on the "+ordinal(day)+" (or a shorter month's last day)")

@@ -26,14 +26,14 @@ func TestABillingDayIsShown(t *testing.T) {
 		if k.LimitText() != c.limit || k.Why != c.why || k.BillingDay != 15 || k.UntilMs != start+untilThe15th || (c.override != "" && k.Exception.Text != c.exception) {
 			t.Errorf("%+v: %s, %+v, %+v", c, k.LimitText(), k, k.Exception)
 		}
-		if f := fieldsOf(n.do("INSPECT p:k")); f.number("day") != 15 || f.number("reset_ms") != untilThe15th {
+		if f := parseFields(n.do("INSPECT p:k")); f.number("day") != 15 || f.number("reset_ms") != untilThe15th {
 			t.Errorf("%+v: INSPECT replies %v", c, f)
 		}
 	}
 	for day, want := range map[int64]string{
 		1: "", 2: "on the 2nd", 11: "on the 11th", 13: "on the 13th", 21: "on the 21st", 23: "on the 23rd", 30: "on the 30th (or a shorter month's last day)",
 	} {
-		if got := (spec{second: "month", day: day}).begins(); got != want {
+		if got := (limitSpec{second: "month", day: day}).describePeriodStart(); got != want {
 			t.Errorf("day %d: %q, want %q", day, got, want)
 		}
 	}
@@ -56,7 +56,7 @@ func TestActionsKeepABillingDay(t *testing.T) {
 					t.Errorf("%s, at %s of %s: %+v", day, id, actions, k)
 				}
 			}
-			if got := fieldsOf(n.do("OVERRIDE GET p k")).text("override"); got != day {
+			if got := parseFields(n.do("OVERRIDE GET p k")).text("override"); got != day {
 				t.Errorf("after %s the override is %q, want %q", actions, got, day)
 			}
 			if err := End(t.Context(), n, "p:k"); err != nil || n.look("p:k").BillingDay != 20 {
@@ -93,7 +93,7 @@ func TestABillingDayKeepsTheException(t *testing.T) {
 			if err := Except(t.Context(), n, "p:k", Rule{Words: []string{"day", "15"}}); err != nil {
 				t.Fatal(err)
 			}
-			f := fieldsOf(n.do("OVERRIDE GET p k"))
+			f := parseFields(n.do("OVERRIDE GET p k"))
 			if f.text("override") != want || f.number("override_ms") != left || f.text("note") != "unpaid" || f.number("override_day") != 15 {
 				t.Errorf("%s%s: %v", rule, length, f)
 			}
@@ -103,7 +103,7 @@ func TestABillingDayKeepsTheException(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if f := fieldsOf(n.do("OVERRIDE GET p k")); f.text("override") != "DAY 15" || f.text("note") != "" {
+			if f := parseFields(n.do("OVERRIDE GET p k")); f.text("override") != "DAY 15" || f.text("note") != "" {
 				t.Errorf("after %s%s: %v", rule, length, f)
 			}
 		}

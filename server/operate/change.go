@@ -32,24 +32,24 @@ func (k *Key) Except(ctx context.Context, s Server, r Rule) error {
 	if k.Policy == "" {
 		return ErrNoPolicy
 	}
-	return k.look.except(ctx, s, r)
+	return k.inspector.applyOverride(ctx, s, r)
 }
 
-func (k *look) except(ctx context.Context, s Server, r Rule) error {
-	if err := k.futile(); err != nil {
+func (k *keyInspector) applyOverride(ctx context.Context, s Server, r Rule) error {
+	if err := k.checkOverrideHasEffect(); err != nil {
 		return err
 	}
-	word := strings.ToUpper(strings.Join(k.own.expand(r.Words), " "))
-	if word != "BLOCK" && !r.OnlyDay() && !k.liftable() {
-		return k.errInherited()
+	word := strings.ToUpper(strings.Join(k.policyLimit.expandOverrideArgs(r.Words), " "))
+	if word != "BLOCK" && !r.OnlyDay() && !k.canSupersedeOverride() {
+		return k.inheritedOverrideError()
 	}
-	setsDay := k.own.algorithm == "calendar-window" && dayOption.MatchString(word)
+	setsDay := k.policyLimit.algorithm == "calendar-window" && dayOption.MatchString(word)
 	if word == "OPEN" || word == "BLOCK" || setsDay {
-		return k.setOverrides(ctx, s, r)
+		return k.writeOverrides(ctx, s, r)
 	}
 	var banned []string
 	spent := map[string]fields{} // read first, because the next request converts them
-	err := k.eachStored(ctx, s, k.key, func(key string, f fields) {
+	err := k.forEachStoredCounter(ctx, s, k.key, func(key string, f fields) {
 		if k.tiers == nil && isEmptyBucket(f) {
 			spent[key] = f
 		}
@@ -58,14 +58,14 @@ func (k *look) except(ctx context.Context, s Server, r Rule) error {
 		}
 	})
 	if err == nil {
-		err = k.setOverrides(ctx, s, r)
+		err = k.writeOverrides(ctx, s, r)
 	}
 	if err == nil {
 		err = k.unban(ctx, s, banned, false) // or the new limit would not help
 	}
 	for key, before := range spent {
 		if err == nil {
-			err = k.widen(ctx, s, key, before)
+			err = k.refundAddedCapacity(ctx, s, key, before)
 		}
 	}
 	return err
@@ -73,81 +73,81 @@ func (k *look) except(ctx context.Context, s Server, r Rule) error {
 
 // isEmptyBucket reports whether a reply of INSPECT shows a bucket without tokens, even if all loans were returned.
 func isEmptyBucket(f fields) bool {
-	return specOf(kinds[f.text("kind")], f).bucket() && f.number("remaining")+f.number("lent") <= 0
+	return parseLimitSpec(algorithmByType[f.text("kind")], f).isBucket() && f.number("remaining")+f.number("lent") <= 0
 }
 
-// widen gives a spent bucket the capacity that its override adds. Without tiers it would keep its used fraction, and so
+// refundAddedCapacity gives a spent bucket the capacity that its override adds. Without tiers it would keep its used fraction, and so
 // stay spent. One unit under the new capacity converts it, and a refund brings it back to the count that it had.
-func (k *look) widen(ctx context.Context, s Server, key string, before fields) error {
-	r, err := ask(ctx, s, k.peek(key, ""), []string{"INSPECT", key})
+func (k *keyInspector) refundAddedCapacity(ctx context.Context, s Server, key string, before fields) error {
+	r, err := sendCommands(ctx, s, k.peekCommand(key, ""), []string{"INSPECT", key})
 	if err != nil {
 		return err
 	}
-	capacity := integer(at(r[0], 1)) * 100 / cmp.Or(k.scale, 100)
-	if state := fieldsOf(r[1]); isBlock(state) {
-		capacity = spec{}.withNumbers(state.text("applies")).limit()
+	capacity := replyInt(itemAt(r[0], 1)) * 100 / cmp.Or(k.scale, 100)
+	if state := parseFields(r[1]); isBlock(state) {
+		capacity = limitSpec{}.withParams(state.text("applies")).limit()
 	}
 	if capacity <= before.number("limit") {
 		return nil
 	}
 	convert := []string{"THROTTLE", key, strconv.FormatInt(capacity, 10), before.text("rate"), "1", "FORCE"}
-	if kinds[before.text("kind")] == "leaky-bucket" {
+	if algorithmByType[before.text("kind")] == "leaky-bucket" {
 		convert = append([]string{"LEAK"}, convert[1:5]...)
 	}
-	if r, err = ask(ctx, s, convert); err != nil || r[0].Kind == '-' { // then it is left to the next request
+	if r, err = sendCommands(ctx, s, convert); err != nil || r[0].Kind == '-' { // then it is left to the next request
 		return err
 	}
-	added := capacity - integer(at(r[0], 2)) - before.number("used")
-	_, err = run(ctx, s, []string{"REFUND", key, strconv.FormatInt(min(max(added, 0), limit.MaxUnits), 10)})
+	added := capacity - replyInt(itemAt(r[0], 2)) - before.number("used")
+	_, err = runCommands(ctx, s, []string{"REFUND", key, strconv.FormatInt(min(max(added, 0), limit.MaxUnits), 10)})
 	return err
 }
 
-// setOverrides sets r on all keys on which it must be to reach the target's requests.
-func (k *look) setOverrides(ctx context.Context, s Server, r Rule) error {
-	keys := k.written()
-	rivals, err := k.findRivals(ctx, s, r)
+// writeOverrides sets r on all keys on which it must be to reach the target's requests.
+func (k *keyInspector) writeOverrides(ctx context.Context, s Server, r Rule) error {
+	keys := k.keysToOverride()
+	competing, err := k.findCompetingOverrides(ctx, s, r)
 	if err != nil {
 		return err
 	}
-	sign, _ := r.raise()
+	sign, _ := r.parseRaise()
 	replacesAll := sign == 0 && r.For == "" && !r.KeepBlock && !strings.EqualFold(strings.Join(r.Words, " "), "BLOCK")
 	var deletions [][]string
-	for _, rival := range rivals {
+	for _, other := range competing {
 		if replacesAll {
-			deletions = append(deletions, endOverride(k.name, k.rest(rival.key), rival.fields))
+			deletions = append(deletions, deleteOverrideCommand(k.name, k.trimPolicy(other.key), other.fields))
 		} else { // what r covers there must come back too
-			keys = append(keys, rival.key)
+			keys = append(keys, other.key)
 		}
 	}
 	for _, key := range keys {
-		own := k.own
+		own := k.policyLimit
 		if len(keys) > 1 && policy.IsRule(k.name) { // each descriptor has its own limit
-			described, err := run(ctx, s, k.describe(key))
+			described, err := runCommands(ctx, s, k.getLimitCommand(key))
 			if err != nil {
 				return err
 			}
-			f := fieldsOf(described[0])
-			own = specOf(f.text("algorithm"), f)
+			f := parseFields(described[0])
+			own = parseLimitSpec(f.text("algorithm"), f)
 		}
-		if err := k.setOverride(ctx, s, key, own, r); err != nil {
+		if err := k.writeOverride(ctx, s, key, own, r); err != nil {
 			return err
 		}
 	}
-	return inTurn(ctx, s, deletions)
+	return runUntilError(ctx, s, deletions)
 }
 
-// setOverride sets r on one key, whose limit is own without overrides.
-func (k *look) setOverride(ctx context.Context, s Server, key string, own spec, r Rule) error {
-	r.Words = own.billedBy(k.override).expand(r.Words)
-	_, err := run(ctx, s, k.setCommand(key, r))
-	if complaints := complaintsOf(r); complaints != nil && lacksLayers(err, complaints...) {
+// writeOverride sets r on one key, whose limit is own without overrides.
+func (k *keyInspector) writeOverride(ctx context.Context, s Server, key string, own limitSpec, r Rule) error {
+	r.Words = own.withBillingDay(k.override).expandOverrideArgs(r.Words)
+	_, err := runCommands(ctx, s, k.setOverrideCommand(key, r))
+	if errPrefixes := legacyErrorPrefixes(r); errPrefixes != nil && isUnsupportedByServer(err, errPrefixes...) {
 		return k.replaceOverride(ctx, s, key, own, r)
 	}
 	return err
 }
 
-func (t *target) setCommand(key string, r Rule) []string {
-	set := append([]string{"OVERRIDE", "SET", t.name, t.rest(key)}, r.Words...)
+func (t *target) setOverrideCommand(key string, r Rule) []string {
+	set := append([]string{"OVERRIDE", "SET", t.name, t.trimPolicy(key)}, r.Words...)
 	if r.For != "" {
 		set = append(set, "FOR", r.For)
 	}
@@ -160,53 +160,53 @@ func (t *target) setCommand(key string, r Rule) []string {
 	return set
 }
 
-// findRivals returns the overrides under other keys of the target's address that would come before r.
-func (k *look) findRivals(ctx context.Context, s Server, r Rule) ([]overridden, error) {
+// findCompetingOverrides returns the overrides under other keys of the target's address that would come before r.
+func (k *keyInspector) findCompetingOverrides(ctx context.Context, s Server, r Rule) ([]keyOverride, error) {
 	if !k.network.IsValid() || k.legacy || r.OnlyDay() {
 		return nil, nil
 	}
-	address := k.name + ":" + spell(k.network)
+	address := k.name + ":" + formatNetwork(k.network)
 	return k.readOverrides(ctx, s, func(key string, f fields) bool {
 		if key == address {
-			return k.caller == countedAs(k.network) && isBlock(f) && !strings.EqualFold(strings.Join(r.Words, " "), "BLOCK")
+			return k.caller == ipRuleKey(k.network) && isBlock(f) && !strings.EqualFold(strings.Join(r.Words, " "), "BLOCK")
 		}
-		return key != k.id && !onlyDay(f) && (!network(k.rest(key)).IsValid() || k.rest(key) == countedAs(k.network))
+		return key != k.id && !isBillingDayOnly(f) && (!parseNetwork(k.trimPolicy(key)).IsValid() || k.trimPolicy(key) == ipRuleKey(k.network))
 	})
 }
 
-// overridden is a key with its reply of OVERRIDE GET.
-type overridden struct {
+// keyOverride is a key with its reply of OVERRIDE GET.
+type keyOverride struct {
 	key string
 	fields
 }
 
 // readOverrides returns those of the target's own overrides that pick accepts.
-func (t *target) readOverrides(ctx context.Context, s Server, pick func(key string, f fields) bool) (picked []overridden, err error) {
-	keys := t.owned()
+func (t *target) readOverrides(ctx context.Context, s Server, pick func(key string, f fields) bool) (picked []keyOverride, err error) {
+	keys := t.ownOverrideKeys()
 	var commands [][]string
 	for _, key := range keys {
-		commands = append(commands, []string{"OVERRIDE", "GET", t.name, t.rest(key)})
+		commands = append(commands, []string{"OVERRIDE", "GET", t.name, t.trimPolicy(key)})
 	}
-	replies, err := run(ctx, s, commands...)
+	replies, err := runCommands(ctx, s, commands...)
 	for i, r := range replies {
-		if f := fieldsOf(r); f.text("override") != "" && pick(keys[i], f) {
-			picked = append(picked, overridden{keys[i], f})
+		if f := parseFields(r); f.text("override") != "" && pick(keys[i], f) {
+			picked = append(picked, keyOverride{keys[i], f})
 		}
 	}
 	return picked, err
 }
 
-// endLayers sends OVERRIDE DEL with options for each of the keys.
-func (t *target) endLayers(ctx context.Context, s Server, all []overridden, options ...string) error {
+// deleteOverrideLayers sends OVERRIDE DEL with options for each of the keys.
+func (t *target) deleteOverrideLayers(ctx context.Context, s Server, all []keyOverride, options ...string) error {
 	for _, o := range all {
-		whole := endOverride(t.name, t.rest(o.key), o.fields)
-		command := append([]string{"OVERRIDE", "DEL", t.name, t.rest(o.key)}, options...)
-		if onlyDay(o.fields) { // a billing day is no layer
+		whole := deleteOverrideCommand(t.name, t.trimPolicy(o.key), o.fields)
+		command := append([]string{"OVERRIDE", "DEL", t.name, t.trimPolicy(o.key)}, options...)
+		if isBillingDayOnly(o.fields) { // a billing day is no layer
 			command = whole
 		}
-		_, err := run(ctx, s, command)
-		if lacksLayers(err, "wrong number of arguments") && len(layersOf(o.fields)) == 1 {
-			_, err = run(ctx, s, whole)
+		_, err := runCommands(ctx, s, command)
+		if isUnsupportedByServer(err, "wrong number of arguments") && len(overrideLayers(o.fields)) == 1 {
+			_, err = runCommands(ctx, s, whole)
 		}
 		if err != nil {
 			return err
@@ -215,21 +215,21 @@ func (t *target) endLayers(ctx context.Context, s Server, all []overridden, opti
 	return nil
 }
 
-func deleteKeys(keys []string) (commands [][]string) {
+func deleteCommands(keys []string) (commands [][]string) {
 	for keys := range slices.Chunk(keys, scanCount) {
 		commands = append(commands, append([]string{"DEL"}, keys...))
 	}
 	return commands
 }
 
-// stillBlocked returns an error if ending the target's own block has uncovered another.
-func (k *look) stillBlocked(ctx context.Context, s Server) error {
+// checkNoInheritedBlock returns an error if ending the target's own block has uncovered another.
+func (k *keyInspector) checkNoInheritedBlock(ctx context.Context, s Server) error {
 	if !k.blocked || (!k.from.IsValid() && len(k.forms) == 0) { // only addresses and rules' callers inherit overrides
 		return nil
 	}
 	now, err := Glance(ctx, s, k.Key.Key)
-	if err == nil && now.look.blocked && now.look.inherited() {
-		return fmt.Errorf("its own override has ended, but %w", now.look.errInherited())
+	if err == nil && now.inspector.blocked && now.inspector.isOverrideInherited() {
+		return fmt.Errorf("its own override has ended, but %w", now.inspector.inheritedOverrideError())
 	}
 	return err
 }
@@ -250,49 +250,49 @@ func (k *Key) End(ctx context.Context, s Server, keepBlock bool) error {
 	if k.Policy == "" {
 		return ErrNoPolicy
 	}
-	return k.look.end(ctx, s, keepBlock)
+	return k.inspector.endOverride(ctx, s, keepBlock)
 }
 
-func (k *look) end(ctx context.Context, s Server, keepBlock bool) error {
+func (k *keyInspector) endOverride(ctx context.Context, s Server, keepBlock bool) error {
 	own, err := k.readOverrides(ctx, s, func(_ string, f fields) bool {
-		return !keepBlock || slices.ContainsFunc(layersOf(f), func(layer fields) bool { return !isBlock(layer) })
+		return !keepBlock || slices.ContainsFunc(overrideLayers(f), func(layer fields) bool { return !isBlock(layer) })
 	})
 	switch {
 	case err != nil:
 		return err
-	case len(own) == 0 && k.inherited():
-		return k.errInherited()
+	case len(own) == 0 && k.isOverrideInherited():
+		return k.inheritedOverrideError()
 	case len(own) == 0 && k.blocked:
-		return fmt.Errorf("%s has no override but its block. To end that: stint unblock %s", k.Key.Key, shell(k.id))
+		return fmt.Errorf("%s has no override but its block. To end that: stint unblock %s", k.Key.Key, shellQuoteKey(k.id))
 	case keepBlock:
-		return k.endLayers(ctx, s, own, "TOP", "KEEPBLOCK")
+		return k.deleteOverrideLayers(ctx, s, own, "TOP", "KEEPBLOCK")
 	}
 	// Where only some of the target's keys have the block that applies, the others keep their limits.
-	if k.blocked && !k.inherited() {
-		own = slices.DeleteFunc(own, func(o overridden) bool { return !isBlock(o.fields) })
+	if k.blocked && !k.isOverrideInherited() {
+		own = slices.DeleteFunc(own, func(o keyOverride) bool { return !isBlock(o.fields) })
 	}
-	if err := k.endLayers(ctx, s, own, "TOP"); err != nil {
+	if err := k.deleteOverrideLayers(ctx, s, own, "TOP"); err != nil {
 		return err
 	}
-	return k.stillBlocked(ctx, s)
+	return k.checkNoInheritedBlock(ctx, s)
 }
 
 // warnOfShorterPeriod says how much usage an override forgets by counting in a shorter window than its policy.
-func (k *look) warnOfShorterPeriod() {
-	if k.own.algorithm == "calendar-window" {
+func (k *keyInspector) warnOfShorterPeriod() {
+	if k.policyLimit.algorithm == "calendar-window" {
 		return // its count is saved
 	}
-	own, overridden := k.own.window(), k.spec.window()
-	if used := k.held.number("used"); used > 0 && overridden < own {
+	own, overridden := k.policyLimit.windowNs(), k.spec.windowNs()
+	if used := k.state.number("used"); used > 0 && overridden < own {
 		k.warn("The override has a shorter period than its policy, and a key has one count, so its usage of %s is forgotten when that period ends. "+
-			"To keep it, give the override the policy's period: %s.", number(used), k.own.second)
+			"To keep it, give the override the policy's period: %s.", formatNumber(used), k.policyLimit.second)
 	}
 }
 
-// warnOfLimit says why the key's limit may not do what its numbers suggest.
-func (k *look) warnOfLimit() {
+// addLimitLintWarning says why the key's limit may not do what its numbers suggest.
+func (k *keyInspector) addLimitLintWarning() {
 	var p policy.Policy
-	if policy.ParseInline([]byte(k.spec.inline()), &p) != nil {
+	if policy.ParseInline([]byte(k.spec.formatInline()), &p) != nil {
 		return
 	}
 	if text := policylint.Warning(&p, k.TimeMs*1_000_000); text != "" {

@@ -22,35 +22,35 @@ type Counter struct {
 }
 
 const (
-	counterCount = 20 // how many counters a Key shows
-	scanStep     = 10_000
-	lookSteps    = 5 // of a scan that only looks, which the admin UI repeats every second
+	maxCounters      = 20 // how many counters a Key shows
+	scanStep         = 10_000
+	maxLookScanSteps = 5 // of a scan that only looks, which the admin UI repeats every second
 )
 
-// scattered reports whether the target can have counters that only a scan finds.
-func (t *target) scattered() bool {
+// needsCounterScan reports whether the target can have counters that only a scan finds.
+func (t *target) needsCounterScan() bool {
 	if t.network.IsValid() && !t.network.IsSingleIP() {
-		return !t.whole && !t.legacy
+		return !t.isFullKey && !t.legacy
 	}
-	return !t.whole && slices.ContainsFunc(t.forms, func(f form) bool {
-		return f.composite() && (!t.network.IsValid() || slices.ContainsFunc(f.parts, part.isAddress))
+	return !t.isFullKey && slices.ContainsFunc(t.forms, func(f keyForm) bool {
+		return f.hasMultipleWildcards() && (!t.network.IsValid() || slices.ContainsFunc(f.parts, keyPart.isAddress))
 	})
 }
 
-// needle is a text that all counters of the target contain.
-func (t *target) needle() string {
+// counterKeySubstring is a text that all counters of the target contain.
+func (t *target) counterKeySubstring() string {
 	switch a := t.network.Addr(); {
-	case !t.network.IsValid() && t.forms.respell(t.caller):
+	case !t.network.IsValid() && t.forms.canonicalizesValue(t.caller):
 	case !t.network.IsValid() && len(t.caller) <= 64 && !strings.ContainsAny(t.caller, ",=%"): // else hashed or escaped
 		return t.caller
-	case t.network.IsSingleIP() && !t.forms.prefixed():
+	case t.network.IsSingleIP() && !t.forms.hasCustomIPPrefix():
 		return strings.TrimSuffix(rulekey.Address(a), "::/64")
 	}
 	return t.name + ":"
 }
 
-// counts reports whether a stored key counts the target's requests.
-func (t *target) counts(key string) bool {
+// isCountedAt reports whether a stored key counts the target's requests.
+func (t *target) isCountedAt(key string) bool {
 	rest, ok := strings.CutPrefix(key, t.name+":")
 	if !ok {
 		return false
@@ -58,18 +58,18 @@ func (t *target) counts(key string) bool {
 	f, parts := t.forms.match(rest)
 	if t.network.IsValid() {
 		var prefix caller.Prefix
-		if i := slices.IndexFunc(f.parts, part.isAddress); i >= 0 {
+		if i := slices.IndexFunc(f.parts, keyPart.isAddress); i >= 0 {
 			prefix = rulekey.ParsePrefix(f.parts[i].Value)
 		}
-		a := t.forms.address(rest)
+		a := t.forms.extractAddress(rest)
 		counted, whole := rulekey.Network(prefix, t.network)
-		return within(a, t.network) || (whole && a == network(counted))
+		return isSubnet(a, t.network) || (whole && a == parseNetwork(counted))
 	}
 	for i, p := range parts {
 		value := rulekey.Value(string(p.Key), t.caller)
 		for _, value := range append(rulekey.Spellings(caller.Prefix{}, string(p.Key), value), value) {
 			_, stored, _ := strings.Cut(string(rulekey.AppendPart(nil, "", value, true)), "=")
-			if f.parts[i].open() && (string(p.Value) == value || string(p.Value) == stored) {
+			if f.parts[i].isWildcard() && (string(p.Value) == value || string(p.Value) == stored) {
 				return true
 			}
 		}
@@ -77,33 +77,33 @@ func (t *target) counts(key string) bool {
 	return false
 }
 
-// scan finds scattered counters in at most so many steps.
-func (t *target) scan(ctx context.Context, s Server, steps int) (keys []string, complete bool, err error) {
-	complete = !t.scattered()
-	for cursor := "0"; !complete && steps > 0; steps-- {
-		r, err := run(ctx, s, []string{"SCAN", cursor, "MATCH", containing(t.needle()), "COUNT", strconv.Itoa(scanStep)})
+// scanCounters finds scattered counters in at most so many steps.
+func (t *target) scanCounters(ctx context.Context, s Server, maxSteps int) (keys []string, complete bool, err error) {
+	complete = !t.needsCounterScan()
+	for cursor := "0"; !complete && maxSteps > 0; maxSteps-- {
+		r, err := runCommands(ctx, s, []string{"SCAN", cursor, "MATCH", substringPattern(t.counterKeySubstring()), "COUNT", strconv.Itoa(scanStep)})
 		if err != nil {
 			return nil, false, err
 		}
-		keys = append(keys, t.among(texts(at(r[0], 1)))...)
-		cursor = at(r[0], 0).Text
+		keys = append(keys, t.filterCounterKeys(replyStrings(itemAt(r[0], 1)))...)
+		cursor = itemAt(r[0], 0).Text
 		complete = cursor == "0"
 	}
 	return keys, complete, nil
 }
 
-func (t *target) among(keys []string) []string {
-	return slices.DeleteFunc(keys, func(key string) bool { return !t.counts(key) })
+func (t *target) filterCounterKeys(keys []string) []string {
+	return slices.DeleteFunc(keys, func(key string) bool { return !t.isCountedAt(key) })
 }
 
-// eachStored calls f with each of the target's counters that has state, and with the one that is described.
-func (t *target) eachStored(ctx context.Context, s Server, described string, f func(key string, inspected fields)) error {
-	keys, _, err := t.scan(ctx, s, math.MaxInt)
+// forEachStoredCounter calls f with each of the target's counters that has state, and with the one that is described.
+func (t *target) forEachStoredCounter(ctx context.Context, s Server, described string, f func(key string, inspected fields)) error {
+	keys, _, err := t.scanCounters(ctx, s, math.MaxInt)
 	if err != nil {
 		return err
 	}
-	for keys := range slices.Chunk(distinct(append(append(keys, t.listed()...), described)), scanCount) {
-		states, err := inspect(ctx, s, keys)
+	for keys := range slices.Chunk(distinct(append(append(keys, t.knownCounterKeys()...), described)), scanCount) {
+		states, err := inspectKeys(ctx, s, keys)
 		if err != nil {
 			return err
 		}
@@ -116,31 +116,31 @@ func (t *target) eachStored(ctx context.Context, s Server, described string, f f
 	return nil
 }
 
-// candidates returns the counters that a look considers.
-func (k *look) candidates(ctx context.Context, s Server, events bool) ([]string, error) {
-	if k.wide() || !k.scattered() {
-		return k.listed(), nil
+// findCandidateCounters returns the counters that a look considers.
+func (k *keyInspector) findCandidateCounters(ctx context.Context, s Server, withEvents bool) ([]string, error) {
+	if k.isMultiCallerNetwork() || !k.needsCounterScan() {
+		return k.knownCounterKeys(), nil
 	}
-	found, complete, err := k.scan(ctx, s, lookSteps)
-	k.partial = !complete
-	if err == nil && events {
-		var refused []string
-		refused, err = refusedWith(ctx, s, k.needle())
-		found = append(k.among(refused), found...)
+	found, complete, err := k.scanCounters(ctx, s, maxLookScanSteps)
+	k.scanIncomplete = !complete
+	if err == nil && withEvents {
+		var denied []string
+		denied, err = findDeniedKeys(ctx, s, k.counterKeySubstring())
+		found = append(k.filterCounterKeys(denied), found...)
 	}
 	found = found[:min(len(found), scanCount)]
 	slices.Sort(found)
-	return distinct(append(found, k.listed()...)), err
+	return distinct(append(found, k.knownCounterKeys()...)), err
 }
 
-// choose finds the target's counters, and makes the one that is closest to refusing the key to be described.
-func (k *look) choose(ctx context.Context, s Server, events bool) error {
-	keys, err := k.candidates(ctx, s, events)
+// chooseCounter finds the target's counters, and makes the one that is closest to refusing the key to be described.
+func (k *keyInspector) chooseCounter(ctx context.Context, s Server, withEvents bool) error {
+	keys, err := k.findCandidateCounters(ctx, s, withEvents)
 	k.key, k.counters = k.id, []string{k.id}
 	if err != nil || slices.Equal(keys, k.counters) {
 		return err
 	}
-	states, err := inspect(ctx, s, keys)
+	states, err := inspectKeys(ctx, s, keys)
 	if err != nil {
 		return err
 	}
@@ -155,9 +155,9 @@ func (k *look) choose(ctx context.Context, s Server, events bool) error {
 			k.Counters = nil
 			return nil
 		}
-		c := Counter{Key: Escape(key), Allowed: integer(at(d, 0)) > 0, Limit: integer(at(d, 1)), Remaining: max(0, integer(at(d, 2)))}
+		c := Counter{Key: Escape(key), Allowed: replyInt(itemAt(d, 0)) > 0, Limit: replyInt(itemAt(d, 1)), Remaining: max(0, replyInt(itemAt(d, 2)))}
 		if applies := state.text("applies"); applies != "" && verdicts[i].reason() == "exempt" { // that reply lacks the overrides
-			c.Limit = scaled(spec{}.withNumbers(applies).limit(), k.policyScale)
+			c.Limit = scaleLimit(limitSpec{}.withParams(applies).limit(), k.policyScale)
 			c.Remaining = c.Limit
 		}
 		k.borrowed = k.borrowed || state.number("loans") > 0
@@ -170,11 +170,11 @@ func (k *look) choose(ctx context.Context, s Server, events bool) error {
 			k.Counters = append(k.Counters, c)
 		}
 	}
-	refusedFirst := map[bool]int{true: 1}
+	deniedFirst := map[bool]int{true: 1}
 	slices.SortStableFunc(k.Counters, func(a, b Counter) int {
-		return cmp.Or(refusedFirst[a.Allowed]-refusedFirst[b.Allowed], idle[a.Key]-idle[b.Key], cmp.Compare(a.Remaining, b.Remaining))
+		return cmp.Or(deniedFirst[a.Allowed]-deniedFirst[b.Allowed], idle[a.Key]-idle[b.Key], cmp.Compare(a.Remaining, b.Remaining))
 	})
-	k.Counters = k.Counters[:min(len(k.Counters), counterCount)]
+	k.Counters = k.Counters[:min(len(k.Counters), maxCounters)]
 	for _, c := range slices.Backward(k.Counters) {
 		k.key = Unescape(c.Key)
 		k.counters = append(k.counters, k.key)

@@ -12,7 +12,7 @@ import (
 
 // OtherDatabases returns the databases besides db that have keys. It returns none if the server does not tell.
 func OtherDatabases(ctx context.Context, s Server, db int) (others []int) {
-	replies, err := askOptional(ctx, s, []string{"INFO", "keyspace"})
+	replies, err := sendBestEffort(ctx, s, []string{"INFO", "keyspace"})
 	if err != nil {
 		return nil
 	}
@@ -35,7 +35,7 @@ func (k *Key) LookInOtherDatabases(ctx context.Context, s Server, db int) {
 			continue
 		}
 		k.OtherDatabases = append(k.OtherDatabases, other)
-		k.look.warn("Database %d counts this key separately, and has usage of it: %s To see it, use --db %[1]d.", other, there.Why)
+		k.inspector.warn("Database %d counts this key separately, and has usage of it: %s To see it, use --db %[1]d.", other, there.Why)
 	}
 	if k.OtherDatabases != nil {
 		k.Why = strings.Replace(k.Why, nothingUsed, fmt.Sprintf("It has no usage in database %d", db), 1)
@@ -51,7 +51,7 @@ type inDatabase struct {
 // Do implements Server.
 func (s inDatabase) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
 	enter, leave := [][]string{{"SELECT", strconv.Itoa(s.db)}}, [][]string{{"SELECT", strconv.Itoa(s.home)}}
-	replies, err := askOptional(ctx, s.Server, slices.Concat(enter, commands, leave)...)
+	replies, err := sendBestEffort(ctx, s.Server, slices.Concat(enter, commands, leave)...)
 	if err != nil {
 		return nil, err
 	}

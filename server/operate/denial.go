@@ -8,25 +8,25 @@ import (
 
 // findEndOfDenial corrects UntilMs of a denied key whose limit changes when a layer ends. points is the forecast under the
 // limit of now.
-func (k *look) findEndOfDenial(ctx context.Context, s Server, points []Point) error {
-	layers := layersOf(k.override)
-	changesLimit := func(layer fields) bool { return isTimed(layer) && !isBlock(layer) }
+func (k *keyInspector) findEndOfDenial(ctx context.Context, s Server, points []Point) error {
+	layers := overrideLayers(k.override)
+	changesLimit := func(layer fields) bool { return isTemporary(layer) && !isBlock(layer) }
 	if k.Allowed || !slices.ContainsFunc(layers, changesLimit) {
 		return nil
 	}
 	// A whole limit hides the tier, which matters again when that ends.
-	hidden := k.tiers != nil && slices.ContainsFunc(layers, isWholeLimit)
+	hidden := k.tiers != nil && slices.ContainsFunc(layers, isAbsoluteLimit)
 	assumed := k.verdict.tier
 	if i := slices.IndexFunc(k.tiers, func(t tier) bool { return t.name == k.typedTier }); hidden && i >= 0 {
 		assumed = k.tiers[i]
 	}
-	until, atLeast, err := k.followLayers(ctx, s, assumed, points)
+	until, atLeast, err := k.predictDenialEnd(ctx, s, assumed, points)
 	k.UntilMs, k.AtLeast = until, atLeast
 	if err != nil || !hidden || k.typedTier != "" || atLeast {
 		return err
 	}
 	for _, t := range k.sortTiers()[1:] {
-		sooner, _, err := k.followLayers(ctx, s, t, points)
+		sooner, _, err := k.predictDenialEnd(ctx, s, t, points)
 		if err != nil {
 			return err
 		}
@@ -41,13 +41,13 @@ func (k *look) findEndOfDenial(ctx context.Context, s Server, points []Point) er
 // slackMs is by how much two forecasts of one moment can differ, because each is counted from a reply.
 const slackMs = 1000
 
-// followLayers returns when a request under a tier passes, from one end of a layer to the next, or 0 for never. atLeast
+// predictDenialEnd returns when a request under a tier passes, from one end of a layer to the next, or 0 for never. atLeast
 // says that a limit begins then under which the usage cannot be foreseen.
-func (k *look) followLayers(ctx context.Context, s Server, in tier, points []Point) (untilMs int64, atLeast bool, err error) {
-	limitNow, banned := k.limitIn(in, layersOf(k.override)), k.bannedMs(k.override)
+func (k *keyInspector) predictDenialEnd(ctx context.Context, s Server, in tier, points []Point) (untilMs int64, atLeast bool, err error) {
+	limitNow, banned := k.limitForTier(in, overrideLayers(k.override)), k.remainingBanMs(k.override)
 	for from, to := int64(0), int64(0); to != math.MaxInt64; from = to {
 		var left []fields
-		left, to = layersAfter(k.override, from)
+		left, to = layersRemainingAfter(k.override, from)
 		deciding := slices.IndexFunc(left, func(layer fields) bool { return !isRaise(layer) })
 		start := max(from, banned)
 		switch {
@@ -56,15 +56,15 @@ func (k *look) followLayers(ctx context.Context, s Server, in tier, points []Poi
 		case deciding >= 0 && isBlock(left[deciding]), start >= to:
 			continue
 		}
-		q, forecast := k.question, points
-		switch next := k.limitIn(in, left); {
+		q, forecast := k.forecaster, points
+		switch next := k.limitForTier(in, left); {
 		case next == limitNow:
-		case next.bucket() || next.second != limitNow.second || next.zone != limitNow.zone: // the next check converts the usage
-			return k.TimeMs + start, q.leftAt(points, start) < k.renewed, nil
+		case next.isBucket() || next.second != limitNow.second || next.zone != limitNow.zone: // the next check converts the usage
+			return k.TimeMs + start, q.remainingAt(points, start) < k.nextPeriodLimit, nil
 		default:
-			q.spec = next.less(-k.Granted)
-			q.admit, q.renewed = scaled(q.spec.limit(), k.scale), scaled(next.limit()+k.carriedOver(), k.scale)
-			forecast, err = q.forecast(ctx, s)
+			q.spec = next.loweredBy(-k.Granted)
+			q.scaledLimit, q.nextPeriodLimit = scaleLimit(q.spec.limit(), k.scale), scaleLimit(next.limit()+k.carriedOverUnits(), k.scale)
+			forecast, err = q.forecastRefill(ctx, s)
 			if err != nil {
 				return 0, false, err
 			}

@@ -11,37 +11,37 @@ type Period struct {
 	Text         string
 }
 
-// pauseMs is how long it takes after a refusal until the next one is another story.
-const pauseMs = 10 * minuteMs
+// maxDenialGapMs is how long it takes after a refusal until the next one is another story.
+const maxDenialGapMs = 10 * minuteMs
 
 // Refusals joins events that are close to each other. The latest period comes first.
 func (k *Key) Refusals() []Period {
 	var all []Period
-	var joined refusals
-	for i, r := range k.look.runs {
-		if i > 0 && r.reason == joined.reason && r.minute*1000+pauseMs >= all[len(all)-1].FromMs {
+	var joined denialMinute
+	for i, r := range k.inspector.denials {
+		if i > 0 && r.reason == joined.reason && r.minute*1000+maxDenialGapMs >= all[len(all)-1].FromMs {
 			joined.count += r.count
 		} else {
 			all = append(all, Period{ToMs: r.minute * 1000})
 			joined = r
 		}
 		last := &all[len(all)-1]
-		last.FromMs, last.Text = r.minute*1000, joined.text()
+		last.FromMs, last.Text = r.minute*1000, joined.describe()
 	}
 	return all
 }
 
 // How many minutes Look asks for, and Recall, which has those of a week.
 const (
-	lookCount   = 100
-	recallCount = 7 * 24 * 60
+	lookMinutes   = 100
+	recallMinutes = 7 * 24 * 60
 )
 
 // Recall looks further back: then Events has the refusals of a week.
 func (k *Key) Recall(ctx context.Context, s Server) error {
-	replies, err := run(ctx, s, k.look.refusalsCommands(recallCount)...)
+	replies, err := runCommands(ctx, s, k.inspector.denialHistoryCommands(recallMinutes)...)
 	if err == nil {
-		k.look.readRefusals(replies, recallCount)
+		k.inspector.parseDenialHistory(replies, recallMinutes)
 	}
 	return err
 }
@@ -62,7 +62,7 @@ func (k *Key) RefusedAt(ms int64) (event *Event, known bool) {
 
 // RememberedMs is the moment after which every refusal is in Events.
 func (k *Key) RememberedMs() int64 {
-	if n := len(k.Events); n > 0 && n >= k.look.asked {
+	if n := len(k.Events); n > 0 && n >= k.inspector.maxDenials {
 		return max(k.Since, k.Events[n-1].TimeMs)
 	}
 	return k.Since
@@ -70,7 +70,7 @@ func (k *Key) RememberedMs() int64 {
 
 // Known says whether the key holds anything, has an exception or grants, was refused, or was asked for lately.
 func (k *Key) Known() bool {
-	return k.Type != "" || k.Exception != nil || k.Granted > 0 || k.Kept != nil || len(k.Events) > 0 || k.look.seen
+	return k.Type != "" || k.Exception != nil || k.Granted > 0 || k.Kept != nil || len(k.Events) > 0 || k.inspector.recentlyChecked
 }
 
 // LimitText is the limit that holds for the key now, in words. It is empty if there is none.
@@ -78,8 +78,8 @@ func (k *Key) LimitText() string {
 	if k.Algorithm == "" {
 		return ""
 	}
-	if s := k.look.spec; k.Granted > 0 {
-		return s.less(k.Granted).text() + ", plus " + k.look.grantedText()
+	if s := k.inspector.spec; k.Granted > 0 {
+		return s.loweredBy(k.Granted).describe() + ", plus " + k.inspector.describeGranted()
 	}
-	return k.look.spec.text()
+	return k.inspector.spec.describe()
 }

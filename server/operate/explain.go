@@ -7,34 +7,34 @@ import (
 	"strings"
 )
 
-// text is the limit in words: a burst of 20, then 100 a minute.
-func (s spec) text() string {
-	n := number(s.limit())
+// describe is the limit in words: a burst of 20, then 100 a minute.
+func (s limitSpec) describe() string {
+	n := formatNumber(s.limit())
 	count, ms := s.rate()
 	switch s.algorithm {
 	case "token-bucket":
-		return fmt.Sprintf("a burst of %s, then %s %s", n, number(count), per(ms))
+		return fmt.Sprintf("a burst of %s, then %s %s", n, formatNumber(count), formatRatePeriod(ms))
 	case "leaky-bucket":
-		return fmt.Sprintf("%s %s, evenly spaced, and up to %s waiting", number(count), per(ms), n)
+		return fmt.Sprintf("%s %s, evenly spaced, and up to %s waiting", formatNumber(count), formatRatePeriod(ms), n)
 	case "sliding-log":
-		return fmt.Sprintf("%s in any %s", n, strings.TrimPrefix(strings.TrimPrefix(period(ms), "a "), "an "))
+		return fmt.Sprintf("%s in any %s", n, strings.TrimPrefix(strings.TrimPrefix(formatPeriod(ms), "a "), "an "))
 	case "concurrency":
 		return fmt.Sprintf("%s at the same time", n)
 	case "calendar-window":
-		if s.lifetime() {
+		if s.isLifetime() {
 			return n + " for its lifetime"
 		}
-		if when := s.begins(); when != "" {
+		if when := s.describePeriodStart(); when != "" {
 			return fmt.Sprintf("%s a %s, which begins %s", n, s.second, when)
 		}
 		return fmt.Sprintf("%s a %s", n, s.second)
 	}
-	return fmt.Sprintf("%s %s", n, per(ms))
+	return fmt.Sprintf("%s %s", n, formatRatePeriod(ms))
 }
 
-// text is a line of what happened.
-func (r refusals) text() string {
-	text := "Denied " + times(r.count)
+// describe is a line of what happened.
+func (r denialMinute) describe() string {
+	text := "Denied " + formatOccurrences(r.count)
 	switch r.reason {
 	case "banned":
 		text += ", banned"
@@ -45,7 +45,7 @@ func (r refusals) text() string {
 	case "closed", "local":
 		text += ", no decision could be made"
 	case "shadow":
-		return "Would have been denied " + times(r.count)
+		return "Would have been denied " + formatOccurrences(r.count)
 	}
 	switch {
 	case r.wait < 0 && r.balance:
@@ -61,14 +61,14 @@ func (r refusals) text() string {
 	return text
 }
 
-// explain says in a sentence or two why a request passes or does not.
-func (k *look) explain() {
-	var why []string
-	say := func(format string, args ...any) { why = append(why, fmt.Sprintf(format, args...)) }
+// explainDecision says in a sentence or two why a request passes or does not.
+func (k *keyInspector) explainDecision() {
+	var sentences []string
+	say := func(format string, args ...any) { sentences = append(sentences, fmt.Sprintf(format, args...)) }
 	who, whom := "this key", "it"
-	if k.inherited() {
-		who, whom = Escape(k.under), Escape(k.under)
-	} else if k.wide() {
+	if k.isOverrideInherited() {
+		who, whom = Escape(k.overrideKey), Escape(k.overrideKey)
+	} else if k.isMultiCallerNetwork() {
 		who = "this network"
 	}
 	switch k.Reason {
@@ -85,47 +85,47 @@ func (k *look) explain() {
 	case "ok":
 		switch {
 		case k.isPrepaid():
-			say("Its balance is %s.", number(k.Remaining))
+			say("Its balance is %s.", formatNumber(k.Remaining))
 		case k.Remaining < k.Limit:
 			are := "are"
 			if k.Remaining == 1 {
 				are = "is"
 			}
-			say("%s of %s %s left.", number(k.Remaining), number(k.Limit), are)
-		case k.wide() && !k.used():
+			say("%s of %s %s left.", formatNumber(k.Remaining), formatNumber(k.Limit), are)
+		case k.isMultiCallerNetwork() && !k.hasActivity():
 			say("The network is not blocked; its callers are counted separately.")
-		case k.seen:
-			say("All %s are left: its earlier requests no longer count.", number(k.Limit))
+		case k.recentlyChecked:
+			say("All %s are left: its earlier requests no longer count.", formatNumber(k.Limit))
 		default:
-			say("%s: all %s are left.", nothingUsed, number(k.Limit))
+			say("%s: all %s are left.", nothingUsed, formatNumber(k.Limit))
 		}
-		last := slices.IndexFunc(k.runs, func(r refusals) bool { return r.reason != "shadow" })
-		if last >= 0 && !k.hasBalance() && k.runs[last].reason == "quota" && k.runs[last].wait < 0 && k.runs[last].minute*1000 > k.TimeMs-2*minuteMs {
+		last := slices.IndexFunc(k.denials, func(r denialMinute) bool { return r.reason != "shadow" })
+		if last >= 0 && !k.hasBalance() && k.denials[last].reason == "quota" && k.denials[last].wait < 0 && k.denials[last].minute*1000 > k.TimeMs-2*minuteMs {
 			say("A request that costs more than the whole limit was denied: it can never pass.")
 		}
 	default: // open, closed, local
 		say("The server cannot decide now, so the failure mode applies.")
 	}
-	if !k.Allowed && len(k.runs) > 0 && k.runs[0].reason == "shadow" {
+	if !k.Allowed && len(k.denials) > 0 && k.denials[0].reason == "shadow" {
 		say("Its last request above the limit passed in shadow mode. Requests that are not in shadow mode are denied.")
 	}
-	if k.Lent > 0 && !k.onLoan {
-		say("%s.", k.lentText(""))
+	if k.Lent > 0 && !k.deniedByLoans {
+		say("%s.", k.describeLoans(""))
 	}
-	if n := k.refusedSince(k.TimeMs - 2*minuteMs); n > 1 && k.Reason != "banned" && k.Reason != "blocked" {
-		say("It was denied %s in the last two minutes.", times(n))
+	if n := k.countDenialsSince(k.TimeMs - 2*minuteMs); n > 1 && k.Reason != "banned" && k.Reason != "blocked" {
+		say("It was denied %s in the last two minutes.", formatOccurrences(n))
 	}
 	k.explainGrants(say)
 	if k.Exception != nil {
 		k.explainOverride(say, whom)
 	}
-	k.Why = strings.Join(why, " ")
+	k.Why = strings.Join(sentences, " ")
 }
 
-func (k *look) explainOverride(say func(string, ...any), whom string) {
+func (k *keyInspector) explainOverride(say func(string, ...any), whom string) {
 	x := k.Exception
 	switch {
-	case onlyDay(k.override):
+	case isBillingDayOnly(k.override):
 		say("An operator has given %s a billing day of its own.", whom)
 	case k.Reason == "exempt" || k.Reason == "blocked":
 	case isRaise(k.override):
@@ -133,8 +133,8 @@ func (k *look) explainOverride(say func(string, ...any), whom string) {
 	default:
 		say("An operator has given %s a limit of its own.", whom)
 		if !k.Allowed && k.UntilMs == x.UntilMs && x.UntilMs > 0 {
-			left, _ := layersAfter(k.override, k.override.number("override_ms"))
-			say("That override ends before its limit refills. Then %s.", k.describeUncovered(left))
+			left, _ := layersRemainingAfter(k.override, k.override.number("override_ms"))
+			say("That override ends before its limit refills. Then %s.", k.describeRemainingLayers(left))
 		} else if !k.Allowed && x.UntilMs > 0 && (k.UntilMs == 0 || k.UntilMs > x.UntilMs) {
 			say("That ends in %s, but the key is denied beyond that.", Span(x.UntilMs-k.TimeMs))
 		}
@@ -147,17 +147,17 @@ func (k *look) explainOverride(say func(string, ...any), whom string) {
 	}
 }
 
-// describeUncovered says what applies when only these layers are left beneath one that ends.
-func (k *look) describeUncovered(left []fields) string {
+// describeRemainingLayers says what applies when only these layers are left beneath one that ends.
+func (k *keyInspector) describeRemainingLayers(left []fields) string {
 	switch {
 	case len(left) > 0:
-		return "the override beneath applies: " + exceptionText(k.own, left[0])
+		return "the override beneath applies: " + describeOverride(k.policyLimit, left[0])
 	case k.tiers != nil:
 		return "the limit of its tier holds again"
-	case onlyDay(k.override):
-		return "the policy's limit holds again: " + k.own.text()
+	case isBillingDayOnly(k.override):
+		return "the policy's limit holds again: " + k.policyLimit.describe()
 	}
-	return "the policy's limit holds again: " + k.own.billedBy(k.override).text()
+	return "the policy's limit holds again: " + k.policyLimit.withBillingDay(k.override).describe()
 }
 
 const (
@@ -168,9 +168,9 @@ const (
 // nothingUsed begins the sentence about an unused key. It holds only for one database.
 const nothingUsed = "Nothing is used"
 
-// refusedSince counts the refusals of all minutes that began after a moment.
-func (k *look) refusedSince(ms int64) (n int64) {
-	for _, r := range k.runs {
+// countDenialsSince counts the refusals of all minutes that began after a moment.
+func (k *keyInspector) countDenialsSince(ms int64) (n int64) {
+	for _, r := range k.denials {
 		if r.minute*1000 > ms && r.reason != "shadow" {
 			n += r.count
 		}
@@ -178,47 +178,47 @@ func (k *look) refusedSince(ms int64) (n int64) {
 	return n
 }
 
-func (k *look) explainBan(say func(string, ...any)) {
-	words := strings.Fields(k.policy.text("ban"))
-	if len(words) != 3 {
+func (k *keyInspector) explainBan(say func(string, ...any)) {
+	args := strings.Fields(k.policy.text("ban"))
+	if len(args) != 3 {
 		say("Policy %s has banned it for being denied too often.", k.Policy)
 		return
 	}
-	length := limitMs(words[2])
-	before, _ := strconv.ParseInt(words[0], 10, 64)
-	say("Denied %s within %s, so policy %s banned it for %s.", times(before), period(limitMs(words[1])), k.Policy, period(length))
+	length := parsePeriodMs(args[2])
+	before, _ := strconv.ParseInt(args[0], 10, 64)
+	say("Denied %s within %s, so policy %s banned it for %s.", formatOccurrences(before), formatPeriod(parsePeriodMs(args[1])), k.Policy, formatPeriod(length))
 	// The minute in which the ban began has the refusals that led to it.
-	if more := k.refusedSince(k.TimeMs+k.held.number("banned_ms")-length-minuteMs) - before; more > 0 {
-		say("It has sent at least %s more requests since: the caller ignores the wait it is told.", number(more))
+	if more := k.countDenialsSince(k.TimeMs+k.state.number("banned_ms")-length-minuteMs) - before; more > 0 {
+		say("It has sent at least %s more requests since: the caller ignores the wait it is told.", formatNumber(more))
 	}
 }
 
-func (k *look) explainQuota(say func(string, ...any)) {
+func (k *keyInspector) explainQuota(say func(string, ...any)) {
 	if k.Reason == "reduced" {
 		defer say("Policy %s admits %s %% of its limit now.", k.Policy, k.policy.text("scale"))
 	}
-	if k.onLoan {
+	if k.deniedByLoans {
 		k.explainLoans(say)
 		return
 	}
-	if fitting := k.findFittingTiers(); len(fitting) > 0 {
-		say("It has used %s more than the limit of its last check, %s, but passes under %s.", number(k.debt), number(k.Limit), describeTiers(fitting))
+	if fitting := k.findTiersCoveringUsage(); len(fitting) > 0 {
+		say("It has used %s more than the limit of its last check, %s, but passes under %s.", formatNumber(k.debt), formatNumber(k.Limit), describeTiers(fitting))
 		say("stint does not know which tier its next check will name.")
-		if !k.spec.lifetime() {
+		if !k.spec.isLifetime() {
 			return
 		}
 	}
-	if k.spec.lifetime() {
-		say("Its balance is %s. It never renews: a grant raises it.", number(-k.owed))
+	if k.spec.isLifetime() {
+		say("Its balance is %s. It never renews: a grant raises it.", formatNumber(-k.owed))
 		return
 	}
 	if k.isPrepaid() {
-		say("Its balance is %s. Its allowance is 0, so it can spend only grants.", number(-k.owed))
+		say("Its balance is %s. Its allowance is 0, so it can spend only grants.", formatNumber(-k.owed))
 		return
 	}
-	n := number(k.Limit)
+	n := formatNumber(k.Limit)
 	if k.debt > 0 {
-		say("It has used %s more than its limit of %s.", number(k.debt), n)
+		say("It has used %s more than its limit of %s.", formatNumber(k.debt), n)
 		return
 	}
 	all, are, places := "All "+n, "are", "All "+n+" places are"
@@ -234,22 +234,22 @@ func (k *look) explainQuota(say func(string, ...any)) {
 			say("%s %s used.", all, are)
 		}
 		if each := ms / max(count, 1); each > 0 {
-			say("One more passes every %s.", every(each))
+			say("One more passes every %s.", formatInterval(each))
 		} else {
-			say("%s come back %s.", number(count), per(ms))
+			say("%s come back %s.", formatNumber(count), formatRatePeriod(ms))
 		}
 	case "fixed-window":
-		say("%s for %s %s used. Then the count resets.", all, period(ms), are)
+		say("%s for %s %s used. Then the count resets.", all, formatPeriod(ms), are)
 	case "calendar-window":
 		when := "anew"
 		if k.spec.billingDay() > 0 {
-			when = k.spec.begins()
+			when = k.spec.describePeriodStart()
 		}
 		say("%s for this %s %s used. The next %[2]s begins %[4]s.", all, k.spec.second, are, when)
 	case "sliding-window":
-		say("%s for %s %s used. They come back gradually.", all, period(ms), are)
+		say("%s for %s %s used. They come back gradually.", all, formatPeriod(ms), are)
 	case "sliding-log":
-		say("%s %s used. Each comes back %s after it was taken.", all, are, period(ms))
+		say("%s %s used. Each comes back %s after it was taken.", all, are, formatPeriod(ms))
 	case "concurrency":
 		say("%s taken. One becomes free when a job ends or its lease expires.", places)
 	}

@@ -42,7 +42,7 @@ func passesWhenItIsSaidTo(t *testing.T, steps int) {
 				}
 				n.do(fmt.Sprintf("LIMIT p k %d", 1+random.Int64N(1+n.look("p:k").Limit/2)))
 				k := n.look("p:k")
-				passes := func() bool { return integer(at(n.do("LIMIT p k 1 PEEK"), 0)) == 1 }
+				passes := func() bool { return replyInt(itemAt(n.do("LIMIT p k 1 PEEK"), 0)) == 1 }
 				if k.Allowed != passes() || k.Allowed != (k.UntilMs == 0) {
 					t.Fatalf("at %d ms: passes: %v, but %+v", now, passes(), k)
 				}
@@ -85,7 +85,7 @@ func (n *node) agrees(now int64, key string) {
 			in-- // the lower end of a step: what is left just before
 		}
 		n.at(now + in) // time only goes forward
-		got := max(0, integer(at(n.do("LIMIT "+name+" "+rest+" 1 PEEK"), 2)))
+		got := max(0, replyInt(itemAt(n.do("LIMIT "+name+" "+rest+" 1 PEEK"), 2)))
 		// Where more than one unit comes back at a moment, there may be more than the amount that was asked for, and
 		// just before there is less.
 		switch many := k.Limit > 200 && k.Algorithm != "fixed-window"; {

@@ -51,7 +51,7 @@ func (n *node) at(ms int64) { n.clock.Freeze((start + ms) * 1_000_000) }
 // do runs a command of words without blanks.
 func (n *node) do(line string, more ...string) resp.Reply {
 	n.t.Helper()
-	r, err := run(context.Background(), n, append(strings.Fields(line), more...))
+	r, err := runCommands(context.Background(), n, append(strings.Fields(line), more...))
 	if err != nil {
 		n.t.Fatalf("%s: %v", line, err)
 	}

@@ -53,8 +53,8 @@ func Unescape(text string) string {
 	}
 }
 
-// shell writes a key as one word of a shell.
-func shell(key string) string { return Word(Escape(key)) }
+// shellQuoteKey writes a key as one word of a shell.
+func shellQuoteKey(key string) string { return Word(Escape(key)) }
 
 // Word writes a key, which Escape has written, as one word of a shell that a command of stint takes for a key.
 func Word(key string) string {
@@ -75,8 +75,8 @@ func Quote(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-// containing is the pattern of SCAN for keys that contain part, in upper or lower case.
-func containing(part string) string {
+// substringPattern is the pattern of SCAN for keys that contain part, in upper or lower case.
+func substringPattern(part string) string {
 	var b strings.Builder
 	b.WriteByte('*')
 	for _, c := range []byte(part) {
@@ -95,11 +95,11 @@ func containing(part string) string {
 	return b.String()
 }
 
-// contains says whether a key matches containing(part).
-func contains(key, part string) bool { return strings.Contains(lower(key), lower(part)) }
+// containsFold says whether a key matches containing(part).
+func containsFold(key, part string) bool { return strings.Contains(lowerASCII(key), lowerASCII(part)) }
 
-// lower changes ASCII letters only, as the pattern does.
-func lower(s string) string {
+// lowerASCII changes ASCII letters only, as the pattern does.
+func lowerASCII(s string) string {
 	b := []byte(s)
 	for i, c := range b {
 		if c >= 'A' && c <= 'Z' {

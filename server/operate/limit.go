@@ -14,7 +14,7 @@ import (
 // fields are a map of a reply: in RESP2 it is an array.
 type fields map[string]resp.Reply
 
-func fieldsOf(r resp.Reply) fields {
+func parseFields(r resp.Reply) fields {
 	f := fields{}
 	for i := 0; i+1 < len(r.Items); i += 2 {
 		f[r.Items[i].Text] = r.Items[i+1]
@@ -24,34 +24,36 @@ func fieldsOf(r resp.Reply) fields {
 
 func (f fields) text(name string) string { return f[name].Text }
 
-func (f fields) number(name string) int64 { return integer(f[name]) }
+func (f fields) number(name string) int64 { return replyInt(f[name]) }
 
-func integer(r resp.Reply) int64 {
+func replyInt(r resp.Reply) int64 {
 	n, _ := strconv.ParseInt(r.Text, 10, 64)
 	return n
 }
 
-// moment is the reply of TIME in ms.
-func moment(r resp.Reply) int64 { return integer(at(r, 0))*1000 + integer(at(r, 1))/1000 }
+// parseTimeMs is the reply of TIME in ms.
+func parseTimeMs(r resp.Reply) int64 {
+	return replyInt(itemAt(r, 0))*1000 + replyInt(itemAt(r, 1))/1000
+}
 
-// at is an element of an array, nothing if it is too short.
-func at(r resp.Reply, i int) resp.Reply {
+// itemAt is an element of an array, nothing if it is too short.
+func itemAt(r resp.Reply, i int) resp.Reply {
 	if i < len(r.Items) {
 		return r.Items[i]
 	}
 	return resp.Reply{Kind: '_'}
 }
 
-// texts are the elements of an array.
-func texts(r resp.Reply) (all []string) {
+// replyStrings are the elements of an array.
+func replyStrings(r resp.Reply) (all []string) {
 	for _, item := range r.Items {
 		all = append(all, item.Text)
 	}
 	return all
 }
 
-// spec is a limit as commands have it: an algorithm and its two words.
-type spec struct {
+// limitSpec is a limit as commands have it: an algorithm and its two words.
+type limitSpec struct {
 	algorithm     string
 	first, second string // capacity and rate, limit and period, or limit and time to live
 
@@ -60,8 +62,8 @@ type spec struct {
 	ownDay bool   // day is the key's, not the policy's
 }
 
-// kinds are the algorithms by the word of TYPE.
-var kinds = func() map[string]string {
+// algorithmByType are the algorithms by the word of TYPE.
+var algorithmByType = func() map[string]string {
 	all := map[string]string{}
 	for _, a := range policy.Algorithms() {
 		all[a.Kind.String()] = a.Word
@@ -69,10 +71,10 @@ var kinds = func() map[string]string {
 	return all
 }()
 
-// specOf reads the limit out of what POLICY GET or INSPECT replies. It tries the parameters of all algorithms,
+// parseLimitSpec reads the limit out of what POLICY GET or INSPECT replies. It tries the parameters of all algorithms,
 // because INSPECT calls a capacity "limit" too.
-func specOf(algorithm string, f fields) spec {
-	s := spec{algorithm: algorithm}
+func parseLimitSpec(algorithm string, f fields) limitSpec {
+	s := limitSpec{algorithm: algorithm}
 	for _, a := range policy.Algorithms() {
 		s.first, s.second = cmp.Or(s.first, f.text(a.Params[0])), cmp.Or(s.second, f.text(a.Params[1]))
 	}
@@ -83,27 +85,27 @@ func specOf(algorithm string, f fields) spec {
 	return s
 }
 
-func (s spec) bucket() bool { return strings.HasSuffix(s.algorithm, "bucket") }
+func (s limitSpec) isBucket() bool { return strings.HasSuffix(s.algorithm, "bucket") }
 
-// lifetime reports whether the limit is a balance, which never renews.
-func (s spec) lifetime() bool { return s.second == "lifetime" }
+// isLifetime reports whether the limit is a balance, which never renews.
+func (s limitSpec) isLifetime() bool { return s.second == "lifetime" }
 
-// withNumbers returns s with the two words of INSPECT's field applies, unless that is empty.
-func (s spec) withNumbers(applies string) spec {
+// withParams returns s with the two words of INSPECT's field applies, unless that is empty.
+func (s limitSpec) withParams(applies string) limitSpec {
 	if first, second, ok := strings.Cut(applies, " "); ok {
 		s.first, s.second = first, second
 	}
 	return s
 }
 
-// less returns s with a limit that is so many units lower.
-func (s spec) less(units int64) spec {
+// loweredBy returns s with a limit that is so many units lower.
+func (s limitSpec) loweredBy(units int64) limitSpec {
 	s.first = strconv.FormatInt(s.limit()-units, 10)
 	return s
 }
 
-// scaled is what SCALE admits of a limit. 0 is no scale.
-func scaled(units, percent int64) int64 {
+// scaleLimit is what SCALE admits of a limit. 0 is no scale.
+func scaleLimit(units, percent int64) int64 {
 	if percent == 0 || units == 0 {
 		return units
 	}
@@ -111,15 +113,15 @@ func scaled(units, percent int64) int64 {
 }
 
 // limit is the capacity or limit as a number.
-func (s spec) limit() int64 {
+func (s limitSpec) limit() int64 {
 	n, _ := limit.ParseUnits([]byte(s.first))
 	return n
 }
 
 // rate is how many units flow in how many ms; of a window and of leases only the period is known, and not of a
 // window that follows the calendar.
-func (s spec) rate() (count, periodMs int64) {
-	if s.bucket() {
+func (s limitSpec) rate() (count, periodMs int64) {
+	if s.isBucket() {
 		r, _ := limit.ParseRate([]byte(s.second))
 		return r.Count, r.Period / 1_000_000
 	}
@@ -130,41 +132,41 @@ func (s spec) rate() (count, periodMs int64) {
 	return 0, ns / 1_000_000
 }
 
-// inline is the limit as LIMIT takes it in place of a policy's name.
-func (s spec) inline() string { return s.algorithm + ":" + s.first + ":" + s.second }
+// formatInline is the limit as LIMIT takes it in place of a policy's name.
+func (s limitSpec) formatInline() string { return s.algorithm + ":" + s.first + ":" + s.second }
 
-// window is the usual length of a window, ns. It is 0 for buckets and leases.
-func (s spec) window() int64 {
+// windowNs is the usual length of a window, ns. It is 0 for buckets and leases.
+func (s limitSpec) windowNs() int64 {
 	var p policy.Policy
 	s.first = "1" // an inline limit cannot be 0
-	if s.bucket() || s.algorithm == "concurrency" || policy.ParseInline([]byte(s.inline()), &p) != nil {
+	if s.isBucket() || s.algorithm == "concurrency" || policy.ParseInline([]byte(s.formatInline()), &p) != nil {
 		return 0
 	}
 	return limitview.Period(p.Limit)
 }
 
-// slowed is the limit at the rate that SCALE leaves a bucket. 0 is no scale.
-func (s spec) slowed(percent int64) spec {
-	if r, ok := limit.ParseRate([]byte(s.second)); ok && s.bucket() && percent > 0 {
+// withScaledRate is the limit at the rate that SCALE leaves a bucket. 0 is no scale.
+func (s limitSpec) withScaledRate(percent int64) limitSpec {
+	if r, ok := limit.ParseRate([]byte(s.second)); ok && s.isBucket() && percent > 0 {
 		s.second = limit.BucketLimit{Capacity: s.limit(), Rate: r}.Slowed(percent).Rate.String()
 	}
 	return s
 }
 
-// raised is the limit so many times as high, or as high as there can be one.
-func (s spec) raised(by int64) spec {
-	most := int64(limit.MaxUnits)
+// multipliedBy is the limit so many times as high, or as high as there can be one.
+func (s limitSpec) multipliedBy(factor int64) limitSpec {
+	maxUnits := int64(limit.MaxUnits)
 	if s.algorithm == "sliding-log" {
-		most = limit.MaxLogLimit
+		maxUnits = limit.MaxLogLimit
 	}
 	up := func(n int64) int64 {
-		if n > most/by {
-			return most
+		if n > maxUnits/factor {
+			return maxUnits
 		}
-		return n * by
+		return n * factor
 	}
 	s.first = strconv.FormatInt(up(s.limit()), 10)
-	if s.bucket() {
+	if s.isBucket() {
 		if r, ok := limit.ParseRate([]byte(s.second)); ok {
 			r.Count = up(r.Count)
 			s.second = r.String()
@@ -173,9 +175,9 @@ func (s spec) raised(by int64) spec {
 	return s
 }
 
-// peek asks how long until cost units pass, whatever stands in the way beside the limit itself: a ban, or an
+// peekCommand asks how long until cost units pass, whatever stands in the way beside the limit itself: a ban, or an
 // operator. It is nil if there is no such command.
-func (s spec) peek(key string, cost int64) []string {
+func (s limitSpec) peekCommand(key string, cost int64) []string {
 	n := strconv.FormatInt(cost, 10)
 	switch s.algorithm {
 	case "token-bucket":

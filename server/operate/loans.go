@@ -8,22 +8,22 @@ import (
 )
 
 // readLoans takes the loans from the reply of INSPECT. free is what is neither used nor lent, below 0 in debt.
-func (k *look) readLoans(free int64) {
+func (k *keyInspector) readLoans(free int64) {
 	if k.Algorithm != "token-bucket" { // the next request converts the key
-		if k.held.number("loans") > 0 {
-			delete(k.held, "holders")
+		if k.state.number("loans") > 0 {
+			delete(k.state, "holders")
 		}
 		return
 	}
-	k.Lent, k.Loans = k.held.number("lent"), k.held.number("loans")
+	k.Lent, k.Loans = k.state.number("lent"), k.state.number("loans")
 	k.borrowed = k.borrowed || k.Loans > 0
-	k.onLoan = k.Lent > 0 && (k.Reason == "quota" || k.Reason == "reduced") && free+k.Lent > 0
+	k.deniedByLoans = k.Lent > 0 && (k.Reason == "quota" || k.Reason == "reduced") && free+k.Lent > 0
 }
 
-// lentText begins a sentence about the loans. of follows the number of tokens.
-func (k *look) lentText(of string) string {
-	tokens, borrowers := "tokens are", number(k.Loans)+" borrowers"
-	if k.Lent == 1 && of == "" {
+// describeLoans begins a sentence about the loans. of follows the number of tokens.
+func (k *keyInspector) describeLoans(ofLimit string) string {
+	tokens, borrowers := "tokens are", formatNumber(k.Loans)+" borrowers"
+	if k.Lent == 1 && ofLimit == "" {
 		tokens = "token is"
 	} else if k.Lent == 1 {
 		tokens = "tokens is"
@@ -31,18 +31,18 @@ func (k *look) lentText(of string) string {
 	if k.Loans == 1 {
 		borrowers = "one borrower"
 	}
-	return fmt.Sprintf("%s%s %s on loan to %s", number(k.Lent), of, tokens, borrowers)
+	return fmt.Sprintf("%s%s %s on loan to %s", formatNumber(k.Lent), ofLimit, tokens, borrowers)
 }
 
 // explainLoans explains a refusal that is due to loans, and names the way out.
-func (k *look) explainLoans(say func(string, ...any)) {
-	switch of := " of its " + number(k.Limit); {
+func (k *keyInspector) explainLoans(say func(string, ...any)) {
+	switch of := " of its " + formatNumber(k.Limit); {
 	case k.Lent < k.Limit:
-		say("%s, and the rest is used.", k.lentText(of))
+		say("%s, and the rest is used.", k.describeLoans(of))
 	case k.Lent == k.Limit:
-		say("%s.", k.lentText(of))
+		say("%s.", k.describeLoans(of))
 	default:
-		say("%s, more than its limit of %s.", k.lentText(""), number(k.Limit))
+		say("%s, more than its limit of %s.", k.describeLoans(""), formatNumber(k.Limit))
 	}
 	say("Borrowers still allow requests from their loans, and return what they do not need. A loan that expires counts as used, and the wait assumes that all expire.")
 	switch {
@@ -55,9 +55,9 @@ func (k *look) explainLoans(say func(string, ...any)) {
 	}
 }
 
-// horizonText is how soon borrowers learn of a change.
-func (k *look) horizonText() string {
-	if ms := limitMs(k.policy.text("borrow")); ms > 0 {
+// describeBorrowHorizon is how soon borrowers learn of a change.
+func (k *keyInspector) describeBorrowHorizon() string {
+	if ms := parsePeriodMs(k.policy.text("borrow")); ms > 0 {
 		return "one horizon (" + Span(ms) + ")"
 	}
 	return "one horizon (at most 1 s)"
@@ -65,21 +65,21 @@ func (k *look) horizonText() string {
 
 // LoansWarning says that a change of the key does not reach its borrowers at once. It is empty without loans.
 func (k *Key) LoansWarning() string {
-	if !k.look.borrowed {
+	if !k.inspector.borrowed {
 		return ""
 	}
-	return "Borrowers learn of a change within " + k.look.horizonText() + ", and can spend their loans until then; " +
+	return "Borrowers learn of a change within " + k.inspector.describeBorrowHorizon() + ", and can spend their loans until then; " +
 		"one that cannot reach the server, until its loan expires."
 }
 
-// mentionLoans adds the delay of borrowers to each action, and to a block or ban that they may not know of yet.
-func (k *look) mentionLoans() {
+// addLoanNotes adds the delay of borrowers to each action, and to a block or ban that they may not know of yet.
+func (k *keyInspector) addLoanNotes() {
 	if !k.borrowed {
 		return
 	}
 	for i := range k.Actions {
 		a := &k.Actions[i]
-		a.Effect += " Borrowers learn of it within " + k.horizonText() + "."
+		a.Effect += " Borrowers learn of it within " + k.describeBorrowHorizon() + "."
 		if a.ID == "reset" || strings.HasPrefix(a.ID, "unblock:") {
 			a.Effect += " Until then they can spend their loans on top of the limit."
 		}

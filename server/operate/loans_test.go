@@ -58,7 +58,7 @@ func TestForecastWithLoans(t *testing.T) {
 	k := n.look("p:k")
 	for in := int64(0); in <= 66_000; in += 500 {
 		n.at(in)
-		if got, want := k.look.leftAt(k.Forecast, in), integer(at(n.do("LIMIT p k 0 PEEK"), 2)); got != want {
+		if got, want := k.inspector.remainingAt(k.Forecast, in), replyInt(itemAt(n.do("LIMIT p k 0 PEEK"), 2)); got != want {
 			t.Fatalf("after %d ms the forecast has %d, and %d are left: %v", in, got, want, k.Forecast)
 		}
 	}
@@ -95,7 +95,7 @@ func TestOverrideKeepsLoansAndHorizon(t *testing.T) {
 		if k := n.look("p:k"); k.Lent != 1000 || k.Remaining != 1000 {
 			t.Errorf("%q: %d lent and %d left, want 1000 of each", more, k.Lent, k.Remaining)
 		}
-		if horizon := integer(at(n.do("BORROW p k b 1"), 6)); horizon != 5000 {
+		if horizon := replyInt(itemAt(n.do("BORROW p k b 1"), 6)); horizon != 5000 {
 			t.Errorf("the horizon under an override is %d ms", horizon)
 		}
 	}
@@ -111,7 +111,7 @@ func TestRepliesHaveLoansOnlyIfThereAreAny(t *testing.T) {
 		"STATS p":          "units 40 near_limit 0 bans 0 local 11 borrows 3 lost 1 lent 60 spent 40 returned 20.",
 		"STATS no":         "bans 0.",
 	} {
-		if got := strings.Join(texts(n.do(line)), " ") + "."; !strings.Contains(got, want) {
+		if got := strings.Join(replyStrings(n.do(line)), " ") + "."; !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", line, got, want)
 		}
 	}

@@ -265,7 +265,7 @@ func TestKeysAsWordsOfAShell(t *testing.T) {
 	}
 	line := "printf '%s\\n'"
 	for _, key := range keys {
-		line += " " + shell(key)
+		line += " " + shellQuoteKey(key)
 	}
 	out, err := exec.Command("sh", "-c", line).Output()
 	words := strings.Split(strings.TrimSuffix(string(out), "\n"), "\n")
@@ -274,7 +274,7 @@ func TestKeysAsWordsOfAShell(t *testing.T) {
 	}
 	for i, key := range keys {
 		if Unescape(words[i]) != key || words[i][0] == '-' {
-			t.Errorf("%.80q is written as %.80s, and read as %.80q", key, shell(key), words[i])
+			t.Errorf("%.80q is written as %.80s, and read as %.80q", key, shellQuoteKey(key), words[i])
 		}
 	}
 }

@@ -15,26 +15,26 @@ import (
 // policy and rule that knows it, and if none does, under each that could. Addresses get their canonical spelling.
 func Named(ctx context.Context, s Server, name string) ([]string, error) {
 	key := Unescape(name)
-	t, err := resolve(ctx, s, key)
+	t, err := resolveTarget(ctx, s, key)
 	if err != nil {
 		return nil, err
 	}
-	replies, err := run(ctx, s, []string{"TYPE", key})
+	replies, err := runCommands(ctx, s, []string{"TYPE", key})
 	if err != nil {
 		return nil, err
 	}
 	if t.name != "" || replies[0].Text != "none" {
 		return []string{Escape(t.id)}, nil
 	}
-	all, known, err := choices(ctx, s, key)
+	all, known, err := findCandidateKeys(ctx, s, key)
 	if err == nil && len(known) == 0 {
-		all, known, err = respelled(ctx, s, key, all)
+		all, known, err = findCanonicalCandidateKeys(ctx, s, key, all)
 	}
 	if err != nil {
 		return nil, err
 	}
 	for i := range known {
-		if t, err = resolve(ctx, s, known[i]); err != nil {
+		if t, err = resolveTarget(ctx, s, known[i]); err != nil {
 			return nil, err
 		}
 		known[i] = t.id
@@ -48,42 +48,42 @@ func Named(ctx context.Context, s Server, name string) ([]string, error) {
 	return all, nil
 }
 
-// respelled is choices for a key that nobody knows as it was typed. literal are the choices for that spelling.
-func respelled(ctx context.Context, s Server, key string, literal []string) (all, known []string, err error) {
+// findCanonicalCandidateKeys is choices for a key that nobody knows as it was typed. literal are the choices for that spelling.
+func findCanonicalCandidateKeys(ctx context.Context, s Server, key string, literal []string) (all, known []string, err error) {
 	name, rest, _ := strings.Cut(key, ":")
-	n, wrong := parseAddress(key)
-	after, wrongAfter := parseAddress(rest)
+	n, parseErr := parseAddress(key)
+	after, parseErrAfter := parseAddress(rest)
 	switch {
-	case bareAddress(key):
-		return choices(ctx, s, spell(n))
-	case wrong != nil:
-		return nil, nil, wrong
-	case len(literal) > 0 && (after.IsValid() || wrongAfter != nil || (policy.IsRule(name) && rest != "")):
+	case isBareAddress(key):
+		return findCandidateKeys(ctx, s, formatNetwork(n))
+	case parseErr != nil:
+		return nil, nil, parseErr
+	case len(literal) > 0 && (after.IsValid() || parseErrAfter != nil || (policy.IsRule(name) && rest != "")):
 		// More likely a mistyped name than a key of the only policy.
-		if all, _, err = choices(ctx, s, rest); err != nil {
+		if all, _, err = findCandidateKeys(ctx, s, rest); err != nil {
 			return nil, nil, err
 		}
-		return nil, nil, fmt.Errorf("no policy, inline limit or Envoy domain is named %s; nothing was changed. It can be %s", Escape(name), list(append(all, literal...)))
+		return nil, nil, fmt.Errorf("no policy, inline limit or Envoy domain is named %s; nothing was changed. It can be %s", Escape(name), formatShortList(append(all, literal...)))
 	}
 	return literal, nil, nil
 }
 
-// choices returns a caller under each policy and each rule that can count it, and those of them where it has
+// findCandidateKeys returns a caller under each policy and each rule that can count it, and those of them where it has
 // state, an override or refusals.
-func choices(ctx context.Context, s Server, caller string) (all, known []string, err error) {
-	replies, err := run(ctx, s, []string{"POLICY", "LIST"})
+func findCandidateKeys(ctx context.Context, s Server, caller string) (all, known []string, err error) {
+	replies, err := runCommands(ctx, s, []string{"POLICY", "LIST"})
 	if err != nil {
 		return nil, nil, err
 	}
-	rules, _, err := askRules(ctx, s, []string{"RULES", "LIST"})
+	rules, _, err := sendRulesCommands(ctx, s, []string{"RULES", "LIST"})
 	if err != nil {
 		return nil, nil, err
 	}
 	var names []string
 	for _, p := range replies[0].Items {
-		names = append(names, fieldsOf(p).text("name"))
+		names = append(names, parseFields(p).text("name"))
 	}
-	names = append(names, texts(rules[0])...)
+	names = append(names, replyStrings(rules[0])...)
 	if len(names) == 0 {
 		return nil, nil, nil
 	}
@@ -91,22 +91,22 @@ func choices(ctx context.Context, s Server, caller string) (all, known []string,
 	for _, name := range names {
 		commands = append(commands, []string{"RULES", "KEYS", name, caller})
 	}
-	if replies, _, err = askRules(ctx, s, commands...); err != nil {
+	if replies, _, err = sendRulesCommands(ctx, s, commands...); err != nil {
 		return nil, nil, err
 	}
 	var keys []string
 	for i, name := range names {
-		keys = append(append(keys, name+":"+caller), texts(replies[i])...)
-		if !policy.IsRule(name) || len(replies[i].Items) > 0 || network(caller).IsValid() {
+		keys = append(append(keys, name+":"+caller), replyStrings(replies[i])...)
+		if !policy.IsRule(name) || len(replies[i].Items) > 0 || parseNetwork(caller).IsValid() {
 			all = append(all, name+":"+caller)
 		}
 	}
-	used, err := held(ctx, s, keys)
+	used, err := filterExistingKeys(ctx, s, keys)
 	if err != nil {
 		return nil, nil, err
 	}
-	refused, err := refusedWith(ctx, s, caller)
-	for _, key := range append(used, refused...) {
+	denied, err := findDeniedKeys(ctx, s, caller)
+	for _, key := range append(used, denied...) {
 		if name, _, _ := strings.Cut(key, ":"); slices.Contains(keys, key) {
 			known = append(known, name+":"+caller)
 		}
@@ -117,52 +117,52 @@ func choices(ctx context.Context, s Server, caller string) (all, known []string,
 // Elsewhere returns a warning if an address was given without a name, so that Named chose one of several, or "".
 func Elsewhere(ctx context.Context, s Server, name, chosen string) (string, error) {
 	name = Unescape(name)
-	if !bareAddress(name) {
+	if !isBareAddress(name) {
 		return "", nil
 	}
 	n, _ := parseAddress(name)
-	all, _, err := choices(ctx, s, spell(n))
+	all, _, err := findCandidateKeys(ctx, s, formatNetwork(n))
 	prefix, _, _ := strings.Cut(chosen, ":")
 	all = slices.DeleteFunc(all, func(key string) bool { return strings.HasPrefix(key, prefix+":") })
 	if len(all) == 0 {
 		return "", err
 	}
-	return fmt.Sprintf("This applies only under %s. Unchanged: %s.", prefix, list(all)), err
+	return fmt.Sprintf("This applies only under %s. Unchanged: %s.", prefix, formatShortList(all)), err
 }
 
-// addTargets adds what a search text names, if a search for its letters has missed that: an address in another
+// addResolvedKeys adds what a search text names, if a search for its letters has missed that: an address in another
 // spelling or inside a network, a caller under a rule's key, or one that has sent no request yet.
-func (f *Found) addTargets(ctx context.Context, s Server, text string) error {
-	t, err := resolve(ctx, s, text)
+func (f *Found) addResolvedKeys(ctx context.Context, s Server, text string) error {
+	t, err := resolveTarget(ctx, s, text)
 	if err != nil {
 		return err
 	}
 	var keys []string
-	switch n, wrong := parseAddress(text); {
-	case t.network.IsValid() || len(t.direct) > 0 || t.typedTier != "":
+	switch n, parseErr := parseAddress(text); {
+	case t.network.IsValid() || len(t.ruleKeys) > 0 || t.typedTier != "":
 		keys = []string{t.id}
-	case wrong != nil:
-		return wrong
+	case parseErr != nil:
+		return parseErr
 	case n.IsValid():
-		all, known, err := choices(ctx, s, spell(n))
+		all, known, err := findCandidateKeys(ctx, s, formatNetwork(n))
 		if err != nil {
 			return err
 		}
 		keys = distinct(append(known, all...))
 	}
-	for _, key := range keys[:min(len(keys), counterCount)] {
+	for _, key := range keys[:min(len(keys), maxCounters)] {
 		k, err := Glance(ctx, s, Escape(key))
-		if refused := Error(""); (errors.As(err, &refused) && policy.IsRule(key) && t.name == "") || refused == errForeignKey {
+		if replyErr := Error(""); (errors.As(err, &replyErr) && policy.IsRule(key) && t.name == "") || replyErr == errNoKeyPermission {
 			continue // during an upgrade, rules cannot be named yet; and a user may read only some keys
 		} else if err != nil {
 			return err
 		}
 		same := func(found FoundKey) bool {
-			return found.Key == k.Key || (found.Key == Escape(k.look.key) && found.Refused != k.Allowed)
+			return found.Key == k.Key || (found.Key == Escape(k.inspector.key) && found.Refused != k.Allowed)
 		}
 		if !slices.ContainsFunc(f.Keys, same) {
 			found := FoundKey{Key: k.Key, Refused: !k.Allowed, Unused: !k.Known()}
-			if (k.Type != "" || k.Granted > 0) && !k.look.blocked {
+			if (k.Type != "" || k.Granted > 0) && !k.inspector.blocked {
 				found.Limit, found.Remaining = k.Limit, k.Remaining
 			}
 			f.Keys = append(f.Keys, found)
@@ -173,26 +173,26 @@ func (f *Found) addTargets(ctx context.Context, s Server, text string) error {
 
 // markBlocked marks the found keys of rules that contain a blocked address, of which INSPECT does not tell.
 func (f *Found) markBlocked(ctx context.Context, s Server) error {
-	byName := map[string]forms{}
+	byName := map[string]keyForms{}
 	var rows []*FoundKey
 	var addresses []string
 	for i := range f.Keys {
 		name, rest, _ := strings.Cut(Unescape(f.Keys[i].Key), ":")
-		if !strings.Contains(rest, "=") || network(rest).IsValid() {
+		if !strings.Contains(rest, "=") || parseNetwork(rest).IsValid() {
 			continue
 		}
 		if _, ok := byName[name]; !ok {
-			r, _, err := askRules(ctx, s, []string{"RULES", "FORMS", name})
+			r, _, err := sendRulesCommands(ctx, s, []string{"RULES", "FORMS", name})
 			if err != nil {
 				return err
 			}
-			byName[name] = formsOf(r[0])
+			byName[name] = parseKeyForms(r[0])
 		}
-		if a := byName[name].address(rest); a.IsValid() {
-			rows, addresses = append(rows, &f.Keys[i]), append(addresses, name+":"+spell(a))
+		if a := byName[name].extractAddress(rest); a.IsValid() {
+			rows, addresses = append(rows, &f.Keys[i]), append(addresses, name+":"+formatNetwork(a))
 		}
 	}
-	states, err := inspect(ctx, s, addresses)
+	states, err := inspectKeys(ctx, s, addresses)
 	for i, state := range states {
 		rows[i].Refused = rows[i].Refused || state.text("override") == "BLOCK"
 	}

@@ -79,7 +79,7 @@ type Key struct {
 
 	Shard int `json:"shard,omitempty"` // that has the counter which is described; 0 without shards, and before Locate
 
-	look *look
+	inspector *keyInspector
 }
 
 // Point says that in InMs from now Left units pass, if nobody asks before and no borrower reports. Two points of one
@@ -130,11 +130,11 @@ type Action struct {
 	Key     string `json:"key,omitempty"`    // the counter that gets that grant
 	Keep    bool   `json:"keep,omitempty"`   // it proposes Key.GrantKept instead
 
-	do step
+	do actionFunc
 }
 
-// step carries out an action.
-type step func(context.Context, Server) error
+// actionFunc carries out an action.
+type actionFunc func(context.Context, Server) error
 
 // ErrAction says that an action does not exist for a key.
 var ErrAction = errors.New("there is no such action for this key now: look at it again")
@@ -149,10 +149,10 @@ func (k *Key) Act(ctx context.Context, s Server, id string) error {
 	return ErrAction
 }
 
-// inTurn runs commands up to the first that fails: a ban must not end because the new limit has a mistake.
-func inTurn(ctx context.Context, s Server, commands [][]string) error {
+// runUntilError runs commands up to the first that fails: a ban must not end because the new limit has a mistake.
+func runUntilError(ctx context.Context, s Server, commands [][]string) error {
 	for _, c := range commands {
-		if _, err := run(ctx, s, c); err != nil {
+		if _, err := runCommands(ctx, s, c); err != nil {
 			return err
 		}
 	}
@@ -164,11 +164,11 @@ type Error string
 
 func (e Error) Error() string { return string(e) }
 
-// ask is Do, with an error if no reply can be of use: the server cannot decide, or denies access.
-func ask(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
-	replies, err := probe(ctx, s, commands...)
+// sendCommands is Do, with an error if no reply can be of use: the server cannot decide, or denies access.
+func sendCommands(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
+	replies, err := sendAllowingForbiddenKeys(ctx, s, commands...)
 	for _, r := range replies {
-		if r.Kind == '-' && r.Text == errForeignKey {
+		if r.Kind == '-' && r.Text == errNoKeyPermission {
 			return nil, Error(r.Text)
 		}
 	}
@@ -177,10 +177,10 @@ func ask(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, err
 
 var errMissingReply = errors.New("the server has not replied to every command")
 
-const errForeignKey = "NOPERM No permissions to access a key"
+const errNoKeyPermission = "NOPERM No permissions to access a key"
 
-// probe is ask for keys that were guessed, some of which the user may not read.
-func probe(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
+// sendAllowingForbiddenKeys is ask for keys that were guessed, some of which the user may not read.
+func sendAllowingForbiddenKeys(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
 	replies, err := s.Do(ctx, commands...)
 	if err != nil {
 		return nil, err
@@ -191,7 +191,7 @@ func probe(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, e
 	for _, r := range replies {
 		switch word, _, _ := strings.Cut(r.Text, " "); word {
 		case "CLUSTERDOWN", "INDETERMINATE", "NOAUTH", "NOPERM", "LOADING":
-			if r.Kind == '-' && r.Text != errForeignKey {
+			if r.Kind == '-' && r.Text != errNoKeyPermission {
 				return nil, Error(r.Text)
 			}
 		}
@@ -199,9 +199,9 @@ func probe(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, e
 	return replies, nil
 }
 
-// run is ask for commands of which none may fail.
-func run(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
-	replies, err := ask(ctx, s, commands...)
+// runCommands is ask for commands of which none may fail.
+func runCommands(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
+	replies, err := sendCommands(ctx, s, commands...)
 	for _, r := range replies {
 		if r.Kind == '-' {
 			return nil, Error(r.Text)

@@ -12,18 +12,18 @@ type BillingPeriod struct {
 	Exempt  int64  `json:"exempt"`
 }
 
-// readPeriods sets Periods, and corrects owed. The rest of a look is of use to a user who may not run USAGE.
-func (k *look) readPeriods(ctx context.Context, s Server) error {
+// readBillingPeriods sets Periods, and corrects owed. The rest of a look is of use to a user who may not run USAGE.
+func (k *keyInspector) readBillingPeriods(ctx context.Context, s Server) error {
 	hasHistory := k.policy.number("history") > 0
 	lacksOverage := k.debt > 0 && k.Granted == 0 && k.checkGrantable() == nil // INSPECT has it only with grants
-	if (!hasHistory && !lacksOverage) || k.wide() {
+	if (!hasHistory && !lacksOverage) || k.isMultiCallerNetwork() {
 		return nil
 	}
-	replies, err := s.Do(ctx, []string{"USAGE", k.name, k.rest(k.key)})
+	replies, err := s.Do(ctx, []string{"USAGE", k.name, k.trimPolicy(k.key)})
 	for _, reply := range replies {
-		current := at(reply, 0)
-		if overage := at(current, 8); lacksOverage && overage.Kind == ':' {
-			k.owed = max(0, k.debt-usedAboveAllowance(k.charged(), integer(overage), k.allowance()))
+		current := itemAt(reply, 0)
+		if overage := itemAt(current, 8); lacksOverage && overage.Kind == ':' {
+			k.owed = max(0, k.debt-usedAboveAllowance(k.chargedUnits(), replyInt(overage), k.allowance()))
 		}
 		if !hasHistory {
 			break
@@ -33,8 +33,8 @@ func (k *look) readPeriods(ctx context.Context, s Server) error {
 		}
 		for _, row := range reply.Items {
 			k.Periods = append(k.Periods, BillingPeriod{
-				Period: at(row, 0).Text, StartMs: integer(at(row, 1)), EndMs: integer(at(row, 2)),
-				Used: integer(at(row, 3)), Limit: integer(at(row, 4)), Exempt: integer(at(row, 6)),
+				Period: itemAt(row, 0).Text, StartMs: replyInt(itemAt(row, 1)), EndMs: replyInt(itemAt(row, 2)),
+				Used: replyInt(itemAt(row, 3)), Limit: replyInt(itemAt(row, 4)), Exempt: replyInt(itemAt(row, 6)),
 			})
 		}
 	}

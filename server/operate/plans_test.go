@@ -137,7 +137,7 @@ func TestAGrantGoesToTheKeyAsTyped(t *testing.T) {
 			n.request(key, "::1")
 		}
 		n.has(grant(own), "Granted 5 to api:ann ", "also counted at", header, envoy)
-		granted := func(key string) int64 { return fieldsOf(n.do("INSPECT", key)).number("granted") }
+		granted := func(key string) int64 { return parseFields(n.do("INSPECT", key)).number("granted") }
 		if got := [...]int64{granted(own), granted(header), granted(envoy)}; got != [...]int64{5, 0, 0} {
 			t.Errorf("with %q in use, granted: %v", used, got)
 		}
@@ -186,7 +186,7 @@ func TestADenialOutlastsLayersThatDoNotLetTheKeyPass(t *testing.T) {
 		}
 		passes := func(ms int64) bool {
 			n.at(ms)
-			return integer(at(n.do("LIMIT p@pro k 1 PEEK"), 0)) == 1
+			return replyInt(itemAt(n.do("LIMIT p@pro k 1 PEEK"), 0)) == 1
 		}
 		if want > 0 && (passes(want-1) || !passes(want)) {
 			t.Errorf("%s: the server does not begin to allow it after %d ms", commands, want)

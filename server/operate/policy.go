@@ -22,32 +22,32 @@ func SetPolicy(ctx context.Context, s Server, command []string) (reply resp.Repl
 		return reply, nil, err
 	}
 	reply = replies[2]
-	words := bytesOf(command[3:])
-	next, invalid := policy.Parse([]byte(name), words)
+	args := toByteSlices(command[3:])
+	next, invalid := policy.Parse([]byte(name), args)
 	if reply.Kind == '-' || invalid != nil {
 		return reply, nil, nil
 	}
 	now := time.Now().UnixNano()
 	if replies[0].Kind != '-' {
-		now = moment(replies[0]) * int64(time.Millisecond)
+		now = parseTimeMs(replies[0]) * int64(time.Millisecond)
 	}
-	warnings = policylint.Warnings(&next, words, now)
+	warnings = policylint.Warnings(&next, args, now)
 
-	described := fieldsOf(replies[1])
+	described := parseFields(replies[1])
 	was := cmp.Or(described.text("full_spec"), described.text("spec"))
 	was = strings.TrimSpace(was + " " + described.text("tiers"))
-	old, invalid := policy.Parse([]byte(name), bytesOf(strings.Fields(was)))
+	old, invalid := policy.Parse([]byte(name), toByteSlices(strings.Fields(was)))
 	if invalid != nil { // the policy is new
 		return reply, warnings, nil
 	}
-	next, invalid = policy.ParseEdit([]byte(name), words, &old)
+	next, invalid = policy.ParseEdit([]byte(name), args, &old)
 	if invalid != nil { // somebody else has changed it in between
 		return reply, warnings, nil
 	}
 	if dropped := policylint.DroppedTiers(&old, &next); dropped != "" {
 		warnings = append(warnings, fmt.Sprintf("policy %s no longer has these tiers, whose callers get its own limit: %s. It was: %s", name, dropped, was))
 	}
-	if dropped := policylint.DroppedOptions(&old, &next, words); dropped != "" {
+	if dropped := policylint.DroppedOptions(&old, &next, args); dropped != "" {
 		warnings = append(warnings, fmt.Sprintf("policy %s no longer has %s, because POLICY SET drops the options that it leaves out. It was: %s", name, dropped, was))
 	}
 	if effect := policylint.EffectOnGrants(&old, &next); effect != "" {
@@ -66,15 +66,15 @@ func describeGrants(ctx context.Context, s Server, name string) string {
 		return ""
 	case err != nil || replies[0].Kind == '-':
 		return "if it has any"
-	case integer(replies[0]) == 0:
+	case replyInt(replies[0]) == 0:
 		return ""
 	}
-	return number(integer(replies[0])) + " in all"
+	return formatNumber(replyInt(replies[0])) + " in all"
 }
 
-func bytesOf(words []string) [][]byte {
-	all := make([][]byte, len(words))
-	for i, word := range words {
+func toByteSlices(args []string) [][]byte {
+	all := make([][]byte, len(args))
+	for i, word := range args {
 		all[i] = []byte(word)
 	}
 	return all

@@ -30,12 +30,12 @@ const comparedRevisions = 8
 // LookForRevision names the revision that has lately changed the policy of a denied key, and offers its rollback first
 // if that lets the key pass. It says nothing to a user who may not read revisions.
 func (k *Key) LookForRevision(ctx context.Context, s Server) {
-	l := k.look
-	denied := !k.Allowed || l.refusedSince(k.TimeMs-2*minuteMs) > 0
+	l := k.inspector
+	denied := !k.Allowed || l.countDenialsSince(k.TimeMs-2*minuteMs) > 0
 	if !denied || l.blocked || l.policy.text("source") != "file" {
 		return
 	}
-	edits, current := l.readEdits(ctx, s)
+	edits, current := l.readPolicyEdits(ctx, s)
 	if len(edits) == 0 {
 		return
 	}
@@ -53,15 +53,15 @@ func (k *Key) LookForRevision(ctx context.Context, s Server) {
 	k.Why += fmt.Sprintf(" Revision %d changed policy %s %s ago, from %q to %q.", named.revision, k.Policy, Span(k.TimeMs-named.timeMs), named.before, named.after)
 }
 
-// readEdits returns the edits of the key's policy within the last day, the latest first, and the revision in force.
+// readPolicyEdits returns the edits of the key's policy within the last day, the latest first, and the revision in force.
 // Usage above the limit can be as old as its window, so then it looks that far back.
-func (k *look) readEdits(ctx context.Context, s Server) (edits []policyEdit, current int64) {
+func (k *keyInspector) readPolicyEdits(ctx context.Context, s Server) (edits []policyEdit, current int64) {
 	sinceMs := k.TimeMs - 24*hourMs
 	if k.debt > 0 {
-		sinceMs = min(sinceMs, k.TimeMs-k.spec.window()/1_000_000)
+		sinceMs = min(sinceMs, k.TimeMs-k.spec.windowNs()/1_000_000)
 	}
 	// INFO comes first, so that a user without REVISION seldom gets into the ACL log.
-	replies, err := run(ctx, s, []string{"INFO", "revision"})
+	replies, err := runCommands(ctx, s, []string{"INFO", "revision"})
 	if err != nil {
 		return nil, 0
 	}
@@ -69,24 +69,24 @@ func (k *look) readEdits(ctx context.Context, s Server) (edits []policyEdit, cur
 	if info.Number("revision") < 2 || info.Number("revision_time")*1000 < sinceMs {
 		return nil, 0
 	}
-	replies, err = run(ctx, s, []string{"REVISION", "LIST"})
+	replies, err = runCommands(ctx, s, []string{"REVISION", "LIST"})
 	if err != nil {
 		return nil, 0
 	}
 	kept := replies[0].Items
 	for i := len(kept) - 1; i >= max(1, len(kept)-comparedRevisions); i-- {
-		r := fieldsOf(kept[i])
+		r := parseFields(kept[i])
 		n := r.number("number")
 		current = max(current, n)
-		if r.number("time-ms") < sinceMs || !slices.Contains(texts(r["changed"]), "policies") {
+		if r.number("time-ms") < sinceMs || !slices.Contains(replyStrings(r["changed"]), "policies") {
 			continue
 		}
-		replies, err = run(ctx, s, []string{"REVISION", "DIFF", strconv.FormatInt(n-1, 10), strconv.FormatInt(n, 10)})
+		replies, err = runCommands(ctx, s, []string{"REVISION", "DIFF", strconv.FormatInt(n-1, 10), strconv.FormatInt(n, 10)})
 		if err != nil {
 			break
 		}
-		for _, item := range fieldsOf(replies[0])["changes"].Items {
-			c := fieldsOf(item)
+		for _, item := range parseFields(replies[0])["changes"].Items {
+			c := parseFields(item)
 			if c.text("kind") == "policies" && c.text("name") == k.Policy && c.text("action") == "changed" {
 				edits = append(edits, policyEdit{revision: n, timeMs: r.number("time-ms"), before: c.text("before"), after: c.text("after")})
 			}
@@ -96,8 +96,8 @@ func (k *look) readEdits(ctx context.Context, s Server) (edits []policyEdit, cur
 }
 
 // proposeRollback returns the rollback to the revision before an edit. It may be no remedy.
-func (k *look) proposeRollback(edit policyEdit, current int64) Action {
-	old, invalid := policy.Parse([]byte(k.Policy), bytesOf(strings.Fields(edit.before)))
+func (k *keyInspector) proposeRollback(edit policyEdit, current int64) Action {
+	old, invalid := policy.Parse([]byte(k.Policy), toByteSlices(strings.Fields(edit.before)))
 	if invalid != nil {
 		return Action{}
 	}
@@ -113,22 +113,22 @@ func (k *look) proposeRollback(edit policyEdit, current int64) Action {
 		rollback.Remedy = !k.Allowed
 		return rollback
 	}
-	p := k.restoredProspect(&old)
+	p := k.stateAfterRollback(&old)
 	// A key that has used exactly what one of its possible tiers allowed before is explained without the edit.
 	for _, t := range p.tiers {
-		if !k.passesUnder(p, t) && k.stored.number("used") == scaled(k.predictLimit(p, t).limit()+k.Granted, p.scale) {
+		if !k.wouldAllow(p, t) && k.stored.number("used") == scaleLimit(k.predictLimit(p, t).limit()+k.Granted, p.scale) {
 			return rollback
 		}
 	}
-	return k.judgeAction(rollback, p)
+	return k.markIfRemedy(rollback, p)
 }
 
-// restoredProspect is the state of the key under an earlier version of its policy.
-func (k *look) restoredProspect(old *policy.Policy) prospect {
-	p := k.currentProspect()
-	p.own.algorithm = old.Algorithm()
-	p.own.first = strconv.FormatInt(limitview.Units(old.Limit), 10)
-	p.own.second = policy.Pace(old.Kind, old.Limit)
+// stateAfterRollback is the state of the key under an earlier version of its policy.
+func (k *keyInspector) stateAfterRollback(old *policy.Policy) predictedState {
+	p := k.currentState()
+	p.policyLimit.algorithm = old.Algorithm()
+	p.policyLimit.first = strconv.FormatInt(limitview.Units(old.Limit), 10)
+	p.policyLimit.second = policy.Pace(old.Kind, old.Limit)
 	p.scale = int64(old.Scale) % 100
 	p.banned = k.override.number("banned_ms") > 0 && old.Ban.After > 0
 	candidates := p.tiers

@@ -19,9 +19,9 @@ import (
 // recentMinutes is for how long a real denial keeps a key among the denied ones of Top, whatever passes in shadow mode.
 const recentMinutes = 10
 
-// inShadowByPolicy returns those of the keys whose policy or rule is in shadow mode. An error reply, as for a user who
+// findShadowModeKeys returns those of the keys whose policy or rule is in shadow mode. An error reply, as for a user who
 // may not read policies, counts as no.
-func inShadowByPolicy(ctx context.Context, s Server, keys []string) (map[string]bool, error) {
+func findShadowModeKeys(ctx context.Context, s Server, keys []string) (map[string]bool, error) {
 	var commands [][]string
 	commandOf := map[string]int{} // by key
 	askedFor := map[string]int{}  // by the name of a policy
@@ -41,42 +41,42 @@ func inShadowByPolicy(ctx context.Context, s Server, keys []string) (map[string]
 		}
 	}
 	if slices.ContainsFunc(keys, policy.IsRule) {
-		// An old leader would reject the whole batch that has RULES GET: see askRules.
-		probe, err := askOptional(ctx, s, []string{"RULES", "LIST"})
+		// An old leader would reject the whole batch that has RULES GET: see sendRulesCommands.
+		probe, err := sendBestEffort(ctx, s, []string{"RULES", "LIST"})
 		if err != nil || probe[0].Kind == '-' {
 			return nil, err
 		}
 	}
-	replies, err := askOptional(ctx, s, commands...)
+	replies, err := sendBestEffort(ctx, s, commands...)
 	if err != nil {
 		return nil, err
 	}
 	shadow := map[string]bool{}
 	for key, i := range commandOf {
-		shadow[key] = fieldsOf(replies[i]).text("shadow") == "yes"
+		shadow[key] = parseFields(replies[i]).text("shadow") == "yes"
 	}
 	return shadow, nil
 }
 
-// splitDenied returns the first rows of TOP DENIED, up to topCount that are denied and as many in shadow mode, so that
+// selectTopDenied returns the first rows of TOP DENIED, up to topCount that are denied and as many in shadow mode, so that
 // the trial of a tight limit does not hide the real denials. degraded says that a node does not respond.
-func splitDenied(ctx context.Context, s Server, rates []Rate, nowMs int64, degraded bool) ([]Rate, error) {
+func selectTopDenied(ctx context.Context, s Server, rates []Rate, nowMs int64, degraded bool) ([]Rate, error) {
 	if len(rates) == 0 {
 		return rates, nil
 	}
 	// One search saves a question for each key that was last denied. Every key under a policy contains a colon.
-	recent, err := askOptional(ctx, s, []string{"REFUSALS", "FIND", ":"})
+	recent, err := sendBestEffort(ctx, s, []string{"REFUSALS", "FIND", ":"})
 	if err != nil {
 		return nil, err
 	}
 	denied := map[string]bool{}
-	for _, item := range at(recent[0], 1).Items {
-		f := fieldsOf(item)
+	for _, item := range itemAt(recent[0], 1).Items {
+		f := parseFields(item)
 		denied[Escape(f.text("key"))] = f.text("reason") != "shadow"
 	}
 	kept, count := []Rate{}, map[bool]int{}
 	for chunk := range slices.Chunk(rates, topCount) {
-		if err := completeKeys(ctx, s, chunk); err != nil {
+		if err := restoreKeysAndMarkShadow(ctx, s, chunk); err != nil {
 			return nil, err
 		}
 		var unclear []string
@@ -112,11 +112,11 @@ func readLastDenials(ctx context.Context, s Server, keys []string, count int) (m
 	for _, key := range keys {
 		commands = append(commands, []string{"REFUSALS", key, "COUNT", strconv.Itoa(count)})
 	}
-	replies, err := askOptional(ctx, s, commands...)
+	replies, err := sendBestEffort(ctx, s, commands...)
 	deniedMs := map[string]int64{}
 	for i, r := range replies {
-		for _, item := range at(r, 1).Items {
-			f := fieldsOf(item)
+		for _, item := range itemAt(r, 1).Items {
+			f := parseFields(item)
 			if f.text("reason") != "shadow" {
 				deniedMs[keys[i]] = f.number("minute") * 1000
 				break
@@ -135,7 +135,7 @@ func (f *Found) markShadow(ctx context.Context, s Server) error {
 			keys = append(keys, Unescape(k.Key))
 		}
 	}
-	byPolicy, err := inShadowByPolicy(ctx, s, keys)
+	byPolicy, err := findShadowModeKeys(ctx, s, keys)
 	for i := range f.Keys {
 		k := &f.Keys[i]
 		if k.Refused && byPolicy[Unescape(k.Key)] {
@@ -145,8 +145,8 @@ func (f *Found) markShadow(ctx context.Context, s Server) error {
 	return err
 }
 
-// askOptional is Do for details that an answer can do without. The caller takes an error reply for an empty one.
-func askOptional(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
+// sendBestEffort is Do for details that an answer can do without. The caller takes an error reply for an empty one.
+func sendBestEffort(ctx context.Context, s Server, commands ...[]string) ([]resp.Reply, error) {
 	if len(commands) == 0 {
 		return nil, nil
 	}

@@ -15,7 +15,7 @@ import (
 
 // Locate notes which shard has the key, and each of its counters. shardOf takes a stored key.
 func (k *Key) Locate(shardOf func(key string) int) {
-	k.Shard = shardOf(k.look.key)
+	k.Shard = shardOf(k.inspector.key)
 	for i := range k.Counters {
 		k.Counters[i].Shard = shardOf(Unescape(k.Counters[i].Key))
 	}
@@ -27,49 +27,49 @@ func Undecided(err error) bool {
 	return errors.As(err, &reply) && (strings.HasPrefix(string(reply), "CLUSTERDOWN") || strings.HasPrefix(string(reply), "INDETERMINATE"))
 }
 
-// survivors is a server of which some shards are down, for listings: it answers as if those had no keys. Whoever uses
+// partialServer is a server of which some shards are down, for listings: it answers as if those had no keys. Whoever uses
 // it says what is missing, and changes nothing.
-type survivors struct {
+type partialServer struct {
 	Server
 	shardOf func(key string) int
 	shards  []health.Shard
 	missing []string
 }
 
-// survivorsAfter returns the shards that are left, if err is due to the others. Otherwise it returns nil.
-func survivorsAfter(ctx context.Context, s Server, err error) *survivors {
+// newPartialServer returns the shards that are left, if err is due to the others. Otherwise it returns nil.
+func newPartialServer(ctx context.Context, s Server, err error) *partialServer {
 	if !Undecided(err) {
 		return nil
 	}
-	r, err := run(ctx, s, []string{"INFO", "cluster"})
+	r, err := runCommands(ctx, s, []string{"INFO", "cluster"})
 	if err != nil {
 		return nil
 	}
 	info := health.Parse(r[0].Text)
-	left := &survivors{Server: s, shardOf: info.ShardOf(), shards: info.Shards()}
-	for _, shard := range left.shards {
+	partial := &partialServer{Server: s, shardOf: info.ShardOf(), shards: info.Shards()}
+	for _, shard := range partial.shards {
 		if shard.Down != "" {
-			left.missing = append(left.missing, fmt.Sprintf("(shard %d is down, so its keys and the list of overrides are missing)", shard.ID))
+			partial.missing = append(partial.missing, fmt.Sprintf("(shard %d is down, so its keys and the list of overrides are missing)", shard.ID))
 		}
 	}
-	if len(left.missing) == 0 || len(left.missing) == len(left.shards) {
+	if len(partial.missing) == 0 || len(partial.missing) == len(partial.shards) {
 		return nil
 	}
-	return left
+	return partial
 }
 
-// lacks reports whether the shard of a key is down.
-func (s *survivors) lacks(key string) bool {
+// isShardDown reports whether the shard of a key is down.
+func (s *partialServer) isShardDown(key string) bool {
 	return slices.ContainsFunc(s.shards, func(x health.Shard) bool { return x.Down != "" && x.ID == s.shardOf(key) })
 }
 
 // Do implements Server.
-func (s *survivors) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
+func (s *partialServer) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
 	replies := make([]resp.Reply, len(commands))
 	var sent [][]string
 	var places []int
 	for i, c := range commands {
-		replies[i] = s.standIn(c)
+		replies[i] = s.placeholderReply(c)
 		if replies[i].Kind == 0 {
 			sent, places = append(sent, c), append(places, i)
 		}
@@ -87,14 +87,14 @@ func (s *survivors) Do(ctx context.Context, commands ...[]string) ([]resp.Reply,
 	return replies, nil
 }
 
-// standIn returns the reply to a command that needs a shard which is down, and otherwise one without a Kind.
-func (s *survivors) standIn(c []string) resp.Reply {
+// placeholderReply returns the reply to a command that needs a shard which is down, and otherwise one without a Kind.
+func (s *partialServer) placeholderReply(c []string) resp.Reply {
 	switch {
 	case c[0] == "DBSIZE":
 		return resp.Reply{Kind: ':', Text: "0"}
 	case c[0] == "OVERRIDE" && c[1] == "SCAN":
 		return resp.Reply{Kind: '*', Items: []resp.Reply{{Kind: '$', Text: "0"}, {Kind: '*'}}}
-	case c[0] == "INSPECT" && s.lacks(c[1]):
+	case c[0] == "INSPECT" && s.isShardDown(c[1]):
 		return resp.Reply{Kind: '*'}
 	case c[0] == "SCAN":
 		cursor, _ := strconv.ParseUint(c[1], 10, 64)

@@ -17,38 +17,38 @@ type target struct {
 	name   string // of the policy or rule; empty if there is none
 	caller string
 
-	network netip.Prefix // valid if the caller is an address or a network
-	from    netip.Prefix // the same, or the address within a rule's key
-	whole   bool         // the caller is written as a rule's key, so it stands for no others
-	forms   forms
-	direct  []string // the keys at which rules count this caller alone
-	legacy  bool     // the server has no RULES, FROM or networks
-	twin    string   // a rule that has the name too, and was not chosen
+	network      netip.Prefix // valid if the caller is an address or a network
+	from         netip.Prefix // the same, or the address within a rule's key
+	isFullKey    bool         // the caller is written as a rule's key, so it stands for no others
+	forms        keyForms
+	ruleKeys     []string // the keys at which rules count this caller alone
+	legacy       bool     // the server has no RULES, FROM or networks
+	sameNameRule string   // a rule that has the name too, and was not chosen
 
 	tiers       []tier // of the policy; nil if it has none
 	typedTier   string // as in quota@pro:acme, for a counter that does not tell its own
 	policyScale int64  // percent; 0: none
 }
 
-// resolve finds the target of a key as it was typed. A key that is in use always stands for itself.
-func resolve(ctx context.Context, s Server, typed string) (target, error) {
+// resolveTarget finds the target of a key as it was typed. A key that is in use always stands for itself.
+func resolveTarget(ctx context.Context, s Server, typed string) (target, error) {
 	literal := target{id: typed}
 	name, caller, _ := strings.Cut(typed, ":")
 	if name == "" || caller == "" {
 		return literal, nil
 	}
-	if t, found, err := resolveTier(ctx, s, typed); found || err != nil {
+	if t, found, err := resolveTieredTarget(ctx, s, typed); found || err != nil {
 		return t, err
 	}
 	rule := name
 	if !policy.IsRule(name) {
 		rule = string(rulekey.AppendDomain(nil, []byte(name)))
 	}
-	described, err := ask(ctx, s, []string{"POLICY", "GET", name})
+	described, err := sendCommands(ctx, s, []string{"POLICY", "GET", name})
 	if err != nil {
 		return literal, err
 	}
-	r, legacy, err := askRules(ctx, s, []string{"RULES", "GET", rule, caller}, []string{"RULES", "FORMS", name}, []string{"RULES", "FORMS", rule})
+	r, legacy, err := sendRulesCommands(ctx, s, []string{"RULES", "GET", rule, caller}, []string{"RULES", "FORMS", name}, []string{"RULES", "FORMS", rule})
 	if err != nil {
 		return literal, err
 	}
@@ -60,139 +60,139 @@ func resolve(ctx context.Context, s Server, typed string) (target, error) {
 	if !isPolicy {
 		t.name, listed = rule, r[2]
 	}
-	t.forms, t.tiers = formsOf(listed), tiersOf(fieldsOf(described[0]))
-	t.policyScale = fieldsOf(described[0]).number("scale") % 100
+	t.forms, t.tiers = parseKeyForms(listed), parseTiers(parseFields(described[0]))
+	t.policyScale = parseFields(described[0]).number("scale") % 100
 	if t.name == name {
 		literal = t
 	}
 	if isRule && rule != name {
-		literal.twin = rule
+		literal.sameNameRule = rule
 		if isPolicy {
-			t.twin = rule
+			t.sameNameRule = rule
 		}
 	}
-	wrong := t.normalize()
-	if bare := bareAddress(typed); t.id != typed || wrong != nil || bare {
-		switch used, err := inUse(ctx, s, typed); {
+	parseErr := t.canonicalizeAddress()
+	if bare := isBareAddress(typed); t.id != typed || parseErr != nil || bare {
+		switch used, err := isKeyInUse(ctx, s, typed); {
 		case err != nil:
 			return t, err
 		case used:
 			t = literal
 		case bare:
 			return target{id: typed}, nil
-		case wrong != nil:
-			return t, wrong
+		case parseErr != nil:
+			return t, parseErr
 		}
 	}
-	err = t.expand(ctx, s)
+	err = t.resolveRuleKeys(ctx, s)
 	return t, err
 }
 
-// normalize gives an address its canonical spelling.
-func (t *target) normalize() error {
+// canonicalizeAddress gives an address its canonical spelling.
+func (t *target) canonicalizeAddress() error {
 	n, err := parseAddress(t.caller)
-	if _, parts := t.forms.match(t.caller); n.IsValid() && parts == nil && !(t.legacy && t.caller == countedAs(n)) {
-		t.caller = spell(n)
+	if _, parts := t.forms.match(t.caller); n.IsValid() && parts == nil && !(t.legacy && t.caller == ipRuleKey(n)) {
+		t.caller = formatNetwork(n)
 	}
 	t.id = t.name + ":" + t.caller
 	return err
 }
 
-// countedAs is the key of an address under a rule that counts by ip.
-func countedAs(n netip.Prefix) string { return "ip=" + rulekey.Address(n.Addr()) }
+// ipRuleKey is the key of an address under a rule that counts by ip.
+func ipRuleKey(n netip.Prefix) string { return "ip=" + rulekey.Address(n.Addr()) }
 
-// expand finds the caller's address and the keys that rules have for it.
-func (t *target) expand(ctx context.Context, s Server) error {
-	t.network, t.from = network(t.caller), t.forms.address(t.caller)
-	t.whole = t.forms.resemble(t.caller)
+// resolveRuleKeys finds the caller's address and the keys that rules have for it.
+func (t *target) resolveRuleKeys(ctx context.Context, s Server) error {
+	t.network, t.from = parseNetwork(t.caller), t.forms.extractAddress(t.caller)
+	t.isFullKey = t.forms.looksLikeFullKey(t.caller)
 	switch {
 	case t.legacy:
-		if t.network.IsValid() && "ip="+t.caller == countedAs(t.network) {
-			t.direct = []string{t.name + ":ip=" + t.caller}
+		if t.network.IsValid() && "ip="+t.caller == ipRuleKey(t.network) {
+			t.ruleKeys = []string{t.name + ":ip=" + t.caller}
 		}
-	case len(t.forms) > 0 && !t.whole:
-		r, err := run(ctx, s, []string{"RULES", "KEYS", t.name, t.caller})
+	case len(t.forms) > 0 && !t.isFullKey:
+		r, err := runCommands(ctx, s, []string{"RULES", "KEYS", t.name, t.caller})
 		if err != nil {
 			return err
 		}
-		t.direct = texts(r[0])
+		t.ruleKeys = replyStrings(r[0])
 	}
 	return nil
 }
 
-// inUse reports whether exactly this key has state, an override or grants, or has had requests lately.
-func inUse(ctx context.Context, s Server, key string) (bool, error) {
-	r, err := ask(ctx, s, []string{"EXISTS", key}, []string{"INSPECT", key}, []string{"REFUSALS", key})
+// isKeyInUse reports whether exactly this key has state, an override or grants, or has had requests lately.
+func isKeyInUse(ctx context.Context, s Server, key string) (bool, error) {
+	r, err := sendCommands(ctx, s, []string{"EXISTS", key}, []string{"INSPECT", key}, []string{"REFUSALS", key})
 	if err != nil {
 		return false, err
 	}
-	inspected := fieldsOf(r[1])
-	if integer(r[0]) > 0 || hasOwnOverride(inspected) || inspected.number("granted") > 0 || len(at(r[2], 1).Items) > 0 {
+	inspected := parseFields(r[1])
+	if replyInt(r[0]) > 0 || hasOwnOverride(inspected) || inspected.number("granted") > 0 || len(itemAt(r[2], 1).Items) > 0 {
 		return true, nil
 	}
-	return busy(ctx, s, key)
+	return isAnyKeyBusy(ctx, s, key)
 }
 
 func hasOwnOverride(inspected fields) bool {
 	return inspected.text("override") != "" && inspected.text("override_key") == ""
 }
 
-// rest is a key of the target's policy without the name.
-func (t *target) rest(key string) string { return strings.TrimPrefix(key, t.name+":") }
+// trimPolicy is a key of the target's policy without the name.
+func (t *target) trimPolicy(key string) string { return strings.TrimPrefix(key, t.name+":") }
 
-// wide reports whether the target is a network whose addresses are counted separately.
-func (t *target) wide() bool {
-	return t.network.IsValid() && !t.network.IsSingleIP() && !t.whole && len(t.direct) == 0 && !t.legacy
+// isMultiCallerNetwork reports whether the target is a network whose addresses are counted separately.
+func (t *target) isMultiCallerNetwork() bool {
+	return t.network.IsValid() && !t.network.IsSingleIP() && !t.isFullKey && len(t.ruleKeys) == 0 && !t.legacy
 }
 
-// owned returns the keys whose overrides are the target's own. That excludes the /64 in which an IPv6
+// ownOverrideKeys returns the keys whose overrides are the target's own. That excludes the /64 in which an IPv6
 // address is counted.
-func (t *target) owned() []string {
+func (t *target) ownOverrideKeys() []string {
 	keys := []string{t.id}
 	if t.network.IsValid() && !t.legacy {
-		keys = append(keys, t.name+":"+spell(t.network), t.name+":ip="+spell(t.network))
+		keys = append(keys, t.name+":"+formatNetwork(t.network), t.name+":ip="+formatNetwork(t.network))
 	}
-	for _, key := range t.direct {
-		if !t.network.IsValid() || t.forms.address(t.rest(key)) == t.network {
+	for _, key := range t.ruleKeys {
+		if !t.network.IsValid() || t.forms.extractAddress(t.trimPolicy(key)) == t.network {
 			keys = append(keys, key)
 		}
 	}
 	return distinct(keys)
 }
 
-// written returns the keys on which an override is set so that it applies to the target's requests.
-func (t *target) written() []string {
+// keysToOverride returns the keys on which an override is set so that it applies to the target's requests.
+func (t *target) keysToOverride() []string {
 	if t.network.IsValid() && !t.legacy {
 		return []string{t.id} // the server matches addresses itself
 	}
-	return t.listed()
+	return t.knownCounterKeys()
 }
 
-// listed returns the target's counters that are known without a scan. Those of a policy include the key as it
+// knownCounterKeys returns the target's counters that are known without a scan. Those of a policy include the key as it
 // is, for callers of LIMIT.
-func (t *target) listed() []string {
-	if policy.IsRule(t.name) && len(t.direct) > 0 {
-		return slices.Clone(t.direct)
+func (t *target) knownCounterKeys() []string {
+	if policy.IsRule(t.name) && len(t.ruleKeys) > 0 {
+		return slices.Clone(t.ruleKeys)
 	}
-	return append(slices.Clone(t.direct), t.id)
+	return append(slices.Clone(t.ruleKeys), t.id)
 }
 
-// peek is the command that decides a request of the target at one of its counters, without charging it.
-func (t *target) peek(key, tier string) []string {
-	c := []string{"LIMIT", t.name, t.rest(key), "1", "PEEK"}
+// peekCommand is the command that decides a request of the target at one of its counters, without charging it.
+func (t *target) peekCommand(key, tier string) []string {
+	c := []string{"LIMIT", t.name, t.trimPolicy(key), "1", "PEEK"}
 	if tier != "" {
 		c[1] += "@" + tier
 	}
 	if t.from.IsValid() && !t.legacy {
-		c = append(c, "FROM", spell(t.from))
+		c = append(c, "FROM", formatNetwork(t.from))
 	}
 	return c
 }
 
-// describe is the command that shows the limit of a key before any override.
-func (t *target) describe(key string) []string {
+// getLimitCommand is the command that shows the limit of a key before any override.
+func (t *target) getLimitCommand(key string) []string {
 	if policy.IsRule(t.name) {
-		return []string{"RULES", "GET", t.name, t.rest(key)}
+		return []string{"RULES", "GET", t.name, t.trimPolicy(key)}
 	}
 	return []string{"POLICY", "GET", t.name}
 }

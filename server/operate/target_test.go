@@ -65,7 +65,7 @@ func newRulesNode(t *testing.T) *node {
 func (n *node) request(key, from string) string {
 	n.t.Helper()
 	name, rest, _ := strings.Cut(key, ":")
-	return at(n.do("LIMIT", name, rest, "FROM", from), 5).Text
+	return itemAt(n.do("LIMIT", name, rest, "FROM", from), 5).Text
 }
 
 func (n *node) ok(err error) {
@@ -125,8 +125,8 @@ func TestChangesReachTheCounter(t *testing.T) {
 				next()
 				next()
 			}
-			if k := n.look(c.typed); !k.look.wide() && (k.Allowed || k.look.key != c.counter || len(k.Events) == 0) {
-				t.Errorf("it describes %s: %s", k.look.key, k.Why)
+			if k := n.look(c.typed); !k.inspector.isMultiCallerNetwork() && (k.Allowed || k.inspector.key != c.counter || len(k.Events) == 0) {
+				t.Errorf("it describes %s: %s", k.inspector.key, k.Why)
 			}
 			n.ok(n.look(c.typed).Act(ctx, n, "raise"))
 			n.has(next(), "ok")
@@ -150,7 +150,7 @@ func TestUnblockSparesOthers(t *testing.T) {
 	for _, key := range []string{"pages:10.0.0.1", "pages:10.0.0.0/29", "files:ann"} {
 		n.ok(Unblock(t.Context(), n, key))
 	}
-	if left := texts(n.do("KEYS *")); !slices.Equal(slices.Sorted(slices.Values(left)), slices.Sorted(slices.Values(others))) {
+	if left := replyStrings(n.do("KEYS *")); !slices.Equal(slices.Sorted(slices.Values(left)), slices.Sorted(slices.Values(others))) {
 		t.Errorf("%q are left", left)
 	}
 }
@@ -293,7 +293,7 @@ func TestAValueFromTheURIIsFoundAsCallersSpellIt(t *testing.T) {
 	n := newRulesNode(t)
 	n.request(key, "203.0.113.9")
 	for _, typed := range []string{"users:007", "users:Alice"} {
-		n.has(n.look(typed).look.key, key)
+		n.has(n.look(typed).inspector.key, key)
 	}
 	n.has(Except(t.Context(), n, "find:query:k=Alice", block), "no request has the key")
 }

@@ -16,11 +16,11 @@ import (
 // tier is a tier of a policy. The one without a name is the policy's own limit.
 type tier struct{ name, first, second string }
 
-// tiersOf reads the tiers out of the reply of POLICY GET, after the policy's own limit. It returns nil if there are none.
-func tiersOf(described fields) []tier {
-	own := specOf(described.text("algorithm"), described)
-	words := append([]string{own.algorithm, own.first, own.second}, strings.Fields(described.text("tiers"))...)
-	p, invalid := policy.Parse([]byte(described.text("name")), bytesOf(words))
+// parseTiers reads the tiers out of the reply of POLICY GET, after the policy's own limit. It returns nil if there are none.
+func parseTiers(described fields) []tier {
+	own := parseLimitSpec(described.text("algorithm"), described)
+	args := append([]string{own.algorithm, own.first, own.second}, strings.Fields(described.text("tiers"))...)
+	p, invalid := policy.Parse([]byte(described.text("name")), toByteSlices(args))
 	if invalid != nil || !p.HasTiers() {
 		return nil
 	}
@@ -37,45 +37,47 @@ func listTiers(p *policy.Policy) []tier {
 	return all
 }
 
-// resolveTier is resolve for a key that is typed as a check names it: quota@pro:acme is counted at quota:acme. found is
+// resolveTieredTarget is resolve for a key that is typed as a check names it: quota@pro:acme is counted at quota:acme. found is
 // false if there is no such policy, or if the typed key is in use, since q@example.com:login is a legal key.
-func resolveTier(ctx context.Context, s Server, typed string) (t target, found bool, err error) {
+func resolveTieredTarget(ctx context.Context, s Server, typed string) (t target, found bool, err error) {
 	word, caller, _ := strings.Cut(typed, ":")
 	name, tier, found := policy.CutTier([]byte(word))
 	if !found {
 		return t, false, nil
 	}
-	used, err := inUse(ctx, s, typed)
-	if used || (err != nil && err != Error(errForeignKey)) { // no ACL pattern contains a tier
+	used, err := isKeyInUse(ctx, s, typed)
+	if used || (err != nil && err != Error(errNoKeyPermission)) { // no ACL pattern contains a tier
 		return t, false, err
 	}
-	t, err = resolve(ctx, s, string(name)+":"+caller)
+	t, err = resolveTarget(ctx, s, string(name)+":"+caller)
 	t.typedTier = string(tier)
 	return t, t.name == string(name), err
 }
 
-// verdict is how a request at a counter would be decided under the tier of its last check.
-type verdict struct {
+// peekResult is how a request at a counter would be decided under the tier of its last check.
+type peekResult struct {
 	resp.Reply        // of LIMIT
 	tier       tier   // zero without tiers
 	assumed    bool   // the counter does not tell the tier
 	deniedBy   []tier // those of the possible tiers that would deny it
 }
 
-func (v *verdict) reason() string { return at(v.Reply, 5).Text }
+func (v *peekResult) reason() string { return itemAt(v.Reply, 5).Text }
 
-// spent reports whether the limit itself denies the request.
-func (v *verdict) spent() bool { return v.reason() == "quota" || v.reason() == "reduced" }
+// isOverLimit reports whether the limit itself denies the request.
+func (v *peekResult) isOverLimit() bool { return v.reason() == "quota" || v.reason() == "reduced" }
 
-// knowsLimit reports whether the key's limit has decided. The reply to an exempt or blocked request lacks its raises.
-func (v *verdict) knowsLimit() bool { return v.reason() == "ok" || v.reason() == "shadow" || v.spent() }
+// hasEffectiveLimit reports whether the key's limit has decided. The reply to an exempt or blocked request lacks its raises.
+func (v *peekResult) hasEffectiveLimit() bool {
+	return v.reason() == "ok" || v.reason() == "shadow" || v.isOverLimit()
+}
 
 // possibleTiers returns the tiers under which a counter may be checked next. assumed is true unless that is certain.
 func (t *target) possibleTiers(inspected fields) (possible []tier, assumed bool) {
 	if t.tiers == nil {
 		return []tier{{}}, false
 	}
-	if slices.ContainsFunc(layersOf(inspected), isWholeLimit) {
+	if slices.ContainsFunc(overrideLayers(inspected), isAbsoluteLimit) {
 		return t.tiers[:1], false // the tier does not matter
 	}
 	last, told := inspected["tier"]
@@ -94,104 +96,104 @@ func (t *target) possibleTiers(inspected fields) (possible []tier, assumed bool)
 // peekAll decides a request at each of the counters, whose states are replies of INSPECT, and returns the server's
 // time after that. If the tier of one is unknown, it takes the lowest that has the limit of the last check, or else the
 // highest. So no paying customer is judged by the free plan.
-func (t *target) peekAll(ctx context.Context, s Server, keys []string, states []fields) (all []verdict, nowMs int64, err error) {
+func (t *target) peekAll(ctx context.Context, s Server, keys []string, states []fields) (all []peekResult, nowMs int64, err error) {
 	var commands [][]string
 	for i, key := range keys {
 		possible, _ := t.possibleTiers(states[i])
 		for _, in := range possible {
-			commands = append(commands, t.peek(key, in.name))
+			commands = append(commands, t.peekCommand(key, in.name))
 		}
 	}
-	replies, err := ask(ctx, s, append(commands, []string{"TIME"})...)
+	replies, err := sendCommands(ctx, s, append(commands, []string{"TIME"})...)
 	if err != nil {
 		return nil, 0, err
 	}
 	for _, state := range states {
 		possible, assumed := t.possibleTiers(state)
-		var options []verdict
+		var options []peekResult
 		var deniedBy []tier
 		for i, in := range possible {
-			options = append(options, verdict{Reply: replies[i], tier: in, assumed: assumed})
-			if options[i].spent() {
+			options = append(options, peekResult{Reply: replies[i], tier: in, assumed: assumed})
+			if options[i].isOverLimit() {
 				deniedBy = append(deniedBy, in)
 			}
 		}
 		replies = replies[len(possible):]
-		limitOf := func(v verdict) int64 {
-			if v.knowsLimit() {
-				return integer(at(v.Reply, 1))
+		limitOf := func(v peekResult) int64 {
+			if v.hasEffectiveLimit() {
+				return replyInt(itemAt(v.Reply, 1))
 			}
-			raised := spec{first: v.tier.first}.under(layersOf(state))
-			return scaled(raised.limit()+state.number("granted"), t.policyScale)
+			raised := limitSpec{first: v.tier.first}.withLayers(overrideLayers(state))
+			return scaleLimit(raised.limit()+state.number("granted"), t.policyScale)
 		}
-		slices.SortStableFunc(options, func(a, b verdict) int { return cmp.Compare(limitOf(a), limitOf(b)) })
-		last := scaled(spec{}.withNumbers(state.text("applies")).limit(), t.policyScale)
-		i := slices.IndexFunc(options, func(v verdict) bool { return limitOf(v) >= last })
+		slices.SortStableFunc(options, func(a, b peekResult) int { return cmp.Compare(limitOf(a), limitOf(b)) })
+		last := scaleLimit(limitSpec{}.withParams(state.text("applies")).limit(), t.policyScale)
+		i := slices.IndexFunc(options, func(v peekResult) bool { return limitOf(v) >= last })
 		if i < 0 {
 			i = len(options) - 1
 		}
 		options[i].deniedBy = deniedBy
 		all = append(all, options[i])
 	}
-	return all, moment(replies[0]), nil
+	return all, parseTimeMs(replies[0]), nil
 }
 
-// readLimit finds the limit that the key has beneath any block: with its tier, raises and grants.
-func (k *look) readLimit() {
+// computeEffectiveLimit finds the limit that the key has beneath any block: with its tier, raises and grants.
+func (k *keyInspector) computeEffectiveLimit() {
 	inspected, v := k.override, &k.verdict
 	k.Tier, k.TierUnknown, k.Granted = v.tier.name, v.assumed, inspected.number("granted")
-	k.spec = k.limitIn(v.tier, layersOf(inspected))
+	k.spec = k.limitForTier(v.tier, overrideLayers(inspected))
 	if equal := k.findEqualTiers(); k.Tier != "" && !v.assumed && len(equal) > 1 {
-		k.EqualTiers = namesOf(equal)
+		k.EqualTiers = tierNames(equal)
 	}
 	if kept, has := inspected["kept"]; has {
-		k.Kept = new(integer(kept))
+		k.Kept = new(replyInt(kept))
 	}
-	standing := k.limitIn(v.tier, slices.DeleteFunc(layersOf(inspected), isTimed))
-	k.grantsPaused = k.spec.window() < standing.window()
+	standing := k.limitForTier(v.tier, slices.DeleteFunc(overrideLayers(inspected), isTemporary))
+	k.grantsPaused = k.spec.windowNs() < standing.windowNs()
 	if k.grantsPaused {
 		k.Granted = 0
 	}
 	switch applies := inspected.text("applies"); {
 	case applies != "" && !v.assumed && !k.byAddress:
-		k.spec = k.spec.withNumbers(applies)
+		k.spec = k.spec.withParams(applies)
 	case applies != "" || k.tiers != nil: // INSPECT knows neither an assumed tier nor the caller's address, but LIMIT does
-		k.spec = k.spec.less(-k.Granted)
-		if admitted := integer(at(v.Reply, 1)); v.knowsLimit() && admitted > 0 && admitted != scaled(k.spec.limit(), k.policyScale) {
+		k.spec = k.spec.loweredBy(-k.Granted)
+		if admitted := replyInt(itemAt(v.Reply, 1)); v.hasEffectiveLimit() && admitted > 0 && admitted != scaleLimit(k.spec.limit(), k.policyScale) {
 			k.spec.first = strconv.FormatInt(admitted*100/cmp.Or(k.policyScale, 100), 10)
 		}
 	}
 }
 
-// limitIn returns the limit of the key under a tier and layers, without grants.
-func (k *look) limitIn(t tier, layers []fields) spec {
-	s := k.own.billedBy(k.override)
+// limitForTier returns the limit of the key under a tier and layers, without grants.
+func (k *keyInspector) limitForTier(t tier, layers []fields) limitSpec {
+	s := k.policyLimit.withBillingDay(k.override)
 	if k.tiers != nil {
 		s.first, s.second = t.first, t.second
 	}
-	return s.under(layers)
+	return s.withLayers(layers)
 }
 
 // sortTiers returns the tiers from the lowest limit up, and so the policy's own first.
 func (t *target) sortTiers() []tier {
 	return slices.SortedStableFunc(slices.Values(t.tiers), func(a, b tier) int {
-		return cmp.Compare(spec{first: a.first}.limit(), spec{first: b.first}.limit())
+		return cmp.Compare(limitSpec{first: a.first}.limit(), limitSpec{first: b.first}.limit())
 	})
 }
 
 // findEqualTiers returns the tiers that have the limit of the one which the figures are for.
-func (k *look) findEqualTiers() []tier {
+func (k *keyInspector) findEqualTiers() []tier {
 	last := k.verdict.tier
 	return slices.DeleteFunc(slices.Clone(k.tiers), func(t tier) bool { return t.first != last.first || t.second != last.second })
 }
 
 // findCandidateTiers returns the tiers that the key's checks may name, or one zero tier if its policy has none.
-func (k *look) findCandidateTiers() []tier {
+func (k *keyInspector) findCandidateTiers() []tier {
 	if k.tiers == nil {
 		return []tier{{}}
 	}
 	candidates := k.findEqualTiers()
-	hidden := slices.ContainsFunc(slices.Concat(layersOf(k.override), k.outerLayers), isWholeLimit)
+	hidden := slices.ContainsFunc(slices.Concat(overrideLayers(k.override), k.outerLayers), isAbsoluteLimit)
 	if k.TierUnknown || hidden {
 		candidates = slices.Clone(k.tiers)
 	}
@@ -201,12 +203,12 @@ func (k *look) findCandidateTiers() []tier {
 	return candidates
 }
 
-// findFittingTiers returns the tiers under which a key that is above its limit would pass.
-func (k *look) findFittingTiers() []tier {
-	if k.debt == 0 || k.TierUnknown || !k.verdict.spent() {
+// findTiersCoveringUsage returns the tiers under which a key that is above its limit would pass.
+func (k *keyInspector) findTiersCoveringUsage() []tier {
+	if k.debt == 0 || k.TierUnknown || !k.verdict.isOverLimit() {
 		return nil
 	}
-	p := k.currentProspect()
+	p := k.currentState()
 	p.tiers = k.sortTiers()
 	return k.findPassingTiers(p)
 }
@@ -215,7 +217,7 @@ func hasTier(all []tier, name string) bool {
 	return slices.ContainsFunc(all, func(t tier) bool { return t.name == name })
 }
 
-func namesOf(all []tier) (names []string) {
+func tierNames(all []tier) (names []string) {
 	for _, t := range all {
 		names = append(names, cmp.Or(t.name, "none"))
 	}
@@ -223,7 +225,7 @@ func namesOf(all []tier) (names []string) {
 }
 
 // describeTiers names alternatives within a sentence: tier pro or team.
-func describeTiers(all []tier) string { return "tier " + strings.Join(namesOf(all), " or ") }
+func describeTiers(all []tier) string { return "tier " + strings.Join(tierNames(all), " or ") }
 
 // String names the tier within a sentence.
 func (t tier) String() string {
@@ -236,36 +238,36 @@ func (t tier) String() string {
 // LookForUnknownTiers warns if the key is denied by its policy's own limit while checks name a tier that the policy
 // lacks. The server keeps one recent sample of those, and not its key.
 func (k *Key) LookForUnknownTiers(ctx context.Context, s Server) {
-	if !k.look.verdict.spent() || k.Tier != "" || slices.ContainsFunc(layersOf(k.look.override), isWholeLimit) {
+	if !k.inspector.verdict.isOverLimit() || k.Tier != "" || slices.ContainsFunc(overrideLayers(k.inspector.override), isAbsoluteLimit) {
 		return
 	}
-	replies, err := askOptional(ctx, s, []string{"INFO", "stats"})
+	replies, err := sendBestEffort(ctx, s, []string{"INFO", "stats"})
 	if err != nil {
 		return
 	}
 	sample := health.Parse(replies[0].Text)["unknown_tier_recent"]
 	if name, found := strings.CutPrefix(sample, "policy "+policy.Quote([]byte(k.Policy))+" has no tier "); found {
-		k.look.warn("Recent checks name the tier %s, which policy %s does not have, so they get its own limit. "+
+		k.inspector.warn("Recent checks name the tier %s, which policy %s does not have, so they get its own limit. "+
 			"If they are this key's, correct the caller or the rule, or add the tier.", Escape(name), k.Policy)
 	}
 }
 
 // warnOfUnknownTier says what the figures assume, and under which tiers the key is denied if that differs.
-func (k *look) warnOfUnknownTier() {
-	if !k.TierUnknown || k.wide() {
+func (k *keyInspector) warnOfUnknownTier() {
+	if !k.TierUnknown || k.isMultiCallerNetwork() {
 		return
 	}
-	why := "it has no counter now"
+	reason := "it has no counter now"
 	if k.Type != "" {
-		why = "no tier has the limit of its last check, " + k.own.withNumbers(k.override.text("applies")).text()
+		reason = "no tier has the limit of its last check, " + k.policyLimit.withParams(k.override.text("applies")).describe()
 	}
-	text := "Its tier is unknown, because " + why + ". These figures assume " + k.verdict.tier.String() + "."
+	text := "Its tier is unknown, because " + reason + ". These figures assume " + k.verdict.tier.String() + "."
 	if denying := k.verdict.deniedBy; len(denying) > 0 && len(denying) < len(k.tiers) && k.typedTier == "" {
 		var names []string
 		for _, t := range denying {
 			names = append(names, t.String())
 		}
-		text += " It is denied only under " + list(names) + "."
+		text += " It is denied only under " + formatShortList(names) + "."
 	}
 	k.warn("%s", text)
 }

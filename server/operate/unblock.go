@@ -28,7 +28,7 @@ func Lift(ctx context.Context, s Server, key string, reset bool) (forgot int64, 
 
 // Lift is the function Lift for a key that has just been looked at.
 func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err error) {
-	found, err := k.look.lift(ctx, s, reset)
+	found, err := k.inspector.unblock(ctx, s, reset)
 	if err == nil && !found && !k.Known() {
 		err = fmt.Errorf("%s is not denied, and has used nothing: is it the right key? stint why searches for a part of one", k.Key)
 	}
@@ -37,10 +37,10 @@ func (k *Key) Lift(ctx context.Context, s Server, reset bool) (forgot int64, err
 
 // ConfirmQuotaReset makes Lift call confirm before it forgets the usage of a calendar quota. If that returns an error,
 // the usage stays, and Lift returns the error.
-func (k *Key) ConfirmQuotaReset(confirm func() error) { k.look.confirmReset = confirm }
+func (k *Key) ConfirmQuotaReset(confirm func() error) { k.inspector.confirmReset = confirm }
 
-// holdsQuota reports whether a reset would forget the count of a calendar quota, even one that an edit has converted.
-func (k *look) holdsQuota() bool {
+// hasCalendarQuota reports whether a reset would forget the count of a calendar quota, even one that an edit has converted.
+func (k *keyInspector) hasCalendarQuota() bool {
 	return k.Algorithm == "calendar-window" || k.stored.number("saved") > 0
 }
 
@@ -48,91 +48,91 @@ func (k *look) holdsQuota() bool {
 func (k *Key) SayForgotten(units int64) {
 	k.Forgot = units
 	if units > 0 {
-		k.Why = strings.TrimSpace(k.Why + " Its usage of " + number(units) + " was forgotten.")
+		k.Why = strings.TrimSpace(k.Why + " Its usage of " + formatNumber(units) + " was forgotten.")
 	}
 }
 
-func (k *look) unblockStep(ctx context.Context, s Server) error {
-	_, err := k.lift(ctx, s, false)
+func (k *keyInspector) runUnblock(ctx context.Context, s Server) error {
+	_, err := k.unblock(ctx, s, false)
 	return err
 }
 
-func (k *look) resetStep(ctx context.Context, s Server) error {
-	_, err := k.lift(ctx, s, true)
+func (k *keyInspector) runReset(ctx context.Context, s Server) error {
+	_, err := k.unblock(ctx, s, true)
 	return err
 }
 
-// lift reports whether it has found a block or a counter, and adds what it forgets to k.Forgot.
-func (k *look) lift(ctx context.Context, s Server, reset bool) (found bool, err error) {
+// unblock reports whether it has found a block or a counter, and adds what it forgets to k.Forgot.
+func (k *keyInspector) unblock(ctx context.Context, s Server, reset bool) (found bool, err error) {
 	if k.Algorithm == "" { // the limit of a value of Redis is unknown, so only deleting it is sure to help
-		return false, inTurn(ctx, s, deleteKeys([]string{k.key}))
+		return false, runUntilError(ctx, s, deleteCommands([]string{k.key}))
 	}
 	if k.Policy == "" {
 		if reset || !k.Allowed {
-			err = k.forget(ctx, s, []string{k.key})
+			err = k.resetCounters(ctx, s, []string{k.key})
 		}
 		return true, err
 	}
-	if reset && k.own.lifetime() {
-		return false, k.errBalance()
+	if reset && k.policyLimit.isLifetime() {
+		return false, k.balanceResetError()
 	}
 	blocks, err := k.readOverrides(ctx, s, func(_ string, f fields) bool { return hasBlock(f) })
 	if err != nil {
 		return false, err
 	}
-	if len(blocks) == 0 && k.blocked && k.inherited() {
-		return false, k.errInherited()
+	if len(blocks) == 0 && k.blocked && k.isOverrideInherited() {
+		return false, k.inheritedOverrideError()
 	}
-	if err := k.endLayers(ctx, s, blocks, "BLOCK"); err != nil {
+	if err := k.deleteOverrideLayers(ctx, s, blocks, "BLOCK"); err != nil {
 		return false, err
 	}
 	var keys, banned []string
 	var states []fields
-	err = k.eachStored(ctx, s, k.key, func(key string, f fields) {
+	err = k.forEachStoredCounter(ctx, s, k.key, func(key string, f fields) {
 		keys, states = append(keys, key), append(states, f)
 		if f.number("banned_ms") > 0 {
 			banned = append(banned, key)
 		}
 	})
 	found = len(keys)+len(blocks) > 0
-	keepsUsage := !reset && (len(blocks) > 0 || k.keepsBalance())
+	keepsUsage := !reset && (len(blocks) > 0 || k.isResetIneffective())
 	if err == nil {
 		err = k.unban(ctx, s, banned, !keepsUsage)
 	}
 	switch {
 	case err != nil:
-	case keepsUsage && len(blocks)+len(banned) == 0 && k.verdict.spent():
-		err = k.errBalance()
+	case keepsUsage && len(blocks)+len(banned) == 0 && k.verdict.isOverLimit():
+		err = k.balanceResetError()
 	case keepsUsage:
 	case reset:
-		err = k.forget(ctx, s, keys)
+		err = k.resetCounters(ctx, s, keys)
 	default:
-		err = k.forgetSpent(ctx, s, keys, states)
+		err = k.resetExhaustedCounters(ctx, s, keys, states)
 	}
 	if err != nil {
 		return found, err
 	}
-	return found, k.stillBlocked(ctx, s)
+	return found, k.checkNoInheritedBlock(ctx, s)
 }
 
-// keepsBalance reports whether a reset would give the target nothing back.
-func (k *look) keepsBalance() bool {
-	return k.own.lifetime() || (k.isPrepaid() && len(k.Counters) <= 1)
+// isResetIneffective reports whether a reset would give the target nothing back.
+func (k *keyInspector) isResetIneffective() bool {
+	return k.policyLimit.isLifetime() || (k.isPrepaid() && len(k.Counters) <= 1)
 }
 
 // unban ends the bans of counters. An older server, or an ACL written for one, ends a ban only with its key. Usage is
 // then charged again. Leases cannot be, so their ban stays unless freeLeases is set. Nor can the grants of a balance.
-func (k *look) unban(ctx context.Context, s Server, banned []string, freeLeases bool) (err error) {
+func (k *keyInspector) unban(ctx context.Context, s Server, banned []string, freeLeases bool) (err error) {
 	for i := 0; err == nil && i < len(banned); i++ {
-		_, err = run(ctx, s, []string{"UNBAN", banned[i]})
-		var refused Error
+		_, err = runCommands(ctx, s, []string{"UNBAN", banned[i]})
+		var replyErr Error
 		switch {
-		case !errors.As(err, &refused) || (!strings.HasPrefix(string(refused), "ERR ") && !strings.HasPrefix(string(refused), "NOPERM")):
-		case k.own.lifetime():
+		case !errors.As(err, &replyErr) || (!strings.HasPrefix(string(replyErr), "ERR ") && !strings.HasPrefix(string(replyErr), "NOPERM")):
+		case k.policyLimit.isLifetime():
 		case k.Algorithm != "concurrency":
-			err = k.recreate(ctx, s, banned[i])
+			err = k.recreateCounter(ctx, s, banned[i])
 		case freeLeases:
-			err = k.forget(ctx, s, banned[i:i+1])
+			err = k.resetCounters(ctx, s, banned[i:i+1])
 		default:
 			err = nil
 		}
@@ -140,22 +140,22 @@ func (k *look) unban(ctx context.Context, s Server, banned []string, freeLeases 
 	return err
 }
 
-// recreate deletes a counter and charges what it had used again.
-func (k *look) recreate(ctx context.Context, s Server, key string) error {
-	states, err := inspect(ctx, s, []string{key})
+// recreateCounter deletes a counter and charges what it had used again.
+func (k *keyInspector) recreateCounter(ctx context.Context, s Server, key string) error {
+	states, err := inspectKeys(ctx, s, []string{key})
 	if err != nil {
 		return err
 	}
 	f := states[0]
-	if paysOverage(f) {
+	if grantsCoverOnlyOverage(f) {
 		return fmt.Errorf("the ban of %s stays, because without UNBAN its grants would pay for its usage twice: give this user +unban", Escape(key))
 	}
 	if f.number("saved") > 0 {
 		return fmt.Errorf("the ban of %s stays, because without UNBAN its saved count would be reset: give this user +unban", Escape(key))
 	}
-	charge := specOf(kinds[f.text("kind")], f).peek(key, f.number("used"))
+	charge := parseLimitSpec(algorithmByType[f.text("kind")], f).peekCommand(key, f.number("used"))
 	if charge == nil { // a calendar window has no command but LIMIT
-		charge = k.peek(key, "")
+		charge = k.peekCommand(key, "")
 		charge[3] = strconv.FormatInt(f.number("used"), 10)
 	}
 	if mode := 3 + slices.Index(charge[3:], "PEEK"); charge[0] == "LEAK" { // it has no FORCE
@@ -163,11 +163,11 @@ func (k *look) recreate(ctx context.Context, s Server, key string) error {
 	} else {
 		charge[mode] = "FORCE"
 	}
-	return inTurn(ctx, s, [][]string{{"DEL", key}, charge})
+	return runUntilError(ctx, s, [][]string{{"DEL", key}, charge})
 }
 
-// forgetSpent forgets those of the counters whose limit denies a request now. states are their replies of INSPECT.
-func (k *look) forgetSpent(ctx context.Context, s Server, keys []string, states []fields) error {
+// resetExhaustedCounters forgets those of the counters whose limit denies a request now. states are their replies of INSPECT.
+func (k *keyInspector) resetExhaustedCounters(ctx context.Context, s Server, keys []string, states []fields) error {
 	var spent []string
 	for from := 0; from < len(keys); from += scanCount {
 		to := min(from+scanCount, len(keys))
@@ -176,17 +176,17 @@ func (k *look) forgetSpent(ctx context.Context, s Server, keys []string, states 
 			return err
 		}
 		for i, v := range verdicts {
-			if v.spent() {
+			if v.isOverLimit() {
 				spent = append(spent, keys[from+i])
 			}
 		}
 	}
-	return k.forget(ctx, s, spent)
+	return k.resetCounters(ctx, s, spent)
 }
 
-// forget deletes counters, and adds what they had used to k.Forgot.
-func (k *look) forget(ctx context.Context, s Server, keys []string) error {
-	if len(keys) > 0 && k.confirmReset != nil && k.holdsQuota() {
+// resetCounters deletes counters, and adds what they had used to k.Forgot.
+func (k *keyInspector) resetCounters(ctx context.Context, s Server, keys []string) error {
+	if len(keys) > 0 && k.confirmReset != nil && k.hasCalendarQuota() {
 		if err := k.confirmReset(); err != nil {
 			return err
 		}
@@ -196,12 +196,12 @@ func (k *look) forget(ctx context.Context, s Server, keys []string) error {
 		for _, key := range keys {
 			commands = append(commands, []string{"INSPECT", key})
 		}
-		replies, err := run(ctx, s, append(commands, deleteKeys(keys)...)...)
+		replies, err := runCommands(ctx, s, append(commands, deleteCommands(keys)...)...)
 		if err != nil {
 			return err
 		}
 		for _, r := range replies[:len(keys)] {
-			f := fieldsOf(r)
+			f := parseFields(r)
 			k.Forgot += max(f.number("used"), f.number("saved"))
 		}
 	}

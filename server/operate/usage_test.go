@@ -76,7 +76,7 @@ func TestAnExemptionSaysThatItUsesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.do("LIMIT p k 50")
-	if used, stats := fieldsOf(n.do("INSPECT p:k")).number("used"), n.do("STATS p"); used != 40 || fieldsOf(stats).number("allowed")+fieldsOf(at(stats, 0)).number("allowed") != 2 {
+	if used, stats := parseFields(n.do("INSPECT p:k")).number("used"), n.do("STATS p"); used != 40 || parseFields(stats).number("allowed")+parseFields(itemAt(stats, 0)).number("allowed") != 2 {
 		t.Errorf("used %d, %+v", used, stats)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// number writes n with commas: 24,180.
-func number(n int64) string {
+// formatNumber writes n with commas: 24,180.
+func formatNumber(n int64) string {
 	text := strconv.FormatInt(n, 10)
 	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
 		text = text[:i] + "," + text[i:]
@@ -15,18 +15,18 @@ func number(n int64) string {
 	return text
 }
 
-// times writes how often something happened.
-func times(n int64) string {
+// formatOccurrences writes how often something happened.
+func formatOccurrences(n int64) string {
 	switch n {
 	case 1:
 		return "once"
 	case 2:
 		return "twice"
 	}
-	return number(n) + " times"
+	return formatNumber(n) + " times"
 }
 
-var units = []struct {
+var timeUnits = []struct {
 	ms                 int64
 	short, one, plural string
 }{
@@ -43,7 +43,7 @@ func Span(ms int64) string {
 	if ms >= 10_000 {
 		ms = (ms + 500) / 1000 * 1000
 	}
-	for i, u := range units[1:] {
+	for i, u := range timeUnits[1:] {
 		if ms < u.ms || u.ms == 1 {
 			continue
 		}
@@ -51,8 +51,8 @@ func Span(ms int64) string {
 		if n == 1 && name == "days" {
 			name = "day"
 		}
-		text := fmt.Sprintf("%s %s", number(n), name)
-		if next := units[i+2]; next.ms >= 1000 && n < 20 && ms%u.ms/next.ms > 0 {
+		text := fmt.Sprintf("%s %s", formatNumber(n), name)
+		if next := timeUnits[i+2]; next.ms >= 1000 && n < 20 && ms%u.ms/next.ms > 0 {
 			text += fmt.Sprintf(" %d %s", ms%u.ms/next.ms, next.short)
 		}
 		return text
@@ -60,30 +60,30 @@ func Span(ms int64) string {
 	return fmt.Sprintf("%d ms", max(ms, 0))
 }
 
-// period writes a length that somebody has chosen: a minute, 10 minutes, 90 seconds.
-func period(ms int64) string {
-	for _, u := range units {
+// formatPeriod writes a length that somebody has chosen: a minute, 10 minutes, 90 seconds.
+func formatPeriod(ms int64) string {
+	for _, u := range timeUnits {
 		if ms >= u.ms && ms%u.ms == 0 {
 			if ms == u.ms {
 				return u.one
 			}
-			return number(ms/u.ms) + " " + u.plural
+			return formatNumber(ms/u.ms) + " " + u.plural
 		}
 	}
 	return Span(ms)
 }
 
-// per writes the period of a rate: "a minute", "in 250 milliseconds".
-func per(ms int64) string {
-	if text := period(ms); strings.HasPrefix(text, "a") {
+// formatRatePeriod writes the period of a rate: "a minute", "in 250 milliseconds".
+func formatRatePeriod(ms int64) string {
+	if text := formatPeriod(ms); strings.HasPrefix(text, "a") {
 		return text
 	}
-	return "in " + period(ms)
+	return "in " + formatPeriod(ms)
 }
 
-// every writes how long it takes each time: "minute", "600 ms".
-func every(ms int64) string {
-	if text, one := strings.CutPrefix(strings.Replace(period(ms), "an ", "a ", 1), "a "); one {
+// formatInterval writes how long it takes each time: "minute", "600 ms".
+func formatInterval(ms int64) string {
+	if text, one := strings.CutPrefix(strings.Replace(formatPeriod(ms), "an ", "a ", 1), "a "); one {
 		return text
 	}
 	return Span(ms)

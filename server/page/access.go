@@ -12,8 +12,8 @@ import (
 	"github.com/stint-dev/stint/server/introspect"
 )
 
-// access decides who may see and change keys.
-type access struct {
+// accessControl decides who may see and change keys.
+type accessControl struct {
 	node   *introspect.Server
 	origin http.CrossOriginProtection
 }
@@ -24,27 +24,27 @@ type visitor struct {
 	password string
 }
 
-// allow returns who may look at keys, and try to change one if it is a POST. Its commands are then checked like any
+// authenticate returns who may look at keys, and try to change one if it is a POST. Its commands are then checked like any
 // client's. If ok is false, it has sent the answer.
-func (a *access) allow(w http.ResponseWriter, r *http.Request, mounted bool) (v visitor, ok bool) {
+func (a *accessControl) authenticate(w http.ResponseWriter, r *http.Request, mounted bool) (v visitor, ok bool) {
 	if r.Method == http.MethodPost {
 		// A page of another site can send neither this type nor our origin.
 		if kind, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";"); strings.TrimSpace(kind) != "application/json" {
-			fail(w, http.StatusUnsupportedMediaType, "A change needs the header Content-Type: application/json.")
+			writeError(w, http.StatusUnsupportedMediaType, "A change needs the header Content-Type: application/json.")
 			return v, false
 		}
 		if a.origin.Check(r) != nil {
-			fail(w, http.StatusForbidden, "Pages of other sites may not change anything here.")
+			writeError(w, http.StatusForbidden, "Pages of other sites may not change anything here.")
 			return v, false
 		}
 	}
 	users := a.node.Users
-	name, password, given := credentials(r)
+	name, password, given := parseCredentials(r)
 	switch set := users.Current(); {
 	case users.Open() && !(given && set.FromFile()):
 		return visitor{User: set.Find(acl.Default)}, a.allowWithoutPassword(w, r, mounted)
 	case !given:
-		fail(w, http.StatusUnauthorized, "Keys need the password.")
+		writeError(w, http.StatusUnauthorized, "Keys need the password.")
 		return v, false
 	}
 	// All browsers take turns together, because a proxy would hide their addresses anyway.
@@ -54,28 +54,28 @@ func (a *access) allow(w http.ResponseWriter, r *http.Request, mounted bool) (v 
 	}
 	a.node.Counters.AuthFailures.Add(1)
 	if errors.Is(err, acl.ErrGuessing) {
-		fail(w, http.StatusTooManyRequests, "There are too many failed logins: try again later.")
+		writeError(w, http.StatusTooManyRequests, "There are too many failed logins: try again later.")
 	} else {
-		fail(w, http.StatusUnauthorized, "Wrong password.")
+		writeError(w, http.StatusUnauthorized, "Wrong password.")
 	}
 	return v, false
 }
 
 // allowWithoutPassword is allow for a request that has proved nothing.
-func (a *access) allowWithoutPassword(w http.ResponseWriter, r *http.Request, mounted bool) bool {
+func (a *accessControl) allowWithoutPassword(w http.ResponseWriter, r *http.Request, mounted bool) bool {
 	switch {
-	case !mounted && fromThisMachine(r), a.node.Unprotected.Load() && calledAs(r).IsValid():
+	case !mounted && isLocalRequest(r), a.node.Unprotected.Load() && hostHeaderAddr(r).IsValid():
 		return true
 	case mounted:
-		fail(w, http.StatusForbidden, "Inside another application, keys are shown only with a password, because a request through a local proxy looks like a local one. Set one in the embedded server's configuration.")
+		writeError(w, http.StatusForbidden, "Inside another application, keys are shown only with a password, because a request through a local proxy looks like a local one. Set one in the embedded server's configuration.")
 	default:
-		fail(w, http.StatusForbidden, "Without a password, keys are shown only to a browser on the server's own machine, and a container is another machine. Set one with --requirepass-file or STINT_REQUIREPASS.")
+		writeError(w, http.StatusForbidden, "Without a password, keys are shown only to a browser on the server's own machine, and a container is another machine. Set one with --requirepass-file or STINT_REQUIREPASS.")
 	}
 	return false
 }
 
-// credentials returns those of Basic authentication, or a Bearer token as the default user's password.
-func credentials(r *http.Request) (name, password string, given bool) {
+// parseCredentials returns those of Basic authentication, or a Bearer token as the default user's password.
+func parseCredentials(r *http.Request) (name, password string, given bool) {
 	if name, password, ok := r.BasicAuth(); ok {
 		return cmp.Or(name, acl.Default), password, true
 	}
@@ -84,12 +84,12 @@ func credentials(r *http.Request) (name, password string, given bool) {
 }
 
 // needsLogin reports whether the UI should ask for a password before it shows keys.
-func (a *access) needsLogin() bool {
+func (a *accessControl) needsLogin() bool {
 	return !a.node.Users.Open() || a.node.Users.Current().Find(acl.Default).Rights() != nil
 }
 
-// fromThisMachine says whether a request comes from a browser on this machine, and not from a proxy here, which adds headers.
-func fromThisMachine(r *http.Request) bool {
+// isLocalRequest says whether a request comes from a browser on this machine, and not from a proxy here, which adds headers.
+func isLocalRequest(r *http.Request) bool {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || !from.Addr().Unmap().IsLoopback() || !r.ProtoAtLeast(1, 1) {
 		return false
@@ -99,12 +99,12 @@ func fromThisMachine(r *http.Request) bool {
 			return false
 		}
 	}
-	return calledAs(r).IsLoopback()
+	return hostHeaderAddr(r).IsLoopback()
 }
 
-// calledAs is the address in the browser's address bar. It is not valid for a name other than localhost: a website could
+// hostHeaderAddr is the address in the browser's address bar. It is not valid for a name other than localhost: a website could
 // otherwise point its own name at this server and read the answers.
-func calledAs(r *http.Request) netip.Addr {
+func hostHeaderAddr(r *http.Request) netip.Addr {
 	host := (&url.URL{Host: r.Host}).Hostname()
 	if strings.EqualFold(host, "localhost") {
 		return netip.IPv6Loopback()

@@ -19,15 +19,15 @@ type diffCache struct {
 	replies map[string][]resp.Reply
 }
 
-// cachingDiffs is a Server that uses a diffCache. Its user must have the permission for REVISION DIFF.
-type cachingDiffs struct {
+// diffCachingServer is a Server that uses a diffCache. Its user must have the permission for REVISION DIFF.
+type diffCachingServer struct {
 	operate.Server
 	cache *diffCache
 	now   time.Time
 }
 
 // Do implements operate.Server.
-func (s cachingDiffs) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
+func (s diffCachingServer) Do(ctx context.Context, commands ...[]string) ([]resp.Reply, error) {
 	comparesTwo := len(commands) == 1 && len(commands[0]) == 4 && slices.Equal(commands[0][:2], []string{"REVISION", "DIFF"})
 	if !comparesTwo {
 		return s.Server.Do(ctx, commands...)

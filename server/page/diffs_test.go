@@ -20,7 +20,7 @@ func TestRevisionsAreComparedOnceAMinute(t *testing.T) {
 	var server countingServer
 	var cache diffCache
 	for second := range int64(100) {
-		s := cachingDiffs{Server: &server, cache: &cache, now: time.Unix(second, 0)}
+		s := diffCachingServer{Server: &server, cache: &cache, now: time.Unix(second, 0)}
 		for _, command := range [][]string{{"REVISION", "LIST"}, {"REVISION", "DIFF", "1", "2"}, {"REVISION", "DIFF", "2", "3"}} {
 			if _, err := s.Do(t.Context(), command); err != nil {
 				t.Fatal(err)

@@ -29,69 +29,69 @@ func (p *Page) serveKeys(w http.ResponseWriter, r *http.Request, who visitor) {
 	var err error
 	server.DB, err = strconv.Atoi(cmp.Or(query.Get("db"), "0"))
 	if err != nil {
-		fail(w, http.StatusBadRequest, "The database must be a number.")
+		writeError(w, http.StatusBadRequest, "The database must be a number.")
 		return
 	}
 	switch {
 	case r.URL.Path == "/api/top" && (who.Rights() != nil || server.DB != 0): // the shared answer has everybody's keys of database 0
-		if !p.work.take(r, func() { v, err = operate.Top(r.Context(), server) }) {
+		if !p.work.runExclusive(r, func() { v, err = operate.Top(r.Context(), server) }) {
 			return
 		}
 	case r.URL.Path == "/api/top":
-		p.top.answer(w, func() (any, error) { return operate.Top(r.Context(), server) })
+		p.top.serve(w, func() (any, error) { return operate.Top(r.Context(), server) })
 		return
 	case r.URL.Path == "/api/keys":
-		if !p.work.take(r, func() { v, err = operate.Search(r.Context(), server, query.Get("part"), query.Get("from")) }) {
+		if !p.work.runExclusive(r, func() { v, err = operate.Search(r.Context(), server, query.Get("part"), query.Get("from")) }) {
 			return
 		}
 	case r.Method == http.MethodPost:
-		v, err = p.act(w, r, server, who)
+		v, err = p.handleKeyAction(w, r, server, who)
 	default:
 		var k *operate.Key
 		if k, err = operate.Look(r.Context(), server, query.Get("key")); err == nil {
-			p.locate(k)
-			nameDatabase(k, server.DB)
-			p.lookFurther(r.Context(), k, server, who)
-			v = p.showKey(k, who)
+			p.setKeyShard(k)
+			addDBFlagToActions(k, server.DB)
+			p.addKeyDiagnostics(r.Context(), k, server, who)
+			v = p.newKeyView(k, who)
 		}
 	}
-	if refused := operate.Error(""); errors.As(err, &refused) && strings.HasPrefix(string(refused), "NOPERM") {
+	if replyErr := operate.Error(""); errors.As(err, &replyErr) && strings.HasPrefix(string(replyErr), "NOPERM") {
 		body, _ := json.Marshal(map[string]any{"error": err.Error(), "denied": true})
-		write(w, http.StatusForbidden, body)
+		writeJSONBody(w, http.StatusForbidden, body)
 		return
 	}
 	if errors.Is(err, errChanged) {
 		body, _ := json.Marshal(map[string]any{"error": err.Error(), "changed": true})
-		write(w, http.StatusBadRequest, body)
+		writeJSONBody(w, http.StatusBadRequest, body)
 		return
 	}
 	if err != nil {
 		status := http.StatusBadRequest
-		if refused := operate.Error(""); errors.As(err, &refused) && !strings.HasPrefix(string(refused), "ERR") {
+		if replyErr := operate.Error(""); errors.As(err, &replyErr) && !strings.HasPrefix(string(replyErr), "ERR") {
 			status = http.StatusServiceUnavailable
 		}
-		fail(w, status, err.Error())
+		writeError(w, status, err.Error())
 		return
 	}
-	answer(w, v)
+	writeJSON(w, v)
 }
 
-// shownKey is a key, and whether the visitor may only look at it.
-type shownKey struct {
+// keyView is a key, and whether the visitor may only look at it.
+type keyView struct {
 	*operate.Key
 	ReadOnly bool   `json:"read_only,omitempty"`
 	Said     string `json:"said,omitempty"` // what a grant has done
 }
 
-// lookFurther looks for unknown tiers, for revisions and in other databases. It skips a visitor who lacks the commands for that, because
+// addKeyDiagnostics looks for unknown tiers, for revisions and in other databases. It skips a visitor who lacks the commands for that, because
 // the page asks every second and would fill the ACL log.
-func (p *Page) lookFurther(ctx context.Context, k *operate.Key, server operate.Node, who visitor) {
+func (p *Page) addKeyDiagnostics(ctx context.Context, k *operate.Key, server operate.Node, who visitor) {
 	if !who.Runs(p.node.Commands.Named([]byte("info"))) {
 		return
 	}
 	k.LookForUnknownTiers(ctx, server)
 	if p.mayReadRevisions(who) {
-		k.LookForRevision(ctx, cachingDiffs{Server: server, cache: &p.diffs, now: p.now()})
+		k.LookForRevision(ctx, diffCachingServer{Server: server, cache: &p.diffs, now: p.now()})
 	}
 	if who.Runs(p.node.Commands.Named([]byte("select"))) {
 		k.LookInOtherDatabases(ctx, server, server.DB)
@@ -104,8 +104,8 @@ func (p *Page) mayReadRevisions(who visitor) bool {
 	return list != nil && who.Runs(list) && who.Runs(p.node.Commands.Named([]byte("revision|diff")))
 }
 
-// showKey leaves out the actions that cannot be of use to the visitor.
-func (p *Page) showKey(k *operate.Key, who visitor) *shownKey {
+// newKeyView leaves out the actions that cannot be of use to the visitor.
+func (p *Page) newKeyView(k *operate.Key, who visitor) *keyView {
 	runs := func(name string) bool {
 		return who.MayWrite([]byte(k.Key)) && who.Runs(p.node.Commands.Named([]byte(name)))
 	}
@@ -116,14 +116,14 @@ func (p *Page) showKey(k *operate.Key, who visitor) *shownKey {
 		}
 		return grants && !changes
 	})
-	return &shownKey{Key: k, ReadOnly: !changes && (!grants || len(k.Actions) == 0)}
+	return &keyView{Key: k, ReadOnly: !changes && (!grants || len(k.Actions) == 0)}
 }
 
 // errChanged keeps one operator from ending the block of another without knowing of it.
 var errChanged = errors.New("somebody else has changed this key meanwhile: look at it again")
 
-// act changes a key and shows it as it is afterwards.
-func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node, who visitor) (*shownKey, error) {
+// handleKeyAction changes a key and shows it as it is afterwards.
+func (p *Page) handleKeyAction(w http.ResponseWriter, r *http.Request, server operate.Node, who visitor) (*keyView, error) {
 	var change struct {
 		Key, Action string
 		Limit, For  string  // of a raise; without Limit, the one that the action describes
@@ -150,8 +150,8 @@ func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node, 
 	switch {
 	case err != nil:
 	case change.Action == "grant": // it changes no override, and a retry must get through
-		said, err = grant(ctx, server, k, change.Units, change.ID, change.Keep)
-	case change.Exception != nil && *change.Exception != joinLayers(k):
+		said, err = applyGrant(ctx, server, k, change.Units, change.ID, change.Keep)
+	case change.Exception != nil && *change.Exception != joinOverrideTexts(k):
 		err = errChanged
 	case change.Action == "raise" && change.Limit+change.For != "":
 		err = k.Raise(ctx, server, change.Limit, change.For)
@@ -163,22 +163,22 @@ func (p *Page) act(w http.ResponseWriter, r *http.Request, server operate.Node, 
 		return nil, err
 	}
 	p.log.Info("a key was changed on the operator's page", attrs...)
-	p.top.outdate()
+	p.top.invalidate()
 	forgot := k.Forgot
 	k, err = operate.Look(ctx, server, change.Key)
 	if err != nil {
 		return nil, err
 	}
 	k.SayForgotten(forgot)
-	p.locate(k)
-	nameDatabase(k, server.DB)
-	shown := p.showKey(k, who)
+	p.setKeyShard(k)
+	addDBFlagToActions(k, server.DB)
+	shown := p.newKeyView(k, who)
 	shown.Said = said
 	return shown, nil
 }
 
-// joinLayers returns the texts of a key's overrides, one a line.
-func joinLayers(k *operate.Key) string {
+// joinOverrideTexts returns the texts of a key's overrides, one a line.
+func joinOverrideTexts(k *operate.Key) string {
 	var texts []string
 	for _, l := range k.Layers {
 		texts = append(texts, l.Text)
@@ -186,8 +186,8 @@ func joinLayers(k *operate.Key) string {
 	return strings.Join(texts, "\n")
 }
 
-// grant carries out the form of a grant, and says what has happened.
-func grant(ctx context.Context, server operate.Node, k *operate.Key, amount, id string, keep bool) (said string, err error) {
+// applyGrant carries out the form of a grant, and says what has happened.
+func applyGrant(ctx context.Context, server operate.Node, k *operate.Key, amount, id string, keep bool) (said string, err error) {
 	units, err := strconv.ParseInt(amount, 10, 64)
 	if err != nil {
 		return "", fmt.Errorf("%.40q is no amount: want a whole number like 5000, or -5000 to take grants back", amount)
@@ -200,8 +200,8 @@ func grant(ctx context.Context, server operate.Node, k *operate.Key, amount, id 
 	return said, err
 }
 
-// nameDatabase makes the shell commands of a key's actions act on the database in which it was found.
-func nameDatabase(k *operate.Key, db int) {
+// addDBFlagToActions makes the shell commands of a key's actions act on the database in which it was found.
+func addDBFlagToActions(k *operate.Key, db int) {
 	for i := 0; db != 0 && i < len(k.Actions); i++ {
 		k.Actions[i].Command += " --db " + strconv.Itoa(db)
 	}

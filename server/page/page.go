@@ -33,8 +33,8 @@ var assets = func() fs.FS {
 	return f
 }()
 
-// headers allow the page its own files and nothing else: a key that is a piece of HTML can do nothing.
-var headers = map[string]string{
+// securityHeaders allow the page its own files and nothing else: a key that is a piece of HTML can do nothing.
+var securityHeaders = map[string]string{
 	"Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 		"base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
 	"Cross-Origin-Resource-Policy": "same-origin",
@@ -49,24 +49,24 @@ type Page struct {
 
 	node   *introspect.Server
 	log    *slog.Logger
-	access access
+	access accessControl
 	begun  time.Time // as now tells it
 
 	mu       sync.Mutex
 	history  *history
 	problems map[string]time.Time // since when, by name and title
-	keys     counted
+	keys     cachedKeyCount
 
-	status, top shared
+	status, top responseCache
 	diffs       diffCache
-	work        turn // searches and lists of policies or rules, which can take all processors from decisions
+	work        semaphore // searches and lists of policies or rules, which can take all processors from decisions
 }
 
-// turn has requests do something one after the other. Its capacity is 1.
-type turn chan struct{}
+// semaphore has requests do something one after the other. Its capacity is 1.
+type semaphore chan struct{}
 
-// take calls f, unless the client is gone before it is its turn. Then it returns false.
-func (t turn) take(r *http.Request, f func()) bool {
+// runExclusive calls f, unless the client is gone before it is its turn. Then it returns false.
+func (t semaphore) runExclusive(r *http.Request, f func()) bool {
 	select {
 	case t <- struct{}{}:
 		defer func() { <-t }()
@@ -79,10 +79,10 @@ func (t turn) take(r *http.Request, f func()) bool {
 
 // New makes the page of a node.
 func New(node *introspect.Server, log *slog.Logger) *Page {
-	p := &Page{node: node, log: log, access: access{node: node}, work: make(turn, 1), problems: map[string]time.Time{}}
+	p := &Page{node: node, log: log, access: accessControl{node: node}, work: make(semaphore, 1), problems: map[string]time.Time{}}
 	p.begun = p.now()
 	p.history = newHistory(p.begun)
-	p.sample()
+	p.sampleStats()
 	return p
 }
 
@@ -100,8 +100,8 @@ func (p *Page) Run(stop <-chan struct{}) {
 		case <-stop:
 			return
 		case <-time.After(wait):
-			p.sample()
-			p.judge()
+			p.sampleStats()
+			p.detectProblems()
 		}
 	}
 }
@@ -120,13 +120,13 @@ func Has(r *http.Request) bool {
 
 // ServeHTTP answers a request for which Has is true.
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	for name, value := range headers {
+	for name, value := range securityHeaders {
 		w.Header().Set(name, value)
 	}
 	get := r.Method == http.MethodGet || r.Method == http.MethodHead
 	if !get && (r.URL.Path != "/api/key" || r.Method != http.MethodPost) {
 		w.Header().Set("Allow", "GET, HEAD")
-		fail(w, http.StatusMethodNotAllowed, "Only GET and HEAD are served here.")
+		writeError(w, http.StatusMethodNotAllowed, "Only GET and HEAD are served here.")
 		return
 	}
 	switch r.URL.Path {
@@ -135,82 +135,82 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "/app.js", "/style.css":
 		http.ServeFileFS(w, r, assets, r.URL.Path[1:])
 	case "/api/status":
-		p.status.answer(w, func() (any, error) { return p.statusNow(), nil })
+		p.status.serve(w, func() (any, error) { return p.currentStatus(), nil })
 	case "/api/policies":
 		var body []byte
-		if p.work.take(r, func() { body, _ = json.Marshal(p.policies(r.URL.Query())) }) {
-			write(w, http.StatusOK, body)
+		if p.work.runExclusive(r, func() { body, _ = json.Marshal(p.listPolicies(r.URL.Query())) }) {
+			writeJSONBody(w, http.StatusOK, body)
 		}
 	case "/api/rules":
 		var list *ruleList
-		if p.work.take(r, func() { list = p.listRules(r.URL.Query()) }) {
-			answer(w, list)
+		if p.work.runExclusive(r, func() { list = p.listRules(r.URL.Query()) }) {
+			writeJSON(w, list)
 		}
 	case "/api/revision":
-		if who, ok := p.access.allow(w, r, p.Mounted); ok {
-			answer(w, p.withheld(who))
+		if who, ok := p.access.authenticate(w, r, p.Mounted); ok {
+			writeJSON(w, p.readRevisionDetails(who))
 		}
 	case "/api/top", "/api/keys", "/api/key":
-		if who, ok := p.access.allow(w, r, p.Mounted); ok {
+		if who, ok := p.access.authenticate(w, r, p.Mounted); ok {
 			p.serveKeys(w, r, who)
 		}
 	default:
-		fail(w, http.StatusNotFound, "There is no such path.")
+		writeError(w, http.StatusNotFound, "There is no such path.")
 	}
 }
 
-// answer writes v as JSON.
-func answer(w http.ResponseWriter, v any) {
+// writeJSON writes v as JSON.
+func writeJSON(w http.ResponseWriter, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		fail(w, http.StatusInternalServerError, err.Error())
+		writeError(w, http.StatusInternalServerError, err.Error())
 		return
 	}
-	write(w, http.StatusOK, body)
+	writeJSONBody(w, http.StatusOK, body)
 }
 
-// fail writes a sentence that the page shows.
-func fail(w http.ResponseWriter, status int, sentence string) {
+// writeError writes a sentence that the page shows.
+func writeError(w http.ResponseWriter, status int, message string) {
 	if status == http.StatusUnauthorized { // RFC 9110 requires a challenge; Bearer opens no dialog in browsers
 		w.Header().Set("WWW-Authenticate", `Bearer realm="stint"`)
 	}
-	body, _ := json.Marshal(map[string]string{"error": sentence})
-	write(w, status, body)
+	body, _ := json.Marshal(map[string]string{"error": message})
+	writeJSONBody(w, status, body)
 }
 
-func write(w http.ResponseWriter, status int, body []byte) {
+func writeJSONBody(w http.ResponseWriter, status int, body []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_, _ = w.Write(body) // a browser that is gone needs no answer
 }
 
-// fresh is for how long several tabs get the same answer. One that took long to make is kept for ten times as long
+// minCacheTTL is for how long several tabs get the same answer. One that took long to make is kept for ten times as long
 // as that: with 100,000 exceptions, the list takes 100 ms.
-const fresh = 200 * time.Millisecond
+const minCacheTTL = 200 * time.Millisecond
 
-// shared is an answer that is made once for all tabs that ask at about the same time.
-type shared struct {
-	mu   sync.Mutex
-	till time.Time
-	body []byte
+// responseCache is an answer that is made once for all tabs that ask at about the same time.
+type responseCache struct {
+	mu      sync.Mutex
+	expires time.Time
+	body    []byte
 }
 
-func (s *shared) answer(w http.ResponseWriter, ask func() (any, error)) {
-	if body, err := s.get(ask); err != nil {
-		fail(w, http.StatusServiceUnavailable, err.Error())
+func (s *responseCache) serve(w http.ResponseWriter, compute func() (any, error)) {
+	if body, err := s.get(compute); err != nil {
+		writeError(w, http.StatusServiceUnavailable, err.Error())
 	} else {
-		write(w, http.StatusOK, body)
+		writeJSONBody(w, http.StatusOK, body)
 	}
 }
 
-func (s *shared) get(ask func() (any, error)) ([]byte, error) {
+func (s *responseCache) get(compute func() (any, error)) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	begun := time.Now()
-	if begun.Before(s.till) {
+	if begun.Before(s.expires) {
 		return s.body, nil
 	}
-	v, err := ask()
+	v, err := compute()
 	if err != nil {
 		return nil, err
 	}
@@ -218,13 +218,13 @@ func (s *shared) get(ask func() (any, error)) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.till = time.Now().Add(max(fresh, 10*time.Since(begun)))
+	s.expires = time.Now().Add(max(minCacheTTL, 10*time.Since(begun)))
 	return s.body, nil
 }
 
-// outdate has the next one who asks get a new answer.
-func (s *shared) outdate() {
+// invalidate has the next one who asks get a new answer.
+func (s *responseCache) invalidate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.till = time.Time{}
+	s.expires = time.Time{}
 }

@@ -133,21 +133,21 @@ func TestHistory(t *testing.T) {
 	}
 	x.do("LIMIT api a")
 	x.at(time.Second)
-	x.status.outdate()
+	x.status.invalidate()
 	type history struct {
 		AllowedPerS []*float64 `json:"allowed_per_s"`
 		RefusedPerS []*float64 `json:"refused_per_s"`
 		Allowed     int
 		Refused     int
 	}
-	now := func() history { x.status.outdate(); return get[struct{ History history }](x, "/api/status").History }
+	now := func() history { x.status.invalidate(); return get[struct{ History history }](x, "/api/status").History }
 	if h := now(); h.Allowed != 1 || *h.AllowedPerS[steps-1] != 1 || h.AllowedPerS[0] != nil {
 		t.Errorf("a first decision: %+v", h)
 	}
 	x.do("LIMIT api a\nLIMIT api a\nLIMIT trial a\nLIMIT trial a\nTHROTTLE other 1 1")
 	for _, s := range []time.Duration{15, 30, 32} { // as Run would, and then a browser
 		x.at(s * time.Second)
-		x.sample()
+		x.sampleStats()
 	}
 	if h := now(); h.Allowed != 5 || h.Refused != 1 || *h.AllowedPerS[steps-1] != 0 {
 		t.Errorf("half a minute later: %+v", h)
@@ -345,8 +345,8 @@ func TestANodeThatWasAway(t *testing.T) {
 		err     error
 		want    int64
 	}{{100, nil, 0}, {110, nil, 10}, {0, away, 10}, {900, nil, 10}, {905, nil, 15}} {
-		h.add(begun.Add(time.Duration(i)*stepLength), &reading{nodes: []store.NodeCounts{{Node: "b", Err: r.err, Unnamed: [2]int64{r.allowed}}}})
-		if got := h.shown().Allowed; got != r.want {
+		h.add(begun.Add(time.Duration(i)*stepLength), &statsSample{nodes: []store.NodeCounts{{Node: "b", Err: r.err, Unnamed: [2]int64{r.allowed}}}})
+		if got := h.toView().Allowed; got != r.want {
 			t.Errorf("after reading %d: %d allowed, want %d", i, got, r.want)
 		}
 	}

@@ -15,13 +15,13 @@ import (
 
 // policyList is what the page shows of the policies.
 type policyList struct {
-	Total    int           `json:"total"`
-	Matched  int           `json:"matched"`
-	Policies []shownPolicy `json:"policies"`
+	Total    int          `json:"total"`
+	Matched  int          `json:"matched"`
+	Policies []policyView `json:"policies"`
 }
 
-// shownPolicy is a policy with what it did in each of the last minutes.
-type shownPolicy struct {
+// policyView is a policy with what it did in each of the last minutes.
+type policyView struct {
 	Name      string `json:"name"`
 	Algorithm string `json:"algorithm"`
 	Spec      string `json:"spec"` // what POLICY SET needs to make the same again
@@ -33,7 +33,7 @@ type shownPolicy struct {
 	Source    string `json:"source"`            // file:line, or POLICY SET
 	Warning   string `json:"warning,omitempty"` // why the limit may not do what was meant
 
-	Tiers []shownTier `json:"tiers,omitempty"`
+	Tiers []tierView `json:"tiers,omitempty"`
 
 	Allowed   []int64 `json:"allowed"`
 	Refused   []int64 `json:"refused"`  // under shadow: what would have been
@@ -42,22 +42,22 @@ type shownPolicy struct {
 	Bans      int64   `json:"bans"`
 }
 
-// shownTier is a tier, whose fields take the place of its policy's.
-type shownTier struct {
+// tierView is a tier, whose fields take the place of its policy's.
+type tierView struct {
 	Name     string `json:"name"`
 	Limit    int64  `json:"limit"`
 	Rate     int64  `json:"rate,omitempty"`
 	PeriodMs int64  `json:"period_ms"`
 }
 
-// mostPolicies is how many one answer has at most.
-const mostPolicies = 1000
+// maxPolicies is how many one answer has at most.
+const maxPolicies = 1000
 
-// policies are those with match in their names, in the order of sort (refused, near or name), at most count. The one
+// listPolicies are those with match in their names, in the order of sort (refused, near or name), at most count. The one
 // that is open is always among them.
-func (p *Page) policies(query url.Values) *policyList {
-	p.sample()
-	list := &policyList{Policies: []shownPolicy{}}
+func (p *Page) listPolicies(query url.Values) *policyList {
+	p.sampleStats()
+	list := &policyList{Policies: []policyView{}}
 	if p.node.Asker.State == nil {
 		return list
 	}
@@ -92,7 +92,7 @@ func (p *Page) policies(query url.Values) *policyList {
 				r.rank = sum(s.near[:])
 			case "name":
 			default:
-				r.rank = sum(s.refused[:])
+				r.rank = sum(s.denied[:])
 			}
 		}
 		found = append(found, r)
@@ -100,50 +100,50 @@ func (p *Page) policies(query url.Values) *policyList {
 	// They are sorted by name already.
 	slices.SortStableFunc(found, func(a, b ranked) int { return int(min(1, max(-1, b.rank-a.rank))) })
 	list.Matched = len(found)
-	for _, one := range found[:min(len(found), count, mostPolicies)] {
-		list.Policies = append(list.Policies, p.shown(one.Policy))
+	for _, one := range found[:min(len(found), count, maxPolicies)] {
+		list.Policies = append(list.Policies, p.newPolicyView(one.Policy))
 		if one.Policy == opened {
 			opened = nil
 		}
 	}
 	if opened != nil {
-		list.Policies = slices.Insert(list.Policies, 0, p.shown(opened))
+		list.Policies = slices.Insert(list.Policies, 0, p.newPolicyView(opened))
 	}
 	return list
 }
 
-// shown describes a policy. p.mu is locked.
-func (p *Page) shown(of *engine.Policy) shownPolicy {
-	s := shownPolicy{
-		Name: of.Name, Algorithm: of.Algorithm(), Spec: strings.Join(of.Words(), " "),
-		Limit: limitview.Units(of.Limit), PeriodMs: limitview.Period(of.Limit) / int64(time.Millisecond),
-		Unit: of.Unit.String(), Shadow: of.Shadow, Source: "POLICY SET", Allowed: make([]int64, minutes), Refused: make([]int64, minutes),
-		Shadowed: make([]int64, minutes), Warning: policylint.Warning(&of.Policy, p.now().UnixNano()),
+// newPolicyView describes a policy. p.mu is locked.
+func (p *Page) newPolicyView(pol *engine.Policy) policyView {
+	s := policyView{
+		Name: pol.Name, Algorithm: pol.Algorithm(), Spec: strings.Join(pol.Words(), " "),
+		Limit: limitview.Units(pol.Limit), PeriodMs: limitview.Period(pol.Limit) / int64(time.Millisecond),
+		Unit: pol.Unit.String(), Shadow: pol.Shadow, Source: "POLICY SET", Allowed: make([]int64, minutes), Refused: make([]int64, minutes),
+		Shadowed: make([]int64, minutes), Warning: policylint.Warning(&pol.Policy, p.now().UnixNano()),
 	}
-	if of.Kind == limit.KindBucket || of.Kind == limit.KindLeak {
-		s.Rate = limit.BucketLimitOf(of.Limit).Rate.Count
+	if pol.Kind == limit.KindBucket || pol.Kind == limit.KindLeak {
+		s.Rate = limit.BucketLimitOf(pol.Limit).Rate.Count
 	}
-	for _, t := range of.Tiers.All() {
-		l := of.LimitOf(t)
-		tier := shownTier{Name: t.Name, Limit: limitview.Units(l), PeriodMs: limitview.Period(l) / int64(time.Millisecond)}
+	for _, t := range pol.Tiers.All() {
+		l := pol.LimitOf(t)
+		tier := tierView{Name: t.Name, Limit: limitview.Units(l), PeriodMs: limitview.Period(l) / int64(time.Millisecond)}
 		if s.Rate > 0 {
 			tier.Rate = limit.BucketLimitOf(l).Rate.Count
 		}
 		s.Tiers = append(s.Tiers, tier)
 	}
-	if of.IsLifetime() {
+	if pol.IsLifetime() {
 		s.PeriodMs = 0
 	}
-	if of.File {
+	if pol.File {
 		s.Source = "the policies file"
 		if p.node.PolicyAt != nil {
-			s.Source = p.node.PolicyAt(of.Name)
+			s.Source = p.node.PolicyAt(pol.Name)
 		}
 	}
-	if counts := p.history.policies[of.Name]; counts != nil {
-		first := p.history.minute() + 1 // the oldest stands behind the newest
+	if counts := p.history.policies[pol.Name]; counts != nil {
+		first := p.history.minuteIndex() + 1 // the oldest stands behind the newest
 		for i := range minutes {
-			s.Allowed[i], s.Refused[i] = counts.allowed[(first+i)%minutes], counts.refused[(first+i)%minutes]
+			s.Allowed[i], s.Refused[i] = counts.allowed[(first+i)%minutes], counts.denied[(first+i)%minutes]
 			s.Shadowed[i] = counts.shadowed[(first+i)%minutes]
 		}
 		s.NearLimit, s.Bans = sum(counts.near[:]), sum(counts.bans[:])

@@ -34,7 +34,7 @@ func TestErrorsOfFilesAndAuthorsNeedALogin(t *testing.T) {
 	x.node.Users.Use(set)
 
 	s := get[status](x, "/api/status")
-	if *s.Revision != (shownRevision{7, 100e3, "apply", ""}) || len(s.Problems) != 1 || s.Problems[0].Text != "Correct it. The details are in stint status." ||
+	if *s.Revision != (revisionView{7, 100e3, "apply", ""}) || len(s.Problems) != 1 || s.Problems[0].Text != "Correct it. The details are in stint status." ||
 		len(s.Notes) != 1 || s.Notes[0] != (problem{"note", "Differs", "Replace it. The details are in stint status.", 200e3}) {
 		t.Errorf("%+v, %+v, %+v", s.Revision, s.Problems, s.Notes)
 	}

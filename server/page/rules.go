@@ -14,21 +14,21 @@ import (
 
 // ruleList is what the page shows of the rules in force.
 type ruleList struct {
-	Total int         `json:"total"`
-	Rules []shownRule `json:"rules"`
+	Total int        `json:"total"`
+	Rules []ruleView `json:"rules"`
 }
 
-// shownRule is a rule with its decisions on this node.
-type shownRule struct {
-	Name          string           `json:"name"`
-	Envoy         bool             `json:"envoy,omitempty"`
-	Match         string           `json:"match"`
-	HasExclusions bool             `json:"has_exclusions,omitempty"`
-	Key           string           `json:"key"`
-	NoKey         string           `json:"no_key,omitempty"`
-	Limits        []shownRuleLimit `json:"limits"`
-	Shadow        bool             `json:"shadow,omitempty"`
-	QuotaMode     bool             `json:"quota_mode,omitempty"`
+// ruleView is a rule with its decisions on this node.
+type ruleView struct {
+	Name          string          `json:"name"`
+	Envoy         bool            `json:"envoy,omitempty"`
+	Match         string          `json:"match"`
+	HasExclusions bool            `json:"has_exclusions,omitempty"`
+	Key           string          `json:"key"`
+	NoKey         string          `json:"no_key,omitempty"`
+	Limits        []ruleLimitView `json:"limits"`
+	Shadow        bool            `json:"shadow,omitempty"`
+	QuotaMode     bool            `json:"quota_mode,omitempty"`
 
 	Allowed   int64 `json:"allowed"`
 	Denied    int64 `json:"denied"`
@@ -36,8 +36,8 @@ type shownRule struct {
 	Undecided int64 `json:"undecided"`
 }
 
-// shownRuleLimit is an inline limit or a policy of a rule. An unlimited rule has only Text.
-type shownRuleLimit struct {
+// ruleLimitView is an inline limit or a policy of a rule. An unlimited rule has only Text.
+type ruleLimitView struct {
 	Text string `json:"text"`
 	Fail string `json:"fail,omitempty"` // the failure mode that applies, whether the rule, the policy or --fail sets it
 	Keys string `json:"keys,omitempty"` // the search that finds the keys
@@ -45,30 +45,30 @@ type shownRuleLimit struct {
 
 // listRules returns the rules in order. With the parameter top, it returns so many of those that have denied most.
 func (p *Page) listRules(query url.Values) *ruleList {
-	list := &ruleList{Rules: []shownRule{}}
+	list := &ruleList{Rules: []ruleView{}}
 	if p.node.DescribeRules == nil {
 		return list
 	}
 	for _, rule := range p.node.DescribeRules() {
-		list.Rules = append(list.Rules, p.showRule(rule))
+		list.Rules = append(list.Rules, p.newRuleView(rule))
 	}
 	list.Total = len(list.Rules)
 	if top, _ := strconv.Atoi(query.Get("top")); top > 0 {
-		slices.SortStableFunc(list.Rules, func(a, b shownRule) int { return cmp.Compare(b.Denied, a.Denied) })
+		slices.SortStableFunc(list.Rules, func(a, b ruleView) int { return cmp.Compare(b.Denied, a.Denied) })
 		list.Rules = list.Rules[:min(top, list.Total)]
 	}
 	return list
 }
 
-func (p *Page) showRule(rule rulestats.Rule) shownRule {
-	shown := shownRule{
+func (p *Page) newRuleView(rule rulestats.Rule) ruleView {
+	shown := ruleView{
 		Name:          rule.Name,
 		Envoy:         rule.Kind == revision.EnvoyRules,
 		Match:         rule.Match,
 		HasExclusions: rule.HasExclusions,
 		Key:           rule.Key,
 		NoKey:         rule.NoKey,
-		Limits:        make([]shownRuleLimit, len(rule.Limits)),
+		Limits:        make([]ruleLimitView, len(rule.Limits)),
 		Shadow:        rule.Shadow,
 		QuotaMode:     rule.QuotaMode,
 		Allowed:       rule.Decisions[rulestats.Allowed].Load(),
@@ -83,7 +83,7 @@ func (p *Page) showRule(rule rulestats.Rule) shownRule {
 		handling = ask.Alone
 	}
 	for i, l := range rule.Limits {
-		shown.Limits[i] = shownRuleLimit{Text: l.Text, Keys: operate.Escape(l.KeyPrefix)}
+		shown.Limits[i] = ruleLimitView{Text: l.Text, Keys: operate.Escape(l.KeyPrefix)}
 		if l.Spec != "" {
 			limit := ask.Limit{Policy: []byte(l.Spec), Fail: rule.Fail, Apart: handling}
 			shown.Limits[i].Fail = p.node.Asker.FailMode([]ask.Limit{limit}).String()

@@ -8,15 +8,15 @@ import (
 )
 
 type shard struct {
-	ID             int    `json:"id"`
-	Self           bool   `json:"self"`
-	State          string `json:"state"` // up, down, stalled, behind or leaving
-	Slots          int    `json:"slots"`
-	PlannedSlots   int    `json:"planned_slots"`
-	Nodes          int    `json:"nodes"`
-	Leader         string `json:"leader"` // empty: not known
-	MemoryMiB      figure `json:"memory_mib"`
-	MemoryLimitMiB figure `json:"memory_limit_mib"` // 0: none
+	ID             int        `json:"id"`
+	Self           bool       `json:"self"`
+	State          string     `json:"state"` // up, down, stalled, behind or leaving
+	Slots          int        `json:"slots"`
+	PlannedSlots   int        `json:"planned_slots"`
+	Nodes          int        `json:"nodes"`
+	Leader         string     `json:"leader"` // empty: not known
+	MemoryMiB      chartValue `json:"memory_mib"`
+	MemoryLimitMiB chartValue `json:"memory_limit_mib"` // 0: none
 }
 
 // addShards adds the shards to a status, if there are any.
@@ -52,8 +52,8 @@ func (p *Page) addShards(s *status) {
 	}
 }
 
-// locate notes which shard has a key.
-func (p *Page) locate(k *operate.Key) {
+// setKeyShard notes which shard has a key.
+func (p *Page) setKeyShard(k *operate.Key) {
 	if m := p.node.Shards(); m != nil {
 		k.Locate(func(key string) int { return int(m.Owner[slot.Of([]byte(key))]) })
 	}

@@ -19,22 +19,22 @@ type status struct {
 	Version string `json:"version"`
 	UptimeS int64  `json:"uptime_s"`
 
-	Password bool         `json:"password"`        // is needed to see keys
-	Users    bool         `json:"users,omitempty"` // and a user
-	Deciding bool         `json:"deciding"`        // through this node
-	Problems []problem    `json:"problems"`
-	History  shownHistory `json:"history"`
+	Password bool        `json:"password"`        // is needed to see keys
+	Users    bool        `json:"users,omitempty"` // and a user
+	Deciding bool        `json:"deciding"`        // through this node
+	Problems []problem   `json:"problems"`
+	History  historyView `json:"history"`
 
-	MemoryLimitMiB figure `json:"memory_limit_mib"` // 0: none
-	Keys           int64  `json:"keys"`
-	Clients        int    `json:"clients"`
-	ClientsLimit   int    `json:"clients_limit"`
-	Durability     string `json:"durability"`
-	FlushedMs      int64  `json:"flushed_ms"` // how long ago, with durability interval
-	Nodes          []node `json:"nodes"`      // none on a single server
+	MemoryLimitMiB chartValue `json:"memory_limit_mib"` // 0: none
+	Keys           int64      `json:"keys"`
+	Clients        int        `json:"clients"`
+	ClientsLimit   int        `json:"clients_limit"`
+	Durability     string     `json:"durability"`
+	FlushedMs      int64      `json:"flushed_ms"` // how long ago, with durability interval
+	Nodes          []node     `json:"nodes"`      // none on a single server
 
-	Revision *shownRevision `json:"revision,omitempty"`
-	Notes    []problem      `json:"notes,omitempty"` // drift that is no problem, or none yet
+	Revision *revisionView `json:"revision,omitempty"`
+	Notes    []problem     `json:"notes,omitempty"` // drift that is no problem, or none yet
 
 	Shards []shard `json:"shards,omitempty"` // Keys and Nodes are those of this node's
 }
@@ -46,16 +46,16 @@ type problem struct {
 	SinceMs  int64  `json:"since_ms"`
 }
 
-type shownHistory struct {
-	StepS         int      `json:"step_s"`
-	AllowedPerS   []figure `json:"allowed_per_s"`
-	RefusedPerS   []figure `json:"refused_per_s"`
-	UndecidedPerS []figure `json:"undecided_per_s"`
-	P50Us         []figure `json:"p50_us"`
-	P99Us         []figure `json:"p99_us"`
-	MemoryMiB     []figure `json:"memory_mib"`
-	Allowed       int64    `json:"allowed"` // in all of this time
-	Refused       int64    `json:"refused"`
+type historyView struct {
+	StepS         int          `json:"step_s"`
+	AllowedPerS   []chartValue `json:"allowed_per_s"`
+	RefusedPerS   []chartValue `json:"refused_per_s"`
+	UndecidedPerS []chartValue `json:"undecided_per_s"`
+	P50Us         []chartValue `json:"p50_us"`
+	P99Us         []chartValue `json:"p99_us"`
+	MemoryMiB     []chartValue `json:"memory_mib"`
+	Allowed       int64        `json:"allowed"` // in all of this time
+	Refused       int64        `json:"refused"`
 }
 
 type node struct {
@@ -67,42 +67,42 @@ type node struct {
 	HeardMs       int64  `json:"heard_ms"` // at least how long ago; -1: unknown, and so is Alive
 }
 
-// figure is a number of a chart, with six digits at most.
-type figure float64
+// chartValue is a number of a chart, with six digits at most.
+type chartValue float64
 
-var unknown = figure(math.NaN())
+var unknown = chartValue(math.NaN())
 
 // MarshalJSON implements json.Marshaler.
-func (f figure) MarshalJSON() ([]byte, error) {
+func (f chartValue) MarshalJSON() ([]byte, error) {
 	if math.IsNaN(float64(f)) {
 		return []byte("null"), nil
 	}
 	return strconv.AppendFloat(nil, float64(f), 'g', 6, 64), nil
 }
 
-func mebibytes(bytes int64) figure { return figure(float64(bytes) / (1 << 20)) }
+func mebibytes(bytes int64) chartValue { return chartValue(float64(bytes) / (1 << 20)) }
 
-// sample adds what has happened lately to the history. It holds p.mu while other nodes answer, for at most half a second,
+// sampleStats adds what has happened lately to the history. It holds p.mu while other nodes answer, for at most half a second,
 // because whoever needs p.mu needs the new sample too.
-func (p *Page) sample() {
+func (p *Page) sampleStats() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.now()
-	if passed := now.Sub(p.history.last); len(p.history.seen) > 0 && passed > 0 && passed < fresh {
+	if passed := now.Sub(p.history.last); len(p.history.seen) > 0 && passed > 0 && passed < minCacheTTL {
 		return
 	}
-	r := reading{nodes: p.node.Everywhere(context.Background()), times: p.node.DecisionTimes(), memory: p.node.Counts().Memory}
+	r := statsSample{nodes: p.node.Everywhere(context.Background()), times: p.node.DecisionTimes(), memory: p.node.Counts().Memory}
 	for _, c := range p.node.Asker.Counts() {
 		r.undecided += c.Answered
 	}
 	p.history.add(now, &r)
 }
 
-// judge finds the problems as `stint status` does, and notes since when each is there. It also returns their source.
-func (p *Page) judge() ([]problem, health.Info) {
+// detectProblems finds the problems as `stint status` does, and notes since when each is there. It also returns their source.
+func (p *Page) detectProblems() ([]problem, health.Info) {
 	now := p.now()
 	info := health.Parse(p.node.Info([][]byte{[]byte("server"), []byte("clients"), []byte("persistence"), []byte("tls"), []byte("cluster"), []byte("revision")}))
-	withhold(info)
+	redactInfo(info)
 	// The sections with these would count all keys.
 	all := p.node.Counts()
 	info["used_memory"], info["maxmemory"] = strconv.FormatInt(all.Memory, 10), strconv.FormatInt(all.MaxMemory, 10)
@@ -126,18 +126,18 @@ func (p *Page) judge() ([]problem, health.Info) {
 		if f.Bad {
 			severity = "bad"
 		}
-		found = append(found, problem{severity, f.Title, sentence(f.Text), begun.UnixMilli()})
+		found = append(found, problem{severity, f.Title, toSentence(f.Text), begun.UnixMilli()})
 	}
 	p.problems = since
 	return found, info
 }
 
-// statusNow is the status at this moment.
-func (p *Page) statusNow() *status {
+// currentStatus is the status at this moment.
+func (p *Page) currentStatus() *status {
 	now := p.now()
-	p.sample()
+	p.sampleStats()
 	traffic, all := p.node.Traffic(), p.node.Counts()
-	problems, info := p.judge()
+	problems, info := p.detectProblems()
 	s := &status{
 		TimeMs: now.UnixMilli(), Version: p.node.Version, UptimeS: int64(now.Sub(p.begun).Seconds()),
 		Password: p.access.needsLogin(), Users: p.node.Users.Current().FromFile(), Deciding: true, Problems: problems, MemoryLimitMiB: mebibytes(all.MaxMemory), Keys: p.countKeys(),
@@ -150,20 +150,20 @@ func (p *Page) statusNow() *status {
 	if p.node.Cluster != nil {
 		c := p.node.Cluster.Status()
 		s.Durability, s.Deciding = "strict", c.Serving
-		s.cluster(&c)
+		s.addClusterNodes(&c)
 		p.addShards(s)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s.History = p.history.shown()
+	s.History = p.history.toView()
 	return s
 }
 
-// solo is the address of a node that keeps a log and is alone.
-const solo = "local"
+// singleNodeAddr is the address of a node that keeps a log and is alone.
+const singleNodeAddr = "local"
 
-func (s *status) cluster(c *store.ClusterStatus) {
-	if len(c.Nodes) == 1 && c.Nodes[0].Addr == solo {
+func (s *status) addClusterNodes(c *store.ClusterStatus) {
+	if len(c.Nodes) == 1 && c.Nodes[0].Addr == singleNodeAddr {
 		return
 	}
 	s.Node = c.NodeID
@@ -184,8 +184,8 @@ func (s *status) cluster(c *store.ClusterStatus) {
 	slices.SortFunc(s.Nodes, func(a, b node) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// counted is how many keys there were at a time.
-type counted struct {
+// cachedKeyCount is how many keys there were at a time.
+type cachedKeyCount struct {
 	at   time.Time
 	took time.Duration
 	busy bool
@@ -193,13 +193,13 @@ type counted struct {
 }
 
 // Counting walks over all keys, so it may take a hundredth of the time: after 10 ms of counting comes a second without.
-const countRest = 100
+const recountDelayFactor = 100
 
 // countKeys counts all keys, unless that was done lately.
 func (p *Page) countKeys() int64 {
 	p.mu.Lock()
 	last, begun := p.keys, time.Now()
-	if last.busy || begun.Sub(last.at) < max(fresh, countRest*last.took) {
+	if last.busy || begun.Sub(last.at) < max(minCacheTTL, recountDelayFactor*last.took) {
 		p.mu.Unlock()
 		return last.n
 	}
@@ -211,12 +211,12 @@ func (p *Page) countKeys() int64 {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.keys = counted{at: time.Now(), took: time.Since(begun), n: total}
+	p.keys = cachedKeyCount{at: time.Now(), took: time.Since(begun), n: total}
 	return total
 }
 
-// sentence turns the text after a colon into a sentence of its own.
-func sentence(text string) string {
+// toSentence turns the text after a colon into a sentence of its own.
+func toSentence(text string) string {
 	if text == "" {
 		return ""
 	}
